@@ -1,14 +1,18 @@
 package authapi
 
-import "errors"
+import (
+	"errors"
+
+	"sluice/raftfsm/state"
+)
 
 var (
 	// ErrUnavailable: the change did not happen and may be tried again (no leader, full queue). Answered 503.
-	ErrUnavailable = errors.New("cluster unavailable")
+	ErrUnavailable = state.ErrUnavailable
 	// ErrUnknown: the change may or may not have happened. Answered 503; only a retry under the same request id is safe.
-	ErrUnknown = errors.New("outcome unknown")
+	ErrUnknown = state.ErrUnknown
 	// ErrOverloaded: a bounded queue (password hashing) is full; nothing happened. Answered 503.
-	ErrOverloaded = errors.New("overloaded")
+	ErrOverloaded = state.ErrOverloaded
 	// ErrSecretsKey: this node's key for secrets at rest is not the one that the cluster's secrets are encrypted under.
 	// Retrying does not help: the node needs the cluster's key.
 	ErrSecretsKey = errors.New("the key for secrets at rest is not the cluster's")
