@@ -68,16 +68,7 @@ func (c *userShowCommand) Run(ctx context.Context, env environment) error {
 	if err != nil {
 		return err
 	}
-	client, ctx, cancel, err := c.begin(ctx, env, operatorPatience)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	var user authapi.OperatorUser
-	if err := client.get(ctx, path, nil, &user); err != nil {
-		return err
-	}
-	return c.print(env, user, func(w io.Writer) error { return writeUser(w, user) })
+	return printAnswer(ctx, &c.adminFlags, env, getRequest(path, operatorPatience), writeUser)
 }
 
 func writeUser(w io.Writer, u authapi.OperatorUser) error {
@@ -143,16 +134,8 @@ func (f *adminFlags) setState(ctx context.Context, env environment, who userArgu
 	if err != nil {
 		return err
 	}
-	client, ctx, cancel, err := f.begin(ctx, env, operatorPatience)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	var user authapi.OperatorUser
-	if err := client.post(ctx, path, node.UserStateRequest{Note: note}, &user); err != nil {
-		return err
-	}
-	return f.print(env, user, func(w io.Writer) error {
+	req := postRequest(path, node.UserStateRequest{Note: note}, operatorPatience)
+	return printAnswer(ctx, f, env, req, func(w io.Writer, user authapi.OperatorUser) error {
 		_, err := fmt.Fprintf(w, "%s %s: %sd\n", user.ID, user.Username, call)
 		return err
 	})
@@ -171,17 +154,8 @@ func (c *userPasswordCommand) Run(ctx context.Context, env environment) error {
 	if err != nil {
 		return err
 	}
-	client, ctx, cancel, err := c.begin(ctx, env, operatorPatience)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	var made authapi.OneTimePassword
 	in := node.PasswordRequest{UnlinkIdentities: c.UnlinkIdentities, RevokeAPIKeys: c.RevokeKeys}
-	if err := client.post(ctx, path, in, &made); err != nil {
-		return err
-	}
-	return c.print(env, made, func(w io.Writer) error {
+	return printAnswer(ctx, &c.adminFlags, env, postRequest(path, in, operatorPatience), func(w io.Writer, made authapi.OneTimePassword) error {
 		fmt.Fprintf(w, "%s\n%s signs in with it once, until %s, with new_password beside it; all sessions have ended\n",
 			made.Password, made.Username, made.ExpiresAt)
 		return writeStanding(w, made.Stays)
@@ -251,16 +225,8 @@ func (c *orgPlanCommand) Run(ctx context.Context, env environment) error {
 	if err != nil {
 		return err
 	}
-	client, ctx, cancel, err := c.begin(ctx, env, operatorPatience)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	var change authapi.PlanChange
-	if err := client.post(ctx, path, node.PlanRequest{Plan: &c.Plan}, &change); err != nil {
-		return err
-	}
-	return c.print(env, change, func(w io.Writer) error {
+	req := postRequest(path, node.PlanRequest{Plan: &c.Plan}, operatorPatience)
+	return printAnswer(ctx, &c.adminFlags, env, req, func(w io.Writer, change authapi.PlanChange) error {
 		_, err := fmt.Fprintf(w, "%s: plan %s\n", change.OrganizationID, orDash(textOf(change.Plan)))
 		return err
 	})
@@ -272,16 +238,8 @@ type clusterRotateCommand struct {
 
 // Run replaces the signing key.
 func (c *clusterRotateCommand) Run(ctx context.Context, env environment) error {
-	client, ctx, cancel, err := c.begin(ctx, env, operatorPatience)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	var key authapi.RotatedKey
-	if err := client.post(ctx, "/v1/cluster/rotate-signing-key", struct{}{}, &key); err != nil {
-		return err
-	}
-	return c.print(env, key, func(w io.Writer) error {
+	req := postRequest("/v1/cluster/rotate-signing-key", struct{}{}, operatorPatience)
+	return printAnswer(ctx, &c.adminFlags, env, req, func(w io.Writer, key authapi.RotatedKey) error {
 		_, err := fmt.Fprintf(w, "%s (%s) signs from %s; tokens of the key before it verify until they end\n", key.ID, key.Algorithm, key.SignsFrom)
 		return err
 	})

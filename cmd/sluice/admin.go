@@ -104,6 +104,45 @@ func (f *adminFlags) begin(ctx context.Context, env environment, usual time.Dura
 	return client, ctx, cancel, err
 }
 
+// adminRequest is the single call to the admin API that most commands make.
+type adminRequest struct {
+	path     string
+	body     any           // posted as JSON; nil for a GET
+	patience time.Duration // the default of --timeout
+}
+
+func getRequest(path string, patience time.Duration) adminRequest {
+	return adminRequest{path: path, patience: patience}
+}
+
+func postRequest(path string, body any, patience time.Duration) adminRequest {
+	return adminRequest{path: path, body: body, patience: patience}
+}
+
+// fetch sends req to the node that the flags name and returns the decoded answer.
+func fetch[T any](ctx context.Context, f *adminFlags, env environment, req adminRequest) (answer T, err error) {
+	client, ctx, cancel, err := f.begin(ctx, env, req.patience)
+	if err != nil {
+		return answer, err
+	}
+	defer cancel()
+	if req.body == nil {
+		err = client.get(ctx, req.path, nil, &answer)
+	} else {
+		err = client.post(ctx, req.path, req.body, &answer)
+	}
+	return answer, err
+}
+
+// printAnswer fetches the answer to req and prints it: as JSON if --output asks for that, otherwise with text.
+func printAnswer[T any](ctx context.Context, f *adminFlags, env environment, req adminRequest, text func(io.Writer, T) error) error {
+	answer, err := fetch[T](ctx, f, env, req)
+	if err != nil {
+		return err
+	}
+	return f.print(env, answer, func(w io.Writer) error { return text(w, answer) })
+}
+
 // print writes out as JSON, or as text does.
 func (f *adminFlags) print(env environment, out any, text func(w io.Writer) error) error {
 	stdout := escaping(env.stdout)

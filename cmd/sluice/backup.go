@@ -274,14 +274,5 @@ type clusterContentsCommand struct {
 
 // Run has one node read all that it holds.
 func (c *clusterContentsCommand) Run(ctx context.Context, env environment) error {
-	client, ctx, cancel, err := c.begin(ctx, env, 5*time.Minute)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	var summary backup.Summary
-	if err := client.get(ctx, "/v1/contents", nil, &summary); err != nil {
-		return err
-	}
-	return c.print(env, summary, func(w io.Writer) error { return writeSummary(w, summary) })
+	return printAnswer(ctx, &c.adminFlags, env, getRequest("/v1/contents", 5*time.Minute), writeSummary)
 }

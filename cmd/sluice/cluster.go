@@ -33,13 +33,8 @@ type clusterStatusCommand struct {
 
 // Run prints the status. It fails where something is wrong, so that a script need not read the text.
 func (c *clusterStatusCommand) Run(ctx context.Context, env environment) error {
-	client, ctx, cancel, err := c.begin(ctx, env, 10*time.Second)
+	status, err := fetch[node.ClusterStatus](ctx, &c.adminFlags, env, getRequest("/v1/cluster", 10*time.Second))
 	if err != nil {
-		return err
-	}
-	defer cancel()
-	var status node.ClusterStatus
-	if err := client.get(ctx, "/v1/cluster", nil, &status); err != nil {
 		return err
 	}
 	if err := c.print(env, status, func(w io.Writer) error { return writeClusterStatus(w, status) }); err != nil {
@@ -141,13 +136,8 @@ type joinAdvice struct {
 
 // Run prints a piece of configuration: a node joins by itself, once it is started with it.
 func (c *clusterAddCommand) Run(ctx context.Context, env environment) error {
-	client, ctx, cancel, err := c.begin(ctx, env, 10*time.Second)
+	status, err := fetch[node.ClusterStatus](ctx, &c.adminFlags, env, getRequest("/v1/cluster", 10*time.Second))
 	if err != nil {
-		return err
-	}
-	defer cancel()
-	var status node.ClusterStatus
-	if err := client.get(ctx, "/v1/cluster", nil, &status); err != nil {
 		return err
 	}
 	advice := joinAdvice{Cluster: status.Cluster, Join: []string{}, Voter: !c.NonVoter, Certificates: status.Certificates}
@@ -192,16 +182,8 @@ type clusterRemoveCommand struct {
 
 // Run waits until the node is gone.
 func (c *clusterRemoveCommand) Run(ctx context.Context, env environment) error {
-	client, ctx, cancel, err := c.begin(ctx, env, 3*time.Minute)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	var removed node.RemovedNode
-	if err := client.post(ctx, "/v1/cluster/remove", node.RemoveNode{Node: c.Node, Force: c.Force}, &removed); err != nil {
-		return err
-	}
-	return c.print(env, removed, func(w io.Writer) error {
+	req := postRequest("/v1/cluster/remove", node.RemoveNode{Node: c.Node, Force: c.Force}, 3*time.Minute)
+	return printAnswer(ctx, &c.adminFlags, env, req, func(w io.Writer, removed node.RemovedNode) error {
 		if removed.Heir == "" {
 			_, err := fmt.Fprintf(w, "%s is removed; its share comes back in windows that begin from now on\n", removed.Node)
 			return err
@@ -218,16 +200,8 @@ type clusterTransferCommand struct {
 
 // Run waits until the new leader is seen.
 func (c *clusterTransferCommand) Run(ctx context.Context, env environment) error {
-	client, ctx, cancel, err := c.begin(ctx, env, 30*time.Second)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	var moved node.TransferredLeader
-	if err := client.post(ctx, "/v1/cluster/transfer-leader", node.TransferLeader{Node: c.Node}, &moved); err != nil {
-		return err
-	}
-	return c.print(env, moved, func(w io.Writer) error {
+	req := postRequest("/v1/cluster/transfer-leader", node.TransferLeader{Node: c.Node}, 30*time.Second)
+	return printAnswer(ctx, &c.adminFlags, env, req, func(w io.Writer, moved node.TransferredLeader) error {
 		_, err := fmt.Fprintf(w, "%s leads\n", moved.Leader)
 		return err
 	})

@@ -32,16 +32,7 @@ func (c *clusterDemoteCommand) Run(ctx context.Context, env environment) error {
 }
 
 func changeVote(ctx context.Context, env environment, flags *adminFlags, path string, in node.ChangeVote) error {
-	client, ctx, cancel, err := flags.begin(ctx, env, 30*time.Second)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	var changed node.ChangedVote
-	if err := client.post(ctx, path, in, &changed); err != nil {
-		return err
-	}
-	return flags.print(env, changed, func(w io.Writer) error {
+	return printAnswer(ctx, flags, env, postRequest(path, in, 30*time.Second), func(w io.Writer, changed node.ChangedVote) error {
 		text := "%s votes\n"
 		if !changed.Voter {
 			text = "%s listens, validates and limits, and does not vote\n"

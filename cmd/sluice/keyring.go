@@ -27,13 +27,8 @@ type keyringListCommand struct {
 
 // Run shows the keyring. It fails where a node does not go by it, so that a script need not read the text.
 func (c *keyringListCommand) Run(ctx context.Context, env environment) error {
-	client, ctx, cancel, err := c.begin(ctx, env, operatorPatience)
+	s, err := fetch[node.KeyringStatus](ctx, &c.adminFlags, env, getRequest("/v1/cluster/keyring", operatorPatience))
 	if err != nil {
-		return err
-	}
-	defer cancel()
-	var s node.KeyringStatus
-	if err := client.get(ctx, "/v1/cluster/keyring", nil, &s); err != nil {
 		return err
 	}
 	if err := c.print(env, s, func(w io.Writer) error { return writeKeyring(w, &s) }); err != nil {
@@ -72,16 +67,8 @@ func writeKeyring(w io.Writer, s *node.KeyringStatus) error {
 
 // changeKeyring makes one call and shows what came of it. A node that is down is told of and no failure: it gets the keys from the log.
 func (f *adminFlags) changeKeyring(ctx context.Context, env environment, step string, in any, did, was string) error {
-	client, ctx, cancel, err := f.begin(ctx, env, keyringPatience)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	var out node.KeyringChanged
-	if err := client.post(ctx, "/v1/cluster/keyring/"+step, in, &out); err != nil {
-		return err
-	}
-	return f.print(env, out, func(w io.Writer) error {
+	req := postRequest("/v1/cluster/keyring/"+step, in, keyringPatience)
+	return printAnswer(ctx, f, env, req, func(w io.Writer, out node.KeyringChanged) error {
 		text := did
 		if !out.Changed {
 			text = was

@@ -67,16 +67,7 @@ func (c *keyShowCommand) Run(ctx context.Context, env environment) error {
 	if err != nil {
 		return err
 	}
-	client, ctx, cancel, err := c.begin(ctx, env, operatorPatience)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	var key authapi.OperatorKey
-	if err := client.get(ctx, path, nil, &key); err != nil {
-		return err
-	}
-	return c.print(env, key, func(w io.Writer) error {
+	return printAnswer(ctx, &c.adminFlags, env, getRequest(path, operatorPatience), func(w io.Writer, key authapi.OperatorKey) error {
 		if err := writeKey(w, &key); err != nil {
 			return err
 		}
@@ -105,36 +96,20 @@ func (c *keyRevokeCommand) Run(ctx context.Context, env environment) error {
 	if err != nil {
 		return err
 	}
-	client, ctx, cancel, err := c.begin(ctx, env, operatorPatience)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	var key authapi.OperatorKey
-	if err := client.post(ctx, path, node.NoteRequest{Note: c.Note}, &key); err != nil {
-		return err
-	}
-	return c.print(env, key, func(w io.Writer) error {
+	req := postRequest(path, node.NoteRequest{Note: c.Note}, operatorPatience)
+	return printAnswer(ctx, &c.adminFlags, env, req, func(w io.Writer, key authapi.OperatorKey) error {
 		_, err := fmt.Fprintf(w, "%s of %s: revoked\n", key.ID, key.OrganizationID)
 		return err
 	})
 }
 
 func (c *keyRevokeCommand) revokeAll(ctx context.Context, env environment) error {
-	client, ctx, cancel, err := c.begin(ctx, env, manyKeysPatience)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	var done authapi.RevokedKeys
 	path, err := organizationPath(c.Organization, "/revoke-keys")
 	if err != nil {
 		return err
 	}
-	if err := client.post(ctx, path, node.NoteRequest{Note: c.Note}, &done); err != nil {
-		return err
-	}
-	return c.print(env, done, func(w io.Writer) error {
+	req := postRequest(path, node.NoteRequest{Note: c.Note}, manyKeysPatience)
+	return printAnswer(ctx, &c.adminFlags, env, req, func(w io.Writer, done authapi.RevokedKeys) error {
 		_, err := fmt.Fprintf(w, "%s: %d keys revoked\n", done.OrganizationID, done.Revoked)
 		return err
 	})

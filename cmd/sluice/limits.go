@@ -38,20 +38,6 @@ func (t *limitsTarget) query(env environment) (node.LimitsQuery, error) {
 	return node.LimitsQuery{Subject: subject, Policy: t.Policy, Route: t.Route}, nil
 }
 
-// ask sends the query to path.
-func (t *limitsTarget) ask(ctx context.Context, f *adminFlags, env environment, path string, out any) error {
-	query, err := t.query(env)
-	if err != nil {
-		return err
-	}
-	client, ctx, cancel, err := f.begin(ctx, env, operatorPatience)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	return client.post(ctx, path, query, out)
-}
-
 type limitsExplainCommand struct {
 	limitsTarget
 	adminFlags
@@ -59,11 +45,12 @@ type limitsExplainCommand struct {
 
 // Run prints the explanation.
 func (c *limitsExplainCommand) Run(ctx context.Context, env environment) error {
-	var out node.LimitsExplained
-	if err := c.ask(ctx, &c.adminFlags, env, "/v1/limits/explain", &out); err != nil {
+	query, err := c.query(env)
+	if err != nil {
 		return err
 	}
-	return c.print(env, out, func(w io.Writer) error { return writeExplained(w, &out) })
+	req := postRequest("/v1/limits/explain", query, operatorPatience)
+	return printAnswer(ctx, &c.adminFlags, env, req, func(w io.Writer, out node.LimitsExplained) error { return writeExplained(w, &out) })
 }
 
 type limitsResetCommand struct {
@@ -73,11 +60,12 @@ type limitsResetCommand struct {
 
 // Run resets and says what.
 func (c *limitsResetCommand) Run(ctx context.Context, env environment) error {
-	var out node.LimitsReset
-	if err := c.ask(ctx, &c.adminFlags, env, "/v1/limits/reset", &out); err != nil {
+	query, err := c.query(env)
+	if err != nil {
 		return err
 	}
-	return c.print(env, out, func(w io.Writer) error {
+	req := postRequest("/v1/limits/reset", query, operatorPatience)
+	return printAnswer(ctx, &c.adminFlags, env, req, func(w io.Writer, out node.LimitsReset) error {
 		writeSubject(w, out.Subject)
 		for _, b := range out.Reset {
 			fmt.Fprintf(w, "reset: %s, %s; bucket %s\n", policyName(b.Policy, b.Route), ruleText(b.Limit, b.WindowSeconds, b.Algorithm, b.Burst), b.Bucket)

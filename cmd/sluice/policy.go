@@ -29,20 +29,11 @@ type policyShowCommand struct {
 
 // Run prints the document alone to standard output, so that it can be changed and applied; what is to be said of it goes beside.
 func (c *policyShowCommand) Run(ctx context.Context, env environment) error {
-	client, ctx, cancel, err := c.begin(ctx, env, operatorPatience)
-	if err != nil {
-		return err
-	}
-	defer cancel()
 	path := "/v1/settings"
 	if c.Version != nil {
 		path = "/v1/settings/versions/" + strconv.FormatUint(*c.Version, 10)
 	}
-	var s node.Settings
-	if err := client.get(ctx, path, nil, &s); err != nil {
-		return err
-	}
-	return c.print(env, s, func(w io.Writer) error {
+	return printAnswer(ctx, &c.adminFlags, env, getRequest(path, operatorPatience), func(w io.Writer, s node.Settings) error {
 		fmt.Fprintln(env.stderr, versionText(s.SettingsVersion))
 		if s.Problem != "" {
 			fmt.Fprintf(env.stderr, "! the node goes by version %d: %s\n", s.Running, s.Problem)
@@ -98,16 +89,8 @@ func (c *policyDiffCommand) Run(ctx context.Context, env environment) error {
 	if err != nil {
 		return err
 	}
-	client, ctx, cancel, err := c.begin(ctx, env, operatorPatience)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	var plan node.SettingsPlan
-	if err := client.post(ctx, "/v1/settings/check", node.SettingsCheck{Text: &text, Source: source}, &plan); err != nil {
-		return err
-	}
-	return c.print(env, plan, func(w io.Writer) error {
+	req := postRequest("/v1/settings/check", node.SettingsCheck{Text: &text, Source: source}, operatorPatience)
+	return printAnswer(ctx, &c.adminFlags, env, req, func(w io.Writer, plan node.SettingsPlan) error {
 		writePlan(w, &plan)
 		return nil
 	})
@@ -248,16 +231,8 @@ type policyHistoryCommand struct {
 
 // Run lists the versions, the newest first.
 func (c *policyHistoryCommand) Run(ctx context.Context, env environment) error {
-	client, ctx, cancel, err := c.begin(ctx, env, operatorPatience)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	var list node.SettingsVersions
-	if err := client.get(ctx, "/v1/settings/versions", nil, &list); err != nil {
-		return err
-	}
-	return c.print(env, list, func(w io.Writer) error {
+	req := getRequest("/v1/settings/versions", operatorPatience)
+	return printAnswer(ctx, &c.adminFlags, env, req, func(w io.Writer, list node.SettingsVersions) error {
 		table := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 		fmt.Fprintln(table, "VERSION\tAPPLIED\tFROM\tBYTES\tRESTORES\tSHA256")
 		for _, v := range list.Data {

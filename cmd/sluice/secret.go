@@ -41,13 +41,8 @@ type secretStatusCommand struct {
 
 // Run prints how secrets at rest are sealed. It fails where something is wrong.
 func (c *secretStatusCommand) Run(ctx context.Context, env environment) error {
-	client, ctx, cancel, err := c.begin(ctx, env, 10*time.Second)
+	status, err := fetch[node.SecretsStatus](ctx, &c.adminFlags, env, getRequest("/v1/secrets", 10*time.Second))
 	if err != nil {
-		return err
-	}
-	defer cancel()
-	var status node.SecretsStatus
-	if err := client.get(ctx, "/v1/secrets", nil, &status); err != nil {
 		return err
 	}
 	if err := c.print(env, status, func(w io.Writer) error { return writeSecretsStatus(w, status) }); err != nil {
@@ -108,16 +103,8 @@ type secretRotateCommand struct {
 
 // Run makes the key of the node that is asked the one in use.
 func (c *secretRotateCommand) Run(ctx context.Context, env environment) error {
-	client, ctx, cancel, err := c.begin(ctx, env, 30*time.Second)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	var done node.RotatedSecrets
-	if err := client.post(ctx, "/v1/secrets/rotate", node.RotateSecrets{Force: c.Force}, &done); err != nil {
-		return err
-	}
-	return c.print(env, done, func(w io.Writer) error {
+	req := postRequest("/v1/secrets/rotate", node.RotateSecrets{Force: c.Force}, 30*time.Second)
+	return printAnswer(ctx, &c.adminFlags, env, req, func(w io.Writer, done node.RotatedSecrets) error {
 		_, err := fmt.Fprintf(w, "secrets are sealed under %s from now on; %s is needed until `sluice secret status` says that it is not\n", done.Key, done.Previous)
 		return err
 	})

@@ -27,13 +27,8 @@ func (c *sessionListCommand) Run(ctx context.Context, env environment) error {
 	if err != nil {
 		return err
 	}
-	client, ctx, cancel, err := c.begin(ctx, env, operatorPatience)
+	page, err := fetch[authapi.OperatorPage[authapi.OperatorSession]](ctx, &c.adminFlags, env, getRequest(path, operatorPatience))
 	if err != nil {
-		return err
-	}
-	defer cancel()
-	var page authapi.OperatorPage[authapi.OperatorSession]
-	if err := client.get(ctx, path, nil, &page); err != nil {
 		return err
 	}
 	return c.print(env, page.Data, func(w io.Writer) error {
@@ -55,12 +50,8 @@ func (c *sessionEndCommand) Run(ctx context.Context, env environment) error {
 	if strings.Trim(c.Session, ".") == "" {
 		return usagef("%q is no session", c.Session)
 	}
-	client, ctx, cancel, err := c.begin(ctx, env, operatorPatience)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	if err := client.post(ctx, "/v1/sessions/"+url.PathEscape(c.Session)+"/end", node.NoteRequest{Note: c.Note}, &struct{}{}); err != nil {
+	req := postRequest("/v1/sessions/"+url.PathEscape(c.Session)+"/end", node.NoteRequest{Note: c.Note}, operatorPatience)
+	if _, err := fetch[struct{}](ctx, &c.adminFlags, env, req); err != nil {
 		return err
 	}
 	return c.print(env, map[string]string{"id": c.Session}, func(w io.Writer) error {
