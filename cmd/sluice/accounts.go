@@ -23,15 +23,15 @@ const manyKeysPatience = 3 * time.Minute
 
 type userCommand struct {
 	List        userListCommand     `cmd:"" help:"List users, the oldest first."`
-	Show        userShowCommand     `cmd:"" help:"Show a user with its organizations."`
-	Disable     userDisableCommand  `cmd:"" help:"End a user's sessions, and refuse the user and the keys it made, until it is enabled."`
-	Enable      userEnableCommand   `cmd:"" help:"Let a disabled user in again; keys work again, sessions do not."`
+	Show        userShowCommand     `cmd:"" help:"Show a user and their organizations."`
+	Disable     userDisableCommand  `cmd:"" help:"End a user's sessions. Refuse the user and the keys they created until the user is enabled again."`
+	Enable      userEnableCommand   `cmd:"" help:"Enable a disabled user. Their keys work again; their old sessions do not."`
 	SetPassword userPasswordCommand `cmd:"" help:"Give a user a one-time password, and print it."`
 }
 
 type orgCommand struct {
 	List    orgListCommand `cmd:"" help:"List organizations, the oldest first."`
-	SetPlan orgPlanCommand `cmd:"" help:"Give an organization a plan of the configuration, or take it away."`
+	SetPlan orgPlanCommand `cmd:"" help:"Set or remove an organization's plan."`
 }
 
 // userArgument is who a command is about.
@@ -109,7 +109,7 @@ func textOf(text *string) string {
 
 type userDisableCommand struct {
 	userArgument
-	Note string `placeholder:"TEXT" help:"Why, for the audit log."`
+	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
 	adminFlags
 }
 
@@ -120,7 +120,7 @@ func (c *userDisableCommand) Run(ctx context.Context, env environment) error {
 
 type userEnableCommand struct {
 	userArgument
-	Note string `placeholder:"TEXT" help:"Why, for the audit log."`
+	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
 	adminFlags
 }
 
@@ -212,7 +212,7 @@ func organizationPath(id, call string) (string, error) {
 type orgPlanCommand struct {
 	Organization string `arg:"" help:"Id of the organization."`
 	Plan         string `arg:"" optional:"" help:"Name of a plan in the configuration."`
-	None         bool   `help:"Take the plan away: the layers' own limits hold."`
+	None         bool   `help:"Remove the plan, so that the layers' own limits apply."`
 	adminFlags
 }
 
@@ -246,14 +246,14 @@ func (c *clusterRotateCommand) Run(ctx context.Context, env environment) error {
 }
 
 type auditCommand struct {
-	Organization string `placeholder:"ID" help:"Of one organization; all, and what concerns none, unless given."`
+	Organization string `placeholder:"ID" help:"Only this organization's events (default: all events, including those without an organization)."`
 	Event        string `placeholder:"NAME" help:"One event, or a group of them like 'user.*'."`
 	Actor        string `placeholder:"ID" help:"Id of a user or a key."`
 	Subject      string `placeholder:"ID" help:"Id of what was changed or asked for."`
-	Request      string `placeholder:"ID" help:"Id of a request, as its answer has it. The last refused requests of each client are found, too, with those that a limit refused."`
+	Request      string `placeholder:"ID" help:"Request id, as shown in the answer. Also finds each client's last refused requests, including rate-limited ones."`
 	Result       string `placeholder:"RESULT" help:"success, failure or denied."`
-	Since        string `placeholder:"TIME" help:"RFC 3339, or how long ago: 10m, 3d. Inclusive."`
-	Until        string `placeholder:"TIME" help:"The same, exclusive."`
+	Since        string `placeholder:"TIME" help:"Start time, inclusive: RFC 3339, or an age such as 10m or 3d."`
+	Until        string `placeholder:"TIME" help:"End time, exclusive, in the same form as --since."`
 	listFlags
 }
 

@@ -24,13 +24,13 @@ const maxAdminAnswer = 64 << 20
 
 // adminFlags are those of every command that calls a node's admin listener. Commands embed them.
 type adminFlags struct {
-	Admin     string        `placeholder:"ADDR" help:"Admin listener of a node: host:port, https://host:port or unix:/path; 127.0.0.1:7102, unless given."`
-	AdminCA   string        `name:"admin-ca" placeholder:"FILE" help:"Certificates (PEM) that vouch for the listener's; implies https."`
-	AdminCert string        `placeholder:"FILE" help:"Certificate (PEM) to show to the listener, where it asks for one."`
-	AdminKey  string        `placeholder:"FILE" help:"Its key (PEM)."`
-	Config    string        `placeholder:"FILE" help:"A node's configuration, to take the address, the token and the listener's certificate from."`
-	Output    string        `enum:"text,json" default:"text" help:"text or json."`
-	Timeout   time.Duration `placeholder:"DURATION" help:"Of the whole command (100ms to 1h); 10s to 3m, by the command, unless given."`
+	Admin     string        `placeholder:"ADDR" help:"Admin listener of a node: host:port, https://host:port or unix:/path (default: 127.0.0.1:7102)."`
+	AdminCA   string        `name:"admin-ca" placeholder:"FILE" help:"CA certificates (PEM) for verifying the listener; implies https."`
+	AdminCert string        `placeholder:"FILE" help:"Client certificate (PEM), if the listener requires one."`
+	AdminKey  string        `placeholder:"FILE" help:"Private key (PEM) for --admin-cert."`
+	Config    string        `placeholder:"FILE" help:"Read the address, the token and the listener's certificate from this node configuration."`
+	Output    string        `enum:"text,json" default:"text" help:"Output format: text or json."`
+	Timeout   time.Duration `placeholder:"DURATION" help:"Timeout for the whole command (100ms to 1h). The default depends on the command: 10s to 1h."`
 }
 
 // adminClient calls one node's admin API.

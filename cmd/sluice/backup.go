@@ -22,16 +22,16 @@ const backupPatience = time.Hour
 
 type backupCommand struct {
 	Make   backupMakeCommand   `cmd:"" default:"withargs" help:"Write a backup of the cluster to FILE, or to standard output (-)."`
-	Verify backupVerifyCommand `cmd:"" help:"Check a backup whole, and say what it is and holds."`
-	Key    backupKeyCommand    `cmd:"" help:"Print a new key for backups, for a file of its own."`
+	Verify backupVerifyCommand `cmd:"" help:"Verify a whole backup and describe its contents."`
+	Key    backupKeyCommand    `cmd:"" help:"Print a new backup key, to be stored in a separate file."`
 }
 
 type backupMakeCommand struct {
-	File        string   `arg:"" optional:"" help:"Where to; - for standard output. A file that exists is not replaced."`
-	Out         string   `placeholder:"FILE" help:"The same, by name."`
-	KeyFile     []string `placeholder:"FILE" help:"Encrypt for the keys in it (age; public ones are enough), in place of the node's backup.key_file."`
-	Unencrypted bool     `help:"Do not encrypt, though the node has a backup.key_file."`
-	Stale       bool     `help:"Take what the node has, though no leader confirms that it is up to date."`
+	File        string   `arg:"" optional:"" help:"Output file; - for standard output. An existing file is not replaced."`
+	Out         string   `placeholder:"FILE" help:"Alternative to the file argument."`
+	KeyFile     []string `placeholder:"FILE" help:"Encrypt for the age keys in this file instead of the node's backup.key_file. Public keys are enough."`
+	Unencrypted bool     `help:"Do not encrypt, even if the node has a backup.key_file."`
+	Stale       bool     `help:"Back up the node's state even if no leader confirms that it is up to date."`
 	adminFlags
 }
 
@@ -168,8 +168,8 @@ func describe(h backup.Header) string {
 
 type backupVerifyCommand struct {
 	File    string   `arg:"" help:"The backup; - for standard input."`
-	KeyFile []string `placeholder:"FILE" help:"Its key, where it is encrypted. Without it the checksum alone is checked."`
-	Output  string   `enum:"text,json" default:"text" help:"text or json."`
+	KeyFile []string `placeholder:"FILE" help:"Key for an encrypted backup. Without the key, only the checksum is verified."`
+	Output  string   `enum:"text,json" default:"text" help:"Output format: text or json."`
 }
 
 // verified is what verify prints.

@@ -18,30 +18,30 @@ import (
 )
 
 type benchCommand struct {
-	Capacity benchCapacityCommand `cmd:"" help:"Find out how many requests a second a running cluster takes, and how many nodes more would need."`
-	Run      benchRunCommand      `cmd:"" help:"Find out how much a running cluster takes, and how long its answers take."`
+	Capacity benchCapacityCommand `cmd:"" help:"Measure how many requests a second a running cluster handles, and how many nodes a higher rate needs."`
+	Run      benchRunCommand      `cmd:"" help:"Measure the throughput and latency of a running cluster."`
 	Accuracy benchAccuracyCommand `cmd:"" help:"Find out whether a running cluster ever exceeds a limit, or wastes it."`
-	Floor    benchFloorCommand    `cmd:"" help:"Serve empty answers, for measurements to be compared with."`
-	Compare  benchCompareCommand  `cmd:"" help:"Compare two reports, and fail where the second is worse."`
+	Floor    benchFloorCommand    `cmd:"" help:"Serve empty answers, as a baseline for measurements."`
+	Compare  benchCompareCommand  `cmd:"" help:"Compare two reports, and fail if the second is worse."`
 }
 
 type benchAccuracyCommand struct {
 	benchTargetFlags
-	Limit        []int64       `placeholder:"3,10,100,1000" help:"Limits to try (1 to 1000000), each with keys of its own."`
-	Window       *int64        `placeholder:"${benchWindow}" help:"Window of the limits (1 to 3600)."`
-	Algorithm    string        `enum:"sliding_window,fixed_window,token_bucket" default:"sliding_window" help:"What the cluster has as limits.api_key.algorithm: sliding_window, fixed_window or token_bucket."`
-	Patterns     []string      `placeholder:"NAME" help:"Of ${benchPatterns}; all, unless given."`
-	Requests     int           `placeholder:"N" help:"Requests at once in a burst (1 to 200000); 1500 or half as many again as the limit, unless given."`
+	Limit        []int64       `placeholder:"3,10,100,1000" help:"Limits to try (1 to 1000000), each with separate keys."`
+	Window       *int64        `placeholder:"${benchWindow}" help:"Window of the limits, in seconds (1 to 3600)."`
+	Algorithm    string        `enum:"sliding_window,fixed_window,token_bucket" default:"sliding_window" help:"The cluster's limits.api_key.algorithm: sliding_window, fixed_window or token_bucket."`
+	Patterns     []string      `placeholder:"NAME" help:"Patterns to run: ${benchPatterns} (default: all)."`
+	Requests     int           `placeholder:"N" help:"Requests in a burst (1 to 200000; default: 1500 or 1.5 times the limit, whichever is more)."`
 	Concurrency  int           `default:"${benchConcurrency}" help:"Requests in flight (1 to 4096)."`
-	Duration     time.Duration `default:"${benchDuration}" help:"Of a sustained attack (1s to 10m)."`
-	After        time.Duration `default:"${benchAfter}" help:"How long a refused client goes on until unused limit counts as wasted (100ms to 1m)."`
-	Timeout      time.Duration `default:"${benchTimeout}" help:"Of one request (10ms to 1m)."`
-	ClockSkew    time.Duration `placeholder:"DURATION" default:"-1s" help:"How far the clocks of the nodes and of this program may differ; none on this machine and else 1s, unless given."`
-	Deadline     time.Duration `default:"1h" help:"Of the whole measurement."`
-	Key          string        `placeholder:"KEY" env:"BENCH_API_KEY" help:"An API key to measure, with the limit that it has, instead of new ones."`
-	Token        string        `placeholder:"JWT" env:"BENCH_TOKEN" help:"An access token to make the keys with, instead of a new account."`
-	Organization string        `placeholder:"ID" help:"Where the token makes keys; its own, unless given."`
-	Seed         uint64        `placeholder:"N" help:"Of what is random; chosen, unless given."`
+	Duration     time.Duration `default:"${benchDuration}" help:"Duration of a sustained attack (1s to 10m)."`
+	After        time.Duration `default:"${benchAfter}" help:"How long a refused client keeps trying before unused limit counts as wasted (100ms to 1m)."`
+	Timeout      time.Duration `default:"${benchTimeout}" help:"Timeout for one request (10ms to 1m)."`
+	ClockSkew    time.Duration `placeholder:"DURATION" default:"-1s" help:"How far the clocks of the nodes and of this program may differ (default: 0s on this machine, otherwise 1s)."`
+	Deadline     time.Duration `default:"1h" help:"Timeout for the whole measurement."`
+	Key          string        `placeholder:"KEY" env:"BENCH_API_KEY" help:"Measure this API key with its current limit, instead of creating keys."`
+	Token        string        `placeholder:"JWT" env:"BENCH_TOKEN" help:"Create the keys with this access token, instead of a new account."`
+	Organization string        `placeholder:"ID" help:"Organization to create the keys in (default: the token's)."`
+	Seed         uint64        `placeholder:"N" help:"Random seed (default: chosen automatically)."`
 	benchReportFlags
 }
 

@@ -10,11 +10,11 @@ import (
 
 type benchCapacityCommand struct {
 	benchLoadFlags
-	P99      time.Duration `name:"p99" default:"10ms" help:"What 99 of 100 requests may take at most."`
-	Need     float64       `placeholder:"N" help:"Say how many nodes take so many requests a second."`
-	Trials   int           `default:"5" help:"How often the highest rate is looked for (1 to 100)."`
-	Duration time.Duration `default:"2s" help:"Of each rate that is tried (1s to 1h); longer ones see rarer trouble."`
-	Warmup   time.Duration `default:"500ms" help:"Load before each of them that is not counted (0s to 10m)."`
+	P99      time.Duration `name:"p99" default:"10ms" help:"Highest acceptable 99th percentile of latency."`
+	Need     float64       `placeholder:"N" help:"Report how many nodes are needed for N requests a second."`
+	Trials   int           `default:"5" help:"Number of searches for the highest rate (1 to 100)."`
+	Duration time.Duration `default:"2s" help:"How long each rate is tried (1s to 1h). Longer runs catch rarer problems."`
+	Warmup   time.Duration `default:"500ms" help:"Unmeasured warm-up before each rate (0s to 10m)."`
 }
 
 // Run measures and prints what the cluster takes. It fails if that, or how many nodes are needed, is not known.

@@ -11,7 +11,7 @@ import (
 )
 
 type benchCompareCommand struct {
-	Results         []string `arg:"" placeholder:"FILE" help:"Two reports of bench run or of the peers, in JSON, the older one first; one with --baseline."`
+	Results         []string `arg:"" placeholder:"FILE" help:"Two JSON reports from bench run or bench/peers, the older one first. With --baseline, only one report."`
 	Baseline        string   `placeholder:"FILE" help:"A stored report to compare with, in place of the first."`
 	ThroughputBound float64  `default:"${benchThroughputBound}" help:"The lowest ratio of rates that passes (above 0, up to 1)."`
 	LatencyBound    float64  `default:"${benchLatencyBound}" help:"The highest ratio of latencies that passes (1 or above)."`

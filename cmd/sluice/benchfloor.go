@@ -13,7 +13,7 @@ import (
 )
 
 type benchFloorCommand struct {
-	Listen string `placeholder:"HOST:PORT" default:"127.0.0.1:8079" help:"Where to serve."`
+	Listen string `placeholder:"HOST:PORT" default:"127.0.0.1:8079" help:"Address to listen on."`
 }
 
 // Run serves until the end of ctx or a signal.

@@ -22,9 +22,9 @@ var benchDefaultTargets = []string{"http://127.0.0.1:8080", "http://127.0.0.1:80
 
 // benchTargetFlags say what is measured, and how its certificate is trusted.
 type benchTargetFlags struct {
-	Target   []string `placeholder:"URL" default:"${benchTargets}" help:"Base URL of a node, once for each, or of a load balancer (default: ${default}, those of sluice dev)."`
-	CA       string   `name:"ca" placeholder:"FILE" help:"Certificates (PEM) that vouch for the targets, in place of the system's."`
-	Insecure bool     `help:"Accept any certificate of the targets."`
+	Target   []string `placeholder:"URL" default:"${benchTargets}" help:"Base URL of a load balancer, or of a node; repeat for each node (default: ${default}, the nodes of sluice dev)."`
+	CA       string   `name:"ca" placeholder:"FILE" help:"CA certificates (PEM) for verifying the targets, instead of the system's."`
+	Insecure bool     `help:"Accept any certificate from the targets."`
 }
 
 func (f *benchTargetFlags) trust() (t bench.Trust, err error) {
@@ -95,34 +95,34 @@ func (f *benchReportFlags) write(stdout io.Writer, files *benchFiles, report ben
 // benchLoadFlags are those of all commands that send a load.
 type benchLoadFlags struct {
 	benchTargetFlags
-	Scenario     string        `default:"verify-key" help:"Of ${benchScenarios}, mixed."`
+	Scenario     string        `default:"verify-key" help:"One of ${benchScenarios}, mixed."`
 	Mix          []string      `placeholder:"SCENARIO=WEIGHT" help:"Parts of a mixed load."`
-	Concurrency  int           `default:"${benchConnections}" help:"Requests in flight at most, each with connections of its own (1 to 4096); a search for the highest rate adds more when it needs them."`
-	Users        *int          `placeholder:"${benchUsers}" help:"Accounts whose tokens and passwords are used (1 to 1000)."`
-	Keys         *int          `placeholder:"${benchKeys}" help:"API keys, and keys that are checked (1 to 10000000)."`
-	Addresses    int           `placeholder:"N" help:"Client addresses, told in X-Forwarded-For, which only a trusted proxy may; unless given, ${benchAddresses} for requests without a credential and else this machine's own."`
-	Distribution string        `enum:"uniform,zipf" default:"uniform" help:"Of keys, users and addresses over requests: uniform or zipf."`
+	Concurrency  int           `default:"${benchConnections}" help:"Maximum requests in flight, on separate connections (1 to 4096). A search for the highest rate adds more as needed."`
+	Users        *int          `placeholder:"${benchUsers}" help:"Number of accounts whose tokens and passwords are used (1 to 1000)."`
+	Keys         *int          `placeholder:"${benchKeys}" help:"Number of API keys, and of keys for the check API (1 to 10000000)."`
+	Addresses    int           `placeholder:"N" help:"Number of client addresses to send in X-Forwarded-For; this machine must be a trusted proxy (default: ${benchAddresses} for requests without a credential, otherwise this machine's address)."`
+	Distribution string        `enum:"uniform,zipf" default:"uniform" help:"Distribution of keys, users and addresses over requests: uniform or zipf."`
 	Zipf         *float64      `placeholder:"${benchZipf}" help:"Exponent of zipf (above 1, up to 10)."`
-	Limit        *int64        `placeholder:"1000000" help:"Limit of each key that is made, and of checks (1 to 1000000)."`
+	Limit        *int64        `placeholder:"1000000" help:"Limit of each new key, and of checks (1 to 1000000)."`
 	Window       *int64        `placeholder:"1" help:"Window of these limits, in seconds (1 to 3600)."`
-	Path         string        `placeholder:"${benchPath}" help:"What the gateway scenario asks for."`
-	Timeout      time.Duration `default:"${benchTimeout}" help:"Of one request (10ms to 1m)."`
-	Deadline     time.Duration `default:"4h" help:"Of the whole measurement (1s to 24h)."`
+	Path         string        `placeholder:"${benchPath}" help:"Path that the gateway scenario requests."`
+	Timeout      time.Duration `default:"${benchTimeout}" help:"Timeout for one request (10ms to 1m)."`
+	Deadline     time.Duration `default:"4h" help:"Timeout for the whole measurement (1s to 24h)."`
 	Key          []string      `placeholder:"KEY" env:"BENCH_API_KEY" help:"API keys to use instead of new ones."`
 	Token        string        `placeholder:"JWT" env:"BENCH_TOKEN" help:"An access token to use, and to make keys with, instead of new accounts."`
-	Organization string        `placeholder:"ID" help:"Where the token makes keys; its own, unless given."`
-	Seed         uint64        `placeholder:"N" help:"Of what is random; chosen, unless given."`
-	ClusterSize  int           `placeholder:"N" help:"Nodes of the cluster; those that --admin knows, unless given."`
+	Organization string        `placeholder:"ID" help:"Organization to create the keys in (default: the token's)."`
+	Seed         uint64        `placeholder:"N" help:"Random seed (default: chosen automatically)."`
+	ClusterSize  int           `placeholder:"N" help:"Number of nodes in the cluster (default: as reported by --admin)."`
 	benchAdminFlags
 	benchReportFlags
 }
 
 // benchAdminFlags are the nodes' admin listeners.
 type benchAdminFlags struct {
-	Admin     []string `placeholder:"ADDR" help:"Admin listener of a node, once for each, to learn the cluster's size and the nodes' CPU time: host:port, https://host:port or unix:/path. A token comes from SLUICE_ADMIN__TOKEN."`
-	AdminCA   string   `name:"admin-ca" placeholder:"FILE" help:"Certificates (PEM) that vouch for the listeners'; implies https."`
-	AdminCert string   `placeholder:"FILE" help:"Certificate (PEM) to show to the listeners, where they ask for one."`
-	AdminKey  string   `placeholder:"FILE" help:"Its key (PEM)."`
+	Admin     []string `placeholder:"ADDR" help:"Admin listener of a node: host:port, https://host:port or unix:/path; repeat for each node. Used to read the cluster's size and the nodes' CPU time. The token comes from SLUICE_ADMIN__TOKEN."`
+	AdminCA   string   `name:"admin-ca" placeholder:"FILE" help:"CA certificates (PEM) for verifying the listeners; implies https."`
+	AdminCert string   `placeholder:"FILE" help:"Client certificate (PEM), if the listeners require one."`
+	AdminKey  string   `placeholder:"FILE" help:"Private key (PEM) for --admin-cert."`
 }
 
 // read is what a GET of path answers.

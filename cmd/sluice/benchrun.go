@@ -13,15 +13,15 @@ import (
 
 type benchRunCommand struct {
 	benchLoadFlags
-	Rate      []float64     `placeholder:"N" help:"Requests a second whatever the answers do, one step after the other; without it, as fast as answers come."`
-	FindMax   bool          `help:"Look for the highest rate whose p99 stays under --p99, from --rate on if it is given."`
-	P99       time.Duration `name:"p99" placeholder:"DURATION" help:"Fail if the p99 is above this. With --find-max its bound; 10ms, unless given."`
+	Rate      []float64     `placeholder:"N" help:"Requests a second, sent without waiting for answers; each rate is one step (default: as fast as answers arrive)."`
+	FindMax   bool          `help:"Look for the highest rate whose p99 stays under --p99, starting at --rate if given."`
+	P99       time.Duration `name:"p99" placeholder:"DURATION" help:"Fail if the p99 is above this. With --find-max, the bound for the search (default there: 10ms)."`
 	Beside    string        `placeholder:"SCENARIO=N" help:"Measure each step alone and then beside a closed loop of N connections of another scenario."`
-	BesideP99 time.Duration `name:"beside-p99" placeholder:"DURATION" help:"Fail where the p99 beside it is above this and above twice the p99 alone."`
-	Duration  time.Duration `default:"${benchStep}" help:"Of each step (1s to 1h)."`
-	Warmup    time.Duration `default:"${benchWarmup}" help:"Load before each step that is not counted (0s to 10m)."`
+	BesideP99 time.Duration `name:"beside-p99" placeholder:"DURATION" help:"Fail if the p99 with --beside is above this and above twice the p99 alone."`
+	Duration  time.Duration `default:"${benchStep}" help:"Duration of each step (1s to 1h)."`
+	Warmup    time.Duration `default:"${benchWarmup}" help:"Unmeasured warm-up before each step (0s to 10m)."`
 	Rounds    int           `default:"1" help:"How often all steps, or the search of --find-max, are repeated (1 to 100); compare needs three or more."`
-	Fsync     string        `placeholder:"TEXT" help:"Whether the target syncs its disks, for the report, where it is not Sluice."`
+	Fsync     string        `placeholder:"TEXT" help:"For the report, if the target is not Sluice: whether it syncs its disks."`
 }
 
 // benchP99 is the bound of a search, unless one is given.

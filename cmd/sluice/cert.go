@@ -12,13 +12,13 @@ import (
 )
 
 type certCommand struct {
-	New certNewCommand `cmd:"" help:"Make an authority, or a node's certificate."`
-	ID  certIDCommand  `cmd:"" name:"id" help:"Print the id of a node, for its certificate; make it where the node has not started yet."`
+	New certNewCommand `cmd:"" help:"Create a certificate authority or a node's certificate."`
+	ID  certIDCommand  `cmd:"" name:"id" help:"Print a node's id, for its certificate. If the node has never started, create the id."`
 }
 
 type certNewCommand struct {
-	CA   certNewCACommand   `cmd:"" name:"ca" help:"Make an authority for the certificates of a cluster's nodes: peer-ca.crt and peer-ca.key."`
-	Node certNewNodeCommand `cmd:"" help:"Make a node's certificate: peer.crt and peer.key."`
+	CA   certNewCACommand   `cmd:"" name:"ca" help:"Create a certificate authority for a cluster's nodes: peer-ca.crt and peer-ca.key."`
+	Node certNewNodeCommand `cmd:"" help:"Create a node's certificate: peer.crt and peer.key."`
 }
 
 // Names of the files. They are never replaced: what a node, or a whole cluster, goes by must not be lost to a second thought.
@@ -42,8 +42,8 @@ func lifetime(days int) (time.Duration, error) {
 
 type certNewCACommand struct {
 	Cluster string `required:"" placeholder:"NAME" help:"The cluster's name, for people to tell authorities apart."`
-	Out     string `default:"." placeholder:"DIR" help:"Where the two files go."`
-	Days    int    `default:"3650" help:"How long it is good (1 to 18250)."`
+	Out     string `default:"." placeholder:"DIR" help:"Directory for the two files."`
+	Days    int    `default:"3650" help:"Days until the certificate expires (1 to 18250)."`
 }
 
 // Run makes the two files.
@@ -66,14 +66,14 @@ func (c *certNewCACommand) Run(env environment) error {
 }
 
 type certNewNodeCommand struct {
-	CA      string `default:"." placeholder:"DIR" help:"Where the authority's peer-ca.crt and peer-ca.key are."`
-	CACert  string `placeholder:"FILE" help:"The authority's certificate, where it has another name."`
-	CAKey   string `placeholder:"FILE" help:"The authority's key, where it has another name."`
-	Config  string `placeholder:"FILE" help:"The node's configuration, on its machine: names its cluster and the directory with its id."`
+	CA      string `default:"." placeholder:"DIR" help:"Directory with the authority's peer-ca.crt and peer-ca.key."`
+	CACert  string `placeholder:"FILE" help:"The authority's certificate, if its file has a different name."`
+	CAKey   string `placeholder:"FILE" help:"The authority's key, if its file has a different name."`
+	Config  string `placeholder:"FILE" help:"The node's configuration, for the cluster's name and the directory with the node's id. Use it on the node's machine."`
 	Cluster string `placeholder:"NAME" help:"The cluster's name, in place of --config."`
 	NodeID  string `placeholder:"ID" help:"The node's id, as 'sluice cert id' prints it, in place of --config."`
-	Out     string `default:"." placeholder:"DIR" help:"Where the two files go."`
-	Days    int    `default:"365" help:"How long it is good (1 to 18250), and no longer than the authority."`
+	Out     string `default:"." placeholder:"DIR" help:"Directory for the two files."`
+	Days    int    `default:"365" help:"Days until the certificate expires (1 to 18250). It never outlives the authority."`
 }
 
 // Run makes the two files.

@@ -15,16 +15,16 @@ import (
 )
 
 type clusterCommand struct {
-	Status           clusterStatusCommand   `cmd:"" help:"Show the nodes, who leads, and what is wrong."`
+	Status           clusterStatusCommand   `cmd:"" help:"Show the nodes, the leader and any problems."`
 	Add              clusterAddCommand      `cmd:"" help:"Print what a new node's configuration needs to join."`
-	Remove           clusterRemoveCommand   `cmd:"" help:"Let a node leave for good, handing over what it holds; remove a dead one."`
-	Promote          clusterPromoteCommand  `cmd:"" help:"Let a node vote that only listens."`
-	Demote           clusterDemoteCommand   `cmd:"" help:"Take a node's vote; it goes on validating and limiting."`
-	Recover          clusterRecoverCommand  `cmd:"" help:"Make a cluster of one stopped node, where the majority is lost for good."`
+	Remove           clusterRemoveCommand   `cmd:"" help:"Remove a node permanently. A running node first hands over its shares."`
+	Promote          clusterPromoteCommand  `cmd:"" help:"Make a non-voting node a voter."`
+	Demote           clusterDemoteCommand   `cmd:"" help:"Make a node a non-voter. It still validates credentials and enforces limits."`
+	Recover          clusterRecoverCommand  `cmd:"" help:"Rebuild the cluster from one stopped node if the majority is permanently lost."`
 	TransferLeader   clusterTransferCommand `cmd:"" name:"transfer-leader" help:"Hand the leadership to another node."`
-	Contents         clusterContentsCommand `cmd:"" help:"Count what the cluster holds, with a hash to compare with a backup's."`
-	RotateSigningKey clusterRotateCommand   `cmd:"" help:"Make a new key, which signs tokens from a minute and a half on; those of the old one verify until they end."`
-	Keyring          keyringCommand         `cmd:"" help:"Look after the keys that packets between nodes are sealed with."`
+	Contents         clusterContentsCommand `cmd:"" help:"Count the cluster's records, and print a hash to compare with a backup's."`
+	RotateSigningKey clusterRotateCommand   `cmd:"" help:"Create a key that starts signing tokens in 90 seconds. Existing tokens stay valid until they expire."`
+	Keyring          keyringCommand         `cmd:"" help:"Manage the keys that encrypt packets between nodes."`
 }
 
 type clusterStatusCommand struct {
@@ -121,7 +121,7 @@ func yesNo(b bool) string {
 }
 
 type clusterAddCommand struct {
-	NonVoter bool `help:"One that validates and limits and has no vote."`
+	NonVoter bool `help:"Add a node that validates credentials and enforces limits, but does not vote."`
 	adminFlags
 }
 
@@ -175,8 +175,8 @@ func (c *clusterAddCommand) Run(ctx context.Context, env environment) error {
 }
 
 type clusterRemoveCommand struct {
-	Node  string `arg:"" help:"Its id, or its name where no other has it."`
-	Force bool   `help:"Remove it though the rest loses its majority, or though it does not hand over what it holds."`
+	Node  string `arg:"" help:"The node's id, or its name if that is unique."`
+	Force bool   `help:"Remove the node even if the others lose their majority, or if it does not hand over its shares."`
 	adminFlags
 }
 
@@ -194,7 +194,7 @@ func (c *clusterRemoveCommand) Run(ctx context.Context, env environment) error {
 }
 
 type clusterTransferCommand struct {
-	Node string `arg:"" optional:"" help:"Who is to lead, by id or name; the most advanced of the others, unless given."`
+	Node string `arg:"" optional:"" help:"Id or name of the new leader (default: the most up-to-date of the other nodes)."`
 	adminFlags
 }
 

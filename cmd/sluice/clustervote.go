@@ -10,8 +10,8 @@ import (
 )
 
 type clusterPromoteCommand struct {
-	Node  string `arg:"" help:"Its id, or its name where no other has it."`
-	Force bool   `help:"Let it vote before it has answered for membership.stabilization_time."`
+	Node  string `arg:"" help:"The node's id, or its name if that is unique."`
+	Force bool   `help:"Promote the node without waiting for membership.stabilization_time."`
 	adminFlags
 }
 
@@ -21,8 +21,8 @@ func (c *clusterPromoteCommand) Run(ctx context.Context, env environment) error 
 }
 
 type clusterDemoteCommand struct {
-	Node  string `arg:"" help:"Its id, or its name where no other has it."`
-	Force bool   `help:"Though fewer than membership.min_voters are left, or the rest has no majority that answers."`
+	Node  string `arg:"" help:"The node's id, or its name if that is unique."`
+	Force bool   `help:"Demote the node even if fewer than membership.min_voters remain, or no reachable majority remains."`
 	adminFlags
 }
 

@@ -25,7 +25,7 @@ func (c *configCheckCommand) Run(env environment) error {
 }
 
 type configShowCommand struct {
-	Config string `placeholder:"FILE" help:"The node's configuration; without it the defaults and the environment's overrides."`
+	Config string `placeholder:"FILE" help:"The node's configuration. Without it, show the defaults and the environment's overrides."`
 }
 
 func (c *configShowCommand) Run(env environment) error {

@@ -24,9 +24,9 @@ const (
 
 // devCommand keeps nil for what was not given, since a directory that is started again knows its own values.
 type devCommand struct {
-	Nodes *int   `placeholder:"3" help:"How many nodes (1 to 9). A DIR that is started again has its own number."`
-	Port  *int   `placeholder:"8080" help:"Node i serves clients on 127.0.0.1, this port plus i-1; peers are 10 above, gossip 20, operators 30, the echo upstream 40. A DIR that is started again has its own."`
-	Dir   string `placeholder:"DIR" help:"Where configuration, data, logs and pid files are kept; a temporary one that is removed at the end, unless given."`
+	Nodes *int   `placeholder:"3" help:"Number of nodes (1 to 9). An existing DIR keeps its number."`
+	Port  *int   `placeholder:"8080" help:"Node i serves clients on 127.0.0.1 at this port plus i-1. Add 10 for peers, 20 for gossip, 30 for operators and 40 for the echo upstream. An existing DIR remembers its ports."`
+	Dir   string `placeholder:"DIR" help:"Directory for configuration, data, logs and pid files (default: a temporary one, removed on exit)."`
 }
 
 // perNode are settings that no environment variable can give to several nodes at once.

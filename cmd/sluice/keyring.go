@@ -13,9 +13,9 @@ import (
 
 type keyringCommand struct {
 	List    keyringListCommand    `cmd:"" help:"Show the keys by their fingerprints, and how many nodes have each."`
-	Install keyringInstallCommand `cmd:"" help:"Add a key, made by the node unless one is given, that packets are opened with from then on."`
-	Use     keyringUseCommand     `cmd:"" help:"Seal packets with a key that every node has."`
-	Remove  keyringRemoveCommand  `cmd:"" help:"Take a key away that no node seals with any more."`
+	Install keyringInstallCommand `cmd:"" help:"Add a key for decrypting packets. The node generates the key unless you provide one."`
+	Use     keyringUseCommand     `cmd:"" help:"Encrypt packets with a key that every node has."`
+	Remove  keyringRemoveCommand  `cmd:"" help:"Remove a key that no node encrypts with any more."`
 }
 
 // keyringPatience is for a change, which waits for all nodes.
@@ -79,7 +79,7 @@ func (f *adminFlags) changeKeyring(ctx context.Context, env environment, step st
 }
 
 type keyringInstallCommand struct {
-	KeyFile string `placeholder:"FILE" help:"A key of your own, as 'sluice secret new' prints it; '-' is standard input."`
+	KeyFile string `placeholder:"FILE" help:"File with your own key, as 'sluice secret new' prints it; '-' is standard input."`
 	adminFlags
 }
 
@@ -113,7 +113,7 @@ func readKeyFile(path string, env environment) (string, error) {
 
 // keyArgument is a key's fingerprint.
 type keyArgument struct {
-	Key string `arg:"" help:"Its fingerprint, as 'list' shows it."`
+	Key string `arg:"" help:"The key's fingerprint, as 'list' shows it."`
 }
 
 func (k *keyArgument) check() error {

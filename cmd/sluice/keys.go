@@ -16,11 +16,11 @@ import (
 type keyCommand struct {
 	List   keyListCommand   `cmd:"" help:"List API keys, by organization and age."`
 	Show   keyShowCommand   `cmd:"" help:"Show an API key with its organization and its last use."`
-	Revoke keyRevokeCommand `cmd:"" help:"Revoke an API key, and with it the keys that it made, or all keys of an organization."`
+	Revoke keyRevokeCommand `cmd:"" help:"Revoke an API key and the keys it created, or all keys of an organization."`
 }
 
 type keyListCommand struct {
-	Organization string `placeholder:"ID" help:"Of one organization."`
+	Organization string `placeholder:"ID" help:"Only this organization's keys."`
 	listFlags
 }
 
@@ -57,7 +57,7 @@ func keyPath(env environment, name, call string) (string, error) {
 }
 
 type keyShowCommand struct {
-	Key string `arg:"" help:"Id of the key (key_…). A key itself is hashed here and never sent; '-' reads it from standard input."`
+	Key string `arg:"" help:"Id of the key (key_…). If you give the key itself, it is hashed locally and never sent. '-' reads the argument from standard input."`
 	adminFlags
 }
 
@@ -78,9 +78,9 @@ func (c *keyShowCommand) Run(ctx context.Context, env environment) error {
 }
 
 type keyRevokeCommand struct {
-	Key          string `arg:"" optional:"" help:"Id of the key (key_…). A key itself is hashed here and never sent; '-' reads it from standard input."`
+	Key          string `arg:"" optional:"" help:"Id of the key (key_…). If you give the key itself, it is hashed locally and never sent. '-' reads the argument from standard input."`
 	Organization string `placeholder:"ID" help:"Revoke all keys of this organization instead."`
-	Note         string `placeholder:"TEXT" help:"Why, for the audit log."`
+	Note         string `placeholder:"TEXT" help:"Reason, for the audit log."`
 	adminFlags
 }
 

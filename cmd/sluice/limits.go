@@ -15,14 +15,14 @@ import (
 
 type limitsCommand struct {
 	Explain limitsExplainCommand `cmd:"" help:"Show who holds which share of a limit, what each node spent, why the last request was refused, and when the next one passes."`
-	Reset   limitsResetCommand   `cmd:"" help:"Let a limit count from nothing, on every node."`
+	Reset   limitsResetCommand   `cmd:"" help:"Set a limit's counters back to zero on every node."`
 }
 
 // limitsTarget is whom a command is about.
 type limitsTarget struct {
-	Subject string `arg:"" help:"Id of a key, user or organization (key_…, usr_…, org_…), a user name or e-mail address, an address, or a bucket's name. An API key itself is hashed here and never sent; '-' reads the subject from standard input."`
-	Policy  string `placeholder:"NAME" help:"This policy alone."`
-	Route   string `placeholder:"NAME" help:"Of policies that count by route, this route's part alone."`
+	Subject string `arg:"" help:"Id of a key, user or organization (key_…, usr_…, org_…), a user name or e-mail address, an IP address, or a bucket's name. If you give an API key itself, it is hashed locally and never sent. '-' reads the subject from standard input."`
+	Policy  string `placeholder:"NAME" help:"Only this policy."`
+	Route   string `placeholder:"NAME" help:"Only this route, for policies that count by route."`
 }
 
 // query says it to a node. A key's secret stays here.

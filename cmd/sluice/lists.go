@@ -19,7 +19,7 @@ const (
 
 // listFlags are those of commands that print a list.
 type listFlags struct {
-	Limit int `default:"100" help:"How many (1 to 100000)."`
+	Limit int `default:"100" help:"Maximum number of entries (1 to 100000)."`
 	adminFlags
 }
 

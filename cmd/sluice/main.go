@@ -52,39 +52,39 @@ type environment struct {
 }
 
 type commandLine struct {
-	Dev        devCommand        `cmd:"" help:"Run a cluster on this machine, one process a node."`
+	Dev        devCommand        `cmd:"" help:"Run a cluster on this machine, one process per node."`
 	Node       nodeCommand       `cmd:"" help:"Run one node in the foreground."`
 	Config     configCommand     `cmd:"" help:"Check or show a configuration."`
-	Cluster    clusterCommand    `cmd:"" help:"Look after a running cluster."`
-	Limits     limitsCommand     `cmd:"" help:"Explain or reset what limits count."`
+	Cluster    clusterCommand    `cmd:"" help:"Manage a running cluster."`
+	Limits     limitsCommand     `cmd:"" help:"Explain or reset the counters of rate limits."`
 	Policy     policyCommand     `cmd:"" help:"Change limits, plans, policies, routes, scopes and redirect targets of a running cluster."`
-	User       userCommand       `cmd:"" help:"Look after users."`
-	Org        orgCommand        `cmd:"" help:"Look after organizations."`
+	User       userCommand       `cmd:"" help:"Manage users."`
+	Org        orgCommand        `cmd:"" help:"Manage organizations."`
 	Key        keyCommand        `cmd:"" help:"List, show and revoke API keys."`
 	Session    sessionCommand    `cmd:"" help:"List and end sessions."`
-	Audit      auditCommand      `cmd:"" help:"Print the audit log, of all organizations and of none."`
+	Audit      auditCommand      `cmd:"" help:"Print the audit log of all organizations, including events without an organization."`
 	Backup     backupCommand     `cmd:"" help:"Back up the cluster, or check a backup."`
-	Restore    restoreCommand    `cmd:"" help:"Give a cluster what a backup holds."`
-	Export     exportCommand     `cmd:"" help:"Write users, organizations, members and keys as lines of JSON, without a secret."`
-	Import     importCommand     `cmd:"" help:"Take users and keys from lines of JSON, with their hashes."`
-	Completion completionCommand `cmd:"" help:"Print a script for the shell that completes commands and flags."`
+	Restore    restoreCommand    `cmd:"" help:"Restore a backup into a cluster."`
+	Export     exportCommand     `cmd:"" help:"Export users, organizations, members and keys as JSON lines, without secrets."`
+	Import     importCommand     `cmd:"" help:"Import users and keys, with their hashes, from JSON lines."`
+	Completion completionCommand `cmd:"" help:"Print a shell completion script."`
 	Bench      benchCommand      `cmd:"" help:"Measure a running cluster."`
-	Cert       certCommand       `cmd:"" help:"Make certificates for the traffic between nodes."`
-	Secret     secretCommand     `cmd:"" help:"Make secrets, and rotate the key that secrets at rest are sealed under."`
+	Cert       certCommand       `cmd:"" help:"Create certificates for the traffic between nodes."`
+	Secret     secretCommand     `cmd:"" help:"Create secrets, and rotate the key that encrypts secrets at rest."`
 	Version    versionCommand    `cmd:"" help:"Print the version."`
 	HashWorker hashWorkerCommand `cmd:"" hidden:"" help:"Hash passwords for a node."`
 }
 
 type configCommand struct {
-	Check configCheckCommand `cmd:"" help:"Tell every mistake with its line."`
+	Check configCheckCommand `cmd:"" help:"Report every mistake with its line."`
 	Show  configShowCommand  `cmd:"" help:"Print the effective values, secrets masked."`
 }
 
 type secretCommand struct {
 	New     secretNewCommand     `cmd:"" help:"Print a new secret, for secrets.cluster_file or secrets.key_file."`
-	Convert secretConvertCommand `cmd:"" help:"Print the secret that earlier versions took a file with quotes or other text around a secret for."`
-	Status  secretStatusCommand  `cmd:"" help:"Show which key secrets at rest are sealed under, who holds which, and which can be taken out."`
-	Rotate  secretRotateCommand  `cmd:"" help:"Seal secrets at rest under the key that secrets.key_file names now."`
+	Convert secretConvertCommand `cmd:"" help:"Print the secret that earlier versions derived from a file with quotes or other text around the secret."`
+	Status  secretStatusCommand  `cmd:"" help:"Show which key encrypts secrets at rest, which keys each node has, and which can be removed."`
+	Rotate  secretRotateCommand  `cmd:"" help:"Re-encrypt secrets at rest with the key that is now in secrets.key_file."`
 }
 
 // usageError is a mistake of the command line that the parser cannot see.

@@ -16,8 +16,8 @@ import (
 )
 
 type nodeCommand struct {
-	Config     string `required:"" placeholder:"FILE" help:"The node's configuration; enough to start it again."`
-	WithParent bool   `hidden:"" help:"End at once when standard input ends. The process that started the node holds it open."`
+	Config     string `required:"" placeholder:"FILE" help:"The node's configuration. A restart needs no other flag."`
+	WithParent bool   `hidden:"" help:"Exit at once when standard input ends. The process that started the node holds it open."`
 }
 
 // Run serves until SIGTERM or SIGINT, then drains. A second signal a second or more later ends the process at once.

@@ -17,13 +17,13 @@ import (
 type policyCommand struct {
 	Show     policyShowCommand     `cmd:"" help:"Print the settings that were applied to the running cluster."`
 	Diff     policyDiffCommand     `cmd:"" help:"Check a file and say what applying it would change."`
-	Apply    policyApplyCommand    `cmd:"" help:"Make a file the settings of the running cluster: limits, plans, policies, routes, scopes, redirect targets."`
+	Apply    policyApplyCommand    `cmd:"" help:"Apply a file of settings to the running cluster: limits, plans, policies, routes, scopes, redirect targets."`
 	History  policyHistoryCommand  `cmd:"" help:"List the versions that are kept."`
-	Rollback policyRollbackCommand `cmd:"" help:"Bring the settings of an earlier version back, as a new version."`
+	Rollback policyRollbackCommand `cmd:"" help:"Restore the settings of an earlier version, as a new version."`
 }
 
 type policyShowCommand struct {
-	Version *uint64 `placeholder:"NUMBER" help:"This version in place of the newest."`
+	Version *uint64 `placeholder:"NUMBER" help:"Show this version instead of the newest."`
 	adminFlags
 }
 
@@ -60,7 +60,7 @@ func versionText(v node.SettingsVersion) string {
 
 // policyFile is a document of settings.
 type policyFile struct {
-	File string `arg:"" help:"TOML with the sections that are to be set, as in a node's configuration; '-' is standard input."`
+	File string `arg:"" help:"TOML file with the sections to set, as in a node's configuration; '-' is standard input."`
 }
 
 // maxPolicyFile bounds what is read. It is more than any settings may have, which the node refuses.
@@ -116,7 +116,7 @@ func writePlan(w io.Writer, p *node.SettingsPlan) {
 
 // confirmation is how a command that changes something finds out whether it may.
 type confirmation struct {
-	Yes bool `short:"y" help:"Do not ask."`
+	Yes bool `short:"y" help:"Do not ask for confirmation."`
 }
 
 // errNotConfirmed: the operator said no.
@@ -168,7 +168,7 @@ func (c *policyApplyCommand) Run(ctx context.Context, env environment) error {
 }
 
 type policyRollbackCommand struct {
-	Version uint64 `arg:"" help:"Whose settings come back; 0: none, each node goes by its own configuration."`
+	Version uint64 `arg:"" help:"The version to restore. With 0, each node uses its own configuration."`
 	confirmation
 	adminFlags
 }

@@ -12,10 +12,10 @@ import (
 )
 
 type clusterRecoverCommand struct {
-	Config    string `required:"" placeholder:"FILE" help:"The configuration of the one node that goes on, which is stopped."`
-	Yes       bool   `help:"Do it. Without it, it is only shown what would be done."`
-	DeadSince string `placeholder:"TIME" help:"Since when no other node has run (RFC 3339, or how long ago: 10m, 3d); until just now, unless given."`
-	Output    string `enum:"text,json" default:"text" help:"text or json."`
+	Config    string `required:"" placeholder:"FILE" help:"Configuration of the one surviving node. The node must be stopped."`
+	Yes       bool   `help:"Perform the recovery. Without this flag, only show what would happen."`
+	DeadSince string `placeholder:"TIME" help:"The last time that any other node ran: RFC 3339, or an age such as 10m or 3d (default: now)."`
+	Output    string `enum:"text,json" default:"text" help:"Output format: text or json."`
 }
 
 // Run works on the node's directory, not by way of a running node: there is no majority that could decide anything.

@@ -17,11 +17,11 @@ import (
 
 type restoreCommand struct {
 	File           string   `arg:"" optional:"" help:"The backup."`
-	From           string   `placeholder:"FILE" help:"The same, by name."`
-	KeyFile        []string `placeholder:"FILE" help:"Its key, where it is encrypted."`
-	Force          bool     `help:"Replace the accounts of a cluster that has some; needs --yes-replace."`
+	From           string   `placeholder:"FILE" help:"Alternative to the file argument."`
+	KeyFile        []string `placeholder:"FILE" help:"Key for an encrypted backup."`
+	Force          bool     `help:"Replace the cluster's existing accounts; requires --yes-replace."`
 	YesReplace     string   `placeholder:"CLUSTERID" help:"The id of the cluster whose accounts are to be replaced, as sluice cluster status shows it."`
-	RevokeSessions bool     `help:"End all sessions of the backup: everybody signs in again."`
+	RevokeSessions bool     `help:"End all sessions in the backup, so that every user must sign in again."`
 	adminFlags
 }
 

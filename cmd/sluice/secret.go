@@ -13,7 +13,7 @@ import (
 )
 
 type secretConvertCommand struct {
-	File string `arg:"" help:"The file, byte for byte as the cluster was formed with it; '-' is standard input."`
+	File string `arg:"" help:"The exact file that the cluster was formed with; '-' is standard input."`
 }
 
 // Run prints a secret, which the caller has already.
@@ -97,7 +97,7 @@ func writeSealing(w io.Writer, s *node.SecretsStatus) {
 }
 
 type secretRotateCommand struct {
-	Force bool `help:"Go on though nodes do not answer; without the key they cannot start again."`
+	Force bool `help:"Continue even if some nodes do not answer. They cannot restart without the key."`
 	adminFlags
 }
 

@@ -41,7 +41,7 @@ func (c *sessionListCommand) Run(ctx context.Context, env environment) error {
 
 type sessionEndCommand struct {
 	Session string `arg:"" help:"Id of the session (ses_…)."`
-	Note    string `placeholder:"TEXT" help:"Why, for the audit log."`
+	Note    string `placeholder:"TEXT" help:"Reason, for the audit log."`
 	adminFlags
 }
 

@@ -29,7 +29,7 @@ const (
 )
 
 type exportCommand struct {
-	File string `arg:"" optional:"" default:"-" help:"Where to; standard output (-), unless given. A file that exists is not replaced."`
+	File string `arg:"" optional:"" default:"-" help:"Output file (default: -, standard output). An existing file is not replaced."`
 	adminFlags
 }
 
@@ -75,8 +75,8 @@ func (c *exportCommand) Run(ctx context.Context, env environment) (err error) {
 }
 
 type importCommand struct {
-	File   string `arg:"" help:"Lines of JSON, users before the keys that they own; - for standard input."`
-	DryRun bool   `help:"Change nothing: say what would be added, and which lines are not as they should be."`
+	File   string `arg:"" help:"File of JSON lines, with users before the keys they own; - for standard input."`
+	DryRun bool   `help:"Change nothing. Report what would be added and which lines are invalid."`
 	adminFlags
 }
 
