@@ -2,82 +2,86 @@ package raftfsm
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"sluice/raftfsm/state"
 )
 
-// batch collects the changes of consecutive log entries over one read transaction. The entry at work writes to cmd; done
-// holds the finished entries' changes. So a refused command leaves nothing, and a batch that grows too large for one
-// Badger transaction is cut between entries, never inside one.
+// Batch collects the changes of consecutive log entries on top of one moment of a store. It never writes to the store.
 //
-// A storage error sticks in err and makes everything after it a no-op, so that the rules read without error handling;
-// whoever drives the batch looks at err before anything is kept.
-type batch struct {
-	txn *badger.Txn // read only
-	// seen are records that txn was asked for: entries of one batch ask for the same organization, caller and chain of
-	// the audit again and again. What was not there is not kept.
+// The current entry's changes are kept apart from those of the finished entries. So a refused command leaves nothing behind, and
+// a batch that outgrows one transaction can be cut between two entries.
+type Batch struct {
+	reader   Reader
+	requests *requestQueue
+	// seen caches the records that reader has found. Under load, entries ask for the same few callers and organizations.
 	seen map[string][]byte
-	done map[string][]byte
-	cmd  map[string][]byte // nil value: deleted
-	size int               // estimate of done, as Badger counts
-	err  error
+	// err is the first storage error. All later reads find nothing, so the rules need no error handling. Apply returns it.
+	err error
 
-	at        applied // of the entry at work
-	raise     bool    // the entry at work may narrow what a credential can do
-	announce  bool    // the entry at work changed horizon, rosters, resets, nodes, settings, level or the keyring of gossip
-	rename    bool    // the entry at work changed resets
-	settle    bool    // the entry at work changed the settings or the level
-	rekey     bool    // the entry at work changed the keyring of gossip
-	raised    bool    // the same of finished entries
-	announced bool
-	renamed   bool
-	settled   bool
-	rekeyed   bool
+	// The finished entries.
+	done        map[string][]byte // a nil value deletes the key
+	size        int
+	doneEffects Effects
+
+	// The current entry.
+	at      applied
+	cmd     map[string][]byte // a nil value deletes the key
+	effects Effects
 }
 
-// maxSeen bounds batch.seen; commands that read many records read each once.
+// Effects is a set of bits. It tells the store's owner what to refresh after a commit.
+type Effects uint8
+
+const (
+	// ChangedAccess means that a credential may have gained or lost rights, so the epoch must rise.
+	ChangedAccess Effects = 1 << iota
+	// ChangedCluster means that the horizon, the rosters, the nodes or the secrets key changed. It also comes with each bit below.
+	ChangedCluster
+	// ChangedResets means that the generations of buckets changed.
+	ChangedResets
+	// ChangedSettings means that the settings or the level changed.
+	ChangedSettings
+	// ChangedKeyring means that the gossip keyring changed.
+	ChangedKeyring
+)
+
+// maxSeen bounds Batch.seen; commands that read many records read each once.
 const maxSeen = 256
 
-func newBatch(db *badger.DB, at applied) *batch {
-	return &batch{
-		txn:  db.NewTransaction(false),
-		seen: make(map[string][]byte),
-		done: make(map[string][]byte),
-		cmd:  make(map[string][]byte),
-		at:   at,
-	}
+// NewBatch returns an empty batch on top of r. All batches of one store share requests.
+func NewBatch(r Reader, requests *requestQueue) *Batch {
+	b := &Batch{requests: requests, cmd: make(map[string][]byte)}
+	b.Restart(r)
+	return b
 }
 
-// newBatchFrom takes over the changes of the entry at work; the caller gives it a transaction.
-func newBatchFrom(b *batch) *batch {
-	next := &batch{
-		seen: make(map[string][]byte), done: make(map[string][]byte), cmd: b.cmd, at: b.at,
-		raise: b.raise, announce: b.announce, rename: b.rename, settle: b.settle, rekey: b.rekey,
-	}
-	b.cmd = nil
-	return next
+// Restart forgets the finished entries after the caller has committed them. r must see that commit.
+// The current entry's changes stay: they were made on top of the finished ones.
+func (b *Batch) Restart(r Reader) {
+	b.reader, b.seen = r, make(map[string][]byte)
+	b.done, b.size, b.doneEffects = make(map[string][]byte), 0, 0
 }
 
-func (b *batch) discard() {
-	if b.txn != nil {
-		b.txn.Discard()
-	}
-}
+// Changes returns the changes of the finished entries by key. A nil value deletes the key. The caller must not change the map.
+func (b *Batch) Changes() map[string][]byte { return b.done }
 
-func (b *batch) fail(err error) {
+// Size returns an estimate of the bytes that Changes takes in a transaction.
+func (b *Batch) Size() int { return b.size }
+
+// Effects returns the effects of the finished entries.
+func (b *Batch) Effects() Effects { return b.doneEffects }
+
+func (b *Batch) fail(err error) {
 	if b.err == nil {
 		b.err = err
 	}
 }
 
 // get returns nil where the key is missing. The value must not be changed.
-func (b *batch) get(key []byte) []byte {
+func (b *Batch) get(key []byte) []byte {
 	if b.err != nil {
 		return nil
 	}
@@ -90,7 +94,7 @@ func (b *batch) get(key []byte) []byte {
 	if value, ok := b.seen[string(key)]; ok {
 		return value
 	}
-	value, err := read(b.txn, key)
+	value, err := b.reader.Get(key)
 	if err != nil {
 		b.fail(err)
 	}
@@ -100,40 +104,20 @@ func (b *batch) get(key []byte) []byte {
 	return value
 }
 
-// read returns a copy of the value, or nil where the key is missing. Values are never empty but for index entries,
-// which are read as a non-nil empty slice.
-func read(txn *badger.Txn, key []byte) ([]byte, error) {
-	item, err := txn.Get(key)
-	if errors.Is(err, badger.ErrKeyNotFound) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read state: %w", err)
-	}
-	value, err := item.ValueCopy(nil)
-	if err != nil {
-		return nil, fmt.Errorf("read state: %w", err)
-	}
-	if value == nil {
-		value = []byte{}
-	}
-	return value, nil
-}
-
-func (b *batch) has(key []byte) bool { return b.get(key) != nil }
+func (b *Batch) has(key []byte) bool { return b.get(key) != nil }
 
 // put takes ownership of value.
-func (b *batch) put(key, value []byte) {
+func (b *Batch) put(key, value []byte) {
 	if value == nil {
 		value = []byte{}
 	}
 	b.cmd[string(key)] = value
 }
 
-func (b *batch) delete(key []byte) { b.cmd[string(key)] = nil }
+func (b *Batch) delete(key []byte) { b.cmd[string(key)] = nil }
 
 // store writes an entity.
-func (b *batch) store(key []byte, entity any) {
+func (b *Batch) store(key []byte, entity any) {
 	value, err := state.Marshal(entity)
 	if err != nil {
 		b.fail(fmt.Errorf("encode state: %w", err))
@@ -143,7 +127,7 @@ func (b *batch) store(key []byte, entity any) {
 }
 
 // load reads an entity; nil where it is missing.
-func load[T any](b *batch, key []byte) *T {
+func load[T any](b *Batch, key []byte) *T {
 	value := b.get(key)
 	if value == nil {
 		return nil
@@ -156,10 +140,10 @@ func load[T any](b *batch, key []byte) *T {
 	return entity
 }
 
-type record struct{ key, value []byte }
+type pair struct{ key, value []byte }
 
 // scan returns up to limit records that begin with prefix and are at or after from, in key order.
-func (b *batch) scan(prefix, from []byte, limit int) []record {
+func (b *Batch) scan(prefix, from []byte, limit int) []pair {
 	if b.err != nil || limit <= 0 {
 		return nil
 	}
@@ -173,38 +157,28 @@ func (b *batch) scan(prefix, from []byte, limit int) []record {
 	}
 	changed := slices.Sorted(maps.Keys(overlay))
 
-	options := badger.DefaultIteratorOptions
-	options.Prefix = prefix
-	options.PrefetchSize = min(limit, 100)
-	iterator := b.txn.NewIterator(options)
-	defer iterator.Close()
-	if bytes.Compare(from, prefix) < 0 {
-		from = prefix
-	}
-	iterator.Seek(from)
-	var records []record
-	for len(records) < limit {
-		switch {
-		case iterator.Valid() && (len(changed) == 0 || string(iterator.Item().Key()) < changed[0]):
-			value, err := iterator.Item().ValueCopy(nil)
-			if err != nil {
-				b.fail(fmt.Errorf("read state: %w", err))
-				return nil
-			}
-			records = append(records, record{iterator.Item().KeyCopy(nil), value})
-			iterator.Next()
-		case len(changed) > 0:
-			key := changed[0]
-			changed = changed[1:]
-			if iterator.Valid() && string(iterator.Item().Key()) == key {
-				iterator.Next()
-			}
-			if value := overlay[key]; value != nil {
-				records = append(records, record{[]byte(key), value})
-			}
-		default:
-			return records
+	var records []pair
+	takeChanged := func() {
+		if value := overlay[changed[0]]; value != nil {
+			records = append(records, pair{[]byte(changed[0]), value})
 		}
+		changed = changed[1:]
+	}
+	err := b.reader.Ascend(prefix, from, func(key, value []byte) (bool, error) {
+		for len(records) < limit && len(changed) > 0 && changed[0] <= string(key) {
+			takeChanged()
+		}
+		if _, replaced := overlay[string(key)]; !replaced && len(records) < limit {
+			records = append(records, pair{bytes.Clone(key), bytes.Clone(value)})
+		}
+		return len(records) < limit, nil
+	})
+	if err != nil {
+		b.fail(fmt.Errorf("read state: %w", err))
+		return nil
+	}
+	for len(records) < limit && len(changed) > 0 {
+		takeChanged()
 	}
 	return records
 }
@@ -212,16 +186,17 @@ func (b *batch) scan(prefix, from []byte, limit int) []record {
 // entrySize is what Badger counts for one change: key, value, two meta bytes, the key's timestamp, and slack.
 func entrySize(key string, value []byte) int { return len(key) + len(value) + 24 }
 
-// cmdSize is the size and number of the changes of the entry at work.
-func (b *batch) cmdSize() (size, count int) {
+// Fits reports whether the finished entries and the current one together stay within maxSize bytes and maxCount changes.
+func (b *Batch) Fits(maxSize, maxCount int) bool {
+	size := b.size
 	for key, value := range b.cmd {
 		size += entrySize(key, value)
 	}
-	return size, len(b.cmd)
+	return size <= maxSize && len(b.done)+len(b.cmd) <= maxCount
 }
 
-// keep makes the changes of the entry at work part of the batch.
-func (b *batch) keep() {
+// Keep finishes the current entry: its changes become part of Changes.
+func (b *Batch) Keep() {
 	for key, value := range b.cmd {
 		if old, ok := b.done[key]; ok {
 			b.size -= entrySize(key, old)
@@ -230,41 +205,12 @@ func (b *batch) keep() {
 		b.done[key] = value
 	}
 	clear(b.cmd)
-	b.raised = b.raised || b.raise
-	b.announced = b.announced || b.announce
-	b.renamed = b.renamed || b.rename
-	b.settled = b.settled || b.settle
-	b.rekeyed = b.rekeyed || b.rekey
-	b.raise, b.announce, b.rename, b.settle, b.rekey = false, false, false, false, false
+	b.doneEffects |= b.effects
+	b.effects = 0
 }
 
 // drop forgets the changes of the entry at work.
-func (b *batch) drop() {
+func (b *Batch) drop() {
 	clear(b.cmd)
-	b.raise, b.announce, b.rename, b.settle, b.rekey = false, false, false, false, false
-}
-
-// commit writes the finished entries' changes and the applied record in one transaction.
-func (b *batch) commit(db *badger.DB, at applied) error {
-	txn := db.NewTransaction(true)
-	defer txn.Discard()
-	// In key order: Badger does not care, but the same bytes in the same order make runs comparable.
-	for _, key := range slices.Sorted(maps.Keys(b.done)) {
-		var err error
-		if value := b.done[key]; value != nil {
-			err = txn.Set([]byte(key), value)
-		} else {
-			err = txn.Delete([]byte(key))
-		}
-		if err != nil {
-			return fmt.Errorf("write state: %w", err)
-		}
-	}
-	if err := txn.Set(keyApplied, at.encode()); err != nil {
-		return fmt.Errorf("write state: %w", err)
-	}
-	if err := txn.Commit(); err != nil {
-		return fmt.Errorf("commit state: %w", err)
-	}
-	return nil
+	b.effects = 0
 }

@@ -237,27 +237,29 @@ func (m *Moment) Empty() bool {
 }
 
 // Users calls fn for every user, by id, deleted ones too, until it returns an error.
-func (m *Moment) Users(fn func(*state.User) error) error { return eachOf(m.txn, prefixUser, fn) }
+func (m *Moment) Users(fn func(*state.User) error) error {
+	return eachOf(stored{m.txn}, prefixUser, fn)
+}
 
 // Organizations calls fn for every organization, by id, deleted ones too, until it returns an error.
 func (m *Moment) Organizations(fn func(*state.Organization) error) error {
-	return eachOf(m.txn, prefixOrg, fn)
+	return eachOf(stored{m.txn}, prefixOrg, fn)
 }
 
 // Members calls fn for every membership, by organization, until it returns an error.
 func (m *Moment) Members(fn func(*state.Membership) error) error {
-	return eachOf(m.txn, prefixMember, fn)
+	return eachOf(stored{m.txn}, prefixMember, fn)
 }
 
 // Keys calls fn for every key as its makers leave it, by id, revoked ones too, until it returns an error. LastUsedAt is not filled in.
 func (m *Moment) Keys(fn func(*state.APIKey) error) error {
 	const most = 1024
 	known := make(map[string]state.Lineage)
-	return eachOf(m.txn, prefixKey, func(key *state.APIKey) error {
+	return eachOf(stored{m.txn}, prefixKey, func(key *state.APIKey) error {
 		makers, ok := known[key.CreatedBy]
 		if !ok {
 			var err error
-			if makers, err = readLineage(m.txn, key.CreatedBy); err != nil {
+			if makers, err = readLineage(stored{m.txn}, key.CreatedBy); err != nil {
 				return err
 			}
 			if len(known) == most {
@@ -268,24 +270,4 @@ func (m *Moment) Keys(fn func(*state.APIKey) error) error {
 		makers.Bind(key)
 		return fn(key)
 	})
-}
-
-// eachOf decodes all records of a kind.
-func eachOf[T any](txn *badger.Txn, kind byte, fn func(*T) error) error {
-	options := badger.DefaultIteratorOptions
-	options.PrefetchValues = false // as in eachRecord
-	options.Prefix = []byte{kind}
-	iterator := txn.NewIterator(options)
-	defer iterator.Close()
-	for iterator.Rewind(); iterator.Valid(); iterator.Next() {
-		entity := new(T)
-		err := iterator.Item().Value(func(value []byte) error { return state.Unmarshal(value, entity) })
-		if err != nil {
-			return fmt.Errorf("decode state: kind %q: %w", kind, err)
-		}
-		if err := fn(entity); err != nil {
-			return err
-		}
-	}
-	return nil
 }

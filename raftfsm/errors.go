@@ -10,6 +10,4 @@ var (
 	// ErrSnapshot: the bytes are not a snapshot that this version reads (truncated, garbled, another format or another
 	// cluster's). The state is untouched.
 	ErrSnapshot = errors.New("unusable snapshot")
-	// ErrSchema: the database was written by a version with another layout.
-	ErrSchema = errors.New("unknown schema version")
 )

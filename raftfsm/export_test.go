@@ -40,9 +40,9 @@ func (f *FSM) Abandon() {
 
 // Identities counts the records of identities, and of users' lists of them.
 func (f *FSM) Identities() (identities, listed int, err error) {
-	err = f.View().read(func(txn *badger.Txn) error {
+	err = f.current.Load().db.View(func(txn *badger.Txn) error {
 		for prefix, count := range map[byte]*int{prefixIdentity: &identities, prefixUserIdentity: &listed} {
-			if err := each(txn, []byte{prefix}, []byte{prefix}, func(string) (bool, error) { *count++; return true, nil }); err != nil {
+			if err := (stored{txn}).Ascend([]byte{prefix}, nil, func(_, _ []byte) (bool, error) { *count++; return true, nil }); err != nil {
 				return err
 			}
 		}
@@ -140,8 +140,8 @@ func StoreLimiter(t testing.TB, f *FSM, l state.LimiterState, index uint64) {
 // LimiterRecord is the record that holds the rosters.
 func LimiterRecord(t testing.TB, f *FSM) (value []byte) {
 	t.Helper()
-	err := f.View().read(func(txn *badger.Txn) (err error) {
-		value, err = read(txn, keyLimiter)
+	err := f.current.Load().db.View(func(txn *badger.Txn) (err error) {
+		value, err = stored{txn}.Get(keyLimiter)
 		return err
 	})
 	if err != nil {

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"sluice/raftfsm/state"
 )
 
@@ -79,13 +77,13 @@ func (t *factTable[T]) put(hash, epoch uint64, id factID, value T) {
 
 // organization finds one by id, without its name, which changes without raising the epoch; ok is false where there is no
 // record.
-func (f *facts) organization(txn *badger.Txn, epoch uint64, id string, org *state.Organization) (ok bool, err error) {
+func (f *facts) organization(r Reader, epoch uint64, id string, org *state.Organization) (ok bool, err error) {
 	hash := f.hash(factID{id})
 	if known, ok := f.orgs.get(hash, epoch, factID{id}); ok {
 		*org = *known
 		return true, nil
 	}
-	if ok, err := findInto(txn, key1(prefixOrg, id), org); err != nil || !ok {
+	if ok, err := r.Decode(key1(prefixOrg, id), org); err != nil || !ok {
 		return false, err
 	}
 	org.Name = ""
@@ -94,12 +92,12 @@ func (f *facts) organization(txn *badger.Txn, epoch uint64, id string, org *stat
 }
 
 // lineage is what holds for the keys of a maker. The value is shared.
-func (f *facts) lineage(txn *badger.Txn, epoch uint64, maker string) (*state.Lineage, error) {
+func (f *facts) lineage(r Reader, epoch uint64, maker string) (*state.Lineage, error) {
 	hash := f.hash(factID{maker})
 	if known, ok := f.makers.get(hash, epoch, factID{maker}); ok {
 		return known, nil
 	}
-	makers, err := readLineage(txn, maker)
+	makers, err := readLineage(r, maker)
 	if err != nil {
 		return nil, err
 	}
@@ -107,17 +105,9 @@ func (f *facts) lineage(txn *badger.Txn, epoch uint64, maker string) (*state.Lin
 	return &makers, nil
 }
 
-func readLineage(txn *badger.Txn, maker string) (state.Lineage, error) {
-	var failure error
-	makers := state.LineageOf(maker,
-		func(id string) *state.User { return loadOr[state.User](txn, key1(prefixUser, id), &failure) },
-		func(id string) *state.APIKey { return loadOr[state.APIKey](txn, key1(prefixKey, id), &failure) })
-	return makers, failure
-}
-
 // bind leaves of a key what its makers leave it, as of an epoch from before the key was read.
-func (f *facts) bind(txn *badger.Txn, epoch uint64, key *state.APIKey) error {
-	makers, err := f.lineage(txn, epoch, key.CreatedBy)
+func (f *facts) bind(r Reader, epoch uint64, key *state.APIKey) error {
+	makers, err := f.lineage(r, epoch, key.CreatedBy)
 	if err == nil {
 		makers.Bind(key)
 	}
@@ -125,13 +115,13 @@ func (f *facts) bind(txn *badger.Txn, epoch uint64, key *state.APIKey) error {
 }
 
 // user says whether a user is there and neither disabled nor deleted, and which organization is the user's own.
-func (f *facts) user(txn *badger.Txn, epoch uint64, id string) (userFact, error) {
+func (f *facts) user(r Reader, epoch uint64, id string) (userFact, error) {
 	hash := f.hash(factID{id})
 	if known, ok := f.users.get(hash, epoch, factID{id}); ok {
 		return *known, nil
 	}
 	var u state.User
-	if ok, err := findInto(txn, key1(prefixUser, id), &u); err != nil || !ok {
+	if ok, err := r.Decode(key1(prefixUser, id), &u); err != nil || !ok {
 		return userFact{}, err
 	}
 	known := userFact{u.DisabledAt == 0 && u.DeletedAt == 0, strings.Clone(u.PersonalOrg)}
@@ -140,14 +130,14 @@ func (f *facts) user(txn *badger.Txn, epoch uint64, id string) (userFact, error)
 }
 
 // role is a user's role in an organization, "" where the user is no member.
-func (f *facts) role(txn *badger.Txn, epoch uint64, organizationID, userID string) (string, error) {
+func (f *facts) role(r Reader, epoch uint64, organizationID, userID string) (string, error) {
 	id := factID{userID, organizationID}
 	hash := f.hash(id)
 	if known, ok := f.roles.get(hash, epoch, id); ok {
 		return *known, nil
 	}
 	var m state.Membership
-	if ok, err := findInto(txn, key2(prefixMember, organizationID, userID), &m); err != nil || !ok {
+	if ok, err := r.Decode(key2(prefixMember, organizationID, userID), &m); err != nil || !ok {
 		return "", err
 	}
 	f.roles.put(hash, epoch, factID{m.UserID, m.OrganizationID}, m.Role) // all of it is one text

@@ -9,6 +9,12 @@ import (
 // schemaVersion is the layout below. Another layout takes the next number, and a migration.
 const schemaVersion = 1
 
+// hashSize is the length of every hash in a key or a record, in bytes.
+const hashSize = sha256.Size
+
+// maxIdentities is how many identities one user can have. The rules depend on it, so it cannot change within a level.
+const maxIdentities = 100
+
 // The first byte of every key in the database. They are on disk and in snapshots: never change or reuse one.
 const (
 	prefixMeta           = 'm' // m<name>: applied index, term and time; schema version; where the log's time fell last
@@ -130,4 +136,15 @@ func decodeApplied(data []byte) (applied, bool) {
 		term:  binary.BigEndian.Uint64(data[8:]),
 		time:  int64(binary.BigEndian.Uint64(data[16:])),
 	}, true
+}
+
+// requestKey returns the key of the result of a request id.
+func requestKey(id [16]byte) []byte { return key1(prefixRequest, string(id[:])) }
+
+// identityKey returns the key of an identity.
+func identityKey(provider, subject string) []byte { return key2(prefixIdentity, provider, subject) }
+
+// userIdentityKey returns the key that lists an identity among its user's.
+func userIdentityKey(user, provider, subject string) []byte {
+	return key2(prefixUserIdentity, user, string(identityKey(provider, subject)[1:]))
 }

@@ -5,7 +5,7 @@ import "encoding/binary"
 // logTime is the log's time at an entry that was proposed at a time. From level 3 on it is that time, whatever was there before: the leader
 // puts the cluster's time into each entry, so a wrong one is over with the next. Before, it was the greatest that any proposer
 // ever had.
-func logTime(b *batch, proposedAt int64) int64 {
+func logTime(b *Batch, proposedAt int64) int64 {
 	if proposedAt <= 0 || proposedAt < b.at.time && b.level() < 3 {
 		return b.at.time
 	}
@@ -16,14 +16,14 @@ func logTime(b *batch, proposedAt int64) int64 {
 const fallNoted = 60 * 1000
 
 // noteFall records that the log's time was ahead before the entry at work: what has a later time from before this entry is no younger than it.
-func noteFall(b *batch, before int64) {
+func noteFall(b *Batch, before int64) {
 	if before-b.at.time >= fallNoted {
 		b.put(keyFall, appendTime(binary.BigEndian.AppendUint64(nil, b.at.index), b.at.time))
 	}
 }
 
 // recordedAt is the log's time at an earlier entry, which has at for it: corrected, if the log's time was ahead then.
-func recordedAt(b *batch, index uint64, at int64) int64 {
+func recordedAt(b *Batch, index uint64, at int64) int64 {
 	if at <= b.at.time {
 		return at
 	}

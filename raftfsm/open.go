@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -55,7 +54,7 @@ type FSM struct {
 	settings atomic.Pointer[[]state.Settings]
 	level    atomic.Uint64
 	keyring  atomic.Pointer[state.GossipKeyring]
-	facts    *facts
+	view     *View
 	waiting  waiters
 	closed   chan struct{}
 	closing  sync.Once
@@ -95,7 +94,8 @@ func Open(config Config) (*FSM, error) {
 	if config.step == nil {
 		config.step = func(string) error { return nil }
 	}
-	f := &FSM{config: config, logger: config.Logger, closed: make(chan struct{}), subscribers: make(map[uint64]func()), facts: newFacts()}
+	f := &FSM{config: config, logger: config.Logger, closed: make(chan struct{}), subscribers: make(map[uint64]func())}
+	f.view = NewView(viewed{f})
 	if f.config.Fatal == nil {
 		f.config.Fatal = func(err error) {
 			f.logger.Error("replicated state failed, ending the process", "error", err)
@@ -194,14 +194,15 @@ func (f *FSM) adopt(h *handle) error {
 	var level uint64
 	var keyring *state.GossipKeyring
 	err := h.db.View(func(txn *badger.Txn) error {
-		schema, err := read(txn, keySchema)
+		r := stored{txn}
+		schema, err := r.Get(keySchema)
 		if err != nil {
 			return err
 		}
 		if len(schema) != 2 || binary.BigEndian.Uint16(schema) != schemaVersion {
 			return fmt.Errorf("%w: %x, this one reads %d", ErrSchema, schema, schemaVersion)
 		}
-		value, err := read(txn, keyApplied)
+		value, err := r.Get(keyApplied)
 		if err != nil {
 			return err
 		}
@@ -211,30 +212,28 @@ func (f *FSM) adopt(h *handle) error {
 				return fmt.Errorf("applied index is garbled: %x", value)
 			}
 		}
-		if limiter, err = readLimiter(txn); err != nil {
+		if limiter, err = readLimiter(r); err != nil {
 			return err
 		}
-		if nodes, err = readNodes(txn); err != nil {
+		if nodes, err = allOf[state.NodeInfo](r, prefixNode); err != nil {
 			return err
 		}
-		if resets, err = readResets(txn); err != nil {
+		if resets, err = allOf[state.Reset](r, prefixReset); err != nil {
 			return err
 		}
-		if settings, err = readSettings(txn); err != nil {
+		if settings, err = allOf[state.Settings](r, prefixSettings); err != nil {
 			return err
 		}
-		if level, err = readLevel(txn); err != nil {
+		if level, err = readLevel(r); err != nil {
 			return err
 		}
-		if keyring, err = readGossipKeyring(txn); err != nil {
+		if keyring, err = readGossipKeyring(r); err != nil {
 			return err
 		}
-		prefix := []byte{prefixKeyUse}
-		err = each(txn, prefix, prefix, func(string) (bool, error) {
+		return r.Ascend([]byte{prefixKeyUse}, nil, func(_, _ []byte) (bool, error) {
 			h.touched.Store(true)
 			return false, nil
 		})
-		return err
 	})
 	if err != nil {
 		return err
@@ -379,57 +378,5 @@ func (f *FSM) WaitApplied(ctx context.Context, index uint64) error {
 		return context.Cause(ctx)
 	case <-f.closed:
 		return ErrClosed
-	}
-}
-
-// Limiter is the horizon and the rosters as of the last applied entry. Wait-free; the slices belong to the caller.
-func (f *FSM) Limiter() state.LimiterState {
-	l := *f.limiter.Load()
-	l.Rosters = slices.Clone(l.Rosters)
-	for i := range l.Rosters {
-		l.Rosters[i].Nodes = slices.Clone(l.Rosters[i].Nodes)
-	}
-	l.Leaves = slices.Clone(l.Leaves)
-	for i := range l.Leaves {
-		l.Leaves[i].List = slices.Clone(l.Leaves[i].List)
-	}
-	return l
-}
-
-// Resets lists the generations of buckets as of the last applied entry, by the buckets' names. Wait-free; what is
-// returned is shared and must not be changed. Read after Limiter, it is of the same index or a later one: a node that goes by
-// a horizon must know every handing back before it in the log.
-func (f *FSM) Resets() []state.Reset { return *f.resets.Load() }
-
-// Subscribe has fn called after an applied entry, or a restore, changed the horizon, the rosters, the resets, the nodes,
-// the settings or the keyring of gossip; look at Limiter, Resets, Nodes, Settings and GossipKeyring for what is so now. fn is called from Raft's goroutine and must not block. cancel ends
-// it; a call at work may still end after cancel has returned.
-func (f *FSM) Subscribe(fn func()) (cancel func()) {
-	f.subscribersMu.Lock()
-	defer f.subscribersMu.Unlock()
-	id := f.nextSubscriber
-	f.nextSubscriber++
-	f.subscribers[id] = fn
-	return func() {
-		f.subscribersMu.Lock()
-		defer f.subscribersMu.Unlock()
-		delete(f.subscribers, id)
-	}
-}
-
-func (f *FSM) announce() {
-	f.subscribersMu.Lock()
-	ids := make([]uint64, 0, len(f.subscribers))
-	for id := range f.subscribers {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	calls := make([]func(), 0, len(ids))
-	for _, id := range ids {
-		calls = append(calls, f.subscribers[id])
-	}
-	f.subscribersMu.Unlock()
-	for _, call := range calls {
-		call()
 	}
 }

@@ -51,7 +51,7 @@ func (x *planIndex) may(id string) bool {
 // fill adds what a transaction sees that is no newer than the first commit that the index follows. It stops early where going says so.
 func (x *planIndex) fill(txn *badger.Txn, going func() bool) error {
 	n := 0
-	err := eachOf(txn, prefixOrg, func(org *state.Organization) error {
+	err := eachOf(stored{txn}, prefixOrg, func(org *state.Organization) error {
 		if n++; n%1024 == 0 && !going() {
 			return ErrClosed
 		}
@@ -62,22 +62,4 @@ func (x *planIndex) fill(txn *badger.Txn, going func() bool) error {
 		x.complete.Store(true)
 	}
 	return err
-}
-
-// PlannedOrganizations lists those organizations of a user that have a plan, by id. It reads no others.
-func (v *View) PlannedOrganizations(userID string) (orgs []state.Organization, err error) {
-	prefix := key2(prefixUserMember, userID, "")
-	err = v.readMoment(func(h *handle, txn *badger.Txn) error {
-		return each(txn, prefix, prefix, func(id string) (bool, error) {
-			if !h.plans.may(id) {
-				return true, nil
-			}
-			org, err := find[state.Organization](txn, key1(prefixOrg, id))
-			if err == nil && org != nil && org.Plan != "" && org.DeletedAt == 0 {
-				orgs = append(orgs, *org)
-			}
-			return true, err
-		})
-	})
-	return orgs, err
 }

@@ -1,10 +1,6 @@
 package raftfsm
 
-import (
-	"sync/atomic"
-
-	"github.com/dgraph-io/badger/v4"
-)
+import "sync/atomic"
 
 // idleReaders is how many read transactions wait for the next read.
 const idleReaders = 16
@@ -18,13 +14,15 @@ type readers struct {
 	idle   [idleReaders]atomic.Pointer[reader]
 }
 
+// reader is a Reading of one database.
 type reader struct {
-	txn    *badger.Txn
+	stored
+	handle *handle
 	moment uint64 // looked at before txn began: txn is at least this new
 }
 
 // take begins a transaction, or goes on with one that sees all that was committed before the call.
-func (r *readers) take(db *badger.DB) *reader {
+func (r *readers) take(h *handle) *reader {
 	moment := r.moment.Load()
 	for i := range r.idle {
 		if r.idle[i].Load() == nil {
@@ -39,7 +37,7 @@ func (r *readers) take(db *badger.DB) *reader {
 			t.txn.Discard()
 		}
 	}
-	return &reader{txn: db.NewTransaction(false), moment: moment}
+	return &reader{stored: stored{h.db.NewTransaction(false)}, handle: h, moment: moment}
 }
 
 // put gives a transaction back. Its iterators are closed.
@@ -67,3 +65,34 @@ func (r *readers) clear() {
 		}
 	}
 }
+
+// View returns the read side of the state. Once the FSM is closed, reads return ErrClosed.
+func (f *FSM) View() *View { return f.view }
+
+// viewed is the FSM as the Store of its View.
+type viewed struct{ *FSM }
+
+func (v viewed) Begin() (Reading, error) {
+	h, err := v.acquire()
+	if err != nil {
+		return nil, err
+	}
+	return h.readers.take(h), nil
+}
+
+func (t *reader) End() {
+	t.handle.readers.put(t)
+	t.handle.release()
+}
+
+func (t *reader) KeyOfHash(hash [32]byte, n int) (id string, indexed bool) {
+	if !t.handle.keys.complete.Load() {
+		return "", false
+	}
+	id, _ = t.handle.keys.find(hash[:], n)
+	return id, true
+}
+
+func (t *reader) MayHavePlan(id string) bool { return t.handle.plans.may(id) }
+
+func (t *reader) MayHaveKeyUse() bool { return t.handle.touched.Load() }

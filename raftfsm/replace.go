@@ -43,7 +43,7 @@ func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) e
 	if err != nil {
 		return err
 	}
-	value, err := read(m.txn, keySecrets)
+	value, err := stored{m.txn}.Get(keySecrets)
 	if err != nil {
 		return err
 	}

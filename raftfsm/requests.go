@@ -40,9 +40,7 @@ type requestQueue struct {
 	at    int64
 }
 
-func requestKey(id [16]byte) []byte { return key1(prefixRequest, string(id[:])) }
-
-func (q *requestQueue) first(b *batch, id [16]byte) (state.Result, bool) {
+func (q *requestQueue) first(b *Batch, id [16]byte) (state.Result, bool) {
 	value := b.get(requestKey(id))
 	if value == nil {
 		return state.Result{}, false
@@ -58,7 +56,7 @@ func (q *requestQueue) first(b *batch, id [16]byte) (state.Result, bool) {
 	return result, true
 }
 
-func (q *requestQueue) record(b *batch, id [16]byte, result state.Result) {
+func (q *requestQueue) record(b *Batch, id [16]byte, result state.Result) {
 	encoded, err := state.Marshal(result)
 	if err != nil {
 		b.fail(fmt.Errorf("encode record of a request id: %w", err))
@@ -70,7 +68,7 @@ func (q *requestQueue) record(b *batch, id [16]byte, result state.Result) {
 }
 
 // expire drops up to expireStep records that are old enough.
-func (q *requestQueue) expire(b *batch) {
+func (q *requestQueue) expire(b *Batch) {
 	for range expireStep {
 		if q.empty || !q.known && !q.find(b) {
 			return
@@ -85,7 +83,7 @@ func (q *requestQueue) expire(b *batch) {
 }
 
 // find looks for the oldest record; false where there is none.
-func (q *requestQueue) find(b *batch) bool {
+func (q *requestQueue) find(b *Batch) bool {
 	records := b.scan([]byte{prefixRequestAge}, keyIndex(prefixRequestAge, q.floor), 1)
 	if len(records) == 0 {
 		q.empty = b.err == nil
@@ -96,7 +94,7 @@ func (q *requestQueue) find(b *batch) bool {
 }
 
 // drop removes one record and the index entry of its age.
-func (q *requestQueue) drop(b *batch, index uint64) bool {
+func (q *requestQueue) drop(b *Batch, index uint64) bool {
 	age := keyIndex(prefixRequestAge, index)
 	value := b.get(age)
 	if len(value) != 24 {
@@ -109,7 +107,7 @@ func (q *requestQueue) drop(b *batch, index uint64) bool {
 }
 
 // prune drops up to limit records of commands applied before a time.
-func (q *requestQueue) prune(b *batch, before int64, limit int) int {
+func (q *requestQueue) prune(b *Batch, before int64, limit int) int {
 	records := b.scan([]byte{prefixRequestAge}, keyIndex(prefixRequestAge, q.floor), limit)
 	count := 0
 	for _, r := range records {

@@ -17,7 +17,6 @@ const (
 	maxReason    = 64   // bytes kept of why a session ended
 	maxSessions  = 1000 // live sessions of one user, whatever MaxSessions says
 	maxPrune     = 1000 // removals of one kind by one Prune
-	hashSize     = 32
 	maxScopes    = 256
 	maxNodes     = 128
 	maxScopeName = 128
@@ -26,9 +25,8 @@ const (
 	maxMembers     = 1000
 	maxMemberships = 1000
 	// maxLooks is how many memberships ending one account looks at, over all its organizations.
-	maxLooks      = 20_000
-	maxEnded      = 300 // organizations that go with one account
-	maxIdentities = 100
+	maxLooks = 20_000
+	maxEnded = 300 // organizations that go with one account
 )
 
 func refuse(code string) state.Result { return state.Result{Refused: code} }
@@ -64,35 +62,35 @@ func clip(text string, size int) string {
 }
 
 // replayed looks for the record of the command's Idempotency-Key; ok means that the result is the answer.
-func replayed(b *batch, wanted *state.Idempotency) (result state.Result, ok bool) {
+func replayed(b *Batch, wanted *state.Idempotency) (result state.Result, ok bool) {
 	if wanted == nil {
 		return state.Result{}, false
 	}
 	if len(wanted.Scope) != hashSize {
 		return refuse(state.CodeInvalid), true
 	}
-	record := load[state.Idempotency](b, key1(prefixIdempotency, string(wanted.Scope)))
+	answer := load[state.Idempotency](b, key1(prefixIdempotency, string(wanted.Scope)))
 	switch {
-	case record == nil:
+	case answer == nil:
 		return state.Result{}, false
-	case !bytes.Equal(record.Fingerprint, wanted.Fingerprint):
+	case !bytes.Equal(answer.Fingerprint, wanted.Fingerprint):
 		return refuse(state.CodeIdempotencyMismatch), true
 	}
-	return state.Result{Replay: record}, true
+	return state.Result{Replay: answer}, true
 }
 
 // rememberAnswer keeps the record of the command's Idempotency-Key.
-func rememberAnswer(b *batch, record *state.Idempotency) {
-	if record == nil {
+func rememberAnswer(b *Batch, answer *state.Idempotency) {
+	if answer == nil {
 		return
 	}
-	b.store(key1(prefixIdempotency, string(record.Scope)), record)
-	b.put(keyTime(prefixIdempotencyAge, record.CreatedAt, string(record.Scope)), nil)
+	b.store(key1(prefixIdempotency, string(answer.Scope)), answer)
+	b.put(keyTime(prefixIdempotencyAge, answer.CreatedAt, string(answer.Scope)), nil)
 }
 
 // audit records events. One whose id exists is left as it is; one without a usable id is dropped, since an audit record
 // must not be what refuses a revocation.
-func audit(b *batch, events []state.AuditEvent) {
+func audit(b *Batch, events []state.AuditEvent) {
 	for i := range events {
 		event := &events[i]
 		if !validID(event.ID) || event.OrganizationID != "" && !validID(event.OrganizationID) {
@@ -111,7 +109,7 @@ func audit(b *batch, events []state.AuditEvent) {
 }
 
 // activeUser loads a user that is neither deleted nor disabled.
-func activeUser(b *batch, id string) *state.User {
+func activeUser(b *Batch, id string) *state.User {
 	user := load[state.User](b, key1(prefixUser, id))
 	if user == nil || user.DeletedAt != 0 || user.DisabledAt != 0 {
 		return nil
@@ -120,7 +118,7 @@ func activeUser(b *batch, id string) *state.User {
 }
 
 // liveOrg loads an organization that is not deleted.
-func liveOrg(b *batch, id string) *state.Organization {
+func liveOrg(b *Batch, id string) *state.Organization {
 	org := load[state.Organization](b, key1(prefixOrg, id))
 	if org == nil || org.DeletedAt != 0 {
 		return nil
@@ -131,7 +129,7 @@ func liveOrg(b *batch, id string) *state.Organization {
 // may reports whether the actor may change things of the organization, and for a key what it may pass on: grants is nil
 // for a user, whose role has decided. An actor that asks for no role and no scope at all may nothing: a forgotten
 // check must not be a passed one.
-func may(b *batch, actor state.Actor, org string) (grants *[]string, ok bool) {
+func may(b *Batch, actor state.Actor, org string) (grants *[]string, ok bool) {
 	switch {
 	case liveOrg(b, org) == nil:
 	case actor.UserID != "" && actor.KeyID == "":
@@ -163,7 +161,7 @@ func may(b *batch, actor state.Actor, org string) (grants *[]string, ok bool) {
 }
 
 // boundKey loads a key as its makers leave it, and what these leave it; nil if there is none.
-func boundKey(b *batch, id string) (*state.APIKey, state.Lineage) {
+func boundKey(b *Batch, id string) (*state.APIKey, state.Lineage) {
 	key := load[state.APIKey](b, key1(prefixKey, id))
 	if key == nil {
 		return nil, state.Lineage{}

@@ -9,7 +9,7 @@ import (
 // maxSecuredKeys bounds the keys of one SecureAccount. It is part of the rules, as those in rules.go.
 const maxSecuredKeys = 100
 
-func secureAccount(b *batch, c state.SecureAccount) state.Result {
+func secureAccount(b *Batch, c state.SecureAccount) state.Result {
 	switch {
 	case len(c.Keys) > maxSecuredKeys, c.Unlink && c.Password == nil, c.Password != nil && (c.Password.UserID != c.UserID || c.Password.NewHash == ""),
 		len(c.Keys) > 0 && !c.Operator && len(c.Roles) == 0:
@@ -35,7 +35,7 @@ func secureAccount(b *batch, c state.SecureAccount) state.Result {
 		}
 		markRevoked(b, key, c.At, false)
 		saveKey(b, key)
-		b.raise = true
+		b.effects |= ChangedAccess
 		count++
 	}
 	audit(b, slices.DeleteFunc(slices.Clone(c.Audit), func(e state.AuditEvent) bool { return slices.Contains(left, e.SubjectID) }))
@@ -43,7 +43,7 @@ func secureAccount(b *batch, c state.SecureAccount) state.Result {
 }
 
 // unlinkAll takes a user's identities away and returns their number.
-func unlinkAll(b *batch, user string) int {
+func unlinkAll(b *Batch, user string) int {
 	prefix := key2(prefixUserIdentity, user, "")
 	records := b.scan(prefix, prefix, maxIdentities)
 	for _, r := range records {
@@ -57,7 +57,7 @@ func unlinkAll(b *batch, user string) int {
 }
 
 // madeBy reports whether a user made the key, or made a key that made it, and so on.
-func madeBy(b *batch, key *state.APIKey, user string) bool {
+func madeBy(b *Batch, key *state.APIKey, user string) bool {
 	maker := key.CreatedBy
 	for range state.MaxKeyChain {
 		if maker == user {
@@ -72,7 +72,7 @@ func madeBy(b *batch, key *state.APIKey, user string) bool {
 	return false
 }
 
-func hasRole(b *batch, org, user string, roles []string) bool {
+func hasRole(b *Batch, org, user string, roles []string) bool {
 	m := membership(b, org, user)
 	return m != nil && slices.Contains(roles, m.Role)
 }

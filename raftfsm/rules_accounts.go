@@ -9,10 +9,10 @@ import (
 	"sluice/raftfsm/state"
 )
 
-func registerUser(b *batch, c state.RegisterUser) state.Result { return registerTaking(b, c, nil) }
+func registerUser(b *Batch, c state.RegisterUser) state.Result { return registerTaking(b, c, nil) }
 
 // registerTaking is registerUser for a user who gets the address of holder, nil for an address that nobody has.
-func registerTaking(b *batch, c state.RegisterUser, holder *state.User) state.Result {
+func registerTaking(b *Batch, c state.RegisterUser, holder *state.User) state.Result {
 	if result, ok := replayed(b, c.Idempotency); ok {
 		return result
 	}
@@ -35,33 +35,37 @@ func registerTaking(b *batch, c state.RegisterUser, holder *state.User) state.Re
 	if holder != nil {
 		holder.Email = ""
 		b.store(key1(prefixUser, holder.ID), holder)
-		b.raise = true
+		b.effects |= ChangedAccess
 	}
-	b.store(key1(prefixUser, user.ID), user)
-	b.put(key1(prefixUserName, user.Username), []byte(user.ID))
-	b.put(key1(prefixUserEmail, user.Email), []byte(user.ID))
+	PutUser(b, &user)
 	addOrg(b, org, user.ID)
 	if c.Session.ID != "" {
-		addSession(b, c.Session)
+		PutSession(b, c.Session)
 	}
 	audit(b, c.Audit)
 	rememberAnswer(b, c.Idempotency)
 	return state.Result{ExpiresAt: c.Session.ExpiresAt}
 }
 
+// PutUser stores a user with the index entries for name and e-mail address. It checks nothing.
+func PutUser(b *Batch, user *state.User) {
+	b.store(key1(prefixUser, user.ID), user)
+	b.put(key1(prefixUserName, user.Username), []byte(user.ID))
+	b.put(key1(prefixUserEmail, user.Email), []byte(user.ID))
+}
+
 // addOrg stores an organization with its owner.
-func addOrg(b *batch, org state.Organization, owner string) {
+func addOrg(b *Batch, org state.Organization, owner string) {
 	b.store(key1(prefixOrg, org.ID), org)
-	b.store(key2(prefixMember, org.ID, owner), state.Membership{
+	PutMembership(b, &state.Membership{
 		OrganizationID: org.ID,
 		UserID:         owner,
 		Role:           state.RoleOwner,
 		CreatedAt:      org.CreatedAt,
 	})
-	b.put(key2(prefixUserMember, owner, org.ID), nil)
 }
 
-func createOrg(b *batch, c state.CreateOrg) state.Result {
+func createOrg(b *Batch, c state.CreateOrg) state.Result {
 	if result, ok := replayed(b, c.Idempotency); ok {
 		return result
 	}
@@ -85,14 +89,14 @@ func validSession(s state.Session) bool {
 	return validID(s.ID) && validID(s.UserID) && s.EndedAt == 0 && len(s.RefreshHash) <= hashSize && len(s.PreviousHash) <= hashSize
 }
 
-// addSession stores a new session.
-func addSession(b *batch, s state.Session) {
+// PutSession stores a new session with its index entries. It checks nothing.
+func PutSession(b *Batch, s state.Session) {
 	s.UserAgent, s.Address = clip(s.UserAgent, maxAgent), clip(s.Address, maxAddress)
 	saveSession(b, nil, &s)
 }
 
 // saveSession stores a session and its index entries; old is what it was before, nil for a new one.
-func saveSession(b *batch, old, s *state.Session) {
+func saveSession(b *Batch, old, s *state.Session) {
 	b.store(key1(prefixSession, s.ID), s)
 	if old == nil {
 		b.put(key2(prefixUserSession, s.UserID, s.ID), nil)
@@ -117,15 +121,15 @@ func sessionEnd(s *state.Session) int64 {
 }
 
 // endOne ends a live session.
-func endOne(b *batch, s *state.Session, at int64, reason string) {
+func endOne(b *Batch, s *state.Session, at int64, reason string) {
 	old := *s
 	s.EndedAt, s.EndReason = max(at, 1), clip(reason, maxReason)
 	saveSession(b, &old, s)
-	b.raise = true
+	b.effects |= ChangedAccess
 }
 
 // openIDs lists the ids of a user's sessions that have not ended, expired ones too, ascending.
-func openIDs(b *batch, user string) []string {
+func openIDs(b *Batch, user string) []string {
 	prefix := key2(prefixUserSession, user, "")
 	records := b.scan(prefix, prefix, maxSessions+1)
 	ids := make([]string, 0, len(records))
@@ -136,7 +140,7 @@ func openIDs(b *batch, user string) []string {
 }
 
 // openSessions loads the sessions of openIDs.
-func openSessions(b *batch, ids []string) []state.Session {
+func openSessions(b *Batch, ids []string) []state.Session {
 	sessions := make([]state.Session, 0, len(ids))
 	for _, id := range ids {
 		if s := load[state.Session](b, key1(prefixSession, id)); s != nil && s.EndedAt == 0 {
@@ -146,7 +150,7 @@ func openSessions(b *batch, ids []string) []state.Session {
 	return sessions
 }
 
-func createSession(b *batch, c state.CreateSession) state.Result {
+func createSession(b *Batch, c state.CreateSession) state.Result {
 	if !validSession(c.Session) {
 		return refuse(state.CodeInvalid)
 	}
@@ -165,12 +169,12 @@ func createSession(b *batch, c state.CreateSession) state.Result {
 	if ids := openIDs(b, user.ID); len(ids) >= limit {
 		count = makeRoom(b, openSessions(b, ids), limit, c.Session.CreatedAt)
 	}
-	addSession(b, c.Session)
+	PutSession(b, c.Session)
 	audit(b, c.Audit)
 	return state.Result{Count: count, ExpiresAt: c.Session.ExpiresAt}
 }
 
-func startSession(b *batch, c state.StartSession) state.Result {
+func startSession(b *Batch, c state.StartSession) state.Result {
 	var result state.Result
 	switch {
 	case c.ByPassword != nil && c.ByIdentity == nil:
@@ -192,7 +196,7 @@ func startSession(b *batch, c state.StartSession) state.Result {
 
 // makeRoom ends the oldest live sessions so that one more makes limit, and returns how many. Expired ones are not
 // counted; they end only where the list of open ones is full.
-func makeRoom(b *batch, open []state.Session, limit int, at int64) int {
+func makeRoom(b *Batch, open []state.Session, limit int, at int64) int {
 	expired := func(s state.Session) bool { return s.ExpiresAt <= b.at.time }
 	if len(open) >= maxSessions {
 		for i := range open {
@@ -212,7 +216,7 @@ func makeRoom(b *batch, open []state.Session, limit int, at int64) int {
 	return count
 }
 
-func refreshSession(b *batch, c state.RefreshSession) state.Result {
+func refreshSession(b *Batch, c state.RefreshSession) state.Result {
 	if len(c.PresentedHash) != hashSize || len(c.SuccessorHash) != hashSize {
 		return refuse(state.CodeInvalid)
 	}
@@ -242,7 +246,7 @@ func refreshSession(b *batch, c state.RefreshSession) state.Result {
 	return state.Result{Outcome: state.OutcomeReused}
 }
 
-func endSession(b *batch, c state.EndSession) state.Result {
+func endSession(b *Batch, c state.EndSession) state.Result {
 	s := load[state.Session](b, key1(prefixSession, c.SessionID))
 	if s == nil || s.UserID != c.UserID {
 		return refuse(state.CodeNotFound)
@@ -256,7 +260,7 @@ func endSession(b *batch, c state.EndSession) state.Result {
 }
 
 // endAll ends a user's open sessions but one; the number counts those that had not expired.
-func endAll(b *batch, user, except string, at int64, reason string) int {
+func endAll(b *Batch, user, except string, at int64, reason string) int {
 	count := 0
 	for _, s := range openSessions(b, openIDs(b, user)) {
 		if s.ID == except {
@@ -270,7 +274,7 @@ func endAll(b *batch, user, except string, at int64, reason string) int {
 	return count
 }
 
-func endSessions(b *batch, c state.EndSessions) state.Result {
+func endSessions(b *Batch, c state.EndSessions) state.Result {
 	if !validID(c.UserID) {
 		return refuse(state.CodeInvalid)
 	}
@@ -279,7 +283,7 @@ func endSessions(b *batch, c state.EndSessions) state.Result {
 	return state.Result{Count: count}
 }
 
-func setPassword(b *batch, c state.SetPassword) state.Result {
+func setPassword(b *Batch, c state.SetPassword) state.Result {
 	user := activeUser(b, c.UserID)
 	switch {
 	case user == nil:
@@ -292,7 +296,7 @@ func setPassword(b *batch, c state.SetPassword) state.Result {
 	user.PasswordHash = c.NewHash
 	b.store(key1(prefixUser, user.ID), user)
 	count := endAll(b, user.ID, c.KeepSessionID, c.At, "password_changed")
-	b.raise = true
+	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	return state.Result{Count: count}
 }

@@ -8,7 +8,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-func initCluster(b *batch, c state.InitCluster) state.Result {
+func initCluster(b *Batch, c state.InitCluster) state.Result {
 	if b.has(keySecrets) {
 		return refuse(state.CodeConflict)
 	}
@@ -17,11 +17,11 @@ func initCluster(b *batch, c state.InitCluster) state.Result {
 	}
 	b.store(keySecrets, c.Secrets)
 	b.store(keyIndex(prefixSigningKey, 1), c.SigningKey)
-	b.raise = true
+	b.effects |= ChangedAccess
 	return state.Result{}
 }
 
-func appendAudit(b *batch, c state.AppendAudit) state.Result {
+func appendAudit(b *Batch, c state.AppendAudit) state.Result {
 	audit(b, c.Events)
 	return state.Result{}
 }
@@ -29,7 +29,7 @@ func appendAudit(b *batch, c state.AppendAudit) state.Result {
 // maxSigningKeys is more than there can be: keys that verify nothing any more go when a new one comes.
 const maxSigningKeys = 1000
 
-func putSigningKey(b *batch, c state.PutSigningKey) state.Result {
+func putSigningKey(b *Batch, c state.PutSigningKey) state.Result {
 	if !validID(c.Key.ID) {
 		return refuse(state.CodeInvalid)
 	}
@@ -62,12 +62,12 @@ func putSigningKey(b *batch, c state.PutSigningKey) state.Result {
 		b.store(keyIndex(prefixSigningKey, sequence), newest)
 	}
 	b.store(keyIndex(prefixSigningKey, sequence+1), c.Key)
-	b.raise = true
+	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	return state.Result{}
 }
 
-func setRoster(b *batch, c state.SetRoster) state.Result {
+func setRoster(b *Batch, c state.SetRoster) state.Result {
 	if len(c.Nodes) == 0 || len(c.Nodes) > maxNodes {
 		return refuse(state.CodeInvalid)
 	}
@@ -108,7 +108,7 @@ func hasLeft(limiter state.LimiterState, node string) bool {
 
 // neededLeaves are those whose leaver a roster names, and those of their heirs: who has a share now is found by going
 // from one to the next. A leaver that is still a member might come into a roster yet.
-func neededLeaves(b *batch, limiter state.LimiterState) []state.LeaveInfo {
+func neededLeaves(b *Batch, limiter state.LimiterState) []state.LeaveInfo {
 	needed := make(map[string]bool)
 	for _, roster := range limiter.Rosters {
 		for _, node := range roster.Nodes {
@@ -127,7 +127,7 @@ func neededLeaves(b *batch, limiter state.LimiterState) []state.LeaveInfo {
 	return kept
 }
 
-func leave(b *batch, c state.Leave) state.Result {
+func leave(b *Batch, c state.Leave) state.Result {
 	if !validID(c.Leaver) || !validID(c.Heir) || c.Leaver == c.Heir || len(c.List) != hashSize || c.Mark < 0 {
 		return refuse(state.CodeInvalid)
 	}
@@ -149,7 +149,7 @@ func leave(b *batch, c state.Leave) state.Result {
 	return state.Result{}
 }
 
-func putNode(b *batch, c state.PutNode) state.Result {
+func putNode(b *Batch, c state.PutNode) state.Result {
 	node := c.Node
 	if !validID(node.ID) || len(node.Name) > maxName || len(node.PeerAddress) > maxName || len(node.GossipAddress) > maxName || len(node.Version) > maxName {
 		return refuse(state.CodeInvalid)
@@ -171,7 +171,7 @@ func putNode(b *batch, c state.PutNode) state.Result {
 	if node.RemovedAt != 0 && b.level() >= 3 && !namedNodes(loadLimiter(b))[node.ID] {
 		forgetNode(b, node.ID)
 	}
-	b.announce = true
+	b.effects |= ChangedCluster
 	return state.Result{}
 }
 
@@ -190,13 +190,13 @@ func namedNodes(limiter state.LimiterState) map[string]bool {
 }
 
 // forgetNode keeps nothing of a node that was removed but its id, which must never come back.
-func forgetNode(b *batch, id string) {
+func forgetNode(b *Batch, id string) {
 	b.delete(key1(prefixNode, id))
 	b.put(key1(prefixGone, id), nil)
 }
 
 // pruneNodes forgets up to limit nodes that were removed and that nothing names any more.
-func pruneNodes(b *batch, limit int) int {
+func pruneNodes(b *Batch, limit int) int {
 	var named map[string]bool
 	count := 0
 	for _, r := range b.scan([]byte{prefixNode}, nil, math.MaxInt) {
@@ -217,12 +217,12 @@ func pruneNodes(b *batch, limit int) int {
 		count++
 	}
 	if count > 0 {
-		b.announce = true
+		b.effects |= ChangedCluster
 	}
 	return count
 }
 
-func prune(b *batch, requests *requestQueue, c state.Prune) state.Result {
+func prune(b *Batch, c state.Prune) state.Result {
 	limit := c.Max
 	if limit <= 0 || limit > maxPrune {
 		limit = maxPrune
@@ -250,7 +250,7 @@ func prune(b *batch, requests *requestQueue, c state.Prune) state.Result {
 		})
 	}
 	if c.RequestsBefore > 0 {
-		count += requests.prune(b, c.RequestsBefore, limit)
+		count += b.requests.prune(b, c.RequestsBefore, limit)
 	}
 	if b.level() >= 3 {
 		count += pruneNodes(b, limit)
@@ -259,7 +259,7 @@ func prune(b *batch, requests *requestQueue, c state.Prune) state.Result {
 }
 
 // pruneByTime removes up to limit records of an index by time, those before a time, and calls remove for each first.
-func pruneByTime(b *batch, prefix byte, before int64, limit int, remove func(at int64, rest string)) int {
+func pruneByTime(b *Batch, prefix byte, before int64, limit int, remove func(at int64, rest string)) int {
 	count := 0
 	for _, r := range b.scan([]byte{prefix}, nil, limit) {
 		at := timeOf(r.key[1:])

@@ -10,7 +10,7 @@ import (
 const maxImportRows = 512
 
 // importAccounts looks at each row by itself. It never scans: a scan looks at all that the batch has changed.
-func importAccounts(b *batch, c state.ImportAccounts) state.Result {
+func importAccounts(b *Batch, c state.ImportAccounts) state.Result {
 	if len(c.Rows) == 0 || len(c.Rows) > maxImportRows {
 		return refuse(state.CodeInvalid)
 	}
@@ -33,7 +33,7 @@ func importAccounts(b *batch, c state.ImportAccounts) state.Result {
 	return state.Result{Count: count, Rows: string(rows)}
 }
 
-func importUser(b *batch, user *state.User, org *state.Organization) byte {
+func importUser(b *Batch, user *state.User, org *state.Organization) byte {
 	if !validID(user.ID) || !validName(user.Username) || !validName(user.Email) || len(user.PasswordHash) > maxName || user.DeletedAt != 0 ||
 		!validID(org.ID) || user.PersonalOrg != org.ID || !org.Personal || len(org.Name) > maxName || org.DeletedAt != 0 {
 		return state.RowInvalid
@@ -52,16 +52,14 @@ func importUser(b *batch, user *state.User, org *state.Organization) byte {
 	case b.has(key1(prefixUser, user.ID)), b.has(key1(prefixOrg, org.ID)):
 		return state.RowConflict
 	}
-	b.store(key1(prefixUser, user.ID), user)
-	b.put(key1(prefixUserName, user.Username), []byte(user.ID))
-	b.put(key1(prefixUserEmail, user.Email), []byte(user.ID))
+	PutUser(b, user)
 	owned := *org
 	owned.CreatedBy = user.ID
 	addOrg(b, owned, user.ID)
 	return state.RowDone
 }
 
-func importKey(b *batch, key state.APIKey, owner string) byte {
+func importKey(b *Batch, key state.APIKey, owner string) byte {
 	if !validID(key.ID) || len(key.Hash) != hashSize || len(key.PreviousHash) != 0 || !validName(key.Name) || len(key.Prefix) > maxName ||
 		!validScopes(key.Scopes) || key.RevokedAt != 0 || key.CreatedBy != "" || (key.OrganizationID == "") == (owner == "") {
 		return state.RowInvalid
@@ -98,13 +96,11 @@ func importKey(b *batch, key state.APIKey, owner string) byte {
 	if b.has(key1(prefixKey, key.ID)) {
 		return state.RowConflict
 	}
-	saveKey(b, &key)
-	b.put(key1(prefixKeyHash, string(key.Hash)), []byte(key.ID))
-	b.put(key2(prefixOrgKey, key.OrganizationID, key.ID), nil)
+	PutKey(b, &key)
 	return state.RowDone
 }
 
-func replacePassword(b *batch, c state.ReplacePassword) state.Result {
+func replacePassword(b *Batch, c state.ReplacePassword) state.Result {
 	user := activeUser(b, c.UserID)
 	if user == nil || user.PasswordHash != c.OldHash || c.OldHash == "" {
 		return refuse(state.CodeConflict)

@@ -7,7 +7,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-func createKey(b *batch, c state.CreateKey) state.Result {
+func createKey(b *Batch, c state.CreateKey) state.Result {
 	if result, ok := replayed(b, c.Idempotency); ok {
 		return result
 	}
@@ -37,9 +37,7 @@ func createKey(b *batch, c state.CreateKey) state.Result {
 		maker, _ := boundKey(b, c.Actor.KeyID)
 		key.ExpiresAt = state.Sooner(key.ExpiresAt, maker.ExpiresAt)
 	}
-	saveKey(b, &key)
-	b.put(key1(prefixKeyHash, string(key.Hash)), []byte(key.ID))
-	b.put(key2(prefixOrgKey, key.OrganizationID, key.ID), nil)
+	PutKey(b, &key)
 	audit(b, c.Audit)
 	rememberAnswer(b, c.Idempotency)
 	return state.Result{}
@@ -49,7 +47,7 @@ func createKey(b *batch, c state.CreateKey) state.Result {
 const maxOrgKeys = 1_000_000
 
 // countKey counts a new key in, with its organization and with the keys that it goes back to, and reports whether there is room for it.
-func countKey(b *batch, key *state.APIKey) bool {
+func countKey(b *Batch, key *state.APIKey) bool {
 	org := liveOrg(b, key.OrganizationID)
 	if org.Keys >= maxOrgKeys {
 		return false
@@ -59,7 +57,7 @@ func countKey(b *batch, key *state.APIKey) bool {
 }
 
 // uncountKey counts a key out that is about to end, and all that go back to it, unless they live on.
-func uncountKey(b *batch, key *state.APIKey, alone bool) {
+func uncountKey(b *Batch, key *state.APIKey, alone bool) {
 	org := load[state.Organization](b, key1(prefixOrg, key.OrganizationID))
 	if org == nil || endedWithMaker(b, key) {
 		return
@@ -73,7 +71,7 @@ func uncountKey(b *batch, key *state.APIKey, alone bool) {
 }
 
 // addKeys adds to the counts of an organization and of a maker, and of those who made that one.
-func addKeys(b *batch, org *state.Organization, maker string, n int64) {
+func addKeys(b *Batch, org *state.Organization, maker string, n int64) {
 	org.Keys = max(org.Keys+n, 0)
 	b.store(key1(prefixOrg, org.ID), org)
 	for range state.MaxKeyChain {
@@ -87,15 +85,22 @@ func addKeys(b *batch, org *state.Organization, maker string, n int64) {
 	}
 }
 
+// PutKey stores an API key with the index entries for its present secret and its organization. It checks nothing.
+func PutKey(b *Batch, key *state.APIKey) {
+	saveKey(b, key)
+	b.put(key1(prefixKeyHash, string(key.Hash)), []byte(key.ID))
+	b.put(key2(prefixOrgKey, key.OrganizationID, key.ID), nil)
+}
+
 // saveKey stores a key's record. The last use has a record of its own: it changes every minute, the key hardly ever.
-func saveKey(b *batch, key *state.APIKey) {
-	record := *key
-	record.LastUsedAt = 0
-	b.store(key1(prefixKey, key.ID), record)
+func saveKey(b *Batch, key *state.APIKey) {
+	saved := *key
+	saved.LastUsedAt = 0
+	b.store(key1(prefixKey, key.ID), saved)
 }
 
 // liveKey loads a key that is not revoked. An expired one is found: it can be given a new time or be revoked.
-func liveKey(b *batch, id string) *state.APIKey {
+func liveKey(b *Batch, id string) *state.APIKey {
 	key := load[state.APIKey](b, key1(prefixKey, id))
 	if key == nil || key.RevokedAt != 0 {
 		return nil
@@ -104,12 +109,12 @@ func liveKey(b *batch, id string) *state.APIKey {
 }
 
 // endedWithMaker reports whether a key that was not revoked itself ended with one that it goes back to.
-func endedWithMaker(b *batch, key *state.APIKey) bool {
+func endedWithMaker(b *Batch, key *state.APIKey) bool {
 	bound, _ := boundKey(b, key.ID)
 	return bound != nil && bound.RevokedAt != 0
 }
 
-func updateKey(b *batch, c state.UpdateKey) state.Result {
+func updateKey(b *Batch, c state.UpdateKey) state.Result {
 	key := liveKey(b, c.KeyID)
 	if key == nil || endedWithMaker(b, key) {
 		return refuse(state.CodeNotFound)
@@ -140,13 +145,15 @@ func updateKey(b *batch, c state.UpdateKey) state.Result {
 	if c.SetRateLimit {
 		key.RateLimit, key.RateWindow = c.RateLimit, c.RateWindow
 	}
-	b.raise = c.Scopes != nil || c.ExpiresAt != nil || c.SetRateLimit
+	if c.Scopes != nil || c.ExpiresAt != nil || c.SetRateLimit {
+		b.effects |= ChangedAccess
+	}
 	saveKey(b, key)
 	audit(b, c.Audit)
 	return state.Result{}
 }
 
-func rotateKey(b *batch, c state.RotateKey) state.Result {
+func rotateKey(b *Batch, c state.RotateKey) state.Result {
 	if result, ok := replayed(b, c.Idempotency); ok {
 		return result
 	}
@@ -172,15 +179,15 @@ func rotateKey(b *batch, c state.RotateKey) state.Result {
 	key.Hash, key.Prefix, key.RotatedAt = c.NewHash, c.NewPrefix, c.At
 	saveKey(b, key)
 	b.put(key1(prefixKeyHash, string(key.Hash)), []byte(key.ID))
-	b.raise = true
+	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	rememberAnswer(b, c.Idempotency)
 	return state.Result{}
 }
 
-func revokeKey(b *batch, c state.RevokeKey) state.Result { return endKey(b, c, false) }
+func revokeKey(b *Batch, c state.RevokeKey) state.Result { return endKey(b, c, false) }
 
-func revokeKeyAlone(b *batch, c state.RevokeKeyAlone) state.Result {
+func revokeKeyAlone(b *Batch, c state.RevokeKeyAlone) state.Result {
 	if c.Actor.KeyID != "" {
 		return refuse(state.CodeForbidden)
 	}
@@ -188,7 +195,7 @@ func revokeKeyAlone(b *batch, c state.RevokeKeyAlone) state.Result {
 }
 
 // endKey revokes a key; alone is set where the keys that it made live on.
-func endKey(b *batch, c state.RevokeKey, alone bool) state.Result {
+func endKey(b *Batch, c state.RevokeKey, alone bool) state.Result {
 	key := liveKey(b, c.KeyID)
 	if key == nil {
 		return refuse(state.CodeNotFound)
@@ -198,14 +205,14 @@ func endKey(b *batch, c state.RevokeKey, alone bool) state.Result {
 	}
 	markRevoked(b, key, c.At, alone)
 	saveKey(b, key)
-	b.raise = true
+	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	return state.Result{}
 }
 
 // markRevoked ends a key, which the caller saves. The record and both hashes stay: that the key is dead is something to be found, not
 // something missing.
-func markRevoked(b *batch, key *state.APIKey, at int64, alone bool) {
+func markRevoked(b *Batch, key *state.APIKey, at int64, alone bool) {
 	if b.level() >= 3 {
 		uncountKey(b, key, alone)
 		if !alone {
@@ -218,7 +225,7 @@ func markRevoked(b *batch, key *state.APIKey, at int64, alone bool) {
 
 // revokeKeyBySecret asks for no actor: whoever holds the secret may use the key, so may end it. A secret that opens
 // nothing ends nothing: one that was replaced and is found in an old backup must not end the key that lives.
-func revokeKeyBySecret(b *batch, c state.RevokeKeyBySecret) state.Result {
+func revokeKeyBySecret(b *Batch, c state.RevokeKeyBySecret) state.Result {
 	if len(c.Hash) != hashSize {
 		return refuse(state.CodeInvalid)
 	}
@@ -243,13 +250,13 @@ func revokeKeyBySecret(b *batch, c state.RevokeKeyBySecret) state.Result {
 		markRevoked(b, key, c.At, false)
 	}
 	saveKey(b, key)
-	b.raise = true
+	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	return state.Result{Count: 1}
 }
 
 // recordKeyUse is touchKeys with the address and the number of the uses.
-func recordKeyUse(b *batch, c state.RecordKeyUse) state.Result {
+func recordKeyUse(b *Batch, c state.RecordKeyUse) state.Result {
 	count := 0
 	for _, use := range c.Keys {
 		if !validID(use.KeyID) || !b.has(key1(prefixKey, use.KeyID)) {
@@ -278,7 +285,7 @@ func recordKeyUse(b *batch, c state.RecordKeyUse) state.Result {
 	return state.Result{Count: count}
 }
 
-func touchKeys(b *batch, c state.TouchKeys) state.Result {
+func touchKeys(b *Batch, c state.TouchKeys) state.Result {
 	count := 0
 	for _, use := range c.Keys {
 		if !validID(use.KeyID) || !b.has(key1(prefixKey, use.KeyID)) {

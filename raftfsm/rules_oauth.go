@@ -12,7 +12,7 @@ const (
 
 // takeOnce notes that something has happened, and the session that comes with it, "" for none; the code of the refusal, ""
 // for none.
-func takeOnce(b *batch, once state.Once, session string) string {
+func takeOnce(b *Batch, once state.Once, session string) string {
 	switch {
 	case len(once.Hash) != hashSize || len(once.Kind) > maxReason || once.ExpiresAt-b.at.time > maxOnceAhead:
 		return state.CodeInvalid
@@ -24,17 +24,17 @@ func takeOnce(b *batch, once state.Once, session string) string {
 		return state.CodeAlreadyUsed
 	}
 	forgetOnce(b)
-	record := state.OnceRecord{Kind: once.Kind, ExpiresAt: once.ExpiresAt}
+	used := state.OnceRecord{Kind: once.Kind, ExpiresAt: once.ExpiresAt}
 	if b.level() >= 3 {
-		record.SessionID = session
+		used.SessionID = session
 	}
-	b.store(key, record)
+	b.store(key, used)
 	b.put(keyTime(prefixOnceEnd, once.ExpiresAt, string(once.Hash)), nil)
 	return ""
 }
 
 // forgetOnce drops what is over for long.
-func forgetOnce(b *batch) {
+func forgetOnce(b *Batch) {
 	prefix := []byte{prefixOnceEnd}
 	for _, r := range b.scan(prefix, prefix, onceStep) {
 		if timeOf(r.key[1:])+onceMargin > b.at.time {
@@ -45,7 +45,7 @@ func forgetOnce(b *batch) {
 	}
 }
 
-func useOnce(b *batch, c state.UseOnce) state.Result {
+func useOnce(b *Batch, c state.UseOnce) state.Result {
 	if code := takeOnce(b, c.Once, ""); code != "" {
 		return refuse(code)
 	}
@@ -57,20 +57,14 @@ func validIdentity(i state.Identity) bool {
 	return validID(i.Provider) && i.Subject != "" && len(i.Subject) <= maxSubject && validID(i.UserID) && len(i.Email) <= maxName
 }
 
-func identityKey(provider, subject string) []byte { return key2(prefixIdentity, provider, subject) }
-
-// saveIdentity stores an identity that nobody has.
-func saveIdentity(b *batch, i state.Identity) {
+// PutIdentity stores an identity with its index entry. It checks nothing.
+func PutIdentity(b *Batch, i state.Identity) {
 	b.store(identityKey(i.Provider, i.Subject), i)
 	b.put(userIdentityKey(i.UserID, i.Provider, i.Subject), nil)
 }
 
-func userIdentityKey(user, provider, subject string) []byte {
-	return key2(prefixUserIdentity, user, string(identityKey(provider, subject)[1:]))
-}
-
 // subjectOf is the subject of a user's identity at a provider, "" where there is none.
-func subjectOf(b *batch, user, provider string) string {
+func subjectOf(b *Batch, user, provider string) string {
 	prefix := userIdentityKey(user, provider, "")
 	records := b.scan(prefix, prefix, 1)
 	if len(records) == 0 {
@@ -79,7 +73,7 @@ func subjectOf(b *batch, user, provider string) string {
 	return string(records[0].key[len(prefix):])
 }
 
-func registerIdentity(b *batch, c state.RegisterIdentity) state.Result {
+func registerIdentity(b *Batch, c state.RegisterIdentity) state.Result {
 	if !validIdentity(c.Identity) || c.Identity.UserID != c.User.ID || c.User.PasswordHash != "" {
 		return refuse(state.CodeInvalid)
 	}
@@ -95,7 +89,7 @@ func registerIdentity(b *batch, c state.RegisterIdentity) state.Result {
 	}
 	result := registerTaking(b, state.RegisterUser{User: c.User, Organization: c.Organization, Session: c.Session, Audit: c.Audit}, holder)
 	if result.Refused == "" {
-		saveIdentity(b, c.Identity)
+		PutIdentity(b, c.Identity)
 		if holder != nil {
 			audit(b, c.Taken)
 		}
@@ -104,7 +98,7 @@ func registerIdentity(b *batch, c state.RegisterIdentity) state.Result {
 }
 
 // emailVerified reports whether a provider has ever verified a user's address.
-func emailVerified(b *batch, user *state.User) bool {
+func emailVerified(b *Batch, user *state.User) bool {
 	if user.EmailVerified {
 		return true
 	}
@@ -118,7 +112,7 @@ func emailVerified(b *batch, user *state.User) bool {
 }
 
 // keepVerified notes that a provider has verified a user's address, if that is known by an identity that is about to go.
-func keepVerified(b *batch, identity []byte) {
+func keepVerified(b *Batch, identity []byte) {
 	i := load[state.Identity](b, identity)
 	if i == nil || i.Email == "" || b.level() < 3 {
 		return
@@ -129,7 +123,7 @@ func keepVerified(b *batch, identity []byte) {
 	}
 }
 
-func signInByIdentity(b *batch, c state.SignInByIdentity) state.Result {
+func signInByIdentity(b *Batch, c state.SignInByIdentity) state.Result {
 	if !validID(c.Provider) || !validSession(c.Session) {
 		return refuse(state.CodeInvalid)
 	}
@@ -150,7 +144,7 @@ func signInByIdentity(b *batch, c state.SignInByIdentity) state.Result {
 	return createSession(b, state.CreateSession{Session: c.Session, MaxSessions: c.MaxSessions, Audit: c.Audit})
 }
 
-func endExchanged(b *batch, c state.EndExchanged) state.Result {
+func endExchanged(b *Batch, c state.EndExchanged) state.Result {
 	if len(c.Hash) != hashSize {
 		return refuse(state.CodeInvalid)
 	}
@@ -167,7 +161,7 @@ func endExchanged(b *batch, c state.EndExchanged) state.Result {
 	return state.Result{Count: 1}
 }
 
-func keepIssuers(b *batch, c state.KeepIssuers) state.Result {
+func keepIssuers(b *Batch, c state.KeepIssuers) state.Result {
 	if b.has(keyIssuers) {
 		return refuse(state.CodeConflict)
 	}
@@ -176,7 +170,7 @@ func keepIssuers(b *batch, c state.KeepIssuers) state.Result {
 }
 
 // issuerOf is the issuer of an identity, "" if that is not known yet.
-func issuerOf(b *batch, i *state.Identity) string {
+func issuerOf(b *Batch, i *state.Identity) string {
 	if i.Issuer != "" {
 		return i.Issuer
 	}
@@ -186,7 +180,7 @@ func issuerOf(b *batch, i *state.Identity) string {
 	return ""
 }
 
-func linkIdentity(b *batch, c state.LinkIdentity) state.Result {
+func linkIdentity(b *Batch, c state.LinkIdentity) state.Result {
 	i := c.Identity
 	if !validIdentity(i) {
 		return refuse(state.CodeInvalid)
@@ -211,13 +205,13 @@ func linkIdentity(b *batch, c state.LinkIdentity) state.Result {
 	if subjectOf(b, i.UserID, i.Provider) != "" || len(b.scan(prefix, prefix, maxIdentities)) >= maxIdentities {
 		return refuse(state.CodeConflict)
 	}
-	saveIdentity(b, i)
-	b.raise = true // it may have verified the user's address
+	PutIdentity(b, i)
+	b.effects |= ChangedAccess // it may have verified the user's address
 	audit(b, c.Audit)
 	return state.Result{Count: 1}
 }
 
-func unlinkIdentity(b *batch, c state.UnlinkIdentity) state.Result {
+func unlinkIdentity(b *Batch, c state.UnlinkIdentity) state.Result {
 	if !validID(c.UserID) || !validID(c.Provider) {
 		return refuse(state.CodeInvalid)
 	}
@@ -234,7 +228,7 @@ func unlinkIdentity(b *batch, c state.UnlinkIdentity) state.Result {
 	keepVerified(b, identityKey(c.Provider, subject))
 	b.delete(identityKey(c.Provider, subject))
 	b.delete(userIdentityKey(user.ID, c.Provider, subject))
-	b.raise = true
+	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	return state.Result{Count: 1}
 }

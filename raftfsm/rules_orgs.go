@@ -15,7 +15,7 @@ var everything = []string{"*"}
 
 // mayGive reports whether an actor that passed may, with these grants, can give and take each of the roles: an owner's is
 // the owners' alone, and an admin's takes a key with everything, since an admin can make such a key.
-func mayGive(b *batch, actor state.Actor, grants *[]string, org string, roles ...string) bool {
+func mayGive(b *Batch, actor state.Actor, grants *[]string, org string, roles ...string) bool {
 	for _, role := range roles {
 		switch role {
 		case state.RoleOwner:
@@ -32,7 +32,7 @@ func mayGive(b *batch, actor state.Actor, grants *[]string, org string, roles ..
 }
 
 // isOwner reports whether the actor is a user who owns the organization, whatever roles the command asks for.
-func isOwner(b *batch, actor state.Actor, org string) bool {
+func isOwner(b *Batch, actor state.Actor, org string) bool {
 	if actor.UserID == "" || actor.KeyID != "" {
 		return false
 	}
@@ -40,12 +40,12 @@ func isOwner(b *batch, actor state.Actor, org string) bool {
 	return member != nil && member.Role == state.RoleOwner
 }
 
-func membership(b *batch, org, user string) *state.Membership {
+func membership(b *Batch, org, user string) *state.Membership {
 	return load[state.Membership](b, key2(prefixMember, org, user))
 }
 
 // members loads an organization's memberships, up to limit.
-func members(b *batch, org string, limit int) []state.Membership {
+func members(b *Batch, org string, limit int) []state.Membership {
 	prefix := key2(prefixMember, org, "")
 	records := b.scan(prefix, prefix, limit)
 	list := make([]state.Membership, 0, len(records))
@@ -58,13 +58,13 @@ func members(b *batch, org string, limit int) []state.Membership {
 }
 
 // isFull reports whether an organization has as many members as there can be.
-func isFull(b *batch, org string) bool {
+func isFull(b *Batch, org string) bool {
 	prefix := key2(prefixMember, org, "")
 	return len(b.scan(prefix, prefix, maxMembers)) >= maxMembers
 }
 
 // membershipsOf lists the organizations of a user, up to one more than there can be.
-func membershipsOf(b *batch, user string) []string {
+func membershipsOf(b *Batch, user string) []string {
 	prefix := key2(prefixUserMember, user, "")
 	records := b.scan(prefix, prefix, maxMemberships+1)
 	orgs := make([]string, 0, len(records))
@@ -76,7 +76,7 @@ func membershipsOf(b *batch, user string) []string {
 
 // otherOwner reports whether somebody but user owns an organization and can act. A disabled owner does not count: an
 // organization must not be left to one.
-func otherOwner(b *batch, list []state.Membership, user string) bool {
+func otherOwner(b *Batch, list []state.Membership, user string) bool {
 	for _, m := range list {
 		if m.Role == state.RoleOwner && m.UserID != user && activeUser(b, m.UserID) != nil {
 			return true
@@ -85,17 +85,18 @@ func otherOwner(b *batch, list []state.Membership, user string) bool {
 	return false
 }
 
-func saveMembership(b *batch, m *state.Membership) {
+// PutMembership stores a membership with its index entry. It checks nothing.
+func PutMembership(b *Batch, m *state.Membership) {
 	b.store(key2(prefixMember, m.OrganizationID, m.UserID), m)
 	b.put(key2(prefixUserMember, m.UserID, m.OrganizationID), nil)
 }
 
-func dropMembership(b *batch, org, user string) {
+func dropMembership(b *Batch, org, user string) {
 	b.delete(key2(prefixMember, org, user))
 	b.delete(key2(prefixUserMember, user, org))
 }
 
-func updateOrg(b *batch, c state.UpdateOrg) state.Result {
+func updateOrg(b *Batch, c state.UpdateOrg) state.Result {
 	if c.Name == nil || !validName(*c.Name) {
 		return refuse(state.CodeInvalid)
 	}
@@ -113,7 +114,7 @@ func updateOrg(b *batch, c state.UpdateOrg) state.Result {
 }
 
 // ownersOrg is an organization that actor may end or give away, or the code of the refusal.
-func ownersOrg(b *batch, actor state.Actor, id string) (*state.Organization, string) {
+func ownersOrg(b *Batch, actor state.Actor, id string) (*state.Organization, string) {
 	org := liveOrg(b, id)
 	if org == nil {
 		return nil, state.CodeNotFound
@@ -127,7 +128,7 @@ func ownersOrg(b *batch, actor state.Actor, id string) (*state.Organization, str
 	return org, ""
 }
 
-func deleteOrg(b *batch, c state.DeleteOrg) state.Result {
+func deleteOrg(b *Batch, c state.DeleteOrg) state.Result {
 	org, code := ownersOrg(b, c.Actor, c.OrganizationID)
 	if code != "" {
 		return refuse(code)
@@ -142,12 +143,12 @@ func deleteOrg(b *batch, c state.DeleteOrg) state.Result {
 	}
 	org.DeletedAt = max(c.At, 1)
 	b.store(key1(prefixOrg, org.ID), org)
-	b.raise = true
+	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	return state.Result{}
 }
 
-func addMember(b *batch, c state.AddMember) state.Result {
+func addMember(b *Batch, c state.AddMember) state.Result {
 	if result, ok := replayed(b, c.Idempotency); ok {
 		return result
 	}
@@ -173,14 +174,14 @@ func addMember(b *batch, c state.AddMember) state.Result {
 	case isFull(b, org.ID), len(membershipsOf(b, m.UserID)) >= maxMemberships:
 		return refuse(state.CodeMembershipLimit)
 	}
-	saveMembership(b, &m)
-	b.raise = true // the organization's plan may be the more generous one
+	PutMembership(b, &m)
+	b.effects |= ChangedAccess // the organization's plan may be the more generous one
 	audit(b, c.Audit)
 	rememberAnswer(b, c.Idempotency)
 	return state.Result{}
 }
 
-func updateMember(b *batch, c state.UpdateMember) state.Result {
+func updateMember(b *Batch, c state.UpdateMember) state.Result {
 	if !validRole(c.Role) {
 		return refuse(state.CodeInvalid)
 	}
@@ -196,13 +197,13 @@ func updateMember(b *batch, c state.UpdateMember) state.Result {
 		return refuse(state.CodeLastOwner)
 	}
 	m.Role = c.Role
-	saveMembership(b, m)
-	b.raise = true
+	PutMembership(b, m)
+	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	return state.Result{Count: 1}
 }
 
-func removeMember(b *batch, c state.RemoveMember) state.Result {
+func removeMember(b *Batch, c state.RemoveMember) state.Result {
 	org, m, code := managedMember(b, c.Actor, c.OrganizationID, c.UserID, "")
 	switch {
 	case code != "":
@@ -213,14 +214,14 @@ func removeMember(b *batch, c state.RemoveMember) state.Result {
 		return refuse(state.CodeLastOwner)
 	}
 	dropMembership(b, org.ID, m.UserID)
-	b.raise = true
+	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	return state.Result{}
 }
 
 // managedMember finds a membership that the actor may take away and, where role is not "", replace by role; otherwise
 // the refusal's code. Everybody may give up the own one.
-func managedMember(b *batch, actor state.Actor, orgID, userID, role string) (*state.Organization, *state.Membership, string) {
+func managedMember(b *Batch, actor state.Actor, orgID, userID, role string) (*state.Organization, *state.Membership, string) {
 	org := liveOrg(b, orgID)
 	if org == nil {
 		return nil, nil, state.CodeNotFound
@@ -239,7 +240,7 @@ func managedMember(b *batch, actor state.Actor, orgID, userID, role string) (*st
 	return org, m, ""
 }
 
-func transferOrg(b *batch, c state.TransferOrg) state.Result {
+func transferOrg(b *Batch, c state.TransferOrg) state.Result {
 	if result, ok := replayed(b, c.Idempotency); ok {
 		return result
 	}
@@ -255,15 +256,15 @@ func transferOrg(b *batch, c state.TransferOrg) state.Result {
 		return refuse(state.CodeNotFound)
 	}
 	from.Role, to.Role = state.RoleAdmin, state.RoleOwner
-	saveMembership(b, from)
-	saveMembership(b, to)
-	b.raise = true
+	PutMembership(b, from)
+	PutMembership(b, to)
+	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	rememberAnswer(b, c.Idempotency)
 	return state.Result{}
 }
 
-func setPlan(b *batch, c state.SetPlan) state.Result {
+func setPlan(b *Batch, c state.SetPlan) state.Result {
 	if len(c.Plan) > maxName {
 		return refuse(state.CodeInvalid)
 	}
@@ -276,7 +277,7 @@ func setPlan(b *batch, c state.SetPlan) state.Result {
 	}
 	org.Plan = c.Plan
 	b.store(key1(prefixOrg, org.ID), org)
-	b.raise = true
+	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	return state.Result{Count: 1}
 }

@@ -6,7 +6,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-func recoverCluster(b *batch, c state.RecoverCluster) state.Result {
+func recoverCluster(b *Batch, c state.RecoverCluster) state.Result {
 	if c.ClusterID == "" || len(c.ClusterID) > maxID || c.ClusterID == c.Previous || !validID(c.Node) || len(c.Lost) > maxNodes {
 		return refuse(state.CodeInvalid)
 	}
@@ -46,8 +46,8 @@ func recoverCluster(b *batch, c state.RecoverCluster) state.Result {
 		node.RemovedAt = b.at.time
 		b.store(key1(prefixNode, id), *node)
 	}
-	b.raise = true
-	b.announce = true
+	b.effects |= ChangedAccess
+	b.effects |= ChangedCluster
 	audit(b, c.Audit)
 	return state.Result{}
 }

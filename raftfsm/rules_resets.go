@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"sluice/raftfsm/state"
 )
 
@@ -34,7 +32,7 @@ const (
 // each node at another time. So an old one is handed back first: from the windows that begin at or after the
 // present horizon on the first name counts again, which every node that may act in such a window knows, as with rosters.
 // It is dropped once no window before those can count. The horizon is the clock here: the proposer's may be wrong.
-func resetBucket(b *batch, c state.ResetBucket) state.Result {
+func resetBucket(b *Batch, c state.ResetBucket) state.Result {
 	if len(c.Buckets) == 0 || len(c.Buckets) > maxResetTargets || c.Owner != "" && !validID(c.Owner) {
 		return refuse(state.CodeInvalid)
 	}
@@ -86,7 +84,7 @@ func resetBucket(b *batch, c state.ResetBucket) state.Result {
 	for _, t := range c.Buckets {
 		b.store(key1(prefixReset, string(t.Bucket)), fresh[string(t.Bucket)])
 	}
-	b.announce, b.rename = true, true
+	b.effects |= ChangedCluster | ChangedResets
 	audit(b, c.Audit)
 	return state.Result{Count: len(c.Buckets)}
 }
@@ -107,7 +105,7 @@ func counts(r *state.Reset) int64 {
 // ownedRoom reports whether a customer may have count more resets kept beside those that there are. Customers' resets end by themselves:
 // once a bucket would be as it is without the reset, it can be handed back. That costs a token bucket what it holds, so it is done only
 // where room is short, to the customer who needs it or to all.
-func ownedRoom(b *batch, owner string, resets []*state.Reset, count int, now int64) bool {
+func ownedRoom(b *Batch, owner string, resets []*state.Reset, count int, now int64) bool {
 	own, used := 0, 0
 	for _, r := range resets {
 		if r.Owner != "" {
@@ -126,7 +124,7 @@ func ownedRoom(b *batch, owner string, resets []*state.Reset, count int, now int
 		if used > maxOwnedResets/2 || r.Owner == owner && own*ownedPart*2 > free {
 			r.Until = now
 			b.store(key1(prefixReset, string(r.Bucket)), r)
-			b.announce, b.rename = true, true
+			b.effects |= ChangedCluster | ChangedResets
 		}
 	}
 	return free >= 0 && (own == 1 || own*ownedPart <= free+ownedPart)
@@ -134,7 +132,7 @@ func ownedRoom(b *batch, owner string, resets []*state.Reset, count int, now int
 
 // handBack ends up to count of the resets that no window from before them needs any more, the oldest first, at the horizon
 // now. Below level 3 only buckets that count by windows have an end: algorithms 1 and 2. Customers' resets end by ownedRoom.
-func handBack(b *batch, resets []*state.Reset, count int, now int64) {
+func handBack(b *Batch, resets []*state.Reset, count int, now int64) {
 	if count <= 0 {
 		return
 	}
@@ -151,21 +149,4 @@ func handBack(b *batch, resets []*state.Reset, count int, now int64) {
 		b.store(key1(prefixReset, string(r.Bucket)), r)
 		count--
 	}
-}
-
-// readResets reads all resets, by the buckets' names.
-func readResets(txn *badger.Txn) ([]state.Reset, error) {
-	options := badger.DefaultIteratorOptions
-	options.Prefix = []byte{prefixReset}
-	iterator := txn.NewIterator(options)
-	defer iterator.Close()
-	var resets []state.Reset
-	for iterator.Rewind(); iterator.Valid(); iterator.Next() {
-		var r state.Reset
-		if err := iterator.Item().Value(func(value []byte) error { return state.Unmarshal(value, &r) }); err != nil {
-			return nil, fmt.Errorf("read resets: %w", err)
-		}
-		resets = append(resets, r)
-	}
-	return resets, nil
 }

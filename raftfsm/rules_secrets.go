@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 
-	"github.com/dgraph-io/badger/v4"
-
 	"sluice/raftfsm/state"
 )
 
@@ -16,7 +14,7 @@ const (
 	sealSlack = 256
 )
 
-func rotateSecretsKey(b *batch, c state.RotateSecretsKey) state.Result {
+func rotateSecretsKey(b *Batch, c state.RotateSecretsKey) state.Result {
 	if len(c.NewCheck) == 0 || len(c.NewCheck) > maxCheck {
 		return refuse(state.CodeInvalid)
 	}
@@ -29,13 +27,13 @@ func rotateSecretsKey(b *batch, c state.RotateSecretsKey) state.Result {
 	}
 	secrets.SealedCheck = c.NewCheck
 	b.store(keySecrets, secrets)
-	b.announce = true
+	b.effects |= ChangedCluster
 	audit(b, c.Audit)
 	return state.Result{}
 }
 
 // reseal looks at each record by itself. What a record says does not change, so the epoch does not either.
-func reseal(b *batch, c state.Reseal) state.Result {
+func reseal(b *Batch, c state.Reseal) state.Result {
 	if len(c.Records) == 0 || len(c.Records) > state.MaxResealed {
 		return refuse(state.CodeInvalid)
 	}
@@ -98,22 +96,4 @@ func replaceSealed(sealed *[]byte, r *state.ResealedRecord) bool {
 	}
 	*sealed = r.Sealed
 	return true
-}
-
-// Answers lists the records of requests with an Idempotency-Key, by scope, after a scope (nil for the first), at most limit.
-func (v *View) Answers(after []byte, limit int) (answers []state.Idempotency, err error) {
-	prefix := []byte{prefixIdempotency}
-	err = v.read(func(txn *badger.Txn) error {
-		return each(txn, prefix, key1(prefixIdempotency, string(after)), func(scope string) (bool, error) {
-			if len(answers) >= limit {
-				return false, nil
-			}
-			answer, err := find[state.Idempotency](txn, key1(prefixIdempotency, scope))
-			if err == nil && answer != nil {
-				answers = append(answers, *answer)
-			}
-			return true, err
-		})
-	})
-	return answers, err
 }

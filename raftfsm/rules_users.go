@@ -2,7 +2,7 @@ package raftfsm
 
 import "sluice/raftfsm/state"
 
-func deleteUser(b *batch, c state.DeleteUser) state.Result {
+func deleteUser(b *Batch, c state.DeleteUser) state.Result {
 	user := activeUser(b, c.UserID)
 	switch {
 	case user == nil:
@@ -34,14 +34,14 @@ func deleteUser(b *batch, c state.DeleteUser) state.Result {
 	endAll(b, user.ID, "", at, "account_deleted")
 	// The id stays taken, and whatever refers to it finds that the account is gone; what was the person's does not stay.
 	b.store(key1(prefixUser, user.ID), state.User{ID: user.ID, CreatedAt: user.CreatedAt, DeletedAt: at, PersonalOrg: user.PersonalOrg})
-	b.raise = true
+	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	return state.Result{Count: count}
 }
 
 // leaveAll ends a user's memberships, and the organizations that have no other member. code is the refusal's, "" for
 // none; count is the number of organizations ended.
-func leaveAll(b *batch, user *state.User, at int64) (count int, code string) {
+func leaveAll(b *Batch, user *state.User, at int64) (count int, code string) {
 	orgs := membershipsOf(b, user.ID)
 	if len(orgs) > maxMemberships {
 		return 0, state.CodeMembershipLimit
@@ -80,7 +80,7 @@ func leaveAll(b *batch, user *state.User, at int64) (count int, code string) {
 	return count, ""
 }
 
-func setUserDisabled(b *batch, c state.SetUserDisabled) state.Result {
+func setUserDisabled(b *Batch, c state.SetUserDisabled) state.Result {
 	user := load[state.User](b, key1(prefixUser, c.UserID))
 	switch {
 	case user == nil || user.DeletedAt != 0:
@@ -95,7 +95,7 @@ func setUserDisabled(b *batch, c state.SetUserDisabled) state.Result {
 		endAll(b, user.ID, "", user.DisabledAt, c.Reason)
 	}
 	b.store(key1(prefixUser, user.ID), user)
-	b.raise = true
+	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	return state.Result{Count: 1}
 }

@@ -1,16 +1,12 @@
 package raftfsm
 
-import (
-	"github.com/dgraph-io/badger/v4"
-
-	"sluice/raftfsm/state"
-)
+import "sluice/raftfsm/state"
 
 // LimiterState is one record, and the horizon in it rises every second. From level 3 on the horizon that counts lies in a record of its own,
 // so that rosters and leaves are read and written only when they change.
 
 // loadLimiter is the limiter's state as of the entry at work.
-func loadLimiter(b *batch) state.LimiterState {
+func loadLimiter(b *Batch) state.LimiterState {
 	var limiter state.LimiterState
 	if l := load[state.LimiterState](b, keyLimiter); l != nil {
 		limiter = *l
@@ -20,43 +16,19 @@ func loadLimiter(b *batch) state.LimiterState {
 }
 
 // storeLimiter writes what loadLimiter gives.
-func storeLimiter(b *batch, limiter state.LimiterState) {
+func storeLimiter(b *Batch, limiter state.LimiterState) {
 	b.store(keyLimiter, limiter)
 	if b.level() >= 3 {
 		b.put(keyHorizon, appendTime(nil, limiter.Horizon))
 	}
-	b.announce = true
+	b.effects |= ChangedCluster
 }
 
-// readLimiter is loadLimiter for what is committed.
-func readLimiter(txn *badger.Txn) (*state.LimiterState, error) {
-	limiter, err := find[state.LimiterState](txn, keyLimiter)
-	if err != nil {
-		return nil, err
-	}
-	if limiter == nil {
-		limiter = new(state.LimiterState)
-	}
-	horizon, err := read(txn, keyHorizon)
-	limiter.Horizon = max(limiter.Horizon, timeOf(horizon))
-	return limiter, err
-}
-
-// limiterAfter is the limiter's state after the changes that were committed; before is the one that they were made on.
-func limiterAfter(txn *badger.Txn, before *state.LimiterState, changes map[string][]byte) (*state.LimiterState, error) {
-	if _, whole := changes[string(keyLimiter)]; whole {
-		return readLimiter(txn)
-	}
-	after := *before // the lists are shared: nobody changes them
-	after.Horizon = max(after.Horizon, timeOf(changes[string(keyHorizon)]))
-	return &after, nil
-}
-
-func horizon(b *batch, c state.Horizon) state.Result {
+func horizon(b *Batch, c state.Horizon) state.Result {
 	if present := b.get(keyHorizon); present != nil {
 		if c.Until > timeOf(present) {
 			b.put(keyHorizon, appendTime(nil, c.Until))
-			b.announce = true
+			b.effects |= ChangedCluster
 		}
 		return state.Result{}
 	}
@@ -95,7 +67,7 @@ func rosterDelay(rosters []state.Roster) int64 {
 }
 
 // addRoster appends a roster. It governs the windows that begin at or after the horizon, which no node can have opened yet, or some time later.
-func addRoster(b *batch, limiter *state.LimiterState, nodes []string) {
+func addRoster(b *Batch, limiter *state.LimiterState, nodes []string) {
 	roster := state.Roster{Index: b.at.index, From: limiter.Horizon, Nodes: nodes}
 	n := len(limiter.Rosters)
 	switch {

@@ -168,7 +168,8 @@ func writeSnapshot(txn *badger.Txn, sink io.Writer) error {
 
 func headerOf(txn *badger.Txn) (SnapshotHeader, error) {
 	var header SnapshotHeader
-	value, err := read(txn, keyApplied)
+	r := stored{txn}
+	value, err := r.Get(keyApplied)
 	if err != nil {
 		return header, err
 	}
@@ -179,7 +180,7 @@ func headerOf(txn *badger.Txn) (SnapshotHeader, error) {
 		}
 		header.Index, header.Term = at.index, at.term
 	}
-	if value, err = read(txn, keySecrets); err != nil || value == nil {
+	if value, err = r.Get(keySecrets); err != nil || value == nil {
 		return header, err
 	}
 	var secrets state.ClusterSecrets
@@ -192,17 +193,7 @@ func headerOf(txn *badger.Txn) (SnapshotHeader, error) {
 
 // eachRecord calls fn for every record, keys ascending. Key and value are valid during the call.
 func eachRecord(txn *badger.Txn, fn func(key, value []byte) error) error {
-	options := badger.DefaultIteratorOptions
-	options.PrefetchValues = false // they are beside their keys, and Badger fetches each in a goroutine of its own
-	iterator := txn.NewIterator(options)
-	defer iterator.Close()
-	for iterator.Rewind(); iterator.Valid(); iterator.Next() {
-		item := iterator.Item()
-		if err := item.Value(func(value []byte) error { return fn(item.Key(), value) }); err != nil {
-			return err
-		}
-	}
-	return nil
+	return stored{txn}.Ascend(nil, nil, func(key, value []byte) (bool, error) { return true, fn(key, value) })
 }
 
 // Digest is the SHA-256 over all records: equal on replicas that have applied the same entries. It reads everything.

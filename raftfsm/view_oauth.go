@@ -1,27 +1,23 @@
 package raftfsm
 
-import (
-	"github.com/dgraph-io/badger/v4"
-
-	"sluice/raftfsm/state"
-)
+import "sluice/raftfsm/state"
 
 // Identity finds an identity by provider and subject.
 func (v *View) Identity(provider, subject string) (i *state.Identity, err error) {
-	err = v.read(func(txn *badger.Txn) error {
-		i, err = findIdentity(txn, identityKey(provider, subject))
+	err = v.read(func(r Reading) error {
+		i, err = findIdentity(r, identityKey(provider, subject))
 		return err
 	})
 	return i, err
 }
 
 // findIdentity loads an identity with its issuer; nil if there is none.
-func findIdentity(txn *badger.Txn, key []byte) (*state.Identity, error) {
-	i, err := find[state.Identity](txn, key)
+func findIdentity(r Reader, key []byte) (*state.Identity, error) {
+	i, err := find[state.Identity](r, key)
 	if err != nil || i == nil || i.Issuer != "" {
 		return i, err
 	}
-	known, err := find[state.ProviderIssuers](txn, keyIssuers)
+	known, err := find[state.ProviderIssuers](r, keyIssuers)
 	if err == nil && known != nil {
 		i.Issuer = known.Of(i.Provider)
 	}
@@ -40,9 +36,9 @@ func (v *View) IdentitiesAt(provider string, limit int) ([]state.Identity, error
 
 // identities lists those whose keys begin with prefix; what follows it there is, behind base, the key of the identity itself.
 func (v *View) identities(prefix []byte, base string, limit int) (list []state.Identity, err error) {
-	err = v.read(func(txn *badger.Txn) error {
-		return each(txn, prefix, prefix, func(rest string) (bool, error) {
-			i, err := findIdentity(txn, key1(prefixIdentity, base+rest))
+	err = v.read(func(r Reading) error {
+		return each(r, prefix, prefix, func(rest string) (bool, error) {
+			i, err := findIdentity(r, key1(prefixIdentity, base+rest))
 			if err == nil && i != nil {
 				list = append(list, *i)
 			}

@@ -1,0 +1,152 @@
+package raftfsm
+
+import (
+	"fmt"
+
+	"sluice/raftfsm/state"
+)
+
+// Apply applies one command as the current entry. Call [Batch.Keep] before the next one.
+//
+// at holds the entry's index and term, and the log's time before the entry. Apply sets the time to the entry's.
+// A refusal is a Result. An error means that the store failed or that the command is unknown: nothing of the batch may be committed.
+func Apply(b *Batch, at *applied, e state.Envelope) (state.Result, error) {
+	b.at = *at
+	result := command(b, e)
+	*at = b.at
+	return result, b.err
+}
+
+// command applies one command to the batch. Refusals and repetitions change nothing but what goes with the entry itself
+// (the FSM's time, the record of its request id).
+func command(b *Batch, e state.Envelope) state.Result {
+	before := b.at.time
+	b.at.time = logTime(b, e.ProposedAt)
+	remember := remembers(e)
+	if remember {
+		if first, ok := b.requests.first(b, e.RequestID); ok {
+			return first
+		}
+	}
+	result := dispatch(b, e.Command)
+	result.Index = b.at.index
+	if result.Refused != "" || result.Replay != nil {
+		b.drop()
+	}
+	// An answer given again is found by its idempotency record as well as by the request id, and may be large.
+	if remember && result.Replay == nil {
+		b.requests.record(b, e.RequestID, result)
+	}
+	noteFall(b, before)
+	b.requests.expire(b)
+	return result
+}
+
+func dispatch(b *Batch, command state.Command) state.Result {
+	switch c := command.(type) {
+	case state.InitCluster:
+		return initCluster(b, c)
+	case state.RegisterUser:
+		return registerUser(b, c)
+	case state.CreateSession:
+		return createSession(b, c)
+	case state.RefreshSession:
+		return refreshSession(b, c)
+	case state.EndSession:
+		return endSession(b, c)
+	case state.EndSessions:
+		return endSessions(b, c)
+	case state.SetPassword:
+		return setPassword(b, c)
+	case state.CreateOrg:
+		return createOrg(b, c)
+	case state.CreateKey:
+		return createKey(b, c)
+	case state.UpdateKey:
+		return updateKey(b, c)
+	case state.RotateKey:
+		return rotateKey(b, c)
+	case state.RevokeKey:
+		return revokeKey(b, c)
+	case state.TouchKeys:
+		return touchKeys(b, c)
+	case state.AppendAudit:
+		return appendAudit(b, c)
+	case state.PutSigningKey:
+		return putSigningKey(b, c)
+	case state.Prune:
+		return prune(b, c)
+	case state.Horizon:
+		return horizon(b, c)
+	case state.SetRoster:
+		return setRoster(b, c)
+	case state.ResetBucket:
+		return resetBucket(b, c)
+	case state.Leave:
+		return leave(b, c)
+	case state.PutNode:
+		return putNode(b, c)
+	case state.Barrier:
+		return state.Result{}
+	case state.UpdateOrg:
+		return updateOrg(b, c)
+	case state.DeleteOrg:
+		return deleteOrg(b, c)
+	case state.AddMember:
+		return addMember(b, c)
+	case state.UpdateMember:
+		return updateMember(b, c)
+	case state.RemoveMember:
+		return removeMember(b, c)
+	case state.TransferOrg:
+		return transferOrg(b, c)
+	case state.SetPlan:
+		return setPlan(b, c)
+	case state.DeleteUser:
+		return deleteUser(b, c)
+	case state.SetUserDisabled:
+		return setUserDisabled(b, c)
+	case state.RecordKeyUse:
+		return recordKeyUse(b, c)
+	case state.RevokeKeyBySecret:
+		return revokeKeyBySecret(b, c)
+	case state.RevokeKeyAlone:
+		return revokeKeyAlone(b, c)
+	case state.UseOnce:
+		return useOnce(b, c)
+	case state.RegisterIdentity:
+		return registerIdentity(b, c)
+	case state.StartSession:
+		return startSession(b, c)
+	case state.SignInByIdentity:
+		return signInByIdentity(b, c)
+	case state.LinkIdentity:
+		return linkIdentity(b, c)
+	case state.UnlinkIdentity:
+		return unlinkIdentity(b, c)
+	case state.KeepIssuers:
+		return keepIssuers(b, c)
+	case state.EndExchanged:
+		return endExchanged(b, c)
+	case state.SecureAccount:
+		return secureAccount(b, c)
+	case state.RecoverCluster:
+		return recoverCluster(b, c)
+	case state.PutSettings:
+		return putSettings(b, c)
+	case state.PutGossipKeyring:
+		return putGossipKeyring(b, c)
+	case state.ImportAccounts:
+		return importAccounts(b, c)
+	case state.RaiseLevel:
+		return raiseLevel(b, c)
+	case state.ReplacePassword:
+		return replacePassword(b, c)
+	case state.RotateSecretsKey:
+		return rotateSecretsKey(b, c)
+	case state.Reseal:
+		return reseal(b, c)
+	}
+	b.fail(fmt.Errorf("%w: %T has no rule", state.ErrUnknownCommand, command))
+	return state.Result{}
+}

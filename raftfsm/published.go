@@ -1,0 +1,141 @@
+package raftfsm
+
+import (
+	"slices"
+
+	"sluice/raftfsm/state"
+)
+
+// Nodes lists what is known of nodes as of the last applied entry, by id: of members, and of removed nodes as long as a roster or a
+// leave names them. Wait-free; what is returned is shared and must not be changed. Errors: ErrClosed.
+func (f *FSM) Nodes() ([]state.NodeInfo, error) {
+	if f.current.Load() == nil {
+		return nil, ErrClosed
+	}
+	return *f.nodes.Load(), nil
+}
+
+// Limiter is the horizon and the rosters as of the last applied entry. Wait-free; the slices belong to the caller.
+func (f *FSM) Limiter() state.LimiterState {
+	l := *f.limiter.Load()
+	l.Rosters = slices.Clone(l.Rosters)
+	for i := range l.Rosters {
+		l.Rosters[i].Nodes = slices.Clone(l.Rosters[i].Nodes)
+	}
+	l.Leaves = slices.Clone(l.Leaves)
+	for i := range l.Leaves {
+		l.Leaves[i].List = slices.Clone(l.Leaves[i].List)
+	}
+	return l
+}
+
+// Resets lists the generations of buckets as of the last applied entry, by the buckets' names. Wait-free; what is
+// returned is shared and must not be changed. Read after Limiter, it is of the same index or a later one: a node that goes by
+// a horizon must know every handing back before it in the log.
+func (f *FSM) Resets() []state.Reset { return *f.resets.Load() }
+
+// Settings lists the versions of the settings that are kept as of the last applied entry, the oldest first; the last one is in
+// force. Wait-free; what is returned is shared and must not be changed. Read after Limiter, it is of the same index or a later one.
+func (f *FSM) Settings() []state.Settings { return *f.settings.Load() }
+
+// Level is the cluster's level (state.Level) as of the last applied entry. Wait-free.
+func (f *FSM) Level() uint64 { return f.level.Load() }
+
+// GossipKeyring is the keyring of gossip as of the last applied entry; its version is 0 where there is none yet. Wait-free; what is
+// returned is shared and must not be changed.
+func (f *FSM) GossipKeyring() state.GossipKeyring { return *f.keyring.Load() }
+
+// Subscribe has fn called after an applied entry, or a restore, changed the horizon, the rosters, the resets, the nodes,
+// the settings or the keyring of gossip; look at Limiter, Resets, Nodes, Settings and GossipKeyring for what is so now. fn is called from Raft's goroutine and must not block. cancel ends
+// it; a call at work may still end after cancel has returned.
+func (f *FSM) Subscribe(fn func()) (cancel func()) {
+	f.subscribersMu.Lock()
+	defer f.subscribersMu.Unlock()
+	id := f.nextSubscriber
+	f.nextSubscriber++
+	f.subscribers[id] = fn
+	return func() {
+		f.subscribersMu.Lock()
+		defer f.subscribersMu.Unlock()
+		delete(f.subscribers, id)
+	}
+}
+
+func (f *FSM) announce() {
+	f.subscribersMu.Lock()
+	ids := make([]uint64, 0, len(f.subscribers))
+	for id := range f.subscribers {
+		ids = append(ids, id)
+	}
+	slices.Sort(ids)
+	calls := make([]func(), 0, len(ids))
+	for _, id := range ids {
+		calls = append(calls, f.subscribers[id])
+	}
+	f.subscribersMu.Unlock()
+	for _, call := range calls {
+		call()
+	}
+}
+
+// reload refreshes the copies in memory that a committed batch has changed. The horizon comes last: see Resets and Settings.
+func (f *FSM) reload(r Reader, b *Batch) error {
+	if b.Effects()&ChangedResets != 0 {
+		resets, err := allOf[state.Reset](r, prefixReset)
+		if err != nil {
+			return err
+		}
+		f.resets.Store(&resets)
+	}
+	if b.Effects()&ChangedSettings != 0 {
+		settings, err := allOf[state.Settings](r, prefixSettings)
+		if err != nil {
+			return err
+		}
+		level, err := readLevel(r)
+		if err != nil {
+			return err
+		}
+		f.level.Store(level)
+		f.settings.Store(&settings)
+	}
+	if b.Effects()&ChangedKeyring != 0 {
+		keyring, err := readGossipKeyring(r)
+		if err != nil {
+			return err
+		}
+		f.keyring.Store(keyring)
+	}
+	limiter, err := limiterAfter(r, f.limiter.Load(), b.Changes())
+	if err != nil {
+		return err
+	}
+	if changesNodes(b.Changes()) {
+		nodes, err := allOf[state.NodeInfo](r, prefixNode)
+		if err != nil {
+			return err
+		}
+		f.nodes.Store(&nodes)
+	}
+	f.limiter.Store(limiter)
+	return nil
+}
+
+func changesNodes(changes map[string][]byte) bool {
+	for key := range changes {
+		if key[0] == prefixNode {
+			return true
+		}
+	}
+	return false
+}
+
+// limiterAfter is the limiter's state after the changes that were committed; before is the one that they were made on.
+func limiterAfter(r Reader, before *state.LimiterState, changes map[string][]byte) (*state.LimiterState, error) {
+	if _, whole := changes[string(keyLimiter)]; whole {
+		return readLimiter(r)
+	}
+	after := *before // the lists are shared: nobody changes them
+	after.Horizon = max(after.Horizon, timeOf(changes[string(keyHorizon)]))
+	return &after, nil
+}

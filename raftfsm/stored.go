@@ -1,0 +1,109 @@
+package raftfsm
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/dgraph-io/badger/v4"
+
+	"sluice/raftfsm/state"
+)
+
+// stored is the Reader over a Badger transaction.
+type stored struct{ txn *badger.Txn }
+
+func (s stored) Get(key []byte) ([]byte, error) {
+	item, err := s.txn.Get(key)
+	if errors.Is(err, badger.ErrKeyNotFound) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read state: %w", err)
+	}
+	value, err := item.ValueCopy(nil)
+	if err != nil {
+		return nil, fmt.Errorf("read state: %w", err)
+	}
+	if value == nil {
+		value = []byte{}
+	}
+	return value, nil
+}
+
+func (s stored) Decode(key []byte, entity any) (bool, error) {
+	item, err := s.txn.Get(key)
+	if errors.Is(err, badger.ErrKeyNotFound) {
+		return false, nil
+	}
+	if err != nil {
+		return false, fmt.Errorf("read state: %w", err)
+	}
+	// Decoding copies what it keeps, so the value need not be.
+	err = item.Value(func(value []byte) error { return state.Unmarshal(value, entity) })
+	if err != nil {
+		return false, fmt.Errorf("decode state: record %q: %w", key[:1], err)
+	}
+	return true, nil
+}
+
+func (s stored) Ascend(prefix, from []byte, visit Visit) error {
+	if bytes.Compare(from, prefix) < 0 {
+		from = prefix
+	}
+	return s.iterate(badger.IteratorOptions{Prefix: prefix}, from, visit)
+}
+
+func (s stored) Descend(prefix, below []byte, visit Visit) error {
+	return s.iterate(badger.IteratorOptions{Prefix: prefix, Reverse: true}, below, func(key, value []byte) (bool, error) {
+		if bytes.Equal(key, below) {
+			return true, nil
+		}
+		return visit(key, value)
+	})
+}
+
+// iterate visits records from start on. Values need no prefetching: they lie beside their keys, and Badger would start a
+// goroutine for each.
+func (s stored) iterate(options badger.IteratorOptions, start []byte, visit Visit) error {
+	iterator := s.txn.NewIterator(options)
+	defer iterator.Close()
+	for iterator.Seek(start); iterator.Valid(); iterator.Next() {
+		item, more := iterator.Item(), false
+		err := item.Value(func(value []byte) (err error) {
+			more, err = visit(item.Key(), value)
+			return err
+		})
+		if err != nil || !more {
+			return err
+		}
+	}
+	return nil
+}
+
+// commit writes the finished entries' changes and the applied record in one transaction.
+func commit(db *badger.DB, changes map[string][]byte, at applied) error {
+	txn := db.NewTransaction(true)
+	defer txn.Discard()
+	// In key order: Badger does not care, but the same bytes in the same order make runs comparable.
+	for _, key := range slices.Sorted(maps.Keys(changes)) {
+		var err error
+		if value := changes[key]; value != nil {
+			err = txn.Set([]byte(key), value)
+		} else {
+			err = txn.Delete([]byte(key))
+		}
+		if err != nil {
+			return fmt.Errorf("write state: %w", err)
+		}
+	}
+	if err := txn.Set(keyApplied, at.encode()); err != nil {
+		return fmt.Errorf("write state: %w", err)
+	}
+	if err := txn.Commit(); err != nil {
+		return fmt.Errorf("commit state: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,87 @@
+package raftfsm
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+
+	"sluice/raftfsm/state"
+)
+
+// auditScan is how many events one call of Audit looks at, at some 3 µs each: a filter that selects few out of a million
+// takes many short calls rather than one long one.
+const auditScan = 20_000
+
+// Audit lists events, newest first, older than the event id `before` ("" for the newest). An event that is not there
+// any more has nothing older: the oldest are removed first. next is what `before` has to be to go on, "" where the list
+// ends here. The cost is that of the events passed over: those of one organization where the filter names one, and never
+// those after filter.Until; after auditScan of them the page is cut short.
+func (v *View) Audit(filter state.AuditFilter, before string, limit int) (events []state.AuditEvent, next string, err error) {
+	if limit <= 0 {
+		return nil, "", nil
+	}
+	prefix := []byte{prefixAudit}
+	if filter.OrganizationID != "" {
+		prefix = key2(prefixOrgAudit, filter.OrganizationID, "")
+	}
+	err = v.read(func(r Reading) error {
+		// Everything at or above top is left out. Times are below 1<<63, so 0xFF is above all of them.
+		top := append(bytes.Clone(prefix), 0xFF)
+		if filter.Until > 0 {
+			top = appendTime(bytes.Clone(prefix), filter.Until)
+		}
+		if before != "" {
+			at, err := r.Get(key1(prefixAuditTime, before))
+			if err != nil || at == nil {
+				return err
+			}
+			cursor := append(append(bytes.Clone(prefix), at...), before...)
+			if bytes.Compare(cursor, top) < 0 {
+				top = cursor
+			}
+		}
+		id := "" // of the event looked at last
+		looked := 0
+		return r.Descend(prefix, top, func(key, _ []byte) (bool, error) {
+			rest := key[len(prefix):]
+			if len(rest) < 8 {
+				return false, fmt.Errorf("audit index is garbled: %x", key)
+			}
+			at := timeOf(rest)
+			if at < filter.Since {
+				return false, nil
+			}
+			if looked++; looked > auditScan {
+				next = id
+				return false, nil
+			}
+			id = string(rest[8:])
+			event, err := find[state.AuditEvent](r, keyTime(prefixAudit, at, id))
+			switch {
+			case err != nil:
+				return false, err
+			case event == nil || !selected(filter, event):
+			case len(events) == limit:
+				next = events[limit-1].ID
+				return false, nil
+			default:
+				events = append(events, *event)
+			}
+			return true, nil
+		})
+	})
+	return events, next, err
+}
+
+func selected(filter state.AuditFilter, event *state.AuditEvent) bool {
+	if filter.ActorID != "" && event.ActorID != filter.ActorID ||
+		filter.SubjectID != "" && event.SubjectID != filter.SubjectID ||
+		filter.RequestID != "" && event.RequestID != filter.RequestID ||
+		filter.Result != "" && event.Result != filter.Result {
+		return false
+	}
+	if group, ok := strings.CutSuffix(filter.Event, "*"); ok && strings.HasSuffix(group, ".") {
+		return strings.HasPrefix(event.Event, group)
+	}
+	return filter.Event == "" || event.Event == filter.Event
+}

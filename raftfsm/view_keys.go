@@ -1,0 +1,177 @@
+package raftfsm
+
+import (
+	"bytes"
+	"strings"
+
+	"sluice/raftfsm/state"
+)
+
+// KeyAuth finds what deciding about a key takes by the SHA-256 of its present or previous secret, revoked and expired
+// keys too; nil for an unknown one. The key is as its makers leave it.
+func (v *View) KeyAuth(hash [32]byte) (auth *state.KeyAuth, err error) {
+	epoch := v.Epoch() // before the read: what is read is at least this new
+	err = v.read(func(r Reading) error {
+		var found struct { // in one allocation
+			auth state.KeyAuth
+			org  state.Organization
+		}
+		key := &found.auth.Key
+		if ok, err := keyByHash(r, &hash, key); err != nil || !ok {
+			return err
+		}
+		ok, err := v.facts.organization(r, epoch, key.OrganizationID, &found.org)
+		if err != nil {
+			return err
+		}
+		if ok {
+			found.auth.Organization = &found.org
+		}
+		makers, err := v.facts.lineage(r, epoch, key.CreatedBy)
+		if err != nil {
+			return err
+		}
+		makers.Bind(key)
+		found.auth.Disabled = makers.Disabled || makers.TooLong
+		auth = &found.auth
+		return nil
+	})
+	return auth, err
+}
+
+// KeyByHash finds a key by the SHA-256 of its present or previous secret, revoked and expired ones too. LastUsedAt is not
+// filled in: nobody who holds a secret asks, and it would be half of the cost. The key is as its makers leave it.
+func (v *View) KeyByHash(hash [32]byte) (key *state.APIKey, err error) {
+	epoch := v.Epoch() // before the read: what is read is at least this new
+	err = v.read(func(r Reading) error {
+		found := new(state.APIKey)
+		if ok, err := keyByHash(r, &hash, found); err != nil || !ok {
+			return err
+		}
+		key = found
+		return v.facts.bind(r, epoch, key)
+	})
+	return key, err
+}
+
+// keyByHash is View.KeyByHash. The record decides, not the index: a secret that is neither the present nor the previous one
+// is dead, whatever still points to the key.
+func keyByHash(r Reading, hash *[32]byte, key *state.APIKey) (found bool, err error) {
+	for n := 0; ; n++ {
+		id, ok, err := findHash(r, hash, n)
+		if err != nil || !ok {
+			return false, err
+		}
+		found, err := r.Decode(key1(prefixKey, id), key)
+		if err != nil {
+			return false, err
+		}
+		if found && (bytes.Equal(key.Hash, hash[:]) || bytes.Equal(key.PreviousHash, hash[:])) {
+			return true, nil
+		}
+	}
+}
+
+// findHash is the n-th of the ids of keys that a hash may belong to.
+func findHash(r Reading, hash *[32]byte, n int) (id string, ok bool, err error) {
+	if id, indexed := r.KeyOfHash(*hash, n); indexed {
+		return id, id != "", nil
+	}
+	if n > 0 {
+		return "", false, nil
+	}
+	value, err := r.Get(key1(prefixKeyHash, string(hash[:])))
+	return string(value), value != nil, err
+}
+
+// findKey loads a key with its last use.
+func findKey(r Reading, id string) (*state.APIKey, error) {
+	key, err := find[state.APIKey](r, key1(prefixKey, id))
+	if err != nil || key == nil {
+		return nil, err
+	}
+	usage, err := findUsage(r, id)
+	if err != nil {
+		return nil, err
+	}
+	key.LastUsedAt = usage.LastAt
+	return key, nil
+}
+
+// findUsage loads a key's usage; zero where it was never used.
+func findUsage(r Reading, id string) (state.KeyUsage, error) {
+	usage, err := find[state.KeyUsage](r, key1(prefixKeyUsage, id))
+	switch {
+	case err != nil:
+		return state.KeyUsage{}, err
+	case usage != nil:
+		return *usage, nil // which began with what the older record says
+	}
+	if !r.MayHaveKeyUse() {
+		return state.KeyUsage{}, nil
+	}
+	used, err := r.Get(key1(prefixKeyUse, id))
+	return state.KeyUsage{LastAt: timeOf(used)}, err
+}
+
+// KeyUsage finds what is known of the uses of keys, in the order of the ids; zero for a key that was never used.
+func (v *View) KeyUsage(ids ...string) (list []state.KeyUsage, err error) {
+	list = make([]state.KeyUsage, len(ids))
+	err = v.read(func(r Reading) error {
+		for i, id := range ids {
+			if list[i], err = findUsage(r, id); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return list, err
+}
+
+// Key finds a key by id, as its makers leave it.
+func (v *View) Key(id string) (key *state.APIKey, err error) {
+	epoch := v.Epoch() // before the read: what is read is at least this new
+	err = v.read(func(r Reading) error {
+		if key, err = findKey(r, id); err != nil || key == nil {
+			return err
+		}
+		return v.facts.bind(r, epoch, key)
+	})
+	return key, err
+}
+
+// Keys lists an organization's keys that were not revoked themselves, oldest first, after the id `after` ("" for the first page). They
+// are as their makers leave them: one that ended with the key that made it has a RevokedAt.
+func (v *View) Keys(organizationID, after string, limit int) ([]state.APIKey, error) {
+	return v.keysIn(key2(prefixOrgKey, organizationID, ""), key2(prefixOrgKey, organizationID, after), limit)
+}
+
+// AllKeys is Keys for all organizations, by organization and then by id, after the key afterID of the organization afterOrganization.
+func (v *View) AllKeys(afterOrganization, afterID string, limit int) ([]state.APIKey, error) {
+	return v.keysIn([]byte{prefixOrgKey}, key2(prefixOrgKey, afterOrganization, afterID), limit)
+}
+
+// keysIn lists keys by a part of the index of organizations, after an entry of it.
+func (v *View) keysIn(prefix, after []byte, limit int) (keys []state.APIKey, err error) {
+	if limit <= 0 {
+		return nil, nil
+	}
+	epoch := v.Epoch() // before the read: what is read is at least this new
+	err = v.read(func(r Reading) error {
+		return each(r, prefix, after, func(rest string) (bool, error) {
+			id := rest[strings.IndexByte(rest, 0)+1:]
+			key, err := findKey(r, id)
+			if err != nil {
+				return false, err
+			}
+			if key != nil && key.RevokedAt == 0 {
+				if err := v.facts.bind(r, epoch, key); err != nil {
+					return false, err
+				}
+				keys = append(keys, *key)
+			}
+			return len(keys) < limit, nil
+		})
+	})
+	return keys, err
+}
