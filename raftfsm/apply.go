@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"fmt"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -10,7 +11,7 @@ import (
 //
 // at holds the entry's index and term, and the log's time before the entry. Apply sets the time to the entry's.
 // A refusal is a Result. An error means that the store failed or that the command is unknown: nothing of the batch may be committed.
-func Apply(b *Batch, at *applied, e state.Envelope) (state.Result, error) {
+func Apply(b *Batch, at *record.Applied, e state.Envelope) (state.Result, error) {
 	b.at = *at
 	result := command(b, e)
 	*at = b.at
@@ -20,8 +21,8 @@ func Apply(b *Batch, at *applied, e state.Envelope) (state.Result, error) {
 // command applies one command to the batch. Refusals and repetitions change nothing but what goes with the entry itself
 // (the FSM's time, the record of its request id).
 func command(b *Batch, e state.Envelope) state.Result {
-	before := b.at.time
-	b.at.time = logTime(b, e.ProposedAt)
+	before := b.at.Time
+	b.at.Time = logTime(b, e.ProposedAt)
 	remember := remembers(e)
 	if remember {
 		if first, ok := b.requests.first(b, e.RequestID); ok {
@@ -29,7 +30,7 @@ func command(b *Batch, e state.Envelope) state.Result {
 		}
 	}
 	result := dispatch(b, e.Command)
-	result.Index = b.at.index
+	result.Index = b.at.Index
 	if result.Refused != "" || result.Replay != nil {
 		b.drop()
 	}

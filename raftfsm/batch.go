@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -14,7 +15,7 @@ import (
 // The current entry's changes are kept apart from those of the finished entries. So a refused command leaves nothing behind, and
 // a batch that outgrows one transaction can be cut between two entries.
 type Batch struct {
-	reader   Reader
+	reader   record.Reader
 	requests *requestQueue
 	// seen caches the records that reader has found. Under load, entries ask for the same few callers and organizations.
 	seen map[string][]byte
@@ -27,7 +28,7 @@ type Batch struct {
 	doneEffects Effects
 
 	// The current entry.
-	at      applied
+	at      record.Applied
 	cmd     map[string][]byte // a nil value deletes the key
 	effects Effects
 }
@@ -52,7 +53,7 @@ const (
 const maxSeen = 256
 
 // NewBatch returns an empty batch on top of r. All batches of one store share requests.
-func NewBatch(r Reader, requests *requestQueue) *Batch {
+func NewBatch(r record.Reader, requests *requestQueue) *Batch {
 	b := &Batch{requests: requests, cmd: make(map[string][]byte)}
 	b.Restart(r)
 	return b
@@ -60,7 +61,7 @@ func NewBatch(r Reader, requests *requestQueue) *Batch {
 
 // Restart forgets the finished entries after the caller has committed them. r must see that commit.
 // The current entry's changes stay: they were made on top of the finished ones.
-func (b *Batch) Restart(r Reader) {
+func (b *Batch) Restart(r record.Reader) {
 	b.reader, b.seen = r, make(map[string][]byte)
 	b.done, b.size, b.doneEffects = make(map[string][]byte), 0, 0
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -41,31 +42,31 @@ type Section struct {
 // sections is the order of Contents.Sections and of the hash. A change makes hashes of different versions differ.
 var sections = []struct {
 	name    string
-	entity  byte   // the kind whose records are counted
-	kinds   string // all kinds
+	entity  record.Kind // the kind whose records are counted
+	kinds   string      // all kinds
 	counted bool
 }{
-	{"users", prefixUser, "une", true},
-	{"identities", prefixIdentity, "iIj", true},
-	{"organizations", prefixOrg, "o", true},
-	{"members", prefixMember, "rR", true},
-	{"api_keys", prefixKey, "khK", true},
-	{"sessions", prefixSession, "sSx", true},
-	{"signing_keys", prefixSigningKey, "g", true},
-	{"secrets", prefixSecrets, "c", true},
-	{"settings", prefixSettings, "p", true},
+	{"users", record.User, "une", true},
+	{"identities", record.Identity, "iIj", true},
+	{"organizations", record.Org, "o", true},
+	{"members", record.Member, "rR", true},
+	{"api_keys", record.APIKey, "khK", true},
+	{"sessions", record.Session, "sSx", true},
+	{"signing_keys", record.SigningKey, "g", true},
+	{"secrets", record.Secrets, "c", true},
+	{"settings", record.Settings, "p", true},
 	// These change by themselves: a key is used, a record is forgotten, an attack is noted.
-	{"key_usage", prefixKeyUsage, "tT", false},
-	{"audit_events", prefixAudit, "aAb", false},
-	{"idempotency", prefixIdempotency, "dD", false},
-	{"used_once", prefixOnce, "wW", false},
+	{"key_usage", record.KeyUsage, "tT", false},
+	{"audit_events", record.Audit, "aAb", false},
+	{"idempotency", record.Idempotency, "dD", false},
+	{"used_once", record.Once, "wW", false},
 }
 
 // inspector adds up what it is shown, records in key order.
 type inspector struct {
 	contents Contents
 	digests  []hash.Hash
-	at       applied
+	at       record.Applied
 }
 
 func newInspector(header SnapshotHeader) *inspector {
@@ -78,21 +79,21 @@ func newInspector(header SnapshotHeader) *inspector {
 }
 
 func (i *inspector) add(key, value []byte) error {
-	switch key[0] {
-	case prefixMeta:
-		if string(key) == string(keyApplied) {
-			i.at, _ = decodeApplied(value)
-			i.contents.Time = i.at.time
+	switch record.KindOf(key) {
+	case record.Meta:
+		if string(key) == string(record.AtApplied) {
+			i.at, _ = record.DecodeApplied(value)
+			i.contents.Time = i.at.Time
 		}
 		return nil
-	case prefixLevel:
+	case record.Level:
 		var l state.ClusterLevel
 		if err := state.Unmarshal(value, &l); err != nil {
 			return fmt.Errorf("decode level: %w", err)
 		}
 		i.contents.Level = l.Level
 		return nil
-	case prefixSecrets:
+	case record.Secrets:
 		secrets := new(state.ClusterSecrets)
 		if err := state.Unmarshal(value, secrets); err != nil {
 			return fmt.Errorf("decode cluster secrets: %w", err)
@@ -111,7 +112,7 @@ func (i *inspector) add(key, value []byte) error {
 			if s.kinds[k] != key[0] {
 				continue
 			}
-			if key[0] == s.entity {
+			if record.KindOf(key) == s.entity {
 				i.contents.Sections[n].Records++
 			}
 			var lengths [8]byte
@@ -163,7 +164,7 @@ func InspectSnapshot(source io.Reader) (Contents, error) {
 			return Contents{}, err
 		}
 	}
-	header := SnapshotHeader{Index: inspector.at.index, Term: inspector.at.term}
+	header := SnapshotHeader{Index: inspector.at.Index, Term: inspector.at.Term}
 	if secrets := inspector.contents.Secrets; secrets != nil {
 		header.ClusterID = secrets.ClusterID
 	}
@@ -229,7 +230,7 @@ func (m *Moment) Contents() (Contents, error) {
 func (m *Moment) Empty() bool {
 	options := badger.DefaultIteratorOptions
 	options.PrefetchValues = false
-	options.Prefix = []byte{prefixUser}
+	options.Prefix = record.User.Prefix()
 	iterator := m.txn.NewIterator(options)
 	defer iterator.Close()
 	iterator.Rewind()
@@ -238,28 +239,28 @@ func (m *Moment) Empty() bool {
 
 // Users calls fn for every user, by id, deleted ones too, until it returns an error.
 func (m *Moment) Users(fn func(*state.User) error) error {
-	return eachOf(stored{m.txn}, prefixUser, fn)
+	return record.Each(stored{m.txn}, record.User, fn)
 }
 
 // Organizations calls fn for every organization, by id, deleted ones too, until it returns an error.
 func (m *Moment) Organizations(fn func(*state.Organization) error) error {
-	return eachOf(stored{m.txn}, prefixOrg, fn)
+	return record.Each(stored{m.txn}, record.Org, fn)
 }
 
 // Members calls fn for every membership, by organization, until it returns an error.
 func (m *Moment) Members(fn func(*state.Membership) error) error {
-	return eachOf(stored{m.txn}, prefixMember, fn)
+	return record.Each(stored{m.txn}, record.Member, fn)
 }
 
 // Keys calls fn for every key as its makers leave it, by id, revoked ones too, until it returns an error. LastUsedAt is not filled in.
 func (m *Moment) Keys(fn func(*state.APIKey) error) error {
 	const most = 1024
 	known := make(map[string]state.Lineage)
-	return eachOf(stored{m.txn}, prefixKey, func(key *state.APIKey) error {
+	return record.Each(stored{m.txn}, record.APIKey, func(key *state.APIKey) error {
 		makers, ok := known[key.CreatedBy]
 		if !ok {
 			var err error
-			if makers, err = readLineage(stored{m.txn}, key.CreatedBy); err != nil {
+			if makers, err = record.ReadLineage(stored{m.txn}, key.CreatedBy); err != nil {
 				return err
 			}
 			if len(known) == most {

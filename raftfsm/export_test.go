@@ -8,12 +8,11 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
 // Names for the tests in package raftfsm_test.
-
-const AuditScan = auditScan
 
 var Steps = []string{stepLoaded, stepSynced, stepSwitched}
 
@@ -41,8 +40,8 @@ func (f *FSM) Abandon() {
 // Identities counts the records of identities, and of users' lists of them.
 func (f *FSM) Identities() (identities, listed int, err error) {
 	err = f.current.Load().db.View(func(txn *badger.Txn) error {
-		for prefix, count := range map[byte]*int{prefixIdentity: &identities, prefixUserIdentity: &listed} {
-			if err := (stored{txn}).Ascend([]byte{prefix}, nil, func(_, _ []byte) (bool, error) { *count++; return true, nil }); err != nil {
+		for prefix, count := range map[record.Kind]*int{record.Identity: &identities, record.UserIdentity: &listed} {
+			if err := (stored{txn}).Ascend(prefix.Prefix(), nil, func(_, _ []byte) (bool, error) { *count++; return true, nil }); err != nil {
 				return err
 			}
 		}
@@ -110,7 +109,7 @@ func UnclassedKinds() (kinds []byte) {
 	for kind := range 256 {
 		key := append([]byte{byte(kind)}, make([]byte, 16)...)
 		err := checkRecord(key, nil)
-		if err != nil && strings.Contains(err.Error(), "unknown kind") && byte(kind) != prefixMeta {
+		if err != nil && strings.Contains(err.Error(), "unknown kind") && record.Kind(kind) != record.Meta {
 			continue
 		}
 		if strings.IndexByte(counted, byte(kind)) < 0 {
@@ -126,10 +125,10 @@ func StoreLimiter(t testing.TB, f *FSM, l state.LimiterState, index uint64) {
 	value, err := state.Marshal(l)
 	if err == nil {
 		err = f.current.Load().db.Update(func(txn *badger.Txn) error {
-			if err := txn.Set(keyApplied, applied{index: index, term: 1}.encode()); err != nil {
+			if err := txn.Set(record.AtApplied, record.Applied{Index: index, Term: 1}.Encode()); err != nil {
 				return err
 			}
-			return txn.Set(keyLimiter, value)
+			return txn.Set(record.AtLimiter, value)
 		})
 	}
 	if err != nil {
@@ -141,7 +140,7 @@ func StoreLimiter(t testing.TB, f *FSM, l state.LimiterState, index uint64) {
 func LimiterRecord(t testing.TB, f *FSM) (value []byte) {
 	t.Helper()
 	err := f.current.Load().db.View(func(txn *badger.Txn) (err error) {
-		value, err = stored{txn}.Get(keyLimiter)
+		value, err = stored{txn}.Get(record.AtLimiter)
 		return err
 	})
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/hashicorp/raft"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -37,7 +38,7 @@ func (f *FSM) ApplyBatch(entries []*raft.Log) []any {
 // quiet cluster, and Raft would not take a snapshot.
 func (f *FSM) StoreConfiguration(index uint64, _ raft.Configuration) {
 	// The answer is not used by anyone; a failure has gone to Config.Fatal.
-	f.Apply(&raft.Log{Index: index, Term: f.at.term, Type: raft.LogConfiguration})
+	f.Apply(&raft.Log{Index: index, Term: f.at.Term, Type: raft.LogConfiguration})
 }
 
 func (f *FSM) apply(entries []*raft.Log, answers []any) error {
@@ -83,12 +84,12 @@ func (f *FSM) applyTo(h *handle, entries []*raft.Log, answers []any) error {
 		return f.publish(h, b, last)
 	}
 	for i, entry := range entries {
-		if entry.Index <= last.index {
+		if entry.Index <= last.Index {
 			// Raft replays its log from the last snapshot after a start; this entry is in the state already.
 			answers[i] = state.Result{Index: entry.Index}
 			continue
 		}
-		at := applied{index: entry.Index, term: entry.Term, time: last.time}
+		at := record.Applied{Index: entry.Index, Term: entry.Term, Time: last.Time}
 		result := state.Result{Index: entry.Index}
 		if entry.Type == raft.LogCommand {
 			envelope, err := state.Decode(entry.Data)
@@ -117,7 +118,7 @@ func (f *FSM) applyTo(h *handle, entries []*raft.Log, answers []any) error {
 }
 
 // publish makes what was committed known, in the order that readers rely on: state (committed), epoch, applied index.
-func (f *FSM) publish(h *handle, b *Batch, at applied) error {
+func (f *FSM) publish(h *handle, b *Batch, at record.Applied) error {
 	f.at = at
 	h.committed(b.Changes())
 	if b.Effects()&ChangedCluster != 0 {
@@ -128,9 +129,9 @@ func (f *FSM) publish(h *handle, b *Batch, at applied) error {
 	if b.Effects()&ChangedAccess != 0 {
 		f.epoch.Add(1)
 	}
-	f.time.Store(at.time)
-	f.index.Store(at.index)
-	f.waiting.wake(at.index)
+	f.time.Store(at.Time)
+	f.index.Store(at.Index)
+	f.waiting.wake(at.Index)
 	if b.Effects()&ChangedCluster != 0 {
 		f.announce()
 	}
@@ -142,14 +143,14 @@ func (f *FSM) publish(h *handle, b *Batch, at applied) error {
 func (h *handle) committed(changes map[string][]byte) {
 	for key, value := range changes {
 		switch {
-		case key[0] == prefixKeyUse:
+		case record.KindOf(key) == record.KeyUse:
 			h.touched.Store(true)
-		case key[0] == prefixOrg && value != nil:
+		case record.KindOf(key) == record.Org && value != nil:
 			var org state.Organization
 			if state.Unmarshal(value, &org) == nil { // what does not decode is found by whoever reads it
 				h.plans.add(&org)
 			}
-		case key[0] != prefixKeyHash:
+		case record.KindOf(key) != record.KeyHash:
 		case value == nil:
 			h.keys.remove([]byte(key[1:]))
 		default:

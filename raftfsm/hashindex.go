@@ -7,10 +7,12 @@ import (
 	"sync/atomic"
 
 	"github.com/dgraph-io/badger/v4"
+
+	"sluice/raftfsm/record"
 )
 
 // hashIndex finds the ids of keys by the hashes of their secrets, in memory: a key that a node has not seen costs one read
-// of the database instead of two, and one that nobody made none. It holds what the records of prefixKeyHash hold, in 30
+// of the database instead of two, and one that nobody made none. It holds what the records of record.KeyHash hold, in 30
 // to 38 bytes a hash and without pointers for the collector to follow, by the hash's first 8 bytes. So it says where to
 // look, and the key's own record whether it has that hash. Safe for concurrent use.
 //
@@ -46,7 +48,7 @@ const keyIDHead = "key_"
 func (x *hashIndex) fill(txn *badger.Txn, going func() bool) (n int, err error) {
 	options := badger.DefaultIteratorOptions
 	options.PrefetchValues = false // they are beside their keys
-	options.Prefix = []byte{prefixKeyHash}
+	options.Prefix = record.KeyHash.Prefix()
 	iterator := txn.NewIterator(options)
 	defer iterator.Close()
 	for iterator.Rewind(); iterator.Valid(); iterator.Next() {
@@ -68,7 +70,7 @@ func (x *hashIndex) fill(txn *badger.Txn, going func() bool) (n int, err error) 
 
 // place is where a hash belongs; ok is false for what is no hash, and never looked for.
 func (x *hashIndex) place(hash []byte) (shard *hashShard, fingerprint uint64, ok bool) {
-	if len(hash) != hashSize {
+	if len(hash) != record.HashSize {
 		return nil, 0, false
 	}
 	return &x.shards[hash[8]%hashShards], max(binary.BigEndian.Uint64(hash), 1), true

@@ -1,13 +1,17 @@
 package raftfsm
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"sluice/raftfsm/record"
+)
 
 // logTime is the log's time at an entry that was proposed at a time. From level 3 on it is that time, whatever was there before: the leader
 // puts the cluster's time into each entry, so a wrong one is over with the next. Before, it was the greatest that any proposer
 // ever had.
 func logTime(b *Batch, proposedAt int64) int64 {
-	if proposedAt <= 0 || proposedAt < b.at.time && b.level() < 3 {
-		return b.at.time
+	if proposedAt <= 0 || proposedAt < b.at.Time && b.level() < 3 {
+		return b.at.Time
 	}
 	return proposedAt
 }
@@ -17,18 +21,18 @@ const fallNoted = 60 * 1000
 
 // noteFall records that the log's time was ahead before the entry at work: what has a later time from before this entry is no younger than it.
 func noteFall(b *Batch, before int64) {
-	if before-b.at.time >= fallNoted {
-		b.put(keyFall, appendTime(binary.BigEndian.AppendUint64(nil, b.at.index), b.at.time))
+	if before-b.at.Time >= fallNoted {
+		b.put(record.AtFall, record.AppendTime(binary.BigEndian.AppendUint64(nil, b.at.Index), b.at.Time))
 	}
 }
 
 // recordedAt is the log's time at an earlier entry, which has at for it: corrected, if the log's time was ahead then.
 func recordedAt(b *Batch, index uint64, at int64) int64 {
-	if at <= b.at.time {
+	if at <= b.at.Time {
 		return at
 	}
-	if fall := b.get(keyFall); len(fall) == 16 && index < binary.BigEndian.Uint64(fall) {
-		return min(at, timeOf(fall[8:]))
+	if fall := b.get(record.AtFall); len(fall) == 16 && index < binary.BigEndian.Uint64(fall) {
+		return min(at, record.TimeOf(fall[8:]))
 	}
 	return at
 }

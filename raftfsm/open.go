@@ -13,6 +13,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -68,7 +69,7 @@ type FSM struct {
 	nextSubscriber uint64
 
 	// Only Raft's goroutine looks at these.
-	at       applied
+	at       record.Applied
 	unlooked int // bytes written since memtables were last looked for
 	requests requestQueue
 }
@@ -95,7 +96,7 @@ func Open(config Config) (*FSM, error) {
 		config.step = func(string) error { return nil }
 	}
 	f := &FSM{config: config, logger: config.Logger, closed: make(chan struct{}), subscribers: make(map[uint64]func())}
-	f.view = NewView(viewed{f})
+	f.view = record.NewView(viewed{f})
 	if f.config.Fatal == nil {
 		f.config.Fatal = func(err error) {
 			f.logger.Error("replicated state failed, ending the process", "error", err)
@@ -172,7 +173,7 @@ func (f *FSM) open() error {
 // begin makes an empty database the current one.
 func (f *FSM) begin(db *badger.DB, path, name string) error {
 	err := db.Update(func(txn *badger.Txn) error {
-		return txn.Set(keySchema, binary.BigEndian.AppendUint16(nil, schemaVersion))
+		return txn.Set(record.AtSchema, binary.BigEndian.AppendUint16(nil, record.SchemaVersion))
 	})
 	if err != nil {
 		return err
@@ -186,7 +187,7 @@ func (f *FSM) begin(db *badger.DB, path, name string) error {
 // adopt reads what is kept in memory beside the database and makes it the one in use. It returns without a change where
 // the database is not fit.
 func (f *FSM) adopt(h *handle) error {
-	var at applied
+	var at record.Applied
 	var limiter *state.LimiterState
 	var nodes []state.NodeInfo
 	var resets []state.Reset
@@ -195,42 +196,42 @@ func (f *FSM) adopt(h *handle) error {
 	var keyring *state.GossipKeyring
 	err := h.db.View(func(txn *badger.Txn) error {
 		r := stored{txn}
-		schema, err := r.Get(keySchema)
+		schema, err := r.Get(record.AtSchema)
 		if err != nil {
 			return err
 		}
-		if len(schema) != 2 || binary.BigEndian.Uint16(schema) != schemaVersion {
-			return fmt.Errorf("%w: %x, this one reads %d", ErrSchema, schema, schemaVersion)
+		if len(schema) != 2 || binary.BigEndian.Uint16(schema) != record.SchemaVersion {
+			return fmt.Errorf("%w: %x, this one reads %d", ErrSchema, schema, record.SchemaVersion)
 		}
-		value, err := r.Get(keyApplied)
+		value, err := r.Get(record.AtApplied)
 		if err != nil {
 			return err
 		}
 		if value != nil {
 			var ok bool
-			if at, ok = decodeApplied(value); !ok {
+			if at, ok = record.DecodeApplied(value); !ok {
 				return fmt.Errorf("applied index is garbled: %x", value)
 			}
 		}
-		if limiter, err = readLimiter(r); err != nil {
+		if limiter, err = record.ReadLimiter(r); err != nil {
 			return err
 		}
-		if nodes, err = allOf[state.NodeInfo](r, prefixNode); err != nil {
+		if nodes, err = record.All[state.NodeInfo](r, record.Node); err != nil {
 			return err
 		}
-		if resets, err = allOf[state.Reset](r, prefixReset); err != nil {
+		if resets, err = record.All[state.Reset](r, record.Reset); err != nil {
 			return err
 		}
-		if settings, err = allOf[state.Settings](r, prefixSettings); err != nil {
+		if settings, err = record.All[state.Settings](r, record.Settings); err != nil {
 			return err
 		}
-		if level, err = readLevel(r); err != nil {
+		if level, err = record.ReadLevel(r); err != nil {
 			return err
 		}
-		if keyring, err = readGossipKeyring(r); err != nil {
+		if keyring, err = record.ReadGossipKeyring(r); err != nil {
 			return err
 		}
-		return r.Ascend([]byte{prefixKeyUse}, nil, func(_, _ []byte) (bool, error) {
+		return r.Ascend(record.KeyUse.Prefix(), nil, func(_, _ []byte) (bool, error) {
 			h.touched.Store(true)
 			return false, nil
 		})
@@ -252,9 +253,9 @@ func (f *FSM) adopt(h *handle) error {
 	}
 	// After the swap: who reads the new epoch reads the new state.
 	f.epoch.Add(1)
-	f.time.Store(at.time)
-	f.index.Store(at.index)
-	f.waiting.wake(at.index)
+	f.time.Store(at.Time)
+	f.index.Store(at.Index)
+	f.waiting.wake(at.Index)
 	if !h.retain() {
 		filling.Discard() // closed meanwhile
 		return nil

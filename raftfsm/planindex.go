@@ -7,6 +7,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -51,7 +52,7 @@ func (x *planIndex) may(id string) bool {
 // fill adds what a transaction sees that is no newer than the first commit that the index follows. It stops early where going says so.
 func (x *planIndex) fill(txn *badger.Txn, going func() bool) error {
 	n := 0
-	err := eachOf(stored{txn}, prefixOrg, func(org *state.Organization) error {
+	err := record.Each(stored{txn}, record.Org, func(org *state.Organization) error {
 		if n++; n%1024 == 0 && !going() {
 			return ErrClosed
 		}

@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"slices"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -79,20 +80,20 @@ func (f *FSM) announce() {
 }
 
 // reload refreshes the copies in memory that a committed batch has changed. The horizon comes last: see Resets and Settings.
-func (f *FSM) reload(r Reader, b *Batch) error {
+func (f *FSM) reload(r record.Reader, b *Batch) error {
 	if b.Effects()&ChangedResets != 0 {
-		resets, err := allOf[state.Reset](r, prefixReset)
+		resets, err := record.All[state.Reset](r, record.Reset)
 		if err != nil {
 			return err
 		}
 		f.resets.Store(&resets)
 	}
 	if b.Effects()&ChangedSettings != 0 {
-		settings, err := allOf[state.Settings](r, prefixSettings)
+		settings, err := record.All[state.Settings](r, record.Settings)
 		if err != nil {
 			return err
 		}
-		level, err := readLevel(r)
+		level, err := record.ReadLevel(r)
 		if err != nil {
 			return err
 		}
@@ -100,7 +101,7 @@ func (f *FSM) reload(r Reader, b *Batch) error {
 		f.settings.Store(&settings)
 	}
 	if b.Effects()&ChangedKeyring != 0 {
-		keyring, err := readGossipKeyring(r)
+		keyring, err := record.ReadGossipKeyring(r)
 		if err != nil {
 			return err
 		}
@@ -111,7 +112,7 @@ func (f *FSM) reload(r Reader, b *Batch) error {
 		return err
 	}
 	if changesNodes(b.Changes()) {
-		nodes, err := allOf[state.NodeInfo](r, prefixNode)
+		nodes, err := record.All[state.NodeInfo](r, record.Node)
 		if err != nil {
 			return err
 		}
@@ -123,7 +124,7 @@ func (f *FSM) reload(r Reader, b *Batch) error {
 
 func changesNodes(changes map[string][]byte) bool {
 	for key := range changes {
-		if key[0] == prefixNode {
+		if record.KindOf(key) == record.Node {
 			return true
 		}
 	}
@@ -131,11 +132,11 @@ func changesNodes(changes map[string][]byte) bool {
 }
 
 // limiterAfter is the limiter's state after the changes that were committed; before is the one that they were made on.
-func limiterAfter(r Reader, before *state.LimiterState, changes map[string][]byte) (*state.LimiterState, error) {
-	if _, whole := changes[string(keyLimiter)]; whole {
-		return readLimiter(r)
+func limiterAfter(r record.Reader, before *state.LimiterState, changes map[string][]byte) (*state.LimiterState, error) {
+	if _, whole := changes[string(record.AtLimiter)]; whole {
+		return record.ReadLimiter(r)
 	}
 	after := *before // the lists are shared: nobody changes them
-	after.Horizon = max(after.Horizon, timeOf(changes[string(keyHorizon)]))
+	after.Horizon = max(after.Horizon, record.TimeOf(changes[string(record.AtHorizon)]))
 	return &after, nil
 }

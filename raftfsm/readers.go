@@ -1,6 +1,10 @@
 package raftfsm
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"sluice/raftfsm/record"
+)
 
 // idleReaders is how many read transactions wait for the next read.
 const idleReaders = 16
@@ -72,7 +76,7 @@ func (f *FSM) View() *View { return f.view }
 // viewed is the FSM as the Store of its View.
 type viewed struct{ *FSM }
 
-func (v viewed) Begin() (Reading, error) {
+func (v viewed) Begin() (record.Reading, error) {
 	h, err := v.acquire()
 	if err != nil {
 		return nil, err

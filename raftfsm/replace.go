@@ -8,6 +8,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -43,7 +44,7 @@ func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) e
 	if err != nil {
 		return err
 	}
-	value, err := stored{m.txn}.Get(keySecrets)
+	value, err := stored{m.txn}.Get(record.AtSecrets)
 	if err != nil {
 		return err
 	}
@@ -73,9 +74,9 @@ func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) e
 		if err != nil {
 			return err
 		}
-		if string(key) == string(keyApplied) {
-			at, _ := decodeApplied(value)
-			time = at.time
+		if string(key) == string(record.AtApplied) {
+			at, _ := record.DecodeApplied(value)
+			time = at.Time
 		}
 		if bytes.IndexByte([]byte(kept+dropped), key[0]) >= 0 {
 			continue
@@ -87,13 +88,13 @@ func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) e
 		if same {
 			continue // in both
 		}
-		switch key[0] {
-		case prefixSecrets:
+		switch record.KindOf(key) {
+		case record.Secrets:
 			value, err = adopted(value, own)
 			replaced = true
-		case prefixSession:
+		case record.Session:
 			value, err = ended(value, how.EndSessionsAt)
-		case prefixUserSession:
+		case record.UserSession:
 			if how.EndSessionsAt != 0 {
 				continue // it lists those that live
 			}
@@ -176,13 +177,13 @@ func (o *ownRecords) writeUpTo(out *snapshotWriter, key []byte, time int64) (sam
 			return false, nil
 		}
 		err := item.Value(func(value []byte) error {
-			if string(item.Key()) == string(keyApplied) {
-				at, ok := decodeApplied(value)
+			if string(item.Key()) == string(record.AtApplied) {
+				at, ok := record.DecodeApplied(value)
 				if !ok {
 					return errors.New("applied index is garbled")
 				}
-				at.time = max(at.time, time)
-				value = at.encode()
+				at.Time = max(at.Time, time)
+				value = at.Encode()
 			}
 			return out.record(item.Key(), value)
 		})

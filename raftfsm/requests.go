@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -41,7 +42,7 @@ type requestQueue struct {
 }
 
 func (q *requestQueue) first(b *Batch, id [16]byte) (state.Result, bool) {
-	value := b.get(requestKey(id))
+	value := b.get(record.RequestKey(id))
 	if value == nil {
 		return state.Result{}, false
 	}
@@ -63,8 +64,8 @@ func (q *requestQueue) record(b *Batch, id [16]byte, result state.Result) {
 		return
 	}
 	q.empty = false
-	b.put(requestKey(id), append(binary.BigEndian.AppendUint64(nil, b.at.index), encoded...))
-	b.put(keyIndex(prefixRequestAge, b.at.index), append(appendTime(nil, b.at.time), id[:]...))
+	b.put(record.RequestKey(id), append(binary.BigEndian.AppendUint64(nil, b.at.Index), encoded...))
+	b.put(record.RequestAge.Numbered(b.at.Index), append(record.AppendTime(nil, b.at.Time), id[:]...))
 }
 
 // expire drops up to expireStep records that are old enough.
@@ -73,7 +74,7 @@ func (q *requestQueue) expire(b *Batch) {
 		if q.empty || !q.known && !q.find(b) {
 			return
 		}
-		if recordedAt(b, q.index, q.at)+requestMillis >= b.at.time || q.index+requestEntries >= b.at.index {
+		if recordedAt(b, q.index, q.at)+requestMillis >= b.at.Time || q.index+requestEntries >= b.at.Index {
 			return
 		}
 		if q.drop(b, q.index) {
@@ -84,35 +85,35 @@ func (q *requestQueue) expire(b *Batch) {
 
 // find looks for the oldest record; false where there is none.
 func (q *requestQueue) find(b *Batch) bool {
-	records := b.scan([]byte{prefixRequestAge}, keyIndex(prefixRequestAge, q.floor), 1)
+	records := b.scan(record.RequestAge.Prefix(), record.RequestAge.Numbered(q.floor), 1)
 	if len(records) == 0 {
 		q.empty = b.err == nil
 		return false
 	}
-	q.index, q.at, q.known = binary.BigEndian.Uint64(records[0].key[1:]), timeOf(records[0].value), true
+	q.index, q.at, q.known = binary.BigEndian.Uint64(records[0].key[1:]), record.TimeOf(records[0].value), true
 	return true
 }
 
 // drop removes one record and the index entry of its age.
 func (q *requestQueue) drop(b *Batch, index uint64) bool {
-	age := keyIndex(prefixRequestAge, index)
+	age := record.RequestAge.Numbered(index)
 	value := b.get(age)
 	if len(value) != 24 {
 		b.fail(fmt.Errorf("age of a request id is garbled"))
 		return false
 	}
 	b.delete(age)
-	b.delete(key1(prefixRequest, string(value[8:])))
+	b.delete(record.Request.Key(string(value[8:])))
 	return true
 }
 
 // prune drops up to limit records of commands applied before a time.
 func (q *requestQueue) prune(b *Batch, before int64, limit int) int {
-	records := b.scan([]byte{prefixRequestAge}, keyIndex(prefixRequestAge, q.floor), limit)
+	records := b.scan(record.RequestAge.Prefix(), record.RequestAge.Numbered(q.floor), limit)
 	count := 0
 	for _, r := range records {
 		index := binary.BigEndian.Uint64(r.key[1:])
-		if recordedAt(b, index, timeOf(r.value)) >= before {
+		if recordedAt(b, index, record.TimeOf(r.value)) >= before {
 			break
 		}
 		if !q.drop(b, index) {

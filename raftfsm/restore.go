@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 
 	"github.com/dgraph-io/badger/v4"
+
+	"sluice/raftfsm/record"
 )
 
 // Steps of a restore, between which it may be cut off.
@@ -150,7 +152,7 @@ func CheckSnapshot(source io.Reader) error {
 
 // checkRecord returns ErrSnapshot if this version cannot read a record of a snapshot.
 func checkRecord(key, value []byte) error {
-	if err := checkReadable(key, value); err != nil {
+	if err := record.Check(key, value); err != nil {
 		return fmt.Errorf("%w: record %q: %w", ErrSnapshot, key, err)
 	}
 	return nil

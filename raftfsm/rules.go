@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"strings"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -66,10 +67,10 @@ func replayed(b *Batch, wanted *state.Idempotency) (result state.Result, ok bool
 	if wanted == nil {
 		return state.Result{}, false
 	}
-	if len(wanted.Scope) != hashSize {
+	if len(wanted.Scope) != record.HashSize {
 		return refuse(state.CodeInvalid), true
 	}
-	answer := load[state.Idempotency](b, key1(prefixIdempotency, string(wanted.Scope)))
+	answer := load[state.Idempotency](b, record.Idempotency.Key(string(wanted.Scope)))
 	switch {
 	case answer == nil:
 		return state.Result{}, false
@@ -84,8 +85,8 @@ func rememberAnswer(b *Batch, answer *state.Idempotency) {
 	if answer == nil {
 		return
 	}
-	b.store(key1(prefixIdempotency, string(answer.Scope)), answer)
-	b.put(keyTime(prefixIdempotencyAge, answer.CreatedAt, string(answer.Scope)), nil)
+	b.store(record.Idempotency.Key(string(answer.Scope)), answer)
+	b.put(record.IdempotencyAge.Timed(answer.CreatedAt, string(answer.Scope)), nil)
 }
 
 // audit records events. One whose id exists is left as it is; one without a usable id is dropped, since an audit record
@@ -96,21 +97,21 @@ func audit(b *Batch, events []state.AuditEvent) {
 		if !validID(event.ID) || event.OrganizationID != "" && !validID(event.OrganizationID) {
 			continue
 		}
-		seen := key1(prefixAuditTime, event.ID)
+		seen := record.AuditTime.Key(event.ID)
 		if b.has(seen) {
 			continue
 		}
-		b.put(seen, appendTime(nil, event.At))
-		b.store(keyTime(prefixAudit, event.At, event.ID), event)
+		b.put(seen, record.AppendTime(nil, event.At))
+		b.store(record.Audit.Timed(event.At, event.ID), event)
 		if event.OrganizationID != "" {
-			b.put(keyOrgAudit(event.OrganizationID, event.At, event.ID), nil)
+			b.put(record.OrgAuditKey(event.OrganizationID, event.At, event.ID), nil)
 		}
 	}
 }
 
 // activeUser loads a user that is neither deleted nor disabled.
 func activeUser(b *Batch, id string) *state.User {
-	user := load[state.User](b, key1(prefixUser, id))
+	user := load[state.User](b, record.User.Key(id))
 	if user == nil || user.DeletedAt != 0 || user.DisabledAt != 0 {
 		return nil
 	}
@@ -119,7 +120,7 @@ func activeUser(b *Batch, id string) *state.User {
 
 // liveOrg loads an organization that is not deleted.
 func liveOrg(b *Batch, id string) *state.Organization {
-	org := load[state.Organization](b, key1(prefixOrg, id))
+	org := load[state.Organization](b, record.Org.Key(id))
 	if org == nil || org.DeletedAt != 0 {
 		return nil
 	}
@@ -136,7 +137,7 @@ func may(b *Batch, actor state.Actor, org string) (grants *[]string, ok bool) {
 		if activeUser(b, actor.UserID) == nil {
 			return nil, false
 		}
-		member := load[state.Membership](b, key2(prefixMember, org, actor.UserID))
+		member := load[state.Membership](b, record.Member.Pair(org, actor.UserID))
 		if member == nil {
 			return nil, false
 		}
@@ -147,7 +148,7 @@ func may(b *Batch, actor state.Actor, org string) (grants *[]string, ok bool) {
 		}
 	case actor.KeyID != "" && actor.UserID == "":
 		key, makers := boundKey(b, actor.KeyID)
-		if key == nil || key.RevokedAt != 0 || key.OrganizationID != org || key.ExpiresAt != 0 && key.ExpiresAt <= b.at.time {
+		if key == nil || key.RevokedAt != 0 || key.OrganizationID != org || key.ExpiresAt != 0 && key.ExpiresAt <= b.at.Time {
 			return nil, false
 		}
 		// A chain of makers that is too long disables nothing here: such keys open nothing in any case (View.KeyAuth), and entries of
@@ -162,13 +163,13 @@ func may(b *Batch, actor state.Actor, org string) (grants *[]string, ok bool) {
 
 // boundKey loads a key as its makers leave it, and what these leave it; nil if there is none.
 func boundKey(b *Batch, id string) (*state.APIKey, state.Lineage) {
-	key := load[state.APIKey](b, key1(prefixKey, id))
+	key := load[state.APIKey](b, record.APIKey.Key(id))
 	if key == nil {
 		return nil, state.Lineage{}
 	}
 	makers := state.LineageOf(key.CreatedBy,
-		func(id string) *state.User { return load[state.User](b, key1(prefixUser, id)) },
-		func(id string) *state.APIKey { return load[state.APIKey](b, key1(prefixKey, id)) })
+		func(id string) *state.User { return load[state.User](b, record.User.Key(id)) },
+		func(id string) *state.APIKey { return load[state.APIKey](b, record.APIKey.Key(id)) })
 	makers.Bind(key)
 	return key, makers
 }

@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"slices"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -44,11 +45,11 @@ func secureAccount(b *Batch, c state.SecureAccount) state.Result {
 
 // unlinkAll takes a user's identities away and returns their number.
 func unlinkAll(b *Batch, user string) int {
-	prefix := key2(prefixUserIdentity, user, "")
-	records := b.scan(prefix, prefix, maxIdentities)
+	prefix := record.UserIdentity.Pair(user, "")
+	records := b.scan(prefix, prefix, record.MaxIdentities)
 	for _, r := range records {
 		// What follows the user's id is the key of the identity itself: provider 0 subject.
-		identity := key1(prefixIdentity, string(r.key[len(prefix):]))
+		identity := record.Identity.Key(string(r.key[len(prefix):]))
 		keepVerified(b, identity)
 		b.delete(identity)
 		b.delete(r.key)
@@ -63,7 +64,7 @@ func madeBy(b *Batch, key *state.APIKey, user string) bool {
 		if maker == user {
 			return true
 		}
-		k := load[state.APIKey](b, key1(prefixKey, maker))
+		k := load[state.APIKey](b, record.APIKey.Key(maker))
 		if k == nil {
 			return false
 		}

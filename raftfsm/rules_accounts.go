@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -24,17 +25,17 @@ func registerTaking(b *Batch, c state.RegisterUser, holder *state.User) state.Re
 		return refuse(state.CodeInvalid)
 	}
 	switch {
-	case b.has(key1(prefixUserName, user.Username)), b.has(pastNameKey(user.Username)):
+	case b.has(record.UserName.Key(user.Username)), b.has(record.PastNameKey(user.Username)):
 		return refuse(state.CodeUsernameTaken)
-	case holder == nil && b.has(key1(prefixUserEmail, user.Email)):
+	case holder == nil && b.has(record.UserEmail.Key(user.Email)):
 		return refuse(state.CodeEmailTaken)
-	case b.has(key1(prefixUser, user.ID)), b.has(key1(prefixOrg, org.ID)),
-		c.Session.ID != "" && b.has(key1(prefixSession, c.Session.ID)):
+	case b.has(record.User.Key(user.ID)), b.has(record.Org.Key(org.ID)),
+		c.Session.ID != "" && b.has(record.Session.Key(c.Session.ID)):
 		return refuse(state.CodeConflict)
 	}
 	if holder != nil {
 		holder.Email = ""
-		b.store(key1(prefixUser, holder.ID), holder)
+		b.store(record.User.Key(holder.ID), holder)
 		b.effects |= ChangedAccess
 	}
 	PutUser(b, &user)
@@ -49,14 +50,14 @@ func registerTaking(b *Batch, c state.RegisterUser, holder *state.User) state.Re
 
 // PutUser stores a user with the index entries for name and e-mail address. It checks nothing.
 func PutUser(b *Batch, user *state.User) {
-	b.store(key1(prefixUser, user.ID), user)
-	b.put(key1(prefixUserName, user.Username), []byte(user.ID))
-	b.put(key1(prefixUserEmail, user.Email), []byte(user.ID))
+	b.store(record.User.Key(user.ID), user)
+	b.put(record.UserName.Key(user.Username), []byte(user.ID))
+	b.put(record.UserEmail.Key(user.Email), []byte(user.ID))
 }
 
 // addOrg stores an organization with its owner.
 func addOrg(b *Batch, org state.Organization, owner string) {
-	b.store(key1(prefixOrg, org.ID), org)
+	b.store(record.Org.Key(org.ID), org)
 	PutMembership(b, &state.Membership{
 		OrganizationID: org.ID,
 		UserID:         owner,
@@ -74,7 +75,7 @@ func createOrg(b *Batch, c state.CreateOrg) state.Result {
 		return refuse(state.CodeInvalid)
 	case activeUser(b, c.OwnerID) == nil:
 		return refuse(state.CodeNotFound)
-	case b.has(key1(prefixOrg, c.Organization.ID)):
+	case b.has(record.Org.Key(c.Organization.ID)):
 		return refuse(state.CodeConflict)
 	case b.level() >= 3 && len(membershipsOf(b, c.OwnerID)) >= maxMemberships:
 		return refuse(state.CodeMembershipLimit)
@@ -86,7 +87,7 @@ func createOrg(b *Batch, c state.CreateOrg) state.Result {
 }
 
 func validSession(s state.Session) bool {
-	return validID(s.ID) && validID(s.UserID) && s.EndedAt == 0 && len(s.RefreshHash) <= hashSize && len(s.PreviousHash) <= hashSize
+	return validID(s.ID) && validID(s.UserID) && s.EndedAt == 0 && len(s.RefreshHash) <= record.HashSize && len(s.PreviousHash) <= record.HashSize
 }
 
 // PutSession stores a new session with its index entries. It checks nothing.
@@ -97,18 +98,18 @@ func PutSession(b *Batch, s state.Session) {
 
 // saveSession stores a session and its index entries; old is what it was before, nil for a new one.
 func saveSession(b *Batch, old, s *state.Session) {
-	b.store(key1(prefixSession, s.ID), s)
+	b.store(record.Session.Key(s.ID), s)
 	if old == nil {
-		b.put(key2(prefixUserSession, s.UserID, s.ID), nil)
+		b.put(record.UserSession.Pair(s.UserID, s.ID), nil)
 	}
 	if s.EndedAt != 0 {
-		b.delete(key2(prefixUserSession, s.UserID, s.ID))
+		b.delete(record.UserSession.Pair(s.UserID, s.ID))
 	}
 	if old != nil && sessionEnd(old) != sessionEnd(s) {
-		b.delete(keyTime(prefixSessionEnd, sessionEnd(old), s.ID))
+		b.delete(record.SessionEnd.Timed(sessionEnd(old), s.ID))
 	}
 	if old == nil || sessionEnd(old) != sessionEnd(s) {
-		b.put(keyTime(prefixSessionEnd, sessionEnd(s), s.ID), nil)
+		b.put(record.SessionEnd.Timed(sessionEnd(s), s.ID), nil)
 	}
 }
 
@@ -130,7 +131,7 @@ func endOne(b *Batch, s *state.Session, at int64, reason string) {
 
 // openIDs lists the ids of a user's sessions that have not ended, expired ones too, ascending.
 func openIDs(b *Batch, user string) []string {
-	prefix := key2(prefixUserSession, user, "")
+	prefix := record.UserSession.Pair(user, "")
 	records := b.scan(prefix, prefix, maxSessions+1)
 	ids := make([]string, 0, len(records))
 	for _, r := range records {
@@ -143,7 +144,7 @@ func openIDs(b *Batch, user string) []string {
 func openSessions(b *Batch, ids []string) []state.Session {
 	sessions := make([]state.Session, 0, len(ids))
 	for _, id := range ids {
-		if s := load[state.Session](b, key1(prefixSession, id)); s != nil && s.EndedAt == 0 {
+		if s := load[state.Session](b, record.Session.Key(id)); s != nil && s.EndedAt == 0 {
 			sessions = append(sessions, *s)
 		}
 	}
@@ -158,7 +159,7 @@ func createSession(b *Batch, c state.CreateSession) state.Result {
 	if user == nil || c.PasswordHash != "" && user.PasswordHash != c.PasswordHash {
 		return refuse(state.CodeNotFound)
 	}
-	if b.has(key1(prefixSession, c.Session.ID)) {
+	if b.has(record.Session.Key(c.Session.ID)) {
 		return refuse(state.CodeConflict)
 	}
 	limit := c.MaxSessions
@@ -197,7 +198,7 @@ func startSession(b *Batch, c state.StartSession) state.Result {
 // makeRoom ends the oldest live sessions so that one more makes limit, and returns how many. Expired ones are not
 // counted; they end only where the list of open ones is full.
 func makeRoom(b *Batch, open []state.Session, limit int, at int64) int {
-	expired := func(s state.Session) bool { return s.ExpiresAt <= b.at.time }
+	expired := func(s state.Session) bool { return s.ExpiresAt <= b.at.Time }
 	if len(open) >= maxSessions {
 		for i := range open {
 			if expired(open[i]) {
@@ -217,10 +218,10 @@ func makeRoom(b *Batch, open []state.Session, limit int, at int64) int {
 }
 
 func refreshSession(b *Batch, c state.RefreshSession) state.Result {
-	if len(c.PresentedHash) != hashSize || len(c.SuccessorHash) != hashSize {
+	if len(c.PresentedHash) != record.HashSize || len(c.SuccessorHash) != record.HashSize {
 		return refuse(state.CodeInvalid)
 	}
-	s := load[state.Session](b, key1(prefixSession, c.SessionID))
+	s := load[state.Session](b, record.Session.Key(c.SessionID))
 	if s == nil || s.EndedAt != 0 || s.ExpiresAt <= c.At || activeUser(b, s.UserID) == nil {
 		return refuse(state.CodeSessionEnded)
 	}
@@ -247,7 +248,7 @@ func refreshSession(b *Batch, c state.RefreshSession) state.Result {
 }
 
 func endSession(b *Batch, c state.EndSession) state.Result {
-	s := load[state.Session](b, key1(prefixSession, c.SessionID))
+	s := load[state.Session](b, record.Session.Key(c.SessionID))
 	if s == nil || s.UserID != c.UserID {
 		return refuse(state.CodeNotFound)
 	}
@@ -266,7 +267,7 @@ func endAll(b *Batch, user, except string, at int64, reason string) int {
 		if s.ID == except {
 			continue
 		}
-		if s.ExpiresAt > b.at.time {
+		if s.ExpiresAt > b.at.Time {
 			count++
 		}
 		endOne(b, &s, at, reason)
@@ -294,7 +295,7 @@ func setPassword(b *Batch, c state.SetPassword) state.Result {
 		return refuse(state.CodeInvalid)
 	}
 	user.PasswordHash = c.NewHash
-	b.store(key1(prefixUser, user.ID), user)
+	b.store(record.User.Key(user.ID), user)
 	count := endAll(b, user.ID, c.KeepSessionID, c.At, "password_changed")
 	b.effects |= ChangedAccess
 	audit(b, c.Audit)

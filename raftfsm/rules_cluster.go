@@ -5,18 +5,19 @@ import (
 	"math"
 	"slices"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
 func initCluster(b *Batch, c state.InitCluster) state.Result {
-	if b.has(keySecrets) {
+	if b.has(record.AtSecrets) {
 		return refuse(state.CodeConflict)
 	}
 	if c.Secrets.ClusterID == "" || len(c.Secrets.ClusterID) > maxID || !validID(c.SigningKey.ID) {
 		return refuse(state.CodeInvalid)
 	}
-	b.store(keySecrets, c.Secrets)
-	b.store(keyIndex(prefixSigningKey, 1), c.SigningKey)
+	b.store(record.AtSecrets, c.Secrets)
+	b.store(record.SigningKey.Numbered(1), c.SigningKey)
 	b.effects |= ChangedAccess
 	return state.Result{}
 }
@@ -35,7 +36,7 @@ func putSigningKey(b *Batch, c state.PutSigningKey) state.Result {
 	}
 	var sequence, earlier uint64
 	var newest, before state.SigningKey
-	for _, r := range b.scan([]byte{prefixSigningKey}, nil, maxSigningKeys) {
+	for _, r := range b.scan(record.SigningKey.Prefix(), nil, maxSigningKeys) {
 		key := load[state.SigningKey](b, r.key)
 		if key == nil {
 			continue
@@ -54,14 +55,14 @@ func putSigningKey(b *Batch, c state.PutSigningKey) state.Result {
 	}
 	if newest.SignsFrom > c.Key.CreatedAt && before.VerifiesTo >= c.Key.CreatedAt && b.level() >= 3 {
 		// The newest has signed nothing: it goes, and the one before it signs on until the new one does.
-		b.delete(keyIndex(prefixSigningKey, sequence))
+		b.delete(record.SigningKey.Numbered(sequence))
 		before.VerifiesTo = c.PreviousVerifiesTo
-		b.store(keyIndex(prefixSigningKey, earlier), before)
+		b.store(record.SigningKey.Numbered(earlier), before)
 	} else if sequence != 0 {
 		newest.VerifiesTo = c.PreviousVerifiesTo
-		b.store(keyIndex(prefixSigningKey, sequence), newest)
+		b.store(record.SigningKey.Numbered(sequence), newest)
 	}
-	b.store(keyIndex(prefixSigningKey, sequence+1), c.Key)
+	b.store(record.SigningKey.Numbered(sequence+1), c.Key)
 	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	return state.Result{}
@@ -118,7 +119,7 @@ func neededLeaves(b *Batch, limiter state.LimiterState) []state.LeaveInfo {
 	// An heir has not left before it inherits, so its own leave comes later in the list.
 	var kept []state.LeaveInfo
 	for _, l := range limiter.Leaves {
-		node := load[state.NodeInfo](b, key1(prefixNode, l.Leaver))
+		node := load[state.NodeInfo](b, record.Node.Key(l.Leaver))
 		if needed[l.Leaver] || node != nil && node.RemovedAt == 0 {
 			needed[l.Heir] = true
 			kept = append(kept, l)
@@ -128,14 +129,14 @@ func neededLeaves(b *Batch, limiter state.LimiterState) []state.LeaveInfo {
 }
 
 func leave(b *Batch, c state.Leave) state.Result {
-	if !validID(c.Leaver) || !validID(c.Heir) || c.Leaver == c.Heir || len(c.List) != hashSize || c.Mark < 0 {
+	if !validID(c.Leaver) || !validID(c.Heir) || c.Leaver == c.Heir || len(c.List) != record.HashSize || c.Mark < 0 {
 		return refuse(state.CodeInvalid)
 	}
 	limiter := loadLimiter(b)
 	if hasLeft(limiter, c.Leaver) || hasLeft(limiter, c.Heir) || len(limiter.Leaves) >= maxLeaves {
 		return refuse(state.CodeConflict)
 	}
-	if node := load[state.NodeInfo](b, key1(prefixNode, c.Heir)); node != nil && node.RemovedAt != 0 || b.has(key1(prefixGone, c.Heir)) {
+	if node := load[state.NodeInfo](b, record.Node.Key(c.Heir)); node != nil && node.RemovedAt != 0 || b.has(record.Gone.Key(c.Heir)) {
 		return refuse(state.CodeConflict)
 	}
 	for _, l := range limiter.Leaves {
@@ -143,7 +144,7 @@ func leave(b *Batch, c state.Leave) state.Result {
 			return refuse(state.CodeConflict)
 		}
 	}
-	limiter.Leaves = append(limiter.Leaves, state.LeaveInfo{Index: b.at.index, Leaver: c.Leaver, Heir: c.Heir, List: c.List, Mark: c.Mark})
+	limiter.Leaves = append(limiter.Leaves, state.LeaveInfo{Index: b.at.Index, Leaver: c.Leaver, Heir: c.Heir, List: c.List, Mark: c.Mark})
 	storeLimiter(b, limiter)
 	audit(b, c.Audit)
 	return state.Result{}
@@ -154,8 +155,8 @@ func putNode(b *Batch, c state.PutNode) state.Result {
 	if !validID(node.ID) || len(node.Name) > maxName || len(node.PeerAddress) > maxName || len(node.GossipAddress) > maxName || len(node.Version) > maxName {
 		return refuse(state.CodeInvalid)
 	}
-	key := key1(prefixNode, node.ID)
-	if b.has(key1(prefixGone, node.ID)) {
+	key := record.Node.Key(node.ID)
+	if b.has(record.Gone.Key(node.ID)) {
 		return state.Result{} // it was removed long ago
 	}
 	if old := load[state.NodeInfo](b, key); old != nil {
@@ -191,15 +192,15 @@ func namedNodes(limiter state.LimiterState) map[string]bool {
 
 // forgetNode keeps nothing of a node that was removed but its id, which must never come back.
 func forgetNode(b *Batch, id string) {
-	b.delete(key1(prefixNode, id))
-	b.put(key1(prefixGone, id), nil)
+	b.delete(record.Node.Key(id))
+	b.put(record.Gone.Key(id), nil)
 }
 
 // pruneNodes forgets up to limit nodes that were removed and that nothing names any more.
 func pruneNodes(b *Batch, limit int) int {
 	var named map[string]bool
 	count := 0
-	for _, r := range b.scan([]byte{prefixNode}, nil, math.MaxInt) {
+	for _, r := range b.scan(record.Node.Prefix(), nil, math.MaxInt) {
 		node := load[state.NodeInfo](b, r.key)
 		if node == nil || node.RemovedAt == 0 {
 			continue
@@ -229,24 +230,24 @@ func prune(b *Batch, c state.Prune) state.Result {
 	}
 	count := 0
 	if c.IdempotencyBefore > 0 {
-		count += pruneByTime(b, prefixIdempotencyAge, c.IdempotencyBefore, limit, func(_ int64, scope string) {
-			b.delete(key1(prefixIdempotency, scope))
+		count += pruneByTime(b, record.IdempotencyAge, c.IdempotencyBefore, limit, func(_ int64, scope string) {
+			b.delete(record.Idempotency.Key(scope))
 		})
 	}
 	if c.SessionsBefore > 0 {
-		count += pruneByTime(b, prefixSessionEnd, c.SessionsBefore, limit, func(_ int64, id string) {
-			if s := load[state.Session](b, key1(prefixSession, id)); s != nil {
-				b.delete(key2(prefixUserSession, s.UserID, id))
-				b.delete(key1(prefixSession, id))
+		count += pruneByTime(b, record.SessionEnd, c.SessionsBefore, limit, func(_ int64, id string) {
+			if s := load[state.Session](b, record.Session.Key(id)); s != nil {
+				b.delete(record.UserSession.Pair(s.UserID, id))
+				b.delete(record.Session.Key(id))
 			}
 		})
 	}
 	if c.AuditBefore > 0 {
-		count += pruneByTime(b, prefixAudit, c.AuditBefore, limit, func(at int64, id string) {
-			if event := load[state.AuditEvent](b, keyTime(prefixAudit, at, id)); event != nil && event.OrganizationID != "" {
-				b.delete(keyOrgAudit(event.OrganizationID, at, id))
+		count += pruneByTime(b, record.Audit, c.AuditBefore, limit, func(at int64, id string) {
+			if event := load[state.AuditEvent](b, record.Audit.Timed(at, id)); event != nil && event.OrganizationID != "" {
+				b.delete(record.OrgAuditKey(event.OrganizationID, at, id))
 			}
-			b.delete(key1(prefixAuditTime, id))
+			b.delete(record.AuditTime.Key(id))
 		})
 	}
 	if c.RequestsBefore > 0 {
@@ -259,10 +260,10 @@ func prune(b *Batch, c state.Prune) state.Result {
 }
 
 // pruneByTime removes up to limit records of an index by time, those before a time, and calls remove for each first.
-func pruneByTime(b *Batch, prefix byte, before int64, limit int, remove func(at int64, rest string)) int {
+func pruneByTime(b *Batch, prefix record.Kind, before int64, limit int, remove func(at int64, rest string)) int {
 	count := 0
-	for _, r := range b.scan([]byte{prefix}, nil, limit) {
-		at := timeOf(r.key[1:])
+	for _, r := range b.scan(prefix.Prefix(), nil, limit) {
+		at := record.TimeOf(r.key[1:])
 		if at >= before {
 			break
 		}

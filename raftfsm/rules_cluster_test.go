@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"sluice/raftfsm"
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -294,7 +294,7 @@ func TestAudit_FilterCursorAndPrune(t *testing.T) {
 func TestAudit_LongLog(t *testing.T) {
 	t.Parallel()
 	f := fresh(t)
-	const count, each = 2*raftfsm.AuditScan + 500, 500
+	const count, each = 2*record.AuditScan + 500, 500
 	for i := 0; i < count; i += each {
 		events := make([]state.AuditEvent, each)
 		for j := range events {

@@ -1,6 +1,9 @@
 package raftfsm
 
-import "sluice/raftfsm/state"
+import (
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/state"
+)
 
 // maxSealedKey bounds one sealed key in the keyring of gossip, in bytes.
 const maxSealedKey = 256
@@ -22,7 +25,7 @@ func putGossipKeyring(b *Batch, c state.PutGossipKeyring) state.Result {
 		return refuse(state.CodeInvalid)
 	}
 	var present uint64
-	if old := load[state.GossipKeyring](b, keyGossipKeyring); old != nil {
+	if old := load[state.GossipKeyring](b, record.AtGossipKeyring); old != nil {
 		present = old.Version
 	}
 	if b.err != nil {
@@ -31,7 +34,7 @@ func putGossipKeyring(b *Batch, c state.PutGossipKeyring) state.Result {
 	if k.Version != present+1 {
 		return refuse(state.CodeConflict)
 	}
-	b.store(keyGossipKeyring, k)
+	b.store(record.AtGossipKeyring, k)
 	b.effects |= ChangedCluster | ChangedKeyring
 	audit(b, c.Audit)
 	return state.Result{}
@@ -40,13 +43,13 @@ func putGossipKeyring(b *Batch, c state.PutGossipKeyring) state.Result {
 // resealGossipKey leaves the version as it is: what gossip goes by does not change, so nodes have nothing to take up, and a keyring that
 // is on its way is not refused for it. Where that one brings values from before, the next look at everything finds them.
 func resealGossipKey(b *Batch, r *state.ResealedRecord) bool {
-	keyring := load[state.GossipKeyring](b, keyGossipKeyring)
+	keyring := load[state.GossipKeyring](b, record.AtGossipKeyring)
 	if keyring == nil {
 		return false
 	}
 	for i := range keyring.Keys {
 		if key := &keyring.Keys[i]; key.ID == string(r.ID) && replaceSealed(&key.Sealed, r) {
-			b.store(keyGossipKeyring, keyring)
+			b.store(record.AtGossipKeyring, keyring)
 			b.effects |= ChangedCluster | ChangedKeyring
 			return true
 		}

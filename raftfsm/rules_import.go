@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"bytes"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -38,18 +39,18 @@ func importUser(b *Batch, user *state.User, org *state.Organization) byte {
 		!validID(org.ID) || user.PersonalOrg != org.ID || !org.Personal || len(org.Name) > maxName || org.DeletedAt != 0 {
 		return state.RowInvalid
 	}
-	if id := b.get(key1(prefixUserName, user.Username)); id != nil {
-		if old := load[state.User](b, key1(prefixUser, string(id))); old != nil && old.Email == user.Email {
+	if id := b.get(record.UserName.Key(user.Username)); id != nil {
+		if old := load[state.User](b, record.User.Key(string(id))); old != nil && old.Email == user.Email {
 			return state.RowExists
 		}
 		return state.RowUsernameTaken
 	}
 	switch {
-	case b.has(pastNameKey(user.Username)):
+	case b.has(record.PastNameKey(user.Username)):
 		return state.RowUsernameTaken
-	case b.has(key1(prefixUserEmail, user.Email)):
+	case b.has(record.UserEmail.Key(user.Email)):
 		return state.RowEmailTaken
-	case b.has(key1(prefixUser, user.ID)), b.has(key1(prefixOrg, org.ID)):
+	case b.has(record.User.Key(user.ID)), b.has(record.Org.Key(org.ID)):
 		return state.RowConflict
 	}
 	PutUser(b, user)
@@ -60,7 +61,7 @@ func importUser(b *Batch, user *state.User, org *state.Organization) byte {
 }
 
 func importKey(b *Batch, key state.APIKey, owner string) byte {
-	if !validID(key.ID) || len(key.Hash) != hashSize || len(key.PreviousHash) != 0 || !validName(key.Name) || len(key.Prefix) > maxName ||
+	if !validID(key.ID) || len(key.Hash) != record.HashSize || len(key.PreviousHash) != 0 || !validName(key.Name) || len(key.Prefix) > maxName ||
 		!validScopes(key.Scopes) || key.RevokedAt != 0 || key.CreatedBy != "" || (key.OrganizationID == "") == (owner == "") {
 		return state.RowInvalid
 	}
@@ -68,11 +69,11 @@ func importKey(b *Batch, key state.APIKey, owner string) byte {
 		if !validName(owner) {
 			return state.RowInvalid
 		}
-		id := b.get(key1(prefixUserName, owner))
+		id := b.get(record.UserName.Key(owner))
 		if id == nil {
 			return state.RowNoOwner
 		}
-		user := load[state.User](b, key1(prefixUser, string(id)))
+		user := load[state.User](b, record.User.Key(string(id)))
 		if user == nil || user.DeletedAt != 0 {
 			return state.RowNoOwner
 		}
@@ -85,15 +86,15 @@ func importKey(b *Batch, key state.APIKey, owner string) byte {
 	} else {
 		key.CreatedBy = org.CreatedBy
 	}
-	if id := b.get(key1(prefixKeyHash, string(key.Hash))); id != nil {
-		old := load[state.APIKey](b, key1(prefixKey, string(id)))
+	if id := b.get(record.KeyHash.Key(string(key.Hash))); id != nil {
+		old := load[state.APIKey](b, record.APIKey.Key(string(id)))
 		if old != nil && old.OrganizationID == key.OrganizationID && old.RevokedAt == 0 && bytes.Equal(old.Hash, key.Hash) {
 			return state.RowExists
 		}
 		// A key that was revoked here must not come back by a repeated import.
 		return state.RowKeyTaken
 	}
-	if b.has(key1(prefixKey, key.ID)) {
+	if b.has(record.APIKey.Key(key.ID)) {
 		return state.RowConflict
 	}
 	PutKey(b, &key)
@@ -109,6 +110,6 @@ func replacePassword(b *Batch, c state.ReplacePassword) state.Result {
 		return refuse(state.CodeInvalid)
 	}
 	user.PasswordHash = c.NewHash
-	b.store(key1(prefixUser, user.ID), user)
+	b.store(record.User.Key(user.ID), user)
 	return state.Result{}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -12,7 +13,7 @@ func createKey(b *Batch, c state.CreateKey) state.Result {
 		return result
 	}
 	key := c.Key
-	if !validID(key.ID) || !validID(key.OrganizationID) || len(key.Hash) != hashSize || len(key.PreviousHash) != 0 ||
+	if !validID(key.ID) || !validID(key.OrganizationID) || len(key.Hash) != record.HashSize || len(key.PreviousHash) != 0 ||
 		len(key.Name) > maxName || !validScopes(key.Scopes) || key.RevokedAt != 0 {
 		return refuse(state.CodeInvalid)
 	}
@@ -23,11 +24,11 @@ func createKey(b *Batch, c state.CreateKey) state.Result {
 	if !ok || !covers(grants, key.Scopes) {
 		return refuse(state.CodeForbidden)
 	}
-	if b.has(key1(prefixKey, key.ID)) || b.has(key1(prefixKeyHash, string(key.Hash))) {
+	if b.has(record.APIKey.Key(key.ID)) || b.has(record.KeyHash.Key(string(key.Hash))) {
 		return refuse(state.CodeConflict)
 	}
 	if key.LastUsedAt != 0 {
-		b.put(key1(prefixKeyUse, key.ID), appendTime(nil, key.LastUsedAt))
+		b.put(record.KeyUse.Key(key.ID), record.AppendTime(nil, key.LastUsedAt))
 	}
 	if b.level() >= 3 && !countKey(b, &key) {
 		return refuse(state.CodeKeyLimit)
@@ -58,7 +59,7 @@ func countKey(b *Batch, key *state.APIKey) bool {
 
 // uncountKey counts a key out that is about to end, and all that go back to it, unless they live on.
 func uncountKey(b *Batch, key *state.APIKey, alone bool) {
-	org := load[state.Organization](b, key1(prefixOrg, key.OrganizationID))
+	org := load[state.Organization](b, record.Org.Key(key.OrganizationID))
 	if org == nil || endedWithMaker(b, key) {
 		return
 	}
@@ -73,9 +74,9 @@ func uncountKey(b *Batch, key *state.APIKey, alone bool) {
 // addKeys adds to the counts of an organization and of a maker, and of those who made that one.
 func addKeys(b *Batch, org *state.Organization, maker string, n int64) {
 	org.Keys = max(org.Keys+n, 0)
-	b.store(key1(prefixOrg, org.ID), org)
+	b.store(record.Org.Key(org.ID), org)
 	for range state.MaxKeyChain {
-		k := load[state.APIKey](b, key1(prefixKey, maker))
+		k := load[state.APIKey](b, record.APIKey.Key(maker))
 		if maker == "" || k == nil {
 			return
 		}
@@ -88,20 +89,20 @@ func addKeys(b *Batch, org *state.Organization, maker string, n int64) {
 // PutKey stores an API key with the index entries for its present secret and its organization. It checks nothing.
 func PutKey(b *Batch, key *state.APIKey) {
 	saveKey(b, key)
-	b.put(key1(prefixKeyHash, string(key.Hash)), []byte(key.ID))
-	b.put(key2(prefixOrgKey, key.OrganizationID, key.ID), nil)
+	b.put(record.KeyHash.Key(string(key.Hash)), []byte(key.ID))
+	b.put(record.OrgKey.Pair(key.OrganizationID, key.ID), nil)
 }
 
 // saveKey stores a key's record. The last use has a record of its own: it changes every minute, the key hardly ever.
 func saveKey(b *Batch, key *state.APIKey) {
 	saved := *key
 	saved.LastUsedAt = 0
-	b.store(key1(prefixKey, key.ID), saved)
+	b.store(record.APIKey.Key(key.ID), saved)
 }
 
 // liveKey loads a key that is not revoked. An expired one is found: it can be given a new time or be revoked.
 func liveKey(b *Batch, id string) *state.APIKey {
-	key := load[state.APIKey](b, key1(prefixKey, id))
+	key := load[state.APIKey](b, record.APIKey.Key(id))
 	if key == nil || key.RevokedAt != 0 {
 		return nil
 	}
@@ -157,7 +158,7 @@ func rotateKey(b *Batch, c state.RotateKey) state.Result {
 	if result, ok := replayed(b, c.Idempotency); ok {
 		return result
 	}
-	if len(c.NewHash) != hashSize {
+	if len(c.NewHash) != record.HashSize {
 		return refuse(state.CodeInvalid)
 	}
 	key := liveKey(b, c.KeyID)
@@ -169,16 +170,16 @@ func rotateKey(b *Batch, c state.RotateKey) state.Result {
 	if !ok || !covers(grants, key.Scopes) {
 		return refuse(state.CodeForbidden)
 	}
-	if !bytes.Equal(key.Hash, c.OldHash) || b.has(key1(prefixKeyHash, string(c.NewHash))) {
+	if !bytes.Equal(key.Hash, c.OldHash) || b.has(record.KeyHash.Key(string(c.NewHash))) {
 		return refuse(state.CodeConflict)
 	}
 	if len(key.PreviousHash) > 0 {
-		b.delete(key1(prefixKeyHash, string(key.PreviousHash)))
+		b.delete(record.KeyHash.Key(string(key.PreviousHash)))
 	}
 	key.PreviousHash, key.PreviousUntil = key.Hash, c.PreviousUntil
 	key.Hash, key.Prefix, key.RotatedAt = c.NewHash, c.NewPrefix, c.At
 	saveKey(b, key)
-	b.put(key1(prefixKeyHash, string(key.Hash)), []byte(key.ID))
+	b.put(record.KeyHash.Key(string(key.Hash)), []byte(key.ID))
 	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	rememberAnswer(b, c.Idempotency)
@@ -220,16 +221,16 @@ func markRevoked(b *Batch, key *state.APIKey, at int64, alone bool) {
 		}
 	}
 	key.RevokedAt = max(at, 1)
-	b.delete(key2(prefixOrgKey, key.OrganizationID, key.ID))
+	b.delete(record.OrgKey.Pair(key.OrganizationID, key.ID))
 }
 
 // revokeKeyBySecret asks for no actor: whoever holds the secret may use the key, so may end it. A secret that opens
 // nothing ends nothing: one that was replaced and is found in an old backup must not end the key that lives.
 func revokeKeyBySecret(b *Batch, c state.RevokeKeyBySecret) state.Result {
-	if len(c.Hash) != hashSize {
+	if len(c.Hash) != record.HashSize {
 		return refuse(state.CodeInvalid)
 	}
-	id := b.get(key1(prefixKeyHash, string(c.Hash)))
+	id := b.get(record.KeyHash.Key(string(c.Hash)))
 	if id == nil {
 		return refuse(state.CodeNotFound)
 	}
@@ -259,18 +260,18 @@ func revokeKeyBySecret(b *Batch, c state.RevokeKeyBySecret) state.Result {
 func recordKeyUse(b *Batch, c state.RecordKeyUse) state.Result {
 	count := 0
 	for _, use := range c.Keys {
-		if !validID(use.KeyID) || !b.has(key1(prefixKey, use.KeyID)) {
+		if !validID(use.KeyID) || !b.has(record.APIKey.Key(use.KeyID)) {
 			continue
 		}
-		at := key1(prefixKeyUsage, use.KeyID)
+		at := record.KeyUsage.Key(use.KeyID)
 		usage := load[state.KeyUsage](b, at)
 		if usage == nil {
-			usage = &state.KeyUsage{LastAt: timeOf(b.get(key1(prefixKeyUse, use.KeyID)))}
+			usage = &state.KeyUsage{LastAt: record.TimeOf(b.get(record.KeyUse.Key(use.KeyID)))}
 		}
 		if b.level() >= 3 {
 			// A clock that was ahead must not hide the uses after it.
-			use.At, usage.RecordedAt = min(use.At, b.at.time), min(usage.RecordedAt, b.at.time)
-			if usage.LastAt > b.at.time {
+			use.At, usage.RecordedAt = min(use.At, b.at.Time), min(usage.RecordedAt, b.at.Time)
+			if usage.LastAt > b.at.Time {
 				usage.LastAt = 0
 			}
 		}
@@ -278,7 +279,7 @@ func recordKeyUse(b *Batch, c state.RecordKeyUse) state.Result {
 			usage.LastAt, usage.LastIP = use.At, clip(use.IP, maxAddress)
 		}
 		usage.Count += min(max(use.Count, 0), math.MaxInt64-usage.Count)
-		usage.RecordedAt = max(usage.RecordedAt, b.at.time)
+		usage.RecordedAt = max(usage.RecordedAt, b.at.Time)
 		b.store(at, usage)
 		count++
 	}
@@ -288,11 +289,11 @@ func recordKeyUse(b *Batch, c state.RecordKeyUse) state.Result {
 func touchKeys(b *Batch, c state.TouchKeys) state.Result {
 	count := 0
 	for _, use := range c.Keys {
-		if !validID(use.KeyID) || !b.has(key1(prefixKey, use.KeyID)) {
+		if !validID(use.KeyID) || !b.has(record.APIKey.Key(use.KeyID)) {
 			continue
 		}
-		if at := key1(prefixKeyUse, use.KeyID); timeOf(b.get(at)) < use.At {
-			b.put(at, appendTime(nil, use.At))
+		if at := record.KeyUse.Key(use.KeyID); record.TimeOf(b.get(at)) < use.At {
+			b.put(at, record.AppendTime(nil, use.At))
 			count++
 		}
 	}

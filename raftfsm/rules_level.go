@@ -1,6 +1,9 @@
 package raftfsm
 
-import "sluice/raftfsm/state"
+import (
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/state"
+)
 
 // raiseLevel makes commands of a level part of what the log may hold.
 func raiseLevel(b *Batch, c state.RaiseLevel) state.Result {
@@ -8,7 +11,7 @@ func raiseLevel(b *Batch, c state.RaiseLevel) state.Result {
 		return refuse(state.CodeInvalid)
 	}
 	if c.Level > b.level() {
-		b.store(keyLevel, state.ClusterLevel(c))
+		b.store(record.AtLevel, state.ClusterLevel(c))
 		b.effects |= ChangedCluster | ChangedSettings
 	}
 	return state.Result{}
@@ -16,7 +19,7 @@ func raiseLevel(b *Batch, c state.RaiseLevel) state.Result {
 
 // level returns the cluster's level at the entry at work. Rules that behave in a new way ask it, because entries of before must apply as they did.
 func (b *Batch) level() uint64 {
-	if l := load[state.ClusterLevel](b, keyLevel); l != nil {
+	if l := load[state.ClusterLevel](b, record.AtLevel); l != nil {
 		return l.Level
 	}
 	return 1

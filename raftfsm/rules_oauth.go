@@ -1,6 +1,9 @@
 package raftfsm
 
-import "sluice/raftfsm/state"
+import (
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/state"
+)
 
 // Bounds of what may happen once. They are part of the rules, as those in rules.go.
 const (
@@ -14,12 +17,12 @@ const (
 // for none.
 func takeOnce(b *Batch, once state.Once, session string) string {
 	switch {
-	case len(once.Hash) != hashSize || len(once.Kind) > maxReason || once.ExpiresAt-b.at.time > maxOnceAhead:
+	case len(once.Hash) != record.HashSize || len(once.Kind) > maxReason || once.ExpiresAt-b.at.Time > maxOnceAhead:
 		return state.CodeInvalid
-	case once.ExpiresAt+onceMargin <= b.at.time:
+	case once.ExpiresAt+onceMargin <= b.at.Time:
 		return state.CodeAlreadyUsed // what was used by then may be forgotten
 	}
-	key := key1(prefixOnce, string(once.Hash))
+	key := record.Once.Key(string(once.Hash))
 	if b.has(key) {
 		return state.CodeAlreadyUsed
 	}
@@ -29,19 +32,19 @@ func takeOnce(b *Batch, once state.Once, session string) string {
 		used.SessionID = session
 	}
 	b.store(key, used)
-	b.put(keyTime(prefixOnceEnd, once.ExpiresAt, string(once.Hash)), nil)
+	b.put(record.OnceEnd.Timed(once.ExpiresAt, string(once.Hash)), nil)
 	return ""
 }
 
 // forgetOnce drops what is over for long.
 func forgetOnce(b *Batch) {
-	prefix := []byte{prefixOnceEnd}
+	prefix := record.OnceEnd.Prefix()
 	for _, r := range b.scan(prefix, prefix, onceStep) {
-		if timeOf(r.key[1:])+onceMargin > b.at.time {
+		if record.TimeOf(r.key[1:])+onceMargin > b.at.Time {
 			return
 		}
 		b.delete(r.key)
-		b.delete(key1(prefixOnce, string(r.key[9:])))
+		b.delete(record.Once.Key(string(r.key[9:])))
 	}
 }
 
@@ -59,13 +62,13 @@ func validIdentity(i state.Identity) bool {
 
 // PutIdentity stores an identity with its index entry. It checks nothing.
 func PutIdentity(b *Batch, i state.Identity) {
-	b.store(identityKey(i.Provider, i.Subject), i)
-	b.put(userIdentityKey(i.UserID, i.Provider, i.Subject), nil)
+	b.store(record.IdentityKey(i.Provider, i.Subject), i)
+	b.put(record.UserIdentityKey(i.UserID, i.Provider, i.Subject), nil)
 }
 
 // subjectOf is the subject of a user's identity at a provider, "" where there is none.
 func subjectOf(b *Batch, user, provider string) string {
-	prefix := userIdentityKey(user, provider, "")
+	prefix := record.UserIdentityKey(user, provider, "")
 	records := b.scan(prefix, prefix, 1)
 	if len(records) == 0 {
 		return ""
@@ -77,7 +80,7 @@ func registerIdentity(b *Batch, c state.RegisterIdentity) state.Result {
 	if !validIdentity(c.Identity) || c.Identity.UserID != c.User.ID || c.User.PasswordHash != "" {
 		return refuse(state.CodeInvalid)
 	}
-	if b.has(identityKey(c.Identity.Provider, c.Identity.Subject)) {
+	if b.has(record.IdentityKey(c.Identity.Provider, c.Identity.Subject)) {
 		return refuse(state.CodeIdentityTaken)
 	}
 	var holder *state.User
@@ -102,9 +105,9 @@ func emailVerified(b *Batch, user *state.User) bool {
 	if user.EmailVerified {
 		return true
 	}
-	prefix := key2(prefixUserIdentity, user.ID, "")
-	for _, r := range b.scan(prefix, prefix, maxIdentities) {
-		if i := load[state.Identity](b, key1(prefixIdentity, string(r.key[len(prefix):]))); i != nil && i.Email == user.Email {
+	prefix := record.UserIdentity.Pair(user.ID, "")
+	for _, r := range b.scan(prefix, prefix, record.MaxIdentities) {
+		if i := load[state.Identity](b, record.Identity.Key(string(r.key[len(prefix):]))); i != nil && i.Email == user.Email {
 			return true
 		}
 	}
@@ -117,9 +120,9 @@ func keepVerified(b *Batch, identity []byte) {
 	if i == nil || i.Email == "" || b.level() < 3 {
 		return
 	}
-	if user := load[state.User](b, key1(prefixUser, i.UserID)); user != nil && user.Email == i.Email && !user.EmailVerified {
+	if user := load[state.User](b, record.User.Key(i.UserID)); user != nil && user.Email == i.Email && !user.EmailVerified {
 		user.EmailVerified = true
-		b.store(key1(prefixUser, user.ID), user)
+		b.store(record.User.Key(user.ID), user)
 	}
 }
 
@@ -132,7 +135,7 @@ func signInByIdentity(b *Batch, c state.SignInByIdentity) state.Result {
 			return refuse(code)
 		}
 	}
-	identity := load[state.Identity](b, identityKey(c.Provider, c.Subject))
+	identity := load[state.Identity](b, record.IdentityKey(c.Provider, c.Subject))
 	switch {
 	case identity == nil:
 		return refuse(state.CodeNotFound)
@@ -145,14 +148,14 @@ func signInByIdentity(b *Batch, c state.SignInByIdentity) state.Result {
 }
 
 func endExchanged(b *Batch, c state.EndExchanged) state.Result {
-	if len(c.Hash) != hashSize {
+	if len(c.Hash) != record.HashSize {
 		return refuse(state.CodeInvalid)
 	}
-	once := load[state.OnceRecord](b, key1(prefixOnce, string(c.Hash)))
+	once := load[state.OnceRecord](b, record.Once.Key(string(c.Hash)))
 	if once == nil || once.SessionID == "" {
 		return state.Result{}
 	}
-	s := load[state.Session](b, key1(prefixSession, once.SessionID))
+	s := load[state.Session](b, record.Session.Key(once.SessionID))
 	if s == nil || s.UserID != c.UserID || s.EndedAt != 0 {
 		return state.Result{}
 	}
@@ -162,10 +165,10 @@ func endExchanged(b *Batch, c state.EndExchanged) state.Result {
 }
 
 func keepIssuers(b *Batch, c state.KeepIssuers) state.Result {
-	if b.has(keyIssuers) {
+	if b.has(record.AtIssuers) {
 		return refuse(state.CodeConflict)
 	}
-	b.store(keyIssuers, c.Issuers)
+	b.store(record.AtIssuers, c.Issuers)
 	return state.Result{}
 }
 
@@ -174,7 +177,7 @@ func issuerOf(b *Batch, i *state.Identity) string {
 	if i.Issuer != "" {
 		return i.Issuer
 	}
-	if known := load[state.ProviderIssuers](b, keyIssuers); known != nil {
+	if known := load[state.ProviderIssuers](b, record.AtIssuers); known != nil {
 		return known.Of(i.Provider)
 	}
 	return ""
@@ -185,24 +188,24 @@ func linkIdentity(b *Batch, c state.LinkIdentity) state.Result {
 	if !validIdentity(i) {
 		return refuse(state.CodeInvalid)
 	}
-	s := load[state.Session](b, key1(prefixSession, c.SessionID))
+	s := load[state.Session](b, record.Session.Key(c.SessionID))
 	if s == nil || s.UserID != i.UserID || s.EndedAt != 0 || s.ExpiresAt <= c.At || activeUser(b, i.UserID) == nil {
 		return refuse(state.CodeSessionEnded)
 	}
-	if taken := load[state.Identity](b, identityKey(i.Provider, i.Subject)); taken != nil {
+	if taken := load[state.Identity](b, record.IdentityKey(i.Provider, i.Subject)); taken != nil {
 		switch {
 		case taken.UserID != i.UserID:
 			return refuse(state.CodeIdentityTaken)
 		case i.Issuer == "" || issuerOf(b, taken) == i.Issuer:
 			return state.Result{}
 		}
-		keepVerified(b, identityKey(i.Provider, i.Subject))
-		b.store(identityKey(i.Provider, i.Subject), i)
+		keepVerified(b, record.IdentityKey(i.Provider, i.Subject))
+		b.store(record.IdentityKey(i.Provider, i.Subject), i)
 		audit(b, c.Audit)
 		return state.Result{Count: 1}
 	}
-	prefix := key2(prefixUserIdentity, i.UserID, "")
-	if subjectOf(b, i.UserID, i.Provider) != "" || len(b.scan(prefix, prefix, maxIdentities)) >= maxIdentities {
+	prefix := record.UserIdentity.Pair(i.UserID, "")
+	if subjectOf(b, i.UserID, i.Provider) != "" || len(b.scan(prefix, prefix, record.MaxIdentities)) >= record.MaxIdentities {
 		return refuse(state.CodeConflict)
 	}
 	PutIdentity(b, i)
@@ -220,14 +223,14 @@ func unlinkIdentity(b *Batch, c state.UnlinkIdentity) state.Result {
 		return refuse(state.CodeNotFound)
 	}
 	if user.PasswordHash == "" {
-		prefix := key2(prefixUserIdentity, user.ID, "")
+		prefix := record.UserIdentity.Pair(user.ID, "")
 		if len(b.scan(prefix, prefix, 2)) < 2 {
 			return refuse(state.CodeLastSignIn)
 		}
 	}
-	keepVerified(b, identityKey(c.Provider, subject))
-	b.delete(identityKey(c.Provider, subject))
-	b.delete(userIdentityKey(user.ID, c.Provider, subject))
+	keepVerified(b, record.IdentityKey(c.Provider, subject))
+	b.delete(record.IdentityKey(c.Provider, subject))
+	b.delete(record.UserIdentityKey(user.ID, c.Provider, subject))
 	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	return state.Result{Count: 1}

@@ -1,6 +1,9 @@
 package raftfsm
 
-import "sluice/raftfsm/state"
+import (
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/state"
+)
 
 func validRole(role string) bool {
 	switch role {
@@ -41,12 +44,12 @@ func isOwner(b *Batch, actor state.Actor, org string) bool {
 }
 
 func membership(b *Batch, org, user string) *state.Membership {
-	return load[state.Membership](b, key2(prefixMember, org, user))
+	return load[state.Membership](b, record.Member.Pair(org, user))
 }
 
 // members loads an organization's memberships, up to limit.
 func members(b *Batch, org string, limit int) []state.Membership {
-	prefix := key2(prefixMember, org, "")
+	prefix := record.Member.Pair(org, "")
 	records := b.scan(prefix, prefix, limit)
 	list := make([]state.Membership, 0, len(records))
 	for _, r := range records {
@@ -59,13 +62,13 @@ func members(b *Batch, org string, limit int) []state.Membership {
 
 // isFull reports whether an organization has as many members as there can be.
 func isFull(b *Batch, org string) bool {
-	prefix := key2(prefixMember, org, "")
+	prefix := record.Member.Pair(org, "")
 	return len(b.scan(prefix, prefix, maxMembers)) >= maxMembers
 }
 
 // membershipsOf lists the organizations of a user, up to one more than there can be.
 func membershipsOf(b *Batch, user string) []string {
-	prefix := key2(prefixUserMember, user, "")
+	prefix := record.UserMember.Pair(user, "")
 	records := b.scan(prefix, prefix, maxMemberships+1)
 	orgs := make([]string, 0, len(records))
 	for _, r := range records {
@@ -87,13 +90,13 @@ func otherOwner(b *Batch, list []state.Membership, user string) bool {
 
 // PutMembership stores a membership with its index entry. It checks nothing.
 func PutMembership(b *Batch, m *state.Membership) {
-	b.store(key2(prefixMember, m.OrganizationID, m.UserID), m)
-	b.put(key2(prefixUserMember, m.UserID, m.OrganizationID), nil)
+	b.store(record.Member.Pair(m.OrganizationID, m.UserID), m)
+	b.put(record.UserMember.Pair(m.UserID, m.OrganizationID), nil)
 }
 
 func dropMembership(b *Batch, org, user string) {
-	b.delete(key2(prefixMember, org, user))
-	b.delete(key2(prefixUserMember, user, org))
+	b.delete(record.Member.Pair(org, user))
+	b.delete(record.UserMember.Pair(user, org))
 }
 
 func updateOrg(b *Batch, c state.UpdateOrg) state.Result {
@@ -108,7 +111,7 @@ func updateOrg(b *Batch, c state.UpdateOrg) state.Result {
 		return refuse(state.CodeForbidden)
 	}
 	org.Name = *c.Name
-	b.store(key1(prefixOrg, org.ID), org)
+	b.store(record.Org.Key(org.ID), org)
 	audit(b, c.Audit)
 	return state.Result{}
 }
@@ -142,7 +145,7 @@ func deleteOrg(b *Batch, c state.DeleteOrg) state.Result {
 		dropMembership(b, org.ID, m.UserID)
 	}
 	org.DeletedAt = max(c.At, 1)
-	b.store(key1(prefixOrg, org.ID), org)
+	b.store(record.Org.Key(org.ID), org)
 	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	return state.Result{}
@@ -276,7 +279,7 @@ func setPlan(b *Batch, c state.SetPlan) state.Result {
 		return state.Result{}
 	}
 	org.Plan = c.Plan
-	b.store(key1(prefixOrg, org.ID), org)
+	b.store(record.Org.Key(org.ID), org)
 	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	return state.Result{Count: 1}

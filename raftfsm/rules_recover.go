@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"slices"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -15,12 +16,12 @@ func recoverCluster(b *Batch, c state.RecoverCluster) state.Result {
 			return refuse(state.CodeInvalid)
 		}
 	}
-	secrets := load[state.ClusterSecrets](b, keySecrets)
+	secrets := load[state.ClusterSecrets](b, record.AtSecrets)
 	if secrets == nil || secrets.ClusterID != c.Previous {
 		return refuse(state.CodeConflict)
 	}
 	secrets.ClusterID = c.ClusterID
-	b.store(keySecrets, *secrets)
+	b.store(record.AtSecrets, *secrets)
 	// Versions of before speak no Raft with a recovered cluster: better they are told that when they ask to join.
 	if level := raiseLevel(b, state.RaiseLevel{Level: state.LevelOf(state.TypeRecoverCluster)}); level.Refused != "" {
 		return level
@@ -33,18 +34,18 @@ func recoverCluster(b *Batch, c state.RecoverCluster) state.Result {
 		limiter.Rosters = slices.DeleteFunc(limiter.Rosters, func(r state.Roster) bool { return r.Index > c.Committed || r.From > since })
 		limiter.Leaves = slices.DeleteFunc(limiter.Leaves, func(l state.LeaveInfo) bool { return l.Index > c.Committed })
 		lost := slices.Sorted(slices.Values(c.Lost))
-		limiter.Rosters = append(limiter.Rosters, state.Roster{Index: b.at.index, From: since, Nodes: lost})
+		limiter.Rosters = append(limiter.Rosters, state.Roster{Index: b.at.Index, From: since, Nodes: lost})
 	}
 	limiter.Horizon = max(limiter.Horizon, c.Until)
 	storeLimiter(b, limiter)
 
 	for _, id := range c.Lost {
-		node := load[state.NodeInfo](b, key1(prefixNode, id))
+		node := load[state.NodeInfo](b, record.Node.Key(id))
 		if node == nil || node.RemovedAt != 0 {
 			continue
 		}
-		node.RemovedAt = b.at.time
-		b.store(key1(prefixNode, id), *node)
+		node.RemovedAt = b.at.Time
+		b.store(record.Node.Key(id), *node)
 	}
 	b.effects |= ChangedAccess
 	b.effects |= ChangedCluster

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -50,13 +51,13 @@ func resetBucket(b *Batch, c state.ResetBucket) state.Result {
 			return refuse(state.CodeInvalid)
 		}
 		fresh[name] = &state.Reset{
-			Bucket: t.Bucket, Generation: b.at.index, At: at, Policy: t.Policy, Algorithm: t.Algorithm, Window: t.Window,
+			Bucket: t.Bucket, Generation: b.at.Index, At: at, Policy: t.Policy, Algorithm: t.Algorithm, Window: t.Window,
 			Owner: c.Owner, Fill: t.Fill,
 		}
 	}
 	var kept []*state.Reset
 	more := len(c.Buckets) // resets than are remembered
-	for _, r := range b.scan([]byte{prefixReset}, nil, maxResets+1) {
+	for _, r := range b.scan(record.Reset.Prefix(), nil, maxResets+1) {
 		old := new(state.Reset)
 		if err := state.Unmarshal(r.value, old); err != nil {
 			b.fail(fmt.Errorf("decode state: record %q: %w", r.key, err))
@@ -82,7 +83,7 @@ func resetBucket(b *Batch, c state.ResetBucket) state.Result {
 	}
 	handBack(b, kept, total-manyResets, now)
 	for _, t := range c.Buckets {
-		b.store(key1(prefixReset, string(t.Bucket)), fresh[string(t.Bucket)])
+		b.store(record.Reset.Key(string(t.Bucket)), fresh[string(t.Bucket)])
 	}
 	b.effects |= ChangedCluster | ChangedResets
 	audit(b, c.Audit)
@@ -123,7 +124,7 @@ func ownedRoom(b *Batch, owner string, resets []*state.Reset, count int, now int
 		}
 		if used > maxOwnedResets/2 || r.Owner == owner && own*ownedPart*2 > free {
 			r.Until = now
-			b.store(key1(prefixReset, string(r.Bucket)), r)
+			b.store(record.Reset.Key(string(r.Bucket)), r)
 			b.effects |= ChangedCluster | ChangedResets
 		}
 	}
@@ -146,7 +147,7 @@ func handBack(b *Batch, resets []*state.Reset, count int, now int64) {
 			continue
 		}
 		r.Until = now
-		b.store(key1(prefixReset, string(r.Bucket)), r)
+		b.store(record.Reset.Key(string(r.Bucket)), r)
 		count--
 	}
 }

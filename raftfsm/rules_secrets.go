@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -18,7 +19,7 @@ func rotateSecretsKey(b *Batch, c state.RotateSecretsKey) state.Result {
 	if len(c.NewCheck) == 0 || len(c.NewCheck) > maxCheck {
 		return refuse(state.CodeInvalid)
 	}
-	secrets := load[state.ClusterSecrets](b, keySecrets)
+	secrets := load[state.ClusterSecrets](b, record.AtSecrets)
 	if secrets == nil {
 		return refuse(state.CodeNotFound)
 	}
@@ -26,7 +27,7 @@ func rotateSecretsKey(b *Batch, c state.RotateSecretsKey) state.Result {
 		return refuse(state.CodeConflict)
 	}
 	secrets.SealedCheck = c.NewCheck
-	b.store(keySecrets, secrets)
+	b.store(record.AtSecrets, secrets)
 	b.effects |= ChangedCluster
 	audit(b, c.Audit)
 	return state.Result{}
@@ -41,7 +42,7 @@ func reseal(b *Batch, c state.Reseal) state.Result {
 	for i := range c.Records {
 		r := &c.Records[i]
 		if len(r.Sealed) == 0 || len(r.OldHash) != sha256.Size || (r.Kind == state.SealedRefreshKey) != (len(r.ID) == 0) ||
-			r.Kind == state.SealedAnswer && len(r.ID) != hashSize || r.Kind < state.SealedRefreshKey || r.Kind > state.SealedGossipKey ||
+			r.Kind == state.SealedAnswer && len(r.ID) != record.HashSize || r.Kind < state.SealedRefreshKey || r.Kind > state.SealedGossipKey ||
 			r.Kind == state.SealedGossipKey && len(r.Sealed) > maxSealedKey {
 			return refuse(state.CodeInvalid)
 		}
@@ -49,7 +50,7 @@ func reseal(b *Batch, c state.Reseal) state.Result {
 	}
 	signingKeys := map[string][]byte{} // looked up by id only
 	if signing {
-		for _, r := range b.scan([]byte{prefixSigningKey}, nil, maxSigningKeys) {
+		for _, r := range b.scan(record.SigningKey.Prefix(), nil, maxSigningKeys) {
 			if key := load[state.SigningKey](b, r.key); key != nil {
 				signingKeys[key.ID] = r.key
 			}
@@ -61,8 +62,8 @@ func reseal(b *Batch, c state.Reseal) state.Result {
 		done := false
 		switch r.Kind {
 		case state.SealedRefreshKey:
-			if secrets := load[state.ClusterSecrets](b, keySecrets); secrets != nil && replaceSealed(&secrets.SealedRefreshKey, r) {
-				b.store(keySecrets, secrets)
+			if secrets := load[state.ClusterSecrets](b, record.AtSecrets); secrets != nil && replaceSealed(&secrets.SealedRefreshKey, r) {
+				b.store(record.AtSecrets, secrets)
 				done = true
 			}
 		case state.SealedSigningKey:
@@ -75,7 +76,7 @@ func reseal(b *Batch, c state.Reseal) state.Result {
 				done = true
 			}
 		case state.SealedAnswer:
-			at := key1(prefixIdempotency, string(r.ID))
+			at := record.Idempotency.Key(string(r.ID))
 			if answer := load[state.Idempotency](b, at); answer != nil && replaceSealed(&answer.SealedBody, r) {
 				b.store(at, answer)
 				done = true

@@ -1,6 +1,9 @@
 package raftfsm
 
-import "sluice/raftfsm/state"
+import (
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/state"
+)
 
 // keptSettings is how many versions of the settings are kept, the one in force among them. It is part of the rules as the
 // bounds in rules.go are.
@@ -12,7 +15,7 @@ func putSettings(b *Batch, c state.PutSettings) state.Result {
 	if s.Version == 0 || len(s.Text) > state.MaxSettingsText || len(s.Address) > maxAddress || s.Restores >= s.Version {
 		return refuse(state.CodeInvalid)
 	}
-	kept := b.scan([]byte{prefixSettings}, nil, keptSettings+1)
+	kept := b.scan(record.Settings.Prefix(), nil, keptSettings+1)
 	var newest uint64
 	if n := len(kept); n > 0 {
 		last := load[state.Settings](b, kept[n-1].key)
@@ -28,7 +31,7 @@ func putSettings(b *Batch, c state.PutSettings) state.Result {
 		b.delete(kept[0].key)
 		kept = kept[1:]
 	}
-	b.store(keyIndex(prefixSettings, s.Version), s)
+	b.store(record.Settings.Numbered(s.Version), s)
 	b.effects |= ChangedCluster | ChangedSettings
 	audit(b, c.Audit)
 	return state.Result{}

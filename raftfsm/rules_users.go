@@ -1,6 +1,9 @@
 package raftfsm
 
-import "sluice/raftfsm/state"
+import (
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/state"
+)
 
 func deleteUser(b *Batch, c state.DeleteUser) state.Result {
 	user := activeUser(b, c.UserID)
@@ -15,25 +18,25 @@ func deleteUser(b *Batch, c state.DeleteUser) state.Result {
 	if code != "" {
 		return refuse(code)
 	}
-	prefix := key2(prefixUserIdentity, user.ID, "")
-	identities := b.scan(prefix, prefix, maxIdentities+1)
-	if len(identities) > maxIdentities {
+	prefix := record.UserIdentity.Pair(user.ID, "")
+	identities := b.scan(prefix, prefix, record.MaxIdentities+1)
+	if len(identities) > record.MaxIdentities {
 		return refuse(state.CodeMembershipLimit)
 	}
 	for _, r := range identities {
 		// What follows the user's id is the key of the identity itself: provider 0 subject.
-		b.delete(key1(prefixIdentity, string(r.key[len(prefix):])))
+		b.delete(record.Identity.Key(string(r.key[len(prefix):])))
 		b.delete(r.key)
 	}
-	b.delete(key1(prefixUserName, user.Username))
+	b.delete(record.UserName.Key(user.Username))
 	if b.level() >= 3 {
 		// Applications may know the person by this name. The next one who registers it would be the same to them.
-		b.put(pastNameKey(user.Username), nil)
+		b.put(record.PastNameKey(user.Username), nil)
 	}
-	b.delete(key1(prefixUserEmail, user.Email))
+	b.delete(record.UserEmail.Key(user.Email))
 	endAll(b, user.ID, "", at, "account_deleted")
 	// The id stays taken, and whatever refers to it finds that the account is gone; what was the person's does not stay.
-	b.store(key1(prefixUser, user.ID), state.User{ID: user.ID, CreatedAt: user.CreatedAt, DeletedAt: at, PersonalOrg: user.PersonalOrg})
+	b.store(record.User.Key(user.ID), state.User{ID: user.ID, CreatedAt: user.CreatedAt, DeletedAt: at, PersonalOrg: user.PersonalOrg})
 	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	return state.Result{Count: count}
@@ -69,7 +72,7 @@ func leaveAll(b *Batch, user *state.User, at int64) (count int, code string) {
 			if org.Personal {
 				org.Name = "" // it was the user's own
 			}
-			b.store(key1(prefixOrg, id), org)
+			b.store(record.Org.Key(id), org)
 			if count++; count > maxEnded {
 				return 0, state.CodeMembershipLimit
 			}
@@ -81,7 +84,7 @@ func leaveAll(b *Batch, user *state.User, at int64) (count int, code string) {
 }
 
 func setUserDisabled(b *Batch, c state.SetUserDisabled) state.Result {
-	user := load[state.User](b, key1(prefixUser, c.UserID))
+	user := load[state.User](b, record.User.Key(c.UserID))
 	switch {
 	case user == nil || user.DeletedAt != 0:
 		return refuse(state.CodeNotFound)
@@ -94,7 +97,7 @@ func setUserDisabled(b *Batch, c state.SetUserDisabled) state.Result {
 		// Enabled again, the user signs in again: what was issued before is not to come back.
 		endAll(b, user.ID, "", user.DisabledAt, c.Reason)
 	}
-	b.store(key1(prefixUser, user.ID), user)
+	b.store(record.User.Key(user.ID), user)
 	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	return state.Result{Count: 1}

@@ -1,6 +1,9 @@
 package raftfsm
 
-import "sluice/raftfsm/state"
+import (
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/state"
+)
 
 // LimiterState is one record, and the horizon in it rises every second. From level 3 on the horizon that counts lies in a record of its own,
 // so that rosters and leaves are read and written only when they change.
@@ -8,26 +11,26 @@ import "sluice/raftfsm/state"
 // loadLimiter is the limiter's state as of the entry at work.
 func loadLimiter(b *Batch) state.LimiterState {
 	var limiter state.LimiterState
-	if l := load[state.LimiterState](b, keyLimiter); l != nil {
+	if l := load[state.LimiterState](b, record.AtLimiter); l != nil {
 		limiter = *l
 	}
-	limiter.Horizon = max(limiter.Horizon, timeOf(b.get(keyHorizon)))
+	limiter.Horizon = max(limiter.Horizon, record.TimeOf(b.get(record.AtHorizon)))
 	return limiter
 }
 
 // storeLimiter writes what loadLimiter gives.
 func storeLimiter(b *Batch, limiter state.LimiterState) {
-	b.store(keyLimiter, limiter)
+	b.store(record.AtLimiter, limiter)
 	if b.level() >= 3 {
-		b.put(keyHorizon, appendTime(nil, limiter.Horizon))
+		b.put(record.AtHorizon, record.AppendTime(nil, limiter.Horizon))
 	}
 	b.effects |= ChangedCluster
 }
 
 func horizon(b *Batch, c state.Horizon) state.Result {
-	if present := b.get(keyHorizon); present != nil {
-		if c.Until > timeOf(present) {
-			b.put(keyHorizon, appendTime(nil, c.Until))
+	if present := b.get(record.AtHorizon); present != nil {
+		if c.Until > record.TimeOf(present) {
+			b.put(record.AtHorizon, record.AppendTime(nil, c.Until))
 			b.effects |= ChangedCluster
 		}
 		return state.Result{}
@@ -68,7 +71,7 @@ func rosterDelay(rosters []state.Roster) int64 {
 
 // addRoster appends a roster. It governs the windows that begin at or after the horizon, which no node can have opened yet, or some time later.
 func addRoster(b *Batch, limiter *state.LimiterState, nodes []string) {
-	roster := state.Roster{Index: b.at.index, From: limiter.Horizon, Nodes: nodes}
+	roster := state.Roster{Index: b.at.Index, From: limiter.Horizon, Nodes: nodes}
 	n := len(limiter.Rosters)
 	switch {
 	case n == 0:

@@ -13,6 +13,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/hashicorp/raft"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -169,18 +170,18 @@ func writeSnapshot(txn *badger.Txn, sink io.Writer) error {
 func headerOf(txn *badger.Txn) (SnapshotHeader, error) {
 	var header SnapshotHeader
 	r := stored{txn}
-	value, err := r.Get(keyApplied)
+	value, err := r.Get(record.AtApplied)
 	if err != nil {
 		return header, err
 	}
 	if value != nil {
-		at, ok := decodeApplied(value)
+		at, ok := record.DecodeApplied(value)
 		if !ok {
 			return header, errors.New("applied index is garbled")
 		}
-		header.Index, header.Term = at.index, at.term
+		header.Index, header.Term = at.Index, at.Term
 	}
-	if value, err = r.Get(keySecrets); err != nil || value == nil {
+	if value, err = r.Get(record.AtSecrets); err != nil || value == nil {
 		return header, err
 	}
 	var secrets state.ClusterSecrets

@@ -35,7 +35,7 @@ type handle struct {
 	readers readers
 	keys    *hashIndex  // follows the commits
 	plans   *planIndex  // likewise
-	touched atomic.Bool // there are, or were, records of prefixKeyUse, which only logs of before KeyUsage make
+	touched atomic.Bool // there are, or were, records of record.KeyUse, which only logs of before KeyUsage make
 }
 
 func newHandle(db *badger.DB, dir string) *handle {

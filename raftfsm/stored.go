@@ -9,6 +9,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
@@ -49,14 +50,14 @@ func (s stored) Decode(key []byte, entity any) (bool, error) {
 	return true, nil
 }
 
-func (s stored) Ascend(prefix, from []byte, visit Visit) error {
+func (s stored) Ascend(prefix, from []byte, visit record.Visit) error {
 	if bytes.Compare(from, prefix) < 0 {
 		from = prefix
 	}
 	return s.iterate(badger.IteratorOptions{Prefix: prefix}, from, visit)
 }
 
-func (s stored) Descend(prefix, below []byte, visit Visit) error {
+func (s stored) Descend(prefix, below []byte, visit record.Visit) error {
 	return s.iterate(badger.IteratorOptions{Prefix: prefix, Reverse: true}, below, func(key, value []byte) (bool, error) {
 		if bytes.Equal(key, below) {
 			return true, nil
@@ -67,7 +68,7 @@ func (s stored) Descend(prefix, below []byte, visit Visit) error {
 
 // iterate visits records from start on. Values need no prefetching: they lie beside their keys, and Badger would start a
 // goroutine for each.
-func (s stored) iterate(options badger.IteratorOptions, start []byte, visit Visit) error {
+func (s stored) iterate(options badger.IteratorOptions, start []byte, visit record.Visit) error {
 	iterator := s.txn.NewIterator(options)
 	defer iterator.Close()
 	for iterator.Seek(start); iterator.Valid(); iterator.Next() {
@@ -84,7 +85,7 @@ func (s stored) iterate(options badger.IteratorOptions, start []byte, visit Visi
 }
 
 // commit writes the finished entries' changes and the applied record in one transaction.
-func commit(db *badger.DB, changes map[string][]byte, at applied) error {
+func commit(db *badger.DB, changes map[string][]byte, at record.Applied) error {
 	txn := db.NewTransaction(true)
 	defer txn.Discard()
 	// In key order: Badger does not care, but the same bytes in the same order make runs comparable.
@@ -99,7 +100,7 @@ func commit(db *badger.DB, changes map[string][]byte, at applied) error {
 			return fmt.Errorf("write state: %w", err)
 		}
 	}
-	if err := txn.Set(keyApplied, at.encode()); err != nil {
+	if err := txn.Set(record.AtApplied, at.Encode()); err != nil {
 		return fmt.Errorf("write state: %w", err)
 	}
 	if err := txn.Commit(); err != nil {

@@ -1,4 +1,4 @@
-package raftfsm
+package record
 
 import (
 	"encoding/binary"
@@ -11,75 +11,75 @@ import (
 // ErrSchema means that a version with a different layout wrote the database.
 var ErrSchema = errors.New("unknown schema version")
 
-// checkReadable finds out whether this version can read a record. A snapshot of a newer version is refused here, and not
+// Check finds out whether this version can read a record. A snapshot of a newer version is refused here, and not
 // at the first request that needs what it can't read.
-func checkReadable(key, value []byte) error {
+func Check(key, value []byte) error {
 	var err error
-	switch key[0] {
-	case prefixMeta:
+	switch KindOf(key) {
+	case Meta:
 		err = checkMeta(key, value)
-	case prefixUser:
+	case User:
 		err = state.Unmarshal(value, new(state.User))
-	case prefixIdentity:
+	case Identity:
 		err = state.Unmarshal(value, new(state.Identity))
-	case prefixOrg:
+	case Org:
 		err = state.Unmarshal(value, new(state.Organization))
-	case prefixMember:
+	case Member:
 		err = state.Unmarshal(value, new(state.Membership))
-	case prefixKey:
+	case APIKey:
 		err = state.Unmarshal(value, new(state.APIKey))
-	case prefixKeyUsage:
+	case KeyUsage:
 		err = state.Unmarshal(value, new(state.KeyUsage))
-	case prefixSession:
+	case Session:
 		err = state.Unmarshal(value, new(state.Session))
-	case prefixSigningKey:
+	case SigningKey:
 		err = state.Unmarshal(value, new(state.SigningKey))
-	case prefixAudit:
+	case Audit:
 		err = state.Unmarshal(value, new(state.AuditEvent))
-	case prefixIdempotency:
+	case Idempotency:
 		err = state.Unmarshal(value, new(state.Idempotency))
-	case prefixSecrets:
+	case Secrets:
 		err = state.Unmarshal(value, new(state.ClusterSecrets))
-	case prefixLimiter:
+	case Limiter:
 		err = state.Unmarshal(value, new(state.LimiterState))
-	case prefixOnce:
+	case Once:
 		err = state.Unmarshal(value, new(state.OnceRecord))
-	case prefixNode:
+	case Node:
 		err = state.Unmarshal(value, new(state.NodeInfo))
-	case prefixReset:
+	case Reset:
 		err = state.Unmarshal(value, new(state.Reset))
-	case prefixSettings:
+	case Settings:
 		err = state.Unmarshal(value, new(state.Settings))
-	case prefixLevel:
+	case Level:
 		err = checkLevel(value)
-	case prefixGossipKeyring:
+	case GossipKeyring:
 		err = state.Unmarshal(value, new(state.GossipKeyring))
-	case prefixIssuers:
+	case Issuers:
 		err = state.Unmarshal(value, new(state.ProviderIssuers))
-	case prefixRequest:
+	case Request:
 		if len(value) < 8 {
 			err = errors.New("too short")
 		} else {
 			err = state.Unmarshal(value[8:], new(state.Result))
 		}
-	case prefixKeyUse, prefixAuditTime, prefixHorizon:
+	case KeyUse, AuditTime, Horizon:
 		if len(value) != 8 {
 			err = errors.New("not a time")
 		}
-	case prefixRequestAge:
+	case RequestAge:
 		if len(value) != 24 || len(key) != 9 {
 			err = errors.New("not a request's age")
 		}
-	case prefixPastName:
-		if len(key) != 1+hashSize {
+	case PastName:
+		if len(key) != 1+HashSize {
 			err = errors.New("not a hash")
 		}
-	case prefixSessionEnd, prefixIdempotencyAge, prefixOnceEnd:
+	case SessionEnd, IdempotencyAge, OnceEnd:
 		if len(key) < 9 {
 			err = errors.New("not an age")
 		}
-	case prefixUserName, prefixUserEmail, prefixUserIdentity, prefixUserMember, prefixKeyHash, prefixOrgKey,
-		prefixUserSession, prefixOrgAudit, prefixGone:
+	case UserName, UserEmail, UserIdentity, UserMember, KeyHash, OrgKey,
+		UserSession, OrgAudit, Gone:
 	default:
 		err = errors.New("unknown kind")
 	}
@@ -100,15 +100,15 @@ func checkLevel(value []byte) error {
 
 func checkMeta(key, value []byte) error {
 	switch string(key) {
-	case string(keyApplied):
-		if _, ok := decodeApplied(value); !ok {
+	case string(AtApplied):
+		if _, ok := DecodeApplied(value); !ok {
 			return errors.New("applied index is garbled")
 		}
-	case string(keySchema):
-		if len(value) != 2 || binary.BigEndian.Uint16(value) != schemaVersion {
+	case string(AtSchema):
+		if len(value) != 2 || binary.BigEndian.Uint16(value) != SchemaVersion {
 			return ErrSchema
 		}
-	case string(keyFall):
+	case string(AtFall):
 		if len(value) != 16 {
 			return errors.New("not a fall of the log's time")
 		}

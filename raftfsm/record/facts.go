@@ -1,4 +1,4 @@
-package raftfsm
+package record
 
 import (
 	"hash/maphash"
@@ -83,7 +83,7 @@ func (f *facts) organization(r Reader, epoch uint64, id string, org *state.Organ
 		*org = *known
 		return true, nil
 	}
-	if ok, err := r.Decode(key1(prefixOrg, id), org); err != nil || !ok {
+	if ok, err := r.Decode(Org.Key(id), org); err != nil || !ok {
 		return false, err
 	}
 	org.Name = ""
@@ -97,7 +97,7 @@ func (f *facts) lineage(r Reader, epoch uint64, maker string) (*state.Lineage, e
 	if known, ok := f.makers.get(hash, epoch, factID{maker}); ok {
 		return known, nil
 	}
-	makers, err := readLineage(r, maker)
+	makers, err := ReadLineage(r, maker)
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +121,7 @@ func (f *facts) user(r Reader, epoch uint64, id string) (userFact, error) {
 		return *known, nil
 	}
 	var u state.User
-	if ok, err := r.Decode(key1(prefixUser, id), &u); err != nil || !ok {
+	if ok, err := r.Decode(User.Key(id), &u); err != nil || !ok {
 		return userFact{}, err
 	}
 	known := userFact{u.DisabledAt == 0 && u.DeletedAt == 0, strings.Clone(u.PersonalOrg)}
@@ -137,7 +137,7 @@ func (f *facts) role(r Reader, epoch uint64, organizationID, userID string) (str
 		return *known, nil
 	}
 	var m state.Membership
-	if ok, err := r.Decode(key2(prefixMember, organizationID, userID), &m); err != nil || !ok {
+	if ok, err := r.Decode(Member.Pair(organizationID, userID), &m); err != nil || !ok {
 		return "", err
 	}
 	f.roles.put(hash, epoch, factID{m.UserID, m.OrganizationID}, m.Role) // all of it is one text

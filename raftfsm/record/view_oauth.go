@@ -1,11 +1,11 @@
-package raftfsm
+package record
 
 import "sluice/raftfsm/state"
 
 // Identity finds an identity by provider and subject.
 func (v *View) Identity(provider, subject string) (i *state.Identity, err error) {
 	err = v.read(func(r Reading) error {
-		i, err = findIdentity(r, identityKey(provider, subject))
+		i, err = findIdentity(r, IdentityKey(provider, subject))
 		return err
 	})
 	return i, err
@@ -17,7 +17,7 @@ func findIdentity(r Reader, key []byte) (*state.Identity, error) {
 	if err != nil || i == nil || i.Issuer != "" {
 		return i, err
 	}
-	known, err := find[state.ProviderIssuers](r, keyIssuers)
+	known, err := find[state.ProviderIssuers](r, AtIssuers)
 	if err == nil && known != nil {
 		i.Issuer = known.Of(i.Provider)
 	}
@@ -26,19 +26,19 @@ func findIdentity(r Reader, key []byte) (*state.Identity, error) {
 
 // IdentitiesOf lists a user's identities, by provider.
 func (v *View) IdentitiesOf(userID string) ([]state.Identity, error) {
-	return v.identities(key2(prefixUserIdentity, userID, ""), "", maxIdentities)
+	return v.identities(UserIdentity.Pair(userID, ""), "", MaxIdentities)
 }
 
 // IdentitiesAt lists the first identities at a provider, by subject.
 func (v *View) IdentitiesAt(provider string, limit int) ([]state.Identity, error) {
-	return v.identities(identityKey(provider, ""), provider+"\x00", limit)
+	return v.identities(IdentityKey(provider, ""), provider+"\x00", limit)
 }
 
 // identities lists those whose keys begin with prefix; what follows it there is, behind base, the key of the identity itself.
 func (v *View) identities(prefix []byte, base string, limit int) (list []state.Identity, err error) {
 	err = v.read(func(r Reading) error {
 		return each(r, prefix, prefix, func(rest string) (bool, error) {
-			i, err := findIdentity(r, key1(prefixIdentity, base+rest))
+			i, err := findIdentity(r, Identity.Key(base+rest))
 			if err == nil && i != nil {
 				list = append(list, *i)
 			}
@@ -50,5 +50,5 @@ func (v *View) identities(prefix []byte, base string, limit int) (list []state.I
 
 // ProviderIssuers is nil until the cluster knows the issuers of older identities.
 func (v *View) ProviderIssuers() (*state.ProviderIssuers, error) {
-	return one[state.ProviderIssuers](v, keyIssuers)
+	return one[state.ProviderIssuers](v, AtIssuers)
 }

@@ -1,4 +1,4 @@
-package raftfsm
+package record
 
 import "sluice/raftfsm/state"
 
@@ -7,10 +7,10 @@ func (v *View) MembersOf(organizationID, after string, limit int) (list []state.
 	if limit <= 0 {
 		return nil, nil
 	}
-	prefix := key2(prefixMember, organizationID, "")
+	prefix := Member.Pair(organizationID, "")
 	err = v.read(func(r Reading) error {
-		return each(r, prefix, key2(prefixMember, organizationID, after), func(user string) (bool, error) {
-			m, err := find[state.Membership](r, key2(prefixMember, organizationID, user))
+		return each(r, prefix, Member.Pair(organizationID, after), func(user string) (bool, error) {
+			m, err := find[state.Membership](r, Member.Pair(organizationID, user))
 			if err == nil && m != nil {
 				list = append(list, *m)
 			}
@@ -26,7 +26,7 @@ func (v *View) TokenAuth(sessionID, userID, organizationID string) (auth *state.
 	epoch := v.Epoch() // before the read: what is read is at least this new
 	err = v.read(func(r Reading) error {
 		found := &state.TokenAuth{OrganizationID: organizationID}
-		if ok, err := r.Decode(key1(prefixSession, sessionID), &found.Session); err != nil || !ok {
+		if ok, err := r.Decode(Session.Key(sessionID), &found.Session); err != nil || !ok {
 			return err
 		}
 		user, err := v.facts.user(r, epoch, userID)
@@ -47,13 +47,13 @@ func (v *View) TokenAuth(sessionID, userID, organizationID string) (auth *state.
 
 // PlannedOrganizations lists those organizations of a user that have a plan, by id. It reads no others.
 func (v *View) PlannedOrganizations(userID string) (orgs []state.Organization, err error) {
-	prefix := key2(prefixUserMember, userID, "")
+	prefix := UserMember.Pair(userID, "")
 	err = v.read(func(r Reading) error {
 		return each(r, prefix, prefix, func(id string) (bool, error) {
 			if !r.MayHavePlan(id) {
 				return true, nil
 			}
-			org, err := find[state.Organization](r, key1(prefixOrg, id))
+			org, err := find[state.Organization](r, Org.Key(id))
 			if err == nil && org != nil && org.Plan != "" && org.DeletedAt == 0 {
 				orgs = append(orgs, *org)
 			}

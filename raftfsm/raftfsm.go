@@ -12,3 +12,11 @@
 // The package knows nothing of HTTP, gossip or transports, and reads no clock. DESIGN.md has the key layout and the
 // reasons.
 package raftfsm
+
+import "sluice/raftfsm/record"
+
+// View reads the state as of the last applied entry. [FSM.View] returns it; its methods are listed at [record.View].
+type View = record.View
+
+// ErrSchema means that a version with a different layout wrote the database.
+var ErrSchema = record.ErrSchema

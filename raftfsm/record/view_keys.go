@@ -1,4 +1,4 @@
-package raftfsm
+package record
 
 import (
 	"bytes"
@@ -62,7 +62,7 @@ func keyByHash(r Reading, hash *[32]byte, key *state.APIKey) (found bool, err er
 		if err != nil || !ok {
 			return false, err
 		}
-		found, err := r.Decode(key1(prefixKey, id), key)
+		found, err := r.Decode(APIKey.Key(id), key)
 		if err != nil {
 			return false, err
 		}
@@ -80,13 +80,13 @@ func findHash(r Reading, hash *[32]byte, n int) (id string, ok bool, err error) 
 	if n > 0 {
 		return "", false, nil
 	}
-	value, err := r.Get(key1(prefixKeyHash, string(hash[:])))
+	value, err := r.Get(KeyHash.Key(string(hash[:])))
 	return string(value), value != nil, err
 }
 
 // findKey loads a key with its last use.
 func findKey(r Reading, id string) (*state.APIKey, error) {
-	key, err := find[state.APIKey](r, key1(prefixKey, id))
+	key, err := find[state.APIKey](r, APIKey.Key(id))
 	if err != nil || key == nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func findKey(r Reading, id string) (*state.APIKey, error) {
 
 // findUsage loads a key's usage; zero where it was never used.
 func findUsage(r Reading, id string) (state.KeyUsage, error) {
-	usage, err := find[state.KeyUsage](r, key1(prefixKeyUsage, id))
+	usage, err := find[state.KeyUsage](r, KeyUsage.Key(id))
 	switch {
 	case err != nil:
 		return state.KeyUsage{}, err
@@ -110,8 +110,8 @@ func findUsage(r Reading, id string) (state.KeyUsage, error) {
 	if !r.MayHaveKeyUse() {
 		return state.KeyUsage{}, nil
 	}
-	used, err := r.Get(key1(prefixKeyUse, id))
-	return state.KeyUsage{LastAt: timeOf(used)}, err
+	used, err := r.Get(KeyUse.Key(id))
+	return state.KeyUsage{LastAt: TimeOf(used)}, err
 }
 
 // KeyUsage finds what is known of the uses of keys, in the order of the ids; zero for a key that was never used.
@@ -143,12 +143,12 @@ func (v *View) Key(id string) (key *state.APIKey, err error) {
 // Keys lists an organization's keys that were not revoked themselves, oldest first, after the id `after` ("" for the first page). They
 // are as their makers leave them: one that ended with the key that made it has a RevokedAt.
 func (v *View) Keys(organizationID, after string, limit int) ([]state.APIKey, error) {
-	return v.keysIn(key2(prefixOrgKey, organizationID, ""), key2(prefixOrgKey, organizationID, after), limit)
+	return v.keysIn(OrgKey.Pair(organizationID, ""), OrgKey.Pair(organizationID, after), limit)
 }
 
 // AllKeys is Keys for all organizations, by organization and then by id, after the key afterID of the organization afterOrganization.
 func (v *View) AllKeys(afterOrganization, afterID string, limit int) ([]state.APIKey, error) {
-	return v.keysIn([]byte{prefixOrgKey}, key2(prefixOrgKey, afterOrganization, afterID), limit)
+	return v.keysIn(OrgKey.Prefix(), OrgKey.Pair(afterOrganization, afterID), limit)
 }
 
 // keysIn lists keys by a part of the index of organizations, after an entry of it.

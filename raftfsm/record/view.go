@@ -1,4 +1,4 @@
-package raftfsm
+package record
 
 import "sluice/raftfsm/state"
 
@@ -29,7 +29,7 @@ type Reading interface {
 	KeyOfHash(hash [32]byte, n int) (id string, indexed bool)
 	// MayHavePlan returns false only if the organization has no plan.
 	MayHavePlan(organizationID string) bool
-	// MayHaveKeyUse returns false only if there is no record of prefixKeyUse.
+	// MayHaveKeyUse returns false only if there is no record of KeyUse.
 	MayHaveKeyUse() bool
 	// End ends the Reading. Call it once.
 	End()
@@ -65,17 +65,17 @@ func one[T any](v *View, key []byte) (entity *T, err error) {
 
 // Users lists users, deleted ones too, by id, after the id `after` ("" for the first page).
 func (v *View) Users(after string, limit int) ([]state.User, error) {
-	return listAfter[state.User](v, prefixUser, after, limit)
+	return listAfter[state.User](v, User, after, limit)
 }
 
 // listAfter reads the records under a prefix, by id, after the id `after`.
-func listAfter[T any](v *View, prefix byte, after string, limit int) (entities []T, err error) {
+func listAfter[T any](v *View, prefix Kind, after string, limit int) (entities []T, err error) {
 	if limit <= 0 {
 		return nil, nil
 	}
 	err = v.read(func(r Reading) error {
-		return each(r, []byte{prefix}, key1(prefix, after), func(id string) (bool, error) {
-			entity, err := find[T](r, key1(prefix, id))
+		return each(r, prefix.Prefix(), prefix.Key(after), func(id string) (bool, error) {
+			entity, err := find[T](r, prefix.Key(id))
 			if err == nil && entity != nil {
 				entities = append(entities, *entity)
 			}
@@ -86,12 +86,12 @@ func listAfter[T any](v *View, prefix byte, after string, limit int) (entities [
 }
 
 // User finds a user by id.
-func (v *View) User(id string) (*state.User, error) { return one[state.User](v, key1(prefixUser, id)) }
+func (v *View) User(id string) (*state.User, error) { return one[state.User](v, User.Key(id)) }
 
 // WasUsername reports whether an account that has ended had the exact, lower-case user name. It stays taken.
 func (v *View) WasUsername(username string) (was bool, err error) {
 	err = v.read(func(r Reading) error {
-		value, err := r.Get(pastNameKey(username))
+		value, err := r.Get(PastNameKey(username))
 		was = value != nil
 		return err
 	})
@@ -100,12 +100,12 @@ func (v *View) WasUsername(username string) (was bool, err error) {
 
 // UserByName finds a user by the exact, lower-case user name.
 func (v *View) UserByName(username string) (*state.User, error) {
-	return v.userBy(key1(prefixUserName, username))
+	return v.userBy(UserName.Key(username))
 }
 
 // UserByEmail finds a user by the exact, normalised e-mail.
 func (v *View) UserByEmail(email string) (*state.User, error) {
-	return v.userBy(key1(prefixUserEmail, email))
+	return v.userBy(UserEmail.Key(email))
 }
 
 func (v *View) userBy(index []byte) (user *state.User, err error) {
@@ -114,7 +114,7 @@ func (v *View) userBy(index []byte) (user *state.User, err error) {
 		if err != nil || id == nil {
 			return err
 		}
-		user, err = find[state.User](r, key1(prefixUser, string(id)))
+		user, err = find[state.User](r, User.Key(string(id)))
 		return err
 	})
 	return user, err
@@ -122,25 +122,25 @@ func (v *View) userBy(index []byte) (user *state.User, err error) {
 
 // Organization finds an organization by id.
 func (v *View) Organization(id string) (*state.Organization, error) {
-	return one[state.Organization](v, key1(prefixOrg, id))
+	return one[state.Organization](v, Org.Key(id))
 }
 
 // Organizations lists organizations, deleted ones too, by id, after the id `after` ("" for the first page).
 func (v *View) Organizations(after string, limit int) ([]state.Organization, error) {
-	return listAfter[state.Organization](v, prefixOrg, after, limit)
+	return listAfter[state.Organization](v, Org, after, limit)
 }
 
 // Membership finds a user's membership of an organization.
 func (v *View) Membership(organizationID, userID string) (*state.Membership, error) {
-	return one[state.Membership](v, key2(prefixMember, organizationID, userID))
+	return one[state.Membership](v, Member.Pair(organizationID, userID))
 }
 
 // MembershipsOf lists a user's memberships, by organization id.
 func (v *View) MembershipsOf(userID string) (members []state.Membership, err error) {
-	prefix := key2(prefixUserMember, userID, "")
+	prefix := UserMember.Pair(userID, "")
 	err = v.read(func(r Reading) error {
 		return each(r, prefix, prefix, func(org string) (bool, error) {
-			member, err := find[state.Membership](r, key2(prefixMember, org, userID))
+			member, err := find[state.Membership](r, Member.Pair(org, userID))
 			if err == nil && member != nil {
 				members = append(members, *member)
 			}
@@ -152,21 +152,21 @@ func (v *View) MembershipsOf(userID string) (members []state.Membership, err err
 
 // Session finds a session by id.
 func (v *View) Session(id string) (*state.Session, error) {
-	return one[state.Session](v, key1(prefixSession, id))
+	return one[state.Session](v, Session.Key(id))
 }
 
 // SessionsOf lists a user's live sessions, oldest first: those that have neither ended nor expired by the log's time.
 func (v *View) SessionsOf(userID string) (sessions []state.Session, err error) {
-	prefix := key2(prefixUserSession, userID, "")
+	prefix := UserSession.Pair(userID, "")
 	err = v.read(func(r Reading) error {
-		value, err := r.Get(keyApplied)
+		value, err := r.Get(AtApplied)
 		if err != nil {
 			return err
 		}
-		at, _ := decodeApplied(value)
+		at, _ := DecodeApplied(value)
 		return each(r, prefix, prefix, func(id string) (bool, error) {
-			s, err := find[state.Session](r, key1(prefixSession, id))
-			if err == nil && s != nil && s.EndedAt == 0 && s.ExpiresAt > at.time {
+			s, err := find[state.Session](r, Session.Key(id))
+			if err == nil && s != nil && s.EndedAt == 0 && s.ExpiresAt > at.Time {
 				sessions = append(sessions, *s)
 			}
 			return true, err
@@ -178,7 +178,7 @@ func (v *View) SessionsOf(userID string) (sessions []state.Session, err error) {
 // SigningKeys lists all that may still verify, oldest first; look at VerifiesTo. The last one is the newest.
 func (v *View) SigningKeys() (keys []state.SigningKey, err error) {
 	err = v.read(func(r Reading) error {
-		keys, err = allOf[state.SigningKey](r, prefixSigningKey)
+		keys, err = All[state.SigningKey](r, SigningKey)
 		return err
 	})
 	return keys, err
@@ -186,23 +186,23 @@ func (v *View) SigningKeys() (keys []state.SigningKey, err error) {
 
 // ClusterSecrets is nil until the first leader has made them.
 func (v *View) ClusterSecrets() (*state.ClusterSecrets, error) {
-	return one[state.ClusterSecrets](v, keySecrets)
+	return one[state.ClusterSecrets](v, AtSecrets)
 }
 
 // GossipKeyring is nil until a key of gossip was installed.
 func (v *View) GossipKeyring() (*state.GossipKeyring, error) {
-	return one[state.GossipKeyring](v, keyGossipKeyring)
+	return one[state.GossipKeyring](v, AtGossipKeyring)
 }
 
 // Answers lists the records of requests with an Idempotency-Key, by scope, after a scope (nil for the first), at most limit.
 func (v *View) Answers(after []byte, limit int) (answers []state.Idempotency, err error) {
-	prefix := []byte{prefixIdempotency}
+	prefix := Idempotency.Prefix()
 	err = v.read(func(r Reading) error {
-		return each(r, prefix, key1(prefixIdempotency, string(after)), func(scope string) (bool, error) {
+		return each(r, prefix, Idempotency.Key(string(after)), func(scope string) (bool, error) {
 			if len(answers) >= limit {
 				return false, nil
 			}
-			answer, err := find[state.Idempotency](r, key1(prefixIdempotency, scope))
+			answer, err := find[state.Idempotency](r, Idempotency.Key(scope))
 			if err == nil && answer != nil {
 				answers = append(answers, *answer)
 			}

@@ -1,4 +1,4 @@
-package raftfsm
+package record
 
 import (
 	"bytes"
@@ -54,9 +54,9 @@ func each(r Reader, prefix, after []byte, fn func(rest string) (bool, error)) er
 	})
 }
 
-// eachOf decodes the records of a kind in key order and calls fn for each, until fn returns an error.
-func eachOf[T any](r Reader, kind byte, fn func(*T) error) error {
-	return r.Ascend([]byte{kind}, nil, func(_, value []byte) (bool, error) {
+// Each decodes the records of a kind in key order and calls fn for each, until fn returns an error.
+func Each[T any](r Reader, kind Kind, fn func(*T) error) error {
+	return r.Ascend(kind.Prefix(), nil, func(_, value []byte) (bool, error) {
 		entity := new(T)
 		if err := state.Unmarshal(value, entity); err != nil {
 			return false, fmt.Errorf("decode state: kind %q: %w", kind, err)
@@ -65,31 +65,32 @@ func eachOf[T any](r Reader, kind byte, fn func(*T) error) error {
 	})
 }
 
-// allOf returns the records of a kind in key order.
-func allOf[T any](r Reader, kind byte) (list []T, err error) {
-	err = eachOf(r, kind, func(entity *T) error {
+// All returns the records of a kind in key order.
+func All[T any](r Reader, kind Kind) (list []T, err error) {
+	err = Each(r, kind, func(entity *T) error {
 		list = append(list, *entity)
 		return nil
 	})
 	return list, err
 }
 
-// readLimiter is loadLimiter for what is committed.
-func readLimiter(r Reader) (*state.LimiterState, error) {
-	limiter, err := find[state.LimiterState](r, keyLimiter)
+// ReadLimiter returns the limiter's state with the present horizon.
+func ReadLimiter(r Reader) (*state.LimiterState, error) {
+	limiter, err := find[state.LimiterState](r, AtLimiter)
 	if err != nil {
 		return nil, err
 	}
 	if limiter == nil {
 		limiter = new(state.LimiterState)
 	}
-	horizon, err := r.Get(keyHorizon)
-	limiter.Horizon = max(limiter.Horizon, timeOf(horizon))
+	horizon, err := r.Get(AtHorizon)
+	limiter.Horizon = max(limiter.Horizon, TimeOf(horizon))
 	return limiter, err
 }
 
-func readLevel(r Reader) (uint64, error) {
-	value, err := r.Get(keyLevel)
+// ReadLevel returns the cluster's level. If this version does not know the level, the error is ErrSchema.
+func ReadLevel(r Reader) (uint64, error) {
+	value, err := r.Get(AtLevel)
 	if err != nil || value == nil {
 		return 1, err
 	}
@@ -103,9 +104,10 @@ func readLevel(r Reader) (uint64, error) {
 	return l.Level, nil
 }
 
-func readGossipKeyring(r Reader) (*state.GossipKeyring, error) {
+// ReadGossipKeyring returns the gossip keyring. Its version is 0 if no key was installed yet.
+func ReadGossipKeyring(r Reader) (*state.GossipKeyring, error) {
 	keyring := new(state.GossipKeyring)
-	value, err := r.Get(keyGossipKeyring)
+	value, err := r.Get(AtGossipKeyring)
 	if err != nil || value == nil {
 		return keyring, err
 	}
@@ -115,10 +117,11 @@ func readGossipKeyring(r Reader) (*state.GossipKeyring, error) {
 	return keyring, nil
 }
 
-func readLineage(r Reader, maker string) (state.Lineage, error) {
+// ReadLineage returns the restrictions on the API keys that a user or a key has made.
+func ReadLineage(r Reader, maker string) (state.Lineage, error) {
 	var failure error
 	makers := state.LineageOf(maker,
-		func(id string) *state.User { return loadOr[state.User](r, key1(prefixUser, id), &failure) },
-		func(id string) *state.APIKey { return loadOr[state.APIKey](r, key1(prefixKey, id), &failure) })
+		func(id string) *state.User { return loadOr[state.User](r, User.Key(id), &failure) },
+		func(id string) *state.APIKey { return loadOr[state.APIKey](r, APIKey.Key(id), &failure) })
 	return makers, failure
 }

@@ -1,4 +1,4 @@
-package raftfsm
+package record
 
 import (
 	"bytes"
@@ -8,30 +8,30 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// auditScan is how many events one call of Audit looks at, at some 3 µs each: a filter that selects few out of a million
+// AuditScan is how many events one call of Audit looks at, at some 3 µs each: a filter that selects few out of a million
 // takes many short calls rather than one long one.
-const auditScan = 20_000
+const AuditScan = 20_000
 
 // Audit lists events, newest first, older than the event id `before` ("" for the newest). An event that is not there
 // any more has nothing older: the oldest are removed first. next is what `before` has to be to go on, "" where the list
 // ends here. The cost is that of the events passed over: those of one organization where the filter names one, and never
-// those after filter.Until; after auditScan of them the page is cut short.
+// those after filter.Until; after AuditScan of them the page is cut short.
 func (v *View) Audit(filter state.AuditFilter, before string, limit int) (events []state.AuditEvent, next string, err error) {
 	if limit <= 0 {
 		return nil, "", nil
 	}
-	prefix := []byte{prefixAudit}
+	prefix := Audit.Prefix()
 	if filter.OrganizationID != "" {
-		prefix = key2(prefixOrgAudit, filter.OrganizationID, "")
+		prefix = OrgAudit.Pair(filter.OrganizationID, "")
 	}
 	err = v.read(func(r Reading) error {
 		// Everything at or above top is left out. Times are below 1<<63, so 0xFF is above all of them.
 		top := append(bytes.Clone(prefix), 0xFF)
 		if filter.Until > 0 {
-			top = appendTime(bytes.Clone(prefix), filter.Until)
+			top = AppendTime(bytes.Clone(prefix), filter.Until)
 		}
 		if before != "" {
-			at, err := r.Get(key1(prefixAuditTime, before))
+			at, err := r.Get(AuditTime.Key(before))
 			if err != nil || at == nil {
 				return err
 			}
@@ -47,16 +47,16 @@ func (v *View) Audit(filter state.AuditFilter, before string, limit int) (events
 			if len(rest) < 8 {
 				return false, fmt.Errorf("audit index is garbled: %x", key)
 			}
-			at := timeOf(rest)
+			at := TimeOf(rest)
 			if at < filter.Since {
 				return false, nil
 			}
-			if looked++; looked > auditScan {
+			if looked++; looked > AuditScan {
 				next = id
 				return false, nil
 			}
 			id = string(rest[8:])
-			event, err := find[state.AuditEvent](r, keyTime(prefixAudit, at, id))
+			event, err := find[state.AuditEvent](r, Audit.Timed(at, id))
 			switch {
 			case err != nil:
 				return false, err
