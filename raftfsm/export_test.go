@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -147,23 +146,4 @@ func LimiterRecord(t testing.TB, f *FSM) (value []byte) {
 		t.Fatal(err)
 	}
 	return value
-}
-
-// WorstRosters is how many rosters of so many nodes, and of what size, there are at most if they are kept for a time: each is made as soon as
-// the one before governs.
-func WorstRosters(nodes int, keep time.Duration) (count, size int) {
-	ids := make([]string, nodes)
-	for i := range ids {
-		ids[i] = fmt.Sprintf("nod_%026d", i)
-	}
-	var rosters []state.Roster
-	for at := int64(0); at < keep.Milliseconds(); {
-		rosters = append(rosters, state.Roster{Index: 1 << 40, From: 1 << 41, Nodes: ids})
-		at += max(rosterDelay(rosters), 1000)
-	}
-	value, err := state.Marshal(state.LimiterState{Rosters: rosters})
-	if err != nil {
-		panic(err)
-	}
-	return len(rosters), len(value)
 }

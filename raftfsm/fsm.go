@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules"
 	"sluice/raftfsm/state"
 )
 
@@ -66,7 +67,7 @@ func (f *FSM) applyTo(h *handle, entries []*raft.Log, answers []any) error {
 	maxSize, maxCount := int(db.MaxBatchSize()/2), int(db.MaxBatchCount()/2)
 	txn := db.NewTransaction(false)
 	defer func() { txn.Discard() }()
-	b := NewBatch(stored{txn}, &f.requests)
+	b := rules.NewBatch(stored{txn}, &f.requests)
 	last := f.at // of the last entry that is finished
 	pending := false
 	flush := func() error {
@@ -97,7 +98,7 @@ func (f *FSM) applyTo(h *handle, entries []*raft.Log, answers []any) error {
 				// What came before is good: it is kept, so that the next start stops at this same entry.
 				return fmt.Errorf("entry %d: %w", entry.Index, cmp.Or(flush(), err))
 			}
-			if result, err = Apply(b, &at, envelope); err != nil {
+			if result, err = rules.Apply(b, &at, envelope); err != nil {
 				return fmt.Errorf("entry %d: %w", entry.Index, err)
 			}
 		}
@@ -118,21 +119,21 @@ func (f *FSM) applyTo(h *handle, entries []*raft.Log, answers []any) error {
 }
 
 // publish makes what was committed known, in the order that readers rely on: state (committed), epoch, applied index.
-func (f *FSM) publish(h *handle, b *Batch, at record.Applied) error {
+func (f *FSM) publish(h *handle, b *rules.Batch, at record.Applied) error {
 	f.at = at
 	h.committed(b.Changes())
-	if b.Effects()&ChangedCluster != 0 {
+	if b.Effects()&rules.ChangedCluster != 0 {
 		if err := h.db.View(func(txn *badger.Txn) error { return f.reload(stored{txn}, b) }); err != nil {
 			return err
 		}
 	}
-	if b.Effects()&ChangedAccess != 0 {
+	if b.Effects()&rules.ChangedAccess != 0 {
 		f.epoch.Add(1)
 	}
 	f.time.Store(at.Time)
 	f.index.Store(at.Index)
 	f.waiting.wake(at.Index)
-	if b.Effects()&ChangedCluster != 0 {
+	if b.Effects()&rules.ChangedCluster != 0 {
 		f.announce()
 	}
 	return nil

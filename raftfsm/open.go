@@ -14,6 +14,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules"
 	"sluice/raftfsm/state"
 )
 
@@ -71,7 +72,7 @@ type FSM struct {
 	// Only Raft's goroutine looks at these.
 	at       record.Applied
 	unlooked int // bytes written since memtables were last looked for
-	requests requestQueue
+	requests rules.Requests
 }
 
 // Open opens the state in config.Dir, or begins an empty one.
@@ -241,7 +242,7 @@ func (f *FSM) adopt(h *handle) error {
 	}
 	filling := h.db.NewTransaction(false) // before anything is committed that the index has to follow
 	f.at = at
-	f.requests = requestQueue{}
+	f.requests = rules.Requests{}
 	f.resets.Store(&resets)
 	f.settings.Store(&settings)
 	f.level.Store(level)

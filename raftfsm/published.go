@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules"
 	"sluice/raftfsm/state"
 )
 
@@ -80,15 +81,15 @@ func (f *FSM) announce() {
 }
 
 // reload refreshes the copies in memory that a committed batch has changed. The horizon comes last: see Resets and Settings.
-func (f *FSM) reload(r record.Reader, b *Batch) error {
-	if b.Effects()&ChangedResets != 0 {
+func (f *FSM) reload(r record.Reader, b *rules.Batch) error {
+	if b.Effects()&rules.ChangedResets != 0 {
 		resets, err := record.All[state.Reset](r, record.Reset)
 		if err != nil {
 			return err
 		}
 		f.resets.Store(&resets)
 	}
-	if b.Effects()&ChangedSettings != 0 {
+	if b.Effects()&rules.ChangedSettings != 0 {
 		settings, err := record.All[state.Settings](r, record.Settings)
 		if err != nil {
 			return err
@@ -100,7 +101,7 @@ func (f *FSM) reload(r record.Reader, b *Batch) error {
 		f.level.Store(level)
 		f.settings.Store(&settings)
 	}
-	if b.Effects()&ChangedKeyring != 0 {
+	if b.Effects()&rules.ChangedKeyring != 0 {
 		keyring, err := record.ReadGossipKeyring(r)
 		if err != nil {
 			return err

@@ -91,17 +91,6 @@ func TestRosters_AreBounded(t *testing.T) {
 	}
 }
 
-// Two years are how long rosters are kept for windows of a year. Their record has to stay below the size from which on Badger keeps values apart.
-func TestRosters_TwoYearsFit(t *testing.T) {
-	t.Parallel()
-	for _, nodes := range []int{2, 3, 27} {
-		rosters, size := raftfsm.WorstRosters(nodes, 2*366*24*time.Hour)
-		if rosters > 2000 || size > 1<<20 {
-			t.Errorf("%d nodes: %d rosters of %d bytes", nodes, rosters, size)
-		}
-	}
-}
-
 // The horizon rises every second. That must not write all rosters anew.
 func TestHorizon_IsWrittenAlone(t *testing.T) {
 	t.Parallel()

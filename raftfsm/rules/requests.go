@@ -1,4 +1,4 @@
-package raftfsm
+package rules
 
 import (
 	"encoding/binary"
@@ -31,9 +31,9 @@ func remembers(e state.Envelope) bool {
 	return true
 }
 
-// requestQueue knows where the oldest request id is, so that looking for expired ones costs nothing most of the time.
+// Requests knows where the oldest request id is, so that looking for expired ones costs nothing most of the time.
 // It is a hint that is found again after a start; what it decides depends on the records alone.
-type requestQueue struct {
+type Requests struct {
 	floor uint64 // no record has a lower index
 	empty bool   // there is no record
 	known bool   // index and at are the oldest record's
@@ -41,7 +41,7 @@ type requestQueue struct {
 	at    int64
 }
 
-func (q *requestQueue) first(b *Batch, id [16]byte) (state.Result, bool) {
+func (q *Requests) first(b *Batch, id [16]byte) (state.Result, bool) {
 	value := b.get(record.RequestKey(id))
 	if value == nil {
 		return state.Result{}, false
@@ -57,7 +57,7 @@ func (q *requestQueue) first(b *Batch, id [16]byte) (state.Result, bool) {
 	return result, true
 }
 
-func (q *requestQueue) record(b *Batch, id [16]byte, result state.Result) {
+func (q *Requests) record(b *Batch, id [16]byte, result state.Result) {
 	encoded, err := state.Marshal(result)
 	if err != nil {
 		b.fail(fmt.Errorf("encode record of a request id: %w", err))
@@ -69,7 +69,7 @@ func (q *requestQueue) record(b *Batch, id [16]byte, result state.Result) {
 }
 
 // expire drops up to expireStep records that are old enough.
-func (q *requestQueue) expire(b *Batch) {
+func (q *Requests) expire(b *Batch) {
 	for range expireStep {
 		if q.empty || !q.known && !q.find(b) {
 			return
@@ -84,7 +84,7 @@ func (q *requestQueue) expire(b *Batch) {
 }
 
 // find looks for the oldest record; false where there is none.
-func (q *requestQueue) find(b *Batch) bool {
+func (q *Requests) find(b *Batch) bool {
 	records := b.scan(record.RequestAge.Prefix(), record.RequestAge.Numbered(q.floor), 1)
 	if len(records) == 0 {
 		q.empty = b.err == nil
@@ -95,7 +95,7 @@ func (q *requestQueue) find(b *Batch) bool {
 }
 
 // drop removes one record and the index entry of its age.
-func (q *requestQueue) drop(b *Batch, index uint64) bool {
+func (q *Requests) drop(b *Batch, index uint64) bool {
 	age := record.RequestAge.Numbered(index)
 	value := b.get(age)
 	if len(value) != 24 {
@@ -108,7 +108,7 @@ func (q *requestQueue) drop(b *Batch, index uint64) bool {
 }
 
 // prune drops up to limit records of commands applied before a time.
-func (q *requestQueue) prune(b *Batch, before int64, limit int) int {
+func (q *Requests) prune(b *Batch, before int64, limit int) int {
 	records := b.scan(record.RequestAge.Prefix(), record.RequestAge.Numbered(q.floor), limit)
 	count := 0
 	for _, r := range records {

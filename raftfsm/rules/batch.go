@@ -1,4 +1,4 @@
-package raftfsm
+package rules
 
 import (
 	"bytes"
@@ -16,7 +16,7 @@ import (
 // a batch that outgrows one transaction can be cut between two entries.
 type Batch struct {
 	reader   record.Reader
-	requests *requestQueue
+	requests *Requests
 	// seen caches the records that reader has found. Under load, entries ask for the same few callers and organizations.
 	seen map[string][]byte
 	// err is the first storage error. All later reads find nothing, so the rules need no error handling. Apply returns it.
@@ -53,7 +53,7 @@ const (
 const maxSeen = 256
 
 // NewBatch returns an empty batch on top of r. All batches of one store share requests.
-func NewBatch(r record.Reader, requests *requestQueue) *Batch {
+func NewBatch(r record.Reader, requests *Requests) *Batch {
 	b := &Batch{requests: requests, cmd: make(map[string][]byte)}
 	b.Restart(r)
 	return b

@@ -1,4 +1,4 @@
-package raftfsm
+package rules
 
 import (
 	"sluice/raftfsm/record"

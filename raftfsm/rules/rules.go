@@ -1,4 +1,28 @@
-package raftfsm
+// Package rules says what each command changes in the replicated state.
+//
+// Start with [Apply], which leads to one function for each command. The contract of a command stands beside its type in package
+// state. The rules read through [record.Reader] and collect their changes in a [Batch], which the caller commits.
+// [PutUser] and its siblings write one entity with its index entries, for the rules and for whoever fills a store directly.
+//
+// # Guarantees
+//
+//   - The changes depend only on the records and the entry. No rule reads a clock, randomness or the environment, and no map order
+//     reaches a record. If a rule needs the time, it takes the command's or the log's (logtime.go).
+//   - A refused command changes no entity. A malformed command is refused and causes no error: it is in the log of every node,
+//     so an error would stop them all.
+//   - A command that is retried under the same request id takes effect once (requests.go).
+//   - Every command fits into one transaction. The bounds in this file ensure that, and a test builds the largest command.
+//
+// # Changing a rule
+//
+// Old entries are applied again after a restart, and different versions run side by side during an upgrade. So a rule or a bound
+// must never change for an entry that may already exist. Add a command, or make the new behaviour depend on the cluster's level
+// ([state.Level]). Otherwise replicas would differ.
+//
+// A rule that may narrow what a credential can do must set [ChangedAccess]. Otherwise caches would keep the old rights.
+//
+// Most tests of the rules are in package raftfsm (rules*_test.go), where they also pass through restarts and snapshots.
+package rules
 
 import (
 	"bytes"
