@@ -20,7 +20,7 @@ func (e *edge) fill(org string, n int) {
 		var events []state.AuditEvent
 		for j := i; j < min(i+100, n); j++ {
 			events = append(events, state.AuditEvent{ID: fmt.Sprintf("evt_z%06d", j), OrganizationID: org, Event: []string{"test.even", "test.odd"}[j%2],
-				ActorType: "system", Result: "success", At: start.UnixMilli(), Detail: []state.Pair{{Name: "text", Value: strings.Repeat("x", 200)}}})
+				ActorType: "system", Result: "success", At: e.clock.Now().UnixMilli(), Detail: []state.Pair{{Name: "text", Value: strings.Repeat("x", 200)}}})
 		}
 		if _, err := e.cluster.Propose(e.t.Context(), [16]byte{byte(i >> 8), byte(i), 7}, state.AppendAudit{Events: events}); err != nil {
 			e.t.Fatal(err)

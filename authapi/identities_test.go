@@ -187,7 +187,12 @@ func TestOAuth_AfterTheEnd(t *testing.T) {
 	x.want(b.get(link), 401, "session_ended")
 	a = x.signIn(b, "google", "")
 	x.want(a, 200, "")
-	if again := x.wantUser(a.object(t)["token"].(string), "ada"); again == id {
+	// The name of the ended account stays taken.
+	users, err := x.cluster.Users(id, 2)
+	if err != nil || len(users) != 1 || !strings.HasPrefix(users[0].Username, "ada-") {
+		t.Fatalf("new users: %+v, %v", users, err)
+	}
+	if again := x.wantUser(a.object(t)["token"].(string), users[0].Username); again == id {
 		t.Error("the account that had ended was signed in to")
 	}
 }

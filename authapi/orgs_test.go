@@ -314,8 +314,9 @@ func TestDeleteAccount(t *testing.T) {
 	if !slices.Equal(got, []string{"organization.deleted", "organization.deleted", "user.deleted"}) {
 		t.Errorf("events = %q", got)
 	}
-	// Name and address are free.
-	e.want(e.send("POST", "/api/v1/auth/register", "", object{"username": p.name, "email": p.email, "password": goodPassword}), 201, "")
+	// The name stays taken, and the address is free.
+	e.want(e.send("POST", "/api/v1/auth/register", "", object{"username": p.name, "email": p.email, "password": goodPassword}), 409, "username_taken")
+	e.want(e.send("POST", "/api/v1/auth/register", "", object{"username": p.name + "2", "email": p.email, "password": goodPassword}), 201, "")
 }
 
 // An account without a password is ended by a fresh sign-in.

@@ -1,7 +1,11 @@
-// Package authtest has what tests of package authapi and of its users put in the place of a cluster: [Cluster], an
-// in-memory replicated state of one node that is its own leader, [Limits], a limiter without a ledger, [Sealer], and
-// [Clock]. They keep the contracts of authapi's interfaces, in the simplest way there is.
+// Package authtest has the test doubles for package authapi and its users.
 //
-// It imports authapi, so tests that use it are in package authapi_test; what they need of authapi's inside goes through
-// authapi's export_test.go.
+// Start with [NewCluster]. A [Cluster] is one node that is its own leader. It runs the real rules and reads over a store in memory
+// (package recordtest), so it accepts, refuses and returns what a node would. Only Raft is missing: hooks such as
+// [Cluster.SetOnPropose] and [Cluster.SetUnavailable] play its failures. Unlike a leader, it also accepts commands above its level.
+//
+// [Limits], [Sealer] and [Clock] keep the contracts of authapi's other interfaces in the simplest way.
+// [SlowAttack] and [ReadSmuggling] supply badly behaved clients, and package idp is an identity provider.
+//
+// No other part of authapi may import raftfsm/rules or raftfsm/record: handlers know only raftfsm/state.
 package authtest
