@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -8,6 +9,31 @@ import (
 	"strings"
 	"testing"
 )
+
+// sources returns the text of the Go files at or below these paths of the repository, without tests and their helper packages.
+func sources(t *testing.T, paths ...string) string {
+	t.Helper()
+	var all strings.Builder
+	for _, root := range paths {
+		err := filepath.WalkDir(filepath.Join("..", "..", root), func(path string, d fs.DirEntry, err error) error {
+			switch {
+			case err != nil:
+				return err
+			case d.IsDir() && strings.HasSuffix(path, "test"):
+				return fs.SkipDir
+			case !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go"):
+				return nil
+			}
+			text, err := os.ReadFile(path)
+			all.Write(text)
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return all.String()
+}
 
 // TestErrorsDocument_HasEveryCode compares docs/errors.md with the codes in the sources, both ways.
 func TestErrorsDocument_HasEveryCode(t *testing.T) {
@@ -23,29 +49,13 @@ func TestErrorsDocument_HasEveryCode(t *testing.T) {
 	inSources := map[string]bool{"cluster_unavailable": true, "overloaded": true}
 	patterns := []*regexp.Regexp{
 		regexp.MustCompile(`[pP]roblem\(http\.Status\w+,\s*"([a-z_]+)"`),
-		regexp.MustCompile(`errUnclear\("([a-z_]+)"`),
+		regexp.MustCompile(`Unclear\("([a-z_]+)"`),
 		regexp.MustCompile(`\n\tCode[A-Z]\w+\s*=\s*"([a-z_]+)"`),
 	}
-	files, err := filepath.Glob("../../authapi/*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	admin, err := filepath.Glob("../../node/admin*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, file := range append(append(files, admin...), "../../raftfsm/state/result.go") {
-		if strings.HasSuffix(file, "_test.go") {
-			continue
-		}
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, p := range patterns {
-			for _, m := range p.FindAllStringSubmatch(string(text), -1) {
-				inSources[m[1]] = true
-			}
+	text := sources(t, "authapi", "node", "raftfsm/state/result.go")
+	for _, p := range patterns {
+		for _, m := range p.FindAllStringSubmatch(text, -1) {
+			inSources[m[1]] = true
 		}
 	}
 	delete(inSources, "invalid_command") // between nodes, never a client's
@@ -83,28 +93,9 @@ func TestAuditDocument_HasEveryEvent(t *testing.T) {
 	}
 	inSources := make(map[string]bool)
 	event := regexp.MustCompile(`"((?:access|api_key|credential|identity|limit|member|oauth|organization|policy|secrets_key|session|signing_key|token|user)\.[a-z_]+)"`)
-	ofNodes := regexp.MustCompile(`operatorEvent\("([a-z_]+\.[a-z_]+)"`)
-	files, err := filepath.Glob("../../authapi/*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	more, err := filepath.Glob("../../node/*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, file := range append(files, more...) {
-		if strings.HasSuffix(file, "_test.go") {
-			continue
-		}
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		names := event
-		if slices.Contains(more, file) {
-			names = ofNodes // its settings are spelt like events
-		}
-		for _, m := range names.FindAllStringSubmatch(string(text), -1) {
+	ofNodes := regexp.MustCompile(`[oO]peratorEvent\("([a-z_]+\.[a-z_]+)"`) // a node's settings are spelt like events
+	for folder, names := range map[string]*regexp.Regexp{"authapi": event, "node": ofNodes} {
+		for _, m := range names.FindAllStringSubmatch(sources(t, folder), -1) {
 			inSources[m[1]] = true
 		}
 	}
