@@ -31,24 +31,7 @@ func previousBinary(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	root, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
-	if err == nil {
-		err = exec.Command("git", "cat-file", "-e", strings.TrimSpace(string(commit))+"^{commit}").Run()
-	}
-	if err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("no history to build %s from: %v", commit, err)
-		}
-		t.Skipf("no history to build %s from: %v", commit, err)
-	}
-	archive := exec.CommandContext(t.Context(), "git", "archive", strings.TrimSpace(string(commit)), "--", "go.mod", "go.sum", "cmd", "node", "raftfsm", "limiter", "authapi", "bench")
-	archive.Dir = strings.TrimSpace(string(root))
-	sources, err := archive.Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := t.TempDir()
-	unpack(t, bytes.NewReader(sources), dir)
+	dir := sourcesOf(t, strings.TrimSpace(string(commit)))
 	path := filepath.Join(dir, "sluice-before")
 	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-o", path, "./cmd/sluice")
 	build.Dir = dir
@@ -56,6 +39,30 @@ func previousBinary(t *testing.T) string {
 		t.Fatalf("build %s: %v\n%s", commit, err, out)
 	}
 	return path
+}
+
+// sourcesOf returns a directory with the sources of a commit.
+func sourcesOf(t *testing.T, commit string) string {
+	t.Helper()
+	root, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
+	if err == nil {
+		err = exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run()
+	}
+	if err != nil {
+		if os.Getenv("CI") == "true" {
+			t.Fatalf("no history to build %s from: %v", commit, err)
+		}
+		t.Skipf("no history to build %s from: %v", commit, err)
+	}
+	archive := exec.CommandContext(t.Context(), "git", "archive", commit, "--", "go.mod", "go.sum", "cmd", "node", "raftfsm", "limiter", "authapi", "bench")
+	archive.Dir = strings.TrimSpace(string(root))
+	sources, err := archive.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	unpack(t, bytes.NewReader(sources), dir)
+	return dir
 }
 
 // unpack writes a tar archive's files and directories into dir.

@@ -1,0 +1,150 @@
+package systemtest
+
+import (
+	"fmt"
+	"go/importer"
+	"go/token"
+	"go/types"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// promisedCommit is the release whose exported Go names have to stay usable.
+const promisedCommit = "9294a04"
+
+var promisedPackages = []string{"sluice/authapi", "sluice/bench", "sluice/limiter", "sluice/node", "sluice/raftfsm", "sluice/raftfsm/state"}
+
+// TestUpgrade_ExportedNames_Long writes a program that uses every exported name of the release with the type that it had there, and compiles
+// it against this tree. apidiff cannot do this job: it reports each type that is defined behind an alias as changed.
+func TestUpgrade_ExportedNames_Long(t *testing.T) {
+	program := &exportsProgram{imports: make(map[string]string)}
+	for _, pkg := range loadPackages(t, sourcesOf(t, promisedCommit), promisedPackages) {
+		for _, name := range pkg.Scope().Names() {
+			if object := pkg.Scope().Lookup(name); object.Exported() {
+				program.use(object)
+			}
+		}
+	}
+	if len(program.lines) < 2000 {
+		t.Fatalf("only %d names were found in the release", len(program.lines))
+	}
+	path := filepath.Join(t.TempDir(), "exports.go")
+	if err := os.WriteFile(path, []byte(program.String()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.CommandContext(t.Context(), "go", "build", "-gcflags=-e", path).CombinedOutput(); err != nil {
+		t.Fatalf("a program that was written against %s does not compile: %v\n%s", promisedCommit, err, out)
+	}
+	t.Logf("%d uses of exported names compile", len(program.lines))
+}
+
+// loadPackages compiles packages of the module in dir, and returns their types.
+func loadPackages(t *testing.T, dir string, paths []string) (packages []*types.Package) {
+	t.Helper()
+	list := exec.CommandContext(t.Context(), "go", append([]string{"list", "-export", "-f", "{{.ImportPath}} {{.Export}}"}, paths...)...)
+	var stderr strings.Builder
+	list.Dir, list.Stderr = dir, &stderr
+	out, err := list.Output()
+	if err != nil {
+		t.Fatalf("go list: %v\n%s", err, stderr.String())
+	}
+	files := make(map[string]string)
+	for line := range strings.Lines(string(out)) {
+		path, file, _ := strings.Cut(strings.TrimSpace(line), " ")
+		files[path] = file
+	}
+	compiled := importer.ForCompiler(token.NewFileSet(), "gc", func(path string) (io.ReadCloser, error) { return os.Open(files[path]) })
+	for _, path := range paths {
+		pkg, err := compiled.Import(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		packages = append(packages, pkg)
+	}
+	return packages
+}
+
+// exportsProgram is the text of a package that has one declaration for each use of a name.
+type exportsProgram struct {
+	imports map[string]string // paths, by their names in the program
+	lines   []string
+}
+
+var (
+	notInNames     = regexp.MustCompile(`\W`)
+	unexportedType = regexp.MustCompile(`\w\.[a-z]`)
+)
+
+func (p *exportsProgram) qualify(pkg *types.Package) string {
+	name := "p_" + notInNames.ReplaceAllString(pkg.Path(), "_")
+	p.imports[name] = pkg.Path()
+	return name
+}
+
+// assign declares a variable of a type with a value. If other packages cannot write the type, it is left out.
+func (p *exportsProgram) assign(typ types.Type, value string) {
+	written := strings.ReplaceAll(types.TypeString(typ, p.qualify), "#", "_") // the compiler names some results #rv1
+	if unexportedType.MatchString(written) {
+		written = ""
+	}
+	p.lines = append(p.lines, fmt.Sprintf("var _ %s = %s", written, value))
+}
+
+func (p *exportsProgram) use(object types.Object) {
+	name := p.qualify(object.Pkg()) + "." + object.Name()
+	switch object := object.(type) {
+	case *types.Const:
+		p.lines = append(p.lines, "const _ = "+name)
+		if basic, ok := object.Type().(*types.Basic); !ok || basic.Info()&types.IsUntyped == 0 {
+			p.assign(object.Type(), name)
+		}
+	case *types.Var:
+		p.assign(types.NewPointer(object.Type()), "&"+name)
+	case *types.Func:
+		p.assign(object.Type(), name)
+	case *types.TypeName:
+		p.useType(object.Type(), name)
+	}
+}
+
+func (p *exportsProgram) useType(typ types.Type, name string) {
+	value := "func() (v " + name + ") { return }()" // not addressable, so it has no methods of the pointer
+	p.assign(typ, value)
+	ofValue := types.NewMethodSet(typ)
+	for method := range ofValue.Methods() {
+		if method.Obj().Exported() {
+			p.assign(method.Type(), value+"."+method.Obj().Name())
+		}
+	}
+	for method := range types.NewMethodSet(types.NewPointer(typ)).Methods() {
+		if method.Obj().Exported() && ofValue.Lookup(nil, method.Obj().Name()) == nil {
+			p.assign(method.Type(), "new("+name+")."+method.Obj().Name())
+		}
+	}
+	if fields, ok := typ.Underlying().(*types.Struct); ok {
+		for field := range fields.Fields() {
+			if field.Exported() {
+				// A literal cannot name a field that has moved into an embedded struct.
+				p.assign(types.NewPointer(field.Type()), fmt.Sprintf("&(&%[1]s{%[2]s: new(%[1]s).%[2]s}).%[2]s", name, field.Name()))
+			}
+		}
+	}
+}
+
+func (p *exportsProgram) String() string {
+	body := strings.Join(p.lines, "\n")
+	var head strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(p.imports)) {
+		if strings.Contains(body, name+".") {
+			fmt.Fprintf(&head, "import %s %q\n", name, p.imports[name])
+		}
+	}
+	return "package exports\n" + head.String() + body + "\n"
+}
