@@ -40,12 +40,7 @@ func TestRunbook_Restarts_Long(t *testing.T) {
 			}
 			return nil
 		})
-		for node := 1; node <= 3; node++ {
-			r.signal(syscall.SIGTERM, node)
-			r.ended(node)
-			r.startNode(t, node)
-			r.waitReadyz(t, node, readyWithin)
-		}
+		r.restart(1, 2, 3)
 		t.Logf("%s: all nodes have started again", what)
 	}
 

@@ -224,6 +224,17 @@ func (r *runbook) ended(nodes ...int) {
 	}
 }
 
+// restart stops and starts nodes one after the other, and waits until each is ready.
+func (r *runbook) restart(nodes ...int) {
+	r.t.Helper()
+	for _, node := range nodes {
+		r.signal(syscall.SIGTERM, node)
+		r.ended(node)
+		r.startNode(r.t, node)
+		r.waitReadyz(r.t, node, readyWithin)
+	}
+}
+
 // leader makes the node that leads the one that looks are at.
 func (r *runbook) leader() {
 	r.t.Helper()
@@ -249,11 +260,21 @@ func TestRunbook_Long(t *testing.T) {
 		"DIR": filepath.Join(r.dir, "node1"), "NAME": "dev", "TIME": time.Now().Add(-time.Hour).UTC().Format(time.RFC3339),
 	}
 	for _, part := range []struct {
-		name string
-		run  func()
-	}{{"sound", r.sound}, {"accounts", r.accounts}, {"backups", r.backups}, {"secrets", r.secrets}, {"nodes", r.nodes}, {"majority", r.majority}} {
+		name    string
+		run     func()
+		members []int // afterwards; each has to start again
+	}{
+		{"sound", r.sound, []int{1, 2, 3}},
+		{"accounts", r.accounts, []int{1, 2, 3}},
+		{"backups", r.backups, []int{1, 2, 3}},
+		{"secrets", r.secrets, []int{1, 2, 3}},
+		{"nodes", r.nodes, []int{1, 2, 4}},
+		{"majority", r.majority, []int{1}},
+	} {
 		begun := time.Now()
 		part.run()
+		r.restart(part.members...)
+		r.until(lookStatus, 0, fmt.Sprintf("%[1]d of %[1]d voters answer", len(part.members)))
 		t.Logf("%s: %d commands so far, %v", part.name, len(r.ran), time.Since(begun).Round(time.Millisecond))
 	}
 
