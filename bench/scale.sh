@@ -8,15 +8,15 @@
 #
 # RATE=2000 SECONDS_LONG=10 are those of `nodes`. Clusters are in a temporary directory (TMPDIR) and are removed. `growth` loads
 # each cluster to 70 % of what a closed loop reaches, takes off what idle nodes use, and prints bench/baseline/growth.json.
-# SECONDS_LONG is its time for each scenario, SCENARIOS names some of them.
+# Each figure is the median of ROUNDS=3 loads of SECONDS_LONG. SCENARIOS names some of the scenarios.
 set -euo pipefail
 
 sluice=${SLUICE:-sluice}
 rate=${RATE:-2000}
 long=${SECONDS_LONG:-10}
+rounds=${ROUNDS:-3}
 work=$(mktemp -d)
-dev=
-trap '[ -z "$dev" ] || { kill "$dev"; wait "$dev" || true; }; rm -rf "$work"' EXIT
+trap 'jobs -pr | xargs -r kill; wait; rm -rf "$work"' EXIT
 export SLUICE_LIMITS__ANONYMOUS__LIMIT=1000000000 SLUICE_LIMITS__USER__LIMIT=1000000000
 
 # begin DIR NODES starts a cluster, or starts it again, and sets targets, pids and admins.
@@ -41,7 +41,6 @@ begin() {
 end() {
     kill "$dev"
     wait "$dev" || true
-    dev=
 }
 
 # metric NAME is the sum over all nodes.
@@ -83,35 +82,47 @@ nodes() {
 # field NAME FILE is the first number of that name in a report.
 field() { sed -n 's/^ *"'"$1"'": \([0-9.e+-]*\),*$/\1/p' "$2" | head -1; }
 
+# load NODES FLAG... loads the cluster of this size, and leaves the report in report.json.
+load() {
+    xargs "$sluice" bench run "${@:2}" --duration "${long}s" --warmup 300ms --output "$work/report.json" <"$work/growth$1/flags" >/dev/null 2>"$work/bench.err" ||
+        { cat "$work/bench.err" >&2; exit 1; }
+}
+
+# A machine's speed drifts within minutes by more than a node adds. So all clusters run at once, and take the load in turn.
 growth() {
-    local n d idle cpu0 s admin load rate cost
+    local n d cpu0 s flags round idle=() rates=()
     for n in "$@"; do
         d=$work/growth$n
         mkdir "$d"
         begin "$d" "$n"
-        admin=()
-        for s in "${admins[@]}"; do admin+=(--admin "$s"); done
+        echo "${targets[@]}" "${admins[@]/#/--admin=}" >"$d/flags"
         sleep 3
         cpu0=$(ticks)
         sleep 5
-        idle=$(per $(($(ticks) - cpu0)) 5 10000) # µs a second
-        for s in ${SCENARIOS:-verify-jwt verify-key verify-anonymous limits-check login register create-key gateway}; do
-            # Nodes tell each other of every key that changed, and real clients are many. Of sign-ins more at once would wait for password hashes.
-            load=()
-            case $s in
-            limits-check) load=(--keys 100000 --limit 1000 --window 60) ;;
-            login | register) load=(--concurrency 4) ;;
-            esac
-            "$sluice" bench run "${targets[@]}" "${load[@]}" --scenario "$s" --duration "${long}s" --warmup 1s --output "$d/report.json" >/dev/null 2>"$d/bench.err" || { cat "$d/bench.err" >&2; exit 1; }
-            rate=$(awk -v t="$(field throughput "$d/report.json")" 'BEGIN { printf "%.1f", 0.7 * t }')
-            "$sluice" bench run "${targets[@]}" "${admin[@]}" "${load[@]}" --scenario "$s" --rate "$rate" --duration "${long}s" --warmup 1s --output "$d/report.json" \
-                >/dev/null 2>"$d/bench.err" || { cat "$d/bench.err" >&2; exit 1; }
-            cost=$(awk -v all="$(field node_cpu_us "$d/report.json")" -v idle="$idle" -v rate="$(field throughput "$d/report.json")" 'BEGIN { printf "%.1f", all - idle / rate }')
-            echo "$s: $n nodes, $rate/s, $cost µs" >&2
-            echo "$s $n $cost" >>"$work/growth"
+        idle[n]=$(per $(($(ticks) - cpu0)) 5 10000) # µs a second
+    done
+    for s in ${SCENARIOS:-verify-jwt verify-key verify-anonymous gateway login register limits-check create-key}; do
+        # Nodes tell each other of every key that changed, and real clients are many. More sign-ins at once would wait for password hashes.
+        flags=(--scenario "$s")
+        case $s in
+        limits-check) flags+=(--keys 100000 --limit 1000 --window 60) ;;
+        login | register) flags+=(--concurrency 4) ;;
+        esac
+        for n in "$@"; do
+            load "$n" "${flags[@]}"
+            rates[n]=$(per "$(field throughput "$work/report.json")" 1 0.7)
         done
-        end
-        rm -rf "$d"
+        for ((round = 0; round < rounds; round++)); do
+            for n in "$@"; do
+                load "$n" "${flags[@]}" --rate "${rates[n]}"
+                awk -v all="$(field node_cpu_us "$work/report.json")" -v idle="${idle[n]}" -v rate="$(field throughput "$work/report.json")" \
+                    'BEGIN { printf "%.1f\n", all - idle / rate }' >>"$work/growth$n/$s"
+            done
+        done
+        for n in "$@"; do
+            echo "$s: $n nodes, ${rates[n]}/s, $(xargs <"$work/growth$n/$s") µs" >&2
+            echo "$s $n $(sort -n "$work/growth$n/$s" | sed -n "$((rounds / 2 + 1))p")" >>"$work/growth"
+        done
     done
     sort -s -k1,1 "$work/growth" | awk -v on="$(date -u +%F), $(nproc) x $(sed -n 's/^model name.*: //p' /proc/cpuinfo | head -1)" '
         BEGIN { printf "{\n  \"measured\": \"%s\",\n  \"scenarios\": {", on }
