@@ -14,48 +14,49 @@ import (
 	"time"
 )
 
-// Accuracy is a measurement of whether limits hold and are used up. The zero value of each field but Targets and Limits is
-// its default.
+// Accuracy measures whether limits hold and can be used in full. Except for Targets and Limits, a field's zero value selects its
+// default.
 type Accuracy struct {
-	// Targets are the nodes' base URLs, or a load balancer's; 1 to MaxTargets. What differs between patterns is lost
-	// behind a load balancer.
+	// Targets are the nodes' base URLs, or a load balancer's; 1 to MaxTargets. Behind a load balancer, patterns cannot choose a
+	// node.
 	Targets []string
-	Trust   Trust // in the targets' certificates
-	// Limits are tried one after the other, each with keys of its own. With Key they are not used: the key has its own.
+	Trust   Trust // which certificates to accept
+	// Limits are tried one after the other, each with separate keys. They are ignored if Key is set.
 	Limits []int64
 	Window int64 // seconds; 0: DefaultWindow. With Key it is not used.
-	// Fixed says that the cluster's limits.api_key.algorithm is fixed_window, Tokens that it is token_bucket, else it is
-	// sliding_window. A key's own limit goes by it; a token bucket then has a burst of as much.
+	// Fixed means that the cluster's limits.api_key.algorithm is fixed_window, and Tokens that it is token_bucket. Otherwise it is
+	// sliding_window. A key's own limit uses this algorithm; a token bucket's burst equals the limit.
 	Fixed, Tokens bool
 
 	Patterns []string // names; none: all
-	// Requests at once in a burst; 0: 1,500, and at least half as many again as the limit.
+	// Requests is the size of a burst; 0: 1,500 or 1.5 times the limit, whichever is more.
 	Requests    int
 	Concurrency int           // requests in flight at once; 0: DefaultConcurrency
-	Duration    time.Duration // of what lasts; 0: DefaultDuration
-	After       time.Duration // how long a refused client goes on; 0: DefaultAfter
+	Duration    time.Duration // of sustained patterns; 0: DefaultDuration
+	After       time.Duration // how long a refused client keeps trying; 0: DefaultAfter
 	Timeout     time.Duration // of one request; 0: DefaultTimeout
-	// ClockSkew between nodes and this program; below 0: none where all targets are of this machine, else one second.
+	// ClockSkew is how far the clocks of the nodes and this program may differ. A negative value selects zero if all targets are on
+	// this machine, otherwise one second.
 	ClockSkew time.Duration
-	// Key is an API key to measure instead of new ones. Nobody else may use it meanwhile, and it may have been used
-	// before: each pattern waits until its limit is whole again.
+	// Key is an API key to measure instead of new ones. No other client may use it meanwhile. Earlier use is fine: each pattern
+	// waits until the full limit is available again.
 	Key string
 	// Token is an access token to make keys with, in Organization ("": the token's own). Without one an account is made,
 	// and deleted at the end.
 	Token, Organization string
-	Seed                uint64 // of what is random; 0: chosen
+	Seed                uint64 // random seed; 0: chosen automatically
 	Version             string // of this program, for the report
 	// Command without secrets, and Commit, for the report.
 	Command []string
 	Commit  string
-	// Progress is told each result as it comes, and what is being done; nil: nobody.
+	// Progress receives each result and each activity as it happens. It may be nil.
 	Progress func(Progress)
 }
 
 // Progress is one step of a measurement.
 type Progress struct {
 	Doing  string  // what begins, in words
-	Result *Result // what has ended, else nil
+	Result *Result // the finished result, or nil
 }
 
 // Defaults and bounds of an Accuracy.
@@ -152,7 +153,7 @@ type OptionError struct{ err error }
 
 func (e *OptionError) Error() string { return e.err.Error() }
 
-// Unwrap gives the mistakes.
+// Unwrap returns the mistakes.
 func (e *OptionError) Unwrap() error { return e.err }
 
 func cmpOr[T comparable](v, otherwise T) T {
@@ -171,7 +172,7 @@ func patternNames() []string {
 	return names
 }
 
-// presumedSkew is none on one machine, else what a cluster allows by default.
+// presumedSkew is none on one machine, otherwise what a cluster allows by default.
 func presumedSkew(targets []string) time.Duration {
 	for _, target := range targets {
 		u, err := url.Parse(target)
@@ -182,8 +183,8 @@ func presumedSkew(targets []string) time.Duration {
 	return 0
 }
 
-// Run measures. An error is an *OptionError, or says why nothing could be measured; over-admission is no error but stands
-// in the report. The report holds what was measured before the error or the end of ctx.
+// Run measures. An error is an *OptionError, or says why nothing could be measured. Over-admission is not an error; the report
+// shows it. The report holds what was measured before the error or the end of ctx.
 func (a Accuracy) Run(ctx context.Context) (report *Report, err error) {
 	a, err = a.withDefaults()
 	if err != nil {
@@ -382,7 +383,7 @@ func (c *crew) begin(key string) {
 	c.sent.Store(0)
 }
 
-// applies says whether the nodes apply the limit that was asked for.
+// applies reports whether the nodes apply the limit that was asked for.
 func (c *crew) applies(rule Rule) error {
 	for _, r := range c.recorders {
 		got := r.told

@@ -7,12 +7,12 @@ import (
 	"slices"
 )
 
-// Beside is another load that runs, in a closed loop, beside every second measurement of a step: each rate is measured alone and
-// then with it, in turn. What it does to the step's latencies is the result.
+// Beside is a background load in a closed loop. Each rate is measured first alone and then with this load. The result is the
+// effect on the step's latencies.
 type Beside struct {
 	Scenario    string // a name of Scenarios
 	Concurrency int    // 0: DefaultConnections
-	// P99, above 0, is what the p99 beside the other load may be, in so far as twice the p99 alone is not more.
+	// P99Micros, if above 0, bounds the p99 under the background load. Twice the p99 without that load is always allowed.
 	P99Micros float64
 }
 
@@ -23,10 +23,10 @@ type BesideReport struct {
 	AloneP99    float64 `json:"alone_p99_us"`
 	BesideP99   float64 `json:"beside_p99_us"`
 	Ratio       Spread  `json:"ratio"` // of the p99s, by round
-	// Allowed is the bound that was asked for, 0 for none; Exceeded that BesideP99 is above it for certain.
+	// Allowed is the requested bound, or 0. Exceeded reports whether BesideP99 is certainly above it.
 	Allowed  float64 `json:"allowed_us,omitempty"`
 	Exceeded bool    `json:"exceeded,omitempty"`
-	// Verdict is Exceeded if the rounds exclude chance, and Unclear if they, or one alone, do not.
+	// Verdict is Exceeded if the excess is statistically significant. It is Unclear if the rounds cannot rule out chance.
 	Verdict Verdict `json:"verdict,omitempty"`
 }
 
@@ -36,7 +36,7 @@ const besideGrowth = 2
 // companion is the load that goes beside another one.
 type companion struct{ *generator }
 
-// newCompanion makes the generator of l.Beside; nil where there is none.
+// newCompanion makes the generator of l.Beside; nil if there is none.
 func newCompanion(l *Load) (*companion, error) {
 	if l.Beside == nil {
 		return nil, nil

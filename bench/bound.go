@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Verdict is what measured figures say of a bound, or of a change.
+// Verdict is the conclusion from measured figures about a bound or a change.
 type Verdict string
 
 // Verdicts. A bound is Exceeded only if the rounds exclude chance.
@@ -43,8 +43,8 @@ func boundText(d time.Duration) string {
 	return millisText(float64(d.Nanoseconds()) / 1e3)
 }
 
-// Within compares the p99 of each rate with a bound. One round is taken as it is; several exceed the bound if that is no chance.
-// text describes the rates that do not keep it, "" for none.
+// Within compares the p99 of each rate with a bound. A single round is compared directly. With several rounds, the excess must be
+// statistically significant. text describes the rates that miss the bound; it is "" if all keep it.
 func (r *LoadReport) Within(bound time.Duration) (v Verdict, text string) {
 	v = Kept
 	for _, rounds := range r.byKind() {

@@ -11,8 +11,8 @@ import (
 	"text/tabwriter"
 )
 
-// Capacity is how much a cluster takes within a bound, what limits it, and what more nodes would add. [CapacityOf] draws it
-// from a search for the highest rate.
+// Capacity is the rate that a cluster handles within a latency bound, its bottleneck, and what more nodes would add. [CapacityOf]
+// derives it from a search for the highest rate.
 type Capacity struct {
 	Kind        string   `json:"kind"`
 	Schema      int      `json:"schema"`
@@ -20,7 +20,8 @@ type Capacity struct {
 	BoundMicros float64  `json:"p99_bound_us"`
 	Trials      int      `json:"trials"`
 	Rate        Estimate `json:"rate"` // of all nodes; 0: none held
-	// Nodes took the load, 0 if they did not say who they are. Size is the cluster's, 0 if only answers tell it.
+	// Nodes is how many nodes took the load; 0 if they did not identify themselves. Size is the cluster's size; 0 if it can only be
+	// inferred from answers.
 	Nodes int `json:"nodes"`
 	Size  int `json:"cluster_size"`
 	// Limit is LimitNodes, LimitMachine, LimitProgram or LimitUnknown; LimitText says more.
@@ -40,8 +41,8 @@ type Capacity struct {
 // What limits a capacity.
 const (
 	LimitNodes   = "nodes"
-	LimitMachine = "machine" // that nodes and this program share
-	LimitProgram = "program" // this one: the cluster takes at least the rate
+	LimitMachine = "machine" // the machine that nodes and this program share
+	LimitProgram = "program" // this program: the cluster takes at least the rate
 	LimitUnknown = "unknown"
 )
 
@@ -68,7 +69,7 @@ func roundedRate(rate float64) string {
 	return rateText(threeDigits(rate))
 }
 
-// Sizing is what a cluster of another size would take.
+// Sizing is what a cluster of another size would handle.
 type Sizing struct {
 	Nodes int `json:"nodes"`
 	Estimate
@@ -95,7 +96,7 @@ const (
 // errNoSearch is for a report that says nothing of a highest rate.
 var errNoSearch = errors.New("the load was no search for the highest rate")
 
-// CapacityOf draws the conclusions. need is a rate that somebody asks about, 0 for none.
+// CapacityOf derives the capacity from a report. need is a rate to size the cluster for, or 0.
 func CapacityOf(r *LoadReport, need float64) (*Capacity, error) {
 	m := r.Max
 	if m == nil || len(m.Searches) == 0 {
@@ -296,7 +297,7 @@ func (c *Capacity) grow() {
 	slices.SortFunc(c.Sizes, func(a, b Sizing) int { return a.Nodes - b.Nodes })
 }
 
-// Err says why the question was not answered; nil: it was.
+// Err returns why the capacity or the number of nodes is unknown, or nil if the question was answered.
 func (c *Capacity) Err() error {
 	switch {
 	case c.Unknown != "":

@@ -6,24 +6,24 @@ import (
 	"time"
 )
 
-// Outcome of one request.
+// Outcome is the result of one request.
 type Outcome uint8
 
 const (
-	// Admitted: a 2xx answer.
+	// Admitted means a 2xx answer.
 	Admitted Outcome = iota + 1
-	// Refused: 429.
+	// Refused means a 429.
 	Refused
-	// Undecided: 503, the node could not decide; it counts nothing.
+	// Undecided means a 503: the node could not decide and counted nothing.
 	Undecided
-	// Failed: no answer, or one that has nothing to do with the limit.
+	// Failed means no answer, or an answer unrelated to the limit.
 	Failed
 )
 
-// Sample is one request and what became of it.
+// Sample is one request and its outcome.
 type Sample struct {
 	Outcome  Outcome
-	Waited   bool  // the decision waited for a message; only where Debug is set
+	Waited   bool  // the decision waited for a message; only if Debug is set
 	Debug    bool  // the node said whether it waited
 	Node     int   // which target
 	Reset    int64 // X-RateLimit-Reset: the end of the window that the node decided in, Unix seconds; 0: not said
@@ -35,15 +35,15 @@ type Sample struct {
 type Rule struct {
 	Limit   int64 // units, 1 to 1e6
 	Window  int64 // seconds, 1 to 3600
-	Sliding bool  // sliding_window, else fixed_window
-	Burst   int64 // of a token_bucket: what it holds when it is full, 1 to 1e6; else 0
+	Sliding bool  // sliding_window, otherwise fixed_window
+	Burst   int64 // capacity of a token_bucket, 1 to 1e6; otherwise 0
 }
 
 // Bounds is what Check has to allow for.
 type Bounds struct {
-	// Skew is how far the clocks of nodes and of this program may differ. It loosens the check; 0 where they are one.
+	// Skew is how far the clocks of nodes and of this program may differ. It loosens the check; 0 if they share one clock.
 	Skew time.Duration
-	// After is how long a client has to go on asking until unused limit counts as wasted.
+	// After is how long a client has to keep asking before unused limit counts as wasted.
 	After time.Duration
 }
 
@@ -62,14 +62,14 @@ type Window struct {
 
 // Judgement is what Check finds.
 type Judgement struct {
-	Windows []Window // by End; of a token bucket one for all
-	// Possible is how many units of a token bucket could be had, where that was judged.
+	Windows []Window // by End; a token bucket has a single entry
+	// Possible is how many units of a token bucket were available, if that was judged.
 	Possible int64
 	// Misnamed are admissions counted in a window that cannot have been the present one, or in none.
 	Misnamed int
 }
 
-// Over is the worst excess of any window, in units; 0 where the limit held.
+// Over returns the worst excess of any window, in units; 0 if the limit held.
 func (j Judgement) Over() float64 {
 	worst := 0.0
 	for _, w := range j.Windows {
@@ -78,7 +78,7 @@ func (j Judgement) Over() float64 {
 	return worst
 }
 
-// Missing is the worst of the judged windows; ok is false where none was.
+// Missing returns the most units missing in any judged window. ok is false if no window was judged.
 func (j Judgement) Missing() (units int64, ok bool) {
 	for _, w := range j.Windows {
 		if w.Judged {
@@ -93,16 +93,16 @@ const second = int64(time.Second / time.Microsecond)
 // Check judges all answers about one bucket: every answer in the window that its node named.
 //
 // A fixed window admits at most the limit. A sliding one holds used(n) + w·used(n−1) ≤ limit at each decision, w being the
-// part of window n−1 still in view. A decision fell between Sent and Received; w falls with time, so that Received gives
-// the smallest w, and the bound that no cluster that keeps its promise can exceed: the k-th admission of a window, in the
-// order of arrival, was decided no later than it arrived, together with at least k−1 others.
+// part of window n−1 still in view. A decision happened between Sent and Received. Because w falls with time, Received gives the
+// smallest w, and thus a bound that no correct cluster can exceed. The k-th admission of a window, in the order of arrival, was
+// decided no later than it arrived, together with at least k−1 others.
 //
-// Limit that is not used counts as missing where the client asked for more than the limit in that window, went on for
-// bounds.After, and was refused to the end: it is what could be had bounds.After before the end, less what was admitted.
+// Unused limit counts as missing if the client asked for more than the limit in that window, kept asking for bounds.After, and
+// was refused to the end. The amount is what was available bounds.After before the end, minus what was admitted.
 //
 // A token bucket has no windows, see checkTokens.
 //
-// It is pure: samples are neither changed nor kept, in any order.
+// Check neither changes nor keeps the samples. They may be in any order.
 func Check(rule Rule, bounds Bounds, samples []Sample) Judgement {
 	if rule.Burst > 0 {
 		return checkTokens(rule, bounds, samples)

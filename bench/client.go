@@ -64,7 +64,7 @@ func (t *target) alive() error {
 	return nil
 }
 
-// told is what an answer says of the limit that applies; burst is 0 where it is no token bucket.
+// told is what an answer says of the limit that applies; burst is 0 if it is no token bucket.
 type told struct{ limit, window, burst int64 }
 
 // call is one worker's request, used again and again.
@@ -136,7 +136,7 @@ func burstOf(policies []byte, of told) int64 {
 	return number(rest[:end])
 }
 
-// number reads a header's whole number; 0 where there is none.
+// number reads a header's whole number; 0 if there is none.
 func number(b []byte) int64 {
 	n, err := strconv.ParseInt(string(b), 10, 64)
 	if err != nil {
@@ -145,7 +145,7 @@ func number(b []byte) int64 {
 	return n
 }
 
-// local says whether a host is this machine's own.
+// local reports whether a host is this machine's own.
 func local(host string) bool {
 	if host == "localhost" {
 		return true

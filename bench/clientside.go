@@ -10,7 +10,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// ClientSide is what this program did during a step. It tells a limit of the program from one of the target.
+// ClientSide is what this program did during a step. It shows whether the program or the target was the bottleneck.
 type ClientSide struct {
 	Connections int `json:"connections"`        // to each target: as many requests can be in flight
 	InUse       int `json:"connections_in_use"` // at once, at most

@@ -15,19 +15,19 @@ import (
 // Figure is one figure of a report, measured several times.
 type Figure struct {
 	Name   string
-	Higher bool // is better; else lower is
+	Higher bool // whether higher values are better
 	// Share says that the values are parts of a whole, from 0 to 1, which are compared by their difference. Others are above 0
 	// and compared by their ratio.
 	Share  bool
 	Values []float64 // of rounds
 }
 
-// Measured is a report in so far as it can be compared.
+// Measured is the part of a report that can be compared.
 type Measured struct {
 	Figures []Figure
 	// Seconds says that there were too few rounds, and each second of a load stands for one.
 	Seconds bool
-	// Setting is what was measured on what, by name: figures of different settings differ for that reason alone.
+	// Setting describes the load and the machines. Different settings are enough to make figures differ.
 	Setting [][2]string
 }
 
@@ -158,20 +158,20 @@ func (r *LoadReport) samples() (samples []Figure, seconds bool) {
 
 // Tolerance is how much worse a figure may be before a comparison fails.
 type Tolerance struct {
-	Throughput float64 // the lowest ratio of what is better when higher, above 0, up to 1
-	Latency    float64 // the highest ratio of what is better when lower, 1 or above
+	Throughput float64 // the lowest ratio for figures that should be high, above 0, up to 1
+	Latency    float64 // the highest ratio for figures that should be low, 1 or above
 }
 
 // Verdicts of a comparison.
 const (
-	Same    Verdict = "same"    // the interval holds no change, and lies within the bounds as a whole
+	Same    Verdict = "same"    // the interval includes "no change", and lies within the bounds as a whole
 	Differs Verdict = "differs" // for certain, but the ratio is within its bound
-	Worse   Verdict = "WORSE"   // past its bound, and no chance
+	Worse   Verdict = "WORSE"   // past its bound, and statistically significant
 	// Otherwise it is Unclear: the interval holds both no change and one past the bounds.
 )
 
-// Ratio is one figure of the second report over the same of the first, with the 95 % confidence interval. Of shares it is the
-// difference, second less first.
+// Ratio is a figure of the second report divided by the same figure of the first, with the 95 % confidence interval. For shares
+// it is the difference: second minus first.
 type Ratio struct {
 	Name          string  `json:"name"`
 	Difference    bool    `json:"difference,omitempty"`
@@ -182,7 +182,7 @@ type Ratio struct {
 	Second        float64 `json:"second"`
 	FirstSamples  int     `json:"first_samples"`
 	SecondSamples int     `json:"second_samples"`
-	// Worse says that the ratio is past its bound, and that its interval does not hold 1.
+	// Worse says that the ratio is past its bound, and that its interval does not include 1.
 	Worse   bool    `json:"worse"`
 	Verdict Verdict `json:"verdict"`
 }
@@ -214,7 +214,7 @@ func (r *Ratio) judge(higher bool, none, worst, best float64) {
 // Comparison is what Compare finds.
 type Comparison struct {
 	Ratios  []Ratio  `json:"ratios"`
-	Worse   bool     `json:"worse"`   // some ratio is
+	Worse   bool     `json:"worse"`   // at least one ratio is worse
 	Unclear bool     `json:"unclear"` // more rounds would tell
 	Notes   []string `json:"notes,omitempty"`
 }
@@ -227,7 +227,7 @@ const (
 	shareBound = 0.01
 )
 
-// CompareMeasured is Compare, and notes in what the settings differ.
+// CompareMeasured is like Compare, and also notes how the settings differ.
 func CompareMeasured(first, second *Measured, t Tolerance) (*Comparison, error) {
 	c, err := Compare(first.Figures, second.Figures, t)
 	if c == nil {

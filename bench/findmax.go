@@ -88,7 +88,7 @@ const (
 	minKeptShare   = 0.99 // of the requests that were due
 )
 
-// fails says why a step does not hold the bound, "" where it does.
+// fails says why a step does not hold the bound, "" if it does.
 func fails(s *Step, boundMicros float64) string {
 	due := float64(s.Requests + s.Unsent)
 	switch {
@@ -107,29 +107,29 @@ func fails(s *Step, boundMicros float64) string {
 // MaxRateOf is the highest rate that was found.
 type MaxRateOf struct {
 	BoundMicros float64 `json:"p99_bound_us"`
-	// Rate is the highest that held, 0 for none; of several searches their geometric mean.
+	// Rate is the highest rate that held, or 0. With several searches it is their geometric mean.
 	Rate float64 `json:"rate"`
 	// Low and High are the 95 % confidence interval of several searches, and otherwise Rate and FailedRate.
 	Low        float64 `json:"low"`
 	High       float64 `json:"high"`
 	FailedRate float64 `json:"failed_rate"`   // the lowest that did not hold, in the last search; 0: none
 	Trials     int     `json:"trials"`        // they are the report's steps
-	Why        string  `json:"why,omitempty"` // FailedRate failed
-	// Client says what of this program kept it from trying more. The target takes at least Rate then.
+	Why        string  `json:"why,omitempty"` // why FailedRate failed
+	// Client says what kept this program from trying higher rates. If it is set, the target handles at least Rate.
 	Client   string   `json:"client,omitempty"`
 	Searches []Search `json:"searches"`
 }
 
 // Search is one search for the highest rate.
 type Search struct {
-	Rate       float64 `json:"rate"`        // that held; 0: none did
-	FailedRate float64 `json:"failed_rate"` // 0: none did
+	Rate       float64 `json:"rate"`        // the highest rate that held, or 0
+	FailedRate float64 `json:"failed_rate"` // the lowest rate that failed, or 0
 	Why        string  `json:"why,omitempty"`
 	Client     string  `json:"client,omitempty"`
 	Cut        bool    `json:"cut,omitempty"` // it ended before its result was sure
 	// Interrupted says that it was ended from outside.
 	Interrupted bool `json:"interrupted,omitempty"`
-	// Best is which of the report's steps is the last at Rate, from 0 on; -1: none.
+	// Best is the index of the report's last step at Rate, or -1.
 	Best int `json:"best_step"`
 }
 

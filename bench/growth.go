@@ -22,7 +22,7 @@ type growthTable struct {
 
 // Growth is what each further node adds to the cost of a request.
 type Growth struct {
-	// Share of the cost with one node. N nodes make a request 1 + Share·(N−1) times as dear.
+	// Share is a fraction of the cost with one node. N nodes make a request 1 + Share·(N−1) times as expensive.
 	Share float64 `json:"share"`
 	Nodes []int   `json:"nodes"` // the sizes that it was measured with
 }

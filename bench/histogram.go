@@ -135,7 +135,7 @@ func (t *counts) list() []ErrorCount {
 	return list
 }
 
-// countSet holds the counts of all nodes and of all operations. Those of operations are nil where there is only one.
+// countSet holds the counts of all nodes and of all operations. Those of operations are nil if there is only one.
 type countSet struct {
 	nodes, operations []*counts
 	late              *hdrhistogram.Histogram // sending after the intended time

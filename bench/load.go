@@ -12,54 +12,54 @@ import (
 	"time"
 )
 
-// Load is a measurement of how much the targets take and how long their answers take. The zero value of each field but
-// Targets and Scenario is its default.
+// Load measures the throughput and latency of the targets. Except for Targets and Scenario, a field's zero value selects its
+// default.
 type Load struct {
-	// Targets are the nodes' base URLs, or a load balancer's; 1 to MaxTargets. Requests go to one after the other.
+	// Targets are the nodes' base URLs, or a load balancer's; 1 to MaxTargets. Requests go to them in turn.
 	Targets  []string
-	Trust    Trust  // in the targets' certificates
+	Trust    Trust  // which certificates to accept
 	Scenario string // a name of Scenarios, or Mixed
 	Mix      []Share
-	// Rates of requests a second, one step after the other; none: a closed loop, in which each connection sends its next
-	// request when it has the answer to the last one.
+	// Rates are in requests a second, one step for each. Without rates the load is a closed loop: each connection sends its next
+	// request when the previous answer arrives.
 	Rates       []float64
 	Duration    time.Duration // of a step; 0: DefaultStep
 	Warmup      time.Duration // before each step, not counted; 0: DefaultWarmup, below 0: none
 	Rounds      int           // how often all steps are measured; 0: once
 	Concurrency int           // requests in flight at once, at most, and in a search to begin with; 0: DefaultConnections
-	// Users, Keys and Addresses are how many there are of each; 0: DefaultUsers, DefaultKeys, and DefaultAddresses where
-	// the scenario is about addresses, else that of this machine. Addresses are told in X-Forwarded-For, which the
-	// cluster believes from trusted proxies only.
+	// Users, Keys and Addresses are how many of each the load uses; 0 selects DefaultUsers and DefaultKeys. For Addresses, 0 selects
+	// DefaultAddresses if the scenario is about addresses, otherwise this machine's address. Addresses are sent in X-Forwarded-For,
+	// which the cluster accepts only from trusted proxies.
 	Users, Keys, Addresses int
 	Distribution           string  // Uniform or Zipf; "": Uniform
 	ZipfExponent           float64 // above 1; 0: DefaultZipfExponent
-	// Limit in Window seconds is that of keys that are made, and that checks of the check API ask for; 0: MaxLimit, 1.
+	// Limit per Window seconds applies to new keys and to calls of the check API; 0 selects MaxLimit and 1.
 	Limit, Window int64
 	// Check is what limits-check sends to a server with a check API of another shape; nil: Sluice's own.
 	Check *CheckRequest
 	Path  string // of the gateway scenario; "": DefaultPath
 	// MaxP99, above 0, looks for the highest rate whose 99th percentile stays under it, from Rates[0] on if it is given. Each
-	// round is a search of its own. Connections are added while the target would take more.
+	// round is a separate search. Connections are added while the target would take more.
 	MaxP99  time.Duration
 	Beside  *Beside       // another load beside each step; nil: none
 	Timeout time.Duration // of one request; 0: DefaultTimeout
 	// APIKeys are keys to use instead of new ones; Token is an access token to use, and to make keys with in Organization.
 	APIKeys             []string
 	Token, Organization string
-	Seed                uint64 // of what is random; 0: chosen
+	Seed                uint64 // random seed; 0: chosen automatically
 	// Command, Version, Commit, Nodes and Fsync are for the report: the command without secrets, this program's version
-	// and commit, the cluster's size and whether it syncs its disks, where these are known.
+	// and commit, the cluster's size and whether it syncs its disks, if these are known.
 	Command                []string
 	Version, Commit, Fsync string
 	Nodes                  int
-	// Operators are the nodes' admin listeners, for the nodes' processor time and the cluster's size; none: neither is known.
+	// Operators are the nodes' admin listeners, for the nodes' processor time and the cluster's size; both are unknown without them.
 	Operators []Operator
-	// Progress is told what is being done, each second of a step, and each step that has ended; nil: nobody. It is called
-	// by one goroutine at a time.
+	// Progress receives each activity, each second of a step, and each finished step. It may be nil. It is called by one goroutine
+	// at a time.
 	Progress func(LoadProgress)
 }
 
-// CheckRequest is a request about one key of the caller's own: a POST of Head, the key's number and Tail. An answer that
+// CheckRequest is a request about one of the caller's own keys: a POST of Head, the key's number and Tail. An answer that
 // contains Refused, which is not empty, is a refusal.
 type CheckRequest struct{ Path, Head, Tail, Refused string }
 
@@ -72,7 +72,7 @@ type Share struct {
 // LoadProgress is one step of a measurement; one field is set.
 type LoadProgress struct {
 	Doing  string
-	Begun  bool // what is counted of a step begins, after its warm-up
+	Begun  bool // the measured part of a step begins, after its warm-up
 	Second *Second
 	Step   *Step
 }
@@ -222,7 +222,7 @@ func checkTargets(targets []string, wrong func(string, ...any)) {
 	}
 }
 
-// Run measures. An error is an *OptionError, or says why nothing, or not all, could be measured: a target that answered
+// Run measures. An error is an *OptionError, or says why the measurement failed or is incomplete. A target that answered
 // nothing at all is such an error. The report holds what was measured before the error or the end of ctx.
 func (l Load) Run(ctx context.Context) (report *LoadReport, err error) {
 	o, err := l.withDefaults()
@@ -373,7 +373,7 @@ func (l *Load) spread(m *material) (keys, users int) {
 	return keys, users
 }
 
-// subjects is how many limits the load is spread over, 0 where that cannot be told.
+// subjects is how many limits the load is spread over, 0 if that cannot be told.
 func (l *Load) subjects(m *material) int {
 	switch {
 	case len(l.Mix) > 1:

@@ -53,7 +53,7 @@ type Step struct {
 	Rate    float64 `json:"rate"` // of sending, a second; 0: a closed loop
 	Round   int     `json:"round"`
 	Seconds float64 `json:"seconds"`
-	// Sent is how many requests went out a second, while some were to be sent.
+	// Sent is the number of requests sent per second during the sending period.
 	Sent float64 `json:"sent"`
 	Figures
 	// Unsent requests were due and never sent: target and program did not keep up. Percentiles count them, with the time
@@ -65,16 +65,15 @@ type Step struct {
 	Series      []Second          `json:"series"`
 	Nodes       []Split           `json:"nodes"`
 	Scenarios   []Split           `json:"scenarios,omitempty"` // of a mixed load
-	// Beside is what the other load did meanwhile; nil: there was none.
+	// Beside is what the other load did meanwhile; nil without such a load.
 	Beside *Split `json:"beside,omitempty"`
-	// Limit and Window are what answers said last; AdmissibleRate is what all limits together let through a second, where
-	// it is known.
+	// Limit and Window come from the latest answers. AdmissibleRate is what all limits together admit per second, if known.
 	Limit          int64    `json:"told_limit"`
 	Window         int64    `json:"told_window_seconds"`
 	AdmissibleRate *float64 `json:"admissible_rate"`
 	// CalmMicros is what an answer took on average while the targets had nothing else to do; 0: not known.
 	CalmMicros float64 `json:"calm_us,omitempty"`
-	// Client is what this program did meanwhile. HeldBack says what of it kept the step from its rate; "": nothing did.
+	// Client is what this program did meanwhile. HeldBack says why the program could not keep the step's rate, or is "".
 	Client   ClientSide `json:"client"`
 	HeldBack string     `json:"held_back,omitempty"`
 	// Usage is what the nodes used meanwhile, as far as their operators' listeners are known.
@@ -91,18 +90,18 @@ type Figures struct {
 	Admitted int64 `json:"admitted"`
 	Refused  int64 `json:"refused"` // by a limit
 	Failed   int64 `json:"failed"`
-	// Throughput is answers of the first two kinds a second.
+	// Throughput is admitted and refused requests per second.
 	Throughput float64 `json:"throughput"`
 	// Latency is that of admitted requests and of timeouts, from the intended time of sending; Service from sending.
 	Latency Quantiles `json:"latency"`
 	Service Quantiles `json:"service"`
-	// Refusals and failures can be much quicker, so they have latencies of their own.
+	// Refusals and failures can be much quicker, so they have separate latencies.
 	RefusedLatency Quantiles    `json:"refused_latency"`
 	FailedLatency  Quantiles    `json:"failed_latency"`
 	Errors         []ErrorCount `json:"errors"`
 }
 
-// Quantiles of times.
+// Quantiles summarize a distribution of times.
 type Quantiles struct {
 	Count      int64   `json:"count"`
 	MeanMicros float64 `json:"mean_us"`
@@ -113,7 +112,7 @@ type Quantiles struct {
 	MaxMicros  float64 `json:"max_us"`
 }
 
-// Typical are the latencies that tell how quick the target was: those of refusals if hardly anything else was answered.
+// Typical returns the latencies that show how quick the target was. If nearly all answers were refusals, it returns theirs.
 func (f *Figures) Typical() Quantiles { return *f.typical() }
 
 func (f *Figures) typical() *Quantiles {
@@ -154,7 +153,7 @@ type Second struct {
 	P99Micros float64 `json:"p99_us"`
 }
 
-// Throughput is answers a second.
+// Throughput returns the answers per second.
 func (s *Second) Throughput() float64 {
 	if s.Length <= 0 {
 		return 0
@@ -162,7 +161,7 @@ func (s *Second) Throughput() float64 {
 	return float64(s.Admitted+s.Refused) / s.Length
 }
 
-// Text is a second as one line of progress.
+// Text returns the second as one line of progress.
 func (s *Second) Text() string {
 	return fmt.Sprintf("%5.0f s  %9s answers/s  p50 %9s  p99 %9s  refused %s  failed %s", s.Seconds, rateText(s.Throughput()), millisText(s.P50Micros), millisText(s.P99Micros),
 		count(s.Refused), count(s.Failed))
@@ -341,7 +340,7 @@ func (r *LoadReport) stepName(i int) string {
 	return name
 }
 
-// Remarks are what a reader must not miss: errors, and what makes the figures mean something else than they seem to.
+// Remarks returns what a reader must not miss: errors, and anything that makes the figures misleading.
 func (r *LoadReport) Remarks() []string {
 	var lines []string
 	if r.Incomplete != "" {

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Operator asks one node's admin listener. Only there a node says how much processor time it has used.
+// Operator asks one node's admin listener. Only that listener reports the node's processor time.
 type Operator struct {
 	Name string // of the listener, for people
 	Get  func(ctx context.Context, path string) ([]byte, error)

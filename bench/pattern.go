@@ -36,7 +36,7 @@ type planner struct {
 	rule     Rule
 	crowd    int           // requests at once
 	after    time.Duration // how long to go on asking
-	duration time.Duration // of what lasts
+	duration time.Duration // of sustained patterns
 	lead     time.Duration // how long before the window's end an edge begins
 }
 
@@ -49,7 +49,7 @@ const (
 	steadyShare = 0.8
 )
 
-// Patterns are all there are, in the order in which they run.
+// Patterns returns all patterns, in the order in which they run.
 func Patterns() []Pattern {
 	return []Pattern{
 		{Name: "sticky", Describe: "all on one node", plan: burst(sticky)},

@@ -42,7 +42,7 @@ type PeerRound struct {
 	Admitted   int64   `json:"admitted"`
 	Refused    int64   `json:"refused"`
 	Failed     int64   `json:"failed"`
-	// CPU time for each answer, of the server's processes and of this program; 0 where it is not known.
+	// CPU time for each answer, of the server's processes and of this program; 0 if it is not known.
 	ServerMicros float64 `json:"server_cpu_us,omitempty"`
 	ClientMicros float64 `json:"client_cpu_us,omitempty"`
 }
@@ -79,7 +79,7 @@ func (r *PeersReport) find(name string) *Peer {
 	return nil
 }
 
-// Ratios are one figure of a over the same of b, by round: what disturbs one round disturbs both.
+// Ratios returns a's figure divided by b's for each round. A disturbance in a round affects both peers.
 func Ratios(a, b *Peer, figure func(*PeerRound) float64) []float64 {
 	var ratios []float64
 	if a == nil || b == nil {

@@ -110,7 +110,7 @@ type drawnLine struct {
 
 const colours = 10 // as many as the style sheet has
 
-// draw lays the chart out, ok where there is anything to show.
+// draw lays the chart out, ok if there is anything to show.
 func (c *chart) draw() (d drawing, ok bool) {
 	d = drawing{Title: c.Title, XLabel: c.XLabel, YLabel: c.YLabel, Width: 760, Height: 300, Left: 70, Right: 745, Top: 12, Bottom: 255}
 	low, high := [2]float64{math.Inf(1), math.Inf(1)}, [2]float64{math.Inf(-1), math.Inf(-1)}

@@ -46,7 +46,7 @@ type preparer struct {
 	mu      sync.Mutex
 }
 
-// Bounds of preparing: what goes on at once, since accounts cost a password hash each, and keys.
+// Bounds of preparing: what goes on at once, because accounts cost a password hash each, and keys.
 const (
 	preparingKeys     = 16
 	preparingAccounts = 4

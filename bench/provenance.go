@@ -20,7 +20,7 @@ type Provenance struct {
 	Commit     string    `json:"commit,omitempty"`
 	Go         string    `json:"go"`
 	Platform   string    `json:"platform"`
-	CPU        string    `json:"cpu,omitempty"` // of the machine that this program ran on, where it says
+	CPU        string    `json:"cpu,omitempty"` // of the machine that this program ran on, if known
 	CPUs       int       `json:"cpus"`
 	GOMAXPROCS int       `json:"gomaxprocs"`
 	Cluster    Cluster   `json:"cluster"`
@@ -28,18 +28,18 @@ type Provenance struct {
 
 // Cluster is what is known of what was measured.
 type Cluster struct {
-	// Nodes is its size, as it was told or as an admin listener says; 0: not known. Targets may be a few of many nodes, or one
+	// Nodes is its size, as given by the caller or an admin listener; 0: not known. Targets may be a few of many nodes, or one
 	// load balancer in front of them.
 	Nodes int `json:"nodes"`
 	// Seen is how many different nodes the targets are, as far as they say who they are.
 	Seen     int      `json:"nodes_seen"`
 	Versions []string `json:"versions,omitempty"` // of the nodes, as their health says
-	// Fsync is "always" for Sluice, which acknowledges no write before a majority of disks has it; else as it was told, or
-	// "unknown".
+	// Fsync is "always" for Sluice, which acknowledges no write before a majority of disks has it. Otherwise it is the caller's
+	// value, or "unknown".
 	Fsync string `json:"fsync"`
 }
 
-// NewProvenance looks at this machine. The command must hold no secrets: see WithoutSecrets.
+// NewProvenance describes this machine. The command must hold no secrets: see WithoutSecrets.
 func NewProvenance(command []string, version, commit string) Provenance {
 	return Provenance{
 		Started: time.Now().UTC().Truncate(time.Second), Command: command, Version: version, Commit: commit, Go: runtime.Version(),
@@ -109,7 +109,7 @@ func lookAround(ctx context.Context, targets []string, trust Trust, timeout time
 // secretFlags have values that a report must not show.
 var secretFlags = []string{"--key", "--token"}
 
-// WithoutSecrets is a command line with the values of secret flags masked.
+// WithoutSecrets returns the command line with the values of secret flags masked.
 func WithoutSecrets(command []string) []string {
 	shown := slices.Clone(command)
 	for i := range shown {
@@ -125,7 +125,7 @@ func WithoutSecrets(command []string) []string {
 	return shown
 }
 
-// whoIs reads a node's health, "" where it has none.
+// whoIs reads a node's health, "" if it has none.
 func whoIs(ctx context.Context, client *http.Client, target string, prove func(*http.Request)) (id, version string) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, target+"/api/v1/health", nil)
 	if err != nil {

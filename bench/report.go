@@ -25,7 +25,7 @@ type Report struct {
 	AfterMillis int64      `json:"after_ms"`
 	Go          string     `json:"go"`
 	Platform    string     `json:"platform"`
-	CPU         string     `json:"cpu,omitempty"` // of the machine that this program ran on, where it says
+	CPU         string     `json:"cpu,omitempty"` // of the machine that this program ran on, if known
 	CPUs        int        `json:"cpus"`
 	Results     []Result   `json:"results"`
 	// OverAdmitted says that some limit was exceeded, or an admission counted in an impossible window.
@@ -36,7 +36,7 @@ type Report struct {
 	Notes      []string `json:"notes,omitempty"`
 }
 
-// Result is one pattern against one limit. Shares are in per cent, null where there is nothing to tell.
+// Result is one pattern against one limit. Shares are in per cent, or null if they do not apply.
 type Result struct {
 	Pattern   string  `json:"pattern"`
 	Limit     int64   `json:"limit"`
@@ -49,18 +49,17 @@ type Result struct {
 	Refused   int     `json:"refused"`
 	Undecided int     `json:"undecided"` // 503
 	Failed    int     `json:"failed"`    // no answer, or one about something else
-	// OverUnits is the worst excess over the admissible, in any window; OverPercent the same of the limit, or of the burst of a
-	// token bucket.
+	// OverUnits is the worst excess in any window. OverPercent is that excess relative to the limit, or to a token bucket's burst.
 	OverUnits   float64 `json:"over_units"`
 	OverPercent float64 `json:"over_percent"`
 	// Misnamed are admissions counted in a window that cannot have been the present one.
 	Misnamed int `json:"misnamed"`
-	// WastedPercent is the part of the limit that a client which went on asking did not get, in the worst window; of a token bucket
-	// of all that it could have got.
+	// WastedPercent is the part of the limit that a persistent client did not get, in the worst window. For a token bucket it is
+	// relative to all that the client could have got.
 	WastedPercent *float64 `json:"wasted_percent"`
 	// WaitedPercent of the decisions waited for a message; null unless the cluster has limits.debug_header on.
 	WaitedPercent *float64 `json:"waited_percent"`
-	// RefusedLocallyPercent of the refusals waited for none.
+	// RefusedLocallyPercent of the refusals did not wait for a message.
 	RefusedLocallyPercent *float64 `json:"refused_without_message_percent"`
 	WaitedDecisions       int      `json:"waited_decisions"`
 	WaitedRefusals        int      `json:"waited_refusals"`
@@ -68,11 +67,11 @@ type Result struct {
 	RefusedLatency        Latency  `json:"refused_latency"`
 	Windows               []Window `json:"windows"`
 	Problem               string   `json:"problem,omitempty"` // the first that made a request fail
-	// Hint names another algorithm, by whose rule the answers are as they should be.
+	// Hint names another algorithm that would explain the answers.
 	Hint string `json:"hint,omitempty"`
 }
 
-// Over says whether the result shows more than the limit allows.
+// Over reports whether the result shows more than the limit allows.
 func (r *Result) Over() bool { return r.OverUnits > 0 || r.Misnamed > 0 }
 
 func newReport(a Accuracy) *Report {

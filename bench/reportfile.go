@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 )
 
-// ReportFile is a file that a report is written to after a measurement. It is made before, so that nothing is measured in
-// vain, and takes the place of the old one as a whole. All methods of a nil ReportFile do nothing.
+// ReportFile is a file that a report is written to after a measurement. It is created beforehand, so that no measurement is
+// wasted. It replaces the old file atomically. All methods of a nil ReportFile do nothing.
 type ReportFile struct {
 	path string
 	file *os.File // nil once it is written or discarded
@@ -17,7 +17,7 @@ type ReportFile struct {
 	inPlace bool
 }
 
-// NewReportFile makes sure that path can be written. It is nil for "".
+// NewReportFile makes sure that path can be written. It returns nil for "".
 func NewReportFile(path string) (*ReportFile, error) {
 	if path == "" {
 		return nil, nil

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 )
 
-// Scenario is a kind of requests.
+// Scenario is a kind of request.
 type Scenario struct {
 	Name     string
 	Describe string
@@ -24,7 +24,7 @@ type Scenario struct {
 // needs are what a scenario has to have prepared.
 type needs struct {
 	tokens, accounts, keys bool
-	manyKeys               bool // as many API keys as there are keys; else a few
+	manyKeys               bool // as many API keys as there are keys; otherwise a few
 	organization           bool // that of the keys
 	addresses              bool // by default from many
 	scope                  string
@@ -64,10 +64,10 @@ func (o outcome) example() string {
 	return ""
 }
 
-// Mixed is the name of the scenario that is several others by weight.
+// Mixed is the name of the scenario that mixes several others by weight.
 const Mixed = "mixed"
 
-// Scenarios are all there are but Mixed.
+// Scenarios returns all scenarios except Mixed.
 func Scenarios() []Scenario {
 	return []Scenario{
 		{Name: "verify-jwt", Describe: "the forward-auth check with access tokens", needs: needs{tokens: true}, make: verifyJWT},
@@ -138,7 +138,7 @@ func (w *writer) withBody(b []byte, host string, body []byte) []byte {
 // the next run finds limits untouched.
 const addressSpace = 1 << 28
 
-// addresses appends X-Forwarded-For with one of the run's addresses, or nothing where there are none.
+// addresses appends X-Forwarded-For with one of the run's addresses, or nothing if there are none.
 func (l *Load) addresses(random *rand.Rand) func(b []byte) []byte {
 	if l.Addresses == 0 {
 		return func(b []byte) []byte { return b }

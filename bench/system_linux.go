@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// sleep keeps the thread. It ends within some 50 µs of the time, or earlier where a signal comes.
+// sleep keeps the thread. It ends within some 50 µs of the time, or earlier if a signal comes.
 func sleep(d time.Duration) {
 	t := syscall.NsecToTimespec(int64(d))
 	_ = syscall.Nanosleep(&t, nil) // the caller looks at the clock

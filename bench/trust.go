@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// Trust says which certificates of the targets are believed. The zero value is those that the system believes.
+// Trust says which certificates of the targets are accepted. The zero value trusts the system's authorities.
 type Trust struct {
-	Roots    *x509.CertPool // in place of the system's; nil: these
-	Insecure bool           // any certificate is
+	Roots    *x509.CertPool // the trusted authorities; nil: the system's
+	Insecure bool           // accept any certificate
 }
 
 func (t Trust) config(server string) *tls.Config {

@@ -63,7 +63,7 @@ const (
 // answer is what a scenario may look at. body is valid until the next request.
 type answer struct {
 	status        int
-	limit, window int64 // of X-RateLimit-*; 0 where there are none
+	limit, window int64 // of X-RateLimit-*; 0 if there are none
 	body          []byte
 }
 
@@ -82,7 +82,7 @@ type link struct {
 	body     []byte
 }
 
-// stale is how long a connection may lie idle before it is opened anew: servers close theirs at times of their own.
+// stale is how long a connection may lie idle before it is reopened: servers close theirs at times of their own.
 const stale = 4 * time.Second
 
 func newLink(e *endpoint, timeout time.Duration) *link {
@@ -275,7 +275,7 @@ func value(line []byte, name string) ([]byte, bool) {
 	return bytes.TrimSpace(line[len(name)+1:]), true
 }
 
-// decimal reads digits; -1 where there is anything else.
+// decimal reads digits; -1 if there is anything else.
 func decimal(b []byte) int64 {
 	if len(b) == 0 || len(b) > 18 {
 		return -1

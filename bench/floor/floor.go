@@ -1,6 +1,5 @@
-// Package floor is the server that others are measured against: it answers every request at once, with the headers of an
-// admitted one, and does nothing else. Start with [Server]; what it cannot do in a second, nothing built on the same HTTP
-// library can.
+// Package floor is the baseline server for measurements. It answers every request at once with the headers of an admitted
+// request, and does nothing else. No server on the same HTTP library can be faster. Start with [Server].
 package floor
 
 import (
@@ -61,7 +60,7 @@ func prepared() (names, values [][]byte) {
 	return names, values
 }
 
-// Server is ready to Serve and to Shutdown. It is set up as a node's public listener is.
+// Server returns a server that is ready to Serve. It is configured like a node's public listener.
 func Server() *fasthttp.Server {
 	return &fasthttp.Server{
 		Handler: Handle, NoDefaultServerHeader: true, NoDefaultContentType: true, DisableHeaderNamesNormalizing: true, DisablePreParseMultipartForm: true,

@@ -18,7 +18,7 @@ type usage struct {
 // tick is the unit of CPU times in /proc, which is the same on all of Linux's architectures that Go knows.
 const tick = 10 * time.Millisecond
 
-// usage is that of the server's processes with all their descendants; zero where the system has no /proc.
+// usage is that of the server's processes with all their descendants; zero if the system has no /proc.
 func (s *server) usage() usage {
 	type entry struct {
 		parent int
@@ -56,7 +56,7 @@ func (s *server) usage() usage {
 	return sum
 }
 
-// started says whether a process is one of the server's own.
+// started reports whether a process is one of the server's own.
 func (s *server) started(pid int) bool {
 	for _, p := range s.processes {
 		if p.cmd.Process.Pid == pid {

@@ -1,3 +1,3 @@
-// Command peers measures Sluice against what one would pick instead, in one run on one machine: the same client, the same
-// requests, round after round in turn. It is a module of its own, so that clients of other servers stay out of Sluice's.
+// Command peers measures Sluice against its alternatives, in one run on one machine. All servers get the same requests from the
+// same client, in alternating rounds. It is a separate module, so that Sluice does not depend on other servers' clients.
 package main

@@ -253,7 +253,7 @@ func (p *plan) run(ctx context.Context, command []string) (report *bench.PeersRe
 	return report, nil
 }
 
-// commitOf is that of the sources, "" where they are in no repository.
+// commitOf is that of the sources, "" if they are in no repository.
 func commitOf(ctx context.Context) string {
 	out, err := exec.CommandContext(ctx, "git", "describe", "--always", "--exclude=*", "--abbrev=12", "--dirty=.dirty").Output()
 	if err != nil {

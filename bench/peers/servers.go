@@ -234,7 +234,7 @@ func find(name, packageName string) (string, error) {
 	return "", &missingError{fmt.Sprintf("%s is not installed: apt-get install %s", name, packageName)}
 }
 
-// moduleVersion is that of a module which this program is made of, "" where it does not know.
+// moduleVersion is that of a module which this program is made of, "" if it does not know.
 func moduleVersion(path string) string {
 	info, _ := debug.ReadBuildInfo()
 	if info == nil {
@@ -407,7 +407,7 @@ func startConfigured(ctx context.Context, p *plan, dir, name, text string, args 
 	return s, nil
 }
 
-// nginxConf serves an empty file, since "return" would come before the limit. A POST to a file is a 405, which becomes an
+// nginxConf serves an empty file, because "return" would come before the limit. A POST to a file is a 405, which becomes an
 // answer behind the limit.
 const nginxConf = `daemon off;
 {user}

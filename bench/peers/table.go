@@ -24,7 +24,7 @@ import (
 // row is one promise: a kind of load, what is measured, and what it is compared with, in turn.
 type row struct {
 	Name string `json:"name"`
-	// Least is the least ratio of answers a second, 0 where there is none; P99 the greatest of the p99.
+	// Least is the least ratio of answers a second, 0 if there is none; P99 the greatest of the p99.
 	Least float64 `json:"least,omitempty"`
 	P99   float64 `json:"p99,omitempty"`
 	// Reference and Subject are what the ratio is of.

@@ -46,7 +46,7 @@ func target(argument, flag, name string) (string, error) {
 	return argument + flag, nil
 }
 
-// Run writes the file under another name first: one that bears its name is whole.
+// Run writes to a temporary file and renames it, so a file with the final name is always complete.
 func (c *backupMakeCommand) Run(ctx context.Context, env environment) (err error) {
 	path, err := target(c.File, c.Out, "out")
 	if err != nil {
@@ -94,7 +94,7 @@ func (c *backupMakeCommand) Run(ctx context.Context, env environment) (err error
 	if err != nil {
 		return fmt.Errorf("backup: %w", err)
 	}
-	// To standard error where the backup itself goes to standard output.
+	// To standard error if the backup itself goes to standard output.
 	if path == "-" {
 		env.stdout = env.stderr
 	}
@@ -175,7 +175,7 @@ type backupVerifyCommand struct {
 // verified is what verify prints.
 type verified struct {
 	Header backup.Header `json:"header"`
-	// Contents is null where the backup is encrypted and no key was given.
+	// Contents is null if the backup is encrypted and no key was given.
 	Contents *backup.Summary `json:"contents"`
 }
 
@@ -227,7 +227,7 @@ func identitiesOf(files []string) (identities []age.Identity, err error) {
 	return identities, nil
 }
 
-// openInput opens a file, or standard input for -; size is 0 where it is not known.
+// openInput opens a file, or standard input for -; size is 0 if it is not known.
 func openInput(env environment, path string) (io.ReadCloser, int64, error) {
 	if path == "-" {
 		if env.stdin == nil {
@@ -272,7 +272,7 @@ type clusterContentsCommand struct {
 	adminFlags
 }
 
-// Run has one node read all that it holds.
+// Run asks one node to summarize its whole state.
 func (c *clusterContentsCommand) Run(ctx context.Context, env environment) error {
 	return printAnswer(ctx, &c.adminFlags, env, getRequest("/v1/contents", 5*time.Minute), writeSummary)
 }

@@ -69,7 +69,7 @@ func benchVariables() kong.Vars {
 	}
 }
 
-// Run measures and prints the report, also of what was measured before an interruption.
+// Run measures and prints the report. After an interruption it prints the partial report.
 func (c *benchAccuracyCommand) Run(ctx context.Context, env environment) error {
 	if c.Deadline < time.Second || c.Deadline > 24*time.Hour {
 		return usagef("--deadline: want 1s to 24h, not %v", c.Deadline)

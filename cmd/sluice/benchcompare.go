@@ -41,7 +41,7 @@ func readMeasured(path string) (*bench.Measured, error) {
 	return measured, nil
 }
 
-// Run compares, and fails where something is worse.
+// Run compares, and fails if something is worse.
 func (c *benchCompareCommand) Run(env environment) error {
 	paths := c.Results
 	if c.Baseline != "" {

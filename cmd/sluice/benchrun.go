@@ -27,7 +27,7 @@ type benchRunCommand struct {
 // benchP99 is the bound of a search, unless one is given.
 const benchP99 = 10 * time.Millisecond
 
-// Run measures and prints the report, also of what was measured before an interruption.
+// Run measures and prints the report. After an interruption it prints the partial report.
 func (c *benchRunCommand) Run(ctx context.Context, env environment) error {
 	load, err := c.load(env)
 	if err != nil {
@@ -77,7 +77,7 @@ func (c *benchRunCommand) Run(ctx context.Context, env environment) error {
 	return err
 }
 
-// parseBeside reads SCENARIO=N and its bound; nil where there is none.
+// parseBeside reads SCENARIO=N and its bound; nil if there is none.
 func parseBeside(text string, p99 time.Duration) (*bench.Beside, error) {
 	if text == "" {
 		if p99 != 0 {

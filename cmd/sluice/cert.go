@@ -21,7 +21,7 @@ type certNewCommand struct {
 	Node certNewNodeCommand `cmd:"" help:"Create a node's certificate: peer.crt and peer.key."`
 }
 
-// Names of the files. They are never replaced: what a node, or a whole cluster, goes by must not be lost to a second thought.
+// Names of the files. They are never replaced: a repeated command must not destroy files that a node or a cluster uses.
 const (
 	caCertFile   = "peer-ca.crt"
 	caKeyFile    = "peer-ca.key"

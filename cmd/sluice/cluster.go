@@ -31,7 +31,7 @@ type clusterStatusCommand struct {
 	adminFlags
 }
 
-// Run prints the status. It fails where something is wrong, so that a script need not read the text.
+// Run prints the status. It fails if something is wrong, so that a script need not read the text.
 func (c *clusterStatusCommand) Run(ctx context.Context, env environment) error {
 	status, err := fetch[node.ClusterStatus](ctx, &c.adminFlags, env, getRequest("/v1/cluster", 10*time.Second))
 	if err != nil {
@@ -130,7 +130,7 @@ type joinAdvice struct {
 	Cluster string   `json:"cluster"`
 	Join    []string `json:"join"`
 	Voter   bool     `json:"voter"`
-	// Certificates: the node needs one of its own.
+	// Certificates reports whether the node needs its own certificate.
 	Certificates bool `json:"certificates"`
 }
 

@@ -22,7 +22,7 @@ const (
 	maxDevNodes     = 9
 )
 
-// devCommand keeps nil for what was not given, since a directory that is started again knows its own values.
+// devCommand keeps nil for what was not given, because a directory that is started again knows its own values.
 type devCommand struct {
 	Nodes *int   `placeholder:"3" help:"Number of nodes (1 to 9). An existing DIR keeps its number."`
 	Port  *int   `placeholder:"8080" help:"Node i serves clients on 127.0.0.1 at this port plus i-1. Add 10 for peers, 20 for gossip, 30 for operators and 40 for the echo upstream. An existing DIR remembers its ports."`
@@ -259,7 +259,7 @@ Ctrl-C stops the cluster.
 `, urls[0], last, strings.Join(urls, ","), strings.Join(admins, ","))
 }
 
-// listenable says why an address cannot be listened on, nil where it can.
+// listenable says why an address cannot be listened on, nil if it can.
 func listenable(address string, udp bool) error {
 	l, err := net.Listen("tcp", address)
 	if err != nil {

@@ -54,7 +54,7 @@ func (c *devCluster) admins() []string {
 func nodeFile(dir string, i int) string { return filepath.Join(dir, fmt.Sprintf("node%d.toml", i)) }
 
 // openDevCluster reads the directory, or fills it where it is new, and sees to it that every address is free. nodes and
-// port are 0 where the user left them open. After an error a new directory is as empty as before.
+// port are 0 if the user left them open. After an error a new directory is as empty as before.
 func openDevCluster(dir string, nodes, port int, variables []string) (*devCluster, error) {
 	c := &devCluster{dir: dir}
 	_, err := os.Stat(nodeFile(dir, 1))

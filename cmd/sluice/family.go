@@ -103,7 +103,7 @@ func (f *family) signal(s os.Signal) (names []string) {
 	defer f.mu.Unlock()
 	for name, cmd := range f.living {
 		names = append(names, name)
-		cmd.Process.Signal(s) // fails only where the process has just ended
+		cmd.Process.Signal(s) // fails only if the process has just ended
 	}
 	return names
 }

@@ -26,7 +26,7 @@ func (hashWorkerCommand) Run(env environment) error {
 	return hashworker.Serve(env.stdin, env.stdout)
 }
 
-// hashWorkerOf is how this program starts it; "" where it cannot tell where it is. On Linux it is the program that runs, also
+// hashWorkerOf is how this program starts it; "" if it cannot tell where it is. On Linux it is the program that runs, also
 // where another has taken its place on the disk.
 func hashWorkerOf() (path string, args []string) {
 	args = []string{"sluice", hashWorkerName}

@@ -25,7 +25,7 @@ type keyringListCommand struct {
 	adminFlags
 }
 
-// Run shows the keyring. It fails where a node does not go by it, so that a script need not read the text.
+// Run shows the keyring. It fails if a node does not use it, so that a script need not read the text.
 func (c *keyringListCommand) Run(ctx context.Context, env environment) error {
 	s, err := fetch[node.KeyringStatus](ctx, &c.adminFlags, env, getRequest("/v1/cluster/keyring", operatorPatience))
 	if err != nil {
@@ -37,7 +37,7 @@ func (c *keyringListCommand) Run(ctx context.Context, env environment) error {
 	return keyringNotes(&s)
 }
 
-// keyringNotes is an error where something is to be said of the nodes; it is printed already.
+// keyringNotes is an error if something is to be said of the nodes; it is printed already.
 func keyringNotes(s *node.KeyringStatus) error {
 	if n := len(s.Notes); n > 0 {
 		return fmt.Errorf("%d of %d nodes do not go by this keyring, or do not answer", n, len(s.Nodes))
@@ -65,7 +65,8 @@ func writeKeyring(w io.Writer, s *node.KeyringStatus) error {
 	return nil
 }
 
-// changeKeyring makes one call and shows what came of it. A node that is down is told of and no failure: it gets the keys from the log.
+// changeKeyring makes one call and shows what came of it. A node that is down is reported, but is not a failure: it gets the keys
+// from the log.
 func (f *adminFlags) changeKeyring(ctx context.Context, env environment, step string, in any, did, was string) error {
 	req := postRequest("/v1/cluster/keyring/"+step, in, keyringPatience)
 	return printAnswer(ctx, f, env, req, func(w io.Writer, out node.KeyringChanged) error {
@@ -86,7 +87,7 @@ type keyringInstallCommand struct {
 // maxKeyFile bounds a file with one key.
 const maxKeyFile = 4 << 10
 
-// Run installs a key. One of the operator's own comes from a file: arguments are for all users of the machine to see.
+// Run installs a key. An operator's own key comes from a file, because all users of the machine can see arguments.
 func (c *keyringInstallCommand) Run(ctx context.Context, env environment) error {
 	var in node.KeyringInstall
 	if c.KeyFile != "" {
@@ -128,7 +129,7 @@ type keyringUseCommand struct {
 	adminFlags
 }
 
-// Run makes a key the one that seals.
+// Run selects the key that encrypts packets.
 func (c *keyringUseCommand) Run(ctx context.Context, env environment) error {
 	if err := c.check(); err != nil {
 		return err
@@ -141,7 +142,7 @@ type keyringRemoveCommand struct {
 	adminFlags
 }
 
-// Run takes a key away.
+// Run removes a key.
 func (c *keyringRemoveCommand) Run(ctx context.Context, env environment) error {
 	if err := c.check(); err != nil {
 		return err

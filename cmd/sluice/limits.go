@@ -58,7 +58,7 @@ type limitsResetCommand struct {
 	adminFlags
 }
 
-// Run resets and says what.
+// Run resets the limits and lists them.
 func (c *limitsResetCommand) Run(ctx context.Context, env environment) error {
 	query, err := c.query(env)
 	if err != nil {

@@ -47,7 +47,7 @@ type environment struct {
 	args           []string  // without the program's name; run sets them
 	variables      []string  // as os.Environ gives them
 	stdin          io.Reader // nil: there is none
-	terminal       bool      // stdin is one, where somebody can be asked
+	terminal       bool      // stdin is a terminal, so the user can be asked
 	stdout, stderr io.Writer
 }
 

@@ -21,7 +21,7 @@ type nodeCommand struct {
 }
 
 // Run serves until SIGTERM or SIGINT, then drains. A second signal a second or more later ends the process at once.
-// SIGHUP reads the configuration again and takes over what can change while the node runs, and the certificate's files.
+// SIGHUP reads the configuration again and applies what can change live. It also reloads the certificates.
 func (c *nodeCommand) Run(ctx context.Context, env environment) error {
 	// Signals come first: what arrives while the configuration is read counts too.
 	hangups := make(chan os.Signal, 1)

@@ -27,7 +27,7 @@ type policyShowCommand struct {
 	adminFlags
 }
 
-// Run prints the document alone to standard output, so that it can be changed and applied; what is to be said of it goes beside.
+// Run prints the document alone to standard output, so that it can be changed and applied. Remarks go to standard error.
 func (c *policyShowCommand) Run(ctx context.Context, env environment) error {
 	path := "/v1/settings"
 	if c.Version != nil {
@@ -122,7 +122,7 @@ type confirmation struct {
 // errNotConfirmed: the operator said no.
 var errNotConfirmed = errors.New("nothing was changed")
 
-// check refuses early where nobody could be asked.
+// check refuses early if nobody could be asked.
 func (c *confirmation) check(env environment, stdinTaken bool) error {
 	if !c.Yes && (!env.terminal || stdinTaken) {
 		return usagef("--yes is needed where nobody can be asked: standard input is no terminal")
@@ -153,7 +153,7 @@ type policyApplyCommand struct {
 	adminFlags
 }
 
-// Run shows what will change, asks, and applies what was shown: if somebody else was first meanwhile, nothing happens.
+// Run shows what will change, asks, and applies what was shown. If the settings have changed meanwhile, nothing happens.
 func (c *policyApplyCommand) Run(ctx context.Context, env environment) error {
 	if err := c.check(env, c.File == "-"); err != nil {
 		return err
@@ -173,7 +173,7 @@ type policyRollbackCommand struct {
 	adminFlags
 }
 
-// Run is that of apply, with the text of a version.
+// Run works like apply, with the text of an earlier version.
 func (c *policyRollbackCommand) Run(ctx context.Context, env environment) error {
 	if err := c.check(env, false); err != nil {
 		return err

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// progressEvery is how often a line of progress is written anew.
+// progressEvery is how often a line of progress is redrawn.
 const progressEvery = 200 * time.Millisecond
 
 // progress shows on a terminal how far a long copy is. Nothing is shown elsewhere: a log is not to fill with bars. Not safe
@@ -31,7 +31,7 @@ func newProgress(env environment, what string, total int64, unit func(int64) str
 	return p
 }
 
-// terminal reports whether w is one that can show a line anew.
+// terminal reports whether w is a terminal that can redraw a line.
 func terminal(w io.Writer) bool {
 	file, ok := w.(*os.File)
 	if !ok || os.Getenv("TERM") == "dumb" {

@@ -39,7 +39,7 @@ type secretStatusCommand struct {
 	adminFlags
 }
 
-// Run prints how secrets at rest are sealed. It fails where something is wrong.
+// Run prints how secrets at rest are sealed. It fails if something is wrong.
 func (c *secretStatusCommand) Run(ctx context.Context, env environment) error {
 	status, err := fetch[node.SecretsStatus](ctx, &c.adminFlags, env, getRequest("/v1/secrets", 10*time.Second))
 	if err != nil {
@@ -88,7 +88,7 @@ func sealingText(p *node.SecretsProgress) string {
 	return fmt.Sprintf("sealing under %s: looked at %d of %d records, %d sealed anew; the keys before it are still needed", p.Key, p.Checked, p.Records, p.Resealed)
 }
 
-// writeSealing is what cluster status tells of it: nothing where there is one key and all is under it.
+// writeSealing is what cluster status tells of it: nothing if there is one key and all is under it.
 func writeSealing(w io.Writer, s *node.SecretsStatus) {
 	several := slices.ContainsFunc(s.Nodes, func(n node.SecretsNode) bool { return len(n.Keys) > 1 })
 	if p := s.Progress; several && p != nil && !p.Done {
@@ -101,7 +101,7 @@ type secretRotateCommand struct {
 	adminFlags
 }
 
-// Run makes the key of the node that is asked the one in use.
+// Run makes the cluster encrypt with the called node's first key.
 func (c *secretRotateCommand) Run(ctx context.Context, env environment) error {
 	req := postRequest("/v1/secrets/rotate", node.RotateSecrets{Force: c.Force}, 30*time.Second)
 	return printAnswer(ctx, &c.adminFlags, env, req, func(w io.Writer, done node.RotatedSecrets) error {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// impatience is how long after the first signal a second one counts as one of its own: a terminal, a supervisor and a
+// impatience is how long after the first signal a second one counts separately: a terminal, a supervisor and a
 // wrapper may each pass on the same Ctrl-C.
 const impatience = time.Second
 

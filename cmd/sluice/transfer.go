@@ -33,7 +33,7 @@ type exportCommand struct {
 	adminFlags
 }
 
-// Run writes users, organizations, members and keys, a line each. A file bears its name once all of it is there.
+// Run writes users, organizations, members and keys, a line each. The file gets its final name once it is complete.
 func (c *exportCommand) Run(ctx context.Context, env environment) (err error) {
 	client, ctx, cancel, err := c.begin(ctx, env, transferPatience)
 	if err != nil {
@@ -80,8 +80,8 @@ type importCommand struct {
 	adminFlags
 }
 
-// Run sends the lines in pieces, one call after another, so that a key finds the owner of a line before it. What was sent
-// stays where a later call fails: the same file again goes on from there.
+// Run sends the lines in pieces, one call after another, so that a key finds an owner from an earlier line. If a call fails,
+// earlier lines stay imported, and importing the same file again continues from there.
 func (c *importCommand) Run(ctx context.Context, env environment) error {
 	client, ctx, cancel, err := c.begin(ctx, env, transferPatience)
 	if err != nil {

@@ -33,7 +33,7 @@ func version() string {
 	return released
 }
 
-// commit is that of the sources, with ".dirty" where they differ from it; "" where the build does not know it.
+// commit is that of the sources, with ".dirty" where they differ from it; "" if the build does not know it.
 func commit() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {

@@ -1,5 +1,5 @@
-// Package sluicetest is for the TestMain of tests that run the program as processes: [Begin] leaves out what takes long unless it is asked
-// for, and sees to it that no process outlives the run.
+// Package sluicetest supports the TestMain of tests that run the program as processes. [Begin] skips long tests unless the run
+// names them, and makes sure that no process outlives the run.
 package sluicetest
 
 import (
