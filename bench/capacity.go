@@ -342,7 +342,7 @@ func (c *Capacity) lines() (lines [][2]string) {
 			for i, n := range c.Growth.Nodes {
 				sizes[i] = strconv.Itoa(n)
 			}
-			put("growth", "each further node makes a request %s %% dearer (measured with %s nodes)", digitsOf(100*c.Growth.Share), strings.Join(sizes, ", "))
+			put("growth", "each further node makes a request %s %% more expensive (measured with %s nodes)", digitsOf(100*c.Growth.Share), strings.Join(sizes, ", "))
 		case c.Nodes == 0:
 			put("growth", "not known: the target does not say how many nodes there are; --cluster-size or --admin does")
 		default:

@@ -56,7 +56,7 @@ func Patterns() []Pattern {
 		{Name: "round_robin", Describe: "node after node", plan: burst(roundRobin)},
 		{Name: "random", Describe: "any node", plan: burst(anyNode)},
 		{Name: "zipf", Describe: "most on one node, some on the second, few on the others", plan: burst(zipf)},
-		{Name: "flash", Describe: "many clients at once, each with a node of its own", plan: flash},
+		{Name: "flash", Describe: "many clients at once, each staying on one node", plan: flash},
 		{Name: "edge", Describe: "all on one node before a window's end, then on the others", plan: edge, atEdge: true},
 		{Name: "hopping", Describe: "to the next node at each refusal", plan: burst(hopping)},
 		{Name: "sustained", Describe: "all nodes at full speed, over several windows", plan: sustained},

@@ -43,7 +43,7 @@ type userArgument struct {
 func (u userArgument) path(call string) (string, error) {
 	// A path of dots would lead elsewhere, and no user has one for a name.
 	if strings.Trim(u.User, ".") == "" {
-		return "", usagef("%q is no user", u.User)
+		return "", usagef("%q is not a user", u.User)
 	}
 	return "/v1/users/" + url.PathEscape(u.User) + call, nil
 }
@@ -204,7 +204,7 @@ func (c *orgListCommand) Run(ctx context.Context, env environment) error {
 // organizationPath is an organization's place in the admin API.
 func organizationPath(id, call string) (string, error) {
 	if strings.Trim(id, ".") == "" {
-		return "", usagef("%q is no organization", id)
+		return "", usagef("%q is not an organization", id)
 	}
 	return "/v1/organizations/" + url.PathEscape(id) + call, nil
 }

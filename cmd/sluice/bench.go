@@ -78,7 +78,7 @@ func (c *benchAccuracyCommand) Run(ctx context.Context, env environment) error {
 		return usagef("--requests: want 1 to %d, not %d", bench.MaxRequests, c.Requests)
 	}
 	if c.Key != "" && (c.Limit != nil || c.Window != nil) {
-		return usagef("--limit and --window: are for new keys; --key has a limit of its own")
+		return usagef("--limit and --window: are for new keys; --key has its own limit")
 	}
 	if c.Limit == nil {
 		c.Limit = []int64{3, 10, 100, 1000}

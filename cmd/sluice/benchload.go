@@ -182,8 +182,8 @@ func (f *benchLoadFlags) load(env environment) (l bench.Load, err error) {
 	}{
 		{f.Zipf != nil && f.Distribution != bench.Zipf, "--zipf: needs --distribution zipf"},
 		{f.Path != "" && !f.uses(mix, "gateway"), "--path: is for the scenario gateway"},
-		{f.Limit != nil && !checks && !newKeys, "--limit: is for new keys of verify-key and gateway, and for limits-check; keys that exist have limits of their own"},
-		{f.Window != nil && !checks && !newKeys, "--window: is for new keys of verify-key and gateway, and for limits-check; keys that exist have limits of their own"},
+		{f.Limit != nil && !checks && !newKeys, "--limit: is for new keys of verify-key and gateway, and for limits-check; existing keys have their own limits"},
+		{f.Window != nil && !checks && !newKeys, "--window: is for new keys of verify-key and gateway, and for limits-check; existing keys have their own limits"},
 		{f.Keys != nil && len(f.Key) > 0 && !checks, "--keys: is how many are made, and --key gives some that exist"},
 	} {
 		if idle.is {

@@ -112,7 +112,7 @@ const (
 // create writes the files of a new cluster, node1.toml last: its presence says that the others are there.
 func (c *devCluster) create(nodes, port int) error {
 	if port+echoFrom > 65535 {
-		return usagef("--port: want at most %d, since the cluster uses further ports up to %d above it", 65535-echoFrom, echoFrom)
+		return usagef("--port: want at most %d, because the cluster uses further ports up to %d above it", 65535-echoFrom, echoFrom)
 	}
 	if left, err := filepath.Glob(filepath.Join(c.dir, "node[0-9]*")); err != nil || len(left) > 0 {
 		return usagef("%s has no node1.toml and yet %s: remove what is left there, or choose another --dir", c.dir, strings.Join(left, ", "))
@@ -123,7 +123,7 @@ func (c *devCluster) create(nodes, port int) error {
 	}
 	for _, e := range entries {
 		if e.Name() != "lost+found" { // secrets of the same names would be replaced
-			return usagef("%s is neither empty nor a cluster's, since it holds %s: choose another --dir", c.dir, e.Name())
+			return usagef("%s is neither empty nor a cluster's, because it holds %s: choose another --dir", c.dir, e.Name())
 		}
 	}
 	address := func(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }

@@ -40,7 +40,7 @@ func (c *keyringListCommand) Run(ctx context.Context, env environment) error {
 // keyringNotes is an error if something is to be said of the nodes; it is printed already.
 func keyringNotes(s *node.KeyringStatus) error {
 	if n := len(s.Notes); n > 0 {
-		return fmt.Errorf("%d of %d nodes do not go by this keyring, or do not answer", n, len(s.Nodes))
+		return fmt.Errorf("%d of %d nodes do not use this keyring, or do not answer", n, len(s.Nodes))
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func (c *policyShowCommand) Run(ctx context.Context, env environment) error {
 	return printAnswer(ctx, &c.adminFlags, env, getRequest(path, operatorPatience), func(w io.Writer, s node.Settings) error {
 		fmt.Fprintln(env.stderr, versionText(s.SettingsVersion))
 		if s.Problem != "" {
-			fmt.Fprintf(env.stderr, "! the node goes by version %d: %s\n", s.Running, s.Problem)
+			fmt.Fprintf(env.stderr, "! the node uses version %d: %s\n", s.Running, s.Problem)
 		}
 		_, err := io.WriteString(w, s.Text)
 		return err
@@ -46,7 +46,7 @@ func (c *policyShowCommand) Run(ctx context.Context, env environment) error {
 // versionText is a version in a line.
 func versionText(v node.SettingsVersion) string {
 	if v.AppliedAt == nil {
-		return "version 0: nothing was applied, and each node goes by its own configuration"
+		return "version 0: nothing was applied, and each node uses its own configuration"
 	}
 	text := fmt.Sprintf("version %d, applied %s", v.Version, v.AppliedAt.Format(time.RFC3339))
 	if v.Address != "" {
@@ -125,7 +125,7 @@ var errNotConfirmed = errors.New("nothing was changed")
 // check refuses early if nobody could be asked.
 func (c *confirmation) check(env environment, stdinTaken bool) error {
 	if !c.Yes && (!env.terminal || stdinTaken) {
-		return usagef("--yes is needed where nobody can be asked: standard input is no terminal")
+		return usagef("--yes is needed because standard input is not available as a terminal")
 	}
 	return nil
 }

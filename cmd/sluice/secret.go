@@ -85,7 +85,7 @@ func writeSecretsStatus(w io.Writer, s node.SecretsStatus) error {
 }
 
 func sealingText(p *node.SecretsProgress) string {
-	return fmt.Sprintf("sealing under %s: looked at %d of %d records, %d sealed anew; the keys before it are still needed", p.Key, p.Checked, p.Records, p.Resealed)
+	return fmt.Sprintf("sealing under %s: looked at %d of %d records, %d re-encrypted; the previous keys are still needed", p.Key, p.Checked, p.Records, p.Resealed)
 }
 
 // writeSealing is what cluster status tells of it: nothing if there is one key and all is under it.

@@ -63,7 +63,7 @@ func TestSecret_StatusAndRotate(t *testing.T) {
 	status.Key = "bbbb"
 	status.Progress = &node.SecretsProgress{Leader: "nod_a", Key: "bbbb", Records: 10, Checked: 4, Resealed: 3, CheckedAt: time.Unix(0, 0)}
 	for _, words := range [][]string{{"secret", "status"}, {"cluster", "status"}} {
-		if text := say(exitDone, words...); !strings.Contains(text, "looked at 4 of 10 records, 3 sealed anew; the keys before it are still needed\n") {
+		if text := say(exitDone, words...); !strings.Contains(text, "looked at 4 of 10 records, 3 re-encrypted; the previous keys are still needed\n") {
 			t.Errorf("%v under way:\n%s", words, text)
 		}
 	}

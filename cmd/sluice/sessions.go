@@ -48,7 +48,7 @@ type sessionEndCommand struct {
 // Run ends the session.
 func (c *sessionEndCommand) Run(ctx context.Context, env environment) error {
 	if strings.Trim(c.Session, ".") == "" {
-		return usagef("%q is no session", c.Session)
+		return usagef("%q is not a session", c.Session)
 	}
 	req := postRequest("/v1/sessions/"+url.PathEscape(c.Session)+"/end", node.NoteRequest{Note: c.Note}, operatorPatience)
 	if _, err := fetch[struct{}](ctx, &c.adminFlags, env, req); err != nil {
