@@ -161,7 +161,7 @@ func (l *Load) ramp(ctx context.Context, g *generator, report *LoadReport) (floa
 // findMax searches, beginning with the rate that was given, or with half of what a closed loop reaches. Further rounds begin
 // with the last result.
 func (l *Load) findMax(ctx context.Context, g *generator, report *LoadReport) error {
-	from, closed := 0.0, 0.0
+	var from, closed float64
 	if len(l.Rates) > 0 {
 		from = l.Rates[0]
 	} else {
