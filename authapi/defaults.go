@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"time"
-
-	"sluice/limiter"
 )
 
 // Defaults of Config's fields.
@@ -32,17 +30,6 @@ const (
 // DefaultScopeResources are the resources that scopes name unless the configuration says otherwise.
 func DefaultScopeResources() []string {
 	return []string{"triggers", "events", "organizations", "api-keys", "audit-logs", "limits", "tokens"}
-}
-
-// DefaultLimits are the policies of the contract.
-func DefaultLimits() LimitConfig {
-	return LimitConfig{
-		Anonymous: limiter.Rule{Limit: 10, Window: 60, Algorithm: limiter.SlidingWindow},
-		APIKey:    limiter.Rule{Limit: 100, Window: 60, Algorithm: limiter.SlidingWindow},
-		User:      limiter.Rule{Limit: 100, Window: 60, Algorithm: limiter.SlidingWindow},
-		Documents: limiter.Rule{Limit: 600, Window: 60, Algorithm: limiter.SlidingWindow},
-		SignIn:    limiter.Rule{Limit: 100, Window: 60, Algorithm: limiter.SlidingWindow},
-	}
 }
 
 // withDefaults fills what is zero and checks the rest. RefreshReuseGrace and SigningRotation stay as they are: zero
@@ -88,39 +75,4 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	c.Limit, c.ScopeResources = lv.Limit, lv.ScopeResources
 	return c, errors.Join(problems...)
-}
-
-func setDefault[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
-	}
-}
-
-// Bounds of limiter.Rule.
-const (
-	maxLimit  = int64(1e12)
-	maxWindow = int64(31 * 24 * 3600)
-)
-
-func checkRule(r limiter.Rule) error {
-	switch {
-	case r.Limit < 0 || r.Limit > maxLimit:
-		return fmt.Errorf("limit %d is not between 0 and %d", r.Limit, maxLimit)
-	case r.Window < 1 || r.Window > maxWindow:
-		return fmt.Errorf("window %d s is not between 1 and %d", r.Window, maxWindow)
-	}
-	switch r.Algorithm {
-	case limiter.FixedWindow, limiter.SlidingWindow:
-		if r.Burst != 0 {
-			return fmt.Errorf("burst %d of a limit that is no token bucket", r.Burst)
-		}
-	case limiter.TokenBucket:
-		if r.Burst < 1 || r.Burst > maxLimit {
-			return fmt.Errorf("burst %d is not between 1 and %d", r.Burst, maxLimit)
-		}
-	default:
-		return fmt.Errorf("algorithm %d is not known", r.Algorithm)
-	}
-	return nil
 }

@@ -1,6 +1,7 @@
 package authapi
 
 import (
+	"errors"
 	"net/http"
 	"time"
 )
@@ -23,21 +24,6 @@ func (s *Server) checks() (list []HealthCheck, ready bool) {
 		ready = ready && list[i].Err == nil
 	}
 	return list, ready
-}
-
-// ping returns the health check that answers OPTIONS for a path, which is how some balancers ask: HAProxy's "option httpchk" sends
-// OPTIONS / if nothing else is said, and means the whole server. It returns nil for other paths.
-func (s *Server) ping(path []byte) *route {
-	if string(path) == "/" {
-		path = []byte("/readyz")
-	}
-	var params [maxParams][]byte
-	if end := s.router.find(path, &params); end != nil {
-		if r := end.pick([]byte(http.MethodGet)); r != nil && r.layer == layerNone {
-			return r
-		}
-	}
-	return nil
 }
 
 func handleLivez(c *call) error {
@@ -74,14 +60,6 @@ func handleReadyz(c *call) error {
 	}
 	c.writeText(status, text)
 	return nil
-}
-
-// writeText answers in plain text, never to be cached.
-func (c *call) writeText(status int, text string) {
-	c.ctx.SetStatusCode(status)
-	c.ctx.Response.Header.SetContentType("text/plain; charset=utf-8")
-	c.ctx.Response.Header.SetCanonical(headerCacheControl, valueNoStore)
-	c.ctx.Response.SetBodyString(text)
 }
 
 type healthCheck struct {
@@ -124,4 +102,19 @@ func handleHealth(c *call) error {
 func (s *Server) Ready() bool {
 	_, ready := s.checks()
 	return ready
+}
+
+// errDraining is the reason of /readyz while the node is being shut down.
+var errDraining = errors.New("shutting down")
+
+// ProxyCheck is the line of the health checks that tells of such headers, ok if there were some lately. Safe for concurrent use.
+func (s *Server) ProxyCheck() (check HealthCheck, ok bool) {
+	seen := s.strangers.seen.Load()
+	if seen == 0 || s.clock().UnixNano()-seen > int64(strangerShown) {
+		return HealthCheck{}, false
+	}
+	return HealthCheck{
+		Name:     "trusted_proxies",
+		Degraded: "an address that is not in trusted_proxies sends headers like X-Forwarded-For, which are ignored; the log names it",
+	}, true
 }

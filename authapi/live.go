@@ -3,7 +3,6 @@ package authapi
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"sluice/limiter"
 )
@@ -19,44 +18,6 @@ type LiveConfig struct {
 // Live is the part of c that may change.
 func (c Config) Live() LiveConfig {
 	return LiveConfig{Limit: c.Limit, Routes: c.Routes, ScopeResources: c.ScopeResources, RedirectURIs: c.OAuth.RedirectURIs}
-}
-
-// live is what one LiveConfig makes possible. It is immutable but for its counters. Policies, routes and buckets refer to each other
-// by their places in it, so a request takes it once, at its beginning, and goes by that one to its end, or begins anew (errLiveMoved);
-// a cached credential holds for the one that it was looked up with, which it knows by its number: it must not keep the whole of it.
-type live struct {
-	seq       uint64 // counts them
-	policies  policies
-	matcher   *matcher
-	decisions *decisions
-	shadows   *shadowSet
-	scopes    []string
-	// plans are their rules by name.
-	plans map[string]limiter.Rule
-}
-
-// newLive makes a live of cfg, whose rules are checked. Counters and connections to upstreams of what is in last too go on; last is
-// nil for the first one.
-func newLive(cfg LiveConfig, last *live) (*live, error) {
-	m, err := newMatcher(cfg.Routes)
-	if err != nil {
-		return nil, err
-	}
-	p, err := newPolicies(cfg.Limit, m)
-	if err != nil {
-		return nil, err
-	}
-	lv := &live{policies: p, matcher: m, scopes: slices.Clone(cfg.ScopeResources), plans: cfg.Limit.Plans}
-	var counted *decisions
-	var shadowed *shadowSet
-	if last != nil {
-		m.takeUpstreams(last.matcher)
-		counted, shadowed = last.decisions, last.shadows
-		lv.seq = last.seq + 1
-	}
-	lv.decisions = newDecisions(guardNames(p.names), counted)
-	lv.shadows = newShadowSet(&lv.policies, shadowed)
-	return lv, nil
 }
 
 // SetLive replaces limits, plans, policies, routes, the scopes' catalogue and the targets that sign-ins may return to, all that cfg
@@ -83,18 +44,6 @@ func (s *Server) SetLive(cfg LiveConfig) error {
 	return nil
 }
 
-// RouteError is why a Route is impossible.
-type RouteError struct {
-	Index int // in the list of routes
-	Name  string
-	Err   error
-}
-
-func (e *RouteError) Error() string { return fmt.Sprintf("route %s: %v", e.Name, e.Err) }
-
-// Unwrap returns Err.
-func (e *RouteError) Unwrap() error { return e.Err }
-
 // Check builds all that SetLive would build of c and drops it. The error names what is impossible.
 func (c LiveConfig) Check() error {
 	lv, _, err := buildLive(c, nil)
@@ -117,9 +66,6 @@ func buildLive(cfg LiveConfig, last *live) (*live, map[string]struct{}, error) {
 	lv, err := newLive(cfg, last)
 	return lv, redirects, err
 }
-
-// errLiveMoved: the limits that a request was admitted by are no longer in force, and it has given back what it spent.
-var errLiveMoved = errors.New("limits changed meanwhile")
 
 // moved says, after a Take, whether it may have been by limits that are no longer in force. The node tells the limiter of a horizon only
 // after SetLive with all settings from before it in the log. So where Take opened a window by such a horizon, in which the old limits are
@@ -154,23 +100,4 @@ func (c *LiveConfig) fill() error {
 		c.ScopeResources = DefaultScopeResources()
 	}
 	return errors.Join(problems...)
-}
-
-// newRedirects checks the targets that sign-ins may return to.
-func newRedirects(uris []string) (map[string]struct{}, error) {
-	out := make(map[string]struct{}, len(uris))
-	var problems []error
-	for _, uri := range uris {
-		if err := CheckRedirectURI(uri, false); err != nil {
-			problems = append(problems, fmt.Errorf("redirect URI %q: %w", uri, err))
-		}
-		out[uri] = struct{}{}
-	}
-	return out, errors.Join(problems...)
-}
-
-// mayReturnTo says whether a sign-in may return to uri.
-func (s *Server) mayReturnTo(uri string) bool {
-	_, ok := (*s.redirects.Load())[uri]
-	return ok
 }

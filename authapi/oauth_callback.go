@@ -154,12 +154,6 @@ func (c *call) returnTo(st *signIn, pairs ...string) {
 	c.redirect(b.String())
 }
 
-// Events of sign-in with a provider.
-const (
-	eventIdentityLinked   = "identity.linked"
-	eventIdentityUnlinked = "identity.unlinked"
-)
-
 // oauthFailed notes a sign-in or link that came to nothing. provider is "" where even that is not known; user is whose
 // account is concerned, nil where that is not known: the subject is then the provider.
 func (c *call) oauthFailed(provider, reason string, user *state.User) {

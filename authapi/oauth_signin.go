@@ -9,9 +9,6 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// maxNameTries is how many user names are tried for a new account.
-const maxNameTries = 8
-
 func errEmailInUse() *Problem {
 	return problem(http.StatusConflict, "email_in_use", "an account has this e-mail address already: sign in to it another way, and link this identity to it; if the account is not yours, take_email=true claims the address")
 }

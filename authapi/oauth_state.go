@@ -1,21 +1,17 @@
 package authapi
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/base64"
-	"encoding/json"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/valyala/fasthttp"
-	"golang.org/x/crypto/chacha20poly1305"
 	"golang.org/x/oauth2"
 
 	"sluice/raftfsm/state"
@@ -27,7 +23,6 @@ import (
 //
 // The seal is XChaCha20-Poly1305, whose nonces are long enough to be random however many are made: anybody may make one.
 const (
-	cookieOAuth = "sluice-oauth-"
 	// stateName is how much of a state is in the cookie's name.
 	stateName = 8
 	// maxPending is how many sign-ins a browser may have begun at once: cookies must not fill its requests' headers.
@@ -38,8 +33,6 @@ const (
 	codeLife = time.Minute
 	// clockAhead is how far another node's clock may be ahead of this one's.
 	clockAhead = 30 * time.Second
-	// maxSealed bounds what is opened: as long as a cookie can be.
-	maxSealed = 4096
 
 	purposeCode  = "code"
 	purposeState = "state " // and the provider's name
@@ -80,11 +73,6 @@ func (st *signIn) once() state.Once {
 	return state.Once{Kind: onceState, Hash: onceHash(onceState, st.StateHash), ExpiresAt: st.expiresAt()}
 }
 
-func onceHash(kind string, value []byte) []byte {
-	sum := sha256.Sum256(append([]byte(kind+"\x00"), value...))
-	return sum[:]
-}
-
 // newSignIn makes one with its state, which is all that the outside gets to see of it.
 func newSignIn(now time.Time) (st *signIn, state string) {
 	state = randomText()
@@ -108,53 +96,9 @@ type exchangeCode struct {
 	Challenge string `json:"h,omitempty"` // only its verifier exchanges the code; "": whoever has the code
 }
 
-// sealOAuth makes a text of v that only this cluster can read, for this purpose.
-func (k *refreshKeys) sealOAuth(purpose string, v any) (string, error) {
-	var plain bytes.Buffer
-	encoder := json.NewEncoder(&plain)
-	encoder.SetEscapeHTML(false) // URLs would become a third longer
-	if err := encoder.Encode(v); err != nil {
-		return "", fmt.Errorf("encode sign-in: %w", err)
-	}
-	aead, err := chacha20poly1305.NewX(k.oauth)
-	if err != nil {
-		return "", fmt.Errorf("seal sign-in: %w", err)
-	}
-	nonce := make([]byte, aead.NonceSize(), aead.NonceSize()+plain.Len()+aead.Overhead())
-	rand.Read(nonce)
-	return base64.RawURLEncoding.EncodeToString(aead.Seal(nonce, nonce, plain.Bytes(), []byte(purpose))), nil
-}
-
-// openOAuth undoes sealOAuth. once is what identifies the text; ok is false for everything else than sealOAuth made.
-func (k *refreshKeys) openOAuth(purpose, text string, v any) (once []byte, ok bool) {
-	if len(text) > maxSealed {
-		return nil, false
-	}
-	sealed, err := base64.RawURLEncoding.Strict().DecodeString(text)
-	if err != nil {
-		return nil, false
-	}
-	aead, err := chacha20poly1305.NewX(k.oauth)
-	if err != nil || len(sealed) < aead.NonceSize() {
-		return nil, false
-	}
-	plain, err := aead.Open(nil, sealed[:aead.NonceSize()], sealed[aead.NonceSize():], []byte(purpose))
-	if err != nil || json.Unmarshal(plain, v) != nil {
-		return nil, false
-	}
-	return onceHash(purpose, sealed), true
-}
-
 // oauthCookie is the name of the cookie of a state.
 func (s *Server) oauthCookie(state string) string {
 	return s.oauthCookiePrefix() + state[:stateName]
-}
-
-func (s *Server) oauthCookiePrefix() string {
-	if s.https {
-		return "__Host-" + cookieOAuth
-	}
-	return cookieOAuth
 }
 
 // setOAuthCookie sets a state's cookie, or with "" removes it. It is SameSite=Lax: the callback is a navigation that comes
@@ -214,19 +158,6 @@ func (c *call) keepSignIn(p *provider, st *signIn, state string) error {
 	}
 	c.setOAuthCookie(c.srv.oauthCookie(state), sealed)
 	return nil
-}
-
-// hideSignIns keeps the cookies of sign-ins from an upstream.
-func (c *call) hideSignIns(h *fasthttp.RequestHeader) {
-	var names []string
-	for key := range h.Cookies() {
-		if bytes.HasPrefix(key, []byte(c.srv.oauthCookiePrefix())) {
-			names = append(names, string(key))
-		}
-	}
-	for _, name := range names {
-		h.DelCookie(name)
-	}
 }
 
 func errState(detail string) *Problem { return problem(http.StatusBadRequest, "invalid_state", detail) }

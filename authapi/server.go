@@ -8,9 +8,7 @@ import (
 	"hash/maphash"
 	"log/slog"
 	"net"
-	"net/http"
 	"net/netip"
-	"runtime/debug"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -118,30 +116,6 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-func (s *Server) newHTTP() *fasthttp.Server {
-	return &fasthttp.Server{
-		Handler:                      s.handle,
-		ErrorHandler:                 s.handleBroken,
-		ExpectHandler:                s.expect,
-		HeaderReceived:               headerReceived,
-		ReadBufferSize:               s.cfg.MaxHeader,
-		WriteBufferSize:              4 << 10,
-		ReadTimeout:                  s.cfg.ReadTimeout,
-		WriteTimeout:                 s.cfg.WriteTimeout,
-		IdleTimeout:                  s.cfg.IdleTimeout,
-		MaxRequestBodySize:           maxBody,
-		Concurrency:                  2 * s.cfg.MaxConns, // never reached: admission is the bound
-		MaxRequestsPerConn:           10_000,
-		StreamRequestBody:            true,
-		DisablePreParseMultipartForm: true,
-		NoDefaultServerHeader:        true,
-		NoDefaultContentType:         true,
-		SecureErrorLogMessage:        true,
-		CloseOnShutdown:              true,
-		Logger:                       httpLogger{s.log},
-	}
-}
-
 // Serve answers requests from ln until Shutdown, which makes it return nil, even where it came first.
 func (s *Server) Serve(ln net.Listener) error {
 	ln = s.admission.listen(ln)
@@ -174,214 +148,65 @@ func (s *Server) Shutdown(ctx context.Context) error {
 // Handler is what Serve runs for each request, for tests and for servers of the caller's own.
 func (s *Server) Handler() fasthttp.RequestHandler { return s.handle }
 
-// handle is every request that could be read.
-func (s *Server) handle(ctx *fasthttp.RequestCtx) {
-	c := admitted(ctx)
-	if c != nil {
-		defer c.finish()
-		if err := c.proxy(c.need.route); err != nil {
-			c.fail(err)
-		}
-		return
-	}
-	c = s.acquireCall(ctx)
-	defer c.finish()
-	if err := s.serve(c); err != nil {
-		c.fail(err)
+// accounts is what the handlers of accounts, sessions and keys keep on this node.
+type accounts struct {
+	refresh   refreshKeyHolder
+	guard     signInGuard
+	incidents *incidents
+	uses      *keyUses
+	inFlight  inFlight
+	upkeep    upkeep
+	resealing resealing
+	exports   exports
+
+	stop     context.CancelFunc
+	flushers sync.WaitGroup
+}
+
+func newAccounts(s *Server) *accounts {
+	return &accounts{
+		refresh:   refreshKeyHolder{srv: s},
+		guard:     newSignInGuard(s.limits),
+		incidents: newIncidents(),
+		uses:      newKeyUses(),
+		exports:   exports{parts: parts{places: maxExports, most: maxExportsOf}},
+		inFlight:  inFlight{scopes: map[[32]byte]struct{}{}},
 	}
 }
 
-// finish ends a call: it turns a panic into a 500, sets what every response carries and lets the call be used again.
-func (c *call) finish() {
-	if r := recover(); r != nil {
-		c.srv.log.Error("handler panicked", "panic", fmt.Sprint(r), "route", c.pattern(), "stack", string(debug.Stack()), c.logIDs())
-		c.waiting = false
-		c.fail(errPanic)
-	}
-	if c.waiting {
-		return // for its body; handle goes on with it
-	}
-	c.ctx.Response.Header.SetCanonical(headerRequestID, c.idBuf[:c.idLen])
-	c.writeLimits()
-	if !c.proxied {
-		c.writeSecurity()
-	}
-	if !c.proxied || c.pages != nil {
-		c.writeCORS()
-	}
-	n := c.ctx.Request.Header.ContentLength()
-	if n > 0 && c.leavesBody() {
-		c.closeAfter = true
-	}
-	if c.closeAfter {
-		c.ctx.SetConnectionClose()
-	}
-	// A client that was too slow has been waited for.
-	if (c.closeAfter || n > lingerBody || n == -1) && c.ctx.Response.StatusCode() != http.StatusRequestTimeout {
-		c.lingers()
-	}
-	c.srv.requests.note(c)
-	c.endSpan()
-	c.release()
+// startAccounts starts the goroutines of this half: two propose, in batches, which keys were used and which credentials
+// failed, and one looks at the hashes of passwords. closeAccounts ends them.
+func (s *Server) startAccounts() {
+	s.accounts = newAccounts(s)
+	ctx, cancel := context.WithCancel(context.Background())
+	s.accounts.stop = cancel
+	s.accounts.flushers.Go(func() { flushLoop(ctx, useTick, s.flushKeyUses) })
+	s.accounts.flushers.Go(func() { flushLoop(ctx, incidentTick, s.flushIncidents) })
+	s.accounts.flushers.Go(func() { s.surveyHashes(ctx) })
 }
 
-// pattern names the route for the log; never the path, which may hold anything.
-func (c *call) pattern() string {
-	if c.route == nil {
-		return ""
-	}
-	return c.route.method + " " + c.route.pattern
+// closeAccounts ends them, after a last attempt to propose what is pending. It may be called more than once.
+func (s *Server) closeAccounts() {
+	s.accounts.stop()
+	s.accounts.flushers.Wait()
 }
 
-// serve is one request, from the beginning once more where what changes live did before it was admitted.
-func (s *Server) serve(c *call) error {
-	c.newRequestID() // first, so that even a panic has one
-	c.client = s.clientOf(c.ctx)
-	if !c.client.trusted {
-		c.noteStranger()
-	}
-	c.takeRequestID()
-	c.beginSpan()
-	c.awaitStart()
-	err := s.dispatch(c)
-	for errors.Is(err, errLiveMoved) {
-		c.again()
-		err = s.dispatch(c)
-	}
-	return err
-}
-
-// dispatch finds the route, spends from the caller's limit, checks what the route needs, and runs it.
-func (s *Server) dispatch(c *call) error {
-	path := c.ctx.Request.URI().PathOriginal()
-	var bad *Problem
-	var end *endpoint
-	var configured *configured
-	misread := misreadable(&c.ctx.Request)
-	switch rest, envoy := envoyRest(path); {
-	case misread != "":
-		c.closeAfter = true
-		bad = problem(http.StatusBadRequest, "malformed_request", misread)
-	case envoy:
-		// What follows is a description, which is checked as such.
-		end = s.router.find(path[:len(path)-len(rest)], &c.raw)
-	default:
-		end, c.need = s.target(c.live, c.ctx, c.forwardedHost(), &c.raw)
-		configured, bad = c.need.route, c.need.bad
-	}
-	if end != nil {
-		c.route = end.pick(c.ctx.Method())
-	}
-	hostless := misread == "" && len(c.ctx.Request.Header.Host()) == 0 // as balancers ask, and then routes for one host do not count
-	if (bad == nil || hostless) && c.route == nil && string(c.ctx.Method()) == http.MethodOptions {
-		if c.route = s.ping(path); c.route != nil && bad != nil {
-			bad, configured = nil, nil
+// flushLoop proposes what this node gathered, every now and then until ctx ends, and then once more all of it.
+func flushLoop(ctx context.Context, every time.Duration, flush func(ctx context.Context, all bool)) {
+	const bound, last = 10 * time.Second, 2 * time.Second
+	tick := time.NewTicker(every)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			final, cancel := context.WithTimeout(context.Background(), last)
+			defer cancel()
+			flush(final, true)
+			return
+		case <-tick.C:
+			round, cancel := context.WithTimeout(ctx, bound)
+			flush(round, false)
+			cancel()
 		}
 	}
-	switch {
-	case bad != nil:
-		return c.reject(bad)
-	case c.preflight(end, configured):
-		return c.answerPreflight()
-	case configured != nil && configured.upstreams != nil:
-		return c.gateway(configured)
-	case c.route == nil:
-		if err := c.authenticate(1); err != nil {
-			return err
-		}
-		if end == nil {
-			return errNotFound()
-		}
-		p := problem(http.StatusMethodNotAllowed, "method_not_allowed", "this path does not take the method; Allow lists those that it takes")
-		p.Allow = end.allow
-		return p
-	case c.route.layer == layerNone:
-		return c.route.handle(c)
-	case c.route.layer == layerDocuments:
-		if err := c.takeDocument(); err != nil {
-			return err
-		}
-		if err := c.checkQuery(); err != nil {
-			return err
-		}
-		return c.route.handle(c)
-	case c.route.verify != 0:
-		return c.verify()
-	}
-	if err := c.authenticate(c.route.cost); err != nil {
-		return err
-	}
-	if c.byCookie {
-		if err := c.checkCSRF(c.principal.SessionID); err != nil {
-			return err
-		}
-	}
-	if err := c.permit(); err != nil {
-		return err
-	}
-	if err := c.checkQuery(); err != nil {
-		return err
-	}
-	if c.route.lean {
-		return c.route.handle(c)
-	}
-	c.requestID = string(c.idBuf[:c.idLen])
-	c.clientIP = c.client.addr.String()
-	for i := range c.raw {
-		c.params[i] = string(c.raw[i])
-	}
-	return c.route.handle(c)
-}
-
-// fail answers with err's problem, whatever the handler wrote before.
-func (c *call) fail(err error) {
-	c.proxied = false
-	if errors.Is(err, errRefused) {
-		c.remember(http.StatusTooManyRequests, "rate_limit_exceeded")
-		c.ctx.Response.Reset()
-		c.ctx.Response.Header.SetNoDefaultContentType(true)
-		c.writeRefused()
-		return
-	}
-	p, listed := problemOf(err)
-	if !listed {
-		c.srv.log.Error("request failed", "error", err, "route", c.pattern(), c.logIDs())
-	}
-	switch p.Status {
-	case http.StatusServiceUnavailable:
-		c.refund()
-	case http.StatusUnauthorized, http.StatusTooManyRequests:
-		c.spareSignIns()
-	}
-	c.noteRefusal(p)
-	c.remember(p.Status, p.Code)
-	c.traceProblem(p)
-	if c.route != nil && c.route.oauth {
-		c.oauthProblem(p)
-	}
-	c.ctx.Response.Reset()
-	c.ctx.Response.Header.SetNoDefaultContentType(true)
-	c.writeProblem(p)
-}
-
-func (c *call) writeProblem(p *Problem) {
-	p.RequestID = string(c.idBuf[:c.idLen])
-	h := &c.ctx.Response.Header
-	c.ctx.SetStatusCode(p.Status)
-	h.SetContentTypeBytes(typeProblem)
-	h.SetCanonical(headerCacheControl, valueNoStore)
-	switch {
-	case p.Challenge != "":
-		h.SetCanonical(headerChallenge, []byte(p.Challenge))
-	case p.Status == http.StatusUnauthorized: // which never goes without one (RFC 9110, section 15.5.2)
-		h.SetCanonical(headerChallenge, []byte(challengeNone))
-	}
-	if p.Allow != "" {
-		h.Set("Allow", p.Allow)
-	}
-	c.writeErrorCode(p.Code)
-	if p.RetryAfter > 0 {
-		h.SetCanonical(headerRetryAfter, fasthttp.AppendUint(c.scratch[:0], int(p.RetryAfter)))
-	}
-	c.ctx.Response.SetBody(p.encode())
 }

@@ -1,0 +1,171 @@
+package authapi
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"sluice/raftfsm/state"
+)
+
+// StandingAccess is what opens an account, or acts for its user, whatever the password is. Somebody who had a session may
+// have made it, so every change of a password names what stays.
+type StandingAccess struct {
+	Identities []StandingIdentity `json:"identities"` // that sign in to the account, by provider
+	APIKeys    []StandingKey      `json:"api_keys"`   // that the user made, or that such a key made, by organization and age
+	// More is true if there may be more keys: 200 are named, and 5,000 looked at.
+	More bool `json:"more"`
+}
+
+// StandingIdentity is an identity at a provider.
+type StandingIdentity = identityBody
+
+// StandingKey is an API key.
+type StandingKey struct {
+	ID             string `json:"id"`
+	Name           string `json:"name"`
+	Prefix         string `json:"prefix"`
+	OrganizationID string `json:"organization_id"`
+	CreatedAt      string `json:"created_at"`
+}
+
+// Cleanup says what goes together with a password.
+type Cleanup struct {
+	Identities bool // all identities at providers
+	APIKeys    bool // all keys of StandingAccess
+}
+
+const (
+	// keysAtOnce is how many keys one command revokes.
+	keysAtOnce = 100
+	// maxStandingKeys bounds the keys of a StandingAccess.
+	maxStandingKeys = 200
+)
+
+// passwordChange is a new password for a user.
+type passwordChange struct {
+	user    *state.User
+	set     state.SetPassword
+	cleanup Cleanup
+	// roles are those with which the user may revoke keys of an organization; keys of others are not named. nil: an operator asks,
+	// who may revoke every key.
+	roles []string
+	// event makes an audit event of who asks.
+	event func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent
+}
+
+// changePassword makes the change and returns what still opens the account after it. Errors: Cluster.Propose's and the
+// refusals of state.SetPassword; nothing was changed then.
+func (s *Server) changePassword(ctx context.Context, p passwordChange) (StandingAccess, error) {
+	if p.cleanup == (Cleanup{}) {
+		if _, err := s.propose(ctx, p.set); err != nil {
+			return StandingAccess{}, err
+		}
+		return s.standingAccess(p.user.ID, p.roles)
+	}
+	if s.state.Level() < 3 {
+		return StandingAccess{}, problem(http.StatusConflict, "conflict",
+			"identities and keys cannot go together with a password until every node has the new version; change the password alone, then unlink and revoke them")
+	}
+	stays, err := s.standingAccess(p.user.ID, p.roles)
+	if err != nil {
+		return StandingAccess{}, err
+	}
+	if _, err := s.propose(ctx, p.command(&p.set, &stays)); err != nil {
+		return StandingAccess{}, err
+	}
+	// The sessions have ended, so only keys can have made more keys meanwhile, and those that did not fit are left.
+	for last := ""; ; {
+		if stays, err = s.standingAccess(p.user.ID, p.roles); err != nil {
+			return StandingAccess{}, err
+		}
+		if !p.cleanup.APIKeys || len(stays.APIKeys) == 0 || stays.APIKeys[0].ID == last {
+			return stays, nil
+		}
+		last = stays.APIKeys[0].ID
+		if _, err := s.propose(ctx, p.command(nil, &stays)); err != nil {
+			s.log.Error("not all keys were revoked with a password", "error", err, "user", p.user.ID, "left", len(stays.APIKeys))
+			return stays, nil // the password is changed, and the answer names the keys
+		}
+	}
+}
+
+// command takes away as much of found as one command can.
+func (p *passwordChange) command(set *state.SetPassword, found *StandingAccess) state.SecureAccount {
+	c := state.SecureAccount{UserID: p.user.ID, Password: set, Operator: p.roles == nil, Roles: p.roles, At: p.set.At}
+	if set != nil && p.cleanup.Identities {
+		c.Unlink = true
+		for _, i := range found.Identities {
+			c.Audit = append(c.Audit, p.event(eventIdentityUnlinked, p.user.PersonalOrg, kindUser, p.user.ID,
+				"provider", i.Provider, "subject", i.Subject, "reason", endPasswordChanged))
+		}
+	}
+	if p.cleanup.APIKeys {
+		for _, k := range found.APIKeys[:min(len(found.APIKeys), keysAtOnce)] {
+			c.Keys = append(c.Keys, k.ID)
+			c.Audit = append(c.Audit, p.event("api_key.revoked", k.OrganizationID, kindKey, k.ID, "reason", endPasswordChanged))
+		}
+	}
+	c.Audit = inOrder(c.Audit...)
+	return c
+}
+
+// standingAccess finds what opens a user's account beside the password, and the keys that go back to the user in
+// organizations where the user has one of the roles; nil: in all.
+func (s *Server) standingAccess(userID string, roles []string) (StandingAccess, error) {
+	a := StandingAccess{Identities: []StandingIdentity{}, APIKeys: []StandingKey{}}
+	identities, err := s.state.IdentitiesOf(userID)
+	if err != nil {
+		return a, err
+	}
+	for i := range identities {
+		a.Identities = append(a.Identities, newIdentityBody(&identities[i]))
+	}
+	memberships, err := s.state.MembershipsOf(userID)
+	if err != nil {
+		return a, err
+	}
+	looked := 0
+	for _, m := range memberships {
+		if roles != nil && !slices.Contains(roles, m.Role) {
+			continue
+		}
+		theirs := map[string]bool{userID: true} // the user, and keys that go back to the user; older ones come first
+		for after, more := "", true; more; {
+			if looked >= maxKeysLooked || len(a.APIKeys) >= maxStandingKeys {
+				a.More = true
+				return a, nil
+			}
+			keys, err := s.state.Keys(m.OrganizationID, after, keyPage)
+			if err != nil {
+				return a, err
+			}
+			for _, k := range keys {
+				if after = k.ID; theirs[k.CreatedBy] {
+					theirs[k.ID] = true
+					a.APIKeys = append(a.APIKeys, StandingKey{k.ID, k.Name, k.Prefix, k.OrganizationID, formatTime(k.CreatedAt)})
+				}
+			}
+			looked += len(keys)
+			more = len(keys) == keyPage
+		}
+	}
+	return a, nil
+}
+
+type identityBody struct {
+	Provider  string  `json:"provider"`
+	Subject   string  `json:"subject"`
+	Email     *string `json:"email"`
+	CreatedAt string  `json:"created_at"`
+}
+
+func newIdentityBody(i *state.Identity) identityBody {
+	return identityBody{Provider: i.Provider, Subject: i.Subject, Email: textOrNull(i.Email), CreatedAt: formatTime(i.CreatedAt)}
+}
+
+// Events of sign-in with a provider.
+const (
+	eventIdentityLinked   = "identity.linked"
+	eventIdentityUnlinked = "identity.unlinked"
+)

@@ -1,0 +1,73 @@
+package authapi
+
+import "sluice/raftfsm/state"
+
+// accountEvents bounds the audit events that go with the end of an account; those of more organizations follow it.
+const accountEvents = 100
+
+type deleteMeRequest struct {
+	Password string `json:"password"`
+}
+
+// handleDeleteMe ends the caller's account.
+func handleDeleteMe(c *call) error {
+	s := c.srv
+	var req deleteMeRequest
+	if err := c.decodeOptional(&req); err != nil {
+		return err
+	}
+	user, err := c.ownAccount()
+	if err != nil {
+		return err
+	}
+	if err := c.reauthenticate(user, req.Password); err != nil {
+		return err
+	}
+	if err := c.endManyOrganizations(user); err != nil {
+		return err
+	}
+	events, err := c.accountEnds(user)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.context()
+	defer cancel()
+	first := events[:min(len(events), accountEvents)]
+	if _, err := s.propose(ctx, state.DeleteUser{UserID: user.ID, PasswordHash: user.PasswordHash, At: c.now.UnixMilli(), Audit: first}); err != nil {
+		return err
+	}
+	for rest := events[len(first):]; len(rest) > 0; {
+		n := min(len(rest), accountEvents)
+		if _, err := s.propose(ctx, state.AppendAudit{Events: rest[:n]}); err != nil {
+			s.log.Error("the end of memberships is not in the audit log", "error", err, "user", user.ID, "events", len(rest))
+			break
+		}
+		rest = rest[n:]
+	}
+	c.dropCookies()
+	return c.noContent()
+}
+
+// accountEnds are the audit events of the end of an account, in every organization that it concerns.
+func (c *call) accountEnds(user *state.User) ([]state.AuditEvent, error) {
+	memberships, err := c.srv.state.MembershipsOf(user.ID)
+	if err != nil {
+		return nil, err
+	}
+	events := []state.AuditEvent{
+		c.event("user.deleted", user.PersonalOrg, kindUser, user.ID),
+		c.event("session.ended", user.PersonalOrg, kindUser, user.ID, "reason", endAccountDeleted),
+	}
+	for _, m := range memberships {
+		others, err := c.srv.state.MembersOf(m.OrganizationID, "", 2)
+		if err != nil {
+			return nil, err
+		}
+		e := c.event("member.removed", m.OrganizationID, kindUser, user.ID, "role", m.Role, "reason", endAccountDeleted)
+		if len(others) < 2 {
+			e = c.event("organization.deleted", m.OrganizationID, kindOrganization, m.OrganizationID, "reason", endAccountDeleted)
+		}
+		events = append(events, e)
+	}
+	return inOrder(events...), nil
+}

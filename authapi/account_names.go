@@ -1,0 +1,103 @@
+package authapi
+
+import (
+	"strings"
+	"unicode"
+
+	"golang.org/x/text/unicode/norm"
+
+	"sluice/raftfsm/state"
+)
+
+// userWithEmail finds the account that has an address, nil if there is none.
+func (s *Server) userWithEmail(address string) (*state.User, error) {
+	for _, form := range emailForms(address) {
+		if user, err := s.state.UserByEmail(form); user != nil || err != nil {
+			return user, err
+		}
+	}
+	return nil, nil
+}
+
+// checkOlderEmail refuses a normal address that an account of an earlier version has in another form. The state machine would
+// not see that it is the same.
+func (s *Server) checkOlderEmail(normal string) error {
+	if isASCII(normal) {
+		return nil
+	}
+	user, err := s.userWithEmail(normal)
+	if err == nil && user != nil && user.Email != normal {
+		err = &state.Refusal{Code: state.CodeEmailTaken}
+	}
+	return err
+}
+
+// userNamed finds an account by its user name or e-mail address, nil if there is none.
+func (s *Server) userNamed(name string) (*state.User, error) {
+	if strings.Contains(name, "@") {
+		return s.userWithEmail(name)
+	}
+	if username, ok := normalUsername(name); ok {
+		return s.state.UserByName(username)
+	}
+	return nil, nil
+}
+
+// signInUser finds the account that may sign in under a name or an address, nil if there is none.
+func (s *Server) signInUser(name string) (*state.User, error) {
+	user, err := s.userNamed(name)
+	if err != nil || user == nil || user.DisabledAt != 0 || user.DeletedAt != 0 {
+		return nil, err
+	}
+	return user, nil
+}
+
+// guardedName returns what attempts to sign in under a name or an address are counted by: the same for all its spellings.
+func guardedName(name string) string {
+	if email, ok := normalEmail(name); ok {
+		return email
+	}
+	if username, ok := normalUsername(name); ok {
+		return username
+	}
+	return strings.ToLower(trimmed(name))
+}
+
+// maxNameTries is how many user names are tried for a new account.
+const maxNameTries = 8
+
+// latin writes letters that no decomposition makes ASCII.
+var latin = strings.NewReplacer("ß", "ss", "æ", "ae", "œ", "oe", "ø", "o", "ł", "l", "đ", "d", "ð", "d", "þ", "th", "ı", "i")
+
+// nameFor makes a user name of what another system calls the user, or of the e-mail address. From the second try on, and if
+// little is left of the name, it ends with suffix, which has at most 6 characters.
+func nameFor(name, email string, try int, suffix func() string) string {
+	const least, most, ending = 3, 32, 6
+	if name == "" || strings.Contains(name, "@") {
+		name, _, _ = strings.Cut(email, "@")
+	}
+	text := asciiName(name, most)
+	if try > 0 || len(text) < least {
+		if text == "" {
+			text = "user"
+		}
+		text = strings.TrimRight(text[:min(len(text), most-ending-1)], ".-_") + "-" + suffix()
+	}
+	return text
+}
+
+// asciiName returns what a user name can have of a text.
+func asciiName(text string, most int) string {
+	b := make([]byte, 0, most)
+	for _, r := range norm.NFKD.String(latin.Replace(strings.ToLower(text))) {
+		switch {
+		case len(b) == most:
+		case r > unicode.MaxASCII:
+		case isBase62(byte(r)) || r == '.' || r == '_' || r == '-':
+			b = append(b, byte(r))
+		case len(b) > 0 && b[len(b)-1] != '-':
+			b = append(b, '-')
+		}
+	}
+	return strings.Trim(string(b), ".-_")
+}

@@ -1,0 +1,181 @@
+package authapi
+
+import (
+	"net/http"
+	"time"
+
+	"sluice/raftfsm/state"
+)
+
+// userBody is a user as clients see it.
+type userBody struct {
+	ID        string `json:"id"`
+	Username  string `json:"username"`
+	Email     string `json:"email"`
+	CreatedAt string `json:"created_at"`
+}
+
+func newUserBody(u *state.User) *userBody {
+	return &userBody{ID: u.ID, Username: u.Username, Email: u.Email, CreatedAt: formatTime(u.CreatedAt)}
+}
+
+// tokensBody is a pair of tokens.
+type tokensBody struct {
+	Token            string `json:"token"`
+	TokenType        string `json:"token_type"`
+	ExpiresAt        string `json:"expires_at"`
+	RefreshToken     string `json:"refresh_token"`
+	RefreshExpiresAt string `json:"refresh_expires_at"`
+
+	expires, refreshExpires int64 // the same, Unix milliseconds
+	session                 string
+}
+
+type registerRequest struct {
+	Username string `json:"username"`
+	Email    string `json:"email"`
+	Password string `json:"password"`
+}
+
+type registerResponse struct {
+	User         *userBody         `json:"user"`
+	Organization *organizationBody `json:"organization"`
+	tokensBody
+}
+
+func handleRegister(c *call) error {
+	s := c.srv
+	var req registerRequest
+	if err := c.decode(&req); err != nil {
+		return err
+	}
+	username, email, wrong := checkRegistration(req)
+	if err := invalidFields(wrong); err != nil {
+		return err
+	}
+	once, err := c.beginOnce()
+	if err != nil {
+		return err
+	}
+	defer once.end()
+	ctx, cancel := c.context()
+	defer cancel()
+	// Before the dear part: most of those that are refused here know it after a look. The state machine decides anyway.
+	if !once.active {
+		if err := s.checkTaken(username, email); err != nil {
+			return err
+		}
+	}
+	if err := s.checkOlderEmail(email); err != nil {
+		return err
+	}
+	hash, err := s.passwords.hash(ctx, req.Password)
+	if err != nil {
+		return err
+	}
+	at := c.now.UnixMilli()
+	user := state.User{
+		ID: newID(idUser, c.now), Username: username, Email: email, PasswordHash: hash, CreatedAt: at, PersonalOrg: newID(idOrganization, c.now),
+	}
+	org := state.Organization{ID: user.PersonalOrg, Name: username, Personal: true, CreatedAt: at, CreatedBy: user.ID}
+	session, pair, err := c.newSession(user.ID, org.ID)
+	if err != nil {
+		return err
+	}
+	answer := registerResponse{User: newUserBody(&user), Organization: newOrganizationBody(&org, state.RoleOwner), tokensBody: *pair}
+	record, err := once.record(http.StatusCreated, answer)
+	if err != nil {
+		return err
+	}
+	res, err := s.propose(ctx, state.RegisterUser{
+		User: user, Organization: org, Session: session, Idempotency: record,
+		Audit: inOrder(
+			by(user.ID, c.event("user.registered", org.ID, kindUser, user.ID)),
+			by(user.ID, c.event("organization.created", org.ID, kindOrganization, org.ID)),
+			by(user.ID, c.event("session.created", org.ID, kindSession, session.ID)),
+		),
+	})
+	if err != nil {
+		return err
+	}
+	return once.answer(res, http.StatusCreated, answer)
+}
+
+// checkTaken refuses early what the state machine would refuse in the end.
+func (s *Server) checkTaken(username, email string) error {
+	u, err := s.state.UserByName(username)
+	if err != nil {
+		return err
+	}
+	was, err := s.state.WasUsername(username)
+	if err != nil {
+		return err
+	}
+	if u != nil || was {
+		return &state.Refusal{Code: state.CodeUsernameTaken}
+	}
+	if u, err = s.state.UserByEmail(email); err != nil {
+		return err
+	}
+	if u != nil {
+		return &state.Refusal{Code: state.CodeEmailTaken}
+	}
+	return nil
+}
+
+// checkRegistration normalises the names and says everything that is wrong at once.
+func checkRegistration(req registerRequest) (username, email string, wrong []FieldError) {
+	username, ok := normalUsername(req.Username)
+	if !ok {
+		wrong = append(wrong, FieldError{"username", "must be 3 to 32 letters, digits, dots, underscores or hyphens"})
+	}
+	if email, ok = normalEmail(req.Email); !ok {
+		wrong = append(wrong, FieldError{"email", "must be an e-mail address"})
+	}
+	if detail := checkPassword(req.Password, username, email); detail != "" {
+		wrong = append(wrong, FieldError{"password", detail})
+	}
+	return username, email, wrong
+}
+
+// newSession makes a session of a user with its pair of tokens. Nothing of it holds before it is proposed.
+func (c *call) newSession(userID, organizationID string) (state.Session, *tokensBody, error) {
+	s := c.srv
+	keys, err := s.accounts.refresh.get()
+	if err != nil {
+		return state.Session{}, nil, err
+	}
+	at := c.now.UnixMilli()
+	session := state.Session{
+		ID: newID(idSession, c.now), UserID: userID, CreatedAt: at, RefreshedAt: at, ExpiresAt: c.refreshExpiry(at),
+		UserAgent: c.userAgent(), Address: c.clientIP,
+	}
+	refresh, err := keys.first(session.ID)
+	if err != nil {
+		return session, nil, err
+	}
+	session.RefreshHash = refresh.hash()
+	token, expires, err := s.tokens.issue(userID, session.ID, organizationID, c.now)
+	if err != nil {
+		return session, nil, err
+	}
+	pair := newTokensBody(token, expires, refresh.text(), session.ExpiresAt)
+	pair.session = session.ID
+	return session, pair, nil
+}
+
+func newTokensBody(token string, expires int64, refresh string, refreshExpires int64) *tokensBody {
+	return &tokensBody{
+		Token: token, TokenType: "Bearer", ExpiresAt: formatTime(expires), RefreshToken: refresh, RefreshExpiresAt: formatTime(refreshExpires),
+		expires: expires, refreshExpires: refreshExpires,
+	}
+}
+
+// maxSessionAge is how long a session lives at most, however often it is refreshed.
+const maxSessionAge = 365 * 24 * time.Hour
+
+// refreshExpiry is when a refresh token of a session, made at createdAt, ends if it is issued now.
+func (c *call) refreshExpiry(createdAt int64) int64 {
+	expires := c.now.Add(c.srv.cfg.Auth.RefreshTTL).UnixMilli()
+	return min(expires, createdAt+maxSessionAge.Milliseconds())
+}

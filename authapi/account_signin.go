@@ -1,0 +1,255 @@
+package authapi
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"sluice/raftfsm/state"
+)
+
+type loginRequest struct {
+	Username string `json:"username"`
+	Email    string `json:"email"` // another name for Username, which may be an address too
+	Password string `json:"password"`
+	// NewPassword takes the place of a one-time password.
+	NewPassword string `json:"new_password"`
+}
+
+// errInvalidCredentials is one answer for every way in which a sign-in can fail.
+func errInvalidCredentials() *Problem {
+	return problem(http.StatusUnauthorized, "invalid_credentials", "user name or password is wrong")
+}
+
+// name returns what the request names the account by, or what is wrong with it.
+func (r *loginRequest) name() (string, []FieldError) {
+	switch {
+	case r.Username != "" && r.Email != "":
+		return "", []FieldError{{"username", "must not be given together with email"}, {"email", "must not be given together with username"}}
+	case r.Username == "" && r.Email == "":
+		return "", []FieldError{{"username", "is required, or email"}, {"email", "is required, or username"}}
+	}
+	return r.Username + r.Email, nil
+}
+
+func handleLogin(c *call) error {
+	s := c.srv
+	var req loginRequest
+	cookies, err := c.wantsCookies()
+	if err != nil {
+		return err
+	}
+	if err := c.decode(&req); err != nil {
+		return err
+	}
+	name, missing := req.name()
+	if req.Password == "" {
+		missing = append(missing, FieldError{"password", "is required"})
+	}
+	if err := invalidFields(missing); err != nil {
+		return err
+	}
+	// An account that another node made an instant ago must work here, and one that is unknown must not take longer for
+	// being looked for: so every sign-in catches up, whatever it names. It needs the leader in any case.
+	if err := s.catchUp(); err != nil {
+		return err
+	}
+	user, err := s.signInUser(name)
+	if err != nil {
+		return err
+	}
+	hash, once := "", false
+	if user != nil {
+		hash, once = passwordOf(user, c.now)
+	}
+	// By the name as typed: going by the account would tell that a name and an address belong together.
+	attempt, err := c.guardSignIn(guardedName(name))
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.context()
+	defer cancel()
+	found, err := s.passwords.check(ctx, hash, req.Password)
+	if err != nil {
+		attempt.refund()
+		return err
+	}
+	if found == noMatch {
+		c.signInFailed(user)
+		return errInvalidCredentials()
+	}
+	attempt.refund() // whatever comes now is no guess
+	if hash, err = c.replaceOneTime(ctx, user, once, req); err != nil {
+		return err
+	}
+	if !once {
+		hash = s.renewHash(ctx, user, hash, req.Password, found)
+	}
+	session, pair, err := c.newSession(user.ID, user.PersonalOrg)
+	if err != nil {
+		return err
+	}
+	_, err = s.propose(ctx, state.StartSession{Replaced: c.replaced(user), ByPassword: &state.CreateSession{
+		Session: session, MaxSessions: s.cfg.Auth.MaxSessions, PasswordHash: hash,
+		Audit: []state.AuditEvent{by(user.ID, c.event("session.created", user.PersonalOrg, kindSession, session.ID))},
+	}})
+	if refusedWith(err, state.CodeNotFound) {
+		// Disabled, deleted, or given another password while this one was being checked.
+		c.signInFailed(user)
+		return errInvalidCredentials()
+	}
+	if err != nil {
+		return err
+	}
+	return c.writePair(pair, session.ID, cookies)
+}
+
+// signInFailed notes a failed sign-in. user is nil where no account was named; what was typed instead is not kept: it is
+// too often a password.
+func (c *call) signInFailed(user *state.User) {
+	what := concern{kind: kindUser}
+	if user != nil {
+		what.organization, what.id = user.PersonalOrg, user.ID
+	}
+	c.note(sessionFailed, what)
+}
+
+// replaceOneTime puts the password that the request brings in the place of a one-time one that was right, and gives the
+// hash that the sign-in goes by. Of an ordinary password it is the hash as it is.
+func (c *call) replaceOneTime(ctx context.Context, user *state.User, once bool, req loginRequest) (string, error) {
+	s := c.srv
+	switch {
+	case !once && req.NewPassword == "":
+		return user.PasswordHash, nil
+	case !once:
+		return "", invalid("new_password", "is only for signing in with a one-time password")
+	case req.NewPassword == "":
+		return "", problem(http.StatusForbidden, "password_change_required", "this is a one-time password: send new_password with it")
+	}
+	if detail := checkPassword(req.NewPassword, user.Username, user.Email); detail != "" {
+		return "", invalid("new_password", detail)
+	}
+	if normalPassword(req.NewPassword) == normalPassword(req.Password) {
+		return "", invalid("new_password", "must not be the one-time password")
+	}
+	hash, err := s.passwords.hash(ctx, req.NewPassword)
+	if err != nil {
+		return "", err
+	}
+	_, err = s.propose(ctx, state.SetPassword{
+		UserID: user.ID, OldHash: user.PasswordHash, NewHash: hash, At: c.now.UnixMilli(),
+		Audit: []state.AuditEvent{by(user.ID, c.event("user.password_changed", user.PersonalOrg, kindUser, user.ID, "replaced", "one_time"))},
+	})
+	if refusedWith(err, state.CodeNotFound) || refusedWith(err, state.CodeConflict) {
+		// Used by another request, replaced, or the account is gone or disabled.
+		c.signInFailed(user)
+		return "", errInvalidCredentials()
+	}
+	return hash, err
+}
+
+// renewHash hashes a password again that matched a weak hash or one of another form, and returns what is the account's hash then.
+// If it cannot be done at this moment, the sign-in goes on.
+func (s *Server) renewHash(ctx context.Context, user *state.User, hash, password string, found match) string {
+	if found == oldMatch && s.state.Level() < hashLevel || found == goodMatch && !s.passwords.weak(hash) {
+		return hash
+	}
+	renewed, err := s.passwords.hash(ctx, password)
+	if err != nil {
+		return hash
+	}
+	if _, err := s.propose(ctx, state.ReplacePassword{UserID: user.ID, OldHash: hash, NewHash: renewed}); err != nil {
+		// It happened after all, or another sign-in with the same password came first.
+		if now, err := s.state.User(user.ID); err == nil && now != nil && now.PasswordHash != hash {
+			if now.PasswordHash == renewed {
+				return renewed
+			}
+			if ok, err := s.passwords.check(ctx, now.PasswordHash, password); err == nil && ok != noMatch && now.PasswordHash != "" {
+				return now.PasswordHash
+			}
+		}
+		return hash
+	}
+	return renewed
+}
+
+// cookieBody stands where a pair of tokens would.
+type cookieBody struct {
+	ExpiresAt        string `json:"expires_at"`
+	RefreshExpiresAt string `json:"refresh_expires_at"`
+	CSRFToken        string `json:"csrf_token"`
+}
+
+// writePair answers a sign-in or refresh with the tokens, or with cookies where the request asked for them.
+func (c *call) writePair(pair *tokensBody, sessionID string, cookies bool) error {
+	if !cookies {
+		return c.writeJSON(http.StatusOK, pair)
+	}
+	keys, err := c.srv.accounts.refresh.get()
+	if err != nil {
+		return err
+	}
+	n, csrf := c.srv.cookies, keys.csrfToken(sessionID)
+	c.setCookie(n.access, pair.Token, "/", pair.expires, true)
+	c.setCookie(n.refresh, pair.RefreshToken, refreshPath, pair.refreshExpires, true)
+	// This one is for the page's scripts, and as long-lived as the session.
+	c.setCookie(n.csrf, csrf, "/", pair.refreshExpires, false)
+	return c.writeJSON(http.StatusOK, cookieBody{ExpiresAt: pair.ExpiresAt, RefreshExpiresAt: pair.RefreshExpiresAt, CSRFToken: csrf})
+}
+
+// reauthenticationAge is how long ago a user without a password may have signed in to do what takes one: long enough to
+// read what it says, too short for a page left open.
+const reauthenticationAge = 10 * time.Minute
+
+// ownAccount returns the account of the signed-in user as every node knows it: another node may have changed the password
+// an instant ago.
+func (c *call) ownAccount() (*state.User, error) {
+	if err := c.srv.catchUp(); err != nil {
+		return nil, err
+	}
+	user, err := c.srv.state.User(c.principal.UserID)
+	if err != nil {
+		return nil, err
+	}
+	if user == nil || user.DeletedAt != 0 {
+		return nil, errSessionEnded()
+	}
+	return user, nil
+}
+
+// reauthenticate makes sure that the user asks, and not somebody who has the session's token: by the password, or if the
+// account has none, by the age of the session. Everything that would still open the account after the session has ended
+// needs it. An account with a one-time password has no password of its own yet, and may go by either.
+func (c *call) reauthenticate(user *state.User, password string) error {
+	hash, once := passwordOf(user, c.now)
+	if hash == "" || once && password == "" {
+		session, err := c.srv.state.Session(c.principal.SessionID)
+		if err != nil {
+			return err
+		}
+		if session == nil || c.now.UnixMilli()-session.CreatedAt > reauthenticationAge.Milliseconds() {
+			return problem(http.StatusForbidden, "reauthentication_required", "sign in again: this needs a sign-in of the last ten minutes")
+		}
+		return nil
+	}
+	if password == "" {
+		return invalid("password", "is required")
+	}
+	attempt, err := c.guardSignIn(user.ID)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.context()
+	defer cancel()
+	found, err := c.srv.passwords.check(ctx, hash, password)
+	if err != nil {
+		attempt.refund()
+		return err
+	}
+	if found == noMatch {
+		c.signInFailed(user)
+		return errInvalidCredentials()
+	}
+	attempt.refund()
+	return nil
+}

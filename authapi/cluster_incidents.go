@@ -1,0 +1,270 @@
+package authapi
+
+import (
+	"context"
+	"errors"
+	"hash/maphash"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"sluice/raftfsm/state"
+)
+
+// Incidents are what an attacker can make happen as often as he likes: credentials that fail, sign-ins that fail,
+// requests that are denied. They are audited by source and minute: the first of a source at once, what follows as a
+// number a minute later. What a node writes of them in a minute is bounded, so that an attack fills neither the log nor
+// the disks, and shared among the organizations that it concerns, so that none hides another's. What is beyond that, or beyond
+// the memory for it, is one sum for each organization, in its own log.
+const (
+	incidentTick  = 250 * time.Millisecond
+	incidentQuiet = time.Minute // between two events of a source
+	// Events of a node in a minute, of each kind, beside the sums: those that concern organizations are shared among these, and
+	// noise without any organization uses up none of them. No kind uses up another's.
+	incidentsKnown   = 256
+	incidentsUnknown = 16
+	// Sources that a shard remembers, of each kind, shared likewise; what comes from more at once is only counted.
+	incidentsHeldKnown   = 64
+	incidentsHeldUnknown = 16
+	incidentSums         = 64 // organizations of which a shard counts these, of each kind
+	incidentShards       = 16
+	incidentBatch        = 32 // events in a proposal
+)
+
+type incidentKind uint8
+
+const (
+	credentialFailed incidentKind = iota
+	sessionFailed
+	accessDenied
+	oauthFailed
+	incidentKinds
+)
+
+var incidentEvents = [incidentKinds]struct{ event, result string }{
+	credentialFailed: {"credential.failed", resultFailure},
+	sessionFailed:    {"session.failed", resultFailure},
+	accessDenied:     {"access.denied", resultDenied},
+	oauthFailed:      {"oauth.failed", resultFailure},
+}
+
+// Why a credential failed, as credential.failed says it.
+const (
+	whyMalformed      = "malformed" // not a credential at all
+	whyMistyped       = "mistyped"  // an API key whose checksum is wrong
+	whyUnknown        = "unknown"   // well-formed, and never heard of
+	whyInvalid        = "invalid"   // a token that was forged, or is meant for others
+	whyExpired        = "expired"
+	whyRevoked        = "revoked"         // a key, or its organization
+	whyDisabled       = "disabled"        // a key whose maker is disabled
+	whyReplaced       = "replaced"        // the secret of before a rotation
+	whySessionEnded   = "session_ended"   // or its user's account
+	whyRefreshInvalid = "refresh_invalid" // a refresh token that this cluster did not make
+	whyForeign        = "foreign"         // access.denied: what was asked for belongs to others
+)
+
+// incidentID is what makes incidents one.
+type incidentID struct {
+	kind         incidentKind
+	source       [16]byte // the address, or the /64 of it
+	sourceLen    uint8
+	organization string
+	actor        string
+	subject      string
+	why          string
+}
+
+// class is 1 where an organization is concerned, else 0. Each has memory and events of its own.
+func (id *incidentID) class() int {
+	if id.organization != "" {
+		return 1
+	}
+	return 0
+}
+
+// part is who shares memory and events with others: the organization, or the source where none is concerned.
+func (id *incidentID) part() string {
+	if id.organization != "" {
+		return id.organization
+	}
+	return string(id.source[:id.sourceLen])
+}
+
+type incident struct {
+	event  state.AuditEvent // of the first since the last event
+	latest int64            // Unix milliseconds
+	count  int              // since the last event
+	quiet  int64            // not before this time
+}
+
+// incidents are those that are not audited yet.
+type incidents struct {
+	seed   maphash.Seed
+	shards [incidentShards]incidentShard
+	// beyond counts what no event of its own will stand for, by kind, where no organization is concerned, or too many are.
+	beyond [incidentKinds]atomic.Int64
+
+	mu     sync.Mutex // one flush at a time; guards what follows
+	minute int64      // when the present one ends, Unix milliseconds
+	events [2][incidentKinds]parts
+	unsent []state.AuditEvent
+}
+
+type incidentShard struct {
+	mu      sync.Mutex
+	pending [2][incidentKinds]map[incidentID]*incident // without an organization, with one
+	held    [2][incidentKinds]parts                    // how many these are
+	beyond  [incidentKinds]map[string]int64            // what no event of its own will stand for, by organization
+}
+
+func newIncidents() *incidents {
+	in := &incidents{seed: maphash.MakeSeed()}
+	for i := range in.shards {
+		for class := range in.shards[i].pending {
+			for kind := range in.shards[i].pending[class] {
+				in.shards[i].pending[class][kind] = map[incidentID]*incident{}
+			}
+		}
+		for kind := range incidentKinds {
+			in.shards[i].held[0][kind].places, in.shards[i].held[1][kind].places = incidentsHeldUnknown, incidentsHeldKnown
+			in.shards[i].beyond[kind] = map[string]int64{}
+		}
+	}
+	for kind := range incidentKinds {
+		in.events[0][kind].places, in.events[1][kind].places = incidentsUnknown, incidentsKnown
+	}
+	return in
+}
+
+// sum counts what no event of its own will stand for. The caller holds the shard's lock.
+func (in *incidents) sum(shard *incidentShard, kind incidentKind, organization string, n int64) {
+	sums := shard.beyond[kind]
+	if _, known := sums[organization]; organization == "" || !known && len(sums) >= incidentSums {
+		in.beyond[kind].Add(n)
+		return
+	}
+	sums[organization] += n
+}
+
+// due takes the events whose time has come, and forgets what has been quiet.
+func (in *incidents) due(now int64, all bool) (events []state.AuditEvent) {
+	var sums []state.AuditEvent
+	if now >= in.minute {
+		if in.minute != 0 {
+			sums = in.sums(now)
+		}
+		in.minute = now + time.Minute.Milliseconds()
+		for class := range in.events {
+			for kind := range in.events[class] {
+				in.events[class][kind].clear()
+			}
+		}
+	}
+	for i := range in.shards {
+		shard := &in.shards[i]
+		shard.mu.Lock()
+		for class := range shard.pending {
+			for kind := range shard.pending[class] {
+				events = in.take(shard, class, incidentKind(kind), now, all, events)
+			}
+		}
+		shard.mu.Unlock()
+	}
+	if all {
+		sums = append(sums, in.sums(now)...)
+	}
+	return append(events, sums...)
+}
+
+// take appends the events of a shard's incidents whose time has come, as many as may be. The caller holds the shard's lock.
+func (in *incidents) take(shard *incidentShard, class int, kind incidentKind, now int64, all bool, events []state.AuditEvent) []state.AuditEvent {
+	pending := shard.pending[class][kind]
+	for id, p := range pending {
+		switch {
+		case now < p.quiet && !all:
+			continue
+		case p.count == 0:
+			delete(pending, id)
+			shard.held[class][kind].giveBack(id.part())
+			continue
+		case !in.events[class][kind].take(id.part()):
+			in.sum(shard, kind, id.organization, int64(p.count))
+		default:
+			events = append(events, p.take(now))
+		}
+		p.count, p.quiet = 0, now+incidentQuiet.Milliseconds()
+	}
+	return events
+}
+
+// take makes the event that stands for what happened since the last one.
+func (p *incident) take(now int64) state.AuditEvent {
+	e := p.event
+	e.Detail = append(e.Detail, state.Pair{Name: "attempts", Value: strconv.Itoa(p.count)})
+	if p.count > 1 {
+		e.Detail = append(e.Detail, state.Pair{Name: "first_at", Value: formatTime(e.At)}, state.Pair{Name: "last_at", Value: formatTime(p.latest)})
+	}
+	// Lists go by time and id, and whoever follows one must not miss what is written late.
+	e.ID, e.At = newID(idEvent, time.UnixMilli(now)), now
+	return e
+}
+
+// sums are the events for what no other stands for, one for each kind and organization.
+func (in *incidents) sums(now int64) (events []state.AuditEvent) {
+	for kind := range incidentKinds {
+		sums := map[string]int64{"": in.beyond[kind].Swap(0)}
+		for i := range in.shards {
+			shard := &in.shards[i]
+			shard.mu.Lock()
+			for organization, n := range shard.beyond[kind] {
+				sums[organization] += n
+			}
+			clear(shard.beyond[kind])
+			shard.mu.Unlock()
+		}
+		for organization, n := range sums {
+			if n == 0 {
+				continue
+			}
+			e := incidentEvents[kind]
+			events = append(events, state.AuditEvent{
+				ID: newID(idEvent, time.UnixMilli(now)), OrganizationID: organization, Event: e.event, ActorType: kindAnonymous, Result: e.result, At: now,
+				Detail: []state.Pair{{Name: "attempts", Value: strconv.FormatInt(n, 10)}, {Name: "reason", Value: "others"}},
+			})
+		}
+	}
+	return events
+}
+
+// flushIncidents proposes the events that are due, or all of them where all is set. Those of no organization go to the
+// node's log too: no organization sees them.
+func (s *Server) flushIncidents(ctx context.Context, all bool) {
+	in := s.accounts.incidents
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if len(in.unsent) == 0 {
+		in.unsent = in.due(s.clock().UnixMilli(), all)
+		for i := range in.unsent {
+			if e := &in.unsent[i]; e.OrganizationID == "" {
+				s.log.Warn("refused", "event", e.Event, "ip", e.IP, "request_id", e.RequestID, "detail", newAuditBody(e).Detail)
+			}
+		}
+	}
+	// What could not be written is tried again before anything new is taken, so that an outage gathers numbers only. An
+	// event whose outcome is unknown has its id: it is written once.
+	for len(in.unsent) > 0 {
+		n := min(len(in.unsent), incidentBatch)
+		_, err := s.propose(ctx, state.AppendAudit{Events: in.unsent[:n]})
+		switch {
+		case err == nil:
+		case errors.Is(err, ErrUnavailable), errors.Is(err, ErrUnknown), errors.Is(err, ErrOverloaded), ctx.Err() != nil:
+			s.log.Debug("failed credentials not audited yet", "error", err, "events", len(in.unsent))
+			return
+		default:
+			// It would fail the next time too, and must not keep the others out.
+			s.log.Error("failed credentials not audited", "error", err, "events", n)
+		}
+		in.unsent = in.unsent[n:]
+	}
+}

@@ -1,0 +1,125 @@
+package authapi
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"sluice/raftfsm/state"
+)
+
+// Pauses between retries of a change whose outcome is unknown.
+const (
+	retryFirst = 25 * time.Millisecond
+	retryMost  = 400 * time.Millisecond
+)
+
+// propose makes a change happen once. A change whose outcome is unknown is tried again under its request id until it is
+// known or ctx ends. A refusal is a *state.Refusal; the other errors are Cluster.Propose's.
+func (s *Server) propose(ctx context.Context, cmd state.Command) (state.Result, error) {
+	var id [16]byte
+	rand.Read(id[:])
+	res, err := s.cluster.Propose(ctx, id, cmd)
+	for pause := retryFirst; unknown(err); pause = min(2*pause, retryMost) {
+		select {
+		case <-ctx.Done():
+			return res, ErrUnknown
+		case <-time.After(pause):
+		}
+		if res, err = s.cluster.Propose(ctx, id, cmd); errors.Is(err, ErrUnavailable) {
+			// This attempt did not happen, but the one before may have.
+			err = ErrUnknown
+		}
+	}
+	if err != nil {
+		return res, err
+	}
+	if res.Refused != "" {
+		return res, &state.Refusal{Code: res.Refused}
+	}
+	return res, nil
+}
+
+func unknown(err error) bool {
+	return errors.Is(err, ErrUnknown) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
+}
+
+// refusedWith says whether err is a refusal with code.
+func refusedWith(err error, code string) bool {
+	var r *state.Refusal
+	return errors.As(err, &r) && r.Code == code
+}
+
+// readBound is how long a read waits to see what other nodes acknowledged before it answers with what this node has.
+const readBound = 500 * time.Millisecond
+
+// catchUpToRead lets a list or a look at a setting show what was acknowledged on any node before. It is an attempt: a
+// cluster without a leader still answers reads, from what this node knows.
+func (c *call) catchUpToRead() {
+	ctx, cancel := context.WithTimeout(context.Background(), readBound)
+	defer cancel()
+	if err := c.srv.cluster.CatchUp(ctx); err != nil {
+		c.srv.log.Debug("read without catching up", "error", err)
+	}
+}
+
+// found reads an entity, and where this node does not have it, once more after catching up: another node may have made
+// it an instant ago. nil where there is none.
+func found[T any](c *call, read func() (*T, error)) (*T, error) {
+	v, err := read()
+	if v != nil || err != nil {
+		return v, err
+	}
+	if err := c.srv.catchUp(); err != nil {
+		return nil, err
+	}
+	return read()
+}
+
+const (
+	// catchUpTimeout bounds how long a request with an unknown credential waits for this node to catch up.
+	catchUpTimeout = time.Second
+	// maxCatchUps bounds how many requests wait so at once; they share the probe, not the memory.
+	maxCatchUps = 2048
+)
+
+// catchUp brings this node's state up to what was acknowledged before the call.
+func (s *Server) catchUp() error {
+	if s.catchUps.Add(1) > maxCatchUps {
+		s.catchUps.Add(-1)
+		s.catchUpsRejected.Add(1)
+		return ErrOverloaded
+	}
+	defer s.catchUps.Add(-1)
+	ctx, cancel := context.WithTimeout(context.Background(), catchUpTimeout)
+	defer cancel()
+	err := s.cluster.CatchUp(ctx)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return ErrUnavailable
+	}
+	return err
+}
+
+// maxWaiting bounds how many charges of one request wait at once.
+const maxWaiting = 100
+
+// sideBySide does something for each index, up to maxWaiting at once.
+func sideBySide(indexes []int, do func(int)) {
+	if len(indexes) == 1 {
+		do(indexes[0])
+		return
+	}
+	for some := range slices.Chunk(indexes, maxWaiting) {
+		var all sync.WaitGroup
+		for _, at := range some {
+			all.Go(func() { do(at) })
+		}
+		all.Wait()
+	}
+}
+
+// maxResets is how many buckets one command resets.
+const maxResets = 64

@@ -1,0 +1,80 @@
+package authapi
+
+// setForwarded tells the upstream about the client. What a trusted proxy said is kept, what anybody else said is not.
+func (c *call) setForwarded(h headerSetter) {
+	in := &c.ctx.Request.Header
+	var list []byte
+	proto := schemeHTTP
+	if c.ctx.IsTLS() {
+		proto = schemeHTTPS
+	}
+	switch {
+	case c.client.trusted && c.srv.cfg.Forwarded:
+		// Proxies that write Forwarded may leave a client's own X-Forwarded-* alone.
+		if c.client.addr != c.client.peer {
+			list = append(c.client.addr.AppendTo(list), ", "...)
+		}
+		hop, _ := parseHop(c.client.hop)
+		if scheme := clientScheme(hop.proto); scheme != nil {
+			proto = scheme
+		}
+	case c.client.trusted:
+		for _, line := range in.PeekAll("X-Forwarded-For") {
+			if line = trimSpace(line); len(line) > 0 {
+				list = append(append(list, line...), ", "...)
+			}
+		}
+		if scheme := clientScheme(in.PeekAll("X-Forwarded-Proto")...); scheme != nil {
+			proto = scheme
+		}
+	}
+	list = c.client.peer.AppendTo(list)
+	h.SetCanonical(headerForwardedFor, list)
+	h.SetCanonical(headerForwardedProto, proto)
+	h.SetCanonical(headerForwardedHost, c.forwardedHost())
+}
+
+// forwardedHost is what the upstream is told of the client's host: what a trusted proxy said, or Host.
+func (c *call) forwardedHost() []byte {
+	h := &c.ctx.Request.Header
+	switch {
+	case c.client.trusted && c.srv.cfg.Forwarded:
+		if hop, _ := parseHop(c.client.hop); len(hop.host) > 0 {
+			return hop.host
+		}
+	case c.client.trusted:
+		if lines := h.PeekAll("X-Forwarded-Host"); len(lines) == 1 {
+			return lines[0]
+		}
+	}
+	return h.Host()
+}
+
+var schemeHTTP, schemeHTTPS = []byte("http"), []byte("https")
+
+// clientScheme is the scheme that a client used, by the lines of a list to which each proxy adds on the right: the first entry. nil if that is
+// no scheme of HTTP or WebSocket.
+func clientScheme(lines ...[]byte) []byte {
+	for _, line := range lines {
+		for len(line) > 0 {
+			var entry []byte
+			entry, line = nextEntry(line)
+			switch {
+			case len(entry) == 0: // which means nothing in a list (RFC 9110, section 5.6.1)
+			case equalFold(entry, "https"), equalFold(entry, "wss"):
+				return schemeHTTPS
+			case equalFold(entry, "http"), equalFold(entry, "ws"):
+				return schemeHTTP
+			default:
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+var (
+	headerForwardedFor   = []byte("X-Forwarded-For")
+	headerForwardedProto = []byte("X-Forwarded-Proto")
+	headerForwardedHost  = []byte("X-Forwarded-Host")
+)

@@ -1,0 +1,115 @@
+package authapi
+
+import (
+	"bytes"
+	"net"
+	"net/netip"
+	"sync/atomic"
+	"time"
+)
+
+// strangers counts headers that describe a client and do not come from a trusted proxy. They are ignored. If the sender is a proxy that is
+// missing in TrustedProxies, no route's rules apply to its checks, and all its clients count as one: operators have to see that. Clients can
+// send such headers too, in any number, so the log has at most one line in strangerLogEvery.
+type strangers struct {
+	counts         [len(strangerSources)]atomic.Uint64
+	seen, reported atomic.Int64 // Unix nanoseconds of the last one, and of the last that was logged; 0: none
+}
+
+// strangerSources are the kinds of descriptions, by number.
+var strangerSources = [...]string{"x-forwarded", "x-original", "forwarded", "proxy_protocol"}
+
+const (
+	sourceForwardedFor  = 0 // any header X-Forwarded-…
+	sourceOriginal      = 1 // any header X-Original-…
+	sourceForwarded     = 2
+	sourceProxyProtocol = 3
+)
+
+const (
+	// strangerLogEvery is the time between two lines of the log at least.
+	strangerLogEvery = time.Minute
+	// strangerShown is how long /readyz?verbose tells of the last one.
+	strangerShown = 10 * time.Minute
+)
+
+// UntrustedCount is how often a sender that is not a trusted proxy described a client, since the server was made. The description was ignored.
+type UntrustedCount struct {
+	Source string // "x-forwarded", "x-original", "forwarded" or "proxy_protocol"
+	Count  uint64
+}
+
+// UntrustedDescriptions lists all sources. Safe for concurrent use.
+func (s *Server) UntrustedDescriptions() []UntrustedCount {
+	out := make([]UntrustedCount, len(strangerSources))
+	for i, name := range strangerSources {
+		out[i] = UntrustedCount{name, s.strangers.counts[i].Load()}
+	}
+	return out
+}
+
+// noteStranger looks for such headers in a request whose sender is no trusted proxy. It counts the first one that it finds.
+func (c *call) noteStranger() {
+	for raw := c.ctx.Request.Header.RawHeaders(); len(raw) > 0; {
+		if source, ok := sourceOf(raw); ok {
+			name, _, _ := bytes.Cut(raw, []byte{':'})
+			c.srv.stranger(source, peerAddr(c.ctx.RemoteAddr()), name, "trusted_proxies", c.now)
+			return
+		}
+		end := bytes.IndexByte(raw, '\n')
+		if end < 0 {
+			return
+		}
+		raw = raw[end+1:]
+	}
+}
+
+// sourceOf reports what kind of description the header line at the beginning of raw is.
+func sourceOf(raw []byte) (source int, ok bool) {
+	switch raw[0] | 0x20 {
+	case 'x':
+		switch {
+		case beginsAs(raw, "x-forwarded-"):
+			return sourceForwardedFor, true
+		case beginsAs(raw, "x-original-"):
+			return sourceOriginal, true
+		}
+	case 'f':
+		const name = "forwarded:"
+		return sourceForwarded, len(raw) >= len(name) && equalFold(raw[:len(name)], name)
+	}
+	return 0, false
+}
+
+// The beginnings of PROXY headers.
+var (
+	proxyVersion1 = []byte("PROXY ")
+	proxyVersion2 = []byte("\r\n\r\n\x00\r\nQUIT\n")
+)
+
+// isProxyHeader reports whether a connection that sends these bytes first begins with a PROXY header.
+func isProxyHeader(first []byte) bool {
+	return bytes.HasPrefix(first, proxyVersion1) || bytes.HasPrefix(first, proxyVersion2)
+}
+
+// noteProxyHeader is for a connection that begins with a PROXY header, and none is expected from that address.
+func (s *Server) noteProxyHeader(from net.Addr) {
+	peer, setting := peerAddr(from), "trusted_proxies"
+	if s.isTrusted(peer) {
+		setting = "http.proxy_protocol"
+	}
+	s.stranger(sourceProxyProtocol, peer, []byte("PROXY protocol"), setting, s.clock())
+}
+
+// stranger counts a description that is ignored, and logs it if none was logged for a while.
+func (s *Server) stranger(source int, from netip.Addr, header []byte, setting string, now time.Time) {
+	at := now.UnixNano()
+	s.strangers.counts[source].Add(1)
+	s.strangers.seen.Store(at)
+	last := s.strangers.reported.Load()
+	if last != 0 && at-last < int64(strangerLogEvery) || !s.strangers.reported.CompareAndSwap(last, at) {
+		return
+	}
+	s.log.Warn("headers that describe a client are ignored, because their sender is not a trusted proxy",
+		"address", from.String(), "header", string(header), "setting", setting)
+}

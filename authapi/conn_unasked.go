@@ -1,0 +1,29 @@
+package authapi
+
+import "time"
+
+// The HTTP library reads the first 8 KiB of a body before it calls the handler. A forward-auth check never reads a body, and many proxies
+// send it the length of their client's body without the body: the library would wait for it until the read timeout. So a check's
+// connection gives the library what has arrived with the header, and no more: its next read ends with ErrBodyTooLarge, which the library
+// takes for "leave the rest to the handler". The connection is of no use afterwards and closes.
+//
+// HeaderReceived knows the header alone, and what it says about the body reaches the connection as a read deadline.
+
+// unaskedBody is the read timeout that HeaderReceived gives for a body that nobody will read.
+const unaskedBody = 200 * 365 * 24 * time.Hour
+
+// beyondDeadlines is a time that no other deadline reaches, in Unix seconds: the year 2200.
+const beyondDeadlines = 7_258_118_400
+
+// What conn.unasked says of the body that the library reads.
+const (
+	bodyAsked   = 0
+	bodyUnasked = 1 // a read from here on ends at once
+	bodyLeft    = 2 // one has: a part of the body is missing
+)
+
+// leavesBody reports whether a part of the request's body has not been read, so that nobody knows where the next request would begin.
+func (c *call) leavesBody() bool {
+	own := acceptedOf(c.ctx.Conn())
+	return own != nil && own.unasked.Swap(bodyAsked) == bodyLeft
+}

@@ -1,0 +1,168 @@
+package authapi
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/base64"
+	"errors"
+	"net/http"
+	"strconv"
+
+	"github.com/valyala/fasthttp"
+
+	"sluice/limiter"
+)
+
+// writeJSON answers with v as JSON.
+func (c *call) writeJSON(status int, v any) error {
+	b, err := encodeJSON(v)
+	if err != nil {
+		return err
+	}
+	c.writeBody(status, b)
+	return nil
+}
+
+// writeBody answers with a body that is JSON already; it is copied.
+func (c *call) writeBody(status int, body []byte) {
+	c.ctx.SetStatusCode(status)
+	c.ctx.Response.Header.SetContentTypeBytes(typeJSON)
+	c.ctx.Response.Header.SetCanonical(headerCacheControl, valueNoStore)
+	c.ctx.Response.SetBody(body)
+}
+
+// noContent answers 204.
+func (c *call) noContent() error {
+	c.ctx.SetStatusCode(http.StatusNoContent)
+	return nil
+}
+
+// writeText answers in plain text, never to be cached.
+func (c *call) writeText(status int, text string) {
+	c.ctx.SetStatusCode(status)
+	c.ctx.Response.Header.SetContentType("text/plain; charset=utf-8")
+	c.ctx.Response.Header.SetCanonical(headerCacheControl, valueNoStore)
+	c.ctx.Response.SetBodyString(text)
+}
+
+// etagOf is the strong validator of a document (RFC 9110, section 8.8.3).
+func etagOf(body []byte) string {
+	sum := sha256.Sum256(body)
+	return `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + `"`
+}
+
+// writeTagged answers with a public document that may be kept for a while and asked for again by its tag, for every page:
+// nothing in it is anybody's. body is not copied.
+func (c *call) writeTagged(body []byte, etag, maxAge string) {
+	h := &c.ctx.Response.Header
+	h.Set("ETag", etag)
+	h.SetCanonical(headerCacheControl, []byte(maxAge))
+	h.SetCanonical(headerAllowOrigin, []byte("*"))
+	if tagMatches(c.ctx.Request.Header.PeekAll("If-None-Match"), etag) {
+		c.ctx.SetStatusCode(http.StatusNotModified)
+		return
+	}
+	c.ctx.SetStatusCode(http.StatusOK)
+	h.SetContentTypeBytes(typeJSON)
+	c.ctx.Response.SetBodyRaw(body)
+}
+
+// tagMatches says whether one of the tags in If-None-Match is etag, compared weakly (RFC 9110, section 13.1.2).
+func tagMatches(lines [][]byte, etag string) bool {
+	for _, line := range lines {
+		for tag := range bytes.SplitSeq(line, []byte{','}) {
+			tag = trimSpace(tag)
+			if string(tag) == "*" || string(bytes.TrimPrefix(tag, []byte("W/"))) == etag {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// fail answers with err's problem, whatever the handler wrote before.
+func (c *call) fail(err error) {
+	c.proxied = false
+	if errors.Is(err, errRefused) {
+		c.remember(http.StatusTooManyRequests, "rate_limit_exceeded")
+		c.ctx.Response.Reset()
+		c.ctx.Response.Header.SetNoDefaultContentType(true)
+		c.writeRefused()
+		return
+	}
+	p, listed := problemOf(err)
+	if !listed {
+		c.srv.log.Error("request failed", "error", err, "route", c.pattern(), c.logIDs())
+	}
+	switch p.Status {
+	case http.StatusServiceUnavailable:
+		c.refund()
+	case http.StatusUnauthorized, http.StatusTooManyRequests:
+		c.spareSignIns()
+	}
+	c.noteRefusal(p)
+	c.remember(p.Status, p.Code)
+	c.traceProblem(p)
+	if c.route != nil && c.route.oauth {
+		c.oauthProblem(p)
+	}
+	c.ctx.Response.Reset()
+	c.ctx.Response.Header.SetNoDefaultContentType(true)
+	c.writeProblem(p)
+}
+
+func (c *call) writeProblem(p *Problem) {
+	p.RequestID = string(c.idBuf[:c.idLen])
+	h := &c.ctx.Response.Header
+	c.ctx.SetStatusCode(p.Status)
+	h.SetContentTypeBytes(typeProblem)
+	h.SetCanonical(headerCacheControl, valueNoStore)
+	switch {
+	case p.Challenge != "":
+		h.SetCanonical(headerChallenge, []byte(p.Challenge))
+	case p.Status == http.StatusUnauthorized: // which never goes without one (RFC 9110, section 15.5.2)
+		h.SetCanonical(headerChallenge, []byte(challengeNone))
+	}
+	if p.Allow != "" {
+		h.Set("Allow", p.Allow)
+	}
+	c.writeErrorCode(p.Code)
+	if p.RetryAfter > 0 {
+		h.SetCanonical(headerRetryAfter, fasthttp.AppendUint(c.scratch[:0], int(p.RetryAfter)))
+	}
+	c.ctx.Response.SetBody(p.encode())
+}
+
+// writeRefused answers errRefused as writeProblem would.
+func (c *call) writeRefused() {
+	d, h := c.decision, &c.ctx.Response.Header
+	c.ctx.SetStatusCode(http.StatusTooManyRequests)
+	h.SetContentTypeBytes(typeProblem)
+	h.SetCanonical(headerCacheControl, valueNoStore)
+	c.writeErrorCode("rate_limit_exceeded")
+	wait := d.retryAfter()
+	b := strconv.AppendInt(c.scratch[:0], wait, 10)
+	h.SetCanonical(headerRetryAfter, b)
+	b = append(b[:0], `{"type":"https://iana.org/assignments/http-problem-types#quota-exceeded","title":"Too Many Requests","status":429,`...)
+	b = append(b, `"detail":"the limit is used up; retry_after says when to come back","code":"rate_limit_exceeded","request_id":"`...)
+	b = append(b, c.idBuf[:c.idLen]...)
+	b = append(b, `","retry_after":`...)
+	b = strconv.AppendInt(b, wait, 10)
+	b = append(b, `,"violated-policies":[`...)
+	sep := `"`
+	for i := range d.n {
+		if d.verdicts[i].Outcome == limiter.Refused {
+			b = append(b, sep...)
+			b = append(b, d.policies[i].name...)
+			b = append(b, '"')
+			sep = `,"`
+		}
+	}
+	b = append(b, ']')
+	if c.route != nil && c.route.oauth {
+		b = append(b, `,"error":"`+oauthUnavailable+`"`...)
+	}
+	b = append(b, '}')
+	c.ctx.Response.SetBody(b)
+	c.scratch = b[:0]
+}

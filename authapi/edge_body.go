@@ -1,0 +1,173 @@
+package authapi
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+)
+
+var errRequestTimeout = problem(http.StatusRequestTimeout, "request_timeout", "the request took too long to arrive")
+
+var errBodyTooLarge = problem(http.StatusRequestEntityTooLarge, "body_too_large", "the body is longer than 64 KiB")
+
+// body reads the request's body, at most maxBody bytes of it, and gives it, or the error, again when asked again. The bytes die with
+// the call.
+func (c *call) body() ([]byte, error) {
+	if c.sent == nil && c.unread == nil {
+		c.sent, c.unread = c.readBody(nil)
+	}
+	return c.sent, c.unread
+}
+
+// readBody reads the body once, into room where it comes as a stream.
+func (c *call) readBody(room []byte) ([]byte, error) {
+	req := &c.ctx.Request
+	if req.Header.ContentLength() > maxBody {
+		return nil, errBodyTooLarge
+	}
+	stream := req.BodyStream()
+	if stream == nil {
+		b := req.Body()
+		if len(b) > maxBody {
+			return nil, errBodyTooLarge
+		}
+		return b, nil
+	}
+	b, err := readUpTo(stream, room, maxBody)
+	if err != nil {
+		c.closeAfter = true // nobody knows where the next request would begin
+		var netErr net.Error
+		if errors.As(err, &netErr) && netErr.Timeout() {
+			return nil, errRequestTimeout
+		}
+		return nil, problem(http.StatusBadRequest, "invalid_body", "the body ended early or is not framed correctly")
+	}
+	if len(b) > maxBody {
+		return nil, errBodyTooLarge
+	}
+	return b, nil
+}
+
+// readUpTo reads r to its end, or one byte more than most, into the room behind b.
+func readUpTo(r io.Reader, b []byte, most int) ([]byte, error) {
+	if cap(b) == 0 {
+		b = make([]byte, 0, 512)
+	}
+	for len(b) <= most {
+		if len(b) == cap(b) {
+			b = append(b, 0)[:len(b)]
+		}
+		n, err := r.Read(b[len(b):min(cap(b), most+1)])
+		b = b[:len(b)+n]
+		if err == io.EOF {
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return b, nil
+}
+
+// decode reads the body into v, a pointer to a struct: one JSON object in UTF-8, every name known and spelled exactly,
+// none twice, nothing after it. What does not hold is a 400 that names the field where there is one.
+func (c *call) decode(v any) error {
+	b, err := c.body()
+	if err != nil {
+		return err
+	}
+	return c.decodeBytes(b, v)
+}
+
+// decodeOptional is decode for requests whose body may be empty; v is then left as it is.
+func (c *call) decodeOptional(v any) error {
+	b, err := c.body()
+	if err != nil || isBlank(withoutMark(b)) {
+		return err
+	}
+	return c.decodeBytes(b, v)
+}
+
+func (c *call) decodeBytes(b []byte, v any) error {
+	if err := c.checkBodyHeaders(); err != nil {
+		return err
+	}
+	return decodeJSON(b, v)
+}
+
+// checkBodyHeaders refuses a body that says of itself that it is not plain JSON.
+func (c *call) checkBodyHeaders() error {
+	h := &c.ctx.Request.Header
+	if rawCount(h.RawHeaders(), "content-type") > 1 {
+		return duplicateHeader("Content-Type")
+	}
+	// A body of no stated type cannot be a form that a browser was made to send: what a cookie authorises needs a header
+	// that no form can set (checkCSRF).
+	if t := h.ContentType(); len(t) > 0 && !isJSON(t) {
+		return wrongContentType("application/json", t)
+	}
+	if enc := h.Peek("Content-Encoding"); len(enc) > 0 && !bytes.EqualFold(enc, []byte("identity")) {
+		return problem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must not be compressed")
+	}
+	return nil
+}
+
+// decodeForm reads the body as application/x-www-form-urlencoded. As RFC 6749, section 3.2, has it: a parameter occurs
+// once at most, one without a value is left out, and those that nobody knows are ignored.
+func (c *call) decodeForm() (map[string]string, error) {
+	h := &c.ctx.Request.Header
+	if rawCount(h.RawHeaders(), "content-type") > 1 {
+		return nil, duplicateHeader("Content-Type")
+	}
+	if !isForm(h.ContentType()) {
+		return nil, wrongContentType("application/x-www-form-urlencoded", h.ContentType())
+	}
+	if enc := h.Peek("Content-Encoding"); len(enc) > 0 && !bytes.EqualFold(enc, []byte("identity")) {
+		return nil, problem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must not be compressed")
+	}
+	b, err := c.body()
+	if err != nil {
+		return nil, err
+	}
+	return parseForm(b)
+}
+
+// wrongContentType is the answer to a body of another type than the one that is wanted. It names the type that was sent if it is no longer than types are.
+func wrongContentType(want string, sent []byte) *Problem {
+	detail := "the header Content-Type must be " + want
+	if len(sent) > 0 && len(sent) <= 100 {
+		detail += ", not " + string(sent)
+	}
+	return problem(http.StatusUnsupportedMediaType, "unsupported_media_type", detail)
+}
+
+// isJSON accepts application/json, with charset=utf-8 or without.
+func isJSON(contentType []byte) bool {
+	media, rest, _ := strings.Cut(string(contentType), ";")
+	if !strings.EqualFold(strings.TrimSpace(media), "application/json") {
+		return false
+	}
+	return isUTF8Parameter(rest)
+}
+
+// isForm accepts application/x-www-form-urlencoded, with charset=utf-8 or without.
+func isForm(contentType []byte) bool {
+	media, rest, _ := strings.Cut(string(contentType), ";")
+	if !strings.EqualFold(strings.TrimSpace(media), "application/x-www-form-urlencoded") {
+		return false
+	}
+	return isUTF8Parameter(rest)
+}
+
+// isUTF8Parameter accepts no parameter of a media type, or charset=utf-8.
+func isUTF8Parameter(rest string) bool {
+	rest = strings.TrimSpace(rest)
+	if rest == "" {
+		return true
+	}
+	name, value, _ := strings.Cut(rest, "=")
+	return strings.EqualFold(strings.TrimSpace(name), "charset") && strings.EqualFold(strings.Trim(strings.TrimSpace(value), `"`), "utf-8")
+}

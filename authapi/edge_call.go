@@ -1,0 +1,113 @@
+package authapi
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/valyala/fasthttp"
+)
+
+// call is one request on its way through a handler. It lives as long as the handler: nothing in it, and no bytes of
+// ctx, may be kept afterwards.
+type call struct {
+	srv       *Server
+	live      *live // from the beginning of the request to its end
+	ctx       *fasthttp.RequestCtx
+	now       time.Time // read once per request
+	requestID string    // "" in verify and lean routes, which answer from idBuf alone
+	clientIP  string    // canonical text of the client's address; "" as requestID is
+	principal *Principal
+	route     *route
+	params    [maxParams]string // values of the pattern's {…}, in order
+
+	idBuf  [requestIDMax]byte
+	idLen  int
+	client client
+	entry  *credential // the cache's entry of the credential; nil for anonymous
+	// target is the configured route that the request, or the one that a check describes, belongs to; nil for none. open
+	// says that it lets requests without a credential pass.
+	target *configured
+	open   bool
+	// left are the headers with credentials that the application of the request's route has for itself.
+	left credentialHeaders
+	// need is what a request to a gateway route has to meet.
+	need     need
+	asked    *Description // what a check is about that did not come over HTTP; else nil
+	decision *decision    // its own for as long as the call is; without policies: no limit headers
+	// byCookie: the credential came in a cookie, which the browser sends by itself.
+	byCookie bool
+	// inKeyHeader: the credential came in X-API-Key and is meant as a key.
+	inKeyHeader bool
+	// proxied: the answer is an upstream's.
+	proxied bool
+	// pages are those that may read the answer, where the route has its own list.
+	pages *cors
+	// origin is the page's where it must be known after the body is on its way, nil for the header's.
+	origin []byte
+	// asking: the client waits for leave to send the body, which a gateway route gives once the request has passed. waiting: it
+	// has, and goes on with the body.
+	asking, waiting bool
+	oauth           oauthClient // of a route with oauth
+	// closeAfter ends the connection with this response.
+	closeAfter bool
+	raw        [maxParams][]byte
+	sent       []byte // the body, once it has been read
+	unread     error  // why it could not be read
+	scratch    []byte
+	// traced holds the request's span and nothing of the request's; nil where it is not traced.
+	traced context.Context
+	// stripe is where the call counts; it stays with the memory of the call.
+	stripe uint8
+}
+
+// handler answers a call. An error becomes problem+json through the table in problem.go: return a *Problem for what the
+// client did, anything else for what went wrong here.
+type handler func(c *call) error
+
+// context bounds everything that a handler waits for.
+func (c *call) context() (context.Context, context.CancelFunc) {
+	parent := c.traced
+	if parent == nil {
+		parent = context.Background()
+	}
+	return context.WithTimeout(parent, c.srv.handlerTimeout)
+}
+
+var callPool = sync.Pool{New: func() any {
+	return &call{scratch: make([]byte, 0, 256), decision: new(decision), stripe: uint8(callsMade.Add(1))}
+}}
+
+var callsMade atomic.Uint32
+
+// acquireCall begins the call of a request. Its time is the server's clock and never ctx.Time: the HTTP library sets that one just before
+// it calls Handler, so in ExpectHandler and ErrorHandler it is the time of the request before on the connection, or no time at all.
+func (s *Server) acquireCall(ctx *fasthttp.RequestCtx) *call {
+	c := callPool.Get().(*call)
+	c.srv, c.ctx, c.now = s, ctx, s.clock()
+	c.live = s.live.Load()
+	c.principal = anonymous
+	return c
+}
+
+// again makes c the call that it was before dispatch, by what is live now. Until a request is admitted nothing is written, and
+// nothing read of its body.
+func (c *call) again() {
+	c.decision.reset()
+	c.live = c.srv.live.Load()
+	c.principal, c.entry, c.route, c.target, c.pages = anonymous, nil, nil, nil, nil
+	c.need = need{}
+	c.open, c.byCookie, c.closeAfter, c.left = false, false, false, 0
+	c.oauth = oauthClient{}
+}
+
+func (c *call) release() {
+	scratch, decision := c.scratch[:0], c.decision
+	decision.reset()
+	*c = call{scratch: scratch, decision: decision, stripe: c.stripe}
+	callPool.Put(c)
+}
+
+// param is the value of the pattern's i-th named segment.
+func (c *call) param(i int) string { return c.params[i] }

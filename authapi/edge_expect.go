@@ -1,0 +1,120 @@
+package authapi
+
+import (
+	"bytes"
+	"errors"
+	"net/http"
+
+	"github.com/valyala/fasthttp"
+)
+
+// The steps of a request whose client waits for 100 Continue before it sends the body (RFC 9110, section 10.1.1).
+
+// expect is fasthttp's ExpectHandler: a body that nobody will read is refused before the client sends it. A gateway route's request
+// is decided on here altogether.
+func (s *Server) expect(ctx *fasthttp.RequestCtx) int {
+	if isCheck(ctx.Request.Header.RequestURI()) {
+		s.handle(ctx) // which reads no body
+		return ctx.Response.StatusCode()
+	}
+	if _, envoy := envoyRest(ctx.Request.URI().PathOriginal()); !envoy {
+		var params [maxParams][]byte
+		if end, n := s.target(s.live.Load(), ctx, nil, &params); end == nil && n.bad == nil && n.route != nil && n.route.upstreams != nil {
+			return s.admit(ctx)
+		}
+	}
+	if ctx.Request.Header.ContentLength() <= maxBody {
+		return http.StatusContinue
+	}
+	s.handle(ctx) // which never gets as far as to read it
+	return ctx.Response.StatusCode()
+}
+
+// errAdmitted: the request may go on, and its body may come.
+var errAdmitted = errors.New("admitted")
+
+type admittedKey struct{}
+
+// admit decides on a request to a gateway route before the client is told to send its body. status is 100 where it may, and the
+// call then waits for handle; or that of the answer.
+func (s *Server) admit(ctx *fasthttp.RequestCtx) (status int) {
+	s.ask(ctx)
+	if ctx.UserValue(admittedKey{}) != nil {
+		return http.StatusContinue
+	}
+	return ctx.Response.StatusCode() // read once the call has ended, which a panic does too
+}
+
+// ask leaves the call in ctx if the request may go on, or else the answer.
+func (s *Server) ask(ctx *fasthttp.RequestCtx) {
+	c := s.acquireCall(ctx)
+	defer c.finish()
+	c.asking = true
+	switch err := s.serve(c); {
+	case errors.Is(err, errAdmitted):
+		c.waiting = true
+		ctx.SetUserValue(admittedKey{}, c)
+	case err != nil:
+		c.fail(err)
+	}
+}
+
+// admitted is the call of a request that admit let go on, nil where there is none.
+func admitted(ctx *fasthttp.RequestCtx) *call {
+	c, _ := ctx.UserValue(admittedKey{}).(*call)
+	if c != nil {
+		ctx.RemoveUserValue(admittedKey{})
+		c.asking, c.waiting = false, false
+	}
+	return c
+}
+
+// headerReceived is the HTTP library's HeaderReceived.
+func headerReceived(h *fasthttp.RequestHeader) fasthttp.RequestConfig {
+	if h.ContentLength() > 0 && isCheck(h.RequestURI()) {
+		return fasthttp.RequestConfig{ReadTimeout: unaskedBody}
+	}
+	return fasthttp.RequestConfig{}
+}
+
+// isCheck reports whether a request's target, as it was sent, is that of a forward-auth check in any dialect.
+func isCheck(target []byte) bool {
+	if i := bytes.Index(target, []byte("://")); i > 0 && target[0] != '/' {
+		target = target[i+3:]
+		target = target[max(bytes.IndexByte(target, '/'), 0):]
+	}
+	rest, ok := cutPath(target, verifyPath)
+	if !ok || endsPath(rest) {
+		return ok
+	}
+	if nginx, ok := cutPath(rest, verifyNginxPath[len(verifyPath):]); ok {
+		return endsPath(nginx)
+	}
+	envoy, ok := cutPath(rest, verifyEnvoyPath[len(verifyPath):])
+	return ok && (endsPath(envoy) || envoy[0] == '/')
+}
+
+// endsPath reports whether the path of a target ends where rest begins.
+func endsPath(rest []byte) bool { return len(rest) == 0 || rest[0] == '?' }
+
+// cutPath takes a prefix off a target, in which any of its characters may be escaped.
+func cutPath(target []byte, prefix string) (rest []byte, ok bool) {
+	for i := range len(prefix) {
+		if len(target) == 0 {
+			return nil, false
+		}
+		ch, n := target[0], 1
+		if ch == '%' && len(target) >= 3 {
+			high, ok1 := unhex(target[1])
+			low, ok2 := unhex(target[2])
+			if ok1 && ok2 {
+				ch, n = high<<4|low, 3
+			}
+		}
+		if ch != prefix[i] {
+			return nil, false
+		}
+		target = target[n:]
+	}
+	return target, true
+}

@@ -1,0 +1,182 @@
+package authapi
+
+import (
+	"errors"
+	"fmt"
+	"net/textproto"
+	"slices"
+	"strings"
+)
+
+// IdentityHeaders are the names of the headers in which applications learn who asks: as answers of the forward-auth check, and on requests
+// that the gateway passes on. Each begins with X- or Remote-, and none is another's. The zero value means those of the preset "x-auth".
+type IdentityHeaders struct {
+	Method       string // "anonymous", "api_key" or "jwt"
+	User         string // id of a token's user
+	Organization string // id of the key's organization, or of the one that a token is for
+	Key          string // id of the key
+	Scopes       string // of the key, with spaces between them
+	// The rest is of a token's user, and is not sent if the header has no name. No preset names any.
+	Username string
+	Email    string // only an address that a provider has verified: anybody can register with another one's
+}
+
+// identityPresets are names that applications may know already, by the name of the preset.
+var identityPresets = map[string]IdentityHeaders{
+	"x-auth": {
+		Method: "X-Auth-Method", User: "X-Auth-User", Organization: "X-Auth-Organization", Key: "X-Auth-Key", Scopes: "X-Auth-Scopes",
+	},
+	"x-auth-request": {
+		Method: "X-Auth-Request-Method", User: "X-Auth-Request-User", Organization: "X-Auth-Request-Groups", Key: "X-Auth-Request-Key",
+		Scopes: "X-Auth-Request-Scopes",
+	},
+	"remote": {Method: "Remote-Method", User: "Remote-User", Organization: "Remote-Groups", Key: "Remote-Key", Scopes: "Remote-Scopes"},
+}
+
+// IdentityPreset gives the names of a preset: "x-auth", "x-auth-request" (as oauth2-proxy spells them, the organization as groups) or
+// "remote" (as CGI programs know them); false for another name.
+func IdentityPreset(name string) (IdentityHeaders, bool) {
+	h, ok := identityPresets[name]
+	return h, ok
+}
+
+// IdentityHeaderProblem says why name cannot be that of an identity header, "" where it can.
+func IdentityHeaderProblem(name string) string {
+	lower := strings.ToLower(name)
+	if len(name) > 64 || strings.Trim(lower, "abcdefghijklmnopqrstuvwxyz0123456789-") != "" || strings.HasSuffix(name, "-") ||
+		!strings.HasPrefix(lower, "x-") && !strings.HasPrefix(lower, "remote-") {
+		return "want a header of up to 64 letters, digits and dashes that begins with X- or Remote-"
+	}
+	switch lower {
+	case "x-request-id", "x-api-key", "x-real-ip", "x-csrf-token", "x-session-mode", "x-served-by", "remote-addr":
+		return "this header means something else already"
+	}
+	for _, prefix := range []string{"x-forwarded-", "x-original-", "x-ratelimit-"} {
+		if strings.HasPrefix(lower, prefix) {
+			return "headers that begin with " + prefix + " mean something else already"
+		}
+	}
+	return ""
+}
+
+// identityNames are IdentityHeaders, checked and as they are sent.
+type identityNames struct {
+	method, user, organization, key, scopes []byte
+	username, email                         []byte // nil: not sent
+	all                                     []string
+}
+
+func newIdentityNames(h IdentityHeaders) (identityNames, error) {
+	standard := h
+	standard.Username, standard.Email = "", ""
+	if standard == (IdentityHeaders{}) {
+		standard = identityPresets["x-auth"]
+	}
+	var n identityNames
+	var problems []error
+	for _, field := range []struct {
+		name     string
+		to       *[]byte
+		optional bool
+	}{
+		{standard.Method, &n.method, false}, {standard.User, &n.user, false}, {standard.Organization, &n.organization, false},
+		{standard.Key, &n.key, false}, {standard.Scopes, &n.scopes, false}, {h.Username, &n.username, true}, {h.Email, &n.email, true},
+	} {
+		if field.name == "" && field.optional {
+			continue
+		}
+		if problem := IdentityHeaderProblem(field.name); problem != "" {
+			problems = append(problems, fmt.Errorf("identity header %q: %s", field.name, problem))
+		}
+		name := textproto.CanonicalMIMEHeaderKey(field.name)
+		if slices.Contains(n.all, name) {
+			problems = append(problems, fmt.Errorf("identity header %q: is there twice", field.name))
+		}
+		*field.to = []byte(name)
+		n.all = append(n.all, name)
+	}
+	return n, errors.Join(problems...)
+}
+
+// claims says whether a client that sends this header would speak in the place of the node, or shows a credential of ours.
+func (s *Server) claims(key []byte) bool {
+	if ownHeader(key) {
+		return true
+	}
+	for _, name := range s.identity.all {
+		if len(key) == len(name) && beginsAs(key, name) {
+			return true
+		}
+	}
+	return false
+}
+
+// setIdentity sets the identity headers, each always, empty where there is nothing to say.
+func (c *call) setIdentity(h headerSetter) {
+	p, names := c.principal, &c.srv.identity
+	b := append(c.scratch[:0], p.Method...)
+	h.SetCanonical(names.method, b)
+	b = append(b[:0], p.UserID...)
+	h.SetCanonical(names.user, b)
+	b = append(b[:0], p.OrganizationID...)
+	h.SetCanonical(names.organization, b)
+	b = append(b[:0], p.KeyID...)
+	h.SetCanonical(names.key, b)
+	b = b[:0]
+	if c.entry != nil {
+		b = append(b, c.entry.scopes...)
+	}
+	h.SetCanonical(names.scopes, b)
+	if names.username != nil || names.email != nil {
+		var u userNames
+		if c.entry != nil && c.entry.names != nil {
+			u = *c.entry.names
+		}
+		if names.username != nil {
+			b = append(b[:0], u.username...)
+			h.SetCanonical(names.username, b)
+		}
+		if names.email != nil {
+			b = append(b[:0], u.email...)
+			h.SetCanonical(names.email, b)
+		}
+	}
+	c.scratch = b[:0]
+}
+
+// ownNames are the request headers that only this node or a proxy in front may set, besides those of the configuration and those that begin
+// with an ownPrefix.
+var ownNames = map[string]bool{
+	"authorization": true, "x-api-key": true, "x-request-id": true, "forwarded": true, "x-real-ip": true, "x-original-url": true, "x-original-method": true,
+	"remote-user": true, "remote-groups": true, "remote-name": true, "remote-email": true, "remote-method": true, "remote-key": true, "remote-scopes": true,
+}
+
+var ownPrefixes = []string{"x-auth-", "x-forwarded-"}
+
+// ownHeader reports whether a request header is, in any spelling, a credential of ours or claims what only this node may say.
+func ownHeader(key []byte) bool {
+	for _, prefix := range ownPrefixes {
+		if beginsAs(key, prefix) {
+			return true
+		}
+	}
+	var buf [32]byte // longer than all names
+	if len(key) > len(buf) {
+		return false
+	}
+	for i, c := range key {
+		buf[i] = foldName(c)
+	}
+	return ownNames[string(buf[:len(key)])]
+}
+
+// Disguised reports whether name is another spelling of a request header that only this node or a proxy in front may set, as X.Auth.User is of
+// X-Auth-User. Applications may take one for the other, so no client's may reach them. Safe for concurrent use.
+func (s *Server) Disguised(name string) bool {
+	for i := range len(name) {
+		if c := name[i]; c != '-' && foldName(c) == '-' {
+			return s.claims([]byte(name))
+		}
+	}
+	return false
+}

@@ -1,0 +1,119 @@
+package authapi
+
+import (
+	"encoding/base64"
+	"net/http"
+	"net/url"
+	"strings"
+)
+
+// oauthClient is how a request to an endpoint of OAuth authenticated as a client: by HTTP Basic, or by the form (RFC 6749, section 2.3.1). The
+// client's secret is an API key.
+type oauthClient struct {
+	tried bool
+	// meant: the id or the secret has the form of a key or of its id. So it was sent for this server, and not for a proxy before it.
+	meant bool
+	id    string
+}
+
+const (
+	challengeBasic  = `Basic realm="sluice"`
+	challengeClient = challengeNone + ", " + challengeBasic
+)
+
+// basicCredential finds a client's secret in the value of an Authorization header.
+func (c *call) basicCredential(value []byte) (secret []byte, ok bool) {
+	scheme, text, _ := strings.Cut(string(value), " ")
+	if !strings.EqualFold(scheme, "basic") {
+		return nil, false
+	}
+	c.oauth.tried = true
+	pair, err := base64.StdEncoding.DecodeString(strings.TrimSpace(text))
+	if err != nil {
+		return nil, false
+	}
+	id, password, _ := strings.Cut(string(pair), ":")
+	secret = c.clientSecret(unescaped(id), unescaped(password))
+	return secret, secret != nil
+}
+
+// unescaped undoes the encoding that RFC 6749 has clients apply and many leave out. No key holds a space, so a plus stands for itself.
+func unescaped(text string) string {
+	if plain, err := url.PathUnescape(text); err == nil {
+		return plain
+	}
+	return text
+}
+
+// formCredential finds a client's secret in the form, nil if there is none. What is wrong with the form is the handler's to say.
+func (c *call) formCredential() []byte {
+	b, err := c.body()
+	if err != nil || !isForm(c.ctx.Request.Header.ContentType()) {
+		return nil
+	}
+	form, err := parseForm(b)
+	if err != nil {
+		return nil
+	}
+	return c.clientSecret(form["client_id"], form["client_secret"])
+}
+
+// clientSecret returns the secret of a client, nil for a client that has only an id. A key may stand in the place of the id, as with curl's -u "$KEY:".
+func (c *call) clientSecret(id, secret string) []byte {
+	if secret == "" {
+		if !c.srv.meantAsKey([]byte(id)) {
+			return nil
+		}
+		id, secret = "", id
+	}
+	c.oauth = oauthClient{tried: true, meant: isKeyID(id) || c.srv.meantAsKey([]byte(secret)), id: id}
+	return []byte(secret)
+}
+
+func isKeyID(id string) bool { return strings.HasPrefix(id, idKey+"_") }
+
+// checkClient refuses the id of another key. Every other id is a name that the client gives itself.
+func (c *call) checkClient() error {
+	if isKeyID(c.oauth.id) && c.oauth.id != c.principal.KeyID {
+		return failed("the client's id is not that of its key").because(whyMalformed)
+	}
+	return nil
+}
+
+// oauthProblem gives a problem what clients of OAuth look for.
+func (c *call) oauthProblem(p *Problem) {
+	switch {
+	case p.Status != http.StatusUnauthorized:
+	case c.oauth.tried:
+		p.Challenge = challengeBasic
+	case p.Challenge == "":
+		p.Challenge = challengeClient
+	}
+	p.OAuth = oauthError(p)
+}
+
+const oauthUnavailable = "temporarily_unavailable"
+
+// oauthError is the error code that OAuth has for a problem (RFC 6749, section 5.2; RFC 6750, section 3.1).
+func oauthError(p *Problem) string {
+	switch p.Status {
+	case http.StatusUnauthorized:
+		if p.Challenge == challengeInvalid {
+			return "invalid_token"
+		}
+		return "invalid_client"
+	case http.StatusForbidden:
+		if p.Code == "insufficient_scope" {
+			return p.Code
+		}
+		return "unauthorized_client"
+	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
+		return oauthUnavailable
+	case http.StatusInternalServerError:
+		return "server_error"
+	}
+	if p.Code == "unsupported_token_type" {
+		return p.Code
+	}
+	return "invalid_request"
+}

@@ -1,0 +1,72 @@
+package authapi
+
+import (
+	"net/http"
+
+	"sluice/raftfsm/state"
+)
+
+// permit checks what one of Sluice's own routes needs of the credential.
+func (c *call) permit() error {
+	method := c.principal.Method
+	switch {
+	case c.route.auth == authNone:
+		return nil
+	case method == MethodAnonymous:
+		return errNoCredential()
+	case c.route.auth == authJWT && method != MethodJWT:
+		return problem(http.StatusForbidden, "forbidden", "this needs a signed-in user; an API key cannot do it")
+	case c.route.auth == authKey && method != MethodAPIKey:
+		return problem(http.StatusForbidden, "forbidden", "this needs an API key")
+	case method == MethodAPIKey && c.route.scope != "" && !state.ScopeAllows(c.principal.Scopes, c.route.scope):
+		return errScope(c.route.scope)
+	}
+	return nil
+}
+
+// permitRule checks what a configured route's rule needs. A key needs all of the rule's scopes, a user the role that
+// gives them.
+func (c *call) permitRule(r *rule) error {
+	if err := c.meets(r); err != nil || r.other == nil {
+		return err
+	}
+	if c.meets(r.other) != nil {
+		p := errPath(sentNames)
+		if c.route.verify == 0 {
+			p.Status = http.StatusBadRequest
+		}
+		return p
+	}
+	return nil
+}
+
+// meets is permitRule for the rule of one reading of the path.
+func (c *call) meets(r *rule) error {
+	if r.never {
+		return errScope("*")
+	}
+	if c.principal.Method == MethodAnonymous {
+		if r.anonymous {
+			return nil
+		}
+		return errNoCredential()
+	}
+	for _, scope := range r.scopes {
+		if !c.has(scope) {
+			return errScope(r.text)
+		}
+	}
+	return nil
+}
+
+// has says whether the credential gives a scope: a key by its scopes, a user by the role in the organization that the
+// token speaks for.
+func (c *call) has(scope string) bool {
+	switch c.principal.Method {
+	case MethodAPIKey:
+		return state.ScopeAllows(c.principal.Scopes, scope)
+	case MethodJWT:
+		return c.entry != nil && roleAllows(c.entry.role, scope)
+	}
+	return false
+}

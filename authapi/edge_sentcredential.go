@@ -1,0 +1,167 @@
+package authapi
+
+import (
+	"bytes"
+	"net/http"
+	"strings"
+
+	"github.com/valyala/fasthttp"
+)
+
+const (
+	headerXAPIKey       = "X-Api-Key"
+	headerAuthorization = "Authorization"
+	headerProtocol      = "Sec-Websocket-Protocol"
+)
+
+// A page cannot set a header when it opens a WebSocket, but it can name subprotocols. One that begins with protocolCredential holds a credential.
+// Browsers want an answer that names a subprotocol which the page offered, and that one must not be the credential: protocolOwn is there for it.
+const (
+	protocolCredential = "sluice.token."
+	protocolOwn        = "sluice"
+)
+
+// sentCredential finds the request's credential, nil if there is none. Clients that are generated send one in every place that the API names, so the
+// same one twice is one credential. Two that differ are a 400, and so are two header lines; one that no scheme explains is a 401. Headers that the
+// route leaves to the application are not looked at.
+func (c *call) sentCredential() ([]byte, *Problem) {
+	h := &c.ctx.Request.Header
+	c.inKeyHeader = false
+	var found []byte
+	if lines := h.PeekAll(headerXAPIKey); len(lines) > 0 && c.left&inAPIKey == 0 {
+		if len(lines) > 1 {
+			return nil, duplicateHeader("X-API-Key")
+		}
+		found, c.inKeyHeader = trimSpace(lines[0]), true
+	}
+	if lines := h.PeekAll(headerAuthorization); len(lines) > 0 && c.left&inAuthorization == 0 {
+		if len(lines) > 1 {
+			return nil, duplicateHeader("Authorization")
+		}
+		if len(found) == 0 {
+			found, c.inKeyHeader = nil, false // programs send an empty X-API-Key if they have no key
+		}
+		token, ok := bearer(trimSpace(lines[0]))
+		if !ok && c.route != nil && c.route.oauth {
+			token, ok = c.basicCredential(trimSpace(lines[0]))
+		}
+		switch {
+		case found != nil && !bytes.Equal(found, token):
+			return nil, errTwoCredentials()
+		case !ok:
+			return nil, failed(`Authorization has to hold "Bearer" and a token`).because(whyMalformed)
+		}
+		found, c.inKeyHeader = token, c.inKeyHeader && !looksLikeToken(token)
+	}
+	var other []byte
+	var bad *Problem
+	switch {
+	case c.target != nil || c.route != nil && c.route.verify != 0:
+		other, bad = offeredCredential(h)
+	case c.route != nil && c.route.oauth:
+		other = c.formCredential()
+	}
+	switch {
+	case bad != nil:
+		return nil, bad
+	case found != nil && other != nil && !bytes.Equal(found, other):
+		return nil, errTwoCredentials()
+	case other != nil:
+		found, c.inKeyHeader = other, c.inKeyHeader && !looksLikeToken(other)
+	}
+	switch {
+	case c.inKeyHeader && len(found) == 0:
+		return nil, failed("X-API-Key does not hold an API key").because(whyMalformed)
+	case c.inKeyHeader && looksLikeToken(found) && bytes.Equal(found, c.sentCookie()):
+		c.inKeyHeader = false
+	case found == nil:
+		found = c.sentCookie()
+		c.byCookie = found != nil
+	}
+	return found, nil
+}
+
+func errTwoCredentials() *Problem {
+	return problem(http.StatusBadRequest, "invalid_request", "the request carries two different credentials")
+}
+
+// bearer takes the token out of "Bearer <token>"; the scheme's case does not matter.
+func bearer(b []byte) (token []byte, ok bool) {
+	const scheme = "bearer"
+	if len(b) <= len(scheme) || b[len(scheme)] != ' ' {
+		return nil, false
+	}
+	for i := range len(scheme) {
+		if b[i]|0x20 != scheme[i] {
+			return nil, false
+		}
+	}
+	token = trimSpace(b[len(scheme):])
+	if len(token) == 0 || bytes.IndexByte(token, ' ') >= 0 {
+		return nil, false
+	}
+	return token, true
+}
+
+// offeredCredential finds the credential among the subprotocols that a page offers, nil if there is none.
+func offeredCredential(h *fasthttp.RequestHeader) (found []byte, bad *Problem) {
+	for _, line := range h.PeekAll(headerProtocol) {
+		for len(line) > 0 {
+			var entry []byte
+			entry, line = nextEntry(line)
+			if !bytes.HasPrefix(entry, []byte(protocolCredential)) {
+				continue
+			}
+			entry = entry[len(protocolCredential):]
+			switch {
+			case len(entry) == 0:
+				return nil, failed("the subprotocol " + protocolCredential + " holds no credential").because(whyMalformed)
+			case found != nil && !bytes.Equal(found, entry):
+				return nil, errTwoCredentials()
+			}
+			found = entry
+		}
+	}
+	return found, nil
+}
+
+// offers reports whether a page offers a subprotocol.
+func offers(h *fasthttp.RequestHeader, protocol string) bool {
+	for _, line := range h.PeekAll(headerProtocol) {
+		for len(line) > 0 {
+			var entry []byte
+			if entry, line = nextEntry(line); string(entry) == protocol {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// WithoutCredential returns a list of subprotocols (Sec-WebSocket-Protocol) without the entries that hold a credential, "" if there is no other.
+func WithoutCredential(protocols string) string {
+	return withoutProtocols(protocols, func(entry string) bool { return strings.HasPrefix(entry, protocolCredential) })
+}
+
+// upstreamProtocols is WithoutCredential for an upstream whose answer the gateway completes: protocolOwn is not offered either.
+func upstreamProtocols(protocols string) string {
+	return withoutProtocols(protocols, func(entry string) bool { return strings.HasPrefix(entry, protocolCredential) || entry == protocolOwn })
+}
+
+func withoutProtocols(list string, unwanted func(entry string) bool) string {
+	if !strings.Contains(list, protocolOwn) {
+		return list
+	}
+	var kept []string
+	for entry := range strings.SplitSeq(list, ",") {
+		if entry = strings.TrimSpace(entry); entry != "" && !unwanted(entry) {
+			kept = append(kept, entry)
+		}
+	}
+	return strings.Join(kept, ", ")
+}
+
+// looksLikeToken reports whether a credential has the form of a JWT. One that is in X-API-Key and in another place, too, is a token then.
+func looksLikeToken(b []byte) bool {
+	return bytes.HasPrefix(b, []byte("eyJ")) && bytes.Count(b, []byte(".")) == 2
+}

@@ -1,0 +1,247 @@
+package authapi
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"runtime/debug"
+
+	"github.com/valyala/fasthttp"
+)
+
+func (s *Server) newHTTP() *fasthttp.Server {
+	return &fasthttp.Server{
+		Handler:                      s.handle,
+		ErrorHandler:                 s.handleBroken,
+		ExpectHandler:                s.expect,
+		HeaderReceived:               headerReceived,
+		ReadBufferSize:               s.cfg.MaxHeader,
+		WriteBufferSize:              4 << 10,
+		ReadTimeout:                  s.cfg.ReadTimeout,
+		WriteTimeout:                 s.cfg.WriteTimeout,
+		IdleTimeout:                  s.cfg.IdleTimeout,
+		MaxRequestBodySize:           maxBody,
+		Concurrency:                  2 * s.cfg.MaxConns, // never reached: admission is the bound
+		MaxRequestsPerConn:           10_000,
+		StreamRequestBody:            true,
+		DisablePreParseMultipartForm: true,
+		NoDefaultServerHeader:        true,
+		NoDefaultContentType:         true,
+		SecureErrorLogMessage:        true,
+		CloseOnShutdown:              true,
+		Logger:                       httpLogger{s.log},
+	}
+}
+
+// handle is every request that could be read.
+func (s *Server) handle(ctx *fasthttp.RequestCtx) {
+	c := admitted(ctx)
+	if c != nil {
+		defer c.finish()
+		if err := c.proxy(c.need.route); err != nil {
+			c.fail(err)
+		}
+		return
+	}
+	c = s.acquireCall(ctx)
+	defer c.finish()
+	if err := s.serve(c); err != nil {
+		c.fail(err)
+	}
+}
+
+var errPanic = errors.New("handler panicked")
+
+// finish ends a call: it turns a panic into a 500, sets what every response carries and lets the call be used again.
+func (c *call) finish() {
+	if r := recover(); r != nil {
+		c.srv.log.Error("handler panicked", "panic", fmt.Sprint(r), "route", c.pattern(), "stack", string(debug.Stack()), c.logIDs())
+		c.waiting = false
+		c.fail(errPanic)
+	}
+	if c.waiting {
+		return // for its body; handle goes on with it
+	}
+	c.ctx.Response.Header.SetCanonical(headerRequestID, c.idBuf[:c.idLen])
+	c.writeLimits()
+	if !c.proxied {
+		c.writeSecurity()
+	}
+	if !c.proxied || c.pages != nil {
+		c.writeCORS()
+	}
+	n := c.ctx.Request.Header.ContentLength()
+	if n > 0 && c.leavesBody() {
+		c.closeAfter = true
+	}
+	if c.closeAfter {
+		c.ctx.SetConnectionClose()
+	}
+	// A client that was too slow has been waited for.
+	if (c.closeAfter || n > lingerBody || n == -1) && c.ctx.Response.StatusCode() != http.StatusRequestTimeout {
+		c.lingers()
+	}
+	c.srv.requests.note(c)
+	c.endSpan()
+	c.release()
+}
+
+// pattern names the route for the log; never the path, which may hold anything.
+func (c *call) pattern() string {
+	if c.route == nil {
+		return ""
+	}
+	return c.route.method + " " + c.route.pattern
+}
+
+// serve is one request, from the beginning once more where what changes live did before it was admitted.
+func (s *Server) serve(c *call) error {
+	c.newRequestID() // first, so that even a panic has one
+	c.client = s.clientOf(c.ctx)
+	if !c.client.trusted {
+		c.noteStranger()
+	}
+	c.takeRequestID()
+	c.beginSpan()
+	c.awaitStart()
+	err := s.dispatch(c)
+	for errors.Is(err, errLiveMoved) {
+		c.again()
+		err = s.dispatch(c)
+	}
+	return err
+}
+
+// dispatch finds the route, spends from the caller's limit, checks what the route needs, and runs it.
+func (s *Server) dispatch(c *call) error {
+	path := c.ctx.Request.URI().PathOriginal()
+	var bad *Problem
+	var end *endpoint
+	var configured *configured
+	misread := misreadable(&c.ctx.Request)
+	switch rest, envoy := envoyRest(path); {
+	case misread != "":
+		c.closeAfter = true
+		bad = problem(http.StatusBadRequest, "malformed_request", misread)
+	case envoy:
+		// What follows is a description, which is checked as such.
+		end = s.router.find(path[:len(path)-len(rest)], &c.raw)
+	default:
+		end, c.need = s.target(c.live, c.ctx, c.forwardedHost(), &c.raw)
+		configured, bad = c.need.route, c.need.bad
+	}
+	if end != nil {
+		c.route = end.pick(c.ctx.Method())
+	}
+	hostless := misread == "" && len(c.ctx.Request.Header.Host()) == 0 // as balancers ask, and then routes for one host do not count
+	if (bad == nil || hostless) && c.route == nil && string(c.ctx.Method()) == http.MethodOptions {
+		if c.route = s.ping(path); c.route != nil && bad != nil {
+			bad, configured = nil, nil
+		}
+	}
+	switch {
+	case bad != nil:
+		return c.reject(bad)
+	case c.preflight(end, configured):
+		return c.answerPreflight()
+	case configured != nil && configured.upstreams != nil:
+		return c.gateway(configured)
+	case c.route == nil:
+		if err := c.authenticate(1); err != nil {
+			return err
+		}
+		if end == nil {
+			return errNotFound()
+		}
+		p := problem(http.StatusMethodNotAllowed, "method_not_allowed", "this path does not take the method; Allow lists those that it takes")
+		p.Allow = end.allow
+		return p
+	case c.route.layer == layerNone:
+		return c.route.handle(c)
+	case c.route.layer == layerDocuments:
+		if err := c.takeDocument(); err != nil {
+			return err
+		}
+		if err := c.checkQuery(); err != nil {
+			return err
+		}
+		return c.route.handle(c)
+	case c.route.verify != 0:
+		return c.verify()
+	}
+	if err := c.authenticate(c.route.cost); err != nil {
+		return err
+	}
+	if c.byCookie {
+		if err := c.checkCSRF(c.principal.SessionID); err != nil {
+			return err
+		}
+	}
+	if err := c.permit(); err != nil {
+		return err
+	}
+	if err := c.checkQuery(); err != nil {
+		return err
+	}
+	if c.route.lean {
+		return c.route.handle(c)
+	}
+	c.requestID = string(c.idBuf[:c.idLen])
+	c.clientIP = c.client.addr.String()
+	for i := range c.raw {
+		c.params[i] = string(c.raw[i])
+	}
+	return c.route.handle(c)
+}
+
+// takeRequestID takes a trusted proxy's X-Request-Id where it is sane, so that one id follows a request through all logs.
+func (c *call) takeRequestID() {
+	if c.client.trusted {
+		if id := c.ctx.Request.Header.PeekBytes(headerRequestID); len(id) > 0 && len(id) <= requestIDMax && isToken(id) {
+			c.idLen = copy(c.idBuf[:], id)
+		}
+	}
+}
+
+// newRequestID makes an id of 120 random bits, which need not be secret.
+func (c *call) newRequestID() {
+	c.idLen = 24
+	for i := 0; i < c.idLen; i += 12 {
+		bits := rand.Uint64()
+		for j := range 12 {
+			c.idBuf[i+j] = crockford[bits&31]
+			bits >>= 5
+		}
+	}
+}
+
+// handleBroken answers what could not be read as a request; the connection closes after it. It shows the anonymous
+// policy of the peer and spends nothing: the headers that would say more may not have been read.
+func (s *Server) handleBroken(ctx *fasthttp.RequestCtx, err error) {
+	c := s.acquireCall(ctx)
+	defer c.finish()
+	c.closeAfter = true // as fasthttp does
+	c.newRequestID()
+	c.client = s.direct(ctx)
+	c.decision.add(c.live.policies.anonymous, c.addressBucket(c.live.policies.anonymous), 1)
+	c.peek()
+	c.fail(s.brokenProblem(err))
+}
+
+// brokenProblem says what is wrong with what could not be read as a request.
+func (s *Server) brokenProblem(err error) *Problem {
+	var small *fasthttp.ErrSmallBuffer
+	var netErr net.Error
+	switch {
+	case errors.As(err, &small):
+		return problem(http.StatusRequestHeaderFieldsTooLarge, "headers_too_large",
+			fmt.Sprintf("the request's first line and headers are longer than %d bytes", s.cfg.MaxHeader))
+	case errors.Is(err, fasthttp.ErrBodyTooLarge):
+		return errBodyTooLarge
+	case errors.As(err, &netErr) && netErr.Timeout():
+		return errRequestTimeout
+	}
+	return problem(http.StatusBadRequest, "malformed_request", "the request is not well-formed HTTP/1.1")
+}

@@ -1,0 +1,78 @@
+package authapi
+
+import (
+	"net/http"
+	"slices"
+
+	"github.com/valyala/fasthttp"
+)
+
+// healthPath is that of the check of health for people.
+const healthPath = "/api/v1/health"
+
+// target finds what a request is for: an endpoint of Sluice's own, or what it needs as a request to a configured route. Only one of the two is
+// there, or neither.
+// told is the host that an upstream is told of besides Host.
+func (s *Server) target(lv *live, ctx *fasthttp.RequestCtx, told []byte, params *[maxParams][]byte) (end *endpoint, n need) {
+	uri := ctx.Request.URI()
+	path := uri.PathOriginal()
+	plain := plainEscapes(path)
+	canonical := canonicalPath(plain)
+	if canonical {
+		if end = s.endpoint(uri.Host(), plain, params); end != nil {
+			return end, n
+		}
+	}
+	n = lv.matcher.need(&question{
+		method: ctx.Method(), host: uri.Host(), path: path, query: uri.QueryString(), told: told, client: &ctx.Request.Header, own: s, names: sentNames,
+	})
+	switch {
+	case n.bad != nil:
+		n.bad.Status = http.StatusBadRequest
+		if n.bad.Code == "no_route" {
+			n.bad.Code = "malformed_request"
+		}
+	case n.route == nil && !canonical:
+		n.bad = problem(http.StatusBadRequest, "invalid_path", "the path is not in canonical form")
+	case n.route == nil && string(plain) == healthPath:
+		end = s.router.find(plain, params)
+	}
+	return end, n
+}
+
+// endpoint finds Sluice's own endpoint of a path on a host, nil for none.
+func (s *Server) endpoint(host, path []byte, params *[maxParams][]byte) *endpoint {
+	end := s.router.find(path, params)
+	if end == nil || len(s.cfg.APIHosts) == 0 || end.everywhere() {
+		return end
+	}
+	host = hostOnly(host)
+	if slices.ContainsFunc(s.cfg.APIHosts, func(name string) bool { return equalFold(host, name) }) {
+		return end
+	}
+	return nil
+}
+
+// everywhere reports whether an endpoint is there on every host. Balancers ask for health by address, and proxies send a check with the
+// host of the request that it is about.
+func (e *endpoint) everywhere() bool {
+	if e.any != nil {
+		return e.any.verify != 0
+	}
+	return e.methods[0].route.layer == layerNone
+}
+
+// ping returns the health check that answers OPTIONS for a path, which is how some balancers ask: HAProxy's "option httpchk" sends
+// OPTIONS / if nothing else is said, and means the whole server. It returns nil for other paths.
+func (s *Server) ping(path []byte) *route {
+	if string(path) == "/" {
+		path = []byte("/readyz")
+	}
+	var params [maxParams][]byte
+	if end := s.router.find(path, &params); end != nil {
+		if r := end.pick([]byte(http.MethodGet)); r != nil && r.layer == layerNone {
+			return r
+		}
+	}
+	return nil
+}

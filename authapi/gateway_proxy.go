@@ -1,0 +1,369 @@
+package authapi
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/textproto"
+	"strings"
+	"time"
+)
+
+// errBadGateway and errGatewayTimeout answer for an upstream that cannot be reached or does not answer.
+func errBadGateway() *Problem {
+	return problem(http.StatusBadGateway, "bad_gateway", "the upstream could not be reached or broke off")
+}
+
+func errGatewayTimeout() *Problem {
+	return problem(http.StatusGatewayTimeout, "gateway_timeout", "the upstream did not answer in time")
+}
+
+func errLargeAnswer() *Problem {
+	return problem(http.StatusBadGateway, "answer_too_large", "the upstream's answer is longer than this route passes on")
+}
+
+// proxy passes the request to an upstream and its answer back. Bodies are streamed both ways.
+func (c *call) proxy(r *configured) error {
+	out, err := c.outgoing(r)
+	if err != nil {
+		return err
+	}
+	x := c.newExchange(r)
+	x.scheme = out.header.Get("X-Forwarded-Proto")
+	kept := false
+	defer func() {
+		if !kept {
+			x.end()
+		}
+	}()
+	in := &c.ctx.Request
+	switch stream, length := in.BodyStream(), in.Header.ContentLength(); {
+	case stream != nil && length != 0:
+		x.body = newUploadReader(c, r, stream, x)
+		out.length = int64(max(length, -1))
+	case len(in.Body()) > 0:
+		x.body = newUploadReader(c, r, bytes.NewReader(in.Body()), x)
+		out.length = int64(len(in.Body()))
+	}
+	var t *tunnel
+	if x.body == nil && c.asksForWebSocket(r) {
+		if t, err = c.newTunnel(x); err != nil {
+			return err
+		}
+		out.header["Connection"], out.header["Upgrade"] = []string{"Upgrade"}, []string{"websocket"}
+		defer func() {
+			if !kept {
+				t.end()
+			}
+		}()
+	}
+	resp, err := x.send(out)
+	if err != nil {
+		return c.upstreamError(x, err)
+	}
+	if resp.StatusCode == http.StatusSwitchingProtocols {
+		if err := c.switchProtocols(x, t, out, resp); err != nil {
+			return err
+		}
+		kept = true
+		return nil
+	}
+	if t != nil {
+		t.unneeded()
+	}
+	kept, err = c.copyResponse(x, resp)
+	return err
+}
+
+// upstreamError finds out whose fault a failed exchange was.
+func (c *call) upstreamError(x *exchange, err error) error {
+	var p *Problem
+	if errors.As(err, &p) || errors.Is(err, ErrOverloaded) {
+		return err
+	}
+	if errors.Is(err, errClientGone) {
+		c.closeAfter = true
+		return errBadGateway() // which nobody reads
+	}
+	if x.body != nil {
+		if bad := x.body.failure(); bad != nil {
+			// What came from the client broke, not the upstream; the connection to the client is of no more use.
+			c.closeAfter = true
+			if errors.Is(bad, errRouteBody) {
+				return errLargeRouteBody()
+			}
+			return problem(http.StatusBadRequest, "invalid_body", "the body ended early, came too slowly or is not framed correctly")
+		}
+		c.closeAfter = c.closeAfter || !x.body.finished()
+	}
+	c.srv.log.Warn("upstream failed", "route", x.route.name, "error", err, c.logIDs())
+	if x.outcomeOf(err) == outcomeTimeout {
+		return errGatewayTimeout()
+	}
+	return errBadGateway()
+}
+
+// holdBack is how much of an answer of unknown length is held back until its end, on routes whose limit is no more than that, so
+// that the client gets an error for one that is too long. Of longer ones it has the beginning already and is cut off.
+const holdBack = 64 << 10
+
+// copyResponse makes the upstream's answer ours. kept says that the exchange goes on with the body.
+func (c *call) copyResponse(x *exchange, resp *http.Response) (kept bool, err error) {
+	out := &c.ctx.Response
+	length := resp.ContentLength
+	most := x.route.maxAnswer
+	head := c.ctx.IsHead()
+	switch {
+	case !plainHeader(resp.Header):
+		resp.Body.Close()
+		c.srv.log.Warn("upstream failed", "route", x.route.name, "upstream", x.up.url, "error", "a header of its answer is not well-formed", c.logIDs())
+		return false, errBadGateway()
+	case most > 0 && length > most && !head:
+		resp.Body.Close()
+		x.broke(errAnswerTooLarge)
+		return false, errLargeAnswer()
+	}
+	if x.body != nil && !x.body.finished() {
+		c.closeAfter = true // the rest is not of interest, or goes on beside the answer
+	}
+	var held []byte
+	hold := !head && length < 0 && most > 0 && most <= holdBack && !isEventStream(resp.Header)
+	if hold {
+		d := x.newDownload(nil, resp.Body)
+		held, err = io.ReadAll(d)
+		d.stall.Stop()
+		resp.Body.Close()
+		switch {
+		case errors.Is(err, errAnswerTooLarge):
+			return false, errLargeAnswer()
+		case err != nil:
+			return false, c.upstreamError(x, err)
+		}
+	}
+	c.proxied = true
+	out.SetStatusCode(resp.StatusCode)
+	c.copyAnswerHeader(x, resp)
+	switch {
+	case hold:
+		out.SetBodyRaw(held)
+	case head:
+		// A HEAD's answer says how long GET's body would be.
+		out.SkipBody = true
+		out.Header.SetContentLength(int(max(length, -1)))
+	case length == 0 || resp.Body == http.NoBody:
+	case length < 0 && !c.ctx.Request.Header.IsHTTP11():
+		// What knows no chunks has the body's end by the connection's.
+		out.Header.SetContentLength(-2)
+		c.untilClose(x, resp.Body)
+		return true, nil
+	default:
+		out.ImmediateHeaderFlush = length < 0 // what comes in pieces may begin long after its header
+		out.SetBodyStream(x.newDownload(c.ctx, resp.Body), int(max(length, -1)))
+		return true, nil
+	}
+	resp.Body.Close()
+	return false, nil
+}
+
+// untilClose writes a body to a connection that ends with it.
+func (c *call) untilClose(x *exchange, body io.ReadCloser) {
+	c.closeAfter = true
+	d := x.newDownload(c.ctx, body)
+	c.takeOver(x, x.end, func(conn net.Conn) {
+		defer d.Close()
+		if _, err := io.Copy(conn, d); err != nil {
+			resets(x.conn) // or the client would take what it has for the whole
+		}
+	})
+}
+
+// takeOver has the connection used by use alone once the answer's header is written, and then closed. over is called where it does
+// not come to that.
+func (c *call) takeOver(x *exchange, over func(), use func(conn net.Conn)) {
+	ctx := c.ctx // which outlives the call, as it belongs to the connection until use returns
+	unused := context.AfterFunc(x.ctx, over)
+	ctx.HijackSetNoResponse(true) // fasthttp would close a connection of HTTP/1.0 behind it
+	ctx.Hijack(func(conn net.Conn) {
+		defer x.srv.recovered("connection")
+		unused()
+		if conn.SetWriteDeadline(time.Now().Add(x.srv.cfg.WriteTimeout)) != nil {
+			over()
+			return
+		}
+		if _, err := conn.Write(ctx.Response.Header.Header()); err != nil || conn.SetWriteDeadline(time.Time{}) != nil {
+			over()
+			return
+		}
+		use(conn)
+	})
+}
+
+// recovered keeps a panic of a goroutine of a connection's own from ending the process.
+func (s *Server) recovered(where string) {
+	if r := recover(); r != nil {
+		s.log.Error("handler panicked", "panic", r, "in", where)
+	}
+}
+
+const eventStream = "text/event-stream"
+
+func isEventStream(h http.Header) bool {
+	kind := h.Get("Content-Type")
+	return len(kind) >= len(eventStream) && strings.EqualFold(kind[:len(eventStream)], eventStream)
+}
+
+// copyAnswerHeader copies the answer's header without what is of the hop and what we say ourselves. Addresses of upstreams become the client's.
+func (c *call) copyAnswerHeader(x *exchange, resp *http.Response) {
+	h := &c.ctx.Response.Header
+	named := connectionNames(resp.Header["Connection"])
+	for key, values := range resp.Header {
+		name := []byte(key)
+		if hopHeader(name, named) || limitHeader(name) || c.pages != nil && beginsAs(name, "access-control-") {
+			continue
+		}
+		for _, value := range values {
+			h.AddBytesK(name, x.readdress(key, value))
+		}
+	}
+	if resp.ProtoAtLeast(1, 1) {
+		h.Add("Via", viaHTTP11)
+	} else {
+		h.Add("Via", viaHTTP10)
+	}
+}
+
+// Via entries for what came in either version; the name is the product's, since the node's own is no client's business.
+const (
+	viaHTTP11 = "1.1 sluice"
+	viaHTTP10 = "1.0 sluice"
+)
+
+// plainHeader says whether all names are names and no value has a control character, which a client might take for the end of a line.
+func plainHeader(h http.Header) bool {
+	for name, values := range h {
+		for i := range len(name) {
+			if !isTokenChar(name[i]) {
+				return false
+			}
+		}
+		for _, value := range values {
+			if !plainValue([]byte(value)) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+func plainValue(b []byte) bool {
+	for _, ch := range b {
+		if ch < ' ' && ch != '\t' || ch == 0x7f {
+			return false
+		}
+	}
+	return true
+}
+
+// upstreamHeader lets what sets headers of fasthttp set those of net/http.
+type upstreamHeader http.Header
+
+// SetCanonical implements headerSetter.
+func (h upstreamHeader) SetCanonical(key, value []byte) { h[string(key)] = []string{string(value)} }
+
+// outgoing makes the upstream's request: the client's headers without those of the hop, the credentials and all that only this
+// node may say, and with what it says.
+func (c *call) outgoing(r *configured) (*outgoing, error) {
+	in := &c.ctx.Request
+	h := make(upstreamHeader, in.Header.Len()+12)
+	out := &outgoing{
+		method: string(in.Header.Method()), path: string(r.upstreamPath(in.URI().PathOriginal())), query: string(in.URI().QueryString()), header: http.Header(h),
+	}
+	if r.preserveHost {
+		out.host = string(in.Header.Host())
+	}
+	c.hideCookies(&in.Header)
+	named := connectionNames(texts(in.Header.PeekAll("Connection")))
+	for key, value := range in.Header.All() {
+		if hopHeader(key, named) || c.srv.claims(key) && !r.left.has(key) {
+			continue
+		}
+		if !plainValue(value) {
+			return nil, problem(http.StatusBadRequest, "malformed_request", "a header has a control character")
+		}
+		name, text := textproto.CanonicalMIMEHeaderKey(string(key)), string(value)
+		if name == headerProtocol {
+			if text = upstreamProtocols(text); text == "" {
+				continue
+			}
+		}
+		h[name] = append(h[name], text)
+	}
+	// net/http would repeat a request by these that may have been seen, and name itself.
+	for _, name := range []string{"Idempotency-Key", "X-Idempotency-Key"} {
+		if values, ok := h[name]; ok {
+			delete(h, name)
+			h[strings.ToLower(name)] = values
+		}
+	}
+	if _, ok := h["User-Agent"]; !ok {
+		h["User-Agent"] = nil
+	}
+	c.setIdentity(h)
+	h.SetCanonical(headerRequestID, c.idBuf[:c.idLen])
+	c.setForwarded(h)
+	via := viaHTTP11
+	if !in.Header.IsHTTP11() {
+		via = viaHTTP10
+	}
+	h["Via"] = append(h["Via"], via)
+	return out, nil
+}
+
+// upstreamPath is what upstreams get of a request's path, without their own in front.
+func (r *configured) upstreamPath(path []byte) []byte {
+	if r.strip {
+		return r.below(path)
+	}
+	return path
+}
+
+// connectionNames are the headers that Connection headers declare to be of this hop only.
+func connectionNames(lines []string) [][]byte {
+	var names [][]byte
+	for _, line := range lines {
+		for name := range bytes.SplitSeq([]byte(line), []byte{','}) {
+			if name = trimSpace(name); len(name) > 0 {
+				names = append(names, name)
+			}
+		}
+	}
+	return names
+}
+
+// hopHeader says whether a header is of one connection only (RFC 9110, section 7.6.1) or frames the message. Trailer is among them:
+// trailers are not passed on, which a recipient of theirs may do (section 6.5.1).
+func hopHeader(key []byte, named [][]byte) bool {
+	switch string(key) {
+	case "Connection", "Proxy-Connection", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade", "Proxy-Authenticate",
+		"Proxy-Authorization", "Proxy-Authentication-Info", "Content-Length", "Host", "Expect", "Http2-Settings":
+		return true
+	}
+	for _, name := range named {
+		if bytes.EqualFold(key, name) {
+			return true
+		}
+	}
+	return false
+}
+
+// limitHeader says whether a response header is one that this node sets for every response.
+func limitHeader(key []byte) bool {
+	switch string(key) {
+	case "X-Request-Id", "Ratelimit", "Ratelimit-Policy", "Date":
+		return true
+	}
+	return beginsAs(key, "x-ratelimit-") || beginsAs(key, "x-auth-")
+}

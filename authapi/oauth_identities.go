@@ -1,0 +1,124 @@
+package authapi
+
+import (
+	"context"
+	"net/http"
+	"strings"
+
+	"sluice/raftfsm/state"
+)
+
+func handleListIdentities(c *call) error {
+	limit, after, err := c.pageArgs()
+	if err != nil {
+		return err
+	}
+	c.catchUpToRead()
+	identities, err := c.srv.state.IdentitiesOf(c.principal.UserID)
+	if err != nil {
+		return err
+	}
+	list, next := []identityBody{}, ""
+	for i := range identities {
+		if identities[i].Provider <= after {
+			continue
+		}
+		if len(list) == limit {
+			next = list[limit-1].Provider
+			break
+		}
+		list = append(list, newIdentityBody(&identities[i]))
+	}
+	return c.writePage(list, next)
+}
+
+// finishLink gives the user who began the link the identity. The state machine looks again whether the session still lives:
+// who signed out meanwhile, or was signed out, links nothing.
+func (c *call) finishLink(ctx context.Context, p *provider, st *signIn, who *person) error {
+	user, err := c.srv.state.User(st.UserID)
+	if err != nil {
+		return err
+	}
+	if user == nil {
+		return errSessionEnded()
+	}
+	// The address is for people, who tell accounts at a provider apart by it; that it cannot be had is no reason to fail.
+	email, err := who.address(ctx)
+	if err != nil || len(email) > 254 || strings.ContainsFunc(email, unseen) {
+		email = ""
+	}
+	if normal, ok := normalEmail(email); ok {
+		email = normal // as the account's own address is
+	}
+	identity := c.newIdentity(p, who, user.ID, email)
+	_, err = c.srv.propose(ctx, state.LinkIdentity{
+		Identity: identity, SessionID: st.SessionID, At: c.now.UnixMilli(),
+		Audit: []state.AuditEvent{by(user.ID, c.event(eventIdentityLinked, user.PersonalOrg, kindUser, user.ID, "provider", p.Name, "subject", who.subject))},
+	})
+	if refusedWith(err, state.CodeConflict) {
+		return problem(http.StatusConflict, state.CodeConflict, "the account has another identity of this provider; unlink that one first")
+	}
+	if err != nil {
+		return err
+	}
+	if st.Return != "" {
+		c.returnTo(st, "linked", p.Name)
+		return nil
+	}
+	return c.writeJSON(http.StatusOK, newIdentityBody(&identity))
+}
+
+type unlinkRequest struct {
+	Password string `json:"password"`
+}
+
+// handleUnlink takes an identity away. It works for providers that are not configured any more. It needs what linking
+// needs: otherwise whoever has a token could lock the owner out.
+func handleUnlink(c *call) error {
+	s, name := c.srv, c.param(0)
+	if !providerName.MatchString(name) {
+		return errNotFound()
+	}
+	var req unlinkRequest
+	if err := c.decodeOptional(&req); err != nil {
+		return err
+	}
+	user, err := c.ownAccount()
+	if err != nil {
+		return err
+	}
+	identities, err := s.state.IdentitiesOf(user.ID)
+	if err != nil {
+		return err
+	}
+	// The state machine does not know which providers are configured, nor what passwords look like: an identity of one that
+	// is not, or of another issuer, opens nothing, and a one-time password nothing for long.
+	hash, once := passwordOf(user, c.now)
+	subject, usable := "", hash != "" && !once
+	for _, i := range identities {
+		if i.Provider == name {
+			subject = i.Subject
+		} else if p := s.oauth.Load().providers[i.Provider]; p != nil && p.vouchesFor(&i) {
+			usable = true
+		}
+	}
+	if subject == "" {
+		return &state.Refusal{Code: state.CodeNotFound}
+	}
+	if err := c.reauthenticate(user, req.Password); err != nil {
+		return err
+	}
+	if !usable {
+		return &state.Refusal{Code: state.CodeLastSignIn}
+	}
+	ctx, cancel := c.context()
+	defer cancel()
+	_, err = s.propose(ctx, state.UnlinkIdentity{
+		UserID: user.ID, Provider: name, At: c.now.UnixMilli(),
+		Audit: []state.AuditEvent{c.event(eventIdentityUnlinked, user.PersonalOrg, kindUser, user.ID, "provider", name, "subject", subject)},
+	})
+	if err != nil {
+		return err
+	}
+	return c.noContent()
+}

@@ -1,0 +1,202 @@
+package authapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"sluice/raftfsm/state"
+)
+
+var (
+	// ErrSubject: the text names nothing that limits are counted by.
+	ErrSubject = errors.New("neither an id of a key, user or organization nor an address")
+	// ErrNoSubject: there is no such key, user or organization.
+	ErrNoSubject = errors.New("no such key, user or organization")
+)
+
+// Subject finds whom text names, an id ("key_…", "usr_…", "org_…"), an address, or a user's name or e-mail address, and what counts its requests: by the
+// same rules as requests themselves. Errors: ErrSubject, ErrNoSubject, ErrUnavailable, the store's.
+func (s *Server) Subject(text string) (Subject, error) {
+	switch kind, _, _ := strings.Cut(text, "_"); {
+	case !plainID(text):
+	case kind == idKey:
+		k, err := foundHere(s, func() (*state.APIKey, error) { return s.state.Key(text) })
+		if err != nil {
+			return Subject{}, err
+		}
+		return s.keySubject(k)
+	case kind == idUser:
+		return s.userSubject(text)
+	case kind == idOrganization:
+		return s.organizationSubject(text)
+	}
+	subject, err := s.addressSubject(text)
+	if errors.Is(err, ErrSubject) {
+		if user, err := s.lookUpUser(text); err == nil {
+			return s.userSubject(user.ID)
+		}
+	}
+	return subject, err
+}
+
+// SubjectByKey is Subject for whoever has a key's secret: hash is its SHA-256.
+func (s *Server) SubjectByKey(hash [32]byte) (Subject, error) {
+	k, err := foundHere(s, func() (*state.APIKey, error) { return s.state.KeyByHash(hash) })
+	if err != nil {
+		return Subject{}, err
+	}
+	return s.keySubject(k)
+}
+
+// foundHere reads an entity, once more after catching up where this node does not have it, or gives ErrNoSubject. A cluster
+// without a leader answers from what this node knows.
+func foundHere[T any](s *Server, read func() (*T, error)) (*T, error) {
+	v, err := read()
+	if v == nil && err == nil && s.catchUp() == nil {
+		v, err = read()
+	}
+	if v == nil && err == nil {
+		err = ErrNoSubject
+	}
+	return v, err
+}
+
+func (s *Server) keySubject(k *state.APIKey) (Subject, error) {
+	lv := s.live.Load()
+	org, err := foundHere(s, func() (*state.Organization, error) { return s.state.Organization(k.OrganizationID) })
+	if err != nil {
+		return Subject{}, err
+	}
+	out := Subject{Kind: kindKey, ID: k.ID, OrganizationID: k.OrganizationID}
+	switch now := s.clock().UnixMilli(); {
+	case k.RevokedAt != 0, org.DeletedAt != 0:
+		out.Note = "the key is revoked: its requests count for the address that they come from"
+	case k.ExpiresAt != 0 && k.ExpiresAt <= now:
+		out.Note = "the key has expired: its requests count for the address that they come from"
+	}
+	p, group := lv.keyPolicy(k, org)
+	source := ""
+	switch p {
+	case lv.policies.apiKey:
+	case lv.policies.keyPlans[org.Plan]:
+		source = "plan " + org.Plan
+	default:
+		source = "the key's own limit"
+	}
+	out.Buckets = []SubjectBucket{s.layerBucket(p, source, []byte(k.ID))}
+	s.countedBy(lv, &out, []*policyGroup{group}, subjectOf{key: k.ID, organization: k.OrganizationID}, ByKey, ByOrganization)
+	return out.named()
+}
+
+func (s *Server) userSubject(id string) (Subject, error) {
+	lv := s.live.Load()
+	user, err := foundHere(s, func() (*state.User, error) { return s.state.User(id) })
+	if err != nil {
+		return Subject{}, err
+	}
+	p, group, organization, err := s.userPolicy(lv, user.ID, user.PersonalOrg)
+	if err != nil {
+		return Subject{}, err
+	}
+	out := Subject{Kind: kindUser, ID: user.ID, OrganizationID: user.PersonalOrg}
+	if user.DeletedAt != 0 || user.DisabledAt != 0 {
+		out.Note = "the account is closed: requests with its tokens count for the address that they come from"
+	}
+	source := ""
+	for name, plan := range lv.policies.userPlans {
+		if plan == p {
+			source = "plan " + name
+		}
+	}
+	out.Buckets = []SubjectBucket{s.layerBucket(p, source, []byte(user.ID))}
+	s.countedBy(lv, &out, []*policyGroup{group}, subjectOf{user: user.ID, organization: organization}, ByUser, ByOrganization)
+	return out.named()
+}
+
+func (s *Server) organizationSubject(id string) (Subject, error) {
+	lv := s.live.Load()
+	org, err := foundHere(s, func() (*state.Organization, error) { return s.state.Organization(id) })
+	if err != nil {
+		return Subject{}, err
+	}
+	out := Subject{Kind: kindOrganization, ID: org.ID, OrganizationID: org.ID}
+	if org.DeletedAt != 0 {
+		out.Note = "the organization is deleted"
+	}
+	plan := org.Plan
+	if lv.policies.keyPlans[plan] == nil {
+		plan = ""
+	}
+	// A member's requests count for the organization whose plan they go by, with the users' policies of that plan.
+	groups := []*policyGroup{lv.policies.keys[plan], lv.policies.users[plan]}
+	s.countedBy(lv, &out, groups, subjectOf{organization: org.ID}, ByOrganization)
+	return out.named()
+}
+
+func (s *Server) addressSubject(text string) (Subject, error) {
+	lv := s.live.Load()
+	addr, err := netip.ParseAddr(text)
+	if err != nil {
+		prefix, err := netip.ParsePrefix(text)
+		if err != nil || prefix.Bits() != 64 || !prefix.Addr().Is6() {
+			return Subject{}, ErrSubject
+		}
+		addr = prefix.Addr()
+	}
+	if addr.Zone() != "" {
+		return Subject{}, ErrSubject
+	}
+	cl := client{addr: s.untranslated(addr.Unmap())}
+	var buf [16]byte
+	subject := cl.subject(&buf)
+	out := Subject{Kind: "address", ID: cl.addr.String()}
+	if cl.addr.Is6() {
+		out.ID = netip.PrefixFrom(cl.addr, 64).Masked().String()
+	}
+	for _, p := range []*policy{lv.policies.anonymous, lv.policies.documents, lv.policies.signIn} {
+		out.Buckets = append(out.Buckets, s.layerBucket(p, "", subject))
+	}
+	groups := []*policyGroup{lv.policies.open, lv.policies.failed}
+	for _, g := range lv.policies.keys {
+		groups = append(groups, g)
+	}
+	for _, g := range lv.policies.users {
+		groups = append(groups, g)
+	}
+	s.countedBy(lv, &out, groups, subjectOf{address: subject}, ByAddress)
+	return out.named()
+}
+
+// ResetLimits lets the subject's buckets count from nothing, on every node as soon as it hears of it, and leaves one audit
+// event for each 64 of them. It returns once this node has applied it. Errors: those of Cluster.Propose, and a
+// *state.Refusal; where there are more than 64 buckets some may have been reset all the same.
+func (s *Server) ResetLimits(ctx context.Context, subject Subject) error {
+	return s.ResetLimitsBy(ctx, Operator{}, subject)
+}
+
+// ResetLimitsBy is ResetLimits with the name of who asks for it.
+func (s *Server) ResetLimitsBy(ctx context.Context, by Operator, subject Subject) error {
+	for buckets := range slices.Chunk(subject.Buckets, maxResets) {
+		now := s.clock()
+		cmd := state.ResetBucket{At: now.UnixMilli()}
+		var names []string
+		for _, b := range buckets {
+			cmd.Buckets = append(cmd.Buckets, state.ResetTarget{
+				Bucket: slices.Clone(b.Bucket[:]), Policy: b.Policy, Algorithm: uint8(b.Rule.Algorithm), Window: b.Rule.Window,
+			})
+			if !slices.Contains(names, b.Policy) {
+				names = append(names, b.Policy)
+			}
+		}
+		cmd.Audit = []state.AuditEvent{by.event(now, "limit.reset", subject.OrganizationID, subject.Kind, subject.ID,
+			"policies", strings.Join(names, ", "), "node", s.cfg.NodeID)}
+		if _, err := s.propose(ctx, cmd); err != nil {
+			return fmt.Errorf("reset limits: %w", err)
+		}
+	}
+	return nil
+}

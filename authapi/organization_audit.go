@@ -1,0 +1,103 @@
+package authapi
+
+import (
+	"slices"
+	"strings"
+
+	"sluice/raftfsm/state"
+)
+
+const (
+	// maxFilterLen bounds ?event= and ?actor=, maxSubjectLen ?subject=, which may be an endpoint.
+	maxFilterLen  = 64
+	maxSubjectLen = 256
+)
+
+var auditQuery = slices.Concat([]string{"organization_id", "event", "actor", "subject", "result", "request_id", "since", "until", "format"}, pageQuery)
+
+func handleAuditLog(c *call) error {
+	filter, wrong := auditFilter(c.query)
+	if filter.OrganizationID == "" {
+		filter.OrganizationID = c.principal.OrganizationID
+	}
+	c.catchUpToRead()
+	if _, err := c.allow(opReadAudit, filter.OrganizationID); err != nil {
+		return err
+	}
+	limit, before, err := c.pageArgs()
+	if err != nil {
+		return err
+	}
+	if err := invalidFields(wrong); err != nil {
+		return err
+	}
+	if export, err := c.wantsNDJSON(); err != nil {
+		return err
+	} else if export {
+		return c.exportAudit(filter, before)
+	}
+	events, next, err := c.srv.state.Audit(filter, before, limit)
+	if err != nil {
+		return err
+	}
+	list := make([]auditBody, 0, len(events))
+	for i := range events {
+		list = append(list, newAuditBody(&events[i]))
+	}
+	return c.writePage(list, next)
+}
+
+// auditFilter reads the filters of a query and says what is wrong with them.
+func auditFilter(query func(name string) string) (filter state.AuditFilter, wrong []FieldError) {
+	filter = state.AuditFilter{
+		OrganizationID: query("organization_id"), Event: query("event"), ActorID: query("actor"), SubjectID: query("subject"), Result: query("result"),
+		RequestID: query("request_id"),
+	}
+	if !validEventFilter(filter.Event) {
+		wrong = append(wrong, FieldError{"event", `must be an event's name, or the start of names and ".*"`})
+	}
+	if len(filter.ActorID) > maxFilterLen {
+		wrong = append(wrong, FieldError{"actor", "must be the id of a user or a key"})
+	}
+	if len(filter.SubjectID) > maxSubjectLen {
+		wrong = append(wrong, FieldError{"subject", "must be the id of what was changed or asked for"})
+	}
+	if len(filter.RequestID) > requestIDMax {
+		wrong = append(wrong, FieldError{"request_id", "must be the id of a request"})
+	}
+	switch filter.Result {
+	case "", resultSuccess, resultFailure, resultDenied:
+	default:
+		wrong = append(wrong, FieldError{"result", "must be success, failure or denied"})
+	}
+	for _, bound := range []struct {
+		name   string
+		millis *int64
+	}{{"since", &filter.Since}, {"until", &filter.Until}} {
+		text := query(bound.name)
+		if text == "" {
+			continue
+		}
+		var ok bool
+		if *bound.millis, ok = parseTime(text); !ok {
+			wrong = append(wrong, FieldError{bound.name, "must be a time as in RFC 3339, like 2030-01-02T15:04:05Z"})
+		}
+	}
+	return filter, wrong
+}
+
+// validEventFilter accepts "", "api_key.created" and "api_key.*".
+func validEventFilter(s string) bool {
+	if s == "" {
+		return true
+	}
+	if len(s) > maxFilterLen {
+		return false
+	}
+	parts := strings.Split(s, ".")
+	return len(parts) == 2 && eventWord(parts[0]) && (parts[1] == "*" || eventWord(parts[1]))
+}
+
+func eventWord(s string) bool {
+	return s != "" && !slices.ContainsFunc([]byte(s), func(ch byte) bool { return (ch < 'a' || ch > 'z') && ch != '_' })
+}

@@ -1,0 +1,81 @@
+package authapi
+
+import (
+	"errors"
+	"strings"
+
+	"golang.org/x/crypto/bcrypt"
+)
+
+// Bounds of imported hashes: each sign-in with one costs that much.
+const (
+	maxImportedMemoryKiB  = 1 << 18
+	maxImportedIterations = 16
+	maxBcryptCost         = 14
+	maxPBKDF2Iterations   = 4_000_000
+	maxScryptBlocks       = 1 << 21 // of 128 bytes: 256 MiB
+)
+
+// hashLevel is the cluster's level from which on every node compares a password's normal form, and reads all kinds of hashes.
+const hashLevel = 3
+
+// isBcrypt tells the hashes that other programs left from those of this one.
+func isBcrypt(encoded string) bool {
+	return strings.HasPrefix(encoded, "$2a$") || strings.HasPrefix(encoded, "$2b$") || strings.HasPrefix(encoded, "$2y$")
+}
+
+// importedHash returns a password's hash as accounts have it, or what is wrong with it.
+func (s *Server) importedHash(text string) (encoded, wrong string) {
+	encoded = foreignHash(text)
+	h, err := readHash(encoded)
+	if err != nil {
+		return "", "must be a hash of argon2id, bcrypt, PBKDF2 or scrypt, in one of the forms of docs/backup.md"
+	}
+	switch h := h.(type) {
+	case phc:
+		if h.params.memoryKiB > maxImportedMemoryKiB || h.params.iterations > maxImportedIterations {
+			return "", "has argon2id parameters above m=262144,t=16"
+		}
+		return encoded, ""
+	case bcryptHash:
+		if h.cost > maxBcryptCost {
+			return "", "has a bcrypt cost above 14"
+		}
+		if !h.digest {
+			return encoded, ""
+		}
+	case pbkdf2Hash:
+		if h.iterations > maxPBKDF2Iterations {
+			return "", "has more than 4,000,000 iterations of PBKDF2"
+		}
+	case scryptHash:
+		if memory := h.n * h.r; memory > maxScryptBlocks || memory*uint32(h.p) > 2*maxScryptBlocks {
+			return "", "has scrypt parameters that take more than 256 MiB, or as much work as 512 MiB do"
+		}
+	}
+	if s.state.Level() < hashLevel {
+		return "", "is of a kind that some node of the cluster cannot read yet: import it once all nodes run this version"
+	}
+	return encoded, ""
+}
+
+// checkBcrypt compares in a time that does not depend on where the two differ. encoded is well-formed. It runs in a slot of its
+// caller's.
+func (p *passwords) checkBcrypt(encoded, password string) (bool, error) {
+	if p.elsewhere != nil {
+		if ok, err := p.elsewhere.Bcrypt([]byte(encoded), []byte(password)); err == nil {
+			return ok, nil
+		}
+	}
+	err := bcrypt.CompareHashAndPassword([]byte(encoded), []byte(password))
+	if errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// weak says whether a hash is not one that this program would make, or is weaker than the least that it makes.
+func (p *passwords) weak(encoded string) bool {
+	h, err := parsePHC(encoded)
+	return err != nil || h.params.memoryKiB < hashFloor.memoryKiB || h.params.iterations < hashFloor.iterations
+}

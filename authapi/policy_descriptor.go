@@ -1,0 +1,154 @@
+package authapi
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// policyDescriptor counts descriptors whose limit comes with them.
+const policyDescriptor = "descriptor"
+
+const (
+	// MaxDescriptors bounds a request's descriptors, MaxEntries the entries of each.
+	MaxDescriptors = 100
+	MaxEntries     = 32
+	// MaxEntryText bounds a domain, and an entry's key and value, in bytes.
+	MaxEntryText = 1024
+)
+
+// DescriptorEntry is a part of a descriptor: a key and its value. In a DescriptorRule "" stands for any value, each of which
+// has a bucket of its own, and one with a star at its end for those that begin so.
+type DescriptorEntry struct{ Key, Value string }
+
+// DescriptorRule says which policy counts the descriptors of a domain that have these entries, in this order and no others.
+// Where several rules fit, they are told apart entry by entry from the first: the value itself comes before the longest
+// beginning of it, and that before any value. What was left behind at an entry is not looked at again.
+type DescriptorRule struct {
+	Domain  string
+	Entries []DescriptorEntry
+	Policy  string // the name of one with By = ByDescriptor
+	// Unlimited lets them pass uncounted, in place of a policy: an exception from a wider rule.
+	Unlimited bool
+}
+
+// domains are the trees that descriptors are looked up in.
+type domains map[string]*descriptorNode
+
+// descriptorNode is an entry of a tree.
+type descriptorNode struct {
+	rule     *descriptorLimit // of descriptors that end here; nil for none
+	exact    map[DescriptorEntry]*descriptorNode
+	prefixes []descriptorPrefix // the longest first
+	any      map[string]*descriptorNode
+}
+
+type descriptorPrefix struct {
+	key, prefix string
+	node        *descriptorNode
+}
+
+// descriptorLimit is a rule: its policy, nil for unlimited.
+type descriptorLimit struct{ policy *policy }
+
+// newDomains builds the trees of rules, whose policies are among configured.
+func newDomains(rules []DescriptorRule, configured []*policy) (domains, error) {
+	d := domains{}
+	var problems []error
+	for i, r := range rules {
+		if err := d.add(r, configured); err != nil {
+			problems = append(problems, fmt.Errorf("descriptor %d: %w", i+1, err))
+		}
+	}
+	return d, errors.Join(problems...)
+}
+
+func (d domains) add(r DescriptorRule, configured []*policy) error {
+	switch {
+	case r.Domain == "" || len(r.Domain) > MaxEntryText:
+		return fmt.Errorf("the domain must have 1 to %d bytes", MaxEntryText)
+	case len(r.Entries) == 0 || len(r.Entries) > MaxEntries:
+		return fmt.Errorf("it must have 1 to %d entries", MaxEntries)
+	case r.Unlimited == (r.Policy != ""):
+		return errors.New("it must have a policy, or be unlimited")
+	}
+	limit := &descriptorLimit{}
+	if !r.Unlimited {
+		at := slices.IndexFunc(configured, func(p *policy) bool { return p.name == r.Policy })
+		if at < 0 || !slices.Contains(configured[at].by, ByDescriptor) {
+			return fmt.Errorf("%q is not the name of a policy for descriptors", r.Policy)
+		}
+		limit.policy = configured[at]
+	}
+	n := d[r.Domain]
+	if n == nil {
+		n = &descriptorNode{}
+		d[r.Domain] = n
+	}
+	for _, e := range r.Entries {
+		if e.Key == "" || len(e.Key) > MaxEntryText || len(e.Value) > MaxEntryText {
+			return fmt.Errorf("an entry must have a key of 1 to %d bytes, and a value of no more", MaxEntryText)
+		}
+		n = n.child(e)
+	}
+	if n.rule != nil {
+		return errors.New("another one has the same domain and entries")
+	}
+	n.rule = limit
+	return nil
+}
+
+// child is the node of an entry of a rule, made where there is none yet.
+func (n *descriptorNode) child(e DescriptorEntry) *descriptorNode {
+	if e.Value == "" {
+		if n.any == nil {
+			n.any = map[string]*descriptorNode{}
+		}
+		if n.any[e.Key] == nil {
+			n.any[e.Key] = &descriptorNode{}
+		}
+		return n.any[e.Key]
+	}
+	if prefix, ok := strings.CutSuffix(e.Value, "*"); ok {
+		for _, p := range n.prefixes {
+			if p.key == e.Key && p.prefix == prefix {
+				return p.node
+			}
+		}
+		made := &descriptorNode{}
+		n.prefixes = append(n.prefixes, descriptorPrefix{e.Key, prefix, made})
+		slices.SortStableFunc(n.prefixes, func(a, b descriptorPrefix) int { return len(b.prefix) - len(a.prefix) })
+		return made
+	}
+	if n.exact == nil {
+		n.exact = map[DescriptorEntry]*descriptorNode{}
+	}
+	if n.exact[e] == nil {
+		n.exact[e] = &descriptorNode{}
+	}
+	return n.exact[e]
+}
+
+// next is the node of an entry of a descriptor, nil for none.
+func (n *descriptorNode) next(e DescriptorEntry) *descriptorNode {
+	if found := n.exact[e]; found != nil {
+		return found
+	}
+	for i := range n.prefixes {
+		if p := &n.prefixes[i]; p.key == e.Key && strings.HasPrefix(e.Value, p.prefix) {
+			return p.node
+		}
+	}
+	return n.any[e.Key]
+}
+
+// find is the rule of a descriptor, nil where none counts it.
+func (n *descriptorNode) find(entries []DescriptorEntry) *descriptorLimit {
+	for _, e := range entries {
+		if n = n.next(e); n == nil {
+			return nil
+		}
+	}
+	return n.rule
+}

@@ -1,0 +1,394 @@
+package authapi
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// matcher finds what a request to a configured route needs. It is immutable.
+type matcher struct {
+	// routes are in the order of trying: those of a host before those of any, and longer prefixes first.
+	routes []*configured
+	// byHost: there is a route for one host alone.
+	byHost bool
+	// longest is the length of the longest prefix.
+	longest int
+}
+
+// configured is a Route, checked and prepared.
+type configured struct {
+	name   string
+	host   string // lower case; "" for any
+	prefix string // decoded, without a trailing slash; "" for "/"
+	folded string // prefix in one case
+	path   string // prefix as in a URL
+	strip  bool
+	// caseSensitive: the application tells paths apart by their case.
+	caseSensitive bool
+	rules         []rule
+	row           *route // how the log names it
+	slot          int    // from 1, in the order of trying
+	// left are the headers with credentials that are the application's own.
+	left credentialHeaders
+	// The rest is of gateway routes alone.
+	upstreams     *upstreams // nil: a rule of verify only
+	preserveHost  bool
+	idleTimeout   time.Duration
+	maxBody       int64
+	maxAnswer     int64 // 0: any
+	webSocketIdle time.Duration
+	maxWebSockets int // 0: none
+	webSockets    *atomic.Int64
+	cors          *cors // nil: the upstream answers for itself
+}
+
+// at is the slot of the route, 0 for no route.
+func (r *configured) at() int {
+	if r == nil {
+		return 0
+	}
+	return r.slot
+}
+
+// rule is a RouteRule, prepared.
+type rule struct {
+	methods   []string
+	all       bool
+	scopes    []string
+	text      string // scopes, joined
+	anonymous bool
+	cost      int64
+	never     bool // nothing meets it
+	// other is what the request needs besides by another reading of its path; nil for none.
+	other *rule
+}
+
+// newMatcher checks and prepares routes.
+func newMatcher(routes []Route) (*matcher, error) {
+	m := &matcher{}
+	var problems []error
+	for i, r := range routes {
+		c, err := prepareRoute(r)
+		if err != nil {
+			name := r.Name
+			if name == "" {
+				name = fmt.Sprintf("%d", i+1)
+			}
+			problems = append(problems, &RouteError{Index: i, Name: name, Err: err})
+			continue
+		}
+		m.routes = append(m.routes, c)
+	}
+	slices.SortStableFunc(m.routes, func(a, b *configured) int {
+		switch {
+		case a.before(b):
+			return -1
+		case b.before(a):
+			return 1
+		}
+		return 0
+	})
+	for i := range m.routes {
+		m.routes[i].slot = i + 1
+		m.byHost = m.byHost || m.routes[i].host != ""
+		m.longest = max(m.longest, len(m.routes[i].prefix))
+		for _, earlier := range m.routes[:i] {
+			if earlier.host == m.routes[i].host && earlier.prefix == m.routes[i].prefix {
+				problems = append(problems, fmt.Errorf("routes %s and %s have the same host and path", earlier.name, m.routes[i].name))
+			}
+		}
+	}
+	return m, errors.Join(problems...)
+}
+
+// close lets go of the idle connections to upstreams.
+func (m *matcher) close() { m.closeBut(&matcher{}) }
+
+// closeBut is close, without the upstreams that next goes on with. Requests under way may still end by m.
+func (m *matcher) closeBut(next *matcher) {
+	for _, r := range m.routes {
+		if r.upstreams != nil && !slices.ContainsFunc(next.routes, func(n *configured) bool { return n.upstreams == r.upstreams }) {
+			r.upstreams.close()
+		}
+	}
+}
+
+// takeUpstreams goes on with the connections, the health and the counts of upstreams of a route of last for the same host and path that
+// has the same ones, and with the count of its WebSockets in any case.
+func (m *matcher) takeUpstreams(last *matcher) {
+	for _, r := range m.routes {
+		for _, old := range last.routes {
+			if r.upstreams == nil || old.upstreams == nil || old.host != r.host || old.prefix != r.prefix {
+				continue
+			}
+			r.webSockets = old.webSockets
+			if old.upstreams.same(r.upstreams) {
+				r.upstreams = old.upstreams
+			}
+		}
+	}
+}
+
+func prepareRoute(r Route) (*configured, error) {
+	c := &configured{
+		name: cmp.Or(r.Name, r.PathPrefix), host: strings.ToLower(r.Host), strip: r.StripPrefix, caseSensitive: r.CaseSensitive,
+	}
+	if problem := prefixProblem(r.PathPrefix); problem != "" {
+		return nil, fmt.Errorf("path %q: %s", r.PathPrefix, problem)
+	}
+	c.path = strings.TrimSuffix(r.PathPrefix, "/")
+	c.prefix = decodedPath(r.PathPrefix)
+	c.folded = string(appendFolded(nil, []byte(c.prefix)))
+	var err error
+	if c.left, err = applicationsOwn(r.Credentials); err != nil {
+		return nil, err
+	}
+	for _, n := range []int64{
+		int64(r.ConnectTimeout), int64(r.Timeout), int64(r.IdleTimeout), r.MaxBodyBytes, r.MaxAnswerBytes, int64(r.MaxRequests),
+		int64(r.MaxFails), int64(r.EjectTime), int64(r.WebSocketIdleTimeout), int64(r.MaxWebSockets),
+	} {
+		if n < 0 {
+			return nil, errors.New("timeouts and limits must not be negative")
+		}
+	}
+	rules := r.Rules
+	if len(rules) == 0 {
+		rules = []RouteRule{{Methods: []string{"*"}}}
+	}
+	for _, rr := range rules {
+		p := rule{scopes: rr.Scopes, text: strings.Join(rr.Scopes, " "), anonymous: rr.Anonymous, cost: max(rr.Cost, 1)}
+		if rr.Cost < 0 || rr.Cost > maxCost {
+			return nil, fmt.Errorf("cost %d is not between 1 and %d", rr.Cost, maxCost)
+		}
+		if len(rr.Methods) == 0 {
+			return nil, errors.New("a rule names no methods")
+		}
+		for _, s := range rr.Scopes {
+			if !scopeText(s) {
+				return nil, fmt.Errorf("scope %q is not <resource>:<action>", s)
+			}
+		}
+		for _, name := range rr.Methods {
+			if name == "*" {
+				p.all = true
+			} else {
+				p.methods = append(p.methods, strings.ToUpper(name))
+			}
+		}
+		c.rules = append(c.rules, p)
+	}
+	c.row = &route{method: "ANY", pattern: "route " + c.name, handle: handleGateway, auth: authRule}
+	if r.Upstream != "" || len(r.Upstreams) > 0 {
+		if err := c.prepareGateway(&r); err != nil {
+			return nil, err
+		}
+	}
+	return c, nil
+}
+
+// prepareGateway checks and prepares what only a route with upstreams has.
+func (r *configured) prepareGateway(from *Route) error {
+	timeout := from.Timeout
+	setDefault(&timeout, DefaultRouteTimeout)
+	r.preserveHost = from.PreserveHost
+	r.idleTimeout, r.maxBody, r.maxAnswer = from.IdleTimeout, from.MaxBodyBytes, from.MaxAnswerBytes
+	setDefault(&r.idleTimeout, timeout)
+	setDefault(&r.maxBody, DefaultRouteMaxBody)
+	r.webSockets = new(atomic.Int64)
+	if from.WebSocket {
+		r.webSocketIdle, r.maxWebSockets = from.WebSocketIdleTimeout, from.MaxWebSockets
+		setDefault(&r.webSocketIdle, DefaultRouteWebSocketIdle)
+		setDefault(&r.maxWebSockets, DefaultRouteMaxWebSockets)
+	}
+	if from.CORS != nil {
+		r.cors = newRouteCORS(*from.CORS, r)
+	}
+	var err error
+	r.upstreams, err = newUpstreams(from)
+	return err
+}
+
+// scopeText says whether s can be a scope at all: printable ASCII that needs no quoting in a header, with a colon.
+func scopeText(s string) bool {
+	for i := range len(s) {
+		if s[i] <= ' ' || s[i] >= 0x7f || s[i] == '"' || s[i] == '\\' {
+			return false
+		}
+	}
+	return s == "*" || strings.IndexByte(s, ':') > 0
+}
+
+// How freely a route covers a path.
+const (
+	coverFolded = 1 << iota // in any case
+	coverSuffix             // with a suffix, as in "/admin.json"
+	coverAll    = coverFolded | coverSuffix
+)
+
+// first finds the first route that covers a reading, where folded is the same in one case. host is in the form of hostOnly. Routes that come
+// after until, and until itself, are not looked at: until is the answer then.
+func (m *matcher) first(host, text, folded []byte, how int, until *configured) *configured {
+	for _, r := range m.routes {
+		if until != nil && until.before(r) {
+			break
+		}
+		if r == until || !r.serves(host) {
+			continue
+		}
+		how := how
+		if r.caseSensitive || until != nil && until.caseSensitive {
+			how &^= coverFolded
+		}
+		if r.covers(text, folded, how) {
+			return r
+		}
+	}
+	return until
+}
+
+// before reports whether r is more specific than other.
+func (r *configured) before(other *configured) bool {
+	if (r.host == "") != (other.host == "") {
+		return r.host != ""
+	}
+	return len(r.prefix) > len(other.prefix)
+}
+
+// serves reports whether the route is for a host.
+func (r *configured) serves(host []byte) bool {
+	return r.host == "" || equalFold(host, r.host) || string(host) == string(anyHost)
+}
+
+// covers reports whether a path is the route's or below it.
+func (r *configured) covers(text, folded []byte, how int) bool {
+	prefix := r.prefix
+	if how&coverFolded != 0 {
+		text, prefix = folded, r.folded
+	}
+	n := len(prefix)
+	if len(text) < n || string(text[:n]) != prefix && (how&coverFolded == 0 || !equalFold(text[:n], prefix)) {
+		return false
+	}
+	rest := text[n:]
+	if len(rest) == 0 || rest[0] == '/' {
+		return true
+	}
+	if how&coverSuffix == 0 || rest[0] != '.' || n == 0 {
+		return false
+	}
+	slash := bytes.IndexByte(rest, '/')
+	return slash < 0 || slash == len(rest)-1
+}
+
+// below returns what is left of a path as it came without the route's own, which has as many segments there.
+func (r *configured) below(path []byte) []byte {
+	for range strings.Count(r.prefix, "/") {
+		if i := bytes.IndexByte(path[1:], '/'); i >= 0 {
+			path = path[i+1:]
+		} else {
+			return nil
+		}
+	}
+	return path
+}
+
+// rule finds what a method needs, nil where no rule covers it. HEAD is GET unless a rule names it.
+func (r *configured) rule(method []byte) *rule {
+	head := string(method) == http.MethodHead
+	for i := range r.rules {
+		p := &r.rules[i]
+		if p.all {
+			return p
+		}
+		for _, name := range p.methods {
+			if name == string(method) || head && name == http.MethodGet {
+				return p
+			}
+		}
+	}
+	return nil
+}
+
+// allow lists the methods that the rules name, for a 405.
+func (r *configured) allow() string {
+	var names []string
+	for _, p := range r.rules {
+		for _, name := range p.methods {
+			if !slices.Contains(names, name) {
+				names = append(names, name)
+			}
+			if name == http.MethodGet && !slices.Contains(names, http.MethodHead) {
+				names = append(names, http.MethodHead)
+			}
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
+// hostOnly drops a port and a trailing dot.
+func hostOnly(host []byte) []byte {
+	if i := bytes.LastIndexByte(host, ':'); i >= 0 && bytes.IndexByte(host[i:], ']') < 0 {
+		if bytes.IndexByte(host[:i], ':') < 0 || host[i-1] == ']' {
+			host = host[:i]
+		}
+	}
+	if n := len(host); n > 0 && host[n-1] == '.' {
+		host = host[:n-1]
+	}
+	return host
+}
+
+// newRouteCORS is for the pages of one route. Without origins none may call it, whatever the upstream says.
+func newRouteCORS(cfg RouteCORS, r *configured) *cors {
+	setDefault(&cfg.MaxAge, DefaultCORSMaxAge)
+	x := newCORS(cfg.CORSConfig, cfg.Credentials)
+	if x == nil {
+		x = &cors{}
+	}
+	if methods := r.allow(); !slices.ContainsFunc(r.rules, func(p rule) bool { return p.all }) {
+		x.methods = []byte(methods)
+	}
+	x.headers = []byte(strings.Join(append([]string{corsHeaders}, cfg.Headers...), ", "))
+	x.exposed = []byte(strings.Join(append([]string{corsExposed}, cfg.Expose...), ", "))
+	return x
+}
+
+// credentialHeaders is a set of headers that may hold a credential.
+type credentialHeaders uint8
+
+const (
+	inAPIKey        credentialHeaders = 1
+	inAuthorization credentialHeaders = 2
+)
+
+// applicationsOwn returns the headers that a route leaves to its application: those that are not in names, none without names.
+func applicationsOwn(names []string) (credentialHeaders, error) {
+	if len(names) == 0 {
+		return 0, nil
+	}
+	left := inAPIKey | inAuthorization
+	for _, name := range names {
+		switch strings.ToLower(name) {
+		case "x-api-key":
+			left &^= inAPIKey
+		case "authorization":
+			left &^= inAuthorization
+		default:
+			return 0, fmt.Errorf(`credentials: want "x-api-key" or "authorization", not %q`, name)
+		}
+	}
+	return left, nil
+}
+
+// has reports whether a request header, in any spelling, is in the set.
+func (set credentialHeaders) has(key []byte) bool {
+	return set&inAPIKey != 0 && len(key) == len("x-api-key") && beginsAs(key, "x-api-key") ||
+		set&inAuthorization != 0 && equalFold(key, "authorization")
+}

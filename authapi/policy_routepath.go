@@ -1,0 +1,137 @@
+package authapi
+
+import (
+	"fmt"
+	"net/url"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// plainPathWanted begins every message about a route's path.
+const plainPathWanted = `want a plain path as in "/api/v1/triggers"`
+
+// RoutePathProblem returns what is wrong with path as the path of a route, and how to write it. It returns "" for a path that is good:
+// New and SetLive take every such path.
+func RoutePathProblem(path string) string {
+	if path != "/" && strings.HasSuffix(path, "/") && prefixProblem(path) == "" {
+		return plainPathWanted + ", without a slash at its end"
+	}
+	return prefixProblem(path)
+}
+
+// prefixProblem is RoutePathProblem for a path that may have a slash at its end, which means nothing to the matcher.
+func prefixProblem(path string) string {
+	const example = plainPathWanted
+	switch {
+	case path == "":
+		return example
+	case !utf8.ValidString(path):
+		return example + ": the text is not UTF-8"
+	case path[0] != '/':
+		if strings.Contains(path, "://") {
+			return example + ": the host has a setting of its own"
+		}
+		return example + ", with a slash at its beginning"
+	}
+	for i, r := range path {
+		switch end := i+utf8.RuneLen(r) == len(path); {
+		case r == utf8.RuneError:
+			return fmt.Sprintf("%s: U+FFFD stands in the place of a character that was lost", example)
+		case unicode.IsLetter(r) && r >= utf8.RuneSelf, unicode.IsNumber(r) && r >= utf8.RuneSelf, unicode.IsMark(r):
+			return fmt.Sprintf("%s: write %q as %s", example, r, url.PathEscape(path[i:i+utf8.RuneLen(r)]))
+		case unicode.IsSpace(r) && end:
+			return fmt.Sprintf("%s: there is a space (U+%04X) at its end", example, r)
+		case r <= ' ' || r >= 0x7f:
+			return fmt.Sprintf("%s: U+%04X is in it; take it out, or write it as %s", example, r, url.PathEscape(path[i:i+utf8.RuneLen(r)]))
+		case strings.ContainsRune("?#", r):
+			return fmt.Sprintf("%s: a route's path ends before a %q", example, r)
+		case strings.ContainsRune(`*;\`, r):
+			return fmt.Sprintf("%s: %q cannot be in it; a route covers all that is below its path", example, r)
+		}
+	}
+	if problem := escapeProblem(path); problem != "" {
+		return example + ": " + problem
+	}
+	if !canonicalPath([]byte(path)) {
+		return example + `: it has an empty segment, "." or ".."`
+	}
+	return ""
+}
+
+// escapeProblem returns what is wrong with the escapes in a path of ASCII.
+func escapeProblem(path string) string {
+	for i := 0; i < len(path); i++ {
+		if path[i] != '%' {
+			continue
+		}
+		if i+2 >= len(path) || !isHex(path[i+1]) || !isHex(path[i+2]) {
+			return "a percent sign begins an escape of two hexadecimal digits, as in %20"
+		}
+		text := path[i : i+3]
+		high, _ := unhex(path[i+1])
+		low, _ := unhex(path[i+2])
+		switch ch := high<<4 | low; {
+		case unreserved(ch):
+			return fmt.Sprintf("write %s as %q", text, ch)
+		case ch < ' ' || ch == 0x7f || ch == '/' || ch == '\\' || ch == '%' || ch == ';':
+			return text + " cannot be in it: applications read it in several ways"
+		case ch >= utf8.RuneSelf:
+			n, ok := escapedRune([]byte(path[i:]))
+			if !ok {
+				return text + " is not UTF-8, in which é is %C3%A9"
+			}
+			i += 3 * (n - 1)
+		}
+		i += 2
+	}
+	return ""
+}
+
+// RouteTemplateProblem returns what is wrong with a path that looks like a template or a regular expression of other programs, "" for
+// nothing. A route takes it literally, so the path has no mistake for RoutePathProblem, and no request has such a path.
+func RouteTemplateProblem(path string) string {
+	path = escapedBraces.Replace(path)
+	covers := strings.TrimSuffix(strings.TrimPrefix(path, "^"), "$")
+	template := covers != path
+	from := 0
+	for segment := range strings.SplitSeq(covers, "/") {
+		if templateText(segment) {
+			template, covers = true, strings.TrimSuffix(covers[:from], "/")
+			break
+		}
+		from += len(segment) + 1
+	}
+	if !template {
+		return ""
+	}
+	covers, _, _ = strings.Cut(covers, "(") // whose other half was in what is cut off
+	if covers = strings.TrimSuffix(covers, "/"); !strings.HasPrefix(covers, "/") {
+		covers = "/"
+	}
+	return fmt.Sprintf("%s: templates and regular expressions are taken literally; a route covers all that is below its path, so write %q",
+		plainPathWanted, covers)
+}
+
+// escapedBraces makes a template of one that a browser has escaped.
+var escapedBraces = strings.NewReplacer("%7B", "{", "%7b", "{", "%7D", "}", "%7d", "}")
+
+// templateText reports whether a segment has what stands for other text elsewhere: {id}, <id>, [0-9]+, :id or .*. A colon after a
+// letter or digit is a verb ("/orders:cancel"), and a dollar sign at the beginning OData's ("/$metadata").
+func templateText(segment string) bool {
+	if strings.ContainsAny(segment, `{}<>[]^|*\`) || strings.Contains(segment, ".+") || strings.Contains(segment, "(?") {
+		return true
+	}
+	for i := range len(segment) - 1 {
+		if segment[i] == ':' && (i == 0 || !isBase62(segment[i-1])) && (isBase62(segment[i+1]) || segment[i+1] == '_') {
+			return true
+		}
+	}
+	return false
+}
+
+// decodedPath is a good path of a route without its escapes and without a slash at its end, "" for "/".
+func decodedPath(path string) string {
+	plain, _ := url.PathUnescape(path) // which prefixProblem has checked
+	return strings.TrimSuffix(plain, "/")
+}

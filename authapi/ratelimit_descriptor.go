@@ -1,0 +1,284 @@
+package authapi
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync/atomic"
+
+	"sluice/limiter"
+)
+
+// Descriptor is what Envoy's rate-limit service is asked about.
+type Descriptor struct {
+	Entries []DescriptorEntry
+	// Limit is the descriptor's own, in place of its policy's; nil for none.
+	Limit *limiter.Rule
+	Cost  int64 // 0 only looks whether one unit would pass
+}
+
+// DescriptorStatus is what became of a descriptor.
+type DescriptorStatus struct {
+	// Policy is the name of what counts it, "" where nothing does: then it passes, and the rest means nothing.
+	Policy string
+	Rule   limiter.Rule
+	// Shadow: it passes whatever the verdict says.
+	Shadow bool
+	// Verdict is that of the descriptor alone.
+	Verdict limiter.Verdict
+	// Remaining are the units left, ResetAt is the end of the window in Unix seconds, as headers say them; ResetIn are the seconds
+	// until then.
+	Remaining, ResetAt, ResetIn int64
+
+	policy *policy
+	bucket limiter.BucketID
+	cost   int64
+}
+
+// Over says that the descriptor is over its limit, and that this counts.
+func (d *DescriptorStatus) Over() bool {
+	return d.Policy != "" && !d.Shadow && d.Verdict.Outcome == limiter.Refused
+}
+
+// ErrDescriptor is in the tree of what LimitDescriptors says of a request that makes no sense.
+var ErrDescriptor = errors.New("invalid descriptors")
+
+// LimitDescriptors spends from the limits of all descriptors, or from none where one is over its limit: over then. Those of
+// shadow policies are spent from by themselves once the others have let the request pass. A domain without rules limits
+// nothing, whatever limits its descriptors bring along. Errors: ErrDescriptor with what is wrong; ErrUnavailable, and then
+// nothing was spent. Safe for concurrent use.
+func (s *Server) LimitDescriptors(domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
+	if err := checkDescriptors(domain, list); err != nil {
+		return nil, false, err
+	}
+	s.awaitStart()
+	for {
+		lv := s.live.Load()
+		statuses, outcome, moved := s.limitDescriptors(lv, domain, list)
+		switch {
+		case moved:
+		case outcome == limiter.Undecided:
+			return nil, false, ErrUnavailable
+		default:
+			return statuses, outcome == limiter.Refused, nil
+		}
+	}
+}
+
+// limitDescriptors is LimitDescriptors by lv. moved says that lv is no longer in force, and what was spent has been given back.
+func (s *Server) limitDescriptors(lv *live, domain string, list []Descriptor) (statuses []DescriptorStatus, outcome limiter.Outcome, moved bool) {
+	statuses = make([]DescriptorStatus, len(list))
+	tree := lv.policies.domains[domain]
+	if tree == nil {
+		s.unmatched.domain.Add(uint64(len(list)))
+		return statuses, limiter.Admitted, false
+	}
+	var subject []byte
+	for i := range list {
+		d, st := &list[i], &statuses[i]
+		if d.Limit != nil {
+			rule := *d.Limit
+			st.policy = newPolicy(policyDescriptor, lv.policies.descriptor.index, rule)
+		} else {
+			found := tree.find(d.Entries)
+			if found == nil {
+				s.unmatched.entries.Add(1)
+				continue
+			}
+			if st.policy = found.policy; st.policy == nil {
+				continue // unlimited
+			}
+		}
+		st.Policy, st.Rule, st.Shadow, st.cost = st.policy.name, st.policy.rule, st.policy.shadow, d.Cost
+		subject = appendDescriptor(subject[:0], domain, d.Entries)
+		st.bucket = s.limits.Bucket(st.policy.space, st.Rule, subject)
+	}
+	outcome, moved = s.takeDescriptors(lv, statuses)
+	if moved || outcome == limiter.Undecided {
+		return statuses, outcome, moved
+	}
+	now := s.clock().Unix()
+	for i := range statuses {
+		st := &statuses[i]
+		if st.Policy == "" {
+			continue
+		}
+		st.Remaining, st.ResetAt, _ = st.policy.shown(&st.Verdict, now)
+		st.ResetIn = max(st.ResetAt-now, 0)
+	}
+	return statuses, outcome, false
+}
+
+// unmatched counts descriptors that no rule counts: a name that is misspelled somewhere would go unnoticed.
+type unmatched struct{ domain, entries atomic.Uint64 }
+
+// UnmatchedDescriptors are how many descriptors passed since the server was made because nothing is configured for their domain, and how
+// many because no rule of their domain has their entries. Safe for concurrent use.
+func (s *Server) UnmatchedDescriptors() (domain, entries uint64) {
+	return s.unmatched.domain.Load(), s.unmatched.entries.Load()
+}
+
+// takeDescriptors decides all that are enforced together, and then those that are not.
+func (s *Server) takeDescriptors(lv *live, statuses []DescriptorStatus) (whole limiter.Outcome, moved bool) {
+	whole = limiter.Admitted
+	var charges []limiter.Charge
+	var of []*DescriptorStatus
+	for i := range statuses {
+		switch st := &statuses[i]; {
+		case st.Policy == "" || st.Shadow:
+		case st.cost == 0:
+			st.Verdict = s.limits.Peek(st.charge(1))
+			whole = max(whole, st.Verdict.Outcome)
+		default:
+			charges, of = append(charges, st.charge(st.cost)), append(of, st)
+		}
+	}
+	if whole == limiter.Admitted && len(charges) > 0 {
+		verdicts := make([]limiter.Verdict, len(charges))
+		whole = s.limits.Take(charges, verdicts)
+		if whole == limiter.Admitted && s.live.Load() != lv { // as for requests: see call.moved
+			s.limits.Refund(charges)
+			return whole, true
+		}
+		for i, st := range of {
+			st.Verdict = verdicts[i]
+			lv.decisions.note(st.policy.index, &st.bucket, &st.Verdict, whole)
+		}
+	} else {
+		for i, st := range of {
+			st.Verdict = s.limits.Peek(charges[i])
+			whole = max(whole, st.Verdict.Outcome)
+		}
+	}
+	for i := range statuses {
+		if st := &statuses[i]; st.Policy != "" && st.Shadow {
+			s.takeShadowDescriptor(lv, st, whole == limiter.Admitted)
+		}
+	}
+	return whole, false
+}
+
+// takeShadowDescriptor spends from a shadow policy where the request passes; otherwise it only looks.
+func (s *Server) takeShadowDescriptor(lv *live, st *DescriptorStatus, passes bool) {
+	if !passes || st.cost == 0 {
+		st.Verdict = s.limits.Peek(st.charge(max(st.cost, 1)))
+		return
+	}
+	charges, verdicts := [1]limiter.Charge{st.charge(st.cost)}, [1]limiter.Verdict{}
+	counter := lv.shadows.counters[st.policy.index]
+	outcome, wait := s.limits.TryTake(charges[:], verdicts[:])
+	if wait {
+		s.shadows.later(counter, charges[0])
+		st.Verdict = s.limits.Peek(charges[0])
+		return
+	}
+	counter.note(outcome)
+	st.Verdict = verdicts[0]
+}
+
+func (d *DescriptorStatus) charge(cost int64) limiter.Charge {
+	return limiter.Charge{Bucket: d.bucket, Rule: d.Rule, Cost: cost}
+}
+
+// appendDescriptor writes what a descriptor's bucket is told apart by: each text with its length before it.
+func appendDescriptor(b []byte, domain string, entries []DescriptorEntry) []byte {
+	text := func(s string) { b = append(append(b, byte(len(s)>>8), byte(len(s))), s...) }
+	text(domain)
+	for _, e := range entries {
+		text(e.Key)
+		text(e.Value)
+	}
+	return b
+}
+
+// checkDescriptors says what is wrong with a request.
+func checkDescriptors(domain string, list []Descriptor) error {
+	fail := func(field, detail string) error { return fmt.Errorf("%w: %s %s", ErrDescriptor, field, detail) }
+	switch {
+	case domain == "" || len(domain) > MaxEntryText:
+		return fail("domain", "must have 1 to 1024 bytes")
+	case len(list) == 0 || len(list) > MaxDescriptors:
+		return fail("descriptors", "must have 1 to 100 elements")
+	}
+	for i := range list {
+		d, at := &list[i], "descriptors["+strconv.Itoa(i)+"]"
+		if len(d.Entries) == 0 || len(d.Entries) > MaxEntries {
+			return fail(at+".entries", "must have 1 to 32 elements")
+		}
+		for j, e := range d.Entries {
+			switch at := at + ".entries[" + strconv.Itoa(j) + "]"; {
+			case e.Key == "" || len(e.Key) > MaxEntryText:
+				return fail(at+".key", "must have 1 to 1024 bytes")
+			case len(e.Value) > MaxEntryText:
+				return fail(at+".value", "must have up to 1024 bytes")
+			}
+		}
+		if d.Cost < 0 || d.Cost > maxCost {
+			return fail(at+".hits_addend", "must be 0 to 1000000000000")
+		}
+		if d.Limit != nil {
+			if err := checkRule(*d.Limit); err != nil {
+				return fail(at+".limit", "cannot be kept: "+err.Error())
+			}
+		}
+	}
+	return nil
+}
+
+// DescriptorHeaders are the limit headers for the request that statuses are about: the X-RateLimit trio and window of the
+// tightest limit, RateLimit-Policy and RateLimit of all that are enforced, and Retry-After where one is over.
+func (s *Server) DescriptorHeaders(statuses []DescriptorStatus) []HeaderPair {
+	// One item for each policy, the tightest: names are unique in the header, whichever descriptors a policy counts.
+	var shown []*DescriptorStatus
+	tightest := -1
+	wait := int64(0)
+	for i := range statuses {
+		st := &statuses[i]
+		if st.Policy == "" || st.Shadow {
+			continue
+		}
+		if st.Verdict.Outcome == limiter.Refused {
+			wait = max(wait, st.Verdict.RetryAfter, 1)
+		}
+		at := slices.IndexFunc(shown, func(o *DescriptorStatus) bool { return o.Policy == st.Policy })
+		switch {
+		case at < 0:
+			at = len(shown)
+			shown = append(shown, st)
+		case tighter(st.policy, &st.Verdict, shown[at].policy, &shown[at].Verdict):
+			shown[at] = st
+		default:
+			continue
+		}
+		if tightest < 0 || tighter(st.policy, &st.Verdict, shown[tightest].policy, &shown[tightest].Verdict) {
+			tightest = at
+		}
+	}
+	if tightest < 0 {
+		return nil
+	}
+	now := s.clock().Unix()
+	first := shown[tightest]
+	var policies, limits []byte
+	for i, st := range shown {
+		if i > 0 {
+			policies, limits = append(policies, ", "...), append(limits, ", "...)
+		}
+		policies = append(policies, st.policy.header...)
+		remaining, _, t := st.policy.shown(&st.Verdict, now)
+		limits = st.policy.appendState(limits, remaining, t)
+	}
+	headers := []HeaderPair{
+		{string(headerLimit), string(first.policy.limit)},
+		{string(headerRemaining), strconv.FormatInt(first.Remaining, 10)},
+		{string(headerReset), strconv.FormatInt(first.ResetAt, 10)},
+		{string(headerWindow), string(first.policy.window)},
+		{string(headerPolicy), string(policies)},
+		{string(headerRateLimit), string(limits)},
+	}
+	if wait > 0 {
+		headers = append(headers, HeaderPair{string(headerRetryAfter), strconv.FormatInt(wait, 10)})
+	}
+	return headers
+}

@@ -1,0 +1,103 @@
+package authapi
+
+import (
+	"bytes"
+	"strconv"
+	"time"
+)
+
+// DefaultCORSMaxAge is how long a browser may remember the answer to a preflight.
+const DefaultCORSMaxAge = 10 * time.Minute
+
+// CORSConfig says which web pages may call the API from a browser, by the Fetch standard's CORS protocol.
+type CORSConfig struct {
+	// Origins are compared whole, as browsers spell them: "https://app.example.com". Empty: none.
+	Origins []string
+	MaxAge  time.Duration // 0: DefaultCORSMaxAge
+}
+
+// What preflights are told: every method and request header that the API uses. The limit headers and all else that a client needs to
+// act on an answer are exposed to the page.
+const (
+	corsMethods = "GET, HEAD, POST, PUT, PATCH, DELETE"
+	corsHeaders = "Authorization, Content-Type, Idempotency-Key, X-API-Key, X-CSRF-Token, X-Request-Id, X-Session-Mode"
+	corsExposed = "Allow, Idempotency-Replayed, RateLimit, RateLimit-Policy, Retry-After, WWW-Authenticate, X-RateLimit-Debug, X-RateLimit-Limit, " +
+		"X-RateLimit-Remaining, X-RateLimit-Reset, X-RateLimit-Window, X-Request-Id"
+)
+
+// cors is CORSConfig prepared for requests. nil where no page may call.
+type cors struct {
+	origins     map[string]struct{}
+	maxAge      []byte
+	credentials bool // cookies are a credential here; where not, pages still keep the cookie that a link to a provider takes
+	// What preflights allow, and what pages may read.
+	methods, headers, exposed []byte
+}
+
+func newCORS(cfg CORSConfig, cookies bool) *cors {
+	if len(cfg.Origins) == 0 {
+		return nil
+	}
+	x := &cors{
+		origins: make(map[string]struct{}, len(cfg.Origins)), credentials: cookies,
+		methods: []byte(corsMethods), headers: []byte(corsHeaders), exposed: []byte(corsExposed),
+	}
+	for _, o := range cfg.Origins {
+		x.origins[o] = struct{}{}
+	}
+	x.maxAge = strconv.AppendInt(nil, int64(cfg.MaxAge/time.Second), 10)
+	return x
+}
+
+func (x *cors) allows(origin []byte) bool {
+	_, ok := x.origins[string(origin)]
+	return ok
+}
+
+var (
+	headerOrigin           = []byte("Origin")
+	headerVary             = []byte("Vary")
+	headerAllowOrigin      = []byte("Access-Control-Allow-Origin")
+	headerAllowCredentials = []byte("Access-Control-Allow-Credentials")
+	headerAllowMethods     = []byte("Access-Control-Allow-Methods")
+	headerAllowHeaders     = []byte("Access-Control-Allow-Headers")
+	headerExposeHeaders    = []byte("Access-Control-Expose-Headers")
+	headerMaxAge           = []byte("Access-Control-Max-Age")
+	headerRequestMethod    = []byte("Access-Control-Request-Method")
+	headerRequestHeaders   = []byte("Access-Control-Request-Headers")
+	valueTrue              = []byte("true")
+)
+
+// allowedHeaders returns the headers that a page of a listed origin may send: those that are always named, and all that it asks for.
+// Tracing libraries add headers to every request of a page, and the origin is what guards the API: a header that Sluice does not know
+// means nothing to it. What is no header name is left out.
+func (x *cors) allowedHeaders(asked [][]byte) []byte {
+	allowed := x.headers[:len(x.headers):len(x.headers)]
+	for _, line := range asked {
+		for name := range bytes.SplitSeq(line, []byte{','}) {
+			if name = trimSpace(name); isHeaderName(name) && !lists(allowed, name) {
+				allowed = append(append(allowed, ", "...), name...)
+			}
+		}
+	}
+	return allowed
+}
+
+func isHeaderName(b []byte) bool {
+	for _, ch := range b {
+		if !isTokenChar(ch) {
+			return false
+		}
+	}
+	return len(b) > 0
+}
+
+// lists reports whether a list of names, divided by commas, has name in any case.
+func lists(list, name []byte) bool {
+	for have := range bytes.SplitSeq(list, []byte{','}) {
+		if bytes.EqualFold(trimSpace(have), name) {
+			return true
+		}
+	}
+	return false
+}

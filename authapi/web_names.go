@@ -1,0 +1,173 @@
+package authapi
+
+import (
+	"net/mail"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"golang.org/x/net/idna"
+	"golang.org/x/text/unicode/norm"
+)
+
+// User names, e-mail addresses and passwords have one normal form, and this file alone makes it: registration, sign-in,
+// members, imports, providers and operators' commands ask here. Names and addresses are unique in it.
+
+// trimmed returns a name or an address without what keyboards and copying leave at its ends: white space, and characters that
+// show nothing, such as marks of direction.
+func trimmed(s string) string {
+	return strings.TrimFunc(s, func(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) })
+}
+
+// normalUsername returns the form in which user names are unique: lower case. It has no "@", so that no name can pass for
+// somebody's address.
+func normalUsername(s string) (string, bool) {
+	s = strings.Map(narrow, trimmed(s))
+	if len(s) < 3 || len(s) > 32 {
+		return "", false
+	}
+	b := []byte(s)
+	for i, ch := range b {
+		switch {
+		case ch >= 'A' && ch <= 'Z':
+			b[i] = ch | 0x20
+		case isBase62(ch) || ch == '.' || ch == '_' || ch == '-':
+		default:
+			return "", false
+		}
+	}
+	return string(b), true
+}
+
+// narrow returns the ASCII character of a full-width one, as Japanese keyboards send them, and every other as it is.
+func narrow(r rune) rune {
+	if r >= '\uff01' && r <= '\uff5e' {
+		return r - '\uff01' + '!'
+	}
+	return r
+}
+
+// maxSentEmail bounds an address before its domain is encoded, in bytes.
+const maxSentEmail = 1024
+
+// normalEmail returns the form in which addresses are unique, of an address that an account may get: lower case, composed
+// letters, and the domain as DNS has it (RFC 5891). It refuses characters that cannot be seen: control characters, line ends and
+// changes of direction would act on whoever looks at the address. It also refuses characters that some program could take for
+// ASCII. Two addresses that look alike would pass for each other.
+func normalEmail(s string) (string, bool) {
+	s = trimmed(s)
+	at := strings.LastIndexByte(s, '@')
+	if at < 0 || len(s) > maxSentEmail || strings.ContainsFunc(s, turnsASCII) {
+		return "", false
+	}
+	local, domain := s[:at], s[at+1:]
+	// A domain may need a joiner between letters. The encoding knows where.
+	joiner := func(r rune) bool { return r == '\u200c' || r == '\u200d' }
+	if strings.ContainsFunc(local, unseen) || strings.ContainsFunc(domain, func(r rune) bool { return unseen(r) && !joiner(r) }) {
+		return "", false
+	}
+	if !isASCII(domain) {
+		var err error
+		if domain, err = idna.Lookup.ToASCII(domain); err != nil {
+			return "", false
+		}
+	}
+	return knownEmail(norm.NFC.String(strings.ToLower(local)) + "@" + domain)
+}
+
+func isASCII(s string) bool {
+	return !strings.ContainsFunc(s, func(r rune) bool { return r > unicode.MaxASCII })
+}
+
+// unseen reports whether a character shows nothing, or changes how others are shown.
+func unseen(r rune) bool {
+	return !unicode.IsPrint(r) || unicode.In(r, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector)
+}
+
+// knownEmail returns the form in which an account's address is found: lower case throughout. The local part's case could
+// matter (RFC 5321, section 2.4), but no provider of note lets it, and two accounts whose addresses differ in case alone
+// would belong to one person, or to one person and an impostor. It refuses quoted local parts, display names, comments,
+// and domains that are not ASCII. Accounts of earlier versions may have addresses that normalEmail refuses.
+func knownEmail(s string) (string, bool) {
+	const maxAddress, maxLocal, maxLabel = 254, 64, 63
+	if len(s) > maxAddress || strings.ContainsFunc(s, lowersToASCII) {
+		return "", false
+	}
+	addr, err := mail.ParseAddress(s)
+	if err != nil || addr.Name != "" || addr.Address != s {
+		return "", false
+	}
+	at := strings.LastIndexByte(s, '@')
+	local, domain := s[:at], s[at+1:]
+	if len(local) > maxLocal || strings.ContainsAny(local, "\"\\ ") || domain == "" {
+		return "", false
+	}
+	for label := range strings.SplitSeq(domain, ".") {
+		if label == "" || len(label) > maxLabel || label[0] == '-' || label[len(label)-1] == '-' {
+			return "", false
+		}
+		for _, ch := range []byte(label) {
+			if !isBase62(ch) && ch != '-' {
+				return "", false
+			}
+		}
+	}
+	return strings.ToLower(s), true
+}
+
+// lowersToASCII reports whether lower case makes an ASCII letter of another one, as k of the Kelvin sign (U+212A): an address
+// with it belongs to somebody else than the address that it would become.
+func lowersToASCII(r rune) bool {
+	return r > unicode.MaxASCII && unicode.ToLower(r) <= unicode.MaxASCII
+}
+
+// turnsASCII reports whether lower case or compatibility makes ASCII of another character, as of a full-width letter.
+func turnsASCII(r rune) bool {
+	return r > unicode.MaxASCII && (lowersToASCII(r) || isASCII(norm.NFKC.String(string(r))))
+}
+
+// emailForms returns the forms in which an account may have an address. Earlier versions kept letters beyond ASCII as they were
+// sent, composed or not.
+func emailForms(s string) []string {
+	var forms []string
+	add := func(form string, ok bool) {
+		if ok && !slices.Contains(forms, form) {
+			forms = append(forms, form)
+		}
+	}
+	add(knownEmail(s))
+	if normal, ok := normalEmail(s); ok {
+		add(normal, true)
+		add(knownEmail(norm.NFD.String(normal)))
+	}
+	return forms
+}
+
+// nameMax bounds names of organizations and keys, in code points.
+const nameMax = 100
+
+// checkName trims the name of an organization or a key and says what is wrong with it, "" for nothing. A name may have what
+// spelling needs and nobody sees, as the joiners of Persian, Hindi and emoji. It must not act on the text around it.
+func checkName(name string) (trimmed, wrong string) {
+	name = strings.TrimSpace(name)
+	if n := utf8.RuneCountInString(name); n > nameMax || !strings.ContainsFunc(name, shows) {
+		return name, "must have 1 to 100 characters"
+	}
+	for _, r := range name {
+		if !unicode.IsPrint(r) && !unicode.Is(unicode.Zs, r) && !spells(r) {
+			return name, "must have printable characters only"
+		}
+	}
+	return name, ""
+}
+
+// shows reports whether a character can be seen.
+func shows(r rune) bool { return r != ' ' && r != '\u2800' && !unseen(r) }
+
+// spells reports whether a format character belongs to spelling. Those that change the direction or the shape of what follows
+// do not.
+func spells(r rune) bool {
+	acts := r >= '\u202a' && r <= '\u202e' || r >= '\u2066' && r <= '\u206f' || r >= '\ufff9' && r <= '\ufffb'
+	return unicode.Is(unicode.Cf, r) && !acts
+}

@@ -1,0 +1,84 @@
+package authapi
+
+import (
+	"crypto/sha256"
+	"crypto/subtle"
+	"encoding/base64"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Bounds of ?limit=.
+const (
+	pageDefault = 50
+	pageMax     = 200
+)
+
+const (
+	// cursorLevel is the cluster's level from which every node can read a cursor that has a checksum.
+	cursorLevel = 3
+	// cursorSum is the length of the checksum in bytes.
+	cursorSum = 8
+	cursorMax = 256
+)
+
+// cursors makes and reads the cursors of one list. A cursor is where a page ended, and a checksum of that and of the list with
+// its filters. So a cursor that was cut off, or that another list gave, is refused instead of leading to a wrong page. It
+// grants nothing: anybody may know how it is made.
+type cursors struct {
+	list  string
+	level uint64 // of the cluster
+}
+
+func newCursors(s *Server, list, of string, names []string, query func(name string) string) cursors {
+	parts := []string{list, of}
+	for _, name := range names {
+		if !slices.Contains([]string{"organization_id", "limit", "cursor", "format"}, name) {
+			parts = append(parts, query(name))
+		}
+	}
+	return cursors{list: strings.Join(parts, "\x00"), level: s.state.Level()}
+}
+
+func (p cursors) sum(next string) []byte {
+	sum := sha256.Sum256([]byte(p.list + "\x00" + next))
+	return sum[:cursorSum]
+}
+
+// read reads ?limit= and ?cursor=. after is what cursor was given, "" for the first page.
+func (p cursors) read(query func(name string) string) (limit int, after string, err error) {
+	limit = pageDefault
+	if q := query("limit"); q != "" {
+		limit, err = strconv.Atoi(q)
+		if err != nil || limit < 1 || limit > pageMax {
+			return 0, "", invalid("limit", "must be a number from 1 to 200")
+		}
+	}
+	q := query("cursor")
+	if q == "" {
+		return limit, "", nil
+	}
+	b, err := base64.RawURLEncoding.Strict().DecodeString(q)
+	end := len(b)
+	if p.level >= cursorLevel {
+		end -= cursorSum
+	}
+	if err != nil || end < 1 || end > cursorMax || end < len(b) && subtle.ConstantTimeCompare(b[end:], p.sum(string(b[:end]))) != 1 {
+		return 0, "", invalid("cursor", "is not one that a list gave")
+	}
+	return limit, string(b[:end]), nil
+}
+
+// cursor returns the cursor of the page that begins after next, nil for "".
+func (p cursors) cursor(next string) *string {
+	if next == "" {
+		return nil
+	}
+	b := []byte(next)
+	if p.level >= cursorLevel {
+		b = append(b, p.sum(next)...)
+	}
+	text := base64.RawURLEncoding.EncodeToString(b)
+	return &text
+}

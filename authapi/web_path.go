@@ -1,0 +1,124 @@
+package authapi
+
+import (
+	"bytes"
+	"unicode/utf8"
+)
+
+// canonicalPath says whether a path as sent means one thing only to every server on its way: it begins with a slash,
+// has no empty, "." or ".." segment but for a last empty one, no backslash, semicolon, hash sign, control or non-ASCII byte,
+// and escapes (%XX) nothing that would change that, that needs no escape, or that is not UTF-8: of that, some decoders make
+// dots and slashes.
+func canonicalPath(p []byte) bool {
+	if len(p) == 0 || p[0] != '/' {
+		return false
+	}
+	for i := 0; i < len(p); i++ {
+		switch ch := p[i]; {
+		case ch <= ' ' || ch >= 0x7f || ch == '\\' || ch == ';' || ch == '#':
+			return false
+		case ch == '/':
+			rest := p[i+1:]
+			switch {
+			case len(rest) == 0:
+			case rest[0] == '/':
+				return false
+			case rest[0] == '.' && (len(rest) == 1 || rest[1] == '/' || rest[1] == '.' && (len(rest) == 2 || rest[2] == '/')):
+				return false
+			}
+		case ch == '%':
+			if i+2 >= len(p) {
+				return false
+			}
+			high, ok1 := unhex(p[i+1])
+			low, ok2 := unhex(p[i+2])
+			if !ok1 || !ok2 {
+				return false
+			}
+			switch d := high<<4 | low; {
+			case d < ' ' || d == 0x7f || d == '/' || d == '\\' || d == '%' || d == ';' || d == '.':
+				return false
+			case isBase62(d) || d == '-' || d == '_' || d == '~':
+				return false
+			case d >= utf8.RuneSelf:
+				n, ok := escapedRune(p[i:])
+				if !ok {
+					return false
+				}
+				i += 3 * (n - 1)
+			}
+			i += 2
+		}
+	}
+	return true
+}
+
+// escapedRune says how many escapes at the beginning of p are one character in UTF-8.
+func escapedRune(p []byte) (n int, ok bool) {
+	var b [utf8.UTFMax]byte
+	for n < len(b) && len(p) >= 3 && p[0] == '%' && !utf8.FullRune(b[:n]) {
+		high, ok1 := unhex(p[1])
+		low, ok2 := unhex(p[2])
+		if !ok1 || !ok2 {
+			return 0, false
+		}
+		b[n] = high<<4 | low
+		n++
+		p = p[3:]
+	}
+	r, size := utf8.DecodeRune(b[:n])
+	return n, size == n && (r != utf8.RuneError || n > 1)
+}
+
+func unhex(c byte) (byte, bool) {
+	switch {
+	case c >= '0' && c <= '9':
+		return c - '0', true
+	case c|0x20 >= 'a' && c|0x20 <= 'f':
+		return c | 0x20 - 'a' + 10, true
+	}
+	return 0, false
+}
+
+func isHex(c byte) bool {
+	_, ok := unhex(c)
+	return ok
+}
+
+// unreserved reports whether ch means the same in a URL with and without an escape (RFC 3986, section 2.3).
+func unreserved(ch byte) bool {
+	return isBase62(ch) || ch == '-' || ch == '.' || ch == '_' || ch == '~'
+}
+
+// plainEscapes returns p without the escapes of characters that need none (RFC 3986, section 6.2.2.2). It is p itself if there are none.
+func plainEscapes(p []byte) []byte {
+	at := bytes.IndexByte(p, '%')
+	if at < 0 {
+		return p
+	}
+	var out []byte
+	for i := at; i < len(p); i++ {
+		ch := p[i]
+		if ch == '%' && i+2 < len(p) && isHex(p[i+1]) && isHex(p[i+2]) {
+			high, _ := unhex(p[i+1])
+			low, _ := unhex(p[i+2])
+			if plain := high<<4 | low; unreserved(plain) {
+				if out == nil {
+					out = append(make([]byte, 0, len(p)), p[:i]...)
+				}
+				out = append(out, plain)
+			} else if out != nil {
+				out = append(out, p[i:i+3]...)
+			}
+			i += 2
+			continue
+		}
+		if out != nil {
+			out = append(out, ch)
+		}
+	}
+	if out == nil {
+		return p
+	}
+	return out
+}
