@@ -56,9 +56,9 @@ type passwordChange struct {
 
 // changePassword makes the change and returns what still opens the account after it. Errors: Cluster.Propose's and the
 // refusals of state.SetPassword; nothing was changed then.
-func (s *Server) changePassword(ctx context.Context, p passwordChange) (StandingAccess, error) {
+func (s *accountService) changePassword(ctx context.Context, p passwordChange) (StandingAccess, error) {
 	if p.cleanup == (Cleanup{}) {
-		if _, err := s.propose(ctx, p.set); err != nil {
+		if _, err := s.cluster.propose(ctx, p.set); err != nil {
 			return StandingAccess{}, err
 		}
 		return s.standingAccess(p.user.ID, p.roles)
@@ -71,7 +71,7 @@ func (s *Server) changePassword(ctx context.Context, p passwordChange) (Standing
 	if err != nil {
 		return StandingAccess{}, err
 	}
-	if _, err := s.propose(ctx, p.command(&p.set, &stays)); err != nil {
+	if _, err := s.cluster.propose(ctx, p.command(&p.set, &stays)); err != nil {
 		return StandingAccess{}, err
 	}
 	// The sessions have ended, so only keys can have made more keys meanwhile, and those that did not fit are left.
@@ -83,7 +83,7 @@ func (s *Server) changePassword(ctx context.Context, p passwordChange) (Standing
 			return stays, nil
 		}
 		last = stays.APIKeys[0].ID
-		if _, err := s.propose(ctx, p.command(nil, &stays)); err != nil {
+		if _, err := s.cluster.propose(ctx, p.command(nil, &stays)); err != nil {
 			s.log.Error("not all keys were revoked with a password", "error", err, "user", p.user.ID, "left", len(stays.APIKeys))
 			return stays, nil // the password is changed, and the answer names the keys
 		}
@@ -112,7 +112,7 @@ func (p *passwordChange) command(set *state.SetPassword, found *StandingAccess) 
 
 // standingAccess finds what opens a user's account beside the password, and the keys that go back to the user in
 // organizations where the user has one of the roles; nil: in all.
-func (s *Server) standingAccess(userID string, roles []string) (StandingAccess, error) {
+func (s *accountService) standingAccess(userID string, roles []string) (StandingAccess, error) {
 	a := StandingAccess{Identities: []StandingIdentity{}, APIKeys: []StandingKey{}}
 	identities, err := s.state.IdentitiesOf(userID)
 	if err != nil {

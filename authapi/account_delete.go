@@ -10,47 +10,46 @@ type deleteMeRequest struct {
 }
 
 // handleDeleteMe ends the caller's account.
-func handleDeleteMe(c *call) error {
-	s := c.srv
+func (s *accountService) handleDeleteMe(c *call) error {
 	var req deleteMeRequest
 	if err := c.decodeOptional(&req); err != nil {
 		return err
 	}
-	user, err := c.ownAccount()
+	user, err := s.ownAccount(c)
 	if err != nil {
 		return err
 	}
-	if err := c.reauthenticate(user, req.Password); err != nil {
+	if err := s.reauthenticate(c, user, req.Password); err != nil {
 		return err
 	}
-	if err := c.endManyOrganizations(user); err != nil {
+	if err := s.endManyOrganizations(c, user); err != nil {
 		return err
 	}
-	events, err := c.accountEnds(user)
+	events, err := s.accountEnds(c, user)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := c.context()
 	defer cancel()
 	first := events[:min(len(events), accountEvents)]
-	if _, err := s.propose(ctx, state.DeleteUser{UserID: user.ID, PasswordHash: user.PasswordHash, At: c.now.UnixMilli(), Audit: first}); err != nil {
+	if _, err := s.cluster.propose(ctx, state.DeleteUser{UserID: user.ID, PasswordHash: user.PasswordHash, At: c.now.UnixMilli(), Audit: first}); err != nil {
 		return err
 	}
 	for rest := events[len(first):]; len(rest) > 0; {
 		n := min(len(rest), accountEvents)
-		if _, err := s.propose(ctx, state.AppendAudit{Events: rest[:n]}); err != nil {
+		if _, err := s.cluster.propose(ctx, state.AppendAudit{Events: rest[:n]}); err != nil {
 			s.log.Error("the end of memberships is not in the audit log", "error", err, "user", user.ID, "events", len(rest))
 			break
 		}
 		rest = rest[n:]
 	}
-	c.dropCookies()
+	s.browsers.dropCookies(c)
 	return c.noContent()
 }
 
 // accountEnds are the audit events of the end of an account, in every organization that it concerns.
-func (c *call) accountEnds(user *state.User) ([]state.AuditEvent, error) {
-	memberships, err := c.srv.state.MembershipsOf(user.ID)
+func (s *accountService) accountEnds(c *call, user *state.User) ([]state.AuditEvent, error) {
+	memberships, err := s.state.MembershipsOf(user.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +58,7 @@ func (c *call) accountEnds(user *state.User) ([]state.AuditEvent, error) {
 		c.event("session.ended", user.PersonalOrg, kindUser, user.ID, "reason", endAccountDeleted),
 	}
 	for _, m := range memberships {
-		others, err := c.srv.state.MembersOf(m.OrganizationID, "", 2)
+		others, err := s.state.MembersOf(m.OrganizationID, "", 2)
 		if err != nil {
 			return nil, err
 		}

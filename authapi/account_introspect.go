@@ -8,14 +8,6 @@ import (
 
 const scopeIntrospect = "tokens:introspect"
 
-// oauthTokenRoutes are the endpoints of RFC 7662 and RFC 7009. OAuth has them ignore parameters that they do not know (RFC 6749, section 3.2).
-func (s *Server) oauthTokenRoutes() []route {
-	return []route{
-		{method: "POST", pattern: "/oauth2/introspect", handle: handleIntrospect, auth: authKey, scope: scopeIntrospect, query: anyQuery, oauth: true},
-		{method: "POST", pattern: "/oauth2/revoke", handle: handleRevokeToken, query: anyQuery, oauth: true},
-	}
-}
-
 // Kinds of tokens. The first two are hints of RFC 7009; what a token is shows in its form.
 const (
 	tokenAccess  = "access_token"
@@ -24,7 +16,7 @@ const (
 )
 
 // sentToken reads the form of introspection and revocation. The hint is not looked at: a token's form tells what it is.
-func (c *call) sentToken() (string, error) {
+func sentToken(c *call) (string, error) {
 	if err := c.checkClient(); err != nil {
 		return "", err
 	}
@@ -42,9 +34,9 @@ func (c *call) sentToken() (string, error) {
 }
 
 // kindOfToken tells by the form. What is no token of ours can be an imported key.
-func (s *Server) kindOfToken(token string) string {
+func (s *accountService) kindOfToken(token string) string {
 	switch {
-	case s.meantAsKey([]byte(token)):
+	case s.credentials.meantAsKey([]byte(token)):
 		return tokenKey
 	case strings.HasPrefix(token, refreshPrefix):
 		return tokenRefresh
@@ -80,19 +72,19 @@ var inactive = []byte(`{"active":false}`)
 
 // handleIntrospect tells a key what a token of its organization may do: one of its keys, or a token of a member. Looking
 // spends nothing of the token's limit and is no use of it.
-func handleIntrospect(c *call) error {
-	token, err := c.sentToken()
+func (s *accountService) handleIntrospect(c *call) error {
+	token, err := sentToken(c)
 	if err != nil {
 		return err
 	}
 	org := c.principal.OrganizationID
-	in, err := c.introspect(token, org)
+	in, err := s.introspect(c, token, org)
 	if errors.Is(err, errUnknownCredential) {
 		// Another node may have made it an instant ago.
-		if err := c.srv.catchUp(); err != nil {
+		if err := s.cluster.catchUp(); err != nil {
 			return err
 		}
-		in, err = c.introspect(token, org)
+		in, err = s.introspect(c, token, org)
 	}
 	var bad *Problem
 	switch {
@@ -102,32 +94,32 @@ func handleIntrospect(c *call) error {
 	case err != nil:
 		return err
 	}
-	in.Active, in.Issuer, in.OrganizationID = true, c.srv.tokens.issuer, org
+	in.Active, in.Issuer, in.OrganizationID = true, s.credentials.Tokens().Issuer(), org
 	return c.writeJSON(http.StatusOK, in)
 }
 
 // introspect looks a token up in this node's state as it is. It is nil where the token is not the organization's; the
 // errors are lookup's.
-func (c *call) introspect(token, org string) (*introspection, error) {
-	switch c.srv.kindOfToken(token) {
+func (s *accountService) introspect(c *call, token, org string) (*introspection, error) {
+	switch s.kindOfToken(token) {
 	case tokenKey:
-		return c.introspectKey(token, org)
+		return s.introspectKey(c, token, org)
 	case tokenRefresh:
-		return c.introspectRefresh(token, org)
+		return s.introspectRefresh(c, token, org)
 	}
-	return c.introspectAccess(token, org)
+	return s.introspectAccess(c, token, org)
 }
 
-func (c *call) introspectKey(token, org string) (*introspection, error) {
-	if !c.srv.possibleKey([]byte(token)) {
+func (s *accountService) introspectKey(c *call, token, org string) (*introspection, error) {
+	if !s.credentials.possibleKey([]byte(token)) {
 		return nil, nil
 	}
 	hash := hashOf(token)
-	cred, err := c.srv.lookupKey(c.live, hash, c.now.UnixMilli())
+	cred, err := s.credentials.lookupKey(c.live, hash, c.now.UnixMilli())
 	if err != nil || cred.principal.OrganizationID != org {
 		return nil, err
 	}
-	key, err := c.srv.state.Key(cred.principal.KeyID)
+	key, err := s.state.Key(cred.principal.KeyID)
 	if err != nil || key == nil {
 		return nil, err
 	}
@@ -141,29 +133,27 @@ func (c *call) introspectKey(token, org string) (*introspection, error) {
 	return in, nil
 }
 
-func (c *call) introspectAccess(token, org string) (*introspection, error) {
-	s := c.srv
-	cred, err := s.lookupToken(c.live, []byte(token), c.now)
+func (s *accountService) introspectAccess(c *call, token, org string) (*introspection, error) {
+	cred, err := s.credentials.lookupToken(c.live, []byte(token), c.now)
 	if err != nil {
 		return nil, err
 	}
-	cl, err := s.tokens.verify([]byte(token), c.now)
+	cl, err := s.credentials.Tokens().verify([]byte(token), c.now)
 	if err != nil {
 		return nil, err
 	}
-	in, err := c.introspectUser(cl.UserID, org)
+	in, err := s.introspectUser(cl.UserID, org)
 	if err != nil || in == nil {
 		return nil, err
 	}
 	in.Scope, in.TokenType, in.ClientID = strings.Join(c.live.scopesOfRole(in.Role), " "), "Bearer", ownClient
 	in.Issued, in.Expires, in.ID = cl.IssuedAt/1000, cred.validTo/1000, cl.TokenID
-	in.SessionID, in.Audience = cl.SessionID, s.tokens.issuer
+	in.SessionID, in.Audience = cl.SessionID, s.credentials.Tokens().Issuer()
 	return in, nil
 }
 
-func (c *call) introspectRefresh(token, org string) (*introspection, error) {
-	s := c.srv
-	keys, err := s.accounts.refresh.get()
+func (s *accountService) introspectRefresh(c *call, token, org string) (*introspection, error) {
+	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return nil, err
 	}
@@ -187,7 +177,7 @@ func (c *call) introspectRefresh(token, org string) (*introspection, error) {
 		}
 		return nil, errUnknownCredential // its predecessor may have been spent on another node an instant ago
 	}
-	in, err := c.introspectUser(session.UserID, org)
+	in, err := s.introspectUser(session.UserID, org)
 	if err != nil || in == nil {
 		return nil, err
 	}
@@ -197,12 +187,12 @@ func (c *call) introspectRefresh(token, org string) (*introspection, error) {
 }
 
 // introspectUser is what is told of a member of the organization; nil for anybody else.
-func (c *call) introspectUser(userID, org string) (*introspection, error) {
-	member, err := c.srv.state.Membership(org, userID)
+func (s *accountService) introspectUser(userID, org string) (*introspection, error) {
+	member, err := s.state.Membership(org, userID)
 	if err != nil || member == nil {
 		return nil, err
 	}
-	user, err := c.srv.state.User(userID)
+	user, err := s.state.User(userID)
 	if err != nil || user == nil || user.DeletedAt != 0 || user.DisabledAt != 0 {
 		return nil, err
 	}

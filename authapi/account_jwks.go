@@ -1,45 +1,17 @@
 package authapi
 
-import (
-	"crypto/ecdsa"
-	"crypto/ed25519"
-	"encoding/base64"
-	"encoding/json"
-)
+import "encoding/json"
 
 // documentMaxAge is how long clients may keep a document. A new signing key is published longer than that before it signs.
 const documentMaxAge = "public, max-age=60"
 
 // handleJWKS publishes every key that verifies, newest first. HS256 has no public half, so its keys are not there.
-func handleJWKS(c *call) error {
-	ring, err := c.srv.tokens.current()
+func (s *accountService) handleJWKS(c *call) error {
+	set, err := s.credentials.Tokens().PublicKeys(c.now)
 	if err != nil {
 		return err
 	}
-	set := jwkSet{Keys: []jwk{}}
-	for i := len(ring.keys) - 1; i >= 0; i-- {
-		k := ring.keys[i]
-		if !k.verifiesAt(c.now.UnixMilli()) {
-			continue
-		}
-		out := jwk{Use: "sig", Algorithm: k.record.Algorithm, KeyID: k.record.ID}
-		switch public := k.public().(type) {
-		case ed25519.PublicKey:
-			out.KeyType, out.Curve, out.X = "OKP", "Ed25519", base64.RawURLEncoding.EncodeToString(public)
-		case *ecdsa.PublicKey:
-			point, err := public.Bytes() // 4, X, Y
-			if err != nil {
-				return err
-			}
-			out.KeyType, out.Curve = "EC", "P-256"
-			out.X = base64.RawURLEncoding.EncodeToString(point[1:33])
-			out.Y = base64.RawURLEncoding.EncodeToString(point[33:])
-		default:
-			continue
-		}
-		set.Keys = append(set.Keys, out)
-	}
-	return c.writeDocument(set)
+	return writeDocument(c, set)
 }
 
 // metadata is the subset of RFC 8414 that holds here: Sluice issues tokens by its own API, not by an OAuth flow.
@@ -59,19 +31,19 @@ type metadata struct {
 
 // handleMetadata describes the issuer. Without a configured public URL, links are made from the request's host, which
 // only the one who asks is told.
-func handleMetadata(c *call) error {
-	ring, err := c.srv.tokens.current()
+func (s *accountService) handleMetadata(c *call) error {
+	algorithms, err := s.credentials.Tokens().Algorithms(c.now)
 	if err != nil {
 		return err
 	}
-	base := c.srv.cfg.PublicURL
+	base := s.cfg.PublicURL
 	if base == "" {
 		uri := c.ctx.Request.URI()
 		base = string(uri.Scheme()) + "://" + string(uri.Host())
 	}
-	return c.writeDocument(metadata{
-		Issuer: c.srv.tokens.issuer, JWKSURI: base + "/.well-known/jwks.json",
-		ResponseTypes: []string{}, GrantTypes: []string{}, SigningAlgs: ring.algorithms(c.now.UnixMilli()),
+	return writeDocument(c, metadata{
+		Issuer: s.credentials.Tokens().Issuer(), JWKSURI: base + "/.well-known/jwks.json",
+		ResponseTypes: []string{}, GrantTypes: []string{}, SigningAlgs: algorithms,
 		Documentation: base + "/openapi.json",
 		Introspection: base + "/oauth2/introspect", IntrospectionAuth: []string{"client_secret_basic", "client_secret_post", "Bearer"},
 		Revocation: base + "/oauth2/revoke", RevocationAuth: []string{"none", "client_secret_basic", "client_secret_post"},
@@ -79,7 +51,7 @@ func handleMetadata(c *call) error {
 }
 
 // writeDocument answers with a public document.
-func (c *call) writeDocument(v any) error {
+func writeDocument(c *call, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err

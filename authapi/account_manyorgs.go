@@ -16,8 +16,7 @@ const (
 // endManyOrganizations makes sure that a user's account can end in one entry of the log. Before level 3 a user could make any number of
 // organizations. Those that are more than fit in an entry, and have no other member, are deleted beforehand, as the user could do. If
 // something else keeps the account, nothing is deleted.
-func (c *call) endManyOrganizations(user *state.User) error {
-	s := c.srv
+func (s *accountService) endManyOrganizations(c *call, user *state.User) error {
 	memberships, err := s.state.MembershipsOf(user.ID)
 	if err != nil || len(memberships) <= organizationsAtOnce {
 		return err
@@ -39,7 +38,7 @@ func (c *call) endManyOrganizations(user *state.User) error {
 		id := alone[i]
 		indexes = append(indexes, i)
 		commands = append(commands, state.DeleteOrg{
-			OrganizationID: id, Actor: c.actor(opDeleteOrganization), At: c.now.UnixMilli(),
+			OrganizationID: id, Actor: actor(c, opDeleteOrganization), At: c.now.UnixMilli(),
 			Audit: []state.AuditEvent{c.event("organization.deleted", id, kindOrganization, id, "reason", endAccountDeleted)},
 		})
 	}
@@ -47,7 +46,7 @@ func (c *call) endManyOrganizations(user *state.User) error {
 	defer cancel()
 	errs := make([]error, len(commands))
 	sideBySide(indexes, func(i int) {
-		if _, err := s.propose(ctx, commands[i]); !refusedWith(err, state.CodeNotFound) {
+		if _, err := s.cluster.propose(ctx, commands[i]); !refusedWith(err, state.CodeNotFound) {
 			errs[i] = err
 		}
 	})
@@ -55,7 +54,7 @@ func (c *call) endManyOrganizations(user *state.User) error {
 }
 
 // hasOthers reports whether an organization has other members than m. It is a refusal where m is the only owner who can act among them.
-func (s *Server) hasOthers(m state.Membership) (bool, error) {
+func (s *accountService) hasOthers(m state.Membership) (bool, error) {
 	const page = 200
 	others, owners := false, m.Role != state.RoleOwner
 	for after := ""; ; {

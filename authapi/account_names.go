@@ -10,7 +10,7 @@ import (
 )
 
 // userWithEmail finds the account that has an address, nil if there is none.
-func (s *Server) userWithEmail(address string) (*state.User, error) {
+func (s *accountService) userWithEmail(address string) (*state.User, error) {
 	for _, form := range emailForms(address) {
 		if user, err := s.state.UserByEmail(form); user != nil || err != nil {
 			return user, err
@@ -21,7 +21,7 @@ func (s *Server) userWithEmail(address string) (*state.User, error) {
 
 // checkOlderEmail refuses a normal address that an account of an earlier version has in another form. The state machine would
 // not see that it is the same.
-func (s *Server) checkOlderEmail(normal string) error {
+func (s *accountService) checkOlderEmail(normal string) error {
 	if isASCII(normal) {
 		return nil
 	}
@@ -33,7 +33,7 @@ func (s *Server) checkOlderEmail(normal string) error {
 }
 
 // userNamed finds an account by its user name or e-mail address, nil if there is none.
-func (s *Server) userNamed(name string) (*state.User, error) {
+func (s *accountService) userNamed(name string) (*state.User, error) {
 	if strings.Contains(name, "@") {
 		return s.userWithEmail(name)
 	}
@@ -44,7 +44,7 @@ func (s *Server) userNamed(name string) (*state.User, error) {
 }
 
 // signInUser finds the account that may sign in under a name or an address, nil if there is none.
-func (s *Server) signInUser(name string) (*state.User, error) {
+func (s *accountService) signInUser(name string) (*state.User, error) {
 	user, err := s.userNamed(name)
 	if err != nil || user == nil || user.DisabledAt != 0 || user.DeletedAt != 0 {
 		return nil, err

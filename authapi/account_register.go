@@ -43,8 +43,7 @@ type registerResponse struct {
 	tokensBody
 }
 
-func handleRegister(c *call) error {
-	s := c.srv
+func (s *accountService) handleRegister(c *call) error {
 	var req registerRequest
 	if err := c.decode(&req); err != nil {
 		return err
@@ -53,7 +52,7 @@ func handleRegister(c *call) error {
 	if err := invalidFields(wrong); err != nil {
 		return err
 	}
-	once, err := c.beginOnce()
+	once, err := s.idempotency.beginOnce(c)
 	if err != nil {
 		return err
 	}
@@ -78,7 +77,7 @@ func handleRegister(c *call) error {
 		ID: newID(idUser, c.now), Username: username, Email: email, PasswordHash: hash, CreatedAt: at, PersonalOrg: newID(idOrganization, c.now),
 	}
 	org := state.Organization{ID: user.PersonalOrg, Name: username, Personal: true, CreatedAt: at, CreatedBy: user.ID}
-	session, pair, err := c.newSession(user.ID, org.ID)
+	session, pair, err := s.newSession(c, user.ID, org.ID)
 	if err != nil {
 		return err
 	}
@@ -87,7 +86,7 @@ func handleRegister(c *call) error {
 	if err != nil {
 		return err
 	}
-	res, err := s.propose(ctx, state.RegisterUser{
+	res, err := s.cluster.propose(ctx, state.RegisterUser{
 		User: user, Organization: org, Session: session, Idempotency: record,
 		Audit: inOrder(
 			by(user.ID, c.event("user.registered", org.ID, kindUser, user.ID)),
@@ -102,7 +101,7 @@ func handleRegister(c *call) error {
 }
 
 // checkTaken refuses early what the state machine would refuse in the end.
-func (s *Server) checkTaken(username, email string) error {
+func (s *accountService) checkTaken(username, email string) error {
 	u, err := s.state.UserByName(username)
 	if err != nil {
 		return err
@@ -139,15 +138,14 @@ func checkRegistration(req registerRequest) (username, email string, wrong []Fie
 }
 
 // newSession makes a session of a user with its pair of tokens. Nothing of it holds before it is proposed.
-func (c *call) newSession(userID, organizationID string) (state.Session, *tokensBody, error) {
-	s := c.srv
-	keys, err := s.accounts.refresh.get()
+func (s *accountService) newSession(c *call, userID, organizationID string) (state.Session, *tokensBody, error) {
+	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return state.Session{}, nil, err
 	}
 	at := c.now.UnixMilli()
 	session := state.Session{
-		ID: newID(idSession, c.now), UserID: userID, CreatedAt: at, RefreshedAt: at, ExpiresAt: c.refreshExpiry(at),
+		ID: newID(idSession, c.now), UserID: userID, CreatedAt: at, RefreshedAt: at, ExpiresAt: s.refreshExpiry(c, at),
 		UserAgent: c.userAgent(), Address: c.clientIP,
 	}
 	refresh, err := keys.first(session.ID)
@@ -155,7 +153,7 @@ func (c *call) newSession(userID, organizationID string) (state.Session, *tokens
 		return session, nil, err
 	}
 	session.RefreshHash = refresh.hash()
-	token, expires, err := s.tokens.issue(userID, session.ID, organizationID, c.now)
+	token, expires, err := s.credentials.Tokens().issue(userID, session.ID, organizationID, c.now)
 	if err != nil {
 		return session, nil, err
 	}
@@ -175,7 +173,7 @@ func newTokensBody(token string, expires int64, refresh string, refreshExpires i
 const maxSessionAge = 365 * 24 * time.Hour
 
 // refreshExpiry is when a refresh token of a session, made at createdAt, ends if it is issued now.
-func (c *call) refreshExpiry(createdAt int64) int64 {
-	expires := c.now.Add(c.srv.cfg.Auth.RefreshTTL).UnixMilli()
+func (s *accountService) refreshExpiry(c *call, createdAt int64) int64 {
+	expires := c.now.Add(s.cfg.RefreshTTL).UnixMilli()
 	return min(expires, createdAt+maxSessionAge.Milliseconds())
 }

@@ -16,18 +16,18 @@ func hashOf(token string) [sha256.Size]byte { return sha256.Sum256([]byte(token)
 // handleRevokeToken ends a token for whoever holds it (RFC 7009): of a session the whole session, of an API key the key, or,
 // in the grace after a rotation, the old secret. What is unknown or dead already is a 200 too. A credential beside the
 // token must own it.
-func handleRevokeToken(c *call) error {
-	token, err := c.sentToken()
+func (s *accountService) handleRevokeToken(c *call) error {
+	token, err := sentToken(c)
 	if err != nil {
 		return err
 	}
-	switch c.srv.kindOfToken(token) {
+	switch s.kindOfToken(token) {
 	case tokenKey:
-		err = c.revokeKey(token)
+		err = s.revokeKey(c, token)
 	case tokenRefresh:
-		err = c.revokeRefresh(token)
+		err = s.revokeRefresh(c, token)
 	default:
-		err = c.revokeAccess(token)
+		err = s.revokeAccess(c, token)
 	}
 	if err != nil {
 		return err
@@ -42,8 +42,8 @@ func errNotOwner() *Problem {
 	return problem(http.StatusForbidden, "forbidden", "the token belongs to another than the credential of this request")
 }
 
-func (c *call) revokeRefresh(token string) error {
-	keys, err := c.srv.accounts.refresh.get()
+func (s *accountService) revokeRefresh(c *call, token string) error {
+	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return err
 	}
@@ -52,20 +52,20 @@ func (c *call) revokeRefresh(token string) error {
 		return nil
 	}
 	// Of whatever generation: one that was spent and turns up is no reason to let the session live.
-	return c.revokeSession(presented.sessionID(), "", tokenRefresh)
+	return s.revokeSession(c, presented.sessionID(), "", tokenRefresh)
 }
 
-func (c *call) revokeAccess(token string) error {
-	cl, err := c.srv.tokens.verify([]byte(token), c.now)
+func (s *accountService) revokeAccess(c *call, token string) error {
+	cl, err := s.credentials.Tokens().verify([]byte(token), c.now)
 	if errors.Is(err, errUnknownKey) {
-		if err := c.srv.catchUp(); err != nil {
+		if err := s.cluster.catchUp(); err != nil {
 			return err
 		}
-		cl, err = c.srv.tokens.verify([]byte(token), c.now)
+		cl, err = s.credentials.Tokens().verify([]byte(token), c.now)
 	}
 	switch {
 	case err == nil:
-		return c.revokeSession(cl.SessionID, cl.UserID, tokenAccess)
+		return s.revokeSession(c, cl.SessionID, cl.UserID, tokenAccess)
 	case errors.Is(err, errTokenInvalid) && foreignType(token):
 		return problem(http.StatusBadRequest, "unsupported_token_type", "signed tokens of that type are not this server's to revoke")
 	case errors.Is(err, errTokenInvalid), errors.Is(err, errTokenExpired), errors.Is(err, errUnknownKey):
@@ -75,9 +75,8 @@ func (c *call) revokeAccess(token string) error {
 }
 
 // revokeSession ends a session; userID is whose it has to be, "" where the token does not say.
-func (c *call) revokeSession(id, userID, kind string) error {
-	s := c.srv
-	session, err := found(c, func() (*state.Session, error) { return s.state.Session(id) })
+func (s *accountService) revokeSession(c *call, id, userID, kind string) error {
+	session, err := found(s.cluster, func() (*state.Session, error) { return s.state.Session(id) })
 	if err != nil {
 		return err
 	}
@@ -93,7 +92,7 @@ func (c *call) revokeSession(id, userID, kind string) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	_, err = s.propose(ctx, state.EndSession{
+	_, err = s.cluster.propose(ctx, state.EndSession{
 		SessionID: id, UserID: session.UserID, At: c.now.UnixMilli(), Reason: endRevoked,
 		Audit: inOrder(
 			c.event(eventTokenRevoked, user.PersonalOrg, kindSession, id, "token_type", kind),
@@ -107,22 +106,21 @@ func (c *call) revokeSession(id, userID, kind string) error {
 }
 
 // revokeKey ends an API key by its secret, or the secret alone where a rotation has replaced it.
-func (c *call) revokeKey(token string) error {
-	if !c.srv.possibleKey([]byte(token)) {
+func (s *accountService) revokeKey(c *call, token string) error {
+	if !s.credentials.possibleKey([]byte(token)) {
 		return nil
 	}
-	s := c.srv
 	hash := hashOf(token)
 	// Which of its two secrets it is may change under the hands: look again, once.
 	for attempt := 0; ; attempt++ {
-		key, err := found(c, func() (*state.APIKey, error) { return s.state.KeyByHash(hash) })
+		key, err := found(s.cluster, func() (*state.APIKey, error) { return s.state.KeyByHash(hash) })
 		if err != nil {
 			return err
 		}
 		if key == nil || key.RevokedAt != 0 {
 			return nil
 		}
-		if err := c.mayRevoke(key); err != nil {
+		if err := s.mayRevoke(c, key); err != nil {
 			return err
 		}
 		previous := subtle.ConstantTimeCompare(hash[:], key.Hash) != 1
@@ -134,7 +132,7 @@ func (c *call) revokeKey(token string) error {
 			events = inOrder(event, c.event("api_key.revoked", key.OrganizationID, kindKey, key.ID, "name", key.Name))
 		}
 		ctx, cancel := c.context()
-		_, err = s.propose(ctx, state.RevokeKeyBySecret{Hash: hash[:], At: c.now.UnixMilli(), Previous: previous, Audit: events})
+		_, err = s.cluster.propose(ctx, state.RevokeKeyBySecret{Hash: hash[:], At: c.now.UnixMilli(), Previous: previous, Audit: events})
 		cancel()
 		switch {
 		case refusedWith(err, state.CodeNotFound):
@@ -147,11 +145,11 @@ func (c *call) revokeKey(token string) error {
 }
 
 // mayRevoke checks a credential that came beside an API key: the key itself, or one that may manage the organization's keys.
-func (c *call) mayRevoke(key *state.APIKey) error {
+func (s *accountService) mayRevoke(c *call, key *state.APIKey) error {
 	if c.principal.Method == MethodAnonymous || c.principal.KeyID == key.ID {
 		return nil
 	}
-	_, err := c.allow(opManageKeys, key.OrganizationID)
+	_, err := s.organizations.allow(c, opManageKeys, key.OrganizationID)
 	var refused *Problem
 	if errors.As(err, &refused) {
 		return errNotOwner()

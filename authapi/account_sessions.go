@@ -37,10 +37,9 @@ const graceLevel = 3
 
 // handleRefresh spends a refresh token for a new pair. What was not made by this cluster changes nothing; what was, and
 // is spent, ends its session.
-func handleRefresh(c *call) error {
-	s := c.srv
+func (s *accountService) handleRefresh(c *call) error {
 	var req refreshRequest
-	cookies, err := c.wantsCookies()
+	cookies, err := s.browsers.wantsCookies(c)
 	if err != nil {
 		return err
 	}
@@ -54,14 +53,14 @@ func handleRefresh(c *call) error {
 	}
 	fromCookie := cookies && req.RefreshToken == ""
 	if fromCookie {
-		if req.RefreshToken = c.sentRefreshCookie(); req.RefreshToken == "" {
+		if req.RefreshToken = s.browsers.sentRefreshCookie(c); req.RefreshToken == "" {
 			return errRefreshToken()
 		}
 	}
 	if req.RefreshToken == "" {
 		return invalid("refresh_token", "is required")
 	}
-	keys, err := s.accounts.refresh.get()
+	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return err
 	}
@@ -70,11 +69,11 @@ func handleRefresh(c *call) error {
 		return errRefreshToken().because(whyRefreshInvalid)
 	}
 	if fromCookie {
-		if err := c.checkCSRF(presented.sessionID()); err != nil {
+		if err := s.browsers.checkCSRF(c, presented.sessionID()); err != nil {
 			return err
 		}
 	}
-	session, err := found(c, func() (*state.Session, error) { return s.state.Session(presented.sessionID()) })
+	session, err := found(s.cluster, func() (*state.Session, error) { return s.state.Session(presented.sessionID()) })
 	if err != nil {
 		return err
 	}
@@ -98,15 +97,15 @@ func handleRefresh(c *call) error {
 	reused.Result = resultFailure
 	ended := by(user.ID, c.event("session.ended", user.PersonalOrg, kindSession, session.ID, "reason", endTokenReused))
 	ended.ActorType, ended.ActorID = kindSystem, ""
-	expires := c.refreshExpiry(session.CreatedAt)
+	expires := s.refreshExpiry(c, session.CreatedAt)
 	cmd := state.RefreshSession{
 		SessionID: session.ID, PresentedHash: presented.hash(), SuccessorHash: next.hash(), At: c.now.UnixMilli(),
-		GraceMillis: s.cfg.Auth.RefreshReuseGrace.Milliseconds(), ExpiresAt: expires, ReuseAudit: inOrder(reused, ended),
+		GraceMillis: s.cfg.RefreshReuseGrace.Milliseconds(), ExpiresAt: expires, ReuseAudit: inOrder(reused, ended),
 	}
 	if s.state.Level() >= graceLevel {
 		cmd.Generation = next.generation()
 	}
-	res, err := s.propose(ctx, cmd)
+	res, err := s.cluster.propose(ctx, cmd)
 	if refusedWith(err, state.CodeSessionEnded) || refusedWith(err, state.CodeNotFound) {
 		if session, err := s.state.Session(session.ID); err == nil && session != nil && session.EndedAt != 0 {
 			return endedAnswer(session).concerning(user.PersonalOrg, kindSession, session.ID, whySessionEnded)
@@ -127,11 +126,11 @@ func handleRefresh(c *call) error {
 	if res.ExpiresAt != 0 {
 		expires = res.ExpiresAt
 	}
-	token, tokenExpires, err := s.tokens.issue(user.ID, session.ID, user.PersonalOrg, c.now)
+	token, tokenExpires, err := s.credentials.Tokens().issue(user.ID, session.ID, user.PersonalOrg, c.now)
 	if err != nil {
 		return err
 	}
-	return c.writePair(newTokensBody(token, tokenExpires, next.text(), expires), session.ID, cookies)
+	return s.writePair(c, newTokensBody(token, tokenExpires, next.text(), expires), session.ID, cookies)
 }
 
 // endedAnswer tells the holder of a genuine refresh token why its session is over, the same on every node.
@@ -144,21 +143,21 @@ func endedAnswer(session *state.Session) *Problem {
 
 // replaced is what a sign-in that ends the user's oldest sessions leaves in the audit log; their number is added where it
 // is known, when it happens.
-func (c *call) replaced(user *state.User) []state.AuditEvent {
+func replaced(c *call, user *state.User) []state.AuditEvent {
 	e := c.event("session.ended", user.PersonalOrg, kindUser, user.ID, "reason", endTooMany)
 	e.ActorType, e.ActorID = kindSystem, ""
 	return []state.AuditEvent{e}
 }
 
-func handleLogout(c *call) error {
-	c.dropCookies()
-	return c.endSession(c.principal.SessionID, endLogout)
+func (s *accountService) handleLogout(c *call) error {
+	s.browsers.dropCookies(c)
+	return s.endSession(c, c.principal.SessionID, endLogout)
 }
 
-func (c *call) endSession(sessionID, reason string) error {
+func (s *accountService) endSession(c *call, sessionID, reason string) error {
 	ctx, cancel := c.context()
 	defer cancel()
-	_, err := c.srv.propose(ctx, state.EndSession{
+	_, err := s.cluster.propose(ctx, state.EndSession{
 		SessionID: sessionID, UserID: c.principal.UserID, At: c.now.UnixMilli(), Reason: reason,
 		Audit: []state.AuditEvent{c.event("session.ended", c.principal.OrganizationID, kindSession, sessionID, "reason", reason)},
 	})
@@ -168,11 +167,11 @@ func (c *call) endSession(sessionID, reason string) error {
 	return c.noContent()
 }
 
-func handleLogoutAll(c *call) error {
-	c.dropCookies()
+func (s *accountService) handleLogoutAll(c *call) error {
+	s.browsers.dropCookies(c)
 	ctx, cancel := c.context()
 	defer cancel()
-	_, err := c.srv.propose(ctx, state.EndSessions{
+	_, err := s.cluster.propose(ctx, state.EndSessions{
 		UserID: c.principal.UserID, At: c.now.UnixMilli(), Reason: endLogoutAll,
 		Audit: []state.AuditEvent{c.event("session.ended", c.principal.OrganizationID, kindUser, c.principal.UserID, "reason", endLogoutAll)},
 	})
@@ -192,19 +191,19 @@ type sessionBody struct {
 	IP          *string `json:"ip"`
 }
 
-func handleListSessions(c *call) error {
+func (s *accountService) handleListSessions(c *call) error {
 	limit, after, err := c.pageArgs()
 	if err != nil {
 		return err
 	}
-	c.catchUpToRead()
-	sessions, err := c.srv.state.SessionsOf(c.principal.UserID)
+	s.cluster.catchUpToRead()
+	sessions, err := s.state.SessionsOf(c.principal.UserID)
 	if err != nil {
 		return err
 	}
 	list, next := []sessionBody{}, ""
-	for _, s := range sessions {
-		if s.ID <= after || s.EndedAt != 0 || s.ExpiresAt <= c.now.UnixMilli() {
+	for _, session := range sessions {
+		if session.ID <= after || session.EndedAt != 0 || session.ExpiresAt <= c.now.UnixMilli() {
 			continue
 		}
 		if len(list) == limit {
@@ -212,24 +211,24 @@ func handleListSessions(c *call) error {
 			break
 		}
 		list = append(list, sessionBody{
-			ID: s.ID, Current: s.ID == c.principal.SessionID, CreatedAt: formatTime(s.CreatedAt), RefreshedAt: formatTime(s.RefreshedAt),
-			ExpiresAt: formatTime(s.ExpiresAt), UserAgent: textOrNull(s.UserAgent), IP: textOrNull(s.Address),
+			ID: session.ID, Current: session.ID == c.principal.SessionID, CreatedAt: formatTime(session.CreatedAt), RefreshedAt: formatTime(session.RefreshedAt),
+			ExpiresAt: formatTime(session.ExpiresAt), UserAgent: textOrNull(session.UserAgent), IP: textOrNull(session.Address),
 		})
 	}
 	return c.writePage(list, next)
 }
 
-func handleEndSession(c *call) error {
+func (s *accountService) handleEndSession(c *call) error {
 	id := c.param(0)
 	if !plainID(id) {
 		return errNotFound()
 	}
 	if id == c.principal.SessionID {
-		c.dropCookies()
+		s.browsers.dropCookies(c)
 	}
-	err := c.endSession(id, endRevoked)
+	err := s.endSession(c, id, endRevoked)
 	if refusedWith(err, state.CodeNotFound) {
-		if session, err := c.srv.state.Session(id); err == nil && session != nil {
+		if session, err := s.state.Session(id); err == nil && session != nil {
 			return errNotFound().concerning("", kindSession, id, whyForeign)
 		}
 	}
@@ -248,14 +247,13 @@ func (r *passwordRequest) cleanup() Cleanup {
 	return Cleanup{Identities: r.UnlinkIdentities != nil && *r.UnlinkIdentities, APIKeys: r.RevokeAPIKeys != nil && *r.RevokeAPIKeys}
 }
 
-func handlePassword(c *call) error {
-	s := c.srv
+func (s *accountService) handlePassword(c *call) error {
 	var req passwordRequest
 	if err := c.decode(&req); err != nil {
 		return err
 	}
 	// Another node may have changed the password an instant ago.
-	if err := s.catchUp(); err != nil {
+	if err := s.cluster.catchUp(); err != nil {
 		return err
 	}
 	user, err := s.state.User(c.principal.UserID)
@@ -267,7 +265,7 @@ func handlePassword(c *call) error {
 	}
 	current, _ := passwordOf(user, c.now)
 	if current == "" {
-		return c.firstPassword(user, req)
+		return s.firstPassword(c, user, req)
 	}
 	var wrong []FieldError
 	if req.CurrentPassword == "" {
@@ -281,7 +279,7 @@ func handlePassword(c *call) error {
 	if err := invalidFields(wrong); err != nil {
 		return err
 	}
-	attempt, err := c.guardSignIn(user.ID)
+	attempt, err := c.live.guardSignIn(s.limits, c.client.addr, user.ID)
 	if err != nil {
 		return err
 	}
@@ -293,21 +291,21 @@ func handlePassword(c *call) error {
 		return err
 	}
 	if found == noMatch {
-		c.signInFailed(user)
+		signInFailed(c, user)
 		return errInvalidCredentials()
 	}
 	attempt.refund()
-	return c.setPassword(ctx, user, req)
+	return s.setPassword(ctx, c, user, req)
 }
 
 // setPassword replaces the password by compare-and-set, which also ends the user's other sessions.
-func (c *call) setPassword(ctx context.Context, user *state.User, req passwordRequest) error {
-	hash, err := c.srv.passwords.hash(ctx, req.NewPassword)
+func (s *accountService) setPassword(ctx context.Context, c *call, user *state.User, req passwordRequest) error {
+	hash, err := s.passwords.hash(ctx, req.NewPassword)
 	if err != nil {
 		return err
 	}
-	stays, err := c.srv.changePassword(ctx, passwordChange{
-		user: user, cleanup: req.cleanup(), roles: matrix[opManageKeys].roles, event: c.event,
+	stays, err := s.changePassword(ctx, passwordChange{
+		user: user, cleanup: req.cleanup(), roles: permissions()[opManageKeys].roles, event: c.event,
 		set: state.SetPassword{
 			UserID: user.ID, OldHash: user.PasswordHash, NewHash: hash, KeepSessionID: c.principal.SessionID, At: c.now.UnixMilli(),
 			Audit: inOrder(
@@ -327,7 +325,7 @@ func (c *call) setPassword(ctx context.Context, user *state.User, req passwordRe
 
 // firstPassword gives a password to an account that has none. There is no current one that would prove that the user is at
 // the keyboard and not somebody with a stolen token, so the session has to be new.
-func (c *call) firstPassword(user *state.User, req passwordRequest) error {
+func (s *accountService) firstPassword(c *call, user *state.User, req passwordRequest) error {
 	var wrong []FieldError
 	if req.CurrentPassword != "" {
 		wrong = append(wrong, FieldError{"current_password", "must be left out: the account has no password"})
@@ -338,12 +336,12 @@ func (c *call) firstPassword(user *state.User, req passwordRequest) error {
 	if err := invalidFields(wrong); err != nil {
 		return err
 	}
-	if err := c.reauthenticate(user, ""); err != nil {
+	if err := s.reauthenticate(c, user, ""); err != nil {
 		return err
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	return c.setPassword(ctx, user, req)
+	return s.setPassword(ctx, c, user, req)
 }
 
 type meResponse struct {
@@ -359,7 +357,7 @@ type authBody struct {
 	ExpiresAt      *string  `json:"expires_at"`
 }
 
-func handleMe(c *call) error {
+func (s *accountService) handleMe(c *call) error {
 	p := c.principal
 	me := meResponse{Auth: authBody{
 		Method: p.Method, Scopes: p.Scopes, OrganizationID: textOrNull(p.OrganizationID), KeyID: textOrNull(p.KeyID), ExpiresAt: timeOrNull(p.ExpiresAt),
@@ -368,7 +366,7 @@ func handleMe(c *call) error {
 		me.Auth.Scopes = []string{}
 	}
 	if p.Method == MethodJWT {
-		user, err := c.srv.state.User(p.UserID)
+		user, err := s.state.User(p.UserID)
 		if err != nil {
 			return err
 		}

@@ -32,10 +32,9 @@ func (r *loginRequest) name() (string, []FieldError) {
 	return r.Username + r.Email, nil
 }
 
-func handleLogin(c *call) error {
-	s := c.srv
+func (s *accountService) handleLogin(c *call) error {
 	var req loginRequest
-	cookies, err := c.wantsCookies()
+	cookies, err := s.browsers.wantsCookies(c)
 	if err != nil {
 		return err
 	}
@@ -51,7 +50,7 @@ func handleLogin(c *call) error {
 	}
 	// An account that another node made an instant ago must work here, and one that is unknown must not take longer for
 	// being looked for: so every sign-in catches up, whatever it names. It needs the leader in any case.
-	if err := s.catchUp(); err != nil {
+	if err := s.cluster.catchUp(); err != nil {
 		return err
 	}
 	user, err := s.signInUser(name)
@@ -63,7 +62,7 @@ func handleLogin(c *call) error {
 		hash, once = passwordOf(user, c.now)
 	}
 	// By the name as typed: going by the account would tell that a name and an address belong together.
-	attempt, err := c.guardSignIn(guardedName(name))
+	attempt, err := c.live.guardSignIn(s.limits, c.client.addr, guardedName(name))
 	if err != nil {
 		return err
 	}
@@ -75,38 +74,38 @@ func handleLogin(c *call) error {
 		return err
 	}
 	if found == noMatch {
-		c.signInFailed(user)
+		signInFailed(c, user)
 		return errInvalidCredentials()
 	}
 	attempt.refund() // whatever comes now is no guess
-	if hash, err = c.replaceOneTime(ctx, user, once, req); err != nil {
+	if hash, err = s.replaceOneTime(ctx, c, user, once, req); err != nil {
 		return err
 	}
 	if !once {
 		hash = s.renewHash(ctx, user, hash, req.Password, found)
 	}
-	session, pair, err := c.newSession(user.ID, user.PersonalOrg)
+	session, pair, err := s.newSession(c, user.ID, user.PersonalOrg)
 	if err != nil {
 		return err
 	}
-	_, err = s.propose(ctx, state.StartSession{Replaced: c.replaced(user), ByPassword: &state.CreateSession{
-		Session: session, MaxSessions: s.cfg.Auth.MaxSessions, PasswordHash: hash,
+	_, err = s.cluster.propose(ctx, state.StartSession{Replaced: replaced(c, user), ByPassword: &state.CreateSession{
+		Session: session, MaxSessions: s.cfg.MaxSessions, PasswordHash: hash,
 		Audit: []state.AuditEvent{by(user.ID, c.event("session.created", user.PersonalOrg, kindSession, session.ID))},
 	}})
 	if refusedWith(err, state.CodeNotFound) {
 		// Disabled, deleted, or given another password while this one was being checked.
-		c.signInFailed(user)
+		signInFailed(c, user)
 		return errInvalidCredentials()
 	}
 	if err != nil {
 		return err
 	}
-	return c.writePair(pair, session.ID, cookies)
+	return s.writePair(c, pair, session.ID, cookies)
 }
 
 // signInFailed notes a failed sign-in. user is nil where no account was named; what was typed instead is not kept: it is
 // too often a password.
-func (c *call) signInFailed(user *state.User) {
+func signInFailed(c *call, user *state.User) {
 	what := concern{kind: kindUser}
 	if user != nil {
 		what.organization, what.id = user.PersonalOrg, user.ID
@@ -116,8 +115,7 @@ func (c *call) signInFailed(user *state.User) {
 
 // replaceOneTime puts the password that the request brings in the place of a one-time one that was right, and gives the
 // hash that the sign-in goes by. Of an ordinary password it is the hash as it is.
-func (c *call) replaceOneTime(ctx context.Context, user *state.User, once bool, req loginRequest) (string, error) {
-	s := c.srv
+func (s *accountService) replaceOneTime(ctx context.Context, c *call, user *state.User, once bool, req loginRequest) (string, error) {
 	switch {
 	case !once && req.NewPassword == "":
 		return user.PasswordHash, nil
@@ -136,13 +134,13 @@ func (c *call) replaceOneTime(ctx context.Context, user *state.User, once bool, 
 	if err != nil {
 		return "", err
 	}
-	_, err = s.propose(ctx, state.SetPassword{
+	_, err = s.cluster.propose(ctx, state.SetPassword{
 		UserID: user.ID, OldHash: user.PasswordHash, NewHash: hash, At: c.now.UnixMilli(),
 		Audit: []state.AuditEvent{by(user.ID, c.event("user.password_changed", user.PersonalOrg, kindUser, user.ID, "replaced", "one_time"))},
 	})
 	if refusedWith(err, state.CodeNotFound) || refusedWith(err, state.CodeConflict) {
 		// Used by another request, replaced, or the account is gone or disabled.
-		c.signInFailed(user)
+		signInFailed(c, user)
 		return "", errInvalidCredentials()
 	}
 	return hash, err
@@ -150,15 +148,15 @@ func (c *call) replaceOneTime(ctx context.Context, user *state.User, once bool, 
 
 // renewHash hashes a password again that matched a weak hash or one of another form, and returns what is the account's hash then.
 // If it cannot be done at this moment, the sign-in goes on.
-func (s *Server) renewHash(ctx context.Context, user *state.User, hash, password string, found match) string {
-	if found == oldMatch && s.state.Level() < hashLevel || found == goodMatch && !s.passwords.weak(hash) {
+func (s *accountService) renewHash(ctx context.Context, user *state.User, hash, password string, found match) string {
+	if !s.passwords.Outdated(hash, found) {
 		return hash
 	}
 	renewed, err := s.passwords.hash(ctx, password)
 	if err != nil {
 		return hash
 	}
-	if _, err := s.propose(ctx, state.ReplacePassword{UserID: user.ID, OldHash: hash, NewHash: renewed}); err != nil {
+	if _, err := s.cluster.propose(ctx, state.ReplacePassword{UserID: user.ID, OldHash: hash, NewHash: renewed}); err != nil {
 		// It happened after all, or another sign-in with the same password came first.
 		if now, err := s.state.User(user.ID); err == nil && now != nil && now.PasswordHash != hash {
 			if now.PasswordHash == renewed {
@@ -181,19 +179,14 @@ type cookieBody struct {
 }
 
 // writePair answers a sign-in or refresh with the tokens, or with cookies where the request asked for them.
-func (c *call) writePair(pair *tokensBody, sessionID string, cookies bool) error {
+func (s *accountService) writePair(c *call, pair *tokensBody, sessionID string, cookies bool) error {
 	if !cookies {
 		return c.writeJSON(http.StatusOK, pair)
 	}
-	keys, err := c.srv.accounts.refresh.get()
+	csrf, err := s.browsers.SetSession(c, sessionID, pair.Token, pair.RefreshToken, pair.expires, pair.refreshExpires)
 	if err != nil {
 		return err
 	}
-	n, csrf := c.srv.cookies, keys.csrfToken(sessionID)
-	c.setCookie(n.access, pair.Token, "/", pair.expires, true)
-	c.setCookie(n.refresh, pair.RefreshToken, refreshPath, pair.refreshExpires, true)
-	// This one is for the page's scripts, and as long-lived as the session.
-	c.setCookie(n.csrf, csrf, "/", pair.refreshExpires, false)
 	return c.writeJSON(http.StatusOK, cookieBody{ExpiresAt: pair.ExpiresAt, RefreshExpiresAt: pair.RefreshExpiresAt, CSRFToken: csrf})
 }
 
@@ -203,11 +196,11 @@ const reauthenticationAge = 10 * time.Minute
 
 // ownAccount returns the account of the signed-in user as every node knows it: another node may have changed the password
 // an instant ago.
-func (c *call) ownAccount() (*state.User, error) {
-	if err := c.srv.catchUp(); err != nil {
+func (s *accountService) ownAccount(c *call) (*state.User, error) {
+	if err := s.cluster.catchUp(); err != nil {
 		return nil, err
 	}
-	user, err := c.srv.state.User(c.principal.UserID)
+	user, err := s.state.User(c.principal.UserID)
 	if err != nil {
 		return nil, err
 	}
@@ -220,10 +213,10 @@ func (c *call) ownAccount() (*state.User, error) {
 // reauthenticate makes sure that the user asks, and not somebody who has the session's token: by the password, or if the
 // account has none, by the age of the session. Everything that would still open the account after the session has ended
 // needs it. An account with a one-time password has no password of its own yet, and may go by either.
-func (c *call) reauthenticate(user *state.User, password string) error {
+func (s *accountService) reauthenticate(c *call, user *state.User, password string) error {
 	hash, once := passwordOf(user, c.now)
 	if hash == "" || once && password == "" {
-		session, err := c.srv.state.Session(c.principal.SessionID)
+		session, err := s.state.Session(c.principal.SessionID)
 		if err != nil {
 			return err
 		}
@@ -235,19 +228,19 @@ func (c *call) reauthenticate(user *state.User, password string) error {
 	if password == "" {
 		return invalid("password", "is required")
 	}
-	attempt, err := c.guardSignIn(user.ID)
+	attempt, err := c.live.guardSignIn(s.limits, c.client.addr, user.ID)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	found, err := c.srv.passwords.check(ctx, hash, password)
+	found, err := s.passwords.check(ctx, hash, password)
 	if err != nil {
 		attempt.refund()
 		return err
 	}
 	if found == noMatch {
-		c.signInFailed(user)
+		signInFailed(c, user)
 		return errInvalidCredentials()
 	}
 	attempt.refund()

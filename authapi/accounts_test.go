@@ -1,8 +1,6 @@
 package authapi_test
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -219,9 +217,10 @@ func TestLogin_OneAnswerForEveryFailure(t *testing.T) {
 // Every failed sign-in does the work of one hash, whether there is an account or not: with no worker free, all wait.
 func TestLogin_UnknownUserWaitsForAWorkerToo(t *testing.T) {
 	t.Parallel()
-	e := newAccounts(t, nil)
+	held := make(authapi.HeldWorker)
+	e := newAccounts(t, func(cfg *authapi.Config) { cfg.HashWorker = held })
 	p := e.register()
-	release := e.srv.HoldHashSlots()
+	release := e.srv.HoldHashSlots(held)
 	var wg sync.WaitGroup
 	for _, name := range []string{p.name, "nobody-here", "no such name"} {
 		wg.Add(1)
@@ -232,16 +231,17 @@ func TestLogin_UnknownUserWaitsForAWorkerToo(t *testing.T) {
 			}
 		}()
 	}
-	eventually(t, "three sign-ins in the queue", func() bool { return e.srv.HashWaiting() == 3 })
+	eventually(t, "three sign-ins in the queue", func() bool { return e.srv.Passwords().Waiting == 3 })
 	release()
 	wg.Wait()
 }
 
 func TestPasswords_FullQueueIsOverloaded(t *testing.T) {
 	t.Parallel()
-	e := newAccounts(t, func(cfg *authapi.Config) { cfg.Auth.Argon2.Workers, cfg.Auth.Argon2.Queue = 1, 2 })
+	held := make(authapi.HeldWorker)
+	e := newAccounts(t, func(cfg *authapi.Config) { cfg.Auth.Argon2.Workers, cfg.Auth.Argon2.Queue, cfg.HashWorker = 1, 2, held })
 	p := e.register()
-	release := e.srv.HoldHashSlots()
+	release := e.srv.HoldHashSlots(held)
 	var wg sync.WaitGroup
 	for range 2 {
 		wg.Add(1)
@@ -250,7 +250,7 @@ func TestPasswords_FullQueueIsOverloaded(t *testing.T) {
 			e.login(p)
 		}()
 	}
-	eventually(t, "two sign-ins in the queue", func() bool { return e.srv.HashWaiting() == 2 })
+	eventually(t, "two sign-ins in the queue", func() bool { return e.srv.Passwords().Waiting == 2 })
 	before := e.limits.Refunded()
 	a := e.send("POST", "/api/v1/auth/login", "", object{"username": p.name, "password": goodPassword})
 	e.want(a, 503, "overloaded")
@@ -264,90 +264,6 @@ func TestPasswords_FullQueueIsOverloaded(t *testing.T) {
 	e.want(a, 503, "overloaded")
 	release()
 	wg.Wait()
-}
-
-func TestPasswords_WaiterLeavesWithItsContext(t *testing.T) {
-	t.Parallel()
-	h := authapi.NewPasswordHasher(authapi.Argon2Config{Workers: 1, Queue: 1})
-	release := h.Hold()
-	ctx, cancel := context.WithCancel(t.Context())
-	left := make(chan error)
-	go func() {
-		_, err := h.Hash(ctx, goodPassword)
-		left <- err
-	}()
-	eventually(t, "one waits", func() bool { return h.Waiting() == 1 })
-	if _, err := h.Hash(t.Context(), goodPassword); !errors.Is(err, authapi.ErrOverloaded) {
-		t.Errorf("beyond the queue: %v, want ErrOverloaded", err)
-	}
-	cancel()
-	if err := <-left; !errors.Is(err, authapi.ErrOverloaded) {
-		t.Errorf("a waiter whose context ended: %v, want ErrOverloaded", err)
-	}
-	if got := h.Rejected(); got != 2 {
-		t.Errorf("%d turned away, want 2", got)
-	}
-	release()
-	if _, err := h.Hash(t.Context(), goodPassword); err != nil {
-		t.Errorf("after that: %v", err)
-	}
-}
-
-func TestPasswordsAtRealCost(t *testing.T) {
-	t.Parallel()
-	h := authapi.NewPasswordHasher(authapi.Argon2Config{MemoryKiB: 19456, Iterations: 2, Parallelism: 1})
-	encoded, err := h.Hash(t.Context(), goodPassword)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !strings.HasPrefix(encoded, "$argon2id$v=19$m=19456,t=2,p=1$") {
-		t.Errorf("encoded = %q", encoded)
-	}
-	for password, want := range map[string]bool{goodPassword: true, goodPassword + " ": false, "": false} {
-		if ok, err := h.Check(t.Context(), encoded, password); ok != want || err != nil {
-			t.Errorf("Check(%q) = %v, %v; want %v", password, ok, err, want)
-		}
-	}
-	if ok, err := h.Check(t.Context(), "", goodPassword); ok || err != nil {
-		t.Errorf("Check without a hash = %v, %v", ok, err)
-	}
-}
-
-func TestPHC(t *testing.T) {
-	t.Parallel()
-	const good = "$argon2id$v=19$m=64,t=1,p=1$AAAAAAAAAAAAAAAAAAAAAA$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"
-	if got, err := authapi.ParsePHC(good); err != nil || got != good {
-		t.Errorf("ParsePHC(%q) = %q, %v", good, got, err)
-	}
-	for _, bad := range []string{
-		"", "$", "$argon2i$v=19$m=64,t=1,p=1$AAAAAAAAAAAAAAAAAAAAAA$AAAAAAAAAAAAAAAAAAAAAA", strings.Replace(good, "v=19", "v=16", 1),
-		strings.Replace(good, "m=64", "m=4", 1), strings.Replace(good, "m=64", "m=99999999", 1), strings.Replace(good, "m=64", "m=064", 1),
-		strings.Replace(good, "t=1", "t=0", 1), strings.Replace(good, "t=1", "t=99", 1), strings.Replace(good, "p=1", "p=0", 1),
-		strings.Replace(good, "p=1", "p=1x", 1), strings.Replace(good, "p=1", "p=1,x=2", 1), good + "=", good + "$", good[:60], "x" + good,
-		strings.Replace(good, "$AAAAAAAAAAAAAAAAAAAAAA$", "$AAA$", 1),
-	} {
-		if got, err := authapi.ParsePHC(bad); err == nil {
-			t.Errorf("ParsePHC(%q) = %q, want an error", bad, got)
-		}
-	}
-}
-
-func TestCheckPassword(t *testing.T) {
-	t.Parallel()
-	if n := authapi.CommonPasswords(10); n < 10000 {
-		t.Errorf("the list makes %d passwords, want 10,000 at least", n)
-	}
-	for _, p := range []string{goodPassword, "correct horse battery staple", "tr0ub4dor&3 x", "ünïcödé-ïs-fïne", "😀😀😀😀😀😀😀😀😀x", "alice-has-a-cat-at-home"} {
-		if wrong := authapi.CheckPassword(p, "alice", "alice@example.com"); wrong != "" {
-			t.Errorf("%q: %s", p, wrong)
-		}
-	}
-	for _, p := range []string{"short", "password12", "PASSWORD1234", "welcome2024!", "iloveyou123", "qwerty12345", "monkeymonkey1", "1234567890",
-		"correcthorsebatterystaple", "alice1234567"[:10], "alicealicealice", "alice@example.com", "\xff\xfe\xfd\xfc\xfb\xfa\xf9\xf8\xf7\xf6"} {
-		if authapi.CheckPassword(p, "alice", "alice@example.com") == "" {
-			t.Errorf("%q is accepted", p)
-		}
-	}
 }
 
 func TestSignInGuard(t *testing.T) {
@@ -512,18 +428,4 @@ func TestIdempotencyKey_InFlight(t *testing.T) {
 	close(leave)
 	e.want(a, 409, "idempotency_key_in_use")
 	e.want(<-done, 201, "")
-}
-
-func TestParseIdempotencyKey(t *testing.T) {
-	t.Parallel()
-	for in, want := range map[string]string{"a": "a", `"a"`: "a", `"a\"b\\c"`: `a"b\c`, " x y ": "x y", `"` + strings.Repeat("k", 255) + `"`: strings.Repeat("k", 255)} {
-		if got, ok := authapi.ParseIdempotencyKey(in); !ok || got != want {
-			t.Errorf("ParseIdempotencyKey(%q) = %q, %v; want %q", in, got, ok, want)
-		}
-	}
-	for _, in := range []string{"", `""`, `"`, "ä", "a\x00", `"a\"`, strings.Repeat("k", 256)} {
-		if got, ok := authapi.ParseIdempotencyKey(in); ok {
-			t.Errorf("ParseIdempotencyKey(%q) = %q, want none", in, got)
-		}
-	}
 }

@@ -16,11 +16,12 @@ package authapi
 
 import "sluice/raftfsm/state"
 
+// The errors of a change that got no result. The API answers each of them with 503.
 var (
-	// ErrUnavailable: the change did not happen and may be tried again (no leader, full queue). Answered 503.
+	// ErrUnavailable means that the change did not happen. A retry is safe.
 	ErrUnavailable = state.ErrUnavailable
-	// ErrUnknown: the change may or may not have happened. Answered 503; only a retry under the same request id is safe.
+	// ErrUnknown means that the change may have happened. Only a retry under the same request id is safe.
 	ErrUnknown = state.ErrUnknown
-	// ErrOverloaded: a bounded queue (password hashing) is full; nothing happened. Answered 503.
+	// ErrOverloaded means that a bounded queue is full. Nothing happened.
 	ErrOverloaded = state.ErrOverloaded
 )

@@ -53,8 +53,8 @@ type partyBody struct {
 	ID   *string `json:"id"`
 }
 
-// auditBody is one event as owners and admins see it.
-type auditBody struct {
+// AuditEntry is one event as owners and admins see it.
+type AuditEntry struct {
 	ID             string            `json:"id"`
 	Event          string            `json:"event"`
 	OrganizationID *string           `json:"organization_id"`
@@ -68,8 +68,8 @@ type auditBody struct {
 	Detail         map[string]string `json:"detail"`
 }
 
-func newAuditBody(e *state.AuditEvent) auditBody {
-	b := auditBody{
+func newAuditEntry(e *state.AuditEvent) AuditEntry {
+	b := AuditEntry{
 		ID: e.ID, Event: e.Event, OrganizationID: textOrNull(e.OrganizationID),
 		Actor: partyBody{e.ActorType, textOrNull(e.ActorID)}, Subject: partyBody{e.SubjectType, textOrNull(e.SubjectID)},
 		Result: e.Result, IP: textOrNull(e.IP), UserAgent: textOrNull(e.UserAgent), RequestID: textOrNull(e.RequestID),
@@ -80,6 +80,3 @@ func newAuditBody(e *state.AuditEvent) auditBody {
 	}
 	return b
 }
-
-// AuditEntry is one event as operators, owners and admins see it.
-type AuditEntry = auditBody

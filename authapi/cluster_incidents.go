@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"hash/maphash"
+	"log/slog"
+	"net/netip"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -100,6 +102,10 @@ type incident struct {
 
 // incidents are those that are not audited yet.
 type incidents struct {
+	cluster *clusterClient
+	clock   Clock
+	log     *slog.Logger
+
 	seed   maphash.Seed
 	shards [incidentShards]incidentShard
 	// beyond counts what no event of its own will stand for, by kind, where no organization is concerned, or too many are.
@@ -118,8 +124,8 @@ type incidentShard struct {
 	beyond  [incidentKinds]map[string]int64            // what no event of its own will stand for, by organization
 }
 
-func newIncidents() *incidents {
-	in := &incidents{seed: maphash.MakeSeed()}
+func newIncidents(c *clusterClient, clock Clock, log *slog.Logger) *incidents {
+	in := &incidents{cluster: c, clock: clock, log: log, seed: maphash.MakeSeed()}
 	for i := range in.shards {
 		for class := range in.shards[i].pending {
 			for kind := range in.shards[i].pending[class] {
@@ -127,12 +133,12 @@ func newIncidents() *incidents {
 			}
 		}
 		for kind := range incidentKinds {
-			in.shards[i].held[0][kind].places, in.shards[i].held[1][kind].places = incidentsHeldUnknown, incidentsHeldKnown
+			in.shards[i].held[0][kind], in.shards[i].held[1][kind] = newParts(incidentsHeldUnknown, 0), newParts(incidentsHeldKnown, 0)
 			in.shards[i].beyond[kind] = map[string]int64{}
 		}
 	}
 	for kind := range incidentKinds {
-		in.events[0][kind].places, in.events[1][kind].places = incidentsUnknown, incidentsKnown
+		in.events[0][kind], in.events[1][kind] = newParts(incidentsUnknown, 0), newParts(incidentsKnown, 0)
 	}
 	return in
 }
@@ -239,15 +245,14 @@ func (in *incidents) sums(now int64) (events []state.AuditEvent) {
 
 // flushIncidents proposes the events that are due, or all of them where all is set. Those of no organization go to the
 // node's log too: no organization sees them.
-func (s *Server) flushIncidents(ctx context.Context, all bool) {
-	in := s.accounts.incidents
+func (in *incidents) flushIncidents(ctx context.Context, all bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if len(in.unsent) == 0 {
-		in.unsent = in.due(s.clock().UnixMilli(), all)
+		in.unsent = in.due(in.clock().UnixMilli(), all)
 		for i := range in.unsent {
 			if e := &in.unsent[i]; e.OrganizationID == "" {
-				s.log.Warn("refused", "event", e.Event, "ip", e.IP, "request_id", e.RequestID, "detail", newAuditBody(e).Detail)
+				in.log.Warn("refused", "event", e.Event, "ip", e.IP, "request_id", e.RequestID, "detail", newAuditEntry(e).Detail)
 			}
 		}
 	}
@@ -255,16 +260,47 @@ func (s *Server) flushIncidents(ctx context.Context, all bool) {
 	// event whose outcome is unknown has its id: it is written once.
 	for len(in.unsent) > 0 {
 		n := min(len(in.unsent), incidentBatch)
-		_, err := s.propose(ctx, state.AppendAudit{Events: in.unsent[:n]})
+		_, err := in.cluster.propose(ctx, state.AppendAudit{Events: in.unsent[:n]})
 		switch {
 		case err == nil:
-		case errors.Is(err, ErrUnavailable), errors.Is(err, ErrUnknown), errors.Is(err, ErrOverloaded), ctx.Err() != nil:
-			s.log.Debug("failed credentials not audited yet", "error", err, "events", len(in.unsent))
+		case errors.Is(err, state.ErrUnavailable), errors.Is(err, state.ErrUnknown), errors.Is(err, state.ErrOverloaded), ctx.Err() != nil:
+			in.log.Debug("failed credentials not audited yet", "error", err, "events", len(in.unsent))
 			return
 		default:
 			// It would fail the next time too, and must not keep the others out.
-			s.log.Error("failed credentials not audited", "error", err, "events", n)
+			in.log.Error("failed credentials not audited", "error", err, "events", n)
 		}
 		in.unsent = in.unsent[n:]
 	}
+}
+
+// Note counts a refusal. actor is the id of the caller's user or key, "" for none. Only the first of a series of equal refusals calls event, which
+// returns the audit event with the given name; the others allocate nothing.
+func (in *incidents) Note(kind incidentKind, what concern, from netip.Addr, actor string, now time.Time, event func(name string) state.AuditEvent) {
+	id := incidentID{kind: kind, organization: what.organization, actor: actor, subject: what.id, why: what.why}
+	var buf [16]byte
+	id.sourceLen = uint8(copy(id.source[:], addressKey(from, &buf)))
+	shard := &in.shards[maphash.Comparable(in.seed, id)%incidentShards]
+	shard.mu.Lock()
+	defer shard.mu.Unlock()
+	pending := shard.pending[id.class()][kind]
+	p := pending[id]
+	if p == nil {
+		if !shard.held[id.class()][kind].take(id.part()) {
+			in.sum(shard, kind, id.organization, 1)
+			return
+		}
+		p = &incident{}
+		pending[id] = p
+	}
+	p.latest = now.UnixMilli()
+	if p.count++; p.count > 1 {
+		return
+	}
+	e := event(incidentEvents[kind].event)
+	e.IP, e.Result = from.String(), incidentEvents[kind].result
+	if what.why != "" {
+		e.Detail = append(e.Detail, state.Pair{Name: "reason", Value: what.why})
+	}
+	p.event = e
 }

@@ -19,19 +19,19 @@ const (
 
 // propose makes a change happen once. A change whose outcome is unknown is tried again under its request id until it is
 // known or ctx ends. A refusal is a *state.Refusal; the other errors are Cluster.Propose's.
-func (s *Server) propose(ctx context.Context, cmd state.Command) (state.Result, error) {
+func (s *clusterClient) propose(ctx context.Context, cmd state.Command) (state.Result, error) {
 	var id [16]byte
 	rand.Read(id[:])
 	res, err := s.cluster.Propose(ctx, id, cmd)
 	for pause := retryFirst; unknown(err); pause = min(2*pause, retryMost) {
 		select {
 		case <-ctx.Done():
-			return res, ErrUnknown
+			return res, state.ErrUnknown
 		case <-time.After(pause):
 		}
-		if res, err = s.cluster.Propose(ctx, id, cmd); errors.Is(err, ErrUnavailable) {
+		if res, err = s.cluster.Propose(ctx, id, cmd); errors.Is(err, state.ErrUnavailable) {
 			// This attempt did not happen, but the one before may have.
-			err = ErrUnknown
+			err = state.ErrUnknown
 		}
 	}
 	if err != nil {
@@ -44,7 +44,7 @@ func (s *Server) propose(ctx context.Context, cmd state.Command) (state.Result, 
 }
 
 func unknown(err error) bool {
-	return errors.Is(err, ErrUnknown) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
+	return errors.Is(err, state.ErrUnknown) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 }
 
 // refusedWith says whether err is a refusal with code.
@@ -58,22 +58,22 @@ const readBound = 500 * time.Millisecond
 
 // catchUpToRead lets a list or a look at a setting show what was acknowledged on any node before. It is an attempt: a
 // cluster without a leader still answers reads, from what this node knows.
-func (c *call) catchUpToRead() {
+func (s *clusterClient) catchUpToRead() {
 	ctx, cancel := context.WithTimeout(context.Background(), readBound)
 	defer cancel()
-	if err := c.srv.cluster.CatchUp(ctx); err != nil {
-		c.srv.log.Debug("read without catching up", "error", err)
+	if err := s.cluster.CatchUp(ctx); err != nil {
+		s.log.Debug("read without catching up", "error", err)
 	}
 }
 
 // found reads an entity, and where this node does not have it, once more after catching up: another node may have made
 // it an instant ago. nil where there is none.
-func found[T any](c *call, read func() (*T, error)) (*T, error) {
+func found[T any](c *clusterClient, read func() (*T, error)) (*T, error) {
 	v, err := read()
 	if v != nil || err != nil {
 		return v, err
 	}
-	if err := c.srv.catchUp(); err != nil {
+	if err := c.catchUp(); err != nil {
 		return nil, err
 	}
 	return read()
@@ -87,18 +87,18 @@ const (
 )
 
 // catchUp brings this node's state up to what was acknowledged before the call.
-func (s *Server) catchUp() error {
+func (s *clusterClient) catchUp() error {
 	if s.catchUps.Add(1) > maxCatchUps {
 		s.catchUps.Add(-1)
 		s.catchUpsRejected.Add(1)
-		return ErrOverloaded
+		return state.ErrOverloaded
 	}
 	defer s.catchUps.Add(-1)
 	ctx, cancel := context.WithTimeout(context.Background(), catchUpTimeout)
 	defer cancel()
 	err := s.cluster.CatchUp(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return ErrUnavailable
+		return state.ErrUnavailable
 	}
 	return err
 }

@@ -85,11 +85,11 @@ type AuditFilter = state.AuditFilter
 // Cluster is how the handlers change the replicated state and learn how fresh it is.
 type Cluster interface {
 	// Propose applies cmd exactly once, through the leader wherever that is, and returns after this node has applied it
-	// too, so that a read here sees it. The three outcomes: a Result (look at Refused); ErrUnavailable (it did not
-	// happen; retry is safe); ErrUnknown (it may have happened: only a retry with the same requestID is safe).
+	// too, so that a read here sees it. The three outcomes: a Result (look at Refused); state.ErrUnavailable (it did not
+	// happen; retry is safe); state.ErrUnknown (it may have happened: only a retry with the same requestID is safe).
 	Propose(ctx context.Context, requestID [16]byte, cmd state.Command) (state.Result, error)
 	// CatchUp returns once this node has applied everything that was acknowledged anywhere before the call. Concurrent
-	// calls share one probe. Errors: ErrUnavailable, or the context's.
+	// calls share one probe. Errors: state.ErrUnavailable, or the context's.
 	CatchUp(ctx context.Context) error
 	// Fresh says whether this node's state is young enough to honour credentials (auth.max_staleness). Wait-free.
 	Fresh() bool

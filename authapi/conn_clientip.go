@@ -20,7 +20,7 @@ type client struct {
 // clientOf finds the client: the peer, unless that is a trusted proxy; then the right-most entry of X-Forwarded-For, or of
 // Forwarded where that is configured, that is not one, all header lines being one list. Where every entry is a trusted
 // proxy the left-most stands, and where an entry that has to be looked at is not an address, the peer.
-func (s *Server) clientOf(ctx *fasthttp.RequestCtx) client {
+func (s *gate) clientOf(ctx *fasthttp.RequestCtx) client {
 	cl := s.direct(ctx)
 	if !s.isTrusted(peerAddr(ctx.RemoteAddr())) {
 		return cl
@@ -35,13 +35,13 @@ func (s *Server) clientOf(ctx *fasthttp.RequestCtx) client {
 }
 
 // direct is the client of a request that nobody else speaks for.
-func (s *Server) direct(ctx *fasthttp.RequestCtx) client {
+func (s *gate) direct(ctx *fasthttp.RequestCtx) client {
 	peer := s.untranslated(peerAddr(ctx.RemoteAddr()))
 	return client{peer: peer, addr: peer}
 }
 
 // follow goes along the lines of the list from the right, as far as they come from trusted proxies.
-func (s *Server) follow(cl *client, lines [][]byte) {
+func (s *gate) follow(cl *client, lines [][]byte) {
 	for i := len(lines) - 1; i >= 0; i-- {
 		line := lines[i]
 		for end := len(line); end >= 0; {
@@ -70,7 +70,7 @@ func (s *Server) follow(cl *client, lines [][]byte) {
 }
 
 // forwardedAddr reads an entry of the list, and counts one that is no address.
-func (s *Server) forwardedAddr(entry []byte) (netip.Addr, bool) {
+func (s *gate) forwardedAddr(entry []byte) (netip.Addr, bool) {
 	if !s.cfg.Forwarded {
 		addr, ok := parseForwarded(entry)
 		if !ok {
@@ -88,7 +88,7 @@ func (s *Server) forwardedAddr(entry []byte) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-func (s *Server) isTrusted(a netip.Addr) bool {
+func (s *gate) isTrusted(a netip.Addr) bool {
 	for i := range s.cfg.TrustedProxies {
 		if s.cfg.TrustedProxies[i].Contains(a) {
 			return true
@@ -174,4 +174,9 @@ func isPort(b []byte) bool {
 		}
 	}
 	return true
+}
+
+// Detached returns a copy that holds no bytes of the request, and so may outlive it.
+func (cl *client) Detached() client {
+	return client{peer: cl.peer, addr: cl.addr, trusted: cl.trusted}
 }

@@ -18,7 +18,7 @@ type MalformedCount struct {
 }
 
 // MalformedAddresses lists all sources. Safe for concurrent use.
-func (s *Server) MalformedAddresses() []MalformedCount {
+func (s *gate) MalformedAddresses() []MalformedCount {
 	return []MalformedCount{
 		{"x-forwarded-for", s.malformed.forwardedFor.Load()},
 		{"forwarded", s.malformed.forwarded.Load()},

@@ -1,24 +1,26 @@
 package authapi
 
+import "github.com/valyala/fasthttp"
+
 // setForwarded tells the upstream about the client. What a trusted proxy said is kept, what anybody else said is not.
-func (c *call) setForwarded(h headerSetter) {
-	in := &c.ctx.Request.Header
+func (s *gate) setForwarded(h headerSetter, ctx *fasthttp.RequestCtx, cl *client) {
+	in := &ctx.Request.Header
 	var list []byte
 	proto := schemeHTTP
-	if c.ctx.IsTLS() {
+	if ctx.IsTLS() {
 		proto = schemeHTTPS
 	}
 	switch {
-	case c.client.trusted && c.srv.cfg.Forwarded:
+	case cl.trusted && s.cfg.Forwarded:
 		// Proxies that write Forwarded may leave a client's own X-Forwarded-* alone.
-		if c.client.addr != c.client.peer {
-			list = append(c.client.addr.AppendTo(list), ", "...)
+		if cl.addr != cl.peer {
+			list = append(cl.addr.AppendTo(list), ", "...)
 		}
-		hop, _ := parseHop(c.client.hop)
+		hop, _ := parseHop(cl.hop)
 		if scheme := clientScheme(hop.proto); scheme != nil {
 			proto = scheme
 		}
-	case c.client.trusted:
+	case cl.trusted:
 		for _, line := range in.PeekAll("X-Forwarded-For") {
 			if line = trimSpace(line); len(line) > 0 {
 				list = append(append(list, line...), ", "...)
@@ -28,21 +30,21 @@ func (c *call) setForwarded(h headerSetter) {
 			proto = scheme
 		}
 	}
-	list = c.client.peer.AppendTo(list)
+	list = cl.peer.AppendTo(list)
 	h.SetCanonical(headerForwardedFor, list)
 	h.SetCanonical(headerForwardedProto, proto)
-	h.SetCanonical(headerForwardedHost, c.forwardedHost())
+	h.SetCanonical(headerForwardedHost, s.forwardedHost(ctx, cl))
 }
 
 // forwardedHost is what the upstream is told of the client's host: what a trusted proxy said, or Host.
-func (c *call) forwardedHost() []byte {
-	h := &c.ctx.Request.Header
+func (s *gate) forwardedHost(ctx *fasthttp.RequestCtx, cl *client) []byte {
+	h := &ctx.Request.Header
 	switch {
-	case c.client.trusted && c.srv.cfg.Forwarded:
-		if hop, _ := parseHop(c.client.hop); len(hop.host) > 0 {
+	case cl.trusted && s.cfg.Forwarded:
+		if hop, _ := parseHop(cl.hop); len(hop.host) > 0 {
 			return hop.host
 		}
-	case c.client.trusted:
+	case cl.trusted:
 		if lines := h.PeekAll("X-Forwarded-Host"); len(lines) == 1 {
 			return lines[0]
 		}

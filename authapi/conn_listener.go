@@ -21,7 +21,7 @@ import (
 // is too many. Trusted proxies may have any number. fasthttp's own bounds are not used, because they answer in a form
 // of their own.
 type admission struct {
-	srv   *Server
+	gate  *gate
 	perIP int
 	slots chan struct{} // one element for each open connection
 
@@ -34,8 +34,8 @@ type admission struct {
 	stopped   bool
 }
 
-func newAdmission(s *Server) *admission {
-	return &admission{srv: s, perIP: s.cfg.MaxConnsPerIP, slots: make(chan struct{}, s.cfg.MaxConns), counts: map[netip.Addr]int{}}
+func newAdmission(s *gate) *admission {
+	return &admission{gate: s, perIP: s.cfg.MaxConnsPerIP, slots: make(chan struct{}, s.cfg.MaxConns), counts: map[netip.Addr]int{}}
 }
 
 // ConnectionCount is what became of connections to the public listener.
@@ -45,7 +45,7 @@ type ConnectionCount struct {
 }
 
 // Connections counts those of all listeners. Safe for concurrent use.
-func (s *Server) Connections() ConnectionCount {
+func (s *gate) Connections() ConnectionCount {
 	return ConnectionCount{Open: s.admission.open.Load(), Refused: s.admission.refused.Load()}
 }
 
@@ -63,10 +63,10 @@ var errTooManyConns = errors.New("too many connections of one address")
 
 // count adds a connection to those of addr, or says that it has too many.
 func (ad *admission) count(c *conn, addr netip.Addr) error {
-	if ad.srv.isTrusted(addr) {
+	if ad.gate.isTrusted(addr) {
 		return nil
 	}
-	a := source(ad.srv.untranslated(addr))
+	a := source(ad.gate.untranslated(addr))
 	ad.mu.Lock()
 	defer ad.mu.Unlock()
 	if ad.counts[a] >= ad.perIP {
@@ -115,7 +115,7 @@ func (ad *admission) admit(raw net.Conn) (*conn, error) {
 	if err := ad.count(c, peer); err != nil {
 		return nil, err
 	}
-	if ad.srv.cfg.ProxyProtocol && ad.srv.isTrusted(peer) {
+	if ad.gate.cfg.ProxyProtocol && ad.gate.isTrusted(peer) {
 		c.behind = bufio.NewReaderSize(peerReader{c}, proxyHeaderRoom)
 	}
 	if tcp, ok := raw.(*net.TCPConn); ok {
@@ -136,7 +136,7 @@ func (c *conn) Read(p []byte) (int, error) {
 		if !c.greeted && n > 0 {
 			c.greeted = true
 			if isProxyHeader(p[:n]) {
-				c.ad.srv.noteProxyHeader(c.Conn.RemoteAddr())
+				c.ad.gate.noteProxyHeader(c.Conn.RemoteAddr())
 			}
 		}
 		return n, err
@@ -219,7 +219,7 @@ func (c *conn) identify() error {
 	if err != nil {
 		var netErr net.Error
 		if !errors.As(err, &netErr) || !netErr.Timeout() {
-			c.ad.srv.malformed.proxyProtocol.Add(1)
+			c.ad.gate.malformed.proxyProtocol.Add(1)
 		}
 		return fmt.Errorf("PROXY header: %w", err)
 	}
@@ -229,7 +229,7 @@ func (c *conn) identify() error {
 	addr, ok := h.SourceAddr.(*net.TCPAddr)
 	if !ok {
 		if h.TransportProtocol != proxyproto.UNSPEC {
-			c.ad.srv.malformed.proxyProtocol.Add(1)
+			c.ad.gate.malformed.proxyProtocol.Add(1)
 		}
 		return nil
 	}
@@ -287,8 +287,7 @@ func drain(raw net.Conn) {
 }
 
 // lingers lets the connection of a call take what the client still sends before it is closed.
-func (c *call) lingers() {
-	raw := c.ctx.Conn()
+func lingers(raw net.Conn) {
 	if own := acceptedOf(raw); own != nil {
 		own.linger.Store(true)
 	} else if plain, ok := raw.(*plainConn); ok {
@@ -392,7 +391,7 @@ func (l *admittedListener) Accept() (net.Conn, error) {
 		if !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE) && !errors.Is(err, syscall.ECONNABORTED) && !errors.Is(err, syscall.ENOBUFS) {
 			return nil, err
 		}
-		l.ad.srv.log.Warn("cannot accept a connection now", "error", err)
+		l.ad.gate.log.Warn("cannot accept a connection now", "error", err)
 		select {
 		case <-time.After(acceptPause):
 		case <-l.done:
@@ -429,3 +428,6 @@ func (c *plainConn) Close() error {
 	}
 	return c.Conn.Close()
 }
+
+// lingering returns ln with connections that [Linger] works on. It bounds nothing.
+func lingering(ln net.Listener) net.Listener { return plainListener{ln} }

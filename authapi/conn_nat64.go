@@ -11,7 +11,7 @@ var wellKnownNAT64 = netip.MustParsePrefix("64:ff9b::/96")
 
 // untranslated returns the IPv4 address that a translator wrote into an IPv6 address, or the address itself if it is no such one. Without
 // it all clients behind a translator would be one: IPv6 addresses count by /64. Whether an address is a trusted proxy is asked before.
-func (s *Server) untranslated(a netip.Addr) netip.Addr {
+func (s *gate) untranslated(a netip.Addr) netip.Addr {
 	if !a.Is6() {
 		return a
 	}

@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"sync/atomic"
 	"time"
+
+	"github.com/valyala/fasthttp"
 )
 
 // strangers counts headers that describe a client and do not come from a trusted proxy. They are ignored. If the sender is a proxy that is
@@ -40,7 +42,7 @@ type UntrustedCount struct {
 }
 
 // UntrustedDescriptions lists all sources. Safe for concurrent use.
-func (s *Server) UntrustedDescriptions() []UntrustedCount {
+func (s *gate) UntrustedDescriptions() []UntrustedCount {
 	out := make([]UntrustedCount, len(strangerSources))
 	for i, name := range strangerSources {
 		out[i] = UntrustedCount{name, s.strangers.counts[i].Load()}
@@ -49,11 +51,11 @@ func (s *Server) UntrustedDescriptions() []UntrustedCount {
 }
 
 // noteStranger looks for such headers in a request whose sender is no trusted proxy. It counts the first one that it finds.
-func (c *call) noteStranger() {
-	for raw := c.ctx.Request.Header.RawHeaders(); len(raw) > 0; {
+func (s *gate) noteStranger(ctx *fasthttp.RequestCtx, now time.Time) {
+	for raw := ctx.Request.Header.RawHeaders(); len(raw) > 0; {
 		if source, ok := sourceOf(raw); ok {
 			name, _, _ := bytes.Cut(raw, []byte{':'})
-			c.srv.stranger(source, peerAddr(c.ctx.RemoteAddr()), name, "trusted_proxies", c.now)
+			s.stranger(source, peerAddr(ctx.RemoteAddr()), name, "trusted_proxies", now)
 			return
 		}
 		end := bytes.IndexByte(raw, '\n')
@@ -93,7 +95,7 @@ func isProxyHeader(first []byte) bool {
 }
 
 // noteProxyHeader is for a connection that begins with a PROXY header, and none is expected from that address.
-func (s *Server) noteProxyHeader(from net.Addr) {
+func (s *gate) noteProxyHeader(from net.Addr) {
 	peer, setting := peerAddr(from), "trusted_proxies"
 	if s.isTrusted(peer) {
 		setting = "http.proxy_protocol"
@@ -102,7 +104,7 @@ func (s *Server) noteProxyHeader(from net.Addr) {
 }
 
 // stranger counts a description that is ignored, and logs it if none was logged for a while.
-func (s *Server) stranger(source int, from netip.Addr, header []byte, setting string, now time.Time) {
+func (s *gate) stranger(source int, from netip.Addr, header []byte, setting string, now time.Time) {
 	at := now.UnixNano()
 	s.strangers.counts[source].Add(1)
 	s.strangers.seen.Store(at)
@@ -112,4 +114,10 @@ func (s *Server) stranger(source int, from netip.Addr, header []byte, setting st
 	}
 	s.log.Warn("headers that describe a client are ignored, because their sender is not a trusted proxy",
 		"address", from.String(), "header", string(header), "setting", setting)
+}
+
+// SawStranger reports whether an address that is not a trusted proxy has described a client in the last ten minutes.
+func (s *gate) SawStranger() bool {
+	seen := s.strangers.seen.Load()
+	return seen != 0 && s.clock().UnixNano()-seen <= int64(strangerShown)
 }

@@ -1,6 +1,9 @@
 package authapi
 
-import "time"
+import (
+	"net"
+	"time"
+)
 
 // The HTTP library reads the first 8 KiB of a body before it calls the handler. A forward-auth check never reads a body, and many proxies
 // send it the length of their client's body without the body: the library would wait for it until the read timeout. So a check's
@@ -23,7 +26,7 @@ const (
 )
 
 // leavesBody reports whether a part of the request's body has not been read, so that nobody knows where the next request would begin.
-func (c *call) leavesBody() bool {
-	own := acceptedOf(c.ctx.Conn())
+func leavesBody(raw net.Conn) bool {
+	own := acceptedOf(raw)
 	return own != nil && own.unasked.Swap(bodyAsked) == bodyLeft
 }

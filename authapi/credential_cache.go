@@ -62,3 +62,22 @@ func (cc *credentialCache) put(e *credential) {
 	}
 	set[victim].Store(e)
 }
+
+// Remember puts a good credential into the cache, unless the cache is off or the limiter has not started.
+func (s *credentialStore) Remember(cred *credential) {
+	if !s.cfg.NoCredentialCache && cred.payer.Named() {
+		s.cache.put(cred)
+	}
+}
+
+// CacheSize returns how many entries the cache has, and how many it has room for.
+func (s *credentialStore) CacheSize() (entries, room int) {
+	for i := range s.cache.sets {
+		for j := range s.cache.sets[i] {
+			if s.cache.sets[i][j].Load() != nil {
+				entries++
+			}
+		}
+	}
+	return entries, len(s.cache.sets) * cacheWays
+}

@@ -1,5 +1,51 @@
 package authapi
 
+import "time"
+
+// credentialConfig is what newCredentialStore needs. A field is required unless its comment says otherwise.
+type credentialConfig struct {
+	State  State
+	Limits Limits
+	Sealer Sealer
+
+	PublicURL               string        // the issuer of tokens; "": "sluice"
+	TokenTTL                time.Duration // of access tokens
+	ImportedKeyPrefixes     []string      // how imported keys of other forms begin; may be empty
+	NoCredentialCache       bool          // look up every credential every time
+	WithUsername, WithEmail bool          // look up these names of a token's user too
+}
+
+// credentialStore finds out whose a key or a token is, and remembers the answer. It is safe for concurrent use.
+type credentialStore struct {
+	cfg    credentialConfig
+	state  State
+	limits Limits
+	sealer Sealer
+
+	tokens  *tokens
+	refresh refreshKeyHolder
+	cache   *credentialCache
+	// importedPrefixes is how imported keys of other forms begin.
+	importedPrefixes [][]byte
+}
+
+// newCredentialStore returns the credentialStore for cfg. It starts no goroutines.
+func newCredentialStore(cfg credentialConfig) (*credentialStore, error) {
+	s := &credentialStore{
+		cfg: cfg, state: cfg.State, limits: cfg.Limits, sealer: cfg.Sealer,
+		refresh: refreshKeyHolder{state: cfg.State, sealer: cfg.Sealer},
+		cache:   newCredentialCache(cacheSets),
+	}
+	for _, prefix := range cfg.ImportedKeyPrefixes {
+		s.importedPrefixes = append(s.importedPrefixes, []byte(prefix))
+	}
+	var err error
+	if s.tokens, err = newTokens(cfg); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
 // Sealer encrypts what must be kept but not read from a disk: signing keys, stored answers with one-time secrets.
 type Sealer interface {
 	// Seal encrypts plaintext bound to purpose; Open needs the same purpose. Open's error never tells which was wrong.
@@ -37,3 +83,9 @@ type Principal struct {
 
 // anonymous is everybody without a credential.
 var anonymous = &Principal{Method: MethodAnonymous}
+
+// Tokens returns what issues and verifies access tokens.
+func (s *credentialStore) Tokens() *tokens { return s.tokens }
+
+// Secrets returns the keys that are derived from the cluster's secret. The error is state.ErrUnavailable until the cluster has one.
+func (s *credentialStore) Secrets() (*refreshKeys, error) { return s.refresh.get() }

@@ -9,14 +9,14 @@ import "bytes"
 const importedKeyMin = 16
 
 // meantAsKey reports whether a credential is meant as an API key rather than as a JWT, well-formed or not.
-func (s *Server) meantAsKey(b []byte) bool { return looksLikeKey(b) || s.importedForm(b) }
+func (s *credentialStore) meantAsKey(b []byte) bool { return looksLikeKey(b) || s.importedForm(b) }
 
 // wellFormedKey reports whether a credential can be an API key, without a look-up.
-func (s *Server) wellFormedKey(b []byte) bool {
+func (s *credentialStore) wellFormedKey(b []byte) bool {
 	return validAPIKey(b) || s.importedForm(b) && len(b) >= importedKeyMin
 }
 
-func (s *Server) importedForm(b []byte) bool {
+func (s *credentialStore) importedForm(b []byte) bool {
 	for _, prefix := range s.importedPrefixes {
 		if bytes.HasPrefix(b, prefix) {
 			return true
@@ -26,6 +26,6 @@ func (s *Server) importedForm(b []byte) bool {
 }
 
 // possibleKey is wellFormedKey for a text that is known to be no token.
-func (s *Server) possibleKey(b []byte) bool {
+func (s *credentialStore) possibleKey(b []byte) bool {
 	return s.wellFormedKey(b) || !s.meantAsKey(b) && len(b) >= importedKeyMin
 }

@@ -56,24 +56,25 @@ type keyring struct {
 
 // ringHolder keeps the newest keyring. Readers take no lock while the epoch stands still.
 type ringHolder struct {
-	srv  *Server
-	ring atomic.Pointer[keyring]
-	mu   sync.Mutex // one load at a time
+	state  State
+	sealer Sealer
+	ring   atomic.Pointer[keyring]
+	mu     sync.Mutex // one load at a time
 }
 
 // current is the keyring of the present epoch.
 func (h *ringHolder) current() (*keyring, error) {
-	if r := h.ring.Load(); r != nil && r.epoch == h.srv.state.Epoch() {
+	if r := h.ring.Load(); r != nil && r.epoch == h.state.Epoch() {
 		return r, nil
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	epoch := h.srv.state.Epoch() // before the read: what is read is at least this new
+	epoch := h.state.Epoch() // before the read: what is read is at least this new
 	old := h.ring.Load()
 	if old != nil && old.epoch == epoch {
 		return old, nil
 	}
-	records, err := h.srv.state.SigningKeys()
+	records, err := h.state.SigningKeys()
 	if err != nil {
 		return nil, fmt.Errorf("read signing keys: %w", err)
 	}
@@ -101,7 +102,7 @@ func (h *ringHolder) load(old *keyring, rec state.SigningKey) (*signingKey, erro
 			}
 		}
 	}
-	secret, err := h.srv.sealer.Open(signingKeyPurpose(rec.ID), rec.SealedSecret)
+	secret, err := h.sealer.Open(signingKeyPurpose(rec.ID), rec.SealedSecret)
 	if err != nil {
 		return nil, fmt.Errorf("open signing key %s: %w", rec.ID, err)
 	}
@@ -235,4 +236,19 @@ func (k *signingKey) public() crypto.PublicKey {
 		return nil
 	}
 	return k.verify
+}
+
+// SigningKeys returns the records of all signing keys, the oldest first, and how many of them verify tokens at now.
+func (t *tokens) SigningKeys(now time.Time) (keys []state.SigningKey, verifying int, err error) {
+	ring, err := t.current()
+	if err != nil {
+		return nil, 0, err
+	}
+	for _, k := range ring.keys {
+		keys = append(keys, k.record)
+		if k.verifiesAt(now.UnixMilli()) {
+			verifying++
+		}
+	}
+	return keys, verifying, nil
 }

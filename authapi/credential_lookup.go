@@ -8,27 +8,20 @@ import (
 	"time"
 	"unicode"
 
-	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
 
 // credential is what is known of one good credential: an entry of the cache. It is immutable.
 type credential struct {
 	hash      [32]byte // SHA-256 of the credential as sent
-	live      uint64   // live.seq of what policy and group are of
+	live      uint64   // live.Seq of the settings that it was looked up with
 	epoch     uint64   // State.Epoch() from before anything was read for it
 	validTo   int64    // Unix milliseconds, exclusive; math.MaxInt64 for never
 	principal *Principal
 	role      string     // JWT: in the organization of the principal
 	scopes    string     // joined by spaces, as X-Auth-Scopes shows them
 	names     *userNames // JWT, if applications are told any
-	policy    *policy
-	bucket    limiter.BucketID
-	// What counts its requests beside policy: the policies of its layer and plan, and their buckets by policyGroup.fixed.
-	// organization is the one that they count for.
-	group        *policyGroup
-	buckets      []limiter.BucketID
-	organization string
+	payer     payer
 }
 
 // errUnknownCredential: well-formed, but this node's state does not know it.
@@ -52,16 +45,16 @@ func failedSession(cl *claims) *Problem {
 }
 
 // remembered is what the cache knows of a credential, nil where it has to be looked up.
-func (s *Server) remembered(hash *[32]byte, live uint64, now time.Time) *credential {
-	if s.cfg.Auth.NoCredentialCache {
+func (s *credentialStore) remembered(hash *[32]byte, live uint64, now time.Time) *credential {
+	if s.cfg.NoCredentialCache {
 		return nil
 	}
-	return s.credentials.get(hash, live, s.state.Epoch(), now.UnixMilli())
+	return s.cache.get(hash, live, s.state.Epoch(), now.UnixMilli())
 }
 
 // lookup checks a credential against this node's state as it is. Errors: a *Problem where it is known and not good,
 // errUnknownCredential, or the store's.
-func (s *Server) lookup(lv *live, raw []byte, hash [32]byte, key bool, now time.Time) (*credential, error) {
+func (s *credentialStore) lookup(lv *live, raw []byte, hash [32]byte, key bool, now time.Time) (*credential, error) {
 	epoch := s.state.Epoch()
 	var cred *credential
 	var err error
@@ -73,13 +66,13 @@ func (s *Server) lookup(lv *live, raw []byte, hash [32]byte, key bool, now time.
 	if err != nil {
 		return nil, err
 	}
-	cred.hash, cred.live, cred.epoch = hash, lv.seq, epoch
+	cred.hash, cred.live, cred.epoch = hash, lv.Seq(), epoch
 	return cred, nil
 }
 
 const never = int64(1<<63 - 1)
 
-func (s *Server) lookupKey(lv *live, hash [32]byte, nowMillis int64) (*credential, error) {
+func (s *credentialStore) lookupKey(lv *live, hash [32]byte, nowMillis int64) (*credential, error) {
 	auth, err := s.state.KeyAuth(hash)
 	if err != nil {
 		return nil, err
@@ -114,10 +107,7 @@ func (s *Server) lookupKey(lv *live, hash [32]byte, nowMillis int64) (*credentia
 	}
 	cred := keyCredential(k)
 	cred.validTo = validTo
-	var group *policyGroup
-	cred.policy, group = lv.keyPolicy(k, org)
-	cred.bucket = s.limits.Bucket(cred.policy.space, cred.policy.rule, []byte(k.ID))
-	s.count(cred, group, k.OrganizationID)
+	cred.payer = lv.KeyPayer(s.limits, cred.principal.KeyID, k, org)
 	return cred, nil
 }
 
@@ -160,7 +150,7 @@ func keyCredential(k *state.APIKey) *credential {
 	return &made.credential
 }
 
-func (s *Server) lookupToken(lv *live, raw []byte, now time.Time) (*credential, error) {
+func (s *credentialStore) lookupToken(lv *live, raw []byte, now time.Time) (*credential, error) {
 	cl, err := s.tokens.verify(raw, now)
 	switch {
 	case err == nil:
@@ -195,13 +185,9 @@ func (s *Server) lookupToken(lv *live, raw []byte, now time.Time) (*credential, 
 	if cred.names, err = s.namesOf(cl.UserID); err != nil {
 		return nil, err
 	}
-	p, group, counted, err := s.userPolicy(lv, cl.UserID, org)
-	if err != nil {
+	if cred.payer, err = lv.UserPayer(s.limits, s.state, cl.UserID, org); err != nil {
 		return nil, err
 	}
-	cred.policy = p
-	cred.bucket = s.limits.Bucket(cred.policy.space, cred.policy.rule, []byte(cl.UserID))
-	s.count(cred, group, counted)
 	return cred, nil
 }
 
@@ -209,8 +195,8 @@ func (s *Server) lookupToken(lv *live, raw []byte, now time.Time) (*credential, 
 type userNames struct{ username, email string }
 
 // namesOf reads what applications are told of a user, nil if that is nothing. What changes it raises the epoch.
-func (s *Server) namesOf(userID string) (*userNames, error) {
-	if s.identity.username == nil && s.identity.email == nil {
+func (s *credentialStore) namesOf(userID string) (*userNames, error) {
+	if !s.cfg.WithUsername && !s.cfg.WithEmail {
 		return nil, nil
 	}
 	user, err := s.state.User(userID)
@@ -218,7 +204,7 @@ func (s *Server) namesOf(userID string) (*userNames, error) {
 		return nil, err
 	}
 	names := &userNames{username: headerText(user.Username)}
-	if s.identity.email == nil {
+	if !s.cfg.WithEmail {
 		return names, nil
 	}
 	identities, err := s.state.IdentitiesOf(userID)

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 
 	"github.com/oklog/ulid/v2"
+
+	"sluice/raftfsm/state"
 )
 
 // A refresh token is "rt_" and, in base64url, session (16 bytes: the ULID of its id), generation (4, big-endian),
@@ -57,7 +59,8 @@ func hmacSum(key []byte, parts ...[]byte) []byte {
 
 // refreshKeyHolder loads the keys, and again where a restored backup brought others.
 type refreshKeyHolder struct {
-	srv    *Server
+	state  State
+	sealer Sealer
 	loaded atomic.Pointer[loadedRefreshKeys]
 }
 
@@ -67,24 +70,24 @@ type loadedRefreshKeys struct {
 	keys   *refreshKeys
 }
 
-// get is ErrUnavailable until the first leader has made the cluster's secrets and this node knows them.
+// get is state.ErrUnavailable until the first leader has made the cluster's secrets and this node knows them.
 func (h *refreshKeyHolder) get() (*refreshKeys, error) {
-	epoch, old := h.srv.state.Epoch(), h.loaded.Load()
+	epoch, old := h.state.Epoch(), h.loaded.Load()
 	if old != nil && old.epoch == epoch {
 		return old.keys, nil
 	}
-	secrets, err := h.srv.state.ClusterSecrets()
+	secrets, err := h.state.ClusterSecrets()
 	if err != nil {
 		return nil, fmt.Errorf("read cluster secrets: %w", err)
 	}
 	if secrets == nil {
-		return nil, ErrUnavailable
+		return nil, state.ErrUnavailable
 	}
 	if old != nil && bytes.Equal(old.sealed, secrets.SealedRefreshKey) {
 		h.loaded.Store(&loadedRefreshKeys{epoch: epoch, sealed: old.sealed, keys: old.keys})
 		return old.keys, nil
 	}
-	root, err := h.srv.sealer.Open(refreshKeyPurpose, secrets.SealedRefreshKey)
+	root, err := h.sealer.Open(refreshKeyPurpose, secrets.SealedRefreshKey)
 	if err != nil {
 		return nil, fmt.Errorf("open refresh key: %w", err)
 	}

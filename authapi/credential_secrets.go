@@ -63,3 +63,6 @@ func (k *refreshKeys) openOAuth(purpose, text string, v any) (once []byte, ok bo
 }
 
 func answerPurpose(scope []byte) string { return "idempotency:" + hex.EncodeToString(scope) }
+
+// Fingerprint returns a keyed hash of the parts, joined as they are. Only the cluster's nodes can compute it.
+func (k *refreshKeys) Fingerprint(parts ...[]byte) []byte { return hmacSum(k.fingerprint, parts...) }

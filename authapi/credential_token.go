@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
+
+	"sluice/raftfsm/state"
 )
 
 // MaxTokenTTL is the longest exp-iat that verifies, whatever a key has signed, and so the greatest AuthConfig.TokenTTL.
@@ -101,16 +103,17 @@ type verified struct {
 // tokens makes and verifies access tokens. Safe for concurrent use.
 type tokens struct {
 	ringHolder
-	issuer string
-	shape  tokenShape
-	ttl    time.Duration
+	issuer  string
+	shape   tokenShape
+	ttl     time.Duration
+	noCache bool
 	// seen spares the signature (some 90 µs for an asymmetric one) when the caller's own cache was emptied by a change
 	// that has nothing to do with the token. Each hash has one slot; losing it costs one verification.
 	seen [verifiedSlots]atomic.Pointer[verified]
 }
 
-func newTokens(s *Server) (*tokens, error) {
-	issuer := strings.TrimSuffix(s.cfg.PublicURL, "/")
+func newTokens(cfg credentialConfig) (*tokens, error) {
+	issuer := strings.TrimSuffix(cfg.PublicURL, "/")
 	if issuer == "" {
 		issuer = defaultIssuer
 	}
@@ -118,10 +121,13 @@ func newTokens(s *Server) (*tokens, error) {
 	if err != nil {
 		return nil, fmt.Errorf("issuer: %w", err)
 	}
-	return &tokens{ringHolder: ringHolder{srv: s}, issuer: issuer, shape: shape, ttl: max(min(s.cfg.Auth.TokenTTL, MaxTokenTTL), time.Second)}, nil
+	return &tokens{
+		ringHolder: ringHolder{state: cfg.State, sealer: cfg.Sealer}, noCache: cfg.NoCredentialCache,
+		issuer: issuer, shape: shape, ttl: max(min(cfg.TokenTTL, MaxTokenTTL), time.Second),
+	}, nil
 }
 
-// issue makes an access token. expiresAt is in Unix milliseconds, of whole seconds. ErrUnavailable where the cluster has
+// issue makes an access token. expiresAt is in Unix milliseconds, of whole seconds. state.ErrUnavailable where the cluster has
 // no signing key yet.
 func (t *tokens) issue(userID, sessionID, organizationID string, now time.Time) (token string, expiresAt int64, err error) {
 	ring, err := t.current()
@@ -130,7 +136,7 @@ func (t *tokens) issue(userID, sessionID, organizationID string, now time.Time) 
 	}
 	key := ring.signer(now.UnixMilli())
 	if key == nil {
-		return "", 0, ErrUnavailable
+		return "", 0, state.ErrUnavailable
 	}
 	issued, expires := now.Unix(), now.Unix()+int64(t.ttl/time.Second)
 	tok := jwt.NewWithClaims(key.method, &accessClaims{
@@ -156,7 +162,7 @@ func (t *tokens) verify(raw []byte, now time.Time) (claims, error) {
 	if err != nil {
 		return claims{}, err
 	}
-	if t.srv.cfg.Auth.NoCredentialCache {
+	if t.noCache {
 		cl, _, err := t.verifyFully(ring, raw, now)
 		return cl, err
 	}

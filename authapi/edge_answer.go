@@ -84,7 +84,7 @@ func tagMatches(lines [][]byte, etag string) bool {
 func (c *call) fail(err error) {
 	c.proxied = false
 	if errors.Is(err, errRefused) {
-		c.remember(http.StatusTooManyRequests, "rate_limit_exceeded")
+		c.edge.remember(c, http.StatusTooManyRequests, "rate_limit_exceeded")
 		c.ctx.Response.Reset()
 		c.ctx.Response.Header.SetNoDefaultContentType(true)
 		c.writeRefused()
@@ -92,7 +92,7 @@ func (c *call) fail(err error) {
 	}
 	p, listed := problemOf(err)
 	if !listed {
-		c.srv.log.Error("request failed", "error", err, "route", c.pattern(), c.logIDs())
+		c.edge.log.Error("request failed", "error", err, "route", c.pattern(), c.logIDs())
 	}
 	switch p.Status {
 	case http.StatusServiceUnavailable:
@@ -101,7 +101,7 @@ func (c *call) fail(err error) {
 		c.spareSignIns()
 	}
 	c.noteRefusal(p)
-	c.remember(p.Status, p.Code)
+	c.edge.remember(c, p.Status, p.Code)
 	c.traceProblem(p)
 	if c.route != nil && c.route.oauth {
 		c.oauthProblem(p)
@@ -150,10 +150,10 @@ func (c *call) writeRefused() {
 	b = strconv.AppendInt(b, wait, 10)
 	b = append(b, `,"violated-policies":[`...)
 	sep := `"`
-	for i := range d.n {
-		if d.verdicts[i].Outcome == limiter.Refused {
+	for i := range d.Len() {
+		if name, _, outcome := d.At(i); outcome == limiter.Refused {
 			b = append(b, sep...)
-			b = append(b, d.policies[i].name...)
+			b = append(b, name...)
 			b = append(b, '"')
 			sep = `,"`
 		}

@@ -1,7 +1,7 @@
 package authapi
 
 import (
-	"hash/maphash"
+	"cmp"
 	"net/http"
 
 	"sluice/raftfsm/state"
@@ -35,51 +35,23 @@ func (c *call) userAgent() string {
 
 // note counts an incident of the caller's.
 func (c *call) note(kind incidentKind, what concern, detail ...string) {
-	in := c.srv.accounts.incidents
-	id := incidentID{kind: kind, organization: what.organization, subject: what.id, why: what.why}
-	var buf [16]byte
-	id.sourceLen = uint8(copy(id.source[:], c.client.subject(&buf)))
-	switch c.principal.Method {
-	case MethodJWT:
-		id.actor = c.principal.UserID
-	case MethodAPIKey:
-		id.actor = c.principal.KeyID
-	}
-	shard := &in.shards[maphash.Comparable(in.seed, id)%incidentShards]
-	shard.mu.Lock()
-	defer shard.mu.Unlock()
-	pending := shard.pending[id.class()][kind]
-	p := pending[id]
-	if p == nil {
-		if !shard.held[id.class()][kind].take(id.part()) {
-			in.sum(shard, kind, id.organization, 1)
-			return
-		}
-		p = &incident{}
-		pending[id] = p
-	}
-	p.latest = c.now.UnixMilli()
-	if p.count++; p.count > 1 {
-		return
-	}
-	// The call may still be before the point where these are set.
-	e := c.event(incidentEvents[kind].event, what.organization, what.kind, what.id, detail...)
-	e.IP, e.RequestID, e.Result = c.client.addr.String(), string(c.idBuf[:c.idLen]), incidentEvents[kind].result
-	if what.why != "" {
-		e.Detail = append(e.Detail, state.Pair{Name: "reason", Value: what.why})
-	}
-	p.event = e
+	actor := cmp.Or(c.principal.UserID, c.principal.KeyID)
+	c.edge.incidents.Note(kind, what, c.client.addr, actor, c.now, func(name string) state.AuditEvent {
+		e := c.event(name, what.organization, what.kind, what.id, detail...)
+		e.RequestID = string(c.idBuf[:c.idLen]) // the call may have been refused before its id became a string
+		return e
+	})
 }
 
 // noteRefusal audits an answer that refused the caller.
 func (c *call) noteRefusal(p *Problem) {
 	switch {
-	case p.Status == http.StatusUnauthorized && p.concern != nil:
-		c.note(credentialFailed, *p.concern)
+	case p.Status == http.StatusUnauthorized && p.Concern() != nil:
+		c.note(credentialFailed, *p.Concern())
 	case c.principal.Method == MethodAnonymous:
 		// Nobody was denied anything.
-	case p.concern != nil:
-		c.noteDenied(p, *p.concern)
+	case p.Concern() != nil:
+		c.noteDenied(p, *p.Concern())
 	case p.Status == http.StatusForbidden:
 		c.noteDenied(p, concern{why: p.Code})
 	}

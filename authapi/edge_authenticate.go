@@ -3,10 +3,28 @@ package authapi
 import (
 	"crypto/sha256"
 	"errors"
+	"net/netip"
+	"time"
 
 	"sluice/authapi/histogram"
-	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
+
+// useRecorder is told of every admitted request with an API key.
+type useRecorder interface {
+	// Note runs on the request's goroutine. It must not block, and must not allocate for a key that it knows.
+	Note(key string, from netip.Addr, now time.Time)
+}
+
+// authenticator finds out who sends a request, and makes that caller pay for it.
+type authenticator struct {
+	credentials *credentialStore
+	cluster     *clusterClient
+	browsers    *browsers
+	uses        useRecorder
+	requests    *requestStats
+	serveStale  bool
+}
 
 // authenticate finds out who calls and whose limit the request spends from, and spends. cost is what the route takes.
 //
@@ -15,8 +33,8 @@ import (
 // catch up once, unless its address is exhausted.
 //
 // If the route needs no credential, one that is not good counts as none: clients send what they have stored with every request.
-func (c *call) authenticate(cost int64) error {
-	cred, err := c.findCredential()
+func (s *authenticator) authenticate(c *call, cost int64) error {
+	cred, err := s.findCredential(c)
 	if err != nil {
 		if c.route == nil || c.route.auth != authNone || c.oauth.meant {
 			return c.refuse(err)
@@ -24,30 +42,24 @@ func (c *call) authenticate(cost int64) error {
 		cred = nil
 	}
 	if cred == nil {
-		group := c.live.policies.failed
-		if c.target == nil || c.open {
-			group = c.live.policies.open
-		}
-		p, bucket := c.layerOfNobody()
-		c.gather(p, bucket, group, nil, cost)
-		return c.take(nil)
+		s.gatherAnonymous(c, c.target == nil || c.open, cost)
+		return c.take()
 	}
 	c.entry, c.principal = cred, cred.principal
-	c.gather(cred.policy, cred.bucket, cred.group, cred, cost)
-	if err := c.take(cred); err != nil {
+	c.decide().GatherPayer(&cred.payer, cost)
+	if err := c.take(); err != nil {
 		return err
 	}
 	if cred.principal.Method == MethodAPIKey {
-		c.srv.noteKeyUse(cred.principal.KeyID, c.client.addr, c.now)
+		s.uses.Note(cred.principal.KeyID, c.client.addr, c.now)
 	}
 	return nil
 }
 
 // findCredential returns the request's credential, nil if there is none. The error is a *Problem if the credential is not good, and otherwise says
 // why this node cannot decide.
-func (c *call) findCredential() (*credential, error) {
-	s := c.srv
-	raw, bad := c.sentCredential()
+func (s *authenticator) findCredential(c *call) (*credential, error) {
+	raw, bad := s.sentCredential(c)
 	switch {
 	case bad != nil:
 		return nil, bad
@@ -55,20 +67,20 @@ func (c *call) findCredential() (*credential, error) {
 		return nil, nil
 	}
 	hash := sha256.Sum256(raw)
-	cred := s.remembered(&hash, c.live.seq, c.now)
-	if cred != nil && c.meantAsKey(raw) != (cred.principal.Method == MethodAPIKey) {
+	cred := s.credentials.remembered(&hash, c.live.Seq(), c.now)
+	if cred != nil && s.meantAsKey(c, raw) != (cred.principal.Method == MethodAPIKey) {
 		cred = nil // a token where a key belongs, or the other way round
 	}
 	looks := &s.requests.looks[c.stripe%histogram.Stripes]
 	if cred == nil {
 		looks.misses.Add(1)
-		return c.resolve(raw, hash)
+		return s.resolve(c, raw, hash)
 	}
 	looks.hits.Add(1)
-	if !s.cfg.Auth.ServeStale && !s.cluster.Fresh() {
-		c.gather(cred.policy, cred.bucket, cred.group, cred, 1)
-		c.peek()
-		return nil, ErrUnavailable
+	if !s.serveStale && !s.cluster.Fresh() {
+		c.decide().GatherPayer(&cred.payer, 1)
+		c.decision.peek()
+		return nil, state.ErrUnavailable
 	}
 	return cred, nil
 }
@@ -84,8 +96,8 @@ func (c *call) refuse(err error) error {
 
 // reject spends from the address for a credential that failed, and gives the answer: p, or the 429 or 503 of the address.
 func (c *call) reject(p *Problem) error {
-	c.gatherAddress(c.live.policies.failed, 1)
-	if err := c.take(nil); err != nil {
+	c.decide().GatherAddress(false, 1)
+	if err := c.take(); err != nil {
 		return err
 	}
 	return p
@@ -93,38 +105,35 @@ func (c *call) reject(p *Problem) error {
 
 // peekAddress lets the response show the address's policies. refused says that one of them is used up.
 func (c *call) peekAddress() (refused bool) {
-	c.gatherAddress(c.live.policies.failed, 1)
-	return c.peek()
+	c.decide().GatherAddress(false, 1)
+	return c.decision.peek()
 }
 
 // takeDocument spends from the address's limit for documents, which no other policy comes on top of.
 func (c *call) takeDocument() error {
-	p := c.live.policies.documents
-	c.decision.reset()
-	c.decision.add(p, c.addressBucket(p), 1)
-	return c.take(nil)
+	c.decide().GatherDocument()
+	return c.take()
 }
 
 // resolve looks a credential up in the state.
-func (c *call) resolve(raw []byte, hash [32]byte) (*credential, error) {
-	s := c.srv
-	key := c.meantAsKey(raw)
+func (s *authenticator) resolve(c *call, raw []byte, hash [32]byte) (*credential, error) {
+	key := s.meantAsKey(c, raw)
 	if key && damagedKey(raw) {
-		return nil, c.unknownKey(raw)
+		return nil, s.unknownKey(c, raw)
 	}
-	stale := !s.cfg.Auth.ServeStale && !s.cluster.Fresh()
-	cred, err := s.lookup(c.live, raw, hash, key, c.now)
-	if key && errors.Is(err, errUnknownCredential) && !c.mayBeNew(raw) {
-		return nil, c.unknownKey(raw)
+	stale := !s.serveStale && !s.cluster.Fresh()
+	cred, err := s.credentials.lookup(c.live, raw, hash, key, c.now)
+	if key && errors.Is(err, errUnknownCredential) && !s.mayBeNew(c, raw) {
+		return nil, s.unknownKey(c, raw)
 	}
 	if errors.Is(err, errUnknownCredential) && !stale {
 		if c.peekAddress() {
 			return nil, errRefused
 		}
-		if err := s.catchUp(); err != nil {
+		if err := s.cluster.catchUp(); err != nil {
 			return nil, err
 		}
-		cred, err = s.lookup(c.live, raw, hash, key, c.now)
+		cred, err = s.credentials.lookup(c.live, raw, hash, key, c.now)
 	}
 	var bad *Problem
 	switch {
@@ -132,19 +141,17 @@ func (c *call) resolve(raw []byte, hash [32]byte) (*credential, error) {
 		return nil, bad
 	case stale:
 		c.peekAddress()
-		return nil, ErrUnavailable
+		return nil, state.ErrUnavailable
 	case errors.Is(err, errUnknownCredential):
 		if key {
-			return nil, c.unknownKey(raw)
+			return nil, s.unknownKey(c, raw)
 		}
 		return nil, failed("the token is not valid").because(whyUnknown)
 	case err != nil:
 		c.peekAddress()
 		return nil, err
 	}
-	if !s.cfg.Auth.NoCredentialCache && cred.bucket != (limiter.BucketID{}) { // else the limiter is not there yet, and its buckets have no names
-		s.credentials.put(cred)
-	}
+	s.credentials.Remember(cred)
 	return cred, nil
 }
 
@@ -152,21 +159,35 @@ func (c *call) resolve(raw []byte, hash [32]byte) (*credential, error) {
 func (c *call) inKeyPlace() bool { return c.inKeyHeader || c.oauth.meant }
 
 // meantAsKey reports whether the request's credential is meant as an API key, by where it stands or how it begins.
-func (c *call) meantAsKey(raw []byte) bool { return c.inKeyPlace() || c.srv.meantAsKey(raw) }
+func (s *authenticator) meantAsKey(c *call, raw []byte) bool {
+	return c.inKeyPlace() || s.credentials.meantAsKey(raw)
+}
 
 // mayBeNew reports whether a key that this node does not know can be one that another node has just made or imported. Anything
 // else is looked up here alone: made-up texts must not make the node ask the others.
-func (c *call) mayBeNew(key []byte) bool {
-	return c.srv.wellFormedKey(key) || c.inKeyPlace() && c.srv.possibleKey(key)
+func (s *authenticator) mayBeNew(c *call, key []byte) bool {
+	return s.credentials.wellFormedKey(key) || c.inKeyPlace() && s.credentials.possibleKey(key)
 }
 
 // unknownKey is the 401 for a key that no account has.
-func (c *call) unknownKey(key []byte) *Problem {
-	switch mayBeNew := c.mayBeNew(key); {
-	case !mayBeNew && c.srv.meantAsKey(key):
+func (s *authenticator) unknownKey(c *call, key []byte) *Problem {
+	switch mayBeNew := s.mayBeNew(c, key); {
+	case !mayBeNew && s.credentials.meantAsKey(key):
 		return failed("the API key is mistyped").because(whyMistyped)
 	case !mayBeNew && c.inKeyHeader:
 		return failed("X-API-Key does not hold an API key").because(whyMalformed)
 	}
 	return failed("the API key is not valid").because(whyUnknown)
 }
+
+// decide begins the request's decision about limits, and drops an earlier one.
+func (c *call) decide() *decision {
+	c.decision.Begin(c.edge.limits, c.live, c.target, c.client.addr)
+	return c.decision
+}
+
+// take spends what the decision has gathered.
+func (c *call) take() error { return c.decision.take(c.edge, c.edge.shadows) }
+
+// refund gives back what the request has spent from its limits.
+func (c *call) refund() { c.decision.refund() }

@@ -3,19 +3,44 @@ package authapi
 import (
 	"net/http"
 	"strings"
+	"sync/atomic"
 )
+
+// browsers holds what only web pages need: CORS, security headers, session cookies and their protection against CSRF. It is safe for concurrent use.
+type browsers struct {
+	credentials *credentialStore
+	cors        *cors
+	cookies     *cookieNames
+	origin      string // of PublicURL, "" without one
+	https       bool
+	providers   atomic.Bool
+}
+
+// newBrowsers returns the rules for an API at publicURL, which may be empty. cookies turns cookie sessions on.
+func newBrowsers(credentials *credentialStore, publicURL string, pages CORSConfig, cookies bool) *browsers {
+	https := strings.HasPrefix(strings.ToLower(publicURL), "https://")
+	return &browsers{
+		credentials: credentials, cors: newCORS(pages, cookies), cookies: newCookieNames(cookies, https), origin: originOf(publicURL), https: https,
+	}
+}
+
+// HTTPS reports whether clients reach the API over TLS.
+func (s *browsers) HTTPS() bool { return s.https }
+
+// SetProviders records whether any sign-in provider is configured. If so, pages may send cookies, because linking an identity needs one.
+func (s *browsers) SetProviders(configured bool) { s.providers.Store(configured) }
 
 // preflight says whether the request is a browser's question whether it may send another one, to one of Sluice's own
 // routes or to a configured one that has its own list of pages; another one's OPTIONS is its upstream's to answer. The
 // forward-auth check answers every method alike, so there it never is.
-func (c *call) preflight(end *endpoint, configured *configured) bool {
+func (s *browsers) preflight(c *call, end *endpoint, configured *configured) bool {
 	switch {
 	case end == nil && configured != nil && configured.upstreams != nil:
 		c.pages = configured.cors
 		if c.pages == nil {
 			return false
 		}
-	case c.srv.cors == nil || end == nil || end.any != nil:
+	case s.cors == nil || end == nil || end.any != nil:
 		return false
 	}
 	h := &c.ctx.Request.Header
@@ -23,52 +48,35 @@ func (c *call) preflight(end *endpoint, configured *configured) bool {
 }
 
 // corsList is the list of pages that counts for the request, nil for none.
-func (c *call) corsList() *cors {
+func (s *browsers) corsList(c *call) *cors {
 	if c.pages != nil {
 		return c.pages
 	}
-	return c.srv.cors
+	return s.cors
 }
 
 // answerPreflight needs no credential, which browsers do not send with it, and spends from the documents' limit: it is as
 // cheap, and must not use up what the request itself will need. An origin that is not listed gets no permission.
-func (c *call) answerPreflight() error {
+func (s *browsers) answerPreflight(c *call) error {
 	if err := c.takeDocument(); err != nil {
 		return err
 	}
 	c.ctx.SetStatusCode(http.StatusNoContent)
-	if x := c.corsList(); x.allows(c.ctx.Request.Header.PeekBytes(headerOrigin)) {
-		h := &c.ctx.Response.Header
-		h.SetCanonical(headerAllowMethods, x.methods)
-		h.SetCanonical(headerAllowHeaders, x.allowedHeaders(c.ctx.Request.Header.PeekAll("Access-Control-Request-Headers")))
-		h.SetCanonical(headerMaxAge, x.maxAge)
-	}
+	s.corsList(c).WritePreflight(c.ctx)
 	return nil
 }
 
 // writeCORS lets a listed page read the answer, whatever it is: an error too, so that it can tell its user why.
-func (c *call) writeCORS() {
-	x := c.corsList()
+func (s *browsers) writeCORS(c *call) {
+	x := s.corsList(c)
 	if x == nil || c.route != nil && c.route.layer == layerDocuments {
 		return // public documents are for every page
 	}
-	h := &c.ctx.Response.Header
-	h.AddBytesKV(headerVary, headerOrigin)
 	origin := c.origin
 	if origin == nil {
 		origin = c.ctx.Request.Header.PeekBytes(headerOrigin)
 	}
-	if len(origin) == 0 || !x.allows(origin) {
-		return
-	}
-	if len(h.PeekBytes(headerAllowHeaders)) > 0 { // of a preflight: they depend on what was asked
-		h.AddBytesKV(headerVary, headerRequestHeaders)
-	}
-	h.SetCanonical(headerAllowOrigin, origin)
-	h.SetCanonical(headerExposeHeaders, x.exposed)
-	if x.credentials || c.pages == nil && len(c.srv.oauth.Load().providers) > 0 {
-		h.SetCanonical(headerAllowCredentials, valueTrue)
-	}
+	x.WriteAnswer(&c.ctx.Response.Header, origin, c.pages == nil && s.providers.Load())
 }
 
 // Headers that keep a browser from doing more with an answer than reading it. The API serves nothing that should be
@@ -87,13 +95,13 @@ var (
 )
 
 // writeSecurity sets them on every answer of Sluice's own. What an upstream says of its pages is its own business.
-func (c *call) writeSecurity() {
+func (s *browsers) writeSecurity(c *call) {
 	h := &c.ctx.Response.Header
 	h.SetCanonical(headerNosniff, valueNosniff)
 	h.SetCanonical(headerCSP, valueCSP)
 	h.SetCanonical(headerFrame, valueDeny)
 	h.SetCanonical(headerReferrer, valueNoReferrer)
-	if c.srv.https {
+	if s.https {
 		h.SetCanonical(headerHSTS, valueHSTS)
 	}
 }

@@ -10,22 +10,25 @@ import (
 )
 
 // call is one request on its way through a handler. It lives as long as the handler: nothing in it, and no bytes of
-// ctx, may be kept afterwards.
+// the request, may be kept afterwards.
 type call struct {
-	srv       *Server
-	live      *live // from the beginning of the request to its end
+	// Handlers read these fields and do not change them.
 	ctx       *fasthttp.RequestCtx
+	live      *live     // from the beginning of the request to its end
 	now       time.Time // read once per request
 	requestID string    // "" in verify and lean routes, which answer from idBuf alone
 	clientIP  string    // canonical text of the client's address; "" as requestID is
+	client    client
 	principal *Principal
-	route     *route
-	params    [maxParams]string // values of the pattern's {…}, in order
+	entry     *credential // the cache's entry of the credential; nil for anonymous
 
-	idBuf  [requestIDMax]byte
-	idLen  int
-	client client
-	entry  *credential // the cache's entry of the credential; nil for anonymous
+	edge    *edge
+	routing *routing
+	route   *route
+	params  [maxParams]string // values of the pattern's {…}, in order
+
+	idBuf [requestIDMax]byte
+	idLen int
 	// target is the configured route that the request, or the one that a check describes, belongs to; nil for none. open
 	// says that it lets requests without a credential pass.
 	target *configured
@@ -62,7 +65,7 @@ type call struct {
 	stripe uint8
 }
 
-// handler answers a call. An error becomes problem+json through the table in problem.go: return a *Problem for what the
+// handler answers a call. An error becomes problem+json through problemOf: return a *Problem for what the
 // client did, anything else for what went wrong here.
 type handler func(c *call) error
 
@@ -72,7 +75,7 @@ func (c *call) context() (context.Context, context.CancelFunc) {
 	if parent == nil {
 		parent = context.Background()
 	}
-	return context.WithTimeout(parent, c.srv.handlerTimeout)
+	return context.WithTimeout(parent, c.edge.cfg.HandlerTimeout)
 }
 
 var callPool = sync.Pool{New: func() any {
@@ -83,10 +86,10 @@ var callsMade atomic.Uint32
 
 // acquireCall begins the call of a request. Its time is the server's clock and never ctx.Time: the HTTP library sets that one just before
 // it calls Handler, so in ExpectHandler and ErrorHandler it is the time of the request before on the connection, or no time at all.
-func (s *Server) acquireCall(ctx *fasthttp.RequestCtx) *call {
+func (s *edge) acquireCall(ctx *fasthttp.RequestCtx) *call {
 	c := callPool.Get().(*call)
-	c.srv, c.ctx, c.now = s, ctx, s.clock()
-	c.live = s.live.Load()
+	c.edge, c.ctx, c.now = s, ctx, s.clock()
+	c.use(s.routing.Load())
 	c.principal = anonymous
 	return c
 }
@@ -95,7 +98,7 @@ func (s *Server) acquireCall(ctx *fasthttp.RequestCtx) *call {
 // nothing read of its body.
 func (c *call) again() {
 	c.decision.reset()
-	c.live = c.srv.live.Load()
+	c.use(c.edge.routing.Load())
 	c.principal, c.entry, c.route, c.target, c.pages = anonymous, nil, nil, nil, nil
 	c.need = need{}
 	c.open, c.byCookie, c.closeAfter, c.left = false, false, false, 0
@@ -111,3 +114,15 @@ func (c *call) release() {
 
 // param is the value of the pattern's i-th named segment.
 func (c *call) param(i int) string { return c.params[i] }
+
+// use makes the call follow these settings.
+func (c *call) use(r *routing) { c.routing, c.live = r, r.live }
+
+// CloseAfter ends the connection after this answer.
+func (c *call) CloseAfter() { c.closeAfter = true }
+
+// SetProxied marks the answer as an upstream's, so that it gets none of the API's headers for browsers.
+func (c *call) SetProxied() { c.proxied = true }
+
+// Traced returns a context with the request's span, or nil if the request is not traced. The context may outlive the call.
+func (c *call) Traced() context.Context { return c.traced }

@@ -50,8 +50,8 @@ func newCookieNames(enabled, https bool) *cookieNames {
 
 // sentCookie is the access token in the request's cookie, nil where there is none or the route takes none: signing in
 // must work whatever old cookie the browser sends along.
-func (c *call) sentCookie() []byte {
-	n := c.srv.cookies
+func (s *browsers) sentCookie(c *call) []byte {
+	n := s.cookies
 	if n == nil || c.route == nil || c.route.auth == authNone || c.route.auth == authRule {
 		return nil
 	}
@@ -67,16 +67,16 @@ func errCSRF() *Problem {
 
 // checkCSRF guards what the cookies of a session authorise. Reading needs no proof: what another site makes the browser read
 // it does not get to see.
-func (c *call) checkCSRF(sessionID string) error {
+func (s *browsers) checkCSRF(c *call, sessionID string) error {
 	h := &c.ctx.Request.Header
 	switch string(h.Method()) {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:
 		return nil
 	}
-	if origin := h.PeekBytes(headerOrigin); len(origin) > 0 && !c.ownOrigin(origin) {
+	if origin := h.PeekBytes(headerOrigin); len(origin) > 0 && !s.ownOrigin(c, origin) {
 		return errCSRF()
 	}
-	keys, err := c.srv.accounts.refresh.get()
+	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return err
 	}
@@ -87,8 +87,7 @@ func (c *call) checkCSRF(sessionID string) error {
 }
 
 // ownOrigin says whether a page of origin may act for the browser's user.
-func (c *call) ownOrigin(origin []byte) bool {
-	s := c.srv
+func (s *browsers) ownOrigin(c *call, origin []byte) bool {
 	if s.cors != nil && s.cors.allows(origin) {
 		return true
 	}
@@ -101,41 +100,41 @@ func (c *call) ownOrigin(origin []byte) bool {
 }
 
 // wantsCookies says whether the request asks for cookies instead of tokens.
-func (c *call) wantsCookies() (bool, error) {
+func (s *browsers) wantsCookies(c *call) (bool, error) {
 	mode := c.ctx.Request.Header.Peek(headerSessionMode)
 	switch {
 	case len(mode) == 0:
 		return false, nil
 	case string(mode) != modeCookie:
 		return false, problem(http.StatusBadRequest, "invalid_request", `X-Session-Mode must be "cookie" or left out`)
-	case c.srv.cookies == nil:
+	case s.cookies == nil:
 		return false, problem(http.StatusBadRequest, "invalid_request", "cookie sessions are turned off here")
 	}
 	return true, nil
 }
 
 // sentRefreshCookie is the refresh token in the request's cookie, "" for none.
-func (c *call) sentRefreshCookie() string {
-	return string(c.ctx.Request.Header.Cookie(c.srv.cookies.refresh))
+func (s *browsers) sentRefreshCookie(c *call) string {
+	return string(c.ctx.Request.Header.Cookie(s.cookies.refresh))
 }
 
 // dropCookies tells the browser to forget the session that a cookie authorised.
-func (c *call) dropCookies() {
-	if n := c.srv.cookies; n != nil && c.byCookie {
-		c.setCookie(n.access, "", "/", 0, true)
-		c.setCookie(n.refresh, "", refreshPath, 0, true)
-		c.setCookie(n.csrf, "", "/", 0, false)
+func (s *browsers) dropCookies(c *call) {
+	if n := s.cookies; n != nil && c.byCookie {
+		s.setCookie(c, n.access, "", "/", 0, true)
+		s.setCookie(c, n.refresh, "", refreshPath, 0, true)
+		s.setCookie(c, n.csrf, "", "/", 0, false)
 	}
 }
 
 // setCookie sets one until expires, Unix milliseconds; 0 removes it.
-func (c *call) setCookie(name, value, path string, expires int64, httpOnly bool) {
+func (s *browsers) setCookie(c *call, name, value, path string, expires int64, httpOnly bool) {
 	var k fasthttp.Cookie
 	k.SetKey(name)
 	k.SetValue(value)
 	k.SetPath(path)
 	k.SetHTTPOnly(httpOnly)
-	k.SetSecure(c.srv.cookies.secure)
+	k.SetSecure(s.cookies.secure)
 	k.SetSameSite(fasthttp.CookieSameSiteStrictMode)
 	if left := time.UnixMilli(expires).Sub(c.now); expires > 0 && left >= time.Second {
 		k.SetMaxAge(int(left / time.Second))
@@ -146,11 +145,11 @@ func (c *call) setCookie(name, value, path string, expires int64, httpOnly bool)
 }
 
 // hideCookies keeps the cookies of sessions and sign-ins from an upstream.
-func (c *call) hideCookies(h *fasthttp.RequestHeader) {
+func (s *browsers) hideCookies(h *fasthttp.RequestHeader) {
 	if bytes.Contains(h.Peek("Cookie"), []byte(cookieOAuth)) {
-		c.hideSignIns(h)
+		s.hideSignIns(h)
 	}
-	if n := c.srv.cookies; n != nil {
+	if n := s.cookies; n != nil {
 		h.DelCookie(n.access)
 		h.DelCookie(n.refresh)
 		h.DelCookie(n.csrf)
@@ -159,7 +158,7 @@ func (c *call) hideCookies(h *fasthttp.RequestHeader) {
 
 const cookieOAuth = "sluice-oauth-"
 
-func (s *Server) oauthCookiePrefix() string {
+func (s *browsers) oauthCookiePrefix() string {
 	if s.https {
 		return "__Host-" + cookieOAuth
 	}
@@ -167,14 +166,28 @@ func (s *Server) oauthCookiePrefix() string {
 }
 
 // hideSignIns keeps the cookies of sign-ins from an upstream.
-func (c *call) hideSignIns(h *fasthttp.RequestHeader) {
+func (s *browsers) hideSignIns(h *fasthttp.RequestHeader) {
 	var names []string
 	for key := range h.Cookies() {
-		if bytes.HasPrefix(key, []byte(c.srv.oauthCookiePrefix())) {
+		if bytes.HasPrefix(key, []byte(s.oauthCookiePrefix())) {
 			names = append(names, string(key))
 		}
 	}
 	for _, name := range names {
 		h.DelCookie(name)
 	}
+}
+
+// SetSession puts a session's tokens into cookies and returns its CSRF token. The times are Unix milliseconds. Cookie sessions must be on.
+func (s *browsers) SetSession(c *call, sessionID, access, refresh string, expires, refreshExpires int64) (csrf string, err error) {
+	keys, err := s.credentials.Secrets()
+	if err != nil {
+		return "", err
+	}
+	n, csrf := s.cookies, keys.csrfToken(sessionID)
+	s.setCookie(c, n.access, access, "/", expires, true)
+	s.setCookie(c, n.refresh, refresh, refreshPath, refreshExpires, true)
+	// This one is for the page's scripts, and as long-lived as the session.
+	s.setCookie(c, n.csrf, csrf, "/", refreshExpires, false)
+	return csrf, nil
 }

@@ -48,14 +48,14 @@ func DescribedHeader(name string) bool {
 }
 
 // IdentityHeaderNames are the names that a check that passes gives the client's identity under.
-func (s *Server) IdentityHeaderNames() []string { return slices.Clone(s.identity.all) }
+func (s *edge) IdentityHeaderNames() []string { return slices.Clone(s.identity.all) }
 
 // describedRoute is the row of checks that do not come over HTTP.
 var describedRoute = &route{method: "ANY", pattern: "check of a described request", handle: handleVerify, auth: authRule, verify: dialectDescribed}
 
 // CheckDescribed is the forward-auth check for a request that comes described: the same decision as the HTTP endpoints', by
 // the same code. Whoever may call it is believed. Safe for concurrent use.
-func (s *Server) CheckDescribed(d *Description) Answer {
+func (s *edge) CheckDescribed(d *Description) Answer {
 	var ctx fasthttp.RequestCtx
 	var peer net.Addr
 	if d.Source.IsValid() {
@@ -90,7 +90,7 @@ func (s *Server) CheckDescribed(d *Description) Answer {
 }
 
 // handleDescribed is handle for such a request.
-func (s *Server) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) {
+func (s *edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) {
 	s.awaitStart()
 	c := s.acquireCall(ctx)
 	defer c.finish()
@@ -98,22 +98,22 @@ func (s *Server) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) {
 	if id := d.RequestID; id != "" && len(id) <= requestIDMax && isToken([]byte(id)) {
 		c.idLen = copy(c.idBuf[:], id)
 	}
-	c.client = s.clientOf(ctx)
+	c.client = s.gate.clientOf(ctx)
 	c.asked = d
-	err := c.verifyDescribed()
+	err := s.verifyDescribed(c)
 	for errors.Is(err, errLiveMoved) {
 		c.again()
-		err = c.verifyDescribed()
+		err = s.verifyDescribed(c)
 	}
 	if err != nil {
 		c.fail(err)
 	}
 }
 
-func (c *call) verifyDescribed() error {
+func (s *edge) verifyDescribed(c *call) error {
 	c.route = describedRoute
 	if !plainHost([]byte(c.asked.Host)) {
 		return c.reject(problem(http.StatusBadRequest, "malformed_request", "the host is not a name or an address"))
 	}
-	return c.verify()
+	return s.verify(c)
 }

@@ -12,14 +12,14 @@ import (
 
 // expect is fasthttp's ExpectHandler: a body that nobody will read is refused before the client sends it. A gateway route's request
 // is decided on here altogether.
-func (s *Server) expect(ctx *fasthttp.RequestCtx) int {
+func (s *edge) expect(ctx *fasthttp.RequestCtx) int {
 	if isCheck(ctx.Request.Header.RequestURI()) {
 		s.handle(ctx) // which reads no body
 		return ctx.Response.StatusCode()
 	}
 	if _, envoy := envoyRest(ctx.Request.URI().PathOriginal()); !envoy {
 		var params [maxParams][]byte
-		if end, n := s.target(s.live.Load(), ctx, nil, &params); end == nil && n.bad == nil && n.route != nil && n.route.upstreams != nil {
+		if end, n := s.target(s.Live(), ctx, nil, &params); end == nil && n.bad == nil && n.route != nil && n.route.upstreams != nil {
 			return s.admit(ctx)
 		}
 	}
@@ -37,7 +37,7 @@ type admittedKey struct{}
 
 // admit decides on a request to a gateway route before the client is told to send its body. status is 100 where it may, and the
 // call then waits for handle; or that of the answer.
-func (s *Server) admit(ctx *fasthttp.RequestCtx) (status int) {
+func (s *edge) admit(ctx *fasthttp.RequestCtx) (status int) {
 	s.ask(ctx)
 	if ctx.UserValue(admittedKey{}) != nil {
 		return http.StatusContinue
@@ -46,7 +46,7 @@ func (s *Server) admit(ctx *fasthttp.RequestCtx) (status int) {
 }
 
 // ask leaves the call in ctx if the request may go on, or else the answer.
-func (s *Server) ask(ctx *fasthttp.RequestCtx) {
+func (s *edge) ask(ctx *fasthttp.RequestCtx) {
 	c := s.acquireCall(ctx)
 	defer c.finish()
 	c.asking = true

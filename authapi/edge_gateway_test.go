@@ -434,9 +434,8 @@ func TestGateway_TLSUpstream(t *testing.T) {
 	pool := x509.NewCertPool()
 	pool.AddCert(up.Certificate())
 	trusting := newEdge(t, func(c *authapi.Config) {
-		c.Routes = []authapi.Route{{PathPrefix: "/x", Upstream: up.URL, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}}}
+		c.Routes = []authapi.Route{{PathPrefix: "/x", Upstream: up.URL, UpstreamCA: pool, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}}}
 	})
-	trusting.srv.TrustUpstreams(pool)
 	if a := trusting.do("GET", "/x/y?z", ""); a.status != 200 || a.body != "over TLS" {
 		t.Errorf("answer %d %q", a.status, a.body)
 	}

@@ -99,7 +99,7 @@ func newIdentityNames(h IdentityHeaders) (identityNames, error) {
 }
 
 // claims says whether a client that sends this header would speak in the place of the node, or shows a credential of ours.
-func (s *Server) claims(key []byte) bool {
+func (s *edge) claims(key []byte) bool {
 	if ownHeader(key) {
 		return true
 	}
@@ -113,7 +113,7 @@ func (s *Server) claims(key []byte) bool {
 
 // setIdentity sets the identity headers, each always, empty where there is nothing to say.
 func (c *call) setIdentity(h headerSetter) {
-	p, names := c.principal, &c.srv.identity
+	p, names := c.principal, &c.edge.identity
 	b := append(c.scratch[:0], p.Method...)
 	h.SetCanonical(names.method, b)
 	b = append(b[:0], p.UserID...)
@@ -172,7 +172,7 @@ func ownHeader(key []byte) bool {
 
 // Disguised reports whether name is another spelling of a request header that only this node or a proxy in front may set, as X.Auth.User is of
 // X-Auth-User. Applications may take one for the other, so no client's may reach them. Safe for concurrent use.
-func (s *Server) Disguised(name string) bool {
+func (s *edge) Disguised(name string) bool {
 	for i := range len(name) {
 		if c := name[i]; c != '-' && foldName(c) == '-' {
 			return s.claims([]byte(name))

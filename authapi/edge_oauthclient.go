@@ -22,7 +22,7 @@ const (
 )
 
 // basicCredential finds a client's secret in the value of an Authorization header.
-func (c *call) basicCredential(value []byte) (secret []byte, ok bool) {
+func (s *authenticator) basicCredential(c *call, value []byte) (secret []byte, ok bool) {
 	scheme, text, _ := strings.Cut(string(value), " ")
 	if !strings.EqualFold(scheme, "basic") {
 		return nil, false
@@ -33,7 +33,7 @@ func (c *call) basicCredential(value []byte) (secret []byte, ok bool) {
 		return nil, false
 	}
 	id, password, _ := strings.Cut(string(pair), ":")
-	secret = c.clientSecret(unescaped(id), unescaped(password))
+	secret = s.clientSecret(c, unescaped(id), unescaped(password))
 	return secret, secret != nil
 }
 
@@ -46,7 +46,7 @@ func unescaped(text string) string {
 }
 
 // formCredential finds a client's secret in the form, nil if there is none. What is wrong with the form is the handler's to say.
-func (c *call) formCredential() []byte {
+func (s *authenticator) formCredential(c *call) []byte {
 	b, err := c.body()
 	if err != nil || !isForm(c.ctx.Request.Header.ContentType()) {
 		return nil
@@ -55,18 +55,18 @@ func (c *call) formCredential() []byte {
 	if err != nil {
 		return nil
 	}
-	return c.clientSecret(form["client_id"], form["client_secret"])
+	return s.clientSecret(c, form["client_id"], form["client_secret"])
 }
 
 // clientSecret returns the secret of a client, nil for a client that has only an id. A key may stand in the place of the id, as with curl's -u "$KEY:".
-func (c *call) clientSecret(id, secret string) []byte {
+func (s *authenticator) clientSecret(c *call, id, secret string) []byte {
 	if secret == "" {
-		if !c.srv.meantAsKey([]byte(id)) {
+		if !s.credentials.meantAsKey([]byte(id)) {
 			return nil
 		}
 		id, secret = "", id
 	}
-	c.oauth = oauthClient{tried: true, meant: isKeyID(id) || c.srv.meantAsKey([]byte(secret)), id: id}
+	c.oauth = oauthClient{tried: true, meant: isKeyID(id) || s.credentials.meantAsKey([]byte(secret)), id: id}
 	return []byte(secret)
 }
 

@@ -108,3 +108,15 @@ func TestDocuments_AreLimitedByThemselves(t *testing.T) {
 		t.Errorf("statuses %v, want %v", got, want)
 	}
 }
+
+// A provider's name is a segment of a path, so it must not be a word that a route has there.
+func TestProviderNames_AreNoEndpoints(t *testing.T) {
+	t.Parallel()
+	for _, r := range newEdge(t, nil).srv.RouteRows() {
+		if rest, ok := strings.CutPrefix(r.Pattern, "/api/v1/auth/"); ok {
+			if name, _, _ := strings.Cut(rest, "/"); authapi.CheckProviderName(name) == nil {
+				t.Errorf("a provider may be named %q, although there is the route %s", name, r.Pattern)
+			}
+		}
+	}
+}

@@ -59,7 +59,7 @@ func (c *call) cursors() cursors {
 			of = c.principal.OrganizationID
 		}
 	}
-	return newCursors(c.srv, c.route.pattern, of, c.route.query, c.query)
+	return newCursors(c.edge.state.Level(), c.route.pattern, of, c.route.query, c.query)
 }
 
 // pageArgs reads ?limit= and ?cursor=. The cursor is what writePage was given as next, "" for the first page.

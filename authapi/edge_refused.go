@@ -78,7 +78,7 @@ func bucketKey(b *limiter.BucketID) uint64 {
 }
 
 // remember makes this request one that operators find by its id.
-func (c *call) remember(status int, code string) {
+func (s *edge) remember(c *call, status int, code string) {
 	if status != http.StatusUnauthorized && status != http.StatusForbidden && status != http.StatusTooManyRequests && status < http.StatusInternalServerError {
 		return
 	}
@@ -89,13 +89,13 @@ func (c *call) remember(status int, code string) {
 	if c.target != nil {
 		note.target = c.target.name
 	}
-	r, d := &c.srv.refused, c.decision
+	r, d := &s.refused, c.decision
 	if status == http.StatusTooManyRequests {
 		found := false
-		for i := range d.n {
-			if d.verdicts[i].Outcome == limiter.Refused {
+		for i := range d.Len() {
+			if name, bucket, outcome := d.At(i); outcome == limiter.Refused {
 				found = true
-				note.policy, note.bucket = d.policies[i].name, d.charges[i].Bucket
+				note.policy, note.bucket = name, bucket
 				r.add(bucketKey(&note.bucket), &note)
 			}
 		}
@@ -104,7 +104,7 @@ func (c *call) remember(status int, code string) {
 		}
 	}
 	var buf [16]byte
-	r.add(maphash.Bytes(r.seed, c.client.subject(&buf)), &note)
+	r.add(maphash.Bytes(r.seed, addressKey(c.client.addr, &buf)), &note)
 }
 
 // eventRefused is in no log: operators see it if they look for a request's id.
@@ -138,7 +138,7 @@ func (n *refusedNote) entry(node string) AuditEntry {
 }
 
 // RefusedRequests returns what this node remembers of refused requests with an id: the last ones of each client, answered with 401, 403, 429 or 5xx.
-func (s *Server) RefusedRequests(id string) []AuditEntry {
+func (s *edge) RefusedRequests(id string) []AuditEntry {
 	list := []AuditEntry{}
 	for i := range s.refused.slots {
 		s.refused.slots[i].Load().each(func(n *refusedNote) {
@@ -151,7 +151,7 @@ func (s *Server) RefusedRequests(id string) []AuditEntry {
 }
 
 // LastRefused returns the id of the last request that this node remembers to have refused for a bucket, "" for none.
-func (s *Server) LastRefused(bucket limiter.BucketID) string {
+func (s *edge) LastRefused(bucket limiter.BucketID) string {
 	id, at := "", int64(-1)
 	s.refused.slots[bucketKey(&bucket)%refusedSlots].Load().each(func(n *refusedNote) {
 		if n.bucket == bucket && n.at >= at {

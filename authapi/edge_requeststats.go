@@ -143,14 +143,12 @@ func (r *requestStats) table(routes []route) []route {
 
 // configured gives each gateway route its counters, which go on where there was one of the same name, and forgets those of routes that
 // are no more.
-func (r *requestStats) configured(m *matcher) {
+func (r *requestStats) configured(gateways map[*configured]gatewayRow) {
 	named := map[routeName]bool{}
-	for _, c := range m.routes {
-		if c.upstreams != nil {
-			name := routeName{c.name, "ANY"}
-			named[name] = true
-			c.row.stats = r.of(name, groupGateway)
-		}
+	for c, g := range gateways {
+		name := routeName{c.name, "ANY"}
+		named[name] = true
+		g.row.stats = r.of(name, groupGateway)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -172,11 +170,11 @@ func (r *requestStats) note(c *call) {
 	}
 	stripe := c.stripe % histogram.Stripes
 	stats.counts[stripe][statusSlot(c.ctx.Response.StatusCode())].Add(1)
-	r.durations[stats.group].Observe(stripe, c.srv.clock().Sub(c.now))
+	r.durations[stats.group].Observe(stripe, c.edge.clock().Sub(c.now))
 }
 
 // Requests counts by route and status, in the same order each time; what never happened is left out. Safe for concurrent use.
-func (s *Server) Requests() []RequestCount {
+func (s *edge) Requests() []RequestCount {
 	r := s.requests
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -204,7 +202,7 @@ func (s *Server) Requests() []RequestCount {
 }
 
 // RequestDurations are those of all groups.
-func (s *Server) RequestDurations() []RequestDurations {
+func (s *edge) RequestDurations() []RequestDurations {
 	var out []RequestDurations
 	for i, h := range s.requests.durations {
 		out = append(out, RequestDurations{groupNames[i], h.Read()})
@@ -219,18 +217,12 @@ type CacheCount struct {
 }
 
 // CredentialCache counts look-ups of well-formed credentials. A miss is looked up in the replicated state, or is one that fails.
-func (s *Server) CredentialCache() CacheCount {
-	n := CacheCount{Room: len(s.credentials.sets) * cacheWays}
+func (s *edge) CredentialCache() CacheCount {
+	var n CacheCount
+	n.Entries, n.Room = s.credentials.CacheSize()
 	for i := range s.requests.looks {
 		n.Hits += s.requests.looks[i].hits.Load()
 		n.Misses += s.requests.looks[i].misses.Load()
-	}
-	for i := range s.credentials.sets {
-		for j := range s.credentials.sets[i] {
-			if s.credentials.sets[i][j].Load() != nil {
-				n.Entries++
-			}
-		}
 	}
 	return n
 }

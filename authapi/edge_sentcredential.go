@@ -24,7 +24,7 @@ const (
 // sentCredential finds the request's credential, nil if there is none. Clients that are generated send one in every place that the API names, so the
 // same one twice is one credential. Two that differ are a 400, and so are two header lines; one that no scheme explains is a 401. Headers that the
 // route leaves to the application are not looked at.
-func (c *call) sentCredential() ([]byte, *Problem) {
+func (s *authenticator) sentCredential(c *call) ([]byte, *Problem) {
 	h := &c.ctx.Request.Header
 	c.inKeyHeader = false
 	var found []byte
@@ -43,7 +43,7 @@ func (c *call) sentCredential() ([]byte, *Problem) {
 		}
 		token, ok := bearer(trimSpace(lines[0]))
 		if !ok && c.route != nil && c.route.oauth {
-			token, ok = c.basicCredential(trimSpace(lines[0]))
+			token, ok = s.basicCredential(c, trimSpace(lines[0]))
 		}
 		switch {
 		case found != nil && !bytes.Equal(found, token):
@@ -59,7 +59,7 @@ func (c *call) sentCredential() ([]byte, *Problem) {
 	case c.target != nil || c.route != nil && c.route.verify != 0:
 		other, bad = offeredCredential(h)
 	case c.route != nil && c.route.oauth:
-		other = c.formCredential()
+		other = s.formCredential(c)
 	}
 	switch {
 	case bad != nil:
@@ -72,10 +72,10 @@ func (c *call) sentCredential() ([]byte, *Problem) {
 	switch {
 	case c.inKeyHeader && len(found) == 0:
 		return nil, failed("X-API-Key does not hold an API key").because(whyMalformed)
-	case c.inKeyHeader && looksLikeToken(found) && bytes.Equal(found, c.sentCookie()):
+	case c.inKeyHeader && looksLikeToken(found) && bytes.Equal(found, s.browsers.sentCookie(c)):
 		c.inKeyHeader = false
 	case found == nil:
-		found = c.sentCookie()
+		found = s.browsers.sentCookie(c)
 		c.byCookie = found != nil
 	}
 	return found, nil

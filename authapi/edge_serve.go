@@ -3,6 +3,7 @@ package authapi
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -11,21 +12,53 @@ import (
 	"github.com/valyala/fasthttp"
 )
 
-func (s *Server) newHTTP() *fasthttp.Server {
+// newHTTP returns the server of the public API. Serve it on a listener of the gate.
+func (s *edge) newHTTP() *fasthttp.Server {
+	server := s.baseServer()
+	server.Handler, server.ErrorHandler = s.handle, s.handleBroken
+	server.ExpectHandler, server.HeaderReceived = s.expect, headerReceived
+	server.MaxRequestBodySize, server.StreamRequestBody = maxBody, true
+	server.Concurrency = 2 * s.cfg.MaxConns // never reached: the gate is the bound
+	return server
+}
+
+// NewOpenServer returns a server that gives every request to handle, without credentials, limits or trusted proxies. A body of more than maxBytes is
+// refused with the detail tooLarge.
+func (s *edge) NewOpenServer(handle handler, maxBytes int, tooLarge string) *fasthttp.Server {
+	run := func(ctx *fasthttp.RequestCtx, handle handler) {
+		c := s.acquireCall(ctx)
+		defer c.finish()
+		c.newRequestID()
+		c.client = s.gate.direct(ctx)
+		if err := handle(c); err != nil {
+			c.fail(err)
+		}
+	}
+	server := s.baseServer()
+	server.MaxRequestBodySize, server.Concurrency = maxBytes, s.cfg.MaxConns
+	server.Handler = func(ctx *fasthttp.RequestCtx) { run(ctx, handle) }
+	server.ErrorHandler = func(ctx *fasthttp.RequestCtx, err error) {
+		run(ctx, func(c *call) error {
+			c.closeAfter = true
+			p := s.brokenProblem(err)
+			if errors.Is(err, fasthttp.ErrBodyTooLarge) {
+				return problem(p.Status, p.Code, tooLarge)
+			}
+			return p
+		})
+	}
+	return server
+}
+
+// baseServer returns a server with the settings that all listeners share.
+func (s *edge) baseServer() *fasthttp.Server {
 	return &fasthttp.Server{
-		Handler:                      s.handle,
-		ErrorHandler:                 s.handleBroken,
-		ExpectHandler:                s.expect,
-		HeaderReceived:               headerReceived,
 		ReadBufferSize:               s.cfg.MaxHeader,
 		WriteBufferSize:              4 << 10,
 		ReadTimeout:                  s.cfg.ReadTimeout,
 		WriteTimeout:                 s.cfg.WriteTimeout,
 		IdleTimeout:                  s.cfg.IdleTimeout,
-		MaxRequestBodySize:           maxBody,
-		Concurrency:                  2 * s.cfg.MaxConns, // never reached: admission is the bound
 		MaxRequestsPerConn:           10_000,
-		StreamRequestBody:            true,
 		DisablePreParseMultipartForm: true,
 		NoDefaultServerHeader:        true,
 		NoDefaultContentType:         true,
@@ -36,11 +69,11 @@ func (s *Server) newHTTP() *fasthttp.Server {
 }
 
 // handle is every request that could be read.
-func (s *Server) handle(ctx *fasthttp.RequestCtx) {
+func (s *edge) handle(ctx *fasthttp.RequestCtx) {
 	c := admitted(ctx)
 	if c != nil {
 		defer c.finish()
-		if err := c.proxy(c.need.route); err != nil {
+		if err := c.routing.gateways[c.need.route].proxy.Serve(c); err != nil {
 			c.fail(err)
 		}
 		return
@@ -57,7 +90,7 @@ var errPanic = errors.New("handler panicked")
 // finish ends a call: it turns a panic into a 500, sets what every response carries and lets the call be used again.
 func (c *call) finish() {
 	if r := recover(); r != nil {
-		c.srv.log.Error("handler panicked", "panic", fmt.Sprint(r), "route", c.pattern(), "stack", string(debug.Stack()), c.logIDs())
+		c.edge.log.Error("handler panicked", "panic", fmt.Sprint(r), "route", c.pattern(), "stack", string(debug.Stack()), c.logIDs())
 		c.waiting = false
 		c.fail(errPanic)
 	}
@@ -65,15 +98,15 @@ func (c *call) finish() {
 		return // for its body; handle goes on with it
 	}
 	c.ctx.Response.Header.SetCanonical(headerRequestID, c.idBuf[:c.idLen])
-	c.writeLimits()
+	c.decision.writeLimits(&c.ctx.Response.Header, c.now.Unix(), c.edge.cfg.DebugHeader)
 	if !c.proxied {
-		c.writeSecurity()
+		c.edge.browsers.writeSecurity(c)
 	}
 	if !c.proxied || c.pages != nil {
-		c.writeCORS()
+		c.edge.browsers.writeCORS(c)
 	}
 	n := c.ctx.Request.Header.ContentLength()
-	if n > 0 && c.leavesBody() {
+	if n > 0 && leavesBody(c.ctx.Conn()) {
 		c.closeAfter = true
 	}
 	if c.closeAfter {
@@ -81,9 +114,9 @@ func (c *call) finish() {
 	}
 	// A client that was too slow has been waited for.
 	if (c.closeAfter || n > lingerBody || n == -1) && c.ctx.Response.StatusCode() != http.StatusRequestTimeout {
-		c.lingers()
+		lingers(c.ctx.Conn())
 	}
-	c.srv.requests.note(c)
+	c.edge.requests.note(c)
 	c.endSpan()
 	c.release()
 }
@@ -97,15 +130,15 @@ func (c *call) pattern() string {
 }
 
 // serve is one request, from the beginning once more where what changes live did before it was admitted.
-func (s *Server) serve(c *call) error {
+func (s *edge) serve(c *call) error {
 	c.newRequestID() // first, so that even a panic has one
-	c.client = s.clientOf(c.ctx)
+	c.client = s.gate.clientOf(c.ctx)
 	if !c.client.trusted {
-		c.noteStranger()
+		s.gate.noteStranger(c.ctx, c.now)
 	}
 	c.takeRequestID()
-	c.beginSpan()
-	c.awaitStart()
+	s.beginSpan(c)
+	s.holdUntilStart(c)
 	err := s.dispatch(c)
 	for errors.Is(err, errLiveMoved) {
 		c.again()
@@ -115,7 +148,7 @@ func (s *Server) serve(c *call) error {
 }
 
 // dispatch finds the route, spends from the caller's limit, checks what the route needs, and runs it.
-func (s *Server) dispatch(c *call) error {
+func (s *edge) dispatch(c *call) error {
 	path := c.ctx.Request.URI().PathOriginal()
 	var bad *Problem
 	var end *endpoint
@@ -129,7 +162,7 @@ func (s *Server) dispatch(c *call) error {
 		// What follows is a description, which is checked as such.
 		end = s.router.find(path[:len(path)-len(rest)], &c.raw)
 	default:
-		end, c.need = s.target(c.live, c.ctx, c.forwardedHost(), &c.raw)
+		end, c.need = s.target(c.live, c.ctx, s.gate.forwardedHost(c.ctx, &c.client), &c.raw)
 		configured, bad = c.need.route, c.need.bad
 	}
 	if end != nil {
@@ -144,20 +177,18 @@ func (s *Server) dispatch(c *call) error {
 	switch {
 	case bad != nil:
 		return c.reject(bad)
-	case c.preflight(end, configured):
-		return c.answerPreflight()
+	case s.browsers.preflight(c, end, configured):
+		return s.browsers.answerPreflight(c)
 	case configured != nil && configured.upstreams != nil:
-		return c.gateway(configured)
+		return s.gateway(c, configured)
 	case c.route == nil:
-		if err := c.authenticate(1); err != nil {
+		if err := s.auth.authenticate(c, 1); err != nil {
 			return err
 		}
 		if end == nil {
 			return errNotFound()
 		}
-		p := problem(http.StatusMethodNotAllowed, "method_not_allowed", "this path does not take the method; Allow lists those that it takes")
-		p.Allow = end.allow
-		return p
+		return errMethod(end.allow)
 	case c.route.layer == layerNone:
 		return c.route.handle(c)
 	case c.route.layer == layerDocuments:
@@ -169,13 +200,13 @@ func (s *Server) dispatch(c *call) error {
 		}
 		return c.route.handle(c)
 	case c.route.verify != 0:
-		return c.verify()
+		return s.verify(c)
 	}
-	if err := c.authenticate(c.route.cost); err != nil {
+	if err := s.auth.authenticate(c, c.route.cost); err != nil {
 		return err
 	}
 	if c.byCookie {
-		if err := c.checkCSRF(c.principal.SessionID); err != nil {
+		if err := s.browsers.checkCSRF(c, c.principal.SessionID); err != nil {
 			return err
 		}
 	}
@@ -219,19 +250,19 @@ func (c *call) newRequestID() {
 
 // handleBroken answers what could not be read as a request; the connection closes after it. It shows the anonymous
 // policy of the peer and spends nothing: the headers that would say more may not have been read.
-func (s *Server) handleBroken(ctx *fasthttp.RequestCtx, err error) {
+func (s *edge) handleBroken(ctx *fasthttp.RequestCtx, err error) {
 	c := s.acquireCall(ctx)
 	defer c.finish()
 	c.closeAfter = true // as fasthttp does
 	c.newRequestID()
-	c.client = s.direct(ctx)
-	c.decision.add(c.live.policies.anonymous, c.addressBucket(c.live.policies.anonymous), 1)
-	c.peek()
+	c.client = s.gate.direct(ctx)
+	c.decide().GatherUnreadable()
+	c.decision.peek()
 	c.fail(s.brokenProblem(err))
 }
 
 // brokenProblem says what is wrong with what could not be read as a request.
-func (s *Server) brokenProblem(err error) *Problem {
+func (s *edge) brokenProblem(err error) *Problem {
 	var small *fasthttp.ErrSmallBuffer
 	var netErr net.Error
 	switch {
@@ -244,4 +275,11 @@ func (s *Server) brokenProblem(err error) *Problem {
 		return errRequestTimeout
 	}
 	return problem(http.StatusBadRequest, "malformed_request", "the request is not well-formed HTTP/1.1")
+}
+
+// httpLogger gives fasthttp's own messages, which are about connections, to the log.
+type httpLogger struct{ log *slog.Logger }
+
+func (l httpLogger) Printf(format string, args ...any) {
+	l.log.Debug("http server", "message", fmt.Sprintf(format, args...))
 }

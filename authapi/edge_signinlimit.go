@@ -1,29 +1,27 @@
 package authapi
 
-import "sluice/limiter"
-
-// layerOfNobody returns the policy and the bucket that a request without a good credential spends from. Sign-ins have a policy of their own, because
-// an office, a school or a mobile carrier is one address.
-func (c *call) layerOfNobody() (*policy, limiter.BucketID) {
-	p := c.live.policies.anonymous
+// gatherAnonymous names what a request without a good credential spends from. Sign-ins have their own policy, because an office, a school or a
+// mobile carrier is one address.
+func (s *authenticator) gatherAnonymous(c *call, open bool, cost int64) {
 	if c.route != nil {
 		switch c.route.layer {
 		case layerSignIn:
-			p = c.live.policies.signIn
+			c.decide().GatherSignIn("", open, cost)
+			return
 		case layerRenewal:
-			if session := c.renewedSession(); session != "" {
-				p = c.live.policies.signIn
-				return p, c.srv.limits.Bucket(p.space, p.rule, []byte(session))
+			if session := s.renewedSession(c); session != "" {
+				c.decide().GatherSignIn(session, open, cost)
+				return
 			}
 		}
 	}
-	return p, c.addressBucket(p)
+	c.decide().GatherAddress(open, cost)
 }
 
 // renewedSession returns the session that the refresh token of the request belongs to, "" if this cluster did not make the token. Mistakes are the
 // handler's to find.
-func (c *call) renewedSession() string {
-	keys, err := c.srv.accounts.refresh.get()
+func (s *authenticator) renewedSession(c *call) string {
+	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return ""
 	}
@@ -31,8 +29,8 @@ func (c *call) renewedSession() string {
 	if c.decodeOptional(&req) != nil {
 		return ""
 	}
-	if req.RefreshToken == "" && c.srv.cookies != nil {
-		req.RefreshToken = c.sentRefreshCookie()
+	if req.RefreshToken == "" && s.browsers.cookies != nil {
+		req.RefreshToken = s.browsers.sentRefreshCookie(c)
 	}
 	token, ok := keys.parse(req.RefreshToken)
 	if !ok {
@@ -44,13 +42,9 @@ func (c *call) renewedSession() string {
 // spareSignIns gives back what a sign-in spent from the policy for sign-ins if its password or code was wrong. The guard counts these: a script with an
 // old password must not keep everybody else at its address out.
 func (c *call) spareSignIns() {
-	d := c.decision
-	if c.route == nil || c.route.layer != layerSignIn || !d.charged || d.policies[0] != c.live.policies.signIn {
-		return
+	if c.route != nil && c.route.layer == layerSignIn {
+		c.decision.RefundSignIn()
 	}
-	c.srv.limits.Refund(d.charges[:1])
-	v := &d.verdicts[0]
-	v.Remaining = min(v.Remaining+d.charges[0].Cost, d.policies[0].most())
 }
 
 type refreshRequest struct {

@@ -9,7 +9,7 @@ import (
 const startPatience = 2 * time.Second
 
 // hasStarted reports whether the node has been fit for traffic. It is for the hot path.
-func (s *Server) hasStarted() bool {
+func (s *edge) hasStarted() bool {
 	if s.cfg.Started == nil {
 		return true
 	}
@@ -22,7 +22,7 @@ func (s *Server) hasStarted() bool {
 }
 
 // awaitStart returns once the node has been fit for traffic, and after startPatience at the latest.
-func (s *Server) awaitStart() {
+func (s *edge) awaitStart() {
 	if s.hasStarted() {
 		return
 	}
@@ -34,9 +34,8 @@ func (s *Server) awaitStart() {
 	}
 }
 
-// awaitStart is the server's, but for probes. What was read before the wait is read again.
-func (c *call) awaitStart() {
-	s := c.srv
+// holdUntilStart is the server's, but for probes. What was read before the wait is read again.
+func (s *edge) holdUntilStart(c *call) {
 	if s.hasStarted() {
 		return
 	}
@@ -45,5 +44,6 @@ func (c *call) awaitStart() {
 		return
 	}
 	s.awaitStart()
-	c.now, c.live = s.clock(), s.live.Load()
+	c.now = s.clock()
+	c.use(s.routing.Load())
 }

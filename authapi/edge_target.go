@@ -13,7 +13,7 @@ const healthPath = "/api/v1/health"
 // target finds what a request is for: an endpoint of Sluice's own, or what it needs as a request to a configured route. Only one of the two is
 // there, or neither.
 // told is the host that an upstream is told of besides Host.
-func (s *Server) target(lv *live, ctx *fasthttp.RequestCtx, told []byte, params *[maxParams][]byte) (end *endpoint, n need) {
+func (s *edge) target(lv *live, ctx *fasthttp.RequestCtx, told []byte, params *[maxParams][]byte) (end *endpoint, n need) {
 	uri := ctx.Request.URI()
 	path := uri.PathOriginal()
 	plain := plainEscapes(path)
@@ -23,7 +23,7 @@ func (s *Server) target(lv *live, ctx *fasthttp.RequestCtx, told []byte, params 
 			return end, n
 		}
 	}
-	n = lv.matcher.need(&question{
+	n = lv.Match(&question{
 		method: ctx.Method(), host: uri.Host(), path: path, query: uri.QueryString(), told: told, client: &ctx.Request.Header, own: s, names: sentNames,
 	})
 	switch {
@@ -41,7 +41,7 @@ func (s *Server) target(lv *live, ctx *fasthttp.RequestCtx, told []byte, params 
 }
 
 // endpoint finds Sluice's own endpoint of a path on a host, nil for none.
-func (s *Server) endpoint(host, path []byte, params *[maxParams][]byte) *endpoint {
+func (s *edge) endpoint(host, path []byte, params *[maxParams][]byte) *endpoint {
 	end := s.router.find(path, params)
 	if end == nil || len(s.cfg.APIHosts) == 0 || end.everywhere() {
 		return end
@@ -64,7 +64,7 @@ func (e *endpoint) everywhere() bool {
 
 // ping returns the health check that answers OPTIONS for a path, which is how some balancers ask: HAProxy's "option httpchk" sends
 // OPTIONS / if nothing else is said, and means the whole server. It returns nil for other paths.
-func (s *Server) ping(path []byte) *route {
+func (s *edge) ping(path []byte) *route {
 	if string(path) == "/" {
 		path = []byte("/readyz")
 	}
@@ -75,4 +75,9 @@ func (s *Server) ping(path []byte) *route {
 		}
 	}
 	return nil
+}
+
+// Owns reports whether the API has an endpoint at this host and path.
+func (s *edge) Owns(host, path []byte) bool {
+	return s.endpoint(host, path, new([maxParams][]byte)) != nil
 }

@@ -53,8 +53,8 @@ func TraceHeader(key string, lines []string) string {
 
 // beginSpan begins the request's span where requests are traced. A trusted proxy's trace goes on. Anybody else's would let the client
 // decide what is recorded: a new trace begins, which names the other.
-func (c *call) beginSpan() {
-	if c.srv.cfg.Tracer == nil {
+func (s *edge) beginSpan(c *call) {
+	if s.cfg.Tracer == nil {
 		return
 	}
 	ctx := context.Background()
@@ -67,7 +67,7 @@ func (c *call) beginSpan() {
 	default:
 		options = append(options, trace.WithLinks(trace.Link{SpanContext: theirs}))
 	}
-	c.traced, _ = c.srv.cfg.Tracer.Start(ctx, "request", options...)
+	c.traced, _ = s.cfg.Tracer.Start(ctx, "request", options...)
 }
 
 // endSpan names the span, by the route and not by what the client wrote, and ends it with the answer's header: a body that follows
@@ -96,13 +96,14 @@ func (c *call) endSpan() {
 	if c.target != nil {
 		span.SetAttributes(attribute.String("sluice.route", c.target.name))
 	}
-	if d := c.decision; d.charged {
+	if d := c.decision; d.Charged() {
 		outcome, all, refused := "admitted", []string{}, []string{}
-		for i := range d.n {
-			all = append(all, d.policies[i].name)
-			switch d.verdicts[i].Outcome {
+		for i := range d.Len() {
+			name, _, said := d.At(i)
+			all = append(all, name)
+			switch said {
 			case limiter.Refused:
-				outcome, refused = "refused", append(refused, d.policies[i].name)
+				outcome, refused = "refused", append(refused, name)
 			case limiter.Undecided:
 				if outcome == "admitted" {
 					outcome = "undecided"

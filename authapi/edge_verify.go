@@ -92,7 +92,7 @@ func (c *call) describe() (d described) {
 		d.method, d.host = c.ctx.Method(), h.Host()
 		d.uri, _ = envoyRest(c.ctx.Request.URI().PathOriginal())
 		if len(d.uri) == 0 {
-			d.uri = []byte("/")
+			d.uri = rootPath
 		}
 	}
 	return d
@@ -111,7 +111,7 @@ func (d *described) one(h *fasthttp.RequestHeader, name string) []byte {
 }
 
 // needOf finds what the described request needs.
-func (c *call) needOf(d *described) need {
+func (s *edge) needOf(c *call, d *described) need {
 	switch {
 	case d.twice != "":
 		return need{bad: errUnclear("no_route", d.twice+" occurs more than once")}
@@ -119,7 +119,7 @@ func (c *call) needOf(d *described) need {
 		return need{bad: errUnclear("no_route", d.names.path+" names no path")}
 	}
 	q := question{
-		method: d.method, host: d.host, path: d.uri, client: &c.ctx.Request.Header, open: c.srv.cfg.RoutesDefaultAllow, names: d.names,
+		method: d.method, host: d.host, path: d.uri, client: &c.ctx.Request.Header, open: s.cfg.RoutesDefaultAllow, names: d.names,
 	}
 	if i := bytes.IndexByte(d.uri, '?'); i >= 0 {
 		q.path, q.query = d.uri[:i], d.uri[i+1:]
@@ -127,7 +127,7 @@ func (c *call) needOf(d *described) need {
 	if c.route.verify == dialectEnvoy {
 		q.query = c.ctx.Request.URI().QueryString()
 	}
-	n := c.live.matcher.need(&q)
+	n := c.live.Match(&q)
 	if n.bad == nil && n.rule == nil {
 		n.bad = errNoRoute()
 	}
@@ -137,11 +137,11 @@ func (c *call) needOf(d *described) need {
 func errNoRoute() *Problem { return errUnclear("no_route", "no route covers this request") }
 
 // verify is the whole of a check behind its route.
-func (c *call) verify() error {
+func (s *edge) verify(c *call) error {
 	d := c.describe()
 	var n need
 	if d.given {
-		n = c.needOf(&d)
+		n = s.needOf(c, &d)
 		c.target = n.counted
 		if n.route != nil {
 			c.left = n.route.left
@@ -167,7 +167,7 @@ func (c *call) verify() error {
 	}
 	refuseAnonymous := args != nil && (string(args.Peek("anonymous")) == "deny" || args.Has("scope"))
 	c.open = c.open && !refuseAnonymous
-	if err := c.authenticate(cost); err != nil {
+	if err := s.auth.authenticate(c, cost); err != nil {
 		return err
 	}
 	if n.bad != nil {
@@ -219,3 +219,6 @@ func handleVerify(c *call) error {
 	c.setIdentity(h)
 	return nil
 }
+
+// rootPath is the path of a description that names none.
+var rootPath = []byte("/")

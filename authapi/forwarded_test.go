@@ -320,35 +320,3 @@ func FuzzProxyHeader(f *testing.F) {
 		}
 	})
 }
-
-// FuzzForwarded holds that nothing before a proxy's own element can change what it says.
-func FuzzForwarded(f *testing.F) {
-	for _, s := range []string{
-		`for=1.2.3.4`, `for="[::1]:80";proto=https`, `for="a\"b`, `"`, `\`, `for=1.2.3.4, for="`, `;;=,`, `host="x, for=6.6.6.6"`, `for=127.0.0.1, for=unknown`,
-	} {
-		f.Add([]byte(s))
-	}
-	cfg, _, _, _ := edgeConfig(func(c *authapi.Config) { trustLoopback(c); c.Forwarded = true })
-	srv, err := authapi.New(cfg)
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Cleanup(func() { srv.Shutdown(f.Context()) })
-	peer := netip.MustParseAddr("127.0.0.9")
-	f.Fuzz(func(t *testing.T, b []byte) {
-		if a := srv.ClientAddress(peer, b); !a.IsValid() || a.Is4In6() || a.Zone() != "" {
-			t.Fatalf("%q comes from %v", b, a)
-		}
-		for own, want := range map[string]string{
-			`for=203.0.113.7`: "203.0.113.7", `for="[2001:db8::7]:443";host="a\"b,c"`: "2001:db8::7", `for=203.0.113.7, for="[::ffff:127.0.0.2]"`: "203.0.113.7",
-		} {
-			line := append(append([]byte{}, b...), ", "+own...)
-			if got := srv.ClientAddress(peer, line); got != netip.MustParseAddr(want) {
-				t.Fatalf("%q comes from %v, want %s", line, got, want)
-			}
-			if got := srv.ClientAddress(peer, b, []byte(own)); got != netip.MustParseAddr(want) {
-				t.Fatalf("%q before %q: comes from %v, want %s", b, own, got, want)
-			}
-		}
-	})
-}

@@ -20,6 +20,8 @@ import (
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
+
+	"sluice/raftfsm/state"
 )
 
 // Why an exchange was ended from outside.
@@ -37,29 +39,29 @@ const maxStale = 3
 // exchange is one request's way to an upstream and back. It may go on after the handler, as long as the answer's body or a tunnel
 // does, so it holds nothing that dies with the call.
 type exchange struct {
-	srv    *Server
-	route  *configured
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	conn   net.Conn
-	watch  *watched
-	body   *uploadReader // nil for none
-	scheme string        // that upstreams are told the client uses
-	up     *upstream     // of the present attempt; nil where none is counted in
+	gateway *gateway
+	route   *proxy
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+	conn    net.Conn
+	watch   *watched
+	body    *uploadReader // nil for none
+	scheme  string        // that upstreams are told the client uses
+	up      *upstream     // of the present attempt; nil where none is counted in
 	// conns are the connections that the present attempt got, reused whether the last of them was kept from before.
 	conns  int
 	reused bool
 
-	traced context.Context // as call.traced
+	traced context.Context // as call.Traced
 
 	once sync.Once
 }
 
 // newExchange begins one. end has to be called.
-func (c *call) newExchange(r *configured) *exchange {
-	x := &exchange{srv: c.srv, route: r, conn: c.ctx.Conn(), traced: c.traced}
+func (s *gateway) newExchange(c *call, r *proxy) *exchange {
+	x := &exchange{gateway: s, route: r, conn: c.ctx.Conn(), traced: c.Traced()}
 	x.ctx, x.cancel = context.WithCancelCause(context.Background())
-	x.watch = c.srv.hangups.watch(x.conn, func() { x.cancel(errClientGone) })
+	x.watch = s.hangups.watch(x.conn, func() { x.cancel(errClientGone) })
 	return x
 }
 
@@ -72,7 +74,7 @@ func (x *exchange) end() {
 			x.body.stop()
 		}
 		if x.up != nil {
-			x.route.upstreams.leave(x.up)
+			x.route.pool.leave(x.up)
 		}
 	})
 }
@@ -116,21 +118,21 @@ func (x *exchange) request(ctx context.Context, out *outgoing, u *upstream) *htt
 	return req.WithContext(ctx)
 }
 
-// send has the request answered by one upstream or another. Errors: a *Problem or ErrOverloaded where none was asked, or the last
+// send has the request answered by one upstream or another. Errors: a *Problem or state.ErrOverloaded where none was asked, or the last
 // attempt's.
 func (x *exchange) send(out *outgoing) (*http.Response, error) {
-	p := x.route.upstreams
+	p := x.route.pool
 	var tried uint64
 	var last error
 	for attempt := 0; ; attempt++ {
-		u, index, busy := p.pick(x.srv.clock(), tried)
+		u, index, busy := p.pick(x.gateway.clock(), tried)
 		if u == nil {
 			switch {
 			case last != nil:
 				return nil, last
 			case busy:
-				x.srv.upstreamsBusy.Add(1)
-				return nil, ErrOverloaded
+				x.gateway.upstreamsBusy.Add(1)
+				return nil, state.ErrOverloaded
 			}
 			return nil, errBadGateway()
 		}
@@ -138,18 +140,18 @@ func (x *exchange) send(out *outgoing) (*http.Response, error) {
 			p.retried.Add(1)
 		}
 		x.up = u
-		began := x.srv.clock()
+		began := x.gateway.clock()
 		resp, err := x.try(out, u)
 		what := x.outcomeOf(err)
 		stale := err != nil && x.reused && what == outcomeFailed
-		if p.note(u, what, stale, x.srv.clock()) {
-			x.srv.log.Warn("upstream ejected", "route", x.route.name, "upstream", u.url, "error", err)
+		if p.note(u, what, stale, x.gateway.clock()) {
+			x.gateway.log.Warn("upstream ejected", "route", x.route.name, "upstream", u.url, "error", err)
 		}
 		if err == nil {
 			if x.body != nil {
 				x.body.answered()
 			}
-			x.srv.timed(u.took, began)
+			x.gateway.timed(u.took, began)
 			return resp, nil
 		}
 		x.up = nil
@@ -176,7 +178,7 @@ func (x *exchange) try(out *outgoing, u *upstream) (*http.Response, error) {
 		}
 	}})
 	answered := x.traceAttempt(out, u)
-	resp, err := x.route.upstreams.transport.RoundTrip(x.request(ctx, out, u))
+	resp, err := x.route.pool.transport.RoundTrip(x.request(ctx, out, u))
 	answered(resp, err)
 	if err != nil {
 		// The cause says more than that something was cancelled.
@@ -255,10 +257,10 @@ type uploadReader struct {
 	heard    bool // there is an answer, whose body has its own timer
 }
 
-func newUploadReader(c *call, r *configured, src io.Reader, x *exchange) *uploadReader {
+func newUploadReader(c *call, r *proxy, src io.Reader, x *exchange) *uploadReader {
 	u := &uploadReader{
-		ctx: c.ctx, src: src, left: r.maxBody, grace: c.srv.cfg.ReadTimeout, idle: r.idleTimeout,
-		last: r.idleTimeout + r.upstreams.transport.ResponseHeaderTimeout,
+		ctx: c.ctx, src: src, left: r.settings.MaxBodyBytes, grace: x.gateway.cfg.ReadTimeout, idle: r.settings.IdleTimeout,
+		last: r.settings.IdleTimeout + r.pool.transport.ResponseHeaderTimeout,
 	}
 	u.stall = time.AfterFunc(u.idle, func() { x.cancel(errStalled) })
 	u.stall.Stop()
@@ -393,10 +395,10 @@ type downloadReader struct {
 
 func (x *exchange) newDownload(ctx *fasthttp.RequestCtx, src io.ReadCloser) *downloadReader {
 	d := &downloadReader{x: x, src: src, left: -1, ctx: ctx}
-	if x.route.maxAnswer > 0 {
-		d.left = x.route.maxAnswer
+	if x.route.settings.MaxAnswerBytes > 0 {
+		d.left = x.route.settings.MaxAnswerBytes
 	}
-	d.stall = time.AfterFunc(x.route.idleTimeout, func() { x.cancel(errStalled) })
+	d.stall = time.AfterFunc(x.route.settings.IdleTimeout, func() { x.cancel(errStalled) })
 	return d
 }
 
@@ -405,7 +407,7 @@ func (d *downloadReader) Read(p []byte) (int, error) {
 	if d.err != nil {
 		return 0, d.err
 	}
-	d.stall.Reset(d.x.route.idleTimeout)
+	d.stall.Reset(d.x.route.settings.IdleTimeout)
 	n, err := d.src.Read(p)
 	d.stall.Stop()
 	if d.left >= 0 {
@@ -416,7 +418,7 @@ func (d *downloadReader) Read(p []byte) (int, error) {
 		d.left -= int64(n)
 	}
 	if d.ctx != nil && (err == nil || errors.Is(err, io.EOF)) { // the end has to be written as well
-		if err := d.ctx.SetWriteDeadline(time.Now().Add(d.x.srv.cfg.WriteTimeout)); err != nil {
+		if err := d.ctx.SetWriteDeadline(time.Now().Add(d.x.gateway.cfg.WriteTimeout)); err != nil {
 			d.err = err
 			return 0, err
 		}
@@ -436,8 +438,8 @@ func (x *exchange) broke(err error) {
 	if errors.Is(err, errClientGone) || errors.Is(err, errEnded) || x.body != nil && x.body.failure() != nil {
 		return
 	}
-	x.route.upstreams.note(x.up, outcomeBroken, false, x.srv.clock())
-	x.srv.log.Warn("answer broken off", "route", x.route.name, "upstream", x.up.url, "error", err)
+	x.route.pool.note(x.up, outcomeBroken, false, x.gateway.clock())
+	x.gateway.log.Warn("answer broken off", "route", x.route.name, "upstream", x.up.url, "error", err)
 }
 
 // Close gives the upstream's connection back where its body was read to the end, and closes it otherwise.
@@ -455,14 +457,14 @@ func (x *exchange) traceAttempt(out *outgoing, u *upstream) func(*http.Response,
 	if x.traced == nil {
 		return func(*http.Response, error) {}
 	}
-	ctx, span := x.srv.cfg.Tracer.Start(x.traced, "upstream "+x.route.name, trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(
+	ctx, span := x.gateway.cfg.Tracer.Start(x.traced, "upstream "+x.route.name, trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(
 		attribute.String("http.request.method", methodName([]byte(out.method))), attribute.String("sluice.route", x.route.name),
 		attribute.String("server.address", u.host),
 	))
 	// A copy: net/http may still be writing the attempt before this one.
 	out.header = maps.Clone(out.header)
 	out.header.Del("Tracestate") // of a trace that may be another one
-	traceContext.Inject(ctx, propagation.HeaderCarrier(out.header))
+	propagation.TraceContext{}.Inject(ctx, propagation.HeaderCarrier(out.header))
 	return func(resp *http.Response, err error) {
 		if err != nil {
 			span.SetStatus(codes.Error, "no answer") // the error may hold addresses

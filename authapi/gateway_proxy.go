@@ -10,6 +10,8 @@ import (
 	"net/textproto"
 	"strings"
 	"time"
+
+	"sluice/raftfsm/state"
 )
 
 // errBadGateway and errGatewayTimeout answer for an upstream that cannot be reached or does not answer.
@@ -26,12 +28,12 @@ func errLargeAnswer() *Problem {
 }
 
 // proxy passes the request to an upstream and its answer back. Bodies are streamed both ways.
-func (c *call) proxy(r *configured) error {
-	out, err := c.outgoing(r)
+func (s *gateway) proxy(c *call, r *proxy) error {
+	out, err := s.outgoing(c, r)
 	if err != nil {
 		return err
 	}
-	x := c.newExchange(r)
+	x := s.newExchange(c, r)
 	x.scheme = out.header.Get("X-Forwarded-Proto")
 	kept := false
 	defer func() {
@@ -49,8 +51,8 @@ func (c *call) proxy(r *configured) error {
 		out.length = int64(len(in.Body()))
 	}
 	var t *tunnel
-	if x.body == nil && c.asksForWebSocket(r) {
-		if t, err = c.newTunnel(x); err != nil {
+	if x.body == nil && asksForWebSocket(c, r) {
+		if t, err = s.newTunnel(c, x); err != nil {
 			return err
 		}
 		out.header["Connection"], out.header["Upgrade"] = []string{"Upgrade"}, []string{"websocket"}
@@ -62,10 +64,10 @@ func (c *call) proxy(r *configured) error {
 	}
 	resp, err := x.send(out)
 	if err != nil {
-		return c.upstreamError(x, err)
+		return s.upstreamError(c, x, err)
 	}
 	if resp.StatusCode == http.StatusSwitchingProtocols {
-		if err := c.switchProtocols(x, t, out, resp); err != nil {
+		if err := s.switchProtocols(c, x, t, out, resp); err != nil {
 			return err
 		}
 		kept = true
@@ -74,32 +76,34 @@ func (c *call) proxy(r *configured) error {
 	if t != nil {
 		t.unneeded()
 	}
-	kept, err = c.copyResponse(x, resp)
+	kept, err = s.copyResponse(c, x, resp)
 	return err
 }
 
 // upstreamError finds out whose fault a failed exchange was.
-func (c *call) upstreamError(x *exchange, err error) error {
+func (s *gateway) upstreamError(c *call, x *exchange, err error) error {
 	var p *Problem
-	if errors.As(err, &p) || errors.Is(err, ErrOverloaded) {
+	if errors.As(err, &p) || errors.Is(err, state.ErrOverloaded) {
 		return err
 	}
 	if errors.Is(err, errClientGone) {
-		c.closeAfter = true
+		c.CloseAfter()
 		return errBadGateway() // which nobody reads
 	}
 	if x.body != nil {
 		if bad := x.body.failure(); bad != nil {
 			// What came from the client broke, not the upstream; the connection to the client is of no more use.
-			c.closeAfter = true
+			c.CloseAfter()
 			if errors.Is(bad, errRouteBody) {
 				return errLargeRouteBody()
 			}
 			return problem(http.StatusBadRequest, "invalid_body", "the body ended early, came too slowly or is not framed correctly")
 		}
-		c.closeAfter = c.closeAfter || !x.body.finished()
+		if !x.body.finished() {
+			c.CloseAfter()
+		}
 	}
-	c.srv.log.Warn("upstream failed", "route", x.route.name, "error", err, c.logIDs())
+	s.log.Warn("upstream failed", "route", x.route.name, "error", err, c.logIDs())
 	if x.outcomeOf(err) == outcomeTimeout {
 		return errGatewayTimeout()
 	}
@@ -111,15 +115,15 @@ func (c *call) upstreamError(x *exchange, err error) error {
 const holdBack = 64 << 10
 
 // copyResponse makes the upstream's answer ours. kept says that the exchange goes on with the body.
-func (c *call) copyResponse(x *exchange, resp *http.Response) (kept bool, err error) {
+func (s *gateway) copyResponse(c *call, x *exchange, resp *http.Response) (kept bool, err error) {
 	out := &c.ctx.Response
 	length := resp.ContentLength
-	most := x.route.maxAnswer
+	most := x.route.settings.MaxAnswerBytes
 	head := c.ctx.IsHead()
 	switch {
 	case !plainHeader(resp.Header):
 		resp.Body.Close()
-		c.srv.log.Warn("upstream failed", "route", x.route.name, "upstream", x.up.url, "error", "a header of its answer is not well-formed", c.logIDs())
+		s.log.Warn("upstream failed", "route", x.route.name, "upstream", x.up.url, "error", "a header of its answer is not well-formed", c.logIDs())
 		return false, errBadGateway()
 	case most > 0 && length > most && !head:
 		resp.Body.Close()
@@ -127,7 +131,7 @@ func (c *call) copyResponse(x *exchange, resp *http.Response) (kept bool, err er
 		return false, errLargeAnswer()
 	}
 	if x.body != nil && !x.body.finished() {
-		c.closeAfter = true // the rest is not of interest, or goes on beside the answer
+		c.CloseAfter() // the rest is not of interest, or goes on beside the answer
 	}
 	var held []byte
 	hold := !head && length < 0 && most > 0 && most <= holdBack && !isEventStream(resp.Header)
@@ -140,12 +144,12 @@ func (c *call) copyResponse(x *exchange, resp *http.Response) (kept bool, err er
 		case errors.Is(err, errAnswerTooLarge):
 			return false, errLargeAnswer()
 		case err != nil:
-			return false, c.upstreamError(x, err)
+			return false, s.upstreamError(c, x, err)
 		}
 	}
-	c.proxied = true
+	c.SetProxied()
 	out.SetStatusCode(resp.StatusCode)
-	c.copyAnswerHeader(x, resp)
+	copyAnswerHeader(c, x, resp)
 	switch {
 	case hold:
 		out.SetBodyRaw(held)
@@ -157,7 +161,7 @@ func (c *call) copyResponse(x *exchange, resp *http.Response) (kept bool, err er
 	case length < 0 && !c.ctx.Request.Header.IsHTTP11():
 		// What knows no chunks has the body's end by the connection's.
 		out.Header.SetContentLength(-2)
-		c.untilClose(x, resp.Body)
+		untilClose(c, x, resp.Body)
 		return true, nil
 	default:
 		out.ImmediateHeaderFlush = length < 0 // what comes in pieces may begin long after its header
@@ -169,10 +173,10 @@ func (c *call) copyResponse(x *exchange, resp *http.Response) (kept bool, err er
 }
 
 // untilClose writes a body to a connection that ends with it.
-func (c *call) untilClose(x *exchange, body io.ReadCloser) {
-	c.closeAfter = true
+func untilClose(c *call, x *exchange, body io.ReadCloser) {
+	c.CloseAfter()
 	d := x.newDownload(c.ctx, body)
-	c.takeOver(x, x.end, func(conn net.Conn) {
+	takeOver(c, x, x.end, func(conn net.Conn) {
 		defer d.Close()
 		if _, err := io.Copy(conn, d); err != nil {
 			resets(x.conn) // or the client would take what it has for the whole
@@ -182,14 +186,14 @@ func (c *call) untilClose(x *exchange, body io.ReadCloser) {
 
 // takeOver has the connection used by use alone once the answer's header is written, and then closed. over is called where it does
 // not come to that.
-func (c *call) takeOver(x *exchange, over func(), use func(conn net.Conn)) {
+func takeOver(c *call, x *exchange, over func(), use func(conn net.Conn)) {
 	ctx := c.ctx // which outlives the call, as it belongs to the connection until use returns
 	unused := context.AfterFunc(x.ctx, over)
 	ctx.HijackSetNoResponse(true) // fasthttp would close a connection of HTTP/1.0 behind it
 	ctx.Hijack(func(conn net.Conn) {
-		defer x.srv.recovered("connection")
+		defer x.gateway.recovered("connection")
 		unused()
-		if conn.SetWriteDeadline(time.Now().Add(x.srv.cfg.WriteTimeout)) != nil {
+		if conn.SetWriteDeadline(time.Now().Add(x.gateway.cfg.WriteTimeout)) != nil {
 			over()
 			return
 		}
@@ -202,7 +206,7 @@ func (c *call) takeOver(x *exchange, over func(), use func(conn net.Conn)) {
 }
 
 // recovered keeps a panic of a goroutine of a connection's own from ending the process.
-func (s *Server) recovered(where string) {
+func (s *gateway) recovered(where string) {
 	if r := recover(); r != nil {
 		s.log.Error("handler panicked", "panic", r, "in", where)
 	}
@@ -216,12 +220,12 @@ func isEventStream(h http.Header) bool {
 }
 
 // copyAnswerHeader copies the answer's header without what is of the hop and what we say ourselves. Addresses of upstreams become the client's.
-func (c *call) copyAnswerHeader(x *exchange, resp *http.Response) {
+func copyAnswerHeader(c *call, x *exchange, resp *http.Response) {
 	h := &c.ctx.Response.Header
 	named := connectionNames(resp.Header["Connection"])
 	for key, values := range resp.Header {
 		name := []byte(key)
-		if hopHeader(name, named) || limitHeader(name) || c.pages != nil && beginsAs(name, "access-control-") {
+		if hopHeader(name, named) || limitHeader(name) || x.route.cors != nil && beginsAs(name, "access-control-") {
 			continue
 		}
 		for _, value := range values {
@@ -275,19 +279,19 @@ func (h upstreamHeader) SetCanonical(key, value []byte) { h[string(key)] = []str
 
 // outgoing makes the upstream's request: the client's headers without those of the hop, the credentials and all that only this
 // node may say, and with what it says.
-func (c *call) outgoing(r *configured) (*outgoing, error) {
+func (s *gateway) outgoing(c *call, r *proxy) (*outgoing, error) {
 	in := &c.ctx.Request
 	h := make(upstreamHeader, in.Header.Len()+12)
 	out := &outgoing{
-		method: string(in.Header.Method()), path: string(r.upstreamPath(in.URI().PathOriginal())), query: string(in.URI().QueryString()), header: http.Header(h),
+		method: string(in.Header.Method()), path: string(upstreamPath(r.configured, in.URI().PathOriginal())), query: string(in.URI().QueryString()), header: http.Header(h),
 	}
-	if r.preserveHost {
+	if r.settings.PreserveHost {
 		out.host = string(in.Header.Host())
 	}
-	c.hideCookies(&in.Header)
+	s.browsers.hideCookies(&in.Header)
 	named := connectionNames(texts(in.Header.PeekAll("Connection")))
 	for key, value := range in.Header.All() {
-		if hopHeader(key, named) || c.srv.claims(key) && !r.left.has(key) {
+		if hopHeader(key, named) || s.edge.claims(key) && !r.left.has(key) {
 			continue
 		}
 		if !plainValue(value) {
@@ -311,9 +315,7 @@ func (c *call) outgoing(r *configured) (*outgoing, error) {
 	if _, ok := h["User-Agent"]; !ok {
 		h["User-Agent"] = nil
 	}
-	c.setIdentity(h)
-	h.SetCanonical(headerRequestID, c.idBuf[:c.idLen])
-	c.setForwarded(h)
+	s.edge.Introduce(c, h)
 	via := viaHTTP11
 	if !in.Header.IsHTTP11() {
 		via = viaHTTP10
@@ -323,8 +325,8 @@ func (c *call) outgoing(r *configured) (*outgoing, error) {
 }
 
 // upstreamPath is what upstreams get of a request's path, without their own in front.
-func (r *configured) upstreamPath(path []byte) []byte {
-	if r.strip {
+func upstreamPath(r *configured, path []byte) []byte {
+	if r.settings.StripPrefix {
 		return r.below(path)
 	}
 	return path

@@ -14,10 +14,10 @@ func (x *exchange) clientAddress(address string) string {
 		return address
 	}
 	front := ""
-	if x.route.strip {
+	if x.route.settings.StripPrefix {
 		front = x.route.path
 	}
-	for _, u := range x.route.upstreams.all {
+	for _, u := range x.route.pool.all {
 		if !x.meant(u, scheme, host) {
 			continue
 		}

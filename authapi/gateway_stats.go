@@ -27,15 +27,12 @@ type RouteCount struct {
 }
 
 // Upstreams counts by route and upstream. Entries of the configuration with one name are one route. Safe for concurrent use.
-func (s *Server) Upstreams() []UpstreamCount {
+func (s *gateway) Upstreams() []UpstreamCount {
 	type name struct{ route, url string }
 	at := map[name]int{}
 	var out []UpstreamCount
-	for _, r := range s.live.Load().matcher.routes {
-		p := r.upstreams
-		if p == nil {
-			continue
-		}
+	for _, r := range *s.proxies.Load() {
+		p := r.pool
 		for _, u := range p.all {
 			i, ok := at[name{r.name, u.url}]
 			if !ok {
@@ -60,20 +57,17 @@ func (s *Server) Upstreams() []UpstreamCount {
 }
 
 // GatewayRoutes counts by route, as Upstreams does.
-func (s *Server) GatewayRoutes() []RouteCount {
+func (s *gateway) GatewayRoutes() []RouteCount {
 	at := map[string]int{}
 	var out []RouteCount
-	for _, r := range s.live.Load().matcher.routes {
-		if r.upstreams == nil {
-			continue
-		}
+	for _, r := range *s.proxies.Load() {
 		i, ok := at[r.name]
 		if !ok {
 			i = len(out)
 			at[r.name] = i
 			out = append(out, RouteCount{Route: r.name})
 		}
-		out[i].Retries += r.upstreams.retried.Load()
+		out[i].Retries += r.pool.retried.Load()
 		out[i].WebSockets += r.webSockets.Load()
 	}
 	return out
@@ -86,13 +80,10 @@ type UpstreamDurations struct {
 }
 
 // UpstreamDurations are those of all upstreams of gateway routes, as Upstreams names them.
-func (s *Server) UpstreamDurations() []UpstreamDurations {
+func (s *gateway) UpstreamDurations() []UpstreamDurations {
 	var out []UpstreamDurations
-	for _, r := range s.live.Load().matcher.routes {
-		if r.upstreams == nil {
-			continue
-		}
-		for _, u := range r.upstreams.all {
+	for _, r := range *s.proxies.Load() {
+		for _, u := range r.pool.all {
 			reading := u.took.Read()
 			i := slices.IndexFunc(out, func(d UpstreamDurations) bool { return d.Route == r.name && d.URL == u.url })
 			if i < 0 {
@@ -109,4 +100,22 @@ func (s *Server) UpstreamDurations() []UpstreamDurations {
 }
 
 // timed counts what began at began and has just ended.
-func (s *Server) timed(h *histogram.Histogram, began time.Time) { h.Observe(0, s.clock().Sub(began)) }
+func (s *gateway) timed(h *histogram.Histogram, began time.Time) { h.Observe(0, s.clock().Sub(began)) }
+
+// Queues returns how many requests are at upstreams and how many WebSockets are open, over all routes.
+func (s *gateway) Queues() (requests, webSockets QueueCount) {
+	requests = QueueCount{Name: "upstream_requests", Rejected: s.upstreamsBusy.Load()}
+	webSockets = QueueCount{Name: "websockets", Rejected: s.webSocketsBusy.Load()}
+	for _, r := range *s.proxies.Load() {
+		p := r.pool
+		p.mu.Lock()
+		for _, u := range p.all {
+			requests.Length += int64(u.health.inFlight)
+		}
+		p.mu.Unlock()
+		requests.Max += int64(len(p.all)) * int64(p.maxRequests)
+		webSockets.Length += r.webSockets.Load()
+		webSockets.Max += int64(r.settings.MaxWebSockets)
+	}
+	return requests, webSockets
+}

@@ -3,13 +3,9 @@ package authapi
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
-	"fmt"
 	"net"
 	"net/http"
-	"net/url"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -69,10 +65,7 @@ type upstreams struct {
 
 // upstream is one of them.
 type upstream struct {
-	url    string // as configured, for logs and metrics
-	scheme string
-	host   string // with a port where the URL has one
-	base   string // path before the request's own, without a trailing slash
+	upstreamAddress
 
 	counts  [outcomes]atomic.Uint64
 	ejected atomic.Uint64 // ejections so far
@@ -93,56 +86,17 @@ type health struct {
 func (h *health) inUse() bool { return h.until.IsZero() }
 
 // newUpstreams prepares the clients of one route.
-func newUpstreams(r *Route) (*upstreams, error) {
-	p := &upstreams{maxFails: r.MaxFails, eject: r.EjectTime, retries: r.Retries, maxRequests: r.MaxRequests}
-	setDefault(&p.maxFails, DefaultRouteMaxFails)
-	setDefault(&p.eject, DefaultRouteEjectTime)
-	setDefault(&p.maxRequests, DefaultRouteMaxRequests)
-	switch {
-	case p.retries == 0:
-		p.retries = DefaultRouteRetries
-	case p.retries < 0:
-		p.retries = 0
-	case p.retries > maxRetries:
-		return nil, fmt.Errorf("%d retries are more than %d", p.retries, maxRetries)
+func newUpstreams(route *configured) *upstreams {
+	r := &route.settings
+	p := &upstreams{
+		maxFails: r.MaxFails, eject: r.EjectTime, retries: r.Retries, maxRequests: r.MaxRequests,
+		connect: r.ConnectTimeout, timeout: r.Timeout, authorities: r.UpstreamCA,
+		transport: newUpstreamTransport(r.ConnectTimeout, r.Timeout, r.MaxRequests, r.UpstreamCA),
 	}
-	urls := r.Upstreams
-	if r.Upstream != "" {
-		urls = append([]string{r.Upstream}, urls...)
+	for _, address := range route.upstreams {
+		p.all = append(p.all, &upstream{upstreamAddress: address, took: histogram.New(histogram.Bounds)})
 	}
-	if len(urls) > maxUpstreams {
-		return nil, fmt.Errorf("%d upstreams are more than %d", len(urls), maxUpstreams)
-	}
-	for _, text := range urls {
-		u, err := newUpstream(text)
-		if err != nil {
-			return nil, err
-		}
-		p.all = append(p.all, u)
-	}
-	timeout, connect := r.Timeout, r.ConnectTimeout
-	setDefault(&timeout, DefaultRouteTimeout)
-	setDefault(&connect, DefaultRouteConnectTimeout)
-	p.connect, p.timeout, p.authorities = connect, timeout, r.UpstreamCA
-	p.transport = newUpstreamTransport(connect, timeout, p.maxRequests, r.UpstreamCA)
-	return p, nil
-}
-
-func newUpstream(text string) (*upstream, error) {
-	u, err := url.Parse(text)
-	switch {
-	case err != nil:
-		return nil, errors.New("an upstream is no URL") // the parser's error would quote it, with what may be a password
-	case u.Scheme != "http" && u.Scheme != "https" || u.Host == "":
-		return nil, fmt.Errorf("upstream %q is not an http or https URL", u.Redacted())
-	case u.RawQuery != "" || u.Fragment != "" || u.User != nil:
-		return nil, fmt.Errorf("upstream %q may have a host and a path only", u.Redacted())
-	}
-	base := strings.TrimSuffix(u.EscapedPath(), "/")
-	if base != "" && !canonicalPath([]byte(base)) {
-		return nil, fmt.Errorf("upstream %q has a path that is not in canonical form", text)
-	}
-	return &upstream{url: text, scheme: u.Scheme, host: u.Host, base: base, took: histogram.New(histogram.Bounds)}, nil
+	return p
 }
 
 // newUpstreamTransport is net/http's client of HTTP/1.1, which keeps connections, streams both ways at once, hands connections over

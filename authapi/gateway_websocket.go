@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha1"
-	"crypto/sha256"
 	"encoding/base64"
-	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -15,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/valyala/fasthttp"
+	"sluice/raftfsm/state"
 )
 
 // tunnelCheck is how long it may take until a tunnel is ended that would not be opened any more.
@@ -29,10 +27,12 @@ const tunnelBuffer = 4 << 10
 // a byte in either direction, when the same handshake would be refused or go elsewhere, and when the server shuts down: then clients come back,
 // to another node.
 type tunnels struct {
-	srv  *Server
-	mu   sync.Mutex
-	all  map[*tunnel]struct{}
-	wait sync.WaitGroup // the tunnels, and the goroutine that checks them
+	edge  *edge
+	state epochState
+	clock Clock
+	mu    sync.Mutex
+	all   map[*tunnel]struct{}
+	wait  sync.WaitGroup // the tunnels, and the goroutine that checks them
 	// closed: none may begin any more. checking: the goroutine runs.
 	closed, checking bool
 }
@@ -41,18 +41,12 @@ type tunnels struct {
 type tunnel struct {
 	in *tunnels
 	x  *exchange
-	// What the handshake said, to be asked again when the answer may have changed.
-	handshake fasthttp.RequestHeader
-	from      client
-	// How long the answer is good. Only the goroutine that checks tunnels uses this once the tunnel is among them.
-	live    uint64 // live.seq
-	known   bool   // the client showed a credential; the rest is of that
-	epoch   uint64
-	validTo int64 // Unix milliseconds
-	client  net.Conn
-	last    atomic.Int64 // when a byte came, in nanoseconds since begun; 0 during the handshake
-	begun   time.Time
-	once    sync.Once
+	// Once the tunnel is among the others, only the goroutine that checks them uses admitted.
+	admitted *pass
+	client   net.Conn
+	last     atomic.Int64 // when a byte came, in nanoseconds since begun; 0 during the handshake
+	begun    time.Time
+	once     sync.Once
 
 	mu   sync.Mutex         // guards what follows
 	peer io.ReadWriteCloser // the upstream's side, once there is one
@@ -62,9 +56,9 @@ type tunnel struct {
 
 // asksForWebSocket says whether the request is a handshake that the route takes. What is none, or an upgrade to something else, goes
 // on as the plain request that it also is.
-func (c *call) asksForWebSocket(r *configured) bool {
+func asksForWebSocket(c *call, r *proxy) bool {
 	h := &c.ctx.Request.Header
-	if r.maxWebSockets == 0 || !h.IsGet() || !h.IsHTTP11() || h.ContentLength() > 0 || h.ContentLength() == -1 {
+	if r.settings.MaxWebSockets == 0 || !h.IsGet() || !h.IsHTTP11() || h.ContentLength() > 0 || h.ContentLength() == -1 {
 		return false
 	}
 	upgrade := h.PeekAll("Upgrade")
@@ -80,21 +74,16 @@ func (c *call) asksForWebSocket(r *configured) bool {
 }
 
 // newTunnel takes a place for a tunnel, or says that there are too many.
-func (c *call) newTunnel(x *exchange) (*tunnel, error) {
-	t := &tunnel{in: &c.srv.tunnels, x: x, from: c.client, client: x.conn, begun: time.Now(), live: c.live.seq}
-	t.from.hop = nil // which is the request's
-	c.ctx.Request.Header.CopyTo(&t.handshake)
-	if c.entry != nil {
-		t.known, t.epoch, t.validTo = true, c.entry.epoch, c.entry.validTo
-	}
-	if x.route.webSockets.Add(1) > int64(x.route.maxWebSockets) {
+func (s *gateway) newTunnel(c *call, x *exchange) (*tunnel, error) {
+	t := &tunnel{in: &s.tunnels, x: x, admitted: newPass(c), client: x.conn, begun: time.Now()}
+	if x.route.webSockets.Add(1) > int64(x.route.settings.MaxWebSockets) {
 		x.route.webSockets.Add(-1)
-		x.srv.webSocketsBusy.Add(1)
-		return nil, ErrOverloaded
+		x.gateway.webSocketsBusy.Add(1)
+		return nil, state.ErrOverloaded
 	}
 	if !t.in.add(t) {
 		x.route.webSockets.Add(-1)
-		return nil, ErrOverloaded
+		return nil, state.ErrOverloaded
 	}
 	return t, nil
 }
@@ -162,23 +151,23 @@ func (t *tunnel) attach(peer io.ReadWriteCloser, up *upstream) bool {
 }
 
 // switchProtocols makes a tunnel of an upstream's 101, and the answer to the client's handshake.
-func (c *call) switchProtocols(x *exchange, t *tunnel, out *outgoing, resp *http.Response) error {
+func (s *gateway) switchProtocols(c *call, x *exchange, t *tunnel, out *outgoing, resp *http.Response) error {
 	peer, ok := resp.Body.(io.ReadWriteCloser)
 	upgrade := resp.Header["Upgrade"]
 	if t == nil || !ok || len(upgrade) != 1 || !equalFold([]byte(upgrade[0]), "websocket") ||
 		resp.Header.Get("Sec-Websocket-Accept") != webSocketAccept(out.header.Get("Sec-Websocket-Key")) || !plainHeader(resp.Header) {
 		resp.Body.Close()
-		c.srv.log.Warn("upstream failed", "route", x.route.name, "upstream", x.up.url, "error", "it switched protocols in a way that was not asked for")
+		s.log.Warn("upstream failed", "route", x.route.name, "upstream", x.up.url, "error", "it switched protocols in a way that was not asked for")
 		return errBadGateway()
 	}
 	if !t.attach(peer, x.up) {
 		resp.Body.Close()
-		return ErrOverloaded // the server shuts down, or the credential ended meanwhile
+		return state.ErrOverloaded // the server shuts down, or the credential ended meanwhile
 	}
-	c.proxied = true
+	c.SetProxied()
 	h := &c.ctx.Response.Header
 	c.ctx.SetStatusCode(http.StatusSwitchingProtocols)
-	c.copyAnswerHeader(x, resp)
+	copyAnswerHeader(c, x, resp)
 	h.Set("Connection", "Upgrade")
 	h.Set("Upgrade", "websocket")
 	if chosen := WithoutCredential(string(h.Peek(headerProtocol))); chosen != "" {
@@ -186,13 +175,13 @@ func (c *call) switchProtocols(x *exchange, t *tunnel, out *outgoing, resp *http
 	} else if h.Del(headerProtocol); offers(&c.ctx.Request.Header, protocolOwn) {
 		h.Set(headerProtocol, protocolOwn)
 	}
-	c.takeOver(x, t.end, t.run)
+	takeOver(c, x, t.end, t.run)
 	return nil
 }
 
 // webSocketAccept is what a server that understood the handshake answers to its key (RFC 6455, section 4.2.2).
 func webSocketAccept(key string) string {
-	sum := sha1.Sum([]byte(key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"))
+	sum := sha1.Sum([]byte(key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11")) // RFC 6455 requires SHA-1; it protects nothing here
 	return base64.StdEncoding.EncodeToString(sum[:])
 }
 
@@ -204,7 +193,7 @@ func (t *tunnel) run(client net.Conn) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		defer t.x.srv.recovered("tunnel")
+		defer t.x.gateway.recovered("tunnel")
 		defer t.end()
 		t.pass(t.peer, client)
 	}()
@@ -252,7 +241,7 @@ func (ts *tunnels) check() {
 			return
 		}
 		ts.mu.Unlock()
-		now, epoch := ts.srv.clock(), ts.srv.state.Epoch()
+		now, epoch := ts.clock(), ts.state.Epoch()
 		for _, t := range list {
 			if t.silent() || !t.entitled(now, epoch) {
 				go t.end() // saying goodbye over TLS may take a client's time
@@ -265,64 +254,25 @@ func (ts *tunnels) check() {
 // silent says whether no byte came for too long. A handshake that is under way has the timeouts of any request.
 func (t *tunnel) silent() bool {
 	last := t.last.Load()
-	return last > 0 && time.Since(t.begun)-time.Duration(last) > t.x.route.webSocketIdle
+	return last > 0 && time.Since(t.begun)-time.Duration(last) > t.x.route.settings.WebSocketIdleTimeout
 }
 
 // entitled reports whether the same handshake would open the tunnel still, and to the same place. Only what may have changed is asked again. If
 // this node cannot tell, the tunnel stays, as a request under way does.
 func (t *tunnel) entitled(now time.Time, epoch uint64) bool {
-	s := t.in.srv
-	lv := s.live.Load()
-	if lv.seq == t.live && (!t.known || epoch == t.epoch && now.UnixMilli() < t.validTo) {
-		return true
-	}
-	var ctx fasthttp.RequestCtx
-	t.handshake.CopyTo(&ctx.Request.Header)
-	c := call{srv: s, live: lv, ctx: &ctx, now: now, client: t.from, principal: anonymous}
-	route, rule := c.gatewayRoute()
-	t.mu.Lock()
-	up := t.up
-	t.mu.Unlock()
-	if route == nil || rule == nil || route.maxWebSockets == 0 || !t.x.route.leadsAs(route, ctx.Request.URI().PathOriginal(), up) {
-		return false
-	}
-	c.route, c.target, c.left = route.row, route, route.left
-	secret, refused := c.sentCredential()
-	if refused != nil {
-		return false
-	}
-	var validTo int64
-	if secret != nil {
-		hash := sha256.Sum256(secret)
-		cred := s.credentials.get(&hash, lv.seq, epoch, now.UnixMilli())
-		if cred == nil {
-			var err error
-			cred, err = s.lookup(lv, secret, hash, c.meantAsKey(secret), now)
-			var bad *Problem
-			switch {
-			case errors.As(err, &bad), errors.Is(err, errUnknownCredential):
-				return false
-			case err != nil:
-				return true
-			}
-		}
-		c.principal, c.entry = cred.principal, cred
-		epoch, validTo = cred.epoch, cred.validTo
-	}
-	if c.permitRule(rule) != nil {
-		return false
-	}
-	t.known, t.epoch, t.validTo = secret != nil, epoch, validTo
-	if up != nil { // else the handshake may yet go to an upstream that the route has no more
-		t.live = lv.seq
-	}
-	return true
+	return t.in.edge.StillAdmits(t.admitted, now, epoch, func(next *configured, path []byte) (same, final bool) {
+		t.mu.Lock()
+		up := t.up
+		t.mu.Unlock()
+		// Without an upstream yet, the handshake may still go to one that the route no longer has.
+		return next.settings.WebSocket && t.x.route.leadsAs(next, path, up), up != nil
+	})
 }
 
 // leadsAs reports whether next sends a request for path as r does to up, one of r's upstreams; nil for any.
-func (r *configured) leadsAs(next *configured, path []byte, up *upstream) bool {
-	return next.preserveHost == r.preserveHost && bytes.Equal(next.upstreamPath(path), r.upstreamPath(path)) &&
-		(up == nil || slices.ContainsFunc(next.upstreams.all, func(u *upstream) bool { return u.url == up.url }))
+func (r *proxy) leadsAs(next *configured, path []byte, up *upstream) bool {
+	return next.settings.PreserveHost == r.settings.PreserveHost && bytes.Equal(upstreamPath(next, path), upstreamPath(r.configured, path)) &&
+		(up == nil || slices.ContainsFunc(next.upstreams, func(u upstreamAddress) bool { return u.url == up.url }))
 }
 
 // close ends all tunnels, and lets none begin. It waits until they are over, or ctx is.

@@ -12,7 +12,7 @@ func (s *Server) SetDraining() { s.draining.Store(true) }
 
 // checks are the node's own and whether this server is draining. ready says that none has failed.
 func (s *Server) checks() (list []HealthCheck, ready bool) {
-	list = s.cluster.Health()
+	list = s.cfg.Cluster.Health()
 	if s.draining.Load() {
 		list = append(list[:len(list):len(list)], HealthCheck{Name: "draining", Err: errDraining})
 	}
@@ -31,8 +31,8 @@ func handleLivez(c *call) error {
 	return nil
 }
 
-func handleReadyz(c *call) error {
-	list, ready := c.srv.checks()
+func (s *Server) handleReadyz(c *call) error {
+	list, ready := s.checks()
 	status, text := http.StatusOK, ""
 	if !ready {
 		status = http.StatusServiceUnavailable
@@ -78,10 +78,10 @@ type healthAnswer struct {
 	Checks  []healthCheck `json:"checks"`
 }
 
-func handleHealth(c *call) error {
-	list, ready := c.srv.checks()
+func (s *Server) handleHealth(c *call) error {
+	list, ready := s.checks()
 	answer := healthAnswer{
-		Status: "ready", NodeID: c.srv.cfg.NodeID, Version: c.srv.cfg.Version, Leader: c.srv.cluster.Leader(),
+		Status: "ready", NodeID: s.cfg.NodeID, Version: s.cfg.Version, Leader: s.cfg.Cluster.Leader(),
 		Time: c.now.UTC().Format(time.RFC3339), Checks: make([]healthCheck, 0, len(list)),
 	}
 	status := http.StatusOK
@@ -109,8 +109,7 @@ var errDraining = errors.New("shutting down")
 
 // ProxyCheck is the line of the health checks that tells of such headers, ok if there were some lately. Safe for concurrent use.
 func (s *Server) ProxyCheck() (check HealthCheck, ok bool) {
-	seen := s.strangers.seen.Load()
-	if seen == 0 || s.clock().UnixNano()-seen > int64(strangerShown) {
+	if !s.gate.SawStranger() {
 		return HealthCheck{}, false
 	}
 	return HealthCheck{

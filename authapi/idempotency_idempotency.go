@@ -13,6 +13,19 @@ import (
 	"sluice/raftfsm/state"
 )
 
+// keeper knows which requests with an Idempotency-Key are in flight on this node, and encrypts their answers. It is safe for concurrent use.
+type keeper struct {
+	state       State
+	sealer      Sealer
+	credentials *credentialStore
+	inFlight    inFlight
+}
+
+// newKeeper returns a Keeper. All handlers of a node must share one.
+func newKeeper(view State, sealer Sealer, credentials *credentialStore) *keeper {
+	return &keeper{state: view, sealer: sealer, credentials: credentials, inFlight: inFlight{scopes: map[[32]byte]struct{}{}}}
+}
+
 // headerIdempotencyKey makes a POST safe to repeat (draft-ietf-httpapi-idempotency-key-header).
 const headerIdempotencyKey = "Idempotency-Key"
 
@@ -49,6 +62,7 @@ func (f *inFlight) end(scope [32]byte) {
 
 // once is an idempotent request. The zero value is one that carried no key.
 type once struct {
+	keeper      *keeper
 	call        *call
 	scope       [32]byte
 	fingerprint []byte
@@ -59,8 +73,8 @@ type once struct {
 
 // beginOnce reads the request's Idempotency-Key and claims it on this node; the caller must end it. Scope and
 // fingerprint are keyed hashes, since a body may hold a password, which a plain hash would let a thief of the state guess.
-func (c *call) beginOnce() (once, error) {
-	o := once{call: c}
+func (k *keeper) beginOnce(c *call) (once, error) {
+	o := once{keeper: k, call: c}
 	lines := c.ctx.Request.Header.PeekAll(headerIdempotencyKey)
 	if len(lines) == 0 {
 		return o, nil
@@ -72,7 +86,7 @@ func (c *call) beginOnce() (once, error) {
 	if !ok {
 		return o, errIdempotencyKey
 	}
-	keys, err := c.srv.accounts.refresh.get()
+	keys, err := k.credentials.Secrets()
 	if err != nil {
 		return o, err
 	}
@@ -80,10 +94,10 @@ func (c *call) beginOnce() (once, error) {
 	if err != nil {
 		return o, err
 	}
-	copy(o.scope[:], hmacSum(keys.fingerprint, []byte("scope\x00"), []byte(c.caller()), []byte{0}, []byte(key)))
-	o.fingerprint = hmacSum(keys.fingerprint, []byte("request\x00"), c.ctx.Method(), []byte{0}, c.ctx.Request.URI().PathOriginal(), []byte{0}, body)
-	o.answerKey = hmacSum(keys.fingerprint, []byte("answer\x00"), o.scope[:], []byte(key))
-	if !c.srv.accounts.inFlight.begin(o.scope) {
+	copy(o.scope[:], keys.Fingerprint([]byte("scope\x00"), []byte(caller(c)), []byte{0}, []byte(key)))
+	o.fingerprint = keys.Fingerprint([]byte("request\x00"), c.ctx.Method(), []byte{0}, c.ctx.Request.URI().PathOriginal(), []byte{0}, body)
+	o.answerKey = keys.Fingerprint([]byte("answer\x00"), o.scope[:], []byte(key))
+	if !k.inFlight.begin(o.scope) {
 		return o, errIdempotencyInFlight
 	}
 	o.active = true
@@ -91,7 +105,7 @@ func (c *call) beginOnce() (once, error) {
 }
 
 // caller names the credential, or the address where there is none.
-func (c *call) caller() string {
+func caller(c *call) string {
 	switch c.principal.Method {
 	case MethodAPIKey:
 		return c.principal.KeyID
@@ -104,7 +118,7 @@ func (c *call) caller() string {
 
 func (o *once) end() {
 	if o.active {
-		o.call.srv.accounts.inFlight.end(o.scope)
+		o.keeper.inFlight.end(o.scope)
 	}
 }
 
@@ -118,12 +132,12 @@ func (o *once) record(status int, answer any) (*state.Idempotency, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.call.srv.state.Level() >= answerLevel {
+	if o.keeper.state.Level() >= answerLevel {
 		if body, err = o.seal(body); err != nil {
 			return nil, err
 		}
 	}
-	sealed, err := o.call.srv.sealer.Seal(o.purpose(), body)
+	sealed, err := o.keeper.sealer.Seal(o.purpose(), body)
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +153,7 @@ func (o *once) answer(res state.Result, status int, answer any) error {
 	if res.Replay == nil {
 		return o.call.writeJSON(status, answer)
 	}
-	body, err := o.call.srv.sealer.Open(o.purpose(), res.Replay.SealedBody)
+	body, err := o.keeper.sealer.Open(o.purpose(), res.Replay.SealedBody)
 	if err == nil && len(body) > 0 && body[0] == answerSealed {
 		body, err = o.open(body)
 	}

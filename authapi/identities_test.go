@@ -2,7 +2,6 @@ package authapi_test
 
 import (
 	"context"
-	"crypto/rand"
 	"maps"
 	"net"
 	"net/url"
@@ -294,26 +293,6 @@ func TestIdentities_LinkGitHub(t *testing.T) {
 		t.Errorf("answer %s", a.body)
 	}
 	x.fields(x.send("GET", "/api/v1/auth/identities?limit=0", p.token, nil))
-}
-
-func FuzzOAuthState(f *testing.F) {
-	root := make([]byte, 32)
-	rand.Read(root) // each process has its own, so that it knows every text that may open
-	k := authapi.NewOAuthSeal(root)
-	good, err := k.Seal("google")
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Add("google", good)
-	f.Add("github", good)
-	f.Add("google", good[:len(good)-1]+"A")
-	f.Add("", "")
-	f.Add("google", strings.Repeat("A", 5000))
-	f.Fuzz(func(t *testing.T, provider, text string) {
-		if k.Open(provider, text) && (provider != "google" || text != good) {
-			t.Fatalf("%q opened as a state of %q", text, provider)
-		}
-	})
 }
 
 // FuzzOAuthCallback sends whatever a provider, or an attacker in its place, may send, with the browser's cookie; STATE stands

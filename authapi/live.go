@@ -1,11 +1,6 @@
 package authapi
 
-import (
-	"errors"
-	"fmt"
-
-	"sluice/limiter"
-)
+import "fmt"
 
 // LiveConfig is the part of a Config that may change while the Server runs: see Server.SetLive.
 type LiveConfig struct {
@@ -29,33 +24,33 @@ func (c Config) Live() LiveConfig {
 func (s *Server) SetLive(cfg LiveConfig) error {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
-	last := s.live.Load()
-	next, redirects, err := buildLive(cfg, last)
+	next, redirects, err := buildLive(cfg, s.edge.Live())
 	if err != nil {
 		return fmt.Errorf("configure api: %w", err)
 	}
-	s.redirects.Store(&redirects)
-	if !s.draining.Load() { // else Shutdown has been here, or comes
-		s.shadows.start(next.shadows)
-	}
-	s.requests.configured(next.matcher)
-	s.live.Store(next)
-	last.matcher.closeBut(next.matcher)
+	s.providers.SetRedirects(redirects)
+	s.use(next)
 	return nil
+}
+
+// use puts next into force.
+func (s *Server) use(next *live) {
+	if !s.draining.Load() { // else Shutdown has been here, or comes
+		s.shadows.start(next)
+	}
+	proxies, retire := s.gateway.Configure(next)
+	s.edge.Use(next, proxies)
+	retire()
 }
 
 // Check builds all that SetLive would build of c and drops it. The error names what is impossible.
 func (c LiveConfig) Check() error {
-	lv, _, err := buildLive(c, nil)
-	if err != nil {
-		return err
-	}
-	lv.matcher.close()
-	return nil
+	_, _, err := buildLive(c, nil)
+	return err
 }
 
-// buildLive builds what cfg says, with the counters and connections of last, which is nil for none.
-func buildLive(cfg LiveConfig, last *live) (*live, map[string]struct{}, error) {
+// buildLive builds what cfg says, with the counters of last, which is nil for none.
+func buildLive(cfg LiveConfig, last *live) (*live, redirectSet, error) {
 	if err := cfg.fill(); err != nil {
 		return nil, nil, err
 	}
@@ -63,41 +58,28 @@ func buildLive(cfg LiveConfig, last *live) (*live, map[string]struct{}, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	lv, err := newLive(cfg, last)
+	lv, err := newLive(cfg.Limit, cfg.Routes, cfg.ScopeResources, last)
 	return lv, redirects, err
 }
 
-// moved says, after a Take, whether it may have been by limits that are no longer in force. The node tells the limiter of a horizon only
-// after SetLive with all settings from before it in the log. So where Take opened a window by such a horizon, in which the old limits are
-// in force nowhere any more, it is seen here.
-func (c *call) moved() bool { return c.srv.live.Load() != c.live }
-
 // fill gives what is empty its default and checks the rules.
 func (c *LiveConfig) fill() error {
-	var problems []error
-	limits := DefaultLimits()
-	for _, r := range []struct {
-		name      string
-		rule, def *limiter.Rule
-	}{
-		{policyAnonymous, &c.Limit.Anonymous, &limits.Anonymous},
-		{policyAPIKey, &c.Limit.APIKey, &limits.APIKey},
-		{policyUser, &c.Limit.User, &limits.User},
-		{policyDocuments, &c.Limit.Documents, &limits.Documents},
-		{policySignIn, &c.Limit.SignIn, &limits.SignIn},
-	} {
-		setDefault(r.rule, *r.def)
-		if err := checkRule(*r.rule); err != nil {
-			problems = append(problems, fmt.Errorf("limit %s: %w", r.name, err))
-		}
-	}
-	for name, rule := range c.Limit.Plans {
-		if err := checkRule(rule); err != nil {
-			problems = append(problems, fmt.Errorf("plan %s: %w", name, err))
-		}
-	}
 	if len(c.ScopeResources) == 0 {
 		c.ScopeResources = DefaultScopeResources()
 	}
-	return errors.Join(problems...)
+	return fillLimits(&c.Limit)
+}
+
+// SetOAuth replaces the providers, and where sign-ins may return to, while the server runs. Sign-ins that are under way go on with the new settings. The
+// error names what is missing or impossible; nothing was changed then.
+func (s *Server) SetOAuth(cfg OAuthConfig) error {
+	s.liveMu.Lock()
+	defer s.liveMu.Unlock()
+	if err := s.providers.Configure(cfg); err != nil {
+		return err
+	}
+	if s.draining.Load() {
+		s.providers.Close() // Shutdown may have been here already
+	}
+	return nil
 }

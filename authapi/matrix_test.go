@@ -55,27 +55,6 @@ func TestPermissionsDocument_IsTheTable(t *testing.T) {
 	}
 }
 
-func TestRoleAllows(t *testing.T) {
-	for scope, want := range map[string]string{ // the first letters of the roles that give it
-		"events:read": "oamv", "events:write": "oam", "events:*": "oam", "triggers:execute": "oam", "*": "oa", "": "oa",
-		"organizations:read": "oamv", "organizations:manage": "oa", "organizations:*": "oa", "api-keys:read": "oamv", "api-keys:manage": "oa",
-		"audit-logs:read": "oa", "audit-logs:*": "oa", "tokens:introspect": "oa", "tokens:read": "oamv", "limits:check": "oam", ":read": "oa",
-	} {
-		got := ""
-		for _, role := range append(roles, "", "king") {
-			if authapi.RoleAllows(role, scope) {
-				got += (role + "?")[:1]
-			}
-		}
-		if got != want {
-			t.Errorf("%q: given by %q, want %q", scope, got, want)
-		}
-	}
-	if n := testing.AllocsPerRun(100, func() { authapi.RoleAllows(state.RoleViewer, "events:write") }); n != 0 {
-		t.Errorf("%v allocations", n)
-	}
-}
-
 // place is an organization of its own for one request: with a member of each role, another member to do things to, and keys.
 type place struct {
 	org, extra, key string

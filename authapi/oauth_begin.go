@@ -22,9 +22,9 @@ type target struct {
 
 // checkTarget refuses everything that the configuration does not allow, and settles the mode. user is who asks, nil for
 // anybody.
-func (c *call) checkTarget(x *oauthClients, p *provider, t *target, user *state.User) error {
-	if t.RedirectURI != "" && !c.srv.mayReturnTo(t.RedirectURI) {
-		c.oauthFailed(p.Name, "invalid_redirect_uri", user)
+func (s *oauthService) checkTarget(c *call, x *oauthClients, p *provider, t *target, user *state.User) error {
+	if t.RedirectURI != "" && !s.mayReturnTo(t.RedirectURI) {
+		noteFailure(c, p.Name, "invalid_redirect_uri", user)
 		return errRedirectURI()
 	}
 	switch t.ResponseMode {
@@ -49,7 +49,7 @@ func (c *call) checkTarget(x *oauthClients, p *provider, t *target, user *state.
 var signInQuery = []string{"redirect_uri", "response_mode", "state", "code_challenge", "code_challenge_method", "take_email"}
 
 // queryTarget reads the target from the query.
-func (c *call) queryTarget() (target, error) {
+func queryTarget(c *call) (target, error) {
 	t := target{RedirectURI: c.query("redirect_uri"), ResponseMode: c.query("response_mode"), State: c.query("state"), challenge: c.query("code_challenge")}
 	method := c.query("code_challenge_method")
 	take := c.query("take_email")
@@ -66,7 +66,7 @@ func (c *call) queryTarget() (target, error) {
 }
 
 // single is a query parameter that may be there once; "" where it is not.
-func (c *call) single(name string) (value string, ok bool) {
+func single(c *call, name string) (value string, ok bool) {
 	values := c.ctx.QueryArgs().PeekMulti(name)
 	if len(values) == 0 {
 		return "", true
@@ -75,27 +75,27 @@ func (c *call) single(name string) (value string, ok bool) {
 }
 
 // handleBeginSignIn sends the browser to a provider. It asks nobody and writes nothing.
-func handleBeginSignIn(c *call) error {
-	x := c.srv.oauth.Load()
+func (s *oauthService) handleBeginSignIn(c *call) error {
+	x := s.clients.Load()
 	p, err := x.provider(c.param(0))
 	if err != nil {
 		return err
 	}
-	t, err := c.queryTarget()
+	t, err := queryTarget(c)
 	if err != nil {
 		return err
 	}
-	if err := c.checkTarget(x, p, &t, nil); err != nil {
+	if err := s.checkTarget(c, x, p, &t, nil); err != nil {
 		return err
 	}
-	if err := t.checkChallenge(c.srv.state.Level() >= challengeLevel); err != nil {
+	if err := t.checkChallenge(s.state.Level() >= challengeLevel); err != nil {
 		return err
 	}
-	address, err := c.begin(p, t, "", "")
+	address, err := s.begin(c, p, t, "", "")
 	if err != nil {
 		return err
 	}
-	c.redirect(address)
+	redirect(c, address)
 	return nil
 }
 
@@ -113,8 +113,8 @@ type linkResponse struct {
 // handleBeginLink begins to link an identity to the caller. The browser that asks is the one that has to finish: the
 // cookie comes with this answer, and another site can neither make the request (it takes the token, or X-CSRF-Token) nor
 // plant the cookie. An identity opens the account for good, so a token alone is not enough.
-func handleBeginLink(c *call) error {
-	x := c.srv.oauth.Load()
+func (s *oauthService) handleBeginLink(c *call) error {
+	x := s.clients.Load()
 	p, err := x.provider(c.param(0))
 	if err != nil {
 		return err
@@ -123,17 +123,17 @@ func handleBeginLink(c *call) error {
 	if err := c.decodeOptional(&req); err != nil {
 		return err
 	}
-	user, err := c.ownAccount()
+	user, err := s.accounts.ownAccount(c)
 	if err != nil {
 		return err
 	}
-	if err := c.checkTarget(x, p, &req.target, user); err != nil {
+	if err := s.checkTarget(c, x, p, &req.target, user); err != nil {
 		return err
 	}
-	if err := c.reauthenticate(user, req.Password); err != nil {
+	if err := s.accounts.reauthenticate(c, user, req.Password); err != nil {
 		return err
 	}
-	address, err := c.begin(p, req.target, c.principal.UserID, c.principal.SessionID)
+	address, err := s.begin(c, p, req.target, c.principal.UserID, c.principal.SessionID)
 	if err != nil {
 		return err
 	}
@@ -141,17 +141,17 @@ func handleBeginLink(c *call) error {
 }
 
 // begin makes a sign-in, or a link where a user is given, keeps it in the browser and gives the provider's address.
-func (c *call) begin(p *provider, t target, userID, sessionID string) (string, error) {
+func (s *oauthService) begin(c *call, p *provider, t target, userID, sessionID string) (string, error) {
 	e, err := p.endpoints()
 	if err != nil {
 		return "", err
 	}
 	st, text := newSignIn(c.now)
-	st.Callback = c.callbackURL(p)
+	st.Callback = s.callbackURL(c, p)
 	st.Return, st.Mode, st.Client = t.RedirectURI, t.ResponseMode, t.State
 	st.Challenge, st.TakeEmail = t.challenge, t.takeEmail
 	st.UserID, st.SessionID = userID, sessionID
-	if err := c.keepSignIn(p, st, text); err != nil {
+	if err := s.keepSignIn(c, p, st, text); err != nil {
 		return "", err
 	}
 	return p.authorizationURL(e, st, text), nil
@@ -159,8 +159,8 @@ func (c *call) begin(p *provider, t target, userID, sessionID string) (string, e
 
 // callbackURL is where the provider sends the browser back to. Without a public URL it is of the name that the client
 // used: a provider accepts only what was registered with it.
-func (c *call) callbackURL(p *provider) string {
-	base := strings.TrimRight(c.srv.cfg.PublicURL, "/")
+func (s *oauthService) callbackURL(c *call, p *provider) string {
+	base := strings.TrimRight(s.cfg.PublicURL, "/")
 	if base == "" {
 		base = "http://" + string(c.ctx.Request.Header.Host())
 	}
@@ -168,7 +168,7 @@ func (c *call) callbackURL(p *provider) string {
 }
 
 // redirect answers 302. address is used as it is: what it may be was decided before.
-func (c *call) redirect(address string) {
+func redirect(c *call, address string) {
 	c.ctx.SetStatusCode(http.StatusFound)
 	h := &c.ctx.Response.Header
 	h.Set("Location", address)

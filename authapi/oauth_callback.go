@@ -15,26 +15,26 @@ const maxProviderCode = 2048
 
 // handleCallback finishes what any node began. Until the state is known to be this browser's there is nowhere to send the
 // browser; afterwards it goes back where it came from, with tokens, a code, or the reason why there are none.
-func handleCallback(c *call) error {
-	p, err := c.srv.oauth.Load().provider(c.param(0))
+func (s *oauthService) handleCallback(c *call) error {
+	p, err := s.clients.Load().provider(c.param(0))
 	if err != nil {
 		return err
 	}
 	// Where one of them is there twice it is none of a provider's making.
-	text, ok1 := c.single("state")
-	code, ok2 := c.single("code")
-	failure, ok3 := c.single("error")
-	issuer, ok4 := c.single("iss")
+	text, ok1 := single(c, "state")
+	code, ok2 := single(c, "code")
+	failure, ok3 := single(c, "error")
+	issuer, ok4 := single(c, "iss")
 	if !ok1 || !ok2 || !ok3 || !ok4 {
-		c.oauthFailed(p.Name, stateMalformed, nil)
+		noteFailure(c, p.Name, stateMalformed, nil)
 		return errState("a parameter is there twice")
 	}
-	st, reason, err := c.begun(p, text)
+	st, reason, err := s.begun(c, p, text)
 	if err != nil {
 		return err
 	}
 	if st == nil {
-		c.oauthFailed(p.Name, reason, nil)
+		noteFailure(c, p.Name, reason, nil)
 		return errState("this sign-in was not begun in this browser, or too long ago; begin again")
 	}
 	e, err := p.endpoints()
@@ -44,32 +44,32 @@ func handleCallback(c *call) error {
 	ctx, cancel := c.context()
 	defer cancel()
 	// From here on the state is spent, whatever comes of it.
-	_, err = c.srv.propose(ctx, state.UseOnce{Once: st.once()})
+	_, err = s.cluster.propose(ctx, state.UseOnce{Once: st.once()})
 	switch {
 	case refusedWith(err, state.CodeAlreadyUsed):
-		c.oauthFailed(p.Name, stateReused, nil)
+		noteFailure(c, p.Name, stateReused, nil)
 		return errState("this sign-in was finished before; begin again")
 	case err != nil:
 		return err
 	}
-	c.setOAuthCookie(c.srv.oauthCookie(text), "")
-	if st.Return != "" && !c.srv.mayReturnTo(st.Return) {
+	s.setOAuthCookie(c, s.oauthCookie(text), "")
+	if st.Return != "" && !s.mayReturnTo(st.Return) {
 		st.Return = "" // taken off the list meanwhile: no token goes there any more
-		c.giveUp(p, st, errRedirectURI())
+		s.giveUp(c, p, st, errRedirectURI())
 		return nil
 	}
-	who, err := c.answered(ctx, p, e, st, code, failure, issuer)
+	who, err := answered(ctx, p, e, st, code, failure, issuer)
 	if err == nil {
-		err = c.finishSignIn(ctx, p, st, who)
+		err = s.finishSignIn(ctx, c, p, st, who)
 	}
 	if err != nil {
-		c.giveUp(p, st, err)
+		s.giveUp(c, p, st, err)
 	}
 	return nil
 }
 
 // answered is whom the provider's answer vouches for.
-func (c *call) answered(ctx context.Context, p *provider, e *endpoints, st *signIn, code, failure, issuer string) (*person, error) {
+func answered(ctx context.Context, p *provider, e *endpoints, st *signIn, code, failure, issuer string) (*person, error) {
 	switch {
 	// First of all: an answer of somebody else says nothing (RFC 9207, section 2.4).
 	case issuer != "" && p.Issuer != "" && !p.ownIssuer(issuer), issuer == "" && e.sendsIssuer:
@@ -85,25 +85,25 @@ func (c *call) answered(ctx context.Context, p *provider, e *endpoints, st *sign
 }
 
 // giveUp tells why there is no sign-in: the page that began it, or the browser.
-func (c *call) giveUp(p *provider, st *signIn, err error) {
+func (s *oauthService) giveUp(c *call, p *provider, st *signIn, err error) {
 	reason := ""
 	var at *providerError
 	if errors.As(err, &at) {
 		reason = at.reason
 		if at.cause != nil {
-			c.srv.log.Warn("sign-in with a provider failed", "provider", p.Name, "step", at.reason, "error", at.cause, "request_id", c.requestID)
+			s.log.Warn("sign-in with a provider failed", "provider", p.Name, "step", at.reason, "error", at.cause, "request_id", c.requestID)
 		}
 	}
 	pr, listed := problemOf(err)
 	if !listed {
-		c.srv.log.Error("request failed", "error", err, "route", c.pattern(), "request_id", c.requestID)
+		s.log.Error("request failed", "error", err, "route", c.pattern(), "request_id", c.requestID)
 	}
 	var told *toldError
 	if !errors.As(err, &told) {
 		if reason == "" {
 			reason = pr.Code
 		}
-		c.oauthFailed(p.Name, reason, c.linkingUser(st))
+		noteFailure(c, p.Name, reason, s.linkingUser(st))
 	}
 	if pr.Status == http.StatusServiceUnavailable {
 		c.refund()
@@ -112,7 +112,7 @@ func (c *call) giveUp(p *provider, st *signIn, err error) {
 		c.writeProblem(pr)
 		return
 	}
-	c.returnTo(st, "error", pr.Code, "error_description", pr.Detail)
+	returnTo(c, st, "error", pr.Code, "error_description", pr.Detail)
 }
 
 // toldError is one that is in the audit log already.
@@ -121,11 +121,11 @@ type toldError struct{ *Problem }
 func (e *toldError) Unwrap() error { return e.Problem }
 
 // linkingUser is the user on whose behalf a link was begun, nil where it is none.
-func (c *call) linkingUser(st *signIn) *state.User {
+func (s *oauthService) linkingUser(st *signIn) *state.User {
 	if st.UserID == "" {
 		return nil
 	}
-	user, err := c.srv.state.User(st.UserID)
+	user, err := s.state.User(st.UserID)
 	if err != nil {
 		return nil
 	}
@@ -134,7 +134,7 @@ func (c *call) linkingUser(st *signIn) *state.User {
 
 // returnTo sends the browser back to the page that began, with pairs of name and value: in the fragment, which no server
 // gets to see, or for a code in the query.
-func (c *call) returnTo(st *signIn, pairs ...string) {
+func returnTo(c *call, st *signIn, pairs ...string) {
 	if st.Client != "" {
 		pairs = append(pairs, "state", st.Client)
 	}
@@ -151,12 +151,12 @@ func (c *call) returnTo(st *signIn, pairs ...string) {
 		b.WriteString(pairs[i] + "=" + url.QueryEscape(pairs[i+1]))
 		separator = '&'
 	}
-	c.redirect(b.String())
+	redirect(c, b.String())
 }
 
-// oauthFailed notes a sign-in or link that came to nothing. provider is "" where even that is not known; user is whose
+// noteFailure notes a sign-in or link that came to nothing. provider is "" where even that is not known; user is whose
 // account is concerned, nil where that is not known: the subject is then the provider.
-func (c *call) oauthFailed(provider, reason string, user *state.User) {
+func noteFailure(c *call, provider, reason string, user *state.User) {
 	what := concern{kind: kindProvider, id: provider, why: reason}
 	if user != nil {
 		what.organization, what.kind, what.id = user.PersonalOrg, kindUser, user.ID

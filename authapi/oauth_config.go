@@ -137,18 +137,8 @@ var ErrTrustEmail = errors.New("is for providers that do not say which addresses
 
 var providerName = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,31}$`)
 
-// reservedNames are the words that stand below /api/v1/auth already.
-var reservedNames = sync.OnceValue(func() []string {
-	var names []string
-	for _, r := range (*Server)(nil).routeTable() {
-		if rest, ok := strings.CutPrefix(r.pattern, authPath+"/"); ok {
-			if name, _, _ := strings.Cut(rest, "/"); name[0] != '{' && !slices.Contains(names, name) {
-				names = append(names, name)
-			}
-		}
-	}
-	return names
-})
+// reservedNames are the words that stand below /api/v1/auth already. A test of package authapi compares them with the route table.
+var reservedNames = []string{"verify", "register", "login", "refresh", "logout", "logout-all", "me", "password", "sessions", "exchange", "identities"}
 
 const authPath = "/api/v1/auth"
 
@@ -157,7 +147,7 @@ func CheckProviderName(name string) error {
 	if !providerName.MatchString(name) {
 		return errors.New("want a name of up to 32 lower-case letters, digits, dashes and underscores that begins with a letter")
 	}
-	if slices.Contains(reservedNames(), name) {
+	if slices.Contains(reservedNames, name) {
 		return fmt.Errorf("%s/%s is another endpoint", authPath, name)
 	}
 	return nil
@@ -198,9 +188,9 @@ type oauthClients struct {
 	idle func()         // closes idle connections
 }
 
-// SetOAuth replaces the providers, and where sign-ins may return to, while the server runs. Sign-ins that are under way go on with the new settings. The
+// Configure replaces the providers, and where sign-ins may return to, while the server runs. Sign-ins that are under way go on with the new settings. The
 // error names what is missing or impossible; nothing was changed then.
-func (s *Server) SetOAuth(cfg OAuthConfig) error {
+func (s *oauthService) Configure(cfg OAuthConfig) error {
 	redirects, err := newRedirects(cfg.RedirectURIs)
 	if err != nil {
 		return fmt.Errorf("configure providers: %w", err)
@@ -209,14 +199,12 @@ func (s *Server) SetOAuth(cfg OAuthConfig) error {
 	if err != nil {
 		return fmt.Errorf("configure providers: %w", err)
 	}
-	s.redirects.Store(&redirects)
-	if old := s.oauth.Swap(next); old != nil {
+	s.SetRedirects(redirects)
+	s.browsers.SetProviders(len(next.providers) > 0)
+	if old := s.clients.Swap(next); old != nil {
 		old.close()
 	}
 	s.warnOfIssuers(next)
-	if s.draining.Load() {
-		next.close() // Shutdown may have been here already
-	}
 	return nil
 }
 
@@ -227,7 +215,7 @@ func samePlace(a, b OAuthProvider) bool {
 	return reflect.DeepEqual(a, b)
 }
 
-func (s *Server) newOAuthClients(cfg OAuthConfig) (*oauthClients, error) {
+func (s *oauthService) newOAuthClients(cfg OAuthConfig) (*oauthClients, error) {
 	setDefault(&cfg.Timeout, DefaultProviderTimeout)
 	x := &oauthClients{providers: map[string]*provider{}}
 	var problems []error
@@ -250,7 +238,7 @@ func (s *Server) newOAuthClients(cfg OAuthConfig) (*oauthClients, error) {
 	x.idle = transport.CloseIdleConnections
 	ctx, cancel := context.WithCancel(context.Background())
 	x.stop = cancel
-	last := s.oauth.Load()
+	last := s.clients.Load()
 	for _, p := range x.providers {
 		p.open(transport, cfg.Timeout)
 		if last != nil {
@@ -285,21 +273,9 @@ func (x *oauthClients) provider(name string) (*provider, error) {
 	return nil, errNoProvider()
 }
 
-// oauthRoutes are the rows of sign-in with a provider.
-func oauthRoutes() []route {
-	return []route{
-		{method: "GET", pattern: authPath + "/{provider}", handle: handleBeginSignIn, layer: layerSignIn, query: signInQuery},
-		{method: "GET", pattern: authPath + "/{provider}/callback", handle: handleCallback, layer: layerSignIn, query: anyQuery},
-		{method: "POST", pattern: authPath + "/exchange", handle: handleExchange, layer: layerSignIn},
-		{method: "GET", pattern: authPath + "/identities", handle: handleListIdentities, auth: authJWT, query: pageQuery},
-		{method: "POST", pattern: authPath + "/identities/{provider}/link", handle: handleBeginLink, auth: authJWT},
-		{method: "DELETE", pattern: authPath + "/identities/{provider}", handle: handleUnlink, auth: authJWT},
-	}
-}
-
 // newRedirects checks the targets that sign-ins may return to.
-func newRedirects(uris []string) (map[string]struct{}, error) {
-	out := make(map[string]struct{}, len(uris))
+func newRedirects(uris []string) (redirectSet, error) {
+	out := make(redirectSet, len(uris))
 	var problems []error
 	for _, uri := range uris {
 		if err := CheckRedirectURI(uri, false); err != nil {
@@ -311,7 +287,7 @@ func newRedirects(uris []string) (map[string]struct{}, error) {
 }
 
 // mayReturnTo says whether a sign-in may return to uri.
-func (s *Server) mayReturnTo(uri string) bool {
+func (s *oauthService) mayReturnTo(uri string) bool {
 	_, ok := (*s.redirects.Load())[uri]
 	return ok
 }

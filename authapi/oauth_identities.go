@@ -8,13 +8,13 @@ import (
 	"sluice/raftfsm/state"
 )
 
-func handleListIdentities(c *call) error {
+func (s *oauthService) handleListIdentities(c *call) error {
 	limit, after, err := c.pageArgs()
 	if err != nil {
 		return err
 	}
-	c.catchUpToRead()
-	identities, err := c.srv.state.IdentitiesOf(c.principal.UserID)
+	s.cluster.catchUpToRead()
+	identities, err := s.state.IdentitiesOf(c.principal.UserID)
 	if err != nil {
 		return err
 	}
@@ -34,8 +34,8 @@ func handleListIdentities(c *call) error {
 
 // finishLink gives the user who began the link the identity. The state machine looks again whether the session still lives:
 // who signed out meanwhile, or was signed out, links nothing.
-func (c *call) finishLink(ctx context.Context, p *provider, st *signIn, who *person) error {
-	user, err := c.srv.state.User(st.UserID)
+func (s *oauthService) finishLink(ctx context.Context, c *call, p *provider, st *signIn, who *person) error {
+	user, err := s.state.User(st.UserID)
 	if err != nil {
 		return err
 	}
@@ -50,8 +50,8 @@ func (c *call) finishLink(ctx context.Context, p *provider, st *signIn, who *per
 	if normal, ok := normalEmail(email); ok {
 		email = normal // as the account's own address is
 	}
-	identity := c.newIdentity(p, who, user.ID, email)
-	_, err = c.srv.propose(ctx, state.LinkIdentity{
+	identity := s.newIdentity(c, p, who, user.ID, email)
+	_, err = s.cluster.propose(ctx, state.LinkIdentity{
 		Identity: identity, SessionID: st.SessionID, At: c.now.UnixMilli(),
 		Audit: []state.AuditEvent{by(user.ID, c.event(eventIdentityLinked, user.PersonalOrg, kindUser, user.ID, "provider", p.Name, "subject", who.subject))},
 	})
@@ -62,7 +62,7 @@ func (c *call) finishLink(ctx context.Context, p *provider, st *signIn, who *per
 		return err
 	}
 	if st.Return != "" {
-		c.returnTo(st, "linked", p.Name)
+		returnTo(c, st, "linked", p.Name)
 		return nil
 	}
 	return c.writeJSON(http.StatusOK, newIdentityBody(&identity))
@@ -74,8 +74,8 @@ type unlinkRequest struct {
 
 // handleUnlink takes an identity away. It works for providers that are not configured any more. It needs what linking
 // needs: otherwise whoever has a token could lock the owner out.
-func handleUnlink(c *call) error {
-	s, name := c.srv, c.param(0)
+func (s *oauthService) handleUnlink(c *call) error {
+	name := c.param(0)
 	if !providerName.MatchString(name) {
 		return errNotFound()
 	}
@@ -83,7 +83,7 @@ func handleUnlink(c *call) error {
 	if err := c.decodeOptional(&req); err != nil {
 		return err
 	}
-	user, err := c.ownAccount()
+	user, err := s.accounts.ownAccount(c)
 	if err != nil {
 		return err
 	}
@@ -98,14 +98,14 @@ func handleUnlink(c *call) error {
 	for _, i := range identities {
 		if i.Provider == name {
 			subject = i.Subject
-		} else if p := s.oauth.Load().providers[i.Provider]; p != nil && p.vouchesFor(&i) {
+		} else if p := s.clients.Load().providers[i.Provider]; p != nil && p.vouchesFor(&i) {
 			usable = true
 		}
 	}
 	if subject == "" {
 		return &state.Refusal{Code: state.CodeNotFound}
 	}
-	if err := c.reauthenticate(user, req.Password); err != nil {
+	if err := s.accounts.reauthenticate(c, user, req.Password); err != nil {
 		return err
 	}
 	if !usable {
@@ -113,7 +113,7 @@ func handleUnlink(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	_, err = s.propose(ctx, state.UnlinkIdentity{
+	_, err = s.cluster.propose(ctx, state.UnlinkIdentity{
 		UserID: user.ID, Provider: name, At: c.now.UnixMilli(),
 		Audit: []state.AuditEvent{c.event(eventIdentityUnlinked, user.PersonalOrg, kindUser, user.ID, "provider", name, "subject", subject)},
 	})

@@ -43,9 +43,9 @@ func errIssuerChanged() *Problem {
 }
 
 // newIdentity makes the record of a person's identity.
-func (c *call) newIdentity(p *provider, who *person, userID, email string) state.Identity {
+func (s *oauthService) newIdentity(c *call, p *provider, who *person, userID, email string) state.Identity {
 	i := state.Identity{Provider: p.Name, Subject: who.subject, UserID: userID, Email: email, CreatedAt: c.now.UnixMilli()}
-	if c.srv.state.Level() >= issuerLevel {
+	if s.state.Level() >= issuerLevel {
 		i.Issuer = p.authority()
 	}
 	return i
@@ -53,19 +53,19 @@ func (c *call) newIdentity(p *provider, who *person, userID, email string) state
 
 // keepIssuers notes, once, whose subjects the identities have that were made before identities had an issuer: those of the
 // providers that are configured now.
-func (s *Server) keepIssuers(ctx context.Context) error {
+func (s *oauthService) keepIssuers(ctx context.Context) error {
 	if s.state.Level() < issuerLevel {
 		return nil
 	}
 	if known, err := s.state.ProviderIssuers(); err != nil || known != nil {
 		return err
 	}
-	providers := s.oauth.Load().providers
+	providers := s.clients.Load().providers
 	var c state.KeepIssuers
 	for _, name := range slices.Sorted(maps.Keys(providers)) {
 		c.Issuers.Issuers = append(c.Issuers.Issuers, state.Pair{Name: name, Value: providers[name].authority()})
 	}
-	_, err := s.propose(ctx, c)
+	_, err := s.cluster.propose(ctx, c)
 	if refusedWith(err, state.CodeConflict) {
 		return nil // another leader was first
 	}
@@ -73,7 +73,7 @@ func (s *Server) keepIssuers(ctx context.Context) error {
 }
 
 // warnOfIssuers tells the operator of providers with identities of another issuer, which open nothing.
-func (s *Server) warnOfIssuers(x *oauthClients) {
+func (s *oauthService) warnOfIssuers(x *oauthClients) {
 	for name, p := range x.providers {
 		identities, err := s.state.IdentitiesAt(name, issuerSample)
 		if err != nil {

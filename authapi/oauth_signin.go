@@ -26,40 +26,40 @@ func errInvalidCode() *Problem {
 }
 
 // finishSignIn does what was begun with the person that the provider vouches for.
-func (c *call) finishSignIn(ctx context.Context, p *provider, st *signIn, who *person) error {
+func (s *oauthService) finishSignIn(ctx context.Context, c *call, p *provider, st *signIn, who *person) error {
 	if st.UserID != "" {
-		return c.finishLink(ctx, p, st, who)
+		return s.finishLink(ctx, c, p, st, who)
 	}
 	if st.Mode == modeCode {
-		return c.finishWithCode(ctx, p, st, who)
+		return s.finishWithCode(ctx, c, p, st, who)
 	}
-	pair, err := c.signInPerson(ctx, p, st, who)
+	pair, err := s.signInPerson(ctx, c, p, st, who)
 	if err != nil {
 		return err
 	}
 	if st.Return == "" {
 		return c.writeJSON(http.StatusOK, pair)
 	}
-	c.returnTo(st, "token", pair.Token, "expires_at", pair.ExpiresAt, "refresh_token", pair.RefreshToken,
+	returnTo(c, st, "token", pair.Token, "expires_at", pair.ExpiresAt, "refresh_token", pair.RefreshToken,
 		"refresh_expires_at", pair.RefreshExpiresAt, "token_type", pair.TokenType)
 	return nil
 }
 
 // signInPerson makes a session for the user who has the identity, whom it makes too where nobody has it.
-func (c *call) signInPerson(ctx context.Context, p *provider, st *signIn, who *person) (*tokensBody, error) {
+func (s *oauthService) signInPerson(ctx context.Context, c *call, p *provider, st *signIn, who *person) (*tokensBody, error) {
 	for range 3 {
-		user, err := c.userWith(p, who.subject)
+		user, err := s.userWith(c, p, who.subject)
 		if err != nil {
 			return nil, err
 		}
 		var pair *tokensBody
 		if user == nil {
-			if pair, err = c.registerPerson(ctx, p, st, who, true); refusedWith(err, state.CodeIdentityTaken) {
+			if pair, err = s.registerPerson(ctx, c, p, st, who, true); refusedWith(err, state.CodeIdentityTaken) {
 				continue // another request of the same person was first
 			}
 			return pair, err
 		}
-		pair, err = c.signInUserWith(ctx, p.Name, who.subject, user, state.Once{})
+		pair, err = s.signInUserWith(ctx, c, p.Name, who.subject, user, state.Once{})
 		if refusedWith(err, state.CodeNotFound) || refusedWith(err, state.CodeConflict) {
 			continue // taken away, or given to another, meanwhile
 		}
@@ -71,44 +71,44 @@ func (c *call) signInPerson(ctx context.Context, p *provider, st *signIn, who *p
 // userWith is the user who has an identity, nil for none. The callback has proposed before, and the identity is decided
 // about again when the session is made, so this node's own state will do. An identity of another issuer is a 409: it is not
 // this person's.
-func (c *call) userWith(p *provider, subject string) (*state.User, error) {
-	identity, err := c.srv.state.Identity(p.Name, subject)
+func (s *oauthService) userWith(c *call, p *provider, subject string) (*state.User, error) {
+	identity, err := s.state.Identity(p.Name, subject)
 	if err != nil || identity == nil {
 		return nil, err
 	}
 	if !p.vouchesFor(identity) {
-		c.srv.log.Warn("a sign-in met an identity of another issuer; if it is the same one, name it in previous_issuers",
+		s.log.Warn("a sign-in met an identity of another issuer; if it is the same one, name it in previous_issuers",
 			"provider", p.Name, "issuer", p.authority(), "previous_issuer", identity.Issuer, "request_id", c.requestID)
 		return nil, errIssuerChanged()
 	}
-	return c.srv.state.User(identity.UserID)
+	return s.state.User(identity.UserID)
 }
 
 // signInUserWith makes a session of a user by the identity.
-func (c *call) signInUserWith(ctx context.Context, provider, subject string, user *state.User, once state.Once) (*tokensBody, error) {
-	session, pair, err := c.newSession(user.ID, user.PersonalOrg)
+func (s *oauthService) signInUserWith(ctx context.Context, c *call, provider, subject string, user *state.User, once state.Once) (*tokensBody, error) {
+	session, pair, err := s.accounts.newSession(c, user.ID, user.PersonalOrg)
 	if err != nil {
 		return nil, err
 	}
-	_, err = c.srv.propose(ctx, state.StartSession{Replaced: c.replaced(user), ByIdentity: &state.SignInByIdentity{
-		Provider: provider, Subject: subject, Session: session, MaxSessions: c.srv.cfg.Auth.MaxSessions, Once: once,
+	_, err = s.cluster.propose(ctx, state.StartSession{Replaced: replaced(c, user), ByIdentity: &state.SignInByIdentity{
+		Provider: provider, Subject: subject, Session: session, MaxSessions: s.cfg.MaxSessions, Once: once,
 		Audit: []state.AuditEvent{by(user.ID, c.event("session.created", user.PersonalOrg, kindSession, session.ID, "provider", provider))},
 	}})
 	if refusedWith(err, state.CodeForbidden) {
-		return nil, c.identityRefused(provider, user)
+		return nil, identityRefused(c, provider, user)
 	}
 	return pair, err
 }
 
 // identityRefused notes that somebody whose account is closed tried to sign in.
-func (c *call) identityRefused(provider string, user *state.User) error {
+func identityRefused(c *call, provider string, user *state.User) error {
 	c.note(sessionFailed, concern{organization: user.PersonalOrg, kind: kindUser, id: user.ID}, "provider", provider)
 	return &toldError{errIdentityRefused()}
 }
 
 // registerPerson makes an account for somebody who has none. Its e-mail address is one that the provider has verified;
 // where an account has that already, only its owner can bring the two together.
-func (c *call) registerPerson(ctx context.Context, p *provider, st *signIn, who *person, session bool) (*tokensBody, error) {
+func (s *oauthService) registerPerson(ctx context.Context, c *call, p *provider, st *signIn, who *person, session bool) (*tokensBody, error) {
 	address, err := who.address(ctx)
 	if err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func (c *call) registerPerson(ctx context.Context, p *provider, st *signIn, who 
 	at := c.now.UnixMilli()
 	user := state.User{ID: newID(idUser, c.now), Email: email, CreatedAt: at, PersonalOrg: newID(idOrganization, c.now)}
 	cmd := state.RegisterIdentity{
-		Identity: c.newIdentity(p, who, user.ID, email),
+		Identity: s.newIdentity(c, p, who, user.ID, email),
 		Audit: []state.AuditEvent{
 			by(user.ID, c.event("user.registered", user.PersonalOrg, kindUser, user.ID, "provider", p.Name)),
 			by(user.ID, c.event("organization.created", user.PersonalOrg, kindOrganization, user.PersonalOrg)),
@@ -128,13 +128,13 @@ func (c *call) registerPerson(ctx context.Context, p *provider, st *signIn, who 
 	}
 	var pair *tokensBody
 	if session {
-		if cmd.Session, pair, err = c.newSession(user.ID, user.PersonalOrg); err != nil {
+		if cmd.Session, pair, err = s.accounts.newSession(c, user.ID, user.PersonalOrg); err != nil {
 			return nil, err
 		}
 		cmd.Audit = append(cmd.Audit, by(user.ID, c.event("session.created", user.PersonalOrg, kindSession, cmd.Session.ID, "provider", p.Name)))
 	}
 	if st.TakeEmail && who.verified {
-		if err := c.takeEmail(p, &cmd, user); err != nil {
+		if err := s.takeEmail(c, p, &cmd, user); err != nil {
 			return nil, err
 		}
 	}
@@ -143,16 +143,16 @@ func (c *call) registerPerson(ctx context.Context, p *provider, st *signIn, who 
 		user.Username = nameFor(who.name, email, try, randomEnding)
 		cmd.User = user
 		cmd.Organization = state.Organization{ID: user.PersonalOrg, Name: user.Username, Personal: true, CreatedAt: at, CreatedBy: user.ID}
-		if err = c.srv.checkOlderEmail(email); err != nil {
+		if err = s.accounts.checkOlderEmail(email); err != nil {
 			break
 		}
-		if _, err = c.srv.propose(ctx, cmd); !refusedWith(err, state.CodeUsernameTaken) {
+		if _, err = s.cluster.propose(ctx, cmd); !refusedWith(err, state.CodeUsernameTaken) {
 			break
 		}
 	}
 	if refusedWith(err, state.CodeEmailTaken) {
-		owner, ownerErr := c.srv.userWithEmail(email)
-		c.oauthFailed(p.Name, "email_in_use", owner)
+		owner, ownerErr := s.accounts.userWithEmail(email)
+		noteFailure(c, p.Name, "email_in_use", owner)
 		return nil, errors.Join(&toldError{errEmailInUse()}, ownerErr)
 	}
 	return pair, err
@@ -169,16 +169,16 @@ func randomEnding() string {
 }
 
 // finishWithCode answers with a code, which the client's server or page exchanges for the tokens.
-func (c *call) finishWithCode(ctx context.Context, p *provider, st *signIn, who *person) error {
-	user, err := c.userWith(p, who.subject)
+func (s *oauthService) finishWithCode(ctx context.Context, c *call, p *provider, st *signIn, who *person) error {
+	user, err := s.userWith(c, p, who.subject)
 	if err != nil {
 		return err
 	}
 	if user == nil {
-		if _, err := c.registerPerson(ctx, p, st, who, false); err != nil && !refusedWith(err, state.CodeIdentityTaken) {
+		if _, err := s.registerPerson(ctx, c, p, st, who, false); err != nil && !refusedWith(err, state.CodeIdentityTaken) {
 			return err
 		}
-		if user, err = c.userWith(p, who.subject); err != nil {
+		if user, err = s.userWith(c, p, who.subject); err != nil {
 			return err
 		}
 	}
@@ -186,9 +186,9 @@ func (c *call) finishWithCode(ctx context.Context, p *provider, st *signIn, who 
 		return &state.Refusal{Code: state.CodeConflict} // registered and gone again
 	}
 	if user.DeletedAt != 0 || user.DisabledAt != 0 {
-		return c.identityRefused(p.Name, user)
+		return identityRefused(c, p.Name, user)
 	}
-	keys, err := c.srv.accounts.refresh.get()
+	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return err
 	}
@@ -198,7 +198,7 @@ func (c *call) finishWithCode(ctx context.Context, p *provider, st *signIn, who 
 	if err != nil {
 		return err
 	}
-	c.returnTo(st, "code", code)
+	returnTo(c, st, "code", code)
 	return nil
 }
 
@@ -210,9 +210,8 @@ type exchangeRequest struct {
 // handleExchange gives the tokens for a code, once. All that a code stands for is in it. A code that comes again was seen
 // by somebody else, and nobody knows who was first: the session of the first exchange ends (RFC 6749, section 4.1.2).
 // Whoever cannot prove to have begun the sign-in neither spends the code nor ends anything.
-func handleExchange(c *call) error {
-	s := c.srv
-	cookies, err := c.wantsCookies()
+func (s *oauthService) handleExchange(c *call) error {
+	cookies, err := s.browsers.wantsCookies(c)
 	if err != nil {
 		return err
 	}
@@ -223,57 +222,57 @@ func handleExchange(c *call) error {
 	if req.Code == "" {
 		return invalid("code", "is required")
 	}
-	keys, err := s.accounts.refresh.get()
+	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return err
 	}
 	var code exchangeCode
 	hash, ok := keys.openOAuth(purposeCode, req.Code, &code)
 	if !ok {
-		c.oauthFailed("", "code_invalid", nil)
+		noteFailure(c, "", "code_invalid", nil)
 		return errInvalidCode()
 	}
-	user, err := found(c, func() (*state.User, error) { return s.state.User(code.UserID) })
+	user, err := found(s.cluster, func() (*state.User, error) { return s.state.User(code.UserID) })
 	if err != nil {
 		return err
 	}
 	if !code.provenBy(req.CodeVerifier, s.state.Level() >= challengeLevel) {
-		c.oauthFailed(code.Provider, "verifier_wrong", user)
+		noteFailure(c, code.Provider, "verifier_wrong", user)
 		return problem(http.StatusUnauthorized, "invalid_code", "the code_verifier is not that of the code_challenge with which the sign-in began")
 	}
 	ctx, cancel := c.context()
 	defer cancel()
 	if user == nil || code.ExpiresAt <= c.now.UnixMilli() {
-		c.oauthFailed(code.Provider, "code_expired", user)
+		noteFailure(c, code.Provider, "code_expired", user)
 		if user != nil {
-			c.endExchanged(ctx, user, hash)
+			s.endExchanged(ctx, c, user, hash)
 		}
 		return errInvalidCode()
 	}
-	pair, err := c.signInUserWith(ctx, code.Provider, code.Subject, user, state.Once{Kind: onceCode, Hash: hash, ExpiresAt: code.ExpiresAt})
+	pair, err := s.signInUserWith(ctx, c, code.Provider, code.Subject, user, state.Once{Kind: onceCode, Hash: hash, ExpiresAt: code.ExpiresAt})
 	switch {
 	case refusedWith(err, state.CodeAlreadyUsed):
-		c.oauthFailed(code.Provider, "code_reused", user)
-		c.endExchanged(ctx, user, hash)
+		noteFailure(c, code.Provider, "code_reused", user)
+		s.endExchanged(ctx, c, user, hash)
 		return errInvalidCode()
 	case refusedWith(err, state.CodeNotFound), refusedWith(err, state.CodeConflict):
-		c.oauthFailed(code.Provider, "identity_gone", user)
+		noteFailure(c, code.Provider, "identity_gone", user)
 		return errInvalidCode()
 	case err != nil:
 		return err
 	}
-	return c.writePair(pair, pair.session, cookies)
+	return s.accounts.writePair(c, pair, pair.session, cookies)
 }
 
 // endExchanged ends the session that a code was exchanged for, if there is one and the cluster still knows the code.
-func (c *call) endExchanged(ctx context.Context, user *state.User, hash []byte) {
-	if c.srv.state.Level() < challengeLevel {
+func (s *oauthService) endExchanged(ctx context.Context, c *call, user *state.User, hash []byte) {
+	if s.state.Level() < challengeLevel {
 		return
 	}
 	e := c.event("session.ended", user.PersonalOrg, kindUser, user.ID, "reason", endCodeReused)
 	e.ActorType, e.ActorID = kindSystem, ""
-	_, err := c.srv.propose(ctx, state.EndExchanged{Hash: hash, UserID: user.ID, At: c.now.UnixMilli(), Reason: endCodeReused, Audit: []state.AuditEvent{e}})
+	_, err := s.cluster.propose(ctx, state.EndExchanged{Hash: hash, UserID: user.ID, At: c.now.UnixMilli(), Reason: endCodeReused, Audit: []state.AuditEvent{e}})
 	if err != nil {
-		c.srv.log.Error("the session of a code that came twice lives on", "error", err, "user", user.ID, "request_id", c.requestID)
+		s.log.Error("the session of a code that came twice lives on", "error", err, "user", user.ID, "request_id", c.requestID)
 	}
 }

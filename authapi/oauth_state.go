@@ -97,19 +97,19 @@ type exchangeCode struct {
 }
 
 // oauthCookie is the name of the cookie of a state.
-func (s *Server) oauthCookie(state string) string {
-	return s.oauthCookiePrefix() + state[:stateName]
+func (s *oauthService) oauthCookie(state string) string {
+	return s.browsers.oauthCookiePrefix() + state[:stateName]
 }
 
 // setOAuthCookie sets a state's cookie, or with "" removes it. It is SameSite=Lax: the callback is a navigation that comes
 // from the provider's site.
-func (c *call) setOAuthCookie(name, value string) {
+func (s *oauthService) setOAuthCookie(c *call, name, value string) {
 	var k fasthttp.Cookie
 	k.SetKey(name)
 	k.SetValue(value)
 	k.SetPath("/")
 	k.SetHTTPOnly(true)
-	k.SetSecure(c.srv.https)
+	k.SetSecure(s.browsers.HTTPS())
 	k.SetSameSite(fasthttp.CookieSameSiteLaxMode)
 	if value != "" {
 		k.SetMaxAge(int(stateLife / time.Second))
@@ -121,8 +121,8 @@ func (c *call) setOAuthCookie(name, value string) {
 
 // keepSignIn gives the browser the cookie of a sign-in, and takes away those of the oldest that it has begun and not
 // finished, and those that are over.
-func (c *call) keepSignIn(p *provider, st *signIn, state string) error {
-	keys, err := c.srv.accounts.refresh.get()
+func (s *oauthService) keepSignIn(c *call, p *provider, st *signIn, state string) error {
+	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return err
 	}
@@ -135,14 +135,14 @@ func (c *call) keepSignIn(p *provider, st *signIn, state string) error {
 		at   int64
 	}
 	var old []pending
-	prefix := c.srv.oauthCookiePrefix()
+	prefix := s.browsers.oauthCookiePrefix()
 	for key, value := range c.ctx.Request.Header.Cookies() {
 		name := string(key)
 		if !strings.HasPrefix(name, prefix) || len(name) != len(prefix)+stateName || !isToken(key) {
 			continue
 		}
 		at := int64(0)
-		for other := range c.srv.oauth.Load().providers {
+		for other := range s.clients.Load().providers {
 			var begun signIn
 			if _, ok := keys.openOAuth(purposeState+other, string(value), &begun); ok && begun.expiresAt() > c.now.UnixMilli() {
 				at = begun.At
@@ -153,10 +153,10 @@ func (c *call) keepSignIn(p *provider, st *signIn, state string) error {
 	slices.SortFunc(old, func(a, b pending) int { return cmp.Compare(b.at, a.at) })
 	for i, o := range old {
 		if i >= maxPending-1 || o.at == 0 {
-			c.setOAuthCookie(o.name, "")
+			s.setOAuthCookie(c, o.name, "")
 		}
 	}
-	c.setOAuthCookie(c.srv.oauthCookie(state), sealed)
+	s.setOAuthCookie(c, s.oauthCookie(state), sealed)
 	return nil
 }
 
@@ -173,18 +173,18 @@ const (
 
 // begun finds the sign-in that a callback of a provider finishes: the browser's own, with this state, not too old. reason
 // says why there is none. Whether it was finished before is the replicated state's to say.
-func (c *call) begun(p *provider, state string) (st *signIn, reason string, err error) {
+func (s *oauthService) begun(c *call, p *provider, state string) (st *signIn, reason string, err error) {
 	if state == "" {
 		return nil, stateMissing, nil
 	}
 	if len(state) != base64.RawURLEncoding.EncodedLen(sha256.Size) || !isToken([]byte(state)) {
 		return nil, stateMalformed, nil
 	}
-	value := c.ctx.Request.Header.Cookie(c.srv.oauthCookie(state))
+	value := c.ctx.Request.Header.Cookie(s.oauthCookie(state))
 	if len(value) == 0 {
 		return nil, stateForeign, nil
 	}
-	keys, err := c.srv.accounts.refresh.get()
+	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return nil, "", err
 	}

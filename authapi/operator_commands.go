@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
-	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -91,14 +90,14 @@ func operatorError(err error) error {
 }
 
 // operatorContext bounds what a call waits for.
-func (s *Server) operatorContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, s.handlerTimeout)
+func (s *operatorService) operatorContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, s.cfg.HandlerTimeout)
 }
 
 // lookUpUser finds a user by id, user name or e-mail address, in this order.
-func (s *Server) lookUpUser(name string) (*state.User, error) {
+func (s *operatorService) lookUpUser(name string) (*state.User, error) {
 	// Whoever registered on another node an instant ago is found, and a decision goes by what is so everywhere.
-	if err := s.catchUp(); err != nil {
+	if err := s.cluster.catchUp(); err != nil {
 		return nil, err
 	}
 	if id := trimmed(name); plainID(id) {
@@ -106,7 +105,7 @@ func (s *Server) lookUpUser(name string) (*state.User, error) {
 			return user, err
 		}
 	}
-	user, err := s.userNamed(name)
+	user, err := s.accounts.userNamed(name)
 	if err == nil && user == nil {
 		return nil, errNoSuchUser()
 	}
@@ -114,7 +113,7 @@ func (s *Server) lookUpUser(name string) (*state.User, error) {
 }
 
 // FindUser shows a user, named by id, user name or e-mail address. One whose account was deleted is found by its id.
-func (s *Server) FindUser(name string) (OperatorUser, error) {
+func (s *operatorService) FindUser(name string) (OperatorUser, error) {
 	user, err := s.lookUpUser(name)
 	if err != nil {
 		return OperatorUser{}, operatorError(err)
@@ -122,7 +121,7 @@ func (s *Server) FindUser(name string) (OperatorUser, error) {
 	return s.operatorUser(user)
 }
 
-func (s *Server) operatorUser(user *state.User) (OperatorUser, error) {
+func (s *operatorService) operatorUser(user *state.User) (OperatorUser, error) {
 	password, _ := passwordOf(user, s.clock()) // a one-time password that nobody used is none after its day
 	u := OperatorUser{
 		ID: user.ID, Username: user.Username, Email: user.Email, CreatedAt: formatTime(user.CreatedAt), DisabledAt: timeOrNull(user.DisabledAt),
@@ -149,7 +148,7 @@ const maxNote = 500
 
 // SetUserDisabled disables a user, whose sessions end and whose keys are dead while it lasts, or enables one again. note
 // goes into the audit log and may be "".
-func (s *Server) SetUserDisabled(ctx context.Context, by Operator, name string, disabled bool, note string) (OperatorUser, error) {
+func (s *operatorService) SetUserDisabled(ctx context.Context, by Operator, name string, disabled bool, note string) (OperatorUser, error) {
 	if err := checkNote(note); err != nil {
 		return OperatorUser{}, err
 	}
@@ -164,7 +163,7 @@ func (s *Server) SetUserDisabled(ctx context.Context, by Operator, name string, 
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
-	_, err = s.propose(ctx, state.SetUserDisabled{
+	_, err = s.cluster.propose(ctx, state.SetUserDisabled{
 		UserID: user.ID, Disabled: disabled, At: now.UnixMilli(), Reason: endDisabled,
 		Audit: []state.AuditEvent{by.event(now, event, user.PersonalOrg, kindUser, user.ID, noted(note)...)},
 	})
@@ -178,13 +177,13 @@ func (s *Server) SetUserDisabled(ctx context.Context, by Operator, name string, 
 }
 
 // SetOneTimePassword is ResetPassword that takes nothing else away.
-func (s *Server) SetOneTimePassword(ctx context.Context, by Operator, name string) (OneTimePassword, error) {
+func (s *operatorService) SetOneTimePassword(ctx context.Context, by Operator, name string) (OneTimePassword, error) {
 	return s.ResetPassword(ctx, by, name, Cleanup{})
 }
 
 // ResetPassword gives a user a password that works for a day, for one sign-in, which has to bring the password that
 // replaces it. The previous one is gone at once, all sessions end, and what cleanup says goes with them.
-func (s *Server) ResetPassword(ctx context.Context, by Operator, name string, cleanup Cleanup) (OneTimePassword, error) {
+func (s *operatorService) ResetPassword(ctx context.Context, by Operator, name string, cleanup Cleanup) (OneTimePassword, error) {
 	user, err := s.lookUpUser(name)
 	if err != nil {
 		return OneTimePassword{}, operatorError(err)
@@ -204,7 +203,7 @@ func (s *Server) ResetPassword(ctx context.Context, by Operator, name string, cl
 	event := func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
 		return by.event(now, name, organizationID, subjectType, subjectID, detail...)
 	}
-	stays, err := s.changePassword(ctx, passwordChange{user: user, cleanup: cleanup, event: event, set: state.SetPassword{
+	stays, err := s.accounts.changePassword(ctx, passwordChange{user: user, cleanup: cleanup, event: event, set: state.SetPassword{
 		UserID: user.ID, OldHash: user.PasswordHash, NewHash: oneTimeHash(hash, until), At: now.UnixMilli(),
 		Audit: inOrder(
 			event("user.password_changed", user.PersonalOrg, kindUser, user.ID, "one_time", "true"),
@@ -218,14 +217,14 @@ func (s *Server) ResetPassword(ctx context.Context, by Operator, name string, cl
 }
 
 // SetPlan gives an organization a plan of the configuration, or none with "".
-func (s *Server) SetPlan(ctx context.Context, by Operator, organizationID, plan string) (PlanChange, error) {
-	if _, ok := s.live.Load().plans[plan]; !ok && plan != "" {
+func (s *operatorService) SetPlan(ctx context.Context, by Operator, organizationID, plan string) (PlanChange, error) {
+	if plan != "" && !slices.Contains(s.settings.Live().Plans(), plan) {
 		return PlanChange{}, invalid("plan", s.noSuchPlan())
 	}
 	if !plainID(organizationID) {
 		return PlanChange{}, errNotFound()
 	}
-	if err := s.catchUp(); err != nil {
+	if err := s.cluster.catchUp(); err != nil {
 		return PlanChange{}, operatorError(err)
 	}
 	org, err := s.state.Organization(organizationID)
@@ -238,7 +237,7 @@ func (s *Server) SetPlan(ctx context.Context, by Operator, organizationID, plan 
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	now := s.clock()
-	_, err = s.propose(ctx, state.SetPlan{
+	_, err = s.cluster.propose(ctx, state.SetPlan{
 		OrganizationID: org.ID, Plan: plan, At: now.UnixMilli(),
 		Audit: []state.AuditEvent{by.event(now, "organization.plan_changed", org.ID, kindOrganization, org.ID, "from", org.Plan, "plan", plan)},
 	})
@@ -249,8 +248,8 @@ func (s *Server) SetPlan(ctx context.Context, by Operator, organizationID, plan 
 }
 
 // noSuchPlan names the plans that there are.
-func (s *Server) noSuchPlan() string {
-	plans := slices.Sorted(maps.Keys(s.live.Load().plans))
+func (s *operatorService) noSuchPlan() string {
+	plans := s.settings.Live().Plans()
 	if len(plans) == 0 {
 		return "is unknown: the settings in force have no plans; `sluice policy apply` adds some"
 	}
@@ -260,7 +259,7 @@ func (s *Server) noSuchPlan() string {
 // PutSettings makes a new version of the settings that change live: settings has its number, its text and what it restores, and
 // changes says what is new in it. It returns once this node has applied it. A *state.Refusal with CodeConflict is among the errors:
 // the number is not the next one.
-func (s *Server) PutSettings(ctx context.Context, by Operator, settings state.Settings, changes string) error {
+func (s *operatorService) PutSettings(ctx context.Context, by Operator, settings state.Settings, changes string) error {
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	now := s.clock()
@@ -273,7 +272,7 @@ func (s *Server) PutSettings(ctx context.Context, by Operator, settings state.Se
 	}
 	digest := sha256.Sum256([]byte(settings.Text))
 	detail = append(detail, "sha256", hex.EncodeToString(digest[:]), "changes", changes, "node", s.cfg.NodeID)
-	_, err := s.propose(ctx, state.PutSettings{
+	_, err := s.cluster.propose(ctx, state.PutSettings{
 		Settings: settings,
 		Audit:    []state.AuditEvent{by.event(now, name, "", kindSettings, strconv.FormatUint(settings.Version, 10), detail...)},
 	})
@@ -289,12 +288,12 @@ func (s *Server) PutSettings(ctx context.Context, by Operator, settings state.Se
 // RotateSigningKey replaces the signing key now, whatever the schedule says. The new one signs after keyLead; tokens of
 // the old one verify until they end. A key that does not sign yet can be replaced too. It is refused if too many keys verify
 // already.
-func (s *Server) RotateSigningKey(ctx context.Context, by Operator) (RotatedKey, error) {
-	if err := s.catchUp(); err != nil {
+func (s *operatorService) RotateSigningKey(ctx context.Context, by Operator) (RotatedKey, error) {
+	if err := s.cluster.catchUp(); err != nil {
 		return RotatedKey{}, operatorError(err)
 	}
-	s.accounts.upkeep.mu.Lock()
-	defer s.accounts.upkeep.mu.Unlock()
+	s.upkeep.mu.Lock()
+	defer s.upkeep.mu.Unlock()
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	key, err := s.rotateSigningKey(ctx, &by)
@@ -309,8 +308,8 @@ type AuditPage = OperatorPage[AuditEntry]
 
 // AuditLog lists events of every organization and of none, newest first. query takes what the public endpoint takes, and
 // for no organization_id means all.
-func (s *Server) AuditLog(query func(name string) string) (AuditPage, error) {
-	cursors := newCursors(s, "operators' audit log", query("organization_id"), auditQuery, query)
+func (s *operatorService) AuditLog(query func(name string) string) (AuditPage, error) {
+	cursors := newCursors(s.state.Level(), "operators' audit log", query("organization_id"), auditQuery, query)
 	limit, before, err := cursors.read(query)
 	if err != nil {
 		return AuditPage{}, err
@@ -319,7 +318,7 @@ func (s *Server) AuditLog(query func(name string) string) (AuditPage, error) {
 	if err := invalidFields(wrong); err != nil {
 		return AuditPage{}, err
 	}
-	if err := s.catchUp(); err != nil && !errors.Is(err, ErrUnavailable) {
+	if err := s.cluster.catchUp(); err != nil && !errors.Is(err, state.ErrUnavailable) {
 		return AuditPage{}, operatorError(err)
 	}
 	events, next, err := s.state.Audit(filter, before, limit)
@@ -328,7 +327,7 @@ func (s *Server) AuditLog(query func(name string) string) (AuditPage, error) {
 	}
 	page := AuditPage{Data: make([]AuditEntry, 0, len(events)), NextCursor: cursors.cursor(next)}
 	for i := range events {
-		page.Data = append(page.Data, newAuditBody(&events[i]))
+		page.Data = append(page.Data, newAuditEntry(&events[i]))
 	}
 	return page, nil
 }

@@ -110,8 +110,8 @@ type importedRow struct {
 // Import takes users and keys from NDJSON, each line for itself: it is applied whole, or told of with its number, the
 // first one's being firstLine. Users come before keys. The same lines may be sent again: what is there already is counted and
 // left as it is. With dryRun nothing is changed. Lines are applied while later ones are read. Errors: the reader's,
-// ErrUnavailable and ErrUnknown; then some lines may have been taken, and all can be sent again.
-func (s *Server) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {
+// state.ErrUnavailable and state.ErrUnknown; then some lines may have been taken, and all can be sent again.
+func (s *operatorService) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {
 	report := ImportReport{Errors: []ImportError{}, Names: []MadeName{}}
 	if !dryRun {
 		err := s.applyImport(ctx, r, firstLine, &report)
@@ -170,7 +170,7 @@ func (r *ImportReport) fail(line int, code, detail string) {
 }
 
 // readImport gives what each line holds, in order: a row, or what is wrong with it.
-func (s *Server) readImport(r io.Reader, firstLine int, each func(line importedRow, wrong string) error) error {
+func (s *operatorService) readImport(r io.Reader, firstLine int, each func(line importedRow, wrong string) error) error {
 	lines := bufio.NewReaderSize(r, maxImportLine)
 	if firstLine == 1 {
 		head, _ := lines.Peek(ImportHead) // what is wrong with reading, the first line meets too
@@ -193,7 +193,7 @@ func (s *Server) readImport(r io.Reader, firstLine int, each func(line importedR
 			if !long {
 				line, detail = s.importRow(text)
 				line.line = number
-				line.headerKey = line.row.Key != nil && !s.meantAsKey([]byte(line.row.Key.Prefix))
+				line.headerKey = line.row.Key != nil && !s.credentials.meantAsKey([]byte(line.row.Key.Prefix))
 			}
 			if detail == "" && !line.leftOut {
 				encoded, wrong := state.Marshal(line.row)
@@ -220,7 +220,7 @@ func ownID(id, kind string) bool {
 }
 
 // importRow makes a row of a line; detail says what is wrong with it.
-func (s *Server) importRow(text []byte) (row importedRow, detail string) {
+func (s *operatorService) importRow(text []byte) (row importedRow, detail string) {
 	var l importLine
 	if detail = decodeLine(text, &l); detail != "" {
 		return row, detail
@@ -253,7 +253,7 @@ func (s *Server) importRow(text []byte) (row importedRow, detail string) {
 	return row, fmt.Sprintf("type: %q cannot be imported: only \"user\" and \"api_key\"", l.Type[:min(len(l.Type), 40)])
 }
 
-func (s *Server) importKeyRow(l *importLine, created int64) (row importedRow, detail string) {
+func (s *operatorService) importKeyRow(l *importLine, created int64) (row importedRow, detail string) {
 	switch exported := l.CreatedBy != nil; {
 	case exported && l.SHA256 == "":
 		return importedRow{leftOut: true, unhashed: true}, ""
@@ -281,7 +281,7 @@ func (s *Server) importKeyRow(l *importLine, created int64) (row importedRow, de
 	if printable(key.Prefix) != key.Prefix {
 		return row, "prefix: must be printable ASCII: the first characters of the key"
 	}
-	if key.Scopes, wrong = s.live.Load().checkScopes(l.Scopes); wrong != "" {
+	if key.Scopes, wrong = s.settings.Live().checkScopes(l.Scopes); wrong != "" {
 		return row, "scopes: " + wrong
 	}
 	switch key.Environment {

@@ -18,7 +18,7 @@ type MadeName struct {
 }
 
 // importUserRow makes a row of a user's line; detail says what is wrong with it.
-func (s *Server) importUserRow(l *importLine, created int64) (line importedRow, detail string) {
+func (s *operatorService) importUserRow(l *importLine, created int64) (line importedRow, detail string) {
 	if l.Owner != "" || l.OrganizationID != "" || l.SHA256 != "" || l.Prefix != "" || l.Scopes != nil || l.Environment != "" || l.ExpiresAt != "" || l.RateLimit != nil || l.Name != "" {
 		return line, "has fields of a key"
 	}
@@ -40,7 +40,7 @@ func (s *Server) importUserRow(l *importLine, created int64) (line importedRow, 
 		return line, "email: must be an e-mail address"
 	}
 	if !isASCII(user.Email) { // an account of an earlier version may have it in another form
-		if old, err := s.userWithEmail(user.Email); err == nil && old != nil {
+		if old, err := s.accounts.userWithEmail(user.Email); err == nil && old != nil {
 			user.Email = old.Email
 		}
 	}
@@ -50,7 +50,7 @@ func (s *Server) importUserRow(l *importLine, created int64) (line importedRow, 
 	}
 	if l.PasswordHash != "" {
 		var wrong string
-		if user.PasswordHash, wrong = s.importedHash(l.PasswordHash); wrong != "" {
+		if user.PasswordHash, wrong = s.passwords.importedHash(l.PasswordHash); wrong != "" {
 			return line, "password_hash: " + wrong
 		}
 		s.passwords.learn(user.PasswordHash)
@@ -79,7 +79,7 @@ func (l *importedRow) nameOf(email string) string {
 
 // settleUser decides about a user whose name or address somebody has. The address tells who it is: if the name is another
 // person's, again is true and the row has another name. coming has the names and addresses that a dry run would add.
-func (s *Server) settleUser(line *importedRow, code byte, coming map[string]string) (settled byte, again bool, err error) {
+func (s *operatorService) settleUser(line *importedRow, code byte, coming map[string]string) (settled byte, again bool, err error) {
 	user := line.row.User
 	if user == nil || code != state.RowUsernameTaken && (code != state.RowEmailTaken || !line.made) {
 		return code, false, nil
@@ -116,9 +116,9 @@ func noteShared(shared map[string]bool, line *importedRow, code byte) {
 }
 
 // ownerOf finds the account that a key's line names by its user name or address, nil if there is none.
-func (s *Server) ownerOf(line *importedRow) (*state.User, error) {
+func (s *operatorService) ownerOf(line *importedRow) (*state.User, error) {
 	if line.given != "" {
-		return s.userWithEmail(line.given)
+		return s.accounts.userWithEmail(line.given)
 	}
 	return s.state.UserByName(line.row.Owner)
 }

@@ -28,7 +28,7 @@ func errNoSuchKey() *Problem {
 	return problem(http.StatusNotFound, "not_found", "there is no such API key")
 }
 
-func (s *Server) operatorKey(k *state.APIKey) (OperatorKey, error) {
+func (s *operatorService) operatorKey(k *state.APIKey) (OperatorKey, error) {
 	usage, err := s.state.KeyUsage(k.ID)
 	if err != nil {
 		return OperatorKey{}, err
@@ -38,7 +38,7 @@ func (s *Server) operatorKey(k *state.APIKey) (OperatorKey, error) {
 
 // ListKeys lists the keys that are not revoked themselves, by organization and age. query has limit and cursor, and organization_id for those of one
 // organization.
-func (s *Server) ListKeys(query func(name string) string) (OperatorPage[OperatorKey], error) {
+func (s *operatorService) ListKeys(query func(name string) string) (OperatorPage[OperatorKey], error) {
 	of := query("organization_id")
 	if of != "" {
 		_, err := foundHere(s, func() (*state.Organization, error) { return s.state.Organization(of) })
@@ -60,8 +60,8 @@ func (s *Server) ListKeys(query func(name string) string) (OperatorPage[Operator
 }
 
 // lookUpKey finds a key by its id, or by its SHA-256 in hexadecimal digits.
-func (s *Server) lookUpKey(name string) (*state.APIKey, error) {
-	if err := s.catchUp(); err != nil {
+func (s *operatorService) lookUpKey(name string) (*state.APIKey, error) {
+	if err := s.cluster.catchUp(); err != nil {
 		return nil, err
 	}
 	var key *state.APIKey
@@ -81,7 +81,7 @@ func (s *Server) lookUpKey(name string) (*state.APIKey, error) {
 }
 
 // FindKey shows a key, named by its id or its SHA-256. A revoked one is found too.
-func (s *Server) FindKey(name string) (OperatorKey, error) {
+func (s *operatorService) FindKey(name string) (OperatorKey, error) {
 	key, err := s.lookUpKey(name)
 	if err != nil {
 		return OperatorKey{}, operatorError(err)
@@ -90,7 +90,7 @@ func (s *Server) FindKey(name string) (OperatorKey, error) {
 }
 
 // RevokeKey revokes a key, and with it all keys that go back to it. note goes into the audit log and may be "".
-func (s *Server) RevokeKey(ctx context.Context, by Operator, name, note string) (OperatorKey, error) {
+func (s *operatorService) RevokeKey(ctx context.Context, by Operator, name, note string) (OperatorKey, error) {
 	if err := checkNote(note); err != nil {
 		return OperatorKey{}, err
 	}
@@ -115,7 +115,7 @@ func (s *Server) RevokeKey(ctx context.Context, by Operator, name, note string) 
 }
 
 // revokeForOperator ends a key by what its record says of its secret, which takes no permission in its organization.
-func (s *Server) revokeForOperator(ctx context.Context, by Operator, key *state.APIKey, note string) error {
+func (s *operatorService) revokeForOperator(ctx context.Context, by Operator, key *state.APIKey, note string) error {
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	now := s.clock()
@@ -123,7 +123,7 @@ func (s *Server) revokeForOperator(ctx context.Context, by Operator, key *state.
 	if key.ExpiresAt != 0 {
 		at = min(at, key.ExpiresAt-1) // the secret of a key that has expired ends nothing
 	}
-	_, err := s.propose(ctx, state.RevokeKeyBySecret{Hash: key.Hash, At: at, Audit: []state.AuditEvent{
+	_, err := s.cluster.propose(ctx, state.RevokeKeyBySecret{Hash: key.Hash, At: at, Audit: []state.AuditEvent{
 		by.event(now, "api_key.revoked", key.OrganizationID, kindKey, key.ID, noted(note, "name", key.Name)...),
 	}})
 	return err
@@ -133,12 +133,12 @@ func (s *Server) revokeForOperator(ctx context.Context, by Operator, key *state.
 const revokesAtOnce = 16
 
 // RevokeKeys revokes all keys of an organization, with an event for each. After an error some are revoked: the next call goes on.
-func (s *Server) RevokeKeys(ctx context.Context, by Operator, organizationID, note string) (RevokedKeys, error) {
+func (s *operatorService) RevokeKeys(ctx context.Context, by Operator, organizationID, note string) (RevokedKeys, error) {
 	done := RevokedKeys{OrganizationID: organizationID}
 	if err := checkNote(note); err != nil {
 		return done, err
 	}
-	if err := s.catchUp(); err != nil {
+	if err := s.cluster.catchUp(); err != nil {
 		return done, operatorError(err)
 	}
 	org, err := s.state.Organization(organizationID)

@@ -36,15 +36,15 @@ type OperatorSession struct {
 }
 
 // listForOperator makes one page of what read returns, in the order of key. of says whose list it is, "" for everybody's.
-func listForOperator[E, T any](s *Server, list, of string, query func(name string) string, read func(after string, limit int) ([]E, error),
+func listForOperator[E, T any](s *operatorService, list, of string, query func(name string) string, read func(after string, limit int) ([]E, error),
 	key func(e *E) string, show func(e *E) (T, error),
 ) (page OperatorPage[T], err error) {
-	cursors := newCursors(s, "operators' "+list, of, nil, query)
+	cursors := newCursors(s.state.Level(), "operators' "+list, of, nil, query)
 	limit, after, err := cursors.read(query)
 	if err != nil {
 		return page, err
 	}
-	if err := s.catchUp(); err != nil && !errors.Is(err, ErrUnavailable) {
+	if err := s.cluster.catchUp(); err != nil && !errors.Is(err, state.ErrUnavailable) {
 		return page, operatorError(err)
 	}
 	found, err := read(after, limit+1)
@@ -67,12 +67,12 @@ func listForOperator[E, T any](s *Server, list, of string, query func(name strin
 }
 
 // ListUsers lists users, deleted ones too, the oldest first. query has limit and cursor.
-func (s *Server) ListUsers(query func(name string) string) (OperatorPage[OperatorUser], error) {
+func (s *operatorService) ListUsers(query func(name string) string) (OperatorPage[OperatorUser], error) {
 	return listForOperator(s, "users", "", query, s.state.Users, func(u *state.User) string { return u.ID }, s.operatorUser)
 }
 
 // ListOrganizations lists organizations, deleted ones too, the oldest first. query has limit and cursor.
-func (s *Server) ListOrganizations(query func(name string) string) (OperatorPage[OperatorOrganization], error) {
+func (s *operatorService) ListOrganizations(query func(name string) string) (OperatorPage[OperatorOrganization], error) {
 	return listForOperator(s, "organizations", "", query, s.state.Organizations, func(o *state.Organization) string { return o.ID },
 		func(o *state.Organization) (OperatorOrganization, error) {
 			return OperatorOrganization{o.ID, o.Name, o.Personal, textOrNull(o.Plan), formatTime(o.CreatedAt), timeOrNull(o.DeletedAt)}, nil
@@ -80,7 +80,7 @@ func (s *Server) ListOrganizations(query func(name string) string) (OperatorPage
 }
 
 // ListSessions lists the live sessions of a user, the oldest first.
-func (s *Server) ListSessions(name string) (OperatorPage[OperatorSession], error) {
+func (s *operatorService) ListSessions(name string) (OperatorPage[OperatorSession], error) {
 	page := OperatorPage[OperatorSession]{Data: []OperatorSession{}}
 	user, err := s.lookUpUser(name)
 	if err != nil {
@@ -97,11 +97,11 @@ func (s *Server) ListSessions(name string) (OperatorPage[OperatorSession], error
 }
 
 // EndSession ends one session. note goes into the audit log and may be "".
-func (s *Server) EndSession(ctx context.Context, by Operator, id, note string) error {
+func (s *operatorService) EndSession(ctx context.Context, by Operator, id, note string) error {
 	if err := checkNote(note); err != nil {
 		return err
 	}
-	if err := s.catchUp(); err != nil {
+	if err := s.cluster.catchUp(); err != nil {
 		return operatorError(err)
 	}
 	session, err := s.state.Session(id)
@@ -118,7 +118,7 @@ func (s *Server) EndSession(ctx context.Context, by Operator, id, note string) e
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	now := s.clock()
-	_, err = s.propose(ctx, state.EndSession{
+	_, err = s.cluster.propose(ctx, state.EndSession{
 		SessionID: id, UserID: session.UserID, At: now.UnixMilli(), Reason: endRevoked,
 		Audit: []state.AuditEvent{by.event(now, "session.ended", user.PersonalOrg, kindSession, id, noted(note, "reason", endRevoked)...)},
 	})

@@ -47,8 +47,8 @@ type upkeep struct {
 // waits until the clock is confirmed (Config.ClockConfirmed). The leader calls it about once a second; a round in which nothing is due reads
 // a few records and proposes nothing. Another leader that does the same at the same time does no harm. Errors are the
 // cluster's and the store's: the next round tries again.
-func (s *Server) Maintain(ctx context.Context) error {
-	u := &s.accounts.upkeep
+func (s *operatorService) Maintain(ctx context.Context) error {
+	u := &s.upkeep
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	secrets, err := s.state.ClusterSecrets()
@@ -72,7 +72,7 @@ func (s *Server) Maintain(ctx context.Context) error {
 			u.prune = now.Add(pruneEvery)
 		}
 	}
-	if err := s.keepIssuers(ctx); err != nil {
+	if err := s.cfg.KeepIssuers(ctx); err != nil {
 		return fmt.Errorf("note the issuers of identities: %w", err)
 	}
 	if err := s.reseal(ctx, s.clock()); err != nil {
@@ -83,7 +83,7 @@ func (s *Server) Maintain(ctx context.Context) error {
 
 // CheckSecrets says whether this node can work with the cluster's secrets: it seals under the cluster's key from now on, and
 // opens the refresh key, every signing key and every key of gossip. nil also where the cluster has no secrets yet.
-func (s *Server) CheckSecrets() error {
+func (s *operatorService) CheckSecrets() error {
 	secrets, err := s.state.ClusterSecrets()
 	if err != nil {
 		return fmt.Errorf("read cluster secrets: %w", err)
@@ -99,14 +99,14 @@ func (s *Server) CheckSecrets() error {
 
 // OpensSecrets says whether one of this node's keys for secrets at rest is the one that these secrets are sealed with, which may
 // be a backup's: ErrSecretsKey where none is.
-func (s *Server) OpensSecrets(secrets *state.ClusterSecrets) error {
+func (s *operatorService) OpensSecrets(secrets *state.ClusterSecrets) error {
 	if text, err := s.sealer.Open(checkPurpose, secrets.SealedCheck); err != nil || string(text) != checkText {
 		return ErrSecretsKey
 	}
 	return nil
 }
 
-func (s *Server) initCluster(ctx context.Context) error {
+func (s *operatorService) initCluster(ctx context.Context) error {
 	now := s.clock()
 	root := make([]byte, refreshKeyLen)
 	rand.Read(root)
@@ -120,11 +120,11 @@ func (s *Server) initCluster(ctx context.Context) error {
 	if secrets.SealedCheck, err = s.sealer.Seal(checkPurpose, []byte(checkText)); err != nil {
 		return fmt.Errorf("seal check: %w", err)
 	}
-	key, err := generateSigningKey(s.sealer, s.cfg.Auth.SigningAlgorithm, now, now)
+	key, err := generateSigningKey(s.sealer, s.cfg.SigningAlgorithm, now, now)
 	if err != nil {
 		return err
 	}
-	_, err = s.propose(ctx, state.InitCluster{Secrets: secrets, SigningKey: key})
+	_, err = s.cluster.propose(ctx, state.InitCluster{Secrets: secrets, SigningKey: key})
 	if refusedWith(err, state.CodeConflict) {
 		return nil // another leader was first
 	}
@@ -135,8 +135,8 @@ func (s *Server) initCluster(ctx context.Context) error {
 //
 // HS256 was the default of older versions. So the change from it to ES256 is no reason: it comes with the next rotation. While some nodes
 // may be of an older version it waits for them, because as leaders they would change back at once.
-func (s *Server) nextAlgorithm(newest string) (algorithm string, changed bool) {
-	algorithm = s.cfg.Auth.SigningAlgorithm
+func (s *operatorService) nextAlgorithm(newest string) (algorithm string, changed bool) {
+	algorithm = s.cfg.SigningAlgorithm
 	if newest != algHS256 || algorithm != algES256 {
 		return algorithm, newest != algorithm
 	}
@@ -148,34 +148,27 @@ func (s *Server) nextAlgorithm(newest string) (algorithm string, changed bool) {
 
 // rotateSigningKey adds a key where the newest is too old or of another algorithm than configured, or an operator asks
 // for it, who is then told of what stands in the way. It gives the key, nil where none was due.
-func (s *Server) rotateSigningKey(ctx context.Context, asked *Operator) (*state.SigningKey, error) {
-	ring, err := s.tokens.current()
+func (s *operatorService) rotateSigningKey(ctx context.Context, asked *Operator) (*state.SigningKey, error) {
+	now := s.clock()
+	keys, verifying, err := s.credentials.Tokens().SigningKeys(now)
 	if err != nil {
 		return nil, err
 	}
-	if len(ring.keys) == 0 {
+	if len(keys) == 0 {
 		if asked != nil {
-			return nil, ErrUnavailable // the cluster has not formed yet
+			return nil, state.ErrUnavailable // the cluster has not formed yet
 		}
 		return nil, nil
 	}
-	now := s.clock()
-	newest := ring.keys[len(ring.keys)-1].record
-	auth := s.cfg.Auth
-	old := auth.SigningRotation > 0 && now.UnixMilli()-newest.SignsFrom >= auth.SigningRotation.Milliseconds()
+	newest := keys[len(keys)-1]
+	old := s.cfg.SigningRotation > 0 && now.UnixMilli()-newest.SignsFrom >= s.cfg.SigningRotation.Milliseconds()
 	// A key that signs later than any key made now was made by a clock that was ahead. Its first one signs nevertheless (keyring.signer).
-	ahead := len(ring.keys) > 1 && newest.SignsFrom > now.Add(keyLead+keyMargin).UnixMilli()
+	ahead := len(keys) > 1 && newest.SignsFrom > now.Add(keyLead+keyMargin).UnixMilli()
 	algorithm, changed := s.nextAlgorithm(newest.Algorithm)
 	if asked == nil && (!(old || ahead) || !s.cfg.ClockConfirmed()) && !changed {
 		return nil, nil
 	}
-	verifying := 0
-	for _, k := range ring.keys {
-		if k.verifiesAt(now.UnixMilli()) {
-			verifying++
-		}
-	}
-	unused := len(ring.keys) > 1 && newest.SignsFrom > now.UnixMilli()
+	unused := len(keys) > 1 && newest.SignsFrom > now.UnixMilli()
 	if unused && s.state.Level() >= 3 {
 		verifying-- // the new key takes its place
 	}
@@ -195,8 +188,8 @@ func (s *Server) rotateSigningKey(ctx context.Context, asked *Operator) (*state.
 	if asked != nil {
 		event = asked.event(now, "signing_key.rotated", "", kindSigningKey, key.ID, "algorithm", key.Algorithm)
 	}
-	_, err = s.propose(ctx, state.PutSigningKey{
-		Key: key, PreviousID: newest.ID, PreviousVerifiesTo: signsFrom.Add(auth.TokenTTL + keyMargin).UnixMilli(),
+	_, err = s.cluster.propose(ctx, state.PutSigningKey{
+		Key: key, PreviousID: newest.ID, PreviousVerifiesTo: signsFrom.Add(s.cfg.TokenTTL + keyMargin).UnixMilli(),
 		Audit: []state.AuditEvent{event},
 	})
 	if refusedWith(err, state.CodeConflict) && asked == nil {
@@ -209,17 +202,17 @@ func (s *Server) rotateSigningKey(ctx context.Context, asked *Operator) (*state.
 }
 
 // pruneState removes what is over; more says that there is more of it.
-func (s *Server) pruneState(ctx context.Context, now time.Time) (more bool, err error) {
+func (s *operatorService) pruneState(ctx context.Context, now time.Time) (more bool, err error) {
 	cmd := state.Prune{
 		IdempotencyBefore: now.Add(-idempotencyLife).UnixMilli(),
 		SessionsBefore:    now.Add(-sessionKeep).UnixMilli(),
 		RequestsBefore:    now.Add(-requestLife).UnixMilli(),
 		Max:               pruneMax,
 	}
-	if keep := s.cfg.Auth.AuditRetention; keep > 0 {
+	if keep := s.cfg.AuditRetention; keep > 0 {
 		cmd.AuditBefore = now.Add(-keep).UnixMilli()
 	}
-	res, err := s.propose(ctx, cmd)
+	res, err := s.cluster.propose(ctx, cmd)
 	return res.Count >= pruneMax, err
 }
 

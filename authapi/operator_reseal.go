@@ -64,8 +64,8 @@ type look struct {
 
 // Resealing is this node's own view; only a leader's moves on. ok is false before its first look under the key in use: what it found
 // under the one before says nothing any more, from the moment on that the state has another.
-func (s *Server) Resealing() (r Resealing, ok bool) {
-	p := s.accounts.resealing.last.Load()
+func (s *operatorService) Resealing() (r Resealing, ok bool) {
+	p := s.resealing.last.Load()
 	if p == nil {
 		return Resealing{}, false
 	}
@@ -78,7 +78,7 @@ func (s *Server) Resealing() (r Resealing, ok bool) {
 
 // UseSecretsKey makes this node seal under the key that the cluster's secrets are under. It is to be called whenever they may have
 // changed; ErrSecretsKey where this node does not hold that key.
-func (s *Server) UseSecretsKey() error {
+func (s *operatorService) UseSecretsKey() error {
 	secrets, err := s.state.ClusterSecrets()
 	if err != nil {
 		return fmt.Errorf("read cluster secrets: %w", err)
@@ -94,7 +94,7 @@ func (s *Server) UseSecretsKey() error {
 
 // RotateSecretsKey makes another key the one under which secrets are sealed. seal seals under it; name tells it to people. The
 // caller has made sure that every node holds it. What is sealed already is sealed anew by the leader's maintenance.
-func (s *Server) RotateSecretsKey(ctx context.Context, by Operator, name string, seal func(purpose string, plaintext []byte) ([]byte, error)) error {
+func (s *operatorService) RotateSecretsKey(ctx context.Context, by Operator, name string, seal func(purpose string, plaintext []byte) ([]byte, error)) error {
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	secrets, err := s.state.ClusterSecrets()
@@ -102,14 +102,14 @@ func (s *Server) RotateSecretsKey(ctx context.Context, by Operator, name string,
 		return err
 	}
 	if secrets == nil {
-		return operatorError(ErrUnavailable)
+		return operatorError(state.ErrUnavailable)
 	}
 	check, err := seal(checkPurpose, []byte(checkText))
 	if err != nil {
 		return err
 	}
 	now := s.clock()
-	_, err = s.propose(ctx, state.RotateSecretsKey{
+	_, err = s.cluster.propose(ctx, state.RotateSecretsKey{
 		OldCheck: secrets.SealedCheck, NewCheck: check,
 		Audit: []state.AuditEvent{by.event(now, "secrets_key.rotated", "", kindSecretsKey, name)},
 	})
@@ -124,8 +124,8 @@ func (s *Server) RotateSecretsKey(ctx context.Context, by Operator, name string,
 
 // reseal does a part of the leader's work of sealing everything under the key in use. It goes on where it was, from round to round;
 // a new leader begins anew, and finds what is done already.
-func (s *Server) reseal(ctx context.Context, now time.Time) error {
-	r := &s.accounts.resealing
+func (s *operatorService) reseal(ctx context.Context, now time.Time) error {
+	r := &s.resealing
 	secrets, err := s.state.ClusterSecrets()
 	if err != nil || secrets == nil {
 		return err
@@ -186,7 +186,7 @@ func (r *resealing) publish(now time.Time, more bool) {
 }
 
 // resealKeys looks at the refresh key, the signing keys and the keys of gossip, of which there are few.
-func (s *Server) resealKeys(ctx context.Context, secrets *state.ClusterSecrets) error {
+func (s *operatorService) resealKeys(ctx context.Context, secrets *state.ClusterSecrets) error {
 	keys, err := s.state.SigningKeys()
 	if err != nil {
 		return fmt.Errorf("read signing keys: %w", err)
@@ -209,8 +209,8 @@ func (s *Server) resealKeys(ctx context.Context, secrets *state.ClusterSecrets) 
 }
 
 // resealAnswers looks at one page of answers; more says that there is another one.
-func (s *Server) resealAnswers(ctx context.Context) (more bool, err error) {
-	l := &s.accounts.resealing.look
+func (s *operatorService) resealAnswers(ctx context.Context) (more bool, err error) {
+	l := &s.resealing.look
 	page, err := s.state.Answers(l.after, resealPage)
 	if err != nil {
 		return false, fmt.Errorf("read answers: %w", err)
@@ -231,7 +231,7 @@ func GossipKeyPurpose(id string) string { return "gossip-key:" + id }
 
 // resealBatch collects what one command seals anew.
 type resealBatch struct {
-	s                   *Server
+	s                   *operatorService
 	cmd                 state.Reseal
 	size                int
 	records, unopenable int
@@ -261,9 +261,9 @@ func (b *resealBatch) makeRoom(ctx context.Context, size int) error {
 
 // send proposes what there is, and counts. On an error nothing of it is counted, and the same records are looked at again.
 func (b *resealBatch) send(ctx context.Context) error {
-	r := &b.s.accounts.resealing
+	r := &b.s.resealing
 	if len(b.cmd.Records) > 0 {
-		res, err := b.s.propose(ctx, b.cmd)
+		res, err := b.s.cluster.propose(ctx, b.cmd)
 		if err != nil {
 			return fmt.Errorf("seal anew: %w", err)
 		}
@@ -281,7 +281,7 @@ func (b *resealBatch) send(ctx context.Context) error {
 
 // opensAllKeys says whether this node's keys open the refresh key and every signing key, without which it can serve nobody, and the keys of
 // gossip, without which it cannot start again.
-func (s *Server) opensAllKeys(secrets *state.ClusterSecrets) error {
+func (s *operatorService) opensAllKeys(secrets *state.ClusterSecrets) error {
 	problems := []error{}
 	if _, err := s.sealer.Open(refreshKeyPurpose, secrets.SealedRefreshKey); err != nil {
 		problems = append(problems, errors.New("the refresh key is sealed under another one"))

@@ -19,8 +19,8 @@ var (
 )
 
 // Subject finds whom text names, an id ("key_…", "usr_…", "org_…"), an address, or a user's name or e-mail address, and what counts its requests: by the
-// same rules as requests themselves. Errors: ErrSubject, ErrNoSubject, ErrUnavailable, the store's.
-func (s *Server) Subject(text string) (Subject, error) {
+// same rules as requests themselves. Errors: ErrSubject, ErrNoSubject, state.ErrUnavailable, the store's.
+func (s *operatorService) Subject(text string) (Subject, error) {
 	switch kind, _, _ := strings.Cut(text, "_"); {
 	case !plainID(text):
 	case kind == idKey:
@@ -44,7 +44,7 @@ func (s *Server) Subject(text string) (Subject, error) {
 }
 
 // SubjectByKey is Subject for whoever has a key's secret: hash is its SHA-256.
-func (s *Server) SubjectByKey(hash [32]byte) (Subject, error) {
+func (s *operatorService) SubjectByKey(hash [32]byte) (Subject, error) {
 	k, err := foundHere(s, func() (*state.APIKey, error) { return s.state.KeyByHash(hash) })
 	if err != nil {
 		return Subject{}, err
@@ -54,9 +54,9 @@ func (s *Server) SubjectByKey(hash [32]byte) (Subject, error) {
 
 // foundHere reads an entity, once more after catching up where this node does not have it, or gives ErrNoSubject. A cluster
 // without a leader answers from what this node knows.
-func foundHere[T any](s *Server, read func() (*T, error)) (*T, error) {
+func foundHere[T any](s *operatorService, read func() (*T, error)) (*T, error) {
 	v, err := read()
-	if v == nil && err == nil && s.catchUp() == nil {
+	if v == nil && err == nil && s.cluster.catchUp() == nil {
 		v, err = read()
 	}
 	if v == nil && err == nil {
@@ -65,8 +65,7 @@ func foundHere[T any](s *Server, read func() (*T, error)) (*T, error) {
 	return v, err
 }
 
-func (s *Server) keySubject(k *state.APIKey) (Subject, error) {
-	lv := s.live.Load()
+func (s *operatorService) keySubject(k *state.APIKey) (Subject, error) {
 	org, err := foundHere(s, func() (*state.Organization, error) { return s.state.Organization(k.OrganizationID) })
 	if err != nil {
 		return Subject{}, err
@@ -78,27 +77,11 @@ func (s *Server) keySubject(k *state.APIKey) (Subject, error) {
 	case k.ExpiresAt != 0 && k.ExpiresAt <= now:
 		out.Note = "the key has expired: its requests count for the address that they come from"
 	}
-	p, group := lv.keyPolicy(k, org)
-	source := ""
-	switch p {
-	case lv.policies.apiKey:
-	case lv.policies.keyPlans[org.Plan]:
-		source = "plan " + org.Plan
-	default:
-		source = "the key's own limit"
-	}
-	out.Buckets = []SubjectBucket{s.layerBucket(p, source, []byte(k.ID))}
-	s.countedBy(lv, &out, []*policyGroup{group}, subjectOf{key: k.ID, organization: k.OrganizationID}, ByKey, ByOrganization)
-	return out.named()
+	return s.settings.Live().ExplainKey(s.limits, out, k, org)
 }
 
-func (s *Server) userSubject(id string) (Subject, error) {
-	lv := s.live.Load()
+func (s *operatorService) userSubject(id string) (Subject, error) {
 	user, err := foundHere(s, func() (*state.User, error) { return s.state.User(id) })
-	if err != nil {
-		return Subject{}, err
-	}
-	p, group, organization, err := s.userPolicy(lv, user.ID, user.PersonalOrg)
 	if err != nil {
 		return Subject{}, err
 	}
@@ -106,19 +89,10 @@ func (s *Server) userSubject(id string) (Subject, error) {
 	if user.DeletedAt != 0 || user.DisabledAt != 0 {
 		out.Note = "the account is closed: requests with its tokens count for the address that they come from"
 	}
-	source := ""
-	for name, plan := range lv.policies.userPlans {
-		if plan == p {
-			source = "plan " + name
-		}
-	}
-	out.Buckets = []SubjectBucket{s.layerBucket(p, source, []byte(user.ID))}
-	s.countedBy(lv, &out, []*policyGroup{group}, subjectOf{user: user.ID, organization: organization}, ByUser, ByOrganization)
-	return out.named()
+	return s.settings.Live().ExplainUser(s.limits, out, s.state, user)
 }
 
-func (s *Server) organizationSubject(id string) (Subject, error) {
-	lv := s.live.Load()
+func (s *operatorService) organizationSubject(id string) (Subject, error) {
 	org, err := foundHere(s, func() (*state.Organization, error) { return s.state.Organization(id) })
 	if err != nil {
 		return Subject{}, err
@@ -127,18 +101,10 @@ func (s *Server) organizationSubject(id string) (Subject, error) {
 	if org.DeletedAt != 0 {
 		out.Note = "the organization is deleted"
 	}
-	plan := org.Plan
-	if lv.policies.keyPlans[plan] == nil {
-		plan = ""
-	}
-	// A member's requests count for the organization whose plan they go by, with the users' policies of that plan.
-	groups := []*policyGroup{lv.policies.keys[plan], lv.policies.users[plan]}
-	s.countedBy(lv, &out, groups, subjectOf{organization: org.ID}, ByOrganization)
-	return out.named()
+	return s.settings.Live().ExplainOrganization(s.limits, out, org)
 }
 
-func (s *Server) addressSubject(text string) (Subject, error) {
-	lv := s.live.Load()
+func (s *operatorService) addressSubject(text string) (Subject, error) {
 	addr, err := netip.ParseAddr(text)
 	if err != nil {
 		prefix, err := netip.ParsePrefix(text)
@@ -150,36 +116,23 @@ func (s *Server) addressSubject(text string) (Subject, error) {
 	if addr.Zone() != "" {
 		return Subject{}, ErrSubject
 	}
-	cl := client{addr: s.untranslated(addr.Unmap())}
-	var buf [16]byte
-	subject := cl.subject(&buf)
-	out := Subject{Kind: "address", ID: cl.addr.String()}
-	if cl.addr.Is6() {
-		out.ID = netip.PrefixFrom(cl.addr, 64).Masked().String()
+	addr = s.gate.untranslated(addr.Unmap())
+	out := Subject{Kind: "address", ID: addr.String()}
+	if addr.Is6() {
+		out.ID = netip.PrefixFrom(addr, 64).Masked().String()
 	}
-	for _, p := range []*policy{lv.policies.anonymous, lv.policies.documents, lv.policies.signIn} {
-		out.Buckets = append(out.Buckets, s.layerBucket(p, "", subject))
-	}
-	groups := []*policyGroup{lv.policies.open, lv.policies.failed}
-	for _, g := range lv.policies.keys {
-		groups = append(groups, g)
-	}
-	for _, g := range lv.policies.users {
-		groups = append(groups, g)
-	}
-	s.countedBy(lv, &out, groups, subjectOf{address: subject}, ByAddress)
-	return out.named()
+	return s.settings.Live().ExplainAddress(s.limits, out, addr)
 }
 
 // ResetLimits lets the subject's buckets count from nothing, on every node as soon as it hears of it, and leaves one audit
 // event for each 64 of them. It returns once this node has applied it. Errors: those of Cluster.Propose, and a
 // *state.Refusal; where there are more than 64 buckets some may have been reset all the same.
-func (s *Server) ResetLimits(ctx context.Context, subject Subject) error {
+func (s *operatorService) ResetLimits(ctx context.Context, subject Subject) error {
 	return s.ResetLimitsBy(ctx, Operator{}, subject)
 }
 
 // ResetLimitsBy is ResetLimits with the name of who asks for it.
-func (s *Server) ResetLimitsBy(ctx context.Context, by Operator, subject Subject) error {
+func (s *operatorService) ResetLimitsBy(ctx context.Context, by Operator, subject Subject) error {
 	for buckets := range slices.Chunk(subject.Buckets, maxResets) {
 		now := s.clock()
 		cmd := state.ResetBucket{At: now.UnixMilli()}
@@ -194,7 +147,7 @@ func (s *Server) ResetLimitsBy(ctx context.Context, by Operator, subject Subject
 		}
 		cmd.Audit = []state.AuditEvent{by.event(now, "limit.reset", subject.OrganizationID, subject.Kind, subject.ID,
 			"policies", strings.Join(names, ", "), "node", s.cfg.NodeID)}
-		if _, err := s.propose(ctx, cmd); err != nil {
+		if _, err := s.cluster.propose(ctx, cmd); err != nil {
 			return fmt.Errorf("reset limits: %w", err)
 		}
 	}

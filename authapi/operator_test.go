@@ -244,7 +244,7 @@ func TestOperator_RotatesSigningKeys(t *testing.T) {
 	e.clock.Advance(authapi.KeyLead + time.Second)
 	e.want(e.send("GET", "/api/v1/auth/me", p.token, nil), 200, "") // of the key before
 	token := e.login(p)["token"].(string)
-	if header, _, _ := strings.Cut(token, "."); header != authapi.TokenHeader("ES256", made.ID) {
+	if header, _, _ := strings.Cut(token, "."); header != b64([]byte(`{"alg":"ES256","kid":"`+made.ID+`","typ":"at+jwt"}`)) {
 		t.Errorf("signed by another key than %s", made.ID)
 	}
 	// An event of no organization: only operators see it.

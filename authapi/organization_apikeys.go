@@ -74,15 +74,15 @@ type createKeyRequest struct {
 	RateLimit      *rateLimitBody `json:"rate_limit"`
 }
 
-func handleCreateKey(c *call) error {
+func (s *organizationService) handleCreateKey(c *call) error {
 	var req createKeyRequest
 	wrong := c.decode(&req)
 	// Permission before the rest of the body: a stranger learns nothing from how it is checked.
 	var err error
 	if wrong == nil && req.OrganizationID != "" {
-		_, err = c.allow(opManageKeys, req.OrganizationID)
+		_, err = s.allow(c, opManageKeys, req.OrganizationID)
 	} else {
-		err = c.allowOwn(opManageKeys)
+		err = s.allowOwn(c, opManageKeys)
 	}
 	if err != nil {
 		return err
@@ -96,16 +96,16 @@ func handleCreateKey(c *call) error {
 	if c.principal.Method == MethodAPIKey {
 		key.CreatedBy = c.principal.KeyID
 	}
-	if err := c.fillKey(&key, req); err != nil {
+	if err := fillKey(c, &key, req); err != nil {
 		return err
 	}
-	if err := c.mayGrant(key.Scopes, key.ExpiresAt); err != nil {
+	if err := mayGrant(c, key.Scopes, key.ExpiresAt); err != nil {
 		return err
 	}
-	if err := c.mayMakeKeys(); err != nil {
+	if err := s.mayMakeKeys(c); err != nil {
 		return err
 	}
-	once, err := c.beginOnce()
+	once, err := s.idempotency.beginOnce(c)
 	if err != nil {
 		return err
 	}
@@ -120,8 +120,8 @@ func handleCreateKey(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	res, err := c.srv.propose(ctx, state.CreateKey{
-		Key: key, Actor: c.actor(opManageKeys, key.Scopes...), Idempotency: record,
+	res, err := s.cluster.propose(ctx, state.CreateKey{
+		Key: key, Actor: actor(c, opManageKeys, key.Scopes...), Idempotency: record,
 		Audit: []state.AuditEvent{c.event("api_key.created", key.OrganizationID, kindKey, key.ID,
 			"name", key.Name, "scopes", strings.Join(key.Scopes, " "))},
 	})
@@ -132,7 +132,7 @@ func handleCreateKey(c *call) error {
 }
 
 // fillKey checks a request and takes what it says into key; all mistakes at once.
-func (c *call) fillKey(key *state.APIKey, req createKeyRequest) error {
+func fillKey(c *call, key *state.APIKey, req createKeyRequest) error {
 	var wrong []FieldError
 	add := func(field, detail string) {
 		if detail != "" {
@@ -193,7 +193,7 @@ func checkRateLimit(r rateLimitBody) (wrong []FieldError) {
 
 // mayGrant refuses a key that wants to give what it does not have itself: scopes, or a longer life. A user who manages
 // the organization may give everything.
-func (c *call) mayGrant(scopes []string, expiresAt int64) error {
+func mayGrant(c *call, scopes []string, expiresAt int64) error {
 	if c.principal.Method != MethodAPIKey {
 		return nil
 	}
@@ -207,13 +207,13 @@ func (c *call) mayGrant(scopes []string, expiresAt int64) error {
 }
 
 // mayMakeKeys refuses a key at the end of a chain of keys that made each other: the next one would open nothing.
-func (c *call) mayMakeKeys() error {
+func (s *organizationService) mayMakeKeys(c *call) error {
 	if c.principal.Method != MethodAPIKey {
 		return nil
 	}
 	maker := c.principal.KeyID
 	for range state.MaxKeyChain {
-		key, err := c.srv.state.Key(maker)
+		key, err := s.state.Key(maker)
 		if err != nil {
 			return err
 		}
@@ -228,20 +228,20 @@ func (c *call) mayMakeKeys() error {
 func errBeyond(detail string) *Problem { return problem(http.StatusForbidden, "forbidden", detail) }
 
 // managedKey is the key of the route, for a caller that may manage it.
-func (c *call) managedKey() (*state.APIKey, error) {
+func (s *organizationService) managedKey(c *call) (*state.APIKey, error) {
 	if !plainID(c.param(0)) {
 		return nil, errNotFound()
 	}
-	key, err := found(c, func() (*state.APIKey, error) { return c.srv.state.Key(c.param(0)) })
+	key, err := found(s.cluster, func() (*state.APIKey, error) { return s.state.Key(c.param(0)) })
 	if err != nil {
 		return nil, err
 	}
 	if key == nil {
 		return nil, errNotFound()
 	}
-	if _, err := c.allow(opManageKeys, key.OrganizationID); err != nil {
+	if _, err := s.allow(c, opManageKeys, key.OrganizationID); err != nil {
 		var p *Problem
-		if errors.As(err, &p) && p.concern != nil {
+		if errors.As(err, &p) && p.Concern() != nil {
 			return nil, p.concerning("", kindKey, key.ID, whyForeign) // what was asked for, not whose it is
 		}
 		return nil, err
@@ -252,13 +252,13 @@ func (c *call) managedKey() (*state.APIKey, error) {
 	return key, nil
 }
 
-func handleGetKey(c *call) error {
-	c.catchUpToRead()
-	key, err := c.managedKey()
+func (s *organizationService) handleGetKey(c *call) error {
+	s.cluster.catchUpToRead()
+	key, err := s.managedKey(c)
 	if err != nil {
 		return err
 	}
-	return c.writeKey(key)
+	return s.writeKey(c, key)
 }
 
 // updateKeyRequest tells absent (empty) from null: null takes an expiry or a limit of its own away.
@@ -271,8 +271,8 @@ type updateKeyRequest struct {
 
 var jsonNull = []byte("null")
 
-func handleUpdateKey(c *call) error {
-	key, err := c.managedKey()
+func (s *organizationService) handleUpdateKey(c *call) error {
+	key, err := s.managedKey(c)
 	if err != nil {
 		return err
 	}
@@ -280,12 +280,12 @@ func handleUpdateKey(c *call) error {
 	if err := c.decode(&req); err != nil {
 		return err
 	}
-	cmd, err := c.keyUpdate(key, req)
+	cmd, err := keyUpdate(c, key, req)
 	if err != nil {
 		return err
 	}
 	if cmd.Audit == nil { // nothing to change
-		return c.writeKey(key)
+		return s.writeKey(c, key)
 	}
 	// What the key will be able to do, and what it can do now: a key may not take over one that is stronger.
 	scopes, expires := key.Scopes, key.ExpiresAt
@@ -295,27 +295,27 @@ func handleUpdateKey(c *call) error {
 	if cmd.ExpiresAt != nil {
 		expires = *cmd.ExpiresAt
 	}
-	if err := c.mayGrant(scopes, expires); err != nil {
+	if err := mayGrant(c, scopes, expires); err != nil {
 		return err
 	}
-	cmd.Actor = c.actor(opManageKeys, scopes...)
+	cmd.Actor = actor(c, opManageKeys, scopes...)
 	ctx, cancel := c.context()
 	defer cancel()
-	if _, err := c.srv.propose(ctx, cmd); err != nil {
+	if _, err := s.cluster.propose(ctx, cmd); err != nil {
 		return err
 	}
-	if key, err = c.srv.state.Key(key.ID); err != nil {
+	if key, err = s.state.Key(key.ID); err != nil {
 		return err
 	}
 	if key == nil || key.RevokedAt != 0 {
 		return errNotFound()
 	}
-	return c.writeKey(key)
+	return s.writeKey(c, key)
 }
 
 // keyUpdate checks a request, all mistakes at once, and makes the command of it, but for the actor. It has no audit
 // event where the request changes nothing.
-func (c *call) keyUpdate(key *state.APIKey, req updateKeyRequest) (state.UpdateKey, error) {
+func keyUpdate(c *call, key *state.APIKey, req updateKeyRequest) (state.UpdateKey, error) {
 	cmd := state.UpdateKey{KeyID: key.ID}
 	var wrong []FieldError
 	var changed []string
@@ -377,8 +377,8 @@ func (c *call) keyUpdate(key *state.APIKey, req updateKeyRequest) (state.UpdateK
 
 // handleDeleteKey revokes a key, and with it all keys that go back to it, unless a user wants to keep these. A key may not: whoever found
 // it would keep what he made with it.
-func handleDeleteKey(c *call) error {
-	key, err := c.managedKey()
+func (s *organizationService) handleDeleteKey(c *call) error {
+	key, err := s.managedKey(c)
 	if err != nil {
 		return err
 	}
@@ -386,14 +386,14 @@ func handleDeleteKey(c *call) error {
 	if keep != "" && keep != "true" && keep != "false" {
 		return invalid("keep_children", "must be true or false")
 	}
-	revoke := state.RevokeKey{KeyID: key.ID, Actor: c.actor(opManageKeys), At: c.now.UnixMilli()}
+	revoke := state.RevokeKey{KeyID: key.ID, Actor: actor(c, opManageKeys), At: c.now.UnixMilli()}
 	event := c.event("api_key.revoked", key.OrganizationID, kindKey, key.ID, "name", key.Name)
 	var cmd state.Command
 	if keep == "true" {
 		if c.principal.Method != MethodJWT {
 			return problem(http.StatusForbidden, "forbidden", "only a signed-in user can keep the keys that a revoked key made")
 		}
-		if c.srv.state.Level() < 3 {
+		if s.state.Level() < 3 {
 			return problem(http.StatusConflict, "conflict", "the cluster is being upgraded; try again when all nodes are of this version")
 		}
 		event.Detail = append(event.Detail, state.Pair{Name: "keep_children", Value: keep})
@@ -405,7 +405,7 @@ func handleDeleteKey(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	if _, err = c.srv.propose(ctx, cmd); err != nil {
+	if _, err = s.cluster.propose(ctx, cmd); err != nil {
 		return err
 	}
 	return c.noContent()
@@ -424,12 +424,12 @@ type rotateKeyResponse struct {
 	PreviousUntil *string `json:"previous_key_valid_until"`
 }
 
-func handleRotateKey(c *call) error {
+func (s *organizationService) handleRotateKey(c *call) error {
 	// The present secret is compared and swapped: this node must know it.
-	if err := c.srv.catchUp(); err != nil {
+	if err := s.cluster.catchUp(); err != nil {
 		return err
 	}
-	key, err := c.managedKey()
+	key, err := s.managedKey(c)
 	if err != nil {
 		return err
 	}
@@ -442,10 +442,10 @@ func handleRotateKey(c *call) error {
 		return invalid("grace_period_seconds", fmt.Sprintf("must be from 0 to %d", int64(maxGrace/time.Second)))
 	}
 	// Whoever rotates a key gets its secret: a key may do so only to one that is no stronger than itself.
-	if err := c.mayGrant(key.Scopes, key.ExpiresAt); err != nil {
+	if err := mayGrant(c, key.Scopes, key.ExpiresAt); err != nil {
 		return err
 	}
-	once, err := c.beginOnce()
+	once, err := s.idempotency.beginOnce(c)
 	if err != nil {
 		return err
 	}
@@ -465,8 +465,8 @@ func handleRotateKey(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	res, err := c.srv.propose(ctx, state.RotateKey{
-		KeyID: key.ID, Actor: c.actor(opManageKeys, key.Scopes...), OldHash: key.Hash, NewHash: hash[:], NewPrefix: prefix,
+	res, err := s.cluster.propose(ctx, state.RotateKey{
+		KeyID: key.ID, Actor: actor(c, opManageKeys, key.Scopes...), OldHash: key.Hash, NewHash: hash[:], NewPrefix: prefix,
 		At: at, PreviousUntil: previousUntil, Idempotency: record,
 		Audit: []state.AuditEvent{c.event("api_key.rotated", key.OrganizationID, kindKey, key.ID, "grace_period_seconds", fmt.Sprint(grace))},
 	})

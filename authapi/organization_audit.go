@@ -15,13 +15,13 @@ const (
 
 var auditQuery = slices.Concat([]string{"organization_id", "event", "actor", "subject", "result", "request_id", "since", "until", "format"}, pageQuery)
 
-func handleAuditLog(c *call) error {
+func (s *organizationService) handleAuditLog(c *call) error {
 	filter, wrong := auditFilter(c.query)
 	if filter.OrganizationID == "" {
 		filter.OrganizationID = c.principal.OrganizationID
 	}
-	c.catchUpToRead()
-	if _, err := c.allow(opReadAudit, filter.OrganizationID); err != nil {
+	s.cluster.catchUpToRead()
+	if _, err := s.allow(c, opReadAudit, filter.OrganizationID); err != nil {
 		return err
 	}
 	limit, before, err := c.pageArgs()
@@ -31,18 +31,18 @@ func handleAuditLog(c *call) error {
 	if err := invalidFields(wrong); err != nil {
 		return err
 	}
-	if export, err := c.wantsNDJSON(); err != nil {
+	if export, err := wantsNDJSON(c); err != nil {
 		return err
 	} else if export {
-		return c.exportAudit(filter, before)
+		return s.exportAudit(c, filter, before)
 	}
-	events, next, err := c.srv.state.Audit(filter, before, limit)
+	events, next, err := s.state.Audit(filter, before, limit)
 	if err != nil {
 		return err
 	}
-	list := make([]auditBody, 0, len(events))
+	list := make([]AuditEntry, 0, len(events))
 	for i := range events {
-		list = append(list, newAuditBody(&events[i]))
+		list = append(list, newAuditEntry(&events[i]))
 	}
 	return c.writePage(list, next)
 }

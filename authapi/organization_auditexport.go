@@ -23,7 +23,7 @@ const (
 )
 
 // wantsNDJSON says whether the audit log is to be one stream of lines instead of a page.
-func (c *call) wantsNDJSON() (bool, error) {
+func wantsNDJSON(c *call) (bool, error) {
 	switch format := c.query("format"); format {
 	case "ndjson":
 		return true, nil
@@ -45,8 +45,7 @@ func acceptsNDJSON(accept string) bool {
 }
 
 // exportAudit answers with all events from `before` on, a line each, as far as the filter goes.
-func (c *call) exportAudit(filter state.AuditFilter, before string) error {
-	s := c.srv
+func (s *organizationService) exportAudit(c *call, filter state.AuditFilter, before string) error {
 	h := &c.ctx.Response.Header
 	h.SetContentType(typeNDJSON)
 	h.SetCanonical(headerCacheControl, valueNoStore)
@@ -55,11 +54,11 @@ func (c *call) exportAudit(filter state.AuditFilter, before string) error {
 		c.ctx.Response.SkipBody = true
 		return nil
 	}
-	if !s.accounts.exports.begin(filter.OrganizationID) {
-		return ErrOverloaded
+	if !s.exports.begin(filter.OrganizationID) {
+		return state.ErrOverloaded
 	}
 	c.ctx.SetBodyStream(&auditExport{
-		srv: s, ctx: c.ctx, filter: filter, before: before, credential: c.entry, epoch: s.state.Epoch(),
+		service: s, ctx: c.ctx, filter: filter, before: before, credential: c.entry, epoch: s.state.Epoch(),
 	}, -1)
 	return nil
 }
@@ -67,7 +66,7 @@ func (c *call) exportAudit(filter state.AuditFilter, before string) error {
 // auditExport is an audit log on its way to a client: it reads a page when the one before has been sent. It outlives the
 // call.
 type auditExport struct {
-	srv        *Server
+	service    *organizationService
 	ctx        *fasthttp.RequestCtx // of the connection, whose deadline moves on with each page
 	filter     state.AuditFilter
 	before     string
@@ -88,11 +87,11 @@ func (x *auditExport) Read(p []byte) (int, error) {
 			return 0, io.EOF
 		}
 		if err := x.next(); err != nil {
-			x.srv.log.Warn("audit export broken off", "error", err)
+			x.service.log.Warn("audit export broken off", "error", err)
 			return 0, err
 		}
 	}
-	if err := x.ctx.SetWriteDeadline(time.Now().Add(x.srv.cfg.WriteTimeout)); err != nil {
+	if err := x.ctx.SetWriteDeadline(time.Now().Add(x.service.cfg.WriteTimeout)); err != nil {
 		return 0, err
 	}
 	n := copy(p, x.page)
@@ -103,18 +102,18 @@ func (x *auditExport) Read(p []byte) (int, error) {
 // next reads a page.
 func (x *auditExport) next() error {
 	// A credential that was revoked reads no further.
-	if epoch := x.srv.state.Epoch(); epoch != x.epoch {
-		if err := x.srv.stillReads(x.credential, x.filter.OrganizationID); err != nil {
+	if epoch := x.service.state.Epoch(); epoch != x.epoch {
+		if err := x.service.stillReads(x.credential, x.filter.OrganizationID); err != nil {
 			return err
 		}
 		x.epoch = epoch
 	}
-	events, next, err := x.srv.state.Audit(x.filter, x.before, pageMax)
+	events, next, err := x.service.state.Audit(x.filter, x.before, pageMax)
 	if err != nil {
 		return err
 	}
 	for i := range events {
-		line, err := json.Marshal(newAuditBody(&events[i]))
+		line, err := json.Marshal(newAuditEntry(&events[i]))
 		if err != nil {
 			return err
 		}
@@ -128,16 +127,16 @@ func (x *auditExport) next() error {
 func (x *auditExport) Close() error {
 	if !x.closed {
 		x.closed = true
-		x.srv.accounts.exports.end(x.filter.OrganizationID)
+		x.service.exports.end(x.filter.OrganizationID)
 	}
 	return nil
 }
 
 // stillReads says whether a credential that was good for an organization's audit log still is: nil, or errExportEnded.
-func (s *Server) stillReads(old *credential, org string) error {
+func (s *organizationService) stillReads(old *credential, org string) error {
 	p := old.principal
 	if p.Method == MethodAPIKey {
-		now, err := s.lookupKey(s.live.Load(), old.hash, s.clock().UnixMilli())
+		now, err := s.credentials.lookupKey(s.settings.Live(), old.hash, s.clock().UnixMilli())
 		return orEnded(err == nil && state.ScopeAllows(now.principal.Scopes, matrix[opReadAudit].scope), err)
 	}
 	o, err := s.state.Organization(org)
@@ -166,3 +165,6 @@ func orEnded(holds bool, err error) error {
 	}
 	return err
 }
+
+// newExports returns the places for audit logs that are on their way to clients. Organizations share them.
+func newExports() *exports { return newPlaces("audit_exports", maxExports, maxExportsOf) }

@@ -19,7 +19,7 @@ const (
 )
 
 // usageOf reads what is known of the uses of keys.
-func (s *Server) usageOf(keys []state.APIKey) ([]state.KeyUsage, error) {
+func (s *organizationService) usageOf(keys []state.APIKey) ([]state.KeyUsage, error) {
 	ids := make([]string, len(keys))
 	for i := range keys {
 		ids[i] = keys[i].ID
@@ -28,8 +28,8 @@ func (s *Server) usageOf(keys []state.APIKey) ([]state.KeyUsage, error) {
 }
 
 // writeKey answers with a key as its managers see it.
-func (c *call) writeKey(key *state.APIKey) error {
-	usage, err := c.srv.state.KeyUsage(key.ID)
+func (s *organizationService) writeKey(c *call, key *state.APIKey) error {
+	usage, err := s.state.KeyUsage(key.ID)
 	if err != nil {
 		return err
 	}
@@ -47,8 +47,8 @@ type keyFilter struct {
 	expired     *bool
 }
 
-// keyFilter reads the filters of a list, all mistakes at once.
-func (c *call) keyFilter() (f keyFilter, err error) {
+// readKeyFilter reads the filters of a list, all mistakes at once.
+func readKeyFilter(c *call) (f keyFilter, err error) {
 	f = keyFilter{environment: c.query("environment"), name: strings.ToLower(c.query("name")), createdBy: c.query("created_by"), scope: c.query("scope")}
 	var wrong []FieldError
 	add := func(bad bool, field, detail string) {
@@ -80,28 +80,28 @@ func expiredAt(k *state.APIKey, now time.Time) bool {
 	return k.ExpiresAt != 0 && k.ExpiresAt <= now.UnixMilli()
 }
 
-func handleListKeys(c *call) error {
-	c.catchUpToRead()
+func (s *organizationService) handleListKeys(c *call) error {
+	s.cluster.catchUpToRead()
 	org := c.query("organization_id")
 	if org == "" {
 		org = c.principal.OrganizationID
 	}
-	if _, err := c.allow(opManageKeys, org); err != nil {
+	if _, err := s.allow(c, opManageKeys, org); err != nil {
 		return err
 	}
 	limit, after, err := c.pageArgs()
 	if err != nil {
 		return err
 	}
-	filter, err := c.keyFilter()
+	filter, err := readKeyFilter(c)
 	if err != nil {
 		return err
 	}
-	keys, next, err := c.selectKeys(org, after, limit, filter)
+	keys, next, err := s.selectKeys(c, org, after, limit, filter)
 	if err != nil {
 		return err
 	}
-	usage, err := c.srv.usageOf(keys)
+	usage, err := s.usageOf(keys)
 	if err != nil {
 		return err
 	}
@@ -114,13 +114,13 @@ func handleListKeys(c *call) error {
 
 // selectKeys is one page of a list; next is the cursor of the one after it, "" where there is none. A page that has
 // looked at enough is cut short.
-func (c *call) selectKeys(org, after string, limit int, filter keyFilter) (keys []state.APIKey, next string, err error) {
+func (s *organizationService) selectKeys(c *call, org, after string, limit int, filter keyFilter) (keys []state.APIKey, next string, err error) {
 	for looked := 0; ; {
 		page := keyPage
 		if filter == (keyFilter{}) && looked == 0 {
 			page = min(limit+1, keyPage)
 		}
-		batch, err := c.srv.state.Keys(org, after, page)
+		batch, err := s.state.Keys(org, after, page)
 		if err != nil {
 			return nil, "", err
 		}
@@ -158,20 +158,20 @@ type keyStatsBody struct {
 	Complete bool `json:"complete"`
 }
 
-func handleKeyStats(c *call) error {
+func (s *organizationService) handleKeyStats(c *call) error {
 	org := c.param(0)
-	c.catchUpToRead()
-	if _, err := c.allow(opManageKeys, org); err != nil {
+	s.cluster.catchUpToRead()
+	if _, err := s.allow(c, opManageKeys, org); err != nil {
 		return err
 	}
 	b := keyStatsBody{OrganizationID: org}
 	lastUsed, after := int64(0), ""
 	for looked := 0; looked < maxKeysCounted && !b.Complete; looked += keyPage {
-		keys, err := c.srv.state.Keys(org, after, keyPage)
+		keys, err := s.state.Keys(org, after, keyPage)
 		if err != nil {
 			return err
 		}
-		usage, err := c.srv.usageOf(keys)
+		usage, err := s.usageOf(keys)
 		if err != nil {
 			return err
 		}

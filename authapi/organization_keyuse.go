@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"hash/maphash"
+	"log/slog"
 	"net/netip"
 	"slices"
 	"strings"
@@ -35,6 +36,11 @@ const (
 // keyUses are the uses of keys on this node. Noting the use of a key that was seen lately allocates nothing and takes a
 // shard's read lock.
 type keyUses struct {
+	state   State
+	cluster *clusterClient
+	clock   Clock
+	log     *slog.Logger
+
 	seed   maphash.Seed
 	shards [useShards]useShard
 
@@ -64,20 +70,17 @@ type keyUse struct {
 	written int64
 }
 
-func newKeyUses() *keyUses {
-	u := &keyUses{seed: maphash.MakeSeed()}
+func newKeyUses(view State, c *clusterClient, clock Clock, log *slog.Logger) *keyUses {
+	u := &keyUses{state: view, cluster: c, clock: clock, log: log, seed: maphash.MakeSeed()}
 	for i := range u.shards {
 		u.shards[i].keys = map[string]*keyUse{}
 	}
 	return u
 }
 
-// noteKeyUse notes that a key was used from an address.
-func (s *Server) noteKeyUse(id string, from netip.Addr, now time.Time) {
-	s.accounts.uses.note(id, from, now.UnixMilli())
-}
-
-func (u *keyUses) note(id string, from netip.Addr, now int64) {
+// Note notes that a key was used from an address.
+func (u *keyUses) Note(id string, from netip.Addr, at time.Time) {
+	now := at.UnixMilli()
 	shard := &u.shards[maphash.String(u.seed, id)%useShards]
 	shard.mu.RLock()
 	k := shard.keys[id]
@@ -145,11 +148,10 @@ func (u *keyUses) due(k *keyUse, usage *state.KeyUsage, now int64) int64 {
 }
 
 // flushKeyUses proposes the uses that are due, or all of them where all is set.
-func (s *Server) flushKeyUses(ctx context.Context, all bool) {
-	u := s.accounts.uses
+func (u *keyUses) flushKeyUses(ctx context.Context, all bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	now := s.clock().UnixMilli()
+	now := u.clock().UnixMilli()
 	u.collect(now)
 	before := u.held
 	defer func() { clear(before[min(len(u.held), len(before)):]) }()
@@ -173,7 +175,7 @@ func (s *Server) flushKeyUses(ctx context.Context, all bool) {
 		}
 		// By id, as they lie on the disk.
 		slices.SortFunc(look, func(a, b *keyUse) int { return strings.Compare(a.id, b.id) })
-		if rounds == 0 && !all || !s.writeKeyUses(ctx, look, now, all) {
+		if rounds == 0 && !all || !u.writeKeyUses(ctx, look, now, all) {
 			u.held = append(append(u.held, look...), held...)
 			return
 		}
@@ -207,15 +209,14 @@ func (u *keyUses) collect(now int64) {
 
 // writeKeyUses proposes those of keys that are due, and keeps the others held. ok is false where the state cannot be
 // read or changed now; what was not written is then the caller's.
-func (s *Server) writeKeyUses(ctx context.Context, keys []*keyUse, now int64, all bool) (ok bool) {
-	u := s.accounts.uses
+func (u *keyUses) writeKeyUses(ctx context.Context, keys []*keyUse, now int64, all bool) (ok bool) {
 	ids := make([]string, len(keys))
 	for i, k := range keys {
 		ids[i] = k.id
 	}
-	usage, err := s.state.KeyUsage(ids...)
+	usage, err := u.state.KeyUsage(ids...)
 	if err != nil {
-		s.log.Debug("uses of keys not recorded yet", "error", err, "keys", len(keys))
+		u.log.Debug("uses of keys not recorded yet", "error", err, "keys", len(keys))
 		return false
 	}
 	var due, wait []*keyUse
@@ -232,8 +233,8 @@ func (s *Server) writeKeyUses(ctx context.Context, keys []*keyUse, now int64, al
 		uses = append(uses, state.KeyUses{KeyID: k.id, At: k.last.Load(), IP: k.address(), Count: n})
 	}
 	if len(due) > 0 {
-		if _, err := s.propose(ctx, state.RecordKeyUse{Keys: uses}); err != nil {
-			s.log.Debug("uses of keys not recorded yet", "error", err, "keys", len(due))
+		if _, err := u.cluster.propose(ctx, state.RecordKeyUse{Keys: uses}); err != nil {
+			u.log.Debug("uses of keys not recorded yet", "error", err, "keys", len(due))
 			for i, k := range due {
 				k.count.Add(uses[i].Count)
 			}

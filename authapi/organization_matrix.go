@@ -37,8 +37,8 @@ const (
 )
 
 // matrix is every permission within an organization, by operation. Nothing else decides who may what: handlers ask
-// call.allow, and the state machine gets its roles and scopes from here (call.actor). Routes that take the id of an
-// organization, or of what belongs to one, leave the scope to call.allow too: what is not the caller's is a 404 before
+// organizationService.allow, and the state machine gets its roles and scopes from here (actor). Routes that take the id of an
+// organization, or of what belongs to one, leave the scope to organizationService.allow too: what is not the caller's is a 404 before
 // anything is said of scopes.
 var matrix = [...]permission{
 	opReadOrganization:     {"read the organization", rolesAll, scopeReadOrganizations},
@@ -60,8 +60,8 @@ type access struct {
 
 // allow says whether the caller may do op in an organization: 404 for one that is not the caller's, whether it exists or
 // not, and 403 where a role or a scope is missing in the caller's own.
-func (c *call) allow(op operation, organizationID string) (access, error) {
-	a, err := c.access(organizationID)
+func (s *organizationService) allow(c *call, op operation, organizationID string) (access, error) {
+	a, err := s.access(c, organizationID)
 	if err != nil {
 		return access{}, err
 	}
@@ -82,7 +82,7 @@ func (c *call) allow(op operation, organizationID string) (access, error) {
 }
 
 // access finds the caller's place in an organization.
-func (c *call) access(organizationID string) (access, error) {
+func (s *organizationService) access(c *call, organizationID string) (access, error) {
 	if !plainID(organizationID) {
 		return access{}, errNotFound()
 	}
@@ -90,24 +90,24 @@ func (c *call) access(organizationID string) (access, error) {
 	switch c.principal.Method {
 	case MethodAPIKey:
 		if c.principal.OrganizationID != organizationID {
-			return access{}, c.notYours(organizationID)
+			return access{}, s.notYours(organizationID)
 		}
 	case MethodJWT:
-		m, err := found(c, func() (*state.Membership, error) {
-			return c.srv.state.Membership(organizationID, c.principal.UserID)
+		m, err := found(s.cluster, func() (*state.Membership, error) {
+			return s.state.Membership(organizationID, c.principal.UserID)
 		})
 		if err != nil {
 			return access{}, err
 		}
 		if m == nil {
-			return access{}, c.notYours(organizationID)
+			return access{}, s.notYours(organizationID)
 		}
 		a.role = m.Role
 	default:
 		return access{}, errNoCredential()
 	}
 	var err error
-	if a.org, err = c.srv.state.Organization(organizationID); err != nil {
+	if a.org, err = s.state.Organization(organizationID); err != nil {
 		return access{}, err
 	}
 	if a.org == nil || a.org.DeletedAt != 0 {
@@ -118,7 +118,7 @@ func (c *call) access(organizationID string) (access, error) {
 
 // actor is the caller as the state machine checks it again for an operation: a user by one of the roles, a key by the
 // scope and by what more it needs.
-func (c *call) actor(op operation, more ...string) state.Actor {
+func actor(c *call, op operation, more ...string) state.Actor {
 	p := &matrix[op]
 	if c.principal.Method == MethodAPIKey {
 		return state.Actor{KeyID: c.principal.KeyID, Scopes: append([]string{p.scope}, more...)}
@@ -128,7 +128,7 @@ func (c *call) actor(op operation, more ...string) state.Actor {
 
 // mayGive refuses roles that are not the caller's to give or to take, as the state machine does: an owner's is the
 // owners' alone; an admin's takes a key that may do everything, since an admin can make such a key.
-func (c *call) mayGive(a access, roles ...string) error {
+func mayGive(c *call, a access, roles ...string) error {
 	for _, role := range roles {
 		switch {
 		case role == state.RoleOwner && a.role != state.RoleOwner:
@@ -142,20 +142,23 @@ func (c *call) mayGive(a access, roles ...string) error {
 
 // allowOwn is allow for what a request names no organization of, or none that can be read: a key is asked for the scope in
 // its own one.
-func (c *call) allowOwn(op operation) error {
+func (s *organizationService) allowOwn(c *call, op operation) error {
 	if c.principal.Method != MethodAPIKey {
 		return nil
 	}
-	_, err := c.allow(op, c.principal.OrganizationID)
+	_, err := s.allow(c, op, c.principal.OrganizationID)
 	return err
 }
 
 // notYours is the 404 for an organization that is not the caller's. Asking for one that exists is audited; the answer is
 // the same.
-func (c *call) notYours(organizationID string) error {
+func (s *organizationService) notYours(organizationID string) error {
 	p := errNotFound()
-	if org, err := c.srv.state.Organization(organizationID); err == nil && org != nil {
+	if org, err := s.state.Organization(organizationID); err == nil && org != nil {
 		return p.concerning("", kindOrganization, organizationID, whyForeign)
 	}
 	return p
 }
+
+// permissions returns who may do each operation, indexed by the operation. The caller must not change it.
+func permissions() []permission { return matrix[:] }

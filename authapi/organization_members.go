@@ -44,18 +44,18 @@ func (r userRequest) check(wrong []FieldError) []FieldError {
 }
 
 // userOf finds the user that a request names: one that can sign in, 404 for every other.
-func (c *call) userOf(r userRequest) (*state.User, error) {
-	read := func() (*state.User, error) { return c.srv.state.User(r.UserID) }
+func (s *organizationService) userOf(r userRequest) (*state.User, error) {
+	read := func() (*state.User, error) { return s.state.User(r.UserID) }
 	if r.Username != "" {
 		name, ok := normalUsername(r.Username)
 		if !ok {
 			return nil, errNoSuchUser()
 		}
-		read = func() (*state.User, error) { return c.srv.state.UserByName(name) }
+		read = func() (*state.User, error) { return s.state.UserByName(name) }
 	} else if !plainID(r.UserID) {
 		return nil, errNoSuchUser()
 	}
-	user, err := found(c, read)
+	user, err := found(s.cluster, read)
 	if err != nil {
 		return nil, err
 	}
@@ -72,9 +72,9 @@ func checkRole(role string, wrong []FieldError) []FieldError {
 	return append(wrong, FieldError{"role", "must be owner, admin, member or viewer"})
 }
 
-func handleListMembers(c *call) error {
-	c.catchUpToRead()
-	a, err := c.allow(opReadMembers, c.param(0))
+func (s *organizationService) handleListMembers(c *call) error {
+	s.cluster.catchUpToRead()
+	a, err := s.allow(c, opReadMembers, c.param(0))
 	if err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func handleListMembers(c *call) error {
 	if err != nil {
 		return err
 	}
-	members, err := c.srv.state.MembersOf(a.org.ID, after, limit+1)
+	members, err := s.state.MembersOf(a.org.ID, after, limit+1)
 	if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func handleListMembers(c *call) error {
 	}
 	list := make([]*memberBody, 0, len(members))
 	for i := range members {
-		name, err := c.srv.username(members[i].UserID)
+		name, err := s.username(members[i].UserID)
 		if err != nil {
 			return err
 		}
@@ -103,7 +103,7 @@ func handleListMembers(c *call) error {
 }
 
 // username is "" for a user that is gone.
-func (s *Server) username(userID string) (string, error) {
+func (s *organizationService) username(userID string) (string, error) {
 	user, err := s.state.User(userID)
 	if err != nil || user == nil {
 		return "", err
@@ -111,25 +111,25 @@ func (s *Server) username(userID string) (string, error) {
 	return user.Username, nil
 }
 
-func handleGetMember(c *call) error {
-	c.catchUpToRead()
-	a, err := c.allow(opReadMembers, c.param(0))
+func (s *organizationService) handleGetMember(c *call) error {
+	s.cluster.catchUpToRead()
+	a, err := s.allow(c, opReadMembers, c.param(0))
 	if err != nil {
 		return err
 	}
-	m, err := c.memberOf(a, c.param(1))
+	m, err := s.memberOf(a, c.param(1))
 	if err != nil {
 		return err
 	}
-	return c.writeMember(http.StatusOK, m)
+	return s.writeMember(c, http.StatusOK, m)
 }
 
 // memberOf finds a member of an organization that the caller may look into.
-func (c *call) memberOf(a access, userID string) (*state.Membership, error) {
+func (s *organizationService) memberOf(a access, userID string) (*state.Membership, error) {
 	if !plainID(userID) {
 		return nil, errNotFound()
 	}
-	m, err := found(c, func() (*state.Membership, error) { return c.srv.state.Membership(a.org.ID, userID) })
+	m, err := found(s.cluster, func() (*state.Membership, error) { return s.state.Membership(a.org.ID, userID) })
 	if err != nil {
 		return nil, err
 	}
@@ -139,8 +139,8 @@ func (c *call) memberOf(a access, userID string) (*state.Membership, error) {
 	return m, nil
 }
 
-func (c *call) writeMember(status int, m *state.Membership) error {
-	name, err := c.srv.username(m.UserID)
+func (s *organizationService) writeMember(c *call, status int, m *state.Membership) error {
+	name, err := s.username(m.UserID)
 	if err != nil {
 		return err
 	}
@@ -152,8 +152,8 @@ type addMemberRequest struct {
 	Role string `json:"role"`
 }
 
-func handleAddMember(c *call) error {
-	a, err := c.allow(opManageMembers, c.param(0))
+func (s *organizationService) handleAddMember(c *call) error {
+	a, err := s.allow(c, opManageMembers, c.param(0))
 	if err != nil {
 		return err
 	}
@@ -161,18 +161,18 @@ func handleAddMember(c *call) error {
 	if err := c.decode(&req); err != nil {
 		return err
 	}
-	if err := c.mayGive(a, req.Role); err != nil {
+	if err := mayGive(c, a, req.Role); err != nil {
 		return err
 	}
 	if err := invalidFields(checkRole(req.Role, req.check(nil))); err != nil {
 		return err
 	}
-	once, err := c.beginOnce()
+	once, err := s.idempotency.beginOnce(c)
 	if err != nil {
 		return err
 	}
 	defer once.end()
-	user, err := c.userOf(req.userRequest)
+	user, err := s.userOf(req.userRequest)
 	if err != nil {
 		return err
 	}
@@ -184,8 +184,8 @@ func handleAddMember(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	res, err := c.srv.propose(ctx, state.AddMember{
-		Membership: m, Actor: c.actor(opManageMembers), Idempotency: record,
+	res, err := s.cluster.propose(ctx, state.AddMember{
+		Membership: m, Actor: actor(c, opManageMembers), Idempotency: record,
 		Audit: []state.AuditEvent{c.event("member.added", a.org.ID, kindUser, user.ID, "role", m.Role)},
 	})
 	if err != nil {
@@ -198,12 +198,12 @@ type updateMemberRequest struct {
 	Role string `json:"role"`
 }
 
-func handleUpdateMember(c *call) error {
-	a, err := c.allow(opManageMembers, c.param(0))
+func (s *organizationService) handleUpdateMember(c *call) error {
+	a, err := s.allow(c, opManageMembers, c.param(0))
 	if err != nil {
 		return err
 	}
-	m, err := c.memberOf(a, c.param(1))
+	m, err := s.memberOf(a, c.param(1))
 	if err != nil {
 		return err
 	}
@@ -211,7 +211,7 @@ func handleUpdateMember(c *call) error {
 	if err := c.decode(&req); err != nil {
 		return err
 	}
-	if err := c.mayGive(a, m.Role, req.Role); err != nil {
+	if err := mayGive(c, a, m.Role, req.Role); err != nil {
 		return err
 	}
 	if err := invalidFields(checkRole(req.Role, nil)); err != nil {
@@ -219,37 +219,37 @@ func handleUpdateMember(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	_, err = c.srv.propose(ctx, state.UpdateMember{
-		OrganizationID: a.org.ID, UserID: m.UserID, Role: req.Role, Actor: c.actor(opManageMembers), At: c.now.UnixMilli(),
+	_, err = s.cluster.propose(ctx, state.UpdateMember{
+		OrganizationID: a.org.ID, UserID: m.UserID, Role: req.Role, Actor: actor(c, opManageMembers), At: c.now.UnixMilli(),
 		Audit: []state.AuditEvent{c.event("member.updated", a.org.ID, kindUser, m.UserID, "from", m.Role, "role", req.Role)},
 	})
 	if err != nil {
 		return err
 	}
 	m.Role = req.Role
-	return c.writeMember(http.StatusOK, m)
+	return s.writeMember(c, http.StatusOK, m)
 }
 
-func handleRemoveMember(c *call) error {
+func (s *organizationService) handleRemoveMember(c *call) error {
 	op := opManageMembers
 	if c.principal.Method == MethodJWT && c.param(1) == c.principal.UserID {
 		op = opLeave
 	}
-	a, err := c.allow(op, c.param(0))
+	a, err := s.allow(c, op, c.param(0))
 	if err != nil {
 		return err
 	}
-	m, err := c.memberOf(a, c.param(1))
+	m, err := s.memberOf(a, c.param(1))
 	if err != nil {
 		return err
 	}
-	if err := c.mayGive(a, m.Role); err != nil {
+	if err := mayGive(c, a, m.Role); err != nil {
 		return err
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	_, err = c.srv.propose(ctx, state.RemoveMember{
-		OrganizationID: a.org.ID, UserID: m.UserID, Actor: c.actor(op), At: c.now.UnixMilli(),
+	_, err = s.cluster.propose(ctx, state.RemoveMember{
+		OrganizationID: a.org.ID, UserID: m.UserID, Actor: actor(c, op), At: c.now.UnixMilli(),
 		Audit: []state.AuditEvent{c.event("member.removed", a.org.ID, kindUser, m.UserID, "role", m.Role)},
 	})
 	if err != nil {

@@ -24,29 +24,11 @@ func newOrganizationBody(o *state.Organization, role string) *organizationBody {
 	}
 }
 
-// organizationRoutes are the rows of organizations and their members. A key makes no organization: it has no user who
-// could own it.
-func organizationRoutes() []route {
-	return []route{
-		{method: "POST", pattern: "/api/v1/organizations", handle: handleCreateOrganization, auth: authJWT},
-		{method: "GET", pattern: "/api/v1/organizations", handle: handleListOrganizations, auth: authAny, scope: matrix[opReadOrganization].scope, query: pageQuery},
-		{method: "GET", pattern: "/api/v1/organizations/{id}", handle: handleGetOrganization, auth: authAny},
-		{method: "PATCH", pattern: "/api/v1/organizations/{id}", handle: handleUpdateOrganization, auth: authAny},
-		{method: "DELETE", pattern: "/api/v1/organizations/{id}", handle: handleDeleteOrganization, auth: authAny},
-		{method: "POST", pattern: "/api/v1/organizations/{id}/transfer", handle: handleTransferOrganization, auth: authAny},
-		{method: "GET", pattern: "/api/v1/organizations/{id}/members", handle: handleListMembers, auth: authAny, query: pageQuery},
-		{method: "POST", pattern: "/api/v1/organizations/{id}/members", handle: handleAddMember, auth: authAny},
-		{method: "GET", pattern: "/api/v1/organizations/{id}/members/{user_id}", handle: handleGetMember, auth: authAny},
-		{method: "PATCH", pattern: "/api/v1/organizations/{id}/members/{user_id}", handle: handleUpdateMember, auth: authAny},
-		{method: "DELETE", pattern: "/api/v1/organizations/{id}/members/{user_id}", handle: handleRemoveMember, auth: authAny},
-	}
-}
-
 type createOrganizationRequest struct {
 	Name string `json:"name"`
 }
 
-func handleCreateOrganization(c *call) error {
+func (s *organizationService) handleCreateOrganization(c *call) error {
 	var req createOrganizationRequest
 	if err := c.decode(&req); err != nil {
 		return err
@@ -55,7 +37,7 @@ func handleCreateOrganization(c *call) error {
 	if wrong != "" {
 		return invalid("name", wrong)
 	}
-	once, err := c.beginOnce()
+	once, err := s.idempotency.beginOnce(c)
 	if err != nil {
 		return err
 	}
@@ -70,7 +52,7 @@ func handleCreateOrganization(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	res, err := c.srv.propose(ctx, state.CreateOrg{
+	res, err := s.cluster.propose(ctx, state.CreateOrg{
 		Organization: org, OwnerID: c.principal.UserID, Idempotency: record,
 		Audit: []state.AuditEvent{c.event("organization.created", org.ID, kindOrganization, org.ID, "name", name)},
 	})
@@ -80,16 +62,16 @@ func handleCreateOrganization(c *call) error {
 	return once.answer(res, http.StatusCreated, answer)
 }
 
-func handleListOrganizations(c *call) error {
+func (s *organizationService) handleListOrganizations(c *call) error {
 	limit, after, err := c.pageArgs()
 	if err != nil {
 		return err
 	}
-	c.catchUpToRead()
+	s.cluster.catchUpToRead()
 	list, next := []*organizationBody{}, ""
 	memberships := []state.Membership{{OrganizationID: c.principal.OrganizationID}} // of a key: its own organization
 	if c.principal.Method == MethodJWT {
-		if memberships, err = c.srv.state.MembershipsOf(c.principal.UserID); err != nil {
+		if memberships, err = s.state.MembershipsOf(c.principal.UserID); err != nil {
 			return err
 		}
 	}
@@ -97,7 +79,7 @@ func handleListOrganizations(c *call) error {
 		if m.OrganizationID <= after {
 			continue
 		}
-		org, err := c.srv.state.Organization(m.OrganizationID)
+		org, err := s.state.Organization(m.OrganizationID)
 		if err != nil {
 			return err
 		}
@@ -113,9 +95,9 @@ func handleListOrganizations(c *call) error {
 	return c.writePage(list, next)
 }
 
-func handleGetOrganization(c *call) error {
-	c.catchUpToRead()
-	a, err := c.allow(opReadOrganization, c.param(0))
+func (s *organizationService) handleGetOrganization(c *call) error {
+	s.cluster.catchUpToRead()
+	a, err := s.allow(c, opReadOrganization, c.param(0))
 	if err != nil {
 		return err
 	}
@@ -128,8 +110,8 @@ type updateOrganizationRequest struct {
 	Plan json.RawMessage `json:"plan"`
 }
 
-func handleUpdateOrganization(c *call) error {
-	a, err := c.allow(opRenameOrganization, c.param(0))
+func (s *organizationService) handleUpdateOrganization(c *call) error {
+	a, err := s.allow(c, opRenameOrganization, c.param(0))
 	if err != nil {
 		return err
 	}
@@ -153,8 +135,8 @@ func handleUpdateOrganization(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	_, err = c.srv.propose(ctx, state.UpdateOrg{
-		OrganizationID: a.org.ID, Actor: c.actor(opRenameOrganization), Name: &name, At: c.now.UnixMilli(),
+	_, err = s.cluster.propose(ctx, state.UpdateOrg{
+		OrganizationID: a.org.ID, Actor: actor(c, opRenameOrganization), Name: &name, At: c.now.UnixMilli(),
 		Audit: []state.AuditEvent{c.event("organization.updated", a.org.ID, kindOrganization, a.org.ID, "name", name)},
 	})
 	if err != nil {
@@ -164,15 +146,15 @@ func handleUpdateOrganization(c *call) error {
 	return c.writeJSON(http.StatusOK, newOrganizationBody(a.org, a.role))
 }
 
-func handleDeleteOrganization(c *call) error {
-	a, err := c.allow(opDeleteOrganization, c.param(0))
+func (s *organizationService) handleDeleteOrganization(c *call) error {
+	a, err := s.allow(c, opDeleteOrganization, c.param(0))
 	if err != nil {
 		return err
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	_, err = c.srv.propose(ctx, state.DeleteOrg{
-		OrganizationID: a.org.ID, Actor: c.actor(opDeleteOrganization), At: c.now.UnixMilli(),
+	_, err = s.cluster.propose(ctx, state.DeleteOrg{
+		OrganizationID: a.org.ID, Actor: actor(c, opDeleteOrganization), At: c.now.UnixMilli(),
 		Audit: []state.AuditEvent{c.event("organization.deleted", a.org.ID, kindOrganization, a.org.ID, "name", a.org.Name)},
 	})
 	if err != nil {
@@ -182,12 +164,12 @@ func handleDeleteOrganization(c *call) error {
 }
 
 // handleTransferOrganization makes a member the owner in the caller's place, who stays as an admin.
-func handleTransferOrganization(c *call) error {
-	a, err := c.access(c.param(0))
+func (s *organizationService) handleTransferOrganization(c *call) error {
+	a, err := s.access(c, c.param(0))
 	if err != nil {
 		return err
 	}
-	once, err := c.beginOnce()
+	once, err := s.idempotency.beginOnce(c)
 	if err != nil {
 		return err
 	}
@@ -195,7 +177,7 @@ func handleTransferOrganization(c *call) error {
 	// Who repeats a transfer whose answer was lost is no owner any more: the state machine decides, after it has looked
 	// for the first answer.
 	if !once.active || c.principal.Method == MethodAPIKey {
-		if _, err := c.allow(opTransferOrganization, a.org.ID); err != nil {
+		if _, err := s.allow(c, opTransferOrganization, a.org.ID); err != nil {
 			return err
 		}
 	}
@@ -206,7 +188,7 @@ func handleTransferOrganization(c *call) error {
 	if err := invalidFields(req.check(nil)); err != nil {
 		return err
 	}
-	user, err := c.userOf(req)
+	user, err := s.userOf(req)
 	if err != nil {
 		return err
 	}
@@ -220,8 +202,8 @@ func handleTransferOrganization(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	res, err := c.srv.propose(ctx, state.TransferOrg{
-		OrganizationID: a.org.ID, ToUserID: user.ID, Actor: c.actor(opTransferOrganization), At: c.now.UnixMilli(), Idempotency: record,
+	res, err := s.cluster.propose(ctx, state.TransferOrg{
+		OrganizationID: a.org.ID, ToUserID: user.ID, Actor: actor(c, opTransferOrganization), At: c.now.UnixMilli(), Idempotency: record,
 		Audit: []state.AuditEvent{c.event("organization.transferred", a.org.ID, kindOrganization, a.org.ID, "from", c.principal.UserID, "to", user.ID)},
 	})
 	if err != nil {

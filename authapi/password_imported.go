@@ -25,7 +25,7 @@ func isBcrypt(encoded string) bool {
 }
 
 // importedHash returns a password's hash as accounts have it, or what is wrong with it.
-func (s *Server) importedHash(text string) (encoded, wrong string) {
+func (p *passwords) importedHash(text string) (encoded, wrong string) {
 	encoded = foreignHash(text)
 	h, err := readHash(encoded)
 	if err != nil {
@@ -53,7 +53,7 @@ func (s *Server) importedHash(text string) (encoded, wrong string) {
 			return "", "has scrypt parameters that take more than 256 MiB, or as much work as 512 MiB do"
 		}
 	}
-	if s.state.Level() < hashLevel {
+	if p.upgrading() {
 		return "", "is of a kind that some node of the cluster cannot read yet: import it once all nodes run this version"
 	}
 	return encoded, ""
@@ -77,5 +77,13 @@ func (p *passwords) checkBcrypt(encoded, password string) (bool, error) {
 // weak says whether a hash is not one that this program would make, or is weaker than the least that it makes.
 func (p *passwords) weak(encoded string) bool {
 	h, err := parsePHC(encoded)
-	return err != nil || h.params.memoryKiB < hashFloor.memoryKiB || h.params.iterations < hashFloor.iterations
+	return err != nil || h.params.memoryKiB < p.floor.memoryKiB || h.params.iterations < p.floor.iterations
+}
+
+// Outdated reports whether a hash that has just matched should be replaced: it is weak, foreign, or of a password that was not normalized.
+func (p *passwords) Outdated(encoded string, found match) bool {
+	if found == oldMatch {
+		return !p.upgrading()
+	}
+	return p.weak(encoded)
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 	"golang.org/x/crypto/argon2"
 
 	"sluice/authapi/histogram"
+	"sluice/raftfsm/state"
 )
 
 // hashParams are argon2id's costs (RFC 9106).
@@ -23,9 +25,26 @@ type hashParams struct {
 	parallelism uint8
 }
 
-// hashFloor is the weakest that new hashes may be made with, whatever the configuration says. It is a variable for the
-// tests of this package alone, which would take minutes otherwise.
+// hashFloor is the lowest cost of new hashes, whatever the settings say.
 var hashFloor = hashParams{memoryKiB: 19456, iterations: 2, parallelism: 1}
+
+// passwordState is the part of the replicated state that hashing depends on.
+type passwordState interface {
+	// Level returns the feature level that all nodes have reached.
+	Level() uint64
+	// Users returns up to limit users whose ids come after the given one.
+	Users(after string, limit int) ([]state.User, error)
+}
+
+// passwordConfig is what newPasswords needs.
+type passwordConfig struct {
+	Argon2 Argon2Config
+	// Floor is the lowest cost that is accepted. The zero value means 19 MiB and two passes; anything less is unsafe for real passwords.
+	Floor  Argon2Config
+	Worker HashWorker    // nil: this process hashes
+	State  passwordState // only Survey needs it; nil: all nodes run this version
+	Logger *slog.Logger  // only Survey needs it
+}
 
 const (
 	hashSaltLen = 16
@@ -37,7 +56,10 @@ const (
 // passwords hashes and checks passwords. At most as many hashes run at once as there are workers, and only so many
 // requests wait for a turn: each hash takes some 20 MiB and 50 ms of a core. Safe for concurrent use.
 type passwords struct {
+	state   passwordState
+	log     *slog.Logger
 	params  hashParams
+	floor   hashParams
 	slots   chan struct{} // a value in it is a running hash
 	waiting atomic.Int64
 	queue   int64
@@ -46,8 +68,6 @@ type passwords struct {
 	waits, hashes *histogram.Histogram
 	// elsewhere hashes in another process, where it can; nil: this one does.
 	elsewhere HashWorker
-	// upgrading reports whether some node of the cluster compares passwords only as they are sent.
-	upgrading func() bool
 	// dummy is the hash that stands in for accounts that have none.
 	dummy phc
 	// slowest is the work that every failure takes; failed is set by each, for the next survey.
@@ -74,8 +94,11 @@ func HashesAtOnce(cfg Argon2Config) int {
 	return int(max(min(int64(runtime.GOMAXPROCS(0)/2), availableMemory()/8/each), 1))
 }
 
-func newPasswords(s *Server) *passwords {
-	cfg := s.cfg.Auth.Argon2
+func newPasswords(c passwordConfig) *passwords {
+	cfg, floor := c.Argon2, hashFloor
+	if c.Floor != (Argon2Config{}) {
+		floor = hashParams{c.Floor.MemoryKiB, c.Floor.Iterations, c.Floor.Parallelism}
+	}
 	workers := HashesAtOnce(cfg)
 	queue := cfg.Queue
 	if queue <= 0 {
@@ -83,15 +106,17 @@ func newPasswords(s *Server) *passwords {
 	}
 	p := &passwords{
 		params: hashParams{
-			memoryKiB:   max(cfg.MemoryKiB, hashFloor.memoryKiB),
-			iterations:  max(cfg.Iterations, hashFloor.iterations),
-			parallelism: max(cfg.Parallelism, hashFloor.parallelism),
+			memoryKiB:   max(cfg.MemoryKiB, floor.memoryKiB),
+			iterations:  max(cfg.Iterations, floor.iterations),
+			parallelism: max(cfg.Parallelism, floor.parallelism),
 		},
 		slots: make(chan struct{}, workers),
 		queue: int64(queue),
 		waits: histogram.New(histogram.SlowBounds), hashes: histogram.New(histogram.SlowBounds),
-		elsewhere: s.cfg.HashWorker,
-		upgrading: func() bool { return s.state != nil && s.state.Level() < hashLevel },
+		elsewhere: c.Worker,
+		floor:     floor,
+		state:     c.State,
+		log:       c.Logger,
 	}
 	p.dummy = phc{params: p.params, salt: make([]byte, hashSaltLen), hash: make([]byte, hashLen)}
 	rand.Read(p.dummy.salt)
@@ -101,7 +126,7 @@ func newPasswords(s *Server) *passwords {
 	return p
 }
 
-// acquire waits for a turn. ErrOverloaded where the queue is full or ctx ends first; nothing happened then.
+// acquire waits for a turn. state.ErrOverloaded where the queue is full or ctx ends first; nothing happened then.
 func (p *passwords) acquire(ctx context.Context) error {
 	select {
 	case p.slots <- struct{}{}:
@@ -112,7 +137,7 @@ func (p *passwords) acquire(ctx context.Context) error {
 	if p.waiting.Add(1) > p.queue {
 		p.waiting.Add(-1)
 		p.rejected.Add(1)
-		return ErrOverloaded
+		return state.ErrOverloaded
 	}
 	defer p.waiting.Add(-1)
 	began := time.Now()
@@ -122,7 +147,7 @@ func (p *passwords) acquire(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 		p.rejected.Add(1)
-		return ErrOverloaded
+		return state.ErrOverloaded
 	}
 }
 
@@ -132,7 +157,7 @@ func (p *passwords) release(began time.Time) {
 	<-p.slots
 }
 
-// hash makes the PHC string of a password, of its normal form unless the cluster is being upgraded. Errors: ErrOverloaded.
+// hash makes the PHC string of a password, of its normal form unless the cluster is being upgraded. Errors: state.ErrOverloaded.
 func (p *passwords) hash(ctx context.Context, password string) (string, error) {
 	if err := p.acquire(ctx); err != nil {
 		return "", err
@@ -160,7 +185,7 @@ const (
 
 // check compares password with the one that encoded was made of. An encoded of "" stands for an account without a password, or
 // for no account. If the password is wrong, the same work is done whatever encoded is, through the same queue.
-// Errors: ErrOverloaded, or that encoded is damaged.
+// Errors: state.ErrOverloaded, or that encoded is damaged.
 func (p *passwords) check(ctx context.Context, encoded, password string) (match, error) {
 	if encoded != "" {
 		p.learn(encoded)
@@ -274,11 +299,18 @@ type PasswordCount struct {
 	Waits, Hashes histogram.Reading
 }
 
-// Passwords counts sign-ins, registrations and changes of passwords alike.
-func (s *Server) Passwords() PasswordCount {
-	p := s.passwords
+// Count counts sign-ins, registrations and changes of passwords alike.
+func (p *passwords) Count() PasswordCount {
 	return PasswordCount{
 		Workers: cap(p.slots), Running: len(p.slots), Room: int(p.queue), Waiting: int(max(p.waiting.Load(), 0)), Rejected: p.rejected.Load(),
 		Waits: p.waits.Read(), Hashes: p.hashes.Read(),
 	}
+}
+
+// upgrading reports whether some node of the cluster compares passwords only as they are sent.
+func (p *passwords) upgrading() bool { return p.state != nil && p.state.Level() < hashLevel }
+
+// Queue returns the state of the queue in front of the workers.
+func (p *passwords) Queue() QueueCount {
+	return QueueCount{"argon2", p.waiting.Load(), p.queue, p.rejected.Load()}
 }

@@ -117,14 +117,14 @@ const (
 
 // surveyHashes finds out which hashes accounts have: at the start, and after failed sign-ins, since other nodes import accounts
 // too, and hashes are renewed. It ends with ctx.
-func (s *Server) surveyHashes(ctx context.Context) {
+func (p *passwords) surveyHashes(ctx context.Context) {
 	const tick = time.Second
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
 	for {
 		began := time.Now()
-		if err := s.surveyOnce(ctx); err != nil {
-			s.log.Warn("the hashes of passwords could not be looked at", "error", err)
+		if err := p.surveyOnce(ctx); err != nil {
+			p.log.Warn("the hashes of passwords could not be looked at", "error", err)
 		}
 		for next := time.Now().Add(surveyRest * time.Since(began)); ; {
 			select {
@@ -132,17 +132,17 @@ func (s *Server) surveyHashes(ctx context.Context) {
 				return
 			case <-ticker.C:
 			}
-			if time.Now().After(next) && s.passwords.failed.Swap(false) {
+			if time.Now().After(next) && p.failed.Swap(false) {
 				break
 			}
 		}
 	}
 }
 
-func (s *Server) surveyOnce(ctx context.Context) error {
-	found := s.passwords.params.work()
+func (p *passwords) surveyOnce(ctx context.Context) error {
+	found := p.params.work()
 	for after := ""; ctx.Err() == nil; {
-		users, err := s.state.Users(after, surveyPage)
+		users, err := p.state.Users(after, surveyPage)
 		if err != nil {
 			return err
 		}
@@ -151,7 +151,7 @@ func (s *Server) surveyOnce(ctx context.Context) error {
 			after = users[i].ID
 		}
 		if len(users) < surveyPage {
-			s.passwords.slowest.Store(&found)
+			p.slowest.Store(&found)
 			return nil
 		}
 		select {

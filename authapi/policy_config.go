@@ -2,6 +2,7 @@ package authapi
 
 import (
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"time"
 
@@ -162,4 +163,31 @@ func checkRule(r limiter.Rule) error {
 		return fmt.Errorf("algorithm %d is not known", r.Algorithm)
 	}
 	return nil
+}
+
+// fillLimits gives the layers without a limit their defaults, and checks the limits of layers and plans.
+func fillLimits(c *LimitConfig) error {
+	var problems []error
+	limits := DefaultLimits()
+	for _, r := range []struct {
+		name      string
+		rule, def *limiter.Rule
+	}{
+		{policyAnonymous, &c.Anonymous, &limits.Anonymous},
+		{policyAPIKey, &c.APIKey, &limits.APIKey},
+		{policyUser, &c.User, &limits.User},
+		{policyDocuments, &c.Documents, &limits.Documents},
+		{policySignIn, &c.SignIn, &limits.SignIn},
+	} {
+		setDefault(r.rule, *r.def)
+		if err := checkRule(*r.rule); err != nil {
+			problems = append(problems, fmt.Errorf("limit %s: %w", r.name, err))
+		}
+	}
+	for name, rule := range c.Plans {
+		if err := checkRule(rule); err != nil {
+			problems = append(problems, fmt.Errorf("plan %s: %w", name, err))
+		}
+	}
+	return errors.Join(problems...)
 }

@@ -69,8 +69,7 @@ func (d *decisions) note(index int, bucket *limiter.BucketID, v *limiter.Verdict
 
 // Decisions are what all policies that are enforced now decided, in an order that is the same for the same configuration.
 // Guards on sign-in are among them, as sign_in_*. Safe for concurrent use.
-func (s *Server) Decisions() []DecisionCount {
-	lv := s.live.Load()
+func (lv *live) Decisions() []DecisionCount {
 	d := lv.decisions
 	out := make([]DecisionCount, 0, len(d.names))
 	for i, name := range d.names {

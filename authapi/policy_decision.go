@@ -3,14 +3,24 @@ package authapi
 import (
 	"errors"
 	"math/bits"
+	"net/netip"
 	"strconv"
 
+	"github.com/valyala/fasthttp"
+
 	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
 
 // decision is what the policies that count a request say of it: first the layer's own, then the configured ones in
 // their order. Behind those that are enforced come the shadow policies that were charged.
 type decision struct {
+	limits Limits
+	live   *live
+	route  *configured // nil for none
+	from   netip.Addr
+	payer  *payer // nil without a good credential
+
 	n        int // enforced
 	shadows  int
 	policies [MaxCharges]*policy
@@ -21,12 +31,32 @@ type decision struct {
 	// Room for a bucket's subject; on the stack it would not stay.
 	subject []byte
 	address [16]byte
+	text    []byte // room for the value of a header
 }
 
-// reset makes d the decision of a request that no policy counts yet.
+// reset empties the decision, so that it keeps neither settings nor a credential alive.
 func (d *decision) reset() {
 	d.n, d.shadows, d.charged, d.set = 0, 0, false, nil
+	d.limits, d.live, d.route, d.payer = nil, nil, nil, nil
 }
+
+// Begin starts the decision about a request from this address. route is nil if no configured route covers the request. One of the Gather methods
+// comes next.
+func (d *decision) Begin(limits Limits, lv *live, route *configured, from netip.Addr) {
+	d.reset()
+	d.limits, d.live, d.route, d.from = limits, lv, route, from
+}
+
+// Len returns the number of enforced policies that count the request.
+func (d *decision) Len() int { return d.n }
+
+// At returns the name, the bucket and the outcome of the i-th enforced policy.
+func (d *decision) At(i int) (name string, bucket limiter.BucketID, outcome limiter.Outcome) {
+	return d.policies[i].name, d.charges[i].Bucket, d.verdicts[i].Outcome
+}
+
+// Charged reports whether the request has spent its cost and has not been refunded.
+func (d *decision) Charged() bool { return d.charged }
 
 // add appends an enforced policy. New sees to it that there is room.
 func (d *decision) add(p *policy, bucket limiter.BucketID, cost int64) {
@@ -36,100 +66,131 @@ func (d *decision) add(p *policy, bucket limiter.BucketID, cost int64) {
 	d.n++
 }
 
-// subject is what the buckets of a request are told apart by. cred is nil without a good credential.
-func (c *call) subject(cred *credential) subjectOf {
-	s := subjectOf{address: c.client.subject(&c.decision.address), buf: c.decision.subject}
-	if c.target != nil {
-		s.route = c.target.name
+// counted returns what the request can be counted by.
+func (d *decision) counted() subjectOf {
+	s := subjectOf{address: addressKey(d.from, &d.address), buf: d.subject}
+	if d.route != nil {
+		s.route = d.route.name
 	}
-	if cred != nil {
-		s.key, s.user, s.organization = cred.principal.KeyID, cred.principal.UserID, cred.organization
+	if p := d.payer; p != nil {
+		s.key, s.user, s.organization = p.key, p.user, p.organization
 	}
 	return s
 }
 
 // gather names what the request is to spend from: p's bucket and those of the policies that group has for its route.
-// cred is nil without a good credential.
-func (c *call) gather(p *policy, bucket limiter.BucketID, group *policyGroup, cred *credential, cost int64) {
-	d := c.decision
-	d.reset()
+func (d *decision) gather(p *policy, bucket limiter.BucketID, group *policyGroup, cost int64) {
 	d.add(p, bucket, max(cost, 1))
-	set := group.routes[c.target.at()]
+	set := group.routes[d.route.at()]
 	if len(set.enforced) == 0 && len(set.shadow) == 0 {
 		return
 	}
 	d.set = set
-	s := c.subject(cred)
+	s := d.counted()
 	for i := range set.enforced {
 		m := &set.enforced[i]
-		d.add(m.policy, m.bucketOf(c.srv.limits, cred, &s), max(cost, 1))
+		d.add(m.policy, m.bucketOf(d.limits, d.payer, &s), max(cost, 1))
 	}
 	d.subject = s.buf[:0]
 }
 
 // bucketOf is the member's bucket for a request.
-func (m *member) bucketOf(limits Limits, cred *credential, s *subjectOf) limiter.BucketID {
-	if m.fixed >= 0 && cred != nil {
-		return cred.buckets[m.fixed]
+func (m *member) bucketOf(limits Limits, p *payer, s *subjectOf) limiter.BucketID {
+	if m.fixed >= 0 && p != nil {
+		return p.buckets[m.fixed]
 	}
 	return m.bucket(limits, s)
 }
 
-// gatherAddress is gather for a request without a good credential.
-func (c *call) gatherAddress(group *policyGroup, cost int64) {
-	p := c.live.policies.anonymous
-	c.gather(p, c.addressBucket(p), group, nil, cost)
+// GatherPayer names what a request with a good credential spends from.
+func (d *decision) GatherPayer(p *payer, cost int64) {
+	d.payer = p
+	d.gather(p.policy, p.bucket, p.group, cost)
+}
+
+// GatherAddress names what a request without a good credential spends from. open means that the request may pass without one. Otherwise only
+// policies by address count it, so that it cannot use up a limit that others share.
+func (d *decision) GatherAddress(open bool, cost int64) {
+	p := d.live.policies.anonymous
+	d.gather(p, d.addressBucket(p), d.anonymousGroup(open), cost)
+}
+
+// GatherSignIn is GatherAddress with the policy for sign-ins. It counts by session, or by address if session is empty.
+func (d *decision) GatherSignIn(session string, open bool, cost int64) {
+	p := d.live.policies.signIn
+	subject := addressKey(d.from, &d.address)
+	if session != "" {
+		subject = []byte(session)
+	}
+	d.gather(p, d.limits.Bucket(p.space, p.rule, subject), d.anonymousGroup(open), cost)
+}
+
+// GatherDocument names the address's limit for documents, and no other policy.
+func (d *decision) GatherDocument() {
+	p := d.live.policies.documents
+	d.add(p, d.addressBucket(p), 1)
+}
+
+// GatherUnreadable names the address's anonymous limit, and no other policy. It is for a request that could not be parsed.
+func (d *decision) GatherUnreadable() {
+	p := d.live.policies.anonymous
+	d.add(p, d.addressBucket(p), 1)
+}
+
+func (d *decision) anonymousGroup(open bool) *policyGroup {
+	if open {
+		return d.live.policies.open
+	}
+	return d.live.policies.failed
 }
 
 // addressBucket is the bucket of the client's address under p, which is a layer's.
-func (c *call) addressBucket(p *policy) limiter.BucketID {
-	var buf [16]byte
-	return c.srv.limits.Bucket(p.space, p.rule, append(c.scratch[:0], c.client.subject(&buf)...))
+func (d *decision) addressBucket(p *policy) limiter.BucketID {
+	return d.limits.Bucket(p.space, p.rule, addressKey(d.from, &d.address))
 }
 
 // take spends from all that was gathered, or from none and answers 429 or 503.
-func (c *call) take(cred *credential) error {
-	d := c.decision
-	outcome := c.srv.limits.Take(d.charges[:d.n], d.verdicts[:d.n])
-	if outcome == limiter.Admitted && c.moved() {
-		c.srv.limits.Refund(d.charges[:d.n])
+func (d *decision) take(settings inForce, shadowed *shadows) error {
+	outcome := d.limits.Take(d.charges[:d.n], d.verdicts[:d.n])
+	// The node tells the limiter of a horizon only after all earlier settings are in force. So if the limiter has opened a window in which the old
+	// limits apply nowhere any more, the change is visible here.
+	if outcome == limiter.Admitted && settings.Live() != d.live {
+		d.limits.Refund(d.charges[:d.n])
 		return errLiveMoved
 	}
 	for i := range d.n {
-		c.live.decisions.note(d.policies[i].index, &d.charges[i].Bucket, &d.verdicts[i], outcome)
+		d.live.decisions.note(d.policies[i].index, &d.charges[i].Bucket, &d.verdicts[i], outcome)
 	}
 	switch outcome {
 	case limiter.Admitted:
 		d.charged = true
 		if d.set != nil && len(d.set.shadow) > 0 {
-			c.takeShadow(cred)
+			d.takeShadow(shadowed)
 		}
 		return nil
 	case limiter.Refused:
 		return errRefused
 	default:
-		return ErrUnavailable
+		return state.ErrUnavailable
 	}
 }
 
 // peek lets the response show what was gathered, without spending. refused says that nothing more would pass.
-func (c *call) peek() (refused bool) {
-	d := c.decision
+func (d *decision) peek() (refused bool) {
 	for i := range d.n {
-		d.verdicts[i] = c.srv.limits.Peek(d.charges[i])
+		d.verdicts[i] = d.limits.Peek(d.charges[i])
 		refused = refused || d.verdicts[i].Outcome == limiter.Refused
 	}
 	return refused
 }
 
 // refund gives back all that the request spent, where it ends in a 503 of this node's making.
-func (c *call) refund() {
-	d := c.decision
+func (d *decision) refund() {
 	if !d.charged {
 		return
 	}
 	d.charged = false
-	c.srv.limits.Refund(d.charges[:d.n+d.shadows])
+	d.limits.Refund(d.charges[:d.n+d.shadows])
 	d.shadows = 0
 	for i := range d.n {
 		v := &d.verdicts[i]
@@ -190,16 +251,14 @@ var errRefused = errors.New("limit used up")
 
 // writeLimits sets the limit headers: the X-RateLimit trio and window of the tightest policy, and the two fields of
 // draft-ietf-httpapi-ratelimit-headers, which list all that are enforced.
-func (c *call) writeLimits() {
-	d, h := c.decision, &c.ctx.Response.Header
+func (d *decision) writeLimits(h *fasthttp.ResponseHeader, now int64, debugHeader bool) {
 	if d.n == 0 {
 		return
 	}
-	now := c.now.Unix()
 	tightest := d.tightest()
 	p := d.policies[tightest]
 	remaining, reset, _ := d.shown(tightest, now)
-	b := c.scratch[:0]
+	b := d.text[:0]
 	h.SetCanonical(headerLimit, p.limit)
 	b = strconv.AppendInt(b[:0], remaining, 10)
 	h.SetCanonical(headerRemaining, b)
@@ -222,8 +281,8 @@ func (c *call) writeLimits() {
 		b = d.policies[i].appendState(b, remaining, wait)
 	}
 	h.SetCanonical(headerRateLimit, b)
-	c.scratch = b[:0]
-	if !c.srv.cfg.Limit.DebugHeader || d.verdicts[0].Outcome == 0 {
+	d.text = b[:0]
+	if !debugHeader || d.verdicts[0].Outcome == 0 {
 		return
 	}
 	if d.verdicts[0].Waited {
@@ -260,4 +319,14 @@ func (p *policy) shown(v *limiter.Verdict, now int64) (remaining, reset, wait in
 		remaining, wait = 0, max(v.RetryAfter, 1)
 	}
 	return remaining, reset, wait
+}
+
+// RefundSignIn gives back what the request spent from the policy for sign-ins, and nothing else.
+func (d *decision) RefundSignIn() {
+	if !d.charged || d.policies[0] != d.live.policies.signIn {
+		return
+	}
+	d.limits.Refund(d.charges[:1])
+	v := &d.verdicts[0]
+	v.Remaining = min(v.Remaining+d.charges[0].Cost, d.policies[0].most())
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"sluice/limiter"
 )
 
 // policyDescriptor counts descriptors whose limit comes with them.
@@ -151,4 +153,24 @@ func (n *descriptorNode) find(entries []DescriptorEntry) *descriptorLimit {
 		}
 	}
 	return n.rule
+}
+
+// HasDomain reports whether any descriptor rule is for this domain.
+func (lv *live) HasDomain(domain string) bool { return lv.policies.domains[domain] != nil }
+
+// Descriptor returns the policy of a descriptor. own is the rule that the descriptor brings, nil for none. If the descriptor is unlimited, p is nil
+// and matched is true.
+func (lv *live) Descriptor(domain string, entries []DescriptorEntry, own *limiter.Rule) (p *policy, matched bool) {
+	tree := lv.policies.domains[domain]
+	switch {
+	case tree == nil:
+		return nil, false
+	case own != nil:
+		return newPolicy(policyDescriptor, lv.policies.descriptor.index, *own), true
+	}
+	found := tree.find(entries)
+	if found == nil {
+		return nil, false
+	}
+	return found.policy, true
 }

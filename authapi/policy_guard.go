@@ -2,9 +2,11 @@ package authapi
 
 import (
 	"net/http"
+	"net/netip"
 	"slices"
 
 	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
 
 // The guard slows guessing down. Its rules are spent by attempts and given back by those that succeed, so they count
@@ -31,10 +33,6 @@ func guardNames(policies []string) []string {
 	return names
 }
 
-type signInGuard struct{ limits Limits }
-
-func newSignInGuard(limits Limits) signInGuard { return signInGuard{limits: limits} }
-
 // attempt is one sign-in that the guard let through.
 type attempt struct {
 	limits  Limits
@@ -45,29 +43,28 @@ type attempt struct {
 func (a *attempt) refund() { a.limits.Refund(a.charges[:]) }
 
 // guardSignIn lets an attempt through, or is the 429. subject is the name that was tried, or a signed-in user's id.
-func (c *call) guardSignIn(subject string) (*attempt, error) {
-	g := c.srv.accounts.guard
+func (lv *live) guardSignIn(limits Limits, from netip.Addr, subject string) (*attempt, error) {
 	var buf [16]byte
-	address := c.client.subject(&buf)
+	address := addressKey(from, &buf)
 	both := append(append([]byte{byte(len(address))}, address...), subject...)
-	a := &attempt{limits: g.limits}
+	a := &attempt{limits: limits}
 	for i, r := range guardRules {
 		of := address
 		if r.account {
 			of = both
 		}
-		a.charges[i] = limiter.Charge{Bucket: g.limits.Bucket(r.policy, r.rule, of), Rule: r.rule, Cost: 1}
+		a.charges[i] = limiter.Charge{Bucket: limits.Bucket(r.policy, r.rule, of), Rule: r.rule, Cost: 1}
 	}
 	var verdicts [guardCharges]limiter.Verdict
-	outcome := g.limits.Take(a.charges[:], verdicts[:])
+	outcome := limits.Take(a.charges[:], verdicts[:])
 	for i := range a.charges {
-		c.live.decisions.note(len(c.live.policies.names)+i, &a.charges[i].Bucket, &verdicts[i], outcome)
+		lv.decisions.note(len(lv.policies.names)+i, &a.charges[i].Bucket, &verdicts[i], outcome)
 	}
 	switch outcome {
 	case limiter.Admitted:
 		return a, nil
 	case limiter.Undecided:
-		return nil, ErrUnavailable
+		return nil, state.ErrUnavailable
 	}
 	p := problem(http.StatusTooManyRequests, "rate_limit_exceeded", "too many attempts to sign in; retry_after says when to come back")
 	p.Type = "https://iana.org/assignments/http-problem-types#quota-exceeded"

@@ -6,10 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
-	"sync/atomic"
-	"time"
 )
 
 // matcher finds what a request to a configured route needs. It is immutable.
@@ -29,24 +28,16 @@ type configured struct {
 	prefix string // decoded, without a trailing slash; "" for "/"
 	folded string // prefix in one case
 	path   string // prefix as in a URL
-	strip  bool
 	// caseSensitive: the application tells paths apart by their case.
 	caseSensitive bool
 	rules         []rule
-	row           *route // how the log names it
-	slot          int    // from 1, in the order of trying
+	slot          int // from 1, in the order of trying
 	// left are the headers with credentials that are the application's own.
 	left credentialHeaders
 	// The rest is of gateway routes alone.
-	upstreams     *upstreams // nil: a rule of verify only
-	preserveHost  bool
-	idleTimeout   time.Duration
-	maxBody       int64
-	maxAnswer     int64 // 0: any
-	webSocketIdle time.Duration
-	maxWebSockets int // 0: none
-	webSockets    *atomic.Int64
-	cors          *cors // nil: the upstream answers for itself
+	upstreams []upstreamAddress // nil: a rule of verify only
+	settings  Route             // with all defaults filled in; Retries is 0 for never
+	cors      *cors             // nil: the upstream answers for itself
 }
 
 // at is the slot of the route, 0 for no route.
@@ -100,7 +91,7 @@ func newMatcher(routes []Route) (*matcher, error) {
 		m.byHost = m.byHost || m.routes[i].host != ""
 		m.longest = max(m.longest, len(m.routes[i].prefix))
 		for _, earlier := range m.routes[:i] {
-			if earlier.host == m.routes[i].host && earlier.prefix == m.routes[i].prefix {
+			if earlier.SamePlace(m.routes[i]) {
 				problems = append(problems, fmt.Errorf("routes %s and %s have the same host and path", earlier.name, m.routes[i].name))
 			}
 		}
@@ -108,37 +99,9 @@ func newMatcher(routes []Route) (*matcher, error) {
 	return m, errors.Join(problems...)
 }
 
-// close lets go of the idle connections to upstreams.
-func (m *matcher) close() { m.closeBut(&matcher{}) }
-
-// closeBut is close, without the upstreams that next goes on with. Requests under way may still end by m.
-func (m *matcher) closeBut(next *matcher) {
-	for _, r := range m.routes {
-		if r.upstreams != nil && !slices.ContainsFunc(next.routes, func(n *configured) bool { return n.upstreams == r.upstreams }) {
-			r.upstreams.close()
-		}
-	}
-}
-
-// takeUpstreams goes on with the connections, the health and the counts of upstreams of a route of last for the same host and path that
-// has the same ones, and with the count of its WebSockets in any case.
-func (m *matcher) takeUpstreams(last *matcher) {
-	for _, r := range m.routes {
-		for _, old := range last.routes {
-			if r.upstreams == nil || old.upstreams == nil || old.host != r.host || old.prefix != r.prefix {
-				continue
-			}
-			r.webSockets = old.webSockets
-			if old.upstreams.same(r.upstreams) {
-				r.upstreams = old.upstreams
-			}
-		}
-	}
-}
-
 func prepareRoute(r Route) (*configured, error) {
 	c := &configured{
-		name: cmp.Or(r.Name, r.PathPrefix), host: strings.ToLower(r.Host), strip: r.StripPrefix, caseSensitive: r.CaseSensitive,
+		name: cmp.Or(r.Name, r.PathPrefix), host: strings.ToLower(r.Host), caseSensitive: r.CaseSensitive,
 	}
 	if problem := prefixProblem(r.PathPrefix); problem != "" {
 		return nil, fmt.Errorf("path %q: %s", r.PathPrefix, problem)
@@ -184,9 +147,8 @@ func prepareRoute(r Route) (*configured, error) {
 		}
 		c.rules = append(c.rules, p)
 	}
-	c.row = &route{method: "ANY", pattern: "route " + c.name, handle: handleGateway, auth: authRule}
 	if r.Upstream != "" || len(r.Upstreams) > 0 {
-		if err := c.prepareGateway(&r); err != nil {
+		if err := c.prepareGateway(r); err != nil {
 			return nil, err
 		}
 	}
@@ -194,25 +156,71 @@ func prepareRoute(r Route) (*configured, error) {
 }
 
 // prepareGateway checks and prepares what only a route with upstreams has.
-func (r *configured) prepareGateway(from *Route) error {
-	timeout := from.Timeout
-	setDefault(&timeout, DefaultRouteTimeout)
-	r.preserveHost = from.PreserveHost
-	r.idleTimeout, r.maxBody, r.maxAnswer = from.IdleTimeout, from.MaxBodyBytes, from.MaxAnswerBytes
-	setDefault(&r.idleTimeout, timeout)
-	setDefault(&r.maxBody, DefaultRouteMaxBody)
-	r.webSockets = new(atomic.Int64)
-	if from.WebSocket {
-		r.webSocketIdle, r.maxWebSockets = from.WebSocketIdleTimeout, from.MaxWebSockets
-		setDefault(&r.webSocketIdle, DefaultRouteWebSocketIdle)
-		setDefault(&r.maxWebSockets, DefaultRouteMaxWebSockets)
+func (r *configured) prepareGateway(from Route) error {
+	setDefault(&from.ConnectTimeout, DefaultRouteConnectTimeout)
+	setDefault(&from.Timeout, DefaultRouteTimeout)
+	setDefault(&from.IdleTimeout, from.Timeout)
+	setDefault(&from.MaxBodyBytes, DefaultRouteMaxBody)
+	setDefault(&from.MaxFails, DefaultRouteMaxFails)
+	setDefault(&from.EjectTime, DefaultRouteEjectTime)
+	setDefault(&from.MaxRequests, DefaultRouteMaxRequests)
+	setDefault(&from.WebSocketIdleTimeout, DefaultRouteWebSocketIdle)
+	setDefault(&from.MaxWebSockets, DefaultRouteMaxWebSockets)
+	if !from.WebSocket {
+		from.WebSocketIdleTimeout, from.MaxWebSockets = 0, 0
 	}
 	if from.CORS != nil {
 		r.cors = newRouteCORS(*from.CORS, r)
 	}
-	var err error
-	r.upstreams, err = newUpstreams(from)
-	return err
+	switch {
+	case from.Retries == 0:
+		from.Retries = DefaultRouteRetries
+	case from.Retries < 0:
+		from.Retries = 0
+	case from.Retries > maxRetries:
+		return fmt.Errorf("%d retries are more than %d", from.Retries, maxRetries)
+	}
+	urls := from.Upstreams
+	if from.Upstream != "" {
+		urls = append([]string{from.Upstream}, urls...)
+	}
+	if len(urls) > maxUpstreams {
+		return fmt.Errorf("%d upstreams are more than %d", len(urls), maxUpstreams)
+	}
+	for _, text := range urls {
+		u, err := parseUpstream(text)
+		if err != nil {
+			return err
+		}
+		r.upstreams = append(r.upstreams, u)
+	}
+	r.settings = from
+	return nil
+}
+
+// upstreamAddress is the checked URL of an upstream.
+type upstreamAddress struct {
+	url    string // as configured, for logs and metrics
+	scheme string
+	host   string // with a port where the URL has one
+	base   string // path before the request's own, without a trailing slash
+}
+
+func parseUpstream(text string) (upstreamAddress, error) {
+	u, err := url.Parse(text)
+	switch {
+	case err != nil:
+		return upstreamAddress{}, errors.New("an upstream is no URL") // the parser's error would quote it, with what may be a password
+	case u.Scheme != "http" && u.Scheme != "https" || u.Host == "":
+		return upstreamAddress{}, fmt.Errorf("upstream %q is not an http or https URL", u.Redacted())
+	case u.RawQuery != "" || u.Fragment != "" || u.User != nil:
+		return upstreamAddress{}, fmt.Errorf("upstream %q may have a host and a path only", u.Redacted())
+	}
+	base := strings.TrimSuffix(u.EscapedPath(), "/")
+	if base != "" && !canonicalPath([]byte(base)) {
+		return upstreamAddress{}, fmt.Errorf("upstream %q has a path that is not in canonical form", text)
+	}
+	return upstreamAddress{url: text, scheme: u.Scheme, host: u.Host, base: base}, nil
 }
 
 // scopeText says whether s can be a scope at all: printable ASCII that needs no quoting in a header, with a colon.
@@ -347,17 +355,11 @@ func hostOnly(host []byte) []byte {
 
 // newRouteCORS is for the pages of one route. Without origins none may call it, whatever the upstream says.
 func newRouteCORS(cfg RouteCORS, r *configured) *cors {
-	setDefault(&cfg.MaxAge, DefaultCORSMaxAge)
-	x := newCORS(cfg.CORSConfig, cfg.Credentials)
-	if x == nil {
-		x = &cors{}
+	methods := r.allow()
+	if slices.ContainsFunc(r.rules, func(p rule) bool { return p.all }) {
+		methods = ""
 	}
-	if methods := r.allow(); !slices.ContainsFunc(r.rules, func(p rule) bool { return p.all }) {
-		x.methods = []byte(methods)
-	}
-	x.headers = []byte(strings.Join(append([]string{corsHeaders}, cfg.Headers...), ", "))
-	x.exposed = []byte(strings.Join(append([]string{corsExposed}, cfg.Expose...), ", "))
-	return x
+	return newApplicationCORS(cfg.CORSConfig, cfg.Credentials, methods, cfg.Headers, cfg.Expose)
 }
 
 // credentialHeaders is a set of headers that may hold a credential.
@@ -391,4 +393,9 @@ func applicationsOwn(names []string) (credentialHeaders, error) {
 func (set credentialHeaders) has(key []byte) bool {
 	return set&inAPIKey != 0 && len(key) == len("x-api-key") && beginsAs(key, "x-api-key") ||
 		set&inAuthorization != 0 && equalFold(key, "authorization")
+}
+
+// SamePlace reports whether both routes have the same host and path.
+func (r *configured) SamePlace(other *configured) bool {
+	return r.host == other.host && r.prefix == other.prefix
 }

@@ -19,7 +19,7 @@ type question struct {
 	// open: a request that no route covers may pass.
 	open bool
 	// own is the server whose own paths are not the routes'; nil in a check, which is about the paths of an application.
-	own *Server
+	own ownPaths
 	// names are how problems call the parts.
 	names *questionNames
 }
@@ -314,4 +314,10 @@ func oneHost(b []byte) bool {
 
 func portOrNone(b []byte) bool {
 	return len(b) == 0 || b[0] == ':' && len(b) <= 6 && len(bytes.Trim(b[1:], "0123456789")) == 0
+}
+
+// ownPaths knows the paths that the API serves itself.
+type ownPaths interface {
+	// Owns reports whether the API has an endpoint at this host and path.
+	Owns(host, path []byte) bool
 }

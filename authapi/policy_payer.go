@@ -5,6 +5,50 @@ import (
 	"sluice/raftfsm/state"
 )
 
+// payer holds the buckets that the requests of one credential spend from. It is immutable, and valid only with the set that made it.
+type payer struct {
+	policy *policy // of the layer, the plan or the key itself
+	bucket limiter.BucketID
+	// The configured policies of the layer and plan, and their buckets by policyGroup.fixed.
+	group   *policyGroup
+	buckets []limiter.BucketID
+	// The ids that requests are counted by.
+	key, user, organization string
+}
+
+// planState is the part of the replicated state that decides a user's plan.
+type planState interface {
+	// PlannedOrganizations returns those of the user's organizations that have a plan.
+	PlannedOrganizations(userID string) ([]state.Organization, error)
+}
+
+// KeyPayer returns the buckets of an API key. id is k.ID; the result keeps it, so pass a copy that does not hold the whole record in memory.
+func (lv *live) KeyPayer(limits Limits, id string, k *state.APIKey, org *state.Organization) payer {
+	p := payer{key: id, organization: k.OrganizationID}
+	p.policy, p.group = lv.keyPolicy(k, org)
+	p.name(limits, id)
+	return p
+}
+
+// UserPayer returns the buckets of a user whose token is for the organization own.
+func (lv *live) UserPayer(limits Limits, plans planState, userID, own string) (p payer, err error) {
+	p.user = userID
+	if p.policy, p.group, p.organization, err = lv.userPolicy(plans, userID, own); err != nil {
+		return payer{}, err
+	}
+	p.name(limits, userID)
+	return p, nil
+}
+
+// name asks the limiter for the buckets. The layer's comes first: if it has a name, so have all.
+func (p *payer) name(limits Limits, subject string) {
+	p.bucket = limits.Bucket(p.policy.space, p.policy.rule, []byte(subject))
+	p.buckets = p.group.fixedBuckets(limits, subjectOf{key: p.key, user: p.user, organization: p.organization})
+}
+
+// Named reports whether the buckets have names. They have none while the limiter has not started, and then p must not be cached.
+func (p *payer) Named() bool { return p.bucket != (limiter.BucketID{}) }
+
 // keyPolicy is what limits a key: its own limit, its organization's plan, or the layer's policy; and what else counts its
 // requests.
 func (lv *live) keyPolicy(k *state.APIKey, org *state.Organization) (*policy, *policyGroup) {
@@ -24,8 +68,8 @@ func (lv *live) keyPolicy(k *state.APIKey, org *state.Organization) (*policy, *p
 
 // userPolicy is what limits a user whose token is of the organization own: a plan's policy or the layer's; what else counts
 // the requests, and for which organization.
-func (s *Server) userPolicy(lv *live, userID, own string) (p *policy, group *policyGroup, organization string, err error) {
-	plan, organization, err := s.userPlan(lv, userID, own)
+func (lv *live) userPolicy(plans planState, userID, own string) (p *policy, group *policyGroup, organization string, err error) {
+	plan, organization, err := lv.userPlan(plans, userID, own)
 	if err != nil {
 		return nil, nil, "", err
 	}
@@ -40,11 +84,11 @@ func (s *Server) userPolicy(lv *live, userID, own string) (p *policy, group *pol
 // count the user's requests, or a member of several could spend one's plan on another's account. Of equal ones it is own,
 // the token's organization, or else the first. Without a plan it is "" and own. Where the configuration has no plans that
 // costs nothing, however many organizations there are.
-func (s *Server) userPlan(lv *live, userID, own string) (plan, organization string, err error) {
+func (lv *live) userPlan(plans planState, userID, own string) (plan, organization string, err error) {
 	if len(lv.policies.userPlans) == 0 {
 		return "", own, nil
 	}
-	planned, err := s.state.PlannedOrganizations(userID)
+	planned, err := plans.PlannedOrganizations(userID)
 	if err != nil {
 		return "", "", err
 	}
@@ -61,13 +105,4 @@ func (s *Server) userPlan(lv *live, userID, own string) (plan, organization stri
 		}
 	}
 	return plan, organization, nil
-}
-
-// count notes what else counts a credential's requests. cred.bucket is named already: where the limiter is not there yet
-// it has no name, and cred is not kept.
-func (s *Server) count(cred *credential, group *policyGroup, organization string) {
-	cred.group, cred.organization = group, organization
-	cred.buckets = group.fixedBuckets(s.limits, subjectOf{
-		key: cred.principal.KeyID, user: cred.principal.UserID, organization: organization,
-	})
 }

@@ -2,6 +2,7 @@ package authapi
 
 import (
 	"errors"
+	"maps"
 	"slices"
 
 	"sluice/limiter"
@@ -38,20 +39,19 @@ type live struct {
 
 // newLive makes a live of cfg, whose rules are checked. Counters and connections to upstreams of what is in last too go on; last is
 // nil for the first one.
-func newLive(cfg LiveConfig, last *live) (*live, error) {
-	m, err := newMatcher(cfg.Routes)
+func newLive(limits LimitConfig, routes []Route, scopes []string, last *live) (*live, error) {
+	m, err := newMatcher(routes)
 	if err != nil {
 		return nil, err
 	}
-	p, err := newPolicies(cfg.Limit, m)
+	p, err := newPolicies(limits, m)
 	if err != nil {
 		return nil, err
 	}
-	lv := &live{policies: p, matcher: m, scopes: slices.Clone(cfg.ScopeResources), plans: cfg.Limit.Plans}
+	lv := &live{policies: p, matcher: m, scopes: slices.Clone(scopes), plans: limits.Plans}
 	var counted *decisions
 	var shadowed *shadowSet
 	if last != nil {
-		m.takeUpstreams(last.matcher)
 		counted, shadowed = last.decisions, last.shadows
 		lv.seq = last.seq + 1
 	}
@@ -62,3 +62,35 @@ func newLive(cfg LiveConfig, last *live) (*live, error) {
 
 // errLiveMoved: the limits that a request was admitted by are no longer in force, and it has given back what it spent.
 var errLiveMoved = errors.New("limits changed meanwhile")
+
+// inForce tells which settings are in force now.
+type inForce interface {
+	// Live returns the settings in force. It does not block.
+	Live() *live
+}
+
+// Seq returns the number of the set. Each set has a higher one than the set that it was compiled after.
+func (lv *live) Seq() uint64 { return lv.seq }
+
+// Routes returns the configured routes in the order in which they are tried. The caller must not change them.
+func (lv *live) Routes() []*configured { return lv.matcher.routes }
+
+// Match returns the route of a request and the rule that the request has to meet.
+func (lv *live) Match(q *question) need { return lv.matcher.need(q) }
+
+// Plans returns the names of the plans, sorted.
+func (lv *live) Plans() []string { return slices.Sorted(maps.Keys(lv.plans)) }
+
+// NamedCheck returns the policy for checks that has this name, or nil.
+func (lv *live) NamedCheck(name []byte) *policy { return lv.policies.checks[string(name)] }
+
+// Check returns the policy that counts checks which bring their own rule.
+func (lv *live) Check() *policy { return lv.policies.check }
+
+// Gubernator returns the policy that counts the requests of Gubernator's API.
+func (lv *live) Gubernator() *policy { return lv.policies.gubernator }
+
+// Count adds a verdict of p to the metrics. whole is the outcome of all charges that were decided together with it.
+func (lv *live) Count(p *policy, bucket *limiter.BucketID, v *limiter.Verdict, whole limiter.Outcome) {
+	lv.decisions.note(p.index, bucket, v, whole)
+}

@@ -283,7 +283,7 @@ func (m *matcher) locate(q *question, host []byte) (p place, ok bool) {
 			p.byHost = p.route != nil && p.route.host != ""
 		}
 		p.add(m, host, r.text, r.folded)
-		p.own = p.own || q.own != nil && q.own.endpoint(q.host, r.text, new([maxParams][]byte)) != nil
+		p.own = p.own || q.own != nil && q.own.Owns(q.host, r.text)
 	})
 	if vague {
 		for _, c := range m.routes {

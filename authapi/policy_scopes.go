@@ -72,14 +72,20 @@ const (
 
 // roleScopes is what a token gives of the scopes that a configured route or a forward-auth check asks for: by the role
 // in the organization that the token speaks for.
-var roleScopes = [...]struct {
-	name  string // in docs/permissions.md
-	roles []string
-}{
+var roleScopes = [...]roleGrant{
 	classRead:   {"`<resource>:read`, but for `audit-logs`", rolesAll},
 	classUse:    {"every other action on a resource that is not Sluice's own", []string{state.RoleOwner, state.RoleAdmin, state.RoleMember}},
 	classManage: {"every other action on `organizations`, `api-keys`, `audit-logs` and `tokens`; `audit-logs:read`; `*`", rolesAdmin},
 }
+
+// roleGrant is a class of scopes and the roles that have them.
+type roleGrant struct {
+	name  string // in docs/permissions.md
+	roles []string
+}
+
+// roleGrants returns the table that roleAllows decides by. The caller must not change it.
+func roleGrants() []roleGrant { return roleScopes[:] }
 
 // ownResources are Sluice's own: what is done with them is management.
 var ownResources = [...]string{"organizations", "api-keys", "audit-logs", "tokens"}

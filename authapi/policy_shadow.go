@@ -82,7 +82,8 @@ func newShadowSet(p *policies, last *shadowSet) *shadowSet {
 }
 
 // start sees to it that there are workers before a request needs one. Calls must not overlap.
-func (s *shadows) start(set *shadowSet) {
+func (s *shadows) start(lv *live) {
+	set := lv.shadows
 	s.now.Store(set)
 	if len(set.policies) == 0 {
 		return
@@ -103,15 +104,14 @@ func (s *shadows) close() {
 
 // takeShadow spends from the shadow policies of a request that was admitted, each by itself. What they say changes
 // nothing about the request.
-func (c *call) takeShadow(cred *credential) {
-	d, s := c.decision, c.srv.shadows
-	counters := c.live.shadows.counters
-	of := c.subject(cred)
+func (d *decision) takeShadow(s *shadows) {
+	counters := d.live.shadows.counters
+	of := d.counted()
 	for i := range d.set.shadow {
 		m := &d.set.shadow[i]
 		at := d.n + d.shadows
-		d.charges[at] = limiter.Charge{Bucket: m.bucketOf(c.srv.limits, cred, &of), Rule: m.rule, Cost: d.charges[0].Cost}
-		outcome, wait := c.srv.limits.TryTake(d.charges[at:at+1], d.verdicts[at:at+1])
+		d.charges[at] = limiter.Charge{Bucket: m.bucketOf(d.limits, d.payer, &of), Rule: m.rule, Cost: d.charges[0].Cost}
+		outcome, wait := d.limits.TryTake(d.charges[at:at+1], d.verdicts[at:at+1])
 		if wait {
 			s.later(counters[m.index], d.charges[at])
 			continue
@@ -187,12 +187,30 @@ func (s *shadows) report() {
 
 // ShadowCounts tells what each shadow policy would have done, in the order of the configuration. Safe for concurrent
 // use.
-func (s *Server) ShadowCounts() []ShadowCount {
-	set := s.live.Load().shadows
+func (lv *live) ShadowCounts() []ShadowCount {
+	set := lv.shadows
 	out := make([]ShadowCount, 0, len(set.policies))
 	for _, p := range set.policies {
 		n := set.counters[p.index]
 		out = append(out, ShadowCount{p.name, n.admitted.Load(), n.refused.Load(), n.undecided.Load()})
 	}
 	return out
+}
+
+// Take spends one charge from the shadow policy p. It never waits for another node: such a charge is queued, and the verdict is that of a look.
+func (s *shadows) Take(lv *live, p *policy, charge limiter.Charge) limiter.Verdict {
+	charges, verdicts := [1]limiter.Charge{charge}, [1]limiter.Verdict{}
+	counter := lv.shadows.counters[p.index]
+	outcome, wait := s.limits.TryTake(charges[:], verdicts[:])
+	if wait {
+		s.later(counter, charge)
+		return s.limits.Peek(charge)
+	}
+	counter.note(outcome)
+	return verdicts[0]
+}
+
+// Queue returns how many charges wait for a worker.
+func (s *shadows) Queue() QueueCount {
+	return QueueCount{"shadow_decisions", int64(len(s.queue)), shadowQueue, s.dropped.Load()}
 }

@@ -1,10 +1,12 @@
 package authapi
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 
 	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
 
 // Subject is whom limits count, as operators name it, with everything that counts it.
@@ -30,13 +32,13 @@ type SubjectBucket struct {
 	Shared bool // it counts others' requests with the subject's: by organization or route alone
 }
 
-func (s *Server) layerBucket(p *policy, source string, subject []byte) SubjectBucket {
-	return SubjectBucket{Policy: p.name, Rule: p.rule, Bucket: s.limits.Bucket(p.space, p.rule, subject), Source: source}
+func layerBucket(limits Limits, p *policy, source string, subject []byte) SubjectBucket {
+	return SubjectBucket{Policy: p.name, Rule: p.rule, Bucket: limits.Bucket(p.space, p.rule, subject), Source: source}
 }
 
 // countedBy adds the buckets that the configured policies of groups count the subject in. have are the dimensions that it has,
 // the first of which is its own.
-func (s *Server) countedBy(lv *live, out *Subject, groups []*policyGroup, subject subjectOf, have ...Dimension) {
+func (lv *live) countedBy(limits Limits, out *Subject, groups []*policyGroup, subject subjectOf, have ...Dimension) {
 	type place struct {
 		p     *policy
 		route string
@@ -81,7 +83,7 @@ func (s *Server) countedBy(lv *live, out *Subject, groups []*policyGroup, subjec
 		case others == 0:
 			subject.route = f.route
 			out.Buckets = append(out.Buckets, SubjectBucket{
-				Policy: f.p.name, Rule: f.p.rule, Bucket: f.p.bucket(s.limits, &subject), Route: f.route,
+				Policy: f.p.name, Rule: f.p.rule, Bucket: f.p.bucket(limits, &subject), Route: f.route,
 				Shadow: f.p.shadow, Shared: !slices.Contains(f.p.by, have[0]),
 			})
 		}
@@ -92,8 +94,70 @@ func (s *Server) countedBy(lv *live, out *Subject, groups []*policyGroup, subjec
 func (s Subject) named() (Subject, error) {
 	for i := range s.Buckets {
 		if s.Buckets[i].Bucket == (limiter.BucketID{}) {
-			return Subject{}, ErrUnavailable
+			return Subject{}, state.ErrUnavailable
 		}
 	}
 	return s, nil
+}
+
+// ExplainKey returns out with the buckets that count the requests of an API key.
+func (lv *live) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *state.Organization) (Subject, error) {
+	p, group := lv.keyPolicy(k, org)
+	source := ""
+	switch p {
+	case lv.policies.apiKey:
+	case lv.policies.keyPlans[org.Plan]:
+		source = "plan " + org.Plan
+	default:
+		source = "the key's own limit"
+	}
+	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(k.ID))}
+	lv.countedBy(limits, &out, []*policyGroup{group}, subjectOf{key: k.ID, organization: k.OrganizationID}, ByKey, ByOrganization)
+	return out.named()
+}
+
+// ExplainUser returns out with the buckets that count the requests of a user.
+func (lv *live) ExplainUser(limits Limits, out Subject, plans planState, user *state.User) (Subject, error) {
+	p, group, organization, err := lv.userPolicy(plans, user.ID, user.PersonalOrg)
+	if err != nil {
+		return Subject{}, err
+	}
+	source := ""
+	for name, plan := range lv.policies.userPlans {
+		if plan == p {
+			source = "plan " + name
+		}
+	}
+	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(user.ID))}
+	lv.countedBy(limits, &out, []*policyGroup{group}, subjectOf{user: user.ID, organization: organization}, ByUser, ByOrganization)
+	return out.named()
+}
+
+// ExplainOrganization returns out with the buckets that count the requests of an organization.
+func (lv *live) ExplainOrganization(limits Limits, out Subject, org *state.Organization) (Subject, error) {
+	plan := org.Plan
+	if lv.policies.keyPlans[plan] == nil {
+		plan = ""
+	}
+	// A member's requests count for the organization whose plan they go by, with the users' policies of that plan.
+	groups := []*policyGroup{lv.policies.keys[plan], lv.policies.users[plan]}
+	lv.countedBy(limits, &out, groups, subjectOf{organization: org.ID}, ByOrganization)
+	return out.named()
+}
+
+// ExplainAddress returns out with the buckets that count the requests of an address.
+func (lv *live) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Subject, error) {
+	subject := addressKey(addr, new([16]byte))
+	for _, p := range []*policy{lv.policies.anonymous, lv.policies.documents, lv.policies.signIn} {
+		out.Buckets = append(out.Buckets, layerBucket(limits, p, "", subject))
+	}
+	groups := []*policyGroup{lv.policies.open, lv.policies.failed}
+	for _, g := range lv.policies.keys {
+		groups = append(groups, g)
+	}
+	for _, g := range lv.policies.users {
+		groups = append(groups, g)
+	}
+	lv.countedBy(limits, &out, groups, subjectOf{address: subject}, ByAddress)
+	return out.named()
 }

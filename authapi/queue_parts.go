@@ -40,3 +40,6 @@ func (p *parts) clear() {
 	p.total = 0
 	clear(p.of)
 }
+
+// newParts returns the given number of free places. One customer may have at most most of them; 0 means no such bound.
+func newParts(places, most int) parts { return parts{places: places, most: most} }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
 
 const (
@@ -16,14 +17,6 @@ const (
 	// maxCheckKey bounds a check's key, in bytes.
 	maxCheckKey = 256
 )
-
-// checkRoutes are the rows of limits that callers keep for keys of their own.
-func checkRoutes() []route {
-	return []route{
-		{method: "POST", pattern: "/api/v1/limits/check", handle: handleCheck, auth: authKey, scope: scopeCheck, lean: true},
-		{method: "POST", pattern: "/api/v1/limits/check-many", handle: handleChecks, auth: authKey, scope: scopeCheck, lean: true},
-	}
-}
 
 // checkRoom is what a batch needs while it is decided.
 type checkRoom struct {
@@ -68,13 +61,13 @@ func (r *checkRoom) release() {
 }
 
 // handleCheck decides one check. It also takes a batch, as clients sent it before handleChecks was there.
-func handleCheck(c *call) error { return c.decideBody(false) }
+func (s *ratelimitService) handleCheck(c *call) error { return s.decideBody(c, false) }
 
 // handleChecks decides a batch.
-func handleChecks(c *call) error { return c.decideBody(true) }
+func (s *ratelimitService) handleChecks(c *call) error { return s.decideBody(c, true) }
 
 // decideBody decides what the body asks for; batch refuses a single check.
-func (c *call) decideBody(batch bool) error {
+func (s *ratelimitService) decideBody(c *call, batch bool) error {
 	room := checkRooms.Get().(*checkRoom)
 	defer room.release()
 	body, err := c.readBody(room.body[:0])
@@ -97,11 +90,11 @@ func (c *call) decideBody(batch bool) error {
 	}
 	slots := room.slots[:len(list)]
 	lv := c.live
-	allowed, err := c.decideChecks(lv, room, list, slots, single)
-	for err == nil && c.srv.live.Load() != lv { // as call.moved
-		room.giveBack(c.srv.limits, allowed)
-		lv = c.srv.live.Load()
-		allowed, err = c.decideChecks(lv, room, list, slots, single)
+	allowed, err := s.decideChecks(c, lv, room, list, slots, single)
+	for err == nil && s.edge.Live() != lv { // as decision.take
+		room.giveBack(s.limits, allowed)
+		lv = s.edge.Live()
+		allowed, err = s.decideChecks(c, lv, room, list, slots, single)
 	}
 	if err != nil {
 		return err
@@ -128,29 +121,29 @@ func (c *call) decideBody(batch bool) error {
 }
 
 // decideChecks decides all checks by what is live in lv, together or each by itself. On an error nothing stays spent.
-func (c *call) decideChecks(lv *live, room *checkRoom, list []check, slots []checkSlot, single bool) (allowed bool, err error) {
+func (s *ratelimitService) decideChecks(c *call, lv *live, room *checkRoom, list []check, slots []checkSlot, single bool) (allowed bool, err error) {
 	var fields []FieldError
 	for i := range list {
 		at := i
 		if single {
 			at = -1
 		}
-		fields = lv.resolveCheck(&list[i], &slots[i], at, fields)
+		fields = resolveCheck(lv, &list[i], &slots[i], at, fields)
 	}
 	if err := invalidFields(fields); err != nil {
 		return false, err
 	}
 	organization := c.principal.OrganizationID
 	for i := range slots {
-		s := &slots[i]
+		slot := &slots[i]
 		// No id has a NUL in it: no two pairs of organization and key meet in one subject.
 		room.subject = append(append(append(room.subject[:0], organization...), 0), list[i].key...)
-		s.bucket = c.srv.limits.Bucket(s.policy.space, s.rule, room.subject)
+		slot.bucket = s.limits.Bucket(slot.policy.space, slot.rule, room.subject)
 	}
 	if room.reader.atomic {
-		return c.srv.decideTogether(lv.decisions, room, slots)
+		return s.decideTogether(lv, room, slots)
 	}
-	return c.srv.decideEach(lv.decisions, room, slots)
+	return s.decideEach(lv, room, slots)
 }
 
 // giveBack gives back what the checks that were just decided have spent.
@@ -187,7 +180,7 @@ func (r *checkRoom) asked(batch bool) (list []check, single bool, err error) {
 }
 
 // resolveCheck finds a check's limit, and adds what is wrong with it to fields. at is its index in the batch, or -1.
-func (lv *live) resolveCheck(ch *check, slot *checkSlot, at int, fields []FieldError) []FieldError {
+func resolveCheck(lv *live, ch *check, slot *checkSlot, at int, fields []FieldError) []FieldError {
 	wrong := func(f checkField, detail string) {
 		fields = append(fields, FieldError{Field: checkPath(at, f.name()), Detail: detail})
 	}
@@ -199,7 +192,7 @@ func (lv *live) resolveCheck(ch *check, slot *checkSlot, at int, fields []FieldE
 	}
 	before := len(fields)
 	if ch.given&fieldPolicy != 0 {
-		slot.policy = lv.policies.checks[string(ch.policy)]
+		slot.policy = lv.NamedCheck(ch.policy)
 		if slot.policy == nil {
 			wrong(fieldPolicy, "is not the name of a policy for checks")
 		} else {
@@ -211,7 +204,7 @@ func (lv *live) resolveCheck(ch *check, slot *checkSlot, at int, fields []FieldE
 			}
 		}
 	} else {
-		slot.policy = lv.policies.check
+		slot.policy = lv.Check()
 		slot.rule = ch.rule(wrong)
 	}
 	slot.cost = 1
@@ -280,7 +273,7 @@ func (ch *check) rule(wrong func(checkField, string)) limiter.Rule {
 }
 
 // decideEach decides each check by itself. allowed says that all may pass. On an error nothing stays spent.
-func (s *Server) decideEach(d *decisions, room *checkRoom, slots []checkSlot) (allowed bool, err error) {
+func (s *ratelimitService) decideEach(lv *live, room *checkRoom, slots []checkSlot) (allowed bool, err error) {
 	var waiting []int // in charges; only what needs another node allocates
 	room.n = 0
 	for i := range slots {
@@ -304,7 +297,7 @@ func (s *Server) decideEach(d *decisions, room *checkRoom, slots []checkSlot) (a
 	for at := range room.n {
 		slot, v := &slots[room.places[at]], &room.verdicts[at]
 		slot.verdict = *v
-		d.note(slot.policy.index, &slot.bucket, v, v.Outcome)
+		lv.Count(slot.policy, &slot.bucket, v, v.Outcome)
 		outcome = max(outcome, v.Outcome)
 	}
 	for i := range slots {
@@ -316,13 +309,13 @@ func (s *Server) decideEach(d *decisions, room *checkRoom, slots []checkSlot) (a
 				s.limits.Refund(room.charges[at : at+1])
 			}
 		}
-		return false, ErrUnavailable
+		return false, state.ErrUnavailable
 	}
 	return outcome == limiter.Admitted, nil
 }
 
 // takeWaiting, which allocates, takes those charges that wait for other nodes: side by side, or a batch could wait a hundred times.
-func (s *Server) takeWaiting(charges []limiter.Charge, verdicts []limiter.Verdict, waiting []int) {
+func (s *ratelimitService) takeWaiting(charges []limiter.Charge, verdicts []limiter.Verdict, waiting []int) {
 	sideBySide(waiting, func(at int) {
 		verdicts[at].Outcome = s.limits.Take(charges[at:at+1], verdicts[at:at+1])
 	})
@@ -330,7 +323,7 @@ func (s *Server) takeWaiting(charges []limiter.Charge, verdicts []limiter.Verdic
 
 // decideTogether lets all checks pass, or spends from none. Each verdict says what its check alone would get. Checks that
 // only look come first: they must let one unit pass.
-func (s *Server) decideTogether(d *decisions, room *checkRoom, slots []checkSlot) (allowed bool, err error) {
+func (s *ratelimitService) decideTogether(lv *live, room *checkRoom, slots []checkSlot) (allowed bool, err error) {
 	room.n = 0
 	whole := limiter.Admitted
 	for i := range slots {
@@ -347,7 +340,7 @@ func (s *Server) decideTogether(d *decisions, room *checkRoom, slots []checkSlot
 		for at := range charges {
 			slot := &slots[room.places[at]]
 			slot.verdict = verdicts[at]
-			d.note(slot.policy.index, &slot.bucket, &slot.verdict, whole)
+			lv.Count(slot.policy, &slot.bucket, &slot.verdict, whole)
 		}
 	} else {
 		for at := range charges {
@@ -357,7 +350,7 @@ func (s *Server) decideTogether(d *decisions, room *checkRoom, slots []checkSlot
 		}
 	}
 	if whole == limiter.Undecided {
-		return false, ErrUnavailable
+		return false, state.ErrUnavailable
 	}
 	return whole == limiter.Admitted, nil
 }

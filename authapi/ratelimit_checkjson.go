@@ -369,17 +369,17 @@ func (r *checkReader) escape() bool {
 
 // numberInto reads a whole number that an int64 holds.
 func (r *checkReader) numberInto(to *int64, f checkField) *Problem {
-	number := jsonText{b: r.body, at: r.at}
-	if first := number.next(); first != '-' && !isDigit(first) {
+	if r.at >= len(r.body) || r.body[r.at] != '-' && !isDigit(r.body[r.at]) {
 		return invalidJSONField(r.path(f.name()), detailNotNumber)
 	}
-	if number.number() != "" {
+	end, ok := scanNumber(r.body, r.at)
+	if !ok {
 		return errNotJSON
 	}
-	n, ok := wholeNumber(r.body[r.at:number.at])
+	n, ok := wholeNumber(r.body[r.at:end])
 	if !ok {
 		return invalidJSONField(r.path(f.name()), detailNotNumber)
 	}
-	r.at, *to = number.at, n
+	r.at, *to = end, n
 	return nil
 }

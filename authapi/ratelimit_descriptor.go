@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
 
 // Descriptor is what Envoy's rate-limit service is asked about.
@@ -46,20 +47,20 @@ var ErrDescriptor = errors.New("invalid descriptors")
 
 // LimitDescriptors spends from the limits of all descriptors, or from none where one is over its limit: over then. Those of
 // shadow policies are spent from by themselves once the others have let the request pass. A domain without rules limits
-// nothing, whatever limits its descriptors bring along. Errors: ErrDescriptor with what is wrong; ErrUnavailable, and then
+// nothing, whatever limits its descriptors bring along. Errors: ErrDescriptor with what is wrong; state.ErrUnavailable, and then
 // nothing was spent. Safe for concurrent use.
-func (s *Server) LimitDescriptors(domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
+func (s *ratelimitService) LimitDescriptors(domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
 	if err := checkDescriptors(domain, list); err != nil {
 		return nil, false, err
 	}
-	s.awaitStart()
+	s.edge.awaitStart()
 	for {
-		lv := s.live.Load()
+		lv := s.edge.Live()
 		statuses, outcome, moved := s.limitDescriptors(lv, domain, list)
 		switch {
 		case moved:
 		case outcome == limiter.Undecided:
-			return nil, false, ErrUnavailable
+			return nil, false, state.ErrUnavailable
 		default:
 			return statuses, outcome == limiter.Refused, nil
 		}
@@ -67,28 +68,21 @@ func (s *Server) LimitDescriptors(domain string, list []Descriptor) (statuses []
 }
 
 // limitDescriptors is LimitDescriptors by lv. moved says that lv is no longer in force, and what was spent has been given back.
-func (s *Server) limitDescriptors(lv *live, domain string, list []Descriptor) (statuses []DescriptorStatus, outcome limiter.Outcome, moved bool) {
+func (s *ratelimitService) limitDescriptors(lv *live, domain string, list []Descriptor) (statuses []DescriptorStatus, outcome limiter.Outcome, moved bool) {
 	statuses = make([]DescriptorStatus, len(list))
-	tree := lv.policies.domains[domain]
-	if tree == nil {
+	if !lv.HasDomain(domain) {
 		s.unmatched.domain.Add(uint64(len(list)))
 		return statuses, limiter.Admitted, false
 	}
 	var subject []byte
 	for i := range list {
 		d, st := &list[i], &statuses[i]
-		if d.Limit != nil {
-			rule := *d.Limit
-			st.policy = newPolicy(policyDescriptor, lv.policies.descriptor.index, rule)
-		} else {
-			found := tree.find(d.Entries)
-			if found == nil {
-				s.unmatched.entries.Add(1)
-				continue
-			}
-			if st.policy = found.policy; st.policy == nil {
-				continue // unlimited
-			}
+		p, matched := lv.Descriptor(domain, d.Entries, d.Limit)
+		if !matched {
+			s.unmatched.entries.Add(1)
+		}
+		if st.policy = p; p == nil {
+			continue // unmatched or unlimited
 		}
 		st.Policy, st.Rule, st.Shadow, st.cost = st.policy.name, st.policy.rule, st.policy.shadow, d.Cost
 		subject = appendDescriptor(subject[:0], domain, d.Entries)
@@ -115,12 +109,12 @@ type unmatched struct{ domain, entries atomic.Uint64 }
 
 // UnmatchedDescriptors are how many descriptors passed since the server was made because nothing is configured for their domain, and how
 // many because no rule of their domain has their entries. Safe for concurrent use.
-func (s *Server) UnmatchedDescriptors() (domain, entries uint64) {
+func (s *ratelimitService) UnmatchedDescriptors() (domain, entries uint64) {
 	return s.unmatched.domain.Load(), s.unmatched.entries.Load()
 }
 
 // takeDescriptors decides all that are enforced together, and then those that are not.
-func (s *Server) takeDescriptors(lv *live, statuses []DescriptorStatus) (whole limiter.Outcome, moved bool) {
+func (s *ratelimitService) takeDescriptors(lv *live, statuses []DescriptorStatus) (whole limiter.Outcome, moved bool) {
 	whole = limiter.Admitted
 	var charges []limiter.Charge
 	var of []*DescriptorStatus
@@ -137,13 +131,13 @@ func (s *Server) takeDescriptors(lv *live, statuses []DescriptorStatus) (whole l
 	if whole == limiter.Admitted && len(charges) > 0 {
 		verdicts := make([]limiter.Verdict, len(charges))
 		whole = s.limits.Take(charges, verdicts)
-		if whole == limiter.Admitted && s.live.Load() != lv { // as for requests: see call.moved
+		if whole == limiter.Admitted && s.edge.Live() != lv { // as for requests: see decision.take
 			s.limits.Refund(charges)
 			return whole, true
 		}
 		for i, st := range of {
 			st.Verdict = verdicts[i]
-			lv.decisions.note(st.policy.index, &st.bucket, &st.Verdict, whole)
+			lv.Count(st.policy, &st.bucket, &st.Verdict, whole)
 		}
 	} else {
 		for i, st := range of {
@@ -160,21 +154,12 @@ func (s *Server) takeDescriptors(lv *live, statuses []DescriptorStatus) (whole l
 }
 
 // takeShadowDescriptor spends from a shadow policy where the request passes; otherwise it only looks.
-func (s *Server) takeShadowDescriptor(lv *live, st *DescriptorStatus, passes bool) {
+func (s *ratelimitService) takeShadowDescriptor(lv *live, st *DescriptorStatus, passes bool) {
 	if !passes || st.cost == 0 {
 		st.Verdict = s.limits.Peek(st.charge(max(st.cost, 1)))
 		return
 	}
-	charges, verdicts := [1]limiter.Charge{st.charge(st.cost)}, [1]limiter.Verdict{}
-	counter := lv.shadows.counters[st.policy.index]
-	outcome, wait := s.limits.TryTake(charges[:], verdicts[:])
-	if wait {
-		s.shadows.later(counter, charges[0])
-		st.Verdict = s.limits.Peek(charges[0])
-		return
-	}
-	counter.note(outcome)
-	st.Verdict = verdicts[0]
+	st.Verdict = s.shadows.Take(lv, st.policy, st.charge(st.cost))
 }
 
 func (d *DescriptorStatus) charge(cost int64) limiter.Charge {
@@ -228,7 +213,7 @@ func checkDescriptors(domain string, list []Descriptor) error {
 
 // DescriptorHeaders are the limit headers for the request that statuses are about: the X-RateLimit trio and window of the
 // tightest limit, RateLimit-Policy and RateLimit of all that are enforced, and Retry-After where one is over.
-func (s *Server) DescriptorHeaders(statuses []DescriptorStatus) []HeaderPair {
+func (s *ratelimitService) DescriptorHeaders(statuses []DescriptorStatus) []HeaderPair {
 	// One item for each policy, the tightest: names are unique in the header, whichever descriptors a policy counts.
 	var shown []*DescriptorStatus
 	tightest := -1
@@ -270,10 +255,10 @@ func (s *Server) DescriptorHeaders(statuses []DescriptorStatus) []HeaderPair {
 		limits = st.policy.appendState(limits, remaining, t)
 	}
 	headers := []HeaderPair{
-		{string(headerLimit), string(first.policy.limit)},
+		{string(headerLimit), strconv.FormatInt(first.policy.rule.Limit, 10)},
 		{string(headerRemaining), strconv.FormatInt(first.Remaining, 10)},
 		{string(headerReset), strconv.FormatInt(first.ResetAt, 10)},
-		{string(headerWindow), string(first.policy.window)},
+		{string(headerWindow), strconv.FormatInt(first.policy.rule.Window, 10)},
 		{string(headerPolicy), string(policies)},
 		{string(headerRateLimit), string(limits)},
 	}

@@ -38,15 +38,8 @@ const (
 	noOrganization = "-"
 )
 
-// gubernatorRoutes are the rows of Gubernator's API for callers with a key. Those without are served by ServeGubernator.
-func gubernatorRoutes() []route {
-	return []route{
-		{method: "POST", pattern: gubernatorPath, handle: handleGubernator, auth: authKey, scope: scopeCheck, query: anyQuery, lean: true},
-	}
-}
-
 // handleGubernator decides for the caller's organization.
-func handleGubernator(c *call) error {
+func (s *ratelimitService) handleGubernator(c *call) error {
 	body, err := c.readBody(nil)
 	if err != nil {
 		return err
@@ -54,11 +47,11 @@ func handleGubernator(c *call) error {
 	if err := c.checkBodyHeaders(); err != nil {
 		return err
 	}
-	return c.answerGubernator(body, c.principal.OrganizationID)
+	return s.answerGubernator(c, body, c.principal.OrganizationID)
 }
 
 // answerGubernator decides what a body asks.
-func (c *call) answerGubernator(body []byte, organization string) error {
+func (s *ratelimitService) answerGubernator(c *call, body []byte, organization string) error {
 	body = withoutMark(body)
 	if _, bad := readJSON(body); bad != nil {
 		return bad
@@ -70,18 +63,18 @@ func (c *call) answerGubernator(body []byte, organization string) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	resp, err := c.srv.GetRateLimits(ctx, organization, &req)
+	resp, err := s.GetRateLimits(ctx, organization, &req)
 	if errors.Is(err, ErrGubernator) {
 		return invalid("requests", "must have at most 1000 elements")
 	}
 	if err != nil {
 		return err
 	}
-	return c.writeProto(http.StatusOK, resp)
+	return writeProto(c, http.StatusOK, resp)
 }
 
 // writeProto answers with a message as Gubernator's gateway spells it: names as in the .proto file, every field there.
-func (c *call) writeProto(status int, m proto.Message) error {
+func writeProto(c *call, status int, m proto.Message) error {
 	out, err := protojson.MarshalOptions{UseProtoNames: true, EmitUnpopulated: true}.Marshal(m)
 	if err != nil {
 		return fmt.Errorf("encode answer: %w", err)
@@ -119,14 +112,14 @@ type rateLimit struct {
 }
 
 // GetRateLimits answers Gubernator's call: each request by itself, one that makes no sense with an error of its own.
-// organization keeps callers apart, "" is that of callers without a key. Errors: ErrGubernator; ErrUnavailable, and then
+// organization keeps callers apart, "" is that of callers without a key. Errors: ErrGubernator; state.ErrUnavailable, and then
 // nothing is spent. Safe for concurrent use.
-func (s *Server) GetRateLimits(ctx context.Context, organization string, req *gubernatorpb.GetRateLimitsReq) (*gubernatorpb.GetRateLimitsResp, error) {
+func (s *ratelimitService) GetRateLimits(ctx context.Context, organization string, req *gubernatorpb.GetRateLimitsReq) (*gubernatorpb.GetRateLimitsResp, error) {
 	n := len(req.GetRequests())
 	if n > MaxGubernatorRequests {
 		return nil, ErrGubernator
 	}
-	s.awaitStart()
+	s.edge.awaitStart()
 	out := &gubernatorpb.GetRateLimitsResp{Responses: make([]*gubernatorpb.RateLimitResp, n)}
 	list := make([]rateLimit, n)
 	var subject []byte
@@ -167,7 +160,7 @@ func appendGubernator(b []byte, organization, name, key string) []byte {
 }
 
 // takeRateLimits decides all but resets. On an error nothing stays spent.
-func (s *Server) takeRateLimits(list []rateLimit) error {
+func (s *ratelimitService) takeRateLimits(list []rateLimit) error {
 	charges, verdicts := make([]limiter.Charge, len(list)), make([]limiter.Verdict, len(list))
 	var waiting []int
 	for i := range list {
@@ -188,14 +181,14 @@ func (s *Server) takeRateLimits(list []rateLimit) error {
 		}
 	}
 	s.takeWaiting(charges, verdicts, waiting)
-	lv := s.live.Load()
+	lv := s.edge.Live()
 	undecided := false
 	for i := range list {
 		if charges[i].Cost == 0 {
 			continue
 		}
 		if list[i].req.GetHits() > 0 {
-			lv.decisions.note(lv.policies.gubernator.index, &list[i].bucket, &verdicts[i], verdicts[i].Outcome)
+			lv.Count(lv.Gubernator(), &list[i].bucket, &verdicts[i], verdicts[i].Outcome)
 		}
 		undecided = undecided || verdicts[i].Outcome == limiter.Undecided
 	}
@@ -205,7 +198,7 @@ func (s *Server) takeRateLimits(list []rateLimit) error {
 				s.limits.Refund(charges[i : i+1])
 			}
 		}
-		return ErrUnavailable
+		return state.ErrUnavailable
 	}
 	var drains []int
 	for i := range list {
@@ -238,7 +231,7 @@ func gubernatorReset(rule limiter.Rule, resetAt int64, now time.Time) int64 {
 }
 
 // drain spends what is left of a bucket that refused, as far as this node knows and can reach it.
-func (s *Server) drain(charge limiter.Charge, v *limiter.Verdict) {
+func (s *ratelimitService) drain(charge limiter.Charge, v *limiter.Verdict) {
 	var last [1]limiter.Verdict
 	for range 3 { // what is left may go to somebody else at the same time
 		if v.Remaining <= 0 {
@@ -255,7 +248,7 @@ func (s *Server) drain(charge limiter.Charge, v *limiter.Verdict) {
 
 // resetRateLimits lets buckets count from nothing, by one entry of the log for each 64 of them. The cluster remembers resets, and
 // customers share the room for them and the entries.
-func (s *Server) resetRateLimits(ctx context.Context, customer string, list []*rateLimit) {
+func (s *ratelimitService) resetRateLimits(ctx context.Context, customer string, list []*rateLimit) {
 	now := s.clock()
 	var targets []state.ResetTarget
 	var of []*rateLimit
@@ -281,7 +274,7 @@ func (s *Server) resetRateLimits(ctx context.Context, customer string, list []*r
 			continue
 		}
 		if l.bucket == (limiter.BucketID{}) { // the limiter is not there yet
-			l.resetFailed(ErrUnavailable)
+			l.resetFailed(state.ErrUnavailable)
 			continue
 		}
 		if s.cfg.MayReset != nil && !s.cfg.MayReset(l.bucket) || !s.resets.take(customer, now) {
@@ -317,7 +310,7 @@ func (l *rateLimit) resetFailed(err error) {
 }
 
 // resetBuckets proposes resets, and says of each what came of it. Where a customer has no room for all of them, each is tried alone.
-func (s *Server) resetBuckets(ctx context.Context, customer string, now time.Time, targets []state.ResetTarget) (errs []error) {
+func (s *ratelimitService) resetBuckets(ctx context.Context, customer string, now time.Time, targets []state.ResetTarget) (errs []error) {
 	errs = make([]error, len(targets))
 	cmd := state.ResetBucket{At: now.UnixMilli(), Buckets: targets}
 	if s.state.Level() >= 3 {
@@ -327,7 +320,7 @@ func (s *Server) resetBuckets(ctx context.Context, customer string, now time.Tim
 			targets[i].Fill = 0
 		}
 	}
-	res, err := s.propose(ctx, cmd)
+	res, err := s.cluster.propose(ctx, cmd)
 	switch {
 	case refusedWith(err, state.CodeTooManyResets), err == nil && res.Outcome == state.OutcomeNoRoom:
 		err = errTooManyResets
@@ -346,7 +339,7 @@ func (s *Server) resetBuckets(ctx context.Context, customer string, now time.Tim
 type resetBudget struct {
 	mu     sync.Mutex
 	second int64
-	parts
+	parts  parts
 }
 
 func (b *resetBudget) take(customer string, now time.Time) bool {
@@ -354,9 +347,8 @@ func (b *resetBudget) take(customer string, now time.Time) bool {
 	defer b.mu.Unlock()
 	if second := now.Unix(); second != b.second {
 		b.second = second
-		b.clear()
+		b.parts.clear()
 	}
-	b.places, b.most = resetsAll, resetsEach
 	return b.parts.take(customer)
 }
 
@@ -437,12 +429,12 @@ func gcd(a, b int64) int64 {
 
 // GubernatorHealth answers Gubernator's HealthCheck. Its Status is "healthy" while /readyz says that the node is fit for traffic.
 // Otherwise Message names what fails, and the call has to fail with it: probes look at the status of the call.
-func (s *Server) GubernatorHealth() *gubernatorpb.HealthCheckResp {
+func (s *ratelimitService) GubernatorHealth() *gubernatorpb.HealthCheckResp {
 	out := &gubernatorpb.HealthCheckResp{Status: "healthy", AdvertiseAddress: s.cfg.NodeID, PeerCount: 1}
 	if s.cfg.Members != nil {
 		out.PeerCount = int32(s.cfg.Members())
 	}
-	list, ready := s.checks()
+	list, ready := s.cfg.Health()
 	if ready {
 		return out
 	}

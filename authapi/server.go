@@ -5,11 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"hash/maphash"
-	"log/slog"
 	"net"
-	"net/netip"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,106 +15,54 @@ import (
 
 // Server answers the public HTTP API of one node. All methods are safe for concurrent use.
 type Server struct {
-	cfg     Config
-	state   State
-	cluster Cluster
-	limits  Limits
-	sealer  Sealer
-	clock   Clock
-	log     *slog.Logger
+	*operations
+	cfg Config
 
-	// handlerTimeout bounds what one request may wait for in all.
-	handlerTimeout time.Duration
+	passwords     *passwords
+	gate          *gate
+	shadows       *shadows
+	cluster       *clusterClient
+	incidents     *incidents
+	credentials   *credentialStore
+	browsers      *browsers
+	uses          *keyUses
+	exports       *exports
+	edge          *edge
+	idempotency   *keeper
+	gateway       *gateway
+	limits        *ratelimitService
+	organizations *organizationService
+	accounts      *accountService
+	providers     *oauthService
 
-	tokens      *tokens
-	passwords   *passwords
-	accounts    *accounts
-	live        atomic.Pointer[live]
-	liveMu      sync.Mutex // of whoever changes it
-	redirects   atomic.Pointer[map[string]struct{}]
-	shadows     *shadows
-	credentials *credentialCache
-	// importedPrefixes is how imported keys of other forms begin.
-	importedPrefixes [][]byte
-	router           *node
-	identity         identityNames
-	admission        *admission
-	hangups          hangups
-	tunnels          tunnels
-	nat64            []netip.Prefix // see untranslated
-	malformed        malformed
-	strangers        strangers
-	http             *fasthttp.Server
-	cors             *cors
-	cookies          *cookieNames
-	oauth            atomic.Pointer[oauthClients]
-	origin           string // of PublicURL, "" without one
-	https            bool
+	http, gubernator *fasthttp.Server
 	draining         atomic.Bool
-	catchUps         atomic.Int64
-	requests         *requestStats
-	// Turned away since too many waited for this node to catch up, or since every upstream had too many requests, or its route WebSockets.
-	catchUpsRejected, upstreamsBusy, webSocketsBusy atomic.Uint64
-	resets                                          resetBudget
-	unmatched                                       unmatched
-	refused                                         refusedRequests
-	gubernator                                      *fasthttp.Server
+	liveMu           sync.Mutex         // held while settings change
+	stop             context.CancelFunc // ends the workers
+	workers          sync.WaitGroup
 }
+
+// operations gives Server the operators' methods without an exported field.
+type operations = operatorService
 
 // New makes a Server; nothing runs before Serve, but for the workers that hash passwords and those of shadow policies, which Shutdown stops. The
 // error names what is missing or impossible in cfg.
 func New(cfg Config) (*Server, error) {
-	cfg, err := cfg.withDefaults()
+	s, err := build(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("configure api: %w", err)
 	}
-	lv, err := newLive(cfg.Live(), nil)
-	if err != nil {
-		return nil, fmt.Errorf("configure api: %w", err)
-	}
-	identity, err := newIdentityNames(cfg.Identity)
-	if err != nil {
-		return nil, fmt.Errorf("configure api: %w", err)
-	}
-	s := &Server{
-		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, limits: cfg.Limits, sealer: cfg.Sealer, clock: cfg.Clock, log: cfg.Logger,
-		handlerTimeout: handlerTimeout,
-		credentials:    newCredentialCache(cacheSets),
-		nat64:          nat64Prefixes(cfg.NAT64),
-		identity:       identity,
-		requests:       newRequestStats(),
-		origin:         originOf(cfg.PublicURL),
-		https:          strings.HasPrefix(strings.ToLower(cfg.PublicURL), "https://"),
-	}
-	s.refused.seed = maphash.MakeSeed()
-	s.requests.configured(lv.matcher)
-	s.live.Store(lv)
-	s.tunnels.srv = s
-	for _, prefix := range cfg.Auth.ImportedKeyPrefixes {
-		s.importedPrefixes = append(s.importedPrefixes, []byte(prefix))
-	}
-	if err := s.SetOAuth(cfg.OAuth); err != nil {
-		return nil, fmt.Errorf("configure api: %w", err)
-	}
-	s.cors = newCORS(cfg.CORS, cfg.Auth.CookieSessions)
-	s.cookies = newCookieNames(cfg.Auth.CookieSessions, s.https)
-	if s.tokens, err = newTokens(s); err != nil {
-		return nil, fmt.Errorf("configure api: %w", err)
-	}
-	s.shadows = newShadows(s.limits, s.log)
-	s.shadows.start(lv.shadows)
-	s.passwords = newPasswords(s)
-	s.router = buildRouter(s.requests.table(s.routeTable()))
-	s.admission = newAdmission(s)
-	s.http = s.newHTTP()
-	s.gubernator = s.newGubernator()
-	s.startAccounts()
+	ctx, cancel := context.WithCancel(context.Background())
+	s.stop = cancel
+	s.workers.Go(func() { flushLoop(ctx, useTick, s.uses.flushKeyUses) })
+	s.workers.Go(func() { flushLoop(ctx, incidentTick, s.incidents.flushIncidents) })
+	s.workers.Go(func() { s.passwords.surveyHashes(ctx) })
 	return s, nil
 }
 
 // Serve answers requests from ln until Shutdown, which makes it return nil, even where it came first.
 func (s *Server) Serve(ln net.Listener) error {
-	ln = s.admission.listen(ln)
+	ln = s.gate.Listen(ln)
 	if s.cfg.TLS != nil {
 		ln = tls.NewListener(ln, s.cfg.TLS) // the handshake is the connection's own goroutine's, at its first read
 	}
@@ -132,13 +76,14 @@ func (s *Server) Serve(ln net.Listener) error {
 // workers. It is safe to call more than once.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.SetDraining()
-	err := errors.Join(s.admission.stop(), s.tunnels.close(ctx), s.http.ShutdownWithContext(ctx), s.gubernator.ShutdownWithContext(ctx))
-	s.closeAccounts()
-	s.oauth.Load().close()
+	err := errors.Join(s.gate.Stop(), s.gateway.CloseWebSockets(ctx), s.http.ShutdownWithContext(ctx), s.gubernator.ShutdownWithContext(ctx))
+	s.stop()
+	s.workers.Wait()
+	s.providers.Close()
 	s.liveMu.Lock() // a change that comes later finds the server draining
 	defer s.liveMu.Unlock()
 	s.shadows.close()
-	s.live.Load().matcher.close()
+	s.gateway.CloseIdle()
 	if err != nil {
 		return fmt.Errorf("shut down http: %w", err)
 	}
@@ -146,50 +91,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 }
 
 // Handler is what Serve runs for each request, for tests and for servers of the caller's own.
-func (s *Server) Handler() fasthttp.RequestHandler { return s.handle }
-
-// accounts is what the handlers of accounts, sessions and keys keep on this node.
-type accounts struct {
-	refresh   refreshKeyHolder
-	guard     signInGuard
-	incidents *incidents
-	uses      *keyUses
-	inFlight  inFlight
-	upkeep    upkeep
-	resealing resealing
-	exports   exports
-
-	stop     context.CancelFunc
-	flushers sync.WaitGroup
-}
-
-func newAccounts(s *Server) *accounts {
-	return &accounts{
-		refresh:   refreshKeyHolder{srv: s},
-		guard:     newSignInGuard(s.limits),
-		incidents: newIncidents(),
-		uses:      newKeyUses(),
-		exports:   exports{parts: parts{places: maxExports, most: maxExportsOf}},
-		inFlight:  inFlight{scopes: map[[32]byte]struct{}{}},
-	}
-}
-
-// startAccounts starts the goroutines of this half: two propose, in batches, which keys were used and which credentials
-// failed, and one looks at the hashes of passwords. closeAccounts ends them.
-func (s *Server) startAccounts() {
-	s.accounts = newAccounts(s)
-	ctx, cancel := context.WithCancel(context.Background())
-	s.accounts.stop = cancel
-	s.accounts.flushers.Go(func() { flushLoop(ctx, useTick, s.flushKeyUses) })
-	s.accounts.flushers.Go(func() { flushLoop(ctx, incidentTick, s.flushIncidents) })
-	s.accounts.flushers.Go(func() { s.surveyHashes(ctx) })
-}
-
-// closeAccounts ends them, after a last attempt to propose what is pending. It may be called more than once.
-func (s *Server) closeAccounts() {
-	s.accounts.stop()
-	s.accounts.flushers.Wait()
-}
+func (s *Server) Handler() fasthttp.RequestHandler { return s.http.Handler }
 
 // flushLoop proposes what this node gathered, every now and then until ctx ends, and then once more all of it.
 func flushLoop(ctx context.Context, every time.Duration, flush func(ctx context.Context, all bool)) {
@@ -209,4 +111,13 @@ func flushLoop(ctx context.Context, every time.Duration, flush func(ctx context.
 			cancel()
 		}
 	}
+}
+
+// ServeGubernator answers Gubernator's HTTP API from ln, to anybody: it must not be within the reach of others than the
+// services that keep limits. It returns nil once ln is closed, which Shutdown does too.
+func (s *Server) ServeGubernator(ln net.Listener) error {
+	if err := s.gubernator.Serve(lingering(ln)); err != nil {
+		return fmt.Errorf("serve gubernator's api: %w", err)
+	}
+	return nil
 }

@@ -1,30 +1,56 @@
 package authapi
 
+import "sluice/limiter"
+
 // Queues lists those of the API.
 func (s *Server) Queues() []QueueCount {
-	var inFlight, most, webSockets, mostWebSockets int64
-	for _, r := range s.live.Load().matcher.routes {
-		if p := r.upstreams; p != nil {
-			p.mu.Lock()
-			for _, u := range p.all {
-				inFlight += int64(u.health.inFlight)
-			}
-			p.mu.Unlock()
-			most += int64(len(p.all)) * int64(p.maxRequests)
-			webSockets += r.webSockets.Load()
-			mostWebSockets += int64(r.maxWebSockets)
-		}
-	}
-	e := &s.accounts.exports
-	e.mu.Lock()
-	exports := QueueCount{"audit_exports", int64(e.total), maxExports, e.rejected}
-	e.mu.Unlock()
-	return []QueueCount{
-		{"argon2", s.passwords.waiting.Load(), s.passwords.queue, s.passwords.rejected.Load()},
-		{"catch_ups", s.catchUps.Load(), maxCatchUps, s.catchUpsRejected.Load()},
-		exports,
-		{"shadow_decisions", int64(len(s.shadows.queue)), shadowQueue, s.shadows.dropped.Load()},
-		{"upstream_requests", inFlight, most, s.upstreamsBusy.Load()},
-		{"websockets", webSockets, mostWebSockets, s.webSocketsBusy.Load()},
-	}
+	requests, webSockets := s.gateway.Queues()
+	return []QueueCount{s.passwords.Queue(), s.cluster.Queue(), s.exports.Count(), s.shadows.Queue(), requests, webSockets}
+}
+
+// Passwords returns the figures of password hashing: sign-ins, registrations and changes of passwords alike.
+func (s *Server) Passwords() PasswordCount { return s.passwords.Count() }
+
+// Decisions returns what each enforced policy has decided on this node.
+func (s *Server) Decisions() []DecisionCount { return s.edge.Live().Decisions() }
+
+// ShadowCounts returns what each shadow policy would have decided on this node.
+func (s *Server) ShadowCounts() []ShadowCount { return s.edge.Live().ShadowCounts() }
+
+// MalformedAddresses calls [conn.Gate.MalformedAddresses].
+func (s *Server) MalformedAddresses() []MalformedCount { return s.gate.MalformedAddresses() }
+
+// Connections calls [conn.Gate.Connections].
+func (s *Server) Connections() ConnectionCount { return s.gate.Connections() }
+
+// UntrustedDescriptions calls [conn.Gate.UntrustedDescriptions].
+func (s *Server) UntrustedDescriptions() []UntrustedCount { return s.gate.UntrustedDescriptions() }
+
+// RefusedRequests calls [edge.Edge.RefusedRequests].
+func (s *Server) RefusedRequests(id string) []AuditEntry { return s.edge.RefusedRequests(id) }
+
+// LastRefused calls [edge.Edge.LastRefused].
+func (s *Server) LastRefused(bucket limiter.BucketID) string { return s.edge.LastRefused(bucket) }
+
+// Requests calls [edge.Edge.Requests].
+func (s *Server) Requests() []RequestCount { return s.edge.Requests() }
+
+// RequestDurations calls [edge.Edge.RequestDurations].
+func (s *Server) RequestDurations() []RequestDurations { return s.edge.RequestDurations() }
+
+// CredentialCache calls [edge.Edge.CredentialCache].
+func (s *Server) CredentialCache() CacheCount { return s.edge.CredentialCache() }
+
+// Upstreams calls [gateway.Gateway.Upstreams].
+func (s *Server) Upstreams() []UpstreamCount { return s.gateway.Upstreams() }
+
+// GatewayRoutes calls [gateway.Gateway.GatewayRoutes].
+func (s *Server) GatewayRoutes() []RouteCount { return s.gateway.GatewayRoutes() }
+
+// UpstreamDurations calls [gateway.Gateway.UpstreamDurations].
+func (s *Server) UpstreamDurations() []UpstreamDurations { return s.gateway.UpstreamDurations() }
+
+// UnmatchedDescriptors calls [ratelimit.Service.UnmatchedDescriptors].
+func (s *Server) UnmatchedDescriptors() (domain, entries uint64) {
+	return s.limits.UnmatchedDescriptors()
 }

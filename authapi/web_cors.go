@@ -3,7 +3,10 @@ package authapi
 import (
 	"bytes"
 	"strconv"
+	"strings"
 	"time"
+
+	"github.com/valyala/fasthttp"
 )
 
 // DefaultCORSMaxAge is how long a browser may remember the answer to a preflight.
@@ -100,4 +103,46 @@ func lists(list, name []byte) bool {
 		}
 	}
 	return false
+}
+
+// newApplicationCORS returns the rules for an application behind the gateway, never nil. methods replaces the API's methods unless it is empty.
+// headers and exposed are added to the API's.
+func newApplicationCORS(cfg CORSConfig, credentials bool, methods string, headers, exposed []string) *cors {
+	setDefault(&cfg.MaxAge, DefaultCORSMaxAge)
+	x := newCORS(cfg, credentials)
+	if x == nil {
+		x = &cors{}
+	}
+	if methods != "" {
+		x.methods = []byte(methods)
+	}
+	x.headers = []byte(strings.Join(append([]string{corsHeaders}, headers...), ", "))
+	x.exposed = []byte(strings.Join(append([]string{corsExposed}, exposed...), ", "))
+	return x
+}
+
+// WritePreflight sets the headers that answer a preflight, if its origin is allowed.
+func (x *cors) WritePreflight(ctx *fasthttp.RequestCtx) {
+	if x.allows(ctx.Request.Header.PeekBytes(headerOrigin)) {
+		h := &ctx.Response.Header
+		h.SetCanonical(headerAllowMethods, x.methods)
+		h.SetCanonical(headerAllowHeaders, x.allowedHeaders(ctx.Request.Header.PeekAll("Access-Control-Request-Headers")))
+		h.SetCanonical(headerMaxAge, x.maxAge)
+	}
+}
+
+// WriteAnswer sets the headers that let a page of origin read an answer. credentials allows cookies even if the rules do not.
+func (x *cors) WriteAnswer(h *fasthttp.ResponseHeader, origin []byte, credentials bool) {
+	h.AddBytesKV(headerVary, headerOrigin)
+	if len(origin) == 0 || !x.allows(origin) {
+		return
+	}
+	if len(h.PeekBytes(headerAllowHeaders)) > 0 { // of a preflight: they depend on what was asked
+		h.AddBytesKV(headerVary, headerRequestHeaders)
+	}
+	h.SetCanonical(headerAllowOrigin, origin)
+	h.SetCanonical(headerExposeHeaders, x.exposed)
+	if x.credentials || credentials {
+		h.SetCanonical(headerAllowCredentials, valueTrue)
+	}
 }

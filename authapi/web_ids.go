@@ -2,6 +2,7 @@ package authapi
 
 import (
 	"crypto/rand"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -73,12 +74,13 @@ const requestIDMax = 64
 
 const crockford = "0123456789abcdefghjkmnpqrstvwxyz"
 
-// subject is the address as a bucket knows it: 4 bytes of IPv4, or the /64 of IPv6, which is what one subscriber gets.
-func (cl *client) subject(buf *[16]byte) []byte {
-	if cl.addr.Is4() {
-		a := cl.addr.As4()
+// addressKey returns what stands for a client's address in limits and counts: an IPv4 address, or the /64 of an IPv6 address, which is
+// what one subscriber gets. The result lies in buf.
+func addressKey(addr netip.Addr, buf *[16]byte) []byte {
+	if addr.Is4() {
+		a := addr.As4()
 		return append(buf[:0], a[:]...)
 	}
-	a := cl.addr.As16()
+	a := addr.As16()
 	return append(buf[:0], a[:8]...)
 }

@@ -298,3 +298,10 @@ func withoutMark(b []byte) []byte { return bytes.TrimPrefix(b, []byte("\uFEFF"))
 
 // isBlank reports whether b holds nothing but white space.
 func isBlank(b []byte) bool { return len(bytes.TrimLeft(b, " \t\r\n")) == 0 }
+
+// scanNumber returns where the JSON number that begins at b[at] ends. ok is false if the number is malformed.
+func scanNumber(b []byte, at int) (end int, ok bool) {
+	t := jsonText{b: b, at: at}
+	ok = t.number() == ""
+	return t.at, ok
+}

@@ -31,14 +31,14 @@ type cursors struct {
 	level uint64 // of the cluster
 }
 
-func newCursors(s *Server, list, of string, names []string, query func(name string) string) cursors {
+func newCursors(level uint64, list, of string, names []string, query func(name string) string) cursors {
 	parts := []string{list, of}
 	for _, name := range names {
 		if !slices.Contains([]string{"organization_id", "limit", "cursor", "format"}, name) {
 			parts = append(parts, query(name))
 		}
 	}
-	return cursors{list: strings.Join(parts, "\x00"), level: s.state.Level()}
+	return cursors{list: strings.Join(parts, "\x00"), level: level}
 }
 
 func (p cursors) sum(next string) []byte {

@@ -116,9 +116,9 @@ var conditions = []struct {
 	code   string
 	detail string
 }{
-	{ErrUnavailable, http.StatusServiceUnavailable, "cluster_unavailable", "this node cannot decide now; nothing was changed"},
-	{ErrUnknown, http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; look before you repeat the request"},
-	{ErrOverloaded, http.StatusServiceUnavailable, "overloaded", "too many requests of this kind at once; nothing was changed"},
+	{state.ErrUnavailable, http.StatusServiceUnavailable, "cluster_unavailable", "this node cannot decide now; nothing was changed"},
+	{state.ErrUnknown, http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; look before you repeat the request"},
+	{state.ErrOverloaded, http.StatusServiceUnavailable, "overloaded", "too many requests of this kind at once; nothing was changed"},
 	{context.DeadlineExceeded, http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; look before you repeat the request"},
 	{context.Canceled, http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; look before you repeat the request"},
 }
@@ -193,4 +193,14 @@ func errNoSuchUser() *Problem {
 
 func errRedirectURI() *Problem {
 	return problem(http.StatusBadRequest, "invalid_redirect_uri", "redirect_uri is not one of those that a sign-in may return to")
+}
+
+// Concern returns what the refusal is about, for the audit log. It is nil if nothing is known.
+func (p *Problem) Concern() *concern { return p.concern }
+
+// errMethod returns the 405 of a path that takes only the methods in allow.
+func errMethod(allow string) *Problem {
+	p := problem(http.StatusMethodNotAllowed, "method_not_allowed", "this path does not take the method; Allow lists those that it takes")
+	p.Allow = allow
+	return p
 }

@@ -1,11 +1,111 @@
-package authapi_test
+package authapi
 
 import (
+	"encoding/json"
+	"net/http"
+	"reflect"
 	"strings"
 	"testing"
-
-	"sluice/authapi"
 )
+
+// checkRequest is what a check's body says, by its fields.
+type checkRequest struct {
+	checkFields
+	Checks []*checkFields `json:"checks"`
+	Atomic *bool          `json:"atomic"`
+}
+
+// checkFields are those of one check.
+type checkFields struct {
+	Key       *string `json:"key"`
+	Limit     *int64  `json:"limit"`
+	Window    *int64  `json:"window_seconds"`
+	Algorithm *string `json:"algorithm"`
+	Burst     *int64  `json:"burst"`
+	Cost      *int64  `json:"cost"`
+	Policy    *string `json:"policy"`
+}
+
+// readChecks reads the body of a check. many says that it was refused for its number of entries.
+func readChecks(body []byte) (req checkRequest, many bool, err error) {
+	r := checkReader{list: make([]check, maxChecks)}
+	var outer check
+	if bad := r.read(body, &outer); bad != nil {
+		return req, bad.Status == http.StatusUnprocessableEntity, bad
+	}
+	req.checkFields = outer.fields()
+	if outer.given&fieldChecks != 0 {
+		req.Checks = []*checkFields{}
+	}
+	for i := range r.list[:r.n] {
+		f := r.list[i].fields()
+		req.Checks = append(req.Checks, &f)
+	}
+	if outer.given&fieldAtomic != 0 {
+		req.Atomic = &r.atomic
+	}
+	return req, false, nil
+}
+
+func (ch *check) fields() (f checkFields) {
+	text := func(field checkField, b []byte) *string {
+		if ch.given&field == 0 {
+			return nil
+		}
+		s := string(b)
+		return &s
+	}
+	number := func(field checkField, n int64) *int64 {
+		if ch.given&field == 0 {
+			return nil
+		}
+		return &n
+	}
+	return checkFields{
+		Key: text(fieldKey, ch.key), Limit: number(fieldLimit, ch.limit), Window: number(fieldWindow, ch.window),
+		Algorithm: text(fieldAlgorithm, ch.algorithm), Burst: number(fieldBurst, ch.burst), Cost: number(fieldCost, ch.cost),
+		Policy: text(fieldPolicy, ch.policy),
+	}
+}
+
+// FuzzCheckBody holds the reader of checks against the one of all other bodies: both take the same and read the same.
+func FuzzCheckBody(f *testing.F) {
+	for _, s := range []string{
+		`{"key":"k","limit":1,"window_seconds":60,"algorithm":"sliding_window","burst":null,"cost":0,"policy":"p"}`,
+		` { "checks" : [ {"key":"\u00e9\ud83d\ude00\n\"\\\/\b\f\r\t"} , null , {} ] , "atomic" : true } `,
+		`{"checks":[]}`, `{"checks":null,"atomic":false}`, `{"limit":-0}`, `{"limit":-9223372036854775808}`, `{"limit":9223372036854775807}`,
+		`{"limit":9223372036854775808}`, `{"limit":1.0}`, `{"limit":1e1}`, `{"limit":00}`, `{"limit":-}`, `{"k\u0065y":"a","key":"b"}`,
+		`{"key":"\ud800"}`, `{"key":"a","Key":"b"}`, `{"checks":[{"checks":[]}]}`, `{"key":"k"}x`, `{,}`, `{"key"}`, `{"atomic":nulll}`, "{\"key\":\"\x00\"}", "",
+		`{"checks":[` + strings.Repeat(`{},`, 100) + `{}]}`,
+	} {
+		f.Add([]byte(s))
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		got, many, err := readChecks(b)
+		if p, ok := err.(*Problem); err != nil && (!ok || p.Status != 400 && !many) {
+			t.Fatalf("%q: %v is not a 400", b, err)
+		}
+		var want checkRequest
+		wantErr := decodeJSON(b, &want)
+		if many {
+			return // whatever follows
+		}
+		if (err == nil) != (wantErr == nil) {
+			t.Fatalf("%q: %v, and the other reader says %v", b, err, wantErr)
+		}
+		if err != nil {
+			return
+		}
+		for i, c := range want.Checks {
+			if c == nil {
+				want.Checks[i] = &checkFields{}
+			}
+		}
+		if !reflect.DeepEqual(got, want) {
+			t.Fatalf("%q is read as %s, and by the other reader as %s", b, asJSON(got), asJSON(want))
+		}
+	})
+}
 
 // TestJSON_SaysWhatIsWrong: a refused body is answered with the place of the mistake and what was expected there, and with nothing of the body itself.
 func TestJSON_SaysWhatIsWrong(t *testing.T) {
@@ -45,13 +145,13 @@ func TestJSON_SaysWhatIsWrong(t *testing.T) {
 		{"\uFEFF\uFEFF{}", `line 1, column 1: expected a value (strings have double quotes)`},
 		{`{"a":` + strings.Repeat("[", 16) + `"secret"`, `line 1, column 21: expected no more than 16 nested levels`},
 	} {
-		var v decoded
-		err := authapi.DecodeJSON([]byte(tt.body), &v)
-		if p, ok := err.(*authapi.Problem); !ok || p.Detail != tt.detail || p.Status != 400 {
+		var v checkRequest
+		err := decodeJSON([]byte(tt.body), &v)
+		if p, ok := err.(*Problem); !ok || p.Detail != tt.detail || p.Status != 400 {
 			t.Errorf("%q: %v, want %s", tt.body, err, tt.detail)
 		}
-		_, _, err = authapi.ReadChecks([]byte(tt.body)) // a reader of its own, which says the same
-		if p, ok := err.(*authapi.Problem); !ok || p.Detail != tt.detail {
+		_, _, err = readChecks([]byte(tt.body)) // a reader of its own, which says the same
+		if p, ok := err.(*Problem); !ok || p.Detail != tt.detail {
 			t.Errorf("%q as a check: %v, want %s", tt.body, err, tt.detail)
 		}
 	}
@@ -77,16 +177,24 @@ func TestJSON_WholeNumbers(t *testing.T) {
 			N      int64  `json:"limit"`
 			After  []int  `json:"after"`
 		}
-		err := authapi.DecodeJSON([]byte(`{"before":"1.0","limit":`+tt.text+`,"after":[1.0,2,3e0]}`), &v)
+		err := decodeJSON([]byte(`{"before":"1.0","limit":`+tt.text+`,"after":[1.0,2,3e0]}`), &v)
 		if (err == nil) != tt.ok || tt.ok && (v.N != tt.want || v.Before != "1.0" || len(v.After) != 3 || v.After[0] != 1 || v.After[2] != 3) {
 			t.Errorf("%s: %+v, %v", tt.text, v, err)
 		}
-		if p, _ := err.(*authapi.Problem); err != nil && (len(p.Errors) != 1 || p.Errors[0].Field != "limit") {
+		if p, _ := err.(*Problem); err != nil && (len(p.Errors) != 1 || p.Errors[0].Field != "limit") {
 			t.Errorf("%s: %v names another field: %v", tt.text, err, p.Errors)
 		}
-		checks, _, err := authapi.ReadChecks([]byte(`{"limit":` + tt.text + `}`))
+		checks, _, err := readChecks([]byte(`{"limit":` + tt.text + `}`))
 		if (err == nil) != tt.ok || tt.ok && *checks.Limit != tt.want {
 			t.Errorf("%s in a check: %v", tt.text, err)
 		}
 	}
+}
+
+func asJSON(v any) string {
+	b, err := json.Marshal(v)
+	if err != nil {
+		panic(err)
+	}
+	return string(b)
 }

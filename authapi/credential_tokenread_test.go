@@ -1,4 +1,4 @@
-package authapi_test
+package authapi
 
 import (
 	"errors"
@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"sluice/authapi"
 	"sluice/raftfsm/state"
 )
 
@@ -22,11 +21,55 @@ func (b *tokenBench) keys() map[string]state.SigningKey {
 	return map[string]state.SigningKey{"HS256": b.hs, "EdDSA": b.ed, "ES256": b.es}
 }
 
+func (t *tokens) keyNamed(kid string) *signingKey {
+	ring, err := t.current()
+	if err != nil {
+		panic(err)
+	}
+	for _, k := range ring.keys {
+		if k.record.ID == kid {
+			return k
+		}
+	}
+	panic("no signing key " + kid)
+}
+
+// SignPayload makes a token of the key with claims as they are.
+func (b *tokenBench) SignPayload(kid, payload string) string {
+	k := b.tokens.keyNamed(kid)
+	text := k.header + "." + strictBase64.EncodeToString([]byte(payload))
+	signature, err := k.method.Sign(text, k.sign)
+	if err != nil {
+		panic(err)
+	}
+	return text + "." + strictBase64.EncodeToString(signature)
+}
+
+// VerifyOwn is the reader of this node's own tokens, VerifyOther that of all, neither with the memory.
+func (b *tokenBench) VerifyOwn(kid string, token []byte, now time.Time) (claims, bool, error) {
+	return b.tokens.verifyOwn(b.tokens.keyNamed(kid), token, now)
+}
+
+func (b *tokenBench) VerifyOther(kid, token string, now time.Time) (claims, error) {
+	return b.tokens.verifyOther(b.tokens.keyNamed(kid), token, now)
+}
+
+// BareSignature checks a token's signature and nothing else.
+func (b *tokenBench) BareSignature(kid, token string) error {
+	k := b.tokens.keyNamed(kid)
+	last := strings.LastIndexByte(token, '.')
+	signature, err := strictBase64.DecodeString(token[last+1:])
+	if err != nil {
+		return err
+	}
+	return k.method.Verify(token[:last], signature, k.verify)
+}
+
 // TestVerifyOwn_IsTheUsualCase holds the reader to what the node issues: else every token would take the slow way unnoticed.
 func TestVerifyOwn_IsTheUsualCase(t *testing.T) {
 	t.Parallel()
 	b := newTokenBench(t)
-	cl, ours, err := b.srv.VerifyOwn(b.hs.ID, []byte(issue(t, b)), start)
+	cl, ours, err := b.VerifyOwn(b.hs.ID, []byte(issue(t, b)), start)
 	if !ours || err != nil || cl.UserID != testUser || cl.SessionID != testSession || cl.OrganizationID != "org_1" || cl.TokenID == "" ||
 		cl.IssuedAt != start.Unix()*1000 || cl.ExpiresAt <= cl.IssuedAt {
 		t.Errorf("issued: %+v, ours %v, %v", cl, ours, err)
@@ -36,9 +79,9 @@ func TestVerifyOwn_IsTheUsualCase(t *testing.T) {
 			"all": ownPayload(), "no org": strings.Replace(ownPayload(), `,"org":"org_1"`, "", 1),
 			"of an older version": strings.Replace(ownPayload(), `,"client_id":"sluice"`, "", 1),
 		} {
-			token := b.srv.SignPayload(k.ID, payload)
-			cl, ours, err := b.srv.VerifyOwn(k.ID, []byte(token), start)
-			want, wantErr := b.srv.VerifyOther(k.ID, token, start)
+			token := b.SignPayload(k.ID, payload)
+			cl, ours, err := b.VerifyOwn(k.ID, []byte(token), start)
+			want, wantErr := b.VerifyOther(k.ID, token, start)
 			if !ours || err != nil || wantErr != nil || cl != want {
 				t.Errorf("%s, %s: %+v, ours %v, %v; want %+v, %v", alg, name, cl, ours, err, want, wantErr)
 			}
@@ -49,10 +92,10 @@ func TestVerifyOwn_IsTheUsualCase(t *testing.T) {
 				} else {
 					forged[i] = 'A'
 				}
-				if cl, _, err := b.srv.VerifyOwn(k.ID, forged, start); err == nil && cl != (authapi.Claims{}) {
+				if cl, _, err := b.VerifyOwn(k.ID, forged, start); err == nil && cl != (claims{}) {
 					t.Errorf("%s: a signature with another character %d verifies", alg, i)
 				}
-				if _, err := b.srv.VerifyToken(forged, start); !errors.Is(err, authapi.ErrTokenInvalid) {
+				if _, err := b.tokens.verify(forged, start); !errors.Is(err, errTokenInvalid) {
 					t.Errorf("%s: a signature with another character %d: %v", alg, i, err)
 				}
 			}
@@ -85,13 +128,13 @@ func TestVerifyOwn_SaysWhatTheLibrarySays(t *testing.T) {
 			}
 		}
 		now := start.Add(time.Duration(random.IntN(3)-1) * time.Hour)
-		token := b.srv.SignPayload(b.hs.ID, string(payload))
-		cl, own, err := b.srv.VerifyOwn(b.hs.ID, []byte(token), now)
+		token := b.SignPayload(b.hs.ID, string(payload))
+		cl, own, err := b.VerifyOwn(b.hs.ID, []byte(token), now)
 		if !own {
 			continue
 		}
 		ours++
-		want, wantErr := b.srv.VerifyOther(b.hs.ID, token, now)
+		want, wantErr := b.VerifyOther(b.hs.ID, token, now)
 		if cl != want || !errors.Is(err, wantErr) {
 			t.Fatalf("seed %d, token %d, %s: %+v, %v; the library: %+v, %v", seed, n, payload, cl, err, want, wantErr)
 		}
@@ -108,12 +151,12 @@ func TestVerifyOwn_SaysWhatTheLibrarySays(t *testing.T) {
 func BenchmarkVerifyToken_Unseen(b *testing.B) {
 	bench := newTokenBench(b)
 	for alg, k := range bench.keys() {
-		token := bench.srv.SignPayload(k.ID, ownPayload())
+		token := bench.SignPayload(k.ID, ownPayload())
 		raw := []byte(token)
 		b.Run(alg+"/whole", func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, own, err := bench.srv.VerifyOwn(k.ID, raw, start); err != nil || !own {
+				if _, own, err := bench.VerifyOwn(k.ID, raw, start); err != nil || !own {
 					b.Fatal(err)
 				}
 			}
@@ -121,7 +164,7 @@ func BenchmarkVerifyToken_Unseen(b *testing.B) {
 		b.Run(alg+"/library", func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := bench.srv.VerifyOther(k.ID, token, start); err != nil {
+				if _, err := bench.VerifyOther(k.ID, token, start); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -129,7 +172,7 @@ func BenchmarkVerifyToken_Unseen(b *testing.B) {
 		b.Run(alg+"/signature", func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if err := bench.srv.BareSignature(k.ID, token); err != nil {
+				if err := bench.BareSignature(k.ID, token); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -1,0 +1,95 @@
+package authapi
+
+// passwordFloor is the lowest cost of password hashes. It is zero, which means the safe default. Only tests lower it: they would take minutes otherwise.
+var passwordFloor Argon2Config
+
+// build makes the rooms, each after those that it needs, and puts the first settings into force.
+func build(cfg Config) (*Server, error) {
+	cfg, err := cfg.withDefaults()
+	if err != nil {
+		return nil, err
+	}
+	lv, err := newLive(cfg.Limit, cfg.Routes, cfg.ScopeResources, nil)
+	if err != nil {
+		return nil, err
+	}
+	s := &Server{cfg: cfg}
+	if err := s.buildEdge(); err != nil {
+		return nil, err
+	}
+	s.buildHandlers()
+	if err := s.SetOAuth(cfg.OAuth); err != nil {
+		return nil, err
+	}
+	s.edge.Mount(s.routeTable())
+	s.use(lv)
+	s.http, s.gubernator = s.edge.newHTTP(), s.limits.newGubernator()
+	return s, nil
+}
+
+// buildEdge makes what every request goes through.
+func (s *Server) buildEdge() (err error) {
+	cfg := &s.cfg
+	s.gate = newGate(connConfig{
+		Clock: cfg.Clock, Logger: cfg.Logger, TrustedProxies: cfg.TrustedProxies, Forwarded: cfg.Forwarded, NAT64: cfg.NAT64,
+		ProxyProtocol: cfg.ProxyProtocol, MaxConns: cfg.MaxConns, MaxConnsPerIP: cfg.MaxConnsPerIP,
+	})
+	s.shadows = newShadows(cfg.Limits, cfg.Logger)
+	s.cluster = newClusterClient(cfg.Cluster, cfg.Logger)
+	s.incidents = newIncidents(s.cluster, cfg.Clock, cfg.Logger)
+	s.uses = newKeyUses(cfg.State, s.cluster, cfg.Clock, cfg.Logger)
+	s.credentials, err = newCredentialStore(credentialConfig{
+		State: cfg.State, Limits: cfg.Limits, Sealer: cfg.Sealer, PublicURL: cfg.PublicURL, TokenTTL: cfg.Auth.TokenTTL,
+		ImportedKeyPrefixes: cfg.Auth.ImportedKeyPrefixes, NoCredentialCache: cfg.Auth.NoCredentialCache,
+		WithUsername: cfg.Identity.Username != "", WithEmail: cfg.Identity.Email != "",
+	})
+	if err != nil {
+		return err
+	}
+	s.browsers = newBrowsers(s.credentials, cfg.PublicURL, cfg.CORS, cfg.Auth.CookieSessions)
+	s.edge, err = newEdge(edgeConfig{
+		State: cfg.State, Cluster: s.cluster, Incidents: s.incidents, Limits: cfg.Limits, Shadows: s.shadows,
+		Credentials: s.credentials, Gate: s.gate, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, Uses: s.uses,
+		Tracer: cfg.Tracer, Started: cfg.Started, NodeID: cfg.NodeID, Identity: cfg.Identity, APIHosts: cfg.APIHosts,
+		RoutesDefaultAllow: cfg.RoutesDefaultAllow, ServeStale: cfg.Auth.ServeStale, DebugHeader: cfg.Limit.DebugHeader,
+		ReadTimeout: cfg.ReadTimeout, WriteTimeout: cfg.WriteTimeout, IdleTimeout: cfg.IdleTimeout, HandlerTimeout: handlerTimeout,
+		MaxConns: cfg.MaxConns, MaxHeader: cfg.MaxHeader,
+	})
+	return err
+}
+
+// buildHandlers makes the rooms that answer requests and commands.
+func (s *Server) buildHandlers() {
+	cfg := &s.cfg
+	s.passwords = newPasswords(passwordConfig{Argon2: cfg.Auth.Argon2, Floor: passwordFloor, Worker: cfg.HashWorker, State: cfg.State, Logger: cfg.Logger})
+	s.gateway = newGateway(gatewayConfig{
+		Edge: s.edge, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, State: cfg.State, Tracer: cfg.Tracer,
+		ReadTimeout: cfg.ReadTimeout, WriteTimeout: cfg.WriteTimeout,
+	})
+	s.limits = newRatelimitService(ratelimitConfig{
+		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Shadows: s.shadows, Edge: s.edge, Clock: cfg.Clock,
+		NodeID: cfg.NodeID, Health: s.checks, Members: cfg.Members, MayReset: cfg.MayReset,
+	})
+	s.idempotency = newKeeper(cfg.State, cfg.Sealer, s.credentials)
+	s.exports = newExports()
+	s.organizations = newOrganizationService(organizationConfig{
+		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Settings: s.edge, Idempotency: s.idempotency,
+		Exports: s.exports, Clock: cfg.Clock, Logger: cfg.Logger, WriteTimeout: cfg.WriteTimeout,
+	})
+	s.accounts = newAccountService(accountConfig{
+		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.credentials, Passwords: s.passwords,
+		Browsers: s.browsers, Idempotency: s.idempotency, Organizations: s.organizations, Logger: cfg.Logger, PublicURL: cfg.PublicURL,
+		RefreshTTL: cfg.Auth.RefreshTTL, RefreshReuseGrace: cfg.Auth.RefreshReuseGrace, MaxSessions: cfg.Auth.MaxSessions,
+	})
+	s.providers = newOauthService(oauthConfig{
+		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Browsers: s.browsers, Accounts: s.accounts, Clock: cfg.Clock,
+		Logger: cfg.Logger, PublicURL: cfg.PublicURL, MaxSessions: cfg.Auth.MaxSessions,
+	})
+	s.operations = newOperatorService(operatorConfig{
+		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.edge, Sealer: cfg.Sealer, Credentials: s.credentials,
+		Passwords: s.passwords, Accounts: s.accounts, Gate: s.gate, Clock: cfg.Clock, NodeID: cfg.NodeID,
+		ClockConfirmed: cfg.ClockConfirmed, KeepIssuers: s.providers.keepIssuers, HandlerTimeout: handlerTimeout,
+		SigningAlgorithm: cfg.Auth.SigningAlgorithm, SigningRotation: cfg.Auth.SigningRotation, TokenTTL: cfg.Auth.TokenTTL,
+		AuditRetention: cfg.Auth.AuditRetention,
+	})
+}

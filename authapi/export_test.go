@@ -1,0 +1,143 @@
+package authapi
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/valyala/fasthttp"
+)
+
+// Tests hash passwords at the lowest cost.
+func init() { passwordFloor = Argon2Config{MemoryKiB: 8, Iterations: 1, Parallelism: 1} }
+
+// What the tests of the whole API use of its parts.
+var (
+	ErrTokenExpired    = errTokenExpired
+	ErrTokenInvalid    = errTokenInvalid
+	GenerateSigningKey = generateSigningKey
+	KeyLead            = keyLead
+	NewAPIKey          = newAPIKey
+	NormalEmail        = normalEmail
+	NormalUsername     = normalUsername
+	OpenAPI            = openAPI
+	Trimmed            = trimmed
+)
+
+// Permission is a row of the matrix.
+type Permission struct {
+	Name  string
+	Roles []string
+	Scope string // "": no key may; of a row of Scopes: always ""
+}
+
+// Permissions is the matrix; Scopes what roles give of the scopes of configured routes.
+func Permissions() (operations, scopes []Permission) {
+	for _, p := range permissions() {
+		operations = append(operations, Permission{p.name, p.roles, p.scope})
+	}
+	for _, r := range roleGrants() {
+		scopes = append(scopes, Permission{r.name, r.roles, ""})
+	}
+	return operations, scopes
+}
+
+// RouteRow is what the OpenAPI document must say of a route.
+type RouteRow struct {
+	Method, Pattern string
+	Credential      bool // nobody gets in without one
+	AnyQuery        bool
+	Query           []string
+}
+
+// RouteRows lists the route table.
+func (s *Server) RouteRows() []RouteRow {
+	var rows []RouteRow
+	for _, r := range s.routeTable() {
+		rows = append(rows, RouteRow{r.method, r.pattern, r.auth != authNone && r.auth != authRule, slices.Equal(r.query, anyQuery), r.query})
+	}
+	return rows
+}
+
+// IssueToken signs an access token for a session that the caller has put into the state.
+func (s *Server) IssueToken(userID, sessionID, organizationID string) (string, error) {
+	token, _, err := s.credentials.Tokens().issue(userID, sessionID, organizationID, s.cfg.Clock())
+	return token, err
+}
+
+func (s *Server) VerifyToken(raw []byte, now time.Time) (claims, error) {
+	return s.credentials.Tokens().verify(raw, now)
+}
+
+func (s *Server) NoteKeyUse(id string, from netip.Addr, now time.Time) { s.uses.Note(id, from, now) }
+
+func (s *Server) FlushIncidents(ctx context.Context) { s.incidents.flushIncidents(ctx, false) }
+
+func (s *Server) FlushKeyUses(ctx context.Context) { s.uses.flushKeyUses(ctx, false) }
+
+// AnswerGubernator is what a call without a key gets.
+func (s *Server) AnswerGubernator(body []byte) (status int, answer []byte) {
+	var req fasthttp.Request
+	req.Header.SetMethod(http.MethodPost)
+	req.Header.SetHost("localhost")
+	req.SetRequestURI("/v1/GetRateLimits")
+	req.SetBody(body)
+	var ctx fasthttp.RequestCtx
+	ctx.Init(&req, nil, nil)
+	s.gubernator.Handler(&ctx)
+	return ctx.Response.StatusCode(), ctx.Response.Body()
+}
+
+// ReportShadows is what happens every shadowLogEvery.
+func (s *Server) ReportShadows() { s.shadows.report() }
+
+// BeginExport takes a place for an audit log on its way to a client; end frees it.
+func (s *Server) BeginExport(organization string) (end func(), ok bool) {
+	return func() { s.exports.end(organization) }, s.exports.begin(organization)
+}
+
+// Exports returns how many audit logs are on their way to clients.
+func (s *Server) Exports() int64 { return s.exports.Count().Length }
+
+// ClientAddress returns the client of a request from peer with these lines of Forwarded or X-Forwarded-For.
+func (s *Server) ClientAddress(peer netip.Addr, lines ...[]byte) netip.Addr {
+	name := "X-Forwarded-For"
+	if s.cfg.Forwarded {
+		name = "Forwarded"
+	}
+	var ctx fasthttp.RequestCtx
+	ctx.Init(&fasthttp.Request{}, net.TCPAddrFromAddrPort(netip.AddrPortFrom(peer, 1)), nil)
+	for _, line := range lines {
+		ctx.Request.Header.AddBytesV(name, line)
+	}
+	return s.gate.clientOf(&ctx).addr
+}
+
+// HeldWorker is a HashWorker that leaves all hashing to the server, but lets HoldHashSlots keep workers busy.
+type HeldWorker chan chan struct{}
+
+const heldPassword = "held"
+
+func (w HeldWorker) Argon2id(secret, _ []byte, _, _ uint32, _, _ uint8) ([]byte, error) {
+	if string(secret) == heldPassword {
+		released := <-w
+		<-released
+	}
+	return nil, errors.ErrUnsupported
+}
+
+func (HeldWorker) Bcrypt(_, _ []byte) (bool, error) { return false, errors.ErrUnsupported }
+
+// HoldHashSlots keeps all workers busy until release is called. w is the server's HashWorker.
+func (s *Server) HoldHashSlots(w HeldWorker) (release func()) {
+	released := make(chan struct{})
+	for range s.Passwords().Workers {
+		go s.passwords.hash(context.Background(), heldPassword)
+		w <- released
+	}
+	return func() { close(released) }
+}

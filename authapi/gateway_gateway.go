@@ -1,0 +1,105 @@
+package authapi
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+)
+
+// gatewayConfig is what newGateway needs. A field is required unless its comment says otherwise.
+type gatewayConfig struct {
+	Edge     *edge
+	Browsers *browsers
+	Clock    Clock
+	Logger   *slog.Logger
+
+	State                     epochState
+	Tracer                    trace.Tracer  // nil: requests are not traced
+	ReadTimeout, WriteTimeout time.Duration // towards the client
+}
+
+// gateway holds the connections to upstreams and the open WebSockets of all routes. It is safe for concurrent use.
+type gateway struct {
+	cfg      gatewayConfig
+	edge     *edge
+	browsers *browsers
+	clock    Clock
+	log      *slog.Logger
+
+	proxies atomic.Pointer[[]*proxy] // of the routes in force, in their order
+	hangups hangups
+	tunnels tunnels
+	// Requests that were refused because all upstreams were busy, or because the route had too many WebSockets.
+	upstreamsBusy, webSocketsBusy atomic.Uint64
+}
+
+// newGateway returns the Gateway for cfg. It starts no goroutines.
+func newGateway(cfg gatewayConfig) *gateway {
+	g := &gateway{
+		cfg: cfg, edge: cfg.Edge, browsers: cfg.Browsers, clock: cfg.Clock,
+		log:     cfg.Logger,
+		tunnels: tunnels{edge: cfg.Edge, state: cfg.State, clock: cfg.Clock},
+	}
+	g.proxies.Store(new([]*proxy))
+	return g
+}
+
+// epochState is the part of the replicated state that the gateway reads.
+type epochState interface {
+	// Epoch returns a number that changes whenever a credential may have ended.
+	Epoch() uint64
+}
+
+// proxy is a configured route with its connections.
+type proxy struct {
+	*configured
+	gateway    *gateway
+	pool       *upstreams
+	webSockets *atomic.Int64 // open now, also those that earlier settings admitted
+}
+
+// Serve passes an admitted request on to an upstream.
+func (r *proxy) Serve(c *call) error { return r.gateway.proxy(c, r) }
+
+// Configure returns a proxy for each route of lv that has upstreams. A route whose upstreams have not changed keeps their connections, health and
+// counters. Call retire once the proxies are in force: it closes the idle connections that no route needs any more. Calls must not overlap.
+func (s *gateway) Configure(lv *live) (proxies map[*configured]routeProxy, retire func()) {
+	last := *s.proxies.Load()
+	var next []*proxy
+	proxies = map[*configured]routeProxy{}
+	for _, r := range lv.Routes() {
+		if r.upstreams == nil {
+			continue
+		}
+		p := &proxy{configured: r, gateway: s, pool: newUpstreams(r), webSockets: new(atomic.Int64)}
+		if i := slices.IndexFunc(last, func(old *proxy) bool { return old.SamePlace(r) }); i >= 0 {
+			p.webSockets = last[i].webSockets
+			if last[i].pool.same(p.pool) {
+				p.pool = last[i].pool
+			}
+		}
+		next, proxies[r] = append(next, p), p
+	}
+	s.proxies.Store(&next)
+	return proxies, func() {
+		for _, old := range last {
+			if !slices.ContainsFunc(next, func(p *proxy) bool { return p.pool == old.pool }) {
+				old.pool.close()
+			}
+		}
+	}
+}
+
+// CloseWebSockets ends all WebSockets and refuses new ones. It waits until they have ended or ctx ends.
+func (s *gateway) CloseWebSockets(ctx context.Context) error { return s.tunnels.close(ctx) }
+
+// CloseIdle closes the idle connections to all upstreams.
+func (s *gateway) CloseIdle() {
+	for _, p := range *s.proxies.Load() {
+		p.pool.close()
+	}
+}

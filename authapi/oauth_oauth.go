@@ -1,0 +1,64 @@
+package authapi
+
+import (
+	"log/slog"
+	"sync/atomic"
+)
+
+// oauthConfig is what newOauthService needs. A field is required unless its comment says otherwise.
+type oauthConfig struct {
+	State       State
+	Cluster     *clusterClient
+	Credentials *credentialStore
+	Browsers    *browsers
+	Accounts    *accountService
+	Clock       Clock
+	Logger      *slog.Logger
+
+	PublicURL   string // the base that clients see; "": that of each request
+	MaxSessions int    // of one user
+}
+
+// oauthService signs users in through providers. Call Configure before the first request, and Close at the end. It is safe for concurrent use.
+type oauthService struct {
+	cfg         oauthConfig
+	state       State
+	cluster     *clusterClient
+	credentials *credentialStore
+	browsers    *browsers
+	accounts    *accountService
+	clock       Clock
+	log         *slog.Logger
+
+	clients   atomic.Pointer[oauthClients]
+	redirects atomic.Pointer[redirectSet]
+}
+
+// newOauthService returns the oauthService for cfg. It starts no goroutines.
+func newOauthService(cfg oauthConfig) *oauthService {
+	return &oauthService{
+		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, credentials: cfg.Credentials,
+		browsers: cfg.Browsers, accounts: cfg.Accounts, clock: cfg.Clock, log: cfg.Logger,
+	}
+}
+
+// Routes returns the endpoints of this package.
+func (s *oauthService) Routes() []route {
+	return []route{
+		{method: "GET", pattern: authPath + "/{provider}", handle: s.handleBeginSignIn, layer: layerSignIn, query: signInQuery},
+		{method: "GET", pattern: authPath + "/{provider}/callback", handle: s.handleCallback, layer: layerSignIn, query: anyQuery},
+		{method: "POST", pattern: authPath + "/exchange", handle: s.handleExchange, layer: layerSignIn},
+		{method: "GET", pattern: authPath + "/identities", handle: s.handleListIdentities, auth: authJWT, query: pageQuery},
+		{method: "POST", pattern: authPath + "/identities/{provider}/link", handle: s.handleBeginLink, auth: authJWT},
+		{method: "DELETE", pattern: authPath + "/identities/{provider}", handle: s.handleUnlink, auth: authJWT},
+	}
+}
+
+// redirectSet holds the URIs that sign-ins may return to.
+type redirectSet map[string]struct{}
+
+// SetRedirects replaces the URIs that sign-ins may return to, also for sign-ins that have begun.
+func (s *oauthService) SetRedirects(uris redirectSet) { s.redirects.Store(&uris) }
+
+// Close stops the discovery of providers and closes idle connections to them. It may be called more than once.
+func (s *oauthService) Close() { s.clients.Load().close() }

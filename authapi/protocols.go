@@ -1,0 +1,34 @@
+package authapi
+
+import (
+	"context"
+
+	"sluice/authapi/gubernatorpb"
+)
+
+// IdentityHeaderNames calls [edge.Edge.IdentityHeaderNames].
+func (s *Server) IdentityHeaderNames() []string { return s.edge.IdentityHeaderNames() }
+
+// CheckDescribed calls [edge.Edge.CheckDescribed].
+func (s *Server) CheckDescribed(d *Description) Answer { return s.edge.CheckDescribed(d) }
+
+// Disguised calls [edge.Edge.Disguised].
+func (s *Server) Disguised(name string) bool { return s.edge.Disguised(name) }
+
+// LimitDescriptors calls [ratelimit.Service.LimitDescriptors].
+func (s *Server) LimitDescriptors(domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
+	return s.limits.LimitDescriptors(domain, list)
+}
+
+// DescriptorHeaders calls [ratelimit.Service.DescriptorHeaders].
+func (s *Server) DescriptorHeaders(statuses []DescriptorStatus) []HeaderPair {
+	return s.limits.DescriptorHeaders(statuses)
+}
+
+// GetRateLimits calls [ratelimit.Service.GetRateLimits].
+func (s *Server) GetRateLimits(ctx context.Context, organization string, req *gubernatorpb.GetRateLimitsReq) (*gubernatorpb.GetRateLimitsResp, error) {
+	return s.limits.GetRateLimits(ctx, organization, req)
+}
+
+// GubernatorHealth calls [ratelimit.Service.GubernatorHealth].
+func (s *Server) GubernatorHealth() *gubernatorpb.HealthCheckResp { return s.limits.GubernatorHealth() }

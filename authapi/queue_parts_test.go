@@ -1,0 +1,41 @@
+package authapi
+
+import (
+	"fmt"
+	"testing"
+)
+
+// Customers that take whatever they get leave a place for the next one.
+func TestParts(t *testing.T) {
+	t.Parallel()
+	p := newParts(256, 0)
+	greedy := func(customer string) (n int) {
+		for p.take(customer) {
+			n++
+		}
+		return n
+	}
+	if n := greedy("first"); n < 24 || n > 256/8 {
+		t.Errorf("the first customer has %d of 256 places", n)
+	}
+	for i := range 30 {
+		if n := greedy(fmt.Sprint("other", i)); n == 0 {
+			t.Fatalf("no place is left for customer %d", i+2)
+		}
+	}
+	p.giveBack("first")
+	if !p.take("last") {
+		t.Error("no place after one came back")
+	}
+	few := newParts(1, 0)
+	if !few.take("a") || few.take("b") {
+		t.Error("of one place not exactly one was taken")
+	}
+	if few.giveBack("a"); !few.take("b") {
+		t.Error("the one place did not come back")
+	}
+	bounded := newParts(1000, 2)
+	if !bounded.take("a") || !bounded.take("a") || bounded.take("a") {
+		t.Error("a customer has not exactly the most that it may have")
+	}
+}
