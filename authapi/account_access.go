@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -64,7 +65,7 @@ func (s *accountService) changePassword(ctx context.Context, p passwordChange) (
 		return s.standingAccess(p.user.ID, p.roles)
 	}
 	if s.state.Level() < 3 {
-		return StandingAccess{}, problem(http.StatusConflict, "conflict",
+		return StandingAccess{}, web.NewProblem(http.StatusConflict, "conflict",
 			"identities and keys cannot go together with a password until every node has the new version; change the password alone, then unlink and revoke them")
 	}
 	stays, err := s.standingAccess(p.user.ID, p.roles)
@@ -143,7 +144,7 @@ func (s *accountService) standingAccess(userID string, roles []string) (Standing
 			for _, k := range keys {
 				if after = k.ID; theirs[k.CreatedBy] {
 					theirs[k.ID] = true
-					a.APIKeys = append(a.APIKeys, StandingKey{k.ID, k.Name, k.Prefix, k.OrganizationID, formatTime(k.CreatedAt)})
+					a.APIKeys = append(a.APIKeys, StandingKey{k.ID, k.Name, k.Prefix, k.OrganizationID, web.FormatTime(k.CreatedAt)})
 				}
 			}
 			looked += len(keys)
@@ -161,7 +162,7 @@ type identityBody struct {
 }
 
 func newIdentityBody(i *state.Identity) identityBody {
-	return identityBody{Provider: i.Provider, Subject: i.Subject, Email: textOrNull(i.Email), CreatedAt: formatTime(i.CreatedAt)}
+	return identityBody{Provider: i.Provider, Subject: i.Subject, Email: web.TextOrNull(i.Email), CreatedAt: web.FormatTime(i.CreatedAt)}
 }
 
 // Events of sign-in with a provider.

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"net/http"
 	"strings"
+
+	"sluice/authapi/web"
 )
 
 const scopeIntrospect = "tokens:introspect"
@@ -26,7 +28,7 @@ func sentToken(c *call) (string, error) {
 	}
 	token := form["token"]
 	if token == "" {
-		p := invalidForm("the form has no token")
+		p := web.InvalidForm("the form has no token")
 		p.Errors = []FieldError{{Field: "token", Detail: "is required"}}
 		return "", p
 	}

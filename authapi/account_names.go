@@ -6,12 +6,13 @@ import (
 
 	"golang.org/x/text/unicode/norm"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
 // userWithEmail finds the account that has an address, nil if there is none.
 func (s *accountService) userWithEmail(address string) (*state.User, error) {
-	for _, form := range emailForms(address) {
+	for _, form := range web.EmailForms(address) {
 		if user, err := s.state.UserByEmail(form); user != nil || err != nil {
 			return user, err
 		}
@@ -22,7 +23,7 @@ func (s *accountService) userWithEmail(address string) (*state.User, error) {
 // checkOlderEmail refuses a normal address that an account of an earlier version has in another form. The state machine would
 // not see that it is the same.
 func (s *accountService) checkOlderEmail(normal string) error {
-	if isASCII(normal) {
+	if web.IsASCII(normal) {
 		return nil
 	}
 	user, err := s.userWithEmail(normal)
@@ -37,7 +38,7 @@ func (s *accountService) userNamed(name string) (*state.User, error) {
 	if strings.Contains(name, "@") {
 		return s.userWithEmail(name)
 	}
-	if username, ok := normalUsername(name); ok {
+	if username, ok := web.NormalUsername(name); ok {
 		return s.state.UserByName(username)
 	}
 	return nil, nil
@@ -54,13 +55,13 @@ func (s *accountService) signInUser(name string) (*state.User, error) {
 
 // guardedName returns what attempts to sign in under a name or an address are counted by: the same for all its spellings.
 func guardedName(name string) string {
-	if email, ok := normalEmail(name); ok {
+	if email, ok := web.NormalEmail(name); ok {
 		return email
 	}
-	if username, ok := normalUsername(name); ok {
+	if username, ok := web.NormalUsername(name); ok {
 		return username
 	}
-	return strings.ToLower(trimmed(name))
+	return strings.ToLower(web.Trimmed(name))
 }
 
 // maxNameTries is how many user names are tried for a new account.
@@ -93,7 +94,7 @@ func asciiName(text string, most int) string {
 		switch {
 		case len(b) == most:
 		case r > unicode.MaxASCII:
-		case isBase62(byte(r)) || r == '.' || r == '_' || r == '-':
+		case web.IsBase62(byte(r)) || r == '.' || r == '_' || r == '-':
 			b = append(b, byte(r))
 		case len(b) > 0 && b[len(b)-1] != '-':
 			b = append(b, '-')

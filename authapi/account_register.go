@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -16,7 +17,7 @@ type userBody struct {
 }
 
 func newUserBody(u *state.User) *userBody {
-	return &userBody{ID: u.ID, Username: u.Username, Email: u.Email, CreatedAt: formatTime(u.CreatedAt)}
+	return &userBody{ID: u.ID, Username: u.Username, Email: u.Email, CreatedAt: web.FormatTime(u.CreatedAt)}
 }
 
 // tokensBody is a pair of tokens.
@@ -49,7 +50,7 @@ func (s *accountService) handleRegister(c *call) error {
 		return err
 	}
 	username, email, wrong := checkRegistration(req)
-	if err := invalidFields(wrong); err != nil {
+	if err := web.InvalidFields(wrong); err != nil {
 		return err
 	}
 	once, err := s.idempotency.beginOnce(c)
@@ -74,7 +75,7 @@ func (s *accountService) handleRegister(c *call) error {
 	}
 	at := c.now.UnixMilli()
 	user := state.User{
-		ID: newID(idUser, c.now), Username: username, Email: email, PasswordHash: hash, CreatedAt: at, PersonalOrg: newID(idOrganization, c.now),
+		ID: web.NewID(web.IDUser, c.now), Username: username, Email: email, PasswordHash: hash, CreatedAt: at, PersonalOrg: web.NewID(web.IDOrganization, c.now),
 	}
 	org := state.Organization{ID: user.PersonalOrg, Name: username, Personal: true, CreatedAt: at, CreatedBy: user.ID}
 	session, pair, err := s.newSession(c, user.ID, org.ID)
@@ -124,15 +125,15 @@ func (s *accountService) checkTaken(username, email string) error {
 
 // checkRegistration normalises the names and says everything that is wrong at once.
 func checkRegistration(req registerRequest) (username, email string, wrong []FieldError) {
-	username, ok := normalUsername(req.Username)
+	username, ok := web.NormalUsername(req.Username)
 	if !ok {
-		wrong = append(wrong, FieldError{"username", "must be 3 to 32 letters, digits, dots, underscores or hyphens"})
+		wrong = append(wrong, FieldError{Field: "username", Detail: "must be 3 to 32 letters, digits, dots, underscores or hyphens"})
 	}
-	if email, ok = normalEmail(req.Email); !ok {
-		wrong = append(wrong, FieldError{"email", "must be an e-mail address"})
+	if email, ok = web.NormalEmail(req.Email); !ok {
+		wrong = append(wrong, FieldError{Field: "email", Detail: "must be an e-mail address"})
 	}
 	if detail := checkPassword(req.Password, username, email); detail != "" {
-		wrong = append(wrong, FieldError{"password", detail})
+		wrong = append(wrong, FieldError{Field: "password", Detail: detail})
 	}
 	return username, email, wrong
 }
@@ -145,7 +146,7 @@ func (s *accountService) newSession(c *call, userID, organizationID string) (sta
 	}
 	at := c.now.UnixMilli()
 	session := state.Session{
-		ID: newID(idSession, c.now), UserID: userID, CreatedAt: at, RefreshedAt: at, ExpiresAt: s.refreshExpiry(c, at),
+		ID: web.NewID(web.IDSession, c.now), UserID: userID, CreatedAt: at, RefreshedAt: at, ExpiresAt: s.refreshExpiry(c, at),
 		UserAgent: c.userAgent(), Address: c.clientIP,
 	}
 	refresh, err := keys.first(session.ID)
@@ -164,7 +165,7 @@ func (s *accountService) newSession(c *call, userID, organizationID string) (sta
 
 func newTokensBody(token string, expires int64, refresh string, refreshExpires int64) *tokensBody {
 	return &tokensBody{
-		Token: token, TokenType: "Bearer", ExpiresAt: formatTime(expires), RefreshToken: refresh, RefreshExpiresAt: formatTime(refreshExpires),
+		Token: token, TokenType: "Bearer", ExpiresAt: web.FormatTime(expires), RefreshToken: refresh, RefreshExpiresAt: web.FormatTime(refreshExpires),
 		expires: expires, refreshExpires: refreshExpires,
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -34,12 +35,12 @@ func (s *accountService) handleRevokeToken(c *call) error {
 	}
 	c.ctx.SetStatusCode(http.StatusOK)
 	c.ctx.Response.Header.SetContentLength(0)
-	c.ctx.Response.Header.SetCanonical(headerCacheControl, valueNoStore)
+	c.ctx.Response.Header.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 	return nil
 }
 
 func errNotOwner() *Problem {
-	return problem(http.StatusForbidden, "forbidden", "the token belongs to another than the credential of this request")
+	return web.NewProblem(http.StatusForbidden, "forbidden", "the token belongs to another than the credential of this request")
 }
 
 func (s *accountService) revokeRefresh(c *call, token string) error {
@@ -67,7 +68,7 @@ func (s *accountService) revokeAccess(c *call, token string) error {
 	case err == nil:
 		return s.revokeSession(c, cl.SessionID, cl.UserID, tokenAccess)
 	case errors.Is(err, errTokenInvalid) && foreignType(token):
-		return problem(http.StatusBadRequest, "unsupported_token_type", "signed tokens of that type are not this server's to revoke")
+		return web.NewProblem(http.StatusBadRequest, "unsupported_token_type", "signed tokens of that type are not this server's to revoke")
 	case errors.Is(err, errTokenInvalid), errors.Is(err, errTokenExpired), errors.Is(err, errUnknownKey):
 		return nil
 	}

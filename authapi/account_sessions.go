@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -21,15 +22,15 @@ const (
 )
 
 func errRefreshToken() *Problem {
-	return problem(http.StatusUnauthorized, "invalid_refresh_token", "the refresh token is not valid")
+	return web.NewProblem(http.StatusUnauthorized, "invalid_refresh_token", "the refresh token is not valid")
 }
 
 func errSessionEnded() *Problem {
-	return problem(http.StatusUnauthorized, "session_ended", "the session has ended; sign in again")
+	return web.NewProblem(http.StatusUnauthorized, "session_ended", "the session has ended; sign in again")
 }
 
 func errTokenReused() *Problem {
-	return problem(http.StatusUnauthorized, "refresh_token_reused", "this refresh token was spent before; the session has ended")
+	return web.NewProblem(http.StatusUnauthorized, "refresh_token_reused", "this refresh token was spent before; the session has ended")
 }
 
 // graceLevel is the level from which on every token that was spent within the grace may come again, not only the last one.
@@ -58,7 +59,7 @@ func (s *accountService) handleRefresh(c *call) error {
 		}
 	}
 	if req.RefreshToken == "" {
-		return invalid("refresh_token", "is required")
+		return web.Invalid("refresh_token", "is required")
 	}
 	keys, err := s.credentials.Secrets()
 	if err != nil {
@@ -66,7 +67,7 @@ func (s *accountService) handleRefresh(c *call) error {
 	}
 	presented, ok := keys.parse(req.RefreshToken)
 	if !ok {
-		return errRefreshToken().because(whyRefreshInvalid)
+		return errRefreshToken().Because(whyRefreshInvalid)
 	}
 	if fromCookie {
 		if err := s.browsers.checkCSRF(c, presented.sessionID()); err != nil {
@@ -78,7 +79,7 @@ func (s *accountService) handleRefresh(c *call) error {
 		return err
 	}
 	if session == nil {
-		return errRefreshToken().because(whyUnknown)
+		return errRefreshToken().Because(whyUnknown)
 	}
 	user, err := s.state.User(session.UserID)
 	if err != nil {
@@ -88,7 +89,7 @@ func (s *accountService) handleRefresh(c *call) error {
 		return errSessionEnded()
 	}
 	if session.EndedAt != 0 {
-		return endedAnswer(session).concerning(user.PersonalOrg, kindSession, session.ID, whySessionEnded)
+		return endedAnswer(session).Concerning(user.PersonalOrg, kindSession, session.ID, whySessionEnded)
 	}
 	next := keys.successor(presented)
 	ctx, cancel := c.context()
@@ -108,9 +109,9 @@ func (s *accountService) handleRefresh(c *call) error {
 	res, err := s.cluster.propose(ctx, cmd)
 	if refusedWith(err, state.CodeSessionEnded) || refusedWith(err, state.CodeNotFound) {
 		if session, err := s.state.Session(session.ID); err == nil && session != nil && session.EndedAt != 0 {
-			return endedAnswer(session).concerning(user.PersonalOrg, kindSession, session.ID, whySessionEnded)
+			return endedAnswer(session).Concerning(user.PersonalOrg, kindSession, session.ID, whySessionEnded)
 		}
-		return errSessionEnded().concerning(user.PersonalOrg, kindSession, session.ID, whySessionEnded)
+		return errSessionEnded().Concerning(user.PersonalOrg, kindSession, session.ID, whySessionEnded)
 	}
 	if err != nil {
 		return err
@@ -211,8 +212,8 @@ func (s *accountService) handleListSessions(c *call) error {
 			break
 		}
 		list = append(list, sessionBody{
-			ID: session.ID, Current: session.ID == c.principal.SessionID, CreatedAt: formatTime(session.CreatedAt), RefreshedAt: formatTime(session.RefreshedAt),
-			ExpiresAt: formatTime(session.ExpiresAt), UserAgent: textOrNull(session.UserAgent), IP: textOrNull(session.Address),
+			ID: session.ID, Current: session.ID == c.principal.SessionID, CreatedAt: web.FormatTime(session.CreatedAt), RefreshedAt: web.FormatTime(session.RefreshedAt),
+			ExpiresAt: web.FormatTime(session.ExpiresAt), UserAgent: web.TextOrNull(session.UserAgent), IP: web.TextOrNull(session.Address),
 		})
 	}
 	return c.writePage(list, next)
@@ -220,8 +221,8 @@ func (s *accountService) handleListSessions(c *call) error {
 
 func (s *accountService) handleEndSession(c *call) error {
 	id := c.param(0)
-	if !plainID(id) {
-		return errNotFound()
+	if !web.PlainID(id) {
+		return web.NotFound()
 	}
 	if id == c.principal.SessionID {
 		s.browsers.dropCookies(c)
@@ -229,7 +230,7 @@ func (s *accountService) handleEndSession(c *call) error {
 	err := s.endSession(c, id, endRevoked)
 	if refusedWith(err, state.CodeNotFound) {
 		if session, err := s.state.Session(id); err == nil && session != nil {
-			return errNotFound().concerning("", kindSession, id, whyForeign)
+			return web.NotFound().Concerning("", kindSession, id, whyForeign)
 		}
 	}
 	return err
@@ -269,14 +270,14 @@ func (s *accountService) handlePassword(c *call) error {
 	}
 	var wrong []FieldError
 	if req.CurrentPassword == "" {
-		wrong = append(wrong, FieldError{"current_password", "is required"})
+		wrong = append(wrong, FieldError{Field: "current_password", Detail: "is required"})
 	}
 	if detail := checkPassword(req.NewPassword, user.Username, user.Email); detail != "" {
-		wrong = append(wrong, FieldError{"new_password", detail})
+		wrong = append(wrong, FieldError{Field: "new_password", Detail: detail})
 	} else if normalPassword(req.NewPassword) == normalPassword(req.CurrentPassword) {
-		wrong = append(wrong, FieldError{"new_password", "must not be the current password"})
+		wrong = append(wrong, FieldError{Field: "new_password", Detail: "must not be the current password"})
 	}
-	if err := invalidFields(wrong); err != nil {
+	if err := web.InvalidFields(wrong); err != nil {
 		return err
 	}
 	attempt, err := c.live.guardSignIn(s.limits, c.client.addr, user.ID)
@@ -328,12 +329,12 @@ func (s *accountService) setPassword(ctx context.Context, c *call, user *state.U
 func (s *accountService) firstPassword(c *call, user *state.User, req passwordRequest) error {
 	var wrong []FieldError
 	if req.CurrentPassword != "" {
-		wrong = append(wrong, FieldError{"current_password", "must be left out: the account has no password"})
+		wrong = append(wrong, FieldError{Field: "current_password", Detail: "must be left out: the account has no password"})
 	}
 	if detail := checkPassword(req.NewPassword, user.Username, user.Email); detail != "" {
-		wrong = append(wrong, FieldError{"new_password", detail})
+		wrong = append(wrong, FieldError{Field: "new_password", Detail: detail})
 	}
-	if err := invalidFields(wrong); err != nil {
+	if err := web.InvalidFields(wrong); err != nil {
 		return err
 	}
 	if err := s.reauthenticate(c, user, ""); err != nil {
@@ -360,7 +361,7 @@ type authBody struct {
 func (s *accountService) handleMe(c *call) error {
 	p := c.principal
 	me := meResponse{Auth: authBody{
-		Method: p.Method, Scopes: p.Scopes, OrganizationID: textOrNull(p.OrganizationID), KeyID: textOrNull(p.KeyID), ExpiresAt: timeOrNull(p.ExpiresAt),
+		Method: p.Method, Scopes: p.Scopes, OrganizationID: web.TextOrNull(p.OrganizationID), KeyID: web.TextOrNull(p.KeyID), ExpiresAt: web.TimeOrNull(p.ExpiresAt),
 	}}
 	if me.Auth.Scopes == nil {
 		me.Auth.Scopes = []string{}

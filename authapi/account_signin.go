@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -18,16 +19,16 @@ type loginRequest struct {
 
 // errInvalidCredentials is one answer for every way in which a sign-in can fail.
 func errInvalidCredentials() *Problem {
-	return problem(http.StatusUnauthorized, "invalid_credentials", "user name or password is wrong")
+	return web.NewProblem(http.StatusUnauthorized, "invalid_credentials", "user name or password is wrong")
 }
 
 // name returns what the request names the account by, or what is wrong with it.
 func (r *loginRequest) name() (string, []FieldError) {
 	switch {
 	case r.Username != "" && r.Email != "":
-		return "", []FieldError{{"username", "must not be given together with email"}, {"email", "must not be given together with username"}}
+		return "", []FieldError{{Field: "username", Detail: "must not be given together with email"}, {Field: "email", Detail: "must not be given together with username"}}
 	case r.Username == "" && r.Email == "":
-		return "", []FieldError{{"username", "is required, or email"}, {"email", "is required, or username"}}
+		return "", []FieldError{{Field: "username", Detail: "is required, or email"}, {Field: "email", Detail: "is required, or username"}}
 	}
 	return r.Username + r.Email, nil
 }
@@ -43,9 +44,9 @@ func (s *accountService) handleLogin(c *call) error {
 	}
 	name, missing := req.name()
 	if req.Password == "" {
-		missing = append(missing, FieldError{"password", "is required"})
+		missing = append(missing, FieldError{Field: "password", Detail: "is required"})
 	}
-	if err := invalidFields(missing); err != nil {
+	if err := web.InvalidFields(missing); err != nil {
 		return err
 	}
 	// An account that another node made an instant ago must work here, and one that is unknown must not take longer for
@@ -106,9 +107,9 @@ func (s *accountService) handleLogin(c *call) error {
 // signInFailed notes a failed sign-in. user is nil where no account was named; what was typed instead is not kept: it is
 // too often a password.
 func signInFailed(c *call, user *state.User) {
-	what := concern{kind: kindUser}
+	what := web.Concern{Kind: kindUser}
 	if user != nil {
-		what.organization, what.id = user.PersonalOrg, user.ID
+		what.Organization, what.ID = user.PersonalOrg, user.ID
 	}
 	c.note(sessionFailed, what)
 }
@@ -120,15 +121,15 @@ func (s *accountService) replaceOneTime(ctx context.Context, c *call, user *stat
 	case !once && req.NewPassword == "":
 		return user.PasswordHash, nil
 	case !once:
-		return "", invalid("new_password", "is only for signing in with a one-time password")
+		return "", web.Invalid("new_password", "is only for signing in with a one-time password")
 	case req.NewPassword == "":
-		return "", problem(http.StatusForbidden, "password_change_required", "this is a one-time password: send new_password with it")
+		return "", web.NewProblem(http.StatusForbidden, "password_change_required", "this is a one-time password: send new_password with it")
 	}
 	if detail := checkPassword(req.NewPassword, user.Username, user.Email); detail != "" {
-		return "", invalid("new_password", detail)
+		return "", web.Invalid("new_password", detail)
 	}
 	if normalPassword(req.NewPassword) == normalPassword(req.Password) {
-		return "", invalid("new_password", "must not be the one-time password")
+		return "", web.Invalid("new_password", "must not be the one-time password")
 	}
 	hash, err := s.passwords.hash(ctx, req.NewPassword)
 	if err != nil {
@@ -221,12 +222,12 @@ func (s *accountService) reauthenticate(c *call, user *state.User, password stri
 			return err
 		}
 		if session == nil || c.now.UnixMilli()-session.CreatedAt > reauthenticationAge.Milliseconds() {
-			return problem(http.StatusForbidden, "reauthentication_required", "sign in again: this needs a sign-in of the last ten minutes")
+			return web.NewProblem(http.StatusForbidden, "reauthentication_required", "sign in again: this needs a sign-in of the last ten minutes")
 		}
 		return nil
 	}
 	if password == "" {
-		return invalid("password", "is required")
+		return web.Invalid("password", "is required")
 	}
 	attempt, err := c.live.guardSignIn(s.limits, c.client.addr, user.ID)
 	if err != nil {

@@ -14,7 +14,10 @@
 // is given.
 package authapi
 
-import "sluice/raftfsm/state"
+import (
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
 
 // The errors of a change that got no result. The API answers each of them with 503.
 var (
@@ -25,3 +28,18 @@ var (
 	// ErrOverloaded means that a bounded queue is full. Nothing happened.
 	ErrOverloaded = state.ErrOverloaded
 )
+
+// Problems and headers.
+type (
+	// CORSConfig is [web.CORSConfig].
+	CORSConfig = web.CORSConfig
+	// HeaderPair is [web.HeaderPair].
+	HeaderPair = web.HeaderPair
+	// Problem is [web.Problem].
+	Problem = web.Problem
+	// FieldError is [web.FieldError].
+	FieldError = web.FieldError
+)
+
+// DefaultCORSMaxAge is [web.DefaultCORSMaxAge].
+const DefaultCORSMaxAge = web.DefaultCORSMaxAge

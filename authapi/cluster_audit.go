@@ -3,6 +3,7 @@ package authapi
 import (
 	"slices"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -70,10 +71,10 @@ type AuditEntry struct {
 
 func newAuditEntry(e *state.AuditEvent) AuditEntry {
 	b := AuditEntry{
-		ID: e.ID, Event: e.Event, OrganizationID: textOrNull(e.OrganizationID),
-		Actor: partyBody{e.ActorType, textOrNull(e.ActorID)}, Subject: partyBody{e.SubjectType, textOrNull(e.SubjectID)},
-		Result: e.Result, IP: textOrNull(e.IP), UserAgent: textOrNull(e.UserAgent), RequestID: textOrNull(e.RequestID),
-		At: formatTime(e.At), Detail: make(map[string]string, len(e.Detail)),
+		ID: e.ID, Event: e.Event, OrganizationID: web.TextOrNull(e.OrganizationID),
+		Actor: partyBody{e.ActorType, web.TextOrNull(e.ActorID)}, Subject: partyBody{e.SubjectType, web.TextOrNull(e.SubjectID)},
+		Result: e.Result, IP: web.TextOrNull(e.IP), UserAgent: web.TextOrNull(e.UserAgent), RequestID: web.TextOrNull(e.RequestID),
+		At: web.FormatTime(e.At), Detail: make(map[string]string, len(e.Detail)),
 	}
 	for _, p := range e.Detail {
 		b.Detail[p.Name] = p.Value

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -209,10 +210,10 @@ func (p *incident) take(now int64) state.AuditEvent {
 	e := p.event
 	e.Detail = append(e.Detail, state.Pair{Name: "attempts", Value: strconv.Itoa(p.count)})
 	if p.count > 1 {
-		e.Detail = append(e.Detail, state.Pair{Name: "first_at", Value: formatTime(e.At)}, state.Pair{Name: "last_at", Value: formatTime(p.latest)})
+		e.Detail = append(e.Detail, state.Pair{Name: "first_at", Value: web.FormatTime(e.At)}, state.Pair{Name: "last_at", Value: web.FormatTime(p.latest)})
 	}
 	// Lists go by time and id, and whoever follows one must not miss what is written late.
-	e.ID, e.At = newID(idEvent, time.UnixMilli(now)), now
+	e.ID, e.At = web.NewID(web.IDEvent, time.UnixMilli(now)), now
 	return e
 }
 
@@ -235,7 +236,7 @@ func (in *incidents) sums(now int64) (events []state.AuditEvent) {
 			}
 			e := incidentEvents[kind]
 			events = append(events, state.AuditEvent{
-				ID: newID(idEvent, time.UnixMilli(now)), OrganizationID: organization, Event: e.event, ActorType: kindAnonymous, Result: e.result, At: now,
+				ID: web.NewID(web.IDEvent, time.UnixMilli(now)), OrganizationID: organization, Event: e.event, ActorType: kindAnonymous, Result: e.result, At: now,
 				Detail: []state.Pair{{Name: "attempts", Value: strconv.FormatInt(n, 10)}, {Name: "reason", Value: "others"}},
 			})
 		}
@@ -276,10 +277,10 @@ func (in *incidents) flushIncidents(ctx context.Context, all bool) {
 
 // Note counts a refusal. actor is the id of the caller's user or key, "" for none. Only the first of a series of equal refusals calls event, which
 // returns the audit event with the given name; the others allocate nothing.
-func (in *incidents) Note(kind incidentKind, what concern, from netip.Addr, actor string, now time.Time, event func(name string) state.AuditEvent) {
-	id := incidentID{kind: kind, organization: what.organization, actor: actor, subject: what.id, why: what.why}
+func (in *incidents) Note(kind incidentKind, what web.Concern, from netip.Addr, actor string, now time.Time, event func(name string) state.AuditEvent) {
+	id := incidentID{kind: kind, organization: what.Organization, actor: actor, subject: what.ID, why: what.Why}
 	var buf [16]byte
-	id.sourceLen = uint8(copy(id.source[:], addressKey(from, &buf)))
+	id.sourceLen = uint8(copy(id.source[:], web.AddressKey(from, &buf)))
 	shard := &in.shards[maphash.Comparable(in.seed, id)%incidentShards]
 	shard.mu.Lock()
 	defer shard.mu.Unlock()
@@ -299,8 +300,8 @@ func (in *incidents) Note(kind incidentKind, what concern, from netip.Addr, acto
 	}
 	e := event(incidentEvents[kind].event)
 	e.IP, e.Result = from.String(), incidentEvents[kind].result
-	if what.why != "" {
-		e.Detail = append(e.Detail, state.Pair{Name: "reason", Value: what.why})
+	if what.Why != "" {
+		e.Detail = append(e.Detail, state.Pair{Name: "reason", Value: what.Why})
 	}
 	p.event = e
 }

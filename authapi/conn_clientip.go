@@ -7,6 +7,8 @@ import (
 	"unsafe"
 
 	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/web"
 )
 
 // client is where a request comes from.
@@ -51,7 +53,7 @@ func (s *gate) follow(cl *client, lines [][]byte) {
 			} else {
 				start = bytes.LastIndexByte(line[:end], ',') + 1
 			}
-			entry := trimSpace(line[start:end])
+			entry := web.TrimSpace(line[start:end])
 			end = start - 1
 			if len(entry) == 0 {
 				continue

@@ -3,6 +3,8 @@ package authapi
 import (
 	"bytes"
 	"sync/atomic"
+
+	"sluice/authapi/web"
 )
 
 // malformed counts what was to name a client and did not, so that the peer stood in.
@@ -65,7 +67,7 @@ func escaped(b []byte, i int) bool {
 // pairs, which the standard does not have, are what some proxies write.
 func parseHop(b []byte) (h hop, ok bool) {
 	for {
-		b = trimSpace(b)
+		b = web.TrimSpace(b)
 		if len(b) == 0 {
 			return h, true
 		}
@@ -74,7 +76,7 @@ func parseHop(b []byte) (h hop, ok bool) {
 			continue
 		}
 		eq := 0
-		for eq < len(b) && isTokenChar(b[eq]) {
+		for eq < len(b) && web.IsTokenChar(b[eq]) {
 			eq++
 		}
 		if eq == 0 || eq == len(b) || b[eq] != '=' {
@@ -85,16 +87,16 @@ func parseHop(b []byte) (h hop, ok bool) {
 		if !ok {
 			return hop{}, false
 		}
-		if b = trimSpace(rest); len(b) > 0 && b[0] != ';' {
+		if b = web.TrimSpace(rest); len(b) > 0 && b[0] != ';' {
 			return hop{}, false
 		}
 		var part *[]byte
 		switch {
-		case equalFold(name, "for"):
+		case web.EqualFold(name, "for"):
 			part = &h.node
-		case equalFold(name, "proto"):
+		case web.EqualFold(name, "proto"):
 			part = &h.proto
-		case equalFold(name, "host"):
+		case web.EqualFold(name, "host"):
 			part = &h.host
 		default:
 			continue
@@ -114,7 +116,7 @@ func forwardedValue(b []byte) (value, rest []byte, ok bool) {
 	if b[0] != '"' {
 		// A colon or a bracket takes quotes, by the standard, and some leave them out.
 		n := 0
-		for n < len(b) && (isTokenChar(b[n]) || b[n] == ':' || b[n] == '[' || b[n] == ']') {
+		for n < len(b) && (web.IsTokenChar(b[n]) || b[n] == ':' || b[n] == '[' || b[n] == ']') {
 			n++
 		}
 		return b[:n:n], b[n:], n > 0

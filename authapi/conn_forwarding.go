@@ -1,9 +1,13 @@
 package authapi
 
-import "github.com/valyala/fasthttp"
+import (
+	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/web"
+)
 
 // setForwarded tells the upstream about the client. What a trusted proxy said is kept, what anybody else said is not.
-func (s *gate) setForwarded(h headerSetter, ctx *fasthttp.RequestCtx, cl *client) {
+func (s *gate) setForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, cl *client) {
 	in := &ctx.Request.Header
 	var list []byte
 	proto := schemeHTTP
@@ -22,7 +26,7 @@ func (s *gate) setForwarded(h headerSetter, ctx *fasthttp.RequestCtx, cl *client
 		}
 	case cl.trusted:
 		for _, line := range in.PeekAll("X-Forwarded-For") {
-			if line = trimSpace(line); len(line) > 0 {
+			if line = web.TrimSpace(line); len(line) > 0 {
 				list = append(append(list, line...), ", "...)
 			}
 		}
@@ -60,12 +64,12 @@ func clientScheme(lines ...[]byte) []byte {
 	for _, line := range lines {
 		for len(line) > 0 {
 			var entry []byte
-			entry, line = nextEntry(line)
+			entry, line = web.NextEntry(line)
 			switch {
 			case len(entry) == 0: // which means nothing in a list (RFC 9110, section 5.6.1)
-			case equalFold(entry, "https"), equalFold(entry, "wss"):
+			case web.EqualFold(entry, "https"), web.EqualFold(entry, "wss"):
 				return schemeHTTPS
-			case equalFold(entry, "http"), equalFold(entry, "ws"):
+			case web.EqualFold(entry, "http"), web.EqualFold(entry, "ws"):
 				return schemeHTTP
 			default:
 				return nil

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/web"
 )
 
 // strangers counts headers that describe a client and do not come from a trusted proxy. They are ignored. If the sender is a proxy that is
@@ -71,14 +73,14 @@ func sourceOf(raw []byte) (source int, ok bool) {
 	switch raw[0] | 0x20 {
 	case 'x':
 		switch {
-		case beginsAs(raw, "x-forwarded-"):
+		case web.BeginsAs(raw, "x-forwarded-"):
 			return sourceForwardedFor, true
-		case beginsAs(raw, "x-original-"):
+		case web.BeginsAs(raw, "x-original-"):
 			return sourceOriginal, true
 		}
 	case 'f':
 		const name = "forwarded:"
-		return sourceForwarded, len(raw) >= len(name) && equalFold(raw[:len(name)], name)
+		return sourceForwarded, len(raw) >= len(name) && web.EqualFold(raw[:len(name)], name)
 	}
 	return 0, false
 }

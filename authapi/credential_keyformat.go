@@ -5,6 +5,8 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"hash/crc32"
+
+	"sluice/authapi/web"
 )
 
 // An API key is "sk_" + environment + "_" + 32 base62 characters of randomness (190 bits) + 6 base62 characters of the
@@ -81,7 +83,7 @@ func validAPIKey(b []byte) bool {
 		return false
 	}
 	for _, c := range b[keyHeadLen:] {
-		if !isBase62(c) {
+		if !web.IsBase62(c) {
 			return false
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 	"unicode"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -29,19 +30,19 @@ var errUnknownCredential = errors.New("unknown credential")
 
 // failed is the 401 for a credential that is present and not good.
 func failed(detail string) *Problem {
-	p := problem(http.StatusUnauthorized, "invalid_credential", detail)
-	p.Challenge = challengeInvalid
+	p := web.NewProblem(http.StatusUnauthorized, "invalid_credential", detail)
+	p.Challenge = web.ChallengeInvalid
 	return p
 }
 
 // failedKey is failed for a key that is known; why is for the audit log of its organization.
 func failedKey(k *state.APIKey, detail, why string) *Problem {
-	return failed(detail).concerning(k.OrganizationID, kindKey, k.ID, why)
+	return failed(detail).Concerning(k.OrganizationID, kindKey, k.ID, why)
 }
 
 // failedSession is failed for a genuine token of a session that has ended.
 func failedSession(cl *claims) *Problem {
-	return failed("the session has ended").concerning(cl.OrganizationID, kindSession, cl.SessionID, whySessionEnded)
+	return failed("the session has ended").Concerning(cl.OrganizationID, kindSession, cl.SessionID, whySessionEnded)
 }
 
 // remembered is what the cache knows of a credential, nil where it has to be looked up.
@@ -157,9 +158,9 @@ func (s *credentialStore) lookupToken(lv *live, raw []byte, now time.Time) (*cre
 	case errors.Is(err, errUnknownKey):
 		return nil, errUnknownCredential
 	case errors.Is(err, errTokenExpired):
-		return nil, failed("the token has expired").because(whyExpired)
+		return nil, failed("the token has expired").Because(whyExpired)
 	case errors.Is(err, errTokenInvalid):
-		return nil, failed("the token is not valid").because(whyInvalid)
+		return nil, failed("the token is not valid").Because(whyInvalid)
 	default:
 		return nil, err
 	}
@@ -212,8 +213,8 @@ func (s *credentialStore) namesOf(userID string) (*userNames, error) {
 		return nil, err
 	}
 	for i := range identities { // which have an address only if the provider has verified it
-		email, ok := normalEmail(identities[i].Email)
-		if own, same := normalEmail(user.Email); ok && same && email == own {
+		email, ok := web.NormalEmail(identities[i].Email)
+		if own, same := web.NormalEmail(user.Email); ok && same && email == own {
 			names.email = headerText(email)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -157,11 +158,11 @@ func (t refreshToken) hash() []byte {
 func (t refreshToken) generation() uint64 { return uint64(binary.BigEndian.Uint32(t[16:])) }
 
 func (t refreshToken) sessionID() string {
-	return idSession + "_" + strings.ToLower(ulid.ULID(t[:16]).String())
+	return web.IDSession + "_" + strings.ToLower(ulid.ULID(t[:16]).String())
 }
 
 func sessionULID(id string) (ulid.ULID, error) {
-	text, ok := strings.CutPrefix(id, idSession+"_")
+	text, ok := strings.CutPrefix(id, web.IDSession+"_")
 	if !ok {
 		return ulid.ULID{}, fmt.Errorf("session id %q has another form", id)
 	}

@@ -3,6 +3,8 @@ package authapi
 import (
 	"strings"
 	"testing"
+
+	"sluice/authapi/web"
 )
 
 // tokenChain derives and reads refresh tokens.
@@ -54,7 +56,7 @@ func FuzzRefreshToken(f *testing.F) {
 
 func TestRefreshKeys_AreTheClusters(t *testing.T) {
 	t.Parallel()
-	session := newID("ses", start)
+	session := web.NewID("ses", start)
 	a, b := newTokenChain(make([]byte, 32)), newTokenChain([]byte(strings.Repeat("k", 32)))
 	token := a.First(session)
 	if next, s := a.Next(token); next == "" || s != session {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -141,7 +142,7 @@ func (t *tokens) issue(userID, sessionID, organizationID string, now time.Time) 
 	issued, expires := now.Unix(), now.Unix()+int64(t.ttl/time.Second)
 	tok := jwt.NewWithClaims(key.method, &accessClaims{
 		Issuer: t.issuer, Subject: userID, Audience: jwt.ClaimStrings{t.issuer}, Expires: &expires, Issued: &issued,
-		ID: newID(idToken, now), SessionID: sessionID, OrganizationID: organizationID, ClientID: ownClient,
+		ID: web.NewID(web.IDToken, now), SessionID: sessionID, OrganizationID: organizationID, ClientID: ownClient,
 	})
 	tok.Header["kid"] = key.record.ID
 	tok.Header["typ"] = tokenType
@@ -235,8 +236,8 @@ func (cl claims) plausible(issued, expires int64, now time.Time) (claims, error)
 		expires > maxUnix,
 		expires-issued > int64(MaxTokenTTL/time.Second),
 		expires <= issued,
-		!strings.HasPrefix(cl.UserID, idUser+"_"),
-		!strings.HasPrefix(cl.SessionID, idSession+"_"),
+		!strings.HasPrefix(cl.UserID, web.IDUser+"_"),
+		!strings.HasPrefix(cl.SessionID, web.IDSession+"_"),
 		cl.TokenID == "":
 		return claims{}, errTokenInvalid
 	}

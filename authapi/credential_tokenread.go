@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"strings"
 	"time"
+
+	"sluice/authapi/web"
 )
 
 // tokenShape is what the claims of this node's own tokens look like, byte by byte: encoding/json writes accessClaims in the
@@ -61,7 +63,7 @@ func (r *shapeReader) text(want string) {
 // id takes characters that mean themselves in JSON, at least one.
 func (r *shapeReader) id() string {
 	n := 0
-	for n < len(r.rest) && (isBase62(r.rest[n]) || r.rest[n] == '_') {
+	for n < len(r.rest) && (web.IsBase62(r.rest[n]) || r.rest[n] == '_') {
 		n++
 	}
 	return r.part(n)

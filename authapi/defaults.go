@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"log/slog"
 	"time"
+
+	"sluice/authapi/web"
 )
 
 // Defaults of Config's fields.
@@ -55,20 +57,20 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	setDefault(&c.ReadTimeout, DefaultReadTimeout)
-	setDefault(&c.WriteTimeout, DefaultWriteTimeout)
-	setDefault(&c.IdleTimeout, DefaultIdleTimeout)
-	setDefault(&c.MaxConns, DefaultMaxConns)
-	setDefault(&c.MaxConnsPerIP, DefaultMaxConnsPerIP)
-	setDefault(&c.MaxHeader, DefaultMaxHeader)
-	setDefault(&c.CORS.MaxAge, DefaultCORSMaxAge)
-	setDefault(&c.Auth.TokenTTL, DefaultTokenTTL)
-	setDefault(&c.Auth.RefreshTTL, DefaultRefreshTTL)
-	setDefault(&c.Auth.MaxSessions, DefaultMaxSessions)
-	setDefault(&c.Auth.SigningAlgorithm, algES256)
-	setDefault(&c.Auth.Argon2.MemoryKiB, 19456)
-	setDefault(&c.Auth.Argon2.Iterations, 2)
-	setDefault(&c.Auth.Argon2.Parallelism, 1)
+	web.SetDefault(&c.ReadTimeout, DefaultReadTimeout)
+	web.SetDefault(&c.WriteTimeout, DefaultWriteTimeout)
+	web.SetDefault(&c.IdleTimeout, DefaultIdleTimeout)
+	web.SetDefault(&c.MaxConns, DefaultMaxConns)
+	web.SetDefault(&c.MaxConnsPerIP, DefaultMaxConnsPerIP)
+	web.SetDefault(&c.MaxHeader, DefaultMaxHeader)
+	web.SetDefault(&c.CORS.MaxAge, DefaultCORSMaxAge)
+	web.SetDefault(&c.Auth.TokenTTL, DefaultTokenTTL)
+	web.SetDefault(&c.Auth.RefreshTTL, DefaultRefreshTTL)
+	web.SetDefault(&c.Auth.MaxSessions, DefaultMaxSessions)
+	web.SetDefault(&c.Auth.SigningAlgorithm, algES256)
+	web.SetDefault(&c.Auth.Argon2.MemoryKiB, 19456)
+	web.SetDefault(&c.Auth.Argon2.Iterations, 2)
+	web.SetDefault(&c.Auth.Argon2.Parallelism, 1)
 	lv := c.Live()
 	if err := lv.fill(); err != nil {
 		problems = append(problems, err)

@@ -10,12 +10,13 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/web"
 	"sluice/limiter"
 )
 
 // writeJSON answers with v as JSON.
 func (c *call) writeJSON(status int, v any) error {
-	b, err := encodeJSON(v)
+	b, err := web.EncodeJSON(v)
 	if err != nil {
 		return err
 	}
@@ -26,8 +27,8 @@ func (c *call) writeJSON(status int, v any) error {
 // writeBody answers with a body that is JSON already; it is copied.
 func (c *call) writeBody(status int, body []byte) {
 	c.ctx.SetStatusCode(status)
-	c.ctx.Response.Header.SetContentTypeBytes(typeJSON)
-	c.ctx.Response.Header.SetCanonical(headerCacheControl, valueNoStore)
+	c.ctx.Response.Header.SetContentTypeBytes(web.TypeJSON)
+	c.ctx.Response.Header.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 	c.ctx.Response.SetBody(body)
 }
 
@@ -41,7 +42,7 @@ func (c *call) noContent() error {
 func (c *call) writeText(status int, text string) {
 	c.ctx.SetStatusCode(status)
 	c.ctx.Response.Header.SetContentType("text/plain; charset=utf-8")
-	c.ctx.Response.Header.SetCanonical(headerCacheControl, valueNoStore)
+	c.ctx.Response.Header.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 	c.ctx.Response.SetBodyString(text)
 }
 
@@ -56,14 +57,14 @@ func etagOf(body []byte) string {
 func (c *call) writeTagged(body []byte, etag, maxAge string) {
 	h := &c.ctx.Response.Header
 	h.Set("ETag", etag)
-	h.SetCanonical(headerCacheControl, []byte(maxAge))
-	h.SetCanonical(headerAllowOrigin, []byte("*"))
+	h.SetCanonical(web.HeaderCacheControl, []byte(maxAge))
+	h.SetCanonical(web.HeaderAllowOrigin, []byte("*"))
 	if tagMatches(c.ctx.Request.Header.PeekAll("If-None-Match"), etag) {
 		c.ctx.SetStatusCode(http.StatusNotModified)
 		return
 	}
 	c.ctx.SetStatusCode(http.StatusOK)
-	h.SetContentTypeBytes(typeJSON)
+	h.SetContentTypeBytes(web.TypeJSON)
 	c.ctx.Response.SetBodyRaw(body)
 }
 
@@ -71,7 +72,7 @@ func (c *call) writeTagged(body []byte, etag, maxAge string) {
 func tagMatches(lines [][]byte, etag string) bool {
 	for _, line := range lines {
 		for tag := range bytes.SplitSeq(line, []byte{','}) {
-			tag = trimSpace(tag)
+			tag = web.TrimSpace(tag)
 			if string(tag) == "*" || string(bytes.TrimPrefix(tag, []byte("W/"))) == etag {
 				return true
 			}
@@ -90,7 +91,7 @@ func (c *call) fail(err error) {
 		c.writeRefused()
 		return
 	}
-	p, listed := problemOf(err)
+	p, listed := web.ProblemOf(err)
 	if !listed {
 		c.edge.log.Error("request failed", "error", err, "route", c.pattern(), c.logIDs())
 	}
@@ -115,34 +116,34 @@ func (c *call) writeProblem(p *Problem) {
 	p.RequestID = string(c.idBuf[:c.idLen])
 	h := &c.ctx.Response.Header
 	c.ctx.SetStatusCode(p.Status)
-	h.SetContentTypeBytes(typeProblem)
-	h.SetCanonical(headerCacheControl, valueNoStore)
+	h.SetContentTypeBytes(web.TypeProblem)
+	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 	switch {
 	case p.Challenge != "":
-		h.SetCanonical(headerChallenge, []byte(p.Challenge))
+		h.SetCanonical(web.HeaderChallenge, []byte(p.Challenge))
 	case p.Status == http.StatusUnauthorized: // which never goes without one (RFC 9110, section 15.5.2)
-		h.SetCanonical(headerChallenge, []byte(challengeNone))
+		h.SetCanonical(web.HeaderChallenge, []byte(web.ChallengeNone))
 	}
 	if p.Allow != "" {
 		h.Set("Allow", p.Allow)
 	}
 	c.writeErrorCode(p.Code)
 	if p.RetryAfter > 0 {
-		h.SetCanonical(headerRetryAfter, fasthttp.AppendUint(c.scratch[:0], int(p.RetryAfter)))
+		h.SetCanonical(web.HeaderRetryAfter, fasthttp.AppendUint(c.scratch[:0], int(p.RetryAfter)))
 	}
-	c.ctx.Response.SetBody(p.encode())
+	c.ctx.Response.SetBody(p.Encode())
 }
 
 // writeRefused answers errRefused as writeProblem would.
 func (c *call) writeRefused() {
 	d, h := c.decision, &c.ctx.Response.Header
 	c.ctx.SetStatusCode(http.StatusTooManyRequests)
-	h.SetContentTypeBytes(typeProblem)
-	h.SetCanonical(headerCacheControl, valueNoStore)
+	h.SetContentTypeBytes(web.TypeProblem)
+	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 	c.writeErrorCode("rate_limit_exceeded")
 	wait := d.retryAfter()
 	b := strconv.AppendInt(c.scratch[:0], wait, 10)
-	h.SetCanonical(headerRetryAfter, b)
+	h.SetCanonical(web.HeaderRetryAfter, b)
 	b = append(b[:0], `{"type":"https://iana.org/assignments/http-problem-types#quota-exceeded","title":"Too Many Requests","status":429,`...)
 	b = append(b, `"detail":"the limit is used up; retry_after says when to come back","code":"rate_limit_exceeded","request_id":"`...)
 	b = append(b, c.idBuf[:c.idLen]...)

@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"net/http"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
 // event makes the audit event of a successful change, with the caller as its actor. detail is pairs of name and value.
 func (c *call) event(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
 	e := state.AuditEvent{
-		ID: newID(idEvent, c.now), OrganizationID: organizationID, Event: name, SubjectType: subjectType, SubjectID: subjectID,
+		ID: web.NewID(web.IDEvent, c.now), OrganizationID: organizationID, Event: name, SubjectType: subjectType, SubjectID: subjectID,
 		IP: c.clientIP, UserAgent: c.userAgent(), RequestID: c.requestID, Result: resultSuccess, At: c.now.UnixMilli(),
 	}
 	switch c.principal.Method {
@@ -30,14 +31,14 @@ func (c *call) event(name, organizationID, subjectType, subjectID string, detail
 // userAgent is the request's, as it is kept.
 func (c *call) userAgent() string {
 	b := c.ctx.UserAgent()
-	return printable(string(b[:min(len(b), maxUserAgent)]))
+	return web.Printable(string(b[:min(len(b), web.MaxUserAgent)]))
 }
 
 // note counts an incident of the caller's.
-func (c *call) note(kind incidentKind, what concern, detail ...string) {
+func (c *call) note(kind incidentKind, what web.Concern, detail ...string) {
 	actor := cmp.Or(c.principal.UserID, c.principal.KeyID)
 	c.edge.incidents.Note(kind, what, c.client.addr, actor, c.now, func(name string) state.AuditEvent {
-		e := c.event(name, what.organization, what.kind, what.id, detail...)
+		e := c.event(name, what.Organization, what.Kind, what.ID, detail...)
 		e.RequestID = string(c.idBuf[:c.idLen]) // the call may have been refused before its id became a string
 		return e
 	})
@@ -53,20 +54,20 @@ func (c *call) noteRefusal(p *Problem) {
 	case p.Concern() != nil:
 		c.noteDenied(p, *p.Concern())
 	case p.Status == http.StatusForbidden:
-		c.noteDenied(p, concern{why: p.Code})
+		c.noteDenied(p, web.Concern{Why: p.Code})
 	}
 }
 
 // noteDenied audits what the caller may not do in the log of the caller's own organization. The subject is what was
 // asked for: a foreign entity by its id, else the endpoint.
-func (c *call) noteDenied(p *Problem, what concern) {
-	what.organization = c.principal.OrganizationID
+func (c *call) noteDenied(p *Problem, what web.Concern) {
+	what.Organization = c.principal.OrganizationID
 	endpoint := c.pattern()
 	if c.target != nil {
 		endpoint = "route " + c.target.name // without the method, which may be any text
 	}
-	if what.id == "" {
-		what.kind, what.id = kindEndpoint, endpoint
+	if what.ID == "" {
+		what.Kind, what.ID = kindEndpoint, endpoint
 		c.note(accessDenied, what, "code", p.Code)
 		return
 	}

@@ -146,7 +146,7 @@ func (s *authenticator) resolve(c *call, raw []byte, hash [32]byte) (*credential
 		if key {
 			return nil, s.unknownKey(c, raw)
 		}
-		return nil, failed("the token is not valid").because(whyUnknown)
+		return nil, failed("the token is not valid").Because(whyUnknown)
 	case err != nil:
 		c.peekAddress()
 		return nil, err
@@ -173,11 +173,11 @@ func (s *authenticator) mayBeNew(c *call, key []byte) bool {
 func (s *authenticator) unknownKey(c *call, key []byte) *Problem {
 	switch mayBeNew := s.mayBeNew(c, key); {
 	case !mayBeNew && s.credentials.meantAsKey(key):
-		return failed("the API key is mistyped").because(whyMistyped)
+		return failed("the API key is mistyped").Because(whyMistyped)
 	case !mayBeNew && c.inKeyHeader:
-		return failed("X-API-Key does not hold an API key").because(whyMalformed)
+		return failed("X-API-Key does not hold an API key").Because(whyMalformed)
 	}
-	return failed("the API key is not valid").because(whyUnknown)
+	return failed("the API key is not valid").Because(whyUnknown)
 }
 
 // decide begins the request's decision about limits, and drops an earlier one.

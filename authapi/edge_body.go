@@ -7,13 +7,15 @@ import (
 	"net"
 	"net/http"
 	"strings"
+
+	"sluice/authapi/web"
 )
 
-var errRequestTimeout = problem(http.StatusRequestTimeout, "request_timeout", "the request took too long to arrive")
+var errRequestTimeout = web.NewProblem(http.StatusRequestTimeout, "request_timeout", "the request took too long to arrive")
 
-var errBodyTooLarge = problem(http.StatusRequestEntityTooLarge, "body_too_large", "the body is longer than 64 KiB")
+var errBodyTooLarge = web.NewProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the body is longer than 64 KiB")
 
-// body reads the request's body, at most maxBody bytes of it, and gives it, or the error, again when asked again. The bytes die with
+// body reads the request's body, at most web.MaxBody bytes of it, and gives it, or the error, again when asked again. The bytes die with
 // the call.
 func (c *call) body() ([]byte, error) {
 	if c.sent == nil && c.unread == nil {
@@ -25,27 +27,27 @@ func (c *call) body() ([]byte, error) {
 // readBody reads the body once, into room where it comes as a stream.
 func (c *call) readBody(room []byte) ([]byte, error) {
 	req := &c.ctx.Request
-	if req.Header.ContentLength() > maxBody {
+	if req.Header.ContentLength() > web.MaxBody {
 		return nil, errBodyTooLarge
 	}
 	stream := req.BodyStream()
 	if stream == nil {
 		b := req.Body()
-		if len(b) > maxBody {
+		if len(b) > web.MaxBody {
 			return nil, errBodyTooLarge
 		}
 		return b, nil
 	}
-	b, err := readUpTo(stream, room, maxBody)
+	b, err := readUpTo(stream, room, web.MaxBody)
 	if err != nil {
 		c.closeAfter = true // nobody knows where the next request would begin
 		var netErr net.Error
 		if errors.As(err, &netErr) && netErr.Timeout() {
 			return nil, errRequestTimeout
 		}
-		return nil, problem(http.StatusBadRequest, "invalid_body", "the body ended early or is not framed correctly")
+		return nil, web.NewProblem(http.StatusBadRequest, "invalid_body", "the body ended early or is not framed correctly")
 	}
-	if len(b) > maxBody {
+	if len(b) > web.MaxBody {
 		return nil, errBodyTooLarge
 	}
 	return b, nil
@@ -85,7 +87,7 @@ func (c *call) decode(v any) error {
 // decodeOptional is decode for requests whose body may be empty; v is then left as it is.
 func (c *call) decodeOptional(v any) error {
 	b, err := c.body()
-	if err != nil || isBlank(withoutMark(b)) {
+	if err != nil || web.IsBlank(web.WithoutMark(b)) {
 		return err
 	}
 	return c.decodeBytes(b, v)
@@ -95,14 +97,14 @@ func (c *call) decodeBytes(b []byte, v any) error {
 	if err := c.checkBodyHeaders(); err != nil {
 		return err
 	}
-	return decodeJSON(b, v)
+	return web.DecodeJSON(b, v)
 }
 
 // checkBodyHeaders refuses a body that says of itself that it is not plain JSON.
 func (c *call) checkBodyHeaders() error {
 	h := &c.ctx.Request.Header
-	if rawCount(h.RawHeaders(), "content-type") > 1 {
-		return duplicateHeader("Content-Type")
+	if web.RawCount(h.RawHeaders(), "content-type") > 1 {
+		return web.DuplicateHeader("Content-Type")
 	}
 	// A body of no stated type cannot be a form that a browser was made to send: what a cookie authorises needs a header
 	// that no form can set (checkCSRF).
@@ -110,7 +112,7 @@ func (c *call) checkBodyHeaders() error {
 		return wrongContentType("application/json", t)
 	}
 	if enc := h.Peek("Content-Encoding"); len(enc) > 0 && !bytes.EqualFold(enc, []byte("identity")) {
-		return problem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must not be compressed")
+		return web.NewProblem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must not be compressed")
 	}
 	return nil
 }
@@ -119,20 +121,20 @@ func (c *call) checkBodyHeaders() error {
 // once at most, one without a value is left out, and those that nobody knows are ignored.
 func (c *call) decodeForm() (map[string]string, error) {
 	h := &c.ctx.Request.Header
-	if rawCount(h.RawHeaders(), "content-type") > 1 {
-		return nil, duplicateHeader("Content-Type")
+	if web.RawCount(h.RawHeaders(), "content-type") > 1 {
+		return nil, web.DuplicateHeader("Content-Type")
 	}
 	if !isForm(h.ContentType()) {
 		return nil, wrongContentType("application/x-www-form-urlencoded", h.ContentType())
 	}
 	if enc := h.Peek("Content-Encoding"); len(enc) > 0 && !bytes.EqualFold(enc, []byte("identity")) {
-		return nil, problem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must not be compressed")
+		return nil, web.NewProblem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must not be compressed")
 	}
 	b, err := c.body()
 	if err != nil {
 		return nil, err
 	}
-	return parseForm(b)
+	return web.ParseForm(b)
 }
 
 // wrongContentType is the answer to a body of another type than the one that is wanted. It names the type that was sent if it is no longer than types are.
@@ -141,7 +143,7 @@ func wrongContentType(want string, sent []byte) *Problem {
 	if len(sent) > 0 && len(sent) <= 100 {
 		detail += ", not " + string(sent)
 	}
-	return problem(http.StatusUnsupportedMediaType, "unsupported_media_type", detail)
+	return web.NewProblem(http.StatusUnsupportedMediaType, "unsupported_media_type", detail)
 }
 
 // isJSON accepts application/json, with charset=utf-8 or without.

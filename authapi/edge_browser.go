@@ -4,12 +4,14 @@ import (
 	"net/http"
 	"strings"
 	"sync/atomic"
+
+	"sluice/authapi/web"
 )
 
 // browsers holds what only web pages need: CORS, security headers, session cookies and their protection against CSRF. It is safe for concurrent use.
 type browsers struct {
 	credentials *credentialStore
-	cors        *cors
+	cors        *web.CORS
 	cookies     *cookieNames
 	origin      string // of PublicURL, "" without one
 	https       bool
@@ -20,7 +22,7 @@ type browsers struct {
 func newBrowsers(credentials *credentialStore, publicURL string, pages CORSConfig, cookies bool) *browsers {
 	https := strings.HasPrefix(strings.ToLower(publicURL), "https://")
 	return &browsers{
-		credentials: credentials, cors: newCORS(pages, cookies), cookies: newCookieNames(cookies, https), origin: originOf(publicURL), https: https,
+		credentials: credentials, cors: web.NewCORS(pages, cookies), cookies: newCookieNames(cookies, https), origin: originOf(publicURL), https: https,
 	}
 }
 
@@ -44,11 +46,11 @@ func (s *browsers) preflight(c *call, end *endpoint, configured *configured) boo
 		return false
 	}
 	h := &c.ctx.Request.Header
-	return string(h.Method()) == http.MethodOptions && len(h.PeekBytes(headerOrigin)) > 0 && len(h.PeekBytes(headerRequestMethod)) > 0
+	return string(h.Method()) == http.MethodOptions && len(h.PeekBytes(web.HeaderOrigin)) > 0 && len(h.PeekBytes(web.HeaderRequestMethod)) > 0
 }
 
 // corsList is the list of pages that counts for the request, nil for none.
-func (s *browsers) corsList(c *call) *cors {
+func (s *browsers) corsList(c *call) *web.CORS {
 	if c.pages != nil {
 		return c.pages
 	}
@@ -74,7 +76,7 @@ func (s *browsers) writeCORS(c *call) {
 	}
 	origin := c.origin
 	if origin == nil {
-		origin = c.ctx.Request.Header.PeekBytes(headerOrigin)
+		origin = c.ctx.Request.Header.PeekBytes(web.HeaderOrigin)
 	}
 	x.WriteAnswer(&c.ctx.Response.Header, origin, c.pages == nil && s.providers.Load())
 }

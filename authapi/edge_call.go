@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/web"
 )
 
 // call is one request on its way through a handler. It lives as long as the handler: nothing in it, and no bytes of
@@ -27,7 +29,7 @@ type call struct {
 	route   *route
 	params  [maxParams]string // values of the pattern's {…}, in order
 
-	idBuf [requestIDMax]byte
+	idBuf [web.RequestIDMax]byte
 	idLen int
 	// target is the configured route that the request, or the one that a check describes, belongs to; nil for none. open
 	// says that it lets requests without a credential pass.
@@ -46,7 +48,7 @@ type call struct {
 	// proxied: the answer is an upstream's.
 	proxied bool
 	// pages are those that may read the answer, where the route has its own list.
-	pages *cors
+	pages *web.CORS
 	// origin is the page's where it must be known after the body is on its way, nil for the header's.
 	origin []byte
 	// asking: the client waits for leave to send the body, which a gateway route gives once the request has passed. waiting: it
@@ -65,7 +67,7 @@ type call struct {
 	stripe uint8
 }
 
-// handler answers a call. An error becomes problem+json through problemOf: return a *Problem for what the
+// handler answers a call. An error becomes problem+json through web.ProblemOf: return a *Problem for what the
 // client did, anything else for what went wrong here.
 type handler func(c *call) error
 

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/web"
 )
 
 // Cookie sessions are for pages that want no token within reach of their scripts. A sign-in or refresh with
@@ -62,7 +64,7 @@ func (s *browsers) sentCookie(c *call) []byte {
 }
 
 func errCSRF() *Problem {
-	return problem(http.StatusForbidden, "csrf_failed", "a request that a cookie authorises needs the session's X-CSRF-Token, from a page of an allowed origin")
+	return web.NewProblem(http.StatusForbidden, "csrf_failed", "a request that a cookie authorises needs the session's X-CSRF-Token, from a page of an allowed origin")
 }
 
 // checkCSRF guards what the cookies of a session authorise. Reading needs no proof: what another site makes the browser read
@@ -73,7 +75,7 @@ func (s *browsers) checkCSRF(c *call, sessionID string) error {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:
 		return nil
 	}
-	if origin := h.PeekBytes(headerOrigin); len(origin) > 0 && !s.ownOrigin(c, origin) {
+	if origin := h.PeekBytes(web.HeaderOrigin); len(origin) > 0 && !s.ownOrigin(c, origin) {
 		return errCSRF()
 	}
 	keys, err := s.credentials.Secrets()
@@ -88,7 +90,7 @@ func (s *browsers) checkCSRF(c *call, sessionID string) error {
 
 // ownOrigin says whether a page of origin may act for the browser's user.
 func (s *browsers) ownOrigin(c *call, origin []byte) bool {
-	if s.cors != nil && s.cors.allows(origin) {
+	if s.cors != nil && s.cors.Allows(origin) {
 		return true
 	}
 	if s.origin != "" {
@@ -106,9 +108,9 @@ func (s *browsers) wantsCookies(c *call) (bool, error) {
 	case len(mode) == 0:
 		return false, nil
 	case string(mode) != modeCookie:
-		return false, problem(http.StatusBadRequest, "invalid_request", `X-Session-Mode must be "cookie" or left out`)
+		return false, web.NewProblem(http.StatusBadRequest, "invalid_request", `X-Session-Mode must be "cookie" or left out`)
 	case s.cookies == nil:
-		return false, problem(http.StatusBadRequest, "invalid_request", "cookie sessions are turned off here")
+		return false, web.NewProblem(http.StatusBadRequest, "invalid_request", "cookie sessions are turned off here")
 	}
 	return true, nil
 }

@@ -9,6 +9,8 @@ import (
 	"strconv"
 
 	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/web"
 )
 
 // Description is a request that a proxy asks about over a protocol of its own.
@@ -83,7 +85,7 @@ func (s *edge) CheckDescribed(d *Description) Answer {
 	a := Answer{Status: ctx.Response.StatusCode(), Body: append([]byte(nil), ctx.Response.Body()...)}
 	for name, value := range ctx.Response.Header.All() {
 		if string(name) != fasthttp.HeaderContentLength {
-			a.Headers = append(a.Headers, HeaderPair{string(name), string(value)})
+			a.Headers = append(a.Headers, HeaderPair{Name: string(name), Value: string(value)})
 		}
 	}
 	return a
@@ -95,7 +97,7 @@ func (s *edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) {
 	c := s.acquireCall(ctx)
 	defer c.finish()
 	c.newRequestID()
-	if id := d.RequestID; id != "" && len(id) <= requestIDMax && isToken([]byte(id)) {
+	if id := d.RequestID; id != "" && len(id) <= web.RequestIDMax && web.IsToken([]byte(id)) {
 		c.idLen = copy(c.idBuf[:], id)
 	}
 	c.client = s.gate.clientOf(ctx)
@@ -112,8 +114,8 @@ func (s *edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) {
 
 func (s *edge) verifyDescribed(c *call) error {
 	c.route = describedRoute
-	if !plainHost([]byte(c.asked.Host)) {
-		return c.reject(problem(http.StatusBadRequest, "malformed_request", "the host is not a name or an address"))
+	if !web.PlainHost([]byte(c.asked.Host)) {
+		return c.reject(web.NewProblem(http.StatusBadRequest, "malformed_request", "the host is not a name or an address"))
 	}
 	return s.verify(c)
 }

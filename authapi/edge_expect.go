@@ -6,6 +6,8 @@ import (
 	"net/http"
 
 	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/web"
 )
 
 // The steps of a request whose client waits for 100 Continue before it sends the body (RFC 9110, section 10.1.1).
@@ -23,7 +25,7 @@ func (s *edge) expect(ctx *fasthttp.RequestCtx) int {
 			return s.admit(ctx)
 		}
 	}
-	if ctx.Request.Header.ContentLength() <= maxBody {
+	if ctx.Request.Header.ContentLength() <= web.MaxBody {
 		return http.StatusContinue
 	}
 	s.handle(ctx) // which never gets as far as to read it
@@ -105,8 +107,8 @@ func cutPath(target []byte, prefix string) (rest []byte, ok bool) {
 		}
 		ch, n := target[0], 1
 		if ch == '%' && len(target) >= 3 {
-			high, ok1 := unhex(target[1])
-			low, ok2 := unhex(target[2])
+			high, ok1 := web.Unhex(target[1])
+			low, ok2 := web.Unhex(target[2])
 			if ok1 && ok2 {
 				ch, n = high<<4|low, 3
 			}

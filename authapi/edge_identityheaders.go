@@ -6,6 +6,8 @@ import (
 	"net/textproto"
 	"slices"
 	"strings"
+
+	"sluice/authapi/web"
 )
 
 // IdentityHeaders are the names of the headers in which applications learn who asks: as answers of the forward-auth check, and on requests
@@ -104,7 +106,7 @@ func (s *edge) claims(key []byte) bool {
 		return true
 	}
 	for _, name := range s.identity.all {
-		if len(key) == len(name) && beginsAs(key, name) {
+		if len(key) == len(name) && web.BeginsAs(key, name) {
 			return true
 		}
 	}
@@ -112,7 +114,7 @@ func (s *edge) claims(key []byte) bool {
 }
 
 // setIdentity sets the identity headers, each always, empty where there is nothing to say.
-func (c *call) setIdentity(h headerSetter) {
+func (c *call) setIdentity(h web.HeaderSetter) {
 	p, names := c.principal, &c.edge.identity
 	b := append(c.scratch[:0], p.Method...)
 	h.SetCanonical(names.method, b)
@@ -156,7 +158,7 @@ var ownPrefixes = []string{"x-auth-", "x-forwarded-"}
 // ownHeader reports whether a request header is, in any spelling, a credential of ours or claims what only this node may say.
 func ownHeader(key []byte) bool {
 	for _, prefix := range ownPrefixes {
-		if beginsAs(key, prefix) {
+		if web.BeginsAs(key, prefix) {
 			return true
 		}
 	}
@@ -165,7 +167,7 @@ func ownHeader(key []byte) bool {
 		return false
 	}
 	for i, c := range key {
-		buf[i] = foldName(c)
+		buf[i] = web.FoldName(c)
 	}
 	return ownNames[string(buf[:len(key)])]
 }
@@ -174,7 +176,7 @@ func ownHeader(key []byte) bool {
 // X-Auth-User. Applications may take one for the other, so no client's may reach them. Safe for concurrent use.
 func (s *edge) Disguised(name string) bool {
 	for i := range len(name) {
-		if c := name[i]; c != '-' && foldName(c) == '-' {
+		if c := name[i]; c != '-' && web.FoldName(c) == '-' {
 			return s.claims([]byte(name))
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+
+	"sluice/authapi/web"
 )
 
 // oauthClient is how a request to an endpoint of OAuth authenticated as a client: by HTTP Basic, or by the form (RFC 6749, section 2.3.1). The
@@ -18,7 +20,7 @@ type oauthClient struct {
 
 const (
 	challengeBasic  = `Basic realm="sluice"`
-	challengeClient = challengeNone + ", " + challengeBasic
+	challengeClient = web.ChallengeNone + ", " + challengeBasic
 )
 
 // basicCredential finds a client's secret in the value of an Authorization header.
@@ -51,7 +53,7 @@ func (s *authenticator) formCredential(c *call) []byte {
 	if err != nil || !isForm(c.ctx.Request.Header.ContentType()) {
 		return nil
 	}
-	form, err := parseForm(b)
+	form, err := web.ParseForm(b)
 	if err != nil {
 		return nil
 	}
@@ -70,12 +72,12 @@ func (s *authenticator) clientSecret(c *call, id, secret string) []byte {
 	return []byte(secret)
 }
 
-func isKeyID(id string) bool { return strings.HasPrefix(id, idKey+"_") }
+func isKeyID(id string) bool { return strings.HasPrefix(id, web.IDKey+"_") }
 
 // checkClient refuses the id of another key. Every other id is a name that the client gives itself.
 func (c *call) checkClient() error {
 	if isKeyID(c.oauth.id) && c.oauth.id != c.principal.KeyID {
-		return failed("the client's id is not that of its key").because(whyMalformed)
+		return failed("the client's id is not that of its key").Because(whyMalformed)
 	}
 	return nil
 }
@@ -98,7 +100,7 @@ const oauthUnavailable = "temporarily_unavailable"
 func oauthError(p *Problem) string {
 	switch p.Status {
 	case http.StatusUnauthorized:
-		if p.Challenge == challengeInvalid {
+		if p.Challenge == web.ChallengeInvalid {
 			return "invalid_token"
 		}
 		return "invalid_client"

@@ -3,6 +3,7 @@ package authapi
 import (
 	"net/http"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -13,13 +14,13 @@ func (c *call) permit() error {
 	case c.route.auth == authNone:
 		return nil
 	case method == MethodAnonymous:
-		return errNoCredential()
+		return web.NoCredential()
 	case c.route.auth == authJWT && method != MethodJWT:
-		return problem(http.StatusForbidden, "forbidden", "this needs a signed-in user; an API key cannot do it")
+		return web.NewProblem(http.StatusForbidden, "forbidden", "this needs a signed-in user; an API key cannot do it")
 	case c.route.auth == authKey && method != MethodAPIKey:
-		return problem(http.StatusForbidden, "forbidden", "this needs an API key")
+		return web.NewProblem(http.StatusForbidden, "forbidden", "this needs an API key")
 	case method == MethodAPIKey && c.route.scope != "" && !state.ScopeAllows(c.principal.Scopes, c.route.scope):
-		return errScope(c.route.scope)
+		return web.MissingScope(c.route.scope)
 	}
 	return nil
 }
@@ -43,17 +44,17 @@ func (c *call) permitRule(r *rule) error {
 // meets is permitRule for the rule of one reading of the path.
 func (c *call) meets(r *rule) error {
 	if r.never {
-		return errScope("*")
+		return web.MissingScope("*")
 	}
 	if c.principal.Method == MethodAnonymous {
 		if r.anonymous {
 			return nil
 		}
-		return errNoCredential()
+		return web.NoCredential()
 	}
 	for _, scope := range r.scopes {
 		if !c.has(scope) {
-			return errScope(r.text)
+			return web.MissingScope(r.text)
 		}
 	}
 	return nil

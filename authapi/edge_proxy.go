@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/web"
 )
 
 // routeProxy passes the requests of one configured route on.
@@ -17,7 +19,7 @@ type routeProxy interface {
 }
 
 func errLargeRouteBody() *Problem {
-	return problem(http.StatusRequestEntityTooLarge, "body_too_large", "the body is longer than this route takes")
+	return web.NewProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the body is longer than this route takes")
 }
 
 // gateway is the whole of a request to a configured route that has an upstream: the caller's limit, what the route's
@@ -25,7 +27,7 @@ func errLargeRouteBody() *Problem {
 func (s *edge) gateway(c *call, r *configured) error {
 	c.route, c.target, c.left, c.pages = c.routing.gateways[r].row, c.need.counted, r.left, r.cors
 	if r.cors != nil {
-		c.origin = bytes.Clone(c.ctx.Request.Header.PeekBytes(headerOrigin)) // trailers may come beside the answer
+		c.origin = bytes.Clone(c.ctx.Request.Header.PeekBytes(web.HeaderOrigin)) // trailers may come beside the answer
 	}
 	need := c.need.rule
 	cost := int64(1)
@@ -40,7 +42,7 @@ func (s *edge) gateway(c *call, r *configured) error {
 		return err
 	}
 	if need == nil || string(c.ctx.Method()) == http.MethodConnect {
-		return errMethod(r.allow())
+		return web.MethodNotAllowed(r.allow())
 	}
 	if err := c.permitRule(need); err != nil {
 		return err
@@ -65,9 +67,9 @@ func (s *edge) gatewayRoute(c *call) (*configured, *rule) {
 }
 
 // Introduce sets the headers that tell an upstream who asks: the identity, the request id and X-Forwarded-*.
-func (s *edge) Introduce(c *call, h headerSetter) {
+func (s *edge) Introduce(c *call, h web.HeaderSetter) {
 	c.setIdentity(h)
-	h.SetCanonical(headerRequestID, c.idBuf[:c.idLen])
+	h.SetCanonical(web.HeaderRequestID, c.idBuf[:c.idLen])
 	s.gate.setForwarded(h, c.ctx, &c.client)
 }
 

@@ -3,6 +3,8 @@ package authapi
 import (
 	"net/http"
 	"slices"
+
+	"sluice/authapi/web"
 )
 
 // anyQuery is the route.query of an endpoint that ignores parameters that it does not know.
@@ -36,34 +38,34 @@ func (c *call) checkQuery() error {
 		seen[name]++
 		switch known := slices.Contains(c.route.query, name); {
 		case !known && seen[name] == 1:
-			wrong = append(wrong, FieldError{name, "is not known"})
+			wrong = append(wrong, FieldError{Field: name, Detail: "is not known"})
 		case known && seen[name] == 2 && name == "redirect_uri":
-			return errRedirectURI()
+			return web.InvalidRedirectURI()
 		case known && seen[name] == 2:
-			wrong = append(wrong, FieldError{name, "is there twice"})
+			wrong = append(wrong, FieldError{Field: name, Detail: "is there twice"})
 		case known && seen[name] == 1 && len(value) == 0 && slices.Contains(idFilters, name):
-			wrong = append(wrong, FieldError{name, "is empty: leave the parameter out to select all"})
+			wrong = append(wrong, FieldError{Field: name, Detail: "is empty: leave the parameter out to select all"})
 		}
 		if len(wrong) == maxQueryErrors {
 			break
 		}
 	}
-	return invalidFields(wrong)
+	return web.InvalidFields(wrong)
 }
 
 // cursors names the list that c asks for: the endpoint, whose list it is, and the filters.
-func (c *call) cursors() cursors {
+func (c *call) cursors() web.Cursors {
 	of := c.params[0]
 	if of == "" {
 		if of = c.query("organization_id"); of == "" {
 			of = c.principal.OrganizationID
 		}
 	}
-	return newCursors(c.edge.state.Level(), c.route.pattern, of, c.route.query, c.query)
+	return web.NewCursors(c.edge.state.Level(), c.route.pattern, of, c.route.query, c.query)
 }
 
 // pageArgs reads ?limit= and ?cursor=. The cursor is what writePage was given as next, "" for the first page.
-func (c *call) pageArgs() (limit int, after string, err error) { return c.cursors().read(c.query) }
+func (c *call) pageArgs() (limit int, after string, err error) { return c.cursors().Read(c.query) }
 
 // page is the shape of every list.
 type page struct {
@@ -74,5 +76,5 @@ type page struct {
 // writePage answers with one page. data is a slice that is not nil; next, the last id of the page, comes back through
 // pageArgs; "" if the list ends here.
 func (c *call) writePage(data any, next string) error {
-	return c.writeJSON(http.StatusOK, page{Data: data, NextCursor: c.cursors().cursor(next)})
+	return c.writeJSON(http.StatusOK, page{Data: data, NextCursor: c.cursors().Cursor(next)})
 }

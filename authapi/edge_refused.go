@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"sluice/authapi/web"
 	"sluice/limiter"
 )
 
@@ -32,7 +33,7 @@ type refusedSlot struct {
 
 // refusedNote is one refused request. It keeps nothing of the request's memory.
 type refusedNote struct {
-	id        [requestIDMax]byte
+	id        [web.RequestIDMax]byte
 	idLen     int
 	at        int64 // Unix milliseconds
 	status    int
@@ -104,7 +105,7 @@ func (s *edge) remember(c *call, status int, code string) {
 		}
 	}
 	var buf [16]byte
-	r.add(maphash.Bytes(r.seed, addressKey(c.client.addr, &buf)), &note)
+	r.add(maphash.Bytes(r.seed, web.AddressKey(c.client.addr, &buf)), &note)
 }
 
 // eventRefused is in no log: operators see it if they look for a request's id.
@@ -113,23 +114,23 @@ const eventRefused = "request.refused"
 func (n *refusedNote) entry(node string) AuditEntry {
 	e := AuditEntry{
 		Event: eventRefused, Actor: partyBody{Type: kindAnonymous}, Subject: partyBody{Type: kindEndpoint}, Result: resultDenied,
-		OrganizationID: textOrNull(n.principal.OrganizationID), RequestID: textOrNull(string(n.id[:n.idLen])), At: formatTime(n.at),
+		OrganizationID: web.TextOrNull(n.principal.OrganizationID), RequestID: web.TextOrNull(string(n.id[:n.idLen])), At: web.FormatTime(n.at),
 		Detail: map[string]string{"status": strconv.Itoa(n.status), "code": n.code, "node": node},
 	}
 	if n.address.IsValid() {
-		e.IP = textOrNull(n.address.String())
+		e.IP = web.TextOrNull(n.address.String())
 	}
 	switch n.principal.Method {
 	case MethodJWT:
-		e.Actor = partyBody{kindUser, textOrNull(n.principal.UserID)}
+		e.Actor = partyBody{kindUser, web.TextOrNull(n.principal.UserID)}
 	case MethodAPIKey:
-		e.Actor = partyBody{kindKey, textOrNull(n.principal.KeyID)}
+		e.Actor = partyBody{kindKey, web.TextOrNull(n.principal.KeyID)}
 	}
 	switch {
 	case n.target != "":
-		e.Subject.ID = textOrNull("route " + n.target)
+		e.Subject.ID = web.TextOrNull("route " + n.target)
 	case n.route != nil:
-		e.Subject.ID = textOrNull(n.route.method + " " + n.route.pattern)
+		e.Subject.ID = web.TextOrNull(n.route.method + " " + n.route.pattern)
 	}
 	if n.policy != "" {
 		e.Detail["policy"] = n.policy

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/web"
 )
 
 const (
@@ -30,26 +32,26 @@ func (s *authenticator) sentCredential(c *call) ([]byte, *Problem) {
 	var found []byte
 	if lines := h.PeekAll(headerXAPIKey); len(lines) > 0 && c.left&inAPIKey == 0 {
 		if len(lines) > 1 {
-			return nil, duplicateHeader("X-API-Key")
+			return nil, web.DuplicateHeader("X-API-Key")
 		}
-		found, c.inKeyHeader = trimSpace(lines[0]), true
+		found, c.inKeyHeader = web.TrimSpace(lines[0]), true
 	}
 	if lines := h.PeekAll(headerAuthorization); len(lines) > 0 && c.left&inAuthorization == 0 {
 		if len(lines) > 1 {
-			return nil, duplicateHeader("Authorization")
+			return nil, web.DuplicateHeader("Authorization")
 		}
 		if len(found) == 0 {
 			found, c.inKeyHeader = nil, false // programs send an empty X-API-Key if they have no key
 		}
-		token, ok := bearer(trimSpace(lines[0]))
+		token, ok := bearer(web.TrimSpace(lines[0]))
 		if !ok && c.route != nil && c.route.oauth {
-			token, ok = s.basicCredential(c, trimSpace(lines[0]))
+			token, ok = s.basicCredential(c, web.TrimSpace(lines[0]))
 		}
 		switch {
 		case found != nil && !bytes.Equal(found, token):
 			return nil, errTwoCredentials()
 		case !ok:
-			return nil, failed(`Authorization has to hold "Bearer" and a token`).because(whyMalformed)
+			return nil, failed(`Authorization has to hold "Bearer" and a token`).Because(whyMalformed)
 		}
 		found, c.inKeyHeader = token, c.inKeyHeader && !looksLikeToken(token)
 	}
@@ -71,7 +73,7 @@ func (s *authenticator) sentCredential(c *call) ([]byte, *Problem) {
 	}
 	switch {
 	case c.inKeyHeader && len(found) == 0:
-		return nil, failed("X-API-Key does not hold an API key").because(whyMalformed)
+		return nil, failed("X-API-Key does not hold an API key").Because(whyMalformed)
 	case c.inKeyHeader && looksLikeToken(found) && bytes.Equal(found, s.browsers.sentCookie(c)):
 		c.inKeyHeader = false
 	case found == nil:
@@ -82,7 +84,7 @@ func (s *authenticator) sentCredential(c *call) ([]byte, *Problem) {
 }
 
 func errTwoCredentials() *Problem {
-	return problem(http.StatusBadRequest, "invalid_request", "the request carries two different credentials")
+	return web.NewProblem(http.StatusBadRequest, "invalid_request", "the request carries two different credentials")
 }
 
 // bearer takes the token out of "Bearer <token>"; the scheme's case does not matter.
@@ -96,7 +98,7 @@ func bearer(b []byte) (token []byte, ok bool) {
 			return nil, false
 		}
 	}
-	token = trimSpace(b[len(scheme):])
+	token = web.TrimSpace(b[len(scheme):])
 	if len(token) == 0 || bytes.IndexByte(token, ' ') >= 0 {
 		return nil, false
 	}
@@ -108,14 +110,14 @@ func offeredCredential(h *fasthttp.RequestHeader) (found []byte, bad *Problem) {
 	for _, line := range h.PeekAll(headerProtocol) {
 		for len(line) > 0 {
 			var entry []byte
-			entry, line = nextEntry(line)
+			entry, line = web.NextEntry(line)
 			if !bytes.HasPrefix(entry, []byte(protocolCredential)) {
 				continue
 			}
 			entry = entry[len(protocolCredential):]
 			switch {
 			case len(entry) == 0:
-				return nil, failed("the subprotocol " + protocolCredential + " holds no credential").because(whyMalformed)
+				return nil, failed("the subprotocol " + protocolCredential + " holds no credential").Because(whyMalformed)
 			case found != nil && !bytes.Equal(found, entry):
 				return nil, errTwoCredentials()
 			}
@@ -130,7 +132,7 @@ func offers(h *fasthttp.RequestHeader, protocol string) bool {
 	for _, line := range h.PeekAll(headerProtocol) {
 		for len(line) > 0 {
 			var entry []byte
-			if entry, line = nextEntry(line); string(entry) == protocol {
+			if entry, line = web.NextEntry(line); string(entry) == protocol {
 				return true
 			}
 		}

@@ -10,6 +10,8 @@ import (
 	"runtime/debug"
 
 	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/web"
 )
 
 // newHTTP returns the server of the public API. Serve it on a listener of the gate.
@@ -17,7 +19,7 @@ func (s *edge) newHTTP() *fasthttp.Server {
 	server := s.baseServer()
 	server.Handler, server.ErrorHandler = s.handle, s.handleBroken
 	server.ExpectHandler, server.HeaderReceived = s.expect, headerReceived
-	server.MaxRequestBodySize, server.StreamRequestBody = maxBody, true
+	server.MaxRequestBodySize, server.StreamRequestBody = web.MaxBody, true
 	server.Concurrency = 2 * s.cfg.MaxConns // never reached: the gate is the bound
 	return server
 }
@@ -42,7 +44,7 @@ func (s *edge) NewOpenServer(handle handler, maxBytes int, tooLarge string) *fas
 			c.closeAfter = true
 			p := s.brokenProblem(err)
 			if errors.Is(err, fasthttp.ErrBodyTooLarge) {
-				return problem(p.Status, p.Code, tooLarge)
+				return web.NewProblem(p.Status, p.Code, tooLarge)
 			}
 			return p
 		})
@@ -97,7 +99,7 @@ func (c *call) finish() {
 	if c.waiting {
 		return // for its body; handle goes on with it
 	}
-	c.ctx.Response.Header.SetCanonical(headerRequestID, c.idBuf[:c.idLen])
+	c.ctx.Response.Header.SetCanonical(web.HeaderRequestID, c.idBuf[:c.idLen])
 	c.decision.writeLimits(&c.ctx.Response.Header, c.now.Unix(), c.edge.cfg.DebugHeader)
 	if !c.proxied {
 		c.edge.browsers.writeSecurity(c)
@@ -153,11 +155,11 @@ func (s *edge) dispatch(c *call) error {
 	var bad *Problem
 	var end *endpoint
 	var configured *configured
-	misread := misreadable(&c.ctx.Request)
+	misread := web.Misreadable(&c.ctx.Request)
 	switch rest, envoy := envoyRest(path); {
 	case misread != "":
 		c.closeAfter = true
-		bad = problem(http.StatusBadRequest, "malformed_request", misread)
+		bad = web.NewProblem(http.StatusBadRequest, "malformed_request", misread)
 	case envoy:
 		// What follows is a description, which is checked as such.
 		end = s.router.find(path[:len(path)-len(rest)], &c.raw)
@@ -186,9 +188,9 @@ func (s *edge) dispatch(c *call) error {
 			return err
 		}
 		if end == nil {
-			return errNotFound()
+			return web.NotFound()
 		}
-		return errMethod(end.allow)
+		return web.MethodNotAllowed(end.allow)
 	case c.route.layer == layerNone:
 		return c.route.handle(c)
 	case c.route.layer == layerDocuments:
@@ -230,7 +232,7 @@ func (s *edge) dispatch(c *call) error {
 // takeRequestID takes a trusted proxy's X-Request-Id where it is sane, so that one id follows a request through all logs.
 func (c *call) takeRequestID() {
 	if c.client.trusted {
-		if id := c.ctx.Request.Header.PeekBytes(headerRequestID); len(id) > 0 && len(id) <= requestIDMax && isToken(id) {
+		if id := c.ctx.Request.Header.PeekBytes(web.HeaderRequestID); len(id) > 0 && len(id) <= web.RequestIDMax && web.IsToken(id) {
 			c.idLen = copy(c.idBuf[:], id)
 		}
 	}
@@ -242,7 +244,7 @@ func (c *call) newRequestID() {
 	for i := 0; i < c.idLen; i += 12 {
 		bits := rand.Uint64()
 		for j := range 12 {
-			c.idBuf[i+j] = crockford[bits&31]
+			c.idBuf[i+j] = web.Crockford[bits&31]
 			bits >>= 5
 		}
 	}
@@ -267,14 +269,14 @@ func (s *edge) brokenProblem(err error) *Problem {
 	var netErr net.Error
 	switch {
 	case errors.As(err, &small):
-		return problem(http.StatusRequestHeaderFieldsTooLarge, "headers_too_large",
+		return web.NewProblem(http.StatusRequestHeaderFieldsTooLarge, "headers_too_large",
 			fmt.Sprintf("the request's first line and headers are longer than %d bytes", s.cfg.MaxHeader))
 	case errors.Is(err, fasthttp.ErrBodyTooLarge):
 		return errBodyTooLarge
 	case errors.As(err, &netErr) && netErr.Timeout():
 		return errRequestTimeout
 	}
-	return problem(http.StatusBadRequest, "malformed_request", "the request is not well-formed HTTP/1.1")
+	return web.NewProblem(http.StatusBadRequest, "malformed_request", "the request is not well-formed HTTP/1.1")
 }
 
 // httpLogger gives fasthttp's own messages, which are about connections, to the log.

@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/web"
 )
 
 // healthPath is that of the check of health for people.
@@ -16,8 +18,8 @@ const healthPath = "/api/v1/health"
 func (s *edge) target(lv *live, ctx *fasthttp.RequestCtx, told []byte, params *[maxParams][]byte) (end *endpoint, n need) {
 	uri := ctx.Request.URI()
 	path := uri.PathOriginal()
-	plain := plainEscapes(path)
-	canonical := canonicalPath(plain)
+	plain := web.PlainEscapes(path)
+	canonical := web.CanonicalPath(plain)
 	if canonical {
 		if end = s.endpoint(uri.Host(), plain, params); end != nil {
 			return end, n
@@ -33,7 +35,7 @@ func (s *edge) target(lv *live, ctx *fasthttp.RequestCtx, told []byte, params *[
 			n.bad.Code = "malformed_request"
 		}
 	case n.route == nil && !canonical:
-		n.bad = problem(http.StatusBadRequest, "invalid_path", "the path is not in canonical form")
+		n.bad = web.NewProblem(http.StatusBadRequest, "invalid_path", "the path is not in canonical form")
 	case n.route == nil && string(plain) == healthPath:
 		end = s.router.find(plain, params)
 	}
@@ -47,7 +49,7 @@ func (s *edge) endpoint(host, path []byte, params *[maxParams][]byte) *endpoint 
 		return end
 	}
 	host = hostOnly(host)
-	if slices.ContainsFunc(s.cfg.APIHosts, func(name string) bool { return equalFold(host, name) }) {
+	if slices.ContainsFunc(s.cfg.APIHosts, func(name string) bool { return web.EqualFold(host, name) }) {
 		return end
 	}
 	return nil

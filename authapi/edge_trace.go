@@ -12,6 +12,7 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 
+	"sluice/authapi/web"
 	"sluice/limiter"
 )
 
@@ -25,7 +26,9 @@ var traceContext propagation.TraceContext
 // requestCarrier reads them from a request.
 type requestCarrier struct{ h *fasthttp.RequestHeader }
 
-func (r requestCarrier) Get(key string) string { return TraceHeader(key, texts(r.h.PeekAll(key))) }
+func (r requestCarrier) Get(key string) string {
+	return TraceHeader(key, web.Strings(r.h.PeekAll(key)))
+}
 
 func (r requestCarrier) Set(string, string) {}
 

@@ -5,6 +5,8 @@ import (
 	"net/http"
 
 	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/web"
 )
 
 // dialect is where a forward-auth check finds the description of the request that it is about. Each has an endpoint of
@@ -174,7 +176,7 @@ func (s *edge) verify(c *call) error {
 		return n.bad
 	}
 	if refuseAnonymous && c.principal.Method == MethodAnonymous {
-		return errNoCredential()
+		return web.NoCredential()
 	}
 	if n.rule != nil {
 		if err := c.permitRule(n.rule); err != nil {
@@ -194,19 +196,19 @@ func (s *edge) verify(c *call) error {
 // hasBytes is has for a scope out of a query.
 func (c *call) hasBytes(scope []byte) bool { return len(scope) > 0 && c.has(string(scope)) }
 
-// problemScope is errScope for a scope out of a query, which is shown only where it can stand in a header.
+// problemScope is web.MissingScope for a scope out of a query, which is shown only where it can stand in a header.
 func problemScope(scope []byte) *Problem {
 	if s := string(scope); scopeText(s) {
-		return errScope(s)
+		return web.MissingScope(s)
 	}
-	return errScope("*")
+	return web.MissingScope("*")
 }
 
 // writeErrorCode repeats the code of a check's refusal in a header: nginx's auth_request drops the body.
 func (c *call) writeErrorCode(code string) {
 	if c.route != nil && c.route.verify != 0 {
 		c.scratch = append(c.scratch[:0], code...)
-		c.ctx.Response.Header.SetCanonical(headerErrorCode, c.scratch)
+		c.ctx.Response.Header.SetCanonical(web.HeaderErrorCode, c.scratch)
 	}
 }
 
@@ -215,7 +217,7 @@ func handleVerify(c *call) error {
 	h := &c.ctx.Response.Header
 	c.ctx.SetStatusCode(http.StatusOK)
 	h.SetContentLength(0) // for HEAD too, which fasthttp would leave without
-	h.SetCanonical(headerCacheControl, valueNoStore)
+	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 	c.setIdentity(h)
 	return nil
 }

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/web"
 )
 
 // Tests hash passwords at the lowest cost.
@@ -22,10 +24,10 @@ var (
 	GenerateSigningKey = generateSigningKey
 	KeyLead            = keyLead
 	NewAPIKey          = newAPIKey
-	NormalEmail        = normalEmail
-	NormalUsername     = normalUsername
+	NormalEmail        = web.NormalEmail
+	NormalUsername     = web.NormalUsername
 	OpenAPI            = openAPI
-	Trimmed            = trimmed
+	Trimmed            = web.Trimmed
 )
 
 // Permission is a row of the matrix.

@@ -11,20 +11,21 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
 // errBadGateway and errGatewayTimeout answer for an upstream that cannot be reached or does not answer.
 func errBadGateway() *Problem {
-	return problem(http.StatusBadGateway, "bad_gateway", "the upstream could not be reached or broke off")
+	return web.NewProblem(http.StatusBadGateway, "bad_gateway", "the upstream could not be reached or broke off")
 }
 
 func errGatewayTimeout() *Problem {
-	return problem(http.StatusGatewayTimeout, "gateway_timeout", "the upstream did not answer in time")
+	return web.NewProblem(http.StatusGatewayTimeout, "gateway_timeout", "the upstream did not answer in time")
 }
 
 func errLargeAnswer() *Problem {
-	return problem(http.StatusBadGateway, "answer_too_large", "the upstream's answer is longer than this route passes on")
+	return web.NewProblem(http.StatusBadGateway, "answer_too_large", "the upstream's answer is longer than this route passes on")
 }
 
 // proxy passes the request to an upstream and its answer back. Bodies are streamed both ways.
@@ -97,7 +98,7 @@ func (s *gateway) upstreamError(c *call, x *exchange, err error) error {
 			if errors.Is(bad, errRouteBody) {
 				return errLargeRouteBody()
 			}
-			return problem(http.StatusBadRequest, "invalid_body", "the body ended early, came too slowly or is not framed correctly")
+			return web.NewProblem(http.StatusBadRequest, "invalid_body", "the body ended early, came too slowly or is not framed correctly")
 		}
 		if !x.body.finished() {
 			c.CloseAfter()
@@ -225,7 +226,7 @@ func copyAnswerHeader(c *call, x *exchange, resp *http.Response) {
 	named := connectionNames(resp.Header["Connection"])
 	for key, values := range resp.Header {
 		name := []byte(key)
-		if hopHeader(name, named) || limitHeader(name) || x.route.cors != nil && beginsAs(name, "access-control-") {
+		if hopHeader(name, named) || limitHeader(name) || x.route.cors != nil && web.BeginsAs(name, "access-control-") {
 			continue
 		}
 		for _, value := range values {
@@ -249,7 +250,7 @@ const (
 func plainHeader(h http.Header) bool {
 	for name, values := range h {
 		for i := range len(name) {
-			if !isTokenChar(name[i]) {
+			if !web.IsTokenChar(name[i]) {
 				return false
 			}
 		}
@@ -274,7 +275,7 @@ func plainValue(b []byte) bool {
 // upstreamHeader lets what sets headers of fasthttp set those of net/http.
 type upstreamHeader http.Header
 
-// SetCanonical implements headerSetter.
+// SetCanonical implements web.HeaderSetter.
 func (h upstreamHeader) SetCanonical(key, value []byte) { h[string(key)] = []string{string(value)} }
 
 // outgoing makes the upstream's request: the client's headers without those of the hop, the credentials and all that only this
@@ -289,13 +290,13 @@ func (s *gateway) outgoing(c *call, r *proxy) (*outgoing, error) {
 		out.host = string(in.Header.Host())
 	}
 	s.browsers.hideCookies(&in.Header)
-	named := connectionNames(texts(in.Header.PeekAll("Connection")))
+	named := connectionNames(web.Strings(in.Header.PeekAll("Connection")))
 	for key, value := range in.Header.All() {
 		if hopHeader(key, named) || s.edge.claims(key) && !r.left.has(key) {
 			continue
 		}
 		if !plainValue(value) {
-			return nil, problem(http.StatusBadRequest, "malformed_request", "a header has a control character")
+			return nil, web.NewProblem(http.StatusBadRequest, "malformed_request", "a header has a control character")
 		}
 		name, text := textproto.CanonicalMIMEHeaderKey(string(key)), string(value)
 		if name == headerProtocol {
@@ -337,7 +338,7 @@ func connectionNames(lines []string) [][]byte {
 	var names [][]byte
 	for _, line := range lines {
 		for name := range bytes.SplitSeq([]byte(line), []byte{','}) {
-			if name = trimSpace(name); len(name) > 0 {
+			if name = web.TrimSpace(name); len(name) > 0 {
 				names = append(names, name)
 			}
 		}
@@ -367,5 +368,5 @@ func limitHeader(key []byte) bool {
 	case "X-Request-Id", "Ratelimit", "Ratelimit-Policy", "Date":
 		return true
 	}
-	return beginsAs(key, "x-ratelimit-") || beginsAs(key, "x-auth-")
+	return web.BeginsAs(key, "x-ratelimit-") || web.BeginsAs(key, "x-auth-")
 }

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -62,10 +63,10 @@ func asksForWebSocket(c *call, r *proxy) bool {
 		return false
 	}
 	upgrade := h.PeekAll("Upgrade")
-	if len(upgrade) != 1 || !equalFold(trimSpace(upgrade[0]), "websocket") || len(h.PeekAll("Sec-Websocket-Key")) != 1 {
+	if len(upgrade) != 1 || !web.EqualFold(web.TrimSpace(upgrade[0]), "websocket") || len(h.PeekAll("Sec-Websocket-Key")) != 1 {
 		return false
 	}
-	for _, name := range connectionNames(texts(h.PeekAll("Connection"))) {
+	for _, name := range connectionNames(web.Strings(h.PeekAll("Connection"))) {
 		if bytes.EqualFold(name, []byte("upgrade")) {
 			return true
 		}
@@ -154,7 +155,7 @@ func (t *tunnel) attach(peer io.ReadWriteCloser, up *upstream) bool {
 func (s *gateway) switchProtocols(c *call, x *exchange, t *tunnel, out *outgoing, resp *http.Response) error {
 	peer, ok := resp.Body.(io.ReadWriteCloser)
 	upgrade := resp.Header["Upgrade"]
-	if t == nil || !ok || len(upgrade) != 1 || !equalFold([]byte(upgrade[0]), "websocket") ||
+	if t == nil || !ok || len(upgrade) != 1 || !web.EqualFold([]byte(upgrade[0]), "websocket") ||
 		resp.Header.Get("Sec-Websocket-Accept") != webSocketAccept(out.header.Get("Sec-Websocket-Key")) || !plainHeader(resp.Header) {
 		resp.Body.Close()
 		s.log.Warn("upstream failed", "route", x.route.name, "upstream", x.up.url, "error", "it switched protocols in a way that was not asked for")

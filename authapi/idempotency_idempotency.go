@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/crypto/chacha20poly1305"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -33,9 +34,9 @@ const headerIdempotencyKey = "Idempotency-Key"
 const idempotencyKeyMax = 255
 
 var (
-	errIdempotencyKey = problem(http.StatusBadRequest, "invalid_idempotency_key",
+	errIdempotencyKey = web.NewProblem(http.StatusBadRequest, "invalid_idempotency_key",
 		"Idempotency-Key must be 1 to 255 printable ASCII characters, once, in quotes or without")
-	errIdempotencyInFlight = problem(http.StatusConflict, "idempotency_key_in_use", "the first request with this Idempotency-Key is still in flight")
+	errIdempotencyInFlight = web.NewProblem(http.StatusConflict, "idempotency_key_in_use", "the first request with this Idempotency-Key is still in flight")
 )
 
 // inFlight are the scopes of idempotent requests that this node is working on.
@@ -128,7 +129,7 @@ func (o *once) record(status int, answer any) (*state.Idempotency, error) {
 	if !o.active {
 		return nil, nil
 	}
-	body, err := encodeJSON(answer)
+	body, err := web.EncodeJSON(answer)
 	if err != nil {
 		return nil, err
 	}

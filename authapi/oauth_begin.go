@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -25,14 +26,14 @@ type target struct {
 func (s *oauthService) checkTarget(c *call, x *oauthClients, p *provider, t *target, user *state.User) error {
 	if t.RedirectURI != "" && !s.mayReturnTo(t.RedirectURI) {
 		noteFailure(c, p.Name, "invalid_redirect_uri", user)
-		return errRedirectURI()
+		return web.InvalidRedirectURI()
 	}
 	switch t.ResponseMode {
 	case "":
 		t.ResponseMode = modeFragment
 	case modeFragment, modeCode, modeJSON:
 	default:
-		return invalid("response_mode", "must be fragment, code or json")
+		return web.Invalid("response_mode", "must be fragment, code or json")
 	}
 	if t.ResponseMode == modeJSON {
 		t.RedirectURI = ""
@@ -41,7 +42,7 @@ func (s *oauthService) checkTarget(c *call, x *oauthClients, p *provider, t *tar
 		t.ResponseMode = modeJSON
 	}
 	if len(t.State) > maxClientState || strings.ContainsFunc(t.State, func(r rune) bool { return r < ' ' || r > '~' }) {
-		return invalid("state", "must be up to 512 visible ASCII characters")
+		return web.Invalid("state", "must be up to 512 visible ASCII characters")
 	}
 	return nil
 }
@@ -54,13 +55,13 @@ func queryTarget(c *call) (target, error) {
 	method := c.query("code_challenge_method")
 	take := c.query("take_email")
 	if method != "" && method != methodS256 {
-		return t, invalid("code_challenge_method", "must be S256")
+		return t, web.Invalid("code_challenge_method", "must be S256")
 	}
 	if method != "" && t.challenge == "" {
-		return t, invalid("code_challenge", "is required with code_challenge_method")
+		return t, web.Invalid("code_challenge", "is required with code_challenge_method")
 	}
 	if t.takeEmail = take == "true"; take != "" && take != "true" && take != "false" {
-		return t, invalid("take_email", "must be true or false")
+		return t, web.Invalid("take_email", "must be true or false")
 	}
 	return t, nil
 }
@@ -137,7 +138,7 @@ func (s *oauthService) handleBeginLink(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.writeJSON(http.StatusOK, linkResponse{AuthorizationURL: address, ExpiresAt: formatTime(c.now.Add(stateLife).UnixMilli())})
+	return c.writeJSON(http.StatusOK, linkResponse{AuthorizationURL: address, ExpiresAt: web.FormatTime(c.now.Add(stateLife).UnixMilli())})
 }
 
 // begin makes a sign-in, or a link where a user is given, keeps it in the browser and gives the provider's address.
@@ -172,5 +173,5 @@ func redirect(c *call, address string) {
 	c.ctx.SetStatusCode(http.StatusFound)
 	h := &c.ctx.Response.Header
 	h.Set("Location", address)
-	h.SetCanonical(headerCacheControl, valueNoStore)
+	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 }

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"strings"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -55,7 +56,7 @@ func (s *oauthService) handleCallback(c *call) error {
 	s.setOAuthCookie(c, s.oauthCookie(text), "")
 	if st.Return != "" && !s.mayReturnTo(st.Return) {
 		st.Return = "" // taken off the list meanwhile: no token goes there any more
-		s.giveUp(c, p, st, errRedirectURI())
+		s.giveUp(c, p, st, web.InvalidRedirectURI())
 		return nil
 	}
 	who, err := answered(ctx, p, e, st, code, failure, issuer)
@@ -75,7 +76,7 @@ func answered(ctx context.Context, p *provider, e *endpoints, st *signIn, code, 
 	case issuer != "" && p.Issuer != "" && !p.ownIssuer(issuer), issuer == "" && e.sendsIssuer:
 		return nil, &providerError{errIssuer(), "issuer_mismatch", nil}
 	case failure == "access_denied":
-		return nil, &providerError{problem(http.StatusForbidden, "provider_denied", "the sign-in was denied at the provider"), "denied", nil}
+		return nil, &providerError{web.NewProblem(http.StatusForbidden, "provider_denied", "the sign-in was denied at the provider"), "denied", nil}
 	case failure != "":
 		return nil, failedAt("provider_refused", errors.New(plainCode(failure)))
 	case code == "" || len(code) > maxProviderCode:
@@ -94,7 +95,7 @@ func (s *oauthService) giveUp(c *call, p *provider, st *signIn, err error) {
 			s.log.Warn("sign-in with a provider failed", "provider", p.Name, "step", at.reason, "error", at.cause, "request_id", c.requestID)
 		}
 	}
-	pr, listed := problemOf(err)
+	pr, listed := web.ProblemOf(err)
 	if !listed {
 		s.log.Error("request failed", "error", err, "route", c.pattern(), "request_id", c.requestID)
 	}
@@ -157,9 +158,9 @@ func returnTo(c *call, st *signIn, pairs ...string) {
 // noteFailure notes a sign-in or link that came to nothing. provider is "" where even that is not known; user is whose
 // account is concerned, nil where that is not known: the subject is then the provider.
 func noteFailure(c *call, provider, reason string, user *state.User) {
-	what := concern{kind: kindProvider, id: provider, why: reason}
+	what := web.Concern{Kind: kindProvider, ID: provider, Why: reason}
 	if user != nil {
-		what.organization, what.kind, what.id = user.PersonalOrg, kindUser, user.ID
+		what.Organization, what.Kind, what.ID = user.PersonalOrg, kindUser, user.ID
 	}
 	if provider == "" {
 		c.note(oauthFailed, what)

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"sluice/authapi/web"
 )
 
 // OAuthConfig says with which providers users may sign in, and where a sign-in may return to.
@@ -90,10 +92,10 @@ func (p OAuthProvider) complete() OAuthProvider {
 		if p.Issuer == "" && (p.Kind == KindOIDC || p.AuthURL == "") {
 			p.Issuer = own.Issuer
 		}
-		setDefault(&p.AuthURL, own.AuthURL)
-		setDefault(&p.TokenURL, own.TokenURL)
-		setDefault(&p.UserInfoURL, own.UserInfoURL)
-		setDefault(&p.JWKSURL, own.JWKSURL)
+		web.SetDefault(&p.AuthURL, own.AuthURL)
+		web.SetDefault(&p.TokenURL, own.TokenURL)
+		web.SetDefault(&p.UserInfoURL, own.UserInfoURL)
+		web.SetDefault(&p.JWKSURL, own.JWKSURL)
 	}
 	p.Scopes, p.PreviousIssuers = slices.Clone(p.Scopes), slices.Clone(p.PreviousIssuers)
 	switch {
@@ -216,7 +218,7 @@ func samePlace(a, b OAuthProvider) bool {
 }
 
 func (s *oauthService) newOAuthClients(cfg OAuthConfig) (*oauthClients, error) {
-	setDefault(&cfg.Timeout, DefaultProviderTimeout)
+	web.SetDefault(&cfg.Timeout, DefaultProviderTimeout)
 	x := &oauthClients{providers: map[string]*provider{}}
 	var problems []error
 	for _, p := range cfg.Providers {
@@ -262,7 +264,7 @@ func (x *oauthClients) close() {
 }
 
 func errNoProvider() *Problem {
-	return problem(http.StatusNotFound, "provider_not_configured", "sign-in with this provider is not configured")
+	return web.NewProblem(http.StatusNotFound, "provider_not_configured", "sign-in with this provider is not configured")
 }
 
 // provider is the provider of the route.

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -44,10 +45,10 @@ func (s *oauthService) finishLink(ctx context.Context, c *call, p *provider, st 
 	}
 	// The address is for people, who tell accounts at a provider apart by it; that it cannot be had is no reason to fail.
 	email, err := who.address(ctx)
-	if err != nil || len(email) > 254 || strings.ContainsFunc(email, unseen) {
+	if err != nil || len(email) > 254 || strings.ContainsFunc(email, web.Unseen) {
 		email = ""
 	}
-	if normal, ok := normalEmail(email); ok {
+	if normal, ok := web.NormalEmail(email); ok {
 		email = normal // as the account's own address is
 	}
 	identity := s.newIdentity(c, p, who, user.ID, email)
@@ -56,7 +57,7 @@ func (s *oauthService) finishLink(ctx context.Context, c *call, p *provider, st 
 		Audit: []state.AuditEvent{by(user.ID, c.event(eventIdentityLinked, user.PersonalOrg, kindUser, user.ID, "provider", p.Name, "subject", who.subject))},
 	})
 	if refusedWith(err, state.CodeConflict) {
-		return problem(http.StatusConflict, state.CodeConflict, "the account has another identity of this provider; unlink that one first")
+		return web.NewProblem(http.StatusConflict, state.CodeConflict, "the account has another identity of this provider; unlink that one first")
 	}
 	if err != nil {
 		return err
@@ -77,7 +78,7 @@ type unlinkRequest struct {
 func (s *oauthService) handleUnlink(c *call) error {
 	name := c.param(0)
 	if !providerName.MatchString(name) {
-		return errNotFound()
+		return web.NotFound()
 	}
 	var req unlinkRequest
 	if err := c.decodeOptional(&req); err != nil {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
+
+	"sluice/authapi/web"
 )
 
 const (
@@ -62,7 +64,7 @@ func (w *watchedKeys) VerifySignature(ctx context.Context, token string) ([]byte
 }
 
 func errIssuer() *Problem {
-	return problem(http.StatusBadRequest, "issuer_mismatch", "the answer is of another issuer than the one that was asked")
+	return web.NewProblem(http.StatusBadRequest, "issuer_mismatch", "the answer is of another issuer than the one that was asked")
 }
 
 // ownIssuer says whether an issuer is the provider. Google's tokens may leave the scheme out.

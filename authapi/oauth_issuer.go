@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -38,7 +39,7 @@ func (p *OAuthProvider) vouchesFor(i *state.Identity) bool {
 }
 
 func errIssuerChanged() *Problem {
-	return problem(http.StatusConflict, "issuer_changed",
+	return web.NewProblem(http.StatusConflict, "issuer_changed",
 		"the account with this identity belongs to another issuer of the provider; if it is the same one, the operator can say so (previous_issuers)")
 }
 

@@ -5,6 +5,8 @@ import (
 	"crypto/subtle"
 	"encoding/base64"
 	"strings"
+
+	"sluice/authapi/web"
 )
 
 // A code travels through the address of a page or an application, where other programs may see it. So whoever begins a
@@ -23,16 +25,16 @@ func (t *target) checkChallenge(strict bool) error {
 	own := scheme != "" && !strings.EqualFold(scheme, "https") && !strings.EqualFold(scheme, "http")
 	switch {
 	case strict && own && t.ResponseMode != modeCode:
-		return invalid("response_mode", "must be code: other programs may see what returns to the scheme of an application")
+		return web.Invalid("response_mode", "must be code: other programs may see what returns to the scheme of an application")
 	case strict && own && t.challenge == "":
-		return invalid("code_challenge", "is required for the scheme of an application: the SHA-256 of a code_verifier, in base64url")
+		return web.Invalid("code_challenge", "is required for the scheme of an application: the SHA-256 of a code_verifier, in base64url")
 	case t.challenge == "":
 		return nil
 	case t.ResponseMode != modeCode:
-		return invalid("code_challenge", "needs response_mode=code")
+		return web.Invalid("code_challenge", "needs response_mode=code")
 	}
 	if sum, err := base64.RawURLEncoding.Strict().DecodeString(t.challenge); err != nil || len(sum) != sha256.Size {
-		return invalid("code_challenge", "must be the SHA-256 of a code_verifier, in base64url without padding")
+		return web.Invalid("code_challenge", "must be the SHA-256 of a code_verifier, in base64url without padding")
 	}
 	return nil
 }

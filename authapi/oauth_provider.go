@@ -20,6 +20,8 @@ import (
 
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
+
+	"sluice/authapi/web"
 )
 
 const (
@@ -126,8 +128,8 @@ func (p *provider) endpoints() (*endpoints, error) {
 	if e := p.found.Load(); e != nil {
 		return e, nil
 	}
-	pr := problem(http.StatusServiceUnavailable, "provider_unavailable", "this node has not found out yet where the provider is; try again soon")
-	pr.RetryAfter = retryUnavailable
+	pr := web.NewProblem(http.StatusServiceUnavailable, "provider_unavailable", "this node has not found out yet where the provider is; try again soon")
+	pr.RetryAfter = web.RetryUnavailable
 	return nil, pr
 }
 
@@ -293,9 +295,9 @@ func (e *providerError) Unwrap() []error { return []error{e.problem, e.cause} }
 func failedAt(reason string, cause error) *providerError {
 	var netErr net.Error
 	if errors.Is(cause, context.DeadlineExceeded) || errors.As(cause, &netErr) && netErr.Timeout() {
-		return &providerError{problem(http.StatusGatewayTimeout, "provider_timeout", "the provider did not answer in time"), reason, cause}
+		return &providerError{web.NewProblem(http.StatusGatewayTimeout, "provider_timeout", "the provider did not answer in time"), reason, cause}
 	}
-	return &providerError{problem(http.StatusBadGateway, "provider_error", "the provider failed, or its answer cannot be trusted"), reason, cause}
+	return &providerError{web.NewProblem(http.StatusBadGateway, "provider_error", "the provider failed, or its answer cannot be trusted"), reason, cause}
 }
 
 // identify spends the code and finds out whose it is.
@@ -343,7 +345,7 @@ func plainCode(code string) string {
 		return ""
 	}
 	for _, ch := range []byte(code) {
-		if !isBase62(ch) && ch != '_' && ch != '-' && ch != '.' {
+		if !web.IsBase62(ch) && ch != '_' && ch != '-' && ch != '.' {
 			return ""
 		}
 	}

@@ -6,23 +6,24 @@ import (
 	"errors"
 	"net/http"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
 func errEmailInUse() *Problem {
-	return problem(http.StatusConflict, "email_in_use", "an account has this e-mail address already: sign in to it another way, and link this identity to it; if the account is not yours, take_email=true claims the address")
+	return web.NewProblem(http.StatusConflict, "email_in_use", "an account has this e-mail address already: sign in to it another way, and link this identity to it; if the account is not yours, take_email=true claims the address")
 }
 
 func errEmailNotVerified() *Problem {
-	return problem(http.StatusConflict, "email_not_verified", "the provider gives no verified e-mail address that an account could have")
+	return web.NewProblem(http.StatusConflict, "email_not_verified", "the provider gives no verified e-mail address that an account could have")
 }
 
 func errIdentityRefused() *Problem {
-	return problem(http.StatusForbidden, state.CodeForbidden, "this identity may not sign in")
+	return web.NewProblem(http.StatusForbidden, state.CodeForbidden, "this identity may not sign in")
 }
 
 func errInvalidCode() *Problem {
-	return problem(http.StatusUnauthorized, "invalid_code", "the code is unknown, spent or expired; begin again")
+	return web.NewProblem(http.StatusUnauthorized, "invalid_code", "the code is unknown, spent or expired; begin again")
 }
 
 // finishSignIn does what was begun with the person that the provider vouches for.
@@ -102,7 +103,7 @@ func (s *oauthService) signInUserWith(ctx context.Context, c *call, provider, su
 
 // identityRefused notes that somebody whose account is closed tried to sign in.
 func identityRefused(c *call, provider string, user *state.User) error {
-	c.note(sessionFailed, concern{organization: user.PersonalOrg, kind: kindUser, id: user.ID}, "provider", provider)
+	c.note(sessionFailed, web.Concern{Organization: user.PersonalOrg, Kind: kindUser, ID: user.ID}, "provider", provider)
 	return &toldError{errIdentityRefused()}
 }
 
@@ -113,12 +114,12 @@ func (s *oauthService) registerPerson(ctx context.Context, c *call, p *provider,
 	if err != nil {
 		return nil, err
 	}
-	email, ok := normalEmail(address)
+	email, ok := web.NormalEmail(address)
 	if !ok {
 		return nil, errEmailNotVerified()
 	}
 	at := c.now.UnixMilli()
-	user := state.User{ID: newID(idUser, c.now), Email: email, CreatedAt: at, PersonalOrg: newID(idOrganization, c.now)}
+	user := state.User{ID: web.NewID(web.IDUser, c.now), Email: email, CreatedAt: at, PersonalOrg: web.NewID(web.IDOrganization, c.now)}
 	cmd := state.RegisterIdentity{
 		Identity: s.newIdentity(c, p, who, user.ID, email),
 		Audit: []state.AuditEvent{
@@ -163,7 +164,7 @@ func randomEnding() string {
 	end := make([]byte, 6)
 	rand.Read(end)
 	for i := range end {
-		end[i] = crockford[end[i]&31]
+		end[i] = web.Crockford[end[i]&31]
 	}
 	return string(end)
 }
@@ -220,7 +221,7 @@ func (s *oauthService) handleExchange(c *call) error {
 		return err
 	}
 	if req.Code == "" {
-		return invalid("code", "is required")
+		return web.Invalid("code", "is required")
 	}
 	keys, err := s.credentials.Secrets()
 	if err != nil {
@@ -238,7 +239,7 @@ func (s *oauthService) handleExchange(c *call) error {
 	}
 	if !code.provenBy(req.CodeVerifier, s.state.Level() >= challengeLevel) {
 		noteFailure(c, code.Provider, "verifier_wrong", user)
-		return problem(http.StatusUnauthorized, "invalid_code", "the code_verifier is not that of the code_challenge with which the sign-in began")
+		return web.NewProblem(http.StatusUnauthorized, "invalid_code", "the code_verifier is not that of the code_challenge with which the sign-in began")
 	}
 	ctx, cancel := c.context()
 	defer cancel()

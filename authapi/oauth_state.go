@@ -14,6 +14,7 @@ import (
 	"github.com/valyala/fasthttp"
 	"golang.org/x/oauth2"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -138,7 +139,7 @@ func (s *oauthService) keepSignIn(c *call, p *provider, st *signIn, state string
 	prefix := s.browsers.oauthCookiePrefix()
 	for key, value := range c.ctx.Request.Header.Cookies() {
 		name := string(key)
-		if !strings.HasPrefix(name, prefix) || len(name) != len(prefix)+stateName || !isToken(key) {
+		if !strings.HasPrefix(name, prefix) || len(name) != len(prefix)+stateName || !web.IsToken(key) {
 			continue
 		}
 		at := int64(0)
@@ -160,7 +161,9 @@ func (s *oauthService) keepSignIn(c *call, p *provider, st *signIn, state string
 	return nil
 }
 
-func errState(detail string) *Problem { return problem(http.StatusBadRequest, "invalid_state", detail) }
+func errState(detail string) *Problem {
+	return web.NewProblem(http.StatusBadRequest, "invalid_state", detail)
+}
 
 // Why a state is not good, in the audit log.
 const (
@@ -177,7 +180,7 @@ func (s *oauthService) begun(c *call, p *provider, state string) (st *signIn, re
 	if state == "" {
 		return nil, stateMissing, nil
 	}
-	if len(state) != base64.RawURLEncoding.EncodedLen(sha256.Size) || !isToken([]byte(state)) {
+	if len(state) != base64.RawURLEncoding.EncodedLen(sha256.Size) || !web.IsToken([]byte(state)) {
 		return nil, stateMalformed, nil
 	}
 	value := c.ctx.Request.Header.Cookie(s.oauthCookie(state))

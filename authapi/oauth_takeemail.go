@@ -1,6 +1,9 @@
 package authapi
 
-import "sluice/raftfsm/state"
+import (
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
 
 // takeLevel is the cluster's level from which the owner of an address can take it from an account that registered it first.
 const takeLevel = 3
@@ -27,7 +30,7 @@ func (s *oauthService) takeEmail(c *call, p *provider, cmd *state.RegisterIdenti
 		return err
 	}
 	for i := range identities {
-		if email, ok := normalEmail(identities[i].Email); ok && email == user.Email {
+		if email, ok := web.NormalEmail(identities[i].Email); ok && email == user.Email {
 			return nil
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -69,8 +70,8 @@ type RotatedKey struct {
 // event makes an audit event with an operator as its actor; detail is pairs of name and value.
 func (o Operator) event(now time.Time, name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
 	e := state.AuditEvent{
-		ID: newID(idEvent, now), OrganizationID: organizationID, Event: name, ActorType: kindOperator, ActorID: o.Name, SubjectType: subjectType, SubjectID: subjectID,
-		IP: o.Address, UserAgent: printable(o.UserAgent), Result: resultSuccess, At: now.UnixMilli(),
+		ID: web.NewID(web.IDEvent, now), OrganizationID: organizationID, Event: name, ActorType: kindOperator, ActorID: o.Name, SubjectType: subjectType, SubjectID: subjectID,
+		IP: o.Address, UserAgent: web.Printable(o.UserAgent), Result: resultSuccess, At: now.UnixMilli(),
 	}
 	for i := 0; i+1 < len(detail); i += 2 {
 		e.Detail = append(e.Detail, state.Pair{Name: detail[i], Value: detail[i+1]})
@@ -81,9 +82,9 @@ func (o Operator) event(now time.Time, name, organizationID, subjectType, subjec
 // operatorError makes a *Problem of every error that has a meaning for the caller.
 func operatorError(err error) error {
 	if errors.Is(err, errSigningKeys) {
-		return problem(http.StatusConflict, "conflict", "too many signing keys still verify tokens; try again when the oldest tokens have ended")
+		return web.NewProblem(http.StatusConflict, "conflict", "too many signing keys still verify tokens; try again when the oldest tokens have ended")
 	}
-	if p, listed := problemOf(err); listed {
+	if p, listed := web.ProblemOf(err); listed {
 		return p
 	}
 	return err
@@ -100,14 +101,14 @@ func (s *operatorService) lookUpUser(name string) (*state.User, error) {
 	if err := s.cluster.catchUp(); err != nil {
 		return nil, err
 	}
-	if id := trimmed(name); plainID(id) {
+	if id := web.Trimmed(name); web.PlainID(id) {
 		if user, err := s.state.User(id); user != nil || err != nil {
 			return user, err
 		}
 	}
 	user, err := s.accounts.userNamed(name)
 	if err == nil && user == nil {
-		return nil, errNoSuchUser()
+		return nil, web.NoSuchUser()
 	}
 	return user, err
 }
@@ -124,8 +125,8 @@ func (s *operatorService) FindUser(name string) (OperatorUser, error) {
 func (s *operatorService) operatorUser(user *state.User) (OperatorUser, error) {
 	password, _ := passwordOf(user, s.clock()) // a one-time password that nobody used is none after its day
 	u := OperatorUser{
-		ID: user.ID, Username: user.Username, Email: user.Email, CreatedAt: formatTime(user.CreatedAt), DisabledAt: timeOrNull(user.DisabledAt),
-		DeletedAt: timeOrNull(user.DeletedAt), HasPassword: password != "", Organizations: []OperatorMembership{},
+		ID: user.ID, Username: user.Username, Email: user.Email, CreatedAt: web.FormatTime(user.CreatedAt), DisabledAt: web.TimeOrNull(user.DisabledAt),
+		DeletedAt: web.TimeOrNull(user.DeletedAt), HasPassword: password != "", Organizations: []OperatorMembership{},
 	}
 	memberships, err := s.state.MembershipsOf(user.ID)
 	if err != nil {
@@ -137,7 +138,7 @@ func (s *operatorService) operatorUser(user *state.User) (OperatorUser, error) {
 			return u, err
 		}
 		if org != nil && org.DeletedAt == 0 {
-			u.Organizations = append(u.Organizations, OperatorMembership{org.ID, org.Name, org.Personal, textOrNull(org.Plan), m.Role})
+			u.Organizations = append(u.Organizations, OperatorMembership{org.ID, org.Name, org.Personal, web.TextOrNull(org.Plan), m.Role})
 		}
 	}
 	return u, nil
@@ -189,7 +190,7 @@ func (s *operatorService) ResetPassword(ctx context.Context, by Operator, name s
 		return OneTimePassword{}, operatorError(err)
 	}
 	if user.DisabledAt != 0 {
-		return OneTimePassword{}, problem(http.StatusConflict, "conflict", "the user is disabled; enable it first")
+		return OneTimePassword{}, web.NewProblem(http.StatusConflict, "conflict", "the user is disabled; enable it first")
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
@@ -213,16 +214,16 @@ func (s *operatorService) ResetPassword(ctx context.Context, by Operator, name s
 	if err != nil {
 		return OneTimePassword{}, operatorError(err)
 	}
-	return OneTimePassword{UserID: user.ID, Username: user.Username, Password: password, ExpiresAt: formatTime(until), Stays: stays}, nil
+	return OneTimePassword{UserID: user.ID, Username: user.Username, Password: password, ExpiresAt: web.FormatTime(until), Stays: stays}, nil
 }
 
 // SetPlan gives an organization a plan of the configuration, or none with "".
 func (s *operatorService) SetPlan(ctx context.Context, by Operator, organizationID, plan string) (PlanChange, error) {
 	if plan != "" && !slices.Contains(s.settings.Live().Plans(), plan) {
-		return PlanChange{}, invalid("plan", s.noSuchPlan())
+		return PlanChange{}, web.Invalid("plan", s.noSuchPlan())
 	}
-	if !plainID(organizationID) {
-		return PlanChange{}, errNotFound()
+	if !web.PlainID(organizationID) {
+		return PlanChange{}, web.NotFound()
 	}
 	if err := s.cluster.catchUp(); err != nil {
 		return PlanChange{}, operatorError(err)
@@ -244,7 +245,7 @@ func (s *operatorService) SetPlan(ctx context.Context, by Operator, organization
 	if err != nil {
 		return PlanChange{}, operatorError(err)
 	}
-	return PlanChange{OrganizationID: org.ID, Plan: textOrNull(plan)}, nil
+	return PlanChange{OrganizationID: org.ID, Plan: web.TextOrNull(plan)}, nil
 }
 
 // noSuchPlan names the plans that there are.
@@ -300,7 +301,7 @@ func (s *operatorService) RotateSigningKey(ctx context.Context, by Operator) (Ro
 	if err != nil {
 		return RotatedKey{}, operatorError(err)
 	}
-	return RotatedKey{ID: key.ID, Algorithm: key.Algorithm, SignsFrom: formatTime(key.SignsFrom)}, nil
+	return RotatedKey{ID: key.ID, Algorithm: key.Algorithm, SignsFrom: web.FormatTime(key.SignsFrom)}, nil
 }
 
 // AuditPage is one page of the audit log.
@@ -309,13 +310,13 @@ type AuditPage = OperatorPage[AuditEntry]
 // AuditLog lists events of every organization and of none, newest first. query takes what the public endpoint takes, and
 // for no organization_id means all.
 func (s *operatorService) AuditLog(query func(name string) string) (AuditPage, error) {
-	cursors := newCursors(s.state.Level(), "operators' audit log", query("organization_id"), auditQuery, query)
-	limit, before, err := cursors.read(query)
+	cursors := web.NewCursors(s.state.Level(), "operators' audit log", query("organization_id"), auditQuery, query)
+	limit, before, err := cursors.Read(query)
 	if err != nil {
 		return AuditPage{}, err
 	}
 	filter, wrong := auditFilter(query)
-	if err := invalidFields(wrong); err != nil {
+	if err := web.InvalidFields(wrong); err != nil {
 		return AuditPage{}, err
 	}
 	if err := s.cluster.catchUp(); err != nil && !errors.Is(err, state.ErrUnavailable) {
@@ -325,7 +326,7 @@ func (s *operatorService) AuditLog(query func(name string) string) (AuditPage, e
 	if err != nil {
 		return AuditPage{}, err
 	}
-	page := AuditPage{Data: make([]AuditEntry, 0, len(events)), NextCursor: cursors.cursor(next)}
+	page := AuditPage{Data: make([]AuditEntry, 0, len(events)), NextCursor: cursors.Cursor(next)}
 	for i := range events {
 		page.Data = append(page.Data, newAuditEntry(&events[i]))
 	}

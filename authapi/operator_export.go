@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"io"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -71,7 +72,7 @@ func WriteExport(w io.Writer, from Export) error {
 		}
 		return out.Encode(exportedUser{
 			Type: "user", ID: u.ID, Username: u.Username, Email: u.Email, HasPassword: u.PasswordHash != "",
-			CreatedAt: formatTime(u.CreatedAt), DisabledAt: timeOrNull(u.DisabledAt), PersonalOrg: u.PersonalOrg,
+			CreatedAt: web.FormatTime(u.CreatedAt), DisabledAt: web.TimeOrNull(u.DisabledAt), PersonalOrg: u.PersonalOrg,
 		})
 	}); err != nil {
 		return err
@@ -80,7 +81,7 @@ func WriteExport(w io.Writer, from Export) error {
 		if o.DeletedAt != 0 {
 			return nil
 		}
-		e := exportedOrganization{Type: "organization", ID: o.ID, Name: o.Name, Personal: o.Personal, CreatedAt: formatTime(o.CreatedAt)}
+		e := exportedOrganization{Type: "organization", ID: o.ID, Name: o.Name, Personal: o.Personal, CreatedAt: web.FormatTime(o.CreatedAt)}
 		if o.Plan != "" {
 			e.Plan = &o.Plan
 		}
@@ -89,15 +90,15 @@ func WriteExport(w io.Writer, from Export) error {
 		return err
 	}
 	if err := from.Members(func(m *state.Membership) error {
-		return out.Encode(exportedMember{Type: "member", OrganizationID: m.OrganizationID, UserID: m.UserID, Role: m.Role, CreatedAt: formatTime(m.CreatedAt)})
+		return out.Encode(exportedMember{Type: "member", OrganizationID: m.OrganizationID, UserID: m.UserID, Role: m.Role, CreatedAt: web.FormatTime(m.CreatedAt)})
 	}); err != nil {
 		return err
 	}
 	return from.Keys(func(k *state.APIKey) error {
 		e := exportedKey{
 			Type: "api_key", ID: k.ID, Name: k.Name, OrganizationID: k.OrganizationID, CreatedBy: k.CreatedBy, Prefix: k.Prefix, Scopes: k.Scopes,
-			Environment: k.Environment, CreatedAt: formatTime(k.CreatedAt), ExpiresAt: timeOrNull(k.ExpiresAt), RevokedAt: timeOrNull(k.RevokedAt),
-			RotatedAt: timeOrNull(k.RotatedAt),
+			Environment: k.Environment, CreatedAt: web.FormatTime(k.CreatedAt), ExpiresAt: web.TimeOrNull(k.ExpiresAt), RevokedAt: web.TimeOrNull(k.RevokedAt),
+			RotatedAt: web.TimeOrNull(k.RotatedAt),
 		}
 		if k.RateLimit > 0 && k.RateWindow > 0 {
 			e.RateLimit = &rateLimitBody{Limit: k.RateLimit, WindowSeconds: k.RateWindow}

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"sluice/authapi/textfile"
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -232,11 +233,11 @@ func (s *operatorService) importRow(text []byte) (row importedRow, detail string
 	var ok bool
 	created := now.UnixMilli()
 	if l.CreatedAt != "" {
-		if created, ok = parseTime(l.CreatedAt); !ok || created <= 0 {
+		if created, ok = web.ParseTime(l.CreatedAt); !ok || created <= 0 {
 			return row, "created_at: " + timeWanted
 		}
 	}
-	if l.ID != "" && !ownID(l.ID, map[bool]string{true: idUser, false: idKey}[l.Type == "user"]) {
+	if l.ID != "" && !ownID(l.ID, map[bool]string{true: web.IDUser, false: web.IDKey}[l.Type == "user"]) {
 		return row, "id: must be one of Sluice's own, of this kind; leave it out for a new one"
 	}
 	switch l.Type {
@@ -260,10 +261,10 @@ func (s *operatorService) importKeyRow(l *importLine, created int64) (row import
 	case l.RevokedAt != nil && string(l.RevokedAt) != "null":
 		return importedRow{leftOut: true}, "" // it must not work again
 	}
-	name, wrong := checkName(l.Name)
+	name, wrong := web.CheckName(l.Name)
 	key := state.APIKey{ID: l.ID, Name: name, Prefix: l.Prefix, Environment: l.Environment, CreatedAt: created, OrganizationID: l.OrganizationID}
 	if key.ID == "" {
-		key.ID = newID(idKey, s.clock())
+		key.ID = web.NewID(web.IDKey, s.clock())
 	}
 	var err error
 	if key.Hash, err = hex.DecodeString(l.SHA256); err != nil || len(key.Hash) != 32 {
@@ -278,7 +279,7 @@ func (s *operatorService) importKeyRow(l *importLine, created int64) (row import
 	if len(key.Prefix) > 32 {
 		return row, "prefix: must have at most 32 characters"
 	}
-	if printable(key.Prefix) != key.Prefix {
+	if web.Printable(key.Prefix) != key.Prefix {
 		return row, "prefix: must be printable ASCII: the first characters of the key"
 	}
 	if key.Scopes, wrong = s.settings.Live().checkScopes(l.Scopes); wrong != "" {
@@ -293,7 +294,7 @@ func (s *operatorService) importKeyRow(l *importLine, created int64) (row import
 	}
 	var ok bool
 	if l.ExpiresAt != "" {
-		if key.ExpiresAt, ok = parseTime(l.ExpiresAt); !ok || key.ExpiresAt <= 0 {
+		if key.ExpiresAt, ok = web.ParseTime(l.ExpiresAt); !ok || key.ExpiresAt <= 0 {
 			return row, "expires_at: " + timeWanted
 		}
 	}
@@ -308,12 +309,12 @@ func (s *operatorService) importKeyRow(l *importLine, created int64) (row import
 	case (l.Owner == "") == (l.OrganizationID == ""):
 		return row, "needs owner (a user name or address, for its personal organization) or organization_id, and not both"
 	case strings.Contains(l.Owner, "@"):
-		if _, ok = normalEmail(l.Owner); !ok {
+		if _, ok = web.NormalEmail(l.Owner); !ok {
 			return row, "owner: is no e-mail address"
 		}
 		row.given = l.Owner
 	case l.Owner != "":
-		if owner, ok = normalUsername(l.Owner); !ok {
+		if owner, ok = web.NormalUsername(l.Owner); !ok {
 			return row, "owner: is no user name; an e-mail address will do"
 		}
 	case len(l.OrganizationID) > 64 || strings.IndexByte(l.OrganizationID, 0) >= 0:

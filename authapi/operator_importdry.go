@@ -3,6 +3,7 @@ package authapi
 import (
 	"bytes"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -66,7 +67,7 @@ func (d *dryImport) try(line *importedRow) (byte, error) {
 			return rowSharedOwner, nil
 		}
 		owner, err := s.ownerOf(line)
-		email, _ := normalEmail(line.given)
+		email, _ := web.NormalEmail(line.given)
 		switch {
 		case err != nil:
 			return 0, err

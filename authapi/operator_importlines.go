@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"sluice/authapi/textfile"
+	"sluice/authapi/web"
 )
 
 // ImportHead is how many bytes of an import ImportProblem looks at.
@@ -60,8 +61,8 @@ func decodeLine(text []byte, v any) string {
 	if text = bytes.TrimSpace(text); len(text) == 0 || text[0] != '{' {
 		return `want a JSON object, as in {"type":"user","username":"ada","email":"ada@example.com"}`
 	}
-	if odd, bad := readJSON(text); bad == nil {
-		text = plainNumbers(text, odd)
+	if odd, bad := web.ReadJSON(text); bad == nil {
+		text = web.PlainNumbers(text, odd)
 	}
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
@@ -95,7 +96,7 @@ func fieldWanted(field string, t reflect.Type) string {
 	if strings.HasSuffix(field, "_at") {
 		return timeWanted
 	}
-	return "must be " + typeName(t)
+	return "must be " + web.JSONTypeName(t)
 }
 
 // syntaxProblem says why the text of an object is no JSON at an offset.

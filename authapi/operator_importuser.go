@@ -3,6 +3,7 @@ package authapi
 import (
 	"crypto/sha256"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -25,27 +26,27 @@ func (s *operatorService) importUserRow(l *importLine, created int64) (line impo
 	now := s.clock()
 	user := state.User{ID: l.ID, CreatedAt: created, PersonalOrg: l.PersonalOrg}
 	if user.ID == "" {
-		user.ID = newID(idUser, now)
+		user.ID = web.NewID(web.IDUser, now)
 	}
 	if user.PersonalOrg == "" {
-		user.PersonalOrg = newID(idOrganization, now)
-	} else if !ownID(user.PersonalOrg, idOrganization) {
+		user.PersonalOrg = web.NewID(web.IDOrganization, now)
+	} else if !ownID(user.PersonalOrg, web.IDOrganization) {
 		return line, "personal_organization_id: must be one of Sluice's own; leave it out for a new one"
 	}
 	address, ok := l.Email, false
 	if address == "" {
 		address = l.Username
 	}
-	if user.Email, ok = normalEmail(address); !ok {
+	if user.Email, ok = web.NormalEmail(address); !ok {
 		return line, "email: must be an e-mail address"
 	}
-	if !isASCII(user.Email) { // an account of an earlier version may have it in another form
+	if !web.IsASCII(user.Email) { // an account of an earlier version may have it in another form
 		if old, err := s.accounts.userWithEmail(user.Email); err == nil && old != nil {
 			user.Email = old.Email
 		}
 	}
 	line.given = l.Username
-	if user.Username, ok = normalUsername(l.Username); !ok {
+	if user.Username, ok = web.NormalUsername(l.Username); !ok {
 		user.Username, line.made = line.nameOf(user.Email), true
 	}
 	if l.PasswordHash != "" {
@@ -56,7 +57,7 @@ func (s *operatorService) importUserRow(l *importLine, created int64) (line impo
 		s.passwords.learn(user.PasswordHash)
 	}
 	if l.DisabledAt != "" {
-		if user.DisabledAt, ok = parseTime(l.DisabledAt); !ok || user.DisabledAt <= 0 {
+		if user.DisabledAt, ok = web.ParseTime(l.DisabledAt); !ok || user.DisabledAt <= 0 {
 			return line, "disabled_at: " + timeWanted
 		}
 	}
@@ -71,7 +72,7 @@ func (l *importedRow) nameOf(email string) string {
 		sum := sha256.Sum256([]byte(email))
 		end := make([]byte, 6)
 		for i := range end {
-			end[i] = crockford[sum[3*l.tries+i]&31]
+			end[i] = web.Crockford[sum[3*l.tries+i]&31]
 		}
 		return string(end)
 	})
@@ -110,7 +111,7 @@ func noteShared(shared map[string]bool, line *importedRow, code byte) {
 	if code != state.RowUsernameTaken || line.row.User == nil {
 		return
 	}
-	if name, ok := normalUsername(line.given); ok {
+	if name, ok := web.NormalUsername(line.given); ok {
 		shared[name] = true
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -25,7 +26,7 @@ type RevokedKeys struct {
 }
 
 func errNoSuchKey() *Problem {
-	return problem(http.StatusNotFound, "not_found", "there is no such API key")
+	return web.NewProblem(http.StatusNotFound, "not_found", "there is no such API key")
 }
 
 func (s *operatorService) operatorKey(k *state.APIKey) (OperatorKey, error) {
@@ -33,7 +34,7 @@ func (s *operatorService) operatorKey(k *state.APIKey) (OperatorKey, error) {
 	if err != nil {
 		return OperatorKey{}, err
 	}
-	return OperatorKey{*newKeyBody(k, &usage[0], s.clock()), timeOrNull(k.RevokedAt)}, nil
+	return OperatorKey{*newKeyBody(k, &usage[0], s.clock()), web.TimeOrNull(k.RevokedAt)}, nil
 }
 
 // ListKeys lists the keys that are not revoked themselves, by organization and age. query has limit and cursor, and organization_id for those of one
@@ -69,7 +70,7 @@ func (s *operatorService) lookUpKey(name string) (*state.APIKey, error) {
 	switch {
 	case err == nil && len(hash) == 32:
 		key, err = s.state.KeyByHash([32]byte(hash))
-	case plainID(name):
+	case web.PlainID(name):
 		key, err = s.state.Key(name)
 	default:
 		return nil, errNoSuchKey()
@@ -101,7 +102,7 @@ func (s *operatorService) RevokeKey(ctx context.Context, by Operator, name, note
 			return OperatorKey{}, operatorError(err)
 		}
 		if key.RevokedAt != 0 {
-			return OperatorKey{}, problem(http.StatusConflict, "conflict", "the API key has been revoked already")
+			return OperatorKey{}, web.NewProblem(http.StatusConflict, "conflict", "the API key has been revoked already")
 		}
 		err = s.revokeForOperator(ctx, by, key, note)
 		if refusedWith(err, state.CodeConflict) && attempt == 0 {
@@ -176,5 +177,5 @@ func (s *operatorService) RevokeKeys(ctx context.Context, by Operator, organizat
 }
 
 func errNoSuchOrganization() *Problem {
-	return problem(http.StatusNotFound, "not_found", "there is no such organization")
+	return web.NewProblem(http.StatusNotFound, "not_found", "there is no such organization")
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -39,8 +40,8 @@ type OperatorSession struct {
 func listForOperator[E, T any](s *operatorService, list, of string, query func(name string) string, read func(after string, limit int) ([]E, error),
 	key func(e *E) string, show func(e *E) (T, error),
 ) (page OperatorPage[T], err error) {
-	cursors := newCursors(s.state.Level(), "operators' "+list, of, nil, query)
-	limit, after, err := cursors.read(query)
+	cursors := web.NewCursors(s.state.Level(), "operators' "+list, of, nil, query)
+	limit, after, err := cursors.Read(query)
 	if err != nil {
 		return page, err
 	}
@@ -53,7 +54,7 @@ func listForOperator[E, T any](s *operatorService, list, of string, query func(n
 	}
 	if len(found) > limit {
 		found = found[:limit]
-		page.NextCursor = cursors.cursor(key(&found[limit-1]))
+		page.NextCursor = cursors.Cursor(key(&found[limit-1]))
 	}
 	page.Data = make([]T, 0, len(found))
 	for i := range found {
@@ -75,7 +76,7 @@ func (s *operatorService) ListUsers(query func(name string) string) (OperatorPag
 func (s *operatorService) ListOrganizations(query func(name string) string) (OperatorPage[OperatorOrganization], error) {
 	return listForOperator(s, "organizations", "", query, s.state.Organizations, func(o *state.Organization) string { return o.ID },
 		func(o *state.Organization) (OperatorOrganization, error) {
-			return OperatorOrganization{o.ID, o.Name, o.Personal, textOrNull(o.Plan), formatTime(o.CreatedAt), timeOrNull(o.DeletedAt)}, nil
+			return OperatorOrganization{o.ID, o.Name, o.Personal, web.TextOrNull(o.Plan), web.FormatTime(o.CreatedAt), web.TimeOrNull(o.DeletedAt)}, nil
 		})
 }
 
@@ -89,8 +90,8 @@ func (s *operatorService) ListSessions(name string) (OperatorPage[OperatorSessio
 	sessions, err := s.state.SessionsOf(user.ID)
 	for _, x := range sessions {
 		page.Data = append(page.Data, OperatorSession{
-			ID: x.ID, UserID: x.UserID, CreatedAt: formatTime(x.CreatedAt), RefreshedAt: formatTime(x.RefreshedAt), ExpiresAt: formatTime(x.ExpiresAt),
-			UserAgent: textOrNull(x.UserAgent), IP: textOrNull(x.Address),
+			ID: x.ID, UserID: x.UserID, CreatedAt: web.FormatTime(x.CreatedAt), RefreshedAt: web.FormatTime(x.RefreshedAt), ExpiresAt: web.FormatTime(x.ExpiresAt),
+			UserAgent: web.TextOrNull(x.UserAgent), IP: web.TextOrNull(x.Address),
 		})
 	}
 	return page, err
@@ -109,7 +110,7 @@ func (s *operatorService) EndSession(ctx context.Context, by Operator, id, note 
 		return err
 	}
 	if session == nil || session.EndedAt != 0 {
-		return problem(http.StatusNotFound, "not_found", "there is no such session, or it has ended")
+		return web.NewProblem(http.StatusNotFound, "not_found", "there is no such session, or it has ended")
 	}
 	user, err := s.state.User(session.UserID)
 	if err != nil || user == nil {
@@ -130,7 +131,7 @@ func (s *operatorService) EndSession(ctx context.Context, by Operator, id, note 
 
 func checkNote(note string) error {
 	if len(note) > maxNote {
-		return invalid("note", "must have at most 500 bytes")
+		return web.Invalid("note", "must have at most 500 bytes")
 	}
 	return nil
 }

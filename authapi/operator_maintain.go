@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -111,7 +112,7 @@ func (s *operatorService) initCluster(ctx context.Context) error {
 	root := make([]byte, refreshKeyLen)
 	rand.Read(root)
 	// A Cluster that has an identity of its own puts it in the place of this one.
-	secrets := state.ClusterSecrets{ClusterID: newID("clu", now), BucketKey: make([]byte, bucketKeyLen)}
+	secrets := state.ClusterSecrets{ClusterID: web.NewID("clu", now), BucketKey: make([]byte, bucketKeyLen)}
 	rand.Read(secrets.BucketKey)
 	var err error
 	if secrets.SealedRefreshKey, err = s.sealer.Seal(refreshKeyPurpose, root); err != nil {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -114,7 +115,7 @@ func (s *operatorService) RotateSecretsKey(ctx context.Context, by Operator, nam
 		Audit: []state.AuditEvent{by.event(now, "secrets_key.rotated", "", kindSecretsKey, name)},
 	})
 	if refusedWith(err, state.CodeConflict) {
-		return problem(http.StatusConflict, "conflict", "somebody else changed the key at the same time; look at it again")
+		return web.NewProblem(http.StatusConflict, "conflict", "somebody else changed the key at the same time; look at it again")
 	}
 	if err != nil {
 		return operatorError(err)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -22,16 +23,16 @@ var (
 // same rules as requests themselves. Errors: ErrSubject, ErrNoSubject, state.ErrUnavailable, the store's.
 func (s *operatorService) Subject(text string) (Subject, error) {
 	switch kind, _, _ := strings.Cut(text, "_"); {
-	case !plainID(text):
-	case kind == idKey:
+	case !web.PlainID(text):
+	case kind == web.IDKey:
 		k, err := foundHere(s, func() (*state.APIKey, error) { return s.state.Key(text) })
 		if err != nil {
 			return Subject{}, err
 		}
 		return s.keySubject(k)
-	case kind == idUser:
+	case kind == web.IDUser:
 		return s.userSubject(text)
-	case kind == idOrganization:
+	case kind == web.IDOrganization:
 		return s.organizationSubject(text)
 	}
 	subject, err := s.addressSubject(text)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -49,9 +50,9 @@ type keyBody struct {
 func newKeyBody(k *state.APIKey, usage *state.KeyUsage, now time.Time) *keyBody {
 	b := &keyBody{
 		ID: k.ID, Prefix: k.Prefix, Name: k.Name, OrganizationID: k.OrganizationID, Scopes: k.Scopes, Environment: k.Environment,
-		CreatedBy: k.CreatedBy, CreatedAt: formatTime(k.CreatedAt), ExpiresAt: timeOrNull(k.ExpiresAt),
-		LastUsedAt: timeOrNull(usage.LastAt), LastUsedIP: textOrNull(usage.LastIP), UsageCount: usage.Count,
-		RotatedAt: timeOrNull(k.RotatedAt),
+		CreatedBy: k.CreatedBy, CreatedAt: web.FormatTime(k.CreatedAt), ExpiresAt: web.TimeOrNull(k.ExpiresAt),
+		LastUsedAt: web.TimeOrNull(usage.LastAt), LastUsedIP: web.TextOrNull(usage.LastIP), UsageCount: usage.Count,
+		RotatedAt: web.TimeOrNull(k.RotatedAt),
 	}
 	if b.Scopes == nil {
 		b.Scopes = []string{}
@@ -60,7 +61,7 @@ func newKeyBody(k *state.APIKey, usage *state.KeyUsage, now time.Time) *keyBody 
 		b.RateLimit = &rateLimitBody{Limit: k.RateLimit, WindowSeconds: k.RateWindow}
 	}
 	if k.PreviousUntil > now.UnixMilli() {
-		b.PreviousUntil = timeOrNull(k.PreviousUntil)
+		b.PreviousUntil = web.TimeOrNull(k.PreviousUntil)
 	}
 	return b
 }
@@ -91,7 +92,7 @@ func (s *organizationService) handleCreateKey(c *call) error {
 		return wrong
 	}
 	key := state.APIKey{
-		ID: newID(idKey, c.now), OrganizationID: req.OrganizationID, CreatedBy: c.principal.UserID, Environment: envLive, CreatedAt: c.now.UnixMilli(),
+		ID: web.NewID(web.IDKey, c.now), OrganizationID: req.OrganizationID, CreatedBy: c.principal.UserID, Environment: envLive, CreatedAt: c.now.UnixMilli(),
 	}
 	if c.principal.Method == MethodAPIKey {
 		key.CreatedBy = c.principal.KeyID
@@ -136,11 +137,11 @@ func fillKey(c *call, key *state.APIKey, req createKeyRequest) error {
 	var wrong []FieldError
 	add := func(field, detail string) {
 		if detail != "" {
-			wrong = append(wrong, FieldError{field, detail})
+			wrong = append(wrong, FieldError{Field: field, Detail: detail})
 		}
 	}
 	var detail string
-	key.Name, detail = checkName(req.Name)
+	key.Name, detail = web.CheckName(req.Name)
 	add("name", detail)
 	if req.OrganizationID == "" {
 		add("organization_id", "is required")
@@ -162,12 +163,12 @@ func fillKey(c *call, key *state.APIKey, req createKeyRequest) error {
 		key.RateLimit, key.RateWindow = req.RateLimit.Limit, req.RateLimit.WindowSeconds
 		wrong = append(wrong, checkRateLimit(*req.RateLimit)...)
 	}
-	return invalidFields(wrong)
+	return web.InvalidFields(wrong)
 }
 
 // checkExpiry reads expires_at: in the future, cut to the whole seconds that answers show.
 func checkExpiry(text string, now time.Time) (millis int64, wrong string) {
-	millis, ok := parseTime(text)
+	millis, ok := web.ParseTime(text)
 	if !ok {
 		return 0, "must be a time as in RFC 3339, like 2030-01-02T15:04:05Z"
 	}
@@ -183,10 +184,10 @@ func checkExpiry(text string, now time.Time) (millis int64, wrong string) {
 
 func checkRateLimit(r rateLimitBody) (wrong []FieldError) {
 	if r.Limit < 1 || r.Limit > maxLimit {
-		wrong = append(wrong, FieldError{"rate_limit.limit", fmt.Sprintf("must be from 1 to %d", maxLimit)})
+		wrong = append(wrong, FieldError{Field: "rate_limit.limit", Detail: fmt.Sprintf("must be from 1 to %d", maxLimit)})
 	}
 	if r.WindowSeconds < 1 || r.WindowSeconds > maxWindow {
-		wrong = append(wrong, FieldError{"rate_limit.window_seconds", fmt.Sprintf("must be from 1 to %d", maxWindow)})
+		wrong = append(wrong, FieldError{Field: "rate_limit.window_seconds", Detail: fmt.Sprintf("must be from 1 to %d", maxWindow)})
 	}
 	return wrong
 }
@@ -225,29 +226,31 @@ func (s *organizationService) mayMakeKeys(c *call) error {
 	return errBeyond(fmt.Sprintf("%d keys made each other already; let a user make this one", state.MaxKeyChain))
 }
 
-func errBeyond(detail string) *Problem { return problem(http.StatusForbidden, "forbidden", detail) }
+func errBeyond(detail string) *Problem {
+	return web.NewProblem(http.StatusForbidden, "forbidden", detail)
+}
 
 // managedKey is the key of the route, for a caller that may manage it.
 func (s *organizationService) managedKey(c *call) (*state.APIKey, error) {
-	if !plainID(c.param(0)) {
-		return nil, errNotFound()
+	if !web.PlainID(c.param(0)) {
+		return nil, web.NotFound()
 	}
 	key, err := found(s.cluster, func() (*state.APIKey, error) { return s.state.Key(c.param(0)) })
 	if err != nil {
 		return nil, err
 	}
 	if key == nil {
-		return nil, errNotFound()
+		return nil, web.NotFound()
 	}
 	if _, err := s.allow(c, opManageKeys, key.OrganizationID); err != nil {
 		var p *Problem
 		if errors.As(err, &p) && p.Concern() != nil {
-			return nil, p.concerning("", kindKey, key.ID, whyForeign) // what was asked for, not whose it is
+			return nil, p.Concerning("", kindKey, key.ID, whyForeign) // what was asked for, not whose it is
 		}
 		return nil, err
 	}
 	if key.RevokedAt != 0 {
-		return nil, errNotFound()
+		return nil, web.NotFound()
 	}
 	return key, nil
 }
@@ -308,7 +311,7 @@ func (s *organizationService) handleUpdateKey(c *call) error {
 		return err
 	}
 	if key == nil || key.RevokedAt != 0 {
-		return errNotFound()
+		return web.NotFound()
 	}
 	return s.writeKey(c, key)
 }
@@ -321,7 +324,7 @@ func keyUpdate(c *call, key *state.APIKey, req updateKeyRequest) (state.UpdateKe
 	var changed []string
 	add := func(field, detail string) {
 		if detail != "" {
-			wrong = append(wrong, FieldError{field, detail})
+			wrong = append(wrong, FieldError{Field: field, Detail: detail})
 		}
 		changed = append(changed, field)
 	}
@@ -329,7 +332,7 @@ func keyUpdate(c *call, key *state.APIKey, req updateKeyRequest) (state.UpdateKe
 		var name string
 		detail := "must be a string"
 		if json.Unmarshal(req.Name, &name) == nil && !bytes.Equal(req.Name, jsonNull) {
-			name, detail = checkName(name)
+			name, detail = web.CheckName(name)
 		}
 		cmd.Name = &name
 		add("name", detail)
@@ -360,7 +363,7 @@ func keyUpdate(c *call, key *state.APIKey, req updateKeyRequest) (state.UpdateKe
 		add("rate_limit", "")
 		if !bytes.Equal(req.RateLimit, jsonNull) {
 			var limit rateLimitBody
-			if decodeJSON(req.RateLimit, &limit) != nil {
+			if web.DecodeJSON(req.RateLimit, &limit) != nil {
 				add("rate_limit", "must be null or an object with limit and window_seconds")
 			} else {
 				cmd.RateLimit, cmd.RateWindow = limit.Limit, limit.WindowSeconds
@@ -368,7 +371,7 @@ func keyUpdate(c *call, key *state.APIKey, req updateKeyRequest) (state.UpdateKe
 			}
 		}
 	}
-	if err := invalidFields(wrong); err != nil || len(changed) == 0 {
+	if err := web.InvalidFields(wrong); err != nil || len(changed) == 0 {
 		return cmd, err
 	}
 	cmd.Audit = []state.AuditEvent{c.event("api_key.updated", key.OrganizationID, kindKey, key.ID, "changed", strings.Join(changed, " "))}
@@ -384,17 +387,17 @@ func (s *organizationService) handleDeleteKey(c *call) error {
 	}
 	keep := c.query("keep_children")
 	if keep != "" && keep != "true" && keep != "false" {
-		return invalid("keep_children", "must be true or false")
+		return web.Invalid("keep_children", "must be true or false")
 	}
 	revoke := state.RevokeKey{KeyID: key.ID, Actor: actor(c, opManageKeys), At: c.now.UnixMilli()}
 	event := c.event("api_key.revoked", key.OrganizationID, kindKey, key.ID, "name", key.Name)
 	var cmd state.Command
 	if keep == "true" {
 		if c.principal.Method != MethodJWT {
-			return problem(http.StatusForbidden, "forbidden", "only a signed-in user can keep the keys that a revoked key made")
+			return web.NewProblem(http.StatusForbidden, "forbidden", "only a signed-in user can keep the keys that a revoked key made")
 		}
 		if s.state.Level() < 3 {
-			return problem(http.StatusConflict, "conflict", "the cluster is being upgraded; try again when all nodes are of this version")
+			return web.NewProblem(http.StatusConflict, "conflict", "the cluster is being upgraded; try again when all nodes are of this version")
 		}
 		event.Detail = append(event.Detail, state.Pair{Name: "keep_children", Value: keep})
 		revoke.Audit = []state.AuditEvent{event}
@@ -439,7 +442,7 @@ func (s *organizationService) handleRotateKey(c *call) error {
 	}
 	grace := req.GracePeriodSeconds
 	if grace < 0 || grace > int64(maxGrace/time.Second) {
-		return invalid("grace_period_seconds", fmt.Sprintf("must be from 0 to %d", int64(maxGrace/time.Second)))
+		return web.Invalid("grace_period_seconds", fmt.Sprintf("must be from 0 to %d", int64(maxGrace/time.Second)))
 	}
 	// Whoever rotates a key gets its secret: a key may do so only to one that is no stronger than itself.
 	if err := mayGrant(c, key.Scopes, key.ExpiresAt); err != nil {
@@ -457,7 +460,7 @@ func (s *organizationService) handleRotateKey(c *call) error {
 	}
 	secret, hash, prefix := newAPIKey(key.Environment)
 	answer := rotateKeyResponse{
-		ID: key.ID, Key: secret, Prefix: prefix, Name: key.Name, RotatedAt: formatTime(at), PreviousUntil: timeOrNull(previousUntil),
+		ID: key.ID, Key: secret, Prefix: prefix, Name: key.Name, RotatedAt: web.FormatTime(at), PreviousUntil: web.TimeOrNull(previousUntil),
 	}
 	record, err := once.record(http.StatusOK, answer)
 	if err != nil {

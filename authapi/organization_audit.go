@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -28,7 +29,7 @@ func (s *organizationService) handleAuditLog(c *call) error {
 	if err != nil {
 		return err
 	}
-	if err := invalidFields(wrong); err != nil {
+	if err := web.InvalidFields(wrong); err != nil {
 		return err
 	}
 	if export, err := wantsNDJSON(c); err != nil {
@@ -54,21 +55,21 @@ func auditFilter(query func(name string) string) (filter state.AuditFilter, wron
 		RequestID: query("request_id"),
 	}
 	if !validEventFilter(filter.Event) {
-		wrong = append(wrong, FieldError{"event", `must be an event's name, or the start of names and ".*"`})
+		wrong = append(wrong, FieldError{Field: "event", Detail: `must be an event's name, or the start of names and ".*"`})
 	}
 	if len(filter.ActorID) > maxFilterLen {
-		wrong = append(wrong, FieldError{"actor", "must be the id of a user or a key"})
+		wrong = append(wrong, FieldError{Field: "actor", Detail: "must be the id of a user or a key"})
 	}
 	if len(filter.SubjectID) > maxSubjectLen {
-		wrong = append(wrong, FieldError{"subject", "must be the id of what was changed or asked for"})
+		wrong = append(wrong, FieldError{Field: "subject", Detail: "must be the id of what was changed or asked for"})
 	}
-	if len(filter.RequestID) > requestIDMax {
-		wrong = append(wrong, FieldError{"request_id", "must be the id of a request"})
+	if len(filter.RequestID) > web.RequestIDMax {
+		wrong = append(wrong, FieldError{Field: "request_id", Detail: "must be the id of a request"})
 	}
 	switch filter.Result {
 	case "", resultSuccess, resultFailure, resultDenied:
 	default:
-		wrong = append(wrong, FieldError{"result", "must be success, failure or denied"})
+		wrong = append(wrong, FieldError{Field: "result", Detail: "must be success, failure or denied"})
 	}
 	for _, bound := range []struct {
 		name   string
@@ -79,8 +80,8 @@ func auditFilter(query func(name string) string) (filter state.AuditFilter, wron
 			continue
 		}
 		var ok bool
-		if *bound.millis, ok = parseTime(text); !ok {
-			wrong = append(wrong, FieldError{bound.name, "must be a time as in RFC 3339, like 2030-01-02T15:04:05Z"})
+		if *bound.millis, ok = web.ParseTime(text); !ok {
+			wrong = append(wrong, FieldError{Field: bound.name, Detail: "must be a time as in RFC 3339, like 2030-01-02T15:04:05Z"})
 		}
 	}
 	return filter, wrong

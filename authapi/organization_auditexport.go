@@ -11,6 +11,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -30,7 +31,7 @@ func wantsNDJSON(c *call) (bool, error) {
 	case "", "json":
 		return format == "" && acceptsNDJSON(string(c.ctx.Request.Header.Peek("Accept"))), nil
 	}
-	return false, invalid("format", `must be "json" or "ndjson"`)
+	return false, web.Invalid("format", `must be "json" or "ndjson"`)
 }
 
 // acceptsNDJSON says whether NDJSON is asked for by name, and not turned down.
@@ -48,7 +49,7 @@ func acceptsNDJSON(accept string) bool {
 func (s *organizationService) exportAudit(c *call, filter state.AuditFilter, before string) error {
 	h := &c.ctx.Response.Header
 	h.SetContentType(typeNDJSON)
-	h.SetCanonical(headerCacheControl, valueNoStore)
+	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 	c.ctx.SetStatusCode(http.StatusOK)
 	if c.ctx.IsHead() {
 		c.ctx.Response.SkipBody = true
@@ -108,7 +109,7 @@ func (x *auditExport) next() error {
 		}
 		x.epoch = epoch
 	}
-	events, next, err := x.service.state.Audit(x.filter, x.before, pageMax)
+	events, next, err := x.service.state.Audit(x.filter, x.before, web.PageMax)
 	if err != nil {
 		return err
 	}

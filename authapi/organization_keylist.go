@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -53,19 +54,19 @@ func readKeyFilter(c *call) (f keyFilter, err error) {
 	var wrong []FieldError
 	add := func(bad bool, field, detail string) {
 		if bad {
-			wrong = append(wrong, FieldError{field, detail})
+			wrong = append(wrong, FieldError{Field: field, Detail: detail})
 		}
 	}
 	add(f.environment != "" && f.environment != envLive && f.environment != envTest, "environment", `must be "live" or "test"`)
-	add(len(f.name) > 4*nameMax, "name", "must have at most 100 characters")
-	add(f.createdBy != "" && !plainID(f.createdBy), "created_by", "must be the id of a user or a key")
+	add(len(f.name) > 4*web.NameMax, "name", "must have at most 100 characters")
+	add(f.createdBy != "" && !web.PlainID(f.createdBy), "created_by", "must be the id of a user or a key")
 	add(f.scope != "" && !c.live.validScope(f.scope), "scope", "must be a scope")
 	if expired := c.query("expired"); expired != "" {
 		yes := expired == "true"
 		f.expired = &yes
 		add(!yes && expired != "false", "expired", "must be true or false")
 	}
-	return f, invalidFields(wrong)
+	return f, web.InvalidFields(wrong)
 }
 
 func (f *keyFilter) selects(k *state.APIKey, now time.Time) bool {
@@ -185,7 +186,7 @@ func (s *organizationService) handleKeyStats(c *call) error {
 		}
 		b.Complete = len(keys) < keyPage
 	}
-	b.LastUsedAt = timeOrNull(lastUsed)
+	b.LastUsedAt = web.TimeOrNull(lastUsed)
 	return c.writeJSON(http.StatusOK, b)
 }
 

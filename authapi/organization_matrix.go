@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -69,22 +70,22 @@ func (s *organizationService) allow(c *call, op operation, organizationID string
 	if c.principal.Method == MethodAPIKey {
 		switch {
 		case p.scope == "":
-			return access{}, problem(http.StatusForbidden, "forbidden", "this needs a signed-in user; an API key cannot do it")
+			return access{}, web.NewProblem(http.StatusForbidden, "forbidden", "this needs a signed-in user; an API key cannot do it")
 		case !state.ScopeAllows(c.principal.Scopes, p.scope):
-			return access{}, errScope(p.scope)
+			return access{}, web.MissingScope(p.scope)
 		}
 		return a, nil
 	}
 	if !slices.Contains(p.roles, a.role) {
-		return access{}, problem(http.StatusForbidden, "forbidden", "this needs the role "+strings.Join(p.roles, " or ")+" in the organization")
+		return access{}, web.NewProblem(http.StatusForbidden, "forbidden", "this needs the role "+strings.Join(p.roles, " or ")+" in the organization")
 	}
 	return a, nil
 }
 
 // access finds the caller's place in an organization.
 func (s *organizationService) access(c *call, organizationID string) (access, error) {
-	if !plainID(organizationID) {
-		return access{}, errNotFound()
+	if !web.PlainID(organizationID) {
+		return access{}, web.NotFound()
 	}
 	var a access
 	switch c.principal.Method {
@@ -104,14 +105,14 @@ func (s *organizationService) access(c *call, organizationID string) (access, er
 		}
 		a.role = m.Role
 	default:
-		return access{}, errNoCredential()
+		return access{}, web.NoCredential()
 	}
 	var err error
 	if a.org, err = s.state.Organization(organizationID); err != nil {
 		return access{}, err
 	}
 	if a.org == nil || a.org.DeletedAt != 0 {
-		return access{}, errNotFound()
+		return access{}, web.NotFound()
 	}
 	return a, nil
 }
@@ -132,9 +133,9 @@ func mayGive(c *call, a access, roles ...string) error {
 	for _, role := range roles {
 		switch {
 		case role == state.RoleOwner && a.role != state.RoleOwner:
-			return problem(http.StatusForbidden, "forbidden", "only an owner gives or takes the role owner")
+			return web.NewProblem(http.StatusForbidden, "forbidden", "only an owner gives or takes the role owner")
 		case role == state.RoleAdmin && c.principal.Method == MethodAPIKey && !state.ScopeAllows(c.principal.Scopes, "*"):
-			return errScope("*")
+			return web.MissingScope("*")
 		}
 	}
 	return nil
@@ -153,9 +154,9 @@ func (s *organizationService) allowOwn(c *call, op operation) error {
 // notYours is the 404 for an organization that is not the caller's. Asking for one that exists is audited; the answer is
 // the same.
 func (s *organizationService) notYours(organizationID string) error {
-	p := errNotFound()
+	p := web.NotFound()
 	if org, err := s.state.Organization(organizationID); err == nil && org != nil {
-		return p.concerning("", kindOrganization, organizationID, whyForeign)
+		return p.Concerning("", kindOrganization, organizationID, whyForeign)
 	}
 	return p
 }

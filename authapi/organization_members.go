@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -16,7 +17,7 @@ type memberBody struct {
 }
 
 func newMemberBody(m *state.Membership, username string) *memberBody {
-	return &memberBody{UserID: m.UserID, Username: username, Role: m.Role, CreatedAt: formatTime(m.CreatedAt)}
+	return &memberBody{UserID: m.UserID, Username: username, Role: m.Role, CreatedAt: web.FormatTime(m.CreatedAt)}
 }
 
 // userRequest names a user, by one of the two.
@@ -36,9 +37,9 @@ func (r userRequest) field() string {
 func (r userRequest) check(wrong []FieldError) []FieldError {
 	switch {
 	case r.Username == "" && r.UserID == "":
-		return append(wrong, FieldError{"username", "is required, or user_id"})
+		return append(wrong, FieldError{Field: "username", Detail: "is required, or user_id"})
 	case r.Username != "" && r.UserID != "":
-		return append(wrong, FieldError{"username", "must not be given together with user_id"})
+		return append(wrong, FieldError{Field: "username", Detail: "must not be given together with user_id"})
 	}
 	return wrong
 }
@@ -47,20 +48,20 @@ func (r userRequest) check(wrong []FieldError) []FieldError {
 func (s *organizationService) userOf(r userRequest) (*state.User, error) {
 	read := func() (*state.User, error) { return s.state.User(r.UserID) }
 	if r.Username != "" {
-		name, ok := normalUsername(r.Username)
+		name, ok := web.NormalUsername(r.Username)
 		if !ok {
-			return nil, errNoSuchUser()
+			return nil, web.NoSuchUser()
 		}
 		read = func() (*state.User, error) { return s.state.UserByName(name) }
-	} else if !plainID(r.UserID) {
-		return nil, errNoSuchUser()
+	} else if !web.PlainID(r.UserID) {
+		return nil, web.NoSuchUser()
 	}
 	user, err := found(s.cluster, read)
 	if err != nil {
 		return nil, err
 	}
 	if user == nil || user.DeletedAt != 0 || user.DisabledAt != 0 {
-		return nil, errNoSuchUser()
+		return nil, web.NoSuchUser()
 	}
 	return user, nil
 }
@@ -69,7 +70,7 @@ func checkRole(role string, wrong []FieldError) []FieldError {
 	if slices.Contains(rolesAll, role) {
 		return wrong
 	}
-	return append(wrong, FieldError{"role", "must be owner, admin, member or viewer"})
+	return append(wrong, FieldError{Field: "role", Detail: "must be owner, admin, member or viewer"})
 }
 
 func (s *organizationService) handleListMembers(c *call) error {
@@ -126,15 +127,15 @@ func (s *organizationService) handleGetMember(c *call) error {
 
 // memberOf finds a member of an organization that the caller may look into.
 func (s *organizationService) memberOf(a access, userID string) (*state.Membership, error) {
-	if !plainID(userID) {
-		return nil, errNotFound()
+	if !web.PlainID(userID) {
+		return nil, web.NotFound()
 	}
 	m, err := found(s.cluster, func() (*state.Membership, error) { return s.state.Membership(a.org.ID, userID) })
 	if err != nil {
 		return nil, err
 	}
 	if m == nil {
-		return nil, errNotFound()
+		return nil, web.NotFound()
 	}
 	return m, nil
 }
@@ -164,7 +165,7 @@ func (s *organizationService) handleAddMember(c *call) error {
 	if err := mayGive(c, a, req.Role); err != nil {
 		return err
 	}
-	if err := invalidFields(checkRole(req.Role, req.check(nil))); err != nil {
+	if err := web.InvalidFields(checkRole(req.Role, req.check(nil))); err != nil {
 		return err
 	}
 	once, err := s.idempotency.beginOnce(c)
@@ -214,7 +215,7 @@ func (s *organizationService) handleUpdateMember(c *call) error {
 	if err := mayGive(c, a, m.Role, req.Role); err != nil {
 		return err
 	}
-	if err := invalidFields(checkRole(req.Role, nil)); err != nil {
+	if err := web.InvalidFields(checkRole(req.Role, nil)); err != nil {
 		return err
 	}
 	ctx, cancel := c.context()

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net/http"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -20,7 +21,7 @@ type organizationBody struct {
 
 func newOrganizationBody(o *state.Organization, role string) *organizationBody {
 	return &organizationBody{
-		ID: o.ID, Name: o.Name, Personal: o.Personal, Plan: textOrNull(o.Plan), Role: textOrNull(role), CreatedAt: formatTime(o.CreatedAt),
+		ID: o.ID, Name: o.Name, Personal: o.Personal, Plan: web.TextOrNull(o.Plan), Role: web.TextOrNull(role), CreatedAt: web.FormatTime(o.CreatedAt),
 	}
 }
 
@@ -33,9 +34,9 @@ func (s *organizationService) handleCreateOrganization(c *call) error {
 	if err := c.decode(&req); err != nil {
 		return err
 	}
-	name, wrong := checkName(req.Name)
+	name, wrong := web.CheckName(req.Name)
 	if wrong != "" {
-		return invalid("name", wrong)
+		return web.Invalid("name", wrong)
 	}
 	once, err := s.idempotency.beginOnce(c)
 	if err != nil {
@@ -43,7 +44,7 @@ func (s *organizationService) handleCreateOrganization(c *call) error {
 	}
 	defer once.end()
 	org := state.Organization{
-		ID: newID(idOrganization, c.now), Name: name, CreatedAt: c.now.UnixMilli(), CreatedBy: c.principal.UserID,
+		ID: web.NewID(web.IDOrganization, c.now), Name: name, CreatedAt: c.now.UnixMilli(), CreatedBy: c.principal.UserID,
 	}
 	answer := newOrganizationBody(&org, state.RoleOwner)
 	record, err := once.record(http.StatusCreated, answer)
@@ -120,7 +121,7 @@ func (s *organizationService) handleUpdateOrganization(c *call) error {
 		return err
 	}
 	if req.Plan != nil {
-		return problem(http.StatusForbidden, "forbidden", "the plan is set by the operators of the cluster")
+		return web.NewProblem(http.StatusForbidden, "forbidden", "the plan is set by the operators of the cluster")
 	}
 	if req.Name == nil {
 		return c.writeJSON(http.StatusOK, newOrganizationBody(a.org, a.role))
@@ -128,10 +129,10 @@ func (s *organizationService) handleUpdateOrganization(c *call) error {
 	var name string
 	wrong := "must be a string"
 	if json.Unmarshal(req.Name, &name) == nil && !bytes.Equal(req.Name, jsonNull) {
-		name, wrong = checkName(name)
+		name, wrong = web.CheckName(name)
 	}
 	if wrong != "" {
-		return invalid("name", wrong)
+		return web.Invalid("name", wrong)
 	}
 	ctx, cancel := c.context()
 	defer cancel()
@@ -185,7 +186,7 @@ func (s *organizationService) handleTransferOrganization(c *call) error {
 	if err := c.decode(&req); err != nil {
 		return err
 	}
-	if err := invalidFields(req.check(nil)); err != nil {
+	if err := web.InvalidFields(req.check(nil)); err != nil {
 		return err
 	}
 	user, err := s.userOf(req)
@@ -193,7 +194,7 @@ func (s *organizationService) handleTransferOrganization(c *call) error {
 		return err
 	}
 	if user.ID == c.principal.UserID {
-		return invalid(req.field(), "must be another member")
+		return web.Invalid(req.field(), "must be another member")
 	}
 	answer := newOrganizationBody(a.org, state.RoleAdmin)
 	record, err := once.record(http.StatusOK, answer)

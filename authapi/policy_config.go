@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"sluice/authapi/web"
 	"sluice/limiter"
 )
 
@@ -179,7 +180,7 @@ func fillLimits(c *LimitConfig) error {
 		{policyDocuments, &c.Documents, &limits.Documents},
 		{policySignIn, &c.SignIn, &limits.SignIn},
 	} {
-		setDefault(r.rule, *r.def)
+		web.SetDefault(r.rule, *r.def)
 		if err := checkRule(*r.rule); err != nil {
 			problems = append(problems, fmt.Errorf("limit %s: %w", r.name, err))
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -68,7 +69,7 @@ func (d *decision) add(p *policy, bucket limiter.BucketID, cost int64) {
 
 // counted returns what the request can be counted by.
 func (d *decision) counted() subjectOf {
-	s := subjectOf{address: addressKey(d.from, &d.address), buf: d.subject}
+	s := subjectOf{address: web.AddressKey(d.from, &d.address), buf: d.subject}
 	if d.route != nil {
 		s.route = d.route.name
 	}
@@ -118,7 +119,7 @@ func (d *decision) GatherAddress(open bool, cost int64) {
 // GatherSignIn is GatherAddress with the policy for sign-ins. It counts by session, or by address if session is empty.
 func (d *decision) GatherSignIn(session string, open bool, cost int64) {
 	p := d.live.policies.signIn
-	subject := addressKey(d.from, &d.address)
+	subject := web.AddressKey(d.from, &d.address)
 	if session != "" {
 		subject = []byte(session)
 	}
@@ -146,7 +147,7 @@ func (d *decision) anonymousGroup(open bool) *policyGroup {
 
 // addressBucket is the bucket of the client's address under p, which is a layer's.
 func (d *decision) addressBucket(p *policy) limiter.BucketID {
-	return d.limits.Bucket(p.space, p.rule, addressKey(d.from, &d.address))
+	return d.limits.Bucket(p.space, p.rule, web.AddressKey(d.from, &d.address))
 }
 
 // take spends from all that was gathered, or from none and answers 429 or 503.
@@ -259,18 +260,18 @@ func (d *decision) writeLimits(h *fasthttp.ResponseHeader, now int64, debugHeade
 	p := d.policies[tightest]
 	remaining, reset, _ := d.shown(tightest, now)
 	b := d.text[:0]
-	h.SetCanonical(headerLimit, p.limit)
+	h.SetCanonical(web.HeaderLimit, p.limit)
 	b = strconv.AppendInt(b[:0], remaining, 10)
-	h.SetCanonical(headerRemaining, b)
+	h.SetCanonical(web.HeaderRemaining, b)
 	b = strconv.AppendInt(b[:0], reset, 10)
-	h.SetCanonical(headerReset, b)
-	h.SetCanonical(headerWindow, p.window)
+	h.SetCanonical(web.HeaderReset, b)
+	h.SetCanonical(web.HeaderWindow, p.window)
 	if d.n == 1 {
-		h.SetCanonical(headerPolicy, p.header)
+		h.SetCanonical(web.HeaderPolicy, p.header)
 	} else {
 		b = append(b[:0], d.policies[0].header...)
 		b = append(b, d.set.header...)
-		h.SetCanonical(headerPolicy, b)
+		h.SetCanonical(web.HeaderPolicy, b)
 	}
 	b = b[:0]
 	for i := range d.n {
@@ -280,15 +281,15 @@ func (d *decision) writeLimits(h *fasthttp.ResponseHeader, now int64, debugHeade
 		remaining, _, wait := d.shown(i, now)
 		b = d.policies[i].appendState(b, remaining, wait)
 	}
-	h.SetCanonical(headerRateLimit, b)
+	h.SetCanonical(web.HeaderRateLimit, b)
 	d.text = b[:0]
 	if !debugHeader || d.verdicts[0].Outcome == 0 {
 		return
 	}
 	if d.verdicts[0].Waited {
-		h.SetCanonical(headerDebug, valueWaited)
+		h.SetCanonical(web.HeaderDebug, web.ValueWaited)
 	} else {
-		h.SetCanonical(headerDebug, valueNotWaited)
+		h.SetCanonical(web.HeaderDebug, web.ValueNotWaited)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -45,7 +46,7 @@ func (a *attempt) refund() { a.limits.Refund(a.charges[:]) }
 // guardSignIn lets an attempt through, or is the 429. subject is the name that was tried, or a signed-in user's id.
 func (lv *live) guardSignIn(limits Limits, from netip.Addr, subject string) (*attempt, error) {
 	var buf [16]byte
-	address := addressKey(from, &buf)
+	address := web.AddressKey(from, &buf)
 	both := append(append([]byte{byte(len(address))}, address...), subject...)
 	a := &attempt{limits: limits}
 	for i, r := range guardRules {
@@ -66,7 +67,7 @@ func (lv *live) guardSignIn(limits Limits, from netip.Addr, subject string) (*at
 	case limiter.Undecided:
 		return nil, state.ErrUnavailable
 	}
-	p := problem(http.StatusTooManyRequests, "rate_limit_exceeded", "too many attempts to sign in; retry_after says when to come back")
+	p := web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded", "too many attempts to sign in; retry_after says when to come back")
 	p.Type = "https://iana.org/assignments/http-problem-types#quota-exceeded"
 	p.Violated = []string{"sign_in"}
 	p.RetryAfter = 1

@@ -9,6 +9,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"sluice/authapi/web"
 )
 
 // matcher finds what a request to a configured route needs. It is immutable.
@@ -37,7 +39,7 @@ type configured struct {
 	// The rest is of gateway routes alone.
 	upstreams []upstreamAddress // nil: a rule of verify only
 	settings  Route             // with all defaults filled in; Retries is 0 for never
-	cors      *cors             // nil: the upstream answers for itself
+	cors      *web.CORS         // nil: the upstream answers for itself
 }
 
 // at is the slot of the route, 0 for no route.
@@ -157,15 +159,15 @@ func prepareRoute(r Route) (*configured, error) {
 
 // prepareGateway checks and prepares what only a route with upstreams has.
 func (r *configured) prepareGateway(from Route) error {
-	setDefault(&from.ConnectTimeout, DefaultRouteConnectTimeout)
-	setDefault(&from.Timeout, DefaultRouteTimeout)
-	setDefault(&from.IdleTimeout, from.Timeout)
-	setDefault(&from.MaxBodyBytes, DefaultRouteMaxBody)
-	setDefault(&from.MaxFails, DefaultRouteMaxFails)
-	setDefault(&from.EjectTime, DefaultRouteEjectTime)
-	setDefault(&from.MaxRequests, DefaultRouteMaxRequests)
-	setDefault(&from.WebSocketIdleTimeout, DefaultRouteWebSocketIdle)
-	setDefault(&from.MaxWebSockets, DefaultRouteMaxWebSockets)
+	web.SetDefault(&from.ConnectTimeout, DefaultRouteConnectTimeout)
+	web.SetDefault(&from.Timeout, DefaultRouteTimeout)
+	web.SetDefault(&from.IdleTimeout, from.Timeout)
+	web.SetDefault(&from.MaxBodyBytes, DefaultRouteMaxBody)
+	web.SetDefault(&from.MaxFails, DefaultRouteMaxFails)
+	web.SetDefault(&from.EjectTime, DefaultRouteEjectTime)
+	web.SetDefault(&from.MaxRequests, DefaultRouteMaxRequests)
+	web.SetDefault(&from.WebSocketIdleTimeout, DefaultRouteWebSocketIdle)
+	web.SetDefault(&from.MaxWebSockets, DefaultRouteMaxWebSockets)
 	if !from.WebSocket {
 		from.WebSocketIdleTimeout, from.MaxWebSockets = 0, 0
 	}
@@ -217,7 +219,7 @@ func parseUpstream(text string) (upstreamAddress, error) {
 		return upstreamAddress{}, fmt.Errorf("upstream %q may have a host and a path only", u.Redacted())
 	}
 	base := strings.TrimSuffix(u.EscapedPath(), "/")
-	if base != "" && !canonicalPath([]byte(base)) {
+	if base != "" && !web.CanonicalPath([]byte(base)) {
 		return upstreamAddress{}, fmt.Errorf("upstream %q has a path that is not in canonical form", text)
 	}
 	return upstreamAddress{url: text, scheme: u.Scheme, host: u.Host, base: base}, nil
@@ -271,7 +273,7 @@ func (r *configured) before(other *configured) bool {
 
 // serves reports whether the route is for a host.
 func (r *configured) serves(host []byte) bool {
-	return r.host == "" || equalFold(host, r.host) || string(host) == string(anyHost)
+	return r.host == "" || web.EqualFold(host, r.host) || string(host) == string(anyHost)
 }
 
 // covers reports whether a path is the route's or below it.
@@ -281,7 +283,7 @@ func (r *configured) covers(text, folded []byte, how int) bool {
 		text, prefix = folded, r.folded
 	}
 	n := len(prefix)
-	if len(text) < n || string(text[:n]) != prefix && (how&coverFolded == 0 || !equalFold(text[:n], prefix)) {
+	if len(text) < n || string(text[:n]) != prefix && (how&coverFolded == 0 || !web.EqualFold(text[:n], prefix)) {
 		return false
 	}
 	rest := text[n:]
@@ -354,12 +356,12 @@ func hostOnly(host []byte) []byte {
 }
 
 // newRouteCORS is for the pages of one route. Without origins none may call it, whatever the upstream says.
-func newRouteCORS(cfg RouteCORS, r *configured) *cors {
+func newRouteCORS(cfg RouteCORS, r *configured) *web.CORS {
 	methods := r.allow()
 	if slices.ContainsFunc(r.rules, func(p rule) bool { return p.all }) {
 		methods = ""
 	}
-	return newApplicationCORS(cfg.CORSConfig, cfg.Credentials, methods, cfg.Headers, cfg.Expose)
+	return web.NewApplicationCORS(cfg.CORSConfig, cfg.Credentials, methods, cfg.Headers, cfg.Expose)
 }
 
 // credentialHeaders is a set of headers that may hold a credential.
@@ -391,8 +393,8 @@ func applicationsOwn(names []string) (credentialHeaders, error) {
 
 // has reports whether a request header, in any spelling, is in the set.
 func (set credentialHeaders) has(key []byte) bool {
-	return set&inAPIKey != 0 && len(key) == len("x-api-key") && beginsAs(key, "x-api-key") ||
-		set&inAuthorization != 0 && equalFold(key, "authorization")
+	return set&inAPIKey != 0 && len(key) == len("x-api-key") && web.BeginsAs(key, "x-api-key") ||
+		set&inAuthorization != 0 && web.EqualFold(key, "authorization")
 }
 
 // SamePlace reports whether both routes have the same host and path.

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/web"
 )
 
 // question is a request whose rules are looked up, as it came. Its bytes are the request's.
@@ -49,7 +51,9 @@ var openRule = &rule{anonymous: true, cost: 1}
 // neverRule is met by nothing.
 var neverRule = &rule{never: true, cost: 1}
 
-func errUnclear(code, detail string) *Problem { return problem(http.StatusForbidden, code, detail) }
+func errUnclear(code, detail string) *Problem {
+	return web.NewProblem(http.StatusForbidden, code, detail)
+}
 
 // anyHost stands for a host that is not known. A route for one host may be meant then.
 var anyHost = []byte("*")
@@ -116,7 +120,7 @@ func (m *matcher) need(q *question) (n need) {
 // addTold takes up the routes of the hosts that the application is told of, which may be the ones that it goes by.
 func (m *matcher) addTold(p *place, q *question) {
 	for name := range bytes.SplitSeq(q.told, []byte{','}) {
-		there, _ := m.locate(q, hostOnly(trimSpace(name)))
+		there, _ := m.locate(q, hostOnly(web.TrimSpace(name)))
 		for _, r := range append(there.others, there.route) {
 			if r != nil && r != p.route && r.host != "" && !slices.Contains(p.others, r) {
 				p.others = append(p.others, r)
@@ -163,7 +167,7 @@ func (q *question) methods() (overrides []string, bad string) {
 			raw = nil
 		}
 		if i := bytes.IndexByte(line, ':'); i > 0 && overridesMethod(line[:i]) {
-			add(trimSpace(bytes.TrimSuffix(line[i+1:], []byte("\r"))))
+			add(web.TrimSpace(bytes.TrimSuffix(line[i+1:], []byte("\r"))))
 		}
 	}
 	if string(q.method) == http.MethodPost && bytes.Contains(q.query, []byte("ethod")) {
@@ -171,7 +175,7 @@ func (q *question) methods() (overrides []string, bad string) {
 		args.ParseBytes(q.query)
 		for key, value := range args.All() {
 			// Here any other program's parameter may have such a name, so only what is a method counts.
-			if name := strings.ToUpper(string(trimSpace(value))); (sameName(key, "-method") || overridesMethod(key)) && slices.Contains(usualMethods, name) {
+			if name := strings.ToUpper(string(web.TrimSpace(value))); (sameName(key, "-method") || overridesMethod(key)) && slices.Contains(usualMethods, name) {
 				add([]byte(name))
 			}
 		}
@@ -203,7 +207,7 @@ func sameName(name []byte, lower string) bool {
 	}
 	for i, ch := range name {
 		switch {
-		case !isBase62(ch):
+		case !web.IsBase62(ch):
 			ch = '-'
 		case ch >= 'A' && ch <= 'Z':
 			ch |= 0x20
@@ -248,7 +252,7 @@ func (q *question) ruleOf(r *configured, overrides []string) *rule {
 
 // preflight reports whether the request is a browser's question whether a page may send another one.
 func (q *question) preflight() bool {
-	return string(q.method) == http.MethodOptions && len(q.client.PeekBytes(headerOrigin)) > 0 && len(q.client.PeekBytes(headerRequestMethod)) > 0
+	return string(q.method) == http.MethodOptions && len(q.client.PeekBytes(web.HeaderOrigin)) > 0 && len(q.client.PeekBytes(web.HeaderRequestMethod)) > 0
 }
 
 // names reports whether a rule of the route names a method.
@@ -304,7 +308,7 @@ func oneHost(b []byte) bool {
 	}
 	last := byte('.')
 	for _, ch := range name {
-		if ch == '.' && last == '.' || ch != '.' && !isBase62(ch) && ch != '-' && ch != '_' {
+		if ch == '.' && last == '.' || ch != '.' && !web.IsBase62(ch) && ch != '-' && ch != '_' {
 			return false
 		}
 		last = ch

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"unicode"
 	"unicode/utf8"
+
+	"sluice/authapi/web"
 )
 
 // Applications read one path in several ways: they decode escapes once or twice, take an escaped slash for a slash or not, merge slashes,
@@ -99,9 +101,9 @@ func (r *reader) decode(first bool) (changed, ok bool) {
 	for i := 0; i < len(b); i++ {
 		ch := b[i]
 		if ch == '%' {
-			if i+2 < len(b) && isHex(b[i+1]) && isHex(b[i+2]) {
-				high, _ := unhex(b[i+1])
-				low, _ := unhex(b[i+2])
+			if i+2 < len(b) && web.IsHex(b[i+1]) && web.IsHex(b[i+2]) {
+				high, _ := web.Unhex(b[i+1])
+				low, _ := web.Unhex(b[i+2])
 				ch = high<<4 | low
 				i += 2
 				changed = true

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"sluice/authapi/web"
 )
 
 // plainPathWanted begins every message about a route's path.
@@ -53,7 +55,7 @@ func prefixProblem(path string) string {
 	if problem := escapeProblem(path); problem != "" {
 		return example + ": " + problem
 	}
-	if !canonicalPath([]byte(path)) {
+	if !web.CanonicalPath([]byte(path)) {
 		return example + `: it has an empty segment, "." or ".."`
 	}
 	return ""
@@ -65,19 +67,19 @@ func escapeProblem(path string) string {
 		if path[i] != '%' {
 			continue
 		}
-		if i+2 >= len(path) || !isHex(path[i+1]) || !isHex(path[i+2]) {
+		if i+2 >= len(path) || !web.IsHex(path[i+1]) || !web.IsHex(path[i+2]) {
 			return "a percent sign begins an escape of two hexadecimal digits, as in %20"
 		}
 		text := path[i : i+3]
-		high, _ := unhex(path[i+1])
-		low, _ := unhex(path[i+2])
+		high, _ := web.Unhex(path[i+1])
+		low, _ := web.Unhex(path[i+2])
 		switch ch := high<<4 | low; {
-		case unreserved(ch):
+		case web.Unreserved(ch):
 			return fmt.Sprintf("write %s as %q", text, ch)
 		case ch < ' ' || ch == 0x7f || ch == '/' || ch == '\\' || ch == '%' || ch == ';':
 			return text + " cannot be in it: applications read it in several ways"
 		case ch >= utf8.RuneSelf:
-			n, ok := escapedRune([]byte(path[i:]))
+			n, ok := web.EscapedRune([]byte(path[i:]))
 			if !ok {
 				return text + " is not UTF-8, in which é is %C3%A9"
 			}
@@ -123,7 +125,7 @@ func templateText(segment string) bool {
 		return true
 	}
 	for i := range len(segment) - 1 {
-		if segment[i] == ':' && (i == 0 || !isBase62(segment[i-1])) && (isBase62(segment[i+1]) || segment[i+1] == '_') {
+		if segment[i] == ':' && (i == 0 || !web.IsBase62(segment[i-1])) && (web.IsBase62(segment[i+1]) || segment[i+1] == '_') {
 			return true
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -147,7 +148,7 @@ func (lv *live) ExplainOrganization(limits Limits, out Subject, org *state.Organ
 
 // ExplainAddress returns out with the buckets that count the requests of an address.
 func (lv *live) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Subject, error) {
-	subject := addressKey(addr, new([16]byte))
+	subject := web.AddressKey(addr, new([16]byte))
 	for _, p := range []*policy{lv.policies.anonymous, lv.policies.documents, lv.policies.signIn} {
 		out.Buckets = append(out.Buckets, layerBucket(limits, p, "", subject))
 	}

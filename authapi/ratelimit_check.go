@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -130,7 +131,7 @@ func (s *ratelimitService) decideChecks(c *call, lv *live, room *checkRoom, list
 		}
 		fields = resolveCheck(lv, &list[i], &slots[i], at, fields)
 	}
-	if err := invalidFields(fields); err != nil {
+	if err := web.InvalidFields(fields); err != nil {
 		return false, err
 	}
 	organization := c.principal.OrganizationID
@@ -161,20 +162,20 @@ func (r *checkRoom) asked(batch bool) (list []check, single bool, err error) {
 	given := r.outer.given
 	if given&fieldChecks == 0 {
 		if batch {
-			return nil, false, invalid("checks", "is missing")
+			return nil, false, web.Invalid("checks", "is missing")
 		}
 		if given&fieldAtomic != 0 {
-			return nil, false, invalid("atomic", "is for a batch")
+			return nil, false, web.Invalid("atomic", "is for a batch")
 		}
 		r.checks[0] = r.outer
 		r.reader.n = 1
 		return r.checks[:1], true, nil
 	}
 	if given&^(fieldChecks|fieldAtomic) != 0 {
-		return nil, false, invalid("checks", "stands for itself: a limit beside it belongs into an entry of its own")
+		return nil, false, web.Invalid("checks", "stands for itself: a limit beside it belongs into an entry of its own")
 	}
 	if r.reader.n == 0 {
-		return nil, false, invalid("checks", "must have at least one entry")
+		return nil, false, web.Invalid("checks", "must have at least one entry")
 	}
 	return r.checks[:r.reader.n], false, nil
 }

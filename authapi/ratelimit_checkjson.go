@@ -4,6 +4,8 @@ import (
 	"strconv"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"sluice/authapi/web"
 )
 
 // check is one limit that a caller asks about, as sent. Its bytes are the body's, or of the reader's room.
@@ -82,7 +84,7 @@ func (f checkField) name() string {
 	return ""
 }
 
-// checkReader reads the body of a check by the same rules as decodeJSON reads others, without allocating for what is right.
+// checkReader reads the body of a check by the same rules as web.DecodeJSON reads others, without allocating for what is right.
 type checkReader struct {
 	body []byte
 	at   int    // of the next byte
@@ -99,16 +101,16 @@ const (
 	detailNotNumber = "must be a whole number in range"
 )
 
-// errNotJSON stands for a mistake that readJSON explains.
-var errNotJSON = invalidJSON("the body is not valid JSON")
+// errNotJSON stands for a mistake that web.ReadJSON explains.
+var errNotJSON = web.InvalidJSON("the body is not valid JSON")
 
 // read reads body: the outer object into outer, what "checks" holds into r.list. It gives nil where the body is well-formed.
 func (r *checkReader) read(body []byte, outer *check) *Problem {
-	r.body, r.at, r.n, r.index, r.atomic = withoutMark(body), 0, 0, -1, false
+	r.body, r.at, r.n, r.index, r.atomic = web.WithoutMark(body), 0, 0, -1, false
 	*outer = check{}
 	bad := r.whole(outer)
 	if bad != nil {
-		if _, mistake := readJSON(r.body); mistake != nil {
+		if _, mistake := web.ReadJSON(r.body); mistake != nil {
 			return mistake
 		}
 	}
@@ -121,7 +123,7 @@ func (r *checkReader) whole(outer *check) *Problem {
 	}
 	r.space()
 	if r.at < len(r.body) && r.body[r.at] != '{' {
-		return errNoObject
+		return web.ErrNoObject
 	}
 	if bad := r.object(outer); bad != nil {
 		return bad
@@ -190,9 +192,9 @@ func (r *checkReader) object(c *check) *Problem {
 		f := checkNamed(name, r.index < 0)
 		switch {
 		case f == 0:
-			return invalidJSONField(r.path(string(name)), "is not known")
+			return web.InvalidJSONField(r.path(string(name)), "is not known")
 		case seen&f != 0:
-			return invalidJSONField(r.path(f.name()), "is given twice")
+			return web.InvalidJSONField(r.path(f.name()), "is given twice")
 		}
 		seen |= f
 		r.space()
@@ -234,7 +236,7 @@ func (r *checkReader) value(c *check, f checkField) *Problem {
 		case r.word("true"):
 			r.atomic = true
 		case !r.word("false"):
-			return invalidJSONField(r.path(f.name()), "must be true or false")
+			return web.InvalidJSONField(r.path(f.name()), "must be true or false")
 		}
 		return nil
 	}
@@ -244,7 +246,7 @@ func (r *checkReader) value(c *check, f checkField) *Problem {
 // elements reads "checks".
 func (r *checkReader) elements() *Problem {
 	if !r.take('[') {
-		return invalidJSONField("checks", "must be an array")
+		return web.InvalidJSONField("checks", "must be an array")
 	}
 	defer func() { r.index = -1 }()
 	r.space()
@@ -253,7 +255,7 @@ func (r *checkReader) elements() *Problem {
 	}
 	for {
 		if r.n == len(r.list) {
-			return invalid("checks", "may have "+strconv.Itoa(len(r.list))+" entries")
+			return web.Invalid("checks", "may have "+strconv.Itoa(len(r.list))+" entries")
 		}
 		r.index = r.n
 		c := &r.list[r.n]
@@ -262,7 +264,7 @@ func (r *checkReader) elements() *Problem {
 		switch {
 		case r.word("null"):
 		case r.at < len(r.body) && r.body[r.at] != '{':
-			return invalidJSONField("checks["+strconv.Itoa(r.index)+"]", "must be an object")
+			return web.InvalidJSONField("checks["+strconv.Itoa(r.index)+"]", "must be an object")
 		default:
 			if bad := r.object(c); bad != nil {
 				return bad
@@ -281,7 +283,7 @@ func (r *checkReader) elements() *Problem {
 
 func (r *checkReader) stringInto(to *[]byte, f checkField) *Problem {
 	if r.at < len(r.body) && r.body[r.at] != '"' {
-		return invalidJSONField(r.path(f.name()), detailNotString)
+		return web.InvalidJSONField(r.path(f.name()), detailNotString)
 	}
 	s, ok := r.str()
 	if !ok {
@@ -345,13 +347,13 @@ func (r *checkReader) escape() bool {
 	case 't':
 		ch = '\t'
 	case 'u':
-		char, ok := hex4(r.body, r.at+2)
+		char, ok := web.Hex4(r.body, r.at+2)
 		if !ok {
 			return false
 		}
 		r.at += 6
 		if utf16.IsSurrogate(char) {
-			low, ok := hex4(r.body, r.at+2)
+			low, ok := web.Hex4(r.body, r.at+2)
 			if char = utf16.DecodeRune(char, low); !ok || r.body[r.at] != '\\' || r.body[r.at+1] != 'u' || char == utf8.RuneError {
 				return false
 			}
@@ -369,16 +371,16 @@ func (r *checkReader) escape() bool {
 
 // numberInto reads a whole number that an int64 holds.
 func (r *checkReader) numberInto(to *int64, f checkField) *Problem {
-	if r.at >= len(r.body) || r.body[r.at] != '-' && !isDigit(r.body[r.at]) {
-		return invalidJSONField(r.path(f.name()), detailNotNumber)
+	if r.at >= len(r.body) || r.body[r.at] != '-' && !web.IsDigit(r.body[r.at]) {
+		return web.InvalidJSONField(r.path(f.name()), detailNotNumber)
 	}
-	end, ok := scanNumber(r.body, r.at)
+	end, ok := web.ScanNumber(r.body, r.at)
 	if !ok {
 		return errNotJSON
 	}
-	n, ok := wholeNumber(r.body[r.at:end])
+	n, ok := web.WholeNumber(r.body[r.at:end])
 	if !ok {
-		return invalidJSONField(r.path(f.name()), detailNotNumber)
+		return web.InvalidJSONField(r.path(f.name()), detailNotNumber)
 	}
 	r.at, *to = end, n
 	return nil

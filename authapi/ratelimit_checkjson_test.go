@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"sluice/authapi/web"
 )
 
 // checkRequest is what a check's body says, by its fields.
@@ -86,7 +88,7 @@ func FuzzCheckBody(f *testing.F) {
 			t.Fatalf("%q: %v is not a 400", b, err)
 		}
 		var want checkRequest
-		wantErr := decodeJSON(b, &want)
+		wantErr := web.DecodeJSON(b, &want)
 		if many {
 			return // whatever follows
 		}
@@ -146,7 +148,7 @@ func TestJSON_SaysWhatIsWrong(t *testing.T) {
 		{`{"a":` + strings.Repeat("[", 16) + `"secret"`, `line 1, column 21: expected no more than 16 nested levels`},
 	} {
 		var v checkRequest
-		err := decodeJSON([]byte(tt.body), &v)
+		err := web.DecodeJSON([]byte(tt.body), &v)
 		if p, ok := err.(*Problem); !ok || p.Detail != tt.detail || p.Status != 400 {
 			t.Errorf("%q: %v, want %s", tt.body, err, tt.detail)
 		}
@@ -177,7 +179,7 @@ func TestJSON_WholeNumbers(t *testing.T) {
 			N      int64  `json:"limit"`
 			After  []int  `json:"after"`
 		}
-		err := decodeJSON([]byte(`{"before":"1.0","limit":`+tt.text+`,"after":[1.0,2,3e0]}`), &v)
+		err := web.DecodeJSON([]byte(`{"before":"1.0","limit":`+tt.text+`,"after":[1.0,2,3e0]}`), &v)
 		if (err == nil) != tt.ok || tt.ok && (v.N != tt.want || v.Before != "1.0" || len(v.After) != 3 || v.After[0] != 1 || v.After[2] != 3) {
 			t.Errorf("%s: %+v, %v", tt.text, v, err)
 		}

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"sync/atomic"
 
+	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -255,15 +256,15 @@ func (s *ratelimitService) DescriptorHeaders(statuses []DescriptorStatus) []Head
 		limits = st.policy.appendState(limits, remaining, t)
 	}
 	headers := []HeaderPair{
-		{string(headerLimit), strconv.FormatInt(first.policy.rule.Limit, 10)},
-		{string(headerRemaining), strconv.FormatInt(first.Remaining, 10)},
-		{string(headerReset), strconv.FormatInt(first.ResetAt, 10)},
-		{string(headerWindow), strconv.FormatInt(first.policy.rule.Window, 10)},
-		{string(headerPolicy), string(policies)},
-		{string(headerRateLimit), string(limits)},
+		{Name: string(web.HeaderLimit), Value: strconv.FormatInt(first.policy.rule.Limit, 10)},
+		{Name: string(web.HeaderRemaining), Value: strconv.FormatInt(first.Remaining, 10)},
+		{Name: string(web.HeaderReset), Value: strconv.FormatInt(first.ResetAt, 10)},
+		{Name: string(web.HeaderWindow), Value: strconv.FormatInt(first.policy.rule.Window, 10)},
+		{Name: string(web.HeaderPolicy), Value: string(policies)},
+		{Name: string(web.HeaderRateLimit), Value: string(limits)},
 	}
 	if wait > 0 {
-		headers = append(headers, HeaderPair{string(headerRetryAfter), strconv.FormatInt(wait, 10)})
+		headers = append(headers, HeaderPair{Name: string(web.HeaderRetryAfter), Value: strconv.FormatInt(wait, 10)})
 	}
 	return headers
 }

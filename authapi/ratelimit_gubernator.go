@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"sluice/authapi/gubernatorpb"
+	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -52,20 +53,20 @@ func (s *ratelimitService) handleGubernator(c *call) error {
 
 // answerGubernator decides what a body asks.
 func (s *ratelimitService) answerGubernator(c *call, body []byte, organization string) error {
-	body = withoutMark(body)
-	if _, bad := readJSON(body); bad != nil {
+	body = web.WithoutMark(body)
+	if _, bad := web.ReadJSON(body); bad != nil {
 		return bad
 	}
 	var req gubernatorpb.GetRateLimitsReq
 	// Gubernator's gateway drops what it does not know, too: a newer client may send more.
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(body, &req); err != nil {
-		return invalidJSON(protoDetail(err))
+		return web.InvalidJSON(protoDetail(err))
 	}
 	ctx, cancel := c.context()
 	defer cancel()
 	resp, err := s.GetRateLimits(ctx, organization, &req)
 	if errors.Is(err, ErrGubernator) {
-		return invalid("requests", "must have at most 1000 elements")
+		return web.Invalid("requests", "must have at most 1000 elements")
 	}
 	if err != nil {
 		return err

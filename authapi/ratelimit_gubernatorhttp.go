@@ -4,6 +4,8 @@ import (
 	"net/http"
 
 	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/web"
 )
 
 // maxGubernatorBody is room for as many requests as a call may have.
@@ -15,13 +17,13 @@ func (s *ratelimitService) newGubernator() *fasthttp.Server {
 }
 
 func (s *ratelimitService) gubernatorCall(c *call) error {
-	if misread := misreadable(&c.ctx.Request); misread != "" {
+	if misread := web.Misreadable(&c.ctx.Request); misread != "" {
 		c.CloseAfter()
-		return problem(http.StatusBadRequest, "malformed_request", misread)
+		return web.NewProblem(http.StatusBadRequest, "malformed_request", misread)
 	}
-	if len(c.ctx.Request.Header.PeekBytes(headerOrigin)) > 0 {
+	if len(c.ctx.Request.Header.PeekBytes(web.HeaderOrigin)) > 0 {
 		// A page in somebody's browser, which may reach what the rest of the world may not.
-		return problem(http.StatusForbidden, "forbidden", "this listener is not for web pages")
+		return web.NewProblem(http.StatusForbidden, "forbidden", "this listener is not for web pages")
 	}
 	var method string
 	switch string(c.ctx.Request.URI().PathOriginal()) {
@@ -30,10 +32,10 @@ func (s *ratelimitService) gubernatorCall(c *call) error {
 	case gubernatorHealth:
 		method = http.MethodGet
 	default:
-		return errNotFound()
+		return web.NotFound()
 	}
 	if string(c.ctx.Method()) != method {
-		return errMethod(method)
+		return web.MethodNotAllowed(method)
 	}
 	if method == http.MethodGet {
 		health, status := s.GubernatorHealth(), http.StatusOK

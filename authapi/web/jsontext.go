@@ -1,4 +1,4 @@
-package authapi
+package web
 
 import (
 	"bytes"
@@ -11,8 +11,9 @@ import (
 )
 
 var (
-	errEmptyBody = invalidJSON("the body is empty")
-	errNoObject  = invalidJSON("the body is not a JSON object")
+	errEmptyBody = InvalidJSON("the body is empty")
+	// ErrNoObject is the answer to a body that is JSON but not an object.
+	ErrNoObject = InvalidJSON("the body is not a JSON object")
 )
 
 // jsonText finds the first mistake in JSON (RFC 8259). Its methods read one thing each. They return what was expected at the place where they
@@ -25,9 +26,9 @@ type jsonText struct {
 	odd [][2]int
 }
 
-// readJSON reads a body that is one JSON value in UTF-8, of no more than maxDepth levels. It returns the numbers with a fraction or an exponent.
-func readJSON(b []byte) (odd [][2]int, bad *Problem) {
-	if isBlank(b) {
+// ReadJSON reads a body that is one JSON value in UTF-8, of no more than maxDepth levels. It returns the numbers with a fraction or an exponent.
+func ReadJSON(b []byte) (odd [][2]int, bad *Problem) {
+	if IsBlank(b) {
 		return nil, errEmptyBody
 	}
 	for at := 0; at < len(b); {
@@ -57,7 +58,7 @@ func invalidJSONAt(b []byte, at int, detail string) *Problem {
 	before := b[:at]
 	line := bytes.Count(before, []byte{'\n'}) + 1
 	column := utf8.RuneCount(before[bytes.LastIndexByte(before, '\n')+1:]) + 1
-	return invalidJSON(fmt.Sprintf("line %d, column %d: %s", line, column, detail))
+	return InvalidJSON(fmt.Sprintf("line %d, column %d: %s", line, column, detail))
 }
 
 // next is the next byte, 0 at the end. A 0 in the text is a mistake wherever it stands.
@@ -90,7 +91,7 @@ func (t *jsonText) value() (expected string) {
 		return t.list(']', t.value)
 	case c == '"':
 		return t.text()
-	case c == '-' || isDigit(c):
+	case c == '-' || IsDigit(c):
 		return t.number()
 	}
 	for _, word := range []string{"true", "false", "null"} {
@@ -171,7 +172,7 @@ func (t *jsonText) escape() (expected string) {
 		t.at += 2
 		return ""
 	}
-	char, ok := hex4(t.b, t.at+2)
+	char, ok := Hex4(t.b, t.at+2)
 	switch {
 	case !ok:
 		return `four hexadecimal digits after \u`
@@ -182,7 +183,7 @@ func (t *jsonText) escape() (expected string) {
 	if !bytes.HasPrefix(t.b[t.at+6:], []byte(`\u`)) {
 		return "both halves of a surrogate pair"
 	}
-	if low, ok := hex4(t.b, t.at+8); !ok || utf16.DecodeRune(char, low) == utf8.RuneError {
+	if low, ok := Hex4(t.b, t.at+8); !ok || utf16.DecodeRune(char, low) == utf8.RuneError {
 		return "both halves of a surrogate pair"
 	}
 	t.at += 12
@@ -194,7 +195,7 @@ func (t *jsonText) number() (expected string) {
 	t.take('-')
 	switch {
 	case t.take('0'):
-		if isDigit(t.next()) {
+		if IsDigit(t.next()) {
 			return "a number without leading zeros"
 		}
 	case !t.digits():
@@ -220,13 +221,14 @@ func (t *jsonText) number() (expected string) {
 }
 
 func (t *jsonText) digits() (some bool) {
-	for ; isDigit(t.next()); t.at++ {
+	for ; IsDigit(t.next()); t.at++ {
 		some = true
 	}
 	return some
 }
 
-func hex4(b []byte, i int) (r rune, ok bool) {
+// Hex4 reads four hexadecimal digits from b[i:].
+func Hex4(b []byte, i int) (r rune, ok bool) {
 	if i+4 > len(b) {
 		return 0, false
 	}
@@ -243,11 +245,12 @@ func hex4(b []byte, i int) (r rune, ok bool) {
 	return r, true
 }
 
-func isDigit(c byte) bool { return c >= '0' && c <= '9' }
+// IsDigit reports whether c is an ASCII digit.
+func IsDigit(c byte) bool { return c >= '0' && c <= '9' }
 
-// wholeNumber reads a JSON number that is a whole one, however it is written: 60, 60.0 and 6e1 are the same. ok is false if it has a fraction, or if an
+// WholeNumber reads a JSON number that is a whole one, however it is written: 60, 60.0 and 6e1 are the same. ok is false if it has a fraction, or if an
 // int64 does not hold it.
-func wholeNumber(text []byte) (n int64, ok bool) {
+func WholeNumber(text []byte) (n int64, ok bool) {
 	if n, err := strconv.ParseInt(string(text), 10, 64); err == nil {
 		return n, true
 	}
@@ -277,15 +280,15 @@ func wholeNumber(text []byte) (n int64, ok bool) {
 	return n, err == nil
 }
 
-// plainNumbers returns b with its odd whole numbers in digits alone: encoding/json takes no others for an integer.
-func plainNumbers(b []byte, odd [][2]int) []byte {
+// PlainNumbers returns b with its odd whole numbers in digits alone: encoding/json takes no others for an integer.
+func PlainNumbers(b []byte, odd [][2]int) []byte {
 	if len(odd) == 0 {
 		return b
 	}
 	var plain []byte
 	from := 0
 	for _, at := range odd {
-		if n, ok := wholeNumber(b[at[0]:at[1]]); ok {
+		if n, ok := WholeNumber(b[at[0]:at[1]]); ok {
 			plain = strconv.AppendInt(append(plain, b[from:at[0]]...), n, 10)
 			from = at[1]
 		}
@@ -293,14 +296,14 @@ func plainNumbers(b []byte, odd [][2]int) []byte {
 	return append(plain, b[from:]...)
 }
 
-// withoutMark returns a body without the byte order mark that some programs begin a text with, which a parser may skip (RFC 8259, section 8.1).
-func withoutMark(b []byte) []byte { return bytes.TrimPrefix(b, []byte("\uFEFF")) }
+// WithoutMark returns a body without the byte order mark that some programs begin a text with, which a parser may skip (RFC 8259, section 8.1).
+func WithoutMark(b []byte) []byte { return bytes.TrimPrefix(b, []byte("\uFEFF")) }
 
-// isBlank reports whether b holds nothing but white space.
-func isBlank(b []byte) bool { return len(bytes.TrimLeft(b, " \t\r\n")) == 0 }
+// IsBlank reports whether b holds nothing but white space.
+func IsBlank(b []byte) bool { return len(bytes.TrimLeft(b, " \t\r\n")) == 0 }
 
-// scanNumber returns where the JSON number that begins at b[at] ends. ok is false if the number is malformed.
-func scanNumber(b []byte, at int) (end int, ok bool) {
+// ScanNumber returns where the JSON number that begins at b[at] ends. ok is false if the number is malformed.
+func ScanNumber(b []byte, at int) (end int, ok bool) {
 	t := jsonText{b: b, at: at}
 	ok = t.number() == ""
 	return t.at, ok

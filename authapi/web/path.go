@@ -1,15 +1,15 @@
-package authapi
+package web
 
 import (
 	"bytes"
 	"unicode/utf8"
 )
 
-// canonicalPath says whether a path as sent means one thing only to every server on its way: it begins with a slash,
+// CanonicalPath says whether a path as sent means one thing only to every server on its way: it begins with a slash,
 // has no empty, "." or ".." segment but for a last empty one, no backslash, semicolon, hash sign, control or non-ASCII byte,
 // and escapes (%XX) nothing that would change that, that needs no escape, or that is not UTF-8: of that, some decoders make
 // dots and slashes.
-func canonicalPath(p []byte) bool {
+func CanonicalPath(p []byte) bool {
 	if len(p) == 0 || p[0] != '/' {
 		return false
 	}
@@ -30,18 +30,18 @@ func canonicalPath(p []byte) bool {
 			if i+2 >= len(p) {
 				return false
 			}
-			high, ok1 := unhex(p[i+1])
-			low, ok2 := unhex(p[i+2])
+			high, ok1 := Unhex(p[i+1])
+			low, ok2 := Unhex(p[i+2])
 			if !ok1 || !ok2 {
 				return false
 			}
 			switch d := high<<4 | low; {
 			case d < ' ' || d == 0x7f || d == '/' || d == '\\' || d == '%' || d == ';' || d == '.':
 				return false
-			case isBase62(d) || d == '-' || d == '_' || d == '~':
+			case IsBase62(d) || d == '-' || d == '_' || d == '~':
 				return false
 			case d >= utf8.RuneSelf:
-				n, ok := escapedRune(p[i:])
+				n, ok := EscapedRune(p[i:])
 				if !ok {
 					return false
 				}
@@ -53,12 +53,12 @@ func canonicalPath(p []byte) bool {
 	return true
 }
 
-// escapedRune says how many escapes at the beginning of p are one character in UTF-8.
-func escapedRune(p []byte) (n int, ok bool) {
+// EscapedRune says how many escapes at the beginning of p are one character in UTF-8.
+func EscapedRune(p []byte) (n int, ok bool) {
 	var b [utf8.UTFMax]byte
 	for n < len(b) && len(p) >= 3 && p[0] == '%' && !utf8.FullRune(b[:n]) {
-		high, ok1 := unhex(p[1])
-		low, ok2 := unhex(p[2])
+		high, ok1 := Unhex(p[1])
+		low, ok2 := Unhex(p[2])
 		if !ok1 || !ok2 {
 			return 0, false
 		}
@@ -70,7 +70,8 @@ func escapedRune(p []byte) (n int, ok bool) {
 	return n, size == n && (r != utf8.RuneError || n > 1)
 }
 
-func unhex(c byte) (byte, bool) {
+// Unhex returns the value of a hexadecimal digit, and whether c is one.
+func Unhex(c byte) (byte, bool) {
 	switch {
 	case c >= '0' && c <= '9':
 		return c - '0', true
@@ -80,18 +81,19 @@ func unhex(c byte) (byte, bool) {
 	return 0, false
 }
 
-func isHex(c byte) bool {
-	_, ok := unhex(c)
+// IsHex reports whether c is a hexadecimal digit.
+func IsHex(c byte) bool {
+	_, ok := Unhex(c)
 	return ok
 }
 
-// unreserved reports whether ch means the same in a URL with and without an escape (RFC 3986, section 2.3).
-func unreserved(ch byte) bool {
-	return isBase62(ch) || ch == '-' || ch == '.' || ch == '_' || ch == '~'
+// Unreserved reports whether ch means the same in a URL with and without an escape (RFC 3986, section 2.3).
+func Unreserved(ch byte) bool {
+	return IsBase62(ch) || ch == '-' || ch == '.' || ch == '_' || ch == '~'
 }
 
-// plainEscapes returns p without the escapes of characters that need none (RFC 3986, section 6.2.2.2). It is p itself if there are none.
-func plainEscapes(p []byte) []byte {
+// PlainEscapes returns p without the escapes of characters that need none (RFC 3986, section 6.2.2.2). It is p itself if there are none.
+func PlainEscapes(p []byte) []byte {
 	at := bytes.IndexByte(p, '%')
 	if at < 0 {
 		return p
@@ -99,10 +101,10 @@ func plainEscapes(p []byte) []byte {
 	var out []byte
 	for i := at; i < len(p); i++ {
 		ch := p[i]
-		if ch == '%' && i+2 < len(p) && isHex(p[i+1]) && isHex(p[i+2]) {
-			high, _ := unhex(p[i+1])
-			low, _ := unhex(p[i+2])
-			if plain := high<<4 | low; unreserved(plain) {
+		if ch == '%' && i+2 < len(p) && IsHex(p[i+1]) && IsHex(p[i+2]) {
+			high, _ := Unhex(p[i+1])
+			low, _ := Unhex(p[i+2])
+			if plain := high<<4 | low; Unreserved(plain) {
 				if out == nil {
 					out = append(make([]byte, 0, len(p)), p[:i]...)
 				}

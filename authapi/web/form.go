@@ -1,4 +1,4 @@
-package authapi
+package web
 
 import (
 	"bytes"
@@ -11,14 +11,15 @@ import (
 // maxFormFields bounds the parameters of a form, known or not.
 const maxFormFields = 32
 
-func invalidForm(detail string) *Problem {
-	return problem(http.StatusBadRequest, "invalid_request", detail)
+// InvalidForm returns the 400 for a malformed form.
+func InvalidForm(detail string) *Problem {
+	return NewProblem(http.StatusBadRequest, "invalid_request", detail)
 }
 
-// parseForm is decodeForm without the request.
-func parseForm(b []byte) (map[string]string, error) {
+// ParseForm is decodeForm without the request.
+func ParseForm(b []byte) (map[string]string, error) {
 	if bytes.Count(b, []byte{'&'}) >= maxFormFields {
-		return nil, invalidForm("the form has too many parameters")
+		return nil, InvalidForm("the form has too many parameters")
 	}
 	form := map[string]string{}
 	seen := map[string]bool{}
@@ -31,11 +32,11 @@ func parseForm(b []byte) (map[string]string, error) {
 		value, errValue := url.QueryUnescape(rawValue)
 		switch {
 		case errName != nil || errValue != nil:
-			return nil, invalidForm("the form is not encoded correctly")
+			return nil, InvalidForm("the form is not encoded correctly")
 		case !utf8.ValidString(name) || !utf8.ValidString(value):
-			return nil, invalidForm("the form is not valid UTF-8")
+			return nil, InvalidForm("the form is not valid UTF-8")
 		case seen[name]:
-			return nil, invalidForm("the form has a parameter twice")
+			return nil, InvalidForm("the form has a parameter twice")
 		}
 		seen[name] = true
 		if value != "" {

@@ -1,4 +1,4 @@
-package authapi
+package web
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 )
 
 // Problem is an error that a client gets as application/problem+json (RFC 9457). Everything in it is public. Handlers
-// return one for what the client did; any other error becomes one through [problemOf].
+// return one for what the client did; any other error becomes one through [ProblemOf].
 type Problem struct {
 	Type       string       `json:"type"`
 	Title      string       `json:"title"`
@@ -32,7 +32,7 @@ type Problem struct {
 	// Allow is the Allow header of a 405.
 	Allow string `json:"-"`
 	// concern is for the audit log; nil where there is nothing to say.
-	concern *concern
+	concern *Concern
 }
 
 // FieldError is one mistake in a request's body or query.
@@ -50,14 +50,14 @@ func (p *Problem) Error() string {
 	return s
 }
 
-// problem makes the answer for one mistake. detail is a sentence for people.
-func problem(status int, code, detail string) *Problem {
+// NewProblem makes the answer for one mistake. detail is a sentence for people.
+func NewProblem(status int, code, detail string) *Problem {
 	return &Problem{Type: "about:blank", Title: http.StatusText(status), Status: status, Code: code, Detail: detail}
 }
 
-// invalid is the 422 for one field; more pairs of (field, detail) may follow.
-func invalid(field, detail string, more ...string) *Problem {
-	p := problem(http.StatusUnprocessableEntity, "invalid_input", "some fields are not valid")
+// Invalid is the 422 for one field; more pairs of (field, detail) may follow.
+func Invalid(field, detail string, more ...string) *Problem {
+	p := NewProblem(http.StatusUnprocessableEntity, "invalid_input", "some fields are not valid")
 	p.Errors = append(p.Errors, FieldError{Field: field, Detail: detail})
 	for i := 0; i+1 < len(more); i += 2 {
 		p.Errors = append(p.Errors, FieldError{Field: more[i], Detail: more[i+1]})
@@ -65,23 +65,23 @@ func invalid(field, detail string, more ...string) *Problem {
 	return p
 }
 
-// invalidFields is the 422 for several fields, nil where there are none.
-func invalidFields(fields []FieldError) error {
+// InvalidFields is the 422 for several fields, nil where there are none.
+func InvalidFields(fields []FieldError) error {
 	if len(fields) == 0 {
 		return nil
 	}
-	p := problem(http.StatusUnprocessableEntity, "invalid_input", "some fields are not valid")
+	p := NewProblem(http.StatusUnprocessableEntity, "invalid_input", "some fields are not valid")
 	p.Errors = fields
 	return p
 }
 
-// errNotFound answers for what does not exist and for what is not the caller's alike.
-func errNotFound() *Problem { return problem(http.StatusNotFound, state.CodeNotFound, detailNotFound) }
+// NotFound answers for what does not exist and for what is not the caller's alike.
+func NotFound() *Problem { return NewProblem(http.StatusNotFound, state.CodeNotFound, detailNotFound) }
 
 const detailNotFound = "there is nothing here, or nothing that this credential may see"
 
-// retryUnavailable is the Retry-After of a 503, in seconds: an election takes about one.
-const retryUnavailable = 1
+// RetryUnavailable is the Retry-After of a 503, in seconds: an election takes about one.
+const RetryUnavailable = 1
 
 // The refusals of the replicated state machine, but state.CodeInvalid: that one is a mistake of this node's own making,
 // so it is a 500 that says nothing, and the log's to tell.
@@ -123,9 +123,9 @@ var conditions = []struct {
 	{context.Canceled, http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; look before you repeat the request"},
 }
 
-// problemOf is the one table from errors to answers. listed is false where err has no entry: the answer is then a 500
+// ProblemOf is the one table from errors to answers. listed is false where err has no entry: the answer is then a 500
 // that says nothing, and err belongs in the log. The Problem is the caller's to change.
-func problemOf(err error) (p *Problem, listed bool) {
+func ProblemOf(err error) (p *Problem, listed bool) {
 	var own *Problem
 	if errors.As(err, &own) {
 		p := *own
@@ -134,21 +134,21 @@ func problemOf(err error) (p *Problem, listed bool) {
 	var refusal *state.Refusal
 	if errors.As(err, &refusal) {
 		if r, ok := refusals[refusal.Code]; ok {
-			return problem(r.status, refusal.Code, r.detail), true
+			return NewProblem(r.status, refusal.Code, r.detail), true
 		}
 	}
 	for _, c := range conditions {
 		if errors.Is(err, c.err) {
-			p := problem(c.status, c.code, c.detail)
-			p.RetryAfter = retryUnavailable
+			p := NewProblem(c.status, c.code, c.detail)
+			p.RetryAfter = RetryUnavailable
 			return p, true
 		}
 	}
-	return problem(http.StatusInternalServerError, "internal_error", "something went wrong on this node; its log knows the request id"), false
+	return NewProblem(http.StatusInternalServerError, "internal_error", "something went wrong on this node; its log knows the request id"), false
 }
 
-// encode is the body. Marshalling these plain fields cannot fail.
-func (p *Problem) encode() []byte {
+// Encode is the body. Marshalling these plain fields cannot fail.
+func (p *Problem) Encode() []byte {
 	b, err := json.Marshal(p)
 	if err != nil {
 		return []byte(`{"type":"about:blank","title":"Internal Server Error","status":500,"code":"internal_error"}`)
@@ -156,51 +156,55 @@ func (p *Problem) encode() []byte {
 	return b
 }
 
-// concern is whom an incident is about: whose log it goes to, and its subject.
-type concern struct {
-	organization string // "" where none is known
-	kind, id     string
-	why          string
+// Concern is whom an incident is about: whose log it goes to, and its subject.
+type Concern struct {
+	Organization string // "" where none is known
+	Kind, ID     string
+	Why          string
 }
 
-// concerning says whom a refusal is about, for the audit log; the answer stays as it is.
-func (p *Problem) concerning(organization, kind, id, why string) *Problem {
-	p.concern = &concern{organization, kind, id, why}
+// Concerning says whom a refusal is about, for the audit log; the answer stays as it is.
+func (p *Problem) Concerning(organization, kind, id, why string) *Problem {
+	p.concern = &Concern{organization, kind, id, why}
 	return p
 }
 
-// because is concerning where nobody is known.
-func (p *Problem) because(why string) *Problem { return p.concerning("", "", "", why) }
+// Because is concerning where nobody is known.
+func (p *Problem) Because(why string) *Problem { return p.Concerning("", "", "", why) }
 
-func duplicateHeader(name string) *Problem {
-	return problem(http.StatusBadRequest, "invalid_request", "the header "+name+" occurs twice")
+// DuplicateHeader returns the 400 for a header that must occur only once.
+func DuplicateHeader(name string) *Problem {
+	return NewProblem(http.StatusBadRequest, "invalid_request", "the header "+name+" occurs twice")
 }
 
-func errNoCredential() *Problem {
-	return problem(http.StatusUnauthorized, "authentication_required", "this needs a credential")
+// NoCredential returns the 401 for a request that needs a credential and has none.
+func NoCredential() *Problem {
+	return NewProblem(http.StatusUnauthorized, "authentication_required", "this needs a credential")
 }
 
-// errScope is the 403 for a credential without the scopes that are needed, joined by spaces.
-func errScope(scopes string) *Problem {
-	p := problem(http.StatusForbidden, "insufficient_scope", "the credential lacks the scope "+scopes)
+// MissingScope is the 403 for a credential without the scopes that are needed, joined by spaces.
+func MissingScope(scopes string) *Problem {
+	p := NewProblem(http.StatusForbidden, "insufficient_scope", "the credential lacks the scope "+scopes)
 	p.Challenge = `Bearer realm="sluice", error="insufficient_scope", scope="` + scopes + `"`
 	return p
 }
 
-func errNoSuchUser() *Problem {
-	return problem(http.StatusNotFound, "not_found", "there is no such user")
+// NoSuchUser returns the 404 for an unknown user.
+func NoSuchUser() *Problem {
+	return NewProblem(http.StatusNotFound, "not_found", "there is no such user")
 }
 
-func errRedirectURI() *Problem {
-	return problem(http.StatusBadRequest, "invalid_redirect_uri", "redirect_uri is not one of those that a sign-in may return to")
+// InvalidRedirectURI returns the 400 for a redirect_uri that a sign-in may not return to.
+func InvalidRedirectURI() *Problem {
+	return NewProblem(http.StatusBadRequest, "invalid_redirect_uri", "redirect_uri is not one of those that a sign-in may return to")
 }
 
 // Concern returns what the refusal is about, for the audit log. It is nil if nothing is known.
-func (p *Problem) Concern() *concern { return p.concern }
+func (p *Problem) Concern() *Concern { return p.concern }
 
-// errMethod returns the 405 of a path that takes only the methods in allow.
-func errMethod(allow string) *Problem {
-	p := problem(http.StatusMethodNotAllowed, "method_not_allowed", "this path does not take the method; Allow lists those that it takes")
+// MethodNotAllowed returns the 405 of a path that takes only the methods in allow.
+func MethodNotAllowed(allow string) *Problem {
+	p := NewProblem(http.StatusMethodNotAllowed, "method_not_allowed", "this path does not take the method; Allow lists those that it takes")
 	p.Allow = allow
 	return p
 }

@@ -1,4 +1,4 @@
-package authapi
+package web
 
 import (
 	"bytes"
@@ -44,7 +44,7 @@ func TestDecodeJSON(t *testing.T) {
 		{strings.Repeat(`{"free":`, 100000), false, ""},
 	} {
 		var v decoded
-		err := decodeJSON([]byte(tt.body), &v)
+		err := DecodeJSON([]byte(tt.body), &v)
 		if (err == nil) != tt.ok {
 			t.Errorf("%.80s: error %v, want ok %v", tt.body, err, tt.ok)
 		}
@@ -63,7 +63,7 @@ func FuzzDecodeJSON(f *testing.F) {
 	f.Add([]byte("\uFEFF{\"count\":1.20e1, \"free\":{\"\\u00e9\":\"\\n\"}}"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var v decoded
-		err := decodeJSON(b, &v)
+		err := DecodeJSON(b, &v)
 		b = bytes.TrimPrefix(b, []byte("\uFEFF"))
 		if err != nil {
 			p, ok := err.(*Problem)

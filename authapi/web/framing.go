@@ -1,4 +1,4 @@
-package authapi
+package web
 
 import (
 	"bytes"
@@ -6,9 +6,9 @@ import (
 	"github.com/valyala/fasthttp"
 )
 
-// misreadable says what in a request another server on its way may read differently, "" for nothing. fasthttp itself refuses most
+// Misreadable says what in a request another server on its way may read differently, "" for nothing. fasthttp itself refuses most
 // of what is not well-formed; what it is lenient about is refused here. testdata/smuggling has a case for each.
-func misreadable(req *fasthttp.Request) string {
+func Misreadable(req *fasthttp.Request) string {
 	h := &req.Header
 	if p := h.Protocol(); string(p) != "HTTP/1.1" && string(p) != "HTTP/1.0" {
 		return "the request is not of HTTP/1.1 or 1.0"
@@ -20,7 +20,7 @@ func misreadable(req *fasthttp.Request) string {
 		return "a header line is folded, does not end with CR and LF, or has no proper name"
 	}
 	host, target := h.Host(), h.RequestURI()
-	if !plainHost(host) {
+	if !PlainHost(host) {
 		return "the host is not a name or an address"
 	}
 	if target[0] != '/' && !bytes.EqualFold(req.URI().Host(), host) {
@@ -48,7 +48,7 @@ func plainLines(raw []byte) bool {
 			continue // the end of all
 		}
 		n := 0
-		for n < len(line) && isTokenChar(line[n]) {
+		for n < len(line) && IsTokenChar(line[n]) {
 			n++
 		}
 		if n == 0 || n == len(line) || line[n] != ':' {
@@ -58,10 +58,10 @@ func plainLines(raw []byte) bool {
 	return true
 }
 
-// plainHost says whether b can be a name or an address with a port or without one. There is none in HTTP/1.0.
-func plainHost(b []byte) bool {
+// PlainHost says whether b can be a name or an address with a port or without one. There is none in HTTP/1.0.
+func PlainHost(b []byte) bool {
 	for _, ch := range b {
-		if !isBase62(ch) && ch != '-' && ch != '.' && ch != '_' && ch != '~' && ch != ':' && ch != '[' && ch != ']' {
+		if !IsBase62(ch) && ch != '-' && ch != '.' && ch != '_' && ch != '~' && ch != ':' && ch != '[' && ch != ']' {
 			return false
 		}
 	}
@@ -73,15 +73,15 @@ func plainHost(b []byte) bool {
 func framedTwice(h *fasthttp.RequestHeader) bool {
 	switch n := h.ContentLength(); {
 	case n == -1: // chunked
-		return rawCount(h.RawHeaders(), "content-length") > 0
+		return RawCount(h.RawHeaders(), "content-length") > 0
 	case n >= 0:
-		return rawCount(h.RawHeaders(), "transfer-encoding") > 0
+		return RawCount(h.RawHeaders(), "transfer-encoding") > 0
 	}
 	return false
 }
 
-// rawCount counts the header lines of that name, in lower case, as they were sent.
-func rawCount(raw []byte, name string) int {
+// RawCount counts the header lines of that name, in lower case, as they were sent.
+func RawCount(raw []byte, name string) int {
 	n := 0
 	for len(raw) > 0 {
 		line := raw
@@ -90,7 +90,7 @@ func rawCount(raw []byte, name string) int {
 		} else {
 			raw = nil
 		}
-		if i := bytes.IndexByte(line, ':'); i >= 0 && equalFold(line[:i], name) {
+		if i := bytes.IndexByte(line, ':'); i >= 0 && EqualFold(line[:i], name) {
 			n++
 		}
 	}

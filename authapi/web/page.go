@@ -1,4 +1,4 @@
-package authapi
+package web
 
 import (
 	"crypto/sha256"
@@ -12,7 +12,7 @@ import (
 // Bounds of ?limit=.
 const (
 	pageDefault = 50
-	pageMax     = 200
+	PageMax     = 200
 )
 
 const (
@@ -23,36 +23,38 @@ const (
 	cursorMax = 256
 )
 
-// cursors makes and reads the cursors of one list. A cursor is where a page ended, and a checksum of that and of the list with
+// Cursors makes and reads the cursors of one list. A cursor is where a page ended, and a checksum of that and of the list with
 // its filters. So a cursor that was cut off, or that another list gave, is refused instead of leading to a wrong page. It
 // grants nothing: anybody may know how it is made.
-type cursors struct {
+type Cursors struct {
 	list  string
 	level uint64 // of the cluster
 }
 
-func newCursors(level uint64, list, of string, names []string, query func(name string) string) cursors {
+// NewCursors returns the cursors of one list. They are bound to the list's name, to its owner of, and to the values of the query
+// parameters in names. level is the cluster's feature level.
+func NewCursors(level uint64, list, of string, names []string, query func(name string) string) Cursors {
 	parts := []string{list, of}
 	for _, name := range names {
 		if !slices.Contains([]string{"organization_id", "limit", "cursor", "format"}, name) {
 			parts = append(parts, query(name))
 		}
 	}
-	return cursors{list: strings.Join(parts, "\x00"), level: level}
+	return Cursors{list: strings.Join(parts, "\x00"), level: level}
 }
 
-func (p cursors) sum(next string) []byte {
+func (p Cursors) sum(next string) []byte {
 	sum := sha256.Sum256([]byte(p.list + "\x00" + next))
 	return sum[:cursorSum]
 }
 
-// read reads ?limit= and ?cursor=. after is what cursor was given, "" for the first page.
-func (p cursors) read(query func(name string) string) (limit int, after string, err error) {
+// Read reads ?limit= and ?cursor=. after is what cursor was given, "" for the first page.
+func (p Cursors) Read(query func(name string) string) (limit int, after string, err error) {
 	limit = pageDefault
 	if q := query("limit"); q != "" {
 		limit, err = strconv.Atoi(q)
-		if err != nil || limit < 1 || limit > pageMax {
-			return 0, "", invalid("limit", "must be a number from 1 to 200")
+		if err != nil || limit < 1 || limit > PageMax {
+			return 0, "", Invalid("limit", "must be a number from 1 to 200")
 		}
 	}
 	q := query("cursor")
@@ -65,13 +67,13 @@ func (p cursors) read(query func(name string) string) (limit int, after string, 
 		end -= cursorSum
 	}
 	if err != nil || end < 1 || end > cursorMax || end < len(b) && subtle.ConstantTimeCompare(b[end:], p.sum(string(b[:end]))) != 1 {
-		return 0, "", invalid("cursor", "is not one that a list gave")
+		return 0, "", Invalid("cursor", "is not one that a list gave")
 	}
 	return limit, string(b[:end]), nil
 }
 
-// cursor returns the cursor of the page that begins after next, nil for "".
-func (p cursors) cursor(next string) *string {
+// Cursor returns the cursor of the page that begins after next, nil for "".
+func (p Cursors) Cursor(next string) *string {
 	if next == "" {
 		return nil
 	}

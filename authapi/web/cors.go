@@ -1,4 +1,4 @@
-package authapi
+package web
 
 import (
 	"bytes"
@@ -28,8 +28,8 @@ const (
 		"X-RateLimit-Remaining, X-RateLimit-Reset, X-RateLimit-Window, X-Request-Id"
 )
 
-// cors is CORSConfig prepared for requests. nil where no page may call.
-type cors struct {
+// CORS is CORSConfig prepared for requests. nil where no page may call.
+type CORS struct {
 	origins     map[string]struct{}
 	maxAge      []byte
 	credentials bool // cookies are a credential here; where not, pages still keep the cookie that a link to a provider takes
@@ -37,11 +37,12 @@ type cors struct {
 	methods, headers, exposed []byte
 }
 
-func newCORS(cfg CORSConfig, cookies bool) *cors {
+// NewCORS returns the rules for the API itself, or nil if cfg allows no origin. cookies lets pages send cookies.
+func NewCORS(cfg CORSConfig, cookies bool) *CORS {
 	if len(cfg.Origins) == 0 {
 		return nil
 	}
-	x := &cors{
+	x := &CORS{
 		origins: make(map[string]struct{}, len(cfg.Origins)), credentials: cookies,
 		methods: []byte(corsMethods), headers: []byte(corsHeaders), exposed: []byte(corsExposed),
 	}
@@ -52,21 +53,23 @@ func newCORS(cfg CORSConfig, cookies bool) *cors {
 	return x
 }
 
-func (x *cors) allows(origin []byte) bool {
+// Allows reports whether pages of this origin may call.
+func (x *CORS) Allows(origin []byte) bool {
 	_, ok := x.origins[string(origin)]
 	return ok
 }
 
 var (
-	headerOrigin           = []byte("Origin")
+	// HeaderOrigin and the following are the header names of CORS in canonical form. Do not change their bytes.
+	HeaderOrigin           = []byte("Origin")
 	headerVary             = []byte("Vary")
-	headerAllowOrigin      = []byte("Access-Control-Allow-Origin")
+	HeaderAllowOrigin      = []byte("Access-Control-Allow-Origin")
 	headerAllowCredentials = []byte("Access-Control-Allow-Credentials")
 	headerAllowMethods     = []byte("Access-Control-Allow-Methods")
 	headerAllowHeaders     = []byte("Access-Control-Allow-Headers")
 	headerExposeHeaders    = []byte("Access-Control-Expose-Headers")
 	headerMaxAge           = []byte("Access-Control-Max-Age")
-	headerRequestMethod    = []byte("Access-Control-Request-Method")
+	HeaderRequestMethod    = []byte("Access-Control-Request-Method")
 	headerRequestHeaders   = []byte("Access-Control-Request-Headers")
 	valueTrue              = []byte("true")
 )
@@ -74,11 +77,11 @@ var (
 // allowedHeaders returns the headers that a page of a listed origin may send: those that are always named, and all that it asks for.
 // Tracing libraries add headers to every request of a page, and the origin is what guards the API: a header that Sluice does not know
 // means nothing to it. What is no header name is left out.
-func (x *cors) allowedHeaders(asked [][]byte) []byte {
+func (x *CORS) allowedHeaders(asked [][]byte) []byte {
 	allowed := x.headers[:len(x.headers):len(x.headers)]
 	for _, line := range asked {
 		for name := range bytes.SplitSeq(line, []byte{','}) {
-			if name = trimSpace(name); isHeaderName(name) && !lists(allowed, name) {
+			if name = TrimSpace(name); isHeaderName(name) && !lists(allowed, name) {
 				allowed = append(append(allowed, ", "...), name...)
 			}
 		}
@@ -88,7 +91,7 @@ func (x *cors) allowedHeaders(asked [][]byte) []byte {
 
 func isHeaderName(b []byte) bool {
 	for _, ch := range b {
-		if !isTokenChar(ch) {
+		if !IsTokenChar(ch) {
 			return false
 		}
 	}
@@ -98,20 +101,20 @@ func isHeaderName(b []byte) bool {
 // lists reports whether a list of names, divided by commas, has name in any case.
 func lists(list, name []byte) bool {
 	for have := range bytes.SplitSeq(list, []byte{','}) {
-		if bytes.EqualFold(trimSpace(have), name) {
+		if bytes.EqualFold(TrimSpace(have), name) {
 			return true
 		}
 	}
 	return false
 }
 
-// newApplicationCORS returns the rules for an application behind the gateway, never nil. methods replaces the API's methods unless it is empty.
+// NewApplicationCORS returns the rules for an application behind the gateway, never nil. methods replaces the API's methods unless it is empty.
 // headers and exposed are added to the API's.
-func newApplicationCORS(cfg CORSConfig, credentials bool, methods string, headers, exposed []string) *cors {
-	setDefault(&cfg.MaxAge, DefaultCORSMaxAge)
-	x := newCORS(cfg, credentials)
+func NewApplicationCORS(cfg CORSConfig, credentials bool, methods string, headers, exposed []string) *CORS {
+	SetDefault(&cfg.MaxAge, DefaultCORSMaxAge)
+	x := NewCORS(cfg, credentials)
 	if x == nil {
-		x = &cors{}
+		x = &CORS{}
 	}
 	if methods != "" {
 		x.methods = []byte(methods)
@@ -122,8 +125,8 @@ func newApplicationCORS(cfg CORSConfig, credentials bool, methods string, header
 }
 
 // WritePreflight sets the headers that answer a preflight, if its origin is allowed.
-func (x *cors) WritePreflight(ctx *fasthttp.RequestCtx) {
-	if x.allows(ctx.Request.Header.PeekBytes(headerOrigin)) {
+func (x *CORS) WritePreflight(ctx *fasthttp.RequestCtx) {
+	if x.Allows(ctx.Request.Header.PeekBytes(HeaderOrigin)) {
 		h := &ctx.Response.Header
 		h.SetCanonical(headerAllowMethods, x.methods)
 		h.SetCanonical(headerAllowHeaders, x.allowedHeaders(ctx.Request.Header.PeekAll("Access-Control-Request-Headers")))
@@ -132,15 +135,15 @@ func (x *cors) WritePreflight(ctx *fasthttp.RequestCtx) {
 }
 
 // WriteAnswer sets the headers that let a page of origin read an answer. credentials allows cookies even if the rules do not.
-func (x *cors) WriteAnswer(h *fasthttp.ResponseHeader, origin []byte, credentials bool) {
-	h.AddBytesKV(headerVary, headerOrigin)
-	if len(origin) == 0 || !x.allows(origin) {
+func (x *CORS) WriteAnswer(h *fasthttp.ResponseHeader, origin []byte, credentials bool) {
+	h.AddBytesKV(headerVary, HeaderOrigin)
+	if len(origin) == 0 || !x.Allows(origin) {
 		return
 	}
 	if len(h.PeekBytes(headerAllowHeaders)) > 0 { // of a preflight: they depend on what was asked
 		h.AddBytesKV(headerVary, headerRequestHeaders)
 	}
-	h.SetCanonical(headerAllowOrigin, origin)
+	h.SetCanonical(HeaderAllowOrigin, origin)
 	h.SetCanonical(headerExposeHeaders, x.exposed)
 	if x.credentials || credentials {
 		h.SetCanonical(headerAllowCredentials, valueTrue)

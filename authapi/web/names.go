@@ -1,4 +1,4 @@
-package authapi
+package web
 
 import (
 	"net/mail"
@@ -14,16 +14,16 @@ import (
 // User names, e-mail addresses and passwords have one normal form, and this file alone makes it: registration, sign-in,
 // members, imports, providers and operators' commands ask here. Names and addresses are unique in it.
 
-// trimmed returns a name or an address without what keyboards and copying leave at its ends: white space, and characters that
+// Trimmed returns a name or an address without what keyboards and copying leave at its ends: white space, and characters that
 // show nothing, such as marks of direction.
-func trimmed(s string) string {
+func Trimmed(s string) string {
 	return strings.TrimFunc(s, func(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) })
 }
 
-// normalUsername returns the form in which user names are unique: lower case. It has no "@", so that no name can pass for
+// NormalUsername returns the form in which user names are unique: lower case. It has no "@", so that no name can pass for
 // somebody's address.
-func normalUsername(s string) (string, bool) {
-	s = strings.Map(narrow, trimmed(s))
+func NormalUsername(s string) (string, bool) {
+	s = strings.Map(narrow, Trimmed(s))
 	if len(s) < 3 || len(s) > 32 {
 		return "", false
 	}
@@ -32,7 +32,7 @@ func normalUsername(s string) (string, bool) {
 		switch {
 		case ch >= 'A' && ch <= 'Z':
 			b[i] = ch | 0x20
-		case isBase62(ch) || ch == '.' || ch == '_' || ch == '-':
+		case IsBase62(ch) || ch == '.' || ch == '_' || ch == '-':
 		default:
 			return "", false
 		}
@@ -51,12 +51,12 @@ func narrow(r rune) rune {
 // maxSentEmail bounds an address before its domain is encoded, in bytes.
 const maxSentEmail = 1024
 
-// normalEmail returns the form in which addresses are unique, of an address that an account may get: lower case, composed
+// NormalEmail returns the form in which addresses are unique, of an address that an account may get: lower case, composed
 // letters, and the domain as DNS has it (RFC 5891). It refuses characters that cannot be seen: control characters, line ends and
 // changes of direction would act on whoever looks at the address. It also refuses characters that some program could take for
 // ASCII. Two addresses that look alike would pass for each other.
-func normalEmail(s string) (string, bool) {
-	s = trimmed(s)
+func NormalEmail(s string) (string, bool) {
+	s = Trimmed(s)
 	at := strings.LastIndexByte(s, '@')
 	if at < 0 || len(s) > maxSentEmail || strings.ContainsFunc(s, turnsASCII) {
 		return "", false
@@ -64,10 +64,10 @@ func normalEmail(s string) (string, bool) {
 	local, domain := s[:at], s[at+1:]
 	// A domain may need a joiner between letters. The encoding knows where.
 	joiner := func(r rune) bool { return r == '\u200c' || r == '\u200d' }
-	if strings.ContainsFunc(local, unseen) || strings.ContainsFunc(domain, func(r rune) bool { return unseen(r) && !joiner(r) }) {
+	if strings.ContainsFunc(local, Unseen) || strings.ContainsFunc(domain, func(r rune) bool { return Unseen(r) && !joiner(r) }) {
 		return "", false
 	}
-	if !isASCII(domain) {
+	if !IsASCII(domain) {
 		var err error
 		if domain, err = idna.Lookup.ToASCII(domain); err != nil {
 			return "", false
@@ -76,19 +76,20 @@ func normalEmail(s string) (string, bool) {
 	return knownEmail(norm.NFC.String(strings.ToLower(local)) + "@" + domain)
 }
 
-func isASCII(s string) bool {
+// IsASCII reports whether s has only ASCII characters.
+func IsASCII(s string) bool {
 	return !strings.ContainsFunc(s, func(r rune) bool { return r > unicode.MaxASCII })
 }
 
-// unseen reports whether a character shows nothing, or changes how others are shown.
-func unseen(r rune) bool {
+// Unseen reports whether a character shows nothing, or changes how others are shown.
+func Unseen(r rune) bool {
 	return !unicode.IsPrint(r) || unicode.In(r, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector)
 }
 
 // knownEmail returns the form in which an account's address is found: lower case throughout. The local part's case could
 // matter (RFC 5321, section 2.4), but no provider of note lets it, and two accounts whose addresses differ in case alone
 // would belong to one person, or to one person and an impostor. It refuses quoted local parts, display names, comments,
-// and domains that are not ASCII. Accounts of earlier versions may have addresses that normalEmail refuses.
+// and domains that are not ASCII. Accounts of earlier versions may have addresses that NormalEmail refuses.
 func knownEmail(s string) (string, bool) {
 	const maxAddress, maxLocal, maxLabel = 254, 64, 63
 	if len(s) > maxAddress || strings.ContainsFunc(s, lowersToASCII) {
@@ -108,7 +109,7 @@ func knownEmail(s string) (string, bool) {
 			return "", false
 		}
 		for _, ch := range []byte(label) {
-			if !isBase62(ch) && ch != '-' {
+			if !IsBase62(ch) && ch != '-' {
 				return "", false
 			}
 		}
@@ -124,12 +125,12 @@ func lowersToASCII(r rune) bool {
 
 // turnsASCII reports whether lower case or compatibility makes ASCII of another character, as of a full-width letter.
 func turnsASCII(r rune) bool {
-	return r > unicode.MaxASCII && (lowersToASCII(r) || isASCII(norm.NFKC.String(string(r))))
+	return r > unicode.MaxASCII && (lowersToASCII(r) || IsASCII(norm.NFKC.String(string(r))))
 }
 
-// emailForms returns the forms in which an account may have an address. Earlier versions kept letters beyond ASCII as they were
+// EmailForms returns the forms in which an account may have an address. Earlier versions kept letters beyond ASCII as they were
 // sent, composed or not.
-func emailForms(s string) []string {
+func EmailForms(s string) []string {
 	var forms []string
 	add := func(form string, ok bool) {
 		if ok && !slices.Contains(forms, form) {
@@ -137,21 +138,21 @@ func emailForms(s string) []string {
 		}
 	}
 	add(knownEmail(s))
-	if normal, ok := normalEmail(s); ok {
+	if normal, ok := NormalEmail(s); ok {
 		add(normal, true)
 		add(knownEmail(norm.NFD.String(normal)))
 	}
 	return forms
 }
 
-// nameMax bounds names of organizations and keys, in code points.
-const nameMax = 100
+// NameMax bounds names of organizations and keys, in code points.
+const NameMax = 100
 
-// checkName trims the name of an organization or a key and says what is wrong with it, "" for nothing. A name may have what
+// CheckName trims the name of an organization or a key and says what is wrong with it, "" for nothing. A name may have what
 // spelling needs and nobody sees, as the joiners of Persian, Hindi and emoji. It must not act on the text around it.
-func checkName(name string) (trimmed, wrong string) {
+func CheckName(name string) (trimmed, wrong string) {
 	name = strings.TrimSpace(name)
-	if n := utf8.RuneCountInString(name); n > nameMax || !strings.ContainsFunc(name, shows) {
+	if n := utf8.RuneCountInString(name); n > NameMax || !strings.ContainsFunc(name, shows) {
 		return name, "must have 1 to 100 characters"
 	}
 	for _, r := range name {
@@ -163,7 +164,7 @@ func checkName(name string) (trimmed, wrong string) {
 }
 
 // shows reports whether a character can be seen.
-func shows(r rune) bool { return r != ' ' && r != '\u2800' && !unseen(r) }
+func shows(r rune) bool { return r != ' ' && r != '\u2800' && !Unseen(r) }
 
 // spells reports whether a format character belongs to spelling. Those that change the direction or the shape of what follows
 // do not.

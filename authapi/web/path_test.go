@@ -1,4 +1,4 @@
-package authapi
+package web
 
 import (
 	"net/url"
@@ -13,7 +13,7 @@ func FuzzCanonicalPath(f *testing.F) {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if !canonicalPath(b) {
+		if !CanonicalPath(b) {
 			return
 		}
 		if s := string(b); s[0] != '/' || strings.Contains(s, "//") || strings.Contains(s, "/../") || strings.HasSuffix(s, "/..") || strings.Contains(strings.ToLower(s), "%2f") || strings.Contains(s, "#") {

@@ -1,4 +1,4 @@
-package authapi
+package web
 
 import (
 	"fmt"
@@ -9,7 +9,7 @@ import (
 
 func TestParseForm(t *testing.T) {
 	t.Parallel()
-	form, err := parseForm([]byte("token=a+b%2B&token_type_hint=&x=1&&y"))
+	form, err := ParseForm([]byte("token=a+b%2B&token_type_hint=&x=1&&y"))
 	if err != nil || fmt.Sprint(form) != "map[token:a b+ x:1]" {
 		t.Errorf("form %v, %v", form, err)
 	}
@@ -20,7 +20,7 @@ func FuzzParseForm(f *testing.F) {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		form, err := parseForm(b)
+		form, err := ParseForm(b)
 		if err != nil {
 			if p, ok := err.(*Problem); !ok || p.Status != 400 {
 				t.Fatalf("%q: %v is not a 400", b, err)

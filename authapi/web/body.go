@@ -1,4 +1,4 @@
-package authapi
+package web
 
 import (
 	"bytes"
@@ -10,33 +10,35 @@ import (
 )
 
 const (
-	// maxBody bounds the body of every request but those of gateway routes, in bytes.
-	maxBody = 64 << 10
+	// MaxBody bounds the body of every request but those of gateway routes, in bytes.
+	MaxBody = 64 << 10
 	// maxDepth bounds how deep JSON may be nested.
 	maxDepth = 16
 )
 
-func invalidJSON(detail string) *Problem {
-	return problem(http.StatusBadRequest, "invalid_json", detail)
+// InvalidJSON returns the 400 for a body that is not the expected JSON.
+func InvalidJSON(detail string) *Problem {
+	return NewProblem(http.StatusBadRequest, "invalid_json", detail)
 }
 
-func invalidJSONField(field, detail string) *Problem {
-	p := invalidJSON("the body does not have the expected shape")
+// InvalidJSONField returns the 400 for a field that has the wrong type, is unknown or occurs twice.
+func InvalidJSONField(field, detail string) *Problem {
+	p := InvalidJSON("the body does not have the expected shape")
 	p.Errors = []FieldError{{Field: field, Detail: detail}}
 	return p
 }
 
-// decodeJSON is decode without the request.
-func decodeJSON(b []byte, v any) error {
-	b = withoutMark(b)
-	odd, bad := readJSON(b)
+// DecodeJSON is decode without the request.
+func DecodeJSON(b []byte, v any) error {
+	b = WithoutMark(b)
+	odd, bad := ReadJSON(b)
 	if bad != nil {
 		return bad
 	}
 	if t := bytes.TrimLeft(b, " \t\r\n"); t[0] != '{' {
-		return errNoObject
+		return ErrNoObject
 	}
-	b = plainNumbers(b, odd)
+	b = PlainNumbers(b, odd)
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.UseNumber()
 	if err := checkNames(d, reflect.TypeOf(v), ""); err != nil {
@@ -48,14 +50,14 @@ func decodeJSON(b []byte, v any) error {
 	case err == nil:
 		return nil
 	case errors.As(err, &wrong) && wrong.Field != "":
-		return invalidJSONField(wrong.Field, "must be "+typeName(wrong.Type))
+		return InvalidJSONField(wrong.Field, "must be "+JSONTypeName(wrong.Type))
 	default:
-		return invalidJSON("the body does not have the expected shape")
+		return InvalidJSON("the body does not have the expected shape")
 	}
 }
 
-// typeName says in JSON's words what a Go type takes.
-func typeName(t reflect.Type) string {
+// JSONTypeName says in JSON's words what a Go type takes.
+func JSONTypeName(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.String:
 		return "a string"
@@ -78,7 +80,7 @@ func typeName(t reflect.Type) string {
 func checkNames(d *json.Decoder, t reflect.Type, at string) error {
 	tok, err := d.Token()
 	if err != nil {
-		return invalidJSON("the body is not valid JSON")
+		return InvalidJSON("the body is not valid JSON")
 	}
 	for t != nil && t.Kind() == reflect.Pointer {
 		t = t.Elem()
@@ -89,7 +91,7 @@ func checkNames(d *json.Decoder, t reflect.Type, at string) error {
 		for d.More() {
 			tok, err := d.Token()
 			if err != nil {
-				return invalidJSON("the body is not valid JSON")
+				return InvalidJSON("the body is not valid JSON")
 			}
 			name, _ := tok.(string)
 			field := name
@@ -97,14 +99,14 @@ func checkNames(d *json.Decoder, t reflect.Type, at string) error {
 				field = at + "." + name
 			}
 			if seen[name] {
-				return invalidJSONField(field, "is given twice")
+				return InvalidJSONField(field, "is given twice")
 			}
 			seen[name] = true
 			var next reflect.Type
 			switch {
 			case t != nil && t.Kind() == reflect.Struct:
 				if next = fieldType(t, name); next == nil {
-					return invalidJSONField(field, "is not known")
+					return InvalidJSONField(field, "is not known")
 				}
 			case t != nil && t.Kind() == reflect.Map:
 				next = t.Elem()
@@ -127,7 +129,7 @@ func checkNames(d *json.Decoder, t reflect.Type, at string) error {
 		_, err = d.Token()
 	}
 	if err != nil {
-		return invalidJSON("the body is not valid JSON")
+		return InvalidJSON("the body is not valid JSON")
 	}
 	return nil
 }
@@ -150,9 +152,9 @@ func fieldType(t reflect.Type, name string) reflect.Type {
 	return nil
 }
 
-// encodeJSON is the body of an answer. URLs are as they are, to be copied from a terminal; browsers are told that this is no
+// EncodeJSON is the body of an answer. URLs are as they are, to be copied from a terminal; browsers are told that this is no
 // page.
-func encodeJSON(v any) ([]byte, error) {
+func EncodeJSON(v any) ([]byte, error) {
 	var b bytes.Buffer
 	encoder := json.NewEncoder(&b)
 	encoder.SetEscapeHTML(false)

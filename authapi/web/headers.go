@@ -1,0 +1,34 @@
+package web
+
+// The header names, in the spelling that clients see.
+var (
+	HeaderRequestID    = []byte("X-Request-Id")
+	HeaderErrorCode    = []byte("X-Error-Code")
+	HeaderLimit        = []byte("X-RateLimit-Limit")
+	HeaderRemaining    = []byte("X-RateLimit-Remaining")
+	HeaderReset        = []byte("X-RateLimit-Reset")
+	HeaderWindow       = []byte("X-RateLimit-Window")
+	HeaderPolicy       = []byte("RateLimit-Policy")
+	HeaderRateLimit    = []byte("RateLimit")
+	HeaderRetryAfter   = []byte("Retry-After")
+	HeaderDebug        = []byte("X-RateLimit-Debug")
+	HeaderCacheControl = []byte("Cache-Control")
+	HeaderChallenge    = []byte("WWW-Authenticate") // fasthttp would write Www-Authenticate
+	ValueNoStore       = []byte("no-store")
+	ValueWaited        = []byte("waited=1")
+	ValueNotWaited     = []byte("waited=0")
+	TypeJSON           = []byte("application/json")
+	TypeProblem        = []byte("application/problem+json")
+)
+
+// HeaderPair is a header of an answer that does not go out by HTTP here.
+type HeaderPair struct{ Name, Value string }
+
+// HeaderSetter is what request and response headers have in common here.
+type HeaderSetter interface{ SetCanonical(key, value []byte) }
+
+// Challenges of a 401 and 403 (RFC 6750, section 3).
+const (
+	ChallengeNone    = `Bearer realm="sluice"`
+	ChallengeInvalid = `Bearer realm="sluice", error="invalid_token"`
+)

@@ -1,0 +1,87 @@
+package web
+
+import (
+	"crypto/rand"
+	"net/netip"
+	"strings"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+)
+
+// Types of ids: an id is "<type>_" and a ULID in lower case.
+const (
+	IDUser         = "usr"
+	IDOrganization = "org"
+	IDKey          = "key"
+	IDSession      = "ses"
+	IDEvent        = "evt"
+	IDToken        = "tok"
+)
+
+// NewID makes an id of a type at a time.
+func NewID(kind string, now time.Time) string {
+	// The only errors are those of the source, which has none, and of a year beyond 10889.
+	return kind + "_" + strings.ToLower(ulid.MustNew(ulid.Timestamp(now), rand.Reader).String())
+}
+
+// FormatTime renders Unix milliseconds as RFC 3339 in UTC, in whole seconds: every time that a client sees has this form.
+func FormatTime(millis int64) string {
+	return time.UnixMilli(millis).UTC().Format(time.RFC3339)
+}
+
+// TimeOrNull is FormatTime for times that may be unset (0).
+func TimeOrNull(millis int64) *string {
+	if millis == 0 {
+		return nil
+	}
+	s := FormatTime(millis)
+	return &s
+}
+
+// ParseTime reads RFC 3339 in any zone into Unix milliseconds.
+func ParseTime(s string) (millis int64, ok bool) {
+	t, err := time.Parse(time.RFC3339, s)
+	if err != nil || t.Year() < 1970 || t.Year() > 9999 {
+		return 0, false
+	}
+	return t.UnixMilli(), true
+}
+
+// TextOrNull is nil for "".
+func TextOrNull(s string) *string {
+	if s == "" {
+		return nil
+	}
+	return &s
+}
+
+// PlainID says whether s could be an id at all: everything else is not found without a look-up.
+func PlainID(s string) bool {
+	if s == "" || len(s) > 64 {
+		return false
+	}
+	for _, ch := range []byte(s) {
+		if (ch < 'a' || ch > 'z') && (ch < '0' || ch > '9') && ch != '_' {
+			return false
+		}
+	}
+	return true
+}
+
+// RequestIDMax bounds a request id that a trusted proxy chose.
+const RequestIDMax = 64
+
+// Crockford is Crockford's base 32 alphabet in lower case.
+const Crockford = "0123456789abcdefghjkmnpqrstvwxyz"
+
+// AddressKey returns what stands for a client's address in limits and counts: an IPv4 address, or the /64 of an IPv6 address, which is
+// what one subscriber gets. The result lies in buf.
+func AddressKey(addr netip.Addr, buf *[16]byte) []byte {
+	if addr.Is4() {
+		a := addr.As4()
+		return append(buf[:0], a[:]...)
+	}
+	a := addr.As16()
+	return append(buf[:0], a[:8]...)
+}

@@ -1,0 +1,85 @@
+package web
+
+import "bytes"
+
+// TrimSpace removes spaces and tabs from both ends of b.
+func TrimSpace(b []byte) []byte {
+	for len(b) > 0 && (b[0] == ' ' || b[0] == '\t') {
+		b = b[1:]
+	}
+	for len(b) > 0 && (b[len(b)-1] == ' ' || b[len(b)-1] == '\t') {
+		b = b[:len(b)-1]
+	}
+	return b
+}
+
+// IsTokenChar says whether c may stand in a token (RFC 9110, section 5.6.2).
+func IsTokenChar(c byte) bool {
+	switch c {
+	case '!', '#', '$', '%', '&', '\'', '*', '+', '-', '.', '^', '_', '`', '|', '~':
+		return true
+	}
+	return IsBase62(c)
+}
+
+// IsToken reports whether b has only ASCII letters, digits, '-', '_' and '.'.
+func IsToken(b []byte) bool {
+	for _, ch := range b {
+		if !IsBase62(ch) && ch != '-' && ch != '_' && ch != '.' {
+			return false
+		}
+	}
+	return true
+}
+
+// IsBase62 reports whether c is an ASCII letter or digit.
+func IsBase62(c byte) bool {
+	return c >= '0' && c <= '9' || c >= 'A' && c <= 'Z' || c >= 'a' && c <= 'z'
+}
+
+// EqualFold compares with lower, which is in lower case.
+func EqualFold(b []byte, lower string) bool {
+	if len(b) != len(lower) {
+		return false
+	}
+	for i, c := range b {
+		if c >= 'A' && c <= 'Z' {
+			c |= 0x20
+		}
+		if c != lower[i] {
+			return false
+		}
+	}
+	return true
+}
+
+// Strings copies header lines into strings.
+func Strings(lines [][]byte) []string {
+	out := make([]string, len(lines))
+	for i, line := range lines {
+		out[i] = string(line)
+	}
+	return out
+}
+
+// NextEntry takes the first entry off a list with commas.
+func NextEntry(list []byte) (entry, rest []byte) {
+	if i := bytes.IndexByte(list, ','); i >= 0 {
+		return TrimSpace(list[:i]), list[i+1:]
+	}
+	return TrimSpace(list), nil
+}
+
+// MaxUserAgent is how much of a User-Agent is kept, in bytes.
+const MaxUserAgent = 256
+
+// Printable is a User-Agent cut to a bound and without what is not printable ASCII.
+func Printable(text string) string {
+	b := []byte(text[:min(len(text), MaxUserAgent)])
+	for i, ch := range b {
+		if ch < ' ' || ch > '~' {
+			b[i] = '?'
+		}
+	}
+	return string(b)
+}
