@@ -15,6 +15,7 @@
 package authapi
 
 import (
+	"sluice/authapi/queue"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -43,3 +44,9 @@ type (
 
 // DefaultCORSMaxAge is [web.DefaultCORSMaxAge].
 const DefaultCORSMaxAge = web.DefaultCORSMaxAge
+
+// Bounded queues.
+type (
+	// QueueCount is [queue.Count].
+	QueueCount = queue.Count
+)

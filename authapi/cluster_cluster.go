@@ -24,5 +24,5 @@ func (s *clusterClient) Fresh() bool { return s.cluster.Fresh() }
 
 // Queue returns how many requests wait for this node to catch up.
 func (s *clusterClient) Queue() QueueCount {
-	return QueueCount{"catch_ups", s.catchUps.Load(), maxCatchUps, s.catchUpsRejected.Load()}
+	return QueueCount{Name: "catch_ups", Length: s.catchUps.Load(), Max: maxCatchUps, Rejected: s.catchUpsRejected.Load()}
 }

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/queue"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -114,14 +115,14 @@ type incidents struct {
 
 	mu     sync.Mutex // one flush at a time; guards what follows
 	minute int64      // when the present one ends, Unix milliseconds
-	events [2][incidentKinds]parts
+	events [2][incidentKinds]queue.Parts
 	unsent []state.AuditEvent
 }
 
 type incidentShard struct {
 	mu      sync.Mutex
 	pending [2][incidentKinds]map[incidentID]*incident // without an organization, with one
-	held    [2][incidentKinds]parts                    // how many these are
+	held    [2][incidentKinds]queue.Parts              // how many these are
 	beyond  [incidentKinds]map[string]int64            // what no event of its own will stand for, by organization
 }
 
@@ -134,12 +135,12 @@ func newIncidents(c *clusterClient, clock Clock, log *slog.Logger) *incidents {
 			}
 		}
 		for kind := range incidentKinds {
-			in.shards[i].held[0][kind], in.shards[i].held[1][kind] = newParts(incidentsHeldUnknown, 0), newParts(incidentsHeldKnown, 0)
+			in.shards[i].held[0][kind], in.shards[i].held[1][kind] = queue.NewParts(incidentsHeldUnknown, 0), queue.NewParts(incidentsHeldKnown, 0)
 			in.shards[i].beyond[kind] = map[string]int64{}
 		}
 	}
 	for kind := range incidentKinds {
-		in.events[0][kind], in.events[1][kind] = newParts(incidentsUnknown, 0), newParts(incidentsKnown, 0)
+		in.events[0][kind], in.events[1][kind] = queue.NewParts(incidentsUnknown, 0), queue.NewParts(incidentsKnown, 0)
 	}
 	return in
 }
@@ -164,7 +165,7 @@ func (in *incidents) due(now int64, all bool) (events []state.AuditEvent) {
 		in.minute = now + time.Minute.Milliseconds()
 		for class := range in.events {
 			for kind := range in.events[class] {
-				in.events[class][kind].clear()
+				in.events[class][kind].Clear()
 			}
 		}
 	}
@@ -193,9 +194,9 @@ func (in *incidents) take(shard *incidentShard, class int, kind incidentKind, no
 			continue
 		case p.count == 0:
 			delete(pending, id)
-			shard.held[class][kind].giveBack(id.part())
+			shard.held[class][kind].GiveBack(id.part())
 			continue
-		case !in.events[class][kind].take(id.part()):
+		case !in.events[class][kind].Take(id.part()):
 			in.sum(shard, kind, id.organization, int64(p.count))
 		default:
 			events = append(events, p.take(now))
@@ -287,7 +288,7 @@ func (in *incidents) Note(kind incidentKind, what web.Concern, from netip.Addr, 
 	pending := shard.pending[id.class()][kind]
 	p := pending[id]
 	if p == nil {
-		if !shard.held[id.class()][kind].take(id.part()) {
+		if !shard.held[id.class()][kind].Take(id.part()) {
 			in.sum(shard, kind, id.organization, 1)
 			return
 		}

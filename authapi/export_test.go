@@ -99,7 +99,7 @@ func (s *Server) ReportShadows() { s.shadows.report() }
 
 // BeginExport takes a place for an audit log on its way to a client; end frees it.
 func (s *Server) BeginExport(organization string) (end func(), ok bool) {
-	return func() { s.exports.end(organization) }, s.exports.begin(organization)
+	return func() { s.exports.End(organization) }, s.exports.Begin(organization)
 }
 
 // Exports returns how many audit logs are on their way to clients.

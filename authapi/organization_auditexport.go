@@ -11,6 +11,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/queue"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -55,7 +56,7 @@ func (s *organizationService) exportAudit(c *call, filter state.AuditFilter, bef
 		c.ctx.Response.SkipBody = true
 		return nil
 	}
-	if !s.exports.begin(filter.OrganizationID) {
+	if !s.exports.Begin(filter.OrganizationID) {
 		return state.ErrOverloaded
 	}
 	c.ctx.SetBodyStream(&auditExport{
@@ -128,7 +129,7 @@ func (x *auditExport) next() error {
 func (x *auditExport) Close() error {
 	if !x.closed {
 		x.closed = true
-		x.service.exports.end(x.filter.OrganizationID)
+		x.service.exports.End(x.filter.OrganizationID)
 	}
 	return nil
 }
@@ -168,4 +169,4 @@ func orEnded(holds bool, err error) error {
 }
 
 // newExports returns the places for audit logs that are on their way to clients. Organizations share them.
-func newExports() *exports { return newPlaces("audit_exports", maxExports, maxExportsOf) }
+func newExports() *queue.Places { return queue.NewPlaces("audit_exports", maxExports, maxExportsOf) }

@@ -3,6 +3,8 @@ package authapi
 import (
 	"log/slog"
 	"time"
+
+	"sluice/authapi/queue"
 )
 
 // organizationConfig is what newOrganizationService needs. A field is required unless its comment says otherwise.
@@ -12,7 +14,7 @@ type organizationConfig struct {
 	Credentials *credentialStore
 	Settings    inForce
 	Idempotency *keeper
-	Exports     *exports
+	Exports     *queue.Places
 	Clock       Clock
 	Logger      *slog.Logger
 
@@ -27,7 +29,7 @@ type organizationService struct {
 	credentials *credentialStore
 	settings    inForce
 	idempotency *keeper
-	exports     *exports
+	exports     *queue.Places
 	clock       Clock
 	log         *slog.Logger
 }

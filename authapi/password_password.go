@@ -312,5 +312,5 @@ func (p *passwords) upgrading() bool { return p.state != nil && p.state.Level() 
 
 // Queue returns the state of the queue in front of the workers.
 func (p *passwords) Queue() QueueCount {
-	return QueueCount{"argon2", p.waiting.Load(), p.queue, p.rejected.Load()}
+	return QueueCount{Name: "argon2", Length: p.waiting.Load(), Max: p.queue, Rejected: p.rejected.Load()}
 }

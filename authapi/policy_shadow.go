@@ -212,5 +212,5 @@ func (s *shadows) Take(lv *live, p *policy, charge limiter.Charge) limiter.Verdi
 
 // Queue returns how many charges wait for a worker.
 func (s *shadows) Queue() QueueCount {
-	return QueueCount{"shadow_decisions", int64(len(s.queue)), shadowQueue, s.dropped.Load()}
+	return QueueCount{Name: "shadow_decisions", Length: int64(len(s.queue)), Max: shadowQueue, Rejected: s.dropped.Load()}
 }

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"sluice/authapi/gubernatorpb"
+	"sluice/authapi/queue"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
@@ -340,7 +341,7 @@ func (s *ratelimitService) resetBuckets(ctx context.Context, customer string, no
 type resetBudget struct {
 	mu     sync.Mutex
 	second int64
-	parts  parts
+	parts  queue.Parts
 }
 
 func (b *resetBudget) take(customer string, now time.Time) bool {
@@ -348,9 +349,9 @@ func (b *resetBudget) take(customer string, now time.Time) bool {
 	defer b.mu.Unlock()
 	if second := now.Unix(); second != b.second {
 		b.second = second
-		b.parts.clear()
+		b.parts.Clear()
 	}
-	return b.parts.take(customer)
+	return b.parts.Take(customer)
 }
 
 // Kinds of intervals, with DURATION_IS_GREGORIAN, and how many seconds those have that can be kept.

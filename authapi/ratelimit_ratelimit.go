@@ -1,6 +1,9 @@
 package authapi
 
-import "sluice/limiter"
+import (
+	"sluice/authapi/queue"
+	"sluice/limiter"
+)
 
 // ratelimitConfig is what newRatelimitService needs. A field is required unless its comment says otherwise.
 type ratelimitConfig struct {
@@ -36,7 +39,7 @@ func newRatelimitService(cfg ratelimitConfig) *ratelimitService {
 	return &ratelimitService{
 		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, limits: cfg.Limits,
 		shadows: cfg.Shadows, edge: cfg.Edge, clock: cfg.Clock,
-		resets: resetBudget{parts: newParts(resetsAll, resetsEach)},
+		resets: resetBudget{parts: queue.NewParts(resetsAll, resetsEach)},
 	}
 }
 

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/queue"
 )
 
 // Server answers the public HTTP API of one node. All methods are safe for concurrent use.
@@ -26,7 +28,7 @@ type Server struct {
 	credentials   *credentialStore
 	browsers      *browsers
 	uses          *keyUses
-	exports       *exports
+	exports       *queue.Places
 	edge          *edge
 	idempotency   *keeper
 	gateway       *gateway

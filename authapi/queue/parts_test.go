@@ -1,4 +1,4 @@
-package authapi
+package queue
 
 import (
 	"fmt"
@@ -8,9 +8,9 @@ import (
 // Customers that take whatever they get leave a place for the next one.
 func TestParts(t *testing.T) {
 	t.Parallel()
-	p := newParts(256, 0)
+	p := NewParts(256, 0)
 	greedy := func(customer string) (n int) {
-		for p.take(customer) {
+		for p.Take(customer) {
 			n++
 		}
 		return n
@@ -23,19 +23,19 @@ func TestParts(t *testing.T) {
 			t.Fatalf("no place is left for customer %d", i+2)
 		}
 	}
-	p.giveBack("first")
-	if !p.take("last") {
+	p.GiveBack("first")
+	if !p.Take("last") {
 		t.Error("no place after one came back")
 	}
-	few := newParts(1, 0)
-	if !few.take("a") || few.take("b") {
+	few := NewParts(1, 0)
+	if !few.Take("a") || few.Take("b") {
 		t.Error("of one place not exactly one was taken")
 	}
-	if few.giveBack("a"); !few.take("b") {
+	if few.GiveBack("a"); !few.Take("b") {
 		t.Error("the one place did not come back")
 	}
-	bounded := newParts(1000, 2)
-	if !bounded.take("a") || !bounded.take("a") || bounded.take("a") {
+	bounded := NewParts(1000, 2)
+	if !bounded.Take("a") || !bounded.Take("a") || bounded.Take("a") {
 		t.Error("a customer has not exactly the most that it may have")
 	}
 }

@@ -1,20 +1,20 @@
-package authapi
+package queue
 
 // partOfFree says how much of what is free one customer may have: an eighth.
 const partOfFree = 8
 
-// parts shares a fixed number of places among customers, so that none of them can keep the others out. Each may have one place
+// Parts shares a fixed number of places among customers, so that none of them can keep the others out. Each may have one place
 // if there is any, and more as long as it has less than an eighth of what is free. So a single customer gets a ninth of all
 // places, and dozens of customers that take whatever they get leave a place for the next one. It is not safe for concurrent use.
-type parts struct {
+type Parts struct {
 	places int            // that there are
 	most   int            // that one customer may have, whatever is free; 0: no such bound
 	total  int            // that are taken
 	of     map[string]int // that are taken, by customer
 }
 
-// take gives a customer a place, and reports whether there was one.
-func (p *parts) take(customer string) bool {
+// Take gives a customer a place, and reports whether there was one.
+func (p *Parts) Take(customer string) bool {
 	own, free := p.of[customer], p.places-p.total
 	if free <= 0 || own > 0 && own*partOfFree >= free || p.most > 0 && own >= p.most {
 		return false
@@ -27,19 +27,19 @@ func (p *parts) take(customer string) bool {
 	return true
 }
 
-// giveBack frees a place that a customer has.
-func (p *parts) giveBack(customer string) {
+// GiveBack frees a place that a customer has.
+func (p *Parts) GiveBack(customer string) {
 	p.total--
 	if p.of[customer]--; p.of[customer] == 0 {
 		delete(p.of, customer)
 	}
 }
 
-// clear frees all places.
-func (p *parts) clear() {
+// Clear frees all places.
+func (p *Parts) Clear() {
 	p.total = 0
 	clear(p.of)
 }
 
-// newParts returns the given number of free places. One customer may have at most most of them; 0 means no such bound.
-func newParts(places, most int) parts { return parts{places: places, most: most} }
+// NewParts returns the given number of free places. One customer may have at most most of them; 0 means no such bound.
+func NewParts(places, most int) Parts { return Parts{places: places, most: most} }

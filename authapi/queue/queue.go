@@ -1,0 +1,18 @@
+// Package queue shares a bounded number of places among customers, and describes how full a queue is.
+//
+// Start with [Parts], which has the rule and no lock. [Places] adds a lock and counts refusals. Every bounded queue of the
+// API reports a [Count].
+//
+// A customer without a place gets one as long as any is free. A customer that has places gets more only while it holds a
+// small share of the free ones. With a plain bound, one customer could take all places and shut the others out.
+//
+// The package stands alone because audit events, audit exports and resets of limits all need this rule and have nothing
+// else in common.
+package queue
+
+// Count is one of a node's queues: what is in it, how much may be, and how much was turned away since it was full.
+type Count struct {
+	Name        string
+	Length, Max int64
+	Rejected    uint64
+}
