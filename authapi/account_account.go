@@ -3,6 +3,8 @@ package authapi
 import (
 	"log/slog"
 	"time"
+
+	"sluice/authapi/password"
 )
 
 // accountConfig is what newAccountService needs. A field is required unless its comment says otherwise.
@@ -11,7 +13,7 @@ type accountConfig struct {
 	Cluster       *clusterClient
 	Limits        Limits
 	Credentials   *credentialStore
-	Passwords     *passwords
+	Passwords     *password.Hasher
 	Browsers      *browsers
 	Idempotency   *keeper
 	Organizations *organizationService
@@ -30,7 +32,7 @@ type accountService struct {
 	cluster       *clusterClient
 	limits        Limits
 	credentials   *credentialStore
-	passwords     *passwords
+	passwords     *password.Hasher
 	browsers      *browsers
 	idempotency   *keeper
 	organizations *organizationService

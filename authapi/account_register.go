@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -69,7 +70,7 @@ func (s *accountService) handleRegister(c *call) error {
 	if err := s.checkOlderEmail(email); err != nil {
 		return err
 	}
-	hash, err := s.passwords.hash(ctx, req.Password)
+	hash, err := s.passwords.Hash(ctx, req.Password)
 	if err != nil {
 		return err
 	}
@@ -132,7 +133,7 @@ func checkRegistration(req registerRequest) (username, email string, wrong []Fie
 	if email, ok = web.NormalEmail(req.Email); !ok {
 		wrong = append(wrong, FieldError{Field: "email", Detail: "must be an e-mail address"})
 	}
-	if detail := checkPassword(req.Password, username, email); detail != "" {
+	if detail := password.Problem(req.Password, username, email); detail != "" {
 		wrong = append(wrong, FieldError{Field: "password", Detail: detail})
 	}
 	return username, email, wrong

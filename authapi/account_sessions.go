@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -264,7 +265,7 @@ func (s *accountService) handlePassword(c *call) error {
 	if user == nil {
 		return errInvalidCredentials()
 	}
-	current, _ := passwordOf(user, c.now)
+	current, _ := password.Of(user, c.now)
 	if current == "" {
 		return s.firstPassword(c, user, req)
 	}
@@ -272,9 +273,9 @@ func (s *accountService) handlePassword(c *call) error {
 	if req.CurrentPassword == "" {
 		wrong = append(wrong, FieldError{Field: "current_password", Detail: "is required"})
 	}
-	if detail := checkPassword(req.NewPassword, user.Username, user.Email); detail != "" {
+	if detail := password.Problem(req.NewPassword, user.Username, user.Email); detail != "" {
 		wrong = append(wrong, FieldError{Field: "new_password", Detail: detail})
-	} else if normalPassword(req.NewPassword) == normalPassword(req.CurrentPassword) {
+	} else if password.Normalize(req.NewPassword) == password.Normalize(req.CurrentPassword) {
 		wrong = append(wrong, FieldError{Field: "new_password", Detail: "must not be the current password"})
 	}
 	if err := web.InvalidFields(wrong); err != nil {
@@ -286,12 +287,12 @@ func (s *accountService) handlePassword(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	found, err := s.passwords.check(ctx, current, req.CurrentPassword)
+	found, err := s.passwords.Check(ctx, current, req.CurrentPassword)
 	if err != nil {
 		attempt.refund()
 		return err
 	}
-	if found == noMatch {
+	if found == password.NoMatch {
 		signInFailed(c, user)
 		return errInvalidCredentials()
 	}
@@ -301,7 +302,7 @@ func (s *accountService) handlePassword(c *call) error {
 
 // setPassword replaces the password by compare-and-set, which also ends the user's other sessions.
 func (s *accountService) setPassword(ctx context.Context, c *call, user *state.User, req passwordRequest) error {
-	hash, err := s.passwords.hash(ctx, req.NewPassword)
+	hash, err := s.passwords.Hash(ctx, req.NewPassword)
 	if err != nil {
 		return err
 	}
@@ -331,7 +332,7 @@ func (s *accountService) firstPassword(c *call, user *state.User, req passwordRe
 	if req.CurrentPassword != "" {
 		wrong = append(wrong, FieldError{Field: "current_password", Detail: "must be left out: the account has no password"})
 	}
-	if detail := checkPassword(req.NewPassword, user.Username, user.Email); detail != "" {
+	if detail := password.Problem(req.NewPassword, user.Username, user.Email); detail != "" {
 		wrong = append(wrong, FieldError{Field: "new_password", Detail: detail})
 	}
 	if err := web.InvalidFields(wrong); err != nil {

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -60,7 +61,7 @@ func (s *accountService) handleLogin(c *call) error {
 	}
 	hash, once := "", false
 	if user != nil {
-		hash, once = passwordOf(user, c.now)
+		hash, once = password.Of(user, c.now)
 	}
 	// By the name as typed: going by the account would tell that a name and an address belong together.
 	attempt, err := c.live.guardSignIn(s.limits, c.client.addr, guardedName(name))
@@ -69,12 +70,12 @@ func (s *accountService) handleLogin(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	found, err := s.passwords.check(ctx, hash, req.Password)
+	found, err := s.passwords.Check(ctx, hash, req.Password)
 	if err != nil {
 		attempt.refund()
 		return err
 	}
-	if found == noMatch {
+	if found == password.NoMatch {
 		signInFailed(c, user)
 		return errInvalidCredentials()
 	}
@@ -125,13 +126,13 @@ func (s *accountService) replaceOneTime(ctx context.Context, c *call, user *stat
 	case req.NewPassword == "":
 		return "", web.NewProblem(http.StatusForbidden, "password_change_required", "this is a one-time password: send new_password with it")
 	}
-	if detail := checkPassword(req.NewPassword, user.Username, user.Email); detail != "" {
+	if detail := password.Problem(req.NewPassword, user.Username, user.Email); detail != "" {
 		return "", web.Invalid("new_password", detail)
 	}
-	if normalPassword(req.NewPassword) == normalPassword(req.Password) {
+	if password.Normalize(req.NewPassword) == password.Normalize(req.Password) {
 		return "", web.Invalid("new_password", "must not be the one-time password")
 	}
-	hash, err := s.passwords.hash(ctx, req.NewPassword)
+	hash, err := s.passwords.Hash(ctx, req.NewPassword)
 	if err != nil {
 		return "", err
 	}
@@ -149,11 +150,11 @@ func (s *accountService) replaceOneTime(ctx context.Context, c *call, user *stat
 
 // renewHash hashes a password again that matched a weak hash or one of another form, and returns what is the account's hash then.
 // If it cannot be done at this moment, the sign-in goes on.
-func (s *accountService) renewHash(ctx context.Context, user *state.User, hash, password string, found match) string {
+func (s *accountService) renewHash(ctx context.Context, user *state.User, hash, secret string, found password.Match) string {
 	if !s.passwords.Outdated(hash, found) {
 		return hash
 	}
-	renewed, err := s.passwords.hash(ctx, password)
+	renewed, err := s.passwords.Hash(ctx, secret)
 	if err != nil {
 		return hash
 	}
@@ -163,7 +164,7 @@ func (s *accountService) renewHash(ctx context.Context, user *state.User, hash, 
 			if now.PasswordHash == renewed {
 				return renewed
 			}
-			if ok, err := s.passwords.check(ctx, now.PasswordHash, password); err == nil && ok != noMatch && now.PasswordHash != "" {
+			if ok, err := s.passwords.Check(ctx, now.PasswordHash, secret); err == nil && ok != password.NoMatch && now.PasswordHash != "" {
 				return now.PasswordHash
 			}
 		}
@@ -214,9 +215,9 @@ func (s *accountService) ownAccount(c *call) (*state.User, error) {
 // reauthenticate makes sure that the user asks, and not somebody who has the session's token: by the password, or if the
 // account has none, by the age of the session. Everything that would still open the account after the session has ended
 // needs it. An account with a one-time password has no password of its own yet, and may go by either.
-func (s *accountService) reauthenticate(c *call, user *state.User, password string) error {
-	hash, once := passwordOf(user, c.now)
-	if hash == "" || once && password == "" {
+func (s *accountService) reauthenticate(c *call, user *state.User, secret string) error {
+	hash, once := password.Of(user, c.now)
+	if hash == "" || once && secret == "" {
 		session, err := s.state.Session(c.principal.SessionID)
 		if err != nil {
 			return err
@@ -226,7 +227,7 @@ func (s *accountService) reauthenticate(c *call, user *state.User, password stri
 		}
 		return nil
 	}
-	if password == "" {
+	if secret == "" {
 		return web.Invalid("password", "is required")
 	}
 	attempt, err := c.live.guardSignIn(s.limits, c.client.addr, user.ID)
@@ -235,12 +236,12 @@ func (s *accountService) reauthenticate(c *call, user *state.User, password stri
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	found, err := s.passwords.check(ctx, hash, password)
+	found, err := s.passwords.Check(ctx, hash, secret)
 	if err != nil {
 		attempt.refund()
 		return err
 	}
-	if found == noMatch {
+	if found == password.NoMatch {
 		signInFailed(c, user)
 		return errInvalidCredentials()
 	}

@@ -15,6 +15,7 @@
 package authapi
 
 import (
+	"sluice/authapi/password"
 	"sluice/authapi/queue"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -50,3 +51,21 @@ type (
 	// QueueCount is [queue.Count].
 	QueueCount = queue.Count
 )
+
+// Password hashing.
+type (
+	// KeyWorker is [password.KeyWorker].
+	KeyWorker = password.KeyWorker
+	// HashWorker is [password.HashWorker].
+	HashWorker = password.HashWorker
+	// Argon2Config is [password.Argon2Config].
+	Argon2Config = password.Argon2Config
+	// PasswordCount is [password.Count].
+	PasswordCount = password.Count
+)
+
+// LimitMemory calls [password.LimitMemory].
+func LimitMemory() (limit int64, set bool) { return password.LimitMemory() }
+
+// HashesAtOnce calls [password.HashesAtOnce].
+func HashesAtOnce(cfg Argon2Config) int { return password.HashesAtOnce(cfg) }

@@ -1,5 +1,7 @@
 package authapi
 
+import "sluice/authapi/password"
+
 // passwordFloor is the lowest cost of password hashes. It is zero, which means the safe default. Only tests lower it: they would take minutes otherwise.
 var passwordFloor Argon2Config
 
@@ -61,7 +63,7 @@ func (s *Server) buildEdge() (err error) {
 // buildHandlers makes the rooms that answer requests and commands.
 func (s *Server) buildHandlers() {
 	cfg := &s.cfg
-	s.passwords = newPasswords(passwordConfig{Argon2: cfg.Auth.Argon2, Floor: passwordFloor, Worker: cfg.HashWorker, State: cfg.State, Logger: cfg.Logger})
+	s.passwords = password.New(password.Config{Argon2: cfg.Auth.Argon2, Floor: passwordFloor, Worker: cfg.HashWorker, State: cfg.State, Logger: cfg.Logger})
 	s.gateway = newGateway(gatewayConfig{
 		Edge: s.edge, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, State: cfg.State, Tracer: cfg.Tracer,
 		ReadTimeout: cfg.ReadTimeout, WriteTimeout: cfg.WriteTimeout,

@@ -138,7 +138,7 @@ func (HeldWorker) Bcrypt(_, _ []byte) (bool, error) { return false, errors.ErrUn
 func (s *Server) HoldHashSlots(w HeldWorker) (release func()) {
 	released := make(chan struct{})
 	for range s.Passwords().Workers {
-		go s.passwords.hash(context.Background(), heldPassword)
+		go s.passwords.Hash(context.Background(), heldPassword)
 		w <- released
 	}
 	return func() { close(released) }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 
+	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -94,7 +95,7 @@ func (s *oauthService) handleUnlink(c *call) error {
 	}
 	// The state machine does not know which providers are configured, nor what passwords look like: an identity of one that
 	// is not, or of another issuer, opens nothing, and a one-time password nothing for long.
-	hash, once := passwordOf(user, c.now)
+	hash, once := password.Of(user, c.now)
 	subject, usable := "", hash != "" && !once
 	for _, i := range identities {
 		if i.Provider == name {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -123,7 +124,7 @@ func (s *operatorService) FindUser(name string) (OperatorUser, error) {
 }
 
 func (s *operatorService) operatorUser(user *state.User) (OperatorUser, error) {
-	password, _ := passwordOf(user, s.clock()) // a one-time password that nobody used is none after its day
+	password, _ := password.Of(user, s.clock()) // a one-time password that nobody used is none after its day
 	u := OperatorUser{
 		ID: user.ID, Username: user.Username, Email: user.Email, CreatedAt: web.FormatTime(user.CreatedAt), DisabledAt: web.TimeOrNull(user.DisabledAt),
 		DeletedAt: web.TimeOrNull(user.DeletedAt), HasPassword: password != "", Organizations: []OperatorMembership{},
@@ -194,18 +195,18 @@ func (s *operatorService) ResetPassword(ctx context.Context, by Operator, name s
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
-	password := newOneTimePassword()
-	hash, err := s.passwords.hash(ctx, password)
+	secret := password.NewOneTime()
+	hash, err := s.passwords.Hash(ctx, secret)
 	if err != nil {
 		return OneTimePassword{}, operatorError(err)
 	}
 	now := s.clock()
-	until := now.Add(oneTimeLife).UnixMilli()
+	until := now.Add(password.OneTimeLife).UnixMilli()
 	event := func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
 		return by.event(now, name, organizationID, subjectType, subjectID, detail...)
 	}
 	stays, err := s.accounts.changePassword(ctx, passwordChange{user: user, cleanup: cleanup, event: event, set: state.SetPassword{
-		UserID: user.ID, OldHash: user.PasswordHash, NewHash: oneTimeHash(hash, until), At: now.UnixMilli(),
+		UserID: user.ID, OldHash: user.PasswordHash, NewHash: password.OneTimeHash(hash, until), At: now.UnixMilli(),
 		Audit: inOrder(
 			event("user.password_changed", user.PersonalOrg, kindUser, user.ID, "one_time", "true"),
 			event("session.ended", user.PersonalOrg, kindUser, user.ID, "reason", endPasswordChanged),
@@ -214,7 +215,7 @@ func (s *operatorService) ResetPassword(ctx context.Context, by Operator, name s
 	if err != nil {
 		return OneTimePassword{}, operatorError(err)
 	}
-	return OneTimePassword{UserID: user.ID, Username: user.Username, Password: password, ExpiresAt: web.FormatTime(until), Stays: stays}, nil
+	return OneTimePassword{UserID: user.ID, Username: user.Username, Password: secret, ExpiresAt: web.FormatTime(until), Stays: stays}, nil
 }
 
 // SetPlan gives an organization a plan of the configuration, or none with "".

@@ -51,10 +51,10 @@ func (s *operatorService) importUserRow(l *importLine, created int64) (line impo
 	}
 	if l.PasswordHash != "" {
 		var wrong string
-		if user.PasswordHash, wrong = s.passwords.importedHash(l.PasswordHash); wrong != "" {
+		if user.PasswordHash, wrong = s.passwords.ImportedHash(l.PasswordHash); wrong != "" {
 			return line, "password_hash: " + wrong
 		}
-		s.passwords.learn(user.PasswordHash)
+		s.passwords.Learn(user.PasswordHash)
 	}
 	if l.DisabledAt != "" {
 		if user.DisabledAt, ok = web.ParseTime(l.DisabledAt); !ok || user.DisabledAt <= 0 {

@@ -3,6 +3,8 @@ package authapi
 import (
 	"context"
 	"time"
+
+	"sluice/authapi/password"
 )
 
 // operatorConfig is what newOperatorService needs. A field is required unless its comment says otherwise.
@@ -13,7 +15,7 @@ type operatorConfig struct {
 	Settings    inForce
 	Sealer      Sealer
 	Credentials *credentialStore
-	Passwords   *passwords
+	Passwords   *password.Hasher
 	Accounts    *accountService
 	Gate        *gate
 	Clock       Clock
@@ -38,7 +40,7 @@ type operatorService struct {
 	settings    inForce
 	sealer      Sealer
 	credentials *credentialStore
-	passwords   *passwords
+	passwords   *password.Hasher
 	accounts    *accountService
 	gate        *gate
 	clock       Clock

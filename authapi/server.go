@@ -12,6 +12,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/password"
 	"sluice/authapi/queue"
 )
 
@@ -20,7 +21,7 @@ type Server struct {
 	*operations
 	cfg Config
 
-	passwords     *passwords
+	passwords     *password.Hasher
 	gate          *gate
 	shadows       *shadows
 	cluster       *clusterClient
@@ -58,7 +59,7 @@ func New(cfg Config) (*Server, error) {
 	s.stop = cancel
 	s.workers.Go(func() { flushLoop(ctx, useTick, s.uses.flushKeyUses) })
 	s.workers.Go(func() { flushLoop(ctx, incidentTick, s.incidents.flushIncidents) })
-	s.workers.Go(func() { s.passwords.surveyHashes(ctx) })
+	s.workers.Go(func() { s.passwords.Survey(ctx) })
 	return s, nil
 }
 

@@ -1,4 +1,4 @@
-package authapi
+package password
 
 import (
 	"crypto/rand"
@@ -17,18 +17,18 @@ import (
 // time, Unix milliseconds. So what compares and swaps the hash does so with this one too.
 const (
 	oneTimePrefix = "once:"
-	// oneTimeLife is how long one works.
-	oneTimeLife = 24 * time.Hour
+	// OneTimeLife is how long one works.
+	OneTimeLife = 24 * time.Hour
 )
 
-// oneTimeHash is what the user's record holds of a one-time password.
-func oneTimeHash(phc string, until int64) string {
+// OneTimeHash is what the user's record holds of a one-time password.
+func OneTimeHash(phc string, until int64) string {
 	return oneTimePrefix + strconv.FormatInt(until, 10) + ":" + phc
 }
 
-// passwordOf is the PHC string of a user's password, "" where there is none that works now, and whether it is a one-time
+// Of is the PHC string of a user's password, "" where there is none that works now, and whether it is a one-time
 // one.
-func passwordOf(user *state.User, now time.Time) (hash string, once bool) {
+func Of(user *state.User, now time.Time) (hash string, once bool) {
 	rest, once := strings.CutPrefix(user.PasswordHash, oneTimePrefix)
 	if !once {
 		return user.PasswordHash, false
@@ -41,8 +41,8 @@ func passwordOf(user *state.User, now time.Time) (hash string, once bool) {
 	return hash, true
 }
 
-// newOneTimePassword makes one of 100 random bits, in groups that can be read out: no 0, 1, 8 or 9.
-func newOneTimePassword() string {
+// NewOneTime makes one of 100 random bits, in groups that can be read out: no 0, 1, 8 or 9.
+func NewOneTime() string {
 	b := make([]byte, 15)
 	rand.Read(b)
 	text := strings.ToLower(base32.StdEncoding.EncodeToString(b))[:20]

@@ -1,4 +1,4 @@
-package authapi
+package password
 
 import "testing"
 
@@ -8,13 +8,13 @@ func TestCheckPassword(t *testing.T) {
 		t.Errorf("the list makes %d passwords, want 10,000 at least", n)
 	}
 	for _, p := range []string{goodPassword, "correct horse battery staple", "tr0ub4dor&3 x", "ünïcödé-ïs-fïne", "😀😀😀😀😀😀😀😀😀x", "alice-has-a-cat-at-home"} {
-		if wrong := checkPassword(p, "alice", "alice@example.com"); wrong != "" {
+		if wrong := Problem(p, "alice", "alice@example.com"); wrong != "" {
 			t.Errorf("%q: %s", p, wrong)
 		}
 	}
 	for _, p := range []string{"short", "password12", "PASSWORD1234", "welcome2024!", "iloveyou123", "qwerty12345", "monkeymonkey1", "1234567890",
 		"correcthorsebatterystaple", "alice1234567"[:10], "alicealicealice", "alice@example.com", "\xff\xfe\xfd\xfc\xfb\xfa\xf9\xf8\xf7\xf6"} {
-		if checkPassword(p, "alice", "alice@example.com") == "" {
+		if Problem(p, "alice", "alice@example.com") == "" {
 			t.Errorf("%q is accepted", p)
 		}
 	}

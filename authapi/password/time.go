@@ -1,4 +1,4 @@
-package authapi
+package password
 
 import (
 	"context"
@@ -55,8 +55,8 @@ func (w hashWork) most(other hashWork) hashWork {
 	return w
 }
 
-// learn takes note of a hash that accounts have.
-func (p *passwords) learn(encoded string) {
+// Learn takes note of a hash that accounts have.
+func (p *Hasher) Learn(encoded string) {
 	work := workOf(encoded)
 	for {
 		old := p.slowest.Load()
@@ -68,7 +68,7 @@ func (p *passwords) learn(encoded string) {
 }
 
 // even does what is left of a failure's work after a check that did some. It runs in a slot of its caller's.
-func (p *passwords) even(done hashWork, password string) {
+func (p *Hasher) even(done hashWork, password string) {
 	p.failed.Store(true)
 	all := *p.slowest.Load()
 	// Passes over the memory of the slowest hash, and one over what is left. Less than a sixteenth is below what time tells.
@@ -103,7 +103,7 @@ func (p *passwords) even(done hashWork, password string) {
 	}
 }
 
-func (p *passwords) dummyBcrypt(cost int, password string) {
+func (p *Hasher) dummyBcrypt(cost int, password string) {
 	_, _ = p.checkBcrypt(fmt.Sprintf("$2b$%02d$%s", cost, strings.Repeat(".", 53)), password) // that it is wrong is known
 }
 
@@ -115,9 +115,9 @@ const (
 	surveyRest = 100
 )
 
-// surveyHashes finds out which hashes accounts have: at the start, and after failed sign-ins, since other nodes import accounts
+// Survey finds out which hashes accounts have: at the start, and after failed sign-ins, since other nodes import accounts
 // too, and hashes are renewed. It ends with ctx.
-func (p *passwords) surveyHashes(ctx context.Context) {
+func (p *Hasher) Survey(ctx context.Context) {
 	const tick = time.Second
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
@@ -139,7 +139,7 @@ func (p *passwords) surveyHashes(ctx context.Context) {
 	}
 }
 
-func (p *passwords) surveyOnce(ctx context.Context) error {
+func (p *Hasher) surveyOnce(ctx context.Context) error {
 	found := p.params.work()
 	for after := ""; ctx.Err() == nil; {
 		users, err := p.state.Users(after, surveyPage)

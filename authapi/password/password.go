@@ -1,4 +1,14 @@
-package authapi
+// Package password hashes passwords and refuses weak ones.
+//
+// Start with [New], [Hasher.Hash] and [Hasher.Check]. [Problem] says why a new password is refused. [Hasher.ImportedHash]
+// reads the hashes of other systems.
+//
+// New hashes are argon2id. Only a fixed number run at once, and only a fixed number of requests wait. Without these
+// bounds, a flood of sign-ins would use up the node's memory.
+//
+// A failed check does as much work as the most expensive stored hashes take, which [Hasher.Survey] finds. Otherwise the
+// time of an answer would show whether an account exists.
+package password
 
 import (
 	"context"
@@ -15,6 +25,7 @@ import (
 	"golang.org/x/crypto/argon2"
 
 	"sluice/authapi/histogram"
+	"sluice/authapi/queue"
 	"sluice/raftfsm/state"
 )
 
@@ -28,22 +39,22 @@ type hashParams struct {
 // hashFloor is the lowest cost of new hashes, whatever the settings say.
 var hashFloor = hashParams{memoryKiB: 19456, iterations: 2, parallelism: 1}
 
-// passwordState is the part of the replicated state that hashing depends on.
-type passwordState interface {
+// State is the part of the replicated state that hashing depends on.
+type State interface {
 	// Level returns the feature level that all nodes have reached.
 	Level() uint64
 	// Users returns up to limit users whose ids come after the given one.
 	Users(after string, limit int) ([]state.User, error)
 }
 
-// passwordConfig is what newPasswords needs.
-type passwordConfig struct {
+// Config is what New needs.
+type Config struct {
 	Argon2 Argon2Config
 	// Floor is the lowest cost that is accepted. The zero value means 19 MiB and two passes; anything less is unsafe for real passwords.
 	Floor  Argon2Config
-	Worker HashWorker    // nil: this process hashes
-	State  passwordState // only Survey needs it; nil: all nodes run this version
-	Logger *slog.Logger  // only Survey needs it
+	Worker HashWorker   // nil: this process hashes
+	State  State        // only Survey needs it; nil: all nodes run this version
+	Logger *slog.Logger // only Survey needs it
 }
 
 const (
@@ -53,10 +64,10 @@ const (
 	queuePerWorker = 64
 )
 
-// passwords hashes and checks passwords. At most as many hashes run at once as there are workers, and only so many
+// Hasher hashes and checks passwords. At most as many hashes run at once as there are workers, and only so many
 // requests wait for a turn: each hash takes some 20 MiB and 50 ms of a core. Safe for concurrent use.
-type passwords struct {
-	state   passwordState
+type Hasher struct {
+	state   State
 	log     *slog.Logger
 	params  hashParams
 	floor   hashParams
@@ -94,7 +105,8 @@ func HashesAtOnce(cfg Argon2Config) int {
 	return int(max(min(int64(runtime.GOMAXPROCS(0)/2), availableMemory()/8/each), 1))
 }
 
-func newPasswords(c passwordConfig) *passwords {
+// New returns a Hasher. It starts no goroutines; the caller runs [Hasher.Survey].
+func New(c Config) *Hasher {
 	cfg, floor := c.Argon2, hashFloor
 	if c.Floor != (Argon2Config{}) {
 		floor = hashParams{c.Floor.MemoryKiB, c.Floor.Iterations, c.Floor.Parallelism}
@@ -104,7 +116,7 @@ func newPasswords(c passwordConfig) *passwords {
 	if queue <= 0 {
 		queue = queuePerWorker * workers
 	}
-	p := &passwords{
+	p := &Hasher{
 		params: hashParams{
 			memoryKiB:   max(cfg.MemoryKiB, floor.memoryKiB),
 			iterations:  max(cfg.Iterations, floor.iterations),
@@ -127,7 +139,7 @@ func newPasswords(c passwordConfig) *passwords {
 }
 
 // acquire waits for a turn. state.ErrOverloaded where the queue is full or ctx ends first; nothing happened then.
-func (p *passwords) acquire(ctx context.Context) error {
+func (p *Hasher) acquire(ctx context.Context) error {
 	select {
 	case p.slots <- struct{}{}:
 		p.waits.Observe(0, 0)
@@ -152,13 +164,13 @@ func (p *passwords) acquire(ctx context.Context) error {
 }
 
 // release ends a turn that hashed since began.
-func (p *passwords) release(began time.Time) {
+func (p *Hasher) release(began time.Time) {
 	p.hashes.Observe(0, time.Since(began))
 	<-p.slots
 }
 
-// hash makes the PHC string of a password, of its normal form unless the cluster is being upgraded. Errors: state.ErrOverloaded.
-func (p *passwords) hash(ctx context.Context, password string) (string, error) {
+// Hash makes the PHC string of a password, of its normal form unless the cluster is being upgraded. Errors: state.ErrOverloaded.
+func (p *Hasher) Hash(ctx context.Context, password string) (string, error) {
 	if err := p.acquire(ctx); err != nil {
 		return "", err
 	}
@@ -166,48 +178,49 @@ func (p *passwords) hash(ctx context.Context, password string) (string, error) {
 	h := phc{params: p.params, salt: make([]byte, hashSaltLen)}
 	rand.Read(h.salt)
 	if !p.upgrading() {
-		password = normalPassword(password)
+		password = Normalize(password)
 	}
 	h.hash = p.derive(h.params, password, h.salt, hashLen)
 	return h.String(), nil
 }
 
-// match is what comparing a password with a hash found.
-type match uint8
+// Match is what comparing a password with a hash found.
+type Match uint8
 
 const (
-	noMatch match = iota
+	// NoMatch means that the password is wrong, or that there is no hash.
+	NoMatch Match = iota
 	// oldMatch: the hash is of the password as it was sent, and not of its normal form. Other programs and earlier versions made
 	// such hashes.
 	oldMatch
 	goodMatch
 )
 
-// check compares password with the one that encoded was made of. An encoded of "" stands for an account without a password, or
+// Check compares password with the one that encoded was made of. An encoded of "" stands for an account without a password, or
 // for no account. If the password is wrong, the same work is done whatever encoded is, through the same queue.
 // Errors: state.ErrOverloaded, or that encoded is damaged.
-func (p *passwords) check(ctx context.Context, encoded, password string) (match, error) {
+func (p *Hasher) Check(ctx context.Context, encoded, password string) (Match, error) {
 	if encoded != "" {
-		p.learn(encoded)
+		p.Learn(encoded)
 	}
 	if err := p.acquire(ctx); err != nil {
-		return noMatch, err
+		return NoMatch, err
 	}
 	defer p.release(time.Now())
-	normal, found := normalPassword(password), goodMatch
+	normal, found := Normalize(password), goodMatch
 	ok, err := p.compare(encoded, normal)
 	if !ok && err == nil && normal != password {
 		found = oldMatch
 		ok, err = p.compare(encoded, password)
 	}
 	if !ok {
-		found = noMatch
+		found = NoMatch
 	}
 	return found, err
 }
 
 // compare is check for one form of a password. It runs in a slot of its caller's.
-func (p *passwords) compare(encoded, password string) (bool, error) {
+func (p *Hasher) compare(encoded, password string) (bool, error) {
 	var h passwordHash = p.dummy
 	if encoded != "" {
 		var err error
@@ -227,7 +240,7 @@ func (p *passwords) compare(encoded, password string) (bool, error) {
 }
 
 // derive computes argon2id, in the other process if there is one. It runs in a slot of its caller's.
-func (p *passwords) derive(h hashParams, password string, salt []byte, n int) []byte {
+func (p *Hasher) derive(h hashParams, password string, salt []byte, n int) []byte {
 	if p.elsewhere != nil {
 		if hash, err := p.elsewhere.Argon2id([]byte(password), salt, h.iterations, h.memoryKiB, h.parallelism, uint8(n)); err == nil {
 			return hash
@@ -290,8 +303,8 @@ type Argon2Config struct {
 	Queue       int    // requests that may wait; beyond it 503; 0: 64 a worker
 }
 
-// PasswordCount is how the queue for hashing passwords stands.
-type PasswordCount struct {
+// Count is how the queue for hashing passwords stands.
+type Count struct {
 	Workers, Running int // hashes at once, at most and now
 	Room, Waiting    int // requests that wait for a turn, at most and now
 	Rejected         uint64
@@ -300,17 +313,17 @@ type PasswordCount struct {
 }
 
 // Count counts sign-ins, registrations and changes of passwords alike.
-func (p *passwords) Count() PasswordCount {
-	return PasswordCount{
+func (p *Hasher) Count() Count {
+	return Count{
 		Workers: cap(p.slots), Running: len(p.slots), Room: int(p.queue), Waiting: int(max(p.waiting.Load(), 0)), Rejected: p.rejected.Load(),
 		Waits: p.waits.Read(), Hashes: p.hashes.Read(),
 	}
 }
 
 // upgrading reports whether some node of the cluster compares passwords only as they are sent.
-func (p *passwords) upgrading() bool { return p.state != nil && p.state.Level() < hashLevel }
+func (p *Hasher) upgrading() bool { return p.state != nil && p.state.Level() < hashLevel }
 
 // Queue returns the state of the queue in front of the workers.
-func (p *passwords) Queue() QueueCount {
-	return QueueCount{Name: "argon2", Length: p.waiting.Load(), Max: p.queue, Rejected: p.rejected.Load()}
+func (p *Hasher) Queue() queue.Count {
+	return queue.Count{Name: "argon2", Length: p.waiting.Load(), Max: p.queue, Rejected: p.rejected.Load()}
 }

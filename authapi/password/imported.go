@@ -1,4 +1,4 @@
-package authapi
+package password
 
 import (
 	"errors"
@@ -24,8 +24,8 @@ func isBcrypt(encoded string) bool {
 	return strings.HasPrefix(encoded, "$2a$") || strings.HasPrefix(encoded, "$2b$") || strings.HasPrefix(encoded, "$2y$")
 }
 
-// importedHash returns a password's hash as accounts have it, or what is wrong with it.
-func (p *passwords) importedHash(text string) (encoded, wrong string) {
+// ImportedHash returns a password's hash as accounts have it, or what is wrong with it.
+func (p *Hasher) ImportedHash(text string) (encoded, wrong string) {
 	encoded = foreignHash(text)
 	h, err := readHash(encoded)
 	if err != nil {
@@ -61,7 +61,7 @@ func (p *passwords) importedHash(text string) (encoded, wrong string) {
 
 // checkBcrypt compares in a time that does not depend on where the two differ. encoded is well-formed. It runs in a slot of its
 // caller's.
-func (p *passwords) checkBcrypt(encoded, password string) (bool, error) {
+func (p *Hasher) checkBcrypt(encoded, password string) (bool, error) {
 	if p.elsewhere != nil {
 		if ok, err := p.elsewhere.Bcrypt([]byte(encoded), []byte(password)); err == nil {
 			return ok, nil
@@ -75,13 +75,13 @@ func (p *passwords) checkBcrypt(encoded, password string) (bool, error) {
 }
 
 // weak says whether a hash is not one that this program would make, or is weaker than the least that it makes.
-func (p *passwords) weak(encoded string) bool {
+func (p *Hasher) weak(encoded string) bool {
 	h, err := parsePHC(encoded)
 	return err != nil || h.params.memoryKiB < p.floor.memoryKiB || h.params.iterations < p.floor.iterations
 }
 
 // Outdated reports whether a hash that has just matched should be replaced: it is weak, foreign, or of a password that was not normalized.
-func (p *passwords) Outdated(encoded string, found match) bool {
+func (p *Hasher) Outdated(encoded string, found Match) bool {
 	if found == oldMatch {
 		return !p.upgrading()
 	}

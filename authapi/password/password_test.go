@@ -1,4 +1,4 @@
-package authapi
+package password
 
 import (
 	"context"
@@ -14,12 +14,12 @@ const goodPassword = "secure-password-123"
 
 func TestPasswords_WaiterLeavesWithItsContext(t *testing.T) {
 	t.Parallel()
-	h := newPasswords(passwordConfig{Argon2: Argon2Config{Workers: 1, Queue: 1}})
+	h := New(Config{Argon2: Argon2Config{Workers: 1, Queue: 1}})
 	h.slots <- struct{}{} // the one worker is busy
 	ctx, cancel := context.WithCancel(t.Context())
 	left := make(chan error)
 	go func() {
-		_, err := h.hash(ctx, goodPassword)
+		_, err := h.Hash(ctx, goodPassword)
 		left <- err
 	}()
 	for end := time.Now().Add(10 * time.Second); h.Count().Waiting != 1; time.Sleep(time.Millisecond) {
@@ -27,7 +27,7 @@ func TestPasswords_WaiterLeavesWithItsContext(t *testing.T) {
 			t.Fatal("the request does not wait")
 		}
 	}
-	if _, err := h.hash(t.Context(), goodPassword); !errors.Is(err, state.ErrOverloaded) {
+	if _, err := h.Hash(t.Context(), goodPassword); !errors.Is(err, state.ErrOverloaded) {
 		t.Errorf("beyond the queue: %v, want ErrOverloaded", err)
 	}
 	cancel()
@@ -38,15 +38,15 @@ func TestPasswords_WaiterLeavesWithItsContext(t *testing.T) {
 		t.Errorf("%d turned away, want 2", got)
 	}
 	<-h.slots
-	if _, err := h.hash(t.Context(), goodPassword); err != nil {
+	if _, err := h.Hash(t.Context(), goodPassword); err != nil {
 		t.Errorf("after that: %v", err)
 	}
 }
 
 func TestPasswordsAtRealCost(t *testing.T) {
 	t.Parallel()
-	h := newPasswords(passwordConfig{Argon2: Argon2Config{MemoryKiB: 19456, Iterations: 2, Parallelism: 1}})
-	encoded, err := h.hash(t.Context(), goodPassword)
+	h := New(Config{Argon2: Argon2Config{MemoryKiB: 19456, Iterations: 2, Parallelism: 1}})
+	encoded, err := h.Hash(t.Context(), goodPassword)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,11 +54,11 @@ func TestPasswordsAtRealCost(t *testing.T) {
 		t.Errorf("encoded = %q", encoded)
 	}
 	for password, want := range map[string]bool{goodPassword: true, goodPassword + " ": false, "": false} {
-		if ok, err := h.check(t.Context(), encoded, password); (ok != noMatch) != want || err != nil {
+		if ok, err := h.Check(t.Context(), encoded, password); (ok != NoMatch) != want || err != nil {
 			t.Errorf("Check(%q) = %v, %v; want %v", password, ok, err, want)
 		}
 	}
-	if ok, err := h.check(t.Context(), "", goodPassword); ok != noMatch || err != nil {
+	if ok, err := h.Check(t.Context(), "", goodPassword); ok != NoMatch || err != nil {
 		t.Errorf("Check without a hash = %v, %v", ok, err)
 	}
 }

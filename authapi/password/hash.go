@@ -1,4 +1,4 @@
-package authapi
+package password
 
 import (
 	"crypto/aes"
@@ -23,7 +23,7 @@ import (
 // passwordHash is a stored hash of one kind, with all that is needed to compare a password with it.
 type passwordHash interface {
 	// matches compares in a time that does not depend on where the two differ. It runs in a slot of its caller's.
-	matches(p *passwords, password string) (bool, error)
+	matches(p *Hasher, password string) (bool, error)
 	work() hashWork
 }
 
@@ -54,7 +54,7 @@ func readHash(encoded string) (passwordHash, error) {
 	return h, nil
 }
 
-func (h phc) matches(p *passwords, password string) (bool, error) {
+func (h phc) matches(p *Hasher, password string) (bool, error) {
 	return subtle.ConstantTimeCompare(p.derive(h.params, password, h.salt, len(h.hash)), h.hash) == 1, nil
 }
 
@@ -80,7 +80,7 @@ func readBcrypt(encoded string, digest bool) (passwordHash, error) {
 	return bcryptHash{encoded, cost, digest}, nil
 }
 
-func (h bcryptHash) matches(p *passwords, password string) (bool, error) {
+func (h bcryptHash) matches(p *Hasher, password string) (bool, error) {
 	if h.digest {
 		password = fmt.Sprintf("%x", sha256.Sum256([]byte(password)))
 	}
@@ -138,7 +138,7 @@ func newPBKDF2(digest, iterations string, salt, key []byte) (pbkdf2Hash, error) 
 	return pbkdf2Hash{}, errPBKDF2
 }
 
-func (h pbkdf2Hash) matches(p *passwords, password string) (bool, error) {
+func (h pbkdf2Hash) matches(p *Hasher, password string) (bool, error) {
 	key, err := p.pbkdf2(h.digest, h.iterations, h.salt, password)
 	return err == nil && subtle.ConstantTimeCompare(key[:len(h.hash)], h.hash) == 1, err
 }
@@ -149,7 +149,7 @@ func (h pbkdf2Hash) work() (w hashWork) {
 }
 
 // pbkdf2 computes the first block of a key. It runs in a slot of its caller's.
-func (p *passwords) pbkdf2(digest int, iterations uint32, salt []byte, password string) ([]byte, error) {
+func (p *Hasher) pbkdf2(digest int, iterations uint32, salt []byte, password string) ([]byte, error) {
 	d := digests[digest]
 	if worker, ok := p.elsewhere.(KeyWorker); ok {
 		if key, err := worker.PBKDF2([]byte(password), salt, iterations, uint8(d.size)); err == nil {
@@ -208,7 +208,7 @@ func newScrypt(n, r, p uint64, salt, key []byte) (scryptHash, error) {
 	return scryptHash{n: uint32(n), r: uint32(r), p: uint8(p), salt: salt, hash: key}, nil
 }
 
-func (h scryptHash) matches(p *passwords, password string) (bool, error) {
+func (h scryptHash) matches(p *Hasher, password string) (bool, error) {
 	length := len(h.hash)
 	if h.signer != nil {
 		length = 32 // of a key of AES-256
@@ -229,7 +229,7 @@ func (h scryptHash) work() hashWork {
 }
 
 // scrypt computes a key. It runs in a slot of its caller's.
-func (p *passwords) scrypt(n, r uint32, parallelism uint8, salt []byte, password string, length int) ([]byte, error) {
+func (p *Hasher) scrypt(n, r uint32, parallelism uint8, salt []byte, password string, length int) ([]byte, error) {
 	if worker, ok := p.elsewhere.(KeyWorker); ok {
 		if key, err := worker.Scrypt([]byte(password), salt, n, r, parallelism, uint8(length)); err == nil {
 			return key, nil

@@ -1,4 +1,4 @@
-package authapi
+package password
 
 import (
 	"strings"
@@ -17,13 +17,13 @@ const (
 	ownPartMin = 8
 )
 
-// checkPassword says what is wrong with a new password, "" for nothing. username and email are the account's, in lower
+// Problem says what is wrong with a new password, "" for nothing. username and email are the account's, in lower
 // case; either may be "".
-func checkPassword(password, username, email string) string {
+func Problem(password, username, email string) string {
 	if !utf8.ValidString(password) {
 		return "must be valid UTF-8"
 	}
-	password = normalPassword(password)
+	password = Normalize(password)
 	n := utf8.RuneCountInString(password)
 	switch {
 	case n < passwordMin:
@@ -131,6 +131,6 @@ func (c commonSets) made(p string, n int) bool {
 	return false
 }
 
-// normalPassword returns the form in which a password is hashed. Keyboards send the same text in different ones: letters and
+// Normalize returns the form in which a password is hashed. Keyboards send the same text in different ones: letters and
 // their accents together or apart, full-width digits, a no-break space.
-func normalPassword(s string) string { return norm.NFKC.String(s) }
+func Normalize(s string) string { return norm.NFKC.String(s) }
