@@ -281,7 +281,7 @@ func (s *accountService) handlePassword(c *call) error {
 	if err := web.InvalidFields(wrong); err != nil {
 		return err
 	}
-	attempt, err := c.live.guardSignIn(s.limits, c.client.addr, user.ID)
+	attempt, err := c.live.guardSignIn(s.limits, c.client.Addr, user.ID)
 	if err != nil {
 		return err
 	}

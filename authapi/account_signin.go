@@ -64,7 +64,7 @@ func (s *accountService) handleLogin(c *call) error {
 		hash, once = password.Of(user, c.now)
 	}
 	// By the name as typed: going by the account would tell that a name and an address belong together.
-	attempt, err := c.live.guardSignIn(s.limits, c.client.addr, guardedName(name))
+	attempt, err := c.live.guardSignIn(s.limits, c.client.Addr, guardedName(name))
 	if err != nil {
 		return err
 	}
@@ -230,7 +230,7 @@ func (s *accountService) reauthenticate(c *call, user *state.User, secret string
 	if secret == "" {
 		return web.Invalid("password", "is required")
 	}
-	attempt, err := c.live.guardSignIn(s.limits, c.client.addr, user.ID)
+	attempt, err := c.live.guardSignIn(s.limits, c.client.Addr, user.ID)
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@
 package authapi
 
 import (
+	"sluice/authapi/conn"
 	"sluice/authapi/password"
 	"sluice/authapi/queue"
 	"sluice/authapi/web"
@@ -69,3 +70,16 @@ func LimitMemory() (limit int64, set bool) { return password.LimitMemory() }
 
 // HashesAtOnce calls [password.HashesAtOnce].
 func HashesAtOnce(cfg Argon2Config) int { return password.HashesAtOnce(cfg) }
+
+// Connections and client addresses.
+type (
+	// MalformedCount is [conn.MalformedCount].
+	MalformedCount = conn.MalformedCount
+	// ConnectionCount is [conn.ConnectionCount].
+	ConnectionCount = conn.ConnectionCount
+	// UntrustedCount is [conn.UntrustedCount].
+	UntrustedCount = conn.UntrustedCount
+)
+
+// NAT64Bits calls [conn.NAT64Bits].
+func NAT64Bits(bits int) bool { return conn.NAT64Bits(bits) }

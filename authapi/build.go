@@ -1,6 +1,9 @@
 package authapi
 
-import "sluice/authapi/password"
+import (
+	"sluice/authapi/conn"
+	"sluice/authapi/password"
+)
 
 // passwordFloor is the lowest cost of password hashes. It is zero, which means the safe default. Only tests lower it: they would take minutes otherwise.
 var passwordFloor Argon2Config
@@ -32,7 +35,7 @@ func build(cfg Config) (*Server, error) {
 // buildEdge makes what every request goes through.
 func (s *Server) buildEdge() (err error) {
 	cfg := &s.cfg
-	s.gate = newGate(connConfig{
+	s.gate = conn.New(conn.Config{
 		Clock: cfg.Clock, Logger: cfg.Logger, TrustedProxies: cfg.TrustedProxies, Forwarded: cfg.Forwarded, NAT64: cfg.NAT64,
 		ProxyProtocol: cfg.ProxyProtocol, MaxConns: cfg.MaxConns, MaxConnsPerIP: cfg.MaxConnsPerIP,
 	})

@@ -37,7 +37,7 @@ func (c *call) userAgent() string {
 // note counts an incident of the caller's.
 func (c *call) note(kind incidentKind, what web.Concern, detail ...string) {
 	actor := cmp.Or(c.principal.UserID, c.principal.KeyID)
-	c.edge.incidents.Note(kind, what, c.client.addr, actor, c.now, func(name string) state.AuditEvent {
+	c.edge.incidents.Note(kind, what, c.client.Addr, actor, c.now, func(name string) state.AuditEvent {
 		e := c.event(name, what.Organization, what.Kind, what.ID, detail...)
 		e.RequestID = string(c.idBuf[:c.idLen]) // the call may have been refused before its id became a string
 		return e

@@ -51,7 +51,7 @@ func (s *authenticator) authenticate(c *call, cost int64) error {
 		return err
 	}
 	if cred.principal.Method == MethodAPIKey {
-		s.uses.Note(cred.principal.KeyID, c.client.addr, c.now)
+		s.uses.Note(cred.principal.KeyID, c.client.Addr, c.now)
 	}
 	return nil
 }
@@ -182,7 +182,7 @@ func (s *authenticator) unknownKey(c *call, key []byte) *Problem {
 
 // decide begins the request's decision about limits, and drops an earlier one.
 func (c *call) decide() *decision {
-	c.decision.Begin(c.edge.limits, c.live, c.target, c.client.addr)
+	c.decision.Begin(c.edge.limits, c.live, c.target, c.client.Addr)
 	return c.decision
 }
 

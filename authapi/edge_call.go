@@ -8,6 +8,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/conn"
 	"sluice/authapi/web"
 )
 
@@ -20,7 +21,7 @@ type call struct {
 	now       time.Time // read once per request
 	requestID string    // "" in verify and lean routes, which answer from idBuf alone
 	clientIP  string    // canonical text of the client's address; "" as requestID is
-	client    client
+	client    conn.Client
 	principal *Principal
 	entry     *credential // the cache's entry of the credential; nil for anonymous
 

@@ -100,7 +100,7 @@ func (s *edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) {
 	if id := d.RequestID; id != "" && len(id) <= web.RequestIDMax && web.IsToken([]byte(id)) {
 		c.idLen = copy(c.idBuf[:], id)
 	}
-	c.client = s.gate.clientOf(ctx)
+	c.client = s.gate.Client(ctx)
 	c.asked = d
 	err := s.verifyDescribed(c)
 	for errors.Is(err, errLiveMoved) {

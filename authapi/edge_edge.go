@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
+
+	"sluice/authapi/conn"
 )
 
 // edgeConfig is what newEdge needs. A field is required unless its comment says otherwise.
@@ -17,7 +19,7 @@ type edgeConfig struct {
 	Limits      Limits
 	Shadows     *shadows
 	Credentials *credentialStore
-	Gate        *gate
+	Gate        *conn.Gate
 	Browsers    *browsers
 	Clock       Clock
 	Logger      *slog.Logger
@@ -47,7 +49,7 @@ type edge struct {
 	limits      Limits
 	shadows     *shadows
 	credentials *credentialStore
-	gate        *gate
+	gate        *conn.Gate
 	browsers    *browsers
 	clock       Clock
 	log         *slog.Logger

@@ -7,6 +7,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/conn"
 	"sluice/authapi/web"
 )
 
@@ -74,7 +75,7 @@ func admitted(ctx *fasthttp.RequestCtx) *call {
 // headerReceived is the HTTP library's HeaderReceived.
 func headerReceived(h *fasthttp.RequestHeader) fasthttp.RequestConfig {
 	if h.ContentLength() > 0 && isCheck(h.RequestURI()) {
-		return fasthttp.RequestConfig{ReadTimeout: unaskedBody}
+		return fasthttp.RequestConfig{ReadTimeout: conn.UnaskedBody}
 	}
 	return fasthttp.RequestConfig{}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/conn"
 	"sluice/authapi/web"
 )
 
@@ -59,7 +60,7 @@ func (s *edge) gateway(c *call, r *configured) error {
 // gatewayRoute finds the gateway route that a request is for, and what it needs there; nil for none.
 func (s *edge) gatewayRoute(c *call) (*configured, *rule) {
 	var params [maxParams][]byte
-	end, n := s.target(c.live, c.ctx, s.gate.forwardedHost(c.ctx, &c.client), &params)
+	end, n := s.target(c.live, c.ctx, s.gate.ForwardedHost(c.ctx, &c.client), &params)
 	if end != nil || n.bad != nil || n.route == nil || n.route.upstreams == nil {
 		return nil, nil
 	}
@@ -70,14 +71,14 @@ func (s *edge) gatewayRoute(c *call) (*configured, *rule) {
 func (s *edge) Introduce(c *call, h web.HeaderSetter) {
 	c.setIdentity(h)
 	h.SetCanonical(web.HeaderRequestID, c.idBuf[:c.idLen])
-	s.gate.setForwarded(h, c.ctx, &c.client)
+	s.gate.SetForwarded(h, c.ctx, &c.client)
 }
 
 // pass remembers why a request was admitted, for a connection that outlives the request. It is not safe for concurrent use.
 type pass struct {
 	// What the request said, to be judged again when the result may have changed.
 	handshake fasthttp.RequestHeader
-	from      client
+	from      conn.Client
 	// How long the result holds.
 	live    uint64 // live.Seq
 	known   bool   // the client showed a credential; the rest is of that

@@ -84,7 +84,7 @@ func (s *edge) remember(c *call, status int, code string) {
 		return
 	}
 	note := refusedNote{
-		idLen: c.idLen, at: c.now.UnixMilli(), status: status, code: code, address: c.client.addr, principal: c.principal, route: c.route,
+		idLen: c.idLen, at: c.now.UnixMilli(), status: status, code: code, address: c.client.Addr, principal: c.principal, route: c.route,
 	}
 	copy(note.id[:], c.idBuf[:c.idLen])
 	if c.target != nil {
@@ -105,7 +105,7 @@ func (s *edge) remember(c *call, status int, code string) {
 		}
 	}
 	var buf [16]byte
-	r.add(maphash.Bytes(r.seed, web.AddressKey(c.client.addr, &buf)), &note)
+	r.add(maphash.Bytes(r.seed, web.AddressKey(c.client.Addr, &buf)), &note)
 }
 
 // eventRefused is in no log: operators see it if they look for a request's id.

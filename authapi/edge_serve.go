@@ -11,6 +11,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/conn"
 	"sluice/authapi/web"
 )
 
@@ -31,7 +32,7 @@ func (s *edge) NewOpenServer(handle handler, maxBytes int, tooLarge string) *fas
 		c := s.acquireCall(ctx)
 		defer c.finish()
 		c.newRequestID()
-		c.client = s.gate.direct(ctx)
+		c.client = s.gate.Direct(ctx)
 		if err := handle(c); err != nil {
 			c.fail(err)
 		}
@@ -108,15 +109,15 @@ func (c *call) finish() {
 		c.edge.browsers.writeCORS(c)
 	}
 	n := c.ctx.Request.Header.ContentLength()
-	if n > 0 && leavesBody(c.ctx.Conn()) {
+	if n > 0 && conn.LeavesBody(c.ctx.Conn()) {
 		c.closeAfter = true
 	}
 	if c.closeAfter {
 		c.ctx.SetConnectionClose()
 	}
 	// A client that was too slow has been waited for.
-	if (c.closeAfter || n > lingerBody || n == -1) && c.ctx.Response.StatusCode() != http.StatusRequestTimeout {
-		lingers(c.ctx.Conn())
+	if (c.closeAfter || n > conn.LingerBody || n == -1) && c.ctx.Response.StatusCode() != http.StatusRequestTimeout {
+		conn.Linger(c.ctx.Conn())
 	}
 	c.edge.requests.note(c)
 	c.endSpan()
@@ -134,9 +135,9 @@ func (c *call) pattern() string {
 // serve is one request, from the beginning once more where what changes live did before it was admitted.
 func (s *edge) serve(c *call) error {
 	c.newRequestID() // first, so that even a panic has one
-	c.client = s.gate.clientOf(c.ctx)
-	if !c.client.trusted {
-		s.gate.noteStranger(c.ctx, c.now)
+	c.client = s.gate.Client(c.ctx)
+	if !c.client.Trusted {
+		s.gate.NoteStranger(c.ctx, c.now)
 	}
 	c.takeRequestID()
 	s.beginSpan(c)
@@ -164,7 +165,7 @@ func (s *edge) dispatch(c *call) error {
 		// What follows is a description, which is checked as such.
 		end = s.router.find(path[:len(path)-len(rest)], &c.raw)
 	default:
-		end, c.need = s.target(c.live, c.ctx, s.gate.forwardedHost(c.ctx, &c.client), &c.raw)
+		end, c.need = s.target(c.live, c.ctx, s.gate.ForwardedHost(c.ctx, &c.client), &c.raw)
 		configured, bad = c.need.route, c.need.bad
 	}
 	if end != nil {
@@ -222,7 +223,7 @@ func (s *edge) dispatch(c *call) error {
 		return c.route.handle(c)
 	}
 	c.requestID = string(c.idBuf[:c.idLen])
-	c.clientIP = c.client.addr.String()
+	c.clientIP = c.client.Addr.String()
 	for i := range c.raw {
 		c.params[i] = string(c.raw[i])
 	}
@@ -231,7 +232,7 @@ func (s *edge) dispatch(c *call) error {
 
 // takeRequestID takes a trusted proxy's X-Request-Id where it is sane, so that one id follows a request through all logs.
 func (c *call) takeRequestID() {
-	if c.client.trusted {
+	if c.client.Trusted {
 		if id := c.ctx.Request.Header.PeekBytes(web.HeaderRequestID); len(id) > 0 && len(id) <= web.RequestIDMax && web.IsToken(id) {
 			c.idLen = copy(c.idBuf[:], id)
 		}
@@ -257,7 +258,7 @@ func (s *edge) handleBroken(ctx *fasthttp.RequestCtx, err error) {
 	defer c.finish()
 	c.closeAfter = true // as fasthttp does
 	c.newRequestID()
-	c.client = s.gate.direct(ctx)
+	c.client = s.gate.Direct(ctx)
 	c.decide().GatherUnreadable()
 	c.decision.peek()
 	c.fail(s.brokenProblem(err))

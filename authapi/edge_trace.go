@@ -65,7 +65,7 @@ func (s *edge) beginSpan(c *call) {
 	theirs := trace.SpanContextFromContext(traceContext.Extract(ctx, requestCarrier{&c.ctx.Request.Header}))
 	switch {
 	case !theirs.IsValid():
-	case c.client.trusted:
+	case c.client.Trusted:
 		ctx = trace.ContextWithRemoteSpanContext(ctx, theirs)
 	default:
 		options = append(options, trace.WithLinks(trace.Link{SpanContext: theirs}))

@@ -64,7 +64,7 @@ func (c *call) describe() (d described) {
 		d.given, d.method, d.host, d.uri = true, []byte(c.asked.Method), []byte(c.asked.Host), []byte(c.asked.Path)
 		return d
 	}
-	if !c.client.trusted {
+	if !c.client.Trusted {
 		return d
 	}
 	h := &c.ctx.Request.Header

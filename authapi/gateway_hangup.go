@@ -4,6 +4,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"sluice/authapi/conn"
 )
 
 // hangupEvery is how long it may take until a client that went away is noticed while its request waits for an upstream.
@@ -28,8 +30,8 @@ type watched struct {
 }
 
 // watch has gone called once the other end of conn is closed, until stop. gone must not block. nil where it cannot be noticed.
-func (h *hangups) watch(conn net.Conn, gone func()) *watched {
-	tcp := tcpOf(conn)
+func (h *hangups) watch(raw net.Conn, gone func()) *watched {
+	tcp := conn.TCPOf(raw)
 	if tcp == nil || !hangupNoticed {
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/conn"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -177,10 +178,10 @@ func (s *gateway) copyResponse(c *call, x *exchange, resp *http.Response) (kept 
 func untilClose(c *call, x *exchange, body io.ReadCloser) {
 	c.CloseAfter()
 	d := x.newDownload(c.ctx, body)
-	takeOver(c, x, x.end, func(conn net.Conn) {
+	takeOver(c, x, x.end, func(raw net.Conn) {
 		defer d.Close()
-		if _, err := io.Copy(conn, d); err != nil {
-			resets(x.conn) // or the client would take what it has for the whole
+		if _, err := io.Copy(raw, d); err != nil {
+			conn.Reset(x.conn) // or the client would take what it has for the whole
 		}
 	})
 }

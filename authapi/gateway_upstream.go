@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/conn"
 	"sluice/authapi/histogram"
 )
 
@@ -106,7 +107,7 @@ func newUpstreamTransport(connect, timeout time.Duration, idle int, ca *x509.Cer
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
 	return &http.Transport{
-		DialContext:            (&net.Dialer{Timeout: connect, KeepAlive: keepAlive}).DialContext,
+		DialContext:            (&net.Dialer{Timeout: connect, KeepAlive: conn.KeepAlive}).DialContext,
 		TLSHandshakeTimeout:    connect,
 		TLSClientConfig:        &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: ca},
 		Protocols:              protocols,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"sluice/authapi/conn"
 	"sluice/authapi/password"
 )
 
@@ -17,7 +18,7 @@ type operatorConfig struct {
 	Credentials *credentialStore
 	Passwords   *password.Hasher
 	Accounts    *accountService
-	Gate        *gate
+	Gate        *conn.Gate
 	Clock       Clock
 
 	NodeID         string
@@ -42,7 +43,7 @@ type operatorService struct {
 	credentials *credentialStore
 	passwords   *password.Hasher
 	accounts    *accountService
-	gate        *gate
+	gate        *conn.Gate
 	clock       Clock
 
 	upkeep    upkeep

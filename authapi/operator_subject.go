@@ -117,7 +117,7 @@ func (s *operatorService) addressSubject(text string) (Subject, error) {
 	if addr.Zone() != "" {
 		return Subject{}, ErrSubject
 	}
-	addr = s.gate.untranslated(addr.Unmap())
+	addr = s.gate.Untranslated(addr.Unmap())
 	out := Subject{Kind: "address", ID: addr.String()}
 	if addr.Is6() {
 		out.ID = netip.PrefixFrom(addr, 64).Masked().String()

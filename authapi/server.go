@@ -12,6 +12,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/conn"
 	"sluice/authapi/password"
 	"sluice/authapi/queue"
 )
@@ -22,7 +23,7 @@ type Server struct {
 	cfg Config
 
 	passwords     *password.Hasher
-	gate          *gate
+	gate          *conn.Gate
 	shadows       *shadows
 	cluster       *clusterClient
 	incidents     *incidents
@@ -119,7 +120,7 @@ func flushLoop(ctx context.Context, every time.Duration, flush func(ctx context.
 // ServeGubernator answers Gubernator's HTTP API from ln, to anybody: it must not be within the reach of others than the
 // services that keep limits. It returns nil once ln is closed, which Shutdown does too.
 func (s *Server) ServeGubernator(ln net.Listener) error {
-	if err := s.gubernator.Serve(lingering(ln)); err != nil {
+	if err := s.gubernator.Serve(conn.WithLinger(ln)); err != nil {
 		return fmt.Errorf("serve gubernator's api: %w", err)
 	}
 	return nil

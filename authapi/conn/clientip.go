@@ -1,4 +1,4 @@
-package authapi
+package conn
 
 import (
 	"bytes"
@@ -11,44 +11,44 @@ import (
 	"sluice/authapi/web"
 )
 
-// client is where a request comes from.
-type client struct {
+// Client is where a request comes from.
+type Client struct {
 	peer    netip.Addr // the other end of the connection
-	addr    netip.Addr // the client as far as trusted proxies tell
-	trusted bool       // peer is a trusted proxy
+	Addr    netip.Addr // the client as far as trusted proxies tell
+	Trusted bool       // peer is a trusted proxy
 	hop     []byte     // the entry of the list that names addr; nil for none. It dies with the call
 }
 
-// clientOf finds the client: the peer, unless that is a trusted proxy; then the right-most entry of X-Forwarded-For, or of
+// Client finds the client: the peer, unless that is a trusted proxy; then the right-most entry of X-Forwarded-For, or of
 // Forwarded where that is configured, that is not one, all header lines being one list. Where every entry is a trusted
 // proxy the left-most stands, and where an entry that has to be looked at is not an address, the peer.
-func (s *gate) clientOf(ctx *fasthttp.RequestCtx) client {
-	cl := s.direct(ctx)
-	if !s.isTrusted(peerAddr(ctx.RemoteAddr())) {
+func (g *Gate) Client(ctx *fasthttp.RequestCtx) Client {
+	cl := g.Direct(ctx)
+	if !g.isTrusted(peerAddr(ctx.RemoteAddr())) {
 		return cl
 	}
-	cl.trusted = true
-	if s.cfg.Forwarded {
-		s.follow(&cl, ctx.Request.Header.PeekAll("Forwarded"))
+	cl.Trusted = true
+	if g.cfg.Forwarded {
+		g.follow(&cl, ctx.Request.Header.PeekAll("Forwarded"))
 	} else {
-		s.follow(&cl, ctx.Request.Header.PeekAll("X-Forwarded-For"))
+		g.follow(&cl, ctx.Request.Header.PeekAll("X-Forwarded-For"))
 	}
 	return cl
 }
 
-// direct is the client of a request that nobody else speaks for.
-func (s *gate) direct(ctx *fasthttp.RequestCtx) client {
-	peer := s.untranslated(peerAddr(ctx.RemoteAddr()))
-	return client{peer: peer, addr: peer}
+// Direct is the client of a request that nobody else speaks for.
+func (g *Gate) Direct(ctx *fasthttp.RequestCtx) Client {
+	peer := g.Untranslated(peerAddr(ctx.RemoteAddr()))
+	return Client{peer: peer, Addr: peer}
 }
 
 // follow goes along the lines of the list from the right, as far as they come from trusted proxies.
-func (s *gate) follow(cl *client, lines [][]byte) {
+func (g *Gate) follow(cl *Client, lines [][]byte) {
 	for i := len(lines) - 1; i >= 0; i-- {
 		line := lines[i]
 		for end := len(line); end >= 0; {
 			var start int
-			if s.cfg.Forwarded {
+			if g.cfg.Forwarded {
 				start = lastElement(line[:end])
 			} else {
 				start = bytes.LastIndexByte(line[:end], ',') + 1
@@ -58,13 +58,13 @@ func (s *gate) follow(cl *client, lines [][]byte) {
 			if len(entry) == 0 {
 				continue
 			}
-			addr, ok := s.forwardedAddr(entry)
+			addr, ok := g.forwardedAddr(entry)
 			if !ok {
-				cl.addr, cl.hop = cl.peer, nil
+				cl.Addr, cl.hop = cl.peer, nil
 				return
 			}
-			cl.addr, cl.hop = s.untranslated(addr), entry
-			if !s.isTrusted(addr) {
+			cl.Addr, cl.hop = g.Untranslated(addr), entry
+			if !g.isTrusted(addr) {
 				return
 			}
 		}
@@ -72,11 +72,11 @@ func (s *gate) follow(cl *client, lines [][]byte) {
 }
 
 // forwardedAddr reads an entry of the list, and counts one that is no address.
-func (s *gate) forwardedAddr(entry []byte) (netip.Addr, bool) {
-	if !s.cfg.Forwarded {
+func (g *Gate) forwardedAddr(entry []byte) (netip.Addr, bool) {
+	if !g.cfg.Forwarded {
 		addr, ok := parseForwarded(entry)
 		if !ok {
-			s.malformed.forwardedFor.Add(1)
+			g.malformed.forwardedFor.Add(1)
 		}
 		return addr, ok
 	}
@@ -86,13 +86,13 @@ func (s *gate) forwardedAddr(entry []byte) (netip.Addr, bool) {
 			return addr, true
 		}
 	}
-	s.malformed.forwarded.Add(1)
+	g.malformed.forwarded.Add(1)
 	return netip.Addr{}, false
 }
 
-func (s *gate) isTrusted(a netip.Addr) bool {
-	for i := range s.cfg.TrustedProxies {
-		if s.cfg.TrustedProxies[i].Contains(a) {
+func (g *Gate) isTrusted(a netip.Addr) bool {
+	for i := range g.cfg.TrustedProxies {
+		if g.cfg.TrustedProxies[i].Contains(a) {
 			return true
 		}
 	}
@@ -179,6 +179,6 @@ func isPort(b []byte) bool {
 }
 
 // Detached returns a copy that holds no bytes of the request, and so may outlive it.
-func (cl *client) Detached() client {
-	return client{peer: cl.peer, addr: cl.addr, trusted: cl.trusted}
+func (cl *Client) Detached() Client {
+	return Client{peer: cl.peer, Addr: cl.Addr, Trusted: cl.Trusted}
 }

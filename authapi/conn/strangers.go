@@ -1,4 +1,4 @@
-package authapi
+package conn
 
 import (
 	"bytes"
@@ -44,20 +44,20 @@ type UntrustedCount struct {
 }
 
 // UntrustedDescriptions lists all sources. Safe for concurrent use.
-func (s *gate) UntrustedDescriptions() []UntrustedCount {
+func (g *Gate) UntrustedDescriptions() []UntrustedCount {
 	out := make([]UntrustedCount, len(strangerSources))
 	for i, name := range strangerSources {
-		out[i] = UntrustedCount{name, s.strangers.counts[i].Load()}
+		out[i] = UntrustedCount{name, g.strangers.counts[i].Load()}
 	}
 	return out
 }
 
-// noteStranger looks for such headers in a request whose sender is no trusted proxy. It counts the first one that it finds.
-func (s *gate) noteStranger(ctx *fasthttp.RequestCtx, now time.Time) {
+// NoteStranger looks for such headers in a request whose sender is no trusted proxy. It counts the first one that it finds.
+func (g *Gate) NoteStranger(ctx *fasthttp.RequestCtx, now time.Time) {
 	for raw := ctx.Request.Header.RawHeaders(); len(raw) > 0; {
 		if source, ok := sourceOf(raw); ok {
 			name, _, _ := bytes.Cut(raw, []byte{':'})
-			s.stranger(source, peerAddr(ctx.RemoteAddr()), name, "trusted_proxies", now)
+			g.stranger(source, peerAddr(ctx.RemoteAddr()), name, "trusted_proxies", now)
 			return
 		}
 		end := bytes.IndexByte(raw, '\n')
@@ -97,29 +97,29 @@ func isProxyHeader(first []byte) bool {
 }
 
 // noteProxyHeader is for a connection that begins with a PROXY header, and none is expected from that address.
-func (s *gate) noteProxyHeader(from net.Addr) {
+func (g *Gate) noteProxyHeader(from net.Addr) {
 	peer, setting := peerAddr(from), "trusted_proxies"
-	if s.isTrusted(peer) {
+	if g.isTrusted(peer) {
 		setting = "http.proxy_protocol"
 	}
-	s.stranger(sourceProxyProtocol, peer, []byte("PROXY protocol"), setting, s.clock())
+	g.stranger(sourceProxyProtocol, peer, []byte("PROXY protocol"), setting, g.clock())
 }
 
 // stranger counts a description that is ignored, and logs it if none was logged for a while.
-func (s *gate) stranger(source int, from netip.Addr, header []byte, setting string, now time.Time) {
+func (g *Gate) stranger(source int, from netip.Addr, header []byte, setting string, now time.Time) {
 	at := now.UnixNano()
-	s.strangers.counts[source].Add(1)
-	s.strangers.seen.Store(at)
-	last := s.strangers.reported.Load()
-	if last != 0 && at-last < int64(strangerLogEvery) || !s.strangers.reported.CompareAndSwap(last, at) {
+	g.strangers.counts[source].Add(1)
+	g.strangers.seen.Store(at)
+	last := g.strangers.reported.Load()
+	if last != 0 && at-last < int64(strangerLogEvery) || !g.strangers.reported.CompareAndSwap(last, at) {
 		return
 	}
-	s.log.Warn("headers that describe a client are ignored, because their sender is not a trusted proxy",
+	g.log.Warn("headers that describe a client are ignored, because their sender is not a trusted proxy",
 		"address", from.String(), "header", string(header), "setting", setting)
 }
 
 // SawStranger reports whether an address that is not a trusted proxy has described a client in the last ten minutes.
-func (s *gate) SawStranger() bool {
-	seen := s.strangers.seen.Load()
-	return seen != 0 && s.clock().UnixNano()-seen <= int64(strangerShown)
+func (g *Gate) SawStranger() bool {
+	seen := g.strangers.seen.Load()
+	return seen != 0 && g.clock().UnixNano()-seen <= int64(strangerShown)
 }

@@ -1,4 +1,4 @@
-package authapi
+package conn
 
 import (
 	"cmp"
@@ -9,13 +9,13 @@ import (
 // wellKnownNAT64 is the prefix that translators use unless they have one of their own (RFC 6052, section 2.1).
 var wellKnownNAT64 = netip.MustParsePrefix("64:ff9b::/96")
 
-// untranslated returns the IPv4 address that a translator wrote into an IPv6 address, or the address itself if it is no such one. Without
+// Untranslated returns the IPv4 address that a translator wrote into an IPv6 address, or the address itself if it is no such one. Without
 // it all clients behind a translator would be one: IPv6 addresses count by /64. Whether an address is a trusted proxy is asked before.
-func (s *gate) untranslated(a netip.Addr) netip.Addr {
+func (g *Gate) Untranslated(a netip.Addr) netip.Addr {
 	if !a.Is6() {
 		return a
 	}
-	for _, p := range s.nat64 {
+	for _, p := range g.nat64 {
 		if p.Contains(a) {
 			return embeddedIPv4(a, p.Bits())
 		}

@@ -1,4 +1,4 @@
-package authapi
+package conn
 
 import (
 	"bytes"
@@ -11,10 +11,10 @@ import (
 var loopback = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 
 // addressBehind returns the client that the header lines of a trusted peer name.
-func addressBehind(g *gate, peer netip.Addr, lines ...[]byte) netip.Addr {
-	cl := client{peer: peer, addr: peer, trusted: true}
+func addressBehind(g *Gate, peer netip.Addr, lines ...[]byte) netip.Addr {
+	cl := Client{peer: peer, Addr: peer, Trusted: true}
 	g.follow(&cl, lines)
-	return cl.addr
+	return cl.Addr
 }
 
 func FuzzForwardedFor(f *testing.F) {
@@ -39,7 +39,7 @@ func FuzzForwardedList(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
-	g := newGate(connConfig{TrustedProxies: loopback})
+	g := New(Config{TrustedProxies: loopback})
 	peer := netip.MustParseAddr("127.0.0.9")
 	trusted := netip.MustParsePrefix("127.0.0.0/8")
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -72,7 +72,7 @@ func FuzzForwarded(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
-	g := newGate(connConfig{TrustedProxies: loopback, Forwarded: true})
+	g := New(Config{TrustedProxies: loopback, Forwarded: true})
 	peer := netip.MustParseAddr("127.0.0.9")
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if a := addressBehind(g, peer, b); !a.IsValid() || a.Is4In6() || a.Zone() != "" {

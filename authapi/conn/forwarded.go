@@ -1,4 +1,4 @@
-package authapi
+package conn
 
 import (
 	"bytes"
@@ -20,11 +20,11 @@ type MalformedCount struct {
 }
 
 // MalformedAddresses lists all sources. Safe for concurrent use.
-func (s *gate) MalformedAddresses() []MalformedCount {
+func (g *Gate) MalformedAddresses() []MalformedCount {
 	return []MalformedCount{
-		{"x-forwarded-for", s.malformed.forwardedFor.Load()},
-		{"forwarded", s.malformed.forwarded.Load()},
-		{"proxy_protocol", s.malformed.proxyProtocol.Load()},
+		{"x-forwarded-for", g.malformed.forwardedFor.Load()},
+		{"forwarded", g.malformed.forwarded.Load()},
+		{"proxy_protocol", g.malformed.proxyProtocol.Load()},
 	}
 }
 

@@ -1,4 +1,4 @@
-package authapi
+package conn
 
 import (
 	"net"
@@ -12,8 +12,8 @@ import (
 //
 // HeaderReceived knows the header alone, and what it says about the body reaches the connection as a read deadline.
 
-// unaskedBody is the read timeout that HeaderReceived gives for a body that nobody will read.
-const unaskedBody = 200 * 365 * 24 * time.Hour
+// UnaskedBody is the read timeout that HeaderReceived gives for a body that nobody will read.
+const UnaskedBody = 200 * 365 * 24 * time.Hour
 
 // beyondDeadlines is a time that no other deadline reaches, in Unix seconds: the year 2200.
 const beyondDeadlines = 7_258_118_400
@@ -25,8 +25,8 @@ const (
 	bodyLeft    = 2 // one has: a part of the body is missing
 )
 
-// leavesBody reports whether a part of the request's body has not been read, so that nobody knows where the next request would begin.
-func leavesBody(raw net.Conn) bool {
+// LeavesBody reports whether a part of the request's body has not been read, so that nobody knows where the next request would begin.
+func LeavesBody(raw net.Conn) bool {
 	own := acceptedOf(raw)
 	return own != nil && own.unasked.Swap(bodyAsked) == bodyLeft
 }

@@ -1,4 +1,4 @@
-package authapi
+package conn
 
 import (
 	"github.com/valyala/fasthttp"
@@ -6,8 +6,8 @@ import (
 	"sluice/authapi/web"
 )
 
-// setForwarded tells the upstream about the client. What a trusted proxy said is kept, what anybody else said is not.
-func (s *gate) setForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, cl *client) {
+// SetForwarded tells the upstream about the client. What a trusted proxy said is kept, what anybody else said is not.
+func (g *Gate) SetForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, cl *Client) {
 	in := &ctx.Request.Header
 	var list []byte
 	proto := schemeHTTP
@@ -15,16 +15,16 @@ func (s *gate) setForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, cl *cl
 		proto = schemeHTTPS
 	}
 	switch {
-	case cl.trusted && s.cfg.Forwarded:
+	case cl.Trusted && g.cfg.Forwarded:
 		// Proxies that write Forwarded may leave a client's own X-Forwarded-* alone.
-		if cl.addr != cl.peer {
-			list = append(cl.addr.AppendTo(list), ", "...)
+		if cl.Addr != cl.peer {
+			list = append(cl.Addr.AppendTo(list), ", "...)
 		}
 		hop, _ := parseHop(cl.hop)
 		if scheme := clientScheme(hop.proto); scheme != nil {
 			proto = scheme
 		}
-	case cl.trusted:
+	case cl.Trusted:
 		for _, line := range in.PeekAll("X-Forwarded-For") {
 			if line = web.TrimSpace(line); len(line) > 0 {
 				list = append(append(list, line...), ", "...)
@@ -37,18 +37,18 @@ func (s *gate) setForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, cl *cl
 	list = cl.peer.AppendTo(list)
 	h.SetCanonical(headerForwardedFor, list)
 	h.SetCanonical(headerForwardedProto, proto)
-	h.SetCanonical(headerForwardedHost, s.forwardedHost(ctx, cl))
+	h.SetCanonical(headerForwardedHost, g.ForwardedHost(ctx, cl))
 }
 
-// forwardedHost is what the upstream is told of the client's host: what a trusted proxy said, or Host.
-func (s *gate) forwardedHost(ctx *fasthttp.RequestCtx, cl *client) []byte {
+// ForwardedHost is what the upstream is told of the client's host: what a trusted proxy said, or Host.
+func (g *Gate) ForwardedHost(ctx *fasthttp.RequestCtx, cl *Client) []byte {
 	h := &ctx.Request.Header
 	switch {
-	case cl.trusted && s.cfg.Forwarded:
+	case cl.Trusted && g.cfg.Forwarded:
 		if hop, _ := parseHop(cl.hop); len(hop.host) > 0 {
 			return hop.host
 		}
-	case cl.trusted:
+	case cl.Trusted:
 		if lines := h.PeekAll("X-Forwarded-Host"); len(lines) == 1 {
 			return lines[0]
 		}

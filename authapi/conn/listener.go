@@ -1,4 +1,4 @@
-package authapi
+package conn
 
 import (
 	"bufio"
@@ -21,7 +21,7 @@ import (
 // is too many. Trusted proxies may have any number. fasthttp's own bounds are not used, because they answer in a form
 // of their own.
 type admission struct {
-	gate  *gate
+	gate  *Gate
 	perIP int
 	slots chan struct{} // one element for each open connection
 
@@ -34,7 +34,7 @@ type admission struct {
 	stopped   bool
 }
 
-func newAdmission(s *gate) *admission {
+func newAdmission(s *Gate) *admission {
 	return &admission{gate: s, perIP: s.cfg.MaxConnsPerIP, slots: make(chan struct{}, s.cfg.MaxConns), counts: map[netip.Addr]int{}}
 }
 
@@ -45,8 +45,8 @@ type ConnectionCount struct {
 }
 
 // Connections counts those of all listeners. Safe for concurrent use.
-func (s *gate) Connections() ConnectionCount {
-	return ConnectionCount{Open: s.admission.open.Load(), Refused: s.admission.refused.Load()}
+func (g *Gate) Connections() ConnectionCount {
+	return ConnectionCount{Open: g.admission.open.Load(), Refused: g.admission.refused.Load()}
 }
 
 // source is what connections of an address are counted by: IPv6 by /64.
@@ -66,7 +66,7 @@ func (ad *admission) count(c *conn, addr netip.Addr) error {
 	if ad.gate.isTrusted(addr) {
 		return nil
 	}
-	a := source(ad.gate.untranslated(addr))
+	a := source(ad.gate.Untranslated(addr))
 	ad.mu.Lock()
 	defer ad.mu.Unlock()
 	if ad.counts[a] >= ad.perIP {
@@ -102,7 +102,7 @@ type conn struct {
 	client atomic.Pointer[net.TCPAddr]
 
 	reading, writing deadline
-	unasked          atomic.Int32 // see unaskedBody
+	unasked          atomic.Int32 // see UnaskedBody
 }
 
 // proxyHeaderRoom is enough for any header of version 1; version 2 is read in pieces.
@@ -119,15 +119,15 @@ func (ad *admission) admit(raw net.Conn) (*conn, error) {
 		c.behind = bufio.NewReaderSize(peerReader{c}, proxyHeaderRoom)
 	}
 	if tcp, ok := raw.(*net.TCPConn); ok {
-		if err := tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: keepAlive, Interval: keepAlive}); err != nil {
+		if err := tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: KeepAlive, Interval: KeepAlive}); err != nil {
 			return c, err
 		}
 	}
 	return c, nil
 }
 
-// keepAlive is how long a connection is silent before the system asks whether the other end is still there.
-const keepAlive = 30 * time.Second
+// KeepAlive is how long a connection is silent before the system asks whether the other end is still there.
+const KeepAlive = 30 * time.Second
 
 // Read implements net.Conn. Under PROXY protocol the first one reads the header, within the deadline that is set.
 func (c *conn) Read(p []byte) (int, error) {
@@ -272,8 +272,8 @@ const (
 	// lingerTime and lingerBytes bound what is taken of a client that was refused in the middle of what it sent.
 	lingerTime  = time.Second
 	lingerBytes = 2 << 20
-	// lingerBody is the length from which fasthttp leaves a body that nobody wants unread, and closes.
-	lingerBody = 256 << 10
+	// LingerBody is the length from which fasthttp leaves a body that nobody wants unread, and closes.
+	LingerBody = 256 << 10
 )
 
 // drain ends the answer and takes what still comes, for a while. Without it a proxy in front sees a reset in the place of a 413 or
@@ -286,8 +286,8 @@ func drain(raw net.Conn) {
 	_, _ = io.CopyN(io.Discard, tcp, lingerBytes) // however it ends
 }
 
-// lingers lets the connection of a call take what the client still sends before it is closed.
-func lingers(raw net.Conn) {
+// Linger lets the connection of a call take what the client still sends before it is closed.
+func Linger(raw net.Conn) {
 	if own := acceptedOf(raw); own != nil {
 		own.linger.Store(true)
 	} else if plain, ok := raw.(*plainConn); ok {
@@ -295,8 +295,8 @@ func lingers(raw net.Conn) {
 	}
 }
 
-// resets has a connection end with a reset.
-func resets(raw net.Conn) {
+// Reset has a connection end with a reset.
+func Reset(raw net.Conn) {
 	own := acceptedOf(raw)
 	if own == nil {
 		return
@@ -316,8 +316,8 @@ func acceptedOf(raw net.Conn) *conn {
 	return own
 }
 
-// tcpOf is the TCP connection below, nil where there is none.
-func tcpOf(raw net.Conn) *net.TCPConn {
+// TCPOf is the TCP connection below, nil where there is none.
+func TCPOf(raw net.Conn) *net.TCPConn {
 	if own := acceptedOf(raw); own != nil {
 		raw = own.Conn
 	}
@@ -429,5 +429,5 @@ func (c *plainConn) Close() error {
 	return c.Conn.Close()
 }
 
-// lingering returns ln with connections that [Linger] works on. It bounds nothing.
-func lingering(ln net.Listener) net.Listener { return plainListener{ln} }
+// WithLinger returns ln with connections that [Linger] works on. It bounds nothing.
+func WithLinger(ln net.Listener) net.Listener { return plainListener{ln} }

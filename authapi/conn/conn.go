@@ -1,0 +1,58 @@
+// Package conn admits connections and finds out who is at the other end.
+//
+// Start with [New], [Gate.Listen] and [Gate.Client].
+//
+// The number of connections is bounded, in all and for each address. Only trusted proxies may name a client, by
+// X-Forwarded-For, Forwarded or the PROXY protocol. Their lists are read from the right, because a client can write
+// anything to the left.
+//
+// A connection that is closed with unread bytes sends a TCP reset, which can destroy the answer before the client has read
+// it. [Linger] prevents that.
+package conn
+
+import (
+	"log/slog"
+	"net"
+	"net/netip"
+	"time"
+)
+
+// Config is what New needs. A field is required unless its comment says otherwise.
+type Config struct {
+	Clock  func() time.Time
+	Logger *slog.Logger
+
+	TrustedProxies          []netip.Prefix // may describe their clients; empty: none
+	Forwarded               bool           // read Forwarded (RFC 7239) instead of X-Forwarded-For
+	NAT64                   []netip.Prefix // of translators, in addition to 64:ff9b::/96; may be empty
+	ProxyProtocol           bool           // connections of trusted proxies begin with a PROXY header
+	MaxConns, MaxConnsPerIP int
+}
+
+// Gate admits connections and finds out which client is behind each request. It is safe for concurrent use.
+type Gate struct {
+	cfg   Config
+	clock func() time.Time
+	log   *slog.Logger
+
+	admission *admission
+	nat64     []netip.Prefix // see untranslated
+	malformed malformed
+	strangers strangers
+}
+
+// New returns the Gate for cfg. It starts no goroutines.
+func New(cfg Config) *Gate {
+	g := &Gate{
+		cfg: cfg, clock: cfg.Clock, log: cfg.Logger,
+		nat64: nat64Prefixes(cfg.NAT64),
+	}
+	g.admission = newAdmission(g)
+	return g
+}
+
+// Listen returns ln with the bounds on connections applied. After Stop the result is closed already.
+func (g *Gate) Listen(ln net.Listener) net.Listener { return g.admission.listen(ln) }
+
+// Stop closes all listeners. Open connections stay open.
+func (g *Gate) Stop() error { return g.admission.stop() }
