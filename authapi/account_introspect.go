@@ -148,7 +148,7 @@ func (s *accountService) introspectAccess(c *call, token, org string) (*introspe
 	if err != nil || in == nil {
 		return nil, err
 	}
-	in.Scope, in.TokenType, in.ClientID = strings.Join(c.live.scopesOfRole(in.Role), " "), "Bearer", ownClient
+	in.Scope, in.TokenType, in.ClientID = strings.Join(c.live.ScopesOfRole(in.Role), " "), "Bearer", ownClient
 	in.Issued, in.Expires, in.ID = cl.IssuedAt/1000, cred.validTo/1000, cl.TokenID
 	in.SessionID, in.Audience = cl.SessionID, s.credentials.Tokens().Issuer()
 	return in, nil

@@ -281,7 +281,7 @@ func (s *accountService) handlePassword(c *call) error {
 	if err := web.InvalidFields(wrong); err != nil {
 		return err
 	}
-	attempt, err := c.live.guardSignIn(s.limits, c.client.Addr, user.ID)
+	attempt, err := c.live.GuardSignIn(s.limits, c.client.Addr, user.ID)
 	if err != nil {
 		return err
 	}
@@ -289,14 +289,14 @@ func (s *accountService) handlePassword(c *call) error {
 	defer cancel()
 	found, err := s.passwords.Check(ctx, current, req.CurrentPassword)
 	if err != nil {
-		attempt.refund()
+		attempt.Refund()
 		return err
 	}
 	if found == password.NoMatch {
 		signInFailed(c, user)
 		return errInvalidCredentials()
 	}
-	attempt.refund()
+	attempt.Refund()
 	return s.setPassword(ctx, c, user, req)
 }
 

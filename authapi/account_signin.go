@@ -64,7 +64,7 @@ func (s *accountService) handleLogin(c *call) error {
 		hash, once = password.Of(user, c.now)
 	}
 	// By the name as typed: going by the account would tell that a name and an address belong together.
-	attempt, err := c.live.guardSignIn(s.limits, c.client.Addr, guardedName(name))
+	attempt, err := c.live.GuardSignIn(s.limits, c.client.Addr, guardedName(name))
 	if err != nil {
 		return err
 	}
@@ -72,14 +72,14 @@ func (s *accountService) handleLogin(c *call) error {
 	defer cancel()
 	found, err := s.passwords.Check(ctx, hash, req.Password)
 	if err != nil {
-		attempt.refund()
+		attempt.Refund()
 		return err
 	}
 	if found == password.NoMatch {
 		signInFailed(c, user)
 		return errInvalidCredentials()
 	}
-	attempt.refund() // whatever comes now is no guess
+	attempt.Refund() // whatever comes now is no guess
 	if hash, err = s.replaceOneTime(ctx, c, user, once, req); err != nil {
 		return err
 	}
@@ -230,7 +230,7 @@ func (s *accountService) reauthenticate(c *call, user *state.User, secret string
 	if secret == "" {
 		return web.Invalid("password", "is required")
 	}
-	attempt, err := c.live.guardSignIn(s.limits, c.client.Addr, user.ID)
+	attempt, err := c.live.GuardSignIn(s.limits, c.client.Addr, user.ID)
 	if err != nil {
 		return err
 	}
@@ -238,13 +238,13 @@ func (s *accountService) reauthenticate(c *call, user *state.User, secret string
 	defer cancel()
 	found, err := s.passwords.Check(ctx, hash, secret)
 	if err != nil {
-		attempt.refund()
+		attempt.Refund()
 		return err
 	}
 	if found == password.NoMatch {
 		signInFailed(c, user)
 		return errInvalidCredentials()
 	}
-	attempt.refund()
+	attempt.Refund()
 	return nil
 }

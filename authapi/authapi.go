@@ -17,6 +17,7 @@ package authapi
 import (
 	"sluice/authapi/conn"
 	"sluice/authapi/password"
+	"sluice/authapi/policy"
 	"sluice/authapi/queue"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -83,3 +84,76 @@ type (
 
 // NAT64Bits calls [conn.NAT64Bits].
 func NAT64Bits(bits int) bool { return conn.NAT64Bits(bits) }
+
+// Routes and limits.
+type (
+	// LimitConfig is [policy.LimitConfig].
+	LimitConfig = policy.LimitConfig
+	// Route is [policy.Route].
+	Route = policy.Route
+	// RouteCORS is [policy.RouteCORS].
+	RouteCORS = policy.RouteCORS
+	// RouteRule is [policy.RouteRule].
+	RouteRule = policy.RouteRule
+	// RouteError is [policy.RouteError].
+	RouteError = policy.RouteError
+	// DecisionCount is [policy.DecisionCount].
+	DecisionCount = policy.DecisionCount
+	// DescriptorEntry is [policy.DescriptorEntry].
+	DescriptorEntry = policy.DescriptorEntry
+	// DescriptorRule is [policy.DescriptorRule].
+	DescriptorRule = policy.DescriptorRule
+	// Dimension is [policy.Dimension].
+	Dimension = policy.Dimension
+	// Policy is [policy.Policy].
+	Policy = policy.Policy
+	// TooManyPoliciesError is [policy.TooManyPoliciesError].
+	TooManyPoliciesError = policy.TooManyPoliciesError
+	// Limits is [policy.Limits].
+	Limits = policy.Limits
+	// ShadowCount is [policy.ShadowCount].
+	ShadowCount = policy.ShadowCount
+	// Subject is [policy.Subject].
+	Subject = policy.Subject
+	// SubjectBucket is [policy.SubjectBucket].
+	SubjectBucket = policy.SubjectBucket
+)
+
+// Constants of package [policy].
+const (
+	DefaultRouteTimeout        = policy.DefaultRouteTimeout
+	DefaultRouteMaxBody        = policy.DefaultRouteMaxBody
+	DefaultRouteConnectTimeout = policy.DefaultRouteConnectTimeout
+	DefaultRouteMaxFails       = policy.DefaultRouteMaxFails
+	DefaultRouteEjectTime      = policy.DefaultRouteEjectTime
+	DefaultRouteRetries        = policy.DefaultRouteRetries
+	DefaultRouteMaxRequests    = policy.DefaultRouteMaxRequests
+	DefaultRouteWebSocketIdle  = policy.DefaultRouteWebSocketIdle
+	DefaultRouteMaxWebSockets  = policy.DefaultRouteMaxWebSockets
+	MaxDescriptors             = policy.MaxDescriptors
+	MaxEntries                 = policy.MaxEntries
+	MaxEntryText               = policy.MaxEntryText
+	ByAddress                  = policy.ByAddress
+	ByKey                      = policy.ByKey
+	ByUser                     = policy.ByUser
+	ByOrganization             = policy.ByOrganization
+	ByRoute                    = policy.ByRoute
+	ByCheck                    = policy.ByCheck
+	ByDescriptor               = policy.ByDescriptor
+	PlanNone                   = policy.PlanNone
+	MaxCharges                 = policy.MaxCharges
+)
+
+// DefaultLimits calls [policy.DefaultLimits].
+func DefaultLimits() LimitConfig { return policy.DefaultLimits() }
+
+// CheckPolicies calls [policy.CheckPolicies].
+func CheckPolicies(limits LimitConfig, routes []Route) error {
+	return policy.CheckPolicies(limits, routes)
+}
+
+// RoutePathProblem calls [policy.RoutePathProblem].
+func RoutePathProblem(path string) string { return policy.RoutePathProblem(path) }
+
+// RouteTemplateProblem calls [policy.RouteTemplateProblem].
+func RouteTemplateProblem(path string) string { return policy.RouteTemplateProblem(path) }

@@ -3,6 +3,7 @@ package authapi
 import (
 	"sluice/authapi/conn"
 	"sluice/authapi/password"
+	"sluice/authapi/policy"
 )
 
 // passwordFloor is the lowest cost of password hashes. It is zero, which means the safe default. Only tests lower it: they would take minutes otherwise.
@@ -14,7 +15,7 @@ func build(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	lv, err := newLive(cfg.Limit, cfg.Routes, cfg.ScopeResources, nil)
+	lv, err := policy.Compile(cfg.Limit, cfg.Routes, cfg.ScopeResources, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -39,7 +40,7 @@ func (s *Server) buildEdge() (err error) {
 		Clock: cfg.Clock, Logger: cfg.Logger, TrustedProxies: cfg.TrustedProxies, Forwarded: cfg.Forwarded, NAT64: cfg.NAT64,
 		ProxyProtocol: cfg.ProxyProtocol, MaxConns: cfg.MaxConns, MaxConnsPerIP: cfg.MaxConnsPerIP,
 	})
-	s.shadows = newShadows(cfg.Limits, cfg.Logger)
+	s.shadows = policy.NewShadows(cfg.Limits, cfg.Logger)
 	s.cluster = newClusterClient(cfg.Cluster, cfg.Logger)
 	s.incidents = newIncidents(s.cluster, cfg.Clock, cfg.Logger)
 	s.uses = newKeyUses(cfg.State, s.cluster, cfg.Clock, cfg.Logger)

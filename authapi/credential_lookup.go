@@ -8,6 +8,7 @@ import (
 	"time"
 	"unicode"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -15,14 +16,14 @@ import (
 // credential is what is known of one good credential: an entry of the cache. It is immutable.
 type credential struct {
 	hash      [32]byte // SHA-256 of the credential as sent
-	live      uint64   // live.Seq of the settings that it was looked up with
+	live      uint64   // policy.Set.Seq of the settings that it was looked up with
 	epoch     uint64   // State.Epoch() from before anything was read for it
 	validTo   int64    // Unix milliseconds, exclusive; math.MaxInt64 for never
 	principal *Principal
 	role      string     // JWT: in the organization of the principal
 	scopes    string     // joined by spaces, as X-Auth-Scopes shows them
 	names     *userNames // JWT, if applications are told any
-	payer     payer
+	payer     policy.Payer
 }
 
 // errUnknownCredential: well-formed, but this node's state does not know it.
@@ -55,7 +56,7 @@ func (s *credentialStore) remembered(hash *[32]byte, live uint64, now time.Time)
 
 // lookup checks a credential against this node's state as it is. Errors: a *Problem where it is known and not good,
 // errUnknownCredential, or the store's.
-func (s *credentialStore) lookup(lv *live, raw []byte, hash [32]byte, key bool, now time.Time) (*credential, error) {
+func (s *credentialStore) lookup(lv *policy.Set, raw []byte, hash [32]byte, key bool, now time.Time) (*credential, error) {
 	epoch := s.state.Epoch()
 	var cred *credential
 	var err error
@@ -73,7 +74,7 @@ func (s *credentialStore) lookup(lv *live, raw []byte, hash [32]byte, key bool, 
 
 const never = int64(1<<63 - 1)
 
-func (s *credentialStore) lookupKey(lv *live, hash [32]byte, nowMillis int64) (*credential, error) {
+func (s *credentialStore) lookupKey(lv *policy.Set, hash [32]byte, nowMillis int64) (*credential, error) {
 	auth, err := s.state.KeyAuth(hash)
 	if err != nil {
 		return nil, err
@@ -151,7 +152,7 @@ func keyCredential(k *state.APIKey) *credential {
 	return &made.credential
 }
 
-func (s *credentialStore) lookupToken(lv *live, raw []byte, now time.Time) (*credential, error) {
+func (s *credentialStore) lookupToken(lv *policy.Set, raw []byte, now time.Time) (*credential, error) {
 	cl, err := s.tokens.verify(raw, now)
 	switch {
 	case err == nil:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
 )
@@ -84,7 +85,7 @@ func tagMatches(lines [][]byte, etag string) bool {
 // fail answers with err's problem, whatever the handler wrote before.
 func (c *call) fail(err error) {
 	c.proxied = false
-	if errors.Is(err, errRefused) {
+	if errors.Is(err, policy.ErrRefused) {
 		c.edge.remember(c, http.StatusTooManyRequests, "rate_limit_exceeded")
 		c.ctx.Response.Reset()
 		c.ctx.Response.Header.SetNoDefaultContentType(true)
@@ -134,14 +135,14 @@ func (c *call) writeProblem(p *Problem) {
 	c.ctx.Response.SetBody(p.Encode())
 }
 
-// writeRefused answers errRefused as writeProblem would.
+// writeRefused answers policy.ErrRefused as writeProblem would.
 func (c *call) writeRefused() {
 	d, h := c.decision, &c.ctx.Response.Header
 	c.ctx.SetStatusCode(http.StatusTooManyRequests)
 	h.SetContentTypeBytes(web.TypeProblem)
 	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 	c.writeErrorCode("rate_limit_exceeded")
-	wait := d.retryAfter()
+	wait := d.RetryAfter()
 	b := strconv.AppendInt(c.scratch[:0], wait, 10)
 	h.SetCanonical(web.HeaderRetryAfter, b)
 	b = append(b[:0], `{"type":"https://iana.org/assignments/http-problem-types#quota-exceeded","title":"Too Many Requests","status":429,`...)

@@ -64,7 +64,7 @@ func (c *call) noteDenied(p *Problem, what web.Concern) {
 	what.Organization = c.principal.OrganizationID
 	endpoint := c.pattern()
 	if c.target != nil {
-		endpoint = "route " + c.target.name // without the method, which may be any text
+		endpoint = "route " + c.target.Name // without the method, which may be any text
 	}
 	if what.ID == "" {
 		what.Kind, what.ID = kindEndpoint, endpoint

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sluice/authapi/histogram"
+	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
 )
 
@@ -79,7 +80,7 @@ func (s *authenticator) findCredential(c *call) (*credential, error) {
 	looks.hits.Add(1)
 	if !s.serveStale && !s.cluster.Fresh() {
 		c.decide().GatherPayer(&cred.payer, 1)
-		c.decision.peek()
+		c.decision.Peek()
 		return nil, state.ErrUnavailable
 	}
 	return cred, nil
@@ -106,7 +107,7 @@ func (c *call) reject(p *Problem) error {
 // peekAddress lets the response show the address's policies. refused says that one of them is used up.
 func (c *call) peekAddress() (refused bool) {
 	c.decide().GatherAddress(false, 1)
-	return c.decision.peek()
+	return c.decision.Peek()
 }
 
 // takeDocument spends from the address's limit for documents, which no other policy comes on top of.
@@ -128,7 +129,7 @@ func (s *authenticator) resolve(c *call, raw []byte, hash [32]byte) (*credential
 	}
 	if errors.Is(err, errUnknownCredential) && !stale {
 		if c.peekAddress() {
-			return nil, errRefused
+			return nil, policy.ErrRefused
 		}
 		if err := s.cluster.catchUp(); err != nil {
 			return nil, err
@@ -181,13 +182,13 @@ func (s *authenticator) unknownKey(c *call, key []byte) *Problem {
 }
 
 // decide begins the request's decision about limits, and drops an earlier one.
-func (c *call) decide() *decision {
+func (c *call) decide() *policy.Decision {
 	c.decision.Begin(c.edge.limits, c.live, c.target, c.client.Addr)
 	return c.decision
 }
 
 // take spends what the decision has gathered.
-func (c *call) take() error { return c.decision.take(c.edge, c.edge.shadows) }
+func (c *call) take() error { return c.decision.Take(c.edge, c.edge.shadows) }
 
 // refund gives back what the request has spent from its limits.
-func (c *call) refund() { c.decision.refund() }
+func (c *call) refund() { c.decision.Refund() }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
 
@@ -35,10 +36,10 @@ func (s *browsers) SetProviders(configured bool) { s.providers.Store(configured)
 // preflight says whether the request is a browser's question whether it may send another one, to one of Sluice's own
 // routes or to a configured one that has its own list of pages; another one's OPTIONS is its upstream's to answer. The
 // forward-auth check answers every method alike, so there it never is.
-func (s *browsers) preflight(c *call, end *endpoint, configured *configured) bool {
+func (s *browsers) preflight(c *call, end *endpoint, configured *policy.Matched) bool {
 	switch {
-	case end == nil && configured != nil && configured.upstreams != nil:
-		c.pages = configured.cors
+	case end == nil && configured != nil && configured.Upstreams != nil:
+		c.pages = configured.CORS
 		if c.pages == nil {
 			return false
 		}

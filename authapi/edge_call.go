@@ -9,6 +9,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/conn"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
 
@@ -17,10 +18,10 @@ import (
 type call struct {
 	// Handlers read these fields and do not change them.
 	ctx       *fasthttp.RequestCtx
-	live      *live     // from the beginning of the request to its end
-	now       time.Time // read once per request
-	requestID string    // "" in verify and lean routes, which answer from idBuf alone
-	clientIP  string    // canonical text of the client's address; "" as requestID is
+	live      *policy.Set // from the beginning of the request to its end
+	now       time.Time   // read once per request
+	requestID string      // "" in verify and lean routes, which answer from idBuf alone
+	clientIP  string      // canonical text of the client's address; "" as requestID is
 	client    conn.Client
 	principal *Principal
 	entry     *credential // the cache's entry of the credential; nil for anonymous
@@ -34,14 +35,14 @@ type call struct {
 	idLen int
 	// target is the configured route that the request, or the one that a check describes, belongs to; nil for none. open
 	// says that it lets requests without a credential pass.
-	target *configured
+	target *policy.Matched
 	open   bool
 	// left are the headers with credentials that the application of the request's route has for itself.
-	left credentialHeaders
+	left policy.CredentialHeaders
 	// need is what a request to a gateway route has to meet.
-	need     need
-	asked    *Description // what a check is about that did not come over HTTP; else nil
-	decision *decision    // its own for as long as the call is; without policies: no limit headers
+	need     policy.Need
+	asked    *Description     // what a check is about that did not come over HTTP; else nil
+	decision *policy.Decision // its own for as long as the call is; without policies: no limit headers
 	// byCookie: the credential came in a cookie, which the browser sends by itself.
 	byCookie bool
 	// inKeyHeader: the credential came in X-API-Key and is meant as a key.
@@ -82,7 +83,7 @@ func (c *call) context() (context.Context, context.CancelFunc) {
 }
 
 var callPool = sync.Pool{New: func() any {
-	return &call{scratch: make([]byte, 0, 256), decision: new(decision), stripe: uint8(callsMade.Add(1))}
+	return &call{scratch: make([]byte, 0, 256), decision: new(policy.Decision), stripe: uint8(callsMade.Add(1))}
 }}
 
 var callsMade atomic.Uint32
@@ -100,17 +101,17 @@ func (s *edge) acquireCall(ctx *fasthttp.RequestCtx) *call {
 // again makes c the call that it was before dispatch, by what is live now. Until a request is admitted nothing is written, and
 // nothing read of its body.
 func (c *call) again() {
-	c.decision.reset()
+	c.decision.Reset()
 	c.use(c.edge.routing.Load())
 	c.principal, c.entry, c.route, c.target, c.pages = anonymous, nil, nil, nil, nil
-	c.need = need{}
+	c.need = policy.Need{}
 	c.open, c.byCookie, c.closeAfter, c.left = false, false, false, 0
 	c.oauth = oauthClient{}
 }
 
 func (c *call) release() {
 	scratch, decision := c.scratch[:0], c.decision
-	decision.reset()
+	decision.Reset()
 	*c = call{scratch: scratch, decision: decision, stripe: c.stripe}
 	callPool.Put(c)
 }

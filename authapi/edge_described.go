@@ -10,6 +10,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
 
@@ -46,7 +47,7 @@ var describedHeaders = map[string]bool{
 
 // DescribedHeader says whether the check reads a header, whose name is in lower case.
 func DescribedHeader(name string) bool {
-	return describedHeaders[name] || overridesMethod([]byte(name))
+	return describedHeaders[name] || policy.OverridesMethod([]byte(name))
 }
 
 // IdentityHeaderNames are the names that a check that passes gives the client's identity under.
@@ -103,7 +104,7 @@ func (s *edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) {
 	c.client = s.gate.Client(ctx)
 	c.asked = d
 	err := s.verifyDescribed(c)
-	for errors.Is(err, errLiveMoved) {
+	for errors.Is(err, policy.ErrMoved) {
 		c.again()
 		err = s.verifyDescribed(c)
 	}

@@ -9,6 +9,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"sluice/authapi/conn"
+	"sluice/authapi/policy"
 )
 
 // edgeConfig is what newEdge needs. A field is required unless its comment says otherwise.
@@ -17,7 +18,7 @@ type edgeConfig struct {
 	Cluster     *clusterClient
 	Incidents   *incidents
 	Limits      Limits
-	Shadows     *shadows
+	Shadows     *policy.Shadows
 	Credentials *credentialStore
 	Gate        *conn.Gate
 	Browsers    *browsers
@@ -47,7 +48,7 @@ type edge struct {
 	cluster     *clusterClient
 	incidents   *incidents
 	limits      Limits
-	shadows     *shadows
+	shadows     *policy.Shadows
 	credentials *credentialStore
 	gate        *conn.Gate
 	browsers    *browsers
@@ -86,8 +87,8 @@ func (s *edge) Mount(routes []route) { s.router = buildRouter(s.requests.table(r
 
 // routing is a set of settings together with the proxies of its routes. It is immutable.
 type routing struct {
-	live     *live
-	gateways map[*configured]gatewayRow
+	live     *policy.Set
+	gateways map[*policy.Matched]gatewayRow
 }
 
 // gatewayRow is how a route with upstreams is served.
@@ -98,14 +99,14 @@ type gatewayRow struct {
 
 // Use puts a set into force, together with a proxy for each of its routes that has upstreams. Call it before the first request and at each change;
 // calls must not overlap. Requests that are admitted already finish with the previous set.
-func (s *edge) Use(lv *live, proxies map[*configured]routeProxy) {
-	next := &routing{live: lv, gateways: make(map[*configured]gatewayRow, len(proxies))}
+func (s *edge) Use(lv *policy.Set, proxies map[*policy.Matched]routeProxy) {
+	next := &routing{live: lv, gateways: make(map[*policy.Matched]gatewayRow, len(proxies))}
 	for r, proxy := range proxies {
-		next.gateways[r] = gatewayRow{&route{method: "ANY", pattern: "route " + r.name, auth: authRule}, proxy}
+		next.gateways[r] = gatewayRow{&route{method: "ANY", pattern: "route " + r.Name, auth: authRule}, proxy}
 	}
 	s.requests.configured(next.gateways)
 	s.routing.Store(next)
 }
 
 // Live returns the settings in force.
-func (s *edge) Live() *live { return s.routing.Load().live }
+func (s *edge) Live() *policy.Set { return s.routing.Load().live }

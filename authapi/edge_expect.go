@@ -22,7 +22,7 @@ func (s *edge) expect(ctx *fasthttp.RequestCtx) int {
 	}
 	if _, envoy := envoyRest(ctx.Request.URI().PathOriginal()); !envoy {
 		var params [maxParams][]byte
-		if end, n := s.target(s.Live(), ctx, nil, &params); end == nil && n.bad == nil && n.route != nil && n.route.upstreams != nil {
+		if end, n := s.target(s.Live(), ctx, nil, &params); end == nil && n.Bad == nil && n.Route != nil && n.Route.Upstreams != nil {
 			return s.admit(ctx)
 		}
 	}

@@ -3,6 +3,7 @@ package authapi
 import (
 	"net/http"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -27,12 +28,12 @@ func (c *call) permit() error {
 
 // permitRule checks what a configured route's rule needs. A key needs all of the rule's scopes, a user the role that
 // gives them.
-func (c *call) permitRule(r *rule) error {
-	if err := c.meets(r); err != nil || r.other == nil {
+func (c *call) permitRule(r *policy.Rule) error {
+	if err := c.meets(r); err != nil || r.Other == nil {
 		return err
 	}
-	if c.meets(r.other) != nil {
-		p := errPath(sentNames)
+	if c.meets(r.Other) != nil {
+		p := policy.AmbiguousPath(policy.SentNames)
 		if c.route.verify == 0 {
 			p.Status = http.StatusBadRequest
 		}
@@ -42,19 +43,19 @@ func (c *call) permitRule(r *rule) error {
 }
 
 // meets is permitRule for the rule of one reading of the path.
-func (c *call) meets(r *rule) error {
-	if r.never {
+func (c *call) meets(r *policy.Rule) error {
+	if r.Never {
 		return web.MissingScope("*")
 	}
 	if c.principal.Method == MethodAnonymous {
-		if r.anonymous {
+		if r.Anonymous {
 			return nil
 		}
 		return web.NoCredential()
 	}
-	for _, scope := range r.scopes {
+	for _, scope := range r.Scopes {
 		if !c.has(scope) {
-			return web.MissingScope(r.text)
+			return web.MissingScope(r.Text)
 		}
 	}
 	return nil
@@ -67,7 +68,7 @@ func (c *call) has(scope string) bool {
 	case MethodAPIKey:
 		return state.ScopeAllows(c.principal.Scopes, scope)
 	case MethodJWT:
-		return c.entry != nil && roleAllows(c.entry.role, scope)
+		return c.entry != nil && policy.RoleAllows(c.entry.role, scope)
 	}
 	return false
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/conn"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
 
@@ -25,17 +26,17 @@ func errLargeRouteBody() *Problem {
 
 // gateway is the whole of a request to a configured route that has an upstream: the caller's limit, what the route's
 // rule needs, and the upstream's answer.
-func (s *edge) gateway(c *call, r *configured) error {
-	c.route, c.target, c.left, c.pages = c.routing.gateways[r].row, c.need.counted, r.left, r.cors
-	if r.cors != nil {
+func (s *edge) gateway(c *call, r *policy.Matched) error {
+	c.route, c.target, c.left, c.pages = c.routing.gateways[r].row, c.need.Counted, r.Left, r.CORS
+	if r.CORS != nil {
 		c.origin = bytes.Clone(c.ctx.Request.Header.PeekBytes(web.HeaderOrigin)) // trailers may come beside the answer
 	}
-	need := c.need.rule
+	need := c.need.Rule
 	cost := int64(1)
 	if need != nil {
-		cost, c.open = need.cost, need.anonymous
+		cost, c.open = need.Cost, need.Anonymous
 	}
-	if need == preflightRule {
+	if need == policy.PreflightRule {
 		if err := c.takeDocument(); err != nil {
 			return err
 		}
@@ -43,12 +44,12 @@ func (s *edge) gateway(c *call, r *configured) error {
 		return err
 	}
 	if need == nil || string(c.ctx.Method()) == http.MethodConnect {
-		return web.MethodNotAllowed(r.allow())
+		return web.MethodNotAllowed(r.Allow())
 	}
 	if err := c.permitRule(need); err != nil {
 		return err
 	}
-	if int64(c.ctx.Request.Header.ContentLength()) > r.settings.MaxBodyBytes {
+	if int64(c.ctx.Request.Header.ContentLength()) > r.Settings.MaxBodyBytes {
 		return errLargeRouteBody()
 	}
 	if c.asking {
@@ -58,13 +59,13 @@ func (s *edge) gateway(c *call, r *configured) error {
 }
 
 // gatewayRoute finds the gateway route that a request is for, and what it needs there; nil for none.
-func (s *edge) gatewayRoute(c *call) (*configured, *rule) {
+func (s *edge) gatewayRoute(c *call) (*policy.Matched, *policy.Rule) {
 	var params [maxParams][]byte
 	end, n := s.target(c.live, c.ctx, s.gate.ForwardedHost(c.ctx, &c.client), &params)
-	if end != nil || n.bad != nil || n.route == nil || n.route.upstreams == nil {
+	if end != nil || n.Bad != nil || n.Route == nil || n.Route.Upstreams == nil {
 		return nil, nil
 	}
-	return n.route, n.rule
+	return n.Route, n.Rule
 }
 
 // Introduce sets the headers that tell an upstream who asks: the identity, the request id and X-Forwarded-*.
@@ -80,7 +81,7 @@ type pass struct {
 	handshake fasthttp.RequestHeader
 	from      conn.Client
 	// How long the result holds.
-	live    uint64 // live.Seq
+	live    uint64 // policy.Set.Seq
 	known   bool   // the client showed a credential; the rest is of that
 	epoch   uint64
 	validTo int64 // Unix milliseconds
@@ -98,7 +99,7 @@ func newPass(c *call) *pass {
 
 // StillAdmits reports whether the request of p would still be admitted. It spends nothing, and looks only at what may have changed. If this node
 // cannot tell, the result is true. leads reports whether the route that now covers the path leads to the same place, and whether that is final.
-func (s *edge) StillAdmits(p *pass, now time.Time, epoch uint64, leads func(next *configured, path []byte) (same, final bool)) bool {
+func (s *edge) StillAdmits(p *pass, now time.Time, epoch uint64, leads func(next *policy.Matched, path []byte) (same, final bool)) bool {
 	routes := s.routing.Load()
 	lv := routes.live
 	if lv.Seq() == p.live && (!p.known || epoch == p.epoch && now.UnixMilli() < p.validTo) {
@@ -115,7 +116,7 @@ func (s *edge) StillAdmits(p *pass, now time.Time, epoch uint64, leads func(next
 	if !same {
 		return false
 	}
-	c.route, c.target, c.left = routes.gateways[route].row, route, route.left
+	c.route, c.target, c.left = routes.gateways[route].row, route, route.Left
 	secret, refused := s.auth.sentCredential(c)
 	if refused != nil {
 		return false

@@ -88,7 +88,7 @@ func (s *edge) remember(c *call, status int, code string) {
 	}
 	copy(note.id[:], c.idBuf[:c.idLen])
 	if c.target != nil {
-		note.target = c.target.name
+		note.target = c.target.Name
 	}
 	r, d := &s.refused, c.decision
 	if status == http.StatusTooManyRequests {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"sluice/authapi/histogram"
+	"sluice/authapi/policy"
 )
 
 // RequestCount is how many requests of one route had one status.
@@ -143,10 +144,10 @@ func (r *requestStats) table(routes []route) []route {
 
 // configured gives each gateway route its counters, which go on where there was one of the same name, and forgets those of routes that
 // are no more.
-func (r *requestStats) configured(gateways map[*configured]gatewayRow) {
+func (r *requestStats) configured(gateways map[*policy.Matched]gatewayRow) {
 	named := map[routeName]bool{}
 	for c, g := range gateways {
-		name := routeName{c.name, "ANY"}
+		name := routeName{c.Name, "ANY"}
 		named[name] = true
 		g.row.stats = r.of(name, groupGateway)
 	}

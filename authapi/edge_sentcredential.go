@@ -7,6 +7,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
 
@@ -30,13 +31,13 @@ func (s *authenticator) sentCredential(c *call) ([]byte, *Problem) {
 	h := &c.ctx.Request.Header
 	c.inKeyHeader = false
 	var found []byte
-	if lines := h.PeekAll(headerXAPIKey); len(lines) > 0 && c.left&inAPIKey == 0 {
+	if lines := h.PeekAll(headerXAPIKey); len(lines) > 0 && c.left&policy.InAPIKey == 0 {
 		if len(lines) > 1 {
 			return nil, web.DuplicateHeader("X-API-Key")
 		}
 		found, c.inKeyHeader = web.TrimSpace(lines[0]), true
 	}
-	if lines := h.PeekAll(headerAuthorization); len(lines) > 0 && c.left&inAuthorization == 0 {
+	if lines := h.PeekAll(headerAuthorization); len(lines) > 0 && c.left&policy.InAuthorization == 0 {
 		if len(lines) > 1 {
 			return nil, web.DuplicateHeader("Authorization")
 		}

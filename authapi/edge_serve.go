@@ -12,6 +12,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/conn"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
 
@@ -76,7 +77,7 @@ func (s *edge) handle(ctx *fasthttp.RequestCtx) {
 	c := admitted(ctx)
 	if c != nil {
 		defer c.finish()
-		if err := c.routing.gateways[c.need.route].proxy.Serve(c); err != nil {
+		if err := c.routing.gateways[c.need.Route].proxy.Serve(c); err != nil {
 			c.fail(err)
 		}
 		return
@@ -101,7 +102,7 @@ func (c *call) finish() {
 		return // for its body; handle goes on with it
 	}
 	c.ctx.Response.Header.SetCanonical(web.HeaderRequestID, c.idBuf[:c.idLen])
-	c.decision.writeLimits(&c.ctx.Response.Header, c.now.Unix(), c.edge.cfg.DebugHeader)
+	c.decision.WriteHeaders(&c.ctx.Response.Header, c.now.Unix(), c.edge.cfg.DebugHeader)
 	if !c.proxied {
 		c.edge.browsers.writeSecurity(c)
 	}
@@ -143,7 +144,7 @@ func (s *edge) serve(c *call) error {
 	s.beginSpan(c)
 	s.holdUntilStart(c)
 	err := s.dispatch(c)
-	for errors.Is(err, errLiveMoved) {
+	for errors.Is(err, policy.ErrMoved) {
 		c.again()
 		err = s.dispatch(c)
 	}
@@ -155,7 +156,7 @@ func (s *edge) dispatch(c *call) error {
 	path := c.ctx.Request.URI().PathOriginal()
 	var bad *Problem
 	var end *endpoint
-	var configured *configured
+	var configured *policy.Matched
 	misread := web.Misreadable(&c.ctx.Request)
 	switch rest, envoy := envoyRest(path); {
 	case misread != "":
@@ -166,7 +167,7 @@ func (s *edge) dispatch(c *call) error {
 		end = s.router.find(path[:len(path)-len(rest)], &c.raw)
 	default:
 		end, c.need = s.target(c.live, c.ctx, s.gate.ForwardedHost(c.ctx, &c.client), &c.raw)
-		configured, bad = c.need.route, c.need.bad
+		configured, bad = c.need.Route, c.need.Bad
 	}
 	if end != nil {
 		c.route = end.pick(c.ctx.Method())
@@ -182,7 +183,7 @@ func (s *edge) dispatch(c *call) error {
 		return c.reject(bad)
 	case s.browsers.preflight(c, end, configured):
 		return s.browsers.answerPreflight(c)
-	case configured != nil && configured.upstreams != nil:
+	case configured != nil && configured.Upstreams != nil:
 		return s.gateway(c, configured)
 	case c.route == nil:
 		if err := s.auth.authenticate(c, 1); err != nil {
@@ -260,7 +261,7 @@ func (s *edge) handleBroken(ctx *fasthttp.RequestCtx, err error) {
 	c.newRequestID()
 	c.client = s.gate.Direct(ctx)
 	c.decide().GatherUnreadable()
-	c.decision.peek()
+	c.decision.Peek()
 	c.fail(s.brokenProblem(err))
 }
 

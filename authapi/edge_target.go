@@ -6,6 +6,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
 
@@ -15,7 +16,7 @@ const healthPath = "/api/v1/health"
 // target finds what a request is for: an endpoint of Sluice's own, or what it needs as a request to a configured route. Only one of the two is
 // there, or neither.
 // told is the host that an upstream is told of besides Host.
-func (s *edge) target(lv *live, ctx *fasthttp.RequestCtx, told []byte, params *[maxParams][]byte) (end *endpoint, n need) {
+func (s *edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, params *[maxParams][]byte) (end *endpoint, n policy.Need) {
 	uri := ctx.Request.URI()
 	path := uri.PathOriginal()
 	plain := web.PlainEscapes(path)
@@ -25,18 +26,18 @@ func (s *edge) target(lv *live, ctx *fasthttp.RequestCtx, told []byte, params *[
 			return end, n
 		}
 	}
-	n = lv.Match(&question{
-		method: ctx.Method(), host: uri.Host(), path: path, query: uri.QueryString(), told: told, client: &ctx.Request.Header, own: s, names: sentNames,
+	n = lv.Match(&policy.Question{
+		Method: ctx.Method(), Host: uri.Host(), Path: path, Query: uri.QueryString(), Told: told, Client: &ctx.Request.Header, Own: s, Names: policy.SentNames,
 	})
 	switch {
-	case n.bad != nil:
-		n.bad.Status = http.StatusBadRequest
-		if n.bad.Code == "no_route" {
-			n.bad.Code = "malformed_request"
+	case n.Bad != nil:
+		n.Bad.Status = http.StatusBadRequest
+		if n.Bad.Code == "no_route" {
+			n.Bad.Code = "malformed_request"
 		}
-	case n.route == nil && !canonical:
-		n.bad = web.NewProblem(http.StatusBadRequest, "invalid_path", "the path is not in canonical form")
-	case n.route == nil && string(plain) == healthPath:
+	case n.Route == nil && !canonical:
+		n.Bad = web.NewProblem(http.StatusBadRequest, "invalid_path", "the path is not in canonical form")
+	case n.Route == nil && string(plain) == healthPath:
 		end = s.router.find(plain, params)
 	}
 	return end, n
@@ -48,7 +49,7 @@ func (s *edge) endpoint(host, path []byte, params *[maxParams][]byte) *endpoint 
 	if end == nil || len(s.cfg.APIHosts) == 0 || end.everywhere() {
 		return end
 	}
-	host = hostOnly(host)
+	host = policy.HostOnly(host)
 	if slices.ContainsFunc(s.cfg.APIHosts, func(name string) bool { return web.EqualFold(host, name) }) {
 		return end
 	}

@@ -88,7 +88,7 @@ func (c *call) endSpan() {
 		route = c.route.pattern
 	}
 	if c.target != nil && c.route != nil && c.route.verify == 0 {
-		route = c.target.name
+		route = c.target.Name
 	}
 	status := c.ctx.Response.StatusCode()
 	span.SetName(method + " " + route)
@@ -97,7 +97,7 @@ func (c *call) endSpan() {
 		attribute.String("sluice.auth.method", string(c.principal.Method)), attribute.String("sluice.request_id", string(c.idBuf[:c.idLen])),
 	)
 	if c.target != nil {
-		span.SetAttributes(attribute.String("sluice.route", c.target.name))
+		span.SetAttributes(attribute.String("sluice.route", c.target.Name))
 	}
 	if d := c.decision; d.Charged() {
 		outcome, all, refused := "admitted", []string{}, []string{}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
 
@@ -49,17 +50,17 @@ type described struct {
 	given             bool
 	twice             string // a header that occurs more than once, "" for none
 	method, host, uri []byte
-	names             *questionNames
+	names             *policy.QuestionNames
 }
 
 var (
-	forwardedNames = &questionNames{"X-Forwarded-Method", "X-Forwarded-Host", "X-Forwarded-Uri"}
-	nginxNames     = &questionNames{"X-Original-Method", "X-Original-URL", "X-Original-URL"}
+	forwardedNames = &policy.QuestionNames{Method: "X-Forwarded-Method", Host: "X-Forwarded-Host", Path: "X-Forwarded-Uri"}
+	nginxNames     = &policy.QuestionNames{Method: "X-Original-Method", Host: "X-Original-URL", Path: "X-Original-URL"}
 )
 
 // describe reads the description in the route's dialect. From anybody but a trusted proxy there is none.
 func (c *call) describe() (d described) {
-	d.names = sentNames
+	d.names = policy.SentNames
 	if c.route.verify == dialectDescribed {
 		d.given, d.method, d.host, d.uri = true, []byte(c.asked.Method), []byte(c.asked.Host), []byte(c.asked.Path)
 		return d
@@ -71,15 +72,15 @@ func (c *call) describe() (d described) {
 	switch c.route.verify {
 	case dialectForwarded:
 		d.names = forwardedNames
-		d.method = d.one(h, d.names.method)
-		d.uri = d.one(h, d.names.path)
+		d.method = d.one(h, d.names.Method)
+		d.uri = d.one(h, d.names.Path)
 		d.given = d.given || len(d.method) > 0 || len(d.uri) > 0
 		if d.given {
-			d.host = d.one(h, d.names.host)
+			d.host = d.one(h, d.names.Host)
 		}
 	case dialectNginx:
 		d.names = nginxNames
-		d.method = d.one(h, d.names.method)
+		d.method = d.one(h, d.names.Method)
 		d.uri = d.one(h, "X-Original-Url")
 		d.given = d.given || len(d.method) > 0 || len(d.uri) > 0
 		if i := bytes.Index(d.uri, []byte("://")); i > 0 && d.uri[0] != '/' {
@@ -113,58 +114,58 @@ func (d *described) one(h *fasthttp.RequestHeader, name string) []byte {
 }
 
 // needOf finds what the described request needs.
-func (s *edge) needOf(c *call, d *described) need {
+func (s *edge) needOf(c *call, d *described) policy.Need {
 	switch {
 	case d.twice != "":
-		return need{bad: errUnclear("no_route", d.twice+" occurs more than once")}
+		return policy.Need{Bad: policy.Unclear("no_route", d.twice+" occurs more than once")}
 	case len(d.uri) == 0:
-		return need{bad: errUnclear("no_route", d.names.path+" names no path")}
+		return policy.Need{Bad: policy.Unclear("no_route", d.names.Path+" names no path")}
 	}
-	q := question{
-		method: d.method, host: d.host, path: d.uri, client: &c.ctx.Request.Header, open: s.cfg.RoutesDefaultAllow, names: d.names,
+	q := policy.Question{
+		Method: d.method, Host: d.host, Path: d.uri, Client: &c.ctx.Request.Header, Open: s.cfg.RoutesDefaultAllow, Names: d.names,
 	}
 	if i := bytes.IndexByte(d.uri, '?'); i >= 0 {
-		q.path, q.query = d.uri[:i], d.uri[i+1:]
+		q.Path, q.Query = d.uri[:i], d.uri[i+1:]
 	}
 	if c.route.verify == dialectEnvoy {
-		q.query = c.ctx.Request.URI().QueryString()
+		q.Query = c.ctx.Request.URI().QueryString()
 	}
 	n := c.live.Match(&q)
-	if n.bad == nil && n.rule == nil {
-		n.bad = errNoRoute()
+	if n.Bad == nil && n.Rule == nil {
+		n.Bad = errNoRoute()
 	}
 	return n
 }
 
-func errNoRoute() *Problem { return errUnclear("no_route", "no route covers this request") }
+func errNoRoute() *Problem { return policy.Unclear("no_route", "no route covers this request") }
 
 // verify is the whole of a check behind its route.
 func (s *edge) verify(c *call) error {
 	d := c.describe()
-	var n need
+	var n policy.Need
 	if d.given {
 		n = s.needOf(c, &d)
-		c.target = n.counted
-		if n.route != nil {
-			c.left = n.route.left
+		c.target = n.Counted
+		if n.Route != nil {
+			c.left = n.Route.Left
 		}
 	}
-	if n.rule == preflightRule {
+	if n.Rule == policy.PreflightRule {
 		if err := c.takeDocument(); err != nil {
 			return err
 		}
 		return c.route.handle(c)
 	}
 	cost := int64(1)
-	if n.rule != nil {
-		cost, c.open = n.rule.cost, n.rule.anonymous
+	if n.Rule != nil {
+		cost, c.open = n.Rule.Cost, n.Rule.Anonymous
 	}
 	// The query is the operator's, who can tighten by it what the request needs. Envoy's is that of the client's own request.
 	var args *fasthttp.Args
 	if c.route.verify != dialectEnvoy {
 		args = c.ctx.QueryArgs()
 		if asked, err := fasthttp.ParseUint(args.Peek("cost")); err == nil && int64(asked) > cost {
-			cost = min(int64(asked), maxCost)
+			cost = min(int64(asked), policy.MaxCost)
 		}
 	}
 	refuseAnonymous := args != nil && (string(args.Peek("anonymous")) == "deny" || args.Has("scope"))
@@ -172,14 +173,14 @@ func (s *edge) verify(c *call) error {
 	if err := s.auth.authenticate(c, cost); err != nil {
 		return err
 	}
-	if n.bad != nil {
-		return n.bad
+	if n.Bad != nil {
+		return n.Bad
 	}
 	if refuseAnonymous && c.principal.Method == MethodAnonymous {
 		return web.NoCredential()
 	}
-	if n.rule != nil {
-		if err := c.permitRule(n.rule); err != nil {
+	if n.Rule != nil {
+		if err := c.permitRule(n.Rule); err != nil {
 			return err
 		}
 	}
@@ -198,7 +199,7 @@ func (c *call) hasBytes(scope []byte) bool { return len(scope) > 0 && c.has(stri
 
 // problemScope is web.MissingScope for a scope out of a query, which is shown only where it can stand in a header.
 func problemScope(scope []byte) *Problem {
-	if s := string(scope); scopeText(s) {
+	if s := string(scope); policy.IsScope(s) {
 		return web.MissingScope(s)
 	}
 	return web.MissingScope("*")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
 
@@ -42,8 +43,8 @@ func Permissions() (operations, scopes []Permission) {
 	for _, p := range permissions() {
 		operations = append(operations, Permission{p.name, p.roles, p.scope})
 	}
-	for _, r := range roleGrants() {
-		scopes = append(scopes, Permission{r.name, r.roles, ""})
+	for _, r := range policy.RoleGrants() {
+		scopes = append(scopes, Permission{r.Name, r.Roles, ""})
 	}
 	return operations, scopes
 }
@@ -94,8 +95,8 @@ func (s *Server) AnswerGubernator(body []byte) (status int, answer []byte) {
 	return ctx.Response.StatusCode(), ctx.Response.Body()
 }
 
-// ReportShadows is what happens every shadowLogEvery.
-func (s *Server) ReportShadows() { s.shadows.report() }
+// ReportShadows is what happens every policy.shadowLogEvery.
+func (s *Server) ReportShadows() { s.shadows.Report() }
 
 // BeginExport takes a place for an audit log on its way to a client; end frees it.
 func (s *Server) BeginExport(organization string) (end func(), ok bool) {

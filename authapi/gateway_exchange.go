@@ -91,15 +91,15 @@ type outgoing struct {
 
 // request makes it a request to u.
 func (x *exchange) request(ctx context.Context, out *outgoing, u *upstream) *http.Request {
-	path := u.base + out.path
+	path := u.Base + out.path
 	if path == "" {
 		path = "/"
 	}
 	req := &http.Request{
 		Method: out.method,
 		// Opaque goes on the wire as it is. A parsed path might be written in another way than the one that was checked.
-		URL:           &url.URL{Scheme: u.scheme, Host: u.host, Opaque: path, RawQuery: out.query},
-		Host:          cmp.Or(out.host, u.host),
+		URL:           &url.URL{Scheme: u.Scheme, Host: u.Host, Opaque: path, RawQuery: out.query},
+		Host:          cmp.Or(out.host, u.Host),
 		Header:        out.header,
 		ContentLength: out.length,
 		Proto:         "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
@@ -145,7 +145,7 @@ func (x *exchange) send(out *outgoing) (*http.Response, error) {
 		what := x.outcomeOf(err)
 		stale := err != nil && x.reused && what == outcomeFailed
 		if p.note(u, what, stale, x.gateway.clock()) {
-			x.gateway.log.Warn("upstream ejected", "route", x.route.name, "upstream", u.url, "error", err)
+			x.gateway.log.Warn("upstream ejected", "route", x.route.Name, "upstream", u.URL, "error", err)
 		}
 		if err == nil {
 			if x.body != nil {
@@ -259,8 +259,8 @@ type uploadReader struct {
 
 func newUploadReader(c *call, r *proxy, src io.Reader, x *exchange) *uploadReader {
 	u := &uploadReader{
-		ctx: c.ctx, src: src, left: r.settings.MaxBodyBytes, grace: x.gateway.cfg.ReadTimeout, idle: r.settings.IdleTimeout,
-		last: r.settings.IdleTimeout + r.pool.transport.ResponseHeaderTimeout,
+		ctx: c.ctx, src: src, left: r.Settings.MaxBodyBytes, grace: x.gateway.cfg.ReadTimeout, idle: r.Settings.IdleTimeout,
+		last: r.Settings.IdleTimeout + r.pool.transport.ResponseHeaderTimeout,
 	}
 	u.stall = time.AfterFunc(u.idle, func() { x.cancel(errStalled) })
 	u.stall.Stop()
@@ -395,10 +395,10 @@ type downloadReader struct {
 
 func (x *exchange) newDownload(ctx *fasthttp.RequestCtx, src io.ReadCloser) *downloadReader {
 	d := &downloadReader{x: x, src: src, left: -1, ctx: ctx}
-	if x.route.settings.MaxAnswerBytes > 0 {
-		d.left = x.route.settings.MaxAnswerBytes
+	if x.route.Settings.MaxAnswerBytes > 0 {
+		d.left = x.route.Settings.MaxAnswerBytes
 	}
-	d.stall = time.AfterFunc(x.route.settings.IdleTimeout, func() { x.cancel(errStalled) })
+	d.stall = time.AfterFunc(x.route.Settings.IdleTimeout, func() { x.cancel(errStalled) })
 	return d
 }
 
@@ -407,7 +407,7 @@ func (d *downloadReader) Read(p []byte) (int, error) {
 	if d.err != nil {
 		return 0, d.err
 	}
-	d.stall.Reset(d.x.route.settings.IdleTimeout)
+	d.stall.Reset(d.x.route.Settings.IdleTimeout)
 	n, err := d.src.Read(p)
 	d.stall.Stop()
 	if d.left >= 0 {
@@ -439,7 +439,7 @@ func (x *exchange) broke(err error) {
 		return
 	}
 	x.route.pool.note(x.up, outcomeBroken, false, x.gateway.clock())
-	x.gateway.log.Warn("answer broken off", "route", x.route.name, "upstream", x.up.url, "error", err)
+	x.gateway.log.Warn("answer broken off", "route", x.route.Name, "upstream", x.up.URL, "error", err)
 }
 
 // Close gives the upstream's connection back where its body was read to the end, and closes it otherwise.
@@ -457,9 +457,9 @@ func (x *exchange) traceAttempt(out *outgoing, u *upstream) func(*http.Response,
 	if x.traced == nil {
 		return func(*http.Response, error) {}
 	}
-	ctx, span := x.gateway.cfg.Tracer.Start(x.traced, "upstream "+x.route.name, trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(
-		attribute.String("http.request.method", methodName([]byte(out.method))), attribute.String("sluice.route", x.route.name),
-		attribute.String("server.address", u.host),
+	ctx, span := x.gateway.cfg.Tracer.Start(x.traced, "upstream "+x.route.Name, trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(
+		attribute.String("http.request.method", methodName([]byte(out.method))), attribute.String("sluice.route", x.route.Name),
+		attribute.String("server.address", u.Host),
 	))
 	// A copy: net/http may still be writing the attempt before this one.
 	out.header = maps.Clone(out.header)

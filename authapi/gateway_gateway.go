@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
+
+	"sluice/authapi/policy"
 )
 
 // gatewayConfig is what newGateway needs. A field is required unless its comment says otherwise.
@@ -56,7 +58,7 @@ type epochState interface {
 
 // proxy is a configured route with its connections.
 type proxy struct {
-	*configured
+	*policy.Matched
 	gateway    *gateway
 	pool       *upstreams
 	webSockets *atomic.Int64 // open now, also those that earlier settings admitted
@@ -67,15 +69,15 @@ func (r *proxy) Serve(c *call) error { return r.gateway.proxy(c, r) }
 
 // Configure returns a proxy for each route of lv that has upstreams. A route whose upstreams have not changed keeps their connections, health and
 // counters. Call retire once the proxies are in force: it closes the idle connections that no route needs any more. Calls must not overlap.
-func (s *gateway) Configure(lv *live) (proxies map[*configured]routeProxy, retire func()) {
+func (s *gateway) Configure(lv *policy.Set) (proxies map[*policy.Matched]routeProxy, retire func()) {
 	last := *s.proxies.Load()
 	var next []*proxy
-	proxies = map[*configured]routeProxy{}
+	proxies = map[*policy.Matched]routeProxy{}
 	for _, r := range lv.Routes() {
-		if r.upstreams == nil {
+		if r.Upstreams == nil {
 			continue
 		}
-		p := &proxy{configured: r, gateway: s, pool: newUpstreams(r), webSockets: new(atomic.Int64)}
+		p := &proxy{Matched: r, gateway: s, pool: newUpstreams(r), webSockets: new(atomic.Int64)}
 		if i := slices.IndexFunc(last, func(old *proxy) bool { return old.SamePlace(r) }); i >= 0 {
 			p.webSockets = last[i].webSockets
 			if last[i].pool.same(p.pool) {

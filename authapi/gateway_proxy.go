@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"sluice/authapi/conn"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -105,7 +106,7 @@ func (s *gateway) upstreamError(c *call, x *exchange, err error) error {
 			c.CloseAfter()
 		}
 	}
-	s.log.Warn("upstream failed", "route", x.route.name, "error", err, c.logIDs())
+	s.log.Warn("upstream failed", "route", x.route.Name, "error", err, c.logIDs())
 	if x.outcomeOf(err) == outcomeTimeout {
 		return errGatewayTimeout()
 	}
@@ -120,12 +121,12 @@ const holdBack = 64 << 10
 func (s *gateway) copyResponse(c *call, x *exchange, resp *http.Response) (kept bool, err error) {
 	out := &c.ctx.Response
 	length := resp.ContentLength
-	most := x.route.settings.MaxAnswerBytes
+	most := x.route.Settings.MaxAnswerBytes
 	head := c.ctx.IsHead()
 	switch {
 	case !plainHeader(resp.Header):
 		resp.Body.Close()
-		s.log.Warn("upstream failed", "route", x.route.name, "upstream", x.up.url, "error", "a header of its answer is not well-formed", c.logIDs())
+		s.log.Warn("upstream failed", "route", x.route.Name, "upstream", x.up.URL, "error", "a header of its answer is not well-formed", c.logIDs())
 		return false, errBadGateway()
 	case most > 0 && length > most && !head:
 		resp.Body.Close()
@@ -227,7 +228,7 @@ func copyAnswerHeader(c *call, x *exchange, resp *http.Response) {
 	named := connectionNames(resp.Header["Connection"])
 	for key, values := range resp.Header {
 		name := []byte(key)
-		if hopHeader(name, named) || limitHeader(name) || x.route.cors != nil && web.BeginsAs(name, "access-control-") {
+		if hopHeader(name, named) || limitHeader(name) || x.route.CORS != nil && web.BeginsAs(name, "access-control-") {
 			continue
 		}
 		for _, value := range values {
@@ -285,15 +286,15 @@ func (s *gateway) outgoing(c *call, r *proxy) (*outgoing, error) {
 	in := &c.ctx.Request
 	h := make(upstreamHeader, in.Header.Len()+12)
 	out := &outgoing{
-		method: string(in.Header.Method()), path: string(upstreamPath(r.configured, in.URI().PathOriginal())), query: string(in.URI().QueryString()), header: http.Header(h),
+		method: string(in.Header.Method()), path: string(upstreamPath(r.Matched, in.URI().PathOriginal())), query: string(in.URI().QueryString()), header: http.Header(h),
 	}
-	if r.settings.PreserveHost {
+	if r.Settings.PreserveHost {
 		out.host = string(in.Header.Host())
 	}
 	s.browsers.hideCookies(&in.Header)
 	named := connectionNames(web.Strings(in.Header.PeekAll("Connection")))
 	for key, value := range in.Header.All() {
-		if hopHeader(key, named) || s.edge.claims(key) && !r.left.has(key) {
+		if hopHeader(key, named) || s.edge.claims(key) && !r.Left.Has(key) {
 			continue
 		}
 		if !plainValue(value) {
@@ -327,9 +328,9 @@ func (s *gateway) outgoing(c *call, r *proxy) (*outgoing, error) {
 }
 
 // upstreamPath is what upstreams get of a request's path, without their own in front.
-func upstreamPath(r *configured, path []byte) []byte {
-	if r.settings.StripPrefix {
-		return r.below(path)
+func upstreamPath(r *policy.Matched, path []byte) []byte {
+	if r.Settings.StripPrefix {
+		return r.Below(path)
 	}
 	return path
 }

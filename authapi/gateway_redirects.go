@@ -14,14 +14,14 @@ func (x *exchange) clientAddress(address string) string {
 		return address
 	}
 	front := ""
-	if x.route.settings.StripPrefix {
-		front = x.route.path
+	if x.route.Settings.StripPrefix {
+		front = x.route.Path
 	}
 	for _, u := range x.route.pool.all {
 		if !x.meant(u, scheme, host) {
 			continue
 		}
-		rest, below := strings.CutPrefix(path, u.base)
+		rest, below := strings.CutPrefix(path, u.Base)
 		if !below || rest != "" && !strings.ContainsRune("/?#", rune(rest[0])) {
 			continue // it is beside the upstream's path
 		}
@@ -41,10 +41,10 @@ func (x *exchange) clientAddress(address string) string {
 // meant reports whether scheme and host are those of an upstream. An application may also have taken the scheme from X-Forwarded-Proto. But
 // https in place of http, with the usual ports, may be where it sends all that is not encrypted.
 func (x *exchange) meant(u *upstream, scheme, host string) bool {
-	if scheme == "" || scheme == u.scheme {
-		return strings.EqualFold(withoutPort(u.scheme, host), withoutPort(u.scheme, u.host))
+	if scheme == "" || scheme == u.Scheme {
+		return strings.EqualFold(withoutPort(u.Scheme, host), withoutPort(u.Scheme, u.Host))
 	}
-	return strings.EqualFold(host, u.host) && (scheme == x.scheme || unusualPort(host))
+	return strings.EqualFold(host, u.Host) && (scheme == x.scheme || unusualPort(host))
 }
 
 // cutAddress divides an address with a host. scheme is "" if it has none. ok is false for every other address.

@@ -34,11 +34,11 @@ func (s *gateway) Upstreams() []UpstreamCount {
 	for _, r := range *s.proxies.Load() {
 		p := r.pool
 		for _, u := range p.all {
-			i, ok := at[name{r.name, u.url}]
+			i, ok := at[name{r.Name, u.URL}]
 			if !ok {
 				i = len(out)
-				at[name{r.name, u.url}] = i
-				out = append(out, UpstreamCount{Route: r.name, URL: u.url, Up: true})
+				at[name{r.Name, u.URL}] = i
+				out = append(out, UpstreamCount{Route: r.Name, URL: u.URL, Up: true})
 			}
 			n := &out[i]
 			p.mu.Lock()
@@ -61,11 +61,11 @@ func (s *gateway) GatewayRoutes() []RouteCount {
 	at := map[string]int{}
 	var out []RouteCount
 	for _, r := range *s.proxies.Load() {
-		i, ok := at[r.name]
+		i, ok := at[r.Name]
 		if !ok {
 			i = len(out)
-			at[r.name] = i
-			out = append(out, RouteCount{Route: r.name})
+			at[r.Name] = i
+			out = append(out, RouteCount{Route: r.Name})
 		}
 		out[i].Retries += r.pool.retried.Load()
 		out[i].WebSockets += r.webSockets.Load()
@@ -85,9 +85,9 @@ func (s *gateway) UpstreamDurations() []UpstreamDurations {
 	for _, r := range *s.proxies.Load() {
 		for _, u := range r.pool.all {
 			reading := u.took.Read()
-			i := slices.IndexFunc(out, func(d UpstreamDurations) bool { return d.Route == r.name && d.URL == u.url })
+			i := slices.IndexFunc(out, func(d UpstreamDurations) bool { return d.Route == r.Name && d.URL == u.URL })
 			if i < 0 {
-				out = append(out, UpstreamDurations{r.name, u.url, reading})
+				out = append(out, UpstreamDurations{r.Name, u.URL, reading})
 				continue
 			}
 			for j, n := range reading.Counts {
@@ -115,7 +115,7 @@ func (s *gateway) Queues() (requests, webSockets QueueCount) {
 		p.mu.Unlock()
 		requests.Max += int64(len(p.all)) * int64(p.maxRequests)
 		webSockets.Length += r.webSockets.Load()
-		webSockets.Max += int64(r.settings.MaxWebSockets)
+		webSockets.Max += int64(r.Settings.MaxWebSockets)
 	}
 	return requests, webSockets
 }

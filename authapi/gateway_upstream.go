@@ -12,6 +12,7 @@ import (
 
 	"sluice/authapi/conn"
 	"sluice/authapi/histogram"
+	"sluice/authapi/policy"
 )
 
 const (
@@ -66,7 +67,7 @@ type upstreams struct {
 
 // upstream is one of them.
 type upstream struct {
-	upstreamAddress
+	policy.Upstream
 
 	counts  [outcomes]atomic.Uint64
 	ejected atomic.Uint64 // ejections so far
@@ -87,15 +88,15 @@ type health struct {
 func (h *health) inUse() bool { return h.until.IsZero() }
 
 // newUpstreams prepares the clients of one route.
-func newUpstreams(route *configured) *upstreams {
-	r := &route.settings
+func newUpstreams(route *policy.Matched) *upstreams {
+	r := &route.Settings
 	p := &upstreams{
 		maxFails: r.MaxFails, eject: r.EjectTime, retries: r.Retries, maxRequests: r.MaxRequests,
 		connect: r.ConnectTimeout, timeout: r.Timeout, authorities: r.UpstreamCA,
 		transport: newUpstreamTransport(r.ConnectTimeout, r.Timeout, r.MaxRequests, r.UpstreamCA),
 	}
-	for _, address := range route.upstreams {
-		p.all = append(p.all, &upstream{upstreamAddress: address, took: histogram.New(histogram.Bounds)})
+	for _, address := range route.Upstreams {
+		p.all = append(p.all, &upstream{Upstream: address, took: histogram.New(histogram.Bounds)})
 	}
 	return p
 }
@@ -205,7 +206,7 @@ func (p *upstreams) same(q *upstreams) bool {
 	return p.maxFails == q.maxFails && p.eject == q.eject && p.retries == q.retries && p.maxRequests == q.maxRequests &&
 		p.connect == q.connect && p.timeout == q.timeout &&
 		(p.authorities == nil) == (q.authorities == nil) && (p.authorities == nil || p.authorities.Equal(q.authorities)) &&
-		slices.EqualFunc(p.all, q.all, func(u, v *upstream) bool { return u.url == v.url })
+		slices.EqualFunc(p.all, q.all, func(u, v *upstream) bool { return u.URL == v.URL })
 }
 
 // close lets go of the connections that nobody uses.

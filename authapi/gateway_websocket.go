@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -59,7 +60,7 @@ type tunnel struct {
 // on as the plain request that it also is.
 func asksForWebSocket(c *call, r *proxy) bool {
 	h := &c.ctx.Request.Header
-	if r.settings.MaxWebSockets == 0 || !h.IsGet() || !h.IsHTTP11() || h.ContentLength() > 0 || h.ContentLength() == -1 {
+	if r.Settings.MaxWebSockets == 0 || !h.IsGet() || !h.IsHTTP11() || h.ContentLength() > 0 || h.ContentLength() == -1 {
 		return false
 	}
 	upgrade := h.PeekAll("Upgrade")
@@ -77,7 +78,7 @@ func asksForWebSocket(c *call, r *proxy) bool {
 // newTunnel takes a place for a tunnel, or says that there are too many.
 func (s *gateway) newTunnel(c *call, x *exchange) (*tunnel, error) {
 	t := &tunnel{in: &s.tunnels, x: x, admitted: newPass(c), client: x.conn, begun: time.Now()}
-	if x.route.webSockets.Add(1) > int64(x.route.settings.MaxWebSockets) {
+	if x.route.webSockets.Add(1) > int64(x.route.Settings.MaxWebSockets) {
 		x.route.webSockets.Add(-1)
 		x.gateway.webSocketsBusy.Add(1)
 		return nil, state.ErrOverloaded
@@ -158,7 +159,7 @@ func (s *gateway) switchProtocols(c *call, x *exchange, t *tunnel, out *outgoing
 	if t == nil || !ok || len(upgrade) != 1 || !web.EqualFold([]byte(upgrade[0]), "websocket") ||
 		resp.Header.Get("Sec-Websocket-Accept") != webSocketAccept(out.header.Get("Sec-Websocket-Key")) || !plainHeader(resp.Header) {
 		resp.Body.Close()
-		s.log.Warn("upstream failed", "route", x.route.name, "upstream", x.up.url, "error", "it switched protocols in a way that was not asked for")
+		s.log.Warn("upstream failed", "route", x.route.Name, "upstream", x.up.URL, "error", "it switched protocols in a way that was not asked for")
 		return errBadGateway()
 	}
 	if !t.attach(peer, x.up) {
@@ -255,25 +256,25 @@ func (ts *tunnels) check() {
 // silent says whether no byte came for too long. A handshake that is under way has the timeouts of any request.
 func (t *tunnel) silent() bool {
 	last := t.last.Load()
-	return last > 0 && time.Since(t.begun)-time.Duration(last) > t.x.route.settings.WebSocketIdleTimeout
+	return last > 0 && time.Since(t.begun)-time.Duration(last) > t.x.route.Settings.WebSocketIdleTimeout
 }
 
 // entitled reports whether the same handshake would open the tunnel still, and to the same place. Only what may have changed is asked again. If
 // this node cannot tell, the tunnel stays, as a request under way does.
 func (t *tunnel) entitled(now time.Time, epoch uint64) bool {
-	return t.in.edge.StillAdmits(t.admitted, now, epoch, func(next *configured, path []byte) (same, final bool) {
+	return t.in.edge.StillAdmits(t.admitted, now, epoch, func(next *policy.Matched, path []byte) (same, final bool) {
 		t.mu.Lock()
 		up := t.up
 		t.mu.Unlock()
 		// Without an upstream yet, the handshake may still go to one that the route no longer has.
-		return next.settings.WebSocket && t.x.route.leadsAs(next, path, up), up != nil
+		return next.Settings.WebSocket && t.x.route.leadsAs(next, path, up), up != nil
 	})
 }
 
 // leadsAs reports whether next sends a request for path as r does to up, one of r's upstreams; nil for any.
-func (r *proxy) leadsAs(next *configured, path []byte, up *upstream) bool {
-	return next.settings.PreserveHost == r.settings.PreserveHost && bytes.Equal(upstreamPath(next, path), upstreamPath(r.configured, path)) &&
-		(up == nil || slices.ContainsFunc(next.upstreams, func(u upstreamAddress) bool { return u.url == up.url }))
+func (r *proxy) leadsAs(next *policy.Matched, path []byte, up *upstream) bool {
+	return next.Settings.PreserveHost == r.Settings.PreserveHost && bytes.Equal(upstreamPath(next, path), upstreamPath(r.Matched, path)) &&
+		(up == nil || slices.ContainsFunc(next.Upstreams, func(u policy.Upstream) bool { return u.URL == up.URL }))
 }
 
 // close ends all tunnels, and lets none begin. It waits until they are over, or ctx is.

@@ -1,6 +1,10 @@
 package authapi
 
-import "fmt"
+import (
+	"fmt"
+
+	"sluice/authapi/policy"
+)
 
 // LiveConfig is the part of a Config that may change while the Server runs: see Server.SetLive.
 type LiveConfig struct {
@@ -34,9 +38,9 @@ func (s *Server) SetLive(cfg LiveConfig) error {
 }
 
 // use puts next into force.
-func (s *Server) use(next *live) {
+func (s *Server) use(next *policy.Set) {
 	if !s.draining.Load() { // else Shutdown has been here, or comes
-		s.shadows.start(next)
+		s.shadows.Start(next)
 	}
 	proxies, retire := s.gateway.Configure(next)
 	s.edge.Use(next, proxies)
@@ -50,7 +54,7 @@ func (c LiveConfig) Check() error {
 }
 
 // buildLive builds what cfg says, with the counters of last, which is nil for none.
-func buildLive(cfg LiveConfig, last *live) (*live, redirectSet, error) {
+func buildLive(cfg LiveConfig, last *policy.Set) (*policy.Set, redirectSet, error) {
 	if err := cfg.fill(); err != nil {
 		return nil, nil, err
 	}
@@ -58,7 +62,7 @@ func buildLive(cfg LiveConfig, last *live) (*live, redirectSet, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	lv, err := newLive(cfg.Limit, cfg.Routes, cfg.ScopeResources, last)
+	lv, err := policy.Compile(cfg.Limit, cfg.Routes, cfg.ScopeResources, last)
 	return lv, redirects, err
 }
 
@@ -67,7 +71,7 @@ func (c *LiveConfig) fill() error {
 	if len(c.ScopeResources) == 0 {
 		c.ScopeResources = DefaultScopeResources()
 	}
-	return fillLimits(&c.Limit)
+	return policy.FillLimits(&c.Limit)
 }
 
 // SetOAuth replaces the providers, and where sign-ins may return to, while the server runs. Sign-ins that are under way go on with the new settings. The

@@ -282,7 +282,7 @@ func (s *operatorService) importKeyRow(l *importLine, created int64) (row import
 	if web.Printable(key.Prefix) != key.Prefix {
 		return row, "prefix: must be printable ASCII: the first characters of the key"
 	}
-	if key.Scopes, wrong = s.settings.Live().checkScopes(l.Scopes); wrong != "" {
+	if key.Scopes, wrong = s.settings.Live().CheckScopes(l.Scopes); wrong != "" {
 		return row, "scopes: " + wrong
 	}
 	switch key.Environment {

@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi/conn"
 	"sluice/authapi/password"
+	"sluice/authapi/policy"
 )
 
 // operatorConfig is what newOperatorService needs. A field is required unless its comment says otherwise.
@@ -13,7 +14,7 @@ type operatorConfig struct {
 	State       State
 	Cluster     *clusterClient
 	Limits      Limits
-	Settings    inForce
+	Settings    policy.InForce
 	Sealer      Sealer
 	Credentials *credentialStore
 	Passwords   *password.Hasher
@@ -38,7 +39,7 @@ type operatorService struct {
 	state       State
 	cluster     *clusterClient
 	limits      Limits
-	settings    inForce
+	settings    policy.InForce
 	sealer      Sealer
 	credentials *credentialStore
 	passwords   *password.Hasher

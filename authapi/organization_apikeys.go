@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -146,7 +147,7 @@ func fillKey(c *call, key *state.APIKey, req createKeyRequest) error {
 	if req.OrganizationID == "" {
 		add("organization_id", "is required")
 	}
-	key.Scopes, detail = c.live.checkScopes(req.Scopes)
+	key.Scopes, detail = c.live.CheckScopes(req.Scopes)
 	add("scopes", detail)
 	if req.Environment != nil {
 		if key.Environment = *req.Environment; key.Environment != envLive && key.Environment != envTest {
@@ -183,11 +184,11 @@ func checkExpiry(text string, now time.Time) (millis int64, wrong string) {
 }
 
 func checkRateLimit(r rateLimitBody) (wrong []FieldError) {
-	if r.Limit < 1 || r.Limit > maxLimit {
-		wrong = append(wrong, FieldError{Field: "rate_limit.limit", Detail: fmt.Sprintf("must be from 1 to %d", maxLimit)})
+	if r.Limit < 1 || r.Limit > policy.MaxLimit {
+		wrong = append(wrong, FieldError{Field: "rate_limit.limit", Detail: fmt.Sprintf("must be from 1 to %d", policy.MaxLimit)})
 	}
-	if r.WindowSeconds < 1 || r.WindowSeconds > maxWindow {
-		wrong = append(wrong, FieldError{Field: "rate_limit.window_seconds", Detail: fmt.Sprintf("must be from 1 to %d", maxWindow)})
+	if r.WindowSeconds < 1 || r.WindowSeconds > policy.MaxWindow {
+		wrong = append(wrong, FieldError{Field: "rate_limit.window_seconds", Detail: fmt.Sprintf("must be from 1 to %d", policy.MaxWindow)})
 	}
 	return wrong
 }
@@ -341,7 +342,7 @@ func keyUpdate(c *call, key *state.APIKey, req updateKeyRequest) (state.UpdateKe
 		var scopes []string
 		detail := "must be an array of strings"
 		if json.Unmarshal(req.Scopes, &scopes) == nil && !bytes.Equal(req.Scopes, jsonNull) {
-			scopes, detail = c.live.checkScopes(scopes)
+			scopes, detail = c.live.CheckScopes(scopes)
 		}
 		cmd.Scopes = &scopes
 		add("scopes", detail)

@@ -60,7 +60,7 @@ func readKeyFilter(c *call) (f keyFilter, err error) {
 	add(f.environment != "" && f.environment != envLive && f.environment != envTest, "environment", `must be "live" or "test"`)
 	add(len(f.name) > 4*web.NameMax, "name", "must have at most 100 characters")
 	add(f.createdBy != "" && !web.PlainID(f.createdBy), "created_by", "must be the id of a user or a key")
-	add(f.scope != "" && !c.live.validScope(f.scope), "scope", "must be a scope")
+	add(f.scope != "" && !c.live.ValidScope(f.scope), "scope", "must be a scope")
 	if expired := c.query("expired"); expired != "" {
 		yes := expired == "true"
 		f.expired = &yes

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -42,15 +43,15 @@ const (
 // organization, or of what belongs to one, leave the scope to organizationService.allow too: what is not the caller's is a 404 before
 // anything is said of scopes.
 var matrix = [...]permission{
-	opReadOrganization:     {"read the organization", rolesAll, scopeReadOrganizations},
-	opRenameOrganization:   {"rename it", rolesAdmin, scopeManageOrganizations},
-	opDeleteOrganization:   {"delete it", rolesOwner, ""},
-	opTransferOrganization: {"transfer it", rolesOwner, ""},
-	opReadMembers:          {"list and read members", rolesAll, scopeReadOrganizations},
-	opManageMembers:        {"add, change and remove members", rolesAdmin, scopeManageOrganizations},
-	opLeave:                {"leave it", rolesAll, ""},
-	opManageKeys:           {"make, list, change, rotate and revoke API keys", rolesAdmin, scopeManageKeys},
-	opReadAudit:            {"read the audit log", rolesAdmin, scopeReadAudit},
+	opReadOrganization:     {"read the organization", policy.RolesAll, scopeReadOrganizations},
+	opRenameOrganization:   {"rename it", policy.RolesAdmin, scopeManageOrganizations},
+	opDeleteOrganization:   {"delete it", policy.RolesOwner, ""},
+	opTransferOrganization: {"transfer it", policy.RolesOwner, ""},
+	opReadMembers:          {"list and read members", policy.RolesAll, scopeReadOrganizations},
+	opManageMembers:        {"add, change and remove members", policy.RolesAdmin, scopeManageOrganizations},
+	opLeave:                {"leave it", policy.RolesAll, ""},
+	opManageKeys:           {"make, list, change, rotate and revoke API keys", policy.RolesAdmin, scopeManageKeys},
+	opReadAudit:            {"read the audit log", policy.RolesAdmin, scopeReadAudit},
 }
 
 // access is a caller in an organization.

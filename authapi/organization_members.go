@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -67,7 +68,7 @@ func (s *organizationService) userOf(r userRequest) (*state.User, error) {
 }
 
 func checkRole(role string, wrong []FieldError) []FieldError {
-	if slices.Contains(rolesAll, role) {
+	if slices.Contains(policy.RolesAll, role) {
 		return wrong
 	}
 	return append(wrong, FieldError{Field: "role", Detail: "must be owner, admin, member or viewer"})

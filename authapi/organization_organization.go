@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"time"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/queue"
 )
 
@@ -12,7 +13,7 @@ type organizationConfig struct {
 	State       State
 	Cluster     *clusterClient
 	Credentials *credentialStore
-	Settings    inForce
+	Settings    policy.InForce
 	Idempotency *keeper
 	Exports     *queue.Places
 	Clock       Clock
@@ -27,7 +28,7 @@ type organizationService struct {
 	state       State
 	cluster     *clusterClient
 	credentials *credentialStore
-	settings    inForce
+	settings    policy.InForce
 	idempotency *keeper
 	exports     *queue.Places
 	clock       Clock

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
@@ -37,7 +38,7 @@ type checkRoom struct {
 
 // checkSlot is a check whose limit is known, and what became of it.
 type checkSlot struct {
-	policy  *policy
+	policy  *policy.Limit
 	bucket  limiter.BucketID
 	rule    limiter.Rule
 	cost    int64 // 0: only looked at
@@ -92,7 +93,7 @@ func (s *ratelimitService) decideBody(c *call, batch bool) error {
 	slots := room.slots[:len(list)]
 	lv := c.live
 	allowed, err := s.decideChecks(c, lv, room, list, slots, single)
-	for err == nil && s.edge.Live() != lv { // as decision.take
+	for err == nil && s.edge.Live() != lv { // as policy.Decision.Take
 		room.giveBack(s.limits, allowed)
 		lv = s.edge.Live()
 		allowed, err = s.decideChecks(c, lv, room, list, slots, single)
@@ -122,7 +123,7 @@ func (s *ratelimitService) decideBody(c *call, batch bool) error {
 }
 
 // decideChecks decides all checks by what is live in lv, together or each by itself. On an error nothing stays spent.
-func (s *ratelimitService) decideChecks(c *call, lv *live, room *checkRoom, list []check, slots []checkSlot, single bool) (allowed bool, err error) {
+func (s *ratelimitService) decideChecks(c *call, lv *policy.Set, room *checkRoom, list []check, slots []checkSlot, single bool) (allowed bool, err error) {
 	var fields []FieldError
 	for i := range list {
 		at := i
@@ -139,7 +140,7 @@ func (s *ratelimitService) decideChecks(c *call, lv *live, room *checkRoom, list
 		slot := &slots[i]
 		// No id has a NUL in it: no two pairs of organization and key meet in one subject.
 		room.subject = append(append(append(room.subject[:0], organization...), 0), list[i].key...)
-		slot.bucket = s.limits.Bucket(slot.policy.space, slot.rule, room.subject)
+		slot.bucket = s.limits.Bucket(slot.policy.Space, slot.rule, room.subject)
 	}
 	if room.reader.atomic {
 		return s.decideTogether(lv, room, slots)
@@ -181,7 +182,7 @@ func (r *checkRoom) asked(batch bool) (list []check, single bool, err error) {
 }
 
 // resolveCheck finds a check's limit, and adds what is wrong with it to fields. at is its index in the batch, or -1.
-func resolveCheck(lv *live, ch *check, slot *checkSlot, at int, fields []FieldError) []FieldError {
+func resolveCheck(lv *policy.Set, ch *check, slot *checkSlot, at int, fields []FieldError) []FieldError {
 	wrong := func(f checkField, detail string) {
 		fields = append(fields, FieldError{Field: checkPath(at, f.name()), Detail: detail})
 	}
@@ -197,7 +198,7 @@ func resolveCheck(lv *live, ch *check, slot *checkSlot, at int, fields []FieldEr
 		if slot.policy == nil {
 			wrong(fieldPolicy, "is not the name of a policy for checks")
 		} else {
-			slot.rule = slot.policy.rule
+			slot.rule = slot.policy.Rule
 		}
 		for f := fieldLimit; f <= fieldBurst; f <<= 1 {
 			if ch.given&f != 0 {
@@ -213,7 +214,7 @@ func resolveCheck(lv *live, ch *check, slot *checkSlot, at int, fields []FieldEr
 		slot.cost = ch.cost
 	}
 	switch most := ceiling(slot.rule); {
-	case slot.cost < 0 || slot.cost > maxCost:
+	case slot.cost < 0 || slot.cost > policy.MaxCost:
 		wrong(fieldCost, "must be 0 to 1000000000000")
 	case len(fields) == before && most > 0 && slot.cost > most:
 		// It could never pass: a mistake, and no client should wait for it. Of a limit of 0 that is so of any cost, and meant.
@@ -243,13 +244,13 @@ func (ch *check) rule(wrong func(checkField, string)) limiter.Rule {
 	switch {
 	case ch.given&fieldLimit == 0:
 		wrong(fieldLimit, "is missing, and so is a policy")
-	case r.Limit < 0 || r.Limit > maxLimit:
+	case r.Limit < 0 || r.Limit > policy.MaxLimit:
 		wrong(fieldLimit, "must be 0 to 1000000000000")
 	}
 	switch {
 	case ch.given&fieldWindow == 0:
 		wrong(fieldWindow, "is missing, and so is a policy")
-	case r.Window < 1 || r.Window > maxWindow:
+	case r.Window < 1 || r.Window > policy.MaxWindow:
 		wrong(fieldWindow, "must be 1 to 2678400")
 	}
 	if ch.given&fieldAlgorithm != 0 {
@@ -263,7 +264,7 @@ func (ch *check) rule(wrong func(checkField, string)) limiter.Rule {
 		wrong(fieldLimit, "must be at least 1 for a token bucket without a burst")
 	case r.Algorithm == limiter.TokenBucket && ch.given&fieldBurst == 0:
 		r.Burst = r.Limit
-	case r.Algorithm == limiter.TokenBucket && (ch.burst < 1 || ch.burst > maxLimit):
+	case r.Algorithm == limiter.TokenBucket && (ch.burst < 1 || ch.burst > policy.MaxLimit):
 		wrong(fieldBurst, "must be 1 to 1000000000000")
 	case r.Algorithm == limiter.TokenBucket:
 		r.Burst = ch.burst
@@ -274,7 +275,7 @@ func (ch *check) rule(wrong func(checkField, string)) limiter.Rule {
 }
 
 // decideEach decides each check by itself. allowed says that all may pass. On an error nothing stays spent.
-func (s *ratelimitService) decideEach(lv *live, room *checkRoom, slots []checkSlot) (allowed bool, err error) {
+func (s *ratelimitService) decideEach(lv *policy.Set, room *checkRoom, slots []checkSlot) (allowed bool, err error) {
 	var waiting []int // in charges; only what needs another node allocates
 	room.n = 0
 	for i := range slots {
@@ -324,7 +325,7 @@ func (s *ratelimitService) takeWaiting(charges []limiter.Charge, verdicts []limi
 
 // decideTogether lets all checks pass, or spends from none. Each verdict says what its check alone would get. Checks that
 // only look come first: they must let one unit pass.
-func (s *ratelimitService) decideTogether(lv *live, room *checkRoom, slots []checkSlot) (allowed bool, err error) {
+func (s *ratelimitService) decideTogether(lv *policy.Set, room *checkRoom, slots []checkSlot) (allowed bool, err error) {
 	room.n = 0
 	whole := limiter.Admitted
 	for i := range slots {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"sync/atomic"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
@@ -33,7 +34,7 @@ type DescriptorStatus struct {
 	// until then.
 	Remaining, ResetAt, ResetIn int64
 
-	policy *policy
+	policy *policy.Limit
 	bucket limiter.BucketID
 	cost   int64
 }
@@ -69,7 +70,7 @@ func (s *ratelimitService) LimitDescriptors(domain string, list []Descriptor) (s
 }
 
 // limitDescriptors is LimitDescriptors by lv. moved says that lv is no longer in force, and what was spent has been given back.
-func (s *ratelimitService) limitDescriptors(lv *live, domain string, list []Descriptor) (statuses []DescriptorStatus, outcome limiter.Outcome, moved bool) {
+func (s *ratelimitService) limitDescriptors(lv *policy.Set, domain string, list []Descriptor) (statuses []DescriptorStatus, outcome limiter.Outcome, moved bool) {
 	statuses = make([]DescriptorStatus, len(list))
 	if !lv.HasDomain(domain) {
 		s.unmatched.domain.Add(uint64(len(list)))
@@ -85,9 +86,9 @@ func (s *ratelimitService) limitDescriptors(lv *live, domain string, list []Desc
 		if st.policy = p; p == nil {
 			continue // unmatched or unlimited
 		}
-		st.Policy, st.Rule, st.Shadow, st.cost = st.policy.name, st.policy.rule, st.policy.shadow, d.Cost
+		st.Policy, st.Rule, st.Shadow, st.cost = st.policy.Name, st.policy.Rule, st.policy.Shadow, d.Cost
 		subject = appendDescriptor(subject[:0], domain, d.Entries)
-		st.bucket = s.limits.Bucket(st.policy.space, st.Rule, subject)
+		st.bucket = s.limits.Bucket(st.policy.Space, st.Rule, subject)
 	}
 	outcome, moved = s.takeDescriptors(lv, statuses)
 	if moved || outcome == limiter.Undecided {
@@ -99,7 +100,7 @@ func (s *ratelimitService) limitDescriptors(lv *live, domain string, list []Desc
 		if st.Policy == "" {
 			continue
 		}
-		st.Remaining, st.ResetAt, _ = st.policy.shown(&st.Verdict, now)
+		st.Remaining, st.ResetAt, _ = st.policy.Shown(&st.Verdict, now)
 		st.ResetIn = max(st.ResetAt-now, 0)
 	}
 	return statuses, outcome, false
@@ -115,7 +116,7 @@ func (s *ratelimitService) UnmatchedDescriptors() (domain, entries uint64) {
 }
 
 // takeDescriptors decides all that are enforced together, and then those that are not.
-func (s *ratelimitService) takeDescriptors(lv *live, statuses []DescriptorStatus) (whole limiter.Outcome, moved bool) {
+func (s *ratelimitService) takeDescriptors(lv *policy.Set, statuses []DescriptorStatus) (whole limiter.Outcome, moved bool) {
 	whole = limiter.Admitted
 	var charges []limiter.Charge
 	var of []*DescriptorStatus
@@ -132,7 +133,7 @@ func (s *ratelimitService) takeDescriptors(lv *live, statuses []DescriptorStatus
 	if whole == limiter.Admitted && len(charges) > 0 {
 		verdicts := make([]limiter.Verdict, len(charges))
 		whole = s.limits.Take(charges, verdicts)
-		if whole == limiter.Admitted && s.edge.Live() != lv { // as for requests: see decision.take
+		if whole == limiter.Admitted && s.edge.Live() != lv { // as for requests: see policy.Decision.Take
 			s.limits.Refund(charges)
 			return whole, true
 		}
@@ -155,7 +156,7 @@ func (s *ratelimitService) takeDescriptors(lv *live, statuses []DescriptorStatus
 }
 
 // takeShadowDescriptor spends from a shadow policy where the request passes; otherwise it only looks.
-func (s *ratelimitService) takeShadowDescriptor(lv *live, st *DescriptorStatus, passes bool) {
+func (s *ratelimitService) takeShadowDescriptor(lv *policy.Set, st *DescriptorStatus, passes bool) {
 	if !passes || st.cost == 0 {
 		st.Verdict = s.limits.Peek(st.charge(max(st.cost, 1)))
 		return
@@ -200,11 +201,11 @@ func checkDescriptors(domain string, list []Descriptor) error {
 				return fail(at+".value", "must have up to 1024 bytes")
 			}
 		}
-		if d.Cost < 0 || d.Cost > maxCost {
+		if d.Cost < 0 || d.Cost > policy.MaxCost {
 			return fail(at+".hits_addend", "must be 0 to 1000000000000")
 		}
 		if d.Limit != nil {
-			if err := checkRule(*d.Limit); err != nil {
+			if err := policy.CheckRule(*d.Limit); err != nil {
 				return fail(at+".limit", "cannot be kept: "+err.Error())
 			}
 		}
@@ -232,12 +233,12 @@ func (s *ratelimitService) DescriptorHeaders(statuses []DescriptorStatus) []Head
 		case at < 0:
 			at = len(shown)
 			shown = append(shown, st)
-		case tighter(st.policy, &st.Verdict, shown[at].policy, &shown[at].Verdict):
+		case policy.Tighter(st.policy, &st.Verdict, shown[at].policy, &shown[at].Verdict):
 			shown[at] = st
 		default:
 			continue
 		}
-		if tightest < 0 || tighter(st.policy, &st.Verdict, shown[tightest].policy, &shown[tightest].Verdict) {
+		if tightest < 0 || policy.Tighter(st.policy, &st.Verdict, shown[tightest].policy, &shown[tightest].Verdict) {
 			tightest = at
 		}
 	}
@@ -251,15 +252,15 @@ func (s *ratelimitService) DescriptorHeaders(statuses []DescriptorStatus) []Head
 		if i > 0 {
 			policies, limits = append(policies, ", "...), append(limits, ", "...)
 		}
-		policies = append(policies, st.policy.header...)
-		remaining, _, t := st.policy.shown(&st.Verdict, now)
-		limits = st.policy.appendState(limits, remaining, t)
+		policies = append(policies, st.policy.Header...)
+		remaining, _, t := st.policy.Shown(&st.Verdict, now)
+		limits = st.policy.AppendState(limits, remaining, t)
 	}
 	headers := []HeaderPair{
-		{Name: string(web.HeaderLimit), Value: strconv.FormatInt(first.policy.rule.Limit, 10)},
+		{Name: string(web.HeaderLimit), Value: strconv.FormatInt(first.policy.Rule.Limit, 10)},
 		{Name: string(web.HeaderRemaining), Value: strconv.FormatInt(first.Remaining, 10)},
 		{Name: string(web.HeaderReset), Value: strconv.FormatInt(first.ResetAt, 10)},
-		{Name: string(web.HeaderWindow), Value: strconv.FormatInt(first.policy.rule.Window, 10)},
+		{Name: string(web.HeaderWindow), Value: strconv.FormatInt(first.policy.Rule.Window, 10)},
 		{Name: string(web.HeaderPolicy), Value: string(policies)},
 		{Name: string(web.HeaderRateLimit), Value: string(limits)},
 	}

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"sluice/authapi/gubernatorpb"
+	"sluice/authapi/policy"
 	"sluice/authapi/queue"
 	"sluice/authapi/web"
 	"sluice/limiter"
@@ -138,7 +139,7 @@ func (s *ratelimitService) GetRateLimits(ctx context.Context, organization strin
 		}
 		l.rule = rule
 		subject = appendGubernator(subject[:0], organization, r.GetName(), r.GetUniqueKey())
-		l.bucket = s.limits.Bucket(policyGubernator, rule, subject)
+		l.bucket = s.limits.Bucket(policy.NameGubernator, rule, subject)
 		if has(r, gubernatorpb.Behavior_RESET_REMAINING) {
 			resets = append(resets, l)
 		}
@@ -293,9 +294,9 @@ func (s *ratelimitService) resetRateLimits(ctx context.Context, customer string,
 }
 
 func (l *rateLimit) resetTarget() state.ResetTarget {
-	t := state.ResetTarget{Bucket: slices.Clone(l.bucket[:]), Policy: policyGubernator, Algorithm: uint8(l.rule.Algorithm), Window: l.rule.Window}
+	t := state.ResetTarget{Bucket: slices.Clone(l.bucket[:]), Policy: policy.NameGubernator, Algorithm: uint8(l.rule.Algorithm), Window: l.rule.Window}
 	if l.rule.Algorithm == limiter.TokenBucket && l.rule.Limit > 0 {
-		t.Fill = min(l.rule.Burst*l.rule.Window/l.rule.Limit+1, maxWindow) // at most 10^12 · 31 days: no overflow
+		t.Fill = min(l.rule.Burst*l.rule.Window/l.rule.Limit+1, policy.MaxWindow) // at most 10^12 · 31 days: no overflow
 	}
 	return t
 }
@@ -368,11 +369,11 @@ func gubernatorRule(r *gubernatorpb.RateLimitReq) (rule limiter.Rule, detail str
 		return rule, "field 'name' cannot be empty"
 	case len(r.GetUniqueKey()) > maxGubernatorName || len(r.GetName()) > maxGubernatorName:
 		return rule, "fields 'name' and 'unique_key' have at most 1024 bytes"
-	case r.GetHits() < 0 || r.GetHits() > maxCost:
+	case r.GetHits() < 0 || r.GetHits() > policy.MaxCost:
 		return rule, "field 'hits' must be 0 to 1000000000000: nothing can be given back"
-	case r.GetLimit() < 0 || r.GetLimit() > maxLimit:
+	case r.GetLimit() < 0 || r.GetLimit() > policy.MaxLimit:
 		return rule, "field 'limit' must be 0 to 1000000000000"
-	case r.GetBurst() < 0 || r.GetBurst() > maxLimit:
+	case r.GetBurst() < 0 || r.GetBurst() > policy.MaxLimit:
 		return rule, "field 'burst' must be 0 to 1000000000000"
 	}
 	millis := r.GetDuration()
@@ -383,7 +384,7 @@ func gubernatorRule(r *gubernatorpb.RateLimitReq) (rule limiter.Rule, detail str
 		}
 		millis = seconds * 1000
 	}
-	if millis < 1 || millis > maxWindow*1000 {
+	if millis < 1 || millis > policy.MaxWindow*1000 {
 		return rule, "field 'duration' must be 1 to 2678400000 milliseconds"
 	}
 	whole := millis%1000 == 0
@@ -412,11 +413,11 @@ func evenRule(limit, millis, burst int64) (rule limiter.Rule, detail string) {
 		return limiter.Rule{Window: (millis + 999) / 1000, Algorithm: limiter.FixedWindow}, "" // nothing ever passes
 	}
 	shared := gcd(millis, 1000)
-	if millis/shared > maxWindow {
+	if millis/shared > policy.MaxWindow {
 		millis = (millis + 999) / 1000 * 1000
 		shared = 1000
 	}
-	if limit > math.MaxInt64/1000 || limit*(1000/shared) > maxLimit {
+	if limit > math.MaxInt64/1000 || limit*(1000/shared) > policy.MaxLimit {
 		return rule, "field 'limit' is too high for a 'duration' that is no multiple of a second"
 	}
 	return limiter.Rule{Limit: limit * (1000 / shared), Window: millis / shared, Algorithm: limiter.TokenBucket, Burst: burst}, ""

@@ -1,6 +1,7 @@
 package authapi
 
 import (
+	"sluice/authapi/policy"
 	"sluice/authapi/queue"
 	"sluice/limiter"
 )
@@ -10,7 +11,7 @@ type ratelimitConfig struct {
 	State   State
 	Cluster *clusterClient
 	Limits  Limits
-	Shadows *shadows
+	Shadows *policy.Shadows
 	Edge    *edge
 	Clock   Clock
 
@@ -26,7 +27,7 @@ type ratelimitService struct {
 	state   State
 	cluster *clusterClient
 	limits  Limits
-	shadows *shadows
+	shadows *policy.Shadows
 	edge    *edge
 	clock   Clock
 

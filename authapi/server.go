@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi/conn"
 	"sluice/authapi/password"
+	"sluice/authapi/policy"
 	"sluice/authapi/queue"
 )
 
@@ -24,7 +25,7 @@ type Server struct {
 
 	passwords     *password.Hasher
 	gate          *conn.Gate
-	shadows       *shadows
+	shadows       *policy.Shadows
 	cluster       *clusterClient
 	incidents     *incidents
 	credentials   *credentialStore
@@ -86,7 +87,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.providers.Close()
 	s.liveMu.Lock() // a change that comes later finds the server draining
 	defer s.liveMu.Unlock()
-	s.shadows.close()
+	s.shadows.Close()
 	s.gateway.CloseIdle()
 	if err != nil {
 		return fmt.Errorf("shut down http: %w", err)

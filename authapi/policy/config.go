@@ -1,4 +1,4 @@
-package authapi
+package policy
 
 import (
 	"crypto/x509"
@@ -80,7 +80,7 @@ type Route struct {
 
 // RouteCORS is CORSConfig for one route. Preflights are answered by Sluice; methods are those of the route's rules.
 type RouteCORS struct {
-	CORSConfig
+	web.CORSConfig
 	Headers     []string // request headers that pages may set, besides those that the API itself takes
 	Expose      []string // answer headers that pages may read, besides those that Sluice sets
 	Credentials bool     // pages may send cookies
@@ -137,19 +137,20 @@ const maxRetries = 5
 
 // Bounds of limiter.Rule.
 const (
-	maxLimit  = int64(1e12)
-	maxWindow = int64(31 * 24 * 3600)
+	MaxLimit  = int64(1e12)
+	MaxWindow = int64(31 * 24 * 3600)
 )
 
-// maxCost bounds what one request may spend, in units.
-const maxCost = int64(1e12)
+// MaxCost bounds what one request may spend, in units.
+const MaxCost = int64(1e12)
 
-func checkRule(r limiter.Rule) error {
+// CheckRule returns an error if the limiter cannot enforce r.
+func CheckRule(r limiter.Rule) error {
 	switch {
-	case r.Limit < 0 || r.Limit > maxLimit:
-		return fmt.Errorf("limit %d is not between 0 and %d", r.Limit, maxLimit)
-	case r.Window < 1 || r.Window > maxWindow:
-		return fmt.Errorf("window %d s is not between 1 and %d", r.Window, maxWindow)
+	case r.Limit < 0 || r.Limit > MaxLimit:
+		return fmt.Errorf("limit %d is not between 0 and %d", r.Limit, MaxLimit)
+	case r.Window < 1 || r.Window > MaxWindow:
+		return fmt.Errorf("window %d s is not between 1 and %d", r.Window, MaxWindow)
 	}
 	switch r.Algorithm {
 	case limiter.FixedWindow, limiter.SlidingWindow:
@@ -157,8 +158,8 @@ func checkRule(r limiter.Rule) error {
 			return fmt.Errorf("burst %d of a limit that is no token bucket", r.Burst)
 		}
 	case limiter.TokenBucket:
-		if r.Burst < 1 || r.Burst > maxLimit {
-			return fmt.Errorf("burst %d is not between 1 and %d", r.Burst, maxLimit)
+		if r.Burst < 1 || r.Burst > MaxLimit {
+			return fmt.Errorf("burst %d is not between 1 and %d", r.Burst, MaxLimit)
 		}
 	default:
 		return fmt.Errorf("algorithm %d is not known", r.Algorithm)
@@ -166,8 +167,8 @@ func checkRule(r limiter.Rule) error {
 	return nil
 }
 
-// fillLimits gives the layers without a limit their defaults, and checks the limits of layers and plans.
-func fillLimits(c *LimitConfig) error {
+// FillLimits gives the layers without a limit their defaults, and checks the limits of layers and plans.
+func FillLimits(c *LimitConfig) error {
 	var problems []error
 	limits := DefaultLimits()
 	for _, r := range []struct {
@@ -181,12 +182,12 @@ func fillLimits(c *LimitConfig) error {
 		{policySignIn, &c.SignIn, &limits.SignIn},
 	} {
 		web.SetDefault(r.rule, *r.def)
-		if err := checkRule(*r.rule); err != nil {
+		if err := CheckRule(*r.rule); err != nil {
 			problems = append(problems, fmt.Errorf("limit %s: %w", r.name, err))
 		}
 	}
 	for name, rule := range c.Plans {
-		if err := checkRule(rule); err != nil {
+		if err := CheckRule(rule); err != nil {
 			problems = append(problems, fmt.Errorf("plan %s: %w", name, err))
 		}
 	}

@@ -1,4 +1,4 @@
-package authapi
+package policy
 
 import (
 	"log/slog"
@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/queue"
 	"sluice/limiter"
 )
 
@@ -33,9 +34,9 @@ type shadowCounter struct {
 	_                            [32]byte
 }
 
-// shadows evaluates shadow policies. Requests never wait for it: what this node can decide by itself is decided at once,
+// Shadows evaluates shadow policies. Requests never wait for it: what this node can decide by itself is decided at once,
 // the rest by workers.
-type shadows struct {
+type Shadows struct {
 	limits  Limits
 	log     *slog.Logger
 	now     atomic.Pointer[shadowSet] // what is reported
@@ -49,8 +50,8 @@ type shadows struct {
 
 // shadowSet are the shadow policies of one live, with their counters.
 type shadowSet struct {
-	policies []*policy
-	counters []*shadowCounter // by policy.index; nil for those that are enforced
+	policies []*Limit
+	counters []*shadowCounter // by Limit.index; nil for those that are enforced
 }
 
 type shadowCharge struct {
@@ -58,15 +59,16 @@ type shadowCharge struct {
 	charge  limiter.Charge
 }
 
-func newShadows(limits Limits, log *slog.Logger) *shadows {
-	return &shadows{limits: limits, log: log, queue: make(chan shadowCharge, shadowQueue), stop: make(chan struct{})}
+// NewShadows returns the workers for shadow policies. They run once Start sees a set that has such a policy.
+func NewShadows(limits Limits, log *slog.Logger) *Shadows {
+	return &Shadows{limits: limits, log: log, queue: make(chan shadowCharge, shadowQueue), stop: make(chan struct{})}
 }
 
 // newShadowSet counts on where last, which may be nil, has counted for a shadow policy of the same name.
 func newShadowSet(p *policies, last *shadowSet) *shadowSet {
 	set := &shadowSet{counters: make([]*shadowCounter, len(p.names))}
 	for _, c := range p.configured {
-		if !c.shadow {
+		if !c.Shadow {
 			continue
 		}
 		set.policies = append(set.policies, c)
@@ -74,15 +76,15 @@ func newShadowSet(p *policies, last *shadowSet) *shadowSet {
 		if last == nil {
 			continue
 		}
-		if i := slices.IndexFunc(last.policies, func(old *policy) bool { return old.name == c.name }); i >= 0 {
+		if i := slices.IndexFunc(last.policies, func(old *Limit) bool { return old.Name == c.Name }); i >= 0 {
 			set.counters[c.index] = last.counters[last.policies[i].index]
 		}
 	}
 	return set
 }
 
-// start sees to it that there are workers before a request needs one. Calls must not overlap.
-func (s *shadows) start(lv *live) {
+// Start makes lv the set that is reported on, and starts the workers if lv is the first set with a shadow policy.
+func (s *Shadows) Start(lv *Set) {
 	set := lv.shadows
 	s.now.Store(set)
 	if len(set.policies) == 0 {
@@ -96,21 +98,21 @@ func (s *shadows) start(lv *live) {
 	})
 }
 
-// close ends the workers; decisions that still wait are not made.
-func (s *shadows) close() {
+// Close ends the workers; decisions that still wait are not made.
+func (s *Shadows) Close() {
 	s.stopped.Do(func() { close(s.stop) })
 	s.done.Wait()
 }
 
 // takeShadow spends from the shadow policies of a request that was admitted, each by itself. What they say changes
 // nothing about the request.
-func (d *decision) takeShadow(s *shadows) {
+func (d *Decision) takeShadow(s *Shadows) {
 	counters := d.live.shadows.counters
 	of := d.counted()
 	for i := range d.set.shadow {
 		m := &d.set.shadow[i]
 		at := d.n + d.shadows
-		d.charges[at] = limiter.Charge{Bucket: m.bucketOf(d.limits, d.payer, &of), Rule: m.rule, Cost: d.charges[0].Cost}
+		d.charges[at] = limiter.Charge{Bucket: m.bucketOf(d.limits, d.payer, &of), Rule: m.Rule, Cost: d.charges[0].Cost}
 		outcome, wait := d.limits.TryTake(d.charges[at:at+1], d.verdicts[at:at+1])
 		if wait {
 			s.later(counters[m.index], d.charges[at])
@@ -125,7 +127,7 @@ func (d *decision) takeShadow(s *shadows) {
 }
 
 // later leaves a decision that would have to wait to the workers.
-func (s *shadows) later(counter *shadowCounter, charge limiter.Charge) {
+func (s *Shadows) later(counter *shadowCounter, charge limiter.Charge) {
 	select {
 	case s.queue <- shadowCharge{counter, charge}:
 	default:
@@ -146,7 +148,7 @@ func (n *shadowCounter) note(outcome limiter.Outcome) {
 }
 
 // work makes the decisions that have to wait.
-func (s *shadows) work() {
+func (s *Shadows) work() {
 	charges, verdicts := make([]limiter.Charge, 1), make([]limiter.Verdict, 1)
 	for {
 		select {
@@ -159,7 +161,7 @@ func (s *shadows) work() {
 	}
 }
 
-func (s *shadows) reportAll() {
+func (s *Shadows) reportAll() {
 	ticker := time.NewTicker(shadowLogEvery)
 	defer ticker.Stop()
 	for {
@@ -167,19 +169,19 @@ func (s *shadows) reportAll() {
 		case <-s.stop:
 			return
 		case <-ticker.C:
-			s.report()
+			s.Report()
 		}
 	}
 }
 
-// report logs, for each policy that would have refused since the last time, how often: no more than a line for each
+// Report logs, for each policy that would have refused since the last time, how often: no more than a line for each
 // policy, whatever the traffic, and nothing of who was concerned.
-func (s *shadows) report() {
+func (s *Shadows) Report() {
 	set := s.now.Load()
 	for _, p := range set.policies {
 		n := set.counters[p.index]
 		if refused := n.refused.Load(); refused != n.logged {
-			s.log.Info("shadow policy would have refused", "policy", p.name, "requests", refused-n.logged, "admitted_in_all", n.admitted.Load(), "refused_in_all", refused)
+			s.log.Info("shadow policy would have refused", "policy", p.Name, "requests", refused-n.logged, "admitted_in_all", n.admitted.Load(), "refused_in_all", refused)
 			n.logged = refused
 		}
 	}
@@ -187,18 +189,18 @@ func (s *shadows) report() {
 
 // ShadowCounts tells what each shadow policy would have done, in the order of the configuration. Safe for concurrent
 // use.
-func (lv *live) ShadowCounts() []ShadowCount {
+func (lv *Set) ShadowCounts() []ShadowCount {
 	set := lv.shadows
 	out := make([]ShadowCount, 0, len(set.policies))
 	for _, p := range set.policies {
 		n := set.counters[p.index]
-		out = append(out, ShadowCount{p.name, n.admitted.Load(), n.refused.Load(), n.undecided.Load()})
+		out = append(out, ShadowCount{p.Name, n.admitted.Load(), n.refused.Load(), n.undecided.Load()})
 	}
 	return out
 }
 
 // Take spends one charge from the shadow policy p. It never waits for another node: such a charge is queued, and the verdict is that of a look.
-func (s *shadows) Take(lv *live, p *policy, charge limiter.Charge) limiter.Verdict {
+func (s *Shadows) Take(lv *Set, p *Limit, charge limiter.Charge) limiter.Verdict {
 	charges, verdicts := [1]limiter.Charge{charge}, [1]limiter.Verdict{}
 	counter := lv.shadows.counters[p.index]
 	outcome, wait := s.limits.TryTake(charges[:], verdicts[:])
@@ -211,6 +213,6 @@ func (s *shadows) Take(lv *live, p *policy, charge limiter.Charge) limiter.Verdi
 }
 
 // Queue returns how many charges wait for a worker.
-func (s *shadows) Queue() QueueCount {
-	return QueueCount{Name: "shadow_decisions", Length: int64(len(s.queue)), Max: shadowQueue, Rejected: s.dropped.Load()}
+func (s *Shadows) Queue() queue.Count {
+	return queue.Count{Name: "shadow_decisions", Length: int64(len(s.queue)), Max: shadowQueue, Rejected: s.dropped.Load()}
 }

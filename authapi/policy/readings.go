@@ -1,4 +1,4 @@
-package authapi
+package policy
 
 import (
 	"bytes"
@@ -252,23 +252,23 @@ func appendFolded(dst, b []byte) []byte {
 
 // place is what a path belongs to.
 type place struct {
-	route *configured // of the path as it came; nil for none
+	route *Matched // of the path as it came; nil for none
 	// others are routes that it belongs to in other readings, without those that are less specific than route: who gave a path a route
 	// of its own meant that.
-	others []*configured
+	others []*Matched
 	// byHost reports that one of them is for one host alone.
 	byHost bool
 	// own reports that a reading is a path of Sluice's own API.
 	own bool
 }
 
-// locate finds the routes of a question's path. host is in the form of hostOnly, or anyHost. ok is false if the path cannot be understood.
-func (m *matcher) locate(q *question, host []byte) (p place, ok bool) {
-	path := q.path
+// locate finds the routes of a question's path. host is in the form of HostOnly, or anyHost. ok is false if the path cannot be understood.
+func (m *matcher) locate(q *Question, host []byte) (p place, ok bool) {
+	path := q.Path
 	if ordinaryPath(path) {
 		p.route = m.first(host, path, path, 0, nil)
 		p.byHost = p.route != nil && p.route.host != ""
-		if p.route == nil && !q.open || m.first(host, path, path, coverAll, p.route) == p.route {
+		if p.route == nil && !q.Open || m.first(host, path, path, coverAll, p.route) == p.route {
 			return p, true
 		}
 		p.add(m, host, path, path)
@@ -285,7 +285,7 @@ func (m *matcher) locate(q *question, host []byte) (p place, ok bool) {
 			p.byHost = p.route != nil && p.route.host != ""
 		}
 		p.add(m, host, r.text, r.folded)
-		p.own = p.own || q.own != nil && q.own.Owns(q.host, r.text)
+		p.own = p.own || q.Own != nil && q.Own.Owns(q.Host, r.text)
 	})
 	if vague {
 		for _, c := range m.routes {

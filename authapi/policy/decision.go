@@ -1,4 +1,4 @@
-package authapi
+package policy
 
 import (
 	"errors"
@@ -13,18 +13,18 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// decision is what the policies that count a request say of it: first the layer's own, then the configured ones in
+// Decision is what the policies that count a request say of it: first the layer's own, then the configured ones in
 // their order. Behind those that are enforced come the shadow policies that were charged.
-type decision struct {
+type Decision struct {
 	limits Limits
-	live   *live
-	route  *configured // nil for none
+	live   *Set
+	route  *Matched // nil for none
 	from   netip.Addr
-	payer  *payer // nil without a good credential
+	payer  *Payer // nil without a good credential
 
 	n        int // enforced
 	shadows  int
-	policies [MaxCharges]*policy
+	policies [MaxCharges]*Limit
 	charges  [MaxCharges]limiter.Charge
 	verdicts [MaxCharges]limiter.Verdict
 	charged  bool
@@ -35,43 +35,43 @@ type decision struct {
 	text    []byte // room for the value of a header
 }
 
-// reset empties the decision, so that it keeps neither settings nor a credential alive.
-func (d *decision) reset() {
+// Reset empties the decision, so that it keeps neither settings nor a credential alive.
+func (d *Decision) Reset() {
 	d.n, d.shadows, d.charged, d.set = 0, 0, false, nil
 	d.limits, d.live, d.route, d.payer = nil, nil, nil, nil
 }
 
 // Begin starts the decision about a request from this address. route is nil if no configured route covers the request. One of the Gather methods
 // comes next.
-func (d *decision) Begin(limits Limits, lv *live, route *configured, from netip.Addr) {
-	d.reset()
+func (d *Decision) Begin(limits Limits, lv *Set, route *Matched, from netip.Addr) {
+	d.Reset()
 	d.limits, d.live, d.route, d.from = limits, lv, route, from
 }
 
 // Len returns the number of enforced policies that count the request.
-func (d *decision) Len() int { return d.n }
+func (d *Decision) Len() int { return d.n }
 
 // At returns the name, the bucket and the outcome of the i-th enforced policy.
-func (d *decision) At(i int) (name string, bucket limiter.BucketID, outcome limiter.Outcome) {
-	return d.policies[i].name, d.charges[i].Bucket, d.verdicts[i].Outcome
+func (d *Decision) At(i int) (name string, bucket limiter.BucketID, outcome limiter.Outcome) {
+	return d.policies[i].Name, d.charges[i].Bucket, d.verdicts[i].Outcome
 }
 
 // Charged reports whether the request has spent its cost and has not been refunded.
-func (d *decision) Charged() bool { return d.charged }
+func (d *Decision) Charged() bool { return d.charged }
 
 // add appends an enforced policy. New sees to it that there is room.
-func (d *decision) add(p *policy, bucket limiter.BucketID, cost int64) {
+func (d *Decision) add(p *Limit, bucket limiter.BucketID, cost int64) {
 	d.policies[d.n] = p
-	d.charges[d.n] = limiter.Charge{Bucket: bucket, Rule: p.rule, Cost: cost}
+	d.charges[d.n] = limiter.Charge{Bucket: bucket, Rule: p.Rule, Cost: cost}
 	d.verdicts[d.n] = limiter.Verdict{}
 	d.n++
 }
 
 // counted returns what the request can be counted by.
-func (d *decision) counted() subjectOf {
+func (d *Decision) counted() subjectOf {
 	s := subjectOf{address: web.AddressKey(d.from, &d.address), buf: d.subject}
 	if d.route != nil {
-		s.route = d.route.name
+		s.route = d.route.Name
 	}
 	if p := d.payer; p != nil {
 		s.key, s.user, s.organization = p.key, p.user, p.organization
@@ -80,7 +80,7 @@ func (d *decision) counted() subjectOf {
 }
 
 // gather names what the request is to spend from: p's bucket and those of the policies that group has for its route.
-func (d *decision) gather(p *policy, bucket limiter.BucketID, group *policyGroup, cost int64) {
+func (d *Decision) gather(p *Limit, bucket limiter.BucketID, group *policyGroup, cost int64) {
 	d.add(p, bucket, max(cost, 1))
 	set := group.routes[d.route.at()]
 	if len(set.enforced) == 0 && len(set.shadow) == 0 {
@@ -90,13 +90,13 @@ func (d *decision) gather(p *policy, bucket limiter.BucketID, group *policyGroup
 	s := d.counted()
 	for i := range set.enforced {
 		m := &set.enforced[i]
-		d.add(m.policy, m.bucketOf(d.limits, d.payer, &s), max(cost, 1))
+		d.add(m.Limit, m.bucketOf(d.limits, d.payer, &s), max(cost, 1))
 	}
 	d.subject = s.buf[:0]
 }
 
 // bucketOf is the member's bucket for a request.
-func (m *member) bucketOf(limits Limits, p *payer, s *subjectOf) limiter.BucketID {
+func (m *member) bucketOf(limits Limits, p *Payer, s *subjectOf) limiter.BucketID {
 	if m.fixed >= 0 && p != nil {
 		return p.buckets[m.fixed]
 	}
@@ -104,41 +104,41 @@ func (m *member) bucketOf(limits Limits, p *payer, s *subjectOf) limiter.BucketI
 }
 
 // GatherPayer names what a request with a good credential spends from.
-func (d *decision) GatherPayer(p *payer, cost int64) {
+func (d *Decision) GatherPayer(p *Payer, cost int64) {
 	d.payer = p
 	d.gather(p.policy, p.bucket, p.group, cost)
 }
 
 // GatherAddress names what a request without a good credential spends from. open means that the request may pass without one. Otherwise only
 // policies by address count it, so that it cannot use up a limit that others share.
-func (d *decision) GatherAddress(open bool, cost int64) {
+func (d *Decision) GatherAddress(open bool, cost int64) {
 	p := d.live.policies.anonymous
 	d.gather(p, d.addressBucket(p), d.anonymousGroup(open), cost)
 }
 
 // GatherSignIn is GatherAddress with the policy for sign-ins. It counts by session, or by address if session is empty.
-func (d *decision) GatherSignIn(session string, open bool, cost int64) {
+func (d *Decision) GatherSignIn(session string, open bool, cost int64) {
 	p := d.live.policies.signIn
 	subject := web.AddressKey(d.from, &d.address)
 	if session != "" {
 		subject = []byte(session)
 	}
-	d.gather(p, d.limits.Bucket(p.space, p.rule, subject), d.anonymousGroup(open), cost)
+	d.gather(p, d.limits.Bucket(p.Space, p.Rule, subject), d.anonymousGroup(open), cost)
 }
 
 // GatherDocument names the address's limit for documents, and no other policy.
-func (d *decision) GatherDocument() {
+func (d *Decision) GatherDocument() {
 	p := d.live.policies.documents
 	d.add(p, d.addressBucket(p), 1)
 }
 
 // GatherUnreadable names the address's anonymous limit, and no other policy. It is for a request that could not be parsed.
-func (d *decision) GatherUnreadable() {
+func (d *Decision) GatherUnreadable() {
 	p := d.live.policies.anonymous
 	d.add(p, d.addressBucket(p), 1)
 }
 
-func (d *decision) anonymousGroup(open bool) *policyGroup {
+func (d *Decision) anonymousGroup(open bool) *policyGroup {
 	if open {
 		return d.live.policies.open
 	}
@@ -146,18 +146,19 @@ func (d *decision) anonymousGroup(open bool) *policyGroup {
 }
 
 // addressBucket is the bucket of the client's address under p, which is a layer's.
-func (d *decision) addressBucket(p *policy) limiter.BucketID {
-	return d.limits.Bucket(p.space, p.rule, web.AddressKey(d.from, &d.address))
+func (d *Decision) addressBucket(p *Limit) limiter.BucketID {
+	return d.limits.Bucket(p.Space, p.Rule, web.AddressKey(d.from, &d.address))
 }
 
-// take spends from all that was gathered, or from none and answers 429 or 503.
-func (d *decision) take(settings inForce, shadowed *shadows) error {
+// Take spends from all buckets that were gathered, or from none. Errors: ErrRefused; ErrMoved if other settings have come into force;
+// state.ErrUnavailable if the limiter cannot decide.
+func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
 	outcome := d.limits.Take(d.charges[:d.n], d.verdicts[:d.n])
 	// The node tells the limiter of a horizon only after all earlier settings are in force. So if the limiter has opened a window in which the old
 	// limits apply nowhere any more, the change is visible here.
 	if outcome == limiter.Admitted && settings.Live() != d.live {
 		d.limits.Refund(d.charges[:d.n])
-		return errLiveMoved
+		return ErrMoved
 	}
 	for i := range d.n {
 		d.live.decisions.note(d.policies[i].index, &d.charges[i].Bucket, &d.verdicts[i], outcome)
@@ -170,14 +171,14 @@ func (d *decision) take(settings inForce, shadowed *shadows) error {
 		}
 		return nil
 	case limiter.Refused:
-		return errRefused
+		return ErrRefused
 	default:
 		return state.ErrUnavailable
 	}
 }
 
-// peek lets the response show what was gathered, without spending. refused says that nothing more would pass.
-func (d *decision) peek() (refused bool) {
+// Peek lets the response show what was gathered, without spending. refused says that nothing more would pass.
+func (d *Decision) Peek() (refused bool) {
 	for i := range d.n {
 		d.verdicts[i] = d.limits.Peek(d.charges[i])
 		refused = refused || d.verdicts[i].Outcome == limiter.Refused
@@ -185,8 +186,8 @@ func (d *decision) peek() (refused bool) {
 	return refused
 }
 
-// refund gives back all that the request spent, where it ends in a 503 of this node's making.
-func (d *decision) refund() {
+// Refund gives back all that the request spent, where it ends in a 503 of this node's making.
+func (d *Decision) Refund() {
 	if !d.charged {
 		return
 	}
@@ -201,7 +202,7 @@ func (d *decision) refund() {
 
 // tightest is the policy that the X-RateLimit headers show: of those that refuse the one to wait for longest, or else the
 // one with the smallest part of its limit left. Of equals it is the one with the longest window.
-func (d *decision) tightest() int {
+func (d *Decision) tightest() int {
 	best := 0
 	for i := 1; i < d.n; i++ {
 		if d.tighter(i, best) {
@@ -211,13 +212,13 @@ func (d *decision) tightest() int {
 	return best
 }
 
-func (d *decision) tighter(i, j int) bool {
-	return tighter(d.policies[i], &d.verdicts[i], d.policies[j], &d.verdicts[j])
+func (d *Decision) tighter(i, j int) bool {
+	return Tighter(d.policies[i], &d.verdicts[i], d.policies[j], &d.verdicts[j])
 }
 
-// tighter compares what two policies say: pa is the one that headers show rather than pb.
-func tighter(pa *policy, a *limiter.Verdict, pb *policy, b *limiter.Verdict) bool {
-	longer := pa.rule.Window > pb.rule.Window
+// Tighter compares what two policies say: pa is the one that headers show rather than pb.
+func Tighter(pa *Limit, a *limiter.Verdict, pb *Limit, b *limiter.Verdict) bool {
+	longer := pa.Rule.Window > pb.Rule.Window
 	switch refusedA, refusedB := a.Outcome == limiter.Refused, b.Outcome == limiter.Refused; {
 	case refusedA != refusedB:
 		return refusedA
@@ -235,8 +236,8 @@ func tighter(pa *policy, a *limiter.Verdict, pb *policy, b *limiter.Verdict) boo
 	return longer
 }
 
-// retryAfter is how long the policies that refuse ask to wait, in seconds.
-func (d *decision) retryAfter() int64 {
+// RetryAfter is how long the policies that refuse ask to wait, in seconds.
+func (d *Decision) RetryAfter() int64 {
 	wait := int64(1)
 	for i := range d.n {
 		if v := &d.verdicts[i]; v.Outcome == limiter.Refused {
@@ -246,13 +247,13 @@ func (d *decision) retryAfter() int64 {
 	return wait
 }
 
-// errRefused is the 429 for the decision at hand. It is answered by writeRefused, without allocating: under attack this is
+// ErrRefused is the 429 for the decision at hand. It is answered by writeRefused, without allocating: under attack this is
 // the answer that counts.
-var errRefused = errors.New("limit used up")
+var ErrRefused = errors.New("limit used up")
 
-// writeLimits sets the limit headers: the X-RateLimit trio and window of the tightest policy, and the two fields of
+// WriteHeaders sets the limit headers: the X-RateLimit trio and window of the tightest policy, and the two fields of
 // draft-ietf-httpapi-ratelimit-headers, which list all that are enforced.
-func (d *decision) writeLimits(h *fasthttp.ResponseHeader, now int64, debugHeader bool) {
+func (d *Decision) WriteHeaders(h *fasthttp.ResponseHeader, now int64, debugHeader bool) {
 	if d.n == 0 {
 		return
 	}
@@ -267,9 +268,9 @@ func (d *decision) writeLimits(h *fasthttp.ResponseHeader, now int64, debugHeade
 	h.SetCanonical(web.HeaderReset, b)
 	h.SetCanonical(web.HeaderWindow, p.window)
 	if d.n == 1 {
-		h.SetCanonical(web.HeaderPolicy, p.header)
+		h.SetCanonical(web.HeaderPolicy, p.Header)
 	} else {
-		b = append(b[:0], d.policies[0].header...)
+		b = append(b[:0], d.policies[0].Header...)
 		b = append(b, d.set.header...)
 		h.SetCanonical(web.HeaderPolicy, b)
 	}
@@ -279,7 +280,7 @@ func (d *decision) writeLimits(h *fasthttp.ResponseHeader, now int64, debugHeade
 			b = append(b, ", "...)
 		}
 		remaining, _, wait := d.shown(i, now)
-		b = d.policies[i].appendState(b, remaining, wait)
+		b = d.policies[i].AppendState(b, remaining, wait)
 	}
 	h.SetCanonical(web.HeaderRateLimit, b)
 	d.text = b[:0]
@@ -293,9 +294,9 @@ func (d *decision) writeLimits(h *fasthttp.ResponseHeader, now int64, debugHeade
 	}
 }
 
-// appendState appends the policy's item of RateLimit. Versions 8 to 11 of the draft call the available units r and the seconds that they
+// AppendState appends the policy's item of RateLimit. Versions 8 to 11 of the draft call the available units r and the seconds that they
 // are for t; version 12 calls them a and w, and its clients ignore an item without a. Both ignore parameters that they do not know.
-func (p *policy) appendState(b []byte, available, window int64) []byte {
+func (p *Limit) AppendState(b []byte, available, window int64) []byte {
 	b = strconv.AppendInt(append(b, p.head...), available, 10)
 	b = strconv.AppendInt(append(b, ";t="...), window, 10)
 	b = strconv.AppendInt(append(b, ";a="...), available, 10)
@@ -304,15 +305,15 @@ func (p *policy) appendState(b []byte, available, window int64) []byte {
 
 // shown is what headers say of the i-th policy: units left, the end of its window in Unix seconds, and the seconds until
 // there may be more. A token bucket has no window: it is when it will be full.
-func (d *decision) shown(i int, now int64) (remaining, reset, wait int64) {
-	return d.policies[i].shown(&d.verdicts[i], now)
+func (d *Decision) shown(i int, now int64) (remaining, reset, wait int64) {
+	return d.policies[i].Shown(&d.verdicts[i], now)
 }
 
-// shown is what headers say of a policy's verdict.
-func (p *policy) shown(v *limiter.Verdict, now int64) (remaining, reset, wait int64) {
+// Shown is what headers say of a policy's verdict.
+func (p *Limit) Shown(v *limiter.Verdict, now int64) (remaining, reset, wait int64) {
 	remaining, reset = min(max(v.Remaining, 0), p.most()), v.ResetAt
 	if v.Outcome == limiter.Undecided || reset <= 0 {
-		reset = now - now%p.rule.Window + p.rule.Window
+		reset = now - now%p.Rule.Window + p.Rule.Window
 	}
 	wait = max(reset-now, 0)
 	if v.Outcome == limiter.Refused {
@@ -323,7 +324,7 @@ func (p *policy) shown(v *limiter.Verdict, now int64) (remaining, reset, wait in
 }
 
 // RefundSignIn gives back what the request spent from the policy for sign-ins, and nothing else.
-func (d *decision) RefundSignIn() {
+func (d *Decision) RefundSignIn() {
 	if !d.charged || d.policies[0] != d.live.policies.signIn {
 		return
 	}

@@ -1,4 +1,4 @@
-package authapi
+package policy
 
 import (
 	"testing"
@@ -16,7 +16,7 @@ func TestRoleAllows(t *testing.T) {
 	} {
 		got := ""
 		for _, role := range append(roles, "", "king") {
-			if roleAllows(role, scope) {
+			if RoleAllows(role, scope) {
 				got += (role + "?")[:1]
 			}
 		}
@@ -24,7 +24,7 @@ func TestRoleAllows(t *testing.T) {
 			t.Errorf("%q: given by %q, want %q", scope, got, want)
 		}
 	}
-	if n := testing.AllocsPerRun(100, func() { roleAllows(state.RoleViewer, "events:write") }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { RoleAllows(state.RoleViewer, "events:write") }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }

@@ -1,13 +1,13 @@
-package authapi
+package policy
 
 import (
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
 
-// payer holds the buckets that the requests of one credential spend from. It is immutable, and valid only with the set that made it.
-type payer struct {
-	policy *policy // of the layer, the plan or the key itself
+// Payer holds the buckets that the requests of one credential spend from. It is immutable, and valid only with the set that made it.
+type Payer struct {
+	policy *Limit // of the layer, the plan or the key itself
 	bucket limiter.BucketID
 	// The configured policies of the layer and plan, and their buckets by policyGroup.fixed.
 	group   *policyGroup
@@ -16,48 +16,48 @@ type payer struct {
 	key, user, organization string
 }
 
-// planState is the part of the replicated state that decides a user's plan.
-type planState interface {
+// PlanState is the part of the replicated state that decides a user's plan.
+type PlanState interface {
 	// PlannedOrganizations returns those of the user's organizations that have a plan.
 	PlannedOrganizations(userID string) ([]state.Organization, error)
 }
 
 // KeyPayer returns the buckets of an API key. id is k.ID; the result keeps it, so pass a copy that does not hold the whole record in memory.
-func (lv *live) KeyPayer(limits Limits, id string, k *state.APIKey, org *state.Organization) payer {
-	p := payer{key: id, organization: k.OrganizationID}
+func (lv *Set) KeyPayer(limits Limits, id string, k *state.APIKey, org *state.Organization) Payer {
+	p := Payer{key: id, organization: k.OrganizationID}
 	p.policy, p.group = lv.keyPolicy(k, org)
 	p.name(limits, id)
 	return p
 }
 
 // UserPayer returns the buckets of a user whose token is for the organization own.
-func (lv *live) UserPayer(limits Limits, plans planState, userID, own string) (p payer, err error) {
+func (lv *Set) UserPayer(limits Limits, plans PlanState, userID, own string) (p Payer, err error) {
 	p.user = userID
 	if p.policy, p.group, p.organization, err = lv.userPolicy(plans, userID, own); err != nil {
-		return payer{}, err
+		return Payer{}, err
 	}
 	p.name(limits, userID)
 	return p, nil
 }
 
 // name asks the limiter for the buckets. The layer's comes first: if it has a name, so have all.
-func (p *payer) name(limits Limits, subject string) {
-	p.bucket = limits.Bucket(p.policy.space, p.policy.rule, []byte(subject))
+func (p *Payer) name(limits Limits, subject string) {
+	p.bucket = limits.Bucket(p.policy.Space, p.policy.Rule, []byte(subject))
 	p.buckets = p.group.fixedBuckets(limits, subjectOf{key: p.key, user: p.user, organization: p.organization})
 }
 
 // Named reports whether the buckets have names. They have none while the limiter has not started, and then p must not be cached.
-func (p *payer) Named() bool { return p.bucket != (limiter.BucketID{}) }
+func (p *Payer) Named() bool { return p.bucket != (limiter.BucketID{}) }
 
 // keyPolicy is what limits a key: its own limit, its organization's plan, or the layer's policy; and what else counts its
 // requests.
-func (lv *live) keyPolicy(k *state.APIKey, org *state.Organization) (*policy, *policyGroup) {
+func (lv *Set) keyPolicy(k *state.APIKey, org *state.Organization) (*Limit, *policyGroup) {
 	p, group := lv.policies.apiKey, lv.policies.keys[""]
 	if plan := lv.policies.keyPlans[org.Plan]; plan != nil {
 		p, group = plan, lv.policies.keys[org.Plan]
 	}
 	if k.RateLimit > 0 && k.RateWindow > 0 {
-		rule := limiter.Rule{Limit: k.RateLimit, Window: k.RateWindow, Algorithm: lv.policies.apiKey.rule.Algorithm}
+		rule := limiter.Rule{Limit: k.RateLimit, Window: k.RateWindow, Algorithm: lv.policies.apiKey.Rule.Algorithm}
 		if rule.Algorithm == limiter.TokenBucket {
 			rule.Burst = rule.Limit
 		}
@@ -68,7 +68,7 @@ func (lv *live) keyPolicy(k *state.APIKey, org *state.Organization) (*policy, *p
 
 // userPolicy is what limits a user whose token is of the organization own: a plan's policy or the layer's; what else counts
 // the requests, and for which organization.
-func (lv *live) userPolicy(plans planState, userID, own string) (p *policy, group *policyGroup, organization string, err error) {
+func (lv *Set) userPolicy(plans PlanState, userID, own string) (p *Limit, group *policyGroup, organization string, err error) {
 	plan, organization, err := lv.userPlan(plans, userID, own)
 	if err != nil {
 		return nil, nil, "", err
@@ -84,7 +84,7 @@ func (lv *live) userPolicy(plans planState, userID, own string) (p *policy, grou
 // count the user's requests, or a member of several could spend one's plan on another's account. Of equal ones it is own,
 // the token's organization, or else the first. Without a plan it is "" and own. Where the configuration has no plans that
 // costs nothing, however many organizations there are.
-func (lv *live) userPlan(plans planState, userID, own string) (plan, organization string, err error) {
+func (lv *Set) userPlan(plans PlanState, userID, own string) (plan, organization string, err error) {
 	if len(lv.policies.userPlans) == 0 {
 		return "", own, nil
 	}
@@ -93,14 +93,14 @@ func (lv *live) userPlan(plans planState, userID, own string) (plan, organizatio
 		return "", "", err
 	}
 	organization = own
-	var best *policy
+	var best *Limit
 	for i := range planned {
 		org := &planned[i]
 		p := lv.policies.userPlans[org.Plan]
 		if p == nil {
 			continue
 		}
-		if best == nil || moreGenerous(p.rule, best.rule) || org.ID == own && !moreGenerous(best.rule, p.rule) {
+		if best == nil || moreGenerous(p.Rule, best.Rule) || org.ID == own && !moreGenerous(best.Rule, p.Rule) {
 			best, plan, organization = p, org.Plan, org.ID
 		}
 	}

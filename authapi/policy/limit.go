@@ -1,4 +1,4 @@
-package authapi
+package policy
 
 import (
 	"errors"
@@ -61,11 +61,11 @@ type Policy struct {
 	Shadow bool        // evaluated, counted and logged, never enforced
 }
 
-// policy is a rule under its name, with the parts of the headers that never change.
-type policy struct {
-	name   string
-	rule   limiter.Rule
-	header []byte // the item of RateLimit-Policy: "name";q=…;w=…
+// Limit is a rule under its name, with the parts of the headers that never change.
+type Limit struct {
+	Name   string
+	Rule   limiter.Rule
+	Header []byte // the item of RateLimit-Policy: "name";q=…;w=…
 	head   []byte // the start of RateLimit: "name";r=
 	limit  []byte
 	window []byte
@@ -73,29 +73,29 @@ type policy struct {
 	// index is the place in policies.names. A layer's own policy and those that stand in its place (plans', keys' own
 	// limits) share one: it numbers what metrics tell apart.
 	index int
-	// space is the part of the bucket's identity that the subject is told apart in; for a layer's policy its name.
-	space string
+	// Space is the part of the bucket's identity that the subject is told apart in; for a layer's policy its name.
+	Space string
 	// The rest is of configured policies only.
 	by     []Dimension // in the order of dimensions
 	layers []string
 	routes []string
 	plans  []string
-	shadow bool
+	Shadow bool
 }
 
-func newPolicy(name string, index int, rule limiter.Rule) *policy {
-	p := &policy{name: name, index: index, space: name, rule: rule}
+func newPolicy(name string, index int, rule limiter.Rule) *Limit {
+	p := &Limit{Name: name, index: index, Space: name, Rule: rule}
 	p.limit = strconv.AppendInt(nil, rule.Limit, 10)
 	p.window = strconv.AppendInt(nil, rule.Window, 10)
-	p.header = append(p.header, '"')
-	p.header = append(p.header, name...)
-	p.header = append(p.header, `";q=`...)
-	p.header = append(p.header, p.limit...)
-	p.header = append(p.header, ";w="...)
-	p.header = append(p.header, p.window...)
+	p.Header = append(p.Header, '"')
+	p.Header = append(p.Header, name...)
+	p.Header = append(p.Header, `";q=`...)
+	p.Header = append(p.Header, p.limit...)
+	p.Header = append(p.Header, ";w="...)
+	p.Header = append(p.Header, p.window...)
 	if rule.Algorithm == limiter.TokenBucket {
 		// Parameters that the draft does not know begin with their maker's name.
-		p.header = strconv.AppendInt(append(p.header, ";sluice-burst="...), rule.Burst, 10)
+		p.Header = strconv.AppendInt(append(p.Header, ";sluice-burst="...), rule.Burst, 10)
 	}
 	p.head = append(p.head, '"')
 	p.head = append(p.head, name...)
@@ -104,26 +104,26 @@ func newPolicy(name string, index int, rule limiter.Rule) *policy {
 }
 
 // newConfigured makes a policy of one of the configuration's.
-func newConfigured(from Policy, index int) *policy {
+func newConfigured(from Policy, index int) *Limit {
 	p := newPolicy(from.Name, index, from.Rule)
-	p.layers, p.routes, p.plans, p.shadow = from.Layers, from.Routes, from.Plans, from.Shadow
+	p.layers, p.routes, p.plans, p.Shadow = from.Layers, from.Routes, from.Plans, from.Shadow
 	// The subject's shape is in the identity, so that a policy that is counted by something else starts anew.
-	p.space = "policy/" + from.Name
+	p.Space = "policy/" + from.Name
 	for _, d := range dimensions {
 		if slices.Contains(from.By, d) {
 			p.by = append(p.by, d)
-			p.space += "/" + string(d)
+			p.Space += "/" + string(d)
 		}
 	}
 	return p
 }
 
 // counts says whether p counts the requests of a layer, plan ("" for none) and route (nil for none).
-func (p *policy) counts(layer, plan string, route *configured) bool {
+func (p *Limit) counts(layer, plan string, route *Matched) bool {
 	if len(p.layers) > 0 && !slices.Contains(p.layers, layer) {
 		return false
 	}
-	if len(p.routes) > 0 && (route == nil || !slices.Contains(p.routes, route.name)) {
+	if len(p.routes) > 0 && (route == nil || !slices.Contains(p.routes, route.Name)) {
 		return false
 	}
 	if len(p.plans) > 0 {
@@ -147,7 +147,7 @@ func (p *policy) counts(layer, plan string, route *configured) bool {
 }
 
 // perRequest says whether the bucket depends on more than the credential.
-func (p *policy) perRequest() bool {
+func (p *Limit) perRequest() bool {
 	return slices.Contains(p.by, ByAddress) || slices.Contains(p.by, ByRoute)
 }
 
@@ -160,7 +160,7 @@ type subjectOf struct {
 }
 
 // bucket names p's bucket for a subject. A subject of several parts has each part's length before it.
-func (p *policy) bucket(limits Limits, s *subjectOf) limiter.BucketID {
+func (p *Limit) bucket(limits Limits, s *subjectOf) limiter.BucketID {
 	b := s.buf[:0]
 	for _, d := range p.by {
 		at := len(b)
@@ -186,7 +186,7 @@ func (p *policy) bucket(limits Limits, s *subjectOf) limiter.BucketID {
 		}
 	}
 	s.buf = b
-	return limits.Bucket(p.space, p.rule, b)
+	return limits.Bucket(p.Space, p.Rule, b)
 }
 
 // policySet is what counts the requests of one layer, plan and route beside the layer's own policy.
@@ -197,32 +197,32 @@ type policySet struct {
 
 // member is a policy in a set.
 type member struct {
-	*policy
+	*Limit
 	// fixed is the place of its bucket in credential.buckets; -1 where the bucket depends on the request.
 	fixed int
 }
 
 // policyGroup holds the sets of one layer and plan.
 type policyGroup struct {
-	fixed  []*policy    // those whose buckets the credential alone decides
-	routes []*policySet // by configured.slot; the first is that of requests without a route
+	fixed  []*Limit     // those whose buckets the credential alone decides
+	routes []*policySet // by Matched.slot; the first is that of requests without a route
 }
 
 // policies are those that the configuration names.
 type policies struct {
-	anonymous, apiKey, user, documents, signIn *policy
+	anonymous, apiKey, user, documents, signIn *Limit
 	// check counts the checks that bring their limit along; checks are the policies that others name.
-	check  *policy
-	checks map[string]*policy
+	check  *Limit
+	checks map[string]*Limit
 	// descriptor counts the descriptors that bring their limit along, gubernator what comes by Gubernator's API.
-	descriptor, gubernator *policy
+	descriptor, gubernator *Limit
 	domains                domains
 
-	keyPlans, userPlans map[string]*policy
+	keyPlans, userPlans map[string]*Limit
 	// names of all policies by index, in an order that is the same for the same configuration: those that are always there
 	// and then the configured ones.
 	names      []string
-	configured []*policy
+	configured []*Limit
 
 	// failed counts requests whose credential is no good, and those without one on routes that need one: by address
 	// alone, or somebody without any right could use up what others share. open counts those that may go on.
@@ -237,16 +237,16 @@ func newPolicies(cfg LimitConfig, m *matcher) (policies, error) {
 		user:      newPolicy(policyUser, 2, cfg.User),
 		documents: newPolicy(policyDocuments, 3, cfg.Documents),
 		check:     newPolicy(policyCheck, 4, limiter.Rule{}),
-		checks:    map[string]*policy{},
+		checks:    map[string]*Limit{},
 
 		descriptor: newPolicy(policyDescriptor, 5, limiter.Rule{}),
-		gubernator: newPolicy(policyGubernator, 6, limiter.Rule{}),
+		gubernator: newPolicy(NameGubernator, 6, limiter.Rule{}),
 		signIn:     newPolicy(policySignIn, 7, cfg.SignIn),
 
-		keyPlans:  map[string]*policy{},
-		userPlans: map[string]*policy{},
+		keyPlans:  map[string]*Limit{},
+		userPlans: map[string]*Limit{},
 		names: []string{
-			policyAnonymous, policyAPIKey, policyUser, policyDocuments, policyCheck, policyDescriptor, policyGubernator, policySignIn,
+			policyAnonymous, policyAPIKey, policyUser, policyDocuments, policyCheck, policyDescriptor, NameGubernator, policySignIn,
 		},
 		keys:  map[string]*policyGroup{},
 		users: map[string]*policyGroup{},
@@ -271,8 +271,8 @@ func newPolicies(cfg LimitConfig, m *matcher) (policies, error) {
 	if p.domains, err = newDomains(cfg.Descriptors, p.configured); err != nil {
 		problems = append(problems, err)
 	}
-	group := func(layer, plan string, only func(*policy) bool) *policyGroup {
-		g, tooMany := newPolicyGroup(p.configured, m.routes, func(c *policy, r *configured) bool {
+	group := func(layer, plan string, only func(*Limit) bool) *policyGroup {
+		g, tooMany := newPolicyGroup(p.configured, m.routes, func(c *Limit, r *Matched) bool {
 			return c.counts(layer, plan, r) && (only == nil || only(c))
 		})
 		if tooMany != nil {
@@ -282,7 +282,7 @@ func newPolicies(cfg LimitConfig, m *matcher) (policies, error) {
 		return g
 	}
 	p.open = group(policyAnonymous, "", nil)
-	p.failed = group(policyAnonymous, "", func(c *policy) bool { return slices.Contains(c.by, ByAddress) })
+	p.failed = group(policyAnonymous, "", func(c *Limit) bool { return slices.Contains(c.by, ByAddress) })
 	p.keys[""], p.users[""] = group(policyAPIKey, "", nil), group(policyUser, "", nil)
 	for _, plan := range slices.Sorted(maps.Keys(cfg.Plans)) {
 		if plan == PlanNone {
@@ -322,13 +322,13 @@ func CheckPolicies(limits LimitConfig, routes []Route) error {
 }
 
 // newPolicyGroup makes the sets for each route of the policies that count says.
-func newPolicyGroup(all []*policy, routes []*configured, count func(*policy, *configured) bool) (*policyGroup, *TooManyPoliciesError) {
+func newPolicyGroup(all []*Limit, routes []*Matched, count func(*Limit, *Matched) bool) (*policyGroup, *TooManyPoliciesError) {
 	g := &policyGroup{}
 	known := map[string]*policySet{} // most routes have the same
 	var tooMany *TooManyPoliciesError
-	for _, r := range append([]*configured{nil}, routes...) {
+	for _, r := range append([]*Matched{nil}, routes...) {
 		var id strings.Builder
-		var of []*policy
+		var of []*Limit
 		for _, p := range all {
 			if count(p, r) {
 				of = append(of, p)
@@ -347,22 +347,22 @@ func newPolicyGroup(all []*policy, routes []*configured, count func(*policy, *co
 						g.fixed = append(g.fixed, p)
 					}
 				}
-				if p.shadow {
+				if p.Shadow {
 					set.shadow = append(set.shadow, m)
 					continue
 				}
 				set.enforced = append(set.enforced, m)
 				set.header = append(set.header, ", "...)
-				set.header = append(set.header, p.header...)
+				set.header = append(set.header, p.Header...)
 			}
 		}
 		if len(of)+1 > MaxCharges && tooMany == nil {
 			tooMany = &TooManyPoliciesError{}
 			if r != nil {
-				tooMany.Route = r.name
+				tooMany.Route = r.Name
 			}
 			for _, p := range of {
-				tooMany.Policies = append(tooMany.Policies, p.name)
+				tooMany.Policies = append(tooMany.Policies, p.Name)
 			}
 		}
 		g.routes = append(g.routes, set)
@@ -403,15 +403,15 @@ func checkPolicy(p Policy, taken []string) error {
 	if slices.Contains(p.By, ByDescriptor) && (len(p.By) > 1 || len(p.Layers)+len(p.Routes)+len(p.Plans) > 0) {
 		return errors.New("it is for descriptors, which count by nothing else and select no requests")
 	}
-	return checkRule(p.Rule)
+	return CheckRule(p.Rule)
 }
 
 // most is how many units can be left at most, and pass at once.
-func (p *policy) most() int64 {
-	if p.rule.Algorithm == limiter.TokenBucket && p.rule.Limit > 0 {
-		return p.rule.Burst
+func (p *Limit) most() int64 {
+	if p.Rule.Algorithm == limiter.TokenBucket && p.Rule.Limit > 0 {
+		return p.Rule.Burst
 	}
-	return p.rule.Limit
+	return p.Rule.Limit
 }
 
 // moreGenerous compares rules by what they let through in the long run.
@@ -423,5 +423,5 @@ func moreGenerous(a, b limiter.Rule) bool {
 // policyCheck counts the checks whose limit comes with them.
 const policyCheck = "check"
 
-// policyGubernator counts what is asked by Gubernator's API.
-const policyGubernator = "gubernator"
+// NameGubernator counts what is asked by Gubernator's API.
+const NameGubernator = "gubernator"

@@ -1,4 +1,4 @@
-package authapi
+package policy
 
 import (
 	"errors"
@@ -52,10 +52,10 @@ type descriptorPrefix struct {
 }
 
 // descriptorLimit is a rule: its policy, nil for unlimited.
-type descriptorLimit struct{ policy *policy }
+type descriptorLimit struct{ policy *Limit }
 
 // newDomains builds the trees of rules, whose policies are among configured.
-func newDomains(rules []DescriptorRule, configured []*policy) (domains, error) {
+func newDomains(rules []DescriptorRule, configured []*Limit) (domains, error) {
 	d := domains{}
 	var problems []error
 	for i, r := range rules {
@@ -66,7 +66,7 @@ func newDomains(rules []DescriptorRule, configured []*policy) (domains, error) {
 	return d, errors.Join(problems...)
 }
 
-func (d domains) add(r DescriptorRule, configured []*policy) error {
+func (d domains) add(r DescriptorRule, configured []*Limit) error {
 	switch {
 	case r.Domain == "" || len(r.Domain) > MaxEntryText:
 		return fmt.Errorf("the domain must have 1 to %d bytes", MaxEntryText)
@@ -77,7 +77,7 @@ func (d domains) add(r DescriptorRule, configured []*policy) error {
 	}
 	limit := &descriptorLimit{}
 	if !r.Unlimited {
-		at := slices.IndexFunc(configured, func(p *policy) bool { return p.name == r.Policy })
+		at := slices.IndexFunc(configured, func(p *Limit) bool { return p.Name == r.Policy })
 		if at < 0 || !slices.Contains(configured[at].by, ByDescriptor) {
 			return fmt.Errorf("%q is not the name of a policy for descriptors", r.Policy)
 		}
@@ -156,11 +156,11 @@ func (n *descriptorNode) find(entries []DescriptorEntry) *descriptorLimit {
 }
 
 // HasDomain reports whether any descriptor rule is for this domain.
-func (lv *live) HasDomain(domain string) bool { return lv.policies.domains[domain] != nil }
+func (lv *Set) HasDomain(domain string) bool { return lv.policies.domains[domain] != nil }
 
 // Descriptor returns the policy of a descriptor. own is the rule that the descriptor brings, nil for none. If the descriptor is unlimited, p is nil
 // and matched is true.
-func (lv *live) Descriptor(domain string, entries []DescriptorEntry, own *limiter.Rule) (p *policy, matched bool) {
+func (lv *Set) Descriptor(domain string, entries []DescriptorEntry, own *limiter.Rule) (p *Limit, matched bool) {
 	tree := lv.policies.domains[domain]
 	switch {
 	case tree == nil:

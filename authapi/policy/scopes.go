@@ -1,4 +1,4 @@
-package authapi
+package policy
 
 import (
 	"fmt"
@@ -13,13 +13,13 @@ const maxScopes = 100
 
 const maxScopeLen = 100
 
-// checkScopes checks scopes against the catalogue and drops repetitions.
-func (lv *live) checkScopes(scopes []string) (clean []string, wrong string) {
+// CheckScopes checks scopes against the catalogue and drops repetitions.
+func (lv *Set) CheckScopes(scopes []string) (clean []string, wrong string) {
 	if len(scopes) == 0 || len(scopes) > maxScopes {
 		return nil, "must have 1 to 100 scopes"
 	}
 	for _, scope := range scopes {
-		if !lv.validScope(scope) {
+		if !lv.ValidScope(scope) {
 			if len(scope) > maxScopeLen {
 				return nil, "has a scope that is too long"
 			}
@@ -33,7 +33,8 @@ func (lv *live) checkScopes(scopes []string) (clean []string, wrong string) {
 	return clean, ""
 }
 
-func (lv *live) validScope(scope string) bool {
+// ValidScope reports whether a key may be given this scope.
+func (lv *Set) ValidScope(scope string) bool {
 	if scope == "*" {
 		return true
 	}
@@ -56,9 +57,12 @@ func (lv *live) validScope(scope string) bool {
 }
 
 var (
-	rolesAll   = []string{state.RoleOwner, state.RoleAdmin, state.RoleMember, state.RoleViewer}
-	rolesAdmin = []string{state.RoleOwner, state.RoleAdmin}
-	rolesOwner = []string{state.RoleOwner}
+	// RolesAll is every role.
+	RolesAll = []string{state.RoleOwner, state.RoleAdmin, state.RoleMember, state.RoleViewer}
+	// RolesAdmin are the roles that manage an organization.
+	RolesAdmin = []string{state.RoleOwner, state.RoleAdmin}
+	// RolesOwner is the owner alone.
+	RolesOwner = []string{state.RoleOwner}
 )
 
 // scopeClass is what kind of right a scope is, as far as roles go.
@@ -72,20 +76,20 @@ const (
 
 // roleScopes is what a token gives of the scopes that a configured route or a forward-auth check asks for: by the role
 // in the organization that the token speaks for.
-var roleScopes = [...]roleGrant{
-	classRead:   {"`<resource>:read`, but for `audit-logs`", rolesAll},
+var roleScopes = [...]RoleGrant{
+	classRead:   {"`<resource>:read`, but for `audit-logs`", RolesAll},
 	classUse:    {"every other action on a resource that is not Sluice's own", []string{state.RoleOwner, state.RoleAdmin, state.RoleMember}},
-	classManage: {"every other action on `organizations`, `api-keys`, `audit-logs` and `tokens`; `audit-logs:read`; `*`", rolesAdmin},
+	classManage: {"every other action on `organizations`, `api-keys`, `audit-logs` and `tokens`; `audit-logs:read`; `*`", RolesAdmin},
 }
 
-// roleGrant is a class of scopes and the roles that have them.
-type roleGrant struct {
-	name  string // in docs/permissions.md
-	roles []string
+// RoleGrant is a class of scopes and the roles that have them.
+type RoleGrant struct {
+	Name  string // in docs/permissions.md
+	Roles []string
 }
 
-// roleGrants returns the table that roleAllows decides by. The caller must not change it.
-func roleGrants() []roleGrant { return roleScopes[:] }
+// RoleGrants returns the table that RoleAllows decides by. The caller must not change it.
+func RoleGrants() []RoleGrant { return roleScopes[:] }
 
 // ownResources are Sluice's own: what is done with them is management.
 var ownResources = [...]string{"organizations", "api-keys", "audit-logs", "tokens"}
@@ -107,21 +111,21 @@ func classOf(scope string) scopeClass {
 	return classUse
 }
 
-// roleAllows says whether a role gives a scope.
-func roleAllows(role, scope string) bool {
-	return slices.Contains(roleScopes[classOf(scope)].roles, role)
+// RoleAllows says whether a role gives a scope.
+func RoleAllows(role, scope string) bool {
+	return slices.Contains(roleScopes[classOf(scope)].Roles, role)
 }
 
-// scopesOfRole writes what roleAllows as scopes.
-func (lv *live) scopesOfRole(role string) []string {
+// ScopesOfRole writes what RoleAllows as scopes.
+func (lv *Set) ScopesOfRole(role string) []string {
 	var scopes []string
 	for _, resource := range lv.scopes {
 		switch every := resource + ":*"; {
-		case roleAllows(role, "*"):
+		case RoleAllows(role, "*"):
 			return []string{"*"}
-		case roleAllows(role, every):
+		case RoleAllows(role, every):
 			scopes = append(scopes, every)
-		case roleAllows(role, resource+":read"):
+		case RoleAllows(role, resource+":read"):
 			scopes = append(scopes, resource+":read")
 		}
 	}

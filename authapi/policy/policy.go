@@ -1,4 +1,15 @@
-package authapi
+// Package policy holds the routes and limits in force.
+//
+// Start with [Compile], which turns settings into an immutable [Set]. [Set.Match] finds the route and the rule of a
+// request. A [Decision] spends from the request's limits and writes the limit headers. A Set has no sockets, so settings
+// can be checked without a running server.
+//
+// A request spends from all policies that count it, or from none. A Decision is reused from request to request and
+// allocates nothing.
+//
+// Applications read the same path in different ways. So a request has to meet the rules of every route that some reading
+// of its path leads to (readings.go). Otherwise an unusual spelling would get past a rule.
+package policy
 
 import (
 	"errors"
@@ -23,10 +34,11 @@ type Limits interface {
 	Refund(charges []limiter.Charge)
 }
 
-// live is what one LiveConfig makes possible. It is immutable but for its counters. Policies, routes and buckets refer to each other
-// by their places in it, so a request takes it once, at its beginning, and goes by that one to its end, or begins anew (errLiveMoved);
-// a cached credential holds for the one that it was looked up with, which it knows by its number: it must not keep the whole of it.
-type live struct {
+// Set is one version of the routes, limits and scopes. It is immutable except for its counters. Policies, routes and buckets refer to each
+// other by their positions in it. So a request takes one Set at its beginning and keeps it, or starts again ([ErrMoved]). A cached
+// credential is valid only for the Set that it was looked up with. It knows that Set by its number, so that it does not keep the Set in
+// memory.
+type Set struct {
 	seq       uint64 // counts them
 	policies  policies
 	matcher   *matcher
@@ -37,9 +49,9 @@ type live struct {
 	plans map[string]limiter.Rule
 }
 
-// newLive makes a live of cfg, whose rules are checked. Counters and connections to upstreams of what is in last too go on; last is
-// nil for the first one.
-func newLive(limits LimitConfig, routes []Route, scopes []string, last *live) (*live, error) {
+// Compile returns the Set for these settings. The limits must have passed [FillLimits]. Counters of policies that last has too continue;
+// last is nil for the first set.
+func Compile(limits LimitConfig, routes []Route, scopes []string, last *Set) (*Set, error) {
 	m, err := newMatcher(routes)
 	if err != nil {
 		return nil, err
@@ -48,7 +60,7 @@ func newLive(limits LimitConfig, routes []Route, scopes []string, last *live) (*
 	if err != nil {
 		return nil, err
 	}
-	lv := &live{policies: p, matcher: m, scopes: slices.Clone(scopes), plans: limits.Plans}
+	lv := &Set{policies: p, matcher: m, scopes: slices.Clone(scopes), plans: limits.Plans}
 	var counted *decisions
 	var shadowed *shadowSet
 	if last != nil {
@@ -60,37 +72,37 @@ func newLive(limits LimitConfig, routes []Route, scopes []string, last *live) (*
 	return lv, nil
 }
 
-// errLiveMoved: the limits that a request was admitted by are no longer in force, and it has given back what it spent.
-var errLiveMoved = errors.New("limits changed meanwhile")
+// ErrMoved: the limits that a request was admitted by are no longer in force, and it has given back what it spent.
+var ErrMoved = errors.New("limits changed meanwhile")
 
-// inForce tells which settings are in force now.
-type inForce interface {
+// InForce tells which settings are in force now.
+type InForce interface {
 	// Live returns the settings in force. It does not block.
-	Live() *live
+	Live() *Set
 }
 
 // Seq returns the number of the set. Each set has a higher one than the set that it was compiled after.
-func (lv *live) Seq() uint64 { return lv.seq }
+func (lv *Set) Seq() uint64 { return lv.seq }
 
 // Routes returns the configured routes in the order in which they are tried. The caller must not change them.
-func (lv *live) Routes() []*configured { return lv.matcher.routes }
+func (lv *Set) Routes() []*Matched { return lv.matcher.routes }
 
 // Match returns the route of a request and the rule that the request has to meet.
-func (lv *live) Match(q *question) need { return lv.matcher.need(q) }
+func (lv *Set) Match(q *Question) Need { return lv.matcher.need(q) }
 
 // Plans returns the names of the plans, sorted.
-func (lv *live) Plans() []string { return slices.Sorted(maps.Keys(lv.plans)) }
+func (lv *Set) Plans() []string { return slices.Sorted(maps.Keys(lv.plans)) }
 
 // NamedCheck returns the policy for checks that has this name, or nil.
-func (lv *live) NamedCheck(name []byte) *policy { return lv.policies.checks[string(name)] }
+func (lv *Set) NamedCheck(name []byte) *Limit { return lv.policies.checks[string(name)] }
 
 // Check returns the policy that counts checks which bring their own rule.
-func (lv *live) Check() *policy { return lv.policies.check }
+func (lv *Set) Check() *Limit { return lv.policies.check }
 
 // Gubernator returns the policy that counts the requests of Gubernator's API.
-func (lv *live) Gubernator() *policy { return lv.policies.gubernator }
+func (lv *Set) Gubernator() *Limit { return lv.policies.gubernator }
 
 // Count adds a verdict of p to the metrics. whole is the outcome of all charges that were decided together with it.
-func (lv *live) Count(p *policy, bucket *limiter.BucketID, v *limiter.Verdict, whole limiter.Outcome) {
+func (lv *Set) Count(p *Limit, bucket *limiter.BucketID, v *limiter.Verdict, whole limiter.Outcome) {
 	lv.decisions.note(p.index, bucket, v, whole)
 }

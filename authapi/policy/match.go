@@ -1,4 +1,4 @@
-package authapi
+package policy
 
 import (
 	"bytes"
@@ -16,51 +16,51 @@ import (
 // matcher finds what a request to a configured route needs. It is immutable.
 type matcher struct {
 	// routes are in the order of trying: those of a host before those of any, and longer prefixes first.
-	routes []*configured
+	routes []*Matched
 	// byHost: there is a route for one host alone.
 	byHost bool
 	// longest is the length of the longest prefix.
 	longest int
 }
 
-// configured is a Route, checked and prepared.
-type configured struct {
-	name   string
+// Matched is a Route, checked and prepared.
+type Matched struct {
+	Name   string
 	host   string // lower case; "" for any
 	prefix string // decoded, without a trailing slash; "" for "/"
 	folded string // prefix in one case
-	path   string // prefix as in a URL
+	Path   string // prefix as in a URL
 	// caseSensitive: the application tells paths apart by their case.
 	caseSensitive bool
-	rules         []rule
+	rules         []Rule
 	slot          int // from 1, in the order of trying
-	// left are the headers with credentials that are the application's own.
-	left credentialHeaders
+	// Left are the headers with credentials that are the application's own.
+	Left CredentialHeaders
 	// The rest is of gateway routes alone.
-	upstreams []upstreamAddress // nil: a rule of verify only
-	settings  Route             // with all defaults filled in; Retries is 0 for never
-	cors      *web.CORS         // nil: the upstream answers for itself
+	Upstreams []Upstream // nil: a rule of verify only
+	Settings  Route      // with all defaults filled in; Retries is 0 for never
+	CORS      *web.CORS  // nil: the upstream answers for itself
 }
 
 // at is the slot of the route, 0 for no route.
-func (r *configured) at() int {
+func (r *Matched) at() int {
 	if r == nil {
 		return 0
 	}
 	return r.slot
 }
 
-// rule is a RouteRule, prepared.
-type rule struct {
+// Rule is a RouteRule, prepared.
+type Rule struct {
 	methods   []string
 	all       bool
-	scopes    []string
-	text      string // scopes, joined
-	anonymous bool
-	cost      int64
-	never     bool // nothing meets it
-	// other is what the request needs besides by another reading of its path; nil for none.
-	other *rule
+	Scopes    []string
+	Text      string // scopes, joined
+	Anonymous bool
+	Cost      int64
+	Never     bool // nothing meets it
+	// Other is what the request needs besides by another reading of its path; nil for none.
+	Other *Rule
 }
 
 // newMatcher checks and prepares routes.
@@ -79,7 +79,7 @@ func newMatcher(routes []Route) (*matcher, error) {
 		}
 		m.routes = append(m.routes, c)
 	}
-	slices.SortStableFunc(m.routes, func(a, b *configured) int {
+	slices.SortStableFunc(m.routes, func(a, b *Matched) int {
 		switch {
 		case a.before(b):
 			return -1
@@ -94,25 +94,25 @@ func newMatcher(routes []Route) (*matcher, error) {
 		m.longest = max(m.longest, len(m.routes[i].prefix))
 		for _, earlier := range m.routes[:i] {
 			if earlier.SamePlace(m.routes[i]) {
-				problems = append(problems, fmt.Errorf("routes %s and %s have the same host and path", earlier.name, m.routes[i].name))
+				problems = append(problems, fmt.Errorf("routes %s and %s have the same host and path", earlier.Name, m.routes[i].Name))
 			}
 		}
 	}
 	return m, errors.Join(problems...)
 }
 
-func prepareRoute(r Route) (*configured, error) {
-	c := &configured{
-		name: cmp.Or(r.Name, r.PathPrefix), host: strings.ToLower(r.Host), caseSensitive: r.CaseSensitive,
+func prepareRoute(r Route) (*Matched, error) {
+	c := &Matched{
+		Name: cmp.Or(r.Name, r.PathPrefix), host: strings.ToLower(r.Host), caseSensitive: r.CaseSensitive,
 	}
 	if problem := prefixProblem(r.PathPrefix); problem != "" {
 		return nil, fmt.Errorf("path %q: %s", r.PathPrefix, problem)
 	}
-	c.path = strings.TrimSuffix(r.PathPrefix, "/")
+	c.Path = strings.TrimSuffix(r.PathPrefix, "/")
 	c.prefix = decodedPath(r.PathPrefix)
 	c.folded = string(appendFolded(nil, []byte(c.prefix)))
 	var err error
-	if c.left, err = applicationsOwn(r.Credentials); err != nil {
+	if c.Left, err = applicationsOwn(r.Credentials); err != nil {
 		return nil, err
 	}
 	for _, n := range []int64{
@@ -128,15 +128,15 @@ func prepareRoute(r Route) (*configured, error) {
 		rules = []RouteRule{{Methods: []string{"*"}}}
 	}
 	for _, rr := range rules {
-		p := rule{scopes: rr.Scopes, text: strings.Join(rr.Scopes, " "), anonymous: rr.Anonymous, cost: max(rr.Cost, 1)}
-		if rr.Cost < 0 || rr.Cost > maxCost {
-			return nil, fmt.Errorf("cost %d is not between 1 and %d", rr.Cost, maxCost)
+		p := Rule{Scopes: rr.Scopes, Text: strings.Join(rr.Scopes, " "), Anonymous: rr.Anonymous, Cost: max(rr.Cost, 1)}
+		if rr.Cost < 0 || rr.Cost > MaxCost {
+			return nil, fmt.Errorf("cost %d is not between 1 and %d", rr.Cost, MaxCost)
 		}
 		if len(rr.Methods) == 0 {
 			return nil, errors.New("a rule names no methods")
 		}
 		for _, s := range rr.Scopes {
-			if !scopeText(s) {
+			if !IsScope(s) {
 				return nil, fmt.Errorf("scope %q is not <resource>:<action>", s)
 			}
 		}
@@ -158,7 +158,7 @@ func prepareRoute(r Route) (*configured, error) {
 }
 
 // prepareGateway checks and prepares what only a route with upstreams has.
-func (r *configured) prepareGateway(from Route) error {
+func (r *Matched) prepareGateway(from Route) error {
 	web.SetDefault(&from.ConnectTimeout, DefaultRouteConnectTimeout)
 	web.SetDefault(&from.Timeout, DefaultRouteTimeout)
 	web.SetDefault(&from.IdleTimeout, from.Timeout)
@@ -172,7 +172,7 @@ func (r *configured) prepareGateway(from Route) error {
 		from.WebSocketIdleTimeout, from.MaxWebSockets = 0, 0
 	}
 	if from.CORS != nil {
-		r.cors = newRouteCORS(*from.CORS, r)
+		r.CORS = newRouteCORS(*from.CORS, r)
 	}
 	switch {
 	case from.Retries == 0:
@@ -194,39 +194,39 @@ func (r *configured) prepareGateway(from Route) error {
 		if err != nil {
 			return err
 		}
-		r.upstreams = append(r.upstreams, u)
+		r.Upstreams = append(r.Upstreams, u)
 	}
-	r.settings = from
+	r.Settings = from
 	return nil
 }
 
-// upstreamAddress is the checked URL of an upstream.
-type upstreamAddress struct {
-	url    string // as configured, for logs and metrics
-	scheme string
-	host   string // with a port where the URL has one
-	base   string // path before the request's own, without a trailing slash
+// Upstream is the checked URL of an upstream.
+type Upstream struct {
+	URL    string // as configured, for logs and metrics
+	Scheme string
+	Host   string // with a port where the URL has one
+	Base   string // path before the request's own, without a trailing slash
 }
 
-func parseUpstream(text string) (upstreamAddress, error) {
+func parseUpstream(text string) (Upstream, error) {
 	u, err := url.Parse(text)
 	switch {
 	case err != nil:
-		return upstreamAddress{}, errors.New("an upstream is no URL") // the parser's error would quote it, with what may be a password
+		return Upstream{}, errors.New("an upstream is no URL") // the parser's error would quote it, with what may be a password
 	case u.Scheme != "http" && u.Scheme != "https" || u.Host == "":
-		return upstreamAddress{}, fmt.Errorf("upstream %q is not an http or https URL", u.Redacted())
+		return Upstream{}, fmt.Errorf("upstream %q is not an http or https URL", u.Redacted())
 	case u.RawQuery != "" || u.Fragment != "" || u.User != nil:
-		return upstreamAddress{}, fmt.Errorf("upstream %q may have a host and a path only", u.Redacted())
+		return Upstream{}, fmt.Errorf("upstream %q may have a host and a path only", u.Redacted())
 	}
 	base := strings.TrimSuffix(u.EscapedPath(), "/")
 	if base != "" && !web.CanonicalPath([]byte(base)) {
-		return upstreamAddress{}, fmt.Errorf("upstream %q has a path that is not in canonical form", text)
+		return Upstream{}, fmt.Errorf("upstream %q has a path that is not in canonical form", text)
 	}
-	return upstreamAddress{url: text, scheme: u.Scheme, host: u.Host, base: base}, nil
+	return Upstream{URL: text, Scheme: u.Scheme, Host: u.Host, Base: base}, nil
 }
 
-// scopeText says whether s can be a scope at all: printable ASCII that needs no quoting in a header, with a colon.
-func scopeText(s string) bool {
+// IsScope says whether s can be a scope at all: printable ASCII that needs no quoting in a header, with a colon.
+func IsScope(s string) bool {
 	for i := range len(s) {
 		if s[i] <= ' ' || s[i] >= 0x7f || s[i] == '"' || s[i] == '\\' {
 			return false
@@ -242,9 +242,9 @@ const (
 	coverAll    = coverFolded | coverSuffix
 )
 
-// first finds the first route that covers a reading, where folded is the same in one case. host is in the form of hostOnly. Routes that come
+// first finds the first route that covers a reading, where folded is the same in one case. host is in the form of HostOnly. Routes that come
 // after until, and until itself, are not looked at: until is the answer then.
-func (m *matcher) first(host, text, folded []byte, how int, until *configured) *configured {
+func (m *matcher) first(host, text, folded []byte, how int, until *Matched) *Matched {
 	for _, r := range m.routes {
 		if until != nil && until.before(r) {
 			break
@@ -264,7 +264,7 @@ func (m *matcher) first(host, text, folded []byte, how int, until *configured) *
 }
 
 // before reports whether r is more specific than other.
-func (r *configured) before(other *configured) bool {
+func (r *Matched) before(other *Matched) bool {
 	if (r.host == "") != (other.host == "") {
 		return r.host != ""
 	}
@@ -272,12 +272,12 @@ func (r *configured) before(other *configured) bool {
 }
 
 // serves reports whether the route is for a host.
-func (r *configured) serves(host []byte) bool {
+func (r *Matched) serves(host []byte) bool {
 	return r.host == "" || web.EqualFold(host, r.host) || string(host) == string(anyHost)
 }
 
 // covers reports whether a path is the route's or below it.
-func (r *configured) covers(text, folded []byte, how int) bool {
+func (r *Matched) covers(text, folded []byte, how int) bool {
 	prefix := r.prefix
 	if how&coverFolded != 0 {
 		text, prefix = folded, r.folded
@@ -297,8 +297,8 @@ func (r *configured) covers(text, folded []byte, how int) bool {
 	return slash < 0 || slash == len(rest)-1
 }
 
-// below returns what is left of a path as it came without the route's own, which has as many segments there.
-func (r *configured) below(path []byte) []byte {
+// Below returns what is left of a path as it came without the route's own, which has as many segments there.
+func (r *Matched) Below(path []byte) []byte {
 	for range strings.Count(r.prefix, "/") {
 		if i := bytes.IndexByte(path[1:], '/'); i >= 0 {
 			path = path[i+1:]
@@ -310,7 +310,7 @@ func (r *configured) below(path []byte) []byte {
 }
 
 // rule finds what a method needs, nil where no rule covers it. HEAD is GET unless a rule names it.
-func (r *configured) rule(method []byte) *rule {
+func (r *Matched) rule(method []byte) *Rule {
 	head := string(method) == http.MethodHead
 	for i := range r.rules {
 		p := &r.rules[i]
@@ -326,8 +326,8 @@ func (r *configured) rule(method []byte) *rule {
 	return nil
 }
 
-// allow lists the methods that the rules name, for a 405.
-func (r *configured) allow() string {
+// Allow lists the methods that the rules name, for a 405.
+func (r *Matched) Allow() string {
 	var names []string
 	for _, p := range r.rules {
 		for _, name := range p.methods {
@@ -342,8 +342,8 @@ func (r *configured) allow() string {
 	return strings.Join(names, ", ")
 }
 
-// hostOnly drops a port and a trailing dot.
-func hostOnly(host []byte) []byte {
+// HostOnly drops a port and a trailing dot.
+func HostOnly(host []byte) []byte {
 	if i := bytes.LastIndexByte(host, ':'); i >= 0 && bytes.IndexByte(host[i:], ']') < 0 {
 		if bytes.IndexByte(host[:i], ':') < 0 || host[i-1] == ']' {
 			host = host[:i]
@@ -356,34 +356,36 @@ func hostOnly(host []byte) []byte {
 }
 
 // newRouteCORS is for the pages of one route. Without origins none may call it, whatever the upstream says.
-func newRouteCORS(cfg RouteCORS, r *configured) *web.CORS {
-	methods := r.allow()
-	if slices.ContainsFunc(r.rules, func(p rule) bool { return p.all }) {
+func newRouteCORS(cfg RouteCORS, r *Matched) *web.CORS {
+	methods := r.Allow()
+	if slices.ContainsFunc(r.rules, func(p Rule) bool { return p.all }) {
 		methods = ""
 	}
 	return web.NewApplicationCORS(cfg.CORSConfig, cfg.Credentials, methods, cfg.Headers, cfg.Expose)
 }
 
-// credentialHeaders is a set of headers that may hold a credential.
-type credentialHeaders uint8
+// CredentialHeaders is a set of headers that may hold a credential.
+type CredentialHeaders uint8
 
 const (
-	inAPIKey        credentialHeaders = 1
-	inAuthorization credentialHeaders = 2
+	// InAPIKey is the header X-API-Key.
+	InAPIKey CredentialHeaders = 1
+	// InAuthorization is the header Authorization.
+	InAuthorization CredentialHeaders = 2
 )
 
 // applicationsOwn returns the headers that a route leaves to its application: those that are not in names, none without names.
-func applicationsOwn(names []string) (credentialHeaders, error) {
+func applicationsOwn(names []string) (CredentialHeaders, error) {
 	if len(names) == 0 {
 		return 0, nil
 	}
-	left := inAPIKey | inAuthorization
+	left := InAPIKey | InAuthorization
 	for _, name := range names {
 		switch strings.ToLower(name) {
 		case "x-api-key":
-			left &^= inAPIKey
+			left &^= InAPIKey
 		case "authorization":
-			left &^= inAuthorization
+			left &^= InAuthorization
 		default:
 			return 0, fmt.Errorf(`credentials: want "x-api-key" or "authorization", not %q`, name)
 		}
@@ -391,13 +393,13 @@ func applicationsOwn(names []string) (credentialHeaders, error) {
 	return left, nil
 }
 
-// has reports whether a request header, in any spelling, is in the set.
-func (set credentialHeaders) has(key []byte) bool {
-	return set&inAPIKey != 0 && len(key) == len("x-api-key") && web.BeginsAs(key, "x-api-key") ||
-		set&inAuthorization != 0 && web.EqualFold(key, "authorization")
+// Has reports whether a request header, in any spelling, is in the set.
+func (set CredentialHeaders) Has(key []byte) bool {
+	return set&InAPIKey != 0 && len(key) == len("x-api-key") && web.BeginsAs(key, "x-api-key") ||
+		set&InAuthorization != 0 && web.EqualFold(key, "authorization")
 }
 
 // SamePlace reports whether both routes have the same host and path.
-func (r *configured) SamePlace(other *configured) bool {
+func (r *Matched) SamePlace(other *Matched) bool {
 	return r.host == other.host && r.prefix == other.prefix
 }

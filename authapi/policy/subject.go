@@ -1,4 +1,4 @@
-package authapi
+package policy
 
 import (
 	"net/netip"
@@ -33,15 +33,15 @@ type SubjectBucket struct {
 	Shared bool // it counts others' requests with the subject's: by organization or route alone
 }
 
-func layerBucket(limits Limits, p *policy, source string, subject []byte) SubjectBucket {
-	return SubjectBucket{Policy: p.name, Rule: p.rule, Bucket: limits.Bucket(p.space, p.rule, subject), Source: source}
+func layerBucket(limits Limits, p *Limit, source string, subject []byte) SubjectBucket {
+	return SubjectBucket{Policy: p.Name, Rule: p.Rule, Bucket: limits.Bucket(p.Space, p.Rule, subject), Source: source}
 }
 
 // countedBy adds the buckets that the configured policies of groups count the subject in. have are the dimensions that it has,
 // the first of which is its own.
-func (lv *live) countedBy(limits Limits, out *Subject, groups []*policyGroup, subject subjectOf, have ...Dimension) {
+func (lv *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, subject subjectOf, have ...Dimension) {
 	type place struct {
-		p     *policy
+		p     *Limit
 		route string
 	}
 	seen := map[place]bool{}
@@ -49,9 +49,9 @@ func (lv *live) countedBy(limits Limits, out *Subject, groups []*policyGroup, su
 	for _, g := range groups {
 		for slot, set := range g.routes {
 			for _, m := range slices.Concat(set.enforced, set.shadow) {
-				at := place{p: m.policy}
+				at := place{p: m.Limit}
 				if slices.Contains(m.by, ByRoute) {
-					at.route = lv.matcher.routes[slot-1].name
+					at.route = lv.matcher.routes[slot-1].Name
 				}
 				if !seen[at] {
 					seen[at] = true
@@ -78,14 +78,14 @@ func (lv *live) countedBy(limits Limits, out *Subject, groups []*policyGroup, su
 		}
 		switch {
 		case others > 0 && mine > 0:
-			if !slices.Contains(out.Others, f.p.name) {
-				out.Others = append(out.Others, f.p.name)
+			if !slices.Contains(out.Others, f.p.Name) {
+				out.Others = append(out.Others, f.p.Name)
 			}
 		case others == 0:
 			subject.route = f.route
 			out.Buckets = append(out.Buckets, SubjectBucket{
-				Policy: f.p.name, Rule: f.p.rule, Bucket: f.p.bucket(limits, &subject), Route: f.route,
-				Shadow: f.p.shadow, Shared: !slices.Contains(f.p.by, have[0]),
+				Policy: f.p.Name, Rule: f.p.Rule, Bucket: f.p.bucket(limits, &subject), Route: f.route,
+				Shadow: f.p.Shadow, Shared: !slices.Contains(f.p.by, have[0]),
 			})
 		}
 	}
@@ -102,7 +102,7 @@ func (s Subject) named() (Subject, error) {
 }
 
 // ExplainKey returns out with the buckets that count the requests of an API key.
-func (lv *live) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *state.Organization) (Subject, error) {
+func (lv *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *state.Organization) (Subject, error) {
 	p, group := lv.keyPolicy(k, org)
 	source := ""
 	switch p {
@@ -118,7 +118,7 @@ func (lv *live) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *sta
 }
 
 // ExplainUser returns out with the buckets that count the requests of a user.
-func (lv *live) ExplainUser(limits Limits, out Subject, plans planState, user *state.User) (Subject, error) {
+func (lv *Set) ExplainUser(limits Limits, out Subject, plans PlanState, user *state.User) (Subject, error) {
 	p, group, organization, err := lv.userPolicy(plans, user.ID, user.PersonalOrg)
 	if err != nil {
 		return Subject{}, err
@@ -135,7 +135,7 @@ func (lv *live) ExplainUser(limits Limits, out Subject, plans planState, user *s
 }
 
 // ExplainOrganization returns out with the buckets that count the requests of an organization.
-func (lv *live) ExplainOrganization(limits Limits, out Subject, org *state.Organization) (Subject, error) {
+func (lv *Set) ExplainOrganization(limits Limits, out Subject, org *state.Organization) (Subject, error) {
 	plan := org.Plan
 	if lv.policies.keyPlans[plan] == nil {
 		plan = ""
@@ -147,9 +147,9 @@ func (lv *live) ExplainOrganization(limits Limits, out Subject, org *state.Organ
 }
 
 // ExplainAddress returns out with the buckets that count the requests of an address.
-func (lv *live) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Subject, error) {
+func (lv *Set) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Subject, error) {
 	subject := web.AddressKey(addr, new([16]byte))
-	for _, p := range []*policy{lv.policies.anonymous, lv.policies.documents, lv.policies.signIn} {
+	for _, p := range []*Limit{lv.policies.anonymous, lv.policies.documents, lv.policies.signIn} {
 		out.Buckets = append(out.Buckets, layerBucket(limits, p, "", subject))
 	}
 	groups := []*policyGroup{lv.policies.open, lv.policies.failed}

@@ -1,4 +1,4 @@
-package authapi
+package policy
 
 import (
 	"bytes"
@@ -11,47 +11,49 @@ import (
 	"sluice/authapi/web"
 )
 
-// question is a request whose rules are looked up, as it came. Its bytes are the request's.
-type question struct {
-	method, host, path, query []byte
-	// told is another host or a list of them that the application is told of; nil for none.
-	told []byte
-	// client has what the client sent besides.
-	client *fasthttp.RequestHeader
-	// open: a request that no route covers may pass.
-	open bool
-	// own is the server whose own paths are not the routes'; nil in a check, which is about the paths of an application.
-	own ownPaths
-	// names are how problems call the parts.
-	names *questionNames
+// Question is a request whose rules are looked up, as it came. Its bytes are the request's.
+type Question struct {
+	Method, Host, Path, Query []byte
+	// Told is another host or a list of them that the application is told of; nil for none.
+	Told []byte
+	// Client has what the client sent besides.
+	Client *fasthttp.RequestHeader
+	// Open: a request that no route covers may pass.
+	Open bool
+	// Own is the server whose own paths are not the routes'; nil in a check, which is about the paths of an application.
+	Own OwnPaths
+	// Names are how problems call the parts.
+	Names *QuestionNames
 }
 
-// questionNames are what a question's parts are read from.
-type questionNames struct{ method, host, path string }
+// QuestionNames are what a question's parts are read from.
+type QuestionNames struct{ Method, Host, Path string }
 
-var sentNames = &questionNames{"the method", "Host", "the path"}
+// SentNames names the parts of a request that came to this node itself.
+var SentNames = &QuestionNames{"the method", "Host", "the path"}
 
-// need is what a request has to meet in every form in which an application may understand it.
-type need struct {
-	route *configured // of the request as it came; nil for none
-	// counted is the route whose policies count the request: the most specific one that it may be for.
-	counted *configured
-	rule    *rule // nil: none covers it
-	// bad is why the request cannot be understood, nil if it can. Its status is that of a check.
-	bad *Problem
+// Need is what a request has to meet in every form in which an application may understand it.
+type Need struct {
+	Route *Matched // of the request as it came; nil for none
+	// Counted is the route whose policies count the request: the most specific one that it may be for.
+	Counted *Matched
+	Rule    *Rule // nil: none covers it
+	// Bad is why the request cannot be understood, nil if it can. Its status is that of a check.
+	Bad *web.Problem
 }
 
-// preflightRule is for a browser's question whether a page may send a request. It comes without a credential (Fetch standard, section 4.8),
+// PreflightRule is for a browser's question whether a page may send a request. It comes without a credential (Fetch standard, section 4.8),
 // and the application answers it.
-var preflightRule = &rule{anonymous: true, cost: 1}
+var PreflightRule = &Rule{Anonymous: true, Cost: 1}
 
 // openRule is for requests that no route covers, if those may pass.
-var openRule = &rule{anonymous: true, cost: 1}
+var openRule = &Rule{Anonymous: true, Cost: 1}
 
 // neverRule is met by nothing.
-var neverRule = &rule{never: true, cost: 1}
+var neverRule = &Rule{Never: true, Cost: 1}
 
-func errUnclear(code, detail string) *Problem {
+// Unclear returns the 403 for a request whose rules cannot be determined.
+func Unclear(code, detail string) *web.Problem {
 	return web.NewProblem(http.StatusForbidden, code, detail)
 }
 
@@ -59,48 +61,48 @@ func errUnclear(code, detail string) *Problem {
 var anyHost = []byte("*")
 
 // need finds what a request has to meet.
-func (m *matcher) need(q *question) (n need) {
-	host := hostOnly(q.host)
-	if m.byHost && !oneHost(q.host) {
+func (m *matcher) need(q *Question) (n Need) {
+	host := HostOnly(q.Host)
+	if m.byHost && !oneHost(q.Host) {
 		host = anyHost
 	}
 	p, ok := m.locate(q, host)
 	switch {
 	case !ok || p.own:
-		n.bad = errPath(q.names)
+		n.Bad = AmbiguousPath(q.Names)
 		return n
 	case p.byHost && string(host) == string(anyHost):
-		n.bad = errUnclear("no_route", q.names.host+" does not name exactly one host, and the rules differ by host")
+		n.Bad = Unclear("no_route", q.Names.Host+" does not name exactly one host, and the rules differ by host")
 		return n
 	}
-	if m.byHost && len(q.told) > 0 && !bytes.Equal(q.told, q.host) {
+	if m.byHost && len(q.Told) > 0 && !bytes.Equal(q.Told, q.Host) {
 		m.addTold(&p, q)
 	}
-	if p.route == nil && !q.open {
+	if p.route == nil && !q.Open {
 		if len(p.others) > 0 {
-			n.bad = errPath(q.names)
+			n.Bad = AmbiguousPath(q.Names)
 		}
 		return n
 	}
 	methods, bad := q.methods()
 	if bad != "" {
-		n.bad = errUnclear("malformed_request", bad)
+		n.Bad = Unclear("malformed_request", bad)
 		return n
 	}
-	n.route, n.counted = p.route, p.route
-	if n.rule = openRule; p.route != nil {
-		n.rule = q.ruleOf(p.route, methods)
+	n.Route, n.Counted = p.route, p.route
+	if n.Rule = openRule; p.route != nil {
+		n.Rule = q.ruleOf(p.route, methods)
 	}
-	if n.rule == nil && len(q.method) == 0 {
-		n.bad = errUnclear("no_route", q.names.method+" is missing, and what the request needs depends on it")
+	if n.Rule == nil && len(q.Method) == 0 {
+		n.Bad = Unclear("no_route", q.Names.Method+" is missing, and what the request needs depends on it")
 	}
-	if len(p.others) == 0 || n.rule == nil {
+	if len(p.others) == 0 || n.Rule == nil {
 		return n
 	}
-	var other *rule
+	var other *Rule
 	for _, r := range p.others {
-		if n.counted == nil || r.slot < n.counted.slot {
-			n.counted = r
+		if n.Counted == nil || r.slot < n.Counted.slot {
+			n.Counted = r
 		}
 		another := q.ruleOf(r, methods)
 		if another == nil {
@@ -108,19 +110,19 @@ func (m *matcher) need(q *question) (n need) {
 		}
 		other = other.and(another)
 	}
-	if other == n.rule {
+	if other == n.Rule {
 		return n
 	}
-	both := *n.rule
-	both.cost, both.other = max(both.cost, other.cost), other
-	n.rule = &both
+	both := *n.Rule
+	both.Cost, both.Other = max(both.Cost, other.Cost), other
+	n.Rule = &both
 	return n
 }
 
 // addTold takes up the routes of the hosts that the application is told of, which may be the ones that it goes by.
-func (m *matcher) addTold(p *place, q *question) {
-	for name := range bytes.SplitSeq(q.told, []byte{','}) {
-		there, _ := m.locate(q, hostOnly(web.TrimSpace(name)))
+func (m *matcher) addTold(p *place, q *Question) {
+	for name := range bytes.SplitSeq(q.Told, []byte{','}) {
+		there, _ := m.locate(q, HostOnly(web.TrimSpace(name)))
 		for _, r := range append(there.others, there.route) {
 			if r != nil && r != p.route && r.host != "" && !slices.Contains(p.others, r) {
 				p.others = append(p.others, r)
@@ -129,15 +131,16 @@ func (m *matcher) addTold(p *place, q *question) {
 	}
 }
 
-func errPath(names *questionNames) *Problem {
-	return errUnclear("invalid_path", names.path+" can be read as that of another resource, whose rules may differ")
+// AmbiguousPath returns the 403 for a path that applications may read as that of another route.
+func AmbiguousPath(names *QuestionNames) *web.Problem {
+	return Unclear("invalid_path", names.Path+" can be read as that of another resource, whose rules may differ")
 }
 
 // methods are what an application may take for the request's method: the one that it came with, and those that the client names to take its
 // place. bad says what is wrong with them.
-func (q *question) methods() (overrides []string, bad string) {
-	if len(q.method) > 0 && !plainMethod(q.method) {
-		return nil, q.names.method + " is not written in capitals: methods are case-sensitive, and some applications ignore that"
+func (q *Question) methods() (overrides []string, bad string) {
+	if len(q.Method) > 0 && !plainMethod(q.Method) {
+		return nil, q.Names.Method + " is not written in capitals: methods are case-sensitive, and some applications ignore that"
 	}
 	add := func(value []byte) {
 		for text := range strings.SplitSeq(strings.ToUpper(string(value)), ",") {
@@ -151,10 +154,10 @@ func (q *question) methods() (overrides []string, bad string) {
 			}
 		}
 	}
-	raw := q.client.RawHeaders()
+	raw := q.Client.RawHeaders()
 	if len(raw) == 0 { // the request did not come over HTTP/1
-		for name, value := range q.client.All() {
-			if overridesMethod(name) {
+		for name, value := range q.Client.All() {
+			if OverridesMethod(name) {
 				add(value)
 			}
 		}
@@ -166,16 +169,16 @@ func (q *question) methods() (overrides []string, bad string) {
 		} else {
 			raw = nil
 		}
-		if i := bytes.IndexByte(line, ':'); i > 0 && overridesMethod(line[:i]) {
+		if i := bytes.IndexByte(line, ':'); i > 0 && OverridesMethod(line[:i]) {
 			add(web.TrimSpace(bytes.TrimSuffix(line[i+1:], []byte("\r"))))
 		}
 	}
-	if string(q.method) == http.MethodPost && bytes.Contains(q.query, []byte("ethod")) {
+	if string(q.Method) == http.MethodPost && bytes.Contains(q.Query, []byte("ethod")) {
 		var args fasthttp.Args
-		args.ParseBytes(q.query)
+		args.ParseBytes(q.Query)
 		for key, value := range args.All() {
 			// Here any other program's parameter may have such a name, so only what is a method counts.
-			if name := strings.ToUpper(string(web.TrimSpace(value))); (sameName(key, "-method") || overridesMethod(key)) && slices.Contains(usualMethods, name) {
+			if name := strings.ToUpper(string(web.TrimSpace(value))); (sameName(key, "-method") || OverridesMethod(key)) && slices.Contains(usualMethods, name) {
 				add([]byte(name))
 			}
 		}
@@ -187,8 +190,8 @@ var usualMethods = []string{
 	http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete, http.MethodOptions, http.MethodTrace,
 }
 
-// overridesMethod reports whether frameworks take a header's value for the request's method.
-func overridesMethod(name []byte) bool {
+// OverridesMethod reports whether frameworks take a header's value for the request's method.
+func OverridesMethod(name []byte) bool {
 	switch len(name) {
 	case len("x-http-method"):
 		return sameName(name, "x-http-method")
@@ -230,14 +233,14 @@ func plainMethod(b []byte) bool {
 }
 
 // ruleOf is what a route asks of the request, nil if a method that it may have is in no rule.
-func (q *question) ruleOf(r *configured, overrides []string) *rule {
-	if len(q.method) == 0 {
+func (q *Question) ruleOf(r *Matched, overrides []string) *Rule {
+	if len(q.Method) == 0 {
 		return r.anyRule()
 	}
 	if len(overrides) == 0 && q.preflight() && !r.names(http.MethodOptions) {
-		return preflightRule
+		return PreflightRule
 	}
-	found := r.rule(q.method)
+	found := r.rule(q.Method)
 	for _, name := range overrides {
 		another := r.rule([]byte(name))
 		if found == nil || another == nil {
@@ -251,21 +254,21 @@ func (q *question) ruleOf(r *configured, overrides []string) *rule {
 }
 
 // preflight reports whether the request is a browser's question whether a page may send another one.
-func (q *question) preflight() bool {
-	return string(q.method) == http.MethodOptions && len(q.client.PeekBytes(web.HeaderOrigin)) > 0 && len(q.client.PeekBytes(web.HeaderRequestMethod)) > 0
+func (q *Question) preflight() bool {
+	return string(q.Method) == http.MethodOptions && len(q.Client.PeekBytes(web.HeaderOrigin)) > 0 && len(q.Client.PeekBytes(web.HeaderRequestMethod)) > 0
 }
 
 // names reports whether a rule of the route names a method.
-func (r *configured) names(method string) bool {
-	return slices.ContainsFunc(r.rules, func(p rule) bool { return slices.Contains(p.methods, method) })
+func (r *Matched) names(method string) bool {
+	return slices.ContainsFunc(r.rules, func(p Rule) bool { return slices.Contains(p.methods, method) })
 }
 
 // anyRule is what each method needs, nil if that differs or a method is in no rule.
-func (r *configured) anyRule() *rule {
+func (r *Matched) anyRule() *Rule {
 	first := &r.rules[0]
 	for i := range r.rules {
 		p := &r.rules[i]
-		if p.text != first.text || p.anonymous != first.anonymous || p.cost != first.cost {
+		if p.Text != first.Text || p.Anonymous != first.Anonymous || p.Cost != first.Cost {
 			return nil
 		}
 		if p.all {
@@ -276,18 +279,18 @@ func (r *configured) anyRule() *rule {
 }
 
 // and returns a rule that is met by what meets both. r may be nil.
-func (r *rule) and(another *rule) *rule {
+func (r *Rule) and(another *Rule) *Rule {
 	if r == nil || r == another {
 		return another
 	}
-	both := &rule{anonymous: r.anonymous && another.anonymous, never: r.never || another.never, cost: max(r.cost, another.cost)}
-	both.scopes = slices.Clone(r.scopes)
-	for _, scope := range another.scopes {
-		if !slices.Contains(both.scopes, scope) {
-			both.scopes = append(both.scopes, scope)
+	both := &Rule{Anonymous: r.Anonymous && another.Anonymous, Never: r.Never || another.Never, Cost: max(r.Cost, another.Cost)}
+	both.Scopes = slices.Clone(r.Scopes)
+	for _, scope := range another.Scopes {
+		if !slices.Contains(both.Scopes, scope) {
+			both.Scopes = append(both.Scopes, scope)
 		}
 	}
-	both.text = strings.Join(both.scopes, " ")
+	both.Text = strings.Join(both.Scopes, " ")
 	return both
 }
 
@@ -320,8 +323,8 @@ func portOrNone(b []byte) bool {
 	return len(b) == 0 || b[0] == ':' && len(b) <= 6 && len(bytes.Trim(b[1:], "0123456789")) == 0
 }
 
-// ownPaths knows the paths that the API serves itself.
-type ownPaths interface {
+// OwnPaths knows the paths that the API serves itself.
+type OwnPaths interface {
 	// Owns reports whether the API has an endpoint at this host and path.
 	Owns(host, path []byte) bool
 }

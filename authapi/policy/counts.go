@@ -1,4 +1,4 @@
-package authapi
+package policy
 
 import (
 	"slices"
@@ -27,7 +27,7 @@ type decisionCell struct {
 	_                                    [32]byte
 }
 
-// decisions counts what policies decide, by policy.index.
+// decisions counts what policies decide, by Limit.index.
 type decisions struct {
 	names []string
 	cells []*[decisionStripes]decisionCell
@@ -69,11 +69,11 @@ func (d *decisions) note(index int, bucket *limiter.BucketID, v *limiter.Verdict
 
 // Decisions are what all policies that are enforced now decided, in an order that is the same for the same configuration.
 // Guards on sign-in are among them, as sign_in_*. Safe for concurrent use.
-func (lv *live) Decisions() []DecisionCount {
+func (lv *Set) Decisions() []DecisionCount {
 	d := lv.decisions
 	out := make([]DecisionCount, 0, len(d.names))
 	for i, name := range d.names {
-		if slices.ContainsFunc(lv.shadows.policies, func(p *policy) bool { return p.index == i }) {
+		if slices.ContainsFunc(lv.shadows.policies, func(p *Limit) bool { return p.index == i }) {
 			continue
 		}
 		n := DecisionCount{Policy: name}

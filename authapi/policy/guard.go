@@ -1,4 +1,4 @@
-package authapi
+package policy
 
 import (
 	"net/http"
@@ -34,21 +34,21 @@ func guardNames(policies []string) []string {
 	return names
 }
 
-// attempt is one sign-in that the guard let through.
-type attempt struct {
+// Attempt is one sign-in that the guard let through.
+type Attempt struct {
 	limits  Limits
 	charges [guardCharges]limiter.Charge
 }
 
-// refund gives an attempt back: it succeeded, or this node could not decide it.
-func (a *attempt) refund() { a.limits.Refund(a.charges[:]) }
+// Refund gives an attempt back: it succeeded, or this node could not decide it.
+func (a *Attempt) Refund() { a.limits.Refund(a.charges[:]) }
 
-// guardSignIn lets an attempt through, or is the 429. subject is the name that was tried, or a signed-in user's id.
-func (lv *live) guardSignIn(limits Limits, from netip.Addr, subject string) (*attempt, error) {
+// GuardSignIn lets an attempt through, or is the 429. subject is the name that was tried, or a signed-in user's id.
+func (lv *Set) GuardSignIn(limits Limits, from netip.Addr, subject string) (*Attempt, error) {
 	var buf [16]byte
 	address := web.AddressKey(from, &buf)
 	both := append(append([]byte{byte(len(address))}, address...), subject...)
-	a := &attempt{limits: limits}
+	a := &Attempt{limits: limits}
 	for i, r := range guardRules {
 		of := address
 		if r.account {
