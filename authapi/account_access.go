@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -59,7 +60,7 @@ type passwordChange struct {
 // refusals of state.SetPassword; nothing was changed then.
 func (s *accountService) changePassword(ctx context.Context, p passwordChange) (StandingAccess, error) {
 	if p.cleanup == (Cleanup{}) {
-		if _, err := s.cluster.propose(ctx, p.set); err != nil {
+		if _, err := s.cluster.Propose(ctx, p.set); err != nil {
 			return StandingAccess{}, err
 		}
 		return s.standingAccess(p.user.ID, p.roles)
@@ -72,7 +73,7 @@ func (s *accountService) changePassword(ctx context.Context, p passwordChange) (
 	if err != nil {
 		return StandingAccess{}, err
 	}
-	if _, err := s.cluster.propose(ctx, p.command(&p.set, &stays)); err != nil {
+	if _, err := s.cluster.Propose(ctx, p.command(&p.set, &stays)); err != nil {
 		return StandingAccess{}, err
 	}
 	// The sessions have ended, so only keys can have made more keys meanwhile, and those that did not fit are left.
@@ -84,7 +85,7 @@ func (s *accountService) changePassword(ctx context.Context, p passwordChange) (
 			return stays, nil
 		}
 		last = stays.APIKeys[0].ID
-		if _, err := s.cluster.propose(ctx, p.command(nil, &stays)); err != nil {
+		if _, err := s.cluster.Propose(ctx, p.command(nil, &stays)); err != nil {
 			s.log.Error("not all keys were revoked with a password", "error", err, "user", p.user.ID, "left", len(stays.APIKeys))
 			return stays, nil // the password is changed, and the answer names the keys
 		}
@@ -97,17 +98,17 @@ func (p *passwordChange) command(set *state.SetPassword, found *StandingAccess) 
 	if set != nil && p.cleanup.Identities {
 		c.Unlink = true
 		for _, i := range found.Identities {
-			c.Audit = append(c.Audit, p.event(eventIdentityUnlinked, p.user.PersonalOrg, kindUser, p.user.ID,
+			c.Audit = append(c.Audit, p.event(eventIdentityUnlinked, p.user.PersonalOrg, cluster.KindUser, p.user.ID,
 				"provider", i.Provider, "subject", i.Subject, "reason", endPasswordChanged))
 		}
 	}
 	if p.cleanup.APIKeys {
 		for _, k := range found.APIKeys[:min(len(found.APIKeys), keysAtOnce)] {
 			c.Keys = append(c.Keys, k.ID)
-			c.Audit = append(c.Audit, p.event("api_key.revoked", k.OrganizationID, kindKey, k.ID, "reason", endPasswordChanged))
+			c.Audit = append(c.Audit, p.event("api_key.revoked", k.OrganizationID, cluster.KindKey, k.ID, "reason", endPasswordChanged))
 		}
 	}
-	c.Audit = inOrder(c.Audit...)
+	c.Audit = cluster.InOrder(c.Audit...)
 	return c
 }
 

@@ -4,13 +4,14 @@ import (
 	"log/slog"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/password"
 )
 
 // accountConfig is what newAccountService needs. A field is required unless its comment says otherwise.
 type accountConfig struct {
 	State         State
-	Cluster       *clusterClient
+	Cluster       *cluster.Client
 	Limits        Limits
 	Credentials   *credentialStore
 	Passwords     *password.Hasher
@@ -29,7 +30,7 @@ type accountConfig struct {
 type accountService struct {
 	cfg           accountConfig
 	state         State
-	cluster       *clusterClient
+	cluster       *cluster.Client
 	limits        Limits
 	credentials   *credentialStore
 	passwords     *password.Hasher

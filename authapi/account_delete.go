@@ -1,6 +1,9 @@
 package authapi
 
-import "sluice/raftfsm/state"
+import (
+	"sluice/authapi/cluster"
+	"sluice/raftfsm/state"
+)
 
 // accountEvents bounds the audit events that go with the end of an account; those of more organizations follow it.
 const accountEvents = 100
@@ -32,12 +35,12 @@ func (s *accountService) handleDeleteMe(c *call) error {
 	ctx, cancel := c.context()
 	defer cancel()
 	first := events[:min(len(events), accountEvents)]
-	if _, err := s.cluster.propose(ctx, state.DeleteUser{UserID: user.ID, PasswordHash: user.PasswordHash, At: c.now.UnixMilli(), Audit: first}); err != nil {
+	if _, err := s.cluster.Propose(ctx, state.DeleteUser{UserID: user.ID, PasswordHash: user.PasswordHash, At: c.now.UnixMilli(), Audit: first}); err != nil {
 		return err
 	}
 	for rest := events[len(first):]; len(rest) > 0; {
 		n := min(len(rest), accountEvents)
-		if _, err := s.cluster.propose(ctx, state.AppendAudit{Events: rest[:n]}); err != nil {
+		if _, err := s.cluster.Propose(ctx, state.AppendAudit{Events: rest[:n]}); err != nil {
 			s.log.Error("the end of memberships is not in the audit log", "error", err, "user", user.ID, "events", len(rest))
 			break
 		}
@@ -54,19 +57,19 @@ func (s *accountService) accountEnds(c *call, user *state.User) ([]state.AuditEv
 		return nil, err
 	}
 	events := []state.AuditEvent{
-		c.event("user.deleted", user.PersonalOrg, kindUser, user.ID),
-		c.event("session.ended", user.PersonalOrg, kindUser, user.ID, "reason", endAccountDeleted),
+		c.event("user.deleted", user.PersonalOrg, cluster.KindUser, user.ID),
+		c.event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endAccountDeleted),
 	}
 	for _, m := range memberships {
 		others, err := s.state.MembersOf(m.OrganizationID, "", 2)
 		if err != nil {
 			return nil, err
 		}
-		e := c.event("member.removed", m.OrganizationID, kindUser, user.ID, "role", m.Role, "reason", endAccountDeleted)
+		e := c.event("member.removed", m.OrganizationID, cluster.KindUser, user.ID, "role", m.Role, "reason", endAccountDeleted)
 		if len(others) < 2 {
-			e = c.event("organization.deleted", m.OrganizationID, kindOrganization, m.OrganizationID, "reason", endAccountDeleted)
+			e = c.event("organization.deleted", m.OrganizationID, cluster.KindOrganization, m.OrganizationID, "reason", endAccountDeleted)
 		}
 		events = append(events, e)
 	}
-	return inOrder(events...), nil
+	return cluster.InOrder(events...), nil
 }

@@ -83,7 +83,7 @@ func (s *accountService) handleIntrospect(c *call) error {
 	in, err := s.introspect(c, token, org)
 	if errors.Is(err, errUnknownCredential) {
 		// Another node may have made it an instant ago.
-		if err := s.cluster.catchUp(); err != nil {
+		if err := s.cluster.CatchUp(); err != nil {
 			return err
 		}
 		in, err = s.introspect(c, token, org)

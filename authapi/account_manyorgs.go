@@ -3,6 +3,7 @@ package authapi
 import (
 	"errors"
 
+	"sluice/authapi/cluster"
 	"sluice/raftfsm/state"
 )
 
@@ -39,14 +40,14 @@ func (s *accountService) endManyOrganizations(c *call, user *state.User) error {
 		indexes = append(indexes, i)
 		commands = append(commands, state.DeleteOrg{
 			OrganizationID: id, Actor: actor(c, opDeleteOrganization), At: c.now.UnixMilli(),
-			Audit: []state.AuditEvent{c.event("organization.deleted", id, kindOrganization, id, "reason", endAccountDeleted)},
+			Audit: []state.AuditEvent{c.event("organization.deleted", id, cluster.KindOrganization, id, "reason", endAccountDeleted)},
 		})
 	}
 	ctx, cancel := c.context()
 	defer cancel()
 	errs := make([]error, len(commands))
-	sideBySide(indexes, func(i int) {
-		if _, err := s.cluster.propose(ctx, commands[i]); !refusedWith(err, state.CodeNotFound) {
+	cluster.SideBySide(indexes, func(i int) {
+		if _, err := s.cluster.Propose(ctx, commands[i]); !cluster.RefusedWith(err, state.CodeNotFound) {
 			errs[i] = err
 		}
 	})

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -88,12 +89,12 @@ func (s *accountService) handleRegister(c *call) error {
 	if err != nil {
 		return err
 	}
-	res, err := s.cluster.propose(ctx, state.RegisterUser{
+	res, err := s.cluster.Propose(ctx, state.RegisterUser{
 		User: user, Organization: org, Session: session, Idempotency: record,
-		Audit: inOrder(
-			by(user.ID, c.event("user.registered", org.ID, kindUser, user.ID)),
-			by(user.ID, c.event("organization.created", org.ID, kindOrganization, org.ID)),
-			by(user.ID, c.event("session.created", org.ID, kindSession, session.ID)),
+		Audit: cluster.InOrder(
+			cluster.ByUser(user.ID, c.event("user.registered", org.ID, cluster.KindUser, user.ID)),
+			cluster.ByUser(user.ID, c.event("organization.created", org.ID, cluster.KindOrganization, org.ID)),
+			cluster.ByUser(user.ID, c.event("session.created", org.ID, cluster.KindSession, session.ID)),
 		),
 	})
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -59,7 +60,7 @@ func (s *accountService) revokeRefresh(c *call, token string) error {
 func (s *accountService) revokeAccess(c *call, token string) error {
 	cl, err := s.credentials.Tokens().verify([]byte(token), c.now)
 	if errors.Is(err, errUnknownKey) {
-		if err := s.cluster.catchUp(); err != nil {
+		if err := s.cluster.CatchUp(); err != nil {
 			return err
 		}
 		cl, err = s.credentials.Tokens().verify([]byte(token), c.now)
@@ -77,7 +78,7 @@ func (s *accountService) revokeAccess(c *call, token string) error {
 
 // revokeSession ends a session; userID is whose it has to be, "" where the token does not say.
 func (s *accountService) revokeSession(c *call, id, userID, kind string) error {
-	session, err := found(s.cluster, func() (*state.Session, error) { return s.state.Session(id) })
+	session, err := cluster.Found(s.cluster, func() (*state.Session, error) { return s.state.Session(id) })
 	if err != nil {
 		return err
 	}
@@ -93,14 +94,14 @@ func (s *accountService) revokeSession(c *call, id, userID, kind string) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	_, err = s.cluster.propose(ctx, state.EndSession{
+	_, err = s.cluster.Propose(ctx, state.EndSession{
 		SessionID: id, UserID: session.UserID, At: c.now.UnixMilli(), Reason: endRevoked,
-		Audit: inOrder(
-			c.event(eventTokenRevoked, user.PersonalOrg, kindSession, id, "token_type", kind),
-			c.event("session.ended", user.PersonalOrg, kindSession, id, "reason", endRevoked),
+		Audit: cluster.InOrder(
+			c.event(eventTokenRevoked, user.PersonalOrg, cluster.KindSession, id, "token_type", kind),
+			c.event("session.ended", user.PersonalOrg, cluster.KindSession, id, "reason", endRevoked),
 		),
 	})
-	if refusedWith(err, state.CodeNotFound) {
+	if cluster.RefusedWith(err, state.CodeNotFound) {
 		return nil
 	}
 	return err
@@ -114,7 +115,7 @@ func (s *accountService) revokeKey(c *call, token string) error {
 	hash := hashOf(token)
 	// Which of its two secrets it is may change under the hands: look again, once.
 	for attempt := 0; ; attempt++ {
-		key, err := found(s.cluster, func() (*state.APIKey, error) { return s.state.KeyByHash(hash) })
+		key, err := cluster.Found(s.cluster, func() (*state.APIKey, error) { return s.state.KeyByHash(hash) })
 		if err != nil {
 			return err
 		}
@@ -125,20 +126,20 @@ func (s *accountService) revokeKey(c *call, token string) error {
 			return err
 		}
 		previous := subtle.ConstantTimeCompare(hash[:], key.Hash) != 1
-		event := c.event(eventTokenRevoked, key.OrganizationID, kindKey, key.ID, "token_type", tokenKey)
+		event := c.event(eventTokenRevoked, key.OrganizationID, cluster.KindKey, key.ID, "token_type", tokenKey)
 		events := []state.AuditEvent{event}
 		if previous {
 			events[0].Detail = append(events[0].Detail, state.Pair{Name: "secret", Value: "previous"})
 		} else {
-			events = inOrder(event, c.event("api_key.revoked", key.OrganizationID, kindKey, key.ID, "name", key.Name))
+			events = cluster.InOrder(event, c.event("api_key.revoked", key.OrganizationID, cluster.KindKey, key.ID, "name", key.Name))
 		}
 		ctx, cancel := c.context()
-		_, err = s.cluster.propose(ctx, state.RevokeKeyBySecret{Hash: hash[:], At: c.now.UnixMilli(), Previous: previous, Audit: events})
+		_, err = s.cluster.Propose(ctx, state.RevokeKeyBySecret{Hash: hash[:], At: c.now.UnixMilli(), Previous: previous, Audit: events})
 		cancel()
 		switch {
-		case refusedWith(err, state.CodeNotFound):
+		case cluster.RefusedWith(err, state.CodeNotFound):
 			return nil
-		case refusedWith(err, state.CodeConflict) && attempt == 0:
+		case cluster.RefusedWith(err, state.CodeConflict) && attempt == 0:
 			continue
 		}
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -68,19 +69,19 @@ func (s *accountService) handleRefresh(c *call) error {
 	}
 	presented, ok := keys.parse(req.RefreshToken)
 	if !ok {
-		return errRefreshToken().Because(whyRefreshInvalid)
+		return errRefreshToken().Because(cluster.WhyRefreshInvalid)
 	}
 	if fromCookie {
 		if err := s.browsers.checkCSRF(c, presented.sessionID()); err != nil {
 			return err
 		}
 	}
-	session, err := found(s.cluster, func() (*state.Session, error) { return s.state.Session(presented.sessionID()) })
+	session, err := cluster.Found(s.cluster, func() (*state.Session, error) { return s.state.Session(presented.sessionID()) })
 	if err != nil {
 		return err
 	}
 	if session == nil {
-		return errRefreshToken().Because(whyUnknown)
+		return errRefreshToken().Because(cluster.WhyUnknown)
 	}
 	user, err := s.state.User(session.UserID)
 	if err != nil {
@@ -90,29 +91,29 @@ func (s *accountService) handleRefresh(c *call) error {
 		return errSessionEnded()
 	}
 	if session.EndedAt != 0 {
-		return endedAnswer(session).Concerning(user.PersonalOrg, kindSession, session.ID, whySessionEnded)
+		return endedAnswer(session).Concerning(user.PersonalOrg, cluster.KindSession, session.ID, cluster.WhySessionEnded)
 	}
 	next := keys.successor(presented)
 	ctx, cancel := c.context()
 	defer cancel()
-	reused := by(user.ID, c.event("token.reused", user.PersonalOrg, kindSession, session.ID))
-	reused.Result = resultFailure
-	ended := by(user.ID, c.event("session.ended", user.PersonalOrg, kindSession, session.ID, "reason", endTokenReused))
-	ended.ActorType, ended.ActorID = kindSystem, ""
+	reused := cluster.ByUser(user.ID, c.event("token.reused", user.PersonalOrg, cluster.KindSession, session.ID))
+	reused.Result = cluster.ResultFailure
+	ended := cluster.ByUser(user.ID, c.event("session.ended", user.PersonalOrg, cluster.KindSession, session.ID, "reason", endTokenReused))
+	ended.ActorType, ended.ActorID = cluster.KindSystem, ""
 	expires := s.refreshExpiry(c, session.CreatedAt)
 	cmd := state.RefreshSession{
 		SessionID: session.ID, PresentedHash: presented.hash(), SuccessorHash: next.hash(), At: c.now.UnixMilli(),
-		GraceMillis: s.cfg.RefreshReuseGrace.Milliseconds(), ExpiresAt: expires, ReuseAudit: inOrder(reused, ended),
+		GraceMillis: s.cfg.RefreshReuseGrace.Milliseconds(), ExpiresAt: expires, ReuseAudit: cluster.InOrder(reused, ended),
 	}
 	if s.state.Level() >= graceLevel {
 		cmd.Generation = next.generation()
 	}
-	res, err := s.cluster.propose(ctx, cmd)
-	if refusedWith(err, state.CodeSessionEnded) || refusedWith(err, state.CodeNotFound) {
+	res, err := s.cluster.Propose(ctx, cmd)
+	if cluster.RefusedWith(err, state.CodeSessionEnded) || cluster.RefusedWith(err, state.CodeNotFound) {
 		if session, err := s.state.Session(session.ID); err == nil && session != nil && session.EndedAt != 0 {
-			return endedAnswer(session).Concerning(user.PersonalOrg, kindSession, session.ID, whySessionEnded)
+			return endedAnswer(session).Concerning(user.PersonalOrg, cluster.KindSession, session.ID, cluster.WhySessionEnded)
 		}
-		return errSessionEnded().Concerning(user.PersonalOrg, kindSession, session.ID, whySessionEnded)
+		return errSessionEnded().Concerning(user.PersonalOrg, cluster.KindSession, session.ID, cluster.WhySessionEnded)
 	}
 	if err != nil {
 		return err
@@ -146,8 +147,8 @@ func endedAnswer(session *state.Session) *Problem {
 // replaced is what a sign-in that ends the user's oldest sessions leaves in the audit log; their number is added where it
 // is known, when it happens.
 func replaced(c *call, user *state.User) []state.AuditEvent {
-	e := c.event("session.ended", user.PersonalOrg, kindUser, user.ID, "reason", endTooMany)
-	e.ActorType, e.ActorID = kindSystem, ""
+	e := c.event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endTooMany)
+	e.ActorType, e.ActorID = cluster.KindSystem, ""
 	return []state.AuditEvent{e}
 }
 
@@ -159,9 +160,9 @@ func (s *accountService) handleLogout(c *call) error {
 func (s *accountService) endSession(c *call, sessionID, reason string) error {
 	ctx, cancel := c.context()
 	defer cancel()
-	_, err := s.cluster.propose(ctx, state.EndSession{
+	_, err := s.cluster.Propose(ctx, state.EndSession{
 		SessionID: sessionID, UserID: c.principal.UserID, At: c.now.UnixMilli(), Reason: reason,
-		Audit: []state.AuditEvent{c.event("session.ended", c.principal.OrganizationID, kindSession, sessionID, "reason", reason)},
+		Audit: []state.AuditEvent{c.event("session.ended", c.principal.OrganizationID, cluster.KindSession, sessionID, "reason", reason)},
 	})
 	if err != nil {
 		return err
@@ -173,9 +174,9 @@ func (s *accountService) handleLogoutAll(c *call) error {
 	s.browsers.dropCookies(c)
 	ctx, cancel := c.context()
 	defer cancel()
-	_, err := s.cluster.propose(ctx, state.EndSessions{
+	_, err := s.cluster.Propose(ctx, state.EndSessions{
 		UserID: c.principal.UserID, At: c.now.UnixMilli(), Reason: endLogoutAll,
-		Audit: []state.AuditEvent{c.event("session.ended", c.principal.OrganizationID, kindUser, c.principal.UserID, "reason", endLogoutAll)},
+		Audit: []state.AuditEvent{c.event("session.ended", c.principal.OrganizationID, cluster.KindUser, c.principal.UserID, "reason", endLogoutAll)},
 	})
 	if err != nil {
 		return err
@@ -198,7 +199,7 @@ func (s *accountService) handleListSessions(c *call) error {
 	if err != nil {
 		return err
 	}
-	s.cluster.catchUpToRead()
+	s.cluster.CatchUpToRead()
 	sessions, err := s.state.SessionsOf(c.principal.UserID)
 	if err != nil {
 		return err
@@ -229,9 +230,9 @@ func (s *accountService) handleEndSession(c *call) error {
 		s.browsers.dropCookies(c)
 	}
 	err := s.endSession(c, id, endRevoked)
-	if refusedWith(err, state.CodeNotFound) {
+	if cluster.RefusedWith(err, state.CodeNotFound) {
 		if session, err := s.state.Session(id); err == nil && session != nil {
-			return web.NotFound().Concerning("", kindSession, id, whyForeign)
+			return web.NotFound().Concerning("", cluster.KindSession, id, cluster.WhyForeign)
 		}
 	}
 	return err
@@ -255,7 +256,7 @@ func (s *accountService) handlePassword(c *call) error {
 		return err
 	}
 	// Another node may have changed the password an instant ago.
-	if err := s.cluster.catchUp(); err != nil {
+	if err := s.cluster.CatchUp(); err != nil {
 		return err
 	}
 	user, err := s.state.User(c.principal.UserID)
@@ -310,9 +311,9 @@ func (s *accountService) setPassword(ctx context.Context, c *call, user *state.U
 		user: user, cleanup: req.cleanup(), roles: permissions()[opManageKeys].roles, event: c.event,
 		set: state.SetPassword{
 			UserID: user.ID, OldHash: user.PasswordHash, NewHash: hash, KeepSessionID: c.principal.SessionID, At: c.now.UnixMilli(),
-			Audit: inOrder(
-				c.event("user.password_changed", user.PersonalOrg, kindUser, user.ID),
-				c.event("session.ended", user.PersonalOrg, kindUser, user.ID, "reason", endPasswordChanged),
+			Audit: cluster.InOrder(
+				c.event("user.password_changed", user.PersonalOrg, cluster.KindUser, user.ID),
+				c.event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endPasswordChanged),
 			),
 		},
 	})

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -52,7 +53,7 @@ func (s *accountService) handleLogin(c *call) error {
 	}
 	// An account that another node made an instant ago must work here, and one that is unknown must not take longer for
 	// being looked for: so every sign-in catches up, whatever it names. It needs the leader in any case.
-	if err := s.cluster.catchUp(); err != nil {
+	if err := s.cluster.CatchUp(); err != nil {
 		return err
 	}
 	user, err := s.signInUser(name)
@@ -90,11 +91,11 @@ func (s *accountService) handleLogin(c *call) error {
 	if err != nil {
 		return err
 	}
-	_, err = s.cluster.propose(ctx, state.StartSession{Replaced: replaced(c, user), ByPassword: &state.CreateSession{
+	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: replaced(c, user), ByPassword: &state.CreateSession{
 		Session: session, MaxSessions: s.cfg.MaxSessions, PasswordHash: hash,
-		Audit: []state.AuditEvent{by(user.ID, c.event("session.created", user.PersonalOrg, kindSession, session.ID))},
+		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.event("session.created", user.PersonalOrg, cluster.KindSession, session.ID))},
 	}})
-	if refusedWith(err, state.CodeNotFound) {
+	if cluster.RefusedWith(err, state.CodeNotFound) {
 		// Disabled, deleted, or given another password while this one was being checked.
 		signInFailed(c, user)
 		return errInvalidCredentials()
@@ -108,11 +109,11 @@ func (s *accountService) handleLogin(c *call) error {
 // signInFailed notes a failed sign-in. user is nil where no account was named; what was typed instead is not kept: it is
 // too often a password.
 func signInFailed(c *call, user *state.User) {
-	what := web.Concern{Kind: kindUser}
+	what := web.Concern{Kind: cluster.KindUser}
 	if user != nil {
 		what.Organization, what.ID = user.PersonalOrg, user.ID
 	}
-	c.note(sessionFailed, what)
+	c.note(cluster.SessionFailed, what)
 }
 
 // replaceOneTime puts the password that the request brings in the place of a one-time one that was right, and gives the
@@ -136,11 +137,11 @@ func (s *accountService) replaceOneTime(ctx context.Context, c *call, user *stat
 	if err != nil {
 		return "", err
 	}
-	_, err = s.cluster.propose(ctx, state.SetPassword{
+	_, err = s.cluster.Propose(ctx, state.SetPassword{
 		UserID: user.ID, OldHash: user.PasswordHash, NewHash: hash, At: c.now.UnixMilli(),
-		Audit: []state.AuditEvent{by(user.ID, c.event("user.password_changed", user.PersonalOrg, kindUser, user.ID, "replaced", "one_time"))},
+		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.event("user.password_changed", user.PersonalOrg, cluster.KindUser, user.ID, "replaced", "one_time"))},
 	})
-	if refusedWith(err, state.CodeNotFound) || refusedWith(err, state.CodeConflict) {
+	if cluster.RefusedWith(err, state.CodeNotFound) || cluster.RefusedWith(err, state.CodeConflict) {
 		// Used by another request, replaced, or the account is gone or disabled.
 		signInFailed(c, user)
 		return "", errInvalidCredentials()
@@ -158,7 +159,7 @@ func (s *accountService) renewHash(ctx context.Context, user *state.User, hash, 
 	if err != nil {
 		return hash
 	}
-	if _, err := s.cluster.propose(ctx, state.ReplacePassword{UserID: user.ID, OldHash: hash, NewHash: renewed}); err != nil {
+	if _, err := s.cluster.Propose(ctx, state.ReplacePassword{UserID: user.ID, OldHash: hash, NewHash: renewed}); err != nil {
 		// It happened after all, or another sign-in with the same password came first.
 		if now, err := s.state.User(user.ID); err == nil && now != nil && now.PasswordHash != hash {
 			if now.PasswordHash == renewed {
@@ -199,7 +200,7 @@ const reauthenticationAge = 10 * time.Minute
 // ownAccount returns the account of the signed-in user as every node knows it: another node may have changed the password
 // an instant ago.
 func (s *accountService) ownAccount(c *call) (*state.User, error) {
-	if err := s.cluster.catchUp(); err != nil {
+	if err := s.cluster.CatchUp(); err != nil {
 		return nil, err
 	}
 	user, err := s.state.User(c.principal.UserID)

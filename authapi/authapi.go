@@ -15,6 +15,7 @@
 package authapi
 
 import (
+	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
@@ -157,3 +158,19 @@ func RoutePathProblem(path string) string { return policy.RoutePathProblem(path)
 
 // RouteTemplateProblem calls [policy.RouteTemplateProblem].
 func RouteTemplateProblem(path string) string { return policy.RouteTemplateProblem(path) }
+
+// The replicated state.
+type (
+	// AuditEntry is [cluster.AuditEntry].
+	AuditEntry = cluster.AuditEntry
+	// State is [cluster.State].
+	State = cluster.State
+	// AuditFilter is [cluster.AuditFilter].
+	AuditFilter = cluster.AuditFilter
+	// Cluster is [cluster.Cluster].
+	Cluster = cluster.Cluster
+	// HealthCheck is [cluster.HealthCheck].
+	HealthCheck = cluster.HealthCheck
+	// Clock is [cluster.Clock].
+	Clock = cluster.Clock
+)

@@ -1,6 +1,7 @@
 package authapi
 
 import (
+	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
@@ -41,8 +42,8 @@ func (s *Server) buildEdge() (err error) {
 		ProxyProtocol: cfg.ProxyProtocol, MaxConns: cfg.MaxConns, MaxConnsPerIP: cfg.MaxConnsPerIP,
 	})
 	s.shadows = policy.NewShadows(cfg.Limits, cfg.Logger)
-	s.cluster = newClusterClient(cfg.Cluster, cfg.Logger)
-	s.incidents = newIncidents(s.cluster, cfg.Clock, cfg.Logger)
+	s.cluster = cluster.New(cfg.Cluster, cfg.Logger)
+	s.incidents = cluster.NewIncidents(s.cluster, cfg.Clock, cfg.Logger)
 	s.uses = newKeyUses(cfg.State, s.cluster, cfg.Clock, cfg.Logger)
 	s.credentials, err = newCredentialStore(credentialConfig{
 		State: cfg.State, Limits: cfg.Limits, Sealer: cfg.Sealer, PublicURL: cfg.PublicURL, TokenTTL: cfg.Auth.TokenTTL,

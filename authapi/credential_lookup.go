@@ -8,6 +8,7 @@ import (
 	"time"
 	"unicode"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -38,12 +39,12 @@ func failed(detail string) *Problem {
 
 // failedKey is failed for a key that is known; why is for the audit log of its organization.
 func failedKey(k *state.APIKey, detail, why string) *Problem {
-	return failed(detail).Concerning(k.OrganizationID, kindKey, k.ID, why)
+	return failed(detail).Concerning(k.OrganizationID, cluster.KindKey, k.ID, why)
 }
 
 // failedSession is failed for a genuine token of a session that has ended.
 func failedSession(cl *claims) *Problem {
-	return failed("the session has ended").Concerning(cl.OrganizationID, kindSession, cl.SessionID, whySessionEnded)
+	return failed("the session has ended").Concerning(cl.OrganizationID, cluster.KindSession, cl.SessionID, cluster.WhySessionEnded)
 }
 
 // remembered is what the cache knows of a credential, nil where it has to be looked up.
@@ -86,13 +87,13 @@ func (s *credentialStore) lookupKey(lv *policy.Set, hash [32]byte, nowMillis int
 	validTo := never
 	switch {
 	case k.RevokedAt != 0:
-		return nil, failedKey(k, "the API key has been revoked", whyRevoked)
+		return nil, failedKey(k, "the API key has been revoked", cluster.WhyRevoked)
 	case k.ExpiresAt != 0 && k.ExpiresAt <= nowMillis:
-		return nil, failedKey(k, "the API key has expired", whyExpired)
+		return nil, failedKey(k, "the API key has expired", cluster.WhyExpired)
 	case subtle.ConstantTimeCompare(hash[:], k.Hash) == 1:
 	case subtle.ConstantTimeCompare(hash[:], k.PreviousHash) == 1:
 		if k.PreviousUntil <= nowMillis {
-			return nil, failedKey(k, "the API key has been replaced", whyReplaced)
+			return nil, failedKey(k, "the API key has been replaced", cluster.WhyReplaced)
 		}
 		validTo = k.PreviousUntil
 	default:
@@ -103,9 +104,9 @@ func (s *credentialStore) lookupKey(lv *policy.Set, hash [32]byte, nowMillis int
 	}
 	switch {
 	case org == nil || org.DeletedAt != 0:
-		return nil, failedKey(k, "the API key has been revoked", whyRevoked)
+		return nil, failedKey(k, "the API key has been revoked", cluster.WhyRevoked)
 	case auth.Disabled:
-		return nil, failedKey(k, "the API key is disabled", whyDisabled)
+		return nil, failedKey(k, "the API key is disabled", cluster.WhyDisabled)
 	}
 	cred := keyCredential(k)
 	cred.validTo = validTo
@@ -159,9 +160,9 @@ func (s *credentialStore) lookupToken(lv *policy.Set, raw []byte, now time.Time)
 	case errors.Is(err, errUnknownKey):
 		return nil, errUnknownCredential
 	case errors.Is(err, errTokenExpired):
-		return nil, failed("the token has expired").Because(whyExpired)
+		return nil, failed("the token has expired").Because(cluster.WhyExpired)
 	case errors.Is(err, errTokenInvalid):
-		return nil, failed("the token is not valid").Because(whyInvalid)
+		return nil, failed("the token is not valid").Because(cluster.WhyInvalid)
 	default:
 		return nil, err
 	}

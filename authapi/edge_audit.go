@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/http"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -12,15 +13,15 @@ import (
 func (c *call) event(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
 	e := state.AuditEvent{
 		ID: web.NewID(web.IDEvent, c.now), OrganizationID: organizationID, Event: name, SubjectType: subjectType, SubjectID: subjectID,
-		IP: c.clientIP, UserAgent: c.userAgent(), RequestID: c.requestID, Result: resultSuccess, At: c.now.UnixMilli(),
+		IP: c.clientIP, UserAgent: c.userAgent(), RequestID: c.requestID, Result: cluster.ResultSuccess, At: c.now.UnixMilli(),
 	}
 	switch c.principal.Method {
 	case MethodJWT:
-		e.ActorType, e.ActorID = kindUser, c.principal.UserID
+		e.ActorType, e.ActorID = cluster.KindUser, c.principal.UserID
 	case MethodAPIKey:
-		e.ActorType, e.ActorID = kindKey, c.principal.KeyID
+		e.ActorType, e.ActorID = cluster.KindKey, c.principal.KeyID
 	default:
-		e.ActorType = kindAnonymous
+		e.ActorType = cluster.KindAnonymous
 	}
 	for i := 0; i+1 < len(detail); i += 2 {
 		e.Detail = append(e.Detail, state.Pair{Name: detail[i], Value: detail[i+1]})
@@ -35,7 +36,7 @@ func (c *call) userAgent() string {
 }
 
 // note counts an incident of the caller's.
-func (c *call) note(kind incidentKind, what web.Concern, detail ...string) {
+func (c *call) note(kind cluster.IncidentKind, what web.Concern, detail ...string) {
 	actor := cmp.Or(c.principal.UserID, c.principal.KeyID)
 	c.edge.incidents.Note(kind, what, c.client.Addr, actor, c.now, func(name string) state.AuditEvent {
 		e := c.event(name, what.Organization, what.Kind, what.ID, detail...)
@@ -48,7 +49,7 @@ func (c *call) note(kind incidentKind, what web.Concern, detail ...string) {
 func (c *call) noteRefusal(p *Problem) {
 	switch {
 	case p.Status == http.StatusUnauthorized && p.Concern() != nil:
-		c.note(credentialFailed, *p.Concern())
+		c.note(cluster.CredentialFailed, *p.Concern())
 	case c.principal.Method == MethodAnonymous:
 		// Nobody was denied anything.
 	case p.Concern() != nil:
@@ -67,9 +68,9 @@ func (c *call) noteDenied(p *Problem, what web.Concern) {
 		endpoint = "route " + c.target.Name // without the method, which may be any text
 	}
 	if what.ID == "" {
-		what.Kind, what.ID = kindEndpoint, endpoint
-		c.note(accessDenied, what, "code", p.Code)
+		what.Kind, what.ID = cluster.KindEndpoint, endpoint
+		c.note(cluster.AccessDenied, what, "code", p.Code)
 		return
 	}
-	c.note(accessDenied, what, "code", p.Code, "endpoint", endpoint)
+	c.note(cluster.AccessDenied, what, "code", p.Code, "endpoint", endpoint)
 }

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/histogram"
 	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
@@ -20,7 +21,7 @@ type useRecorder interface {
 // authenticator finds out who sends a request, and makes that caller pay for it.
 type authenticator struct {
 	credentials *credentialStore
-	cluster     *clusterClient
+	cluster     *cluster.Client
 	browsers    *browsers
 	uses        useRecorder
 	requests    *requestStats
@@ -131,7 +132,7 @@ func (s *authenticator) resolve(c *call, raw []byte, hash [32]byte) (*credential
 		if c.peekAddress() {
 			return nil, policy.ErrRefused
 		}
-		if err := s.cluster.catchUp(); err != nil {
+		if err := s.cluster.CatchUp(); err != nil {
 			return nil, err
 		}
 		cred, err = s.credentials.lookup(c.live, raw, hash, key, c.now)
@@ -147,7 +148,7 @@ func (s *authenticator) resolve(c *call, raw []byte, hash [32]byte) (*credential
 		if key {
 			return nil, s.unknownKey(c, raw)
 		}
-		return nil, failed("the token is not valid").Because(whyUnknown)
+		return nil, failed("the token is not valid").Because(cluster.WhyUnknown)
 	case err != nil:
 		c.peekAddress()
 		return nil, err
@@ -174,11 +175,11 @@ func (s *authenticator) mayBeNew(c *call, key []byte) bool {
 func (s *authenticator) unknownKey(c *call, key []byte) *Problem {
 	switch mayBeNew := s.mayBeNew(c, key); {
 	case !mayBeNew && s.credentials.meantAsKey(key):
-		return failed("the API key is mistyped").Because(whyMistyped)
+		return failed("the API key is mistyped").Because(cluster.WhyMistyped)
 	case !mayBeNew && c.inKeyHeader:
-		return failed("X-API-Key does not hold an API key").Because(whyMalformed)
+		return failed("X-API-Key does not hold an API key").Because(cluster.WhyMalformed)
 	}
-	return failed("the API key is not valid").Because(whyUnknown)
+	return failed("the API key is not valid").Because(cluster.WhyUnknown)
 }
 
 // decide begins the request's decision about limits, and drops an earlier one.

@@ -8,6 +8,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/policy"
 )
@@ -15,8 +16,8 @@ import (
 // edgeConfig is what newEdge needs. A field is required unless its comment says otherwise.
 type edgeConfig struct {
 	State       State
-	Cluster     *clusterClient
-	Incidents   *incidents
+	Cluster     *cluster.Client
+	Incidents   *cluster.Incidents
 	Limits      Limits
 	Shadows     *policy.Shadows
 	Credentials *credentialStore
@@ -45,8 +46,8 @@ type edgeConfig struct {
 type edge struct {
 	cfg         edgeConfig
 	state       State
-	cluster     *clusterClient
-	incidents   *incidents
+	cluster     *cluster.Client
+	incidents   *cluster.Incidents
 	limits      Limits
 	shadows     *policy.Shadows
 	credentials *credentialStore

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"strings"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 )
 
@@ -77,7 +78,7 @@ func isKeyID(id string) bool { return strings.HasPrefix(id, web.IDKey+"_") }
 // checkClient refuses the id of another key. Every other id is a name that the client gives itself.
 func (c *call) checkClient() error {
 	if isKeyID(c.oauth.id) && c.oauth.id != c.principal.KeyID {
-		return failed("the client's id is not that of its key").Because(whyMalformed)
+		return failed("the client's id is not that of its key").Because(cluster.WhyMalformed)
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/limiter"
 )
@@ -113,7 +114,7 @@ const eventRefused = "request.refused"
 
 func (n *refusedNote) entry(node string) AuditEntry {
 	e := AuditEntry{
-		Event: eventRefused, Actor: partyBody{Type: kindAnonymous}, Subject: partyBody{Type: kindEndpoint}, Result: resultDenied,
+		Event: eventRefused, Actor: cluster.Party{Type: cluster.KindAnonymous}, Subject: cluster.Party{Type: cluster.KindEndpoint}, Result: cluster.ResultDenied,
 		OrganizationID: web.TextOrNull(n.principal.OrganizationID), RequestID: web.TextOrNull(string(n.id[:n.idLen])), At: web.FormatTime(n.at),
 		Detail: map[string]string{"status": strconv.Itoa(n.status), "code": n.code, "node": node},
 	}
@@ -122,9 +123,9 @@ func (n *refusedNote) entry(node string) AuditEntry {
 	}
 	switch n.principal.Method {
 	case MethodJWT:
-		e.Actor = partyBody{kindUser, web.TextOrNull(n.principal.UserID)}
+		e.Actor = cluster.Party{Type: cluster.KindUser, ID: web.TextOrNull(n.principal.UserID)}
 	case MethodAPIKey:
-		e.Actor = partyBody{kindKey, web.TextOrNull(n.principal.KeyID)}
+		e.Actor = cluster.Party{Type: cluster.KindKey, ID: web.TextOrNull(n.principal.KeyID)}
 	}
 	switch {
 	case n.target != "":

@@ -78,7 +78,7 @@ func (s *Server) VerifyToken(raw []byte, now time.Time) (claims, error) {
 
 func (s *Server) NoteKeyUse(id string, from netip.Addr, now time.Time) { s.uses.Note(id, from, now) }
 
-func (s *Server) FlushIncidents(ctx context.Context) { s.incidents.flushIncidents(ctx, false) }
+func (s *Server) FlushIncidents(ctx context.Context) { s.incidents.Flush(ctx, false) }
 
 func (s *Server) FlushKeyUses(ctx context.Context) { s.uses.flushKeyUses(ctx, false) }
 

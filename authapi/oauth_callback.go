@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"strings"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -45,9 +46,9 @@ func (s *oauthService) handleCallback(c *call) error {
 	ctx, cancel := c.context()
 	defer cancel()
 	// From here on the state is spent, whatever comes of it.
-	_, err = s.cluster.propose(ctx, state.UseOnce{Once: st.once()})
+	_, err = s.cluster.Propose(ctx, state.UseOnce{Once: st.once()})
 	switch {
-	case refusedWith(err, state.CodeAlreadyUsed):
+	case cluster.RefusedWith(err, state.CodeAlreadyUsed):
 		noteFailure(c, p.Name, stateReused, nil)
 		return errState("this sign-in was finished before; begin again")
 	case err != nil:
@@ -158,13 +159,13 @@ func returnTo(c *call, st *signIn, pairs ...string) {
 // noteFailure notes a sign-in or link that came to nothing. provider is "" where even that is not known; user is whose
 // account is concerned, nil where that is not known: the subject is then the provider.
 func noteFailure(c *call, provider, reason string, user *state.User) {
-	what := web.Concern{Kind: kindProvider, ID: provider, Why: reason}
+	what := web.Concern{Kind: cluster.KindProvider, ID: provider, Why: reason}
 	if user != nil {
-		what.Organization, what.Kind, what.ID = user.PersonalOrg, kindUser, user.ID
+		what.Organization, what.Kind, what.ID = user.PersonalOrg, cluster.KindUser, user.ID
 	}
 	if provider == "" {
-		c.note(oauthFailed, what)
+		c.note(cluster.OAuthFailed, what)
 		return
 	}
-	c.note(oauthFailed, what, "provider", provider)
+	c.note(cluster.OAuthFailed, what, "provider", provider)
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -15,7 +16,7 @@ func (s *oauthService) handleListIdentities(c *call) error {
 	if err != nil {
 		return err
 	}
-	s.cluster.catchUpToRead()
+	s.cluster.CatchUpToRead()
 	identities, err := s.state.IdentitiesOf(c.principal.UserID)
 	if err != nil {
 		return err
@@ -53,11 +54,11 @@ func (s *oauthService) finishLink(ctx context.Context, c *call, p *provider, st 
 		email = normal // as the account's own address is
 	}
 	identity := s.newIdentity(c, p, who, user.ID, email)
-	_, err = s.cluster.propose(ctx, state.LinkIdentity{
+	_, err = s.cluster.Propose(ctx, state.LinkIdentity{
 		Identity: identity, SessionID: st.SessionID, At: c.now.UnixMilli(),
-		Audit: []state.AuditEvent{by(user.ID, c.event(eventIdentityLinked, user.PersonalOrg, kindUser, user.ID, "provider", p.Name, "subject", who.subject))},
+		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.event(eventIdentityLinked, user.PersonalOrg, cluster.KindUser, user.ID, "provider", p.Name, "subject", who.subject))},
 	})
-	if refusedWith(err, state.CodeConflict) {
+	if cluster.RefusedWith(err, state.CodeConflict) {
 		return web.NewProblem(http.StatusConflict, state.CodeConflict, "the account has another identity of this provider; unlink that one first")
 	}
 	if err != nil {
@@ -115,9 +116,9 @@ func (s *oauthService) handleUnlink(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	_, err = s.cluster.propose(ctx, state.UnlinkIdentity{
+	_, err = s.cluster.Propose(ctx, state.UnlinkIdentity{
 		UserID: user.ID, Provider: name, At: c.now.UnixMilli(),
-		Audit: []state.AuditEvent{c.event(eventIdentityUnlinked, user.PersonalOrg, kindUser, user.ID, "provider", name, "subject", subject)},
+		Audit: []state.AuditEvent{c.event(eventIdentityUnlinked, user.PersonalOrg, cluster.KindUser, user.ID, "provider", name, "subject", subject)},
 	})
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -66,8 +67,8 @@ func (s *oauthService) keepIssuers(ctx context.Context) error {
 	for _, name := range slices.Sorted(maps.Keys(providers)) {
 		c.Issuers.Issuers = append(c.Issuers.Issuers, state.Pair{Name: name, Value: providers[name].authority()})
 	}
-	_, err := s.cluster.propose(ctx, c)
-	if refusedWith(err, state.CodeConflict) {
+	_, err := s.cluster.Propose(ctx, c)
+	if cluster.RefusedWith(err, state.CodeConflict) {
 		return nil // another leader was first
 	}
 	return err

@@ -3,12 +3,14 @@ package authapi
 import (
 	"log/slog"
 	"sync/atomic"
+
+	"sluice/authapi/cluster"
 )
 
 // oauthConfig is what newOauthService needs. A field is required unless its comment says otherwise.
 type oauthConfig struct {
 	State       State
-	Cluster     *clusterClient
+	Cluster     *cluster.Client
 	Credentials *credentialStore
 	Browsers    *browsers
 	Accounts    *accountService
@@ -23,7 +25,7 @@ type oauthConfig struct {
 type oauthService struct {
 	cfg         oauthConfig
 	state       State
-	cluster     *clusterClient
+	cluster     *cluster.Client
 	credentials *credentialStore
 	browsers    *browsers
 	accounts    *accountService

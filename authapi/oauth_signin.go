@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -55,13 +56,13 @@ func (s *oauthService) signInPerson(ctx context.Context, c *call, p *provider, s
 		}
 		var pair *tokensBody
 		if user == nil {
-			if pair, err = s.registerPerson(ctx, c, p, st, who, true); refusedWith(err, state.CodeIdentityTaken) {
+			if pair, err = s.registerPerson(ctx, c, p, st, who, true); cluster.RefusedWith(err, state.CodeIdentityTaken) {
 				continue // another request of the same person was first
 			}
 			return pair, err
 		}
 		pair, err = s.signInUserWith(ctx, c, p.Name, who.subject, user, state.Once{})
-		if refusedWith(err, state.CodeNotFound) || refusedWith(err, state.CodeConflict) {
+		if cluster.RefusedWith(err, state.CodeNotFound) || cluster.RefusedWith(err, state.CodeConflict) {
 			continue // taken away, or given to another, meanwhile
 		}
 		return pair, err
@@ -91,11 +92,11 @@ func (s *oauthService) signInUserWith(ctx context.Context, c *call, provider, su
 	if err != nil {
 		return nil, err
 	}
-	_, err = s.cluster.propose(ctx, state.StartSession{Replaced: replaced(c, user), ByIdentity: &state.SignInByIdentity{
+	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: replaced(c, user), ByIdentity: &state.SignInByIdentity{
 		Provider: provider, Subject: subject, Session: session, MaxSessions: s.cfg.MaxSessions, Once: once,
-		Audit: []state.AuditEvent{by(user.ID, c.event("session.created", user.PersonalOrg, kindSession, session.ID, "provider", provider))},
+		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.event("session.created", user.PersonalOrg, cluster.KindSession, session.ID, "provider", provider))},
 	}})
-	if refusedWith(err, state.CodeForbidden) {
+	if cluster.RefusedWith(err, state.CodeForbidden) {
 		return nil, identityRefused(c, provider, user)
 	}
 	return pair, err
@@ -103,7 +104,7 @@ func (s *oauthService) signInUserWith(ctx context.Context, c *call, provider, su
 
 // identityRefused notes that somebody whose account is closed tried to sign in.
 func identityRefused(c *call, provider string, user *state.User) error {
-	c.note(sessionFailed, web.Concern{Organization: user.PersonalOrg, Kind: kindUser, ID: user.ID}, "provider", provider)
+	c.note(cluster.SessionFailed, web.Concern{Organization: user.PersonalOrg, Kind: cluster.KindUser, ID: user.ID}, "provider", provider)
 	return &toldError{errIdentityRefused()}
 }
 
@@ -123,8 +124,8 @@ func (s *oauthService) registerPerson(ctx context.Context, c *call, p *provider,
 	cmd := state.RegisterIdentity{
 		Identity: s.newIdentity(c, p, who, user.ID, email),
 		Audit: []state.AuditEvent{
-			by(user.ID, c.event("user.registered", user.PersonalOrg, kindUser, user.ID, "provider", p.Name)),
-			by(user.ID, c.event("organization.created", user.PersonalOrg, kindOrganization, user.PersonalOrg)),
+			cluster.ByUser(user.ID, c.event("user.registered", user.PersonalOrg, cluster.KindUser, user.ID, "provider", p.Name)),
+			cluster.ByUser(user.ID, c.event("organization.created", user.PersonalOrg, cluster.KindOrganization, user.PersonalOrg)),
 		},
 	}
 	var pair *tokensBody
@@ -132,14 +133,14 @@ func (s *oauthService) registerPerson(ctx context.Context, c *call, p *provider,
 		if cmd.Session, pair, err = s.accounts.newSession(c, user.ID, user.PersonalOrg); err != nil {
 			return nil, err
 		}
-		cmd.Audit = append(cmd.Audit, by(user.ID, c.event("session.created", user.PersonalOrg, kindSession, cmd.Session.ID, "provider", p.Name)))
+		cmd.Audit = append(cmd.Audit, cluster.ByUser(user.ID, c.event("session.created", user.PersonalOrg, cluster.KindSession, cmd.Session.ID, "provider", p.Name)))
 	}
 	if st.TakeEmail && who.verified {
 		if err := s.takeEmail(c, p, &cmd, user); err != nil {
 			return nil, err
 		}
 	}
-	inOrder(cmd.Audit...)
+	cluster.InOrder(cmd.Audit...)
 	for try := range maxNameTries {
 		user.Username = nameFor(who.name, email, try, randomEnding)
 		cmd.User = user
@@ -147,11 +148,11 @@ func (s *oauthService) registerPerson(ctx context.Context, c *call, p *provider,
 		if err = s.accounts.checkOlderEmail(email); err != nil {
 			break
 		}
-		if _, err = s.cluster.propose(ctx, cmd); !refusedWith(err, state.CodeUsernameTaken) {
+		if _, err = s.cluster.Propose(ctx, cmd); !cluster.RefusedWith(err, state.CodeUsernameTaken) {
 			break
 		}
 	}
-	if refusedWith(err, state.CodeEmailTaken) {
+	if cluster.RefusedWith(err, state.CodeEmailTaken) {
 		owner, ownerErr := s.accounts.userWithEmail(email)
 		noteFailure(c, p.Name, "email_in_use", owner)
 		return nil, errors.Join(&toldError{errEmailInUse()}, ownerErr)
@@ -176,7 +177,7 @@ func (s *oauthService) finishWithCode(ctx context.Context, c *call, p *provider,
 		return err
 	}
 	if user == nil {
-		if _, err := s.registerPerson(ctx, c, p, st, who, false); err != nil && !refusedWith(err, state.CodeIdentityTaken) {
+		if _, err := s.registerPerson(ctx, c, p, st, who, false); err != nil && !cluster.RefusedWith(err, state.CodeIdentityTaken) {
 			return err
 		}
 		if user, err = s.userWith(c, p, who.subject); err != nil {
@@ -233,7 +234,7 @@ func (s *oauthService) handleExchange(c *call) error {
 		noteFailure(c, "", "code_invalid", nil)
 		return errInvalidCode()
 	}
-	user, err := found(s.cluster, func() (*state.User, error) { return s.state.User(code.UserID) })
+	user, err := cluster.Found(s.cluster, func() (*state.User, error) { return s.state.User(code.UserID) })
 	if err != nil {
 		return err
 	}
@@ -252,11 +253,11 @@ func (s *oauthService) handleExchange(c *call) error {
 	}
 	pair, err := s.signInUserWith(ctx, c, code.Provider, code.Subject, user, state.Once{Kind: onceCode, Hash: hash, ExpiresAt: code.ExpiresAt})
 	switch {
-	case refusedWith(err, state.CodeAlreadyUsed):
+	case cluster.RefusedWith(err, state.CodeAlreadyUsed):
 		noteFailure(c, code.Provider, "code_reused", user)
 		s.endExchanged(ctx, c, user, hash)
 		return errInvalidCode()
-	case refusedWith(err, state.CodeNotFound), refusedWith(err, state.CodeConflict):
+	case cluster.RefusedWith(err, state.CodeNotFound), cluster.RefusedWith(err, state.CodeConflict):
 		noteFailure(c, code.Provider, "identity_gone", user)
 		return errInvalidCode()
 	case err != nil:
@@ -270,9 +271,9 @@ func (s *oauthService) endExchanged(ctx context.Context, c *call, user *state.Us
 	if s.state.Level() < challengeLevel {
 		return
 	}
-	e := c.event("session.ended", user.PersonalOrg, kindUser, user.ID, "reason", endCodeReused)
-	e.ActorType, e.ActorID = kindSystem, ""
-	_, err := s.cluster.propose(ctx, state.EndExchanged{Hash: hash, UserID: user.ID, At: c.now.UnixMilli(), Reason: endCodeReused, Audit: []state.AuditEvent{e}})
+	e := c.event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endCodeReused)
+	e.ActorType, e.ActorID = cluster.KindSystem, ""
+	_, err := s.cluster.Propose(ctx, state.EndExchanged{Hash: hash, UserID: user.ID, At: c.now.UnixMilli(), Reason: endCodeReused, Audit: []state.AuditEvent{e}})
 	if err != nil {
 		s.log.Error("the session of a code that came twice lives on", "error", err, "user", user.ID, "request_id", c.requestID)
 	}

@@ -1,6 +1,7 @@
 package authapi
 
 import (
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -34,9 +35,9 @@ func (s *oauthService) takeEmail(c *call, p *provider, cmd *state.RegisterIdenti
 			return nil
 		}
 	}
-	lost := c.event(eventEmailLost, holder.PersonalOrg, kindUser, holder.ID, "provider", p.Name)
-	lost.ActorType, lost.ActorID, lost.IP, lost.UserAgent = kindSystem, "", "", "" // who took it is none of the other account's business
+	lost := c.event(eventEmailLost, holder.PersonalOrg, cluster.KindUser, holder.ID, "provider", p.Name)
+	lost.ActorType, lost.ActorID, lost.IP, lost.UserAgent = cluster.KindSystem, "", "", "" // who took it is none of the other account's business
 	cmd.TakeEmailFrom = holder.ID
-	cmd.Taken = inOrder(lost, by(user.ID, c.event(eventEmailTaken, user.PersonalOrg, kindUser, user.ID, "provider", p.Name)))
+	cmd.Taken = cluster.InOrder(lost, cluster.ByUser(user.ID, c.event(eventEmailTaken, user.PersonalOrg, cluster.KindUser, user.ID, "provider", p.Name)))
 	return nil
 }

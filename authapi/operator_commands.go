@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -71,8 +72,8 @@ type RotatedKey struct {
 // event makes an audit event with an operator as its actor; detail is pairs of name and value.
 func (o Operator) event(now time.Time, name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
 	e := state.AuditEvent{
-		ID: web.NewID(web.IDEvent, now), OrganizationID: organizationID, Event: name, ActorType: kindOperator, ActorID: o.Name, SubjectType: subjectType, SubjectID: subjectID,
-		IP: o.Address, UserAgent: web.Printable(o.UserAgent), Result: resultSuccess, At: now.UnixMilli(),
+		ID: web.NewID(web.IDEvent, now), OrganizationID: organizationID, Event: name, ActorType: cluster.KindOperator, ActorID: o.Name, SubjectType: subjectType, SubjectID: subjectID,
+		IP: o.Address, UserAgent: web.Printable(o.UserAgent), Result: cluster.ResultSuccess, At: now.UnixMilli(),
 	}
 	for i := 0; i+1 < len(detail); i += 2 {
 		e.Detail = append(e.Detail, state.Pair{Name: detail[i], Value: detail[i+1]})
@@ -99,7 +100,7 @@ func (s *operatorService) operatorContext(ctx context.Context) (context.Context,
 // lookUpUser finds a user by id, user name or e-mail address, in this order.
 func (s *operatorService) lookUpUser(name string) (*state.User, error) {
 	// Whoever registered on another node an instant ago is found, and a decision goes by what is so everywhere.
-	if err := s.cluster.catchUp(); err != nil {
+	if err := s.cluster.CatchUp(); err != nil {
 		return nil, err
 	}
 	if id := web.Trimmed(name); web.PlainID(id) {
@@ -165,9 +166,9 @@ func (s *operatorService) SetUserDisabled(ctx context.Context, by Operator, name
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
-	_, err = s.cluster.propose(ctx, state.SetUserDisabled{
+	_, err = s.cluster.Propose(ctx, state.SetUserDisabled{
 		UserID: user.ID, Disabled: disabled, At: now.UnixMilli(), Reason: endDisabled,
-		Audit: []state.AuditEvent{by.event(now, event, user.PersonalOrg, kindUser, user.ID, noted(note)...)},
+		Audit: []state.AuditEvent{by.event(now, event, user.PersonalOrg, cluster.KindUser, user.ID, noted(note)...)},
 	})
 	if err != nil {
 		return OperatorUser{}, operatorError(err)
@@ -207,9 +208,9 @@ func (s *operatorService) ResetPassword(ctx context.Context, by Operator, name s
 	}
 	stays, err := s.accounts.changePassword(ctx, passwordChange{user: user, cleanup: cleanup, event: event, set: state.SetPassword{
 		UserID: user.ID, OldHash: user.PasswordHash, NewHash: password.OneTimeHash(hash, until), At: now.UnixMilli(),
-		Audit: inOrder(
-			event("user.password_changed", user.PersonalOrg, kindUser, user.ID, "one_time", "true"),
-			event("session.ended", user.PersonalOrg, kindUser, user.ID, "reason", endPasswordChanged),
+		Audit: cluster.InOrder(
+			event("user.password_changed", user.PersonalOrg, cluster.KindUser, user.ID, "one_time", "true"),
+			event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endPasswordChanged),
 		),
 	}})
 	if err != nil {
@@ -226,7 +227,7 @@ func (s *operatorService) SetPlan(ctx context.Context, by Operator, organization
 	if !web.PlainID(organizationID) {
 		return PlanChange{}, web.NotFound()
 	}
-	if err := s.cluster.catchUp(); err != nil {
+	if err := s.cluster.CatchUp(); err != nil {
 		return PlanChange{}, operatorError(err)
 	}
 	org, err := s.state.Organization(organizationID)
@@ -239,9 +240,9 @@ func (s *operatorService) SetPlan(ctx context.Context, by Operator, organization
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	now := s.clock()
-	_, err = s.cluster.propose(ctx, state.SetPlan{
+	_, err = s.cluster.Propose(ctx, state.SetPlan{
 		OrganizationID: org.ID, Plan: plan, At: now.UnixMilli(),
-		Audit: []state.AuditEvent{by.event(now, "organization.plan_changed", org.ID, kindOrganization, org.ID, "from", org.Plan, "plan", plan)},
+		Audit: []state.AuditEvent{by.event(now, "organization.plan_changed", org.ID, cluster.KindOrganization, org.ID, "from", org.Plan, "plan", plan)},
 	})
 	if err != nil {
 		return PlanChange{}, operatorError(err)
@@ -274,11 +275,11 @@ func (s *operatorService) PutSettings(ctx context.Context, by Operator, settings
 	}
 	digest := sha256.Sum256([]byte(settings.Text))
 	detail = append(detail, "sha256", hex.EncodeToString(digest[:]), "changes", changes, "node", s.cfg.NodeID)
-	_, err := s.cluster.propose(ctx, state.PutSettings{
+	_, err := s.cluster.Propose(ctx, state.PutSettings{
 		Settings: settings,
-		Audit:    []state.AuditEvent{by.event(now, name, "", kindSettings, strconv.FormatUint(settings.Version, 10), detail...)},
+		Audit:    []state.AuditEvent{by.event(now, name, "", cluster.KindSettings, strconv.FormatUint(settings.Version, 10), detail...)},
 	})
-	if refusedWith(err, state.CodeConflict) {
+	if cluster.RefusedWith(err, state.CodeConflict) {
 		return err
 	}
 	if err != nil {
@@ -291,7 +292,7 @@ func (s *operatorService) PutSettings(ctx context.Context, by Operator, settings
 // the old one verify until they end. A key that does not sign yet can be replaced too. It is refused if too many keys verify
 // already.
 func (s *operatorService) RotateSigningKey(ctx context.Context, by Operator) (RotatedKey, error) {
-	if err := s.cluster.catchUp(); err != nil {
+	if err := s.cluster.CatchUp(); err != nil {
 		return RotatedKey{}, operatorError(err)
 	}
 	s.upkeep.mu.Lock()
@@ -320,7 +321,7 @@ func (s *operatorService) AuditLog(query func(name string) string) (AuditPage, e
 	if err := web.InvalidFields(wrong); err != nil {
 		return AuditPage{}, err
 	}
-	if err := s.cluster.catchUp(); err != nil && !errors.Is(err, state.ErrUnavailable) {
+	if err := s.cluster.CatchUp(); err != nil && !errors.Is(err, state.ErrUnavailable) {
 		return AuditPage{}, operatorError(err)
 	}
 	events, next, err := s.state.Audit(filter, before, limit)
@@ -329,7 +330,7 @@ func (s *operatorService) AuditLog(query func(name string) string) (AuditPage, e
 	}
 	page := AuditPage{Data: make([]AuditEntry, 0, len(events)), NextCursor: cursors.Cursor(next)}
 	for i := range events {
-		page.Data = append(page.Data, newAuditEntry(&events[i]))
+		page.Data = append(page.Data, cluster.NewAuditEntry(&events[i]))
 	}
 	return page, nil
 }

@@ -127,7 +127,7 @@ func (r *importRun) send() {
 		// The report has to tell of all that was added, also if the caller has gone.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), importPatience)
 		defer cancel()
-		result, err := r.s.cluster.propose(ctx, cmd)
+		result, err := r.s.cluster.Propose(ctx, cmd)
 		if err == nil && len(result.Rows) != len(batch) {
 			err = fmt.Errorf("import: %d answers to %d rows", len(result.Rows), len(batch))
 		}

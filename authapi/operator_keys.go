@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -62,7 +63,7 @@ func (s *operatorService) ListKeys(query func(name string) string) (OperatorPage
 
 // lookUpKey finds a key by its id, or by its SHA-256 in hexadecimal digits.
 func (s *operatorService) lookUpKey(name string) (*state.APIKey, error) {
-	if err := s.cluster.catchUp(); err != nil {
+	if err := s.cluster.CatchUp(); err != nil {
 		return nil, err
 	}
 	var key *state.APIKey
@@ -105,7 +106,7 @@ func (s *operatorService) RevokeKey(ctx context.Context, by Operator, name, note
 			return OperatorKey{}, web.NewProblem(http.StatusConflict, "conflict", "the API key has been revoked already")
 		}
 		err = s.revokeForOperator(ctx, by, key, note)
-		if refusedWith(err, state.CodeConflict) && attempt == 0 {
+		if cluster.RefusedWith(err, state.CodeConflict) && attempt == 0 {
 			continue
 		}
 		if err != nil {
@@ -124,8 +125,8 @@ func (s *operatorService) revokeForOperator(ctx context.Context, by Operator, ke
 	if key.ExpiresAt != 0 {
 		at = min(at, key.ExpiresAt-1) // the secret of a key that has expired ends nothing
 	}
-	_, err := s.cluster.propose(ctx, state.RevokeKeyBySecret{Hash: key.Hash, At: at, Audit: []state.AuditEvent{
-		by.event(now, "api_key.revoked", key.OrganizationID, kindKey, key.ID, noted(note, "name", key.Name)...),
+	_, err := s.cluster.Propose(ctx, state.RevokeKeyBySecret{Hash: key.Hash, At: at, Audit: []state.AuditEvent{
+		by.event(now, "api_key.revoked", key.OrganizationID, cluster.KindKey, key.ID, noted(note, "name", key.Name)...),
 	}})
 	return err
 }
@@ -139,7 +140,7 @@ func (s *operatorService) RevokeKeys(ctx context.Context, by Operator, organizat
 	if err := checkNote(note); err != nil {
 		return done, err
 	}
-	if err := s.cluster.catchUp(); err != nil {
+	if err := s.cluster.CatchUp(); err != nil {
 		return done, operatorError(err)
 	}
 	org, err := s.state.Organization(organizationID)
@@ -167,7 +168,7 @@ func (s *operatorService) RevokeKeys(ctx context.Context, by Operator, organizat
 			for _, err := range failures {
 				if err == nil {
 					done.Revoked++
-				} else if !refusedWith(err, state.CodeNotFound) { // it ended meanwhile
+				} else if !cluster.RefusedWith(err, state.CodeNotFound) { // it ended meanwhile
 					return done, operatorError(err)
 				}
 			}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -45,7 +46,7 @@ func listForOperator[E, T any](s *operatorService, list, of string, query func(n
 	if err != nil {
 		return page, err
 	}
-	if err := s.cluster.catchUp(); err != nil && !errors.Is(err, state.ErrUnavailable) {
+	if err := s.cluster.CatchUp(); err != nil && !errors.Is(err, state.ErrUnavailable) {
 		return page, operatorError(err)
 	}
 	found, err := read(after, limit+1)
@@ -102,7 +103,7 @@ func (s *operatorService) EndSession(ctx context.Context, by Operator, id, note 
 	if err := checkNote(note); err != nil {
 		return err
 	}
-	if err := s.cluster.catchUp(); err != nil {
+	if err := s.cluster.CatchUp(); err != nil {
 		return operatorError(err)
 	}
 	session, err := s.state.Session(id)
@@ -119,9 +120,9 @@ func (s *operatorService) EndSession(ctx context.Context, by Operator, id, note 
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	now := s.clock()
-	_, err = s.cluster.propose(ctx, state.EndSession{
+	_, err = s.cluster.Propose(ctx, state.EndSession{
 		SessionID: id, UserID: session.UserID, At: now.UnixMilli(), Reason: endRevoked,
-		Audit: []state.AuditEvent{by.event(now, "session.ended", user.PersonalOrg, kindSession, id, noted(note, "reason", endRevoked)...)},
+		Audit: []state.AuditEvent{by.event(now, "session.ended", user.PersonalOrg, cluster.KindSession, id, noted(note, "reason", endRevoked)...)},
 	})
 	if err != nil {
 		return operatorError(err)

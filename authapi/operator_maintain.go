@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -125,8 +126,8 @@ func (s *operatorService) initCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, err = s.cluster.propose(ctx, state.InitCluster{Secrets: secrets, SigningKey: key})
-	if refusedWith(err, state.CodeConflict) {
+	_, err = s.cluster.Propose(ctx, state.InitCluster{Secrets: secrets, SigningKey: key})
+	if cluster.RefusedWith(err, state.CodeConflict) {
 		return nil // another leader was first
 	}
 	return err
@@ -184,16 +185,16 @@ func (s *operatorService) rotateSigningKey(ctx context.Context, asked *Operator)
 	if err != nil {
 		return nil, err
 	}
-	event := Operator{}.event(now, "signing_key.rotated", "", kindSigningKey, key.ID, "algorithm", key.Algorithm)
-	event.ActorType = kindSystem
+	event := Operator{}.event(now, "signing_key.rotated", "", cluster.KindSigningKey, key.ID, "algorithm", key.Algorithm)
+	event.ActorType = cluster.KindSystem
 	if asked != nil {
-		event = asked.event(now, "signing_key.rotated", "", kindSigningKey, key.ID, "algorithm", key.Algorithm)
+		event = asked.event(now, "signing_key.rotated", "", cluster.KindSigningKey, key.ID, "algorithm", key.Algorithm)
 	}
-	_, err = s.cluster.propose(ctx, state.PutSigningKey{
+	_, err = s.cluster.Propose(ctx, state.PutSigningKey{
 		Key: key, PreviousID: newest.ID, PreviousVerifiesTo: signsFrom.Add(s.cfg.TokenTTL + keyMargin).UnixMilli(),
 		Audit: []state.AuditEvent{event},
 	})
-	if refusedWith(err, state.CodeConflict) && asked == nil {
+	if cluster.RefusedWith(err, state.CodeConflict) && asked == nil {
 		return nil, nil // another leader was first
 	}
 	if err != nil {
@@ -213,7 +214,7 @@ func (s *operatorService) pruneState(ctx context.Context, now time.Time) (more b
 	if keep := s.cfg.AuditRetention; keep > 0 {
 		cmd.AuditBefore = now.Add(-keep).UnixMilli()
 	}
-	res, err := s.cluster.propose(ctx, cmd)
+	res, err := s.cluster.Propose(ctx, cmd)
 	return res.Count >= pruneMax, err
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
@@ -12,7 +13,7 @@ import (
 // operatorConfig is what newOperatorService needs. A field is required unless its comment says otherwise.
 type operatorConfig struct {
 	State       State
-	Cluster     *clusterClient
+	Cluster     *cluster.Client
 	Limits      Limits
 	Settings    policy.InForce
 	Sealer      Sealer
@@ -37,7 +38,7 @@ type operatorConfig struct {
 type operatorService struct {
 	cfg         operatorConfig
 	state       State
-	cluster     *clusterClient
+	cluster     *cluster.Client
 	limits      Limits
 	settings    policy.InForce
 	sealer      Sealer

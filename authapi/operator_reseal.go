@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -110,11 +111,11 @@ func (s *operatorService) RotateSecretsKey(ctx context.Context, by Operator, nam
 		return err
 	}
 	now := s.clock()
-	_, err = s.cluster.propose(ctx, state.RotateSecretsKey{
+	_, err = s.cluster.Propose(ctx, state.RotateSecretsKey{
 		OldCheck: secrets.SealedCheck, NewCheck: check,
-		Audit: []state.AuditEvent{by.event(now, "secrets_key.rotated", "", kindSecretsKey, name)},
+		Audit: []state.AuditEvent{by.event(now, "secrets_key.rotated", "", cluster.KindSecretsKey, name)},
 	})
-	if refusedWith(err, state.CodeConflict) {
+	if cluster.RefusedWith(err, state.CodeConflict) {
 		return web.NewProblem(http.StatusConflict, "conflict", "somebody else changed the key at the same time; look at it again")
 	}
 	if err != nil {
@@ -264,7 +265,7 @@ func (b *resealBatch) makeRoom(ctx context.Context, size int) error {
 func (b *resealBatch) send(ctx context.Context) error {
 	r := &b.s.resealing
 	if len(b.cmd.Records) > 0 {
-		res, err := b.s.cluster.propose(ctx, b.cmd)
+		res, err := b.s.cluster.Propose(ctx, b.cmd)
 		if err != nil {
 			return fmt.Errorf("seal anew: %w", err)
 		}

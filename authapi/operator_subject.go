@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -57,7 +58,7 @@ func (s *operatorService) SubjectByKey(hash [32]byte) (Subject, error) {
 // without a leader answers from what this node knows.
 func foundHere[T any](s *operatorService, read func() (*T, error)) (*T, error) {
 	v, err := read()
-	if v == nil && err == nil && s.cluster.catchUp() == nil {
+	if v == nil && err == nil && s.cluster.CatchUp() == nil {
 		v, err = read()
 	}
 	if v == nil && err == nil {
@@ -71,7 +72,7 @@ func (s *operatorService) keySubject(k *state.APIKey) (Subject, error) {
 	if err != nil {
 		return Subject{}, err
 	}
-	out := Subject{Kind: kindKey, ID: k.ID, OrganizationID: k.OrganizationID}
+	out := Subject{Kind: cluster.KindKey, ID: k.ID, OrganizationID: k.OrganizationID}
 	switch now := s.clock().UnixMilli(); {
 	case k.RevokedAt != 0, org.DeletedAt != 0:
 		out.Note = "the key is revoked: its requests count for the address that they come from"
@@ -86,7 +87,7 @@ func (s *operatorService) userSubject(id string) (Subject, error) {
 	if err != nil {
 		return Subject{}, err
 	}
-	out := Subject{Kind: kindUser, ID: user.ID, OrganizationID: user.PersonalOrg}
+	out := Subject{Kind: cluster.KindUser, ID: user.ID, OrganizationID: user.PersonalOrg}
 	if user.DeletedAt != 0 || user.DisabledAt != 0 {
 		out.Note = "the account is closed: requests with its tokens count for the address that they come from"
 	}
@@ -98,7 +99,7 @@ func (s *operatorService) organizationSubject(id string) (Subject, error) {
 	if err != nil {
 		return Subject{}, err
 	}
-	out := Subject{Kind: kindOrganization, ID: org.ID, OrganizationID: org.ID}
+	out := Subject{Kind: cluster.KindOrganization, ID: org.ID, OrganizationID: org.ID}
 	if org.DeletedAt != 0 {
 		out.Note = "the organization is deleted"
 	}
@@ -134,7 +135,7 @@ func (s *operatorService) ResetLimits(ctx context.Context, subject Subject) erro
 
 // ResetLimitsBy is ResetLimits with the name of who asks for it.
 func (s *operatorService) ResetLimitsBy(ctx context.Context, by Operator, subject Subject) error {
-	for buckets := range slices.Chunk(subject.Buckets, maxResets) {
+	for buckets := range slices.Chunk(subject.Buckets, cluster.MaxResets) {
 		now := s.clock()
 		cmd := state.ResetBucket{At: now.UnixMilli()}
 		var names []string
@@ -148,7 +149,7 @@ func (s *operatorService) ResetLimitsBy(ctx context.Context, by Operator, subjec
 		}
 		cmd.Audit = []state.AuditEvent{by.event(now, "limit.reset", subject.OrganizationID, subject.Kind, subject.ID,
 			"policies", strings.Join(names, ", "), "node", s.cfg.NodeID)}
-		if _, err := s.cluster.propose(ctx, cmd); err != nil {
+		if _, err := s.cluster.Propose(ctx, cmd); err != nil {
 			return fmt.Errorf("reset limits: %w", err)
 		}
 	}

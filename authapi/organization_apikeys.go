@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -122,9 +123,9 @@ func (s *organizationService) handleCreateKey(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	res, err := s.cluster.propose(ctx, state.CreateKey{
+	res, err := s.cluster.Propose(ctx, state.CreateKey{
 		Key: key, Actor: actor(c, opManageKeys, key.Scopes...), Idempotency: record,
-		Audit: []state.AuditEvent{c.event("api_key.created", key.OrganizationID, kindKey, key.ID,
+		Audit: []state.AuditEvent{c.event("api_key.created", key.OrganizationID, cluster.KindKey, key.ID,
 			"name", key.Name, "scopes", strings.Join(key.Scopes, " "))},
 	})
 	if err != nil {
@@ -236,7 +237,7 @@ func (s *organizationService) managedKey(c *call) (*state.APIKey, error) {
 	if !web.PlainID(c.param(0)) {
 		return nil, web.NotFound()
 	}
-	key, err := found(s.cluster, func() (*state.APIKey, error) { return s.state.Key(c.param(0)) })
+	key, err := cluster.Found(s.cluster, func() (*state.APIKey, error) { return s.state.Key(c.param(0)) })
 	if err != nil {
 		return nil, err
 	}
@@ -246,7 +247,7 @@ func (s *organizationService) managedKey(c *call) (*state.APIKey, error) {
 	if _, err := s.allow(c, opManageKeys, key.OrganizationID); err != nil {
 		var p *Problem
 		if errors.As(err, &p) && p.Concern() != nil {
-			return nil, p.Concerning("", kindKey, key.ID, whyForeign) // what was asked for, not whose it is
+			return nil, p.Concerning("", cluster.KindKey, key.ID, cluster.WhyForeign) // what was asked for, not whose it is
 		}
 		return nil, err
 	}
@@ -257,7 +258,7 @@ func (s *organizationService) managedKey(c *call) (*state.APIKey, error) {
 }
 
 func (s *organizationService) handleGetKey(c *call) error {
-	s.cluster.catchUpToRead()
+	s.cluster.CatchUpToRead()
 	key, err := s.managedKey(c)
 	if err != nil {
 		return err
@@ -305,7 +306,7 @@ func (s *organizationService) handleUpdateKey(c *call) error {
 	cmd.Actor = actor(c, opManageKeys, scopes...)
 	ctx, cancel := c.context()
 	defer cancel()
-	if _, err := s.cluster.propose(ctx, cmd); err != nil {
+	if _, err := s.cluster.Propose(ctx, cmd); err != nil {
 		return err
 	}
 	if key, err = s.state.Key(key.ID); err != nil {
@@ -375,7 +376,7 @@ func keyUpdate(c *call, key *state.APIKey, req updateKeyRequest) (state.UpdateKe
 	if err := web.InvalidFields(wrong); err != nil || len(changed) == 0 {
 		return cmd, err
 	}
-	cmd.Audit = []state.AuditEvent{c.event("api_key.updated", key.OrganizationID, kindKey, key.ID, "changed", strings.Join(changed, " "))}
+	cmd.Audit = []state.AuditEvent{c.event("api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, "changed", strings.Join(changed, " "))}
 	return cmd, nil
 }
 
@@ -391,7 +392,7 @@ func (s *organizationService) handleDeleteKey(c *call) error {
 		return web.Invalid("keep_children", "must be true or false")
 	}
 	revoke := state.RevokeKey{KeyID: key.ID, Actor: actor(c, opManageKeys), At: c.now.UnixMilli()}
-	event := c.event("api_key.revoked", key.OrganizationID, kindKey, key.ID, "name", key.Name)
+	event := c.event("api_key.revoked", key.OrganizationID, cluster.KindKey, key.ID, "name", key.Name)
 	var cmd state.Command
 	if keep == "true" {
 		if c.principal.Method != MethodJWT {
@@ -409,7 +410,7 @@ func (s *organizationService) handleDeleteKey(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	if _, err = s.cluster.propose(ctx, cmd); err != nil {
+	if _, err = s.cluster.Propose(ctx, cmd); err != nil {
 		return err
 	}
 	return c.noContent()
@@ -430,7 +431,7 @@ type rotateKeyResponse struct {
 
 func (s *organizationService) handleRotateKey(c *call) error {
 	// The present secret is compared and swapped: this node must know it.
-	if err := s.cluster.catchUp(); err != nil {
+	if err := s.cluster.CatchUp(); err != nil {
 		return err
 	}
 	key, err := s.managedKey(c)
@@ -469,10 +470,10 @@ func (s *organizationService) handleRotateKey(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	res, err := s.cluster.propose(ctx, state.RotateKey{
+	res, err := s.cluster.Propose(ctx, state.RotateKey{
 		KeyID: key.ID, Actor: actor(c, opManageKeys, key.Scopes...), OldHash: key.Hash, NewHash: hash[:], NewPrefix: prefix,
 		At: at, PreviousUntil: previousUntil, Idempotency: record,
-		Audit: []state.AuditEvent{c.event("api_key.rotated", key.OrganizationID, kindKey, key.ID, "grace_period_seconds", fmt.Sprint(grace))},
+		Audit: []state.AuditEvent{c.event("api_key.rotated", key.OrganizationID, cluster.KindKey, key.ID, "grace_period_seconds", fmt.Sprint(grace))},
 	})
 	if err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -21,7 +22,7 @@ func (s *organizationService) handleAuditLog(c *call) error {
 	if filter.OrganizationID == "" {
 		filter.OrganizationID = c.principal.OrganizationID
 	}
-	s.cluster.catchUpToRead()
+	s.cluster.CatchUpToRead()
 	if _, err := s.allow(c, opReadAudit, filter.OrganizationID); err != nil {
 		return err
 	}
@@ -43,7 +44,7 @@ func (s *organizationService) handleAuditLog(c *call) error {
 	}
 	list := make([]AuditEntry, 0, len(events))
 	for i := range events {
-		list = append(list, newAuditEntry(&events[i]))
+		list = append(list, cluster.NewAuditEntry(&events[i]))
 	}
 	return c.writePage(list, next)
 }
@@ -67,7 +68,7 @@ func auditFilter(query func(name string) string) (filter state.AuditFilter, wron
 		wrong = append(wrong, FieldError{Field: "request_id", Detail: "must be the id of a request"})
 	}
 	switch filter.Result {
-	case "", resultSuccess, resultFailure, resultDenied:
+	case "", cluster.ResultSuccess, cluster.ResultFailure, cluster.ResultDenied:
 	default:
 		wrong = append(wrong, FieldError{Field: "result", Detail: "must be success, failure or denied"})
 	}

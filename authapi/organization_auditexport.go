@@ -11,6 +11,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/queue"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -115,7 +116,7 @@ func (x *auditExport) next() error {
 		return err
 	}
 	for i := range events {
-		line, err := json.Marshal(newAuditEntry(&events[i]))
+		line, err := json.Marshal(cluster.NewAuditEntry(&events[i]))
 		if err != nil {
 			return err
 		}

@@ -82,7 +82,7 @@ func expiredAt(k *state.APIKey, now time.Time) bool {
 }
 
 func (s *organizationService) handleListKeys(c *call) error {
-	s.cluster.catchUpToRead()
+	s.cluster.CatchUpToRead()
 	org := c.query("organization_id")
 	if org == "" {
 		org = c.principal.OrganizationID
@@ -161,7 +161,7 @@ type keyStatsBody struct {
 
 func (s *organizationService) handleKeyStats(c *call) error {
 	org := c.param(0)
-	s.cluster.catchUpToRead()
+	s.cluster.CatchUpToRead()
 	if _, err := s.allow(c, opManageKeys, org); err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/raftfsm/state"
 )
 
@@ -37,7 +38,7 @@ const (
 // shard's read lock.
 type keyUses struct {
 	state   State
-	cluster *clusterClient
+	cluster *cluster.Client
 	clock   Clock
 	log     *slog.Logger
 
@@ -70,7 +71,7 @@ type keyUse struct {
 	written int64
 }
 
-func newKeyUses(view State, c *clusterClient, clock Clock, log *slog.Logger) *keyUses {
+func newKeyUses(view State, c *cluster.Client, clock Clock, log *slog.Logger) *keyUses {
 	u := &keyUses{state: view, cluster: c, clock: clock, log: log, seed: maphash.MakeSeed()}
 	for i := range u.shards {
 		u.shards[i].keys = map[string]*keyUse{}
@@ -233,7 +234,7 @@ func (u *keyUses) writeKeyUses(ctx context.Context, keys []*keyUse, now int64, a
 		uses = append(uses, state.KeyUses{KeyID: k.id, At: k.last.Load(), IP: k.address(), Count: n})
 	}
 	if len(due) > 0 {
-		if _, err := u.cluster.propose(ctx, state.RecordKeyUse{Keys: uses}); err != nil {
+		if _, err := u.cluster.Propose(ctx, state.RecordKeyUse{Keys: uses}); err != nil {
 			u.log.Debug("uses of keys not recorded yet", "error", err, "keys", len(due))
 			for i, k := range due {
 				k.count.Add(uses[i].Count)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -95,7 +96,7 @@ func (s *organizationService) access(c *call, organizationID string) (access, er
 			return access{}, s.notYours(organizationID)
 		}
 	case MethodJWT:
-		m, err := found(s.cluster, func() (*state.Membership, error) {
+		m, err := cluster.Found(s.cluster, func() (*state.Membership, error) {
 			return s.state.Membership(organizationID, c.principal.UserID)
 		})
 		if err != nil {
@@ -157,7 +158,7 @@ func (s *organizationService) allowOwn(c *call, op operation) error {
 func (s *organizationService) notYours(organizationID string) error {
 	p := web.NotFound()
 	if org, err := s.state.Organization(organizationID); err == nil && org != nil {
-		return p.Concerning("", kindOrganization, organizationID, whyForeign)
+		return p.Concerning("", cluster.KindOrganization, organizationID, cluster.WhyForeign)
 	}
 	return p
 }

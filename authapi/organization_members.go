@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -57,7 +58,7 @@ func (s *organizationService) userOf(r userRequest) (*state.User, error) {
 	} else if !web.PlainID(r.UserID) {
 		return nil, web.NoSuchUser()
 	}
-	user, err := found(s.cluster, read)
+	user, err := cluster.Found(s.cluster, read)
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +76,7 @@ func checkRole(role string, wrong []FieldError) []FieldError {
 }
 
 func (s *organizationService) handleListMembers(c *call) error {
-	s.cluster.catchUpToRead()
+	s.cluster.CatchUpToRead()
 	a, err := s.allow(c, opReadMembers, c.param(0))
 	if err != nil {
 		return err
@@ -114,7 +115,7 @@ func (s *organizationService) username(userID string) (string, error) {
 }
 
 func (s *organizationService) handleGetMember(c *call) error {
-	s.cluster.catchUpToRead()
+	s.cluster.CatchUpToRead()
 	a, err := s.allow(c, opReadMembers, c.param(0))
 	if err != nil {
 		return err
@@ -131,7 +132,7 @@ func (s *organizationService) memberOf(a access, userID string) (*state.Membersh
 	if !web.PlainID(userID) {
 		return nil, web.NotFound()
 	}
-	m, err := found(s.cluster, func() (*state.Membership, error) { return s.state.Membership(a.org.ID, userID) })
+	m, err := cluster.Found(s.cluster, func() (*state.Membership, error) { return s.state.Membership(a.org.ID, userID) })
 	if err != nil {
 		return nil, err
 	}
@@ -186,9 +187,9 @@ func (s *organizationService) handleAddMember(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	res, err := s.cluster.propose(ctx, state.AddMember{
+	res, err := s.cluster.Propose(ctx, state.AddMember{
 		Membership: m, Actor: actor(c, opManageMembers), Idempotency: record,
-		Audit: []state.AuditEvent{c.event("member.added", a.org.ID, kindUser, user.ID, "role", m.Role)},
+		Audit: []state.AuditEvent{c.event("member.added", a.org.ID, cluster.KindUser, user.ID, "role", m.Role)},
 	})
 	if err != nil {
 		return err
@@ -221,9 +222,9 @@ func (s *organizationService) handleUpdateMember(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	_, err = s.cluster.propose(ctx, state.UpdateMember{
+	_, err = s.cluster.Propose(ctx, state.UpdateMember{
 		OrganizationID: a.org.ID, UserID: m.UserID, Role: req.Role, Actor: actor(c, opManageMembers), At: c.now.UnixMilli(),
-		Audit: []state.AuditEvent{c.event("member.updated", a.org.ID, kindUser, m.UserID, "from", m.Role, "role", req.Role)},
+		Audit: []state.AuditEvent{c.event("member.updated", a.org.ID, cluster.KindUser, m.UserID, "from", m.Role, "role", req.Role)},
 	})
 	if err != nil {
 		return err
@@ -250,9 +251,9 @@ func (s *organizationService) handleRemoveMember(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	_, err = s.cluster.propose(ctx, state.RemoveMember{
+	_, err = s.cluster.Propose(ctx, state.RemoveMember{
 		OrganizationID: a.org.ID, UserID: m.UserID, Actor: actor(c, op), At: c.now.UnixMilli(),
-		Audit: []state.AuditEvent{c.event("member.removed", a.org.ID, kindUser, m.UserID, "role", m.Role)},
+		Audit: []state.AuditEvent{c.event("member.removed", a.org.ID, cluster.KindUser, m.UserID, "role", m.Role)},
 	})
 	if err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
 )
@@ -11,7 +12,7 @@ import (
 // organizationConfig is what newOrganizationService needs. A field is required unless its comment says otherwise.
 type organizationConfig struct {
 	State       State
-	Cluster     *clusterClient
+	Cluster     *cluster.Client
 	Credentials *credentialStore
 	Settings    policy.InForce
 	Idempotency *keeper
@@ -26,7 +27,7 @@ type organizationConfig struct {
 type organizationService struct {
 	cfg         organizationConfig
 	state       State
-	cluster     *clusterClient
+	cluster     *cluster.Client
 	credentials *credentialStore
 	settings    policy.InForce
 	idempotency *keeper

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net/http"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -53,9 +54,9 @@ func (s *organizationService) handleCreateOrganization(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	res, err := s.cluster.propose(ctx, state.CreateOrg{
+	res, err := s.cluster.Propose(ctx, state.CreateOrg{
 		Organization: org, OwnerID: c.principal.UserID, Idempotency: record,
-		Audit: []state.AuditEvent{c.event("organization.created", org.ID, kindOrganization, org.ID, "name", name)},
+		Audit: []state.AuditEvent{c.event("organization.created", org.ID, cluster.KindOrganization, org.ID, "name", name)},
 	})
 	if err != nil {
 		return err
@@ -68,7 +69,7 @@ func (s *organizationService) handleListOrganizations(c *call) error {
 	if err != nil {
 		return err
 	}
-	s.cluster.catchUpToRead()
+	s.cluster.CatchUpToRead()
 	list, next := []*organizationBody{}, ""
 	memberships := []state.Membership{{OrganizationID: c.principal.OrganizationID}} // of a key: its own organization
 	if c.principal.Method == MethodJWT {
@@ -97,7 +98,7 @@ func (s *organizationService) handleListOrganizations(c *call) error {
 }
 
 func (s *organizationService) handleGetOrganization(c *call) error {
-	s.cluster.catchUpToRead()
+	s.cluster.CatchUpToRead()
 	a, err := s.allow(c, opReadOrganization, c.param(0))
 	if err != nil {
 		return err
@@ -136,9 +137,9 @@ func (s *organizationService) handleUpdateOrganization(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	_, err = s.cluster.propose(ctx, state.UpdateOrg{
+	_, err = s.cluster.Propose(ctx, state.UpdateOrg{
 		OrganizationID: a.org.ID, Actor: actor(c, opRenameOrganization), Name: &name, At: c.now.UnixMilli(),
-		Audit: []state.AuditEvent{c.event("organization.updated", a.org.ID, kindOrganization, a.org.ID, "name", name)},
+		Audit: []state.AuditEvent{c.event("organization.updated", a.org.ID, cluster.KindOrganization, a.org.ID, "name", name)},
 	})
 	if err != nil {
 		return err
@@ -154,9 +155,9 @@ func (s *organizationService) handleDeleteOrganization(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	_, err = s.cluster.propose(ctx, state.DeleteOrg{
+	_, err = s.cluster.Propose(ctx, state.DeleteOrg{
 		OrganizationID: a.org.ID, Actor: actor(c, opDeleteOrganization), At: c.now.UnixMilli(),
-		Audit: []state.AuditEvent{c.event("organization.deleted", a.org.ID, kindOrganization, a.org.ID, "name", a.org.Name)},
+		Audit: []state.AuditEvent{c.event("organization.deleted", a.org.ID, cluster.KindOrganization, a.org.ID, "name", a.org.Name)},
 	})
 	if err != nil {
 		return err
@@ -203,9 +204,9 @@ func (s *organizationService) handleTransferOrganization(c *call) error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	res, err := s.cluster.propose(ctx, state.TransferOrg{
+	res, err := s.cluster.Propose(ctx, state.TransferOrg{
 		OrganizationID: a.org.ID, ToUserID: user.ID, Actor: actor(c, opTransferOrganization), At: c.now.UnixMilli(), Idempotency: record,
-		Audit: []state.AuditEvent{c.event("organization.transferred", a.org.ID, kindOrganization, a.org.ID, "from", c.principal.UserID, "to", user.ID)},
+		Audit: []state.AuditEvent{c.event("organization.transferred", a.org.ID, cluster.KindOrganization, a.org.ID, "from", c.principal.UserID, "to", user.ID)},
 	})
 	if err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
@@ -318,7 +319,7 @@ func (s *ratelimitService) decideEach(lv *policy.Set, room *checkRoom, slots []c
 
 // takeWaiting, which allocates, takes those charges that wait for other nodes: side by side, or a batch could wait a hundred times.
 func (s *ratelimitService) takeWaiting(charges []limiter.Charge, verdicts []limiter.Verdict, waiting []int) {
-	sideBySide(waiting, func(at int) {
+	cluster.SideBySide(waiting, func(at int) {
 		verdicts[at].Outcome = s.limits.Take(charges[at:at+1], verdicts[at:at+1])
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/gubernatorpb"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
@@ -209,7 +210,7 @@ func (s *ratelimitService) takeRateLimits(list []rateLimit) error {
 			drains = append(drains, i)
 		}
 	}
-	sideBySide(drains, func(i int) { s.drain(charges[i], &verdicts[i]) })
+	cluster.SideBySide(drains, func(i int) { s.drain(charges[i], &verdicts[i]) })
 	now := s.clock()
 	for i := range list {
 		l, v := &list[i], &verdicts[i]
@@ -286,7 +287,7 @@ func (s *ratelimitService) resetRateLimits(ctx context.Context, customer string,
 		}
 		targets = append(targets, l.resetTarget())
 		of = append(of, l)
-		if len(targets) == maxResets {
+		if len(targets) == cluster.MaxResets {
 			flush()
 		}
 	}
@@ -323,9 +324,9 @@ func (s *ratelimitService) resetBuckets(ctx context.Context, customer string, no
 			targets[i].Fill = 0
 		}
 	}
-	res, err := s.cluster.propose(ctx, cmd)
+	res, err := s.cluster.Propose(ctx, cmd)
 	switch {
-	case refusedWith(err, state.CodeTooManyResets), err == nil && res.Outcome == state.OutcomeNoRoom:
+	case cluster.RefusedWith(err, state.CodeTooManyResets), err == nil && res.Outcome == state.OutcomeNoRoom:
 		err = errTooManyResets
 	case err == nil:
 		return errs

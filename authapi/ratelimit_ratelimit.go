@@ -1,6 +1,7 @@
 package authapi
 
 import (
+	"sluice/authapi/cluster"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
 	"sluice/limiter"
@@ -9,7 +10,7 @@ import (
 // ratelimitConfig is what newRatelimitService needs. A field is required unless its comment says otherwise.
 type ratelimitConfig struct {
 	State   State
-	Cluster *clusterClient
+	Cluster *cluster.Client
 	Limits  Limits
 	Shadows *policy.Shadows
 	Edge    *edge
@@ -25,7 +26,7 @@ type ratelimitConfig struct {
 type ratelimitService struct {
 	cfg     ratelimitConfig
 	state   State
-	cluster *clusterClient
+	cluster *cluster.Client
 	limits  Limits
 	shadows *policy.Shadows
 	edge    *edge

@@ -12,6 +12,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
@@ -26,8 +27,8 @@ type Server struct {
 	passwords     *password.Hasher
 	gate          *conn.Gate
 	shadows       *policy.Shadows
-	cluster       *clusterClient
-	incidents     *incidents
+	cluster       *cluster.Client
+	incidents     *cluster.Incidents
 	credentials   *credentialStore
 	browsers      *browsers
 	uses          *keyUses
@@ -60,7 +61,7 @@ func New(cfg Config) (*Server, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.stop = cancel
 	s.workers.Go(func() { flushLoop(ctx, useTick, s.uses.flushKeyUses) })
-	s.workers.Go(func() { flushLoop(ctx, incidentTick, s.incidents.flushIncidents) })
+	s.workers.Go(func() { flushLoop(ctx, cluster.IncidentTick, s.incidents.Flush) })
 	s.workers.Go(func() { s.passwords.Survey(ctx) })
 	return s, nil
 }

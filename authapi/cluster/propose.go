@@ -1,4 +1,4 @@
-package authapi
+package cluster
 
 import (
 	"context"
@@ -17,19 +17,19 @@ const (
 	retryMost  = 400 * time.Millisecond
 )
 
-// propose makes a change happen once. A change whose outcome is unknown is tried again under its request id until it is
+// Propose makes a change happen once. A change whose outcome is unknown is tried again under its request id until it is
 // known or ctx ends. A refusal is a *state.Refusal; the other errors are Cluster.Propose's.
-func (s *clusterClient) propose(ctx context.Context, cmd state.Command) (state.Result, error) {
+func (c *Client) Propose(ctx context.Context, cmd state.Command) (state.Result, error) {
 	var id [16]byte
 	rand.Read(id[:])
-	res, err := s.cluster.Propose(ctx, id, cmd)
+	res, err := c.cluster.Propose(ctx, id, cmd)
 	for pause := retryFirst; unknown(err); pause = min(2*pause, retryMost) {
 		select {
 		case <-ctx.Done():
 			return res, state.ErrUnknown
 		case <-time.After(pause):
 		}
-		if res, err = s.cluster.Propose(ctx, id, cmd); errors.Is(err, state.ErrUnavailable) {
+		if res, err = c.cluster.Propose(ctx, id, cmd); errors.Is(err, state.ErrUnavailable) {
 			// This attempt did not happen, but the one before may have.
 			err = state.ErrUnknown
 		}
@@ -47,8 +47,8 @@ func unknown(err error) bool {
 	return errors.Is(err, state.ErrUnknown) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 }
 
-// refusedWith says whether err is a refusal with code.
-func refusedWith(err error, code string) bool {
+// RefusedWith says whether err is a refusal with code.
+func RefusedWith(err error, code string) bool {
 	var r *state.Refusal
 	return errors.As(err, &r) && r.Code == code
 }
@@ -56,24 +56,24 @@ func refusedWith(err error, code string) bool {
 // readBound is how long a read waits to see what other nodes acknowledged before it answers with what this node has.
 const readBound = 500 * time.Millisecond
 
-// catchUpToRead lets a list or a look at a setting show what was acknowledged on any node before. It is an attempt: a
+// CatchUpToRead lets a list or a look at a setting show what was acknowledged on any node before. It is an attempt: a
 // cluster without a leader still answers reads, from what this node knows.
-func (s *clusterClient) catchUpToRead() {
+func (c *Client) CatchUpToRead() {
 	ctx, cancel := context.WithTimeout(context.Background(), readBound)
 	defer cancel()
-	if err := s.cluster.CatchUp(ctx); err != nil {
-		s.log.Debug("read without catching up", "error", err)
+	if err := c.cluster.CatchUp(ctx); err != nil {
+		c.log.Debug("read without catching up", "error", err)
 	}
 }
 
-// found reads an entity, and where this node does not have it, once more after catching up: another node may have made
+// Found reads an entity, and where this node does not have it, once more after catching up: another node may have made
 // it an instant ago. nil where there is none.
-func found[T any](c *clusterClient, read func() (*T, error)) (*T, error) {
+func Found[T any](c *Client, read func() (*T, error)) (*T, error) {
 	v, err := read()
 	if v != nil || err != nil {
 		return v, err
 	}
-	if err := c.catchUp(); err != nil {
+	if err := c.CatchUp(); err != nil {
 		return nil, err
 	}
 	return read()
@@ -86,17 +86,17 @@ const (
 	maxCatchUps = 2048
 )
 
-// catchUp brings this node's state up to what was acknowledged before the call.
-func (s *clusterClient) catchUp() error {
-	if s.catchUps.Add(1) > maxCatchUps {
-		s.catchUps.Add(-1)
-		s.catchUpsRejected.Add(1)
+// CatchUp brings this node's state up to what was acknowledged before the call.
+func (c *Client) CatchUp() error {
+	if c.catchUps.Add(1) > maxCatchUps {
+		c.catchUps.Add(-1)
+		c.catchUpsRejected.Add(1)
 		return state.ErrOverloaded
 	}
-	defer s.catchUps.Add(-1)
+	defer c.catchUps.Add(-1)
 	ctx, cancel := context.WithTimeout(context.Background(), catchUpTimeout)
 	defer cancel()
-	err := s.cluster.CatchUp(ctx)
+	err := c.cluster.CatchUp(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return state.ErrUnavailable
 	}
@@ -106,8 +106,8 @@ func (s *clusterClient) catchUp() error {
 // maxWaiting bounds how many charges of one request wait at once.
 const maxWaiting = 100
 
-// sideBySide does something for each index, up to maxWaiting at once.
-func sideBySide(indexes []int, do func(int)) {
+// SideBySide does something for each index, up to maxWaiting at once.
+func SideBySide(indexes []int, do func(int)) {
 	if len(indexes) == 1 {
 		do(indexes[0])
 		return
@@ -121,5 +121,5 @@ func sideBySide(indexes []int, do func(int)) {
 	}
 }
 
-// maxResets is how many buckets one command resets.
-const maxResets = 64
+// MaxResets is how many buckets one command resets.
+const MaxResets = 64

@@ -1,4 +1,4 @@
-package authapi
+package cluster
 
 import (
 	"slices"
@@ -9,29 +9,29 @@ import (
 
 // Kinds of subjects and actors in audit events.
 const (
-	kindUser         = "user"
-	kindKey          = "api_key"
-	kindAnonymous    = "anonymous"
-	kindSystem       = "system"
-	kindOperator     = "operator" // whoever may call the admin listener
-	kindSession      = "session"
-	kindOrganization = "organization"
-	kindSigningKey   = "signing_key"
-	kindEndpoint     = "endpoint"
-	kindProvider     = "provider"
-	kindSettings     = "settings"
-	kindSecretsKey   = "secrets_key"
+	KindUser         = "user"
+	KindKey          = "api_key"
+	KindAnonymous    = "anonymous"
+	KindSystem       = "system"
+	KindOperator     = "operator" // whoever may call the admin listener
+	KindSession      = "session"
+	KindOrganization = "organization"
+	KindSigningKey   = "signing_key"
+	KindEndpoint     = "endpoint"
+	KindProvider     = "provider"
+	KindSettings     = "settings"
+	KindSecretsKey   = "secrets_key"
 )
 
 // Results in audit events.
 const (
-	resultSuccess = "success"
-	resultFailure = "failure"
-	resultDenied  = "denied"
+	ResultSuccess = "success"
+	ResultFailure = "failure"
+	ResultDenied  = "denied"
 )
 
-// inOrder gives events that were made in the same millisecond ids that sort as the events stand: lists go by id.
-func inOrder(events ...state.AuditEvent) []state.AuditEvent {
+// InOrder gives events that were made in the same millisecond ids that sort as the events stand: lists go by id.
+func InOrder(events ...state.AuditEvent) []state.AuditEvent {
 	ids := make([]string, len(events))
 	for i := range events {
 		ids[i] = events[i].ID
@@ -43,13 +43,14 @@ func inOrder(events ...state.AuditEvent) []state.AuditEvent {
 	return events
 }
 
-// by makes a user the actor of an event whose request carried no credential yet.
-func by(userID string, e state.AuditEvent) state.AuditEvent {
-	e.ActorType, e.ActorID = kindUser, userID
+// ByUser makes a user the actor of an event whose request carried no credential yet.
+func ByUser(userID string, e state.AuditEvent) state.AuditEvent {
+	e.ActorType, e.ActorID = KindUser, userID
 	return e
 }
 
-type partyBody struct {
+// Party is the actor or the subject of an audit entry.
+type Party struct {
 	Type string  `json:"type"`
 	ID   *string `json:"id"`
 }
@@ -59,8 +60,8 @@ type AuditEntry struct {
 	ID             string            `json:"id"`
 	Event          string            `json:"event"`
 	OrganizationID *string           `json:"organization_id"`
-	Actor          partyBody         `json:"actor"`
-	Subject        partyBody         `json:"subject"`
+	Actor          Party             `json:"actor"`
+	Subject        Party             `json:"subject"`
 	Result         string            `json:"result"`
 	IP             *string           `json:"ip"`
 	UserAgent      *string           `json:"user_agent"`
@@ -69,10 +70,11 @@ type AuditEntry struct {
 	Detail         map[string]string `json:"detail"`
 }
 
-func newAuditEntry(e *state.AuditEvent) AuditEntry {
+// NewAuditEntry returns an event as the API shows it.
+func NewAuditEntry(e *state.AuditEvent) AuditEntry {
 	b := AuditEntry{
 		ID: e.ID, Event: e.Event, OrganizationID: web.TextOrNull(e.OrganizationID),
-		Actor: partyBody{e.ActorType, web.TextOrNull(e.ActorID)}, Subject: partyBody{e.SubjectType, web.TextOrNull(e.SubjectID)},
+		Actor: Party{e.ActorType, web.TextOrNull(e.ActorID)}, Subject: Party{e.SubjectType, web.TextOrNull(e.SubjectID)},
 		Result: e.Result, IP: web.TextOrNull(e.IP), UserAgent: web.TextOrNull(e.UserAgent), RequestID: web.TextOrNull(e.RequestID),
 		At: web.FormatTime(e.At), Detail: make(map[string]string, len(e.Detail)),
 	}

@@ -1,4 +1,4 @@
-package authapi
+package cluster
 
 import (
 	"context"
@@ -22,7 +22,7 @@ import (
 // the disks, and shared among the organizations that it concerns, so that none hides another's. What is beyond that, or beyond
 // the memory for it, is one sum for each organization, in its own log.
 const (
-	incidentTick  = 250 * time.Millisecond
+	IncidentTick  = 250 * time.Millisecond
 	incidentQuiet = time.Minute // between two events of a source
 	// Events of a node in a minute, of each kind, beside the sums: those that concern organizations are shared among these, and
 	// noise without any organization uses up none of them. No kind uses up another's.
@@ -36,41 +36,46 @@ const (
 	incidentBatch        = 32 // events in a proposal
 )
 
-type incidentKind uint8
+// IncidentKind says what was refused.
+type IncidentKind uint8
 
 const (
-	credentialFailed incidentKind = iota
-	sessionFailed
-	accessDenied
-	oauthFailed
+	// CredentialFailed is a wrong key or token.
+	CredentialFailed IncidentKind = iota
+	// SessionFailed is a failed sign-in.
+	SessionFailed
+	// AccessDenied is a valid credential without the required permission.
+	AccessDenied
+	// OAuthFailed is a failed sign-in or link through a provider.
+	OAuthFailed
 	incidentKinds
 )
 
 var incidentEvents = [incidentKinds]struct{ event, result string }{
-	credentialFailed: {"credential.failed", resultFailure},
-	sessionFailed:    {"session.failed", resultFailure},
-	accessDenied:     {"access.denied", resultDenied},
-	oauthFailed:      {"oauth.failed", resultFailure},
+	CredentialFailed: {"credential.failed", ResultFailure},
+	SessionFailed:    {"session.failed", ResultFailure},
+	AccessDenied:     {"access.denied", ResultDenied},
+	OAuthFailed:      {"oauth.failed", ResultFailure},
 }
 
 // Why a credential failed, as credential.failed says it.
 const (
-	whyMalformed      = "malformed" // not a credential at all
-	whyMistyped       = "mistyped"  // an API key whose checksum is wrong
-	whyUnknown        = "unknown"   // well-formed, and never heard of
-	whyInvalid        = "invalid"   // a token that was forged, or is meant for others
-	whyExpired        = "expired"
-	whyRevoked        = "revoked"         // a key, or its organization
-	whyDisabled       = "disabled"        // a key whose maker is disabled
-	whyReplaced       = "replaced"        // the secret of before a rotation
-	whySessionEnded   = "session_ended"   // or its user's account
-	whyRefreshInvalid = "refresh_invalid" // a refresh token that this cluster did not make
-	whyForeign        = "foreign"         // access.denied: what was asked for belongs to others
+	WhyMalformed      = "malformed" // not a credential at all
+	WhyMistyped       = "mistyped"  // an API key whose checksum is wrong
+	WhyUnknown        = "unknown"   // well-formed, and never heard of
+	WhyInvalid        = "invalid"   // a token that was forged, or is meant for others
+	WhyExpired        = "expired"
+	WhyRevoked        = "revoked"         // a key, or its organization
+	WhyDisabled       = "disabled"        // a key whose maker is disabled
+	WhyReplaced       = "replaced"        // the secret of before a rotation
+	WhySessionEnded   = "session_ended"   // or its user's account
+	WhyRefreshInvalid = "refresh_invalid" // a refresh token that this cluster did not make
+	WhyForeign        = "foreign"         // access.denied: what was asked for belongs to others
 )
 
 // incidentID is what makes incidents one.
 type incidentID struct {
-	kind         incidentKind
+	kind         IncidentKind
 	source       [16]byte // the address, or the /64 of it
 	sourceLen    uint8
 	organization string
@@ -102,9 +107,9 @@ type incident struct {
 	quiet  int64            // not before this time
 }
 
-// incidents are those that are not audited yet.
-type incidents struct {
-	cluster *clusterClient
+// Incidents are those that are not audited yet.
+type Incidents struct {
+	cluster *Client
 	clock   Clock
 	log     *slog.Logger
 
@@ -126,8 +131,9 @@ type incidentShard struct {
 	beyond  [incidentKinds]map[string]int64            // what no event of its own will stand for, by organization
 }
 
-func newIncidents(c *clusterClient, clock Clock, log *slog.Logger) *incidents {
-	in := &incidents{cluster: c, clock: clock, log: log, seed: maphash.MakeSeed()}
+// NewIncidents returns an empty collection. The caller calls Flush every [IncidentTick].
+func NewIncidents(c *Client, clock Clock, log *slog.Logger) *Incidents {
+	in := &Incidents{cluster: c, clock: clock, log: log, seed: maphash.MakeSeed()}
 	for i := range in.shards {
 		for class := range in.shards[i].pending {
 			for kind := range in.shards[i].pending[class] {
@@ -146,7 +152,7 @@ func newIncidents(c *clusterClient, clock Clock, log *slog.Logger) *incidents {
 }
 
 // sum counts what no event of its own will stand for. The caller holds the shard's lock.
-func (in *incidents) sum(shard *incidentShard, kind incidentKind, organization string, n int64) {
+func (in *Incidents) sum(shard *incidentShard, kind IncidentKind, organization string, n int64) {
 	sums := shard.beyond[kind]
 	if _, known := sums[organization]; organization == "" || !known && len(sums) >= incidentSums {
 		in.beyond[kind].Add(n)
@@ -156,7 +162,7 @@ func (in *incidents) sum(shard *incidentShard, kind incidentKind, organization s
 }
 
 // due takes the events whose time has come, and forgets what has been quiet.
-func (in *incidents) due(now int64, all bool) (events []state.AuditEvent) {
+func (in *Incidents) due(now int64, all bool) (events []state.AuditEvent) {
 	var sums []state.AuditEvent
 	if now >= in.minute {
 		if in.minute != 0 {
@@ -174,7 +180,7 @@ func (in *incidents) due(now int64, all bool) (events []state.AuditEvent) {
 		shard.mu.Lock()
 		for class := range shard.pending {
 			for kind := range shard.pending[class] {
-				events = in.take(shard, class, incidentKind(kind), now, all, events)
+				events = in.take(shard, class, IncidentKind(kind), now, all, events)
 			}
 		}
 		shard.mu.Unlock()
@@ -186,7 +192,7 @@ func (in *incidents) due(now int64, all bool) (events []state.AuditEvent) {
 }
 
 // take appends the events of a shard's incidents whose time has come, as many as may be. The caller holds the shard's lock.
-func (in *incidents) take(shard *incidentShard, class int, kind incidentKind, now int64, all bool, events []state.AuditEvent) []state.AuditEvent {
+func (in *Incidents) take(shard *incidentShard, class int, kind IncidentKind, now int64, all bool, events []state.AuditEvent) []state.AuditEvent {
 	pending := shard.pending[class][kind]
 	for id, p := range pending {
 		switch {
@@ -219,7 +225,7 @@ func (p *incident) take(now int64) state.AuditEvent {
 }
 
 // sums are the events for what no other stands for, one for each kind and organization.
-func (in *incidents) sums(now int64) (events []state.AuditEvent) {
+func (in *Incidents) sums(now int64) (events []state.AuditEvent) {
 	for kind := range incidentKinds {
 		sums := map[string]int64{"": in.beyond[kind].Swap(0)}
 		for i := range in.shards {
@@ -237,7 +243,7 @@ func (in *incidents) sums(now int64) (events []state.AuditEvent) {
 			}
 			e := incidentEvents[kind]
 			events = append(events, state.AuditEvent{
-				ID: web.NewID(web.IDEvent, time.UnixMilli(now)), OrganizationID: organization, Event: e.event, ActorType: kindAnonymous, Result: e.result, At: now,
+				ID: web.NewID(web.IDEvent, time.UnixMilli(now)), OrganizationID: organization, Event: e.event, ActorType: KindAnonymous, Result: e.result, At: now,
 				Detail: []state.Pair{{Name: "attempts", Value: strconv.FormatInt(n, 10)}, {Name: "reason", Value: "others"}},
 			})
 		}
@@ -245,16 +251,16 @@ func (in *incidents) sums(now int64) (events []state.AuditEvent) {
 	return events
 }
 
-// flushIncidents proposes the events that are due, or all of them where all is set. Those of no organization go to the
+// Flush proposes the events that are due, or all of them where all is set. Those of no organization go to the
 // node's log too: no organization sees them.
-func (in *incidents) flushIncidents(ctx context.Context, all bool) {
+func (in *Incidents) Flush(ctx context.Context, all bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if len(in.unsent) == 0 {
 		in.unsent = in.due(in.clock().UnixMilli(), all)
 		for i := range in.unsent {
 			if e := &in.unsent[i]; e.OrganizationID == "" {
-				in.log.Warn("refused", "event", e.Event, "ip", e.IP, "request_id", e.RequestID, "detail", newAuditEntry(e).Detail)
+				in.log.Warn("refused", "event", e.Event, "ip", e.IP, "request_id", e.RequestID, "detail", NewAuditEntry(e).Detail)
 			}
 		}
 	}
@@ -262,7 +268,7 @@ func (in *incidents) flushIncidents(ctx context.Context, all bool) {
 	// event whose outcome is unknown has its id: it is written once.
 	for len(in.unsent) > 0 {
 		n := min(len(in.unsent), incidentBatch)
-		_, err := in.cluster.propose(ctx, state.AppendAudit{Events: in.unsent[:n]})
+		_, err := in.cluster.Propose(ctx, state.AppendAudit{Events: in.unsent[:n]})
 		switch {
 		case err == nil:
 		case errors.Is(err, state.ErrUnavailable), errors.Is(err, state.ErrUnknown), errors.Is(err, state.ErrOverloaded), ctx.Err() != nil:
@@ -278,7 +284,7 @@ func (in *incidents) flushIncidents(ctx context.Context, all bool) {
 
 // Note counts a refusal. actor is the id of the caller's user or key, "" for none. Only the first of a series of equal refusals calls event, which
 // returns the audit event with the given name; the others allocate nothing.
-func (in *incidents) Note(kind incidentKind, what web.Concern, from netip.Addr, actor string, now time.Time, event func(name string) state.AuditEvent) {
+func (in *Incidents) Note(kind IncidentKind, what web.Concern, from netip.Addr, actor string, now time.Time, event func(name string) state.AuditEvent) {
 	id := incidentID{kind: kind, organization: what.Organization, actor: actor, subject: what.ID, why: what.Why}
 	var buf [16]byte
 	id.sourceLen = uint8(copy(id.source[:], web.AddressKey(from, &buf)))
