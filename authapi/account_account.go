@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/authapi/password"
 )
 
@@ -13,7 +14,7 @@ type accountConfig struct {
 	State         State
 	Cluster       *cluster.Client
 	Limits        Limits
-	Credentials   *credentialStore
+	Credentials   *credential.Store
 	Passwords     *password.Hasher
 	Browsers      *browsers
 	Idempotency   *keeper
@@ -32,7 +33,7 @@ type accountService struct {
 	state         State
 	cluster       *cluster.Client
 	limits        Limits
-	credentials   *credentialStore
+	credentials   *credential.Store
 	passwords     *password.Hasher
 	browsers      *browsers
 	idempotency   *keeper

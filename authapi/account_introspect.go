@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 
+	"sluice/authapi/credential"
 	"sluice/authapi/web"
 )
 
@@ -38,11 +39,11 @@ func sentToken(c *call) (string, error) {
 // kindOfToken tells by the form. What is no token of ours can be an imported key.
 func (s *accountService) kindOfToken(token string) string {
 	switch {
-	case s.credentials.meantAsKey([]byte(token)):
+	case s.credentials.MeantAsKey([]byte(token)):
 		return tokenKey
-	case strings.HasPrefix(token, refreshPrefix):
+	case strings.HasPrefix(token, credential.RefreshPrefix):
 		return tokenRefresh
-	case tokenForm([]byte(token)):
+	case credential.TokenForm([]byte(token)):
 		return tokenAccess
 	}
 	return tokenKey
@@ -81,7 +82,7 @@ func (s *accountService) handleIntrospect(c *call) error {
 	}
 	org := c.principal.OrganizationID
 	in, err := s.introspect(c, token, org)
-	if errors.Is(err, errUnknownCredential) {
+	if errors.Is(err, credential.ErrUnknown) {
 		// Another node may have made it an instant ago.
 		if err := s.cluster.CatchUp(); err != nil {
 			return err
@@ -90,7 +91,7 @@ func (s *accountService) handleIntrospect(c *call) error {
 	}
 	var bad *Problem
 	switch {
-	case errors.Is(err, errUnknownCredential), errors.As(err, &bad), err == nil && in == nil:
+	case errors.Is(err, credential.ErrUnknown), errors.As(err, &bad), err == nil && in == nil:
 		c.writeBody(http.StatusOK, inactive)
 		return nil
 	case err != nil:
@@ -113,34 +114,34 @@ func (s *accountService) introspect(c *call, token, org string) (*introspection,
 }
 
 func (s *accountService) introspectKey(c *call, token, org string) (*introspection, error) {
-	if !s.credentials.possibleKey([]byte(token)) {
+	if !s.credentials.PossibleKey([]byte(token)) {
 		return nil, nil
 	}
 	hash := hashOf(token)
-	cred, err := s.credentials.lookupKey(c.live, hash, c.now.UnixMilli())
-	if err != nil || cred.principal.OrganizationID != org {
+	cred, err := s.credentials.LookupKey(c.live, hash, c.now.UnixMilli())
+	if err != nil || cred.Principal.OrganizationID != org {
 		return nil, err
 	}
-	key, err := s.state.Key(cred.principal.KeyID)
+	key, err := s.state.Key(cred.Principal.KeyID)
 	if err != nil || key == nil {
 		return nil, err
 	}
 	in := &introspection{
-		Scope: strings.Join(cred.principal.Scopes, " "), ClientID: key.ID, TokenType: tokenKey, Subject: key.ID, ID: key.ID,
+		Scope: strings.Join(cred.Principal.Scopes, " "), ClientID: key.ID, TokenType: tokenKey, Subject: key.ID, ID: key.ID,
 		Issued: key.CreatedAt / 1000, Environment: key.Environment,
 	}
-	if cred.validTo != never {
-		in.Expires = cred.validTo / 1000
+	if cred.ValidTo != credential.Never {
+		in.Expires = cred.ValidTo / 1000
 	}
 	return in, nil
 }
 
 func (s *accountService) introspectAccess(c *call, token, org string) (*introspection, error) {
-	cred, err := s.credentials.lookupToken(c.live, []byte(token), c.now)
+	cred, err := s.credentials.LookupToken(c.live, []byte(token), c.now)
 	if err != nil {
 		return nil, err
 	}
-	cl, err := s.credentials.Tokens().verify([]byte(token), c.now)
+	cl, err := s.credentials.Tokens().Verify([]byte(token), c.now)
 	if err != nil {
 		return nil, err
 	}
@@ -148,8 +149,8 @@ func (s *accountService) introspectAccess(c *call, token, org string) (*introspe
 	if err != nil || in == nil {
 		return nil, err
 	}
-	in.Scope, in.TokenType, in.ClientID = strings.Join(c.live.ScopesOfRole(in.Role), " "), "Bearer", ownClient
-	in.Issued, in.Expires, in.ID = cl.IssuedAt/1000, cred.validTo/1000, cl.TokenID
+	in.Scope, in.TokenType, in.ClientID = strings.Join(c.live.ScopesOfRole(in.Role), " "), "Bearer", credential.OwnClient
+	in.Issued, in.Expires, in.ID = cl.IssuedAt/1000, cred.ValidTo/1000, cl.TokenID
 	in.SessionID, in.Audience = cl.SessionID, s.credentials.Tokens().Issuer()
 	return in, nil
 }
@@ -159,31 +160,31 @@ func (s *accountService) introspectRefresh(c *call, token, org string) (*introsp
 	if err != nil {
 		return nil, err
 	}
-	presented, ok := keys.parse(token)
+	presented, ok := keys.Parse(token)
 	if !ok {
 		return nil, nil
 	}
-	session, err := s.state.Session(presented.sessionID())
+	session, err := s.state.Session(presented.SessionID())
 	if err != nil {
 		return nil, err
 	}
 	if session == nil {
-		return nil, errUnknownCredential
+		return nil, credential.ErrUnknown
 	}
 	if session.EndedAt != 0 || session.ExpiresAt <= c.now.UnixMilli() {
 		return nil, nil
 	}
-	if string(presented.hash()) != string(session.RefreshHash) {
-		if presented.generation() < session.Generation {
+	if string(presented.Hash()) != string(session.RefreshHash) {
+		if presented.Generation() < session.Generation {
 			return nil, nil // spent
 		}
-		return nil, errUnknownCredential // its predecessor may have been spent on another node an instant ago
+		return nil, credential.ErrUnknown // its predecessor may have been spent on another node an instant ago
 	}
 	in, err := s.introspectUser(session.UserID, org)
 	if err != nil || in == nil {
 		return nil, err
 	}
-	in.TokenType, in.SessionID, in.ClientID = tokenRefresh, session.ID, ownClient
+	in.TokenType, in.SessionID, in.ClientID = tokenRefresh, session.ID, credential.OwnClient
 	in.Issued, in.Expires = session.RefreshedAt/1000, session.ExpiresAt/1000
 	return in, nil
 }

@@ -151,16 +151,16 @@ func (s *accountService) newSession(c *call, userID, organizationID string) (sta
 		ID: web.NewID(web.IDSession, c.now), UserID: userID, CreatedAt: at, RefreshedAt: at, ExpiresAt: s.refreshExpiry(c, at),
 		UserAgent: c.userAgent(), Address: c.clientIP,
 	}
-	refresh, err := keys.first(session.ID)
+	refresh, err := keys.First(session.ID)
 	if err != nil {
 		return session, nil, err
 	}
-	session.RefreshHash = refresh.hash()
-	token, expires, err := s.credentials.Tokens().issue(userID, session.ID, organizationID, c.now)
+	session.RefreshHash = refresh.Hash()
+	token, expires, err := s.credentials.Tokens().Issue(userID, session.ID, organizationID, c.now)
 	if err != nil {
 		return session, nil, err
 	}
-	pair := newTokensBody(token, expires, refresh.text(), session.ExpiresAt)
+	pair := newTokensBody(token, expires, refresh.Text(), session.ExpiresAt)
 	pair.session = session.ID
 	return session, pair, nil
 }

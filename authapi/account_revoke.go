@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -49,28 +50,28 @@ func (s *accountService) revokeRefresh(c *call, token string) error {
 	if err != nil {
 		return err
 	}
-	presented, ok := keys.parse(token)
+	presented, ok := keys.Parse(token)
 	if !ok {
 		return nil
 	}
 	// Of whatever generation: one that was spent and turns up is no reason to let the session live.
-	return s.revokeSession(c, presented.sessionID(), "", tokenRefresh)
+	return s.revokeSession(c, presented.SessionID(), "", tokenRefresh)
 }
 
 func (s *accountService) revokeAccess(c *call, token string) error {
-	cl, err := s.credentials.Tokens().verify([]byte(token), c.now)
-	if errors.Is(err, errUnknownKey) {
+	cl, err := s.credentials.Tokens().Verify([]byte(token), c.now)
+	if errors.Is(err, credential.ErrUnknownKey) {
 		if err := s.cluster.CatchUp(); err != nil {
 			return err
 		}
-		cl, err = s.credentials.Tokens().verify([]byte(token), c.now)
+		cl, err = s.credentials.Tokens().Verify([]byte(token), c.now)
 	}
 	switch {
 	case err == nil:
 		return s.revokeSession(c, cl.SessionID, cl.UserID, tokenAccess)
-	case errors.Is(err, errTokenInvalid) && foreignType(token):
+	case errors.Is(err, credential.ErrTokenInvalid) && credential.ForeignType(token):
 		return web.NewProblem(http.StatusBadRequest, "unsupported_token_type", "signed tokens of that type are not this server's to revoke")
-	case errors.Is(err, errTokenInvalid), errors.Is(err, errTokenExpired), errors.Is(err, errUnknownKey):
+	case errors.Is(err, credential.ErrTokenInvalid), errors.Is(err, credential.ErrTokenExpired), errors.Is(err, credential.ErrUnknownKey):
 		return nil
 	}
 	return err
@@ -109,7 +110,7 @@ func (s *accountService) revokeSession(c *call, id, userID, kind string) error {
 
 // revokeKey ends an API key by its secret, or the secret alone where a rotation has replaced it.
 func (s *accountService) revokeKey(c *call, token string) error {
-	if !s.credentials.possibleKey([]byte(token)) {
+	if !s.credentials.PossibleKey([]byte(token)) {
 		return nil
 	}
 	hash := hashOf(token)

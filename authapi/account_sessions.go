@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -67,16 +68,16 @@ func (s *accountService) handleRefresh(c *call) error {
 	if err != nil {
 		return err
 	}
-	presented, ok := keys.parse(req.RefreshToken)
+	presented, ok := keys.Parse(req.RefreshToken)
 	if !ok {
 		return errRefreshToken().Because(cluster.WhyRefreshInvalid)
 	}
 	if fromCookie {
-		if err := s.browsers.checkCSRF(c, presented.sessionID()); err != nil {
+		if err := s.browsers.checkCSRF(c, presented.SessionID()); err != nil {
 			return err
 		}
 	}
-	session, err := cluster.Found(s.cluster, func() (*state.Session, error) { return s.state.Session(presented.sessionID()) })
+	session, err := cluster.Found(s.cluster, func() (*state.Session, error) { return s.state.Session(presented.SessionID()) })
 	if err != nil {
 		return err
 	}
@@ -93,7 +94,7 @@ func (s *accountService) handleRefresh(c *call) error {
 	if session.EndedAt != 0 {
 		return endedAnswer(session).Concerning(user.PersonalOrg, cluster.KindSession, session.ID, cluster.WhySessionEnded)
 	}
-	next := keys.successor(presented)
+	next := keys.Successor(presented)
 	ctx, cancel := c.context()
 	defer cancel()
 	reused := cluster.ByUser(user.ID, c.event("token.reused", user.PersonalOrg, cluster.KindSession, session.ID))
@@ -102,11 +103,11 @@ func (s *accountService) handleRefresh(c *call) error {
 	ended.ActorType, ended.ActorID = cluster.KindSystem, ""
 	expires := s.refreshExpiry(c, session.CreatedAt)
 	cmd := state.RefreshSession{
-		SessionID: session.ID, PresentedHash: presented.hash(), SuccessorHash: next.hash(), At: c.now.UnixMilli(),
+		SessionID: session.ID, PresentedHash: presented.Hash(), SuccessorHash: next.Hash(), At: c.now.UnixMilli(),
 		GraceMillis: s.cfg.RefreshReuseGrace.Milliseconds(), ExpiresAt: expires, ReuseAudit: cluster.InOrder(reused, ended),
 	}
 	if s.state.Level() >= graceLevel {
-		cmd.Generation = next.generation()
+		cmd.Generation = next.Generation()
 	}
 	res, err := s.cluster.Propose(ctx, cmd)
 	if cluster.RefusedWith(err, state.CodeSessionEnded) || cluster.RefusedWith(err, state.CodeNotFound) {
@@ -124,16 +125,16 @@ func (s *accountService) handleRefresh(c *call) error {
 		return errTokenReused()
 	}
 	for range res.Count {
-		next = keys.successor(next)
+		next = keys.Successor(next)
 	}
 	if res.ExpiresAt != 0 {
 		expires = res.ExpiresAt
 	}
-	token, tokenExpires, err := s.credentials.Tokens().issue(user.ID, session.ID, user.PersonalOrg, c.now)
+	token, tokenExpires, err := s.credentials.Tokens().Issue(user.ID, session.ID, user.PersonalOrg, c.now)
 	if err != nil {
 		return err
 	}
-	return s.writePair(c, newTokensBody(token, tokenExpires, next.text(), expires), session.ID, cookies)
+	return s.writePair(c, newTokensBody(token, tokenExpires, next.Text(), expires), session.ID, cookies)
 }
 
 // endedAnswer tells the holder of a genuine refresh token why its session is over, the same on every node.
@@ -374,7 +375,7 @@ func (s *accountService) handleMe(c *call) error {
 			return err
 		}
 		if user == nil {
-			return failed("the session has ended")
+			return credential.Invalid("the session has ended")
 		}
 		me.User = newUserBody(user)
 	}

@@ -17,6 +17,7 @@ package authapi
 import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
+	"sluice/authapi/credential"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
@@ -173,4 +174,22 @@ type (
 	HealthCheck = cluster.HealthCheck
 	// Clock is [cluster.Clock].
 	Clock = cluster.Clock
+)
+
+// Credentials.
+type (
+	// Sealer is [credential.Sealer].
+	Sealer = credential.Sealer
+	// Method is [credential.Method].
+	Method = credential.Method
+	// Principal is [credential.Principal].
+	Principal = credential.Principal
+)
+
+// Constants of package [credential].
+const (
+	MethodAnonymous = credential.MethodAnonymous
+	MethodAPIKey    = credential.MethodAPIKey
+	MethodJWT       = credential.MethodJWT
+	MaxTokenTTL     = credential.MaxTokenTTL
 )

@@ -3,6 +3,7 @@ package authapi
 import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
+	"sluice/authapi/credential"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 )
@@ -45,7 +46,7 @@ func (s *Server) buildEdge() (err error) {
 	s.cluster = cluster.New(cfg.Cluster, cfg.Logger)
 	s.incidents = cluster.NewIncidents(s.cluster, cfg.Clock, cfg.Logger)
 	s.uses = newKeyUses(cfg.State, s.cluster, cfg.Clock, cfg.Logger)
-	s.credentials, err = newCredentialStore(credentialConfig{
+	s.credentials, err = credential.New(credential.Config{
 		State: cfg.State, Limits: cfg.Limits, Sealer: cfg.Sealer, PublicURL: cfg.PublicURL, TokenTTL: cfg.Auth.TokenTTL,
 		ImportedKeyPrefixes: cfg.Auth.ImportedKeyPrefixes, NoCredentialCache: cfg.Auth.NoCredentialCache,
 		WithUsername: cfg.Identity.Username != "", WithEmail: cfg.Identity.Email != "",

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"sluice/authapi/credential"
 	"sluice/authapi/web"
 )
 
@@ -67,7 +68,7 @@ func (c Config) withDefaults() (Config, error) {
 	web.SetDefault(&c.Auth.TokenTTL, DefaultTokenTTL)
 	web.SetDefault(&c.Auth.RefreshTTL, DefaultRefreshTTL)
 	web.SetDefault(&c.Auth.MaxSessions, DefaultMaxSessions)
-	web.SetDefault(&c.Auth.SigningAlgorithm, algES256)
+	web.SetDefault(&c.Auth.SigningAlgorithm, credential.AlgES256)
 	web.SetDefault(&c.Auth.Argon2.MemoryKiB, 19456)
 	web.SetDefault(&c.Auth.Argon2.Iterations, 2)
 	web.SetDefault(&c.Auth.Argon2.Parallelism, 1)

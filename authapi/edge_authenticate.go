@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/authapi/histogram"
 	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
@@ -20,7 +21,7 @@ type useRecorder interface {
 
 // authenticator finds out who sends a request, and makes that caller pay for it.
 type authenticator struct {
-	credentials *credentialStore
+	credentials *credential.Store
 	cluster     *cluster.Client
 	browsers    *browsers
 	uses        useRecorder
@@ -47,20 +48,20 @@ func (s *authenticator) authenticate(c *call, cost int64) error {
 		s.gatherAnonymous(c, c.target == nil || c.open, cost)
 		return c.take()
 	}
-	c.entry, c.principal = cred, cred.principal
-	c.decide().GatherPayer(&cred.payer, cost)
+	c.entry, c.principal = cred, cred.Principal
+	c.decide().GatherPayer(&cred.Payer, cost)
 	if err := c.take(); err != nil {
 		return err
 	}
-	if cred.principal.Method == MethodAPIKey {
-		s.uses.Note(cred.principal.KeyID, c.client.Addr, c.now)
+	if cred.Principal.Method == MethodAPIKey {
+		s.uses.Note(cred.Principal.KeyID, c.client.Addr, c.now)
 	}
 	return nil
 }
 
 // findCredential returns the request's credential, nil if there is none. The error is a *Problem if the credential is not good, and otherwise says
 // why this node cannot decide.
-func (s *authenticator) findCredential(c *call) (*credential, error) {
+func (s *authenticator) findCredential(c *call) (*credential.Entry, error) {
 	raw, bad := s.sentCredential(c)
 	switch {
 	case bad != nil:
@@ -69,8 +70,8 @@ func (s *authenticator) findCredential(c *call) (*credential, error) {
 		return nil, nil
 	}
 	hash := sha256.Sum256(raw)
-	cred := s.credentials.remembered(&hash, c.live.Seq(), c.now)
-	if cred != nil && s.meantAsKey(c, raw) != (cred.principal.Method == MethodAPIKey) {
+	cred := s.credentials.Remembered(&hash, c.live.Seq(), c.now)
+	if cred != nil && s.meantAsKey(c, raw) != (cred.Principal.Method == MethodAPIKey) {
 		cred = nil // a token where a key belongs, or the other way round
 	}
 	looks := &s.requests.looks[c.stripe%histogram.Stripes]
@@ -80,7 +81,7 @@ func (s *authenticator) findCredential(c *call) (*credential, error) {
 	}
 	looks.hits.Add(1)
 	if !s.serveStale && !s.cluster.Fresh() {
-		c.decide().GatherPayer(&cred.payer, 1)
+		c.decide().GatherPayer(&cred.Payer, 1)
 		c.decision.Peek()
 		return nil, state.ErrUnavailable
 	}
@@ -118,24 +119,24 @@ func (c *call) takeDocument() error {
 }
 
 // resolve looks a credential up in the state.
-func (s *authenticator) resolve(c *call, raw []byte, hash [32]byte) (*credential, error) {
+func (s *authenticator) resolve(c *call, raw []byte, hash [32]byte) (*credential.Entry, error) {
 	key := s.meantAsKey(c, raw)
-	if key && damagedKey(raw) {
+	if key && credential.DamagedKey(raw) {
 		return nil, s.unknownKey(c, raw)
 	}
 	stale := !s.serveStale && !s.cluster.Fresh()
-	cred, err := s.credentials.lookup(c.live, raw, hash, key, c.now)
-	if key && errors.Is(err, errUnknownCredential) && !s.mayBeNew(c, raw) {
+	cred, err := s.credentials.Lookup(c.live, raw, hash, key, c.now)
+	if key && errors.Is(err, credential.ErrUnknown) && !s.mayBeNew(c, raw) {
 		return nil, s.unknownKey(c, raw)
 	}
-	if errors.Is(err, errUnknownCredential) && !stale {
+	if errors.Is(err, credential.ErrUnknown) && !stale {
 		if c.peekAddress() {
 			return nil, policy.ErrRefused
 		}
 		if err := s.cluster.CatchUp(); err != nil {
 			return nil, err
 		}
-		cred, err = s.credentials.lookup(c.live, raw, hash, key, c.now)
+		cred, err = s.credentials.Lookup(c.live, raw, hash, key, c.now)
 	}
 	var bad *Problem
 	switch {
@@ -144,11 +145,11 @@ func (s *authenticator) resolve(c *call, raw []byte, hash [32]byte) (*credential
 	case stale:
 		c.peekAddress()
 		return nil, state.ErrUnavailable
-	case errors.Is(err, errUnknownCredential):
+	case errors.Is(err, credential.ErrUnknown):
 		if key {
 			return nil, s.unknownKey(c, raw)
 		}
-		return nil, failed("the token is not valid").Because(cluster.WhyUnknown)
+		return nil, credential.Invalid("the token is not valid").Because(cluster.WhyUnknown)
 	case err != nil:
 		c.peekAddress()
 		return nil, err
@@ -162,24 +163,24 @@ func (c *call) inKeyPlace() bool { return c.inKeyHeader || c.oauth.meant }
 
 // meantAsKey reports whether the request's credential is meant as an API key, by where it stands or how it begins.
 func (s *authenticator) meantAsKey(c *call, raw []byte) bool {
-	return c.inKeyPlace() || s.credentials.meantAsKey(raw)
+	return c.inKeyPlace() || s.credentials.MeantAsKey(raw)
 }
 
 // mayBeNew reports whether a key that this node does not know can be one that another node has just made or imported. Anything
 // else is looked up here alone: made-up texts must not make the node ask the others.
 func (s *authenticator) mayBeNew(c *call, key []byte) bool {
-	return s.credentials.wellFormedKey(key) || c.inKeyPlace() && s.credentials.possibleKey(key)
+	return s.credentials.WellFormedKey(key) || c.inKeyPlace() && s.credentials.PossibleKey(key)
 }
 
 // unknownKey is the 401 for a key that no account has.
 func (s *authenticator) unknownKey(c *call, key []byte) *Problem {
 	switch mayBeNew := s.mayBeNew(c, key); {
-	case !mayBeNew && s.credentials.meantAsKey(key):
-		return failed("the API key is mistyped").Because(cluster.WhyMistyped)
+	case !mayBeNew && s.credentials.MeantAsKey(key):
+		return credential.Invalid("the API key is mistyped").Because(cluster.WhyMistyped)
 	case !mayBeNew && c.inKeyHeader:
-		return failed("X-API-Key does not hold an API key").Because(cluster.WhyMalformed)
+		return credential.Invalid("X-API-Key does not hold an API key").Because(cluster.WhyMalformed)
 	}
-	return failed("the API key is not valid").Because(cluster.WhyUnknown)
+	return credential.Invalid("the API key is not valid").Because(cluster.WhyUnknown)
 }
 
 // decide begins the request's decision about limits, and drops an earlier one.

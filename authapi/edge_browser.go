@@ -5,13 +5,14 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
 
 // browsers holds what only web pages need: CORS, security headers, session cookies and their protection against CSRF. It is safe for concurrent use.
 type browsers struct {
-	credentials *credentialStore
+	credentials *credential.Store
 	cors        *web.CORS
 	cookies     *cookieNames
 	origin      string // of PublicURL, "" without one
@@ -20,7 +21,7 @@ type browsers struct {
 }
 
 // newBrowsers returns the rules for an API at publicURL, which may be empty. cookies turns cookie sessions on.
-func newBrowsers(credentials *credentialStore, publicURL string, pages CORSConfig, cookies bool) *browsers {
+func newBrowsers(credentials *credential.Store, publicURL string, pages CORSConfig, cookies bool) *browsers {
 	https := strings.HasPrefix(strings.ToLower(publicURL), "https://")
 	return &browsers{
 		credentials: credentials, cors: web.NewCORS(pages, cookies), cookies: newCookieNames(cookies, https), origin: originOf(publicURL), https: https,

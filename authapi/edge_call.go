@@ -9,6 +9,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/conn"
+	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
@@ -24,7 +25,7 @@ type call struct {
 	clientIP  string      // canonical text of the client's address; "" as requestID is
 	client    conn.Client
 	principal *Principal
-	entry     *credential // the cache's entry of the credential; nil for anonymous
+	entry     *credential.Entry // the cache's entry of the credential; nil for anonymous
 
 	edge    *edge
 	routing *routing
@@ -94,7 +95,7 @@ func (s *edge) acquireCall(ctx *fasthttp.RequestCtx) *call {
 	c := callPool.Get().(*call)
 	c.edge, c.ctx, c.now = s, ctx, s.clock()
 	c.use(s.routing.Load())
-	c.principal = anonymous
+	c.principal = credential.Anonymous
 	return c
 }
 
@@ -103,7 +104,7 @@ func (s *edge) acquireCall(ctx *fasthttp.RequestCtx) *call {
 func (c *call) again() {
 	c.decision.Reset()
 	c.use(c.edge.routing.Load())
-	c.principal, c.entry, c.route, c.target, c.pages = anonymous, nil, nil, nil, nil
+	c.principal, c.entry, c.route, c.target, c.pages = credential.Anonymous, nil, nil, nil, nil
 	c.need = policy.Need{}
 	c.open, c.byCookie, c.closeAfter, c.left = false, false, false, 0
 	c.oauth = oauthClient{}

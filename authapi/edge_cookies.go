@@ -82,7 +82,7 @@ func (s *browsers) checkCSRF(c *call, sessionID string) error {
 	if err != nil {
 		return err
 	}
-	if subtle.ConstantTimeCompare(h.Peek(headerCSRF), []byte(keys.csrfToken(sessionID))) != 1 {
+	if subtle.ConstantTimeCompare(h.Peek(headerCSRF), []byte(keys.CSRFToken(sessionID))) != 1 {
 		return errCSRF()
 	}
 	return nil
@@ -186,7 +186,7 @@ func (s *browsers) SetSession(c *call, sessionID, access, refresh string, expire
 	if err != nil {
 		return "", err
 	}
-	n, csrf := s.cookies, keys.csrfToken(sessionID)
+	n, csrf := s.cookies, keys.CSRFToken(sessionID)
 	s.setCookie(c, n.access, access, "/", expires, true)
 	s.setCookie(c, n.refresh, refresh, refreshPath, refreshExpires, true)
 	// This one is for the page's scripts, and as long-lived as the session.

@@ -10,6 +10,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
+	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 )
 
@@ -20,7 +21,7 @@ type edgeConfig struct {
 	Incidents   *cluster.Incidents
 	Limits      Limits
 	Shadows     *policy.Shadows
-	Credentials *credentialStore
+	Credentials *credential.Store
 	Gate        *conn.Gate
 	Browsers    *browsers
 	Clock       Clock
@@ -50,7 +51,7 @@ type edge struct {
 	incidents   *cluster.Incidents
 	limits      Limits
 	shadows     *policy.Shadows
-	credentials *credentialStore
+	credentials *credential.Store
 	gate        *conn.Gate
 	browsers    *browsers
 	clock       Clock

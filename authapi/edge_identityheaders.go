@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/credential"
 	"sluice/authapi/web"
 )
 
@@ -126,20 +127,20 @@ func (c *call) setIdentity(h web.HeaderSetter) {
 	h.SetCanonical(names.key, b)
 	b = b[:0]
 	if c.entry != nil {
-		b = append(b, c.entry.scopes...)
+		b = append(b, c.entry.Scopes...)
 	}
 	h.SetCanonical(names.scopes, b)
 	if names.username != nil || names.email != nil {
-		var u userNames
-		if c.entry != nil && c.entry.names != nil {
-			u = *c.entry.names
+		var u credential.UserNames
+		if c.entry != nil && c.entry.Names != nil {
+			u = *c.entry.Names
 		}
 		if names.username != nil {
-			b = append(b[:0], u.username...)
+			b = append(b[:0], u.Username...)
 			h.SetCanonical(names.username, b)
 		}
 		if names.email != nil {
-			b = append(b[:0], u.email...)
+			b = append(b[:0], u.Email...)
 			h.SetCanonical(names.email, b)
 		}
 	}

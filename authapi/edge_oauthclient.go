@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/authapi/web"
 )
 
@@ -64,12 +65,12 @@ func (s *authenticator) formCredential(c *call) []byte {
 // clientSecret returns the secret of a client, nil for a client that has only an id. A key may stand in the place of the id, as with curl's -u "$KEY:".
 func (s *authenticator) clientSecret(c *call, id, secret string) []byte {
 	if secret == "" {
-		if !s.credentials.meantAsKey([]byte(id)) {
+		if !s.credentials.MeantAsKey([]byte(id)) {
 			return nil
 		}
 		id, secret = "", id
 	}
-	c.oauth = oauthClient{tried: true, meant: isKeyID(id) || s.credentials.meantAsKey([]byte(secret)), id: id}
+	c.oauth = oauthClient{tried: true, meant: isKeyID(id) || s.credentials.MeantAsKey([]byte(secret)), id: id}
 	return []byte(secret)
 }
 
@@ -78,7 +79,7 @@ func isKeyID(id string) bool { return strings.HasPrefix(id, web.IDKey+"_") }
 // checkClient refuses the id of another key. Every other id is a name that the client gives itself.
 func (c *call) checkClient() error {
 	if isKeyID(c.oauth.id) && c.oauth.id != c.principal.KeyID {
-		return failed("the client's id is not that of its key").Because(cluster.WhyMalformed)
+		return credential.Invalid("the client's id is not that of its key").Because(cluster.WhyMalformed)
 	}
 	return nil
 }

@@ -68,7 +68,7 @@ func (c *call) has(scope string) bool {
 	case MethodAPIKey:
 		return state.ScopeAllows(c.principal.Scopes, scope)
 	case MethodJWT:
-		return c.entry != nil && policy.RoleAllows(c.entry.role, scope)
+		return c.entry != nil && policy.RoleAllows(c.entry.Role, scope)
 	}
 	return false
 }

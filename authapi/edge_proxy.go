@@ -10,6 +10,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/conn"
+	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
@@ -92,7 +93,7 @@ func newPass(c *call) *pass {
 	p := &pass{from: c.client.Detached(), live: c.live.Seq()}
 	c.ctx.Request.Header.CopyTo(&p.handshake)
 	if c.entry != nil {
-		p.known, p.epoch, p.validTo = true, c.entry.epoch, c.entry.validTo
+		p.known, p.epoch, p.validTo = true, c.entry.Epoch, c.entry.ValidTo
 	}
 	return p
 }
@@ -107,7 +108,7 @@ func (s *edge) StillAdmits(p *pass, now time.Time, epoch uint64, leads func(next
 	}
 	var ctx fasthttp.RequestCtx
 	p.handshake.CopyTo(&ctx.Request.Header)
-	c := &call{edge: s, routing: routes, live: lv, ctx: &ctx, now: now, client: p.from, principal: anonymous}
+	c := &call{edge: s, routing: routes, live: lv, ctx: &ctx, now: now, client: p.from, principal: credential.Anonymous}
 	route, rule := s.gatewayRoute(c)
 	if route == nil || rule == nil {
 		return false
@@ -124,20 +125,20 @@ func (s *edge) StillAdmits(p *pass, now time.Time, epoch uint64, leads func(next
 	var validTo int64
 	if secret != nil {
 		hash := sha256.Sum256(secret)
-		cred := s.credentials.remembered(&hash, lv.Seq(), now)
+		cred := s.credentials.Remembered(&hash, lv.Seq(), now)
 		if cred == nil {
 			var err error
-			cred, err = s.credentials.lookup(lv, secret, hash, s.auth.meantAsKey(c, secret), now)
+			cred, err = s.credentials.Lookup(lv, secret, hash, s.auth.meantAsKey(c, secret), now)
 			var bad *Problem
 			switch {
-			case errors.As(err, &bad), errors.Is(err, errUnknownCredential):
+			case errors.As(err, &bad), errors.Is(err, credential.ErrUnknown):
 				return false
 			case err != nil:
 				return true
 			}
 		}
-		c.principal, c.entry = cred.principal, cred
-		epoch, validTo = cred.epoch, cred.validTo
+		c.principal, c.entry = cred.Principal, cred
+		epoch, validTo = cred.Epoch, cred.ValidTo
 	}
 	if c.permitRule(rule) != nil {
 		return false

@@ -8,6 +8,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
@@ -53,7 +54,7 @@ func (s *authenticator) sentCredential(c *call) ([]byte, *Problem) {
 		case found != nil && !bytes.Equal(found, token):
 			return nil, errTwoCredentials()
 		case !ok:
-			return nil, failed(`Authorization has to hold "Bearer" and a token`).Because(cluster.WhyMalformed)
+			return nil, credential.Invalid(`Authorization has to hold "Bearer" and a token`).Because(cluster.WhyMalformed)
 		}
 		found, c.inKeyHeader = token, c.inKeyHeader && !looksLikeToken(token)
 	}
@@ -75,7 +76,7 @@ func (s *authenticator) sentCredential(c *call) ([]byte, *Problem) {
 	}
 	switch {
 	case c.inKeyHeader && len(found) == 0:
-		return nil, failed("X-API-Key does not hold an API key").Because(cluster.WhyMalformed)
+		return nil, credential.Invalid("X-API-Key does not hold an API key").Because(cluster.WhyMalformed)
 	case c.inKeyHeader && looksLikeToken(found) && bytes.Equal(found, s.browsers.sentCookie(c)):
 		c.inKeyHeader = false
 	case found == nil:
@@ -119,7 +120,7 @@ func offeredCredential(h *fasthttp.RequestHeader) (found []byte, bad *Problem) {
 			entry = entry[len(protocolCredential):]
 			switch {
 			case len(entry) == 0:
-				return nil, failed("the subprotocol " + protocolCredential + " holds no credential").Because(cluster.WhyMalformed)
+				return nil, credential.Invalid("the subprotocol " + protocolCredential + " holds no credential").Because(cluster.WhyMalformed)
 			case found != nil && !bytes.Equal(found, entry):
 				return nil, errTwoCredentials()
 			}

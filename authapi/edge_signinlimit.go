@@ -32,11 +32,11 @@ func (s *authenticator) renewedSession(c *call) string {
 	if req.RefreshToken == "" && s.browsers.cookies != nil {
 		req.RefreshToken = s.browsers.sentRefreshCookie(c)
 	}
-	token, ok := keys.parse(req.RefreshToken)
+	token, ok := keys.Parse(req.RefreshToken)
 	if !ok {
 		return ""
 	}
-	return token.sessionID()
+	return token.SessionID()
 }
 
 // spareSignIns gives back what a sign-in spent from the policy for sign-ins if its password or code was wrong. The guard counts these: a script with an

@@ -11,6 +11,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
@@ -20,11 +21,11 @@ func init() { passwordFloor = Argon2Config{MemoryKiB: 8, Iterations: 1, Parallel
 
 // What the tests of the whole API use of its parts.
 var (
-	ErrTokenExpired    = errTokenExpired
-	ErrTokenInvalid    = errTokenInvalid
-	GenerateSigningKey = generateSigningKey
+	ErrTokenExpired    = credential.ErrTokenExpired
+	ErrTokenInvalid    = credential.ErrTokenInvalid
+	GenerateSigningKey = credential.GenerateSigningKey
 	KeyLead            = keyLead
-	NewAPIKey          = newAPIKey
+	NewAPIKey          = credential.NewKey
 	NormalEmail        = web.NormalEmail
 	NormalUsername     = web.NormalUsername
 	OpenAPI            = openAPI
@@ -68,12 +69,12 @@ func (s *Server) RouteRows() []RouteRow {
 
 // IssueToken signs an access token for a session that the caller has put into the state.
 func (s *Server) IssueToken(userID, sessionID, organizationID string) (string, error) {
-	token, _, err := s.credentials.Tokens().issue(userID, sessionID, organizationID, s.cfg.Clock())
+	token, _, err := s.credentials.Tokens().Issue(userID, sessionID, organizationID, s.cfg.Clock())
 	return token, err
 }
 
-func (s *Server) VerifyToken(raw []byte, now time.Time) (claims, error) {
-	return s.credentials.Tokens().verify(raw, now)
+func (s *Server) VerifyToken(raw []byte, now time.Time) (credential.Claims, error) {
+	return s.credentials.Tokens().Verify(raw, now)
 }
 
 func (s *Server) NoteKeyUse(id string, from netip.Addr, now time.Time) { s.uses.Note(id, from, now) }

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/crypto/chacha20poly1305"
 
+	"sluice/authapi/credential"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -18,12 +19,12 @@ import (
 type keeper struct {
 	state       State
 	sealer      Sealer
-	credentials *credentialStore
+	credentials *credential.Store
 	inFlight    inFlight
 }
 
 // newKeeper returns a Keeper. All handlers of a node must share one.
-func newKeeper(view State, sealer Sealer, credentials *credentialStore) *keeper {
+func newKeeper(view State, sealer Sealer, credentials *credential.Store) *keeper {
 	return &keeper{state: view, sealer: sealer, credentials: credentials, inFlight: inFlight{scopes: map[[32]byte]struct{}{}}}
 }
 
@@ -147,7 +148,7 @@ func (o *once) record(status int, answer any) (*state.Idempotency, error) {
 	}, nil
 }
 
-func (o *once) purpose() string { return answerPurpose(o.scope[:]) }
+func (o *once) purpose() string { return credential.AnswerPurpose(o.scope[:]) }
 
 // answer writes the answer of a change: its own, or the first one's where res says that this was a repetition.
 func (o *once) answer(res state.Result, status int, answer any) error {

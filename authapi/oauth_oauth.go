@@ -5,13 +5,14 @@ import (
 	"sync/atomic"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 )
 
 // oauthConfig is what newOauthService needs. A field is required unless its comment says otherwise.
 type oauthConfig struct {
 	State       State
 	Cluster     *cluster.Client
-	Credentials *credentialStore
+	Credentials *credential.Store
 	Browsers    *browsers
 	Accounts    *accountService
 	Clock       Clock
@@ -26,7 +27,7 @@ type oauthService struct {
 	cfg         oauthConfig
 	state       State
 	cluster     *cluster.Client
-	credentials *credentialStore
+	credentials *credential.Store
 	browsers    *browsers
 	accounts    *accountService
 	clock       Clock

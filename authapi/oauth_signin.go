@@ -194,7 +194,7 @@ func (s *oauthService) finishWithCode(ctx context.Context, c *call, p *provider,
 	if err != nil {
 		return err
 	}
-	code, err := keys.sealOAuth(purposeCode, exchangeCode{
+	code, err := keys.SealOAuth(purposeCode, exchangeCode{
 		Provider: p.Name, Subject: who.subject, UserID: user.ID, ExpiresAt: c.now.Add(codeLife).UnixMilli(), Challenge: st.Challenge,
 	})
 	if err != nil {
@@ -229,7 +229,7 @@ func (s *oauthService) handleExchange(c *call) error {
 		return err
 	}
 	var code exchangeCode
-	hash, ok := keys.openOAuth(purposeCode, req.Code, &code)
+	hash, ok := keys.OpenOAuth(purposeCode, req.Code, &code)
 	if !ok {
 		noteFailure(c, "", "code_invalid", nil)
 		return errInvalidCode()

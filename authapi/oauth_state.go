@@ -14,6 +14,7 @@ import (
 	"github.com/valyala/fasthttp"
 	"golang.org/x/oauth2"
 
+	"sluice/authapi/credential"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -71,7 +72,7 @@ func (st *signIn) expiresAt() int64 { return st.At + stateLife.Milliseconds() }
 
 // once is how the replicated state knows that the sign-in was finished.
 func (st *signIn) once() state.Once {
-	return state.Once{Kind: onceState, Hash: onceHash(onceState, st.StateHash), ExpiresAt: st.expiresAt()}
+	return state.Once{Kind: onceState, Hash: credential.OnceHash(onceState, st.StateHash), ExpiresAt: st.expiresAt()}
 }
 
 // newSignIn makes one with its state, which is all that the outside gets to see of it.
@@ -127,7 +128,7 @@ func (s *oauthService) keepSignIn(c *call, p *provider, st *signIn, state string
 	if err != nil {
 		return err
 	}
-	sealed, err := keys.sealOAuth(purposeState+p.Name, st)
+	sealed, err := keys.SealOAuth(purposeState+p.Name, st)
 	if err != nil {
 		return err
 	}
@@ -145,7 +146,7 @@ func (s *oauthService) keepSignIn(c *call, p *provider, st *signIn, state string
 		at := int64(0)
 		for other := range s.clients.Load().providers {
 			var begun signIn
-			if _, ok := keys.openOAuth(purposeState+other, string(value), &begun); ok && begun.expiresAt() > c.now.UnixMilli() {
+			if _, ok := keys.OpenOAuth(purposeState+other, string(value), &begun); ok && begun.expiresAt() > c.now.UnixMilli() {
 				at = begun.At
 			}
 		}
@@ -192,7 +193,7 @@ func (s *oauthService) begun(c *call, p *provider, state string) (st *signIn, re
 		return nil, "", err
 	}
 	st = new(signIn)
-	if _, ok := keys.openOAuth(purposeState+p.Name, string(value), st); !ok {
+	if _, ok := keys.OpenOAuth(purposeState+p.Name, string(value), st); !ok {
 		return nil, stateForeign, nil
 	}
 	sum := sha256.Sum256([]byte(state))

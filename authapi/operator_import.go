@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/credential"
 	"sluice/authapi/textfile"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -194,7 +195,7 @@ func (s *operatorService) readImport(r io.Reader, firstLine int, each func(line 
 			if !long {
 				line, detail = s.importRow(text)
 				line.line = number
-				line.headerKey = line.row.Key != nil && !s.credentials.meantAsKey([]byte(line.row.Key.Prefix))
+				line.headerKey = line.row.Key != nil && !s.credentials.MeantAsKey([]byte(line.row.Key.Prefix))
 			}
 			if detail == "" && !line.leftOut {
 				encoded, wrong := state.Marshal(line.row)
@@ -287,8 +288,8 @@ func (s *operatorService) importKeyRow(l *importLine, created int64) (row import
 	}
 	switch key.Environment {
 	case "":
-		key.Environment = envLive
-	case envLive, envTest:
+		key.Environment = credential.EnvLive
+	case credential.EnvLive, credential.EnvTest:
 	default:
 		return row, `environment: must be "live" or "test"`
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -110,19 +111,19 @@ func (s *operatorService) OpensSecrets(secrets *state.ClusterSecrets) error {
 
 func (s *operatorService) initCluster(ctx context.Context) error {
 	now := s.clock()
-	root := make([]byte, refreshKeyLen)
+	root := make([]byte, credential.RefreshKeyLen)
 	rand.Read(root)
 	// A Cluster that has an identity of its own puts it in the place of this one.
 	secrets := state.ClusterSecrets{ClusterID: web.NewID("clu", now), BucketKey: make([]byte, bucketKeyLen)}
 	rand.Read(secrets.BucketKey)
 	var err error
-	if secrets.SealedRefreshKey, err = s.sealer.Seal(refreshKeyPurpose, root); err != nil {
+	if secrets.SealedRefreshKey, err = s.sealer.Seal(credential.RefreshKeyPurpose, root); err != nil {
 		return fmt.Errorf("seal refresh key: %w", err)
 	}
 	if secrets.SealedCheck, err = s.sealer.Seal(checkPurpose, []byte(checkText)); err != nil {
 		return fmt.Errorf("seal check: %w", err)
 	}
-	key, err := generateSigningKey(s.sealer, s.cfg.SigningAlgorithm, now, now)
+	key, err := credential.GenerateSigningKey(s.sealer, s.cfg.SigningAlgorithm, now, now)
 	if err != nil {
 		return err
 	}
@@ -139,7 +140,7 @@ func (s *operatorService) initCluster(ctx context.Context) error {
 // may be of an older version it waits for them, because as leaders they would change back at once.
 func (s *operatorService) nextAlgorithm(newest string) (algorithm string, changed bool) {
 	algorithm = s.cfg.SigningAlgorithm
-	if newest != algHS256 || algorithm != algES256 {
+	if newest != credential.AlgHS256 || algorithm != credential.AlgES256 {
 		return algorithm, newest != algorithm
 	}
 	if s.state.Level() < 3 {
@@ -164,7 +165,7 @@ func (s *operatorService) rotateSigningKey(ctx context.Context, asked *Operator)
 	}
 	newest := keys[len(keys)-1]
 	old := s.cfg.SigningRotation > 0 && now.UnixMilli()-newest.SignsFrom >= s.cfg.SigningRotation.Milliseconds()
-	// A key that signs later than any key made now was made by a clock that was ahead. Its first one signs nevertheless (keyring.signer).
+	// A key that signs later than any key made now was made by a clock that was ahead. Its first one signs nevertheless (credential.keyring.signer).
 	ahead := len(keys) > 1 && newest.SignsFrom > now.Add(keyLead+keyMargin).UnixMilli()
 	algorithm, changed := s.nextAlgorithm(newest.Algorithm)
 	if asked == nil && (!(old || ahead) || !s.cfg.ClockConfirmed()) && !changed {
@@ -181,7 +182,7 @@ func (s *operatorService) rotateSigningKey(ctx context.Context, asked *Operator)
 		return nil, errSigningKeys
 	}
 	signsFrom := now.Add(keyLead)
-	key, err := generateSigningKey(s.sealer, algorithm, now, signsFrom)
+	key, err := credential.GenerateSigningKey(s.sealer, algorithm, now, signsFrom)
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
+	"sluice/authapi/credential"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 )
@@ -17,7 +18,7 @@ type operatorConfig struct {
 	Limits      Limits
 	Settings    policy.InForce
 	Sealer      Sealer
-	Credentials *credentialStore
+	Credentials *credential.Store
 	Passwords   *password.Hasher
 	Accounts    *accountService
 	Gate        *conn.Gate
@@ -42,7 +43,7 @@ type operatorService struct {
 	limits      Limits
 	settings    policy.InForce
 	sealer      Sealer
-	credentials *credentialStore
+	credentials *credential.Store
 	passwords   *password.Hasher
 	accounts    *accountService
 	gate        *conn.Gate

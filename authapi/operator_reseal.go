@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -194,9 +195,9 @@ func (s *operatorService) resealKeys(ctx context.Context, secrets *state.Cluster
 		return fmt.Errorf("read signing keys: %w", err)
 	}
 	b := resealBatch{s: s}
-	b.add(state.SealedRefreshKey, nil, refreshKeyPurpose, secrets.SealedRefreshKey)
+	b.add(state.SealedRefreshKey, nil, credential.RefreshKeyPurpose, secrets.SealedRefreshKey)
 	for _, key := range keys {
-		b.add(state.SealedSigningKey, []byte(key.ID), signingKeyPurpose(key.ID), key.SealedSecret)
+		b.add(state.SealedSigningKey, []byte(key.ID), credential.SigningKeyPurpose(key.ID), key.SealedSecret)
 	}
 	keyring, err := s.state.GossipKeyring()
 	if err != nil {
@@ -222,7 +223,7 @@ func (s *operatorService) resealAnswers(ctx context.Context) (more bool, err err
 		if err := b.makeRoom(ctx, len(page[i].SealedBody)); err != nil {
 			return true, err
 		}
-		b.add(state.SealedAnswer, page[i].Scope, answerPurpose(page[i].Scope), page[i].SealedBody)
+		b.add(state.SealedAnswer, page[i].Scope, credential.AnswerPurpose(page[i].Scope), page[i].SealedBody)
 		b.after = page[i].Scope
 	}
 	return len(page) == resealPage, b.send(ctx)
@@ -285,7 +286,7 @@ func (b *resealBatch) send(ctx context.Context) error {
 // gossip, without which it cannot start again.
 func (s *operatorService) opensAllKeys(secrets *state.ClusterSecrets) error {
 	problems := []error{}
-	if _, err := s.sealer.Open(refreshKeyPurpose, secrets.SealedRefreshKey); err != nil {
+	if _, err := s.sealer.Open(credential.RefreshKeyPurpose, secrets.SealedRefreshKey); err != nil {
 		problems = append(problems, errors.New("the refresh key is sealed under another one"))
 	}
 	keys, err := s.state.SigningKeys()
@@ -293,7 +294,7 @@ func (s *operatorService) opensAllKeys(secrets *state.ClusterSecrets) error {
 		return fmt.Errorf("read signing keys: %w", err)
 	}
 	for _, key := range keys {
-		if _, err := s.sealer.Open(signingKeyPurpose(key.ID), key.SealedSecret); err != nil {
+		if _, err := s.sealer.Open(credential.SigningKeyPurpose(key.ID), key.SealedSecret); err != nil {
 			problems = append(problems, fmt.Errorf("signing key %s is sealed under another one", key.ID))
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -94,7 +95,7 @@ func (s *organizationService) handleCreateKey(c *call) error {
 		return wrong
 	}
 	key := state.APIKey{
-		ID: web.NewID(web.IDKey, c.now), OrganizationID: req.OrganizationID, CreatedBy: c.principal.UserID, Environment: envLive, CreatedAt: c.now.UnixMilli(),
+		ID: web.NewID(web.IDKey, c.now), OrganizationID: req.OrganizationID, CreatedBy: c.principal.UserID, Environment: credential.EnvLive, CreatedAt: c.now.UnixMilli(),
 	}
 	if c.principal.Method == MethodAPIKey {
 		key.CreatedBy = c.principal.KeyID
@@ -113,7 +114,7 @@ func (s *organizationService) handleCreateKey(c *call) error {
 		return err
 	}
 	defer once.end()
-	secret, hash, prefix := newAPIKey(key.Environment)
+	secret, hash, prefix := credential.NewKey(key.Environment)
 	key.Hash, key.Prefix = hash[:], prefix
 	answer := newKeyBody(&key, &state.KeyUsage{}, c.now)
 	answer.Key = secret
@@ -151,7 +152,7 @@ func fillKey(c *call, key *state.APIKey, req createKeyRequest) error {
 	key.Scopes, detail = c.live.CheckScopes(req.Scopes)
 	add("scopes", detail)
 	if req.Environment != nil {
-		if key.Environment = *req.Environment; key.Environment != envLive && key.Environment != envTest {
+		if key.Environment = *req.Environment; key.Environment != credential.EnvLive && key.Environment != credential.EnvTest {
 			add("environment", `must be "live" or "test"`)
 		}
 	}
@@ -460,7 +461,7 @@ func (s *organizationService) handleRotateKey(c *call) error {
 	if grace > 0 {
 		previousUntil = at + grace*1000
 	}
-	secret, hash, prefix := newAPIKey(key.Environment)
+	secret, hash, prefix := credential.NewKey(key.Environment)
 	answer := rotateKeyResponse{
 		ID: key.ID, Key: secret, Prefix: prefix, Name: key.Name, RotatedAt: web.FormatTime(at), PreviousUntil: web.TimeOrNull(previousUntil),
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/authapi/queue"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -73,7 +74,7 @@ type auditExport struct {
 	ctx        *fasthttp.RequestCtx // of the connection, whose deadline moves on with each page
 	filter     state.AuditFilter
 	before     string
-	credential *credential
+	credential *credential.Entry
 	epoch      uint64
 	page       []byte
 	done       bool
@@ -136,11 +137,11 @@ func (x *auditExport) Close() error {
 }
 
 // stillReads says whether a credential that was good for an organization's audit log still is: nil, or errExportEnded.
-func (s *organizationService) stillReads(old *credential, org string) error {
-	p := old.principal
+func (s *organizationService) stillReads(old *credential.Entry, org string) error {
+	p := old.Principal
 	if p.Method == MethodAPIKey {
-		now, err := s.credentials.lookupKey(s.settings.Live(), old.hash, s.clock().UnixMilli())
-		return orEnded(err == nil && state.ScopeAllows(now.principal.Scopes, matrix[opReadAudit].scope), err)
+		now, err := s.credentials.LookupKey(s.settings.Live(), old.Hash, s.clock().UnixMilli())
+		return orEnded(err == nil && state.ScopeAllows(now.Principal.Scopes, matrix[opReadAudit].scope), err)
 	}
 	o, err := s.state.Organization(org)
 	if err != nil {
@@ -163,7 +164,7 @@ func (s *organizationService) stillReads(old *credential, org string) error {
 // orEnded is errExportEnded where a credential does not hold, or the store's error.
 func orEnded(holds bool, err error) error {
 	var refused *Problem
-	if errors.As(err, &refused) || errors.Is(err, errUnknownCredential) || err == nil && !holds {
+	if errors.As(err, &refused) || errors.Is(err, credential.ErrUnknown) || err == nil && !holds {
 		return errExportEnded
 	}
 	return err

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/credential"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -57,7 +58,7 @@ func readKeyFilter(c *call) (f keyFilter, err error) {
 			wrong = append(wrong, FieldError{Field: field, Detail: detail})
 		}
 	}
-	add(f.environment != "" && f.environment != envLive && f.environment != envTest, "environment", `must be "live" or "test"`)
+	add(f.environment != "" && f.environment != credential.EnvLive && f.environment != credential.EnvTest, "environment", `must be "live" or "test"`)
 	add(len(f.name) > 4*web.NameMax, "name", "must have at most 100 characters")
 	add(f.createdBy != "" && !web.PlainID(f.createdBy), "created_by", "must be the id of a user or a key")
 	add(f.scope != "" && !c.live.ValidScope(f.scope), "scope", "must be a scope")
@@ -192,7 +193,7 @@ func (s *organizationService) handleKeyStats(c *call) error {
 
 func (b *keyStatsBody) count(k *state.APIKey, usage *state.KeyUsage, now time.Time) {
 	b.Keys++
-	if k.Environment == envTest {
+	if k.Environment == credential.EnvTest {
 		b.Test++
 	} else {
 		b.Live++

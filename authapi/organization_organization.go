@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
 )
@@ -13,7 +14,7 @@ import (
 type organizationConfig struct {
 	State       State
 	Cluster     *cluster.Client
-	Credentials *credentialStore
+	Credentials *credential.Store
 	Settings    policy.InForce
 	Idempotency *keeper
 	Exports     *queue.Places
@@ -28,7 +29,7 @@ type organizationService struct {
 	cfg         organizationConfig
 	state       State
 	cluster     *cluster.Client
-	credentials *credentialStore
+	credentials *credential.Store
 	settings    policy.InForce
 	idempotency *keeper
 	exports     *queue.Places

@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
+	"sluice/authapi/credential"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
@@ -29,7 +30,7 @@ type Server struct {
 	shadows       *policy.Shadows
 	cluster       *cluster.Client
 	incidents     *cluster.Incidents
-	credentials   *credentialStore
+	credentials   *credential.Store
 	browsers      *browsers
 	uses          *keyUses
 	exports       *queue.Places

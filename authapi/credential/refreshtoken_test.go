@@ -1,4 +1,4 @@
-package authapi
+package credential
 
 import (
 	"strings"
@@ -8,26 +8,26 @@ import (
 )
 
 // tokenChain derives and reads refresh tokens.
-type tokenChain struct{ k *refreshKeys }
+type tokenChain struct{ k *Secrets }
 
-func newTokenChain(root []byte) tokenChain { return tokenChain{newRefreshKeys(root)} }
+func newTokenChain(root []byte) tokenChain { return tokenChain{newSecrets(root)} }
 
 // First is the text of a session's first token.
 func (k tokenChain) First(sessionID string) string {
-	t, err := k.k.first(sessionID)
+	t, err := k.k.First(sessionID)
 	if err != nil {
 		panic(err)
 	}
-	return t.text()
+	return t.Text()
 }
 
 // Next is the successor of a token, "" where it is not genuine; and the session it names.
 func (k tokenChain) Next(text string) (successor, sessionID string) {
-	t, ok := k.k.parse(text)
+	t, ok := k.k.Parse(text)
 	if !ok {
 		return "", ""
 	}
-	return k.k.successor(t).text(), t.sessionID()
+	return k.k.Successor(t).Text(), t.SessionID()
 }
 
 func FuzzRefreshToken(f *testing.F) {

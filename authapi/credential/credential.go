@@ -1,11 +1,26 @@
-package authapi
+// Package credential makes, checks and caches tokens and API keys.
+//
+// Start with [New], [Store.Remembered] and [Store.Lookup]. [Tokens] issues and verifies access tokens. [Secrets] makes
+// refresh tokens and CSRF tokens. [NewKey] makes an API key.
+//
+// A cache hit takes no lock and allocates nothing. An [Entry] is valid for one epoch of the state and one set of policies,
+// so a revocation takes effect as soon as this node has applied it.
+//
+// A token's whole header selects the signing key, and the key decides the algorithm. So a token cannot choose how it is
+// verified.
+package credential
 
-import "time"
+import (
+	"time"
 
-// credentialConfig is what newCredentialStore needs. A field is required unless its comment says otherwise.
-type credentialConfig struct {
-	State  State
-	Limits Limits
+	"sluice/authapi/cluster"
+	"sluice/authapi/policy"
+)
+
+// Config is what New needs. A field is required unless its comment says otherwise.
+type Config struct {
+	State  cluster.State
+	Limits policy.Limits
 	Sealer Sealer
 
 	PublicURL               string        // the issuer of tokens; "": "sluice"
@@ -15,23 +30,23 @@ type credentialConfig struct {
 	WithUsername, WithEmail bool          // look up these names of a token's user too
 }
 
-// credentialStore finds out whose a key or a token is, and remembers the answer. It is safe for concurrent use.
-type credentialStore struct {
-	cfg    credentialConfig
-	state  State
-	limits Limits
+// Store finds out whose a key or a token is, and remembers the answer. It is safe for concurrent use.
+type Store struct {
+	cfg    Config
+	state  cluster.State
+	limits policy.Limits
 	sealer Sealer
 
-	tokens  *tokens
+	tokens  *Tokens
 	refresh refreshKeyHolder
 	cache   *credentialCache
 	// importedPrefixes is how imported keys of other forms begin.
 	importedPrefixes [][]byte
 }
 
-// newCredentialStore returns the credentialStore for cfg. It starts no goroutines.
-func newCredentialStore(cfg credentialConfig) (*credentialStore, error) {
-	s := &credentialStore{
+// New returns the Store for cfg. It starts no goroutines.
+func New(cfg Config) (*Store, error) {
+	s := &Store{
 		cfg: cfg, state: cfg.State, limits: cfg.Limits, sealer: cfg.Sealer,
 		refresh: refreshKeyHolder{state: cfg.State, sealer: cfg.Sealer},
 		cache:   newCredentialCache(cacheSets),
@@ -81,11 +96,11 @@ type Principal struct {
 	TokenID        string   // JWT: jti
 }
 
-// anonymous is everybody without a credential.
-var anonymous = &Principal{Method: MethodAnonymous}
+// Anonymous is everybody without a credential.
+var Anonymous = &Principal{Method: MethodAnonymous}
 
 // Tokens returns what issues and verifies access tokens.
-func (s *credentialStore) Tokens() *tokens { return s.tokens }
+func (s *Store) Tokens() *Tokens { return s.tokens }
 
 // Secrets returns the keys that are derived from the cluster's secret. The error is state.ErrUnavailable until the cluster has one.
-func (s *credentialStore) Secrets() (*refreshKeys, error) { return s.refresh.get() }
+func (s *Store) Secrets() (*Secrets, error) { return s.refresh.get() }

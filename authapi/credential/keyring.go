@@ -1,4 +1,4 @@
-package authapi
+package credential
 
 import (
 	"crypto"
@@ -17,14 +17,15 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"sluice/authapi/cluster"
 	"sluice/raftfsm/state"
 )
 
 // Algorithms of signing keys.
 const (
-	algHS256 = "HS256"
+	AlgHS256 = "HS256"
 	algEdDSA = "EdDSA"
-	algES256 = "ES256"
+	AlgES256 = "ES256"
 )
 
 const (
@@ -56,7 +57,7 @@ type keyring struct {
 
 // ringHolder keeps the newest keyring. Readers take no lock while the epoch stands still.
 type ringHolder struct {
-	state  State
+	state  cluster.State
 	sealer Sealer
 	ring   atomic.Pointer[keyring]
 	mu     sync.Mutex // one load at a time
@@ -102,7 +103,7 @@ func (h *ringHolder) load(old *keyring, rec state.SigningKey) (*signingKey, erro
 			}
 		}
 	}
-	secret, err := h.sealer.Open(signingKeyPurpose(rec.ID), rec.SealedSecret)
+	secret, err := h.sealer.Open(SigningKeyPurpose(rec.ID), rec.SealedSecret)
 	if err != nil {
 		return nil, fmt.Errorf("open signing key %s: %w", rec.ID, err)
 	}
@@ -144,18 +145,19 @@ func (k *signingKey) verifiesAt(nowMillis int64) bool {
 	return k.record.VerifiesTo == 0 || nowMillis < k.record.VerifiesTo
 }
 
-func signingKeyPurpose(kid string) string { return "signing-key:" + kid }
+// SigningKeyPurpose returns the purpose that the signing key with this id is sealed for.
+func SigningKeyPurpose(kid string) string { return "signing-key:" + kid }
 
 // newSigningKey makes a record usable. secret is the raw key of HS256, PKCS #8 in DER of the others.
 func newSigningKey(rec state.SigningKey, secret []byte) (*signingKey, error) {
 	k := &signingKey{record: rec}
 	switch rec.Algorithm {
-	case algHS256:
+	case AlgHS256:
 		if len(secret) < hmacSecretLen {
 			return nil, fmt.Errorf("secret of %d bytes is too short", len(secret))
 		}
 		k.method, k.sign, k.verify = jwt.SigningMethodHS256, secret, secret
-	case algEdDSA, algES256:
+	case algEdDSA, AlgES256:
 		private, err := x509.ParsePKCS8PrivateKey(secret)
 		if err != nil {
 			return nil, fmt.Errorf("parse private key: %w", err)
@@ -187,8 +189,8 @@ func tokenHeader(alg, kid string) string {
 	return base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"` + alg + `","kid":"` + kid + `","typ":"` + tokenType + `"}`))
 }
 
-// generateSigningKey makes a new key of an algorithm that signs from a time on.
-func generateSigningKey(sealer Sealer, algorithm string, now, signsFrom time.Time) (state.SigningKey, error) {
+// GenerateSigningKey makes a new key of an algorithm that signs from a time on.
+func GenerateSigningKey(sealer Sealer, algorithm string, now, signsFrom time.Time) (state.SigningKey, error) {
 	var id [keyIDLen / 2]byte
 	rand.Read(id[:])
 	rec := state.SigningKey{
@@ -197,7 +199,7 @@ func generateSigningKey(sealer Sealer, algorithm string, now, signsFrom time.Tim
 	var secret []byte
 	var private, public any
 	switch algorithm {
-	case algHS256:
+	case AlgHS256:
 		secret = make([]byte, hmacSecretLen)
 		rand.Read(secret)
 	case algEdDSA:
@@ -206,7 +208,7 @@ func generateSigningKey(sealer Sealer, algorithm string, now, signsFrom time.Tim
 			return rec, fmt.Errorf("generate signing key: %w", err)
 		}
 		private, public = priv, pub
-	case algES256:
+	case AlgES256:
 		priv, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 		if err != nil {
 			return rec, fmt.Errorf("generate signing key: %w", err)
@@ -224,7 +226,7 @@ func generateSigningKey(sealer Sealer, algorithm string, now, signsFrom time.Tim
 			return rec, fmt.Errorf("encode public key: %w", err)
 		}
 	}
-	if rec.SealedSecret, err = sealer.Seal(signingKeyPurpose(rec.ID), secret); err != nil {
+	if rec.SealedSecret, err = sealer.Seal(SigningKeyPurpose(rec.ID), secret); err != nil {
 		return rec, fmt.Errorf("seal signing key: %w", err)
 	}
 	return rec, nil
@@ -232,14 +234,14 @@ func generateSigningKey(sealer Sealer, algorithm string, now, signsFrom time.Tim
 
 // public is the key's public half, nil for HS256.
 func (k *signingKey) public() crypto.PublicKey {
-	if k.record.Algorithm == algHS256 {
+	if k.record.Algorithm == AlgHS256 {
 		return nil
 	}
 	return k.verify
 }
 
 // SigningKeys returns the records of all signing keys, the oldest first, and how many of them verify tokens at now.
-func (t *tokens) SigningKeys(now time.Time) (keys []state.SigningKey, verifying int, err error) {
+func (t *Tokens) SigningKeys(now time.Time) (keys []state.SigningKey, verifying int, err error) {
 	ring, err := t.current()
 	if err != nil {
 		return nil, 0, err

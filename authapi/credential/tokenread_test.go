@@ -1,4 +1,4 @@
-package authapi
+package credential
 
 import (
 	"errors"
@@ -21,7 +21,7 @@ func (b *tokenBench) keys() map[string]state.SigningKey {
 	return map[string]state.SigningKey{"HS256": b.hs, "EdDSA": b.ed, "ES256": b.es}
 }
 
-func (t *tokens) keyNamed(kid string) *signingKey {
+func (t *Tokens) keyNamed(kid string) *signingKey {
 	ring, err := t.current()
 	if err != nil {
 		panic(err)
@@ -46,11 +46,11 @@ func (b *tokenBench) SignPayload(kid, payload string) string {
 }
 
 // VerifyOwn is the reader of this node's own tokens, VerifyOther that of all, neither with the memory.
-func (b *tokenBench) VerifyOwn(kid string, token []byte, now time.Time) (claims, bool, error) {
+func (b *tokenBench) VerifyOwn(kid string, token []byte, now time.Time) (Claims, bool, error) {
 	return b.tokens.verifyOwn(b.tokens.keyNamed(kid), token, now)
 }
 
-func (b *tokenBench) VerifyOther(kid, token string, now time.Time) (claims, error) {
+func (b *tokenBench) VerifyOther(kid, token string, now time.Time) (Claims, error) {
 	return b.tokens.verifyOther(b.tokens.keyNamed(kid), token, now)
 }
 
@@ -92,10 +92,10 @@ func TestVerifyOwn_IsTheUsualCase(t *testing.T) {
 				} else {
 					forged[i] = 'A'
 				}
-				if cl, _, err := b.VerifyOwn(k.ID, forged, start); err == nil && cl != (claims{}) {
+				if cl, _, err := b.VerifyOwn(k.ID, forged, start); err == nil && cl != (Claims{}) {
 					t.Errorf("%s: a signature with another character %d verifies", alg, i)
 				}
-				if _, err := b.tokens.verify(forged, start); !errors.Is(err, errTokenInvalid) {
+				if _, err := b.tokens.Verify(forged, start); !errors.Is(err, ErrTokenInvalid) {
 					t.Errorf("%s: a signature with another character %d: %v", alg, i, err)
 				}
 			}

@@ -1,4 +1,4 @@
-package authapi
+package credential
 
 import (
 	"bytes"
@@ -30,12 +30,12 @@ const (
 	maxIssuedAhead = 30 * time.Second
 	// defaultIssuer is iss and aud where no public URL is configured.
 	defaultIssuer = "sluice"
-	// ownClient is the client_id of every token: people sign in by the API of this server, and not through a client of OAuth.
-	ownClient = "sluice"
+	// OwnClient is the client_id of every token: people sign in by the API of this server, and not through a client of OAuth.
+	OwnClient = "sluice"
 )
 
-// claims is what a verified access token says.
-type claims struct {
+// Claims is what a verified access token says.
+type Claims struct {
 	UserID         string
 	SessionID      string
 	OrganizationID string // the user's personal organization
@@ -45,12 +45,12 @@ type claims struct {
 }
 
 var (
-	// errTokenInvalid: malformed, forged, or not one of ours.
-	errTokenInvalid = errors.New("invalid token")
-	// errTokenExpired: genuine, and over.
-	errTokenExpired = errors.New("expired token")
-	// errUnknownKey: the token names a signing key that this node does not know (yet).
-	errUnknownKey = errors.New("unknown signing key")
+	// ErrTokenInvalid: malformed, forged, or not one of ours.
+	ErrTokenInvalid = errors.New("invalid token")
+	// ErrTokenExpired: genuine, and over.
+	ErrTokenExpired = errors.New("expired token")
+	// ErrUnknownKey: the token names a signing key that this node does not know (yet).
+	ErrUnknownKey = errors.New("unknown signing key")
 )
 
 // accessClaims are an access token's claims on the wire. Times are whole seconds: the JWT library's own claims would take
@@ -98,11 +98,11 @@ const verifiedSlots = 1 << 14
 type verified struct {
 	hash   [sha256.Size]byte // of the token as sent
 	header string            // which key
-	claims claims
+	claims Claims
 }
 
-// tokens makes and verifies access tokens. Safe for concurrent use.
-type tokens struct {
+// Tokens makes and verifies access tokens. Safe for concurrent use.
+type Tokens struct {
 	ringHolder
 	issuer  string
 	shape   tokenShape
@@ -113,7 +113,7 @@ type tokens struct {
 	seen [verifiedSlots]atomic.Pointer[verified]
 }
 
-func newTokens(cfg credentialConfig) (*tokens, error) {
+func newTokens(cfg Config) (*Tokens, error) {
 	issuer := strings.TrimSuffix(cfg.PublicURL, "/")
 	if issuer == "" {
 		issuer = defaultIssuer
@@ -122,15 +122,15 @@ func newTokens(cfg credentialConfig) (*tokens, error) {
 	if err != nil {
 		return nil, fmt.Errorf("issuer: %w", err)
 	}
-	return &tokens{
+	return &Tokens{
 		ringHolder: ringHolder{state: cfg.State, sealer: cfg.Sealer}, noCache: cfg.NoCredentialCache,
 		issuer: issuer, shape: shape, ttl: max(min(cfg.TokenTTL, MaxTokenTTL), time.Second),
 	}, nil
 }
 
-// issue makes an access token. expiresAt is in Unix milliseconds, of whole seconds. state.ErrUnavailable where the cluster has
+// Issue makes an access token. expiresAt is in Unix milliseconds, of whole seconds. state.ErrUnavailable where the cluster has
 // no signing key yet.
-func (t *tokens) issue(userID, sessionID, organizationID string, now time.Time) (token string, expiresAt int64, err error) {
+func (t *Tokens) Issue(userID, sessionID, organizationID string, now time.Time) (token string, expiresAt int64, err error) {
 	ring, err := t.current()
 	if err != nil {
 		return "", 0, err
@@ -142,7 +142,7 @@ func (t *tokens) issue(userID, sessionID, organizationID string, now time.Time) 
 	issued, expires := now.Unix(), now.Unix()+int64(t.ttl/time.Second)
 	tok := jwt.NewWithClaims(key.method, &accessClaims{
 		Issuer: t.issuer, Subject: userID, Audience: jwt.ClaimStrings{t.issuer}, Expires: &expires, Issued: &issued,
-		ID: web.NewID(web.IDToken, now), SessionID: sessionID, OrganizationID: organizationID, ClientID: ownClient,
+		ID: web.NewID(web.IDToken, now), SessionID: sessionID, OrganizationID: organizationID, ClientID: OwnClient,
 	})
 	tok.Header["kid"] = key.record.ID
 	tok.Header["typ"] = tokenType
@@ -153,15 +153,15 @@ func (t *tokens) issue(userID, sessionID, organizationID string, now time.Time) 
 	return token, expires * 1000, nil
 }
 
-// verify checks a token completely: form, key, signature, and every claim. It does not look at the session. Errors:
-// errTokenInvalid, errTokenExpired, errUnknownKey, or the store's.
-func (t *tokens) verify(raw []byte, now time.Time) (claims, error) {
+// Verify checks a token completely: form, key, signature, and every claim. It does not look at the session. Errors:
+// ErrTokenInvalid, ErrTokenExpired, ErrUnknownKey, or the store's.
+func (t *Tokens) Verify(raw []byte, now time.Time) (Claims, error) {
 	if len(raw) > maxTokenLen {
-		return claims{}, errTokenInvalid
+		return Claims{}, ErrTokenInvalid
 	}
 	ring, err := t.current()
 	if err != nil {
-		return claims{}, err
+		return Claims{}, err
 	}
 	if t.noCache {
 		cl, _, err := t.verifyFully(ring, raw, now)
@@ -182,7 +182,7 @@ func (t *tokens) verify(raw []byte, now time.Time) (claims, error) {
 }
 
 // verifyFully is verify without the memory. It says by which key, where the token is good.
-func (t *tokens) verifyFully(ring *keyring, raw []byte, now time.Time) (claims, *signingKey, error) {
+func (t *Tokens) verifyFully(ring *keyring, raw []byte, now time.Time) (Claims, *signingKey, error) {
 	header, _, _ := bytes.Cut(raw, []byte("."))
 	key := ring.byHeader[string(header)]
 	verifies := key != nil && key.verifiesAt(now.UnixMilli())
@@ -192,19 +192,19 @@ func (t *tokens) verifyFully(ring *keyring, raw []byte, now time.Time) (claims, 
 		}
 	}
 	switch {
-	case !tokenForm(raw):
-		return claims{}, nil, errTokenInvalid
+	case !TokenForm(raw):
+		return Claims{}, nil, ErrTokenInvalid
 	case key == nil && couldBeOurs(string(header), ring):
-		return claims{}, nil, errUnknownKey
+		return Claims{}, nil, ErrUnknownKey
 	case !verifies:
-		return claims{}, nil, errTokenInvalid
+		return Claims{}, nil, ErrTokenInvalid
 	}
 	cl, err := t.verifyOther(key, string(raw), now)
 	return cl, key, err
 }
 
 // verifyOther is verifyFully for a token of the key that may look in any way.
-func (t *tokens) verifyOther(key *signingKey, token string, now time.Time) (claims, error) {
+func (t *Tokens) verifyOther(key *signingKey, token string, now time.Time) (Claims, error) {
 	var ac accessClaims
 	_, err := jwt.NewParser(
 		jwt.WithValidMethods([]string{key.record.Algorithm}),
@@ -217,19 +217,19 @@ func (t *tokens) verifyOther(key *signingKey, token string, now time.Time) (clai
 	if err != nil {
 		// The library checks claims after the signature only.
 		if errors.Is(err, jwt.ErrTokenExpired) && !errors.Is(err, jwt.ErrTokenInvalidIssuer) && !errors.Is(err, jwt.ErrTokenInvalidAudience) {
-			return claims{}, errTokenExpired
+			return Claims{}, ErrTokenExpired
 		}
-		return claims{}, errTokenInvalid
+		return Claims{}, ErrTokenInvalid
 	}
 	if ac.Issued == nil || len(ac.Audience) != 1 {
-		return claims{}, errTokenInvalid
+		return Claims{}, ErrTokenInvalid
 	}
-	cl := claims{UserID: ac.Subject, SessionID: ac.SessionID, OrganizationID: ac.OrganizationID, TokenID: ac.ID}
+	cl := Claims{UserID: ac.Subject, SessionID: ac.SessionID, OrganizationID: ac.OrganizationID, TokenID: ac.ID}
 	return cl.plausible(*ac.Issued, *ac.Expires, now)
 }
 
-// plausible completes claims that were signed, or says errTokenInvalid: this program never signed any like them. Times are in seconds.
-func (cl claims) plausible(issued, expires int64, now time.Time) (claims, error) {
+// plausible completes claims that were signed, or says ErrTokenInvalid: this program never signed any like them. Times are in seconds.
+func (cl Claims) plausible(issued, expires int64, now time.Time) (Claims, error) {
 	const maxUnix = 1 << 40 // keeps the sums below from running over
 	switch {
 	case issued < 0 || issued > now.Unix()+int64(maxIssuedAhead/time.Second),
@@ -239,7 +239,7 @@ func (cl claims) plausible(issued, expires int64, now time.Time) (claims, error)
 		!strings.HasPrefix(cl.UserID, web.IDUser+"_"),
 		!strings.HasPrefix(cl.SessionID, web.IDSession+"_"),
 		cl.TokenID == "":
-		return claims{}, errTokenInvalid
+		return Claims{}, ErrTokenInvalid
 	}
 	cl.IssuedAt, cl.ExpiresAt = issued*1000, expires*1000
 	return cl, nil
@@ -253,8 +253,8 @@ var base64URL = func() (is [256]bool) {
 	return is
 }()
 
-// tokenForm says whether b is three parts of unpadded base64url. Go's decoder alone would skip line breaks.
-func tokenForm(b []byte) bool {
+// TokenForm says whether b is three parts of unpadded base64url. Go's decoder alone would skip line breaks.
+func TokenForm(b []byte) bool {
 	dots, part := 0, 0
 	for _, c := range b {
 		switch {
@@ -283,7 +283,7 @@ func couldBeOurs(header string, ring *keyring) bool {
 		Algorithm string `json:"alg"`
 		KeyID     string `json:"kid"`
 	}
-	if json.Unmarshal(b, &h) != nil || len(h.KeyID) != keyIDLen || !slices.Contains([]string{algHS256, algEdDSA, algES256}, h.Algorithm) {
+	if json.Unmarshal(b, &h) != nil || len(h.KeyID) != keyIDLen || !slices.Contains([]string{AlgHS256, algEdDSA, AlgES256}, h.Algorithm) {
 		return false
 	}
 	for _, k := range ring.keys {
@@ -299,10 +299,10 @@ func couldBeOurs(header string, ring *keyring) bool {
 	return header == tokenHeader(h.Algorithm, h.KeyID)
 }
 
-// foreignType says whether a token is a JWT that calls itself something else than an access token, like the id_token of a
+// ForeignType says whether a token is a JWT that calls itself something else than an access token, like the id_token of a
 // provider. Its holder would be wrong to think that it is revoked now (RFC 7009, section 2.2.1).
-func foreignType(token string) bool {
-	if len(token) > maxTokenLen || !tokenForm([]byte(token)) {
+func ForeignType(token string) bool {
+	if len(token) > maxTokenLen || !TokenForm([]byte(token)) {
 		return false
 	}
 	header, _, _ := strings.Cut(token, ".")

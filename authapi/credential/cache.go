@@ -1,4 +1,4 @@
-package authapi
+package credential
 
 import (
 	"encoding/binary"
@@ -19,7 +19,7 @@ const (
 	cacheSets = 1 << 14
 )
 
-type cacheSet [cacheWays]atomic.Pointer[credential]
+type cacheSet [cacheWays]atomic.Pointer[Entry]
 
 func newCredentialCache(sets int) *credentialCache {
 	return &credentialCache{sets: make([]cacheSet, sets), mask: uint64(sets - 1)}
@@ -30,11 +30,11 @@ func (cc *credentialCache) set(hash *[32]byte) *cacheSet {
 }
 
 // get finds a credential that holds for this live, by its number, at this epoch and time, nil where it has to be looked up.
-func (cc *credentialCache) get(hash *[32]byte, live, epoch uint64, nowMillis int64) *credential {
+func (cc *credentialCache) get(hash *[32]byte, live, epoch uint64, nowMillis int64) *Entry {
 	set := cc.set(hash)
 	for i := range set {
-		if e := set[i].Load(); e != nil && e.hash == *hash {
-			if e.live == live && e.epoch == epoch && nowMillis < e.validTo {
+		if e := set[i].Load(); e != nil && e.Hash == *hash {
+			if e.live == live && e.Epoch == epoch && nowMillis < e.ValidTo {
 				return e
 			}
 			return nil
@@ -44,19 +44,19 @@ func (cc *credentialCache) get(hash *[32]byte, live, epoch uint64, nowMillis int
 }
 
 // put remembers e: in the place of its older self, of an empty slot, of one from another epoch or of other settings, or of any.
-func (cc *credentialCache) put(e *credential) {
-	set := cc.set(&e.hash)
-	victim := int(e.hash[8]) % cacheWays
+func (cc *credentialCache) put(e *Entry) {
+	set := cc.set(&e.Hash)
+	victim := int(e.Hash[8]) % cacheWays
 	best := 0
 	for i := range set {
 		old := set[i].Load()
 		switch {
-		case old != nil && old.hash == e.hash:
+		case old != nil && old.Hash == e.Hash:
 			set[i].Store(e)
 			return
 		case old == nil && best < 2:
 			victim, best = i, 2
-		case old != nil && (old.epoch != e.epoch || old.live != e.live) && best < 1:
+		case old != nil && (old.Epoch != e.Epoch || old.live != e.live) && best < 1:
 			victim, best = i, 1
 		}
 	}
@@ -64,14 +64,14 @@ func (cc *credentialCache) put(e *credential) {
 }
 
 // Remember puts a good credential into the cache, unless the cache is off or the limiter has not started.
-func (s *credentialStore) Remember(cred *credential) {
-	if !s.cfg.NoCredentialCache && cred.payer.Named() {
+func (s *Store) Remember(cred *Entry) {
+	if !s.cfg.NoCredentialCache && cred.Payer.Named() {
 		s.cache.put(cred)
 	}
 }
 
 // CacheSize returns how many entries the cache has, and how many it has room for.
-func (s *credentialStore) CacheSize() (entries, room int) {
+func (s *Store) CacheSize() (entries, room int) {
 	for i := range s.cache.sets {
 		for j := range s.cache.sets[i] {
 			if s.cache.sets[i][j].Load() != nil {

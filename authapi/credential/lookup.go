@@ -1,4 +1,4 @@
-package authapi
+package credential
 
 import (
 	"crypto/subtle"
@@ -14,77 +14,80 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// credential is what is known of one good credential: an entry of the cache. It is immutable.
-type credential struct {
-	hash      [32]byte // SHA-256 of the credential as sent
+// Entry is what is known of one good credential: an entry of the cache. It is immutable.
+type Entry struct {
+	Hash      [32]byte // SHA-256 of the credential as sent
 	live      uint64   // policy.Set.Seq of the settings that it was looked up with
-	epoch     uint64   // State.Epoch() from before anything was read for it
-	validTo   int64    // Unix milliseconds, exclusive; math.MaxInt64 for never
-	principal *Principal
-	role      string     // JWT: in the organization of the principal
-	scopes    string     // joined by spaces, as X-Auth-Scopes shows them
-	names     *userNames // JWT, if applications are told any
-	payer     policy.Payer
+	Epoch     uint64   // cluster.State.Epoch() from before anything was read for it
+	ValidTo   int64    // Unix milliseconds, exclusive; math.MaxInt64 for never
+	Principal *Principal
+	Role      string     // JWT: in the organization of the principal
+	Scopes    string     // joined by spaces, as X-Auth-Scopes shows them
+	Names     *UserNames // JWT, if applications are told any
+	Payer     policy.Payer
 }
 
-// errUnknownCredential: well-formed, but this node's state does not know it.
-var errUnknownCredential = errors.New("unknown credential")
+// ErrUnknown: well-formed, but this node's state does not know it.
+var ErrUnknown = errors.New("unknown credential")
 
-// failed is the 401 for a credential that is present and not good.
-func failed(detail string) *Problem {
+// Invalid is the 401 for a credential that is present and not good.
+func Invalid(detail string) *web.Problem {
 	p := web.NewProblem(http.StatusUnauthorized, "invalid_credential", detail)
 	p.Challenge = web.ChallengeInvalid
 	return p
 }
 
 // failedKey is failed for a key that is known; why is for the audit log of its organization.
-func failedKey(k *state.APIKey, detail, why string) *Problem {
-	return failed(detail).Concerning(k.OrganizationID, cluster.KindKey, k.ID, why)
+func failedKey(k *state.APIKey, detail, why string) *web.Problem {
+	return Invalid(detail).Concerning(k.OrganizationID, cluster.KindKey, k.ID, why)
 }
 
 // failedSession is failed for a genuine token of a session that has ended.
-func failedSession(cl *claims) *Problem {
-	return failed("the session has ended").Concerning(cl.OrganizationID, cluster.KindSession, cl.SessionID, cluster.WhySessionEnded)
+func failedSession(cl *Claims) *web.Problem {
+	return Invalid("the session has ended").Concerning(cl.OrganizationID, cluster.KindSession, cl.SessionID, cluster.WhySessionEnded)
 }
 
-// remembered is what the cache knows of a credential, nil where it has to be looked up.
-func (s *credentialStore) remembered(hash *[32]byte, live uint64, now time.Time) *credential {
+// Remembered is what the cache knows of a credential, nil where it has to be looked up.
+func (s *Store) Remembered(hash *[32]byte, live uint64, now time.Time) *Entry {
 	if s.cfg.NoCredentialCache {
 		return nil
 	}
 	return s.cache.get(hash, live, s.state.Epoch(), now.UnixMilli())
 }
 
-// lookup checks a credential against this node's state as it is. Errors: a *Problem where it is known and not good,
-// errUnknownCredential, or the store's.
-func (s *credentialStore) lookup(lv *policy.Set, raw []byte, hash [32]byte, key bool, now time.Time) (*credential, error) {
+// Lookup checks a credential against this node's state as it is. Errors: a *Problem where it is known and not good,
+// ErrUnknown, or the store's.
+func (s *Store) Lookup(lv *policy.Set, raw []byte, hash [32]byte, key bool, now time.Time) (*Entry, error) {
 	epoch := s.state.Epoch()
-	var cred *credential
+	var cred *Entry
 	var err error
 	if key {
-		cred, err = s.lookupKey(lv, hash, now.UnixMilli())
+		cred, err = s.LookupKey(lv, hash, now.UnixMilli())
 	} else {
-		cred, err = s.lookupToken(lv, raw, now)
+		cred, err = s.LookupToken(lv, raw, now)
 	}
 	if err != nil {
 		return nil, err
 	}
-	cred.hash, cred.live, cred.epoch = hash, lv.Seq(), epoch
+	cred.Hash, cred.live, cred.Epoch = hash, lv.Seq(), epoch
 	return cred, nil
 }
 
-const never = int64(1<<63 - 1)
+// Never is the ValidTo of a credential that does not expire.
+const Never = int64(1<<63 - 1)
 
-func (s *credentialStore) lookupKey(lv *policy.Set, hash [32]byte, nowMillis int64) (*credential, error) {
+// LookupKey reads the API key with this hash from the state, without the cache. Errors: ErrUnknown; a *web.Problem if the key has ended;
+// the state's.
+func (s *Store) LookupKey(lv *policy.Set, hash [32]byte, nowMillis int64) (*Entry, error) {
 	auth, err := s.state.KeyAuth(hash)
 	if err != nil {
 		return nil, err
 	}
 	if auth == nil {
-		return nil, errUnknownCredential
+		return nil, ErrUnknown
 	}
 	k, org := &auth.Key, auth.Organization
-	validTo := never
+	validTo := Never
 	switch {
 	case k.RevokedAt != 0:
 		return nil, failedKey(k, "the API key has been revoked", cluster.WhyRevoked)
@@ -97,7 +100,7 @@ func (s *credentialStore) lookupKey(lv *policy.Set, hash [32]byte, nowMillis int
 		}
 		validTo = k.PreviousUntil
 	default:
-		return nil, errUnknownCredential
+		return nil, ErrUnknown
 	}
 	if k.ExpiresAt != 0 {
 		validTo = min(validTo, k.ExpiresAt)
@@ -109,14 +112,14 @@ func (s *credentialStore) lookupKey(lv *policy.Set, hash [32]byte, nowMillis int
 		return nil, failedKey(k, "the API key is disabled", cluster.WhyDisabled)
 	}
 	cred := keyCredential(k)
-	cred.validTo = validTo
-	cred.payer = lv.KeyPayer(s.limits, cred.principal.KeyID, k, org)
+	cred.ValidTo = validTo
+	cred.Payer = lv.KeyPayer(s.limits, cred.Principal.KeyID, k, org)
 	return cred, nil
 }
 
 // keyCredential is what a key's record says. All its text is in one piece, and the record, of which the rest is not needed,
 // is not kept by it.
-func keyCredential(k *state.APIKey) *credential {
+func keyCredential(k *state.APIKey) *Entry {
 	size := len(k.ID) + len(k.OrganizationID)
 	for _, scope := range k.Scopes {
 		size += len(scope) + 1
@@ -137,11 +140,11 @@ func keyCredential(k *state.APIKey) *credential {
 		return part
 	}
 	made := &struct { // in one allocation
-		credential credential
+		credential Entry
 		principal  Principal
 	}{}
 	made.principal = Principal{Method: MethodAPIKey, KeyID: next(len(k.ID)), OrganizationID: next(len(k.OrganizationID)), ExpiresAt: k.ExpiresAt}
-	made.credential.principal, made.credential.scopes = &made.principal, rest
+	made.credential.Principal, made.credential.Scopes = &made.principal, rest
 	scopes := make([]string, len(k.Scopes))
 	for i, scope := range k.Scopes {
 		if i > 0 {
@@ -153,16 +156,18 @@ func keyCredential(k *state.APIKey) *credential {
 	return &made.credential
 }
 
-func (s *credentialStore) lookupToken(lv *policy.Set, raw []byte, now time.Time) (*credential, error) {
-	cl, err := s.tokens.verify(raw, now)
+// LookupToken verifies an access token and reads its session from the state. Errors: ErrUnknown; a *web.Problem if the token is invalid or
+// has ended; the state's.
+func (s *Store) LookupToken(lv *policy.Set, raw []byte, now time.Time) (*Entry, error) {
+	cl, err := s.tokens.Verify(raw, now)
 	switch {
 	case err == nil:
-	case errors.Is(err, errUnknownKey):
-		return nil, errUnknownCredential
-	case errors.Is(err, errTokenExpired):
-		return nil, failed("the token has expired").Because(cluster.WhyExpired)
-	case errors.Is(err, errTokenInvalid):
-		return nil, failed("the token is not valid").Because(cluster.WhyInvalid)
+	case errors.Is(err, ErrUnknownKey):
+		return nil, ErrUnknown
+	case errors.Is(err, ErrTokenExpired):
+		return nil, Invalid("the token has expired").Because(cluster.WhyExpired)
+	case errors.Is(err, ErrTokenInvalid):
+		return nil, Invalid("the token is not valid").Because(cluster.WhyInvalid)
 	default:
 		return nil, err
 	}
@@ -171,34 +176,34 @@ func (s *credentialStore) lookupToken(lv *policy.Set, raw []byte, now time.Time)
 		return nil, err
 	}
 	if auth == nil {
-		return nil, errUnknownCredential
+		return nil, ErrUnknown
 	}
 	session, org := &auth.Session, auth.OrganizationID
 	if session.EndedAt != 0 || session.UserID != cl.UserID || session.ExpiresAt <= now.UnixMilli() || !auth.UserActive {
 		return nil, failedSession(&cl)
 	}
 	// What is kept are the claims' strings: the session's would keep all of its record.
-	cred := &credential{
-		validTo: min(cl.ExpiresAt, session.ExpiresAt),
-		role:    auth.Role,
-		principal: &Principal{
+	cred := &Entry{
+		ValidTo: min(cl.ExpiresAt, session.ExpiresAt),
+		Role:    auth.Role,
+		Principal: &Principal{
 			Method: MethodJWT, UserID: cl.UserID, SessionID: cl.SessionID, OrganizationID: org, ExpiresAt: cl.ExpiresAt, TokenID: cl.TokenID,
 		},
 	}
-	if cred.names, err = s.namesOf(cl.UserID); err != nil {
+	if cred.Names, err = s.namesOf(cl.UserID); err != nil {
 		return nil, err
 	}
-	if cred.payer, err = lv.UserPayer(s.limits, s.state, cl.UserID, org); err != nil {
+	if cred.Payer, err = lv.UserPayer(s.limits, s.state, cl.UserID, org); err != nil {
 		return nil, err
 	}
 	return cred, nil
 }
 
-// userNames are what applications may call a token's user. "" stands for what they are not told.
-type userNames struct{ username, email string }
+// UserNames are what applications may call a token's user. "" stands for what they are not told.
+type UserNames struct{ Username, Email string }
 
 // namesOf reads what applications are told of a user, nil if that is nothing. What changes it raises the epoch.
-func (s *credentialStore) namesOf(userID string) (*userNames, error) {
+func (s *Store) namesOf(userID string) (*UserNames, error) {
 	if !s.cfg.WithUsername && !s.cfg.WithEmail {
 		return nil, nil
 	}
@@ -206,7 +211,7 @@ func (s *credentialStore) namesOf(userID string) (*userNames, error) {
 	if err != nil || user == nil {
 		return nil, err
 	}
-	names := &userNames{username: headerText(user.Username)}
+	names := &UserNames{Username: headerText(user.Username)}
 	if !s.cfg.WithEmail {
 		return names, nil
 	}
@@ -217,7 +222,7 @@ func (s *credentialStore) namesOf(userID string) (*userNames, error) {
 	for i := range identities { // which have an address only if the provider has verified it
 		email, ok := web.NormalEmail(identities[i].Email)
 		if own, same := web.NormalEmail(user.Email); ok && same && email == own {
-			names.email = headerText(email)
+			names.Email = headerText(email)
 		}
 	}
 	return names, nil

@@ -1,4 +1,4 @@
-package authapi
+package credential
 
 import (
 	"bytes"
@@ -23,13 +23,13 @@ const (
 
 // Environments of a key.
 const (
-	envLive = "live"
-	envTest = "test"
+	EnvLive = "live"
+	EnvTest = "test"
 )
 
-// newAPIKey makes a key for env ("live" or "test"): the secret to show once, the hash to store and the prefix to show in
+// NewKey makes a key for env ("live" or "test"): the secret to show once, the hash to store and the prefix to show in
 // listings.
-func newAPIKey(env string) (secret string, hash [32]byte, prefix string) {
+func NewKey(env string) (secret string, hash [32]byte, prefix string) {
 	b := make([]byte, 0, keyLen)
 	b = append(b, "sk_"...)
 	b = append(b, env...)
@@ -90,7 +90,7 @@ func validAPIKey(b []byte) bool {
 	return checksum(b[:keyLen-keyChecksumLen]) == [keyChecksumLen]byte(b[keyLen-keyChecksumLen:])
 }
 
-// damagedKey reports whether a credential has the length and the beginning of a key that this program made, and cannot be one.
-func damagedKey(b []byte) bool {
+// DamagedKey reports whether a credential has the length and the beginning of a key that this program made, and cannot be one.
+func DamagedKey(b []byte) bool {
 	return len(b) == keyLen && (bytes.HasPrefix(b, []byte("sk_live_")) || bytes.HasPrefix(b, []byte("sk_test_"))) && !validAPIKey(b)
 }

@@ -1,4 +1,4 @@
-package authapi
+package credential
 
 import (
 	"crypto/rand"
@@ -9,8 +9,8 @@ import (
 func FuzzOAuthState(f *testing.F) {
 	root := make([]byte, 32)
 	rand.Read(root) // each process has its own, so that it knows every text that may open
-	k := newRefreshKeys(root)
-	good, err := k.sealOAuth("state google", map[string]string{"n": "nonce", "v": "verifier"})
+	k := newSecrets(root)
+	good, err := k.SealOAuth("state google", map[string]string{"n": "nonce", "v": "verifier"})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -20,7 +20,7 @@ func FuzzOAuthState(f *testing.F) {
 	f.Add("", "")
 	f.Add("google", strings.Repeat("A", 5000))
 	f.Fuzz(func(t *testing.T, provider, text string) {
-		if _, ok := k.openOAuth("state "+provider, text, new(any)); ok && (provider != "google" || text != good) {
+		if _, ok := k.OpenOAuth("state "+provider, text, new(any)); ok && (provider != "google" || text != good) {
 			t.Fatalf("%q opened as a state of %q", text, provider)
 		}
 	})

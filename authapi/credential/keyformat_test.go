@@ -1,4 +1,4 @@
-package authapi
+package credential
 
 import (
 	"bytes"
@@ -11,7 +11,7 @@ func TestAPIKey_Format(t *testing.T) {
 	seen := map[string]bool{}
 	for _, env := range []string{"live", "test"} {
 		for range 200 {
-			secret, _, prefix := newAPIKey(env)
+			secret, _, prefix := NewKey(env)
 			if len(secret) != 46 || !strings.HasPrefix(secret, "sk_"+env+"_") || !strings.HasPrefix(secret, prefix) || len(prefix) != 12 {
 				t.Fatalf("key %q, prefix %q", secret, prefix)
 			}
@@ -34,7 +34,7 @@ func TestAPIKey_Format(t *testing.T) {
 }
 
 func FuzzAPIKey(f *testing.F) {
-	secret, _, _ := newAPIKey("test")
+	secret, _, _ := NewKey("test")
 	f.Add([]byte(secret))
 	f.Add([]byte("sk_live_"))
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -1,4 +1,4 @@
-package authapi
+package credential
 
 import (
 	"bytes"
@@ -12,21 +12,22 @@ import (
 	"golang.org/x/crypto/chacha20poly1305"
 )
 
-// csrfToken is what a page sends as X-CSRF-Token in a session.
-func (k *refreshKeys) csrfToken(sessionID string) string {
+// CSRFToken is what a page sends as X-CSRF-Token in a session.
+func (k *Secrets) CSRFToken(sessionID string) string {
 	return base64.RawURLEncoding.EncodeToString(hmacSum(k.csrf, []byte(sessionID)))
 }
 
 // maxSealed bounds what is opened: as long as a cookie can be.
 const maxSealed = 4096
 
-func onceHash(kind string, value []byte) []byte {
+// OnceHash returns the hash under which the cluster remembers that a value of this kind was used.
+func OnceHash(kind string, value []byte) []byte {
 	sum := sha256.Sum256(append([]byte(kind+"\x00"), value...))
 	return sum[:]
 }
 
-// sealOAuth makes a text of v that only this cluster can read, for this purpose.
-func (k *refreshKeys) sealOAuth(purpose string, v any) (string, error) {
+// SealOAuth makes a text of v that only this cluster can read, for this purpose.
+func (k *Secrets) SealOAuth(purpose string, v any) (string, error) {
 	var plain bytes.Buffer
 	encoder := json.NewEncoder(&plain)
 	encoder.SetEscapeHTML(false) // URLs would become a third longer
@@ -42,8 +43,8 @@ func (k *refreshKeys) sealOAuth(purpose string, v any) (string, error) {
 	return base64.RawURLEncoding.EncodeToString(aead.Seal(nonce, nonce, plain.Bytes(), []byte(purpose))), nil
 }
 
-// openOAuth undoes sealOAuth. once is what identifies the text; ok is false for everything else than sealOAuth made.
-func (k *refreshKeys) openOAuth(purpose, text string, v any) (once []byte, ok bool) {
+// OpenOAuth undoes SealOAuth. once is what identifies the text; ok is false for everything else than SealOAuth made.
+func (k *Secrets) OpenOAuth(purpose, text string, v any) (once []byte, ok bool) {
 	if len(text) > maxSealed {
 		return nil, false
 	}
@@ -59,10 +60,11 @@ func (k *refreshKeys) openOAuth(purpose, text string, v any) (once []byte, ok bo
 	if err != nil || json.Unmarshal(plain, v) != nil {
 		return nil, false
 	}
-	return onceHash(purpose, sealed), true
+	return OnceHash(purpose, sealed), true
 }
 
-func answerPurpose(scope []byte) string { return "idempotency:" + hex.EncodeToString(scope) }
+// AnswerPurpose returns the purpose that the stored answer of an idempotent request is sealed for.
+func AnswerPurpose(scope []byte) string { return "idempotency:" + hex.EncodeToString(scope) }
 
 // Fingerprint returns a keyed hash of the parts, joined as they are. Only the cluster's nodes can compute it.
-func (k *refreshKeys) Fingerprint(parts ...[]byte) []byte { return hmacSum(k.fingerprint, parts...) }
+func (k *Secrets) Fingerprint(parts ...[]byte) []byte { return hmacSum(k.fingerprint, parts...) }

@@ -1,4 +1,4 @@
-package authapi
+package credential
 
 import (
 	"bytes"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -26,25 +27,25 @@ import (
 // The secret of generation n+1 is an HMAC over session, n and the secret of n under another key: so the successor is a
 // function of the token presented, and an honest replay gets the same one from any node though nothing keeps it.
 const (
-	refreshPrefix     = "rt_"
+	RefreshPrefix     = "rt_"
 	refreshSecretLen  = 32
 	refreshTagLen     = 16
 	refreshSecretAt   = 16 + 4
 	refreshTagAt      = refreshSecretAt + refreshSecretLen
 	refreshLen        = refreshTagAt + refreshTagLen
-	refreshTextLen    = len(refreshPrefix) + (refreshLen*8+5)/6
-	refreshKeyPurpose = "refresh-key"
-	refreshKeyLen     = 32
+	refreshTextLen    = len(RefreshPrefix) + (refreshLen*8+5)/6
+	RefreshKeyPurpose = "refresh-key"
+	RefreshKeyLen     = 32
 )
 
-// refreshKeys are what refresh tokens and fingerprints of requests are derived with, and sign-ins with a provider sealed. They never change.
-type refreshKeys struct {
+// Secrets are what refresh tokens and fingerprints of requests are derived with, and sign-ins with a provider sealed. They never change.
+type Secrets struct {
 	tag, next, fingerprint, csrf, oauth []byte
 }
 
-func newRefreshKeys(root []byte) *refreshKeys {
+func newSecrets(root []byte) *Secrets {
 	derive := func(label string) []byte { return hmacSum(root, []byte("sluice "+label+" v1")) }
-	return &refreshKeys{
+	return &Secrets{
 		tag: derive("refresh tag"), next: derive("refresh successor"), fingerprint: derive("request fingerprint"), csrf: derive("csrf token"),
 		oauth: derive("sign-in with a provider"),
 	}
@@ -60,19 +61,19 @@ func hmacSum(key []byte, parts ...[]byte) []byte {
 
 // refreshKeyHolder loads the keys, and again where a restored backup brought others.
 type refreshKeyHolder struct {
-	state  State
+	state  cluster.State
 	sealer Sealer
 	loaded atomic.Pointer[loadedRefreshKeys]
 }
 
 type loadedRefreshKeys struct {
-	epoch  uint64 // State.Epoch() from before the read
+	epoch  uint64 // cluster.State.Epoch() from before the read
 	sealed []byte
-	keys   *refreshKeys
+	keys   *Secrets
 }
 
 // get is state.ErrUnavailable until the first leader has made the cluster's secrets and this node knows them.
-func (h *refreshKeyHolder) get() (*refreshKeys, error) {
+func (h *refreshKeyHolder) get() (*Secrets, error) {
 	epoch, old := h.state.Epoch(), h.loaded.Load()
 	if old != nil && old.epoch == epoch {
 		return old.keys, nil
@@ -88,24 +89,24 @@ func (h *refreshKeyHolder) get() (*refreshKeys, error) {
 		h.loaded.Store(&loadedRefreshKeys{epoch: epoch, sealed: old.sealed, keys: old.keys})
 		return old.keys, nil
 	}
-	root, err := h.sealer.Open(refreshKeyPurpose, secrets.SealedRefreshKey)
+	root, err := h.sealer.Open(RefreshKeyPurpose, secrets.SealedRefreshKey)
 	if err != nil {
 		return nil, fmt.Errorf("open refresh key: %w", err)
 	}
-	if len(root) < refreshKeyLen {
+	if len(root) < RefreshKeyLen {
 		return nil, fmt.Errorf("open refresh key: %d bytes are too few", len(root))
 	}
-	k := newRefreshKeys(root)
+	k := newSecrets(root)
 	h.loaded.Store(&loadedRefreshKeys{epoch: epoch, sealed: secrets.SealedRefreshKey, keys: k})
 	return k, nil
 }
 
-// refreshToken is a token's content, tag included.
-type refreshToken [refreshLen]byte
+// RefreshToken is a token's content, tag included.
+type RefreshToken [refreshLen]byte
 
-// first makes the token of a new session.
-func (k *refreshKeys) first(sessionID string) (refreshToken, error) {
-	var t refreshToken
+// First makes the token of a new session.
+func (k *Secrets) First(sessionID string) (RefreshToken, error) {
+	var t RefreshToken
 	id, err := sessionULID(sessionID)
 	if err != nil {
 		return t, err
@@ -116,26 +117,26 @@ func (k *refreshKeys) first(sessionID string) (refreshToken, error) {
 	return t, nil
 }
 
-// successor is the token that follows t.
-func (k *refreshKeys) successor(t refreshToken) refreshToken {
+// Successor is the token that follows t.
+func (k *Secrets) Successor(t RefreshToken) RefreshToken {
 	next := t
 	copy(next[refreshSecretAt:refreshTagAt], hmacSum(k.next, t[:refreshTagAt]))
-	binary.BigEndian.PutUint32(next[16:], uint32(t.generation()+1))
+	binary.BigEndian.PutUint32(next[16:], uint32(t.Generation()+1))
 	k.seal(&next)
 	return next
 }
 
-func (k *refreshKeys) seal(t *refreshToken) {
+func (k *Secrets) seal(t *RefreshToken) {
 	copy(t[refreshTagAt:], hmacSum(k.tag, t[:refreshTagAt])[:refreshTagLen])
 }
 
-// parse reads a token. ok is false for everything that this cluster did not make.
-func (k *refreshKeys) parse(text string) (t refreshToken, ok bool) {
-	if len(text) != refreshTextLen || !strings.HasPrefix(text, refreshPrefix) {
+// Parse reads a token. ok is false for everything that this cluster did not make.
+func (k *Secrets) Parse(text string) (t RefreshToken, ok bool) {
+	if len(text) != refreshTextLen || !strings.HasPrefix(text, RefreshPrefix) {
 		return t, false
 	}
 	// The decoder skips line breaks; a token has none, and then fewer bytes come out than refreshLen.
-	n, err := base64.RawURLEncoding.Strict().Decode(t[:], []byte(text[len(refreshPrefix):]))
+	n, err := base64.RawURLEncoding.Strict().Decode(t[:], []byte(text[len(RefreshPrefix):]))
 	if err != nil || n != refreshLen {
 		return t, false
 	}
@@ -143,21 +144,22 @@ func (k *refreshKeys) parse(text string) (t refreshToken, ok bool) {
 	return t, hmac.Equal(tag, t[refreshTagAt:])
 }
 
-// text is what the client holds.
-func (t refreshToken) text() string {
-	return refreshPrefix + base64.RawURLEncoding.EncodeToString(t[:])
+// Text is what the client holds.
+func (t RefreshToken) Text() string {
+	return RefreshPrefix + base64.RawURLEncoding.EncodeToString(t[:])
 }
 
-// hash is what the state holds.
-func (t refreshToken) hash() []byte {
-	sum := sha256.Sum256([]byte(t.text()))
+// Hash is what the state holds.
+func (t RefreshToken) Hash() []byte {
+	sum := sha256.Sum256([]byte(t.Text()))
 	return sum[:]
 }
 
-// generation is how many tokens of the session came before.
-func (t refreshToken) generation() uint64 { return uint64(binary.BigEndian.Uint32(t[16:])) }
+// Generation is how many tokens of the session came before.
+func (t RefreshToken) Generation() uint64 { return uint64(binary.BigEndian.Uint32(t[16:])) }
 
-func (t refreshToken) sessionID() string {
+// SessionID returns the id of the token's session.
+func (t RefreshToken) SessionID() string {
 	return web.IDSession + "_" + strings.ToLower(ulid.ULID(t[:16]).String())
 }
 

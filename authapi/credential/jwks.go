@@ -1,4 +1,4 @@
-package authapi
+package credential
 
 import (
 	"crypto/ecdsa"
@@ -18,17 +18,18 @@ type jwk struct {
 	Y         string `json:"y,omitempty"`
 }
 
-type jwkSet struct {
+// JWKSet is a set of public keys as in RFC 7517.
+type JWKSet struct {
 	Keys []jwk `json:"keys"`
 }
 
 // PublicKeys returns the public keys that verify tokens at now, the newest first. A shared secret is never among them.
-func (t *tokens) PublicKeys(now time.Time) (jwkSet, error) {
+func (t *Tokens) PublicKeys(now time.Time) (JWKSet, error) {
 	ring, err := t.current()
 	if err != nil {
-		return jwkSet{}, err
+		return JWKSet{}, err
 	}
-	set := jwkSet{Keys: []jwk{}}
+	set := JWKSet{Keys: []jwk{}}
 	for i := len(ring.keys) - 1; i >= 0; i-- {
 		k := ring.keys[i]
 		if !k.verifiesAt(now.UnixMilli()) {
@@ -41,7 +42,7 @@ func (t *tokens) PublicKeys(now time.Time) (jwkSet, error) {
 		case *ecdsa.PublicKey:
 			point, err := public.Bytes() // 4, X, Y
 			if err != nil {
-				return jwkSet{}, err
+				return JWKSet{}, err
 			}
 			out.KeyType, out.Curve = "EC", "P-256"
 			out.X = base64.RawURLEncoding.EncodeToString(point[1:33])
@@ -55,7 +56,7 @@ func (t *tokens) PublicKeys(now time.Time) (jwkSet, error) {
 }
 
 // Algorithms returns the algorithms of the keys that verify tokens at now, that of the newest key first.
-func (t *tokens) Algorithms(now time.Time) ([]string, error) {
+func (t *Tokens) Algorithms(now time.Time) ([]string, error) {
 	ring, err := t.current()
 	if err != nil {
 		return nil, err
@@ -64,4 +65,4 @@ func (t *tokens) Algorithms(now time.Time) ([]string, error) {
 }
 
 // Issuer returns the issuer and audience of the cluster's tokens.
-func (t *tokens) Issuer() string { return t.issuer }
+func (t *Tokens) Issuer() string { return t.issuer }

@@ -1,4 +1,4 @@
-package authapi
+package credential
 
 import (
 	"bytes"
@@ -28,7 +28,7 @@ func newTokenShape(issuer string) (tokenShape, error) {
 }
 
 // read reads claims of this shape; ok is false for any other. Times are in seconds. It keeps parts of payload.
-func (s *tokenShape) read(payload string) (cl claims, issued, expires int64, ok bool) {
+func (s *tokenShape) read(payload string) (cl Claims, issued, expires int64, ok bool) {
 	r := shapeReader{rest: payload}
 	r.text(s.first)
 	cl.UserID = r.id()
@@ -44,7 +44,7 @@ func (s *tokenShape) read(payload string) (cl claims, issued, expires int64, ok 
 		r.text(`","org":"`)
 		cl.OrganizationID = r.id()
 	}
-	r.rest = strings.TrimPrefix(r.rest, `","client_id":"`+ownClient)
+	r.rest = strings.TrimPrefix(r.rest, `","client_id":"`+OwnClient)
 	r.text(`"}`)
 	return cl, issued, expires, !r.other && r.rest == ""
 }
@@ -100,33 +100,33 @@ const maxOwnPayload = 1 << 10
 // verifyOwn is verifyFully for a token whose header is the key's and that looks as this node's own do; ours is false where it does
 // not, and nothing is said of it. The signature is the JWT library's to check. That the rest is three parts of base64url the decoder
 // says, but for line breaks, which it skips.
-func (t *tokens) verifyOwn(key *signingKey, raw []byte, now time.Time) (cl claims, ours bool, err error) {
+func (t *Tokens) verifyOwn(key *signingKey, raw []byte, now time.Time) (cl Claims, ours bool, err error) {
 	first, last := bytes.IndexByte(raw, '.'), bytes.LastIndexByte(raw, '.')
 	if first == last || bytes.IndexByte(raw, '\n') >= 0 || bytes.IndexByte(raw, '\r') >= 0 {
-		return claims{}, false, nil
+		return Claims{}, false, nil
 	}
 	payload, signature := raw[first+1:last], raw[last+1:]
 	if strictBase64.DecodedLen(len(payload)) > maxOwnPayload {
-		return claims{}, false, nil
+		return Claims{}, false, nil
 	}
 	var text [maxOwnPayload]byte
 	n, err := strictBase64.Decode(text[:], payload)
 	if err != nil {
-		return claims{}, false, nil
+		return Claims{}, false, nil
 	}
 	cl, issued, expires, ours := t.shape.read(string(text[:n]))
 	if !ours || strictBase64.DecodedLen(len(signature)) > maxSignature {
-		return claims{}, false, nil
+		return Claims{}, false, nil
 	}
 	signed := make([]byte, maxSignature)
 	if n, err = strictBase64.Decode(signed, signature); err != nil {
-		return claims{}, false, nil
+		return Claims{}, false, nil
 	}
 	switch {
 	case key.method.Verify(string(raw[:last]), signed[:n], key.verify) != nil:
-		return claims{}, true, errTokenInvalid
+		return Claims{}, true, ErrTokenInvalid
 	case !now.Before(time.Unix(expires, 0)):
-		return claims{}, true, errTokenExpired
+		return Claims{}, true, ErrTokenExpired
 	}
 	cl, err = cl.plausible(issued, expires, now)
 	return cl, true, err

@@ -1,4 +1,4 @@
-package authapi
+package credential
 
 import (
 	"bytes"
@@ -19,12 +19,13 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"sluice/authapi/cluster"
 	"sluice/raftfsm/state"
 )
 
 // keyState is a state that has only signing keys.
 type keyState struct {
-	State
+	cluster.State
 	epoch uint64
 	keys  []state.SigningKey
 }
@@ -92,7 +93,7 @@ var start = time.Date(2026, 3, 4, 5, 6, 7, 0, time.UTC)
 
 // tokenBench has three known signing keys, one of each algorithm, of which HS256 signs.
 type tokenBench struct {
-	tokens *tokens
+	tokens *Tokens
 	state  *keyState
 	sealer Sealer
 	secret []byte // of HS256
@@ -104,17 +105,17 @@ func newTokenBench(t testing.TB) *tokenBench {
 	t.Helper()
 	b := &tokenBench{sealer: plainSealer{}, state: &keyState{}}
 	var err error
-	if b.tokens, err = newTokens(credentialConfig{State: b.state, Sealer: b.sealer, TokenTTL: time.Hour}); err != nil {
+	if b.tokens, err = newTokens(Config{State: b.state, Sealer: b.sealer, TokenTTL: time.Hour}); err != nil {
 		t.Fatal(err)
 	}
 	for alg, into := range map[string]*state.SigningKey{"EdDSA": &b.ed, "ES256": &b.es} {
-		if *into, err = generateSigningKey(b.sealer, alg, start, start); err != nil {
+		if *into, err = GenerateSigningKey(b.sealer, alg, start, start); err != nil {
 			t.Fatal(err)
 		}
 	}
 	b.secret = []byte("0123456789abcdef0123456789abcdef")
 	b.hs = state.SigningKey{ID: "00112233445566ff", Algorithm: "HS256", CreatedAt: start.UnixMilli(), SignsFrom: start.UnixMilli()}
-	if b.hs.SealedSecret, err = b.sealer.Seal(signingKeyPurpose(b.hs.ID), b.secret); err != nil {
+	if b.hs.SealedSecret, err = b.sealer.Seal(SigningKeyPurpose(b.hs.ID), b.secret); err != nil {
 		t.Fatal(err)
 	}
 	b.state.keys = []state.SigningKey{b.ed, b.es, b.hs}
@@ -123,7 +124,7 @@ func newTokenBench(t testing.TB) *tokenBench {
 
 func issue(t testing.TB, b *tokenBench) string {
 	t.Helper()
-	token, _, err := b.tokens.issue(testUser, testSession, "org_1", start)
+	token, _, err := b.tokens.Issue(testUser, testSession, "org_1", start)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -144,7 +145,7 @@ func TestVerify_Good(t *testing.T) {
 		"as long as it may be":        signHS256(b.secret, head, payload("exp", start.Unix()+24*3600)),
 		"issued by the server itself": issue(t, b),
 	} {
-		cl, err := b.tokens.verify([]byte(token), start)
+		cl, err := b.tokens.Verify([]byte(token), start)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 		} else if cl.UserID != testUser || cl.SessionID != testSession || cl.OrganizationID != "org_1" || cl.TokenID == "" || cl.ExpiresAt <= start.UnixMilli() {
@@ -215,7 +216,7 @@ func TestVerify_Attacks(t *testing.T) {
 		return s[:len(s)-1] + string(alphabet[i^1])
 	}
 	zeroSig := b64(make([]byte, 64))
-	invalid, expired, unknown := errTokenInvalid, errTokenExpired, errUnknownKey
+	invalid, expired, unknown := ErrTokenInvalid, ErrTokenExpired, ErrUnknownKey
 	for _, c := range []struct {
 		name, token string
 		want        error
@@ -339,7 +340,7 @@ func TestVerify_Attacks(t *testing.T) {
 		{"no jti", with("jti", nil), invalid},
 		{"empty jti", with("jti", ""), invalid},
 	} {
-		if _, err := b.tokens.verify([]byte(c.token), start); !errors.Is(err, c.want) {
+		if _, err := b.tokens.Verify([]byte(c.token), start); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, err, c.want)
 		}
 	}
@@ -351,14 +352,14 @@ func TestVerify_RemembersNoLongerThanItHolds(t *testing.T) {
 	b := newTokenBench(t)
 	token := []byte(signHS256(b.secret, fmt.Sprintf(`{"alg":"HS256","kid":%q,"typ":"at+jwt"}`, b.hs.ID), payload()))
 	for range 3 {
-		if _, err := b.tokens.verify(token, start); err != nil {
+		if _, err := b.tokens.Verify(token, start); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := b.tokens.verify(token, start.Add(time.Hour)); !errors.Is(err, errTokenExpired) {
+	if _, err := b.tokens.Verify(token, start.Add(time.Hour)); !errors.Is(err, ErrTokenExpired) {
 		t.Errorf("after its time: %v", err)
 	}
-	next, err := generateSigningKey(b.sealer, "HS256", start, start)
+	next, err := GenerateSigningKey(b.sealer, "HS256", start, start)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -366,10 +367,10 @@ func TestVerify_RemembersNoLongerThanItHolds(t *testing.T) {
 	b.hs.VerifiesTo = until.UnixMilli()
 	b.state.keys = []state.SigningKey{b.ed, b.es, b.hs, next}
 	b.state.epoch++
-	if _, err := b.tokens.verify(token, until.Add(-time.Millisecond)); err != nil {
+	if _, err := b.tokens.Verify(token, until.Add(-time.Millisecond)); err != nil {
 		t.Errorf("before its key's end: %v", err)
 	}
-	if _, err := b.tokens.verify(token, until); !errors.Is(err, errTokenInvalid) {
+	if _, err := b.tokens.Verify(token, until); !errors.Is(err, ErrTokenInvalid) {
 		t.Errorf("after its key's end: %v", err)
 	}
 }
@@ -381,7 +382,7 @@ func FuzzVerifyToken(f *testing.F) {
 	f.Add([]byte(signHS256(b.secret, `{"alg":"none"}`, payload())))
 	f.Add([]byte("..."))
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		cl, err := b.tokens.verify(raw, start)
+		cl, err := b.tokens.Verify(raw, start)
 		if err == nil && !bytes.Equal(raw, []byte(good)) {
 			t.Fatalf("%q verifies as %+v", raw, cl)
 		}
@@ -394,7 +395,7 @@ func BenchmarkVerifyToken(b *testing.B) {
 	b.Run("seen", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			if _, err := bench.tokens.verify(token, start); err != nil {
+			if _, err := bench.tokens.Verify(token, start); err != nil {
 				b.Fatal(err)
 			}
 		}
@@ -405,7 +406,7 @@ func BenchmarkVerifyToken(b *testing.B) {
 			b.StopTimer()
 			token := []byte(issue(b, bench))
 			b.StartTimer()
-			if _, err := bench.tokens.verify(token, start); err != nil {
+			if _, err := bench.tokens.Verify(token, start); err != nil {
 				b.Fatal(err)
 			}
 		}
