@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/authapi/edge"
 	"sluice/authapi/password"
 )
 
@@ -16,7 +17,7 @@ type accountConfig struct {
 	Limits        Limits
 	Credentials   *credential.Store
 	Passwords     *password.Hasher
-	Browsers      *browsers
+	Browsers      *edge.Browsers
 	Idempotency   *keeper
 	Organizations *organizationService
 	Logger        *slog.Logger
@@ -35,7 +36,7 @@ type accountService struct {
 	limits        Limits
 	credentials   *credential.Store
 	passwords     *password.Hasher
-	browsers      *browsers
+	browsers      *edge.Browsers
 	idempotency   *keeper
 	organizations *organizationService
 	log           *slog.Logger
@@ -51,21 +52,21 @@ func newAccountService(cfg accountConfig) *accountService {
 }
 
 // Routes returns the endpoints of this package. Those of RFC 7662 and RFC 7009 ignore unknown parameters (RFC 6749, section 3.2).
-func (s *accountService) Routes() []route {
-	return []route{
-		{method: "POST", pattern: "/api/v1/auth/register", handle: s.handleRegister},
-		{method: "POST", pattern: "/api/v1/auth/login", handle: s.handleLogin, layer: layerSignIn},
-		{method: "POST", pattern: "/api/v1/auth/refresh", handle: s.handleRefresh, layer: layerRenewal},
-		{method: "POST", pattern: "/api/v1/auth/logout", handle: s.handleLogout, auth: authJWT},
-		{method: "POST", pattern: "/api/v1/auth/logout-all", handle: s.handleLogoutAll, auth: authJWT},
-		{method: "GET", pattern: "/api/v1/auth/me", handle: s.handleMe, auth: authAny},
-		{method: "DELETE", pattern: "/api/v1/auth/me", handle: s.handleDeleteMe, auth: authJWT},
-		{method: "POST", pattern: "/api/v1/auth/password", handle: s.handlePassword, auth: authJWT},
-		{method: "GET", pattern: "/api/v1/auth/sessions", handle: s.handleListSessions, auth: authJWT, query: pageQuery},
-		{method: "DELETE", pattern: "/api/v1/auth/sessions/{id}", handle: s.handleEndSession, auth: authJWT},
-		{method: "GET", pattern: "/.well-known/jwks.json", handle: s.handleJWKS, layer: layerDocuments},
-		{method: "GET", pattern: "/.well-known/oauth-authorization-server", handle: s.handleMetadata, layer: layerDocuments},
-		{method: "POST", pattern: "/oauth2/introspect", handle: s.handleIntrospect, auth: authKey, scope: scopeIntrospect, query: anyQuery, oauth: true},
-		{method: "POST", pattern: "/oauth2/revoke", handle: s.handleRevokeToken, query: anyQuery, oauth: true},
+func (s *accountService) Routes() []edge.Route {
+	return []edge.Route{
+		{Method: "POST", Pattern: "/api/v1/auth/register", Handle: s.handleRegister},
+		{Method: "POST", Pattern: "/api/v1/auth/login", Handle: s.handleLogin, Layer: edge.LayerSignIn},
+		{Method: "POST", Pattern: "/api/v1/auth/refresh", Handle: s.handleRefresh, Layer: edge.LayerRenewal},
+		{Method: "POST", Pattern: "/api/v1/auth/logout", Handle: s.handleLogout, Auth: edge.AuthJWT},
+		{Method: "POST", Pattern: "/api/v1/auth/logout-all", Handle: s.handleLogoutAll, Auth: edge.AuthJWT},
+		{Method: "GET", Pattern: "/api/v1/auth/me", Handle: s.handleMe, Auth: edge.AuthAny},
+		{Method: "DELETE", Pattern: "/api/v1/auth/me", Handle: s.handleDeleteMe, Auth: edge.AuthJWT},
+		{Method: "POST", Pattern: "/api/v1/auth/password", Handle: s.handlePassword, Auth: edge.AuthJWT},
+		{Method: "GET", Pattern: "/api/v1/auth/sessions", Handle: s.handleListSessions, Auth: edge.AuthJWT, Query: edge.PageQuery},
+		{Method: "DELETE", Pattern: "/api/v1/auth/sessions/{id}", Handle: s.handleEndSession, Auth: edge.AuthJWT},
+		{Method: "GET", Pattern: "/.well-known/jwks.json", Handle: s.handleJWKS, Layer: edge.LayerDocuments},
+		{Method: "GET", Pattern: "/.well-known/oauth-authorization-server", Handle: s.handleMetadata, Layer: edge.LayerDocuments},
+		{Method: "POST", Pattern: "/oauth2/introspect", Handle: s.handleIntrospect, Auth: edge.AuthKey, Scope: scopeIntrospect, Query: edge.AnyQuery, OAuth: true},
+		{Method: "POST", Pattern: "/oauth2/revoke", Handle: s.handleRevokeToken, Query: edge.AnyQuery, OAuth: true},
 	}
 }

@@ -2,6 +2,7 @@ package authapi
 
 import (
 	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
 	"sluice/raftfsm/state"
 )
 
@@ -13,9 +14,9 @@ type deleteMeRequest struct {
 }
 
 // handleDeleteMe ends the caller's account.
-func (s *accountService) handleDeleteMe(c *call) error {
+func (s *accountService) handleDeleteMe(c *edge.Call) error {
 	var req deleteMeRequest
-	if err := c.decodeOptional(&req); err != nil {
+	if err := c.DecodeOptional(&req); err != nil {
 		return err
 	}
 	user, err := s.ownAccount(c)
@@ -32,10 +33,10 @@ func (s *accountService) handleDeleteMe(c *call) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	first := events[:min(len(events), accountEvents)]
-	if _, err := s.cluster.Propose(ctx, state.DeleteUser{UserID: user.ID, PasswordHash: user.PasswordHash, At: c.now.UnixMilli(), Audit: first}); err != nil {
+	if _, err := s.cluster.Propose(ctx, state.DeleteUser{UserID: user.ID, PasswordHash: user.PasswordHash, At: c.Now.UnixMilli(), Audit: first}); err != nil {
 		return err
 	}
 	for rest := events[len(first):]; len(rest) > 0; {
@@ -46,28 +47,28 @@ func (s *accountService) handleDeleteMe(c *call) error {
 		}
 		rest = rest[n:]
 	}
-	s.browsers.dropCookies(c)
-	return c.noContent()
+	s.browsers.DropCookies(c)
+	return c.NoContent()
 }
 
 // accountEnds are the audit events of the end of an account, in every organization that it concerns.
-func (s *accountService) accountEnds(c *call, user *state.User) ([]state.AuditEvent, error) {
+func (s *accountService) accountEnds(c *edge.Call, user *state.User) ([]state.AuditEvent, error) {
 	memberships, err := s.state.MembershipsOf(user.ID)
 	if err != nil {
 		return nil, err
 	}
 	events := []state.AuditEvent{
-		c.event("user.deleted", user.PersonalOrg, cluster.KindUser, user.ID),
-		c.event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endAccountDeleted),
+		c.Event("user.deleted", user.PersonalOrg, cluster.KindUser, user.ID),
+		c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endAccountDeleted),
 	}
 	for _, m := range memberships {
 		others, err := s.state.MembersOf(m.OrganizationID, "", 2)
 		if err != nil {
 			return nil, err
 		}
-		e := c.event("member.removed", m.OrganizationID, cluster.KindUser, user.ID, "role", m.Role, "reason", endAccountDeleted)
+		e := c.Event("member.removed", m.OrganizationID, cluster.KindUser, user.ID, "role", m.Role, "reason", endAccountDeleted)
 		if len(others) < 2 {
-			e = c.event("organization.deleted", m.OrganizationID, cluster.KindOrganization, m.OrganizationID, "reason", endAccountDeleted)
+			e = c.Event("organization.deleted", m.OrganizationID, cluster.KindOrganization, m.OrganizationID, "reason", endAccountDeleted)
 		}
 		events = append(events, e)
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"sluice/authapi/credential"
+	"sluice/authapi/edge"
 	"sluice/authapi/web"
 )
 
@@ -19,11 +20,11 @@ const (
 )
 
 // sentToken reads the form of introspection and revocation. The hint is not looked at: a token's form tells what it is.
-func sentToken(c *call) (string, error) {
-	if err := c.checkClient(); err != nil {
+func sentToken(c *edge.Call) (string, error) {
+	if err := c.CheckClient(); err != nil {
 		return "", err
 	}
-	form, err := c.decodeForm()
+	form, err := c.DecodeForm()
 	if err != nil {
 		return "", err
 	}
@@ -75,12 +76,12 @@ var inactive = []byte(`{"active":false}`)
 
 // handleIntrospect tells a key what a token of its organization may do: one of its keys, or a token of a member. Looking
 // spends nothing of the token's limit and is no use of it.
-func (s *accountService) handleIntrospect(c *call) error {
+func (s *accountService) handleIntrospect(c *edge.Call) error {
 	token, err := sentToken(c)
 	if err != nil {
 		return err
 	}
-	org := c.principal.OrganizationID
+	org := c.Principal.OrganizationID
 	in, err := s.introspect(c, token, org)
 	if errors.Is(err, credential.ErrUnknown) {
 		// Another node may have made it an instant ago.
@@ -92,18 +93,18 @@ func (s *accountService) handleIntrospect(c *call) error {
 	var bad *Problem
 	switch {
 	case errors.Is(err, credential.ErrUnknown), errors.As(err, &bad), err == nil && in == nil:
-		c.writeBody(http.StatusOK, inactive)
+		c.WriteBody(http.StatusOK, inactive)
 		return nil
 	case err != nil:
 		return err
 	}
 	in.Active, in.Issuer, in.OrganizationID = true, s.credentials.Tokens().Issuer(), org
-	return c.writeJSON(http.StatusOK, in)
+	return c.WriteJSON(http.StatusOK, in)
 }
 
 // introspect looks a token up in this node's state as it is. It is nil where the token is not the organization's; the
 // errors are lookup's.
-func (s *accountService) introspect(c *call, token, org string) (*introspection, error) {
+func (s *accountService) introspect(c *edge.Call, token, org string) (*introspection, error) {
 	switch s.kindOfToken(token) {
 	case tokenKey:
 		return s.introspectKey(c, token, org)
@@ -113,12 +114,12 @@ func (s *accountService) introspect(c *call, token, org string) (*introspection,
 	return s.introspectAccess(c, token, org)
 }
 
-func (s *accountService) introspectKey(c *call, token, org string) (*introspection, error) {
+func (s *accountService) introspectKey(c *edge.Call, token, org string) (*introspection, error) {
 	if !s.credentials.PossibleKey([]byte(token)) {
 		return nil, nil
 	}
 	hash := hashOf(token)
-	cred, err := s.credentials.LookupKey(c.live, hash, c.now.UnixMilli())
+	cred, err := s.credentials.LookupKey(c.Settings, hash, c.Now.UnixMilli())
 	if err != nil || cred.Principal.OrganizationID != org {
 		return nil, err
 	}
@@ -136,12 +137,12 @@ func (s *accountService) introspectKey(c *call, token, org string) (*introspecti
 	return in, nil
 }
 
-func (s *accountService) introspectAccess(c *call, token, org string) (*introspection, error) {
-	cred, err := s.credentials.LookupToken(c.live, []byte(token), c.now)
+func (s *accountService) introspectAccess(c *edge.Call, token, org string) (*introspection, error) {
+	cred, err := s.credentials.LookupToken(c.Settings, []byte(token), c.Now)
 	if err != nil {
 		return nil, err
 	}
-	cl, err := s.credentials.Tokens().Verify([]byte(token), c.now)
+	cl, err := s.credentials.Tokens().Verify([]byte(token), c.Now)
 	if err != nil {
 		return nil, err
 	}
@@ -149,13 +150,13 @@ func (s *accountService) introspectAccess(c *call, token, org string) (*introspe
 	if err != nil || in == nil {
 		return nil, err
 	}
-	in.Scope, in.TokenType, in.ClientID = strings.Join(c.live.ScopesOfRole(in.Role), " "), "Bearer", credential.OwnClient
+	in.Scope, in.TokenType, in.ClientID = strings.Join(c.Settings.ScopesOfRole(in.Role), " "), "Bearer", credential.OwnClient
 	in.Issued, in.Expires, in.ID = cl.IssuedAt/1000, cred.ValidTo/1000, cl.TokenID
 	in.SessionID, in.Audience = cl.SessionID, s.credentials.Tokens().Issuer()
 	return in, nil
 }
 
-func (s *accountService) introspectRefresh(c *call, token, org string) (*introspection, error) {
+func (s *accountService) introspectRefresh(c *edge.Call, token, org string) (*introspection, error) {
 	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return nil, err
@@ -171,7 +172,7 @@ func (s *accountService) introspectRefresh(c *call, token, org string) (*introsp
 	if session == nil {
 		return nil, credential.ErrUnknown
 	}
-	if session.EndedAt != 0 || session.ExpiresAt <= c.now.UnixMilli() {
+	if session.EndedAt != 0 || session.ExpiresAt <= c.Now.UnixMilli() {
 		return nil, nil
 	}
 	if string(presented.Hash()) != string(session.RefreshHash) {

@@ -1,13 +1,17 @@
 package authapi
 
-import "encoding/json"
+import (
+	"encoding/json"
+
+	"sluice/authapi/edge"
+)
 
 // documentMaxAge is how long clients may keep a document. A new signing key is published longer than that before it signs.
 const documentMaxAge = "public, max-age=60"
 
 // handleJWKS publishes every key that verifies, newest first. HS256 has no public half, so its keys are not there.
-func (s *accountService) handleJWKS(c *call) error {
-	set, err := s.credentials.Tokens().PublicKeys(c.now)
+func (s *accountService) handleJWKS(c *edge.Call) error {
+	set, err := s.credentials.Tokens().PublicKeys(c.Now)
 	if err != nil {
 		return err
 	}
@@ -31,14 +35,14 @@ type metadata struct {
 
 // handleMetadata describes the issuer. Without a configured public URL, links are made from the request's host, which
 // only the one who asks is told.
-func (s *accountService) handleMetadata(c *call) error {
-	algorithms, err := s.credentials.Tokens().Algorithms(c.now)
+func (s *accountService) handleMetadata(c *edge.Call) error {
+	algorithms, err := s.credentials.Tokens().Algorithms(c.Now)
 	if err != nil {
 		return err
 	}
 	base := s.cfg.PublicURL
 	if base == "" {
-		uri := c.ctx.Request.URI()
+		uri := c.HTTP.Request.URI()
 		base = string(uri.Scheme()) + "://" + string(uri.Host())
 	}
 	return writeDocument(c, metadata{
@@ -51,11 +55,11 @@ func (s *accountService) handleMetadata(c *call) error {
 }
 
 // writeDocument answers with a public document.
-func writeDocument(c *call, v any) error {
+func writeDocument(c *edge.Call, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	c.writeTagged(b, etagOf(b), documentMaxAge)
+	c.WriteTagged(b, edge.ETagOf(b), documentMaxAge)
 	return nil
 }

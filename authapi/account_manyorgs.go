@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
 	"sluice/raftfsm/state"
 )
 
@@ -17,7 +18,7 @@ const (
 // endManyOrganizations makes sure that a user's account can end in one entry of the log. Before level 3 a user could make any number of
 // organizations. Those that are more than fit in an entry, and have no other member, are deleted beforehand, as the user could do. If
 // something else keeps the account, nothing is deleted.
-func (s *accountService) endManyOrganizations(c *call, user *state.User) error {
+func (s *accountService) endManyOrganizations(c *edge.Call, user *state.User) error {
 	memberships, err := s.state.MembershipsOf(user.ID)
 	if err != nil || len(memberships) <= organizationsAtOnce {
 		return err
@@ -39,11 +40,11 @@ func (s *accountService) endManyOrganizations(c *call, user *state.User) error {
 		id := alone[i]
 		indexes = append(indexes, i)
 		commands = append(commands, state.DeleteOrg{
-			OrganizationID: id, Actor: actor(c, opDeleteOrganization), At: c.now.UnixMilli(),
-			Audit: []state.AuditEvent{c.event("organization.deleted", id, cluster.KindOrganization, id, "reason", endAccountDeleted)},
+			OrganizationID: id, Actor: actor(c, opDeleteOrganization), At: c.Now.UnixMilli(),
+			Audit: []state.AuditEvent{c.Event("organization.deleted", id, cluster.KindOrganization, id, "reason", endAccountDeleted)},
 		})
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	errs := make([]error, len(commands))
 	cluster.SideBySide(indexes, func(i int) {

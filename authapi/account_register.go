@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
 	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -46,9 +47,9 @@ type registerResponse struct {
 	tokensBody
 }
 
-func (s *accountService) handleRegister(c *call) error {
+func (s *accountService) handleRegister(c *edge.Call) error {
 	var req registerRequest
-	if err := c.decode(&req); err != nil {
+	if err := c.Decode(&req); err != nil {
 		return err
 	}
 	username, email, wrong := checkRegistration(req)
@@ -60,7 +61,7 @@ func (s *accountService) handleRegister(c *call) error {
 		return err
 	}
 	defer once.end()
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	// Before the dear part: most of those that are refused here know it after a look. The state machine decides anyway.
 	if !once.active {
@@ -75,9 +76,9 @@ func (s *accountService) handleRegister(c *call) error {
 	if err != nil {
 		return err
 	}
-	at := c.now.UnixMilli()
+	at := c.Now.UnixMilli()
 	user := state.User{
-		ID: web.NewID(web.IDUser, c.now), Username: username, Email: email, PasswordHash: hash, CreatedAt: at, PersonalOrg: web.NewID(web.IDOrganization, c.now),
+		ID: web.NewID(web.IDUser, c.Now), Username: username, Email: email, PasswordHash: hash, CreatedAt: at, PersonalOrg: web.NewID(web.IDOrganization, c.Now),
 	}
 	org := state.Organization{ID: user.PersonalOrg, Name: username, Personal: true, CreatedAt: at, CreatedBy: user.ID}
 	session, pair, err := s.newSession(c, user.ID, org.ID)
@@ -92,9 +93,9 @@ func (s *accountService) handleRegister(c *call) error {
 	res, err := s.cluster.Propose(ctx, state.RegisterUser{
 		User: user, Organization: org, Session: session, Idempotency: record,
 		Audit: cluster.InOrder(
-			cluster.ByUser(user.ID, c.event("user.registered", org.ID, cluster.KindUser, user.ID)),
-			cluster.ByUser(user.ID, c.event("organization.created", org.ID, cluster.KindOrganization, org.ID)),
-			cluster.ByUser(user.ID, c.event("session.created", org.ID, cluster.KindSession, session.ID)),
+			cluster.ByUser(user.ID, c.Event("user.registered", org.ID, cluster.KindUser, user.ID)),
+			cluster.ByUser(user.ID, c.Event("organization.created", org.ID, cluster.KindOrganization, org.ID)),
+			cluster.ByUser(user.ID, c.Event("session.created", org.ID, cluster.KindSession, session.ID)),
 		),
 	})
 	if err != nil {
@@ -141,22 +142,22 @@ func checkRegistration(req registerRequest) (username, email string, wrong []Fie
 }
 
 // newSession makes a session of a user with its pair of tokens. Nothing of it holds before it is proposed.
-func (s *accountService) newSession(c *call, userID, organizationID string) (state.Session, *tokensBody, error) {
+func (s *accountService) newSession(c *edge.Call, userID, organizationID string) (state.Session, *tokensBody, error) {
 	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return state.Session{}, nil, err
 	}
-	at := c.now.UnixMilli()
+	at := c.Now.UnixMilli()
 	session := state.Session{
-		ID: web.NewID(web.IDSession, c.now), UserID: userID, CreatedAt: at, RefreshedAt: at, ExpiresAt: s.refreshExpiry(c, at),
-		UserAgent: c.userAgent(), Address: c.clientIP,
+		ID: web.NewID(web.IDSession, c.Now), UserID: userID, CreatedAt: at, RefreshedAt: at, ExpiresAt: s.refreshExpiry(c, at),
+		UserAgent: c.UserAgent(), Address: c.ClientIP,
 	}
 	refresh, err := keys.First(session.ID)
 	if err != nil {
 		return session, nil, err
 	}
 	session.RefreshHash = refresh.Hash()
-	token, expires, err := s.credentials.Tokens().Issue(userID, session.ID, organizationID, c.now)
+	token, expires, err := s.credentials.Tokens().Issue(userID, session.ID, organizationID, c.Now)
 	if err != nil {
 		return session, nil, err
 	}
@@ -176,7 +177,7 @@ func newTokensBody(token string, expires int64, refresh string, refreshExpires i
 const maxSessionAge = 365 * 24 * time.Hour
 
 // refreshExpiry is when a refresh token of a session, made at createdAt, ends if it is issued now.
-func (s *accountService) refreshExpiry(c *call, createdAt int64) int64 {
-	expires := c.now.Add(s.cfg.RefreshTTL).UnixMilli()
+func (s *accountService) refreshExpiry(c *edge.Call, createdAt int64) int64 {
+	expires := c.Now.Add(s.cfg.RefreshTTL).UnixMilli()
 	return min(expires, createdAt+maxSessionAge.Milliseconds())
 }

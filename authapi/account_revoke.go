@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/authapi/edge"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -19,7 +20,7 @@ func hashOf(token string) [sha256.Size]byte { return sha256.Sum256([]byte(token)
 // handleRevokeToken ends a token for whoever holds it (RFC 7009): of a session the whole session, of an API key the key, or,
 // in the grace after a rotation, the old secret. What is unknown or dead already is a 200 too. A credential beside the
 // token must own it.
-func (s *accountService) handleRevokeToken(c *call) error {
+func (s *accountService) handleRevokeToken(c *edge.Call) error {
 	token, err := sentToken(c)
 	if err != nil {
 		return err
@@ -35,9 +36,9 @@ func (s *accountService) handleRevokeToken(c *call) error {
 	if err != nil {
 		return err
 	}
-	c.ctx.SetStatusCode(http.StatusOK)
-	c.ctx.Response.Header.SetContentLength(0)
-	c.ctx.Response.Header.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
+	c.HTTP.SetStatusCode(http.StatusOK)
+	c.HTTP.Response.Header.SetContentLength(0)
+	c.HTTP.Response.Header.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 	return nil
 }
 
@@ -45,7 +46,7 @@ func errNotOwner() *Problem {
 	return web.NewProblem(http.StatusForbidden, "forbidden", "the token belongs to another than the credential of this request")
 }
 
-func (s *accountService) revokeRefresh(c *call, token string) error {
+func (s *accountService) revokeRefresh(c *edge.Call, token string) error {
 	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return err
@@ -58,13 +59,13 @@ func (s *accountService) revokeRefresh(c *call, token string) error {
 	return s.revokeSession(c, presented.SessionID(), "", tokenRefresh)
 }
 
-func (s *accountService) revokeAccess(c *call, token string) error {
-	cl, err := s.credentials.Tokens().Verify([]byte(token), c.now)
+func (s *accountService) revokeAccess(c *edge.Call, token string) error {
+	cl, err := s.credentials.Tokens().Verify([]byte(token), c.Now)
 	if errors.Is(err, credential.ErrUnknownKey) {
 		if err := s.cluster.CatchUp(); err != nil {
 			return err
 		}
-		cl, err = s.credentials.Tokens().Verify([]byte(token), c.now)
+		cl, err = s.credentials.Tokens().Verify([]byte(token), c.Now)
 	}
 	switch {
 	case err == nil:
@@ -78,28 +79,28 @@ func (s *accountService) revokeAccess(c *call, token string) error {
 }
 
 // revokeSession ends a session; userID is whose it has to be, "" where the token does not say.
-func (s *accountService) revokeSession(c *call, id, userID, kind string) error {
+func (s *accountService) revokeSession(c *edge.Call, id, userID, kind string) error {
 	session, err := cluster.Found(s.cluster, func() (*state.Session, error) { return s.state.Session(id) })
 	if err != nil {
 		return err
 	}
-	if session == nil || session.EndedAt != 0 || session.ExpiresAt <= c.now.UnixMilli() || userID != "" && session.UserID != userID {
+	if session == nil || session.EndedAt != 0 || session.ExpiresAt <= c.Now.UnixMilli() || userID != "" && session.UserID != userID {
 		return nil
 	}
-	if c.principal.Method != MethodAnonymous && c.principal.UserID != session.UserID {
+	if c.Principal.Method != MethodAnonymous && c.Principal.UserID != session.UserID {
 		return errNotOwner()
 	}
 	user, err := s.state.User(session.UserID)
 	if err != nil || user == nil {
 		return err
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.EndSession{
-		SessionID: id, UserID: session.UserID, At: c.now.UnixMilli(), Reason: endRevoked,
+		SessionID: id, UserID: session.UserID, At: c.Now.UnixMilli(), Reason: endRevoked,
 		Audit: cluster.InOrder(
-			c.event(eventTokenRevoked, user.PersonalOrg, cluster.KindSession, id, "token_type", kind),
-			c.event("session.ended", user.PersonalOrg, cluster.KindSession, id, "reason", endRevoked),
+			c.Event(eventTokenRevoked, user.PersonalOrg, cluster.KindSession, id, "token_type", kind),
+			c.Event("session.ended", user.PersonalOrg, cluster.KindSession, id, "reason", endRevoked),
 		),
 	})
 	if cluster.RefusedWith(err, state.CodeNotFound) {
@@ -109,7 +110,7 @@ func (s *accountService) revokeSession(c *call, id, userID, kind string) error {
 }
 
 // revokeKey ends an API key by its secret, or the secret alone where a rotation has replaced it.
-func (s *accountService) revokeKey(c *call, token string) error {
+func (s *accountService) revokeKey(c *edge.Call, token string) error {
 	if !s.credentials.PossibleKey([]byte(token)) {
 		return nil
 	}
@@ -127,15 +128,15 @@ func (s *accountService) revokeKey(c *call, token string) error {
 			return err
 		}
 		previous := subtle.ConstantTimeCompare(hash[:], key.Hash) != 1
-		event := c.event(eventTokenRevoked, key.OrganizationID, cluster.KindKey, key.ID, "token_type", tokenKey)
+		event := c.Event(eventTokenRevoked, key.OrganizationID, cluster.KindKey, key.ID, "token_type", tokenKey)
 		events := []state.AuditEvent{event}
 		if previous {
 			events[0].Detail = append(events[0].Detail, state.Pair{Name: "secret", Value: "previous"})
 		} else {
-			events = cluster.InOrder(event, c.event("api_key.revoked", key.OrganizationID, cluster.KindKey, key.ID, "name", key.Name))
+			events = cluster.InOrder(event, c.Event("api_key.revoked", key.OrganizationID, cluster.KindKey, key.ID, "name", key.Name))
 		}
-		ctx, cancel := c.context()
-		_, err = s.cluster.Propose(ctx, state.RevokeKeyBySecret{Hash: hash[:], At: c.now.UnixMilli(), Previous: previous, Audit: events})
+		ctx, cancel := c.Context()
+		_, err = s.cluster.Propose(ctx, state.RevokeKeyBySecret{Hash: hash[:], At: c.Now.UnixMilli(), Previous: previous, Audit: events})
 		cancel()
 		switch {
 		case cluster.RefusedWith(err, state.CodeNotFound):
@@ -148,8 +149,8 @@ func (s *accountService) revokeKey(c *call, token string) error {
 }
 
 // mayRevoke checks a credential that came beside an API key: the key itself, or one that may manage the organization's keys.
-func (s *accountService) mayRevoke(c *call, key *state.APIKey) error {
-	if c.principal.Method == MethodAnonymous || c.principal.KeyID == key.ID {
+func (s *accountService) mayRevoke(c *edge.Call, key *state.APIKey) error {
+	if c.Principal.Method == MethodAnonymous || c.Principal.KeyID == key.ID {
 		return nil
 	}
 	_, err := s.organizations.allow(c, opManageKeys, key.OrganizationID)

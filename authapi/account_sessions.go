@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/authapi/edge"
 	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -41,23 +42,23 @@ const graceLevel = 3
 
 // handleRefresh spends a refresh token for a new pair. What was not made by this cluster changes nothing; what was, and
 // is spent, ends its session.
-func (s *accountService) handleRefresh(c *call) error {
-	var req refreshRequest
-	cookies, err := s.browsers.wantsCookies(c)
+func (s *accountService) handleRefresh(c *edge.Call) error {
+	var req edge.RefreshRequest
+	cookies, err := s.browsers.WantsCookies(c)
 	if err != nil {
 		return err
 	}
 	if cookies {
-		err = c.decodeOptional(&req)
+		err = c.DecodeOptional(&req)
 	} else {
-		err = c.decode(&req)
+		err = c.Decode(&req)
 	}
 	if err != nil {
 		return err
 	}
 	fromCookie := cookies && req.RefreshToken == ""
 	if fromCookie {
-		if req.RefreshToken = s.browsers.sentRefreshCookie(c); req.RefreshToken == "" {
+		if req.RefreshToken = s.browsers.SentRefreshCookie(c); req.RefreshToken == "" {
 			return errRefreshToken()
 		}
 	}
@@ -73,7 +74,7 @@ func (s *accountService) handleRefresh(c *call) error {
 		return errRefreshToken().Because(cluster.WhyRefreshInvalid)
 	}
 	if fromCookie {
-		if err := s.browsers.checkCSRF(c, presented.SessionID()); err != nil {
+		if err := s.browsers.CheckCSRF(c, presented.SessionID()); err != nil {
 			return err
 		}
 	}
@@ -95,15 +96,15 @@ func (s *accountService) handleRefresh(c *call) error {
 		return endedAnswer(session).Concerning(user.PersonalOrg, cluster.KindSession, session.ID, cluster.WhySessionEnded)
 	}
 	next := keys.Successor(presented)
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
-	reused := cluster.ByUser(user.ID, c.event("token.reused", user.PersonalOrg, cluster.KindSession, session.ID))
+	reused := cluster.ByUser(user.ID, c.Event("token.reused", user.PersonalOrg, cluster.KindSession, session.ID))
 	reused.Result = cluster.ResultFailure
-	ended := cluster.ByUser(user.ID, c.event("session.ended", user.PersonalOrg, cluster.KindSession, session.ID, "reason", endTokenReused))
+	ended := cluster.ByUser(user.ID, c.Event("session.ended", user.PersonalOrg, cluster.KindSession, session.ID, "reason", endTokenReused))
 	ended.ActorType, ended.ActorID = cluster.KindSystem, ""
 	expires := s.refreshExpiry(c, session.CreatedAt)
 	cmd := state.RefreshSession{
-		SessionID: session.ID, PresentedHash: presented.Hash(), SuccessorHash: next.Hash(), At: c.now.UnixMilli(),
+		SessionID: session.ID, PresentedHash: presented.Hash(), SuccessorHash: next.Hash(), At: c.Now.UnixMilli(),
 		GraceMillis: s.cfg.RefreshReuseGrace.Milliseconds(), ExpiresAt: expires, ReuseAudit: cluster.InOrder(reused, ended),
 	}
 	if s.state.Level() >= graceLevel {
@@ -130,7 +131,7 @@ func (s *accountService) handleRefresh(c *call) error {
 	if res.ExpiresAt != 0 {
 		expires = res.ExpiresAt
 	}
-	token, tokenExpires, err := s.credentials.Tokens().Issue(user.ID, session.ID, user.PersonalOrg, c.now)
+	token, tokenExpires, err := s.credentials.Tokens().Issue(user.ID, session.ID, user.PersonalOrg, c.Now)
 	if err != nil {
 		return err
 	}
@@ -147,42 +148,42 @@ func endedAnswer(session *state.Session) *Problem {
 
 // replaced is what a sign-in that ends the user's oldest sessions leaves in the audit log; their number is added where it
 // is known, when it happens.
-func replaced(c *call, user *state.User) []state.AuditEvent {
-	e := c.event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endTooMany)
+func replaced(c *edge.Call, user *state.User) []state.AuditEvent {
+	e := c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endTooMany)
 	e.ActorType, e.ActorID = cluster.KindSystem, ""
 	return []state.AuditEvent{e}
 }
 
-func (s *accountService) handleLogout(c *call) error {
-	s.browsers.dropCookies(c)
-	return s.endSession(c, c.principal.SessionID, endLogout)
+func (s *accountService) handleLogout(c *edge.Call) error {
+	s.browsers.DropCookies(c)
+	return s.endSession(c, c.Principal.SessionID, endLogout)
 }
 
-func (s *accountService) endSession(c *call, sessionID, reason string) error {
-	ctx, cancel := c.context()
+func (s *accountService) endSession(c *edge.Call, sessionID, reason string) error {
+	ctx, cancel := c.Context()
 	defer cancel()
 	_, err := s.cluster.Propose(ctx, state.EndSession{
-		SessionID: sessionID, UserID: c.principal.UserID, At: c.now.UnixMilli(), Reason: reason,
-		Audit: []state.AuditEvent{c.event("session.ended", c.principal.OrganizationID, cluster.KindSession, sessionID, "reason", reason)},
+		SessionID: sessionID, UserID: c.Principal.UserID, At: c.Now.UnixMilli(), Reason: reason,
+		Audit: []state.AuditEvent{c.Event("session.ended", c.Principal.OrganizationID, cluster.KindSession, sessionID, "reason", reason)},
 	})
 	if err != nil {
 		return err
 	}
-	return c.noContent()
+	return c.NoContent()
 }
 
-func (s *accountService) handleLogoutAll(c *call) error {
-	s.browsers.dropCookies(c)
-	ctx, cancel := c.context()
+func (s *accountService) handleLogoutAll(c *edge.Call) error {
+	s.browsers.DropCookies(c)
+	ctx, cancel := c.Context()
 	defer cancel()
 	_, err := s.cluster.Propose(ctx, state.EndSessions{
-		UserID: c.principal.UserID, At: c.now.UnixMilli(), Reason: endLogoutAll,
-		Audit: []state.AuditEvent{c.event("session.ended", c.principal.OrganizationID, cluster.KindUser, c.principal.UserID, "reason", endLogoutAll)},
+		UserID: c.Principal.UserID, At: c.Now.UnixMilli(), Reason: endLogoutAll,
+		Audit: []state.AuditEvent{c.Event("session.ended", c.Principal.OrganizationID, cluster.KindUser, c.Principal.UserID, "reason", endLogoutAll)},
 	})
 	if err != nil {
 		return err
 	}
-	return c.noContent()
+	return c.NoContent()
 }
 
 type sessionBody struct {
@@ -195,19 +196,19 @@ type sessionBody struct {
 	IP          *string `json:"ip"`
 }
 
-func (s *accountService) handleListSessions(c *call) error {
-	limit, after, err := c.pageArgs()
+func (s *accountService) handleListSessions(c *edge.Call) error {
+	limit, after, err := c.PageArgs()
 	if err != nil {
 		return err
 	}
 	s.cluster.CatchUpToRead()
-	sessions, err := s.state.SessionsOf(c.principal.UserID)
+	sessions, err := s.state.SessionsOf(c.Principal.UserID)
 	if err != nil {
 		return err
 	}
 	list, next := []sessionBody{}, ""
 	for _, session := range sessions {
-		if session.ID <= after || session.EndedAt != 0 || session.ExpiresAt <= c.now.UnixMilli() {
+		if session.ID <= after || session.EndedAt != 0 || session.ExpiresAt <= c.Now.UnixMilli() {
 			continue
 		}
 		if len(list) == limit {
@@ -215,20 +216,20 @@ func (s *accountService) handleListSessions(c *call) error {
 			break
 		}
 		list = append(list, sessionBody{
-			ID: session.ID, Current: session.ID == c.principal.SessionID, CreatedAt: web.FormatTime(session.CreatedAt), RefreshedAt: web.FormatTime(session.RefreshedAt),
+			ID: session.ID, Current: session.ID == c.Principal.SessionID, CreatedAt: web.FormatTime(session.CreatedAt), RefreshedAt: web.FormatTime(session.RefreshedAt),
 			ExpiresAt: web.FormatTime(session.ExpiresAt), UserAgent: web.TextOrNull(session.UserAgent), IP: web.TextOrNull(session.Address),
 		})
 	}
-	return c.writePage(list, next)
+	return c.WritePage(list, next)
 }
 
-func (s *accountService) handleEndSession(c *call) error {
-	id := c.param(0)
+func (s *accountService) handleEndSession(c *edge.Call) error {
+	id := c.Param(0)
 	if !web.PlainID(id) {
 		return web.NotFound()
 	}
-	if id == c.principal.SessionID {
-		s.browsers.dropCookies(c)
+	if id == c.Principal.SessionID {
+		s.browsers.DropCookies(c)
 	}
 	err := s.endSession(c, id, endRevoked)
 	if cluster.RefusedWith(err, state.CodeNotFound) {
@@ -251,23 +252,23 @@ func (r *passwordRequest) cleanup() Cleanup {
 	return Cleanup{Identities: r.UnlinkIdentities != nil && *r.UnlinkIdentities, APIKeys: r.RevokeAPIKeys != nil && *r.RevokeAPIKeys}
 }
 
-func (s *accountService) handlePassword(c *call) error {
+func (s *accountService) handlePassword(c *edge.Call) error {
 	var req passwordRequest
-	if err := c.decode(&req); err != nil {
+	if err := c.Decode(&req); err != nil {
 		return err
 	}
 	// Another node may have changed the password an instant ago.
 	if err := s.cluster.CatchUp(); err != nil {
 		return err
 	}
-	user, err := s.state.User(c.principal.UserID)
+	user, err := s.state.User(c.Principal.UserID)
 	if err != nil {
 		return err
 	}
 	if user == nil {
 		return errInvalidCredentials()
 	}
-	current, _ := password.Of(user, c.now)
+	current, _ := password.Of(user, c.Now)
 	if current == "" {
 		return s.firstPassword(c, user, req)
 	}
@@ -283,11 +284,11 @@ func (s *accountService) handlePassword(c *call) error {
 	if err := web.InvalidFields(wrong); err != nil {
 		return err
 	}
-	attempt, err := c.live.GuardSignIn(s.limits, c.client.Addr, user.ID)
+	attempt, err := c.Settings.GuardSignIn(s.limits, c.Client.Addr, user.ID)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	found, err := s.passwords.Check(ctx, current, req.CurrentPassword)
 	if err != nil {
@@ -303,18 +304,18 @@ func (s *accountService) handlePassword(c *call) error {
 }
 
 // setPassword replaces the password by compare-and-set, which also ends the user's other sessions.
-func (s *accountService) setPassword(ctx context.Context, c *call, user *state.User, req passwordRequest) error {
+func (s *accountService) setPassword(ctx context.Context, c *edge.Call, user *state.User, req passwordRequest) error {
 	hash, err := s.passwords.Hash(ctx, req.NewPassword)
 	if err != nil {
 		return err
 	}
 	stays, err := s.changePassword(ctx, passwordChange{
-		user: user, cleanup: req.cleanup(), roles: permissions()[opManageKeys].roles, event: c.event,
+		user: user, cleanup: req.cleanup(), roles: permissions()[opManageKeys].roles, event: c.Event,
 		set: state.SetPassword{
-			UserID: user.ID, OldHash: user.PasswordHash, NewHash: hash, KeepSessionID: c.principal.SessionID, At: c.now.UnixMilli(),
+			UserID: user.ID, OldHash: user.PasswordHash, NewHash: hash, KeepSessionID: c.Principal.SessionID, At: c.Now.UnixMilli(),
 			Audit: cluster.InOrder(
-				c.event("user.password_changed", user.PersonalOrg, cluster.KindUser, user.ID),
-				c.event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endPasswordChanged),
+				c.Event("user.password_changed", user.PersonalOrg, cluster.KindUser, user.ID),
+				c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endPasswordChanged),
 			),
 		},
 	})
@@ -322,14 +323,14 @@ func (s *accountService) setPassword(ctx context.Context, c *call, user *state.U
 		return err
 	}
 	if req.UnlinkIdentities == nil && req.RevokeAPIKeys == nil {
-		return c.noContent()
+		return c.NoContent()
 	}
-	return c.writeJSON(http.StatusOK, stays)
+	return c.WriteJSON(http.StatusOK, stays)
 }
 
 // firstPassword gives a password to an account that has none. There is no current one that would prove that the user is at
 // the keyboard and not somebody with a stolen token, so the session has to be new.
-func (s *accountService) firstPassword(c *call, user *state.User, req passwordRequest) error {
+func (s *accountService) firstPassword(c *edge.Call, user *state.User, req passwordRequest) error {
 	var wrong []FieldError
 	if req.CurrentPassword != "" {
 		wrong = append(wrong, FieldError{Field: "current_password", Detail: "must be left out: the account has no password"})
@@ -343,7 +344,7 @@ func (s *accountService) firstPassword(c *call, user *state.User, req passwordRe
 	if err := s.reauthenticate(c, user, ""); err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	return s.setPassword(ctx, c, user, req)
 }
@@ -361,8 +362,8 @@ type authBody struct {
 	ExpiresAt      *string  `json:"expires_at"`
 }
 
-func (s *accountService) handleMe(c *call) error {
-	p := c.principal
+func (s *accountService) handleMe(c *edge.Call) error {
+	p := c.Principal
 	me := meResponse{Auth: authBody{
 		Method: p.Method, Scopes: p.Scopes, OrganizationID: web.TextOrNull(p.OrganizationID), KeyID: web.TextOrNull(p.KeyID), ExpiresAt: web.TimeOrNull(p.ExpiresAt),
 	}}
@@ -379,5 +380,5 @@ func (s *accountService) handleMe(c *call) error {
 		}
 		me.User = newUserBody(user)
 	}
-	return c.writeJSON(http.StatusOK, me)
+	return c.WriteJSON(http.StatusOK, me)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
 	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -35,13 +36,13 @@ func (r *loginRequest) name() (string, []FieldError) {
 	return r.Username + r.Email, nil
 }
 
-func (s *accountService) handleLogin(c *call) error {
+func (s *accountService) handleLogin(c *edge.Call) error {
 	var req loginRequest
-	cookies, err := s.browsers.wantsCookies(c)
+	cookies, err := s.browsers.WantsCookies(c)
 	if err != nil {
 		return err
 	}
-	if err := c.decode(&req); err != nil {
+	if err := c.Decode(&req); err != nil {
 		return err
 	}
 	name, missing := req.name()
@@ -62,14 +63,14 @@ func (s *accountService) handleLogin(c *call) error {
 	}
 	hash, once := "", false
 	if user != nil {
-		hash, once = password.Of(user, c.now)
+		hash, once = password.Of(user, c.Now)
 	}
 	// By the name as typed: going by the account would tell that a name and an address belong together.
-	attempt, err := c.live.GuardSignIn(s.limits, c.client.Addr, guardedName(name))
+	attempt, err := c.Settings.GuardSignIn(s.limits, c.Client.Addr, guardedName(name))
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	found, err := s.passwords.Check(ctx, hash, req.Password)
 	if err != nil {
@@ -93,7 +94,7 @@ func (s *accountService) handleLogin(c *call) error {
 	}
 	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: replaced(c, user), ByPassword: &state.CreateSession{
 		Session: session, MaxSessions: s.cfg.MaxSessions, PasswordHash: hash,
-		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.event("session.created", user.PersonalOrg, cluster.KindSession, session.ID))},
+		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event("session.created", user.PersonalOrg, cluster.KindSession, session.ID))},
 	}})
 	if cluster.RefusedWith(err, state.CodeNotFound) {
 		// Disabled, deleted, or given another password while this one was being checked.
@@ -108,17 +109,17 @@ func (s *accountService) handleLogin(c *call) error {
 
 // signInFailed notes a failed sign-in. user is nil where no account was named; what was typed instead is not kept: it is
 // too often a password.
-func signInFailed(c *call, user *state.User) {
+func signInFailed(c *edge.Call, user *state.User) {
 	what := web.Concern{Kind: cluster.KindUser}
 	if user != nil {
 		what.Organization, what.ID = user.PersonalOrg, user.ID
 	}
-	c.note(cluster.SessionFailed, what)
+	c.Note(cluster.SessionFailed, what)
 }
 
 // replaceOneTime puts the password that the request brings in the place of a one-time one that was right, and gives the
 // hash that the sign-in goes by. Of an ordinary password it is the hash as it is.
-func (s *accountService) replaceOneTime(ctx context.Context, c *call, user *state.User, once bool, req loginRequest) (string, error) {
+func (s *accountService) replaceOneTime(ctx context.Context, c *edge.Call, user *state.User, once bool, req loginRequest) (string, error) {
 	switch {
 	case !once && req.NewPassword == "":
 		return user.PasswordHash, nil
@@ -138,8 +139,8 @@ func (s *accountService) replaceOneTime(ctx context.Context, c *call, user *stat
 		return "", err
 	}
 	_, err = s.cluster.Propose(ctx, state.SetPassword{
-		UserID: user.ID, OldHash: user.PasswordHash, NewHash: hash, At: c.now.UnixMilli(),
-		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.event("user.password_changed", user.PersonalOrg, cluster.KindUser, user.ID, "replaced", "one_time"))},
+		UserID: user.ID, OldHash: user.PasswordHash, NewHash: hash, At: c.Now.UnixMilli(),
+		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event("user.password_changed", user.PersonalOrg, cluster.KindUser, user.ID, "replaced", "one_time"))},
 	})
 	if cluster.RefusedWith(err, state.CodeNotFound) || cluster.RefusedWith(err, state.CodeConflict) {
 		// Used by another request, replaced, or the account is gone or disabled.
@@ -182,15 +183,15 @@ type cookieBody struct {
 }
 
 // writePair answers a sign-in or refresh with the tokens, or with cookies where the request asked for them.
-func (s *accountService) writePair(c *call, pair *tokensBody, sessionID string, cookies bool) error {
+func (s *accountService) writePair(c *edge.Call, pair *tokensBody, sessionID string, cookies bool) error {
 	if !cookies {
-		return c.writeJSON(http.StatusOK, pair)
+		return c.WriteJSON(http.StatusOK, pair)
 	}
 	csrf, err := s.browsers.SetSession(c, sessionID, pair.Token, pair.RefreshToken, pair.expires, pair.refreshExpires)
 	if err != nil {
 		return err
 	}
-	return c.writeJSON(http.StatusOK, cookieBody{ExpiresAt: pair.ExpiresAt, RefreshExpiresAt: pair.RefreshExpiresAt, CSRFToken: csrf})
+	return c.WriteJSON(http.StatusOK, cookieBody{ExpiresAt: pair.ExpiresAt, RefreshExpiresAt: pair.RefreshExpiresAt, CSRFToken: csrf})
 }
 
 // reauthenticationAge is how long ago a user without a password may have signed in to do what takes one: long enough to
@@ -199,11 +200,11 @@ const reauthenticationAge = 10 * time.Minute
 
 // ownAccount returns the account of the signed-in user as every node knows it: another node may have changed the password
 // an instant ago.
-func (s *accountService) ownAccount(c *call) (*state.User, error) {
+func (s *accountService) ownAccount(c *edge.Call) (*state.User, error) {
 	if err := s.cluster.CatchUp(); err != nil {
 		return nil, err
 	}
-	user, err := s.state.User(c.principal.UserID)
+	user, err := s.state.User(c.Principal.UserID)
 	if err != nil {
 		return nil, err
 	}
@@ -216,14 +217,14 @@ func (s *accountService) ownAccount(c *call) (*state.User, error) {
 // reauthenticate makes sure that the user asks, and not somebody who has the session's token: by the password, or if the
 // account has none, by the age of the session. Everything that would still open the account after the session has ended
 // needs it. An account with a one-time password has no password of its own yet, and may go by either.
-func (s *accountService) reauthenticate(c *call, user *state.User, secret string) error {
-	hash, once := password.Of(user, c.now)
+func (s *accountService) reauthenticate(c *edge.Call, user *state.User, secret string) error {
+	hash, once := password.Of(user, c.Now)
 	if hash == "" || once && secret == "" {
-		session, err := s.state.Session(c.principal.SessionID)
+		session, err := s.state.Session(c.Principal.SessionID)
 		if err != nil {
 			return err
 		}
-		if session == nil || c.now.UnixMilli()-session.CreatedAt > reauthenticationAge.Milliseconds() {
+		if session == nil || c.Now.UnixMilli()-session.CreatedAt > reauthenticationAge.Milliseconds() {
 			return web.NewProblem(http.StatusForbidden, "reauthentication_required", "sign in again: this needs a sign-in of the last ten minutes")
 		}
 		return nil
@@ -231,11 +232,11 @@ func (s *accountService) reauthenticate(c *call, user *state.User, secret string
 	if secret == "" {
 		return web.Invalid("password", "is required")
 	}
-	attempt, err := c.live.GuardSignIn(s.limits, c.client.Addr, user.ID)
+	attempt, err := c.Settings.GuardSignIn(s.limits, c.Client.Addr, user.ID)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	found, err := s.passwords.Check(ctx, hash, secret)
 	if err != nil {

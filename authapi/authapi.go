@@ -18,6 +18,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
+	"sluice/authapi/edge"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
@@ -193,3 +194,34 @@ const (
 	MethodJWT       = credential.MethodJWT
 	MaxTokenTTL     = credential.MaxTokenTTL
 )
+
+// Requests, identity headers and checks that come over other protocols.
+type (
+	// Description is [edge.Description].
+	Description = edge.Description
+	// Answer is [edge.Answer].
+	Answer = edge.Answer
+	// IdentityHeaders is [edge.IdentityHeaders].
+	IdentityHeaders = edge.IdentityHeaders
+	// RequestCount is [edge.RequestCount].
+	RequestCount = edge.RequestCount
+	// RequestDurations is [edge.RequestDurations].
+	RequestDurations = edge.RequestDurations
+	// CacheCount is [edge.CacheCount].
+	CacheCount = edge.CacheCount
+)
+
+// DescribedHeader calls [edge.DescribedHeader].
+func DescribedHeader(name string) bool { return edge.DescribedHeader(name) }
+
+// IdentityPreset calls [edge.IdentityPreset].
+func IdentityPreset(name string) (IdentityHeaders, bool) { return edge.IdentityPreset(name) }
+
+// IdentityHeaderProblem calls [edge.IdentityHeaderProblem].
+func IdentityHeaderProblem(name string) string { return edge.IdentityHeaderProblem(name) }
+
+// WithoutCredential calls [edge.WithoutCredential].
+func WithoutCredential(protocols string) string { return edge.WithoutCredential(protocols) }
+
+// TraceHeader calls [edge.TraceHeader].
+func TraceHeader(key string, lines []string) string { return edge.TraceHeader(key, lines) }

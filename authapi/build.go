@@ -4,6 +4,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
+	"sluice/authapi/edge"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 )
@@ -31,7 +32,7 @@ func build(cfg Config) (*Server, error) {
 	}
 	s.edge.Mount(s.routeTable())
 	s.use(lv)
-	s.http, s.gubernator = s.edge.newHTTP(), s.limits.newGubernator()
+	s.http, s.gubernator = s.edge.NewServer(), s.limits.newGubernator()
 	return s, nil
 }
 
@@ -54,8 +55,8 @@ func (s *Server) buildEdge() (err error) {
 	if err != nil {
 		return err
 	}
-	s.browsers = newBrowsers(s.credentials, cfg.PublicURL, cfg.CORS, cfg.Auth.CookieSessions)
-	s.edge, err = newEdge(edgeConfig{
+	s.browsers = edge.NewBrowsers(s.credentials, cfg.PublicURL, cfg.CORS, cfg.Auth.CookieSessions)
+	s.edge, err = edge.New(edge.Config{
 		State: cfg.State, Cluster: s.cluster, Incidents: s.incidents, Limits: cfg.Limits, Shadows: s.shadows,
 		Credentials: s.credentials, Gate: s.gate, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, Uses: s.uses,
 		Tracer: cfg.Tracer, Started: cfg.Started, NodeID: cfg.NodeID, Identity: cfg.Identity, APIHosts: cfg.APIHosts,

@@ -12,6 +12,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/credential"
+	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
@@ -62,7 +63,7 @@ type RouteRow struct {
 func (s *Server) RouteRows() []RouteRow {
 	var rows []RouteRow
 	for _, r := range s.routeTable() {
-		rows = append(rows, RouteRow{r.method, r.pattern, r.auth != authNone && r.auth != authRule, slices.Equal(r.query, anyQuery), r.query})
+		rows = append(rows, RouteRow{r.Method, r.Pattern, r.Auth != edge.AuthNone && r.Auth != edge.AuthRule, slices.Equal(r.Query, edge.AnyQuery), r.Query})
 	}
 	return rows
 }

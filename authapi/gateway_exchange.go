@@ -21,6 +21,7 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 
+	"sluice/authapi/edge"
 	"sluice/raftfsm/state"
 )
 
@@ -52,14 +53,14 @@ type exchange struct {
 	conns  int
 	reused bool
 
-	traced context.Context // as call.Traced
+	traced context.Context // as edge.Call.Traced
 
 	once sync.Once
 }
 
 // newExchange begins one. end has to be called.
-func (s *gateway) newExchange(c *call, r *proxy) *exchange {
-	x := &exchange{gateway: s, route: r, conn: c.ctx.Conn(), traced: c.Traced()}
+func (s *gateway) newExchange(c *edge.Call, r *proxy) *exchange {
+	x := &exchange{gateway: s, route: r, conn: c.HTTP.Conn(), traced: c.Traced()}
 	x.ctx, x.cancel = context.WithCancelCause(context.Background())
 	x.watch = s.hangups.watch(x.conn, func() { x.cancel(errClientGone) })
 	return x
@@ -257,9 +258,9 @@ type uploadReader struct {
 	heard    bool // there is an answer, whose body has its own timer
 }
 
-func newUploadReader(c *call, r *proxy, src io.Reader, x *exchange) *uploadReader {
+func newUploadReader(c *edge.Call, r *proxy, src io.Reader, x *exchange) *uploadReader {
 	u := &uploadReader{
-		ctx: c.ctx, src: src, left: r.Settings.MaxBodyBytes, grace: x.gateway.cfg.ReadTimeout, idle: r.Settings.IdleTimeout,
+		ctx: c.HTTP, src: src, left: r.Settings.MaxBodyBytes, grace: x.gateway.cfg.ReadTimeout, idle: r.Settings.IdleTimeout,
 		last: r.Settings.IdleTimeout + r.pool.transport.ResponseHeaderTimeout,
 	}
 	u.stall = time.AfterFunc(u.idle, func() { x.cancel(errStalled) })
@@ -458,7 +459,7 @@ func (x *exchange) traceAttempt(out *outgoing, u *upstream) func(*http.Response,
 		return func(*http.Response, error) {}
 	}
 	ctx, span := x.gateway.cfg.Tracer.Start(x.traced, "upstream "+x.route.Name, trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(
-		attribute.String("http.request.method", methodName([]byte(out.method))), attribute.String("sluice.route", x.route.Name),
+		attribute.String("http.request.method", edge.MethodName([]byte(out.method))), attribute.String("sluice.route", x.route.Name),
 		attribute.String("server.address", u.Host),
 	))
 	// A copy: net/http may still be writing the attempt before this one.

@@ -9,13 +9,14 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 )
 
 // gatewayConfig is what newGateway needs. A field is required unless its comment says otherwise.
 type gatewayConfig struct {
-	Edge     *edge
-	Browsers *browsers
+	Edge     *edge.Edge
+	Browsers *edge.Browsers
 	Clock    Clock
 	Logger   *slog.Logger
 
@@ -27,8 +28,8 @@ type gatewayConfig struct {
 // gateway holds the connections to upstreams and the open WebSockets of all routes. It is safe for concurrent use.
 type gateway struct {
 	cfg      gatewayConfig
-	edge     *edge
-	browsers *browsers
+	edge     *edge.Edge
+	browsers *edge.Browsers
 	clock    Clock
 	log      *slog.Logger
 
@@ -65,14 +66,14 @@ type proxy struct {
 }
 
 // Serve passes an admitted request on to an upstream.
-func (r *proxy) Serve(c *call) error { return r.gateway.proxy(c, r) }
+func (r *proxy) Serve(c *edge.Call) error { return r.gateway.proxy(c, r) }
 
 // Configure returns a proxy for each route of lv that has upstreams. A route whose upstreams have not changed keeps their connections, health and
 // counters. Call retire once the proxies are in force: it closes the idle connections that no route needs any more. Calls must not overlap.
-func (s *gateway) Configure(lv *policy.Set) (proxies map[*policy.Matched]routeProxy, retire func()) {
+func (s *gateway) Configure(lv *policy.Set) (proxies map[*policy.Matched]edge.Proxy, retire func()) {
 	last := *s.proxies.Load()
 	var next []*proxy
-	proxies = map[*policy.Matched]routeProxy{}
+	proxies = map[*policy.Matched]edge.Proxy{}
 	for _, r := range lv.Routes() {
 		if r.Upstreams == nil {
 			continue

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"sluice/authapi/conn"
+	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -31,7 +32,7 @@ func errLargeAnswer() *Problem {
 }
 
 // proxy passes the request to an upstream and its answer back. Bodies are streamed both ways.
-func (s *gateway) proxy(c *call, r *proxy) error {
+func (s *gateway) proxy(c *edge.Call, r *proxy) error {
 	out, err := s.outgoing(c, r)
 	if err != nil {
 		return err
@@ -44,7 +45,7 @@ func (s *gateway) proxy(c *call, r *proxy) error {
 			x.end()
 		}
 	}()
-	in := &c.ctx.Request
+	in := &c.HTTP.Request
 	switch stream, length := in.BodyStream(), in.Header.ContentLength(); {
 	case stream != nil && length != 0:
 		x.body = newUploadReader(c, r, stream, x)
@@ -84,7 +85,7 @@ func (s *gateway) proxy(c *call, r *proxy) error {
 }
 
 // upstreamError finds out whose fault a failed exchange was.
-func (s *gateway) upstreamError(c *call, x *exchange, err error) error {
+func (s *gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
 	var p *Problem
 	if errors.As(err, &p) || errors.Is(err, state.ErrOverloaded) {
 		return err
@@ -98,7 +99,7 @@ func (s *gateway) upstreamError(c *call, x *exchange, err error) error {
 			// What came from the client broke, not the upstream; the connection to the client is of no more use.
 			c.CloseAfter()
 			if errors.Is(bad, errRouteBody) {
-				return errLargeRouteBody()
+				return edge.RouteBodyTooLarge()
 			}
 			return web.NewProblem(http.StatusBadRequest, "invalid_body", "the body ended early, came too slowly or is not framed correctly")
 		}
@@ -106,7 +107,7 @@ func (s *gateway) upstreamError(c *call, x *exchange, err error) error {
 			c.CloseAfter()
 		}
 	}
-	s.log.Warn("upstream failed", "route", x.route.Name, "error", err, c.logIDs())
+	s.log.Warn("upstream failed", "route", x.route.Name, "error", err, c.LogIDs())
 	if x.outcomeOf(err) == outcomeTimeout {
 		return errGatewayTimeout()
 	}
@@ -118,15 +119,15 @@ func (s *gateway) upstreamError(c *call, x *exchange, err error) error {
 const holdBack = 64 << 10
 
 // copyResponse makes the upstream's answer ours. kept says that the exchange goes on with the body.
-func (s *gateway) copyResponse(c *call, x *exchange, resp *http.Response) (kept bool, err error) {
-	out := &c.ctx.Response
+func (s *gateway) copyResponse(c *edge.Call, x *exchange, resp *http.Response) (kept bool, err error) {
+	out := &c.HTTP.Response
 	length := resp.ContentLength
 	most := x.route.Settings.MaxAnswerBytes
-	head := c.ctx.IsHead()
+	head := c.HTTP.IsHead()
 	switch {
 	case !plainHeader(resp.Header):
 		resp.Body.Close()
-		s.log.Warn("upstream failed", "route", x.route.Name, "upstream", x.up.URL, "error", "a header of its answer is not well-formed", c.logIDs())
+		s.log.Warn("upstream failed", "route", x.route.Name, "upstream", x.up.URL, "error", "a header of its answer is not well-formed", c.LogIDs())
 		return false, errBadGateway()
 	case most > 0 && length > most && !head:
 		resp.Body.Close()
@@ -161,14 +162,14 @@ func (s *gateway) copyResponse(c *call, x *exchange, resp *http.Response) (kept 
 		out.SkipBody = true
 		out.Header.SetContentLength(int(max(length, -1)))
 	case length == 0 || resp.Body == http.NoBody:
-	case length < 0 && !c.ctx.Request.Header.IsHTTP11():
+	case length < 0 && !c.HTTP.Request.Header.IsHTTP11():
 		// What knows no chunks has the body's end by the connection's.
 		out.Header.SetContentLength(-2)
 		untilClose(c, x, resp.Body)
 		return true, nil
 	default:
 		out.ImmediateHeaderFlush = length < 0 // what comes in pieces may begin long after its header
-		out.SetBodyStream(x.newDownload(c.ctx, resp.Body), int(max(length, -1)))
+		out.SetBodyStream(x.newDownload(c.HTTP, resp.Body), int(max(length, -1)))
 		return true, nil
 	}
 	resp.Body.Close()
@@ -176,9 +177,9 @@ func (s *gateway) copyResponse(c *call, x *exchange, resp *http.Response) (kept 
 }
 
 // untilClose writes a body to a connection that ends with it.
-func untilClose(c *call, x *exchange, body io.ReadCloser) {
+func untilClose(c *edge.Call, x *exchange, body io.ReadCloser) {
 	c.CloseAfter()
-	d := x.newDownload(c.ctx, body)
+	d := x.newDownload(c.HTTP, body)
 	takeOver(c, x, x.end, func(raw net.Conn) {
 		defer d.Close()
 		if _, err := io.Copy(raw, d); err != nil {
@@ -189,8 +190,8 @@ func untilClose(c *call, x *exchange, body io.ReadCloser) {
 
 // takeOver has the connection used by use alone once the answer's header is written, and then closed. over is called where it does
 // not come to that.
-func takeOver(c *call, x *exchange, over func(), use func(conn net.Conn)) {
-	ctx := c.ctx // which outlives the call, as it belongs to the connection until use returns
+func takeOver(c *edge.Call, x *exchange, over func(), use func(conn net.Conn)) {
+	ctx := c.HTTP // which outlives the call, as it belongs to the connection until use returns
 	unused := context.AfterFunc(x.ctx, over)
 	ctx.HijackSetNoResponse(true) // fasthttp would close a connection of HTTP/1.0 behind it
 	ctx.Hijack(func(conn net.Conn) {
@@ -223,8 +224,8 @@ func isEventStream(h http.Header) bool {
 }
 
 // copyAnswerHeader copies the answer's header without what is of the hop and what we say ourselves. Addresses of upstreams become the client's.
-func copyAnswerHeader(c *call, x *exchange, resp *http.Response) {
-	h := &c.ctx.Response.Header
+func copyAnswerHeader(c *edge.Call, x *exchange, resp *http.Response) {
+	h := &c.HTTP.Response.Header
 	named := connectionNames(resp.Header["Connection"])
 	for key, values := range resp.Header {
 		name := []byte(key)
@@ -282,8 +283,8 @@ func (h upstreamHeader) SetCanonical(key, value []byte) { h[string(key)] = []str
 
 // outgoing makes the upstream's request: the client's headers without those of the hop, the credentials and all that only this
 // node may say, and with what it says.
-func (s *gateway) outgoing(c *call, r *proxy) (*outgoing, error) {
-	in := &c.ctx.Request
+func (s *gateway) outgoing(c *edge.Call, r *proxy) (*outgoing, error) {
+	in := &c.HTTP.Request
 	h := make(upstreamHeader, in.Header.Len()+12)
 	out := &outgoing{
 		method: string(in.Header.Method()), path: string(upstreamPath(r.Matched, in.URI().PathOriginal())), query: string(in.URI().QueryString()), header: http.Header(h),
@@ -291,18 +292,18 @@ func (s *gateway) outgoing(c *call, r *proxy) (*outgoing, error) {
 	if r.Settings.PreserveHost {
 		out.host = string(in.Header.Host())
 	}
-	s.browsers.hideCookies(&in.Header)
+	s.browsers.HideCookies(&in.Header)
 	named := connectionNames(web.Strings(in.Header.PeekAll("Connection")))
 	for key, value := range in.Header.All() {
-		if hopHeader(key, named) || s.edge.claims(key) && !r.Left.Has(key) {
+		if hopHeader(key, named) || s.edge.Claims(key) && !r.Left.Has(key) {
 			continue
 		}
 		if !plainValue(value) {
 			return nil, web.NewProblem(http.StatusBadRequest, "malformed_request", "a header has a control character")
 		}
 		name, text := textproto.CanonicalMIMEHeaderKey(string(key)), string(value)
-		if name == headerProtocol {
-			if text = upstreamProtocols(text); text == "" {
+		if name == edge.HeaderProtocol {
+			if text = edge.UpstreamProtocols(text); text == "" {
 				continue
 			}
 		}

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -29,7 +30,7 @@ const tunnelBuffer = 4 << 10
 // a byte in either direction, when the same handshake would be refused or go elsewhere, and when the server shuts down: then clients come back,
 // to another node.
 type tunnels struct {
-	edge  *edge
+	edge  *edge.Edge
 	state epochState
 	clock Clock
 	mu    sync.Mutex
@@ -44,7 +45,7 @@ type tunnel struct {
 	in *tunnels
 	x  *exchange
 	// Once the tunnel is among the others, only the goroutine that checks them uses admitted.
-	admitted *pass
+	admitted *edge.Pass
 	client   net.Conn
 	last     atomic.Int64 // when a byte came, in nanoseconds since begun; 0 during the handshake
 	begun    time.Time
@@ -58,8 +59,8 @@ type tunnel struct {
 
 // asksForWebSocket says whether the request is a handshake that the route takes. What is none, or an upgrade to something else, goes
 // on as the plain request that it also is.
-func asksForWebSocket(c *call, r *proxy) bool {
-	h := &c.ctx.Request.Header
+func asksForWebSocket(c *edge.Call, r *proxy) bool {
+	h := &c.HTTP.Request.Header
 	if r.Settings.MaxWebSockets == 0 || !h.IsGet() || !h.IsHTTP11() || h.ContentLength() > 0 || h.ContentLength() == -1 {
 		return false
 	}
@@ -76,8 +77,8 @@ func asksForWebSocket(c *call, r *proxy) bool {
 }
 
 // newTunnel takes a place for a tunnel, or says that there are too many.
-func (s *gateway) newTunnel(c *call, x *exchange) (*tunnel, error) {
-	t := &tunnel{in: &s.tunnels, x: x, admitted: newPass(c), client: x.conn, begun: time.Now()}
+func (s *gateway) newTunnel(c *edge.Call, x *exchange) (*tunnel, error) {
+	t := &tunnel{in: &s.tunnels, x: x, admitted: edge.NewPass(c), client: x.conn, begun: time.Now()}
 	if x.route.webSockets.Add(1) > int64(x.route.Settings.MaxWebSockets) {
 		x.route.webSockets.Add(-1)
 		x.gateway.webSocketsBusy.Add(1)
@@ -153,7 +154,7 @@ func (t *tunnel) attach(peer io.ReadWriteCloser, up *upstream) bool {
 }
 
 // switchProtocols makes a tunnel of an upstream's 101, and the answer to the client's handshake.
-func (s *gateway) switchProtocols(c *call, x *exchange, t *tunnel, out *outgoing, resp *http.Response) error {
+func (s *gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, out *outgoing, resp *http.Response) error {
 	peer, ok := resp.Body.(io.ReadWriteCloser)
 	upgrade := resp.Header["Upgrade"]
 	if t == nil || !ok || len(upgrade) != 1 || !web.EqualFold([]byte(upgrade[0]), "websocket") ||
@@ -167,15 +168,15 @@ func (s *gateway) switchProtocols(c *call, x *exchange, t *tunnel, out *outgoing
 		return state.ErrOverloaded // the server shuts down, or the credential ended meanwhile
 	}
 	c.SetProxied()
-	h := &c.ctx.Response.Header
-	c.ctx.SetStatusCode(http.StatusSwitchingProtocols)
+	h := &c.HTTP.Response.Header
+	c.HTTP.SetStatusCode(http.StatusSwitchingProtocols)
 	copyAnswerHeader(c, x, resp)
 	h.Set("Connection", "Upgrade")
 	h.Set("Upgrade", "websocket")
-	if chosen := WithoutCredential(string(h.Peek(headerProtocol))); chosen != "" {
-		h.Set(headerProtocol, chosen)
-	} else if h.Del(headerProtocol); offers(&c.ctx.Request.Header, protocolOwn) {
-		h.Set(headerProtocol, protocolOwn)
+	if chosen := WithoutCredential(string(h.Peek(edge.HeaderProtocol))); chosen != "" {
+		h.Set(edge.HeaderProtocol, chosen)
+	} else if h.Del(edge.HeaderProtocol); edge.Offers(&c.HTTP.Request.Header, edge.ProtocolOwn) {
+		h.Set(edge.HeaderProtocol, edge.ProtocolOwn)
 	}
 	takeOver(c, x, t.end, t.run)
 	return nil

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"net/http"
 	"time"
+
+	"sluice/authapi/edge"
 )
 
 // SetDraining makes /readyz answer 503 from now on, so that load balancers stop sending requests here. Requests are
@@ -26,18 +28,18 @@ func (s *Server) checks() (list []HealthCheck, ready bool) {
 	return list, ready
 }
 
-func handleLivez(c *call) error {
-	c.writeText(http.StatusOK, "ok\n")
+func handleLivez(c *edge.Call) error {
+	c.WriteText(http.StatusOK, "ok\n")
 	return nil
 }
 
-func (s *Server) handleReadyz(c *call) error {
+func (s *Server) handleReadyz(c *edge.Call) error {
 	list, ready := s.checks()
 	status, text := http.StatusOK, ""
 	if !ready {
 		status = http.StatusServiceUnavailable
 	}
-	if c.ctx.QueryArgs().Has("verbose") {
+	if c.HTTP.QueryArgs().Has("verbose") {
 		for _, check := range list {
 			switch {
 			case check.Err != nil:
@@ -58,7 +60,7 @@ func (s *Server) handleReadyz(c *call) error {
 	} else {
 		text += "not ready\n"
 	}
-	c.writeText(status, text)
+	c.WriteText(status, text)
 	return nil
 }
 
@@ -78,11 +80,11 @@ type healthAnswer struct {
 	Checks  []healthCheck `json:"checks"`
 }
 
-func (s *Server) handleHealth(c *call) error {
+func (s *Server) handleHealth(c *edge.Call) error {
 	list, ready := s.checks()
 	answer := healthAnswer{
 		Status: "ready", NodeID: s.cfg.NodeID, Version: s.cfg.Version, Leader: s.cfg.Cluster.Leader(),
-		Time: c.now.UTC().Format(time.RFC3339), Checks: make([]healthCheck, 0, len(list)),
+		Time: c.Now.UTC().Format(time.RFC3339), Checks: make([]healthCheck, 0, len(list)),
 	}
 	status := http.StatusOK
 	if !ready {
@@ -95,7 +97,7 @@ func (s *Server) handleHealth(c *call) error {
 		}
 		answer.Checks = append(answer.Checks, line)
 	}
-	return c.writeJSON(status, answer)
+	return c.WriteJSON(status, answer)
 }
 
 // Ready says whether the node is fit for traffic, as /readyz does. Safe for concurrent use.

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/crypto/chacha20poly1305"
 
 	"sluice/authapi/credential"
+	"sluice/authapi/edge"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -65,7 +66,7 @@ func (f *inFlight) end(scope [32]byte) {
 // once is an idempotent request. The zero value is one that carried no key.
 type once struct {
 	keeper      *keeper
-	call        *call
+	call        *edge.Call
 	scope       [32]byte
 	fingerprint []byte
 	// answerKey seals the answer. It is made from the Idempotency-Key, which only the client has.
@@ -75,9 +76,9 @@ type once struct {
 
 // beginOnce reads the request's Idempotency-Key and claims it on this node; the caller must end it. Scope and
 // fingerprint are keyed hashes, since a body may hold a password, which a plain hash would let a thief of the state guess.
-func (k *keeper) beginOnce(c *call) (once, error) {
+func (k *keeper) beginOnce(c *edge.Call) (once, error) {
 	o := once{keeper: k, call: c}
-	lines := c.ctx.Request.Header.PeekAll(headerIdempotencyKey)
+	lines := c.HTTP.Request.Header.PeekAll(headerIdempotencyKey)
 	if len(lines) == 0 {
 		return o, nil
 	}
@@ -92,12 +93,12 @@ func (k *keeper) beginOnce(c *call) (once, error) {
 	if err != nil {
 		return o, err
 	}
-	body, err := c.body()
+	body, err := c.Body()
 	if err != nil {
 		return o, err
 	}
 	copy(o.scope[:], keys.Fingerprint([]byte("scope\x00"), []byte(caller(c)), []byte{0}, []byte(key)))
-	o.fingerprint = keys.Fingerprint([]byte("request\x00"), c.ctx.Method(), []byte{0}, c.ctx.Request.URI().PathOriginal(), []byte{0}, body)
+	o.fingerprint = keys.Fingerprint([]byte("request\x00"), c.HTTP.Method(), []byte{0}, c.HTTP.Request.URI().PathOriginal(), []byte{0}, body)
 	o.answerKey = keys.Fingerprint([]byte("answer\x00"), o.scope[:], []byte(key))
 	if !k.inFlight.begin(o.scope) {
 		return o, errIdempotencyInFlight
@@ -107,14 +108,14 @@ func (k *keeper) beginOnce(c *call) (once, error) {
 }
 
 // caller names the credential, or the address where there is none.
-func caller(c *call) string {
-	switch c.principal.Method {
+func caller(c *edge.Call) string {
+	switch c.Principal.Method {
 	case MethodAPIKey:
-		return c.principal.KeyID
+		return c.Principal.KeyID
 	case MethodJWT:
-		return c.principal.UserID
+		return c.Principal.UserID
 	default:
-		return "ip:" + c.clientIP
+		return "ip:" + c.ClientIP
 	}
 }
 
@@ -144,7 +145,7 @@ func (o *once) record(status int, answer any) (*state.Idempotency, error) {
 		return nil, err
 	}
 	return &state.Idempotency{
-		Scope: o.scope[:], Fingerprint: o.fingerprint, Status: status, SealedBody: sealed, CreatedAt: o.call.now.UnixMilli(),
+		Scope: o.scope[:], Fingerprint: o.fingerprint, Status: status, SealedBody: sealed, CreatedAt: o.call.Now.UnixMilli(),
 	}, nil
 }
 
@@ -153,7 +154,7 @@ func (o *once) purpose() string { return credential.AnswerPurpose(o.scope[:]) }
 // answer writes the answer of a change: its own, or the first one's where res says that this was a repetition.
 func (o *once) answer(res state.Result, status int, answer any) error {
 	if res.Replay == nil {
-		return o.call.writeJSON(status, answer)
+		return o.call.WriteJSON(status, answer)
 	}
 	body, err := o.keeper.sealer.Open(o.purpose(), res.Replay.SealedBody)
 	if err == nil && len(body) > 0 && body[0] == answerSealed {
@@ -162,8 +163,8 @@ func (o *once) answer(res state.Result, status int, answer any) error {
 	if err != nil {
 		return errors.Join(errors.New("open the answer of a repeated request"), err)
 	}
-	o.call.writeBody(res.Replay.Status, body)
-	o.call.ctx.Response.Header.Set("Idempotency-Replayed", "true")
+	o.call.WriteBody(res.Replay.Status, body)
+	o.call.HTTP.Response.Header.Set("Idempotency-Replayed", "true")
 	return nil
 }
 

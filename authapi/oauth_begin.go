@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 
+	"sluice/authapi/edge"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -23,7 +24,7 @@ type target struct {
 
 // checkTarget refuses everything that the configuration does not allow, and settles the mode. user is who asks, nil for
 // anybody.
-func (s *oauthService) checkTarget(c *call, x *oauthClients, p *provider, t *target, user *state.User) error {
+func (s *oauthService) checkTarget(c *edge.Call, x *oauthClients, p *provider, t *target, user *state.User) error {
 	if t.RedirectURI != "" && !s.mayReturnTo(t.RedirectURI) {
 		noteFailure(c, p.Name, "invalid_redirect_uri", user)
 		return web.InvalidRedirectURI()
@@ -50,10 +51,10 @@ func (s *oauthService) checkTarget(c *call, x *oauthClients, p *provider, t *tar
 var signInQuery = []string{"redirect_uri", "response_mode", "state", "code_challenge", "code_challenge_method", "take_email"}
 
 // queryTarget reads the target from the query.
-func queryTarget(c *call) (target, error) {
-	t := target{RedirectURI: c.query("redirect_uri"), ResponseMode: c.query("response_mode"), State: c.query("state"), challenge: c.query("code_challenge")}
-	method := c.query("code_challenge_method")
-	take := c.query("take_email")
+func queryTarget(c *edge.Call) (target, error) {
+	t := target{RedirectURI: c.Query("redirect_uri"), ResponseMode: c.Query("response_mode"), State: c.Query("state"), challenge: c.Query("code_challenge")}
+	method := c.Query("code_challenge_method")
+	take := c.Query("take_email")
 	if method != "" && method != methodS256 {
 		return t, web.Invalid("code_challenge_method", "must be S256")
 	}
@@ -67,8 +68,8 @@ func queryTarget(c *call) (target, error) {
 }
 
 // single is a query parameter that may be there once; "" where it is not.
-func single(c *call, name string) (value string, ok bool) {
-	values := c.ctx.QueryArgs().PeekMulti(name)
+func single(c *edge.Call, name string) (value string, ok bool) {
+	values := c.HTTP.QueryArgs().PeekMulti(name)
 	if len(values) == 0 {
 		return "", true
 	}
@@ -76,9 +77,9 @@ func single(c *call, name string) (value string, ok bool) {
 }
 
 // handleBeginSignIn sends the browser to a provider. It asks nobody and writes nothing.
-func (s *oauthService) handleBeginSignIn(c *call) error {
+func (s *oauthService) handleBeginSignIn(c *edge.Call) error {
 	x := s.clients.Load()
-	p, err := x.provider(c.param(0))
+	p, err := x.provider(c.Param(0))
 	if err != nil {
 		return err
 	}
@@ -114,14 +115,14 @@ type linkResponse struct {
 // handleBeginLink begins to link an identity to the caller. The browser that asks is the one that has to finish: the
 // cookie comes with this answer, and another site can neither make the request (it takes the token, or X-CSRF-Token) nor
 // plant the cookie. An identity opens the account for good, so a token alone is not enough.
-func (s *oauthService) handleBeginLink(c *call) error {
+func (s *oauthService) handleBeginLink(c *edge.Call) error {
 	x := s.clients.Load()
-	p, err := x.provider(c.param(0))
+	p, err := x.provider(c.Param(0))
 	if err != nil {
 		return err
 	}
 	var req linkRequest
-	if err := c.decodeOptional(&req); err != nil {
+	if err := c.DecodeOptional(&req); err != nil {
 		return err
 	}
 	user, err := s.accounts.ownAccount(c)
@@ -134,20 +135,20 @@ func (s *oauthService) handleBeginLink(c *call) error {
 	if err := s.accounts.reauthenticate(c, user, req.Password); err != nil {
 		return err
 	}
-	address, err := s.begin(c, p, req.target, c.principal.UserID, c.principal.SessionID)
+	address, err := s.begin(c, p, req.target, c.Principal.UserID, c.Principal.SessionID)
 	if err != nil {
 		return err
 	}
-	return c.writeJSON(http.StatusOK, linkResponse{AuthorizationURL: address, ExpiresAt: web.FormatTime(c.now.Add(stateLife).UnixMilli())})
+	return c.WriteJSON(http.StatusOK, linkResponse{AuthorizationURL: address, ExpiresAt: web.FormatTime(c.Now.Add(stateLife).UnixMilli())})
 }
 
 // begin makes a sign-in, or a link where a user is given, keeps it in the browser and gives the provider's address.
-func (s *oauthService) begin(c *call, p *provider, t target, userID, sessionID string) (string, error) {
+func (s *oauthService) begin(c *edge.Call, p *provider, t target, userID, sessionID string) (string, error) {
 	e, err := p.endpoints()
 	if err != nil {
 		return "", err
 	}
-	st, text := newSignIn(c.now)
+	st, text := newSignIn(c.Now)
 	st.Callback = s.callbackURL(c, p)
 	st.Return, st.Mode, st.Client = t.RedirectURI, t.ResponseMode, t.State
 	st.Challenge, st.TakeEmail = t.challenge, t.takeEmail
@@ -160,18 +161,18 @@ func (s *oauthService) begin(c *call, p *provider, t target, userID, sessionID s
 
 // callbackURL is where the provider sends the browser back to. Without a public URL it is of the name that the client
 // used: a provider accepts only what was registered with it.
-func (s *oauthService) callbackURL(c *call, p *provider) string {
+func (s *oauthService) callbackURL(c *edge.Call, p *provider) string {
 	base := strings.TrimRight(s.cfg.PublicURL, "/")
 	if base == "" {
-		base = "http://" + string(c.ctx.Request.Header.Host())
+		base = "http://" + string(c.HTTP.Request.Header.Host())
 	}
 	return base + authPath + "/" + p.Name + "/callback"
 }
 
 // redirect answers 302. address is used as it is: what it may be was decided before.
-func redirect(c *call, address string) {
-	c.ctx.SetStatusCode(http.StatusFound)
-	h := &c.ctx.Response.Header
+func redirect(c *edge.Call, address string) {
+	c.HTTP.SetStatusCode(http.StatusFound)
+	h := &c.HTTP.Response.Header
 	h.Set("Location", address)
 	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -17,8 +18,8 @@ const maxProviderCode = 2048
 
 // handleCallback finishes what any node began. Until the state is known to be this browser's there is nowhere to send the
 // browser; afterwards it goes back where it came from, with tokens, a code, or the reason why there are none.
-func (s *oauthService) handleCallback(c *call) error {
-	p, err := s.clients.Load().provider(c.param(0))
+func (s *oauthService) handleCallback(c *edge.Call) error {
+	p, err := s.clients.Load().provider(c.Param(0))
 	if err != nil {
 		return err
 	}
@@ -43,7 +44,7 @@ func (s *oauthService) handleCallback(c *call) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	// From here on the state is spent, whatever comes of it.
 	_, err = s.cluster.Propose(ctx, state.UseOnce{Once: st.once()})
@@ -87,18 +88,18 @@ func answered(ctx context.Context, p *provider, e *endpoints, st *signIn, code, 
 }
 
 // giveUp tells why there is no sign-in: the page that began it, or the browser.
-func (s *oauthService) giveUp(c *call, p *provider, st *signIn, err error) {
+func (s *oauthService) giveUp(c *edge.Call, p *provider, st *signIn, err error) {
 	reason := ""
 	var at *providerError
 	if errors.As(err, &at) {
 		reason = at.reason
 		if at.cause != nil {
-			s.log.Warn("sign-in with a provider failed", "provider", p.Name, "step", at.reason, "error", at.cause, "request_id", c.requestID)
+			s.log.Warn("sign-in with a provider failed", "provider", p.Name, "step", at.reason, "error", at.cause, "request_id", c.RequestID)
 		}
 	}
 	pr, listed := web.ProblemOf(err)
 	if !listed {
-		s.log.Error("request failed", "error", err, "route", c.pattern(), "request_id", c.requestID)
+		s.log.Error("request failed", "error", err, "route", c.Pattern(), "request_id", c.RequestID)
 	}
 	var told *toldError
 	if !errors.As(err, &told) {
@@ -108,10 +109,10 @@ func (s *oauthService) giveUp(c *call, p *provider, st *signIn, err error) {
 		noteFailure(c, p.Name, reason, s.linkingUser(st))
 	}
 	if pr.Status == http.StatusServiceUnavailable {
-		c.refund()
+		c.Refund()
 	}
 	if st.Return == "" {
-		c.writeProblem(pr)
+		c.WriteProblem(pr)
 		return
 	}
 	returnTo(c, st, "error", pr.Code, "error_description", pr.Detail)
@@ -136,7 +137,7 @@ func (s *oauthService) linkingUser(st *signIn) *state.User {
 
 // returnTo sends the browser back to the page that began, with pairs of name and value: in the fragment, which no server
 // gets to see, or for a code in the query.
-func returnTo(c *call, st *signIn, pairs ...string) {
+func returnTo(c *edge.Call, st *signIn, pairs ...string) {
 	if st.Client != "" {
 		pairs = append(pairs, "state", st.Client)
 	}
@@ -158,14 +159,14 @@ func returnTo(c *call, st *signIn, pairs ...string) {
 
 // noteFailure notes a sign-in or link that came to nothing. provider is "" where even that is not known; user is whose
 // account is concerned, nil where that is not known: the subject is then the provider.
-func noteFailure(c *call, provider, reason string, user *state.User) {
+func noteFailure(c *edge.Call, provider, reason string, user *state.User) {
 	what := web.Concern{Kind: cluster.KindProvider, ID: provider, Why: reason}
 	if user != nil {
 		what.Organization, what.Kind, what.ID = user.PersonalOrg, cluster.KindUser, user.ID
 	}
 	if provider == "" {
-		c.note(cluster.OAuthFailed, what)
+		c.Note(cluster.OAuthFailed, what)
 		return
 	}
-	c.note(cluster.OAuthFailed, what, "provider", provider)
+	c.Note(cluster.OAuthFailed, what, "provider", provider)
 }

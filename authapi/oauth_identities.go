@@ -6,18 +6,19 @@ import (
 	"strings"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
 	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
-func (s *oauthService) handleListIdentities(c *call) error {
-	limit, after, err := c.pageArgs()
+func (s *oauthService) handleListIdentities(c *edge.Call) error {
+	limit, after, err := c.PageArgs()
 	if err != nil {
 		return err
 	}
 	s.cluster.CatchUpToRead()
-	identities, err := s.state.IdentitiesOf(c.principal.UserID)
+	identities, err := s.state.IdentitiesOf(c.Principal.UserID)
 	if err != nil {
 		return err
 	}
@@ -32,12 +33,12 @@ func (s *oauthService) handleListIdentities(c *call) error {
 		}
 		list = append(list, newIdentityBody(&identities[i]))
 	}
-	return c.writePage(list, next)
+	return c.WritePage(list, next)
 }
 
 // finishLink gives the user who began the link the identity. The state machine looks again whether the session still lives:
 // who signed out meanwhile, or was signed out, links nothing.
-func (s *oauthService) finishLink(ctx context.Context, c *call, p *provider, st *signIn, who *person) error {
+func (s *oauthService) finishLink(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) error {
 	user, err := s.state.User(st.UserID)
 	if err != nil {
 		return err
@@ -55,8 +56,8 @@ func (s *oauthService) finishLink(ctx context.Context, c *call, p *provider, st 
 	}
 	identity := s.newIdentity(c, p, who, user.ID, email)
 	_, err = s.cluster.Propose(ctx, state.LinkIdentity{
-		Identity: identity, SessionID: st.SessionID, At: c.now.UnixMilli(),
-		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.event(eventIdentityLinked, user.PersonalOrg, cluster.KindUser, user.ID, "provider", p.Name, "subject", who.subject))},
+		Identity: identity, SessionID: st.SessionID, At: c.Now.UnixMilli(),
+		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event(eventIdentityLinked, user.PersonalOrg, cluster.KindUser, user.ID, "provider", p.Name, "subject", who.subject))},
 	})
 	if cluster.RefusedWith(err, state.CodeConflict) {
 		return web.NewProblem(http.StatusConflict, state.CodeConflict, "the account has another identity of this provider; unlink that one first")
@@ -68,7 +69,7 @@ func (s *oauthService) finishLink(ctx context.Context, c *call, p *provider, st 
 		returnTo(c, st, "linked", p.Name)
 		return nil
 	}
-	return c.writeJSON(http.StatusOK, newIdentityBody(&identity))
+	return c.WriteJSON(http.StatusOK, newIdentityBody(&identity))
 }
 
 type unlinkRequest struct {
@@ -77,13 +78,13 @@ type unlinkRequest struct {
 
 // handleUnlink takes an identity away. It works for providers that are not configured any more. It needs what linking
 // needs: otherwise whoever has a token could lock the owner out.
-func (s *oauthService) handleUnlink(c *call) error {
-	name := c.param(0)
+func (s *oauthService) handleUnlink(c *edge.Call) error {
+	name := c.Param(0)
 	if !providerName.MatchString(name) {
 		return web.NotFound()
 	}
 	var req unlinkRequest
-	if err := c.decodeOptional(&req); err != nil {
+	if err := c.DecodeOptional(&req); err != nil {
 		return err
 	}
 	user, err := s.accounts.ownAccount(c)
@@ -96,7 +97,7 @@ func (s *oauthService) handleUnlink(c *call) error {
 	}
 	// The state machine does not know which providers are configured, nor what passwords look like: an identity of one that
 	// is not, or of another issuer, opens nothing, and a one-time password nothing for long.
-	hash, once := password.Of(user, c.now)
+	hash, once := password.Of(user, c.Now)
 	subject, usable := "", hash != "" && !once
 	for _, i := range identities {
 		if i.Provider == name {
@@ -114,14 +115,14 @@ func (s *oauthService) handleUnlink(c *call) error {
 	if !usable {
 		return &state.Refusal{Code: state.CodeLastSignIn}
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.UnlinkIdentity{
-		UserID: user.ID, Provider: name, At: c.now.UnixMilli(),
-		Audit: []state.AuditEvent{c.event(eventIdentityUnlinked, user.PersonalOrg, cluster.KindUser, user.ID, "provider", name, "subject", subject)},
+		UserID: user.ID, Provider: name, At: c.Now.UnixMilli(),
+		Audit: []state.AuditEvent{c.Event(eventIdentityUnlinked, user.PersonalOrg, cluster.KindUser, user.ID, "provider", name, "subject", subject)},
 	})
 	if err != nil {
 		return err
 	}
-	return c.noContent()
+	return c.NoContent()
 }

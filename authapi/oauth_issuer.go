@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -45,8 +46,8 @@ func errIssuerChanged() *Problem {
 }
 
 // newIdentity makes the record of a person's identity.
-func (s *oauthService) newIdentity(c *call, p *provider, who *person, userID, email string) state.Identity {
-	i := state.Identity{Provider: p.Name, Subject: who.subject, UserID: userID, Email: email, CreatedAt: c.now.UnixMilli()}
+func (s *oauthService) newIdentity(c *edge.Call, p *provider, who *person, userID, email string) state.Identity {
+	i := state.Identity{Provider: p.Name, Subject: who.subject, UserID: userID, Email: email, CreatedAt: c.Now.UnixMilli()}
 	if s.state.Level() >= issuerLevel {
 		i.Issuer = p.authority()
 	}

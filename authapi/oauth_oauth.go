@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/authapi/edge"
 )
 
 // oauthConfig is what newOauthService needs. A field is required unless its comment says otherwise.
@@ -13,7 +14,7 @@ type oauthConfig struct {
 	State       State
 	Cluster     *cluster.Client
 	Credentials *credential.Store
-	Browsers    *browsers
+	Browsers    *edge.Browsers
 	Accounts    *accountService
 	Clock       Clock
 	Logger      *slog.Logger
@@ -28,7 +29,7 @@ type oauthService struct {
 	state       State
 	cluster     *cluster.Client
 	credentials *credential.Store
-	browsers    *browsers
+	browsers    *edge.Browsers
 	accounts    *accountService
 	clock       Clock
 	log         *slog.Logger
@@ -46,14 +47,14 @@ func newOauthService(cfg oauthConfig) *oauthService {
 }
 
 // Routes returns the endpoints of this package.
-func (s *oauthService) Routes() []route {
-	return []route{
-		{method: "GET", pattern: authPath + "/{provider}", handle: s.handleBeginSignIn, layer: layerSignIn, query: signInQuery},
-		{method: "GET", pattern: authPath + "/{provider}/callback", handle: s.handleCallback, layer: layerSignIn, query: anyQuery},
-		{method: "POST", pattern: authPath + "/exchange", handle: s.handleExchange, layer: layerSignIn},
-		{method: "GET", pattern: authPath + "/identities", handle: s.handleListIdentities, auth: authJWT, query: pageQuery},
-		{method: "POST", pattern: authPath + "/identities/{provider}/link", handle: s.handleBeginLink, auth: authJWT},
-		{method: "DELETE", pattern: authPath + "/identities/{provider}", handle: s.handleUnlink, auth: authJWT},
+func (s *oauthService) Routes() []edge.Route {
+	return []edge.Route{
+		{Method: "GET", Pattern: authPath + "/{provider}", Handle: s.handleBeginSignIn, Layer: edge.LayerSignIn, Query: signInQuery},
+		{Method: "GET", Pattern: authPath + "/{provider}/callback", Handle: s.handleCallback, Layer: edge.LayerSignIn, Query: edge.AnyQuery},
+		{Method: "POST", Pattern: authPath + "/exchange", Handle: s.handleExchange, Layer: edge.LayerSignIn},
+		{Method: "GET", Pattern: authPath + "/identities", Handle: s.handleListIdentities, Auth: edge.AuthJWT, Query: edge.PageQuery},
+		{Method: "POST", Pattern: authPath + "/identities/{provider}/link", Handle: s.handleBeginLink, Auth: edge.AuthJWT},
+		{Method: "DELETE", Pattern: authPath + "/identities/{provider}", Handle: s.handleUnlink, Auth: edge.AuthJWT},
 	}
 }
 

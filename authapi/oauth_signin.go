@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -28,7 +29,7 @@ func errInvalidCode() *Problem {
 }
 
 // finishSignIn does what was begun with the person that the provider vouches for.
-func (s *oauthService) finishSignIn(ctx context.Context, c *call, p *provider, st *signIn, who *person) error {
+func (s *oauthService) finishSignIn(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) error {
 	if st.UserID != "" {
 		return s.finishLink(ctx, c, p, st, who)
 	}
@@ -40,7 +41,7 @@ func (s *oauthService) finishSignIn(ctx context.Context, c *call, p *provider, s
 		return err
 	}
 	if st.Return == "" {
-		return c.writeJSON(http.StatusOK, pair)
+		return c.WriteJSON(http.StatusOK, pair)
 	}
 	returnTo(c, st, "token", pair.Token, "expires_at", pair.ExpiresAt, "refresh_token", pair.RefreshToken,
 		"refresh_expires_at", pair.RefreshExpiresAt, "token_type", pair.TokenType)
@@ -48,7 +49,7 @@ func (s *oauthService) finishSignIn(ctx context.Context, c *call, p *provider, s
 }
 
 // signInPerson makes a session for the user who has the identity, whom it makes too where nobody has it.
-func (s *oauthService) signInPerson(ctx context.Context, c *call, p *provider, st *signIn, who *person) (*tokensBody, error) {
+func (s *oauthService) signInPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) (*tokensBody, error) {
 	for range 3 {
 		user, err := s.userWith(c, p, who.subject)
 		if err != nil {
@@ -73,28 +74,28 @@ func (s *oauthService) signInPerson(ctx context.Context, c *call, p *provider, s
 // userWith is the user who has an identity, nil for none. The callback has proposed before, and the identity is decided
 // about again when the session is made, so this node's own state will do. An identity of another issuer is a 409: it is not
 // this person's.
-func (s *oauthService) userWith(c *call, p *provider, subject string) (*state.User, error) {
+func (s *oauthService) userWith(c *edge.Call, p *provider, subject string) (*state.User, error) {
 	identity, err := s.state.Identity(p.Name, subject)
 	if err != nil || identity == nil {
 		return nil, err
 	}
 	if !p.vouchesFor(identity) {
 		s.log.Warn("a sign-in met an identity of another issuer; if it is the same one, name it in previous_issuers",
-			"provider", p.Name, "issuer", p.authority(), "previous_issuer", identity.Issuer, "request_id", c.requestID)
+			"provider", p.Name, "issuer", p.authority(), "previous_issuer", identity.Issuer, "request_id", c.RequestID)
 		return nil, errIssuerChanged()
 	}
 	return s.state.User(identity.UserID)
 }
 
 // signInUserWith makes a session of a user by the identity.
-func (s *oauthService) signInUserWith(ctx context.Context, c *call, provider, subject string, user *state.User, once state.Once) (*tokensBody, error) {
+func (s *oauthService) signInUserWith(ctx context.Context, c *edge.Call, provider, subject string, user *state.User, once state.Once) (*tokensBody, error) {
 	session, pair, err := s.accounts.newSession(c, user.ID, user.PersonalOrg)
 	if err != nil {
 		return nil, err
 	}
 	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: replaced(c, user), ByIdentity: &state.SignInByIdentity{
 		Provider: provider, Subject: subject, Session: session, MaxSessions: s.cfg.MaxSessions, Once: once,
-		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.event("session.created", user.PersonalOrg, cluster.KindSession, session.ID, "provider", provider))},
+		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event("session.created", user.PersonalOrg, cluster.KindSession, session.ID, "provider", provider))},
 	}})
 	if cluster.RefusedWith(err, state.CodeForbidden) {
 		return nil, identityRefused(c, provider, user)
@@ -103,14 +104,14 @@ func (s *oauthService) signInUserWith(ctx context.Context, c *call, provider, su
 }
 
 // identityRefused notes that somebody whose account is closed tried to sign in.
-func identityRefused(c *call, provider string, user *state.User) error {
-	c.note(cluster.SessionFailed, web.Concern{Organization: user.PersonalOrg, Kind: cluster.KindUser, ID: user.ID}, "provider", provider)
+func identityRefused(c *edge.Call, provider string, user *state.User) error {
+	c.Note(cluster.SessionFailed, web.Concern{Organization: user.PersonalOrg, Kind: cluster.KindUser, ID: user.ID}, "provider", provider)
 	return &toldError{errIdentityRefused()}
 }
 
 // registerPerson makes an account for somebody who has none. Its e-mail address is one that the provider has verified;
 // where an account has that already, only its owner can bring the two together.
-func (s *oauthService) registerPerson(ctx context.Context, c *call, p *provider, st *signIn, who *person, session bool) (*tokensBody, error) {
+func (s *oauthService) registerPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person, session bool) (*tokensBody, error) {
 	address, err := who.address(ctx)
 	if err != nil {
 		return nil, err
@@ -119,13 +120,13 @@ func (s *oauthService) registerPerson(ctx context.Context, c *call, p *provider,
 	if !ok {
 		return nil, errEmailNotVerified()
 	}
-	at := c.now.UnixMilli()
-	user := state.User{ID: web.NewID(web.IDUser, c.now), Email: email, CreatedAt: at, PersonalOrg: web.NewID(web.IDOrganization, c.now)}
+	at := c.Now.UnixMilli()
+	user := state.User{ID: web.NewID(web.IDUser, c.Now), Email: email, CreatedAt: at, PersonalOrg: web.NewID(web.IDOrganization, c.Now)}
 	cmd := state.RegisterIdentity{
 		Identity: s.newIdentity(c, p, who, user.ID, email),
 		Audit: []state.AuditEvent{
-			cluster.ByUser(user.ID, c.event("user.registered", user.PersonalOrg, cluster.KindUser, user.ID, "provider", p.Name)),
-			cluster.ByUser(user.ID, c.event("organization.created", user.PersonalOrg, cluster.KindOrganization, user.PersonalOrg)),
+			cluster.ByUser(user.ID, c.Event("user.registered", user.PersonalOrg, cluster.KindUser, user.ID, "provider", p.Name)),
+			cluster.ByUser(user.ID, c.Event("organization.created", user.PersonalOrg, cluster.KindOrganization, user.PersonalOrg)),
 		},
 	}
 	var pair *tokensBody
@@ -133,7 +134,7 @@ func (s *oauthService) registerPerson(ctx context.Context, c *call, p *provider,
 		if cmd.Session, pair, err = s.accounts.newSession(c, user.ID, user.PersonalOrg); err != nil {
 			return nil, err
 		}
-		cmd.Audit = append(cmd.Audit, cluster.ByUser(user.ID, c.event("session.created", user.PersonalOrg, cluster.KindSession, cmd.Session.ID, "provider", p.Name)))
+		cmd.Audit = append(cmd.Audit, cluster.ByUser(user.ID, c.Event("session.created", user.PersonalOrg, cluster.KindSession, cmd.Session.ID, "provider", p.Name)))
 	}
 	if st.TakeEmail && who.verified {
 		if err := s.takeEmail(c, p, &cmd, user); err != nil {
@@ -171,7 +172,7 @@ func randomEnding() string {
 }
 
 // finishWithCode answers with a code, which the client's server or page exchanges for the tokens.
-func (s *oauthService) finishWithCode(ctx context.Context, c *call, p *provider, st *signIn, who *person) error {
+func (s *oauthService) finishWithCode(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) error {
 	user, err := s.userWith(c, p, who.subject)
 	if err != nil {
 		return err
@@ -195,7 +196,7 @@ func (s *oauthService) finishWithCode(ctx context.Context, c *call, p *provider,
 		return err
 	}
 	code, err := keys.SealOAuth(purposeCode, exchangeCode{
-		Provider: p.Name, Subject: who.subject, UserID: user.ID, ExpiresAt: c.now.Add(codeLife).UnixMilli(), Challenge: st.Challenge,
+		Provider: p.Name, Subject: who.subject, UserID: user.ID, ExpiresAt: c.Now.Add(codeLife).UnixMilli(), Challenge: st.Challenge,
 	})
 	if err != nil {
 		return err
@@ -212,13 +213,13 @@ type exchangeRequest struct {
 // handleExchange gives the tokens for a code, once. All that a code stands for is in it. A code that comes again was seen
 // by somebody else, and nobody knows who was first: the session of the first exchange ends (RFC 6749, section 4.1.2).
 // Whoever cannot prove to have begun the sign-in neither spends the code nor ends anything.
-func (s *oauthService) handleExchange(c *call) error {
-	cookies, err := s.browsers.wantsCookies(c)
+func (s *oauthService) handleExchange(c *edge.Call) error {
+	cookies, err := s.browsers.WantsCookies(c)
 	if err != nil {
 		return err
 	}
 	var req exchangeRequest
-	if err := c.decode(&req); err != nil {
+	if err := c.Decode(&req); err != nil {
 		return err
 	}
 	if req.Code == "" {
@@ -242,9 +243,9 @@ func (s *oauthService) handleExchange(c *call) error {
 		noteFailure(c, code.Provider, "verifier_wrong", user)
 		return web.NewProblem(http.StatusUnauthorized, "invalid_code", "the code_verifier is not that of the code_challenge with which the sign-in began")
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
-	if user == nil || code.ExpiresAt <= c.now.UnixMilli() {
+	if user == nil || code.ExpiresAt <= c.Now.UnixMilli() {
 		noteFailure(c, code.Provider, "code_expired", user)
 		if user != nil {
 			s.endExchanged(ctx, c, user, hash)
@@ -267,14 +268,14 @@ func (s *oauthService) handleExchange(c *call) error {
 }
 
 // endExchanged ends the session that a code was exchanged for, if there is one and the cluster still knows the code.
-func (s *oauthService) endExchanged(ctx context.Context, c *call, user *state.User, hash []byte) {
+func (s *oauthService) endExchanged(ctx context.Context, c *edge.Call, user *state.User, hash []byte) {
 	if s.state.Level() < challengeLevel {
 		return
 	}
-	e := c.event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endCodeReused)
+	e := c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endCodeReused)
 	e.ActorType, e.ActorID = cluster.KindSystem, ""
-	_, err := s.cluster.Propose(ctx, state.EndExchanged{Hash: hash, UserID: user.ID, At: c.now.UnixMilli(), Reason: endCodeReused, Audit: []state.AuditEvent{e}})
+	_, err := s.cluster.Propose(ctx, state.EndExchanged{Hash: hash, UserID: user.ID, At: c.Now.UnixMilli(), Reason: endCodeReused, Audit: []state.AuditEvent{e}})
 	if err != nil {
-		s.log.Error("the session of a code that came twice lives on", "error", err, "user", user.ID, "request_id", c.requestID)
+		s.log.Error("the session of a code that came twice lives on", "error", err, "user", user.ID, "request_id", c.RequestID)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"sluice/authapi/credential"
+	"sluice/authapi/edge"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -100,12 +101,12 @@ type exchangeCode struct {
 
 // oauthCookie is the name of the cookie of a state.
 func (s *oauthService) oauthCookie(state string) string {
-	return s.browsers.oauthCookiePrefix() + state[:stateName]
+	return s.browsers.OAuthCookiePrefix() + state[:stateName]
 }
 
 // setOAuthCookie sets a state's cookie, or with "" removes it. It is SameSite=Lax: the callback is a navigation that comes
 // from the provider's site.
-func (s *oauthService) setOAuthCookie(c *call, name, value string) {
+func (s *oauthService) setOAuthCookie(c *edge.Call, name, value string) {
 	var k fasthttp.Cookie
 	k.SetKey(name)
 	k.SetValue(value)
@@ -118,12 +119,12 @@ func (s *oauthService) setOAuthCookie(c *call, name, value string) {
 	} else {
 		k.SetExpire(fasthttp.CookieExpireDelete)
 	}
-	c.ctx.Response.Header.SetCookie(&k)
+	c.HTTP.Response.Header.SetCookie(&k)
 }
 
 // keepSignIn gives the browser the cookie of a sign-in, and takes away those of the oldest that it has begun and not
 // finished, and those that are over.
-func (s *oauthService) keepSignIn(c *call, p *provider, st *signIn, state string) error {
+func (s *oauthService) keepSignIn(c *edge.Call, p *provider, st *signIn, state string) error {
 	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return err
@@ -137,8 +138,8 @@ func (s *oauthService) keepSignIn(c *call, p *provider, st *signIn, state string
 		at   int64
 	}
 	var old []pending
-	prefix := s.browsers.oauthCookiePrefix()
-	for key, value := range c.ctx.Request.Header.Cookies() {
+	prefix := s.browsers.OAuthCookiePrefix()
+	for key, value := range c.HTTP.Request.Header.Cookies() {
 		name := string(key)
 		if !strings.HasPrefix(name, prefix) || len(name) != len(prefix)+stateName || !web.IsToken(key) {
 			continue
@@ -146,7 +147,7 @@ func (s *oauthService) keepSignIn(c *call, p *provider, st *signIn, state string
 		at := int64(0)
 		for other := range s.clients.Load().providers {
 			var begun signIn
-			if _, ok := keys.OpenOAuth(purposeState+other, string(value), &begun); ok && begun.expiresAt() > c.now.UnixMilli() {
+			if _, ok := keys.OpenOAuth(purposeState+other, string(value), &begun); ok && begun.expiresAt() > c.Now.UnixMilli() {
 				at = begun.At
 			}
 		}
@@ -177,14 +178,14 @@ const (
 
 // begun finds the sign-in that a callback of a provider finishes: the browser's own, with this state, not too old. reason
 // says why there is none. Whether it was finished before is the replicated state's to say.
-func (s *oauthService) begun(c *call, p *provider, state string) (st *signIn, reason string, err error) {
+func (s *oauthService) begun(c *edge.Call, p *provider, state string) (st *signIn, reason string, err error) {
 	if state == "" {
 		return nil, stateMissing, nil
 	}
 	if len(state) != base64.RawURLEncoding.EncodedLen(sha256.Size) || !web.IsToken([]byte(state)) {
 		return nil, stateMalformed, nil
 	}
-	value := c.ctx.Request.Header.Cookie(s.oauthCookie(state))
+	value := c.HTTP.Request.Header.Cookie(s.oauthCookie(state))
 	if len(value) == 0 {
 		return nil, stateForeign, nil
 	}
@@ -197,7 +198,7 @@ func (s *oauthService) begun(c *call, p *provider, state string) (st *signIn, re
 		return nil, stateForeign, nil
 	}
 	sum := sha256.Sum256([]byte(state))
-	switch now := c.now.UnixMilli(); {
+	switch now := c.Now.UnixMilli(); {
 	case subtle.ConstantTimeCompare(sum[:], st.StateHash) != 1:
 		return nil, stateForeign, nil
 	case now >= st.expiresAt(), st.At > now+clockAhead.Milliseconds():

@@ -2,6 +2,7 @@ package authapi
 
 import (
 	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -17,7 +18,7 @@ const (
 // takeEmail makes cmd give the new user the address even if another account has it: anybody can register with any address, and the owner must not be
 // kept out by that. An address that a provider has verified for the other account stays there. The address has to be verified by the provider itself:
 // that its operator trusts it is not enough to take something away.
-func (s *oauthService) takeEmail(c *call, p *provider, cmd *state.RegisterIdentity, user state.User) error {
+func (s *oauthService) takeEmail(c *edge.Call, p *provider, cmd *state.RegisterIdentity, user state.User) error {
 	if s.state.Level() < takeLevel {
 		return nil
 	}
@@ -35,9 +36,9 @@ func (s *oauthService) takeEmail(c *call, p *provider, cmd *state.RegisterIdenti
 			return nil
 		}
 	}
-	lost := c.event(eventEmailLost, holder.PersonalOrg, cluster.KindUser, holder.ID, "provider", p.Name)
+	lost := c.Event(eventEmailLost, holder.PersonalOrg, cluster.KindUser, holder.ID, "provider", p.Name)
 	lost.ActorType, lost.ActorID, lost.IP, lost.UserAgent = cluster.KindSystem, "", "", "" // who took it is none of the other account's business
 	cmd.TakeEmailFrom = holder.ID
-	cmd.Taken = cluster.InOrder(lost, cluster.ByUser(user.ID, c.event(eventEmailTaken, user.PersonalOrg, cluster.KindUser, user.ID, "provider", p.Name)))
+	cmd.Taken = cluster.InOrder(lost, cluster.ByUser(user.ID, c.Event(eventEmailTaken, user.PersonalOrg, cluster.KindUser, user.ID, "provider", p.Name)))
 	return nil
 }

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"io/fs"
+
+	"sluice/authapi/edge"
 )
 
 // openAPIParts describe every route of the table, a file for each part of the API; a test holds routes and document
@@ -22,7 +24,7 @@ var openAPI = func() []byte {
 	return b
 }()
 
-var openAPITag = etagOf(openAPI)
+var openAPITag = edge.ETagOf(openAPI)
 
 // joinOpenAPI makes one document of the parts. A path or a component that two of them have is a mistake.
 func joinOpenAPI(parts fs.FS) ([]byte, error) {
@@ -85,7 +87,7 @@ func addParts(to, from map[string]json.RawMessage) error {
 	return nil
 }
 
-func handleOpenAPI(c *call) error {
-	c.writeTagged(openAPI, openAPITag, "public, max-age=300")
+func handleOpenAPI(c *edge.Call) error {
+	c.WriteTagged(openAPI, openAPITag, "public, max-age=300")
 	return nil
 }

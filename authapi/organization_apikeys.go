@@ -12,6 +12,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -78,9 +79,9 @@ type createKeyRequest struct {
 	RateLimit      *rateLimitBody `json:"rate_limit"`
 }
 
-func (s *organizationService) handleCreateKey(c *call) error {
+func (s *organizationService) handleCreateKey(c *edge.Call) error {
 	var req createKeyRequest
-	wrong := c.decode(&req)
+	wrong := c.Decode(&req)
 	// Permission before the rest of the body: a stranger learns nothing from how it is checked.
 	var err error
 	if wrong == nil && req.OrganizationID != "" {
@@ -95,10 +96,10 @@ func (s *organizationService) handleCreateKey(c *call) error {
 		return wrong
 	}
 	key := state.APIKey{
-		ID: web.NewID(web.IDKey, c.now), OrganizationID: req.OrganizationID, CreatedBy: c.principal.UserID, Environment: credential.EnvLive, CreatedAt: c.now.UnixMilli(),
+		ID: web.NewID(web.IDKey, c.Now), OrganizationID: req.OrganizationID, CreatedBy: c.Principal.UserID, Environment: credential.EnvLive, CreatedAt: c.Now.UnixMilli(),
 	}
-	if c.principal.Method == MethodAPIKey {
-		key.CreatedBy = c.principal.KeyID
+	if c.Principal.Method == MethodAPIKey {
+		key.CreatedBy = c.Principal.KeyID
 	}
 	if err := fillKey(c, &key, req); err != nil {
 		return err
@@ -116,17 +117,17 @@ func (s *organizationService) handleCreateKey(c *call) error {
 	defer once.end()
 	secret, hash, prefix := credential.NewKey(key.Environment)
 	key.Hash, key.Prefix = hash[:], prefix
-	answer := newKeyBody(&key, &state.KeyUsage{}, c.now)
+	answer := newKeyBody(&key, &state.KeyUsage{}, c.Now)
 	answer.Key = secret
 	record, err := once.record(http.StatusCreated, answer)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	res, err := s.cluster.Propose(ctx, state.CreateKey{
 		Key: key, Actor: actor(c, opManageKeys, key.Scopes...), Idempotency: record,
-		Audit: []state.AuditEvent{c.event("api_key.created", key.OrganizationID, cluster.KindKey, key.ID,
+		Audit: []state.AuditEvent{c.Event("api_key.created", key.OrganizationID, cluster.KindKey, key.ID,
 			"name", key.Name, "scopes", strings.Join(key.Scopes, " "))},
 	})
 	if err != nil {
@@ -136,7 +137,7 @@ func (s *organizationService) handleCreateKey(c *call) error {
 }
 
 // fillKey checks a request and takes what it says into key; all mistakes at once.
-func fillKey(c *call, key *state.APIKey, req createKeyRequest) error {
+func fillKey(c *edge.Call, key *state.APIKey, req createKeyRequest) error {
 	var wrong []FieldError
 	add := func(field, detail string) {
 		if detail != "" {
@@ -149,7 +150,7 @@ func fillKey(c *call, key *state.APIKey, req createKeyRequest) error {
 	if req.OrganizationID == "" {
 		add("organization_id", "is required")
 	}
-	key.Scopes, detail = c.live.CheckScopes(req.Scopes)
+	key.Scopes, detail = c.Settings.CheckScopes(req.Scopes)
 	add("scopes", detail)
 	if req.Environment != nil {
 		if key.Environment = *req.Environment; key.Environment != credential.EnvLive && key.Environment != credential.EnvTest {
@@ -157,10 +158,10 @@ func fillKey(c *call, key *state.APIKey, req createKeyRequest) error {
 		}
 	}
 	if req.ExpiresAt != nil {
-		key.ExpiresAt, detail = checkExpiry(*req.ExpiresAt, c.now)
+		key.ExpiresAt, detail = checkExpiry(*req.ExpiresAt, c.Now)
 		add("expires_at", detail)
-	} else if c.principal.Method == MethodAPIKey {
-		key.ExpiresAt = c.principal.ExpiresAt // a key's key does not outlive it
+	} else if c.Principal.Method == MethodAPIKey {
+		key.ExpiresAt = c.Principal.ExpiresAt // a key's key does not outlive it
 	}
 	if req.RateLimit != nil {
 		key.RateLimit, key.RateWindow = req.RateLimit.Limit, req.RateLimit.WindowSeconds
@@ -197,25 +198,25 @@ func checkRateLimit(r rateLimitBody) (wrong []FieldError) {
 
 // mayGrant refuses a key that wants to give what it does not have itself: scopes, or a longer life. A user who manages
 // the organization may give everything.
-func mayGrant(c *call, scopes []string, expiresAt int64) error {
-	if c.principal.Method != MethodAPIKey {
+func mayGrant(c *edge.Call, scopes []string, expiresAt int64) error {
+	if c.Principal.Method != MethodAPIKey {
 		return nil
 	}
-	if !state.ScopeCovers(c.principal.Scopes, scopes) {
+	if !state.ScopeCovers(c.Principal.Scopes, scopes) {
 		return errBeyond("the key would have scopes that this key does not have")
 	}
-	if own := c.principal.ExpiresAt; own != 0 && (expiresAt == 0 || expiresAt > own) {
+	if own := c.Principal.ExpiresAt; own != 0 && (expiresAt == 0 || expiresAt > own) {
 		return errBeyond("the key would outlive this key")
 	}
 	return nil
 }
 
 // mayMakeKeys refuses a key at the end of a chain of keys that made each other: the next one would open nothing.
-func (s *organizationService) mayMakeKeys(c *call) error {
-	if c.principal.Method != MethodAPIKey {
+func (s *organizationService) mayMakeKeys(c *edge.Call) error {
+	if c.Principal.Method != MethodAPIKey {
 		return nil
 	}
-	maker := c.principal.KeyID
+	maker := c.Principal.KeyID
 	for range state.MaxKeyChain {
 		key, err := s.state.Key(maker)
 		if err != nil {
@@ -234,11 +235,11 @@ func errBeyond(detail string) *Problem {
 }
 
 // managedKey is the key of the route, for a caller that may manage it.
-func (s *organizationService) managedKey(c *call) (*state.APIKey, error) {
-	if !web.PlainID(c.param(0)) {
+func (s *organizationService) managedKey(c *edge.Call) (*state.APIKey, error) {
+	if !web.PlainID(c.Param(0)) {
 		return nil, web.NotFound()
 	}
-	key, err := cluster.Found(s.cluster, func() (*state.APIKey, error) { return s.state.Key(c.param(0)) })
+	key, err := cluster.Found(s.cluster, func() (*state.APIKey, error) { return s.state.Key(c.Param(0)) })
 	if err != nil {
 		return nil, err
 	}
@@ -258,7 +259,7 @@ func (s *organizationService) managedKey(c *call) (*state.APIKey, error) {
 	return key, nil
 }
 
-func (s *organizationService) handleGetKey(c *call) error {
+func (s *organizationService) handleGetKey(c *edge.Call) error {
 	s.cluster.CatchUpToRead()
 	key, err := s.managedKey(c)
 	if err != nil {
@@ -277,13 +278,13 @@ type updateKeyRequest struct {
 
 var jsonNull = []byte("null")
 
-func (s *organizationService) handleUpdateKey(c *call) error {
+func (s *organizationService) handleUpdateKey(c *edge.Call) error {
 	key, err := s.managedKey(c)
 	if err != nil {
 		return err
 	}
 	var req updateKeyRequest
-	if err := c.decode(&req); err != nil {
+	if err := c.Decode(&req); err != nil {
 		return err
 	}
 	cmd, err := keyUpdate(c, key, req)
@@ -305,7 +306,7 @@ func (s *organizationService) handleUpdateKey(c *call) error {
 		return err
 	}
 	cmd.Actor = actor(c, opManageKeys, scopes...)
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	if _, err := s.cluster.Propose(ctx, cmd); err != nil {
 		return err
@@ -321,7 +322,7 @@ func (s *organizationService) handleUpdateKey(c *call) error {
 
 // keyUpdate checks a request, all mistakes at once, and makes the command of it, but for the actor. It has no audit
 // event where the request changes nothing.
-func keyUpdate(c *call, key *state.APIKey, req updateKeyRequest) (state.UpdateKey, error) {
+func keyUpdate(c *edge.Call, key *state.APIKey, req updateKeyRequest) (state.UpdateKey, error) {
 	cmd := state.UpdateKey{KeyID: key.ID}
 	var wrong []FieldError
 	var changed []string
@@ -344,7 +345,7 @@ func keyUpdate(c *call, key *state.APIKey, req updateKeyRequest) (state.UpdateKe
 		var scopes []string
 		detail := "must be an array of strings"
 		if json.Unmarshal(req.Scopes, &scopes) == nil && !bytes.Equal(req.Scopes, jsonNull) {
-			scopes, detail = c.live.CheckScopes(scopes)
+			scopes, detail = c.Settings.CheckScopes(scopes)
 		}
 		cmd.Scopes = &scopes
 		add("scopes", detail)
@@ -355,7 +356,7 @@ func keyUpdate(c *call, key *state.APIKey, req updateKeyRequest) (state.UpdateKe
 		detail := "must be a string or null"
 		if json.Unmarshal(req.ExpiresAt, &text) == nil {
 			if detail = ""; text != nil {
-				at, detail = checkExpiry(*text, c.now)
+				at, detail = checkExpiry(*text, c.Now)
 			}
 		}
 		cmd.ExpiresAt = &at
@@ -377,26 +378,26 @@ func keyUpdate(c *call, key *state.APIKey, req updateKeyRequest) (state.UpdateKe
 	if err := web.InvalidFields(wrong); err != nil || len(changed) == 0 {
 		return cmd, err
 	}
-	cmd.Audit = []state.AuditEvent{c.event("api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, "changed", strings.Join(changed, " "))}
+	cmd.Audit = []state.AuditEvent{c.Event("api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, "changed", strings.Join(changed, " "))}
 	return cmd, nil
 }
 
 // handleDeleteKey revokes a key, and with it all keys that go back to it, unless a user wants to keep these. A key may not: whoever found
 // it would keep what he made with it.
-func (s *organizationService) handleDeleteKey(c *call) error {
+func (s *organizationService) handleDeleteKey(c *edge.Call) error {
 	key, err := s.managedKey(c)
 	if err != nil {
 		return err
 	}
-	keep := c.query("keep_children")
+	keep := c.Query("keep_children")
 	if keep != "" && keep != "true" && keep != "false" {
 		return web.Invalid("keep_children", "must be true or false")
 	}
-	revoke := state.RevokeKey{KeyID: key.ID, Actor: actor(c, opManageKeys), At: c.now.UnixMilli()}
-	event := c.event("api_key.revoked", key.OrganizationID, cluster.KindKey, key.ID, "name", key.Name)
+	revoke := state.RevokeKey{KeyID: key.ID, Actor: actor(c, opManageKeys), At: c.Now.UnixMilli()}
+	event := c.Event("api_key.revoked", key.OrganizationID, cluster.KindKey, key.ID, "name", key.Name)
 	var cmd state.Command
 	if keep == "true" {
-		if c.principal.Method != MethodJWT {
+		if c.Principal.Method != MethodJWT {
 			return web.NewProblem(http.StatusForbidden, "forbidden", "only a signed-in user can keep the keys that a revoked key made")
 		}
 		if s.state.Level() < 3 {
@@ -409,12 +410,12 @@ func (s *organizationService) handleDeleteKey(c *call) error {
 		revoke.Audit = []state.AuditEvent{event}
 		cmd = revoke
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	if _, err = s.cluster.Propose(ctx, cmd); err != nil {
 		return err
 	}
-	return c.noContent()
+	return c.NoContent()
 }
 
 type rotateKeyRequest struct {
@@ -430,7 +431,7 @@ type rotateKeyResponse struct {
 	PreviousUntil *string `json:"previous_key_valid_until"`
 }
 
-func (s *organizationService) handleRotateKey(c *call) error {
+func (s *organizationService) handleRotateKey(c *edge.Call) error {
 	// The present secret is compared and swapped: this node must know it.
 	if err := s.cluster.CatchUp(); err != nil {
 		return err
@@ -440,7 +441,7 @@ func (s *organizationService) handleRotateKey(c *call) error {
 		return err
 	}
 	var req rotateKeyRequest
-	if err := c.decodeOptional(&req); err != nil {
+	if err := c.DecodeOptional(&req); err != nil {
 		return err
 	}
 	grace := req.GracePeriodSeconds
@@ -456,7 +457,7 @@ func (s *organizationService) handleRotateKey(c *call) error {
 		return err
 	}
 	defer once.end()
-	at := c.now.UnixMilli()
+	at := c.Now.UnixMilli()
 	previousUntil := int64(0)
 	if grace > 0 {
 		previousUntil = at + grace*1000
@@ -469,12 +470,12 @@ func (s *organizationService) handleRotateKey(c *call) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	res, err := s.cluster.Propose(ctx, state.RotateKey{
 		KeyID: key.ID, Actor: actor(c, opManageKeys, key.Scopes...), OldHash: key.Hash, NewHash: hash[:], NewPrefix: prefix,
 		At: at, PreviousUntil: previousUntil, Idempotency: record,
-		Audit: []state.AuditEvent{c.event("api_key.rotated", key.OrganizationID, cluster.KindKey, key.ID, "grace_period_seconds", fmt.Sprint(grace))},
+		Audit: []state.AuditEvent{c.Event("api_key.rotated", key.OrganizationID, cluster.KindKey, key.ID, "grace_period_seconds", fmt.Sprint(grace))},
 	})
 	if err != nil {
 		return err

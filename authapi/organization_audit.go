@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -15,18 +16,18 @@ const (
 	maxSubjectLen = 256
 )
 
-var auditQuery = slices.Concat([]string{"organization_id", "event", "actor", "subject", "result", "request_id", "since", "until", "format"}, pageQuery)
+var auditQuery = slices.Concat([]string{"organization_id", "event", "actor", "subject", "result", "request_id", "since", "until", "format"}, edge.PageQuery)
 
-func (s *organizationService) handleAuditLog(c *call) error {
-	filter, wrong := auditFilter(c.query)
+func (s *organizationService) handleAuditLog(c *edge.Call) error {
+	filter, wrong := auditFilter(c.Query)
 	if filter.OrganizationID == "" {
-		filter.OrganizationID = c.principal.OrganizationID
+		filter.OrganizationID = c.Principal.OrganizationID
 	}
 	s.cluster.CatchUpToRead()
 	if _, err := s.allow(c, opReadAudit, filter.OrganizationID); err != nil {
 		return err
 	}
-	limit, before, err := c.pageArgs()
+	limit, before, err := c.PageArgs()
 	if err != nil {
 		return err
 	}
@@ -46,7 +47,7 @@ func (s *organizationService) handleAuditLog(c *call) error {
 	for i := range events {
 		list = append(list, cluster.NewAuditEntry(&events[i]))
 	}
-	return c.writePage(list, next)
+	return c.WritePage(list, next)
 }
 
 // auditFilter reads the filters of a query and says what is wrong with them.

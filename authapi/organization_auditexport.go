@@ -13,6 +13,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/authapi/edge"
 	"sluice/authapi/queue"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -27,12 +28,12 @@ const (
 )
 
 // wantsNDJSON says whether the audit log is to be one stream of lines instead of a page.
-func wantsNDJSON(c *call) (bool, error) {
-	switch format := c.query("format"); format {
+func wantsNDJSON(c *edge.Call) (bool, error) {
+	switch format := c.Query("format"); format {
 	case "ndjson":
 		return true, nil
 	case "", "json":
-		return format == "" && acceptsNDJSON(string(c.ctx.Request.Header.Peek("Accept"))), nil
+		return format == "" && acceptsNDJSON(string(c.HTTP.Request.Header.Peek("Accept"))), nil
 	}
 	return false, web.Invalid("format", `must be "json" or "ndjson"`)
 }
@@ -49,20 +50,20 @@ func acceptsNDJSON(accept string) bool {
 }
 
 // exportAudit answers with all events from `before` on, a line each, as far as the filter goes.
-func (s *organizationService) exportAudit(c *call, filter state.AuditFilter, before string) error {
-	h := &c.ctx.Response.Header
+func (s *organizationService) exportAudit(c *edge.Call, filter state.AuditFilter, before string) error {
+	h := &c.HTTP.Response.Header
 	h.SetContentType(typeNDJSON)
 	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
-	c.ctx.SetStatusCode(http.StatusOK)
-	if c.ctx.IsHead() {
-		c.ctx.Response.SkipBody = true
+	c.HTTP.SetStatusCode(http.StatusOK)
+	if c.HTTP.IsHead() {
+		c.HTTP.Response.SkipBody = true
 		return nil
 	}
 	if !s.exports.Begin(filter.OrganizationID) {
 		return state.ErrOverloaded
 	}
-	c.ctx.SetBodyStream(&auditExport{
-		service: s, ctx: c.ctx, filter: filter, before: before, credential: c.entry, epoch: s.state.Epoch(),
+	c.HTTP.SetBodyStream(&auditExport{
+		service: s, ctx: c.HTTP, filter: filter, before: before, credential: c.Credential, epoch: s.state.Epoch(),
 	}, -1)
 	return nil
 }

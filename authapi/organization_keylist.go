@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sluice/authapi/credential"
+	"sluice/authapi/edge"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -30,15 +31,15 @@ func (s *organizationService) usageOf(keys []state.APIKey) ([]state.KeyUsage, er
 }
 
 // writeKey answers with a key as its managers see it.
-func (s *organizationService) writeKey(c *call, key *state.APIKey) error {
+func (s *organizationService) writeKey(c *edge.Call, key *state.APIKey) error {
 	usage, err := s.state.KeyUsage(key.ID)
 	if err != nil {
 		return err
 	}
-	return c.writeJSON(http.StatusOK, newKeyBody(key, &usage[0], c.now))
+	return c.WriteJSON(http.StatusOK, newKeyBody(key, &usage[0], c.Now))
 }
 
-var keyListQuery = slices.Concat([]string{"organization_id", "environment", "name", "created_by", "scope", "expired"}, pageQuery)
+var keyListQuery = slices.Concat([]string{"organization_id", "environment", "name", "created_by", "scope", "expired"}, edge.PageQuery)
 
 // keyFilter selects keys of a list; zero fields select all.
 type keyFilter struct {
@@ -50,8 +51,8 @@ type keyFilter struct {
 }
 
 // readKeyFilter reads the filters of a list, all mistakes at once.
-func readKeyFilter(c *call) (f keyFilter, err error) {
-	f = keyFilter{environment: c.query("environment"), name: strings.ToLower(c.query("name")), createdBy: c.query("created_by"), scope: c.query("scope")}
+func readKeyFilter(c *edge.Call) (f keyFilter, err error) {
+	f = keyFilter{environment: c.Query("environment"), name: strings.ToLower(c.Query("name")), createdBy: c.Query("created_by"), scope: c.Query("scope")}
 	var wrong []FieldError
 	add := func(bad bool, field, detail string) {
 		if bad {
@@ -61,8 +62,8 @@ func readKeyFilter(c *call) (f keyFilter, err error) {
 	add(f.environment != "" && f.environment != credential.EnvLive && f.environment != credential.EnvTest, "environment", `must be "live" or "test"`)
 	add(len(f.name) > 4*web.NameMax, "name", "must have at most 100 characters")
 	add(f.createdBy != "" && !web.PlainID(f.createdBy), "created_by", "must be the id of a user or a key")
-	add(f.scope != "" && !c.live.ValidScope(f.scope), "scope", "must be a scope")
-	if expired := c.query("expired"); expired != "" {
+	add(f.scope != "" && !c.Settings.ValidScope(f.scope), "scope", "must be a scope")
+	if expired := c.Query("expired"); expired != "" {
 		yes := expired == "true"
 		f.expired = &yes
 		add(!yes && expired != "false", "expired", "must be true or false")
@@ -82,16 +83,16 @@ func expiredAt(k *state.APIKey, now time.Time) bool {
 	return k.ExpiresAt != 0 && k.ExpiresAt <= now.UnixMilli()
 }
 
-func (s *organizationService) handleListKeys(c *call) error {
+func (s *organizationService) handleListKeys(c *edge.Call) error {
 	s.cluster.CatchUpToRead()
-	org := c.query("organization_id")
+	org := c.Query("organization_id")
 	if org == "" {
-		org = c.principal.OrganizationID
+		org = c.Principal.OrganizationID
 	}
 	if _, err := s.allow(c, opManageKeys, org); err != nil {
 		return err
 	}
-	limit, after, err := c.pageArgs()
+	limit, after, err := c.PageArgs()
 	if err != nil {
 		return err
 	}
@@ -109,14 +110,14 @@ func (s *organizationService) handleListKeys(c *call) error {
 	}
 	list := make([]*keyBody, 0, len(keys))
 	for i := range keys {
-		list = append(list, newKeyBody(&keys[i], &usage[i], c.now))
+		list = append(list, newKeyBody(&keys[i], &usage[i], c.Now))
 	}
-	return c.writePage(list, next)
+	return c.WritePage(list, next)
 }
 
 // selectKeys is one page of a list; next is the cursor of the one after it, "" where there is none. A page that has
 // looked at enough is cut short.
-func (s *organizationService) selectKeys(c *call, org, after string, limit int, filter keyFilter) (keys []state.APIKey, next string, err error) {
+func (s *organizationService) selectKeys(c *edge.Call, org, after string, limit int, filter keyFilter) (keys []state.APIKey, next string, err error) {
 	for looked := 0; ; {
 		page := keyPage
 		if filter == (keyFilter{}) && looked == 0 {
@@ -127,7 +128,7 @@ func (s *organizationService) selectKeys(c *call, org, after string, limit int, 
 			return nil, "", err
 		}
 		for i := range batch {
-			if batch[i].RevokedAt == 0 && filter.selects(&batch[i], c.now) {
+			if batch[i].RevokedAt == 0 && filter.selects(&batch[i], c.Now) {
 				if len(keys) == limit {
 					return keys, keys[limit-1].ID, nil
 				}
@@ -160,8 +161,8 @@ type keyStatsBody struct {
 	Complete bool `json:"complete"`
 }
 
-func (s *organizationService) handleKeyStats(c *call) error {
-	org := c.param(0)
+func (s *organizationService) handleKeyStats(c *edge.Call) error {
+	org := c.Param(0)
 	s.cluster.CatchUpToRead()
 	if _, err := s.allow(c, opManageKeys, org); err != nil {
 		return err
@@ -182,13 +183,13 @@ func (s *organizationService) handleKeyStats(c *call) error {
 			if keys[i].RevokedAt != 0 {
 				continue // it ended with the key that made it
 			}
-			b.count(&keys[i], &usage[i], c.now)
+			b.count(&keys[i], &usage[i], c.Now)
 			lastUsed = max(lastUsed, usage[i].LastAt)
 		}
 		b.Complete = len(keys) < keyPage
 	}
 	b.LastUsedAt = web.TimeOrNull(lastUsed)
-	return c.writeJSON(http.StatusOK, b)
+	return c.WriteJSON(http.StatusOK, b)
 }
 
 func (b *keyStatsBody) count(k *state.APIKey, usage *state.KeyUsage, now time.Time) {

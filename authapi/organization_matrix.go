@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -63,17 +64,17 @@ type access struct {
 
 // allow says whether the caller may do op in an organization: 404 for one that is not the caller's, whether it exists or
 // not, and 403 where a role or a scope is missing in the caller's own.
-func (s *organizationService) allow(c *call, op operation, organizationID string) (access, error) {
+func (s *organizationService) allow(c *edge.Call, op operation, organizationID string) (access, error) {
 	a, err := s.access(c, organizationID)
 	if err != nil {
 		return access{}, err
 	}
 	p := &matrix[op]
-	if c.principal.Method == MethodAPIKey {
+	if c.Principal.Method == MethodAPIKey {
 		switch {
 		case p.scope == "":
 			return access{}, web.NewProblem(http.StatusForbidden, "forbidden", "this needs a signed-in user; an API key cannot do it")
-		case !state.ScopeAllows(c.principal.Scopes, p.scope):
+		case !state.ScopeAllows(c.Principal.Scopes, p.scope):
 			return access{}, web.MissingScope(p.scope)
 		}
 		return a, nil
@@ -85,19 +86,19 @@ func (s *organizationService) allow(c *call, op operation, organizationID string
 }
 
 // access finds the caller's place in an organization.
-func (s *organizationService) access(c *call, organizationID string) (access, error) {
+func (s *organizationService) access(c *edge.Call, organizationID string) (access, error) {
 	if !web.PlainID(organizationID) {
 		return access{}, web.NotFound()
 	}
 	var a access
-	switch c.principal.Method {
+	switch c.Principal.Method {
 	case MethodAPIKey:
-		if c.principal.OrganizationID != organizationID {
+		if c.Principal.OrganizationID != organizationID {
 			return access{}, s.notYours(organizationID)
 		}
 	case MethodJWT:
 		m, err := cluster.Found(s.cluster, func() (*state.Membership, error) {
-			return s.state.Membership(organizationID, c.principal.UserID)
+			return s.state.Membership(organizationID, c.Principal.UserID)
 		})
 		if err != nil {
 			return access{}, err
@@ -121,22 +122,22 @@ func (s *organizationService) access(c *call, organizationID string) (access, er
 
 // actor is the caller as the state machine checks it again for an operation: a user by one of the roles, a key by the
 // scope and by what more it needs.
-func actor(c *call, op operation, more ...string) state.Actor {
+func actor(c *edge.Call, op operation, more ...string) state.Actor {
 	p := &matrix[op]
-	if c.principal.Method == MethodAPIKey {
-		return state.Actor{KeyID: c.principal.KeyID, Scopes: append([]string{p.scope}, more...)}
+	if c.Principal.Method == MethodAPIKey {
+		return state.Actor{KeyID: c.Principal.KeyID, Scopes: append([]string{p.scope}, more...)}
 	}
-	return state.Actor{UserID: c.principal.UserID, Roles: p.roles}
+	return state.Actor{UserID: c.Principal.UserID, Roles: p.roles}
 }
 
 // mayGive refuses roles that are not the caller's to give or to take, as the state machine does: an owner's is the
 // owners' alone; an admin's takes a key that may do everything, since an admin can make such a key.
-func mayGive(c *call, a access, roles ...string) error {
+func mayGive(c *edge.Call, a access, roles ...string) error {
 	for _, role := range roles {
 		switch {
 		case role == state.RoleOwner && a.role != state.RoleOwner:
 			return web.NewProblem(http.StatusForbidden, "forbidden", "only an owner gives or takes the role owner")
-		case role == state.RoleAdmin && c.principal.Method == MethodAPIKey && !state.ScopeAllows(c.principal.Scopes, "*"):
+		case role == state.RoleAdmin && c.Principal.Method == MethodAPIKey && !state.ScopeAllows(c.Principal.Scopes, "*"):
 			return web.MissingScope("*")
 		}
 	}
@@ -145,11 +146,11 @@ func mayGive(c *call, a access, roles ...string) error {
 
 // allowOwn is allow for what a request names no organization of, or none that can be read: a key is asked for the scope in
 // its own one.
-func (s *organizationService) allowOwn(c *call, op operation) error {
-	if c.principal.Method != MethodAPIKey {
+func (s *organizationService) allowOwn(c *edge.Call, op operation) error {
+	if c.Principal.Method != MethodAPIKey {
 		return nil
 	}
-	_, err := s.allow(c, op, c.principal.OrganizationID)
+	_, err := s.allow(c, op, c.Principal.OrganizationID)
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -75,13 +76,13 @@ func checkRole(role string, wrong []FieldError) []FieldError {
 	return append(wrong, FieldError{Field: "role", Detail: "must be owner, admin, member or viewer"})
 }
 
-func (s *organizationService) handleListMembers(c *call) error {
+func (s *organizationService) handleListMembers(c *edge.Call) error {
 	s.cluster.CatchUpToRead()
-	a, err := s.allow(c, opReadMembers, c.param(0))
+	a, err := s.allow(c, opReadMembers, c.Param(0))
 	if err != nil {
 		return err
 	}
-	limit, after, err := c.pageArgs()
+	limit, after, err := c.PageArgs()
 	if err != nil {
 		return err
 	}
@@ -102,7 +103,7 @@ func (s *organizationService) handleListMembers(c *call) error {
 		}
 		list = append(list, newMemberBody(&members[i], name))
 	}
-	return c.writePage(list, next)
+	return c.WritePage(list, next)
 }
 
 // username is "" for a user that is gone.
@@ -114,13 +115,13 @@ func (s *organizationService) username(userID string) (string, error) {
 	return user.Username, nil
 }
 
-func (s *organizationService) handleGetMember(c *call) error {
+func (s *organizationService) handleGetMember(c *edge.Call) error {
 	s.cluster.CatchUpToRead()
-	a, err := s.allow(c, opReadMembers, c.param(0))
+	a, err := s.allow(c, opReadMembers, c.Param(0))
 	if err != nil {
 		return err
 	}
-	m, err := s.memberOf(a, c.param(1))
+	m, err := s.memberOf(a, c.Param(1))
 	if err != nil {
 		return err
 	}
@@ -142,12 +143,12 @@ func (s *organizationService) memberOf(a access, userID string) (*state.Membersh
 	return m, nil
 }
 
-func (s *organizationService) writeMember(c *call, status int, m *state.Membership) error {
+func (s *organizationService) writeMember(c *edge.Call, status int, m *state.Membership) error {
 	name, err := s.username(m.UserID)
 	if err != nil {
 		return err
 	}
-	return c.writeJSON(status, newMemberBody(m, name))
+	return c.WriteJSON(status, newMemberBody(m, name))
 }
 
 type addMemberRequest struct {
@@ -155,13 +156,13 @@ type addMemberRequest struct {
 	Role string `json:"role"`
 }
 
-func (s *organizationService) handleAddMember(c *call) error {
-	a, err := s.allow(c, opManageMembers, c.param(0))
+func (s *organizationService) handleAddMember(c *edge.Call) error {
+	a, err := s.allow(c, opManageMembers, c.Param(0))
 	if err != nil {
 		return err
 	}
 	var req addMemberRequest
-	if err := c.decode(&req); err != nil {
+	if err := c.Decode(&req); err != nil {
 		return err
 	}
 	if err := mayGive(c, a, req.Role); err != nil {
@@ -179,17 +180,17 @@ func (s *organizationService) handleAddMember(c *call) error {
 	if err != nil {
 		return err
 	}
-	m := state.Membership{OrganizationID: a.org.ID, UserID: user.ID, Role: req.Role, CreatedAt: c.now.UnixMilli()}
+	m := state.Membership{OrganizationID: a.org.ID, UserID: user.ID, Role: req.Role, CreatedAt: c.Now.UnixMilli()}
 	answer := newMemberBody(&m, user.Username)
 	record, err := once.record(http.StatusCreated, answer)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	res, err := s.cluster.Propose(ctx, state.AddMember{
 		Membership: m, Actor: actor(c, opManageMembers), Idempotency: record,
-		Audit: []state.AuditEvent{c.event("member.added", a.org.ID, cluster.KindUser, user.ID, "role", m.Role)},
+		Audit: []state.AuditEvent{c.Event("member.added", a.org.ID, cluster.KindUser, user.ID, "role", m.Role)},
 	})
 	if err != nil {
 		return err
@@ -201,17 +202,17 @@ type updateMemberRequest struct {
 	Role string `json:"role"`
 }
 
-func (s *organizationService) handleUpdateMember(c *call) error {
-	a, err := s.allow(c, opManageMembers, c.param(0))
+func (s *organizationService) handleUpdateMember(c *edge.Call) error {
+	a, err := s.allow(c, opManageMembers, c.Param(0))
 	if err != nil {
 		return err
 	}
-	m, err := s.memberOf(a, c.param(1))
+	m, err := s.memberOf(a, c.Param(1))
 	if err != nil {
 		return err
 	}
 	var req updateMemberRequest
-	if err := c.decode(&req); err != nil {
+	if err := c.Decode(&req); err != nil {
 		return err
 	}
 	if err := mayGive(c, a, m.Role, req.Role); err != nil {
@@ -220,11 +221,11 @@ func (s *organizationService) handleUpdateMember(c *call) error {
 	if err := web.InvalidFields(checkRole(req.Role, nil)); err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.UpdateMember{
-		OrganizationID: a.org.ID, UserID: m.UserID, Role: req.Role, Actor: actor(c, opManageMembers), At: c.now.UnixMilli(),
-		Audit: []state.AuditEvent{c.event("member.updated", a.org.ID, cluster.KindUser, m.UserID, "from", m.Role, "role", req.Role)},
+		OrganizationID: a.org.ID, UserID: m.UserID, Role: req.Role, Actor: actor(c, opManageMembers), At: c.Now.UnixMilli(),
+		Audit: []state.AuditEvent{c.Event("member.updated", a.org.ID, cluster.KindUser, m.UserID, "from", m.Role, "role", req.Role)},
 	})
 	if err != nil {
 		return err
@@ -233,30 +234,30 @@ func (s *organizationService) handleUpdateMember(c *call) error {
 	return s.writeMember(c, http.StatusOK, m)
 }
 
-func (s *organizationService) handleRemoveMember(c *call) error {
+func (s *organizationService) handleRemoveMember(c *edge.Call) error {
 	op := opManageMembers
-	if c.principal.Method == MethodJWT && c.param(1) == c.principal.UserID {
+	if c.Principal.Method == MethodJWT && c.Param(1) == c.Principal.UserID {
 		op = opLeave
 	}
-	a, err := s.allow(c, op, c.param(0))
+	a, err := s.allow(c, op, c.Param(0))
 	if err != nil {
 		return err
 	}
-	m, err := s.memberOf(a, c.param(1))
+	m, err := s.memberOf(a, c.Param(1))
 	if err != nil {
 		return err
 	}
 	if err := mayGive(c, a, m.Role); err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.RemoveMember{
-		OrganizationID: a.org.ID, UserID: m.UserID, Actor: actor(c, op), At: c.now.UnixMilli(),
-		Audit: []state.AuditEvent{c.event("member.removed", a.org.ID, cluster.KindUser, m.UserID, "role", m.Role)},
+		OrganizationID: a.org.ID, UserID: m.UserID, Actor: actor(c, op), At: c.Now.UnixMilli(),
+		Audit: []state.AuditEvent{c.Event("member.removed", a.org.ID, cluster.KindUser, m.UserID, "role", m.Role)},
 	})
 	if err != nil {
 		return err
 	}
-	return c.noContent()
+	return c.NoContent()
 }

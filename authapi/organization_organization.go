@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
 )
@@ -47,26 +48,26 @@ func newOrganizationService(cfg organizationConfig) *organizationService {
 }
 
 // Routes returns the endpoints of this package. A key cannot create an organization, because it has no user who could own it.
-func (s *organizationService) Routes() []route {
-	return []route{
-		{method: "POST", pattern: "/api/v1/organizations", handle: s.handleCreateOrganization, auth: authJWT},
-		{method: "GET", pattern: "/api/v1/organizations", handle: s.handleListOrganizations, auth: authAny, scope: matrix[opReadOrganization].scope, query: pageQuery},
-		{method: "GET", pattern: "/api/v1/organizations/{id}", handle: s.handleGetOrganization, auth: authAny},
-		{method: "PATCH", pattern: "/api/v1/organizations/{id}", handle: s.handleUpdateOrganization, auth: authAny},
-		{method: "DELETE", pattern: "/api/v1/organizations/{id}", handle: s.handleDeleteOrganization, auth: authAny},
-		{method: "POST", pattern: "/api/v1/organizations/{id}/transfer", handle: s.handleTransferOrganization, auth: authAny},
-		{method: "GET", pattern: "/api/v1/organizations/{id}/members", handle: s.handleListMembers, auth: authAny, query: pageQuery},
-		{method: "POST", pattern: "/api/v1/organizations/{id}/members", handle: s.handleAddMember, auth: authAny},
-		{method: "GET", pattern: "/api/v1/organizations/{id}/members/{user_id}", handle: s.handleGetMember, auth: authAny},
-		{method: "PATCH", pattern: "/api/v1/organizations/{id}/members/{user_id}", handle: s.handleUpdateMember, auth: authAny},
-		{method: "DELETE", pattern: "/api/v1/organizations/{id}/members/{user_id}", handle: s.handleRemoveMember, auth: authAny},
-		{method: "POST", pattern: "/api/v1/api-keys", handle: s.handleCreateKey, auth: authAny},
-		{method: "GET", pattern: "/api/v1/api-keys", handle: s.handleListKeys, auth: authAny, query: keyListQuery},
-		{method: "GET", pattern: "/api/v1/api-keys/{id}", handle: s.handleGetKey, auth: authAny},
-		{method: "PATCH", pattern: "/api/v1/api-keys/{id}", handle: s.handleUpdateKey, auth: authAny},
-		{method: "DELETE", pattern: "/api/v1/api-keys/{id}", handle: s.handleDeleteKey, auth: authAny, query: []string{"keep_children"}},
-		{method: "POST", pattern: "/api/v1/api-keys/{id}/rotate", handle: s.handleRotateKey, auth: authAny},
-		{method: "GET", pattern: "/api/v1/organizations/{id}/api-keys/stats", handle: s.handleKeyStats, auth: authAny},
-		{method: "GET", pattern: "/api/v1/audit-logs", handle: s.handleAuditLog, auth: authAny, query: auditQuery},
+func (s *organizationService) Routes() []edge.Route {
+	return []edge.Route{
+		{Method: "POST", Pattern: "/api/v1/organizations", Handle: s.handleCreateOrganization, Auth: edge.AuthJWT},
+		{Method: "GET", Pattern: "/api/v1/organizations", Handle: s.handleListOrganizations, Auth: edge.AuthAny, Scope: matrix[opReadOrganization].scope, Query: edge.PageQuery},
+		{Method: "GET", Pattern: "/api/v1/organizations/{id}", Handle: s.handleGetOrganization, Auth: edge.AuthAny},
+		{Method: "PATCH", Pattern: "/api/v1/organizations/{id}", Handle: s.handleUpdateOrganization, Auth: edge.AuthAny},
+		{Method: "DELETE", Pattern: "/api/v1/organizations/{id}", Handle: s.handleDeleteOrganization, Auth: edge.AuthAny},
+		{Method: "POST", Pattern: "/api/v1/organizations/{id}/transfer", Handle: s.handleTransferOrganization, Auth: edge.AuthAny},
+		{Method: "GET", Pattern: "/api/v1/organizations/{id}/members", Handle: s.handleListMembers, Auth: edge.AuthAny, Query: edge.PageQuery},
+		{Method: "POST", Pattern: "/api/v1/organizations/{id}/members", Handle: s.handleAddMember, Auth: edge.AuthAny},
+		{Method: "GET", Pattern: "/api/v1/organizations/{id}/members/{user_id}", Handle: s.handleGetMember, Auth: edge.AuthAny},
+		{Method: "PATCH", Pattern: "/api/v1/organizations/{id}/members/{user_id}", Handle: s.handleUpdateMember, Auth: edge.AuthAny},
+		{Method: "DELETE", Pattern: "/api/v1/organizations/{id}/members/{user_id}", Handle: s.handleRemoveMember, Auth: edge.AuthAny},
+		{Method: "POST", Pattern: "/api/v1/api-keys", Handle: s.handleCreateKey, Auth: edge.AuthAny},
+		{Method: "GET", Pattern: "/api/v1/api-keys", Handle: s.handleListKeys, Auth: edge.AuthAny, Query: keyListQuery},
+		{Method: "GET", Pattern: "/api/v1/api-keys/{id}", Handle: s.handleGetKey, Auth: edge.AuthAny},
+		{Method: "PATCH", Pattern: "/api/v1/api-keys/{id}", Handle: s.handleUpdateKey, Auth: edge.AuthAny},
+		{Method: "DELETE", Pattern: "/api/v1/api-keys/{id}", Handle: s.handleDeleteKey, Auth: edge.AuthAny, Query: []string{"keep_children"}},
+		{Method: "POST", Pattern: "/api/v1/api-keys/{id}/rotate", Handle: s.handleRotateKey, Auth: edge.AuthAny},
+		{Method: "GET", Pattern: "/api/v1/organizations/{id}/api-keys/stats", Handle: s.handleKeyStats, Auth: edge.AuthAny},
+		{Method: "GET", Pattern: "/api/v1/audit-logs", Handle: s.handleAuditLog, Auth: edge.AuthAny, Query: auditQuery},
 	}
 }

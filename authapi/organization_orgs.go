@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -30,9 +31,9 @@ type createOrganizationRequest struct {
 	Name string `json:"name"`
 }
 
-func (s *organizationService) handleCreateOrganization(c *call) error {
+func (s *organizationService) handleCreateOrganization(c *edge.Call) error {
 	var req createOrganizationRequest
-	if err := c.decode(&req); err != nil {
+	if err := c.Decode(&req); err != nil {
 		return err
 	}
 	name, wrong := web.CheckName(req.Name)
@@ -45,18 +46,18 @@ func (s *organizationService) handleCreateOrganization(c *call) error {
 	}
 	defer once.end()
 	org := state.Organization{
-		ID: web.NewID(web.IDOrganization, c.now), Name: name, CreatedAt: c.now.UnixMilli(), CreatedBy: c.principal.UserID,
+		ID: web.NewID(web.IDOrganization, c.Now), Name: name, CreatedAt: c.Now.UnixMilli(), CreatedBy: c.Principal.UserID,
 	}
 	answer := newOrganizationBody(&org, state.RoleOwner)
 	record, err := once.record(http.StatusCreated, answer)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	res, err := s.cluster.Propose(ctx, state.CreateOrg{
-		Organization: org, OwnerID: c.principal.UserID, Idempotency: record,
-		Audit: []state.AuditEvent{c.event("organization.created", org.ID, cluster.KindOrganization, org.ID, "name", name)},
+		Organization: org, OwnerID: c.Principal.UserID, Idempotency: record,
+		Audit: []state.AuditEvent{c.Event("organization.created", org.ID, cluster.KindOrganization, org.ID, "name", name)},
 	})
 	if err != nil {
 		return err
@@ -64,16 +65,16 @@ func (s *organizationService) handleCreateOrganization(c *call) error {
 	return once.answer(res, http.StatusCreated, answer)
 }
 
-func (s *organizationService) handleListOrganizations(c *call) error {
-	limit, after, err := c.pageArgs()
+func (s *organizationService) handleListOrganizations(c *edge.Call) error {
+	limit, after, err := c.PageArgs()
 	if err != nil {
 		return err
 	}
 	s.cluster.CatchUpToRead()
 	list, next := []*organizationBody{}, ""
-	memberships := []state.Membership{{OrganizationID: c.principal.OrganizationID}} // of a key: its own organization
-	if c.principal.Method == MethodJWT {
-		if memberships, err = s.state.MembershipsOf(c.principal.UserID); err != nil {
+	memberships := []state.Membership{{OrganizationID: c.Principal.OrganizationID}} // of a key: its own organization
+	if c.Principal.Method == MethodJWT {
+		if memberships, err = s.state.MembershipsOf(c.Principal.UserID); err != nil {
 			return err
 		}
 	}
@@ -94,16 +95,16 @@ func (s *organizationService) handleListOrganizations(c *call) error {
 		}
 		list = append(list, newOrganizationBody(org, m.Role))
 	}
-	return c.writePage(list, next)
+	return c.WritePage(list, next)
 }
 
-func (s *organizationService) handleGetOrganization(c *call) error {
+func (s *organizationService) handleGetOrganization(c *edge.Call) error {
 	s.cluster.CatchUpToRead()
-	a, err := s.allow(c, opReadOrganization, c.param(0))
+	a, err := s.allow(c, opReadOrganization, c.Param(0))
 	if err != nil {
 		return err
 	}
-	return c.writeJSON(http.StatusOK, newOrganizationBody(a.org, a.role))
+	return c.WriteJSON(http.StatusOK, newOrganizationBody(a.org, a.role))
 }
 
 // updateOrganizationRequest tells absent (empty) from null.
@@ -112,20 +113,20 @@ type updateOrganizationRequest struct {
 	Plan json.RawMessage `json:"plan"`
 }
 
-func (s *organizationService) handleUpdateOrganization(c *call) error {
-	a, err := s.allow(c, opRenameOrganization, c.param(0))
+func (s *organizationService) handleUpdateOrganization(c *edge.Call) error {
+	a, err := s.allow(c, opRenameOrganization, c.Param(0))
 	if err != nil {
 		return err
 	}
 	var req updateOrganizationRequest
-	if err := c.decode(&req); err != nil {
+	if err := c.Decode(&req); err != nil {
 		return err
 	}
 	if req.Plan != nil {
 		return web.NewProblem(http.StatusForbidden, "forbidden", "the plan is set by the operators of the cluster")
 	}
 	if req.Name == nil {
-		return c.writeJSON(http.StatusOK, newOrganizationBody(a.org, a.role))
+		return c.WriteJSON(http.StatusOK, newOrganizationBody(a.org, a.role))
 	}
 	var name string
 	wrong := "must be a string"
@@ -135,39 +136,39 @@ func (s *organizationService) handleUpdateOrganization(c *call) error {
 	if wrong != "" {
 		return web.Invalid("name", wrong)
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.UpdateOrg{
-		OrganizationID: a.org.ID, Actor: actor(c, opRenameOrganization), Name: &name, At: c.now.UnixMilli(),
-		Audit: []state.AuditEvent{c.event("organization.updated", a.org.ID, cluster.KindOrganization, a.org.ID, "name", name)},
+		OrganizationID: a.org.ID, Actor: actor(c, opRenameOrganization), Name: &name, At: c.Now.UnixMilli(),
+		Audit: []state.AuditEvent{c.Event("organization.updated", a.org.ID, cluster.KindOrganization, a.org.ID, "name", name)},
 	})
 	if err != nil {
 		return err
 	}
 	a.org.Name = name
-	return c.writeJSON(http.StatusOK, newOrganizationBody(a.org, a.role))
+	return c.WriteJSON(http.StatusOK, newOrganizationBody(a.org, a.role))
 }
 
-func (s *organizationService) handleDeleteOrganization(c *call) error {
-	a, err := s.allow(c, opDeleteOrganization, c.param(0))
+func (s *organizationService) handleDeleteOrganization(c *edge.Call) error {
+	a, err := s.allow(c, opDeleteOrganization, c.Param(0))
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.DeleteOrg{
-		OrganizationID: a.org.ID, Actor: actor(c, opDeleteOrganization), At: c.now.UnixMilli(),
-		Audit: []state.AuditEvent{c.event("organization.deleted", a.org.ID, cluster.KindOrganization, a.org.ID, "name", a.org.Name)},
+		OrganizationID: a.org.ID, Actor: actor(c, opDeleteOrganization), At: c.Now.UnixMilli(),
+		Audit: []state.AuditEvent{c.Event("organization.deleted", a.org.ID, cluster.KindOrganization, a.org.ID, "name", a.org.Name)},
 	})
 	if err != nil {
 		return err
 	}
-	return c.noContent()
+	return c.NoContent()
 }
 
 // handleTransferOrganization makes a member the owner in the caller's place, who stays as an admin.
-func (s *organizationService) handleTransferOrganization(c *call) error {
-	a, err := s.access(c, c.param(0))
+func (s *organizationService) handleTransferOrganization(c *edge.Call) error {
+	a, err := s.access(c, c.Param(0))
 	if err != nil {
 		return err
 	}
@@ -178,13 +179,13 @@ func (s *organizationService) handleTransferOrganization(c *call) error {
 	defer once.end()
 	// Who repeats a transfer whose answer was lost is no owner any more: the state machine decides, after it has looked
 	// for the first answer.
-	if !once.active || c.principal.Method == MethodAPIKey {
+	if !once.active || c.Principal.Method == MethodAPIKey {
 		if _, err := s.allow(c, opTransferOrganization, a.org.ID); err != nil {
 			return err
 		}
 	}
 	var req userRequest
-	if err := c.decode(&req); err != nil {
+	if err := c.Decode(&req); err != nil {
 		return err
 	}
 	if err := web.InvalidFields(req.check(nil)); err != nil {
@@ -194,7 +195,7 @@ func (s *organizationService) handleTransferOrganization(c *call) error {
 	if err != nil {
 		return err
 	}
-	if user.ID == c.principal.UserID {
+	if user.ID == c.Principal.UserID {
 		return web.Invalid(req.field(), "must be another member")
 	}
 	answer := newOrganizationBody(a.org, state.RoleAdmin)
@@ -202,11 +203,11 @@ func (s *organizationService) handleTransferOrganization(c *call) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	res, err := s.cluster.Propose(ctx, state.TransferOrg{
-		OrganizationID: a.org.ID, ToUserID: user.ID, Actor: actor(c, opTransferOrganization), At: c.now.UnixMilli(), Idempotency: record,
-		Audit: []state.AuditEvent{c.event("organization.transferred", a.org.ID, cluster.KindOrganization, a.org.ID, "from", c.principal.UserID, "to", user.ID)},
+		OrganizationID: a.org.ID, ToUserID: user.ID, Actor: actor(c, opTransferOrganization), At: c.Now.UnixMilli(), Idempotency: record,
+		Audit: []state.AuditEvent{c.Event("organization.transferred", a.org.ID, cluster.KindOrganization, a.org.ID, "from", c.Principal.UserID, "to", user.ID)},
 	})
 	if err != nil {
 		return err

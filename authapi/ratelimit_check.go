@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
@@ -64,23 +65,23 @@ func (r *checkRoom) release() {
 }
 
 // handleCheck decides one check. It also takes a batch, as clients sent it before handleChecks was there.
-func (s *ratelimitService) handleCheck(c *call) error { return s.decideBody(c, false) }
+func (s *ratelimitService) handleCheck(c *edge.Call) error { return s.decideBody(c, false) }
 
 // handleChecks decides a batch.
-func (s *ratelimitService) handleChecks(c *call) error { return s.decideBody(c, true) }
+func (s *ratelimitService) handleChecks(c *edge.Call) error { return s.decideBody(c, true) }
 
 // decideBody decides what the body asks for; batch refuses a single check.
-func (s *ratelimitService) decideBody(c *call, batch bool) error {
+func (s *ratelimitService) decideBody(c *edge.Call, batch bool) error {
 	room := checkRooms.Get().(*checkRoom)
 	defer room.release()
-	body, err := c.readBody(room.body[:0])
+	body, err := c.ReadBody(room.body[:0])
 	if err != nil {
 		return err
 	}
-	if c.ctx.Request.BodyStream() != nil {
+	if c.HTTP.Request.BodyStream() != nil {
 		room.body = body // which may have grown
 	}
-	if err := c.checkBodyHeaders(); err != nil {
+	if err := c.CheckBodyHeaders(); err != nil {
 		return err
 	}
 	room.reader.list = room.checks[:]
@@ -92,7 +93,7 @@ func (s *ratelimitService) decideBody(c *call, batch bool) error {
 		return err
 	}
 	slots := room.slots[:len(list)]
-	lv := c.live
+	lv := c.Settings
 	allowed, err := s.decideChecks(c, lv, room, list, slots, single)
 	for err == nil && s.edge.Live() != lv { // as policy.Decision.Take
 		room.giveBack(s.limits, allowed)
@@ -102,7 +103,7 @@ func (s *ratelimitService) decideBody(c *call, batch bool) error {
 	if err != nil {
 		return err
 	}
-	now := c.now.Unix()
+	now := c.Now.Unix()
 	out := room.out[:0]
 	if single {
 		out = slots[0].append(out, now)
@@ -119,12 +120,12 @@ func (s *ratelimitService) decideBody(c *call, batch bool) error {
 		out = append(out, "]}"...)
 	}
 	room.out = out
-	c.writeBody(http.StatusOK, out)
+	c.WriteBody(http.StatusOK, out)
 	return nil
 }
 
 // decideChecks decides all checks by what is live in lv, together or each by itself. On an error nothing stays spent.
-func (s *ratelimitService) decideChecks(c *call, lv *policy.Set, room *checkRoom, list []check, slots []checkSlot, single bool) (allowed bool, err error) {
+func (s *ratelimitService) decideChecks(c *edge.Call, lv *policy.Set, room *checkRoom, list []check, slots []checkSlot, single bool) (allowed bool, err error) {
 	var fields []FieldError
 	for i := range list {
 		at := i
@@ -136,7 +137,7 @@ func (s *ratelimitService) decideChecks(c *call, lv *policy.Set, room *checkRoom
 	if err := web.InvalidFields(fields); err != nil {
 		return false, err
 	}
-	organization := c.principal.OrganizationID
+	organization := c.Principal.OrganizationID
 	for i := range slots {
 		slot := &slots[i]
 		// No id has a NUL in it: no two pairs of organization and key meet in one subject.

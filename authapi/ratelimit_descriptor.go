@@ -55,7 +55,7 @@ func (s *ratelimitService) LimitDescriptors(domain string, list []Descriptor) (s
 	if err := checkDescriptors(domain, list); err != nil {
 		return nil, false, err
 	}
-	s.edge.awaitStart()
+	s.edge.AwaitStart()
 	for {
 		lv := s.edge.Live()
 		statuses, outcome, moved := s.limitDescriptors(lv, domain, list)

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
 	"sluice/authapi/gubernatorpb"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
@@ -43,19 +44,19 @@ const (
 )
 
 // handleGubernator decides for the caller's organization.
-func (s *ratelimitService) handleGubernator(c *call) error {
-	body, err := c.readBody(nil)
+func (s *ratelimitService) handleGubernator(c *edge.Call) error {
+	body, err := c.ReadBody(nil)
 	if err != nil {
 		return err
 	}
-	if err := c.checkBodyHeaders(); err != nil {
+	if err := c.CheckBodyHeaders(); err != nil {
 		return err
 	}
-	return s.answerGubernator(c, body, c.principal.OrganizationID)
+	return s.answerGubernator(c, body, c.Principal.OrganizationID)
 }
 
 // answerGubernator decides what a body asks.
-func (s *ratelimitService) answerGubernator(c *call, body []byte, organization string) error {
+func (s *ratelimitService) answerGubernator(c *edge.Call, body []byte, organization string) error {
 	body = web.WithoutMark(body)
 	if _, bad := web.ReadJSON(body); bad != nil {
 		return bad
@@ -65,7 +66,7 @@ func (s *ratelimitService) answerGubernator(c *call, body []byte, organization s
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(body, &req); err != nil {
 		return web.InvalidJSON(protoDetail(err))
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	resp, err := s.GetRateLimits(ctx, organization, &req)
 	if errors.Is(err, ErrGubernator) {
@@ -78,7 +79,7 @@ func (s *ratelimitService) answerGubernator(c *call, body []byte, organization s
 }
 
 // writeProto answers with a message as Gubernator's gateway spells it: names as in the .proto file, every field there.
-func writeProto(c *call, status int, m proto.Message) error {
+func writeProto(c *edge.Call, status int, m proto.Message) error {
 	out, err := protojson.MarshalOptions{UseProtoNames: true, EmitUnpopulated: true}.Marshal(m)
 	if err != nil {
 		return fmt.Errorf("encode answer: %w", err)
@@ -87,7 +88,7 @@ func writeProto(c *call, status int, m proto.Message) error {
 	if err := json.Compact(&compact, out); err != nil {
 		return fmt.Errorf("encode answer: %w", err)
 	}
-	c.writeBody(status, compact.Bytes())
+	c.WriteBody(status, compact.Bytes())
 	return nil
 }
 
@@ -123,7 +124,7 @@ func (s *ratelimitService) GetRateLimits(ctx context.Context, organization strin
 	if n > MaxGubernatorRequests {
 		return nil, ErrGubernator
 	}
-	s.edge.awaitStart()
+	s.edge.AwaitStart()
 	out := &gubernatorpb.GetRateLimitsResp{Responses: make([]*gubernatorpb.RateLimitResp, n)}
 	list := make([]rateLimit, n)
 	var subject []byte

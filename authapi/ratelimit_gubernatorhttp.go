@@ -5,6 +5,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/edge"
 	"sluice/authapi/web"
 )
 
@@ -16,17 +17,17 @@ func (s *ratelimitService) newGubernator() *fasthttp.Server {
 	return s.edge.NewOpenServer(s.gubernatorCall, maxGubernatorBody, "the body is longer than 1 MiB")
 }
 
-func (s *ratelimitService) gubernatorCall(c *call) error {
-	if misread := web.Misreadable(&c.ctx.Request); misread != "" {
+func (s *ratelimitService) gubernatorCall(c *edge.Call) error {
+	if misread := web.Misreadable(&c.HTTP.Request); misread != "" {
 		c.CloseAfter()
 		return web.NewProblem(http.StatusBadRequest, "malformed_request", misread)
 	}
-	if len(c.ctx.Request.Header.PeekBytes(web.HeaderOrigin)) > 0 {
+	if len(c.HTTP.Request.Header.PeekBytes(web.HeaderOrigin)) > 0 {
 		// A page in somebody's browser, which may reach what the rest of the world may not.
 		return web.NewProblem(http.StatusForbidden, "forbidden", "this listener is not for web pages")
 	}
 	var method string
-	switch string(c.ctx.Request.URI().PathOriginal()) {
+	switch string(c.HTTP.Request.URI().PathOriginal()) {
 	case gubernatorPath:
 		method = http.MethodPost
 	case gubernatorHealth:
@@ -34,7 +35,7 @@ func (s *ratelimitService) gubernatorCall(c *call) error {
 	default:
 		return web.NotFound()
 	}
-	if string(c.ctx.Method()) != method {
+	if string(c.HTTP.Method()) != method {
 		return web.MethodNotAllowed(method)
 	}
 	if method == http.MethodGet {
@@ -44,5 +45,5 @@ func (s *ratelimitService) gubernatorCall(c *call) error {
 		}
 		return writeProto(c, status, health)
 	}
-	return s.answerGubernator(c, c.ctx.Request.Body(), "")
+	return s.answerGubernator(c, c.HTTP.Request.Body(), "")
 }

@@ -2,6 +2,7 @@ package authapi
 
 import (
 	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
 	"sluice/limiter"
@@ -13,7 +14,7 @@ type ratelimitConfig struct {
 	Cluster *cluster.Client
 	Limits  Limits
 	Shadows *policy.Shadows
-	Edge    *edge
+	Edge    *edge.Edge
 	Clock   Clock
 
 	NodeID   string
@@ -29,7 +30,7 @@ type ratelimitService struct {
 	cluster *cluster.Client
 	limits  Limits
 	shadows *policy.Shadows
-	edge    *edge
+	edge    *edge.Edge
 	clock   Clock
 
 	resets    resetBudget
@@ -46,10 +47,10 @@ func newRatelimitService(cfg ratelimitConfig) *ratelimitService {
 }
 
 // Routes returns the endpoints of this package.
-func (s *ratelimitService) Routes() []route {
-	return []route{
-		{method: "POST", pattern: "/api/v1/limits/check", handle: s.handleCheck, auth: authKey, scope: scopeCheck, lean: true},
-		{method: "POST", pattern: "/api/v1/limits/check-many", handle: s.handleChecks, auth: authKey, scope: scopeCheck, lean: true},
-		{method: "POST", pattern: gubernatorPath, handle: s.handleGubernator, auth: authKey, scope: scopeCheck, query: anyQuery, lean: true},
+func (s *ratelimitService) Routes() []edge.Route {
+	return []edge.Route{
+		{Method: "POST", Pattern: "/api/v1/limits/check", Handle: s.handleCheck, Auth: edge.AuthKey, Scope: scopeCheck, Lean: true},
+		{Method: "POST", Pattern: "/api/v1/limits/check-many", Handle: s.handleChecks, Auth: edge.AuthKey, Scope: scopeCheck, Lean: true},
+		{Method: "POST", Pattern: gubernatorPath, Handle: s.handleGubernator, Auth: edge.AuthKey, Scope: scopeCheck, Query: edge.AnyQuery, Lean: true},
 	}
 }

@@ -1,18 +1,22 @@
 package authapi
 
-import "slices"
+import (
+	"slices"
+
+	"sluice/authapi/edge"
+)
 
 // routeTable is every route that Sluice itself answers.
-func (s *Server) routeTable() []route {
+func (s *Server) routeTable() []edge.Route {
 	return slices.Concat(s.edgeRoutes(), s.limits.Routes(), s.accounts.Routes(), s.organizations.Routes(), s.providers.Routes())
 }
 
 // edgeRoutes are the rows of this half: checks of health, documents, and the forward-auth check.
-func (s *Server) edgeRoutes() []route {
-	return append(verifyRoutes(), []route{
-		{method: "GET", pattern: "/livez", handle: handleLivez, query: anyQuery, layer: layerNone},
-		{method: "GET", pattern: "/readyz", handle: s.handleReadyz, query: anyQuery, layer: layerNone},
-		{method: "GET", pattern: "/api/v1/health", handle: s.handleHealth, query: anyQuery},
-		{method: "GET", pattern: "/openapi.json", handle: handleOpenAPI, layer: layerDocuments},
+func (s *Server) edgeRoutes() []edge.Route {
+	return append(edge.VerifyRoutes(), []edge.Route{
+		{Method: "GET", Pattern: "/livez", Handle: handleLivez, Query: edge.AnyQuery, Layer: edge.LayerNone},
+		{Method: "GET", Pattern: "/readyz", Handle: s.handleReadyz, Query: edge.AnyQuery, Layer: edge.LayerNone},
+		{Method: "GET", Pattern: "/api/v1/health", Handle: s.handleHealth, Query: edge.AnyQuery},
+		{Method: "GET", Pattern: "/openapi.json", Handle: handleOpenAPI, Layer: edge.LayerDocuments},
 	}...)
 }

@@ -15,6 +15,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
+	"sluice/authapi/edge"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
@@ -31,10 +32,10 @@ type Server struct {
 	cluster       *cluster.Client
 	incidents     *cluster.Incidents
 	credentials   *credential.Store
-	browsers      *browsers
+	browsers      *edge.Browsers
 	uses          *keyUses
 	exports       *queue.Places
-	edge          *edge
+	edge          *edge.Edge
 	idempotency   *keeper
 	gateway       *gateway
 	limits        *ratelimitService

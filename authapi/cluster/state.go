@@ -86,7 +86,7 @@ type AuditFilter = state.AuditFilter
 type Cluster interface {
 	// Propose applies cmd exactly once, through the leader wherever that is, and returns after this node has applied it
 	// too, so that a read here sees it. The three outcomes: a Result (look at Refused); state.ErrUnavailable (it did not
-	// happen; retry is safe); state.ErrUnknown (it may have happened: only a retry with the same requestID is safe).
+	// happen; retry is safe); state.ErrUnknown (it may have happened: only a retry with the same RequestID is safe).
 	Propose(ctx context.Context, requestID [16]byte, cmd state.Command) (state.Result, error)
 	// CatchUp returns once this node has applied everything that was acknowledged anywhere before the call. Concurrent
 	// calls share one probe. Errors: state.ErrUnavailable, or the context's.

@@ -16,7 +16,7 @@ func InvalidForm(detail string) *Problem {
 	return NewProblem(http.StatusBadRequest, "invalid_request", detail)
 }
 
-// ParseForm is decodeForm without the request.
+// ParseForm is DecodeForm without the request.
 func ParseForm(b []byte) (map[string]string, error) {
 	if bytes.Count(b, []byte{'&'}) >= maxFormFields {
 		return nil, InvalidForm("the form has too many parameters")

@@ -1,4 +1,4 @@
-package authapi
+package edge
 
 import (
 	"context"
@@ -56,26 +56,26 @@ func TraceHeader(key string, lines []string) string {
 
 // beginSpan begins the request's span where requests are traced. A trusted proxy's trace goes on. Anybody else's would let the client
 // decide what is recorded: a new trace begins, which names the other.
-func (s *edge) beginSpan(c *call) {
-	if s.cfg.Tracer == nil {
+func (e *Edge) beginSpan(c *Call) {
+	if e.cfg.Tracer == nil {
 		return
 	}
 	ctx := context.Background()
 	options := []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindServer)}
-	theirs := trace.SpanContextFromContext(traceContext.Extract(ctx, requestCarrier{&c.ctx.Request.Header}))
+	theirs := trace.SpanContextFromContext(traceContext.Extract(ctx, requestCarrier{&c.HTTP.Request.Header}))
 	switch {
 	case !theirs.IsValid():
-	case c.client.Trusted:
+	case c.Client.Trusted:
 		ctx = trace.ContextWithRemoteSpanContext(ctx, theirs)
 	default:
 		options = append(options, trace.WithLinks(trace.Link{SpanContext: theirs}))
 	}
-	c.traced, _ = s.cfg.Tracer.Start(ctx, "request", options...)
+	c.traced, _ = e.cfg.Tracer.Start(ctx, "request", options...)
 }
 
 // endSpan names the span, by the route and not by what the client wrote, and ends it with the answer's header: a body that follows
 // belongs to the upstream.
-func (c *call) endSpan() {
+func (c *Call) endSpan() {
 	if c.traced == nil {
 		return
 	}
@@ -83,18 +83,18 @@ func (c *call) endSpan() {
 	if !span.IsRecording() {
 		return
 	}
-	route, method := "none", methodName(c.ctx.Method())
+	route, method := "none", MethodName(c.HTTP.Method())
 	if c.route != nil {
-		route = c.route.pattern
+		route = c.route.Pattern
 	}
 	if c.target != nil && c.route != nil && c.route.verify == 0 {
 		route = c.target.Name
 	}
-	status := c.ctx.Response.StatusCode()
+	status := c.HTTP.Response.StatusCode()
 	span.SetName(method + " " + route)
 	span.SetAttributes(
 		attribute.String("http.request.method", method), attribute.String("http.route", route), attribute.Int("http.response.status_code", status),
-		attribute.String("sluice.auth.method", string(c.principal.Method)), attribute.String("sluice.request_id", string(c.idBuf[:c.idLen])),
+		attribute.String("sluice.auth.method", string(c.Principal.Method)), attribute.String("sluice.request_id", string(c.idBuf[:c.idLen])),
 	)
 	if c.target != nil {
 		span.SetAttributes(attribute.String("sluice.route", c.target.Name))
@@ -125,14 +125,14 @@ func (c *call) endSpan() {
 }
 
 // traceProblem says in the span what the answer's problem is.
-func (c *call) traceProblem(p *Problem) {
+func (c *Call) traceProblem(p *web.Problem) {
 	if c.traced != nil {
 		trace.SpanFromContext(c.traced).SetAttributes(attribute.String("error.type", p.Code))
 	}
 }
 
-// logIDs are what a line of the log about the request has to find it by.
-func (c *call) logIDs() slog.Attr {
+// LogIDs are what a line of the log about the request has to find it by.
+func (c *Call) LogIDs() slog.Attr {
 	ids := []any{slog.String("request_id", string(c.idBuf[:c.idLen]))}
 	if c.traced != nil {
 		ids = append(ids, slog.String("trace_id", trace.SpanContextFromContext(c.traced).TraceID().String()))
@@ -140,8 +140,8 @@ func (c *call) logIDs() slog.Attr {
 	return slog.Group("", ids...) // without a name: they stand beside the others
 }
 
-// methodName is a method of the standards, "_OTHER" for what a client made up.
-func methodName(method []byte) string {
+// MethodName is a method of the standards, "_OTHER" for what a client made up.
+func MethodName(method []byte) string {
 	switch name := string(method); name {
 	case http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete, http.MethodOptions,
 		http.MethodConnect, http.MethodTrace:

@@ -1,62 +1,62 @@
-package authapi
+package edge
 
-// authNeed is who may call a route at all.
-type authNeed uint8
+// Auth is who may call a route at all.
+type Auth uint8
 
 const (
-	// authNone: anyone. A good credential decides whose limit is spent; one that is not good counts as none.
-	authNone authNeed = 0
-	// authAny: a JWT or a key that has the route's scope.
-	authAny authNeed = 1
-	// authJWT: a signed-in user.
-	authJWT authNeed = 2
-	// authKey: a key that has the route's scope.
-	authKey authNeed = 3
-	// authRule: what the rule of a configured route needs. A credential that is present must be good.
-	authRule authNeed = 4
+	// AuthNone: anyone. A good credential decides whose limit is spent; one that is not good counts as none.
+	AuthNone Auth = 0
+	// AuthAny: a JWT or a key that has the route's scope.
+	AuthAny Auth = 1
+	// AuthJWT: a signed-in user.
+	AuthJWT Auth = 2
+	// AuthKey: a key that has the route's scope.
+	AuthKey Auth = 3
+	// AuthRule: what the rule of a configured route needs. A credential that is present must be good.
+	AuthRule Auth = 4
 )
 
-// layer is which limit a route's requests spend from.
-type layer uint8
+// Layer is which limit a route's requests spend from.
+type Layer uint8
 
 const (
 	// layerCaller: the caller's own: the address, the key or the user.
-	layerCaller layer = 0 //nolint:unused // rows leave it out
-	// layerDocuments: public documents, by address under a policy of their own; credentials are not looked at.
-	layerDocuments layer = 1
-	// layerNone: not limited, and without limit headers.
-	layerNone layer = 2
-	// layerSignIn: signing in. Without a good credential the address spends from a policy of its own.
-	layerSignIn layer = 3
-	// layerRenewal: as layerSignIn, but a good refresh token spends for its session. One that is not good is any anonymous request.
-	layerRenewal layer = 4
+	layerCaller Layer = 0 //nolint:unused // rows leave it out
+	// LayerDocuments: public documents, by address under a policy of their own; credentials are not looked at.
+	LayerDocuments Layer = 1
+	// LayerNone: not limited, and without limit headers.
+	LayerNone Layer = 2
+	// LayerSignIn: signing in. Without a good credential the address spends from a policy of its own.
+	LayerSignIn Layer = 3
+	// LayerRenewal: as LayerSignIn, but a good refresh token spends for its session. One that is not good is any anonymous request.
+	LayerRenewal Layer = 4
 )
 
-// route is one row of the API: what a method on a path does and needs.
+// Route is one row of the API: what a method on a path does and needs.
 //
 // A pattern is a path whose segments are literals or "{name}"; a last segment "*" takes the rest of the path, which may
 // be empty. Literals win over names. A route for GET answers HEAD too.
-type route struct {
-	method  string // "ANY" for all
-	pattern string
-	handle  handler
-	auth    authNeed
-	scope   string // what a key needs; "" for nothing. A JWT's role is looked at by the handler.
+type Route struct {
+	Method  string // "ANY" for all
+	Pattern string
+	Handle  Handler
+	Auth    Auth
+	Scope   string // what a key needs; "" for nothing. A JWT's role is looked at by the handler.
 	cost    int64  // units; 0 means 1
-	layer   layer
-	// query are the names of the query parameters that the route takes. Others are refused, unless it is anyQuery.
-	query []string
+	Layer   Layer
+	// Query are the names of the query parameters that the route takes. Others are refused, unless it is AnyQuery.
+	Query []string
 	// verify marks the forward-auth checks, whose cost and needs come from the request that they describe.
 	verify dialect
-	// oauth marks the endpoints of OAuth, whose errors have its `error` member beside our own.
-	oauth bool
-	// lean marks a handler that uses neither requestID nor clientIP nor params, which then are not made.
-	lean bool
+	// OAuth marks the endpoints of OAuth, whose errors have its `error` member beside our own.
+	OAuth bool
+	// Lean marks a handler that uses neither RequestID nor ClientIP nor params, which then are not made.
+	Lean bool
 	// stats count the route's requests; nil: they are counted elsewhere.
 	stats *routeStats
 }
 
-// maxParams is how many "{name}" segments a pattern may have: len(call.params).
+// maxParams is how many "{name}" segments a pattern may have: len(Call.params).
 const maxParams = 4
 
 // node is one segment of the tree that paths are looked up in. Building it is the only write.
@@ -70,18 +70,18 @@ type node struct {
 // endpoint is what one pattern answers, by method.
 type endpoint struct {
 	pattern string
-	any     *route
+	any     *Route
 	methods []methodRoute
 	allow   string // the Allow header of a 405
 }
 
 type methodRoute struct {
 	method string
-	route  *route
+	route  *Route
 }
 
 // buildRouter makes the tree. It panics on a table that contradicts itself, which a test would find.
-func buildRouter(routes []route) *node {
+func buildRouter(routes []Route) *node {
 	root := &node{}
 	for i := range routes {
 		root.add(&routes[i])
@@ -89,8 +89,8 @@ func buildRouter(routes []route) *node {
 	return root
 }
 
-func (n *node) add(r *route) {
-	rest, params := r.pattern, 0
+func (n *node) add(r *Route) {
+	rest, params := r.Pattern, 0
 	for rest != "" {
 		rest = rest[1:] // the slash
 		seg := rest
@@ -104,13 +104,13 @@ func (n *node) add(r *route) {
 		switch {
 		case seg == "*":
 			if n.rest == nil {
-				n.rest = &endpoint{pattern: r.pattern}
+				n.rest = &endpoint{pattern: r.Pattern}
 			}
 			n.rest.put(r)
 			return
 		case seg != "" && seg[0] == '{':
 			if params++; params > maxParams {
-				panic("authapi: too many parameters in " + r.pattern)
+				panic("authapi: too many parameters in " + r.Pattern)
 			}
 			if n.param == nil {
 				n.param = &node{}
@@ -129,36 +129,36 @@ func (n *node) add(r *route) {
 		}
 	}
 	if n.end == nil {
-		n.end = &endpoint{pattern: r.pattern}
+		n.end = &endpoint{pattern: r.Pattern}
 	}
 	n.end.put(r)
 }
 
-func (e *endpoint) put(r *route) {
-	if r.method == "ANY" {
+func (e *endpoint) put(r *Route) {
+	if r.Method == "ANY" {
 		if e.any != nil {
-			panic("authapi: two routes for " + r.pattern)
+			panic("authapi: two routes for " + r.Pattern)
 		}
 		e.any = r
 		return
 	}
 	for _, m := range e.methods {
-		if m.method == r.method {
-			panic("authapi: two routes for " + r.method + " " + r.pattern)
+		if m.method == r.Method {
+			panic("authapi: two routes for " + r.Method + " " + r.Pattern)
 		}
 	}
-	e.methods = append(e.methods, methodRoute{r.method, r})
+	e.methods = append(e.methods, methodRoute{r.Method, r})
 	if e.allow != "" {
 		e.allow += ", "
 	}
-	e.allow += r.method
-	if r.method == "GET" {
+	e.allow += r.Method
+	if r.Method == "GET" {
 		e.allow += ", HEAD"
 	}
 }
 
 // pick finds the route for a method, nil where the endpoint has none.
-func (e *endpoint) pick(method []byte) *route {
+func (e *endpoint) pick(method []byte) *Route {
 	for i := range e.methods {
 		m := e.methods[i].method
 		if string(method) == m || m == "GET" && string(method) == "HEAD" {

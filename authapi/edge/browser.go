@@ -1,4 +1,4 @@
-package authapi
+package edge
 
 import (
 	"net/http"
@@ -10,8 +10,8 @@ import (
 	"sluice/authapi/web"
 )
 
-// browsers holds what only web pages need: CORS, security headers, session cookies and their protection against CSRF. It is safe for concurrent use.
-type browsers struct {
+// Browsers holds what only web pages need: CORS, security headers, session cookies and their protection against CSRF. It is safe for concurrent use.
+type Browsers struct {
 	credentials *credential.Store
 	cors        *web.CORS
 	cookies     *cookieNames
@@ -20,67 +20,67 @@ type browsers struct {
 	providers   atomic.Bool
 }
 
-// newBrowsers returns the rules for an API at publicURL, which may be empty. cookies turns cookie sessions on.
-func newBrowsers(credentials *credential.Store, publicURL string, pages CORSConfig, cookies bool) *browsers {
+// NewBrowsers returns the rules for an API at publicURL, which may be empty. cookies turns cookie sessions on.
+func NewBrowsers(credentials *credential.Store, publicURL string, pages web.CORSConfig, cookies bool) *Browsers {
 	https := strings.HasPrefix(strings.ToLower(publicURL), "https://")
-	return &browsers{
+	return &Browsers{
 		credentials: credentials, cors: web.NewCORS(pages, cookies), cookies: newCookieNames(cookies, https), origin: originOf(publicURL), https: https,
 	}
 }
 
 // HTTPS reports whether clients reach the API over TLS.
-func (s *browsers) HTTPS() bool { return s.https }
+func (b *Browsers) HTTPS() bool { return b.https }
 
 // SetProviders records whether any sign-in provider is configured. If so, pages may send cookies, because linking an identity needs one.
-func (s *browsers) SetProviders(configured bool) { s.providers.Store(configured) }
+func (b *Browsers) SetProviders(configured bool) { b.providers.Store(configured) }
 
 // preflight says whether the request is a browser's question whether it may send another one, to one of Sluice's own
 // routes or to a configured one that has its own list of pages; another one's OPTIONS is its upstream's to answer. The
 // forward-auth check answers every method alike, so there it never is.
-func (s *browsers) preflight(c *call, end *endpoint, configured *policy.Matched) bool {
+func (b *Browsers) preflight(c *Call, end *endpoint, configured *policy.Matched) bool {
 	switch {
 	case end == nil && configured != nil && configured.Upstreams != nil:
 		c.pages = configured.CORS
 		if c.pages == nil {
 			return false
 		}
-	case s.cors == nil || end == nil || end.any != nil:
+	case b.cors == nil || end == nil || end.any != nil:
 		return false
 	}
-	h := &c.ctx.Request.Header
+	h := &c.HTTP.Request.Header
 	return string(h.Method()) == http.MethodOptions && len(h.PeekBytes(web.HeaderOrigin)) > 0 && len(h.PeekBytes(web.HeaderRequestMethod)) > 0
 }
 
 // corsList is the list of pages that counts for the request, nil for none.
-func (s *browsers) corsList(c *call) *web.CORS {
+func (b *Browsers) corsList(c *Call) *web.CORS {
 	if c.pages != nil {
 		return c.pages
 	}
-	return s.cors
+	return b.cors
 }
 
 // answerPreflight needs no credential, which browsers do not send with it, and spends from the documents' limit: it is as
 // cheap, and must not use up what the request itself will need. An origin that is not listed gets no permission.
-func (s *browsers) answerPreflight(c *call) error {
+func (b *Browsers) answerPreflight(c *Call) error {
 	if err := c.takeDocument(); err != nil {
 		return err
 	}
-	c.ctx.SetStatusCode(http.StatusNoContent)
-	s.corsList(c).WritePreflight(c.ctx)
+	c.HTTP.SetStatusCode(http.StatusNoContent)
+	b.corsList(c).WritePreflight(c.HTTP)
 	return nil
 }
 
 // writeCORS lets a listed page read the answer, whatever it is: an error too, so that it can tell its user why.
-func (s *browsers) writeCORS(c *call) {
-	x := s.corsList(c)
-	if x == nil || c.route != nil && c.route.layer == layerDocuments {
+func (b *Browsers) writeCORS(c *Call) {
+	x := b.corsList(c)
+	if x == nil || c.route != nil && c.route.Layer == LayerDocuments {
 		return // public documents are for every page
 	}
 	origin := c.origin
 	if origin == nil {
-		origin = c.ctx.Request.Header.PeekBytes(web.HeaderOrigin)
+		origin = c.HTTP.Request.Header.PeekBytes(web.HeaderOrigin)
 	}
-	x.WriteAnswer(&c.ctx.Response.Header, origin, c.pages == nil && s.providers.Load())
+	x.WriteAnswer(&c.HTTP.Response.Header, origin, c.pages == nil && b.providers.Load())
 }
 
 // Headers that keep a browser from doing more with an answer than reading it. The API serves nothing that should be
@@ -99,13 +99,13 @@ var (
 )
 
 // writeSecurity sets them on every answer of Sluice's own. What an upstream says of its pages is its own business.
-func (s *browsers) writeSecurity(c *call) {
-	h := &c.ctx.Response.Header
+func (b *Browsers) writeSecurity(c *Call) {
+	h := &c.HTTP.Response.Header
 	h.SetCanonical(headerNosniff, valueNosniff)
 	h.SetCanonical(headerCSP, valueCSP)
 	h.SetCanonical(headerFrame, valueDeny)
 	h.SetCanonical(headerReferrer, valueNoReferrer)
-	if s.https {
+	if b.https {
 		h.SetCanonical(headerHSTS, valueHSTS)
 	}
 }

@@ -1,4 +1,4 @@
-package authapi
+package edge
 
 import (
 	"bytes"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
@@ -18,7 +19,7 @@ const (
 	dialectForwarded dialect = 1 // X-Forwarded-Method, -Uri, -Host
 	dialectNginx     dialect = 2 // X-Original-Method, X-Original-URL
 	dialectEnvoy     dialect = 3 // the check's own method, host and path
-	dialectDescribed dialect = 4 // call.asked, which came over another protocol
+	dialectDescribed dialect = 4 // Call.asked, which came over another protocol
 )
 
 const (
@@ -27,12 +28,12 @@ const (
 	verifyEnvoyPath = verifyPath + "/envoy"
 )
 
-// verifyRoutes are the rows of the forward-auth check.
-func verifyRoutes() []route {
-	return []route{
-		{method: "ANY", pattern: verifyPath, handle: handleVerify, query: anyQuery, auth: authRule, verify: dialectForwarded},
-		{method: "ANY", pattern: verifyNginxPath, handle: handleVerify, query: anyQuery, auth: authRule, verify: dialectNginx},
-		{method: "ANY", pattern: verifyEnvoyPath + "/*", handle: handleVerify, query: anyQuery, auth: authRule, verify: dialectEnvoy},
+// VerifyRoutes are the rows of the forward-auth check.
+func VerifyRoutes() []Route {
+	return []Route{
+		{Method: "ANY", Pattern: verifyPath, Handle: handleVerify, Query: AnyQuery, Auth: AuthRule, verify: dialectForwarded},
+		{Method: "ANY", Pattern: verifyNginxPath, Handle: handleVerify, Query: AnyQuery, Auth: AuthRule, verify: dialectNginx},
+		{Method: "ANY", Pattern: verifyEnvoyPath + "/*", Handle: handleVerify, Query: AnyQuery, Auth: AuthRule, verify: dialectEnvoy},
 	}
 }
 
@@ -59,16 +60,16 @@ var (
 )
 
 // describe reads the description in the route's dialect. From anybody but a trusted proxy there is none.
-func (c *call) describe() (d described) {
+func (c *Call) describe() (d described) {
 	d.names = policy.SentNames
 	if c.route.verify == dialectDescribed {
 		d.given, d.method, d.host, d.uri = true, []byte(c.asked.Method), []byte(c.asked.Host), []byte(c.asked.Path)
 		return d
 	}
-	if !c.client.Trusted {
+	if !c.Client.Trusted {
 		return d
 	}
-	h := &c.ctx.Request.Header
+	h := &c.HTTP.Request.Header
 	switch c.route.verify {
 	case dialectForwarded:
 		d.names = forwardedNames
@@ -92,8 +93,8 @@ func (c *call) describe() (d described) {
 		}
 	case dialectEnvoy:
 		d.given = true
-		d.method, d.host = c.ctx.Method(), h.Host()
-		d.uri, _ = envoyRest(c.ctx.Request.URI().PathOriginal())
+		d.method, d.host = c.HTTP.Method(), h.Host()
+		d.uri, _ = envoyRest(c.HTTP.Request.URI().PathOriginal())
 		if len(d.uri) == 0 {
 			d.uri = rootPath
 		}
@@ -114,7 +115,7 @@ func (d *described) one(h *fasthttp.RequestHeader, name string) []byte {
 }
 
 // needOf finds what the described request needs.
-func (s *edge) needOf(c *call, d *described) policy.Need {
+func (e *Edge) needOf(c *Call, d *described) policy.Need {
 	switch {
 	case d.twice != "":
 		return policy.Need{Bad: policy.Unclear("no_route", d.twice+" occurs more than once")}
@@ -122,29 +123,29 @@ func (s *edge) needOf(c *call, d *described) policy.Need {
 		return policy.Need{Bad: policy.Unclear("no_route", d.names.Path+" names no path")}
 	}
 	q := policy.Question{
-		Method: d.method, Host: d.host, Path: d.uri, Client: &c.ctx.Request.Header, Open: s.cfg.RoutesDefaultAllow, Names: d.names,
+		Method: d.method, Host: d.host, Path: d.uri, Client: &c.HTTP.Request.Header, Open: e.cfg.RoutesDefaultAllow, Names: d.names,
 	}
 	if i := bytes.IndexByte(d.uri, '?'); i >= 0 {
 		q.Path, q.Query = d.uri[:i], d.uri[i+1:]
 	}
 	if c.route.verify == dialectEnvoy {
-		q.Query = c.ctx.Request.URI().QueryString()
+		q.Query = c.HTTP.Request.URI().QueryString()
 	}
-	n := c.live.Match(&q)
+	n := c.Settings.Match(&q)
 	if n.Bad == nil && n.Rule == nil {
 		n.Bad = errNoRoute()
 	}
 	return n
 }
 
-func errNoRoute() *Problem { return policy.Unclear("no_route", "no route covers this request") }
+func errNoRoute() *web.Problem { return policy.Unclear("no_route", "no route covers this request") }
 
 // verify is the whole of a check behind its route.
-func (s *edge) verify(c *call) error {
+func (e *Edge) verify(c *Call) error {
 	d := c.describe()
 	var n policy.Need
 	if d.given {
-		n = s.needOf(c, &d)
+		n = e.needOf(c, &d)
 		c.target = n.Counted
 		if n.Route != nil {
 			c.left = n.Route.Left
@@ -154,7 +155,7 @@ func (s *edge) verify(c *call) error {
 		if err := c.takeDocument(); err != nil {
 			return err
 		}
-		return c.route.handle(c)
+		return c.route.Handle(c)
 	}
 	cost := int64(1)
 	if n.Rule != nil {
@@ -163,20 +164,20 @@ func (s *edge) verify(c *call) error {
 	// The query is the operator's, who can tighten by it what the request needs. Envoy's is that of the client's own request.
 	var args *fasthttp.Args
 	if c.route.verify != dialectEnvoy {
-		args = c.ctx.QueryArgs()
+		args = c.HTTP.QueryArgs()
 		if asked, err := fasthttp.ParseUint(args.Peek("cost")); err == nil && int64(asked) > cost {
 			cost = min(int64(asked), policy.MaxCost)
 		}
 	}
 	refuseAnonymous := args != nil && (string(args.Peek("anonymous")) == "deny" || args.Has("scope"))
 	c.open = c.open && !refuseAnonymous
-	if err := s.auth.authenticate(c, cost); err != nil {
+	if err := e.auth.authenticate(c, cost); err != nil {
 		return err
 	}
 	if n.Bad != nil {
 		return n.Bad
 	}
-	if refuseAnonymous && c.principal.Method == MethodAnonymous {
+	if refuseAnonymous && c.Principal.Method == credential.MethodAnonymous {
 		return web.NoCredential()
 	}
 	if n.Rule != nil {
@@ -191,14 +192,14 @@ func (s *edge) verify(c *call) error {
 			}
 		}
 	}
-	return c.route.handle(c)
+	return c.route.Handle(c)
 }
 
 // hasBytes is has for a scope out of a query.
-func (c *call) hasBytes(scope []byte) bool { return len(scope) > 0 && c.has(string(scope)) }
+func (c *Call) hasBytes(scope []byte) bool { return len(scope) > 0 && c.has(string(scope)) }
 
 // problemScope is web.MissingScope for a scope out of a query, which is shown only where it can stand in a header.
-func problemScope(scope []byte) *Problem {
+func problemScope(scope []byte) *web.Problem {
 	if s := string(scope); policy.IsScope(s) {
 		return web.MissingScope(s)
 	}
@@ -206,17 +207,17 @@ func problemScope(scope []byte) *Problem {
 }
 
 // writeErrorCode repeats the code of a check's refusal in a header: nginx's auth_request drops the body.
-func (c *call) writeErrorCode(code string) {
+func (c *Call) writeErrorCode(code string) {
 	if c.route != nil && c.route.verify != 0 {
 		c.scratch = append(c.scratch[:0], code...)
-		c.ctx.Response.Header.SetCanonical(web.HeaderErrorCode, c.scratch)
+		c.HTTP.Response.Header.SetCanonical(web.HeaderErrorCode, c.scratch)
 	}
 }
 
 // handleVerify answers a check that passed.
-func handleVerify(c *call) error {
-	h := &c.ctx.Response.Header
-	c.ctx.SetStatusCode(http.StatusOK)
+func handleVerify(c *Call) error {
+	h := &c.HTTP.Response.Header
+	c.HTTP.SetStatusCode(http.StatusOK)
 	h.SetContentLength(0) // for HEAD too, which fasthttp would leave without
 	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 	c.setIdentity(h)

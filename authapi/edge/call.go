@@ -1,4 +1,4 @@
-package authapi
+package edge
 
 import (
 	"context"
@@ -14,22 +14,22 @@ import (
 	"sluice/authapi/web"
 )
 
-// call is one request on its way through a handler. It lives as long as the handler: nothing in it, and no bytes of
+// Call is one request on its way through a handler. It lives as long as the handler: nothing in it, and no bytes of
 // the request, may be kept afterwards.
-type call struct {
+type Call struct {
 	// Handlers read these fields and do not change them.
-	ctx       *fasthttp.RequestCtx
-	live      *policy.Set // from the beginning of the request to its end
-	now       time.Time   // read once per request
-	requestID string      // "" in verify and lean routes, which answer from idBuf alone
-	clientIP  string      // canonical text of the client's address; "" as requestID is
-	client    conn.Client
-	principal *Principal
-	entry     *credential.Entry // the cache's entry of the credential; nil for anonymous
+	HTTP       *fasthttp.RequestCtx
+	Settings   *policy.Set // from the beginning of the request to its end
+	Now        time.Time   // read once per request
+	RequestID  string      // "" in verify and lean routes, which answer from idBuf alone
+	ClientIP   string      // canonical text of the client's address; "" as RequestID is
+	Client     conn.Client
+	Principal  *credential.Principal
+	Credential *credential.Entry // the cache's entry of the credential; nil for anonymous
 
-	edge    *edge
+	edge    *Edge
 	routing *routing
-	route   *route
+	route   *Route
 	params  [maxParams]string // values of the pattern's {…}, in order
 
 	idBuf [web.RequestIDMax]byte
@@ -70,12 +70,12 @@ type call struct {
 	stripe uint8
 }
 
-// handler answers a call. An error becomes problem+json through web.ProblemOf: return a *Problem for what the
+// Handler answers a call. An error becomes problem+json through web.ProblemOf: return a *Problem for what the
 // client did, anything else for what went wrong here.
-type handler func(c *call) error
+type Handler func(c *Call) error
 
-// context bounds everything that a handler waits for.
-func (c *call) context() (context.Context, context.CancelFunc) {
+// Context bounds everything that a handler waits for.
+func (c *Call) Context() (context.Context, context.CancelFunc) {
 	parent := c.traced
 	if parent == nil {
 		parent = context.Background()
@@ -84,50 +84,50 @@ func (c *call) context() (context.Context, context.CancelFunc) {
 }
 
 var callPool = sync.Pool{New: func() any {
-	return &call{scratch: make([]byte, 0, 256), decision: new(policy.Decision), stripe: uint8(callsMade.Add(1))}
+	return &Call{scratch: make([]byte, 0, 256), decision: new(policy.Decision), stripe: uint8(callsMade.Add(1))}
 }}
 
 var callsMade atomic.Uint32
 
 // acquireCall begins the call of a request. Its time is the server's clock and never ctx.Time: the HTTP library sets that one just before
 // it calls Handler, so in ExpectHandler and ErrorHandler it is the time of the request before on the connection, or no time at all.
-func (s *edge) acquireCall(ctx *fasthttp.RequestCtx) *call {
-	c := callPool.Get().(*call)
-	c.edge, c.ctx, c.now = s, ctx, s.clock()
-	c.use(s.routing.Load())
-	c.principal = credential.Anonymous
+func (e *Edge) acquireCall(ctx *fasthttp.RequestCtx) *Call {
+	c := callPool.Get().(*Call)
+	c.edge, c.HTTP, c.Now = e, ctx, e.clock()
+	c.use(e.routing.Load())
+	c.Principal = credential.Anonymous
 	return c
 }
 
 // again makes c the call that it was before dispatch, by what is live now. Until a request is admitted nothing is written, and
 // nothing read of its body.
-func (c *call) again() {
+func (c *Call) again() {
 	c.decision.Reset()
 	c.use(c.edge.routing.Load())
-	c.principal, c.entry, c.route, c.target, c.pages = credential.Anonymous, nil, nil, nil, nil
+	c.Principal, c.Credential, c.route, c.target, c.pages = credential.Anonymous, nil, nil, nil, nil
 	c.need = policy.Need{}
 	c.open, c.byCookie, c.closeAfter, c.left = false, false, false, 0
 	c.oauth = oauthClient{}
 }
 
-func (c *call) release() {
+func (c *Call) release() {
 	scratch, decision := c.scratch[:0], c.decision
 	decision.Reset()
-	*c = call{scratch: scratch, decision: decision, stripe: c.stripe}
+	*c = Call{scratch: scratch, decision: decision, stripe: c.stripe}
 	callPool.Put(c)
 }
 
-// param is the value of the pattern's i-th named segment.
-func (c *call) param(i int) string { return c.params[i] }
+// Param is the value of the pattern's i-th named segment.
+func (c *Call) Param(i int) string { return c.params[i] }
 
 // use makes the call follow these settings.
-func (c *call) use(r *routing) { c.routing, c.live = r, r.live }
+func (c *Call) use(r *routing) { c.routing, c.Settings = r, r.live }
 
 // CloseAfter ends the connection after this answer.
-func (c *call) CloseAfter() { c.closeAfter = true }
+func (c *Call) CloseAfter() { c.closeAfter = true }
 
 // SetProxied marks the answer as an upstream's, so that it gets none of the API's headers for browsers.
-func (c *call) SetProxied() { c.proxied = true }
+func (c *Call) SetProxied() { c.proxied = true }
 
 // Traced returns a context with the request's span, or nil if the request is not traced. The context may outlive the call.
-func (c *call) Traced() context.Context { return c.traced }
+func (c *Call) Traced() context.Context { return c.traced }

@@ -1,4 +1,4 @@
-package authapi
+package edge
 
 import (
 	"errors"
@@ -16,35 +16,35 @@ import (
 	"sluice/authapi/web"
 )
 
-// newHTTP returns the server of the public API. Serve it on a listener of the gate.
-func (s *edge) newHTTP() *fasthttp.Server {
-	server := s.baseServer()
-	server.Handler, server.ErrorHandler = s.handle, s.handleBroken
-	server.ExpectHandler, server.HeaderReceived = s.expect, headerReceived
+// NewServer returns the server of the public API. Serve it on a listener of the gate.
+func (e *Edge) NewServer() *fasthttp.Server {
+	server := e.baseServer()
+	server.Handler, server.ErrorHandler = e.handle, e.handleBroken
+	server.ExpectHandler, server.HeaderReceived = e.expect, headerReceived
 	server.MaxRequestBodySize, server.StreamRequestBody = web.MaxBody, true
-	server.Concurrency = 2 * s.cfg.MaxConns // never reached: the gate is the bound
+	server.Concurrency = 2 * e.cfg.MaxConns // never reached: the gate is the bound
 	return server
 }
 
 // NewOpenServer returns a server that gives every request to handle, without credentials, limits or trusted proxies. A body of more than maxBytes is
 // refused with the detail tooLarge.
-func (s *edge) NewOpenServer(handle handler, maxBytes int, tooLarge string) *fasthttp.Server {
-	run := func(ctx *fasthttp.RequestCtx, handle handler) {
-		c := s.acquireCall(ctx)
+func (e *Edge) NewOpenServer(handle Handler, maxBytes int, tooLarge string) *fasthttp.Server {
+	run := func(ctx *fasthttp.RequestCtx, handle Handler) {
+		c := e.acquireCall(ctx)
 		defer c.finish()
 		c.newRequestID()
-		c.client = s.gate.Direct(ctx)
+		c.Client = e.gate.Direct(ctx)
 		if err := handle(c); err != nil {
 			c.fail(err)
 		}
 	}
-	server := s.baseServer()
-	server.MaxRequestBodySize, server.Concurrency = maxBytes, s.cfg.MaxConns
+	server := e.baseServer()
+	server.MaxRequestBodySize, server.Concurrency = maxBytes, e.cfg.MaxConns
 	server.Handler = func(ctx *fasthttp.RequestCtx) { run(ctx, handle) }
 	server.ErrorHandler = func(ctx *fasthttp.RequestCtx, err error) {
-		run(ctx, func(c *call) error {
+		run(ctx, func(c *Call) error {
 			c.closeAfter = true
-			p := s.brokenProblem(err)
+			p := e.brokenProblem(err)
 			if errors.Is(err, fasthttp.ErrBodyTooLarge) {
 				return web.NewProblem(p.Status, p.Code, tooLarge)
 			}
@@ -55,25 +55,25 @@ func (s *edge) NewOpenServer(handle handler, maxBytes int, tooLarge string) *fas
 }
 
 // baseServer returns a server with the settings that all listeners share.
-func (s *edge) baseServer() *fasthttp.Server {
+func (e *Edge) baseServer() *fasthttp.Server {
 	return &fasthttp.Server{
-		ReadBufferSize:               s.cfg.MaxHeader,
+		ReadBufferSize:               e.cfg.MaxHeader,
 		WriteBufferSize:              4 << 10,
-		ReadTimeout:                  s.cfg.ReadTimeout,
-		WriteTimeout:                 s.cfg.WriteTimeout,
-		IdleTimeout:                  s.cfg.IdleTimeout,
+		ReadTimeout:                  e.cfg.ReadTimeout,
+		WriteTimeout:                 e.cfg.WriteTimeout,
+		IdleTimeout:                  e.cfg.IdleTimeout,
 		MaxRequestsPerConn:           10_000,
 		DisablePreParseMultipartForm: true,
 		NoDefaultServerHeader:        true,
 		NoDefaultContentType:         true,
 		SecureErrorLogMessage:        true,
 		CloseOnShutdown:              true,
-		Logger:                       httpLogger{s.log},
+		Logger:                       httpLogger{e.log},
 	}
 }
 
 // handle is every request that could be read.
-func (s *edge) handle(ctx *fasthttp.RequestCtx) {
+func (e *Edge) handle(ctx *fasthttp.RequestCtx) {
 	c := admitted(ctx)
 	if c != nil {
 		defer c.finish()
@@ -82,9 +82,9 @@ func (s *edge) handle(ctx *fasthttp.RequestCtx) {
 		}
 		return
 	}
-	c = s.acquireCall(ctx)
+	c = e.acquireCall(ctx)
 	defer c.finish()
-	if err := s.serve(c); err != nil {
+	if err := e.serve(c); err != nil {
 		c.fail(err)
 	}
 }
@@ -92,125 +92,125 @@ func (s *edge) handle(ctx *fasthttp.RequestCtx) {
 var errPanic = errors.New("handler panicked")
 
 // finish ends a call: it turns a panic into a 500, sets what every response carries and lets the call be used again.
-func (c *call) finish() {
+func (c *Call) finish() {
 	if r := recover(); r != nil {
-		c.edge.log.Error("handler panicked", "panic", fmt.Sprint(r), "route", c.pattern(), "stack", string(debug.Stack()), c.logIDs())
+		c.edge.log.Error("handler panicked", "panic", fmt.Sprint(r), "route", c.Pattern(), "stack", string(debug.Stack()), c.LogIDs())
 		c.waiting = false
 		c.fail(errPanic)
 	}
 	if c.waiting {
 		return // for its body; handle goes on with it
 	}
-	c.ctx.Response.Header.SetCanonical(web.HeaderRequestID, c.idBuf[:c.idLen])
-	c.decision.WriteHeaders(&c.ctx.Response.Header, c.now.Unix(), c.edge.cfg.DebugHeader)
+	c.HTTP.Response.Header.SetCanonical(web.HeaderRequestID, c.idBuf[:c.idLen])
+	c.decision.WriteHeaders(&c.HTTP.Response.Header, c.Now.Unix(), c.edge.cfg.DebugHeader)
 	if !c.proxied {
 		c.edge.browsers.writeSecurity(c)
 	}
 	if !c.proxied || c.pages != nil {
 		c.edge.browsers.writeCORS(c)
 	}
-	n := c.ctx.Request.Header.ContentLength()
-	if n > 0 && conn.LeavesBody(c.ctx.Conn()) {
+	n := c.HTTP.Request.Header.ContentLength()
+	if n > 0 && conn.LeavesBody(c.HTTP.Conn()) {
 		c.closeAfter = true
 	}
 	if c.closeAfter {
-		c.ctx.SetConnectionClose()
+		c.HTTP.SetConnectionClose()
 	}
 	// A client that was too slow has been waited for.
-	if (c.closeAfter || n > conn.LingerBody || n == -1) && c.ctx.Response.StatusCode() != http.StatusRequestTimeout {
-		conn.Linger(c.ctx.Conn())
+	if (c.closeAfter || n > conn.LingerBody || n == -1) && c.HTTP.Response.StatusCode() != http.StatusRequestTimeout {
+		conn.Linger(c.HTTP.Conn())
 	}
 	c.edge.requests.note(c)
 	c.endSpan()
 	c.release()
 }
 
-// pattern names the route for the log; never the path, which may hold anything.
-func (c *call) pattern() string {
+// Pattern names the route for the log; never the path, which may hold anything.
+func (c *Call) Pattern() string {
 	if c.route == nil {
 		return ""
 	}
-	return c.route.method + " " + c.route.pattern
+	return c.route.Method + " " + c.route.Pattern
 }
 
 // serve is one request, from the beginning once more where what changes live did before it was admitted.
-func (s *edge) serve(c *call) error {
+func (e *Edge) serve(c *Call) error {
 	c.newRequestID() // first, so that even a panic has one
-	c.client = s.gate.Client(c.ctx)
-	if !c.client.Trusted {
-		s.gate.NoteStranger(c.ctx, c.now)
+	c.Client = e.gate.Client(c.HTTP)
+	if !c.Client.Trusted {
+		e.gate.NoteStranger(c.HTTP, c.Now)
 	}
 	c.takeRequestID()
-	s.beginSpan(c)
-	s.holdUntilStart(c)
-	err := s.dispatch(c)
+	e.beginSpan(c)
+	e.holdUntilStart(c)
+	err := e.dispatch(c)
 	for errors.Is(err, policy.ErrMoved) {
 		c.again()
-		err = s.dispatch(c)
+		err = e.dispatch(c)
 	}
 	return err
 }
 
 // dispatch finds the route, spends from the caller's limit, checks what the route needs, and runs it.
-func (s *edge) dispatch(c *call) error {
-	path := c.ctx.Request.URI().PathOriginal()
-	var bad *Problem
+func (e *Edge) dispatch(c *Call) error {
+	path := c.HTTP.Request.URI().PathOriginal()
+	var bad *web.Problem
 	var end *endpoint
 	var configured *policy.Matched
-	misread := web.Misreadable(&c.ctx.Request)
+	misread := web.Misreadable(&c.HTTP.Request)
 	switch rest, envoy := envoyRest(path); {
 	case misread != "":
 		c.closeAfter = true
 		bad = web.NewProblem(http.StatusBadRequest, "malformed_request", misread)
 	case envoy:
 		// What follows is a description, which is checked as such.
-		end = s.router.find(path[:len(path)-len(rest)], &c.raw)
+		end = e.router.find(path[:len(path)-len(rest)], &c.raw)
 	default:
-		end, c.need = s.target(c.live, c.ctx, s.gate.ForwardedHost(c.ctx, &c.client), &c.raw)
+		end, c.need = e.target(c.Settings, c.HTTP, e.gate.ForwardedHost(c.HTTP, &c.Client), &c.raw)
 		configured, bad = c.need.Route, c.need.Bad
 	}
 	if end != nil {
-		c.route = end.pick(c.ctx.Method())
+		c.route = end.pick(c.HTTP.Method())
 	}
-	hostless := misread == "" && len(c.ctx.Request.Header.Host()) == 0 // as balancers ask, and then routes for one host do not count
-	if (bad == nil || hostless) && c.route == nil && string(c.ctx.Method()) == http.MethodOptions {
-		if c.route = s.ping(path); c.route != nil && bad != nil {
+	hostless := misread == "" && len(c.HTTP.Request.Header.Host()) == 0 // as balancers ask, and then routes for one host do not count
+	if (bad == nil || hostless) && c.route == nil && string(c.HTTP.Method()) == http.MethodOptions {
+		if c.route = e.ping(path); c.route != nil && bad != nil {
 			bad, configured = nil, nil
 		}
 	}
 	switch {
 	case bad != nil:
 		return c.reject(bad)
-	case s.browsers.preflight(c, end, configured):
-		return s.browsers.answerPreflight(c)
+	case e.browsers.preflight(c, end, configured):
+		return e.browsers.answerPreflight(c)
 	case configured != nil && configured.Upstreams != nil:
-		return s.gateway(c, configured)
+		return e.gateway(c, configured)
 	case c.route == nil:
-		if err := s.auth.authenticate(c, 1); err != nil {
+		if err := e.auth.authenticate(c, 1); err != nil {
 			return err
 		}
 		if end == nil {
 			return web.NotFound()
 		}
 		return web.MethodNotAllowed(end.allow)
-	case c.route.layer == layerNone:
-		return c.route.handle(c)
-	case c.route.layer == layerDocuments:
+	case c.route.Layer == LayerNone:
+		return c.route.Handle(c)
+	case c.route.Layer == LayerDocuments:
 		if err := c.takeDocument(); err != nil {
 			return err
 		}
 		if err := c.checkQuery(); err != nil {
 			return err
 		}
-		return c.route.handle(c)
+		return c.route.Handle(c)
 	case c.route.verify != 0:
-		return s.verify(c)
+		return e.verify(c)
 	}
-	if err := s.auth.authenticate(c, c.route.cost); err != nil {
+	if err := e.auth.authenticate(c, c.route.cost); err != nil {
 		return err
 	}
 	if c.byCookie {
-		if err := s.browsers.checkCSRF(c, c.principal.SessionID); err != nil {
+		if err := e.browsers.CheckCSRF(c, c.Principal.SessionID); err != nil {
 			return err
 		}
 	}
@@ -220,28 +220,28 @@ func (s *edge) dispatch(c *call) error {
 	if err := c.checkQuery(); err != nil {
 		return err
 	}
-	if c.route.lean {
-		return c.route.handle(c)
+	if c.route.Lean {
+		return c.route.Handle(c)
 	}
-	c.requestID = string(c.idBuf[:c.idLen])
-	c.clientIP = c.client.Addr.String()
+	c.RequestID = string(c.idBuf[:c.idLen])
+	c.ClientIP = c.Client.Addr.String()
 	for i := range c.raw {
 		c.params[i] = string(c.raw[i])
 	}
-	return c.route.handle(c)
+	return c.route.Handle(c)
 }
 
 // takeRequestID takes a trusted proxy's X-Request-Id where it is sane, so that one id follows a request through all logs.
-func (c *call) takeRequestID() {
-	if c.client.Trusted {
-		if id := c.ctx.Request.Header.PeekBytes(web.HeaderRequestID); len(id) > 0 && len(id) <= web.RequestIDMax && web.IsToken(id) {
+func (c *Call) takeRequestID() {
+	if c.Client.Trusted {
+		if id := c.HTTP.Request.Header.PeekBytes(web.HeaderRequestID); len(id) > 0 && len(id) <= web.RequestIDMax && web.IsToken(id) {
 			c.idLen = copy(c.idBuf[:], id)
 		}
 	}
 }
 
 // newRequestID makes an id of 120 random bits, which need not be secret.
-func (c *call) newRequestID() {
+func (c *Call) newRequestID() {
 	c.idLen = 24
 	for i := 0; i < c.idLen; i += 12 {
 		bits := rand.Uint64()
@@ -254,25 +254,25 @@ func (c *call) newRequestID() {
 
 // handleBroken answers what could not be read as a request; the connection closes after it. It shows the anonymous
 // policy of the peer and spends nothing: the headers that would say more may not have been read.
-func (s *edge) handleBroken(ctx *fasthttp.RequestCtx, err error) {
-	c := s.acquireCall(ctx)
+func (e *Edge) handleBroken(ctx *fasthttp.RequestCtx, err error) {
+	c := e.acquireCall(ctx)
 	defer c.finish()
 	c.closeAfter = true // as fasthttp does
 	c.newRequestID()
-	c.client = s.gate.Direct(ctx)
+	c.Client = e.gate.Direct(ctx)
 	c.decide().GatherUnreadable()
 	c.decision.Peek()
-	c.fail(s.brokenProblem(err))
+	c.fail(e.brokenProblem(err))
 }
 
 // brokenProblem says what is wrong with what could not be read as a request.
-func (s *edge) brokenProblem(err error) *Problem {
+func (e *Edge) brokenProblem(err error) *web.Problem {
 	var small *fasthttp.ErrSmallBuffer
 	var netErr net.Error
 	switch {
 	case errors.As(err, &small):
 		return web.NewProblem(http.StatusRequestHeaderFieldsTooLarge, "headers_too_large",
-			fmt.Sprintf("the request's first line and headers are longer than %d bytes", s.cfg.MaxHeader))
+			fmt.Sprintf("the request's first line and headers are longer than %d bytes", e.cfg.MaxHeader))
 	case errors.Is(err, fasthttp.ErrBodyTooLarge):
 		return errBodyTooLarge
 	case errors.As(err, &netErr) && netErr.Timeout():

@@ -1,4 +1,4 @@
-package authapi
+package edge
 
 import (
 	"cmp"
@@ -45,19 +45,19 @@ const (
 var groupNames = [...]string{"verify", "check", "gateway", "sign_in", "api", "documents", "health", "none"}
 
 // groupOf is the group of one of Sluice's own routes.
-func groupOf(r *route) group {
+func groupOf(r *Route) group {
 	switch {
 	case r.verify != 0:
 		return groupVerify
-	case r.layer == layerNone:
+	case r.Layer == LayerNone:
 		return groupHealth
-	case r.layer == layerDocuments:
+	case r.Layer == LayerDocuments:
 		return groupDocuments
-	case r.lean:
+	case r.Lean:
 		return groupCheck
 	}
 	for _, word := range []string{"/register", "/login", "/refresh", "/exchange", "/password", "/callback"} {
-		if strings.HasSuffix(r.pattern, word) {
+		if strings.HasSuffix(r.Pattern, word) {
 			return groupSignIn
 		}
 	}
@@ -135,9 +135,9 @@ func (r *requestStats) of(name routeName, g group) *routeStats {
 }
 
 // table gives each of Sluice's own routes its counters.
-func (r *requestStats) table(routes []route) []route {
+func (r *requestStats) table(routes []Route) []Route {
 	for i := range routes {
-		routes[i].stats = r.of(routeName{routes[i].pattern, routes[i].method}, groupOf(&routes[i]))
+		routes[i].stats = r.of(routeName{routes[i].Pattern, routes[i].Method}, groupOf(&routes[i]))
 	}
 	return routes
 }
@@ -161,7 +161,7 @@ func (r *requestStats) configured(gateways map[*policy.Matched]gatewayRow) {
 }
 
 // note counts a call that has its answer. A check that came over another protocol is counted there.
-func (r *requestStats) note(c *call) {
+func (r *requestStats) note(c *Call) {
 	stats := r.none
 	if c.route != nil {
 		stats = c.route.stats
@@ -170,13 +170,13 @@ func (r *requestStats) note(c *call) {
 		return
 	}
 	stripe := c.stripe % histogram.Stripes
-	stats.counts[stripe][statusSlot(c.ctx.Response.StatusCode())].Add(1)
-	r.durations[stats.group].Observe(stripe, c.edge.clock().Sub(c.now))
+	stats.counts[stripe][statusSlot(c.HTTP.Response.StatusCode())].Add(1)
+	r.durations[stats.group].Observe(stripe, c.edge.clock().Sub(c.Now))
 }
 
 // Requests counts by route and status, in the same order each time; what never happened is left out. Safe for concurrent use.
-func (s *edge) Requests() []RequestCount {
-	r := s.requests
+func (e *Edge) Requests() []RequestCount {
+	r := e.requests
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var out []RequestCount
@@ -203,9 +203,9 @@ func (s *edge) Requests() []RequestCount {
 }
 
 // RequestDurations are those of all groups.
-func (s *edge) RequestDurations() []RequestDurations {
+func (e *Edge) RequestDurations() []RequestDurations {
 	var out []RequestDurations
-	for i, h := range s.requests.durations {
+	for i, h := range e.requests.durations {
 		out = append(out, RequestDurations{groupNames[i], h.Read()})
 	}
 	return out
@@ -218,12 +218,12 @@ type CacheCount struct {
 }
 
 // CredentialCache counts look-ups of well-formed credentials. A miss is looked up in the replicated state, or is one that fails.
-func (s *edge) CredentialCache() CacheCount {
+func (e *Edge) CredentialCache() CacheCount {
 	var n CacheCount
-	n.Entries, n.Room = s.credentials.CacheSize()
-	for i := range s.requests.looks {
-		n.Hits += s.requests.looks[i].hits.Load()
-		n.Misses += s.requests.looks[i].misses.Load()
+	n.Entries, n.Room = e.credentials.CacheSize()
+	for i := range e.requests.looks {
+		n.Hits += e.requests.looks[i].hits.Load()
+		n.Misses += e.requests.looks[i].misses.Load()
 	}
 	return n
 }

@@ -1,4 +1,4 @@
-package authapi
+package edge
 
 import (
 	"bytes"
@@ -15,58 +15,58 @@ import (
 	"sluice/limiter"
 )
 
-// writeJSON answers with v as JSON.
-func (c *call) writeJSON(status int, v any) error {
+// WriteJSON answers with v as JSON.
+func (c *Call) WriteJSON(status int, v any) error {
 	b, err := web.EncodeJSON(v)
 	if err != nil {
 		return err
 	}
-	c.writeBody(status, b)
+	c.WriteBody(status, b)
 	return nil
 }
 
-// writeBody answers with a body that is JSON already; it is copied.
-func (c *call) writeBody(status int, body []byte) {
-	c.ctx.SetStatusCode(status)
-	c.ctx.Response.Header.SetContentTypeBytes(web.TypeJSON)
-	c.ctx.Response.Header.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
-	c.ctx.Response.SetBody(body)
+// WriteBody answers with a body that is JSON already; it is copied.
+func (c *Call) WriteBody(status int, body []byte) {
+	c.HTTP.SetStatusCode(status)
+	c.HTTP.Response.Header.SetContentTypeBytes(web.TypeJSON)
+	c.HTTP.Response.Header.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
+	c.HTTP.Response.SetBody(body)
 }
 
-// noContent answers 204.
-func (c *call) noContent() error {
-	c.ctx.SetStatusCode(http.StatusNoContent)
+// NoContent answers 204.
+func (c *Call) NoContent() error {
+	c.HTTP.SetStatusCode(http.StatusNoContent)
 	return nil
 }
 
-// writeText answers in plain text, never to be cached.
-func (c *call) writeText(status int, text string) {
-	c.ctx.SetStatusCode(status)
-	c.ctx.Response.Header.SetContentType("text/plain; charset=utf-8")
-	c.ctx.Response.Header.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
-	c.ctx.Response.SetBodyString(text)
+// WriteText answers in plain text, never to be cached.
+func (c *Call) WriteText(status int, text string) {
+	c.HTTP.SetStatusCode(status)
+	c.HTTP.Response.Header.SetContentType("text/plain; charset=utf-8")
+	c.HTTP.Response.Header.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
+	c.HTTP.Response.SetBodyString(text)
 }
 
-// etagOf is the strong validator of a document (RFC 9110, section 8.8.3).
-func etagOf(body []byte) string {
+// ETagOf is the strong validator of a document (RFC 9110, section 8.8.3).
+func ETagOf(body []byte) string {
 	sum := sha256.Sum256(body)
 	return `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + `"`
 }
 
-// writeTagged answers with a public document that may be kept for a while and asked for again by its tag, for every page:
+// WriteTagged answers with a public document that may be kept for a while and asked for again by its tag, for every page:
 // nothing in it is anybody's. body is not copied.
-func (c *call) writeTagged(body []byte, etag, maxAge string) {
-	h := &c.ctx.Response.Header
+func (c *Call) WriteTagged(body []byte, etag, maxAge string) {
+	h := &c.HTTP.Response.Header
 	h.Set("ETag", etag)
 	h.SetCanonical(web.HeaderCacheControl, []byte(maxAge))
 	h.SetCanonical(web.HeaderAllowOrigin, []byte("*"))
-	if tagMatches(c.ctx.Request.Header.PeekAll("If-None-Match"), etag) {
-		c.ctx.SetStatusCode(http.StatusNotModified)
+	if tagMatches(c.HTTP.Request.Header.PeekAll("If-None-Match"), etag) {
+		c.HTTP.SetStatusCode(http.StatusNotModified)
 		return
 	}
-	c.ctx.SetStatusCode(http.StatusOK)
+	c.HTTP.SetStatusCode(http.StatusOK)
 	h.SetContentTypeBytes(web.TypeJSON)
-	c.ctx.Response.SetBodyRaw(body)
+	c.HTTP.Response.SetBodyRaw(body)
 }
 
 // tagMatches says whether one of the tags in If-None-Match is etag, compared weakly (RFC 9110, section 13.1.2).
@@ -83,40 +83,41 @@ func tagMatches(lines [][]byte, etag string) bool {
 }
 
 // fail answers with err's problem, whatever the handler wrote before.
-func (c *call) fail(err error) {
+func (c *Call) fail(err error) {
 	c.proxied = false
 	if errors.Is(err, policy.ErrRefused) {
 		c.edge.remember(c, http.StatusTooManyRequests, "rate_limit_exceeded")
-		c.ctx.Response.Reset()
-		c.ctx.Response.Header.SetNoDefaultContentType(true)
+		c.HTTP.Response.Reset()
+		c.HTTP.Response.Header.SetNoDefaultContentType(true)
 		c.writeRefused()
 		return
 	}
 	p, listed := web.ProblemOf(err)
 	if !listed {
-		c.edge.log.Error("request failed", "error", err, "route", c.pattern(), c.logIDs())
+		c.edge.log.Error("request failed", "error", err, "route", c.Pattern(), c.LogIDs())
 	}
 	switch p.Status {
 	case http.StatusServiceUnavailable:
-		c.refund()
+		c.Refund()
 	case http.StatusUnauthorized, http.StatusTooManyRequests:
 		c.spareSignIns()
 	}
 	c.noteRefusal(p)
 	c.edge.remember(c, p.Status, p.Code)
 	c.traceProblem(p)
-	if c.route != nil && c.route.oauth {
+	if c.route != nil && c.route.OAuth {
 		c.oauthProblem(p)
 	}
-	c.ctx.Response.Reset()
-	c.ctx.Response.Header.SetNoDefaultContentType(true)
-	c.writeProblem(p)
+	c.HTTP.Response.Reset()
+	c.HTTP.Response.Header.SetNoDefaultContentType(true)
+	c.WriteProblem(p)
 }
 
-func (c *call) writeProblem(p *Problem) {
+// WriteProblem answers with p and sets its request id. Unlike an error that a handler returns, it is neither audited nor refunded.
+func (c *Call) WriteProblem(p *web.Problem) {
 	p.RequestID = string(c.idBuf[:c.idLen])
-	h := &c.ctx.Response.Header
-	c.ctx.SetStatusCode(p.Status)
+	h := &c.HTTP.Response.Header
+	c.HTTP.SetStatusCode(p.Status)
 	h.SetContentTypeBytes(web.TypeProblem)
 	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 	switch {
@@ -132,13 +133,13 @@ func (c *call) writeProblem(p *Problem) {
 	if p.RetryAfter > 0 {
 		h.SetCanonical(web.HeaderRetryAfter, fasthttp.AppendUint(c.scratch[:0], int(p.RetryAfter)))
 	}
-	c.ctx.Response.SetBody(p.Encode())
+	c.HTTP.Response.SetBody(p.Encode())
 }
 
-// writeRefused answers policy.ErrRefused as writeProblem would.
-func (c *call) writeRefused() {
-	d, h := c.decision, &c.ctx.Response.Header
-	c.ctx.SetStatusCode(http.StatusTooManyRequests)
+// writeRefused answers policy.ErrRefused as WriteProblem would.
+func (c *Call) writeRefused() {
+	d, h := c.decision, &c.HTTP.Response.Header
+	c.HTTP.SetStatusCode(http.StatusTooManyRequests)
 	h.SetContentTypeBytes(web.TypeProblem)
 	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 	c.writeErrorCode("rate_limit_exceeded")
@@ -161,10 +162,10 @@ func (c *call) writeRefused() {
 		}
 	}
 	b = append(b, ']')
-	if c.route != nil && c.route.oauth {
+	if c.route != nil && c.route.OAuth {
 		b = append(b, `,"error":"`+oauthUnavailable+`"`...)
 	}
 	b = append(b, '}')
-	c.ctx.Response.SetBody(b)
+	c.HTTP.Response.SetBody(b)
 	c.scratch = b[:0]
 }

@@ -1,4 +1,4 @@
-package authapi
+package edge
 
 import (
 	"bytes"
@@ -15,18 +15,18 @@ var errRequestTimeout = web.NewProblem(http.StatusRequestTimeout, "request_timeo
 
 var errBodyTooLarge = web.NewProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the body is longer than 64 KiB")
 
-// body reads the request's body, at most web.MaxBody bytes of it, and gives it, or the error, again when asked again. The bytes die with
+// Body reads the request's body, at most web.MaxBody bytes of it, and gives it, or the error, again when asked again. The bytes die with
 // the call.
-func (c *call) body() ([]byte, error) {
+func (c *Call) Body() ([]byte, error) {
 	if c.sent == nil && c.unread == nil {
-		c.sent, c.unread = c.readBody(nil)
+		c.sent, c.unread = c.ReadBody(nil)
 	}
 	return c.sent, c.unread
 }
 
-// readBody reads the body once, into room where it comes as a stream.
-func (c *call) readBody(room []byte) ([]byte, error) {
-	req := &c.ctx.Request
+// ReadBody reads the body once, into room where it comes as a stream.
+func (c *Call) ReadBody(room []byte) ([]byte, error) {
+	req := &c.HTTP.Request
 	if req.Header.ContentLength() > web.MaxBody {
 		return nil, errBodyTooLarge
 	}
@@ -74,40 +74,40 @@ func readUpTo(r io.Reader, b []byte, most int) ([]byte, error) {
 	return b, nil
 }
 
-// decode reads the body into v, a pointer to a struct: one JSON object in UTF-8, every name known and spelled exactly,
+// Decode reads the body into v, a pointer to a struct: one JSON object in UTF-8, every name known and spelled exactly,
 // none twice, nothing after it. What does not hold is a 400 that names the field where there is one.
-func (c *call) decode(v any) error {
-	b, err := c.body()
+func (c *Call) Decode(v any) error {
+	b, err := c.Body()
 	if err != nil {
 		return err
 	}
 	return c.decodeBytes(b, v)
 }
 
-// decodeOptional is decode for requests whose body may be empty; v is then left as it is.
-func (c *call) decodeOptional(v any) error {
-	b, err := c.body()
+// DecodeOptional is decode for requests whose body may be empty; v is then left as it is.
+func (c *Call) DecodeOptional(v any) error {
+	b, err := c.Body()
 	if err != nil || web.IsBlank(web.WithoutMark(b)) {
 		return err
 	}
 	return c.decodeBytes(b, v)
 }
 
-func (c *call) decodeBytes(b []byte, v any) error {
-	if err := c.checkBodyHeaders(); err != nil {
+func (c *Call) decodeBytes(b []byte, v any) error {
+	if err := c.CheckBodyHeaders(); err != nil {
 		return err
 	}
 	return web.DecodeJSON(b, v)
 }
 
-// checkBodyHeaders refuses a body that says of itself that it is not plain JSON.
-func (c *call) checkBodyHeaders() error {
-	h := &c.ctx.Request.Header
+// CheckBodyHeaders refuses a body that says of itself that it is not plain JSON.
+func (c *Call) CheckBodyHeaders() error {
+	h := &c.HTTP.Request.Header
 	if web.RawCount(h.RawHeaders(), "content-type") > 1 {
 		return web.DuplicateHeader("Content-Type")
 	}
 	// A body of no stated type cannot be a form that a browser was made to send: what a cookie authorises needs a header
-	// that no form can set (checkCSRF).
+	// that no form can set (CheckCSRF).
 	if t := h.ContentType(); len(t) > 0 && !isJSON(t) {
 		return wrongContentType("application/json", t)
 	}
@@ -117,10 +117,10 @@ func (c *call) checkBodyHeaders() error {
 	return nil
 }
 
-// decodeForm reads the body as application/x-www-form-urlencoded. As RFC 6749, section 3.2, has it: a parameter occurs
+// DecodeForm reads the body as application/x-www-form-urlencoded. As RFC 6749, section 3.2, has it: a parameter occurs
 // once at most, one without a value is left out, and those that nobody knows are ignored.
-func (c *call) decodeForm() (map[string]string, error) {
-	h := &c.ctx.Request.Header
+func (c *Call) DecodeForm() (map[string]string, error) {
+	h := &c.HTTP.Request.Header
 	if web.RawCount(h.RawHeaders(), "content-type") > 1 {
 		return nil, web.DuplicateHeader("Content-Type")
 	}
@@ -130,7 +130,7 @@ func (c *call) decodeForm() (map[string]string, error) {
 	if enc := h.Peek("Content-Encoding"); len(enc) > 0 && !bytes.EqualFold(enc, []byte("identity")) {
 		return nil, web.NewProblem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must not be compressed")
 	}
-	b, err := c.body()
+	b, err := c.Body()
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +138,7 @@ func (c *call) decodeForm() (map[string]string, error) {
 }
 
 // wrongContentType is the answer to a body of another type than the one that is wanted. It names the type that was sent if it is no longer than types are.
-func wrongContentType(want string, sent []byte) *Problem {
+func wrongContentType(want string, sent []byte) *web.Problem {
 	detail := "the header Content-Type must be " + want
 	if len(sent) > 0 && len(sent) <= 100 {
 		detail += ", not " + string(sent)

@@ -1,34 +1,35 @@
-package authapi
+package edge
 
 import (
 	"net/http"
 
+	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
 // permit checks what one of Sluice's own routes needs of the credential.
-func (c *call) permit() error {
-	method := c.principal.Method
+func (c *Call) permit() error {
+	method := c.Principal.Method
 	switch {
-	case c.route.auth == authNone:
+	case c.route.Auth == AuthNone:
 		return nil
-	case method == MethodAnonymous:
+	case method == credential.MethodAnonymous:
 		return web.NoCredential()
-	case c.route.auth == authJWT && method != MethodJWT:
+	case c.route.Auth == AuthJWT && method != credential.MethodJWT:
 		return web.NewProblem(http.StatusForbidden, "forbidden", "this needs a signed-in user; an API key cannot do it")
-	case c.route.auth == authKey && method != MethodAPIKey:
+	case c.route.Auth == AuthKey && method != credential.MethodAPIKey:
 		return web.NewProblem(http.StatusForbidden, "forbidden", "this needs an API key")
-	case method == MethodAPIKey && c.route.scope != "" && !state.ScopeAllows(c.principal.Scopes, c.route.scope):
-		return web.MissingScope(c.route.scope)
+	case method == credential.MethodAPIKey && c.route.Scope != "" && !state.ScopeAllows(c.Principal.Scopes, c.route.Scope):
+		return web.MissingScope(c.route.Scope)
 	}
 	return nil
 }
 
 // permitRule checks what a configured route's rule needs. A key needs all of the rule's scopes, a user the role that
 // gives them.
-func (c *call) permitRule(r *policy.Rule) error {
+func (c *Call) permitRule(r *policy.Rule) error {
 	if err := c.meets(r); err != nil || r.Other == nil {
 		return err
 	}
@@ -43,11 +44,11 @@ func (c *call) permitRule(r *policy.Rule) error {
 }
 
 // meets is permitRule for the rule of one reading of the path.
-func (c *call) meets(r *policy.Rule) error {
+func (c *Call) meets(r *policy.Rule) error {
 	if r.Never {
 		return web.MissingScope("*")
 	}
-	if c.principal.Method == MethodAnonymous {
+	if c.Principal.Method == credential.MethodAnonymous {
 		if r.Anonymous {
 			return nil
 		}
@@ -63,12 +64,12 @@ func (c *call) meets(r *policy.Rule) error {
 
 // has says whether the credential gives a scope: a key by its scopes, a user by the role in the organization that the
 // token speaks for.
-func (c *call) has(scope string) bool {
-	switch c.principal.Method {
-	case MethodAPIKey:
-		return state.ScopeAllows(c.principal.Scopes, scope)
-	case MethodJWT:
-		return c.entry != nil && policy.RoleAllows(c.entry.Role, scope)
+func (c *Call) has(scope string) bool {
+	switch c.Principal.Method {
+	case credential.MethodAPIKey:
+		return state.ScopeAllows(c.Principal.Scopes, scope)
+	case credential.MethodJWT:
+		return c.Credential != nil && policy.RoleAllows(c.Credential.Role, scope)
 	}
 	return false
 }

@@ -1,4 +1,4 @@
-package authapi
+package edge
 
 import (
 	"hash/maphash"
@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/authapi/web"
 	"sluice/limiter"
 )
@@ -42,8 +43,8 @@ type refusedNote struct {
 	policy    string           // of a 429
 	bucket    limiter.BucketID // of a 429
 	address   netip.Addr
-	principal *Principal
-	route     *route
+	principal *credential.Principal
+	route     *Route
 	target    string // the configured route
 }
 
@@ -80,18 +81,18 @@ func bucketKey(b *limiter.BucketID) uint64 {
 }
 
 // remember makes this request one that operators find by its id.
-func (s *edge) remember(c *call, status int, code string) {
+func (e *Edge) remember(c *Call, status int, code string) {
 	if status != http.StatusUnauthorized && status != http.StatusForbidden && status != http.StatusTooManyRequests && status < http.StatusInternalServerError {
 		return
 	}
 	note := refusedNote{
-		idLen: c.idLen, at: c.now.UnixMilli(), status: status, code: code, address: c.client.Addr, principal: c.principal, route: c.route,
+		idLen: c.idLen, at: c.Now.UnixMilli(), status: status, code: code, address: c.Client.Addr, principal: c.Principal, route: c.route,
 	}
 	copy(note.id[:], c.idBuf[:c.idLen])
 	if c.target != nil {
 		note.target = c.target.Name
 	}
-	r, d := &s.refused, c.decision
+	r, d := &e.refused, c.decision
 	if status == http.StatusTooManyRequests {
 		found := false
 		for i := range d.Len() {
@@ -106,14 +107,14 @@ func (s *edge) remember(c *call, status int, code string) {
 		}
 	}
 	var buf [16]byte
-	r.add(maphash.Bytes(r.seed, web.AddressKey(c.client.Addr, &buf)), &note)
+	r.add(maphash.Bytes(r.seed, web.AddressKey(c.Client.Addr, &buf)), &note)
 }
 
 // eventRefused is in no log: operators see it if they look for a request's id.
 const eventRefused = "request.refused"
 
-func (n *refusedNote) entry(node string) AuditEntry {
-	e := AuditEntry{
+func (n *refusedNote) entry(node string) cluster.AuditEntry {
+	e := cluster.AuditEntry{
 		Event: eventRefused, Actor: cluster.Party{Type: cluster.KindAnonymous}, Subject: cluster.Party{Type: cluster.KindEndpoint}, Result: cluster.ResultDenied,
 		OrganizationID: web.TextOrNull(n.principal.OrganizationID), RequestID: web.TextOrNull(string(n.id[:n.idLen])), At: web.FormatTime(n.at),
 		Detail: map[string]string{"status": strconv.Itoa(n.status), "code": n.code, "node": node},
@@ -122,16 +123,16 @@ func (n *refusedNote) entry(node string) AuditEntry {
 		e.IP = web.TextOrNull(n.address.String())
 	}
 	switch n.principal.Method {
-	case MethodJWT:
+	case credential.MethodJWT:
 		e.Actor = cluster.Party{Type: cluster.KindUser, ID: web.TextOrNull(n.principal.UserID)}
-	case MethodAPIKey:
+	case credential.MethodAPIKey:
 		e.Actor = cluster.Party{Type: cluster.KindKey, ID: web.TextOrNull(n.principal.KeyID)}
 	}
 	switch {
 	case n.target != "":
 		e.Subject.ID = web.TextOrNull("route " + n.target)
 	case n.route != nil:
-		e.Subject.ID = web.TextOrNull(n.route.method + " " + n.route.pattern)
+		e.Subject.ID = web.TextOrNull(n.route.Method + " " + n.route.Pattern)
 	}
 	if n.policy != "" {
 		e.Detail["policy"] = n.policy
@@ -140,12 +141,12 @@ func (n *refusedNote) entry(node string) AuditEntry {
 }
 
 // RefusedRequests returns what this node remembers of refused requests with an id: the last ones of each client, answered with 401, 403, 429 or 5xx.
-func (s *edge) RefusedRequests(id string) []AuditEntry {
-	list := []AuditEntry{}
-	for i := range s.refused.slots {
-		s.refused.slots[i].Load().each(func(n *refusedNote) {
+func (e *Edge) RefusedRequests(id string) []cluster.AuditEntry {
+	list := []cluster.AuditEntry{}
+	for i := range e.refused.slots {
+		e.refused.slots[i].Load().each(func(n *refusedNote) {
 			if string(n.id[:n.idLen]) == id {
-				list = append(list, n.entry(s.cfg.NodeID))
+				list = append(list, n.entry(e.cfg.NodeID))
 			}
 		})
 	}
@@ -153,9 +154,9 @@ func (s *edge) RefusedRequests(id string) []AuditEntry {
 }
 
 // LastRefused returns the id of the last request that this node remembers to have refused for a bucket, "" for none.
-func (s *edge) LastRefused(bucket limiter.BucketID) string {
+func (e *Edge) LastRefused(bucket limiter.BucketID) string {
 	id, at := "", int64(-1)
-	s.refused.slots[bucketKey(&bucket)%refusedSlots].Load().each(func(n *refusedNote) {
+	e.refused.slots[bucketKey(&bucket)%refusedSlots].Load().each(func(n *refusedNote) {
 		if n.bucket == bucket && n.at >= at {
 			id, at = string(n.id[:n.idLen]), n.at
 		}

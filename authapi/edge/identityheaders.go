@@ -1,4 +1,4 @@
-package authapi
+package edge
 
 import (
 	"errors"
@@ -101,12 +101,12 @@ func newIdentityNames(h IdentityHeaders) (identityNames, error) {
 	return n, errors.Join(problems...)
 }
 
-// claims says whether a client that sends this header would speak in the place of the node, or shows a credential of ours.
-func (s *edge) claims(key []byte) bool {
+// Claims says whether a client that sends this header would speak in the place of the node, or shows a credential of ours.
+func (e *Edge) Claims(key []byte) bool {
 	if ownHeader(key) {
 		return true
 	}
-	for _, name := range s.identity.all {
+	for _, name := range e.identity.all {
 		if len(key) == len(name) && web.BeginsAs(key, name) {
 			return true
 		}
@@ -115,8 +115,8 @@ func (s *edge) claims(key []byte) bool {
 }
 
 // setIdentity sets the identity headers, each always, empty where there is nothing to say.
-func (c *call) setIdentity(h web.HeaderSetter) {
-	p, names := c.principal, &c.edge.identity
+func (c *Call) setIdentity(h web.HeaderSetter) {
+	p, names := c.Principal, &c.edge.identity
 	b := append(c.scratch[:0], p.Method...)
 	h.SetCanonical(names.method, b)
 	b = append(b[:0], p.UserID...)
@@ -126,14 +126,14 @@ func (c *call) setIdentity(h web.HeaderSetter) {
 	b = append(b[:0], p.KeyID...)
 	h.SetCanonical(names.key, b)
 	b = b[:0]
-	if c.entry != nil {
-		b = append(b, c.entry.Scopes...)
+	if c.Credential != nil {
+		b = append(b, c.Credential.Scopes...)
 	}
 	h.SetCanonical(names.scopes, b)
 	if names.username != nil || names.email != nil {
 		var u credential.UserNames
-		if c.entry != nil && c.entry.Names != nil {
-			u = *c.entry.Names
+		if c.Credential != nil && c.Credential.Names != nil {
+			u = *c.Credential.Names
 		}
 		if names.username != nil {
 			b = append(b[:0], u.Username...)
@@ -175,10 +175,10 @@ func ownHeader(key []byte) bool {
 
 // Disguised reports whether name is another spelling of a request header that only this node or a proxy in front may set, as X.Auth.User is of
 // X-Auth-User. Applications may take one for the other, so no client's may reach them. Safe for concurrent use.
-func (s *edge) Disguised(name string) bool {
+func (e *Edge) Disguised(name string) bool {
 	for i := range len(name) {
 		if c := name[i]; c != '-' && web.FoldName(c) == '-' {
-			return s.claims([]byte(name))
+			return e.Claims([]byte(name))
 		}
 	}
 	return false

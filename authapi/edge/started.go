@@ -1,4 +1,4 @@
-package authapi
+package edge
 
 import (
 	"net/http"
@@ -9,41 +9,41 @@ import (
 const startPatience = 2 * time.Second
 
 // hasStarted reports whether the node has been fit for traffic. It is for the hot path.
-func (s *edge) hasStarted() bool {
-	if s.cfg.Started == nil {
+func (e *Edge) hasStarted() bool {
+	if e.cfg.Started == nil {
 		return true
 	}
 	select {
-	case <-s.cfg.Started:
+	case <-e.cfg.Started:
 		return true
 	default:
 		return false
 	}
 }
 
-// awaitStart returns once the node has been fit for traffic, and after startPatience at the latest.
-func (s *edge) awaitStart() {
-	if s.hasStarted() {
+// AwaitStart returns once the node has been fit for traffic, and after startPatience at the latest.
+func (e *Edge) AwaitStart() {
+	if e.hasStarted() {
 		return
 	}
 	timer := time.NewTimer(startPatience)
 	defer timer.Stop()
 	select {
-	case <-s.cfg.Started:
+	case <-e.cfg.Started:
 	case <-timer.C:
 	}
 }
 
 // holdUntilStart is the server's, but for probes. What was read before the wait is read again.
-func (s *edge) holdUntilStart(c *call) {
-	if s.hasStarted() {
+func (e *Edge) holdUntilStart(c *Call) {
+	if e.hasStarted() {
 		return
 	}
-	path := c.ctx.Request.URI().PathOriginal()
-	if s.ping(path) != nil && (string(path) != "/" || string(c.ctx.Method()) == http.MethodOptions) {
+	path := c.HTTP.Request.URI().PathOriginal()
+	if e.ping(path) != nil && (string(path) != "/" || string(c.HTTP.Method()) == http.MethodOptions) {
 		return
 	}
-	s.awaitStart()
-	c.now = s.clock()
-	c.use(s.routing.Load())
+	e.AwaitStart()
+	c.Now = e.clock()
+	c.use(e.routing.Load())
 }

@@ -1,4 +1,4 @@
-package authapi
+package edge
 
 import (
 	"bytes"
@@ -15,21 +15,21 @@ import (
 
 // expect is fasthttp's ExpectHandler: a body that nobody will read is refused before the client sends it. A gateway route's request
 // is decided on here altogether.
-func (s *edge) expect(ctx *fasthttp.RequestCtx) int {
+func (e *Edge) expect(ctx *fasthttp.RequestCtx) int {
 	if isCheck(ctx.Request.Header.RequestURI()) {
-		s.handle(ctx) // which reads no body
+		e.handle(ctx) // which reads no body
 		return ctx.Response.StatusCode()
 	}
 	if _, envoy := envoyRest(ctx.Request.URI().PathOriginal()); !envoy {
 		var params [maxParams][]byte
-		if end, n := s.target(s.Live(), ctx, nil, &params); end == nil && n.Bad == nil && n.Route != nil && n.Route.Upstreams != nil {
-			return s.admit(ctx)
+		if end, n := e.target(e.Live(), ctx, nil, &params); end == nil && n.Bad == nil && n.Route != nil && n.Route.Upstreams != nil {
+			return e.admit(ctx)
 		}
 	}
 	if ctx.Request.Header.ContentLength() <= web.MaxBody {
 		return http.StatusContinue
 	}
-	s.handle(ctx) // which never gets as far as to read it
+	e.handle(ctx) // which never gets as far as to read it
 	return ctx.Response.StatusCode()
 }
 
@@ -40,8 +40,8 @@ type admittedKey struct{}
 
 // admit decides on a request to a gateway route before the client is told to send its body. status is 100 where it may, and the
 // call then waits for handle; or that of the answer.
-func (s *edge) admit(ctx *fasthttp.RequestCtx) (status int) {
-	s.ask(ctx)
+func (e *Edge) admit(ctx *fasthttp.RequestCtx) (status int) {
+	e.ask(ctx)
 	if ctx.UserValue(admittedKey{}) != nil {
 		return http.StatusContinue
 	}
@@ -49,11 +49,11 @@ func (s *edge) admit(ctx *fasthttp.RequestCtx) (status int) {
 }
 
 // ask leaves the call in ctx if the request may go on, or else the answer.
-func (s *edge) ask(ctx *fasthttp.RequestCtx) {
-	c := s.acquireCall(ctx)
+func (e *Edge) ask(ctx *fasthttp.RequestCtx) {
+	c := e.acquireCall(ctx)
 	defer c.finish()
 	c.asking = true
-	switch err := s.serve(c); {
+	switch err := e.serve(c); {
 	case errors.Is(err, errAdmitted):
 		c.waiting = true
 		ctx.SetUserValue(admittedKey{}, c)
@@ -63,8 +63,8 @@ func (s *edge) ask(ctx *fasthttp.RequestCtx) {
 }
 
 // admitted is the call of a request that admit let go on, nil where there is none.
-func admitted(ctx *fasthttp.RequestCtx) *call {
-	c, _ := ctx.UserValue(admittedKey{}).(*call)
+func admitted(ctx *fasthttp.RequestCtx) *Call {
+	c, _ := ctx.UserValue(admittedKey{}).(*Call)
 	if c != nil {
 		ctx.RemoveUserValue(admittedKey{})
 		c.asking, c.waiting = false, false

@@ -1,4 +1,4 @@
-package authapi
+package edge
 
 import (
 	"net/http"
@@ -16,18 +16,18 @@ const healthPath = "/api/v1/health"
 // target finds what a request is for: an endpoint of Sluice's own, or what it needs as a request to a configured route. Only one of the two is
 // there, or neither.
 // told is the host that an upstream is told of besides Host.
-func (s *edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, params *[maxParams][]byte) (end *endpoint, n policy.Need) {
+func (e *Edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, params *[maxParams][]byte) (end *endpoint, n policy.Need) {
 	uri := ctx.Request.URI()
 	path := uri.PathOriginal()
 	plain := web.PlainEscapes(path)
 	canonical := web.CanonicalPath(plain)
 	if canonical {
-		if end = s.endpoint(uri.Host(), plain, params); end != nil {
+		if end = e.endpoint(uri.Host(), plain, params); end != nil {
 			return end, n
 		}
 	}
 	n = lv.Match(&policy.Question{
-		Method: ctx.Method(), Host: uri.Host(), Path: path, Query: uri.QueryString(), Told: told, Client: &ctx.Request.Header, Own: s, Names: policy.SentNames,
+		Method: ctx.Method(), Host: uri.Host(), Path: path, Query: uri.QueryString(), Told: told, Client: &ctx.Request.Header, Own: e, Names: policy.SentNames,
 	})
 	switch {
 	case n.Bad != nil:
@@ -38,19 +38,19 @@ func (s *edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, par
 	case n.Route == nil && !canonical:
 		n.Bad = web.NewProblem(http.StatusBadRequest, "invalid_path", "the path is not in canonical form")
 	case n.Route == nil && string(plain) == healthPath:
-		end = s.router.find(plain, params)
+		end = e.router.find(plain, params)
 	}
 	return end, n
 }
 
 // endpoint finds Sluice's own endpoint of a path on a host, nil for none.
-func (s *edge) endpoint(host, path []byte, params *[maxParams][]byte) *endpoint {
-	end := s.router.find(path, params)
-	if end == nil || len(s.cfg.APIHosts) == 0 || end.everywhere() {
+func (e *Edge) endpoint(host, path []byte, params *[maxParams][]byte) *endpoint {
+	end := e.router.find(path, params)
+	if end == nil || len(e.cfg.APIHosts) == 0 || end.everywhere() {
 		return end
 	}
 	host = policy.HostOnly(host)
-	if slices.ContainsFunc(s.cfg.APIHosts, func(name string) bool { return web.EqualFold(host, name) }) {
+	if slices.ContainsFunc(e.cfg.APIHosts, func(name string) bool { return web.EqualFold(host, name) }) {
 		return end
 	}
 	return nil
@@ -62,18 +62,18 @@ func (e *endpoint) everywhere() bool {
 	if e.any != nil {
 		return e.any.verify != 0
 	}
-	return e.methods[0].route.layer == layerNone
+	return e.methods[0].route.Layer == LayerNone
 }
 
 // ping returns the health check that answers OPTIONS for a path, which is how some balancers ask: HAProxy's "option httpchk" sends
 // OPTIONS / if nothing else is said, and means the whole server. It returns nil for other paths.
-func (s *edge) ping(path []byte) *route {
+func (e *Edge) ping(path []byte) *Route {
 	if string(path) == "/" {
 		path = []byte("/readyz")
 	}
 	var params [maxParams][]byte
-	if end := s.router.find(path, &params); end != nil {
-		if r := end.pick([]byte(http.MethodGet)); r != nil && r.layer == layerNone {
+	if end := e.router.find(path, &params); end != nil {
+		if r := end.pick([]byte(http.MethodGet)); r != nil && r.Layer == LayerNone {
 			return r
 		}
 	}
@@ -81,6 +81,6 @@ func (s *edge) ping(path []byte) *route {
 }
 
 // Owns reports whether the API has an endpoint at this host and path.
-func (s *edge) Owns(host, path []byte) bool {
-	return s.endpoint(host, path, new([maxParams][]byte)) != nil
+func (e *Edge) Owns(host, path []byte) bool {
+	return e.endpoint(host, path, new([maxParams][]byte)) != nil
 }

@@ -1,4 +1,4 @@
-package authapi
+package edge
 
 import (
 	"bytes"
@@ -52,33 +52,33 @@ func newCookieNames(enabled, https bool) *cookieNames {
 
 // sentCookie is the access token in the request's cookie, nil where there is none or the route takes none: signing in
 // must work whatever old cookie the browser sends along.
-func (s *browsers) sentCookie(c *call) []byte {
-	n := s.cookies
-	if n == nil || c.route == nil || c.route.auth == authNone || c.route.auth == authRule {
+func (b *Browsers) sentCookie(c *Call) []byte {
+	n := b.cookies
+	if n == nil || c.route == nil || c.route.Auth == AuthNone || c.route.Auth == AuthRule {
 		return nil
 	}
-	if token := c.ctx.Request.Header.Cookie(n.access); len(token) > 0 {
+	if token := c.HTTP.Request.Header.Cookie(n.access); len(token) > 0 {
 		return token
 	}
 	return nil
 }
 
-func errCSRF() *Problem {
+func errCSRF() *web.Problem {
 	return web.NewProblem(http.StatusForbidden, "csrf_failed", "a request that a cookie authorises needs the session's X-CSRF-Token, from a page of an allowed origin")
 }
 
-// checkCSRF guards what the cookies of a session authorise. Reading needs no proof: what another site makes the browser read
+// CheckCSRF guards what the cookies of a session authorise. Reading needs no proof: what another site makes the browser read
 // it does not get to see.
-func (s *browsers) checkCSRF(c *call, sessionID string) error {
-	h := &c.ctx.Request.Header
+func (b *Browsers) CheckCSRF(c *Call, sessionID string) error {
+	h := &c.HTTP.Request.Header
 	switch string(h.Method()) {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:
 		return nil
 	}
-	if origin := h.PeekBytes(web.HeaderOrigin); len(origin) > 0 && !s.ownOrigin(c, origin) {
+	if origin := h.PeekBytes(web.HeaderOrigin); len(origin) > 0 && !b.ownOrigin(c, origin) {
 		return errCSRF()
 	}
-	keys, err := s.credentials.Secrets()
+	keys, err := b.credentials.Secrets()
 	if err != nil {
 		return err
 	}
@@ -89,69 +89,69 @@ func (s *browsers) checkCSRF(c *call, sessionID string) error {
 }
 
 // ownOrigin says whether a page of origin may act for the browser's user.
-func (s *browsers) ownOrigin(c *call, origin []byte) bool {
-	if s.cors != nil && s.cors.Allows(origin) {
+func (b *Browsers) ownOrigin(c *Call, origin []byte) bool {
+	if b.cors != nil && b.cors.Allows(origin) {
 		return true
 	}
-	if s.origin != "" {
-		return string(origin) == s.origin
+	if b.origin != "" {
+		return string(origin) == b.origin
 	}
 	// Without a public_url the name that the client used has to do.
 	_, host, ok := strings.Cut(string(origin), "://")
-	return ok && strings.EqualFold(host, string(c.ctx.Request.Header.Host()))
+	return ok && strings.EqualFold(host, string(c.HTTP.Request.Header.Host()))
 }
 
-// wantsCookies says whether the request asks for cookies instead of tokens.
-func (s *browsers) wantsCookies(c *call) (bool, error) {
-	mode := c.ctx.Request.Header.Peek(headerSessionMode)
+// WantsCookies says whether the request asks for cookies instead of tokens.
+func (b *Browsers) WantsCookies(c *Call) (bool, error) {
+	mode := c.HTTP.Request.Header.Peek(headerSessionMode)
 	switch {
 	case len(mode) == 0:
 		return false, nil
 	case string(mode) != modeCookie:
 		return false, web.NewProblem(http.StatusBadRequest, "invalid_request", `X-Session-Mode must be "cookie" or left out`)
-	case s.cookies == nil:
+	case b.cookies == nil:
 		return false, web.NewProblem(http.StatusBadRequest, "invalid_request", "cookie sessions are turned off here")
 	}
 	return true, nil
 }
 
-// sentRefreshCookie is the refresh token in the request's cookie, "" for none.
-func (s *browsers) sentRefreshCookie(c *call) string {
-	return string(c.ctx.Request.Header.Cookie(s.cookies.refresh))
+// SentRefreshCookie is the refresh token in the request's cookie, "" for none.
+func (b *Browsers) SentRefreshCookie(c *Call) string {
+	return string(c.HTTP.Request.Header.Cookie(b.cookies.refresh))
 }
 
-// dropCookies tells the browser to forget the session that a cookie authorised.
-func (s *browsers) dropCookies(c *call) {
-	if n := s.cookies; n != nil && c.byCookie {
-		s.setCookie(c, n.access, "", "/", 0, true)
-		s.setCookie(c, n.refresh, "", refreshPath, 0, true)
-		s.setCookie(c, n.csrf, "", "/", 0, false)
+// DropCookies tells the browser to forget the session that a cookie authorised.
+func (b *Browsers) DropCookies(c *Call) {
+	if n := b.cookies; n != nil && c.byCookie {
+		b.setCookie(c, n.access, "", "/", 0, true)
+		b.setCookie(c, n.refresh, "", refreshPath, 0, true)
+		b.setCookie(c, n.csrf, "", "/", 0, false)
 	}
 }
 
 // setCookie sets one until expires, Unix milliseconds; 0 removes it.
-func (s *browsers) setCookie(c *call, name, value, path string, expires int64, httpOnly bool) {
+func (b *Browsers) setCookie(c *Call, name, value, path string, expires int64, httpOnly bool) {
 	var k fasthttp.Cookie
 	k.SetKey(name)
 	k.SetValue(value)
 	k.SetPath(path)
 	k.SetHTTPOnly(httpOnly)
-	k.SetSecure(s.cookies.secure)
+	k.SetSecure(b.cookies.secure)
 	k.SetSameSite(fasthttp.CookieSameSiteStrictMode)
-	if left := time.UnixMilli(expires).Sub(c.now); expires > 0 && left >= time.Second {
+	if left := time.UnixMilli(expires).Sub(c.Now); expires > 0 && left >= time.Second {
 		k.SetMaxAge(int(left / time.Second))
 	} else {
 		k.SetExpire(fasthttp.CookieExpireDelete)
 	}
-	c.ctx.Response.Header.SetCookie(&k)
+	c.HTTP.Response.Header.SetCookie(&k)
 }
 
-// hideCookies keeps the cookies of sessions and sign-ins from an upstream.
-func (s *browsers) hideCookies(h *fasthttp.RequestHeader) {
+// HideCookies keeps the cookies of sessions and sign-ins from an upstream.
+func (b *Browsers) HideCookies(h *fasthttp.RequestHeader) {
 	if bytes.Contains(h.Peek("Cookie"), []byte(cookieOAuth)) {
-		s.hideSignIns(h)
+		b.hideSignIns(h)
 	}
-	if n := s.cookies; n != nil {
+	if n := b.cookies; n != nil {
 		h.DelCookie(n.access)
 		h.DelCookie(n.refresh)
 		h.DelCookie(n.csrf)
@@ -160,18 +160,19 @@ func (s *browsers) hideCookies(h *fasthttp.RequestHeader) {
 
 const cookieOAuth = "sluice-oauth-"
 
-func (s *browsers) oauthCookiePrefix() string {
-	if s.https {
+// OAuthCookiePrefix returns how the names of the cookies of unfinished sign-ins begin.
+func (b *Browsers) OAuthCookiePrefix() string {
+	if b.https {
 		return "__Host-" + cookieOAuth
 	}
 	return cookieOAuth
 }
 
 // hideSignIns keeps the cookies of sign-ins from an upstream.
-func (s *browsers) hideSignIns(h *fasthttp.RequestHeader) {
+func (b *Browsers) hideSignIns(h *fasthttp.RequestHeader) {
 	var names []string
 	for key := range h.Cookies() {
-		if bytes.HasPrefix(key, []byte(s.oauthCookiePrefix())) {
+		if bytes.HasPrefix(key, []byte(b.OAuthCookiePrefix())) {
 			names = append(names, string(key))
 		}
 	}
@@ -181,15 +182,15 @@ func (s *browsers) hideSignIns(h *fasthttp.RequestHeader) {
 }
 
 // SetSession puts a session's tokens into cookies and returns its CSRF token. The times are Unix milliseconds. Cookie sessions must be on.
-func (s *browsers) SetSession(c *call, sessionID, access, refresh string, expires, refreshExpires int64) (csrf string, err error) {
-	keys, err := s.credentials.Secrets()
+func (b *Browsers) SetSession(c *Call, sessionID, access, refresh string, expires, refreshExpires int64) (csrf string, err error) {
+	keys, err := b.credentials.Secrets()
 	if err != nil {
 		return "", err
 	}
-	n, csrf := s.cookies, keys.CSRFToken(sessionID)
-	s.setCookie(c, n.access, access, "/", expires, true)
-	s.setCookie(c, n.refresh, refresh, refreshPath, refreshExpires, true)
+	n, csrf := b.cookies, keys.CSRFToken(sessionID)
+	b.setCookie(c, n.access, access, "/", expires, true)
+	b.setCookie(c, n.refresh, refresh, refreshPath, refreshExpires, true)
 	// This one is for the page's scripts, and as long-lived as the session.
-	s.setCookie(c, n.csrf, csrf, "/", refreshExpires, false)
+	b.setCookie(c, n.csrf, csrf, "/", refreshExpires, false)
 	return csrf, nil
 }

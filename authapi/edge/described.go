@@ -1,4 +1,4 @@
-package authapi
+package edge
 
 import (
 	"errors"
@@ -23,7 +23,7 @@ type Description struct {
 	Source netip.Addr
 	// Headers are pairs of name and value, in the order of the request. Those that the check does not read may be left out;
 	// see DescribedHeader.
-	Headers   []HeaderPair
+	Headers   []web.HeaderPair
 	RequestID string // "": a new one
 
 	// What the operator asks for beside the route's rules; it can only tighten them.
@@ -35,7 +35,7 @@ type Description struct {
 // Answer is what a check says of a Description, in HTTP's words.
 type Answer struct {
 	Status  int // as the forward-auth check over HTTP: 200, or 400, 401, 403, 429, 503
-	Headers []HeaderPair
+	Headers []web.HeaderPair
 	Body    []byte
 }
 
@@ -51,20 +51,20 @@ func DescribedHeader(name string) bool {
 }
 
 // IdentityHeaderNames are the names that a check that passes gives the client's identity under.
-func (s *edge) IdentityHeaderNames() []string { return slices.Clone(s.identity.all) }
+func (e *Edge) IdentityHeaderNames() []string { return slices.Clone(e.identity.all) }
 
 // describedRoute is the row of checks that do not come over HTTP.
-var describedRoute = &route{method: "ANY", pattern: "check of a described request", handle: handleVerify, auth: authRule, verify: dialectDescribed}
+var describedRoute = &Route{Method: "ANY", Pattern: "check of a described request", Handle: handleVerify, Auth: AuthRule, verify: dialectDescribed}
 
 // CheckDescribed is the forward-auth check for a request that comes described: the same decision as the HTTP endpoints', by
 // the same code. Whoever may call it is believed. Safe for concurrent use.
-func (s *edge) CheckDescribed(d *Description) Answer {
+func (e *Edge) CheckDescribed(d *Description) Answer {
 	var ctx fasthttp.RequestCtx
 	var peer net.Addr
 	if d.Source.IsValid() {
 		peer = net.TCPAddrFromAddrPort(netip.AddrPortFrom(d.Source, 0))
 	}
-	ctx.Init(&fasthttp.Request{}, peer, httpLogger{s.log})
+	ctx.Init(&fasthttp.Request{}, peer, httpLogger{e.log})
 	ctx.Response.Header.SetNoDefaultContentType(true)
 	h := &ctx.Request.Header
 	h.SetMethod(http.MethodGet)
@@ -82,41 +82,41 @@ func (s *edge) CheckDescribed(d *Description) Answer {
 	if d.Cost > 1 {
 		args.Set("cost", strconv.FormatInt(d.Cost, 10))
 	}
-	s.handleDescribed(&ctx, d)
+	e.handleDescribed(&ctx, d)
 	a := Answer{Status: ctx.Response.StatusCode(), Body: append([]byte(nil), ctx.Response.Body()...)}
 	for name, value := range ctx.Response.Header.All() {
 		if string(name) != fasthttp.HeaderContentLength {
-			a.Headers = append(a.Headers, HeaderPair{Name: string(name), Value: string(value)})
+			a.Headers = append(a.Headers, web.HeaderPair{Name: string(name), Value: string(value)})
 		}
 	}
 	return a
 }
 
 // handleDescribed is handle for such a request.
-func (s *edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) {
-	s.awaitStart()
-	c := s.acquireCall(ctx)
+func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) {
+	e.AwaitStart()
+	c := e.acquireCall(ctx)
 	defer c.finish()
 	c.newRequestID()
 	if id := d.RequestID; id != "" && len(id) <= web.RequestIDMax && web.IsToken([]byte(id)) {
 		c.idLen = copy(c.idBuf[:], id)
 	}
-	c.client = s.gate.Client(ctx)
+	c.Client = e.gate.Client(ctx)
 	c.asked = d
-	err := s.verifyDescribed(c)
+	err := e.verifyDescribed(c)
 	for errors.Is(err, policy.ErrMoved) {
 		c.again()
-		err = s.verifyDescribed(c)
+		err = e.verifyDescribed(c)
 	}
 	if err != nil {
 		c.fail(err)
 	}
 }
 
-func (s *edge) verifyDescribed(c *call) error {
+func (e *Edge) verifyDescribed(c *Call) error {
 	c.route = describedRoute
 	if !web.PlainHost([]byte(c.asked.Host)) {
 		return c.reject(web.NewProblem(http.StatusBadRequest, "malformed_request", "the host is not a name or an address"))
 	}
-	return s.verify(c)
+	return e.verify(c)
 }

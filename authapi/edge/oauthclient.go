@@ -1,4 +1,4 @@
-package authapi
+package edge
 
 import (
 	"encoding/base64"
@@ -26,7 +26,7 @@ const (
 )
 
 // basicCredential finds a client's secret in the value of an Authorization header.
-func (s *authenticator) basicCredential(c *call, value []byte) (secret []byte, ok bool) {
+func (a *authenticator) basicCredential(c *Call, value []byte) (secret []byte, ok bool) {
 	scheme, text, _ := strings.Cut(string(value), " ")
 	if !strings.EqualFold(scheme, "basic") {
 		return nil, false
@@ -37,7 +37,7 @@ func (s *authenticator) basicCredential(c *call, value []byte) (secret []byte, o
 		return nil, false
 	}
 	id, password, _ := strings.Cut(string(pair), ":")
-	secret = s.clientSecret(c, unescaped(id), unescaped(password))
+	secret = a.clientSecret(c, unescaped(id), unescaped(password))
 	return secret, secret != nil
 }
 
@@ -50,42 +50,42 @@ func unescaped(text string) string {
 }
 
 // formCredential finds a client's secret in the form, nil if there is none. What is wrong with the form is the handler's to say.
-func (s *authenticator) formCredential(c *call) []byte {
-	b, err := c.body()
-	if err != nil || !isForm(c.ctx.Request.Header.ContentType()) {
+func (a *authenticator) formCredential(c *Call) []byte {
+	b, err := c.Body()
+	if err != nil || !isForm(c.HTTP.Request.Header.ContentType()) {
 		return nil
 	}
 	form, err := web.ParseForm(b)
 	if err != nil {
 		return nil
 	}
-	return s.clientSecret(c, form["client_id"], form["client_secret"])
+	return a.clientSecret(c, form["client_id"], form["client_secret"])
 }
 
 // clientSecret returns the secret of a client, nil for a client that has only an id. A key may stand in the place of the id, as with curl's -u "$KEY:".
-func (s *authenticator) clientSecret(c *call, id, secret string) []byte {
+func (a *authenticator) clientSecret(c *Call, id, secret string) []byte {
 	if secret == "" {
-		if !s.credentials.MeantAsKey([]byte(id)) {
+		if !a.credentials.MeantAsKey([]byte(id)) {
 			return nil
 		}
 		id, secret = "", id
 	}
-	c.oauth = oauthClient{tried: true, meant: isKeyID(id) || s.credentials.MeantAsKey([]byte(secret)), id: id}
+	c.oauth = oauthClient{tried: true, meant: isKeyID(id) || a.credentials.MeantAsKey([]byte(secret)), id: id}
 	return []byte(secret)
 }
 
 func isKeyID(id string) bool { return strings.HasPrefix(id, web.IDKey+"_") }
 
-// checkClient refuses the id of another key. Every other id is a name that the client gives itself.
-func (c *call) checkClient() error {
-	if isKeyID(c.oauth.id) && c.oauth.id != c.principal.KeyID {
+// CheckClient refuses the id of another key. Every other id is a name that the client gives itself.
+func (c *Call) CheckClient() error {
+	if isKeyID(c.oauth.id) && c.oauth.id != c.Principal.KeyID {
 		return credential.Invalid("the client's id is not that of its key").Because(cluster.WhyMalformed)
 	}
 	return nil
 }
 
 // oauthProblem gives a problem what clients of OAuth look for.
-func (c *call) oauthProblem(p *Problem) {
+func (c *Call) oauthProblem(p *web.Problem) {
 	switch {
 	case p.Status != http.StatusUnauthorized:
 	case c.oauth.tried:
@@ -99,7 +99,7 @@ func (c *call) oauthProblem(p *Problem) {
 const oauthUnavailable = "temporarily_unavailable"
 
 // oauthError is the error code that OAuth has for a problem (RFC 6749, section 5.2; RFC 6750, section 3.1).
-func oauthError(p *Problem) string {
+func oauthError(p *web.Problem) string {
 	switch p.Status {
 	case http.StatusUnauthorized:
 		if p.Challenge == web.ChallengeInvalid {

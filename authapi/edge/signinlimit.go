@@ -1,15 +1,15 @@
-package authapi
+package edge
 
 // gatherAnonymous names what a request without a good credential spends from. Sign-ins have their own policy, because an office, a school or a
 // mobile carrier is one address.
-func (s *authenticator) gatherAnonymous(c *call, open bool, cost int64) {
+func (a *authenticator) gatherAnonymous(c *Call, open bool, cost int64) {
 	if c.route != nil {
-		switch c.route.layer {
-		case layerSignIn:
+		switch c.route.Layer {
+		case LayerSignIn:
 			c.decide().GatherSignIn("", open, cost)
 			return
-		case layerRenewal:
-			if session := s.renewedSession(c); session != "" {
+		case LayerRenewal:
+			if session := a.renewedSession(c); session != "" {
 				c.decide().GatherSignIn(session, open, cost)
 				return
 			}
@@ -20,17 +20,17 @@ func (s *authenticator) gatherAnonymous(c *call, open bool, cost int64) {
 
 // renewedSession returns the session that the refresh token of the request belongs to, "" if this cluster did not make the token. Mistakes are the
 // handler's to find.
-func (s *authenticator) renewedSession(c *call) string {
-	keys, err := s.credentials.Secrets()
+func (a *authenticator) renewedSession(c *Call) string {
+	keys, err := a.credentials.Secrets()
 	if err != nil {
 		return ""
 	}
-	var req refreshRequest
-	if c.decodeOptional(&req) != nil {
+	var req RefreshRequest
+	if c.DecodeOptional(&req) != nil {
 		return ""
 	}
-	if req.RefreshToken == "" && s.browsers.cookies != nil {
-		req.RefreshToken = s.browsers.sentRefreshCookie(c)
+	if req.RefreshToken == "" && a.browsers.cookies != nil {
+		req.RefreshToken = a.browsers.SentRefreshCookie(c)
 	}
 	token, ok := keys.Parse(req.RefreshToken)
 	if !ok {
@@ -41,12 +41,13 @@ func (s *authenticator) renewedSession(c *call) string {
 
 // spareSignIns gives back what a sign-in spent from the policy for sign-ins if its password or code was wrong. The guard counts these: a script with an
 // old password must not keep everybody else at its address out.
-func (c *call) spareSignIns() {
-	if c.route != nil && c.route.layer == layerSignIn {
+func (c *Call) spareSignIns() {
+	if c.route != nil && c.route.Layer == LayerSignIn {
 		c.decision.RefundSignIn()
 	}
 }
 
-type refreshRequest struct {
+// RefreshRequest is the body of a renewal. The edge reads it too, because a renewal counts against its session.
+type RefreshRequest struct {
 	RefreshToken string `json:"refresh_token"`
 }

@@ -1,4 +1,4 @@
-package authapi
+package edge
 
 import (
 	"bytes"
@@ -16,21 +16,22 @@ import (
 const (
 	headerXAPIKey       = "X-Api-Key"
 	headerAuthorization = "Authorization"
-	headerProtocol      = "Sec-Websocket-Protocol"
+	// HeaderProtocol lists the subprotocols of a WebSocket.
+	HeaderProtocol = "Sec-Websocket-Protocol"
 )
 
 // A page cannot set a header when it opens a WebSocket, but it can name subprotocols. One that begins with protocolCredential holds a credential.
-// Browsers want an answer that names a subprotocol which the page offered, and that one must not be the credential: protocolOwn is there for it.
+// Browsers want an answer that names a subprotocol which the page offered, and that one must not be the credential: ProtocolOwn is there for it.
 const (
 	protocolCredential = "sluice.token."
-	protocolOwn        = "sluice"
+	ProtocolOwn        = "sluice"
 )
 
 // sentCredential finds the request's credential, nil if there is none. Clients that are generated send one in every place that the API names, so the
 // same one twice is one credential. Two that differ are a 400, and so are two header lines; one that no scheme explains is a 401. Headers that the
 // route leaves to the application are not looked at.
-func (s *authenticator) sentCredential(c *call) ([]byte, *Problem) {
-	h := &c.ctx.Request.Header
+func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
+	h := &c.HTTP.Request.Header
 	c.inKeyHeader = false
 	var found []byte
 	if lines := h.PeekAll(headerXAPIKey); len(lines) > 0 && c.left&policy.InAPIKey == 0 {
@@ -47,8 +48,8 @@ func (s *authenticator) sentCredential(c *call) ([]byte, *Problem) {
 			found, c.inKeyHeader = nil, false // programs send an empty X-API-Key if they have no key
 		}
 		token, ok := bearer(web.TrimSpace(lines[0]))
-		if !ok && c.route != nil && c.route.oauth {
-			token, ok = s.basicCredential(c, web.TrimSpace(lines[0]))
+		if !ok && c.route != nil && c.route.OAuth {
+			token, ok = a.basicCredential(c, web.TrimSpace(lines[0]))
 		}
 		switch {
 		case found != nil && !bytes.Equal(found, token):
@@ -59,12 +60,12 @@ func (s *authenticator) sentCredential(c *call) ([]byte, *Problem) {
 		found, c.inKeyHeader = token, c.inKeyHeader && !looksLikeToken(token)
 	}
 	var other []byte
-	var bad *Problem
+	var bad *web.Problem
 	switch {
 	case c.target != nil || c.route != nil && c.route.verify != 0:
 		other, bad = offeredCredential(h)
-	case c.route != nil && c.route.oauth:
-		other = s.formCredential(c)
+	case c.route != nil && c.route.OAuth:
+		other = a.formCredential(c)
 	}
 	switch {
 	case bad != nil:
@@ -77,16 +78,16 @@ func (s *authenticator) sentCredential(c *call) ([]byte, *Problem) {
 	switch {
 	case c.inKeyHeader && len(found) == 0:
 		return nil, credential.Invalid("X-API-Key does not hold an API key").Because(cluster.WhyMalformed)
-	case c.inKeyHeader && looksLikeToken(found) && bytes.Equal(found, s.browsers.sentCookie(c)):
+	case c.inKeyHeader && looksLikeToken(found) && bytes.Equal(found, a.browsers.sentCookie(c)):
 		c.inKeyHeader = false
 	case found == nil:
-		found = s.browsers.sentCookie(c)
+		found = a.browsers.sentCookie(c)
 		c.byCookie = found != nil
 	}
 	return found, nil
 }
 
-func errTwoCredentials() *Problem {
+func errTwoCredentials() *web.Problem {
 	return web.NewProblem(http.StatusBadRequest, "invalid_request", "the request carries two different credentials")
 }
 
@@ -109,8 +110,8 @@ func bearer(b []byte) (token []byte, ok bool) {
 }
 
 // offeredCredential finds the credential among the subprotocols that a page offers, nil if there is none.
-func offeredCredential(h *fasthttp.RequestHeader) (found []byte, bad *Problem) {
-	for _, line := range h.PeekAll(headerProtocol) {
+func offeredCredential(h *fasthttp.RequestHeader) (found []byte, bad *web.Problem) {
+	for _, line := range h.PeekAll(HeaderProtocol) {
 		for len(line) > 0 {
 			var entry []byte
 			entry, line = web.NextEntry(line)
@@ -130,9 +131,9 @@ func offeredCredential(h *fasthttp.RequestHeader) (found []byte, bad *Problem) {
 	return found, nil
 }
 
-// offers reports whether a page offers a subprotocol.
-func offers(h *fasthttp.RequestHeader, protocol string) bool {
-	for _, line := range h.PeekAll(headerProtocol) {
+// Offers reports whether a page offers a subprotocol.
+func Offers(h *fasthttp.RequestHeader, protocol string) bool {
+	for _, line := range h.PeekAll(HeaderProtocol) {
 		for len(line) > 0 {
 			var entry []byte
 			if entry, line = web.NextEntry(line); string(entry) == protocol {
@@ -148,13 +149,13 @@ func WithoutCredential(protocols string) string {
 	return withoutProtocols(protocols, func(entry string) bool { return strings.HasPrefix(entry, protocolCredential) })
 }
 
-// upstreamProtocols is WithoutCredential for an upstream whose answer the gateway completes: protocolOwn is not offered either.
-func upstreamProtocols(protocols string) string {
-	return withoutProtocols(protocols, func(entry string) bool { return strings.HasPrefix(entry, protocolCredential) || entry == protocolOwn })
+// UpstreamProtocols is WithoutCredential for an upstream whose answer the gateway completes: ProtocolOwn is not offered either.
+func UpstreamProtocols(protocols string) string {
+	return withoutProtocols(protocols, func(entry string) bool { return strings.HasPrefix(entry, protocolCredential) || entry == ProtocolOwn })
 }
 
 func withoutProtocols(list string, unwanted func(entry string) bool) string {
-	if !strings.Contains(list, protocolOwn) {
+	if !strings.Contains(list, ProtocolOwn) {
 		return list
 	}
 	var kept []string

@@ -1,4 +1,15 @@
-package authapi
+// Package edge is what every request goes through: who asks, what it costs, and whether it may continue.
+//
+// Start with dispatch in serve.go. Other packages give their endpoints to [Edge.Mount] as [Route] values, and their
+// handlers get a [Call]. The gateway is a [Proxy]. The forward-auth check is in verify.go, and [Browsers] has CORS and
+// cookies.
+//
+// Every answer carries a request id, even after a panic. The check of a cached credential allocates nothing. Calls are
+// reused, so a handler must keep neither the Call nor bytes of the request.
+//
+// A request spends from its limits before its permission is checked. Otherwise refused requests would be free and
+// unlimited. If the settings change before a request is admitted, it gets its cost back and starts again.
+package edge
 
 import (
 	"hash/maphash"
@@ -14,20 +25,20 @@ import (
 	"sluice/authapi/policy"
 )
 
-// edgeConfig is what newEdge needs. A field is required unless its comment says otherwise.
-type edgeConfig struct {
-	State       State
+// Config is what New needs. A field is required unless its comment says otherwise.
+type Config struct {
+	State       cluster.State
 	Cluster     *cluster.Client
 	Incidents   *cluster.Incidents
-	Limits      Limits
+	Limits      policy.Limits
 	Shadows     *policy.Shadows
 	Credentials *credential.Store
 	Gate        *conn.Gate
-	Browsers    *browsers
-	Clock       Clock
+	Browsers    *Browsers
+	Clock       cluster.Clock
 	Logger      *slog.Logger
 
-	Uses    useRecorder
+	Uses    Uses
 	Tracer  trace.Tracer    // nil: requests are not traced
 	Started <-chan struct{} // closed once the node has been ready; nil: it has been
 	NodeID  string
@@ -43,18 +54,18 @@ type edgeConfig struct {
 	MaxConns, MaxHeader                    int
 }
 
-// edge takes every request from its first line to a handler or a proxy. It is safe for concurrent use.
-type edge struct {
-	cfg         edgeConfig
-	state       State
+// Edge takes every request from its first line to a handler or a proxy. It is safe for concurrent use.
+type Edge struct {
+	cfg         Config
+	state       cluster.State
 	cluster     *cluster.Client
 	incidents   *cluster.Incidents
-	limits      Limits
+	limits      policy.Limits
 	shadows     *policy.Shadows
 	credentials *credential.Store
 	gate        *conn.Gate
-	browsers    *browsers
-	clock       Clock
+	browsers    *Browsers
+	clock       cluster.Clock
 	log         *slog.Logger
 
 	auth     authenticator
@@ -65,9 +76,9 @@ type edge struct {
 	refused  refusedRequests
 }
 
-// newEdge returns the Edge for cfg. It starts no goroutines.
-func newEdge(cfg edgeConfig) (*edge, error) {
-	e := &edge{
+// New returns the Edge for cfg. It starts no goroutines.
+func New(cfg Config) (*Edge, error) {
+	e := &Edge{
 		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, incidents: cfg.Incidents,
 		limits: cfg.Limits, shadows: cfg.Shadows, credentials: cfg.Credentials, gate: cfg.Gate,
 		browsers: cfg.Browsers, clock: cfg.Clock, log: cfg.Logger,
@@ -85,7 +96,7 @@ func newEdge(cfg edgeConfig) (*edge, error) {
 }
 
 // Mount sets the API's own routes. Call it once, before the first request. It panics if two routes have the same method and pattern.
-func (s *edge) Mount(routes []route) { s.router = buildRouter(s.requests.table(routes)) }
+func (e *Edge) Mount(routes []Route) { e.router = buildRouter(e.requests.table(routes)) }
 
 // routing is a set of settings together with the proxies of its routes. It is immutable.
 type routing struct {
@@ -95,20 +106,20 @@ type routing struct {
 
 // gatewayRow is how a route with upstreams is served.
 type gatewayRow struct {
-	row   *route // names it in logs and metrics
-	proxy routeProxy
+	row   *Route // names it in logs and metrics
+	proxy Proxy
 }
 
 // Use puts a set into force, together with a proxy for each of its routes that has upstreams. Call it before the first request and at each change;
 // calls must not overlap. Requests that are admitted already finish with the previous set.
-func (s *edge) Use(lv *policy.Set, proxies map[*policy.Matched]routeProxy) {
+func (e *Edge) Use(lv *policy.Set, proxies map[*policy.Matched]Proxy) {
 	next := &routing{live: lv, gateways: make(map[*policy.Matched]gatewayRow, len(proxies))}
 	for r, proxy := range proxies {
-		next.gateways[r] = gatewayRow{&route{method: "ANY", pattern: "route " + r.Name, auth: authRule}, proxy}
+		next.gateways[r] = gatewayRow{&Route{Method: "ANY", Pattern: "route " + r.Name, Auth: AuthRule}, proxy}
 	}
-	s.requests.configured(next.gateways)
-	s.routing.Store(next)
+	e.requests.configured(next.gateways)
+	e.routing.Store(next)
 }
 
 // Live returns the settings in force.
-func (s *edge) Live() *policy.Set { return s.routing.Load().live }
+func (e *Edge) Live() *policy.Set { return e.routing.Load().live }

@@ -1,4 +1,4 @@
-package authapi
+package edge
 
 import (
 	"bytes"
@@ -15,22 +15,23 @@ import (
 	"sluice/authapi/web"
 )
 
-// routeProxy passes the requests of one configured route on.
-type routeProxy interface {
+// Proxy passes the requests of one configured route on.
+type Proxy interface {
 	// Serve answers a request that has paid its cost and meets the route's rule. Its error is answered like that of a handler.
-	Serve(c *call) error
+	Serve(c *Call) error
 }
 
-func errLargeRouteBody() *Problem {
+// RouteBodyTooLarge returns the 413 for a body that is longer than its gateway route allows.
+func RouteBodyTooLarge() *web.Problem {
 	return web.NewProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the body is longer than this route takes")
 }
 
 // gateway is the whole of a request to a configured route that has an upstream: the caller's limit, what the route's
 // rule needs, and the upstream's answer.
-func (s *edge) gateway(c *call, r *policy.Matched) error {
+func (e *Edge) gateway(c *Call, r *policy.Matched) error {
 	c.route, c.target, c.left, c.pages = c.routing.gateways[r].row, c.need.Counted, r.Left, r.CORS
 	if r.CORS != nil {
-		c.origin = bytes.Clone(c.ctx.Request.Header.PeekBytes(web.HeaderOrigin)) // trailers may come beside the answer
+		c.origin = bytes.Clone(c.HTTP.Request.Header.PeekBytes(web.HeaderOrigin)) // trailers may come beside the answer
 	}
 	need := c.need.Rule
 	cost := int64(1)
@@ -41,17 +42,17 @@ func (s *edge) gateway(c *call, r *policy.Matched) error {
 		if err := c.takeDocument(); err != nil {
 			return err
 		}
-	} else if err := s.auth.authenticate(c, cost); err != nil {
+	} else if err := e.auth.authenticate(c, cost); err != nil {
 		return err
 	}
-	if need == nil || string(c.ctx.Method()) == http.MethodConnect {
+	if need == nil || string(c.HTTP.Method()) == http.MethodConnect {
 		return web.MethodNotAllowed(r.Allow())
 	}
 	if err := c.permitRule(need); err != nil {
 		return err
 	}
-	if int64(c.ctx.Request.Header.ContentLength()) > r.Settings.MaxBodyBytes {
-		return errLargeRouteBody()
+	if int64(c.HTTP.Request.Header.ContentLength()) > r.Settings.MaxBodyBytes {
+		return RouteBodyTooLarge()
 	}
 	if c.asking {
 		return errAdmitted
@@ -60,9 +61,9 @@ func (s *edge) gateway(c *call, r *policy.Matched) error {
 }
 
 // gatewayRoute finds the gateway route that a request is for, and what it needs there; nil for none.
-func (s *edge) gatewayRoute(c *call) (*policy.Matched, *policy.Rule) {
+func (e *Edge) gatewayRoute(c *Call) (*policy.Matched, *policy.Rule) {
 	var params [maxParams][]byte
-	end, n := s.target(c.live, c.ctx, s.gate.ForwardedHost(c.ctx, &c.client), &params)
+	end, n := e.target(c.Settings, c.HTTP, e.gate.ForwardedHost(c.HTTP, &c.Client), &params)
 	if end != nil || n.Bad != nil || n.Route == nil || n.Route.Upstreams == nil {
 		return nil, nil
 	}
@@ -70,14 +71,14 @@ func (s *edge) gatewayRoute(c *call) (*policy.Matched, *policy.Rule) {
 }
 
 // Introduce sets the headers that tell an upstream who asks: the identity, the request id and X-Forwarded-*.
-func (s *edge) Introduce(c *call, h web.HeaderSetter) {
+func (e *Edge) Introduce(c *Call, h web.HeaderSetter) {
 	c.setIdentity(h)
 	h.SetCanonical(web.HeaderRequestID, c.idBuf[:c.idLen])
-	s.gate.SetForwarded(h, c.ctx, &c.client)
+	e.gate.SetForwarded(h, c.HTTP, &c.Client)
 }
 
-// pass remembers why a request was admitted, for a connection that outlives the request. It is not safe for concurrent use.
-type pass struct {
+// Pass remembers why a request was admitted, for a connection that outlives the request. It is not safe for concurrent use.
+type Pass struct {
 	// What the request said, to be judged again when the result may have changed.
 	handshake fasthttp.RequestHeader
 	from      conn.Client
@@ -88,28 +89,28 @@ type pass struct {
 	validTo int64 // Unix milliseconds
 }
 
-// newPass returns the pass of an admitted request.
-func newPass(c *call) *pass {
-	p := &pass{from: c.client.Detached(), live: c.live.Seq()}
-	c.ctx.Request.Header.CopyTo(&p.handshake)
-	if c.entry != nil {
-		p.known, p.epoch, p.validTo = true, c.entry.Epoch, c.entry.ValidTo
+// NewPass returns the pass of an admitted request.
+func NewPass(c *Call) *Pass {
+	p := &Pass{from: c.Client.Detached(), live: c.Settings.Seq()}
+	c.HTTP.Request.Header.CopyTo(&p.handshake)
+	if c.Credential != nil {
+		p.known, p.epoch, p.validTo = true, c.Credential.Epoch, c.Credential.ValidTo
 	}
 	return p
 }
 
 // StillAdmits reports whether the request of p would still be admitted. It spends nothing, and looks only at what may have changed. If this node
 // cannot tell, the result is true. leads reports whether the route that now covers the path leads to the same place, and whether that is final.
-func (s *edge) StillAdmits(p *pass, now time.Time, epoch uint64, leads func(next *policy.Matched, path []byte) (same, final bool)) bool {
-	routes := s.routing.Load()
+func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next *policy.Matched, path []byte) (same, final bool)) bool {
+	routes := e.routing.Load()
 	lv := routes.live
 	if lv.Seq() == p.live && (!p.known || epoch == p.epoch && now.UnixMilli() < p.validTo) {
 		return true
 	}
 	var ctx fasthttp.RequestCtx
 	p.handshake.CopyTo(&ctx.Request.Header)
-	c := &call{edge: s, routing: routes, live: lv, ctx: &ctx, now: now, client: p.from, principal: credential.Anonymous}
-	route, rule := s.gatewayRoute(c)
+	c := &Call{edge: e, routing: routes, Settings: lv, HTTP: &ctx, Now: now, Client: p.from, Principal: credential.Anonymous}
+	route, rule := e.gatewayRoute(c)
 	if route == nil || rule == nil {
 		return false
 	}
@@ -118,18 +119,18 @@ func (s *edge) StillAdmits(p *pass, now time.Time, epoch uint64, leads func(next
 		return false
 	}
 	c.route, c.target, c.left = routes.gateways[route].row, route, route.Left
-	secret, refused := s.auth.sentCredential(c)
+	secret, refused := e.auth.sentCredential(c)
 	if refused != nil {
 		return false
 	}
 	var validTo int64
 	if secret != nil {
 		hash := sha256.Sum256(secret)
-		cred := s.credentials.Remembered(&hash, lv.Seq(), now)
+		cred := e.credentials.Remembered(&hash, lv.Seq(), now)
 		if cred == nil {
 			var err error
-			cred, err = s.credentials.Lookup(lv, secret, hash, s.auth.meantAsKey(c, secret), now)
-			var bad *Problem
+			cred, err = e.credentials.Lookup(lv, secret, hash, e.auth.meantAsKey(c, secret), now)
+			var bad *web.Problem
 			switch {
 			case errors.As(err, &bad), errors.Is(err, credential.ErrUnknown):
 				return false
@@ -137,7 +138,7 @@ func (s *edge) StillAdmits(p *pass, now time.Time, epoch uint64, leads func(next
 				return true
 			}
 		}
-		c.principal, c.entry = cred.Principal, cred
+		c.Principal, c.Credential = cred.Principal, cred
 		epoch, validTo = cred.Epoch, cred.ValidTo
 	}
 	if c.permitRule(rule) != nil {

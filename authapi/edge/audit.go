@@ -1,0 +1,77 @@
+package edge
+
+import (
+	"cmp"
+	"net/http"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// Event makes the audit event of a successful change, with the caller as its actor. detail is pairs of name and value.
+func (c *Call) Event(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
+	e := state.AuditEvent{
+		ID: web.NewID(web.IDEvent, c.Now), OrganizationID: organizationID, Event: name, SubjectType: subjectType, SubjectID: subjectID,
+		IP: c.ClientIP, UserAgent: c.UserAgent(), RequestID: c.RequestID, Result: cluster.ResultSuccess, At: c.Now.UnixMilli(),
+	}
+	switch c.Principal.Method {
+	case credential.MethodJWT:
+		e.ActorType, e.ActorID = cluster.KindUser, c.Principal.UserID
+	case credential.MethodAPIKey:
+		e.ActorType, e.ActorID = cluster.KindKey, c.Principal.KeyID
+	default:
+		e.ActorType = cluster.KindAnonymous
+	}
+	for i := 0; i+1 < len(detail); i += 2 {
+		e.Detail = append(e.Detail, state.Pair{Name: detail[i], Value: detail[i+1]})
+	}
+	return e
+}
+
+// UserAgent is the request's, as it is kept.
+func (c *Call) UserAgent() string {
+	b := c.HTTP.UserAgent()
+	return web.Printable(string(b[:min(len(b), web.MaxUserAgent)]))
+}
+
+// Note counts an incident of the caller's.
+func (c *Call) Note(kind cluster.IncidentKind, what web.Concern, detail ...string) {
+	actor := cmp.Or(c.Principal.UserID, c.Principal.KeyID)
+	c.edge.incidents.Note(kind, what, c.Client.Addr, actor, c.Now, func(name string) state.AuditEvent {
+		e := c.Event(name, what.Organization, what.Kind, what.ID, detail...)
+		e.RequestID = string(c.idBuf[:c.idLen]) // the call may have been refused before its id became a string
+		return e
+	})
+}
+
+// noteRefusal audits an answer that refused the caller.
+func (c *Call) noteRefusal(p *web.Problem) {
+	switch {
+	case p.Status == http.StatusUnauthorized && p.Concern() != nil:
+		c.Note(cluster.CredentialFailed, *p.Concern())
+	case c.Principal.Method == credential.MethodAnonymous:
+		// Nobody was denied anything.
+	case p.Concern() != nil:
+		c.noteDenied(p, *p.Concern())
+	case p.Status == http.StatusForbidden:
+		c.noteDenied(p, web.Concern{Why: p.Code})
+	}
+}
+
+// noteDenied audits what the caller may not do in the log of the caller's own organization. The subject is what was
+// asked for: a foreign entity by its id, else the endpoint.
+func (c *Call) noteDenied(p *web.Problem, what web.Concern) {
+	what.Organization = c.Principal.OrganizationID
+	endpoint := c.Pattern()
+	if c.target != nil {
+		endpoint = "route " + c.target.Name // without the method, which may be any text
+	}
+	if what.ID == "" {
+		what.Kind, what.ID = cluster.KindEndpoint, endpoint
+		c.Note(cluster.AccessDenied, what, "code", p.Code)
+		return
+	}
+	c.Note(cluster.AccessDenied, what, "code", p.Code, "endpoint", endpoint)
+}

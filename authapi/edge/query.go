@@ -1,0 +1,80 @@
+package edge
+
+import (
+	"net/http"
+	"slices"
+
+	"sluice/authapi/web"
+)
+
+// AnyQuery is the Route.Query of an endpoint that ignores parameters that it does not know.
+var AnyQuery = []string{"*"}
+
+// PageQuery are the parameters of every list.
+var PageQuery = []string{"limit", "cursor"}
+
+// Query is the value of a query parameter, decoded; "" where it is missing.
+func (c *Call) Query(name string) string { return string(c.HTTP.QueryArgs().Peek(name)) }
+
+// maxQueryErrors bounds the mistakes that one answer lists.
+const maxQueryErrors = 20
+
+// idFilters are filters of lists that hold an id.
+var idFilters = []string{"organization_id", "created_by", "actor", "subject"}
+
+// checkQuery refuses query parameters that the route does not take, those that are there twice, and ids that are empty. A filter with
+// a typing error, or with a variable that a script did not set, would otherwise select everything.
+func (c *Call) checkQuery() error {
+	if len(c.HTTP.URI().QueryString()) == 0 || slices.Equal(c.route.Query, AnyQuery) {
+		return nil
+	}
+	var wrong []web.FieldError
+	seen := map[string]int{}
+	for key, value := range c.HTTP.QueryArgs().All() {
+		name := string(key)
+		if name == "" && len(value) == 0 {
+			continue // "?a=b&"
+		}
+		seen[name]++
+		switch known := slices.Contains(c.route.Query, name); {
+		case !known && seen[name] == 1:
+			wrong = append(wrong, web.FieldError{Field: name, Detail: "is not known"})
+		case known && seen[name] == 2 && name == "redirect_uri":
+			return web.InvalidRedirectURI()
+		case known && seen[name] == 2:
+			wrong = append(wrong, web.FieldError{Field: name, Detail: "is there twice"})
+		case known && seen[name] == 1 && len(value) == 0 && slices.Contains(idFilters, name):
+			wrong = append(wrong, web.FieldError{Field: name, Detail: "is empty: leave the parameter out to select all"})
+		}
+		if len(wrong) == maxQueryErrors {
+			break
+		}
+	}
+	return web.InvalidFields(wrong)
+}
+
+// cursors names the list that c asks for: the endpoint, whose list it is, and the filters.
+func (c *Call) cursors() web.Cursors {
+	of := c.params[0]
+	if of == "" {
+		if of = c.Query("organization_id"); of == "" {
+			of = c.Principal.OrganizationID
+		}
+	}
+	return web.NewCursors(c.edge.state.Level(), c.route.Pattern, of, c.route.Query, c.Query)
+}
+
+// PageArgs reads ?limit= and ?cursor=. The cursor is what WritePage was given as next, "" for the first page.
+func (c *Call) PageArgs() (limit int, after string, err error) { return c.cursors().Read(c.Query) }
+
+// page is the shape of every list.
+type page struct {
+	Data       any     `json:"data"`
+	NextCursor *string `json:"next_cursor"`
+}
+
+// WritePage answers with one page. data is a slice that is not nil; next, the last id of the page, comes back through
+// PageArgs; "" if the list ends here.
+func (c *Call) WritePage(data any, next string) error {
+	return c.WriteJSON(http.StatusOK, page{Data: data, NextCursor: c.cursors().Cursor(next)})
+}
