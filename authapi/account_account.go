@@ -7,6 +7,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/idempotency"
 	"sluice/authapi/password"
 )
 
@@ -18,7 +19,7 @@ type accountConfig struct {
 	Credentials   *credential.Store
 	Passwords     *password.Hasher
 	Browsers      *edge.Browsers
-	Idempotency   *keeper
+	Idempotency   *idempotency.Keeper
 	Organizations *organizationService
 	Logger        *slog.Logger
 
@@ -37,7 +38,7 @@ type accountService struct {
 	credentials   *credential.Store
 	passwords     *password.Hasher
 	browsers      *edge.Browsers
-	idempotency   *keeper
+	idempotency   *idempotency.Keeper
 	organizations *organizationService
 	log           *slog.Logger
 }

@@ -56,15 +56,15 @@ func (s *accountService) handleRegister(c *edge.Call) error {
 	if err := web.InvalidFields(wrong); err != nil {
 		return err
 	}
-	once, err := s.idempotency.beginOnce(c)
+	once, err := s.idempotency.Begin(c)
 	if err != nil {
 		return err
 	}
-	defer once.end()
+	defer once.End()
 	ctx, cancel := c.Context()
 	defer cancel()
 	// Before the dear part: most of those that are refused here know it after a look. The state machine decides anyway.
-	if !once.active {
+	if !once.Active {
 		if err := s.checkTaken(username, email); err != nil {
 			return err
 		}
@@ -86,7 +86,7 @@ func (s *accountService) handleRegister(c *edge.Call) error {
 		return err
 	}
 	answer := registerResponse{User: newUserBody(&user), Organization: newOrganizationBody(&org, state.RoleOwner), tokensBody: *pair}
-	record, err := once.record(http.StatusCreated, answer)
+	record, err := once.Record(http.StatusCreated, answer)
 	if err != nil {
 		return err
 	}
@@ -101,7 +101,7 @@ func (s *accountService) handleRegister(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	return once.answer(res, http.StatusCreated, answer)
+	return once.Answer(res, http.StatusCreated, answer)
 }
 
 // checkTaken refuses early what the state machine would refuse in the end.

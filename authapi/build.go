@@ -5,6 +5,7 @@ import (
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/idempotency"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 )
@@ -79,7 +80,7 @@ func (s *Server) buildHandlers() {
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Shadows: s.shadows, Edge: s.edge, Clock: cfg.Clock,
 		NodeID: cfg.NodeID, Health: s.checks, Members: cfg.Members, MayReset: cfg.MayReset,
 	})
-	s.idempotency = newKeeper(cfg.State, cfg.Sealer, s.credentials)
+	s.idempotency = idempotency.New(cfg.State, cfg.Sealer, s.credentials)
 	s.exports = newExports()
 	s.organizations = newOrganizationService(organizationConfig{
 		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Settings: s.edge, Idempotency: s.idempotency,

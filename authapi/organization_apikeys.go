@@ -110,16 +110,16 @@ func (s *organizationService) handleCreateKey(c *edge.Call) error {
 	if err := s.mayMakeKeys(c); err != nil {
 		return err
 	}
-	once, err := s.idempotency.beginOnce(c)
+	once, err := s.idempotency.Begin(c)
 	if err != nil {
 		return err
 	}
-	defer once.end()
+	defer once.End()
 	secret, hash, prefix := credential.NewKey(key.Environment)
 	key.Hash, key.Prefix = hash[:], prefix
 	answer := newKeyBody(&key, &state.KeyUsage{}, c.Now)
 	answer.Key = secret
-	record, err := once.record(http.StatusCreated, answer)
+	record, err := once.Record(http.StatusCreated, answer)
 	if err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (s *organizationService) handleCreateKey(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	return once.answer(res, http.StatusCreated, answer)
+	return once.Answer(res, http.StatusCreated, answer)
 }
 
 // fillKey checks a request and takes what it says into key; all mistakes at once.
@@ -452,11 +452,11 @@ func (s *organizationService) handleRotateKey(c *edge.Call) error {
 	if err := mayGrant(c, key.Scopes, key.ExpiresAt); err != nil {
 		return err
 	}
-	once, err := s.idempotency.beginOnce(c)
+	once, err := s.idempotency.Begin(c)
 	if err != nil {
 		return err
 	}
-	defer once.end()
+	defer once.End()
 	at := c.Now.UnixMilli()
 	previousUntil := int64(0)
 	if grace > 0 {
@@ -466,7 +466,7 @@ func (s *organizationService) handleRotateKey(c *edge.Call) error {
 	answer := rotateKeyResponse{
 		ID: key.ID, Key: secret, Prefix: prefix, Name: key.Name, RotatedAt: web.FormatTime(at), PreviousUntil: web.TimeOrNull(previousUntil),
 	}
-	record, err := once.record(http.StatusOK, answer)
+	record, err := once.Record(http.StatusOK, answer)
 	if err != nil {
 		return err
 	}
@@ -480,5 +480,5 @@ func (s *organizationService) handleRotateKey(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	return once.answer(res, http.StatusOK, answer)
+	return once.Answer(res, http.StatusOK, answer)
 }

@@ -171,18 +171,18 @@ func (s *organizationService) handleAddMember(c *edge.Call) error {
 	if err := web.InvalidFields(checkRole(req.Role, req.check(nil))); err != nil {
 		return err
 	}
-	once, err := s.idempotency.beginOnce(c)
+	once, err := s.idempotency.Begin(c)
 	if err != nil {
 		return err
 	}
-	defer once.end()
+	defer once.End()
 	user, err := s.userOf(req.userRequest)
 	if err != nil {
 		return err
 	}
 	m := state.Membership{OrganizationID: a.org.ID, UserID: user.ID, Role: req.Role, CreatedAt: c.Now.UnixMilli()}
 	answer := newMemberBody(&m, user.Username)
-	record, err := once.record(http.StatusCreated, answer)
+	record, err := once.Record(http.StatusCreated, answer)
 	if err != nil {
 		return err
 	}
@@ -195,7 +195,7 @@ func (s *organizationService) handleAddMember(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	return once.answer(res, http.StatusCreated, answer)
+	return once.Answer(res, http.StatusCreated, answer)
 }
 
 type updateMemberRequest struct {

@@ -7,6 +7,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/idempotency"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
 )
@@ -17,7 +18,7 @@ type organizationConfig struct {
 	Cluster     *cluster.Client
 	Credentials *credential.Store
 	Settings    policy.InForce
-	Idempotency *keeper
+	Idempotency *idempotency.Keeper
 	Exports     *queue.Places
 	Clock       Clock
 	Logger      *slog.Logger
@@ -32,7 +33,7 @@ type organizationService struct {
 	cluster     *cluster.Client
 	credentials *credential.Store
 	settings    policy.InForce
-	idempotency *keeper
+	idempotency *idempotency.Keeper
 	exports     *queue.Places
 	clock       Clock
 	log         *slog.Logger

@@ -40,16 +40,16 @@ func (s *organizationService) handleCreateOrganization(c *edge.Call) error {
 	if wrong != "" {
 		return web.Invalid("name", wrong)
 	}
-	once, err := s.idempotency.beginOnce(c)
+	once, err := s.idempotency.Begin(c)
 	if err != nil {
 		return err
 	}
-	defer once.end()
+	defer once.End()
 	org := state.Organization{
 		ID: web.NewID(web.IDOrganization, c.Now), Name: name, CreatedAt: c.Now.UnixMilli(), CreatedBy: c.Principal.UserID,
 	}
 	answer := newOrganizationBody(&org, state.RoleOwner)
-	record, err := once.record(http.StatusCreated, answer)
+	record, err := once.Record(http.StatusCreated, answer)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (s *organizationService) handleCreateOrganization(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	return once.answer(res, http.StatusCreated, answer)
+	return once.Answer(res, http.StatusCreated, answer)
 }
 
 func (s *organizationService) handleListOrganizations(c *edge.Call) error {
@@ -172,14 +172,14 @@ func (s *organizationService) handleTransferOrganization(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	once, err := s.idempotency.beginOnce(c)
+	once, err := s.idempotency.Begin(c)
 	if err != nil {
 		return err
 	}
-	defer once.end()
+	defer once.End()
 	// Who repeats a transfer whose answer was lost is no owner any more: the state machine decides, after it has looked
 	// for the first answer.
-	if !once.active || c.Principal.Method == MethodAPIKey {
+	if !once.Active || c.Principal.Method == MethodAPIKey {
 		if _, err := s.allow(c, opTransferOrganization, a.org.ID); err != nil {
 			return err
 		}
@@ -199,7 +199,7 @@ func (s *organizationService) handleTransferOrganization(c *edge.Call) error {
 		return web.Invalid(req.field(), "must be another member")
 	}
 	answer := newOrganizationBody(a.org, state.RoleAdmin)
-	record, err := once.record(http.StatusOK, answer)
+	record, err := once.Record(http.StatusOK, answer)
 	if err != nil {
 		return err
 	}
@@ -212,5 +212,5 @@ func (s *organizationService) handleTransferOrganization(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	return once.answer(res, http.StatusOK, answer)
+	return once.Answer(res, http.StatusOK, answer)
 }

@@ -16,6 +16,7 @@ import (
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/idempotency"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
@@ -36,7 +37,7 @@ type Server struct {
 	uses          *keyUses
 	exports       *queue.Places
 	edge          *edge.Edge
-	idempotency   *keeper
+	idempotency   *idempotency.Keeper
 	gateway       *gateway
 	limits        *ratelimitService
 	organizations *organizationService

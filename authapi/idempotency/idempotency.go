@@ -1,4 +1,14 @@
-package authapi
+// Package idempotency lets a client repeat a request without repeating its effect, by the header Idempotency-Key.
+//
+// A handler calls [Keeper.Begin] and defers [Once.End]. It puts the result of [Once.Record] into its command, and
+// replies with [Once.Answer].
+//
+// The answer is stored by the same command as the change, so every node can replay it, and there is never a change
+// without its answer. A key counts only for the caller that sent it.
+//
+// Stored answers are encrypted, because they hold new API keys and tokens. Otherwise a backup would reveal secrets of
+// which the cluster is meant to keep only hashes.
+package idempotency
 
 import (
 	"crypto/rand"
@@ -10,23 +20,24 @@ import (
 
 	"golang.org/x/crypto/chacha20poly1305"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
-// keeper knows which requests with an Idempotency-Key are in flight on this node, and encrypts their answers. It is safe for concurrent use.
-type keeper struct {
-	state       State
-	sealer      Sealer
+// Keeper knows which requests with an Idempotency-Key are in flight on this node, and encrypts their answers. It is safe for concurrent use.
+type Keeper struct {
+	state       cluster.State
+	sealer      credential.Sealer
 	credentials *credential.Store
 	inFlight    inFlight
 }
 
-// newKeeper returns a Keeper. All handlers of a node must share one.
-func newKeeper(view State, sealer Sealer, credentials *credential.Store) *keeper {
-	return &keeper{state: view, sealer: sealer, credentials: credentials, inFlight: inFlight{scopes: map[[32]byte]struct{}{}}}
+// New returns a Keeper. All handlers of a node must share one.
+func New(view cluster.State, sealer credential.Sealer, credentials *credential.Store) *Keeper {
+	return &Keeper{state: view, sealer: sealer, credentials: credentials, inFlight: inFlight{scopes: map[[32]byte]struct{}{}}}
 }
 
 // headerIdempotencyKey makes a POST safe to repeat (draft-ietf-httpapi-idempotency-key-header).
@@ -63,21 +74,21 @@ func (f *inFlight) end(scope [32]byte) {
 	delete(f.scopes, scope)
 }
 
-// once is an idempotent request. The zero value is one that carried no key.
-type once struct {
-	keeper      *keeper
+// Once is an idempotent request. The zero value is one that carried no key.
+type Once struct {
+	keeper      *Keeper
 	call        *edge.Call
 	scope       [32]byte
 	fingerprint []byte
 	// answerKey seals the answer. It is made from the Idempotency-Key, which only the client has.
 	answerKey []byte
-	active    bool
+	Active    bool
 }
 
-// beginOnce reads the request's Idempotency-Key and claims it on this node; the caller must end it. Scope and
+// Begin reads the request's Idempotency-Key and claims it on this node; the caller must end it. Scope and
 // fingerprint are keyed hashes, since a body may hold a password, which a plain hash would let a thief of the state guess.
-func (k *keeper) beginOnce(c *edge.Call) (once, error) {
-	o := once{keeper: k, call: c}
+func (k *Keeper) Begin(c *edge.Call) (Once, error) {
+	o := Once{keeper: k, call: c}
 	lines := c.HTTP.Request.Header.PeekAll(headerIdempotencyKey)
 	if len(lines) == 0 {
 		return o, nil
@@ -85,7 +96,7 @@ func (k *keeper) beginOnce(c *edge.Call) (once, error) {
 	if len(lines) > 1 {
 		return o, errIdempotencyKey
 	}
-	key, ok := parseIdempotencyKey(string(lines[0]))
+	key, ok := parseKey(string(lines[0]))
 	if !ok {
 		return o, errIdempotencyKey
 	}
@@ -103,32 +114,33 @@ func (k *keeper) beginOnce(c *edge.Call) (once, error) {
 	if !k.inFlight.begin(o.scope) {
 		return o, errIdempotencyInFlight
 	}
-	o.active = true
+	o.Active = true
 	return o, nil
 }
 
 // caller names the credential, or the address where there is none.
 func caller(c *edge.Call) string {
 	switch c.Principal.Method {
-	case MethodAPIKey:
+	case credential.MethodAPIKey:
 		return c.Principal.KeyID
-	case MethodJWT:
+	case credential.MethodJWT:
 		return c.Principal.UserID
 	default:
 		return "ip:" + c.ClientIP
 	}
 }
 
-func (o *once) end() {
-	if o.active {
+// End lets the next request with the same Idempotency-Key begin. Defer it.
+func (o *Once) End() {
+	if o.Active {
 		o.keeper.inFlight.end(o.scope)
 	}
 }
 
-// record is what goes with the change: the answer that a repetition gets. nil for a request without a key. An answer may hold
+// Record is what goes with the change: the answer that a repetition gets. nil for a request without a key. An answer may hold
 // a whole API key or tokens, so it is sealed twice: a backup and the key for secrets at rest together do not open it.
-func (o *once) record(status int, answer any) (*state.Idempotency, error) {
-	if !o.active {
+func (o *Once) Record(status int, answer any) (*state.Idempotency, error) {
+	if !o.Active {
 		return nil, nil
 	}
 	body, err := web.EncodeJSON(answer)
@@ -149,10 +161,10 @@ func (o *once) record(status int, answer any) (*state.Idempotency, error) {
 	}, nil
 }
 
-func (o *once) purpose() string { return credential.AnswerPurpose(o.scope[:]) }
+func (o *Once) purpose() string { return credential.AnswerPurpose(o.scope[:]) }
 
-// answer writes the answer of a change: its own, or the first one's where res says that this was a repetition.
-func (o *once) answer(res state.Result, status int, answer any) error {
+// Answer writes the answer of a change: its own, or the first one's where res says that this was a repetition.
+func (o *Once) Answer(res state.Result, status int, answer any) error {
 	if res.Replay == nil {
 		return o.call.WriteJSON(status, answer)
 	}
@@ -176,7 +188,7 @@ const (
 )
 
 // seal seals an answer under the request's Idempotency-Key: answerSealed, nonce (24), ciphertext.
-func (o *once) seal(body []byte) ([]byte, error) {
+func (o *Once) seal(body []byte) ([]byte, error) {
 	aead, err := chacha20poly1305.NewX(o.answerKey)
 	if err != nil {
 		return nil, fmt.Errorf("seal answer: %w", err)
@@ -188,7 +200,7 @@ func (o *once) seal(body []byte) ([]byte, error) {
 }
 
 // open undoes seal.
-func (o *once) open(sealed []byte) ([]byte, error) {
+func (o *Once) open(sealed []byte) ([]byte, error) {
 	aead, err := chacha20poly1305.NewX(o.answerKey)
 	if err != nil {
 		return nil, err
@@ -200,8 +212,8 @@ func (o *once) open(sealed []byte) ([]byte, error) {
 	return aead.Open(nil, nonce, text, nil)
 }
 
-// parseIdempotencyKey takes the structured-field string ("…", RFC 9651) and, as most clients send it, the bare text.
-func parseIdempotencyKey(s string) (key string, ok bool) {
+// parseKey takes the structured-field string ("…", RFC 9651) and, as most clients send it, the bare text.
+func parseKey(s string) (key string, ok bool) {
 	s = strings.Trim(s, " \t")
 	if strings.HasPrefix(s, `"`) {
 		if len(s) < 2 || !strings.HasSuffix(s, `"`) {
