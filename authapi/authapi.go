@@ -19,6 +19,7 @@ import (
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/gateway"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
@@ -225,3 +226,13 @@ func WithoutCredential(protocols string) string { return edge.WithoutCredential(
 
 // TraceHeader calls [edge.TraceHeader].
 func TraceHeader(key string, lines []string) string { return edge.TraceHeader(key, lines) }
+
+// The gateway's figures.
+type (
+	// UpstreamCount is [gateway.UpstreamCount].
+	UpstreamCount = gateway.UpstreamCount
+	// RouteCount is [gateway.RouteCount].
+	RouteCount = gateway.RouteCount
+	// UpstreamDurations is [gateway.UpstreamDurations].
+	UpstreamDurations = gateway.UpstreamDurations
+)

@@ -5,6 +5,7 @@ import (
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/gateway"
 	"sluice/authapi/idempotency"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
@@ -72,7 +73,7 @@ func (s *Server) buildEdge() (err error) {
 func (s *Server) buildHandlers() {
 	cfg := &s.cfg
 	s.passwords = password.New(password.Config{Argon2: cfg.Auth.Argon2, Floor: passwordFloor, Worker: cfg.HashWorker, State: cfg.State, Logger: cfg.Logger})
-	s.gateway = newGateway(gatewayConfig{
+	s.gateway = gateway.New(gateway.Config{
 		Edge: s.edge, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, State: cfg.State, Tracer: cfg.Tracer,
 		ReadTimeout: cfg.ReadTimeout, WriteTimeout: cfg.WriteTimeout,
 	})

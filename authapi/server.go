@@ -16,6 +16,7 @@ import (
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/gateway"
 	"sluice/authapi/idempotency"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
@@ -38,7 +39,7 @@ type Server struct {
 	exports       *queue.Places
 	edge          *edge.Edge
 	idempotency   *idempotency.Keeper
-	gateway       *gateway
+	gateway       *gateway.Gateway
 	limits        *ratelimitService
 	organizations *organizationService
 	accounts      *accountService

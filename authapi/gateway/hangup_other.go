@@ -1,6 +1,6 @@
 //go:build !linux
 
-package authapi
+package gateway
 
 import "net"
 

@@ -1,4 +1,4 @@
-package authapi
+package gateway
 
 import (
 	"bytes"
@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
@@ -31,8 +32,8 @@ const tunnelBuffer = 4 << 10
 // to another node.
 type tunnels struct {
 	edge  *edge.Edge
-	state epochState
-	clock Clock
+	state State
+	clock cluster.Clock
 	mu    sync.Mutex
 	all   map[*tunnel]struct{}
 	wait  sync.WaitGroup // the tunnels, and the goroutine that checks them
@@ -77,8 +78,8 @@ func asksForWebSocket(c *edge.Call, r *proxy) bool {
 }
 
 // newTunnel takes a place for a tunnel, or says that there are too many.
-func (s *gateway) newTunnel(c *edge.Call, x *exchange) (*tunnel, error) {
-	t := &tunnel{in: &s.tunnels, x: x, admitted: edge.NewPass(c), client: x.conn, begun: time.Now()}
+func (g *Gateway) newTunnel(c *edge.Call, x *exchange) (*tunnel, error) {
+	t := &tunnel{in: &g.tunnels, x: x, admitted: edge.NewPass(c), client: x.conn, begun: time.Now()}
 	if x.route.webSockets.Add(1) > int64(x.route.Settings.MaxWebSockets) {
 		x.route.webSockets.Add(-1)
 		x.gateway.webSocketsBusy.Add(1)
@@ -154,13 +155,13 @@ func (t *tunnel) attach(peer io.ReadWriteCloser, up *upstream) bool {
 }
 
 // switchProtocols makes a tunnel of an upstream's 101, and the answer to the client's handshake.
-func (s *gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, out *outgoing, resp *http.Response) error {
+func (g *Gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, out *outgoing, resp *http.Response) error {
 	peer, ok := resp.Body.(io.ReadWriteCloser)
 	upgrade := resp.Header["Upgrade"]
 	if t == nil || !ok || len(upgrade) != 1 || !web.EqualFold([]byte(upgrade[0]), "websocket") ||
 		resp.Header.Get("Sec-Websocket-Accept") != webSocketAccept(out.header.Get("Sec-Websocket-Key")) || !plainHeader(resp.Header) {
 		resp.Body.Close()
-		s.log.Warn("upstream failed", "route", x.route.Name, "upstream", x.up.URL, "error", "it switched protocols in a way that was not asked for")
+		g.log.Warn("upstream failed", "route", x.route.Name, "upstream", x.up.URL, "error", "it switched protocols in a way that was not asked for")
 		return errBadGateway()
 	}
 	if !t.attach(peer, x.up) {
@@ -173,7 +174,7 @@ func (s *gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, out *out
 	copyAnswerHeader(c, x, resp)
 	h.Set("Connection", "Upgrade")
 	h.Set("Upgrade", "websocket")
-	if chosen := WithoutCredential(string(h.Peek(edge.HeaderProtocol))); chosen != "" {
+	if chosen := edge.WithoutCredential(string(h.Peek(edge.HeaderProtocol))); chosen != "" {
 		h.Set(edge.HeaderProtocol, chosen)
 	} else if h.Del(edge.HeaderProtocol); edge.Offers(&c.HTTP.Request.Header, edge.ProtocolOwn) {
 		h.Set(edge.HeaderProtocol, edge.ProtocolOwn)

@@ -1,4 +1,4 @@
-package authapi
+package gateway
 
 import (
 	"cmp"
@@ -40,7 +40,7 @@ const maxStale = 3
 // exchange is one request's way to an upstream and back. It may go on after the handler, as long as the answer's body or a tunnel
 // does, so it holds nothing that dies with the call.
 type exchange struct {
-	gateway *gateway
+	gateway *Gateway
 	route   *proxy
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
@@ -59,10 +59,10 @@ type exchange struct {
 }
 
 // newExchange begins one. end has to be called.
-func (s *gateway) newExchange(c *edge.Call, r *proxy) *exchange {
-	x := &exchange{gateway: s, route: r, conn: c.HTTP.Conn(), traced: c.Traced()}
+func (g *Gateway) newExchange(c *edge.Call, r *proxy) *exchange {
+	x := &exchange{gateway: g, route: r, conn: c.HTTP.Conn(), traced: c.Traced()}
 	x.ctx, x.cancel = context.WithCancelCause(context.Background())
-	x.watch = s.hangups.watch(x.conn, func() { x.cancel(errClientGone) })
+	x.watch = g.hangups.watch(x.conn, func() { x.cancel(errClientGone) })
 	return x
 }
 

@@ -1,4 +1,4 @@
-package authapi
+package gateway
 
 import (
 	"bytes"
@@ -19,25 +19,25 @@ import (
 )
 
 // errBadGateway and errGatewayTimeout answer for an upstream that cannot be reached or does not answer.
-func errBadGateway() *Problem {
+func errBadGateway() *web.Problem {
 	return web.NewProblem(http.StatusBadGateway, "bad_gateway", "the upstream could not be reached or broke off")
 }
 
-func errGatewayTimeout() *Problem {
+func errGatewayTimeout() *web.Problem {
 	return web.NewProblem(http.StatusGatewayTimeout, "gateway_timeout", "the upstream did not answer in time")
 }
 
-func errLargeAnswer() *Problem {
+func errLargeAnswer() *web.Problem {
 	return web.NewProblem(http.StatusBadGateway, "answer_too_large", "the upstream's answer is longer than this route passes on")
 }
 
 // proxy passes the request to an upstream and its answer back. Bodies are streamed both ways.
-func (s *gateway) proxy(c *edge.Call, r *proxy) error {
-	out, err := s.outgoing(c, r)
+func (g *Gateway) proxy(c *edge.Call, r *proxy) error {
+	out, err := g.outgoing(c, r)
 	if err != nil {
 		return err
 	}
-	x := s.newExchange(c, r)
+	x := g.newExchange(c, r)
 	x.scheme = out.header.Get("X-Forwarded-Proto")
 	kept := false
 	defer func() {
@@ -56,7 +56,7 @@ func (s *gateway) proxy(c *edge.Call, r *proxy) error {
 	}
 	var t *tunnel
 	if x.body == nil && asksForWebSocket(c, r) {
-		if t, err = s.newTunnel(c, x); err != nil {
+		if t, err = g.newTunnel(c, x); err != nil {
 			return err
 		}
 		out.header["Connection"], out.header["Upgrade"] = []string{"Upgrade"}, []string{"websocket"}
@@ -68,10 +68,10 @@ func (s *gateway) proxy(c *edge.Call, r *proxy) error {
 	}
 	resp, err := x.send(out)
 	if err != nil {
-		return s.upstreamError(c, x, err)
+		return g.upstreamError(c, x, err)
 	}
 	if resp.StatusCode == http.StatusSwitchingProtocols {
-		if err := s.switchProtocols(c, x, t, out, resp); err != nil {
+		if err := g.switchProtocols(c, x, t, out, resp); err != nil {
 			return err
 		}
 		kept = true
@@ -80,13 +80,13 @@ func (s *gateway) proxy(c *edge.Call, r *proxy) error {
 	if t != nil {
 		t.unneeded()
 	}
-	kept, err = s.copyResponse(c, x, resp)
+	kept, err = g.copyResponse(c, x, resp)
 	return err
 }
 
 // upstreamError finds out whose fault a failed exchange was.
-func (s *gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
-	var p *Problem
+func (g *Gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
+	var p *web.Problem
 	if errors.As(err, &p) || errors.Is(err, state.ErrOverloaded) {
 		return err
 	}
@@ -107,7 +107,7 @@ func (s *gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
 			c.CloseAfter()
 		}
 	}
-	s.log.Warn("upstream failed", "route", x.route.Name, "error", err, c.LogIDs())
+	g.log.Warn("upstream failed", "route", x.route.Name, "error", err, c.LogIDs())
 	if x.outcomeOf(err) == outcomeTimeout {
 		return errGatewayTimeout()
 	}
@@ -119,7 +119,7 @@ func (s *gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
 const holdBack = 64 << 10
 
 // copyResponse makes the upstream's answer ours. kept says that the exchange goes on with the body.
-func (s *gateway) copyResponse(c *edge.Call, x *exchange, resp *http.Response) (kept bool, err error) {
+func (g *Gateway) copyResponse(c *edge.Call, x *exchange, resp *http.Response) (kept bool, err error) {
 	out := &c.HTTP.Response
 	length := resp.ContentLength
 	most := x.route.Settings.MaxAnswerBytes
@@ -127,7 +127,7 @@ func (s *gateway) copyResponse(c *edge.Call, x *exchange, resp *http.Response) (
 	switch {
 	case !plainHeader(resp.Header):
 		resp.Body.Close()
-		s.log.Warn("upstream failed", "route", x.route.Name, "upstream", x.up.URL, "error", "a header of its answer is not well-formed", c.LogIDs())
+		g.log.Warn("upstream failed", "route", x.route.Name, "upstream", x.up.URL, "error", "a header of its answer is not well-formed", c.LogIDs())
 		return false, errBadGateway()
 	case most > 0 && length > most && !head:
 		resp.Body.Close()
@@ -148,7 +148,7 @@ func (s *gateway) copyResponse(c *edge.Call, x *exchange, resp *http.Response) (
 		case errors.Is(err, errAnswerTooLarge):
 			return false, errLargeAnswer()
 		case err != nil:
-			return false, s.upstreamError(c, x, err)
+			return false, g.upstreamError(c, x, err)
 		}
 	}
 	c.SetProxied()
@@ -210,9 +210,9 @@ func takeOver(c *edge.Call, x *exchange, over func(), use func(conn net.Conn)) {
 }
 
 // recovered keeps a panic of a goroutine of a connection's own from ending the process.
-func (s *gateway) recovered(where string) {
+func (g *Gateway) recovered(where string) {
 	if r := recover(); r != nil {
-		s.log.Error("handler panicked", "panic", r, "in", where)
+		g.log.Error("handler panicked", "panic", r, "in", where)
 	}
 }
 
@@ -283,7 +283,7 @@ func (h upstreamHeader) SetCanonical(key, value []byte) { h[string(key)] = []str
 
 // outgoing makes the upstream's request: the client's headers without those of the hop, the credentials and all that only this
 // node may say, and with what it says.
-func (s *gateway) outgoing(c *edge.Call, r *proxy) (*outgoing, error) {
+func (g *Gateway) outgoing(c *edge.Call, r *proxy) (*outgoing, error) {
 	in := &c.HTTP.Request
 	h := make(upstreamHeader, in.Header.Len()+12)
 	out := &outgoing{
@@ -292,10 +292,10 @@ func (s *gateway) outgoing(c *edge.Call, r *proxy) (*outgoing, error) {
 	if r.Settings.PreserveHost {
 		out.host = string(in.Header.Host())
 	}
-	s.browsers.HideCookies(&in.Header)
+	g.browsers.HideCookies(&in.Header)
 	named := connectionNames(web.Strings(in.Header.PeekAll("Connection")))
 	for key, value := range in.Header.All() {
-		if hopHeader(key, named) || s.edge.Claims(key) && !r.Left.Has(key) {
+		if hopHeader(key, named) || g.edge.Claims(key) && !r.Left.Has(key) {
 			continue
 		}
 		if !plainValue(value) {
@@ -319,7 +319,7 @@ func (s *gateway) outgoing(c *edge.Call, r *proxy) (*outgoing, error) {
 	if _, ok := h["User-Agent"]; !ok {
 		h["User-Agent"] = nil
 	}
-	s.edge.Introduce(c, h)
+	g.edge.Introduce(c, h)
 	via := viaHTTP11
 	if !in.Header.IsHTTP11() {
 		via = viaHTTP10

@@ -1,10 +1,11 @@
-package authapi
+package gateway
 
 import (
 	"slices"
 	"time"
 
 	"sluice/authapi/histogram"
+	"sluice/authapi/queue"
 )
 
 // UpstreamCount is what became of requests to one upstream of a gateway route, since the server was made.
@@ -27,11 +28,11 @@ type RouteCount struct {
 }
 
 // Upstreams counts by route and upstream. Entries of the configuration with one name are one route. Safe for concurrent use.
-func (s *gateway) Upstreams() []UpstreamCount {
+func (g *Gateway) Upstreams() []UpstreamCount {
 	type name struct{ route, url string }
 	at := map[name]int{}
 	var out []UpstreamCount
-	for _, r := range *s.proxies.Load() {
+	for _, r := range *g.proxies.Load() {
 		p := r.pool
 		for _, u := range p.all {
 			i, ok := at[name{r.Name, u.URL}]
@@ -57,10 +58,10 @@ func (s *gateway) Upstreams() []UpstreamCount {
 }
 
 // GatewayRoutes counts by route, as Upstreams does.
-func (s *gateway) GatewayRoutes() []RouteCount {
+func (g *Gateway) GatewayRoutes() []RouteCount {
 	at := map[string]int{}
 	var out []RouteCount
-	for _, r := range *s.proxies.Load() {
+	for _, r := range *g.proxies.Load() {
 		i, ok := at[r.Name]
 		if !ok {
 			i = len(out)
@@ -80,9 +81,9 @@ type UpstreamDurations struct {
 }
 
 // UpstreamDurations are those of all upstreams of gateway routes, as Upstreams names them.
-func (s *gateway) UpstreamDurations() []UpstreamDurations {
+func (g *Gateway) UpstreamDurations() []UpstreamDurations {
 	var out []UpstreamDurations
-	for _, r := range *s.proxies.Load() {
+	for _, r := range *g.proxies.Load() {
 		for _, u := range r.pool.all {
 			reading := u.took.Read()
 			i := slices.IndexFunc(out, func(d UpstreamDurations) bool { return d.Route == r.Name && d.URL == u.URL })
@@ -100,13 +101,13 @@ func (s *gateway) UpstreamDurations() []UpstreamDurations {
 }
 
 // timed counts what began at began and has just ended.
-func (s *gateway) timed(h *histogram.Histogram, began time.Time) { h.Observe(0, s.clock().Sub(began)) }
+func (g *Gateway) timed(h *histogram.Histogram, began time.Time) { h.Observe(0, g.clock().Sub(began)) }
 
 // Queues returns how many requests are at upstreams and how many WebSockets are open, over all routes.
-func (s *gateway) Queues() (requests, webSockets QueueCount) {
-	requests = QueueCount{Name: "upstream_requests", Rejected: s.upstreamsBusy.Load()}
-	webSockets = QueueCount{Name: "websockets", Rejected: s.webSocketsBusy.Load()}
-	for _, r := range *s.proxies.Load() {
+func (g *Gateway) Queues() (requests, webSockets queue.Count) {
+	requests = queue.Count{Name: "upstream_requests", Rejected: g.upstreamsBusy.Load()}
+	webSockets = queue.Count{Name: "websockets", Rejected: g.webSocketsBusy.Load()}
+	for _, r := range *g.proxies.Load() {
 		p := r.pool
 		p.mu.Lock()
 		for _, u := range p.all {
