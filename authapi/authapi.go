@@ -23,6 +23,7 @@ import (
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
+	"sluice/authapi/ratelimit"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -235,4 +236,21 @@ type (
 	RouteCount = gateway.RouteCount
 	// UpstreamDurations is [gateway.UpstreamDurations].
 	UpstreamDurations = gateway.UpstreamDurations
+)
+
+// Envoy's descriptors.
+type (
+	// Descriptor is [ratelimit.Descriptor].
+	Descriptor = ratelimit.Descriptor
+	// DescriptorStatus is [ratelimit.DescriptorStatus].
+	DescriptorStatus = ratelimit.DescriptorStatus
+)
+
+// MaxGubernatorRequests is [ratelimit.MaxGubernatorRequests].
+const MaxGubernatorRequests = ratelimit.MaxGubernatorRequests
+
+// Errors of package [ratelimit].
+var (
+	ErrDescriptor = ratelimit.ErrDescriptor
+	ErrGubernator = ratelimit.ErrGubernator
 )

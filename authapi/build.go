@@ -9,6 +9,7 @@ import (
 	"sluice/authapi/idempotency"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
+	"sluice/authapi/ratelimit"
 )
 
 // passwordFloor is the lowest cost of password hashes. It is zero, which means the safe default. Only tests lower it: they would take minutes otherwise.
@@ -34,7 +35,7 @@ func build(cfg Config) (*Server, error) {
 	}
 	s.edge.Mount(s.routeTable())
 	s.use(lv)
-	s.http, s.gubernator = s.edge.NewServer(), s.limits.newGubernator()
+	s.http, s.gubernator = s.edge.NewServer(), s.limits.NewGubernatorServer()
 	return s, nil
 }
 
@@ -77,7 +78,7 @@ func (s *Server) buildHandlers() {
 		Edge: s.edge, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, State: cfg.State, Tracer: cfg.Tracer,
 		ReadTimeout: cfg.ReadTimeout, WriteTimeout: cfg.WriteTimeout,
 	})
-	s.limits = newRatelimitService(ratelimitConfig{
+	s.limits = ratelimit.New(ratelimit.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Shadows: s.shadows, Edge: s.edge, Clock: cfg.Clock,
 		NodeID: cfg.NodeID, Health: s.checks, Members: cfg.Members, MayReset: cfg.MayReset,
 	})

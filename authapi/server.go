@@ -21,6 +21,7 @@ import (
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
+	"sluice/authapi/ratelimit"
 )
 
 // Server answers the public HTTP API of one node. All methods are safe for concurrent use.
@@ -40,7 +41,7 @@ type Server struct {
 	edge          *edge.Edge
 	idempotency   *idempotency.Keeper
 	gateway       *gateway.Gateway
-	limits        *ratelimitService
+	limits        *ratelimit.Service
 	organizations *organizationService
 	accounts      *accountService
 	providers     *oauthService

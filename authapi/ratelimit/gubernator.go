@@ -1,4 +1,4 @@
-package authapi
+package ratelimit
 
 import (
 	"bytes"
@@ -44,7 +44,7 @@ const (
 )
 
 // handleGubernator decides for the caller's organization.
-func (s *ratelimitService) handleGubernator(c *edge.Call) error {
+func (s *Service) handleGubernator(c *edge.Call) error {
 	body, err := c.ReadBody(nil)
 	if err != nil {
 		return err
@@ -56,7 +56,7 @@ func (s *ratelimitService) handleGubernator(c *edge.Call) error {
 }
 
 // answerGubernator decides what a body asks.
-func (s *ratelimitService) answerGubernator(c *edge.Call, body []byte, organization string) error {
+func (s *Service) answerGubernator(c *edge.Call, body []byte, organization string) error {
 	body = web.WithoutMark(body)
 	if _, bad := web.ReadJSON(body); bad != nil {
 		return bad
@@ -119,7 +119,7 @@ type rateLimit struct {
 // GetRateLimits answers Gubernator's call: each request by itself, one that makes no sense with an error of its own.
 // organization keeps callers apart, "" is that of callers without a key. Errors: ErrGubernator; state.ErrUnavailable, and then
 // nothing is spent. Safe for concurrent use.
-func (s *ratelimitService) GetRateLimits(ctx context.Context, organization string, req *gubernatorpb.GetRateLimitsReq) (*gubernatorpb.GetRateLimitsResp, error) {
+func (s *Service) GetRateLimits(ctx context.Context, organization string, req *gubernatorpb.GetRateLimitsReq) (*gubernatorpb.GetRateLimitsResp, error) {
 	n := len(req.GetRequests())
 	if n > MaxGubernatorRequests {
 		return nil, ErrGubernator
@@ -165,7 +165,7 @@ func appendGubernator(b []byte, organization, name, key string) []byte {
 }
 
 // takeRateLimits decides all but resets. On an error nothing stays spent.
-func (s *ratelimitService) takeRateLimits(list []rateLimit) error {
+func (s *Service) takeRateLimits(list []rateLimit) error {
 	charges, verdicts := make([]limiter.Charge, len(list)), make([]limiter.Verdict, len(list))
 	var waiting []int
 	for i := range list {
@@ -236,7 +236,7 @@ func gubernatorReset(rule limiter.Rule, resetAt int64, now time.Time) int64 {
 }
 
 // drain spends what is left of a bucket that refused, as far as this node knows and can reach it.
-func (s *ratelimitService) drain(charge limiter.Charge, v *limiter.Verdict) {
+func (s *Service) drain(charge limiter.Charge, v *limiter.Verdict) {
 	var last [1]limiter.Verdict
 	for range 3 { // what is left may go to somebody else at the same time
 		if v.Remaining <= 0 {
@@ -253,7 +253,7 @@ func (s *ratelimitService) drain(charge limiter.Charge, v *limiter.Verdict) {
 
 // resetRateLimits lets buckets count from nothing, by one entry of the log for each 64 of them. The cluster remembers resets, and
 // customers share the room for them and the entries.
-func (s *ratelimitService) resetRateLimits(ctx context.Context, customer string, list []*rateLimit) {
+func (s *Service) resetRateLimits(ctx context.Context, customer string, list []*rateLimit) {
 	now := s.clock()
 	var targets []state.ResetTarget
 	var of []*rateLimit
@@ -315,7 +315,7 @@ func (l *rateLimit) resetFailed(err error) {
 }
 
 // resetBuckets proposes resets, and says of each what came of it. Where a customer has no room for all of them, each is tried alone.
-func (s *ratelimitService) resetBuckets(ctx context.Context, customer string, now time.Time, targets []state.ResetTarget) (errs []error) {
+func (s *Service) resetBuckets(ctx context.Context, customer string, now time.Time, targets []state.ResetTarget) (errs []error) {
 	errs = make([]error, len(targets))
 	cmd := state.ResetBucket{At: now.UnixMilli(), Buckets: targets}
 	if s.state.Level() >= 3 {
@@ -434,7 +434,7 @@ func gcd(a, b int64) int64 {
 
 // GubernatorHealth answers Gubernator's HealthCheck. Its Status is "healthy" while /readyz says that the node is fit for traffic.
 // Otherwise Message names what fails, and the call has to fail with it: probes look at the status of the call.
-func (s *ratelimitService) GubernatorHealth() *gubernatorpb.HealthCheckResp {
+func (s *Service) GubernatorHealth() *gubernatorpb.HealthCheckResp {
 	out := &gubernatorpb.HealthCheckResp{Status: "healthy", AdvertiseAddress: s.cfg.NodeID, PeerCount: 1}
 	if s.cfg.Members != nil {
 		out.PeerCount = int32(s.cfg.Members())

@@ -1,4 +1,4 @@
-package authapi
+package ratelimit
 
 import (
 	"net/http"
@@ -12,12 +12,12 @@ import (
 // maxGubernatorBody is room for as many requests as a call may have.
 const maxGubernatorBody = 1 << 20
 
-// newGubernator makes the server of Gubernator's API for callers without a key.
-func (s *ratelimitService) newGubernator() *fasthttp.Server {
+// NewGubernatorServer makes the server of Gubernator's API for callers without a key.
+func (s *Service) NewGubernatorServer() *fasthttp.Server {
 	return s.edge.NewOpenServer(s.gubernatorCall, maxGubernatorBody, "the body is longer than 1 MiB")
 }
 
-func (s *ratelimitService) gubernatorCall(c *edge.Call) error {
+func (s *Service) gubernatorCall(c *edge.Call) error {
 	if misread := web.Misreadable(&c.HTTP.Request); misread != "" {
 		c.CloseAfter()
 		return web.NewProblem(http.StatusBadRequest, "malformed_request", misread)

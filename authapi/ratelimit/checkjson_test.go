@@ -1,4 +1,4 @@
-package authapi
+package ratelimit
 
 import (
 	"encoding/json"
@@ -84,7 +84,7 @@ func FuzzCheckBody(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		got, many, err := readChecks(b)
-		if p, ok := err.(*Problem); err != nil && (!ok || p.Status != 400 && !many) {
+		if p, ok := err.(*web.Problem); err != nil && (!ok || p.Status != 400 && !many) {
 			t.Fatalf("%q: %v is not a 400", b, err)
 		}
 		var want checkRequest
@@ -149,11 +149,11 @@ func TestJSON_SaysWhatIsWrong(t *testing.T) {
 	} {
 		var v checkRequest
 		err := web.DecodeJSON([]byte(tt.body), &v)
-		if p, ok := err.(*Problem); !ok || p.Detail != tt.detail || p.Status != 400 {
+		if p, ok := err.(*web.Problem); !ok || p.Detail != tt.detail || p.Status != 400 {
 			t.Errorf("%q: %v, want %s", tt.body, err, tt.detail)
 		}
 		_, _, err = readChecks([]byte(tt.body)) // a reader of its own, which says the same
-		if p, ok := err.(*Problem); !ok || p.Detail != tt.detail {
+		if p, ok := err.(*web.Problem); !ok || p.Detail != tt.detail {
 			t.Errorf("%q as a check: %v, want %s", tt.body, err, tt.detail)
 		}
 	}
@@ -183,7 +183,7 @@ func TestJSON_WholeNumbers(t *testing.T) {
 		if (err == nil) != tt.ok || tt.ok && (v.N != tt.want || v.Before != "1.0" || len(v.After) != 3 || v.After[0] != 1 || v.After[2] != 3) {
 			t.Errorf("%s: %+v, %v", tt.text, v, err)
 		}
-		if p, _ := err.(*Problem); err != nil && (len(p.Errors) != 1 || p.Errors[0].Field != "limit") {
+		if p, _ := err.(*web.Problem); err != nil && (len(p.Errors) != 1 || p.Errors[0].Field != "limit") {
 			t.Errorf("%s: %v names another field: %v", tt.text, err, p.Errors)
 		}
 		checks, _, err := readChecks([]byte(`{"limit":` + tt.text + `}`))

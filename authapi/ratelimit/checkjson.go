@@ -1,4 +1,4 @@
-package authapi
+package ratelimit
 
 import (
 	"strconv"
@@ -105,7 +105,7 @@ const (
 var errNotJSON = web.InvalidJSON("the body is not valid JSON")
 
 // read reads body: the outer object into outer, what "checks" holds into r.list. It gives nil where the body is well-formed.
-func (r *checkReader) read(body []byte, outer *check) *Problem {
+func (r *checkReader) read(body []byte, outer *check) *web.Problem {
 	r.body, r.at, r.n, r.index, r.atomic = web.WithoutMark(body), 0, 0, -1, false
 	*outer = check{}
 	bad := r.whole(outer)
@@ -117,7 +117,7 @@ func (r *checkReader) read(body []byte, outer *check) *Problem {
 	return bad
 }
 
-func (r *checkReader) whole(outer *check) *Problem {
+func (r *checkReader) whole(outer *check) *web.Problem {
 	if !utf8.Valid(r.body) {
 		return errNotJSON
 	}
@@ -174,7 +174,7 @@ func (r *checkReader) word(w string) bool {
 }
 
 // object reads an object's fields into c. The outer object may have "checks" and "atomic" besides.
-func (r *checkReader) object(c *check) *Problem {
+func (r *checkReader) object(c *check) *web.Problem {
 	if !r.take('{') {
 		return errNotJSON
 	}
@@ -215,7 +215,7 @@ func (r *checkReader) object(c *check) *Problem {
 	}
 }
 
-func (r *checkReader) value(c *check, f checkField) *Problem {
+func (r *checkReader) value(c *check, f checkField) *web.Problem {
 	switch f {
 	case fieldKey:
 		return r.stringInto(&c.key, f)
@@ -244,7 +244,7 @@ func (r *checkReader) value(c *check, f checkField) *Problem {
 }
 
 // elements reads "checks".
-func (r *checkReader) elements() *Problem {
+func (r *checkReader) elements() *web.Problem {
 	if !r.take('[') {
 		return web.InvalidJSONField("checks", "must be an array")
 	}
@@ -281,7 +281,7 @@ func (r *checkReader) elements() *Problem {
 	}
 }
 
-func (r *checkReader) stringInto(to *[]byte, f checkField) *Problem {
+func (r *checkReader) stringInto(to *[]byte, f checkField) *web.Problem {
 	if r.at < len(r.body) && r.body[r.at] != '"' {
 		return web.InvalidJSONField(r.path(f.name()), detailNotString)
 	}
@@ -370,7 +370,7 @@ func (r *checkReader) escape() bool {
 }
 
 // numberInto reads a whole number that an int64 holds.
-func (r *checkReader) numberInto(to *int64, f checkField) *Problem {
+func (r *checkReader) numberInto(to *int64, f checkField) *web.Problem {
 	if r.at >= len(r.body) || r.body[r.at] != '-' && !web.IsDigit(r.body[r.at]) {
 		return web.InvalidJSONField(r.path(f.name()), detailNotNumber)
 	}

@@ -1,4 +1,4 @@
-package authapi
+package ratelimit
 
 import (
 	"net/http"
@@ -65,13 +65,13 @@ func (r *checkRoom) release() {
 }
 
 // handleCheck decides one check. It also takes a batch, as clients sent it before handleChecks was there.
-func (s *ratelimitService) handleCheck(c *edge.Call) error { return s.decideBody(c, false) }
+func (s *Service) handleCheck(c *edge.Call) error { return s.decideBody(c, false) }
 
 // handleChecks decides a batch.
-func (s *ratelimitService) handleChecks(c *edge.Call) error { return s.decideBody(c, true) }
+func (s *Service) handleChecks(c *edge.Call) error { return s.decideBody(c, true) }
 
 // decideBody decides what the body asks for; batch refuses a single check.
-func (s *ratelimitService) decideBody(c *edge.Call, batch bool) error {
+func (s *Service) decideBody(c *edge.Call, batch bool) error {
 	room := checkRooms.Get().(*checkRoom)
 	defer room.release()
 	body, err := c.ReadBody(room.body[:0])
@@ -125,8 +125,8 @@ func (s *ratelimitService) decideBody(c *edge.Call, batch bool) error {
 }
 
 // decideChecks decides all checks by what is live in lv, together or each by itself. On an error nothing stays spent.
-func (s *ratelimitService) decideChecks(c *edge.Call, lv *policy.Set, room *checkRoom, list []check, slots []checkSlot, single bool) (allowed bool, err error) {
-	var fields []FieldError
+func (s *Service) decideChecks(c *edge.Call, lv *policy.Set, room *checkRoom, list []check, slots []checkSlot, single bool) (allowed bool, err error) {
+	var fields []web.FieldError
 	for i := range list {
 		at := i
 		if single {
@@ -151,7 +151,7 @@ func (s *ratelimitService) decideChecks(c *edge.Call, lv *policy.Set, room *chec
 }
 
 // giveBack gives back what the checks that were just decided have spent.
-func (r *checkRoom) giveBack(limits Limits, allowed bool) {
+func (r *checkRoom) giveBack(limits policy.Limits, allowed bool) {
 	for at := range r.n {
 		// Together they spend all, or nothing whatever each would have got.
 		if r.reader.atomic && allowed || !r.reader.atomic && r.verdicts[at].Outcome == limiter.Admitted {
@@ -184,9 +184,9 @@ func (r *checkRoom) asked(batch bool) (list []check, single bool, err error) {
 }
 
 // resolveCheck finds a check's limit, and adds what is wrong with it to fields. at is its index in the batch, or -1.
-func resolveCheck(lv *policy.Set, ch *check, slot *checkSlot, at int, fields []FieldError) []FieldError {
+func resolveCheck(lv *policy.Set, ch *check, slot *checkSlot, at int, fields []web.FieldError) []web.FieldError {
 	wrong := func(f checkField, detail string) {
-		fields = append(fields, FieldError{Field: checkPath(at, f.name()), Detail: detail})
+		fields = append(fields, web.FieldError{Field: checkPath(at, f.name()), Detail: detail})
 	}
 	switch n := len(ch.key); {
 	case ch.given&fieldKey == 0:
@@ -277,7 +277,7 @@ func (ch *check) rule(wrong func(checkField, string)) limiter.Rule {
 }
 
 // decideEach decides each check by itself. allowed says that all may pass. On an error nothing stays spent.
-func (s *ratelimitService) decideEach(lv *policy.Set, room *checkRoom, slots []checkSlot) (allowed bool, err error) {
+func (s *Service) decideEach(lv *policy.Set, room *checkRoom, slots []checkSlot) (allowed bool, err error) {
 	var waiting []int // in charges; only what needs another node allocates
 	room.n = 0
 	for i := range slots {
@@ -319,7 +319,7 @@ func (s *ratelimitService) decideEach(lv *policy.Set, room *checkRoom, slots []c
 }
 
 // takeWaiting, which allocates, takes those charges that wait for other nodes: side by side, or a batch could wait a hundred times.
-func (s *ratelimitService) takeWaiting(charges []limiter.Charge, verdicts []limiter.Verdict, waiting []int) {
+func (s *Service) takeWaiting(charges []limiter.Charge, verdicts []limiter.Verdict, waiting []int) {
 	cluster.SideBySide(waiting, func(at int) {
 		verdicts[at].Outcome = s.limits.Take(charges[at:at+1], verdicts[at:at+1])
 	})
@@ -327,7 +327,7 @@ func (s *ratelimitService) takeWaiting(charges []limiter.Charge, verdicts []limi
 
 // decideTogether lets all checks pass, or spends from none. Each verdict says what its check alone would get. Checks that
 // only look come first: they must let one unit pass.
-func (s *ratelimitService) decideTogether(lv *policy.Set, room *checkRoom, slots []checkSlot) (allowed bool, err error) {
+func (s *Service) decideTogether(lv *policy.Set, room *checkRoom, slots []checkSlot) (allowed bool, err error) {
 	room.n = 0
 	whole := limiter.Admitted
 	for i := range slots {
@@ -370,7 +370,7 @@ func (r *checkRoom) charge(i int, slot *checkSlot) int {
 }
 
 // peek looks whether one unit would pass, and spends nothing.
-func (s *checkSlot) peek(limits Limits) {
+func (s *checkSlot) peek(limits policy.Limits) {
 	s.verdict = limits.Peek(limiter.Charge{Bucket: s.bucket, Rule: s.rule, Cost: 1})
 }
 

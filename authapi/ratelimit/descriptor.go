@@ -1,4 +1,4 @@
-package authapi
+package ratelimit
 
 import (
 	"errors"
@@ -15,7 +15,7 @@ import (
 
 // Descriptor is what Envoy's rate-limit service is asked about.
 type Descriptor struct {
-	Entries []DescriptorEntry
+	Entries []policy.DescriptorEntry
 	// Limit is the descriptor's own, in place of its policy's; nil for none.
 	Limit *limiter.Rule
 	Cost  int64 // 0 only looks whether one unit would pass
@@ -51,7 +51,7 @@ var ErrDescriptor = errors.New("invalid descriptors")
 // shadow policies are spent from by themselves once the others have let the request pass. A domain without rules limits
 // nothing, whatever limits its descriptors bring along. Errors: ErrDescriptor with what is wrong; state.ErrUnavailable, and then
 // nothing was spent. Safe for concurrent use.
-func (s *ratelimitService) LimitDescriptors(domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
+func (s *Service) LimitDescriptors(domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
 	if err := checkDescriptors(domain, list); err != nil {
 		return nil, false, err
 	}
@@ -70,7 +70,7 @@ func (s *ratelimitService) LimitDescriptors(domain string, list []Descriptor) (s
 }
 
 // limitDescriptors is LimitDescriptors by lv. moved says that lv is no longer in force, and what was spent has been given back.
-func (s *ratelimitService) limitDescriptors(lv *policy.Set, domain string, list []Descriptor) (statuses []DescriptorStatus, outcome limiter.Outcome, moved bool) {
+func (s *Service) limitDescriptors(lv *policy.Set, domain string, list []Descriptor) (statuses []DescriptorStatus, outcome limiter.Outcome, moved bool) {
 	statuses = make([]DescriptorStatus, len(list))
 	if !lv.HasDomain(domain) {
 		s.unmatched.domain.Add(uint64(len(list)))
@@ -111,12 +111,12 @@ type unmatched struct{ domain, entries atomic.Uint64 }
 
 // UnmatchedDescriptors are how many descriptors passed since the server was made because nothing is configured for their domain, and how
 // many because no rule of their domain has their entries. Safe for concurrent use.
-func (s *ratelimitService) UnmatchedDescriptors() (domain, entries uint64) {
+func (s *Service) UnmatchedDescriptors() (domain, entries uint64) {
 	return s.unmatched.domain.Load(), s.unmatched.entries.Load()
 }
 
 // takeDescriptors decides all that are enforced together, and then those that are not.
-func (s *ratelimitService) takeDescriptors(lv *policy.Set, statuses []DescriptorStatus) (whole limiter.Outcome, moved bool) {
+func (s *Service) takeDescriptors(lv *policy.Set, statuses []DescriptorStatus) (whole limiter.Outcome, moved bool) {
 	whole = limiter.Admitted
 	var charges []limiter.Charge
 	var of []*DescriptorStatus
@@ -156,7 +156,7 @@ func (s *ratelimitService) takeDescriptors(lv *policy.Set, statuses []Descriptor
 }
 
 // takeShadowDescriptor spends from a shadow policy where the request passes; otherwise it only looks.
-func (s *ratelimitService) takeShadowDescriptor(lv *policy.Set, st *DescriptorStatus, passes bool) {
+func (s *Service) takeShadowDescriptor(lv *policy.Set, st *DescriptorStatus, passes bool) {
 	if !passes || st.cost == 0 {
 		st.Verdict = s.limits.Peek(st.charge(max(st.cost, 1)))
 		return
@@ -169,7 +169,7 @@ func (d *DescriptorStatus) charge(cost int64) limiter.Charge {
 }
 
 // appendDescriptor writes what a descriptor's bucket is told apart by: each text with its length before it.
-func appendDescriptor(b []byte, domain string, entries []DescriptorEntry) []byte {
+func appendDescriptor(b []byte, domain string, entries []policy.DescriptorEntry) []byte {
 	text := func(s string) { b = append(append(b, byte(len(s)>>8), byte(len(s))), s...) }
 	text(domain)
 	for _, e := range entries {
@@ -183,21 +183,21 @@ func appendDescriptor(b []byte, domain string, entries []DescriptorEntry) []byte
 func checkDescriptors(domain string, list []Descriptor) error {
 	fail := func(field, detail string) error { return fmt.Errorf("%w: %s %s", ErrDescriptor, field, detail) }
 	switch {
-	case domain == "" || len(domain) > MaxEntryText:
+	case domain == "" || len(domain) > policy.MaxEntryText:
 		return fail("domain", "must have 1 to 1024 bytes")
-	case len(list) == 0 || len(list) > MaxDescriptors:
+	case len(list) == 0 || len(list) > policy.MaxDescriptors:
 		return fail("descriptors", "must have 1 to 100 elements")
 	}
 	for i := range list {
 		d, at := &list[i], "descriptors["+strconv.Itoa(i)+"]"
-		if len(d.Entries) == 0 || len(d.Entries) > MaxEntries {
+		if len(d.Entries) == 0 || len(d.Entries) > policy.MaxEntries {
 			return fail(at+".entries", "must have 1 to 32 elements")
 		}
 		for j, e := range d.Entries {
 			switch at := at + ".entries[" + strconv.Itoa(j) + "]"; {
-			case e.Key == "" || len(e.Key) > MaxEntryText:
+			case e.Key == "" || len(e.Key) > policy.MaxEntryText:
 				return fail(at+".key", "must have 1 to 1024 bytes")
-			case len(e.Value) > MaxEntryText:
+			case len(e.Value) > policy.MaxEntryText:
 				return fail(at+".value", "must have up to 1024 bytes")
 			}
 		}
@@ -215,7 +215,7 @@ func checkDescriptors(domain string, list []Descriptor) error {
 
 // DescriptorHeaders are the limit headers for the request that statuses are about: the X-RateLimit trio and window of the
 // tightest limit, RateLimit-Policy and RateLimit of all that are enforced, and Retry-After where one is over.
-func (s *ratelimitService) DescriptorHeaders(statuses []DescriptorStatus) []HeaderPair {
+func (s *Service) DescriptorHeaders(statuses []DescriptorStatus) []web.HeaderPair {
 	// One item for each policy, the tightest: names are unique in the header, whichever descriptors a policy counts.
 	var shown []*DescriptorStatus
 	tightest := -1
@@ -256,7 +256,7 @@ func (s *ratelimitService) DescriptorHeaders(statuses []DescriptorStatus) []Head
 		remaining, _, t := st.policy.Shown(&st.Verdict, now)
 		limits = st.policy.AppendState(limits, remaining, t)
 	}
-	headers := []HeaderPair{
+	headers := []web.HeaderPair{
 		{Name: string(web.HeaderLimit), Value: strconv.FormatInt(first.policy.Rule.Limit, 10)},
 		{Name: string(web.HeaderRemaining), Value: strconv.FormatInt(first.Remaining, 10)},
 		{Name: string(web.HeaderReset), Value: strconv.FormatInt(first.ResetAt, 10)},
@@ -265,7 +265,7 @@ func (s *ratelimitService) DescriptorHeaders(statuses []DescriptorStatus) []Head
 		{Name: string(web.HeaderRateLimit), Value: string(limits)},
 	}
 	if wait > 0 {
-		headers = append(headers, HeaderPair{Name: string(web.HeaderRetryAfter), Value: strconv.FormatInt(wait, 10)})
+		headers = append(headers, web.HeaderPair{Name: string(web.HeaderRetryAfter), Value: strconv.FormatInt(wait, 10)})
 	}
 	return headers
 }
