@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/organization"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -134,11 +135,11 @@ func (s *accountService) standingAccess(userID string, roles []string) (Standing
 		}
 		theirs := map[string]bool{userID: true} // the user, and keys that go back to the user; older ones come first
 		for after, more := "", true; more; {
-			if looked >= maxKeysLooked || len(a.APIKeys) >= maxStandingKeys {
+			if looked >= organization.MaxKeysLooked || len(a.APIKeys) >= maxStandingKeys {
 				a.More = true
 				return a, nil
 			}
-			keys, err := s.state.Keys(m.OrganizationID, after, keyPage)
+			keys, err := s.state.Keys(m.OrganizationID, after, organization.KeyPage)
 			if err != nil {
 				return a, err
 			}
@@ -149,7 +150,7 @@ func (s *accountService) standingAccess(userID string, roles []string) (Standing
 				}
 			}
 			looked += len(keys)
-			more = len(keys) == keyPage
+			more = len(keys) == organization.KeyPage
 		}
 	}
 	return a, nil

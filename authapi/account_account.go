@@ -8,6 +8,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/idempotency"
+	"sluice/authapi/organization"
 	"sluice/authapi/password"
 )
 
@@ -20,7 +21,7 @@ type accountConfig struct {
 	Passwords     *password.Hasher
 	Browsers      *edge.Browsers
 	Idempotency   *idempotency.Keeper
-	Organizations *organizationService
+	Organizations *organization.Service
 	Logger        *slog.Logger
 
 	PublicURL         string        // the base that clients see; "": that of each request
@@ -39,7 +40,7 @@ type accountService struct {
 	passwords     *password.Hasher
 	browsers      *edge.Browsers
 	idempotency   *idempotency.Keeper
-	organizations *organizationService
+	organizations *organization.Service
 	log           *slog.Logger
 }
 

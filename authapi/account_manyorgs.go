@@ -5,6 +5,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/organization"
 	"sluice/raftfsm/state"
 )
 
@@ -40,7 +41,7 @@ func (s *accountService) endManyOrganizations(c *edge.Call, user *state.User) er
 		id := alone[i]
 		indexes = append(indexes, i)
 		commands = append(commands, state.DeleteOrg{
-			OrganizationID: id, Actor: actor(c, opDeleteOrganization), At: c.Now.UnixMilli(),
+			OrganizationID: id, Actor: organization.Actor(c, organization.OpDeleteOrganization), At: c.Now.UnixMilli(),
 			Audit: []state.AuditEvent{c.Event("organization.deleted", id, cluster.KindOrganization, id, "reason", endAccountDeleted)},
 		})
 	}

@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/organization"
 	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -42,8 +43,8 @@ type registerRequest struct {
 }
 
 type registerResponse struct {
-	User         *userBody         `json:"user"`
-	Organization *organizationBody `json:"organization"`
+	User         *userBody          `json:"user"`
+	Organization *organization.Body `json:"organization"`
 	tokensBody
 }
 
@@ -85,7 +86,7 @@ func (s *accountService) handleRegister(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	answer := registerResponse{User: newUserBody(&user), Organization: newOrganizationBody(&org, state.RoleOwner), tokensBody: *pair}
+	answer := registerResponse{User: newUserBody(&user), Organization: organization.NewBody(&org, state.RoleOwner), tokensBody: *pair}
 	record, err := once.Record(http.StatusCreated, answer)
 	if err != nil {
 		return err

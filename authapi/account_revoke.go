@@ -9,6 +9,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/organization"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -153,7 +154,7 @@ func (s *accountService) mayRevoke(c *edge.Call, key *state.APIKey) error {
 	if c.Principal.Method == MethodAnonymous || c.Principal.KeyID == key.ID {
 		return nil
 	}
-	_, err := s.organizations.allow(c, opManageKeys, key.OrganizationID)
+	_, err := s.organizations.Allow(c, organization.OpManageKeys, key.OrganizationID)
 	var refused *Problem
 	if errors.As(err, &refused) {
 		return errNotOwner()

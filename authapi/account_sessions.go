@@ -7,6 +7,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/organization"
 	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -310,7 +311,7 @@ func (s *accountService) setPassword(ctx context.Context, c *edge.Call, user *st
 		return err
 	}
 	stays, err := s.changePassword(ctx, passwordChange{
-		user: user, cleanup: req.cleanup(), roles: permissions()[opManageKeys].roles, event: c.Event,
+		user: user, cleanup: req.cleanup(), roles: organization.Permissions()[organization.OpManageKeys].Roles, event: c.Event,
 		set: state.SetPassword{
 			UserID: user.ID, OldHash: user.PasswordHash, NewHash: hash, KeepSessionID: c.Principal.SessionID, At: c.Now.UnixMilli(),
 			Audit: cluster.InOrder(

@@ -7,6 +7,7 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/gateway"
 	"sluice/authapi/idempotency"
+	"sluice/authapi/organization"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/ratelimit"
@@ -49,7 +50,7 @@ func (s *Server) buildEdge() (err error) {
 	s.shadows = policy.NewShadows(cfg.Limits, cfg.Logger)
 	s.cluster = cluster.New(cfg.Cluster, cfg.Logger)
 	s.incidents = cluster.NewIncidents(s.cluster, cfg.Clock, cfg.Logger)
-	s.uses = newKeyUses(cfg.State, s.cluster, cfg.Clock, cfg.Logger)
+	s.uses = organization.NewKeyUses(cfg.State, s.cluster, cfg.Clock, cfg.Logger)
 	s.credentials, err = credential.New(credential.Config{
 		State: cfg.State, Limits: cfg.Limits, Sealer: cfg.Sealer, PublicURL: cfg.PublicURL, TokenTTL: cfg.Auth.TokenTTL,
 		ImportedKeyPrefixes: cfg.Auth.ImportedKeyPrefixes, NoCredentialCache: cfg.Auth.NoCredentialCache,
@@ -83,8 +84,8 @@ func (s *Server) buildHandlers() {
 		NodeID: cfg.NodeID, Health: s.checks, Members: cfg.Members, MayReset: cfg.MayReset,
 	})
 	s.idempotency = idempotency.New(cfg.State, cfg.Sealer, s.credentials)
-	s.exports = newExports()
-	s.organizations = newOrganizationService(organizationConfig{
+	s.exports = organization.NewExports()
+	s.organizations = organization.New(organization.Config{
 		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Settings: s.edge, Idempotency: s.idempotency,
 		Exports: s.exports, Clock: cfg.Clock, Logger: cfg.Logger, WriteTimeout: cfg.WriteTimeout,
 	})

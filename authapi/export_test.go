@@ -13,6 +13,7 @@ import (
 
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/organization"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
@@ -42,8 +43,8 @@ type Permission struct {
 
 // Permissions is the matrix; Scopes what roles give of the scopes of configured routes.
 func Permissions() (operations, scopes []Permission) {
-	for _, p := range permissions() {
-		operations = append(operations, Permission{p.name, p.roles, p.scope})
+	for _, p := range organization.Permissions() {
+		operations = append(operations, Permission{p.Name, p.Roles, p.Scope})
 	}
 	for _, r := range policy.RoleGrants() {
 		scopes = append(scopes, Permission{r.Name, r.Roles, ""})
@@ -82,7 +83,7 @@ func (s *Server) NoteKeyUse(id string, from netip.Addr, now time.Time) { s.uses.
 
 func (s *Server) FlushIncidents(ctx context.Context) { s.incidents.Flush(ctx, false) }
 
-func (s *Server) FlushKeyUses(ctx context.Context) { s.uses.flushKeyUses(ctx, false) }
+func (s *Server) FlushKeyUses(ctx context.Context) { s.uses.Flush(ctx, false) }
 
 // AnswerGubernator is what a call without a key gets.
 func (s *Server) AnswerGubernator(body []byte) (status int, answer []byte) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/organization"
 	"sluice/authapi/password"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -312,12 +313,12 @@ type AuditPage = OperatorPage[AuditEntry]
 // AuditLog lists events of every organization and of none, newest first. query takes what the public endpoint takes, and
 // for no organization_id means all.
 func (s *operatorService) AuditLog(query func(name string) string) (AuditPage, error) {
-	cursors := web.NewCursors(s.state.Level(), "operators' audit log", query("organization_id"), auditQuery, query)
+	cursors := web.NewCursors(s.state.Level(), "operators' audit log", query("organization_id"), organization.AuditQuery, query)
 	limit, before, err := cursors.Read(query)
 	if err != nil {
 		return AuditPage{}, err
 	}
-	filter, wrong := auditFilter(query)
+	filter, wrong := organization.ReadAuditFilter(query)
 	if err := web.InvalidFields(wrong); err != nil {
 		return AuditPage{}, err
 	}

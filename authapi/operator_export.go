@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"io"
 
+	"sluice/authapi/organization"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -45,19 +46,19 @@ type exportedMember struct {
 }
 
 type exportedKey struct {
-	Type           string         `json:"type"`
-	ID             string         `json:"id"`
-	Name           string         `json:"name"`
-	OrganizationID string         `json:"organization_id"`
-	CreatedBy      string         `json:"created_by"`
-	Prefix         string         `json:"prefix"`
-	Scopes         []string       `json:"scopes"`
-	Environment    string         `json:"environment"`
-	RateLimit      *rateLimitBody `json:"rate_limit"`
-	CreatedAt      string         `json:"created_at"`
-	ExpiresAt      *string        `json:"expires_at"`
-	RevokedAt      *string        `json:"revoked_at"`
-	RotatedAt      *string        `json:"rotated_at"`
+	Type           string                      `json:"type"`
+	ID             string                      `json:"id"`
+	Name           string                      `json:"name"`
+	OrganizationID string                      `json:"organization_id"`
+	CreatedBy      string                      `json:"created_by"`
+	Prefix         string                      `json:"prefix"`
+	Scopes         []string                    `json:"scopes"`
+	Environment    string                      `json:"environment"`
+	RateLimit      *organization.RateLimitBody `json:"rate_limit"`
+	CreatedAt      string                      `json:"created_at"`
+	ExpiresAt      *string                     `json:"expires_at"`
+	RevokedAt      *string                     `json:"revoked_at"`
+	RotatedAt      *string                     `json:"rotated_at"`
 }
 
 // WriteExport writes users, organizations, members and keys as NDJSON, in this order and each by id: what they are, and nothing that
@@ -101,7 +102,7 @@ func WriteExport(w io.Writer, from Export) error {
 			RotatedAt: web.TimeOrNull(k.RotatedAt),
 		}
 		if k.RateLimit > 0 && k.RateWindow > 0 {
-			e.RateLimit = &rateLimitBody{Limit: k.RateLimit, WindowSeconds: k.RateWindow}
+			e.RateLimit = &organization.RateLimitBody{Limit: k.RateLimit, WindowSeconds: k.RateWindow}
 		}
 		return out.Encode(e)
 	})

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"sluice/authapi/credential"
+	"sluice/authapi/organization"
 	"sluice/authapi/textfile"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -70,15 +71,15 @@ type importLine struct {
 	PasswordHash string `json:"password_hash"`
 	DisabledAt   string `json:"disabled_at"`
 
-	Name           string         `json:"name"`
-	Owner          string         `json:"owner"`
-	OrganizationID string         `json:"organization_id"`
-	SHA256         string         `json:"sha256"`
-	Prefix         string         `json:"prefix"`
-	Scopes         []string       `json:"scopes"`
-	Environment    string         `json:"environment"`
-	ExpiresAt      string         `json:"expires_at"`
-	RateLimit      *rateLimitBody `json:"rate_limit"`
+	Name           string                      `json:"name"`
+	Owner          string                      `json:"owner"`
+	OrganizationID string                      `json:"organization_id"`
+	SHA256         string                      `json:"sha256"`
+	Prefix         string                      `json:"prefix"`
+	Scopes         []string                    `json:"scopes"`
+	Environment    string                      `json:"environment"`
+	ExpiresAt      string                      `json:"expires_at"`
+	RateLimit      *organization.RateLimitBody `json:"rate_limit"`
 
 	CreatedAt string `json:"created_at"`
 
@@ -300,7 +301,7 @@ func (s *operatorService) importKeyRow(l *importLine, created int64) (row import
 		}
 	}
 	if l.RateLimit != nil {
-		if fields := checkRateLimit(*l.RateLimit); len(fields) > 0 {
+		if fields := organization.CheckRateLimit(*l.RateLimit); len(fields) > 0 {
 			return row, fields[0].Field + ": " + fields[0].Detail
 		}
 		key.RateLimit, key.RateWindow = l.RateLimit.Limit, l.RateLimit.WindowSeconds

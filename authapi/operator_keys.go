@@ -10,13 +10,14 @@ import (
 	"sync"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/organization"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
 // OperatorKey is an API key as operators see it.
 type OperatorKey struct {
-	keyBody
+	organization.KeyBody
 	RevokedAt *string `json:"revoked_at"`
 }
 
@@ -35,7 +36,7 @@ func (s *operatorService) operatorKey(k *state.APIKey) (OperatorKey, error) {
 	if err != nil {
 		return OperatorKey{}, err
 	}
-	return OperatorKey{*newKeyBody(k, &usage[0], s.clock()), web.TimeOrNull(k.RevokedAt)}, nil
+	return OperatorKey{*organization.NewKeyBody(k, &usage[0], s.clock()), web.TimeOrNull(k.RevokedAt)}, nil
 }
 
 // ListKeys lists the keys that are not revoked themselves, by organization and age. query has limit and cursor, and organization_id for those of one
@@ -151,7 +152,7 @@ func (s *operatorService) RevokeKeys(ctx context.Context, by Operator, organizat
 		return done, errNoSuchOrganization()
 	}
 	for after := ""; ; {
-		keys, err := s.state.Keys(organizationID, after, keyPage)
+		keys, err := s.state.Keys(organizationID, after, organization.KeyPage)
 		if err != nil || len(keys) == 0 {
 			return done, err
 		}

@@ -18,6 +18,7 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/gateway"
 	"sluice/authapi/idempotency"
+	"sluice/authapi/organization"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
@@ -36,13 +37,13 @@ type Server struct {
 	incidents     *cluster.Incidents
 	credentials   *credential.Store
 	browsers      *edge.Browsers
-	uses          *keyUses
+	uses          *organization.KeyUses
 	exports       *queue.Places
 	edge          *edge.Edge
 	idempotency   *idempotency.Keeper
 	gateway       *gateway.Gateway
 	limits        *ratelimit.Service
-	organizations *organizationService
+	organizations *organization.Service
 	accounts      *accountService
 	providers     *oauthService
 
@@ -65,7 +66,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	s.stop = cancel
-	s.workers.Go(func() { flushLoop(ctx, useTick, s.uses.flushKeyUses) })
+	s.workers.Go(func() { flushLoop(ctx, organization.UseTick, s.uses.Flush) })
 	s.workers.Go(func() { flushLoop(ctx, cluster.IncidentTick, s.incidents.Flush) })
 	s.workers.Go(func() { s.passwords.Survey(ctx) })
 	return s, nil

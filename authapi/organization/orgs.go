@@ -1,4 +1,4 @@
-package authapi
+package organization
 
 import (
 	"bytes"
@@ -6,13 +6,14 @@ import (
 	"net/http"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
-// organizationBody is an organization as its members see it.
-type organizationBody struct {
+// Body is an organization as its members see it.
+type Body struct {
 	ID        string  `json:"id"`
 	Name      string  `json:"name"`
 	Personal  bool    `json:"personal"`
@@ -21,8 +22,9 @@ type organizationBody struct {
 	CreatedAt string  `json:"created_at"`
 }
 
-func newOrganizationBody(o *state.Organization, role string) *organizationBody {
-	return &organizationBody{
+// NewBody returns an organization as the API shows it to a caller with this role; "" for a key.
+func NewBody(o *state.Organization, role string) *Body {
+	return &Body{
 		ID: o.ID, Name: o.Name, Personal: o.Personal, Plan: web.TextOrNull(o.Plan), Role: web.TextOrNull(role), CreatedAt: web.FormatTime(o.CreatedAt),
 	}
 }
@@ -31,7 +33,7 @@ type createOrganizationRequest struct {
 	Name string `json:"name"`
 }
 
-func (s *organizationService) handleCreateOrganization(c *edge.Call) error {
+func (s *Service) handleCreateOrganization(c *edge.Call) error {
 	var req createOrganizationRequest
 	if err := c.Decode(&req); err != nil {
 		return err
@@ -48,7 +50,7 @@ func (s *organizationService) handleCreateOrganization(c *edge.Call) error {
 	org := state.Organization{
 		ID: web.NewID(web.IDOrganization, c.Now), Name: name, CreatedAt: c.Now.UnixMilli(), CreatedBy: c.Principal.UserID,
 	}
-	answer := newOrganizationBody(&org, state.RoleOwner)
+	answer := NewBody(&org, state.RoleOwner)
 	record, err := once.Record(http.StatusCreated, answer)
 	if err != nil {
 		return err
@@ -65,15 +67,15 @@ func (s *organizationService) handleCreateOrganization(c *edge.Call) error {
 	return once.Answer(res, http.StatusCreated, answer)
 }
 
-func (s *organizationService) handleListOrganizations(c *edge.Call) error {
+func (s *Service) handleListOrganizations(c *edge.Call) error {
 	limit, after, err := c.PageArgs()
 	if err != nil {
 		return err
 	}
 	s.cluster.CatchUpToRead()
-	list, next := []*organizationBody{}, ""
+	list, next := []*Body{}, ""
 	memberships := []state.Membership{{OrganizationID: c.Principal.OrganizationID}} // of a key: its own organization
-	if c.Principal.Method == MethodJWT {
+	if c.Principal.Method == credential.MethodJWT {
 		if memberships, err = s.state.MembershipsOf(c.Principal.UserID); err != nil {
 			return err
 		}
@@ -93,18 +95,18 @@ func (s *organizationService) handleListOrganizations(c *edge.Call) error {
 			next = list[limit-1].ID
 			break
 		}
-		list = append(list, newOrganizationBody(org, m.Role))
+		list = append(list, NewBody(org, m.Role))
 	}
 	return c.WritePage(list, next)
 }
 
-func (s *organizationService) handleGetOrganization(c *edge.Call) error {
+func (s *Service) handleGetOrganization(c *edge.Call) error {
 	s.cluster.CatchUpToRead()
-	a, err := s.allow(c, opReadOrganization, c.Param(0))
+	a, err := s.Allow(c, opReadOrganization, c.Param(0))
 	if err != nil {
 		return err
 	}
-	return c.WriteJSON(http.StatusOK, newOrganizationBody(a.org, a.role))
+	return c.WriteJSON(http.StatusOK, NewBody(a.org, a.role))
 }
 
 // updateOrganizationRequest tells absent (empty) from null.
@@ -113,8 +115,8 @@ type updateOrganizationRequest struct {
 	Plan json.RawMessage `json:"plan"`
 }
 
-func (s *organizationService) handleUpdateOrganization(c *edge.Call) error {
-	a, err := s.allow(c, opRenameOrganization, c.Param(0))
+func (s *Service) handleUpdateOrganization(c *edge.Call) error {
+	a, err := s.Allow(c, opRenameOrganization, c.Param(0))
 	if err != nil {
 		return err
 	}
@@ -126,7 +128,7 @@ func (s *organizationService) handleUpdateOrganization(c *edge.Call) error {
 		return web.NewProblem(http.StatusForbidden, "forbidden", "the plan is set by the operators of the cluster")
 	}
 	if req.Name == nil {
-		return c.WriteJSON(http.StatusOK, newOrganizationBody(a.org, a.role))
+		return c.WriteJSON(http.StatusOK, NewBody(a.org, a.role))
 	}
 	var name string
 	wrong := "must be a string"
@@ -139,25 +141,25 @@ func (s *organizationService) handleUpdateOrganization(c *edge.Call) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.UpdateOrg{
-		OrganizationID: a.org.ID, Actor: actor(c, opRenameOrganization), Name: &name, At: c.Now.UnixMilli(),
+		OrganizationID: a.org.ID, Actor: Actor(c, opRenameOrganization), Name: &name, At: c.Now.UnixMilli(),
 		Audit: []state.AuditEvent{c.Event("organization.updated", a.org.ID, cluster.KindOrganization, a.org.ID, "name", name)},
 	})
 	if err != nil {
 		return err
 	}
 	a.org.Name = name
-	return c.WriteJSON(http.StatusOK, newOrganizationBody(a.org, a.role))
+	return c.WriteJSON(http.StatusOK, NewBody(a.org, a.role))
 }
 
-func (s *organizationService) handleDeleteOrganization(c *edge.Call) error {
-	a, err := s.allow(c, opDeleteOrganization, c.Param(0))
+func (s *Service) handleDeleteOrganization(c *edge.Call) error {
+	a, err := s.Allow(c, OpDeleteOrganization, c.Param(0))
 	if err != nil {
 		return err
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.DeleteOrg{
-		OrganizationID: a.org.ID, Actor: actor(c, opDeleteOrganization), At: c.Now.UnixMilli(),
+		OrganizationID: a.org.ID, Actor: Actor(c, OpDeleteOrganization), At: c.Now.UnixMilli(),
 		Audit: []state.AuditEvent{c.Event("organization.deleted", a.org.ID, cluster.KindOrganization, a.org.ID, "name", a.org.Name)},
 	})
 	if err != nil {
@@ -167,7 +169,7 @@ func (s *organizationService) handleDeleteOrganization(c *edge.Call) error {
 }
 
 // handleTransferOrganization makes a member the owner in the caller's place, who stays as an admin.
-func (s *organizationService) handleTransferOrganization(c *edge.Call) error {
+func (s *Service) handleTransferOrganization(c *edge.Call) error {
 	a, err := s.access(c, c.Param(0))
 	if err != nil {
 		return err
@@ -179,8 +181,8 @@ func (s *organizationService) handleTransferOrganization(c *edge.Call) error {
 	defer once.End()
 	// Who repeats a transfer whose answer was lost is no owner any more: the state machine decides, after it has looked
 	// for the first answer.
-	if !once.Active || c.Principal.Method == MethodAPIKey {
-		if _, err := s.allow(c, opTransferOrganization, a.org.ID); err != nil {
+	if !once.Active || c.Principal.Method == credential.MethodAPIKey {
+		if _, err := s.Allow(c, opTransferOrganization, a.org.ID); err != nil {
 			return err
 		}
 	}
@@ -198,7 +200,7 @@ func (s *organizationService) handleTransferOrganization(c *edge.Call) error {
 	if user.ID == c.Principal.UserID {
 		return web.Invalid(req.field(), "must be another member")
 	}
-	answer := newOrganizationBody(a.org, state.RoleAdmin)
+	answer := NewBody(a.org, state.RoleAdmin)
 	record, err := once.Record(http.StatusOK, answer)
 	if err != nil {
 		return err
@@ -206,7 +208,7 @@ func (s *organizationService) handleTransferOrganization(c *edge.Call) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	res, err := s.cluster.Propose(ctx, state.TransferOrg{
-		OrganizationID: a.org.ID, ToUserID: user.ID, Actor: actor(c, opTransferOrganization), At: c.Now.UnixMilli(), Idempotency: record,
+		OrganizationID: a.org.ID, ToUserID: user.ID, Actor: Actor(c, opTransferOrganization), At: c.Now.UnixMilli(), Idempotency: record,
 		Audit: []state.AuditEvent{c.Event("organization.transferred", a.org.ID, cluster.KindOrganization, a.org.ID, "from", c.Principal.UserID, "to", user.ID)},
 	})
 	if err != nil {

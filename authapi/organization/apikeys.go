@@ -1,4 +1,4 @@
-package authapi
+package organization
 
 import (
 	"bytes"
@@ -26,13 +26,14 @@ const (
 	maxKeyLife = 100 * 365 * 24 * time.Hour
 )
 
-type rateLimitBody struct {
+// RateLimitBody is a key's own limit in JSON.
+type RateLimitBody struct {
 	Limit         int64 `json:"limit"`
 	WindowSeconds int64 `json:"window_seconds"`
 }
 
-// keyBody is a key as its managers see it.
-type keyBody struct {
+// KeyBody is a key as its managers see it.
+type KeyBody struct {
 	ID             string         `json:"id"`
 	Key            string         `json:"key,omitempty"` // once, in the answer that made it
 	Prefix         string         `json:"prefix"`
@@ -40,7 +41,7 @@ type keyBody struct {
 	OrganizationID string         `json:"organization_id"`
 	Scopes         []string       `json:"scopes"`
 	Environment    string         `json:"environment"`
-	RateLimit      *rateLimitBody `json:"rate_limit"`
+	RateLimit      *RateLimitBody `json:"rate_limit"`
 	CreatedBy      string         `json:"created_by"`
 	CreatedAt      string         `json:"created_at"`
 	ExpiresAt      *string        `json:"expires_at"`
@@ -51,8 +52,9 @@ type keyBody struct {
 	PreviousUntil  *string        `json:"previous_key_valid_until"`
 }
 
-func newKeyBody(k *state.APIKey, usage *state.KeyUsage, now time.Time) *keyBody {
-	b := &keyBody{
+// NewKeyBody returns a key as the API shows it, without its secret.
+func NewKeyBody(k *state.APIKey, usage *state.KeyUsage, now time.Time) *KeyBody {
+	b := &KeyBody{
 		ID: k.ID, Prefix: k.Prefix, Name: k.Name, OrganizationID: k.OrganizationID, Scopes: k.Scopes, Environment: k.Environment,
 		CreatedBy: k.CreatedBy, CreatedAt: web.FormatTime(k.CreatedAt), ExpiresAt: web.TimeOrNull(k.ExpiresAt),
 		LastUsedAt: web.TimeOrNull(usage.LastAt), LastUsedIP: web.TextOrNull(usage.LastIP), UsageCount: usage.Count,
@@ -62,7 +64,7 @@ func newKeyBody(k *state.APIKey, usage *state.KeyUsage, now time.Time) *keyBody 
 		b.Scopes = []string{}
 	}
 	if k.RateLimit > 0 && k.RateWindow > 0 {
-		b.RateLimit = &rateLimitBody{Limit: k.RateLimit, WindowSeconds: k.RateWindow}
+		b.RateLimit = &RateLimitBody{Limit: k.RateLimit, WindowSeconds: k.RateWindow}
 	}
 	if k.PreviousUntil > now.UnixMilli() {
 		b.PreviousUntil = web.TimeOrNull(k.PreviousUntil)
@@ -76,18 +78,18 @@ type createKeyRequest struct {
 	Scopes         []string       `json:"scopes"`
 	Environment    *string        `json:"environment"`
 	ExpiresAt      *string        `json:"expires_at"`
-	RateLimit      *rateLimitBody `json:"rate_limit"`
+	RateLimit      *RateLimitBody `json:"rate_limit"`
 }
 
-func (s *organizationService) handleCreateKey(c *edge.Call) error {
+func (s *Service) handleCreateKey(c *edge.Call) error {
 	var req createKeyRequest
 	wrong := c.Decode(&req)
 	// Permission before the rest of the body: a stranger learns nothing from how it is checked.
 	var err error
 	if wrong == nil && req.OrganizationID != "" {
-		_, err = s.allow(c, opManageKeys, req.OrganizationID)
+		_, err = s.Allow(c, OpManageKeys, req.OrganizationID)
 	} else {
-		err = s.allowOwn(c, opManageKeys)
+		err = s.allowOwn(c, OpManageKeys)
 	}
 	if err != nil {
 		return err
@@ -98,7 +100,7 @@ func (s *organizationService) handleCreateKey(c *edge.Call) error {
 	key := state.APIKey{
 		ID: web.NewID(web.IDKey, c.Now), OrganizationID: req.OrganizationID, CreatedBy: c.Principal.UserID, Environment: credential.EnvLive, CreatedAt: c.Now.UnixMilli(),
 	}
-	if c.Principal.Method == MethodAPIKey {
+	if c.Principal.Method == credential.MethodAPIKey {
 		key.CreatedBy = c.Principal.KeyID
 	}
 	if err := fillKey(c, &key, req); err != nil {
@@ -117,7 +119,7 @@ func (s *organizationService) handleCreateKey(c *edge.Call) error {
 	defer once.End()
 	secret, hash, prefix := credential.NewKey(key.Environment)
 	key.Hash, key.Prefix = hash[:], prefix
-	answer := newKeyBody(&key, &state.KeyUsage{}, c.Now)
+	answer := NewKeyBody(&key, &state.KeyUsage{}, c.Now)
 	answer.Key = secret
 	record, err := once.Record(http.StatusCreated, answer)
 	if err != nil {
@@ -126,7 +128,7 @@ func (s *organizationService) handleCreateKey(c *edge.Call) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	res, err := s.cluster.Propose(ctx, state.CreateKey{
-		Key: key, Actor: actor(c, opManageKeys, key.Scopes...), Idempotency: record,
+		Key: key, Actor: Actor(c, OpManageKeys, key.Scopes...), Idempotency: record,
 		Audit: []state.AuditEvent{c.Event("api_key.created", key.OrganizationID, cluster.KindKey, key.ID,
 			"name", key.Name, "scopes", strings.Join(key.Scopes, " "))},
 	})
@@ -138,10 +140,10 @@ func (s *organizationService) handleCreateKey(c *edge.Call) error {
 
 // fillKey checks a request and takes what it says into key; all mistakes at once.
 func fillKey(c *edge.Call, key *state.APIKey, req createKeyRequest) error {
-	var wrong []FieldError
+	var wrong []web.FieldError
 	add := func(field, detail string) {
 		if detail != "" {
-			wrong = append(wrong, FieldError{Field: field, Detail: detail})
+			wrong = append(wrong, web.FieldError{Field: field, Detail: detail})
 		}
 	}
 	var detail string
@@ -160,12 +162,12 @@ func fillKey(c *edge.Call, key *state.APIKey, req createKeyRequest) error {
 	if req.ExpiresAt != nil {
 		key.ExpiresAt, detail = checkExpiry(*req.ExpiresAt, c.Now)
 		add("expires_at", detail)
-	} else if c.Principal.Method == MethodAPIKey {
+	} else if c.Principal.Method == credential.MethodAPIKey {
 		key.ExpiresAt = c.Principal.ExpiresAt // a key's key does not outlive it
 	}
 	if req.RateLimit != nil {
 		key.RateLimit, key.RateWindow = req.RateLimit.Limit, req.RateLimit.WindowSeconds
-		wrong = append(wrong, checkRateLimit(*req.RateLimit)...)
+		wrong = append(wrong, CheckRateLimit(*req.RateLimit)...)
 	}
 	return web.InvalidFields(wrong)
 }
@@ -186,12 +188,13 @@ func checkExpiry(text string, now time.Time) (millis int64, wrong string) {
 	return millis, ""
 }
 
-func checkRateLimit(r rateLimitBody) (wrong []FieldError) {
+// CheckRateLimit returns what is wrong with a key's own limit.
+func CheckRateLimit(r RateLimitBody) (wrong []web.FieldError) {
 	if r.Limit < 1 || r.Limit > policy.MaxLimit {
-		wrong = append(wrong, FieldError{Field: "rate_limit.limit", Detail: fmt.Sprintf("must be from 1 to %d", policy.MaxLimit)})
+		wrong = append(wrong, web.FieldError{Field: "rate_limit.limit", Detail: fmt.Sprintf("must be from 1 to %d", policy.MaxLimit)})
 	}
 	if r.WindowSeconds < 1 || r.WindowSeconds > policy.MaxWindow {
-		wrong = append(wrong, FieldError{Field: "rate_limit.window_seconds", Detail: fmt.Sprintf("must be from 1 to %d", policy.MaxWindow)})
+		wrong = append(wrong, web.FieldError{Field: "rate_limit.window_seconds", Detail: fmt.Sprintf("must be from 1 to %d", policy.MaxWindow)})
 	}
 	return wrong
 }
@@ -199,7 +202,7 @@ func checkRateLimit(r rateLimitBody) (wrong []FieldError) {
 // mayGrant refuses a key that wants to give what it does not have itself: scopes, or a longer life. A user who manages
 // the organization may give everything.
 func mayGrant(c *edge.Call, scopes []string, expiresAt int64) error {
-	if c.Principal.Method != MethodAPIKey {
+	if c.Principal.Method != credential.MethodAPIKey {
 		return nil
 	}
 	if !state.ScopeCovers(c.Principal.Scopes, scopes) {
@@ -212,8 +215,8 @@ func mayGrant(c *edge.Call, scopes []string, expiresAt int64) error {
 }
 
 // mayMakeKeys refuses a key at the end of a chain of keys that made each other: the next one would open nothing.
-func (s *organizationService) mayMakeKeys(c *edge.Call) error {
-	if c.Principal.Method != MethodAPIKey {
+func (s *Service) mayMakeKeys(c *edge.Call) error {
+	if c.Principal.Method != credential.MethodAPIKey {
 		return nil
 	}
 	maker := c.Principal.KeyID
@@ -230,12 +233,12 @@ func (s *organizationService) mayMakeKeys(c *edge.Call) error {
 	return errBeyond(fmt.Sprintf("%d keys made each other already; let a user make this one", state.MaxKeyChain))
 }
 
-func errBeyond(detail string) *Problem {
+func errBeyond(detail string) *web.Problem {
 	return web.NewProblem(http.StatusForbidden, "forbidden", detail)
 }
 
 // managedKey is the key of the route, for a caller that may manage it.
-func (s *organizationService) managedKey(c *edge.Call) (*state.APIKey, error) {
+func (s *Service) managedKey(c *edge.Call) (*state.APIKey, error) {
 	if !web.PlainID(c.Param(0)) {
 		return nil, web.NotFound()
 	}
@@ -246,8 +249,8 @@ func (s *organizationService) managedKey(c *edge.Call) (*state.APIKey, error) {
 	if key == nil {
 		return nil, web.NotFound()
 	}
-	if _, err := s.allow(c, opManageKeys, key.OrganizationID); err != nil {
-		var p *Problem
+	if _, err := s.Allow(c, OpManageKeys, key.OrganizationID); err != nil {
+		var p *web.Problem
 		if errors.As(err, &p) && p.Concern() != nil {
 			return nil, p.Concerning("", cluster.KindKey, key.ID, cluster.WhyForeign) // what was asked for, not whose it is
 		}
@@ -259,7 +262,7 @@ func (s *organizationService) managedKey(c *edge.Call) (*state.APIKey, error) {
 	return key, nil
 }
 
-func (s *organizationService) handleGetKey(c *edge.Call) error {
+func (s *Service) handleGetKey(c *edge.Call) error {
 	s.cluster.CatchUpToRead()
 	key, err := s.managedKey(c)
 	if err != nil {
@@ -278,7 +281,7 @@ type updateKeyRequest struct {
 
 var jsonNull = []byte("null")
 
-func (s *organizationService) handleUpdateKey(c *edge.Call) error {
+func (s *Service) handleUpdateKey(c *edge.Call) error {
 	key, err := s.managedKey(c)
 	if err != nil {
 		return err
@@ -305,7 +308,7 @@ func (s *organizationService) handleUpdateKey(c *edge.Call) error {
 	if err := mayGrant(c, scopes, expires); err != nil {
 		return err
 	}
-	cmd.Actor = actor(c, opManageKeys, scopes...)
+	cmd.Actor = Actor(c, OpManageKeys, scopes...)
 	ctx, cancel := c.Context()
 	defer cancel()
 	if _, err := s.cluster.Propose(ctx, cmd); err != nil {
@@ -324,11 +327,11 @@ func (s *organizationService) handleUpdateKey(c *edge.Call) error {
 // event where the request changes nothing.
 func keyUpdate(c *edge.Call, key *state.APIKey, req updateKeyRequest) (state.UpdateKey, error) {
 	cmd := state.UpdateKey{KeyID: key.ID}
-	var wrong []FieldError
+	var wrong []web.FieldError
 	var changed []string
 	add := func(field, detail string) {
 		if detail != "" {
-			wrong = append(wrong, FieldError{Field: field, Detail: detail})
+			wrong = append(wrong, web.FieldError{Field: field, Detail: detail})
 		}
 		changed = append(changed, field)
 	}
@@ -366,12 +369,12 @@ func keyUpdate(c *edge.Call, key *state.APIKey, req updateKeyRequest) (state.Upd
 		cmd.SetRateLimit = true
 		add("rate_limit", "")
 		if !bytes.Equal(req.RateLimit, jsonNull) {
-			var limit rateLimitBody
+			var limit RateLimitBody
 			if web.DecodeJSON(req.RateLimit, &limit) != nil {
 				add("rate_limit", "must be null or an object with limit and window_seconds")
 			} else {
 				cmd.RateLimit, cmd.RateWindow = limit.Limit, limit.WindowSeconds
-				wrong = append(wrong, checkRateLimit(limit)...)
+				wrong = append(wrong, CheckRateLimit(limit)...)
 			}
 		}
 	}
@@ -384,7 +387,7 @@ func keyUpdate(c *edge.Call, key *state.APIKey, req updateKeyRequest) (state.Upd
 
 // handleDeleteKey revokes a key, and with it all keys that go back to it, unless a user wants to keep these. A key may not: whoever found
 // it would keep what he made with it.
-func (s *organizationService) handleDeleteKey(c *edge.Call) error {
+func (s *Service) handleDeleteKey(c *edge.Call) error {
 	key, err := s.managedKey(c)
 	if err != nil {
 		return err
@@ -393,11 +396,11 @@ func (s *organizationService) handleDeleteKey(c *edge.Call) error {
 	if keep != "" && keep != "true" && keep != "false" {
 		return web.Invalid("keep_children", "must be true or false")
 	}
-	revoke := state.RevokeKey{KeyID: key.ID, Actor: actor(c, opManageKeys), At: c.Now.UnixMilli()}
+	revoke := state.RevokeKey{KeyID: key.ID, Actor: Actor(c, OpManageKeys), At: c.Now.UnixMilli()}
 	event := c.Event("api_key.revoked", key.OrganizationID, cluster.KindKey, key.ID, "name", key.Name)
 	var cmd state.Command
 	if keep == "true" {
-		if c.Principal.Method != MethodJWT {
+		if c.Principal.Method != credential.MethodJWT {
 			return web.NewProblem(http.StatusForbidden, "forbidden", "only a signed-in user can keep the keys that a revoked key made")
 		}
 		if s.state.Level() < 3 {
@@ -431,7 +434,7 @@ type rotateKeyResponse struct {
 	PreviousUntil *string `json:"previous_key_valid_until"`
 }
 
-func (s *organizationService) handleRotateKey(c *edge.Call) error {
+func (s *Service) handleRotateKey(c *edge.Call) error {
 	// The present secret is compared and swapped: this node must know it.
 	if err := s.cluster.CatchUp(); err != nil {
 		return err
@@ -473,7 +476,7 @@ func (s *organizationService) handleRotateKey(c *edge.Call) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	res, err := s.cluster.Propose(ctx, state.RotateKey{
-		KeyID: key.ID, Actor: actor(c, opManageKeys, key.Scopes...), OldHash: key.Hash, NewHash: hash[:], NewPrefix: prefix,
+		KeyID: key.ID, Actor: Actor(c, OpManageKeys, key.Scopes...), OldHash: key.Hash, NewHash: hash[:], NewPrefix: prefix,
 		At: at, PreviousUntil: previousUntil, Idempotency: record,
 		Audit: []state.AuditEvent{c.Event("api_key.rotated", key.OrganizationID, cluster.KindKey, key.ID, "grace_period_seconds", fmt.Sprint(grace))},
 	})

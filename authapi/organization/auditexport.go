@@ -1,4 +1,4 @@
-package authapi
+package organization
 
 import (
 	"encoding/json"
@@ -50,7 +50,7 @@ func acceptsNDJSON(accept string) bool {
 }
 
 // exportAudit answers with all events from `before` on, a line each, as far as the filter goes.
-func (s *organizationService) exportAudit(c *edge.Call, filter state.AuditFilter, before string) error {
+func (s *Service) exportAudit(c *edge.Call, filter state.AuditFilter, before string) error {
 	h := &c.HTTP.Response.Header
 	h.SetContentType(typeNDJSON)
 	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
@@ -71,7 +71,7 @@ func (s *organizationService) exportAudit(c *edge.Call, filter state.AuditFilter
 // auditExport is an audit log on its way to a client: it reads a page when the one before has been sent. It outlives the
 // call.
 type auditExport struct {
-	service    *organizationService
+	service    *Service
 	ctx        *fasthttp.RequestCtx // of the connection, whose deadline moves on with each page
 	filter     state.AuditFilter
 	before     string
@@ -138,11 +138,11 @@ func (x *auditExport) Close() error {
 }
 
 // stillReads says whether a credential that was good for an organization's audit log still is: nil, or errExportEnded.
-func (s *organizationService) stillReads(old *credential.Entry, org string) error {
+func (s *Service) stillReads(old *credential.Entry, org string) error {
 	p := old.Principal
-	if p.Method == MethodAPIKey {
+	if p.Method == credential.MethodAPIKey {
 		now, err := s.credentials.LookupKey(s.settings.Live(), old.Hash, s.clock().UnixMilli())
-		return orEnded(err == nil && state.ScopeAllows(now.Principal.Scopes, matrix[opReadAudit].scope), err)
+		return orEnded(err == nil && state.ScopeAllows(now.Principal.Scopes, matrix[opReadAudit].Scope), err)
 	}
 	o, err := s.state.Organization(org)
 	if err != nil {
@@ -158,18 +158,18 @@ func (s *organizationService) stillReads(old *credential.Entry, org string) erro
 	}
 	user, err := s.state.User(p.UserID)
 	holds := o != nil && o.DeletedAt == 0 && session != nil && session.EndedAt == 0 && session.ExpiresAt > s.clock().UnixMilli() &&
-		user != nil && user.DeletedAt == 0 && user.DisabledAt == 0 && member != nil && slices.Contains(matrix[opReadAudit].roles, member.Role)
+		user != nil && user.DeletedAt == 0 && user.DisabledAt == 0 && member != nil && slices.Contains(matrix[opReadAudit].Roles, member.Role)
 	return orEnded(holds, err)
 }
 
 // orEnded is errExportEnded where a credential does not hold, or the store's error.
 func orEnded(holds bool, err error) error {
-	var refused *Problem
+	var refused *web.Problem
 	if errors.As(err, &refused) || errors.Is(err, credential.ErrUnknown) || err == nil && !holds {
 		return errExportEnded
 	}
 	return err
 }
 
-// newExports returns the places for audit logs that are on their way to clients. Organizations share them.
-func newExports() *queue.Places { return queue.NewPlaces("audit_exports", maxExports, maxExportsOf) }
+// NewExports returns the places for audit logs that are on their way to clients. Organizations share them.
+func NewExports() *queue.Places { return queue.NewPlaces("audit_exports", maxExports, maxExportsOf) }

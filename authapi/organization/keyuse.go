@@ -1,4 +1,4 @@
-package authapi
+package organization
 
 import (
 	"context"
@@ -17,7 +17,7 @@ import (
 )
 
 // The uses of a key are gathered in memory on each node and proposed in batches: a key about once a minute in the whole
-// cluster, by whichever node is first. The others see that in the state and wait; useEvery, useSpread, useTick and a
+// cluster, by whichever node is first. The others see that in the state and wait; useEvery, useSpread, UseTick and a
 // proposal together stay below the minute within which last_used_at is right.
 const (
 	useEvery   = 58 * time.Second // between two writes of a key
@@ -25,7 +25,7 @@ const (
 	useOverdue = 59 * time.Second // what is not known elsewhere is written after this, whoever wrote last
 	// useCounts is how long uses may wait of which only the number is not known yet: others write later uses of the key.
 	useCounts = 10 * time.Minute
-	useTick   = 500 * time.Millisecond
+	UseTick   = 500 * time.Millisecond
 	useForget = 10 * time.Minute // an unused key's entry is dropped
 	useSweep  = time.Minute
 	useBatch  = 400 // keys in a proposal; some 110 bytes each
@@ -34,12 +34,12 @@ const (
 	useShards = 64
 )
 
-// keyUses are the uses of keys on this node. Noting the use of a key that was seen lately allocates nothing and takes a
+// KeyUses are the uses of keys on this node. Noting the use of a key that was seen lately allocates nothing and takes a
 // shard's read lock.
-type keyUses struct {
-	state   State
+type KeyUses struct {
+	state   cluster.State
 	cluster *cluster.Client
-	clock   Clock
+	clock   cluster.Clock
 	log     *slog.Logger
 
 	seed   maphash.Seed
@@ -53,7 +53,7 @@ type keyUses struct {
 type useShard struct {
 	mu      sync.RWMutex
 	keys    map[string]*keyUse
-	pending []*keyUse // with uses, and not in keyUses.held yet
+	pending []*keyUse // with uses, and not in KeyUses.held yet
 }
 
 type keyUse struct {
@@ -71,8 +71,9 @@ type keyUse struct {
 	written int64
 }
 
-func newKeyUses(view State, c *cluster.Client, clock Clock, log *slog.Logger) *keyUses {
-	u := &keyUses{state: view, cluster: c, clock: clock, log: log, seed: maphash.MakeSeed()}
+// NewKeyUses returns an empty record of uses. The caller calls Flush every [UseTick].
+func NewKeyUses(view cluster.State, c *cluster.Client, clock cluster.Clock, log *slog.Logger) *KeyUses {
+	u := &KeyUses{state: view, cluster: c, clock: clock, log: log, seed: maphash.MakeSeed()}
 	for i := range u.shards {
 		u.shards[i].keys = map[string]*keyUse{}
 	}
@@ -80,7 +81,7 @@ func newKeyUses(view State, c *cluster.Client, clock Clock, log *slog.Logger) *k
 }
 
 // Note notes that a key was used from an address.
-func (u *keyUses) Note(id string, from netip.Addr, at time.Time) {
+func (u *KeyUses) Note(id string, from netip.Addr, at time.Time) {
 	now := at.UnixMilli()
 	shard := &u.shards[maphash.String(u.seed, id)%useShards]
 	shard.mu.RLock()
@@ -125,7 +126,7 @@ func (k *keyUse) address() string {
 }
 
 // spread is this node's part of useSpread for a key that was written at a time, in milliseconds.
-func (u *keyUses) spread(id string, recorded int64) int64 {
+func (u *KeyUses) spread(id string, recorded int64) int64 {
 	var h maphash.Hash
 	h.SetSeed(u.seed)
 	h.WriteString(id)
@@ -134,7 +135,7 @@ func (u *keyUses) spread(id string, recorded int64) int64 {
 }
 
 // due is when a key's uses are to be written, given what the state says of it, in Unix milliseconds.
-func (u *keyUses) due(k *keyUse, usage *state.KeyUsage, now int64) int64 {
+func (u *KeyUses) due(k *keyUse, usage *state.KeyUsage, now int64) int64 {
 	first := k.first.Load()
 	recorded := max(k.written, usage.RecordedAt, usage.LastAt)
 	if recorded > now+useEvery.Milliseconds() {
@@ -148,8 +149,8 @@ func (u *keyUses) due(k *keyUse, usage *state.KeyUsage, now int64) int64 {
 	return min(max(recorded+useEvery.Milliseconds(), first)+spread, max(first, usage.LastAt)+useOverdue.Milliseconds())
 }
 
-// flushKeyUses proposes the uses that are due, or all of them where all is set.
-func (u *keyUses) flushKeyUses(ctx context.Context, all bool) {
+// Flush proposes the uses that are due, or all of them where all is set.
+func (u *KeyUses) Flush(ctx context.Context, all bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	now := u.clock().UnixMilli()
@@ -186,7 +187,7 @@ func (u *keyUses) flushKeyUses(ctx context.Context, all bool) {
 }
 
 // collect takes over what was noted, and forgets keys that are not used any more.
-func (u *keyUses) collect(now int64) {
+func (u *KeyUses) collect(now int64) {
 	sweep := now >= u.sweep
 	if sweep {
 		u.sweep = now + useSweep.Milliseconds()
@@ -210,7 +211,7 @@ func (u *keyUses) collect(now int64) {
 
 // writeKeyUses proposes those of keys that are due, and keeps the others held. ok is false where the state cannot be
 // read or changed now; what was not written is then the caller's.
-func (u *keyUses) writeKeyUses(ctx context.Context, keys []*keyUse, now int64, all bool) (ok bool) {
+func (u *KeyUses) writeKeyUses(ctx context.Context, keys []*keyUse, now int64, all bool) (ok bool) {
 	ids := make([]string, len(keys))
 	for i, k := range keys {
 		ids[i] = k.id

@@ -1,4 +1,4 @@
-package authapi
+package organization
 
 import (
 	"net/http"
@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	// keyPage is how many keys are read at once where a request looks at many.
-	keyPage = 200
-	// maxKeysLooked bounds the keys that a filtered page looks at; it is cut short there, with a cursor.
-	maxKeysLooked = 5000
+	// KeyPage is how many keys are read at once where a request looks at many.
+	KeyPage = 200
+	// MaxKeysLooked bounds the keys that a filtered page looks at; it is cut short there, with a cursor.
+	MaxKeysLooked = 5000
 	// maxKeysCounted bounds the keys that statistics are made of.
 	maxKeysCounted = 20_000
 )
 
 // usageOf reads what is known of the uses of keys.
-func (s *organizationService) usageOf(keys []state.APIKey) ([]state.KeyUsage, error) {
+func (s *Service) usageOf(keys []state.APIKey) ([]state.KeyUsage, error) {
 	ids := make([]string, len(keys))
 	for i := range keys {
 		ids[i] = keys[i].ID
@@ -31,12 +31,12 @@ func (s *organizationService) usageOf(keys []state.APIKey) ([]state.KeyUsage, er
 }
 
 // writeKey answers with a key as its managers see it.
-func (s *organizationService) writeKey(c *edge.Call, key *state.APIKey) error {
+func (s *Service) writeKey(c *edge.Call, key *state.APIKey) error {
 	usage, err := s.state.KeyUsage(key.ID)
 	if err != nil {
 		return err
 	}
-	return c.WriteJSON(http.StatusOK, newKeyBody(key, &usage[0], c.Now))
+	return c.WriteJSON(http.StatusOK, NewKeyBody(key, &usage[0], c.Now))
 }
 
 var keyListQuery = slices.Concat([]string{"organization_id", "environment", "name", "created_by", "scope", "expired"}, edge.PageQuery)
@@ -53,10 +53,10 @@ type keyFilter struct {
 // readKeyFilter reads the filters of a list, all mistakes at once.
 func readKeyFilter(c *edge.Call) (f keyFilter, err error) {
 	f = keyFilter{environment: c.Query("environment"), name: strings.ToLower(c.Query("name")), createdBy: c.Query("created_by"), scope: c.Query("scope")}
-	var wrong []FieldError
+	var wrong []web.FieldError
 	add := func(bad bool, field, detail string) {
 		if bad {
-			wrong = append(wrong, FieldError{Field: field, Detail: detail})
+			wrong = append(wrong, web.FieldError{Field: field, Detail: detail})
 		}
 	}
 	add(f.environment != "" && f.environment != credential.EnvLive && f.environment != credential.EnvTest, "environment", `must be "live" or "test"`)
@@ -83,13 +83,13 @@ func expiredAt(k *state.APIKey, now time.Time) bool {
 	return k.ExpiresAt != 0 && k.ExpiresAt <= now.UnixMilli()
 }
 
-func (s *organizationService) handleListKeys(c *edge.Call) error {
+func (s *Service) handleListKeys(c *edge.Call) error {
 	s.cluster.CatchUpToRead()
 	org := c.Query("organization_id")
 	if org == "" {
 		org = c.Principal.OrganizationID
 	}
-	if _, err := s.allow(c, opManageKeys, org); err != nil {
+	if _, err := s.Allow(c, OpManageKeys, org); err != nil {
 		return err
 	}
 	limit, after, err := c.PageArgs()
@@ -108,20 +108,20 @@ func (s *organizationService) handleListKeys(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	list := make([]*keyBody, 0, len(keys))
+	list := make([]*KeyBody, 0, len(keys))
 	for i := range keys {
-		list = append(list, newKeyBody(&keys[i], &usage[i], c.Now))
+		list = append(list, NewKeyBody(&keys[i], &usage[i], c.Now))
 	}
 	return c.WritePage(list, next)
 }
 
 // selectKeys is one page of a list; next is the cursor of the one after it, "" where there is none. A page that has
 // looked at enough is cut short.
-func (s *organizationService) selectKeys(c *edge.Call, org, after string, limit int, filter keyFilter) (keys []state.APIKey, next string, err error) {
+func (s *Service) selectKeys(c *edge.Call, org, after string, limit int, filter keyFilter) (keys []state.APIKey, next string, err error) {
 	for looked := 0; ; {
-		page := keyPage
+		page := KeyPage
 		if filter == (keyFilter{}) && looked == 0 {
-			page = min(limit+1, keyPage)
+			page = min(limit+1, KeyPage)
 		}
 		batch, err := s.state.Keys(org, after, page)
 		if err != nil {
@@ -140,7 +140,7 @@ func (s *organizationService) selectKeys(c *edge.Call, org, after string, limit 
 		switch {
 		case len(batch) < page:
 			return keys, "", nil
-		case looked >= maxKeysLooked:
+		case looked >= MaxKeysLooked:
 			return keys, after, nil
 		}
 	}
@@ -161,16 +161,16 @@ type keyStatsBody struct {
 	Complete bool `json:"complete"`
 }
 
-func (s *organizationService) handleKeyStats(c *edge.Call) error {
+func (s *Service) handleKeyStats(c *edge.Call) error {
 	org := c.Param(0)
 	s.cluster.CatchUpToRead()
-	if _, err := s.allow(c, opManageKeys, org); err != nil {
+	if _, err := s.Allow(c, OpManageKeys, org); err != nil {
 		return err
 	}
 	b := keyStatsBody{OrganizationID: org}
 	lastUsed, after := int64(0), ""
-	for looked := 0; looked < maxKeysCounted && !b.Complete; looked += keyPage {
-		keys, err := s.state.Keys(org, after, keyPage)
+	for looked := 0; looked < maxKeysCounted && !b.Complete; looked += KeyPage {
+		keys, err := s.state.Keys(org, after, KeyPage)
 		if err != nil {
 			return err
 		}
@@ -186,7 +186,7 @@ func (s *organizationService) handleKeyStats(c *edge.Call) error {
 			b.count(&keys[i], &usage[i], c.Now)
 			lastUsed = max(lastUsed, usage[i].LastAt)
 		}
-		b.Complete = len(keys) < keyPage
+		b.Complete = len(keys) < KeyPage
 	}
 	b.LastUsedAt = web.TimeOrNull(lastUsed)
 	return c.WriteJSON(http.StatusOK, b)

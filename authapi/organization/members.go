@@ -1,10 +1,11 @@
-package authapi
+package organization
 
 import (
 	"net/http"
 	"slices"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
@@ -37,18 +38,18 @@ func (r userRequest) field() string {
 	return "username"
 }
 
-func (r userRequest) check(wrong []FieldError) []FieldError {
+func (r userRequest) check(wrong []web.FieldError) []web.FieldError {
 	switch {
 	case r.Username == "" && r.UserID == "":
-		return append(wrong, FieldError{Field: "username", Detail: "is required, or user_id"})
+		return append(wrong, web.FieldError{Field: "username", Detail: "is required, or user_id"})
 	case r.Username != "" && r.UserID != "":
-		return append(wrong, FieldError{Field: "username", Detail: "must not be given together with user_id"})
+		return append(wrong, web.FieldError{Field: "username", Detail: "must not be given together with user_id"})
 	}
 	return wrong
 }
 
 // userOf finds the user that a request names: one that can sign in, 404 for every other.
-func (s *organizationService) userOf(r userRequest) (*state.User, error) {
+func (s *Service) userOf(r userRequest) (*state.User, error) {
 	read := func() (*state.User, error) { return s.state.User(r.UserID) }
 	if r.Username != "" {
 		name, ok := web.NormalUsername(r.Username)
@@ -69,16 +70,16 @@ func (s *organizationService) userOf(r userRequest) (*state.User, error) {
 	return user, nil
 }
 
-func checkRole(role string, wrong []FieldError) []FieldError {
+func checkRole(role string, wrong []web.FieldError) []web.FieldError {
 	if slices.Contains(policy.RolesAll, role) {
 		return wrong
 	}
-	return append(wrong, FieldError{Field: "role", Detail: "must be owner, admin, member or viewer"})
+	return append(wrong, web.FieldError{Field: "role", Detail: "must be owner, admin, member or viewer"})
 }
 
-func (s *organizationService) handleListMembers(c *edge.Call) error {
+func (s *Service) handleListMembers(c *edge.Call) error {
 	s.cluster.CatchUpToRead()
-	a, err := s.allow(c, opReadMembers, c.Param(0))
+	a, err := s.Allow(c, opReadMembers, c.Param(0))
 	if err != nil {
 		return err
 	}
@@ -107,7 +108,7 @@ func (s *organizationService) handleListMembers(c *edge.Call) error {
 }
 
 // username is "" for a user that is gone.
-func (s *organizationService) username(userID string) (string, error) {
+func (s *Service) username(userID string) (string, error) {
 	user, err := s.state.User(userID)
 	if err != nil || user == nil {
 		return "", err
@@ -115,9 +116,9 @@ func (s *organizationService) username(userID string) (string, error) {
 	return user.Username, nil
 }
 
-func (s *organizationService) handleGetMember(c *edge.Call) error {
+func (s *Service) handleGetMember(c *edge.Call) error {
 	s.cluster.CatchUpToRead()
-	a, err := s.allow(c, opReadMembers, c.Param(0))
+	a, err := s.Allow(c, opReadMembers, c.Param(0))
 	if err != nil {
 		return err
 	}
@@ -129,7 +130,7 @@ func (s *organizationService) handleGetMember(c *edge.Call) error {
 }
 
 // memberOf finds a member of an organization that the caller may look into.
-func (s *organizationService) memberOf(a access, userID string) (*state.Membership, error) {
+func (s *Service) memberOf(a Access, userID string) (*state.Membership, error) {
 	if !web.PlainID(userID) {
 		return nil, web.NotFound()
 	}
@@ -143,7 +144,7 @@ func (s *organizationService) memberOf(a access, userID string) (*state.Membersh
 	return m, nil
 }
 
-func (s *organizationService) writeMember(c *edge.Call, status int, m *state.Membership) error {
+func (s *Service) writeMember(c *edge.Call, status int, m *state.Membership) error {
 	name, err := s.username(m.UserID)
 	if err != nil {
 		return err
@@ -156,8 +157,8 @@ type addMemberRequest struct {
 	Role string `json:"role"`
 }
 
-func (s *organizationService) handleAddMember(c *edge.Call) error {
-	a, err := s.allow(c, opManageMembers, c.Param(0))
+func (s *Service) handleAddMember(c *edge.Call) error {
+	a, err := s.Allow(c, opManageMembers, c.Param(0))
 	if err != nil {
 		return err
 	}
@@ -189,7 +190,7 @@ func (s *organizationService) handleAddMember(c *edge.Call) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	res, err := s.cluster.Propose(ctx, state.AddMember{
-		Membership: m, Actor: actor(c, opManageMembers), Idempotency: record,
+		Membership: m, Actor: Actor(c, opManageMembers), Idempotency: record,
 		Audit: []state.AuditEvent{c.Event("member.added", a.org.ID, cluster.KindUser, user.ID, "role", m.Role)},
 	})
 	if err != nil {
@@ -202,8 +203,8 @@ type updateMemberRequest struct {
 	Role string `json:"role"`
 }
 
-func (s *organizationService) handleUpdateMember(c *edge.Call) error {
-	a, err := s.allow(c, opManageMembers, c.Param(0))
+func (s *Service) handleUpdateMember(c *edge.Call) error {
+	a, err := s.Allow(c, opManageMembers, c.Param(0))
 	if err != nil {
 		return err
 	}
@@ -224,7 +225,7 @@ func (s *organizationService) handleUpdateMember(c *edge.Call) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.UpdateMember{
-		OrganizationID: a.org.ID, UserID: m.UserID, Role: req.Role, Actor: actor(c, opManageMembers), At: c.Now.UnixMilli(),
+		OrganizationID: a.org.ID, UserID: m.UserID, Role: req.Role, Actor: Actor(c, opManageMembers), At: c.Now.UnixMilli(),
 		Audit: []state.AuditEvent{c.Event("member.updated", a.org.ID, cluster.KindUser, m.UserID, "from", m.Role, "role", req.Role)},
 	})
 	if err != nil {
@@ -234,12 +235,12 @@ func (s *organizationService) handleUpdateMember(c *edge.Call) error {
 	return s.writeMember(c, http.StatusOK, m)
 }
 
-func (s *organizationService) handleRemoveMember(c *edge.Call) error {
+func (s *Service) handleRemoveMember(c *edge.Call) error {
 	op := opManageMembers
-	if c.Principal.Method == MethodJWT && c.Param(1) == c.Principal.UserID {
+	if c.Principal.Method == credential.MethodJWT && c.Param(1) == c.Principal.UserID {
 		op = opLeave
 	}
-	a, err := s.allow(c, op, c.Param(0))
+	a, err := s.Allow(c, op, c.Param(0))
 	if err != nil {
 		return err
 	}
@@ -253,7 +254,7 @@ func (s *organizationService) handleRemoveMember(c *edge.Call) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.RemoveMember{
-		OrganizationID: a.org.ID, UserID: m.UserID, Actor: actor(c, op), At: c.Now.UnixMilli(),
+		OrganizationID: a.org.ID, UserID: m.UserID, Actor: Actor(c, op), At: c.Now.UnixMilli(),
 		Audit: []state.AuditEvent{c.Event("member.removed", a.org.ID, cluster.KindUser, m.UserID, "role", m.Role)},
 	})
 	if err != nil {

@@ -1,4 +1,14 @@
-package authapi
+// Package organization manages organizations with their members, API keys and audit log.
+//
+// Start with [Service.Routes] and matrix.go, the one table of who may do what.
+//
+// [Service.Allow] answers 404 for another customer's organization, so ids cannot be probed. Commands carry an [Actor], and
+// the state machine checks the permission again. Otherwise a member who was just removed could still make a change through
+// a node that lags behind.
+//
+// [KeyUses] counts the uses of keys in memory and writes them in batches. Without it, every request would be a write to
+// the replicated log.
+package organization
 
 import (
 	"log/slog"
@@ -12,36 +22,36 @@ import (
 	"sluice/authapi/queue"
 )
 
-// organizationConfig is what newOrganizationService needs. A field is required unless its comment says otherwise.
-type organizationConfig struct {
-	State       State
+// Config is what New needs. A field is required unless its comment says otherwise.
+type Config struct {
+	State       cluster.State
 	Cluster     *cluster.Client
 	Credentials *credential.Store
 	Settings    policy.InForce
 	Idempotency *idempotency.Keeper
 	Exports     *queue.Places
-	Clock       Clock
+	Clock       cluster.Clock
 	Logger      *slog.Logger
 
 	WriteTimeout time.Duration // for each piece of an export
 }
 
-// organizationService answers the requests about organizations, members, API keys and audit logs. It is safe for concurrent use.
-type organizationService struct {
-	cfg         organizationConfig
-	state       State
+// Service answers the requests about organizations, members, API keys and audit logs. It is safe for concurrent use.
+type Service struct {
+	cfg         Config
+	state       cluster.State
 	cluster     *cluster.Client
 	credentials *credential.Store
 	settings    policy.InForce
 	idempotency *idempotency.Keeper
 	exports     *queue.Places
-	clock       Clock
+	clock       cluster.Clock
 	log         *slog.Logger
 }
 
-// newOrganizationService returns the organizationService for cfg. It starts no goroutines.
-func newOrganizationService(cfg organizationConfig) *organizationService {
-	return &organizationService{
+// New returns the Service for cfg. It starts no goroutines.
+func New(cfg Config) *Service {
+	return &Service{
 		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, credentials: cfg.Credentials,
 		settings: cfg.Settings, idempotency: cfg.Idempotency, exports: cfg.Exports, clock: cfg.Clock,
 		log: cfg.Logger,
@@ -49,10 +59,10 @@ func newOrganizationService(cfg organizationConfig) *organizationService {
 }
 
 // Routes returns the endpoints of this package. A key cannot create an organization, because it has no user who could own it.
-func (s *organizationService) Routes() []edge.Route {
+func (s *Service) Routes() []edge.Route {
 	return []edge.Route{
 		{Method: "POST", Pattern: "/api/v1/organizations", Handle: s.handleCreateOrganization, Auth: edge.AuthJWT},
-		{Method: "GET", Pattern: "/api/v1/organizations", Handle: s.handleListOrganizations, Auth: edge.AuthAny, Scope: matrix[opReadOrganization].scope, Query: edge.PageQuery},
+		{Method: "GET", Pattern: "/api/v1/organizations", Handle: s.handleListOrganizations, Auth: edge.AuthAny, Scope: matrix[opReadOrganization].Scope, Query: edge.PageQuery},
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}", Handle: s.handleGetOrganization, Auth: edge.AuthAny},
 		{Method: "PATCH", Pattern: "/api/v1/organizations/{id}", Handle: s.handleUpdateOrganization, Auth: edge.AuthAny},
 		{Method: "DELETE", Pattern: "/api/v1/organizations/{id}", Handle: s.handleDeleteOrganization, Auth: edge.AuthAny},
@@ -69,6 +79,6 @@ func (s *organizationService) Routes() []edge.Route {
 		{Method: "DELETE", Pattern: "/api/v1/api-keys/{id}", Handle: s.handleDeleteKey, Auth: edge.AuthAny, Query: []string{"keep_children"}},
 		{Method: "POST", Pattern: "/api/v1/api-keys/{id}/rotate", Handle: s.handleRotateKey, Auth: edge.AuthAny},
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}/api-keys/stats", Handle: s.handleKeyStats, Auth: edge.AuthAny},
-		{Method: "GET", Pattern: "/api/v1/audit-logs", Handle: s.handleAuditLog, Auth: edge.AuthAny, Query: auditQuery},
+		{Method: "GET", Pattern: "/api/v1/audit-logs", Handle: s.handleAuditLog, Auth: edge.AuthAny, Query: AuditQuery},
 	}
 }

@@ -1,4 +1,4 @@
-package authapi
+package organization
 
 import (
 	"slices"
@@ -16,15 +16,16 @@ const (
 	maxSubjectLen = 256
 )
 
-var auditQuery = slices.Concat([]string{"organization_id", "event", "actor", "subject", "result", "request_id", "since", "until", "format"}, edge.PageQuery)
+// AuditQuery lists the query parameters of an audit log.
+var AuditQuery = slices.Concat([]string{"organization_id", "event", "actor", "subject", "result", "request_id", "since", "until", "format"}, edge.PageQuery)
 
-func (s *organizationService) handleAuditLog(c *edge.Call) error {
-	filter, wrong := auditFilter(c.Query)
+func (s *Service) handleAuditLog(c *edge.Call) error {
+	filter, wrong := ReadAuditFilter(c.Query)
 	if filter.OrganizationID == "" {
 		filter.OrganizationID = c.Principal.OrganizationID
 	}
 	s.cluster.CatchUpToRead()
-	if _, err := s.allow(c, opReadAudit, filter.OrganizationID); err != nil {
+	if _, err := s.Allow(c, opReadAudit, filter.OrganizationID); err != nil {
 		return err
 	}
 	limit, before, err := c.PageArgs()
@@ -43,35 +44,35 @@ func (s *organizationService) handleAuditLog(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	list := make([]AuditEntry, 0, len(events))
+	list := make([]cluster.AuditEntry, 0, len(events))
 	for i := range events {
 		list = append(list, cluster.NewAuditEntry(&events[i]))
 	}
 	return c.WritePage(list, next)
 }
 
-// auditFilter reads the filters of a query and says what is wrong with them.
-func auditFilter(query func(name string) string) (filter state.AuditFilter, wrong []FieldError) {
+// ReadAuditFilter reads the filters of a query and says what is wrong with them.
+func ReadAuditFilter(query func(name string) string) (filter state.AuditFilter, wrong []web.FieldError) {
 	filter = state.AuditFilter{
 		OrganizationID: query("organization_id"), Event: query("event"), ActorID: query("actor"), SubjectID: query("subject"), Result: query("result"),
 		RequestID: query("request_id"),
 	}
 	if !validEventFilter(filter.Event) {
-		wrong = append(wrong, FieldError{Field: "event", Detail: `must be an event's name, or the start of names and ".*"`})
+		wrong = append(wrong, web.FieldError{Field: "event", Detail: `must be an event's name, or the start of names and ".*"`})
 	}
 	if len(filter.ActorID) > maxFilterLen {
-		wrong = append(wrong, FieldError{Field: "actor", Detail: "must be the id of a user or a key"})
+		wrong = append(wrong, web.FieldError{Field: "actor", Detail: "must be the id of a user or a key"})
 	}
 	if len(filter.SubjectID) > maxSubjectLen {
-		wrong = append(wrong, FieldError{Field: "subject", Detail: "must be the id of what was changed or asked for"})
+		wrong = append(wrong, web.FieldError{Field: "subject", Detail: "must be the id of what was changed or asked for"})
 	}
 	if len(filter.RequestID) > web.RequestIDMax {
-		wrong = append(wrong, FieldError{Field: "request_id", Detail: "must be the id of a request"})
+		wrong = append(wrong, web.FieldError{Field: "request_id", Detail: "must be the id of a request"})
 	}
 	switch filter.Result {
 	case "", cluster.ResultSuccess, cluster.ResultFailure, cluster.ResultDenied:
 	default:
-		wrong = append(wrong, FieldError{Field: "result", Detail: "must be success, failure or denied"})
+		wrong = append(wrong, web.FieldError{Field: "result", Detail: "must be success, failure or denied"})
 	}
 	for _, bound := range []struct {
 		name   string
@@ -83,7 +84,7 @@ func auditFilter(query func(name string) string) (filter state.AuditFilter, wron
 		}
 		var ok bool
 		if *bound.millis, ok = web.ParseTime(text); !ok {
-			wrong = append(wrong, FieldError{Field: bound.name, Detail: "must be a time as in RFC 3339, like 2030-01-02T15:04:05Z"})
+			wrong = append(wrong, web.FieldError{Field: bound.name, Detail: "must be a time as in RFC 3339, like 2030-01-02T15:04:05Z"})
 		}
 	}
 	return filter, wrong
