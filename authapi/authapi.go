@@ -15,6 +15,7 @@
 package authapi
 
 import (
+	"sluice/authapi/account"
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
@@ -253,4 +254,16 @@ const MaxGubernatorRequests = ratelimit.MaxGubernatorRequests
 var (
 	ErrDescriptor = ratelimit.ErrDescriptor
 	ErrGubernator = ratelimit.ErrGubernator
+)
+
+// What still opens an account after its password has changed.
+type (
+	// StandingAccess is [account.StandingAccess].
+	StandingAccess = account.StandingAccess
+	// StandingIdentity is [account.StandingIdentity].
+	StandingIdentity = account.StandingIdentity
+	// StandingKey is [account.StandingKey].
+	StandingKey = account.StandingKey
+	// Cleanup is [account.Cleanup].
+	Cleanup = account.Cleanup
 )

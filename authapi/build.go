@@ -1,6 +1,7 @@
 package authapi
 
 import (
+	"sluice/authapi/account"
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
@@ -89,7 +90,7 @@ func (s *Server) buildHandlers() {
 		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Settings: s.edge, Idempotency: s.idempotency,
 		Exports: s.exports, Clock: cfg.Clock, Logger: cfg.Logger, WriteTimeout: cfg.WriteTimeout,
 	})
-	s.accounts = newAccountService(accountConfig{
+	s.accounts = account.New(account.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.credentials, Passwords: s.passwords,
 		Browsers: s.browsers, Idempotency: s.idempotency, Organizations: s.organizations, Logger: cfg.Logger, PublicURL: cfg.PublicURL,
 		RefreshTTL: cfg.Auth.RefreshTTL, RefreshReuseGrace: cfg.Auth.RefreshReuseGrace, MaxSessions: cfg.Auth.MaxSessions,

@@ -125,14 +125,14 @@ func (s *oauthService) handleBeginLink(c *edge.Call) error {
 	if err := c.DecodeOptional(&req); err != nil {
 		return err
 	}
-	user, err := s.accounts.ownAccount(c)
+	user, err := s.accounts.OwnAccount(c)
 	if err != nil {
 		return err
 	}
 	if err := s.checkTarget(c, x, p, &req.target, user); err != nil {
 		return err
 	}
-	if err := s.accounts.reauthenticate(c, user, req.Password); err != nil {
+	if err := s.accounts.Reauthenticate(c, user, req.Password); err != nil {
 		return err
 	}
 	address, err := s.begin(c, p, req.target, c.Principal.UserID, c.Principal.SessionID)

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 
+	"sluice/authapi/account"
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/password"
@@ -22,7 +23,7 @@ func (s *oauthService) handleListIdentities(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	list, next := []identityBody{}, ""
+	list, next := []account.IdentityBody{}, ""
 	for i := range identities {
 		if identities[i].Provider <= after {
 			continue
@@ -31,7 +32,7 @@ func (s *oauthService) handleListIdentities(c *edge.Call) error {
 			next = list[limit-1].Provider
 			break
 		}
-		list = append(list, newIdentityBody(&identities[i]))
+		list = append(list, account.NewIdentityBody(&identities[i]))
 	}
 	return c.WritePage(list, next)
 }
@@ -44,7 +45,7 @@ func (s *oauthService) finishLink(ctx context.Context, c *edge.Call, p *provider
 		return err
 	}
 	if user == nil {
-		return errSessionEnded()
+		return account.SessionEnded()
 	}
 	// The address is for people, who tell accounts at a provider apart by it; that it cannot be had is no reason to fail.
 	email, err := who.address(ctx)
@@ -57,7 +58,7 @@ func (s *oauthService) finishLink(ctx context.Context, c *edge.Call, p *provider
 	identity := s.newIdentity(c, p, who, user.ID, email)
 	_, err = s.cluster.Propose(ctx, state.LinkIdentity{
 		Identity: identity, SessionID: st.SessionID, At: c.Now.UnixMilli(),
-		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event(eventIdentityLinked, user.PersonalOrg, cluster.KindUser, user.ID, "provider", p.Name, "subject", who.subject))},
+		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event(account.EventIdentityLinked, user.PersonalOrg, cluster.KindUser, user.ID, "provider", p.Name, "subject", who.subject))},
 	})
 	if cluster.RefusedWith(err, state.CodeConflict) {
 		return web.NewProblem(http.StatusConflict, state.CodeConflict, "the account has another identity of this provider; unlink that one first")
@@ -69,7 +70,7 @@ func (s *oauthService) finishLink(ctx context.Context, c *edge.Call, p *provider
 		returnTo(c, st, "linked", p.Name)
 		return nil
 	}
-	return c.WriteJSON(http.StatusOK, newIdentityBody(&identity))
+	return c.WriteJSON(http.StatusOK, account.NewIdentityBody(&identity))
 }
 
 type unlinkRequest struct {
@@ -87,7 +88,7 @@ func (s *oauthService) handleUnlink(c *edge.Call) error {
 	if err := c.DecodeOptional(&req); err != nil {
 		return err
 	}
-	user, err := s.accounts.ownAccount(c)
+	user, err := s.accounts.OwnAccount(c)
 	if err != nil {
 		return err
 	}
@@ -109,7 +110,7 @@ func (s *oauthService) handleUnlink(c *edge.Call) error {
 	if subject == "" {
 		return &state.Refusal{Code: state.CodeNotFound}
 	}
-	if err := s.accounts.reauthenticate(c, user, req.Password); err != nil {
+	if err := s.accounts.Reauthenticate(c, user, req.Password); err != nil {
 		return err
 	}
 	if !usable {
@@ -119,7 +120,7 @@ func (s *oauthService) handleUnlink(c *edge.Call) error {
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.UnlinkIdentity{
 		UserID: user.ID, Provider: name, At: c.Now.UnixMilli(),
-		Audit: []state.AuditEvent{c.Event(eventIdentityUnlinked, user.PersonalOrg, cluster.KindUser, user.ID, "provider", name, "subject", subject)},
+		Audit: []state.AuditEvent{c.Event(account.EventIdentityUnlinked, user.PersonalOrg, cluster.KindUser, user.ID, "provider", name, "subject", subject)},
 	})
 	if err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 
+	"sluice/authapi/account"
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
@@ -15,7 +16,7 @@ type oauthConfig struct {
 	Cluster     *cluster.Client
 	Credentials *credential.Store
 	Browsers    *edge.Browsers
-	Accounts    *accountService
+	Accounts    *account.Service
 	Clock       Clock
 	Logger      *slog.Logger
 
@@ -30,7 +31,7 @@ type oauthService struct {
 	cluster     *cluster.Client
 	credentials *credential.Store
 	browsers    *edge.Browsers
-	accounts    *accountService
+	accounts    *account.Service
 	clock       Clock
 	log         *slog.Logger
 

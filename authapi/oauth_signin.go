@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 
+	"sluice/authapi/account"
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/web"
@@ -49,13 +50,13 @@ func (s *oauthService) finishSignIn(ctx context.Context, c *edge.Call, p *provid
 }
 
 // signInPerson makes a session for the user who has the identity, whom it makes too where nobody has it.
-func (s *oauthService) signInPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) (*tokensBody, error) {
+func (s *oauthService) signInPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) (*account.TokensBody, error) {
 	for range 3 {
 		user, err := s.userWith(c, p, who.subject)
 		if err != nil {
 			return nil, err
 		}
-		var pair *tokensBody
+		var pair *account.TokensBody
 		if user == nil {
 			if pair, err = s.registerPerson(ctx, c, p, st, who, true); cluster.RefusedWith(err, state.CodeIdentityTaken) {
 				continue // another request of the same person was first
@@ -88,12 +89,12 @@ func (s *oauthService) userWith(c *edge.Call, p *provider, subject string) (*sta
 }
 
 // signInUserWith makes a session of a user by the identity.
-func (s *oauthService) signInUserWith(ctx context.Context, c *edge.Call, provider, subject string, user *state.User, once state.Once) (*tokensBody, error) {
-	session, pair, err := s.accounts.newSession(c, user.ID, user.PersonalOrg)
+func (s *oauthService) signInUserWith(ctx context.Context, c *edge.Call, provider, subject string, user *state.User, once state.Once) (*account.TokensBody, error) {
+	session, pair, err := s.accounts.NewSession(c, user.ID, user.PersonalOrg)
 	if err != nil {
 		return nil, err
 	}
-	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: replaced(c, user), ByIdentity: &state.SignInByIdentity{
+	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: account.Replaced(c, user), ByIdentity: &state.SignInByIdentity{
 		Provider: provider, Subject: subject, Session: session, MaxSessions: s.cfg.MaxSessions, Once: once,
 		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event("session.created", user.PersonalOrg, cluster.KindSession, session.ID, "provider", provider))},
 	}})
@@ -111,7 +112,7 @@ func identityRefused(c *edge.Call, provider string, user *state.User) error {
 
 // registerPerson makes an account for somebody who has none. Its e-mail address is one that the provider has verified;
 // where an account has that already, only its owner can bring the two together.
-func (s *oauthService) registerPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person, session bool) (*tokensBody, error) {
+func (s *oauthService) registerPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person, session bool) (*account.TokensBody, error) {
 	address, err := who.address(ctx)
 	if err != nil {
 		return nil, err
@@ -129,9 +130,9 @@ func (s *oauthService) registerPerson(ctx context.Context, c *edge.Call, p *prov
 			cluster.ByUser(user.ID, c.Event("organization.created", user.PersonalOrg, cluster.KindOrganization, user.PersonalOrg)),
 		},
 	}
-	var pair *tokensBody
+	var pair *account.TokensBody
 	if session {
-		if cmd.Session, pair, err = s.accounts.newSession(c, user.ID, user.PersonalOrg); err != nil {
+		if cmd.Session, pair, err = s.accounts.NewSession(c, user.ID, user.PersonalOrg); err != nil {
 			return nil, err
 		}
 		cmd.Audit = append(cmd.Audit, cluster.ByUser(user.ID, c.Event("session.created", user.PersonalOrg, cluster.KindSession, cmd.Session.ID, "provider", p.Name)))
@@ -142,11 +143,11 @@ func (s *oauthService) registerPerson(ctx context.Context, c *edge.Call, p *prov
 		}
 	}
 	cluster.InOrder(cmd.Audit...)
-	for try := range maxNameTries {
-		user.Username = nameFor(who.name, email, try, randomEnding)
+	for try := range account.MaxNameTries {
+		user.Username = account.NameFor(who.name, email, try, randomEnding)
 		cmd.User = user
 		cmd.Organization = state.Organization{ID: user.PersonalOrg, Name: user.Username, Personal: true, CreatedAt: at, CreatedBy: user.ID}
-		if err = s.accounts.checkOlderEmail(email); err != nil {
+		if err = s.accounts.CheckOlderEmail(email); err != nil {
 			break
 		}
 		if _, err = s.cluster.Propose(ctx, cmd); !cluster.RefusedWith(err, state.CodeUsernameTaken) {
@@ -154,7 +155,7 @@ func (s *oauthService) registerPerson(ctx context.Context, c *edge.Call, p *prov
 		}
 	}
 	if cluster.RefusedWith(err, state.CodeEmailTaken) {
-		owner, ownerErr := s.accounts.userWithEmail(email)
+		owner, ownerErr := s.accounts.UserWithEmail(email)
 		noteFailure(c, p.Name, "email_in_use", owner)
 		return nil, errors.Join(&toldError{errEmailInUse()}, ownerErr)
 	}
@@ -264,7 +265,7 @@ func (s *oauthService) handleExchange(c *edge.Call) error {
 	case err != nil:
 		return err
 	}
-	return s.accounts.writePair(c, pair, pair.session, cookies)
+	return s.accounts.WritePair(c, pair, pair.Session, cookies)
 }
 
 // endExchanged ends the session that a code was exchanged for, if there is one and the cluster still knows the code.
@@ -272,9 +273,9 @@ func (s *oauthService) endExchanged(ctx context.Context, c *edge.Call, user *sta
 	if s.state.Level() < challengeLevel {
 		return
 	}
-	e := c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endCodeReused)
+	e := c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", account.EndCodeReused)
 	e.ActorType, e.ActorID = cluster.KindSystem, ""
-	_, err := s.cluster.Propose(ctx, state.EndExchanged{Hash: hash, UserID: user.ID, At: c.Now.UnixMilli(), Reason: endCodeReused, Audit: []state.AuditEvent{e}})
+	_, err := s.cluster.Propose(ctx, state.EndExchanged{Hash: hash, UserID: user.ID, At: c.Now.UnixMilli(), Reason: account.EndCodeReused, Audit: []state.AuditEvent{e}})
 	if err != nil {
 		s.log.Error("the session of a code that came twice lives on", "error", err, "user", user.ID, "request_id", c.RequestID)
 	}

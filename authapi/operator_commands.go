@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/account"
 	"sluice/authapi/cluster"
 	"sluice/authapi/organization"
 	"sluice/authapi/password"
@@ -109,7 +110,7 @@ func (s *operatorService) lookUpUser(name string) (*state.User, error) {
 			return user, err
 		}
 	}
-	user, err := s.accounts.userNamed(name)
+	user, err := s.accounts.UserNamed(name)
 	if err == nil && user == nil {
 		return nil, web.NoSuchUser()
 	}
@@ -168,7 +169,7 @@ func (s *operatorService) SetUserDisabled(ctx context.Context, by Operator, name
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.SetUserDisabled{
-		UserID: user.ID, Disabled: disabled, At: now.UnixMilli(), Reason: endDisabled,
+		UserID: user.ID, Disabled: disabled, At: now.UnixMilli(), Reason: account.EndDisabled,
 		Audit: []state.AuditEvent{by.event(now, event, user.PersonalOrg, cluster.KindUser, user.ID, noted(note)...)},
 	})
 	if err != nil {
@@ -207,11 +208,11 @@ func (s *operatorService) ResetPassword(ctx context.Context, by Operator, name s
 	event := func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
 		return by.event(now, name, organizationID, subjectType, subjectID, detail...)
 	}
-	stays, err := s.accounts.changePassword(ctx, passwordChange{user: user, cleanup: cleanup, event: event, set: state.SetPassword{
+	stays, err := s.accounts.ChangePassword(ctx, account.PasswordChange{User: user, Cleanup: cleanup, Event: event, Set: state.SetPassword{
 		UserID: user.ID, OldHash: user.PasswordHash, NewHash: password.OneTimeHash(hash, until), At: now.UnixMilli(),
 		Audit: cluster.InOrder(
 			event("user.password_changed", user.PersonalOrg, cluster.KindUser, user.ID, "one_time", "true"),
-			event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endPasswordChanged),
+			event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", account.EndPasswordChanged),
 		),
 	}})
 	if err != nil {

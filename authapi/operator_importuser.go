@@ -3,6 +3,7 @@ package authapi
 import (
 	"crypto/sha256"
 
+	"sluice/authapi/account"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -41,7 +42,7 @@ func (s *operatorService) importUserRow(l *importLine, created int64) (line impo
 		return line, "email: must be an e-mail address"
 	}
 	if !web.IsASCII(user.Email) { // an account of an earlier version may have it in another form
-		if old, err := s.accounts.userWithEmail(user.Email); err == nil && old != nil {
+		if old, err := s.accounts.UserWithEmail(user.Email); err == nil && old != nil {
 			user.Email = old.Email
 		}
 	}
@@ -68,7 +69,7 @@ func (s *operatorService) importUserRow(l *importLine, created int64) (line impo
 
 // nameOf makes the user name of the line's next try. An ending is made of the address.
 func (l *importedRow) nameOf(email string) string {
-	return nameFor("", email, l.tries, func() string {
+	return account.NameFor("", email, l.tries, func() string {
 		sum := sha256.Sum256([]byte(email))
 		end := make([]byte, 6)
 		for i := range end {
@@ -91,7 +92,7 @@ func (s *operatorService) settleUser(line *importedRow, code byte, coming map[st
 	}
 	holder, err := s.state.UserByName(user.Username)
 	// The name of an account that has ended stays taken. It may have been this person's, who is not to come back by an import.
-	if err != nil || holder == nil && coming[user.Username] == "" || line.tries == maxNameTries-1 {
+	if err != nil || holder == nil && coming[user.Username] == "" || line.tries == account.MaxNameTries-1 {
 		return code, false, err
 	}
 	if line.made {
@@ -119,7 +120,7 @@ func noteShared(shared map[string]bool, line *importedRow, code byte) {
 // ownerOf finds the account that a key's line names by its user name or address, nil if there is none.
 func (s *operatorService) ownerOf(line *importedRow) (*state.User, error) {
 	if line.given != "" {
-		return s.accounts.userWithEmail(line.given)
+		return s.accounts.UserWithEmail(line.given)
 	}
 	return s.state.UserByName(line.row.Owner)
 }

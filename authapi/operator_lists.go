@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 
+	"sluice/authapi/account"
 	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -121,8 +122,8 @@ func (s *operatorService) EndSession(ctx context.Context, by Operator, id, note 
 	defer cancel()
 	now := s.clock()
 	_, err = s.cluster.Propose(ctx, state.EndSession{
-		SessionID: id, UserID: session.UserID, At: now.UnixMilli(), Reason: endRevoked,
-		Audit: []state.AuditEvent{by.event(now, "session.ended", user.PersonalOrg, cluster.KindSession, id, noted(note, "reason", endRevoked)...)},
+		SessionID: id, UserID: session.UserID, At: now.UnixMilli(), Reason: account.EndRevoked,
+		Audit: []state.AuditEvent{by.event(now, "session.ended", user.PersonalOrg, cluster.KindSession, id, noted(note, "reason", account.EndRevoked)...)},
 	})
 	if err != nil {
 		return operatorError(err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"sluice/authapi/account"
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
@@ -20,7 +21,7 @@ type operatorConfig struct {
 	Sealer      Sealer
 	Credentials *credential.Store
 	Passwords   *password.Hasher
-	Accounts    *accountService
+	Accounts    *account.Service
 	Gate        *conn.Gate
 	Clock       Clock
 
@@ -45,7 +46,7 @@ type operatorService struct {
 	sealer      Sealer
 	credentials *credential.Store
 	passwords   *password.Hasher
-	accounts    *accountService
+	accounts    *account.Service
 	gate        *conn.Gate
 	clock       Clock
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/account"
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
@@ -44,7 +45,7 @@ type Server struct {
 	gateway       *gateway.Gateway
 	limits        *ratelimit.Service
 	organizations *organization.Service
-	accounts      *accountService
+	accounts      *account.Service
 	providers     *oauthService
 
 	http, gubernator *fasthttp.Server

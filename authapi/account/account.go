@@ -1,4 +1,14 @@
-package authapi
+// Package account manages users with their sessions and passwords, and answers what others may ask about a token.
+//
+// Start with [Service.Routes], then signin.go and sessions.go. introspect.go, revoke.go and jwks.go serve other programs.
+//
+// A failed sign-in gets the same answer whether the account exists or not. Wrong passwords are limited by name and address
+// together, and by address, so a stranger elsewhere cannot lock a user out.
+//
+// Each refresh token is spent once. If it comes again after the grace period, the session ends, because one of its two
+// holders has stolen it. Changes that outlast a session need [Service.Reauthenticate]; otherwise a stolen token would be
+// enough to take over the account.
+package account
 
 import (
 	"log/slog"
@@ -10,13 +20,14 @@ import (
 	"sluice/authapi/idempotency"
 	"sluice/authapi/organization"
 	"sluice/authapi/password"
+	"sluice/authapi/policy"
 )
 
-// accountConfig is what newAccountService needs. A field is required unless its comment says otherwise.
-type accountConfig struct {
-	State         State
+// Config is what New needs. A field is required unless its comment says otherwise.
+type Config struct {
+	State         cluster.State
 	Cluster       *cluster.Client
-	Limits        Limits
+	Limits        policy.Limits
 	Credentials   *credential.Store
 	Passwords     *password.Hasher
 	Browsers      *edge.Browsers
@@ -30,12 +41,12 @@ type accountConfig struct {
 	MaxSessions       int           // of one user
 }
 
-// accountService answers the requests about users, sessions and tokens. It is safe for concurrent use.
-type accountService struct {
-	cfg           accountConfig
-	state         State
+// Service answers the requests about users, sessions and tokens. It is safe for concurrent use.
+type Service struct {
+	cfg           Config
+	state         cluster.State
 	cluster       *cluster.Client
-	limits        Limits
+	limits        policy.Limits
 	credentials   *credential.Store
 	passwords     *password.Hasher
 	browsers      *edge.Browsers
@@ -44,9 +55,9 @@ type accountService struct {
 	log           *slog.Logger
 }
 
-// newAccountService returns the accountService for cfg. It starts no goroutines.
-func newAccountService(cfg accountConfig) *accountService {
-	return &accountService{
+// New returns the Service for cfg. It starts no goroutines.
+func New(cfg Config) *Service {
+	return &Service{
 		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, limits: cfg.Limits,
 		credentials: cfg.Credentials, passwords: cfg.Passwords, browsers: cfg.Browsers, idempotency: cfg.Idempotency,
 		organizations: cfg.Organizations, log: cfg.Logger,
@@ -54,7 +65,7 @@ func newAccountService(cfg accountConfig) *accountService {
 }
 
 // Routes returns the endpoints of this package. Those of RFC 7662 and RFC 7009 ignore unknown parameters (RFC 6749, section 3.2).
-func (s *accountService) Routes() []edge.Route {
+func (s *Service) Routes() []edge.Route {
 	return []edge.Route{
 		{Method: "POST", Pattern: "/api/v1/auth/register", Handle: s.handleRegister},
 		{Method: "POST", Pattern: "/api/v1/auth/login", Handle: s.handleLogin, Layer: edge.LayerSignIn},

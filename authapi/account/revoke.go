@@ -1,4 +1,4 @@
-package authapi
+package account
 
 import (
 	"crypto/sha256"
@@ -21,7 +21,7 @@ func hashOf(token string) [sha256.Size]byte { return sha256.Sum256([]byte(token)
 // handleRevokeToken ends a token for whoever holds it (RFC 7009): of a session the whole session, of an API key the key, or,
 // in the grace after a rotation, the old secret. What is unknown or dead already is a 200 too. A credential beside the
 // token must own it.
-func (s *accountService) handleRevokeToken(c *edge.Call) error {
+func (s *Service) handleRevokeToken(c *edge.Call) error {
 	token, err := sentToken(c)
 	if err != nil {
 		return err
@@ -43,11 +43,11 @@ func (s *accountService) handleRevokeToken(c *edge.Call) error {
 	return nil
 }
 
-func errNotOwner() *Problem {
+func errNotOwner() *web.Problem {
 	return web.NewProblem(http.StatusForbidden, "forbidden", "the token belongs to another than the credential of this request")
 }
 
-func (s *accountService) revokeRefresh(c *edge.Call, token string) error {
+func (s *Service) revokeRefresh(c *edge.Call, token string) error {
 	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return err
@@ -60,7 +60,7 @@ func (s *accountService) revokeRefresh(c *edge.Call, token string) error {
 	return s.revokeSession(c, presented.SessionID(), "", tokenRefresh)
 }
 
-func (s *accountService) revokeAccess(c *edge.Call, token string) error {
+func (s *Service) revokeAccess(c *edge.Call, token string) error {
 	cl, err := s.credentials.Tokens().Verify([]byte(token), c.Now)
 	if errors.Is(err, credential.ErrUnknownKey) {
 		if err := s.cluster.CatchUp(); err != nil {
@@ -80,7 +80,7 @@ func (s *accountService) revokeAccess(c *edge.Call, token string) error {
 }
 
 // revokeSession ends a session; userID is whose it has to be, "" where the token does not say.
-func (s *accountService) revokeSession(c *edge.Call, id, userID, kind string) error {
+func (s *Service) revokeSession(c *edge.Call, id, userID, kind string) error {
 	session, err := cluster.Found(s.cluster, func() (*state.Session, error) { return s.state.Session(id) })
 	if err != nil {
 		return err
@@ -88,7 +88,7 @@ func (s *accountService) revokeSession(c *edge.Call, id, userID, kind string) er
 	if session == nil || session.EndedAt != 0 || session.ExpiresAt <= c.Now.UnixMilli() || userID != "" && session.UserID != userID {
 		return nil
 	}
-	if c.Principal.Method != MethodAnonymous && c.Principal.UserID != session.UserID {
+	if c.Principal.Method != credential.MethodAnonymous && c.Principal.UserID != session.UserID {
 		return errNotOwner()
 	}
 	user, err := s.state.User(session.UserID)
@@ -98,10 +98,10 @@ func (s *accountService) revokeSession(c *edge.Call, id, userID, kind string) er
 	ctx, cancel := c.Context()
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.EndSession{
-		SessionID: id, UserID: session.UserID, At: c.Now.UnixMilli(), Reason: endRevoked,
+		SessionID: id, UserID: session.UserID, At: c.Now.UnixMilli(), Reason: EndRevoked,
 		Audit: cluster.InOrder(
 			c.Event(eventTokenRevoked, user.PersonalOrg, cluster.KindSession, id, "token_type", kind),
-			c.Event("session.ended", user.PersonalOrg, cluster.KindSession, id, "reason", endRevoked),
+			c.Event("session.ended", user.PersonalOrg, cluster.KindSession, id, "reason", EndRevoked),
 		),
 	})
 	if cluster.RefusedWith(err, state.CodeNotFound) {
@@ -111,7 +111,7 @@ func (s *accountService) revokeSession(c *edge.Call, id, userID, kind string) er
 }
 
 // revokeKey ends an API key by its secret, or the secret alone where a rotation has replaced it.
-func (s *accountService) revokeKey(c *edge.Call, token string) error {
+func (s *Service) revokeKey(c *edge.Call, token string) error {
 	if !s.credentials.PossibleKey([]byte(token)) {
 		return nil
 	}
@@ -150,12 +150,12 @@ func (s *accountService) revokeKey(c *edge.Call, token string) error {
 }
 
 // mayRevoke checks a credential that came beside an API key: the key itself, or one that may manage the organization's keys.
-func (s *accountService) mayRevoke(c *edge.Call, key *state.APIKey) error {
-	if c.Principal.Method == MethodAnonymous || c.Principal.KeyID == key.ID {
+func (s *Service) mayRevoke(c *edge.Call, key *state.APIKey) error {
+	if c.Principal.Method == credential.MethodAnonymous || c.Principal.KeyID == key.ID {
 		return nil
 	}
 	_, err := s.organizations.Allow(c, organization.OpManageKeys, key.OrganizationID)
-	var refused *Problem
+	var refused *web.Problem
 	if errors.As(err, &refused) {
 		return errNotOwner()
 	}

@@ -1,4 +1,4 @@
-package authapi
+package account
 
 import (
 	"context"
@@ -21,7 +21,7 @@ type StandingAccess struct {
 }
 
 // StandingIdentity is an identity at a provider.
-type StandingIdentity = identityBody
+type StandingIdentity = IdentityBody
 
 // StandingKey is an API key.
 type StandingKey struct {
@@ -45,68 +45,68 @@ const (
 	maxStandingKeys = 200
 )
 
-// passwordChange is a new password for a user.
-type passwordChange struct {
-	user    *state.User
-	set     state.SetPassword
-	cleanup Cleanup
+// PasswordChange is a new password for a user.
+type PasswordChange struct {
+	User    *state.User
+	Set     state.SetPassword
+	Cleanup Cleanup
 	// roles are those with which the user may revoke keys of an organization; keys of others are not named. nil: an operator asks,
 	// who may revoke every key.
 	roles []string
-	// event makes an audit event of who asks.
-	event func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent
+	// Event makes an audit event of who asks.
+	Event func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent
 }
 
-// changePassword makes the change and returns what still opens the account after it. Errors: Cluster.Propose's and the
+// ChangePassword makes the change and returns what still opens the account after it. Errors: cluster.Cluster.Propose's and the
 // refusals of state.SetPassword; nothing was changed then.
-func (s *accountService) changePassword(ctx context.Context, p passwordChange) (StandingAccess, error) {
-	if p.cleanup == (Cleanup{}) {
-		if _, err := s.cluster.Propose(ctx, p.set); err != nil {
+func (s *Service) ChangePassword(ctx context.Context, p PasswordChange) (StandingAccess, error) {
+	if p.Cleanup == (Cleanup{}) {
+		if _, err := s.cluster.Propose(ctx, p.Set); err != nil {
 			return StandingAccess{}, err
 		}
-		return s.standingAccess(p.user.ID, p.roles)
+		return s.standingAccess(p.User.ID, p.roles)
 	}
 	if s.state.Level() < 3 {
 		return StandingAccess{}, web.NewProblem(http.StatusConflict, "conflict",
 			"identities and keys cannot go together with a password until every node has the new version; change the password alone, then unlink and revoke them")
 	}
-	stays, err := s.standingAccess(p.user.ID, p.roles)
+	stays, err := s.standingAccess(p.User.ID, p.roles)
 	if err != nil {
 		return StandingAccess{}, err
 	}
-	if _, err := s.cluster.Propose(ctx, p.command(&p.set, &stays)); err != nil {
+	if _, err := s.cluster.Propose(ctx, p.command(&p.Set, &stays)); err != nil {
 		return StandingAccess{}, err
 	}
 	// The sessions have ended, so only keys can have made more keys meanwhile, and those that did not fit are left.
 	for last := ""; ; {
-		if stays, err = s.standingAccess(p.user.ID, p.roles); err != nil {
+		if stays, err = s.standingAccess(p.User.ID, p.roles); err != nil {
 			return StandingAccess{}, err
 		}
-		if !p.cleanup.APIKeys || len(stays.APIKeys) == 0 || stays.APIKeys[0].ID == last {
+		if !p.Cleanup.APIKeys || len(stays.APIKeys) == 0 || stays.APIKeys[0].ID == last {
 			return stays, nil
 		}
 		last = stays.APIKeys[0].ID
 		if _, err := s.cluster.Propose(ctx, p.command(nil, &stays)); err != nil {
-			s.log.Error("not all keys were revoked with a password", "error", err, "user", p.user.ID, "left", len(stays.APIKeys))
+			s.log.Error("not all keys were revoked with a password", "error", err, "user", p.User.ID, "left", len(stays.APIKeys))
 			return stays, nil // the password is changed, and the answer names the keys
 		}
 	}
 }
 
 // command takes away as much of found as one command can.
-func (p *passwordChange) command(set *state.SetPassword, found *StandingAccess) state.SecureAccount {
-	c := state.SecureAccount{UserID: p.user.ID, Password: set, Operator: p.roles == nil, Roles: p.roles, At: p.set.At}
-	if set != nil && p.cleanup.Identities {
+func (p *PasswordChange) command(set *state.SetPassword, found *StandingAccess) state.SecureAccount {
+	c := state.SecureAccount{UserID: p.User.ID, Password: set, Operator: p.roles == nil, Roles: p.roles, At: p.Set.At}
+	if set != nil && p.Cleanup.Identities {
 		c.Unlink = true
 		for _, i := range found.Identities {
-			c.Audit = append(c.Audit, p.event(eventIdentityUnlinked, p.user.PersonalOrg, cluster.KindUser, p.user.ID,
-				"provider", i.Provider, "subject", i.Subject, "reason", endPasswordChanged))
+			c.Audit = append(c.Audit, p.Event(EventIdentityUnlinked, p.User.PersonalOrg, cluster.KindUser, p.User.ID,
+				"provider", i.Provider, "subject", i.Subject, "reason", EndPasswordChanged))
 		}
 	}
-	if p.cleanup.APIKeys {
+	if p.Cleanup.APIKeys {
 		for _, k := range found.APIKeys[:min(len(found.APIKeys), keysAtOnce)] {
 			c.Keys = append(c.Keys, k.ID)
-			c.Audit = append(c.Audit, p.event("api_key.revoked", k.OrganizationID, cluster.KindKey, k.ID, "reason", endPasswordChanged))
+			c.Audit = append(c.Audit, p.Event("api_key.revoked", k.OrganizationID, cluster.KindKey, k.ID, "reason", EndPasswordChanged))
 		}
 	}
 	c.Audit = cluster.InOrder(c.Audit...)
@@ -115,14 +115,14 @@ func (p *passwordChange) command(set *state.SetPassword, found *StandingAccess) 
 
 // standingAccess finds what opens a user's account beside the password, and the keys that go back to the user in
 // organizations where the user has one of the roles; nil: in all.
-func (s *accountService) standingAccess(userID string, roles []string) (StandingAccess, error) {
+func (s *Service) standingAccess(userID string, roles []string) (StandingAccess, error) {
 	a := StandingAccess{Identities: []StandingIdentity{}, APIKeys: []StandingKey{}}
 	identities, err := s.state.IdentitiesOf(userID)
 	if err != nil {
 		return a, err
 	}
 	for i := range identities {
-		a.Identities = append(a.Identities, newIdentityBody(&identities[i]))
+		a.Identities = append(a.Identities, NewIdentityBody(&identities[i]))
 	}
 	memberships, err := s.state.MembershipsOf(userID)
 	if err != nil {
@@ -156,19 +156,21 @@ func (s *accountService) standingAccess(userID string, roles []string) (Standing
 	return a, nil
 }
 
-type identityBody struct {
+// IdentityBody is a user's identity at a provider, as the API shows it.
+type IdentityBody struct {
 	Provider  string  `json:"provider"`
 	Subject   string  `json:"subject"`
 	Email     *string `json:"email"`
 	CreatedAt string  `json:"created_at"`
 }
 
-func newIdentityBody(i *state.Identity) identityBody {
-	return identityBody{Provider: i.Provider, Subject: i.Subject, Email: web.TextOrNull(i.Email), CreatedAt: web.FormatTime(i.CreatedAt)}
+// NewIdentityBody returns an identity as the API shows it.
+func NewIdentityBody(i *state.Identity) IdentityBody {
+	return IdentityBody{Provider: i.Provider, Subject: i.Subject, Email: web.TextOrNull(i.Email), CreatedAt: web.FormatTime(i.CreatedAt)}
 }
 
 // Events of sign-in with a provider.
 const (
-	eventIdentityLinked   = "identity.linked"
-	eventIdentityUnlinked = "identity.unlinked"
+	EventIdentityLinked   = "identity.linked"
+	EventIdentityUnlinked = "identity.unlinked"
 )

@@ -1,4 +1,4 @@
-package authapi
+package account
 
 import (
 	"sluice/authapi/cluster"
@@ -14,16 +14,16 @@ type deleteMeRequest struct {
 }
 
 // handleDeleteMe ends the caller's account.
-func (s *accountService) handleDeleteMe(c *edge.Call) error {
+func (s *Service) handleDeleteMe(c *edge.Call) error {
 	var req deleteMeRequest
 	if err := c.DecodeOptional(&req); err != nil {
 		return err
 	}
-	user, err := s.ownAccount(c)
+	user, err := s.OwnAccount(c)
 	if err != nil {
 		return err
 	}
-	if err := s.reauthenticate(c, user, req.Password); err != nil {
+	if err := s.Reauthenticate(c, user, req.Password); err != nil {
 		return err
 	}
 	if err := s.endManyOrganizations(c, user); err != nil {
@@ -52,7 +52,7 @@ func (s *accountService) handleDeleteMe(c *edge.Call) error {
 }
 
 // accountEnds are the audit events of the end of an account, in every organization that it concerns.
-func (s *accountService) accountEnds(c *edge.Call, user *state.User) ([]state.AuditEvent, error) {
+func (s *Service) accountEnds(c *edge.Call, user *state.User) ([]state.AuditEvent, error) {
 	memberships, err := s.state.MembershipsOf(user.ID)
 	if err != nil {
 		return nil, err

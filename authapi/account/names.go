@@ -1,4 +1,4 @@
-package authapi
+package account
 
 import (
 	"strings"
@@ -10,8 +10,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// userWithEmail finds the account that has an address, nil if there is none.
-func (s *accountService) userWithEmail(address string) (*state.User, error) {
+// UserWithEmail finds the account that has an address, nil if there is none.
+func (s *Service) UserWithEmail(address string) (*state.User, error) {
 	for _, form := range web.EmailForms(address) {
 		if user, err := s.state.UserByEmail(form); user != nil || err != nil {
 			return user, err
@@ -20,23 +20,23 @@ func (s *accountService) userWithEmail(address string) (*state.User, error) {
 	return nil, nil
 }
 
-// checkOlderEmail refuses a normal address that an account of an earlier version has in another form. The state machine would
+// CheckOlderEmail refuses a normal address that an account of an earlier version has in another form. The state machine would
 // not see that it is the same.
-func (s *accountService) checkOlderEmail(normal string) error {
+func (s *Service) CheckOlderEmail(normal string) error {
 	if web.IsASCII(normal) {
 		return nil
 	}
-	user, err := s.userWithEmail(normal)
+	user, err := s.UserWithEmail(normal)
 	if err == nil && user != nil && user.Email != normal {
 		err = &state.Refusal{Code: state.CodeEmailTaken}
 	}
 	return err
 }
 
-// userNamed finds an account by its user name or e-mail address, nil if there is none.
-func (s *accountService) userNamed(name string) (*state.User, error) {
+// UserNamed finds an account by its user name or e-mail address, nil if there is none.
+func (s *Service) UserNamed(name string) (*state.User, error) {
 	if strings.Contains(name, "@") {
-		return s.userWithEmail(name)
+		return s.UserWithEmail(name)
 	}
 	if username, ok := web.NormalUsername(name); ok {
 		return s.state.UserByName(username)
@@ -45,8 +45,8 @@ func (s *accountService) userNamed(name string) (*state.User, error) {
 }
 
 // signInUser finds the account that may sign in under a name or an address, nil if there is none.
-func (s *accountService) signInUser(name string) (*state.User, error) {
-	user, err := s.userNamed(name)
+func (s *Service) signInUser(name string) (*state.User, error) {
+	user, err := s.UserNamed(name)
 	if err != nil || user == nil || user.DisabledAt != 0 || user.DeletedAt != 0 {
 		return nil, err
 	}
@@ -64,15 +64,15 @@ func guardedName(name string) string {
 	return strings.ToLower(web.Trimmed(name))
 }
 
-// maxNameTries is how many user names are tried for a new account.
-const maxNameTries = 8
+// MaxNameTries is how many user names are tried for a new account.
+const MaxNameTries = 8
 
 // latin writes letters that no decomposition makes ASCII.
 var latin = strings.NewReplacer("ß", "ss", "æ", "ae", "œ", "oe", "ø", "o", "ł", "l", "đ", "d", "ð", "d", "þ", "th", "ı", "i")
 
-// nameFor makes a user name of what another system calls the user, or of the e-mail address. From the second try on, and if
+// NameFor makes a user name of what another system calls the user, or of the e-mail address. From the second try on, and if
 // little is left of the name, it ends with suffix, which has at most 6 characters.
-func nameFor(name, email string, try int, suffix func() string) string {
+func NameFor(name, email string, try int, suffix func() string) string {
 	const least, most, ending = 3, 32, 6
 	if name == "" || strings.Contains(name, "@") {
 		name, _, _ = strings.Cut(email, "@")

@@ -1,4 +1,4 @@
-package authapi
+package account
 
 import (
 	"errors"
@@ -31,14 +31,14 @@ func sentToken(c *edge.Call) (string, error) {
 	token := form["token"]
 	if token == "" {
 		p := web.InvalidForm("the form has no token")
-		p.Errors = []FieldError{{Field: "token", Detail: "is required"}}
+		p.Errors = []web.FieldError{{Field: "token", Detail: "is required"}}
 		return "", p
 	}
 	return token, nil
 }
 
 // kindOfToken tells by the form. What is no token of ours can be an imported key.
-func (s *accountService) kindOfToken(token string) string {
+func (s *Service) kindOfToken(token string) string {
 	switch {
 	case s.credentials.MeantAsKey([]byte(token)):
 		return tokenKey
@@ -76,7 +76,7 @@ var inactive = []byte(`{"active":false}`)
 
 // handleIntrospect tells a key what a token of its organization may do: one of its keys, or a token of a member. Looking
 // spends nothing of the token's limit and is no use of it.
-func (s *accountService) handleIntrospect(c *edge.Call) error {
+func (s *Service) handleIntrospect(c *edge.Call) error {
 	token, err := sentToken(c)
 	if err != nil {
 		return err
@@ -90,7 +90,7 @@ func (s *accountService) handleIntrospect(c *edge.Call) error {
 		}
 		in, err = s.introspect(c, token, org)
 	}
-	var bad *Problem
+	var bad *web.Problem
 	switch {
 	case errors.Is(err, credential.ErrUnknown), errors.As(err, &bad), err == nil && in == nil:
 		c.WriteBody(http.StatusOK, inactive)
@@ -104,7 +104,7 @@ func (s *accountService) handleIntrospect(c *edge.Call) error {
 
 // introspect looks a token up in this node's state as it is. It is nil where the token is not the organization's; the
 // errors are lookup's.
-func (s *accountService) introspect(c *edge.Call, token, org string) (*introspection, error) {
+func (s *Service) introspect(c *edge.Call, token, org string) (*introspection, error) {
 	switch s.kindOfToken(token) {
 	case tokenKey:
 		return s.introspectKey(c, token, org)
@@ -114,7 +114,7 @@ func (s *accountService) introspect(c *edge.Call, token, org string) (*introspec
 	return s.introspectAccess(c, token, org)
 }
 
-func (s *accountService) introspectKey(c *edge.Call, token, org string) (*introspection, error) {
+func (s *Service) introspectKey(c *edge.Call, token, org string) (*introspection, error) {
 	if !s.credentials.PossibleKey([]byte(token)) {
 		return nil, nil
 	}
@@ -137,7 +137,7 @@ func (s *accountService) introspectKey(c *edge.Call, token, org string) (*intros
 	return in, nil
 }
 
-func (s *accountService) introspectAccess(c *edge.Call, token, org string) (*introspection, error) {
+func (s *Service) introspectAccess(c *edge.Call, token, org string) (*introspection, error) {
 	cred, err := s.credentials.LookupToken(c.Settings, []byte(token), c.Now)
 	if err != nil {
 		return nil, err
@@ -156,7 +156,7 @@ func (s *accountService) introspectAccess(c *edge.Call, token, org string) (*int
 	return in, nil
 }
 
-func (s *accountService) introspectRefresh(c *edge.Call, token, org string) (*introspection, error) {
+func (s *Service) introspectRefresh(c *edge.Call, token, org string) (*introspection, error) {
 	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return nil, err
@@ -191,7 +191,7 @@ func (s *accountService) introspectRefresh(c *edge.Call, token, org string) (*in
 }
 
 // introspectUser is what is told of a member of the organization; nil for anybody else.
-func (s *accountService) introspectUser(userID, org string) (*introspection, error) {
+func (s *Service) introspectUser(userID, org string) (*introspection, error) {
 	member, err := s.state.Membership(org, userID)
 	if err != nil || member == nil {
 		return nil, err

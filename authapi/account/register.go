@@ -1,4 +1,4 @@
-package authapi
+package account
 
 import (
 	"net/http"
@@ -24,8 +24,8 @@ func newUserBody(u *state.User) *userBody {
 	return &userBody{ID: u.ID, Username: u.Username, Email: u.Email, CreatedAt: web.FormatTime(u.CreatedAt)}
 }
 
-// tokensBody is a pair of tokens.
-type tokensBody struct {
+// TokensBody is a pair of tokens.
+type TokensBody struct {
 	Token            string `json:"token"`
 	TokenType        string `json:"token_type"`
 	ExpiresAt        string `json:"expires_at"`
@@ -33,7 +33,7 @@ type tokensBody struct {
 	RefreshExpiresAt string `json:"refresh_expires_at"`
 
 	expires, refreshExpires int64 // the same, Unix milliseconds
-	session                 string
+	Session                 string
 }
 
 type registerRequest struct {
@@ -45,10 +45,10 @@ type registerRequest struct {
 type registerResponse struct {
 	User         *userBody          `json:"user"`
 	Organization *organization.Body `json:"organization"`
-	tokensBody
+	TokensBody
 }
 
-func (s *accountService) handleRegister(c *edge.Call) error {
+func (s *Service) handleRegister(c *edge.Call) error {
 	var req registerRequest
 	if err := c.Decode(&req); err != nil {
 		return err
@@ -70,7 +70,7 @@ func (s *accountService) handleRegister(c *edge.Call) error {
 			return err
 		}
 	}
-	if err := s.checkOlderEmail(email); err != nil {
+	if err := s.CheckOlderEmail(email); err != nil {
 		return err
 	}
 	hash, err := s.passwords.Hash(ctx, req.Password)
@@ -82,11 +82,11 @@ func (s *accountService) handleRegister(c *edge.Call) error {
 		ID: web.NewID(web.IDUser, c.Now), Username: username, Email: email, PasswordHash: hash, CreatedAt: at, PersonalOrg: web.NewID(web.IDOrganization, c.Now),
 	}
 	org := state.Organization{ID: user.PersonalOrg, Name: username, Personal: true, CreatedAt: at, CreatedBy: user.ID}
-	session, pair, err := s.newSession(c, user.ID, org.ID)
+	session, pair, err := s.NewSession(c, user.ID, org.ID)
 	if err != nil {
 		return err
 	}
-	answer := registerResponse{User: newUserBody(&user), Organization: organization.NewBody(&org, state.RoleOwner), tokensBody: *pair}
+	answer := registerResponse{User: newUserBody(&user), Organization: organization.NewBody(&org, state.RoleOwner), TokensBody: *pair}
 	record, err := once.Record(http.StatusCreated, answer)
 	if err != nil {
 		return err
@@ -106,7 +106,7 @@ func (s *accountService) handleRegister(c *edge.Call) error {
 }
 
 // checkTaken refuses early what the state machine would refuse in the end.
-func (s *accountService) checkTaken(username, email string) error {
+func (s *Service) checkTaken(username, email string) error {
 	u, err := s.state.UserByName(username)
 	if err != nil {
 		return err
@@ -128,22 +128,22 @@ func (s *accountService) checkTaken(username, email string) error {
 }
 
 // checkRegistration normalises the names and says everything that is wrong at once.
-func checkRegistration(req registerRequest) (username, email string, wrong []FieldError) {
+func checkRegistration(req registerRequest) (username, email string, wrong []web.FieldError) {
 	username, ok := web.NormalUsername(req.Username)
 	if !ok {
-		wrong = append(wrong, FieldError{Field: "username", Detail: "must be 3 to 32 letters, digits, dots, underscores or hyphens"})
+		wrong = append(wrong, web.FieldError{Field: "username", Detail: "must be 3 to 32 letters, digits, dots, underscores or hyphens"})
 	}
 	if email, ok = web.NormalEmail(req.Email); !ok {
-		wrong = append(wrong, FieldError{Field: "email", Detail: "must be an e-mail address"})
+		wrong = append(wrong, web.FieldError{Field: "email", Detail: "must be an e-mail address"})
 	}
 	if detail := password.Problem(req.Password, username, email); detail != "" {
-		wrong = append(wrong, FieldError{Field: "password", Detail: detail})
+		wrong = append(wrong, web.FieldError{Field: "password", Detail: detail})
 	}
 	return username, email, wrong
 }
 
-// newSession makes a session of a user with its pair of tokens. Nothing of it holds before it is proposed.
-func (s *accountService) newSession(c *edge.Call, userID, organizationID string) (state.Session, *tokensBody, error) {
+// NewSession makes a session of a user with its pair of tokens. Nothing of it holds before it is proposed.
+func (s *Service) NewSession(c *edge.Call, userID, organizationID string) (state.Session, *TokensBody, error) {
 	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return state.Session{}, nil, err
@@ -163,12 +163,12 @@ func (s *accountService) newSession(c *edge.Call, userID, organizationID string)
 		return session, nil, err
 	}
 	pair := newTokensBody(token, expires, refresh.Text(), session.ExpiresAt)
-	pair.session = session.ID
+	pair.Session = session.ID
 	return session, pair, nil
 }
 
-func newTokensBody(token string, expires int64, refresh string, refreshExpires int64) *tokensBody {
-	return &tokensBody{
+func newTokensBody(token string, expires int64, refresh string, refreshExpires int64) *TokensBody {
+	return &TokensBody{
 		Token: token, TokenType: "Bearer", ExpiresAt: web.FormatTime(expires), RefreshToken: refresh, RefreshExpiresAt: web.FormatTime(refreshExpires),
 		expires: expires, refreshExpires: refreshExpires,
 	}
@@ -178,7 +178,7 @@ func newTokensBody(token string, expires int64, refresh string, refreshExpires i
 const maxSessionAge = 365 * 24 * time.Hour
 
 // refreshExpiry is when a refresh token of a session, made at createdAt, ends if it is issued now.
-func (s *accountService) refreshExpiry(c *edge.Call, createdAt int64) int64 {
+func (s *Service) refreshExpiry(c *edge.Call, createdAt int64) int64 {
 	expires := c.Now.Add(s.cfg.RefreshTTL).UnixMilli()
 	return min(expires, createdAt+maxSessionAge.Milliseconds())
 }

@@ -1,4 +1,4 @@
-package authapi
+package account
 
 import (
 	"context"
@@ -21,22 +21,22 @@ type loginRequest struct {
 }
 
 // errInvalidCredentials is one answer for every way in which a sign-in can fail.
-func errInvalidCredentials() *Problem {
+func errInvalidCredentials() *web.Problem {
 	return web.NewProblem(http.StatusUnauthorized, "invalid_credentials", "user name or password is wrong")
 }
 
 // name returns what the request names the account by, or what is wrong with it.
-func (r *loginRequest) name() (string, []FieldError) {
+func (r *loginRequest) name() (string, []web.FieldError) {
 	switch {
 	case r.Username != "" && r.Email != "":
-		return "", []FieldError{{Field: "username", Detail: "must not be given together with email"}, {Field: "email", Detail: "must not be given together with username"}}
+		return "", []web.FieldError{{Field: "username", Detail: "must not be given together with email"}, {Field: "email", Detail: "must not be given together with username"}}
 	case r.Username == "" && r.Email == "":
-		return "", []FieldError{{Field: "username", Detail: "is required, or email"}, {Field: "email", Detail: "is required, or username"}}
+		return "", []web.FieldError{{Field: "username", Detail: "is required, or email"}, {Field: "email", Detail: "is required, or username"}}
 	}
 	return r.Username + r.Email, nil
 }
 
-func (s *accountService) handleLogin(c *edge.Call) error {
+func (s *Service) handleLogin(c *edge.Call) error {
 	var req loginRequest
 	cookies, err := s.browsers.WantsCookies(c)
 	if err != nil {
@@ -47,7 +47,7 @@ func (s *accountService) handleLogin(c *edge.Call) error {
 	}
 	name, missing := req.name()
 	if req.Password == "" {
-		missing = append(missing, FieldError{Field: "password", Detail: "is required"})
+		missing = append(missing, web.FieldError{Field: "password", Detail: "is required"})
 	}
 	if err := web.InvalidFields(missing); err != nil {
 		return err
@@ -88,11 +88,11 @@ func (s *accountService) handleLogin(c *edge.Call) error {
 	if !once {
 		hash = s.renewHash(ctx, user, hash, req.Password, found)
 	}
-	session, pair, err := s.newSession(c, user.ID, user.PersonalOrg)
+	session, pair, err := s.NewSession(c, user.ID, user.PersonalOrg)
 	if err != nil {
 		return err
 	}
-	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: replaced(c, user), ByPassword: &state.CreateSession{
+	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: Replaced(c, user), ByPassword: &state.CreateSession{
 		Session: session, MaxSessions: s.cfg.MaxSessions, PasswordHash: hash,
 		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event("session.created", user.PersonalOrg, cluster.KindSession, session.ID))},
 	}})
@@ -104,7 +104,7 @@ func (s *accountService) handleLogin(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	return s.writePair(c, pair, session.ID, cookies)
+	return s.WritePair(c, pair, session.ID, cookies)
 }
 
 // signInFailed notes a failed sign-in. user is nil where no account was named; what was typed instead is not kept: it is
@@ -119,7 +119,7 @@ func signInFailed(c *edge.Call, user *state.User) {
 
 // replaceOneTime puts the password that the request brings in the place of a one-time one that was right, and gives the
 // hash that the sign-in goes by. Of an ordinary password it is the hash as it is.
-func (s *accountService) replaceOneTime(ctx context.Context, c *edge.Call, user *state.User, once bool, req loginRequest) (string, error) {
+func (s *Service) replaceOneTime(ctx context.Context, c *edge.Call, user *state.User, once bool, req loginRequest) (string, error) {
 	switch {
 	case !once && req.NewPassword == "":
 		return user.PasswordHash, nil
@@ -152,7 +152,7 @@ func (s *accountService) replaceOneTime(ctx context.Context, c *edge.Call, user 
 
 // renewHash hashes a password again that matched a weak hash or one of another form, and returns what is the account's hash then.
 // If it cannot be done at this moment, the sign-in goes on.
-func (s *accountService) renewHash(ctx context.Context, user *state.User, hash, secret string, found password.Match) string {
+func (s *Service) renewHash(ctx context.Context, user *state.User, hash, secret string, found password.Match) string {
 	if !s.passwords.Outdated(hash, found) {
 		return hash
 	}
@@ -182,8 +182,8 @@ type cookieBody struct {
 	CSRFToken        string `json:"csrf_token"`
 }
 
-// writePair answers a sign-in or refresh with the tokens, or with cookies where the request asked for them.
-func (s *accountService) writePair(c *edge.Call, pair *tokensBody, sessionID string, cookies bool) error {
+// WritePair answers a sign-in or refresh with the tokens, or with cookies where the request asked for them.
+func (s *Service) WritePair(c *edge.Call, pair *TokensBody, sessionID string, cookies bool) error {
 	if !cookies {
 		return c.WriteJSON(http.StatusOK, pair)
 	}
@@ -198,9 +198,9 @@ func (s *accountService) writePair(c *edge.Call, pair *tokensBody, sessionID str
 // read what it says, too short for a page left open.
 const reauthenticationAge = 10 * time.Minute
 
-// ownAccount returns the account of the signed-in user as every node knows it: another node may have changed the password
+// OwnAccount returns the account of the signed-in user as every node knows it: another node may have changed the password
 // an instant ago.
-func (s *accountService) ownAccount(c *edge.Call) (*state.User, error) {
+func (s *Service) OwnAccount(c *edge.Call) (*state.User, error) {
 	if err := s.cluster.CatchUp(); err != nil {
 		return nil, err
 	}
@@ -209,15 +209,15 @@ func (s *accountService) ownAccount(c *edge.Call) (*state.User, error) {
 		return nil, err
 	}
 	if user == nil || user.DeletedAt != 0 {
-		return nil, errSessionEnded()
+		return nil, SessionEnded()
 	}
 	return user, nil
 }
 
-// reauthenticate makes sure that the user asks, and not somebody who has the session's token: by the password, or if the
+// Reauthenticate makes sure that the user asks, and not somebody who has the session's token: by the password, or if the
 // account has none, by the age of the session. Everything that would still open the account after the session has ended
 // needs it. An account with a one-time password has no password of its own yet, and may go by either.
-func (s *accountService) reauthenticate(c *edge.Call, user *state.User, secret string) error {
+func (s *Service) Reauthenticate(c *edge.Call, user *state.User, secret string) error {
 	hash, once := password.Of(user, c.Now)
 	if hash == "" || once && secret == "" {
 		session, err := s.state.Session(c.Principal.SessionID)

@@ -1,4 +1,4 @@
-package authapi
+package account
 
 import (
 	"context"
@@ -17,24 +17,25 @@ import (
 const (
 	endLogout          = "logout"
 	endLogoutAll       = "logout_all"
-	endRevoked         = "revoked"
-	endPasswordChanged = "password_changed"
+	EndRevoked         = "revoked"
+	EndPasswordChanged = "password_changed"
 	endTokenReused     = "token_reused"
 	endAccountDeleted  = "account_deleted"
-	endDisabled        = "disabled"
+	EndDisabled        = "disabled"
 	endTooMany         = "too_many_sessions"
-	endCodeReused      = "code_reused"
+	EndCodeReused      = "code_reused"
 )
 
-func errRefreshToken() *Problem {
+func errRefreshToken() *web.Problem {
 	return web.NewProblem(http.StatusUnauthorized, "invalid_refresh_token", "the refresh token is not valid")
 }
 
-func errSessionEnded() *Problem {
+// SessionEnded returns the 401 for a session that has ended.
+func SessionEnded() *web.Problem {
 	return web.NewProblem(http.StatusUnauthorized, "session_ended", "the session has ended; sign in again")
 }
 
-func errTokenReused() *Problem {
+func errTokenReused() *web.Problem {
 	return web.NewProblem(http.StatusUnauthorized, "refresh_token_reused", "this refresh token was spent before; the session has ended")
 }
 
@@ -43,7 +44,7 @@ const graceLevel = 3
 
 // handleRefresh spends a refresh token for a new pair. What was not made by this cluster changes nothing; what was, and
 // is spent, ends its session.
-func (s *accountService) handleRefresh(c *edge.Call) error {
+func (s *Service) handleRefresh(c *edge.Call) error {
 	var req edge.RefreshRequest
 	cookies, err := s.browsers.WantsCookies(c)
 	if err != nil {
@@ -91,7 +92,7 @@ func (s *accountService) handleRefresh(c *edge.Call) error {
 		return err
 	}
 	if user == nil {
-		return errSessionEnded()
+		return SessionEnded()
 	}
 	if session.EndedAt != 0 {
 		return endedAnswer(session).Concerning(user.PersonalOrg, cluster.KindSession, session.ID, cluster.WhySessionEnded)
@@ -116,7 +117,7 @@ func (s *accountService) handleRefresh(c *edge.Call) error {
 		if session, err := s.state.Session(session.ID); err == nil && session != nil && session.EndedAt != 0 {
 			return endedAnswer(session).Concerning(user.PersonalOrg, cluster.KindSession, session.ID, cluster.WhySessionEnded)
 		}
-		return errSessionEnded().Concerning(user.PersonalOrg, cluster.KindSession, session.ID, cluster.WhySessionEnded)
+		return SessionEnded().Concerning(user.PersonalOrg, cluster.KindSession, session.ID, cluster.WhySessionEnded)
 	}
 	if err != nil {
 		return err
@@ -136,31 +137,31 @@ func (s *accountService) handleRefresh(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	return s.writePair(c, newTokensBody(token, tokenExpires, next.Text(), expires), session.ID, cookies)
+	return s.WritePair(c, newTokensBody(token, tokenExpires, next.Text(), expires), session.ID, cookies)
 }
 
 // endedAnswer tells the holder of a genuine refresh token why its session is over, the same on every node.
-func endedAnswer(session *state.Session) *Problem {
+func endedAnswer(session *state.Session) *web.Problem {
 	if session.EndReason == endTokenReused {
 		return errTokenReused()
 	}
-	return errSessionEnded()
+	return SessionEnded()
 }
 
-// replaced is what a sign-in that ends the user's oldest sessions leaves in the audit log; their number is added where it
+// Replaced is what a sign-in that ends the user's oldest sessions leaves in the audit log; their number is added where it
 // is known, when it happens.
-func replaced(c *edge.Call, user *state.User) []state.AuditEvent {
+func Replaced(c *edge.Call, user *state.User) []state.AuditEvent {
 	e := c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endTooMany)
 	e.ActorType, e.ActorID = cluster.KindSystem, ""
 	return []state.AuditEvent{e}
 }
 
-func (s *accountService) handleLogout(c *edge.Call) error {
+func (s *Service) handleLogout(c *edge.Call) error {
 	s.browsers.DropCookies(c)
 	return s.endSession(c, c.Principal.SessionID, endLogout)
 }
 
-func (s *accountService) endSession(c *edge.Call, sessionID, reason string) error {
+func (s *Service) endSession(c *edge.Call, sessionID, reason string) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	_, err := s.cluster.Propose(ctx, state.EndSession{
@@ -173,7 +174,7 @@ func (s *accountService) endSession(c *edge.Call, sessionID, reason string) erro
 	return c.NoContent()
 }
 
-func (s *accountService) handleLogoutAll(c *edge.Call) error {
+func (s *Service) handleLogoutAll(c *edge.Call) error {
 	s.browsers.DropCookies(c)
 	ctx, cancel := c.Context()
 	defer cancel()
@@ -197,7 +198,7 @@ type sessionBody struct {
 	IP          *string `json:"ip"`
 }
 
-func (s *accountService) handleListSessions(c *edge.Call) error {
+func (s *Service) handleListSessions(c *edge.Call) error {
 	limit, after, err := c.PageArgs()
 	if err != nil {
 		return err
@@ -224,7 +225,7 @@ func (s *accountService) handleListSessions(c *edge.Call) error {
 	return c.WritePage(list, next)
 }
 
-func (s *accountService) handleEndSession(c *edge.Call) error {
+func (s *Service) handleEndSession(c *edge.Call) error {
 	id := c.Param(0)
 	if !web.PlainID(id) {
 		return web.NotFound()
@@ -232,7 +233,7 @@ func (s *accountService) handleEndSession(c *edge.Call) error {
 	if id == c.Principal.SessionID {
 		s.browsers.DropCookies(c)
 	}
-	err := s.endSession(c, id, endRevoked)
+	err := s.endSession(c, id, EndRevoked)
 	if cluster.RefusedWith(err, state.CodeNotFound) {
 		if session, err := s.state.Session(id); err == nil && session != nil {
 			return web.NotFound().Concerning("", cluster.KindSession, id, cluster.WhyForeign)
@@ -253,7 +254,7 @@ func (r *passwordRequest) cleanup() Cleanup {
 	return Cleanup{Identities: r.UnlinkIdentities != nil && *r.UnlinkIdentities, APIKeys: r.RevokeAPIKeys != nil && *r.RevokeAPIKeys}
 }
 
-func (s *accountService) handlePassword(c *edge.Call) error {
+func (s *Service) handlePassword(c *edge.Call) error {
 	var req passwordRequest
 	if err := c.Decode(&req); err != nil {
 		return err
@@ -273,14 +274,14 @@ func (s *accountService) handlePassword(c *edge.Call) error {
 	if current == "" {
 		return s.firstPassword(c, user, req)
 	}
-	var wrong []FieldError
+	var wrong []web.FieldError
 	if req.CurrentPassword == "" {
-		wrong = append(wrong, FieldError{Field: "current_password", Detail: "is required"})
+		wrong = append(wrong, web.FieldError{Field: "current_password", Detail: "is required"})
 	}
 	if detail := password.Problem(req.NewPassword, user.Username, user.Email); detail != "" {
-		wrong = append(wrong, FieldError{Field: "new_password", Detail: detail})
+		wrong = append(wrong, web.FieldError{Field: "new_password", Detail: detail})
 	} else if password.Normalize(req.NewPassword) == password.Normalize(req.CurrentPassword) {
-		wrong = append(wrong, FieldError{Field: "new_password", Detail: "must not be the current password"})
+		wrong = append(wrong, web.FieldError{Field: "new_password", Detail: "must not be the current password"})
 	}
 	if err := web.InvalidFields(wrong); err != nil {
 		return err
@@ -305,18 +306,18 @@ func (s *accountService) handlePassword(c *edge.Call) error {
 }
 
 // setPassword replaces the password by compare-and-set, which also ends the user's other sessions.
-func (s *accountService) setPassword(ctx context.Context, c *edge.Call, user *state.User, req passwordRequest) error {
+func (s *Service) setPassword(ctx context.Context, c *edge.Call, user *state.User, req passwordRequest) error {
 	hash, err := s.passwords.Hash(ctx, req.NewPassword)
 	if err != nil {
 		return err
 	}
-	stays, err := s.changePassword(ctx, passwordChange{
-		user: user, cleanup: req.cleanup(), roles: organization.Permissions()[organization.OpManageKeys].Roles, event: c.Event,
-		set: state.SetPassword{
+	stays, err := s.ChangePassword(ctx, PasswordChange{
+		User: user, Cleanup: req.cleanup(), roles: organization.Permissions()[organization.OpManageKeys].Roles, Event: c.Event,
+		Set: state.SetPassword{
 			UserID: user.ID, OldHash: user.PasswordHash, NewHash: hash, KeepSessionID: c.Principal.SessionID, At: c.Now.UnixMilli(),
 			Audit: cluster.InOrder(
 				c.Event("user.password_changed", user.PersonalOrg, cluster.KindUser, user.ID),
-				c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endPasswordChanged),
+				c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", EndPasswordChanged),
 			),
 		},
 	})
@@ -331,18 +332,18 @@ func (s *accountService) setPassword(ctx context.Context, c *edge.Call, user *st
 
 // firstPassword gives a password to an account that has none. There is no current one that would prove that the user is at
 // the keyboard and not somebody with a stolen token, so the session has to be new.
-func (s *accountService) firstPassword(c *edge.Call, user *state.User, req passwordRequest) error {
-	var wrong []FieldError
+func (s *Service) firstPassword(c *edge.Call, user *state.User, req passwordRequest) error {
+	var wrong []web.FieldError
 	if req.CurrentPassword != "" {
-		wrong = append(wrong, FieldError{Field: "current_password", Detail: "must be left out: the account has no password"})
+		wrong = append(wrong, web.FieldError{Field: "current_password", Detail: "must be left out: the account has no password"})
 	}
 	if detail := password.Problem(req.NewPassword, user.Username, user.Email); detail != "" {
-		wrong = append(wrong, FieldError{Field: "new_password", Detail: detail})
+		wrong = append(wrong, web.FieldError{Field: "new_password", Detail: detail})
 	}
 	if err := web.InvalidFields(wrong); err != nil {
 		return err
 	}
-	if err := s.reauthenticate(c, user, ""); err != nil {
+	if err := s.Reauthenticate(c, user, ""); err != nil {
 		return err
 	}
 	ctx, cancel := c.Context()
@@ -356,14 +357,14 @@ type meResponse struct {
 }
 
 type authBody struct {
-	Method         Method   `json:"method"`
-	Scopes         []string `json:"scopes"`
-	OrganizationID *string  `json:"organization_id"`
-	KeyID          *string  `json:"key_id"`
-	ExpiresAt      *string  `json:"expires_at"`
+	Method         credential.Method `json:"method"`
+	Scopes         []string          `json:"scopes"`
+	OrganizationID *string           `json:"organization_id"`
+	KeyID          *string           `json:"key_id"`
+	ExpiresAt      *string           `json:"expires_at"`
 }
 
-func (s *accountService) handleMe(c *edge.Call) error {
+func (s *Service) handleMe(c *edge.Call) error {
 	p := c.Principal
 	me := meResponse{Auth: authBody{
 		Method: p.Method, Scopes: p.Scopes, OrganizationID: web.TextOrNull(p.OrganizationID), KeyID: web.TextOrNull(p.KeyID), ExpiresAt: web.TimeOrNull(p.ExpiresAt),
@@ -371,7 +372,7 @@ func (s *accountService) handleMe(c *edge.Call) error {
 	if me.Auth.Scopes == nil {
 		me.Auth.Scopes = []string{}
 	}
-	if p.Method == MethodJWT {
+	if p.Method == credential.MethodJWT {
 		user, err := s.state.User(p.UserID)
 		if err != nil {
 			return err

@@ -1,4 +1,4 @@
-package authapi
+package account
 
 import (
 	"errors"
@@ -19,7 +19,7 @@ const (
 // endManyOrganizations makes sure that a user's account can end in one entry of the log. Before level 3 a user could make any number of
 // organizations. Those that are more than fit in an entry, and have no other member, are deleted beforehand, as the user could do. If
 // something else keeps the account, nothing is deleted.
-func (s *accountService) endManyOrganizations(c *edge.Call, user *state.User) error {
+func (s *Service) endManyOrganizations(c *edge.Call, user *state.User) error {
 	memberships, err := s.state.MembershipsOf(user.ID)
 	if err != nil || len(memberships) <= organizationsAtOnce {
 		return err
@@ -57,7 +57,7 @@ func (s *accountService) endManyOrganizations(c *edge.Call, user *state.User) er
 }
 
 // hasOthers reports whether an organization has other members than m. It is a refusal where m is the only owner who can act among them.
-func (s *accountService) hasOthers(m state.Membership) (bool, error) {
+func (s *Service) hasOthers(m state.Membership) (bool, error) {
 	const page = 200
 	others, owners := false, m.Role != state.RoleOwner
 	for after := ""; ; {

@@ -1,4 +1,4 @@
-package authapi
+package account
 
 import (
 	"encoding/json"
@@ -10,7 +10,7 @@ import (
 const documentMaxAge = "public, max-age=60"
 
 // handleJWKS publishes every key that verifies, newest first. HS256 has no public half, so its keys are not there.
-func (s *accountService) handleJWKS(c *edge.Call) error {
+func (s *Service) handleJWKS(c *edge.Call) error {
 	set, err := s.credentials.Tokens().PublicKeys(c.Now)
 	if err != nil {
 		return err
@@ -35,7 +35,7 @@ type metadata struct {
 
 // handleMetadata describes the issuer. Without a configured public URL, links are made from the request's host, which
 // only the one who asks is told.
-func (s *accountService) handleMetadata(c *edge.Call) error {
+func (s *Service) handleMetadata(c *edge.Call) error {
 	algorithms, err := s.credentials.Tokens().Algorithms(c.Now)
 	if err != nil {
 		return err
