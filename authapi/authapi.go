@@ -21,6 +21,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/gateway"
+	"sluice/authapi/oauth"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
@@ -267,3 +268,29 @@ type (
 	// Cleanup is [account.Cleanup].
 	Cleanup = account.Cleanup
 )
+
+// Sign-in providers.
+type (
+	// OAuthConfig is [oauth.Settings].
+	OAuthConfig = oauth.Settings
+	// OAuthProvider is [oauth.Provider].
+	OAuthProvider = oauth.Provider
+)
+
+// Constants of package [oauth].
+const (
+	KindOIDC               = oauth.KindOIDC
+	KindGitHub             = oauth.KindGitHub
+	ProviderGoogle         = oauth.ProviderGoogle
+	ProviderGitHub         = oauth.ProviderGitHub
+	DefaultProviderTimeout = oauth.DefaultProviderTimeout
+)
+
+// ErrTrustEmail is [oauth.ErrTrustEmail].
+var ErrTrustEmail = oauth.ErrTrustEmail
+
+// CheckProviderName calls [oauth.CheckProviderName].
+func CheckProviderName(name string) error { return oauth.CheckProviderName(name) }
+
+// CheckRedirectURI calls [oauth.CheckRedirectURI].
+func CheckRedirectURI(uri string, secure bool) error { return oauth.CheckRedirectURI(uri, secure) }

@@ -8,6 +8,7 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/gateway"
 	"sluice/authapi/idempotency"
+	"sluice/authapi/oauth"
 	"sluice/authapi/organization"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
@@ -95,14 +96,14 @@ func (s *Server) buildHandlers() {
 		Browsers: s.browsers, Idempotency: s.idempotency, Organizations: s.organizations, Logger: cfg.Logger, PublicURL: cfg.PublicURL,
 		RefreshTTL: cfg.Auth.RefreshTTL, RefreshReuseGrace: cfg.Auth.RefreshReuseGrace, MaxSessions: cfg.Auth.MaxSessions,
 	})
-	s.providers = newOauthService(oauthConfig{
+	s.providers = oauth.New(oauth.Config{
 		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Browsers: s.browsers, Accounts: s.accounts, Clock: cfg.Clock,
 		Logger: cfg.Logger, PublicURL: cfg.PublicURL, MaxSessions: cfg.Auth.MaxSessions,
 	})
 	s.operations = newOperatorService(operatorConfig{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.edge, Sealer: cfg.Sealer, Credentials: s.credentials,
 		Passwords: s.passwords, Accounts: s.accounts, Gate: s.gate, Clock: cfg.Clock, NodeID: cfg.NodeID,
-		ClockConfirmed: cfg.ClockConfirmed, KeepIssuers: s.providers.keepIssuers, HandlerTimeout: handlerTimeout,
+		ClockConfirmed: cfg.ClockConfirmed, KeepIssuers: s.providers.KeepIssuers, HandlerTimeout: handlerTimeout,
 		SigningAlgorithm: cfg.Auth.SigningAlgorithm, SigningRotation: cfg.Auth.SigningRotation, TokenTTL: cfg.Auth.TokenTTL,
 		AuditRetention: cfg.Auth.AuditRetention,
 	})

@@ -3,6 +3,7 @@ package authapi
 import (
 	"fmt"
 
+	"sluice/authapi/oauth"
 	"sluice/authapi/policy"
 )
 
@@ -54,11 +55,11 @@ func (c LiveConfig) Check() error {
 }
 
 // buildLive builds what cfg says, with the counters of last, which is nil for none.
-func buildLive(cfg LiveConfig, last *policy.Set) (*policy.Set, redirectSet, error) {
+func buildLive(cfg LiveConfig, last *policy.Set) (*policy.Set, oauth.Redirects, error) {
 	if err := cfg.fill(); err != nil {
 		return nil, nil, err
 	}
-	redirects, err := newRedirects(cfg.RedirectURIs)
+	redirects, err := oauth.NewRedirects(cfg.RedirectURIs)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -19,6 +19,7 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/gateway"
 	"sluice/authapi/idempotency"
+	"sluice/authapi/oauth"
 	"sluice/authapi/organization"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
@@ -46,7 +47,7 @@ type Server struct {
 	limits        *ratelimit.Service
 	organizations *organization.Service
 	accounts      *account.Service
-	providers     *oauthService
+	providers     *oauth.Service
 
 	http, gubernator *fasthttp.Server
 	draining         atomic.Bool

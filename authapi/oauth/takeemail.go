@@ -1,4 +1,4 @@
-package authapi
+package oauth
 
 import (
 	"sluice/authapi/cluster"
@@ -18,7 +18,7 @@ const (
 // takeEmail makes cmd give the new user the address even if another account has it: anybody can register with any address, and the owner must not be
 // kept out by that. An address that a provider has verified for the other account stays there. The address has to be verified by the provider itself:
 // that its operator trusts it is not enough to take something away.
-func (s *oauthService) takeEmail(c *edge.Call, p *provider, cmd *state.RegisterIdentity, user state.User) error {
+func (s *Service) takeEmail(c *edge.Call, p *provider, cmd *state.RegisterIdentity, user state.User) error {
 	if s.state.Level() < takeLevel {
 		return nil
 	}

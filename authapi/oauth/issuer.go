@@ -1,4 +1,4 @@
-package authapi
+package oauth
 
 import (
 	"context"
@@ -23,7 +23,7 @@ const (
 )
 
 // authority names who gives the provider's subjects out: its issuer, and for a server with GitHub's API that server.
-func (p *OAuthProvider) authority() string {
+func (p *Provider) authority() string {
 	if p.Kind != KindGitHub {
 		return p.Issuer
 	}
@@ -36,17 +36,17 @@ func (p *OAuthProvider) authority() string {
 
 // vouchesFor reports whether an identity is one of the provider's, as it is configured now. Until the cluster has noted the
 // issuers of older identities, these are everybody's.
-func (p *OAuthProvider) vouchesFor(i *state.Identity) bool {
+func (p *Provider) vouchesFor(i *state.Identity) bool {
 	return i.Issuer == "" || i.Issuer == p.authority() || slices.Contains(p.PreviousIssuers, i.Issuer)
 }
 
-func errIssuerChanged() *Problem {
+func errIssuerChanged() *web.Problem {
 	return web.NewProblem(http.StatusConflict, "issuer_changed",
 		"the account with this identity belongs to another issuer of the provider; if it is the same one, the operator can say so (previous_issuers)")
 }
 
 // newIdentity makes the record of a person's identity.
-func (s *oauthService) newIdentity(c *edge.Call, p *provider, who *person, userID, email string) state.Identity {
+func (s *Service) newIdentity(c *edge.Call, p *provider, who *person, userID, email string) state.Identity {
 	i := state.Identity{Provider: p.Name, Subject: who.subject, UserID: userID, Email: email, CreatedAt: c.Now.UnixMilli()}
 	if s.state.Level() >= issuerLevel {
 		i.Issuer = p.authority()
@@ -54,9 +54,9 @@ func (s *oauthService) newIdentity(c *edge.Call, p *provider, who *person, userI
 	return i
 }
 
-// keepIssuers notes, once, whose subjects the identities have that were made before identities had an issuer: those of the
+// KeepIssuers notes, once, whose subjects the identities have that were made before identities had an issuer: those of the
 // providers that are configured now.
-func (s *oauthService) keepIssuers(ctx context.Context) error {
+func (s *Service) KeepIssuers(ctx context.Context) error {
 	if s.state.Level() < issuerLevel {
 		return nil
 	}
@@ -76,7 +76,7 @@ func (s *oauthService) keepIssuers(ctx context.Context) error {
 }
 
 // warnOfIssuers tells the operator of providers with identities of another issuer, which open nothing.
-func (s *oauthService) warnOfIssuers(x *oauthClients) {
+func (s *Service) warnOfIssuers(x *clients) {
 	for name, p := range x.providers {
 		identities, err := s.state.IdentitiesAt(name, issuerSample)
 		if err != nil {

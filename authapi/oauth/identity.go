@@ -1,4 +1,4 @@
-package authapi
+package oauth
 
 import (
 	"context"
@@ -63,7 +63,7 @@ func (w *watchedKeys) VerifySignature(ctx context.Context, token string) ([]byte
 	return payload, err
 }
 
-func errIssuer() *Problem {
+func errIssuer() *web.Problem {
 	return web.NewProblem(http.StatusBadRequest, "issuer_mismatch", "the answer is of another issuer than the one that was asked")
 }
 

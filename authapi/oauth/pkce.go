@@ -1,4 +1,4 @@
-package authapi
+package oauth
 
 import (
 	"crypto/sha256"

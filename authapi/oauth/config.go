@@ -1,4 +1,4 @@
-package authapi
+package oauth
 
 import (
 	"context"
@@ -16,17 +16,17 @@ import (
 	"sluice/authapi/web"
 )
 
-// OAuthConfig says with which providers users may sign in, and where a sign-in may return to.
-type OAuthConfig struct {
+// Settings says with which providers users may sign in, and where a sign-in may return to.
+type Settings struct {
 	// RedirectURIs are compared whole, byte for byte: absolute, without a fragment.
 	RedirectURIs []string
-	Providers    []OAuthProvider
+	Providers    []Provider
 	// Timeout is for all that one sign-in asks of a provider; 0: DefaultProviderTimeout.
 	Timeout time.Duration
 }
 
-// OAuthProvider is one provider. What is empty of the two built-in ones, ProviderGoogle and ProviderGitHub, is built in.
-type OAuthProvider struct {
+// Provider is one provider. What is empty of the two built-in ones, ProviderGoogle and ProviderGitHub, is built in.
+type Provider struct {
 	Name         string // in the paths and in audit events; see CheckProviderName
 	Kind         string // KindOIDC or KindGitHub; "" for a built-in one
 	ClientID     string
@@ -66,7 +66,7 @@ const googleIssuer = "https://accounts.google.com"
 
 // builtIn are the providers whose endpoints need no configuration and no discovery, so that a redirect to them asks
 // nobody.
-var builtIn = map[string]OAuthProvider{
+var builtIn = map[string]Provider{
 	ProviderGoogle: {
 		Kind: KindOIDC, Issuer: googleIssuer, AuthURL: "https://accounts.google.com/o/oauth2/v2/auth",
 		TokenURL: "https://oauth2.googleapis.com/token", UserInfoURL: "https://openidconnect.googleapis.com/v1/userinfo",
@@ -79,7 +79,7 @@ var builtIn = map[string]OAuthProvider{
 }
 
 // complete fills in what is built in.
-func (p OAuthProvider) complete() OAuthProvider {
+func (p Provider) complete() Provider {
 	own, ok := builtIn[p.Name]
 	if ok {
 		p.Kind = own.Kind
@@ -110,12 +110,12 @@ func (p OAuthProvider) complete() OAuthProvider {
 }
 
 // discovers says whether something of a completed provider has to be found out from its discovery document.
-func (p OAuthProvider) discovers() bool {
+func (p Provider) discovers() bool {
 	return p.Kind == KindOIDC && (p.AuthURL == "" || p.TokenURL == "" || p.JWKSURL == "")
 }
 
 // check says what is missing of a completed provider.
-func (p OAuthProvider) check() error {
+func (p Provider) check() error {
 	if err := CheckProviderName(p.Name); err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (p OAuthProvider) check() error {
 	return nil
 }
 
-// ErrTrustEmail: OAuthProvider.TrustEmail is set for a provider that says which addresses it has verified.
+// ErrTrustEmail: Provider.TrustEmail is set for a provider that says which addresses it has verified.
 var ErrTrustEmail = errors.New("is for providers that do not say which addresses they have verified, and Google and GitHub do")
 
 var providerName = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,31}$`)
@@ -181,8 +181,8 @@ func CheckRedirectURI(uri string, secure bool) error {
 	return errors.New("want https, or the scheme of an application as in com.example.app:/signed-in")
 }
 
-// oauthClients is what the configuration of one moment makes possible. It is immutable but for what its providers find out.
-type oauthClients struct {
+// clients is what the configuration of one moment makes possible. It is immutable but for what its providers find out.
+type clients struct {
 	providers map[string]*provider
 
 	stop context.CancelFunc
@@ -192,8 +192,8 @@ type oauthClients struct {
 
 // Configure replaces the providers, and where sign-ins may return to, while the server runs. Sign-ins that are under way go on with the new settings. The
 // error names what is missing or impossible; nothing was changed then.
-func (s *oauthService) Configure(cfg OAuthConfig) error {
-	redirects, err := newRedirects(cfg.RedirectURIs)
+func (s *Service) Configure(cfg Settings) error {
+	redirects, err := NewRedirects(cfg.RedirectURIs)
 	if err != nil {
 		return fmt.Errorf("configure providers: %w", err)
 	}
@@ -211,15 +211,15 @@ func (s *oauthService) Configure(cfg OAuthConfig) error {
 }
 
 // samePlace says whether two providers are one, whatever client we are there.
-func samePlace(a, b OAuthProvider) bool {
+func samePlace(a, b Provider) bool {
 	a.ClientID, a.ClientSecret, a.Scopes, a.PreviousIssuers = b.ClientID, b.ClientSecret, nil, nil
 	b.Scopes, b.PreviousIssuers = nil, nil
 	return reflect.DeepEqual(a, b)
 }
 
-func (s *oauthService) newOAuthClients(cfg OAuthConfig) (*oauthClients, error) {
+func (s *Service) newOAuthClients(cfg Settings) (*clients, error) {
 	web.SetDefault(&cfg.Timeout, DefaultProviderTimeout)
-	x := &oauthClients{providers: map[string]*provider{}}
+	x := &clients{providers: map[string]*provider{}}
 	var problems []error
 	for _, p := range cfg.Providers {
 		p = p.complete()
@@ -231,7 +231,7 @@ func (s *oauthService) newOAuthClients(cfg OAuthConfig) (*oauthClients, error) {
 			problems = append(problems, fmt.Errorf("provider %q: %w", p.Name, err))
 			continue
 		}
-		x.providers[p.Name] = &provider{OAuthProvider: p, clock: s.clock, log: s.log.With("provider", p.Name)}
+		x.providers[p.Name] = &provider{Provider: p, clock: s.clock, log: s.log.With("provider", p.Name)}
 	}
 	if err := errors.Join(problems...); err != nil {
 		return nil, err
@@ -245,7 +245,7 @@ func (s *oauthService) newOAuthClients(cfg OAuthConfig) (*oauthClients, error) {
 		p.open(transport, cfg.Timeout)
 		if last != nil {
 			// What was found out stays known: a reload makes no provider unavailable.
-			if old := last.providers[p.Name]; old != nil && samePlace(old.OAuthProvider, p.OAuthProvider) {
+			if old := last.providers[p.Name]; old != nil && samePlace(old.Provider, p.Provider) {
 				p.found.Store(old.found.Load())
 			}
 		}
@@ -257,27 +257,27 @@ func (s *oauthService) newOAuthClients(cfg OAuthConfig) (*oauthClients, error) {
 }
 
 // close ends what runs in the background. Requests that hold x may go on with it.
-func (x *oauthClients) close() {
+func (x *clients) close() {
 	x.stop()
 	x.wg.Wait()
 	x.idle()
 }
 
-func errNoProvider() *Problem {
+func errNoProvider() *web.Problem {
 	return web.NewProblem(http.StatusNotFound, "provider_not_configured", "sign-in with this provider is not configured")
 }
 
 // provider is the provider of the route.
-func (x *oauthClients) provider(name string) (*provider, error) {
+func (x *clients) provider(name string) (*provider, error) {
 	if p := x.providers[name]; p != nil {
 		return p, nil
 	}
 	return nil, errNoProvider()
 }
 
-// newRedirects checks the targets that sign-ins may return to.
-func newRedirects(uris []string) (redirectSet, error) {
-	out := make(redirectSet, len(uris))
+// NewRedirects checks the targets that sign-ins may return to.
+func NewRedirects(uris []string) (Redirects, error) {
+	out := make(Redirects, len(uris))
 	var problems []error
 	for _, uri := range uris {
 		if err := CheckRedirectURI(uri, false); err != nil {
@@ -289,7 +289,7 @@ func newRedirects(uris []string) (redirectSet, error) {
 }
 
 // mayReturnTo says whether a sign-in may return to uri.
-func (s *oauthService) mayReturnTo(uri string) bool {
+func (s *Service) mayReturnTo(uri string) bool {
 	_, ok := (*s.redirects.Load())[uri]
 	return ok
 }

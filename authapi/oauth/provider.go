@@ -1,4 +1,4 @@
-package authapi
+package oauth
 
 import (
 	"bytes"
@@ -21,6 +21,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 )
 
@@ -37,8 +38,8 @@ const (
 
 // provider is one provider as this node knows it.
 type provider struct {
-	OAuthProvider
-	clock     Clock
+	Provider
+	clock     cluster.Clock
 	log       *slog.Logger
 	transport http.RoundTripper
 	client    *http.Client
@@ -277,7 +278,7 @@ func (w *person) address(ctx context.Context) (string, error) {
 // providerError is what went wrong at a provider: what the client is told, what the audit log says, and what the node's
 // log may know beside it. None of them holds anything secret.
 type providerError struct {
-	problem *Problem
+	problem *web.Problem
 	reason  string
 	cause   error
 }
@@ -418,7 +419,7 @@ func (b *boundedBody) Read(p []byte) (int, error) {
 // key makes the verifier fetch the set again, and such tokens must not become requests one to one.
 type keySource struct {
 	next  http.RoundTripper
-	clock Clock
+	clock cluster.Clock
 
 	mu   sync.Mutex
 	at   time.Time

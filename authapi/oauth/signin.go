@@ -1,4 +1,4 @@
-package authapi
+package oauth
 
 import (
 	"context"
@@ -13,24 +13,24 @@ import (
 	"sluice/raftfsm/state"
 )
 
-func errEmailInUse() *Problem {
+func errEmailInUse() *web.Problem {
 	return web.NewProblem(http.StatusConflict, "email_in_use", "an account has this e-mail address already: sign in to it another way, and link this identity to it; if the account is not yours, take_email=true claims the address")
 }
 
-func errEmailNotVerified() *Problem {
+func errEmailNotVerified() *web.Problem {
 	return web.NewProblem(http.StatusConflict, "email_not_verified", "the provider gives no verified e-mail address that an account could have")
 }
 
-func errIdentityRefused() *Problem {
+func errIdentityRefused() *web.Problem {
 	return web.NewProblem(http.StatusForbidden, state.CodeForbidden, "this identity may not sign in")
 }
 
-func errInvalidCode() *Problem {
+func errInvalidCode() *web.Problem {
 	return web.NewProblem(http.StatusUnauthorized, "invalid_code", "the code is unknown, spent or expired; begin again")
 }
 
 // finishSignIn does what was begun with the person that the provider vouches for.
-func (s *oauthService) finishSignIn(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) error {
+func (s *Service) finishSignIn(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) error {
 	if st.UserID != "" {
 		return s.finishLink(ctx, c, p, st, who)
 	}
@@ -50,7 +50,7 @@ func (s *oauthService) finishSignIn(ctx context.Context, c *edge.Call, p *provid
 }
 
 // signInPerson makes a session for the user who has the identity, whom it makes too where nobody has it.
-func (s *oauthService) signInPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) (*account.TokensBody, error) {
+func (s *Service) signInPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) (*account.TokensBody, error) {
 	for range 3 {
 		user, err := s.userWith(c, p, who.subject)
 		if err != nil {
@@ -75,7 +75,7 @@ func (s *oauthService) signInPerson(ctx context.Context, c *edge.Call, p *provid
 // userWith is the user who has an identity, nil for none. The callback has proposed before, and the identity is decided
 // about again when the session is made, so this node's own state will do. An identity of another issuer is a 409: it is not
 // this person's.
-func (s *oauthService) userWith(c *edge.Call, p *provider, subject string) (*state.User, error) {
+func (s *Service) userWith(c *edge.Call, p *provider, subject string) (*state.User, error) {
 	identity, err := s.state.Identity(p.Name, subject)
 	if err != nil || identity == nil {
 		return nil, err
@@ -89,7 +89,7 @@ func (s *oauthService) userWith(c *edge.Call, p *provider, subject string) (*sta
 }
 
 // signInUserWith makes a session of a user by the identity.
-func (s *oauthService) signInUserWith(ctx context.Context, c *edge.Call, provider, subject string, user *state.User, once state.Once) (*account.TokensBody, error) {
+func (s *Service) signInUserWith(ctx context.Context, c *edge.Call, provider, subject string, user *state.User, once state.Once) (*account.TokensBody, error) {
 	session, pair, err := s.accounts.NewSession(c, user.ID, user.PersonalOrg)
 	if err != nil {
 		return nil, err
@@ -112,7 +112,7 @@ func identityRefused(c *edge.Call, provider string, user *state.User) error {
 
 // registerPerson makes an account for somebody who has none. Its e-mail address is one that the provider has verified;
 // where an account has that already, only its owner can bring the two together.
-func (s *oauthService) registerPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person, session bool) (*account.TokensBody, error) {
+func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person, session bool) (*account.TokensBody, error) {
 	address, err := who.address(ctx)
 	if err != nil {
 		return nil, err
@@ -173,7 +173,7 @@ func randomEnding() string {
 }
 
 // finishWithCode answers with a code, which the client's server or page exchanges for the tokens.
-func (s *oauthService) finishWithCode(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) error {
+func (s *Service) finishWithCode(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) error {
 	user, err := s.userWith(c, p, who.subject)
 	if err != nil {
 		return err
@@ -214,7 +214,7 @@ type exchangeRequest struct {
 // handleExchange gives the tokens for a code, once. All that a code stands for is in it. A code that comes again was seen
 // by somebody else, and nobody knows who was first: the session of the first exchange ends (RFC 6749, section 4.1.2).
 // Whoever cannot prove to have begun the sign-in neither spends the code nor ends anything.
-func (s *oauthService) handleExchange(c *edge.Call) error {
+func (s *Service) handleExchange(c *edge.Call) error {
 	cookies, err := s.browsers.WantsCookies(c)
 	if err != nil {
 		return err
@@ -269,7 +269,7 @@ func (s *oauthService) handleExchange(c *edge.Call) error {
 }
 
 // endExchanged ends the session that a code was exchanged for, if there is one and the cluster still knows the code.
-func (s *oauthService) endExchanged(ctx context.Context, c *edge.Call, user *state.User, hash []byte) {
+func (s *Service) endExchanged(ctx context.Context, c *edge.Call, user *state.User, hash []byte) {
 	if s.state.Level() < challengeLevel {
 		return
 	}

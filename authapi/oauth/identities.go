@@ -1,4 +1,4 @@
-package authapi
+package oauth
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-func (s *oauthService) handleListIdentities(c *edge.Call) error {
+func (s *Service) handleListIdentities(c *edge.Call) error {
 	limit, after, err := c.PageArgs()
 	if err != nil {
 		return err
@@ -39,7 +39,7 @@ func (s *oauthService) handleListIdentities(c *edge.Call) error {
 
 // finishLink gives the user who began the link the identity. The state machine looks again whether the session still lives:
 // who signed out meanwhile, or was signed out, links nothing.
-func (s *oauthService) finishLink(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) error {
+func (s *Service) finishLink(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) error {
 	user, err := s.state.User(st.UserID)
 	if err != nil {
 		return err
@@ -79,7 +79,7 @@ type unlinkRequest struct {
 
 // handleUnlink takes an identity away. It works for providers that are not configured any more. It needs what linking
 // needs: otherwise whoever has a token could lock the owner out.
-func (s *oauthService) handleUnlink(c *edge.Call) error {
+func (s *Service) handleUnlink(c *edge.Call) error {
 	name := c.Param(0)
 	if !providerName.MatchString(name) {
 		return web.NotFound()

@@ -1,4 +1,4 @@
-package authapi
+package oauth
 
 import (
 	"net/http"
@@ -24,7 +24,7 @@ type target struct {
 
 // checkTarget refuses everything that the configuration does not allow, and settles the mode. user is who asks, nil for
 // anybody.
-func (s *oauthService) checkTarget(c *edge.Call, x *oauthClients, p *provider, t *target, user *state.User) error {
+func (s *Service) checkTarget(c *edge.Call, x *clients, p *provider, t *target, user *state.User) error {
 	if t.RedirectURI != "" && !s.mayReturnTo(t.RedirectURI) {
 		noteFailure(c, p.Name, "invalid_redirect_uri", user)
 		return web.InvalidRedirectURI()
@@ -77,7 +77,7 @@ func single(c *edge.Call, name string) (value string, ok bool) {
 }
 
 // handleBeginSignIn sends the browser to a provider. It asks nobody and writes nothing.
-func (s *oauthService) handleBeginSignIn(c *edge.Call) error {
+func (s *Service) handleBeginSignIn(c *edge.Call) error {
 	x := s.clients.Load()
 	p, err := x.provider(c.Param(0))
 	if err != nil {
@@ -115,7 +115,7 @@ type linkResponse struct {
 // handleBeginLink begins to link an identity to the caller. The browser that asks is the one that has to finish: the
 // cookie comes with this answer, and another site can neither make the request (it takes the token, or X-CSRF-Token) nor
 // plant the cookie. An identity opens the account for good, so a token alone is not enough.
-func (s *oauthService) handleBeginLink(c *edge.Call) error {
+func (s *Service) handleBeginLink(c *edge.Call) error {
 	x := s.clients.Load()
 	p, err := x.provider(c.Param(0))
 	if err != nil {
@@ -143,7 +143,7 @@ func (s *oauthService) handleBeginLink(c *edge.Call) error {
 }
 
 // begin makes a sign-in, or a link where a user is given, keeps it in the browser and gives the provider's address.
-func (s *oauthService) begin(c *edge.Call, p *provider, t target, userID, sessionID string) (string, error) {
+func (s *Service) begin(c *edge.Call, p *provider, t target, userID, sessionID string) (string, error) {
 	e, err := p.endpoints()
 	if err != nil {
 		return "", err
@@ -161,7 +161,7 @@ func (s *oauthService) begin(c *edge.Call, p *provider, t target, userID, sessio
 
 // callbackURL is where the provider sends the browser back to. Without a public URL it is of the name that the client
 // used: a provider accepts only what was registered with it.
-func (s *oauthService) callbackURL(c *edge.Call, p *provider) string {
+func (s *Service) callbackURL(c *edge.Call, p *provider) string {
 	base := strings.TrimRight(s.cfg.PublicURL, "/")
 	if base == "" {
 		base = "http://" + string(c.HTTP.Request.Header.Host())

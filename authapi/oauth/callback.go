@@ -1,4 +1,4 @@
-package authapi
+package oauth
 
 import (
 	"context"
@@ -18,7 +18,7 @@ const maxProviderCode = 2048
 
 // handleCallback finishes what any node began. Until the state is known to be this browser's there is nowhere to send the
 // browser; afterwards it goes back where it came from, with tokens, a code, or the reason why there are none.
-func (s *oauthService) handleCallback(c *edge.Call) error {
+func (s *Service) handleCallback(c *edge.Call) error {
 	p, err := s.clients.Load().provider(c.Param(0))
 	if err != nil {
 		return err
@@ -88,7 +88,7 @@ func answered(ctx context.Context, p *provider, e *endpoints, st *signIn, code, 
 }
 
 // giveUp tells why there is no sign-in: the page that began it, or the browser.
-func (s *oauthService) giveUp(c *edge.Call, p *provider, st *signIn, err error) {
+func (s *Service) giveUp(c *edge.Call, p *provider, st *signIn, err error) {
 	reason := ""
 	var at *providerError
 	if errors.As(err, &at) {
@@ -119,12 +119,12 @@ func (s *oauthService) giveUp(c *edge.Call, p *provider, st *signIn, err error) 
 }
 
 // toldError is one that is in the audit log already.
-type toldError struct{ *Problem }
+type toldError struct{ *web.Problem }
 
 func (e *toldError) Unwrap() error { return e.Problem }
 
 // linkingUser is the user on whose behalf a link was begun, nil where it is none.
-func (s *oauthService) linkingUser(st *signIn) *state.User {
+func (s *Service) linkingUser(st *signIn) *state.User {
 	if st.UserID == "" {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package authapi
+package oauth
 
 import (
 	"cmp"
@@ -100,13 +100,13 @@ type exchangeCode struct {
 }
 
 // oauthCookie is the name of the cookie of a state.
-func (s *oauthService) oauthCookie(state string) string {
+func (s *Service) oauthCookie(state string) string {
 	return s.browsers.OAuthCookiePrefix() + state[:stateName]
 }
 
 // setOAuthCookie sets a state's cookie, or with "" removes it. It is SameSite=Lax: the callback is a navigation that comes
 // from the provider's site.
-func (s *oauthService) setOAuthCookie(c *edge.Call, name, value string) {
+func (s *Service) setOAuthCookie(c *edge.Call, name, value string) {
 	var k fasthttp.Cookie
 	k.SetKey(name)
 	k.SetValue(value)
@@ -124,7 +124,7 @@ func (s *oauthService) setOAuthCookie(c *edge.Call, name, value string) {
 
 // keepSignIn gives the browser the cookie of a sign-in, and takes away those of the oldest that it has begun and not
 // finished, and those that are over.
-func (s *oauthService) keepSignIn(c *edge.Call, p *provider, st *signIn, state string) error {
+func (s *Service) keepSignIn(c *edge.Call, p *provider, st *signIn, state string) error {
 	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return err
@@ -163,7 +163,7 @@ func (s *oauthService) keepSignIn(c *edge.Call, p *provider, st *signIn, state s
 	return nil
 }
 
-func errState(detail string) *Problem {
+func errState(detail string) *web.Problem {
 	return web.NewProblem(http.StatusBadRequest, "invalid_state", detail)
 }
 
@@ -178,7 +178,7 @@ const (
 
 // begun finds the sign-in that a callback of a provider finishes: the browser's own, with this state, not too old. reason
 // says why there is none. Whether it was finished before is the replicated state's to say.
-func (s *oauthService) begun(c *edge.Call, p *provider, state string) (st *signIn, reason string, err error) {
+func (s *Service) begun(c *edge.Call, p *provider, state string) (st *signIn, reason string, err error) {
 	if state == "" {
 		return nil, stateMissing, nil
 	}
