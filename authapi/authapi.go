@@ -15,6 +15,8 @@
 package authapi
 
 import (
+	"io"
+
 	"sluice/authapi/account"
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
@@ -22,6 +24,7 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/gateway"
 	"sluice/authapi/oauth"
+	"sluice/authapi/operator"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
@@ -294,3 +297,60 @@ func CheckProviderName(name string) error { return oauth.CheckProviderName(name)
 
 // CheckRedirectURI calls [oauth.CheckRedirectURI].
 func CheckRedirectURI(uri string, secure bool) error { return oauth.CheckRedirectURI(uri, secure) }
+
+// What operators see and change.
+type (
+	// Operator is [operator.Operator].
+	Operator = operator.Operator
+	// OperatorUser is [operator.User].
+	OperatorUser = operator.User
+	// OperatorMembership is [operator.Membership].
+	OperatorMembership = operator.Membership
+	// OneTimePassword is [operator.OneTimePassword].
+	OneTimePassword = operator.OneTimePassword
+	// PlanChange is [operator.PlanChange].
+	PlanChange = operator.PlanChange
+	// RotatedKey is [operator.RotatedKey].
+	RotatedKey = operator.RotatedKey
+	// AuditPage is [operator.AuditPage].
+	AuditPage = operator.AuditPage
+	// Export is [operator.Export].
+	Export = operator.Export
+	// ImportReport is [operator.ImportReport].
+	ImportReport = operator.ImportReport
+	// ImportError is [operator.ImportError].
+	ImportError = operator.ImportError
+	// MadeName is [operator.MadeName].
+	MadeName = operator.MadeName
+	// OperatorKey is [operator.Key].
+	OperatorKey = operator.Key
+	// RevokedKeys is [operator.RevokedKeys].
+	RevokedKeys = operator.RevokedKeys
+	// OperatorPage is [operator.Page].
+	OperatorPage[T any] = operator.Page[T]
+	// OperatorOrganization is [operator.Organization].
+	OperatorOrganization = operator.Organization
+	// OperatorSession is [operator.Session].
+	OperatorSession = operator.Session
+	// Resealing is [operator.Resealing].
+	Resealing = operator.Resealing
+)
+
+// ImportHead is [operator.ImportHead].
+const ImportHead = operator.ImportHead
+
+// Errors of package [operator].
+var (
+	ErrSecretsKey = operator.ErrSecretsKey
+	ErrSubject    = operator.ErrSubject
+	ErrNoSubject  = operator.ErrNoSubject
+)
+
+// WriteExport calls [operator.WriteExport].
+func WriteExport(w io.Writer, from Export) error { return operator.WriteExport(w, from) }
+
+// ImportProblem calls [operator.ImportProblem].
+func ImportProblem(head []byte) string { return operator.ImportProblem(head) }
+
+// GossipKeyPurpose calls [operator.GossipKeyPurpose].
+func GossipKeyPurpose(id string) string { return operator.GossipKeyPurpose(id) }

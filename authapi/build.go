@@ -9,6 +9,7 @@ import (
 	"sluice/authapi/gateway"
 	"sluice/authapi/idempotency"
 	"sluice/authapi/oauth"
+	"sluice/authapi/operator"
 	"sluice/authapi/organization"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
@@ -100,7 +101,7 @@ func (s *Server) buildHandlers() {
 		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Browsers: s.browsers, Accounts: s.accounts, Clock: cfg.Clock,
 		Logger: cfg.Logger, PublicURL: cfg.PublicURL, MaxSessions: cfg.Auth.MaxSessions,
 	})
-	s.operations = newOperatorService(operatorConfig{
+	s.operations = operator.New(operator.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.edge, Sealer: cfg.Sealer, Credentials: s.credentials,
 		Passwords: s.passwords, Accounts: s.accounts, Gate: s.gate, Clock: cfg.Clock, NodeID: cfg.NodeID,
 		ClockConfirmed: cfg.ClockConfirmed, KeepIssuers: s.providers.KeepIssuers, HandlerTimeout: handlerTimeout,

@@ -13,6 +13,7 @@ import (
 
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/operator"
 	"sluice/authapi/organization"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
@@ -26,7 +27,7 @@ var (
 	ErrTokenExpired    = credential.ErrTokenExpired
 	ErrTokenInvalid    = credential.ErrTokenInvalid
 	GenerateSigningKey = credential.GenerateSigningKey
-	KeyLead            = keyLead
+	KeyLead            = operator.KeyLead
 	NewAPIKey          = credential.NewKey
 	NormalEmail        = web.NormalEmail
 	NormalUsername     = web.NormalUsername

@@ -20,6 +20,7 @@ import (
 	"sluice/authapi/gateway"
 	"sluice/authapi/idempotency"
 	"sluice/authapi/oauth"
+	"sluice/authapi/operator"
 	"sluice/authapi/organization"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
@@ -57,7 +58,7 @@ type Server struct {
 }
 
 // operations gives Server the operators' methods without an exported field.
-type operations = operatorService
+type operations = operator.Service
 
 // New makes a Server; nothing runs before Serve, but for the workers that hash passwords and those of shadow policies, which Shutdown stops. The
 // error names what is missing or impossible in cfg.

@@ -1,4 +1,4 @@
-package authapi
+package operator
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -22,13 +23,13 @@ var (
 
 // Subject finds whom text names, an id ("key_…", "usr_…", "org_…"), an address, or a user's name or e-mail address, and what counts its requests: by the
 // same rules as requests themselves. Errors: ErrSubject, ErrNoSubject, state.ErrUnavailable, the store's.
-func (s *operatorService) Subject(text string) (Subject, error) {
+func (s *Service) Subject(text string) (policy.Subject, error) {
 	switch kind, _, _ := strings.Cut(text, "_"); {
 	case !web.PlainID(text):
 	case kind == web.IDKey:
 		k, err := foundHere(s, func() (*state.APIKey, error) { return s.state.Key(text) })
 		if err != nil {
-			return Subject{}, err
+			return policy.Subject{}, err
 		}
 		return s.keySubject(k)
 	case kind == web.IDUser:
@@ -46,17 +47,17 @@ func (s *operatorService) Subject(text string) (Subject, error) {
 }
 
 // SubjectByKey is Subject for whoever has a key's secret: hash is its SHA-256.
-func (s *operatorService) SubjectByKey(hash [32]byte) (Subject, error) {
+func (s *Service) SubjectByKey(hash [32]byte) (policy.Subject, error) {
 	k, err := foundHere(s, func() (*state.APIKey, error) { return s.state.KeyByHash(hash) })
 	if err != nil {
-		return Subject{}, err
+		return policy.Subject{}, err
 	}
 	return s.keySubject(k)
 }
 
 // foundHere reads an entity, once more after catching up where this node does not have it, or gives ErrNoSubject. A cluster
 // without a leader answers from what this node knows.
-func foundHere[T any](s *operatorService, read func() (*T, error)) (*T, error) {
+func foundHere[T any](s *Service, read func() (*T, error)) (*T, error) {
 	v, err := read()
 	if v == nil && err == nil && s.cluster.CatchUp() == nil {
 		v, err = read()
@@ -67,12 +68,12 @@ func foundHere[T any](s *operatorService, read func() (*T, error)) (*T, error) {
 	return v, err
 }
 
-func (s *operatorService) keySubject(k *state.APIKey) (Subject, error) {
+func (s *Service) keySubject(k *state.APIKey) (policy.Subject, error) {
 	org, err := foundHere(s, func() (*state.Organization, error) { return s.state.Organization(k.OrganizationID) })
 	if err != nil {
-		return Subject{}, err
+		return policy.Subject{}, err
 	}
-	out := Subject{Kind: cluster.KindKey, ID: k.ID, OrganizationID: k.OrganizationID}
+	out := policy.Subject{Kind: cluster.KindKey, ID: k.ID, OrganizationID: k.OrganizationID}
 	switch now := s.clock().UnixMilli(); {
 	case k.RevokedAt != 0, org.DeletedAt != 0:
 		out.Note = "the key is revoked: its requests count for the address that they come from"
@@ -82,44 +83,44 @@ func (s *operatorService) keySubject(k *state.APIKey) (Subject, error) {
 	return s.settings.Live().ExplainKey(s.limits, out, k, org)
 }
 
-func (s *operatorService) userSubject(id string) (Subject, error) {
+func (s *Service) userSubject(id string) (policy.Subject, error) {
 	user, err := foundHere(s, func() (*state.User, error) { return s.state.User(id) })
 	if err != nil {
-		return Subject{}, err
+		return policy.Subject{}, err
 	}
-	out := Subject{Kind: cluster.KindUser, ID: user.ID, OrganizationID: user.PersonalOrg}
+	out := policy.Subject{Kind: cluster.KindUser, ID: user.ID, OrganizationID: user.PersonalOrg}
 	if user.DeletedAt != 0 || user.DisabledAt != 0 {
 		out.Note = "the account is closed: requests with its tokens count for the address that they come from"
 	}
 	return s.settings.Live().ExplainUser(s.limits, out, s.state, user)
 }
 
-func (s *operatorService) organizationSubject(id string) (Subject, error) {
+func (s *Service) organizationSubject(id string) (policy.Subject, error) {
 	org, err := foundHere(s, func() (*state.Organization, error) { return s.state.Organization(id) })
 	if err != nil {
-		return Subject{}, err
+		return policy.Subject{}, err
 	}
-	out := Subject{Kind: cluster.KindOrganization, ID: org.ID, OrganizationID: org.ID}
+	out := policy.Subject{Kind: cluster.KindOrganization, ID: org.ID, OrganizationID: org.ID}
 	if org.DeletedAt != 0 {
 		out.Note = "the organization is deleted"
 	}
 	return s.settings.Live().ExplainOrganization(s.limits, out, org)
 }
 
-func (s *operatorService) addressSubject(text string) (Subject, error) {
+func (s *Service) addressSubject(text string) (policy.Subject, error) {
 	addr, err := netip.ParseAddr(text)
 	if err != nil {
 		prefix, err := netip.ParsePrefix(text)
 		if err != nil || prefix.Bits() != 64 || !prefix.Addr().Is6() {
-			return Subject{}, ErrSubject
+			return policy.Subject{}, ErrSubject
 		}
 		addr = prefix.Addr()
 	}
 	if addr.Zone() != "" {
-		return Subject{}, ErrSubject
+		return policy.Subject{}, ErrSubject
 	}
 	addr = s.gate.Untranslated(addr.Unmap())
-	out := Subject{Kind: "address", ID: addr.String()}
+	out := policy.Subject{Kind: "address", ID: addr.String()}
 	if addr.Is6() {
 		out.ID = netip.PrefixFrom(addr, 64).Masked().String()
 	}
@@ -127,14 +128,14 @@ func (s *operatorService) addressSubject(text string) (Subject, error) {
 }
 
 // ResetLimits lets the subject's buckets count from nothing, on every node as soon as it hears of it, and leaves one audit
-// event for each 64 of them. It returns once this node has applied it. Errors: those of Cluster.Propose, and a
+// event for each 64 of them. It returns once this node has applied it. Errors: those of cluster.Cluster.Propose, and a
 // *state.Refusal; where there are more than 64 buckets some may have been reset all the same.
-func (s *operatorService) ResetLimits(ctx context.Context, subject Subject) error {
+func (s *Service) ResetLimits(ctx context.Context, subject policy.Subject) error {
 	return s.ResetLimitsBy(ctx, Operator{}, subject)
 }
 
 // ResetLimitsBy is ResetLimits with the name of who asks for it.
-func (s *operatorService) ResetLimitsBy(ctx context.Context, by Operator, subject Subject) error {
+func (s *Service) ResetLimitsBy(ctx context.Context, by Operator, subject policy.Subject) error {
 	for buckets := range slices.Chunk(subject.Buckets, cluster.MaxResets) {
 		now := s.clock()
 		cmd := state.ResetBucket{At: now.UnixMilli()}

@@ -1,4 +1,4 @@
-package authapi
+package operator
 
 import (
 	"context"
@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// keyLead is how long a new signing key is published before it signs: longer than any node may be behind and than
+	// KeyLead is how long a new signing key is published before it signs: longer than any node may be behind and than
 	// clients keep the JWKS.
-	keyLead = 90 * time.Second
+	KeyLead = 90 * time.Second
 	// keyMargin is how much longer than its last token an old key verifies: clocks of nodes differ.
 	keyMargin = time.Minute
 	// maxVerifyingKeys bounds the keys that verify at once; a rotation that would exceed it waits.
@@ -31,7 +31,7 @@ const (
 	// requestLife is how long a change's request id is known: much longer than any proposal is retried.
 	requestLife = time.Hour
 	// sessionKeep is how long an ended session stays on record: longer than its last access token may live.
-	sessionKeep = 2 * MaxTokenTTL
+	sessionKeep = 2 * credential.MaxTokenTTL
 
 	bucketKeyLen = 16
 	// checkText is what ClusterSecrets.SealedCheck says to a node that holds the cluster's key for secrets at rest.
@@ -50,7 +50,7 @@ type upkeep struct {
 // waits until the clock is confirmed (Config.ClockConfirmed). The leader calls it about once a second; a round in which nothing is due reads
 // a few records and proposes nothing. Another leader that does the same at the same time does no harm. Errors are the
 // cluster's and the store's: the next round tries again.
-func (s *operatorService) Maintain(ctx context.Context) error {
+func (s *Service) Maintain(ctx context.Context) error {
 	u := &s.upkeep
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -86,7 +86,7 @@ func (s *operatorService) Maintain(ctx context.Context) error {
 
 // CheckSecrets says whether this node can work with the cluster's secrets: it seals under the cluster's key from now on, and
 // opens the refresh key, every signing key and every key of gossip. nil also where the cluster has no secrets yet.
-func (s *operatorService) CheckSecrets() error {
+func (s *Service) CheckSecrets() error {
 	secrets, err := s.state.ClusterSecrets()
 	if err != nil {
 		return fmt.Errorf("read cluster secrets: %w", err)
@@ -102,14 +102,14 @@ func (s *operatorService) CheckSecrets() error {
 
 // OpensSecrets says whether one of this node's keys for secrets at rest is the one that these secrets are sealed with, which may
 // be a backup's: ErrSecretsKey where none is.
-func (s *operatorService) OpensSecrets(secrets *state.ClusterSecrets) error {
+func (s *Service) OpensSecrets(secrets *state.ClusterSecrets) error {
 	if text, err := s.sealer.Open(checkPurpose, secrets.SealedCheck); err != nil || string(text) != checkText {
 		return ErrSecretsKey
 	}
 	return nil
 }
 
-func (s *operatorService) initCluster(ctx context.Context) error {
+func (s *Service) initCluster(ctx context.Context) error {
 	now := s.clock()
 	root := make([]byte, credential.RefreshKeyLen)
 	rand.Read(root)
@@ -138,7 +138,7 @@ func (s *operatorService) initCluster(ctx context.Context) error {
 //
 // HS256 was the default of older versions. So the change from it to ES256 is no reason: it comes with the next rotation. While some nodes
 // may be of an older version it waits for them, because as leaders they would change back at once.
-func (s *operatorService) nextAlgorithm(newest string) (algorithm string, changed bool) {
+func (s *Service) nextAlgorithm(newest string) (algorithm string, changed bool) {
 	algorithm = s.cfg.SigningAlgorithm
 	if newest != credential.AlgHS256 || algorithm != credential.AlgES256 {
 		return algorithm, newest != algorithm
@@ -151,7 +151,7 @@ func (s *operatorService) nextAlgorithm(newest string) (algorithm string, change
 
 // rotateSigningKey adds a key where the newest is too old or of another algorithm than configured, or an operator asks
 // for it, who is then told of what stands in the way. It gives the key, nil where none was due.
-func (s *operatorService) rotateSigningKey(ctx context.Context, asked *Operator) (*state.SigningKey, error) {
+func (s *Service) rotateSigningKey(ctx context.Context, asked *Operator) (*state.SigningKey, error) {
 	now := s.clock()
 	keys, verifying, err := s.credentials.Tokens().SigningKeys(now)
 	if err != nil {
@@ -166,7 +166,7 @@ func (s *operatorService) rotateSigningKey(ctx context.Context, asked *Operator)
 	newest := keys[len(keys)-1]
 	old := s.cfg.SigningRotation > 0 && now.UnixMilli()-newest.SignsFrom >= s.cfg.SigningRotation.Milliseconds()
 	// A key that signs later than any key made now was made by a clock that was ahead. Its first one signs nevertheless (credential.keyring.signer).
-	ahead := len(keys) > 1 && newest.SignsFrom > now.Add(keyLead+keyMargin).UnixMilli()
+	ahead := len(keys) > 1 && newest.SignsFrom > now.Add(KeyLead+keyMargin).UnixMilli()
 	algorithm, changed := s.nextAlgorithm(newest.Algorithm)
 	if asked == nil && (!(old || ahead) || !s.cfg.ClockConfirmed()) && !changed {
 		return nil, nil
@@ -181,7 +181,7 @@ func (s *operatorService) rotateSigningKey(ctx context.Context, asked *Operator)
 	case verifying >= maxVerifyingKeys:
 		return nil, errSigningKeys
 	}
-	signsFrom := now.Add(keyLead)
+	signsFrom := now.Add(KeyLead)
 	key, err := credential.GenerateSigningKey(s.sealer, algorithm, now, signsFrom)
 	if err != nil {
 		return nil, err
@@ -205,7 +205,7 @@ func (s *operatorService) rotateSigningKey(ctx context.Context, asked *Operator)
 }
 
 // pruneState removes what is over; more says that there is more of it.
-func (s *operatorService) pruneState(ctx context.Context, now time.Time) (more bool, err error) {
+func (s *Service) pruneState(ctx context.Context, now time.Time) (more bool, err error) {
 	cmd := state.Prune{
 		IdempotencyBefore: now.Add(-idempotencyLife).UnixMilli(),
 		SessionsBefore:    now.Add(-sessionKeep).UnixMilli(),

@@ -1,4 +1,4 @@
-package authapi
+package operator
 
 import (
 	"bufio"
@@ -114,7 +114,7 @@ type importedRow struct {
 // first one's being firstLine. Users come before keys. The same lines may be sent again: what is there already is counted and
 // left as it is. With dryRun nothing is changed. Lines are applied while later ones are read. Errors: the reader's,
 // state.ErrUnavailable and state.ErrUnknown; then some lines may have been taken, and all can be sent again.
-func (s *operatorService) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {
+func (s *Service) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {
 	report := ImportReport{Errors: []ImportError{}, Names: []MadeName{}}
 	if !dryRun {
 		err := s.applyImport(ctx, r, firstLine, &report)
@@ -173,7 +173,7 @@ func (r *ImportReport) fail(line int, code, detail string) {
 }
 
 // readImport gives what each line holds, in order: a row, or what is wrong with it.
-func (s *operatorService) readImport(r io.Reader, firstLine int, each func(line importedRow, wrong string) error) error {
+func (s *Service) readImport(r io.Reader, firstLine int, each func(line importedRow, wrong string) error) error {
 	lines := bufio.NewReaderSize(r, maxImportLine)
 	if firstLine == 1 {
 		head, _ := lines.Peek(ImportHead) // what is wrong with reading, the first line meets too
@@ -223,7 +223,7 @@ func ownID(id, kind string) bool {
 }
 
 // importRow makes a row of a line; detail says what is wrong with it.
-func (s *operatorService) importRow(text []byte) (row importedRow, detail string) {
+func (s *Service) importRow(text []byte) (row importedRow, detail string) {
 	var l importLine
 	if detail = decodeLine(text, &l); detail != "" {
 		return row, detail
@@ -256,7 +256,7 @@ func (s *operatorService) importRow(text []byte) (row importedRow, detail string
 	return row, fmt.Sprintf("type: %q cannot be imported: only \"user\" and \"api_key\"", l.Type[:min(len(l.Type), 40)])
 }
 
-func (s *operatorService) importKeyRow(l *importLine, created int64) (row importedRow, detail string) {
+func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, detail string) {
 	switch exported := l.CreatedBy != nil; {
 	case exported && l.SHA256 == "":
 		return importedRow{leftOut: true, unhashed: true}, ""

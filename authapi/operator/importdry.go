@@ -1,4 +1,4 @@
-package authapi
+package operator
 
 import (
 	"bytes"
@@ -9,7 +9,7 @@ import (
 
 // dryImport looks at what an import would do, by the state of now and the users of the same call.
 type dryImport struct {
-	s      *operatorService
+	s      *Service
 	report *ImportReport
 	coming map[string]string // names and addresses of users who would be added, each with the other
 	shared map[string]bool   // as importRun has it

@@ -1,4 +1,4 @@
-package authapi
+package operator
 
 import (
 	"bytes"
@@ -67,7 +67,7 @@ type look struct {
 
 // Resealing is this node's own view; only a leader's moves on. ok is false before its first look under the key in use: what it found
 // under the one before says nothing any more, from the moment on that the state has another.
-func (s *operatorService) Resealing() (r Resealing, ok bool) {
+func (s *Service) Resealing() (r Resealing, ok bool) {
 	p := s.resealing.last.Load()
 	if p == nil {
 		return Resealing{}, false
@@ -81,7 +81,7 @@ func (s *operatorService) Resealing() (r Resealing, ok bool) {
 
 // UseSecretsKey makes this node seal under the key that the cluster's secrets are under. It is to be called whenever they may have
 // changed; ErrSecretsKey where this node does not hold that key.
-func (s *operatorService) UseSecretsKey() error {
+func (s *Service) UseSecretsKey() error {
 	secrets, err := s.state.ClusterSecrets()
 	if err != nil {
 		return fmt.Errorf("read cluster secrets: %w", err)
@@ -97,7 +97,7 @@ func (s *operatorService) UseSecretsKey() error {
 
 // RotateSecretsKey makes another key the one under which secrets are sealed. seal seals under it; name tells it to people. The
 // caller has made sure that every node holds it. What is sealed already is sealed anew by the leader's maintenance.
-func (s *operatorService) RotateSecretsKey(ctx context.Context, by Operator, name string, seal func(purpose string, plaintext []byte) ([]byte, error)) error {
+func (s *Service) RotateSecretsKey(ctx context.Context, by Operator, name string, seal func(purpose string, plaintext []byte) ([]byte, error)) error {
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	secrets, err := s.state.ClusterSecrets()
@@ -127,7 +127,7 @@ func (s *operatorService) RotateSecretsKey(ctx context.Context, by Operator, nam
 
 // reseal does a part of the leader's work of sealing everything under the key in use. It goes on where it was, from round to round;
 // a new leader begins anew, and finds what is done already.
-func (s *operatorService) reseal(ctx context.Context, now time.Time) error {
+func (s *Service) reseal(ctx context.Context, now time.Time) error {
 	r := &s.resealing
 	secrets, err := s.state.ClusterSecrets()
 	if err != nil || secrets == nil {
@@ -189,7 +189,7 @@ func (r *resealing) publish(now time.Time, more bool) {
 }
 
 // resealKeys looks at the refresh key, the signing keys and the keys of gossip, of which there are few.
-func (s *operatorService) resealKeys(ctx context.Context, secrets *state.ClusterSecrets) error {
+func (s *Service) resealKeys(ctx context.Context, secrets *state.ClusterSecrets) error {
 	keys, err := s.state.SigningKeys()
 	if err != nil {
 		return fmt.Errorf("read signing keys: %w", err)
@@ -212,7 +212,7 @@ func (s *operatorService) resealKeys(ctx context.Context, secrets *state.Cluster
 }
 
 // resealAnswers looks at one page of answers; more says that there is another one.
-func (s *operatorService) resealAnswers(ctx context.Context) (more bool, err error) {
+func (s *Service) resealAnswers(ctx context.Context) (more bool, err error) {
 	l := &s.resealing.look
 	page, err := s.state.Answers(l.after, resealPage)
 	if err != nil {
@@ -234,7 +234,7 @@ func GossipKeyPurpose(id string) string { return "gossip-key:" + id }
 
 // resealBatch collects what one command seals anew.
 type resealBatch struct {
-	s                   *operatorService
+	s                   *Service
 	cmd                 state.Reseal
 	size                int
 	records, unopenable int
@@ -284,7 +284,7 @@ func (b *resealBatch) send(ctx context.Context) error {
 
 // opensAllKeys says whether this node's keys open the refresh key and every signing key, without which it can serve nobody, and the keys of
 // gossip, without which it cannot start again.
-func (s *operatorService) opensAllKeys(secrets *state.ClusterSecrets) error {
+func (s *Service) opensAllKeys(secrets *state.ClusterSecrets) error {
 	problems := []error{}
 	if _, err := s.sealer.Open(credential.RefreshKeyPurpose, secrets.SealedRefreshKey); err != nil {
 		problems = append(problems, errors.New("the refresh key is sealed under another one"))

@@ -1,4 +1,4 @@
-package authapi
+package operator
 
 import (
 	"context"
@@ -15,8 +15,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// OperatorKey is an API key as operators see it.
-type OperatorKey struct {
+// Key is an API key as operators see it.
+type Key struct {
 	organization.KeyBody
 	RevokedAt *string `json:"revoked_at"`
 }
@@ -27,21 +27,21 @@ type RevokedKeys struct {
 	Revoked        int    `json:"revoked"`
 }
 
-func errNoSuchKey() *Problem {
+func errNoSuchKey() *web.Problem {
 	return web.NewProblem(http.StatusNotFound, "not_found", "there is no such API key")
 }
 
-func (s *operatorService) operatorKey(k *state.APIKey) (OperatorKey, error) {
+func (s *Service) operatorKey(k *state.APIKey) (Key, error) {
 	usage, err := s.state.KeyUsage(k.ID)
 	if err != nil {
-		return OperatorKey{}, err
+		return Key{}, err
 	}
-	return OperatorKey{*organization.NewKeyBody(k, &usage[0], s.clock()), web.TimeOrNull(k.RevokedAt)}, nil
+	return Key{*organization.NewKeyBody(k, &usage[0], s.clock()), web.TimeOrNull(k.RevokedAt)}, nil
 }
 
 // ListKeys lists the keys that are not revoked themselves, by organization and age. query has limit and cursor, and organization_id for those of one
 // organization.
-func (s *operatorService) ListKeys(query func(name string) string) (OperatorPage[OperatorKey], error) {
+func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 	of := query("organization_id")
 	if of != "" {
 		_, err := foundHere(s, func() (*state.Organization, error) { return s.state.Organization(of) })
@@ -49,7 +49,7 @@ func (s *operatorService) ListKeys(query func(name string) string) (OperatorPage
 			err = errNoSuchOrganization()
 		}
 		if err != nil {
-			return OperatorPage[OperatorKey]{}, err
+			return Page[Key]{}, err
 		}
 	}
 	key := func(k *state.APIKey) string { return k.OrganizationID + "\x00" + k.ID }
@@ -63,7 +63,7 @@ func (s *operatorService) ListKeys(query func(name string) string) (OperatorPage
 }
 
 // lookUpKey finds a key by its id, or by its SHA-256 in hexadecimal digits.
-func (s *operatorService) lookUpKey(name string) (*state.APIKey, error) {
+func (s *Service) lookUpKey(name string) (*state.APIKey, error) {
 	if err := s.cluster.CatchUp(); err != nil {
 		return nil, err
 	}
@@ -84,41 +84,41 @@ func (s *operatorService) lookUpKey(name string) (*state.APIKey, error) {
 }
 
 // FindKey shows a key, named by its id or its SHA-256. A revoked one is found too.
-func (s *operatorService) FindKey(name string) (OperatorKey, error) {
+func (s *Service) FindKey(name string) (Key, error) {
 	key, err := s.lookUpKey(name)
 	if err != nil {
-		return OperatorKey{}, operatorError(err)
+		return Key{}, operatorError(err)
 	}
 	return s.operatorKey(key)
 }
 
 // RevokeKey revokes a key, and with it all keys that go back to it. note goes into the audit log and may be "".
-func (s *operatorService) RevokeKey(ctx context.Context, by Operator, name, note string) (OperatorKey, error) {
+func (s *Service) RevokeKey(ctx context.Context, by Operator, name, note string) (Key, error) {
 	if err := checkNote(note); err != nil {
-		return OperatorKey{}, err
+		return Key{}, err
 	}
 	// Its secret may change meanwhile: look again, once.
 	for attempt := 0; ; attempt++ {
 		key, err := s.lookUpKey(name)
 		if err != nil {
-			return OperatorKey{}, operatorError(err)
+			return Key{}, operatorError(err)
 		}
 		if key.RevokedAt != 0 {
-			return OperatorKey{}, web.NewProblem(http.StatusConflict, "conflict", "the API key has been revoked already")
+			return Key{}, web.NewProblem(http.StatusConflict, "conflict", "the API key has been revoked already")
 		}
 		err = s.revokeForOperator(ctx, by, key, note)
 		if cluster.RefusedWith(err, state.CodeConflict) && attempt == 0 {
 			continue
 		}
 		if err != nil {
-			return OperatorKey{}, operatorError(err)
+			return Key{}, operatorError(err)
 		}
 		return s.FindKey(key.ID)
 	}
 }
 
 // revokeForOperator ends a key by what its record says of its secret, which takes no permission in its organization.
-func (s *operatorService) revokeForOperator(ctx context.Context, by Operator, key *state.APIKey, note string) error {
+func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state.APIKey, note string) error {
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	now := s.clock()
@@ -136,7 +136,7 @@ func (s *operatorService) revokeForOperator(ctx context.Context, by Operator, ke
 const revokesAtOnce = 16
 
 // RevokeKeys revokes all keys of an organization, with an event for each. After an error some are revoked: the next call goes on.
-func (s *operatorService) RevokeKeys(ctx context.Context, by Operator, organizationID, note string) (RevokedKeys, error) {
+func (s *Service) RevokeKeys(ctx context.Context, by Operator, organizationID, note string) (RevokedKeys, error) {
 	done := RevokedKeys{OrganizationID: organizationID}
 	if err := checkNote(note); err != nil {
 		return done, err
@@ -178,6 +178,6 @@ func (s *operatorService) RevokeKeys(ctx context.Context, by Operator, organizat
 	}
 }
 
-func errNoSuchOrganization() *Problem {
+func errNoSuchOrganization() *web.Problem {
 	return web.NewProblem(http.StatusNotFound, "not_found", "there is no such organization")
 }

@@ -1,4 +1,4 @@
-package authapi
+package operator
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 // filled. Commands under way depend on none of each other, so that their order does not matter: a key waits for the users
 // of lines before it.
 type importRun struct {
-	s      *operatorService
+	s      *Service
 	ctx    context.Context // ends with the call, or with the first command that failed; nothing is proposed afterwards
 	cancel context.CancelCauseFunc
 	slots  chan struct{} // an element for each command under way
@@ -40,7 +40,7 @@ type importRun struct {
 const importPatience = time.Minute
 
 // applyImport is Import but for a dry run.
-func (s *operatorService) applyImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport) error {
+func (s *Service) applyImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport) error {
 	run := &importRun{s: s, slots: make(chan struct{}, importsAtOnce), report: report, shared: map[string]bool{}}
 	run.ctx, run.cancel = context.WithCancelCause(ctx)
 	defer run.cancel(nil)

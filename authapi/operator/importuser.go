@@ -1,4 +1,4 @@
-package authapi
+package operator
 
 import (
 	"crypto/sha256"
@@ -20,7 +20,7 @@ type MadeName struct {
 }
 
 // importUserRow makes a row of a user's line; detail says what is wrong with it.
-func (s *operatorService) importUserRow(l *importLine, created int64) (line importedRow, detail string) {
+func (s *Service) importUserRow(l *importLine, created int64) (line importedRow, detail string) {
 	if l.Owner != "" || l.OrganizationID != "" || l.SHA256 != "" || l.Prefix != "" || l.Scopes != nil || l.Environment != "" || l.ExpiresAt != "" || l.RateLimit != nil || l.Name != "" {
 		return line, "has fields of a key"
 	}
@@ -81,7 +81,7 @@ func (l *importedRow) nameOf(email string) string {
 
 // settleUser decides about a user whose name or address somebody has. The address tells who it is: if the name is another
 // person's, again is true and the row has another name. coming has the names and addresses that a dry run would add.
-func (s *operatorService) settleUser(line *importedRow, code byte, coming map[string]string) (settled byte, again bool, err error) {
+func (s *Service) settleUser(line *importedRow, code byte, coming map[string]string) (settled byte, again bool, err error) {
 	user := line.row.User
 	if user == nil || code != state.RowUsernameTaken && (code != state.RowEmailTaken || !line.made) {
 		return code, false, nil
@@ -118,7 +118,7 @@ func noteShared(shared map[string]bool, line *importedRow, code byte) {
 }
 
 // ownerOf finds the account that a key's line names by its user name or address, nil if there is none.
-func (s *operatorService) ownerOf(line *importedRow) (*state.User, error) {
+func (s *Service) ownerOf(line *importedRow) (*state.User, error) {
 	if line.given != "" {
 		return s.accounts.UserWithEmail(line.given)
 	}

@@ -1,4 +1,4 @@
-package authapi
+package operator
 
 import (
 	"context"
@@ -27,20 +27,20 @@ type Operator struct {
 	UserAgent string
 }
 
-// OperatorUser is a user as operators see it. Times are RFC 3339 in UTC.
-type OperatorUser struct {
-	ID            string               `json:"id"`
-	Username      string               `json:"username"` // "" once deleted, as Email
-	Email         string               `json:"email"`
-	CreatedAt     string               `json:"created_at"`
-	DisabledAt    *string              `json:"disabled_at"`
-	DeletedAt     *string              `json:"deleted_at"`
-	HasPassword   bool                 `json:"has_password"`
-	Organizations []OperatorMembership `json:"organizations"` // by id
+// User is a user as operators see it. Times are RFC 3339 in UTC.
+type User struct {
+	ID            string       `json:"id"`
+	Username      string       `json:"username"` // "" once deleted, as Email
+	Email         string       `json:"email"`
+	CreatedAt     string       `json:"created_at"`
+	DisabledAt    *string      `json:"disabled_at"`
+	DeletedAt     *string      `json:"deleted_at"`
+	HasPassword   bool         `json:"has_password"`
+	Organizations []Membership `json:"organizations"` // by id
 }
 
-// OperatorMembership is one organization of a user.
-type OperatorMembership struct {
+// Membership is one organization of a user.
+type Membership struct {
 	ID       string  `json:"id"`
 	Name     string  `json:"name"`
 	Personal bool    `json:"personal"`
@@ -55,7 +55,7 @@ type OneTimePassword struct {
 	Password  string `json:"password"` // shown here only
 	ExpiresAt string `json:"expires_at"`
 	// Stays is what opens the account all the same.
-	Stays StandingAccess `json:"stays"`
+	Stays account.StandingAccess `json:"stays"`
 }
 
 // PlanChange is what SetPlan did.
@@ -95,12 +95,12 @@ func operatorError(err error) error {
 }
 
 // operatorContext bounds what a call waits for.
-func (s *operatorService) operatorContext(ctx context.Context) (context.Context, context.CancelFunc) {
+func (s *Service) operatorContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, s.cfg.HandlerTimeout)
 }
 
 // lookUpUser finds a user by id, user name or e-mail address, in this order.
-func (s *operatorService) lookUpUser(name string) (*state.User, error) {
+func (s *Service) lookUpUser(name string) (*state.User, error) {
 	// Whoever registered on another node an instant ago is found, and a decision goes by what is so everywhere.
 	if err := s.cluster.CatchUp(); err != nil {
 		return nil, err
@@ -118,19 +118,19 @@ func (s *operatorService) lookUpUser(name string) (*state.User, error) {
 }
 
 // FindUser shows a user, named by id, user name or e-mail address. One whose account was deleted is found by its id.
-func (s *operatorService) FindUser(name string) (OperatorUser, error) {
+func (s *Service) FindUser(name string) (User, error) {
 	user, err := s.lookUpUser(name)
 	if err != nil {
-		return OperatorUser{}, operatorError(err)
+		return User{}, operatorError(err)
 	}
 	return s.operatorUser(user)
 }
 
-func (s *operatorService) operatorUser(user *state.User) (OperatorUser, error) {
+func (s *Service) operatorUser(user *state.User) (User, error) {
 	password, _ := password.Of(user, s.clock()) // a one-time password that nobody used is none after its day
-	u := OperatorUser{
+	u := User{
 		ID: user.ID, Username: user.Username, Email: user.Email, CreatedAt: web.FormatTime(user.CreatedAt), DisabledAt: web.TimeOrNull(user.DisabledAt),
-		DeletedAt: web.TimeOrNull(user.DeletedAt), HasPassword: password != "", Organizations: []OperatorMembership{},
+		DeletedAt: web.TimeOrNull(user.DeletedAt), HasPassword: password != "", Organizations: []Membership{},
 	}
 	memberships, err := s.state.MembershipsOf(user.ID)
 	if err != nil {
@@ -142,7 +142,7 @@ func (s *operatorService) operatorUser(user *state.User) (OperatorUser, error) {
 			return u, err
 		}
 		if org != nil && org.DeletedAt == 0 {
-			u.Organizations = append(u.Organizations, OperatorMembership{org.ID, org.Name, org.Personal, web.TextOrNull(org.Plan), m.Role})
+			u.Organizations = append(u.Organizations, Membership{org.ID, org.Name, org.Personal, web.TextOrNull(org.Plan), m.Role})
 		}
 	}
 	return u, nil
@@ -153,13 +153,13 @@ const maxNote = 500
 
 // SetUserDisabled disables a user, whose sessions end and whose keys are dead while it lasts, or enables one again. note
 // goes into the audit log and may be "".
-func (s *operatorService) SetUserDisabled(ctx context.Context, by Operator, name string, disabled bool, note string) (OperatorUser, error) {
+func (s *Service) SetUserDisabled(ctx context.Context, by Operator, name string, disabled bool, note string) (User, error) {
 	if err := checkNote(note); err != nil {
-		return OperatorUser{}, err
+		return User{}, err
 	}
 	user, err := s.lookUpUser(name)
 	if err != nil {
-		return OperatorUser{}, operatorError(err)
+		return User{}, operatorError(err)
 	}
 	now := s.clock()
 	event := "user.enabled"
@@ -173,22 +173,22 @@ func (s *operatorService) SetUserDisabled(ctx context.Context, by Operator, name
 		Audit: []state.AuditEvent{by.event(now, event, user.PersonalOrg, cluster.KindUser, user.ID, noted(note)...)},
 	})
 	if err != nil {
-		return OperatorUser{}, operatorError(err)
+		return User{}, operatorError(err)
 	}
 	if user, err = s.state.User(user.ID); err != nil {
-		return OperatorUser{}, err
+		return User{}, err
 	}
 	return s.operatorUser(user)
 }
 
 // SetOneTimePassword is ResetPassword that takes nothing else away.
-func (s *operatorService) SetOneTimePassword(ctx context.Context, by Operator, name string) (OneTimePassword, error) {
-	return s.ResetPassword(ctx, by, name, Cleanup{})
+func (s *Service) SetOneTimePassword(ctx context.Context, by Operator, name string) (OneTimePassword, error) {
+	return s.ResetPassword(ctx, by, name, account.Cleanup{})
 }
 
 // ResetPassword gives a user a password that works for a day, for one sign-in, which has to bring the password that
 // replaces it. The previous one is gone at once, all sessions end, and what cleanup says goes with them.
-func (s *operatorService) ResetPassword(ctx context.Context, by Operator, name string, cleanup Cleanup) (OneTimePassword, error) {
+func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, cleanup account.Cleanup) (OneTimePassword, error) {
 	user, err := s.lookUpUser(name)
 	if err != nil {
 		return OneTimePassword{}, operatorError(err)
@@ -222,7 +222,7 @@ func (s *operatorService) ResetPassword(ctx context.Context, by Operator, name s
 }
 
 // SetPlan gives an organization a plan of the configuration, or none with "".
-func (s *operatorService) SetPlan(ctx context.Context, by Operator, organizationID, plan string) (PlanChange, error) {
+func (s *Service) SetPlan(ctx context.Context, by Operator, organizationID, plan string) (PlanChange, error) {
 	if plan != "" && !slices.Contains(s.settings.Live().Plans(), plan) {
 		return PlanChange{}, web.Invalid("plan", s.noSuchPlan())
 	}
@@ -253,7 +253,7 @@ func (s *operatorService) SetPlan(ctx context.Context, by Operator, organization
 }
 
 // noSuchPlan names the plans that there are.
-func (s *operatorService) noSuchPlan() string {
+func (s *Service) noSuchPlan() string {
 	plans := s.settings.Live().Plans()
 	if len(plans) == 0 {
 		return "is unknown: the settings in force have no plans; `sluice policy apply` adds some"
@@ -264,7 +264,7 @@ func (s *operatorService) noSuchPlan() string {
 // PutSettings makes a new version of the settings that change live: settings has its number, its text and what it restores, and
 // changes says what is new in it. It returns once this node has applied it. A *state.Refusal with CodeConflict is among the errors:
 // the number is not the next one.
-func (s *operatorService) PutSettings(ctx context.Context, by Operator, settings state.Settings, changes string) error {
+func (s *Service) PutSettings(ctx context.Context, by Operator, settings state.Settings, changes string) error {
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	now := s.clock()
@@ -290,10 +290,10 @@ func (s *operatorService) PutSettings(ctx context.Context, by Operator, settings
 	return nil
 }
 
-// RotateSigningKey replaces the signing key now, whatever the schedule says. The new one signs after keyLead; tokens of
+// RotateSigningKey replaces the signing key now, whatever the schedule says. The new one signs after KeyLead; tokens of
 // the old one verify until they end. A key that does not sign yet can be replaced too. It is refused if too many keys verify
 // already.
-func (s *operatorService) RotateSigningKey(ctx context.Context, by Operator) (RotatedKey, error) {
+func (s *Service) RotateSigningKey(ctx context.Context, by Operator) (RotatedKey, error) {
 	if err := s.cluster.CatchUp(); err != nil {
 		return RotatedKey{}, operatorError(err)
 	}
@@ -309,11 +309,11 @@ func (s *operatorService) RotateSigningKey(ctx context.Context, by Operator) (Ro
 }
 
 // AuditPage is one page of the audit log.
-type AuditPage = OperatorPage[AuditEntry]
+type AuditPage = Page[cluster.AuditEntry]
 
 // AuditLog lists events of every organization and of none, newest first. query takes what the public endpoint takes, and
 // for no organization_id means all.
-func (s *operatorService) AuditLog(query func(name string) string) (AuditPage, error) {
+func (s *Service) AuditLog(query func(name string) string) (AuditPage, error) {
 	cursors := web.NewCursors(s.state.Level(), "operators' audit log", query("organization_id"), organization.AuditQuery, query)
 	limit, before, err := cursors.Read(query)
 	if err != nil {
@@ -330,7 +330,7 @@ func (s *operatorService) AuditLog(query func(name string) string) (AuditPage, e
 	if err != nil {
 		return AuditPage{}, err
 	}
-	page := AuditPage{Data: make([]AuditEntry, 0, len(events)), NextCursor: cursors.Cursor(next)}
+	page := AuditPage{Data: make([]cluster.AuditEntry, 0, len(events)), NextCursor: cursors.Cursor(next)}
 	for i := range events {
 		page.Data = append(page.Data, cluster.NewAuditEntry(&events[i]))
 	}

@@ -1,4 +1,16 @@
-package authapi
+// Package operator has what operators and the leader do with accounts, outside the public API.
+//
+// Start with commands.go for single changes, [Service.Import] for accounts from other systems, and [Service.Maintain] for
+// the leader's upkeep: signing keys, pruning and re-encryption.
+//
+// Nothing here checks permissions: the admin listener does that before it calls. Commands that take an [Operator] name it
+// in the audit log.
+//
+// A new signing key is published [KeyLead] before it signs. Otherwise programs that cache the key set would refuse the
+// first new tokens.
+//
+// authapi.Server embeds [Service], so each exported method of Service is part of that package's API too.
+package operator
 
 import (
 	"context"
@@ -12,18 +24,18 @@ import (
 	"sluice/authapi/policy"
 )
 
-// operatorConfig is what newOperatorService needs. A field is required unless its comment says otherwise.
-type operatorConfig struct {
-	State       State
+// Config is what New needs. A field is required unless its comment says otherwise.
+type Config struct {
+	State       cluster.State
 	Cluster     *cluster.Client
-	Limits      Limits
+	Limits      policy.Limits
 	Settings    policy.InForce
-	Sealer      Sealer
+	Sealer      credential.Sealer
 	Credentials *credential.Store
 	Passwords   *password.Hasher
 	Accounts    *account.Service
 	Gate        *conn.Gate
-	Clock       Clock
+	Clock       cluster.Clock
 
 	NodeID         string
 	ClockConfirmed func() bool                 // until it is true, nothing is removed for its age
@@ -36,27 +48,27 @@ type operatorConfig struct {
 	AuditRetention   time.Duration // 0: events are kept for ever
 }
 
-// operatorService carries out the operators' commands and the leader's upkeep. It is safe for concurrent use.
-type operatorService struct {
-	cfg         operatorConfig
-	state       State
+// Service carries out the operators' commands and the leader's upkeep. It is safe for concurrent use.
+type Service struct {
+	cfg         Config
+	state       cluster.State
 	cluster     *cluster.Client
-	limits      Limits
+	limits      policy.Limits
 	settings    policy.InForce
-	sealer      Sealer
+	sealer      credential.Sealer
 	credentials *credential.Store
 	passwords   *password.Hasher
 	accounts    *account.Service
 	gate        *conn.Gate
-	clock       Clock
+	clock       cluster.Clock
 
 	upkeep    upkeep
 	resealing resealing
 }
 
-// newOperatorService returns the operatorService for cfg. It starts no goroutines.
-func newOperatorService(cfg operatorConfig) *operatorService {
-	return &operatorService{
+// New returns the Service for cfg. It starts no goroutines.
+func New(cfg Config) *Service {
+	return &Service{
 		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, limits: cfg.Limits,
 		settings: cfg.Settings, sealer: cfg.Sealer, credentials: cfg.Credentials, passwords: cfg.Passwords,
 		accounts: cfg.Accounts, gate: cfg.Gate, clock: cfg.Clock,

@@ -1,4 +1,4 @@
-package authapi
+package operator
 
 import (
 	"context"
@@ -11,14 +11,14 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// OperatorPage is one page of a list for operators.
-type OperatorPage[T any] struct {
+// Page is one page of a list for operators.
+type Page[T any] struct {
 	Data       []T     `json:"data"`
 	NextCursor *string `json:"next_cursor"`
 }
 
-// OperatorOrganization is an organization as operators see it. Times are RFC 3339 in UTC.
-type OperatorOrganization struct {
+// Organization is an organization as operators see it. Times are RFC 3339 in UTC.
+type Organization struct {
 	ID        string  `json:"id"`
 	Name      string  `json:"name"`
 	Personal  bool    `json:"personal"`
@@ -27,8 +27,8 @@ type OperatorOrganization struct {
 	DeletedAt *string `json:"deleted_at"`
 }
 
-// OperatorSession is a live session of a user.
-type OperatorSession struct {
+// Session is a live session of a user.
+type Session struct {
 	ID          string  `json:"id"`
 	UserID      string  `json:"user_id"`
 	CreatedAt   string  `json:"created_at"`
@@ -39,9 +39,9 @@ type OperatorSession struct {
 }
 
 // listForOperator makes one page of what read returns, in the order of key. of says whose list it is, "" for everybody's.
-func listForOperator[E, T any](s *operatorService, list, of string, query func(name string) string, read func(after string, limit int) ([]E, error),
+func listForOperator[E, T any](s *Service, list, of string, query func(name string) string, read func(after string, limit int) ([]E, error),
 	key func(e *E) string, show func(e *E) (T, error),
-) (page OperatorPage[T], err error) {
+) (page Page[T], err error) {
 	cursors := web.NewCursors(s.state.Level(), "operators' "+list, of, nil, query)
 	limit, after, err := cursors.Read(query)
 	if err != nil {
@@ -70,28 +70,28 @@ func listForOperator[E, T any](s *operatorService, list, of string, query func(n
 }
 
 // ListUsers lists users, deleted ones too, the oldest first. query has limit and cursor.
-func (s *operatorService) ListUsers(query func(name string) string) (OperatorPage[OperatorUser], error) {
+func (s *Service) ListUsers(query func(name string) string) (Page[User], error) {
 	return listForOperator(s, "users", "", query, s.state.Users, func(u *state.User) string { return u.ID }, s.operatorUser)
 }
 
 // ListOrganizations lists organizations, deleted ones too, the oldest first. query has limit and cursor.
-func (s *operatorService) ListOrganizations(query func(name string) string) (OperatorPage[OperatorOrganization], error) {
+func (s *Service) ListOrganizations(query func(name string) string) (Page[Organization], error) {
 	return listForOperator(s, "organizations", "", query, s.state.Organizations, func(o *state.Organization) string { return o.ID },
-		func(o *state.Organization) (OperatorOrganization, error) {
-			return OperatorOrganization{o.ID, o.Name, o.Personal, web.TextOrNull(o.Plan), web.FormatTime(o.CreatedAt), web.TimeOrNull(o.DeletedAt)}, nil
+		func(o *state.Organization) (Organization, error) {
+			return Organization{o.ID, o.Name, o.Personal, web.TextOrNull(o.Plan), web.FormatTime(o.CreatedAt), web.TimeOrNull(o.DeletedAt)}, nil
 		})
 }
 
 // ListSessions lists the live sessions of a user, the oldest first.
-func (s *operatorService) ListSessions(name string) (OperatorPage[OperatorSession], error) {
-	page := OperatorPage[OperatorSession]{Data: []OperatorSession{}}
+func (s *Service) ListSessions(name string) (Page[Session], error) {
+	page := Page[Session]{Data: []Session{}}
 	user, err := s.lookUpUser(name)
 	if err != nil {
 		return page, operatorError(err)
 	}
 	sessions, err := s.state.SessionsOf(user.ID)
 	for _, x := range sessions {
-		page.Data = append(page.Data, OperatorSession{
+		page.Data = append(page.Data, Session{
 			ID: x.ID, UserID: x.UserID, CreatedAt: web.FormatTime(x.CreatedAt), RefreshedAt: web.FormatTime(x.RefreshedAt), ExpiresAt: web.FormatTime(x.ExpiresAt),
 			UserAgent: web.TextOrNull(x.UserAgent), IP: web.TextOrNull(x.Address),
 		})
@@ -100,7 +100,7 @@ func (s *operatorService) ListSessions(name string) (OperatorPage[OperatorSessio
 }
 
 // EndSession ends one session. note goes into the audit log and may be "".
-func (s *operatorService) EndSession(ctx context.Context, by Operator, id, note string) error {
+func (s *Service) EndSession(ctx context.Context, by Operator, id, note string) error {
 	if err := checkNote(note); err != nil {
 		return err
 	}
