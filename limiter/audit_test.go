@@ -41,15 +41,15 @@ func TestAudit_FindsOverAdmission_Long(t *testing.T) {
 		t.Skip("one goroutine for each; slow with the race detector")
 	}
 	for name, unsafely := range map[string]func(*ledger){
-		"signed charge":               func(l *ledger) { l.unsafeSigned = true },
-		"growth not charged":          func(l *ledger) { l.unsafeNoGrowth = true },
-		"one window only":             func(l *ledger) { l.unsafeOneWindow = true },
-		"cells added up":              func(l *ledger) { l.unsafeSum = true },
-		"newest roster, no horizon":   func(l *ledger) { l.unsafeNewest = true },
-		"charge of what was used":     func(l *ledger) { l.unsafeUsedCharge = true },
-		"windows before the start":    func(l *ledger) { l.unsafeForget = true },
-		"answer before the debit":     func(l *ledger) { l.unsafeLateDebit = true },
-		"no record of what was spent": func(l *ledger) { l.unsafeNoRecord = true },
+		"signed charge":               chargeNotNegative.switchOff,
+		"growth not charged":          chargeGrowth.switchOff,
+		"one window only":             checkNextWindow.switchOff,
+		"cells added up":              mergeByMaximum.switchOff,
+		"newest roster, no horizon":   obeyHorizon.switchOff,
+		"charge of what was used":     chargeNet.switchOff,
+		"windows before the start":    rememberPastStarts.switchOff,
+		"answer before the debit":     debitFirst.switchOff,
+		"no record of what was spent": writeRecords.switchOff,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

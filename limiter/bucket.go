@@ -200,7 +200,7 @@ func (l *ledger) stand(sh *shard, v *view, b *bucket, n, limit int64, t instant)
 	if s.lost = lost; !lost {
 		s.base = l.share(b, r, limit)
 	}
-	if !lost || l.unsafeHeirLost {
+	if !lost || l.off&inheritWithCounters != 0 {
 		// An heir without counters of its own does not know what it spent of what it inherited.
 		e := l.estate(v, r, b, n, limit)
 		s.base += e.base
@@ -225,7 +225,7 @@ func (l *ledger) charge(v *view, b *bucket, n, limit int64, lost bool) int64 {
 	base, baseBefore := l.share(b, r, limit), l.share(b, rBefore, limit)
 	p := l.passage(v, rBefore, r, b, n, limit)
 	if before != nil && before.lost || before == nil && l.lostWindow(b, n-1) ||
-		v.handedBack(&b.id, b.span.begin(n-1)) && !l.unsafeHandBack {
+		v.handedBack(&b.id, b.span.begin(n-1)) && l.off&chargeHandedBack == 0 {
 		if lost {
 			return 0 // the base that would be charged is nothing
 		}
@@ -233,14 +233,14 @@ func (l *ledger) charge(v *view, b *bucket, n, limit int64, lost bool) int64 {
 	}
 	charge := p.net
 	if before != nil {
-		if charge += before.net(); l.unsafeUsedCharge {
+		if charge += before.net(); l.off&chargeNet != 0 {
 			charge = before.used
 		}
 	}
-	if !lost && !l.unsafeNoGrowth {
+	if !lost && l.off&chargeGrowth == 0 {
 		charge += base + p.base - baseBefore - p.baseBefore
 	}
-	if !l.unsafeSigned {
+	if l.off&chargeNotNegative == 0 {
 		charge = max(0, charge)
 	}
 	if lost {
@@ -254,8 +254,8 @@ func (l *ledger) charge(v *view, b *bucket, n, limit int64, lost bool) int64 {
 func (l *ledger) standNext(v *view, b *bucket, n, limit int64, t instant, s *standing) {
 	begin := b.span.begin(n + 1)
 	now := v.governing(b.span.begin(n))
-	inherited := now != nil && !l.unsafeHeirMark && begin <= now.heritageMark // a leaver may have acted there
-	if !inherited && !l.acted(b, n+1) || l.unsafeOneWindow {
+	inherited := now != nil && l.off&inheritMark == 0 && begin <= now.heritageMark // a leaver may have acted there
+	if !inherited && !l.acted(b, n+1) || l.off&checkNextWindow != 0 {
 		return
 	}
 	next := b.find(n + 1)
@@ -269,7 +269,7 @@ func (l *ledger) standNext(v *view, b *bucket, n, limit int64, t instant, s *sta
 		}
 		return
 	}
-	if lost && !s.lost && !l.unsafeLostNext {
+	if lost && !s.lost && l.off&chargeLostNext == 0 {
 		// It may have spent all that it held there, by a charge of nothing.
 		s.room = min(s.room, s.base-s.net-r.holding(b.id.low(), r.self, limit)*grains)
 		return

@@ -121,7 +121,7 @@ func (v *view) inherit(k int, b *bucket, n int64) (used, net int64, ok bool) {
 // bring is inherit, or what a safeguard that is switched off makes of it.
 func (l *ledger) bring(v *view, k int, b *bucket, n int64) (used, net int64, ok bool) {
 	used, net, ok = v.inherit(k, b, n)
-	if l.unsafeUncovered {
+	if l.off&inheritCovered != 0 {
 		ok = true
 	}
 	return used, net, ok
@@ -343,7 +343,7 @@ func (l *ledger) depart() {
 	for i := range l.shards {
 		sh := &l.shards[i]
 		sh.mu.Lock()
-		sh.left = !l.unsafeStays
+		sh.left = l.off&leaverStops == 0
 		sh.mu.Unlock()
 	}
 }

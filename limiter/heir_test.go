@@ -111,7 +111,9 @@ func TestHeir_LeaverAhead(t *testing.T) {
 		s := leaveSim(2, rule)
 		s.advance(60_000 - s.now%60_000 - 10_000)
 		leaver, heir := s.nodes[0], s.nodes[1]
-		heir.led.unsafeHeirMark = unsafe
+		if unsafe {
+			inheritMark.switchOff(heir.led)
+		}
 		leaver.offset = 12_000
 		s.tick(1)
 		for range 10 {

@@ -14,6 +14,7 @@ type ledger struct {
 	selfHash  uint64
 	inc       uint64
 	available bool
+	off       safeguards // 0 in production
 	// skewMillis bounds how far from a window an ask for it is answered; slackMillis is how long after its last use a
 	// window is kept for clocks behind.
 	skewMillis, slackMillis int64
@@ -47,34 +48,6 @@ type ledger struct {
 	listMu sync.Mutex
 	lists  map[[32]byte]*bequest // what leavers handed over
 
-	// For the simulator's tests alone: each switches one safeguard off, to see that it is missed.
-	unsafeSigned     bool // the charge may be negative
-	unsafeNoGrowth   bool // what the base grew by is not charged
-	unsafeOneWindow  bool // the rule is not held in the window after
-	unsafeForget     bool // windows from before the start count as never acted in
-	unsafeAnyInc     bool // cells to earlier incarnations count
-	unsafeNewest     bool // the newest roster governs everything, whatever the horizon
-	unsafeUsedCharge bool // the charge is what was used, not the net
-	unsafeNoRecord   bool // records are not written
-	unsafeLateDebit  bool // a donor answers before its record says so
-	unsafeSum        bool // what cells say is added up, not merged by maximum
-	unsafeNoAdopt    bool // a bucket takes nothing over from its overflow cell
-	unsafeStartFull  bool // token buckets are full at every start
-	unsafeTakeBack   bool // a donor takes back what it lent while the lease runs
-	unsafeLendOn     bool // what was borrowed is lent on
-	unsafeTwice      bool // a lease is taken as often as the answer comes
-	unsafeNoClip     bool // a lease does not end for its receiver
-	unsafeNoPause    bool // a roster governs token buckets at once
-	unsafeRefund     bool // a refund gives back all, whatever came since
-	unsafeHandBack   bool // what a handed-back bucket spent under another name is not charged
-	unsafeCellBack   bool // a handed-back bucket may begin in an overflow cell
-	unsafePacked     bool // what was given is not kept in packed form
-	unsafeUncovered  bool // a leaver's share counts in windows that its list does not cover
-	unsafeStays      bool // a leaver goes on spending and giving
-	unsafeHeirLost   bool // an heir without counters of a window inherits in it all the same
-	unsafeHeirMark   bool // windows in which only the leaver may have acted are not open
-	unsafeOneStretch bool // where the clock was before it jumped is forgotten
-	unsafeLostNext   bool // what was lost in the window after has no charge
 }
 
 // ledgerConfig is what newLedger needs.
@@ -305,7 +278,7 @@ func (l *ledger) try(v *view, c *Charge, t instant) Outcome {
 		return l.tryTokens(v, b, c, t)
 	}
 	n := b.span.at(t.ms)
-	if b.cell && !l.unsafeCellBack && v.handedBack(&c.id, b.span.begin(n-1)) {
+	if b.cell && l.off&noHandBackToCell == 0 && v.handedBack(&c.id, b.span.begin(n-1)) {
 		return Undecided // the cell does not know what the bucket spent in the window before
 	}
 	b.goBy(c.Rule.Limit)
@@ -364,7 +337,7 @@ func (l *ledger) settle(v *view, c *Charge, t instant, out *outbox) {
 // record writes win's ceiling ahead of the use that it covers. It is exact: one store to mapped memory costs less than
 // what raising by chunks would leave unused after a restart.
 func (l *ledger) record(b *bucket, win *window) {
-	if l.records == nil || l.unsafeNoRecord || int64(b.span) < recordedMillis {
+	if l.records == nil || l.off&writeRecords != 0 || int64(b.span) < recordedMillis {
 		return
 	}
 	if win.slot == noSlot {
@@ -512,7 +485,7 @@ func (l *ledger) close() {
 func (l *ledger) setState(s State) {
 	v := newView(s, l.peers, l.self, l.list)
 	v.gens = newGenerations(s.Resets, l.view.Load().gens)
-	if l.unsafeNewest && len(v.rosters) > 0 {
+	if l.off&obeyHorizon != 0 && len(v.rosters) > 0 {
 		v.rosters = v.rosters[len(v.rosters)-1:]
 		v.rosters[0].from, v.horizon = 0, 1<<60
 	}

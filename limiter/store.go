@@ -115,7 +115,7 @@ func (l *ledger) pack(sh *shard, b *bucket, mono int64) bool {
 	if !b.packable(mono) {
 		return false
 	}
-	if l.unsafePacked {
+	if l.off&packGifts != 0 {
 		for i := range b.wins {
 			b.wins[i].given = 0
 		}

@@ -131,7 +131,9 @@ func (l *ledger) nextTimes(t instant) *times {
 	for _, s := range open[min(len(open), maxOpen):] {
 		s.ended = t.ms
 	}
-	past = slices.DeleteFunc(past, func(s stretch) bool { return l.unsafeOneStretch && !s.old || now.absorb(&s, t.ms, l.skewMillis) })
+	past = slices.DeleteFunc(past, func(s stretch) bool {
+		return l.off&rememberStretches != 0 && !s.old || now.absorb(&s, t.ms, l.skewMillis)
+	})
 	h.list = bounded(append([]stretch{now}, past...), t.ms)
 	return h
 }
@@ -199,7 +201,7 @@ func (l *ledger) acted(b *bucket, n int64) bool {
 // lostWindow reports whether a window of which nothing is in memory may nevertheless have been acted in: before the
 // last start without a record that would prove it, or so long ago that its counters were dropped.
 func (l *ledger) lostWindow(b *bucket, n int64) bool {
-	if l.unsafeForget {
+	if l.off&rememberPastStarts != 0 {
 		return false
 	}
 	if l.gone(b, n) {

@@ -111,7 +111,7 @@ func (l *ledger) obtain(sh *shard, id *BucketID, rule Rule, remote bool) *bucket
 // adopt charges a bucket with all that its overflow cell has counted, its own units among them, in windows that it has no
 // counters of its own for.
 func (l *ledger) adopt(sh *shard, b *bucket) {
-	if len(sh.cells) == 0 || l.unsafeNoAdopt {
+	if len(sh.cells) == 0 || l.off&adoptOverflow != 0 {
 		return
 	}
 	id := overflowID(&b.id, b.span, b.alg)

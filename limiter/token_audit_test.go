@@ -32,11 +32,11 @@ func TestAudit_FindsTokenOverAdmission(t *testing.T) {
 		t.Skip("one goroutine for each; slow with the race detector")
 	}
 	for name, unsafely := range map[string]func(*ledger){
-		"lent tokens taken back":   func(l *ledger) { l.unsafeTakeBack = true },
-		"leases taken twice":       func(l *ledger) { l.unsafeTwice = true },
-		"leases without an end":    func(l *ledger) { l.unsafeNoClip = true },
-		"token rosters at once":    func(l *ledger) { l.unsafeNoPause = true },
-		"packed without its loans": func(l *ledger) { l.unsafePacked = true },
+		"lent tokens taken back":   donorWaits.switchOff,
+		"leases taken twice":       leaseOnce.switchOff,
+		"leases without an end":    leaseExpires.switchOff,
+		"token rosters at once":    rostersOverlap.switchOff,
+		"packed without its loans": packGifts.switchOff,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

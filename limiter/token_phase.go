@@ -62,7 +62,7 @@ func (l *ledger) startPhases(mono int64) {
 
 // pauseMillis is how long a node goes by both the old and the new roster: as clocks may differ, and as long as loans run.
 func (l *ledger) pauseMillis() int64 {
-	if l.unsafeNoPause {
+	if l.off&rostersOverlap != 0 {
 		return 0
 	}
 	return l.slackMillis + (leaseNanos+graceNanos)/1e6
@@ -125,7 +125,7 @@ func (l *ledger) nextPhase(p *phases, v *view, t instant) *phases {
 	list := append(make([]phase, 0, len(p.list)+2), p.list...)
 	mono := max(t.mono, list[len(list)-1].mono)
 	switch {
-	case p.last == 0 && len(list) == 1 && (!l.ranBefore || l.unsafeStartFull) && newest >= 0 && v.rosters[0].from == 0:
+	case p.last == 0 && len(list) == 1 && (!l.ranBefore || l.off&restartEmpty != 0) && newest >= 0 && v.rosters[0].from == 0:
 		// It never acted, and every roster there ever was is known.
 		list[0] = phase{mono: list[0].mono, full: true, rosters: v.rosters[:newest+1]}
 	case p.last != 0:

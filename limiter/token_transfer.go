@@ -353,7 +353,7 @@ func (tr *tokenTrade) findOut(peer uint16, inc, seq uint64) int {
 func (l *ledger) lend(sh *shard, b *bucket, own int64, from uint16, h header, m *leaseAsk) int64 {
 	tk := b.tok
 	have := min(tk.content, own)
-	if l.unsafeLendOn {
+	if l.off&lendOwnOnly != 0 {
 		have = tk.content
 	}
 	if have <= 0 || sh.left || l.keeps(b, h.sender) || len(tk.trade.out) >= maxLeases {
@@ -361,7 +361,7 @@ func (l *ledger) lend(sh *shard, b *bucket, own int64, from uint16, h header, m 
 	}
 	x := min(have, max(m.want, min(tk.content/2, m.more)))
 	end := tk.at + leaseNanos + graceNanos
-	if l.unsafeTakeBack {
+	if l.off&donorWaits != 0 {
 		end = tk.at + 1
 	}
 	tk.trade.out = append(tk.trade.out, lease{units: x, end: end, inc: h.inc, seq: m.ask, peer: from})
@@ -387,7 +387,7 @@ func (l *ledger) onLeaseAnswer(t instant, from uint16, h header, m *leaseAnswer,
 	tk := b.tok
 	k := tk.dealings().learn(from)
 	k.hear(m.content, h.inc, h.seq, tk.at)
-	if k.askSeq != m.ask && (!l.unsafeTwice || m.ask == 0) {
+	if k.askSeq != m.ask && (l.off&leaseOnce == 0 || m.ask == 0) {
 		return
 	}
 	end := k.askMono + leaseNanos
@@ -420,7 +420,7 @@ func (l *ledger) onLeaseAnswer(t instant, from uint16, h header, m *leaseAnswer,
 // giveBack ends all loans to this node, and returns what it cannot keep in room of its own.
 func (l *ledger) giveBack(sh *shard, b *bucket, own int64, t instant, out *outbox) {
 	tk := b.tok
-	if tk.trade == nil || len(tk.trade.in) == 0 || l.unsafeNoClip {
+	if tk.trade == nil || len(tk.trade.in) == 0 || l.off&leaseExpires != 0 {
 		return
 	}
 	for i := range tk.trade.in {

@@ -282,7 +282,7 @@ func (l *ledger) run(b *bucket, ps *phases, now, limit, burst int64) {
 		}
 		tk.accrue(to-tk.at, rate, b.span.nanos(), own+tk.borrowed())
 		tk.at = to
-		if tk.trade != nil && tk.trade.end(to, l.unsafeNoClip) {
+		if tk.trade != nil && tk.trade.end(to, l.off&leaseExpires != 0) {
 			tk.missing()
 		}
 		if next != nil && to == next.mono {
@@ -354,7 +354,7 @@ func (tk *tokens) overdue(nanos int64) bool {
 // adoptTokens charges a new bucket with what its overflow cell has spent.
 func (l *ledger) adoptTokens(b *bucket, ps *phases) {
 	c := l.shards[shardOf(&b.id)].cells[overflowID(&b.id, b.span, b.alg)]
-	if b.cell || c == nil || c.tok == nil || l.unsafeNoAdopt {
+	if b.cell || c == nil || c.tok == nil || l.off&adoptOverflow != 0 {
 		return
 	}
 	l.run(c, ps, max(b.tok.at, c.tok.at), c.tok.limit, c.tok.burst)
@@ -422,7 +422,7 @@ func (l *ledger) refundTokens(b *bucket, c *Charge) bool {
 		return false
 	}
 	x := min(c.Cost*grains, c.roomUntil-tk.filled)
-	if l.unsafeRefund {
+	if l.off&refundWithinRoom != 0 {
 		x = c.Cost * grains
 	}
 	if x = min(x, tk.room); x <= 0 {

@@ -386,7 +386,7 @@ func (l *ledger) give(sh *shard, v *view, b *bucket, t instant, from uint16, h h
 			c = &win.cells[len(win.cells)-1]
 		}
 		win.given += x
-		if !l.unsafeLateDebit {
+		if l.off&debitFirst == 0 {
 			l.record(b, win)
 		}
 		c.value += x
@@ -416,7 +416,7 @@ func (l *ledger) keeps(b *bucket, asker uint64) bool {
 
 // onAnswer takes in what a donor gave.
 func (l *ledger) onAnswer(t instant, from uint16, h header, m *answerMessage) {
-	if m.receiverInc != l.inc && !l.unsafeAnyInc {
+	if m.receiverInc != l.inc && l.off&matchIncarnation == 0 {
 		return // given to an incarnation that is no more
 	}
 	sh := &l.shards[shardOf(&m.id)]
@@ -463,7 +463,7 @@ func (l *ledger) credit(sh *shard, b *bucket, from uint16, h header, m *answerMe
 		win.cells = append(win.cells, cell{peer: from, inc: h.inc})
 		c = &win.cells[len(win.cells)-1]
 	}
-	if l.unsafeSum {
+	if l.off&mergeByMaximum != 0 {
 		c.value = 0
 	}
 	if m.cell <= c.value {

@@ -1,0 +1,39 @@
+package limiter
+
+// safeguards is a set of the precautions that keep a limit from being exceeded.
+//
+// Only tests switch one off, in ledger.off. TestLedger_SafeguardsMatter_Long does so for every bit and expects the simulator to
+// find an excess. That shows that the safeguard is needed, and that the simulator produces the fault that it is for.
+type safeguards uint32
+
+const (
+	chargeNotNegative   safeguards = 1 << iota // the charge is never negative
+	chargeGrowth                               // growth of the base is charged
+	chargeNet                                  // the charge is the net, not only what was used
+	chargeHandedBack                           // what a handed-back bucket spent under its other name is charged
+	chargeLostNext                             // a lost next window leaves no room for a greater charge
+	checkNextWindow                            // the rule must also hold in the next window
+	rememberPastStarts                         // the node may have acted in windows from before its start
+	rememberStretches                          // the node remembers where its clock was before a jump
+	obeyHorizon                                // a roster governs only from its beginning up to the horizon
+	writeRecords                               // spending is recorded
+	debitFirst                                 // a donor records a gift before it answers
+	matchIncarnation                           // gifts to earlier incarnations do not count
+	mergeByMaximum                             // cells are merged by maximum, not added up
+	adoptOverflow                              // a bucket takes over the count of its overflow cell
+	noHandBackToCell                           // a handed-back bucket cannot begin in an overflow cell
+	packGifts                                  // the packed form keeps gifts and loans
+	leaverStops                                // a leaver stops spending and giving
+	inheritCovered                             // a leaver's share counts only in windows that its list covers
+	inheritWithCounters                        // an heir inherits nothing in a window whose counters it has lost
+	inheritMark                                // windows in which only the leaver may have acted count as open
+	restartEmpty                               // token buckets are empty after a restart
+	donorWaits                                 // a donor takes nothing back while the lease runs
+	lendOwnOnly                                // borrowed tokens are not lent on
+	leaseOnce                                  // a lease is taken once, however often the answer arrives
+	leaseExpires                               // a lease ends for its receiver
+	rostersOverlap                             // old and new roster both bind token buckets for a while
+	refundWithinRoom                           // a refund leaves out what would have overflowed meanwhile
+
+	safeguardsEnd // the first unused bit
+)

@@ -1,0 +1,89 @@
+package limiter
+
+import "testing"
+
+// without names the fault that each safeguard prevents.
+var without = map[safeguards]string{
+	chargeNotNegative:   "signed charge",
+	chargeGrowth:        "growth not charged",
+	chargeNet:           "charge of what was used",
+	chargeHandedBack:    "handed back, not charged",
+	chargeLostNext:      "lost in the next window",
+	checkNextWindow:     "one window only",
+	rememberPastStarts:  "windows before the start",
+	rememberStretches:   "one stretch of the clock",
+	obeyHorizon:         "newest roster, no horizon",
+	writeRecords:        "no record of what was spent",
+	debitFirst:          "answer before the debit",
+	matchIncarnation:    "cells of any incarnation",
+	mergeByMaximum:      "cells added up",
+	adoptOverflow:       "overflow not taken over",
+	noHandBackToCell:    "handed back to a cell",
+	packGifts:           "packed without its gifts",
+	leaverStops:         "a leaver that goes on",
+	inheritCovered:      "more than a list covers",
+	inheritWithCounters: "heir without counters",
+	inheritMark:         "mark of the leaver",
+	restartEmpty:        "tokens full at every start",
+	donorWaits:          "lent tokens taken back",
+	lendOwnOnly:         "borrowed tokens lent on",
+	leaseOnce:           "leases taken twice",
+	leaseExpires:        "leases without an end",
+	rostersOverlap:      "token rosters at once",
+	refundWithinRoom:    "refunds beyond the room",
+}
+
+// tokenSafeguards concern only token buckets, so they are tested with scenes.
+const tokenSafeguards = restartEmpty | donorWaits | lendOwnOnly | leaseOnce | leaseExpires | rostersOverlap | refundWithinRoom
+
+func (s safeguards) switchOff(l *ledger) { l.off |= s }
+
+// Each safeguard is missed when it is switched off: the simulator can see what it looks for.
+func TestLedger_SafeguardsMatter_Long(t *testing.T) {
+	t.Parallel()
+	if raceEnabled || testing.Short() {
+		t.Skip("tests the simulator, not the ledger; slow with the race detector")
+	}
+	for s := safeguards(1); s < safeguardsEnd; s <<= 1 {
+		t.Run(without[s], func(t *testing.T) {
+			t.Parallel()
+			if without[s] == "" {
+				t.Fatalf("safeguard %#x has no name", s)
+			}
+			plan := randomSchedule
+			if s&tokenSafeguards != 0 {
+				plan = sceneSchedule
+			}
+			wantMissed(t, plan, func(o *simOptions) { o.unsafely = s.switchOff })
+		})
+	}
+	for name, change := range map[string]func(*simOptions){
+		"one stretch on the disk":   func(o *simOptions) { o.oneStretch = true },
+		"records of another boot":   func(o *simOptions) { o.anyBoot = true },
+		"mark not ahead of its use": func(o *simOptions) { o.lateMark = true },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			wantMissed(t, randomSchedule, change)
+		})
+	}
+	for name, change := range map[string]func(*simOptions){
+		"no lease waited for":        func(o *simOptions) { o.unsafely = func(l *ledger) { l.heldUntil = 0 } },
+		"packed without its loans":   func(o *simOptions) { o.unsafely = packGifts.switchOff },
+		"clocks that stop in pauses": func(o *simOptions) { o.dozing = true },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			wantMissed(t, sceneSchedule, change)
+		})
+	}
+}
+
+func wantMissed(t *testing.T, plan func(uint64) *schedule, change func(*simOptions)) {
+	t.Helper()
+	p, failure, _ := runSchedules(30_000, plan, change)
+	if p == nil || kind(failure) != "I1" {
+		t.Fatalf("no schedule misses it: %s", failure)
+	}
+	t.Logf("schedule %d: %s", p.seed, failure)
+}
