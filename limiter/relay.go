@@ -226,7 +226,7 @@ func (l *ledger) onRelay(t instant, from string, h header, r reader) bool {
 	count := int(r.byte())
 	check := r
 	for range count {
-		check.group(func(header, *bucketName, *counters) {})
+		l.hearGroup(t, h.kind, &check, &view{}) // an empty view knows no sender, so this only reads
 	}
 	if !check.done() || pass > 1 {
 		return false
@@ -234,22 +234,39 @@ func (l *ledger) onRelay(t instant, from string, h header, r reader) bool {
 	if _, ok := l.sender(t, from, h, l.selfHash); !ok {
 		return true
 	}
-	v := l.view.Load()
+	v, queue := l.view.Load(), &l.relay.news
+	if h.kind == typeLevels {
+		queue = &l.relay.levels
+	}
 	for range count {
 		rest := r.b
-		var peer uint16
-		known := false
-		g := r.group(func(g header, name *bucketName, c *counters) {
-			if peer, known = v.find(g.sender); known && g.sender != l.selfHash {
-				c.n, c.inc, c.seq = name.n, g.inc, g.seq
-				l.hear(t, peer, g, name, *c)
-			}
-		})
-		if pass == 1 && known && g.sender != l.selfHash {
-			l.relay.news.give(rest[:len(rest)-len(r.b)])
+		if l.hearGroup(t, h.kind, &r, v) && pass == 1 {
+			queue.give(rest[:len(rest)-len(r.b)])
 		}
 	}
 	return true
+}
+
+// hearGroup reads one group of counters or levels. If the group comes from another node that v knows, it merges the entries.
+// It reports whether there were such entries.
+func (l *ledger) hearGroup(t instant, kind uint8, r *reader, v *view) (heard bool) {
+	if kind == typeLevels {
+		r.levelGroup(func(g header, mono int64, e levelEntry) {
+			if peer, known := v.find(g.sender); known && g.sender != l.selfHash {
+				l.hearLevel(t, peer, g, mono, &e)
+				heard = true
+			}
+		})
+		return heard
+	}
+	r.group(func(g header, name *bucketName, c *counters) {
+		if peer, known := v.find(g.sender); known && g.sender != l.selfHash {
+			c.n, c.inc, c.seq = name.n, g.inc, g.seq
+			l.hear(t, peer, g, name, *c)
+			heard = true
+		}
+	})
+	return heard
 }
 
 // find is the peer with a hash by the newest rosters.

@@ -238,40 +238,9 @@ func (l *ledger) receiveTokens(t instant, from string, h header, r reader, out *
 			l.onClock(t, p, h, &m, out)
 		}
 	case typeLevels:
-		return l.onLevels(t, from, h, r)
+		return l.onRelay(t, from, h, r)
 	default:
 		return false
-	}
-	return true
-}
-
-// onLevels takes in what nodes say of their token buckets.
-func (l *ledger) onLevels(t instant, from string, h header, r reader) bool {
-	pass := r.byte()
-	count := int(r.byte())
-	check := r
-	for range count {
-		check.levelGroup(func(header, int64, levelEntry) {})
-	}
-	if !check.done() || pass > 1 {
-		return false
-	}
-	if _, ok := l.sender(t, from, h, l.selfHash); !ok {
-		return true
-	}
-	v := l.view.Load()
-	for range count {
-		rest := r.b
-		var peer uint16
-		known := false
-		g := r.levelGroup(func(g header, mono int64, e levelEntry) {
-			if peer, known = v.find(g.sender); known && g.sender != l.selfHash {
-				l.hearLevel(t, peer, g, mono, &e)
-			}
-		})
-		if pass == 1 && known && g.sender != l.selfHash {
-			l.relay.levels.give(rest[:len(rest)-len(r.b)])
-		}
 	}
 	return true
 }

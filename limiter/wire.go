@@ -259,7 +259,7 @@ func (r *reader) answer() answerMessage {
 }
 
 // group reads a group and hands its entries to visit.
-func (r *reader) group(visit func(g header, name *bucketName, c *counters)) header {
+func (r *reader) group(visit func(g header, name *bucketName, c *counters)) {
 	g := header{kind: typeNews, sender: r.fixed64(), inc: r.uvarint(), seq: r.uvarint(), clock: r.signed(math.MaxInt64)}
 	if g.inc == 0 {
 		r.fail()
@@ -272,7 +272,6 @@ func (r *reader) group(visit func(g header, name *bucketName, c *counters)) head
 		}
 		visit(g, &name, &c)
 	}
-	return g
 }
 
 // done says whether the packet was read to its end without a fault.
