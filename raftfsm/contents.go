@@ -18,24 +18,24 @@ import (
 // Contents says what a state or a snapshot holds.
 type Contents struct {
 	Header SnapshotHeader
-	// Hash is the SHA-256 over the sections that are people's doing: equal for a cluster and for another one that its backup
-	// was restored into, as long as nobody changes either. Left out is what belongs to a cluster and its log alone.
+	// Hash is the SHA-256 over the sections that only users and operators change. It leaves out what belongs to one cluster and
+	// its log. So it stays the same when a backup is restored into another cluster.
 	Hash     [32]byte
 	Sections []Section // in a fixed order, the empty ones too
-	// Secrets is nil where the cluster had none yet.
+	// Secrets is nil if the cluster had no secrets yet.
 	Secrets *state.ClusterSecrets
-	// Time is the state's own, Unix milliseconds.
+	// Time is the log's time, in Unix milliseconds.
 	Time int64
-	// Level is the state's (state.Level).
+	// Level is the cluster's level; see state.Level.
 	Level uint64
 }
 
-// Section is one kind of what a state holds.
+// Section describes one group of records. If two states differ, their sections show where.
 type Section struct {
 	Name    string
-	Records uint64 // of the entities; what only finds them is hashed and not counted
+	Records uint64 // number of entities; index entries are hashed but not counted
 	Hash    [32]byte
-	// Counted says whether Contents.Hash covers it.
+	// Counted is true if Contents.Hash covers the section.
 	Counted bool
 }
 
@@ -99,7 +99,7 @@ func (i *inspector) add(key, value []byte) error {
 			return fmt.Errorf("decode cluster secrets: %w", err)
 		}
 		i.contents.Secrets = secrets
-		// These two are of a cluster, and stay where its backup is restored elsewhere.
+		// These two belong to one cluster. A restore into another cluster does not copy them.
 		common := *secrets
 		common.ClusterID, common.BucketKey = "", nil
 		var err error
@@ -141,8 +141,7 @@ func (i *inspector) sum() Contents {
 	return i.contents
 }
 
-// InspectSnapshot reads a whole snapshot, checks that Restore would take it, cluster aside, and says what it holds.
-// Errors: ErrSnapshot.
+// InspectSnapshot reads a whole snapshot, checks it as CheckSnapshot does, and returns what it holds. Errors: ErrSnapshot.
 func InspectSnapshot(source io.Reader) (Contents, error) {
 	r, err := newSnapshotReader(source)
 	if err != nil {
@@ -200,16 +199,17 @@ func (f *FSM) Moment() (*Moment, error) {
 	return m, nil
 }
 
-// Close lets go of the database. Call it once.
+// Close releases the database. Call it once.
 func (m *Moment) Close() {
 	m.txn.Discard()
 	m.handle.release()
 }
 
-// Header is what the snapshot begins with.
+// Header returns the header of a snapshot of this moment.
 func (m *Moment) Header() SnapshotHeader { return m.header }
 
-// WriteSnapshot writes all records in the snapshot format. It syncs nothing. Errors: ErrDamaged, the store's, w's.
+// WriteSnapshot writes all records in the snapshot format. It syncs nothing. Errors: ErrDamaged, and errors of the store or of
+// w.
 func (m *Moment) WriteSnapshot(w io.Writer) error {
 	if err := m.fsm.verify(m.handle); err != nil {
 		return err
@@ -217,7 +217,7 @@ func (m *Moment) WriteSnapshot(w io.Writer) error {
 	return writeSnapshot(m.txn, w)
 }
 
-// Contents reads everything and says what it is.
+// Contents reads all records and returns their summary.
 func (m *Moment) Contents() (Contents, error) {
 	inspector := newInspector(m.header)
 	if err := eachRecord(m.txn, inspector.add); err != nil {
@@ -252,7 +252,8 @@ func (m *Moment) Members(fn func(*state.Membership) error) error {
 	return record.Each(stored{m.txn}, record.Member, fn)
 }
 
-// Keys calls fn for every key as its makers leave it, by id, revoked ones too, until it returns an error. LastUsedAt is not filled in.
+// Keys calls fn for every API key, by id, revoked ones too, until it returns an error. Each key is restricted by its makers
+// (state.Lineage). LastUsedAt is not filled in.
 func (m *Moment) Keys(fn func(*state.APIKey) error) error {
 	const most = 1024
 	known := make(map[string]state.Lineage)

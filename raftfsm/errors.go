@@ -3,11 +3,11 @@ package raftfsm
 import "errors"
 
 var (
-	// ErrClosed: the FSM was closed. Not retryable on this FSM.
+	// ErrClosed means that the FSM was closed. A retry on this FSM does not help.
 	ErrClosed = errors.New("state is closed")
-	// ErrFailed: an earlier fatal error; nothing is applied any more. The process should have ended.
+	// ErrFailed means that the FSM applies nothing more, because of an earlier fatal error. The process should have ended.
 	ErrFailed = errors.New("state has failed")
-	// ErrSnapshot: the bytes are not a snapshot that this version reads (truncated, garbled, another format or another
-	// cluster's). The state is untouched.
+	// ErrSnapshot means that a snapshot is truncated, damaged, in an unknown format or from another cluster. The state is
+	// unchanged.
 	ErrSnapshot = errors.New("unusable snapshot")
 )

@@ -18,8 +18,7 @@ var (
 	_ raft.ConfigurationStore = (*FSM)(nil)
 )
 
-// Apply applies one entry. The value returned, and by the future's Response, is a state.Result, or an error where the
-// FSM has failed or is closed.
+// Apply applies one entry. It returns a state.Result, or an error if the FSM has failed or is closed.
 func (f *FSM) Apply(entry *raft.Log) any { return f.ApplyBatch([]*raft.Log{entry})[0] }
 
 // ApplyBatch applies consecutive entries in as few transactions as they fit in, each with the applied index of its last
@@ -63,7 +62,7 @@ func (f *FSM) apply(entries []*raft.Log, answers []any) error {
 
 func (f *FSM) applyTo(h *handle, entries []*raft.Log, answers []any) error {
 	db := h.db
-	// Half of what Badger allows, since its own count differs from ours by some bytes an entry.
+	// Half of what Badger allows, because its own count differs from ours by some bytes an entry.
 	maxSize, maxCount := int(db.MaxBatchSize()/2), int(db.MaxBatchCount()/2)
 	txn := db.NewTransaction(false)
 	defer func() { txn.Discard() }()
@@ -139,8 +138,8 @@ func (f *FSM) publish(h *handle, b *rules.Batch, at record.Applied) error {
 	return nil
 }
 
-// committed makes reads from now on see what was committed. The index goes first: who finds a key there that its
-// transaction does not know reads as if the key had not been made yet.
+// committed makes a commit visible to later reads. The indexes are updated first. If a reader finds a key there that its
+// transaction lacks, it treats the key as not yet created.
 func (h *handle) committed(changes map[string][]byte) {
 	for key, value := range changes {
 		switch {

@@ -11,14 +11,13 @@ import (
 	"sluice/raftfsm/record"
 )
 
-// hashIndex finds the ids of keys by the hashes of their secrets, in memory: a key that a node has not seen costs one read
-// of the database instead of two, and one that nobody made none. It holds what the records of record.KeyHash hold, in 30
-// to 38 bytes a hash and without pointers for the collector to follow, by the hash's first 8 bytes. So it says where to
-// look, and the key's own record whether it has that hash. Safe for concurrent use.
+// hashIndex finds the ids of API keys by the hashes of their secrets, in memory. An uncached key then costs one database read
+// instead of two, and an unknown secret costs no read. The index mirrors the record.KeyHash entries by the first 8 bytes of
+// each hash. That takes 30 to 38 bytes per hash, without pointers for the garbage collector. It only says where to look: the
+// key's record decides. Safe for concurrent use.
 //
-// It is filled beside the first reads of a database, some microseconds a key; until it is complete the records themselves
-// are looked up. An entry that nobody needs any more, because the filling came late with it or because others begin alike,
-// is one more place to look in vain.
+// The index is filled in the background after a start or a restore, at a few microseconds per key. Until it is complete,
+// lookups read the records. A stale entry costs only one more read.
 type hashIndex struct {
 	complete atomic.Bool
 	shards   [hashShards]hashShard
@@ -32,7 +31,7 @@ type hashShard struct {
 	mu    sync.RWMutex
 	slots []hashSlot
 	used  int
-	// Ids that are no ULIDs, which no node makes, and yet the state takes.
+	// others holds ids that are not ULIDs. No node makes such ids, but the rules accept them.
 	others map[uint64][]string
 }
 
@@ -43,8 +42,8 @@ type hashSlot struct {
 
 const keyIDHead = "key_"
 
-// fill adds what a transaction sees that is no newer than the first commit that the index follows. It stops early where
-// going says so.
+// fill adds what a transaction sees that is no newer than the first commit that the index follows. It stops early if going
+// returns false.
 func (x *hashIndex) fill(txn *badger.Txn, going func() bool) (n int, err error) {
 	options := badger.DefaultIteratorOptions
 	options.PrefetchValues = false // they are beside their keys
@@ -68,7 +67,7 @@ func (x *hashIndex) fill(txn *badger.Txn, going func() bool) (n int, err error) 
 	return n, nil
 }
 
-// place is where a hash belongs; ok is false for what is no hash, and never looked for.
+// place returns where a hash belongs. ok is false if the length is wrong; such a value is never looked up.
 func (x *hashIndex) place(hash []byte) (shard *hashShard, fingerprint uint64, ok bool) {
 	if len(hash) != record.HashSize {
 		return nil, 0, false
@@ -79,8 +78,8 @@ func (x *hashIndex) place(hash []byte) (shard *hashShard, fingerprint uint64, ok
 // scatter is 2^64 by the golden ratio, and odd, so that nothing is lost.
 const scatter = 0x9E3779B97F4A7C15
 
-// home is where a search begins. Fingerprints come in ascending order when the index is filled: if their places did too, all
-// of them so far would crowd at the beginning, and each would be put behind all others.
+// home is where a search begins. Fingerprints come in ascending order when the index is filled: if their places did too, all of
+// them so far would crowd at the beginning, and each would be put after all others.
 func (s *hashShard) home(fingerprint uint64) int {
 	high, _ := bits.Mul64(fingerprint*scatter, uint64(len(s.slots)))
 	return int(high)
@@ -155,7 +154,7 @@ func (s *hashShard) insert(slot hashSlot) {
 	s.slots[i] = slot
 }
 
-// remove forgets a hash that has its entry, where no other one begins like it: which of two it is cannot be told.
+// remove forgets a hash. If another hash has the same fingerprint, both entries stay, because they cannot be told apart.
 func (x *hashIndex) remove(hash []byte) {
 	s, fingerprint, ok := x.place(hash)
 	if !ok || !x.complete.Load() { // its own entry may be yet to come, and what is found another's
@@ -180,12 +179,12 @@ func (x *hashIndex) remove(hash []byte) {
 	}
 }
 
-// vacate frees slot i and moves back what was put behind it for want of that place, so that no search stops short.
+// vacate frees slot i and moves back the entries that it displaced, so that no search stops short.
 func (s *hashShard) vacate(i int) {
 	s.used--
 	gap := i
 	for j := s.next(i); s.slots[j].fingerprint != 0; j = s.next(j) {
-		// j may stay where its home is between the gap and j, going round.
+		// j may stay if its home is between the gap and j, going round.
 		home := s.home(s.slots[j].fingerprint)
 		if gap <= j && gap < home && home <= j || gap > j && (gap < home || home <= j) {
 			continue

@@ -22,19 +22,19 @@ import (
 type Config struct {
 	// Dir holds the database. It is made if it does not exist; nothing else may write into it.
 	Dir string
-	// ClusterID, where not "", is the only cluster whose snapshots Restore accepts. Where it is "", a state that knows
-	// its cluster (after InitCluster) accepts no other one's.
+	// ClusterID, if set, is the only cluster whose snapshots Restore accepts. If it is "", the cluster id in the state decides,
+	// once InitCluster has set it.
 	ClusterID string
-	// Logger is for what nobody asked for; nil: slog.Default().
+	// Logger receives background messages. The default is slog.Default().
 	Logger *slog.Logger
-	// Fatal ends the process: the state can't go on without differing from the other replicas'. nil: log the error and
-	// os.Exit(3). If it returns (in a test), the FSM applies nothing any more and answers ErrFailed.
+	// Fatal ends the process when the state cannot continue without differing from other replicas. The default logs the error
+	// and calls os.Exit(3). If Fatal returns, as in tests, the FSM applies nothing more and returns ErrFailed.
 	Fatal func(error)
-	// Room returns once the disk has room for what an entry or a snapshot may make Badger write, or false where it is no longer
-	// waited for: the state then applies nothing any more, and answers ErrFailed. nil: there always is.
+	// Room waits until the disk has space for what an entry or a snapshot may make Badger write. If it gives up, it returns
+	// false; the FSM then applies nothing more and returns ErrFailed. With nil, the FSM never waits.
 	Room func() bool
 
-	boot func() string           // bootID, but for tests
+	boot func() string           // bootID, except in tests
 	step func(name string) error // called between the steps of a restore; an error is a crash there
 }
 
@@ -77,12 +77,12 @@ type FSM struct {
 
 // Open opens the state in config.Dir, or begins an empty one.
 //
-// What a crash left of an unfinished restore is removed. After a crash of the machine (not of the process) the database
-// is thrown away: its last writes were never synced, and a hole in them could not be seen. AppliedIndex is then 0 and
-// Raft's snapshot and log, which are synced, build it again. Where the system does not tell one boot from another, every crash counts
-// as one of the machine.
+// What a crash left of an unfinished restore is removed. After a crash of the machine (not of the process) the database is
+// thrown away: its last writes were never synced, and a hole in them could not be seen. AppliedIndex is then 0 and Raft's
+// snapshot and log, which are synced, build it again. If the system does not tell one boot from another, every crash counts as
+// one of the machine.
 //
-// Errors: ErrSchema; ErrDamaged; anything the file system or Badger says, a second Open of the same directory included.
+// Errors: ErrSchema, ErrDamaged, and errors of the file system or Badger, for example if the directory is already open.
 func Open(config Config) (*FSM, error) {
 	if config.Dir == "" {
 		return nil, errors.New("open state: no directory")
@@ -125,7 +125,7 @@ func (f *FSM) open() error {
 	case errors.Is(err, os.ErrNotExist):
 	case err != nil:
 		return err
-	case name != "" && (boot == "" || string(running) != boot): // where the boot is not known, it may be another one
+	case name != "" && (boot == "" || string(running) != boot): // if the boot is not known, it may be another one
 		f.logger.Warn("the machine may have stopped while the state was open: building it again from the raft snapshot and log")
 		if err := os.Remove(filepath.Join(dir, currentFile)); err != nil {
 			return err
@@ -185,8 +185,8 @@ func (f *FSM) begin(db *badger.DB, path, name string) error {
 	return writeFile(filepath.Join(f.config.Dir, currentFile), name)
 }
 
-// adopt reads what is kept in memory beside the database and makes it the one in use. It returns without a change where
-// the database is not fit.
+// adopt reads what is kept in memory beside the database and makes it the one in use. It returns without a change if the
+// database is not fit.
 func (f *FSM) adopt(h *handle) error {
 	var at record.Applied
 	var limiter *state.LimiterState
@@ -252,7 +252,7 @@ func (f *FSM) adopt(h *handle) error {
 	if old := f.current.Swap(h); old != nil {
 		f.retire(old)
 	}
-	// After the swap: who reads the new epoch reads the new state.
+	// After the swap: whoever reads the new epoch reads the new state.
 	f.epoch.Add(1)
 	f.time.Store(at.Time)
 	f.index.Store(at.Index)
@@ -311,7 +311,7 @@ func (f *FSM) acquire() (*handle, error) {
 	}
 }
 
-// Close waits for reads and snapshots at work, then closes the database. Raft must have been shut down. Idempotent.
+// Close waits for running reads and snapshots, then closes the database. Raft must have been shut down. Idempotent.
 func (f *FSM) Close() error {
 	f.closing.Do(func() {
 		close(f.closed)
@@ -347,15 +347,16 @@ func (f *FSM) fail(err error) {
 	f.failOnce.Do(func() { f.config.Fatal(err) })
 }
 
-// AppliedIndex is the index of the last log entry in the state: the newest command or configuration applied. Raft's own
+// AppliedIndex returns the index of the last log entry in the state: the newest command or configuration applied. Raft's own
 // entries (no-ops, barriers) do not reach the state and do not raise it.
 func (f *FSM) AppliedIndex() uint64 { return f.index.Load() }
 
-// Time is the log's time as of the last applied entry, Unix milliseconds; 0 before the first command. Wait-free.
+// Time returns the log's time as of the last applied entry, Unix milliseconds; 0 before the first command. Wait-free.
 func (f *FSM) Time() int64 { return f.time.Load() }
 
-// Epoch rises after an entry that may end or narrow what a credential can do can be read here, and before its proposer
-// gets an answer; after a restore too. What was read after Epoch returned e holds for credentials as long as Epoch is e.
+// Epoch returns a number that rises with each entry that may end or narrow what a credential can do, and with each restore. It
+// rises after the change is readable and before the proposer gets its answer. So a credential that was read after Epoch
+// returned e stays correct as long as Epoch returns e.
 func (f *FSM) Epoch() uint64 { return f.epoch.Load() }
 
 // WaitApplied returns once the entry at index is applied here. index is a command's or a configuration's; see

@@ -11,9 +11,9 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// planIndex says which organizations may have a plan, in memory: most have none, and who looks for the plans of a user need not read
-// those. It holds some 20 bytes for each organization that has or had one. It says only where to look: the record decides. Safe for
-// concurrent use.
+// planIndex knows which organizations may have a plan. Most have no plan, so a search for a user's plans can skip them. It
+// takes about 20 bytes of memory for each organization that has or had a plan. It only says where to look: the record decides.
+// Safe for concurrent use.
 //
 // It follows the commits, and is filled beside the first reads of a database, as the hashIndex is. Until it is complete every
 // organization may have a plan.
@@ -49,7 +49,8 @@ func (x *planIndex) may(id string) bool {
 	return ok
 }
 
-// fill adds what a transaction sees that is no newer than the first commit that the index follows. It stops early where going says so.
+// fill adds what a transaction sees that is no newer than the first commit that the index follows. It stops early if going
+// returns false.
 func (x *planIndex) fill(txn *badger.Txn, going func() bool) error {
 	n := 0
 	err := record.Each(stored{txn}, record.Org, func(org *state.Organization) error {

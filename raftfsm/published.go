@@ -17,7 +17,7 @@ func (f *FSM) Nodes() ([]state.NodeInfo, error) {
 	return *f.nodes.Load(), nil
 }
 
-// Limiter is the horizon and the rosters as of the last applied entry. Wait-free; the slices belong to the caller.
+// Limiter returns the horizon and the rosters as of the last applied entry. Wait-free; the slices belong to the caller.
 func (f *FSM) Limiter() state.LimiterState {
 	l := *f.limiter.Load()
 	l.Rosters = slices.Clone(l.Rosters)
@@ -31,25 +31,26 @@ func (f *FSM) Limiter() state.LimiterState {
 	return l
 }
 
-// Resets lists the generations of buckets as of the last applied entry, by the buckets' names. Wait-free; what is
-// returned is shared and must not be changed. Read after Limiter, it is of the same index or a later one: a node that goes by
-// a horizon must know every handing back before it in the log.
+// Resets lists the generations of buckets as of the last applied entry, by the buckets' names. Wait-free; what is returned is
+// shared and must not be changed. If it is called after Limiter, its result is at least as new: a node that uses a horizon must
+// know every reset that was handed back before it.
 func (f *FSM) Resets() []state.Reset { return *f.resets.Load() }
 
 // Settings lists the versions of the settings that are kept as of the last applied entry, the oldest first; the last one is in
-// force. Wait-free; what is returned is shared and must not be changed. Read after Limiter, it is of the same index or a later one.
+// force. Wait-free; what is returned is shared and must not be changed. If it is called after Limiter, its result is at least
+// as new.
 func (f *FSM) Settings() []state.Settings { return *f.settings.Load() }
 
-// Level is the cluster's level (state.Level) as of the last applied entry. Wait-free.
+// Level returns the cluster's level (state.Level) as of the last applied entry. Wait-free.
 func (f *FSM) Level() uint64 { return f.level.Load() }
 
-// GossipKeyring is the keyring of gossip as of the last applied entry; its version is 0 where there is none yet. Wait-free; what is
-// returned is shared and must not be changed.
+// GossipKeyring returns the gossip keyring as of the last applied entry; its version is 0 if no key was installed yet.
+// Wait-free; what is returned is shared and must not be changed.
 func (f *FSM) GossipKeyring() state.GossipKeyring { return *f.keyring.Load() }
 
-// Subscribe has fn called after an applied entry, or a restore, changed the horizon, the rosters, the resets, the nodes,
-// the settings or the keyring of gossip; look at Limiter, Resets, Nodes, Settings and GossipKeyring for what is so now. fn is called from Raft's goroutine and must not block. cancel ends
-// it; a call at work may still end after cancel has returned.
+// Subscribe registers fn. It is called after an entry or a restore may have changed the result of Limiter, Resets, Nodes,
+// Settings, Level or GossipKeyring. It runs in Raft's goroutine and must not block. cancel ends the subscription, but does not
+// wait for a running call.
 func (f *FSM) Subscribe(fn func()) (cancel func()) {
 	f.subscribersMu.Lock()
 	defer f.subscribersMu.Unlock()
@@ -137,7 +138,7 @@ func limiterAfter(r record.Reader, before *state.LimiterState, changes map[strin
 	if _, whole := changes[string(record.AtLimiter)]; whole {
 		return record.ReadLimiter(r)
 	}
-	after := *before // the lists are shared: nobody changes them
+	after := *before // the lists are shared and never changed
 	after.Horizon = max(after.Horizon, record.TimeOf(changes[string(record.AtHorizon)]))
 	return &after, nil
 }

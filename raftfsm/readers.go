@@ -9,10 +9,9 @@ import (
 // idleReaders is how many read transactions wait for the next read.
 const idleReaders = 16
 
-// readers keeps read transactions for the next reads of the same moment. Beginning and ending one costs as much as a
-// read: Badger does the accounts of both in a goroutine of its own, which has to be woken. A transaction has one user at
-// a time, and nobody gets one that is older than the last commit, so that who reads after a change sees it. Safe for
-// concurrent use.
+// readers keeps read transactions for reuse until the next commit. Beginning and ending a transaction costs as much as a read,
+// because Badger wakes a goroutine for each. A transaction has one user at a time. It is never older than the last commit, so a
+// read after a change sees the change. Safe for concurrent use.
 type readers struct {
 	moment atomic.Uint64 // how many commits there were
 	idle   [idleReaders]atomic.Pointer[reader]
@@ -34,7 +33,7 @@ func (r *readers) take(h *handle) *reader {
 		}
 		t := r.idle[i].Swap(nil)
 		switch {
-		case t == nil: // somebody else was quicker
+		case t == nil: // another goroutine was quicker
 		case t.moment == moment:
 			return t
 		default:

@@ -14,16 +14,16 @@ import (
 
 // Replacement says how a backup's accounts take the place of a running cluster's.
 type Replacement struct {
-	// EndSessionsAt, Unix milliseconds, ends every session of the backup; 0 leaves them as they were.
+	// EndSessionsAt ends every session of the backup at this time, in Unix milliseconds. 0 leaves the sessions unchanged.
 	EndSessionsAt int64
 }
 
 // reasonRestored is why a session ended that Replacement.EndSessionsAt ended.
 const reasonRestored = "restored"
 
-// kept are the kinds that stay the running cluster's: who its nodes are, what their versions know, who holds which share up to when,
-// which buckets were reset, and what its packets are sealed with. A horizon, a roster or a generation that fell back would let limits
-// be exceeded, and a keyring that did would take nodes out of each other's sight, or a key that was leaked back into use.
+// kept are the kinds that the running cluster keeps: nodes, level, shares, resets and the gossip keyring. An older horizon,
+// roster or generation would allow limits to be exceeded. An older keyring would cut nodes off from each other, or bring a
+// leaked key back.
 const kept = "NXlHZmvy"
 
 // joined are the kinds that are taken from both: what was used up once, here or there, stays used up.
@@ -33,9 +33,11 @@ const joined = "fwW"
 // that is tried again did not happen in what the backup holds, and happens.
 const dropped = "qQ"
 
-// WriteReplaced writes the snapshot that, restored on the nodes of m's cluster, gives them what the backup holds. backup is
-// a whole snapshot, of this cluster or another one. The caller sees to it that nothing is applied after m before that
-// restore: what is kept of the cluster would fall back. Errors: ErrSnapshot, ErrDamaged, the store's, w's.
+// WriteReplaced merges a backup with what m's cluster must keep, and writes the result as a snapshot. backup is a whole
+// snapshot of any cluster. The merge happens on one node before Raft sees it, so all nodes restore the same bytes.
+//
+// The caller must ensure that nothing is applied between m and the restore, otherwise the kept records would go back in time.
+// Errors: ErrSnapshot, ErrDamaged, and errors of the store or of w.
 func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) error {
 	if err := m.fsm.verify(m.handle); err != nil {
 		return err

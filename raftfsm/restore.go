@@ -19,10 +19,9 @@ const (
 	stepSwitched = "switched" // CURRENT names it
 )
 
-// Restore replaces the state by a snapshot. The snapshot is checked and written into a database of its own; replacing
-// CURRENT makes it the state, so a crash at any moment leaves the old state or the new one. Reads go on meanwhile: on
-// the old state until the switch, a read begun before it to its end. Any error goes to Config.Fatal as well, because
-// Raft would go on as if the snapshot were in.
+// Restore replaces the state with a snapshot. It checks the snapshot, writes it into a new database, and then replaces CURRENT.
+// So a crash leaves either the old state or the new one. Reads continue meanwhile; a read that began before the switch finishes
+// on the old state. Any error also goes to Config.Fatal, because Raft would continue as if the restore had succeeded.
 func (f *FSM) Restore(source io.ReadCloser) error {
 	if f.failed.Load() || !f.room() {
 		return ErrFailed
@@ -92,7 +91,7 @@ func (f *FSM) restore(source io.Reader) error {
 	return nil
 }
 
-// clusterID is the cluster that snapshots must be of; "" where that is not known yet.
+// clusterID is the cluster that snapshots must be of; "" if that is not known yet.
 func (f *FSM) clusterID(db *badger.DB) (string, error) {
 	if f.config.ClusterID != "" {
 		return f.config.ClusterID, nil
@@ -143,8 +142,8 @@ func fill(db *badger.DB, r *snapshotReader) error {
 	}
 }
 
-// CheckSnapshot reads a whole snapshot and reports whether Restore would take it, cluster aside. A tool that keeps or
-// brings back a snapshot calls it first. Errors: ErrSnapshot.
+// CheckSnapshot reads a whole snapshot and returns ErrSnapshot if Restore would refuse it. It does not check which cluster the
+// snapshot is from. Call it before storing or restoring a snapshot.
 func CheckSnapshot(source io.Reader) error {
 	_, err := InspectSnapshot(source)
 	return err

@@ -17,7 +17,7 @@ const (
 	memtableLook = 1 << 20
 )
 
-// room waits until there is room, and says false where it is no longer waited for.
+// room waits for disk space, and returns false if Config.Room gives up.
 func (f *FSM) room() bool {
 	if f.config.Room == nil || f.config.Room() {
 		return true
@@ -26,8 +26,8 @@ func (f *FSM) room() bool {
 	return false
 }
 
-// reserveMemtables allocates the blocks of the memtables' logs. They are sparse mapped files, and the first store to a page without a
-// block on a full disk ends the process by SIGBUS. Where it does not succeed the node's watch over the disk is what is left.
+// reserveMemtables allocates the blocks of the memtables' logs. They are sparse mapped files, and the first store to a page
+// without a block on a full disk ends the process by SIGBUS. If the allocation fails, only Config.Room protects the process.
 func (f *FSM) reserveMemtables(dir string) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -44,8 +44,8 @@ func (f *FSM) reserveMemtables(dir string) {
 	}
 }
 
-// CollectValueLog has Badger look for a value log file that is mostly dead and rewrite it; rewritten says that one was. There is
-// nothing in the value log but values above 1 MiB, which this state has none of, and what older ones left.
+// CollectValueLog asks Badger to rewrite a value log file that is mostly garbage, and reports whether it did. The value log
+// holds only values above 1 MiB, which only older versions wrote.
 func (f *FSM) CollectValueLog() (rewritten bool, err error) {
 	h, err := f.acquire()
 	if err != nil {
@@ -59,7 +59,7 @@ func (f *FSM) CollectValueLog() (rewritten bool, err error) {
 	return err == nil, err
 }
 
-// Size is what the database in use has on the disk, in bytes, as of Badger's last look, a minute ago at most: tables and value log.
+// Size returns the bytes of the tables and of the value log on disk. Badger measures them once a minute.
 func (f *FSM) Size() (tables, values int64) {
 	h, err := f.acquire()
 	if err != nil {

@@ -33,15 +33,15 @@ const (
 
 // SnapshotHeader is the beginning of a snapshot.
 type SnapshotHeader struct {
-	// Index and Term of the newest entry in it that changed the state. Index can be lower than that of Raft's own
-	// record of the snapshot, which counts entries that the state never sees.
+	// Index and Term belong to the newest entry that changed the state. Index can be lower than that of Raft's own record of
+	// the snapshot, which counts entries that the state never sees.
 	Index, Term uint64
-	// ClusterID is "" where the snapshot is older than InitCluster.
+	// ClusterID is "" if the snapshot is older than InitCluster.
 	ClusterID string
 }
 
-// ReadSnapshotHeader reads a snapshot's header. At start the newest snapshot in Raft's store must be restored where its
-// Index is above AppliedIndex; else the state already holds all of it. Errors: ErrSnapshot, or the reader's.
+// ReadSnapshotHeader reads a snapshot's header. At start the newest snapshot in Raft's store must be restored if its Index is
+// above AppliedIndex; otherwise the state already holds all of it. Errors: ErrSnapshot, or the reader's.
 func ReadSnapshotHeader(r io.Reader) (SnapshotHeader, error) {
 	fixed := make([]byte, len(snapshotMagic)+2+8+8+1)
 	if _, err := io.ReadFull(r, fixed); err != nil {
@@ -197,7 +197,7 @@ func eachRecord(txn *badger.Txn, fn func(key, value []byte) error) error {
 	return stored{txn}.Ascend(nil, nil, func(key, value []byte) (bool, error) { return true, fn(key, value) })
 }
 
-// Digest is the SHA-256 over all records: equal on replicas that have applied the same entries. It reads everything.
+// Digest returns the SHA-256 over all records: equal on replicas that have applied the same entries. It reads everything.
 func (f *FSM) Digest() ([32]byte, error) {
 	var sum [32]byte
 	h, err := f.acquire()

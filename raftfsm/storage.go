@@ -1,13 +1,13 @@
 package raftfsm
 
-// Storage is how much room the state takes.
+// Storage describes the disk space that the state takes.
 type Storage struct {
-	// LSMBytes are of the tables on disk, ValueLogBytes of the value log; Badger looks once a minute.
+	// LSMBytes is the size of the tables, and ValueLogBytes that of the value log. Badger measures them once a minute.
 	LSMBytes, ValueLogBytes int64
 	Tables                  int
 }
 
-// Storage tells of the present database; nothing once the FSM is closed.
+// Storage returns the figures of the database in use, or zeros once the FSM is closed.
 func (f *FSM) Storage() Storage {
 	h, err := f.acquire()
 	if err != nil {

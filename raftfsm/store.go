@@ -16,16 +16,16 @@ import (
 	"github.com/dgraph-io/badger/v4/options"
 )
 
-// Names inside Config.Dir. The database lives in a directory of its own, named by CURRENT; a restore makes another one
-// and then replaces CURRENT, which is the one moment when the new state takes over.
+// Names inside Config.Dir. The database lives in a subdirectory, named by CURRENT; a restore makes another one and then
+// replaces CURRENT, which is the one moment when the new state takes over.
 const (
 	currentFile = "CURRENT"
 	runningFile = "RUNNING"
 	dbPrefix    = "db-"
 )
 
-// handle is an open database with the number of its users: the FSM itself, reads at work, snapshots at work. It is
-// closed when the last one lets go, so a read begun before a restore ends on the state that it began on.
+// handle is an open database with the number of its users: the FSM itself, and running reads and snapshots. It is closed when
+// the last one lets go, so a read begun before a restore ends on the state that it began on.
 type handle struct {
 	db   *badger.DB
 	dir  string
@@ -35,7 +35,7 @@ type handle struct {
 	readers readers
 	keys    *hashIndex  // follows the commits
 	plans   *planIndex  // likewise
-	touched atomic.Bool // there are, or were, records of record.KeyUse, which only logs of before KeyUsage make
+	touched atomic.Bool // there are, or were, records of record.KeyUse, which only logs older than KeyUsage make
 }
 
 func newHandle(db *badger.DB, dir string) *handle {
@@ -44,14 +44,14 @@ func newHandle(db *badger.DB, dir string) *handle {
 	return h
 }
 
-// close closes the database; nobody retains it any more.
+// close waits for the last user, then closes the database.
 func (h *handle) close() error {
 	<-h.idle
 	h.readers.clear()
 	return h.db.Close()
 }
 
-// retain reports false where the handle is past use.
+// retain reports false if the handle is past use.
 func (h *handle) retain() bool {
 	for {
 		n := h.refs.Load()
@@ -185,7 +185,7 @@ func writeFile(path, content string) error {
 	return syncPath(filepath.Dir(path))
 }
 
-// readCurrent returns the name of the database directory in use, "" where there is none yet.
+// readCurrent returns the name of the database directory in use, or "" before the first start.
 func readCurrent(dir string) (string, error) {
 	content, err := os.ReadFile(filepath.Join(dir, currentFile))
 	if errors.Is(err, fs.ErrNotExist) {

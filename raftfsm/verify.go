@@ -19,14 +19,14 @@ import (
 	"github.com/dgraph-io/badger/v4/table"
 )
 
-// Badger takes a block that it cannot read for one without records, ignores a table with a damaged index, and cuts a log where it is
-// damaged. What is missing then looks as if it had never been there: a revoked key is valid again. So the files are checked before
-// anybody relies on them: at the start, and before a snapshot or a backup is made of them.
+// Badger takes a block that it cannot read for one without records, ignores a table with a damaged index, and cuts a log where
+// it is damaged. What is missing then looks as if it had never been there: a revoked key is valid again. So the files are
+// checked before the node relies on them: at the start, and before a snapshot or a backup is made of them.
 //
 // The tables are read as files, not through Badger: it would answer from its cache, and it panics on some damage without naming the file.
 
-// ErrDamaged: a file of the state is not what was written to it. The node's state is lost: it must be removed from the cluster and join
-// again as a new one.
+// ErrDamaged means that a file of the state is damaged and the node's state is lost. Remove the node from the cluster, then let
+// it join as a new one.
 var ErrDamaged = errors.New("the replicated state is damaged")
 
 func damagedf(path, format string, args ...any) error {
@@ -195,8 +195,9 @@ func verifyMemtable(path string) error {
 	}
 }
 
-// walEntry measures the entry at the beginning of data: two bytes, three numbers (the lengths of key and value, and the end of its life), key, value, CRC-32C.
-// whole is false if that is no complete entry; size is then what its header says, as far as that can be read.
+// walEntry measures the entry at the beginning of data: two bytes, three numbers (the lengths of key and value, and the end of
+// its life), key, value, CRC-32C. whole is false if that is not a complete entry; size is then what its header says, as far as
+// that can be read.
 func walEntry(data []byte) (size int, whole bool) {
 	if len(data) < 2 {
 		return 0, false

@@ -2,5 +2,5 @@
 
 package logstore
 
-// letGo has nothing to do where the system does not count the pages of a file, or cannot be told.
+// letGo has nothing to do if the system does not count the pages of a file, or cannot be told.
 func (s *Store) letGo() {}

@@ -8,9 +8,9 @@ import (
 	"os"
 )
 
-// A bbolt file begins with two meta pages, written in turn; the newer valid one says what is in the file. bbolt takes
-// the older one where the newer is damaged, and the last commit, which may have been acknowledged, is gone without a
-// word. So both must be valid here. A crash does not make one invalid: what counts of a meta page is one sector.
+// A bbolt file begins with two meta pages, written in turn; the newer valid one says what is in the file. bbolt takes the older
+// one if the newer is damaged, and the last commit, which may have been acknowledged, is gone without a word. So both must be
+// valid here. A crash does not make one invalid: what counts of a meta page is one sector.
 const (
 	metaOffset   = 16 // of the meta after its page's header
 	metaSize     = 64

@@ -23,7 +23,7 @@ const (
 type reservation struct {
 	file   *os.File // bbolt's own; nil before it is open
 	to     int64    // everything below this offset
-	blocks int64    // that the file had then: fewer, and bbolt has cut what lay behind its end
+	blocks int64    // that the file had then: fewer, and bbolt has cut what lay beyond its end
 	off    bool     // the file system cannot
 }
 

@@ -5,7 +5,7 @@ import (
 	"syscall"
 )
 
-// keepSize is FALLOC_FL_KEEP_SIZE: bbolt goes by the file's length.
+// keepSize is FALLOC_FL_KEEP_SIZE: bbolt relies on the file's length.
 const keepSize = 1
 
 // reserveBlocks allocates every block of f below to without a change to its length or contents.

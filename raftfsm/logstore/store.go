@@ -1,12 +1,12 @@
 // Package logstore keeps Raft's log and its stable values (term, vote) durably in one bbolt file.
 //
-// Start with [Open]; the [Store] is a raft.LogStore, raft.StableStore and raft.MonotonicLogStore. What it guarantees: an
-// append or a Set that returned nil survives a crash of the process and of the machine; every value read back is the
-// one that was written, since each carries a checksum; and after the first write that failed, no other is tried,
-// because a sync that fails once may "succeed" the next time without having written anything. Such a failure ends the
-// process through Config.Fatal; the next start reads what is really there.
+// Start with [Open]. A [Store] is a raft.LogStore, a raft.StableStore and a raft.MonotonicLogStore.
 //
-// DESIGN.md says why bbolt.
+// An append or a Set that returned nil survives a crash of the process or the machine. Every value carries a checksum, so
+// damage is detected. After a failed write the store tries no other, because a second sync may report success without writing
+// anything. It ends the process through Config.Fatal, and the next start reads what is really on disk.
+//
+// DESIGN.md explains the choice of bbolt and lists the failures.
 package logstore
 
 import (
@@ -35,14 +35,14 @@ var (
 )
 
 var (
-	// ErrCorrupt: the file is not what was written to it. The node's log is lost: it must be removed from the cluster
-	// and join again with a new id.
+	// ErrCorrupt means that the file is damaged and the node's log is lost. Remove the node from the cluster, then let it join
+	// with a new id.
 	ErrCorrupt = errors.New("raft log is corrupt")
-	// ErrPoisoned: an earlier write failed, so this one was not tried. Not retryable without a restart.
+	// ErrPoisoned means that an earlier write failed, so this one was not tried. Only a restart helps.
 	ErrPoisoned = errors.New("raft log store has failed")
-	// ErrNoSpace: an append was refused before anything was written, since the disk has no room for it. Retryable.
+	// ErrNoSpace means that an append was refused because the disk is full. Nothing was written, and a retry is safe.
 	ErrNoSpace = errors.New("no space for the raft log")
-	// ErrLocked: another process has the file open.
+	// ErrLocked means that another process has the file open.
 	ErrLocked = errors.New("raft log is in use by another process")
 	// ErrNotFound is Get's answer for a missing key. Raft compares the text.
 	ErrNotFound = errors.New("not found")
@@ -64,19 +64,19 @@ var (
 
 // Config is what Open needs.
 type Config struct {
-	// Path of the file; it is made where it does not exist, its directory is not.
+	// Path is the file's path. Open creates the file if necessary, but not its directory.
 	Path string
-	// Logger; nil: slog.Default().
+	// Logger receives background messages. The default is slog.Default().
 	Logger *slog.Logger
-	// Fatal ends the process after the first failed write. It is called once. nil: log the error and os.Exit(3). If it
-	// returns (in a test), the store refuses everything with ErrPoisoned.
+	// Fatal ends the process after the first failed write. It is called once. The default logs the error and calls os.Exit(3).
+	// If it returns (in a test), the store refuses everything with ErrPoisoned.
 	Fatal func(error)
-	// Room is asked before each append; its error refuses the append with ErrNoSpace. nil: the disk's own limit alone.
+	// Room is called before each append. If it returns an error, the append fails with ErrNoSpace. It may be nil.
 	Room func() error
 
-	reserve  func(*os.File, int64) error                      // reserveBlocks, but for tests
-	openFile func(string, int, os.FileMode) (*os.File, error) // os.OpenFile, but for tests
-	commit   func(*bbolt.Tx) error                            // Tx.Commit, but for tests
+	reserve  func(*os.File, int64) error                      // reserveBlocks, except in tests
+	openFile func(string, int, os.FileMode) (*os.File, error) // os.OpenFile, except in tests
+	commit   func(*bbolt.Tx) error                            // Tx.Commit, except in tests
 }
 
 // Store is an open log. Safe for concurrent use.
@@ -184,12 +184,12 @@ func (s *Store) install() error {
 
 func (s *Store) temporary() string { return s.config.Path + ".new" }
 
-// openFile opens bbolt. Where the file is garbled, bbolt panics or reads outside of its mapping; both become ErrCorrupt.
+// openFile opens bbolt. If the file is garbled, bbolt panics or reads outside of its mapping; both become ErrCorrupt.
 func openFile(path string, open func(string, int, os.FileMode) (*os.File, error)) (db *bbolt.DB, err error) {
 	defer corruptOnPanic(&err)()
 	db, err = bbolt.Open(path, 0o600, &bbolt.Options{
 		Timeout:        lockTimeout,
-		NoFreelistSync: true, // else every commit writes the whole list of free pages
+		NoFreelistSync: true, // otherwise every commit writes the whole list of free pages
 		FreelistType:   bbolt.FreelistMapType,
 		OpenFile:       open,
 	})
@@ -301,7 +301,7 @@ func (s *Store) verify() (err error) {
 // IsMonotonic tells Raft to drop the old log when a snapshot supersedes it, so that the log never has a gap.
 func (s *Store) IsMonotonic() bool { return true }
 
-// Close waits for the transaction at work and closes the file. Idempotent.
+// Close waits for the running transaction and closes the file. Idempotent.
 func (s *Store) Close() error {
 	s.closing.Do(func() {
 		if err := s.db.Close(); err != nil {
@@ -311,7 +311,7 @@ func (s *Store) Close() error {
 	return s.ended
 }
 
-// Size is the file's size and how much of it is free, in bytes.
+// Size returns the file's size and how much of it is free, in bytes.
 func (s *Store) Size() (file, free int64) {
 	if info, err := os.Stat(s.config.Path); err == nil {
 		file = info.Size()
@@ -320,8 +320,8 @@ func (s *Store) Size() (file, free int64) {
 	return file, int64(stats.FreePageN+stats.PendingPageN) * s.pageSize
 }
 
-// write runs fn in one durable transaction. The first failure poisons the store, but for ErrNoSpace, of which fn knows
-// before it writes.
+// write runs fn in one durable transaction. The first failure poisons the store, except for ErrNoSpace, which fn detects before
+// it writes.
 func (s *Store) write(operation string, fn func(*bbolt.Tx) error) error {
 	if cause := s.poison.Load(); cause != nil {
 		return fmt.Errorf("%s: %w: %w", operation, ErrPoisoned, *cause)
@@ -348,7 +348,7 @@ func (s *Store) update(fn func(*bbolt.Tx) error) (err error) {
 	done := false
 	defer func() {
 		if !done {
-			// After a commit that failed there is nothing to roll back; bbolt says so, and nobody needs to know.
+			// After a failed commit there is nothing to roll back, so bbolt's error does not matter.
 			_ = tx.Rollback()
 		}
 	}()
@@ -371,7 +371,7 @@ func (s *Store) view(fn func(*bbolt.Tx) error) (err error) {
 	return s.db.View(fn)
 }
 
-// FirstIndex is the index of the oldest entry, 0 where there is none.
+// FirstIndex returns the index of the oldest entry, or 0 if the log is empty.
 func (s *Store) FirstIndex() (index uint64, err error) {
 	err = s.view(func(tx *bbolt.Tx) error {
 		if key, _ := tx.Bucket(bucketLog).Cursor().First(); key != nil {
@@ -382,7 +382,7 @@ func (s *Store) FirstIndex() (index uint64, err error) {
 	return index, err
 }
 
-// LastIndex is the index of the newest entry, 0 where there is none.
+// LastIndex returns the index of the newest entry, or 0 if the log is empty.
 func (s *Store) LastIndex() (index uint64, err error) {
 	err = s.view(func(tx *bbolt.Tx) error {
 		index = lastIndex(tx)
@@ -429,9 +429,9 @@ func (s *Store) touch(size int) {
 // StoreLog is StoreLogs of one entry.
 func (s *Store) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs appends consecutive entries; when it returns nil they are on disk. Entries that begin above the log's end
-// replace it: that happens where the process died after a snapshot was taken over and before Raft dropped the log
-// that it superseded. Errors: ErrNoSpace, with which nothing has happened; ErrPoisoned; after any other the store is poisoned.
+// StoreLogs appends consecutive entries; when it returns nil they are on disk. Entries that begin above the log's end replace
+// it: that happens if the process died after a snapshot was taken over and before Raft dropped the log that it superseded.
+// Errors: ErrNoSpace, after which nothing has changed; ErrPoisoned; after any other the store is poisoned.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil

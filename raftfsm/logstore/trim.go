@@ -7,14 +7,13 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// trimStep is how many bytes of entries one transaction drops at most from the log's beginning, but for the one that goes beyond
-// it. Appends wait for the transaction at work, and each entry dropped is a page to be read, from the disk where it lay long.
+// trimStep is the number of bytes after which a transaction stops dropping entries from the log's beginning. Appends wait for
+// the running transaction, and each dropped entry costs the read of a page, possibly from disk.
 const trimStep = 4 << 20
 
-// DeleteRange removes the entries from min to max, both included; only from the beginning or the end of the log. The end,
-// which another leader's entries are about to replace, goes at once, and so does the whole log: what a crash left of either
-// would lie behind a gap. The beginning goes in steps, each of which leaves a log without gaps, so that appends get their
-// turn in between.
+// DeleteRange removes the entries from min to max, inclusive. The range must be at the beginning or the end of the log. The
+// end, or the whole log, is removed in one transaction, because a crash in between would leave a gap. The beginning is removed
+// in steps, so that appends can run in between.
 func (s *Store) DeleteRange(min, max uint64) error {
 	for {
 		more := false

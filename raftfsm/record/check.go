@@ -11,8 +11,8 @@ import (
 // ErrSchema means that a version with a different layout wrote the database.
 var ErrSchema = errors.New("unknown schema version")
 
-// Check finds out whether this version can read a record. A snapshot of a newer version is refused here, and not
-// at the first request that needs what it can't read.
+// Check returns an error if this version cannot read a record. So a snapshot of a newer version is refused at once, and not at
+// the first request that needs the record.
 func Check(key, value []byte) error {
 	var err error
 	switch KindOf(key) {

@@ -16,10 +16,9 @@ const (
 	factWays  = 4
 )
 
-// facts remembers what many keys or tokens have in common, and what is read for each of them: of keys the organization, and what
-// their makers leave them; of tokens the user, and the role in an organization. Whatever changes one of these raises the
-// epoch, so a fact that was read at an epoch holds as long as that one does. That there is none of it is not remembered: what is made
-// need not raise the epoch. A slot is lost to whoever comes next, which costs one more read. Safe for concurrent use.
+// facts caches what many credentials have in common. For API keys that is the organization and the lineage; for tokens it is
+// the user and the role. Every change to these raises the epoch, so a fact is valid as long as its epoch. Missing records are
+// not cached, because creating one need not raise the epoch. An evicted fact costs one more read. Safe for concurrent use.
 type facts struct {
 	seed   maphash.Seed
 	orgs   factTable[state.Organization]
@@ -75,8 +74,7 @@ func (t *factTable[T]) put(hash, epoch uint64, id factID, value T) {
 	set[victim].Store(&fact[T]{epoch, id, value})
 }
 
-// organization finds one by id, without its name, which changes without raising the epoch; ok is false where there is no
-// record.
+// organization finds one by id, without its name, which changes without raising the epoch; ok is false if there is no record.
 func (f *facts) organization(r Reader, epoch uint64, id string, org *state.Organization) (ok bool, err error) {
 	hash := f.hash(factID{id})
 	if known, ok := f.orgs.get(hash, epoch, factID{id}); ok {
@@ -114,7 +112,7 @@ func (f *facts) bind(r Reader, epoch uint64, key *state.APIKey) error {
 	return err
 }
 
-// user says whether a user is there and neither disabled nor deleted, and which organization is the user's own.
+// user reports whether a user is there and neither disabled nor deleted, and which organization is the user's own.
 func (f *facts) user(r Reader, epoch uint64, id string) (userFact, error) {
 	hash := f.hash(factID{id})
 	if known, ok := f.users.get(hash, epoch, factID{id}); ok {
@@ -129,7 +127,7 @@ func (f *facts) user(r Reader, epoch uint64, id string) (userFact, error) {
 	return known, nil
 }
 
-// role is a user's role in an organization, "" where the user is no member.
+// role returns a user's role in an organization, or "" if the user is not a member.
 func (f *facts) role(r Reader, epoch uint64, organizationID, userID string) (string, error) {
 	id := factID{userID, organizationID}
 	hash := f.hash(id)

@@ -6,7 +6,7 @@ import (
 	"math"
 )
 
-// SchemaVersion is the layout below. Another layout takes the next number, and a migration.
+// SchemaVersion numbers the layout below. A different layout needs the next number and a migration.
 const SchemaVersion = 1
 
 // HashSize is the length of every hash in a key or a record, in bytes.
@@ -37,7 +37,7 @@ const (
 	APIKey         Kind = 'k' // k<key> -> APIKey, LastUsedAt left 0
 	KeyHash        Kind = 'h' // h<hash> -> key; present and previous secret
 	OrgKey         Kind = 'K' // K<org> 0 <key>; keys that are not revoked
-	KeyUse         Kind = 't' // t<key> -> time of last use, of before there was KeyUsage
+	KeyUse         Kind = 't' // t<key> -> time of last use; from logs older than KeyUsage
 	KeyUsage       Kind = 'T' // T<key> -> KeyUsage
 	Session        Kind = 's' // s<session> -> Session
 	UserSession    Kind = 'S' // S<user> 0 <session>; sessions that have not ended
@@ -86,7 +86,8 @@ func (k Kind) Key(id string) []byte {
 	return append(append(make([]byte, 0, 1+len(id)), byte(k)), id...)
 }
 
-// PastNameKey is where a user name is remembered whose account has ended. The name itself was the person's, and does not stay.
+// PastNameKey returns the key that reserves the user name of a deleted account. It holds only a hash, because the name is
+// personal data.
 func PastNameKey(username string) []byte {
 	hash := sha256.Sum256([]byte(username))
 	return PastName.Key(string(hash[:]))
@@ -130,10 +131,10 @@ func TimeOf(data []byte) int64 {
 	return int64(min(binary.BigEndian.Uint64(data), math.MaxInt64))
 }
 
-// Applied is the meta record: up to where the log is in the state, and the FSM's own time.
+// Applied is the record of the last log entry in the state.
 type Applied struct {
 	Index, Term uint64
-	Time        int64 // the log's time, Unix milliseconds (logTime)
+	Time        int64 // the log's time, Unix milliseconds at that entry
 }
 
 // Encode returns the value of the record.

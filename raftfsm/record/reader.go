@@ -26,7 +26,7 @@ type Reader interface {
 // It may read other records.
 type Visit func(key, value []byte) (more bool, err error)
 
-// find decodes the record at key; nil where it is missing.
+// find decodes the record at key; nil if it is missing.
 func find[T any](r Reader, key []byte) (*T, error) {
 	entity := new(T)
 	if found, err := r.Decode(key, entity); err != nil || !found {

@@ -2,10 +2,11 @@ package record
 
 import "sluice/raftfsm/state"
 
-// View reads the state as of the last applied entry. Each call sees one moment of it and stays on it to its end, a
-// restore beside it included. A missing entity is (nil, nil); an error means that the store failed, or ErrClosed. What
-// is returned belongs to the caller. Ended, revoked and deleted entities are returned as they are.
-// Safe for concurrent use; any number of Views of one FSM are the same.
+// View reads the state as of the last applied entry. Each call sees one moment, even during a restore. A missing entity is
+// (nil, nil); an error means that the store failed or is closed. Results belong to the caller. Safe for concurrent use.
+//
+// Ended, revoked and deleted entities are returned too. API keys come with the restrictions of their makers applied
+// (state.Lineage).
 type View struct {
 	store Store
 	facts *facts
@@ -175,7 +176,8 @@ func (v *View) SessionsOf(userID string) (sessions []state.Session, err error) {
 	return sessions, err
 }
 
-// SigningKeys lists all that may still verify, oldest first; look at VerifiesTo. The last one is the newest.
+// SigningKeys lists the signing keys, oldest first. The caller must check VerifiesTo: an expired key stays until the next one
+// is added.
 func (v *View) SigningKeys() (keys []state.SigningKey, err error) {
 	err = v.read(func(r Reading) error {
 		keys, err = All[state.SigningKey](r, SigningKey)
@@ -184,12 +186,12 @@ func (v *View) SigningKeys() (keys []state.SigningKey, err error) {
 	return keys, err
 }
 
-// ClusterSecrets is nil until the first leader has made them.
+// ClusterSecrets returns the cluster's secrets, or nil until the first leader has made them.
 func (v *View) ClusterSecrets() (*state.ClusterSecrets, error) {
 	return one[state.ClusterSecrets](v, AtSecrets)
 }
 
-// GossipKeyring is nil until a key of gossip was installed.
+// GossipKeyring returns the gossip keyring, or nil if no key was installed yet.
 func (v *View) GossipKeyring() (*state.GossipKeyring, error) {
 	return one[state.GossipKeyring](v, AtGossipKeyring)
 }

@@ -12,10 +12,11 @@ import (
 // takes many short calls rather than one long one.
 const AuditScan = 20_000
 
-// Audit lists events, newest first, older than the event id `before` ("" for the newest). An event that is not there
-// any more has nothing older: the oldest are removed first. next is what `before` has to be to go on, "" where the list
-// ends here. The cost is that of the events passed over: those of one organization where the filter names one, and never
-// those after filter.Until; after AuditScan of them the page is cut short.
+// Audit lists events that are older than the event id `before` ("" for all), newest first. If that event was pruned, the list
+// is empty, because the oldest events go first. next is the `before` of the next page, or "" at the end.
+//
+// The cost depends on the events examined. Only the filter's organization and times reduce them. After AuditScan events the
+// page is cut short.
 func (v *View) Audit(filter state.AuditFilter, before string, limit int) (events []state.AuditEvent, next string, err error) {
 	if limit <= 0 {
 		return nil, "", nil

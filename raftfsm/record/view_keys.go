@@ -7,8 +7,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// KeyAuth finds what deciding about a key takes by the SHA-256 of its present or previous secret, revoked and expired
-// keys too; nil for an unknown one. The key is as its makers leave it.
+// KeyAuth returns everything needed to authenticate an API key, by the SHA-256 of its present or previous secret. It finds
+// revoked and expired keys too.
 func (v *View) KeyAuth(hash [32]byte) (auth *state.KeyAuth, err error) {
 	epoch := v.Epoch() // before the read: what is read is at least this new
 	err = v.read(func(r Reading) error {
@@ -40,7 +40,7 @@ func (v *View) KeyAuth(hash [32]byte) (auth *state.KeyAuth, err error) {
 }
 
 // KeyByHash finds a key by the SHA-256 of its present or previous secret, revoked and expired ones too. LastUsedAt is not
-// filled in: nobody who holds a secret asks, and it would be half of the cost. The key is as its makers leave it.
+// filled in: no caller needs it, and it would double the cost.
 func (v *View) KeyByHash(hash [32]byte) (key *state.APIKey, err error) {
 	epoch := v.Epoch() // before the read: what is read is at least this new
 	err = v.read(func(r Reading) error {
@@ -98,7 +98,7 @@ func findKey(r Reading, id string) (*state.APIKey, error) {
 	return key, nil
 }
 
-// findUsage loads a key's usage; zero where it was never used.
+// findUsage loads a key's usage; zero if it was never used.
 func findUsage(r Reading, id string) (state.KeyUsage, error) {
 	usage, err := find[state.KeyUsage](r, KeyUsage.Key(id))
 	switch {
@@ -128,7 +128,7 @@ func (v *View) KeyUsage(ids ...string) (list []state.KeyUsage, err error) {
 	return list, err
 }
 
-// Key finds a key by id, as its makers leave it.
+// Key finds an API key by id.
 func (v *View) Key(id string) (key *state.APIKey, err error) {
 	epoch := v.Epoch() // before the read: what is read is at least this new
 	err = v.read(func(r Reading) error {
@@ -140,8 +140,8 @@ func (v *View) Key(id string) (key *state.APIKey, err error) {
 	return key, err
 }
 
-// Keys lists an organization's keys that were not revoked themselves, oldest first, after the id `after` ("" for the first page). They
-// are as their makers leave them: one that ended with the key that made it has a RevokedAt.
+// Keys lists an organization's keys that were not revoked themselves, oldest first, after the id `after` ("" for the first
+// page). A key that was revoked with its maker is listed, and has a RevokedAt.
 func (v *View) Keys(organizationID, after string, limit int) ([]state.APIKey, error) {
 	return v.keysIn(OrgKey.Pair(organizationID, ""), OrgKey.Pair(organizationID, after), limit)
 }

@@ -34,7 +34,7 @@ func (v *View) IdentitiesAt(provider string, limit int) ([]state.Identity, error
 	return v.identities(IdentityKey(provider, ""), provider+"\x00", limit)
 }
 
-// identities lists those whose keys begin with prefix; what follows it there is, behind base, the key of the identity itself.
+// identities lists the identities under prefix. base plus the rest of each key is the identity's own key.
 func (v *View) identities(prefix []byte, base string, limit int) (list []state.Identity, err error) {
 	err = v.read(func(r Reading) error {
 		return each(r, prefix, prefix, func(rest string) (bool, error) {
@@ -48,7 +48,7 @@ func (v *View) identities(prefix []byte, base string, limit int) (list []state.I
 	return list, err
 }
 
-// ProviderIssuers is nil until the cluster knows the issuers of older identities.
+// ProviderIssuers returns the issuers of older identities, or nil until the cluster has recorded them.
 func (v *View) ProviderIssuers() (*state.ProviderIssuers, error) {
 	return one[state.ProviderIssuers](v, AtIssuers)
 }

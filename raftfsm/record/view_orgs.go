@@ -20,8 +20,8 @@ func (v *View) MembersOf(organizationID, after string, limit int) (list []state.
 	return list, err
 }
 
-// TokenAuth finds what deciding about an access token takes, all of one moment; nil where there is no such session. With no organization
-// it is the user's own.
+// TokenAuth returns everything needed to authenticate an access token, or nil if the session is unknown. An empty
+// organizationID means the user's personal organization.
 func (v *View) TokenAuth(sessionID, userID, organizationID string) (auth *state.TokenAuth, err error) {
 	epoch := v.Epoch() // before the read: what is read is at least this new
 	err = v.read(func(r Reading) error {

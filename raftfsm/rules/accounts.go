@@ -12,7 +12,7 @@ import (
 
 func registerUser(b *Batch, c state.RegisterUser) state.Result { return registerTaking(b, c, nil) }
 
-// registerTaking is registerUser for a user who gets the address of holder, nil for an address that nobody has.
+// registerTaking is registerUser for a user who gets the address of holder. holder is nil if the address is free.
 func registerTaking(b *Batch, c state.RegisterUser, holder *state.User) state.Result {
 	if result, ok := replayed(b, c.Idempotency); ok {
 		return result
@@ -195,8 +195,8 @@ func startSession(b *Batch, c state.StartSession) state.Result {
 	return result
 }
 
-// makeRoom ends the oldest live sessions so that one more makes limit, and returns how many. Expired ones are not
-// counted; they end only where the list of open ones is full.
+// makeRoom ends the oldest live sessions so that one more makes limit, and returns how many. Expired ones are not counted; they
+// end only if the list of open ones is full.
 func makeRoom(b *Batch, open []state.Session, limit int, at int64) int {
 	expired := func(s state.Session) bool { return s.ExpiresAt <= b.at.Time }
 	if len(open) >= maxSessions {

@@ -81,7 +81,7 @@ func (b *Batch) fail(err error) {
 	}
 }
 
-// get returns nil where the key is missing. The value must not be changed.
+// get returns nil if the key is missing. The value must not be changed.
 func (b *Batch) get(key []byte) []byte {
 	if b.err != nil {
 		return nil
@@ -127,7 +127,7 @@ func (b *Batch) store(key []byte, entity any) {
 	b.put(key, value)
 }
 
-// load reads an entity; nil where it is missing.
+// load reads an entity; nil if it is missing.
 func load[T any](b *Batch, key []byte) *T {
 	value := b.get(key)
 	if value == nil {
@@ -210,7 +210,7 @@ func (b *Batch) Keep() {
 	b.effects = 0
 }
 
-// drop forgets the changes of the entry at work.
+// drop forgets the changes of the current entry.
 func (b *Batch) drop() {
 	clear(b.cmd)
 	b.effects = 0

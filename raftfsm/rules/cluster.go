@@ -107,8 +107,8 @@ func hasLeft(limiter state.LimiterState, node string) bool {
 	return slices.ContainsFunc(limiter.Leaves, func(l state.LeaveInfo) bool { return l.Leaver == node })
 }
 
-// neededLeaves are those whose leaver a roster names, and those of their heirs: who has a share now is found by going
-// from one to the next. A leaver that is still a member might come into a roster yet.
+// neededLeaves are those whose leaver a roster names, and those of their heirs: a share's present holder is found by going from
+// one to the next. A leaver that is still a member might come into a roster yet.
 func neededLeaves(b *Batch, limiter state.LimiterState) []state.LeaveInfo {
 	needed := make(map[string]bool)
 	for _, roster := range limiter.Rosters {

@@ -5,7 +5,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// maxSealedKey bounds one sealed key in the keyring of gossip, in bytes.
+// maxSealedKey bounds one sealed key in the gossip keyring, in bytes.
 const maxSealedKey = 256
 
 // putGossipKeyring replaces the keyring by the next version.
@@ -40,8 +40,8 @@ func putGossipKeyring(b *Batch, c state.PutGossipKeyring) state.Result {
 	return state.Result{}
 }
 
-// resealGossipKey leaves the version as it is: what gossip goes by does not change, so nodes have nothing to take up, and a keyring that
-// is on its way is not refused for it. Where that one brings values from before, the next look at everything finds them.
+// resealGossipKey keeps the keyring's version, because the keys themselves do not change. So it does not make an operator's
+// PutGossipKeyring fail. If that command brings back old ciphertexts, the leader's next scan finds them.
 func resealGossipKey(b *Batch, r *state.ResealedRecord) bool {
 	keyring := load[state.GossipKeyring](b, record.AtGossipKeyring)
 	if keyring == nil {

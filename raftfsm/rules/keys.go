@@ -71,7 +71,8 @@ func uncountKey(b *Batch, key *state.APIKey, alone bool) {
 	addKeys(b, org, key.CreatedBy, -n)
 }
 
-// addKeys adds to the counts of an organization and of a maker, and of those who made that one.
+// addKeys adds n to the counts of an organization and of a chain of makers. With these counts, a revocation frees the places of
+// all descendants without reading them. Otherwise the finder of a leaked key could use up the quota permanently.
 func addKeys(b *Batch, org *state.Organization, maker string, n int64) {
 	org.Keys = max(org.Keys+n, 0)
 	b.store(record.Org.Key(org.ID), org)
@@ -93,7 +94,7 @@ func PutKey(b *Batch, key *state.APIKey) {
 	b.put(record.OrgKey.Pair(key.OrganizationID, key.ID), nil)
 }
 
-// saveKey stores a key's record. The last use has a record of its own: it changes every minute, the key hardly ever.
+// saveKey stores a key's record. The last use has a separate record: it changes every minute, the key hardly ever.
 func saveKey(b *Batch, key *state.APIKey) {
 	saved := *key
 	saved.LastUsedAt = 0
@@ -120,8 +121,7 @@ func updateKey(b *Batch, c state.UpdateKey) state.Result {
 	if key == nil || endedWithMaker(b, key) {
 		return refuse(state.CodeNotFound)
 	}
-	// A key changes none that is stronger: neither what that one has now, whatever it had when the change was proposed, nor
-	// what it would have.
+	// A key must not change a stronger key. Both the target's present scopes and its new scopes count.
 	grants, ok := may(b, c.Actor, key.OrganizationID)
 	if !ok || !covers(grants, key.Scopes) || c.Scopes != nil && !covers(grants, *c.Scopes) {
 		return refuse(state.CodeForbidden)
@@ -165,7 +165,7 @@ func rotateKey(b *Batch, c state.RotateKey) state.Result {
 	if key == nil || endedWithMaker(b, key) {
 		return refuse(state.CodeNotFound)
 	}
-	// Who rotates a key gets its secret: a key that rotated a stronger one would have more than it was given.
+	// Whoever rotates a key gets its secret: a key that rotated a stronger one would have more than it was given.
 	grants, ok := may(b, c.Actor, key.OrganizationID)
 	if !ok || !covers(grants, key.Scopes) {
 		return refuse(state.CodeForbidden)
@@ -195,7 +195,7 @@ func revokeKeyAlone(b *Batch, c state.RevokeKeyAlone) state.Result {
 	return endKey(b, state.RevokeKey(c), true)
 }
 
-// endKey revokes a key; alone is set where the keys that it made live on.
+// endKey revokes a key; alone is set if the keys that it made live on.
 func endKey(b *Batch, c state.RevokeKey, alone bool) state.Result {
 	key := liveKey(b, c.KeyID)
 	if key == nil {

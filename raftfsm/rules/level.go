@@ -17,7 +17,8 @@ func raiseLevel(b *Batch, c state.RaiseLevel) state.Result {
 	return state.Result{}
 }
 
-// level returns the cluster's level at the entry at work. Rules that behave in a new way ask it, because entries of before must apply as they did.
+// level returns the cluster's level at the current entry. Rules that behave in a new way ask it, because older entries must
+// apply as they did.
 func (b *Batch) level() uint64 {
 	if l := load[state.ClusterLevel](b, record.AtLevel); l != nil {
 		return l.Level

@@ -19,7 +19,8 @@ func logTime(b *Batch, proposedAt int64) int64 {
 // fallNoted is from which fall of the log's time on a record is kept of it, in milliseconds. Leaders' clocks differ by less.
 const fallNoted = 60 * 1000
 
-// noteFall records that the log's time was ahead before the entry at work: what has a later time from before this entry is no younger than it.
+// noteFall records that the log's time fell at the current entry. Earlier records with a later time are at least as old as this
+// entry.
 func noteFall(b *Batch, before int64) {
 	if before-b.at.Time >= fallNoted {
 		b.put(record.AtFall, record.AppendTime(binary.BigEndian.AppendUint64(nil, b.at.Index), b.at.Time))

@@ -13,8 +13,7 @@ const (
 	onceStep     = 4               // how many are forgotten by one command: more than it adds
 )
 
-// takeOnce notes that something has happened, and the session that comes with it, "" for none; the code of the refusal, ""
-// for none.
+// takeOnce records the use of a Once and its session, which may be "". It returns the code of the refusal, or "".
 func takeOnce(b *Batch, once state.Once, session string) string {
 	switch {
 	case len(once.Hash) != record.HashSize || len(once.Kind) > maxReason || once.ExpiresAt-b.at.Time > maxOnceAhead:
@@ -66,7 +65,7 @@ func PutIdentity(b *Batch, i state.Identity) {
 	b.put(record.UserIdentityKey(i.UserID, i.Provider, i.Subject), nil)
 }
 
-// subjectOf is the subject of a user's identity at a provider, "" where there is none.
+// subjectOf returns the subject of a user's identity at a provider, or "".
 func subjectOf(b *Batch, user, provider string) string {
 	prefix := record.UserIdentityKey(user, provider, "")
 	records := b.scan(prefix, prefix, 1)

@@ -16,8 +16,8 @@ func validRole(role string) bool {
 // everything is the scope of a key that can do all that an admin can: whoever makes admins gives as much away.
 var everything = []string{"*"}
 
-// mayGive reports whether an actor that passed may, with these grants, can give and take each of the roles: an owner's is
-// the owners' alone, and an admin's takes a key with everything, since an admin can make such a key.
+// mayGive reports whether an actor with these grants (see may) can give and take each of the roles. Only owners can do so for
+// owners. For admins a key needs every scope, because an admin can make such a key.
 func mayGive(b *Batch, actor state.Actor, grants *[]string, org string, roles ...string) bool {
 	for _, role := range roles {
 		switch role {
@@ -77,7 +77,7 @@ func membershipsOf(b *Batch, user string) []string {
 	return orgs
 }
 
-// otherOwner reports whether somebody but user owns an organization and can act. A disabled owner does not count: an
+// otherOwner reports whether a different user owns an organization and can act. A disabled owner does not count: an
 // organization must not be left to one.
 func otherOwner(b *Batch, list []state.Membership, user string) bool {
 	for _, m := range list {
@@ -136,7 +136,7 @@ func deleteOrg(b *Batch, c state.DeleteOrg) state.Result {
 	if code != "" {
 		return refuse(code)
 	}
-	// That it is gone is a record to be found; the memberships only say who may act in it, which nobody may now.
+	// The record stays and marks the deletion. The memberships only grant rights, so they go.
 	list := members(b, org.ID, maxMembers+1)
 	if len(list) > maxMembers {
 		return refuse(state.CodeMembershipLimit)
@@ -222,8 +222,8 @@ func removeMember(b *Batch, c state.RemoveMember) state.Result {
 	return state.Result{}
 }
 
-// managedMember finds a membership that the actor may take away and, where role is not "", replace by role; otherwise
-// the refusal's code. Everybody may give up the own one.
+// managedMember returns a membership that the actor may remove, or change to role if that is not "". Otherwise it returns the
+// code of the refusal. Every member may leave.
 func managedMember(b *Batch, actor state.Actor, orgID, userID, role string) (*state.Organization, *state.Membership, string) {
 	org := liveOrg(b, orgID)
 	if org == nil {

@@ -22,13 +22,13 @@ func recoverCluster(b *Batch, c state.RecoverCluster) state.Result {
 	}
 	secrets.ClusterID = c.ClusterID
 	b.store(record.AtSecrets, *secrets)
-	// Versions of before speak no Raft with a recovered cluster: better they are told that when they ask to join.
+	// Older versions cannot speak Raft with a recovered cluster. The level tells them so when they ask to join.
 	if level := raiseLevel(b, state.RaiseLevel{Level: state.LevelOf(state.TypeRecoverCluster)}); level.Refused != "" {
 		return level
 	}
 
 	limiter := loadLimiter(b)
-	// A cluster that nobody was in but this node has no windows that others may have opened. (It has no use for this either.)
+	// If this node was the only member, no other node can have opened a window.
 	if len(limiter.Rosters) > 0 && len(c.Lost) > 0 {
 		since := min(c.Since, limiter.Horizon)
 		limiter.Rosters = slices.DeleteFunc(limiter.Rosters, func(r state.Roster) bool { return r.Index > c.Committed || r.From > since })

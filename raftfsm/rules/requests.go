@@ -31,8 +31,8 @@ func remembers(e state.Envelope) bool {
 	return true
 }
 
-// Requests knows where the oldest request id is, so that looking for expired ones costs nothing most of the time.
-// It is a hint that is found again after a start; what it decides depends on the records alone.
+// Requests caches the position of the oldest request id, so that the search for expired ids is usually free. It never affects a
+// result. The zero value is ready to use; start with a new one whenever the store is replaced.
 type Requests struct {
 	floor uint64 // no record has a lower index
 	empty bool   // there is no record
@@ -83,7 +83,7 @@ func (q *Requests) expire(b *Batch) {
 	}
 }
 
-// find looks for the oldest record; false where there is none.
+// find looks for the oldest record, and reports whether there is one.
 func (q *Requests) find(b *Batch) bool {
 	records := b.scan(record.RequestAge.Prefix(), record.RequestAge.Numbered(q.floor), 1)
 	if len(records) == 0 {

@@ -103,9 +103,9 @@ func counts(r *state.Reset) int64 {
 	return 2*window*1000 + resetSlack
 }
 
-// ownedRoom reports whether a customer may have count more resets kept beside those that there are. Customers' resets end by themselves:
-// once a bucket would be as it is without the reset, it can be handed back. That costs a token bucket what it holds, so it is done only
-// where room is short, to the customer who needs it or to all.
+// ownedRoom reports whether a customer may have count more resets kept beside those that there are. Customers' resets end by
+// themselves: once a bucket would be as it is without the reset, it can be handed back. That costs a token bucket what it
+// holds, so it is done only if room is short, to the customer who needs it or to all.
 func ownedRoom(b *Batch, owner string, resets []*state.Reset, count int, now int64) bool {
 	own, used := 0, 0
 	for _, r := range resets {

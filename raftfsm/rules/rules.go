@@ -113,8 +113,8 @@ func rememberAnswer(b *Batch, answer *state.Idempotency) {
 	b.put(record.IdempotencyAge.Timed(answer.CreatedAt, string(answer.Scope)), nil)
 }
 
-// audit records events. One whose id exists is left as it is; one without a usable id is dropped, since an audit record
-// must not be what refuses a revocation.
+// audit records events. One whose id exists is left as it is; one without a usable id is dropped, because an audit record must
+// not be what refuses a revocation.
 func audit(b *Batch, events []state.AuditEvent) {
 	for i := range events {
 		event := &events[i]
@@ -151,9 +151,9 @@ func liveOrg(b *Batch, id string) *state.Organization {
 	return org
 }
 
-// may reports whether the actor may change things of the organization, and for a key what it may pass on: grants is nil
-// for a user, whose role has decided. An actor that asks for no role and no scope at all may nothing: a forgotten
-// check must not be a passed one.
+// may reports whether the actor may make changes in the organization. For a key, grants are the scopes that it may pass on; for
+// a user they are nil, because the role decides. An actor without roles or scopes has no permissions, so a forgotten check
+// fails.
 func may(b *Batch, actor state.Actor, org string) (grants *[]string, ok bool) {
 	switch {
 	case liveOrg(b, org) == nil:
@@ -175,8 +175,8 @@ func may(b *Batch, actor state.Actor, org string) (grants *[]string, ok bool) {
 		if key == nil || key.RevokedAt != 0 || key.OrganizationID != org || key.ExpiresAt != 0 && key.ExpiresAt <= b.at.Time {
 			return nil, false
 		}
-		// A chain of makers that is too long disables nothing here: such keys open nothing in any case (View.KeyAuth), and entries of
-		// before there was that bound must apply as they did.
+		// A chain of makers that is too long disables nothing here: such keys are invalid in any case (View.KeyAuth), and
+		// entries older than that bound must apply as they did.
 		if len(actor.Scopes) == 0 || !state.ScopeCovers(key.Scopes, actor.Scopes) || makers.Disabled {
 			return nil, false
 		}
@@ -185,7 +185,7 @@ func may(b *Batch, actor state.Actor, org string) (grants *[]string, ok bool) {
 	return nil, false
 }
 
-// boundKey loads a key as its makers leave it, and what these leave it; nil if there is none.
+// boundKey returns a key with its makers' restrictions applied, and those restrictions. The key is nil if it is missing.
 func boundKey(b *Batch, id string) (*state.APIKey, state.Lineage) {
 	key := load[state.APIKey](b, record.APIKey.Key(id))
 	if key == nil {

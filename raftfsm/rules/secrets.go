@@ -11,7 +11,7 @@ import (
 // Bounds on sealed values, part of the rules as those in rules.go are.
 const (
 	maxCheck = 256 // bytes of ClusterSecrets.SealedCheck
-	// sealSlack is how much longer a value may become when it is sealed anew: another way of sealing may need more room.
+	// sealSlack is how much longer a value may become when it is re-encrypted: another way of sealing may need more room.
 	sealSlack = 256
 )
 

@@ -5,10 +5,10 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// LimiterState is one record, and the horizon in it rises every second. From level 3 on the horizon that counts lies in a record of its own,
-// so that rosters and leaves are read and written only when they change.
+// LimiterState is one record, and the horizon in it rises every second. From level 3 on the horizon that counts lies in a
+// separate record, so that rosters and leaves are read and written only when they change.
 
-// loadLimiter is the limiter's state as of the entry at work.
+// loadLimiter is the limiter's state as of the current entry.
 func loadLimiter(b *Batch) state.LimiterState {
 	var limiter state.LimiterState
 	if l := load[state.LimiterState](b, record.AtLimiter); l != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// MaxCommandSize is the largest encoded command in bytes, header included. Raft's heartbeats share the connection with
-// entries, so that a large one can cost an election; what does not fit is split by the proposer.
+// MaxCommandSize is the largest encoded command in bytes, header included. Raft's heartbeats share the connection with entries,
+// so a large entry can cause an election. The proposer splits what does not fit.
 const MaxCommandSize = 64 << 10
 
 // MaxResultSize bounds an encoded Result; the largest part of one is a replayed answer.
@@ -29,14 +29,14 @@ const codecVersion = 1
 // Layout of a command: version (1), type (2, big endian), request id (16), proposed at (8, big endian), CBOR payload.
 const headerSize = 1 + 2 + 16 + 8
 
-// Errors of the codec. None of them goes away by trying again with the same bytes.
+// Errors of the codec. A retry with the same bytes never helps.
 var (
-	// ErrUnknownCommand: the bytes were written by a newer version (another layout, or a command type that this one
-	// does not have). A node that finds them in its log must stop: going on without them would make replicas differ.
+	// ErrUnknownCommand means that a newer version wrote the bytes: their layout or command type is unknown. A node that finds
+	// them in its log must stop, because skipping them would make replicas differ.
 	ErrUnknownCommand = errors.New("unknown command version or type")
-	// ErrMalformed: the bytes are not what Encode writes.
+	// ErrMalformed means that the bytes are not what Encode writes.
 	ErrMalformed = errors.New("malformed command")
-	// ErrTooLarge: the command does not fit MaxCommandSize, the result not MaxResultSize.
+	// ErrTooLarge means that a command exceeds MaxCommandSize, or a result exceeds MaxResultSize.
 	ErrTooLarge = errors.New("command too large")
 )
 
@@ -159,7 +159,7 @@ func decodeAs[T Command](data []byte) (Command, error) {
 	return command, nil
 }
 
-// TypeOf is the number of an encoded command, 0 where the bytes are too short for one.
+// TypeOf returns the type number of an encoded command, or 0 if the bytes are too short.
 func TypeOf(data []byte) uint16 {
 	if len(data) < headerSize {
 		return 0
@@ -167,7 +167,7 @@ func TypeOf(data []byte) uint16 {
 	return binary.BigEndian.Uint16(data[1:])
 }
 
-// CommandTypes lists the numbers of all commands that this version knows, ascending.
+// CommandTypes lists the numbers of all commands that this version knows, in ascending order.
 func CommandTypes() []uint16 {
 	types := make([]uint16, 0, len(decoders))
 	for number := range decoders {
@@ -177,9 +177,9 @@ func CommandTypes() []uint16 {
 	return types
 }
 
-// Encode gives the bytes of a command for the log. Equal envelopes give equal bytes, and Decode takes all of them. e.Command is one
-// of this package's command types, by value. Errors: ErrUnknownCommand (not one of them, or a pointer), ErrTooLarge, ErrMalformed (text
-// that is not UTF-8, a list that is too long).
+// Encode returns the bytes of a command for the log. Equal envelopes give equal bytes, and Decode accepts all of them.
+// e.Command is one of this package's command types, by value. Errors: ErrUnknownCommand (not one of them, or a pointer),
+// ErrTooLarge, ErrMalformed (text that is not UTF-8, a list that is too long).
 func Encode(e Envelope) ([]byte, error) {
 	if e.Command == nil {
 		return nil, fmt.Errorf("encode command: %w: nil", ErrUnknownCommand)
@@ -208,7 +208,7 @@ func Encode(e Envelope) ([]byte, error) {
 	return append(data, payload...), nil
 }
 
-// Stamp returns a copy of an encoded command that was proposed at another time, Unix milliseconds.
+// Stamp returns a copy of an encoded command with a new ProposedAt, in Unix milliseconds.
 func Stamp(data []byte, proposedAt int64) []byte {
 	data = slices.Clone(data)
 	if len(data) >= headerSize {
@@ -249,7 +249,7 @@ func Decode(data []byte) (Envelope, error) {
 	return e, nil
 }
 
-// EncodeResult gives a result's bytes for the wire between nodes.
+// EncodeResult returns a result's bytes for the wire between nodes.
 func EncodeResult(r Result) ([]byte, error) {
 	payload, err := encMode.Marshal(r)
 	if err != nil {

@@ -6,12 +6,13 @@ type Command interface {
 	CommandType() uint16
 }
 
-// Envelope goes around every command in the log.
+// Envelope wraps every command in the log.
 type Envelope struct {
-	// RequestID makes a retry of an unknown outcome happen once: a command whose id was applied within the retention
-	// time gives the first result again. 16 random bytes, made by the node that took the client's request.
+	// RequestID makes retries safe: if the same id was applied within the retention time, the command returns the first result.
+	// It is 16 random bytes, made by the node that took the client's request.
 	RequestID [16]byte
-	// ProposedAt is the proposer's clock, Unix milliseconds. The FSM's own time is the greatest seen.
+	// ProposedAt is when the command was proposed, in Unix milliseconds. From level 3 on it becomes the log's time. Below level
+	// 3, the log's time is the greatest ProposedAt so far.
 	ProposedAt int64
 	Command    Command
 }
@@ -83,8 +84,8 @@ type InitCluster struct {
 	SigningKey SigningKey     `cbor:"2,keyasint"`
 }
 
-// RegisterUser makes a user, the personal organization, its owner's membership and a first session, or nothing.
-// Refused with CodeUsernameTaken or CodeEmailTaken.
+// RegisterUser atomically creates a user, the personal organization, the owner's membership and a first session. Refused with
+// CodeUsernameTaken or CodeEmailTaken.
 type RegisterUser struct {
 	User         User         `cbor:"1,keyasint"`
 	Organization Organization `cbor:"2,keyasint"`
@@ -93,18 +94,18 @@ type RegisterUser struct {
 	Idempotency  *Idempotency `cbor:"5,keyasint"`
 }
 
-// StartSession is a CreateSession or a SignInByIdentity, whichever is set, that is audited as a whole: where the oldest
-// sessions ended, Replaced is recorded with it, with their number as "sessions" behind its details. Refused as that one is,
-// and with CodeInvalid where not exactly one is set.
+// StartSession wraps a CreateSession or a SignInByIdentity. If that command ends the oldest sessions, the events in Replaced
+// are recorded too, with the number of sessions as the last detail, "sessions". Refused like the wrapped command, and with
+// CodeInvalid unless exactly one is set.
 type StartSession struct {
 	ByPassword *CreateSession    `cbor:"1,keyasint"`
 	ByIdentity *SignInByIdentity `cbor:"2,keyasint"`
 	Replaced   []AuditEvent      `cbor:"3,keyasint"`
 }
 
-// CreateSession adds a session. Beyond MaxSessions live ones of that user, the oldest ends ("too_many_sessions").
-// Refused with CodeNotFound where the user is missing, deleted or disabled, or the password hash is no longer
-// PasswordHash (the password was changed while this one was being checked).
+// CreateSession adds a session. If the user then has more than MaxSessions live sessions, the oldest ends
+// ("too_many_sessions"). Refused with CodeNotFound if the user is missing, deleted or disabled, or the password hash is no
+// longer PasswordHash (the password was changed while this one was being checked).
 type CreateSession struct {
 	Session      Session      `cbor:"1,keyasint"`
 	MaxSessions  int          `cbor:"2,keyasint"`
@@ -119,7 +120,7 @@ type CreateSession struct {
 //     SuccessorHash is current. Below level 3 this holds for the token that was spent last only;
 //   - OutcomeReused: anything else; the session has been ended ("token_reused") and ReuseAudit recorded.
 //
-// Refused with CodeSessionEnded where the session or its user is gone or expired.
+// Refused with CodeSessionEnded if the session or its user is gone or expired.
 type RefreshSession struct {
 	SessionID     string       `cbor:"1,keyasint"`
 	PresentedHash []byte       `cbor:"2,keyasint"`
@@ -128,7 +129,7 @@ type RefreshSession struct {
 	GraceMillis   int64        `cbor:"5,keyasint"`
 	ExpiresAt     int64        `cbor:"6,keyasint"`
 	ReuseAudit    []AuditEvent `cbor:"7,keyasint"`
-	// Generation is the successor's; 0 below level 3.
+	// Generation is the generation of the successor token. It is 0 below level 3.
 	Generation uint64 `cbor:"8,keyasint,omitempty" level:"3"`
 }
 
@@ -141,7 +142,7 @@ type EndSession struct {
 	Audit     []AuditEvent `cbor:"5,keyasint"`
 }
 
-// EndSessions ends all live sessions of a user but ExceptID ("" for none). Result.Count says how many.
+// EndSessions ends all live sessions of a user except ExceptID, which may be empty. Result.Count is their number.
 type EndSessions struct {
 	UserID   string       `cbor:"1,keyasint"`
 	ExceptID string       `cbor:"2,keyasint"`
@@ -150,8 +151,8 @@ type EndSessions struct {
 	Audit    []AuditEvent `cbor:"5,keyasint"`
 }
 
-// SetPassword changes a password by compare-and-set and ends the user's other sessions ("password_changed").
-// Refused with CodeConflict where OldHash is no longer the user's.
+// SetPassword changes a password by compare-and-set and ends the user's other sessions ("password_changed"). Refused with
+// CodeConflict if OldHash is no longer the user's.
 type SetPassword struct {
 	UserID        string       `cbor:"1,keyasint"`
 	OldHash       string       `cbor:"2,keyasint"`
@@ -161,8 +162,8 @@ type SetPassword struct {
 	Audit         []AuditEvent `cbor:"6,keyasint"`
 }
 
-// CreateOrg makes an organization with its owner. Refused with CodeNotFound where the user is gone, and from level 3 on with
-// CodeMembershipLimit where the user has as many memberships as there can be.
+// CreateOrg makes an organization with its owner. Refused with CodeNotFound if the user is gone, and from level 3 on with
+// CodeMembershipLimit if the user has the maximum number of memberships.
 type CreateOrg struct {
 	Organization Organization `cbor:"1,keyasint"`
 	OwnerID      string       `cbor:"2,keyasint"`
@@ -170,17 +171,18 @@ type CreateOrg struct {
 	Idempotency  *Idempotency `cbor:"4,keyasint"`
 }
 
-// Actor is who asks for a change of an organization's things. The FSM checks again, at the entry's place in the log,
-// that the actor still may: a user by membership and role, a key by being live, of that organization, and by scope.
+// Actor is the user or API key that asks for a change in an organization. The rules check its permission again when they apply
+// the entry. A user needs a membership with one of the roles. A key must be live, belong to the organization and have the
+// scopes. An Actor without roles or scopes has no permissions.
 type Actor struct {
-	UserID string   `cbor:"1,keyasint"` // or
+	UserID string   `cbor:"1,keyasint"` // set either UserID or KeyID
 	KeyID  string   `cbor:"2,keyasint"`
 	Roles  []string `cbor:"3,keyasint"` // a user needs one of them
 	Scopes []string `cbor:"4,keyasint"` // a key needs all of them
 }
 
-// CreateKey adds an API key. Refused with CodeForbidden (the actor may not, or the key would grant more than the actor has),
-// CodeNotFound (organization gone), CodeConflict (hash or id exists), and from level 3 on CodeKeyLimit.
+// CreateKey adds an API key. Refused with CodeForbidden (the actor lacks permission, or the key would grant more than the actor
+// has), CodeNotFound (organization gone), CodeConflict (hash or id exists), and from level 3 on CodeKeyLimit.
 type CreateKey struct {
 	Key         APIKey       `cbor:"1,keyasint"`
 	Actor       Actor        `cbor:"2,keyasint"`
@@ -201,8 +203,9 @@ type UpdateKey struct {
 	Audit        []AuditEvent `cbor:"9,keyasint"`
 }
 
-// RotateKey replaces the secret of a key by compare-and-set on OldHash; the old secret works until PreviousUntil
-// (0: dead at once), and any older one dies. Refused with CodeNotFound, CodeForbidden, or CodeConflict (another rotation was first).
+// RotateKey replaces the secret of a key by compare-and-set on OldHash; the old secret works until PreviousUntil (0: invalid at
+// once), and any older secret becomes invalid. Refused with CodeNotFound, CodeForbidden, or CodeConflict (another rotation was
+// first).
 type RotateKey struct {
 	KeyID         string       `cbor:"1,keyasint"`
 	Actor         Actor        `cbor:"2,keyasint"`
@@ -215,8 +218,8 @@ type RotateKey struct {
 	Idempotency   *Idempotency `cbor:"9,keyasint"`
 }
 
-// RevokeKey ends a key for good, its previous secret too, and from level 3 on all keys that go back to it (Lineage). Refused with
-// CodeNotFound or CodeForbidden.
+// RevokeKey permanently revokes a key with both its secrets. From level 3 on it also revokes all keys that descend from it (see
+// Lineage). Refused with CodeNotFound or CodeForbidden.
 type RevokeKey struct {
 	KeyID string       `cbor:"1,keyasint"`
 	Actor Actor        `cbor:"2,keyasint"`
@@ -224,8 +227,8 @@ type RevokeKey struct {
 	Audit []AuditEvent `cbor:"4,keyasint"`
 }
 
-// RevokeKeyAlone is RevokeKey for a key whose keys live on. Refused with CodeForbidden too where the actor is a key: whoever found a key
-// could keep what he made with it.
+// RevokeKeyAlone is like RevokeKey, but the key's descendants stay valid. It is also refused with CodeForbidden if the actor is
+// a key: otherwise the finder of a leaked key could keep the keys made with it.
 type RevokeKeyAlone struct {
 	KeyID string       `cbor:"1,keyasint"`
 	Actor Actor        `cbor:"2,keyasint"`
@@ -233,8 +236,8 @@ type RevokeKeyAlone struct {
 	Audit []AuditEvent `cbor:"4,keyasint"`
 }
 
-// TouchKeys raises the keys' last use; it never lowers it and ignores unknown ids. Nodes propose RecordKeyUse now; logs
-// have this one.
+// TouchKeys raises the keys' last use; it never lowers it and ignores unknown ids. Only old logs contain it; nodes propose
+// RecordKeyUse.
 type TouchKeys struct {
 	Keys []KeyUse `cbor:"1,keyasint"`
 }
@@ -250,7 +253,8 @@ type AppendAudit struct {
 	Events []AuditEvent `cbor:"1,keyasint"`
 }
 
-// PutSigningKey adds a key; the one before gets VerifiesTo = PreviousVerifiesTo. Refused with CodeConflict unless PreviousID is the newest.
+// PutSigningKey adds a key; the previous key gets VerifiesTo = PreviousVerifiesTo. Refused with CodeConflict unless PreviousID
+// is the newest.
 type PutSigningKey struct {
 	Key                SigningKey   `cbor:"1,keyasint"`
 	PreviousID         string       `cbor:"2,keyasint"`
@@ -273,8 +277,8 @@ type Horizon struct {
 	Leader string `cbor:"2,keyasint"`
 }
 
-// SetRoster commits a new list of nodes that hold shares. Refused with CodeConflict unless PreviousIndex is the newest roster's,
-// and where a node has left for good.
+// SetRoster commits a new list of nodes that hold shares. Refused with CodeConflict unless PreviousIndex is the newest
+// roster's, and if a node has left permanently.
 type SetRoster struct {
 	Nodes         []string     `cbor:"1,keyasint"`
 	PreviousIndex uint64       `cbor:"2,keyasint"`
@@ -282,37 +286,39 @@ type SetRoster struct {
 	Audit         []AuditEvent `cbor:"4,keyasint"`
 }
 
-// ResetBucket begins a new generation of each of the buckets: from the entry on they count from nothing. Old resets that
-// were handed back (Reset.Until) are dropped, and where there are many, others are handed back, the oldest first.
-// Refused with CodeTooManyResets where no more can be kept. Where Owner has no room for all of them, none is reset, and Result.Outcome is
-// OutcomeNoRoom.
+// ResetBucket starts a new generation of each bucket, so its counters restart at zero. It also drops old resets that were
+// handed back (see Reset.Until). If there are many resets, it hands back the oldest. Refused with CodeTooManyResets if no more
+// can be kept. If Owner lacks room for all the buckets, no bucket is reset and Result.Outcome is OutcomeNoRoom.
 type ResetBucket struct {
-	Buckets []ResetTarget `cbor:"1,keyasint"` // 1 to 64, none twice
+	Buckets []ResetTarget `cbor:"1,keyasint"` // 1 to 64, without duplicates
 	At      int64         `cbor:"2,keyasint"`
 	Audit   []AuditEvent  `cbor:"3,keyasint"`
-	// Owner is the customer whose resets these are: customers share the room that there is for theirs. "" for operators, and below level 3.
+	// Owner is the customer who asks for the resets. Customers share a bounded number of them. It is "" for operators, and
+	// below level 3.
 	Owner string `cbor:"4,keyasint,omitempty" level:"3"`
 }
 
 // ResetTarget names a bucket of the limiter.
 type ResetTarget struct {
 	Bucket    []byte `cbor:"1,keyasint"` // 16 bytes: the name that the limiter gives it before any reset
-	Policy    string `cbor:"2,keyasint"` // for people; "" where it is not known
-	Algorithm uint8  `cbor:"3,keyasint"` // as the limiter numbers them; 0 where it is not known
-	Window    int64  `cbor:"4,keyasint"` // seconds; 0 where it is not known
-	// Fill is how long an empty token bucket takes to be full, in seconds, but at most 31 days; 0 where it is not known, and below level 3.
+	Policy    string `cbor:"2,keyasint"` // for people; "" if it is not known
+	Algorithm uint8  `cbor:"3,keyasint"` // as the limiter numbers them; 0 if it is not known
+	Window    int64  `cbor:"4,keyasint"` // seconds; 0 if it is not known
+	// Fill is how long an empty token bucket takes to be full, in seconds, but at most 31 days; 0 if it is not known, and below
+	// level 3.
 	Fill int64 `cbor:"5,keyasint,omitempty" level:"3"`
 }
 
-// Leave commits that a node has left for good and that Heir, which stored the leaver's List, has its shares from now on.
-// Refused with CodeConflict where the leaver has left already, where the heir has left or was removed, and where an entry
-// after Applied made the leaver somebody's heir: its list does not know of that, and has to be made anew.
+// Leave records that a node has left permanently. Heir has stored the leaver's List and holds its shares from now on.
+//
+// Refused with CodeConflict if the leaver has already left, or if the heir has left or was removed. It is also refused if an
+// entry after Applied made the leaver an heir: the list lacks that inheritance and must be written again.
 type Leave struct {
 	Leaver  string       `cbor:"1,keyasint"`
 	Heir    string       `cbor:"2,keyasint"`
 	List    []byte       `cbor:"3,keyasint"` // SHA-256 of the list that the heir stored
 	Mark    int64        `cbor:"4,keyasint"` // Unix milliseconds: the leaver acted in no window that begins later
-	Applied uint64       `cbor:"5,keyasint"` // index of the newest Leave that the list reckons with, 0 for none
+	Applied uint64       `cbor:"5,keyasint"` // index of the newest Leave that the list takes into account, 0 for none
 	Audit   []AuditEvent `cbor:"6,keyasint"`
 }
 

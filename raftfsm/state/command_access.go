@@ -1,16 +1,16 @@
 package state
 
-// SecureAccount takes away what opens an account beside its password, or acts for its user: the identities at providers,
-// and API keys that the user made. With Password it is also that SetPassword, in the same entry. Result.Count is how many
-// identities and keys went. A key that is not the user's work, or is revoked already, is left as it is, and so are its
-// events in Audit. Refused as SetPassword is, and with CodeInvalid if identities go without a new password: the account
-// could be left without a way in.
+// SecureAccount removes the other ways into an account: its identities at providers, and API keys that the user made. If
+// Password is set, the same entry also applies that SetPassword. Result.Count is the number of identities and keys removed. A
+// key that does not descend from the user, or is already revoked, is skipped together with its events in Audit.
+//
+// Refused like SetPassword. Unlink without a new password is refused with CodeInvalid, because it could lock the user out.
 type SecureAccount struct {
 	UserID   string       `cbor:"1,keyasint"`
 	Password *SetPassword `cbor:"2,keyasint"` // nil: go on with the keys that did not fit into the first command
 	Unlink   bool         `cbor:"3,keyasint"` // all identities
 	Keys     []string     `cbor:"4,keyasint"` // ids, at most 100
-	// Roles are those with which the user may revoke keys of an organization; an operator needs none.
+	// Roles are the roles that allow the user to revoke an organization's keys. An operator needs no role.
 	Roles    []string     `cbor:"5,keyasint"`
 	Operator bool         `cbor:"6,keyasint"`
 	At       int64        `cbor:"7,keyasint"`

@@ -1,9 +1,9 @@
 package state
 
-// MaxGossipKeys is how many keys the keyring of gossip can hold: every packet that none of them opens is tried with each.
+// MaxGossipKeys is how many keys the gossip keyring can hold. An undecryptable packet costs one attempt per key.
 const MaxGossipKeys = 8
 
-// GossipKey is one key that nodes open packets of gossip with.
+// GossipKey is a key with which nodes decrypt gossip packets.
 type GossipKey struct {
 	ID     string `cbor:"1,keyasint"` // its fingerprint, which says nothing of the key
 	Sealed []byte `cbor:"2,keyasint"` // the key, encrypted by the nodes' sealer
@@ -11,12 +11,12 @@ type GossipKey struct {
 	InstalledAt int64 `cbor:"3,keyasint"`
 }
 
-// GossipKeyring is what the packets of gossip are sealed and opened with. Before there is one, that is a key which the nodes
-// derive from what they share.
+// GossipKeyring holds the keys that encrypt and decrypt gossip packets. Until a keyring exists, the nodes derive a key from
+// their shared secret.
 type GossipKeyring struct {
 	Version uint64      `cbor:"1,keyasint"` // from 1, each one more than the last
 	Keys    []GossipKey `cbor:"2,keyasint"` // 1 to MaxGossipKeys, each id once
-	Primary string      `cbor:"3,keyasint"` // id of the one that seals
+	Primary string      `cbor:"3,keyasint"` // id of the key that encrypts
 }
 
 // PutGossipKeyring replaces the keyring, by compare-and-set: Keyring.Version is one more than the present one's, or the command is

@@ -1,8 +1,7 @@
 package state
 
-// ImportAccounts adds users and keys that come from elsewhere, each row for itself: Result.Rows has what became of each,
-// in their order. A row changes everything that belongs to it or nothing. The same row again is RowExists, so an import
-// can be repeated.
+// ImportAccounts adds users and keys from another system. Each row succeeds or fails as a whole, independently of the others.
+// Result.Rows has the outcomes in order. A repeated row gives RowExists, so an import can be run again.
 type ImportAccounts struct {
 	Rows []ImportRow `cbor:"1,keyasint"` // 1 to 512
 }
@@ -12,8 +11,8 @@ type ImportRow struct {
 	// User comes with Organization, the personal one, whose owner it is.
 	User         *User         `cbor:"1,keyasint,omitempty"`
 	Organization *Organization `cbor:"2,keyasint,omitempty"`
-	// Key belongs to Key.OrganizationID, or where that is "" to the personal organization of the user named Owner.
-	// Key.CreatedBy is left "" and becomes that organization's maker.
+	// Key belongs to Key.OrganizationID, or if that is "" to the personal organization of the user named Owner. Key.CreatedBy
+	// is left "" and becomes that organization's maker.
 	Key   *APIKey `cbor:"3,keyasint,omitempty"`
 	Owner string  `cbor:"4,keyasint,omitempty"`
 }
@@ -21,7 +20,7 @@ type ImportRow struct {
 // What became of a row. They are in Result.Rows and so between nodes: never change or reuse one.
 const (
 	RowDone          byte = 1
-	RowExists        byte = 2 // it, or what it would make, was there as it is
+	RowExists        byte = 2 // the user or key already exists
 	RowUsernameTaken byte = 3 // by a user with another e-mail address
 	RowEmailTaken    byte = 4 // by a user of another name
 	RowNoOwner       byte = 5 // there is no such user or organization, or it was deleted
@@ -30,9 +29,8 @@ const (
 	RowInvalid       byte = 8 // a field has an impossible value
 )
 
-// ReplacePassword puts another hash of the same password in the place of one, by compare-and-set, as when one that was
-// imported is made anew by this cluster's own method. Sessions go on. Refused with CodeConflict where OldHash is no longer the
-// user's, or the user is gone.
+// ReplacePassword replaces a hash with another hash of the same password, by compare-and-set. It serves to rehash imported
+// passwords. Sessions stay valid. Refused with CodeConflict if OldHash is no longer the user's, or if the user is gone.
 type ReplacePassword struct {
 	UserID  string `cbor:"1,keyasint"`
 	OldHash string `cbor:"2,keyasint"`

@@ -1,12 +1,13 @@
 package state
 
-// RecordKeyUse adds to the usage of keys what a node has gathered. It never lowers a time, adds up counts, and ignores
-// unknown ids. Result.Count says how many keys it knew.
+// RecordKeyUse adds the uses that a node has collected to the keys' usage. It keeps the latest time, adds up counts, and
+// ignores unknown ids. Result.Count is the number of known keys. A use may count twice: a node that does not learn the outcome
+// sends it again.
 type RecordKeyUse struct {
 	Keys []KeyUses `cbor:"1,keyasint"`
 }
 
-// KeyUses is what one node saw of a key since it last wrote so.
+// KeyUses holds the uses of a key that one node has seen since its last report.
 type KeyUses struct {
 	KeyID string `cbor:"1,keyasint"`
 	At    int64  `cbor:"2,keyasint"` // of the last use
@@ -14,9 +15,9 @@ type KeyUses struct {
 	Count int64  `cbor:"4,keyasint"` // uses
 }
 
-// RevokeKeyBySecret ends what a secret opens, for whoever holds it: the key where it is the present secret, and with
-// Previous only the secret itself, whose grace is over then. Result.Count is 1. Refused with CodeNotFound (unknown, or dead
-// already) or CodeConflict (it is the other one of the two: a rotation came first).
+// RevokeKeyBySecret lets the holder of a secret revoke it. The present secret revokes the key. With Previous, only the grace
+// period of the previous secret ends. Result.Count is 1. Refused with CodeNotFound (the secret is unknown or already invalid)
+// or CodeConflict (Previous does not match, because a rotation came first).
 type RevokeKeyBySecret struct {
 	Hash     []byte       `cbor:"1,keyasint"` // SHA-256 of the secret
 	At       int64        `cbor:"2,keyasint"`

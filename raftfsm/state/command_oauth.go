@@ -3,25 +3,25 @@ package state
 // Once is something that may happen a single time in the whole cluster: the use of a sign-in's state, or of a code.
 type Once struct {
 	Kind string `cbor:"1,keyasint"` // what it is, for people
-	Hash []byte `cbor:"2,keyasint"` // 32 bytes that nobody can guess; unique over all kinds
-	// ExpiresAt is when it may not happen any more in any case, Unix milliseconds. The same thing has the same ExpiresAt
-	// always: what was used is forgotten some time after it.
+	Hash []byte `cbor:"2,keyasint"` // 32 unguessable bytes; unique over all kinds
+	// ExpiresAt is the deadline for the use, in Unix milliseconds. It must always be the same for one Hash, because the use is
+	// forgotten some time after it.
 	ExpiresAt int64 `cbor:"3,keyasint"`
 }
 
-// UseOnce takes note that something has happened. Refused with CodeAlreadyUsed where it had happened before, or is over
-// for so long that nobody knows.
+// UseOnce records the use of a Once. Refused with CodeAlreadyUsed if it was used before, or if it expired so long ago that a
+// use may have been forgotten.
 type UseOnce struct {
 	Once  Once         `cbor:"1,keyasint"`
 	Audit []AuditEvent `cbor:"2,keyasint"`
 }
 
-// RegisterIdentity makes a user without a password, who signs in with the identity, the personal organization, its owner's
-// membership and, unless Session.ID is "", a first session, or nothing. Refused with CodeIdentityTaken, CodeUsernameTaken
-// or CodeEmailTaken, looked at in this order.
+// RegisterIdentity atomically creates a user without a password, the identity, the personal organization and the owner's
+// membership. Unless Session.ID is "", it also creates a first session. Refused with CodeIdentityTaken, CodeUsernameTaken or
+// CodeEmailTaken, checked in this order.
 //
-// If TakeEmailFrom is the id of the active user who has the address, and no provider has verified it for that user, the new user gets the address, the
-// other one has none any longer, and Taken is recorded.
+// If TakeEmailFrom is the id of the active user who has the address, and no provider has verified it for that user, the new
+// user gets the address, the other user loses it, and Taken is recorded.
 type RegisterIdentity struct {
 	User         User         `cbor:"1,keyasint"`
 	Organization Organization `cbor:"2,keyasint"`
@@ -34,9 +34,9 @@ type RegisterIdentity struct {
 }
 
 // SignInByIdentity adds a session of the user who has the identity; Session.UserID is that user as the proposer knows it.
-// Beyond MaxSessions live ones of that user the oldest ends, as with CreateSession; Result.Count says how many did.
-// Where Once.Hash is set, it happens once. Refused with CodeAlreadyUsed, CodeNotFound (nobody has the identity),
-// CodeConflict (it is another user's) or CodeForbidden (the user is disabled or deleted), looked at in this order.
+// Beyond MaxSessions live ones of that user the oldest ends, as with CreateSession; Result.Count says how many did. If
+// Once.Hash is set, it happens once. Refused with CodeAlreadyUsed, CodeNotFound (the identity is unknown), CodeConflict (it is
+// another user's) or CodeForbidden (the user is disabled or deleted), checked in this order.
 type SignInByIdentity struct {
 	Provider    string       `cbor:"1,keyasint"`
 	Subject     string       `cbor:"2,keyasint"`
@@ -46,9 +46,9 @@ type SignInByIdentity struct {
 	Audit       []AuditEvent `cbor:"6,keyasint"`
 }
 
-// LinkIdentity gives a user one more way to sign in, on behalf of a session that has to be live. Result.Count is 0 if the
-// user had the identity already; one with the same subject of another issuer is replaced. Refused with CodeSessionEnded (session or user gone), CodeIdentityTaken (another
-// user's) or CodeConflict (the user has another identity of that provider).
+// LinkIdentity gives a user one more way to sign in, on behalf of a session that has to be live. Result.Count is 0 if the user
+// had the identity already; one with the same subject from a different issuer is replaced. Refused with CodeSessionEnded
+// (session or user gone), CodeIdentityTaken (another user's) or CodeConflict (the user has another identity of that provider).
 type LinkIdentity struct {
 	Identity  Identity     `cbor:"1,keyasint"`
 	SessionID string       `cbor:"2,keyasint"`
@@ -56,8 +56,8 @@ type LinkIdentity struct {
 	Audit     []AuditEvent `cbor:"4,keyasint"`
 }
 
-// UnlinkIdentity takes a user's identity of a provider away. Refused with CodeNotFound, or CodeLastSignIn where the user has
-// no password and no other identity.
+// UnlinkIdentity takes a user's identity of a provider away. Refused with CodeNotFound, or CodeLastSignIn if the user has no
+// password and no other identity.
 type UnlinkIdentity struct {
 	UserID   string       `cbor:"1,keyasint"`
 	Provider string       `cbor:"2,keyasint"`
@@ -65,8 +65,8 @@ type UnlinkIdentity struct {
 	Audit    []AuditEvent `cbor:"4,keyasint"`
 }
 
-// EndExchanged ends the session that was made together with a Once, since that was tried again. Result.Count is 0 if nothing
-// is known of it, if it made no session of this user, or if that session has ended.
+// EndExchanged ends the session that was created with a Once, after an attempt to use the Once again. Result.Count is 0 if the
+// Once is unknown, if it created no session for this user, or if that session has ended.
 type EndExchanged struct {
 	Hash   []byte       `cbor:"1,keyasint"` // Once.Hash
 	UserID string       `cbor:"2,keyasint"`

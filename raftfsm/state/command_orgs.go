@@ -9,8 +9,8 @@ type UpdateOrg struct {
 	Audit          []AuditEvent `cbor:"5,keyasint"`
 }
 
-// DeleteOrg ends an organization: its keys are dead, its memberships are gone, its record stays. Refused with
-// CodeNotFound, CodeForbidden (a key, or a user who is no owner) or CodePersonalOrganization.
+// DeleteOrg deletes an organization. Its keys become invalid and its memberships are removed; its record stays. Refused with
+// CodeNotFound, CodeForbidden (the actor is a key or not an owner) or CodePersonalOrganization.
 type DeleteOrg struct {
 	OrganizationID string       `cbor:"1,keyasint"`
 	Actor          Actor        `cbor:"2,keyasint"`
@@ -18,9 +18,9 @@ type DeleteOrg struct {
 	Audit          []AuditEvent `cbor:"4,keyasint"`
 }
 
-// AddMember makes a user a member. An owner is made by an owner only, an admin not by a key that has less than
-// everything. Refused with CodeNotFound (organization or user gone, or the user disabled), CodeForbidden,
-// CodeAlreadyMember, CodePersonalOrganization (a second owner of one) or CodeMembershipLimit.
+// AddMember makes a user a member. Only an owner can add an owner. A key needs the scope "*" to add an admin. Refused with
+// CodeNotFound (organization or user gone, or the user disabled), CodeForbidden, CodeAlreadyMember, CodePersonalOrganization (a
+// second owner of one) or CodeMembershipLimit.
 type AddMember struct {
 	Membership  Membership   `cbor:"1,keyasint"`
 	Actor       Actor        `cbor:"2,keyasint"`
@@ -28,9 +28,8 @@ type AddMember struct {
 	Idempotency *Idempotency `cbor:"4,keyasint"`
 }
 
-// UpdateMember changes a member's role. Both the role before and the role after must be the actor's to give, as with
-// AddMember. Refused with CodeNotFound (organization or membership gone), CodeForbidden, CodePersonalOrganization or
-// CodeLastOwner.
+// UpdateMember changes a member's role. The actor must be allowed to give both the old and the new role, as with AddMember.
+// Refused with CodeNotFound (organization or membership gone), CodeForbidden, CodePersonalOrganization or CodeLastOwner.
 type UpdateMember struct {
 	OrganizationID string       `cbor:"1,keyasint"`
 	UserID         string       `cbor:"2,keyasint"`
@@ -40,8 +39,7 @@ type UpdateMember struct {
 	Audit          []AuditEvent `cbor:"6,keyasint"`
 }
 
-// RemoveMember ends a membership. Who leaves is the actor of it, with whatever role that membership has. Refused as
-// UpdateMember.
+// RemoveMember ends a membership. A member who leaves is the actor, with any role. Refused like UpdateMember.
 type RemoveMember struct {
 	OrganizationID string       `cbor:"1,keyasint"`
 	UserID         string       `cbor:"2,keyasint"`
@@ -50,9 +48,9 @@ type RemoveMember struct {
 	Audit          []AuditEvent `cbor:"5,keyasint"`
 }
 
-// TransferOrg makes a member the owner in the actor's place, who stays as an admin. Refused with CodeNotFound
-// (organization or membership gone, or the user disabled), CodeForbidden (the actor is no owner),
-// CodePersonalOrganization, or CodeConflict (to the actor itself).
+// TransferOrg makes a member the owner in the actor's place. The actor stays as an admin. Refused with CodeNotFound
+// (organization or membership gone, or the user disabled), CodeForbidden (the actor is not an owner), CodePersonalOrganization,
+// or CodeConflict (to the actor itself).
 type TransferOrg struct {
 	OrganizationID string       `cbor:"1,keyasint"`
 	ToUserID       string       `cbor:"2,keyasint"`
@@ -62,8 +60,8 @@ type TransferOrg struct {
 	Idempotency    *Idempotency `cbor:"6,keyasint"`
 }
 
-// SetPlan gives an organization a plan, "" for the layer's default. It is the operators': it has no actor to check.
-// Refused with CodeNotFound.
+// SetPlan gives an organization a plan, "" for the layer's default. Only operators propose it, so it has no actor. Refused with
+// CodeNotFound.
 type SetPlan struct {
 	OrganizationID string       `cbor:"1,keyasint"`
 	Plan           string       `cbor:"2,keyasint"`
@@ -83,9 +81,8 @@ type DeleteUser struct {
 	Audit        []AuditEvent `cbor:"4,keyasint"`
 }
 
-// SetUserDisabled disables a user, which ends all sessions for Reason, or enables one again. It is the operators': it
-// has no actor to check. Result.Count is 1 where it changed something; what is so already succeeds. Refused with
-// CodeNotFound.
+// SetUserDisabled disables a user, which ends all sessions for Reason, or enables one again. Only operators propose it, so it
+// has no actor. Result.Count is 1 if something changed; a repetition succeeds. Refused with CodeNotFound.
 type SetUserDisabled struct {
 	UserID   string       `cbor:"1,keyasint"`
 	Disabled bool         `cbor:"2,keyasint"`

@@ -3,8 +3,9 @@ package state
 // MaxResealed bounds the records of one Reseal; the size of a command does so earlier for all but the smallest.
 const MaxResealed = 512
 
-// RotateSecretsKey makes another key the one under which secrets are sealed: the key that opens ClusterSecrets.SealedCheck is it.
-// By compare-and-set: refused with CodeConflict where OldCheck is not there any more, and with CodeNotFound before there are secrets.
+// RotateSecretsKey changes the key that encrypts secrets. The key in use is the one that decrypts ClusterSecrets.SealedCheck;
+// no other record names it, so none can disagree. Refused with CodeConflict if OldCheck is no longer current, and with
+// CodeNotFound if there are no secrets yet.
 type RotateSecretsKey struct {
 	OldCheck []byte       `cbor:"1,keyasint"`
 	NewCheck []byte       `cbor:"2,keyasint"` // the same plaintext under the new key
@@ -22,8 +23,9 @@ const (
 	SealedGossipKey  uint8 = 4 // GossipKey.Sealed in the keyring; the key's id
 )
 
-// Reseal replaces sealed values by the same ones under another key. A record that is gone, or sealed otherwise than OldHash says,
-// is left as it is. Result.Count says how many were replaced. Refused with CodeInvalid as a whole where one is no such record.
+// Reseal replaces encrypted values with the same values under another key. It skips a record that is gone or does not match
+// OldHash, so a repetition is harmless. Result.Count is the number of replaced values. If any record is malformed, the whole
+// command is refused with CodeInvalid.
 type Reseal struct {
 	Records []ResealedRecord `cbor:"1,keyasint"` // 1 to MaxResealed
 }

@@ -6,13 +6,14 @@ const MaxSettingsText = 48 << 10
 // Settings is one version of the settings that change live.
 type Settings struct {
 	Version uint64 `cbor:"1,keyasint"` // from 1, each one more than the last
-	// Text is a document in TOML. What it means is the nodes' to say, each with its own configuration; to the state it is a text.
+	// Text is a TOML document. The state does not interpret it: its meaning depends on each node's configuration, and a text
+	// that one node cannot use must not stop the log.
 	Text      string `cbor:"2,keyasint"`
 	AppliedAt int64  `cbor:"3,keyasint"` // Unix milliseconds, of the proposer's clock
 	Rollback  bool   `cbor:"4,keyasint"` // made by a rollback
-	// Restores is the version whose text a rollback brought back; 0: that of before the first, which is none.
+	// Restores is the version whose text a rollback brought back. 0 means the empty settings before the first version.
 	Restores uint64 `cbor:"5,keyasint"`
-	Address  string `cbor:"6,keyasint"` // whence the operator came, "" where it is not known
+	Address  string `cbor:"6,keyasint"` // the operator's address, "" if it is unknown
 }
 
 // PutSettings makes a new version of the settings, by compare-and-set: Settings.Version is one more than the newest, or the

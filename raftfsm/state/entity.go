@@ -4,13 +4,14 @@ package state
 type User struct {
 	ID           string `cbor:"1,keyasint"`
 	Username     string `cbor:"2,keyasint"` // lower case, unique
-	Email        string `cbor:"3,keyasint"` // normalised, unique; "" if somebody else has proved that it is theirs
+	Email        string `cbor:"3,keyasint"` // normalised, unique; "" if another user has proved that it is theirs
 	PasswordHash string `cbor:"4,keyasint"` // PHC string of argon2id; "" if the account has no password
 	CreatedAt    int64  `cbor:"5,keyasint"`
 	DisabledAt   int64  `cbor:"6,keyasint"`
 	DeletedAt    int64  `cbor:"7,keyasint"`
 	PersonalOrg  string `cbor:"8,keyasint"` // the organization made at registration
-	// EmailVerified: a provider had verified Email, and its identity was unlinked. While there is one, that says it.
+	// EmailVerified is true if a provider verified Email and that identity was later unlinked. A linked identity is proof by
+	// itself.
 	EmailVerified bool `cbor:"9,keyasint,omitempty" level:"3"`
 }
 
@@ -21,16 +22,17 @@ type Identity struct {
 	UserID    string `cbor:"3,keyasint"`
 	Email     string `cbor:"4,keyasint"`
 	CreatedAt int64  `cbor:"5,keyasint"`
-	// Issuer gave the subject out, which means nothing elsewhere. From level 3 on; views fill in that of older identities from
-	// ProviderIssuers: "" until that is known, IssuerUnknown if their provider was not configured then.
+	// Issuer is the issuer of Subject; a subject means nothing at another issuer. It is stored from level 3 on. For older
+	// identities, views take it from ProviderIssuers. It is "" until that record exists, and IssuerUnknown if the provider was
+	// not configured then.
 	Issuer string `cbor:"6,keyasint,omitempty" level:"3"`
 }
 
-// IssuerUnknown stands for the issuer of an identity of which nobody knows it.
+// IssuerUnknown is the Issuer of an identity whose issuer cannot be determined.
 const IssuerUnknown = "unknown"
 
-// ProviderIssuers has the issuers of the identities that have none in their records: those that were configured when the
-// cluster reached level 3, by provider.
+// ProviderIssuers holds, by provider, the issuers that were configured when the cluster reached level 3. They apply to
+// identities whose records name no issuer.
 type ProviderIssuers struct {
 	Issuers []Pair `cbor:"1,keyasint"`
 }
@@ -45,7 +47,7 @@ func (p *ProviderIssuers) Of(provider string) string {
 	return IssuerUnknown
 }
 
-// OnceRecord says that something that may happen once has happened.
+// OnceRecord records that a Once was used.
 type OnceRecord struct {
 	Kind      string `cbor:"1,keyasint"`
 	ExpiresAt int64  `cbor:"2,keyasint"`
@@ -61,7 +63,7 @@ type Organization struct {
 	CreatedAt int64  `cbor:"5,keyasint"`
 	DeletedAt int64  `cbor:"6,keyasint"`
 	CreatedBy string `cbor:"7,keyasint"`
-	// Keys counts the API keys that have not ended, of those made at level 3 or above.
+	// Keys counts the unrevoked API keys that were made at level 3 or above.
 	Keys int64 `cbor:"8,keyasint,omitempty" level:"3"`
 }
 
@@ -101,35 +103,35 @@ type APIKey struct {
 	RotatedAt      int64    `cbor:"15,keyasint"`
 	PreviousHash   []byte   `cbor:"16,keyasint"` // the key before the last rotation
 	PreviousUntil  int64    `cbor:"17,keyasint"` // that one works until then; 0: it does not work
-	// Binds says what holds for the keys that this one made, in BindsScopes and the like.
+	// Binds holds the restrictions on this key's descendants: BindsScopes, BindsEnd and BindsLife.
 	Binds uint64 `cbor:"18,keyasint,omitempty" level:"3"`
-	// OwnScopes and OwnEnd are what a user gave this key beyond the key that made it: scopes that that one does not have, separated
-	// by spaces, and the end of that one that this key may outlive; 0: none.
+	// OwnScopes and OwnEnd are what a user gave this key beyond its maker. OwnScopes lists scopes that the maker lacks,
+	// separated by spaces. OwnEnd is the maker's expiry that this key may outlive, or 0.
 	OwnScopes string `cbor:"19,keyasint,omitempty" level:"3"`
 	OwnEnd    int64  `cbor:"20,keyasint,omitempty" level:"3"`
-	// Made counts the keys that go back to this one and have not ended, of those made at level 3 or above.
+	// Made counts this key's unrevoked descendants that were made at level 3 or above.
 	Made int64 `cbor:"21,keyasint,omitempty" level:"3"`
 }
 
-// KeyAuth is what deciding about a presented key takes, all of one moment of the state.
+// KeyAuth holds everything needed to authenticate an API key, read at one moment of the state.
 type KeyAuth struct {
-	Key          APIKey        // as its makers leave it (Lineage.Bind); LastUsedAt is not filled in
-	Organization *Organization // nil where there is no record of it; Name is not filled in
-	// Disabled is set while the user who made the key, or the key that made it, and so on, is disabled; also where that
-	// chain is longer than MaxKeyChain. A maker whose account was deleted disables nothing: the key is the organization's.
+	Key          APIKey        // restricted by its makers (Lineage.Bind); LastUsedAt is not filled in
+	Organization *Organization // nil if there is no record of it; Name is not filled in
+	// Disabled is true while the user from whom the key descends is disabled, or if the chain of makers is longer than
+	// MaxKeyChain. A deleted account disables nothing, because the key belongs to the organization.
 	Disabled bool
 }
 
-// TokenAuth is what deciding about an access token takes, all of one moment of the state.
+// TokenAuth holds everything needed to authenticate an access token, read at one moment of the state.
 type TokenAuth struct {
 	Session    Session
-	UserActive bool // there is the user, neither disabled nor deleted
+	UserActive bool // the user exists and is neither disabled nor deleted
 	// OrganizationID is the one that was asked for, or the user's own.
 	OrganizationID string
-	Role           string // the user's there; "" for no member
+	Role           string // the user's role in that organization; "" for a non-member
 }
 
-// MaxKeyChain is how many keys may have made each other, the last one included.
+// MaxKeyChain is the longest chain of keys in which each made the next, the last one included.
 const MaxKeyChain = 16
 
 // KeyUsage is what is known of a key's uses. It changes every minute, the key hardly ever.
@@ -175,7 +177,7 @@ type SigningKey struct {
 // ClusterSecrets are made once, by the first leader, and replicated.
 type ClusterSecrets struct {
 	ClusterID        string `cbor:"1,keyasint"`
-	BucketKey        []byte `cbor:"2,keyasint"` // 16 bytes; keys the limiter's bucket hash; not a secret of anybody's account
+	BucketKey        []byte `cbor:"2,keyasint"` // 16 bytes; keys the limiter's bucket hash; not a secret of any account
 	SealedRefreshKey []byte `cbor:"3,keyasint"` // derives refresh tokens' successors
 	SealedCheck      []byte `cbor:"4,keyasint"` // a known plaintext: a node with another key for secrets at rest finds out at once
 }
@@ -183,7 +185,7 @@ type ClusterSecrets struct {
 // AuditEvent says who did what, from where, with what result. It never holds a secret.
 type AuditEvent struct {
 	ID             string `cbor:"1,keyasint"`
-	OrganizationID string `cbor:"2,keyasint"` // "" where no organization is concerned
+	OrganizationID string `cbor:"2,keyasint"` // "" if no organization is concerned
 	Event          string `cbor:"3,keyasint"` // "user.registered", "api_key.revoked", ...
 	ActorType      string `cbor:"4,keyasint"` // "user", "api_key", "anonymous", "system", "operator"
 	ActorID        string `cbor:"5,keyasint"`
@@ -197,7 +199,7 @@ type AuditEvent struct {
 	Detail         []Pair `cbor:"13,keyasint"` // in the order given
 }
 
-// Pair is a name and a value; a list of pairs stands where a map would make the bytes depend on an order.
+// Pair is a name and a value. Lists of pairs replace maps, so that the order is fixed.
 type Pair struct {
 	Name  string `cbor:"1,keyasint"`
 	Value string `cbor:"2,keyasint"`
@@ -231,7 +233,7 @@ type Roster struct {
 	Nodes []string `cbor:"3,keyasint"` // node ids
 }
 
-// LeaveInfo is a leave that the log holds: Heir has the leaver's shares, and where it left as well, its own heir.
+// LeaveInfo is a committed Leave. Heir holds the leaver's shares; if Heir has left too, its own heir does.
 type LeaveInfo struct {
 	Index  uint64 `cbor:"1,keyasint"` // of the log entry that committed it
 	Leaver string `cbor:"2,keyasint"` // node ids
@@ -244,7 +246,8 @@ type LeaveInfo struct {
 type LimiterState struct {
 	Horizon int64    `cbor:"1,keyasint"` // Unix milliseconds; never falls
 	Rosters []Roster `cbor:"2,keyasint"` // oldest first; kept as long as a window that they govern, or the one after it, can be open
-	// Leaves, oldest first; kept as long as a roster names the leaver, or it is the heir of one that is kept.
+	// Leaves lists the leaves, oldest first. A leave is kept while a roster names the leaver, or while the leaver is the heir
+	// in a kept leave.
 	Leaves []LeaveInfo `cbor:"3,keyasint,omitempty"`
 }
 
@@ -256,7 +259,7 @@ type Reset struct {
 	// counts in the windows that begin before Until (Unix milliseconds: the greatest horizon before that entry), the first
 	// name in all others.
 	Until int64 `cbor:"3,keyasint"`
-	// Earlier is the last Until of the generations before, 0 for none: who goes by the first name still must know it.
+	// Earlier is the last Until of the previous generations, or 0. It is needed while other nodes still use the first name.
 	Earlier   int64  `cbor:"8,keyasint"`
 	At        int64  `cbor:"4,keyasint"`
 	Policy    string `cbor:"5,keyasint"`

@@ -6,8 +6,9 @@ import (
 	"unicode/utf8"
 )
 
-// A flat record is one that is decoded while a request waits, or by the thousand: without reflection, with an allocation for all its text, one for its
-// hashes and one for a list. Its strings share the text, so who keeps one for long keeps all.
+// A flat record is one that is decoded while a request waits, or by the thousand: without reflection, with an allocation for
+// all its text, one for its hashes and one for a list. Its strings share the text, so keeping one string keeps all of them in
+// memory.
 type flat interface {
 	// clear makes it the zero record. Its method read reads the value of a field, and fails the reader for one that there is not.
 	clear()

@@ -1,9 +1,11 @@
 package state
 
-// Level is what this version can read of the log and of snapshots: every command and kind of record of that level and below. It grows by
-// one with each release that adds any. A cluster has a level too, part of its state: the leader lets no command above it into the log, and
-// raises it only once every member has said that it is of that level. So an older version beside this one finds nothing in the
-// log that it would have to stop at.
+// Level is the newest level of commands and records that this version can read. It grows by one with each release that adds
+// any.
+//
+// A cluster has a level too, as part of its state. The leader lets no command above that level into the log, and raises the
+// level only after every member has confirmed that it knows the new one. So an older version never finds an entry at which it
+// would have to stop. A database or snapshot of a higher level than Level is refused.
 const Level uint64 = 3
 
 // LevelOf returns the level of a command's number: the lowest at which versions know it. A number that is not listed has the newest level.
@@ -17,7 +19,7 @@ func LevelOf(command uint16) uint64 {
 	return Level
 }
 
-// RaiseLevel raises the cluster's level; a lower or equal one changes nothing. Refused with CodeInvalid where it is above Level: a
+// RaiseLevel raises the cluster's level; a lower or equal one changes nothing. Refused with CodeInvalid if it is above Level: a
 // version that does not know a level cannot say what belongs to it.
 type RaiseLevel struct {
 	Level uint64 `cbor:"1,keyasint"`

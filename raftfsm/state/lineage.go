@@ -6,24 +6,28 @@ import (
 	"strings"
 )
 
-// What holds for the keys that a key made, because of a change of that key (APIKey.Binds). Changes of before level 3 bind nothing.
+// The bits of APIKey.Binds: how a change of a key restricts its descendants. Changes below level 3 restrict nothing.
 const (
-	BindsScopes uint64 = 1 // it lost a scope: they have none that it does not have
-	BindsEnd    uint64 = 2 // it got an earlier end: they end with it
-	BindsLife   uint64 = 4 // it was revoked together with them
+	BindsScopes uint64 = 1 // the key lost a scope: descendants have only scopes that it has
+	BindsEnd    uint64 = 2 // the key got an earlier expiry: descendants expire with it
+	BindsLife   uint64 = 4 // the key was revoked together with its descendants
 )
 
-// Lineage is what holds for the keys of one maker because of the maker, and of those who made that one. The zero value binds nothing.
+// Lineage holds the restrictions that a maker, and the maker's own makers, put on its keys. The zero value restricts nothing.
+//
+// Restrictions are applied on each read and are not written to the descendants' records: a key may have made a million others,
+// and one log entry could not change them all.
 type Lineage struct {
 	Disabled  bool  // the user at the beginning is disabled
-	TooLong   bool  // more than MaxKeyChain keys made each other: the last one opens nothing
+	TooLong   bool  // more than MaxKeyChain keys made each other: the last one is invalid
 	RevokedAt int64 // one of the makers was revoked together with what it made; 0: none
 	ExpiresAt int64 // the keys end at this time at the latest; 0: no such bound
 	Bounded   bool  // the keys have no other scopes than Scopes
 	Scopes    []string
 }
 
-// LineageOf follows who made a key, from its direct maker on: the id of a user or a key. user and key find these, nil for none.
+// LineageOf follows the chain of makers, starting at the id of a user or a key. The functions user and key look up an id, and
+// return nil if it is unknown.
 func LineageOf(maker string, user func(id string) *User, key func(id string) *APIKey) Lineage {
 	l := Lineage{TooLong: true}
 	var chain []*APIKey // the direct maker first
@@ -54,7 +58,7 @@ func findMaker(id string, user func(id string) *User) *User {
 	return user(id)
 }
 
-// Bind leaves of a key what its makers leave it: of its scopes and its time, and of its life.
+// Bind applies the restrictions to a key's scopes, expiry and revocation.
 func (l *Lineage) Bind(k *APIKey) {
 	k.RevokedAt = cmp.Or(k.RevokedAt, l.RevokedAt)
 	k.ExpiresAt = Sooner(k.ExpiresAt, l.end(k))
@@ -71,12 +75,12 @@ func (l *Lineage) end(k *APIKey) int64 {
 	return l.ExpiresAt
 }
 
-// scopes are those that k may have, where l is bounded: a user may have given it some that its makers do not have.
+// scopes are those that k may have, if l is bounded: a user may have given it some that its makers do not have.
 func (l *Lineage) scopes(k *APIKey) []string {
 	return append(slices.Clip(l.Scopes), strings.Fields(k.OwnScopes)...)
 }
 
-// through is what holds for the keys that k made, where l is what holds for k.
+// through returns the restrictions on the keys that k made. l holds the restrictions on k.
 func (l Lineage) through(k *APIKey) Lineage {
 	bound := *k
 	l.Bind(&bound)
@@ -97,7 +101,7 @@ func (l Lineage) through(k *APIKey) Lineage {
 	return next
 }
 
-// Sooner returns the earlier of two ends, of which 0 is none.
+// Sooner returns the earlier of two expiry times. 0 means never.
 func Sooner(a, b int64) int64 {
 	if a == 0 || b != 0 && b < a {
 		return b
@@ -105,8 +109,8 @@ func Sooner(a, b int64) int64 {
 	return a
 }
 
-// Change gives k other scopes and another end, nil for those of before, and notes what that means for the keys that k made. maker is
-// the key that made k as its own makers leave it, nil if there is none. byUser: a user may give k more than its maker has.
+// Change sets the scopes and the expiry of k, and notes how that restricts k's descendants. A nil argument keeps the previous
+// value. maker is the key that made k, after Bind, or nil. If byUser is true, k may get more than its maker has.
 func (k *APIKey) Change(scopes *[]string, expiresAt *int64, byUser bool, maker *APIKey) {
 	if scopes != nil {
 		if !ScopeCovers(*scopes, k.Scopes) {

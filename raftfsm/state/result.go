@@ -8,26 +8,29 @@ const (
 	CodeUsernameTaken = "username_taken"
 	CodeEmailTaken    = "email_taken"
 	CodeSessionEnded  = "session_ended"
-	// CodeLastOwner: an organization would be left without an owner who can act.
+	// CodeLastOwner means that an organization would be left without an owner who can act.
 	CodeLastOwner = "last_owner"
-	// CodePersonalOrganization: a user's own organization goes with the account, and has that one owner.
+	// CodePersonalOrganization means that the change is impossible for a personal organization, which keeps its one owner until
+	// the account ends.
 	CodePersonalOrganization = "personal_organization"
 	CodeAlreadyMember        = "already_member"
-	// CodeMembershipLimit: the organization has as many members, or the user as many memberships, as there can be.
+	// CodeMembershipLimit means that the organization has the maximum number of members, or the user the maximum number of
+	// memberships.
 	CodeMembershipLimit = "membership_limit"
-	// CodeKeyLimit: the organization has as many API keys as there can be.
+	// CodeKeyLimit means that the organization has the maximum number of API keys.
 	CodeKeyLimit = "key_limit"
-	// CodeIdentityTaken: the identity at a provider belongs to another user.
+	// CodeIdentityTaken means that the identity at a provider belongs to another user.
 	CodeIdentityTaken = "identity_taken"
-	// CodeLastSignIn: the user would be left without a way to sign in.
+	// CodeLastSignIn means that the user would be left without a way to sign in.
 	CodeLastSignIn = "last_sign_in"
-	// CodeAlreadyUsed: what may happen once has happened. It never reaches a client under this name.
+	// CodeAlreadyUsed means that a Once was used before. It never reaches a client under this name.
 	CodeAlreadyUsed = "already_used"
-	// CodeIdempotencyMismatch: the Idempotency-Key was used with another request.
+	// CodeIdempotencyMismatch means that the Idempotency-Key was used with another request.
 	CodeIdempotencyMismatch = "idempotency_key_reused"
-	// CodeTooManyResets: more buckets were reset lately than can be remembered. A retry helps after their windows have ended.
+	// CodeTooManyResets means that more buckets were reset recently than can be remembered. A retry helps after their windows
+	// have ended.
 	CodeTooManyResets = "too_many_resets"
-	// CodeInvalid: a field has an impossible value (an empty id, a hash that is not 32 bytes). Only a mistake in the
+	// CodeInvalid means that a field has an impossible value (an empty id, a hash that is not 32 bytes). Only a mistake in the
 	// proposer makes such a command; it is refused, so that it can't stop the cluster.
 	CodeInvalid = "invalid_command"
 )
@@ -39,23 +42,24 @@ const (
 	OutcomeReused   = "reused"
 )
 
-// OutcomeNoRoom of ResetBucket: the customer has as many resets as it may have, and none was added.
+// OutcomeNoRoom means that ResetBucket reset nothing, because the customer has used up its quota of resets.
 const OutcomeNoRoom = "no_room"
 
-// Result is what applying a command gave. A refusal changed nothing (but for what the command's comment says).
+// Result is the outcome of a command. A refused command has changed nothing, unless its comment says otherwise.
 type Result struct {
-	// Refused is one of the codes above, "" where the command was done.
+	// Refused is one of the codes above, "" if the command was done.
 	Refused string `cbor:"1,keyasint"`
 	Outcome string `cbor:"2,keyasint"`
 	Count   int    `cbor:"3,keyasint"`
-	// Replay is set where the command's Idempotency-Key had been used for the same request: nothing was changed, and
-	// this is the first answer.
+	// Replay is set if the command's Idempotency-Key was already used for the same request. It holds the first answer; nothing
+	// was changed.
 	Replay *Idempotency `cbor:"4,keyasint"`
-	// ExpiresAt of a refreshed session.
+	// ExpiresAt is the expiry of a new or refreshed session.
 	ExpiresAt int64 `cbor:"5,keyasint"`
-	// Index of the log entry that was applied.
+	// Index is the index of the log entry that was applied.
 	Index uint64 `cbor:"6,keyasint"`
-	// Rows has one byte, RowDone or another, for each row of ImportAccounts. Left out where there are none, as in the bytes of before.
+	// Rows has one byte, RowDone or another, for each row of ImportAccounts. If empty, it is not encoded, so older versions can
+	// read the result.
 	Rows string `cbor:"7,keyasint,omitempty"`
 }
 

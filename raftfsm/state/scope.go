@@ -24,7 +24,8 @@ func ScopeAllows(granted []string, need string) bool {
 	return false
 }
 
-// ScopesWithin returns the part of scopes that granted grants. A wildcard that is wider than what is granted gives way to that.
+// ScopesWithin returns the part of scopes that granted grants. A wildcard that is wider than what is granted is narrowed to the
+// granted scopes.
 func ScopesWithin(scopes, granted []string) []string {
 	var within []string
 	add := func(scope string) {
@@ -46,7 +47,7 @@ func ScopesWithin(scopes, granted []string) []string {
 	return within
 }
 
-// ScopeCovers reports whether granted grants every one of wanted; true where nothing is wanted.
+// ScopeCovers reports whether granted grants every one of wanted; true if nothing is wanted.
 func ScopeCovers(granted, wanted []string) bool {
 	for _, need := range wanted {
 		if !ScopeAllows(granted, need) {
