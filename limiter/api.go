@@ -7,7 +7,7 @@ type Algorithm uint8
 const (
 	// FixedWindow admits at most Limit units in each window [n·W, (n+1)·W) of Unix time.
 	FixedWindow Algorithm = 1
-	// SlidingWindow also counts what is still in view of the window before: used(n) + w·used(n−1) ≤ Limit.
+	// SlidingWindow also counts the part w of the previous window that is still in view: used(n) + w·used(n−1) ≤ Limit.
 	SlidingWindow Algorithm = 2
 	// TokenBucket holds Burst units when full and gains Limit units in Window seconds, evenly: at most
 	// Burst + Limit · t / Window units pass in any time t.
@@ -19,7 +19,7 @@ type Rule struct {
 	Limit     int64 // units, 0 (nothing passes) to 1e12
 	Window    int64 // seconds, 1 to 2,678,400 (31 days)
 	Algorithm Algorithm
-	Burst     int64 // of a TokenBucket: what it holds when full, in units, 1 to 1e12; else 0
+	Burst     int64 // units that a full TokenBucket holds, 1 to 1e12; 0 for other algorithms
 }
 
 // BucketID names a bucket: a keyed 128-bit hash of (policy, window, algorithm, subject), the same on every node. It
@@ -41,16 +41,16 @@ type Charge struct {
 	roomUntil int64
 }
 
-// Outcome of a decision.
+// Outcome is the result of a decision.
 type Outcome uint8
 
 const (
-	// Admitted: every bucket was charged.
+	// Admitted means that every bucket was charged.
 	Admitted Outcome = 1
-	// Refused: at least one limit is exhausted; nothing was charged.
+	// Refused means that at least one limit is exhausted. Nothing was charged.
 	Refused Outcome = 2
-	// Undecided: this node cannot decide now without risking the limit (its horizon has passed, its mark is behind, it
-	// knows no roster); nothing was charged. Answer 503.
+	// Undecided means that this node cannot decide now without risking the limit. Nothing was charged; answer with 503.
+	// [ReasonMark] and the reasons after it list the causes.
 	Undecided Outcome = 3
 )
 
@@ -60,7 +60,7 @@ type Verdict struct {
 	Limit      int64
 	Remaining  int64 // units left in the cluster as far as this node knows, at least 0; of a TokenBucket up to Burst
 	ResetAt    int64 // Unix seconds: the end of the present window, or when a TokenBucket will be full if nothing more is spent
-	RetryAfter int64 // whole seconds, at least 1, until a request of this cost may pass; 0 where it may now
+	RetryAfter int64 // whole seconds, at least 1, until a request of this cost may pass; 0 if it may pass now
 	Waited     bool  // the decision waited for a message
 }
 
@@ -68,10 +68,11 @@ type Verdict struct {
 type Isolation uint8
 
 const (
-	// Strict answers Undecided there: a node cut off from the cluster's log opens no new window. The limit holds always.
+	// Strict answers Undecided in such windows: a node that is cut off from the cluster's log opens no new window. The limit
+	// always holds.
 	Strict Isolation = 0
-	// Available goes on with the base share of the newest roster known. The excess is at most the base shares of the
-	// nodes that are cut off.
+	// Available continues with the base share of the newest roster known. The excess is at most the base shares of the nodes
+	// that are cut off.
 	Available Isolation = 1
 )
 
@@ -90,30 +91,30 @@ type Reset struct {
 	// UntilMillis, if not 0, is when that generation ends: windows that begin then or later (Unix milliseconds) count
 	// under the first name again. It must be the greatest horizon before its entry in the log.
 	UntilMillis int64
-	// EarlierMillis is the greatest UntilMillis of the generations before, 0 for none.
+	// EarlierMillis is the greatest UntilMillis of the previous generations, 0 for none.
 	EarlierMillis int64
 }
 
-// Leave says that a node left for good and who has its shares now.
+// Leave records that a node has left permanently, and which node holds its shares now.
 type Leave struct {
 	Index      uint64 // of its log entry; a later leave's is greater
 	Leaver     string
-	Heir       string   // it may have left since: then its own heir has these shares as well
+	Heir       string   // if the heir has left too, its own heir holds these shares
 	MarkMillis int64    // the leaver acted in no window that begins later
 	List       [32]byte // names the list that the heir stored (Bequest.List)
 }
 
-// State is the part of the replicated state that the ledger goes by. Horizon, rosters and leaves must be read at one log
-// index, resets at that one or a later.
+// State is the part of the replicated state that the ledger uses. Horizon, rosters and leaves must be read at one log index,
+// resets at that one or a later one.
 type State struct {
 	// HorizonMillis is the newest horizon applied here, in Unix milliseconds: a node has a base share only in windows
 	// that begin before it.
 	HorizonMillis int64
-	// Rosters, oldest first; every one that governs a window that may be open, or the one before it.
+	// Rosters lists, oldest first, every roster that governs a window that may be open, or the window before such a one.
 	Rosters []Roster
-	// Resets that are in force, one for a bucket, in the same order each time.
+	// Resets lists the resets in force, one per bucket, always in the same order.
 	Resets []Reset
-	// Leaves, oldest first; every one whose leaver is in one of the rosters, or is the heir of one.
+	// Leaves lists, oldest first, every leave whose leaver is in one of the rosters or is the heir of such a leaver.
 	Leaves []Leave
 }
 

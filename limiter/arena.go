@@ -6,7 +6,7 @@ import "math/bits"
 // garbage collector does not look into them; one whose last block is freed goes back to it.
 type arena struct {
 	pages []*page
-	// holes are places in pages that hold none; avail heads the list of pages with room for each class.
+	// holes are the unused places in pages. avail heads each class's list of pages with free blocks.
 	holes []uint16
 	avail [len(blockSizes)]uint16
 	// Marked blocks: buckets with news for the others, by its kind.
@@ -58,7 +58,7 @@ type page struct {
 	data       [pageData]byte
 }
 
-// alloc finds room for length bytes; 0 where there is none.
+// alloc returns a block for length bytes, or 0 if the arena is full.
 func (a *arena) alloc(length int) block {
 	if length > maxBlock {
 		return 0
@@ -103,7 +103,7 @@ func (a *arena) newPage(class uint8) uint16 {
 		n = uint16(len(a.pages))
 		a.pages = append(a.pages, p)
 	}
-	// Places beyond the last whole block are taken for good.
+	// Places beyond the last whole block are taken permanently.
 	for i := pageData / int(blockSizes[class]); i < 256; i++ {
 		p.taken[i>>6] |= 1 << (i & 63)
 	}
@@ -171,7 +171,7 @@ func (a *arena) markAll() {
 	}
 }
 
-// unmark takes the mark away that a block has, and says which it was; -1 for none.
+// unmark removes a block's mark and returns it, or -1 if the block had no mark.
 func (a *arena) unmark(at block) (kind int) {
 	p := a.pages[at>>8]
 	for kind := range p.marks {

@@ -1,7 +1,7 @@
 package limiter
 
-// The auditor sums up, beside the ledger and by none of its rules, what all nodes say they have spent, and holds it against
-// the limit:
+// The auditor is independent of the ledger's rules, so that a fault in them shows. It adds up what all nodes say they have
+// spent, and compares the sum with the limit:
 //
 //	used(n) + w · used(n−1) ≤ limit
 //
@@ -25,7 +25,7 @@ type auditStats struct {
 	over      uint64 // grains spent beyond limits
 	windows   uint64 // windows that ended and were summed up
 	vague     uint64 // windows that ended and could not be
-	contested uint64 // of those summed up, windows in which this node refused somebody
+	contested uint64 // of those summed up, windows in which this node refused a request
 	unused    uint64 // millionths of the limit that these left unused, summed up
 }
 
@@ -49,7 +49,7 @@ type tally struct {
 	late                  bool // a peer has moved on so far that what it used is not known any more
 }
 
-// add takes in what one node says of windows n and n−1.
+// add processes what one node says of windows n and n−1.
 func (a *tally) add(b *bucket, used, prevUsed, limit int64, vague, prevVague bool) {
 	if b.alg != SlidingWindow {
 		prevUsed, prevVague = 0, false
@@ -119,9 +119,9 @@ func (l *ledger) auditWindow(sh *shard, b *bucket, n int64) {
 	if a.vague || a.used == 0 || l.ahead(b, n, sh.maxMillis) {
 		return
 	}
-	// A decision that counts here was made by a clock at most one skew ahead of what its node said since (else that was vague),
-	// which was at most one ahead of this node's (doubt); and units came on the way from clocks one ahead of that at most
-	// (taint).
+	// A decision that counts here was made by a clock at most one skew ahead of what its node said afterwards (otherwise that
+	// was vague), which was at most one ahead of this node's (doubt); and units came on the way from clocks one ahead of that
+	// at most (taint).
 	weighed := mulFloor(a.prevUsed, b.span.inView(n, sh.maxMillis+3*l.skewMillis), int64(b.span))
 	over := a.used + weighed - a.limit*grains
 	if over <= 0 {
@@ -162,7 +162,7 @@ func (l *ledger) closeWindow(sh *shard, b *bucket, w *window) {
 		return
 	}
 	st.contested++
-	// What slid out later was not there to be had when somebody was refused.
+	// What slid out later was not available when the request was refused.
 	left := min(int64(w.refused-1)*million/refusedParts, mulFloor(max(a.limit*grains-a.used, 0), million, a.limit*grains))
 	st.unused += uint64(left)
 }
@@ -182,7 +182,7 @@ func (b *bucket) noteRefusal(n, left int64, c *Charge) {
 	}
 }
 
-// goBy notes the limit that the rule is reckoned with from now on.
+// goBy notes the limit that applies from now on.
 func (b *bucket) goBy(limit int64) {
 	if b.limit == limit {
 		return

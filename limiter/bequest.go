@@ -29,12 +29,12 @@ const (
 	entryLost = 2
 )
 
-// Bequest is what a leaver's heir and the log have to know of a list.
+// Bequest describes a leaver's list of spending to its heir and to the log.
 type Bequest struct {
-	List       [32]byte // its name
+	List       [32]byte // the list's SHA-256
 	MarkMillis int64    // for Leave.MarkMillis
-	// Applied is the newest leave that the list reckons with. Where a later one made this node an heir, the list is not
-	// whole: the leave must be refused and the list made anew.
+	// Applied is the index of the newest leave that the list takes into account. If a later leave made this node an heir, the
+	// list is incomplete. The log must then refuse the leave, and the list must be written again.
 	Applied uint64
 	Bytes   int64
 }
@@ -178,7 +178,7 @@ func readBequest(r io.Reader, maxEntries int) (*bequest, [32]byte, error) {
 	return q, name, nil
 }
 
-// sane says whether a time or a window number is one that reckoning with it cannot overflow.
+// sane reports whether a time or a window number is small enough that arithmetic with it cannot overflow.
 func sane(v int64) bool { return v > -maxWireUnit && v < maxWireUnit }
 
 type listReader struct {

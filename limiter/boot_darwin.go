@@ -2,5 +2,5 @@ package limiter
 
 import "syscall"
 
-// readBootID returns what is another text after each start of the machine.
+// readBootID returns a text that changes with each boot of the machine.
 func readBootID() (string, error) { return syscall.Sysctl("kern.bootsessionuuid") }

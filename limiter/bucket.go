@@ -20,8 +20,8 @@ type window struct {
 	slot     int32 // of its record, noSlot for none
 	// lost means that this node may have acted in the window and cannot prove what it did: its base share there is 0.
 	lost bool
-	// For the auditor (audit.go): used is no lower bound of what was spent for good; the window is done with; somebody was
-	// refused, 0 for nobody, else 1 + the 254ths of the limit that were left then.
+	// For the auditor (audit.go): used may still fall; the window was audited; 0 if no request was refused, otherwise 1 + the
+	// 254ths of the limit that were left then.
 	vague   bool
 	audited bool
 	refused uint8
@@ -31,7 +31,7 @@ const noSlot int32 = -1
 
 func (w *window) net() int64 { return w.used + w.given - w.received }
 
-// touched says whether the node has spent or given in the window.
+// touched reports whether the node has spent or given in the window.
 func (w *window) touched() bool { return w.used+w.given > 0 }
 
 func (w *window) cell(peer uint16, inc uint64, out bool) *cell {
@@ -49,7 +49,7 @@ type bucket struct {
 	id    BucketID
 	span  span
 	alg   Algorithm
-	cell  bool // an overflow cell, shared by buckets that found no room of their own
+	cell  bool // an overflow cell, shared by buckets that found no room in the table
 	live  bool
 	dirty bool // has counters that no packet has carried yet
 	// recent: named since trim last came by.
@@ -68,7 +68,7 @@ type bucket struct {
 	spare  *tokens // memory for the next one
 }
 
-// rankMemo saves reckoning the rendezvous order for each request.
+// rankMemo saves computing the rendezvous order for each request.
 type rankMemo struct {
 	roster uint64 // index + 1
 	rank   int32
@@ -159,16 +159,16 @@ type standing struct {
 	// undecided: the node cannot tell without risking the limit. room is 0 then.
 	undecided   bool
 	undecidedBy Reason
-	lost        bool // the base is 0 since what was done in the window cannot be proven
+	lost        bool // the base is 0 because what was done in the window cannot be proven
 }
 
 func undecided(why Reason) standing { return standing{undecided: true, undecidedBy: why} }
 
-// stand reckons the rule for window n of b at limit: after spending or giving x ≤ room units,
+// stand evaluates the rule for window n of b at limit: after spending or giving x ≤ room units,
 //
 //	net + ⌈w · charge⌉ ≤ base
 //
-// holds in n and, for sliding windows, in n+1 where that is open here.
+// holds in n and, for sliding windows, in n+1 if that is open here.
 func (l *ledger) stand(sh *shard, v *view, b *bucket, n, limit int64, t instant) standing {
 	var s standing
 	begin := b.span.begin(n)
@@ -201,7 +201,7 @@ func (l *ledger) stand(sh *shard, v *view, b *bucket, n, limit int64, t instant)
 		s.base = l.share(b, r, limit)
 	}
 	if !lost || l.off&inheritWithCounters != 0 {
-		// An heir without counters of its own does not know what it spent of what it inherited.
+		// An heir that has lost its counters does not know how much of its inheritance it has spent.
 		e := l.estate(v, r, b, n, limit)
 		s.base += e.base
 		s.net += e.net
@@ -216,9 +216,9 @@ func (l *ledger) stand(sh *shard, v *view, b *bucket, n, limit int64, t instant)
 	return s
 }
 
-// charge is what window n−1 weighs in window n: its net and what the base grew by since through the roster, less what it
-// shrank by, and never less than nothing. So net(n) + w·net(n−1) stays at or below (1−w)·base(n) + w·base(n−1) on each
-// node, and the sum of these at or below the limit. Of what there are no counters for n−1 it is the whole base.
+// charge is what window n−1 weighs in window n: its net and what the base grew by since through the roster, less what it shrank
+// by, and never less than nothing. So net(n) + w·net(n−1) stays at or below (1−w)·base(n) + w·base(n−1) on each node, and the
+// sum of these at or below the limit. Without counters for n−1, the charge is the whole base.
 func (l *ledger) charge(v *view, b *bucket, n, limit int64, lost bool) int64 {
 	before := b.find(n - 1)
 	r, rBefore := v.governing(b.span.begin(n)), v.governing(b.span.begin(n-1))
@@ -262,8 +262,8 @@ func (l *ledger) standNext(v *view, b *bucket, n, limit int64, t instant, s *sta
 	lost := next != nil && next.lost || next == nil && l.lostWindow(b, n+1)
 	r := v.governing(begin)
 	if r == nil || begin >= v.horizon && !l.available {
-		// There is no base in n+1 yet. Where it is known that nothing was spent or given there, nothing relied on the charge
-		// either, and the rule will be reckoned when something is.
+		// There is no base in n+1 yet. If it is known that nothing was spent or given there, nothing relied on the charge
+		// either, and the rule will be computed when something is.
 		if lost || next != nil && next.touched() || l.legacyActed(v, now, b, n+1) {
 			*s = undecided(ReasonOpenNext)
 		}
@@ -308,7 +308,7 @@ func (l *ledger) share(b *bucket, r *rosterView, limit int64) int64 {
 	}
 	n := int64(r.size)
 	q, rest := limit/n, limit%n
-	// An overflow cell stands for many buckets, each with an order of its own: only what is certain counts.
+	// An overflow cell stands for many buckets, each with its own order: only what is certain counts.
 	if rest == 0 || b.cell {
 		return q * grains
 	}

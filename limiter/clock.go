@@ -9,7 +9,7 @@ import (
 // meanwhile must not be used on. Go's monotonic clock stands still then, and the system's other one costs a
 // system call. But a suspension moves the wall clock against Go's, as a step does: only then is the system asked again.
 type runningClock struct {
-	boot    func() int64 // nanoseconds since the machine started, suspension counted; 0 where the system cannot tell
+	boot    func() int64 // nanoseconds since the machine started, suspension counted; 0 if the system cannot tell
 	mono    func() int64 // nanoseconds by Go's monotonic clock since the start
 	started time.Time
 	offset  int64 // boot less mono at the start
@@ -33,7 +33,7 @@ func newRunningClock() *runningClock {
 }
 
 func (c *runningClock) start(wall int64) {
-	mono := c.mono() // before boot: time that passes between the two is no sleep
+	mono := c.mono() // before boot: time that passes between the two does not count as sleep
 	c.offset = c.boot() - mono
 	c.state.Store(&clockState{ahead: wall})
 }

@@ -8,7 +8,7 @@ import (
 // clockBoottime is CLOCK_BOOTTIME of clock_gettime(2).
 const clockBoottime = 7
 
-// sinceBoot reads CLOCK_BOOTTIME, which counts suspension; 0 where that fails.
+// sinceBoot reads CLOCK_BOOTTIME, which counts suspension; 0 if that fails.
 func sinceBoot() int64 {
 	var ts syscall.Timespec
 	if _, _, errno := syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, clockBoottime, uintptr(unsafe.Pointer(&ts)), 0); errno != 0 {

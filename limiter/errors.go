@@ -3,18 +3,19 @@ package limiter
 import "errors"
 
 var (
-	// ErrConfig is returned by Open for a Config that cannot work. A retry gives the same.
+	// ErrConfig is returned by Open for an invalid Config. A retry does not help.
 	ErrConfig = errors.New("limiter: invalid configuration")
-	// ErrDamaged is returned by Open where the file with the mark exists but none of its copies can be read: without
-	// the mark the node cannot know in which windows it has acted. It holds no share that is worth more than waiting:
-	// remove the limiter's files only if no window that this node acted in is still open.
+	// ErrDamaged is returned by Open if the mark's file exists but neither copy in it is readable. Without the mark, the node
+	// cannot know in which windows it has acted. Remove the limiter's files only after all those windows have ended.
 	ErrDamaged = errors.New("limiter: mark file is damaged")
-	// ErrInUse is returned by Open where another process holds the directory.
+	// ErrInUse is returned by Open if another process holds the directory.
 	ErrInUse = errors.New("limiter: directory is in use by another process")
-	// ErrNotLeaving is returned by WriteBequest before Leave: what a node goes on spending it cannot hand over.
+	// ErrNotLeaving is returned by WriteBequest before Leave was called. A node cannot hand over shares that it is still
+	// spending.
 	ErrNotLeaving = errors.New("limiter: this node does not leave")
-	// ErrLeaving is returned by StoreBequest on a node that cannot be an heir, mostly since it leaves itself. Another may be.
+	// ErrLeaving is returned by StoreBequest if this node cannot be an heir, usually because it is leaving too. Try another
+	// node.
 	ErrLeaving = errors.New("limiter: this node takes no list")
-	// ErrBequest is returned by StoreBequest for bytes that are not the list named, or one too long for this node.
+	// ErrBequest is returned by StoreBequest if the bytes are not the named list, or if the list is too long for this node.
 	ErrBequest = errors.New("limiter: malformed list")
 )

@@ -3,38 +3,40 @@ package limiter
 // Reason is why a request was not admitted. The numbers cross the wire between nodes: never change or reuse one.
 type Reason uint8
 
-// The reasons. The first ones refuse; from ReasonMark on nothing could be decided.
+// The reasons before ReasonMark come with Refused, the others with Undecided.
 const (
-	// ReasonUsedUp: this node's share is used up, and the others are believed to have nothing to spare.
+	// ReasonUsedUp means that this node's share is used up, and other nodes are believed to have nothing to spare.
 	ReasonUsedUp Reason = 1
-	// ReasonWait: others are believed to have shares, and none came in time.
+	// ReasonWait means that other nodes are believed to have shares, but no share arrived in time.
 	ReasonWait Reason = 2
-	// ReasonCost: the request costs more than the limit.
+	// ReasonCost means that the request costs more than the limit.
 	ReasonCost Reason = 3
-	// ReasonLost: what this node did in the window before its last start is not known, so it holds no share of its own there.
+	// ReasonLost means that this node has no base share in the window, because it does not know what it spent there before its
+	// last start.
 	ReasonLost Reason = 4
-	// ReasonOverflow: the room for counters is used up; the bucket counts together with others, and too many spend there.
+	// ReasonOverflow means that the memory for counters is full. The bucket shares a counter with others, and that counter is
+	// exhausted.
 	ReasonOverflow Reason = 5
-	// ReasonQueue: too many requests wait for shares of this bucket already.
+	// ReasonQueue means that too many requests wait for shares of this bucket already.
 	ReasonQueue Reason = 6
-	// ReasonSilent: this node's share is used up, and of the nodes that may have something to spare some do not answer.
+	// ReasonSilent means that this node's share is used up, and some nodes that may have shares to spare do not answer.
 	ReasonSilent Reason = 7
 
-	// ReasonMark: the clock is beyond the time mark that is safely on disk.
+	// ReasonMark means that the clock is beyond the time mark that is safely on disk.
 	ReasonMark Reason = 16
-	// ReasonRoster: this node knows no list of the nodes that hold shares in the window.
+	// ReasonRoster means that this node knows no list of the nodes that hold shares in the window.
 	ReasonRoster Reason = 17
-	// ReasonHorizon: the window begins beyond the horizon: the node does not hear the cluster's log.
+	// ReasonHorizon means that the window begins beyond the horizon, because the node does not receive the cluster's log.
 	ReasonHorizon Reason = 18
-	// ReasonGone: the window ended so long ago that its counters may be gone: the clock stepped back.
+	// ReasonGone means that the clock stepped back into a window whose counters may have been dropped.
 	ReasonGone Reason = 19
-	// ReasonRoom: there is nowhere to count.
+	// ReasonRoom means that the memory for counters is full, overflow cells included.
 	ReasonRoom Reason = 20
-	// ReasonOpenNext: the window after this one was acted in beyond the horizon.
+	// ReasonOpenNext means that this node has acted in the next window, which begins beyond the horizon.
 	ReasonOpenNext Reason = 21
-	// ReasonClosed: the limiter is closed.
+	// ReasonClosed means that the limiter is closed.
 	ReasonClosed Reason = 22
-	// ReasonLeft: the node leaves the cluster for good.
+	// ReasonLeft means that the node is leaving the cluster permanently.
 	ReasonLeft Reason = 23
 )
 
@@ -44,13 +46,13 @@ type Milli int64
 // Explanation is what one node holds and believes of a bucket at one instant. All times are Unix milliseconds by the
 // node's clock. The names of its fields, and of those of its parts, are on the wire between nodes: never change one.
 type Explanation struct {
-	Bucket     BucketID // its first name
+	Bucket     BucketID // the bucket's name before any reset
 	Generation uint64   // of the last reset, 0 for none
 	Rule       Rule
 	AtMillis   int64
-	// Known says that the node has counters of the bucket; without any it has spent, given and received nothing.
+	// Known is true if the node has counters for the bucket. Otherwise it has spent, given and received nothing.
 	Known bool
-	// Shared says that the counters are an overflow cell's, which stands for many buckets.
+	// Shared is true if the counters belong to an overflow cell, which stands for many buckets.
 	Shared bool
 
 	Window                 int64 // its number: Unix time div length
@@ -58,22 +60,22 @@ type Explanation struct {
 	RosterIndex            uint64 // of the roster that governs the window
 	HorizonMillis          int64
 
-	// The rule: Used + Given − Received + what of Charge is in view may come up to Base; Room is what is left of it. What
-	// nodes that left handed over to this one is in all of them, but not in Cells.
+	// Base, Used, Given, Received, Charge and Room are the terms of the rule: Used + Given − Received + the part of Charge in
+	// view may reach Base. Room is what is left. All of them include what this node has inherited; Cells does not.
 	Base, Used, Given, Received, Charge, Room Milli
 	UsedBefore                                Milli // in the window before
-	// Lost says that Base is 0 since the node cannot prove what it did in the window.
+	// Lost is true if Base is 0 because the node cannot prove what it did in the window.
 	Lost bool
-	// Undecided is why the node can decide nothing now, 0 where it can.
+	// Undecided is why the node can decide nothing now, 0 if it can.
 	Undecided Reason
 
 	Cells []CellView
 	Ask   *AskView // under way
 	Peers []PeerView
-	// Refusal is the last time that this node did not admit a request for the bucket, nil where none is remembered: memory
-	// for that is small, and others of the policy may have taken its place.
+	// Refusal is this node's last refusal for the bucket, or nil. Few refusals are remembered, so another bucket's may have
+	// replaced it.
 	Refusal *Refusal
-	// NextMillis is when a request of one unit would pass here as far as this node knows, if nobody else spends any.
+	// NextMillis is when a request of one unit would pass here as far as this node knows, if nothing else is spent.
 	NextMillis int64
 }
 
@@ -81,7 +83,7 @@ type Explanation struct {
 type CellView struct {
 	Peer        string
 	Incarnation uint64 // the peer's; what was given to an earlier one is lost with it
-	Given       bool   // to the peer, or else by it
+	Given       bool   // true: to the peer; false: by the peer
 	Units       Milli
 }
 
@@ -90,15 +92,15 @@ type AskView struct {
 	Peer      string
 	AgeMillis int64
 	Waiting   int   // requests that wait for its answer
-	Units     Milli // that these want
+	Units     Milli // what those requests need
 }
 
 // PeerView is what a node last said of itself: knowledge, not a right.
 type PeerView struct {
 	Peer            string
-	Window          int64 // negative where it has said nothing of the bucket
+	Window          int64 // negative if it has said nothing of the bucket
 	Base, Used, Net Milli
-	Owing           bool // an ask went unanswered: it may have debited itself for units that are on no way any more
+	Owing           bool // an ask went unanswered: the peer may have debited units that never arrived
 	Silent          bool // it leaves asks unanswered and is not asked for now
 	QuietMillis     int64
 }
@@ -128,7 +130,8 @@ func (sh *shard) note(c *Charge, ms int64, why Reason) {
 	*sh.refusalSlot(&c.Bucket) = refusalNote{c.Bucket, ms, c.Cost, why}
 }
 
-// whyRefused says what a refusal comes from. st is how the bucket stands; last says that the request has waited in vain.
+// whyRefused returns the reason for a refusal. st is the bucket's standing. last is true if the request has waited without
+// success.
 func (l *ledger) whyRefused(v *view, b *bucket, c *Charge, st *standing, t instant, last bool) Reason {
 	switch {
 	case c.Cost > c.Rule.most():
@@ -152,7 +155,7 @@ func (l *ledger) whyRefused(v *view, b *bucket, c *Charge, st *standing, t insta
 	return ReasonUsedUp
 }
 
-// whyUndecided says why try could not decide. It reckons anew: a node in that state has time.
+// whyUndecided returns why try could not decide. It repeats try's work: a node in that state has the time.
 func (l *ledger) whyUndecided(v *view, c *Charge, t instant) Reason {
 	if sh, b := l.at(c); b != nil {
 		if st := l.stand(sh, v, b, b.span.at(t.ms), c.Rule.Limit, t); st.undecided {
@@ -162,15 +165,14 @@ func (l *ledger) whyUndecided(v *view, c *Charge, t instant) Reason {
 	return ReasonRoom
 }
 
-// newBucket is one that is in no shard, to reckon with.
+// newBucket returns a scratch bucket that belongs to no shard.
 func newBucket(id BucketID, rule Rule) *bucket {
 	b := &bucket{id: id, span: span(rule.Window * 1000), alg: rule.Algorithm, limit: rule.Limit}
 	b.wins = b.first[:0]
 	return b
 }
 
-// explain tells how the bucket with the first name id stands here. It changes nothing. A rule without a window stands for
-// that of the bucket in memory; ok is false where there is none, or the rule cannot be.
+// explain implements Limiter.Explain for the bucket with the first name id.
 func (l *ledger) explain(t instant, id BucketID, rule Rule) (e Explanation, ok bool) {
 	v := l.view.Load()
 	sh := &l.shards[shardOf(&id)]
@@ -287,23 +289,23 @@ func (l *ledger) explainPeers(b *bucket, t instant, e *Explanation) {
 	}
 }
 
-// Explain tells how the bucket stands on this node, without changing anything. A rule without a window stands for the
-// bucket's own, as this node last counted by it. ok is false where that is not known, or no rule can be so.
+// Explain returns the state of a bucket on this node. It changes nothing. If the rule has no window, Explain takes the rule
+// that this node last used for the bucket. ok is false if that rule is unknown, or if the rule is invalid.
 func (l *Limiter) Explain(bucket BucketID, rule Rule) (e Explanation, ok bool) {
 	return l.ledger.explain(l.instant(), bucket, rule)
 }
 
-// Total is a bucket in the whole cluster.
+// Total is the state of a bucket in the whole cluster.
 type Total struct {
 	Used, UsedBefore Milli // in the window, and in the one before
 	Remaining        int64 // whole units
-	// NextMillis is when a request would pass at the earliest, in Unix milliseconds, if nobody else spends any; 0 where none
-	// ever does, or no node can decide.
+	// NextMillis is when a request would pass at the earliest, in Unix milliseconds, if nothing else is spent. It is 0 if no
+	// request can ever pass, or if no node can decide.
 	NextMillis int64
 }
 
-// Sum puts together what each node says of itself at about one time, and so is exact where all did; what a node holds that
-// said nothing is left out, and so are windows other than the first part's. cost is that of the request to come.
+// Sum combines explanations that the nodes gave at about the same time. The result is exact if every node gave one. Windows
+// other than that of the first part are left out. cost is the cost of the next request.
 func Sum(parts []Explanation, cost int64) (total Total) {
 	if len(parts) == 0 || !validRule(&parts[0].Rule) {
 		return total
@@ -370,7 +372,7 @@ var reasonTexts = map[Reason]string{
 	ReasonClosed:   "closed",
 }
 
-// String is the reason in snake case, "unknown" for one of a later version.
+// String returns the reason in snake case, or "unknown" for a reason of a later version.
 func (r Reason) String() string {
 	if text, ok := reasonTexts[r]; ok {
 		return text

@@ -19,8 +19,8 @@ type generation struct {
 	ended  int64 // the last end of a generation, of this one or an earlier
 }
 
-// newGenerations translates the resets of a State; nil for none. before is what was known so far: it is used again where
-// nothing changed, since a State comes with every horizon.
+// newGenerations translates the resets of a State; nil for none. before is what was known so far: it is reused if nothing
+// changed, because a State comes with every horizon.
 func newGenerations(resets []Reset, before *generations) *generations {
 	if len(resets) == 0 {
 		return nil
@@ -36,9 +36,9 @@ func newGenerations(resets []Reset, before *generations) *generations {
 	return g
 }
 
-// generationID is the name of a bucket in a generation. It keeps the policy's byte, by which room is shared out, and the
-// half that shards, overflow cells and shares go by: when a bucket is handed back, each node holds in the window after
-// what it held in the one before.
+// generationID is the name of a bucket in a generation. It keeps the policy's byte, by which room is shared out, and the half
+// that shards, overflow cells and shares depend on: when a bucket is handed back, each node holds in the window after what it
+// held in the one before.
 func generationID(id BucketID, number uint64) BucketID {
 	var zero [16]byte
 	var n [8]byte
@@ -64,9 +64,9 @@ func (v *view) name(id BucketID, seconds, ms int64) BucketID {
 	return g.id
 }
 
-// handedBack says whether id, a first name, counts again after a generation that counted in the window that begins at begin:
-// what was spent there stands under another name. That stays so where it was reset once more: nodes that do not know that
-// yet spend and ask under the first name.
+// handedBack reports whether id, a first name, counts again after a generation that counted in the window that begins at begin:
+// what was spent there stands under another name. That stays so if it was reset once more: nodes that do not know that yet
+// spend and ask under the first name.
 func (v *view) handedBack(id *BucketID, begin int64) bool {
 	if v.gens == nil {
 		return false

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// onNews takes in what a node says of its buckets. It reports whether the packet was well-formed; entries before a
+// onNews processes what a node says of its buckets. It reports whether the packet was well-formed; entries before a
 // fault are not taken in either.
 func (l *ledger) onNews(t instant, from string, h header, r reader) bool {
 	count := int(r.byte())
@@ -148,9 +148,8 @@ func (l *ledger) packShard(sh *shard, v *view, t instant, kind int, p *newsPacke
 
 func (p *newsPacket) room() bool { return len(p.buf)+maxEntry <= MaxPacket && p.count < maxEntries }
 
-// tell appends what b has to say of the window at hand. Of one long over nobody needs to know, unless a leaver's counters
-// are told with it. Of a bucket that nobody asked for since the start no limit is known: what would be said of its share is
-// wrong.
+// tell appends b's counters for the current window. It leaves out a window that ended long ago, unless a leaver's counters go
+// with it. It also leaves out a bucket without a request since the start: its limit is unknown, so its share would be wrong.
 func (l *ledger) tell(sh *shard, v *view, b *bucket, t instant, p *newsPacket) {
 	if b.alg == TokenBucket {
 		l.tellLevel(b, t, p)

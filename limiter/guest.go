@@ -12,7 +12,7 @@ import (
 const (
 	// guestWait is the longest time that such a request waits.
 	guestWait = 500 * time.Millisecond
-	// guestHeard is the longest silence, in nanoseconds, of the holder that was heard last. After it nobody is expected to answer.
+	// guestHeard is the longest silence, in nanoseconds, of the holder that was heard last. After it no answer is expected.
 	guestHeard = int64(time.Second)
 )
 

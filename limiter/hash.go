@@ -87,7 +87,7 @@ func nodeHash(id string) uint64 {
 	return lo
 }
 
-// low is the half of the bucket's hash that the rendezvous order and the shards go by.
+// low is the half of the bucket's hash that the rendezvous order and the shards depend on.
 func (id *BucketID) low() uint64 { return binary.LittleEndian.Uint64(id[8:]) }
 
 // class is the byte of a bucket's name that only its policy decides, so that a cap can hold per policy.

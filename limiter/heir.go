@@ -8,21 +8,21 @@ import (
 	"sync/atomic"
 )
 
-// A node that leaves for good hands what it holds to an heir: a list of the net of each bucket in each window whose
-// counters it has, and its mark. Once a log entry names the two and the list, the heir's base grows by the leaver's in
-// the windows that the list covers, and its net by what the list says; in windows that begin above the leaver's mark,
-// in which the leaver never acted, it grows by the whole base. In a window at or below the mark that the list does not
-// cover nobody knows what the leaver did: it gives nothing.
+// A node that leaves permanently hands what it holds to an heir: a list of the net of each bucket in each window whose counters it
+// has, and its mark. Once a log entry names the two and the list, the heir's base grows by the leaver's in the windows that the
+// list covers, and its net by what the list says; in windows that begin above the leaver's mark, in which the leaver never
+// acted, it grows by the whole base. In a window at or below the mark that the list does not cover the leaver's spending is
+// unknown, so the heir gets nothing.
 //
-// Lists are not merged: an heir that leaves in turn hands on the lists that it holds beside its own, since each covers other
-// windows. What came by way of several nodes counts where each of their lists covers the window.
+// Lists are not merged: an heir that leaves in turn hands on the lists that it holds beside its own, because each covers other
+// windows. What came by way of several nodes counts only if each of their lists covers the window.
 
 // inheritance is one list of what a leaver spent, as its heir keeps it. It does not change but for entries, which go when
 // all their windows are gone.
 type inheritance struct {
 	leaver string
-	// lostThrough: windows that begin at or below it the leaver had no counters of. ended is the greatest clock reading
-	// that it acted on, and slack what its windows were kept for: what was gone by then is not covered.
+	// The leaver had no counters for windows that begin at or below lostThrough. ended is the greatest clock reading that it
+	// acted on, and slack is how long it kept windows. Windows that were gone by then are not covered.
 	lostThrough, ended, slack int64
 	until                     int64                       // when the window after the last of the entries ends
 	entries                   atomic.Pointer[[]inherited] // sorted by bucket and window
@@ -36,7 +36,7 @@ type inherited struct {
 	limit     int64 // units, as last asked for there
 	span      span
 	alg       Algorithm
-	cell      bool // of an overflow cell: it stands for the buckets that have no entry of their own
+	cell      bool // of an overflow cell: it stands for the buckets that have no entry
 	lost      bool // the leaver could not prove what it did
 }
 
@@ -58,7 +58,7 @@ func (q *bequest) of(leaver string) *inheritance {
 	return nil
 }
 
-// covers says whether the leaver knew what it had done in a window.
+// covers reports whether the leaver knew what it had done in a window.
 func (i *inheritance) covers(w span, n int64) bool {
 	return int64(w) >= recordedMillis && w.begin(n) > i.lostThrough && w.end(n)+int64(w)+i.slack > i.ended &&
 		(w.end(n)+int64(w) > i.until || i.entries.Load() != nil)
@@ -88,15 +88,15 @@ func (i *inheritance) find(b *bucket, n int64) *inherited {
 type legacy struct {
 	leaver uint16
 	mark   int64
-	list   *inheritance // nil where this node does not have it (any more)
-	// next is the leave of the node that inherited here, where that one left as well; -1 where it is this node.
+	list   *inheritance // nil if this node does not have it (any more)
+	// next is the heir's own leave if the heir has left too, or -1 if the heir is this node.
 	next int
 }
 
 // estate is what a legacy brings in one window, in grains.
 type estate struct{ base, net, used int64 }
 
-// inherit says whether legacy k counts for b in window n, and what it spent there. Each node on the way must have known
+// inherit reports whether legacy k counts for b in window n, and what it spent there. Each node on the way must have known
 // what it had done in that window: one that lost its counters may have spent what it inherited.
 func (v *view) inherit(k int, b *bucket, n int64) (used, net int64, ok bool) {
 	for at := k; at >= 0; at = v.legacies[at].next {
@@ -129,7 +129,7 @@ func (l *ledger) bring(v *view, k int, b *bucket, n int64) (used, net int64, ok 
 
 // estate sums up what this node inherited in window n, which r governs.
 func (l *ledger) estate(v *view, r *rosterView, b *bucket, n, limit int64) (e estate) {
-	// A cell stands for many buckets, each with entries of its own: it inherits nothing.
+	// A cell stands for many buckets, each with its own entries: it inherits nothing.
 	if r == nil || len(r.heritage) == 0 || b.cell {
 		return e
 	}
@@ -146,7 +146,7 @@ func (l *ledger) estate(v *view, r *rosterView, b *bucket, n, limit int64) (e es
 // passage is what inherited shares change in the charge of window n, which r governs, for n−1, which before governs.
 type passage struct {
 	net int64 // spent in n−1
-	// base here and in n−1 of the legacies that are known in n−1: what they grew by is reckoned together with this node's
+	// base here and in n−1 of the legacies that are known in n−1: what they grew by is computed together with this node's
 	// own share.
 	base, baseBefore int64
 	// unknown is the greater of both bases of those that count in n and are not known in n−1; all that of all that count.
@@ -183,7 +183,7 @@ func (l *ledger) passage(v *view, before, r *rosterView, b *bucket, n, limit int
 	return p
 }
 
-// legacyActed says whether a leaver whose share counts in a window that r governs may have spent or given in window n.
+// legacyActed reports whether a leaver whose share counts in a window that r governs may have spent or given in window n.
 func (l *ledger) legacyActed(v *view, r *rosterView, b *bucket, n int64) bool {
 	if r == nil || b.cell {
 		return false
@@ -213,7 +213,7 @@ func (r *rosterView) inherits(legacy int) bool {
 	return r != nil && slices.ContainsFunc(r.heritage, func(h heritage) bool { return h.legacy == legacy })
 }
 
-// slot is the place of a legacy's leaver, -1 where it has none.
+// slot returns the place of a legacy's leaver, or -1 if it has no place.
 func (r *rosterView) slot(legacy int) int {
 	if r == nil {
 		return -1
@@ -226,7 +226,7 @@ func (r *rosterView) slot(legacy int) int {
 	return -1
 }
 
-// bequeathed is the node that has a node's shares now, itself where it did not leave.
+// bequeathed is the node that has a node's shares now, itself if it did not leave.
 func bequeathed(leaves []Leave, node string) string {
 	for range leaves { // heirs that left have heirs in turn; the bound is for a state that no log makes
 		i := slices.IndexFunc(leaves, func(f Leave) bool { return f.Leaver == node })
@@ -278,7 +278,7 @@ func (v *view) takeOver(leaves []Leave, peers *peerTable, self string, lists fun
 	}
 }
 
-// takeOver reckons who holds which shares of the roster, now that some of its nodes have left.
+// takeOver computes which node holds which shares of the roster after some of its nodes have left.
 func (r *rosterView) takeOver(v *view, leaves []Leave, peers *peerTable, self string) {
 	var holds [][]int
 	for slot := range r.size {
@@ -289,7 +289,7 @@ func (r *rosterView) takeOver(v *view, leaves []Leave, peers *peerTable, self st
 		}
 		p, ok := peers.add(heir)
 		if !ok {
-			continue // nobody believes in a share that nobody can be asked for
+			continue // a share whose holder cannot be asked does not count
 		}
 		if holds == nil {
 			holds = make([][]int, len(r.peers), len(r.peers)+len(leaves))
@@ -321,7 +321,7 @@ func (r *rosterView) takeOver(v *view, leaves []Leave, peers *peerTable, self st
 	}
 }
 
-// left says whether the node at pos handed its share to another.
+// left reports whether the node at pos handed its share to another.
 func (r *rosterView) left(pos int) bool { return r.holds != nil && len(r.holds[pos]) == 0 }
 
 // holding is what the node at pos holds of limit, in units: its own share and those of the nodes that left it theirs.
@@ -338,7 +338,7 @@ func (r *rosterView) holding(low uint64, pos int, limit int64) (sum int64) {
 	return sum
 }
 
-// depart ends this node's spending and giving for good. When it returns no counter of a share changes any more.
+// depart ends this node's spending and giving permanently. When it returns no counter of a share changes any more.
 func (l *ledger) depart() {
 	for i := range l.shards {
 		sh := &l.shards[i]
@@ -348,8 +348,8 @@ func (l *ledger) depart() {
 	}
 }
 
-// parting is what depart leaves, but for the entries. applied is the newest leave that it reckons with: of a later one
-// that makes this node an heir the lists know nothing.
+// parting returns what depart leaves, without the entries. applied is the newest leave that it takes into account. The lists
+// know nothing of a later leave that makes this node an heir.
 func (l *ledger) parting() (own *inheritance, others []*inheritance, applied uint64) {
 	list := l.times.Load().list
 	own = &inheritance{leaver: l.self, ended: list[0].from, slack: l.slackMillis}
@@ -401,7 +401,7 @@ func (l *ledger) partingEntries(shard int, own *inheritance, out []inherited) []
 	for at := sh.arena.next(0); at != 0; at = sh.arena.next(at + 1) {
 		add(sh.open(at))
 	}
-	for _, b := range sh.cells { // the order decides nothing: entries are sorted by who takes them in
+	for _, b := range sh.cells { // the order decides nothing: entries are sorted by their receiver
 		add(b)
 	}
 	return out
@@ -505,7 +505,7 @@ func (l *ledger) announce(old, v *view) {
 	}
 }
 
-// welcomes says whether the newest roster has a node that the one before the change did not have.
+// welcomes reports whether the newest roster has a node that the one before the change did not have.
 func (v *view) welcomes(old *view) bool {
 	if len(v.rosters) == 0 || len(old.rosters) == 0 {
 		return false
@@ -522,7 +522,7 @@ func (v *view) welcomes(old *view) bool {
 	return false
 }
 
-// touchCold is touch where nothing changed that is near its limit.
+// touchCold is touch if nothing changed that is near its limit.
 func (sh *shard) touchCold(b *bucket) {
 	if !b.dirty && !b.cell {
 		sh.list(b, coldMark(b.alg))

@@ -65,7 +65,7 @@ func (sh *shard) lookup(id *BucketID) *entry {
 	}
 }
 
-// insert adds the entry of a bucket that has none. It fails only where too many names have the same hash.
+// insert adds the entry of a bucket that has none. It fails only if too many names have the same hash.
 func (sh *shard) insert(h uint64, e entry) bool {
 	x := &sh.index
 	if x.dir == nil {

@@ -2,8 +2,8 @@ package limiter
 
 import "slices"
 
-// counters is what a node says of itself for one bucket: knowledge, never a right. It tells whom to ask, what
-// Remaining is, and when asking is in vain. All but the limit is in grains.
+// counters is what a node says of itself for one bucket: knowledge, never a right. It tells whom to ask, what Remaining is, and
+// when asking is pointless. All but the limit is in grains.
 type counters struct {
 	n        int64 // window
 	used     int64 // in n
@@ -11,7 +11,7 @@ type counters struct {
 	base     int64
 	net      int64
 	charge   int64
-	// limit is what base was reckoned from.
+	// limit is what base was computed from.
 	limit int64
 
 	inc uint64
@@ -31,8 +31,8 @@ const (
 	maxAhead     = int64(60_000)
 )
 
-// knowledge is what peer said; nil for nothing. know is in the order of peers, since in large clusters one decision looks
-// at all of them.
+// knowledge is what peer said; nil for nothing. know is in the order of peers, because in large clusters one decision looks at
+// all of them.
 func (b *bucket) knowledge(peer uint16) *counters {
 	if i := b.knowAt(peer); i < len(b.know) && b.know[i].peer == peer {
 		return &b.know[i]
@@ -151,7 +151,8 @@ func (l *ledger) outlookOf(v *view, b *bucket, r *rosterView, pos int, n, limit 
 	return o
 }
 
-// growth is what the share of the peer at pos of r, which governs n, grew by since n−1 through the roster; negative where it shrank.
+// growth is what the share of the peer at pos of r, which governs n, grew by since n−1 through the roster; negative if it
+// shrank.
 func (l *ledger) growth(v *view, b *bucket, r *rosterView, pos int, n, limit int64) int64 {
 	if b.alg != SlidingWindow {
 		return 0
@@ -164,7 +165,7 @@ func (l *ledger) growth(v *view, b *bucket, r *rosterView, pos int, n, limit int
 	return (r.holding(low, pos, limit) - before.holding(low, before.position(r.peers[pos]), limit)) * grains
 }
 
-// believed is how much the peer at pos can spare for this node now, 0 where asking it is in vain.
+// believed is how much the peer at pos can spare for this node now, or 0 if asking is pointless.
 func (l *ledger) believed(v *view, b *bucket, r *rosterView, pos int, n, limit int64, t instant) int64 {
 	peer := r.peers[pos]
 	p := l.peers.at(peer)
@@ -201,9 +202,9 @@ func (l *ledger) elsewhere(v *view, b *bucket, r *rosterView, n, limit int64, t 
 	return sum
 }
 
-// choose picks the peer with the most to spare; between equals, by the bucket's order, turned by the asker, so that
-// not everybody asks the same one. The peer avoid, which just failed to answer, is taken only where no other
-// has anything. -1 where none has.
+// choose picks the peer with the most to spare; between equals, by the bucket's order, turned by the asker, so that not all
+// nodes ask the same one. The peer avoid, which just failed to answer, is taken only if no other has anything. The result is -1
+// if no peer has anything.
 func (l *ledger) choose(v *view, b *bucket, r *rosterView, n, limit int64, t instant, avoid int) int {
 	best, bestSpare, bestTie := -1, int64(0), uint64(0)
 	for pos := range r.peers {
@@ -259,7 +260,7 @@ func (l *ledger) surveyBucket(v *view, b *bucket, own *standing, n, limit int64,
 	}
 	s.coarse = coarse(limit, r.size)
 	for pos := range r.peers {
-		// What a node that left had used its heir names with its own.
+		// An heir reports a leaver's use together with its own.
 		if pos != r.self && !r.left(pos) {
 			s.add(l.outlookOf(v, b, r, pos, n, limit))
 		}
@@ -295,8 +296,8 @@ func (s *survey) remaining(b *bucket, n, limit, ms int64) int64 {
 	return max(left, 0) / grains
 }
 
-// retryMillis is the time at which cost grains would pass, if nobody else took any: by the weights of the shares
-// as they stand, in this window and then in the next.
+// retryMillis is the time at which cost grains would pass, if nothing else were spent: by the weights of the shares as they
+// stand, in this window and then in the next.
 func (s *survey) retryMillis(b *bucket, n, cost, ms int64) int64 {
 	end := b.span.end(n)
 	if b.alg != SlidingWindow {

@@ -21,10 +21,10 @@ const (
 	entriesPerBucket = 4
 )
 
-// Leave makes this node one that leaves for good: when it returns nil, that is on the disk, and the node spends and gives
-// nothing any more, in this process and in those after it. Every Take is Undecided from then on. What the node holds is
-// for an heir: see WriteBequest. There is no way back. Errors: ErrConfig without a directory, and those of the mark's file;
-// then it may be tried again.
+// Leave begins this node's permanent departure, which cannot be undone. When it returns nil, the departure is on disk. The node
+// then spends and gives nothing, even after a restart, and every Take is Undecided. Its shares go to an heir: see WriteBequest.
+//
+// Errors: ErrConfig if there is no directory; errors of the mark's file, after which a retry is safe.
 func (l *Limiter) Leave() error {
 	l.markMu.Lock()
 	defer l.markMu.Unlock()
@@ -40,11 +40,11 @@ func (l *Limiter) Leave() error {
 	return nil
 }
 
-// Leaving says whether Leave was called, in this process or in one before it.
+// Leaving reports whether Leave was called, in this process or an earlier one.
 func (l *Limiter) Leaving() bool { return l.left.Load() }
 
-// WriteBequest writes what an heir has to store, and says what the log has to know of it. It needs memory for a small
-// part at a time. A call after a newer SetState may give another list. Errors: ErrNotLeaving, and w's.
+// WriteBequest writes the list that an heir must store, and returns its description for the log. It holds only a small part in
+// memory at a time. After a newer SetState, it may write a different list. Errors: ErrNotLeaving, and errors of w.
 func (l *Limiter) WriteBequest(w io.Writer) (Bequest, error) {
 	if !l.left.Load() {
 		return Bequest{}, ErrNotLeaving
@@ -52,9 +52,8 @@ func (l *Limiter) WriteBequest(w io.Writer) (Bequest, error) {
 	return writeBequest(w, l.ledger)
 }
 
-// StoreBequest makes what leaver wrote lasting: when it returns nil, the list survives a power cut, and counts as soon as
-// SetState brings a Leave that names it and this node. A list that is stored already is stored again. Errors: ErrLeaving where
-// this node cannot be an heir, ErrBequest for bytes that are not the list named, and those of the files.
+// StoreBequest durably stores the list that leaver wrote. The list counts once SetState brings a Leave that names it and this
+// node. Storing a list twice is harmless. Errors: ErrLeaving, ErrBequest, and file errors.
 func (l *Limiter) StoreBequest(leaver string, list [32]byte, r io.Reader) error {
 	l.listMu.Lock()
 	defer l.listMu.Unlock()

@@ -21,8 +21,8 @@ type ledger struct {
 	maxPerShard             int
 	fullPerShard            int
 
-	// What the last start found: whether the node ran before, and that of windows which begin at or below lostThrough, or
-	// are too short for records, nothing is proven where an earlier process may have acted.
+	// What the last start found: whether the node ran before, and that of windows which begin at or below lostThrough, or are
+	// too short for records, nothing is proven if an earlier process may have acted.
 	ranBefore   bool
 	lostThrough int64
 	boot        uint64      // names this boot of the machine
@@ -35,10 +35,10 @@ type ledger struct {
 	newsAt  atomic.Uint32
 	relay   relay
 	refused atomic.Uint64 // packets not understood
-	foreign atomic.Uint64 // packets for or from somebody else
+	foreign atomic.Uint64 // packets with a wrong sender or receiver
 
-	// Of token buckets: until when this node holds nothing, on the monotonic clock; what rosters it went by; when tick
-	// last ran; how many there ever were.
+	// Of token buckets: until when this node holds nothing, on the monotonic clock; which rosters it used; when tick last ran;
+	// how many there ever were.
 	heldUntil      int64
 	phases         atomic.Pointer[phases]
 	ticked, births atomic.Int64
@@ -103,7 +103,7 @@ func newLedger(c ledgerConfig) *ledger {
 		l.trim(&l.shards[shardOf(&r.id)], 0)
 	}
 	for _, r := range c.restored {
-		// What a bucket took over from its cell has no record of its own before it spends in the same window.
+		// What a bucket took over from its cell has no separate record until the bucket spends in the same window.
 		sh := &l.shards[shardOf(&r.id)]
 		if b := sh.get(&r.id); b != nil {
 			l.adopt(sh, b)
@@ -127,7 +127,7 @@ func (l *ledger) restore(r restoredWindow) {
 		if b = sh.cells[r.id]; b == nil {
 			b = sh.addCell(r.id, r.span, r.alg)
 		}
-		// A cell stands for buckets that may have had counters of their own which found no room in the file.
+		// A cell stands for buckets that may have had their own counters, which found no room in the file.
 		r.lost = r.lost || r.span.begin(r.n) <= l.lostThrough
 	} else if b = sh.get(&r.id); b == nil {
 		if b = sh.add(&r.id, r.span, r.alg); b == nil {
@@ -188,9 +188,9 @@ func (l *ledger) unlock(mask uint64) {
 	}
 }
 
-// take charges all or none and fills verdicts. Where shares that others are believed to hold would let the request
-// pass, and w is not nil, it asks for them, leaves w with the first bucket that lacks some and returns pending: the
-// caller takes again when w is woken, or after a while, and at last with a nil w. w must be one that no other call uses.
+// take charges all or none and fills verdicts. If shares that others are believed to hold would let the request pass, and w is
+// not nil, it asks for them, leaves w with the first bucket that lacks some and returns pending: the caller takes again when w
+// is woken, or after a while, and at last with a nil w. w must be one that no other call uses.
 func (l *ledger) take(t instant, charges []Charge, verdicts []Verdict, w *waiter, out *outbox) (outcome Outcome, pending bool) {
 	if len(charges) == 1 {
 		return l.takeLocked(t, charges, verdicts, w, out, 1<<shardOf(&charges[0].Bucket))
@@ -321,7 +321,7 @@ func (l *ledger) undo(c *Charge) {
 	c.charged = 0
 }
 
-// settle makes what try spent lasting: the record first, since the answer goes out as soon as the locks are open.
+// settle makes the spending of try final: the record first, because the answer goes out as soon as the locks are open.
 func (l *ledger) settle(v *view, c *Charge, t instant, out *outbox) {
 	sh, b := l.at(c)
 	if b.alg == TokenBucket {
@@ -365,9 +365,9 @@ func (sh *shard) touch(b *bucket, limit int64, win *window) {
 	sh.list(b, kind)
 }
 
-// report fills the verdict but for its outcome, after the charge or without it, and says why it does not admit, 0 where it
-// does. whole is the outcome of all charges together, 0 for a peek, which is not counted. last says that the request has
-// waited in vain.
+// report fills all of the verdict except its outcome. It returns why the charge is not admitted, or 0 if it is. whole is the
+// outcome of all charges together; it is 0 for a peek, which is not counted. last is true if the request has waited without
+// success.
 func (l *ledger) report(v *view, c *Charge, verdict *Verdict, t instant, whole Outcome, last bool) (why Reason) {
 	sh := &l.shards[shardOf(&c.Bucket)]
 	verdict.Limit = c.Rule.Limit
@@ -408,7 +408,7 @@ func (l *ledger) report(v *view, c *Charge, verdict *Verdict, t instant, whole O
 		if whole != 0 {
 			b.noteRefusal(n, verdict.Remaining, c)
 		}
-		// Units that the cluster still has but could not bring here in time are no promise to this client.
+		// Units that could not be fetched in time are not promised to this client.
 		verdict.Remaining = min(verdict.Remaining, c.Cost-1)
 		at := sv.retryMillis(b, n, c.Cost*grains, t.ms)
 		verdict.RetryAfter = max((at-t.ms+999)/1000, 1)
@@ -452,7 +452,7 @@ func (l *ledger) refund(charges []Charge) {
 		}
 		sh := &l.shards[shardOf(&c.Bucket)]
 		sh.mu.Lock()
-		// A bucket that moved between its own counters and an overflow cell since is left alone: units stay spent.
+		// A bucket that moved between its own counters and an overflow cell meanwhile is left alone: units stay spent.
 		if _, b := l.at(c); b != nil && !b.cell && !sh.closed { // closed: at looks into no record
 			if b.alg == TokenBucket {
 				if l.refundTokens(b, c) {

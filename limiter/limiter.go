@@ -24,7 +24,7 @@ const (
 	// restEach is how many buckets in full form each shard looks at in a gossip interval, to pack those left alone.
 	restEach = 16
 	// signOfLife is how long a node is quiet at most to another, so that asks lost on the way do not make it look dead for
-	// long; signOfLifeLarge the same where there are many.
+	// long; signOfLifeLarge the same if there are many.
 	signOfLife      = 200 * time.Millisecond
 	signOfLifeLarge = time.Second
 )
@@ -33,32 +33,33 @@ const (
 type Config struct {
 	// NodeID is this node's id as rosters name it.
 	NodeID string
-	// Incarnation must be greater at each start. 0: kept in Dir, which then must be set.
+	// Incarnation must be greater at each start. With 0, the limiter counts it in Dir, which is then required.
 	Incarnation uint64
 	// BucketKey is the same on every node, made once for a cluster and never changed.
 	BucketKey [16]byte
-	// Dir holds the mark and the records of what was spent; it must exist. A directory without them is a first start.
-	// "": nothing is kept; then Incarnation 1 is a first start, and any later one has no share in windows that are open.
+	// Dir holds the mark and the records of spending. It must exist; without these files, this is a first start. With "",
+	// nothing is stored: Incarnation 1 is then a first start, and a later incarnation has no share in open windows.
 	Dir string
-	// BootID changes when the machine starts; records of another boot prove nothing. "": read from the system.
+	// BootID changes with each boot of the machine. Records of another boot are not trusted. With "", it is read from the
+	// system.
 	BootID string
-	// Clock gives the time; nil: time.Now.
+	// Clock returns the time. The default is time.Now.
 	Clock func() time.Time
-	// Transport sends to other nodes; nil: there are none.
+	// Transport sends packets to other nodes. It may be nil for a single node.
 	Transport Transport
 	// Isolation is Strict by default.
 	Isolation Isolation
-	// MaxClockSkew bounds how far the nodes' clocks are believed to differ; 0: DefaultMaxClockSkew.
+	// MaxClockSkew bounds how far the nodes' clocks are believed to differ. 0 means DefaultMaxClockSkew.
 	MaxClockSkew time.Duration
-	// MaxBuckets bounds the buckets in memory (some 50 bytes for each, a token bucket some 100), one policy's to a quarter of it, and the file of
-	// records (72 bytes for each); 0: DefaultMaxBuckets.
+	// MaxBuckets bounds the number of buckets. One policy can use a quarter of it. A bucket takes about 50 bytes of memory (a
+	// token bucket about 100) and 72 bytes in the records file. 0 means DefaultMaxBuckets.
 	MaxBuckets int
-	// GossipInterval is how often counters are sent; 0: DefaultGossipInterval.
+	// GossipInterval is how often counters are sent. 0 means DefaultGossipInterval.
 	GossipInterval time.Duration
-	// GossipBytes bounds what counters cost to send, in bytes per second to all nodes together, what the transport adds
-	// left out; 0: DefaultGossipBytes.
+	// GossipBytes bounds the traffic for counters, in bytes per second to all nodes together, without the transport's overhead.
+	// 0 means DefaultGossipBytes.
 	GossipBytes int
-	// Logger gets state changes; nil: none.
+	// Logger receives state changes. With nil, nothing is logged.
 	Logger *slog.Logger
 }
 
@@ -170,7 +171,7 @@ type nowhere struct{}
 
 func (nowhere) Send(string, []byte) {}
 
-// bootID names this boot of the machine; where the system does not tell, every start counts as a boot.
+// bootID names this boot of the machine; if the system does not tell, every start counts as a boot.
 func bootID() string {
 	id, err := readBootID()
 	if err != nil || id == "" {
@@ -222,10 +223,10 @@ func (l *Limiter) loadFiles(lc *ledgerConfig, fresh bool) error {
 		}
 	}
 	if fresh && len(lc.restored) > 0 {
-		// Somebody removed the mark alone: the incarnation would start again at 1, and loans to it count anew.
+		// Only the mark was removed. The incarnation would restart at 1, and old loans to it would count again.
 		return errors.Join(ErrDamaged, lc.records.unmap())
 	}
-	// The incarnation is lasting before anything is done under it.
+	// The incarnation is durable before anything is done under it.
 	if err := m.write(lc.inc, &times{list: lc.past}); err != nil {
 		return errors.Join(err, lc.records.unmap())
 	}
@@ -241,7 +242,7 @@ func (l *Limiter) unknownPast() []stretch {
 	return []stretch{{from: longAgo, to: now, ended: now, boot: bootUnknown}}
 }
 
-// raiseMark makes a mark ahead of the clock lasting, then lets decisions go on up to it.
+// raiseMark makes a mark ahead of the clock durable, then lets decisions go on up to it.
 func (l *Limiter) raiseMark() error {
 	l.markMu.Lock()
 	defer l.markMu.Unlock()
@@ -386,8 +387,8 @@ func (l *Limiter) Take(charges []Charge, verdicts []Verdict) Outcome {
 // probe stands for a request that does not wait.
 var probe = waiter{probe: true}
 
-// TryTake is Take for a caller that must not wait. wouldWait says that the request lacks shares which other nodes are
-// believed to hold: then nothing was charged or asked for, the verdicts say nothing, and Take would decide.
+// TryTake is Take for a caller that must not wait. wouldWait is true if the request needs shares that other nodes are believed
+// to hold. In that case nothing was charged or asked for, the verdicts are meaningless, and Take can decide.
 func (l *Limiter) TryTake(charges []Charge, verdicts []Verdict) (outcome Outcome, wouldWait bool) {
 	if len(charges) == 0 {
 		return Admitted, false
@@ -420,20 +421,20 @@ func (l *Limiter) flush(out *outbox) {
 	}
 }
 
-// Peek is Take's answer for one charge, without the charge and without waiting: Admitted where Take would have something to
-// wait for.
+// Peek returns Take's verdict for one charge, without charging or waiting. If Take would wait for shares, the outcome is
+// Admitted.
 func (l *Limiter) Peek(charge Charge) Verdict {
 	return l.ledger.peek(l.instant(), charge)
 }
 
-// Refund gives back what Take charged for a request that was then answered with 503. charges must be the very slice, or
-// copies of its elements made after Take; a second Refund of the same elements does nothing.
+// Refund gives back what Take charged for a request that was then answered with 503. charges must be the same slice, or copies
+// of its elements made after Take; a second Refund of the same elements does nothing.
 func (l *Limiter) Refund(charges []Charge) {
 	l.ledger.refund(charges)
 }
 
-// SetState takes over the replicated state. Call it whenever the log moved it; a state read at an earlier index than
-// one given before changes nothing.
+// SetState passes the replicated state to the limiter. Call it after each change. A state that is older than a previous one is
+// ignored.
 func (l *Limiter) SetState(s State) {
 	before := l.ledger.view.Load().newest()
 	l.ledger.setState(s)
@@ -446,7 +447,7 @@ func (l *Limiter) SetState(s State) {
 	l.keepLists(s.Leaves, min(l.instant().ms, s.HorizonMillis))
 }
 
-// Receive takes in a packet that the node named from sent. It does not keep packet and does not block on the network.
+// Receive processes a packet that the node named from sent. It does not keep packet and does not block on the network.
 func (l *Limiter) Receive(from string, packet []byte) {
 	l.packetsIn.Add(1)
 	l.bytesIn.Add(uint64(len(packet)))

@@ -16,7 +16,7 @@ import (
 //	number of stretches · for each: from · to · least · ended · boot · and a hash of all words before it
 //
 // A copy without stretches that belong to it, as earlier versions wrote, says that the node may have acted at any time up to the
-// mark. A node that leaves for good has another magic.
+// mark. A node that leaves permanently has another magic.
 type markFile struct {
 	f          *os.File
 	generation uint64
@@ -35,7 +35,7 @@ const (
 	maxMarkLen   = 8 * (markWords + 1 + stretchWords*maxStretches + 1)
 )
 
-// openMark opens or makes the file in dir. fresh says that there was none.
+// openMark opens or makes the file in dir. fresh is true if the file did not exist.
 func openMark(dir string) (m *markFile, fresh bool, err error) {
 	path := filepath.Join(dir, markName)
 	f, err := os.OpenFile(path, os.O_RDWR, 0o600)
@@ -109,7 +109,7 @@ func readStretches(w []uint64) (list []stretch) {
 	return list
 }
 
-// write makes inc and h lasting: when it returns nil they survive a power cut.
+// write makes inc and h durable: when it returns nil they survive a power cut.
 func (m *markFile) write(inc uint64, h *times) error {
 	next := m.generation + 1
 	words := append(make([]uint64, 0, maxMarkLen/8), markMagic, next, inc, uint64(h.most()))
@@ -137,7 +137,7 @@ func (m *markFile) write(inc uint64, h *times) error {
 
 func (m *markFile) close() error { return m.f.Close() }
 
-// syncDir makes the names in dir lasting.
+// syncDir makes the names in dir durable.
 func syncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {

@@ -2,9 +2,9 @@ package limiter
 
 import "encoding/binary"
 
-// PacketNumber reads which of its sender's packets one is: no two of a sender have the same incarnation and sequence, and both only
-// rise. ok is false for what is no packet of this version. It is for those who carry packets, to notice one that comes twice; to the
-// limiter itself that is nothing new.
+// PacketNumber returns a packet's incarnation and sequence. The pair is unique per sender, and both only rise. ok is false if
+// the bytes are not a packet of this version. A transport can use the numbers to detect replays; the limiter itself tolerates
+// them.
 func PacketNumber(packet []byte) (incarnation, sequence uint64, ok bool) {
 	if len(packet) < headerLen || packet[0] != wireVersion {
 		return 0, 0, false

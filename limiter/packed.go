@@ -2,17 +2,17 @@ package limiter
 
 import "encoding/binary"
 
-// A bucket in use is a struct of pointers and room to grow; a million of them would take half a gigabyte. So one that is
-// left alone is packed: a few bytes in the shard's arena, which its record completes where it has one. It is unpacked
-// when it is next named. Packing keeps all that a decision goes by; a bucket that waits for an answer is not packed. Token
-// buckets have a form of their own (token_packed.go).
+// A bucket in use is a struct of pointers and room to grow; a million of them would take half a gigabyte. So one that is left
+// alone is packed: a few bytes in the shard's arena, which its record completes if it has one. It is unpacked when it is next
+// named. Packing keeps all that a decision depends on; a bucket that waits for an answer is not packed. Token buckets have
+// their own form (token_packed.go).
 //
-// Integers are varints; grains are written as units where they are whole (the lowest bit tells).
+// Integers are varints; grains are written as units if they are whole (the lowest bit tells).
 //
 //	bucket    algorithm | packedSlot (1 byte) · its slot (4), or its name (16) and window length in seconds · limit ·
 //	          number of windows | number of peers known<<4 (1), the latter repeated in full if 15 or more · windows · peers
 //	window    flags (1) · slot if it is another · window number, used, given, received as far as the flags want
-//	          them · what the auditor notes (1), and whom was refused (1) if somebody was · number of cells · cells
+//	          them · what the auditor notes (1), and the refusal (1) if there was one · number of cells · cells
 //	cell      peer<<1 | out · incarnation · value
 //	peer      flags (1) · its number · window number, used, used in the window before, base, net, charge, limit,
 //	          incarnation, sequence, denials, as far as the flags want them
@@ -26,7 +26,7 @@ const (
 	winSlot      = 3
 	winExact     = 1 << 2 // the record says the counters exactly
 	winOdd       = 1 << 3 // then: of the record's two windows the odd one
-	winIsLost    = 1 << 3 // else
+	winIsLost    = 1 << 3 // without winExact
 	winAudit     = 1 << 4
 	winGiven     = 1 << 5
 	winReceived  = 1 << 6
@@ -51,7 +51,7 @@ const (
 	forgetAsk = int64(1e9)
 )
 
-// packable says whether nothing hangs on b that its packed form does not keep.
+// packable reports whether nothing hangs on b that its packed form does not keep.
 func (b *bucket) packable(mono int64) bool {
 	if b.ask.waiters != nil || b.ask.quietTo > mono || b.ask.inFlight && mono-b.ask.sentMono < forgetAsk {
 		return false

@@ -21,10 +21,10 @@ import (
 //	        empty slot · 1, 2 bucket · 3 odd window number<<32 | even window number · 4 even window · 5 odd window
 //	window  present<<63 | lost<<62 | ceiling on used + given <<31 | received; 0 for none
 //
-// A window is one word, so it changes as a whole: whatever moment the process dies at, its record is that of before or of
-// after. It is stored before the units it covers are answered for, or counted on. Ceilings are rounded up and what was
-// received is rounded down (scaleUp, scaleDown), so ceiling − received is at least the true net. Other words change only
-// while the window they name is absent, and word 0 is the first to go and the last to come.
+// A window is one word, so it changes as a whole: whatever moment the process dies at, the record is either the old one or the
+// new one. It is stored before the units it covers are answered for, or counted on. Ceilings are rounded up and what was
+// received is rounded down (scaleUp, scaleDown), so ceiling − received is at least the true net. Other words change only while
+// the window they name is absent, and word 0 is the first to go and the last to come.
 const (
 	recordMagic   = 0x31434552_4c554c53
 	recordVersion = 2
@@ -105,8 +105,8 @@ func newRecords(words []uint64, slots int, boot string, lostThrough int64) *reco
 	return r
 }
 
-// openRecords reads words as an earlier process left them. ok is false where they prove nothing: not a records file, of
-// another version or boot, or torn.
+// openRecords reads words as an earlier process left them. ok is false if they prove nothing: not a records file, of another
+// version or boot, or torn.
 func openRecords(words []uint64, boot string) (r *recordFile, restored []restoredWindow, lostThrough int64, ok bool) {
 	if len(words) < headerWords || words[0] != recordMagic || words[1] != recordVersion ||
 		words[5] != hashWords(words[:5]...) || words[2] > maxSlots || uint64(len(words)) != headerWords+words[2]*slotWords ||
@@ -163,7 +163,7 @@ func scaleDown(v int64) uint64 {
 func scaleUp(v int64) uint64 {
 	x := scaleDown(v)
 	if unscale(x) < v {
-		// The sum carries into the power of two where it has to: then what it multiplies is 0, and stands for 1<<scaleBits.
+		// The sum carries into the power of two if it has to: then what it multiplies is 0, and stands for 1<<scaleBits.
 		x++
 	}
 	return x
@@ -209,7 +209,7 @@ func (r *recordFile) giveBack(slot int32) {
 	r.free = uint64(slot) + 1
 }
 
-// fresh takes a slot off the list of free ones; noSlot where the table is full.
+// fresh takes a slot off the list of free ones; noSlot if the table is full.
 func (r *recordFile) fresh(begin int64) int32 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -237,8 +237,8 @@ func (r *recordFile) losing(begin int64) {
 	}
 }
 
-// claim writes the first record of win, into a slot of the window beside it where there is one, else into a slot of its
-// own; noSlot where the table is full: then windows up to this one are lost at the next start unless they have a record.
+// claim writes the first record of win. It uses the slot of a neighbouring window if possible, otherwise a new slot. If the
+// table is full, it returns noSlot. Windows up to this one are then lost at the next start, unless they have a record.
 func (r *recordFile) claim(b *bucket, win *window) int32 {
 	if win.n < 0 || win.n > math.MaxUint32 { // a clock before 1970, or far beyond any
 		r.mu.Lock()
@@ -300,7 +300,7 @@ func (r *recordFile) raise(win *window) {
 	}
 }
 
-// proves says whether win's record says its counters exactly.
+// proves reports whether win's record says its counters exactly.
 func (r *recordFile) proves(win *window) bool {
 	return recordWord(win, 0) == r.slot(win.slot)[4+win.n&1] && unscale(scaleUp(win.used+win.given)) == win.used+win.given &&
 		unscale(scaleDown(win.received)) == win.received
@@ -356,7 +356,7 @@ func (r *recordFile) gather(b *bucket) {
 	}
 }
 
-// takeOver writes what another file proved, and notes in restored where.
+// takeOver writes the records that another file proved, and notes their slots in restored.
 func (r *recordFile) takeOver(restored []restoredWindow) {
 	var b *bucket
 	for i := range restored {
@@ -378,8 +378,8 @@ func (r *recordFile) usage() (used, total int) {
 	return r.inUse, r.slots
 }
 
-// loadRecords opens or makes the records file in dir. proven is false where windows from before prove nothing; then
-// everything that begins at or below mark is lost.
+// loadRecords opens or makes the records file in dir. proven is false if windows from before prove nothing; then everything
+// that begins at or below mark is lost.
 func loadRecords(dir string, maxBuckets int, boot string, mark int64) (r *recordFile, restored []restoredWindow, lostThrough int64, err error) {
 	path := filepath.Join(dir, recordsName)
 	slots := slotCount(maxBuckets)

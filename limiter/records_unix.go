@@ -9,8 +9,8 @@ import (
 	"unsafe"
 )
 
-// mapFile maps the file at path, shared. A size of -1 maps an existing file as it is; otherwise the file is made with
-// every block of it reserved, since a full disk would otherwise kill the process at the first store to a hole.
+// mapFile maps the file at path, shared. A size of -1 maps an existing file as it is; otherwise the file is made with every
+// block of it reserved, because a full disk would otherwise kill the process at the first store to a hole.
 func mapFile(path string, size int64) (words []uint64, unmap func() error, err error) {
 	flags := os.O_RDWR
 	if size >= 0 {

@@ -18,7 +18,7 @@ const (
 type relay struct {
 	news, levels relayQueue
 
-	// What follows is the caller of gossip's own, one goroutine.
+	// Only the goroutine that calls gossip uses the fields below.
 	turn   uint64
 	credit int // bytes that may still be sent to all together, and
 	own    int // of own news to each; both may be in debt by a packet
@@ -42,7 +42,7 @@ type relayQueue struct {
 func (l *ledger) gossip(t instant, budget int, send func(peer uint16, packet []byte)) {
 	to := l.audience()
 	if len(to) == 0 {
-		return // what there is to tell waits for somebody to join
+		return // the news waits until another node joins
 	}
 	l.relay.turn++
 	l.askClocks(t, to, send)
@@ -125,7 +125,7 @@ func (l *ledger) routes(r *rosterView, to []uint16, mono int64) (mates, relays [
 			}
 			continue
 		}
-		// Nodes begin at different places, so that one is not everybody's.
+		// Nodes begin at different places, so that they do not all pick the same relay.
 		start := int((l.relay.turn + uint64(max(r.self, 0))) % uint64(len(segment)))
 		pick := segment[start]
 		for i := range segment {
@@ -166,7 +166,7 @@ func (r *relayQueue) take() {
 	r.groups, r.ends = r.groups[:0], r.ends[:0]
 }
 
-// give takes in one group to pass on; one too many is dropped, like a packet lost.
+// give processes one group to pass on; one too many is dropped, like a packet lost.
 func (r *relayQueue) give(group []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -219,8 +219,8 @@ func (r *relayQueue) drop(from, done int) {
 	r.cuts = left
 }
 
-// onRelay takes in what the sender says of buckets of other nodes, or of its own. It reports whether the packet was
-// well-formed; nothing of one that is not is taken in.
+// onRelay processes a packet of groups: counters or levels, of the sender or of other nodes. It reports whether the packet was
+// well-formed. A malformed packet has no effect.
 func (l *ledger) onRelay(t instant, from string, h header, r reader) bool {
 	pass := r.byte()
 	count := int(r.byte())

@@ -5,16 +5,16 @@ import (
 	"slices"
 )
 
-// rosterView is a Roster with its nodes replaced by what the ledger reckons with. The roster's nodes are the first size
-// of peers, each with a share of its own; behind them come heirs that the roster does not name.
+// rosterView is a Roster prepared for the ledger. The first size elements of peers are the roster's nodes, each with its own
+// share. After them come heirs that the roster does not name.
 type rosterView struct {
 	index  uint64
 	from   int64
 	size   int
 	peers  []uint16 // indexes in the peer table, in the roster's order
 	hashes []uint64 // nodeHash of each
-	self   int      // this node's place, -1 where it holds no share
-	// holds are the places whose shares each of peers has now, its own first; nil where each has its own.
+	self   int      // this node's place, -1 if it holds no share
+	// holds are the places whose shares each of peers has now, its own first; nil if each has its own.
 	holds        [][]int
 	heritage     []heritage // this node's
 	heritageMark int64      // the greatest mark of their leavers
@@ -30,7 +30,7 @@ type view struct {
 	legacies []legacy
 }
 
-// governing is the roster that governs a window beginning at begin, nil where none does.
+// governing returns the roster that governs a window beginning at begin, or nil.
 func (v *view) governing(begin int64) *rosterView {
 	if i := v.place(begin); i >= 0 {
 		return &v.rosters[i]
@@ -79,7 +79,7 @@ func (r *rosterView) share(low uint64, pos int, limit int64) int64 {
 	return q
 }
 
-// position is where the peer stands in the roster, -1 where it does not.
+// position returns the peer's place in the roster, or -1.
 func (r *rosterView) position(peer uint16) int {
 	if r == nil {
 		return -1
@@ -95,7 +95,7 @@ func newView(s State, peers *peerTable, self string, lists func(list [32]byte) *
 		for _, id := range r.Nodes {
 			p, ok := peers.add(id)
 			if !ok {
-				// Reckoning with fewer nodes than the others would make shares too great: hold none.
+				// Computing with fewer nodes than the others would make shares too great: hold none.
 				rv = rosterView{index: r.Index, from: r.FromMillis, self: -1}
 				break
 			}
@@ -124,7 +124,7 @@ func newView(s State, peers *peerTable, self string, lists func(list [32]byte) *
 	return v
 }
 
-// older says whether v was read at an earlier log index than w. Horizon, newest roster and newest reset only ever grow: the
+// older reports whether v was read at an earlier log index than w. Horizon, newest roster and newest reset only ever grow: the
 // latter are never dropped.
 func (v *view) older(w *view) bool {
 	if w.gens != nil && (v.gens == nil || v.gens.newest < w.gens.newest) {

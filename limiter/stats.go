@@ -10,7 +10,7 @@ import (
 type Stats struct {
 	Admitted, Refused, Undecided uint64                      // charges decided
 	Waits, WaitTimeouts          uint64                      // requests that waited for shares; of these, to the end of the time allowed
-	WaitsSkipped                 uint64                      // requests decided at once instead, as the processor is too busy to wake them in time
+	WaitsSkipped                 uint64                      // requests decided at once instead, because the processor is too busy to wake them in time
 	WaitTimes                    [len(WaitBounds) + 1]uint64 // of these, how many waited up to each of WaitBounds, and longer
 	WaitTime                     time.Duration               // of all together
 	Asks                         uint64                      // sent
@@ -25,23 +25,24 @@ type Stats struct {
 	GossipPackets, GossipBytes   uint64 // counters sent
 	TransferPackets              uint64 // asks and answers sent
 	TransferBytes                uint64
-	OverflowDecisions            uint64 // made in an overflow cell, since the room for buckets was used up
+	OverflowDecisions            uint64 // made in an overflow cell, because the room for buckets was used up
 	OverflowFull                 uint64 // decisions without even such a cell
 	Buckets                      int
 	OverflowCells                int
 	RecordsUsed, Records         int   // slots of the records file
 	MarkMillis                   int64 // Unix milliseconds that no decision may pass
 	MarkFailing                  bool  // the mark cannot be written: decisions stop when the clock reaches it
-	// GoneUntilMillis is until when, in Unix milliseconds, nothing can be decided in windows of a minute, since this node's clock has been
-	// there before; 0 if it can.
+	// GoneUntilMillis is normally 0. Otherwise this node's clock has stepped back, and the node cannot decide in one-minute
+	// windows until this Unix time.
 	GoneUntilMillis int64
-	// Held: the clock is beyond the mark, or has jumped and that is not on the disk yet. Nothing is decided meanwhile.
+	// Held is true if the clock is beyond the mark, or if a jump of the clock is not on disk yet. The node decides nothing
+	// meanwhile.
 	Held          bool
 	HorizonMillis int64 // as last given by SetState
 	RosterIndex   uint64
 	RosterNodes   int
 	Incarnation   uint64
-	Leaving       bool // this node leaves for good: it decides nothing any more
+	Leaving       bool // this node is leaving permanently and no longer decides
 	Inherited     int  // nodes whose shares this one has now, in windows that may be open
 	Audit         AuditStats
 }
@@ -51,10 +52,10 @@ type Stats struct {
 type AuditStats struct {
 	Overadmitted uint64 // units spent beyond limits
 	Windows      uint64 // windows that ended and were summed up
-	Skipped      uint64 // windows that ended and could not be
-	Contested    uint64 // of Windows, those in which this node refused somebody
+	Skipped      uint64 // windows that ended and could not be summed up
+	Contested    uint64 // of Windows, those in which this node refused a request
 	Unused       uint64 // millionths of their limits that these left unused, summed up
-	// RecentContested and RecentUnused are the same since five to ten minutes ago.
+	// RecentContested and RecentUnused cover only the last five to ten minutes.
 	RecentContested, RecentUnused uint64
 }
 
@@ -177,14 +178,14 @@ func (l *Limiter) audited() (a AuditStats) {
 type PeerStats struct {
 	Node             string
 	Incarnation      uint64 // 0: never heard
-	ClockAheadMillis int64  // how far its clock was ahead of this node's when last heard, less the way of the packet
+	ClockAheadMillis int64  // how far its clock was ahead of this node's when last heard, minus the packet's travel time
 	Silent           bool   // it left asks unanswered and is not asked for now
-	// Unheard is how long ago it was last heard, or began to share if that was later. Every node says something at
-	// least every 200 ms, and with more than 16 others every second.
+	// Unheard is the time since the peer's last packet, or since it got a share if that was later. Every node sends something
+	// at least every 200 ms, or every second if it has more than 16 peers.
 	Unheard time.Duration
 }
 
-// Peers lists the nodes that share by the newest rosters, but for this one.
+// Peers lists the other nodes that hold shares under the newest rosters.
 func (l *Limiter) Peers() []PeerStats {
 	to := l.ledger.audience()
 	out := make([]PeerStats, len(to))

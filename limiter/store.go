@@ -10,7 +10,7 @@ const (
 	trimTries = 8
 )
 
-// named says whether e is the entry of id.
+// named reports whether e is the entry of id.
 func (sh *shard) named(e entry, id *BucketID) bool {
 	if e&entryFull != 0 {
 		return sh.slab[e&entryAt].id == *id
@@ -52,7 +52,7 @@ func (sh *shard) get(id *BucketID) *bucket {
 	return b
 }
 
-// add makes a bucket; nil where too many names have the same hash.
+// add makes a bucket; nil if too many names have the same hash.
 func (sh *shard) add(id *BucketID, s span, alg Algorithm) *bucket {
 	b := sh.alloc()
 	b.id, b.span, b.alg = *id, s, alg

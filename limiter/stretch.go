@@ -6,18 +6,18 @@ import (
 	"slices"
 )
 
-// A stretch is a time in which this node's wall clock ran on evenly. Clocks jump: by hours where a machine starts with its
-// clock in another time zone, and back once it has asked for the time. Each jump begins a stretch, and each stretch remembers by
+// A stretch is a time in which this node's wall clock ran on evenly. Clocks jump: by hours if a machine starts with its clock
+// in another time zone, and back once it has asked for the time. Each jump begins a stretch, and each stretch remembers by
 // itself in which windows the node may have acted, and of which the counters may have been dropped. So a wrong reading costs
 // nothing in the windows that no clock of this node was ever in.
 type stretch struct {
 	// from is the least clock reading that was acted on; to is at or above the beginning of every window acted in.
 	from, to int64
-	// least is below the length of every window acted in: where the clock is beyond the horizon, only windows that reach from the one
-	// to the other are.
+	// least is below the length of every window acted in: if the clock is beyond the horizon, only windows that reach from the
+	// one to the other are.
 	least int64
 	// ended is the time by which windows were looked at for dropping. That of an earlier stretch runs on by the monotonic
-	// clock, as the clock would have, so that windows that the clock may come back to stay. It waits where the clock is before it.
+	// clock, as the clock would have, so that windows that the clock may come back to stay. It waits if the clock is before it.
 	ended int64
 	// last is at or above the greatest clock reading acted on, once the clock has jumped away. It is not kept on the disk: what
 	// an earlier process did is never audited.
@@ -59,8 +59,8 @@ func (h *times) allows(ms int64) bool {
 	return h.number != 0 && ms >= h.list[0].from && ms <= h.mark
 }
 
-// heldBack reports whether the horizon has moved on since, so that windows have begun which the node may act in only once h is made
-// anew.
+// heldBack reports whether the horizon has advanced since h was made. The node may act in the new windows only after h is
+// renewed.
 func (h *times) heldBack(horizon int64) bool {
 	return h.number != 0 && h.list[0].to < min(h.mark, horizon)
 }
@@ -82,8 +82,8 @@ func (h *times) most() int64 {
 	return most
 }
 
-// unproven is up to when windows are lost where there are no records of this boot. Where all stretches name their boot, they tell it
-// better themselves.
+// unproven returns the time up to which windows are lost if there are no records of this boot. If all stretches name their
+// boot, they give a better answer.
 func unproven(past []stretch, boot uint64) (mark int64) {
 	for i := range past {
 		if s := &past[i]; s.boot == bootUnnamed || s.boot == boot {
@@ -93,7 +93,7 @@ func unproven(past []stretch, boot uint64) (mark int64) {
 	return mark
 }
 
-// nextTimes is what the ledger may go by at t and for markLead longer, once it is on the disk.
+// nextTimes is what the ledger may rely on at t and for markLead longer, once it is on the disk.
 func (l *ledger) nextTimes(t instant) *times {
 	old := l.times.Load()
 	h := &times{mark: t.ms + markLead.Milliseconds(), number: old.number, ms: t.ms, mono: t.mono}
@@ -176,11 +176,11 @@ func bounded(list []stretch, ms int64) []stretch {
 	return list[:1+len(past)]
 }
 
-// gone reports whether a window ended so long ago that its counters may have been dropped: long after any clock within the
-// skew bound can reach it. Nothing is done in such a window any more: a loan that was spent and forgotten would count anew.
+// gone reports whether a window ended so long ago that its counters may have been dropped: long after any clock within the skew
+// bound can reach it. Nothing is done in such a window any more: a loan that was spent and forgotten would count again.
 func (l *ledger) gone(b *bucket, n int64) bool { return l.goneBy(b.span, n) != nil }
 
-// goneBy is the stretch that gone holds by, nil for none.
+// goneBy returns the stretch because of which a window is gone, or nil.
 func (l *ledger) goneBy(w span, n int64) *stretch {
 	over := w.end(n) + int64(w) + l.slackMillis
 	list := l.times.Load().list
@@ -236,8 +236,8 @@ func (l *ledger) comesBack(b *bucket, n int64) bool {
 	})
 }
 
-// goneUntil is when this node can decide again in windows of a minute, 0 where it can now. That takes a clock that was ahead
-// for minutes: then it has acted in windows that are yet to come, and does not know any more what it spent there.
+// goneUntil is when this node can decide again in windows of a minute, 0 if it can now. That takes a clock that was ahead for
+// minutes: then it has acted in windows that are yet to come, and does not know any more what it spent there.
 func (l *ledger) goneUntil(ms int64) (until int64) {
 	const minute = span(60_000)
 	for s := l.goneBy(minute, minute.at(ms)); s != nil; s = l.goneBy(minute, minute.at(until)) {

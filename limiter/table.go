@@ -41,7 +41,7 @@ type shard struct {
 	news [markKinds][]int32
 	// borrowers are token buckets that hold what they borrowed. Some may have been forgotten since.
 	borrowers []int32
-	// forgotMono is up to when token buckets that were forgotten here had been reckoned.
+	// forgotMono is up to when token buckets that were forgotten here had been computed.
 	forgotMono int64
 	buf        []byte  // for packing
 	lent       *bucket // for looking at packed ones
@@ -49,7 +49,7 @@ type shard struct {
 	refusals   [refusalSlots]refusalNote
 	over       map[auditKey]int64 // grains found over so far; nil as long as nothing was
 	closed     bool               // nothing may be decided or recorded any more
-	left       bool               // this node leaves for good: it spends and gives nothing any more
+	left       bool               // this node leaves permanently: it spends and gives nothing any more
 }
 
 type shardStats struct {
@@ -76,8 +76,8 @@ func (l *ledger) advance(sh *shard, ms int64) {
 	}
 }
 
-// obtain finds the bucket, makes it, or names the overflow cell that stands for it; nil where even cells are used up.
-// remote says that no decision needs it: such a bucket is not made in the last eighth of the room.
+// obtain finds the bucket, makes it, or names the overflow cell that stands for it; nil if even cells are used up. remote says
+// that no decision needs it: such a bucket is not made in the last eighth of the room.
 func (l *ledger) obtain(sh *shard, id *BucketID, rule Rule, remote bool) *bucket {
 	if b := sh.get(id); b != nil {
 		return b
@@ -108,8 +108,8 @@ func (l *ledger) obtain(sh *shard, id *BucketID, rule Rule, remote bool) *bucket
 	return b
 }
 
-// adopt charges a bucket with all that its overflow cell has counted, its own units among them, in windows that it has no
-// counters of its own for.
+// adopt charges a bucket with all that its overflow cell has counted, its own units among them, in windows for which the bucket
+// has no counters.
 func (l *ledger) adopt(sh *shard, b *bucket) {
 	if len(sh.cells) == 0 || l.off&adoptOverflow != 0 {
 		return
@@ -124,8 +124,8 @@ func (l *ledger) adopt(sh *shard, b *bucket) {
 		if !w.touched() && !w.lost || b.find(w.n) != nil {
 			continue
 		}
-		// It needs no record before its first own unit: the cell's own brings it back. Where it may have had one that found
-		// no room in the file, what it spent since it left the cell is not known.
+		// It needs no record before its first own unit: the cell's own brings it back. If it may have had one that found no
+		// room in the file, what it spent since it left the cell is not known.
 		lost := w.lost || l.lostWindow(b, w.n)
 		b.wins = append(b.wins, window{n: w.n, used: w.used, slot: noSlot, lost: lost, vague: true})
 	}
@@ -167,8 +167,8 @@ func (sh *shard) addCell(cid BucketID, s span, alg Algorithm) *bucket {
 	return c
 }
 
-// window finds or makes the counters of window n; nil where the window is gone, or the bucket has too many open, which
-// takes a clock that jumps about.
+// window finds or makes the counters of window n; nil if the window is gone, or the bucket has too many open, which takes a
+// clock that jumps about.
 func (l *ledger) window(b *bucket, n int64) *window {
 	if w := b.find(n); w != nil {
 		return w
@@ -242,7 +242,7 @@ func (l *ledger) sweepCells(sh *shard) {
 	}
 }
 
-// idle says whether b has nothing left to remember. That others have not heard of it is no reason to keep it.
+// idle reports whether b has nothing left to remember. Unsent news does not keep a bucket alive.
 func (l *ledger) idle(sh *shard, b *bucket) bool {
 	if len(b.wins) > 0 || b.ask.waiters != nil || !l.idleTokens(sh, b) {
 		return false

@@ -7,12 +7,12 @@ import "math/bits"
 //
 //	what these count ≤ burst + rate · (now − S)
 //
-// where now is when the last of them was heard. News that is lost, late or repeated makes the left side smaller or the right one
-// greater, and so does leaving nodes out. What it takes is a moment by this node's clock before which another node did not count
-// (clockBound): wall clocks may differ by anything, so that comes from asking for the reading of its monotonic clock. What was
-// counted and does not count after all (a refund), or was had by another rule, makes the counts of a node *blurred*: it begins
-// anew once a bucket that had spent it all would be full again. Whoever borrows from it meanwhile, or gets back what it lent to
-// it, is blurred for as long.
+// where now is when the last of them was heard. News that is lost, late or repeated makes the left side smaller or the right
+// one greater, and so does leaving nodes out. What it takes is a moment by this node's clock before which another node did not
+// count (clockBound): wall clocks may differ by anything, so that comes from asking for the reading of its monotonic clock.
+// What was counted and does not count after all (a refund), or was had by another rule, makes the counts of a node *blurred*:
+// it begins again once a bucket that had spent it all would be full again. Whoever borrows from it meanwhile, or gets back what
+// it lent to it, is blurred for as long.
 
 // clockBound says that when the monotonic clock of another node's incarnation showed theirs, this node's showed mine or more: it
 // answered a question that was asked at mine.
@@ -29,7 +29,7 @@ const (
 	clockEvery   = int64(10e9)
 	clockAgain   = int64(1e9)
 	maxClockAsks = 16
-	// countFills is after how many times of filling the bucket a node counts anew, countNanos the least time for that: what an
+	// countFills is after how many times of filling the bucket a node counts again, countNanos the least time for that: what an
 	// attack leaves unused adds up, and hides as much of an excess.
 	countFills = 64
 	countNanos = int64(60e9)
@@ -43,8 +43,8 @@ func (c *clockBound) at(theirs int64) int64 {
 	return c.mine + d - max(d, -d)/driftPart
 }
 
-// bind takes over what an answer that came at now proves, if that is more than what is known. What is known cannot be where it
-// puts a reading that is past behind now: then one of the clocks stood still, as those of a frozen machine do.
+// bind adopts the bound that an answer received at now proves, if it is better than the known one. The known bound is wrong if
+// it places a past reading after now. Then one of the clocks stood still, as in a frozen machine.
 func (p *peer) bind(c clockBound, now int64) {
 	old := p.bound.Load()
 	if old != nil {
@@ -95,7 +95,7 @@ func (l *ledger) header(kind uint8, t instant) header {
 	return header{kind, l.selfHash, l.inc, l.seq.Add(1), t.ms}
 }
 
-// count notes an admission. It begins anew where nothing was missing.
+// count notes an admission. It begins again if nothing was missing.
 func (tk *tokens) count(units, nanos int64) {
 	if tk.at < tk.countFrom {
 		return

@@ -35,7 +35,7 @@ const (
 	levelPeer      = 5
 )
 
-// makeTokens gives b an empty token bucket, in memory that it used before where there is some.
+// makeTokens gives b an empty token bucket, in memory that it used before if there is some.
 func (b *bucket) makeTokens() *tokens {
 	tk := b.spare
 	if tk == nil {
@@ -163,7 +163,7 @@ func (b *bucket) appendPackedTokens(p []byte) []byte {
 	return p
 }
 
-// appendRoom names what part of the burst content and room are together, where that is what one of up to 127 nodes has.
+// appendRoom names what part of the burst content and room are together, if that is what one of up to 127 nodes has.
 func appendRoom(p []byte, tk *tokens) []byte {
 	if n := tk.nodes(); n != 0 {
 		more := tk.content + tk.room - tk.burst*grains/n
@@ -172,7 +172,7 @@ func appendRoom(p []byte, tk *tokens) []byte {
 	return appendGrains(append(p, 0), tk.room)
 }
 
-// nodes is among how many the burst is split, going by content and room; 0 if these are no such part.
+// nodes returns the number of nodes among which the burst is split, judging by content and room, or 0 if no number fits.
 func (tk *tokens) nodes() int64 {
 	full := tk.burst * grains
 	if most := tk.content + tk.room; most > 0 {

@@ -17,8 +17,8 @@ type phase struct {
 // phases is the node's history, immutable.
 type phases struct {
 	list []phase // oldest first, never empty
-	// Where the view is this one, readings of the wall clock in [from, until), and of the other before untilMono, tell
-	// nothing new.
+	// While the view is this one, nothing changes for wall-clock readings in [from, until) and monotonic readings before
+	// untilMono.
 	view        *view
 	newest      *rosterView
 	from, until int64
@@ -60,7 +60,7 @@ func (l *ledger) startPhases(mono int64) {
 	l.phases.Store(&phases{list: []phase{{mono: mono}}, heirMono: forever, untilMono: forever})
 }
 
-// pauseMillis is how long a node goes by both the old and the new roster: as clocks may differ, and as long as loans run.
+// pauseMillis is how long a node obeys both the old and the new roster: as clocks may differ, and as long as loans run.
 func (l *ledger) pauseMillis() int64 {
 	if l.off&rostersOverlap != 0 {
 		return 0
@@ -68,8 +68,8 @@ func (l *ledger) pauseMillis() int64 {
 	return l.slackMillis + (leaseNanos+graceNanos)/1e6
 }
 
-// entitled gives the history up to t where the node may spend or lend from token buckets at t, else nil: it knows a roster
-// that governs, and its horizon has not passed.
+// entitled returns the history up to t if the node may spend or lend tokens at t, otherwise nil. The node must know a governing
+// roster, and its horizon must not have passed.
 func (l *ledger) entitled(v *view, t instant) *phases {
 	if v.governing(t.ms) == nil || t.ms >= v.horizon && !l.available {
 		return nil
@@ -142,7 +142,7 @@ func (l *ledger) nextPhase(p *phases, v *view, t instant) *phases {
 	return q
 }
 
-// inherits says whether one of the rosters gives this node what another left.
+// inherits reports whether one of the rosters gives this node what another left.
 func inherits(rosters []rosterView) bool {
 	for i := range rosters {
 		if r := &rosters[i]; r.holds != nil && r.self >= 0 && len(r.holds[r.self]) > 0 && (r.self >= r.size || len(r.holds[r.self]) > 1) {
@@ -152,7 +152,7 @@ func inherits(rosters []rosterView) bool {
 	return false
 }
 
-// placeOf is where the roster of a log index stands, -1 where it is not known any more.
+// placeOf is if the roster of a log index stands, -1 if it is not known any more.
 func (v *view) placeOf(index uint64) int {
 	for i := range v.rosters {
 		if v.rosters[i].index == index {

@@ -2,9 +2,9 @@ package limiter
 
 import "slices"
 
-// Loans of tokens. An asker says what it lacks and what more it could hold; the donor debits itself and answers with a lease. The
-// receiver spends it, or keeps it in what room it has of its own, and then says that the lease is over, so that the donor can
-// fill up again; where that word is lost, the lease ends by itself.
+// Loans of tokens. An asker says what it lacks and what more it could hold; the donor debits itself and answers with a lease.
+// The receiver spends it, or keeps it in its own room, and then says that the lease is over, so that the donor can fill up
+// again; if that word is lost, the lease ends by itself.
 
 const (
 	// maxAsks bounds the peers that are asked at once; the parts of a token may lie on many.
@@ -34,8 +34,8 @@ type level struct {
 	peer               uint16
 }
 
-// level is what is known of peer; nil for nothing. levels is in the order of peers, since in large clusters one decision looks
-// at all of them.
+// level is what is known of peer; nil for nothing. levels is in the order of peers, because in large clusters one decision
+// looks at all of them.
 func (tr *tokenTrade) level(peer uint16) *level {
 	if i := tr.levelAt(peer); i < len(tr.levels) && tr.levels[i].peer == peer {
 		return &tr.levels[i]
@@ -121,7 +121,7 @@ func (tk *tokens) levelOf(peer uint16) *level {
 	return tk.trade.level(peer)
 }
 
-// forgettable says whether all peers are believed to be full, so that nothing known of them is worth keeping.
+// forgettable reports whether all peers are believed to be full, so that nothing known of them is worth keeping.
 func (l *ledger) forgettable(b *bucket, ps *phases) bool {
 	tk := b.tok
 	r := ps.roster()
@@ -194,12 +194,12 @@ func (c *lender) before(d *lender) bool {
 	return c.spare > d.spare || c.spare == d.spare && c.tie < d.tie
 }
 
-// runs says whether an ask was sent so lately that the answer may be on its way.
+// runs reports whether an ask was sent so lately that the answer may be on its way.
 func (k *level) runs(mono int64) bool {
 	return k.askSeq != 0 && mono-k.askSent < askAgainNanos
 }
 
-// tokensElsewhere says whether the peers are believed to have what b lacks of units, and of what waits for it already.
+// tokensElsewhere reports whether the peers are believed to have what b lacks of units, and of what waits for it already.
 func (l *ledger) tokensElsewhere(v *view, b *bucket, rule *Rule, units int64, t instant) bool {
 	ps := l.entitled(v, t)
 	if ps == nil || ps.roster() == nil || b.tok == nil {
@@ -348,8 +348,7 @@ func (tr *tokenTrade) findOut(peer uint16, inc, seq uint64) int {
 	return -1
 }
 
-// lend takes content out of what this node holds of its own: what it borrowed goes back to others sooner than it would come
-// back from the asker.
+// lend takes content only from this node's own part. Borrowed content is due sooner than the asker would return it.
 func (l *ledger) lend(sh *shard, b *bucket, own int64, from uint16, h header, m *leaseAsk) int64 {
 	tk := b.tok
 	have := min(tk.content, own)
@@ -374,7 +373,7 @@ func (l *ledger) lend(sh *shard, b *bucket, own int64, from uint16, h header, m 
 // onLeaseAnswer takes what a donor lent, once.
 func (l *ledger) onLeaseAnswer(t instant, from uint16, h header, m *leaseAnswer, out *outbox) {
 	if m.receiverInc != l.inc {
-		return // lent to an incarnation that is no more
+		return // lent to an incarnation that has ended
 	}
 	sh := &l.shards[shardOf(&m.id)]
 	sh.mu.Lock()
@@ -417,7 +416,7 @@ func (l *ledger) onLeaseAnswer(t instant, from uint16, h header, m *leaseAnswer,
 	b.wake()
 }
 
-// giveBack ends all loans to this node, and returns what it cannot keep in room of its own.
+// giveBack ends all loans to this node, and returns what it cannot keep in its own room.
 func (l *ledger) giveBack(sh *shard, b *bucket, own int64, t instant, out *outbox) {
 	tk := b.tok
 	if tk.trade == nil || len(tk.trade.in) == 0 || l.off&leaseExpires != 0 {
@@ -479,8 +478,8 @@ func (l *ledger) onLeaseOver(t instant, from uint16, h header, m *leaseOver) {
 	}
 }
 
-// dealt finds a bucket that a packet about a loan names, brought up to t by its own rule, and the cap that it holds of its
-// own; nil where there is none, or nothing may be done with it.
+// dealt returns the bucket that a packet about a loan names, updated to t by the bucket's rule, and this node's own cap. It
+// returns nil if the bucket is missing or may not be used.
 func (l *ledger) dealt(sh *shard, name *tokenName, t instant) (b *bucket, own int64) {
 	l.advance(sh, t.ms)
 	b = sh.get(&name.id)
@@ -492,7 +491,7 @@ func (l *ledger) dealt(sh *shard, name *tokenName, t instant) (b *bucket, own in
 	return b, l.reckon(b, ps, &rule, t.mono)
 }
 
-// is says whether b is the bucket of a rule: names come from packets.
+// is reports whether b is the bucket of a rule: names come from packets.
 func (b *bucket) is(rule *Rule) bool {
 	return b.span == span(rule.Window*1000) && b.alg == rule.Algorithm
 }

@@ -14,10 +14,10 @@ import (
 //	answer    header · nodeHash of the receiver (8) · token · the asker's incarnation · the ask's sequence · flags (1) ·
 //	          what is lent · content of the sender
 //	over      header · nodeHash of the receiver (8) · token · the ask's sequence · what comes back · flags (1)
-//	levels    header · 1 to be passed on, else 0 (1) · number of groups (1) · groups
+//	levels    header · 1 to be passed on, otherwise 0 (1) · number of groups (1) · groups
 //	group     as of a relay packet, with the origin's monotonic clock (8) before the number of entries, and of entries
 //	          (token · content · units counted · milliseconds since counting began) each
-//	clock     header · nodeHash of the receiver (8) · 0 in a question, else the asker's incarnation · 0, or the asker's
+//	clock     header · nodeHash of the receiver (8) · 0 in a question, otherwise the asker's incarnation · 0, or the asker's
 //	          monotonic clock when it asked (8) · the sender's monotonic clock (8)
 //
 // The ask's sequence is that of its first packet: one that is sent again is still the same.
@@ -202,7 +202,7 @@ func (r *reader) levelGroup(visit func(g header, mono int64, e levelEntry)) head
 	return g
 }
 
-// receiveTokens takes in a packet about token buckets. It reports whether it was one, and well-formed.
+// receiveTokens processes a packet about token buckets. It reports whether it was one, and well-formed.
 func (l *ledger) receiveTokens(t instant, from string, h header, r reader, out *outbox) bool {
 	switch h.kind {
 	case typeLeaseAsk:
@@ -268,7 +268,7 @@ func (l *ledger) hearLevel(t instant, from uint16, g header, mono int64, e *leve
 }
 
 // newsOfTokens writes packets with what the token buckets hold that changed: no new one once budget bytes are used up. What
-// does not fit waits for the next call. pass is 1 where it is to be passed on. It returns the bytes.
+// does not fit waits for the next call. pass is 1 if it is to be passed on. It returns the bytes.
 func (l *ledger) newsOfTokens(t instant, budget int, pass uint8, emit func(packet []byte)) (bytes int) {
 	v := l.view.Load()
 	p := newsPacket{kind: typeLevels, pass: pass}

@@ -16,8 +16,8 @@ const (
 type tokens struct {
 	content int64
 	frac    int64 // what has accrued of the next grain, in parts of one: there are as many as the window has nanoseconds
-	at      int64 // monotonic nanoseconds up to which all is reckoned
-	// The rule that it was last reckoned by.
+	at      int64 // monotonic nanoseconds up to which all is computed
+	// The rule that it was last computed by.
 	limit, burst int64
 	// spent says that content may be missing because it was spent or lent, at spentAt or before, by spentLimit; and highest is the
 	// greatest burst since it was full. Without it the bucket is as good as new.
@@ -63,7 +63,7 @@ func (tk *tokens) dealings() *tokenTrade {
 	return tk.trade
 }
 
-// trading says whether a loan runs.
+// trading reports whether a loan runs.
 func (tk *tokens) trading() bool {
 	return tk.trade != nil && len(tk.trade.in)+len(tk.trade.out) > 0
 }
@@ -155,7 +155,7 @@ func (l *ledger) slotPortion(b *bucket, r *rosterView, slot int, units int64) in
 	return q
 }
 
-// least is the smallest part of units that any of the phase's rosters gives this node: 0 where there is none.
+// least is the smallest part of units that any of the phase's rosters gives this node: 0 without a roster.
 func (l *ledger) least(b *bucket, p *phase, units int64) int64 {
 	if len(p.rosters) == 0 {
 		return 0
@@ -167,7 +167,7 @@ func (l *ledger) least(b *bucket, p *phase, units int64) int64 {
 	return part
 }
 
-// most is what this node may hold in a phase, but for what it borrowed: its part of the burst less what it lent.
+// most is what this node may hold in a phase, apart from what it borrowed: its part of the burst less what it lent.
 func (l *ledger) most(b *bucket, p *phase, limit, burst int64) int64 {
 	if limit == 0 {
 		return 0
@@ -175,8 +175,8 @@ func (l *ledger) most(b *bucket, p *phase, limit, burst int64) int64 {
 	return max(l.least(b, p, burst)-b.tok.lent(), 0)
 }
 
-// reckon brings b up to the instant by rule, and gives the cap that it holds of its own. A reading of the clock
-// that is older than what was acted on counts as that: no time is lived through twice.
+// reckon brings b up to the instant by rule, and returns this node's own cap. A reading of the clock that is older than what
+// was acted on counts as that: no time is lived through twice.
 func (l *ledger) reckon(b *bucket, ps *phases, rule *Rule, mono int64) (own int64) {
 	if b.tok == nil {
 		tk := b.makeTokens()
@@ -194,7 +194,7 @@ func (l *ledger) reckon(b *bucket, ps *phases, rule *Rule, mono int64) (own int6
 		// Its buckets' rules may differ. By the lowest it holds no more than each of them alone would.
 		limit, burst = min(limit, tk.limit), min(burst, tk.burst)
 	}
-	// Where the rule changed, which one was in force since then nobody knows: the content does not jump.
+	// If the rule changed, the time of the change is unknown, so the content does not jump.
 	l.run(b, ps, now, min(limit, tk.limit), min(burst, tk.burst))
 	if limit != tk.limit || burst != tk.burst {
 		if burst >= tk.burst {
@@ -218,8 +218,8 @@ func (l *ledger) reckon(b *bucket, ps *phases, rule *Rule, mono int64) (own int6
 	return l.most(b, ps.at(now), limit, burst)
 }
 
-// inName says whether b, just reckoned, counts under its name at t: not where it was reset, and has another. Where it has
-// its first name back it is empty: what was spent meanwhile stands under the other.
+// inName reports whether b, just updated, counts under its name at t. After a reset it does not. If it has its first name back,
+// it is empty: the spending in between stands under the other name.
 func (l *ledger) inName(v *view, b *bucket, t instant) bool {
 	if v.gens == nil {
 		return true
@@ -253,7 +253,7 @@ func (tk *tokens) spend(grains int64) {
 	tk.missing()
 }
 
-// missing notes that something is missing now, since it was spent, or since a cap came back without what it had held.
+// missing notes that something is missing now, because it was spent, or because a cap came back without what it had held.
 func (tk *tokens) missing() { tk.spent, tk.spentAt, tk.spentLimit = true, tk.at, max(tk.limit, 1) }
 
 // run lets b live from its last instant to now by limit and burst: through the ends of its loans, and through the phases
@@ -308,7 +308,7 @@ func (tr *tokenTrade) nextEnd(at, to int64) int64 {
 	return to
 }
 
-// end drops the loans that are over at now, and says whether one of them was this node's.
+// end drops the loans that are over at now, and reports whether one of them was this node's.
 func (tr *tokenTrade) end(now int64, noClip bool) (back bool) {
 	if !noClip {
 		tr.in = dropEnded(tr.in, now)
@@ -328,8 +328,8 @@ func dropEnded(list []lease, now int64) []lease {
 	return keep
 }
 
-// fillUntouched sets what b holds if nothing was spent of it since this node's start: it is full where the node has held
-// its part since the cluster began, and else as full as it has become since the node has held one.
+// fillUntouched sets what b holds if nothing was spent of it since this node's start: it is full if the node has held its part
+// since the cluster began, and otherwise as full as it has become since the node has held one.
 func (l *ledger) fillUntouched(b *bucket, ps *phases, mono int64) {
 	tk := b.tok
 	first := &ps.list[0]
@@ -342,8 +342,8 @@ func (l *ledger) fillUntouched(b *bucket, ps *phases, mono int64) {
 	l.run(b, ps, max(mono, first.mono), tk.limit, tk.burst)
 }
 
-// overdue says whether so long nothing was spent that the greatest burst there was since would have come back. What accrued in
-// fact may be less: lower rules were in force for a while.
+// overdue reports whether nothing was spent for long enough to refill the greatest recent burst. Less may have accrued in fact,
+// if lower rules were in force for a while.
 func (tk *tokens) overdue(nanos int64) bool {
 	if tk.due != 0 {
 		return tk.spent && tk.at >= tk.due
@@ -435,7 +435,7 @@ func (l *ledger) refundTokens(b *bucket, c *Charge) bool {
 	return true
 }
 
-// reportTokens is report for a token bucket, but for what report counts.
+// reportTokens is report for a token bucket, without the statistics.
 func (l *ledger) reportTokens(v *view, c *Charge, verdict *Verdict, t instant, last bool) (why Reason) {
 	verdict.ResetAt = ceilDiv(t.ms, 1000) + c.Rule.Window
 	if verdict.Outcome == Undecided {
@@ -504,7 +504,7 @@ func nanosUntil(want, frac, rate, nanos int64) int64 {
 
 func ceilDiv(a, b int64) int64 { return (a + b - 1) / b }
 
-// idleTokens says whether a token bucket may be forgotten: nothing is missing here, no loan runs, and what is missing
+// idleTokens reports whether a token bucket may be forgotten: nothing is missing here, no loan runs, and what is missing
 // elsewhere has come back by what was heard.
 func (l *ledger) idleTokens(sh *shard, b *bucket) bool {
 	tk := b.tok

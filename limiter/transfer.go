@@ -3,7 +3,7 @@ package limiter
 import "math/bits"
 
 const (
-	// askAgainNanos is how long an answer is awaited before the ask is repeated, to another peer where there is one.
+	// askAgainNanos is how long an answer is awaited before the ask is repeated, to another peer if there is one.
 	askAgainNanos = int64(5e6)
 	// A share of at least aheadShare is asked for ahead of need once less than an eighth of it is left; with smaller
 	// shares that does more harm than good. aheadNanos is the pause between two such asks.
@@ -14,11 +14,11 @@ const (
 	maxWaiters = 4096
 )
 
-// seek asks for what the refused charges lack. It gives up, so that the request is refused at once, where the peers are
-// not believed to have enough for it and for those that wait already; then only the charges that this is true of stay
-// refused, since the others' policies have nothing against the request.
+// seek asks for what the refused charges lack. If the peers are not believed to have enough for this request and for those
+// already waiting, the request is refused at once. Only the hopeless charges then stay refused, because the other policies do
+// not object.
 func (l *ledger) seek(v *view, charges []Charge, verdicts []Verdict, t instant, w *waiter, out *outbox) bool {
-	if !w.probe { // which is everybody's
+	if !w.probe { // all requests share the probe
 		w.guest = false
 	}
 	var hopeful uint64 // by index; a request of more charges than bits is refused by all of those beyond
@@ -70,7 +70,7 @@ func (l *ledger) seek(v *view, charges []Charge, verdicts []Verdict, t instant, 
 	return true
 }
 
-// hopeful says whether peers are believed to have what the i-th charge lacks here. It notes in w, which may be nil, if that is the first
+// hopeful reports whether peers are believed to have what the i-th charge lacks here. It notes in w, which may be nil, if that is the first
 // that this node needs of them.
 func (l *ledger) hopeful(v *view, charges []Charge, i int, t instant, w *waiter) bool {
 	c := &charges[i]
@@ -216,7 +216,7 @@ func (l *ledger) ownCounters(sh *shard, v *view, b *bucket, n, limit int64, t in
 	c := counters{n: n, limit: limit, base: s.base, net: s.net, charge: s.charge}
 	e, before := l.estates(v, b, n)
 	c.used, c.prevUsed = e.used, before.used
-	// What is inherited others may know of the leaver, and count twice.
+	// Other nodes may know the inherited use from the leaver too, and count it twice.
 	if e.used > 0 {
 		c.flags |= flagVague
 	}
@@ -258,7 +258,7 @@ func (l *ledger) ownUsed(v *view, b *bucket, n int64) (used, before int64) {
 	return used, before
 }
 
-// receive takes in one packet of the node named from.
+// receive processes one packet of the node named from.
 func (l *ledger) receive(t instant, from string, packet []byte, out *outbox) {
 	if len(packet) > MaxPacket {
 		l.refused.Add(1)
@@ -305,8 +305,8 @@ func (l *ledger) receive(t instant, from string, packet []byte, out *outbox) {
 	l.refused.Add(1)
 }
 
-// sender finds who sent a packet and checks that it is who it says, and that the packet is meant for this node: an
-// address may have changed hands.
+// sender returns the peer that sent a packet. It checks the sender and the receiver that the packet names, because an address
+// may have passed to another node.
 func (l *ledger) sender(t instant, from string, h header, receiver uint64) (uint16, bool) {
 	p, ok := l.peers.add(from)
 	if !ok || from == l.self || l.peers.at(p).hash != h.sender || receiver != l.selfHash {
@@ -407,17 +407,17 @@ func (l *ledger) rosterSize(v *view, b *bucket, n int64) int {
 	return 1
 }
 
-// keeps says whether this node holds on to a rest that its own waiting requests need more of: of two nodes that would
+// keeps reports whether this node holds on to a rest that its own waiting requests need more of: of two nodes that would
 // each have to gather both rests, one must win.
 func (l *ledger) keeps(b *bucket, asker uint64) bool {
 	low := b.id.low()
 	return b.ask.waiting > 0 && mix64(low^l.selfHash) < mix64(low^asker)
 }
 
-// onAnswer takes in what a donor gave.
+// onAnswer processes what a donor gave.
 func (l *ledger) onAnswer(t instant, from uint16, h header, m *answerMessage) {
 	if m.receiverInc != l.inc && l.off&matchIncarnation == 0 {
-		return // given to an incarnation that is no more
+		return // given to an incarnation that has ended
 	}
 	sh := &l.shards[shardOf(&m.id)]
 	sh.mu.Lock()

@@ -6,8 +6,7 @@ import (
 )
 
 const (
-	// maxWait is how long a request waits for shares at most. What the promised bound, waitBound, has beyond it is for a
-	// processor that somebody else has when the time is up.
+	// maxWait is the longest wait for shares. The rest of the promised waitBound is a margin for a busy processor.
 	maxWait   = 12 * time.Millisecond
 	waitBound = 20 * time.Millisecond
 	// latenessHalves is after how long without another late waiter half the lateness is forgotten.
@@ -42,7 +41,7 @@ func (l *lateness) now(mono int64) time.Duration {
 }
 
 // patience is how long a request may wait, so that its answer comes within waitBound even if it is woken twice as late as
-// others were: not at all, where they were late by half of that.
+// others were: not at all, if they were late by half of that.
 func patience(late time.Duration) time.Duration {
 	return min(maxWait, waitBound-2*late)
 }
@@ -93,7 +92,7 @@ func (l *Limiter) decide(charges []Charge, verdicts []Verdict, slot *waitSlot) O
 	return outcome
 }
 
-// again takes a waiter out of its queues and looks anew; pending says that w stands in them again.
+// again takes a waiter out of its queues and looks again. pending is true if w is back in the queues.
 func (l *Limiter) again(charges []Charge, verdicts []Verdict, slot *waitSlot, w *waiter) (outcome Outcome, pending bool) {
 	l.ledger.leave(&slot.waiter, charges)
 	select { // it may have been woken while its timer went off

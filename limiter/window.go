@@ -2,7 +2,7 @@ package limiter
 
 import "math/bits"
 
-// Greatest values that the ledger reckons with. They leave room for every sum below in an int64.
+// Greatest values that the ledger works with. They leave room for every sum below in an int64.
 const (
 	maxLimit  = int64(1e12)
 	maxWindow = int64(2_678_400)
@@ -14,14 +14,14 @@ const (
 // before the window's end.
 const grains = 1000
 
-// coarse says whether grains of a limit over nodes are not worth moving: rounding costs less than half a per cent.
+// coarse reports whether grains of a limit over nodes are not worth moving: rounding costs less than half a per cent.
 func coarse(limit int64, nodes int) bool { return limit >= 128*int64(nodes) }
 
 // whole rounds grains down to whole units.
 func whole(g int64) int64 { return g - g%grains }
 
-// instant is one reading of the clocks: Unix milliseconds, which windows go by, and monotonic nanoseconds, which
-// token buckets and the ages of asks go by. The latter count while the machine is suspended.
+// instant is one reading of the clocks: Unix milliseconds, for windows, and monotonic nanoseconds, for token buckets and the
+// ages of asks. The latter count while the machine is suspended.
 type instant struct {
 	ms   int64
 	mono int64
@@ -42,7 +42,7 @@ func (w span) at(ms int64) int64 {
 func (w span) begin(n int64) int64 { return n * int64(w) }
 func (w span) end(n int64) int64   { return (n + 1) * int64(w) }
 
-// inView is how many of the window's milliseconds of window n−1 a sliding window still sees at ms, reckoned in window n:
+// inView is how many of the window's milliseconds of window n−1 a sliding window still sees at ms, computed in window n:
 // all before n begins, none after it ends.
 func (w span) inView(n, ms int64) int64 {
 	return min(max(w.end(n)-ms, 0), int64(w))
@@ -56,7 +56,7 @@ func (w span) weigh(charge, n, ms int64) int64 {
 	return mulCeil(charge, w.inView(n, ms), int64(w))
 }
 
-// unweigh is the greatest charge that weighs at most units, or -1 where every charge does.
+// unweigh is the greatest charge that weighs at most units, or -1 if every charge does.
 func (w span) unweigh(units, n, ms int64) int64 {
 	v := w.inView(n, ms)
 	if v == 0 {
@@ -65,7 +65,7 @@ func (w span) unweigh(units, n, ms int64) int64 {
 	return mulFloor(units, int64(w), v)
 }
 
-// mulCeil is ⌈a·b/c⌉ and mulFloor ⌊a·b/c⌋, for a, b ≥ 0 and c > 0, where the quotient fits.
+// mulCeil is ⌈a·b/c⌉ and mulFloor ⌊a·b/c⌋, for a, b ≥ 0 and c > 0, if the quotient fits.
 func mulCeil(a, b, c int64) int64 {
 	hi, lo := bits.Mul64(uint64(a), uint64(b))
 	lo, carry := bits.Add64(lo, uint64(c-1), 0)

@@ -17,7 +17,7 @@ import (
 //	answer    header · nodeHash of the receiver (8) · bucket · the asker's incarnation · the ask's sequence ·
 //	          flags (1) · the cell's value · counters
 //	news      header · number of entries (1) · (bucket · counters) each
-//	relay     header · 1 to be passed on, else 0 (1) · number of groups (1) · groups
+//	relay     header · 1 to be passed on, otherwise 0 (1) · number of groups (1) · groups
 //	group     nodeHash of the origin (8) · its incarnation · its sequence · its clock (zigzag) · number of entries (1) ·
 //	          (bucket · counters) each
 //
@@ -274,5 +274,5 @@ func (r *reader) group(visit func(g header, name *bucketName, c *counters)) {
 	}
 }
 
-// done says whether the packet was read to its end without a fault.
+// done reports whether the packet was read to its end without a fault.
 func (r *reader) done() bool { return !r.bad && len(r.b) == 0 }
