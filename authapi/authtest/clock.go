@@ -20,13 +20,13 @@ func NewClock(t time.Time) *Clock {
 	return c
 }
 
-// Now is the time shown.
+// Now returns the clock's time.
 func (c *Clock) Now() time.Time { return time.Unix(0, c.nanos.Load()).UTC() }
 
 // Advance moves the clock on.
 func (c *Clock) Advance(d time.Duration) { c.nanos.Add(int64(d)) }
 
-// Sealer encrypts under random keys of its own. Safe for concurrent use.
+// Sealer encrypts under its own random keys. Safe for concurrent use.
 type Sealer struct {
 	mu      sync.Mutex
 	keys    []cipher.AEAD
@@ -40,7 +40,7 @@ func NewSealer() *Sealer {
 	return s
 }
 
-// AddKey adds a key, which opens but does not seal yet, and gives what seals under it.
+// AddKey adds a key that decrypts but is not yet used to encrypt. The result encrypts under the new key.
 func (s *Sealer) AddKey() (seal func(purpose string, plaintext []byte) ([]byte, error)) {
 	key := make([]byte, 32)
 	rand.Read(key)

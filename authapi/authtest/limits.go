@@ -98,7 +98,7 @@ func (l *Limits) Refund(charges []limiter.Charge) {
 	}
 }
 
-// Refunded is how many units were given back so far.
+// Refunded returns how many units were given back so far.
 func (l *Limits) Refunded() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

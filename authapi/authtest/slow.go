@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// SlowAttack keeps connections open that send a byte now and then, half of them of a header that never ends, half of a body,
-// and opens another one for each that is cut off. Safe for concurrent use.
+// SlowAttack holds connections open that send one byte now and then. Half of them send an endless header, and half a body. It
+// replaces each connection that the server closes. Safe for concurrent use.
 type SlowAttack struct {
 	addr string
 	stop context.CancelFunc
@@ -58,7 +58,7 @@ func (a *SlowAttack) Cut() int64 { return a.cut.Load() }
 // Answered counts those that it ended after an answer.
 func (a *SlowAttack) Answered() int64 { return a.answered.Load() }
 
-// Longest is how long the server had most patience.
+// Longest returns the longest time for which the server kept a connection open.
 func (a *SlowAttack) Longest() time.Duration { return time.Duration(a.longest.Load()) }
 
 func (a *SlowAttack) run(ctx context.Context, i int) {

@@ -13,12 +13,12 @@ type Smuggled struct {
 	Name string
 	// Want are the statuses of the answers that a server gives alone, with spaces between them; "-" for none.
 	Want string
-	// Proxied are those through a proxy, where they are neither the same nor refusals; else "".
+	// Proxied holds the statuses through a proxy, if they differ from Want and are not refusals. Otherwise it is "".
 	Proxied string
 	Raw     string
 }
 
-// Refused says whether no answer of statuses, in Want's form, is a success. A 100 is none.
+// Refused reports whether statuses, in the form of Want, contain no success. A 100 does not count as a success.
 func Refused(statuses string) bool {
 	for status := range strings.FieldsSeq(statuses) {
 		if status != "-" && status < "400" {

@@ -1,5 +1,5 @@
-// Package idp is a provider to sign in with, for tests: OpenID Connect or GitHub's OAuth and API, over real HTTP, with
-// faults to choose. Start one with [Start]; [Server.Authorize] does what a browser and its user do there.
+// Package idp is an identity provider for tests. It speaks OpenID Connect, or GitHub's OAuth and API, over real HTTP, and can
+// inject faults. Start one with [Start]. [Server.Authorize] plays the browser and its user.
 package idp
 
 import (
@@ -27,13 +27,13 @@ const (
 	ClientSecret = "sluice-client-secret"
 )
 
-// User is who sits at the browser.
+// User is the person who signs in.
 type User struct {
 	Subject    string // GitHub: a number
 	Name       string // preferred_username, or GitHub's login
 	Email      string
 	Unverified bool
-	NoEmail    bool // the ID token has none; userinfo does
+	NoEmail    bool // only userinfo has the address, not the ID token
 }
 
 // Faults are what the provider does wrong. The zero value is a good provider.
@@ -53,9 +53,9 @@ type Faults struct {
 	Claims func(jwt.MapClaims)
 	// Sign makes the ID token in the place of the provider.
 	Sign func(jwt.MapClaims) string
-	// EmailsStatus is of GitHub's list of e-mails; 0: 200.
+	// EmailsStatus is the status of GitHub's list of e-mail addresses. 0 means 200.
 	EmailsStatus int
-	// UserInfoSubject is whom userinfo answers about, "" for the user.
+	// UserInfoSubject overrides the subject that userinfo returns, unless it is "".
 	UserInfoSubject string
 }
 
@@ -90,16 +90,16 @@ type Server struct {
 // Option changes a provider before it starts.
 type Option func(*Server)
 
-// GitHub makes it GitHub instead of OpenID Connect.
+// GitHub makes the provider behave like GitHub instead of an OpenID Connect provider.
 func GitHub() Option { return func(s *Server) { s.github = true } }
 
-// Silent makes its discovery fail until [Server.Speak].
+// Silent makes the provider's discovery fail until [Server.Speak].
 func Silent() Option { return func(s *Server) { s.silent = true } }
 
-// WithoutIssuer makes it one that does not name itself in its answers, as most did before RFC 9207.
+// WithoutIssuer makes the provider omit its issuer from authorization responses, as most did before RFC 9207.
 func WithoutIssuer() Option { return func(s *Server) { s.noIss = true } }
 
-// Start starts a provider whose tokens are of the time that now says. It ends with the test.
+// Start starts a provider that dates its tokens by now. It stops when the test ends.
 func Start(t testing.TB, now func() time.Time, opts ...Option) *Server {
 	t.Helper()
 	s := &Server{now: now, user: User{Subject: "1001", Name: "ada", Email: "ada@example.com"},
@@ -130,14 +130,14 @@ func Start(t testing.TB, now func() time.Time, opts ...Option) *Server {
 	return s
 }
 
-// Set changes who sits at the browser.
+// Set changes the person who signs in.
 func (s *Server) Set(u User) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.user = u
 }
 
-// Fail makes the provider do something wrong from now on; nothing with Faults{}.
+// Fail sets the provider's faults. Faults{} clears them.
 func (s *Server) Fail(f Faults) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -163,21 +163,21 @@ func (s *Server) RotateKeys(t testing.TB) {
 	s.key, s.keyID = key, text()
 }
 
-// Requests is how often a path was asked for.
+// Requests returns the number of requests for a path.
 func (s *Server) Requests(path string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.requests[path]
 }
 
-// Secrets are all codes, verifiers and tokens so far: what must be in no log.
+// Secrets returns all codes, verifiers and tokens so far. No log may contain them.
 func (s *Server) Secrets() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return append([]string{ClientSecret}, s.secrets...)
 }
 
-// Authorize is what a browser gets at an authorization URL once its user has agreed: where it is sent back to.
+// Authorize returns the URL to which a browser is redirected after its user has agreed at an authorization URL.
 func (s *Server) Authorize(t testing.TB, authorizationURL string) string {
 	t.Helper()
 	client := &http.Client{Timeout: 10 * time.Second, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
@@ -367,7 +367,7 @@ func Sign(method jwt.SigningMethod, key any, keyID string, claims jwt.MapClaims)
 	return signed
 }
 
-// KeyID is the name of the present signing key.
+// KeyID returns the id of the present signing key.
 func (s *Server) KeyID() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -450,7 +450,7 @@ func (s *Server) githubEmails(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// wait is a delay that ends with the request; true where that was first.
+// wait sleeps, and reports whether the request ended first.
 func wait(r *http.Request, d time.Duration) bool {
 	if d == 0 {
 		return false
