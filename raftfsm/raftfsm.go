@@ -1,16 +1,20 @@
-// Package raftfsm is Sluice's replicated state: the state machine that Raft's committed entries drive, kept in Badger,
-// with snapshots and read views. The commands themselves, their bytes and their documented rules are in package state.
+// Package raftfsm is Sluice's replicated state: the state machine that applies Raft's committed entries to a Badger database.
 //
-// Start with [Open], which gives a [FSM] for raft.NewRaft, and [FSM.View] for reads.
+// Start with [Open], which returns an [FSM] for raft.NewRaft, and [FSM.View] for reads. DESIGN.md has the guarantees, the
+// packages below this one, and what happens in a crash. The package knows nothing of HTTP or gossip, and reads no clock.
 //
-// Guarantees. Applying is deterministic: no clock, randomness, environment or map order reaches the state, so replicas
-// that applied the same entries hold the same bytes ([FSM.Digest]). The applied index is written in the transaction of
-// the changes, so a restart applies nothing twice. A refusal is a Result; an error of the storage, an entry that this
-// version does not know, or a failed restore ends the process through Config.Fatal, because going on would make
-// replicas differ. A restore builds a complete new database and swaps it in; readers see the old state or the new one.
+// # Contents
 //
-// The package knows nothing of HTTP, gossip or transports, and reads no clock. DESIGN.md has the key layout and the
-// reasons.
+//   - Opening and closing: [Config], [Open], [FSM.Close], [RemoveUnfinished].
+//   - For Raft: [FSM.Apply], [FSM.ApplyBatch], [FSM.StoreConfiguration], [FSM.Snapshot], [FSM.Restore].
+//   - Progress: [FSM.AppliedIndex], [FSM.WaitApplied], [FSM.Time], [FSM.Epoch].
+//   - Accounts and credentials: [FSM.View], [View].
+//   - The cluster's own state, kept in memory: [FSM.Nodes], [FSM.Limiter], [FSM.Resets], [FSM.Settings], [FSM.Level],
+//     [FSM.GossipKeyring], [FSM.Subscribe].
+//   - Backups: [FSM.Moment], [Moment], [Replacement], [Contents], [Section], [FSM.Digest].
+//   - Snapshot files: [SnapshotHeader], [ReadSnapshotHeader], [CheckSnapshot], [InspectSnapshot].
+//   - Disk space: [FSM.Storage], [Storage], [FSM.Size], [FSM.CollectValueLog].
+//   - Errors: [ErrClosed], [ErrFailed], [ErrSnapshot], [ErrSchema], [ErrDamaged].
 package raftfsm
 
 import "sluice/raftfsm/record"

@@ -75,6 +75,10 @@ func (h *handle) release() {
 const blockCache = 16 << 20
 
 // openDB opens one database directory with settings for some million small records.
+//
+// Snappy halves the tables, and adds about 20 µs to the lookup of an uncached key. ZSTD would save another fifth, but double
+// the time of compactions. Compressed and uncompressed tables may coexist. Records have no TTL, because Badger would read the
+// wall clock for it.
 func openDB(dir string, logger *slog.Logger) (_ *badger.DB, err error) {
 	defer func() {
 		if r := recover(); r != nil { // Badger's way to say that it cannot make sense of a file

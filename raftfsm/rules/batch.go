@@ -14,6 +14,9 @@ import (
 //
 // The current entry's changes are kept apart from those of the finished entries. So a refused command leaves nothing behind, and
 // a batch that outgrows one transaction can be cut between two entries.
+//
+// Badger's write transactions cannot serve instead: each iteration sorts all pending writes, and ErrTxnTooBig arrives in the
+// middle of a command. One transaction per entry costs three times as much.
 type Batch struct {
 	reader   record.Reader
 	requests *Requests

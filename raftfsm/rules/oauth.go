@@ -14,6 +14,8 @@ const (
 )
 
 // takeOnce records the use of a Once and its session, which may be "". It returns the code of the refusal, or "".
+//
+// The record outlives the expiry by onceMargin, which is more than clocks may differ.
 func takeOnce(b *Batch, once state.Once, session string) string {
 	switch {
 	case len(once.Hash) != record.HashSize || len(once.Kind) > maxReason || once.ExpiresAt-b.at.Time > maxOnceAhead:
@@ -213,6 +215,8 @@ func linkIdentity(b *Batch, c state.LinkIdentity) state.Result {
 	return state.Result{Count: 1}
 }
 
+// unlinkIdentity needs only the provider's name, because a user has at most one identity per provider. It checks for the last
+// way to sign in here, so that two concurrent requests cannot remove both.
 func unlinkIdentity(b *Batch, c state.UnlinkIdentity) state.Result {
 	if !validID(c.UserID) || !validID(c.Provider) {
 		return refuse(state.CodeInvalid)

@@ -33,6 +33,9 @@ const (
 // each node at another time. So an old one is handed back first: from the windows that begin at or after the
 // present horizon on the first name counts again, which every node that may act in such a window knows, as with rosters.
 // It is dropped once no window before those can count. The horizon is the clock here: the proposer's may be wrong.
+//
+// A customer without room gets an outcome and not a refusal. A refusal would undo the handing back, so the customer would never
+// get room again.
 func resetBucket(b *Batch, c state.ResetBucket) state.Result {
 	if len(c.Buckets) == 0 || len(c.Buckets) > maxResetTargets || c.Owner != "" && !validID(c.Owner) {
 		return refuse(state.CodeInvalid)

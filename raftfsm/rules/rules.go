@@ -75,6 +75,7 @@ func validScopes(scopes []string) bool {
 	return true
 }
 
+// clip shortens text to size bytes. Text on which no decision depends is shortened instead of refused.
 func clip(text string, size int) string {
 	if len(text) <= size {
 		return text

@@ -10,6 +10,9 @@ import (
 const keptSettings = 20
 
 // putSettings makes a new version the newest one.
+//
+// The settings are one text, because half of a change may be an invalid configuration. Compare-and-set keeps operators from
+// overwriting a version that they have not seen.
 func putSettings(b *Batch, c state.PutSettings) state.Result {
 	s := c.Settings
 	if s.Version == 0 || len(s.Text) > state.MaxSettingsText || len(s.Address) > maxAddress || s.Restores >= s.Version {

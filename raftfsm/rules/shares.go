@@ -70,6 +70,10 @@ func rosterDelay(rosters []state.Roster) int64 {
 }
 
 // addRoster appends a roster. It governs the windows that begin at or after the horizon, which no node can have opened yet, or some time later.
+//
+// While a roster is delayed, a new node borrows its shares, and the share of a removed node stays idle. No change is refused,
+// because a node that leaves must be removed. Old rosters cannot be merged, because a long window may have begun under each.
+// With 27 nodes and rosters kept for two years, the record stays below 1 MiB.
 func addRoster(b *Batch, limiter *state.LimiterState, nodes []string) {
 	roster := state.Roster{Index: b.at.Index, From: limiter.Horizon, Nodes: nodes}
 	n := len(limiter.Rosters)
