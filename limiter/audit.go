@@ -19,6 +19,11 @@ package limiter
 //
 // A refunded unit may be given away and spent elsewhere while the news of the refund is lost. So units carry the mark: a
 // window that is given something out of a vague one is vague from then on (taint).
+//
+// So there are no false alarms, but there are blind spots. The auditor believes what nodes say. It skips overflow cells and the
+// window of a restart, and sees only some of the windows that are shorter than one round of the sweep. Sliding windows of a few
+// seconds are in effect audited as fixed ones. A bucket has no single auditor, because that node might be the one that is cut
+// off.
 
 // auditStats is what one shard's audits found.
 type auditStats struct {
@@ -49,7 +54,7 @@ type tally struct {
 	late                  bool // a peer has moved on so far that what it used is not known any more
 }
 
-// add processes what one node says of windows n and n−1.
+// add adds what one node says of windows n and n−1.
 func (a *tally) add(b *bucket, used, prevUsed, limit int64, vague, prevVague bool) {
 	if b.alg != SlidingWindow {
 		prevUsed, prevVague = 0, false

@@ -219,6 +219,11 @@ func (l *ledger) stand(sh *shard, v *view, b *bucket, n, limit int64, t instant)
 // charge is what window n−1 weighs in window n: its net and what the base grew by since through the roster, less what it shrank
 // by, and never less than nothing. So net(n) + w·net(n−1) stays at or below (1−w)·base(n) + w·base(n−1) on each node, and the
 // sum of these at or below the limit. Without counters for n−1, the charge is the whole base.
+//
+// Proof: the rule is net(n) + w·max(0, net(n−1) + base(n) − base(n−1)) ≤ base(n), and the maximum is at least its second
+// argument. Ignoring shrinkage would be as safe, but would leave units unusable after nodes are replaced. outlookOf must use
+// the same rule, or a node would not ask for what its peers have. If n−1 is lost, the greater of both shares is charged,
+// because the node may have spent it.
 func (l *ledger) charge(v *view, b *bucket, n, limit int64, lost bool) int64 {
 	before := b.find(n - 1)
 	r, rBefore := v.governing(b.span.begin(n)), v.governing(b.span.begin(n-1))

@@ -5,6 +5,15 @@ import (
 	"slices"
 )
 
+// A reset gives a bucket a new generation, which is part of its name. No counter is set back, so no order of messages can mix
+// two generations. A node that learns of a reset late keeps spending its old share. So around a reset, at most the rest of the
+// old generation and the limit of the new one pass. Each decision looks the name up again, because callers cache the result of
+// Limiter.Bucket.
+//
+// Forgetting a generation would be another reset. So old generations are handed back to the first name, from a horizon on
+// (raftfsm/rules/resets.go). In the first such window, a sliding window cannot see what was spent under the other name. It
+// charges the whole share, and an overflow cell does not decide. A token bucket starts empty.
+
 // generations are the names of the buckets that were reset, immutable.
 type generations struct {
 	list   []Reset

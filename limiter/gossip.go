@@ -5,6 +5,10 @@ import (
 	"slices"
 )
 
+// News never grants a right. Every change in a current window is sent, however small: the client's next request may reach any
+// node, and Remaining must be right there. Overflow cells are not sent, because they stand for different buckets on each node.
+// DefaultGossipBytes keeps a node below 1 MiB a second, transfers and overhead included (TestGossip_HundredThousandBuckets).
+
 // onNews processes what a node says of its buckets. It reports whether the packet was well-formed; entries before a
 // fault are not taken in either.
 func (l *ledger) onNews(t instant, from string, h header, r reader) bool {

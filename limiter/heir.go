@@ -16,8 +16,12 @@ import (
 //
 // Lists are not merged: an heir that leaves in turn hands on the lists that it holds beside its own, because each covers other
 // windows. What came by way of several nodes counts only if each of their lists covers the window.
+//
+// A leaver with a fast clock may have acted beyond the heir's mark, so windows up to the leaver's mark count as open. The
+// heir's own mark is not raised: a leaver that is a month ahead would cost the heir a month of shares at its next reboot.
+// Windows shorter than a minute are not listed, because they end before the list arrives.
 
-// inheritance is one list of what a leaver spent, as its heir keeps it. It does not change but for entries, which go when
+// inheritance is one list of what a leaver spent, as its heir keeps it. It does not change except for entries, which go when
 // all their windows are gone.
 type inheritance struct {
 	leaver string

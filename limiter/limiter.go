@@ -1,3 +1,23 @@
+// Package limiter enforces rate limits over a whole cluster, and decides on the node that took the request.
+//
+// Start with [Open] and [Limiter.Take]. Every node holds a share of each limit and spends only that share. Messages move shares
+// between nodes, and the shares never add up to more than the limit. So a lost, repeated or late message never admits a request
+// too many; at worst a share stays idle until its window ends. DESIGN.md is the guide to the code.
+//
+// The package knows nothing of consensus or HTTP. The caller supplies the replicated state and carries the packets.
+//
+// # Contents
+//
+//   - Opening and closing: [Config], [DefaultMaxClockSkew], [Isolation], [Open], [Limiter], [Limiter.Close].
+//   - Limits: [Rule], [Algorithm], [BucketID], [Limiter.Bucket].
+//   - Decisions: [Charge], [Verdict], [Outcome], [Limiter.Take], [Limiter.TryTake], [Limiter.Peek], [Limiter.Refund].
+//   - The replicated state: [State], [Roster], [Reset], [Leave], [Limiter.SetState].
+//   - Packets: [Transport], [MaxPacket], [PacketNumber], [Limiter.Receive].
+//   - Leaving: [Limiter.Leave], [Limiter.Leaving], [Bequest], [Limiter.WriteBequest], [Limiter.StoreBequest].
+//   - Explanations: [Limiter.Explain], [Explanation], [CellView], [AskView], [PeerView], [Refusal], [Reason], [Milli], [Sum],
+//     [Total].
+//   - Metrics: [Limiter.Stats], [Stats], [AuditStats], [WaitBounds], [Limiter.Peers], [PeerStats].
+//   - Errors: [ErrConfig], [ErrDamaged], [ErrInUse], [ErrNotLeaving], [ErrLeaving], [ErrBequest].
 package limiter
 
 import (

@@ -16,6 +16,10 @@ import "encoding/binary"
 //	cell      peer<<1 | out · incarnation · value
 //	peer      flags (1) · its number · window number, used, used in the window before, base, net, charge, limit,
 //	          incarnation, sequence, denials, as far as the flags want them
+//
+// Among a million buckets, each takes 30 bytes of heap and 48 of the records file; the counters of two peers add 20
+// (TestMemory_PerBucket_Long). A token bucket takes 66 bytes, or 95 with two peers. A Go map of names alone would take about
+// 50. Once memory is warm, packing and unpacking allocate nothing.
 const (
 	packedAlg  = 0x07
 	packedSlot = 0x10 // the bucket's first record names it

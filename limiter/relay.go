@@ -6,6 +6,10 @@ import "sync"
 // about √N nodes: a node tells those of its own segment, and one node of each other segment, another one each time,
 // which passes it on to its own. So a node sends some 2·√N packets in an interval instead of N, each carries what many
 // nodes had to say, and nothing reaches a node twice. What is lost on the way is made good by the next change.
+//
+// Each group names its origin, incarnation and sequence, so the order of arrival does not matter. While the roster changes, an
+// entry may be missed or arrive twice; both are harmless. Random relays would have to deliver each entry several times to reach
+// all nodes. TestLedger_Scale_Long and TestRelay_BytesGrowLinearly_Long measure the traffic of up to 200 nodes.
 const (
 	directMost = 16
 	// aliveNanos is how lately a node was heard that is trusted to pass something on.
@@ -166,7 +170,7 @@ func (r *relayQueue) take() {
 	r.groups, r.ends = r.groups[:0], r.ends[:0]
 }
 
-// give processes one group to pass on; one too many is dropped, like a packet lost.
+// give queues one group to pass on; one too many is dropped, like a packet lost.
 func (r *relayQueue) give(group []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -8,10 +8,21 @@ import (
 	"strconv"
 )
 
-// The simulator drives the real ledgers of 1 to 200 nodes through a schedule: a list of steps made from a seed
-// (sim_plan_test.go). Every step brings its own randomness, so that steps can be left out without changing the others, and a
-// failure shrinks (sim_shrink_test.go). The limit is checked at every admission, with exact arithmetic; what holds of a
-// cluster at rest is checked at the end (sim_end_test.go).
+// The simulator drives 1 to 200 ledgers through a schedule (sim_plan_test.go), with the load of sim_load_test.go and the
+// network of sim_net_test.go. Packets are lost, repeated, delayed and reordered. Nodes pause, leave, and die between any two
+// stores. Clocks jump, disks stall, and rosters and limits change. Each step has its own randomness, so sim_shrink_test.go can
+// leave steps out.
+//
+// I1 is the invariant that no limit is exceeded. It is checked at each admission, in 128 bits:
+//
+//	used(n) · W + v · used(n−1) ≤ limit · W
+//
+// v is the least that any deciding node still had in view, and limit is the highest in force. Token buckets are compared with
+// one exact bucket in true time; sim_scene_test.go stages their loans. Their rosters change only while clocks are within the
+// skew bound.
+//
+// In calm schedules, Remaining must not rise by more than what slides out. One schedule in eight ends at rest
+// (sim_end_test.go).
 
 type simOptions struct {
 	nodes      int // at first; steps may let more join

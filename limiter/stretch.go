@@ -10,6 +10,10 @@ import (
 // in another time zone, and back once it has asked for the time. Each jump begins a stretch, and each stretch remembers by
 // itself in which windows the node may have acted, and of which the counters may have been dropped. So a wrong reading costs
 // nothing in the windows that no clock of this node was ever in.
+//
+// A strict node decides nothing beyond the horizon, so its clock leaves no trace there. Stretches are written to the mark's
+// file before they are used. The horizon cannot replace them, because a single node raises its own horizon. Distrusting a new
+// reading for some minutes would not do either: a node that starts with a slow clock would refuse requests for as long.
 type stretch struct {
 	// from is the least clock reading that was acted on; to is at or above the beginning of every window acted in.
 	from, to int64

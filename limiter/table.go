@@ -5,6 +5,11 @@ import (
 	"sync"
 )
 
+// A live window is never evicted. If a bucket finds no room, it counts in an overflow cell, together with other buckets of its
+// policy, window and algorithm. A cell has the share ⌊L/N⌋, and neither asks nor gives. If the bucket gets room later, it is
+// charged with all that its cell has counted. So a flood makes limits stricter for newcomers of the same policy, and never
+// looser.
+
 const (
 	shardCount = 64 // a multi-charge decision locks its shards by a 64-bit mask, in rising order
 	// classShare is the part of the cap that the buckets of one policy may fill, so that a flood of addresses leaves

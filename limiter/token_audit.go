@@ -13,6 +13,8 @@ import "math/bits"
 // What was counted and does not count after all (a refund), or was had by another rule, makes the counts of a node *blurred*:
 // it begins again once a bucket that had spent it all would be full again. Whoever borrows from it meanwhile, or gets back what
 // it lent to it, is blurred for as long.
+//
+// An excess shows only as far as it exceeds what was left unused after S. An excess caused by a restart does not show.
 
 // clockBound says that when the monotonic clock of another node's incarnation showed theirs, this node's showed mine or more: it
 // answered a question that was asked at mine.

@@ -61,6 +61,11 @@ func (l *ledger) startPhases(mono int64) {
 }
 
 // pauseMillis is how long a node obeys both the old and the new roster: as clocks may differ, and as long as loans run.
+//
+// Proof: the last pauses of any two nodes have a moment in common, and they had one when the running loans were given. So all
+// parts together are at most those of that moment's roster. A node that does not know a roster has a horizon at or below its
+// beginning, and decides nothing after it. Unlike the bound for windows, this one fails if clocks differ by more than the skew
+// bound.
 func (l *ledger) pauseMillis() int64 {
 	if l.off&rostersOverlap != 0 {
 		return 0

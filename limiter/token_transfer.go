@@ -5,6 +5,10 @@ import "slices"
 // Loans of tokens. An asker says what it lacks and what more it could hold; the donor debits itself and answers with a lease.
 // The receiver spends it, or keeps it in its own room, and then says that the lease is over, so that the donor can fill up
 // again; if that word is lost, the lease ends by itself.
+//
+// A lease never ends later for its receiver than for its donor: the receiver counts from its ask, and the donor from its
+// answer. A repeated ask keeps its name, so it gets the same lease, and the receiver takes that lease once. The rate is not
+// lent, because a client that moves to another node would leave it unused for the whole lease.
 
 const (
 	// maxAsks bounds the peers that are asked at once; the parts of a token may lie on many.

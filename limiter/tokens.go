@@ -13,6 +13,10 @@ const (
 
 // tokens is what this node holds of a token bucket, in grains. Together the nodes' caps are at most the burst and
 // their rates at most the limit in a window, so what passes in any time t is at most burst + rate · t.
+//
+// When the rule changes, the bucket accrues by the lower of both rules, and its content does not jump unless it was full. So
+// the highest limit and burst in force bound what passes. A small burst is split into grains, not into whole tokens: the rate
+// would have to follow that split, and could exceed the limit while nodes know different bursts.
 type tokens struct {
 	content int64
 	frac    int64 // what has accrued of the next grain, in parts of one: there are as many as the window has nanoseconds

@@ -5,6 +5,26 @@ import (
 	"time"
 )
 
+// No bound on waiting holds while goroutines get no processor. These are the waits above 20 ms in `sluice bench accuracy`
+// (flash, hopping, random and sustained; limits 100 and 1,000), with three nodes and the client on two cores:
+//
+//	setup                                          in flight   late waits
+//	beside eight busy loops                        8           0 of 221
+//	both cores saturated                           128         0 of 2,750
+//	                                               512         595 of 29,059
+//	                                               1,500       2,870 of 30,524
+//	nodes at niceness -10                          512; 1,500  0 of 3,321; 0 of 3,464
+//	the same in network namespaces, no hopping     1,500       375 of 7,060 (95 of 3,327 without niceness)
+//	nodes at -15, client at 15                     512; 1,500  24 of 3,376; 0 of 2,960
+//	nodes' groups at 10 times the client's weight  1,500       0 of 1,685 (450 of 2,093 at equal weights)
+//	one node on its own core, requests spread      512; 1,500  0 of 1,858; 0 of 867
+//	the same in network namespaces                 1,500       29 of 2,017
+//	all requests at that node, core 90 % busy      512; 1,500  35 of 10,479; 64 of 9,761
+//
+// One measured cause is the kernel, which kept threads waiting for up to 48 ms. A maxWait of 6 ms makes fewer answers late, but
+// 25 % of the waits fail instead of 13 %, and all of them on a slower network. Not waiting at all would refuse clients that
+// have units left.
+
 const (
 	// maxWait is the longest wait for shares. The rest of the promised waitBound is a margin for a busy processor.
 	maxWait   = 12 * time.Millisecond

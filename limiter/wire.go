@@ -22,6 +22,9 @@ import (
 //	          (bucket · counters) each
 //
 // Limits are in units; whatever else is counted is in grains. A packet that does not decode to its last byte is refused as a whole and counted.
+//
+// The limiter trusts every sender that the transport lets in: a member could claim gifts that it never debited. The transport
+// must authenticate members and encrypt packets.
 const (
 	wireVersion = 1
 
