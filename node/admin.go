@@ -66,3 +66,6 @@ func (a *adminServer) readyz(w http.ResponseWriter, _ *http.Request) {
 	w.WriteHeader(http.StatusServiceUnavailable)
 	io.WriteString(w, text+"not ready\n")
 }
+
+// maxAdminConns bounds the connections to the admin listener: operators, and whoever scrapes.
+const maxAdminConns = 256

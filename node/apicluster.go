@@ -2,8 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
-	"strings"
 
 	"sluice/authapi"
 	"sluice/raftfsm/state"
@@ -47,20 +45,3 @@ func (a *apiCluster) Leader() bool {
 
 // Health implements authapi.Cluster.
 func (a *apiCluster) Health() []authapi.HealthCheck { return (*Node)(a).Health() }
-
-// healthError joins what keeps the node from being ready, nil if nothing does.
-func (n *Node) healthError() error {
-	var problems []string
-	for _, c := range n.Health() {
-		if c.Err != nil {
-			problems = append(problems, c.Name+": "+c.Err.Error())
-		}
-	}
-	if n.draining.Load() {
-		problems = append(problems, "draining")
-	}
-	if len(problems) == 0 {
-		return nil
-	}
-	return errors.New(strings.Join(problems, "; "))
-}

@@ -5,8 +5,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"sluice/raftfsm/state"
 )
 
 const (
@@ -122,12 +120,4 @@ func (c *clusterTime) stamp(alone func() bool, last int64) int64 {
 		return last
 	}
 	return c.now().UnixMilli()
-}
-
-// stamped returns a command with the cluster's time in place of the proposer's. Every command passes here on its way into the log.
-func (k *consensus) stamped(envelope []byte) []byte {
-	return state.Stamp(envelope, k.time.stamp(func() bool {
-		servers := k.raft.GetConfiguration()
-		return servers.Error() == nil && len(servers.Configuration().Servers) == 1
-	}, k.fsm.Time()))
 }

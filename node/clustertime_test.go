@@ -169,3 +169,32 @@ func TestClusterTime_Allocates(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 }
+
+func TestClocks_Skew(t *testing.T) {
+	t.Parallel()
+	base := time.Now()
+	for _, tt := range []struct {
+		name    string
+		offsets []time.Duration // of the peers' clocks from this one's
+		rtt     time.Duration
+		want    time.Duration
+	}{
+		{"alone", nil, 0, 0},
+		{"one of three is ahead: not this one", []time.Duration{10 * time.Second, 0}, 0, 0},
+		{"this one is behind", []time.Duration{10 * time.Second, 10 * time.Second}, 0, -10 * time.Second},
+		{"this one is ahead", []time.Duration{-3 * time.Second, -2 * time.Second, -2 * time.Second, -2 * time.Second}, 0, 2 * time.Second},
+		{"two nodes: nobody knows whose", []time.Duration{10 * time.Second}, 0, -5 * time.Second},
+		{"within what the round trip leaves in doubt", []time.Duration{time.Second, time.Second}, 3 * time.Second, 0},
+		{"beyond it", []time.Duration{4 * time.Second, 4 * time.Second}, 2 * time.Second, -3 * time.Second},
+	} {
+		now := base
+		c := newClocks(func() time.Time { return now })
+		for i, offset := range tt.offsets {
+			// The peer read its clock in the middle of the round trip.
+			c.observe(string(rune('a'+i)), now.Round(0).Add(-tt.rtt/2).Add(offset), tt.rtt)
+		}
+		if got, peers := c.skew(); got != tt.want || peers != len(tt.offsets) {
+			t.Errorf("%s: %s by %d peers, want %s", tt.name, got, peers, tt.want)
+		}
+	}
+}

@@ -3,8 +3,8 @@ package node
 import (
 	"cmp"
 	"errors"
+	"log/slog"
 	"strings"
-	"time"
 
 	"sluice/authapi"
 )
@@ -81,12 +81,6 @@ func (c IdentityHeadersConfig) names() authapi.IdentityHeaders {
 	h.Username, h.Email = c.Username, c.Email
 	return h
 }
-
-// Duration is a time.Duration written as "1s" or "15m".
-type Duration time.Duration
-
-// Secret is a text that prints as "(set)" or "".
-type Secret string
 
 // HTTPConfig is the public listener.
 type HTTPConfig struct {
@@ -395,3 +389,36 @@ type RouteRuleConfig struct {
 	Anonymous bool     `toml:"anonymous"`
 	Cost      int64    `toml:"cost"`
 }
+
+func (c LogConfig) level() slog.Level {
+	var level slog.Level
+	if level.UnmarshalText([]byte(c.Level)) != nil {
+		return slog.LevelInfo
+	}
+	return level
+}
+
+// marks are the free bytes below which a volume of a size is low and critical.
+func (c *StorageConfig) marks(size int64) (low, critical int64) {
+	return spaceMark(c.LowFreeBytes, c.LowFreePercent, size), spaceMark(c.CriticalFreeBytes, c.CriticalFreePercent, size)
+}
+
+// spaceMark is the smaller one of a number of bytes and a part of the volume: neither would a hundred gigabytes of a large volume be kept
+// free, nor a gigabyte of one that has hardly more. A percentage of 0 does not count.
+func spaceMark(bytes int64, percent int, size int64) int64 {
+	if percent == 0 {
+		return bytes
+	}
+	return min(bytes, size/100*int64(percent))
+}
+
+// maxVoters and maxServers bound the Raft configuration, which rides in every one of its entries and snapshots.
+const maxVoters = 7
+
+const maxServers = 27
+
+// srvPrefix begins an entry that names an SRV record. No URL: it has no path, no user and no port, which is the record's.
+const srvPrefix = "srv:"
+
+// srvName is the record that an entry names, ok where it names one.
+func srvName(entry string) (name string, ok bool) { return strings.CutPrefix(entry, srvPrefix) }

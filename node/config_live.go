@@ -375,23 +375,15 @@ func (c *Config) bucketNotes(next *Config) []string {
 	return notes
 }
 
-// exactly is the place where key itself was set, or the first element of its list.
-func (o *origins) exactly(key string) (place, bool) {
-	if o == nil {
-		return place{}, false
+// Text is a change in a line.
+func (c SettingChange) Text() string {
+	switch {
+	case c.From == nil:
+		return "+ " + c.Key + " = " + *c.To
+	case c.To == nil:
+		return "- " + c.Key + " = " + *c.From
 	}
-	if p, ok := o.places[key]; ok {
-		return p, true
-	}
-	p, ok := o.places[key+"[0]"]
-	if ok {
-		return p, true
-	}
-	// A variable of the environment sets one key of a table and not the table.
-	for _, known := range slices.Sorted(maps.Keys(o.places)) {
-		if strings.HasPrefix(known, key+".") {
-			return o.places[known], true
-		}
-	}
-	return place{}, false
+	return "~ " + c.Key + " = " + *c.From + " → " + *c.To
 }
+
+func settingsName(version uint64) string { return fmt.Sprintf("settings version %d", version) }

@@ -7,43 +7,16 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/pelletier/go-toml/v2/unstable"
 
 	"sluice/authapi"
 )
 
 // maxConfigBytes bounds a configuration file; the largest sensible one is a hundred times smaller.
 const maxConfigBytes = 4 << 20
-
-// Mistake is one thing that is wrong with a configuration.
-type Mistake struct {
-	Source  string // the file, or the environment variable; "" where neither sets the key
-	Line    int    // from 1, within the file; 0 where there is none
-	Column  int    // from 1, in bytes; 0 where there is none
-	Key     string // as in "limits.anonymous.window" or "routes[0].upstream"; "" for a mistake of the text as a whole
-	Message string // never quotes a secret
-}
-
-// String is "FILE:LINE:COLUMN: key: message", without the parts that are not known.
-func (m Mistake) String() string {
-	var b strings.Builder
-	if m.Source != "" {
-		b.WriteString(m.Source)
-		if m.Line > 0 {
-			fmt.Fprintf(&b, ":%d:%d", m.Line, m.Column)
-		}
-		b.WriteString(": ")
-	}
-	if m.Key != "" {
-		b.WriteString(m.Key + ": ")
-	}
-	b.WriteString(m.Message)
-	return b.String()
-}
 
 // ConfigError tells everything that is wrong with a configuration, in the order of the file.
 type ConfigError struct {
@@ -57,51 +30,6 @@ func (e *ConfigError) Error() string {
 		lines[i] = m.String()
 	}
 	return strings.Join(lines, "\n")
-}
-
-// place is where a setting was made.
-type place struct {
-	source       string
-	line, column int
-	environment  bool
-}
-
-func (p place) String() string {
-	if p.line > 0 {
-		return fmt.Sprintf("%s:%d", p.source, p.line)
-	}
-	return p.source
-}
-
-// origins remembers where each setting was made, by key. It is filled while loading and only read afterwards.
-type origins struct {
-	file   string
-	places map[string]place
-}
-
-// at is the place of key, or of the nearest table or list around it that was named.
-func (o *origins) at(key string) (place, bool) {
-	if o == nil {
-		return place{}, false
-	}
-	for key != "" {
-		if p, ok := o.places[key]; ok {
-			return p, true
-		}
-		key = key[:max(strings.LastIndexAny(key, ".["), 0)]
-	}
-	return place{}, false
-}
-
-// mistake makes the Mistake for key, at the place where key was set.
-func (o *origins) mistake(key, format string, args ...any) Mistake {
-	m := Mistake{Key: key, Message: fmt.Sprintf(format, args...)}
-	if p, ok := o.at(key); ok {
-		m.Source, m.Line, m.Column = p.source, p.line, p.column
-	} else if o != nil {
-		m.Source = o.file
-	}
-	return m
 }
 
 // LoadConfig reads the file, applies the overrides of environ (as os.Environ gives them) and checks the result. path ""
@@ -203,95 +131,6 @@ func (c *Config) decode(path string, data []byte) (mistakes []Mistake, readable 
 	s := setter{origins: c.origins}
 	s.setTable(rootOf(c), "", document)
 	return s.mistakes, true
-}
-
-// locate finds line and column of every key and list element of a TOML document that is known to parse.
-func locate(data []byte) map[string]place {
-	l := locator{data: data, places: make(map[string]place), tables: make(map[string]int)}
-	l.parser.Reset(data)
-	prefix := ""
-	for l.parser.NextExpression() {
-		node := l.parser.Expression()
-		switch node.Kind {
-		case unstable.Table:
-			prefix = l.enter("", node.Key(), false)
-		case unstable.ArrayTable:
-			prefix = l.enter("", node.Key(), true)
-		case unstable.KeyValue:
-			l.keyValue(prefix, node)
-		}
-	}
-	return l.places
-}
-
-type locator struct {
-	parser unstable.Parser
-	data   []byte
-	places map[string]place
-	tables map[string]int // how many tables a list of tables has so far
-	offset int            // of line
-	line   int
-}
-
-// enter records the parts of a dotted key and returns the whole; more opens a new element of a list of tables.
-func (l *locator) enter(prefix string, key unstable.Iterator, more bool) string {
-	path := prefix
-	for key.Next() {
-		path = join(path, string(key.Node().Data))
-		if _, known := l.places[path]; !known {
-			l.places[path] = l.place(key.Node().Raw)
-		}
-		switch n := l.tables[path]; {
-		case more && key.IsLast():
-			l.tables[path]++
-			path = fmt.Sprintf("%s[%d]", path, n)
-			l.places[path] = l.place(key.Node().Raw)
-		case n > 0:
-			path = fmt.Sprintf("%s[%d]", path, n-1)
-		}
-	}
-	return path
-}
-
-func (l *locator) keyValue(prefix string, node *unstable.Node) {
-	l.value(l.enter(prefix, node.Key(), false), node.Value())
-}
-
-func (l *locator) value(path string, node *unstable.Node) {
-	switch node.Kind {
-	case unstable.InlineTable:
-		for children := node.Children(); children.Next(); {
-			if child := children.Node(); child.Kind == unstable.KeyValue {
-				l.keyValue(path, child)
-			}
-		}
-	case unstable.Array:
-		i := 0
-		for children := node.Children(); children.Next(); i++ {
-			child := children.Node()
-			element := fmt.Sprintf("%s[%d]", path, i)
-			if child.Raw.Length > 0 {
-				l.places[element] = l.place(child.Raw)
-			}
-			l.value(element, child)
-		}
-	}
-}
-
-// place turns an offset into line and column. Keys come in the order of the text, so that it counts on from the last.
-func (l *locator) place(r unstable.Range) place {
-	at := int(r.Offset)
-	if at < l.offset {
-		l.offset, l.line = 0, 0
-	}
-	for {
-		next := bytes.IndexByte(l.data[l.offset:at], '\n')
-		if next < 0 {
-			return place{line: l.line + 1, column: at - l.offset + 1}
-		}
-		l.offset += next + 1
-		l.line++
-	}
 }
 
 // resolve makes the paths absolute and derives the addresses that follow from others.
@@ -464,31 +303,6 @@ func (r *RuleConfig) fillBurst() {
 	}
 }
 
-// named reports whether key itself was set.
-func (o *origins) named(key string) bool {
-	_, ok := o.places[key]
-	return ok
-}
-
-func join(prefix, key string) string {
-	if prefix == "" {
-		return key
-	}
-	return prefix + "." + key
-}
-
-// splitKey takes "routes[0].rules[1].cost" apart: routes, 0, rules, 1, cost.
-func splitKey(key string) []string {
-	return strings.FieldsFunc(key, func(r rune) bool { return r == '.' || r == '[' || r == ']' })
-}
-
-// EnvironmentName is the variable that overrides a setting: "limits.anonymous.limit" is SLUICE_LIMITS__ANONYMOUS__LIMIT.
-func EnvironmentName(key string) string {
-	return environmentPrefix + strings.ToUpper(strings.Join(splitKey(key), "__"))
-}
-
-const environmentPrefix = "SLUICE_"
-
 // override applies the environment's settings, outer ones first so that an inner one can correct a part of an outer.
 func (c *Config) override(environ []string) []Mistake {
 	type variable struct {
@@ -592,3 +406,5 @@ func SetListen(path, address string) error {
 	}
 	return nil
 }
+
+func rootOf(c *Config) reflect.Value { return reflect.ValueOf(c).Elem() }

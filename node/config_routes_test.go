@@ -15,7 +15,6 @@ import (
 	"unicode"
 
 	"sluice/authapi"
-	"sluice/raftfsm/state"
 )
 
 // TestRoutes_Gateway reads a route with every setting and one with none, as the API gets them.
@@ -197,23 +196,6 @@ func TestRoutes_PathsThatPassAreTaken(t *testing.T) {
 	}
 	if passed < 100 {
 		t.Errorf("only %d paths passed", passed)
-	}
-}
-
-// TestSettings_KeptTemplatesStayInForce has a path that an earlier version took in settings that are in force.
-func TestSettings_KeptTemplatesStayInForce(t *testing.T) {
-	t.Parallel()
-	const text = "[[routes]]\npath = \"/users/{id}\"\nrules = [{ methods = [\"GET\"] }]\n"
-	base := DefaultConfig()
-	if _, err := base.withSettings("s.toml", text); err == nil || !strings.Contains(err.Error(), `s.toml:2:1: routes[0].path: want a plain path`) {
-		t.Errorf("new settings: %v", err)
-	}
-	next := chooseSettings(base, []state.Settings{{Version: 1, Text: text}}, nil)
-	if next.version != 1 || next.problem != nil {
-		t.Fatalf("version %d is in force: %v", next.version, next.problem)
-	}
-	if live, err := next.live.Config.apiLive(); err != nil || authapi.CheckPolicies(live.Limit, live.Routes) != nil {
-		t.Errorf("the API does not take them: %v", err)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"io"
 	"maps"
 	"reflect"
+	"slices"
 
 	"github.com/pelletier/go-toml/v2"
 )
@@ -33,4 +34,28 @@ func (c Config) Show(w io.Writer) error {
 func (c Config) Equal(other Config) bool {
 	c.origins, other.origins = nil, nil
 	return reflect.DeepEqual(c, other)
+}
+
+// differences are the settings that two configurations have otherwise, as "http.listen", in alphabetical order.
+func (c Config) differences(other Config) []string {
+	var names []string
+	var walk func(a, b reflect.Value, key string)
+	walk = func(a, b reflect.Value, key string) {
+		for i := range a.NumField() {
+			field := a.Type().Field(i)
+			tag, ok := field.Tag.Lookup("toml")
+			switch {
+			case field.Anonymous:
+				walk(a.Field(i), b.Field(i), key)
+			case !ok:
+			case field.Type.Kind() == reflect.Struct:
+				walk(a.Field(i), b.Field(i), join(key, tag))
+			case !reflect.DeepEqual(a.Field(i).Interface(), b.Field(i).Interface()):
+				names = append(names, join(key, tag))
+			}
+		}
+	}
+	walk(reflect.ValueOf(c), reflect.ValueOf(other), "")
+	slices.Sort(names)
+	return names
 }

@@ -2,42 +2,12 @@ package node
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 
 	"sluice/authapi/textfile"
 )
-
-// quotes are all characters that people and programs put around a text.
-const quotes = "\"'`“”„‟‘’‚‛«»"
-
-// textProblem returns what is wrong with the text of any setting, "" for nothing: none begins or ends with a space, or has a control
-// character. The message quotes that character alone.
-func textProblem(text string) string {
-	if !utf8.ValidString(text) {
-		return "it is not UTF-8"
-	}
-	for _, r := range text {
-		if unicode.IsControl(r) {
-			return fmt.Sprintf("there is a control character (U+%04X) in it: take it out", r)
-		}
-	}
-	first, _ := utf8.DecodeRuneInString(text)
-	last, _ := utf8.DecodeLastRuneInString(text)
-	switch {
-	case text == "":
-	case unseen(first):
-		return fmt.Sprintf("there is a space (U+%04X) at its beginning: take it out", first)
-	case unseen(last):
-		return fmt.Sprintf("there is a space (U+%04X) at its end: take it out", last)
-	}
-	return ""
-}
-
-func unseen(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
 
 // wordProblem is textProblem for a text that is compared whole with somebody else's, such as a client id or a URL: it has no space, quote
 // or look-alike of a plain character in it.
@@ -56,16 +26,6 @@ func wordProblem(text string) string {
 	}
 	return ""
 }
-
-// quoted reports whether quotes stand around a text.
-func quoted(text string) bool {
-	first, size := utf8.DecodeRuneInString(text)
-	last, _ := utf8.DecodeLastRuneInString(text)
-	return len(text) > size && strings.ContainsRune(quotes, first) && strings.ContainsRune(quotes, last)
-}
-
-// labelled matches a secret with a comment beside it, or with the name of a variable before it.
-var labelled = regexp.MustCompile(`(?m)^#[ \t]|\A#.*[\r\n]|\A(export )?([A-Z][A-Z0-9]*(_[A-Z0-9]+)+|KEY|PASSWORD|SECRET|TOKEN)=[^=]`)
 
 // pathProblem returns what is wrong with a path that was meant for a shell, "" for nothing.
 func pathProblem(path string) string {
@@ -126,9 +86,6 @@ func (c *Config) eachPath(fn func(key string, path *string)) {
 		c.Admin.Listen = socketPrefix + socket
 	}
 }
-
-// serviceLink matches the variables that Kubernetes sets in every pod for a Service whose name begins with sluice.
-var serviceLink = regexp.MustCompile(`^SLUICE_([A-Z0-9_]+_)?(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT|PORT_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)$`)
 
 // withoutServiceLinks leaves out what Kubernetes has set: that concerns a node, and no command that calls one.
 func withoutServiceLinks(mistakes []Mistake) []Mistake {

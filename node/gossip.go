@@ -124,20 +124,6 @@ func listenGossip(self, listen, advertise string, names discovery, clocks *clock
 	return g, nil
 }
 
-// ip turns a host into an address; memberlist knows no names.
-func (d discovery) ip(host string) (net.IP, error) {
-	if ip := net.ParseIP(host); ip != nil {
-		return ip, nil
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
-	defer cancel()
-	ips, err := d.resolver.LookupIP(ctx, "ip", host)
-	if err != nil {
-		return nil, err
-	}
-	return ips[0], nil
-}
-
 // start joins the gossip of a cluster. members lists who should be seen, with their gossip addresses; packets that name
 // another sender than a known one are dropped. keys open packets, the first one seals them; see setKeys.
 func (g *gossip) start(clusterID string, keys [][]byte, members func() []nodeAddr, known func(id string) bool) error {

@@ -179,3 +179,38 @@ func (n *Node) checkGossip() authapi.HealthCheck {
 	}
 	return c
 }
+
+// problems says what keeps the node from being ready, and what is degraded, a line each.
+func (n *Node) problems() []string {
+	var list []string
+	for _, c := range n.Health() {
+		text := c.Degraded
+		if c.Err != nil {
+			text = c.Err.Error()
+		}
+		if text != "" && len(list) < maxHelloProblems {
+			list = append(list, c.Name+": "+clipText(text, 200))
+		}
+	}
+	if n.draining.Load() {
+		list = append(list, "draining: going down")
+	}
+	return list
+}
+
+// healthError joins what keeps the node from being ready, nil if nothing does.
+func (n *Node) healthError() error {
+	var problems []string
+	for _, c := range n.Health() {
+		if c.Err != nil {
+			problems = append(problems, c.Name+": "+c.Err.Error())
+		}
+	}
+	if n.draining.Load() {
+		problems = append(problems, "draining")
+	}
+	if len(problems) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(problems, "; "))
+}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"io"
 	"log/slog"
 	"net"
 	"time"
@@ -69,4 +70,14 @@ func WithAdminListener(ln net.Listener) Option { return func(o *options) { o.adm
 // name. Without it, or with a path of "", they are hashed in this process, where they compete with requests.
 func WithHashWorker(path string, args []string) Option {
 	return func(o *options) { o.hashWorker, o.hashWorkerArgs = path, args }
+}
+
+// NewLogger returns the logger that log asks for, writing to w. The configuration is a valid one; an unknown level is
+// info, an unknown format JSON.
+func NewLogger(log LogConfig, w io.Writer) *slog.Logger {
+	options := &slog.HandlerOptions{Level: log.level()}
+	if log.Format == "text" {
+		return slog.New(slog.NewTextHandler(w, options))
+	}
+	return slog.New(slog.NewJSONHandler(w, options))
 }

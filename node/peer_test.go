@@ -181,17 +181,6 @@ func TestPeerTLS_Renews(t *testing.T) {
 	}
 }
 
-func TestIdentityURI(t *testing.T) {
-	t.Parallel()
-	for _, id := range []PeerIdentity{
-		{newNodeID(), "blue"}, {newNodeID(), "a/b c?d#e%f"}, {newNodeID(), "ünï"},
-	} {
-		if got, ok := parseIdentityURI(identityURI(id)); !ok || got != id {
-			t.Errorf("%+v comes back as %+v, %t", id, got, ok)
-		}
-	}
-}
-
 // A stranger who connects and says nothing holds a place for the handshake's deadline and no longer, and does not keep
 // members out.
 func TestPeerListener_SilentStrangers(t *testing.T) {

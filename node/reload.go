@@ -3,8 +3,6 @@ package node
 import (
 	"errors"
 	"fmt"
-	"reflect"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -101,38 +99,36 @@ func (n *Node) checkConfiguration() authapi.HealthCheck {
 	return c
 }
 
-// differences are the settings that two configurations have otherwise, as "http.listen", in alphabetical order.
-func (c Config) differences(other Config) []string {
-	var names []string
-	var walk func(a, b reflect.Value, key string)
-	walk = func(a, b reflect.Value, key string) {
-		for i := range a.NumField() {
-			field := a.Type().Field(i)
-			tag, ok := field.Tag.Lookup("toml")
-			switch {
-			case field.Anonymous:
-				walk(a.Field(i), b.Field(i), key)
-			case !ok:
-			case field.Type.Kind() == reflect.Struct:
-				walk(a.Field(i), b.Field(i), join(key, tag))
-			case !reflect.DeepEqual(a.Field(i).Interface(), b.Field(i).Interface()):
-				names = append(names, join(key, tag))
-			}
-		}
+// ReloadTokens takes the tokens of the admin listener from a configuration, whose files are read again. On an error, which names
+// no token, those before stay.
+func (n *Node) ReloadTokens(next Config) error {
+	if n.admin == nil {
+		return nil
 	}
-	walk(reflect.ValueOf(c), reflect.ValueOf(other), "")
-	slices.Sort(names)
-	return names
+	if err := n.admin.access.load(next.Admin); err != nil {
+		return fmt.Errorf("reload tokens: %w", err)
+	}
+	return nil
 }
 
-// reloadMetrics have the names and the meaning of Prometheus' own.
-var reloadMetrics = []metric{
-	{"sluice_config_last_reload_successful", kindGauge, "Whether the configuration was taken over when it was last read, at the start or by a reload.", one(func(s *scrape) float64 {
-		_, problem := s.n.reloads.now()
-		return flag(problem == nil)
-	})},
-	{"sluice_config_last_reload_success_timestamp_seconds", kindGauge, "When a configuration was last taken over, in Unix time.", one(func(s *scrape) float64 {
-		taken, _ := s.n.reloads.now()
-		return float64(taken.Unix())
-	})},
+// ReloadCertificate reads the certificates of the public listener, of that for gRPC, of the operators' and of the one for peers again. It does nothing without TLS. The
+// error, which is logged too, says why the one in use stays.
+func (n *Node) ReloadCertificate() error {
+	var problems []error
+	for _, c := range []*certificates{n.certificates, n.grpcCertificates, n.adminCertificates} {
+		if c != nil {
+			problems = append(problems, c.reload(true))
+		}
+	}
+	if n.peerFiles != nil {
+		problems = append(problems, n.peerFiles.reload(true))
+	}
+	return errors.Join(problems...)
+}
+
+// ReloadSecretsKeys takes the keys for secrets at rest from a configuration, whose files are read again. The key in use has to be
+// among them, and they have to open what this node needs; else those before stay, and the error says why.
+func (n *Node) ReloadSecretsKeys(next Config) error {
+	_, err := n.reloadSecretsKeys(next)
+	return err
 }

@@ -1,13 +1,11 @@
 package node
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"sluice/authapi"
 	"sluice/raftfsm/state"
@@ -78,8 +76,6 @@ func (r *runningSettings) isOf(kept []state.Settings) bool {
 	return slices.ContainsFunc(kept, func(s state.Settings) bool { return s.Version == r.version && s.Text == r.text })
 }
 
-func settingsName(version uint64) string { return fmt.Sprintf("settings version %d", version) }
-
 // openSettings chooses what the node starts with: what it went by before it stopped, or something newer.
 func (n *Node) openSettings() {
 	n.settings.base = n.cfg
@@ -121,21 +117,6 @@ func (n *Node) takeUpSettings() {
 	}
 	n.settings.now.Store(next)
 	n.logSettings(next)
-}
-
-// apiLive maps what may change to authapi's.
-func (c *Config) apiLive() (authapi.LiveConfig, error) {
-	limit, err := c.apiLimits()
-	if err != nil {
-		return authapi.LiveConfig{}, err
-	}
-	routes, err := c.trustedRoutes()
-	if err != nil {
-		return authapi.LiveConfig{}, err
-	}
-	return authapi.LiveConfig{
-		Limit: limit, Routes: routes, ScopeResources: slices.Clone(c.Scopes.Resources), RedirectURIs: slices.Clone(c.OAuth.RedirectURIs),
-	}, nil
 }
 
 // checkSettings says whether the newest settings are in force here. A node that goes by older ones would limit, route and admit
@@ -186,60 +167,4 @@ func (n *Node) ReloadOAuth(next Config) error {
 	n.settings.base = base
 	n.settings.now.Store(&running)
 	return nil
-}
-
-// settingsReadBound is how long a look at the settings waits to see what other nodes acknowledged before.
-const settingsReadBound = 500 * time.Millisecond
-
-// catchUpToSettings lets what is read next show what was acknowledged on any node before. It is an attempt: a cluster without a
-// leader answers from what this node knows.
-func (n *Node) catchUpToSettings(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, settingsReadBound)
-	defer cancel()
-	if err := (*apiCluster)(n).CatchUp(ctx); err != nil {
-		n.log.Debug("settings read without catching up", "component", "settings", "error", err)
-	}
-	n.takeUpSettings()
-}
-
-// proposeSettings makes text the settings of the cluster, where expected is still the newest version, and returns once this node goes
-// by them. restores is the version that a rollback brings back, nil for none.
-func (n *Node) proposeSettings(ctx context.Context, by authapi.Operator, source, text string, expected uint64, restores *uint64) (SettingsApplied, error) {
-	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
-	defer cancel()
-	if err := (*apiCluster)(n).CatchUp(ctx); err != nil {
-		return SettingsApplied{}, err
-	}
-	n.takeUpSettings()
-	plan, err := n.planSettings(source, text)
-	if err != nil {
-		return SettingsApplied{}, err
-	}
-	out := SettingsApplied{SettingsPlan: plan}
-	if plan.Version != expected {
-		return out, errSettingsMoved(plan.Version, expected)
-	}
-	if plan.Same {
-		return out, nil
-	}
-	unheard, err := n.askSettings(ctx, source, text)
-	if err != nil {
-		return out, err
-	}
-	out.Notes = append(out.Notes, unheard...)
-	s := state.Settings{Version: expected + 1, Text: text}
-	if restores != nil {
-		s.Rollback, s.Restores = true, *restores
-	}
-	if err := n.api.PutSettings(ctx, by, s, changesText(plan.Changes)); err != nil {
-		var refusal *state.Refusal
-		if errors.As(err, &refusal) && refusal.Code == state.CodeConflict {
-			n.catchUpToSettings(ctx)
-			return out, errSettingsMoved(n.newestSettings().Version, expected)
-		}
-		return out, err
-	}
-	n.takeUpSettings()
-	out.Version, out.Applied = s.Version, true
-	return out, nil
 }

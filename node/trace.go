@@ -2,12 +2,9 @@ package node
 
 import (
 	"context"
-	"net/http"
 	"time"
 
-	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
-	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 
 	"sluice/node/tracing"
@@ -65,8 +62,6 @@ func (n *Node) closeTracing() {
 	}
 }
 
-var traceContext propagation.TraceContext
-
 // spanWithin begins a span below that of ctx, if that one is recorded here. The function that it returns ends it. What is done for nobody's
 // request has no span.
 func spanWithin(ctx context.Context, name string, options ...trace.SpanStartOption) (context.Context, func(error)) {
@@ -81,39 +76,4 @@ func spanWithin(ctx context.Context, name string, options ...trace.SpanStartOpti
 		}
 		span.End()
 	}
-}
-
-// traceCall begins the span of a call to a peer and has the request carry the trace, recorded or not.
-func traceCall(req *http.Request) (*http.Request, func(error)) {
-	if !trace.SpanContextFromContext(req.Context()).IsValid() {
-		return req, func(error) {}
-	}
-	ctx, ended := spanWithin(req.Context(), "call "+req.URL.Path, trace.WithSpanKind(trace.SpanKindClient),
-		trace.WithAttributes(attribute.String("sluice.peer", req.URL.Host)))
-	traceContext.Inject(ctx, propagation.HeaderCarrier(req.Header))
-	return req.WithContext(ctx), ended
-}
-
-// traceServed begins the span of a peer's call that belongs to a trace. Peers are believed.
-func (s *rpcServer) traceServed(ctx context.Context, r *http.Request) (context.Context, func()) {
-	if s.tracer == nil || r.Header.Get("Traceparent") == "" {
-		return ctx, func() {}
-	}
-	ctx = traceContext.Extract(ctx, propagation.HeaderCarrier(r.Header))
-	if !trace.SpanContextFromContext(ctx).IsValid() {
-		return ctx, func() {}
-	}
-	ctx, span := s.tracer.Start(ctx, "serve "+r.URL.Path, trace.WithSpanKind(trace.SpanKindServer), trace.WithAttributes(attribute.String("sluice.peer", s.caller(r.WithContext(ctx)))))
-	return ctx, func() { span.End() }
-}
-
-var traceMetrics = []metric{
-	{"sluice_trace_spans_sent_total", kindCounter, "Spans that the collector took.", one(func(s *scrape) float64 { return float64(s.n.traceStats().Sent) })},
-	{"sluice_trace_spans_dropped_total", kindCounter, "Spans dropped: the queue was full, or their batch could not be sent.", func(s *scrape, out *samples) {
-		stats := s.n.traceStats()
-		out.add("", `reason="full"`, float64(stats.Full))
-		out.add("", `reason="failed"`, float64(stats.Failed))
-	}},
-	{"sluice_trace_send_failures_total", kindCounter, "Batches of spans that could not be sent.", one(func(s *scrape) float64 { return float64(s.n.traceStats().Failures) })},
-	{"sluice_trace_queue_length", kindGauge, "Spans that wait to be sent.", one(func(s *scrape) float64 { return float64(s.n.traceStats().Waiting) })},
 }

@@ -1,0 +1,173 @@
+package node
+
+import (
+	"crypto/sha256"
+	"crypto/subtle"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// OperatorHeader, with the value 1, marks a call of the admin listener that comes over loopback without a token. The commands send it.
+// An application on the machine that fetches addresses for its users, such as pictures and web hooks, does not.
+const OperatorHeader = "Sluice-Operator"
+
+// adminAccess decides who may call the admin listener. Safe for concurrent use; the tokens can be replaced.
+type adminAccess struct {
+	local  adminRole // of callers on this machine without a token
+	tokens atomic.Pointer[[]adminToken]
+	log    *slog.Logger
+
+	refused [3]atomic.Uint64 // by refusal
+
+	mu      sync.Mutex // guards what follows
+	said    time.Time  // when the last refusal was logged
+	untold  int        // refusals since
+	nowFunc func() time.Time
+}
+
+// refusal is why a call is not let in. The numbers are indices of adminAccess.refused.
+type refusal int
+
+const (
+	refusedWithout refusal = 0 // no token, and not from this machine
+	refusedToken   refusal = 1 // a wrong one
+	refusedRole    refusal = 2 // a role that may not make this call
+)
+
+// refusalNames are the values of the metric's label, by refusal.
+var refusalNames = [...]string{"no_token", "wrong_token", "role"}
+
+// refusedLogEvery bounds the lines about refused calls: whoever reaches the listener could else fill the disk with them.
+const refusedLogEvery = time.Second
+
+func newAdminAccess(c AdminConfig, log *slog.Logger) (*adminAccess, error) {
+	access := &adminAccess{local: adminOpen, log: log, nowFunc: time.Now}
+	switch c.LocalRole {
+	case "operate":
+		access.local = adminOperate
+	case "read":
+		access.local = adminRead
+	}
+	return access, access.load(c)
+}
+
+// load takes the tokens of a configuration in the place of those before.
+func (a *adminAccess) load(c AdminConfig) error {
+	tokens, err := c.tokens()
+	if err != nil {
+		return err
+	}
+	a.tokens.Store(&tokens)
+	return nil
+}
+
+// tokenOf finds the token that somebody presents, the zero value if there is none. It compares with each token, in a time that does not
+// depend on which one it is or where they differ.
+func (a *adminAccess) tokenOf(presented string) (found adminToken) {
+	digest := sha256.Sum256([]byte(presented))
+	for _, t := range *a.tokens.Load() {
+		if subtle.ConstantTimeCompare(digest[:], t.digest[:]) == 1 && (found.digest != t.digest || t.role > found.role) {
+			found = t
+		}
+	}
+	return found
+}
+
+// check decides whether a call that needs a role may be made. Whoever presents a token has the token's role, and a wrong one
+// has none, from anywhere. Without a token a caller on this machine has the configured role: one on loopback that sends OperatorHeader
+// and is neither a proxy for others nor a browser under a foreign name (DNS rebinding), or one on the Unix socket, whose file's
+// mode has let it in.
+func (a *adminAccess) check(r *http.Request, need adminRole) *AdminProblem {
+	if need == adminOpen {
+		return nil
+	}
+	role, p, why := a.caller(r)
+	if p == nil && role < need {
+		why, p = refusedRole, adminProblem(http.StatusForbidden, "forbidden", fmt.Sprintf("this call needs the role %s, and this caller has %s", need, role))
+	}
+	if p != nil {
+		a.refused[why].Add(1)
+		a.tell(r, refusalNames[why])
+	}
+	return p
+}
+
+func (a *adminAccess) caller(r *http.Request) (adminRole, *AdminProblem, refusal) {
+	if text := r.Header.Get("Authorization"); text != "" {
+		scheme, token, _ := strings.Cut(text, " ")
+		if strings.EqualFold(scheme, "Bearer") {
+			switch t := a.tokenOf(strings.TrimSpace(token)); {
+			case slices.Contains(t.calls, r.Pattern):
+				return adminOperate, nil, 0
+			case t.digest != [sha256.Size]byte{}:
+				return t.role, nil, 0
+			}
+		}
+		return adminOpen, adminProblem(http.StatusUnauthorized, "invalid_credential", "this is not a token of the admin listener"), refusedToken
+	}
+	local := a.isLocal(r)
+	if local && a.local != adminOpen {
+		if r.Header.Get(OperatorHeader) != "1" && !onSocket(r) {
+			return adminOpen, adminProblem(http.StatusForbidden, "forbidden", "a call without a token needs the header "+OperatorHeader+": 1"), refusedWithout
+		}
+		return a.local, nil, 0
+	}
+	whence := "calls from elsewhere than this machine"
+	if local {
+		whence = "all calls"
+	}
+	if len(*a.tokens.Load()) == 0 {
+		return adminOpen, adminProblem(http.StatusForbidden, "forbidden", whence+" need a token, and none is configured (admin.token_file, admin.read_token_file)"), refusedWithout
+	}
+	return adminOpen, adminProblem(http.StatusUnauthorized, "authentication_required", whence+" need a token"), refusedWithout
+}
+
+// isLocal reports whether the caller is on this machine and speaks for itself.
+func (a *adminAccess) isLocal(r *http.Request) bool {
+	if r.Header.Get("Forwarded") != "" || r.Header.Get("X-Forwarded-For") != "" || r.Header.Get("Origin") != "" {
+		return false
+	}
+	if onSocket(r) {
+		return true
+	}
+	peer, err := netip.ParseAddrPort(r.RemoteAddr)
+	return err == nil && peer.Addr().Unmap().IsLoopback() && plainHost(r.Host)
+}
+
+// onSocket reports whether the call came over a Unix socket.
+func onSocket(r *http.Request) bool {
+	address, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	return ok && address.Network() == "unix"
+}
+
+// tell logs a refused call, some of them where there are many. What the caller presented is left out.
+func (a *adminAccess) tell(r *http.Request, why string) {
+	a.mu.Lock()
+	now := a.nowFunc()
+	if now.Sub(a.said) < refusedLogEvery {
+		a.untold++
+		a.mu.Unlock()
+		return
+	}
+	untold := a.untold
+	a.said, a.untold = now, 0
+	a.mu.Unlock()
+	a.log.Warn("admin call refused", "reason", why, "method", r.Method, "path", r.URL.Path, "caller", r.RemoteAddr, "refused_before", untold)
+}
+
+// plainHost reports whether a Host header names an address or this machine, which no web site can be called.
+func plainHost(host string) bool {
+	if h, _, err := net.SplitHostPort(host); err == nil {
+		host = h
+	}
+	_, err := netip.ParseAddr(strings.Trim(host, "[]"))
+	return err == nil || host == "localhost"
+}

@@ -1,0 +1,84 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"strconv"
+	"syscall"
+	"time"
+)
+
+// listenAdmin opens the operators' listener, without TLS.
+func listenAdmin(c AdminConfig) (net.Listener, error) {
+	path, ok := socketPath(c.Listen)
+	if !ok {
+		ln, err := net.Listen("tcp", c.Listen)
+		if err != nil {
+			return nil, fmt.Errorf("listen for operators: %w", err)
+		}
+		return ln, nil
+	}
+	mode, err := strconv.ParseUint(c.SocketMode, 8, 9)
+	if err != nil {
+		return nil, fmt.Errorf("listen for operators: socket mode %q", c.SocketMode)
+	}
+	ln, err := listenSocket(path, os.FileMode(mode))
+	if err != nil {
+		return nil, fmt.Errorf("listen for operators: %w", err)
+	}
+	return socketListener{ln}, nil
+}
+
+// errSocketInUse is when somebody serves on the socket's path already.
+var errSocketInUse = errors.New("another process serves on this socket")
+
+// listenSocket opens a Unix socket. One that a process left behind when it died is taken away; one that is served, and any other
+// file, stays.
+func listenSocket(path string, mode os.FileMode) (net.Listener, error) {
+	if err := removeStaleSocket(path); err != nil {
+		return nil, err
+	}
+	// The mode is set before the file is there, which Linux does by the socket's own mode: no moment is left in which anyone could
+	// connect. Elsewhere the call may fail, and the one below does it.
+	config := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
+		return c.Control(func(fd uintptr) { _ = syscall.Fchmod(int(fd), uint32(mode)) })
+	}}
+	ln, err := config.Listen(context.Background(), "unix", path)
+	if err != nil {
+		return nil, err
+	}
+	// The process's umask may have taken the group's bits away.
+	if err := os.Chmod(path, mode); err != nil {
+		return nil, errors.Join(err, ln.Close())
+	}
+	return ln, nil
+}
+
+func removeStaleSocket(path string) error {
+	info, err := os.Lstat(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return err
+	case info.Mode().Type() != fs.ModeSocket:
+		return fmt.Errorf("%s is there and no socket: it is left as it is", path)
+	}
+	conn, err := net.DialTimeout("unix", path, time.Second)
+	switch {
+	case err == nil:
+		return errors.Join(fmt.Errorf("%s: %w", path, errSocketInUse), conn.Close())
+	case errors.Is(err, syscall.ECONNREFUSED): // nobody listens: its process is gone
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		return nil
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	}
+	return fmt.Errorf("look whether somebody serves on %s: %w", path, err)
+}

@@ -1,0 +1,39 @@
+package node
+
+import (
+	"context"
+	"net/http"
+)
+
+// withMajority is for calls that change something.
+func (a *adminServer) withMajority(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if p := a.node.needMajority(r.Context()); p != nil {
+			a.refuse(w, p)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+func (a *adminServer) promoteNode(ctx context.Context, in ChangeVote) (any, error) {
+	return a.changeVote(ctx, in, true)
+}
+
+func (a *adminServer) demoteNode(ctx context.Context, in ChangeVote) (any, error) {
+	return a.changeVote(ctx, in, false)
+}
+
+// RotateSecrets is the body of POST /v1/secrets/rotate.
+type RotateSecrets struct {
+	// Force goes on though members do not answer. One that answers has to hold the key in any case.
+	Force bool `json:"force"`
+}
+
+func (a *adminServer) secretsStatus(r *http.Request) (any, error) {
+	return a.node.secretsStatus(r.Context()), nil
+}
+
+func (a *adminServer) rotateSecrets(r *http.Request, in RotateSecrets) (any, error) {
+	return a.node.rotateSecrets(r.Context(), operatorOf(r), in.Force)
+}

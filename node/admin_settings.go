@@ -1,0 +1,114 @@
+package node
+
+import (
+	"net/http"
+	"strconv"
+	"strings"
+
+	"sluice/authapi/textfile"
+	"sluice/raftfsm/state"
+)
+
+const (
+	// maxSettingsBody bounds a call with a document of settings, in which JSON may write a byte as six.
+	maxSettingsBody = 6*state.MaxSettingsText + 4<<10
+)
+
+// SettingsVersions is the answer of GET /v1/settings/versions: what is kept, the newest first.
+type SettingsVersions struct {
+	Data []SettingsVersion `json:"data"`
+}
+
+// SettingsCheck is the body of POST /v1/settings/check: a document, or a version that is kept.
+type SettingsCheck struct {
+	Text    *string `json:"text,omitempty"`
+	Source  string  `json:"source,omitempty"` // what mistakes call the document; "settings", unless given
+	Version *uint64 `json:"version,omitempty"`
+}
+
+// SettingsPut is the body of PUT /v1/settings.
+type SettingsPut struct {
+	Text            *string `json:"text"`
+	Source          string  `json:"source,omitempty"`
+	ExpectedVersion *uint64 `json:"expected_version"` // the newest that the caller knows of; 0 for none
+}
+
+// SettingsRollback is the body of POST /v1/settings/rollback.
+type SettingsRollback struct {
+	Version         *uint64 `json:"version"` // whose text comes back; 0: no settings at all
+	ExpectedVersion *uint64 `json:"expected_version"`
+}
+
+// The calls about settings that change live.
+
+func (a *adminServer) settingsNow(r *http.Request) (any, error) {
+	a.node.catchUpToSettings(r.Context())
+	return a.node.settingsStatus(a.node.newestSettings()), nil
+}
+
+func (a *adminServer) settingsVersions(r *http.Request) (any, error) {
+	a.node.catchUpToSettings(r.Context())
+	out := SettingsVersions{Data: []SettingsVersion{}}
+	for _, s := range a.node.fsm.Settings() {
+		out.Data = append([]SettingsVersion{settingsVersion(s)}, out.Data...)
+	}
+	return out, nil
+}
+
+func (a *adminServer) settingsVersion(r *http.Request) (any, error) {
+	version, err := strconv.ParseUint(r.PathValue("version"), 10, 64)
+	if err != nil {
+		return nil, adminProblem(http.StatusNotFound, "not_found", "a version is a whole number")
+	}
+	a.node.catchUpToSettings(r.Context())
+	s, err := a.node.keptSettings(version)
+	if err != nil {
+		return nil, err
+	}
+	return a.node.settingsStatus(s), nil
+}
+
+func (a *adminServer) checkSettings(r *http.Request, in SettingsCheck) (any, error) {
+	a.node.catchUpToSettings(r.Context())
+	switch {
+	case (in.Text == nil) == (in.Version == nil):
+		return nil, adminProblem(http.StatusUnprocessableEntity, "invalid_input", "give either text or version")
+	case in.Version != nil:
+		s, err := a.node.keptSettings(*in.Version)
+		if err != nil {
+			return nil, err
+		}
+		return a.node.planSettings(settingsName(s.Version), s.Text)
+	}
+	source, err := settingsSource(in.Source)
+	if err != nil {
+		return nil, err
+	}
+	return a.node.planSettings(source, unmarked(*in.Text))
+}
+
+func (a *adminServer) putSettings(r *http.Request, in SettingsPut) (any, error) {
+	if in.Text == nil || in.ExpectedVersion == nil {
+		return nil, adminProblem(http.StatusUnprocessableEntity, "invalid_input", "text and expected_version are required")
+	}
+	source, err := settingsSource(in.Source)
+	if err != nil {
+		return nil, err
+	}
+	return a.node.proposeSettings(r.Context(), operatorOf(r), source, unmarked(*in.Text), *in.ExpectedVersion, nil)
+}
+
+func (a *adminServer) rollBackSettings(r *http.Request, in SettingsRollback) (any, error) {
+	if in.Version == nil || in.ExpectedVersion == nil {
+		return nil, adminProblem(http.StatusUnprocessableEntity, "invalid_input", "version and expected_version are required")
+	}
+	a.node.catchUpToSettings(r.Context())
+	s, err := a.node.keptSettings(*in.Version)
+	if err != nil {
+		return nil, err
+	}
+	return a.node.proposeSettings(r.Context(), operatorOf(r), settingsName(s.Version), s.Text, *in.ExpectedVersion, &s.Version)
+}
+
+// unmarked leaves out a byte-order mark: every node that applies the text has to read it, also one of an earlier version.
+func unmarked(text string) string { return strings.TrimPrefix(text, textfile.Mark) }

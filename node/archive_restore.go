@@ -1,0 +1,290 @@
+package node
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"sluice/node/backup"
+	"sluice/raftfsm"
+	"sluice/raftfsm/state"
+)
+
+// A backup comes into a running cluster in this order, on the leader:
+//
+//  1. All of it is on this node's disk and was checked, and its secrets can be opened: until here nothing has changed.
+//  2. The horizon is raised, so that limits go on deciding while nothing can be committed.
+//  3. The fence goes up: no proposal is handed to Raft any more, of anybody's. What was, is applied once a barrier is.
+//  4. The backup is merged with what stays the cluster's own as of that moment (raftfsm.Moment.WriteReplaced).
+//  5. Raft takes the result as a snapshot, installs it here and on the followers, and a first entry after it is committed.
+//
+// Step 5 looks at the term: had another leader been in office since the fence went up, its entries would be lost. Up to
+// there a crash or an error leaves everything as it was; from there on every node has the snapshot on disk before it
+// goes by it, and a leader that dies in the middle leaves a cluster that either has it or does not.
+const (
+	// restoreLeast and restoreMost bound how far ahead the horizon is put, and with it how long a restore may take from there
+	// on: a second more for each restoreRate bytes of the backup. The call itself has adminChangeTimeout.
+	restoreLeast = 2 * time.Minute
+	restoreRate  = 4 << 20
+)
+
+// RestoreOptions say what a restore may replace.
+type RestoreOptions struct {
+	// Replace is the id of the cluster whose accounts are to be replaced; "" where there are none yet.
+	Replace string
+	// RevokeSessions ends all sessions of the backup.
+	RevokeSessions bool
+}
+
+// Restored is the answer of POST /v1/restore.
+type Restored struct {
+	Cluster string         `json:"cluster_id"`
+	From    backup.Header  `json:"from"`
+	Holds   backup.Summary `json:"contents"` // of the backup
+}
+
+// receiveBackup keeps an uploaded backup's snapshot on the disk, checked whole.
+func (n *Node) receiveBackup(r io.Reader) (file *os.File, header backup.Header, contents raftfsm.Contents, err error) {
+	dir, err := n.data.sub(restoreDir)
+	if err != nil {
+		return nil, header, contents, err
+	}
+	if file, err = os.CreateTemp(dir, "backup-*.tmp"); err != nil {
+		return nil, header, contents, err
+	}
+	defer func() {
+		if err != nil {
+			dropFile(file)
+			file = nil
+		}
+	}()
+	if _, err = io.Copy(file, r); err != nil {
+		return
+	}
+	if _, err = file.Seek(0, io.SeekStart); err != nil {
+		return
+	}
+	header, contents, err = backup.Inspect(file, nil)
+	return
+}
+
+// dropFile closes and removes a temporary file.
+func dropFile(file *os.File) {
+	file.Close()
+	os.Remove(file.Name())
+}
+
+// restoreWithin is how long the restore of a backup of so many bytes may take.
+func restoreWithin(size int64) time.Duration {
+	return restoreLeast + time.Duration(min(size/restoreRate, int64((restoreMost-restoreLeast)/time.Second)))*time.Second
+}
+
+// restore brings a checked backup, whose state is of a level, into the cluster, from this node as its leader.
+func (n *Node) restore(ctx context.Context, file *os.File, level uint64, how raftfsm.Replacement) error {
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	within := restoreWithin(info.Size())
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	k := n.consensus.Load()
+	if k == nil || !k.leads() {
+		return errNotLeader
+	}
+	if _, err := k.proposeHere(ctx, n.opts.clock(), state.Horizon{Until: n.opts.clock().Add(within).UnixMilli(), Leader: n.data.NodeID}); err != nil {
+		return fmt.Errorf("raise horizon: %w", err)
+	}
+	if level > n.fsm.Level() {
+		// The backup may hold what members of an older version cannot read.
+		if err := n.raiseLevel(ctx, k, level); err != nil {
+			return err
+		}
+	}
+	term := k.raft.CurrentTerm()
+	if !k.setFence(true) {
+		return &refusedError{reason: "another backup is being restored"}
+	}
+	defer k.setFence(false)
+	if err := k.await(ctx, k.raft.Barrier(enqueueTimeout)); err != nil {
+		return classify(err) // in either case nothing of the backup is in the log
+	}
+	merged, err := n.mergeBackup(file, how)
+	if err != nil {
+		return err
+	}
+	if info, err = merged.Stat(); err == nil {
+		err = ctx.Err()
+	}
+	if err != nil {
+		dropFile(merged)
+		return fmt.Errorf("%w: %w", errUnavailable, err)
+	}
+	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: n.fsm.AppliedIndex(), Term: term, Size: info.Size()}
+	guarded := &guardedReader{r: merged, k: k, term: term}
+	// Up to its first read Raft has changed nothing. Later the fence may go down whatever comes of it: proposals queue up
+	// behind the restore.
+	defer guarded.givenUp.Store(true)
+	done := make(chan error, 1)
+	go func() {
+		err := k.raft.Restore(meta, guarded, 0)
+		dropFile(merged)
+		done <- err
+	}()
+	select {
+	case err = <-done:
+	case <-ctx.Done():
+		return fmt.Errorf("%w: %w", errUnknown, context.Cause(ctx))
+	case <-k.stop:
+		return fmt.Errorf("%w: stopping", errUnknown)
+	}
+	switch {
+	case err == nil:
+		return nil
+	case guarded.refused.Load(), errors.Is(err, raft.ErrNotLeader):
+		return errNotLeader
+	}
+	return fmt.Errorf("%w: %w", errUnknown, err)
+}
+
+// mergeBackup writes what the nodes are to restore, with the fence up.
+func (n *Node) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.File, err error) {
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return nil, err
+	}
+	from, err := backup.Open(file, nil)
+	if err != nil {
+		return nil, err
+	}
+	m, err := n.fsm.Moment()
+	if err != nil {
+		return nil, err
+	}
+	defer m.Close()
+	merged, err := os.CreateTemp(filepath.Dir(file.Name()), "merged-*.tmp")
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			dropFile(merged)
+		}
+	}()
+	if err := m.WriteReplaced(merged, from, how); err != nil {
+		return nil, err
+	}
+	// Raft ends the process where a snapshot that it took cannot be restored: better to know before.
+	if _, err := merged.Seek(0, io.SeekStart); err != nil {
+		return nil, err
+	}
+	if err := raftfsm.CheckSnapshot(bufio.NewReaderSize(merged, 1<<20)); err != nil {
+		return nil, err
+	}
+	_, err = merged.Seek(0, io.SeekStart)
+	return merged, err
+}
+
+// mayReplace refuses what an operator would not want to happen by mistake.
+func (n *Node) mayReplace(o RestoreOptions) error {
+	m, err := n.fsm.Moment()
+	if err != nil {
+		return err
+	}
+	defer m.Close()
+	id := m.Header().ClusterID
+	switch {
+	case id == "":
+		return adminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the cluster has not formed yet")
+	case o.Replace != "" && o.Replace != id:
+		return adminProblem(http.StatusConflict, "conflict", fmt.Sprintf("this is cluster %s, not %s", id, clipText(o.Replace, 64)))
+	case o.Replace == "" && !m.Empty():
+		return adminProblem(http.StatusConflict, "conflict",
+			fmt.Sprintf("cluster %s has users: they, and all that came after the backup, would be gone; --force --yes-replace %s says that this is meant", id, id))
+	}
+	return nil
+}
+
+func (a *adminServer) restoreFrom(r *http.Request, body io.Reader, received func() error) (*Restored, error) {
+	n := a.node
+	options, err := restoreOptions(r)
+	if err != nil {
+		return nil, err
+	}
+	// Before the transfer, and again after it.
+	if err := n.mayReplace(options); err != nil {
+		return nil, err
+	}
+	if !n.restoring.TryLock() {
+		return nil, adminProblem(http.StatusConflict, "conflict", "another backup is being restored")
+	}
+	defer n.restoring.Unlock()
+	file, header, contents, err := n.receiveBackup(body)
+	if err != nil {
+		return nil, backupProblem(err)
+	}
+	defer dropFile(file)
+	if err := received(); err != nil {
+		return nil, err
+	}
+	if contents.Secrets == nil {
+		if header.Encrypted() {
+			return nil, adminProblem(http.StatusUnprocessableEntity, "invalid_backup", "it is encrypted, and its key is not sent to nodes: `sluice restore --key-file` decrypts it")
+		}
+		return nil, adminProblem(http.StatusUnprocessableEntity, "invalid_backup", "it is from before its cluster had formed")
+	}
+	if err := n.api.OpensSecrets(contents.Secrets); err != nil {
+		return nil, adminProblem(http.StatusUnprocessableEntity, "invalid_backup",
+			"its secrets are sealed under a key that this node does not hold: put the secrets.key of the backup's cluster into secrets.previous_key_file on every node, reload them, and restore again")
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), adminChangeTimeout-time.Minute)
+	defer cancel()
+	if err := n.upToDate(ctx); err != nil {
+		return nil, err
+	}
+	if err := n.mayReplace(options); err != nil {
+		return nil, err
+	}
+	if n.LeaderID() != n.data.NodeID {
+		// A leader's place is with the file.
+		if _, err := a.transferLeader(ctx, TransferLeader{Node: n.data.NodeID}); err != nil {
+			return nil, err
+		}
+	}
+	how := raftfsm.Replacement{}
+	if options.RevokeSessions {
+		how.EndSessionsAt = n.opts.clock().UnixMilli()
+	}
+	n.log.Warn("restoring a backup", "component", "backup", "of", header.ClusterID, "index", header.Index, "made", header.CreatedAt)
+	if err := n.restore(ctx, file, contents.Level, how); err != nil {
+		n.log.Error("backup not restored", "component", "backup", "error", err)
+		return nil, err
+	}
+	n.log.Warn("backup restored", "component", "backup", "of", header.ClusterID, "index", header.Index)
+	by := operatorOf(r)
+	event := operatorEvent("cluster.restored", n.data.NodeID, n.opts.clock(), "from", header.ClusterID, "index", strconv.FormatUint(header.Index, 10),
+		"made_at", header.CreatedAt.Format(time.RFC3339), "sessions_ended", strconv.FormatBool(options.RevokeSessions))
+	event.ActorID, event.IP = by.Name, by.Address
+	n.record(ctx, event)
+	return &Restored{Cluster: n.clusterID(), From: header, Holds: backup.Summarize(contents)}, nil
+}
+
+// backupProblem says what is wrong with an uploaded backup.
+func backupProblem(err error) error {
+	var tooLarge *http.MaxBytesError
+	switch {
+	case errors.As(err, &tooLarge):
+		return adminProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the backup is too large")
+	case errors.Is(err, backup.ErrDamaged), errors.Is(err, backup.ErrVersion):
+		return adminProblem(http.StatusUnprocessableEntity, "invalid_backup", err.Error())
+	}
+	return err
+}

@@ -1,0 +1,235 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"sluice/node/backup"
+)
+
+const (
+	// backupRetryLeast and backupRetryMost bound the time to the next try after a failure, a tenth of the interval.
+	backupRetryLeast = 10 * time.Second
+	backupRetryMost  = 5 * time.Minute
+	// backupLook is how often the wall clock is looked at while none is due: it may be set, or stand still with the machine.
+	backupLook = time.Minute
+
+	backupPrefix     = "sluice-"
+	backupSuffix     = ".backup"
+	backupTemporary  = ".tmp"
+	backupTimeLayout = "20060102T150405Z"
+)
+
+// backupSchedule writes backups into a directory. Each node that is told to does so by itself, of its own state: no leader
+// has to be known at the time, and a directory holds all backups of whoever writes there, whoever led meanwhile.
+type backupSchedule struct {
+	n      *Node
+	config BackupConfig
+
+	began    time.Time                 // since when there could have been one
+	last     atomic.Int64              // Unix milliseconds: the newest in the directory, by its name; 0 for none
+	written  atomic.Pointer[time.Time] // when this process wrote the last one, with its monotonic reading; nil for never
+	failures atomic.Uint64
+	size     atomic.Int64 // bytes, of the last that this process wrote
+	took     atomic.Int64 // nanoseconds, the same
+}
+
+// run writes one whenever it is due, until ctx ends.
+func (s *backupSchedule) run(ctx context.Context) {
+	select {
+	case <-s.n.ready: // before that it would only fail
+	case <-ctx.Done():
+		return
+	}
+	log := s.n.log.With("component", "backup", "dir", s.config.Dir)
+	if err := s.lookAround(); err != nil {
+		log.Warn("directory of backups not read", "error", err)
+	}
+	for {
+		wait := s.due()
+		if wait <= 0 {
+			err := s.write(ctx)
+			switch {
+			case ctx.Err() != nil:
+				return
+			case err != nil:
+				s.failures.Add(1)
+				log.Error("backup failed", "error", err)
+				wait = min(max(time.Duration(s.config.Interval)/10, backupRetryLeast), backupRetryMost)
+			default:
+				log.Info("backup written", "bytes", s.size.Load(), "took", time.Duration(s.took.Load()).Round(time.Millisecond).String())
+				if err := s.prune(); err != nil {
+					log.Error("old backups not removed", "error", err)
+				}
+				continue
+			}
+		}
+		select {
+		case <-time.After(min(wait, backupLook)):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// due is how long until the next one.
+func (s *backupSchedule) due() time.Duration {
+	now, last := s.n.opts.clock(), s.last.Load()
+	if last == 0 || last > now.UnixMilli() { // the clock was set back: its time means nothing
+		return 0
+	}
+	return time.UnixMilli(last).Add(time.Duration(s.config.Interval)).Sub(now)
+}
+
+// age is how old the newest backup is; without one, for how long there could have been one. A backup that was written while the clock was
+// ahead is as old as the monotonic clock says.
+func (s *backupSchedule) age(now time.Time) time.Duration {
+	at := s.began
+	if written := s.written.Load(); written != nil {
+		at = *written
+	}
+	age := max(now.Sub(at), 0)
+	if last := s.last.Load(); last != 0 {
+		age = max(age, now.Sub(time.UnixMilli(last)))
+	}
+	return age
+}
+
+// own begins the names of this node's backups of this cluster. The directory may be shared.
+func (s *backupSchedule) own() string {
+	return backupPrefix + s.n.clusterID() + "-" + s.n.data.NodeID + "-"
+}
+
+// list is this node's backups, oldest first, and the times in their names.
+func (s *backupSchedule) list() (names []string, times []time.Time, err error) {
+	entries, err := os.ReadDir(s.config.Dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil, nil
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, entry := range entries { // by name, so by time
+		text, ok := strings.CutPrefix(entry.Name(), s.own())
+		if !ok {
+			continue
+		}
+		if text, ok = strings.CutSuffix(text, backupSuffix); !ok {
+			continue
+		}
+		at, err := time.Parse(backupTimeLayout, text)
+		if err == nil && entry.Type().IsRegular() {
+			names, times = append(names, entry.Name()), append(times, at)
+		}
+	}
+	return names, times, nil
+}
+
+// lookAround finds the newest backup, and removes what an earlier process left unfinished. A backup with a name from the future was
+// written while the clock was ahead: nobody knows when.
+func (s *backupSchedule) lookAround() error {
+	_, times, err := s.list()
+	if err != nil {
+		return err
+	}
+	now := s.n.opts.clock()
+	for _, at := range times {
+		if !at.After(now) {
+			s.last.Store(at.UnixMilli())
+		}
+	}
+	left, err := filepath.Glob(filepath.Join(s.config.Dir, s.own()+"*"+backupTemporary))
+	for _, path := range left {
+		err = errors.Join(err, os.Remove(path))
+	}
+	return err
+}
+
+// write makes a backup. It bears its name once it is on the disk as a whole.
+func (s *backupSchedule) write(ctx context.Context) error {
+	recipients, err := s.config.recipients()
+	if err != nil {
+		return err
+	}
+	done, err := s.n.beginBackup()
+	if err != nil {
+		return err
+	}
+	defer done()
+	// One that looks new and is not would be found out when it is needed.
+	if err := s.n.upToDate(ctx); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(s.config.Dir, 0o700); err != nil {
+		return err
+	}
+	began, written := time.Now(), s.n.opts.clock()
+	now := written.UTC().Truncate(time.Second)
+	path := filepath.Join(s.config.Dir, s.own()+now.Format(backupTimeLayout)+backupSuffix)
+	file, err := os.OpenFile(path+backupTemporary, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	out := &boundedWriter{file: file, ctx: ctx}
+	_, err = s.n.writeBackup(&backup.Paced{File: out}, recipients)
+	err = errors.Join(err, file.Sync(), file.Close())
+	if err == nil {
+		err = os.Rename(file.Name(), path)
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("write %s: %w", filepath.Base(path), err), os.Remove(file.Name()))
+	}
+	if err := syncDir(s.config.Dir); err != nil {
+		return err
+	}
+	s.written.Store(&written)
+	s.last.Store(now.UnixMilli())
+	s.size.Store(out.bytes)
+	s.took.Store(int64(time.Since(began)))
+	return nil
+}
+
+// prune removes all but the newest of this node's. The one that was written last is the newest: those with later names are from a time
+// when the clock was ahead, and go first.
+func (s *backupSchedule) prune() error {
+	names, times, err := s.list()
+	if err != nil {
+		return err
+	}
+	last := time.UnixMilli(s.last.Load())
+	later := slices.IndexFunc(times, last.Before)
+	if later >= 0 {
+		names = slices.Concat(names[later:], names[:later])
+	}
+	for _, name := range names[:max(len(names)-s.config.Keep, 0)] {
+		err = errors.Join(err, os.Remove(filepath.Join(s.config.Dir, name)))
+	}
+	return err
+}
+
+// boundedWriter stops with its context.
+type boundedWriter struct {
+	file  *os.File
+	ctx   context.Context
+	bytes int64
+}
+
+func (b *boundedWriter) Write(data []byte) (int, error) {
+	if err := b.ctx.Err(); err != nil {
+		return 0, context.Cause(b.ctx)
+	}
+	n, err := b.file.Write(data)
+	b.bytes += int64(n)
+	return n, err
+}
+
+// Sync implements backup.Paced's file.
+func (b *boundedWriter) Sync() error { return b.file.Sync() }

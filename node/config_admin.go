@@ -1,0 +1,236 @@
+package node
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// adminRole is what a caller of the admin listener may do. Each role may do what those below it may.
+type adminRole int
+
+const (
+	adminOpen    adminRole = iota // anyone who reaches the listener: probes and metrics
+	adminRead                     // look at what is no secret
+	adminOperate                  // change anything, or see what opens something
+)
+
+func (r adminRole) String() string {
+	switch r {
+	case adminOpen:
+		return "none"
+	case adminRead:
+		return "read"
+	}
+	return "operate"
+}
+
+// maxAdminTokens bounds the tokens of one role: two while one replaces another, and some for several operators.
+const maxAdminTokens = 32
+
+// adminToken is the digest of one token. The zero value is that of a caller without one.
+type adminToken struct {
+	role   adminRole
+	digest [sha256.Size]byte
+	name   string   // "" unless it is one of admin.tokens
+	calls  []string // beside those of the role
+}
+
+// AdminTokenConfig is one [[admin.tokens]] entry: the token of one operator, or of an application.
+type AdminTokenConfig struct {
+	Name string `toml:"name"` // as the audit log shows it
+	File string `toml:"file"`
+	// Calls are "read" or "operate", for all that needs this role, or single calls as "POST /v1/users/{user}/password". Empty: "operate".
+	Calls []string `toml:"calls"`
+}
+
+// role returns what a token may do beside the single calls.
+func (t AdminTokenConfig) role() adminRole {
+	switch {
+	case len(t.Calls) == 0, slices.Contains(t.Calls, adminOperate.String()):
+		return adminOperate
+	case slices.Contains(t.Calls, adminRead.String()):
+		return adminRead
+	}
+	return adminOpen
+}
+
+// BearerToken is the token that commands present, "" where none is configured: the first one of the role operate, or else
+// of the role read. It reads the files that the configuration names.
+func (c AdminConfig) BearerToken() (string, error) {
+	for _, t := range c.tokenSettings() {
+		if t.name != "" {
+			break // it is somebody's own
+		}
+		tokens, err := t.read()
+		if err != nil || len(tokens) > 0 {
+			return firstOf(tokens), err
+		}
+	}
+	return "", nil
+}
+
+func firstOf(list []string) string {
+	if len(list) == 0 {
+		return ""
+	}
+	return list[0]
+}
+
+// tokenSetting is where tokens are configured.
+type tokenSetting struct {
+	key, fileKey string
+	value        Secret
+	file         string
+	role         adminRole
+	name         string
+	calls        []string
+}
+
+func (c AdminConfig) tokenSettings() []tokenSetting {
+	list := []tokenSetting{
+		{key: "admin.token", fileKey: "admin.token_file", value: c.Token, file: c.TokenFile, role: adminOperate},
+		{key: "admin.read_token", fileKey: "admin.read_token_file", value: c.ReadToken, file: c.ReadTokenFile, role: adminRead},
+	}
+	for i, t := range c.Tokens {
+		key := fmt.Sprintf("admin.tokens[%d]", i)
+		list = append(list, tokenSetting{key: key, fileKey: key + ".file", file: t.File, role: t.role(), name: t.Name, calls: t.Calls})
+	}
+	return list
+}
+
+// hasTokens reports whether any is configured.
+func (c AdminConfig) hasTokens() bool {
+	return c.Token != "" || c.TokenFile != "" || c.ReadToken != "" || c.ReadTokenFile != "" || len(c.Tokens) > 0
+}
+
+// read gives the tokens, one a line; none where none is configured. The error never quotes one.
+func (t tokenSetting) read() ([]string, error) {
+	if t.value == "" && t.file == "" {
+		return nil, nil
+	}
+	tokens, err := readSecretLines(t.key, t.value, t.file, maxAdminTokens)
+	if err == nil && len(tokens) == 0 {
+		return nil, fmt.Errorf("%s: %w: it is empty", t.key, ErrWeakSecret)
+	}
+	return tokens, err
+}
+
+// tokens reads all that a configuration names.
+func (c AdminConfig) tokens() (tokens []adminToken, err error) {
+	for _, t := range c.tokenSettings() {
+		list, err := t.read()
+		if err != nil {
+			return nil, err
+		}
+		for _, token := range list {
+			tokens = append(tokens, adminToken{role: t.role, digest: sha256.Sum256([]byte(token)), name: t.name, calls: t.calls})
+		}
+	}
+	return tokens, nil
+}
+
+// socketPrefix begins an admin.listen that is a path.
+const socketPrefix = "unix:"
+
+// maxSocketPath is how long the path of a Unix socket may be, in bytes (sockaddr_un).
+const maxSocketPath = 107
+
+// socketPath is the path of a Unix socket in an admin.listen.
+func socketPath(address string) (path string, ok bool) {
+	return strings.CutPrefix(address, socketPrefix)
+}
+
+// admin checks the operators' listener.
+func (v *validator) admin() {
+	a := v.c.Admin
+	v.oneOf("admin.local_role", a.LocalRole, "operate", "read", "none")
+	v.oneOf("admin.socket_mode", a.SocketMode, "0600", "0660")
+	v.certificate("admin", a.TLSCert, a.TLSKey)
+	v.namedTokens()
+	switch {
+	case a.ClientCA == "":
+	case a.TLSCert == "":
+		v.fail("admin.client_ca", "is set and %s is not: callers show certificates in TLS only", v.also("admin.tls_cert"))
+	default:
+		if _, err := loadPool(a.ClientCA); err != nil {
+			v.fail("admin.client_ca", "%v", err)
+		}
+	}
+	if path, ok := socketPath(a.Listen); ok {
+		switch {
+		case path == "" || path == "/" || path[0] == '@' || strings.HasSuffix(path, "/"):
+			v.fail("admin.listen", `want "unix:" and the path of a file, not %s`, quote(a.Listen))
+		case len(path) > maxSocketPath:
+			v.fail("admin.listen", "the path has %d bytes, and that of a socket at most %d", len(path), maxSocketPath)
+		}
+		return
+	}
+	if host, _, err := net.SplitHostPort(a.Listen); err == nil && !loopback(host) && a.hasTokens() && a.TLSCert == "" {
+		v.fail("admin.tls_cert", "is missing: %s is reached from elsewhere, and the tokens would cross the network for anyone to read", v.also("admin.listen"))
+	}
+}
+
+// adminTokens checks the tokens. The secrets are those of [secrets], nil where they could not be read.
+func (v *validator) adminTokens(secrets ...[]byte) {
+	seen := map[string]string{}
+	for _, t := range v.c.Admin.tokenSettings() {
+		at := t.key
+		if t.file != "" {
+			at = t.fileKey
+		}
+		if t.value != "" && t.file != "" {
+			v.fail(at, "is set together with %s", v.also(t.key))
+			continue
+		}
+		tokens, err := t.read()
+		if err != nil {
+			v.fail(at, "%v", err)
+			continue
+		}
+		for _, token := range tokens {
+			material, err := secretMaterial(t.key, token)
+			if err != nil {
+				v.fail(at, "%v", err)
+				continue
+			}
+			for _, secret := range secrets {
+				if secret != nil && string(material) == string(secret) {
+					v.fail(at, "is the same secret as one of [secrets]: it is sent over the network, and those never are")
+				}
+			}
+			if other := seen[token]; other != "" && other != t.key {
+				v.fail(at, "holds a token that %s holds too: one token has one role", v.also(other))
+			}
+			seen[token] = t.key
+		}
+	}
+}
+
+// operatorNames is what a name in the configuration may be.
+var operatorNames = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@+-]{0,63}$`)
+
+// namedTokens checks admin.tokens, but for what is in the files.
+func (v *validator) namedTokens() {
+	known := map[string]bool{adminRead.String(): true, adminOperate.String(): true}
+	for _, route := range (&adminServer{node: &Node{}}).routes() {
+		known[route.pattern] = true
+	}
+	for i, t := range v.c.Admin.Tokens {
+		key := fmt.Sprintf("admin.tokens[%d]", i)
+		if !operatorNames.MatchString(t.Name) {
+			v.fail(key+".name", "want 1 to 64 letters, digits and any of . _ @ + -, not %s", quote(t.Name))
+		}
+		if t.File == "" {
+			v.fail(key+".file", "is missing")
+		}
+		for _, call := range t.Calls {
+			if !known[call] {
+				v.fail(key+".calls", `there is no call %s: want "read", "operate", or a call as in "POST /v1/users/{user}/password"`, quote(call))
+			}
+		}
+	}
+}

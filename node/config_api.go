@@ -1,0 +1,109 @@
+package node
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"sluice/authapi"
+	"sluice/limiter"
+)
+
+// apiLive maps what may change to authapi's.
+func (c *Config) apiLive() (authapi.LiveConfig, error) {
+	limit, err := c.apiLimits()
+	if err != nil {
+		return authapi.LiveConfig{}, err
+	}
+	routes, err := c.trustedRoutes()
+	if err != nil {
+		return authapi.LiveConfig{}, err
+	}
+	return authapi.LiveConfig{
+		Limit: limit, Routes: routes, ScopeResources: slices.Clone(c.Scopes.Resources), RedirectURIs: slices.Clone(c.OAuth.RedirectURIs),
+	}, nil
+}
+
+// apiLimits maps the policies.
+func (c *Config) apiLimits() (authapi.LimitConfig, error) {
+	limit := authapi.LimitConfig{Plans: make(map[string]limiter.Rule, len(c.Plans)), DebugHeader: c.Limits.DebugHeader}
+	var err error
+	for _, r := range []struct {
+		key  string
+		from RuleConfig
+		to   *limiter.Rule
+	}{
+		{"limits.anonymous", c.Limits.Anonymous, &limit.Anonymous},
+		{"limits.api_key", c.Limits.APIKey, &limit.APIKey},
+		{"limits.user", c.Limits.User, &limit.User},
+		{"limits.documents", c.Limits.Documents, &limit.Documents},
+		{"limits.sign_in", c.Limits.SignIn, &limit.SignIn},
+	} {
+		if *r.to, err = r.from.rule(); err != nil {
+			return limit, fmt.Errorf("%s: %w", r.key, err)
+		}
+	}
+	for name, plan := range c.Plans {
+		if limit.Plans[name], err = plan.rule(); err != nil {
+			return limit, fmt.Errorf("plans.%s: %w", name, err)
+		}
+	}
+	for i, p := range c.Limits.Policies {
+		policy := authapi.Policy{
+			Name: p.Name, Layers: slices.Clone(p.Layers), Routes: slices.Clone(p.Routes), Plans: slices.Clone(p.Plans), Shadow: p.Shadow,
+		}
+		for _, by := range p.By {
+			policy.By = append(policy.By, authapi.Dimension(by))
+		}
+		if policy.Rule, err = p.rule(); err != nil {
+			return limit, fmt.Errorf("limits.policies[%d]: %w", i, err)
+		}
+		limit.Policies = append(limit.Policies, policy)
+	}
+	for _, d := range c.Limits.Descriptors {
+		rule := authapi.DescriptorRule{Domain: d.Domain, Policy: d.Policy, Unlimited: d.Unlimited}
+		for _, e := range d.Entries {
+			rule.Entries = append(rule.Entries, authapi.DescriptorEntry(e))
+		}
+		limit.Descriptors = append(limit.Descriptors, rule)
+	}
+	return limit, nil
+}
+
+// rule maps a limit.
+func (r RuleConfig) rule() (limiter.Rule, error) {
+	rule := limiter.Rule{Limit: r.Limit, Window: int64(time.Duration(r.Window) / time.Second), Burst: r.Burst}
+	switch r.Algorithm {
+	case "fixed_window":
+		rule.Algorithm = limiter.FixedWindow
+	case "sliding_window":
+		rule.Algorithm = limiter.SlidingWindow
+	case "token_bucket":
+		rule.Algorithm = limiter.TokenBucket
+	default:
+		return rule, fmt.Errorf("algorithm %q is none of fixed_window, sliding_window, token_bucket", r.Algorithm)
+	}
+	return rule, nil
+}
+
+// prefixes reads addresses and CIDR prefixes.
+func prefixes(texts []string) ([]netip.Prefix, error) {
+	var out []netip.Prefix
+	for _, text := range texts {
+		prefix, err := netip.ParsePrefix(text)
+		if err != nil {
+			addr, err := netip.ParseAddr(text)
+			if err != nil {
+				return nil, fmt.Errorf("trusted_proxies: %q is neither an address nor a prefix", text)
+			}
+			addr = addr.Unmap()
+			prefix = netip.PrefixFrom(addr, addr.BitLen())
+		}
+		if prefix.Addr().Is4In6() && prefix.Bits() >= 96 { // as addresses are compared
+			prefix = netip.PrefixFrom(prefix.Addr().Unmap(), prefix.Bits()-96)
+		}
+		out = append(out, prefix)
+	}
+	return out, nil
+}

@@ -1,0 +1,120 @@
+package node
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"slices"
+
+	"filippo.io/age"
+
+	"sluice/node/backup"
+)
+
+// maxPreviousKeys bounds the keys for secrets at rest besides the one that is to be used.
+const maxPreviousKeys = 8
+
+// keys are those for secrets at rest that a configuration names, the one that is to be used first.
+func (c SecretsConfig) keys() ([][]byte, error) {
+	key, err := readSecret("secrets.key", c.Key, c.KeyFile)
+	if err != nil {
+		return nil, err
+	}
+	keys := [][]byte{key}
+	previous, err := c.previousKeys()
+	return append(keys, previous...), err
+}
+
+// previousKeys are those that only open, one a line. A file without any is what a finished rotation leaves.
+func (c SecretsConfig) previousKeys() ([][]byte, error) {
+	if c.PreviousKey == "" && c.PreviousKeyFile == "" {
+		return nil, nil
+	}
+	lines, err := readSecretLines("secrets.previous_key", c.PreviousKey, c.PreviousKeyFile, maxPreviousKeys)
+	if err != nil {
+		return nil, err
+	}
+	var keys [][]byte
+	for _, line := range lines {
+		key, err := secretMaterial("secrets.previous_key", line)
+		if err != nil {
+			return nil, err
+		}
+		keys = append(keys, key)
+	}
+	return keys, nil
+}
+
+func (v *validator) previousKeys(cluster []byte) {
+	s, at := v.c.Secrets, "secrets.previous_key"
+	if s.PreviousKeyFile != "" {
+		at += "_file"
+	}
+	if s.PreviousKey != "" && s.PreviousKeyFile != "" {
+		v.fail(at, "is set together with %s", v.also("secrets.previous_key"))
+		return
+	}
+	previous, err := s.previousKeys()
+	if err != nil {
+		v.fail(at, "%v", err)
+	}
+	for _, p := range previous {
+		if cluster != nil && bytes.Equal(p, cluster) {
+			v.fail(at, "holds the cluster's secret: a stolen disk image would then be enough to join the cluster")
+		}
+	}
+}
+
+// recipients are whom the node's backups are encrypted for, none where they are not. The file is read each time: it may be
+// replaced while the node runs.
+func (c BackupConfig) recipients() ([]age.Recipient, error) {
+	if c.KeyFile == "" {
+		return nil, nil
+	}
+	key, err := backup.ReadKeyFile(c.KeyFile)
+	return key.Recipients, err
+}
+
+// peerFiles checks peer.tls_* but for the node's id, which only its data directory knows.
+func (v *validator) peerFiles() {
+	c := v.c.Peer
+	set := []struct{ key, value string }{{"peer.tls_cert", c.TLSCert}, {"peer.tls_key", c.TLSKey}}
+	switch {
+	case c.TLSCA == "" && (c.TLSCert != "" || c.TLSKey != ""):
+		first := set[slices.IndexFunc(set, func(s struct{ key, value string }) bool { return s.value != "" })]
+		v.fail("peer.tls_ca", "is missing: %s is set, and the other nodes' certificates have to be of some authority", v.also(first.key))
+		return
+	case c.TLSAcceptSecret && c.TLSCert == "":
+		v.fail("peer.tls_accept_secret", "is of nodes with a certificate, and peer.tls_cert is missing: without one the cluster secret's are accepted anyway")
+		return
+	case c.TLSCA == "":
+		return
+	}
+	text, err := os.ReadFile(c.TLSCA)
+	if err == nil {
+		if _, err = parseAuthorities(text); err != nil {
+			err = fmt.Errorf("%s: %w", c.TLSCA, err)
+		}
+	}
+	if err != nil {
+		v.fail("peer.tls_ca", "%v", err)
+	}
+	for i, s := range set {
+		if other := set[1-i]; s.value == "" && other.value != "" {
+			v.fail(s.key, "is missing: %s is set", v.also(other.key))
+			return
+		}
+	}
+	if c.TLSCert == "" {
+		return
+	}
+	cert, _, err := loadCertificate(c.TLSCert, c.TLSKey)
+	if err == nil {
+		if err = peerCertificateProblem(cert, PeerIdentity{Cluster: v.c.Cluster}); err != nil {
+			err = fmt.Errorf("%s: %w", c.TLSCert, err)
+		}
+	}
+	if err != nil {
+		v.fail("peer.tls_cert", "%v", err)
+	}
+}

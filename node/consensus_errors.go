@@ -1,0 +1,19 @@
+package node
+
+import "errors"
+
+// ErrLogLost: the data directory says that this node has joined a cluster, and its log is gone. Going on would let it
+// vote twice in one term. Remove the node from the cluster, empty the directory and join as a new one.
+var ErrLogLost = errors.New("the log of a node that had joined a cluster is gone")
+
+// ErrNoSpace: there is less space on the data directory's disk than storage.critical_free_bytes and _percent say. The node starts once there is more.
+var ErrNoSpace = errors.New("no space to start on")
+
+// errHandoverStuck: Raft never ended a hand-over of its leadership. Only a new start does.
+var errHandoverStuck = errors.New("raft takes no entries because it still hands its leadership over")
+
+// errLogSuperseded: the node's log was longer than the snapshot that replaced it. The next start follows the leader.
+var errLogSuperseded = errors.New("a snapshot has replaced a log that the cluster does not have: the node has to start again to follow")
+
+// errNoSuccessor is the error if no other voter can lead just now. Nothing has happened then.
+var errNoSuccessor = errors.New("no other voter can take the leadership")

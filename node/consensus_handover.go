@@ -1,0 +1,79 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// handovers keeps Raft out of a trap. While it hands its leadership over it takes no entry, and for a successor that does not answer that
+// can last for good: each attempt leaves a question to the follower's replication, which has room for one. The next attempt waits for
+// that room, and nothing ends its wait. So a follower gets a second attempt only after it has applied a later entry, which shows that its
+// replication runs. The zero value is ready. Safe for concurrent use.
+type handovers struct {
+	mu     sync.Mutex
+	failed map[string]uint64 // by node, the last index at the end of its failed attempt
+
+	since atomic.Int64 // Unix nanoseconds of Raft's first refusal for a hand-over in progress; 0 for none
+}
+
+func (h *handovers) fail(id string, last uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.failed == nil {
+		h.failed = make(map[string]uint64)
+	}
+	h.failed[id] = last
+}
+
+// mayRetry reports whether a node that has applied an entry can be tried.
+func (h *handovers) mayRetry(id string, applied uint64) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	last, failed := h.failed[id]
+	if failed && applied <= last {
+		return false
+	}
+	delete(h.failed, id)
+	return true
+}
+
+// note takes the error of an entry that was proposed, and returns for how long Raft has refused entries because of a hand-over.
+func (h *handovers) note(err error, now time.Time) time.Duration {
+	switch {
+	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
+		if h.since.CompareAndSwap(0, now.UnixNano()) {
+			return 0
+		}
+		return time.Duration(now.UnixNano() - h.since.Load())
+	case h.since.Load() != 0 && (err == nil || errors.Is(err, raft.ErrNotLeader)):
+		h.since.Store(0)
+	}
+	return 0
+}
+
+// transferTo hands the leadership to one voter, which has answered just now. If that fails, the connections to it are cut: Raft goes on
+// waiting for its answer, and takes no entry before that wait ends.
+func (k *consensus) transferTo(ctx context.Context, id, address string) error {
+	err := k.await(ctx, k.raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(address)))
+	if err == nil {
+		return nil
+	}
+	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) && !errors.Is(err, raft.ErrEnqueueTimeout) {
+		k.handovers.fail(id, k.raft.LastIndex())
+		k.cut(id)
+	}
+	return fmt.Errorf("hand over: %w", err)
+}
+
+// noteHandover ends the node if Raft has refused entries for a hand-over for longer than one can take: only a new start ends that.
+func (k *consensus) noteHandover(err error) {
+	if refusing := k.handovers.note(err, time.Now()); refusing > k.handoverMost {
+		k.end(fmt.Errorf("%w: for %s", errHandoverStuck, refusing.Round(time.Second)))
+	}
+}

@@ -1,0 +1,70 @@
+package node
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"sluice/authapi"
+)
+
+// slots bounds how many do something at the same time, and counts who was turned away.
+type slots struct {
+	taken    chan struct{}
+	rejected atomic.Uint64
+}
+
+func newSlots(n int) *slots { return &slots{taken: make(chan struct{}, n)} }
+
+// take takes one, for which the caller gives one back; false where none is free.
+func (s *slots) take() bool {
+	select {
+	case s.taken <- struct{}{}:
+		return true
+	default:
+		s.rejected.Add(1)
+		return false
+	}
+}
+
+func (s *slots) release() { <-s.taken }
+
+func (s *slots) count(name string) authapi.QueueCount {
+	return authapi.QueueCount{Name: name, Length: int64(len(s.taken)), Max: int64(cap(s.taken)), Rejected: s.rejected.Load()}
+}
+
+// broadcast wakes everybody who waits. The zero value is ready. Take the channel first, then look at the state, then
+// wait: a change in between is not missed.
+type broadcast struct {
+	mu sync.Mutex
+	ch chan struct{}
+}
+
+func (b *broadcast) wait() <-chan struct{} {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.ch == nil {
+		b.ch = make(chan struct{})
+	}
+	return b.ch
+}
+
+func (b *broadcast) signal() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.ch != nil {
+		close(b.ch)
+		b.ch = nil
+	}
+}
+
+// pause waits; false where ctx ended first.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,67 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+
+	"github.com/fxamacker/cbor/v2"
+)
+
+const pathJoin = "/v1/join"
+
+const pathRemove = "/v1/remove"
+
+const pathTransfer = "/v1/transfer"
+
+// joinRequest asks the leader to take the caller in: first as one that only listens, then, caught up, as a voter.
+type joinRequest struct {
+	Address string `cbor:"1,keyasint"`
+	Voter   bool   `cbor:"2,keyasint"`
+	Applied uint64 `cbor:"3,keyasint"`
+	Key     []byte `cbor:"4,keyasint"` // fingerprint of the first of its keys for secrets at rest
+	Level   uint64 `cbor:"5,keyasint"` // as in helloReply
+	// Keys are the fingerprints of all of them; empty of a version that knows one only.
+	Keys [][]byte `cbor:"47,keyasint,omitempty"`
+	// Name was chosen for the node; "" if it has the machine's.
+	Name string `cbor:"63,keyasint,omitempty"`
+}
+
+// joinReply is the leader's answer.
+type joinReply struct {
+	ClusterID string     `cbor:"1,keyasint"`
+	Servers   []member   `cbor:"2,keyasint"`
+	Infos     []nodeAddr `cbor:"3,keyasint"`
+	Index     uint64     `cbor:"4,keyasint"` // the caller is up to date once it has applied this
+}
+
+// removeRequest asks the leader to take a node out of the configuration.
+type removeRequest struct {
+	NodeID string `cbor:"1,keyasint"`
+	Force  bool   `cbor:"2,keyasint"` // though the rest has no majority
+	Check  bool   `cbor:"3,keyasint"` // only say whether it would be done
+	By     string `cbor:"4,keyasint"`
+	Left   bool   `cbor:"5,keyasint"` // the node asks for itself, having handed over what it holds
+}
+
+// transferRequest asks the leader to hand its office over, to NodeID or to whom it chooses.
+type transferRequest struct {
+	NodeID string `cbor:"1,keyasint"`
+	By     string `cbor:"2,keyasint"`
+}
+
+func (c *rpcClient) join(ctx context.Context, target string, req joinRequest) (joinReply, error) {
+	var reply joinReply
+	body, err := cbor.Marshal(req)
+	if err != nil {
+		return reply, fmt.Errorf("%w: %w", errNotSent, err)
+	}
+	text, err := c.call(ctx, target, http.MethodPost, pathJoin, body, maxHelloBytes)
+	if err != nil {
+		return reply, err
+	}
+	if err := rpcDecoding.Unmarshal(text, &reply); err != nil {
+		return reply, fmt.Errorf("call peer: %w", err)
+	}
+	return reply, nil
+}

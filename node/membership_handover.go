@@ -1,0 +1,104 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/hashicorp/raft"
+)
+
+// handOver makes another voter the leader and waits until this node does not lead, or ctx ends. If to names a node, it is tried once.
+// Otherwise the best one that answers is tried, then the next. Nodes with a storage level above worst are left out. On a follower nothing
+// happens. Errors: errNoSuccessor, errUnavailable, a *refusedError if to cannot lead.
+func (n *Node) handOver(ctx context.Context, to string, worst spaceLevel) error {
+	k := n.consensus.Load()
+	for {
+		if k == nil || !k.leads() {
+			return nil
+		}
+		next, err := n.successor(ctx, k, to, worst)
+		if err != nil {
+			return err
+		}
+		if err = k.transferTo(ctx, next.ID, next.Address); err == nil {
+			return nil
+		}
+		switch busy := errors.Is(err, raft.ErrLeadershipTransferInProgress); {
+		case busy:
+		case to != "":
+			return &refusedError{reason: fmt.Sprintf("%s did not take the leadership over: %v", n.nameOf(to), rootCause(err))}
+		default:
+			n.log.Info("leadership not handed over", "to", next.ID, "error", err)
+		}
+		if !pause(ctx, removePoll) {
+			return fmt.Errorf("%w: hand over: %w", errUnavailable, err)
+		}
+	}
+}
+
+// successor chooses the voter to hand over to.
+func (n *Node) successor(ctx context.Context, k *consensus, to string, worst spaceLevel) (member, error) {
+	servers, err := k.servers()
+	if err != nil {
+		return member{}, err
+	}
+	var others []member
+	for _, m := range servers {
+		if m.Voter && m.ID != k.self && (to == "" || m.ID == to) {
+			others = append(others, m)
+		}
+	}
+	if len(others) == 0 && to != "" {
+		return member{}, &refusedError{reason: n.nameOf(to) + " does not vote"}
+	}
+	last := k.raft.LastIndex()
+	var best member
+	var bestReply helloReply
+	var unfit []string
+	for i, h := range n.askMembers(ctx, others) {
+		m, r := others[i], h.reply
+		why := ""
+		switch {
+		case h.err != nil:
+			why = "does not answer"
+		case r.Applied+maxLag < last:
+			why = fmt.Sprintf("is %d entries behind", last-r.Applied)
+		case r.Storage > worst:
+			why = "has a disk that is nearly full or does not answer"
+		case !k.handovers.mayRetry(m.ID, r.Applied):
+			why = "did not take the leadership over a moment ago"
+		}
+		if why != "" {
+			unfit = append(unfit, n.nameOf(m.ID)+" "+why)
+			continue
+		}
+		if best.ID == "" || cmp.Or(cmp.Compare(bestReply.Storage, r.Storage), cmp.Compare(r.Applied, bestReply.Applied)) > 0 {
+			best, bestReply = m, r
+		}
+	}
+	switch {
+	case best.ID != "":
+		return best, nil
+	case to != "":
+		return member{}, &refusedError{reason: strings.Join(unfit, ", ")}
+	case len(others) == 0:
+		return member{}, fmt.Errorf("%w: there is none", errNoSuccessor)
+	}
+	return member{}, fmt.Errorf("%w: %s", errNoSuccessor, strings.Join(unfit, ", "))
+}
+
+// nameOf is what people call a node: its name, or its id if no name is known.
+func (n *Node) nameOf(id string) string {
+	infos, err := n.fsm.Nodes()
+	if err == nil {
+		for _, i := range infos {
+			if i.ID == id && i.Name != "" {
+				return i.Name
+			}
+		}
+	}
+	return id
+}

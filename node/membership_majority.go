@@ -1,0 +1,49 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+)
+
+// needMajority refuses a change that could not be made now: too few voters answer. It returns as soon as enough of them have, and after
+// statusTimeout at the latest.
+func (n *Node) needMajority(ctx context.Context) *AdminProblem {
+	var voters []member
+	for _, m := range n.members() {
+		if m.Voter {
+			voters = append(voters, m)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	answers := make(chan bool, len(voters))
+	for _, m := range voters {
+		if m.ID == n.data.NodeID {
+			answers <- true
+			continue
+		}
+		go func() {
+			_, err := n.rpc.hello(ctx, m.ID)
+			answers <- err == nil
+		}()
+	}
+	alive, majority := 0, len(voters)/2+1
+	for range voters {
+		if <-answers {
+			alive++
+		}
+		if alive == majority {
+			return nil
+		}
+	}
+	if len(voters) == 0 {
+		return nil // not formed yet: whatever is asked for waits for that
+	}
+	verb := "answer"
+	if alive == 1 {
+		verb = "answers"
+	}
+	return adminProblem(http.StatusServiceUnavailable, "cluster_unavailable",
+		fmt.Sprintf("%d of %d voters %s: nothing can be changed. Start the others, or see `sluice cluster recover`", alive, len(voters), verb))
+}

@@ -1,0 +1,288 @@
+package node
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/oklog/ulid/v2"
+
+	"sluice/raftfsm/state"
+)
+
+const (
+	removePoll = 100 * time.Millisecond
+	// finishPatience is how long the cluster has for the end of an operator's act whose caller may have gone.
+	finishPatience = 30 * time.Second
+)
+
+// operatorEvent is what an operator did to a node. It concerns no organization. More are pairs of names and values; asked_by is what askedBy
+// returned.
+func operatorEvent(event, nodeID string, now time.Time, more ...string) state.AuditEvent {
+	e := state.AuditEvent{
+		ID: "evt_" + strings.ToLower(ulid.MustNew(ulid.Timestamp(now), rand.Reader).String()), Event: event,
+		ActorType: "operator", SubjectType: "node", SubjectID: nodeID, Result: "success", At: now.UnixMilli(),
+	}
+	for i := 0; i+1 < len(more); i += 2 {
+		if at := strings.LastIndexByte(more[i+1], '@'); more[i] == "asked_by" && at >= 0 {
+			e.ActorID, more[i+1] = more[i+1][:at], more[i+1][at+1:]
+		}
+		if more[i+1] != "" {
+			e.Detail = append(e.Detail, state.Pair{Name: more[i], Value: more[i+1]})
+		}
+	}
+	return e
+}
+
+// finishing returns a context for what was begun and has to be finished, and told of, also if its caller has gone. It has the
+// values of ctx and not its end.
+func finishing(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(context.WithoutCancel(ctx), finishPatience)
+}
+
+// record writes audit events down; what they are about has happened already.
+func (n *Node) record(ctx context.Context, events ...state.AuditEvent) {
+	ctx, cancel := finishing(ctx)
+	defer cancel()
+	if _, err := n.proposer.propose(ctx, newRequestID(), state.AppendAudit{Events: events}); err != nil {
+		n.log.Error("an operator's act is not in the audit log", "event", events[0].Event, "subject", events[0].SubjectID, "error", err)
+	}
+}
+
+// atLeader calls fn with the node that leads, this one included, until it has answered for good or ctx ends. fn must do no
+// harm when it is repeated.
+func (n *Node) atLeader(ctx context.Context, fn func(ctx context.Context, target string) error) error {
+	hint := ""
+	for {
+		leader := n.LeaderID()
+		if hint != "" {
+			leader, hint = hint, ""
+		}
+		targets := []string{leader}
+		if leader == "" { // somebody may know
+			targets = targets[:0]
+			for _, m := range n.members() {
+				targets = append(targets, m.ID)
+			}
+		}
+		var last error
+		for _, target := range targets {
+			err := func() error {
+				ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+				defer cancel()
+				return fn(ctx, target)
+			}()
+			var refused *refusedError
+			if err == nil || errors.As(err, &refused) {
+				return err
+			}
+			var other *leaderHint
+			if errors.As(err, &other) && other.leaderID != "" && other.leaderID != target {
+				hint = other.leaderID
+			}
+			if last = err; ctx.Err() != nil || hint != "" {
+				break
+			}
+		}
+		if ctx.Err() == nil && (hint != "" || pause(ctx, removePoll)) {
+			continue
+		}
+		if last == nil {
+			last = errNotLeader
+		}
+		return last
+	}
+}
+
+// askRemoval asks target, which may be this node.
+func (n *Node) askRemoval(ctx context.Context, target string, req removeRequest) error {
+	if target == n.data.NodeID {
+		return (*peerCalls)(n).serveRemove(ctx, n.data.NodeID, req)
+	}
+	return n.rpc.post(ctx, target, pathRemove, req, new(struct{}))
+}
+
+// serveRemove takes a node out of the configuration, as the leader.
+func (p *peerCalls) serveRemove(ctx context.Context, caller string, req removeRequest) error {
+	n := (*Node)(p)
+	k := n.consensus.Load()
+	if k == nil || !k.leads() {
+		return errNotLeader
+	}
+	servers, err := k.servers()
+	if err != nil {
+		return err
+	}
+	at := slices.IndexFunc(servers, func(m member) bool { return m.ID == req.NodeID })
+	if at < 0 {
+		return nil // it is gone, perhaps by an earlier try
+	}
+	if err := p.isMember(k, caller); err != nil {
+		return err
+	}
+	if err := n.mayRemove(ctx, servers, servers[at], req.Force); err != nil || req.Check {
+		return err
+	}
+	if req.NodeID == n.data.NodeID {
+		try, cancel := context.WithTimeout(ctx, 5*time.Second)
+		defer cancel()
+		if err := n.handOver(try, "", spaceLow); err != nil {
+			return fmt.Errorf("%w: %w", errUnavailable, err)
+		}
+		return errNotLeader
+	}
+	ctx, cancel := finishing(ctx)
+	defer cancel()
+	if err := k.await(ctx, k.raft.RemoveServer(raft.ServerID(req.NodeID), 0, enqueueTimeout)); err != nil {
+		return classify(err)
+	}
+	n.log.Info("node removed", "removed", req.NodeID, "asked_by", req.By)
+	how := "without handing over"
+	if req.Left {
+		how = "left cleanly"
+	}
+	n.record(ctx, operatorEvent("cluster.node_removed", req.NodeID, n.opts.clock(), "how", how, "asked_by", req.By))
+	return nil
+}
+
+// mayRemove refuses what would leave the cluster without a majority.
+func (n *Node) mayRemove(ctx context.Context, servers []member, target member, force bool) error {
+	if !target.Voter {
+		return nil
+	}
+	var rest []member
+	for _, m := range servers {
+		if m.Voter && m.ID != target.ID {
+			rest = append(rest, m)
+		}
+	}
+	if len(rest) == 0 {
+		return &refusedError{reason: "it is the last voter: stop it instead"}
+	}
+	if force {
+		return nil
+	}
+	alive := 0
+	var down []string
+	for i, h := range n.askMembers(ctx, rest) {
+		if h.err == nil {
+			alive++
+		} else {
+			down = append(down, rest[i].ID)
+		}
+	}
+	if need := len(rest)/2 + 1; alive < need {
+		return &refusedError{reason: fmt.Sprintf("of the %d voters that would be left %d answer (not %s), and %d have to: the cluster would lose its majority",
+			len(rest), alive, strings.Join(down, ", "), need)}
+	}
+	return nil
+}
+
+// serveTransfer hands the office over, as the leader.
+func (p *peerCalls) serveTransfer(ctx context.Context, caller string, req transferRequest) error {
+	n := (*Node)(p)
+	k := n.consensus.Load()
+	if k == nil || !k.leads() {
+		return errNotLeader
+	}
+	if err := p.isMember(k, caller); err != nil {
+		return err
+	}
+	if req.NodeID == n.data.NodeID {
+		return nil
+	}
+	if err := n.handOver(ctx, req.NodeID, spaceLow); errors.Is(err, errNoSuccessor) {
+		return &refusedError{reason: err.Error()}
+	} else if err != nil {
+		return err
+	}
+	n.log.Info("leadership handed over", "to", k.leader(), "asked_by", req.By)
+	return nil
+}
+
+// TransferLeader is the body of POST /v1/cluster/transfer-leader.
+type TransferLeader struct {
+	Node string `json:"node"` // id or name; "": whom Raft chooses
+}
+
+// TransferredLeader is its answer.
+type TransferredLeader struct {
+	Leader string `json:"leader"`
+}
+
+// memberNamed finds a member by id or name.
+func (n *Node) memberNamed(text string) (member, error) {
+	infos, err := n.fsm.Nodes()
+	if err != nil {
+		return member{}, fmt.Errorf("read nodes: %w", err)
+	}
+	var found []member
+	for _, m := range n.members() {
+		named := slices.ContainsFunc(infos, func(i state.NodeInfo) bool { return i.ID == m.ID && i.Name == text })
+		if m.ID == text || named {
+			found = append(found, m)
+		}
+	}
+	switch {
+	case len(found) == 0:
+		return member{}, adminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("%s is no member, by id or name", quote(text)))
+	case len(found) > 1:
+		return member{}, adminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%d members have the name %s: say which one by its id", len(found), quote(text)))
+	}
+	return found[0], nil
+}
+
+// answers says whether a node can be told to leave.
+func (n *Node) answers(ctx context.Context, id string) bool {
+	if id == n.data.NodeID {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	_, err := n.rpc.hello(ctx, id)
+	return err == nil
+}
+
+// transferLeader moves the leadership.
+func (a *adminServer) transferLeader(ctx context.Context, in TransferLeader) (any, error) {
+	n := a.node
+	id := ""
+	if in.Node != "" {
+		target, err := n.memberNamed(in.Node)
+		if err != nil {
+			return nil, err
+		}
+		id = target.ID
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*proposeTimeout)
+	defer cancel()
+	old := ""
+	err := n.atLeader(ctx, func(ctx context.Context, leader string) error {
+		if old == "" {
+			old = leader
+		}
+		if leader == n.data.NodeID {
+			return (*peerCalls)(n).serveTransfer(ctx, n.data.NodeID, transferRequest{NodeID: id, By: n.askedBy(ctx)})
+		}
+		return n.rpc.post(ctx, leader, pathTransfer, transferRequest{NodeID: id, By: n.askedBy(ctx)}, new(struct{}))
+	})
+	if err != nil {
+		return nil, err
+	}
+	for {
+		leader := n.LeaderID()
+		if leader != "" && (id == "" && (leader != old || len(n.members()) == 1) || leader == id) {
+			n.record(ctx, operatorEvent("cluster.leader_transferred", leader, n.opts.clock(), "from", old, "asked_by", n.askedBy(ctx)))
+			return TransferredLeader{Leader: leader}, nil
+		}
+		if !pause(ctx, removePoll) {
+			return nil, fmt.Errorf("%w: no other leader seen yet", errUnknown)
+		}
+	}
+}

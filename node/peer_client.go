@@ -1,0 +1,178 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"sluice/raftfsm/state"
+)
+
+// rpcClient calls peers. A target is a node id or a host:port. Safe for concurrent use.
+type rpcClient struct {
+	http      *http.Client
+	clusterID func() string
+	self      nodeAddr
+	clocks    *clocks // nil: clocks are not compared
+	// identity reads whose certificate a connection is by; nil: what a node says of itself is not compared with it.
+	identity func(tls.ConnectionState) (PeerIdentity, error)
+	// otherCluster is told of a peer that refused a call since it belongs to another cluster; nil: nobody is.
+	otherCluster func(peer, clusterID string)
+}
+
+// call sends one request and returns the body of an answer that says it was done.
+// Errors: a *leaderHint, errUnavailable and *refusedError mean that nothing happened, and so does errNotSent; anything
+// else leaves the outcome unknown.
+func (c *rpcClient) call(ctx context.Context, target, method, path string, body []byte, limit int64, header ...string) ([]byte, error) {
+	text, _, err := c.callFrom(ctx, target, method, path, body, limit, header...)
+	return text, err
+}
+
+// callFrom is call that also says which node's certificate the answer came by, "" where that was not looked at.
+func (c *rpcClient) callFrom(ctx context.Context, target, method, path string, body []byte, limit int64, header ...string) (answer []byte, from string, err error) {
+	req, err := http.NewRequestWithContext(ctx, method, "https://"+target+path, bytes.NewReader(body))
+	if err != nil {
+		return nil, "", fmt.Errorf("%w: %w", errNotSent, err)
+	}
+	// Without it net/http would send the request again by itself on a broken connection; the repetitions are ours.
+	req.GetBody = nil
+	if id := c.clusterID(); id != "" {
+		req.Header.Set(headerClusterID, id)
+	}
+	req.Header.Set(headerPeer, c.self.Peer)
+	req.Header.Set(headerGossip, c.self.Gossip)
+	for i := 0; i+1 < len(header); i += 2 {
+		req.Header.Set(header[i], header[i+1])
+	}
+	req, ended := traceCall(req)
+	defer func() { ended(err) }()
+	sent := traceSent(req)
+	resp, err := c.http.Do(sent.req)
+	if err != nil {
+		if !sent.any() {
+			return nil, "", fmt.Errorf("%w: %w", errNotSent, err)
+		}
+		return nil, "", fmt.Errorf("call peer: %w", err)
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(resp.Body, limit+1))
+	if err != nil {
+		return nil, "", fmt.Errorf("call peer: %w", err)
+	}
+	if int64(len(text)) > limit {
+		return nil, "", errors.New("call peer: answer too large")
+	}
+	switch resp.Header.Get(headerOutcome) {
+	case outcomeDone:
+		if resp.TLS != nil && c.identity != nil {
+			id, err := c.identity(*resp.TLS)
+			if err != nil {
+				return nil, "", fmt.Errorf("call peer: %w", err)
+			}
+			from = id.NodeID
+		}
+		return text, from, nil
+	case outcomeNotLeader:
+		return nil, "", &leaderHint{leaderID: resp.Header.Get(headerLeader)}
+	case outcomeUnavailable:
+		if len(text) > 0 {
+			return nil, "", &notYetError{reason: string(text)}
+		}
+		return nil, "", errUnavailable
+	case outcomeRefused:
+		if theirs := resp.Header.Get(headerClusterID); theirs != "" && c.otherCluster != nil {
+			c.otherCluster(target, theirs)
+		}
+		return nil, "", &refusedError{reason: string(text)}
+	default:
+		if resp.StatusCode == http.StatusNotFound {
+			return nil, "", errNoSuchCall
+		}
+		return nil, "", fmt.Errorf("call peer: answered %s", resp.Status)
+	}
+}
+
+// post sends a small request and decodes a small answer.
+func (c *rpcClient) post(ctx context.Context, target, path string, req, reply any) error {
+	body, err := cbor.Marshal(req)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errNotSent, err)
+	}
+	text, err := c.call(ctx, target, http.MethodPost, path, body, maxJoinBytes)
+	if err != nil {
+		return err
+	}
+	if err := rpcDecoding.Unmarshal(text, reply); err != nil {
+		return fmt.Errorf("call peer: %w", err)
+	}
+	return nil
+}
+
+func (c *rpcClient) forward(ctx context.Context, target string, envelope []byte) (state.Result, error) {
+	text, err := c.call(ctx, target, http.MethodPost, pathForward, envelope, state.MaxResultSize)
+	if err != nil {
+		return state.Result{}, err
+	}
+	result, err := state.DecodeResult(text)
+	if err != nil {
+		return state.Result{}, fmt.Errorf("call peer: %w", err)
+	}
+	return result, nil
+}
+
+func (c *rpcClient) barrier(ctx context.Context, target string, patience time.Duration) (uint64, error) {
+	text, err := c.call(ctx, target, http.MethodPost, pathBarrier, nil, 16, headerPatience, strconv.FormatInt(patience.Milliseconds(), 10))
+	if err != nil {
+		return 0, err
+	}
+	var index uint64
+	if err := rpcDecoding.Unmarshal(text, &index); err != nil {
+		return 0, fmt.Errorf("call peer: %w", err)
+	}
+	return index, nil
+}
+
+// applied returns once the peer has applied the entry at index.
+func (c *rpcClient) applied(ctx context.Context, target string, index uint64) error {
+	_, err := c.call(ctx, target, http.MethodGet, pathApplied, nil, 16, headerIndex, strconv.FormatUint(index, 10))
+	return err
+}
+
+// close drops the idle connections; calls in flight end with their contexts.
+func (c *rpcClient) close() { c.http.CloseIdleConnections() }
+
+// newRPCClient returns an HTTP/2 client for URLs whose host is a node id or a host:port.
+func newRPCClient(d *dialer) *http.Client {
+	protocols := new(http.Protocols)
+	protocols.SetHTTP2(true)
+	return &http.Client{
+		// Deadlines come from each call's context.
+		Transport: &http.Transport{
+			Protocols:         protocols,
+			ForceAttemptHTTP2: true,
+			HTTP2: &http.HTTP2Config{
+				// A peer whose machine is gone sends nothing, not even a reset.
+				SendPingTimeout: time.Second,
+				PingTimeout:     time.Second,
+			},
+			IdleConnTimeout: 2 * time.Minute,
+			DialTLSContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+				if host, _, err := net.SplitHostPort(address); err == nil && strings.HasPrefix(host, nodeIDPrefix) {
+					address = host
+				}
+				return d.dial(ctx, address, protoRPC)
+			},
+		},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+}

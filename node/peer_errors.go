@@ -1,0 +1,91 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"net"
+
+	"sluice/authapi"
+)
+
+// Errors between nodes.
+var (
+	// errOtherSecret: the peer's certificate was not made under this cluster's secret.
+	errOtherSecret = errors.New("the peer does not hold this cluster's secret")
+	// errOtherCluster: the peer holds the secret but belongs to a cluster of another name or id.
+	errOtherCluster = errors.New("the peer belongs to another cluster")
+	// errOtherNode: the address is held by another node than the one that was meant.
+	errOtherNode = errors.New("another node answers at the address")
+	// errOtherAuthority: the peer's certificate is of no authority that this node trusts.
+	errOtherAuthority = errors.New("the peer's certificate is of an authority that this node does not trust")
+	// errCertificateEnded: the peer's certificate is not good any more, or not yet.
+	errCertificateEnded = errors.New("the peer's certificate is not good at this time")
+	// errNoPeerCertificate: the peer shows none.
+	errNoPeerCertificate = errors.New("the peer shows no certificate")
+	// errCrowded: the peer has as many connections as it may.
+	errCrowded = errors.New("too many connections of one peer")
+	// errNoProtocol: the peer speaks TLS and nothing else that is known.
+	errNoProtocol = errors.New("the peer chose no protocol")
+	// errNotLeader: the asked node does not lead. Nothing happened.
+	errNotLeader = errors.New("not the leader")
+	// errUnavailable: it did not happen and may be tried again. The same value that authapi answers 503 for.
+	errUnavailable = authapi.ErrUnavailable
+	// errUnknown: it may have happened; only a repetition under the same request id is safe.
+	errUnknown = authapi.ErrUnknown
+	// errStandsBack: this node stands back from leading and sends nothing through Raft.
+	errStandsBack = errors.New("this node stands back from leading")
+	// errNotSent: the call never left this node.
+	errNotSent = errors.New("call not sent")
+	// errNoSuchCall: the asked node is of a version that does not know the call. Nothing happened.
+	errNoSuchCall = errors.New("the node's version does not know the call")
+	// errNoAddress: no address of the node is known.
+	errNoAddress = errors.New("no address known")
+)
+
+// errOlderCluster: the other end is of the cluster as it was before a recovery.
+var errOlderCluster = errors.New("it belongs to the cluster as it was before its recovery: its data directory has to be emptied, and it joins as a new node")
+
+// refusedError is a call that the peer understood and refused for good.
+type refusedError struct{ reason string }
+
+func (e *refusedError) Error() string { return "refused by the peer: " + e.reason }
+
+// leaderHint is errNotLeader with the leader that the asked node knows of.
+type leaderHint struct{ leaderID string }
+
+func (e *leaderHint) Error() string { return "not the leader, which may be " + e.leaderID }
+
+func (e *leaderHint) Is(target error) bool { return target == errNotLeader }
+
+// notYetError is an errUnavailable with its reason.
+type notYetError struct{ reason string }
+
+func (e *notYetError) Error() string { return e.reason }
+
+func (e *notYetError) Is(target error) bool { return target == errUnavailable }
+
+// rootCause is the innermost error, which is what a person wants to read in one line.
+func rootCause(err error) error {
+	for _, plain := range []error{errOtherSecret, errOtherAuthority, errCertificateEnded, errOtherCluster, errOtherNode, context.DeadlineExceeded} {
+		if errors.Is(err, plain) {
+			return plain
+		}
+	}
+	for {
+		switch e := err.(type) { //nolint:errorlint // this is the unwrapping itself
+		case *net.DNSError:
+			return errors.New(e.Err) // without the server that was asked
+		case interface{ Unwrap() error }:
+			if inner := e.Unwrap(); inner != nil {
+				err = inner
+				continue
+			}
+		case interface{ Unwrap() []error }:
+			if inner := e.Unwrap(); len(inner) > 0 {
+				err = inner[len(inner)-1]
+				continue
+			}
+		}
+		return err
+	}
+}

@@ -1,0 +1,109 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptrace"
+	"net/netip"
+	"time"
+)
+
+// statusTimeout bounds the question to each member; one that is down costs this much.
+const statusTimeout = time.Second
+
+// helloReply is what a node tells about itself. Keys are on the wire between versions: never reuse a number.
+type helloReply struct {
+	NodeID   string `cbor:"1,keyasint"`
+	Name     string `cbor:"2,keyasint"`
+	Version  string `cbor:"3,keyasint"`
+	Peer     string `cbor:"4,keyasint"` // advertised addresses
+	Gossip   string `cbor:"5,keyasint"`
+	Members  []byte `cbor:"6,keyasint"` // hash of its initial_members
+	Agreed   string `cbor:"7,keyasint"` // cluster id that it has agreed to form; "" if none yet
+	Formed   string `cbor:"8,keyasint"` // cluster id that it has formed or joined; "" if none yet
+	LeaderID string `cbor:"9,keyasint"`
+	// Servers is its Raft configuration, empty before it has one.
+	Servers []member `cbor:"10,keyasint"`
+	Applied uint64   `cbor:"11,keyasint"`
+	Now     int64    `cbor:"12,keyasint"` // its clock, Unix nanoseconds
+	// Problems say, for people, what keeps it from being ready.
+	Problems []string `cbor:"13,keyasint"`
+	// Settings is the version of the settings that it goes by.
+	Settings uint64 `cbor:"14,keyasint"`
+	// Level is state.Level of its version; 0 of before there were levels, which is 1.
+	Level uint64 `cbor:"15,keyasint"`
+	// Sealing tells of secrets at rest; nil of a version that knows one key only.
+	Sealing *sealing `cbor:"47,keyasint,omitempty"`
+	// Storage says whether it has disk space to lead with.
+	Storage spaceLevel `cbor:"20,keyasint,omitempty"`
+	// Process is random and the same in all answers of one process; nil of a version that has none.
+	Process []byte `cbor:"61,keyasint,omitempty"`
+	// Room is the size of the largest snapshot that it has room for, in bytes; 0 of a version that does not say.
+	Room int64 `cbor:"64,keyasint,omitempty"`
+	// Caller is the peer address at which the answering node knows the caller, "" for none.
+	Caller string `cbor:"62,keyasint,omitempty"`
+}
+
+// sealing is the part of a hello that tells of secrets at rest.
+type sealing struct {
+	Keys  [][]byte `cbor:"1,keyasint"` // fingerprints, the configured one first
+	InUse []byte   `cbor:"2,keyasint"`
+	// What follows is the leader's.
+	Known      bool  `cbor:"3,keyasint"`
+	Records    int   `cbor:"4,keyasint"`
+	Checked    int   `cbor:"5,keyasint"`
+	Resealed   int   `cbor:"6,keyasint"`
+	Unopenable int   `cbor:"7,keyasint"`
+	Done       bool  `cbor:"8,keyasint"`
+	CheckedAt  int64 `cbor:"9,keyasint"` // Unix milliseconds
+}
+
+// spaceLevel is how full a volume is.
+type spaceLevel int32
+
+// Levels, as peers tell them each other.
+const (
+	spaceEnough   spaceLevel = 0
+	spaceLow      spaceLevel = 1 // the node gives up leading
+	spaceCritical spaceLevel = 2 // it takes no entry any more
+)
+
+func (c *rpcClient) hello(ctx context.Context, target string) (helloReply, error) {
+	var reply helloReply
+	began := time.Now()
+	text, from, err := c.callFrom(ctx, target, http.MethodGet, pathHello, nil, maxHelloBytes)
+	took := time.Since(began)
+	if err != nil {
+		return reply, err
+	}
+	if err := rpcDecoding.Unmarshal(text, &reply); err != nil {
+		return reply, fmt.Errorf("call peer: %w", err)
+	}
+	if !validNodeID(reply.NodeID) {
+		return reply, errors.New("call peer: malformed node id")
+	}
+	if from != "" && from != reply.NodeID {
+		return reply, fmt.Errorf("%w: it says that it is %s, by the certificate of %s", errOtherNode, reply.NodeID, from)
+	}
+	if c.clocks != nil && reply.Now != 0 {
+		c.clocks.observe(reply.NodeID, time.Unix(0, reply.Now), took)
+	}
+	return reply, nil
+}
+
+// connectedTo is the address that this node's connection to a member leads to. The member has proved who it is.
+func (n *Node) connectedTo(ctx context.Context, id string) (netip.Addr, error) {
+	var remote netip.AddrPort
+	_, err := n.rpc.hello(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
+		remote, _ = netip.ParseAddrPort(info.Conn.RemoteAddr().String())
+	}}), id)
+	if err == nil && !remote.IsValid() {
+		err = errNoAddress
+	}
+	return remote.Addr().Unmap(), err
+}
+
+// maxHelloProblems bounds what a hello tells of what is wrong.
+const maxHelloProblems = 16

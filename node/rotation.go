@@ -1,0 +1,215 @@
+package node
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"sluice/authapi"
+)
+
+// SecretsStatus is the answer of GET /v1/secrets: how secrets at rest are sealed. Keys are told by names that say nothing of them.
+type SecretsStatus struct {
+	Key        string           `json:"key"`        // the one in use, on all nodes
+	Configured string           `json:"configured"` // the first one of the answering node: a rotation makes it the one in use
+	Nodes      []SecretsNode    `json:"nodes"`      // members, by id
+	Progress   *SecretsProgress `json:"progress"`   // null where no leader tells
+	Unused     []string         `json:"unused"`     // keys that some node holds and nothing is sealed under: they can be taken out
+	Problems   []string         `json:"problems"`
+}
+
+// SecretsNode is what one member holds.
+type SecretsNode struct {
+	ID    string   `json:"id"`
+	Name  string   `json:"name"`
+	Alive bool     `json:"alive"`
+	Keys  []string `json:"keys"` // the configured one first; empty where it did not answer
+}
+
+// SecretsProgress is how far the leader is with sealing everything under the key in use.
+type SecretsProgress struct {
+	Leader     string    `json:"leader"`     // node id
+	Key        string    `json:"key"`        // under which it seals
+	Records    int       `json:"records"`    // that hold something sealed
+	Checked    int       `json:"checked"`    // of them, in the present look at all
+	Resealed   int       `json:"resealed"`   // sealed anew by this leader
+	Unopenable int       `json:"unopenable"` // that none of its keys opens
+	Done       bool      `json:"done"`       // nothing needs another key any more
+	CheckedAt  time.Time `json:"checked_at"`
+}
+
+// RotatedSecrets is its answer.
+type RotatedSecrets struct {
+	Key      string `json:"key"`      // in use from now on
+	Previous string `json:"previous"` // needed until everything is sealed anew
+}
+
+// sealing is what this node says of itself.
+func (n *Node) sealing() *sealing {
+	ring := n.sealer.ring.Load()
+	out := &sealing{Keys: ring.fingerprints(), InUse: ring.inUse().fingerprint}
+	if k := n.consensus.Load(); k == nil || !k.leads() {
+		return out
+	}
+	if r, ok := n.api.Resealing(); ok {
+		out.Known, out.Records, out.Checked, out.Resealed, out.Unopenable, out.Done = true, r.Records, r.Checked, r.Resealed, r.Unopenable, r.Done
+		out.CheckedAt = r.CheckedAt.UnixMilli()
+	}
+	return out
+}
+
+// reloadSecretsKeys is ReloadSecretsKeys that can be undone.
+func (n *Node) reloadSecretsKeys(next Config) (undo func(), err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("reload keys for secrets at rest: %w", err)
+		}
+	}()
+	keys, err := next.Secrets.keys()
+	if err != nil {
+		return nil, err
+	}
+	n.secretsKeys.Lock()
+	defer n.secretsKeys.Unlock()
+	if err := n.mayDropKeys(keys); err != nil {
+		return nil, err
+	}
+	before, err := n.sealer.replace(keys)
+	if err != nil {
+		return nil, err
+	}
+	undo = func() {
+		n.sealer.mu.Lock()
+		defer n.sealer.mu.Unlock()
+		n.sealer.ring.Store(before)
+	}
+	if err := n.api.CheckSecrets(); err != nil {
+		undo()
+		return nil, fmt.Errorf("%w: something is still sealed under a key that is not among them (`sluice secret status`)", err)
+	}
+	n.takeUpSecretsKey() // which may be the one that this node lacked
+	return undo, nil
+}
+
+// mayDropKeys says whether this node can do without those of its keys that are not among others.
+func (n *Node) mayDropKeys(keys [][]byte) error {
+	next, err := newSealRing(keys)
+	if err != nil {
+		return err
+	}
+	dropped := ""
+	for _, key := range n.sealer.ring.Load().keys {
+		if next.find(key.fingerprint) < 0 {
+			dropped = key.name()
+		}
+	}
+	if dropped == "" {
+		return nil
+	}
+	s := n.secretsStatus(n.ctx)
+	if p := s.Progress; p == nil || !p.Done || p.Key != s.Key {
+		return fmt.Errorf("key %s may still be needed: the leader has not found yet that everything is sealed under %s (`sluice secret status`)", dropped, s.Key)
+	}
+	return nil
+}
+
+// takeUpSecretsKey seals under the key that the state says.
+func (n *Node) takeUpSecretsKey() {
+	before := n.sealer.ring.Load().inUse()
+	err := n.api.UseSecretsKey()
+	if n.secretsAmiss.Swap(err != nil) != (err != nil) && err != nil {
+		n.log.Error("secrets are sealed under a key that this node does not hold", "component", "secrets", "error", err)
+	}
+	if now := n.sealer.ring.Load().inUse(); now.name() != before.name() {
+		n.log.Info("secrets are sealed under another key from now on", "component", "secrets", "key", now.name(), "before", before.name())
+	}
+}
+
+func (n *Node) secretsStatus(ctx context.Context) SecretsStatus {
+	members := n.members()
+	return n.secretsOf(members, n.askMembers(ctx, members))
+}
+
+// secretsOf puts together what members said.
+func (n *Node) secretsOf(members []member, hellos []memberHello) SecretsStatus {
+	ring := n.sealer.ring.Load()
+	s := SecretsStatus{Key: ring.inUse().name(), Configured: ring.configured().name(), Nodes: []SecretsNode{}, Unused: []string{}, Problems: []string{}}
+	leader := n.LeaderID()
+	for i, m := range members {
+		node := SecretsNode{ID: m.ID, Keys: []string{}}
+		if h := hellos[i]; h.err == nil {
+			node.Name, node.Alive = h.reply.Name, true
+			said := h.reply.Sealing
+			if said == nil {
+				said = new(sealing)
+			}
+			for _, fingerprint := range said.Keys {
+				node.Keys = append(node.Keys, keyName(fingerprint))
+			}
+			if len(said.Keys) > 0 && !slices.Contains(node.Keys, s.Key) {
+				s.Problems = append(s.Problems, fmt.Sprintf("%s does not hold the key for secrets at rest that is in use, %s", m.ID, s.Key))
+			}
+			if m.ID == leader && said.Known {
+				s.Progress = &SecretsProgress{
+					Leader: leader, Key: keyName(said.InUse), Records: said.Records, Checked: said.Checked, Resealed: said.Resealed,
+					Unopenable: said.Unopenable, Done: said.Done, CheckedAt: *unixMillis(said.CheckedAt),
+				}
+			}
+		}
+		s.Nodes = append(s.Nodes, node)
+	}
+	slices.SortFunc(s.Nodes, func(a, b SecretsNode) int { return strings.Compare(a.ID, b.ID) })
+	p := s.Progress
+	if p != nil && p.Unopenable > 0 {
+		s.Problems = append(s.Problems, fmt.Sprintf("%d secrets at rest are sealed under a key that the leader does not hold: put it back into secrets.previous_key_file", p.Unopenable))
+	}
+	if p != nil && p.Done && p.Key == s.Key {
+		for _, node := range s.Nodes {
+			for _, key := range node.Keys[min(1, len(node.Keys)):] { // the first is what a rotation would use
+				if key != s.Key && key != s.Configured && !slices.Contains(s.Unused, key) {
+					s.Unused = append(s.Unused, key)
+				}
+			}
+		}
+	}
+	return s
+}
+
+// rotateSecrets makes the configured key of this node the one in use, where every member holds it.
+func (n *Node) rotateSecrets(ctx context.Context, by authapi.Operator, force bool) (RotatedSecrets, error) {
+	n.secretsKeys.Lock()
+	defer n.secretsKeys.Unlock()
+	if err := n.upToDate(ctx); err != nil {
+		return RotatedSecrets{}, err
+	}
+	n.takeUpSecretsKey()
+	ring := n.sealer.ring.Load()
+	configured, inUse := ring.configured(), ring.inUse()
+	if configured.name() == inUse.name() {
+		return RotatedSecrets{}, adminProblem(http.StatusConflict, "conflict",
+			"secrets are sealed under this node's first key already; put a new one into secrets.key_file and the present one into secrets.previous_key_file on every node, and reload them")
+	}
+	members := n.members()
+	for i, h := range n.askMembers(ctx, members) {
+		id := members[i].ID
+		switch {
+		case h.err != nil && !force:
+			return RotatedSecrets{}, adminProblem(http.StatusConflict, "conflict",
+				fmt.Sprintf("%s does not answer, and may not hold the key %s: without it, it could not go on; force goes on all the same", id, configured.name()))
+		case h.err != nil:
+		case h.reply.Sealing == nil:
+			return RotatedSecrets{}, adminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s runs a version that knows one key only: upgrade it first", id))
+		case !slices.ContainsFunc(h.reply.Sealing.Keys, func(key []byte) bool { return bytes.Equal(key, configured.fingerprint) }):
+			return RotatedSecrets{}, adminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s does not hold the key %s yet", id, configured.name()))
+		}
+	}
+	if err := n.api.RotateSecretsKey(ctx, by, configured.name(), configured.seal); err != nil {
+		return RotatedSecrets{}, err
+	}
+	n.log.Info("key for secrets at rest rotated", "component", "secrets", "key", configured.name(), "before", inUse.name())
+	return RotatedSecrets{Key: configured.name(), Previous: inUse.name()}, nil
+}

@@ -1,0 +1,315 @@
+package node
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestSecretMaterial(t *testing.T) {
+	t.Parallel()
+	good := NewSecret()
+	for _, tt := range []struct {
+		name, text string
+		ok         bool
+	}{
+		{"generated", good, true},
+		{"generated, with a newline", good + "\n", true},
+		{"generated, cut", good[:len(good)-4], false},
+		{"generated, mistyped", good[:len(good)-1] + "!", false},
+		{"empty", "", false},
+		{"short", "correct horse battery staple", false},
+		{"long", "correct horse battery staple and some more of it", true},
+		{"long, with quotes in it", "the \"correct\" horse's battery staple and some more", true},
+		{"repetitive", strings.Repeat("abc", 20), false},
+	} {
+		got, err := secretMaterial("secrets.cluster", tt.text)
+		if (err == nil) != tt.ok || (err != nil && !errors.Is(err, ErrWeakSecret)) {
+			t.Errorf("%s: %v, want ok=%t", tt.name, err, tt.ok)
+		}
+		if err == nil && len(got) < 32 {
+			t.Errorf("%s: %d bytes of material", tt.name, len(got))
+		}
+		if err != nil && len(tt.text) > 5 && strings.Contains(err.Error(), tt.text[:6]) && !strings.HasPrefix(tt.text, secretPrefix) {
+			t.Errorf("%s: the error quotes the secret: %v", tt.name, err)
+		}
+	}
+	if NewSecret() == good {
+		t.Error("two secrets are the same")
+	}
+}
+
+// decorated is a secret as it comes out of editors, shells and copied settings, with something around it that is no part of it.
+func decorated(secret string) map[string]string {
+	wide := make([]byte, 0, 2*len(secret))
+	for _, c := range []byte(secret) {
+		wide = append(wide, c, 0)
+	}
+	return map[string]string{
+		"quotes": `"` + secret + `"`, "single quotes": "'" + secret + "'\n", "half a quote": secret + `"`, "typographic quotes": "“" + secret + "”",
+		"a comment": "# cluster secret\n" + secret + "\n", "a comment behind": secret + " # ours", "a name": "SLUICE_SECRETS__CLUSTER=" + secret,
+		"YAML": "secret: " + secret, "JSON": `{"secret":"` + secret + `"}`, "two": secret + "\n" + NewSecret(), "two in a line": secret + NewSecret(),
+		"a capital": "S" + secret[1:], "a zero-width space": "\u200b" + secret, "another alphabet": "M\xfcller " + secret,
+		"UTF-16": "\xff\xfe" + string(wide), "UTF-16 without a mark": string(wide), "a NUL": secret + "\x00",
+	}
+}
+
+// Each kind of secret is the same with a byte-order mark and line ends of any kind, and refused with anything else around it.
+func TestSecrets_StandAlone(t *testing.T) {
+	t.Parallel()
+	secret := NewSecret()
+	dir := t.TempDir()
+	file := func(text string) string {
+		t.Helper()
+		f, err := os.CreateTemp(dir, "")
+		if err == nil {
+			_, err = f.WriteString(text)
+		}
+		if err = errors.Join(err, f.Close()); err != nil {
+			t.Fatal(err)
+		}
+		return f.Name()
+	}
+	read := map[string]func(value Secret, file string) error{
+		"secret": func(value Secret, file string) error {
+			got, err := readSecret("s", value, file)
+			if want, _ := secretMaterial("s", secret); err == nil && !bytes.Equal(got, want) {
+				return errors.New("another secret")
+			}
+			return err
+		},
+		"token": func(value Secret, file string) error {
+			got, err := GRPCConfig{Token: value, TokenFile: file}.BearerToken()
+			if err == nil && got != secret {
+				return errors.New("another token")
+			}
+			return err
+		},
+		"tokens": func(value Secret, file string) error {
+			got, err := AdminConfig{Token: value, TokenFile: file}.BearerToken()
+			if err == nil && got != secret {
+				return errors.New("another token")
+			}
+			return err
+		},
+		"previous keys": func(value Secret, file string) error {
+			_, err := SecretsConfig{PreviousKey: value, PreviousKeyFile: file}.previousKeys()
+			return err
+		},
+	}
+	for kind, read := range read {
+		for _, text := range []string{secret, secret + "\r\n", "\ufeff" + secret + "\r\n", " " + secret + "\u00a0\n\n"} {
+			if err := errors.Join(read(Secret(text), ""), read("", file(text))); err != nil {
+				t.Errorf("%s: %q: %v", kind, text, err)
+			}
+		}
+		for name, text := range decorated(secret) {
+			if name == "two" && (kind == "tokens" || kind == "previous keys") {
+				continue // a line each
+			}
+			for _, err := range []error{read(Secret(text), ""), read("", file(text))} {
+				if err == nil || strings.Contains(err.Error(), secret[6:]) {
+					t.Errorf("%s: %s: %v", kind, name, err)
+				}
+			}
+		}
+	}
+	converted, err := TextSecret([]byte(`"` + secret + `"`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, text := range []string{`"correct horse battery staple and some more of it"`, "“correct horse battery staple and some more of it”", `"` + converted + `"`, "# a comment\n" + converted,
+		"# a comment\ncorrect horse battery staple and some more of it", "correct horse battery staple and some more of it\n# a comment", "#comment\ncorrect horse battery staple and some more of it",
+		"CLUSTER_SECRET=correct horse battery staple and some more of it", "export TOKEN=correct horse battery staple and some more of it"} {
+		if _, err := readSecret("s", Secret(text), ""); err == nil {
+			t.Errorf("%.12s… is taken", text)
+		}
+	}
+	// What programs write: two lines of base64, and text with signs of all kinds.
+	for _, text := range []string{strings.Repeat("abcdefgh01234567", 4) + "\nABCDEFGH01234567+/==", "#correct horse battery staple, and some more = it"} {
+		if _, err := readSecret("s", Secret(text), ""); err != nil {
+			t.Errorf("%.12s…: %v", text, err)
+		}
+	}
+	if _, err := (GRPCConfig{Token: "correct horse battery staple\nand some more of it"}).BearerToken(); err == nil {
+		t.Error("a token of two lines is taken")
+	}
+	if _, err := newGossipKey(`"` + secret + `"`); err == nil {
+		t.Error("a key of gossip with quotes is taken")
+	}
+}
+
+// A converted secret has the bytes that were the secret when a file was taken as it stood.
+func TestTextSecret(t *testing.T) {
+	t.Parallel()
+	secret := NewSecret()
+	texts := decorated(secret)
+	texts["a mark"] = "\ufeff" + secret + "\r\n"
+	texts["any bytes"] = strings.Repeat("\x00\xff\x80abcdefghijk", 4)
+	for name, text := range texts {
+		converted, err := TextSecret([]byte(text))
+		if err != nil {
+			t.Errorf("%s: %v", name, err)
+			continue
+		}
+		got, err := readSecret("s", Secret(converted), "")
+		if err != nil || string(got) != strings.TrimSpace(text) {
+			t.Errorf("%s: %q, %v", name, got, err)
+		}
+	}
+	if got, err := TextSecret([]byte(secret + "\n")); err != nil || got != secret {
+		t.Errorf("a plain secret: %s, %v", got, err)
+	}
+	if _, err := TextSecret([]byte(`"short"`)); !errors.Is(err, ErrWeakSecret) {
+		t.Errorf("a short text: %v", err)
+	}
+	if _, err := secretMaterial("s", textPrefix+"abc%"); !errors.Is(err, ErrWeakSecret) {
+		t.Errorf("a damaged text: %v", err)
+	}
+}
+
+func TestReadSecret(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "secret")
+	if err := os.WriteFile(file, []byte(NewSecret()+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, tt := range []struct {
+		name  string
+		value Secret
+		file  string
+		ok    bool
+	}{
+		{"value", Secret(NewSecret()), "", true},
+		{"file", "", file, true},
+		{"both", Secret(NewSecret()), file, false},
+		{"neither", "", "", false},
+		{"no such file", "", file + ".none", false},
+	} {
+		if _, err := readSecret("secrets.key", tt.value, tt.file); (err == nil) != tt.ok {
+			t.Errorf("%s: %v, want ok=%t", tt.name, err, tt.ok)
+		}
+	}
+}
+
+func TestDeriveClusterKeys_SameSecretSameKeys(t *testing.T) {
+	t.Parallel()
+	one, err1 := deriveClusterKeys([]byte("one"))
+	again, err2 := deriveClusterKeys([]byte("one"))
+	two, err3 := deriveClusterKeys([]byte("two"))
+	if err := errors.Join(err1, err2, err3); err != nil {
+		t.Fatal(err)
+	}
+	if one != again {
+		t.Error("the same secret gives different keys")
+	}
+	if one.caSeed == two.caSeed || one.gossip == two.gossip || one.caSeed == one.gossip {
+		t.Error("different uses or secrets share a key")
+	}
+}
+
+func TestSealer(t *testing.T) {
+	t.Parallel()
+	one, err := newSealer([]byte("one"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	two, err := newSealer([]byte("two"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	plain := []byte("a signing key")
+	sealed, err := one.Seal("signing-key:1", plain)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if bytes.Contains(sealed, plain) {
+		t.Error("sealed value shows the plaintext")
+	}
+	if got, err := one.Open("signing-key:1", sealed); err != nil || !bytes.Equal(got, plain) {
+		t.Errorf("open: %q, %v", got, err)
+	}
+	if again, _ := one.Seal("signing-key:1", plain); bytes.Equal(again, sealed) {
+		t.Error("two seals of one value are the same")
+	}
+	for name, open := range map[string]func() ([]byte, error){
+		"other purpose": func() ([]byte, error) { return one.Open("signing-key:2", sealed) },
+		"other key":     func() ([]byte, error) { return two.Open("signing-key:1", sealed) },
+		"cut":           func() ([]byte, error) { return one.Open("signing-key:1", sealed[:len(sealed)-1]) },
+		"empty":         func() ([]byte, error) { return one.Open("signing-key:1", nil) },
+		"other version": func() ([]byte, error) { return one.Open("signing-key:1", append([]byte{2}, sealed[1:]...)) },
+	} {
+		if got, err := open(); !errors.Is(err, errSealed) {
+			t.Errorf("%s: %q, %v, want the one error of opening", name, got, err)
+		}
+	}
+}
+
+// A sealer with several keys opens what any of them sealed, and seals under the one that it is told to.
+func TestSealer_SeveralKeys(t *testing.T) {
+	t.Parallel()
+	sealer := func(secrets ...string) *Sealer {
+		t.Helper()
+		var keys [][]byte
+		for _, secret := range secrets {
+			keys = append(keys, []byte(secret))
+		}
+		s, err := newSealer(keys...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	seal := func(s *Sealer, text string) []byte {
+		t.Helper()
+		sealed, err := s.Seal("p", []byte(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return sealed
+	}
+	opens := func(s *Sealer, sealed []byte) bool {
+		_, err := s.Open("p", sealed)
+		return err == nil
+	}
+	old, fresh, both := sealer("old"), sealer("new"), sealer("new", "old", "old")
+	byOld := seal(old, "text")
+	if both.Keys() != 2 || !opens(both, byOld) || opens(fresh, byOld) {
+		t.Errorf("%d keys", both.Keys())
+	}
+	// What is in use is the cluster's to say.
+	if err := both.Use("p", byOld); err != nil {
+		t.Fatal(err)
+	}
+	if sealed := seal(both, "x"); !opens(old, sealed) || opens(fresh, sealed) {
+		t.Error("it seals under another key than the one in use")
+	}
+	if again, err := both.Reseal("p", byOld); again != nil || err != nil {
+		t.Errorf("what the key in use sealed was sealed anew: %v", err)
+	}
+	if err := both.Use("p", seal(fresh, "check")); err != nil {
+		t.Fatal(err)
+	}
+	anew, err := both.Reseal("p", byOld)
+	if err != nil || !opens(fresh, anew) || opens(old, anew) {
+		t.Errorf("sealed anew: %v", err)
+	}
+	if _, err := both.Reseal("q", byOld); !errors.Is(err, errSealed) {
+		t.Errorf("another purpose: %v", err)
+	}
+	if err := both.Use("p", seal(sealer("third"), "x")); !errors.Is(err, errSealed) {
+		t.Errorf("a key that is not held: %v", err)
+	}
+	if _, err := both.replace([][]byte{[]byte("old"), []byte("third")}); err == nil || both.Keys() != 2 {
+		t.Errorf("the key in use was taken away: %v", err)
+	}
+	if _, err := both.replace([][]byte{[]byte("third"), []byte("new")}); err != nil {
+		t.Fatal(err)
+	}
+	if sealed := seal(both, "x"); !opens(fresh, sealed) || opens(both, byOld) {
+		t.Error("after the exchange it seals under another key, or opens what it should not")
+	}
+}

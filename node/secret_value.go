@@ -1,0 +1,41 @@
+package node
+
+import (
+	"fmt"
+	"log/slog"
+)
+
+// Secret is a text that prints as "(set)" or "".
+type Secret string
+
+// secretMask stands for a secret wherever one is printed.
+const secretMask = "(set)"
+
+// String masks the secret.
+func (s Secret) String() string {
+	if s == "" {
+		return ""
+	}
+	return secretMask
+}
+
+// GoString masks the secret in %#v.
+func (s Secret) GoString() string { return fmt.Sprintf("node.Secret(%q)", s.String()) }
+
+// Format masks the secret under every verb, %x and %d included.
+func (s Secret) Format(f fmt.State, verb rune) {
+	switch {
+	case verb == 'v' && f.Flag('#'):
+		fmt.Fprint(f, s.GoString())
+	case verb == 'q':
+		fmt.Fprintf(f, "%q", s.String())
+	default:
+		fmt.Fprint(f, s.String())
+	}
+}
+
+// MarshalText masks the secret in every encoding that goes by text.
+func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+
+// LogValue masks the secret in logs.
+func (s Secret) LogValue() slog.Value { return slog.StringValue(s.String()) }

@@ -1,0 +1,101 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"sluice/authapi"
+	"sluice/raftfsm/state"
+)
+
+// settingsReadBound is how long a look at the settings waits to see what other nodes acknowledged before.
+const settingsReadBound = 500 * time.Millisecond
+
+// catchUpToSettings lets what is read next show what was acknowledged on any node before. It is an attempt: a cluster without a
+// leader answers from what this node knows.
+func (n *Node) catchUpToSettings(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, settingsReadBound)
+	defer cancel()
+	if err := (*apiCluster)(n).CatchUp(ctx); err != nil {
+		n.log.Debug("settings read without catching up", "component", "settings", "error", err)
+	}
+	n.takeUpSettings()
+}
+
+// proposeSettings makes text the settings of the cluster, where expected is still the newest version, and returns once this node goes
+// by them. restores is the version that a rollback brings back, nil for none.
+func (n *Node) proposeSettings(ctx context.Context, by authapi.Operator, source, text string, expected uint64, restores *uint64) (SettingsApplied, error) {
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+	defer cancel()
+	if err := (*apiCluster)(n).CatchUp(ctx); err != nil {
+		return SettingsApplied{}, err
+	}
+	n.takeUpSettings()
+	plan, err := n.planSettings(source, text)
+	if err != nil {
+		return SettingsApplied{}, err
+	}
+	out := SettingsApplied{SettingsPlan: plan}
+	if plan.Version != expected {
+		return out, errSettingsMoved(plan.Version, expected)
+	}
+	if plan.Same {
+		return out, nil
+	}
+	unheard, err := n.askSettings(ctx, source, text)
+	if err != nil {
+		return out, err
+	}
+	out.Notes = append(out.Notes, unheard...)
+	s := state.Settings{Version: expected + 1, Text: text}
+	if restores != nil {
+		s.Rollback, s.Restores = true, *restores
+	}
+	if err := n.api.PutSettings(ctx, by, s, changesText(plan.Changes)); err != nil {
+		var refusal *state.Refusal
+		if errors.As(err, &refusal) && refusal.Code == state.CodeConflict {
+			n.catchUpToSettings(ctx)
+			return out, errSettingsMoved(n.newestSettings().Version, expected)
+		}
+		return out, err
+	}
+	n.takeUpSettings()
+	out.Version, out.Applied = s.Version, true
+	return out, nil
+}
+
+// askSettings lets every other member check settings before they are proposed. One that does not answer is a note and no refusal: a
+// cluster must take settings while a node is down.
+func (n *Node) askSettings(ctx context.Context, source, text string) (notes []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	members, names := n.members(), n.nodeNames()
+	replies, errs := make([]settingsReply, len(members)), make([]error, len(members))
+	var wg sync.WaitGroup
+	for i, m := range members {
+		if m.ID != n.data.NodeID {
+			wg.Go(func() {
+				replies[i], errs[i] = n.rpc.checkSettings(ctx, m.ID, settingsRequest{Source: source, Text: text})
+			})
+		}
+	}
+	wg.Wait()
+	for i, m := range members {
+		who := fmt.Sprintf("node %s (%s)", m.ID, names[m.ID])
+		switch {
+		case errors.Is(errs[i], errNoSuchCall):
+			return nil, adminProblem(http.StatusConflict, "conflict", who+" is of a version whose settings do not change live, and would stop: upgrade it first")
+		case errs[i] != nil:
+			notes = append(notes, fmt.Sprintf("%s was not asked (%v): if these settings do not go with its configuration, it keeps those it has and is not ready", who, rootCause(errs[i])))
+		case len(replies[i].Mistakes) > 0:
+			p := adminProblem(http.StatusUnprocessableEntity, "invalid_input", who+" cannot take these settings: "+strings.Join(replies[i].Mistakes, "; "))
+			return nil, p
+		}
+	}
+	return notes, nil
+}

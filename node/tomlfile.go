@@ -1,0 +1,138 @@
+package node
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Mistake is one thing that is wrong with a configuration.
+type Mistake struct {
+	Source  string // the file, or the environment variable; "" where neither sets the key
+	Line    int    // from 1, within the file; 0 where there is none
+	Column  int    // from 1, in bytes; 0 where there is none
+	Key     string // as in "limits.anonymous.window" or "routes[0].upstream"; "" for a mistake of the text as a whole
+	Message string // never quotes a secret
+}
+
+// String is "FILE:LINE:COLUMN: key: message", without the parts that are not known.
+func (m Mistake) String() string {
+	var b strings.Builder
+	if m.Source != "" {
+		b.WriteString(m.Source)
+		if m.Line > 0 {
+			fmt.Fprintf(&b, ":%d:%d", m.Line, m.Column)
+		}
+		b.WriteString(": ")
+	}
+	if m.Key != "" {
+		b.WriteString(m.Key + ": ")
+	}
+	b.WriteString(m.Message)
+	return b.String()
+}
+
+// place is where a setting was made.
+type place struct {
+	source       string
+	line, column int
+	environment  bool
+}
+
+func (p place) String() string {
+	if p.line > 0 {
+		return fmt.Sprintf("%s:%d", p.source, p.line)
+	}
+	return p.source
+}
+
+// origins remembers where each setting was made, by key. It is filled while loading and only read afterwards.
+type origins struct {
+	file   string
+	places map[string]place
+}
+
+// at is the place of key, or of the nearest table or list around it that was named.
+func (o *origins) at(key string) (place, bool) {
+	if o == nil {
+		return place{}, false
+	}
+	for key != "" {
+		if p, ok := o.places[key]; ok {
+			return p, true
+		}
+		key = key[:max(strings.LastIndexAny(key, ".["), 0)]
+	}
+	return place{}, false
+}
+
+// mistake makes the Mistake for key, at the place where key was set.
+func (o *origins) mistake(key, format string, args ...any) Mistake {
+	m := Mistake{Key: key, Message: fmt.Sprintf(format, args...)}
+	if p, ok := o.at(key); ok {
+		m.Source, m.Line, m.Column = p.source, p.line, p.column
+	} else if o != nil {
+		m.Source = o.file
+	}
+	return m
+}
+
+// named reports whether key itself was set.
+func (o *origins) named(key string) bool {
+	_, ok := o.places[key]
+	return ok
+}
+
+// exactly is the place where key itself was set, or the first element of its list.
+func (o *origins) exactly(key string) (place, bool) {
+	if o == nil {
+		return place{}, false
+	}
+	if p, ok := o.places[key]; ok {
+		return p, true
+	}
+	p, ok := o.places[key+"[0]"]
+	if ok {
+		return p, true
+	}
+	// A variable of the environment sets one key of a table and not the table.
+	for _, known := range slices.Sorted(maps.Keys(o.places)) {
+		if strings.HasPrefix(known, key+".") {
+			return o.places[known], true
+		}
+	}
+	return place{}, false
+}
+
+// forget drops the places of key and of everything in it.
+func (o *origins) forget(key string) {
+	for known := range o.places {
+		if rest, ok := strings.CutPrefix(known, key); ok && (rest == "" || rest[0] == '.' || rest[0] == '[') {
+			delete(o.places, known)
+		}
+	}
+}
+
+func join(prefix, key string) string {
+	if prefix == "" {
+		return key
+	}
+	return prefix + "." + key
+}
+
+// splitKey takes "routes[0].rules[1].cost" apart: routes, 0, rules, 1, cost.
+func splitKey(key string) []string {
+	return strings.FieldsFunc(key, func(r rune) bool { return r == '.' || r == '[' || r == ']' })
+}
+
+// EnvironmentName is the variable that overrides a setting: "limits.anonymous.limit" is SLUICE_LIMITS__ANONYMOUS__LIMIT.
+func EnvironmentName(key string) string {
+	return environmentPrefix + strings.ToUpper(strings.Join(splitKey(key), "__"))
+}
+
+const environmentPrefix = "SLUICE_"
+
+// serviceLink matches the variables that Kubernetes sets in every pod for a Service whose name begins with sluice.
+var serviceLink = regexp.MustCompile(`^SLUICE_([A-Z0-9_]+_)?(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT|PORT_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)$`)

@@ -1,0 +1,97 @@
+package node
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/pelletier/go-toml/v2/unstable"
+)
+
+// locate finds line and column of every key and list element of a TOML document that is known to parse.
+func locate(data []byte) map[string]place {
+	l := locator{data: data, places: make(map[string]place), tables: make(map[string]int)}
+	l.parser.Reset(data)
+	prefix := ""
+	for l.parser.NextExpression() {
+		node := l.parser.Expression()
+		switch node.Kind {
+		case unstable.Table:
+			prefix = l.enter("", node.Key(), false)
+		case unstable.ArrayTable:
+			prefix = l.enter("", node.Key(), true)
+		case unstable.KeyValue:
+			l.keyValue(prefix, node)
+		}
+	}
+	return l.places
+}
+
+type locator struct {
+	parser unstable.Parser
+	data   []byte
+	places map[string]place
+	tables map[string]int // how many tables a list of tables has so far
+	offset int            // of line
+	line   int
+}
+
+// enter records the parts of a dotted key and returns the whole; more opens a new element of a list of tables.
+func (l *locator) enter(prefix string, key unstable.Iterator, more bool) string {
+	path := prefix
+	for key.Next() {
+		path = join(path, string(key.Node().Data))
+		if _, known := l.places[path]; !known {
+			l.places[path] = l.place(key.Node().Raw)
+		}
+		switch n := l.tables[path]; {
+		case more && key.IsLast():
+			l.tables[path]++
+			path = fmt.Sprintf("%s[%d]", path, n)
+			l.places[path] = l.place(key.Node().Raw)
+		case n > 0:
+			path = fmt.Sprintf("%s[%d]", path, n-1)
+		}
+	}
+	return path
+}
+
+func (l *locator) keyValue(prefix string, node *unstable.Node) {
+	l.value(l.enter(prefix, node.Key(), false), node.Value())
+}
+
+func (l *locator) value(path string, node *unstable.Node) {
+	switch node.Kind {
+	case unstable.InlineTable:
+		for children := node.Children(); children.Next(); {
+			if child := children.Node(); child.Kind == unstable.KeyValue {
+				l.keyValue(path, child)
+			}
+		}
+	case unstable.Array:
+		i := 0
+		for children := node.Children(); children.Next(); i++ {
+			child := children.Node()
+			element := fmt.Sprintf("%s[%d]", path, i)
+			if child.Raw.Length > 0 {
+				l.places[element] = l.place(child.Raw)
+			}
+			l.value(element, child)
+		}
+	}
+}
+
+// place turns an offset into line and column. Keys come in the order of the text, so that it counts on from the last.
+func (l *locator) place(r unstable.Range) place {
+	at := int(r.Offset)
+	if at < l.offset {
+		l.offset, l.line = 0, 0
+	}
+	for {
+		next := bytes.IndexByte(l.data[l.offset:at], '\n')
+		if next < 0 {
+			return place{line: l.line + 1, column: at - l.offset + 1}
+		}
+		l.offset += next + 1
+		l.line++
+	}
+}

@@ -1,0 +1,66 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Duration is a time.Duration written as "1s" or "15m".
+type Duration time.Duration
+
+// D returns d as the standard library's type.
+func (d Duration) D() time.Duration { return time.Duration(d) }
+
+// String writes d without zero parts: "15m", not "15m0s".
+func (d Duration) String() string {
+	s := time.Duration(d).String()
+	if strings.HasSuffix(s, "m0s") {
+		s = s[:len(s)-2]
+	}
+	if strings.HasSuffix(s, "h0m") {
+		s = s[:len(s)-2]
+	}
+	return s
+}
+
+// MarshalText is String.
+func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
+
+// UnmarshalText reads what time.ParseDuration does.
+func (d *Duration) UnmarshalText(text []byte) error {
+	v, err := time.ParseDuration(string(text))
+	if err != nil {
+		return errors.New(`want a duration with its unit, as in "500ms", "1s", "15m" or "720h"`)
+	}
+	*d = Duration(v)
+	return nil
+}
+
+// textProblem returns what is wrong with the text of any setting, "" for nothing: none begins or ends with a space, or has a control
+// character. The message quotes that character alone.
+func textProblem(text string) string {
+	if !utf8.ValidString(text) {
+		return "it is not UTF-8"
+	}
+	for _, r := range text {
+		if unicode.IsControl(r) {
+			return fmt.Sprintf("there is a control character (U+%04X) in it: take it out", r)
+		}
+	}
+	first, _ := utf8.DecodeRuneInString(text)
+	last, _ := utf8.DecodeLastRuneInString(text)
+	switch {
+	case text == "":
+	case unseen(first):
+		return fmt.Sprintf("there is a space (U+%04X) at its beginning: take it out", first)
+	case unseen(last):
+		return fmt.Sprintf("there is a space (U+%04X) at its end: take it out", last)
+	}
+	return ""
+}
+
+func unseen(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
