@@ -13,6 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"sluice/authapi/web"
 )
 
 // OperatorHeader, with the value 1, marks a call of the admin listener that comes over loopback without a token. The commands send it.
@@ -85,13 +87,13 @@ func (a *adminAccess) tokenOf(presented string) (found adminToken) {
 // has none, from anywhere. Without a token a caller on this machine has the configured role: one on loopback that sends OperatorHeader
 // and is neither a proxy for others nor a browser under a foreign name (DNS rebinding), or one on the Unix socket, whose file's
 // mode has let it in.
-func (a *adminAccess) check(r *http.Request, need adminRole) *AdminProblem {
+func (a *adminAccess) check(r *http.Request, need adminRole) *web.AdminProblem {
 	if need == adminOpen {
 		return nil
 	}
 	role, p, why := a.caller(r)
 	if p == nil && role < need {
-		why, p = refusedRole, adminProblem(http.StatusForbidden, "forbidden", fmt.Sprintf("this call needs the role %s, and this caller has %s", need, role))
+		why, p = refusedRole, web.NewAdminProblem(http.StatusForbidden, "forbidden", fmt.Sprintf("this call needs the role %s, and this caller has %s", need, role))
 	}
 	if p != nil {
 		a.refused[why].Add(1)
@@ -100,7 +102,7 @@ func (a *adminAccess) check(r *http.Request, need adminRole) *AdminProblem {
 	return p
 }
 
-func (a *adminAccess) caller(r *http.Request) (adminRole, *AdminProblem, refusal) {
+func (a *adminAccess) caller(r *http.Request) (adminRole, *web.AdminProblem, refusal) {
 	if text := r.Header.Get("Authorization"); text != "" {
 		scheme, token, _ := strings.Cut(text, " ")
 		if strings.EqualFold(scheme, "Bearer") {
@@ -111,12 +113,12 @@ func (a *adminAccess) caller(r *http.Request) (adminRole, *AdminProblem, refusal
 				return t.role, nil, 0
 			}
 		}
-		return adminOpen, adminProblem(http.StatusUnauthorized, "invalid_credential", "this is not a token of the admin listener"), refusedToken
+		return adminOpen, web.NewAdminProblem(http.StatusUnauthorized, "invalid_credential", "this is not a token of the admin listener"), refusedToken
 	}
 	local := a.isLocal(r)
 	if local && a.local != adminOpen {
 		if r.Header.Get(OperatorHeader) != "1" && !onSocket(r) {
-			return adminOpen, adminProblem(http.StatusForbidden, "forbidden", "a call without a token needs the header "+OperatorHeader+": 1"), refusedWithout
+			return adminOpen, web.NewAdminProblem(http.StatusForbidden, "forbidden", "a call without a token needs the header "+OperatorHeader+": 1"), refusedWithout
 		}
 		return a.local, nil, 0
 	}
@@ -125,9 +127,9 @@ func (a *adminAccess) caller(r *http.Request) (adminRole, *AdminProblem, refusal
 		whence = "all calls"
 	}
 	if len(*a.tokens.Load()) == 0 {
-		return adminOpen, adminProblem(http.StatusForbidden, "forbidden", whence+" need a token, and none is configured (admin.token_file, admin.read_token_file)"), refusedWithout
+		return adminOpen, web.NewAdminProblem(http.StatusForbidden, "forbidden", whence+" need a token, and none is configured (admin.token_file, admin.read_token_file)"), refusedWithout
 	}
-	return adminOpen, adminProblem(http.StatusUnauthorized, "authentication_required", whence+" need a token"), refusedWithout
+	return adminOpen, web.NewAdminProblem(http.StatusUnauthorized, "authentication_required", whence+" need a token"), refusedWithout
 }
 
 // isLocal reports whether the caller is on this machine and speaks for itself.

@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -281,5 +282,16 @@ func TestListenSocket(t *testing.T) {
 	}
 	if text, err := os.ReadFile(path); string(text) != "somebody's" {
 		t.Errorf("the file is gone: %v", err)
+	}
+}
+
+func TestAdminRoutes_AreWhatTokensMayName(t *testing.T) {
+	t.Parallel()
+	var patterns []string
+	for _, route := range (&adminServer{node: &Node{}}).routes() {
+		patterns = append(patterns, route.pattern)
+	}
+	if got := adminCalls(); !slices.Equal(got, patterns) {
+		t.Errorf("the configuration knows the calls\n%q\nand the listener serves\n%q", got, patterns)
 	}
 }

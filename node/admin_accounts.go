@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"sluice/authapi"
+	"sluice/authapi/web"
 )
 
 // The calls about users, organizations, signing keys and the audit log. What they do and refuse is authapi's; these are
@@ -26,7 +27,7 @@ func (a *adminServer) setOneTimePassword(r *http.Request, in PasswordRequest) (a
 
 func (a *adminServer) setPlan(r *http.Request, in PlanRequest) (any, error) {
 	if in.Plan == nil {
-		return nil, adminProblem(http.StatusUnprocessableEntity, "invalid_input", `plan is required; "" takes the plan away`)
+		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", `plan is required; "" takes the plan away`)
 	}
 	return a.node.api.SetPlan(r.Context(), operatorOf(r), r.PathValue("organization"), *in.Plan)
 }

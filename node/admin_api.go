@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -23,36 +24,9 @@ const (
 	adminChangeTimeout = 10 * time.Minute
 )
 
-// AdminProblem is an error of the admin API: application/problem+json (RFC 9457), as on the public listener.
-type AdminProblem struct {
-	Type   string `json:"type"`
-	Title  string `json:"title"`
-	Status int    `json:"status"`
-	Detail string `json:"detail,omitempty"`
-	Code   string `json:"code"` // one of docs/errors.md
-	// Errors tell every mistake of settings.
-	Errors []AdminFieldError `json:"errors,omitempty"`
-}
-
-// AdminFieldError is one mistake, as in a configuration.
-type AdminFieldError struct {
-	Field  string `json:"field"` // the key; "" for a mistake of the text as a whole
-	Detail string `json:"detail"`
-	Source string `json:"source,omitempty"` // what the caller called the document, or where the node's own configuration is
-	Line   int    `json:"line,omitempty"`   // from 1
-	Column int    `json:"column,omitempty"` // from 1, in bytes
-}
-
-// Error is for logs.
-func (p *AdminProblem) Error() string { return p.Code + ": " + p.Detail }
-
-func adminProblem(status int, code, detail string) *AdminProblem {
-	return &AdminProblem{Type: "about:blank", Title: http.StatusText(status), Status: status, Code: code, Detail: detail}
-}
-
 // adminProblemOf is the one table from errors to answers. listed is false where err belongs in the log.
-func adminProblemOf(err error) (p *AdminProblem, listed bool) {
-	var own *AdminProblem
+func adminProblemOf(err error) (p *web.AdminProblem, listed bool) {
+	var own *web.AdminProblem
 	var refused *refusedError
 	var refusal *state.Refusal
 	var public *authapi.Problem
@@ -68,17 +42,17 @@ func adminProblemOf(err error) (p *AdminProblem, listed bool) {
 			}
 			detail = strings.Join(fields, "; ")
 		}
-		return adminProblem(public.Status, public.Code, detail), true
+		return web.NewAdminProblem(public.Status, public.Code, detail), true
 	case errors.As(err, &refused):
-		return adminProblem(http.StatusConflict, "conflict", refused.reason), true
+		return web.NewAdminProblem(http.StatusConflict, "conflict", refused.reason), true
 	case errors.As(err, &refusal) && refusal.Code != state.CodeInvalid:
-		return adminProblem(http.StatusConflict, "conflict", "the cluster refused it: "+refusal.Code), true
-	case errors.Is(err, errNotLeader), errors.Is(err, errUnavailable), errors.Is(err, errNotSent), errors.Is(err, errNoAddress):
-		return adminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "nothing was changed: "+rootCause(err).Error()), true
-	case errors.Is(err, errUnknown), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		return adminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; look before you repeat the call: "+rootCause(err).Error()), true
+		return web.NewAdminProblem(http.StatusConflict, "conflict", "the cluster refused it: "+refusal.Code), true
+	case errors.Is(err, errNotLeader), errors.Is(err, state.ErrUnavailable), errors.Is(err, errNotSent), errors.Is(err, errNoAddress):
+		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "nothing was changed: "+rootCause(err).Error()), true
+	case errors.Is(err, state.ErrUnknown), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; look before you repeat the call: "+rootCause(err).Error()), true
 	}
-	return adminProblem(http.StatusInternalServerError, "internal_error", "the node's log says more"), false
+	return web.NewAdminProblem(http.StatusInternalServerError, "internal_error", "the node's log says more"), false
 }
 
 // anyQuery is for calls that check their query themselves.
@@ -97,7 +71,7 @@ func (a *adminServer) read(fn func(r *http.Request) (any, error), query ...strin
 }
 
 // checkQuery refuses parameters that a call does not take, and those that are there twice. It returns nil if there is none.
-func checkQuery(r *http.Request, known []string) *AdminProblem {
+func checkQuery(r *http.Request, known []string) *web.AdminProblem {
 	if slices.Contains(known, anyQuery) {
 		return nil
 	}
@@ -111,7 +85,7 @@ func checkQuery(r *http.Request, known []string) *AdminProblem {
 		default:
 			continue
 		}
-		return adminProblem(http.StatusUnprocessableEntity, "invalid_input", detail)
+		return web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", detail)
 	}
 	return nil
 }
@@ -133,7 +107,7 @@ func adminChangeUpTo[T any](a *adminServer, most int64, fn func(r *http.Request,
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 		if err != nil || kind != "application/json" {
-			a.refuse(w, adminProblem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must be application/json"))
+			a.refuse(w, web.NewAdminProblem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must be application/json"))
 			return
 		}
 		var in T
@@ -143,14 +117,14 @@ func adminChangeUpTo[T any](a *adminServer, most int64, fn func(r *http.Request,
 		var tooLarge *http.MaxBytesError
 		switch {
 		case errors.As(err, &tooLarge):
-			a.refuse(w, adminProblem(http.StatusRequestEntityTooLarge, "body_too_large", fmt.Sprintf("the body is longer than %d KiB", most>>10)))
+			a.refuse(w, web.NewAdminProblem(http.StatusRequestEntityTooLarge, "body_too_large", fmt.Sprintf("the body is longer than %d KiB", most>>10)))
 			return
 		case err != nil:
-			a.refuse(w, adminProblem(http.StatusBadRequest, "invalid_json", strings.TrimPrefix(err.Error(), "json: ")))
+			a.refuse(w, web.NewAdminProblem(http.StatusBadRequest, "invalid_json", strings.TrimPrefix(err.Error(), "json: ")))
 			return
 		}
 		if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
-			a.refuse(w, adminProblem(http.StatusBadRequest, "invalid_json", "the body holds more than one JSON object"))
+			a.refuse(w, web.NewAdminProblem(http.StatusBadRequest, "invalid_json", "the body holds more than one JSON object"))
 			return
 		}
 		// The listener's own time-outs are for reads.
@@ -186,7 +160,7 @@ func (a *adminServer) answer(w http.ResponseWriter, r *http.Request, v any, err 
 	w.Write(append(text, '\n'))
 }
 
-func (a *adminServer) refuse(w http.ResponseWriter, p *AdminProblem) {
+func (a *adminServer) refuse(w http.ResponseWriter, p *web.AdminProblem) {
 	text, err := json.Marshal(p)
 	if err != nil {
 		text = []byte(`{"type":"about:blank","title":"Internal Server Error","status":500,"code":"internal_error"}`)

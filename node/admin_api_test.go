@@ -9,6 +9,9 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
 )
 
 func TestAdminAccess_WhoMayCall(t *testing.T) {
@@ -75,9 +78,9 @@ func TestAdminChange_Bodies(t *testing.T) {
 		case "refused":
 			return nil, &refusedError{reason: "it would lose the quorum"}
 		case "unknown":
-			return nil, errUnknown
+			return nil, state.ErrUnknown
 		case "away":
-			return nil, errUnavailable
+			return nil, state.ErrUnavailable
 		case "broken":
 			return nil, errors.New("secret inner matter")
 		}
@@ -120,7 +123,7 @@ func TestAdminChange_Bodies(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var p AdminProblem
+		var p web.AdminProblem
 		err = json.NewDecoder(resp.Body).Decode(&p)
 		resp.Body.Close()
 		if err != nil || resp.StatusCode != test.status || p.Code != test.code {

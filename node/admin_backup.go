@@ -10,6 +10,7 @@ import (
 
 	"filippo.io/age"
 
+	"sluice/authapi/web"
 	"sluice/node/backup"
 )
 
@@ -43,7 +44,7 @@ func (a *adminServer) backup(w http.ResponseWriter, r *http.Request) {
 		defer done()
 		if !stale {
 			if err := a.node.upToDate(r.Context()); err != nil {
-				return adminProblem(http.StatusServiceUnavailable, "cluster_unavailable",
+				return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable",
 					"the leader does not confirm that this node is up to date ("+rootCause(err).Error()+"); a backup of what it has is made with stale=true")
 			}
 		}
@@ -77,13 +78,13 @@ func (a *adminServer) backupOptions(r *http.Request) (recipients []age.Recipient
 			for _, value := range values {
 				list, err := backup.ParseRecipients(value)
 				if err != nil {
-					return nil, false, adminProblem(http.StatusUnprocessableEntity, "invalid_input", "recipient: "+err.Error())
+					return nil, false, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "recipient: "+err.Error())
 				}
 				recipients = append(recipients, list...)
 			}
 		case "stale", "unencrypted":
 			if len(values) != 1 || values[0] != "true" && values[0] != "false" {
-				return nil, false, adminProblem(http.StatusUnprocessableEntity, "invalid_input", name+": want true or false")
+				return nil, false, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+": want true or false")
 			}
 			if name == "stale" {
 				stale = values[0] == "true"
@@ -91,12 +92,12 @@ func (a *adminServer) backupOptions(r *http.Request) (recipients []age.Recipient
 				plain = values[0] == "true"
 			}
 		default:
-			return nil, false, adminProblem(http.StatusUnprocessableEntity, "invalid_input", name+" is unknown: there are recipient, stale and unencrypted")
+			return nil, false, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+" is unknown: there are recipient, stale and unencrypted")
 		}
 	}
 	switch {
 	case plain && len(recipients) > 0:
-		return nil, false, adminProblem(http.StatusUnprocessableEntity, "invalid_input", "unencrypted and recipient exclude each other")
+		return nil, false, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "unencrypted and recipient exclude each other")
 	case plain || len(recipients) > 0:
 		return recipients, stale, nil
 	}
@@ -131,7 +132,7 @@ func (p *patientWriter) Write(data []byte) (int, error) {
 func (a *adminServer) restore(w http.ResponseWriter, r *http.Request) {
 	kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if err != nil || kind != "application/octet-stream" {
-		a.refuse(w, adminProblem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must be application/octet-stream"))
+		a.refuse(w, web.NewAdminProblem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must be application/octet-stream"))
 		return
 	}
 	control := http.NewResponseController(w)
@@ -147,15 +148,15 @@ func restoreOptions(r *http.Request) (o RestoreOptions, err error) {
 	for name, values := range r.URL.Query() {
 		switch {
 		case len(values) != 1:
-			return o, adminProblem(http.StatusUnprocessableEntity, "invalid_input", name+" is there more than once")
+			return o, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+" is there more than once")
 		case name == "replace":
 			o.Replace = values[0]
 		case name == "revoke_sessions" && (values[0] == "true" || values[0] == "false"):
 			o.RevokeSessions = values[0] == "true"
 		case name == "revoke_sessions":
-			return o, adminProblem(http.StatusUnprocessableEntity, "invalid_input", name+": want true or false")
+			return o, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+": want true or false")
 		default:
-			return o, adminProblem(http.StatusUnprocessableEntity, "invalid_input", name+" is unknown: there are replace and revoke_sessions")
+			return o, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+" is unknown: there are replace and revoke_sessions")
 		}
 	}
 	return o, nil

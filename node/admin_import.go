@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/web"
 	"sluice/raftfsm"
 )
 
@@ -60,11 +61,11 @@ func (a *adminServer) export(w http.ResponseWriter, r *http.Request) {
 func (a *adminServer) importLines(w http.ResponseWriter, r *http.Request) {
 	kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if err != nil || kind != "application/x-ndjson" {
-		a.refuse(w, adminProblem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must be application/x-ndjson"))
+		a.refuse(w, web.NewAdminProblem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must be application/x-ndjson"))
 		return
 	}
 	if !a.node.importing.take() {
-		a.refuse(w, adminProblem(http.StatusServiceUnavailable, "overloaded", fmt.Sprintf("this node takes in %d imports already", maxImports)))
+		a.refuse(w, web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", fmt.Sprintf("this node takes in %d imports already", maxImports)))
 		return
 	}
 	defer a.node.importing.release()
@@ -86,7 +87,7 @@ func (a *adminServer) importLines(w http.ResponseWriter, r *http.Request) {
 	}
 	var tooLarge *http.MaxBytesError
 	if errors.As(err, &tooLarge) {
-		err = adminProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the lines of one call are more than 16 MiB")
+		err = web.NewAdminProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the lines of one call are more than 16 MiB")
 	}
 	if report.Users+report.Keys > 0 && !dry {
 		event := operatorEvent("accounts.imported", a.node.data.NodeID, a.node.opts.clock(),
@@ -116,7 +117,7 @@ func importOptions(r *http.Request) (first int, dry bool, err error) {
 			ok = false
 		}
 		if !ok {
-			return 0, false, adminProblem(http.StatusUnprocessableEntity, "invalid_input", name+": there are first_line (from 1) and dry_run (true or false), once each")
+			return 0, false, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+": there are first_line (from 1) and dry_run (true or false), once each")
 		}
 	}
 	return first, dry, nil

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -73,7 +74,7 @@ func (a *adminServer) keyringRoutes() []adminRoute {
 		{"POST /v1/cluster/keyring/install", adminOperate, adminChangeOf(a, func(r *http.Request, in KeyringInstall) (any, error) {
 			key, err := newGossipKey(in.Key)
 			if err != nil {
-				return nil, adminProblem(http.StatusUnprocessableEntity, "invalid_input", err.Error())
+				return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", err.Error())
 			}
 			return a.node.changeKeyring(r, operatorEvent("gossip_key.installed", a.node.data.NodeID, a.node.opts.clock()), key.id, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 				return a.node.installGossipKey(ring, nodes, key)
@@ -151,7 +152,7 @@ func (n *Node) changeKeyring(r *http.Request, event state.AuditEvent, id string,
 	ctx := r.Context()
 	out := KeyringChanged{Key: id}
 	if id == "" {
-		return out, adminProblem(http.StatusUnprocessableEntity, "invalid_input", "key is required: a fingerprint, as GET /v1/cluster/keyring has it")
+		return out, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "key is required: a fingerprint, as GET /v1/cluster/keyring has it")
 	}
 	proposing, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
@@ -205,8 +206,8 @@ func (n *Node) changeKeyring(r *http.Request, event state.AuditEvent, id string,
 	return out, nil
 }
 
-func keyringConflict(format string, args ...any) *AdminProblem {
-	return adminProblem(http.StatusConflict, "conflict", fmt.Sprintf(format, args...))
+func keyringConflict(format string, args ...any) *web.AdminProblem {
+	return web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf(format, args...))
 }
 
 // installGossipKey adds a key that packets are opened with from then on.
@@ -280,8 +281,8 @@ func because(problem string) string {
 	return ": " + problem
 }
 
-func noGossipKey(id string) *AdminProblem {
-	return adminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("there is no key %q: they are named by their fingerprints, as `sluice cluster keyring list` shows", clipText(id, 40)))
+func noGossipKey(id string) *web.AdminProblem {
+	return web.NewAdminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("there is no key %q: they are named by their fingerprints, as `sluice cluster keyring list` shows", clipText(id, 40)))
 }
 
 // keyringPatience is how long a change waits until every node that runs goes by it.

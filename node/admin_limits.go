@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -216,7 +217,7 @@ func (a *adminServer) explainGet(r *http.Request) (any, error) {
 	q := r.URL.Query()
 	for name := range q {
 		if name != "subject" && name != "policy" && name != "route" {
-			return nil, adminProblem(http.StatusBadRequest, "invalid_request", "the query has subject, policy and route, and nothing else")
+			return nil, web.NewAdminProblem(http.StatusBadRequest, "invalid_request", "the query has subject, policy and route, and nothing else")
 		}
 	}
 	return a.node.explainLimits(r.Context(), LimitsQuery{Subject: q.Get("subject"), Policy: q.Get("policy"), Route: q.Get("route")})
@@ -231,20 +232,20 @@ func (a *adminServer) resetLimits(ctx context.Context, q LimitsQuery) (any, erro
 }
 
 // errSecretSubject keeps secrets out of URLs and logs.
-var errSecretSubject = adminProblem(http.StatusUnprocessableEntity, "invalid_input",
+var errSecretSubject = web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input",
 	"this is an API key itself: name it by its id (key_…), or by its SHA-256 as key_sha256 in the body of a POST")
 
 // subjectOf finds whom a query is about, and all that counts it.
 func (n *Node) subjectOf(q LimitsQuery) (authapi.Subject, error) {
 	switch {
 	case (q.Subject == "") == (q.KeySHA256 == ""):
-		return authapi.Subject{}, adminProblem(http.StatusUnprocessableEntity, "invalid_input", "give either subject or key_sha256")
+		return authapi.Subject{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "give either subject or key_sha256")
 	case strings.HasPrefix(q.Subject, "sk_"):
 		return authapi.Subject{}, errSecretSubject
 	case q.KeySHA256 != "":
 		hash, err := hex.DecodeString(q.KeySHA256)
 		if err != nil || len(hash) != 32 {
-			return authapi.Subject{}, adminProblem(http.StatusUnprocessableEntity, "invalid_input", "key_sha256 is not of 64 hexadecimal digits")
+			return authapi.Subject{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "key_sha256 is not of 64 hexadecimal digits")
 		}
 		return n.api.SubjectByKey([32]byte(hash))
 	}
@@ -262,10 +263,10 @@ func (n *Node) resolve(q LimitsQuery, only func(authapi.SubjectBucket) bool) (au
 	s, err := n.subjectOf(q)
 	switch {
 	case errors.Is(err, authapi.ErrSubject):
-		return s, adminProblem(http.StatusUnprocessableEntity, "invalid_input",
+		return s, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input",
 			"subject is neither an id (key_…, usr_…, org_…), nor a user's name, nor an address, nor a bucket's name of 32 hexadecimal digits")
 	case errors.Is(err, authapi.ErrNoSubject):
-		return s, adminProblem(http.StatusNotFound, "not_found", "there is no such key, user or organization")
+		return s, web.NewAdminProblem(http.StatusNotFound, "not_found", "there is no such key, user or organization")
 	case err != nil:
 		return s, err
 	}
@@ -280,12 +281,12 @@ func (n *Node) resolve(q LimitsQuery, only func(authapi.SubjectBucket) bool) (au
 	})
 	switch {
 	case q.Policy != "" && slices.Contains(s.Others, q.Policy):
-		return s, adminProblem(http.StatusUnprocessableEntity, "invalid_input", fmt.Sprintf(
+		return s, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", fmt.Sprintf(
 			"policy %s counts by more than the subject's name tells: name the bucket itself", q.Policy))
 	case (q.Policy != "" || q.Route != "") && len(s.Buckets) == 0:
-		return s, adminProblem(http.StatusNotFound, "not_found", "no such policy counts this subject")
+		return s, web.NewAdminProblem(http.StatusNotFound, "not_found", "no such policy counts this subject")
 	case len(s.Buckets) > maxExplained:
-		return s, adminProblem(http.StatusUnprocessableEntity, "invalid_input", fmt.Sprintf(
+		return s, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", fmt.Sprintf(
 			"%d buckets count this subject, and %d can be told at once: name a policy, or a route", len(s.Buckets), maxExplained))
 	}
 	return s, nil
@@ -333,7 +334,7 @@ func (n *Node) askBuckets(ctx context.Context, s *authapi.Subject) ([]explainAns
 			return n.askExplain(ctx, s), nil
 		}
 	}
-	return nil, adminProblem(http.StatusNotFound, "not_found", "no node that answers has counters of this bucket")
+	return nil, web.NewAdminProblem(http.StatusNotFound, "not_found", "no node that answers has counters of this bucket")
 }
 
 func (n *Node) askExplain(ctx context.Context, s *authapi.Subject) []explainAnswer {
@@ -453,7 +454,7 @@ func (n *Node) resetLimits(ctx context.Context, q LimitsQuery) (LimitsReset, err
 		}
 	}
 	if len(s.Buckets) == 0 {
-		return LimitsReset{}, adminProblem(http.StatusNotFound, "not_found", "no policy counts this subject alone")
+		return LimitsReset{}, web.NewAdminProblem(http.StatusNotFound, "not_found", "no policy counts this subject alone")
 	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
@@ -476,7 +477,7 @@ func (n *Node) resetLimits(ctx context.Context, q LimitsQuery) (LimitsReset, err
 func resetProblem(err error) error {
 	var refusal *state.Refusal
 	if errors.As(err, &refusal) && refusal.Code == state.CodeTooManyResets {
-		return adminProblem(http.StatusConflict, refusal.Code, "as many resets as can be remembered are still in force; try again when their windows have ended")
+		return web.NewAdminProblem(http.StatusConflict, refusal.Code, "as many resets as can be remembered are still in force; try again when their windows have ended")
 	}
 	return err
 }

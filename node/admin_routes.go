@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"sluice/authapi/web"
 )
 
 // adminRoute is one call of the admin listener. What is not in the table is not served.
@@ -66,7 +68,7 @@ func (a *adminServer) routes() []adminRoute {
 
 		// Who may call nothing is not told what there is.
 		{"/v1/", adminRead, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			a.refuse(w, adminProblem(http.StatusNotFound, "not_found", "there is no "+r.Method+" of this path"))
+			a.refuse(w, web.NewAdminProblem(http.StatusNotFound, "not_found", "there is no "+r.Method+" of this path"))
 		})},
 	}, a.keyringRoutes(), a.profiles())
 	for i := range list {

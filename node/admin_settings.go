@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"sluice/authapi/textfile"
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -58,7 +59,7 @@ func (a *adminServer) settingsVersions(r *http.Request) (any, error) {
 func (a *adminServer) settingsVersion(r *http.Request) (any, error) {
 	version, err := strconv.ParseUint(r.PathValue("version"), 10, 64)
 	if err != nil {
-		return nil, adminProblem(http.StatusNotFound, "not_found", "a version is a whole number")
+		return nil, web.NewAdminProblem(http.StatusNotFound, "not_found", "a version is a whole number")
 	}
 	a.node.catchUpToSettings(r.Context())
 	s, err := a.node.keptSettings(version)
@@ -72,7 +73,7 @@ func (a *adminServer) checkSettings(r *http.Request, in SettingsCheck) (any, err
 	a.node.catchUpToSettings(r.Context())
 	switch {
 	case (in.Text == nil) == (in.Version == nil):
-		return nil, adminProblem(http.StatusUnprocessableEntity, "invalid_input", "give either text or version")
+		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "give either text or version")
 	case in.Version != nil:
 		s, err := a.node.keptSettings(*in.Version)
 		if err != nil {
@@ -89,7 +90,7 @@ func (a *adminServer) checkSettings(r *http.Request, in SettingsCheck) (any, err
 
 func (a *adminServer) putSettings(r *http.Request, in SettingsPut) (any, error) {
 	if in.Text == nil || in.ExpectedVersion == nil {
-		return nil, adminProblem(http.StatusUnprocessableEntity, "invalid_input", "text and expected_version are required")
+		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "text and expected_version are required")
 	}
 	source, err := settingsSource(in.Source)
 	if err != nil {
@@ -100,7 +101,7 @@ func (a *adminServer) putSettings(r *http.Request, in SettingsPut) (any, error) 
 
 func (a *adminServer) rollBackSettings(r *http.Request, in SettingsRollback) (any, error) {
 	if in.Version == nil || in.ExpectedVersion == nil {
-		return nil, adminProblem(http.StatusUnprocessableEntity, "invalid_input", "version and expected_version are required")
+		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "version and expected_version are required")
 	}
 	a.node.catchUpToSettings(r.Context())
 	s, err := a.node.keptSettings(*in.Version)

@@ -9,6 +9,7 @@ import (
 
 	"filippo.io/age"
 
+	"sluice/authapi/web"
 	"sluice/node/backup"
 	"sluice/raftfsm"
 )
@@ -41,7 +42,7 @@ func (n *Node) contents(ctx context.Context) (backup.Summary, error) {
 // beginBackup takes one of the places for those who read everything.
 func (n *Node) beginBackup() (done func(), err error) {
 	if !n.backingUp.take() {
-		return nil, adminProblem(http.StatusServiceUnavailable, "overloaded", fmt.Sprintf("this node writes %d backups already", maxBackups))
+		return nil, web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", fmt.Sprintf("this node writes %d backups already", maxBackups))
 	}
 	return n.backingUp.release, nil
 }
@@ -55,7 +56,7 @@ func (n *Node) writeBackup(w io.Writer, recipients []age.Recipient) (backup.Head
 	defer m.Close()
 	header := n.backupHeader(m.Header())
 	if header.ClusterID == "" {
-		return header, adminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the cluster has not formed yet")
+		return header, web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the cluster has not formed yet")
 	}
 	return header, backup.Write(w, header, recipients, m.WriteSnapshot)
 }

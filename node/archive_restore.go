@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/authapi/web"
 	"sluice/node/backup"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -127,7 +128,7 @@ func (n *Node) restore(ctx context.Context, file *os.File, level uint64, how raf
 	}
 	if err != nil {
 		dropFile(merged)
-		return fmt.Errorf("%w: %w", errUnavailable, err)
+		return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
 	}
 	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: n.fsm.AppliedIndex(), Term: term, Size: info.Size()}
 	guarded := &guardedReader{r: merged, k: k, term: term}
@@ -143,9 +144,9 @@ func (n *Node) restore(ctx context.Context, file *os.File, level uint64, how raf
 	select {
 	case err = <-done:
 	case <-ctx.Done():
-		return fmt.Errorf("%w: %w", errUnknown, context.Cause(ctx))
+		return fmt.Errorf("%w: %w", state.ErrUnknown, context.Cause(ctx))
 	case <-k.stop:
-		return fmt.Errorf("%w: stopping", errUnknown)
+		return fmt.Errorf("%w: stopping", state.ErrUnknown)
 	}
 	switch {
 	case err == nil:
@@ -153,7 +154,7 @@ func (n *Node) restore(ctx context.Context, file *os.File, level uint64, how raf
 	case guarded.refused.Load(), errors.Is(err, raft.ErrNotLeader):
 		return errNotLeader
 	}
-	return fmt.Errorf("%w: %w", errUnknown, err)
+	return fmt.Errorf("%w: %w", state.ErrUnknown, err)
 }
 
 // mergeBackup writes what the nodes are to restore, with the fence up.
@@ -203,11 +204,11 @@ func (n *Node) mayReplace(o RestoreOptions) error {
 	id := m.Header().ClusterID
 	switch {
 	case id == "":
-		return adminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the cluster has not formed yet")
+		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the cluster has not formed yet")
 	case o.Replace != "" && o.Replace != id:
-		return adminProblem(http.StatusConflict, "conflict", fmt.Sprintf("this is cluster %s, not %s", id, clipText(o.Replace, 64)))
+		return web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("this is cluster %s, not %s", id, clipText(o.Replace, 64)))
 	case o.Replace == "" && !m.Empty():
-		return adminProblem(http.StatusConflict, "conflict",
+		return web.NewAdminProblem(http.StatusConflict, "conflict",
 			fmt.Sprintf("cluster %s has users: they, and all that came after the backup, would be gone; --force --yes-replace %s says that this is meant", id, id))
 	}
 	return nil
@@ -224,7 +225,7 @@ func (a *adminServer) restoreFrom(r *http.Request, body io.Reader, received func
 		return nil, err
 	}
 	if !n.restoring.TryLock() {
-		return nil, adminProblem(http.StatusConflict, "conflict", "another backup is being restored")
+		return nil, web.NewAdminProblem(http.StatusConflict, "conflict", "another backup is being restored")
 	}
 	defer n.restoring.Unlock()
 	file, header, contents, err := n.receiveBackup(body)
@@ -237,12 +238,12 @@ func (a *adminServer) restoreFrom(r *http.Request, body io.Reader, received func
 	}
 	if contents.Secrets == nil {
 		if header.Encrypted() {
-			return nil, adminProblem(http.StatusUnprocessableEntity, "invalid_backup", "it is encrypted, and its key is not sent to nodes: `sluice restore --key-file` decrypts it")
+			return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup", "it is encrypted, and its key is not sent to nodes: `sluice restore --key-file` decrypts it")
 		}
-		return nil, adminProblem(http.StatusUnprocessableEntity, "invalid_backup", "it is from before its cluster had formed")
+		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup", "it is from before its cluster had formed")
 	}
 	if err := n.api.OpensSecrets(contents.Secrets); err != nil {
-		return nil, adminProblem(http.StatusUnprocessableEntity, "invalid_backup",
+		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup",
 			"its secrets are sealed under a key that this node does not hold: put the secrets.key of the backup's cluster into secrets.previous_key_file on every node, reload them, and restore again")
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), adminChangeTimeout-time.Minute)
@@ -282,9 +283,9 @@ func backupProblem(err error) error {
 	var tooLarge *http.MaxBytesError
 	switch {
 	case errors.As(err, &tooLarge):
-		return adminProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the backup is too large")
+		return web.NewAdminProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the backup is too large")
 	case errors.Is(err, backup.ErrDamaged), errors.Is(err, backup.ErrVersion):
-		return adminProblem(http.StatusUnprocessableEntity, "invalid_backup", err.Error())
+		return web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup", err.Error())
 	}
 	return err
 }

@@ -216,8 +216,8 @@ var operatorNames = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@+-]{0,63}$`)
 // namedTokens checks admin.tokens, but for what is in the files.
 func (v *validator) namedTokens() {
 	known := map[string]bool{adminRead.String(): true, adminOperate.String(): true}
-	for _, route := range (&adminServer{node: &Node{}}).routes() {
-		known[route.pattern] = true
+	for _, call := range adminCalls() {
+		known[call] = true
 	}
 	for i, t := range v.c.Admin.Tokens {
 		key := fmt.Sprintf("admin.tokens[%d]", i)
@@ -232,5 +232,60 @@ func (v *validator) namedTokens() {
 				v.fail(key+".calls", `there is no call %s: want "read", "operate", or a call as in "POST /v1/users/{user}/password"`, quote(call))
 			}
 		}
+	}
+}
+
+// adminCalls returns the calls that admin.tokens may name. A test of the admin listener compares them with its routes.
+func adminCalls() []string {
+	return []string{
+		"GET /livez",
+		"GET /readyz",
+		"GET /metrics",
+		"GET /v1/cluster",
+		"POST /v1/cluster/remove",
+		"POST /v1/cluster/promote",
+		"POST /v1/cluster/demote",
+		"POST /v1/cluster/transfer-leader",
+		"POST /v1/cluster/rotate-signing-key",
+		"GET /v1/limits/explain",
+		"POST /v1/limits/explain",
+		"POST /v1/limits/reset",
+		"GET /v1/settings",
+		"GET /v1/settings/versions",
+		"GET /v1/settings/versions/{version}",
+		"POST /v1/settings/check",
+		"PUT /v1/settings",
+		"POST /v1/settings/rollback",
+		"GET /v1/users",
+		"GET /v1/users/{user}",
+		"GET /v1/users/{user}/sessions",
+		"POST /v1/users/{user}/disable",
+		"POST /v1/users/{user}/enable",
+		"POST /v1/users/{user}/password",
+		"POST /v1/sessions/{session}/end",
+		"GET /v1/organizations",
+		"POST /v1/organizations/{organization}/plan",
+		"POST /v1/organizations/{organization}/revoke-keys",
+		"GET /v1/keys",
+		"GET /v1/keys/{key}",
+		"POST /v1/keys/{key}/revoke",
+		"GET /v1/audit",
+		"GET /v1/secrets",
+		"POST /v1/secrets/rotate",
+		"GET /v1/contents",
+		"GET /v1/backup",
+		"POST /v1/restore",
+		"GET /v1/export",
+		"POST /v1/import",
+		"/v1/",
+		"GET /v1/cluster/keyring",
+		"POST /v1/cluster/keyring/install",
+		"POST /v1/cluster/keyring/use",
+		"POST /v1/cluster/keyring/remove",
+		"GET /debug/pprof/",
+		"GET /debug/pprof/cmdline",
+		"GET /debug/pprof/profile",
+		"GET /debug/pprof/symbol",
+		"GET /debug/pprof/trace",
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"sluice/authapi"
@@ -106,4 +107,65 @@ func prefixes(texts []string) ([]netip.Prefix, error) {
 		out = append(out, prefix)
 	}
 	return out, nil
+}
+
+// apiConfig maps the configuration to authapi's. The configuration is a valid one.
+// in is the configuration with the live settings in force. The caller adds the parts of the running node.
+func (c *Config) apiConfig(in *Config) (authapi.Config, error) {
+	proxies, err := prefixes(c.TrustedProxies)
+	if err != nil {
+		return authapi.Config{}, err
+	}
+	nat64, err := prefixes(c.NAT64Prefixes)
+	if err != nil {
+		return authapi.Config{}, err
+	}
+	live, err := in.apiLive()
+	if err != nil {
+		return authapi.Config{}, err
+	}
+	oauth, err := c.apiOAuth()
+	if err != nil {
+		return authapi.Config{}, err
+	}
+	oauth.RedirectURIs = live.RedirectURIs
+	return authapi.Config{
+		PublicURL:      strings.TrimRight(c.PublicURL, "/"),
+		TrustedProxies: proxies,
+		NAT64:          nat64,
+		Forwarded:      c.ForwardedHeader == "forwarded",
+		ProxyProtocol:  c.HTTP.ProxyProtocol,
+		Identity:       c.IdentityHeaders.names(),
+		CORS:           authapi.CORSConfig{Origins: slices.Clone(c.CORS.Origins), MaxAge: time.Duration(c.CORS.MaxAge)},
+		Auth: authapi.AuthConfig{
+			TokenTTL:            time.Duration(c.Auth.TokenTTL),
+			RefreshTTL:          time.Duration(c.Auth.RefreshTTL),
+			RefreshReuseGrace:   time.Duration(c.Auth.RefreshReuseGrace),
+			ServeStale:          c.Auth.OnStale == "serve",
+			SigningAlgorithm:    c.Auth.SigningAlgorithm,
+			SigningRotation:     time.Duration(c.Auth.SigningRotation),
+			MaxSessions:         c.Auth.MaxSessions,
+			CookieSessions:      c.Auth.CookieSessions,
+			AuditRetention:      time.Duration(c.Auth.AuditRetention),
+			ImportedKeyPrefixes: slices.Clone(c.Auth.ImportedKeyPrefixes),
+			NoCredentialCache:   !c.Auth.CredentialCache,
+			Argon2: authapi.Argon2Config{
+				MemoryKiB:   uint32(c.Auth.Argon2.MemoryKiB),
+				Iterations:  uint32(c.Auth.Argon2.Iterations),
+				Parallelism: uint8(c.Auth.Argon2.Parallelism),
+				Workers:     c.Auth.Argon2.Workers,
+				Queue:       c.Auth.Argon2.Queue,
+			},
+		},
+		OAuth:              oauth,
+		Limit:              live.Limit,
+		Routes:             live.Routes,
+		RoutesDefaultAllow: c.RoutesDefault == "allow",
+		APIHosts:           slices.Clone(c.APIHosts),
+		ScopeResources:     live.ScopeResources,
+
+		ReadTimeout: time.Duration(c.HTTP.ReadTimeout), WriteTimeout: time.Duration(c.HTTP.WriteTimeout),
+		IdleTimeout: time.Duration(c.HTTP.IdleTimeout),
+		MaxConns:    c.HTTP.MaxConns, MaxConnsPerIP: c.HTTP.MaxConnsPerIP, MaxHeader: c.HTTP.MaxHeader,
+	}, nil
 }

@@ -74,7 +74,7 @@ rules = [{ methods = ["*"] }]
 
 func TestLoadConfig_EnvironmentReachesEverySetting(t *testing.T) {
 	t.Parallel()
-	for _, name := range variableNames() {
+	for _, name := range variableNames(reflect.TypeFor[Config]()) {
 		cfg := DefaultConfig()
 		cfg.origins = &origins{places: make(map[string]place)}
 		for _, m := range cfg.override([]string{name + "=\x00"}) {
@@ -83,8 +83,8 @@ func TestLoadConfig_EnvironmentReachesEverySetting(t *testing.T) {
 			}
 		}
 	}
-	if len(variableNames()) < 70 {
-		t.Errorf("only %d variables", len(variableNames()))
+	if len(variableNames(reflect.TypeFor[Config]())) < 70 {
+		t.Errorf("only %d variables", len(variableNames(reflect.TypeFor[Config]())))
 	}
 }
 

@@ -106,13 +106,10 @@ func (c Config) readSettings(source, text string, kept bool) (next Config, secti
 		s.reset(&next, &defaults)
 		next.origins.forget(s.key)
 	}
-	for key, p := range places {
-		p.source = source
-		next.origins.places[key] = p
-	}
-	set := setter{origins: next.origins, kept: kept}
-	next.onlyLive(&set, document)
-	set.setTable(rootOf(&next), "", document)
+	next.origins.add(source, places)
+	set := newSetter(&next, next.origins, kept)
+	next.onlyLive(set, document)
+	set.setDocument(document)
 	next.fillEntries()
 
 	// A value that could not be read has left its default behind, which says nothing about the document.
@@ -141,11 +138,7 @@ func (c Config) readSettings(source, text string, kept bool) (next Config, secti
 
 // forSettings is a copy that shares nothing with c that reading settings changes.
 func (c Config) forSettings() Config {
-	own := &origins{places: make(map[string]place)}
-	if c.origins != nil {
-		own.file, own.places = c.origins.file, maps.Clone(c.origins.places)
-	}
-	c.origins = own
+	c.origins = c.origins.clone()
 	c.Plans, c.OAuth.Providers = maps.Clone(c.Plans), maps.Clone(c.OAuth.Providers)
 	c.Limits.Policies, c.Routes = slices.Clone(c.Limits.Policies), slices.Clone(c.Routes)
 	for i := range c.Routes {

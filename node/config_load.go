@@ -94,7 +94,7 @@ func LoadIdentity(path string, environ []string) (cluster, dataDirectory string,
 // readConfig is LoadConfig without the check of what the values mean.
 func readConfig(path string, environ []string) (Config, []Mistake, error) {
 	cfg := DefaultConfig()
-	cfg.origins = &origins{file: path, places: make(map[string]place)}
+	cfg.origins = newOrigins(path)
 	var mistakes []Mistake
 	if path != "" {
 		data, err := os.ReadFile(path)
@@ -124,12 +124,9 @@ func (c *Config) decode(path string, data []byte) (mistakes []Mistake, readable 
 	if mistake != nil {
 		return []Mistake{*mistake}, false
 	}
-	for key, p := range locate(text) {
-		p.source = path
-		c.origins.places[key] = p
-	}
-	s := setter{origins: c.origins}
-	s.setTable(rootOf(c), "", document)
+	c.origins.add(path, locate(text))
+	s := newSetter(c, c.origins, false)
+	s.setDocument(document)
 	return s.mistakes, true
 }
 
@@ -275,12 +272,8 @@ func (c *Config) fillEntries() {
 // fillSignIn gives sign-ins the limit of all anonymous requests if that lets more through and they have none of their own: it was raised for a
 // proxy or an office whose people share one address.
 func (c *Config) fillSignIn() {
-	if c.origins != nil {
-		for key := range c.origins.places {
-			if strings.HasPrefix(key, "limits.sign_in") {
-				return
-			}
-		}
+	if c.origins.hasPrefix("limits.sign_in") {
+		return
 	}
 	l := &c.Limits
 	l.SignIn = DefaultConfig().Limits.SignIn
@@ -326,9 +319,9 @@ func (c *Config) override(environ []string) []Mistake {
 			return cmp.Compare(a, b)
 		})
 	})
-	s := setter{origins: c.origins}
+	s := newSetter(c, c.origins, false)
 	for _, v := range variables {
-		s.setVariable(rootOf(c), v.name, v.path, v.value)
+		s.setVariable(v.name, v.path, v.value)
 	}
 	// A secret of one kind replaces one of the other: that the file names a file is no reason to refuse the variable.
 	type pair struct {
@@ -348,7 +341,7 @@ func (c *Config) override(environ []string) []Mistake {
 		defer p.put()
 	}
 	for _, pair := range pairs {
-		value, file := c.origins.places[pair.value], c.origins.places[pair.file]
+		value, file := c.origins.of(pair.value), c.origins.of(pair.file)
 		if value.environment && !file.environment {
 			*pair.clearFile = ""
 		}

@@ -664,10 +664,10 @@ func FuzzLoadConfig(f *testing.F) {
 	if example, err := os.ReadFile(examplePath); err == nil {
 		f.Add(example, "x")
 	}
-	names := append(variableNames(), "SLUICE_ROUTES__0__RULES__0__COST", "SLUICE_PLANS__A__LIMIT")
+	names := append(variableNames(reflect.TypeFor[Config]()), "SLUICE_ROUTES__0__RULES__0__COST", "SLUICE_PLANS__A__LIMIT")
 	f.Fuzz(func(t *testing.T, data []byte, value string) {
 		cfg := DefaultConfig()
-		cfg.origins = &origins{file: "f", places: make(map[string]place)}
+		cfg.origins = newOrigins("f")
 		mistakes, _ := cfg.decode("f", data)
 		if len(data) > 0 {
 			mistakes = append(mistakes, cfg.override([]string{names[len(data)%len(names)] + "=" + value})...)

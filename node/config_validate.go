@@ -124,10 +124,10 @@ var (
 )
 
 func (v *validator) identity() {
-	if v.c.Name != "" && !nodeName.MatchString(v.c.Name) {
+	if v.c.Name != "" && !validName(v.c.Name) {
 		v.fail("name", "want up to 63 letters, digits, dots, dashes and underscores, not %s", quote(v.c.Name))
 	}
-	if !nodeName.MatchString(v.c.Cluster) {
+	if !validName(v.c.Cluster) {
 		v.fail("cluster", "want 1 to 63 letters, digits, dots, dashes and underscores, not %s", quote(v.c.Cluster))
 	}
 	if v.c.DataDir == "" {
@@ -631,3 +631,6 @@ func (v *validator) scopes() {
 		}
 	}
 }
+
+// validName reports whether a node or a cluster may have this name.
+func validName(name string) bool { return nodeName.MatchString(name) }

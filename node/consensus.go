@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"sluice/authapi"
 	"sluice/raftfsm/state"
 )
 
@@ -49,7 +50,7 @@ func (n *Node) upToDate(ctx context.Context) error {
 // may be from before a rotation, and sealed under a key that was taken away since.
 func (n *Node) onFreshState(ctx context.Context, check func() error) error {
 	err := check()
-	if !errors.Is(err, ErrOtherKey) {
+	if !errors.Is(err, authapi.ErrSecretsKey) {
 		return err
 	}
 	for n.freshness.catchUp(ctx) != nil {

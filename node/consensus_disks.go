@@ -91,8 +91,8 @@ func newStorage(config StorageConfig, look func(string) (DiskSpace, error), raft
 // close ends the waiting for room.
 func (s *storage) close() { s.stopOnce.Do(func() { close(s.stop) }) }
 
-// levelOf is the level of a volume that was at before.
-func (c *StorageConfig) levelOf(before spaceLevel, space DiskSpace) spaceLevel {
+// nextLevel is the level of a volume that was at before.
+func nextLevel(c *StorageConfig, before spaceLevel, space DiskSpace) spaceLevel {
 	low, critical := c.marks(space.Size)
 	few, none := int64(fewInodes), int64(noInodes)
 	below := func(level spaceLevel, mark, inodes int64) bool {
@@ -124,7 +124,7 @@ func (s *storage) check(v *volume) spaceLevel {
 		return v.level
 	}
 	before := v.level
-	v.space, v.err, v.level = space, nil, s.config.levelOf(before, space)
+	v.space, v.err, v.level = space, nil, nextLevel(&s.config, before, space)
 	if v.level == before {
 		return v.level
 	}
@@ -270,7 +270,7 @@ func (s *storage) admit(cmd state.Command) error {
 	}
 	s.refusedWrites.Add(1)
 	if !s.alone.Load() {
-		return fmt.Errorf("%w: leadership is being handed over, for lack of disk space", errUnavailable)
+		return fmt.Errorf("%w: leadership is being handed over, for lack of disk space", state.ErrUnavailable)
 	}
 	return &refusedError{reason: "no node that could lead has disk space left"}
 }

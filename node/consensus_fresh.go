@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi"
 	"sluice/raftfsm/state"
 )
 
@@ -100,7 +99,7 @@ func (f *freshness) catchUp(ctx context.Context) error {
 	f.mu.Lock()
 	if f.closed {
 		f.mu.Unlock()
-		return fmt.Errorf("%w: stopping", errUnavailable)
+		return fmt.Errorf("%w: stopping", state.ErrUnavailable)
 	}
 	if f.next == nil {
 		f.next = &flight{done: make(chan struct{})}
@@ -158,7 +157,7 @@ func (f *freshness) probe(ctx context.Context, patience time.Duration) error {
 			wait = min(2*wait, retryMost)
 		case <-ctx.Done():
 			timer.Stop()
-			return fmt.Errorf("%w: freshness not confirmed: %w", errUnavailable, err)
+			return fmt.Errorf("%w: freshness not confirmed: %w", state.ErrUnavailable, err)
 		}
 	}
 }
@@ -228,7 +227,7 @@ func (b *barriers) ask(ctx context.Context, patience time.Duration) (uint64, err
 	if len(b.waiting) >= maxBarrierWaiters {
 		b.rejected++
 		b.mu.Unlock()
-		return 0, errUnavailable
+		return 0, state.ErrUnavailable
 	}
 	b.waiting = append(b.waiting, w)
 	b.mu.Unlock()
@@ -319,8 +318,8 @@ func (b *barriers) soonest() (wait time.Duration, any bool) {
 	return wait, len(b.waiting) > 0
 }
 
-func (b *barriers) count() authapi.QueueCount {
+func (b *barriers) count() queueCount {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return authapi.QueueCount{Name: "barriers", Length: int64(len(b.waiting)), Max: maxBarrierWaiters, Rejected: b.rejected}
+	return queueCount{Name: "barriers", Length: int64(len(b.waiting)), Max: maxBarrierWaiters, Rejected: b.rejected}
 }

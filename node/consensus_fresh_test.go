@@ -72,7 +72,7 @@ func TestFreshness_ProbeTriesAgainAndGivesUp(t *testing.T) {
 		fail.Store(1 << 40)
 		began := time.Now()
 		err := f.catchUp(t.Context())
-		if !errors.Is(err, errUnavailable) || time.Since(began) > probeTimeout+time.Second {
+		if !errors.Is(err, state.ErrUnavailable) || time.Since(began) > probeTimeout+time.Second {
 			t.Errorf("without a leader: %v after %s", err, time.Since(began))
 		}
 	})

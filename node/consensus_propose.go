@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/authapi/histogram"
+	"sluice/node/tracing"
 	"sluice/raftfsm/state"
 )
 
@@ -61,13 +62,13 @@ func newRequestID() (id [16]byte) {
 // propose implements authapi.Cluster.Propose.
 func (p *proposer) propose(ctx context.Context, requestID [16]byte, cmd state.Command) (state.Result, error) {
 	defer since(p.took, time.Now())
-	ctx, ended := spanWithin(ctx, "propose "+strings.TrimPrefix(fmt.Sprintf("%T", cmd), "state."))
+	ctx, ended := tracing.SpanWithin(ctx, "propose "+strings.TrimPrefix(fmt.Sprintf("%T", cmd), "state."))
 	result, err := p.try(ctx, requestID, cmd)
 	ended(err)
 	switch {
 	case err == nil:
 		p.done.Add(1)
-	case errors.Is(err, errUnknown):
+	case errors.Is(err, state.ErrUnknown):
 		p.unknown.Add(1)
 	default:
 		p.unavailable.Add(1)
@@ -87,10 +88,10 @@ func (p *proposer) try(ctx context.Context, requestID [16]byte, cmd state.Comman
 	}
 	// What another node would apply could not be waited for here.
 	if reason := p.standby(); reason != "" {
-		return state.Result{}, fmt.Errorf("%w: %s", errUnavailable, reason)
+		return state.Result{}, fmt.Errorf("%w: %s", state.ErrUnavailable, reason)
 	}
 	if !p.own.take() {
-		return state.Result{}, fmt.Errorf("%w: %d proposals wait already", errUnavailable, maxProposals)
+		return state.Result{}, fmt.Errorf("%w: %d proposals wait already", state.ErrUnavailable, maxProposals)
 	}
 	defer p.own.release()
 	result, err := p.untilDone(ctx, cmd, envelope)
@@ -100,10 +101,10 @@ func (p *proposer) try(ctx context.Context, requestID [16]byte, cmd state.Comman
 	// Read-your-writes: the client's next request may come to this node.
 	k := p.consensus()
 	if k == nil {
-		return state.Result{}, fmt.Errorf("%w: stopping", errUnknown)
+		return state.Result{}, fmt.Errorf("%w: stopping", state.ErrUnknown)
 	}
 	if err := k.fsm.WaitApplied(ctx, result.Index); err != nil {
-		return state.Result{}, fmt.Errorf("%w: applied by the cluster but not here yet: %w", errUnknown, err)
+		return state.Result{}, fmt.Errorf("%w: applied by the cluster but not here yet: %w", state.ErrUnknown, err)
 	}
 	return result, nil
 }
@@ -130,7 +131,7 @@ func (p *proposer) untilDone(ctx context.Context, cmd state.Command, envelope []
 		switch {
 		case errors.As(err, &refused):
 			return state.Result{}, p.ended(unknown, err)
-		case errors.Is(err, errNotLeader), errors.Is(err, errUnavailable), errors.Is(err, errNotSent), errors.Is(err, errNoAddress):
+		case errors.Is(err, errNotLeader), errors.Is(err, state.ErrUnavailable), errors.Is(err, errNotSent), errors.Is(err, errNoAddress):
 		default:
 			unknown = true
 		}
@@ -153,9 +154,9 @@ func (p *proposer) untilDone(ctx context.Context, cmd state.Command, envelope []
 // ended is the error of a proposal that was given up.
 func (p *proposer) ended(unknown bool, cause error) error {
 	if unknown {
-		return fmt.Errorf("%w: %w", errUnknown, cause)
+		return fmt.Errorf("%w: %w", state.ErrUnknown, cause)
 	}
-	return fmt.Errorf("%w: %w", errUnavailable, cause)
+	return fmt.Errorf("%w: %w", state.ErrUnavailable, cause)
 }
 
 // attempt tries once, here or at the leader.
@@ -184,10 +185,10 @@ func (p *proposer) serve(ctx context.Context, envelope []byte) (state.Result, er
 	}
 	k := p.consensus()
 	if k == nil {
-		return state.Result{}, errUnavailable
+		return state.Result{}, state.ErrUnavailable
 	}
 	if !p.foreign.take() {
-		return state.Result{}, errUnavailable
+		return state.Result{}, state.ErrUnavailable
 	}
 	defer p.foreign.release()
 	if k.leads() {
@@ -199,7 +200,7 @@ func (p *proposer) serve(ctx context.Context, envelope []byte) (state.Result, er
 }
 
 // apply proposes an entry as the leader and waits until this node has applied it.
-// Errors: errNotLeader and errUnavailable mean that nothing happened; anything else leaves the outcome unknown.
+// Errors: errNotLeader and state.ErrUnavailable mean that nothing happened; anything else leaves the outcome unknown.
 func (k *consensus) apply(ctx context.Context, envelope []byte) (state.Result, error) {
 	if !k.leads() {
 		return state.Result{}, errNotLeader
@@ -214,7 +215,7 @@ func (k *consensus) apply(ctx context.Context, envelope []byte) (state.Result, e
 
 // commit is apply of what may be in the log.
 func (k *consensus) commit(ctx context.Context, envelope []byte) (_ state.Result, err error) {
-	ctx, ended := spanWithin(ctx, "replicate")
+	ctx, ended := tracing.SpanWithin(ctx, "replicate")
 	defer func() { ended(err) }()
 	future, err := k.enqueue(envelope)
 	if err != nil {
@@ -243,7 +244,7 @@ func classify(err error) error {
 	case errors.Is(err, raft.ErrNotLeader):
 		return errNotLeader
 	case errors.Is(err, raft.ErrEnqueueTimeout), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return fmt.Errorf("%w: %w", errUnavailable, err)
+		return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
 	default:
 		return fmt.Errorf("apply: %w", err)
 	}

@@ -59,7 +59,7 @@ func TestQueues_Flood(t *testing.T) {
 		runtime.Gosched()
 	}
 	for range flood - maxBarrierWaiters {
-		if _, err := b.ask(ctx, time.Hour); !errors.Is(err, errUnavailable) {
+		if _, err := b.ask(ctx, time.Hour); !errors.Is(err, state.ErrUnavailable) {
 			t.Fatalf("beyond the bound: %v", err)
 		}
 	}
@@ -79,7 +79,7 @@ func TestQueues_Flood(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range flood - maxProposals {
-		if _, err := p.propose(t.Context(), [16]byte{}, state.Barrier{}); !errors.Is(err, errUnavailable) {
+		if _, err := p.propose(t.Context(), [16]byte{}, state.Barrier{}); !errors.Is(err, state.ErrUnavailable) {
 			t.Fatalf("a proposal beyond the bound: %v", err)
 		}
 	}
@@ -88,7 +88,7 @@ func TestQueues_Flood(t *testing.T) {
 	k := new(consensus)
 	p.consensus = func() *consensus { return k }
 	for range flood - maxProposals {
-		if _, err := p.serve(t.Context(), envelope); !errors.Is(err, errUnavailable) {
+		if _, err := p.serve(t.Context(), envelope); !errors.Is(err, state.ErrUnavailable) {
 			t.Fatalf("a forwarded proposal beyond the bound: %v", err)
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"sluice/raftfsm/state"
 )
 
 // enqueue hands a proposal to Raft, unless nothing may be proposed now.
@@ -13,7 +15,7 @@ func (k *consensus) enqueue(envelope []byte) (raft.ApplyFuture, error) {
 	k.fence.RLock()
 	defer k.fence.RUnlock()
 	if k.fenced {
-		return nil, fmt.Errorf("%w: a backup is being restored", errUnavailable)
+		return nil, fmt.Errorf("%w: a backup is being restored", state.ErrUnavailable)
 	}
 	return k.raft.Apply(k.stamped(envelope), enqueueTimeout), nil
 }

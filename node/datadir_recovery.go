@@ -105,3 +105,14 @@ func (d *dataDir) unfinishedRecovery() error {
 	}
 	return err
 }
+
+// readRecovery fills plan and reports true if a recovery is under way.
+func (d *dataDir) readRecovery(plan *recoveryPlan) (begun bool, err error) {
+	return d.read(recoveryFile, plan)
+}
+
+// beginRecovery stores the plan. No node starts on the directory until endRecovery is called.
+func (d *dataDir) beginRecovery(plan *recoveryPlan) error { return d.write(recoveryFile, plan) }
+
+// endRecovery removes the plan of a finished recovery.
+func (d *dataDir) endRecovery() error { return d.remove(recoveryFile) }

@@ -83,7 +83,7 @@ func (l *leaving) wait(ctx context.Context) error {
 		defer l.mu.Unlock()
 		return l.err
 	case <-ctx.Done():
-		return fmt.Errorf("%w: %w", errUnknown, context.Cause(ctx))
+		return fmt.Errorf("%w: %w", state.ErrUnknown, context.Cause(ctx))
 	}
 }
 
@@ -91,7 +91,7 @@ func (l *leaving) wait(ctx context.Context) error {
 func (n *Node) startLeaving(ctx context.Context, req leaveRequest) error {
 	lim := n.limits.limiter.Load()
 	if n.consensus.Load() == nil || lim == nil {
-		return errUnavailable
+		return state.ErrUnavailable
 	}
 	if !n.leaving.begin() {
 		return nil

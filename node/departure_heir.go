@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
 
 // handoverDir holds the parts of lists that are on their way, one file a leaver, and the list that this node itself hands
@@ -92,7 +93,7 @@ func (p *peerCalls) serveBequest(_ context.Context, caller string, part bequestP
 	n := (*Node)(p)
 	k := n.consensus.Load()
 	if k == nil || n.limits.limiter.Load() == nil {
-		return bequestReply{}, errUnavailable
+		return bequestReply{}, state.ErrUnavailable
 	}
 	if err := p.isMember(k, caller); err != nil {
 		return bequestReply{}, err

@@ -6,6 +6,9 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
 )
 
 // removePatience is how long an operator's call waits for a node to leave cleanly.
@@ -28,7 +31,7 @@ type RemovedNode struct {
 func (a *adminServer) removeNode(ctx context.Context, in RemoveNode) (any, error) {
 	n := a.node
 	if in.Node == "" {
-		return nil, adminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
+		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
 	}
 	target, err := n.memberNamed(in.Node)
 	if err != nil {
@@ -83,7 +86,7 @@ func (n *Node) haveLeave(ctx context.Context, id string, force bool) error {
 			return &refusedError{reason: "it stopped answering while it left; --force removes it as it is"}
 		}
 		if !pause(ctx, removePoll) {
-			return fmt.Errorf("%w: %w", errUnknown, context.Cause(ctx))
+			return fmt.Errorf("%w: %w", state.ErrUnknown, context.Cause(ctx))
 		}
 	}
 }

@@ -23,7 +23,7 @@ type openFiles struct {
 }
 
 // filesNeeded adds up what the configuration allows for.
-func (c *Config) filesNeeded() uint64 {
+func filesNeeded(c *Config) uint64 {
 	n := ownFiles + c.HTTP.MaxConns + maxPendingHandshakes + maxServers*maxConnsPerPeer
 	if c.Admin.Listen != "" {
 		n += maxAdminConns
@@ -45,7 +45,7 @@ func (c *Config) filesNeeded() uint64 {
 // to the public listener are bounded by what is left: refused one by one they are a busy node, while a node that runs out of
 // descriptors cannot open its own files.
 func checkFiles(c *Config, raise func() (uint64, error), log *slog.Logger) (files openFiles, maxConns int, err error) {
-	files.needed, maxConns = c.filesNeeded(), c.HTTP.MaxConns
+	files.needed, maxConns = filesNeeded(c), c.HTTP.MaxConns
 	if files.limit, err = raise(); err != nil {
 		log.Warn("limit of open files not known", "error", err)
 		return openFiles{needed: files.needed}, maxConns, nil

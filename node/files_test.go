@@ -12,7 +12,7 @@ func TestCheckFiles(t *testing.T) {
 	t.Parallel()
 	c := DefaultConfig()
 	c.HTTP.MaxConns = 10_000
-	base, needed := c, c.filesNeeded()
+	base, needed := c, filesNeeded(&c)
 	for _, test := range []struct {
 		name   string
 		limit  uint64
@@ -44,7 +44,7 @@ func TestCheckFiles(t *testing.T) {
 		})
 	}
 	c.GRPC.Listen, c.Routes = ":9000", []RouteConfig{{Upstreams: []string{"http://a", "http://b"}, MaxRequests: 100}}
-	if got, want := c.filesNeeded(), needed+uint64(c.GRPC.MaxConns)+200; got != want {
+	if got, want := filesNeeded(&c), needed+uint64(c.GRPC.MaxConns)+200; got != want {
 		t.Fatalf("with a listener for gRPC and a route %d files are needed, want %d", got, want)
 	}
 }

@@ -5,8 +5,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"sluice/authapi"
 )
 
 // slots bounds how many do something at the same time, and counts who was turned away.
@@ -30,8 +28,8 @@ func (s *slots) take() bool {
 
 func (s *slots) release() { <-s.taken }
 
-func (s *slots) count(name string) authapi.QueueCount {
-	return authapi.QueueCount{Name: name, Length: int64(len(s.taken)), Max: int64(cap(s.taken)), Rejected: s.rejected.Load()}
+func (s *slots) count(name string) queueCount {
+	return queueCount{Name: name, Length: int64(len(s.taken)), Max: int64(cap(s.taken)), Rejected: s.rejected.Load()}
 }
 
 // broadcast wakes everybody who waits. The zero value is ready. Take the channel first, then look at the state, then
@@ -67,4 +65,11 @@ func pause(ctx context.Context, d time.Duration) bool {
 	case <-ctx.Done():
 		return false
 	}
+}
+
+// queueCount describes a queue at one moment.
+type queueCount struct {
+	Name        string
+	Length, Max int64
+	Rejected    uint64 // turned away because the queue was full
 }

@@ -87,7 +87,7 @@ func (n *Node) openKeyring(stored state.GossipKeyring) (*runningKeyring, error) 
 	for _, k := range stored.Keys {
 		key, err := n.sealer.Open(authapi.GossipKeyPurpose(k.ID), k.Sealed)
 		if err != nil {
-			return nil, fmt.Errorf("%w: the key of gossip %s: %w", ErrOtherKey, k.ID, err)
+			return nil, fmt.Errorf("%w: the key of gossip %s: %w", authapi.ErrSecretsKey, k.ID, err)
 		}
 		if len(key) != 32 || gossipKeyID(key) != k.ID {
 			return nil, fmt.Errorf("the key of gossip %s is garbled", k.ID)

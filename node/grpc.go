@@ -48,7 +48,7 @@ func (n *Node) listenGRPC() error {
 			return err
 		}
 		c.TLS = n.grpcCertificates.grpcTLS()
-		n.wg.Go(func() { n.grpcCertificates.watch(n.ctx) })
+		n.wg.Go(func() { watchFiles(n.ctx, n.grpcCertificates.reload) })
 	}
 	if n.grpcListener, err = net.Listen("tcp", g.Listen); err != nil {
 		return fmt.Errorf("listen for grpc: %w", err)

@@ -8,11 +8,13 @@ import (
 	"strings"
 
 	"github.com/hashicorp/raft"
+
+	"sluice/raftfsm/state"
 )
 
 // handOver makes another voter the leader and waits until this node does not lead, or ctx ends. If to names a node, it is tried once.
 // Otherwise the best one that answers is tried, then the next. Nodes with a storage level above worst are left out. On a follower nothing
-// happens. Errors: errNoSuccessor, errUnavailable, a *refusedError if to cannot lead.
+// happens. Errors: errNoSuccessor, state.ErrUnavailable, a *refusedError if to cannot lead.
 func (n *Node) handOver(ctx context.Context, to string, worst spaceLevel) error {
 	k := n.consensus.Load()
 	for {
@@ -34,7 +36,7 @@ func (n *Node) handOver(ctx context.Context, to string, worst spaceLevel) error 
 			n.log.Info("leadership not handed over", "to", next.ID, "error", err)
 		}
 		if !pause(ctx, removePoll) {
-			return fmt.Errorf("%w: hand over: %w", errUnavailable, err)
+			return fmt.Errorf("%w: hand over: %w", state.ErrUnavailable, err)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/authapi"
 	"sluice/raftfsm/state"
 )
 
@@ -198,7 +199,7 @@ func (p *peerCalls) serveJoin(ctx context.Context, caller string, req joinReques
 	fresh, all := n.opens(append(req.Keys, req.Key))
 	switch {
 	case !fresh:
-		return joinReply{}, &refusedError{reason: ErrOtherKey.Error()}
+		return joinReply{}, &refusedError{reason: authapi.ErrSecretsKey.Error()}
 	case !all: // while the key is replaced, and until a new leader has seen that it is
 		return joinReply{}, errSealing
 	}
@@ -271,11 +272,11 @@ func (p *peerCalls) serveJoin(ctx context.Context, caller string, req joinReques
 }
 
 // errSealing is what a node is told that joins without a key that may still be needed; it asks again.
-var errSealing = fmt.Errorf("%w: secrets at rest may still be sealed under a key that the joining node does not hold", errUnavailable)
+var errSealing = fmt.Errorf("%w: secrets at rest may still be sealed under a key that the joining node does not hold", state.ErrUnavailable)
 
 // joinRequest completes a request to be taken in with who asks.
 func (n *Node) joinRequest(req joinRequest) joinRequest {
-	ring := n.sealer.ring.Load()
+	ring := n.sealer.current()
 	req.Address, req.Key, req.Keys, req.Level = n.peerAddress, ring.configured().fingerprint, ring.fingerprints(), state.Level
 	req.Name = n.chosenName()
 	return req
@@ -287,11 +288,11 @@ func (n *Node) opens(keys [][]byte) (fresh, all bool) {
 	holds := func(fingerprint []byte) bool {
 		return slices.ContainsFunc(keys, func(key []byte) bool { return bytes.Equal(key, fingerprint) })
 	}
-	ring := n.sealer.ring.Load()
+	ring := n.sealer.current()
 	fresh, all = holds(ring.inUse().fingerprint), true
 	if r, ok := n.api.Resealing(); !ok || !r.Done {
-		for _, key := range ring.keys {
-			all = all && holds(key.fingerprint)
+		for _, fingerprint := range ring.fingerprints() {
+			all = all && holds(fingerprint)
 		}
 	}
 	return fresh, fresh && all

@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+
+	"sluice/authapi/web"
 )
 
 // needMajority refuses a change that could not be made now: too few voters answer. It returns as soon as enough of them have, and after
 // statusTimeout at the latest.
-func (n *Node) needMajority(ctx context.Context) *AdminProblem {
+func (n *Node) needMajority(ctx context.Context) *web.AdminProblem {
 	var voters []member
 	for _, m := range n.members() {
 		if m.Voter {
@@ -44,6 +46,6 @@ func (n *Node) needMajority(ctx context.Context) *AdminProblem {
 	if alive == 1 {
 		verb = "answers"
 	}
-	return adminProblem(http.StatusServiceUnavailable, "cluster_unavailable",
+	return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable",
 		fmt.Sprintf("%d of %d voters %s: nothing can be changed. Start the others, or see `sluice cluster recover`", alive, len(voters), verb))
 }

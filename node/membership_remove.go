@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/oklog/ulid/v2"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -133,7 +134,7 @@ func (p *peerCalls) serveRemove(ctx context.Context, caller string, req removeRe
 		try, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
 		if err := n.handOver(try, "", spaceLow); err != nil {
-			return fmt.Errorf("%w: %w", errUnavailable, err)
+			return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
 		}
 		return errNotLeader
 	}
@@ -231,9 +232,9 @@ func (n *Node) memberNamed(text string) (member, error) {
 	}
 	switch {
 	case len(found) == 0:
-		return member{}, adminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("%s is no member, by id or name", quote(text)))
+		return member{}, web.NewAdminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("%s is no member, by id or name", quote(text)))
 	case len(found) > 1:
-		return member{}, adminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%d members have the name %s: say which one by its id", len(found), quote(text)))
+		return member{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%d members have the name %s: say which one by its id", len(found), quote(text)))
 	}
 	return found[0], nil
 }
@@ -282,7 +283,7 @@ func (a *adminServer) transferLeader(ctx context.Context, in TransferLeader) (an
 			return TransferredLeader{Leader: leader}, nil
 		}
 		if !pause(ctx, removePoll) {
-			return nil, fmt.Errorf("%w: no other leader seen yet", errUnknown)
+			return nil, fmt.Errorf("%w: no other leader seen yet", state.ErrUnknown)
 		}
 	}
 }

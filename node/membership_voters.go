@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
 )
 
 // pathVote is the call by which a node asks the leader to let a member vote, or not.
@@ -129,7 +132,7 @@ func (p *peerCalls) serveVote(ctx context.Context, caller string, req voteReques
 			try, cancel := context.WithTimeout(ctx, 5*time.Second)
 			defer cancel()
 			if err := n.handOver(try, "", spaceLow); err != nil {
-				return fmt.Errorf("%w: %w", errUnavailable, err)
+				return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
 			}
 			return errNotLeader
 		}
@@ -189,7 +192,7 @@ type ChangedVote struct {
 func (a *adminServer) changeVote(ctx context.Context, in ChangeVote, voter bool) (any, error) {
 	n := a.node
 	if in.Node == "" {
-		return nil, adminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
+		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
 	}
 	target, err := n.memberNamed(in.Node)
 	if err != nil {

@@ -63,7 +63,7 @@ var adminMetrics = []metric{
 		return s.n.adminCertificates.expiry()
 	})},
 	{"sluice_admin_certificate_failing", kindGauge, "Whether the admin listener's files hold no pair that could be loaded, so that an older one is in use.", one(func(s *scrape) float64 {
-		return flag(s.n.adminCertificates != nil && s.n.adminCertificates.failing.Load())
+		return flag(s.n.adminCertificates.isFailing())
 	})},
 }
 
@@ -85,7 +85,7 @@ var secretsMetrics = []metric{
 		return float64(s.n.sealer.Keys())
 	})},
 	{"sluice_secrets_key_rotated", kindGauge, "Whether the key in use is the first one of this node's configuration.", one(func(s *scrape) float64 {
-		return flag(s.n.sealer.ring.Load().sealer == 0)
+		return flag(s.n.sealer.current().rotated())
 	})},
 	{"sluice_secrets_key_missing", kindGauge, "Whether the cluster seals under a key that this node does not hold: it does not start again without it.", one(func(s *scrape) float64 {
 		return flag(s.n.secretsAmiss.Load())
@@ -108,10 +108,13 @@ func ofResealing(read func(*sealing) int) func(*scrape, *samples) {
 
 // queues lists all that waits for something on this node, and the bounds of it. docs/resources.md has what happens beyond each.
 func (n *Node) queues() []authapi.QueueCount {
-	list := []authapi.QueueCount{
+	var list []authapi.QueueCount
+	for _, q := range []queueCount{
 		n.proposer.own.count("proposals"), n.proposer.foreign.count("forwarded"), n.calls.count("peer_calls"), n.backingUp.count("backups"), n.importing.count("imports"),
 		n.barriers.count(),
 		{Name: "gossip", Length: int64(len(n.gossip.inbox)), Max: int64(cap(n.gossip.inbox)), Rejected: uint64(n.gossip.dropped.Load())},
+	} {
+		list = append(list, authapi.QueueCount(q))
 	}
 	return append(list, n.api.Queues()...)
 }

@@ -99,7 +99,7 @@ var metrics = []metric{
 		return s.n.certificates.expiry()
 	})},
 	{"sluice_http_certificate_failing", kindGauge, "Whether its files hold no pair that could be loaded, so that an older one is in use.", one(func(s *scrape) float64 {
-		return flag(s.n.certificates != nil && s.n.certificates.failing.Load())
+		return flag(s.n.certificates.isFailing())
 	})},
 	{"sluice_http_client_address_malformed_total", kindCounter, "Times a trusted proxy named a client in a way that could not be used.", func(s *scrape, out *samples) {
 		for _, m := range s.n.api.MalformedAddresses() {
@@ -154,7 +154,7 @@ var metrics = []metric{
 		return s.n.grpcCertificates.expiry()
 	})},
 	{"sluice_grpc_certificate_failing", kindGauge, "Whether its files hold no pair that could be loaded, so that an older one is in use.", one(func(s *scrape) float64 {
-		return flag(s.n.grpcCertificates != nil && s.n.grpcCertificates.failing.Load())
+		return flag(s.n.grpcCertificates.isFailing())
 	})},
 
 	{"sluice_limit_decisions_total", kindCounter, "Decisions by policy; a request that several policies refuse counts for each.", func(s *scrape, out *samples) {

@@ -12,3 +12,11 @@
 // The package knows no HTTP payload of the public API: package authapi does, over the small interfaces that this
 // package implements.
 package node
+
+import "sluice/authapi/web"
+
+// AdminProblem is an error of the admin API. See [web.AdminProblem].
+type AdminProblem = web.AdminProblem
+
+// AdminFieldError is one mistake of an [AdminProblem].
+type AdminFieldError = web.AdminFieldError

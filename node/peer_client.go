@@ -31,7 +31,7 @@ type rpcClient struct {
 }
 
 // call sends one request and returns the body of an answer that says it was done.
-// Errors: a *leaderHint, errUnavailable and *refusedError mean that nothing happened, and so does errNotSent; anything
+// Errors: a *leaderHint, state.ErrUnavailable and *refusedError mean that nothing happened, and so does errNotSent; anything
 // else leaves the outcome unknown.
 func (c *rpcClient) call(ctx context.Context, target, method, path string, body []byte, limit int64, header ...string) ([]byte, error) {
 	text, _, err := c.callFrom(ctx, target, method, path, body, limit, header...)
@@ -88,7 +88,7 @@ func (c *rpcClient) callFrom(ctx context.Context, target, method, path string, b
 		if len(text) > 0 {
 			return nil, "", &notYetError{reason: string(text)}
 		}
-		return nil, "", errUnavailable
+		return nil, "", state.ErrUnavailable
 	case outcomeRefused:
 		if theirs := resp.Header.Get(headerClusterID); theirs != "" && c.otherCluster != nil {
 			c.otherCluster(target, theirs)

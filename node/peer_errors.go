@@ -5,7 +5,7 @@ import (
 	"errors"
 	"net"
 
-	"sluice/authapi"
+	"sluice/raftfsm/state"
 )
 
 // Errors between nodes.
@@ -28,10 +28,6 @@ var (
 	errNoProtocol = errors.New("the peer chose no protocol")
 	// errNotLeader: the asked node does not lead. Nothing happened.
 	errNotLeader = errors.New("not the leader")
-	// errUnavailable: it did not happen and may be tried again. The same value that authapi answers 503 for.
-	errUnavailable = authapi.ErrUnavailable
-	// errUnknown: it may have happened; only a repetition under the same request id is safe.
-	errUnknown = authapi.ErrUnknown
 	// errStandsBack: this node stands back from leading and sends nothing through Raft.
 	errStandsBack = errors.New("this node stands back from leading")
 	// errNotSent: the call never left this node.
@@ -57,12 +53,12 @@ func (e *leaderHint) Error() string { return "not the leader, which may be " + e
 
 func (e *leaderHint) Is(target error) bool { return target == errNotLeader }
 
-// notYetError is an errUnavailable with its reason.
+// notYetError is an state.ErrUnavailable with its reason.
 type notYetError struct{ reason string }
 
 func (e *notYetError) Error() string { return e.reason }
 
-func (e *notYetError) Is(target error) bool { return target == errUnavailable }
+func (e *notYetError) Is(target error) bool { return target == state.ErrUnavailable }
 
 // rootCause is the innermost error, which is what a person wants to read in one line.
 func rootCause(err error) error {

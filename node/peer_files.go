@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
@@ -166,20 +165,6 @@ func (f *fileCredentials) held() (held [3][sha256.Size]byte) {
 	return held
 }
 
-// watch reloads what changes until ctx ends.
-func (f *fileCredentials) watch(ctx context.Context) {
-	ticker := time.NewTicker(certificateEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-			_ = f.reload(false) // it has logged its error
-		}
-	}
-}
-
 // expiry is when the certificate and its authority end, in Unix seconds; 0 without one.
 func (f *fileCredentials) expiry() (cert, ca float64) {
 	if f == nil || f.current.Load().cert == nil {
@@ -218,5 +203,5 @@ func (n *Node) watchPeerFiles() {
 		n.dialer.recheck()
 	}
 	f.mu.Unlock()
-	n.wg.Go(func() { f.watch(n.ctx) })
+	n.wg.Go(func() { watchFiles(n.ctx, f.reload) })
 }

@@ -182,7 +182,7 @@ func (r forwardReply) result() (state.Result, error) {
 		if len(r.Body) > 0 {
 			return state.Result{}, &notYetError{reason: string(r.Body)}
 		}
-		return state.Result{}, errUnavailable
+		return state.Result{}, state.ErrUnavailable
 	case outcomeRefused:
 		return state.Result{}, &refusedError{reason: string(r.Body)}
 	default:

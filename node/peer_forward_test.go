@@ -109,7 +109,7 @@ func TestForwarder_OutcomesStayApart(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range maxForwardCalls {
 		wg.Go(func() {
-			if _, err := f.forward(t.Context(), "nod_a", []byte{1}, under); err == nil || errors.Is(err, errNotSent) || errors.Is(err, errUnavailable) {
+			if _, err := f.forward(t.Context(), "nod_a", []byte{1}, under); err == nil || errors.Is(err, errNotSent) || errors.Is(err, state.ErrUnavailable) {
 				t.Errorf("call %d, cut off: got %v, want an unknown outcome", i, err)
 			}
 		})
@@ -163,10 +163,10 @@ func TestRPC_Forwards(t *testing.T) {
 	for i, check := range []func(state.Result, error) bool{
 		func(r state.Result, err error) bool { return err == nil && r.Index == 9 },
 		func(_ state.Result, err error) bool { return errors.As(err, &hint) && hint.leaderID == "nod_leader" },
-		func(_ state.Result, err error) bool { return errors.Is(err, errUnavailable) },
+		func(_ state.Result, err error) bool { return errors.Is(err, state.ErrUnavailable) },
 		func(_ state.Result, err error) bool { return errors.As(err, &refused) && refused.reason == "no" },
 		func(_ state.Result, err error) bool {
-			return err != nil && !errors.Is(err, errUnavailable) && !errors.Is(err, errNotLeader) && !errors.Is(err, errNotSent)
+			return err != nil && !errors.Is(err, state.ErrUnavailable) && !errors.Is(err, errNotLeader) && !errors.Is(err, errNotSent)
 		},
 	} {
 		if result, err := replies[i].result(); !check(result, err) {
@@ -193,7 +193,7 @@ func (s *forwardsService) serveForward(_ context.Context, _ string, envelope []b
 	case 1:
 		return state.Result{}, errNotLeader
 	case 2:
-		return state.Result{}, fmt.Errorf("%w: full", errUnavailable)
+		return state.Result{}, fmt.Errorf("%w: full", state.ErrUnavailable)
 	case 3:
 		return state.Result{}, &refusedError{reason: "no"}
 	}

@@ -53,7 +53,7 @@ const (
 )
 
 // peerService is what a node does for its peers. Methods are called concurrently; caller is the authenticated peer.
-// Their errors: errNotLeader (nothing happened), errUnavailable (nothing happened), *refusedError, anything else is an
+// Their errors: errNotLeader (nothing happened), state.ErrUnavailable (nothing happened), *refusedError, anything else is an
 // unknown outcome.
 type peerService interface {
 	hello(caller string) helloReply
@@ -160,7 +160,7 @@ func (s *rpcServer) guard(next http.Handler) http.Handler {
 			s.service.heard(nodeAddr{ID: id.NodeID, Peer: peer, Gossip: gossip})
 		}
 		if !s.slots.take() {
-			s.fail(w, errUnavailable)
+			s.fail(w, state.ErrUnavailable)
 			return
 		}
 		defer s.slots.release()
@@ -275,7 +275,7 @@ func outcomeOf(err error) (outcome string, status int, text string) {
 	switch {
 	case errors.Is(err, errNotLeader):
 		return outcomeNotLeader, http.StatusMisdirectedRequest, ""
-	case errors.Is(err, errUnavailable):
+	case errors.Is(err, state.ErrUnavailable):
 		var early *notYetError
 		if errors.As(err, &early) {
 			text = early.reason

@@ -343,10 +343,10 @@ func TestRPC(t *testing.T) {
 			var hint *leaderHint
 			return errors.Is(err, errNotLeader) && errors.As(err, &hint) && hint.leaderID == "nod_leader"
 		}},
-		{"unavailable", errUnavailable, func(err error) bool { return errors.Is(err, errUnavailable) }},
+		{"unavailable", state.ErrUnavailable, func(err error) bool { return errors.Is(err, state.ErrUnavailable) }},
 		{"refused", &refusedError{reason: "no"}, func(err error) bool { return errors.As(err, &refused) }},
 		{"anything else is unknown", io.ErrUnexpectedEOF, func(err error) bool {
-			return err != nil && !errors.Is(err, errUnavailable) && !errors.Is(err, errNotLeader) && !errors.Is(err, errNotSent)
+			return err != nil && !errors.Is(err, state.ErrUnavailable) && !errors.Is(err, errNotLeader) && !errors.Is(err, errNotSent)
 		}},
 	} {
 		service.forward = func(caller string, envelope []byte) (state.Result, error) {

@@ -7,6 +7,8 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
+
+	"sluice/node/tracing"
 )
 
 var traceContext propagation.TraceContext
@@ -16,7 +18,7 @@ func traceCall(req *http.Request) (*http.Request, func(error)) {
 	if !trace.SpanContextFromContext(req.Context()).IsValid() {
 		return req, func(error) {}
 	}
-	ctx, ended := spanWithin(req.Context(), "call "+req.URL.Path, trace.WithSpanKind(trace.SpanKindClient),
+	ctx, ended := tracing.SpanWithin(req.Context(), "call "+req.URL.Path, trace.WithSpanKind(trace.SpanKindClient),
 		trace.WithAttributes(attribute.String("sluice.peer", req.URL.Host)))
 	traceContext.Inject(ctx, propagation.HeaderCarrier(req.Header))
 	return req.WithContext(ctx), ended

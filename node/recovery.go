@@ -110,7 +110,7 @@ func Recover(cfg Config, o RecoverOptions) (report Recovery, err error) {
 		return report, errors.New("this node is no member of a cluster yet: there is nothing to recover")
 	}
 	var plan recoveryPlan
-	begun, err := s.data.read(recoveryFile, &plan)
+	begun, err := s.data.readRecovery(&plan)
 	if err != nil {
 		return report, err
 	}
@@ -138,7 +138,7 @@ func Recover(cfg Config, o RecoverOptions) (report Recovery, err error) {
 		if plan.Backup, err = s.data.copyAside(now); err != nil {
 			return report, fmt.Errorf("copy aside, nothing was changed: %w", err)
 		}
-		if err := s.data.write(recoveryFile, &plan); err != nil {
+		if err := s.data.beginRecovery(&plan); err != nil {
 			return report, err
 		}
 	}
@@ -153,7 +153,7 @@ func Recover(cfg Config, o RecoverOptions) (report Recovery, err error) {
 	if err := s.data.setMembership(plan.ClusterID, now, true); err != nil {
 		return report, err
 	}
-	if err := s.data.remove(recoveryFile); err != nil {
+	if err := s.data.endRecovery(); err != nil {
 		return report, err
 	}
 	report.Done = true
@@ -201,7 +201,7 @@ func openRecovered(cfg Config, now time.Time, log *slog.Logger) (_ *recoveredSto
 	if s.snaps, err = raft.NewFileSnapshotStoreWithLogger(dir, snapshotsKept, hlog); err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
-	if begun, err := s.data.read(recoveryFile, new(recoveryPlan)); err != nil {
+	if begun, err := s.data.readRecovery(new(recoveryPlan)); err != nil {
 		return nil, err
 	} else if begun {
 		// The state may be of the new id already, and the newest snapshot not: all of it is in the log and the snapshots.

@@ -28,7 +28,7 @@ func (n *Node) openAdmin() error {
 			return err
 		}
 		config = n.adminCertificates.adminTLS()
-		n.wg.Go(func() { n.adminCertificates.watch(n.ctx) })
+		n.wg.Go(func() { watchFiles(n.ctx, n.adminCertificates.reload) })
 	}
 	if n.opts.admin == nil {
 		if n.opts.admin, err = listenAdmin(c); err != nil {

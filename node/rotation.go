@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/web"
 )
 
 // SecretsStatus is the answer of GET /v1/secrets: how secrets at rest are sealed. Keys are told by names that say nothing of them.
@@ -50,7 +51,7 @@ type RotatedSecrets struct {
 
 // sealing is what this node says of itself.
 func (n *Node) sealing() *sealing {
-	ring := n.sealer.ring.Load()
+	ring := n.sealer.current()
 	out := &sealing{Keys: ring.fingerprints(), InUse: ring.inUse().fingerprint}
 	if k := n.consensus.Load(); k == nil || !k.leads() {
 		return out
@@ -78,14 +79,9 @@ func (n *Node) reloadSecretsKeys(next Config) (undo func(), err error) {
 	if err := n.mayDropKeys(keys); err != nil {
 		return nil, err
 	}
-	before, err := n.sealer.replace(keys)
+	undo, err = n.sealer.replace(keys)
 	if err != nil {
 		return nil, err
-	}
-	undo = func() {
-		n.sealer.mu.Lock()
-		defer n.sealer.mu.Unlock()
-		n.sealer.ring.Store(before)
 	}
 	if err := n.api.CheckSecrets(); err != nil {
 		undo()
@@ -97,18 +93,9 @@ func (n *Node) reloadSecretsKeys(next Config) (undo func(), err error) {
 
 // mayDropKeys says whether this node can do without those of its keys that are not among others.
 func (n *Node) mayDropKeys(keys [][]byte) error {
-	next, err := newSealRing(keys)
-	if err != nil {
+	dropped, err := n.sealer.current().notAmong(keys)
+	if err != nil || dropped == "" {
 		return err
-	}
-	dropped := ""
-	for _, key := range n.sealer.ring.Load().keys {
-		if next.find(key.fingerprint) < 0 {
-			dropped = key.name()
-		}
-	}
-	if dropped == "" {
-		return nil
 	}
 	s := n.secretsStatus(n.ctx)
 	if p := s.Progress; p == nil || !p.Done || p.Key != s.Key {
@@ -119,12 +106,12 @@ func (n *Node) mayDropKeys(keys [][]byte) error {
 
 // takeUpSecretsKey seals under the key that the state says.
 func (n *Node) takeUpSecretsKey() {
-	before := n.sealer.ring.Load().inUse()
+	before := n.sealer.current().inUse()
 	err := n.api.UseSecretsKey()
 	if n.secretsAmiss.Swap(err != nil) != (err != nil) && err != nil {
 		n.log.Error("secrets are sealed under a key that this node does not hold", "component", "secrets", "error", err)
 	}
-	if now := n.sealer.ring.Load().inUse(); now.name() != before.name() {
+	if now := n.sealer.current().inUse(); now.name() != before.name() {
 		n.log.Info("secrets are sealed under another key from now on", "component", "secrets", "key", now.name(), "before", before.name())
 	}
 }
@@ -136,7 +123,7 @@ func (n *Node) secretsStatus(ctx context.Context) SecretsStatus {
 
 // secretsOf puts together what members said.
 func (n *Node) secretsOf(members []member, hellos []memberHello) SecretsStatus {
-	ring := n.sealer.ring.Load()
+	ring := n.sealer.current()
 	s := SecretsStatus{Key: ring.inUse().name(), Configured: ring.configured().name(), Nodes: []SecretsNode{}, Unused: []string{}, Problems: []string{}}
 	leader := n.LeaderID()
 	for i, m := range members {
@@ -156,7 +143,7 @@ func (n *Node) secretsOf(members []member, hellos []memberHello) SecretsStatus {
 			if m.ID == leader && said.Known {
 				s.Progress = &SecretsProgress{
 					Leader: leader, Key: keyName(said.InUse), Records: said.Records, Checked: said.Checked, Resealed: said.Resealed,
-					Unopenable: said.Unopenable, Done: said.Done, CheckedAt: *unixMillis(said.CheckedAt),
+					Unopenable: said.Unopenable, Done: said.Done, CheckedAt: time.UnixMilli(said.CheckedAt).UTC(),
 				}
 			}
 		}
@@ -187,10 +174,10 @@ func (n *Node) rotateSecrets(ctx context.Context, by authapi.Operator, force boo
 		return RotatedSecrets{}, err
 	}
 	n.takeUpSecretsKey()
-	ring := n.sealer.ring.Load()
+	ring := n.sealer.current()
 	configured, inUse := ring.configured(), ring.inUse()
 	if configured.name() == inUse.name() {
-		return RotatedSecrets{}, adminProblem(http.StatusConflict, "conflict",
+		return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict",
 			"secrets are sealed under this node's first key already; put a new one into secrets.key_file and the present one into secrets.previous_key_file on every node, and reload them")
 	}
 	members := n.members()
@@ -198,13 +185,13 @@ func (n *Node) rotateSecrets(ctx context.Context, by authapi.Operator, force boo
 		id := members[i].ID
 		switch {
 		case h.err != nil && !force:
-			return RotatedSecrets{}, adminProblem(http.StatusConflict, "conflict",
+			return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict",
 				fmt.Sprintf("%s does not answer, and may not hold the key %s: without it, it could not go on; force goes on all the same", id, configured.name()))
 		case h.err != nil:
 		case h.reply.Sealing == nil:
-			return RotatedSecrets{}, adminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s runs a version that knows one key only: upgrade it first", id))
+			return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s runs a version that knows one key only: upgrade it first", id))
 		case !slices.ContainsFunc(h.reply.Sealing.Keys, func(key []byte) bool { return bytes.Equal(key, configured.fingerprint) }):
-			return RotatedSecrets{}, adminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s does not hold the key %s yet", id, configured.name()))
+			return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s does not hold the key %s yet", id, configured.name()))
 		}
 	}
 	if err := n.api.RotateSecretsKey(ctx, by, configured.name(), configured.seal); err != nil {

@@ -129,8 +129,8 @@ func (c *certificates) expiry() float64 {
 	return float64(c.current.Load().Leaf.NotAfter.Unix())
 }
 
-// watch reloads what changes until ctx ends.
-func (c *certificates) watch(ctx context.Context) {
+// watchFiles calls reload every two seconds, without force, until ctx ends. reload logs its own errors.
+func watchFiles(ctx context.Context, reload func(force bool) error) {
 	ticker := time.NewTicker(certificateEvery)
 	defer ticker.Stop()
 	for {
@@ -138,7 +138,7 @@ func (c *certificates) watch(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
-			_ = c.reload(false) // it has logged its error
+			_ = reload(false) // it has logged its error
 		}
 	}
 }
@@ -192,3 +192,6 @@ func (c *certificates) adminTLS() *tls.Config {
 	c.askClients(config)
 	return config
 }
+
+// isFailing reports whether the files hold something that could not be used. It is false for nil.
+func (c *certificates) isFailing() bool { return c != nil && c.failing.Load() }

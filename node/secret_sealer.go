@@ -188,18 +188,42 @@ func (s *Sealer) Use(purpose string, sealed []byte) error {
 // Keys implements authapi.Sealer.
 func (s *Sealer) Keys() int { return len(s.ring.Load().keys) }
 
-// replace takes other keys, among which the one in use has to be, and gives those of before.
-func (s *Sealer) replace(secrets [][]byte) (before *sealRing, err error) {
+// replace takes other keys, among which the one in use has to be, and returns a function that puts the previous keys back.
+func (s *Sealer) replace(secrets [][]byte) (undo func(), err error) {
 	ring, err := newSealRing(secrets)
 	if err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	before = s.ring.Load()
+	before := s.ring.Load()
 	if ring.sealer = ring.find(before.inUse().fingerprint); ring.sealer < 0 {
 		return nil, fmt.Errorf("the key for secrets at rest that is in use, %s, is not among them", before.inUse().name())
 	}
 	s.ring.Store(ring)
-	return before, nil
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.ring.Store(before)
+	}, nil
+}
+
+// current returns the keys that are held now.
+func (s *Sealer) current() *sealRing { return s.ring.Load() }
+
+// rotated reports whether the configured key is the one in use.
+func (r *sealRing) rotated() bool { return r.sealer == 0 }
+
+// notAmong returns the name of a key of the ring that none of the secrets gives, or "" if they give all.
+func (r *sealRing) notAmong(secrets [][]byte) (name string, err error) {
+	next, err := newSealRing(secrets)
+	if err != nil {
+		return "", err
+	}
+	for _, key := range r.keys {
+		if next.find(key.fingerprint) < 0 {
+			name = key.name()
+		}
+	}
+	return name, nil
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -89,11 +90,11 @@ func (n *Node) askSettings(ctx context.Context, source, text string) (notes []st
 		who := fmt.Sprintf("node %s (%s)", m.ID, names[m.ID])
 		switch {
 		case errors.Is(errs[i], errNoSuchCall):
-			return nil, adminProblem(http.StatusConflict, "conflict", who+" is of a version whose settings do not change live, and would stop: upgrade it first")
+			return nil, web.NewAdminProblem(http.StatusConflict, "conflict", who+" is of a version whose settings do not change live, and would stop: upgrade it first")
 		case errs[i] != nil:
 			notes = append(notes, fmt.Sprintf("%s was not asked (%v): if these settings do not go with its configuration, it keeps those it has and is not ready", who, rootCause(errs[i])))
 		case len(replies[i].Mistakes) > 0:
-			p := adminProblem(http.StatusUnprocessableEntity, "invalid_input", who+" cannot take these settings: "+strings.Join(replies[i].Mistakes, "; "))
+			p := web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", who+" cannot take these settings: "+strings.Join(replies[i].Mistakes, "; "))
 			return nil, p
 		}
 	}

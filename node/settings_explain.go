@@ -9,6 +9,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
 
 const (
@@ -55,7 +56,7 @@ func (n *Node) explainHere(req explainRequest) (explainReply, error) {
 	}
 	l := n.limits.limiter.Load()
 	if l == nil {
-		return explainReply{}, errUnavailable
+		return explainReply{}, state.ErrUnavailable
 	}
 	reply := explainReply{Buckets: make([]*limiter.Explanation, len(req.Buckets)), LastRefused: make([]string, len(req.Buckets))}
 	for i, b := range req.Buckets {

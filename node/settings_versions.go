@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -59,7 +60,7 @@ func settingsSource(source string) (string, error) {
 	case source == "":
 		return "settings", nil
 	case len(source) > maxSettingsSource || strings.ContainsFunc(source, func(r rune) bool { return r < ' ' || r == 0x7f }):
-		return "", adminProblem(http.StatusUnprocessableEntity, "invalid_input", "source is too long, or has a control character")
+		return "", web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "source is too long, or has a control character")
 	}
 	return source, nil
 }
@@ -68,7 +69,7 @@ func settingsVersion(s state.Settings) SettingsVersion {
 	digest := sha256.Sum256([]byte(s.Text))
 	v := SettingsVersion{Version: s.Version, SHA256: hex.EncodeToString(digest[:]), Bytes: len(s.Text), Address: s.Address}
 	if s.Version > 0 {
-		v.AppliedAt = unixMillis(s.AppliedAt)
+		v.AppliedAt = new(time.UnixMilli(s.AppliedAt).UTC())
 	}
 	if s.Rollback {
 		v.Restores = &s.Restores
@@ -100,7 +101,7 @@ func (n *Node) keptSettings(version uint64) (state.Settings, error) {
 	if len(kept) > 0 {
 		detail = fmt.Sprintf("versions %d to %d are kept", kept[0].Version, kept[len(kept)-1].Version)
 	}
-	return state.Settings{}, adminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("there is no version %d: %s", version, detail))
+	return state.Settings{}, web.NewAdminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("there is no version %d: %s", version, detail))
 }
 
 // planSettings checks a document and says what applying it would change.
@@ -126,19 +127,19 @@ func settingsProblem(err error) error {
 	if !errors.As(err, &wrong) {
 		return err
 	}
-	p := adminProblem(http.StatusUnprocessableEntity, "invalid_input", wrong.Mistakes[0].String())
+	p := web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", wrong.Mistakes[0].String())
 	if n := len(wrong.Mistakes); n > 1 {
 		p.Detail += fmt.Sprintf(", and %d more", n-1)
 	}
 	for _, m := range wrong.Mistakes {
-		p.Errors = append(p.Errors, AdminFieldError{Field: m.Key, Detail: m.Message, Source: m.Source, Line: m.Line, Column: m.Column})
+		p.Errors = append(p.Errors, web.AdminFieldError{Field: m.Key, Detail: m.Message, Source: m.Source, Line: m.Line, Column: m.Column})
 	}
 	return p
 }
 
 // errSettingsMoved: somebody else was first, or the caller has seen no such version.
 func errSettingsMoved(newest, expected uint64) error {
-	return adminProblem(http.StatusConflict, "conflict", fmt.Sprintf("the settings are at version %d, not %d: look at them, and apply yours again", newest, expected))
+	return web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("the settings are at version %d, not %d: look at them, and apply yours again", newest, expected))
 }
 
 // changesText is what the audit log has of a change.

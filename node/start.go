@@ -110,7 +110,6 @@ type Node struct {
 	ready  chan struct{}
 	once   onceIn
 
-	serveErr  chan error // the public listener's end
 	leaving   leaving
 	heir      *heir
 	serveOnce sync.Once
@@ -143,7 +142,7 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 		cfg: cfg, opts: o, log: o.logger,
 		discovery: discovery{resolver: o.resolver},
 		book:      newAddressBook(), clocks: newClocks(o.clock),
-		ready: make(chan struct{}), serveErr: make(chan error, 1), leaving: leaving{start: make(chan leaveRequest, 1)}, backingUp: newSlots(maxBackups), calls: newSlots(maxServedCalls), importing: newSlots(maxImports),
+		ready: make(chan struct{}), leaving: leaving{start: make(chan leaveRequest, 1)}, backingUp: newSlots(maxBackups), calls: newSlots(maxServedCalls), importing: newSlots(maxImports),
 	}
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	process := newRequestID()
@@ -314,7 +313,7 @@ func (n *Node) listen() error {
 			return err
 		}
 		config.TLS = n.certificates.config()
-		n.wg.Go(func() { n.certificates.watch(n.ctx) })
+		n.wg.Go(func() { watchFiles(n.ctx, n.certificates.reload) })
 	}
 	n.startHashing(&config)
 	if n.api, err = authapi.New(config); err != nil {

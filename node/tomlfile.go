@@ -54,6 +54,41 @@ type origins struct {
 	places map[string]place
 }
 
+// newOrigins returns empty origins. Mistakes of keys that nothing sets are attributed to file.
+func newOrigins(file string) *origins { return &origins{file: file, places: make(map[string]place)} }
+
+// clone returns a copy that can be changed. The copy of nil is empty.
+func (o *origins) clone() *origins {
+	if o == nil {
+		return newOrigins("")
+	}
+	return &origins{file: o.file, places: maps.Clone(o.places)}
+}
+
+// add notes the places of a document's keys. source names the document.
+func (o *origins) add(source string, places map[string]place) {
+	for key, p := range places {
+		p.source = source
+		o.places[key] = p
+	}
+}
+
+// of returns the place of exactly this key, or the zero value.
+func (o *origins) of(key string) place { return o.places[key] }
+
+// hasPrefix reports whether a key that begins with prefix was set.
+func (o *origins) hasPrefix(prefix string) bool {
+	if o == nil {
+		return false
+	}
+	for key := range o.places {
+		if strings.HasPrefix(key, prefix) {
+			return true
+		}
+	}
+	return false
+}
+
 // at is the place of key, or of the nearest table or list around it that was named.
 func (o *origins) at(key string) (place, bool) {
 	if o == nil {

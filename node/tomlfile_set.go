@@ -13,12 +13,21 @@ import (
 	"github.com/pelletier/go-toml/v2"
 )
 
-// setter writes what TOML or the environment says into a Config and notes what does not fit.
+// setter writes what TOML or the environment says into a struct and notes what does not fit.
 type setter struct {
+	root     reflect.Value // the struct
 	origins  *origins
 	kept     bool // the values are in force already: texts are taken as they are
 	mistakes []Mistake
 }
+
+// newSetter returns a setter for the struct that target points to. If kept is set, texts are not checked for odd characters.
+func newSetter(target any, origins *origins, kept bool) *setter {
+	return &setter{root: reflect.ValueOf(target).Elem(), origins: origins, kept: kept}
+}
+
+// setDocument writes all values of a parsed document.
+func (s *setter) setDocument(document map[string]any) { s.setTable(s.root, "", document) }
 
 var (
 	durationType = reflect.TypeFor[Duration]()
@@ -34,7 +43,7 @@ func (s *setter) setTable(v reflect.Value, key string, table map[string]any) {
 	for _, name := range slices.Sorted(maps.Keys(table)) {
 		field, ok := fieldNamed(v, name)
 		if !ok {
-			s.fail(join(key, name), "unknown key%s", cmp.Or(belongs(key, name), suggest(name, fieldNames(v.Type()))))
+			s.fail(join(key, name), "unknown key%s", cmp.Or(belongs(s.root.Type(), key, name), suggest(name, fieldNames(v.Type()))))
 			continue
 		}
 		s.set(field, join(key, name), table[name])
@@ -160,15 +169,15 @@ func (s *setter) setInteger(v reflect.Value, key string, n int64) {
 }
 
 // setVariable writes an environment variable's text to the setting at path.
-func (s *setter) setVariable(root reflect.Value, name string, path []string, text string) {
+func (s *setter) setVariable(name string, path []string, text string) {
 	if name != strings.ToUpper(name) {
 		s.mistakes = append(s.mistakes, Mistake{Source: name, Message: "unknown variable: did you mean " + strings.ToUpper(name) + "?"})
 		return
 	}
-	if s.descend(root, "", name, path, text) {
+	if s.descend(s.root, "", name, path, text) {
 		return
 	}
-	m := Mistake{Source: name, Message: "unknown variable" + suggest(name, variableNames())}
+	m := Mistake{Source: name, Message: "unknown variable" + suggest(name, variableNames(s.root.Type()))}
 	if serviceLink.MatchString(name) {
 		m.Message = "Kubernetes sets this variable for a Service whose name begins with sluice: put `enableServiceLinks: false` into the pod's specification"
 	}
@@ -273,8 +282,8 @@ func setIndex(v reflect.Value, name string, element reflect.Value) {
 }
 
 // belongs says where a key belongs that a table around its own has, "" if none has it. TOML takes a line for a part of the table above it.
-func belongs(table, key string) string {
-	t, around := reflect.TypeFor[Config](), "" // the table that is looked at
+func belongs(root reflect.Type, table, key string) string {
+	t, around := root, "" // the table that is looked at
 	for _, part := range append(splitKey(table), "") {
 		if t.Kind() == reflect.Struct {
 			field, ok := fieldNamed(reflect.New(t).Elem(), key)
@@ -336,7 +345,7 @@ func fieldNames(t reflect.Type) []string {
 }
 
 // variableNames are the names of all variables but for those inside of plans, policies, descriptors and routes, which have no end.
-func variableNames() []string {
+func variableNames(root reflect.Type) []string {
 	var names []string
 	var walk func(t reflect.Type, key string)
 	walk = func(t reflect.Type, key string) {
@@ -352,7 +361,7 @@ func variableNames() []string {
 			names = append(names, EnvironmentName(join(key, tag)))
 		}
 	}
-	walk(reflect.TypeFor[Config](), "")
+	walk(root, "")
 	return names
 }
 
