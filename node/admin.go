@@ -1,23 +1,103 @@
 package node
 
 import (
+	"context"
+	"crypto/tls"
 	"fmt"
 	"io"
+	"log/slog"
+	"net"
 	"net/http"
 	"time"
+
+	"golang.org/x/net/netutil"
+
+	"sluice/authapi"
+	"sluice/raftfsm"
 )
+
+// serve answers calls on ln until the server is closed. secure is nil for plain HTTP.
+func (a *adminServer) serve(ln net.Listener, secure *tls.Config) {
+	ln = netutil.LimitListener(ln, maxAdminConns)
+	if secure != nil {
+		ln = tls.NewListener(ln, secure)
+	}
+	a.http.Serve(ln)
+}
+
+// shutdown stops serving and waits for the calls under way until ctx ends.
+func (a *adminServer) shutdown(ctx context.Context) error { return a.http.Shutdown(ctx) }
+
+// close stops serving at once.
+func (a *adminServer) close() error { return a.http.Close() }
+
+// imports returns how many imports are under way.
+func (a *adminServer) imports() queueCount { return a.importing.count("imports") }
+
+// adminServerParts is what newAdminServer needs. All fields are required.
+type adminServerParts struct {
+	Self         string // this node's id
+	Config       Config
+	Log          *slog.Logger
+	Clock        func() time.Time // the cluster's time
+	FSM          *raftfsm.FSM
+	Network      *peerNetwork
+	Gossip       *gossip
+	Keyring      *keyring
+	Replica      *replica
+	Membership   *clusterMembers
+	Departure    *departure
+	Rotation     *rotation
+	Settings     *settings
+	Editor       *settingsEditor
+	Archive      *archive
+	Access       *adminAccess
+	API          *authapi.Server
+	ClusterID    func() string // returns "" before the node belongs to a cluster
+	Health       func() []authapi.HealthCheck
+	Draining     func() bool // reports whether the node is going down
+	WriteMetrics func(io.Writer)
+}
 
 // adminServer is the operators' listener: liveness, readiness with every check, metrics, and the admin API under /v1/.
 // The former have no authentication and tell no secret; for the rest see adminAccess and the table in adminroutes.go. It
 // listens on loopback unless configured otherwise.
 type adminServer struct {
-	node   *Node
-	http   *http.Server
-	access *adminAccess
+	self         string
+	cfg          Config
+	log          *slog.Logger
+	clock        func() time.Time
+	fsm          *raftfsm.FSM
+	network      *peerNetwork
+	gossip       *gossip
+	keyring      *keyring
+	replica      *replica
+	membership   *clusterMembers
+	departure    *departure
+	rotation     *rotation
+	settings     *settings
+	editor       *settingsEditor
+	archive      *archive
+	access       *adminAccess
+	api          *authapi.Server
+	clusterID    func() string
+	health       func() []authapi.HealthCheck
+	draining     func() bool
+	writeMetrics func(io.Writer)
+
+	http      *http.Server
+	importing *slots // accounts, by operators
 }
 
-func newAdminServer(n *Node, access *adminAccess) *adminServer {
-	a := &adminServer{node: n, access: access}
+// newAdminServer returns a server that does not listen yet.
+func newAdminServer(p adminServerParts) *adminServer {
+	a := &adminServer{
+		self: p.Self, cfg: p.Config, log: p.Log, clock: p.Clock, fsm: p.FSM, network: p.Network, gossip: p.Gossip,
+		keyring: p.Keyring, replica: p.Replica, membership: p.Membership, departure: p.Departure, rotation: p.Rotation,
+		settings: p.Settings, editor: p.Editor, archive: p.Archive, access: p.Access, api: p.API, clusterID: p.ClusterID,
+		health: p.Health, draining: p.Draining, writeMetrics: p.WriteMetrics,
+	}
+	a.importing = newSlots(maxImports)
 	mux := http.NewServeMux()
 	a.serveRoutes(mux, a.routes())
 	a.http = &http.Server{
@@ -27,18 +107,18 @@ func newAdminServer(n *Node, access *adminAccess) *adminServer {
 		WriteTimeout:      30 * time.Second,
 		IdleTimeout:       time.Minute,
 		MaxHeaderBytes:    8 << 10,
-		ErrorLog:          newLineLogger(n.log.With("component", "admin")),
+		ErrorLog:          newLineLogger(a.log.With("component", "admin")),
 	}
 	return a
 }
 
 // readyz lists every check, always: an operator asked.
 func (a *adminServer) readyz(w http.ResponseWriter, _ *http.Request) {
-	checks := a.node.Health()
-	if check, ok := a.node.api.ProxyCheck(); ok {
+	checks := a.health()
+	if check, ok := a.api.ProxyCheck(); ok {
 		checks = append(checks, check)
 	}
-	ready := !a.node.draining.Load()
+	ready := !a.draining()
 	text := ""
 	for _, c := range checks {
 		mark, rest := "+", "ok"
@@ -54,7 +134,7 @@ func (a *adminServer) readyz(w http.ResponseWriter, _ *http.Request) {
 		}
 		text += "\n"
 	}
-	if a.node.draining.Load() {
+	if a.draining() {
 		text += "[-] draining: going down\n"
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")

@@ -50,6 +50,7 @@ var refusalNames = [...]string{"no_token", "wrong_token", "role"}
 // refusedLogEvery bounds the lines about refused calls: whoever reaches the listener could else fill the disk with them.
 const refusedLogEvery = time.Second
 
+// newAdminAccess reads the tokens that the configuration names.
 func newAdminAccess(c AdminConfig, log *slog.Logger) (*adminAccess, error) {
 	access := &adminAccess{local: adminOpen, log: log, nowFunc: time.Now}
 	switch c.LocalRole {
@@ -172,4 +173,16 @@ func plainHost(host string) bool {
 	}
 	_, err := netip.ParseAddr(strings.Trim(host, "[]"))
 	return err == nil || host == "localhost"
+}
+
+// setTokens replaces the tokens that are valid.
+func (a *adminAccess) setTokens(tokens []adminToken) { a.tokens.Store(&tokens) }
+
+// refusedCalls yields each reason for a refusal with the number of calls that were refused for it.
+func (a *adminAccess) refusedCalls(yield func(reason string, count uint64) bool) {
+	for i, name := range refusalNames {
+		if !yield(name, a.refused[i].Load()) {
+			return
+		}
+	}
 }

@@ -82,7 +82,7 @@ var adminRoles = map[string]adminRole{
 func TestAdminRoutes_EachWithEachRole(t *testing.T) {
 	t.Parallel()
 	read, operate := NewSecret(), NewSecret()
-	a := &adminServer{node: &Node{log: slog.New(slog.DiscardHandler)}, access: accessOf(t, AdminConfig{LocalRole: "none", ReadToken: Secret(read), Token: Secret(operate)})}
+	a := &adminServer{log: slog.New(slog.DiscardHandler), access: accessOf(t, AdminConfig{LocalRole: "none", ReadToken: Secret(read), Token: Secret(operate)})}
 	routes := a.routes()
 	seen := map[string]bool{}
 	for i := range routes {
@@ -288,7 +288,7 @@ func TestListenSocket(t *testing.T) {
 func TestAdminRoutes_AreWhatTokensMayName(t *testing.T) {
 	t.Parallel()
 	var patterns []string
-	for _, route := range (&adminServer{node: &Node{}}).routes() {
+	for _, route := range (&adminServer{}).routes() {
 		patterns = append(patterns, route.pattern)
 	}
 	if got := adminCalls(); !slices.Equal(got, patterns) {

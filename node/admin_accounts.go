@@ -11,17 +11,17 @@ import (
 // their ways in.
 
 func (a *adminServer) findUser(r *http.Request) (any, error) {
-	return a.node.api.FindUser(r.PathValue("user"))
+	return a.api.FindUser(r.PathValue("user"))
 }
 
 func (a *adminServer) setUserDisabled(disabled bool) func(r *http.Request, in UserStateRequest) (any, error) {
 	return func(r *http.Request, in UserStateRequest) (any, error) {
-		return a.node.api.SetUserDisabled(r.Context(), operatorOf(r), r.PathValue("user"), disabled, in.Note)
+		return a.api.SetUserDisabled(r.Context(), operatorOf(r), r.PathValue("user"), disabled, in.Note)
 	}
 }
 
 func (a *adminServer) setOneTimePassword(r *http.Request, in PasswordRequest) (any, error) {
-	return a.node.api.ResetPassword(r.Context(), operatorOf(r), r.PathValue("user"),
+	return a.api.ResetPassword(r.Context(), operatorOf(r), r.PathValue("user"),
 		authapi.Cleanup{Identities: in.UnlinkIdentities, APIKeys: in.RevokeAPIKeys})
 }
 
@@ -29,43 +29,43 @@ func (a *adminServer) setPlan(r *http.Request, in PlanRequest) (any, error) {
 	if in.Plan == nil {
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", `plan is required; "" takes the plan away`)
 	}
-	return a.node.api.SetPlan(r.Context(), operatorOf(r), r.PathValue("organization"), *in.Plan)
+	return a.api.SetPlan(r.Context(), operatorOf(r), r.PathValue("organization"), *in.Plan)
 }
 
 func (a *adminServer) listUsers(r *http.Request) (any, error) {
-	return a.node.api.ListUsers(r.URL.Query().Get)
+	return a.api.ListUsers(r.URL.Query().Get)
 }
 
 func (a *adminServer) listOrganizations(r *http.Request) (any, error) {
-	return a.node.api.ListOrganizations(r.URL.Query().Get)
+	return a.api.ListOrganizations(r.URL.Query().Get)
 }
 
 func (a *adminServer) listSessions(r *http.Request) (any, error) {
-	return a.node.api.ListSessions(r.PathValue("user"))
+	return a.api.ListSessions(r.PathValue("user"))
 }
 
 func (a *adminServer) endSession(r *http.Request, in NoteRequest) (any, error) {
-	return struct{}{}, a.node.api.EndSession(r.Context(), operatorOf(r), r.PathValue("session"), in.Note)
+	return struct{}{}, a.api.EndSession(r.Context(), operatorOf(r), r.PathValue("session"), in.Note)
 }
 
 func (a *adminServer) listKeys(r *http.Request) (any, error) {
-	return a.node.api.ListKeys(r.URL.Query().Get)
+	return a.api.ListKeys(r.URL.Query().Get)
 }
 
 func (a *adminServer) findKey(r *http.Request) (any, error) {
-	return a.node.api.FindKey(r.PathValue("key"))
+	return a.api.FindKey(r.PathValue("key"))
 }
 
 func (a *adminServer) revokeKey(r *http.Request, in NoteRequest) (any, error) {
-	return a.node.api.RevokeKey(r.Context(), operatorOf(r), r.PathValue("key"), in.Note)
+	return a.api.RevokeKey(r.Context(), operatorOf(r), r.PathValue("key"), in.Note)
 }
 
 func (a *adminServer) revokeKeys(r *http.Request, in NoteRequest) (any, error) {
-	return a.node.api.RevokeKeys(r.Context(), operatorOf(r), r.PathValue("organization"), in.Note)
+	return a.api.RevokeKeys(r.Context(), operatorOf(r), r.PathValue("organization"), in.Note)
 }
 
 func (a *adminServer) rotateSigningKey(r *http.Request, _ struct{}) (any, error) {
-	return a.node.api.RotateSigningKey(r.Context(), operatorOf(r))
+	return a.api.RotateSigningKey(r.Context(), operatorOf(r))
 }
 
 // pageQuery are the parameters of every list.
@@ -75,9 +75,9 @@ var auditQuery = []string{"organization_id", "event", "actor", "subject", "resul
 
 func (a *adminServer) auditLog(r *http.Request) (any, error) {
 	query := r.URL.Query()
-	page, err := a.node.api.AuditLog(query.Get)
+	page, err := a.api.AuditLog(query.Get)
 	if id := query.Get("request_id"); err == nil && id != "" && query.Get("cursor") == "" {
-		page.Data = append(a.node.refused(r.Context(), id), page.Data...)
+		page.Data = append(a.refused(r.Context(), id), page.Data...)
 	}
 	return page, err
 }

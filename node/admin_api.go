@@ -148,7 +148,7 @@ func (a *adminServer) answer(w http.ResponseWriter, r *http.Request, v any, err 
 	if err != nil {
 		p, listed := adminProblemOf(err)
 		if !listed {
-			a.node.log.Error("admin call failed", "component", "admin", "method", r.Method, "path", r.URL.Path, "error", err)
+			a.log.Error("admin call failed", "component", "admin", "method", r.Method, "path", r.URL.Path, "error", err)
 		}
 		a.refuse(w, p)
 		return

@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -69,7 +71,7 @@ func TestAdminChange_Bodies(t *testing.T) {
 	type input struct {
 		Node string `json:"node"`
 	}
-	a := &adminServer{node: &Node{log: slog.New(slog.DiscardHandler)}, access: accessOf(t, AdminConfig{LocalRole: "operate"})}
+	a := &adminServer{log: slog.New(slog.DiscardHandler), access: accessOf(t, AdminConfig{LocalRole: "operate"})}
 	mux := http.NewServeMux()
 	calls := make(chan input, 1)
 	a.serveRoutes(mux, append(a.routes(), adminRoute{"POST /v1/thing", adminOperate, adminChange(a, func(_ context.Context, in input) (any, error) {
@@ -143,6 +145,44 @@ func TestAdminChange_Bodies(t *testing.T) {
 		}
 		if called != test.called {
 			t.Errorf("%s: called %t, want %t", test.name, called, test.called)
+		}
+	}
+}
+
+func TestAdminConfig_Token(t *testing.T) {
+	t.Parallel()
+	secret := NewSecret()
+	file := filepath.Join(t.TempDir(), "admin.token")
+	if err := os.WriteFile(file, []byte(secret+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	cfg, err := LoadConfig(write(t, minimal+"admin.token_file = \""+file+"\"\n"), secretVariables())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := cfg.Admin.BearerToken(); got != secret || err != nil {
+		t.Errorf("from the file: %v, %v", got == secret, err)
+	}
+	if a := accessOf(t, cfg.Admin); a.tokenOf(secret).role != adminOperate || a.tokenOf(secret+"\n").role != adminOpen || a.tokenOf("").role != adminOpen {
+		t.Error("token of the file")
+	}
+	other := NewSecret()
+	cfg, err = LoadConfig(write(t, minimal+"admin.token_file = \""+file+"\"\n"), append(secretVariables(), "SLUICE_ADMIN__TOKEN="+other))
+	if err != nil || cfg.Admin.TokenFile != "" {
+		t.Errorf("the variable does not replace the file: %v", err)
+	}
+	if none := accessOf(t, AdminConfig{}); none.tokenOf("").role != adminOpen || none.tokenOf(secret).role != adminOpen {
+		t.Error("no token opens something")
+	}
+	for _, test := range []struct{ text, variable, want string }{
+		{"admin.token = \"short\"\n", "", "admin.token: admin.token: weak secret"},
+		{"admin.token = \"" + secret + "\"\nadmin.token_file = \"" + file + "\"\n", "", "is set together with admin.token"},
+		{"admin.token_file = \"" + file + ".not\"\n", "", "admin.token_file: read admin.token_file"},
+		{"admin.token_file = \"" + file + "\"\n", "SLUICE_SECRETS__CLUSTER=" + secret, "is the same secret as one of [secrets]"},
+	} {
+		_, err := LoadConfig(write(t, minimal+test.text), append(secretVariables(), test.variable))
+		if err == nil || !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), secret) {
+			t.Errorf("%s: got %v, want %s", strings.ReplaceAll(test.text, secret, "…"), err, test.want)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func (a *adminServer) contents(w http.ResponseWriter, r *http.Request) {
 		a.answer(w, r, nil, err)
 		return
 	}
-	contents, err := a.node.contents(r.Context())
+	contents, err := a.archive.contents(r.Context())
 	a.answer(w, r, contents, err)
 }
 
@@ -37,13 +37,13 @@ func (a *adminServer) backup(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			return err
 		}
-		done, err := a.node.beginBackup()
+		done, err := a.archive.beginBackup()
 		if err != nil {
 			return err
 		}
 		defer done()
 		if !stale {
-			if err := a.node.upToDate(r.Context()); err != nil {
+			if err := a.replica.upToDate(r.Context()); err != nil {
 				return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable",
 					"the leader does not confirm that this node is up to date ("+rootCause(err).Error()+"); a backup of what it has is made with stale=true")
 			}
@@ -52,16 +52,16 @@ func (a *adminServer) backup(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		out := &patientWriter{w: w, control: http.NewResponseController(w), ctx: r.Context(), begun: &begun}
-		header, err := a.node.writeBackup(out, recipients)
+		header, err := a.archive.writeBackup(out, recipients)
 		if err == nil {
-			a.node.log.Info("backup streamed", "component", "backup", "index", header.Index, "bytes", out.bytes, "encrypted", len(recipients) > 0)
+			a.log.Info("backup streamed", "component", "backup", "index", header.Index, "bytes", out.bytes, "encrypted", len(recipients) > 0)
 		}
 		return err
 	}()
 	switch {
 	case err == nil:
 	case begun:
-		a.node.log.Warn("backup cut off", "component", "backup", "error", err)
+		a.log.Warn("backup cut off", "component", "backup", "error", err)
 		panic(http.ErrAbortHandler) // the client must not take what it has for all of it
 	default:
 		w.Header().Del("Content-Type")
@@ -101,7 +101,7 @@ func (a *adminServer) backupOptions(r *http.Request) (recipients []age.Recipient
 	case plain || len(recipients) > 0:
 		return recipients, stale, nil
 	}
-	recipients, err = a.node.cfg.Backup.recipients()
+	recipients, err = a.cfg.Backup.recipients()
 	return recipients, stale, err
 }
 
@@ -137,7 +137,12 @@ func (a *adminServer) restore(w http.ResponseWriter, r *http.Request) {
 	}
 	control := http.NewResponseController(w)
 	body := &patientReader{r: http.MaxBytesReader(w, r.Body, maxRestored), control: control}
-	restored, err := a.restoreFrom(r, body, func() error {
+	options, err := restoreOptions(r)
+	if err != nil {
+		a.answer(w, r, nil, err)
+		return
+	}
+	restored, err := a.archive.restoreFrom(r.Context(), operatorOf(r), options, body, func() error {
 		// Raft may take its time from here on; the answer itself is small.
 		return errors.Join(control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Now().Add(adminChangeTimeout)))
 	})

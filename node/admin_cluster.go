@@ -72,16 +72,16 @@ type NodeStatus struct {
 	Problems []string `json:"problems"`
 }
 
-func (a *adminServer) cluster(r *http.Request) (any, error) { return a.node.clusterStatus(r.Context()) }
+func (a *adminServer) cluster(r *http.Request) (any, error) { return a.clusterStatus(r.Context()) }
 
 // clusterStatus asks every member and says what it found.
-func (n *Node) clusterStatus(ctx context.Context) (ClusterStatus, error) {
+func (a *adminServer) clusterStatus(ctx context.Context) (ClusterStatus, error) {
 	s := ClusterStatus{
-		Cluster: n.cfg.Cluster, ClusterID: n.clusterID(), AnsweredBy: n.data.NodeID, Leader: n.LeaderID(),
+		Cluster: a.cfg.Cluster, ClusterID: a.clusterID(), AnsweredBy: a.self, Leader: a.replica.LeaderID(),
 		Nodes: []NodeStatus{}, Leaves: []LeaveEntry{}, Problems: []string{}, Advice: []string{}, Roster: RosterStatus{Nodes: []string{}},
-		Level: n.fsm.Level(), Certificates: n.cfg.Peer.TLSCert != "",
+		Level: a.fsm.Level(), Certificates: a.cfg.Peer.TLSCert != "",
 	}
-	limits := n.fsm.Limiter()
+	limits := a.fsm.Limiter()
 	if limits.Horizon != 0 {
 		s.Horizon = unixMillis(limits.Horizon)
 	}
@@ -92,17 +92,17 @@ func (n *Node) clusterStatus(ctx context.Context) (ClusterStatus, error) {
 			s.Roster.From = unixMillis(newest.From)
 		}
 	}
-	members := n.members()
-	k := n.consensus.Load()
+	members := a.membership.members()
+	k := a.replica.running()
 	if k == nil {
-		s.Problems = append(s.Problems, "not formed yet: waiting for "+n.waiting())
+		s.Problems = append(s.Problems, "not formed yet: waiting for "+a.membership.waiting())
 	} else {
-		s.Term, s.CommitIndex = k.raft.CurrentTerm(), k.raft.CommitIndex()
+		s.Term, s.CommitIndex = k.term(), k.commitIndex()
 		if s.Leader == "" {
 			s.Problems = append(s.Problems, "no leader is known: writes wait, and windows end without new ones being opened")
 		}
 	}
-	infos, err := n.fsm.Nodes()
+	infos, err := a.fsm.Nodes()
 	if err != nil {
 		return s, fmt.Errorf("read nodes: %w", err)
 	}
@@ -113,7 +113,7 @@ func (n *Node) clusterStatus(ctx context.Context) (ClusterStatus, error) {
 	for _, l := range limits.Leaves {
 		s.Leaves = append(s.Leaves, LeaveEntry{Node: l.Leaver, Name: names[l.Leaver], Heir: l.Heir, HeirName: names[l.Heir], LeftAt: *unixMillis(l.Mark)})
 	}
-	hellos := n.askMembers(ctx, members)
+	hellos := a.membership.askMembers(ctx, members)
 	newest := s.CommitIndex
 	for _, h := range hellos {
 		if h.err == nil {
@@ -158,9 +158,9 @@ func (n *Node) clusterStatus(ctx context.Context) (ClusterStatus, error) {
 				problem("takes %s for the leader", h.reply.LeaderID)
 			}
 		}
-		if m.ID != n.data.NodeID && n.gossip.started.Load() && !n.gossip.isAlive(m.ID) {
+		if m.ID != a.self && a.gossip.running() && !a.gossip.isAlive(m.ID) {
 			where := ""
-			if node.GossipTried = n.gossip.lookedForAt(m.ID); node.GossipTried != "" {
+			if node.GossipTried = a.gossip.lookedForAt(m.ID); node.GossipTried != "" {
 				where = " at " + node.GossipTried
 			}
 			problem("is not seen by gossip%s: shares cannot be moved to it or from it", where)
@@ -176,7 +176,7 @@ func (n *Node) clusterStatus(ctx context.Context) (ClusterStatus, error) {
 			s.Problems = append(s.Problems, fmt.Sprintf("%s is in the roster and no member: its share stands idle until the next roster governs", id))
 		}
 	}
-	secrets := n.secretsOf(members, hellos)
+	secrets := a.rotation.secretsOf(members, hellos)
 	s.Secrets = &secrets
 	s.Problems = append(s.Problems, secrets.Problems...)
 	s.Voters, s.VotersAnswering = voters, alive

@@ -27,15 +27,15 @@ var _ authapi.Export = (*raftfsm.Moment)(nil)
 func (a *adminServer) export(w http.ResponseWriter, r *http.Request) {
 	begun := false
 	err := func() error {
-		done, err := a.node.beginBackup()
+		done, err := a.archive.beginBackup()
 		if err != nil {
 			return err
 		}
 		defer done()
-		if err := a.node.upToDate(r.Context()); err != nil {
+		if err := a.replica.upToDate(r.Context()); err != nil {
 			return err
 		}
-		m, err := a.node.fsm.Moment()
+		m, err := a.fsm.Moment()
 		if err != nil {
 			return err
 		}
@@ -49,7 +49,7 @@ func (a *adminServer) export(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case err == nil:
 	case begun:
-		a.node.log.Warn("export cut off", "component", "admin", "error", err)
+		a.log.Warn("export cut off", "component", "admin", "error", err)
 		panic(http.ErrAbortHandler)
 	default:
 		w.Header().Del("Content-Type")
@@ -64,11 +64,11 @@ func (a *adminServer) importLines(w http.ResponseWriter, r *http.Request) {
 		a.refuse(w, web.NewAdminProblem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must be application/x-ndjson"))
 		return
 	}
-	if !a.node.importing.take() {
+	if !a.importing.take() {
 		a.refuse(w, web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", fmt.Sprintf("this node takes in %d imports already", maxImports)))
 		return
 	}
-	defer a.node.importing.release()
+	defer a.importing.release()
 	first, dry, err := importOptions(r)
 	if err != nil {
 		a.answer(w, r, nil, err)
@@ -79,21 +79,21 @@ func (a *adminServer) importLines(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), adminChangeTimeout)
 	defer cancel()
 	if dry {
-		err = a.node.upToDate(ctx)
+		err = a.replica.upToDate(ctx)
 	}
 	var report authapi.ImportReport
 	if err == nil {
-		report, err = a.node.api.Import(ctx, body, first, dry)
+		report, err = a.api.Import(ctx, body, first, dry)
 	}
 	var tooLarge *http.MaxBytesError
 	if errors.As(err, &tooLarge) {
 		err = web.NewAdminProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the lines of one call are more than 16 MiB")
 	}
 	if report.Users+report.Keys > 0 && !dry {
-		event := operatorEvent("accounts.imported", a.node.data.NodeID, a.node.opts.clock(),
+		event := operatorEvent("accounts.imported", a.self, a.clock(),
 			"users", strconv.Itoa(report.Users), "api_keys", strconv.Itoa(report.Keys))
 		event.ActorID, event.IP = operatorOf(r).Name, operatorOf(r).Address
-		a.node.record(ctx, event)
+		a.membership.record(ctx, event)
 	}
 	if deadline := control.SetWriteDeadline(time.Now().Add(backupStall)); err == nil {
 		err = deadline

@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -68,25 +67,25 @@ type KeyringChanged struct {
 func (a *adminServer) keyringRoutes() []adminRoute {
 	return []adminRoute{
 		{"GET /v1/cluster/keyring", adminRead, a.read(func(r *http.Request) (any, error) {
-			a.node.catchUpToKeyring(r.Context())
-			return a.node.keyringStatus(a.node.askKeyrings(r.Context())), nil
+			a.catchUpToKeyring(r.Context())
+			return a.keyringStatus(a.askKeyrings(r.Context())), nil
 		})},
 		{"POST /v1/cluster/keyring/install", adminOperate, adminChangeOf(a, func(r *http.Request, in KeyringInstall) (any, error) {
 			key, err := newGossipKey(in.Key)
 			if err != nil {
 				return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", err.Error())
 			}
-			return a.node.changeKeyring(r, operatorEvent("gossip_key.installed", a.node.data.NodeID, a.node.opts.clock()), key.id, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
-				return a.node.installGossipKey(ring, nodes, key)
+			return a.changeKeyring(r, operatorEvent("gossip_key.installed", a.self, a.clock()), key.id, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
+				return a.installGossipKey(ring, nodes, key)
 			})
 		})},
 		{"POST /v1/cluster/keyring/use", adminOperate, adminChangeOf(a, func(r *http.Request, in KeyringChange) (any, error) {
-			return a.node.changeKeyring(r, operatorEvent("gossip_key.used", a.node.data.NodeID, a.node.opts.clock()), in.Key, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
+			return a.changeKeyring(r, operatorEvent("gossip_key.used", a.self, a.clock()), in.Key, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 				return useGossipKey(ring, nodes, in.Key)
 			})
 		})},
 		{"POST /v1/cluster/keyring/remove", adminOperate, adminChangeOf(a, func(r *http.Request, in KeyringChange) (any, error) {
-			return a.node.changeKeyring(r, operatorEvent("gossip_key.removed", a.node.data.NodeID, a.node.opts.clock()), in.Key, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
+			return a.changeKeyring(r, operatorEvent("gossip_key.removed", a.self, a.clock()), in.Key, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 				return removeGossipKey(ring, nodes, in.Key)
 			})
 		})},
@@ -94,16 +93,16 @@ func (a *adminServer) keyringRoutes() []adminRoute {
 }
 
 // catchUpToKeyring lets what is read next show what was acknowledged on any node before, where there is a leader.
-func (n *Node) catchUpToKeyring(ctx context.Context) {
-	n.catchUpToSettings(ctx)
-	n.takeUpKeyring()
+func (a *adminServer) catchUpToKeyring(ctx context.Context) {
+	a.editor.catchUpToSettings(ctx)
+	a.keyring.takeUpKeyring()
 }
 
 // keyringStatus says what the log has and which nodes go by it.
-func (n *Node) keyringStatus(nodes []memberKeyring) KeyringStatus {
-	stored := n.fsm.GossipKeyring()
+func (a *adminServer) keyringStatus(nodes []memberKeyring) KeyringStatus {
+	stored := a.fsm.GossipKeyring()
 	if stored.Version == 0 {
-		id := gossipKeyID(n.keys.gossip[:])
+		id := a.keyring.derivedID()
 		stored = state.GossipKeyring{Primary: id, Keys: []state.GossipKey{{ID: id}}}
 	}
 	s := KeyringStatus{Version: stored.Version, Primary: stored.Primary, Keys: []KeyringKey{}, Nodes: []KeyringNode{}, Notes: []string{}}
@@ -148,7 +147,7 @@ func (n *Node) keyringStatus(nodes []memberKeyring) KeyringStatus {
 
 // changeKeyring lets decide change the present keyring, makes the result the cluster's, and returns once every node that runs goes by
 // it, or after keyringPatience. decide hears what every member goes by now; changed is false where there is nothing to do.
-func (n *Node) changeKeyring(r *http.Request, event state.AuditEvent, id string, decide func(*state.GossipKeyring, []memberKeyring) (changed bool, err error)) (KeyringChanged, error) {
+func (a *adminServer) changeKeyring(r *http.Request, event state.AuditEvent, id string, decide func(*state.GossipKeyring, []memberKeyring) (changed bool, err error)) (KeyringChanged, error) {
 	ctx := r.Context()
 	out := KeyringChanged{Key: id}
 	if id == "" {
@@ -156,27 +155,27 @@ func (n *Node) changeKeyring(r *http.Request, event state.AuditEvent, id string,
 	}
 	proposing, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	if err := (*apiCluster)(n).CatchUp(proposing); err != nil {
+	if err := a.replica.freshness.catchUp(proposing); err != nil {
 		return out, err
 	}
-	ring, err := n.storedKeyring()
+	ring, err := a.keyring.storedKeyring()
 	if err != nil {
 		return out, err
 	}
-	nodes := n.askKeyrings(proposing)
+	nodes := a.askKeyrings(proposing)
 	changed, err := decide(&ring, nodes)
 	if err != nil {
 		return out, err
 	}
 	if !changed {
-		out.KeyringStatus = n.keyringStatus(nodes)
+		out.KeyringStatus = a.keyringStatus(nodes)
 		return out, nil
 	}
 	ring.Version++
 	by := operatorOf(r)
 	event.SubjectType, event.SubjectID, event.ActorID, event.IP, event.UserAgent = "gossip_key", id, by.Name, by.Address, clipText(strings.ToValidUTF8(by.UserAgent, "?"), 200)
-	event.Detail = []state.Pair{{Name: "version", Value: strconv.FormatUint(ring.Version, 10)}, {Name: "asked", Value: n.data.NodeID}}
-	result, err := n.proposer.propose(proposing, newRequestID(), state.PutGossipKeyring{Keyring: ring, Audit: []state.AuditEvent{event}})
+	event.Detail = []state.Pair{{Name: "version", Value: strconv.FormatUint(ring.Version, 10)}, {Name: "asked", Value: a.self}}
+	result, err := a.replica.propose(proposing, newRequestID(), state.PutGossipKeyring{Keyring: ring, Audit: []state.AuditEvent{event}})
 	switch {
 	case err != nil:
 		return out, err
@@ -185,12 +184,12 @@ func (n *Node) changeKeyring(r *http.Request, event state.AuditEvent, id string,
 	case result.Refused != "":
 		return out, &state.Refusal{Code: result.Refused}
 	}
-	n.takeUpKeyring()
+	a.keyring.takeUpKeyring()
 	out.Changed = true
 	waiting, stop := context.WithTimeout(ctx, keyringPatience)
 	defer stop()
 	for {
-		nodes = n.askKeyrings(ctx)
+		nodes = a.askKeyrings(ctx)
 		behind := slices.ContainsFunc(nodes, func(m memberKeyring) bool { return !m.down() && (m.err != nil || m.reply.Version < ring.Version) })
 		if !behind {
 			break
@@ -202,7 +201,7 @@ func (n *Node) changeKeyring(r *http.Request, event state.AuditEvent, id string,
 		}
 		break
 	}
-	out.KeyringStatus = n.keyringStatus(nodes)
+	out.KeyringStatus = a.keyringStatus(nodes)
 	return out, nil
 }
 
@@ -211,7 +210,7 @@ func keyringConflict(format string, args ...any) *web.AdminProblem {
 }
 
 // installGossipKey adds a key that packets are opened with from then on.
-func (n *Node) installGossipKey(ring *state.GossipKeyring, nodes []memberKeyring, key gossipKey) (bool, error) {
+func (a *adminServer) installGossipKey(ring *state.GossipKeyring, nodes []memberKeyring, key gossipKey) (bool, error) {
 	for _, m := range nodes {
 		if errors.Is(m.err, errNoSuchCall) {
 			return false, keyringConflict("%s is of a version that does not know keyrings, and would stop at one: upgrade it first", m.id)
@@ -223,11 +222,11 @@ func (n *Node) installGossipKey(ring *state.GossipKeyring, nodes []memberKeyring
 	if len(ring.Keys) >= state.MaxGossipKeys {
 		return false, keyringConflict("there are %d keys, which is the most: remove one that is not in use", len(ring.Keys))
 	}
-	sealed, err := n.sealer.Seal(authapi.GossipKeyPurpose(key.id), key.key)
+	sealed, err := a.keyring.seal(key)
 	if err != nil {
 		return false, fmt.Errorf("seal key of gossip: %w", err)
 	}
-	ring.Keys = append(ring.Keys, state.GossipKey{ID: key.id, Sealed: sealed, InstalledAt: n.opts.clock().UnixMilli()})
+	ring.Keys = append(ring.Keys, state.GossipKey{ID: key.id, Sealed: sealed, InstalledAt: a.clock().UnixMilli()})
 	return true, nil
 }
 
@@ -302,21 +301,21 @@ func (m *memberKeyring) down() bool {
 }
 
 // askKeyrings asks all members at once, in their order; this node speaks for itself.
-func (n *Node) askKeyrings(ctx context.Context) []memberKeyring {
+func (a *adminServer) askKeyrings(ctx context.Context) []memberKeyring {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	members := n.members()
+	members := a.membership.members()
 	out := make([]memberKeyring, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
 		out[i].id = m.ID
-		if m.ID == n.data.NodeID {
-			out[i].reply, out[i].seen = (*peerCalls)(n).serveKeyring(), true
+		if m.ID == a.self {
+			out[i].reply, out[i].seen = a.keyring.serveKeyring(), true
 			continue
 		}
 		wg.Go(func() {
-			out[i].reply, out[i].err = n.rpc.keyring(ctx, m.ID)
-			out[i].seen = n.gossip.isAlive(m.ID)
+			out[i].reply, out[i].err = callKeyring(ctx, a.network.client, m.ID)
+			out[i].seen = a.gossip.isAlive(m.ID)
 		})
 	}
 	wg.Wait()

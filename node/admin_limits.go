@@ -220,15 +220,15 @@ func (a *adminServer) explainGet(r *http.Request) (any, error) {
 			return nil, web.NewAdminProblem(http.StatusBadRequest, "invalid_request", "the query has subject, policy and route, and nothing else")
 		}
 	}
-	return a.node.explainLimits(r.Context(), LimitsQuery{Subject: q.Get("subject"), Policy: q.Get("policy"), Route: q.Get("route")})
+	return a.explainLimits(r.Context(), LimitsQuery{Subject: q.Get("subject"), Policy: q.Get("policy"), Route: q.Get("route")})
 }
 
 func (a *adminServer) explainPost(ctx context.Context, q LimitsQuery) (any, error) {
-	return a.node.explainLimits(ctx, q)
+	return a.explainLimits(ctx, q)
 }
 
 func (a *adminServer) resetLimits(ctx context.Context, q LimitsQuery) (any, error) {
-	return a.node.resetLimits(ctx, q)
+	return a.resetBuckets(ctx, q)
 }
 
 // errSecretSubject keeps secrets out of URLs and logs.
@@ -236,7 +236,7 @@ var errSecretSubject = web.NewAdminProblem(http.StatusUnprocessableEntity, "inva
 	"this is an API key itself: name it by its id (key_…), or by its SHA-256 as key_sha256 in the body of a POST")
 
 // subjectOf finds whom a query is about, and all that counts it.
-func (n *Node) subjectOf(q LimitsQuery) (authapi.Subject, error) {
+func (a *adminServer) subjectOf(q LimitsQuery) (authapi.Subject, error) {
 	switch {
 	case (q.Subject == "") == (q.KeySHA256 == ""):
 		return authapi.Subject{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "give either subject or key_sha256")
@@ -247,20 +247,20 @@ func (n *Node) subjectOf(q LimitsQuery) (authapi.Subject, error) {
 		if err != nil || len(hash) != 32 {
 			return authapi.Subject{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "key_sha256 is not of 64 hexadecimal digits")
 		}
-		return n.api.SubjectByKey([32]byte(hash))
+		return a.api.SubjectByKey([32]byte(hash))
 	}
 	if id, err := hex.DecodeString(q.Subject); err == nil && len(id) == len(limiter.BucketID{}) {
 		return authapi.Subject{Kind: subjectBucket, ID: hex.EncodeToString(id), Buckets: []authapi.SubjectBucket{{Bucket: limiter.BucketID(id)}}}, nil
 	}
-	return n.api.Subject(q.Subject)
+	return a.api.Subject(q.Subject)
 }
 
 const subjectBucket = "bucket"
 
 // resolve is subjectOf with the buckets that the query wants, and errors as callers see them. only says which of a
 // subject's buckets are meant where the query names no policy.
-func (n *Node) resolve(q LimitsQuery, only func(authapi.SubjectBucket) bool) (authapi.Subject, error) {
-	s, err := n.subjectOf(q)
+func (a *adminServer) resolve(q LimitsQuery, only func(authapi.SubjectBucket) bool) (authapi.Subject, error) {
+	s, err := a.subjectOf(q)
 	switch {
 	case errors.Is(err, authapi.ErrSubject):
 		return s, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input",
@@ -293,17 +293,17 @@ func (n *Node) resolve(q LimitsQuery, only func(authapi.SubjectBucket) bool) (au
 }
 
 // explainLimits puts together what all members say of a subject's buckets.
-func (n *Node) explainLimits(ctx context.Context, q LimitsQuery) (LimitsExplained, error) {
-	s, err := n.resolve(q, func(authapi.SubjectBucket) bool { return true })
+func (a *adminServer) explainLimits(ctx context.Context, q LimitsQuery) (LimitsExplained, error) {
+	s, err := a.resolve(q, func(authapi.SubjectBucket) bool { return true })
 	if err != nil {
 		return LimitsExplained{}, err
 	}
-	out := LimitsExplained{AnsweredBy: n.data.NodeID, At: n.opts.clock().UTC(), Subject: limitsSubject(s), Policies: []PolicyExplained{}}
-	answers, err := n.askBuckets(ctx, &s)
+	out := LimitsExplained{AnsweredBy: a.self, At: a.clock().UTC(), Subject: limitsSubject(s), Policies: []PolicyExplained{}}
+	answers, err := a.askBuckets(ctx, &s)
 	if err != nil {
 		return out, err
 	}
-	names := n.nodeNames()
+	names := a.membership.nodeNames()
 	for i, b := range s.Buckets {
 		out.Policies = append(out.Policies, explainBucket(b, i, answers, names))
 	}
@@ -323,21 +323,21 @@ type explainAnswer struct {
 
 // askBuckets asks all members, this node first, how the subject's buckets stand. A bucket of which only the name is known
 // gets the rule that some node counts by.
-func (n *Node) askBuckets(ctx context.Context, s *authapi.Subject) ([]explainAnswer, error) {
-	answers := n.askExplain(ctx, s)
+func (a *adminServer) askBuckets(ctx context.Context, s *authapi.Subject) ([]explainAnswer, error) {
+	answers := a.askExplain(ctx, s)
 	if s.Kind != subjectBucket {
 		return answers, nil
 	}
-	for _, a := range answers {
-		if a.err == nil && a.reply.Buckets[0] != nil {
-			s.Buckets[0].Rule = a.reply.Buckets[0].Rule
-			return n.askExplain(ctx, s), nil
+	for _, answer := range answers {
+		if answer.err == nil && answer.reply.Buckets[0] != nil {
+			s.Buckets[0].Rule = answer.reply.Buckets[0].Rule
+			return a.askExplain(ctx, s), nil
 		}
 	}
 	return nil, web.NewAdminProblem(http.StatusNotFound, "not_found", "no node that answers has counters of this bucket")
 }
 
-func (n *Node) askExplain(ctx context.Context, s *authapi.Subject) []explainAnswer {
+func (a *adminServer) askExplain(ctx context.Context, s *authapi.Subject) []explainAnswer {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	var req explainRequest
@@ -346,17 +346,17 @@ func (n *Node) askExplain(ctx context.Context, s *authapi.Subject) []explainAnsw
 			Bucket: b.Bucket[:], Limit: b.Rule.Limit, Window: b.Rule.Window, Algorithm: uint8(b.Rule.Algorithm), Burst: b.Rule.Burst,
 		})
 	}
-	answers := []explainAnswer{{node: n.data.NodeID}}
-	for _, m := range n.members() {
-		if m.ID != n.data.NodeID {
+	answers := []explainAnswer{{node: a.self}}
+	for _, m := range a.membership.members() {
+		if m.ID != a.self {
 			answers = append(answers, explainAnswer{node: m.ID})
 		}
 	}
-	answers[0].reply, answers[0].err = n.explainHere(req)
+	answers[0].reply, answers[0].err = a.settings.explainHere(req)
 	var wg sync.WaitGroup
 	for i := range answers[1:] {
-		a := &answers[i+1]
-		wg.Go(func() { a.reply, a.err = n.rpc.explain(ctx, a.node, req) })
+		answer := &answers[i+1]
+		wg.Go(func() { answer.reply, answer.err = callExplain(ctx, a.network.client, answer.node, req) })
 	}
 	wg.Wait()
 	return answers
@@ -440,16 +440,16 @@ func explainNode(out *NodeExplained, e *limiter.Explanation) {
 	}
 }
 
-// resetLimits lets a subject's own buckets count from nothing; those that it shares with others only where the policy is
+// resetBuckets lets a subject's own buckets count from nothing; those that it shares with others only where the policy is
 // named.
-func (n *Node) resetLimits(ctx context.Context, q LimitsQuery) (LimitsReset, error) {
-	s, err := n.resolve(q, func(b authapi.SubjectBucket) bool { return !b.Shared })
+func (a *adminServer) resetBuckets(ctx context.Context, q LimitsQuery) (LimitsReset, error) {
+	s, err := a.resolve(q, func(b authapi.SubjectBucket) bool { return !b.Shared })
 	if err != nil {
 		return LimitsReset{}, err
 	}
 	if s.Kind == subjectBucket {
 		// The name alone does not say what kind of window has to end: somebody who counts in the bucket does.
-		if _, err := n.askBuckets(ctx, &s); err != nil {
+		if _, err := a.askBuckets(ctx, &s); err != nil {
 			return LimitsReset{}, err
 		}
 	}
@@ -458,10 +458,10 @@ func (n *Node) resetLimits(ctx context.Context, q LimitsQuery) (LimitsReset, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	if err := n.api.ResetLimitsBy(ctx, operatorFrom(ctx), s); err != nil {
+	if err := a.api.ResetLimitsBy(ctx, operatorFrom(ctx), s); err != nil {
 		return LimitsReset{}, resetProblem(err)
 	}
-	n.tellLimiter() // the next request here is the new generation's already
+	a.settings.tellLimiter() // the next request here is the new generation's already
 	out := LimitsReset{Subject: limitsSubject(s)}
 	for _, b := range s.Buckets {
 		out.Reset = append(out.Reset, BucketReset{
@@ -469,7 +469,7 @@ func (n *Node) resetLimits(ctx context.Context, q LimitsQuery) (LimitsReset, err
 			Limit: b.Rule.Limit, WindowSeconds: b.Rule.Window, Algorithm: algorithmName(b.Rule.Algorithm), Burst: b.Rule.Burst,
 		})
 	}
-	n.log.Info("limits reset", "component", "admin", "kind", s.Kind, "buckets", len(out.Reset))
+	a.log.Info("limits reset", "component", "admin", "kind", s.Kind, "buckets", len(out.Reset))
 	return out, nil
 }
 

@@ -8,7 +8,7 @@ import (
 // withMajority is for calls that change something.
 func (a *adminServer) withMajority(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if p := a.node.needMajority(r.Context()); p != nil {
+		if p := a.membership.needMajority(r.Context()); p != nil {
 			a.refuse(w, p)
 			return
 		}
@@ -17,11 +17,11 @@ func (a *adminServer) withMajority(next http.Handler) http.Handler {
 }
 
 func (a *adminServer) promoteNode(ctx context.Context, in ChangeVote) (any, error) {
-	return a.changeVote(ctx, in, true)
+	return a.membership.changeVote(ctx, operatorFrom(ctx), in, true)
 }
 
 func (a *adminServer) demoteNode(ctx context.Context, in ChangeVote) (any, error) {
-	return a.changeVote(ctx, in, false)
+	return a.membership.changeVote(ctx, operatorFrom(ctx), in, false)
 }
 
 // RotateSecrets is the body of POST /v1/secrets/rotate.
@@ -31,9 +31,17 @@ type RotateSecrets struct {
 }
 
 func (a *adminServer) secretsStatus(r *http.Request) (any, error) {
-	return a.node.secretsStatus(r.Context()), nil
+	return a.rotation.secretsStatus(r.Context()), nil
 }
 
 func (a *adminServer) rotateSecrets(r *http.Request, in RotateSecrets) (any, error) {
-	return a.node.rotateSecrets(r.Context(), operatorOf(r), in.Force)
+	return a.rotation.rotateSecrets(r.Context(), operatorOf(r), in.Force)
+}
+
+func (a *adminServer) removeNode(ctx context.Context, in RemoveNode) (any, error) {
+	return a.departure.removeNode(ctx, operatorFrom(ctx), in)
+}
+
+func (a *adminServer) transferLeader(ctx context.Context, in TransferLeader) (any, error) {
+	return a.membership.transferLeader(ctx, operatorFrom(ctx), in)
 }

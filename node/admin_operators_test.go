@@ -39,7 +39,7 @@ func TestOperators_HaveNames(t *testing.T) {
 	a := accessOf(t, cfg)
 	var seen context.Context
 	mux := http.NewServeMux()
-	server := &adminServer{node: &Node{}, access: a}
+	server := &adminServer{access: a}
 	handler := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { seen = r.Context() })
 	server.serveRoutes(mux, []adminRoute{
 		{"GET /v1/audit", adminRead, handler}, {"POST /v1/users/{user}/password", adminOperate, handler}, {"POST /v1/users/{user}/disable", adminOperate, handler},
@@ -77,14 +77,6 @@ func TestOperators_HaveNames(t *testing.T) {
 		if w.Code != c.status || !strings.HasPrefix(got.Name, c.name) || (c.name == "") != (got.Name == "") || c.status == 200 && got.Address != "127.0.0.1" {
 			t.Errorf("%s: %d %s, by %+v; want %d by %q", c.call, w.Code, w.Body, got, c.status, c.name)
 		}
-	}
-	n := &Node{data: &dataDir{identity: identity{NodeID: "nod_1"}}}
-	event := operatorEvent("cluster.node_removed", "nod_2", time.Now(), "asked_by", n.askedBy(withOperator(t.Context(), operatorFrom(seen))))
-	if event.ActorID != "" || event.Detail[0].Value != "nod_1" {
-		t.Errorf("an event of nobody: %+v", event)
-	}
-	if event = operatorEvent("cluster.node_removed", "nod_2", time.Now(), "asked_by", "ada@example.com@nod_1"); event.ActorID != "ada@example.com" || event.Detail[0].Value != "nod_1" {
-		t.Errorf("an event of ada: %+v", event)
 	}
 }
 

@@ -9,23 +9,23 @@ import (
 )
 
 // refused asks all members for refused requests with an id. What a member that does not answer remembers is missing.
-func (n *Node) refused(ctx context.Context, id string) []authapi.AuditEntry {
+func (a *adminServer) refused(ctx context.Context, id string) []authapi.AuditEntry {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	members := n.members()
+	members := a.membership.members()
 	replies := make([]explainReply, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
 		wg.Go(func() {
 			req := explainRequest{RequestID: id}
 			var err error
-			if m.ID == n.data.NodeID {
-				replies[i], err = n.explainHere(req)
+			if m.ID == a.self {
+				replies[i], err = a.settings.explainHere(req)
 			} else {
-				replies[i], err = n.rpc.explain(ctx, m.ID, req)
+				replies[i], err = callExplain(ctx, a.network.client, m.ID, req)
 			}
 			if err != nil {
-				n.log.Warn("refused requests of a node are not known", "component", "admin", "peer", m.ID, "error", err)
+				a.log.Warn("refused requests of a node are not known", "component", "admin", "peer", m.ID, "error", err)
 			}
 		})
 	}

@@ -94,10 +94,5 @@ func (a *adminServer) serveRoutes(mux *http.ServeMux, routes []adminRoute) {
 
 func (a *adminServer) metrics(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-	if a.node.writeMetrics(w) != nil {
-		return // the scraper has gone
-	}
-	if err := writeProcessMetrics(w); err != nil {
-		a.node.log.Debug("metrics are incomplete", "component", "admin", "error", err)
-	}
+	a.writeMetrics(w)
 }

@@ -43,14 +43,14 @@ type SettingsRollback struct {
 // The calls about settings that change live.
 
 func (a *adminServer) settingsNow(r *http.Request) (any, error) {
-	a.node.catchUpToSettings(r.Context())
-	return a.node.settingsStatus(a.node.newestSettings()), nil
+	a.editor.catchUpToSettings(r.Context())
+	return a.settings.settingsStatus(a.settings.newestSettings()), nil
 }
 
 func (a *adminServer) settingsVersions(r *http.Request) (any, error) {
-	a.node.catchUpToSettings(r.Context())
+	a.editor.catchUpToSettings(r.Context())
 	out := SettingsVersions{Data: []SettingsVersion{}}
-	for _, s := range a.node.fsm.Settings() {
+	for _, s := range a.fsm.Settings() {
 		out.Data = append([]SettingsVersion{settingsVersion(s)}, out.Data...)
 	}
 	return out, nil
@@ -61,31 +61,31 @@ func (a *adminServer) settingsVersion(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, web.NewAdminProblem(http.StatusNotFound, "not_found", "a version is a whole number")
 	}
-	a.node.catchUpToSettings(r.Context())
-	s, err := a.node.keptSettings(version)
+	a.editor.catchUpToSettings(r.Context())
+	s, err := a.settings.keptSettings(version)
 	if err != nil {
 		return nil, err
 	}
-	return a.node.settingsStatus(s), nil
+	return a.settings.settingsStatus(s), nil
 }
 
 func (a *adminServer) checkSettings(r *http.Request, in SettingsCheck) (any, error) {
-	a.node.catchUpToSettings(r.Context())
+	a.editor.catchUpToSettings(r.Context())
 	switch {
 	case (in.Text == nil) == (in.Version == nil):
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "give either text or version")
 	case in.Version != nil:
-		s, err := a.node.keptSettings(*in.Version)
+		s, err := a.settings.keptSettings(*in.Version)
 		if err != nil {
 			return nil, err
 		}
-		return a.node.planSettings(settingsName(s.Version), s.Text)
+		return a.settings.planSettings(settingsName(s.Version), s.Text)
 	}
 	source, err := settingsSource(in.Source)
 	if err != nil {
 		return nil, err
 	}
-	return a.node.planSettings(source, unmarked(*in.Text))
+	return a.settings.planSettings(source, unmarked(*in.Text))
 }
 
 func (a *adminServer) putSettings(r *http.Request, in SettingsPut) (any, error) {
@@ -96,19 +96,19 @@ func (a *adminServer) putSettings(r *http.Request, in SettingsPut) (any, error) 
 	if err != nil {
 		return nil, err
 	}
-	return a.node.proposeSettings(r.Context(), operatorOf(r), source, unmarked(*in.Text), *in.ExpectedVersion, nil)
+	return a.editor.proposeSettings(r.Context(), operatorOf(r), source, unmarked(*in.Text), *in.ExpectedVersion, nil)
 }
 
 func (a *adminServer) rollBackSettings(r *http.Request, in SettingsRollback) (any, error) {
 	if in.Version == nil || in.ExpectedVersion == nil {
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "version and expected_version are required")
 	}
-	a.node.catchUpToSettings(r.Context())
-	s, err := a.node.keptSettings(*in.Version)
+	a.editor.catchUpToSettings(r.Context())
+	s, err := a.settings.keptSettings(*in.Version)
 	if err != nil {
 		return nil, err
 	}
-	return a.node.proposeSettings(r.Context(), operatorOf(r), settingsName(s.Version), s.Text, *in.ExpectedVersion, &s.Version)
+	return a.editor.proposeSettings(r.Context(), operatorOf(r), settingsName(s.Version), s.Text, *in.ExpectedVersion, &s.Version)
 }
 
 // unmarked leaves out a byte-order mark: every node that applies the text has to read it, also one of an earlier version.

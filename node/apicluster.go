@@ -4,44 +4,62 @@ import (
 	"context"
 
 	"sluice/authapi"
+	"sluice/limiter"
+	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
 
 // apiCluster is the node as authapi sees it.
-type apiCluster Node
+type apiCluster struct {
+	replica    *replica
+	membership *clusterMembers
+	settings   *settings
+	clusterID  func() string
+	health     func() []authapi.HealthCheck
+	spawn      func(func())
+}
 
 // Propose implements authapi.Cluster.
 func (a *apiCluster) Propose(ctx context.Context, requestID [16]byte, cmd state.Command) (state.Result, error) {
-	n := (*Node)(a)
 	if c, ok := cmd.(state.InitCluster); ok {
 		// The cluster's id follows from its first configuration, which only this package knows.
-		c.Secrets.ClusterID = n.clusterID()
+		c.Secrets.ClusterID = a.clusterID()
 		cmd = c
 	}
-	result, err := n.proposer.propose(ctx, requestID, cmd)
+	result, err := a.replica.propose(ctx, requestID, cmd)
 	if _, ok := cmd.(state.ResetBucket); ok && err == nil {
-		n.tellLimiter() // the next request here is the new generation's already
+		a.settings.tellLimiter() // the next request here is the new generation's already
 	}
 	if _, ok := cmd.(state.InitCluster); ok && err == nil {
-		n.wg.Go(n.raiseLevelAtFormation)
+		a.spawn(a.membership.raiseLevelAtFormation)
 	}
 	if err == nil && narrows(cmd, result) {
-		n.spread(ctx, result.Index)
+		a.membership.spread(ctx, result.Index)
 	}
 	return result, err
 }
 
 // CatchUp implements authapi.Cluster.
-func (a *apiCluster) CatchUp(ctx context.Context) error { return a.freshness.catchUp(ctx) }
+func (a *apiCluster) CatchUp(ctx context.Context) error { return a.replica.freshness.catchUp(ctx) }
 
 // Fresh implements authapi.Cluster.
-func (a *apiCluster) Fresh() bool { return a.freshness.fresh() }
+func (a *apiCluster) Fresh() bool { return a.replica.freshness.fresh() }
 
 // Leader implements authapi.Cluster.
 func (a *apiCluster) Leader() bool {
-	k := a.consensus.Load()
+	k := a.replica.running()
 	return k != nil && k.leads()
 }
 
 // Health implements authapi.Cluster.
-func (a *apiCluster) Health() []authapi.HealthCheck { return (*Node)(a).Health() }
+func (a *apiCluster) Health() []authapi.HealthCheck { return a.health() }
+
+// What this package hands to authapi.
+var (
+	_ authapi.State   = (*raftfsm.View)(nil)
+	_ authapi.Cluster = (*apiCluster)(nil)
+	_ authapi.Limits  = (*limits)(nil)
+	_ authapi.Sealer  = (*Sealer)(nil)
+
+	_ limiter.Transport = (*gossip)(nil)
+)

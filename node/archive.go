@@ -4,30 +4,83 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
+	"sync"
 	"time"
 
 	"filippo.io/age"
 
+	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/node/backup"
 	"sluice/raftfsm"
 )
 
+// archiveParts is what newArchive needs. All fields are required.
+type archiveParts struct {
+	Self       string // this node's id
+	Version    string // of the program
+	Config     Config
+	Log        *slog.Logger
+	Clock      func() time.Time // the cluster's time
+	Data       *dataDir
+	FSM        *raftfsm.FSM
+	Replica    *replica
+	Membership *clusterMembers
+	API        func() *authapi.Server // the API's server, which exists before Raft starts
+	ClusterID  func() string          // returns "" before the node belongs to a cluster
+	Ready      <-chan struct{}        // closed once the node has been ready
+}
+
+// archive takes and restores backups. It is safe for concurrent use.
+type archive struct {
+	self       string
+	version    string
+	cfg        Config
+	log        *slog.Logger
+	clock      func() time.Time
+	data       *dataDir
+	fsm        *raftfsm.FSM
+	replica    *replica
+	membership *clusterMembers
+	api        func() *authapi.Server
+	clusterID  func() string
+	ready      <-chan struct{}
+
+	schedule  *backupSchedule
+	backingUp *slots     // for those who read everything
+	restoring sync.Mutex // held while a backup is taken in; one at a time
+}
+
+// newArchive returns the archive of a node. It starts nothing.
+func newArchive(p archiveParts) *archive {
+	a := &archive{
+		self: p.Self, version: p.Version, cfg: p.Config, log: p.Log, clock: p.Clock, data: p.Data, fsm: p.FSM, replica: p.Replica,
+		membership: p.Membership, api: p.API, clusterID: p.ClusterID, ready: p.Ready,
+	}
+	a.backingUp = newSlots(maxBackups)
+	a.schedule = &backupSchedule{archive: a, config: p.Config.Backup, began: p.Clock()}
+	return a
+}
+
+// run writes a backup into backup.dir whenever one is due, until ctx ends.
+func (a *archive) run(ctx context.Context) { a.schedule.run(ctx) }
+
 // maxBackups bounds the backups that a node writes, and the contents that it adds up, at a time: each reads everything.
 const maxBackups = 2
 
 // contents says what this node's state holds.
-func (n *Node) contents(ctx context.Context) (backup.Summary, error) {
-	done, err := n.beginBackup()
+func (a *archive) contents(ctx context.Context) (backup.Summary, error) {
+	done, err := a.beginBackup()
 	if err != nil {
 		return backup.Summary{}, err
 	}
 	defer done()
-	if err := n.upToDate(ctx); err != nil {
+	if err := a.replica.upToDate(ctx); err != nil {
 		return backup.Summary{}, err
 	}
-	m, err := n.fsm.Moment()
+	m, err := a.fsm.Moment()
 	if err != nil {
 		return backup.Summary{}, err
 	}
@@ -40,30 +93,53 @@ func (n *Node) contents(ctx context.Context) (backup.Summary, error) {
 }
 
 // beginBackup takes one of the places for those who read everything.
-func (n *Node) beginBackup() (done func(), err error) {
-	if !n.backingUp.take() {
+func (a *archive) beginBackup() (done func(), err error) {
+	if !a.backingUp.take() {
 		return nil, web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", fmt.Sprintf("this node writes %d backups already", maxBackups))
 	}
-	return n.backingUp.release, nil
+	return a.backingUp.release, nil
 }
 
 // writeBackup writes this node's state as it is.
-func (n *Node) writeBackup(w io.Writer, recipients []age.Recipient) (backup.Header, error) {
-	m, err := n.fsm.Moment()
+func (a *archive) writeBackup(w io.Writer, recipients []age.Recipient) (backup.Header, error) {
+	m, err := a.fsm.Moment()
 	if err != nil {
 		return backup.Header{}, err
 	}
 	defer m.Close()
-	header := n.backupHeader(m.Header())
+	header := a.backupHeader(m.Header())
 	if header.ClusterID == "" {
 		return header, web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the cluster has not formed yet")
 	}
 	return header, backup.Write(w, header, recipients, m.WriteSnapshot)
 }
 
-func (n *Node) backupHeader(h raftfsm.SnapshotHeader) backup.Header {
+func (a *archive) backupHeader(h raftfsm.SnapshotHeader) backup.Header {
 	return backup.Header{
-		Cluster: n.cfg.Cluster, ClusterID: h.ClusterID, NodeID: n.data.NodeID, Index: h.Index, Term: h.Term,
-		CreatedAt: n.opts.clock().UTC().Truncate(time.Second), Version: n.opts.version,
+		Cluster: a.cfg.Cluster, ClusterID: h.ClusterID, NodeID: a.self, Index: h.Index, Term: h.Term,
+		CreatedAt: a.clock().UTC().Truncate(time.Second), Version: a.version,
+	}
+}
+
+// archiveStats are the figures of a node's backups.
+type archiveStats struct {
+	Readers    queueCount    // backups and exports under way
+	Age        time.Duration // of the newest scheduled backup
+	LastMillis int64         // its Unix time; 0 for none
+	Failures   uint64
+	Bytes      int64         // of the last scheduled backup that this process wrote
+	Took       time.Duration // likewise
+}
+
+// stats returns the current figures.
+func (a *archive) stats() archiveStats {
+	s := a.schedule
+	return archiveStats{
+		Readers:    a.backingUp.count("backups"),
+		Age:        s.age(a.clock()),
+		LastMillis: s.last.Load(),
+		Failures:   s.failures.Load(),
+		Bytes:      s.size.Load(),
+		Took:       time.Duration(s.took.Load()),
 	}
 }

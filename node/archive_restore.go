@@ -12,8 +12,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/hashicorp/raft"
-
+	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/node/backup"
 	"sluice/raftfsm"
@@ -33,7 +32,7 @@ import (
 // goes by it, and a leader that dies in the middle leaves a cluster that either has it or does not.
 const (
 	// restoreLeast and restoreMost bound how far ahead the horizon is put, and with it how long a restore may take from there
-	// on: a second more for each restoreRate bytes of the backup. The call itself has adminChangeTimeout.
+	// on: a second more for each restoreRate bytes of the backup. The call itself has restoreTimeout.
 	restoreLeast = 2 * time.Minute
 	restoreRate  = 4 << 20
 )
@@ -54,8 +53,8 @@ type Restored struct {
 }
 
 // receiveBackup keeps an uploaded backup's snapshot on the disk, checked whole.
-func (n *Node) receiveBackup(r io.Reader) (file *os.File, header backup.Header, contents raftfsm.Contents, err error) {
-	dir, err := n.data.sub(restoreDir)
+func (a *archive) receiveBackup(r io.Reader) (file *os.File, header backup.Header, contents raftfsm.Contents, err error) {
+	dir, err := a.data.sub(restoreDir)
 	if err != nil {
 		return nil, header, contents, err
 	}
@@ -90,7 +89,7 @@ func restoreWithin(size int64) time.Duration {
 }
 
 // restore brings a checked backup, whose state is of a level, into the cluster, from this node as its leader.
-func (n *Node) restore(ctx context.Context, file *os.File, level uint64, how raftfsm.Replacement) error {
+func (a *archive) restore(ctx context.Context, file *os.File, level uint64, how raftfsm.Replacement) error {
 	info, err := file.Stat()
 	if err != nil {
 		return err
@@ -98,67 +97,24 @@ func (n *Node) restore(ctx context.Context, file *os.File, level uint64, how raf
 	within := restoreWithin(info.Size())
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	k := n.consensus.Load()
+	k := a.replica.running()
 	if k == nil || !k.leads() {
 		return errNotLeader
 	}
-	if _, err := k.proposeHere(ctx, n.opts.clock(), state.Horizon{Until: n.opts.clock().Add(within).UnixMilli(), Leader: n.data.NodeID}); err != nil {
+	if _, err := k.proposeHere(ctx, a.clock(), state.Horizon{Until: a.clock().Add(within).UnixMilli(), Leader: a.self}); err != nil {
 		return fmt.Errorf("raise horizon: %w", err)
 	}
-	if level > n.fsm.Level() {
+	if level > a.fsm.Level() {
 		// The backup may hold what members of an older version cannot read.
-		if err := n.raiseLevel(ctx, k, level); err != nil {
+		if err := a.membership.raiseLevel(ctx, k, level); err != nil {
 			return err
 		}
 	}
-	term := k.raft.CurrentTerm()
-	if !k.setFence(true) {
-		return &refusedError{reason: "another backup is being restored"}
-	}
-	defer k.setFence(false)
-	if err := k.await(ctx, k.raft.Barrier(enqueueTimeout)); err != nil {
-		return classify(err) // in either case nothing of the backup is in the log
-	}
-	merged, err := n.mergeBackup(file, how)
-	if err != nil {
-		return err
-	}
-	if info, err = merged.Stat(); err == nil {
-		err = ctx.Err()
-	}
-	if err != nil {
-		dropFile(merged)
-		return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
-	}
-	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: n.fsm.AppliedIndex(), Term: term, Size: info.Size()}
-	guarded := &guardedReader{r: merged, k: k, term: term}
-	// Up to its first read Raft has changed nothing. Later the fence may go down whatever comes of it: proposals queue up
-	// behind the restore.
-	defer guarded.givenUp.Store(true)
-	done := make(chan error, 1)
-	go func() {
-		err := k.raft.Restore(meta, guarded, 0)
-		dropFile(merged)
-		done <- err
-	}()
-	select {
-	case err = <-done:
-	case <-ctx.Done():
-		return fmt.Errorf("%w: %w", state.ErrUnknown, context.Cause(ctx))
-	case <-k.stop:
-		return fmt.Errorf("%w: stopping", state.ErrUnknown)
-	}
-	switch {
-	case err == nil:
-		return nil
-	case guarded.refused.Load(), errors.Is(err, raft.ErrNotLeader):
-		return errNotLeader
-	}
-	return fmt.Errorf("%w: %w", state.ErrUnknown, err)
+	return k.replaceState(ctx, func() (*os.File, error) { return a.mergeBackup(file, how) }, dropFile)
 }
 
 // mergeBackup writes what the nodes are to restore, with the fence up.
-func (n *Node) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.File, err error) {
+func (a *archive) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.File, err error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
@@ -166,7 +122,7 @@ func (n *Node) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.File, 
 	if err != nil {
 		return nil, err
 	}
-	m, err := n.fsm.Moment()
+	m, err := a.fsm.Moment()
 	if err != nil {
 		return nil, err
 	}
@@ -195,8 +151,8 @@ func (n *Node) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.File, 
 }
 
 // mayReplace refuses what an operator would not want to happen by mistake.
-func (n *Node) mayReplace(o RestoreOptions) error {
-	m, err := n.fsm.Moment()
+func (a *archive) mayReplace(o RestoreOptions) error {
+	m, err := a.fsm.Moment()
 	if err != nil {
 		return err
 	}
@@ -214,21 +170,21 @@ func (n *Node) mayReplace(o RestoreOptions) error {
 	return nil
 }
 
-func (a *adminServer) restoreFrom(r *http.Request, body io.Reader, received func() error) (*Restored, error) {
-	n := a.node
-	options, err := restoreOptions(r)
-	if err != nil {
-		return nil, err
-	}
+// restoreTimeout bounds a restore once its backup has arrived. The admin listener waits one minute longer for the answer.
+const restoreTimeout = 9 * time.Minute
+
+// restoreFrom reads an unencrypted backup from body, checks it and brings it into the cluster. This node becomes the leader for
+// that. received is called once all of body was read.
+func (a *archive) restoreFrom(ctx context.Context, by authapi.Operator, options RestoreOptions, body io.Reader, received func() error) (*Restored, error) {
 	// Before the transfer, and again after it.
-	if err := n.mayReplace(options); err != nil {
+	if err := a.mayReplace(options); err != nil {
 		return nil, err
 	}
-	if !n.restoring.TryLock() {
+	if !a.restoring.TryLock() {
 		return nil, web.NewAdminProblem(http.StatusConflict, "conflict", "another backup is being restored")
 	}
-	defer n.restoring.Unlock()
-	file, header, contents, err := n.receiveBackup(body)
+	defer a.restoring.Unlock()
+	file, header, contents, err := a.receiveBackup(body)
 	if err != nil {
 		return nil, backupProblem(err)
 	}
@@ -242,40 +198,39 @@ func (a *adminServer) restoreFrom(r *http.Request, body io.Reader, received func
 		}
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup", "it is from before its cluster had formed")
 	}
-	if err := n.api.OpensSecrets(contents.Secrets); err != nil {
+	if err := a.api().OpensSecrets(contents.Secrets); err != nil {
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup",
 			"its secrets are sealed under a key that this node does not hold: put the secrets.key of the backup's cluster into secrets.previous_key_file on every node, reload them, and restore again")
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), adminChangeTimeout-time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
-	if err := n.upToDate(ctx); err != nil {
+	if err := a.replica.upToDate(ctx); err != nil {
 		return nil, err
 	}
-	if err := n.mayReplace(options); err != nil {
+	if err := a.mayReplace(options); err != nil {
 		return nil, err
 	}
-	if n.LeaderID() != n.data.NodeID {
+	if a.replica.LeaderID() != a.self {
 		// A leader's place is with the file.
-		if _, err := a.transferLeader(ctx, TransferLeader{Node: n.data.NodeID}); err != nil {
+		if _, err := a.membership.transferLeader(ctx, by, TransferLeader{Node: a.self}); err != nil {
 			return nil, err
 		}
 	}
 	how := raftfsm.Replacement{}
 	if options.RevokeSessions {
-		how.EndSessionsAt = n.opts.clock().UnixMilli()
+		how.EndSessionsAt = a.clock().UnixMilli()
 	}
-	n.log.Warn("restoring a backup", "component", "backup", "of", header.ClusterID, "index", header.Index, "made", header.CreatedAt)
-	if err := n.restore(ctx, file, contents.Level, how); err != nil {
-		n.log.Error("backup not restored", "component", "backup", "error", err)
+	a.log.Warn("restoring a backup", "component", "backup", "of", header.ClusterID, "index", header.Index, "made", header.CreatedAt)
+	if err := a.restore(ctx, file, contents.Level, how); err != nil {
+		a.log.Error("backup not restored", "component", "backup", "error", err)
 		return nil, err
 	}
-	n.log.Warn("backup restored", "component", "backup", "of", header.ClusterID, "index", header.Index)
-	by := operatorOf(r)
-	event := operatorEvent("cluster.restored", n.data.NodeID, n.opts.clock(), "from", header.ClusterID, "index", strconv.FormatUint(header.Index, 10),
+	a.log.Warn("backup restored", "component", "backup", "of", header.ClusterID, "index", header.Index)
+	event := operatorEvent("cluster.restored", a.self, a.clock(), "from", header.ClusterID, "index", strconv.FormatUint(header.Index, 10),
 		"made_at", header.CreatedAt.Format(time.RFC3339), "sessions_ended", strconv.FormatBool(options.RevokeSessions))
 	event.ActorID, event.IP = by.Name, by.Address
-	n.record(ctx, event)
-	return &Restored{Cluster: n.clusterID(), From: header, Holds: backup.Summarize(contents)}, nil
+	a.membership.record(ctx, event)
+	return &Restored{Cluster: a.clusterID(), From: header, Holds: backup.Summarize(contents)}, nil
 }
 
 // backupProblem says what is wrong with an uploaded backup.

@@ -31,8 +31,8 @@ const (
 // backupSchedule writes backups into a directory. Each node that is told to does so by itself, of its own state: no leader
 // has to be known at the time, and a directory holds all backups of whoever writes there, whoever led meanwhile.
 type backupSchedule struct {
-	n      *Node
-	config BackupConfig
+	archive *archive
+	config  BackupConfig
 
 	began    time.Time                 // since when there could have been one
 	last     atomic.Int64              // Unix milliseconds: the newest in the directory, by its name; 0 for none
@@ -45,11 +45,11 @@ type backupSchedule struct {
 // run writes one whenever it is due, until ctx ends.
 func (s *backupSchedule) run(ctx context.Context) {
 	select {
-	case <-s.n.ready: // before that it would only fail
+	case <-s.archive.ready: // before that it would only fail
 	case <-ctx.Done():
 		return
 	}
-	log := s.n.log.With("component", "backup", "dir", s.config.Dir)
+	log := s.archive.log.With("component", "backup", "dir", s.config.Dir)
 	if err := s.lookAround(); err != nil {
 		log.Warn("directory of backups not read", "error", err)
 	}
@@ -82,7 +82,7 @@ func (s *backupSchedule) run(ctx context.Context) {
 
 // due is how long until the next one.
 func (s *backupSchedule) due() time.Duration {
-	now, last := s.n.opts.clock(), s.last.Load()
+	now, last := s.archive.clock(), s.last.Load()
 	if last == 0 || last > now.UnixMilli() { // the clock was set back: its time means nothing
 		return 0
 	}
@@ -105,7 +105,7 @@ func (s *backupSchedule) age(now time.Time) time.Duration {
 
 // own begins the names of this node's backups of this cluster. The directory may be shared.
 func (s *backupSchedule) own() string {
-	return backupPrefix + s.n.clusterID() + "-" + s.n.data.NodeID + "-"
+	return backupPrefix + s.archive.clusterID() + "-" + s.archive.self + "-"
 }
 
 // list is this node's backups, oldest first, and the times in their names.
@@ -140,7 +140,7 @@ func (s *backupSchedule) lookAround() error {
 	if err != nil {
 		return err
 	}
-	now := s.n.opts.clock()
+	now := s.archive.clock()
 	for _, at := range times {
 		if !at.After(now) {
 			s.last.Store(at.UnixMilli())
@@ -159,19 +159,19 @@ func (s *backupSchedule) write(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	done, err := s.n.beginBackup()
+	done, err := s.archive.beginBackup()
 	if err != nil {
 		return err
 	}
 	defer done()
 	// One that looks new and is not would be found out when it is needed.
-	if err := s.n.upToDate(ctx); err != nil {
+	if err := s.archive.replica.upToDate(ctx); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(s.config.Dir, 0o700); err != nil {
 		return err
 	}
-	began, written := time.Now(), s.n.opts.clock()
+	began, written := time.Now(), s.archive.clock()
 	now := written.UTC().Truncate(time.Second)
 	path := filepath.Join(s.config.Dir, s.own()+now.Format(backupTimeLayout)+backupSuffix)
 	file, err := os.OpenFile(path+backupTemporary, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
@@ -179,7 +179,7 @@ func (s *backupSchedule) write(ctx context.Context) error {
 		return err
 	}
 	out := &boundedWriter{file: file, ctx: ctx}
-	_, err = s.n.writeBackup(&backup.Paced{File: out}, recipients)
+	_, err = s.archive.writeBackup(&backup.Paced{File: out}, recipients)
 	err = errors.Join(err, file.Sync(), file.Close())
 	if err == nil {
 		err = os.Rename(file.Name(), path)

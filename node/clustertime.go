@@ -36,6 +36,7 @@ type timeBase struct {
 	peers int       // that were compared with
 }
 
+// newClusterTime returns a time that follows clock while it differs from the peers' by no more than most.
 func newClusterTime(clock func() time.Time, clocks *clocks, most time.Duration) *clusterTime {
 	c := &clusterTime{clock: clock, boot: sinceBoot, clocks: clocks, most: most}
 	c.begin()

@@ -32,6 +32,7 @@ type clockSample struct {
 	doubt  time.Duration
 }
 
+// newClocks returns an empty set of measurements. now is this node's own clock.
 func newClocks(now func() time.Time) *clocks {
 	return &clocks{now: now, log: func() int64 { return 0 }, peers: make(map[string][]clockSample)}
 }
@@ -140,3 +141,9 @@ func (c *clocks) offsets() []peerOffset {
 	slices.SortFunc(out, func(a, b peerOffset) int { return strings.Compare(a.peer, b.peer) })
 	return out
 }
+
+// own returns what this node's clock says, without correction.
+func (c *clocks) own() time.Time { return c.now() }
+
+// setLog sets what tells the log's time in Unix milliseconds. Call it before any concurrent use.
+func (c *clocks) setLog(at func() int64) { c.log = at }

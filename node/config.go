@@ -390,6 +390,7 @@ type RouteRuleConfig struct {
 	Cost      int64    `toml:"cost"`
 }
 
+// level returns the configured level, or info if it is unknown.
 func (c LogConfig) level() slog.Level {
 	var level slog.Level
 	if level.UnmarshalText([]byte(c.Level)) != nil {
@@ -412,9 +413,10 @@ func spaceMark(bytes int64, percent int, size int64) int64 {
 	return min(bytes, size/100*int64(percent))
 }
 
-// maxVoters and maxServers bound the Raft configuration, which rides in every one of its entries and snapshots.
+// maxVoters bounds the voters of the Raft configuration, which rides in every one of its entries and snapshots.
 const maxVoters = 7
 
+// maxServers bounds the members of a cluster, with or without a vote.
 const maxServers = 27
 
 // srvPrefix begins an entry that names an SRV record. No URL: it has no path, no user and no port, which is the record's.

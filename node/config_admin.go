@@ -12,12 +12,14 @@ import (
 // adminRole is what a caller of the admin listener may do. Each role may do what those below it may.
 type adminRole int
 
+// The roles, from the lowest to the highest.
 const (
 	adminOpen    adminRole = iota // anyone who reaches the listener: probes and metrics
 	adminRead                     // look at what is no secret
 	adminOperate                  // change anything, or see what opens something
 )
 
+// String returns the role's name as the configuration has it.
 func (r adminRole) String() string {
 	switch r {
 	case adminOpen:

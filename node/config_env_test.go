@@ -76,7 +76,7 @@ func TestLoadConfig_EnvironmentReachesEverySetting(t *testing.T) {
 	t.Parallel()
 	for _, name := range variableNames(reflect.TypeFor[Config]()) {
 		cfg := DefaultConfig()
-		cfg.origins = &origins{places: make(map[string]place)}
+		cfg.origins = newOrigins("")
 		for _, m := range cfg.override([]string{name + "=\x00"}) {
 			if strings.Contains(m.Message, "unknown variable") {
 				t.Errorf("%s: %v", name, m)

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -59,5 +61,102 @@ func TestConfig_PreviousKeys(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), one) {
 			t.Errorf("got %v, want %s", err, test.want)
 		}
+	}
+}
+
+// decorated is a secret as it comes out of editors, shells and copied settings, with something around it that is no part of it.
+func decorated(secret string) map[string]string {
+	wide := make([]byte, 0, 2*len(secret))
+	for _, c := range []byte(secret) {
+		wide = append(wide, c, 0)
+	}
+	return map[string]string{
+		"quotes": `"` + secret + `"`, "single quotes": "'" + secret + "'\n", "half a quote": secret + `"`, "typographic quotes": "“" + secret + "”",
+		"a comment": "# cluster secret\n" + secret + "\n", "a comment behind": secret + " # ours", "a name": "SLUICE_SECRETS__CLUSTER=" + secret,
+		"YAML": "secret: " + secret, "JSON": `{"secret":"` + secret + `"}`, "two": secret + "\n" + NewSecret(), "two in a line": secret + NewSecret(),
+		"a capital": "S" + secret[1:], "a zero-width space": "\u200b" + secret, "another alphabet": "M\xfcller " + secret,
+		"UTF-16": "\xff\xfe" + string(wide), "UTF-16 without a mark": string(wide), "a NUL": secret + "\x00",
+	}
+}
+
+// Each kind of secret is the same with a byte-order mark and line ends of any kind, and refused with anything else around it.
+func TestSecrets_StandAlone(t *testing.T) {
+	t.Parallel()
+	secret := NewSecret()
+	dir := t.TempDir()
+	file := func(text string) string {
+		t.Helper()
+		f, err := os.CreateTemp(dir, "")
+		if err == nil {
+			_, err = f.WriteString(text)
+		}
+		if err = errors.Join(err, f.Close()); err != nil {
+			t.Fatal(err)
+		}
+		return f.Name()
+	}
+	read := map[string]func(value Secret, file string) error{
+		"secret": func(value Secret, file string) error {
+			got, err := readSecret("s", value, file)
+			if want, _ := secretMaterial("s", secret); err == nil && !bytes.Equal(got, want) {
+				return errors.New("another secret")
+			}
+			return err
+		},
+		"token": func(value Secret, file string) error {
+			got, err := GRPCConfig{Token: value, TokenFile: file}.BearerToken()
+			if err == nil && got != secret {
+				return errors.New("another token")
+			}
+			return err
+		},
+		"tokens": func(value Secret, file string) error {
+			got, err := AdminConfig{Token: value, TokenFile: file}.BearerToken()
+			if err == nil && got != secret {
+				return errors.New("another token")
+			}
+			return err
+		},
+		"previous keys": func(value Secret, file string) error {
+			_, err := SecretsConfig{PreviousKey: value, PreviousKeyFile: file}.previousKeys()
+			return err
+		},
+	}
+	for kind, read := range read {
+		for _, text := range []string{secret, secret + "\r\n", "\ufeff" + secret + "\r\n", " " + secret + "\u00a0\n\n"} {
+			if err := errors.Join(read(Secret(text), ""), read("", file(text))); err != nil {
+				t.Errorf("%s: %q: %v", kind, text, err)
+			}
+		}
+		for name, text := range decorated(secret) {
+			if name == "two" && (kind == "tokens" || kind == "previous keys") {
+				continue // a line each
+			}
+			for _, err := range []error{read(Secret(text), ""), read("", file(text))} {
+				if err == nil || strings.Contains(err.Error(), secret[6:]) {
+					t.Errorf("%s: %s: %v", kind, name, err)
+				}
+			}
+		}
+	}
+	converted, err := TextSecret([]byte(`"` + secret + `"`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, text := range []string{`"correct horse battery staple and some more of it"`, "“correct horse battery staple and some more of it”", `"` + converted + `"`, "# a comment\n" + converted,
+		"# a comment\ncorrect horse battery staple and some more of it", "correct horse battery staple and some more of it\n# a comment", "#comment\ncorrect horse battery staple and some more of it",
+		"CLUSTER_SECRET=correct horse battery staple and some more of it", "export TOKEN=correct horse battery staple and some more of it"} {
+		if _, err := readSecret("s", Secret(text), ""); err == nil {
+			t.Errorf("%.12s… is taken", text)
+		}
+	}
+	// What programs write: two lines of base64, and text with signs of all kinds.
+	for _, text := range []string{strings.Repeat("abcdefgh01234567", 4) + "\nABCDEFGH01234567+/==", "#correct horse battery staple, and some more = it"} {
+		if _, err := readSecret("s", Secret(text), ""); err != nil {
+			t.Errorf("%.12s…: %v", text, err)
+		}
+	}
+	if _, err := (GRPCConfig{Token: "correct horse battery staple\nand some more of it"}).BearerToken(); err == nil {
+		t.Error("a token of two lines is taken")
 	}
 }

@@ -189,7 +189,7 @@ func (c *Config) onlyLive(s *setter, document map[string]any) {
 			if !ok {
 				continue // for the setter to refuse
 			}
-			field, _ := fieldNamed(rootOf(c), name)
+			field, _ := fieldNamed(reflect.ValueOf(c).Elem(), name)
 			for _, part := range slices.Sorted(maps.Keys(table)) {
 				switch {
 				case slices.Contains(parts, part):
@@ -379,4 +379,5 @@ func (c SettingChange) Text() string {
 	return "~ " + c.Key + " = " + *c.From + " → " + *c.To
 }
 
+// settingsName returns what mistakes call a stored version of the settings.
 func settingsName(version uint64) string { return fmt.Sprintf("settings version %d", version) }

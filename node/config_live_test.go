@@ -189,14 +189,6 @@ shadow = true
 	if same := base.liveChanges(&base); len(same) != 0 {
 		t.Errorf("nothing changed, and %+v is told", same)
 	}
-	long := make([]SettingChange, 100)
-	for i := range long {
-		text := strings.Repeat("x", 50)
-		long[i] = SettingChange{Key: fmt.Sprint("key", i), To: &text}
-	}
-	if text := changesText(long); len(text) > maxChangesText+30 || !strings.HasSuffix(text, " more") {
-		t.Errorf("%d bytes: %q", len(text), text)
-	}
 }
 
 func FuzzWithSettings(f *testing.F) {

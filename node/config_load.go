@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -399,5 +398,3 @@ func SetListen(path, address string) error {
 	}
 	return nil
 }
-
-func rootOf(c *Config) reflect.Value { return reflect.ValueOf(c).Elem() }

@@ -58,9 +58,9 @@ func typeOfSetting(key string) string {
 
 func typeText(typ reflect.Type) string {
 	switch {
-	case typ == durationType:
+	case typ == reflect.TypeFor[Duration]():
 		return "duration"
-	case typ == secretType:
+	case typ == reflect.TypeFor[Secret]():
 		return "secret"
 	case typ.Kind() == reflect.String:
 		return "text"

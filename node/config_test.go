@@ -537,7 +537,7 @@ func TestSecret_IsNeverShown(t *testing.T) {
 	if err := cfg.Show(&out); err != nil {
 		t.Fatal(err)
 	}
-	if strings.Count(out.String(), secretMask) != 2 {
+	if strings.Count(out.String(), "(set)") != 2 {
 		t.Errorf("no mask in:\n%s", out.String())
 	}
 	for _, format := range []string{"%v", "%+v", "%#v", "%s", "%q", "%x", "%d"} {

@@ -4,35 +4,132 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"sluice/authapi"
+	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
 
+// replicaParts is what newReplica needs. All fields are required.
+type replicaParts struct {
+	Self         string        // this node's id
+	MaxStaleness time.Duration // how old a fresh state may be
+	Log          *slog.Logger
+	Time         *clusterTime
+	FSM          *raftfsm.FSM
+	Storage      *storage
+	Network      *peerNetwork
+	Context      context.Context             // ends with the node
+	Spawn        func(func())                // starts a goroutine that the node waits for when it closes
+	Fail         func(error)                 // ends the node
+	Abdicate     func(context.Context) error // hands the leadership to a voter with enough disk space
+}
+
+// replica is this node's part in the replicated log. It exists before Raft runs, so that callers get an answer while the cluster
+// forms. It is safe for concurrent use.
+type replica struct {
+	self     string
+	log      *slog.Logger
+	time     *clusterTime
+	fsm      *raftfsm.FSM
+	storage  *storage
+	network  *peerNetwork
+	ctx      context.Context
+	spawn    func(func())
+	fail     func(error)
+	abdicate func(context.Context) error
+
+	proposer  *proposer
+	freshness *freshness
+	barriers  *barriers
+	current   atomic.Pointer[consensus] // nil before Raft runs
+	standBack atomic.Bool               // set while this node may not lead; see consensus.retire
+}
+
+// newReplica returns a replica whose Raft does not run yet.
+func newReplica(p replicaParts) *replica {
+	rp := &replica{
+		self: p.Self, log: p.Log, time: p.Time, fsm: p.FSM, storage: p.Storage, network: p.Network, ctx: p.Context, spawn: p.Spawn,
+		fail: p.Fail, abdicate: p.Abdicate,
+	}
+	rp.proposer = newProposer(p.Self, rp.running, newForwarder(p.Context, p.Network.client), p.Time.now)
+	rp.proposer.standby, rp.proposer.admit = p.Storage.retired, p.Storage.admit
+	rp.freshness = newFreshness(rp.confirm, p.FSM.WaitApplied, p.MaxStaleness)
+	rp.barriers = newBarriers(func(ctx context.Context, cmd state.Command) (state.Result, error) {
+		k := rp.running()
+		if k == nil {
+			return state.Result{}, errNotLeader
+		}
+		return k.proposeHere(ctx, p.Time.now(), cmd)
+	})
+	return rp
+}
+
+// startConfig says how Raft starts.
+type startConfig struct {
+	ClusterID string
+	Dir       string // of the log and the snapshots
+	Raft      RaftConfig
+	Bootstrap *formation // the agreed members, used if the log is empty; may be nil
+	Member    bool       // this node has been a member before: an empty log is a lost one
+
+	// May is asked before a command enters the log. Its error refuses the command.
+	May   func(ctx context.Context, k *consensus, envelope []byte) error
+	Fatal func(error)             // ends the process after a failed write; nil for the log store's default
+	Wrap  func(LogStore) LogStore // puts something between Raft and its log; may be nil
+}
+
+// start opens the log and starts Raft. Call it once, when the network serves. The caller closes the result.
+func (rp *replica) start(c startConfig) (*consensus, error) {
+	k, err := openConsensus(consensusConfig{
+		self: rp.self, dir: c.Dir, raft: c.Raft, bootstrap: c.Bootstrap, member: c.Member, may: c.May, fatal: c.Fatal, wrap: c.Wrap,
+		fsm: rp.fsm, log: rp.log, time: rp.time, storage: rp.storage, end: rp.fail, standBack: &rp.standBack, room: rp.roomAt,
+		stream: rp.network.raftStream(c.ClusterID, &rp.standBack),
+		cut:    func(id string) { rp.network.cutRaft(c.ClusterID, id) },
+		hangUp: rp.network.hangUpRaft,
+	})
+	if err != nil {
+		return nil, err
+	}
+	rp.current.Store(k)
+	return k, nil
+}
+
+// running returns Raft, or nil before it was started.
+func (rp *replica) running() *consensus { return rp.current.Load() }
+
+// propose has the leader commit a command, and returns once this node has applied it. state.ErrUnavailable means that nothing
+// happened. After state.ErrUnknown, only a retry with the same request id is safe.
+func (rp *replica) propose(ctx context.Context, requestID [16]byte, cmd state.Command) (state.Result, error) {
+	return rp.proposer.propose(ctx, requestID, cmd)
+}
+
 // confirm asks the leader, wherever it is, for an entry that proves freshness.
-func (n *Node) confirm(ctx context.Context, patience time.Duration) (uint64, error) {
-	k := n.consensus.Load()
+func (rp *replica) confirm(ctx context.Context, patience time.Duration) (uint64, error) {
+	k := rp.running()
 	if k == nil {
 		return 0, errNotLeader
 	}
 	if k.leads() {
-		return n.barriers.ask(ctx, patience)
+		return rp.barriers.ask(ctx, patience)
 	}
 	leader := k.leader()
-	if leader == "" || leader == n.data.NodeID {
+	if leader == "" || leader == rp.self {
 		return 0, errNotLeader
 	}
 	ctx, release := k.under(ctx, leader)
 	defer release()
-	return n.rpc.barrier(ctx, leader, patience)
+	return rp.network.client.barrier(ctx, leader, patience)
 }
 
 // roomAt returns an error if a member has no room for a snapshot of so many bytes. One that does not answer is left to Raft.
-func (n *Node) roomAt(id string, size int64) error {
-	ctx, cancel := context.WithTimeout(n.ctx, statusTimeout)
+func (rp *replica) roomAt(id string, size int64) error {
+	ctx, cancel := context.WithTimeout(rp.ctx, statusTimeout)
 	defer cancel()
-	reply, err := n.rpc.hello(ctx, id)
+	reply, err := rp.network.client.hello(ctx, id)
 	if err != nil || reply.Room == 0 || reply.Room >= size {
 		return nil
 	}
@@ -40,20 +137,20 @@ func (n *Node) roomAt(id string, size int64) error {
 }
 
 // upToDate returns once all that was acknowledged before is applied here.
-func (n *Node) upToDate(ctx context.Context) error {
+func (rp *replica) upToDate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout+time.Second)
 	defer cancel()
-	return n.freshness.catchUp(ctx)
+	return rp.freshness.catchUp(ctx)
 }
 
 // onFreshState returns what check says. If check misses a key, it is asked again once the state is fresh: what a node finds on its disk
 // may be from before a rotation, and sealed under a key that was taken away since.
-func (n *Node) onFreshState(ctx context.Context, check func() error) error {
+func (rp *replica) onFreshState(ctx context.Context, check func() error) error {
 	err := check()
 	if !errors.Is(err, authapi.ErrSecretsKey) {
 		return err
 	}
-	for n.freshness.catchUp(ctx) != nil {
+	for rp.freshness.catchUp(ctx) != nil {
 		if !pause(ctx, retryMost) {
 			return err
 		}
@@ -61,24 +158,38 @@ func (n *Node) onFreshState(ctx context.Context, check func() error) error {
 	return check()
 }
 
-func (p *peerCalls) serveForward(ctx context.Context, caller string, envelope []byte) (state.Result, error) {
-	k := p.consensus.Load()
+func (rp *replica) serveForward(ctx context.Context, caller string, envelope []byte) (state.Result, error) {
+	k := rp.running()
 	if k == nil || !k.leads() {
 		return state.Result{}, errNotLeader
 	}
-	if err := p.isMember(k, caller); err != nil {
+	if err := k.checkMember(caller); err != nil {
 		return state.Result{}, err
 	}
-	return p.proposer.serve(ctx, envelope)
+	return rp.proposer.serve(ctx, envelope)
 }
 
-func (p *peerCalls) serveBarrier(ctx context.Context, caller string, patience time.Duration) (uint64, error) {
-	k := p.consensus.Load()
+func (rp *replica) serveBarrier(ctx context.Context, caller string, patience time.Duration) (uint64, error) {
+	k := rp.running()
 	if k == nil || !k.leads() {
 		return 0, errNotLeader
 	}
-	if err := p.isMember(k, caller); err != nil {
+	if err := k.checkMember(caller); err != nil {
 		return 0, err
 	}
-	return p.barriers.ask(ctx, min(patience, 2*probePatience))
+	return rp.barriers.ask(ctx, min(patience, 2*probePatience))
+}
+
+// LeaderID is the id of the node that leads as far as this one knows, "" for none.
+func (rp *replica) LeaderID() string {
+	if k := rp.running(); k != nil {
+		return k.leader()
+	}
+	return ""
+}
+
+// register adds the calls of this package to the server for peers.
+func (rp *replica) register(s *rpcServer) {
+	s.handleForward(rp.serveForward)
+	s.handleBarrier(rp.serveBarrier)
 }

@@ -79,6 +79,7 @@ type storage struct {
 	stopOnce sync.Once
 }
 
+// newStorage returns the watch over a node's three directories. look tells the free space of a path.
 func newStorage(config StorageConfig, look func(string) (DiskSpace, error), raftPath, statePath, limiterPath string, log *slog.Logger) *storage {
 	s := &storage{
 		config: config, look: look, log: log, stop: make(chan struct{}),
@@ -303,8 +304,8 @@ func (s *storage) watchSpace(ctx context.Context) {
 }
 
 // watchOffice keeps a leader whose disk does not answer, or has no room, from staying one, until ctx ends.
-func (n *Node) watchOffice(ctx context.Context) {
-	s := n.storage
+func (rp *replica) watchOffice(ctx context.Context) {
+	s := rp.storage
 	bound := time.Duration(s.config.AppendTimeout)
 	tick := time.NewTicker(min(max(bound/8, 5*time.Millisecond), spaceLook))
 	defer tick.Stop()
@@ -317,16 +318,16 @@ func (n *Node) watchOffice(ctx context.Context) {
 			return
 		}
 		s.noteStalls(time.Now())
-		k := n.consensus.Load()
+		k := rp.running()
 		if k == nil {
 			continue
 		}
 		reason := s.retired()
 		if k.retire(reason != "") {
 			if reason != "" {
-				n.log.Error("this node stands back from leading: nothing goes to its followers", "reason", reason)
+				rp.log.Error("this node stands back from leading: nothing goes to its followers", "reason", reason)
 			} else {
-				n.log.Info("this node may lead again")
+				rp.log.Info("this node may lead again")
 			}
 		}
 		if s.low() == "" || !k.leads() {
@@ -335,61 +336,61 @@ func (n *Node) watchOffice(ctx context.Context) {
 		}
 		if now := time.Now(); !now.Before(next) && handing.CompareAndSwap(false, true) {
 			next = now.Add(handoverInterval)
-			n.wg.Go(func() {
+			rp.spawn(func() {
 				defer handing.Store(false)
-				n.handOverForSpace(ctx, k)
+				rp.handOverForSpace(ctx, k)
 			})
 		}
 	}
 }
 
 // handOverForSpace makes a voter leader that has space and is not behind.
-func (n *Node) handOverForSpace(ctx context.Context, k *consensus) {
+func (rp *replica) handOverForSpace(ctx context.Context, k *consensus) {
 	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
-	err := n.handOver(ctx, "", spaceEnough)
+	err := rp.abdicate(ctx)
 	switch {
 	case errors.Is(err, errNoSuccessor):
-		if !n.storage.alone.Swap(true) || k.once.allow("nobody to hand over to", time.Minute) {
-			n.log.Warn("little space on the disk, and no other node that could lead has more: new accounts, keys and sessions are refused", "reason", err.Error())
+		if !rp.storage.alone.Swap(true) || k.once.allow("nobody to hand over to", time.Minute) {
+			rp.log.Warn("little space on the disk, and no other node that could lead has more: new accounts, keys and sessions are refused", "reason", err.Error())
 		}
 	case err != nil:
-		n.storage.alone.Store(false)
+		rp.storage.alone.Store(false)
 		if k.once.allow("hand over for space", 10*time.Second) {
-			n.log.Warn("leadership not handed over", "error", err)
+			rp.log.Warn("leadership not handed over", "error", err)
 		}
 	default:
-		n.storage.alone.Store(false)
-		n.storage.handovers.Add(1)
-		n.log.Warn("leadership handed over, for lack of disk space", "to", k.leader())
+		rp.storage.alone.Store(false)
+		rp.storage.handovers.Add(1)
+		rp.log.Warn("leadership handed over, for lack of disk space", "to", k.leader())
 	}
 }
 
 // collectValueLog has Badger look through its value log once an hour, until ctx ends.
-func (n *Node) collectValueLog(ctx context.Context) {
+func (rp *replica) collectValueLog(ctx context.Context) {
 	tick := time.NewTicker(collectInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			n.collectOnce()
+			rp.collectOnce()
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-func (n *Node) collectOnce() {
-	if _, level := n.storage.worst(); level == spaceCritical {
+func (rp *replica) collectOnce() {
+	if _, level := rp.storage.worst(); level == spaceCritical {
 		return // it writes before it removes
 	}
-	rewritten, err := n.fsm.CollectValueLog()
-	n.storage.collections.Add(1)
+	rewritten, err := rp.fsm.CollectValueLog()
+	rp.storage.collections.Add(1)
 	if rewritten {
-		n.storage.rewritten.Add(1)
+		rp.storage.rewritten.Add(1)
 	}
 	if err != nil {
-		n.log.Warn("value log not collected", "error", err)
+		rp.log.Warn("value log not collected", "error", err)
 	}
 }
 
@@ -410,14 +411,14 @@ func (s *storage) enough() error {
 	return nil
 }
 
-// checkStorage tells of the disks.
-func (n *Node) checkStorage() authapi.HealthCheck {
+// health tells of the disks.
+func (s *storage) health() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "storage"}
-	if reason := n.storage.retired(); reason != "" {
+	if reason := s.retired(); reason != "" {
 		c.Err = errors.New(reason)
 		return c
 	}
-	c.Degraded = cmp.Or(n.storage.low(), n.storage.told())
+	c.Degraded = cmp.Or(s.low(), s.told())
 	return c
 }
 

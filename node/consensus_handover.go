@@ -77,3 +77,9 @@ func (k *consensus) noteHandover(err error) {
 		k.end(fmt.Errorf("%w: for %s", errHandoverStuck, refusing.Round(time.Second)))
 	}
 }
+
+// mayTransferTo reports whether a node that has applied the given index can be offered the leadership. After a failed attempt it
+// has to apply a later entry first.
+func (k *consensus) mayTransferTo(id string, applied uint64) bool {
+	return k.handovers.mayRetry(id, applied)
+}

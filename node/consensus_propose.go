@@ -25,7 +25,8 @@ const (
 	// startPatience is how long a proposal waits for Raft to run.
 	startPatience = 2 * time.Second
 	retryFirst    = 10 * time.Millisecond
-	retryMost     = 200 * time.Millisecond
+	// retryMost is the longest pause between two attempts.
+	retryMost = 200 * time.Millisecond
 )
 
 // proposer is the one bridge from commands to Raft: it applies them here on the leader and forwards them elsewhere. It
@@ -258,4 +259,14 @@ func (k *consensus) proposeHere(ctx context.Context, now time.Time, cmd state.Co
 		return state.Result{}, err
 	}
 	return k.apply(ctx, envelope)
+}
+
+// enqueue hands a proposal to Raft, unless nothing may be proposed now.
+func (k *consensus) enqueue(envelope []byte) (raft.ApplyFuture, error) {
+	k.fence.RLock()
+	defer k.fence.RUnlock()
+	if k.fenced {
+		return nil, fmt.Errorf("%w: a backup is being restored", state.ErrUnavailable)
+	}
+	return k.raft.Apply(k.stamped(envelope), enqueueTimeout), nil
 }

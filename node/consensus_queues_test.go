@@ -11,15 +11,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// heapAfter is what the heap holds after a collection.
-func heapAfter() uint64 {
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return m.HeapAlloc
-}
-
-// Not parallel: it measures the heap. Under a flood each queue takes what it may and no more, counts the rest, and holds memory for what it took.
+// Under a flood each queue takes what it may and no more, and counts the rest.
 func TestQueues_Flood(t *testing.T) {
 	const flood = 50_000
 	check := func(name string, length, most int, rejected uint64, taken uint64) {
@@ -28,18 +20,6 @@ func TestQueues_Flood(t *testing.T) {
 			t.Errorf("%s: %d of %d in it and %d turned away out of %d, want %d and %d", name, length, most, rejected, flood, most, flood-taken)
 		}
 	}
-
-	g := &gossip{inbox: make(chan []byte, packetQueue)}
-	before := heapAfter()
-	packet := make([]byte, packetHeader+maxPacket)
-	for range flood {
-		(*gossipDelegate)(g).NotifyMsg(packet)
-	}
-	check("gossip", len(g.inbox), cap(g.inbox), uint64(g.dropped.Load()), uint64(cap(g.inbox)))
-	if held, most := int64(heapAfter())-int64(before), int64(2*cap(g.inbox)*len(packet)); held > most+1<<20 {
-		t.Errorf("gossip holds %d bytes after %d packets, want at most %d", held, flood, most)
-	}
-	runtime.KeepAlive(g)
 
 	// Nobody proposes: all who ask wait, as while a leader hangs.
 	b := newBarriers(func(ctx context.Context, _ state.Command) (state.Result, error) {

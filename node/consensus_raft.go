@@ -77,7 +77,6 @@ type consensus struct {
 	once         onceIn
 	leadership   broadcast // leader or state changed; re-read, never count
 	leaderMoves  atomic.Int64
-	cleaned      atomic.Int64 // dead members that this node removed as the leader
 	lastLeader   atomic.Pointer[string]
 	notify       chan bool
 	observed     chan raft.Observation
@@ -351,18 +350,6 @@ func (k *consensus) silentSince(id string) (since time.Time, ok bool) {
 	return since, ok
 }
 
-// servers is the newest configuration that this node has, committed or not.
-func (k *consensus) servers() (servers []member, err error) {
-	future := k.raft.GetConfiguration()
-	if err := future.Error(); err != nil {
-		return nil, fmt.Errorf("read raft configuration: %w", err)
-	}
-	for _, s := range future.Configuration().Servers {
-		servers = append(servers, member{ID: string(s.ID), Address: string(s.Address), Voter: s.Suffrage == raft.Voter})
-	}
-	return servers, nil
-}
-
 // shutdown stops Raft and waits for its goroutines, but not for ever: a leader that was deposed may have left one behind that
 // sends into a pipeline whose reader has gone, and waits there until the process ends. It holds nothing that is closed next.
 func (k *consensus) shutdown() error {
@@ -432,17 +419,17 @@ func (k *consensus) stamped(envelope []byte) []byte {
 	}, k.fsm.Time()))
 }
 
-// isMember refuses those whom the configuration does not have. Only the leader's is surely the newest, and only the
-// leader is asked for anything that matters.
-func (p *peerCalls) isMember(k *consensus, caller string) error {
-	servers, err := k.servers()
-	if err != nil {
-		return err
-	}
-	for _, s := range servers {
-		if s.ID == caller {
-			return nil
-		}
-	}
-	return &refusedError{reason: "not a member of the cluster"}
-}
+// lastIndex returns the index of the last entry in this node's log.
+func (k *consensus) lastIndex() uint64 { return k.raft.LastIndex() }
+
+// commitIndex returns the index of the last entry that is known to be committed.
+func (k *consensus) commitIndex() uint64 { return k.raft.CommitIndex() }
+
+// term returns the current term.
+func (k *consensus) term() uint64 { return k.raft.CurrentTerm() }
+
+// role returns what this node is to Raft. A leader that stands back is still a leader here.
+func (k *consensus) role() raft.RaftState { return k.raft.State() }
+
+// leaderChanged returns a channel that is closed when the leader or this node's role changes. Take it before reading either.
+func (k *consensus) leaderChanged() <-chan struct{} { return k.leadership.wait() }

@@ -1,8 +1,11 @@
 package node
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"io"
+	"os"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -10,14 +13,54 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// enqueue hands a proposal to Raft, unless nothing may be proposed now.
-func (k *consensus) enqueue(envelope []byte) (raft.ApplyFuture, error) {
-	k.fence.RLock()
-	defer k.fence.RUnlock()
-	if k.fenced {
-		return nil, fmt.Errorf("%w: a backup is being restored", state.ErrUnavailable)
+// replaceState makes a snapshot the state of all nodes, as the leader. It stops all proposals, waits until the earlier ones are
+// applied, and then calls prepare for the snapshot. drop gets that file once Raft is done with it, which may be after the return.
+func (k *consensus) replaceState(ctx context.Context, prepare func() (*os.File, error), drop func(*os.File)) error {
+	term := k.raft.CurrentTerm()
+	if !k.setFence(true) {
+		return &refusedError{reason: "another backup is being restored"}
 	}
-	return k.raft.Apply(k.stamped(envelope), enqueueTimeout), nil
+	defer k.setFence(false)
+	if err := k.await(ctx, k.raft.Barrier(enqueueTimeout)); err != nil {
+		return classify(err) // in either case nothing of the backup is in the log
+	}
+	merged, err := prepare()
+	if err != nil {
+		return err
+	}
+	info, err := merged.Stat()
+	if err == nil {
+		err = ctx.Err()
+	}
+	if err != nil {
+		drop(merged)
+		return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
+	}
+	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: k.fsm.AppliedIndex(), Term: term, Size: info.Size()}
+	guarded := &guardedReader{r: merged, k: k, term: term}
+	// Up to its first read Raft has changed nothing. Later the fence may go down whatever comes of it: proposals queue up
+	// behind the restore.
+	defer guarded.givenUp.Store(true)
+	done := make(chan error, 1)
+	go func() {
+		err := k.raft.Restore(meta, guarded, 0)
+		drop(merged)
+		done <- err
+	}()
+	select {
+	case err = <-done:
+	case <-ctx.Done():
+		return fmt.Errorf("%w: %w", state.ErrUnknown, context.Cause(ctx))
+	case <-k.stop:
+		return fmt.Errorf("%w: stopping", state.ErrUnknown)
+	}
+	switch {
+	case err == nil:
+		return nil
+	case guarded.refused.Load(), errors.Is(err, raft.ErrNotLeader):
+		return errNotLeader
+	}
+	return fmt.Errorf("%w: %w", state.ErrUnknown, err)
 }
 
 // setFence lets nothing be proposed, or lets it again; false where it was so already.

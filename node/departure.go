@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,8 +13,55 @@ import (
 	"time"
 
 	"sluice/limiter"
+	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
+
+// departureParts is what newDeparture needs. All fields are required.
+type departureParts struct {
+	Self        string // this node's id
+	Log         *slog.Logger
+	Clock       func() time.Time // the cluster's time
+	Data        *dataDir
+	FSM         *raftfsm.FSM
+	Network     *peerNetwork
+	Gossip      *gossip
+	Replica     *replica
+	Membership  *clusterMembers
+	Heir        *heir
+	Limiter     func() *limiter.Limiter     // returns nil before the limiter is open
+	Draining    func() bool                 // reports whether the node is going down
+	StopServing func(context.Context) error // makes the node unready and finishes its requests
+}
+
+// departure lets this node leave the cluster, asks others to leave, and takes over their shares. It is safe for concurrent use.
+type departure struct {
+	self        string
+	log         *slog.Logger
+	clock       func() time.Time
+	data        *dataDir
+	fsm         *raftfsm.FSM
+	network     *peerNetwork
+	gossip      *gossip
+	replica     *replica
+	membership  *clusterMembers
+	heir        *heir
+	limiter     func() *limiter.Limiter
+	draining    func() bool
+	stopServing func(context.Context) error
+
+	leaving leaving
+}
+
+// newDeparture returns the departure of a node that is not leaving. It starts nothing.
+func newDeparture(p departureParts) *departure {
+	d := &departure{
+		self: p.Self, log: p.Log, clock: p.Clock, data: p.Data, fsm: p.FSM, network: p.Network, gossip: p.Gossip, replica: p.Replica,
+		membership: p.Membership, heir: p.Heir, limiter: p.Limiter, draining: p.Draining, stopServing: p.StopServing,
+	}
+	d.leaving.start = make(chan leaveRequest, 1)
+	return d
+}
 
 // Leaving for good, in this order:
 //
@@ -33,7 +81,7 @@ const (
 
 // leaving is how far this node is with it.
 type leaving struct {
-	start chan leaveRequest // to leaveLoop
+	start chan leaveRequest // to awaitLeave
 
 	mu   sync.Mutex
 	done chan struct{} // nil before it began; closed when the node has left, or could not
@@ -87,125 +135,113 @@ func (l *leaving) wait(ctx context.Context) error {
 	}
 }
 
+// begun reports whether this node is leaving or has left.
+func (d *departure) begun() bool { return d.leaving.begun() }
+
 // startLeaving begins to leave, unless that has begun. The error says why this node may not; then nothing has happened.
-func (n *Node) startLeaving(ctx context.Context, req leaveRequest) error {
-	lim := n.limits.limiter.Load()
-	if n.consensus.Load() == nil || lim == nil {
+func (d *departure) startLeaving(ctx context.Context, req leaveRequest) error {
+	lim := d.limiter()
+	if d.replica.running() == nil || lim == nil {
 		return state.ErrUnavailable
 	}
-	if !n.leaving.begin() {
+	if !d.leaving.begin() {
 		return nil
 	}
 	if !lim.Leaving() {
-		err := n.atLeader(ctx, func(ctx context.Context, target string) error {
-			return n.askRemoval(ctx, target, removeRequest{NodeID: n.data.NodeID, Check: true, Force: req.Force, By: req.By})
-		})
+		err := d.membership.askRemoval(ctx, removeRequest{NodeID: d.self, Check: true, Force: req.Force, By: req.By})
 		if err != nil {
-			n.leaving.end(err)
+			d.leaving.end(err)
 			return err
 		}
 	}
-	n.leaving.start <- req
+	d.leaving.start <- req
 	return nil
 }
 
-// leaveLoop waits until this node is to leave, and leaves.
-func (n *Node) leaveLoop(ctx context.Context) {
+// awaitLeave waits until this node is to leave, and leaves. It reports false if ctx ends first.
+func (d *departure) awaitLeave(ctx context.Context) (left bool) {
 	for {
 		var req leaveRequest
 		select {
-		case req = <-n.leaving.start:
+		case req = <-d.leaving.start:
 		case <-ctx.Done():
-			return
+			return false
 		}
-		n.log.Info("leaving the cluster", "asked_by", req.By)
-		heir, err := n.leave(ctx, n.limits.limiter.Load(), req)
-		n.leaving.end(err)
+		d.log.Info("leaving the cluster", "asked_by", req.By)
+		heir, err := d.leave(ctx, d.limiter(), req)
+		d.leaving.end(err)
 		if err != nil {
 			if ctx.Err() == nil {
-				n.log.Error("could not leave", "error", err)
+				d.log.Error("could not leave", "error", err)
 			}
 			continue
 		}
-		n.log.Info("left the cluster", "heir", heir)
-		if n.admin != nil {
-			// An operator may have asked for it right here, and waits for the answer.
-			ctx, cancel := context.WithTimeout(ctx, closeGrace)
-			defer cancel()
-			if err := n.admin.http.Shutdown(ctx); err != nil {
-				n.log.Debug("admin listener closed with calls under way", "error", err)
-			}
-		}
-		n.fail(errLeft)
-		return
+		d.log.Info("left the cluster", "heir", heir)
+		return true
 	}
 }
 
-// resumeLeaving goes on where an earlier process was, if its limiter says so.
-func (n *Node) resumeLeaving(lim *limiter.Limiter) {
-	if !lim.Leaving() {
-		return
-	}
-	n.draining.Store(true)
-	if err := n.startLeaving(n.ctx, leaveRequest{By: n.data.NodeID}); err != nil && n.ctx.Err() == nil {
-		n.log.Error("could not go on leaving", "error", err)
+// resumeLeaving goes on where an earlier process was. Call it if the limiter says that the node is leaving.
+func (d *departure) resumeLeaving(ctx context.Context) {
+	if err := d.startLeaving(ctx, leaveRequest{By: d.self}); err != nil && ctx.Err() == nil {
+		d.log.Error("could not go on leaving", "error", err)
 	}
 }
 
 // leave does steps 2 to 6. It gives up only where ctx ends or a file fails.
-func (n *Node) leave(ctx context.Context, lim *limiter.Limiter, req leaveRequest) (heir string, err error) {
+func (d *departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRequest) (heir string, err error) {
 	resumed := lim.Leaving()
-	if err := n.stopServing(ctx); err != nil {
-		n.log.Info("requests not finished in time", "error", err)
+	if err := d.stopServing(ctx); err != nil {
+		d.log.Info("requests not finished in time", "error", err)
 	}
 	for {
 		err := lim.Leave()
 		if err == nil {
 			break
 		}
-		n.log.Error("leaving cannot be written down", "error", err)
+		d.log.Error("leaving cannot be written down", "error", err)
 		if !pause(ctx, time.Second) {
 			return "", context.Cause(ctx)
 		}
 	}
 	// A process that died after the removal leaves nothing to do; and nobody takes anything from it any more.
-	if !resumed || !n.isRemoved(ctx) {
-		if heir, err = n.bequeath(ctx, lim, req.By); err != nil {
-			n.log.Warn("no heir: this node's share stands idle until the windows end", "error", err)
+	if !resumed || !d.membership.isRemoved(ctx) {
+		if heir, err = d.bequeath(ctx, lim, req.By); err != nil {
+			d.log.Warn("no heir: this node's share stands idle until the windows end", "error", err)
 		}
-		if err := n.removeSelf(ctx, req); err != nil {
+		if err := d.removeSelf(ctx, req); err != nil {
 			return heir, err
 		}
 	}
-	if err := n.data.setLeft(heir, n.opts.clock()); err != nil {
+	if err := d.data.setLeft(heir, d.clock()); err != nil {
 		return heir, err
 	}
-	if err := n.gossip.leave(); err != nil {
-		n.log.Info("gossip not left", "error", err)
+	if err := d.gossip.leave(); err != nil {
+		d.log.Info("gossip not left", "error", err)
 	}
 	return heir, nil
 }
 
 // bequeath finds an heir, hands it what this node spent and commits that.
-func (n *Node) bequeath(ctx context.Context, lim *limiter.Limiter, by string) (heir string, err error) {
+func (d *departure) bequeath(ctx context.Context, lim *limiter.Limiter, by string) (heir string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, heirPatience)
 	defer cancel()
 	var last error
 	for {
-		if heir := n.heirOf(n.data.NodeID); heir != "" {
+		if heir := d.membership.heirOf(d.self); heir != "" {
 			return heir, nil
 		}
-		for _, candidate := range n.heirs() {
-			if last = n.bequeathTo(ctx, lim, candidate, by); last == nil {
+		for _, candidate := range d.heirs() {
+			if last = d.bequeathTo(ctx, lim, candidate, by); last == nil {
 				return candidate, nil
 			}
-			n.log.Info("not handed over", "to", candidate, "error", last)
-			if heir := n.heirOf(n.data.NodeID); heir != "" || ctx.Err() != nil {
+			d.log.Info("not handed over", "to", candidate, "error", last)
+			if heir := d.membership.heirOf(d.self); heir != "" || ctx.Err() != nil {
 				break
 			}
 		}
 		if !pause(ctx, leavePause) {
-			if heir := n.heirOf(n.data.NodeID); heir != "" {
+			if heir := d.membership.heirOf(d.self); heir != "" {
 				return heir, nil
 			}
 			return "", errors.Join(context.Cause(ctx), last)
@@ -215,21 +251,21 @@ func (n *Node) bequeath(ctx context.Context, lim *limiter.Limiter, by string) (h
 
 // heirs lists who may be the heir, the best first: the next of the roster by id, so that shares spread when several
 // nodes leave; then members that come into a roster later. Who goes away itself refuses.
-func (n *Node) heirs() []string {
-	limits := n.fsm.Limiter()
+func (d *departure) heirs() []string {
+	limits := d.fsm.Limiter()
 	var roster []string
 	if l := len(limits.Rosters); l > 0 {
 		roster = limits.Rosters[l-1].Nodes
 	}
 	next := func(ids []string) []string {
 		slices.Sort(ids)
-		at, _ := slices.BinarySearch(ids, n.data.NodeID)
+		at, _ := slices.BinarySearch(ids, d.self)
 		return append(slices.Clone(ids[at:]), ids[:at]...)
 	}
 	var in, out []string
-	for _, m := range n.members() {
+	for _, m := range d.membership.members() {
 		switch {
-		case m.ID == n.data.NodeID || n.heirOf(m.ID) != "":
+		case m.ID == d.self || d.membership.heirOf(m.ID) != "":
 		case slices.Contains(roster, m.ID):
 			in = append(in, m.ID)
 		default:
@@ -240,8 +276,8 @@ func (n *Node) heirs() []string {
 }
 
 // bequeathTo hands the list to one heir and commits the leave.
-func (n *Node) bequeathTo(ctx context.Context, lim *limiter.Limiter, heir, by string) error {
-	path := filepath.Join(n.heir.dir, "own")
+func (d *departure) bequeathTo(ctx context.Context, lim *limiter.Limiter, heir, by string) error {
+	path := filepath.Join(d.heir.dir, "own")
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o600)
 	if err != nil {
 		return fmt.Errorf("write list: %w", err)
@@ -254,13 +290,13 @@ func (n *Node) bequeathTo(ctx context.Context, lim *limiter.Limiter, heir, by st
 	if err != nil {
 		return fmt.Errorf("write list: %w", err)
 	}
-	if err := n.sendBequest(ctx, heir, q, f); err != nil {
+	if err := d.sendBequest(ctx, heir, q, f); err != nil {
 		return err
 	}
-	now := n.opts.clock()
-	result, err := n.proposer.propose(ctx, newRequestID(), state.Leave{
-		Leaver: n.data.NodeID, Heir: heir, List: q.List[:], Mark: q.MarkMillis, Applied: q.Applied,
-		Audit: []state.AuditEvent{operatorEvent("cluster.node_left", n.data.NodeID, now, "heir", heir, "asked_by", by)},
+	now := d.clock()
+	result, err := d.replica.propose(ctx, newRequestID(), state.Leave{
+		Leaver: d.self, Heir: heir, List: q.List[:], Mark: q.MarkMillis, Applied: q.Applied,
+		Audit: []state.AuditEvent{operatorEvent("cluster.node_left", d.self, now, "heir", heir, "asked_by", by)},
 	})
 	if err != nil {
 		return fmt.Errorf("commit leave: %w", err)
@@ -273,7 +309,7 @@ func (n *Node) bequeathTo(ctx context.Context, lim *limiter.Limiter, heir, by st
 }
 
 // sendBequest sends the list in parts; an answer says from where on.
-func (n *Node) sendBequest(ctx context.Context, heir string, q limiter.Bequest, r io.ReaderAt) error {
+func (d *departure) sendBequest(ctx context.Context, heir string, q limiter.Bequest, r io.ReaderAt) error {
 	buf := make([]byte, bequestChunk)
 	var offset int64
 	for failures := 0; ; {
@@ -284,7 +320,7 @@ func (n *Node) sendBequest(ctx context.Context, heir string, q limiter.Bequest, 
 		reply, err := func() (bequestReply, error) {
 			ctx, cancel := context.WithTimeout(ctx, rpcServerTimeout)
 			defer cancel()
-			return n.rpc.bequest(ctx, heir, part)
+			return callBequest(ctx, d.network.client, heir, part)
 		}()
 		var refused *refusedError
 		switch {
@@ -313,29 +349,27 @@ func (n *Node) sendBequest(ctx context.Context, heir string, q limiter.Bequest, 
 
 // removeSelf hands leadership over and has the leader take this node out. It tries as long as it takes: a node that has
 // handed over its share is of no use.
-func (n *Node) removeSelf(ctx context.Context, req leaveRequest) error {
+func (d *departure) removeSelf(ctx context.Context, req leaveRequest) error {
 	for {
-		if k := n.consensus.Load(); k != nil && k.leads() {
+		if k := d.replica.running(); k != nil && k.leads() {
 			try, cancel := context.WithTimeout(ctx, 5*time.Second)
-			if err := n.handOver(try, "", spaceLow); err != nil {
-				n.log.Info("leadership not handed over", "error", err)
+			if err := d.membership.handOver(try, "", spaceLow); err != nil {
+				d.log.Info("leadership not handed over", "error", err)
 			}
 			cancel()
 		}
 		err := func() error {
 			ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 			defer cancel()
-			return n.atLeader(ctx, func(ctx context.Context, target string) error {
-				return n.askRemoval(ctx, target, removeRequest{NodeID: n.data.NodeID, Force: req.Force, By: req.By, Left: true})
-			})
+			return d.membership.askRemoval(ctx, removeRequest{NodeID: d.self, Force: req.Force, By: req.By, Left: true})
 		}()
-		if err == nil || n.isRemoved(ctx) {
+		if err == nil || d.membership.isRemoved(ctx) {
 			return nil
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		n.log.Info("not removed from the configuration yet", "error", err)
+		d.log.Info("not removed from the configuration yet", "error", err)
 		if !pause(ctx, leavePause) {
 			return context.Cause(ctx)
 		}

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"encoding/hex"
-	"fmt"
 	"io"
 	"net/http"
 	"strconv"
@@ -47,54 +46,32 @@ type bequestReply struct {
 	Stored bool  `cbor:"2,keyasint"` // all of it, on its disk
 }
 
-// registerLeave adds the calls around leaving.
-func (s *rpcServer) registerLeave(mux *http.ServeMux) {
-	mux.HandleFunc("POST "+pathLeave, rpcCall(s, maxJoinBytes, func(ctx context.Context, caller string, req leaveRequest) (struct{}, error) {
-		return struct{}{}, s.service.serveLeave(ctx, caller, req)
-	}))
-	mux.HandleFunc("POST "+pathRemove, rpcCall(s, maxJoinBytes, func(ctx context.Context, caller string, req removeRequest) (struct{}, error) {
-		return struct{}{}, s.service.serveRemove(ctx, caller, req)
-	}))
-	mux.HandleFunc("POST "+pathTransfer, rpcCall(s, maxJoinBytes, func(ctx context.Context, caller string, req transferRequest) (struct{}, error) {
-		return struct{}{}, s.service.serveTransfer(ctx, caller, req)
-	}))
-	mux.HandleFunc("POST "+pathBequest, s.bequest)
-}
-
-func (s *rpcServer) bequest(w http.ResponseWriter, r *http.Request) {
+// receivePart reads one part of a list from a request and takes it in.
+func (d *departure) receivePart(w http.ResponseWriter, r *http.Request, caller string) (any, error) {
 	var part bequestPart
 	n, err := hex.Decode(part.list[:], []byte(r.Header.Get(headerList)))
 	if err != nil || n != len(part.list) {
-		s.fail(w, &refusedError{reason: "malformed list name"})
-		return
+		return nil, &refusedError{reason: "malformed list name"}
 	}
 	offset, err := strconv.ParseUint(r.Header.Get(headerOffset), 10, 62)
 	total, terr := strconv.ParseUint(r.Header.Get(headerTotal), 10, 62)
 	if err != nil || terr != nil || total > maxBequest || offset > total {
-		s.fail(w, &refusedError{reason: "malformed part of a list"})
-		return
+		return nil, &refusedError{reason: "malformed part of a list"}
 	}
 	if part.data, err = io.ReadAll(http.MaxBytesReader(w, r.Body, bequestChunk)); err != nil {
-		s.fail(w, &refusedError{reason: "part of a list too large or cut short"})
-		return
+		return nil, &refusedError{reason: "part of a list too large or cut short"}
 	}
 	part.offset, part.total = int64(offset), int64(total)
-	reply, err := s.service.serveBequest(r.Context(), s.caller(r), part)
-	if err != nil {
-		s.fail(w, err)
-		return
-	}
-	s.answer(w, reply)
+	return d.serveBequest(r.Context(), caller, part)
 }
 
-func (c *rpcClient) bequest(ctx context.Context, target string, part bequestPart) (reply bequestReply, err error) {
-	text, err := c.call(ctx, target, http.MethodPost, pathBequest, part.data, maxJoinBytes,
-		headerList, hex.EncodeToString(part.list[:]), headerOffset, strconv.FormatInt(part.offset, 10), headerTotal, strconv.FormatInt(part.total, 10))
-	if err != nil {
-		return reply, err
-	}
-	if err := rpcDecoding.Unmarshal(text, &reply); err != nil {
-		return reply, fmt.Errorf("call peer: %w", err)
-	}
-	return reply, nil
+func callBequest(ctx context.Context, c *rpcClient, target string, part bequestPart) (reply bequestReply, err error) {
+	return decodeAnswer[bequestReply](c.call(ctx, target, http.MethodPost, pathBequest, part.data, maxSmallBody,
+		headerList, hex.EncodeToString(part.list[:]), headerOffset, strconv.FormatInt(part.offset, 10), headerTotal, strconv.FormatInt(part.total, 10)))
+}
+
+// register adds the calls of this package to the server for peers.
+func (d *departure) register(s *rpcServer) {
+	handlePost(s, pathLeave, d.serveLeave)
+	s.handleRequest("POST "+pathBequest, d.receivePart)
 }

@@ -32,6 +32,7 @@ type incoming struct {
 	total, have int64
 }
 
+// newHeir removes unfinished lists from the data directory. store gets each list that has arrived whole.
 func newHeir(data *dataDir, store func(leaver string, list [32]byte, r io.Reader) error) (*heir, error) {
 	if err := os.RemoveAll(filepath.Join(data.path, handoverDir)); err != nil {
 		return nil, fmt.Errorf("empty %s: %w", handoverDir, err)
@@ -89,17 +90,16 @@ func (h *heir) take(leaver string, part bequestPart) (bequestReply, error) {
 	return bequestReply{Have: part.total, Stored: true}, nil
 }
 
-func (p *peerCalls) serveBequest(_ context.Context, caller string, part bequestPart) (bequestReply, error) {
-	n := (*Node)(p)
-	k := n.consensus.Load()
-	if k == nil || n.limits.limiter.Load() == nil {
+func (d *departure) serveBequest(_ context.Context, caller string, part bequestPart) (bequestReply, error) {
+	k := d.replica.running()
+	if k == nil || d.limiter() == nil {
 		return bequestReply{}, state.ErrUnavailable
 	}
-	if err := p.isMember(k, caller); err != nil {
+	if err := k.checkMember(caller); err != nil {
 		return bequestReply{}, err
 	}
-	if n.draining.Load() {
+	if d.draining() {
 		return bequestReply{}, &refusedError{reason: "this node goes down itself"}
 	}
-	return n.heir.take(caller, part)
+	return d.heir.take(caller, part)
 }

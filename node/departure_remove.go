@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -28,56 +29,53 @@ type RemovedNode struct {
 }
 
 // removeNode lets a node leave, or removes it where it cannot.
-func (a *adminServer) removeNode(ctx context.Context, in RemoveNode) (any, error) {
-	n := a.node
+func (d *departure) removeNode(ctx context.Context, by authapi.Operator, in RemoveNode) (RemovedNode, error) {
 	if in.Node == "" {
-		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
+		return RemovedNode{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
 	}
-	target, err := n.memberNamed(in.Node)
+	target, err := d.membership.memberNamed(in.Node)
 	if err != nil {
-		return nil, err
+		return RemovedNode{}, err
 	}
 	answer := RemovedNode{Node: target.ID}
-	if n.answers(ctx, target.ID) {
-		err := n.haveLeave(ctx, target.ID, in.Force)
+	if d.membership.answers(ctx, target.ID) {
+		err := d.haveLeave(ctx, by, target.ID, in.Force)
 		if err == nil {
-			answer.Heir = n.heirOf(target.ID)
+			answer.Heir = d.membership.heirOf(target.ID)
 			return answer, nil
 		}
 		if !in.Force {
-			return nil, err
+			return RemovedNode{}, err
 		}
-		n.log.Warn("node does not leave by itself and is removed", "removed", target.ID, "error", err)
+		d.log.Warn("node does not leave by itself and is removed", "removed", target.ID, "error", err)
 	}
-	err = n.atLeader(ctx, func(ctx context.Context, leader string) error {
-		return n.askRemoval(ctx, leader, removeRequest{NodeID: target.ID, Force: in.Force, By: n.askedBy(ctx)})
-	})
+	err = d.membership.askRemoval(ctx, removeRequest{NodeID: target.ID, Force: in.Force, By: d.membership.askedBy(by)})
 	if err != nil {
-		return nil, err
+		return RemovedNode{}, err
 	}
-	answer.Heir = n.heirOf(target.ID)
+	answer.Heir = d.membership.heirOf(target.ID)
 	return answer, nil
 }
 
 // haveLeave tells a node to leave and waits until it has.
-func (n *Node) haveLeave(ctx context.Context, id string, force bool) error {
-	req := leaveRequest{By: n.askedBy(ctx), Force: force}
+func (d *departure) haveLeave(ctx context.Context, by authapi.Operator, id string, force bool) error {
+	req := leaveRequest{By: d.membership.askedBy(by), Force: force}
 	ctx, cancel := context.WithTimeoutCause(ctx, removePatience, fmt.Errorf("it has not left after %s; it goes on trying", removePatience))
 	defer cancel()
-	if id == n.data.NodeID {
-		if err := n.startLeaving(ctx, req); err != nil {
+	if id == d.self {
+		if err := d.startLeaving(ctx, req); err != nil {
 			return err
 		}
-		return n.leaving.wait(ctx)
+		return d.leaving.wait(ctx)
 	}
-	if err := n.rpc.post(ctx, id, pathLeave, req, new(struct{})); err != nil {
+	if err := d.network.client.post(ctx, id, pathLeave, req); err != nil {
 		return err
 	}
 	for silent := 0; ; {
-		if !slices.ContainsFunc(n.members(), func(m member) bool { return m.ID == id }) {
+		if !slices.ContainsFunc(d.membership.members(), func(m member) bool { return m.ID == id }) {
 			return nil
 		}
-		if !n.answers(ctx, id) {
+		if !d.membership.answers(ctx, id) {
 			silent++
 		} else {
 			silent = 0
@@ -92,6 +90,6 @@ func (n *Node) haveLeave(ctx context.Context, id string, force bool) error {
 }
 
 // serveLeave makes this node leave. It returns once that has begun.
-func (p *peerCalls) serveLeave(ctx context.Context, _ string, req leaveRequest) error {
-	return (*Node)(p).startLeaving(ctx, req)
+func (d *departure) serveLeave(ctx context.Context, _ string, req leaveRequest) error {
+	return d.startLeaving(ctx, req)
 }

@@ -13,6 +13,7 @@ type slots struct {
 	rejected atomic.Uint64
 }
 
+// newSlots returns n free places.
 func newSlots(n int) *slots { return &slots{taken: make(chan struct{}, n)} }
 
 // take takes one, for which the caller gives one back; false where none is free.
@@ -26,8 +27,10 @@ func (s *slots) take() bool {
 	}
 }
 
+// release gives a place back.
 func (s *slots) release() { <-s.taken }
 
+// count returns the current figures under a name.
 func (s *slots) count(name string) queueCount {
 	return queueCount{Name: name, Length: int64(len(s.taken)), Max: int64(cap(s.taken)), Rejected: s.rejected.Load()}
 }
@@ -39,6 +42,7 @@ type broadcast struct {
 	ch chan struct{}
 }
 
+// wait returns a channel that the next signal closes.
 func (b *broadcast) wait() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -48,6 +52,7 @@ func (b *broadcast) wait() <-chan struct{} {
 	return b.ch
 }
 
+// signal wakes all who wait.
 func (b *broadcast) signal() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

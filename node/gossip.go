@@ -76,7 +76,8 @@ type gossip struct {
 }
 
 // listenGossip binds the UDP and TCP port, so that the address is known before the cluster is.
-func listenGossip(self, listen, advertise string, names discovery, clocks *clocks, logger *slog.Logger) (*gossip, error) {
+// connected tells which address this node's other connections to a member lead to. It may be nil.
+func listenGossip(self, listen, advertise string, names discovery, connected func(ctx context.Context, id string) (netip.Addr, error), clocks *clocks, logger *slog.Logger) (*gossip, error) {
 	host, portText, err := net.SplitHostPort(listen)
 	if err != nil {
 		return nil, fmt.Errorf("gossip.listen: %w", err)
@@ -104,7 +105,7 @@ func listenGossip(self, listen, advertise string, names discovery, clocks *clock
 	ctx, stop := context.WithCancel(context.Background())
 	drainCtx, drain := context.WithCancel(ctx)
 	g := &gossip{
-		self: self, log: logger, transport: transport, address: address, clocks: clocks, discovery: names,
+		self: self, log: logger, transport: transport, address: address, clocks: clocks, discovery: names, connected: connected,
 		inbox: make(chan []byte, packetQueue), alive: make(map[string]*memberlist.Node), lost: make(map[string]time.Time), tried: make(map[string]string),
 		ctx: ctx, stop: stop, drain: drain, drained: make(chan struct{}),
 	}
@@ -347,6 +348,15 @@ func (g *gossip) Send(node string, packet []byte) {
 	g.sent.Add(1)
 }
 
+// setReceiver sets what gets the limiter's packets, one at a time. Until then they are dropped.
+func (g *gossip) setReceiver(receive func(from string, packet []byte)) { g.receive.Store(&receive) }
+
+// running reports whether gossip was started.
+func (g *gossip) running() bool { return g.started.Load() }
+
+// changed returns a channel that is closed when a node is next seen or lost.
+func (g *gossip) changed() <-chan struct{} { return g.events.wait() }
+
 // isAlive reports whether gossip sees the node.
 func (g *gossip) isAlive(id string) bool {
 	g.mu.RLock()
@@ -467,7 +477,7 @@ func (e *gossipEvents) NotifyUpdate(n *memberlist.Node) {
 type gossipPing gossip
 
 func (p *gossipPing) AckPayload() []byte {
-	return binary.BigEndian.AppendUint64(nil, uint64(p.clocks.now().UnixNano()))
+	return binary.BigEndian.AppendUint64(nil, uint64(p.clocks.own().UnixNano()))
 }
 
 func (p *gossipPing) NotifyPingComplete(other *memberlist.Node, rtt time.Duration, payload []byte) {

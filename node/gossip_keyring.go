@@ -7,11 +7,13 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"sluice/authapi"
+	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
 
@@ -54,12 +56,34 @@ func (r *runningKeyring) material() [][]byte {
 	return keys
 }
 
+// keyringParts is what newKeyring needs. All fields are required.
+type keyringParts struct {
+	Derived []byte // the key that the cluster secret gives
+	Log     *slog.Logger
+	Sealer  *Sealer
+	FSM     *raftfsm.FSM
+	Gossip  *gossip
+}
+
 // keyring keeps gossip by the newest keyring in the log.
 type keyring struct {
+	derived []byte
+	log     *slog.Logger
+	sealer  *Sealer
+	fsm     *raftfsm.FSM
+	gossip  *gossip
+
 	mu  sync.Mutex // of whoever changes what runs
 	now atomic.Pointer[runningKeyring]
 	// gossiping says that gossip runs and takes changes; guarded by mu.
 	gossiping bool
+}
+
+// newKeyring returns the keyring of a gossip that has not started.
+func newKeyring(p keyringParts) *keyring {
+	return &keyring{
+		derived: p.Derived, log: p.Log, sealer: p.Sealer, fsm: p.FSM, gossip: p.Gossip,
+	}
 }
 
 // gossipKeyFrom derives a key from a secret's material.
@@ -78,14 +102,14 @@ func gossipKeyID(key []byte) string {
 }
 
 // openKeyring opens what the log has.
-func (n *Node) openKeyring(stored state.GossipKeyring) (*runningKeyring, error) {
+func (kr *keyring) openKeyring(stored state.GossipKeyring) (*runningKeyring, error) {
 	if stored.Version == 0 {
-		derived := gossipKey{id: gossipKeyID(n.keys.gossip[:]), key: n.keys.gossip[:]}
+		derived := gossipKey{id: kr.derivedID(), key: kr.derived}
 		return &runningKeyring{keys: []gossipKey{derived}, primary: derived.id}, nil
 	}
 	r := &runningKeyring{version: stored.Version, primary: stored.Primary, newest: stored}
 	for _, k := range stored.Keys {
-		key, err := n.sealer.Open(authapi.GossipKeyPurpose(k.ID), k.Sealed)
+		key, err := kr.sealer.Open(authapi.GossipKeyPurpose(k.ID), k.Sealed)
 		if err != nil {
 			return nil, fmt.Errorf("%w: the key of gossip %s: %w", authapi.ErrSecretsKey, k.ID, err)
 		}
@@ -106,35 +130,58 @@ func (n *Node) openKeyring(stored state.GossipKeyring) (*runningKeyring, error) 
 	return r, nil
 }
 
+// check returns an error if this node cannot open the keys that the log has.
+func (kr *keyring) check() error {
+	_, err := kr.openKeyring(kr.fsm.GossipKeyring())
+	return err
+}
+
+// start begins to gossip with the keys that the log has. members lists who should be seen. Packets of senders that are not known
+// are dropped.
+func (kr *keyring) start(clusterID string, members func() []nodeAddr, known func(id string) bool) error {
+	kr.mu.Lock()
+	defer kr.mu.Unlock()
+	running, err := kr.openKeyring(kr.fsm.GossipKeyring())
+	if err != nil {
+		return err
+	}
+	if err := kr.gossip.start(clusterID, running.material(), members, known); err != nil {
+		return err
+	}
+	kr.now.Store(running)
+	kr.gossiping = true
+	return nil
+}
+
 // takeUpKeyring lets gossip go by the newest keyring that was applied here. It is cheap where nothing is new.
-func (n *Node) takeUpKeyring() {
-	running := n.keyring.now.Load()
-	if running == nil || sameKeyring(running.newest, n.fsm.GossipKeyring()) {
+func (kr *keyring) takeUpKeyring() {
+	running := kr.now.Load()
+	if running == nil || sameKeyring(running.newest, kr.fsm.GossipKeyring()) {
 		return
 	}
-	n.keyring.mu.Lock()
-	defer n.keyring.mu.Unlock()
-	stored := n.fsm.GossipKeyring()
-	running = n.keyring.now.Load()
-	if sameKeyring(running.newest, stored) || !n.keyring.gossiping {
+	kr.mu.Lock()
+	defer kr.mu.Unlock()
+	stored := kr.fsm.GossipKeyring()
+	running = kr.now.Load()
+	if sameKeyring(running.newest, stored) || !kr.gossiping {
 		return
 	}
-	log := n.log.With("component", "gossip")
-	next, err := n.openKeyring(stored)
+	log := kr.log.With("component", "gossip")
+	next, err := kr.openKeyring(stored)
 	if err == nil && running.problem == nil && sameKeys(running, next) {
-		n.keyring.now.Store(next) // sealed anew: gossip goes on as it is
+		kr.now.Store(next) // sealed anew: gossip goes on as it is
 		return
 	}
 	if err == nil {
-		err = n.gossip.setKeys(next.material())
+		err = kr.gossip.setKeys(next.material())
 	}
 	if err != nil {
 		// What runs goes on: the others have its key until it is removed, which is refused while this node needs it.
-		n.keyring.now.Store(&runningKeyring{version: running.version, keys: running.keys, primary: running.primary, newest: stored, problem: err})
+		kr.now.Store(&runningKeyring{version: running.version, keys: running.keys, primary: running.primary, newest: stored, problem: err})
 		log.Error("the newest keyring is not in use", "newest", stored.Version, "running", running.version, "error", err)
 		return
 	}
-	n.keyring.now.Store(next)
+	kr.now.Store(next)
 	log.Info("keyring in use", "version", next.version, "keys", next.ids(), "primary", next.primary)
 }
 
@@ -170,16 +217,32 @@ func newGossipKey(text string) (gossipKey, error) {
 
 // storedKeyring is the present keyring as the log has it, or would have it: before the first change that is the derived key, which
 // is written down with that change, so that from then on the record alone says everything.
-func (n *Node) storedKeyring() (state.GossipKeyring, error) {
-	stored := n.fsm.GossipKeyring()
+func (kr *keyring) storedKeyring() (state.GossipKeyring, error) {
+	stored := kr.fsm.GossipKeyring()
 	if stored.Version > 0 {
 		stored.Keys = slices.Clone(stored.Keys)
 		return stored, nil
 	}
-	id := gossipKeyID(n.keys.gossip[:])
-	sealed, err := n.sealer.Seal(authapi.GossipKeyPurpose(id), n.keys.gossip[:])
+	id := kr.derivedID()
+	sealed, err := kr.sealer.Seal(authapi.GossipKeyPurpose(id), kr.derived)
 	if err != nil {
 		return stored, fmt.Errorf("seal key of gossip: %w", err)
 	}
 	return state.GossipKeyring{Keys: []state.GossipKey{{ID: id, Sealed: sealed}}, Primary: id}, nil
+}
+
+// derivedID returns the fingerprint of the key that every node derives from the cluster secret.
+func (kr *keyring) derivedID() string { return gossipKeyID(kr.derived) }
+
+// seal encrypts a key for the replicated state.
+func (kr *keyring) seal(k gossipKey) ([]byte, error) {
+	return kr.sealer.Seal(authapi.GossipKeyPurpose(k.id), k.key)
+}
+
+// version returns the version of the keyring in use. It is 0 for the derived key, and before gossip runs.
+func (kr *keyring) version() uint64 {
+	if r := kr.now.Load(); r != nil {
+		return r.version
+	}
+	return 0
 }

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 )
 
@@ -20,10 +19,10 @@ type keyringReply struct {
 	Problem string `cbor:"4,keyasint"`
 }
 
-func (p *peerCalls) serveKeyring() keyringReply {
-	n := (*Node)(p)
-	n.takeUpKeyring() // what the caller made known must not wait for its turn
-	r := n.keyring.now.Load()
+// serveKeyring returns which keys this node's gossip uses.
+func (kr *keyring) serveKeyring() keyringReply {
+	kr.takeUpKeyring() // what the caller made known must not wait for its turn
+	r := kr.now.Load()
 	if r == nil {
 		return keyringReply{Problem: "gossip does not run yet"}
 	}
@@ -34,19 +33,12 @@ func (p *peerCalls) serveKeyring() keyringReply {
 	return reply
 }
 
-func (s *rpcServer) registerKeyring(mux *http.ServeMux) {
-	mux.HandleFunc("GET "+pathKeyring, func(w http.ResponseWriter, _ *http.Request) { s.answer(w, s.service.serveKeyring()) })
+// callKeyring asks a peer what its gossip goes by. errNoSuchCall: it is older than that question.
+func callKeyring(ctx context.Context, c *rpcClient, target string) (keyringReply, error) {
+	return decodeAnswer[keyringReply](c.call(ctx, target, http.MethodGet, pathKeyring, nil, maxKeyringAnswer))
 }
 
-// keyring asks a peer what its gossip goes by. errNoSuchCall: it is older than that question.
-func (c *rpcClient) keyring(ctx context.Context, target string) (keyringReply, error) {
-	var reply keyringReply
-	text, err := c.call(ctx, target, http.MethodGet, pathKeyring, nil, maxKeyringAnswer)
-	if err != nil {
-		return reply, err
-	}
-	if err := rpcDecoding.Unmarshal(text, &reply); err != nil {
-		return reply, fmt.Errorf("call peer: %w", err)
-	}
-	return reply, nil
+// register adds the calls of this package to the server for peers.
+func (kr *keyring) register(s *rpcServer) {
+	s.handleRequest("GET "+pathKeyring, func(http.ResponseWriter, *http.Request, string) (any, error) { return kr.serveKeyring(), nil })
 }

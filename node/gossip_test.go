@@ -62,7 +62,7 @@ func testGossipKey(b byte) []byte { return append(bytes.Repeat([]byte{0}, 31), b
 // member of a gossip on loopback.
 func gossiper(t *testing.T, clusterID string, key byte, members func() []nodeAddr) *gossip {
 	t.Helper()
-	g, err := listenGossip(newNodeID(), "127.0.0.1:0", "", discovery{}, newClocks(time.Now), discard())
+	g, err := listenGossip(newNodeID(), "127.0.0.1:0", "", discovery{}, nil, newClocks(time.Now), discard())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -421,5 +421,12 @@ func TestGossip_SetKeys(t *testing.T) {
 		if !ok {
 			t.Fatalf("seed %d, round %d: %x, want %x", seed, round, got, keys)
 		}
+	}
+}
+
+func TestNewKey_RefusesQuotes(t *testing.T) {
+	t.Parallel()
+	if _, err := newGossipKey(`"` + NewSecret() + `"`); err == nil {
+		t.Error("a key of gossip with quotes is taken")
 	}
 }

@@ -23,16 +23,16 @@ const (
 // What is Degraded works, but not as it should.
 func (n *Node) Health() []authapi.HealthCheck {
 	list := []authapi.HealthCheck{
-		n.checkCluster(), n.checkStorage(), n.checkLeader(), n.checkFresh(), n.checkHorizon(), n.checkRoster(), n.checkLimiter(), n.checkClock(), n.checkGossip(), n.checkSettings(), n.checkConfiguration(),
+		n.checkCluster(), n.storage.health(), n.checkLeader(), n.checkFresh(), n.checkHorizon(), n.checkRoster(), n.checkLimiter(), n.checkClock(), n.checkGossip(), n.settings.checkSettings(), n.checkConfiguration(),
 	}
 	return list
 }
 
 func (n *Node) checkCluster() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "cluster", Detail: n.clusterID()}
-	if n.consensus.Load() == nil {
+	if n.replica.running() == nil {
 		c.Err = errors.New("not formed yet")
-		if w := n.waiting(); w != "" {
+		if w := n.membership.waiting(); w != "" {
 			c.Err = fmt.Errorf("waiting for %s", w)
 		}
 	}
@@ -40,7 +40,7 @@ func (n *Node) checkCluster() authapi.HealthCheck {
 }
 
 func (n *Node) checkLeader() authapi.HealthCheck {
-	c := authapi.HealthCheck{Name: "leader", Detail: n.LeaderID()}
+	c := authapi.HealthCheck{Name: "leader", Detail: n.replica.LeaderID()}
 	if c.Detail == "" {
 		c.Err = errors.New("no leader known")
 	}
@@ -49,7 +49,7 @@ func (n *Node) checkLeader() authapi.HealthCheck {
 
 func (n *Node) checkFresh() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "fresh"}
-	age, known := n.freshness.age(time.Now())
+	age, known := n.replica.freshness.age(time.Now())
 	if known {
 		c.Detail = age.Round(time.Millisecond).String() + " old"
 	}
@@ -57,10 +57,10 @@ func (n *Node) checkFresh() authapi.HealthCheck {
 	switch {
 	case !known:
 		err = errors.New("state never confirmed by a leader")
-	case age > n.freshness.max:
-		err = fmt.Errorf("state may be older than %s", n.freshness.max)
+	case age > time.Duration(n.cfg.Auth.MaxStaleness):
+		err = fmt.Errorf("state may be older than %s", time.Duration(n.cfg.Auth.MaxStaleness))
 	}
-	if trouble := n.freshness.trouble(); err != nil && trouble != nil {
+	if trouble := n.replica.freshness.trouble(); err != nil && trouble != nil {
 		err = fmt.Errorf("%w: %w", err, rootCause(trouble))
 	}
 	if err != nil && known && n.cfg.Auth.OnStale == "serve" {
@@ -100,7 +100,7 @@ func (n *Node) checkRoster() authapi.HealthCheck {
 
 func (n *Node) checkLimiter() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "limiter"}
-	lim := n.limits.limiter.Load()
+	lim := n.limits.current()
 	if lim == nil {
 		c.Err = errors.New("not open yet")
 		return c
@@ -159,12 +159,12 @@ func (n *Node) checkClock() authapi.HealthCheck {
 // checkGossip says which nodes do not share what they know. Shares stay right without it, and move less.
 func (n *Node) checkGossip() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "gossip"}
-	lim := n.limits.limiter.Load()
+	lim := n.limits.current()
 	if lim == nil {
 		return c
 	}
 	var silent []string
-	members := n.members()
+	members := n.membership.members()
 	for _, p := range lim.Peers() {
 		// A node that was removed stays in rosters that govern windows still open.
 		member := slices.ContainsFunc(members, func(m member) bool { return m.ID == p.Node })

@@ -24,6 +24,7 @@ type hclogAdapter struct {
 	once *onceIn
 }
 
+// newHCLog returns a logger for Raft that writes to logger.
 func newHCLog(logger *slog.Logger, component string) hclog.Logger {
 	return &hclogAdapter{log: logger.With("component", component), name: component, once: new(onceIn)}
 }
@@ -113,6 +114,7 @@ type lineWriter struct {
 	once onceIn
 }
 
+// newLineLogger returns a standard logger that writes to logger. A repeated warning appears once a minute.
 func newLineLogger(logger *slog.Logger) *log.Logger {
 	return log.New(&lineWriter{log: logger}, "", 0)
 }
@@ -144,6 +146,7 @@ type onceIn struct {
 // onceInMax bounds the memory of onceIn against messages of a stranger's making.
 const onceInMax = 256
 
+// allow reports whether the message with this key may appear now. It allows one in each interval.
 func (o *onceIn) allow(key string, every time.Duration) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

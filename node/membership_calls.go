@@ -1,12 +1,6 @@
 package node
 
-import (
-	"context"
-	"fmt"
-	"net/http"
-
-	"github.com/fxamacker/cbor/v2"
-)
+import "context"
 
 const pathJoin = "/v1/join"
 
@@ -50,18 +44,14 @@ type transferRequest struct {
 	By     string `cbor:"2,keyasint"`
 }
 
-func (c *rpcClient) join(ctx context.Context, target string, req joinRequest) (joinReply, error) {
-	var reply joinReply
-	body, err := cbor.Marshal(req)
-	if err != nil {
-		return reply, fmt.Errorf("%w: %w", errNotSent, err)
-	}
-	text, err := c.call(ctx, target, http.MethodPost, pathJoin, body, maxHelloBytes)
-	if err != nil {
-		return reply, err
-	}
-	if err := rpcDecoding.Unmarshal(text, &reply); err != nil {
-		return reply, fmt.Errorf("call peer: %w", err)
-	}
-	return reply, nil
+func callJoin(ctx context.Context, c *rpcClient, target string, req joinRequest) (joinReply, error) {
+	return callPeer[joinReply](ctx, c, target, pathJoin, req, maxHelloBytes)
+}
+
+// register adds the calls of this package to the server for peers.
+func (ms *clusterMembers) register(s *rpcServer) {
+	handleCall(s, pathJoin, maxSmallBody, ms.serveJoin)
+	handlePost(s, pathRemove, ms.serveRemove)
+	handlePost(s, pathTransfer, ms.serveTransfer)
+	handlePost(s, pathVote, ms.serveVote)
 }

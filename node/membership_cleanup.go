@@ -3,8 +3,6 @@ package node
 import (
 	"context"
 	"time"
-
-	"github.com/hashicorp/raft"
 )
 
 // cleaner removes members that have been dead for long, as the leader: until then they count for the quorum, and each makes the
@@ -50,22 +48,22 @@ func (o *office) cleanUp(ctx context.Context, servers []member) {
 	if !ok {
 		return
 	}
-	if err := o.k.await(ctx, o.k.raft.RemoveServer(raft.ServerID(target.ID), 0, enqueueTimeout)); err != nil {
+	if err := o.k.removeServer(ctx, target.ID); err != nil {
 		if ctx.Err() == nil && o.once.allow("clean up", 10*time.Second) {
 			o.log.Warn("dead node not removed", "dead", target.ID, "error", err)
 		}
 		return
 	}
-	o.k.cleaned.Add(1)
+	o.cleaned.Add(1)
 	o.log.Warn("dead node removed", "removed", target.ID, "voter", target.Voter, "silent", silent.Round(time.Second).String(), "after", o.cleaner.after.String())
 	o.record(ctx, operatorEvent("cluster.node_removed", target.ID, o.now(), "how", "dead", "silent", silent.Round(time.Second).String()))
 }
 
 // deadFor is how long neither gossip nor Raft has heard of a member, 0 where one of them does. Gossip's own count goes on where
 // the leadership changes; Raft's begins with it.
-func (n *Node) deadFor(k *consensus, id string) time.Duration {
+func (ms *clusterMembers) deadFor(k *consensus, id string) time.Duration {
 	if _, silent := k.silentSince(id); !silent {
 		return 0
 	}
-	return n.gossip.lostFor(id)
+	return ms.gossip.lostFor(id)
 }

@@ -262,13 +262,13 @@ func (f *former) ask(ctx context.Context) []formationAnswer {
 	for i, entry := range entries {
 		other := i >= len(f.initial)
 		if entry == f.address {
-			looked[i] = []formationAnswer{{endpoint: endpoint{entry, entry}, other: other}}
+			looked[i] = []formationAnswer{{endpoint: endpoint{entry: entry, address: entry}, other: other}}
 			continue
 		}
 		wg.Go(func() {
 			list, err := f.expand(ctx, entry)
 			if err != nil || len(list) == 0 {
-				looked[i] = []formationAnswer{{endpoint: endpoint{entry, entry}, err: cmp.Or(err, errNoAddress), other: other}}
+				looked[i] = []formationAnswer{{endpoint: endpoint{entry: entry, address: entry}, err: cmp.Or(err, errNoAddress), other: other}}
 			}
 			for _, l := range list {
 				looked[i] = append(looked[i], formationAnswer{endpoint: l, other: other})

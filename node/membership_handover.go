@@ -15,13 +15,13 @@ import (
 // handOver makes another voter the leader and waits until this node does not lead, or ctx ends. If to names a node, it is tried once.
 // Otherwise the best one that answers is tried, then the next. Nodes with a storage level above worst are left out. On a follower nothing
 // happens. Errors: errNoSuccessor, state.ErrUnavailable, a *refusedError if to cannot lead.
-func (n *Node) handOver(ctx context.Context, to string, worst spaceLevel) error {
-	k := n.consensus.Load()
+func (ms *clusterMembers) handOver(ctx context.Context, to string, worst spaceLevel) error {
+	k := ms.replica.running()
 	for {
 		if k == nil || !k.leads() {
 			return nil
 		}
-		next, err := n.successor(ctx, k, to, worst)
+		next, err := ms.successor(ctx, k, to, worst)
 		if err != nil {
 			return err
 		}
@@ -31,9 +31,9 @@ func (n *Node) handOver(ctx context.Context, to string, worst spaceLevel) error 
 		switch busy := errors.Is(err, raft.ErrLeadershipTransferInProgress); {
 		case busy:
 		case to != "":
-			return &refusedError{reason: fmt.Sprintf("%s did not take the leadership over: %v", n.nameOf(to), rootCause(err))}
+			return &refusedError{reason: fmt.Sprintf("%s did not take the leadership over: %v", ms.nameOf(to), rootCause(err))}
 		default:
-			n.log.Info("leadership not handed over", "to", next.ID, "error", err)
+			ms.log.Info("leadership not handed over", "to", next.ID, "error", err)
 		}
 		if !pause(ctx, removePoll) {
 			return fmt.Errorf("%w: hand over: %w", state.ErrUnavailable, err)
@@ -42,25 +42,25 @@ func (n *Node) handOver(ctx context.Context, to string, worst spaceLevel) error 
 }
 
 // successor chooses the voter to hand over to.
-func (n *Node) successor(ctx context.Context, k *consensus, to string, worst spaceLevel) (member, error) {
+func (ms *clusterMembers) successor(ctx context.Context, k *consensus, to string, worst spaceLevel) (member, error) {
 	servers, err := k.servers()
 	if err != nil {
 		return member{}, err
 	}
 	var others []member
 	for _, m := range servers {
-		if m.Voter && m.ID != k.self && (to == "" || m.ID == to) {
+		if m.Voter && m.ID != ms.self && (to == "" || m.ID == to) {
 			others = append(others, m)
 		}
 	}
 	if len(others) == 0 && to != "" {
-		return member{}, &refusedError{reason: n.nameOf(to) + " does not vote"}
+		return member{}, &refusedError{reason: ms.nameOf(to) + " does not vote"}
 	}
-	last := k.raft.LastIndex()
+	last := k.lastIndex()
 	var best member
 	var bestReply helloReply
 	var unfit []string
-	for i, h := range n.askMembers(ctx, others) {
+	for i, h := range ms.askMembers(ctx, others) {
 		m, r := others[i], h.reply
 		why := ""
 		switch {
@@ -70,11 +70,11 @@ func (n *Node) successor(ctx context.Context, k *consensus, to string, worst spa
 			why = fmt.Sprintf("is %d entries behind", last-r.Applied)
 		case r.Storage > worst:
 			why = "has a disk that is nearly full or does not answer"
-		case !k.handovers.mayRetry(m.ID, r.Applied):
+		case !k.mayTransferTo(m.ID, r.Applied):
 			why = "did not take the leadership over a moment ago"
 		}
 		if why != "" {
-			unfit = append(unfit, n.nameOf(m.ID)+" "+why)
+			unfit = append(unfit, ms.nameOf(m.ID)+" "+why)
 			continue
 		}
 		if best.ID == "" || cmp.Or(cmp.Compare(bestReply.Storage, r.Storage), cmp.Compare(r.Applied, bestReply.Applied)) > 0 {
@@ -93,8 +93,8 @@ func (n *Node) successor(ctx context.Context, k *consensus, to string, worst spa
 }
 
 // nameOf is what people call a node: its name, or its id if no name is known.
-func (n *Node) nameOf(id string) string {
-	infos, err := n.fsm.Nodes()
+func (ms *clusterMembers) nameOf(id string) string {
+	infos, err := ms.fsm.Nodes()
 	if err == nil {
 		for _, i := range infos {
 			if i.ID == id && i.Name != "" {

@@ -18,19 +18,19 @@ func levelOf(said uint64) uint64 { return max(said, 1) }
 
 // mayCommit lets a command into the log, as the leader, only if every member's version knows it: one that does not would stop at it.
 // The cluster's level is raised for it where all are of that level by now.
-func (n *Node) mayCommit(ctx context.Context, k *consensus, envelope []byte) error {
+func (ms *clusterMembers) mayCommit(ctx context.Context, k *consensus, envelope []byte) error {
 	level := state.LevelOf(state.TypeOf(envelope))
-	if level <= n.fsm.Level() {
+	if level <= ms.fsm.Level() {
 		return nil
 	}
-	return n.raiseLevel(ctx, k, level)
+	return ms.raiseLevel(ctx, k, level)
 }
 
 // raiseLevel makes the cluster's level at least level. Errors: *refusedError where a member is of a lower one or does not say.
-func (n *Node) raiseLevel(ctx context.Context, k *consensus, level uint64) error {
-	n.levels.Lock() // nobody joins meanwhile
-	defer n.levels.Unlock()
-	if level <= n.fsm.Level() {
+func (ms *clusterMembers) raiseLevel(ctx context.Context, k *consensus, level uint64) error {
+	ms.levels.Lock() // nobody joins meanwhile
+	defer ms.levels.Unlock()
+	if level <= ms.fsm.Level() {
 		return nil
 	}
 	servers, err := k.servers()
@@ -38,7 +38,7 @@ func (n *Node) raiseLevel(ctx context.Context, k *consensus, level uint64) error
 		return err
 	}
 	common, behind := state.Level, []string(nil)
-	for i, h := range n.askMembers(ctx, servers) {
+	for i, h := range ms.askMembers(ctx, servers) {
 		switch known := levelOf(h.reply.Level); {
 		case h.err != nil:
 			behind = append(behind, fmt.Sprintf("%s does not answer", servers[i].ID))
@@ -50,10 +50,10 @@ func (n *Node) raiseLevel(ctx context.Context, k *consensus, level uint64) error
 	}
 	if len(behind) > 0 {
 		return &refusedError{reason: fmt.Sprintf("%v: this takes level %d, and it is raised from %d once every member is of a version that knows it: %s",
-			errLevel, level, n.fsm.Level(), strings.Join(behind, "; "))}
+			errLevel, level, ms.fsm.Level(), strings.Join(behind, "; "))}
 	}
 	envelope, err := state.Encode(state.Envelope{
-		RequestID: newRequestID(), ProposedAt: n.opts.clock().UnixMilli(), Command: state.RaiseLevel{Level: common},
+		RequestID: newRequestID(), ProposedAt: ms.clock().UnixMilli(), Command: state.RaiseLevel{Level: common},
 	})
 	if err != nil {
 		return err
@@ -61,7 +61,7 @@ func (n *Node) raiseLevel(ctx context.Context, k *consensus, level uint64) error
 	if _, err := k.commit(ctx, envelope); err != nil {
 		return err
 	}
-	n.log.Info("cluster's level raised: versions that do not know it can no longer be members", "level", common)
+	ms.log.Info("cluster's level raised: versions that do not know it can no longer be members", "level", common)
 	return nil
 }
 
@@ -70,27 +70,27 @@ func (n *Node) raiseLevel(ctx context.Context, k *consensus, level uint64) error
 const levelPatience = 10 * time.Minute
 
 // maintain returns what the leader does once a second for the API and for the cluster's level.
-func (n *Node) maintain(k *consensus) func(context.Context) error {
+func (ms *clusterMembers) maintain(k *consensus) func(context.Context) error {
 	watch := levelWatch{
 		patience: levelPatience,
 		now:      time.Now,
-		level:    n.fsm.Level,
-		common:   func(ctx context.Context) uint64 { return n.commonLevel(ctx, k) },
-		raise:    func(ctx context.Context, level uint64) error { return n.raiseLevel(ctx, k, level) },
+		level:    ms.fsm.Level,
+		common:   func(ctx context.Context) uint64 { return ms.commonLevel(ctx, k) },
+		raise:    func(ctx context.Context, level uint64) error { return ms.raiseLevel(ctx, k, level) },
 	}
 	return func(ctx context.Context) error {
-		return errors.Join(n.api.Maintain(ctx), watch.look(ctx))
+		return errors.Join(ms.api().Maintain(ctx), watch.look(ctx))
 	}
 }
 
 // commonLevel returns the highest level that every member's version knows, 0 if one does not answer.
-func (n *Node) commonLevel(ctx context.Context, k *consensus) uint64 {
+func (ms *clusterMembers) commonLevel(ctx context.Context, k *consensus) uint64 {
 	servers, err := k.servers()
 	if err != nil {
 		return 0
 	}
 	common := state.Level
-	for _, h := range n.askMembers(ctx, servers) {
+	for _, h := range ms.askMembers(ctx, servers) {
 		if h.err != nil {
 			return 0
 		}
@@ -132,10 +132,10 @@ func (w *levelWatch) look(ctx context.Context) error {
 }
 
 // raiseLevelAtFormation spares a cluster that forms with this version the question at its first command of a newer level.
-func (n *Node) raiseLevelAtFormation() {
-	ctx, cancel := context.WithTimeout(n.ctx, 2*time.Second)
+func (ms *clusterMembers) raiseLevelAtFormation() {
+	ctx, cancel := context.WithTimeout(ms.ctx, 2*time.Second)
 	defer cancel()
-	if _, err := n.proposer.propose(ctx, newRequestID(), state.RaiseLevel{Level: state.Level}); err != nil {
-		n.log.Debug("cluster's level not raised yet", "error", err)
+	if _, err := ms.replica.propose(ctx, newRequestID(), state.RaiseLevel{Level: state.Level}); err != nil {
+		ms.log.Debug("cluster's level not raised yet", "error", err)
 	}
 }

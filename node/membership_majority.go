@@ -10,9 +10,9 @@ import (
 
 // needMajority refuses a change that could not be made now: too few voters answer. It returns as soon as enough of them have, and after
 // statusTimeout at the latest.
-func (n *Node) needMajority(ctx context.Context) *web.AdminProblem {
+func (ms *clusterMembers) needMajority(ctx context.Context) *web.AdminProblem {
 	var voters []member
-	for _, m := range n.members() {
+	for _, m := range ms.members() {
 		if m.Voter {
 			voters = append(voters, m)
 		}
@@ -21,12 +21,12 @@ func (n *Node) needMajority(ctx context.Context) *web.AdminProblem {
 	defer cancel()
 	answers := make(chan bool, len(voters))
 	for _, m := range voters {
-		if m.ID == n.data.NodeID {
+		if m.ID == ms.self {
 			answers <- true
 			continue
 		}
 		go func() {
-			_, err := n.rpc.hello(ctx, m.ID)
+			_, err := ms.network.client.hello(ctx, m.ID)
 			answers <- err == nil
 		}()
 	}

@@ -10,14 +10,15 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"github.com/oklog/ulid/v2"
 
+	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
 const (
+	// removePoll is the pause between two looks at a change of the members.
 	removePoll = 100 * time.Millisecond
 	// finishPatience is how long the cluster has for the end of an operator's act whose caller may have gone.
 	finishPatience = 30 * time.Second
@@ -48,27 +49,27 @@ func finishing(ctx context.Context) (context.Context, context.CancelFunc) {
 }
 
 // record writes audit events down; what they are about has happened already.
-func (n *Node) record(ctx context.Context, events ...state.AuditEvent) {
+func (ms *clusterMembers) record(ctx context.Context, events ...state.AuditEvent) {
 	ctx, cancel := finishing(ctx)
 	defer cancel()
-	if _, err := n.proposer.propose(ctx, newRequestID(), state.AppendAudit{Events: events}); err != nil {
-		n.log.Error("an operator's act is not in the audit log", "event", events[0].Event, "subject", events[0].SubjectID, "error", err)
+	if _, err := ms.replica.propose(ctx, newRequestID(), state.AppendAudit{Events: events}); err != nil {
+		ms.log.Error("an operator's act is not in the audit log", "event", events[0].Event, "subject", events[0].SubjectID, "error", err)
 	}
 }
 
 // atLeader calls fn with the node that leads, this one included, until it has answered for good or ctx ends. fn must do no
 // harm when it is repeated.
-func (n *Node) atLeader(ctx context.Context, fn func(ctx context.Context, target string) error) error {
+func (ms *clusterMembers) atLeader(ctx context.Context, fn func(ctx context.Context, target string) error) error {
 	hint := ""
 	for {
-		leader := n.LeaderID()
+		leader := ms.replica.LeaderID()
 		if hint != "" {
 			leader, hint = hint, ""
 		}
 		targets := []string{leader}
 		if leader == "" { // somebody may know
 			targets = targets[:0]
-			for _, m := range n.members() {
+			for _, m := range ms.members() {
 				targets = append(targets, m.ID)
 			}
 		}
@@ -101,18 +102,19 @@ func (n *Node) atLeader(ctx context.Context, fn func(ctx context.Context, target
 	}
 }
 
-// askRemoval asks target, which may be this node.
-func (n *Node) askRemoval(ctx context.Context, target string, req removeRequest) error {
-	if target == n.data.NodeID {
-		return (*peerCalls)(n).serveRemove(ctx, n.data.NodeID, req)
-	}
-	return n.rpc.post(ctx, target, pathRemove, req, new(struct{}))
+// askRemoval asks the leader, which may be this node, to remove a member. It retries until it has an answer or ctx ends.
+func (ms *clusterMembers) askRemoval(ctx context.Context, req removeRequest) error {
+	return ms.atLeader(ctx, func(ctx context.Context, target string) error {
+		if target == ms.self {
+			return ms.serveRemove(ctx, ms.self, req)
+		}
+		return ms.network.client.post(ctx, target, pathRemove, req)
+	})
 }
 
 // serveRemove takes a node out of the configuration, as the leader.
-func (p *peerCalls) serveRemove(ctx context.Context, caller string, req removeRequest) error {
-	n := (*Node)(p)
-	k := n.consensus.Load()
+func (ms *clusterMembers) serveRemove(ctx context.Context, caller string, req removeRequest) error {
+	k := ms.replica.running()
 	if k == nil || !k.leads() {
 		return errNotLeader
 	}
@@ -124,36 +126,36 @@ func (p *peerCalls) serveRemove(ctx context.Context, caller string, req removeRe
 	if at < 0 {
 		return nil // it is gone, perhaps by an earlier try
 	}
-	if err := p.isMember(k, caller); err != nil {
+	if err := k.checkMember(caller); err != nil {
 		return err
 	}
-	if err := n.mayRemove(ctx, servers, servers[at], req.Force); err != nil || req.Check {
+	if err := ms.mayRemove(ctx, servers, servers[at], req.Force); err != nil || req.Check {
 		return err
 	}
-	if req.NodeID == n.data.NodeID {
+	if req.NodeID == ms.self {
 		try, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
-		if err := n.handOver(try, "", spaceLow); err != nil {
+		if err := ms.handOver(try, "", spaceLow); err != nil {
 			return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
 		}
 		return errNotLeader
 	}
 	ctx, cancel := finishing(ctx)
 	defer cancel()
-	if err := k.await(ctx, k.raft.RemoveServer(raft.ServerID(req.NodeID), 0, enqueueTimeout)); err != nil {
+	if err := k.removeServer(ctx, req.NodeID); err != nil {
 		return classify(err)
 	}
-	n.log.Info("node removed", "removed", req.NodeID, "asked_by", req.By)
+	ms.log.Info("node removed", "removed", req.NodeID, "asked_by", req.By)
 	how := "without handing over"
 	if req.Left {
 		how = "left cleanly"
 	}
-	n.record(ctx, operatorEvent("cluster.node_removed", req.NodeID, n.opts.clock(), "how", how, "asked_by", req.By))
+	ms.record(ctx, operatorEvent("cluster.node_removed", req.NodeID, ms.clock(), "how", how, "asked_by", req.By))
 	return nil
 }
 
 // mayRemove refuses what would leave the cluster without a majority.
-func (n *Node) mayRemove(ctx context.Context, servers []member, target member, force bool) error {
+func (ms *clusterMembers) mayRemove(ctx context.Context, servers []member, target member, force bool) error {
 	if !target.Voter {
 		return nil
 	}
@@ -171,7 +173,7 @@ func (n *Node) mayRemove(ctx context.Context, servers []member, target member, f
 	}
 	alive := 0
 	var down []string
-	for i, h := range n.askMembers(ctx, rest) {
+	for i, h := range ms.askMembers(ctx, rest) {
 		if h.err == nil {
 			alive++
 		} else {
@@ -186,24 +188,23 @@ func (n *Node) mayRemove(ctx context.Context, servers []member, target member, f
 }
 
 // serveTransfer hands the office over, as the leader.
-func (p *peerCalls) serveTransfer(ctx context.Context, caller string, req transferRequest) error {
-	n := (*Node)(p)
-	k := n.consensus.Load()
+func (ms *clusterMembers) serveTransfer(ctx context.Context, caller string, req transferRequest) error {
+	k := ms.replica.running()
 	if k == nil || !k.leads() {
 		return errNotLeader
 	}
-	if err := p.isMember(k, caller); err != nil {
+	if err := k.checkMember(caller); err != nil {
 		return err
 	}
-	if req.NodeID == n.data.NodeID {
+	if req.NodeID == ms.self {
 		return nil
 	}
-	if err := n.handOver(ctx, req.NodeID, spaceLow); errors.Is(err, errNoSuccessor) {
+	if err := ms.handOver(ctx, req.NodeID, spaceLow); errors.Is(err, errNoSuccessor) {
 		return &refusedError{reason: err.Error()}
 	} else if err != nil {
 		return err
 	}
-	n.log.Info("leadership handed over", "to", k.leader(), "asked_by", req.By)
+	ms.log.Info("leadership handed over", "to", k.leader(), "asked_by", req.By)
 	return nil
 }
 
@@ -218,13 +219,13 @@ type TransferredLeader struct {
 }
 
 // memberNamed finds a member by id or name.
-func (n *Node) memberNamed(text string) (member, error) {
-	infos, err := n.fsm.Nodes()
+func (ms *clusterMembers) memberNamed(text string) (member, error) {
+	infos, err := ms.fsm.Nodes()
 	if err != nil {
 		return member{}, fmt.Errorf("read nodes: %w", err)
 	}
 	var found []member
-	for _, m := range n.members() {
+	for _, m := range ms.members() {
 		named := slices.ContainsFunc(infos, func(i state.NodeInfo) bool { return i.ID == m.ID && i.Name == text })
 		if m.ID == text || named {
 			found = append(found, m)
@@ -240,50 +241,49 @@ func (n *Node) memberNamed(text string) (member, error) {
 }
 
 // answers says whether a node can be told to leave.
-func (n *Node) answers(ctx context.Context, id string) bool {
-	if id == n.data.NodeID {
+func (ms *clusterMembers) answers(ctx context.Context, id string) bool {
+	if id == ms.self {
 		return true
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	_, err := n.rpc.hello(ctx, id)
+	_, err := ms.network.client.hello(ctx, id)
 	return err == nil
 }
 
 // transferLeader moves the leadership.
-func (a *adminServer) transferLeader(ctx context.Context, in TransferLeader) (any, error) {
-	n := a.node
+func (ms *clusterMembers) transferLeader(ctx context.Context, by authapi.Operator, in TransferLeader) (TransferredLeader, error) {
 	id := ""
 	if in.Node != "" {
-		target, err := n.memberNamed(in.Node)
+		target, err := ms.memberNamed(in.Node)
 		if err != nil {
-			return nil, err
+			return TransferredLeader{}, err
 		}
 		id = target.ID
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*proposeTimeout)
 	defer cancel()
 	old := ""
-	err := n.atLeader(ctx, func(ctx context.Context, leader string) error {
+	err := ms.atLeader(ctx, func(ctx context.Context, leader string) error {
 		if old == "" {
 			old = leader
 		}
-		if leader == n.data.NodeID {
-			return (*peerCalls)(n).serveTransfer(ctx, n.data.NodeID, transferRequest{NodeID: id, By: n.askedBy(ctx)})
+		if leader == ms.self {
+			return ms.serveTransfer(ctx, ms.self, transferRequest{NodeID: id, By: ms.askedBy(by)})
 		}
-		return n.rpc.post(ctx, leader, pathTransfer, transferRequest{NodeID: id, By: n.askedBy(ctx)}, new(struct{}))
+		return ms.network.client.post(ctx, leader, pathTransfer, transferRequest{NodeID: id, By: ms.askedBy(by)})
 	})
 	if err != nil {
-		return nil, err
+		return TransferredLeader{}, err
 	}
 	for {
-		leader := n.LeaderID()
-		if leader != "" && (id == "" && (leader != old || len(n.members()) == 1) || leader == id) {
-			n.record(ctx, operatorEvent("cluster.leader_transferred", leader, n.opts.clock(), "from", old, "asked_by", n.askedBy(ctx)))
+		leader := ms.replica.LeaderID()
+		if leader != "" && (id == "" && (leader != old || len(ms.members()) == 1) || leader == id) {
+			ms.record(ctx, operatorEvent("cluster.leader_transferred", leader, ms.clock(), "from", old, "asked_by", ms.askedBy(by)))
 			return TransferredLeader{Leader: leader}, nil
 		}
 		if !pause(ctx, removePoll) {
-			return nil, fmt.Errorf("%w: no other leader seen yet", state.ErrUnknown)
+			return TransferredLeader{}, fmt.Errorf("%w: no other leader seen yet", state.ErrUnknown)
 		}
 	}
 }

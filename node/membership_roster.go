@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
+	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
 
@@ -25,6 +27,8 @@ const (
 type office struct {
 	self      string
 	k         *consensus
+	fsm       *raftfsm.FSM
+	cleaned   *atomic.Int64 // counts the dead members that were removed
 	barriers  *barriers
 	gossip    *gossip
 	clocks    *clocks
@@ -47,7 +51,7 @@ type office struct {
 // run serves one term of office after another until ctx ends.
 func (o *office) run(ctx context.Context) {
 	for {
-		changed := o.k.leadership.wait()
+		changed := o.k.leaderChanged()
 		if o.k.leads() {
 			err := o.serve(ctx)
 			if ctx.Err() == nil && err != nil {
@@ -84,7 +88,7 @@ func (o *office) serve(ctx context.Context) error {
 	}()
 	interval := min(horizonInterval, o.lease/6)
 	for {
-		events, changed := o.gossip.events.wait(), o.k.leadership.wait()
+		events, changed := o.gossip.changed(), o.k.leaderChanged()
 		if !o.k.leads() {
 			return nil
 		}
@@ -174,7 +178,7 @@ func (o *office) propose(ctx context.Context, cmd state.Command) error {
 
 // keepNodes marks nodes that the configuration no longer has.
 func (o *office) keepNodes(ctx context.Context, servers []member) error {
-	infos, err := o.k.fsm.Nodes()
+	infos, err := o.fsm.Nodes()
 	if err != nil {
 		return fmt.Errorf("read nodes: %w", err)
 	}
@@ -195,7 +199,7 @@ func (o *office) keepNodes(ctx context.Context, servers []member) error {
 // on every node.
 func (o *office) keepRoster(ctx context.Context, servers []member) error {
 	var previous state.Roster
-	limits := o.k.fsm.Limiter()
+	limits := o.fsm.Limiter()
 	if l := len(limits.Rosters); l > 0 {
 		previous = limits.Rosters[l-1]
 	}
@@ -268,4 +272,5 @@ func (o *office) silence(id string) time.Duration {
 // longestWindow is the longest window of any policy; a key's own window may be as long as the limiter allows.
 const longestWindow = 31 * 24 * time.Hour
 
+// restoreMost is the longest that a restore may take. The leader raises the horizon by up to that much.
 const restoreMost = 8 * time.Minute

@@ -34,18 +34,18 @@ func narrows(cmd state.Command, result state.Result) bool {
 // spread waits until every other member has applied the entry at index, or spreadPatience has passed. Followers hear
 // that an entry was committed with the next message only; without this a revoked credential would outlive the answer
 // to its revocation by that long, and by much more on a machine without a free core.
-func (n *Node) spread(ctx context.Context, index uint64) {
+func (ms *clusterMembers) spread(ctx context.Context, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, spreadPatience)
 	defer cancel()
 	var wg sync.WaitGroup
-	for _, m := range n.members() {
-		if m.ID == n.data.NodeID {
+	for _, m := range ms.members() {
+		if m.ID == ms.self {
 			continue
 		}
 		wg.Go(func() {
-			if err := n.rpc.applied(ctx, m.ID, index); err != nil {
+			if err := ms.network.client.applied(ctx, m.ID, index); err != nil {
 				// Nothing can be done about it here: the member refuses by itself once its state is too old.
-				n.log.Debug("change not confirmed by a member", "peer", m.ID, "error", err)
+				ms.log.Debug("change not confirmed by a member", "peer", m.ID, "error", err)
 			}
 		})
 	}

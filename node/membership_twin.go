@@ -15,28 +15,27 @@ import (
 // and could both vote in one term. So a node looks for its twin before Raft starts, and ends if there is one. A node that moved has none.
 
 // twinOf is the error for a hello that another process gave under this node's id, nil for any other.
-func (n *Node) twinOf(reply helloReply) error {
-	if reply.NodeID != n.data.NodeID || bytes.Equal(reply.Process, n.process) {
+func (ms *clusterMembers) twinOf(reply helloReply) error {
+	if reply.NodeID != ms.self || bytes.Equal(reply.Process, ms.process) {
 		return nil
 	}
-	return fmt.Errorf("%w: node %s runs at %s already: empty %s and let it join", ErrTwin, reply.NodeID, reply.Peer, n.data.path)
+	return fmt.Errorf("%w: node %s runs at %s already: empty %s and let it join", ErrTwin, reply.NodeID, reply.Peer, ms.data.path)
 }
 
 // findTwin asks at every address that this node is known to have who is there. That takes statusTimeout, and as long again if the other
 // nodes know an address that this one does not.
-func (n *Node) findTwin(ctx context.Context) (helloReply, error) {
+func (ms *clusterMembers) findTwin(ctx context.Context) (helloReply, error) {
 	// Members must not learn this node's address by the question: they would turn to it instead of the twin.
-	client := *n.rpc
-	client.self, client.clocks = nodeAddr{}, nil
-	targets := append(n.book.others(n.data.NodeID), n.peerAddress)
-	if own, err := n.book.peer(n.data.NodeID); err == nil && own != n.peerAddress {
+	client := ms.network.client.incognito()
+	targets := append(ms.network.book.others(ms.self), ms.network.self().Peer)
+	if own, err := ms.network.book.peer(ms.self); err == nil && own != ms.network.self().Peer {
 		targets = append(targets, own)
 	}
 	for asked := targets; len(targets) > 0; asked = append(asked, targets...) {
-		replies := askAll(ctx, &client, targets)
+		replies := askAll(ctx, client, targets)
 		targets = nil
 		for _, reply := range replies {
-			if err := n.twinOf(reply); err != nil {
+			if err := ms.twinOf(reply); err != nil {
 				return reply, err
 			}
 			if at := reply.Caller; at != "" && !slices.Contains(asked, at) && !slices.Contains(targets, at) {
@@ -68,31 +67,31 @@ func askAll(ctx context.Context, client *rpcClient, targets []string) []helloRep
 }
 
 // lostToTwin is the error of a node without a leader whose twin has one: it started while the other could not be reached.
-func (n *Node) lostToTwin(ctx context.Context, k *consensus) error {
-	reply, err := n.findTwin(ctx)
-	if err != nil && reply.LeaderID != "" && k.leader() == "" && k.raft.State() != raft.Leader {
+func (ms *clusterMembers) lostToTwin(ctx context.Context, k *consensus) error {
+	reply, err := ms.findTwin(ctx)
+	if err != nil && reply.LeaderID != "" && k.leader() == "" && k.role() != raft.Leader {
 		return err
 	}
 	return nil
 }
 
 // chosenName is this node's name, "" if it is only the machine's: several nodes of one machine may have that.
-func (n *Node) chosenName() string {
-	if machine, err := os.Hostname(); err == nil && machine == n.cfg.Name {
+func (ms *clusterMembers) chosenName() string {
+	if machine, err := os.Hostname(); err == nil && machine == ms.cfg.Name {
 		return ""
 	}
-	return n.cfg.Name
+	return ms.cfg.Name
 }
 
 // nameFree refuses the name of a member that runs: operators call nodes by their names.
-func (n *Node) nameFree(ctx context.Context, servers []member, name string) error {
-	infos, err := n.fsm.Nodes()
+func (ms *clusterMembers) nameFree(ctx context.Context, servers []member, name string) error {
+	infos, err := ms.fsm.Nodes()
 	if err != nil {
 		return fmt.Errorf("read nodes: %w", err)
 	}
 	for _, info := range infos {
 		member := slices.ContainsFunc(servers, func(m member) bool { return m.ID == info.ID })
-		if name != "" && info.Name == name && member && n.answers(ctx, info.ID) {
+		if name != "" && info.Name == name && member && ms.answers(ctx, info.ID) {
 			return &refusedError{reason: fmt.Sprintf("%s is the name of %s, which runs at %s: give this node another name", quote(name), info.ID, info.PeerAddress)}
 		}
 	}

@@ -9,8 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/raft"
-
+	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -24,13 +23,6 @@ type voteRequest struct {
 	Voter  bool   `cbor:"2,keyasint"`
 	Force  bool   `cbor:"3,keyasint"` // below membership.min_voters or without a majority, or before it is stable
 	By     string `cbor:"4,keyasint"`
-}
-
-// registerVote adds the call.
-func (s *rpcServer) registerVote(mux *http.ServeMux) {
-	mux.HandleFunc("POST "+pathVote, rpcCall(s, maxJoinBytes, func(ctx context.Context, caller string, req voteRequest) (struct{}, error) {
-		return struct{}{}, s.service.serveVote(ctx, caller, req)
-	}))
 }
 
 // probation is, on the leader, since when each node that only listens has answered without a break. A node that comes and
@@ -77,9 +69,9 @@ func (p *probation) missing(now time.Time, id string, whole time.Duration) time.
 }
 
 // stable refuses, as not yet, a node that has not answered for membership.stabilization_time.
-func (n *Node) stable(id string) error {
-	whole := time.Duration(n.cfg.Membership.StabilizationTime)
-	if missing := n.probation.missing(time.Now(), id, whole); missing > 0 {
+func (ms *clusterMembers) stable(id string) error {
+	whole := time.Duration(ms.cfg.Membership.StabilizationTime)
+	if missing := ms.probation.missing(time.Now(), id, whole); missing > 0 {
 		return &notYetError{reason: fmt.Sprintf("a node has to answer for %s before it votes (membership.stabilization_time)", whole)}
 	}
 	return nil
@@ -95,13 +87,12 @@ func votersOf(servers []member) (count int) {
 }
 
 // serveVote changes whether a member votes, as the leader.
-func (p *peerCalls) serveVote(ctx context.Context, caller string, req voteRequest) error {
-	n := (*Node)(p)
-	k := n.consensus.Load()
+func (ms *clusterMembers) serveVote(ctx context.Context, caller string, req voteRequest) error {
+	k := ms.replica.running()
 	if k == nil || !k.leads() {
 		return errNotLeader
 	}
-	if err := p.isMember(k, caller); err != nil {
+	if err := k.checkMember(caller); err != nil {
 		return err
 	}
 	servers, err := k.servers()
@@ -116,45 +107,47 @@ func (p *peerCalls) serveVote(ctx context.Context, caller string, req voteReques
 	if target.Voter == req.Voter {
 		return nil // perhaps by an earlier try
 	}
-	event := operatorEvent("cluster.node_promoted", target.ID, n.opts.clock(), "asked_by", req.By)
-	var future raft.IndexFuture
+	event := operatorEvent("cluster.node_promoted", target.ID, ms.clock(), "asked_by", req.By)
 	if req.Voter {
-		if err := n.mayPromote(ctx, k, servers, target, req.Force); err != nil {
+		if err := ms.mayPromote(ctx, k, servers, target, req.Force); err != nil {
 			return err
 		}
-		future = k.raft.AddVoter(raft.ServerID(target.ID), raft.ServerAddress(target.Address), 0, enqueueTimeout)
 	} else {
-		event = operatorEvent("cluster.node_demoted", target.ID, n.opts.clock(), "asked_by", req.By)
-		if err := n.mayDemote(ctx, servers, target, req.Force); err != nil {
+		event = operatorEvent("cluster.node_demoted", target.ID, ms.clock(), "asked_by", req.By)
+		if err := ms.mayDemote(ctx, servers, target, req.Force); err != nil {
 			return err
 		}
-		if target.ID == n.data.NodeID {
+		if target.ID == ms.self {
 			try, cancel := context.WithTimeout(ctx, 5*time.Second)
 			defer cancel()
-			if err := n.handOver(try, "", spaceLow); err != nil {
+			if err := ms.handOver(try, "", spaceLow); err != nil {
 				return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
 			}
 			return errNotLeader
 		}
-		future = k.raft.DemoteVoter(raft.ServerID(target.ID), 0, enqueueTimeout)
 	}
 	ctx, cancel := finishing(ctx)
 	defer cancel()
-	if err := k.await(ctx, future); err != nil {
+	if req.Voter {
+		_, err = k.addVoter(ctx, target.ID, target.Address)
+	} else {
+		err = k.demoteVoter(ctx, target.ID)
+	}
+	if err != nil {
 		return classify(err)
 	}
-	n.log.Info("vote changed", "member", target.ID, "votes", req.Voter, "asked_by", req.By)
-	n.record(ctx, event)
+	ms.log.Info("vote changed", "member", target.ID, "votes", req.Voter, "asked_by", req.By)
+	ms.record(ctx, event)
 	return nil
 }
 
 // mayPromote refuses a voter that would be no help.
-func (n *Node) mayPromote(ctx context.Context, k *consensus, servers []member, target member, force bool) error {
+func (ms *clusterMembers) mayPromote(ctx context.Context, k *consensus, servers []member, target member, force bool) error {
 	if votersOf(servers) >= maxVoters {
 		return &refusedError{reason: fmt.Sprintf("%d nodes vote already, and more would only make writes slower: demote one first", maxVoters)}
 	}
-	hello := n.askMembers(ctx, []member{target})[0]
-	switch last := k.raft.LastIndex(); {
+	hello := ms.askMembers(ctx, []member{target})[0]
+	switch last := k.lastIndex(); {
 	case hello.err != nil:
 		return &refusedError{reason: fmt.Sprintf("it does not answer (%v), and would count for the majority", rootCause(hello.err))}
 	case hello.reply.Applied+maxLag < last:
@@ -163,18 +156,18 @@ func (n *Node) mayPromote(ctx context.Context, k *consensus, servers []member, t
 		return nil
 	}
 	var early *notYetError
-	if err := n.stable(target.ID); errors.As(err, &early) {
+	if err := ms.stable(target.ID); errors.As(err, &early) {
 		return &refusedError{reason: early.reason + "; --force lets it vote at once"}
 	}
 	return nil
 }
 
 // mayDemote refuses what would leave too few voters, or those that are left without a majority.
-func (n *Node) mayDemote(ctx context.Context, servers []member, target member, force bool) error {
-	if least := n.cfg.Membership.MinVoters; !force && votersOf(servers)-1 < least {
+func (ms *clusterMembers) mayDemote(ctx context.Context, servers []member, target member, force bool) error {
+	if least := ms.cfg.Membership.MinVoters; !force && votersOf(servers)-1 < least {
 		return &refusedError{reason: fmt.Sprintf("%d voters would be left, and membership.min_voters is %d: promote another node first", votersOf(servers)-1, least)}
 	}
-	return n.mayRemove(ctx, servers, target, force)
+	return ms.mayRemove(ctx, servers, target, force)
 }
 
 // ChangeVote is the body of POST /v1/cluster/promote and /v1/cluster/demote.
@@ -189,30 +182,30 @@ type ChangedVote struct {
 	Voter bool   `json:"voter"`
 }
 
-func (a *adminServer) changeVote(ctx context.Context, in ChangeVote, voter bool) (any, error) {
-	n := a.node
+// changeVote asks the leader to give a member a vote, or to take it away.
+func (ms *clusterMembers) changeVote(ctx context.Context, by authapi.Operator, in ChangeVote, voter bool) (ChangedVote, error) {
 	if in.Node == "" {
-		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
+		return ChangedVote{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
 	}
-	target, err := n.memberNamed(in.Node)
+	target, err := ms.memberNamed(in.Node)
 	if err != nil {
-		return nil, err
+		return ChangedVote{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*proposeTimeout)
 	defer cancel()
-	req := voteRequest{NodeID: target.ID, Voter: voter, Force: in.Force, By: n.askedBy(ctx)}
-	err = n.atLeader(ctx, func(ctx context.Context, leader string) error {
-		if leader == n.data.NodeID {
-			return (*peerCalls)(n).serveVote(ctx, n.data.NodeID, req)
+	req := voteRequest{NodeID: target.ID, Voter: voter, Force: in.Force, By: ms.askedBy(by)}
+	err = ms.atLeader(ctx, func(ctx context.Context, leader string) error {
+		if leader == ms.self {
+			return ms.serveVote(ctx, ms.self, req)
 		}
-		err := n.rpc.post(ctx, leader, pathVote, req, new(struct{}))
+		err := ms.network.client.post(ctx, leader, pathVote, req)
 		if errors.Is(err, errNoSuchCall) {
 			return &refusedError{reason: "the leader's version does not know the call: upgrade it first"}
 		}
 		return err
 	})
 	if err != nil {
-		return nil, err
+		return ChangedVote{}, err
 	}
 	return ChangedVote{Node: target.ID, Voter: voter}, nil
 }

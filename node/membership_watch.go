@@ -18,30 +18,30 @@ const rediscoverInterval = 5 * time.Second
 
 // announce tells the others where this node is: at once those it can reach, then by an entry, where what the state says
 // is not so any more.
-func (n *Node) announce(ctx context.Context) {
-	self := n.rpc.self
-	for _, m := range n.members() {
+func (ms *clusterMembers) announce(ctx context.Context) {
+	self := ms.network.self()
+	for _, m := range ms.members() {
 		if m.ID == self.ID {
 			continue
 		}
-		n.wg.Go(func() {
+		ms.spawn(func() {
 			ctx, cancel := context.WithTimeout(ctx, formationTimeout)
 			defer cancel()
-			if reply, err := n.rpc.hello(ctx, m.ID); err == nil {
-				n.learn(reply)
+			if reply, err := ms.network.client.hello(ctx, m.ID); err == nil {
+				ms.learn(reply)
 			}
 		})
 	}
 	for {
-		if n.announced() {
+		if ms.announced() {
 			return
 		}
 		err := func() error {
 			ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 			defer cancel()
-			_, err := n.proposer.propose(ctx, newRequestID(), state.PutNode{Node: state.NodeInfo{
-				ID: self.ID, Name: n.cfg.Name, PeerAddress: self.Peer, GossipAddress: self.Gossip,
-				Version: n.opts.version, JoinedAt: n.opts.clock().UnixMilli(),
+			_, err := ms.replica.propose(ctx, newRequestID(), state.PutNode{Node: state.NodeInfo{
+				ID: self.ID, Name: ms.cfg.Name, PeerAddress: self.Peer, GossipAddress: self.Gossip,
+				Version: ms.version, JoinedAt: ms.clock().UnixMilli(),
 			}})
 			return err
 		}()
@@ -57,63 +57,63 @@ func (n *Node) announce(ctx context.Context) {
 }
 
 // announced reports whether the replicated state says of this node what it would say itself.
-func (n *Node) announced() bool {
-	infos, err := n.fsm.Nodes()
+func (ms *clusterMembers) announced() bool {
+	infos, err := ms.fsm.Nodes()
 	if err != nil {
 		return false
 	}
-	self := n.rpc.self
+	self := ms.network.self()
 	return slices.ContainsFunc(infos, func(i state.NodeInfo) bool {
-		return i.ID == self.ID && i.Name == n.cfg.Name && i.PeerAddress == self.Peer && i.GossipAddress == self.Gossip && i.Version == n.opts.version
+		return i.ID == self.ID && i.Name == ms.cfg.Name && i.PeerAddress == self.Peer && i.GossipAddress == self.Gossip && i.Version == ms.version
 	})
 }
 
 // rediscover looks up the configured entries again while a member is lost, and asks who is there: all nodes may have come back
 // at once at other addresses, and then none can tell another one where it is.
-func (n *Node) rediscover(ctx context.Context) {
-	entries := slices.Concat(n.cfg.InitialMembers, n.cfg.Join)
+func (ms *clusterMembers) rediscover(ctx context.Context) {
+	entries := slices.Concat(ms.cfg.InitialMembers, ms.cfg.Join)
 	var last, told time.Time
 	for pause(ctx, rediscoverLook) {
 		if time.Since(told) >= rejoinInterval {
-			n.tellLost()
+			ms.tellLost()
 			told = time.Now()
 		}
-		if time.Since(last) < rediscoverInterval || !n.missesSomebody() {
+		if time.Since(last) < rediscoverInterval || !ms.missesSomebody() {
 			continue
 		}
-		for _, f := range n.discovery.expandAll(ctx, entries) {
-			if f.address == n.peerAddress || f.entry == n.peerAddress {
+		for _, f := range ms.network.discovery.expandAll(ctx, entries) {
+			if f.address == ms.network.self().Peer || f.entry == ms.network.self().Peer {
 				continue
 			}
-			n.greet(f.address)
+			ms.greet(f.address)
 		}
 		last = time.Now()
 	}
 }
 
 // greet says hello to whoever is at an address, and learns who that is.
-func (n *Node) greet(address string) {
-	n.wg.Go(func() {
-		ctx, cancel := context.WithTimeout(n.ctx, formationTimeout)
+func (ms *clusterMembers) greet(address string) {
+	ms.spawn(func() {
+		ctx, cancel := context.WithTimeout(ms.ctx, formationTimeout)
 		defer cancel()
-		if reply, err := n.rpc.hello(ctx, address); err == nil {
-			n.learn(reply)
+		if reply, err := ms.network.client.hello(ctx, address); err == nil {
+			ms.learn(reply)
 		}
 	})
 }
 
 // missesSomebody says whether no leader is known, or a member is not heard of.
-func (n *Node) missesSomebody() bool {
-	k := n.consensus.Load()
+func (ms *clusterMembers) missesSomebody() bool {
+	k := ms.replica.running()
 	if k == nil || k.leader() == "" {
 		return true
 	}
-	return slices.ContainsFunc(n.members(), func(m member) bool {
-		if m.ID == n.data.NodeID {
+	return slices.ContainsFunc(ms.members(), func(m member) bool {
+		if m.ID == ms.self {
 			return false
 		}
 		_, silent := k.silentSince(m.ID)
-		return silent || !n.gossip.isAlive(m.ID)
+		return silent || !ms.gossip.isAlive(m.ID)
 	})
 }
 
@@ -121,17 +121,17 @@ func (n *Node) missesSomebody() bool {
 const lostCalled = 30 * 24 * time.Hour
 
 // tellLost calls those who were lost in a recovery, where they were last: one that comes back without having heard ends then.
-func (n *Node) tellLost() {
-	if _, recoveries := splitClusterID(n.clusterID()); recoveries == 0 {
+func (ms *clusterMembers) tellLost() {
+	if _, recoveries := splitClusterID(ms.clusterID()); recoveries == 0 {
 		return
 	}
-	infos, err := n.fsm.Nodes()
+	infos, err := ms.fsm.Nodes()
 	if err != nil {
 		return
 	}
-	members := n.members()
+	members := ms.members()
 	for _, info := range infos {
-		if info.RemovedAt == 0 || info.PeerAddress == "" || n.opts.clock().Sub(time.UnixMilli(info.RemovedAt)) > lostCalled {
+		if info.RemovedAt == 0 || info.PeerAddress == "" || ms.clock().Sub(time.UnixMilli(info.RemovedAt)) > lostCalled {
 			continue
 		}
 		taken := false
@@ -139,7 +139,7 @@ func (n *Node) tellLost() {
 			taken = taken || m.Address == info.PeerAddress
 		}
 		if !taken {
-			n.greet(info.PeerAddress)
+			ms.greet(info.PeerAddress)
 		}
 	}
 }
@@ -149,26 +149,26 @@ const removalLook = 3 * time.Second
 
 // watchRemoval ends the node where the cluster removed it: Raft then shuts itself down, and the process must not live on
 // as if nothing had happened.
-func (n *Node) watchRemoval(ctx context.Context, k *consensus) {
+func (ms *clusterMembers) watchRemoval(ctx context.Context, k *consensus, leaving func() bool) {
 	leaderless := time.Now()
 	for {
-		changed := k.leadership.wait()
-		if k.raft.State() == raft.Shutdown {
-			if ctx.Err() == nil && !n.leaving.begun() {
-				n.fail(ErrRemoved)
+		changed := k.leaderChanged()
+		if k.role() == raft.Shutdown {
+			if ctx.Err() == nil && !leaving() {
+				ms.fail(ErrRemoved)
 			}
 			return
 		}
 		// Who was removed while it was down is told by nobody.
 		if k.leader() != "" {
 			leaderless = time.Now()
-		} else if time.Since(leaderless) > removalLook && !n.leaving.begun() {
-			if n.isRemoved(ctx) && ctx.Err() == nil {
-				n.fail(ErrRemoved)
+		} else if time.Since(leaderless) > removalLook && !leaving() {
+			if ms.isRemoved(ctx) && ctx.Err() == nil {
+				ms.fail(ErrRemoved)
 				return
 			}
-			if err := n.lostToTwin(ctx, k); err != nil && ctx.Err() == nil {
-				n.fail(err)
+			if err := ms.lostToTwin(ctx, k); err != nil && ctx.Err() == nil {
+				ms.fail(err)
 				return
 			}
 			leaderless = time.Now()
@@ -183,15 +183,15 @@ func (n *Node) watchRemoval(ctx context.Context, k *consensus) {
 }
 
 // isRemoved asks the others: a node that was removed hears of nothing any more.
-func (n *Node) isRemoved(ctx context.Context) bool {
-	for _, h := range n.askMembers(ctx, n.members()) {
+func (ms *clusterMembers) isRemoved(ctx context.Context) bool {
+	for _, h := range ms.askMembers(ctx, ms.members()) {
 		r := h.reply
-		if h.err != nil || r.NodeID == n.data.NodeID || r.LeaderID != r.NodeID || r.Formed != n.clusterID() || len(r.Servers) == 0 ||
-			r.Applied < n.fsm.AppliedIndex() { // a leader of before, perhaps, from whose time this node is not
+		if h.err != nil || r.NodeID == ms.self || r.LeaderID != r.NodeID || r.Formed != ms.clusterID() || len(r.Servers) == 0 ||
+			r.Applied < ms.fsm.AppliedIndex() { // a leader of before, perhaps, from whose time this node is not
 
 			continue
 		}
-		if !slices.ContainsFunc(r.Servers, func(m member) bool { return m.ID == n.data.NodeID }) {
+		if !slices.ContainsFunc(r.Servers, func(m member) bool { return m.ID == ms.self }) {
 			return true
 		}
 	}

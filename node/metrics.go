@@ -4,12 +4,15 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"log/slog"
 	"slices"
 	"strconv"
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/grpcapi"
 	"sluice/limiter"
+	"sluice/node/tracing"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -20,9 +23,43 @@ import (
 // All are read when they are asked for, each source once, so that the numbers of one answer belong together. (Prometheus' own client
 // keeps the numbers itself, or has each declared and copied for each scrape; it is used for the process's own, see metricsprocess.go.)
 
+// metricSources are the parts of a node that metrics are read from. They must not change after the first scrape.
+type metricSources struct {
+	Self              string // this node's id
+	Version           string // of the program
+	Config            Config
+	Log               *slog.Logger
+	Clock             func() time.Time // the cluster's time
+	Clocks            *clocks
+	Sealer            *Sealer
+	FSM               *raftfsm.FSM
+	Storage           *storage
+	Network           *peerNetwork
+	Gossip            *gossip
+	Keyring           *keyring
+	Replica           *replica
+	Membership        *clusterMembers
+	Rotation          *rotation
+	Limits            *limits
+	Settings          *settings
+	Archive           *archive
+	API               *authapi.Server
+	Health            func() []authapi.HealthCheck
+	Draining          func() bool      // reports whether the node is going down
+	GRPC              *grpcapi.Server  // nil if that listener is off
+	Tracing           *tracing.Tracing // nil if nothing is traced
+	Certificates      *certificates    // nil without TLS
+	GRPCCertificates  *certificates    // nil without TLS
+	AdminCertificates *certificates    // nil without TLS
+	LastReload        func() (taken time.Time, problem error)
+	FilesLimit        uint64 // file descriptors that the process may have; 0 if unknown
+	FilesNeeded       uint64
+	Admin             *adminServer
+}
+
 // scrape is what one answer is made from.
 type scrape struct {
-	n      *Node
+	*metricSources
 	now    time.Time
 	checks []authapi.HealthCheck
 	raft   *consensus // nil before the cluster is formed
@@ -34,12 +71,24 @@ type scrape struct {
 	cache     authapi.CacheCount
 	passwords authapi.PasswordCount
 	storage   raftfsm.Storage
+	network   networkStats
+	gossip    gossipStats
+	proposals proposalStats
+	durations raftDurations
+	disks     diskStats
+	backups   archiveStats
+	traces    tracing.Stats // zero if nothing is traced
 }
 
-func (n *Node) scrape() *scrape {
+func (src *metricSources) scrape() *scrape {
 	s := &scrape{
-		n: n, now: n.opts.clock(), checks: n.Health(), raft: n.consensus.Load(), shares: n.fsm.Limiter(), limit: n.limits.limiter.Load(),
-		cache: n.api.CredentialCache(), passwords: n.api.Passwords(), storage: n.fsm.Storage(),
+		metricSources: src, now: src.Clock(), checks: src.Health(), raft: src.Replica.running(), shares: src.FSM.Limiter(), limit: src.Limits.current(),
+		cache: src.API.CredentialCache(), passwords: src.API.Passwords(), storage: src.FSM.Storage(),
+		network: src.Network.stats(), gossip: src.Gossip.stats(), proposals: src.Replica.stats(), durations: src.Replica.durations(),
+		disks: src.Storage.stats(), backups: src.Archive.stats(),
+	}
+	if src.Tracing != nil {
+		s.traces = src.Tracing.Stats()
 	}
 	if s.limit != nil {
 		s.stats, s.peers = s.limit.Stats(), s.limit.Peers()
@@ -86,17 +135,21 @@ func (o *samples) outcomes(policy string, admitted, refused, undecided uint64) {
 	o.add("", fmt.Sprintf("policy=%q,outcome=\"undecided\"", policy), float64(undecided))
 }
 
-// writeMetrics writes all of them.
-func (n *Node) writeMetrics(w io.Writer) error {
-	s := n.scrape()
+// write writes all of them.
+func (src *metricSources) write(w io.Writer) {
+	s := src.scrape()
 	var out samples
 	for _, m := range slices.Concat(metrics, membershipMetrics, storageMetrics, requestMetrics, traceMetrics, backupMetrics, transportMetrics, adminMetrics, reloadMetrics, secretsMetrics, diskMetrics, queueMetrics) {
 		fmt.Fprintf(&out.w, "# HELP %s %s\n# TYPE %s %s\n", m.name, m.help, m.name, m.kind)
 		out.name = m.name
 		m.read(s, &out)
 	}
-	_, err := out.w.WriteTo(w)
-	return err
+	if _, err := out.w.WriteTo(w); err != nil {
+		return // the scraper has gone
+	}
+	if err := writeProcessMetrics(w); err != nil {
+		src.Log.Debug("metrics are incomplete", "component", "admin", "error", err)
+	}
 }
 
 // one reads a metric without labels.
@@ -137,7 +190,7 @@ func (s *scrape) ready() bool {
 			return false
 		}
 	}
-	return !s.n.draining.Load()
+	return !s.Draining()
 }
 
 // roster is the newest one, the zero value for none.
@@ -150,7 +203,7 @@ func (s *scrape) roster() state.Roster {
 
 func (s *scrape) inRoster() bool {
 	for _, id := range s.roster().Nodes {
-		if id == s.n.data.NodeID {
+		if id == s.Self {
 			return true
 		}
 	}

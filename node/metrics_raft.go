@@ -2,7 +2,6 @@ package node
 
 import (
 	"fmt"
-	"strconv"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -11,15 +10,8 @@ import (
 )
 
 // ofTimes reads a histogram of Raft's, empty before the cluster is formed.
-func ofTimes(read func(*raftTimes) *histogram.Histogram) func(*scrape, *samples) {
-	empty := newRaftTimes()
-	return func(s *scrape, out *samples) {
-		times := empty
-		if s.raft != nil {
-			times = s.raft.times
-		}
-		out.histogram("", read(times).Read())
-	}
+func ofTimes(read func(raftDurations) histogram.Reading) func(*scrape, *samples) {
+	return func(s *scrape, out *samples) { out.histogram("", read(s.durations)) }
 }
 
 var storageMetrics = []metric{
@@ -45,7 +37,7 @@ var storageMetrics = []metric{
 			return
 		}
 		for _, m := range servers {
-			if m.ID == s.raft.self {
+			if m.ID == s.Self {
 				continue
 			}
 			silent := 0.0
@@ -55,23 +47,19 @@ var storageMetrics = []metric{
 			out.add("", fmt.Sprintf("peer=%q", m.ID), silent)
 		}
 	}},
-	{"sluice_raft_log_append_duration_seconds", kindHistogram, "How long writes of entries to this node's log took, each with its fsync.", ofTimes(func(t *raftTimes) *histogram.Histogram { return t.appends })},
-	{"sluice_raft_apply_duration_seconds", kindHistogram, "How long the state took to apply entries, by batch.", ofTimes(func(t *raftTimes) *histogram.Histogram { return t.applies })},
-	{"sluice_raft_snapshot_duration_seconds", kindHistogram, "How long snapshots took to be written.", ofTimes(func(t *raftTimes) *histogram.Histogram { return t.snapshots })},
-	{"sluice_raft_restore_duration_seconds", kindHistogram, "How long the state took to be replaced by a snapshot.", ofTimes(func(t *raftTimes) *histogram.Histogram { return t.restores })},
+	{"sluice_raft_log_append_duration_seconds", kindHistogram, "How long writes of entries to this node's log took, each with its fsync.", ofTimes(func(t raftDurations) histogram.Reading { return t.Appends })},
+	{"sluice_raft_apply_duration_seconds", kindHistogram, "How long the state took to apply entries, by batch.", ofTimes(func(t raftDurations) histogram.Reading { return t.Applies })},
+	{"sluice_raft_snapshot_duration_seconds", kindHistogram, "How long snapshots took to be written.", ofTimes(func(t raftDurations) histogram.Reading { return t.Snapshots })},
+	{"sluice_raft_restore_duration_seconds", kindHistogram, "How long the state took to be replaced by a snapshot.", ofTimes(func(t raftDurations) histogram.Reading { return t.Restores })},
 	{"sluice_raft_snapshot_index", kindGauge, "Index of the last entry that the newest snapshot holds; 0 for none.", ofRaft(func(k *consensus) float64 {
-		index, err := strconv.ParseUint(k.raft.Stats()["last_snapshot_index"], 10, 64)
-		if err != nil {
-			return 0
-		}
-		return float64(index)
+		return float64(k.snapshotIndex())
 	})},
 	{"sluice_raft_log_bytes", kindGauge, "Size of the file of this node's log.", ofRaft(func(k *consensus) float64 {
-		size, _ := k.store.Size()
+		size, _ := k.logSize()
 		return float64(size)
 	})},
 	{"sluice_raft_log_free_bytes", kindGauge, "Of these, what is free for new entries.", ofRaft(func(k *consensus) float64 {
-		_, free := k.store.Size()
+		_, free := k.logSize()
 		return float64(free)
 	})},
 	{"sluice_storage_lsm_bytes", kindGauge, "Size of the state's tables on disk, as Badger sees it once a minute.", one(func(s *scrape) float64 { return float64(s.storage.LSMBytes) })},
@@ -79,23 +67,22 @@ var storageMetrics = []metric{
 	{"sluice_storage_tables", kindGauge, "Tables of the state.", one(func(s *scrape) float64 { return float64(s.storage.Tables) })},
 
 	{"sluice_proposals_total", kindCounter, "Writes of this node's clients by what came of them: done, refused with nothing changed, or of unknown outcome.", func(s *scrape, out *samples) {
-		p := s.n.proposer
-		out.add("", `outcome="done"`, float64(p.done.Load()))
-		out.add("", `outcome="unavailable"`, float64(p.unavailable.Load()))
-		out.add("", `outcome="unknown"`, float64(p.unknown.Load()))
+		out.add("", `outcome="done"`, float64(s.proposals.Done))
+		out.add("", `outcome="unavailable"`, float64(s.proposals.Unavailable))
+		out.add("", `outcome="unknown"`, float64(s.proposals.Unknown))
 	}},
 	{"sluice_proposal_duration_seconds", kindHistogram, "How long these took, until they were applied here or given up.", func(s *scrape, out *samples) {
-		out.histogram("", s.n.proposer.took.Read())
+		out.histogram("", s.proposals.Took)
 	}},
-	{"sluice_proposals_waiting", kindGauge, "Writes of this node's clients under way.", one(func(s *scrape) float64 { return float64(len(s.n.proposer.own.taken)) })},
-	{"sluice_proposals_max", kindGauge, "How many may be; more are refused.", one(func(*scrape) float64 { return maxProposals })},
+	{"sluice_proposals_waiting", kindGauge, "Writes of this node's clients under way.", one(func(s *scrape) float64 { return float64(s.proposals.Own.Length) })},
+	{"sluice_proposals_max", kindGauge, "How many may be; more are refused.", one(func(s *scrape) float64 { return float64(s.proposals.Own.Max) })},
 	{"sluice_raft_state", kindGauge, "What this node is to Raft: 1 for the one that it is.", func(s *scrape, out *samples) {
 		for _, state := range []raft.RaftState{raft.Follower, raft.Candidate, raft.Leader, raft.Shutdown} {
-			is := s.raft != nil && s.raft.raft.State() == state
+			is := s.raft != nil && s.raft.role() == state
 			out.add("", fmt.Sprintf("state=%q", stateNames[state]), flag(is))
 		}
 	}},
-	{"sluice_gossip_health_score", kindGauge, "How slow gossip takes this node itself to be: 0 is sound, and each step doubles its patience with others.", one(func(s *scrape) float64 { return float64(s.n.gossip.healthScore()) })},
+	{"sluice_gossip_health_score", kindGauge, "How slow gossip takes this node itself to be: 0 is sound, and each step doubles its patience with others.", one(func(s *scrape) float64 { return float64(s.gossip.HealthScore) })},
 }
 
 var stateNames = map[raft.RaftState]string{raft.Follower: "follower", raft.Candidate: "candidate", raft.Leader: "leader", raft.Shutdown: "shutdown"}

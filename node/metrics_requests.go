@@ -26,25 +26,25 @@ func (o *samples) histogram(labels string, r histogram.Reading) {
 
 var requestMetrics = []metric{
 	{"sluice_http_requests_total", kindCounter, "Requests to the public listener by route, its method and the answer's status.", func(s *scrape, out *samples) {
-		for _, r := range s.n.api.Requests() {
+		for _, r := range s.API.Requests() {
 			out.add("", fmt.Sprintf("route=%q,method=%q,status=%q", r.Route, r.Method, r.Status), float64(r.Count))
 		}
 	}},
 	{"sluice_http_request_duration_seconds", kindHistogram, "How long requests took by group of routes, from the end of their header to the beginning of the answer.", func(s *scrape, out *samples) {
-		for _, d := range s.n.api.RequestDurations() {
+		for _, d := range s.API.RequestDurations() {
 			out.histogram(fmt.Sprintf("group=%q", d.Group), d.Reading)
 		}
 	}},
 	{"sluice_grpc_call_duration_seconds", kindHistogram, "How long calls over gRPC took, but for streams, where that is on.", func(s *scrape, out *samples) {
-		if s.n.grpc == nil {
+		if s.GRPC == nil {
 			return
 		}
-		for _, d := range s.n.grpc.Durations() {
+		for _, d := range s.GRPC.Durations() {
 			out.histogram(fmt.Sprintf("method=%q", d.Method), d.Reading)
 		}
 	}},
 	{"sluice_gateway_upstream_duration_seconds", kindHistogram, "How long upstreams took to begin the answers that they gave.", func(s *scrape, out *samples) {
-		for _, d := range s.n.api.UpstreamDurations() {
+		for _, d := range s.API.UpstreamDurations() {
 			out.histogram(fmt.Sprintf("route=%q,upstream=%q", d.Route, d.URL), d.Reading)
 		}
 	}},

@@ -12,7 +12,7 @@ import (
 
 var metrics = []metric{
 	{"sluice_build_info", kindGauge, "Always 1; the labels say what runs.", func(s *scrape, out *samples) {
-		out.add("", fmt.Sprintf("version=%q,node=%q", s.n.opts.version, s.n.data.NodeID), 1)
+		out.add("", fmt.Sprintf("version=%q,node=%q", s.Version, s.Self), 1)
 	}},
 	{"sluice_ready", kindGauge, "Whether the node is fit for traffic, as /readyz says.", one(func(s *scrape) float64 {
 		return flag(s.ready())
@@ -30,16 +30,16 @@ var metrics = []metric{
 
 	{"sluice_raft_is_leader", kindGauge, "Whether this node leads.", ofRaft(func(k *consensus) float64 { return flag(k.leads()) })},
 	{"sluice_raft_has_leader", kindGauge, "Whether this node knows a leader.", ofRaft(func(k *consensus) float64 { return flag(k.leader() != "") })},
-	{"sluice_raft_leader_changes_total", kindCounter, "Changes of the leader that this node saw.", ofRaft(func(k *consensus) float64 { return float64(k.leaderMoves.Load()) })},
-	{"sluice_raft_term", kindGauge, "The present term.", ofRaft(func(k *consensus) float64 { return float64(k.raft.CurrentTerm()) })},
-	{"sluice_raft_commit_index", kindGauge, "Index of the last entry known to be committed.", ofRaft(func(k *consensus) float64 { return float64(k.raft.CommitIndex()) })},
-	{"sluice_raft_last_index", kindGauge, "Index of the last entry in this node's log.", ofRaft(func(k *consensus) float64 { return float64(k.raft.LastIndex()) })},
-	{"sluice_raft_applied_index", kindGauge, "Index of the last entry applied here.", one(func(s *scrape) float64 { return float64(s.n.fsm.AppliedIndex()) })},
+	{"sluice_raft_leader_changes_total", kindCounter, "Changes of the leader that this node saw.", ofRaft(func(k *consensus) float64 { return float64(k.leaderChanges()) })},
+	{"sluice_raft_term", kindGauge, "The present term.", ofRaft(func(k *consensus) float64 { return float64(k.term()) })},
+	{"sluice_raft_commit_index", kindGauge, "Index of the last entry known to be committed.", ofRaft(func(k *consensus) float64 { return float64(k.commitIndex()) })},
+	{"sluice_raft_last_index", kindGauge, "Index of the last entry in this node's log.", ofRaft(func(k *consensus) float64 { return float64(k.lastIndex()) })},
+	{"sluice_raft_applied_index", kindGauge, "Index of the last entry applied here.", one(func(s *scrape) float64 { return float64(s.FSM.AppliedIndex()) })},
 	{"sluice_raft_last_contact_seconds", kindGauge, "Since when the leader was last heard; 0 on the leader.", ofRaft(func(k *consensus) float64 {
-		if k.raft.State() == raft.Leader || k.raft.LastContact().IsZero() {
+		if k.role() == raft.Leader || k.lastContact().IsZero() {
 			return 0
 		}
-		return time.Since(k.raft.LastContact()).Seconds()
+		return time.Since(k.lastContact()).Seconds()
 	})},
 	{"sluice_raft_servers", kindGauge, "Members of the cluster.", ofRaft(func(k *consensus) float64 {
 		servers, err := k.servers()
@@ -49,15 +49,15 @@ var metrics = []metric{
 		return float64(len(servers))
 	})},
 	{"sluice_state_age_seconds", kindGauge, "How old this node's state may be; -1 if that was never confirmed.", one(func(s *scrape) float64 {
-		age, ok := s.n.freshness.age(time.Now())
+		age, ok := s.Replica.freshness.age(time.Now())
 		if !ok {
 			return -1
 		}
 		return age.Seconds()
 	})},
 
-	{"sluice_settings_version", kindGauge, "Version of the settings that this node goes by; 0 for its own configuration alone.", one(func(s *scrape) float64 { return float64(s.n.SettingsVersion()) })},
-	{"sluice_settings_newest_version", kindGauge, "The newest version applied here; another than the one before, and the node goes by older settings.", one(func(s *scrape) float64 { return float64(s.n.newestSettings().Version) })},
+	{"sluice_settings_version", kindGauge, "Version of the settings that this node goes by; 0 for its own configuration alone.", one(func(s *scrape) float64 { return float64(s.Settings.SettingsVersion()) })},
+	{"sluice_settings_newest_version", kindGauge, "The newest version applied here; another than the one before, and the node goes by older settings.", one(func(s *scrape) float64 { return float64(s.Settings.newestSettings().Version) })},
 
 	{"sluice_horizon_ahead_seconds", kindGauge, "How far the horizon is ahead of this node's clock; negative once it has passed.", func(s *scrape, out *samples) {
 		if s.shares.Horizon != 0 {
@@ -68,21 +68,21 @@ var metrics = []metric{
 	{"sluice_roster_nodes", kindGauge, "Nodes that hold shares by the newest roster.", one(func(s *scrape) float64 { return float64(len(s.roster().Nodes)) })},
 	{"sluice_roster_member", kindGauge, "Whether this node is one of them.", one(func(s *scrape) float64 { return flag(s.inRoster()) })},
 	{"sluice_clock_skew_seconds", kindGauge, "How far this node's clock is ahead of the median of the cluster's, as far as that is proven.", one(func(s *scrape) float64 {
-		skew, _ := s.n.clocks.skew()
+		skew, _ := s.Clocks.skew()
 		return skew.Seconds()
 	})},
 	{"sluice_clock_peer_offset_seconds", kindGauge, "How far another node's clock is ahead of this node's.", func(s *scrape, out *samples) {
-		for _, o := range s.n.clocks.offsets() {
+		for _, o := range s.Clocks.offsets() {
 			out.add("", fmt.Sprintf("peer=%q", o.peer), o.offset.Seconds())
 		}
 	}},
 
-	{"sluice_gossip_members", kindGauge, "Nodes that gossip sees, this one included.", one(func(s *scrape) float64 { return float64(s.n.gossip.seen()) })},
-	{"sluice_gossip_packets_sent_total", kindCounter, "The limiter's packets handed to the network.", one(func(s *scrape) float64 { return float64(s.n.gossip.sent.Load()) })},
-	{"sluice_gossip_packets_received_total", kindCounter, "The limiter's packets received from members.", one(func(s *scrape) float64 { return float64(s.n.gossip.received.Load()) })},
-	{"sluice_gossip_packets_dropped_total", kindCounter, "Packets received and dropped since the limiter was behind.", one(func(s *scrape) float64 { return float64(s.n.gossip.dropped.Load()) })},
-	{"sluice_gossip_packets_malformed_total", kindCounter, "Packets received with the cluster's secret but not of a member or of no known form.", one(func(s *scrape) float64 { return float64(s.n.gossip.badPackets.Load()) })},
-	{"sluice_gossip_packets_strange_total", kindCounter, "Packets dropped that were made without the cluster's keys, altered, or for another cluster.", one(func(s *scrape) float64 { return float64(s.n.gossip.strangePackets()) })},
+	{"sluice_gossip_members", kindGauge, "Nodes that gossip sees, this one included.", one(func(s *scrape) float64 { return float64(s.gossip.Members) })},
+	{"sluice_gossip_packets_sent_total", kindCounter, "The limiter's packets handed to the network.", one(func(s *scrape) float64 { return float64(s.gossip.Sent) })},
+	{"sluice_gossip_packets_received_total", kindCounter, "The limiter's packets received from members.", one(func(s *scrape) float64 { return float64(s.gossip.Received) })},
+	{"sluice_gossip_packets_dropped_total", kindCounter, "Packets received and dropped since the limiter was behind.", one(func(s *scrape) float64 { return float64(s.gossip.Inbox.Rejected) })},
+	{"sluice_gossip_packets_malformed_total", kindCounter, "Packets received with the cluster's secret but not of a member or of no known form.", one(func(s *scrape) float64 { return float64(s.gossip.Malformed) })},
+	{"sluice_gossip_packets_strange_total", kindCounter, "Packets dropped that were made without the cluster's keys, altered, or for another cluster.", one(func(s *scrape) float64 { return float64(s.gossip.StrangePackets) })},
 	{"sluice_gossip_peer_unheard_seconds", kindGauge, "Since when a node that shares limits was last heard; each says something at least every 0.2 s, with more than 17 nodes every second.", func(s *scrape, out *samples) {
 		for _, p := range s.peers {
 			out.add("", fmt.Sprintf("peer=%q", p.Node), p.Unheard.Seconds())
@@ -90,25 +90,25 @@ var metrics = []metric{
 	}},
 
 	{"sluice_http_connections", kindGauge, "Connections to the public listener.", one(func(s *scrape) float64 {
-		return float64(s.n.api.Connections().Open)
+		return float64(s.API.Connections().Open)
 	})},
 	{"sluice_http_connections_refused_total", kindCounter, "Connections closed since their address had too many.", one(func(s *scrape) float64 {
-		return float64(s.n.api.Connections().Refused)
+		return float64(s.API.Connections().Refused)
 	})},
 	{"sluice_http_certificate_expiry_timestamp_seconds", kindGauge, "When the public listener's certificate ends, in Unix time; 0 without TLS.", one(func(s *scrape) float64 {
-		return s.n.certificates.expiry()
+		return s.Certificates.expiry()
 	})},
 	{"sluice_http_certificate_failing", kindGauge, "Whether its files hold no pair that could be loaded, so that an older one is in use.", one(func(s *scrape) float64 {
-		return flag(s.n.certificates.isFailing())
+		return flag(s.Certificates.isFailing())
 	})},
 	{"sluice_http_client_address_malformed_total", kindCounter, "Times a trusted proxy named a client in a way that could not be used.", func(s *scrape, out *samples) {
-		for _, m := range s.n.api.MalformedAddresses() {
+		for _, m := range s.API.MalformedAddresses() {
 			out.add("", fmt.Sprintf("source=%q", m.Source), float64(m.Count))
 		}
 	}},
 
 	{"sluice_http_untrusted_descriptions_total", kindCounter, "Requests with headers that describe their client, from a sender that is not in trusted_proxies. The headers were ignored.", func(s *scrape, out *samples) {
-		for _, u := range s.n.api.UntrustedDescriptions() {
+		for _, u := range s.API.UntrustedDescriptions() {
 			out.add("", fmt.Sprintf("source=%q", u.Source), float64(u.Count))
 		}
 	}},
@@ -132,48 +132,48 @@ var metrics = []metric{
 		add("", float64(u.InFlight))
 	})},
 	{"sluice_gateway_retries_total", kindCounter, "Attempts beyond the first of a request.", func(s *scrape, out *samples) {
-		for _, r := range s.n.api.GatewayRoutes() {
+		for _, r := range s.API.GatewayRoutes() {
 			out.add("", fmt.Sprintf("route=%q", r.Route), float64(r.Retries))
 		}
 	}},
 	{"sluice_gateway_websockets", kindGauge, "WebSockets open now.", func(s *scrape, out *samples) {
-		for _, r := range s.n.api.GatewayRoutes() {
+		for _, r := range s.API.GatewayRoutes() {
 			out.add("", fmt.Sprintf("route=%q", r.Route), float64(r.WebSockets))
 		}
 	}},
 
 	{"sluice_grpc_calls_total", kindCounter, "Calls over gRPC by method and code, where that is on.", func(s *scrape, out *samples) {
-		if s.n.grpc == nil {
+		if s.GRPC == nil {
 			return
 		}
-		for _, c := range s.n.grpc.Calls() {
+		for _, c := range s.GRPC.Calls() {
 			out.add("", fmt.Sprintf("method=%q,code=%q", c.Method, c.Code), float64(c.Count))
 		}
 	}},
 	{"sluice_grpc_certificate_expiry_timestamp_seconds", kindGauge, "When the certificate of the listener for gRPC ends, in Unix time; 0 without TLS.", one(func(s *scrape) float64 {
-		return s.n.grpcCertificates.expiry()
+		return s.GRPCCertificates.expiry()
 	})},
 	{"sluice_grpc_certificate_failing", kindGauge, "Whether its files hold no pair that could be loaded, so that an older one is in use.", one(func(s *scrape) float64 {
-		return flag(s.n.grpcCertificates.isFailing())
+		return flag(s.GRPCCertificates.isFailing())
 	})},
 
 	{"sluice_limit_decisions_total", kindCounter, "Decisions by policy; a request that several policies refuse counts for each.", func(s *scrape, out *samples) {
-		for _, d := range s.n.api.Decisions() {
+		for _, d := range s.API.Decisions() {
 			out.outcomes(d.Policy, d.Admitted, d.Refused, d.Undecided)
 		}
 	}},
 	{"sluice_limit_descriptors_unmatched_total", kindCounter, "Descriptors of Envoy's rate-limit service that passed since no rule counts them.", func(s *scrape, out *samples) {
-		domain, entries := s.n.api.UnmatchedDescriptors()
+		domain, entries := s.API.UnmatchedDescriptors()
 		out.add("", `reason="domain"`, float64(domain))
 		out.add("", `reason="entries"`, float64(entries))
 	}},
 	{"sluice_limit_shadow_decisions_total", kindCounter, "What shadow policies would have decided.", func(s *scrape, out *samples) {
-		for _, d := range s.n.api.ShadowCounts() {
+		for _, d := range s.API.ShadowCounts() {
 			out.outcomes(d.Policy, d.Admitted, d.Refused, d.Undecided)
 		}
 	}},
 	{"sluice_limit_decisions_waited_total", kindCounter, "Of these, decisions that waited for a message of another node.", func(s *scrape, out *samples) {
-		for _, d := range s.n.api.Decisions() {
+		for _, d := range s.API.Decisions() {
 			out.add("", fmt.Sprintf("policy=%q", d.Policy), float64(d.Waited))
 		}
 	}},
@@ -212,7 +212,7 @@ var metrics = []metric{
 	{"sluice_limit_foreign_packets_total", kindCounter, "Of these, packets for another node, or not of the node that they came from.", ofLimiter(func(s *limiter.Stats) uint64 { return s.PacketsForeign })},
 
 	{"sluice_limit_buckets", kindGauge, "Live buckets in memory.", ofLimiter(func(s *limiter.Stats) int { return s.Buckets })},
-	{"sluice_limit_buckets_max", kindGauge, "Room for buckets (limits.max_buckets); one policy's may fill a quarter.", one(func(s *scrape) float64 { return float64(s.n.cfg.Limits.MaxBuckets) })},
+	{"sluice_limit_buckets_max", kindGauge, "Room for buckets (limits.max_buckets); one policy's may fill a quarter.", one(func(s *scrape) float64 { return float64(s.Config.Limits.MaxBuckets) })},
 	{"sluice_limit_overflow_cells", kindGauge, "Cells that several buckets share, since there was no room for each.", ofLimiter(func(s *limiter.Stats) int { return s.OverflowCells })},
 	{"sluice_limit_overflow_decisions_total", kindCounter, "Decisions made in such a cell: stricter, never more generous.", ofLimiter(func(s *limiter.Stats) uint64 { return s.OverflowDecisions })},
 	{"sluice_limit_overflow_full_total", kindCounter, "Decisions that could not be made since even these were used up.", ofLimiter(func(s *limiter.Stats) uint64 { return s.OverflowFull })},
@@ -247,7 +247,7 @@ var metrics = []metric{
 // ofUpstreams reads what is counted by upstream.
 func ofUpstreams(read func(u *authapi.UpstreamCount, add func(labels string, value float64))) func(*scrape, *samples) {
 	return func(s *scrape, out *samples) {
-		upstreams := s.n.api.Upstreams()
+		upstreams := s.API.Upstreams()
 		for i := range upstreams {
 			u := &upstreams[i]
 			read(u, func(labels string, value float64) {

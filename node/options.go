@@ -81,3 +81,12 @@ func NewLogger(log LogConfig, w io.Writer) *slog.Logger {
 	}
 	return slog.New(slog.NewJSONHandler(w, options))
 }
+
+// nodeLogger names the node in every line.
+func nodeLogger(logger *slog.Logger, nodeID, name string) *slog.Logger {
+	logger = logger.With("node", nodeID)
+	if name != "" {
+		logger = logger.With("name", name)
+	}
+	return logger
+}

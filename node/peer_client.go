@@ -102,20 +102,38 @@ func (c *rpcClient) callFrom(ctx context.Context, target, method, path string, b
 	}
 }
 
-// post sends a small request and decodes a small answer.
-func (c *rpcClient) post(ctx context.Context, target, path string, req, reply any) error {
+// callPeer posts req as CBOR and decodes an answer of at most limit bytes. The errors are those of rpcClient.call.
+func callPeer[A any](ctx context.Context, c *rpcClient, target, path string, req any, limit int64) (reply A, err error) {
 	body, err := cbor.Marshal(req)
 	if err != nil {
-		return fmt.Errorf("%w: %w", errNotSent, err)
+		return reply, fmt.Errorf("%w: %w", errNotSent, err)
 	}
-	text, err := c.call(ctx, target, http.MethodPost, path, body, maxJoinBytes)
+	return decodeAnswer[A](c.call(ctx, target, http.MethodPost, path, body, limit))
+}
+
+// decodeAnswer decodes what rpcClient.call returned, and passes its error on.
+func decodeAnswer[A any](text []byte, err error) (A, error) {
+	var reply A
 	if err != nil {
-		return err
+		return reply, err
 	}
-	if err := rpcDecoding.Unmarshal(text, reply); err != nil {
-		return fmt.Errorf("call peer: %w", err)
+	if err := rpcDecoding.Unmarshal(text, &reply); err != nil {
+		return reply, fmt.Errorf("call peer: %w", err)
 	}
-	return nil
+	return reply, nil
+}
+
+// post sends a small request with an empty answer. handlePost serves it.
+func (c *rpcClient) post(ctx context.Context, target, path string, req any) error {
+	_, err := callPeer[struct{}](ctx, c, target, path, req, maxSmallBody)
+	return err
+}
+
+// incognito returns a client that tells no addresses and compares no clocks.
+func (c *rpcClient) incognito() *rpcClient {
+	quiet := *c
+	quiet.self, quiet.clocks = nodeAddr{}, nil
+	return &quiet
 }
 
 func (c *rpcClient) forward(ctx context.Context, target string, envelope []byte) (state.Result, error) {
@@ -130,16 +148,9 @@ func (c *rpcClient) forward(ctx context.Context, target string, envelope []byte)
 	return result, nil
 }
 
+// barrier asks the leader for an entry that is proposed after the call, and returns its index.
 func (c *rpcClient) barrier(ctx context.Context, target string, patience time.Duration) (uint64, error) {
-	text, err := c.call(ctx, target, http.MethodPost, pathBarrier, nil, 16, headerPatience, strconv.FormatInt(patience.Milliseconds(), 10))
-	if err != nil {
-		return 0, err
-	}
-	var index uint64
-	if err := rpcDecoding.Unmarshal(text, &index); err != nil {
-		return 0, fmt.Errorf("call peer: %w", err)
-	}
-	return index, nil
+	return decodeAnswer[uint64](c.call(ctx, target, http.MethodPost, pathBarrier, nil, 16, headerPatience, strconv.FormatInt(patience.Milliseconds(), 10)))
 }
 
 // applied returns once the peer has applied the entry at index.

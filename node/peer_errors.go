@@ -44,20 +44,25 @@ var errOlderCluster = errors.New("it belongs to the cluster as it was before its
 // refusedError is a call that the peer understood and refused for good.
 type refusedError struct{ reason string }
 
+// Error returns the reason with a prefix.
 func (e *refusedError) Error() string { return "refused by the peer: " + e.reason }
 
 // leaderHint is errNotLeader with the leader that the asked node knows of.
 type leaderHint struct{ leaderID string }
 
+// Error names the node that may lead.
 func (e *leaderHint) Error() string { return "not the leader, which may be " + e.leaderID }
 
+// Is reports whether target is errNotLeader.
 func (e *leaderHint) Is(target error) bool { return target == errNotLeader }
 
 // notYetError is an state.ErrUnavailable with its reason.
 type notYetError struct{ reason string }
 
+// Error returns the reason.
 func (e *notYetError) Error() string { return e.reason }
 
+// Is reports whether target is state.ErrUnavailable.
 func (e *notYetError) Is(target error) bool { return target == state.ErrUnavailable }
 
 // rootCause is the innermost error, which is what a person wants to read in one line.

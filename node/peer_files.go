@@ -173,35 +173,3 @@ func (f *fileCredentials) expiry() (cert, ca float64) {
 	files := f.current.Load()
 	return float64(files.certEnds.Unix()), float64(files.caEnds.Unix())
 }
-
-// openPeerCredentials chooses how peers know each other.
-func (n *Node) openPeerCredentials() error {
-	derived, err := newDerivedCredentials(n.keys, PeerIdentity{NodeID: n.data.NodeID, Cluster: n.cfg.Cluster}, n.clocks.now)
-	if err != nil {
-		return err
-	}
-	n.creds = derived
-	if n.cfg.Peer.TLSCA == "" {
-		return nil
-	}
-	if n.peerFiles, err = newFileCredentials(n.cfg.Peer, derived, n.keys.proof, n.log.With("component", "peer")); err != nil {
-		return err
-	}
-	n.creds = n.peerFiles
-	return nil
-}
-
-// watchPeerFiles follows the files, and ends the connections that new authorities do not cover.
-func (n *Node) watchPeerFiles() {
-	if n.peerFiles == nil {
-		return
-	}
-	f := n.peerFiles
-	f.mu.Lock()
-	f.changed = func() {
-		n.peers.recheck()
-		n.dialer.recheck()
-	}
-	f.mu.Unlock()
-	n.wg.Go(func() { watchFiles(n.ctx, f.reload) })
-}

@@ -63,17 +63,17 @@ func writePEM(t *testing.T, path string, text []byte) {
 }
 
 // withFiles are credentials of a node from files.
-func withFiles(t *testing.T, secret, cluster string, config PeerConfig, id string) *fileCredentials {
+func withFiles(t *testing.T, clusterSecret, cluster string, config PeerConfig, id string) *fileCredentials {
 	t.Helper()
-	f, err := tryFiles(secret, cluster, config, id)
+	f, err := tryFiles(clusterSecret, cluster, config, id)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return f
 }
 
-func tryFiles(secret, cluster string, config PeerConfig, id string) (*fileCredentials, error) {
-	keys, err := deriveClusterKeys([]byte(secret))
+func tryFiles(clusterSecret, cluster string, config PeerConfig, id string) (*fileCredentials, error) {
+	keys, err := deriveClusterKeys([]byte(clusterSecret))
 	if err != nil {
 		return nil, err
 	}
@@ -127,19 +127,19 @@ func (l *lines) wait(t *testing.T, parts ...string) {
 // Whatever keeps two nodes apart, both logs say who was refused, from where, why, and what to do, and no secret.
 func TestPeerRefusals_BothLogsTell(t *testing.T) {
 	t.Parallel()
-	const secret, foreign = "the secret of the cluster blue", "the secret of another cluster"
+	const clusterSecret, foreign = "the secret of the cluster blue", "the secret of another cluster"
 	ours, theirs := newPeerAuthority(t), newPeerAuthority(t)
-	files := func(a *peerAuthority, secret, cluster string, ends time.Duration) func(t *testing.T) PeerCredentials {
+	files := func(a *peerAuthority, clusterSecret, cluster string, ends time.Duration) func(t *testing.T) PeerCredentials {
 		return func(t *testing.T) PeerCredentials {
 			id := newNodeID()
 			config := a.issue(t.TempDir(), PeerIdentity{NodeID: id, Cluster: cluster}, time.Now().Add(ends-24*time.Hour))
-			return withFiles(t, secret, cluster, config, id)
+			return withFiles(t, clusterSecret, cluster, config, id)
 		}
 	}
-	derived := func(secret, cluster string) func(t *testing.T) PeerCredentials {
-		return func(t *testing.T) PeerCredentials { return credentials(t, secret, cluster, time.Now) }
+	derived := func(clusterSecret, cluster string) func(t *testing.T) PeerCredentials {
+		return func(t *testing.T) PeerCredentials { return credentials(t, clusterSecret, cluster, time.Now) }
 	}
-	good := files(ours, secret, "blue", time.Hour)
+	good := files(ours, clusterSecret, "blue", time.Hour)
 	for _, tt := range []struct {
 		name           string
 		server, client func(t *testing.T) PeerCredentials
@@ -147,17 +147,17 @@ func TestPeerRefusals_BothLogsTell(t *testing.T) {
 		accepted       string
 		dialled        string
 	}{
-		{"derived, another secret", derived(secret, "blue"), derived(foreign, "blue"), false, "reason=refused", "reason=secret"},
-		{"derived, another cluster", derived(secret, "blue"), derived(secret, "green"), false, "reason=refused", "reason=cluster"},
-		{"derived, another node", derived(secret, "blue"), derived(secret, "blue"), true, "reason=refused", "reason=node"},
+		{"derived, another secret", derived(clusterSecret, "blue"), derived(foreign, "blue"), false, "reason=refused", "reason=secret"},
+		{"derived, another cluster", derived(clusterSecret, "blue"), derived(clusterSecret, "green"), false, "reason=refused", "reason=cluster"},
+		{"derived, another node", derived(clusterSecret, "blue"), derived(clusterSecret, "blue"), true, "reason=refused", "reason=node"},
 		{"another secret", good, files(ours, foreign, "blue", time.Hour), false, "reason=secret", "reason=secret"},
-		{"another cluster", good, files(ours, secret, "green", time.Hour), false, "reason=refused", "reason=cluster"},
-		{"another node", good, files(ours, secret, "blue", time.Hour), true, "reason=refused", "reason=node"},
-		{"an authority that neither knows of the other", good, files(theirs, secret, "blue", time.Hour), false, "reason=refused", "reason=authority"},
-		{"the dialling node's certificate has ended", good, files(ours, secret, "blue", -time.Hour), false, "reason=expired", "reason=refused"},
-		{"the answering node's certificate has ended", files(ours, secret, "blue", -time.Hour), good, false, "reason=refused", "reason=expired"},
-		{"a certificate and none", good, derived(secret, "blue"), false, "reason=refused", "reason=secret"},
-		{"none and a certificate", derived(secret, "blue"), good, false, "reason=refused", "reason=authority"},
+		{"another cluster", good, files(ours, clusterSecret, "green", time.Hour), false, "reason=refused", "reason=cluster"},
+		{"another node", good, files(ours, clusterSecret, "blue", time.Hour), true, "reason=refused", "reason=node"},
+		{"an authority that neither knows of the other", good, files(theirs, clusterSecret, "blue", time.Hour), false, "reason=refused", "reason=authority"},
+		{"the dialling node's certificate has ended", good, files(ours, clusterSecret, "blue", -time.Hour), false, "reason=expired", "reason=refused"},
+		{"the answering node's certificate has ended", files(ours, clusterSecret, "blue", -time.Hour), good, false, "reason=refused", "reason=expired"},
+		{"a certificate and none", good, derived(clusterSecret, "blue"), false, "reason=refused", "reason=secret"},
+		{"none and a certificate", derived(clusterSecret, "blue"), good, false, "reason=refused", "reason=authority"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -187,7 +187,7 @@ func TestPeerRefusals_BothLogsTell(t *testing.T) {
 			dialledLog.wait(t, `msg="peer not reached"`, "address="+address, tt.dialled, "hint=", "error=")
 			acceptedLog.wait(t, `msg="peer connection refused"`, "address=127.0.0.1:", tt.accepted, "hint=", "error=")
 			for _, log := range []string{acceptedLog.String(), dialledLog.String()} {
-				if strings.Contains(log, secret) || strings.Contains(log, foreign) {
+				if strings.Contains(log, clusterSecret) || strings.Contains(log, foreign) {
 					t.Errorf("a secret is in the log: %s", log)
 				}
 			}

@@ -10,8 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/fxamacker/cbor/v2"
-
 	"sluice/raftfsm/state"
 )
 
@@ -45,6 +43,11 @@ type forwarder struct {
 
 	mu     sync.Mutex
 	queues map[string]*forwardQueue // by leader; only while something waits or is under way
+}
+
+// newForwarder returns a forwarder that calls through c. Its calls end with base.
+func newForwarder(base context.Context, c *rpcClient) *forwarder {
+	return &forwarder{base: base, many: c.forwards, one: c.forward}
 }
 
 type forwardQueue struct {
@@ -192,25 +195,12 @@ func (r forwardReply) result() (state.Result, error) {
 
 // forwards is the client's side of pathForwards. Errors: as call.
 func (c *rpcClient) forwards(ctx context.Context, target string, envelopes [][]byte) ([]forwardReply, error) {
-	body, err := cbor.Marshal(envelopes)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errNotSent, err)
-	}
-	// No more than the answers to that many calls of one command.
-	text, err := c.call(ctx, target, http.MethodPost, pathForwards, body, int64(len(envelopes))*(state.MaxResultSize+64))
-	if err != nil {
-		return nil, err
-	}
-	var replies []forwardReply
-	if err := rpcDecoding.Unmarshal(text, &replies); err != nil {
-		return nil, fmt.Errorf("call peer: %w", err)
-	}
-	return replies, nil
+	return callPeer[[]forwardReply](ctx, c, target, pathForwards, envelopes, int64(len(envelopes))*(state.MaxResultSize+64))
 }
 
 // forwards serves pathForwards. The commands are independent, as if each had come in a call of its own; they reach Raft
 // together, which writes what it finds waiting with one sync.
-func (s *rpcServer) forwards(w http.ResponseWriter, r *http.Request) {
+func (s *rpcServer) forwards(w http.ResponseWriter, r *http.Request, apply forwardFunc) {
 	var envelopes [][]byte
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxForwardsBody))
 	if err == nil {
@@ -225,7 +215,7 @@ func (s *rpcServer) forwards(w http.ResponseWriter, r *http.Request) {
 	var wg sync.WaitGroup
 	for i, envelope := range envelopes {
 		wg.Go(func() {
-			result, err := s.service.serveForward(r.Context(), caller, envelope)
+			result, err := apply(r.Context(), caller, envelope)
 			if err == nil {
 				replies[i].Outcome = outcomeDone
 				replies[i].Body, err = state.EncodeResult(result)
@@ -233,7 +223,7 @@ func (s *rpcServer) forwards(w http.ResponseWriter, r *http.Request) {
 			if err != nil {
 				outcome, _, text := outcomeOf(err)
 				if outcome == outcomeNotLeader {
-					text = s.service.leaderID()
+					text = s.leaderID()
 				}
 				replies[i] = forwardReply{Outcome: outcome, Body: []byte(text)}
 			}

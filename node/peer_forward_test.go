@@ -149,7 +149,7 @@ func TestRPC_Forwards(t *testing.T) {
 	server, client := credentials(t, "secret", "blue", time.Now), credentials(t, "secret", "blue", time.Now)
 	listener, address := listenPeers(t, server)
 	service := &forwardsService{fakeService: new(fakeService)}
-	srv := newRPCServer(service, server, newSlots(maxServedCalls), nil, discard())
+	srv := service.server(server, service.serveForward)
 	go func() { _ = srv.Serve(listener.listener(listener.rpc, listener.inner.Addr())) }()
 	t.Cleanup(func() { srv.Close() })
 	rpc := &rpcClient{http: newRPCClient(dialerOf(t, client, address)), clusterID: func() string { return "" }}

@@ -70,6 +70,7 @@ const (
 	spaceCritical spaceLevel = 2 // it takes no entry any more
 )
 
+// hello asks a node about itself, and notes what its clock says.
 func (c *rpcClient) hello(ctx context.Context, target string) (helloReply, error) {
 	var reply helloReply
 	began := time.Now()
@@ -94,9 +95,9 @@ func (c *rpcClient) hello(ctx context.Context, target string) (helloReply, error
 }
 
 // connectedTo is the address that this node's connection to a member leads to. The member has proved who it is.
-func (n *Node) connectedTo(ctx context.Context, id string) (netip.Addr, error) {
+func (c *rpcClient) connectedTo(ctx context.Context, id string) (netip.Addr, error) {
 	var remote netip.AddrPort
-	_, err := n.rpc.hello(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
+	_, err := c.hello(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
 		remote, _ = netip.ParseAddrPort(info.Conn.RemoteAddr().String())
 	}}), id)
 	if err == nil && !remote.IsValid() {

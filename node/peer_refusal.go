@@ -100,11 +100,19 @@ func (r *refusals) note(log *slog.Logger, message, address string, who PeerIdent
 	}
 }
 
-// read writes a sample for each reason.
-func (r *refusals) read(out *samples) {
+// RefusalCount is how many handshakes failed for one reason.
+type RefusalCount struct {
+	Reason string
+	Count  int64
+}
+
+// read returns the count of each reason.
+func (r *refusals) read() []RefusalCount {
+	list := make([]RefusalCount, len(refusalKinds))
 	for i, kind := range refusalKinds {
-		out.add("", fmt.Sprintf("reason=%q", kind.reason), float64(r.counts[i].Load()))
+		list[i] = RefusalCount{kind.reason, r.counts[i].Load()}
 	}
+	return list
 }
 
 // claimed is who the other end says it is, believed or not.

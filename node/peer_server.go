@@ -44,42 +44,15 @@ const (
 )
 
 const (
+	// maxHelloBytes bounds an answer that lists the members.
 	maxHelloBytes = 64 << 10
-	maxJoinBytes  = 4 << 10
+	// maxSmallBody bounds a request or an answer with a few fields.
+	maxSmallBody = 4 << 10
 	// maxServedCalls bounds the calls that this node works on for its peers at a time.
 	maxServedCalls = 1024
 	// rpcServerTimeout ends a call that its caller has forgotten.
 	rpcServerTimeout = 15 * time.Second
 )
-
-// peerService is what a node does for its peers. Methods are called concurrently; caller is the authenticated peer.
-// Their errors: errNotLeader (nothing happened), state.ErrUnavailable (nothing happened), *refusedError, anything else is an
-// unknown outcome.
-type peerService interface {
-	hello(caller string) helloReply
-	clusterID() string
-	leaderID() string
-	heard(nodeAddr) // what the caller says of itself
-	// otherCluster is told of a caller that belongs to another cluster, by its id.
-	otherCluster(caller, clusterID string)
-	serveForward(ctx context.Context, caller string, envelope []byte) (state.Result, error)
-	serveBarrier(ctx context.Context, caller string, patience time.Duration) (uint64, error)
-	serveJoin(ctx context.Context, caller string, req joinRequest) (joinReply, error)
-	// serveApplied returns once this node has applied the entry at index.
-	serveApplied(ctx context.Context, index uint64) error
-	// serveExplain tells how buckets stand on this node.
-	serveExplain(req explainRequest) (explainReply, error)
-	// serveSettings says whether settings go with this node's configuration.
-	serveSettings(req settingsRequest) (settingsReply, error)
-	// serveLeave makes the node leave for good; it returns once that has begun.
-	serveLeave(ctx context.Context, caller string, req leaveRequest) error
-	serveBequest(ctx context.Context, caller string, part bequestPart) (bequestReply, error)
-	serveRemove(ctx context.Context, caller string, req removeRequest) error
-	serveTransfer(ctx context.Context, caller string, req transferRequest) error
-	// serveKeyring says what this node's gossip goes by.
-	serveKeyring() keyringReply
-	serveVote(ctx context.Context, caller string, req voteRequest) error
-}
 
 var rpcDecoding = func() cbor.DecMode {
 	mode, err := cbor.DecOptions{
@@ -96,30 +69,27 @@ var rpcDecoding = func() cbor.DecMode {
 	return mode
 }()
 
-// newRPCServer serves the calls of authenticated peers.
-// tracer is nil where nothing is traced.
-func newRPCServer(service peerService, creds PeerCredentials, calls *slots, tracer trace.Tracer, logger *slog.Logger) *http.Server {
-	s := &rpcServer{service: service, creds: creds, tracer: tracer, slots: calls}
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET "+pathHello, s.hello)
-	mux.HandleFunc("POST "+pathForward, s.forward)
-	mux.HandleFunc("POST "+pathForwards, s.forwards)
-	mux.HandleFunc("POST "+pathBarrier, s.barrier)
-	mux.HandleFunc("POST "+pathJoin, rpcCall(s, maxJoinBytes, s.service.serveJoin))
-	mux.HandleFunc("GET "+pathApplied, s.applied)
-	mux.HandleFunc("POST "+pathExplain, rpcCall(s, maxExplainRequest, func(_ context.Context, _ string, req explainRequest) (explainReply, error) {
-		return s.service.serveExplain(req)
-	}))
-	mux.HandleFunc("POST "+pathSettings, rpcCall(s, maxSettingsRequest, func(_ context.Context, _ string, req settingsRequest) (settingsReply, error) {
-		return s.service.serveSettings(req)
-	}))
-	s.registerLeave(mux)
-	s.registerKeyring(mux)
-	s.registerVote(mux)
+// rpcServer serves the calls of authenticated peers. Each room registers its own calls before the network serves.
+//
+// Handlers are called concurrently, with the caller's node id. If a handler returns errNotLeader, state.ErrUnavailable or a
+// *refusedError, the caller learns that nothing happened. Any other error is an unknown outcome.
+type rpcServer struct {
+	mux    *http.ServeMux
+	creds  PeerCredentials
+	slots  *slots
+	tracer trace.Tracer // nil: calls are not traced
+
+	clusterID, leaderID func() string
+	heard               func(nodeAddr) // gets what the caller says of itself
+	otherCluster        func(caller, clusterID string)
+}
+
+// httpServer returns the HTTP/2 server of the registered calls.
+func (s *rpcServer) httpServer(logger *slog.Logger) *http.Server {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP2(true)
 	return &http.Server{
-		Handler:           s.guard(mux),
+		Handler:           s.guard(s.mux),
 		Protocols:         protocols,
 		ReadHeaderTimeout: 5 * time.Second,
 		IdleTimeout:       5 * time.Minute,
@@ -127,13 +97,6 @@ func newRPCServer(service peerService, creds PeerCredentials, calls *slots, trac
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: maxServedCalls, SendPingTimeout: 15 * time.Second},
 		ErrorLog:          newLineLogger(logger),
 	}
-}
-
-type rpcServer struct {
-	service peerService
-	creds   PeerCredentials
-	slots   *slots
-	tracer  trace.Tracer // nil: calls are not traced
 }
 
 type callerKey struct{}
@@ -150,14 +113,14 @@ func (s *rpcServer) guard(next http.Handler) http.Handler {
 			http.Error(w, err.Error(), http.StatusForbidden)
 			return
 		}
-		if theirs, ours := r.Header.Get(headerClusterID), s.service.clusterID(); theirs != "" && ours != "" && theirs != ours {
+		if theirs, ours := r.Header.Get(headerClusterID), s.clusterID(); theirs != "" && ours != "" && theirs != ours {
 			w.Header().Set(headerClusterID, ours)
 			s.fail(w, &refusedError{reason: errOtherCluster.Error() + ": " + theirs})
-			s.service.otherCluster(id.NodeID, theirs)
+			s.otherCluster(id.NodeID, theirs)
 			return
 		}
 		if peer, gossip := r.Header.Get(headerPeer), r.Header.Get(headerGossip); len(peer) <= 255 && len(gossip) <= 255 {
-			s.service.heard(nodeAddr{ID: id.NodeID, Peer: peer, Gossip: gossip})
+			s.heard(nodeAddr{ID: id.NodeID, Peer: peer, Gossip: gossip})
 		}
 		if !s.slots.take() {
 			s.fail(w, state.ErrUnavailable)
@@ -177,17 +140,27 @@ func (s *rpcServer) caller(r *http.Request) string {
 	return id
 }
 
-func (s *rpcServer) hello(w http.ResponseWriter, r *http.Request) {
-	s.answer(w, s.service.hello(s.caller(r)))
+// handleHello registers what answers a peer's hello.
+func (s *rpcServer) handleHello(fn func(caller string) helloReply) {
+	s.handleRequest("GET "+pathHello, func(_ http.ResponseWriter, _ *http.Request, caller string) (any, error) { return fn(caller), nil })
 }
 
-func (s *rpcServer) forward(w http.ResponseWriter, r *http.Request) {
+// forwardFunc applies a command that a peer has forwarded.
+type forwardFunc = func(ctx context.Context, caller string, envelope []byte) (state.Result, error)
+
+// handleForward registers what applies forwarded commands, both single ones and batches.
+func (s *rpcServer) handleForward(apply forwardFunc) {
+	s.mux.HandleFunc("POST "+pathForward, func(w http.ResponseWriter, r *http.Request) { s.forward(w, r, apply) })
+	s.mux.HandleFunc("POST "+pathForwards, func(w http.ResponseWriter, r *http.Request) { s.forwards(w, r, apply) })
+}
+
+func (s *rpcServer) forward(w http.ResponseWriter, r *http.Request, apply forwardFunc) {
 	envelope, err := io.ReadAll(http.MaxBytesReader(w, r.Body, state.MaxCommandSize))
 	if err != nil {
 		s.fail(w, &refusedError{reason: "command too large or cut short"})
 		return
 	}
-	result, err := s.service.serveForward(r.Context(), s.caller(r), envelope)
+	result, err := apply(r.Context(), s.caller(r), envelope)
 	if err != nil {
 		s.fail(w, err)
 		return
@@ -201,52 +174,61 @@ func (s *rpcServer) forward(w http.ResponseWriter, r *http.Request) {
 	w.Write(body)
 }
 
-func (s *rpcServer) barrier(w http.ResponseWriter, r *http.Request) {
-	ms, err := strconv.ParseUint(r.Header.Get(headerPatience), 10, 16)
-	if err != nil {
-		s.fail(w, &refusedError{reason: "malformed patience"})
-		return
-	}
-	index, err := s.service.serveBarrier(r.Context(), s.caller(r), time.Duration(ms)*time.Millisecond)
-	if err != nil {
-		s.fail(w, err)
-		return
-	}
-	s.answer(w, index)
+// handleBarrier registers what commits an entry for a peer and returns its index.
+func (s *rpcServer) handleBarrier(fn func(ctx context.Context, caller string, patience time.Duration) (uint64, error)) {
+	s.handleRequest("POST "+pathBarrier, func(_ http.ResponseWriter, r *http.Request, caller string) (any, error) {
+		ms, err := strconv.ParseUint(r.Header.Get(headerPatience), 10, 16)
+		if err != nil {
+			return nil, &refusedError{reason: "malformed patience"}
+		}
+		return fn(r.Context(), caller, time.Duration(ms)*time.Millisecond)
+	})
 }
 
-func (s *rpcServer) applied(w http.ResponseWriter, r *http.Request) {
-	index, err := strconv.ParseUint(r.Header.Get(headerIndex), 10, 64)
-	if err != nil {
-		s.fail(w, &refusedError{reason: "malformed index"})
-		return
-	}
-	if err := s.service.serveApplied(r.Context(), index); err != nil {
-		s.fail(w, err)
-		return
-	}
-	s.answer(w, index)
+// handleApplied registers what waits until this node has applied an entry.
+func (s *rpcServer) handleApplied(fn func(ctx context.Context, index uint64) error) {
+	s.handleRequest("GET "+pathApplied, func(_ http.ResponseWriter, r *http.Request, _ string) (any, error) {
+		index, err := strconv.ParseUint(r.Header.Get(headerIndex), 10, 64)
+		if err != nil {
+			return nil, &refusedError{reason: "malformed index"}
+		}
+		return index, fn(r.Context(), index)
+	})
 }
 
-// rpcCall is a call whose request, of limit bytes at most, and answer are CBOR values.
-func rpcCall[Q, A any](s *rpcServer, limit int64, fn func(ctx context.Context, caller string, req Q) (A, error)) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
+// handleCall registers a POST whose request, of at most limit bytes, and answer are CBOR values. callPeer is its client.
+func handleCall[Q, A any](s *rpcServer, path string, limit int64, fn func(ctx context.Context, caller string, req Q) (A, error)) {
+	s.handleRequest("POST "+path, func(w http.ResponseWriter, r *http.Request, caller string) (any, error) {
 		var req Q
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 		if err == nil {
 			err = rpcDecoding.Unmarshal(body, &req)
 		}
 		if err != nil {
-			s.fail(w, &refusedError{reason: "malformed request"})
-			return
+			return nil, &refusedError{reason: "malformed request"}
 		}
-		reply, err := fn(r.Context(), s.caller(r), req)
+		return fn(r.Context(), caller, req)
+	})
+}
+
+// handlePost is handleCall for a small request with an empty answer.
+func handlePost[Q any](s *rpcServer, path string, fn func(ctx context.Context, caller string, req Q) error) {
+	handleCall(s, path, maxSmallBody, func(ctx context.Context, caller string, req Q) (struct{}, error) {
+		return struct{}{}, fn(ctx, caller, req)
+	})
+}
+
+// handleRequest registers a call that reads its request itself. What fn returns is the answer, sent as CBOR. fn gets w for
+// [http.MaxBytesReader] and does not write to it.
+func (s *rpcServer) handleRequest(pattern string, fn func(w http.ResponseWriter, r *http.Request, caller string) (any, error)) {
+	s.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+		reply, err := fn(w, r, s.caller(r))
 		if err != nil {
 			s.fail(w, err)
 			return
 		}
 		s.answer(w, reply)
-	}
+	})
 }
 
 func (s *rpcServer) answer(w http.ResponseWriter, v any) {
@@ -262,7 +244,7 @@ func (s *rpcServer) answer(w http.ResponseWriter, v any) {
 func (s *rpcServer) fail(w http.ResponseWriter, err error) {
 	outcome, status, text := outcomeOf(err)
 	if outcome == outcomeNotLeader {
-		w.Header().Set(headerLeader, s.service.leaderID())
+		w.Header().Set(headerLeader, s.leaderID())
 	}
 	w.Header().Set(headerOutcome, outcome)
 	w.WriteHeader(status)

@@ -14,7 +14,6 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
 
@@ -254,6 +253,19 @@ type fakeService struct {
 	from    chan nodeAddr
 }
 
+// server serves the calls of f, with apply for forwarded commands.
+func (f *fakeService) server(creds PeerCredentials, apply forwardFunc) *http.Server {
+	s := &rpcServer{
+		mux: http.NewServeMux(), creds: creds, slots: newSlots(maxServedCalls),
+		clusterID: f.clusterID, leaderID: f.leaderID, heard: f.heard, otherCluster: f.otherCluster,
+	}
+	s.handleHello(f.hello)
+	s.handleBarrier(f.serveBarrier)
+	s.handleForward(apply)
+	handlePost(s, "/v1/refuse", func(_ context.Context, _, reason string) error { return &refusedError{reason: reason} })
+	return s.httpServer(discard())
+}
+
 func (f *fakeService) hello(string) helloReply {
 	return helloReply{NodeID: newNodeID(), Formed: "clu_1"}
 }
@@ -268,29 +280,10 @@ func (f *fakeService) heard(a nodeAddr) {
 func (f *fakeService) serveForward(_ context.Context, caller string, envelope []byte) (state.Result, error) {
 	return f.forward(caller, envelope)
 }
-func (f *fakeService) serveSettings(req settingsRequest) (settingsReply, error) {
-	return settingsReply{Mistakes: []string{req.Source + ": " + req.Text}}, nil
-}
-func (f *fakeService) serveKeyring() keyringReply                                   { return keyringReply{} }
-func (f *fakeService) serveApplied(context.Context, uint64) error                   { return nil }
-func (f *fakeService) serveLeave(context.Context, string, leaveRequest) error       { return nil }
-func (f *fakeService) serveRemove(context.Context, string, removeRequest) error     { return nil }
-func (f *fakeService) otherCluster(string, string)                                  {}
-func (f *fakeService) serveVote(context.Context, string, voteRequest) error         { return nil }
-func (f *fakeService) serveTransfer(context.Context, string, transferRequest) error { return nil }
-func (f *fakeService) serveBequest(context.Context, string, bequestPart) (bequestReply, error) {
-	return bequestReply{}, nil
-}
+func (f *fakeService) otherCluster(string, string) {}
 
 func (f *fakeService) serveBarrier(context.Context, string, time.Duration) (uint64, error) {
 	return 42, nil
-}
-func (f *fakeService) serveJoin(context.Context, string, joinRequest) (joinReply, error) {
-	return joinReply{}, &refusedError{reason: "full"}
-}
-
-func (f *fakeService) serveExplain(req explainRequest) (explainReply, error) {
-	return explainReply{Buckets: []*limiter.Explanation{{Used: 1500, Cells: []limiter.CellView{{Peer: "b", Given: true}}}, nil}[:len(req.Buckets)]}, nil
 }
 
 func TestRPC(t *testing.T) {
@@ -298,7 +291,7 @@ func TestRPC(t *testing.T) {
 	server := credentials(t, "secret", "blue", time.Now)
 	p, address := listenPeers(t, server)
 	service := &fakeService{from: make(chan nodeAddr, 1)}
-	srv := newRPCServer(service, server, newSlots(maxServedCalls), nil, discard())
+	srv := service.server(server, service.serveForward)
 	go srv.Serve(p.listener(p.rpc, advertisedAddr(address)))
 	t.Cleanup(func() { srv.Close() })
 
@@ -319,19 +312,12 @@ func TestRPC(t *testing.T) {
 	if index, err := rpc.barrier(ctx, server.self.NodeID, time.Second); err != nil || index != 42 {
 		t.Errorf("barrier: %d, %v", index, err)
 	}
-	two := explainRequest{Buckets: make([]explainedBucket, 2)}
-	if reply, err := rpc.explain(ctx, server.self.NodeID, two); err != nil || reply.Buckets[1] != nil || reply.Buckets[0].Used != 1500 || !reply.Buckets[0].Cells[0].Given {
-		t.Errorf("explain: %+v, %v", reply, err)
-	}
-	if reply, err := rpc.checkSettings(ctx, server.self.NodeID, settingsRequest{Source: "s", Text: "bad"}); err != nil || len(reply.Mistakes) != 1 || reply.Mistakes[0] != "s: bad" {
-		t.Errorf("settings: %+v, %v", reply, err)
-	}
 	if _, err := rpc.call(ctx, server.self.NodeID, http.MethodPost, "/v1/of-a-later-version", nil, 64); !errors.Is(err, errNoSuchCall) {
 		t.Errorf("a call that the peer does not know: %v", err)
 	}
 	var refused *refusedError
-	if _, err := rpc.join(ctx, server.self.NodeID, joinRequest{}); !errors.As(err, &refused) || refused.reason != "full" {
-		t.Errorf("join: %v, want the refusal", err)
+	if err := rpc.post(ctx, server.self.NodeID, "/v1/refuse", "full"); !errors.As(err, &refused) || refused.reason != "full" {
+		t.Errorf("post: %v, want the refusal", err)
 	}
 	for _, tt := range []struct {
 		name string
@@ -393,11 +379,6 @@ func FuzzRPCDecoding(f *testing.F) {
 	f.Add([]byte{0xa1, 1, 0x61, 'x'})
 	f.Add([]byte{0xa0})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		var hello helloReply
-		var join joinRequest
-		var reply joinReply
-		for _, v := range []any{&hello, &join, &reply} {
-			_ = rpcDecoding.Unmarshal(data, v)
-		}
+		_, _ = decodeAnswer[helloReply](data, nil)
 	})
 }

@@ -68,16 +68,16 @@ func (n *Node) takeOver(next Config) error {
 			return fmt.Errorf("reload tokens: %w", err)
 		}
 	}
-	putBack, err := n.reloadSecretsKeys(next)
+	putBack, err := n.rotation.reloadSecretsKeys(next)
 	if err != nil {
 		return err
 	}
-	if err := n.ReloadOAuth(next); err != nil {
+	if err := n.settings.ReloadOAuth(next); err != nil {
 		putBack()
 		return err
 	}
 	if n.admin != nil {
-		n.admin.access.tokens.Store(&tokens)
+		n.admin.access.setTokens(tokens)
 	}
 	if n.opts.logLevel != nil {
 		n.opts.logLevel.Set(next.Log.level())
@@ -120,15 +120,17 @@ func (n *Node) ReloadCertificate() error {
 			problems = append(problems, c.reload(true))
 		}
 	}
-	if n.peerFiles != nil {
-		problems = append(problems, n.peerFiles.reload(true))
-	}
+	problems = append(problems, n.network.reloadCertificate())
 	return errors.Join(problems...)
 }
 
 // ReloadSecretsKeys takes the keys for secrets at rest from a configuration, whose files are read again. The key in use has to be
 // among them, and they have to open what this node needs; else those before stay, and the error says why.
 func (n *Node) ReloadSecretsKeys(next Config) error {
-	_, err := n.reloadSecretsKeys(next)
+	_, err := n.rotation.reloadSecretsKeys(next)
 	return err
 }
+
+// ReloadOAuth takes over the providers and redirect targets of next, which is valid, secrets in files included. Where the settings
+// have redirect targets, those stay in force. Sign-ins under way go on. Nothing is changed on an error.
+func (n *Node) ReloadOAuth(next Config) error { return n.settings.ReloadOAuth(next) }

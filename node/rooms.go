@@ -6,10 +6,50 @@ import (
 	"fmt"
 	"time"
 
-	"golang.org/x/net/netutil"
-
+	"sluice/authapi"
+	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
+
+// makeRooms makes the rooms that need the node's addresses. It starts nothing.
+func (n *Node) makeRooms() {
+	n.keyring = newKeyring(keyringParts{
+		Derived: n.keys.gossip[:], Log: n.log, Sealer: n.sealer, FSM: n.fsm, Gossip: n.gossip,
+	})
+	n.membership = newClusterMembers(clusterMembersParts{
+		Self: n.data.NodeID, Version: n.opts.version, Process: n.process, Config: n.cfg, Log: n.log, Clock: n.opts.clock,
+		Clocks: n.clocks, Data: n.data, Sealer: n.sealer, FSM: n.fsm, Network: n.network, Gossip: n.gossip, Replica: n.replica,
+		API: n.publicAPI, ClusterID: n.clusterID, Hello: n.hello, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,
+	})
+	n.departure = newDeparture(departureParts{
+		Self: n.data.NodeID, Log: n.log, Clock: n.opts.clock, Data: n.data, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
+		Replica: n.replica, Membership: n.membership, Heir: n.heir, Limiter: n.limits.current, Draining: n.draining.Load,
+		StopServing: n.stopServing,
+	})
+	n.rotation = newRotation(rotationParts{
+		Log: n.log, Sealer: n.sealer, Replica: n.replica, Membership: n.membership, API: n.publicAPI, Context: n.ctx,
+	})
+	n.archive = newArchive(archiveParts{
+		Self: n.data.NodeID, Version: n.opts.version, Config: n.cfg, Log: n.log, Clock: n.opts.clock, Data: n.data, FSM: n.fsm,
+		Replica: n.replica, Membership: n.membership, API: n.publicAPI, ClusterID: n.clusterID, Ready: n.ready,
+	})
+	n.cluster = &apiCluster{replica: n.replica, membership: n.membership, settings: n.settings, clusterID: n.clusterID, health: n.Health, spawn: n.wg.Go}
+}
+
+// publicAPI is how the rooms reach the API's server. That server is made after them, because it needs them.
+func (n *Node) publicAPI() *authapi.Server { return n.api }
+
+// peerCalls returns the server with the calls that each room answers for peers.
+func (n *Node) peerCalls() *rpcServer {
+	s := n.network.newServer(n.replica.LeaderID, n.tracer())
+	s.handleHello(n.hello)
+	n.replica.register(s)
+	n.keyring.register(s)
+	n.membership.register(s)
+	n.departure.register(s)
+	n.settings.register(s)
+	return s
+}
 
 // openAdmin opens the operators' listener and serves on it, where there is one.
 func (n *Node) openAdmin() error {
@@ -22,12 +62,12 @@ func (n *Node) openAdmin() error {
 	if err != nil {
 		return err
 	}
-	var config *tls.Config
+	var secure *tls.Config
 	if c.TLSCert != "" {
 		if n.adminCertificates, err = openCertificates("admin", c.TLSCert, c.TLSKey, c.ClientCA, n.log.With("component", "tls", "listener", "admin")); err != nil {
 			return err
 		}
-		config = n.adminCertificates.adminTLS()
+		secure = n.adminCertificates.adminTLS()
 		n.wg.Go(func() { watchFiles(n.ctx, n.adminCertificates.reload) })
 	}
 	if n.opts.admin == nil {
@@ -35,13 +75,20 @@ func (n *Node) openAdmin() error {
 			return err
 		}
 	}
-	n.admin = newAdminServer(n, access)
-	served := netutil.LimitListener(n.opts.admin, maxAdminConns)
-	if config != nil {
-		served = tls.NewListener(served, config)
-	}
-	n.wg.Go(func() { n.admin.http.Serve(served) })
-	log.Info("admin listener open", "address", served.Addr().String(), "tls", config != nil, "client_certificates", c.ClientCA != "", "local_role", access.local.String())
+	sources := n.metricSources()
+	editor := newSettingsEditor(settingsEditorParts{
+		Self: n.data.NodeID, Log: n.log, Network: n.network, Replica: n.replica, Membership: n.membership, Settings: n.settings,
+		API: n.publicAPI,
+	})
+	n.admin = newAdminServer(adminServerParts{
+		Self: n.data.NodeID, Config: n.cfg, Log: n.log, Clock: n.opts.clock, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
+		Keyring: n.keyring, Replica: n.replica, Membership: n.membership, Departure: n.departure, Rotation: n.rotation,
+		Settings: n.settings, Editor: editor, Archive: n.archive, Access: access, API: n.api, ClusterID: n.clusterID,
+		Health: n.Health, Draining: n.draining.Load, WriteMetrics: sources.write,
+	})
+	sources.Admin = n.admin
+	n.wg.Go(func() { n.admin.serve(n.opts.admin, secure) })
+	log.Info("admin listener open", "address", n.opts.admin.Addr().String(), "tls", secure != nil, "client_certificates", c.ClientCA != "", "local_role", access.local.String())
 	return nil
 }
 
@@ -53,41 +100,26 @@ const gossipCatchUp = 2 * time.Second
 func (n *Node) startGossip(ctx context.Context, clusterID string, joining bool) error {
 	if joining || n.fsm.GossipKeyring().Version > 0 {
 		ctx, cancel := context.WithTimeout(ctx, gossipCatchUp)
-		_ = n.freshness.catchUp(ctx) // without it the log brings the keyring later
+		_ = n.replica.freshness.catchUp(ctx) // without it the log brings the keyring later
 		cancel()
 	}
-	err := n.onFreshState(ctx, func() error {
-		_, err := n.openKeyring(n.fsm.GossipKeyring())
-		return err
-	})
-	if err != nil {
+	if err := n.replica.onFreshState(ctx, n.keyring.check); err != nil {
 		return err
 	}
-	n.keyring.mu.Lock()
-	defer n.keyring.mu.Unlock()
-	running, err := n.openKeyring(n.fsm.GossipKeyring())
-	if err != nil {
-		return err
-	}
-	if err := n.gossip.start(clusterID, running.material(), n.gossipMembers, n.book.isServer); err != nil {
-		return err
-	}
-	n.keyring.now.Store(running)
-	n.keyring.gossiping = true
-	return nil
+	return n.keyring.start(clusterID, n.membership.gossipMembers, n.network.book.isServer)
 }
 
-func (p *peerCalls) hello(caller string) helloReply {
-	n := (*Node)(p)
-	known, _ := n.book.peer(caller) // "" if it is not known
+// hello returns what this node tells a peer about itself.
+func (n *Node) hello(caller string) helloReply {
+	known, _ := n.network.book.peer(caller) // "" if it is not known
 	reply := helloReply{
 		NodeID: n.data.NodeID, Name: n.cfg.Name, Version: n.opts.version,
-		Peer: n.peerAddress, Gossip: n.gossip.address, Members: membersHash(n.cfg.InitialMembers, n.cfg.InitialCount),
-		Agreed: n.former.agreedID(), Formed: n.clusterID(), LeaderID: n.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.now().UnixNano(),
-		Problems: n.problems(), Settings: n.SettingsVersion(), Level: state.Level, Sealing: n.sealing(),
+		Peer: n.network.self().Peer, Gossip: n.gossip.address, Members: membersHash(n.cfg.InitialMembers, n.cfg.InitialCount),
+		Agreed: n.membership.agreedID(), Formed: n.clusterID(), LeaderID: n.replica.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.own().UnixNano(),
+		Problems: n.problems(), Settings: n.settings.SettingsVersion(), Level: state.Level, Sealing: n.rotation.sealing(),
 		Storage: n.storage.fitness(), Process: n.process, Caller: known, Room: n.storage.largestSnapshot(),
 	}
-	if k := n.consensus.Load(); k != nil {
+	if k := n.replica.running(); k != nil {
 		if servers, err := k.servers(); err == nil {
 			reply.Servers = servers
 		}
@@ -97,7 +129,7 @@ func (p *peerCalls) hello(caller string) helloReply {
 
 // otherCluster is told of a peer that belongs to another cluster of this one's name. Where that one came out of a recovery of this
 // one, this node is of the past: it ends, so that there are never two.
-func (n *Node) otherCluster(peer, id string) {
+func (n *Node) otherCluster(caller, id string) {
 	ours := n.clusterID()
 	if ours == "" || id == "" || id == ours {
 		return
@@ -106,11 +138,83 @@ func (n *Node) otherCluster(peer, id string) {
 		n.fail(fmt.Errorf("%w: it is %s now, and this node is of %s; empty %s, and let it join as a new node", ErrSuperseded, id, ours, n.data.path))
 		return
 	}
-	if n.once.allow("other cluster "+peer, refusedLogInterval) {
+	if n.once.allow("other cluster "+caller, refusedLogInterval) {
 		text := errOtherCluster
 		if supersedes(ours, id) {
 			text = errOlderCluster
 		}
-		n.log.Warn("peer refused", "peer", peer, "cluster_id", id, "own_cluster_id", ours, "error", text)
+		n.log.Warn("peer refused", "peer", caller, "cluster_id", id, "own_cluster_id", ours, "error", text)
 	}
+}
+
+// metricSources returns what the metrics are read from, except for the admin server.
+func (n *Node) metricSources() *metricSources {
+	return &metricSources{
+		Self: n.data.NodeID, Version: n.opts.version, Config: n.cfg, Log: n.log, Clock: n.opts.clock, Clocks: n.clocks,
+		Sealer: n.sealer, FSM: n.fsm, Storage: n.storage, Network: n.network, Gossip: n.gossip, Keyring: n.keyring,
+		Replica: n.replica, Membership: n.membership, Rotation: n.rotation, Limits: n.limits, Settings: n.settings,
+		Archive: n.archive, API: n.api, Health: n.Health, Draining: n.draining.Load, GRPC: n.grpc, Tracing: n.tracing,
+		Certificates: n.certificates, GRPCCertificates: n.grpcCertificates, AdminCertificates: n.adminCertificates,
+		LastReload: n.reloads.now, FilesLimit: n.files.limit, FilesNeeded: n.files.needed,
+	}
+}
+
+// apiConfig returns the API's configuration, connected to this node.
+func (n *Node) apiConfig() (authapi.Config, error) {
+	in := n.settings.inForce()
+	c, err := n.cfg.apiConfig(&in)
+	if err != nil {
+		return c, err
+	}
+	c.State = n.fsm.View()
+	c.Cluster = n.cluster
+	c.Limits = n.limits
+	c.Sealer = n.sealer
+	c.Clock = n.opts.clock
+	c.Logger = n.log.With("component", "api")
+	c.Version = n.opts.version
+	c.Tracer = n.tracer()
+	c.NodeID = n.data.NodeID
+
+	c.Members = func() int { return len(n.membership.members()) }
+	c.MayReset = n.mayReset
+
+	c.ClockConfirmed = n.time.confirmed
+	c.Started = n.ready
+	return c, nil
+}
+
+// openLimiter opens the limiter under the cluster's key of the bucket hash.
+func (n *Node) openLimiter(secrets *state.ClusterSecrets) (*limiter.Limiter, error) {
+	if len(secrets.BucketKey) != 16 {
+		return nil, fmt.Errorf("the cluster's bucket key has %d bytes instead of 16", len(secrets.BucketKey))
+	}
+	dir, err := n.data.sub(limiterDir)
+	if err != nil {
+		return nil, err
+	}
+	incarnation, err := n.data.nextIncarnation()
+	if err != nil {
+		return nil, err
+	}
+	c := limiter.Config{
+		NodeID:       n.data.NodeID,
+		Incarnation:  incarnation,
+		BucketKey:    [16]byte(secrets.BucketKey),
+		Dir:          dir,
+		Clock:        n.opts.given,
+		Transport:    n.gossip,
+		Isolation:    limiter.Strict,
+		MaxClockSkew: time.Duration(n.cfg.Limits.MaxClockSkew),
+		MaxBuckets:   n.cfg.Limits.MaxBuckets,
+		Logger:       n.log.With("component", "limiter"),
+	}
+	if !n.strict() {
+		c.Isolation = limiter.Available
+	}
+	l, err := limiter.Open(c)
+	if err != nil {
+		return nil, fmt.Errorf("open limiter: %w", err)
+	}
+	return l, nil
 }

@@ -4,14 +4,47 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"sluice/authapi"
 	"sluice/authapi/web"
 )
+
+// rotationParts is what newRotation needs. All fields are required.
+type rotationParts struct {
+	Log        *slog.Logger
+	Sealer     *Sealer
+	Replica    *replica
+	Membership *clusterMembers
+	API        func() *authapi.Server // the API's server, which exists before Raft starts
+	Context    context.Context        // ends with the node
+}
+
+// rotation keeps this node's keys for secrets at rest in step with the cluster. It is safe for concurrent use.
+type rotation struct {
+	log        *slog.Logger
+	sealer     *Sealer
+	replica    *replica
+	membership *clusterMembers
+	api        func() *authapi.Server
+	ctx        context.Context
+
+	secretsAmiss atomic.Bool // the key for secrets at rest that is in use is not held here
+	secretsKeys  sync.Mutex  // held while the keys for secrets at rest are exchanged or rotated
+}
+
+// newRotation returns the rotation of the keys that p.Sealer holds.
+func newRotation(p rotationParts) *rotation {
+	return &rotation{
+		log: p.Log, sealer: p.Sealer, replica: p.Replica, membership: p.Membership, api: p.API, ctx: p.Context,
+	}
+}
 
 // SecretsStatus is the answer of GET /v1/secrets: how secrets at rest are sealed. Keys are told by names that say nothing of them.
 type SecretsStatus struct {
@@ -50,13 +83,13 @@ type RotatedSecrets struct {
 }
 
 // sealing is what this node says of itself.
-func (n *Node) sealing() *sealing {
-	ring := n.sealer.current()
+func (ks *rotation) sealing() *sealing {
+	ring := ks.sealer.current()
 	out := &sealing{Keys: ring.fingerprints(), InUse: ring.inUse().fingerprint}
-	if k := n.consensus.Load(); k == nil || !k.leads() {
+	if k := ks.replica.running(); k == nil || !k.leads() {
 		return out
 	}
-	if r, ok := n.api.Resealing(); ok {
+	if r, ok := ks.api().Resealing(); ok {
 		out.Known, out.Records, out.Checked, out.Resealed, out.Unopenable, out.Done = true, r.Records, r.Checked, r.Resealed, r.Unopenable, r.Done
 		out.CheckedAt = r.CheckedAt.UnixMilli()
 	}
@@ -64,7 +97,7 @@ func (n *Node) sealing() *sealing {
 }
 
 // reloadSecretsKeys is ReloadSecretsKeys that can be undone.
-func (n *Node) reloadSecretsKeys(next Config) (undo func(), err error) {
+func (ks *rotation) reloadSecretsKeys(next Config) (undo func(), err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("reload keys for secrets at rest: %w", err)
@@ -74,30 +107,30 @@ func (n *Node) reloadSecretsKeys(next Config) (undo func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	n.secretsKeys.Lock()
-	defer n.secretsKeys.Unlock()
-	if err := n.mayDropKeys(keys); err != nil {
+	ks.secretsKeys.Lock()
+	defer ks.secretsKeys.Unlock()
+	if err := ks.mayDropKeys(keys); err != nil {
 		return nil, err
 	}
-	undo, err = n.sealer.replace(keys)
+	undo, err = ks.sealer.replace(keys)
 	if err != nil {
 		return nil, err
 	}
-	if err := n.api.CheckSecrets(); err != nil {
+	if err := ks.api().CheckSecrets(); err != nil {
 		undo()
 		return nil, fmt.Errorf("%w: something is still sealed under a key that is not among them (`sluice secret status`)", err)
 	}
-	n.takeUpSecretsKey() // which may be the one that this node lacked
+	ks.takeUpSecretsKey() // which may be the one that this node lacked
 	return undo, nil
 }
 
 // mayDropKeys says whether this node can do without those of its keys that are not among others.
-func (n *Node) mayDropKeys(keys [][]byte) error {
-	dropped, err := n.sealer.current().notAmong(keys)
+func (ks *rotation) mayDropKeys(keys [][]byte) error {
+	dropped, err := ks.sealer.current().notAmong(keys)
 	if err != nil || dropped == "" {
 		return err
 	}
-	s := n.secretsStatus(n.ctx)
+	s := ks.secretsStatus(ks.ctx)
 	if p := s.Progress; p == nil || !p.Done || p.Key != s.Key {
 		return fmt.Errorf("key %s may still be needed: the leader has not found yet that everything is sealed under %s (`sluice secret status`)", dropped, s.Key)
 	}
@@ -105,27 +138,28 @@ func (n *Node) mayDropKeys(keys [][]byte) error {
 }
 
 // takeUpSecretsKey seals under the key that the state says.
-func (n *Node) takeUpSecretsKey() {
-	before := n.sealer.current().inUse()
-	err := n.api.UseSecretsKey()
-	if n.secretsAmiss.Swap(err != nil) != (err != nil) && err != nil {
-		n.log.Error("secrets are sealed under a key that this node does not hold", "component", "secrets", "error", err)
+func (ks *rotation) takeUpSecretsKey() {
+	before := ks.sealer.current().inUse()
+	err := ks.api().UseSecretsKey()
+	if ks.secretsAmiss.Swap(err != nil) != (err != nil) && err != nil {
+		ks.log.Error("secrets are sealed under a key that this node does not hold", "component", "secrets", "error", err)
 	}
-	if now := n.sealer.current().inUse(); now.name() != before.name() {
-		n.log.Info("secrets are sealed under another key from now on", "component", "secrets", "key", now.name(), "before", before.name())
+	if now := ks.sealer.current().inUse(); now.name() != before.name() {
+		ks.log.Info("secrets are sealed under another key from now on", "component", "secrets", "key", now.name(), "before", before.name())
 	}
 }
 
-func (n *Node) secretsStatus(ctx context.Context) SecretsStatus {
-	members := n.members()
-	return n.secretsOf(members, n.askMembers(ctx, members))
+// secretsStatus asks all members which keys they hold.
+func (ks *rotation) secretsStatus(ctx context.Context) SecretsStatus {
+	members := ks.membership.members()
+	return ks.secretsOf(members, ks.membership.askMembers(ctx, members))
 }
 
 // secretsOf puts together what members said.
-func (n *Node) secretsOf(members []member, hellos []memberHello) SecretsStatus {
-	ring := n.sealer.current()
+func (ks *rotation) secretsOf(members []member, hellos []memberHello) SecretsStatus {
+	ring := ks.sealer.current()
 	s := SecretsStatus{Key: ring.inUse().name(), Configured: ring.configured().name(), Nodes: []SecretsNode{}, Unused: []string{}, Problems: []string{}}
-	leader := n.LeaderID()
+	leader := ks.replica.LeaderID()
 	for i, m := range members {
 		node := SecretsNode{ID: m.ID, Keys: []string{}}
 		if h := hellos[i]; h.err == nil {
@@ -167,21 +201,21 @@ func (n *Node) secretsOf(members []member, hellos []memberHello) SecretsStatus {
 }
 
 // rotateSecrets makes the configured key of this node the one in use, where every member holds it.
-func (n *Node) rotateSecrets(ctx context.Context, by authapi.Operator, force bool) (RotatedSecrets, error) {
-	n.secretsKeys.Lock()
-	defer n.secretsKeys.Unlock()
-	if err := n.upToDate(ctx); err != nil {
+func (ks *rotation) rotateSecrets(ctx context.Context, by authapi.Operator, force bool) (RotatedSecrets, error) {
+	ks.secretsKeys.Lock()
+	defer ks.secretsKeys.Unlock()
+	if err := ks.replica.upToDate(ctx); err != nil {
 		return RotatedSecrets{}, err
 	}
-	n.takeUpSecretsKey()
-	ring := n.sealer.current()
+	ks.takeUpSecretsKey()
+	ring := ks.sealer.current()
 	configured, inUse := ring.configured(), ring.inUse()
 	if configured.name() == inUse.name() {
 		return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict",
 			"secrets are sealed under this node's first key already; put a new one into secrets.key_file and the present one into secrets.previous_key_file on every node, and reload them")
 	}
-	members := n.members()
-	for i, h := range n.askMembers(ctx, members) {
+	members := ks.membership.members()
+	for i, h := range ks.membership.askMembers(ctx, members) {
 		id := members[i].ID
 		switch {
 		case h.err != nil && !force:
@@ -194,9 +228,12 @@ func (n *Node) rotateSecrets(ctx context.Context, by authapi.Operator, force boo
 			return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s does not hold the key %s yet", id, configured.name()))
 		}
 	}
-	if err := n.api.RotateSecretsKey(ctx, by, configured.name(), configured.seal); err != nil {
+	if err := ks.api().RotateSecretsKey(ctx, by, configured.name(), configured.seal); err != nil {
 		return RotatedSecrets{}, err
 	}
-	n.log.Info("key for secrets at rest rotated", "component", "secrets", "key", configured.name(), "before", inUse.name())
+	ks.log.Info("key for secrets at rest rotated", "component", "secrets", "key", configured.name(), "before", inUse.name())
 	return RotatedSecrets{Key: configured.name(), Previous: inUse.name()}, nil
 }
+
+// keyMissing reports whether the cluster uses a key that this node does not hold.
+func (ks *rotation) keyMissing() bool { return ks.secretsAmiss.Load() }

@@ -39,6 +39,7 @@ type sealRing struct {
 	sealer int       // index of the one that seals
 }
 
+// sealKey is one key for secrets at rest.
 type sealKey struct {
 	aead cipher.AEAD
 	// fingerprint tells peers whether they hold the same key, and nothing else about it.
@@ -48,6 +49,7 @@ type sealKey struct {
 // name is a key as people see it.
 func (k sealKey) name() string { return keyName(k.fingerprint) }
 
+// keyName returns the name that people see for a key with this fingerprint.
 func keyName(fingerprint []byte) string {
 	return hex.EncodeToString(fingerprint[:min(8, len(fingerprint))])
 }
@@ -122,6 +124,7 @@ func (r *sealRing) fingerprints() [][]byte {
 	return list
 }
 
+// seal encrypts plaintext under this key, bound to purpose.
 func (k sealKey) seal(purpose string, plaintext []byte) ([]byte, error) {
 	out := make([]byte, 1, 1+len(plaintext)+k.aead.Overhead())
 	out[0] = sealVersion

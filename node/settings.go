@@ -3,11 +3,13 @@ package node
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"sluice/authapi"
+	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
 
@@ -21,16 +23,42 @@ type runningSettings struct {
 	problem error
 }
 
+// settingsParts is what newSettings needs. All fields are required.
+type settingsParts struct {
+	Config Config
+	Log    *slog.Logger
+	FSM    *raftfsm.FSM
+	Limits *limits
+	API    func() *authapi.Server // the API's server, which exists before Raft starts
+}
+
 // settings keeps the server of the public API by the newest settings in the log.
 type settings struct {
+	log    *slog.Logger
+	fsm    *raftfsm.FSM
+	limits *limits
+	api    func() *authapi.Server
+
 	mu   sync.Mutex // of whoever changes what runs
 	base Config     // this node's own configuration; redirect targets are reloaded
 	now  atomic.Pointer[runningSettings]
 }
 
+// newSettings chooses what the node starts with: what it went by before it stopped, or something newer.
+func newSettings(p settingsParts) *settings {
+	lv := &settings{
+		log: p.Log, fsm: p.FSM, limits: p.Limits, api: p.API,
+	}
+	lv.base = p.Config
+	next := chooseSettings(p.Config, p.FSM.Settings(), nil)
+	lv.now.Store(next)
+	lv.logSettings(next)
+	return lv
+}
+
 // newestSettings is the version in force, the zero value for none.
-func (n *Node) newestSettings() state.Settings {
-	if kept := n.fsm.Settings(); len(kept) > 0 {
+func (lv *settings) newestSettings() state.Settings {
+	if kept := lv.fsm.Settings(); len(kept) > 0 {
 		return kept[len(kept)-1]
 	}
 	return state.Settings{}
@@ -76,16 +104,8 @@ func (r *runningSettings) isOf(kept []state.Settings) bool {
 	return slices.ContainsFunc(kept, func(s state.Settings) bool { return s.Version == r.version && s.Text == r.text })
 }
 
-// openSettings chooses what the node starts with: what it went by before it stopped, or something newer.
-func (n *Node) openSettings() {
-	n.settings.base = n.cfg
-	next := chooseSettings(n.cfg, n.fsm.Settings(), nil)
-	n.settings.now.Store(next)
-	n.logSettings(next)
-}
-
-func (n *Node) logSettings(s *runningSettings) {
-	log := n.log.With("component", "settings")
+func (lv *settings) logSettings(s *runningSettings) {
+	log := lv.log.With("component", "settings")
 	switch {
 	case s.problem != nil:
 		log.Error("the newest settings do not go with this node's configuration", "newest", s.newest.Version, "running", s.version, "error", s.problem)
@@ -95,36 +115,36 @@ func (n *Node) logSettings(s *runningSettings) {
 }
 
 // takeUpSettings lets the public API go by the newest settings that were applied here. It is cheap where nothing is new.
-func (n *Node) takeUpSettings() {
-	if n.settings.now.Load().newest == n.newestSettings() {
+func (lv *settings) takeUpSettings() {
+	if lv.now.Load().newest == lv.newestSettings() {
 		return
 	}
-	n.settings.mu.Lock()
-	defer n.settings.mu.Unlock()
-	running := n.settings.now.Load()
-	next := chooseSettings(n.settings.base, n.fsm.Settings(), running)
+	lv.mu.Lock()
+	defer lv.mu.Unlock()
+	running := lv.now.Load()
+	next := chooseSettings(lv.base, lv.fsm.Settings(), running)
 	if next.newest == running.newest {
 		return
 	}
 	if next.version != running.version || next.text != running.text {
 		live, err := next.live.Config.apiLive()
 		if err == nil {
-			err = n.api.SetLive(live)
+			err = lv.api().SetLive(live)
 		}
 		if err != nil { // the check of settings has missed something
 			next = &runningSettings{version: running.version, text: running.text, live: running.live, newest: next.newest, problem: err}
 		}
 	}
-	n.settings.now.Store(next)
-	n.logSettings(next)
+	lv.now.Store(next)
+	lv.logSettings(next)
 }
 
 // checkSettings says whether the newest settings are in force here. A node that goes by older ones would limit, route and admit
 // otherwise than the others.
-func (n *Node) checkSettings() authapi.HealthCheck {
+func (lv *settings) checkSettings() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "settings"}
-	n.takeUpSettings() // or a probe in between would find the node unfit
-	switch s := n.settings.now.Load(); {
+	lv.takeUpSettings() // or a probe in between would find the node unfit
+	switch s := lv.now.Load(); {
 	case s.problem != nil:
 		c.Err = fmt.Errorf("version %d runs, for version %d does not go with this node's configuration: %w", s.version, s.newest.Version, firstMistake(s.problem))
 	case s.version > 0:
@@ -143,28 +163,31 @@ func firstMistake(err error) error {
 }
 
 // SettingsVersion is the version of the settings that this node goes by, 0 for its own configuration alone.
-func (n *Node) SettingsVersion() uint64 { return n.settings.now.Load().version }
+func (lv *settings) SettingsVersion() uint64 { return lv.now.Load().version }
 
 // ReloadOAuth takes over the providers and redirect targets of next, which is valid, secrets in files included. Where the settings
 // have redirect targets, those stay in force. Sign-ins under way go on. Nothing is changed on an error.
-func (n *Node) ReloadOAuth(next Config) error {
+func (lv *settings) ReloadOAuth(next Config) error {
 	cfg, err := next.apiOAuth()
 	if err != nil {
 		return fmt.Errorf("reload oauth: %w", err)
 	}
-	n.settings.mu.Lock()
-	defer n.settings.mu.Unlock()
-	base := n.settings.base
+	lv.mu.Lock()
+	defer lv.mu.Unlock()
+	base := lv.base
 	base.OAuth.RedirectURIs = next.OAuth.RedirectURIs
-	running := *n.settings.now.Load()
+	running := *lv.now.Load()
 	if running.live, err = base.withKept(running.version, running.text); err != nil {
 		return fmt.Errorf("reload oauth: %w", err)
 	}
 	cfg.RedirectURIs = slices.Clone(running.live.Config.OAuth.RedirectURIs)
-	if err := n.api.SetOAuth(cfg); err != nil {
+	if err := lv.api().SetOAuth(cfg); err != nil {
 		return fmt.Errorf("reload oauth: %w", err)
 	}
-	n.settings.base = base
-	n.settings.now.Store(&running)
+	lv.base = base
+	lv.now.Store(&running)
 	return nil
 }
+
+// inForce returns the configuration with the settings that are in force.
+func (lv *settings) inForce() Config { return lv.now.Load().live.Config }

@@ -3,10 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net/http"
-
-	"github.com/fxamacker/cbor/v2"
 
 	"sluice/raftfsm/state"
 )
@@ -30,9 +26,8 @@ type settingsReply struct {
 	Mistakes []string `cbor:"1,keyasint"`
 }
 
-func (p *peerCalls) serveSettings(req settingsRequest) (settingsReply, error) {
-	n := (*Node)(p)
-	_, err := n.settingsBase().withSettings(clipText(req.Source, maxSettingsSource), req.Text)
+func (lv *settings) serveSettings(_ context.Context, _ string, req settingsRequest) (settingsReply, error) {
+	_, err := lv.settingsBase().withSettings(clipText(req.Source, maxSettingsSource), req.Text)
 	var wrong *ConfigError
 	if !errors.As(err, &wrong) {
 		return settingsReply{}, err
@@ -45,35 +40,32 @@ func (p *peerCalls) serveSettings(req settingsRequest) (settingsReply, error) {
 }
 
 // settingsBase is this node's own configuration as it is now.
-func (n *Node) settingsBase() Config {
-	n.settings.mu.Lock()
-	defer n.settings.mu.Unlock()
-	return n.settings.base
+func (lv *settings) settingsBase() Config {
+	lv.mu.Lock()
+	defer lv.mu.Unlock()
+	return lv.base
 }
 
-// checkSettings asks a peer whether settings go with its configuration. errNoSuchCall: it is older than that question.
-func (c *rpcClient) checkSettings(ctx context.Context, target string, req settingsRequest) (settingsReply, error) {
-	var reply settingsReply
-	body, err := cbor.Marshal(req)
-	if err != nil {
-		return reply, fmt.Errorf("%w: %w", errNotSent, err)
-	}
-	text, err := c.call(ctx, target, http.MethodPost, pathSettings, body, maxSettingsAnswer)
-	if err != nil {
-		return reply, err
-	}
-	if err := rpcDecoding.Unmarshal(text, &reply); err != nil {
-		return reply, fmt.Errorf("call peer: %w", err)
-	}
-	return reply, nil
+// callCheck asks a peer whether settings go with its configuration. errNoSuchCall: it is older than that question.
+func callCheck(ctx context.Context, c *rpcClient, target string, req settingsRequest) (settingsReply, error) {
+	return callPeer[settingsReply](ctx, c, target, pathSettings, req, maxSettingsAnswer)
 }
 
 const pathSettings = "/v1/settings"
 
-func (p *peerCalls) serveApplied(ctx context.Context, index uint64) error {
-	if err := p.fsm.WaitApplied(ctx, index); err != nil {
+func (lv *settings) serveApplied(ctx context.Context, index uint64) error {
+	if err := lv.fsm.WaitApplied(ctx, index); err != nil {
 		return err
 	}
-	(*Node)(p).takeUpSettings() // whoever waits for a change wants it to be in force
+	lv.takeUpSettings() // whoever waits for a change wants it to be in force
 	return nil
+}
+
+// register adds the calls of this package to the server for peers.
+func (lv *settings) register(s *rpcServer) {
+	s.handleApplied(lv.serveApplied)
+	handleCall(s, pathSettings, maxSettingsRequest, lv.serveSettings)
+	handleCall(s, pathExplain, maxExplainRequest, func(_ context.Context, _ string, req explainRequest) (explainReply, error) {
+		return lv.explainHere(req)
+	})
 }

@@ -58,3 +58,15 @@ func TestSettings_KeptTemplatesStayInForce(t *testing.T) {
 		t.Errorf("the API does not take them: %v", err)
 	}
 }
+
+func TestChangesText_IsBounded(t *testing.T) {
+	t.Parallel()
+	long := make([]SettingChange, 100)
+	for i := range long {
+		text := strings.Repeat("x", 50)
+		long[i] = SettingChange{Key: fmt.Sprint("key", i), To: &text}
+	}
+	if text := changesText(long); len(text) > maxChangesText+30 || !strings.HasSuffix(text, " more") {
+		t.Errorf("%d bytes: %q", len(text), text)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"strings"
 	"sync"
@@ -14,30 +15,59 @@ import (
 	"sluice/raftfsm/state"
 )
 
+// settingsEditorParts is what newSettingsEditor needs. All fields are required.
+type settingsEditorParts struct {
+	Self       string // this node's id
+	Log        *slog.Logger
+	Network    *peerNetwork
+	Replica    *replica
+	Membership *clusterMembers
+	Settings   *settings
+	API        func() *authapi.Server // the API's server, which exists before Raft starts
+}
+
+// settingsEditor changes the settings of the whole cluster. It is safe for concurrent use.
+type settingsEditor struct {
+	self       string
+	log        *slog.Logger
+	network    *peerNetwork
+	replica    *replica
+	membership *clusterMembers
+	settings   *settings
+	api        func() *authapi.Server
+}
+
+// newSettingsEditor returns an editor that works through this node.
+func newSettingsEditor(p settingsEditorParts) *settingsEditor {
+	return &settingsEditor{
+		self: p.Self, log: p.Log, network: p.Network, replica: p.Replica, membership: p.Membership, settings: p.Settings, api: p.API,
+	}
+}
+
 // settingsReadBound is how long a look at the settings waits to see what other nodes acknowledged before.
 const settingsReadBound = 500 * time.Millisecond
 
 // catchUpToSettings lets what is read next show what was acknowledged on any node before. It is an attempt: a cluster without a
 // leader answers from what this node knows.
-func (n *Node) catchUpToSettings(ctx context.Context) {
+func (e *settingsEditor) catchUpToSettings(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, settingsReadBound)
 	defer cancel()
-	if err := (*apiCluster)(n).CatchUp(ctx); err != nil {
-		n.log.Debug("settings read without catching up", "component", "settings", "error", err)
+	if err := e.replica.freshness.catchUp(ctx); err != nil {
+		e.log.Debug("settings read without catching up", "component", "settings", "error", err)
 	}
-	n.takeUpSettings()
+	e.settings.takeUpSettings()
 }
 
 // proposeSettings makes text the settings of the cluster, where expected is still the newest version, and returns once this node goes
 // by them. restores is the version that a rollback brings back, nil for none.
-func (n *Node) proposeSettings(ctx context.Context, by authapi.Operator, source, text string, expected uint64, restores *uint64) (SettingsApplied, error) {
+func (e *settingsEditor) proposeSettings(ctx context.Context, by authapi.Operator, source, text string, expected uint64, restores *uint64) (SettingsApplied, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	if err := (*apiCluster)(n).CatchUp(ctx); err != nil {
+	if err := e.replica.freshness.catchUp(ctx); err != nil {
 		return SettingsApplied{}, err
 	}
-	n.takeUpSettings()
-	plan, err := n.planSettings(source, text)
+	e.settings.takeUpSettings()
+	plan, err := e.settings.planSettings(source, text)
 	if err != nil {
 		return SettingsApplied{}, err
 	}
@@ -48,7 +78,7 @@ func (n *Node) proposeSettings(ctx context.Context, by authapi.Operator, source,
 	if plan.Same {
 		return out, nil
 	}
-	unheard, err := n.askSettings(ctx, source, text)
+	unheard, err := e.askSettings(ctx, source, text)
 	if err != nil {
 		return out, err
 	}
@@ -57,31 +87,31 @@ func (n *Node) proposeSettings(ctx context.Context, by authapi.Operator, source,
 	if restores != nil {
 		s.Rollback, s.Restores = true, *restores
 	}
-	if err := n.api.PutSettings(ctx, by, s, changesText(plan.Changes)); err != nil {
+	if err := e.api().PutSettings(ctx, by, s, changesText(plan.Changes)); err != nil {
 		var refusal *state.Refusal
 		if errors.As(err, &refusal) && refusal.Code == state.CodeConflict {
-			n.catchUpToSettings(ctx)
-			return out, errSettingsMoved(n.newestSettings().Version, expected)
+			e.catchUpToSettings(ctx)
+			return out, errSettingsMoved(e.settings.newestSettings().Version, expected)
 		}
 		return out, err
 	}
-	n.takeUpSettings()
+	e.settings.takeUpSettings()
 	out.Version, out.Applied = s.Version, true
 	return out, nil
 }
 
 // askSettings lets every other member check settings before they are proposed. One that does not answer is a note and no refusal: a
 // cluster must take settings while a node is down.
-func (n *Node) askSettings(ctx context.Context, source, text string) (notes []string, err error) {
+func (e *settingsEditor) askSettings(ctx context.Context, source, text string) (notes []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	members, names := n.members(), n.nodeNames()
+	members, names := e.membership.members(), e.membership.nodeNames()
 	replies, errs := make([]settingsReply, len(members)), make([]error, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
-		if m.ID != n.data.NodeID {
+		if m.ID != e.self {
 			wg.Go(func() {
-				replies[i], errs[i] = n.rpc.checkSettings(ctx, m.ID, settingsRequest{Source: source, Text: text})
+				replies[i], errs[i] = callCheck(ctx, e.network.client, m.ID, settingsRequest{Source: source, Text: text})
 			})
 		}
 	}

@@ -4,9 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
-
-	"github.com/fxamacker/cbor/v2"
 
 	"sluice/limiter"
 	"sluice/raftfsm/state"
@@ -28,6 +25,7 @@ type explainRequest struct {
 	RequestID string `cbor:"71,keyasint,omitempty"`
 }
 
+// explainedBucket is one bucket of an explainRequest, with its rule.
 type explainedBucket struct {
 	Bucket []byte `cbor:"1,keyasint"` // 16 bytes
 	// Limit, Window, Algorithm and Burst are the rule; a window of 0 stands for the one that the node counts by.
@@ -47,14 +45,14 @@ type explainReply struct {
 }
 
 // explainHere tells how buckets stand on this node.
-func (n *Node) explainHere(req explainRequest) (explainReply, error) {
+func (lv *settings) explainHere(req explainRequest) (explainReply, error) {
 	if len(req.Buckets) > maxExplained {
 		return explainReply{}, &refusedError{reason: fmt.Sprintf("at most %d buckets", maxExplained)}
 	}
 	if req.RequestID != "" {
-		return n.refusedHere(req.RequestID)
+		return lv.refusedHere(req.RequestID)
 	}
-	l := n.limits.limiter.Load()
+	l := lv.limits.current()
 	if l == nil {
 		return explainReply{}, state.ErrUnavailable
 	}
@@ -70,28 +68,16 @@ func (n *Node) explainHere(req explainRequest) (explainReply, error) {
 		}
 		e.Cells = e.Cells[:min(len(e.Cells), maxExplainedPeers)]
 		e.Peers = e.Peers[:min(len(e.Peers), maxExplainedPeers)]
-		reply.Buckets[i], reply.LastRefused[i] = &e, n.api.LastRefused(e.Bucket)
+		reply.Buckets[i], reply.LastRefused[i] = &e, lv.api().LastRefused(e.Bucket)
 	}
 	return reply, nil
 }
 
-func (p *peerCalls) serveExplain(req explainRequest) (explainReply, error) {
-	return (*Node)(p).explainHere(req)
-}
-
-// explain asks a peer how buckets stand there.
-func (c *rpcClient) explain(ctx context.Context, target string, req explainRequest) (explainReply, error) {
-	var reply explainReply
-	body, err := cbor.Marshal(req)
-	if err != nil {
-		return reply, fmt.Errorf("%w: %w", errNotSent, err)
-	}
-	text, err := c.call(ctx, target, http.MethodPost, pathExplain, body, maxExplainedAnswer)
+// callExplain asks a peer how buckets stand there.
+func callExplain(ctx context.Context, c *rpcClient, target string, req explainRequest) (explainReply, error) {
+	reply, err := callPeer[explainReply](ctx, c, target, pathExplain, req, maxExplainedAnswer)
 	if err != nil {
 		return reply, err
-	}
-	if err := rpcDecoding.Unmarshal(text, &reply); err != nil {
-		return reply, fmt.Errorf("call peer: %w", err)
 	}
 	if len(reply.Buckets) != len(req.Buckets) {
 		return reply, fmt.Errorf("call peer: %d answers to %d questions", len(reply.Buckets), len(req.Buckets))
@@ -102,8 +88,8 @@ func (c *rpcClient) explain(ctx context.Context, target string, req explainReque
 const pathExplain = "/v1/limits"
 
 // refusedHere tells what this node remembers of refused requests with an id.
-func (n *Node) refusedHere(id string) (reply explainReply, err error) {
-	for _, entry := range n.api.RefusedRequests(id) {
+func (lv *settings) refusedHere(id string) (reply explainReply, err error) {
+	for _, entry := range lv.api().RefusedRequests(id) {
 		text, err := json.Marshal(entry)
 		if err != nil {
 			return reply, err

@@ -14,6 +14,15 @@ type limits struct {
 	now     func() time.Time
 }
 
+// newLimits returns limits without a limiter. now is the node's uncorrected clock.
+func newLimits(now func() time.Time) *limits { return &limits{now: now} }
+
+// set lets a limiter decide from now on.
+func (l *limits) set(lim *limiter.Limiter) { l.limiter.Store(lim) }
+
+// current returns the limiter, or nil before it is open.
+func (l *limits) current() *limiter.Limiter { return l.limiter.Load() }
+
 // Bucket implements authapi.Limits. Without a limiter it is the zero id, which Take and Peek do not decide about later
 // either.
 func (l *limits) Bucket(policy string, rule limiter.Rule, subject []byte) limiter.BucketID {
@@ -85,17 +94,17 @@ func (l *limits) undecided(c limiter.Charge) limiter.Verdict {
 }
 
 // tellLimiter hands on what the replicated state says about shares and resets, if the limiter is there.
-func (n *Node) tellLimiter() {
-	if l := n.limits.limiter.Load(); l != nil {
-		l.SetState(n.limiterNow())
+func (lv *settings) tellLimiter() {
+	if l := lv.limits.current(); l != nil {
+		l.SetState(lv.limiterNow())
 	}
 }
 
 // limiterNow is what the replicated state says about shares and resets. All settings from before its horizon in the log are in force
 // here when it returns: so no window that begins after that horizon is opened by an older limit.
-func (n *Node) limiterNow() limiter.State {
-	s := limiterState(n.fsm.Limiter(), n.fsm.Resets())
-	n.takeUpSettings()
+func (lv *settings) limiterNow() limiter.State {
+	s := limiterState(lv.fsm.Limiter(), lv.fsm.Resets())
+	lv.takeUpSettings()
 	return s
 }
 

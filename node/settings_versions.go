@@ -55,6 +55,7 @@ type SettingsApplied struct {
 	Applied bool `json:"applied"`
 }
 
+// settingsSource checks the name that an operator gave a document. An empty name becomes "settings".
 func settingsSource(source string) (string, error) {
 	switch {
 	case source == "":
@@ -65,6 +66,7 @@ func settingsSource(source string) (string, error) {
 	return source, nil
 }
 
+// settingsVersion describes stored settings without their text.
 func settingsVersion(s state.Settings) SettingsVersion {
 	digest := sha256.Sum256([]byte(s.Text))
 	v := SettingsVersion{Version: s.Version, SHA256: hex.EncodeToString(digest[:]), Bytes: len(s.Text), Address: s.Address}
@@ -77,8 +79,9 @@ func settingsVersion(s state.Settings) SettingsVersion {
 	return v
 }
 
-func (n *Node) settingsStatus(s state.Settings) Settings {
-	running := n.settings.now.Load()
+// settingsStatus describes a version, and says which version is in force on this node.
+func (lv *settings) settingsStatus(s state.Settings) Settings {
+	running := lv.now.Load()
 	out := Settings{SettingsVersion: settingsVersion(s), Text: s.Text, Running: running.version}
 	if running.problem != nil {
 		out.Problem = running.problem.Error()
@@ -87,8 +90,8 @@ func (n *Node) settingsStatus(s state.Settings) Settings {
 }
 
 // keptSettings finds a version; 0, that of before the first, is always there.
-func (n *Node) keptSettings(version uint64) (state.Settings, error) {
-	kept := n.fsm.Settings()
+func (lv *settings) keptSettings(version uint64) (state.Settings, error) {
+	kept := lv.fsm.Settings()
 	for _, s := range kept {
 		if s.Version == version {
 			return s, nil
@@ -105,13 +108,13 @@ func (n *Node) keptSettings(version uint64) (state.Settings, error) {
 }
 
 // planSettings checks a document and says what applying it would change.
-func (n *Node) planSettings(source, text string) (SettingsPlan, error) {
-	base := n.settingsBase()
+func (lv *settings) planSettings(source, text string) (SettingsPlan, error) {
+	base := lv.settingsBase()
 	next, err := base.withSettings(source, text)
 	if err != nil {
 		return SettingsPlan{}, settingsProblem(err)
 	}
-	running, newest := n.settings.now.Load(), n.newestSettings()
+	running, newest := lv.now.Load(), lv.newestSettings()
 	fresh := slices.DeleteFunc(slices.Clone(next.Sections), func(s string) bool { return slices.Contains(running.live.Sections, s) })
 	plan := SettingsPlan{
 		Version: newest.Version, Same: newest.Version > 0 && newest.Text == text,

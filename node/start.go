@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"net/http"
 	"os"
 	"slices"
 	"sync"
@@ -44,65 +43,48 @@ import (
 
 // Node is one running node. All methods are safe for concurrent use.
 type Node struct {
-	cfg       Config
-	opts      options
-	log       *slog.Logger
-	discovery discovery
+	cfg     Config
+	opts    options
+	log     *slog.Logger
+	files   openFiles
+	process []byte // random, of this process
 
-	data      *dataDir
-	keys      clusterKeys
-	sealer    *Sealer
-	creds     PeerCredentials
-	peerFiles *fileCredentials // nil where certificates are derived from the cluster secret
-	book      *addressBook
-	clocks    *clocks
-	time      *clusterTime
-	files     openFiles
-	storage   *storage
-	// standBack is set while this node may not lead; see consensus.retire.
-	standBack atomic.Bool
-	fsm       *raftfsm.FSM
-	gossip    *gossip
-	peers     *peerListener
-	rpcServer *http.Server
-	rpc       *rpcClient
-	dialer    *dialer
-	api       *authapi.Server
-	tracing   *tracing.Tracing    // nil where nothing is traced
-	hashing   *hashworker.Process // nil: in this process
-	admin     *adminServer
-	limits    limits
-	probation probation
-	settings  settings
-	keyring   keyring
+	// The rooms. They are set while Open runs and never change afterwards.
+	clocks     *clocks
+	time       *clusterTime
+	limits     *limits
+	keys       clusterKeys
+	sealer     *Sealer
+	data       *dataDir
+	network    *peerNetwork
+	heir       *heir
+	storage    *storage
+	fsm        *raftfsm.FSM
+	tracing    *tracing.Tracing // nil where nothing is traced
+	settings   *settings
+	replica    *replica
+	gossip     *gossip
+	keyring    *keyring
+	membership *clusterMembers
+	departure  *departure
+	rotation   *rotation
+	archive    *archive
+	cluster    *apiCluster
+	hashing    *hashworker.Process // nil: in this process
+	api        *authapi.Server
+	admin      *adminServer // nil if that listener is off
+
 	// certificates is the public listener's, grpcCertificates that of the listener for gRPC, adminCertificates the operators'; nil for
 	// plain HTTP.
 	certificates, grpcCertificates, adminCertificates *certificates
 	// grpc answers on grpcListener; both are nil where that is off, as is the other where that is.
 	grpc                             *grpcapi.Server
 	grpcListener, gubernatorListener net.Listener
-	proposer                         *proposer
-	freshness                        *freshness
-	barriers                         *barriers
-	backingUp                        *slots // for those who read everything
-	calls                            *slots // of peers
-	importing                        *slots // accounts, by operators
-	schedule                         *backupSchedule
-	levels                           sync.Mutex // held while the cluster's level is raised, and while a node is taken in
-	reloads                          reloads
-	restoring                        sync.Mutex  // held while a backup is taken in; one at a time
-	secretsAmiss                     atomic.Bool // the key for secrets at rest that is in use is not held here
-	secretsKeys                      sync.Mutex  // held while the keys for secrets at rest are exchanged or rotated
-	former                           *former
-	joiner                           *joiner
+	httpAddress                      net.Addr
 
-	peerAddress string
-	process     []byte // random, of this process
-	httpAddress net.Addr
-
-	consensus atomic.Pointer[consensus]
-	formedID  atomic.Pointer[string]
-	draining  atomic.Bool
+	formedID atomic.Pointer[string]
+	draining atomic.Bool
+	reloads  reloads
 
 	ctx    context.Context // ends with Close or a failure; its cause is the failure
 	cancel context.CancelCauseFunc
@@ -110,8 +92,6 @@ type Node struct {
 	ready  chan struct{}
 	once   onceIn
 
-	leaving   leaving
-	heir      *heir
 	serveOnce sync.Once
 	stopErr   error
 	drainOnce sync.Once
@@ -138,20 +118,13 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 	if o.logger == nil {
 		o.logger = NewLogger(cfg.Log, os.Stderr)
 	}
-	n := &Node{
-		cfg: cfg, opts: o, log: o.logger,
-		discovery: discovery{resolver: o.resolver},
-		book:      newAddressBook(), clocks: newClocks(o.clock),
-		ready: make(chan struct{}), leaving: leaving{start: make(chan leaveRequest, 1)}, backingUp: newSlots(maxBackups), calls: newSlots(maxServedCalls), importing: newSlots(maxImports),
-	}
+	n := &Node{cfg: cfg, opts: o, log: o.logger, clocks: newClocks(o.clock), limits: newLimits(o.clock), ready: make(chan struct{})}
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	process := newRequestID()
 	n.process = process[:]
 	n.time = newClusterTime(o.clock, n.clocks, max(time.Duration(cfg.Limits.MaxClockSkew), time.Millisecond))
 	n.opts.clock = n.time.now
-	n.limits.now = o.clock
 	n.reloads.running, n.reloads.taken = cfg, o.clock()
-	n.schedule = &backupSchedule{n: n, config: cfg.Backup, began: o.clock()}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, n.Close())
@@ -172,28 +145,15 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 		return nil, err
 	}
 	n.wg.Go(func() { n.storage.watchSpace(n.ctx) })
-	n.clocks.log = n.fsm.Time
+	n.clocks.setLog(n.fsm.Time)
 	n.wg.Go(func() { n.time.run(n.ctx) })
-	n.wg.Go(func() { n.watchOffice(n.ctx) })
-	n.wg.Go(func() { n.collectValueLog(n.ctx) })
-	n.proposer = newProposer(n.data.NodeID, n.consensus.Load, &forwarder{
-		base: n.ctx,
-		many: func(ctx context.Context, leader string, envelopes [][]byte) ([]forwardReply, error) {
-			return n.rpc.forwards(ctx, leader, envelopes)
-		},
-		one: func(ctx context.Context, leader string, envelope []byte) (state.Result, error) {
-			return n.rpc.forward(ctx, leader, envelope)
-		},
-	}, n.opts.clock)
-	n.proposer.standby, n.proposer.admit = n.storage.retired, n.storage.admit
-	n.freshness = newFreshness(n.confirm, n.fsm.WaitApplied, time.Duration(cfg.Auth.MaxStaleness))
-	n.barriers = newBarriers(func(ctx context.Context, cmd state.Command) (state.Result, error) {
-		k := n.consensus.Load()
-		if k == nil {
-			return state.Result{}, errNotLeader
-		}
-		return k.proposeHere(ctx, n.opts.clock(), cmd)
+	n.replica = newReplica(replicaParts{
+		Self: n.data.NodeID, MaxStaleness: time.Duration(n.cfg.Auth.MaxStaleness), Log: n.log, Time: n.time, FSM: n.fsm,
+		Storage: n.storage, Network: n.network, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,
+		Abdicate: func(ctx context.Context) error { return n.membership.handOver(ctx, "", spaceEnough) },
 	})
+	n.wg.Go(func() { n.replica.watchOffice(n.ctx) })
+	n.wg.Go(func() { n.replica.collectValueLog(n.ctx) })
 	if err := ctx.Err(); err != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -238,11 +198,15 @@ func (n *Node) openStores() error {
 	for _, note := range n.cfg.secretFileNotes() {
 		n.log.Warn("a secret is open to others", "component", "secrets", "problem", note)
 	}
-	if err := n.openPeerCredentials(); err != nil {
+	n.network, err = newNetwork(networkConfig{
+		Self: PeerIdentity{NodeID: n.data.NodeID, Cluster: n.cfg.Cluster}, Keys: n.keys, Peer: n.cfg.Peer, Clocks: n.clocks,
+		Resolver: n.opts.resolver, ClusterID: n.clusterID, OtherCluster: n.otherCluster, Log: n.log.With("component", "peer"),
+	})
+	if err != nil {
 		return err
 	}
 	n.heir, err = newHeir(n.data, func(leaver string, list [32]byte, r io.Reader) error {
-		return n.limits.limiter.Load().StoreBequest(leaver, list, r)
+		return n.limits.current().StoreBequest(leaver, list, r)
 	})
 	if err != nil {
 		return err
@@ -272,39 +236,33 @@ func (n *Node) openStores() error {
 	if err := n.openTracing(); err != nil {
 		return err
 	}
-	n.openSettings()
+	n.settings = newSettings(settingsParts{
+		Config: n.cfg, Log: n.log, FSM: n.fsm, Limits: n.limits, API: n.publicAPI,
+	})
 	return nil
 }
 
 // listen opens all listeners and serves on them.
 func (n *Node) listen() error {
 	var err error
-	n.gossip, err = listenGossip(n.data.NodeID, n.cfg.Gossip.Listen, n.cfg.Gossip.Advertise, n.discovery, n.clocks, n.log)
+	n.gossip, err = listenGossip(n.data.NodeID, n.cfg.Gossip.Listen, n.cfg.Gossip.Advertise, n.network.discovery, n.network.client.connectedTo, n.clocks, n.log)
 	if err != nil {
 		return err
 	}
-	n.gossip.connected = n.connectedTo
-	peerLog := n.log.With("component", "peer")
 	if n.opts.peer == nil {
 		if n.opts.peer, err = net.Listen("tcp", n.cfg.Peer.Listen); err != nil {
 			return fmt.Errorf("listen for peers: %w", err)
 		}
 	}
-	if n.peerAddress, err = advertised(n.cfg.Peer.Advertise, n.opts.peer.Addr(), "peer"); err != nil {
+	address, err := advertised(n.cfg.Peer.Advertise, n.opts.peer.Addr(), "peer")
+	if err != nil {
 		return err
 	}
-	n.dialer = newDialer(n.creds, n.book.peer, n.opts.resolver, peerLog)
-	n.rpc = &rpcClient{
-		http: newRPCClient(n.dialer), clusterID: n.clusterID, clocks: n.clocks, identity: n.creds.Identity, otherCluster: n.otherCluster,
-		self: nodeAddr{ID: n.data.NodeID, Peer: n.peerAddress, Gossip: n.gossip.address},
-	}
-	n.newFormer(peerLog)
-	n.peers = newPeerListener(n.opts.peer, n.creds, n.clusterID(), peerLog)
-	n.watchPeerFiles()
-	n.rpcServer = newRPCServer((*peerCalls)(n), n.creds, n.calls, n.tracer(), peerLog)
-	n.wg.Go(func() { n.rpcServer.Serve(n.peers.listener(n.peers.rpc, advertisedAddr(n.peerAddress))) })
+	n.network.advertise(address, n.gossip.address)
+	n.makeRooms()
+	n.network.serve(n.ctx, n.opts.peer, n.peerCalls(), n.wg.Go)
 
-	config, err := n.apiConfig()
+	apiConfig, err := n.apiConfig()
 	if err != nil {
 		return err
 	}
@@ -312,11 +270,11 @@ func (n *Node) listen() error {
 		if n.certificates, err = openCertificates("http", h.TLSCert, h.TLSKey, "", n.log.With("component", "tls")); err != nil {
 			return err
 		}
-		config.TLS = n.certificates.config()
+		apiConfig.TLS = n.certificates.config()
 		n.wg.Go(func() { watchFiles(n.ctx, n.certificates.reload) })
 	}
-	n.startHashing(&config)
-	if n.api, err = authapi.New(config); err != nil {
+	n.startHashing(&apiConfig)
+	if n.api, err = authapi.New(apiConfig); err != nil {
 		return err
 	}
 	if err := n.listenGRPC(); err != nil { // before the admin listener, whose metrics tell of it
@@ -336,13 +294,13 @@ func (n *Node) listen() error {
 			n.fail(err)
 		}
 	})
-	n.log.Info("listening", "http", n.httpAddress.String(), "tls", n.certificates != nil, "peer", n.peerAddress, "gossip", n.gossip.address)
+	n.log.Info("listening", "http", n.httpAddress.String(), "tls", n.certificates != nil, "peer", n.network.self().Peer, "gossip", n.gossip.address)
 	return nil
 }
 
 // form brings this node into its cluster and starts what rests on it. It owns every loop it starts: they end with ctx.
 func (n *Node) form(ctx context.Context) error {
-	found, err := n.findCluster(ctx)
+	found, err := n.membership.findCluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -350,68 +308,35 @@ func (n *Node) form(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if found.formation != nil {
-		n.book.setServers(found.formation.Members)
+	if err := n.membership.prepare(ctx, found); err != nil {
+		return err
 	}
-	if found.member {
-		n.refreshBook()
-		if _, err := n.findTwin(ctx); err != nil {
-			return err
-		}
-	}
-	n.peers.setCluster(found.clusterID)
-	k, err := openConsensus(consensusConfig{
-		self: n.data.NodeID, dir: dir, raft: n.cfg.Raft,
-		stream:    &streamLayer{protoListener: n.peers.listener(n.peers.raft, advertisedAddr(n.peerAddress)), dialer: n.dialer, standBack: &n.standBack, proto: raftProto(found.clusterID)},
-		fsm:       n.fsm,
-		log:       n.log,
-		fatal:     n.opts.fatal,
-		bootstrap: found.bootstrap,
-		member:    found.member,
-		may:       n.mayCommit,
-		time:      n.time,
-		storage:   n.storage, wrap: n.opts.logs,
-		cut: func(peer string) { n.dialer.cut(raftProto(found.clusterID), peer) }, end: n.fail, standBack: &n.standBack,
-		hangUp: n.peers.hangUp, room: n.roomAt,
+	k, err := n.replica.start(startConfig{
+		ClusterID: found.clusterID, Dir: dir, Raft: n.cfg.Raft, Bootstrap: found.bootstrap, Member: found.member,
+		May: n.membership.mayCommit, Fatal: n.opts.fatal, Wrap: n.opts.logs,
 	})
 	if err != nil {
 		return n.data.lost(err)
 	}
-	n.consensus.Store(k)
 	n.formedID.Store(&found.clusterID)
 	if found.bootstrap != nil {
 		if err := n.data.setMembership(found.clusterID, n.opts.clock(), true); err != nil {
 			return err
 		}
 	}
-	n.refreshBook()
+	n.membership.refreshBook()
 	n.wg.Go(func() { n.followState(ctx) })
-	n.wg.Go(func() { n.barriers.run(ctx) })
-	n.wg.Go(func() { n.freshness.run(ctx) })
+	n.wg.Go(func() { n.replica.barriers.run(ctx) })
+	n.wg.Go(func() { n.replica.freshness.run(ctx) })
 	if err := n.startGossip(ctx, found.clusterID, found.joining); err != nil {
 		return err
 	}
-	o := &office{
-		self: n.data.NodeID, k: k, barriers: n.barriers, gossip: n.gossip, clocks: n.clocks,
-		lease: time.Duration(n.cfg.Limits.Lease), deadAfter: time.Duration(n.cfg.Limits.DeadAfter),
-		maxSkew: time.Duration(n.cfg.Limits.MaxClockSkew), keep: max(minRosterKeep, 2*longestWindow),
-		now: n.opts.clock, maintain: n.maintain(k),
-		probation: &n.probation, record: n.record, abdicate: func(ctx context.Context) error { return n.handOver(ctx, "", spaceLow) },
-		cleaner: cleaner{
-			after: time.Duration(n.cfg.Membership.DeadServerCleanup), minVoters: n.cfg.Membership.MinVoters,
-			dead: func(id string) time.Duration { return n.deadFor(k, id) },
-		},
-		log: n.log.With("component", "leader"),
-	}
-	n.wg.Go(func() { o.run(ctx) })
-	n.wg.Go(func() { n.announce(ctx) })
-	n.wg.Go(func() { n.rediscover(ctx) })
-	n.wg.Go(func() { n.watchRemoval(ctx, k) })
-	n.wg.Go(func() { n.leaveLoop(ctx) })
+	n.membership.start(ctx, k, n.departure.begun)
+	n.wg.Go(func() { n.endAfterLeaving(ctx) })
 	if n.cfg.Backup.Dir != "" {
-		n.wg.Go(func() { n.schedule.run(ctx) })
+		n.wg.Go(func() { n.archive.run(ctx) })
 	}
-	if err := n.finishJoin(ctx, k, found); err != nil {
+	if err := n.membership.finishJoin(ctx, k, found); err != nil {
 		return err
 	}
 	return n.startLimiter(ctx)
@@ -428,11 +353,11 @@ func (n *Node) followState(ctx context.Context) {
 	})
 	defer cancel()
 	for {
-		n.tellLimiter()
-		n.takeUpSettings()
-		n.takeUpSecretsKey()
-		n.takeUpKeyring()
-		n.refreshBook()
+		n.settings.tellLimiter()
+		n.settings.takeUpSettings()
+		n.rotation.takeUpSecretsKey()
+		n.keyring.takeUpKeyring()
+		n.membership.refreshBook()
 		select {
 		case <-wake:
 		case <-ctx.Done():
@@ -449,20 +374,22 @@ func (n *Node) startLimiter(ctx context.Context) error {
 			return fmt.Errorf("read cluster secrets: %w", err)
 		}
 		if secrets != nil {
-			if err := n.onFreshState(ctx, n.api.CheckSecrets); err != nil {
+			if err := n.replica.onFreshState(ctx, n.api.CheckSecrets); err != nil {
 				return fmt.Errorf("%w; put it into secrets.previous_key_file: `sluice secret status` at another node names it", err)
 			}
 			l, err := n.openLimiter(secrets)
 			if err != nil {
 				return err
 			}
-			l.SetState(n.limiterNow())
-			receive := l.Receive
-			n.gossip.receive.Store(&receive)
-			n.limits.limiter.Store(l)
+			l.SetState(n.settings.limiterNow())
+			n.gossip.setReceiver(l.Receive)
+			n.limits.set(l)
 			// The state may have moved between the reading and the publishing: from here on followState sees to it.
-			n.tellLimiter()
-			n.resumeLeaving(l)
+			n.settings.tellLimiter()
+			if l.Leaving() {
+				n.draining.Store(true)
+				n.departure.resumeLeaving(ctx)
+			}
 			return nil
 		}
 		// Only the first leader of a new cluster is waited for.
@@ -529,21 +456,19 @@ func (n *Node) AdminAddr() net.Addr {
 }
 
 // PeerAddress is the advertised host:port of the peer listener.
-func (n *Node) PeerAddress() string { return n.peerAddress }
+func (n *Node) PeerAddress() string { return n.network.self().Peer }
 
 // GossipAddress is the advertised host:port of the gossip listener.
 func (n *Node) GossipAddress() string { return n.gossip.address }
 
 // LeaderID is the id of the node that leads as far as this one knows, "" for none.
-func (n *Node) LeaderID() string {
-	if k := n.consensus.Load(); k != nil {
-		return k.leader()
-	}
-	return ""
-}
+func (n *Node) LeaderID() string { return n.replica.LeaderID() }
+
+// SettingsVersion is the version of the settings that this node goes by, 0 for its own configuration alone.
+func (n *Node) SettingsVersion() uint64 { return n.settings.SettingsVersion() }
 
 // Cluster is what the handlers of the public API use of the node.
-func (n *Node) Cluster() authapi.Cluster { return (*apiCluster)(n) }
+func (n *Node) Cluster() authapi.Cluster { return n.cluster }
 
 // State is this node's view of the replicated state.
 func (n *Node) State() *raftfsm.View { return n.fsm.View() }

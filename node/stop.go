@@ -28,7 +28,7 @@ func (n *Node) Drain(ctx context.Context) error {
 		errs := []error{n.stopServing(ctx)}
 		timeout, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
-		if err := n.handOver(timeout, "", spaceLow); err != nil {
+		if err := n.membership.handOver(timeout, "", spaceLow); err != nil {
 			n.log.Info("leadership not handed over", "error", err)
 		}
 		if err := n.gossip.leave(); err != nil {
@@ -106,21 +106,14 @@ func (n *Node) Close() error {
 			}
 		}
 		if n.admin != nil {
-			add("close admin listener", n.admin.http.Close())
+			add("close admin listener", n.admin.close())
 		}
-		if n.freshness != nil {
-			n.freshness.close()
+		if n.replica != nil {
+			n.replica.freshness.close()
 		}
 		// Connections go before Raft: its loops must not wait for a peer that does not answer.
-		if n.rpcServer != nil {
-			add("close peer calls", n.rpcServer.Close())
-		}
-		if n.peers != nil {
-			add("close peer listener", n.peers.close())
-		}
-		if n.rpc != nil {
-			n.dialer.close()
-			n.rpc.close()
+		if n.network != nil {
+			errs = append(errs, n.network.close())
 		}
 		if n.storage != nil {
 			n.storage.close() // Raft's end waits for the state, which may wait for room
@@ -131,7 +124,7 @@ func (n *Node) Close() error {
 		if n.gossip != nil {
 			add("close gossip", n.gossip.close())
 		}
-		if l := n.limits.limiter.Load(); l != nil {
+		if l := n.limits.current(); l != nil {
 			add("close limiter", l.Close())
 		}
 		n.closeTracing()
@@ -150,7 +143,26 @@ func (n *Node) Close() error {
 }
 
 func (n *Node) closeConsensus(add func(string, error)) {
-	if k := n.consensus.Load(); k != nil {
+	if n.replica == nil {
+		return
+	}
+	if k := n.replica.running(); k != nil {
 		add("close raft", k.close())
 	}
+}
+
+// endAfterLeaving ends the node once it has left the cluster.
+func (n *Node) endAfterLeaving(ctx context.Context) {
+	if !n.departure.awaitLeave(ctx) {
+		return
+	}
+	if n.admin != nil {
+		// An operator may have asked for it right here, and waits for the answer.
+		ctx, cancel := context.WithTimeout(ctx, closeGrace)
+		defer cancel()
+		if err := n.admin.shutdown(ctx); err != nil {
+			n.log.Debug("admin listener closed with calls under way", "error", err)
+		}
+	}
+	n.fail(errLeft)
 }

@@ -41,6 +41,7 @@ type place struct {
 	environment  bool
 }
 
+// String returns the source, with the line if there is one.
 func (p place) String() string {
 	if p.line > 0 {
 		return fmt.Sprintf("%s:%d", p.source, p.line)
@@ -150,6 +151,7 @@ func (o *origins) forget(key string) {
 	}
 }
 
+// join returns the dotted key of an entry in the table prefix, which is "" for the top level.
 func join(prefix, key string) string {
 	if prefix == "" {
 		return key
@@ -167,6 +169,7 @@ func EnvironmentName(key string) string {
 	return environmentPrefix + strings.ToUpper(strings.Join(splitKey(key), "__"))
 }
 
+// environmentPrefix begins the name of every environment variable that holds a setting.
 const environmentPrefix = "SLUICE_"
 
 // serviceLink matches the variables that Kubernetes sets in every pod for a Service whose name begins with sluice.

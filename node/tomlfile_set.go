@@ -34,6 +34,7 @@ var (
 	secretType   = reflect.TypeFor[Secret]()
 )
 
+// fail notes a mistake at the place where key was set.
 func (s *setter) fail(key, format string, args ...any) {
 	s.mistakes = append(s.mistakes, s.origins.mistake(key, format, args...))
 }
@@ -331,6 +332,7 @@ func fieldNamed(v reflect.Value, name string) (reflect.Value, bool) {
 	return reflect.Value{}, false
 }
 
+// fieldNames returns the names that a struct's fields have in TOML.
 func fieldNames(t reflect.Type) []string {
 	var names []string
 	for i := range t.NumField() {

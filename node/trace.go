@@ -41,14 +41,6 @@ func (n *Node) tracer() trace.Tracer {
 	return n.tracing.Tracer()
 }
 
-// traceStats are all zero where nothing is traced.
-func (n *Node) traceStats() tracing.Stats {
-	if n.tracing == nil {
-		return tracing.Stats{}
-	}
-	return n.tracing.Stats()
-}
-
 // closeTracing sends the last spans.
 func (n *Node) closeTracing() {
 	if n.tracing == nil {

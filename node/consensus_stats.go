@@ -1,0 +1,130 @@
+package node
+
+import (
+	"math"
+	"strconv"
+	"time"
+
+	"sluice/authapi/histogram"
+)
+
+// proposalStats are the figures of this node's writes.
+type proposalStats struct {
+	Done        uint64
+	Unavailable uint64
+	Unknown     uint64
+	Took        histogram.Reading
+	Own         queueCount // writes of this node's clients
+	Forwarded   queueCount // writes that peers have forwarded
+	Barriers    queueCount
+}
+
+// stats returns the current figures.
+func (rp *replica) stats() proposalStats {
+	p := rp.proposer
+	return proposalStats{
+		Done:        p.done.Load(),
+		Unavailable: p.unavailable.Load(),
+		Unknown:     p.unknown.Load(),
+		Took:        p.took.Read(),
+		Own:         p.own.count("proposals"),
+		Forwarded:   p.foreign.count("forwarded"),
+		Barriers:    rp.barriers.count(),
+	}
+}
+
+// raftDurations say how long Raft's work on this node's disk took.
+type raftDurations struct {
+	Appends, Applies, Snapshots, Restores histogram.Reading
+}
+
+// durations returns Raft's durations. They are empty before Raft runs.
+func (rp *replica) durations() raftDurations {
+	if k := rp.running(); k != nil {
+		return k.times.read()
+	}
+	return newRaftTimes().read()
+}
+
+func (t *raftTimes) read() raftDurations {
+	return raftDurations{Appends: t.appends.Read(), Applies: t.applies.Read(), Snapshots: t.snapshots.Read(), Restores: t.restores.Read()}
+}
+
+// leaderChanges returns how many changes of the leader this node has seen.
+func (k *consensus) leaderChanges() int64 { return k.leaderMoves.Load() }
+
+// lastContact returns when the leader was last heard, or the zero time.
+func (k *consensus) lastContact() time.Time { return k.raft.LastContact() }
+
+// logSize returns the bytes of the log's file, and how many of them are free.
+func (k *consensus) logSize() (size, free int64) { return k.store.Size() }
+
+// snapshotIndex returns the index of the last entry in the newest snapshot, or 0.
+func (k *consensus) snapshotIndex() uint64 {
+	index, err := strconv.ParseUint(k.raft.Stats()["last_snapshot_index"], 10, 64)
+	if err != nil {
+		return 0
+	}
+	return index
+}
+
+// VolumeStats describes one watched volume as of the last look.
+type VolumeStats struct {
+	Name          string
+	Space         DiskSpace
+	Level         spaceLevel
+	Low, Critical int64 // the free bytes below which the volume has that level
+}
+
+// read returns how long the operations took that have ended.
+func (o *operations) read() histogram.Reading {
+	r := histogram.Reading{Sum: time.Duration(o.nanos.Load())}
+	for _, bound := range appendBounds {
+		r.Bounds = append(r.Bounds, time.Duration(math.Round(bound*float64(time.Second))))
+	}
+	for i := range o.buckets {
+		r.Counts = append(r.Counts, o.buckets[i].Load())
+	}
+	return r
+}
+
+// diskStats are the figures of a node's disks.
+type diskStats struct {
+	Volumes        []VolumeStats
+	Failed         bool // a store could not be written
+	Appends        histogram.Reading
+	Appending      time.Duration // age of the oldest write to the log that is under way
+	Applying       time.Duration // the same for the state
+	Stalls         uint64
+	Handovers      uint64 // of the leadership, for lack of space
+	RefusedAppends uint64
+	RefusedWrites  uint64
+	Collections    uint64 // of Badger's value log
+	Rewritten      uint64 // collections that rewrote a file
+}
+
+// stats returns the current figures.
+func (s *storage) stats() diskStats {
+	var volumes []VolumeStats
+	for _, v := range s.volumes {
+		level, space := v.now()
+		low, critical := s.config.marks(space.Size)
+		volumes = append(volumes, VolumeStats{Name: v.name, Space: space, Level: level, Low: low, Critical: critical})
+	}
+	now := time.Now()
+	appending, _ := s.appends.longest(now)
+	applying, _ := s.applies.longest(now)
+	return diskStats{
+		Volumes:        volumes,
+		Failed:         s.failed.Load() != nil,
+		Appends:        s.appends.read(),
+		Appending:      appending,
+		Applying:       applying,
+		Stalls:         s.stalls.Load(),
+		Handovers:      s.handovers.Load(),
+		RefusedAppends: s.refusedAppends.Load(),
+		RefusedWrites:  s.refusedWrites.Load(),
+		Collections:    s.collections.Load(),
+		Rewritten:      s.rewritten.Load(),
+	}
+}

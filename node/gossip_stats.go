@@ -1,0 +1,33 @@
+package node
+
+// gossipStats are the figures of a node's gossip.
+type gossipStats struct {
+	Members        int        // nodes that are seen, including this one
+	HealthScore    int        // memberlist's; 0 is healthy
+	Inbox          queueCount // packets that wait for the limiter
+	Sent           int64
+	Received       int64
+	Malformed      int64
+	Replayed       int64
+	Oversized      int64
+	StrangePackets int64 // made without the cluster's keys
+	StrangeStreams int64 // likewise
+	CutStreams     int64 // ended because they were too long
+}
+
+// stats returns the current figures.
+func (g *gossip) stats() gossipStats {
+	return gossipStats{
+		Members:        g.seen(),
+		HealthScore:    g.healthScore(),
+		Inbox:          queueCount{Name: "gossip", Length: int64(len(g.inbox)), Max: int64(cap(g.inbox)), Rejected: uint64(g.dropped.Load())},
+		Sent:           g.sent.Load(),
+		Received:       g.received.Load(),
+		Malformed:      g.badPackets.Load(),
+		Replayed:       g.transport.replayed.Load() + g.old.Load(),
+		Oversized:      g.transport.oversized.Load(),
+		StrangePackets: g.strangePackets(),
+		StrangeStreams: g.strangeStreams(),
+		CutStreams:     g.transport.cut.Load(),
+	}
+}

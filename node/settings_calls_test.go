@@ -1,0 +1,47 @@
+package node
+
+import (
+	"context"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"sluice/limiter"
+)
+
+// TestCalls_OverTheWire lets a node call itself.
+func TestCalls_OverTheWire(t *testing.T) {
+	t.Parallel()
+	none := func() string { return "" }
+	network, err := newNetwork(networkConfig{Self: PeerIdentity{NodeID: newNodeID(), Cluster: "blue"}, Clocks: newClocks(time.Now), ClusterID: none, Log: discard()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := network.newServer(none, nil)
+	handleCall(server, pathSettings, maxSettingsRequest, func(_ context.Context, _ string, req settingsRequest) (settingsReply, error) {
+		return settingsReply{Mistakes: []string{req.Source + ": " + req.Text}}, nil
+	})
+	handleCall(server, pathExplain, maxExplainRequest, func(_ context.Context, _ string, req explainRequest) (explainReply, error) {
+		return explainReply{Buckets: []*limiter.Explanation{{Used: 1500, Cells: []limiter.CellView{{Peer: "b", Given: true}}}, nil}[:len(req.Buckets)]}, nil
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	network.serve(ctx, ln, server, wg.Go)
+	defer network.close()
+
+	rpc, address := network.client, ln.Addr().String()
+	two := explainRequest{Buckets: make([]explainedBucket, 2)}
+	if reply, err := callExplain(ctx, rpc, address, two); err != nil || reply.Buckets[1] != nil || reply.Buckets[0].Used != 1500 || !reply.Buckets[0].Cells[0].Given {
+		t.Errorf("explain: %+v, %v", reply, err)
+	}
+	if reply, err := callCheck(ctx, rpc, address, settingsRequest{Source: "s", Text: "bad"}); err != nil || len(reply.Mistakes) != 1 || reply.Mistakes[0] != "s: bad" {
+		t.Errorf("settings: %+v, %v", reply, err)
+	}
+}
