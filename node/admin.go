@@ -13,6 +13,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"sluice/authapi"
+	"sluice/node/gate"
 	"sluice/raftfsm"
 )
 
@@ -32,7 +33,7 @@ func (a *adminServer) shutdown(ctx context.Context) error { return a.http.Shutdo
 func (a *adminServer) close() error { return a.http.Close() }
 
 // imports returns how many imports are under way.
-func (a *adminServer) imports() queueCount { return a.importing.count("imports") }
+func (a *adminServer) imports() gate.Count { return a.importing.Count("imports") }
 
 // adminServerParts is what newAdminServer needs. All fields are required.
 type adminServerParts struct {
@@ -86,7 +87,7 @@ type adminServer struct {
 	writeMetrics func(io.Writer)
 
 	http      *http.Server
-	importing *slots // accounts, by operators
+	importing *gate.Slots // accounts, by operators
 }
 
 // newAdminServer returns a server that does not listen yet.
@@ -97,7 +98,7 @@ func newAdminServer(p adminServerParts) *adminServer {
 		settings: p.Settings, editor: p.Editor, archive: p.Archive, access: p.Access, api: p.API, clusterID: p.ClusterID,
 		health: p.Health, draining: p.Draining, writeMetrics: p.WriteMetrics,
 	}
-	a.importing = newSlots(maxImports)
+	a.importing = gate.NewSlots(maxImports)
 	mux := http.NewServeMux()
 	a.serveRoutes(mux, a.routes())
 	a.http = &http.Server{

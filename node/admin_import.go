@@ -64,11 +64,11 @@ func (a *adminServer) importLines(w http.ResponseWriter, r *http.Request) {
 		a.refuse(w, web.NewAdminProblem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must be application/x-ndjson"))
 		return
 	}
-	if !a.importing.take() {
+	if !a.importing.Take() {
 		a.refuse(w, web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", fmt.Sprintf("this node takes in %d imports already", maxImports)))
 		return
 	}
-	defer a.importing.release()
+	defer a.importing.Release()
 	first, dry, err := importOptions(r)
 	if err != nil {
 		a.answer(w, r, nil, err)

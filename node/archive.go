@@ -14,6 +14,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/node/backup"
+	"sluice/node/gate"
 	"sluice/raftfsm"
 )
 
@@ -49,8 +50,8 @@ type archive struct {
 	ready      <-chan struct{}
 
 	schedule  *backupSchedule
-	backingUp *slots     // for those who read everything
-	restoring sync.Mutex // held while a backup is taken in; one at a time
+	backingUp *gate.Slots // for those who read everything
+	restoring sync.Mutex  // held while a backup is taken in; one at a time
 }
 
 // newArchive returns the archive of a node. It starts nothing.
@@ -59,7 +60,7 @@ func newArchive(p archiveParts) *archive {
 		self: p.Self, version: p.Version, cfg: p.Config, log: p.Log, clock: p.Clock, data: p.Data, fsm: p.FSM, replica: p.Replica,
 		membership: p.Membership, api: p.API, clusterID: p.ClusterID, ready: p.Ready,
 	}
-	a.backingUp = newSlots(maxBackups)
+	a.backingUp = gate.NewSlots(maxBackups)
 	a.schedule = &backupSchedule{archive: a, config: p.Config.Backup, began: p.Clock()}
 	return a
 }
@@ -94,10 +95,10 @@ func (a *archive) contents(ctx context.Context) (backup.Summary, error) {
 
 // beginBackup takes one of the places for those who read everything.
 func (a *archive) beginBackup() (done func(), err error) {
-	if !a.backingUp.take() {
+	if !a.backingUp.Take() {
 		return nil, web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", fmt.Sprintf("this node writes %d backups already", maxBackups))
 	}
-	return a.backingUp.release, nil
+	return a.backingUp.Release, nil
 }
 
 // writeBackup writes this node's state as it is.
@@ -123,7 +124,7 @@ func (a *archive) backupHeader(h raftfsm.SnapshotHeader) backup.Header {
 
 // archiveStats are the figures of a node's backups.
 type archiveStats struct {
-	Readers    queueCount    // backups and exports under way
+	Readers    gate.Count    // backups and exports under way
 	Age        time.Duration // of the newest scheduled backup
 	LastMillis int64         // its Unix time; 0 for none
 	Failures   uint64
@@ -135,7 +136,7 @@ type archiveStats struct {
 func (a *archive) stats() archiveStats {
 	s := a.schedule
 	return archiveStats{
-		Readers:    a.backingUp.count("backups"),
+		Readers:    a.backingUp.Count("backups"),
 		Age:        s.age(a.clock()),
 		LastMillis: s.last.Load(),
 		Failures:   s.failures.Load(),

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/node/gate"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -151,7 +152,7 @@ func (rp *replica) onFreshState(ctx context.Context, check func() error) error {
 		return err
 	}
 	for rp.freshness.catchUp(ctx) != nil {
-		if !pause(ctx, retryMost) {
+		if !gate.Pause(ctx, retryMost) {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/node/gate"
 	"sluice/raftfsm/state"
 )
 
@@ -318,8 +319,8 @@ func (b *barriers) soonest() (wait time.Duration, any bool) {
 	return wait, len(b.waiting) > 0
 }
 
-func (b *barriers) count() queueCount {
+func (b *barriers) count() gate.Count {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return queueCount{Name: "barriers", Length: int64(len(b.waiting)), Max: maxBarrierWaiters, Rejected: b.rejected}
+	return gate.Count{Name: "barriers", Length: int64(len(b.waiting)), Max: maxBarrierWaiters, Rejected: b.rejected}
 }

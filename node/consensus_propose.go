@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/authapi/histogram"
+	"sluice/node/gate"
 	"sluice/node/tracing"
 	"sluice/raftfsm/state"
 )
@@ -43,14 +44,14 @@ type proposer struct {
 	standby func() string
 	admit   func(state.Command) error
 	// own are the proposals of this node's clients that wait, foreign those that were forwarded to it.
-	own, foreign *slots
+	own, foreign *gate.Slots
 }
 
 func newProposer(self string, consensus func() *consensus, forwarder *forwarder, now func() time.Time) *proposer {
 	return &proposer{
 		self: self, consensus: consensus, forwarder: forwarder, now: now,
 		standby: func() string { return "" }, admit: func(state.Command) error { return nil },
-		own: newSlots(maxProposals), foreign: newSlots(maxProposals), took: histogram.New(histogram.SlowBounds),
+		own: gate.NewSlots(maxProposals), foreign: gate.NewSlots(maxProposals), took: histogram.New(histogram.SlowBounds),
 	}
 }
 
@@ -91,10 +92,10 @@ func (p *proposer) try(ctx context.Context, requestID [16]byte, cmd state.Comman
 	if reason := p.standby(); reason != "" {
 		return state.Result{}, fmt.Errorf("%w: %s", state.ErrUnavailable, reason)
 	}
-	if !p.own.take() {
+	if !p.own.Take() {
 		return state.Result{}, fmt.Errorf("%w: %d proposals wait already", state.ErrUnavailable, maxProposals)
 	}
-	defer p.own.release()
+	defer p.own.Release()
 	result, err := p.untilDone(ctx, cmd, envelope)
 	if err != nil {
 		return state.Result{}, err
@@ -117,13 +118,13 @@ func (p *proposer) untilDone(ctx context.Context, cmd state.Command, envelope []
 	wait := retryFirst
 	for began := time.Now(); ; {
 		k := p.consensus()
-		if k == nil && time.Since(began) < startPatience && pause(ctx, retryFirst) {
+		if k == nil && time.Since(began) < startPatience && gate.Pause(ctx, retryFirst) {
 			continue // Raft does not run yet
 		}
 		if k == nil || k.raft.State() == raft.Shutdown {
 			return state.Result{}, p.ended(unknown, errors.New("raft does not run"))
 		}
-		changed := k.leadership.wait()
+		changed := k.leadership.Wait()
 		result, err := p.attempt(ctx, k, cmd, envelope)
 		if err == nil {
 			return result, nil
@@ -188,10 +189,10 @@ func (p *proposer) serve(ctx context.Context, envelope []byte) (state.Result, er
 	if k == nil {
 		return state.Result{}, state.ErrUnavailable
 	}
-	if !p.foreign.take() {
+	if !p.foreign.Take() {
 		return state.Result{}, state.ErrUnavailable
 	}
-	defer p.foreign.release()
+	defer p.foreign.Release()
 	if k.leads() {
 		if err := p.admit(decoded.Command); err != nil {
 			return state.Result{}, err

@@ -50,7 +50,7 @@ func TestQueues_Flood(t *testing.T) {
 
 	p := newProposer("nod_x", func() *consensus { return nil }, nil, time.Now)
 	for range maxProposals {
-		if !p.own.take() || !p.foreign.take() {
+		if !p.own.Take() || !p.foreign.Take() {
 			t.Fatal("a place is missing")
 		}
 	}
@@ -63,7 +63,7 @@ func TestQueues_Flood(t *testing.T) {
 			t.Fatalf("a proposal beyond the bound: %v", err)
 		}
 	}
-	count = p.own.count("proposals")
+	count = p.own.Count("proposals")
 	check("proposals", int(count.Length), int(count.Max), count.Rejected, maxProposals)
 	k := new(consensus)
 	p.consensus = func() *consensus { return k }
@@ -72,6 +72,6 @@ func TestQueues_Flood(t *testing.T) {
 			t.Fatalf("a forwarded proposal beyond the bound: %v", err)
 		}
 	}
-	count = p.foreign.count("forwarded")
+	count = p.foreign.Count("forwarded")
 	check("forwarded", int(count.Length), int(count.Max), count.Rejected, maxProposals)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/node/gate"
 	"sluice/raftfsm"
 	"sluice/raftfsm/logstore"
 	"sluice/raftfsm/state"
@@ -75,7 +76,7 @@ type consensus struct {
 	handovers    handovers
 	handoverMost time.Duration // how long Raft can take to end a hand-over
 	once         onceIn
-	leadership   broadcast // leader or state changed; re-read, never count
+	leadership   gate.Broadcast // leader or state changed; re-read, never count
 	leaderMoves  atomic.Int64
 	lastLeader   atomic.Pointer[string]
 	notify       chan bool
@@ -291,7 +292,7 @@ func (k *consensus) noteLeader() {
 		}
 		k.contactMu.Unlock()
 	}
-	k.leadership.signal()
+	k.leadership.Signal()
 }
 
 // leader is the id of the node that leads as far as this one knows, "" for none.
@@ -328,7 +329,7 @@ func (k *consensus) under(ctx context.Context, leader string) (context.Context, 
 	go func() {
 		defer cancel()
 		for {
-			changed := k.leadership.wait()
+			changed := k.leadership.Wait()
 			if k.leader() != leader {
 				return
 			}
@@ -373,7 +374,7 @@ func (k *consensus) close() error {
 		k.raft.DeregisterObserver(k.observer)
 		close(k.stop)
 		k.wg.Wait()
-		k.leadership.signal()
+		k.leadership.Signal()
 		k.closeErr = errors.Join(err, k.store.Close())
 	})
 	return k.closeErr
@@ -432,4 +433,4 @@ func (k *consensus) term() uint64 { return k.raft.CurrentTerm() }
 func (k *consensus) role() raft.RaftState { return k.raft.State() }
 
 // leaderChanged returns a channel that is closed when the leader or this node's role changes. Take it before reading either.
-func (k *consensus) leaderChanged() <-chan struct{} { return k.leadership.wait() }
+func (k *consensus) leaderChanged() <-chan struct{} { return k.leadership.Wait() }

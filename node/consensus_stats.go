@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"sluice/authapi/histogram"
+	"sluice/node/gate"
 )
 
 // proposalStats are the figures of this node's writes.
@@ -14,9 +15,9 @@ type proposalStats struct {
 	Unavailable uint64
 	Unknown     uint64
 	Took        histogram.Reading
-	Own         queueCount // writes of this node's clients
-	Forwarded   queueCount // writes that peers have forwarded
-	Barriers    queueCount
+	Own         gate.Count // writes of this node's clients
+	Forwarded   gate.Count // writes that peers have forwarded
+	Barriers    gate.Count
 }
 
 // stats returns the current figures.
@@ -27,8 +28,8 @@ func (rp *replica) stats() proposalStats {
 		Unavailable: p.unavailable.Load(),
 		Unknown:     p.unknown.Load(),
 		Took:        p.took.Read(),
-		Own:         p.own.count("proposals"),
-		Forwarded:   p.foreign.count("forwarded"),
+		Own:         p.own.Count("proposals"),
+		Forwarded:   p.foreign.Count("forwarded"),
 		Barriers:    rp.barriers.count(),
 	}
 }

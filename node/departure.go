@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sluice/limiter"
+	"sluice/node/gate"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -200,7 +201,7 @@ func (d *departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRe
 			break
 		}
 		d.log.Error("leaving cannot be written down", "error", err)
-		if !pause(ctx, time.Second) {
+		if !gate.Pause(ctx, time.Second) {
 			return "", context.Cause(ctx)
 		}
 	}
@@ -240,7 +241,7 @@ func (d *departure) bequeath(ctx context.Context, lim *limiter.Limiter, by strin
 				break
 			}
 		}
-		if !pause(ctx, leavePause) {
+		if !gate.Pause(ctx, leavePause) {
 			if heir := d.membership.heirOf(d.self); heir != "" {
 				return heir, nil
 			}
@@ -341,7 +342,7 @@ func (d *departure) sendBequest(ctx context.Context, heir string, q limiter.Bequ
 		if failures > 5 {
 			return fmt.Errorf("hand over: no progress at byte %d of %d: %w", offset, q.Bytes, errors.Join(err, ctx.Err()))
 		}
-		if failures > 0 && !pause(ctx, leavePause) {
+		if failures > 0 && !gate.Pause(ctx, leavePause) {
 			return fmt.Errorf("hand over: %w", context.Cause(ctx))
 		}
 	}
@@ -370,7 +371,7 @@ func (d *departure) removeSelf(ctx context.Context, req leaveRequest) error {
 			return context.Cause(ctx)
 		}
 		d.log.Info("not removed from the configuration yet", "error", err)
-		if !pause(ctx, leavePause) {
+		if !gate.Pause(ctx, leavePause) {
 			return context.Cause(ctx)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/gate"
 	"sluice/raftfsm/state"
 )
 
@@ -83,7 +84,7 @@ func (d *departure) haveLeave(ctx context.Context, by authapi.Operator, id strin
 		if silent > 50 {
 			return &refusedError{reason: "it stopped answering while it left; --force removes it as it is"}
 		}
-		if !pause(ctx, removePoll) {
+		if !gate.Pause(ctx, removePoll) {
 			return fmt.Errorf("%w: %w", state.ErrUnknown, context.Cause(ctx))
 		}
 	}

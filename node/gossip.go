@@ -20,6 +20,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"github.com/oklog/ulid/v2"
+
+	"sluice/node/gate"
 )
 
 const (
@@ -48,7 +50,7 @@ type gossip struct {
 	address   string              // advertised
 	clocks    *clocks
 	discovery discovery
-	events    broadcast                                                // somebody came or went
+	events    gate.Broadcast                                           // somebody came or went
 	connected func(ctx context.Context, id string) (netip.Addr, error) // where the other connections to a member lead; nil: there are none
 
 	receive atomic.Pointer[func(from string, packet []byte)]
@@ -355,7 +357,7 @@ func (g *gossip) setReceiver(receive func(from string, packet []byte)) { g.recei
 func (g *gossip) running() bool { return g.started.Load() }
 
 // changed returns a channel that is closed when a node is next seen or lost.
-func (g *gossip) changed() <-chan struct{} { return g.events.wait() }
+func (g *gossip) changed() <-chan struct{} { return g.events.Wait() }
 
 // isAlive reports whether gossip sees the node.
 func (g *gossip) isAlive(id string) bool {
@@ -450,7 +452,7 @@ func (e *gossipEvents) NotifyJoin(n *memberlist.Node) {
 	if n.Name != e.self {
 		e.log.Info("node seen", "peer", n.Name, "address", n.Address())
 	}
-	e.events.signal()
+	e.events.Signal()
 }
 
 func (e *gossipEvents) NotifyLeave(n *memberlist.Node) {
@@ -463,7 +465,7 @@ func (e *gossipEvents) NotifyLeave(n *memberlist.Node) {
 	if n.Name != e.self {
 		e.log.Info("node lost", "peer", n.Name, "address", n.Address())
 	}
-	e.events.signal()
+	e.events.Signal()
 }
 
 func (e *gossipEvents) NotifyUpdate(n *memberlist.Node) {

@@ -1,10 +1,12 @@
 package node
 
+import "sluice/node/gate"
+
 // gossipStats are the figures of a node's gossip.
 type gossipStats struct {
 	Members        int        // nodes that are seen, including this one
 	HealthScore    int        // memberlist's; 0 is healthy
-	Inbox          queueCount // packets that wait for the limiter
+	Inbox          gate.Count // packets that wait for the limiter
 	Sent           int64
 	Received       int64
 	Malformed      int64
@@ -20,7 +22,7 @@ func (g *gossip) stats() gossipStats {
 	return gossipStats{
 		Members:        g.seen(),
 		HealthScore:    g.healthScore(),
-		Inbox:          queueCount{Name: "gossip", Length: int64(len(g.inbox)), Max: int64(cap(g.inbox)), Rejected: uint64(g.dropped.Load())},
+		Inbox:          gate.Count{Name: "gossip", Length: int64(len(g.inbox)), Max: int64(cap(g.inbox)), Rejected: uint64(g.dropped.Load())},
 		Sent:           g.sent.Load(),
 		Received:       g.received.Load(),
 		Malformed:      g.badPackets.Load(),

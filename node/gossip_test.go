@@ -149,7 +149,7 @@ func TestGossip_PacketsAndStrangers(t *testing.T) {
 		t.Errorf("leave: %v", err)
 	}
 	for b.isAlive(a.self) {
-		changed := b.events.wait()
+		changed := b.events.Wait()
 		if !b.isAlive(a.self) {
 			break
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/node/gate"
 	"sluice/raftfsm/state"
 )
 
@@ -35,7 +36,7 @@ func (ms *clusterMembers) handOver(ctx context.Context, to string, worst spaceLe
 		default:
 			ms.log.Info("leadership not handed over", "to", next.ID, "error", err)
 		}
-		if !pause(ctx, removePoll) {
+		if !gate.Pause(ctx, removePoll) {
 			return fmt.Errorf("%w: hand over: %w", state.ErrUnavailable, err)
 		}
 	}

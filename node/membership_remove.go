@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/gate"
 	"sluice/raftfsm/state"
 )
 
@@ -92,7 +93,7 @@ func (ms *clusterMembers) atLeader(ctx context.Context, fn func(ctx context.Cont
 				break
 			}
 		}
-		if ctx.Err() == nil && (hint != "" || pause(ctx, removePoll)) {
+		if ctx.Err() == nil && (hint != "" || gate.Pause(ctx, removePoll)) {
 			continue
 		}
 		if last == nil {
@@ -282,7 +283,7 @@ func (ms *clusterMembers) transferLeader(ctx context.Context, by authapi.Operato
 			ms.record(ctx, operatorEvent("cluster.leader_transferred", leader, ms.clock(), "from", old, "asked_by", ms.askedBy(by)))
 			return TransferredLeader{Leader: leader}, nil
 		}
-		if !pause(ctx, removePoll) {
+		if !gate.Pause(ctx, removePoll) {
 			return TransferredLeader{}, fmt.Errorf("%w: no other leader seen yet", state.ErrUnknown)
 		}
 	}

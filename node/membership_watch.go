@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/node/gate"
 	"sluice/raftfsm/state"
 )
 
@@ -73,7 +74,7 @@ func (ms *clusterMembers) announced() bool {
 func (ms *clusterMembers) rediscover(ctx context.Context) {
 	entries := slices.Concat(ms.cfg.InitialMembers, ms.cfg.Join)
 	var last, told time.Time
-	for pause(ctx, rediscoverLook) {
+	for gate.Pause(ctx, rediscoverLook) {
 		if time.Since(told) >= rejoinInterval {
 			ms.tellLost()
 			told = time.Now()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/node/gate"
 )
 
 var membershipMetrics = []metric{
@@ -109,7 +110,7 @@ func ofResealing(read func(*sealing) int) func(*scrape, *samples) {
 // queues lists all that waits for something on this node, and the bounds of it. docs/resources.md has what happens beyond each.
 func (s *scrape) queues() []authapi.QueueCount {
 	var list []authapi.QueueCount
-	for _, q := range []queueCount{
+	for _, q := range []gate.Count{
 		s.proposals.Own, s.proposals.Forwarded, s.network.Calls, s.backups.Readers, s.Admin.imports(), s.proposals.Barriers, s.gossip.Inbox,
 	} {
 		list = append(list, authapi.QueueCount(q))

@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"go.opentelemetry.io/otel/trace"
+
+	"sluice/node/gate"
 )
 
 // networkConfig is what newNetwork needs.
@@ -34,7 +36,7 @@ type peerNetwork struct {
 	book      *addressBook
 	dialer    *dialer
 	client    *rpcClient
-	calls     *slots // that are being served
+	calls     *gate.Slots // that are being served
 
 	listener *peerListener // nil until the network serves
 	server   *http.Server  // likewise
@@ -46,7 +48,7 @@ func newNetwork(c networkConfig) (*peerNetwork, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &peerNetwork{log: c.Log, creds: derived, discovery: discovery{resolver: c.Resolver}, book: newAddressBook(), calls: newSlots(maxServedCalls)}
+	w := &peerNetwork{log: c.Log, creds: derived, discovery: discovery{resolver: c.Resolver}, book: newAddressBook(), calls: gate.NewSlots(maxServedCalls)}
 	if c.Peer.TLSCA != "" {
 		if w.files, err = newFileCredentials(c.Peer, derived, c.Keys.proof, c.Log); err != nil {
 			return nil, err
@@ -119,7 +121,7 @@ func (w *peerNetwork) reloadCertificate() error {
 
 // networkStats are the figures of a peerNetwork.
 type networkStats struct {
-	Calls                          queueCount
+	Calls                          gate.Count
 	RefusedAccepts, RefusedDials   []RefusalCount
 	CertificateEnds, AuthorityEnds float64 // Unix seconds; 0 without a certificate file
 	CertificateFailing             bool    // the files hold something that could not be used
@@ -128,7 +130,7 @@ type networkStats struct {
 // stats returns the figures of a network that serves.
 func (w *peerNetwork) stats() networkStats {
 	s := networkStats{
-		Calls: w.calls.count("peer_calls"), RefusedAccepts: w.listener.refused.read(), RefusedDials: w.dialer.refused.read(),
+		Calls: w.calls.Count("peer_calls"), RefusedAccepts: w.listener.refused.read(), RefusedDials: w.dialer.refused.read(),
 		CertificateFailing: w.files != nil && w.files.failing.Load(),
 	}
 	s.CertificateEnds, s.AuthorityEnds = w.files.expiry()

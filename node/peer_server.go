@@ -12,6 +12,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"go.opentelemetry.io/otel/trace"
 
+	"sluice/node/gate"
 	"sluice/raftfsm/state"
 )
 
@@ -76,7 +77,7 @@ var rpcDecoding = func() cbor.DecMode {
 type rpcServer struct {
 	mux    *http.ServeMux
 	creds  PeerCredentials
-	slots  *slots
+	slots  *gate.Slots
 	tracer trace.Tracer // nil: calls are not traced
 
 	clusterID, leaderID func() string
@@ -122,11 +123,11 @@ func (s *rpcServer) guard(next http.Handler) http.Handler {
 		if peer, gossip := r.Header.Get(headerPeer), r.Header.Get(headerGossip); len(peer) <= 255 && len(gossip) <= 255 {
 			s.heard(nodeAddr{ID: id.NodeID, Peer: peer, Gossip: gossip})
 		}
-		if !s.slots.take() {
+		if !s.slots.Take() {
 			s.fail(w, state.ErrUnavailable)
 			return
 		}
-		defer s.slots.release()
+		defer s.slots.Release()
 		ctx, cancel := context.WithTimeout(context.WithValue(r.Context(), callerKey{}, id.NodeID), rpcServerTimeout)
 		defer cancel()
 		ctx, served := s.traceServed(ctx, r)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"sluice/node/gate"
 	"sluice/raftfsm/state"
 )
 
@@ -256,7 +257,7 @@ type fakeService struct {
 // server serves the calls of f, with apply for forwarded commands.
 func (f *fakeService) server(creds PeerCredentials, apply forwardFunc) *http.Server {
 	s := &rpcServer{
-		mux: http.NewServeMux(), creds: creds, slots: newSlots(maxServedCalls),
+		mux: http.NewServeMux(), creds: creds, slots: gate.NewSlots(maxServedCalls),
 		clusterID: f.clusterID, leaderID: f.leaderID, heard: f.heard, otherCluster: f.otherCluster,
 	}
 	s.handleHello(f.hello)
