@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/gate"
+	"sluice/node/logging"
 	"sluice/raftfsm"
 )
 
@@ -108,7 +109,7 @@ func newAdminServer(p adminServerParts) *adminServer {
 		WriteTimeout:      30 * time.Second,
 		IdleTimeout:       time.Minute,
 		MaxHeaderBytes:    8 << 10,
-		ErrorLog:          newLineLogger(a.log.With("component", "admin")),
+		ErrorLog:          logging.NewLineLogger(a.log.With("component", "admin")),
 	}
 	return a
 }

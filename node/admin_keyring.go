@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"sluice/authapi/web"
+	"sluice/node/logging"
 	"sluice/raftfsm/state"
 )
 
@@ -173,7 +174,7 @@ func (a *adminServer) changeKeyring(r *http.Request, event state.AuditEvent, id 
 	}
 	ring.Version++
 	by := operatorOf(r)
-	event.SubjectType, event.SubjectID, event.ActorID, event.IP, event.UserAgent = "gossip_key", id, by.Name, by.Address, clipText(strings.ToValidUTF8(by.UserAgent, "?"), 200)
+	event.SubjectType, event.SubjectID, event.ActorID, event.IP, event.UserAgent = "gossip_key", id, by.Name, by.Address, logging.Clip(strings.ToValidUTF8(by.UserAgent, "?"), 200)
 	event.Detail = []state.Pair{{Name: "version", Value: strconv.FormatUint(ring.Version, 10)}, {Name: "asked", Value: a.self}}
 	result, err := a.replica.propose(proposing, newRequestID(), state.PutGossipKeyring{Keyring: ring, Audit: []state.AuditEvent{event}})
 	switch {
@@ -281,7 +282,7 @@ func because(problem string) string {
 }
 
 func noGossipKey(id string) *web.AdminProblem {
-	return web.NewAdminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("there is no key %q: they are named by their fingerprints, as `sluice cluster keyring list` shows", clipText(id, 40)))
+	return web.NewAdminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("there is no key %q: they are named by their fingerprints, as `sluice cluster keyring list` shows", logging.Clip(id, 40)))
 }
 
 // keyringPatience is how long a change waits until every node that runs goes by it.

@@ -16,6 +16,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/limiter"
+	"sluice/node/logging"
 	"sluice/raftfsm/state"
 )
 
@@ -374,7 +375,7 @@ func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, name
 		node := NodeExplained{Node: a.node, Name: names[a.node]}
 		switch {
 		case a.err != nil:
-			p.Complete, node.Error = false, clipText(rootCause(a.err).Error(), 200)
+			p.Complete, node.Error = false, logging.Clip(rootCause(a.err).Error(), 200)
 		case a.reply.Buckets[i] == nil:
 			p.Complete, node.Error = false, "its limits are not of this kind: another version or configuration?"
 		default:

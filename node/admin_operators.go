@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"sluice/authapi"
+	"sluice/node/logging"
 )
 
 type operatorKey struct{}
@@ -44,6 +45,6 @@ func (a *adminAccess) operator(r *http.Request) authapi.Operator {
 	case onSocket(r) && r.RemoteAddr != "@":
 		o.Name = r.RemoteAddr
 	}
-	o.Name = clipText(strings.ToValidUTF8(o.Name, "?"), 64)
+	o.Name = logging.Clip(strings.ToValidUTF8(o.Name, "?"), 64)
 	return o
 }

@@ -15,6 +15,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/node/backup"
+	"sluice/node/logging"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -162,7 +163,7 @@ func (a *archive) mayReplace(o RestoreOptions) error {
 	case id == "":
 		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the cluster has not formed yet")
 	case o.Replace != "" && o.Replace != id:
-		return web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("this is cluster %s, not %s", id, clipText(o.Replace, 64)))
+		return web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("this is cluster %s, not %s", id, logging.Clip(o.Replace, 64)))
 	case o.Replace == "" && !m.Empty():
 		return web.NewAdminProblem(http.StatusConflict, "conflict",
 			fmt.Sprintf("cluster %s has users: they, and all that came after the backup, would be gone; --force --yes-replace %s says that this is meant", id, id))

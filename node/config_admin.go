@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"sluice/node/logging"
 )
 
 // adminRole is what a caller of the admin listener may do. Each role may do what those below it may.
@@ -165,7 +167,7 @@ func (v *validator) admin() {
 	if path, ok := socketPath(a.Listen); ok {
 		switch {
 		case path == "" || path == "/" || path[0] == '@' || strings.HasSuffix(path, "/"):
-			v.fail("admin.listen", `want "unix:" and the path of a file, not %s`, quote(a.Listen))
+			v.fail("admin.listen", `want "unix:" and the path of a file, not %s`, logging.Quote(a.Listen))
 		case len(path) > maxSocketPath:
 			v.fail("admin.listen", "the path has %d bytes, and that of a socket at most %d", len(path), maxSocketPath)
 		}
@@ -224,14 +226,14 @@ func (v *validator) namedTokens() {
 	for i, t := range v.c.Admin.Tokens {
 		key := fmt.Sprintf("admin.tokens[%d]", i)
 		if !operatorNames.MatchString(t.Name) {
-			v.fail(key+".name", "want 1 to 64 letters, digits and any of . _ @ + -, not %s", quote(t.Name))
+			v.fail(key+".name", "want 1 to 64 letters, digits and any of . _ @ + -, not %s", logging.Quote(t.Name))
 		}
 		if t.File == "" {
 			v.fail(key+".file", "is missing")
 		}
 		for _, call := range t.Calls {
 			if !known[call] {
-				v.fail(key+".calls", `there is no call %s: want "read", "operate", or a call as in "POST /v1/users/{user}/password"`, quote(call))
+				v.fail(key+".calls", `there is no call %s: want "read", "operate", or a call as in "POST /v1/users/{user}/password"`, logging.Quote(call))
 			}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"sluice/authapi"
+	"sluice/node/logging"
 )
 
 // maxDescriptorRules bounds limits.descriptors; a tree of them is looked up, so that many cost no more than few.
@@ -79,9 +80,9 @@ func (v *validator) descriptors() {
 		case d.Policy == "":
 			v.fail(key+".policy", "is missing, and unlimited is not set")
 		case !known:
-			v.fail(key+".policy", "there is no policy %s in limits.policies", quote(d.Policy))
+			v.fail(key+".policy", "there is no policy %s in limits.policies", logging.Quote(d.Policy))
 		case !slices.Contains(p.By, "descriptor"):
-			v.fail(key+".policy", "%s is no policy for descriptors: it would need by = [\"descriptor\"]", quote(d.Policy))
+			v.fail(key+".policy", "%s is no policy for descriptors: it would need by = [\"descriptor\"]", logging.Quote(d.Policy))
 		}
 		id := fmt.Sprintf("%q %q", d.Domain, d.Entries)
 		if first, again := seen[id]; again {

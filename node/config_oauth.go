@@ -12,6 +12,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/textfile"
+	"sluice/node/logging"
 	"sluice/raftfsm/state"
 )
 
@@ -153,9 +154,9 @@ func (v *validator) redirects() {
 	for i, uri := range v.c.OAuth.RedirectURIs {
 		key := fmt.Sprintf("oauth.redirect_uris[%d]", i)
 		if err := authapi.CheckRedirectURI(uri, secure); err != nil {
-			v.fail(key, "%v, not %s", err, quote(uri))
+			v.fail(key, "%v, not %s", err, logging.Quote(uri))
 		} else if problem := wordProblem(uri); problem != "" && !v.kept {
-			v.fail(key, "%s (it is %s)", problem, quote(uri))
+			v.fail(key, "%s (it is %s)", problem, logging.Quote(uri))
 		}
 	}
 }
@@ -195,7 +196,7 @@ func (v *validator) provider(p oauthProvider) {
 		}
 	}
 	if problem := wordProblem(p.ClientID); problem != "" {
-		v.fail(p.key+".client_id", "%s (it is %s)", problem, quote(p.ClientID))
+		v.fail(p.key+".client_id", "%s (it is %s)", problem, logging.Quote(p.ClientID))
 	}
 	type setting struct{ name, value string }
 	urls := []setting{{"issuer", p.Issuer}, {"auth_url", p.AuthURL}, {"token_url", p.TokenURL}, {"userinfo_url", p.UserInfoURL}, {"jwks_url", p.JWKSURL}}
@@ -224,7 +225,7 @@ func (v *validator) provider(p oauthProvider) {
 	}
 	for i, scope := range p.Scopes {
 		if scope == "" || wordProblem(scope) != "" {
-			v.fail(fmt.Sprintf("%s.scopes[%d]", p.key, i), "want a scope without spaces, not %s", quote(scope))
+			v.fail(fmt.Sprintf("%s.scopes[%d]", p.key, i), "want a scope without spaces, not %s", logging.Quote(scope))
 		}
 	}
 }

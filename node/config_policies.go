@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"sluice/authapi"
+	"sluice/node/logging"
 )
 
 // namedPolicy is a limit of the configuration, with its key.
@@ -139,13 +140,13 @@ func (v *validator) policy(i int) {
 	case p.Name == "":
 		v.fail(key+".name", "is missing")
 	case !policyName.MatchString(p.Name):
-		v.fail(key+".name", "want up to 63 lower-case letters, digits, dashes and underscores, not %s", quote(p.Name))
+		v.fail(key+".name", "want up to 63 lower-case letters, digits, dashes and underscores, not %s", logging.Quote(p.Name))
 	case slices.Contains(policyNames, p.Name) || strings.HasPrefix(p.Name, guardPrefix):
-		v.fail(key+".name", "%s is the name of a policy that is always there", quote(p.Name))
+		v.fail(key+".name", "%s is the name of a policy that is always there", logging.Quote(p.Name))
 	}
 	for j, other := range v.c.Limits.Policies[:i] {
 		if other.Name == p.Name && p.Name != "" {
-			v.fail(key+".name", "%s is the name of %s as well", quote(p.Name), v.also(fmt.Sprintf("limits.policies[%d].name", j)))
+			v.fail(key+".name", "%s is the name of %s as well", logging.Quote(p.Name), v.also(fmt.Sprintf("limits.policies[%d].name", j)))
 			break
 		}
 	}
@@ -172,9 +173,9 @@ func (v *validator) words(key string, list, known []string) {
 		at := fmt.Sprintf("%s[%d]", key, i)
 		switch {
 		case len(known) == 0:
-			v.fail(at, "%s is not there, and nothing else that could stand here", quote(word))
+			v.fail(at, "%s is not there, and nothing else that could stand here", logging.Quote(word))
 		case !slices.Contains(known, word):
-			v.fail(at, "want one of %s, not %s%s", strings.Join(known[:min(len(known), 10)], ", "), quote(word), suggest(word, known))
+			v.fail(at, "want one of %s, not %s%s", strings.Join(known[:min(len(known), 10)], ", "), logging.Quote(word), suggest(word, known))
 		case slices.Index(list, word) < i:
 			v.fail(at, "%s is in the list twice", word)
 		}
@@ -226,7 +227,7 @@ func (v *validator) policyReach(key string, p PolicyConfig, routes bool) {
 			lacks = "plan"
 		}
 		if lacks != "" {
-			v.fail(at, "%s counts nothing: its requests have no %s", quote(layer), lacks)
+			v.fail(at, "%s counts nothing: its requests have no %s", logging.Quote(layer), lacks)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/node/logging"
 )
 
 // ownPaths belong to the API itself, which comes before the routes: a gateway route there would never be reached.
@@ -41,7 +42,7 @@ func (v *validator) identityHeaders() {
 		}
 		key, lower := "identity_headers."+name.key, strings.ToLower(name.value)
 		if problem := authapi.IdentityHeaderProblem(name.value); problem != "" {
-			v.fail(key, "%s, not %s", problem, quote(name.value))
+			v.fail(key, "%s, not %s", problem, logging.Quote(name.value))
 		} else if first, twice := seen[lower]; twice {
 			v.fail(key, "%s is the name of %s as well", name.value, v.also(first))
 		}
@@ -97,7 +98,7 @@ func (v *validator) gateway(key string, r *RouteConfig) {
 	for name, list := range map[string][]string{"headers": r.CORS.Headers, "expose": r.CORS.Expose} {
 		for i, header := range list {
 			if !headerName.MatchString(header) {
-				v.fail(fmt.Sprintf("%s.cors.%s[%d]", key, name, i), "want a header's name, not %s", quote(header))
+				v.fail(fmt.Sprintf("%s.cors.%s[%d]", key, name, i), "want a header's name, not %s", logging.Quote(header))
 			}
 		}
 	}
@@ -118,7 +119,7 @@ func (v *validator) upstreams(key string, r *RouteConfig) {
 		if u, err := url.Parse(text); err == nil {
 			secure = secure || u.Scheme == "https"
 			if p := strings.TrimSuffix(u.EscapedPath(), "/"); problem == "" && p != "" && (path.Clean(p) != p || strings.ContainsAny(p, "%;\\")) {
-				problem = fmt.Sprintf("want a plain path or none in %s", quote(text))
+				problem = fmt.Sprintf("want a plain path or none in %s", logging.Quote(text))
 			}
 		}
 		if problem != "" {
@@ -132,7 +133,7 @@ func (v *validator) upstreams(key string, r *RouteConfig) {
 		at := fmt.Sprintf("%s.upstreams[%d]", key, i)
 		one(at, text)
 		if slices.Index(r.Upstreams, text) < i {
-			v.fail(at, "%s is in the list twice", quote(text))
+			v.fail(at, "%s is in the list twice", logging.Quote(text))
 		}
 	}
 	if r.UpstreamCAFile == "" {
@@ -200,9 +201,9 @@ func (v *validator) route(i int) {
 	case r.Path == "":
 		v.fail(key+".path", "is missing")
 	case template != "" && (problem != "" || !v.kept):
-		v.fail(key+".path", "%s, not %s", template, quote(r.Path))
+		v.fail(key+".path", "%s, not %s", template, logging.Quote(r.Path))
 	case problem != "":
-		v.fail(key+".path", "%s, not %s", problem, quote(r.Path))
+		v.fail(key+".path", "%s, not %s", problem, logging.Quote(r.Path))
 	case r.gateway():
 		for _, own := range ownPaths {
 			if below(r.Path, own) && v.c.ownHost(r.Host, r.Path) {
@@ -213,14 +214,14 @@ func (v *validator) route(i int) {
 		}
 	}
 	if r.Host != "" && !hostName.MatchString(r.Host) {
-		v.fail(key+".host", "want a host name in lower case without a port, not %s", quote(r.Host))
+		v.fail(key+".host", "want a host name in lower case without a port, not %s", logging.Quote(r.Host))
 	}
 	for j, other := range v.c.Routes[:i] {
 		if other.Path == r.Path && other.Host == r.Host {
 			v.fail(key+".path", "%s is the path of %s as well, for the same host", r.Path, v.also(fmt.Sprintf("routes[%d].path", j)))
 		}
 		if other.Name == r.Name && r.Name != "" && v.c.origins != nil && v.c.origins.named(key+".name") {
-			v.fail(key+".name", "%s is the name of %s as well", quote(r.Name), v.also(fmt.Sprintf("routes[%d].name", j)))
+			v.fail(key+".name", "%s is the name of %s as well", logging.Quote(r.Name), v.also(fmt.Sprintf("routes[%d].name", j)))
 		}
 	}
 	for j, name := range r.Credentials {
@@ -246,7 +247,7 @@ func (v *validator) routeRule(key string, rule RouteRuleConfig, taken map[string
 	for n, method := range rule.Methods {
 		at := fmt.Sprintf("%s.methods[%d]", key, n)
 		if method != "*" && !methodName.MatchString(method) {
-			v.fail(at, `want a method in capitals or "*", not %s`, quote(method))
+			v.fail(at, `want a method in capitals or "*", not %s`, logging.Quote(method))
 			continue
 		}
 		if first, ok := taken[method]; ok {
@@ -263,9 +264,9 @@ func (v *validator) routeRule(key string, rule RouteRuleConfig, taken map[string
 		resource, action, ok := strings.Cut(scope, ":")
 		switch {
 		case !ok || action != "*" && !actionName.MatchString(action):
-			v.fail(at, `want a scope as in "triggers:read", not %s`, quote(scope))
+			v.fail(at, `want a scope as in "triggers:read", not %s`, logging.Quote(scope))
 		case !slices.Contains(v.c.Scopes.Resources, resource):
-			v.fail(at, "%s is not in scopes.resources%s", quote(resource), suggest(resource, v.c.Scopes.Resources))
+			v.fail(at, "%s is not in scopes.resources%s", logging.Quote(resource), suggest(resource, v.c.Scopes.Resources))
 		}
 	}
 	v.count(key+".cost", rule.Cost, 1, maxRouteCost)

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"sluice/authapi/textfile"
+	"sluice/node/logging"
 )
 
 // wordProblem is textProblem for a text that is compared whole with somebody else's, such as a client id or a URL: it has no space, quote
@@ -47,7 +48,7 @@ func (c *Config) pathMistakes() []Mistake {
 	var list []Mistake
 	c.eachPath(func(key string, path *string) {
 		if problem := pathProblem(*path); problem != "" {
-			list = append(list, c.origins.mistake(key, "%s (it is %s)", problem, quote(*path)))
+			list = append(list, c.origins.mistake(key, "%s (it is %s)", problem, logging.Quote(*path)))
 		}
 	})
 	return list

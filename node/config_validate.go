@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/node/logging"
 )
 
 // Validate tells everything that is wrong with the configuration: a *ConfigError, or nil. It reads the secrets' files,
@@ -94,7 +95,7 @@ func (v *validator) oneOf(key, value string, allowed ...string) {
 		for i, a := range allowed {
 			quoted[i] = strconv.Quote(a)
 		}
-		v.fail(key, "want %s, not %s%s", strings.Join(quoted, " or "), quote(value), suggest(value, allowed))
+		v.fail(key, "want %s, not %s%s", strings.Join(quoted, " or "), logging.Quote(value), suggest(value, allowed))
 	}
 }
 
@@ -125,10 +126,10 @@ var (
 
 func (v *validator) identity() {
 	if v.c.Name != "" && !validName(v.c.Name) {
-		v.fail("name", "want up to 63 letters, digits, dots, dashes and underscores, not %s", quote(v.c.Name))
+		v.fail("name", "want up to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(v.c.Name))
 	}
 	if !validName(v.c.Cluster) {
-		v.fail("cluster", "want 1 to 63 letters, digits, dots, dashes and underscores, not %s", quote(v.c.Cluster))
+		v.fail("cluster", "want 1 to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(v.c.Cluster))
 	}
 	if v.c.DataDir == "" {
 		v.fail("data_dir", "is missing")
@@ -143,7 +144,7 @@ func (v *validator) identity() {
 		prefix, err := parsePrefix(text)
 		switch {
 		case err != nil:
-			v.fail(key, "want an address or a prefix, as in 10.0.0.0/8, not %s", quote(text))
+			v.fail(key, "want an address or a prefix, as in 10.0.0.0/8, not %s", logging.Quote(text))
 		case prefix.Bits() == 0:
 			v.fail(key, "%s trusts everybody, so that each client could choose its own address: name the load balancers", text)
 		}
@@ -151,7 +152,7 @@ func (v *validator) identity() {
 	for i, text := range v.c.NAT64Prefixes {
 		prefix, err := netip.ParsePrefix(text)
 		if err != nil || !prefix.Addr().Is6() || prefix.Addr().Is4In6() || !authapi.NAT64Bits(prefix.Bits()) {
-			v.fail(fmt.Sprintf("nat64_prefixes[%d]", i), "want an IPv6 prefix of 32, 40, 48, 56, 64 or 96 bits, as in 2001:db8:64::/96, not %s", quote(text))
+			v.fail(fmt.Sprintf("nat64_prefixes[%d]", i), "want an IPv6 prefix of 32, 40, 48, 56, 64 or 96 bits, as in 2001:db8:64::/96, not %s", logging.Quote(text))
 		}
 	}
 	for i, origin := range v.c.CORS.Origins {
@@ -164,7 +165,7 @@ func (v *validator) identity() {
 	v.oneOf("routes_default", v.c.RoutesDefault, "deny", "allow")
 	for i, host := range v.c.APIHosts {
 		if !hostName.MatchString(host) {
-			v.fail(fmt.Sprintf("api_hosts[%d]", i), "want a host name in lower case without a port, not %s", quote(host))
+			v.fail(fmt.Sprintf("api_hosts[%d]", i), "want a host name in lower case without a port, not %s", logging.Quote(host))
 		}
 	}
 	v.oneOf("forwarded_header", v.c.ForwardedHeader, "x-forwarded-for", "forwarded")
@@ -179,18 +180,18 @@ func (v *validator) identity() {
 // it is compared whole.
 func originProblem(origin string) string {
 	if origin == "*" || origin == "null" {
-		return fmt.Sprintf("%s would let every web page act for its visitors: name the origins", quote(origin))
+		return fmt.Sprintf("%s would let every web page act for its visitors: name the origins", logging.Quote(origin))
 	}
 	u, err := url.Parse(origin)
 	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
-		return fmt.Sprintf("want a scheme, a host and perhaps a port, as in https://app.example.com, not %s", quote(origin))
+		return fmt.Sprintf("want a scheme, a host and perhaps a port, as in https://app.example.com, not %s", logging.Quote(origin))
 	}
 	port := u.Port()
 	if u.Scheme == "https" && port == "443" || u.Scheme == "http" && port == "80" {
-		return fmt.Sprintf("want no port where it is the scheme's own, as browsers leave it out, in %s", quote(origin))
+		return fmt.Sprintf("want no port where it is the scheme's own, as browsers leave it out, in %s", logging.Quote(origin))
 	}
 	if want := u.Scheme + "://" + strings.ToLower(u.Host); origin != want {
-		return fmt.Sprintf("want %s, as browsers spell it, not %s", quote(want), quote(origin))
+		return fmt.Sprintf("want %s, as browsers spell it, not %s", logging.Quote(want), logging.Quote(origin))
 	}
 	return ""
 }
@@ -236,7 +237,7 @@ func (v *validator) members() {
 			if problem := entryProblem(member); problem != "" {
 				v.fail(key, "%s", problem)
 			} else if _, srv := srvName(member); srv && list.key == "initial_members" && count == 0 {
-				v.fail("initial_count", "is missing: how many nodes %s names is not known before they all run", quote(member))
+				v.fail("initial_count", "is missing: how many nodes %s names is not known before they all run", logging.Quote(member))
 			} else if first := slices.Index(list.members, member); first < i {
 				v.fail(key, "%s is in the list twice", member)
 			}
@@ -255,7 +256,7 @@ func entryProblem(entry string) string {
 	case !srv:
 		return addressProblem(entry, false)
 	case !srvRecord.MatchString(name):
-		return fmt.Sprintf("want the name of an SRV record, as in srv:_peer._tcp.sluice.example.com, not %s", quote(entry))
+		return fmt.Sprintf("want the name of an SRV record, as in srv:_peer._tcp.sluice.example.com, not %s", logging.Quote(entry))
 	}
 	return ""
 }
@@ -325,22 +326,22 @@ func (v *validator) certificate(listener, cert, key string) {
 func addressProblem(address string, listen bool) string {
 	host, portText, err := net.SplitHostPort(address)
 	if err != nil {
-		return fmt.Sprintf("want host:port, not %s", quote(address))
+		return fmt.Sprintf("want host:port, not %s", logging.Quote(address))
 	}
 	port, err := strconv.ParseUint(portText, 10, 16)
 	if err != nil || port == 0 && !listen {
-		return fmt.Sprintf("want a port of 1 to 65535 in %s", quote(address))
+		return fmt.Sprintf("want a port of 1 to 65535 in %s", logging.Quote(address))
 	}
 	ip, err := netip.ParseAddr(host)
 	switch {
 	case listen && (host == "" || host == "localhost" || err == nil):
 		return ""
 	case listen:
-		return fmt.Sprintf("want an IP address of this machine, or none for all of them, in %s", quote(address))
+		return fmt.Sprintf("want an IP address of this machine, or none for all of them, in %s", logging.Quote(address))
 	case err == nil && ip.IsUnspecified() || host == "":
-		return fmt.Sprintf("want an address that other nodes can reach, not %s", quote(address))
+		return fmt.Sprintf("want an address that other nodes can reach, not %s", logging.Quote(address))
 	case err != nil && !hostName.MatchString(strings.ToLower(host)):
-		return fmt.Sprintf("want an IP address or a host name in %s", quote(address))
+		return fmt.Sprintf("want an IP address or a host name in %s", logging.Quote(address))
 	}
 	return ""
 }
@@ -521,7 +522,7 @@ func (v *validator) rule(key string, r RuleConfig) {
 	case r.Algorithm == "token_bucket":
 		v.count(key+".burst", r.Burst, 1, maxLimit)
 	case r.Burst != 0:
-		v.fail(key+".burst", "is for token buckets, and %s is %s", v.also(key+".algorithm"), quote(r.Algorithm))
+		v.fail(key+".burst", "is for token buckets, and %s is %s", v.also(key+".algorithm"), logging.Quote(r.Algorithm))
 	}
 }
 
@@ -535,7 +536,7 @@ func (v *validator) limits() {
 			v.fail("plans."+name, "want a name of up to 63 lower-case letters, digits, dashes and underscores")
 		}
 		if name == authapi.PlanNone {
-			v.fail("plans."+name, "%s stands for organizations without a plan in limits.policies", quote(name))
+			v.fail("plans."+name, "%s stands for organizations without a plan in limits.policies", logging.Quote(name))
 		}
 	}
 	v.policies()
@@ -571,9 +572,9 @@ func (v *validator) auth() {
 		key := fmt.Sprintf("auth.imported_key_prefixes[%d]", i)
 		switch {
 		case !keyPrefix.MatchString(prefix):
-			v.fail(key, "want 3 to 32 letters, digits, dots, dashes and underscores, not %s", quote(prefix))
+			v.fail(key, "want 3 to 32 letters, digits, dots, dashes and underscores, not %s", logging.Quote(prefix))
 		case strings.HasPrefix(prefix, "sk_") || strings.HasPrefix(prefix, "eyJ") || strings.HasPrefix(prefix, "rt_"):
-			v.fail(key, "%s is how keys and tokens of Sluice begin, which are told by their form", quote(prefix))
+			v.fail(key, "%s is how keys and tokens of Sluice begin, which are told by their form", logging.Quote(prefix))
 		}
 	}
 	v.oneOf("auth.on_stale", a.OnStale, "refuse", "serve")
@@ -596,17 +597,17 @@ func urlProblem(text string, secure bool) string {
 	u, err := url.Parse(text)
 	switch {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.Opaque != "":
-		return fmt.Sprintf("want an http or https URL, not %s", quote(text))
+		return fmt.Sprintf("want an http or https URL, not %s", logging.Quote(text))
 	case u.User != nil:
 		return "must not hold a user name or password"
 	case u.Fragment != "" || u.RawQuery != "" && !secure:
-		return fmt.Sprintf("must have no query and no fragment: %s", quote(text))
+		return fmt.Sprintf("must have no query and no fragment: %s", logging.Quote(text))
 	case secure && u.Scheme == "http" && !loopback(u.Hostname()):
-		return fmt.Sprintf("want https, not %s", quote(text))
+		return fmt.Sprintf("want https, not %s", logging.Quote(text))
 	}
 	if port := u.Port(); port != "" {
 		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-			return fmt.Sprintf("want a port of 1 to 65535 in %s", quote(text))
+			return fmt.Sprintf("want a port of 1 to 65535 in %s", logging.Quote(text))
 		}
 	}
 	return ""
@@ -625,7 +626,7 @@ func (v *validator) scopes() {
 	for i, resource := range resources {
 		key := fmt.Sprintf("scopes.resources[%d]", i)
 		if !resourceName.MatchString(resource) {
-			v.fail(key, "want lower-case letters, digits and dashes, not %s", quote(resource))
+			v.fail(key, "want lower-case letters, digits and dashes, not %s", logging.Quote(resource))
 		} else if slices.Index(resources, resource) < i {
 			v.fail(key, "%s is in the list twice", resource)
 		}

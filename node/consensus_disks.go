@@ -351,12 +351,12 @@ func (rp *replica) handOverForSpace(ctx context.Context, k *consensus) {
 	err := rp.abdicate(ctx)
 	switch {
 	case errors.Is(err, errNoSuccessor):
-		if !rp.storage.alone.Swap(true) || k.once.allow("nobody to hand over to", time.Minute) {
+		if !rp.storage.alone.Swap(true) || k.once.Allow("nobody to hand over to", time.Minute) {
 			rp.log.Warn("little space on the disk, and no other node that could lead has more: new accounts, keys and sessions are refused", "reason", err.Error())
 		}
 	case err != nil:
 		rp.storage.alone.Store(false)
-		if k.once.allow("hand over for space", 10*time.Second) {
+		if k.once.Allow("hand over for space", 10*time.Second) {
 			rp.log.Warn("leadership not handed over", "error", err)
 		}
 	default:

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/node/gate"
+	"sluice/node/logging"
 	"sluice/raftfsm"
 	"sluice/raftfsm/logstore"
 	"sluice/raftfsm/state"
@@ -75,7 +76,7 @@ type consensus struct {
 	end          func(error)
 	handovers    handovers
 	handoverMost time.Duration // how long Raft can take to end a hand-over
-	once         onceIn
+	once         logging.Throttle
 	leadership   gate.Broadcast // leader or state changed; re-read, never count
 	leaderMoves  atomic.Int64
 	lastLeader   atomic.Pointer[string]
@@ -124,7 +125,7 @@ func openConsensus(cfg consensusConfig) (_ *consensus, err error) {
 			err = errors.Join(err, store.Close())
 		}
 	}()
-	hlog := newHCLog(cfg.log, "raft")
+	hlog := logging.NewHCLog(cfg.log, "raft")
 	files, err := openSnapshots(cfg.dir, hlog)
 	if err != nil {
 		return nil, err
@@ -181,7 +182,7 @@ func openConsensus(cfg consensusConfig) (_ *consensus, err error) {
 	c.NotifyCh = k.notify
 	trans := raftTransport{patience: c.HeartbeatTimeout, room: cfg.room, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider: idAddresses{},
-		Logger:                newHCLog(cfg.log, "raft-net"),
+		Logger:                logging.NewHCLog(cfg.log, "raft-net"),
 		Stream:                cfg.stream,
 		MaxPool:               3,
 		Timeout:               raftTimeout,

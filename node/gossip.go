@@ -22,6 +22,7 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"sluice/node/gate"
+	"sluice/node/logging"
 )
 
 const (
@@ -74,7 +75,7 @@ type gossip struct {
 	wg      sync.WaitGroup
 	drain   context.CancelFunc // ends the discarding of packets before the start; drained is closed once it has
 	drained chan struct{}
-	once    onceIn
+	once    logging.Throttle
 }
 
 // listenGossip binds the UDP and TCP port, so that the address is known before the cluster is.
@@ -161,7 +162,7 @@ func (g *gossip) start(clusterID string, keys [][]byte, members func() []nodeAdd
 	// mistaken for it.
 	c.DeadNodeReclaimTime = time.Second
 	c.Logger = log.New(&strangeLines{
-		next: newLineLogger(g.log).Writer(), packets: &g.strange, streams: &g.unreadable, refused: g.refused,
+		next: logging.NewLineLogger(g.log).Writer(), packets: &g.strange, streams: &g.unreadable, refused: g.refused,
 	}, "", 0)
 	c.Delegate, c.Events, c.Ping, c.Conflict = (*gossipDelegate)(g), (*gossipEvents)(g), (*gossipPing)(g), (*gossipConflict)(g)
 	g.transport.setLabel(clusterID)
@@ -218,7 +219,7 @@ func (g *gossip) strangeStreams() int64 { return g.unreadable.Load() + g.transpo
 // refused tells of a packet or a stream that was dropped since who made it does not hold the cluster's keys, once in a while: a
 // stranger can make any number. line is memberlist's, which quotes nothing of what was sent but its label.
 func (g *gossip) refused(what, line string) {
-	if !g.once.allow("refused "+what, time.Minute) {
+	if !g.once.Allow("refused "+what, time.Minute) {
 		return
 	}
 	line = strings.TrimPrefix(strings.TrimSpace(line), "memberlist: ")
@@ -230,7 +231,7 @@ func (g *gossip) refused(what, line string) {
 	if strings.Contains(why, "label") {
 		reason = "it is of another cluster, or not of Sluice at all"
 	}
-	g.log.Warn("gossip "+what+" refused", "address", from, "reason", reason, "error", clipText(strings.ToValidUTF8(why, "?"), 200),
+	g.log.Warn("gossip "+what+" refused", "address", from, "reason", reason, "error", logging.Clip(strings.ToValidUTF8(why, "?"), 200),
 		"hint", "if a node of this cluster is at that address, compare its cluster, its secrets.cluster and `sluice cluster keyring list`; if none is, close the gossip port to it")
 }
 
@@ -338,7 +339,7 @@ func (g *gossip) Send(node string, packet []byte) {
 	}
 	msg, err := sealPacket(g.self, packet)
 	if err != nil {
-		if g.once.allow("packet", time.Minute) {
+		if g.once.Allow("packet", time.Minute) {
 			g.log.Warn("packet not sent", "error", err)
 		}
 		return
@@ -494,7 +495,7 @@ func (p *gossipPing) NotifyPingComplete(other *memberlist.Node, rtt time.Duratio
 type gossipConflict gossip
 
 func (c *gossipConflict) NotifyConflict(existing, other *memberlist.Node) {
-	if c.once.allow("conflict "+existing.Name, time.Minute) {
+	if c.once.Allow("conflict "+existing.Name, time.Minute) {
 		c.log.Warn("two addresses for one node", "peer", existing.Name, "known", existing.Address(), "claimed", other.Address())
 	}
 }

@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"net/http"
+
+	"sluice/node/logging"
 )
 
 const (
@@ -28,7 +30,7 @@ func (kr *keyring) serveKeyring() keyringReply {
 	}
 	reply := keyringReply{Version: r.version, Primary: r.primary, Keys: r.ids()}
 	if r.problem != nil {
-		reply.Problem = clipText(r.problem.Error(), 200)
+		reply.Problem = logging.Clip(r.problem.Error(), 200)
 	}
 	return reply
 }

@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/limiter"
+	"sluice/node/logging"
 )
 
 const (
@@ -189,7 +190,7 @@ func (n *Node) problems() []string {
 			text = c.Err.Error()
 		}
 		if text != "" && len(list) < maxHelloProblems {
-			list = append(list, c.Name+": "+clipText(text, 200))
+			list = append(list, c.Name+": "+logging.Clip(text, 200))
 		}
 	}
 	if n.draining.Load() {

@@ -49,7 +49,7 @@ func (o *office) cleanUp(ctx context.Context, servers []member) {
 		return
 	}
 	if err := o.k.removeServer(ctx, target.ID); err != nil {
-		if ctx.Err() == nil && o.once.allow("clean up", 10*time.Second) {
+		if ctx.Err() == nil && o.once.Allow("clean up", 10*time.Second) {
 			o.log.Warn("dead node not removed", "dead", target.ID, "error", err)
 		}
 		return

@@ -15,6 +15,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/node/gate"
+	"sluice/node/logging"
 	"sluice/raftfsm/state"
 )
 
@@ -234,9 +235,9 @@ func (ms *clusterMembers) memberNamed(text string) (member, error) {
 	}
 	switch {
 	case len(found) == 0:
-		return member{}, web.NewAdminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("%s is no member, by id or name", quote(text)))
+		return member{}, web.NewAdminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("%s is no member, by id or name", logging.Quote(text)))
 	case len(found) > 1:
-		return member{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%d members have the name %s: say which one by its id", len(found), quote(text)))
+		return member{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%d members have the name %s: say which one by its id", len(found), logging.Quote(text)))
 	}
 	return found[0], nil
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/node/logging"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -45,7 +46,7 @@ type office struct {
 
 	abdicate  func(ctx context.Context) error // makes another node the leader
 	abdicated time.Time                       // monotonic
-	once      onceIn
+	once      logging.Throttle
 }
 
 // run serves one term of office after another until ctx ends.
@@ -116,7 +117,7 @@ func (o *office) timed(ctx context.Context, fn func(context.Context) error) erro
 func (o *office) keepUp(ctx context.Context) {
 	for {
 		err := o.timed(ctx, o.maintain)
-		if err != nil && ctx.Err() == nil && o.once.allow("maintain", 10*time.Second) {
+		if err != nil && ctx.Err() == nil && o.once.Allow("maintain", 10*time.Second) {
 			o.log.Warn("maintenance failed", "error", err)
 		}
 		wait := time.Second

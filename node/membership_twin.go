@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"sluice/node/logging"
 )
 
 // A data directory may be copied while its node runs: by the snapshot of a virtual machine, or with a volume. Two processes then have one id,
@@ -92,7 +94,7 @@ func (ms *clusterMembers) nameFree(ctx context.Context, servers []member, name s
 	for _, info := range infos {
 		member := slices.ContainsFunc(servers, func(m member) bool { return m.ID == info.ID })
 		if name != "" && info.Name == name && member && ms.answers(ctx, info.ID) {
-			return &refusedError{reason: fmt.Sprintf("%s is the name of %s, which runs at %s: give this node another name", quote(name), info.ID, info.PeerAddress)}
+			return &refusedError{reason: fmt.Sprintf("%s is the name of %s, which runs at %s: give this node another name", logging.Quote(name), info.ID, info.PeerAddress)}
 		}
 	}
 	return nil

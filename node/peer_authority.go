@@ -12,6 +12,8 @@ import (
 	"math/big"
 	"net/url"
 	"time"
+
+	"sluice/node/logging"
 )
 
 // PeerPair is a certificate and its key, PEM each.
@@ -24,7 +26,7 @@ type PeerPair struct {
 // behind, until life after it. It may sign certificates of nodes and nothing else.
 func NewPeerAuthority(cluster string, life time.Duration, now time.Time) (PeerPair, error) {
 	if !validName(cluster) {
-		return PeerPair{}, fmt.Errorf("cluster: want 1 to 63 letters, digits, dots, dashes and underscores, not %s", quote(cluster))
+		return PeerPair{}, fmt.Errorf("cluster: want 1 to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(cluster))
 	}
 	serial, err := newSerial()
 	if err != nil {
@@ -52,10 +54,10 @@ var ErrPeerAuthority = errors.New("not an authority's certificate and key")
 // certificate and key (PKCS #8) fit. It ends with the authority at the latest.
 func NewPeerCertificate(authority PeerPair, id PeerIdentity, life time.Duration, now time.Time) (PeerPair, error) {
 	if !validName(id.Cluster) {
-		return PeerPair{}, fmt.Errorf("cluster: want 1 to 63 letters, digits, dots, dashes and underscores, not %s", quote(id.Cluster))
+		return PeerPair{}, fmt.Errorf("cluster: want 1 to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(id.Cluster))
 	}
 	if !validNodeID(id.NodeID) {
-		return PeerPair{}, fmt.Errorf("node id: want %s and 26 characters, as `sluice cert id` prints it, not %s", nodeIDPrefix, quote(id.NodeID))
+		return PeerPair{}, fmt.Errorf("node id: want %s and 26 characters, as `sluice cert id` prints it, not %s", nodeIDPrefix, logging.Quote(id.NodeID))
 	}
 	pair, err := ParseKeyPair(authority.Certificate, authority.Key)
 	if err != nil {

@@ -11,6 +11,8 @@ import (
 	"net"
 	"os"
 	"sync/atomic"
+
+	"sluice/node/logging"
 )
 
 // refusalKinds are why a peer, or what takes itself for one, is not let in or not spoken to: the label of the metric, and what an
@@ -71,7 +73,7 @@ func isNoTLS(err error) bool {
 // refusals count and tell of handshakes that came to nothing. Safe for concurrent use.
 type refusals struct {
 	counts []atomic.Int64 // by refusalKinds
-	once   onceIn
+	once   logging.Throttle
 }
 
 func newRefusals() *refusals { return &refusals{counts: make([]atomic.Int64, len(refusalKinds))} }
@@ -88,12 +90,12 @@ func (r *refusals) note(log *slog.Logger, message, address string, who PeerIdent
 		if splitErr != nil {
 			host = address
 		}
-		if !r.once.allow(kind.reason+" "+host, refusedLogInterval) {
+		if !r.once.Allow(kind.reason+" "+host, refusedLogInterval) {
 			return
 		}
-		attributes := []any{"address", address, "reason", kind.reason, "error", clipText(err.Error(), 300), "hint", kind.hint}
+		attributes := []any{"address", address, "reason", kind.reason, "error", logging.Clip(err.Error(), 300), "hint", kind.hint}
 		if who.NodeID != "" {
-			attributes = append(attributes, "claims_node", who.NodeID, "claims_cluster", clipText(who.Cluster, 100))
+			attributes = append(attributes, "claims_node", who.NodeID, "claims_cluster", logging.Clip(who.Cluster, 100))
 		}
 		log.Warn(message, attributes...)
 		return

@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"sluice/node/gate"
+	"sluice/node/logging"
 	"sluice/raftfsm/state"
 )
 
@@ -96,7 +97,7 @@ func (s *rpcServer) httpServer(logger *slog.Logger) *http.Server {
 		IdleTimeout:       5 * time.Minute,
 		MaxHeaderBytes:    8 << 10,
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: maxServedCalls, SendPingTimeout: 15 * time.Second},
-		ErrorLog:          newLineLogger(logger),
+		ErrorLog:          logging.NewLineLogger(logger),
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/node/logging"
 	"sluice/raftfsm"
 	"sluice/raftfsm/logstore"
 	"sluice/raftfsm/state"
@@ -197,7 +198,7 @@ func openRecovered(cfg Config, now time.Time, log *slog.Logger) (_ *recoveredSto
 	if s.log, err = openLogStore(dir, log, fatal, nil); err != nil {
 		return nil, err
 	}
-	hlog := newHCLog(log, "raft")
+	hlog := logging.NewHCLog(log, "raft")
 	if s.snaps, err = raft.NewFileSnapshotStoreWithLogger(dir, snapshotsKept, hlog); err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}

@@ -138,7 +138,7 @@ func (n *Node) otherCluster(caller, id string) {
 		n.fail(fmt.Errorf("%w: it is %s now, and this node is of %s; empty %s, and let it join as a new node", ErrSuperseded, id, ours, n.data.path))
 		return
 	}
-	if n.once.allow("other cluster "+caller, refusedLogInterval) {
+	if n.once.Allow("other cluster "+caller, refusedLogInterval) {
 		text := errOtherCluster
 		if supersedes(ours, id) {
 			text = errOlderCluster

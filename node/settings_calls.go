@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"sluice/node/logging"
 	"sluice/raftfsm/state"
 )
 
@@ -27,14 +28,14 @@ type settingsReply struct {
 }
 
 func (lv *settings) serveSettings(_ context.Context, _ string, req settingsRequest) (settingsReply, error) {
-	_, err := lv.settingsBase().withSettings(clipText(req.Source, maxSettingsSource), req.Text)
+	_, err := lv.settingsBase().withSettings(logging.Clip(req.Source, maxSettingsSource), req.Text)
 	var wrong *ConfigError
 	if !errors.As(err, &wrong) {
 		return settingsReply{}, err
 	}
 	var reply settingsReply
 	for _, m := range wrong.Mistakes[:min(len(wrong.Mistakes), maxToldMistakes)] {
-		reply.Mistakes = append(reply.Mistakes, clipText(m.String(), 500))
+		reply.Mistakes = append(reply.Mistakes, logging.Clip(m.String(), 500))
 	}
 	return reply, nil
 }

@@ -16,6 +16,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/grpcapi"
 	"sluice/authapi/hashworker"
+	"sluice/node/logging"
 	"sluice/node/tracing"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -90,7 +91,7 @@ type Node struct {
 	cancel context.CancelCauseFunc
 	wg     sync.WaitGroup // form and all the loops
 	ready  chan struct{}
-	once   onceIn
+	once   logging.Throttle
 
 	serveOnce sync.Once
 	stopErr   error

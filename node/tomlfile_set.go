@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
+
+	"sluice/node/logging"
 )
 
 // setter writes what TOML or the environment says into a struct and notes what does not fit.
@@ -142,7 +144,7 @@ func inQuotes(value any) string {
 
 func (s *setter) setString(v reflect.Value, key, text string) {
 	if problem := textProblem(text); problem != "" && !s.kept {
-		s.fail(key, "%s (it is %s)", problem, quote(text))
+		s.fail(key, "%s (it is %s)", problem, logging.Quote(text))
 		return
 	}
 	v.SetString(text)
@@ -151,7 +153,7 @@ func (s *setter) setString(v reflect.Value, key, text string) {
 func (s *setter) setDuration(v reflect.Value, key, text string) {
 	var d Duration
 	if err := d.UnmarshalText([]byte(text)); err != nil {
-		s.fail(key, "%v, not %s", err, quote(text))
+		s.fail(key, "%v, not %s", err, logging.Quote(text))
 		return
 	}
 	v.SetInt(int64(d))
@@ -241,14 +243,14 @@ func (s *setter) setText(v reflect.Value, key, name, text string) {
 	case v.Kind() == reflect.Bool:
 		b, err := strconv.ParseBool(trimmed)
 		if err != nil {
-			s.fail(key, "want true or false, not %s", quote(text))
+			s.fail(key, "want true or false, not %s", logging.Quote(text))
 			return
 		}
 		v.SetBool(b)
 	case v.Kind() == reflect.Int, v.Kind() == reflect.Int64, v.Kind() == reflect.Uint64:
 		n, err := strconv.ParseInt(strings.ReplaceAll(trimmed, "_", ""), 10, 64)
 		if err != nil {
-			s.fail(key, "want a whole number, not %s", quote(text))
+			s.fail(key, "want a whole number, not %s", logging.Quote(text))
 			return
 		}
 		s.setInteger(v, key, n)
@@ -411,7 +413,7 @@ func editDistance(a, b string) int {
 func describe(value any) string {
 	switch v := value.(type) {
 	case string:
-		return quote(v)
+		return logging.Quote(v)
 	case int64, float64, bool:
 		return fmt.Sprint(v)
 	case []any:

@@ -1,12 +1,12 @@
-package node
+package logging
 
 import (
 	"strconv"
 	"unicode/utf8"
 )
 
-// clipText cuts text to at most size bytes, between characters.
-func clipText(text string, size int) string {
+// Clip cuts text to at most size bytes, between characters.
+func Clip(text string, size int) string {
 	if len(text) <= size {
 		return text
 	}
@@ -16,8 +16,8 @@ func clipText(text string, size int) string {
 	return text[:size] + "…"
 }
 
-// quote shortens what a message repeats.
-func quote(text string) string {
+// Quote shortens what a message repeats.
+func Quote(text string) string {
 	if len(text) > 80 {
 		cut := 77
 		for cut > 0 && !utf8.RuneStart(text[cut]) {

@@ -1,4 +1,8 @@
-package node
+// Package logging writes the log lines of libraries into the node's own log, without floods.
+//
+// [NewHCLog] is for Raft, and [NewLineLogger] for memberlist and net/http. A stranger's packets can cause any number of lines, so
+// [Throttle] limits how often a message appears. [Clip] and [Quote] limit the length of foreign text.
+package logging
 
 import (
 	"context"
@@ -21,12 +25,12 @@ type hclogAdapter struct {
 	log  *slog.Logger
 	name string
 	args []any
-	once *onceIn
+	once *Throttle
 }
 
-// newHCLog returns a logger for Raft that writes to logger.
-func newHCLog(logger *slog.Logger, component string) hclog.Logger {
-	return &hclogAdapter{log: logger.With("component", component), name: component, once: new(onceIn)}
+// NewHCLog returns a logger for Raft that writes to logger.
+func NewHCLog(logger *slog.Logger, component string) hclog.Logger {
+	return &hclogAdapter{log: logger.With("component", component), name: component, once: new(Throttle)}
 }
 
 func level(l hclog.Level) slog.Level {
@@ -67,7 +71,7 @@ func (h *hclogAdapter) Log(l hclog.Level, msg string, args ...any) {
 		if len(args) > 1 {
 			about = fmt.Sprint(args[1])
 		}
-		if !h.once.allow(msg+about, time.Minute) {
+		if !h.once.Allow(msg+about, time.Minute) {
 			at = slog.LevelDebug
 		}
 	}
@@ -111,11 +115,11 @@ func (h *hclogAdapter) enabled(l hclog.Level) bool {
 // memberlist write one each.
 type lineWriter struct {
 	log  *slog.Logger
-	once onceIn
+	once Throttle
 }
 
-// newLineLogger returns a standard logger that writes to logger. A repeated warning appears once a minute.
-func newLineLogger(logger *slog.Logger) *log.Logger {
+// NewLineLogger returns a standard logger that writes to logger. A repeated warning appears once a minute.
+func NewLineLogger(logger *slog.Logger) *log.Logger {
 	return log.New(&lineWriter{log: logger}, "", 0)
 }
 
@@ -130,24 +134,24 @@ func (w *lineWriter) Write(p []byte) (int, error) {
 	}
 	// The address in a line changes with every connection; what stands before the first colon tells the kind of line.
 	kind, _, _ := strings.Cut(strings.TrimPrefix(line, "memberlist: "), ":")
-	if level > slog.LevelDebug && !w.once.allow(kind, time.Minute) {
+	if level > slog.LevelDebug && !w.once.Allow(kind, time.Minute) {
 		level = slog.LevelDebug
 	}
 	w.log.Log(context.Background(), level, line)
 	return len(p), nil
 }
 
-// onceIn lets a message through once in a while. The zero value is ready. Safe for concurrent use.
-type onceIn struct {
+// Throttle lets a message through once in a while. The zero value is ready. Safe for concurrent use.
+type Throttle struct {
 	mu   sync.Mutex
 	seen map[string]time.Time
 }
 
-// onceInMax bounds the memory of onceIn against messages of a stranger's making.
+// onceInMax bounds the memory of Throttle against messages of a stranger's making.
 const onceInMax = 256
 
-// allow reports whether the message with this key may appear now. It allows one in each interval.
-func (o *onceIn) allow(key string, every time.Duration) bool {
+// Allow reports whether the message with this key may appear now. It allows one in each interval.
+func (o *Throttle) Allow(key string, every time.Duration) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := time.Now()
