@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"sluice/authapi"
+	"sluice/node/secret"
 )
 
 // Config is one node's configuration file (TOML), the environment's overrides applied. Every field has a line in
@@ -161,7 +162,7 @@ func (c GRPCConfig) BearerToken() (string, error) {
 	if c.Token == "" && c.TokenFile == "" {
 		return "", nil
 	}
-	token, err := readSecretText("grpc.token", c.Token, c.TokenFile)
+	token, err := secret.ReadText("grpc.token", c.Token, c.TokenFile)
 	if err == nil && strings.ContainsAny(token, "\r\n") {
 		return "", errors.New("grpc.token: it has several lines, and no caller can present such a token: keep the token alone")
 	}

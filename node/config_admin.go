@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"sluice/node/logging"
+	"sluice/node/secret"
 )
 
 // adminRole is what a caller of the admin listener may do. Each role may do what those below it may.
@@ -116,7 +117,7 @@ func (t tokenSetting) read() ([]string, error) {
 	if t.value == "" && t.file == "" {
 		return nil, nil
 	}
-	tokens, err := readSecretLines(t.key, t.value, t.file, maxAdminTokens)
+	tokens, err := secret.ReadLines(t.key, t.value, t.file, maxAdminTokens)
 	if err == nil && len(tokens) == 0 {
 		return nil, fmt.Errorf("%s: %w: it is empty", t.key, ErrWeakSecret)
 	}
@@ -160,7 +161,7 @@ func (v *validator) admin() {
 	case a.TLSCert == "":
 		v.fail("admin.client_ca", "is set and %s is not: callers show certificates in TLS only", v.also("admin.tls_cert"))
 	default:
-		if _, err := loadPool(a.ClientCA); err != nil {
+		if _, err := secret.LoadPool(a.ClientCA); err != nil {
 			v.fail("admin.client_ca", "%v", err)
 		}
 	}
@@ -196,7 +197,7 @@ func (v *validator) adminTokens(secrets ...[]byte) {
 			continue
 		}
 		for _, token := range tokens {
-			material, err := secretMaterial(t.key, token)
+			material, err := secret.Material(t.key, token)
 			if err != nil {
 				v.fail(at, "%v", err)
 				continue

@@ -7,6 +7,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/logging"
+	"sluice/node/secret"
 )
 
 // maxDescriptorRules bounds limits.descriptors; a tree of them is looked up, so that many cost no more than few.
@@ -36,7 +37,7 @@ func (v *validator) grpc() {
 		if g.TLSCert == "" {
 			v.fail("grpc.client_ca", "is of TLS, and %s is missing", v.also("grpc.tls_cert"))
 		}
-		if _, err := loadPool(g.ClientCA); err != nil {
+		if _, err := secret.LoadPool(g.ClientCA); err != nil {
 			v.fail("grpc.client_ca", "%v", err)
 		}
 	}

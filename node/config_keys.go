@@ -9,6 +9,7 @@ import (
 	"filippo.io/age"
 
 	"sluice/node/backup"
+	"sluice/node/secret"
 )
 
 // maxPreviousKeys bounds the keys for secrets at rest besides the one that is to be used.
@@ -16,7 +17,7 @@ const maxPreviousKeys = 8
 
 // keys are those for secrets at rest that a configuration names, the one that is to be used first.
 func (c SecretsConfig) keys() ([][]byte, error) {
-	key, err := readSecret("secrets.key", c.Key, c.KeyFile)
+	key, err := secret.Read("secrets.key", c.Key, c.KeyFile)
 	if err != nil {
 		return nil, err
 	}
@@ -30,13 +31,13 @@ func (c SecretsConfig) previousKeys() ([][]byte, error) {
 	if c.PreviousKey == "" && c.PreviousKeyFile == "" {
 		return nil, nil
 	}
-	lines, err := readSecretLines("secrets.previous_key", c.PreviousKey, c.PreviousKeyFile, maxPreviousKeys)
+	lines, err := secret.ReadLines("secrets.previous_key", c.PreviousKey, c.PreviousKeyFile, maxPreviousKeys)
 	if err != nil {
 		return nil, err
 	}
 	var keys [][]byte
 	for _, line := range lines {
-		key, err := secretMaterial("secrets.previous_key", line)
+		key, err := secret.Material("secrets.previous_key", line)
 		if err != nil {
 			return nil, err
 		}
@@ -92,7 +93,7 @@ func (v *validator) peerFiles() {
 	}
 	text, err := os.ReadFile(c.TLSCA)
 	if err == nil {
-		if _, err = parseAuthorities(text); err != nil {
+		if _, err = secret.ParseAuthorities(text); err != nil {
 			err = fmt.Errorf("%s: %w", c.TLSCA, err)
 		}
 	}
@@ -108,9 +109,9 @@ func (v *validator) peerFiles() {
 	if c.TLSCert == "" {
 		return
 	}
-	cert, _, err := loadCertificate(c.TLSCert, c.TLSKey)
+	cert, _, err := secret.LoadCertificate(c.TLSCert, c.TLSKey)
 	if err == nil {
-		if err = peerCertificateProblem(cert, PeerIdentity{Cluster: v.c.Cluster}); err != nil {
+		if err = secret.PeerCertificateProblem(cert, PeerIdentity{Cluster: v.c.Cluster}); err != nil {
 			err = fmt.Errorf("%s: %w", c.TLSCert, err)
 		}
 	}

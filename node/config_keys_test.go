@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"sluice/node/secret"
 )
 
 func TestConfig_PreviousKeys(t *testing.T) {
@@ -82,7 +84,7 @@ func decorated(secret string) map[string]string {
 // Each kind of secret is the same with a byte-order mark and line ends of any kind, and refused with anything else around it.
 func TestSecrets_StandAlone(t *testing.T) {
 	t.Parallel()
-	secret := NewSecret()
+	hidden := NewSecret()
 	dir := t.TempDir()
 	file := func(text string) string {
 		t.Helper()
@@ -97,22 +99,22 @@ func TestSecrets_StandAlone(t *testing.T) {
 	}
 	read := map[string]func(value Secret, file string) error{
 		"secret": func(value Secret, file string) error {
-			got, err := readSecret("s", value, file)
-			if want, _ := secretMaterial("s", secret); err == nil && !bytes.Equal(got, want) {
+			got, err := secret.Read("s", value, file)
+			if want, _ := secret.Material("s", hidden); err == nil && !bytes.Equal(got, want) {
 				return errors.New("another secret")
 			}
 			return err
 		},
 		"token": func(value Secret, file string) error {
 			got, err := GRPCConfig{Token: value, TokenFile: file}.BearerToken()
-			if err == nil && got != secret {
+			if err == nil && got != hidden {
 				return errors.New("another token")
 			}
 			return err
 		},
 		"tokens": func(value Secret, file string) error {
 			got, err := AdminConfig{Token: value, TokenFile: file}.BearerToken()
-			if err == nil && got != secret {
+			if err == nil && got != hidden {
 				return errors.New("another token")
 			}
 			return err
@@ -123,36 +125,36 @@ func TestSecrets_StandAlone(t *testing.T) {
 		},
 	}
 	for kind, read := range read {
-		for _, text := range []string{secret, secret + "\r\n", "\ufeff" + secret + "\r\n", " " + secret + "\u00a0\n\n"} {
+		for _, text := range []string{hidden, hidden + "\r\n", "\ufeff" + hidden + "\r\n", " " + hidden + "\u00a0\n\n"} {
 			if err := errors.Join(read(Secret(text), ""), read("", file(text))); err != nil {
 				t.Errorf("%s: %q: %v", kind, text, err)
 			}
 		}
-		for name, text := range decorated(secret) {
+		for name, text := range decorated(hidden) {
 			if name == "two" && (kind == "tokens" || kind == "previous keys") {
 				continue // a line each
 			}
 			for _, err := range []error{read(Secret(text), ""), read("", file(text))} {
-				if err == nil || strings.Contains(err.Error(), secret[6:]) {
+				if err == nil || strings.Contains(err.Error(), hidden[6:]) {
 					t.Errorf("%s: %s: %v", kind, name, err)
 				}
 			}
 		}
 	}
-	converted, err := TextSecret([]byte(`"` + secret + `"`))
+	converted, err := TextSecret([]byte(`"` + hidden + `"`))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, text := range []string{`"correct horse battery staple and some more of it"`, "“correct horse battery staple and some more of it”", `"` + converted + `"`, "# a comment\n" + converted,
 		"# a comment\ncorrect horse battery staple and some more of it", "correct horse battery staple and some more of it\n# a comment", "#comment\ncorrect horse battery staple and some more of it",
 		"CLUSTER_SECRET=correct horse battery staple and some more of it", "export TOKEN=correct horse battery staple and some more of it"} {
-		if _, err := readSecret("s", Secret(text), ""); err == nil {
+		if _, err := secret.Read("s", Secret(text), ""); err == nil {
 			t.Errorf("%.12s… is taken", text)
 		}
 	}
 	// What programs write: two lines of base64, and text with signs of all kinds.
 	for _, text := range []string{strings.Repeat("abcdefgh01234567", 4) + "\nABCDEFGH01234567+/==", "#correct horse battery staple, and some more = it"} {
-		if _, err := readSecret("s", Secret(text), ""); err != nil {
+		if _, err := secret.Read("s", Secret(text), ""); err != nil {
 			t.Errorf("%.12s…: %v", text, err)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/textfile"
 	"sluice/node/logging"
+	"sluice/node/secret"
 	"sluice/raftfsm/state"
 )
 
@@ -95,10 +96,10 @@ func secretInFile(data []byte) (secret, problem string) {
 // clientSecretProblem returns what no provider's secret has, "" for a good one. It never quotes the secret.
 func clientSecretProblem(text string) string {
 	odd := func(r rune) bool { return r < ' ' || r >= 0x7f } // RFC 6749, appendix A.2
-	if strings.TrimSpace(text) != text || strings.ContainsFunc(text, odd) || strings.Contains(text, "client_secret") || labelled.MatchString(text) {
+	if strings.TrimSpace(text) != text || strings.ContainsFunc(text, odd) || strings.Contains(text, "client_secret") || secret.Labelled.MatchString(text) {
 		return "there is something beside the secret, such as a space at its end: copy the secret alone"
 	}
-	if quoted(text) {
+	if secret.Quoted(text) {
 		return "there are quotes around the secret: take them out"
 	}
 	return ""

@@ -11,6 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/logging"
+	"sluice/node/secret"
 )
 
 // ownPaths belong to the API itself, which comes before the routes: a gateway route there would never be reached.
@@ -139,7 +140,7 @@ func (v *validator) upstreams(key string, r *RouteConfig) {
 	if r.UpstreamCAFile == "" {
 		return
 	}
-	if _, err := loadPool(r.UpstreamCAFile); err != nil {
+	if _, err := secret.LoadPool(r.UpstreamCAFile); err != nil {
 		v.fail(key+".upstream_ca_file", "%v", err)
 	} else if r.gateway() && !secure {
 		v.fail(key+".upstream_ca_file", "means nothing without an https upstream")
@@ -184,7 +185,7 @@ func (c *Config) trustedRoutes() ([]authapi.Route, error) {
 		if r.UpstreamCAFile == "" {
 			continue
 		}
-		pool, err := loadPool(r.UpstreamCAFile)
+		pool, err := secret.LoadPool(r.UpstreamCAFile)
 		if err != nil {
 			return nil, fmt.Errorf("routes[%d].upstream_ca_file: %w", i, err)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi/textfile"
 	"sluice/node/logging"
+	"sluice/node/secret"
 )
 
 // wordProblem is textProblem for a text that is compared whole with somebody else's, such as a client id or a URL: it has no space, quote
@@ -33,7 +34,7 @@ func pathProblem(path string) string {
 	first, _ := utf8.DecodeRuneInString(path)
 	switch {
 	case path == "":
-	case strings.ContainsRune(quotes, first):
+	case strings.ContainsRune(secret.Quotes, first):
 		return "it begins with a quote, which would be a part of the name: take the quotes out"
 	case first == '~':
 		return "~ stands for a home directory in a shell alone: write the whole path"

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"sluice/authapi/textfile"
+	"sluice/node/secret"
 )
 
 // TracingConfig says where traces go, and how many.
@@ -62,7 +63,7 @@ func (c TracingConfig) roots() (*x509.CertPool, error) {
 	if c.CA == "" {
 		return nil, nil
 	}
-	return loadPool(c.CA)
+	return secret.LoadPool(c.CA)
 }
 
 func (c TracingConfig) checkEndpoint() error {

@@ -15,6 +15,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/logging"
+	"sluice/node/secret"
 )
 
 // Validate tells everything that is wrong with the configuration: a *ConfigError, or nil. It reads the secrets' files,
@@ -315,7 +316,7 @@ func (v *validator) certificate(listener, cert, key string) {
 	case cert == "" && key != "":
 		v.fail(certKey, "is missing: %s is set", v.also(keyKey))
 	case cert != "":
-		if _, _, err := loadCertificate(cert, key); err != nil {
+		if _, _, err := secret.LoadCertificate(cert, key); err != nil {
 			v.fail(certKey, "%v", err)
 		}
 	}
@@ -412,7 +413,7 @@ func (v *validator) secrets() {
 		if file != "" {
 			at = key + "_file"
 		}
-		secret, err := readSecret(name, value, file)
+		secret, err := secret.Read(name, value, file)
 		switch {
 		case err == nil:
 		case value == "" && file == "":

@@ -15,6 +15,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"sluice/node/secret"
 	"sluice/raftfsm"
 	"sluice/raftfsm/logstore"
 )
@@ -154,7 +155,7 @@ func openDataDir(path string, now time.Time) (_ *dataDir, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("make node id: %w", err)
 		}
-		d.identity = identity{Version: 1, NodeID: nodeIDPrefix + strings.ToLower(id.String()), CreatedAt: now.UnixMilli()}
+		d.identity = identity{Version: 1, NodeID: secret.NodeIDPrefix + strings.ToLower(id.String()), CreatedAt: now.UnixMilli()}
 		if err := d.write(identityFile, &d.identity); err != nil {
 			return nil, err
 		}
@@ -165,7 +166,7 @@ func openDataDir(path string, now time.Time) (_ *dataDir, err error) {
 // readIdentity reads who the node of a data directory is; found is false if it holds none.
 func readIdentity(path string) (id identity, found bool, err error) {
 	found, err = (&dataDir{path: path}).read(identityFile, &id)
-	if err == nil && found && (id.Version != 1 || !validNodeID(id.NodeID)) {
+	if err == nil && found && (id.Version != 1 || !secret.ValidNodeID(id.NodeID)) {
 		err = fmt.Errorf("%s: unknown version or malformed node id", filepath.Join(path, identityFile))
 	}
 	return id, found, err
@@ -332,7 +333,7 @@ func NodeID(dataDirectory string, now time.Time) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if !validNodeID(running.NodeID) {
+	if !secret.ValidNodeID(running.NodeID) {
 		return "", fmt.Errorf("%s: malformed node id", filepath.Join(dataDirectory, identityFile))
 	}
 	return running.NodeID, nil

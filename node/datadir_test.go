@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"sluice/node/secret"
 )
 
 func TestOpenDataDir(t *testing.T) {
@@ -18,7 +20,7 @@ func TestOpenDataDir(t *testing.T) {
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o700 {
 		t.Errorf("mode %v, %v, want 0700", info.Mode(), err)
 	}
-	if !validNodeID(first.NodeID) {
+	if !secret.ValidNodeID(first.NodeID) {
 		t.Errorf("malformed id %q", first.NodeID)
 	}
 	if _, err := openDataDir(path, time.Now()); !errors.Is(err, ErrDataDirInUse) {

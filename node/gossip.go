@@ -23,6 +23,7 @@ import (
 
 	"sluice/node/gate"
 	"sluice/node/logging"
+	"sluice/node/secret"
 )
 
 const (
@@ -308,7 +309,7 @@ func sealPacket(self string, packet []byte) ([]byte, error) {
 	if len(packet) > maxPacket {
 		return nil, fmt.Errorf("packet of %d bytes, at most %d", len(packet), maxPacket)
 	}
-	id, err := ulid.ParseStrict(strings.ToUpper(strings.TrimPrefix(self, nodeIDPrefix)))
+	id, err := ulid.ParseStrict(strings.ToUpper(strings.TrimPrefix(self, secret.NodeIDPrefix)))
 	if err != nil {
 		return nil, err
 	}
@@ -325,7 +326,7 @@ func openPacket(msg []byte) (from string, packet []byte, ok bool) {
 	}
 	var id ulid.ULID
 	copy(id[:], msg[1:packetHeader])
-	return nodeIDPrefix + strings.ToLower(id.String()), msg[packetHeader:], true
+	return secret.NodeIDPrefix + strings.ToLower(id.String()), msg[packetHeader:], true
 }
 
 // Send implements limiter.Transport: best effort, one packet of at most 1,200 bytes, dropped where the node is not seen.

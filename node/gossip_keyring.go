@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"sluice/authapi"
+	"sluice/node/secret"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -88,7 +89,7 @@ func newKeyring(p keyringParts) *keyring {
 
 // gossipKeyFrom derives a key from a secret's material.
 func gossipKeyFrom(material []byte) ([]byte, error) {
-	key, err := hkdf.Key(sha256.New, material, nil, labelGossipKey, 32)
+	key, err := hkdf.Key(sha256.New, material, nil, secret.LabelGossipKey, 32)
 	if err != nil {
 		return nil, fmt.Errorf("derive key of gossip: %w", err)
 	}
@@ -204,7 +205,7 @@ func newGossipKey(text string) (gossipKey, error) {
 		key = make([]byte, 32)
 		rand.Read(key) // never fails: crypto/rand ends the process instead
 	} else {
-		material, err := secretMaterial("key", text)
+		material, err := secret.Material("key", text)
 		if err != nil {
 			return gossipKey{}, err
 		}

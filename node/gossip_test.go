@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"sluice/node/secret"
 )
 
 func TestPacket_RoundTrip(t *testing.T) {
@@ -47,7 +49,7 @@ func FuzzOpenPacket(f *testing.F) {
 		if !ok {
 			return
 		}
-		if !validNodeID(from) || len(packet) > maxPacket {
+		if !secret.ValidNodeID(from) || len(packet) > maxPacket {
 			t.Fatalf("from %q, %d bytes", from, len(packet))
 		}
 		again, err := sealPacket(from, packet)
@@ -72,7 +74,7 @@ func gossiper(t *testing.T, clusterID string, key byte, members func() []nodeAdd
 		}
 	})
 	if clusterID != "" {
-		if err := g.start(clusterID, [][]byte{testGossipKey(key)}, members, validNodeID); err != nil {
+		if err := g.start(clusterID, [][]byte{testGossipKey(key)}, members, secret.ValidNodeID); err != nil {
 			t.Fatal(err)
 		}
 	}

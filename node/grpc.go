@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi/grpcapi"
 	"sluice/limiter"
+	"sluice/node/secret"
 	"sluice/raftfsm/state"
 )
 
@@ -44,11 +45,11 @@ func (n *Node) listenGRPC() error {
 		return err
 	}
 	if g.TLSCert != "" {
-		if n.grpcCertificates, err = openCertificates("grpc", g.TLSCert, g.TLSKey, g.ClientCA, n.log.With("component", "grpc")); err != nil {
+		if n.grpcCertificates, err = secret.OpenCertificates("grpc", g.TLSCert, g.TLSKey, g.ClientCA, n.log.With("component", "grpc")); err != nil {
 			return err
 		}
-		c.TLS = n.grpcCertificates.grpcTLS()
-		n.wg.Go(func() { watchFiles(n.ctx, n.grpcCertificates.reload) })
+		c.TLS = n.grpcCertificates.GRPCTLS()
+		n.wg.Go(func() { secret.Watch(n.ctx, n.grpcCertificates.Reload) })
 	}
 	if n.grpcListener, err = net.Listen("tcp", g.Listen); err != nil {
 		return fmt.Errorf("listen for grpc: %w", err)

@@ -270,8 +270,8 @@ var errSealing = fmt.Errorf("%w: secrets at rest may still be sealed under a key
 
 // joinRequest completes a request to be taken in with who asks.
 func (ms *clusterMembers) joinRequest(req joinRequest) joinRequest {
-	ring := ms.sealer.current()
-	req.Address, req.Key, req.Keys, req.Level = ms.network.self().Peer, ring.configured().fingerprint, ring.fingerprints(), state.Level
+	ring := ms.sealer.Ring()
+	req.Address, req.Key, req.Keys, req.Level = ms.network.self().Peer, ring.Configured().Fingerprint(), ring.Fingerprints(), state.Level
 	req.Name = ms.chosenName()
 	return req
 }
@@ -282,10 +282,10 @@ func (ms *clusterMembers) opens(keys [][]byte) (fresh, all bool) {
 	holds := func(fingerprint []byte) bool {
 		return slices.ContainsFunc(keys, func(key []byte) bool { return bytes.Equal(key, fingerprint) })
 	}
-	ring := ms.sealer.current()
-	fresh, all = holds(ring.inUse().fingerprint), true
+	ring := ms.sealer.Ring()
+	fresh, all = holds(ring.InUse().Fingerprint()), true
 	if r, ok := ms.api().Resealing(); !ok || !r.Done {
-		for _, fingerprint := range ring.fingerprints() {
+		for _, fingerprint := range ring.Fingerprints() {
 			all = all && holds(fingerprint)
 		}
 	}

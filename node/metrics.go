@@ -12,6 +12,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/grpcapi"
 	"sluice/limiter"
+	"sluice/node/secret"
 	"sluice/node/tracing"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -45,12 +46,12 @@ type metricSources struct {
 	Archive           *archive
 	API               *authapi.Server
 	Health            func() []authapi.HealthCheck
-	Draining          func() bool      // reports whether the node is going down
-	GRPC              *grpcapi.Server  // nil if that listener is off
-	Tracing           *tracing.Tracing // nil if nothing is traced
-	Certificates      *certificates    // nil without TLS
-	GRPCCertificates  *certificates    // nil without TLS
-	AdminCertificates *certificates    // nil without TLS
+	Draining          func() bool          // reports whether the node is going down
+	GRPC              *grpcapi.Server      // nil if that listener is off
+	Tracing           *tracing.Tracing     // nil if nothing is traced
+	Certificates      *secret.Certificates // nil without TLS
+	GRPCCertificates  *secret.Certificates // nil without TLS
+	AdminCertificates *secret.Certificates // nil without TLS
 	LastReload        func() (taken time.Time, problem error)
 	FilesLimit        uint64 // file descriptors that the process may have; 0 if unknown
 	FilesNeeded       uint64

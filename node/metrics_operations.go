@@ -61,10 +61,10 @@ var adminMetrics = []metric{
 		}
 	}},
 	{"sluice_admin_certificate_expiry_timestamp_seconds", kindGauge, "When the certificate of the admin listener ends, in Unix time; 0 without TLS.", one(func(s *scrape) float64 {
-		return s.AdminCertificates.expiry()
+		return s.AdminCertificates.Expiry()
 	})},
 	{"sluice_admin_certificate_failing", kindGauge, "Whether the admin listener's files hold no pair that could be loaded, so that an older one is in use.", one(func(s *scrape) float64 {
-		return flag(s.AdminCertificates.isFailing())
+		return flag(s.AdminCertificates.Failing())
 	})},
 }
 
@@ -86,7 +86,7 @@ var secretsMetrics = []metric{
 		return float64(s.Sealer.Keys())
 	})},
 	{"sluice_secrets_key_rotated", kindGauge, "Whether the key in use is the first one of this node's configuration.", one(func(s *scrape) float64 {
-		return flag(s.Sealer.current().rotated())
+		return flag(s.Sealer.Ring().Rotated())
 	})},
 	{"sluice_secrets_key_missing", kindGauge, "Whether the cluster seals under a key that this node does not hold: it does not start again without it.", one(func(s *scrape) float64 {
 		return flag(s.Rotation.keyMissing())

@@ -96,10 +96,10 @@ var metrics = []metric{
 		return float64(s.API.Connections().Refused)
 	})},
 	{"sluice_http_certificate_expiry_timestamp_seconds", kindGauge, "When the public listener's certificate ends, in Unix time; 0 without TLS.", one(func(s *scrape) float64 {
-		return s.Certificates.expiry()
+		return s.Certificates.Expiry()
 	})},
 	{"sluice_http_certificate_failing", kindGauge, "Whether its files hold no pair that could be loaded, so that an older one is in use.", one(func(s *scrape) float64 {
-		return flag(s.Certificates.isFailing())
+		return flag(s.Certificates.Failing())
 	})},
 	{"sluice_http_client_address_malformed_total", kindCounter, "Times a trusted proxy named a client in a way that could not be used.", func(s *scrape, out *samples) {
 		for _, m := range s.API.MalformedAddresses() {
@@ -151,10 +151,10 @@ var metrics = []metric{
 		}
 	}},
 	{"sluice_grpc_certificate_expiry_timestamp_seconds", kindGauge, "When the certificate of the listener for gRPC ends, in Unix time; 0 without TLS.", one(func(s *scrape) float64 {
-		return s.GRPCCertificates.expiry()
+		return s.GRPCCertificates.Expiry()
 	})},
 	{"sluice_grpc_certificate_failing", kindGauge, "Whether its files hold no pair that could be loaded, so that an older one is in use.", one(func(s *scrape) float64 {
-		return flag(s.GRPCCertificates.isFailing())
+		return flag(s.GRPCCertificates.Failing())
 	})},
 
 	{"sluice_limit_decisions_total", kindCounter, "Decisions by policy; a request that several policies refuse counts for each.", func(s *scrape, out *samples) {

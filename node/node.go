@@ -13,10 +13,51 @@
 // package implements.
 package node
 
-import "sluice/authapi/web"
+import (
+	"crypto/tls"
+	"crypto/x509"
+
+	"sluice/authapi/web"
+	"sluice/node/secret"
+)
 
 // AdminProblem is an error of the admin API. See [web.AdminProblem].
 type AdminProblem = web.AdminProblem
 
 // AdminFieldError is one mistake of an [AdminProblem].
 type AdminFieldError = web.AdminFieldError
+
+// Types of package [secret].
+type (
+	// PeerIdentity is what a peer's certificate says.
+	PeerIdentity = secret.PeerIdentity
+	// Sealer encrypts secrets at rest with AES-256-GCM under a key derived from secrets.key: version, 12 random bytes of nonce,
+	// ciphertext.
+	Sealer = secret.Sealer
+	// Secret is a text that prints as "(set)" or "".
+	Secret = secret.Secret
+)
+
+// ErrWeakSecret: a secret is too short or too plain to be one. `sluice secret new` prints a good one.
+var ErrWeakSecret = secret.ErrWeakSecret
+
+// NewSecret returns a fresh secret for secrets.cluster or secrets.key: 32 random bytes in unpadded base64url behind a recognisable
+// prefix. See [secret.New].
+func NewSecret() string {
+	return secret.New()
+}
+
+// TextSecret returns a secret with exactly the bytes of text, but for spaces around them. See [secret.TextSecret].
+func TextSecret(text []byte) (string, error) {
+	return secret.TextSecret(text)
+}
+
+// ParseCertificates returns all certificates of a PEM file, in its order. See [secret.ParseCertificates].
+func ParseCertificates(text []byte) ([]*x509.Certificate, error) {
+	return secret.ParseCertificates(text)
+}
+
+// ParseKeyPair returns the certificate, with its chain, and the key of two PEM files. See [secret.ParseKeyPair].
+func ParseKeyPair(certificate, key []byte) (tls.Certificate, error) {
+	return secret.ParseKeyPair(certificate, key)
+}

@@ -13,12 +13,13 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"sluice/node/gate"
+	"sluice/node/secret"
 )
 
 // networkConfig is what newNetwork needs.
 type networkConfig struct {
 	Self         PeerIdentity
-	Keys         clusterKeys
+	Keys         secret.ClusterKeys
 	Peer         PeerConfig
 	Clocks       *clocks
 	Resolver     *net.Resolver
@@ -50,7 +51,7 @@ func newNetwork(c networkConfig) (*peerNetwork, error) {
 	}
 	w := &peerNetwork{log: c.Log, creds: derived, discovery: discovery{resolver: c.Resolver}, book: newAddressBook(), calls: gate.NewSlots(maxServedCalls)}
 	if c.Peer.TLSCA != "" {
-		if w.files, err = newFileCredentials(c.Peer, derived, c.Keys.proof, c.Log); err != nil {
+		if w.files, err = newFileCredentials(c.Peer, derived, c.Keys.Proof, c.Log); err != nil {
 			return nil, err
 		}
 		w.creds = w.files
@@ -90,7 +91,7 @@ func (w *peerNetwork) serve(ctx context.Context, ln net.Listener, s *rpcServer, 
 			w.dialer.recheck()
 		}
 		f.mu.Unlock()
-		spawn(func() { watchFiles(ctx, f.reload) })
+		spawn(func() { secret.Watch(ctx, f.reload) })
 	}
 	w.server = s.httpServer(w.log)
 	spawn(func() { w.server.Serve(w.listener.listener(w.listener.rpc, advertisedAddr(w.self().Peer))) })

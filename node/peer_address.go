@@ -6,6 +6,8 @@ import (
 	"net"
 	"slices"
 	"sync"
+
+	"sluice/node/secret"
 )
 
 // addressBook knows where nodes are. What a node has said of itself lately beats what the cluster's state says, which
@@ -72,7 +74,7 @@ func (b *addressBook) gossip(id string) string {
 
 // hear notes what a node said of itself.
 func (b *addressBook) hear(a nodeAddr) {
-	if !validNodeID(a.ID) {
+	if !secret.ValidNodeID(a.ID) {
 		return
 	}
 	b.mu.Lock()

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"sluice/node/logging"
+	"sluice/node/secret"
 )
 
 // PeerPair is a certificate and its key, PEM each.
@@ -56,8 +57,8 @@ func NewPeerCertificate(authority PeerPair, id PeerIdentity, life time.Duration,
 	if !validName(id.Cluster) {
 		return PeerPair{}, fmt.Errorf("cluster: want 1 to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(id.Cluster))
 	}
-	if !validNodeID(id.NodeID) {
-		return PeerPair{}, fmt.Errorf("node id: want %s and 26 characters, as `sluice cert id` prints it, not %s", nodeIDPrefix, logging.Quote(id.NodeID))
+	if !secret.ValidNodeID(id.NodeID) {
+		return PeerPair{}, fmt.Errorf("node id: want %s and 26 characters, as `sluice cert id` prints it, not %s", secret.NodeIDPrefix, logging.Quote(id.NodeID))
 	}
 	pair, err := ParseKeyPair(authority.Certificate, authority.Key)
 	if err != nil {
@@ -86,7 +87,7 @@ func NewPeerCertificate(authority PeerPair, id PeerIdentity, life time.Duration,
 		BasicConstraintsValid: true,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		URIs:                  []*url.URL{identityURI(id)},
+		URIs:                  []*url.URL{secret.IdentityURI(id)},
 	}
 	return issue(template, pair.Leaf, signer)
 }

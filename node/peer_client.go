@@ -15,6 +15,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"sluice/node/secret"
 	"sluice/raftfsm/state"
 )
 
@@ -178,7 +179,7 @@ func newRPCClient(d *dialer) *http.Client {
 			},
 			IdleConnTimeout: 2 * time.Minute,
 			DialTLSContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-				if host, _, err := net.SplitHostPort(address); err == nil && strings.HasPrefix(host, nodeIDPrefix) {
+				if host, _, err := net.SplitHostPort(address); err == nil && strings.HasPrefix(host, secret.NodeIDPrefix) {
 					address = host
 				}
 				return d.dial(ctx, address, protoRPC)

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"sluice/node/secret"
 )
 
 // fileCredentials are PeerCredentials of the operator's own authority. Certificate, key and authorities are read again when their files
@@ -76,18 +78,18 @@ func (f *fileCredentials) load() (*peerFiles, [3][sha256.Size]byte, error) {
 	}
 	held[2] = sha256.Sum256(text)
 	files := &peerFiles{rootsID: held[2]}
-	if files.roots, err = parseAuthorities(text); err != nil {
+	if files.roots, err = secret.ParseAuthorities(text); err != nil {
 		return nil, held, fmt.Errorf("peer.tls_ca: %s: %w", f.config.TLSCA, err)
 	}
 	if f.config.TLSCert == "" {
 		return files, held, nil
 	}
-	cert, pair, err := loadCertificate(f.config.TLSCert, f.config.TLSKey)
+	cert, pair, err := secret.LoadCertificate(f.config.TLSCert, f.config.TLSKey)
 	held[0], held[1] = pair[0], pair[1]
 	if err != nil {
 		return nil, held, fmt.Errorf("peer.tls_cert: %w", err)
 	}
-	if err := peerCertificateProblem(cert, f.self); err != nil {
+	if err := secret.PeerCertificateProblem(cert, f.self); err != nil {
 		return nil, held, fmt.Errorf("peer.tls_cert: %s: %w", f.config.TLSCert, err)
 	}
 	certificates := make([]*x509.Certificate, 0, len(cert.Certificate))

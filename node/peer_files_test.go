@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"sluice/node/secret"
 )
 
 // peerAuthority makes certificates in files for tests.
@@ -73,7 +75,7 @@ func withFiles(t *testing.T, clusterSecret, cluster string, config PeerConfig, i
 }
 
 func tryFiles(clusterSecret, cluster string, config PeerConfig, id string) (*fileCredentials, error) {
-	keys, err := deriveClusterKeys([]byte(clusterSecret))
+	keys, err := secret.DeriveClusterKeys([]byte(clusterSecret))
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +83,7 @@ func tryFiles(clusterSecret, cluster string, config PeerConfig, id string) (*fil
 	if err != nil {
 		return nil, err
 	}
-	return newFileCredentials(config, derived, keys.proof, discard())
+	return newFileCredentials(config, derived, keys.Proof, discard())
 }
 
 // lines is a log that can be read while it is written.

@@ -8,6 +8,8 @@ import (
 	"net/http/httptrace"
 	"net/netip"
 	"time"
+
+	"sluice/node/secret"
 )
 
 // statusTimeout bounds the question to each member; one that is down costs this much.
@@ -82,7 +84,7 @@ func (c *rpcClient) hello(ctx context.Context, target string) (helloReply, error
 	if err := rpcDecoding.Unmarshal(text, &reply); err != nil {
 		return reply, fmt.Errorf("call peer: %w", err)
 	}
-	if !validNodeID(reply.NodeID) {
+	if !secret.ValidNodeID(reply.NodeID) {
 		return reply, errors.New("call peer: malformed node id")
 	}
 	if from != "" && from != reply.NodeID {

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"sluice/node/secret"
 )
 
 // Bounds of the peer listener. A stranger who reaches it can cost this node at most maxPendingHandshakes handshakes at
@@ -389,7 +391,7 @@ func (d *dialer) recheck() {
 // dial connects to target, a node id (then that node has to answer) or a host:port (then any node of the cluster may).
 func (d *dialer) dial(ctx context.Context, target, proto string) (*tls.Conn, error) {
 	address, nodeID := target, ""
-	if validNodeID(target) {
+	if secret.ValidNodeID(target) {
 		nodeID = target
 		var err error
 		if address, err = d.resolve(target); err != nil {

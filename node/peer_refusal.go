@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"sluice/node/logging"
+	"sluice/node/secret"
 )
 
 // refusalKinds are why a peer, or what takes itself for one, is not let in or not spoken to: the label of the metric, and what an
@@ -28,7 +29,7 @@ var refusalKinds = []struct {
 	{"authority", is(errOtherAuthority), "peer.tls_ca has to hold the authority of every node's certificate, on every node, also while one replaces another"},
 	{"expired", is(errCertificateEnded), "make that node a new certificate (`sluice cert new node`), or set its clock or this one's right"},
 	{"certificate", func(err error) bool {
-		return errors.Is(err, errNoPeerCertificate) || errors.Is(err, errNamesNoNode) || isCertificateError(err)
+		return errors.Is(err, errNoPeerCertificate) || errors.Is(err, secret.ErrNamesNoNode) || isCertificateError(err)
 	}, "a node shows a certificate of its own that names its cluster and its id (`sluice cert new node`); others have no business here"},
 	{"crowded", is(errCrowded), "the node opens connections and does not close them: look at its log"},
 	{"refused", isRefusedByPeer, "the other node's log says why, at this time and with this node's address"},
@@ -122,7 +123,7 @@ func claimed(cs tls.ConnectionState) PeerIdentity {
 	if len(cs.PeerCertificates) == 0 {
 		return PeerIdentity{}
 	}
-	id, err := certificateIdentity(cs.PeerCertificates[0])
+	id, err := secret.CertificateIdentity(cs.PeerCertificates[0])
 	if err != nil {
 		return PeerIdentity{}
 	}

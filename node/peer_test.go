@@ -15,17 +15,18 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"sluice/node/gate"
+	"sluice/node/secret"
 	"sluice/raftfsm/state"
 )
 
 func discard() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
-func newNodeID() string { return nodeIDPrefix + strings.ToLower(ulid.Make().String()) }
+func newNodeID() string { return secret.NodeIDPrefix + strings.ToLower(ulid.Make().String()) }
 
 // credentials makes a node of a cluster.
-func credentials(t *testing.T, secret, cluster string, now func() time.Time) *derivedCredentials {
+func credentials(t *testing.T, clusterSecret, cluster string, now func() time.Time) *derivedCredentials {
 	t.Helper()
-	keys, err := deriveClusterKeys([]byte(secret))
+	keys, err := secret.DeriveClusterKeys([]byte(clusterSecret))
 	if err != nil {
 		t.Fatal(err)
 	}

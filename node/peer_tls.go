@@ -11,6 +11,8 @@ import (
 	"net/url"
 	"sync"
 	"time"
+
+	"sluice/node/secret"
 )
 
 // Application protocols of the peer listener.
@@ -56,8 +58,8 @@ type derivedCredentials struct {
 }
 
 // newDerivedCredentials makes the authority and the first node certificate.
-func newDerivedCredentials(keys clusterKeys, self PeerIdentity, now func() time.Time) (*derivedCredentials, error) {
-	caKey := ed25519.NewKeyFromSeed(keys.caSeed[:])
+func newDerivedCredentials(keys secret.ClusterKeys, self PeerIdentity, now func() time.Time) (*derivedCredentials, error) {
+	caKey := ed25519.NewKeyFromSeed(keys.CASeed[:])
 	// Everything in the template is constant, and Ed25519 signatures are deterministic (RFC 8032), so that all nodes
 	// have the same certificate, byte for byte.
 	template := &x509.Certificate{
@@ -113,7 +115,7 @@ func (d *derivedCredentials) certificate() (*tls.Certificate, error) {
 		BasicConstraintsValid: true,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-		URIs:                  []*url.URL{identityURI(d.self)},
+		URIs:                  []*url.URL{secret.IdentityURI(d.self)},
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, d.ca, public, d.caKey)
 	if err != nil {

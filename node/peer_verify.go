@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"io"
 	"time"
+
+	"sluice/node/secret"
 )
 
 // peerTLS is what all credentials of peers have in common: TLS 1.3 with certificates on both sides, whose URI says which node of which
@@ -64,7 +66,7 @@ func (p *peerTLS) Identity(cs tls.ConnectionState) (PeerIdentity, error) {
 	if len(cs.PeerCertificates) == 0 {
 		return PeerIdentity{}, errNoPeerCertificate
 	}
-	return certificateIdentity(cs.PeerCertificates[0])
+	return secret.CertificateIdentity(cs.PeerCertificates[0])
 }
 
 // verify checks chain, role, cluster and, where wantNode is set, the node.
@@ -76,12 +78,12 @@ func (p *peerTLS) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage, wantNod
 		return err
 	}
 	leaf := cs.PeerCertificates[0]
-	id, err := certificateIdentity(leaf)
+	id, err := secret.CertificateIdentity(leaf)
 	if err != nil {
 		return err
 	}
 	if leaf.IsCA {
-		return fmt.Errorf("%w: it is an authority's own", errNamesNoNode)
+		return fmt.Errorf("%w: it is an authority's own", secret.ErrNamesNoNode)
 	}
 	if id.Cluster != p.self.Cluster {
 		return fmt.Errorf("%w: it is of %q, this one of %q", errOtherCluster, id.Cluster, p.self.Cluster)

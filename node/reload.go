@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/node/secret"
 )
 
 // reloads is how a node's configuration was read again. Safe for concurrent use.
@@ -115,9 +116,9 @@ func (n *Node) ReloadTokens(next Config) error {
 // error, which is logged too, says why the one in use stays.
 func (n *Node) ReloadCertificate() error {
 	var problems []error
-	for _, c := range []*certificates{n.certificates, n.grpcCertificates, n.adminCertificates} {
+	for _, c := range []*secret.Certificates{n.certificates, n.grpcCertificates, n.adminCertificates} {
 		if c != nil {
-			problems = append(problems, c.reload(true))
+			problems = append(problems, c.Reload(true))
 		}
 	}
 	problems = append(problems, n.network.reloadCertificate())

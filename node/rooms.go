@@ -8,13 +8,14 @@ import (
 
 	"sluice/authapi"
 	"sluice/limiter"
+	"sluice/node/secret"
 	"sluice/raftfsm/state"
 )
 
 // makeRooms makes the rooms that need the node's addresses. It starts nothing.
 func (n *Node) makeRooms() {
 	n.keyring = newKeyring(keyringParts{
-		Derived: n.keys.gossip[:], Log: n.log, Sealer: n.sealer, FSM: n.fsm, Gossip: n.gossip,
+		Derived: n.keys.Gossip[:], Log: n.log, Sealer: n.sealer, FSM: n.fsm, Gossip: n.gossip,
 	})
 	n.membership = newClusterMembers(clusterMembersParts{
 		Self: n.data.NodeID, Version: n.opts.version, Process: n.process, Config: n.cfg, Log: n.log, Clock: n.opts.clock,
@@ -64,11 +65,11 @@ func (n *Node) openAdmin() error {
 	}
 	var secure *tls.Config
 	if c.TLSCert != "" {
-		if n.adminCertificates, err = openCertificates("admin", c.TLSCert, c.TLSKey, c.ClientCA, n.log.With("component", "tls", "listener", "admin")); err != nil {
+		if n.adminCertificates, err = secret.OpenCertificates("admin", c.TLSCert, c.TLSKey, c.ClientCA, n.log.With("component", "tls", "listener", "admin")); err != nil {
 			return err
 		}
-		secure = n.adminCertificates.adminTLS()
-		n.wg.Go(func() { watchFiles(n.ctx, n.adminCertificates.reload) })
+		secure = n.adminCertificates.AdminTLS()
+		n.wg.Go(func() { secret.Watch(n.ctx, n.adminCertificates.Reload) })
 	}
 	if n.opts.admin == nil {
 		if n.opts.admin, err = listenAdmin(c); err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/secret"
 )
 
 // rotationParts is what newRotation needs. All fields are required.
@@ -84,8 +85,8 @@ type RotatedSecrets struct {
 
 // sealing is what this node says of itself.
 func (ks *rotation) sealing() *sealing {
-	ring := ks.sealer.current()
-	out := &sealing{Keys: ring.fingerprints(), InUse: ring.inUse().fingerprint}
+	ring := ks.sealer.Ring()
+	out := &sealing{Keys: ring.Fingerprints(), InUse: ring.InUse().Fingerprint()}
 	if k := ks.replica.running(); k == nil || !k.leads() {
 		return out
 	}
@@ -112,7 +113,7 @@ func (ks *rotation) reloadSecretsKeys(next Config) (undo func(), err error) {
 	if err := ks.mayDropKeys(keys); err != nil {
 		return nil, err
 	}
-	undo, err = ks.sealer.replace(keys)
+	undo, err = ks.sealer.Replace(keys)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +127,7 @@ func (ks *rotation) reloadSecretsKeys(next Config) (undo func(), err error) {
 
 // mayDropKeys says whether this node can do without those of its keys that are not among others.
 func (ks *rotation) mayDropKeys(keys [][]byte) error {
-	dropped, err := ks.sealer.current().notAmong(keys)
+	dropped, err := ks.sealer.Ring().NotAmong(keys)
 	if err != nil || dropped == "" {
 		return err
 	}
@@ -139,13 +140,13 @@ func (ks *rotation) mayDropKeys(keys [][]byte) error {
 
 // takeUpSecretsKey seals under the key that the state says.
 func (ks *rotation) takeUpSecretsKey() {
-	before := ks.sealer.current().inUse()
+	before := ks.sealer.Ring().InUse()
 	err := ks.api().UseSecretsKey()
 	if ks.secretsAmiss.Swap(err != nil) != (err != nil) && err != nil {
 		ks.log.Error("secrets are sealed under a key that this node does not hold", "component", "secrets", "error", err)
 	}
-	if now := ks.sealer.current().inUse(); now.name() != before.name() {
-		ks.log.Info("secrets are sealed under another key from now on", "component", "secrets", "key", now.name(), "before", before.name())
+	if now := ks.sealer.Ring().InUse(); now.Name() != before.Name() {
+		ks.log.Info("secrets are sealed under another key from now on", "component", "secrets", "key", now.Name(), "before", before.Name())
 	}
 }
 
@@ -157,8 +158,8 @@ func (ks *rotation) secretsStatus(ctx context.Context) SecretsStatus {
 
 // secretsOf puts together what members said.
 func (ks *rotation) secretsOf(members []member, hellos []memberHello) SecretsStatus {
-	ring := ks.sealer.current()
-	s := SecretsStatus{Key: ring.inUse().name(), Configured: ring.configured().name(), Nodes: []SecretsNode{}, Unused: []string{}, Problems: []string{}}
+	ring := ks.sealer.Ring()
+	s := SecretsStatus{Key: ring.InUse().Name(), Configured: ring.Configured().Name(), Nodes: []SecretsNode{}, Unused: []string{}, Problems: []string{}}
 	leader := ks.replica.LeaderID()
 	for i, m := range members {
 		node := SecretsNode{ID: m.ID, Keys: []string{}}
@@ -169,14 +170,14 @@ func (ks *rotation) secretsOf(members []member, hellos []memberHello) SecretsSta
 				said = new(sealing)
 			}
 			for _, fingerprint := range said.Keys {
-				node.Keys = append(node.Keys, keyName(fingerprint))
+				node.Keys = append(node.Keys, secret.KeyName(fingerprint))
 			}
 			if len(said.Keys) > 0 && !slices.Contains(node.Keys, s.Key) {
 				s.Problems = append(s.Problems, fmt.Sprintf("%s does not hold the key for secrets at rest that is in use, %s", m.ID, s.Key))
 			}
 			if m.ID == leader && said.Known {
 				s.Progress = &SecretsProgress{
-					Leader: leader, Key: keyName(said.InUse), Records: said.Records, Checked: said.Checked, Resealed: said.Resealed,
+					Leader: leader, Key: secret.KeyName(said.InUse), Records: said.Records, Checked: said.Checked, Resealed: said.Resealed,
 					Unopenable: said.Unopenable, Done: said.Done, CheckedAt: time.UnixMilli(said.CheckedAt).UTC(),
 				}
 			}
@@ -208,9 +209,9 @@ func (ks *rotation) rotateSecrets(ctx context.Context, by authapi.Operator, forc
 		return RotatedSecrets{}, err
 	}
 	ks.takeUpSecretsKey()
-	ring := ks.sealer.current()
-	configured, inUse := ring.configured(), ring.inUse()
-	if configured.name() == inUse.name() {
+	ring := ks.sealer.Ring()
+	configured, inUse := ring.Configured(), ring.InUse()
+	if configured.Name() == inUse.Name() {
 		return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict",
 			"secrets are sealed under this node's first key already; put a new one into secrets.key_file and the present one into secrets.previous_key_file on every node, and reload them")
 	}
@@ -220,19 +221,19 @@ func (ks *rotation) rotateSecrets(ctx context.Context, by authapi.Operator, forc
 		switch {
 		case h.err != nil && !force:
 			return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict",
-				fmt.Sprintf("%s does not answer, and may not hold the key %s: without it, it could not go on; force goes on all the same", id, configured.name()))
+				fmt.Sprintf("%s does not answer, and may not hold the key %s: without it, it could not go on; force goes on all the same", id, configured.Name()))
 		case h.err != nil:
 		case h.reply.Sealing == nil:
 			return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s runs a version that knows one key only: upgrade it first", id))
-		case !slices.ContainsFunc(h.reply.Sealing.Keys, func(key []byte) bool { return bytes.Equal(key, configured.fingerprint) }):
-			return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s does not hold the key %s yet", id, configured.name()))
+		case !slices.ContainsFunc(h.reply.Sealing.Keys, func(key []byte) bool { return bytes.Equal(key, configured.Fingerprint()) }):
+			return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s does not hold the key %s yet", id, configured.Name()))
 		}
 	}
-	if err := ks.api().RotateSecretsKey(ctx, by, configured.name(), configured.seal); err != nil {
+	if err := ks.api().RotateSecretsKey(ctx, by, configured.Name(), configured.Seal); err != nil {
 		return RotatedSecrets{}, err
 	}
-	ks.log.Info("key for secrets at rest rotated", "component", "secrets", "key", configured.name(), "before", inUse.name())
-	return RotatedSecrets{Key: configured.name(), Previous: inUse.name()}, nil
+	ks.log.Info("key for secrets at rest rotated", "component", "secrets", "key", configured.Name(), "before", inUse.Name())
+	return RotatedSecrets{Key: configured.Name(), Previous: inUse.Name()}, nil
 }
 
 // keyMissing reports whether the cluster uses a key that this node does not hold.

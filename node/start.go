@@ -17,6 +17,7 @@ import (
 	"sluice/authapi/grpcapi"
 	"sluice/authapi/hashworker"
 	"sluice/node/logging"
+	"sluice/node/secret"
 	"sluice/node/tracing"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -54,7 +55,7 @@ type Node struct {
 	clocks     *clocks
 	time       *clusterTime
 	limits     *limits
-	keys       clusterKeys
+	keys       secret.ClusterKeys
 	sealer     *Sealer
 	data       *dataDir
 	network    *peerNetwork
@@ -77,7 +78,7 @@ type Node struct {
 
 	// certificates is the public listener's, grpcCertificates that of the listener for gRPC, adminCertificates the operators'; nil for
 	// plain HTTP.
-	certificates, grpcCertificates, adminCertificates *certificates
+	certificates, grpcCertificates, adminCertificates *secret.Certificates
 	// grpc answers on grpcListener; both are nil where that is off, as is the other where that is.
 	grpc                             *grpcapi.Server
 	grpcListener, gubernatorListener net.Listener
@@ -172,18 +173,18 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 
 // openStores reads the secrets, locks the data directory and opens the replicated state.
 func (n *Node) openStores() error {
-	secret, err := readSecret("secrets.cluster", n.cfg.Secrets.Cluster, n.cfg.Secrets.ClusterFile)
+	material, err := secret.Read("secrets.cluster", n.cfg.Secrets.Cluster, n.cfg.Secrets.ClusterFile)
 	if err != nil {
 		return err
 	}
-	if n.keys, err = deriveClusterKeys(secret); err != nil {
+	if n.keys, err = secret.DeriveClusterKeys(material); err != nil {
 		return err
 	}
 	keys, err := n.cfg.Secrets.keys()
 	if err != nil {
 		return err
 	}
-	if n.sealer, err = newSealer(keys...); err != nil {
+	if n.sealer, err = secret.NewSealer(keys...); err != nil {
 		return err
 	}
 	if n.data, err = openDataDir(n.cfg.DataDir, n.opts.clock()); err != nil {
@@ -268,11 +269,11 @@ func (n *Node) listen() error {
 		return err
 	}
 	if h := n.cfg.HTTP; h.TLSCert != "" {
-		if n.certificates, err = openCertificates("http", h.TLSCert, h.TLSKey, "", n.log.With("component", "tls")); err != nil {
+		if n.certificates, err = secret.OpenCertificates("http", h.TLSCert, h.TLSKey, "", n.log.With("component", "tls")); err != nil {
 			return err
 		}
-		apiConfig.TLS = n.certificates.config()
-		n.wg.Go(func() { watchFiles(n.ctx, n.certificates.reload) })
+		apiConfig.TLS = n.certificates.PublicTLS()
+		n.wg.Go(func() { secret.Watch(n.ctx, n.certificates.Reload) })
 	}
 	n.startHashing(&apiConfig)
 	if n.api, err = authapi.New(apiConfig); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"sluice/node/logging"
+	"sluice/node/secret"
 )
 
 // setter writes what TOML or the environment says into a struct and notes what does not fit.
@@ -234,7 +235,7 @@ func (s *setter) setText(v reflect.Value, key, name, text string) {
 	switch {
 	case v.Type() == secretType:
 		v.SetString(text)
-	case quoted(trimmed):
+	case secret.Quoted(trimmed):
 		s.fail(key, "the quotes are a part of the value: take them out (a shell removes them, Docker's --env-file does not)")
 	case v.Type() == durationType:
 		s.setDuration(v, key, trimmed)

@@ -1,4 +1,4 @@
-package node
+package secret
 
 import "testing"
 
@@ -7,7 +7,7 @@ func TestIdentityURI(t *testing.T) {
 	for _, id := range []PeerIdentity{
 		{newNodeID(), "blue"}, {newNodeID(), "a/b c?d#e%f"}, {newNodeID(), "ünï"},
 	} {
-		if got, ok := parseIdentityURI(identityURI(id)); !ok || got != id {
+		if got, ok := parseIdentityURI(IdentityURI(id)); !ok || got != id {
 			t.Errorf("%+v comes back as %+v, %t", id, got, ok)
 		}
 	}

@@ -1,4 +1,8 @@
-package node
+// Package secret reads secrets and certificates, and encrypts the secrets that a cluster stores.
+//
+// Start with [Read], [Sealer] and [OpenCertificates]. No error quotes a secret, and a [Secret] prints as a mask. If a certificate's
+// files change into something unusable, the previous certificate stays in use.
+package secret
 
 import (
 	"bytes"
@@ -25,9 +29,9 @@ const textPrefix = "sltext_"
 // is no match for 32 random bytes, but it is out of reach of an offline search.
 const minSecretLength = 32
 
-// NewSecret returns a fresh secret for secrets.cluster or secrets.key: 32 random bytes in unpadded base64url behind a
+// New returns a fresh secret for secrets.cluster or secrets.key: 32 random bytes in unpadded base64url behind a
 // recognisable prefix.
-func NewSecret() string {
+func New() string {
 	var b [32]byte
 	rand.Read(b[:]) // never fails: crypto/rand ends the process instead
 	return secretPrefix + base64.RawURLEncoding.EncodeToString(b[:])
@@ -37,17 +41,17 @@ func NewSecret() string {
 // secrets of a generated one with quotes around it. A text that is a secret as it stands is returned unchanged.
 func TextSecret(text []byte) (string, error) {
 	text = bytes.TrimSpace(text)
-	if _, err := secretMaterial("secret", string(text)); err == nil && bytes.HasPrefix(text, []byte(secretPrefix)) {
+	if _, err := Material("secret", string(text)); err == nil && bytes.HasPrefix(text, []byte(secretPrefix)) {
 		return string(text), nil
 	}
 	secret := textPrefix + base64.RawURLEncoding.EncodeToString(text)
-	_, err := secretMaterial("secret", secret)
+	_, err := Material("secret", secret)
 	return secret, err
 }
 
-// secretMaterial checks a secret's text and returns the bytes that keys are derived from. A generated secret must be whole and alone;
+// Material checks a secret's text and returns the bytes that keys are derived from. A generated secret must be whole and alone;
 // any other text must be long and not plainly repetitive. The error never quotes the secret.
-func secretMaterial(name, text string) ([]byte, error) {
+func Material(name, text string) ([]byte, error) {
 	text = strings.TrimSpace(text)
 	encoded, generated := strings.CutPrefix(text, secretPrefix)
 	raw, err := base64.RawURLEncoding.DecodeString(encoded)
@@ -56,9 +60,9 @@ func secretMaterial(name, text string) ([]byte, error) {
 		return raw, nil
 	case generated && !strings.Contains(encoded, secretPrefix) && !strings.ContainsAny(encoded, " \t\r\n"):
 		return nil, fmt.Errorf("%s: %w: it begins like a generated secret but is cut or mistyped", name, ErrWeakSecret)
-	case quoted(text):
+	case Quoted(text):
 		return nil, fmt.Errorf("%s: there are quotes around the secret: take them out (a cluster that runs with them: docs/upgrade.md)", name)
-	case strings.Contains(strings.ToLower(text), secretPrefix), strings.LastIndex(text, textPrefix) > 0, labelled.MatchString(text):
+	case strings.Contains(strings.ToLower(text), secretPrefix), strings.LastIndex(text, textPrefix) > 0, Labelled.MatchString(text):
 		return nil, fmt.Errorf("%s: there is other text around the secret, such as quotes, a name or a comment: keep the secret alone (a cluster that runs with the whole: docs/upgrade.md)", name)
 	}
 	if encoded, ok := strings.CutPrefix(text, textPrefix); ok {
@@ -84,29 +88,29 @@ func secretMaterial(name, text string) ([]byte, error) {
 	return []byte(text), nil
 }
 
-// readSecret takes a secret from the value itself or from a file, never from both.
-func readSecret(name string, value Secret, file string) ([]byte, error) {
-	text, err := readSecretText(name, value, file)
+// Read takes a secret from the value itself or from a file, never from both.
+func Read(name string, value Secret, file string) ([]byte, error) {
+	text, err := ReadText(name, value, file)
 	if err != nil {
 		return nil, err
 	}
-	return secretMaterial(name, text)
+	return Material(name, text)
 }
 
-// readSecretText is readSecret without the derivation: the checked text, which a token is presented as.
-func readSecretText(name string, value Secret, file string) (string, error) {
+// ReadText is Read without the derivation: the checked text, which a token is presented as.
+func ReadText(name string, value Secret, file string) (string, error) {
 	text, name, err := secretSource(name, value, file)
 	if err != nil {
 		return "", err
 	}
-	if _, err := secretMaterial(name, text); err != nil {
+	if _, err := Material(name, text); err != nil {
 		return "", err
 	}
 	return strings.TrimSpace(text), nil
 }
 
-// readSecretLines takes up to most secrets, one a line. Empty lines do not count, and there may be no others.
-func readSecretLines(name string, value Secret, file string, most int) ([]string, error) {
+// ReadLines takes up to most secrets, one a line. Empty lines do not count, and there may be no others.
+func ReadLines(name string, value Secret, file string, most int) ([]string, error) {
 	text, name, err := secretSource(name, value, file)
 	if err != nil {
 		return nil, err
@@ -119,7 +123,7 @@ func readSecretLines(name string, value Secret, file string, most int) ([]string
 		if strings.HasPrefix(line, "#") && strings.Contains(text, secretPrefix) {
 			return nil, fmt.Errorf("%s: there is a comment beside the secrets: take it out", name)
 		}
-		if _, err := secretMaterial(name, line); err != nil {
+		if _, err := Material(name, line); err != nil {
 			return nil, err
 		}
 		list = append(list, line)
@@ -151,46 +155,46 @@ func secretSource(name string, value Secret, file string) (text, source string, 
 	return string(data), name, nil
 }
 
-// clusterKeys are the keys derived from the cluster secret. Who holds the secret is a peer.
-type clusterKeys struct {
-	caSeed [32]byte // Ed25519 seed of the certificate authority of peers
-	gossip [32]byte // AES-256 key of memberlist
-	proof  [32]byte // of connections between nodes with certificates of an operator's own
+// ClusterKeys are the keys derived from the cluster secret. Who holds the secret is a peer.
+type ClusterKeys struct {
+	CASeed [32]byte // Ed25519 seed of the certificate authority of peers
+	Gossip [32]byte // AES-256 key of memberlist
+	Proof  [32]byte // of connections between nodes with certificates of an operator's own
 }
 
-// deriveClusterKeys separates the uses of the one secret by HKDF-SHA-256 (RFC 5869) with a label per use.
-func deriveClusterKeys(secret []byte) (clusterKeys, error) {
-	var keys clusterKeys
+// DeriveClusterKeys separates the uses of the one secret by HKDF-SHA-256 (RFC 5869) with a label per use.
+func DeriveClusterKeys(secret []byte) (ClusterKeys, error) {
+	var keys ClusterKeys
 	for label, out := range map[string][]byte{
-		"sluice/v1 peer certificate authority": keys.caSeed[:],
-		"sluice/v1 peer proof":                 keys.proof[:],
-		labelGossipKey:                         keys.gossip[:],
+		"sluice/v1 peer certificate authority": keys.CASeed[:],
+		"sluice/v1 peer proof":                 keys.Proof[:],
+		LabelGossipKey:                         keys.Gossip[:],
 	} {
 		key, err := hkdf.Key(sha256.New, secret, nil, label, len(out))
 		if err != nil {
-			return clusterKeys{}, fmt.Errorf("derive key: %w", err)
+			return ClusterKeys{}, fmt.Errorf("derive key: %w", err)
 		}
 		copy(out, key)
 	}
 	return keys, nil
 }
 
-// labelGossipKey separates keys of gossip from whatever else is derived from the same secret. The cluster secret given as a key is
+// LabelGossipKey separates keys of gossip from whatever else is derived from the same secret. The cluster secret given as a key is
 // the key that a cluster begins with.
-const labelGossipKey = "sluice/v1 gossip"
+const LabelGossipKey = "sluice/v1 gossip"
 
 // ErrWeakSecret: a secret is too short or too plain to be one. `sluice secret new` prints a good one.
 var ErrWeakSecret = errors.New("weak secret")
 
-// quotes are all characters that people and programs put around a text.
-const quotes = "\"'`“”„‟‘’‚‛«»"
+// Quotes are all characters that people and programs put around a text.
+const Quotes = "\"'`“”„‟‘’‚‛«»"
 
-// quoted reports whether quotes stand around a text.
-func quoted(text string) bool {
+// Quoted reports whether quotes stand around a text.
+func Quoted(text string) bool {
 	first, size := utf8.DecodeRuneInString(text)
 	last, _ := utf8.DecodeLastRuneInString(text)
-	return len(text) > size && strings.ContainsRune(quotes, first) && strings.ContainsRune(quotes, last)
+	return len(text) > size && strings.ContainsRune(Quotes, first) && strings.ContainsRune(Quotes, last)
 }
 
-// labelled matches a secret with a comment beside it, or with the name of a variable before it.
-var labelled = regexp.MustCompile(`(?m)^#[ \t]|\A#.*[\r\n]|\A(export )?([A-Z][A-Z0-9]*(_[A-Z0-9]+)+|KEY|PASSWORD|SECRET|TOKEN)=[^=]`)
+// Labelled matches a secret with a comment beside it, or with the name of a variable before it.
+var Labelled = regexp.MustCompile(`(?m)^#[ \t]|\A#.*[\r\n]|\A(export )?([A-Z][A-Z0-9]*(_[A-Z0-9]+)+|KEY|PASSWORD|SECRET|TOKEN)=[^=]`)

@@ -1,4 +1,4 @@
-package node
+package secret
 
 import (
 	"context"
@@ -17,10 +17,10 @@ import (
 // certificateEvery is how often the files of a listener's certificate are looked at.
 const certificateEvery = 2 * time.Second
 
-// certificates is a listener's certificate, with the authorities of its callers' where it asks for them, which is read again when
+// Certificates is a listener's certificate, with the authorities of its callers' where it asks for them, which is read again when
 // its files change. What cannot be used leaves the last good ones in place: what renews certificates may write the files one after
 // the other, or a broken one.
-type certificates struct {
+type Certificates struct {
 	certFile, keyFile string
 	clientCA          string // setting of the authorities of callers' certificates, for errors
 	clientCAFile      string // "": callers are asked for none
@@ -34,10 +34,10 @@ type certificates struct {
 	seen [3][sha256.Size]byte // hashes of what the files held when they were last taken; zero for one that could not be read
 }
 
-// openCertificates reads the files for the first time. table names the listener's settings; clientCA "" asks callers for no
+// OpenCertificates reads the files for the first time. table names the listener's settings; clientCA "" asks callers for no
 // certificate.
-func openCertificates(table, certFile, keyFile, clientCA string, log *slog.Logger) (*certificates, error) {
-	c := &certificates{certFile: certFile, keyFile: keyFile, clientCA: table + ".client_ca", clientCAFile: clientCA, log: log}
+func OpenCertificates(table, certFile, keyFile, clientCA string, log *slog.Logger) (*Certificates, error) {
+	c := &Certificates{certFile: certFile, keyFile: keyFile, clientCA: table + ".client_ca", clientCAFile: clientCA, log: log}
 	cert, clients, held, err := c.load()
 	if err != nil {
 		return nil, fmt.Errorf("%s.tls_cert: %w", table, err)
@@ -50,8 +50,8 @@ func openCertificates(table, certFile, keyFile, clientCA string, log *slog.Logge
 }
 
 // load reads all files and says what they held.
-func (c *certificates) load() (cert *tls.Certificate, clients *x509.CertPool, held [3][sha256.Size]byte, err error) {
-	cert, pair, err := loadCertificate(c.certFile, c.keyFile)
+func (c *Certificates) load() (cert *tls.Certificate, clients *x509.CertPool, held [3][sha256.Size]byte, err error) {
+	cert, pair, err := LoadCertificate(c.certFile, c.keyFile)
 	held[0], held[1] = pair[0], pair[1]
 	if c.clientCAFile == "" {
 		return cert, nil, held, err
@@ -67,9 +67,9 @@ func (c *certificates) load() (cert *tls.Certificate, clients *x509.CertPool, he
 	return cert, clients, held, err
 }
 
-// loadCertificate reads a certificate with its chain, and its key, and says what the files held. Errors name the file. It follows
+// LoadCertificate reads a certificate with its chain, and its key, and says what the files held. Errors name the file. It follows
 // symbolic links, which is how orchestrators swap a whole directory.
-func loadCertificate(certFile, keyFile string) (cert *tls.Certificate, held [2][sha256.Size]byte, err error) {
+func LoadCertificate(certFile, keyFile string) (cert *tls.Certificate, held [2][sha256.Size]byte, err error) {
 	var texts [2][]byte
 	var problems []error
 	for i, path := range []string{certFile, keyFile} {
@@ -90,10 +90,10 @@ func loadCertificate(certFile, keyFile string) (cert *tls.Certificate, held [2][
 	return &pair, held, nil
 }
 
-// reload reads the files again, and takes what they hold where that has changed or force is set. What they hold is compared, since
+// Reload reads the files again, and takes what they hold where that has changed or force is set. What they hold is compared, since
 // two contents can have one time of change: a file system's clock may stand still for milliseconds. The error says why the
 // pair in use stays.
-func (c *certificates) reload(force bool) error {
+func (c *Certificates) Reload(force bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	cert, clients, held, err := c.load()
@@ -115,22 +115,22 @@ func (c *certificates) reload(force bool) error {
 
 // warnIfEnded tells of a certificate that clients will refuse. It is served all the same: some of them may not, and the node's
 // clock may be wrong.
-func (c *certificates) warnIfEnded() {
+func (c *Certificates) warnIfEnded() {
 	if leaf := c.current.Load().Leaf; time.Now().After(leaf.NotAfter) {
 		c.log.Warn("the certificate has ended", "at", leaf.NotAfter)
 	}
 }
 
-// expiry is when the certificate in use ends, in Unix seconds; 0 without one.
-func (c *certificates) expiry() float64 {
+// Expiry is when the certificate in use ends, in Unix seconds; 0 without one.
+func (c *Certificates) Expiry() float64 {
 	if c == nil {
 		return 0
 	}
 	return float64(c.current.Load().Leaf.NotAfter.Unix())
 }
 
-// watchFiles calls reload every two seconds, without force, until ctx ends. reload logs its own errors.
-func watchFiles(ctx context.Context, reload func(force bool) error) {
+// Watch calls reload every two seconds, without force, until ctx ends. reload logs its own errors.
+func Watch(ctx context.Context, reload func(force bool) error) {
 	ticker := time.NewTicker(certificateEvery)
 	defer ticker.Stop()
 	for {
@@ -143,8 +143,8 @@ func watchFiles(ctx context.Context, reload func(force bool) error) {
 	}
 }
 
-// config is TLS as the public listener speaks it: 1.2 and up with Go's choice of ciphers, and HTTP/1.1 in it.
-func (c *certificates) config() *tls.Config {
+// PublicTLS is TLS as the public listener speaks it: 1.2 and up with Go's choice of ciphers, and HTTP/1.1 in it.
+func (c *Certificates) PublicTLS() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
 		NextProtos: []string{"http/1.1"},
@@ -154,9 +154,9 @@ func (c *certificates) config() *tls.Config {
 	}
 }
 
-// grpcTLS is TLS as the listener for gRPC speaks it.
-func (c *certificates) grpcTLS() *tls.Config {
-	config := c.config()
+// GRPCTLS is TLS as the listener for gRPC speaks it.
+func (c *Certificates) GRPCTLS() *tls.Config {
+	config := c.PublicTLS()
 	config.NextProtos = []string{"h2"}
 	c.askClients(config)
 	return config
@@ -164,7 +164,7 @@ func (c *certificates) grpcTLS() *tls.Config {
 
 // askClients makes callers show a certificate of one of the authorities, where there are any: of those that the file held last. A session is never
 // taken up again, since the caller's certificate would not be looked at anew.
-func (c *certificates) askClients(config *tls.Config) {
+func (c *Certificates) askClients(config *tls.Config) {
 	if c.clientCAFile == "" {
 		return
 	}
@@ -176,8 +176,8 @@ func (c *certificates) askClients(config *tls.Config) {
 	}
 }
 
-// loadPool reads the certificates of authorities.
-func loadPool(path string) (*x509.CertPool, error) {
+// LoadPool reads the certificates of authorities.
+func LoadPool(path string) (*x509.CertPool, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
@@ -185,13 +185,13 @@ func loadPool(path string) (*x509.CertPool, error) {
 	return parsePool(path, text)
 }
 
-// adminTLS is TLS as the operators' listener speaks it: 1.3, since commands of this program are its callers.
-func (c *certificates) adminTLS() *tls.Config {
-	config := c.config()
+// AdminTLS is TLS as the operators' listener speaks it: 1.3, since commands of this program are its callers.
+func (c *Certificates) AdminTLS() *tls.Config {
+	config := c.PublicTLS()
 	config.MinVersion = tls.VersionTLS13
 	c.askClients(config)
 	return config
 }
 
-// isFailing reports whether the files hold something that could not be used. It is false for nil.
-func (c *certificates) isFailing() bool { return c != nil && c.failing.Load() }
+// Failing reports whether the files hold something that could not be used. It is false for nil.
+func (c *Certificates) Failing() bool { return c != nil && c.failing.Load() }

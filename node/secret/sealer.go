@@ -1,4 +1,4 @@
-package node
+package secret
 
 import (
 	"bytes"
@@ -30,32 +30,35 @@ const fingerprintSize = 16
 // good for 2^32 values under one key (NIST SP 800-38D, 8.3); a cluster seals some per session.
 type Sealer struct {
 	mu   sync.Mutex // held while ring is changed
-	ring atomic.Pointer[sealRing]
+	ring atomic.Pointer[Ring]
 }
 
-// sealRing is the keys of a moment. It is immutable.
-type sealRing struct {
-	keys   []sealKey // the first is that of secrets.key
-	sealer int       // index of the one that seals
+// Ring is the keys of a moment. It is immutable.
+type Ring struct {
+	keys   []Key // the first is that of secrets.key
+	sealer int   // index of the one that seals
 }
 
-// sealKey is one key for secrets at rest.
-type sealKey struct {
+// Key is one key for secrets at rest.
+type Key struct {
 	aead cipher.AEAD
 	// fingerprint tells peers whether they hold the same key, and nothing else about it.
 	fingerprint []byte
 }
 
-// name is a key as people see it.
-func (k sealKey) name() string { return keyName(k.fingerprint) }
+// Fingerprint identifies the key without revealing it. The caller must not change it.
+func (k Key) Fingerprint() []byte { return k.fingerprint }
 
-// keyName returns the name that people see for a key with this fingerprint.
-func keyName(fingerprint []byte) string {
+// Name is a key as people see it.
+func (k Key) Name() string { return KeyName(k.fingerprint) }
+
+// KeyName returns the name that people see for a key with this fingerprint.
+func KeyName(fingerprint []byte) string {
 	return hex.EncodeToString(fingerprint[:min(8, len(fingerprint))])
 }
 
-// newSealer derives the keys from the secrets' material. The first one seals until Use says otherwise.
-func newSealer(secrets ...[]byte) (*Sealer, error) {
+// NewSealer derives the keys from the secrets' material. The first one seals until Use says otherwise.
+func NewSealer(secrets ...[]byte) (*Sealer, error) {
 	ring, err := newSealRing(secrets)
 	if err != nil {
 		return nil, err
@@ -65,8 +68,8 @@ func newSealer(secrets ...[]byte) (*Sealer, error) {
 	return s, nil
 }
 
-func newSealRing(secrets [][]byte) (*sealRing, error) {
-	ring := new(sealRing)
+func newSealRing(secrets [][]byte) (*Ring, error) {
+	ring := new(Ring)
 	for _, secret := range secrets {
 		key, err := newSealKey(secret)
 		if err != nil {
@@ -79,28 +82,28 @@ func newSealRing(secrets [][]byte) (*sealRing, error) {
 	return ring, nil
 }
 
-func newSealKey(secret []byte) (sealKey, error) {
+func newSealKey(secret []byte) (Key, error) {
 	key, err := hkdf.Key(sha256.New, secret, nil, "sluice/v1 secrets at rest", 32)
 	if err != nil {
-		return sealKey{}, fmt.Errorf("derive key for secrets at rest: %w", err)
+		return Key{}, fmt.Errorf("derive key for secrets at rest: %w", err)
 	}
 	block, err := aes.NewCipher(key)
 	if err != nil {
-		return sealKey{}, fmt.Errorf("derive key for secrets at rest: %w", err)
+		return Key{}, fmt.Errorf("derive key for secrets at rest: %w", err)
 	}
 	aead, err := cipher.NewGCMWithRandomNonce(block)
 	if err != nil {
-		return sealKey{}, fmt.Errorf("derive key for secrets at rest: %w", err)
+		return Key{}, fmt.Errorf("derive key for secrets at rest: %w", err)
 	}
 	fingerprint, err := hkdf.Key(sha256.New, secret, nil, "sluice/v1 fingerprint of the key for secrets at rest", fingerprintSize)
 	if err != nil {
-		return sealKey{}, fmt.Errorf("derive fingerprint of the key for secrets at rest: %w", err)
+		return Key{}, fmt.Errorf("derive fingerprint of the key for secrets at rest: %w", err)
 	}
-	return sealKey{aead, fingerprint}, nil
+	return Key{aead, fingerprint}, nil
 }
 
 // find is the index of a key, -1 where it is not held.
-func (r *sealRing) find(fingerprint []byte) int {
+func (r *Ring) find(fingerprint []byte) int {
 	for i, key := range r.keys {
 		if bytes.Equal(key.fingerprint, fingerprint) {
 			return i
@@ -109,14 +112,14 @@ func (r *sealRing) find(fingerprint []byte) int {
 	return -1
 }
 
-// configured is the key of secrets.key.
-func (r *sealRing) configured() sealKey { return r.keys[0] }
+// Configured is the key of secrets.key.
+func (r *Ring) Configured() Key { return r.keys[0] }
 
-// inUse is the key that seals.
-func (r *sealRing) inUse() sealKey { return r.keys[r.sealer] }
+// InUse is the key that seals.
+func (r *Ring) InUse() Key { return r.keys[r.sealer] }
 
-// fingerprints are those of all keys, the configured one first.
-func (r *sealRing) fingerprints() [][]byte {
+// Fingerprints are those of all keys, the configured one first.
+func (r *Ring) Fingerprints() [][]byte {
 	list := make([][]byte, len(r.keys))
 	for i, key := range r.keys {
 		list[i] = key.fingerprint
@@ -124,15 +127,15 @@ func (r *sealRing) fingerprints() [][]byte {
 	return list
 }
 
-// seal encrypts plaintext under this key, bound to purpose.
-func (k sealKey) seal(purpose string, plaintext []byte) ([]byte, error) {
+// Seal encrypts plaintext under this key, bound to purpose.
+func (k Key) Seal(purpose string, plaintext []byte) ([]byte, error) {
 	out := make([]byte, 1, 1+len(plaintext)+k.aead.Overhead())
 	out[0] = sealVersion
 	return k.aead.Seal(out, nil, plaintext, []byte(purpose)), nil
 }
 
 // open gives the index of the key that opens too.
-func (r *sealRing) open(purpose string, sealed []byte) (int, []byte, error) {
+func (r *Ring) open(purpose string, sealed []byte) (int, []byte, error) {
 	at := func(i int) ([]byte, bool) {
 		aead := r.keys[i].aead
 		if len(sealed) < 1+aead.Overhead() || sealed[0] != sealVersion {
@@ -157,7 +160,7 @@ func (r *sealRing) open(purpose string, sealed []byte) (int, []byte, error) {
 
 // Seal encrypts plaintext bound to purpose. The result is 29 bytes longer.
 func (s *Sealer) Seal(purpose string, plaintext []byte) ([]byte, error) {
-	return s.ring.Load().inUse().seal(purpose, plaintext)
+	return s.ring.Load().InUse().Seal(purpose, plaintext)
 }
 
 // Open undoes Seal for the same purpose, under whichever of the keys.
@@ -173,7 +176,7 @@ func (s *Sealer) Reseal(purpose string, sealed []byte) ([]byte, error) {
 	if err != nil || key == ring.sealer {
 		return nil, err
 	}
-	return ring.inUse().seal(purpose, plaintext)
+	return ring.InUse().Seal(purpose, plaintext)
 }
 
 // Use implements authapi.Sealer: the key that sealed a value seals from now on.
@@ -183,7 +186,7 @@ func (s *Sealer) Use(purpose string, sealed []byte) error {
 	ring := s.ring.Load()
 	key, _, err := ring.open(purpose, sealed)
 	if err == nil && key != ring.sealer {
-		s.ring.Store(&sealRing{keys: ring.keys, sealer: key})
+		s.ring.Store(&Ring{keys: ring.keys, sealer: key})
 	}
 	return err
 }
@@ -191,8 +194,8 @@ func (s *Sealer) Use(purpose string, sealed []byte) error {
 // Keys implements authapi.Sealer.
 func (s *Sealer) Keys() int { return len(s.ring.Load().keys) }
 
-// replace takes other keys, among which the one in use has to be, and returns a function that puts the previous keys back.
-func (s *Sealer) replace(secrets [][]byte) (undo func(), err error) {
+// Replace takes other keys, among which the one in use has to be, and returns a function that puts the previous keys back.
+func (s *Sealer) Replace(secrets [][]byte) (undo func(), err error) {
 	ring, err := newSealRing(secrets)
 	if err != nil {
 		return nil, err
@@ -200,8 +203,8 @@ func (s *Sealer) replace(secrets [][]byte) (undo func(), err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := s.ring.Load()
-	if ring.sealer = ring.find(before.inUse().fingerprint); ring.sealer < 0 {
-		return nil, fmt.Errorf("the key for secrets at rest that is in use, %s, is not among them", before.inUse().name())
+	if ring.sealer = ring.find(before.InUse().fingerprint); ring.sealer < 0 {
+		return nil, fmt.Errorf("the key for secrets at rest that is in use, %s, is not among them", before.InUse().Name())
 	}
 	s.ring.Store(ring)
 	return func() {
@@ -211,21 +214,21 @@ func (s *Sealer) replace(secrets [][]byte) (undo func(), err error) {
 	}, nil
 }
 
-// current returns the keys that are held now.
-func (s *Sealer) current() *sealRing { return s.ring.Load() }
+// Ring returns the keys that are held now.
+func (s *Sealer) Ring() *Ring { return s.ring.Load() }
 
-// rotated reports whether the configured key is the one in use.
-func (r *sealRing) rotated() bool { return r.sealer == 0 }
+// Rotated reports whether the configured key is the one in use.
+func (r *Ring) Rotated() bool { return r.sealer == 0 }
 
-// notAmong returns the name of a key of the ring that none of the secrets gives, or "" if they give all.
-func (r *sealRing) notAmong(secrets [][]byte) (name string, err error) {
+// NotAmong returns the name of a key of the ring that none of the secrets gives, or "" if they give all.
+func (r *Ring) NotAmong(secrets [][]byte) (name string, err error) {
 	next, err := newSealRing(secrets)
 	if err != nil {
 		return "", err
 	}
 	for _, key := range r.keys {
 		if next.find(key.fingerprint) < 0 {
-			name = key.name()
+			name = key.Name()
 		}
 	}
 	return name, nil

@@ -1,4 +1,4 @@
-package node
+package secret
 
 import (
 	"crypto/tls"
@@ -11,12 +11,12 @@ import (
 	"github.com/oklog/ulid/v2"
 )
 
-// nodeIDPrefix begins every node id.
-const nodeIDPrefix = "nod_"
+// NodeIDPrefix begins every node id.
+const NodeIDPrefix = "nod_"
 
-// validNodeID reports whether s has the form of a node id.
-func validNodeID(s string) bool {
-	text, ok := strings.CutPrefix(s, nodeIDPrefix)
+// ValidNodeID reports whether s has the form of a node id.
+func ValidNodeID(s string) bool {
+	text, ok := strings.CutPrefix(s, NodeIDPrefix)
 	if !ok || text != strings.ToLower(text) {
 		return false
 	}
@@ -30,16 +30,16 @@ type PeerIdentity struct {
 	Cluster string // the cluster's configured name
 }
 
-// errNamesNoNode is returned for a certificate that is not a node's.
-var errNamesNoNode = errors.New("the peer's certificate names no node of a cluster")
+// ErrNamesNoNode is returned for a certificate that is not a node's.
+var ErrNamesNoNode = errors.New("the peer's certificate names no node of a cluster")
 
-// identityURI is the subject alternative name of a node: sluice:/cluster/<name>/node/<id>.
-func identityURI(id PeerIdentity) *url.URL {
+// IdentityURI is the subject alternative name of a node: sluice:/cluster/<name>/node/<id>.
+func IdentityURI(id PeerIdentity) *url.URL {
 	path := "/cluster/" + url.PathEscape(id.Cluster) + "/node/" + url.PathEscape(id.NodeID)
 	return &url.URL{Scheme: "sluice", Opaque: path}
 }
 
-// parseIdentityURI undoes identityURI.
+// parseIdentityURI undoes IdentityURI.
 func parseIdentityURI(u *url.URL) (PeerIdentity, bool) {
 	if u.Scheme != "sluice" || u.Host != "" {
 		return PeerIdentity{}, false
@@ -50,22 +50,22 @@ func parseIdentityURI(u *url.URL) (PeerIdentity, bool) {
 	}
 	cluster, err1 := url.PathUnescape(parts[2])
 	node, err2 := url.PathUnescape(parts[4])
-	return PeerIdentity{NodeID: node, Cluster: cluster}, err1 == nil && err2 == nil && validNodeID(node)
+	return PeerIdentity{NodeID: node, Cluster: cluster}, err1 == nil && err2 == nil && ValidNodeID(node)
 }
 
-// certificateIdentity reads which node of which cluster a certificate is of.
-func certificateIdentity(leaf *x509.Certificate) (PeerIdentity, error) {
+// CertificateIdentity reads which node of which cluster a certificate is of.
+func CertificateIdentity(leaf *x509.Certificate) (PeerIdentity, error) {
 	for _, u := range leaf.URIs {
 		if id, ok := parseIdentityURI(u); ok {
 			return id, nil
 		}
 	}
-	return PeerIdentity{}, errNamesNoNode
+	return PeerIdentity{}, ErrNamesNoNode
 }
 
-// peerCertificateProblem says why a certificate is not this node's.
-func peerCertificateProblem(cert *tls.Certificate, self PeerIdentity) error {
-	id, err := certificateIdentity(cert.Leaf)
+// PeerCertificateProblem says why a certificate is not this node's.
+func PeerCertificateProblem(cert *tls.Certificate, self PeerIdentity) error {
+	id, err := CertificateIdentity(cert.Leaf)
 	switch {
 	case err != nil || cert.Leaf.IsCA:
 		return errors.New("it names no node: `sluice cert new node` makes one")

@@ -1,4 +1,4 @@
-package node
+package secret
 
 import (
 	"bytes"
@@ -11,7 +11,7 @@ import (
 
 func TestSecretMaterial(t *testing.T) {
 	t.Parallel()
-	good := NewSecret()
+	good := New()
 	for _, tt := range []struct {
 		name, text string
 		ok         bool
@@ -26,7 +26,7 @@ func TestSecretMaterial(t *testing.T) {
 		{"long, with quotes in it", "the \"correct\" horse's battery staple and some more", true},
 		{"repetitive", strings.Repeat("abc", 20), false},
 	} {
-		got, err := secretMaterial("secrets.cluster", tt.text)
+		got, err := Material("secrets.cluster", tt.text)
 		if (err == nil) != tt.ok || (err != nil && !errors.Is(err, ErrWeakSecret)) {
 			t.Errorf("%s: %v, want ok=%t", tt.name, err, tt.ok)
 		}
@@ -37,7 +37,7 @@ func TestSecretMaterial(t *testing.T) {
 			t.Errorf("%s: the error quotes the secret: %v", tt.name, err)
 		}
 	}
-	if NewSecret() == good {
+	if New() == good {
 		t.Error("two secrets are the same")
 	}
 }
@@ -45,7 +45,7 @@ func TestSecretMaterial(t *testing.T) {
 // A converted secret has the bytes that were the secret when a file was taken as it stood.
 func TestTextSecret(t *testing.T) {
 	t.Parallel()
-	secret := NewSecret()
+	secret := New()
 	texts := decorated(secret)
 	texts["a mark"] = "\ufeff" + secret + "\r\n"
 	texts["any bytes"] = strings.Repeat("\x00\xff\x80abcdefghijk", 4)
@@ -55,7 +55,7 @@ func TestTextSecret(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		got, err := readSecret("s", Secret(converted), "")
+		got, err := Read("s", Secret(converted), "")
 		if err != nil || string(got) != strings.TrimSpace(text) {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
@@ -66,7 +66,7 @@ func TestTextSecret(t *testing.T) {
 	if _, err := TextSecret([]byte(`"short"`)); !errors.Is(err, ErrWeakSecret) {
 		t.Errorf("a short text: %v", err)
 	}
-	if _, err := secretMaterial("s", textPrefix+"abc%"); !errors.Is(err, ErrWeakSecret) {
+	if _, err := Material("s", textPrefix+"abc%"); !errors.Is(err, ErrWeakSecret) {
 		t.Errorf("a damaged text: %v", err)
 	}
 }
@@ -74,7 +74,7 @@ func TestTextSecret(t *testing.T) {
 func TestReadSecret(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "secret")
-	if err := os.WriteFile(file, []byte(NewSecret()+"\n"), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(New()+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct {
@@ -83,13 +83,13 @@ func TestReadSecret(t *testing.T) {
 		file  string
 		ok    bool
 	}{
-		{"value", Secret(NewSecret()), "", true},
+		{"value", Secret(New()), "", true},
 		{"file", "", file, true},
-		{"both", Secret(NewSecret()), file, false},
+		{"both", Secret(New()), file, false},
 		{"neither", "", "", false},
 		{"no such file", "", file + ".none", false},
 	} {
-		if _, err := readSecret("secrets.key", tt.value, tt.file); (err == nil) != tt.ok {
+		if _, err := Read("secrets.key", tt.value, tt.file); (err == nil) != tt.ok {
 			t.Errorf("%s: %v, want ok=%t", tt.name, err, tt.ok)
 		}
 	}
@@ -97,27 +97,27 @@ func TestReadSecret(t *testing.T) {
 
 func TestDeriveClusterKeys_SameSecretSameKeys(t *testing.T) {
 	t.Parallel()
-	one, err1 := deriveClusterKeys([]byte("one"))
-	again, err2 := deriveClusterKeys([]byte("one"))
-	two, err3 := deriveClusterKeys([]byte("two"))
+	one, err1 := DeriveClusterKeys([]byte("one"))
+	again, err2 := DeriveClusterKeys([]byte("one"))
+	two, err3 := DeriveClusterKeys([]byte("two"))
 	if err := errors.Join(err1, err2, err3); err != nil {
 		t.Fatal(err)
 	}
 	if one != again {
 		t.Error("the same secret gives different keys")
 	}
-	if one.caSeed == two.caSeed || one.gossip == two.gossip || one.caSeed == one.gossip {
+	if one.CASeed == two.CASeed || one.Gossip == two.Gossip || one.CASeed == one.Gossip {
 		t.Error("different uses or secrets share a key")
 	}
 }
 
 func TestSealer(t *testing.T) {
 	t.Parallel()
-	one, err := newSealer([]byte("one"))
+	one, err := NewSealer([]byte("one"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	two, err := newSealer([]byte("two"))
+	two, err := NewSealer([]byte("two"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,7 +157,7 @@ func TestSealer_SeveralKeys(t *testing.T) {
 		for _, secret := range secrets {
 			keys = append(keys, []byte(secret))
 		}
-		s, err := newSealer(keys...)
+		s, err := NewSealer(keys...)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -203,10 +203,10 @@ func TestSealer_SeveralKeys(t *testing.T) {
 	if err := both.Use("p", seal(sealer("third"), "x")); !errors.Is(err, errSealed) {
 		t.Errorf("a key that is not held: %v", err)
 	}
-	if _, err := both.replace([][]byte{[]byte("old"), []byte("third")}); err == nil || both.Keys() != 2 {
+	if _, err := both.Replace([][]byte{[]byte("old"), []byte("third")}); err == nil || both.Keys() != 2 {
 		t.Errorf("the key in use was taken away: %v", err)
 	}
-	if _, err := both.replace([][]byte{[]byte("third"), []byte("new")}); err != nil {
+	if _, err := both.Replace([][]byte{[]byte("third"), []byte("new")}); err != nil {
 		t.Fatal(err)
 	}
 	if sealed := seal(both, "x"); !opens(fresh, sealed) || opens(both, byOld) {

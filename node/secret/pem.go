@@ -1,4 +1,4 @@
-package node
+package secret
 
 import (
 	"bytes"
@@ -184,8 +184,8 @@ func parseKey(text []byte) (crypto.Signer, error) {
 	return nil, errors.New("it holds no private key in PEM")
 }
 
-// parseAuthorities reads PEM certificates of authorities; what else is in the text is a mistake.
-func parseAuthorities(text []byte) (*x509.CertPool, error) {
+// ParseAuthorities reads PEM certificates of authorities; what else is in the text is a mistake.
+func ParseAuthorities(text []byte) (*x509.CertPool, error) {
 	blocks, err := pemBlocks(text)
 	if err != nil {
 		return nil, err
