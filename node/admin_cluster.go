@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"sluice/node/datadir"
 )
 
 // ClusterStatus is the answer of GET /v1/cluster: the cluster as one node sees it. Fields may be added.
@@ -172,7 +174,7 @@ func (a *adminServer) clusterStatus(ctx context.Context) (ClusterStatus, error) 
 	}
 	slices.SortFunc(s.Nodes, func(a, b NodeStatus) int { return strings.Compare(a.ID, b.ID) })
 	for _, id := range s.Roster.Nodes {
-		if !slices.ContainsFunc(members, func(m member) bool { return m.ID == id }) {
+		if !slices.ContainsFunc(members, func(m datadir.Member) bool { return m.ID == id }) {
 			s.Problems = append(s.Problems, fmt.Sprintf("%s is in the roster and no member: its share stands idle until the next roster governs", id))
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/node/backup"
+	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/raftfsm"
 )
@@ -25,7 +26,7 @@ type archiveParts struct {
 	Config     Config
 	Log        *slog.Logger
 	Clock      func() time.Time // the cluster's time
-	Data       *dataDir
+	Data       *datadir.Dir
 	FSM        *raftfsm.FSM
 	Replica    *replica
 	Membership *clusterMembers
@@ -41,7 +42,7 @@ type archive struct {
 	cfg        Config
 	log        *slog.Logger
 	clock      func() time.Time
-	data       *dataDir
+	data       *datadir.Dir
 	fsm        *raftfsm.FSM
 	replica    *replica
 	membership *clusterMembers

@@ -15,6 +15,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/node/backup"
+	"sluice/node/datadir"
 	"sluice/node/logging"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -55,7 +56,7 @@ type Restored struct {
 
 // receiveBackup keeps an uploaded backup's snapshot on the disk, checked whole.
 func (a *archive) receiveBackup(r io.Reader) (file *os.File, header backup.Header, contents raftfsm.Contents, err error) {
-	dir, err := a.data.sub(restoreDir)
+	dir, err := a.data.Sub(datadir.RestoreDir)
 	if err != nil {
 		return nil, header, contents, err
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sluice/node/backup"
+	"sluice/node/datadir"
 )
 
 const (
@@ -187,7 +188,7 @@ func (s *backupSchedule) write(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("write %s: %w", filepath.Base(path), err), os.Remove(file.Name()))
 	}
-	if err := syncDir(s.config.Dir); err != nil {
+	if err := datadir.SyncDir(s.config.Dir); err != nil {
 		return err
 	}
 	s.written.Store(&written)

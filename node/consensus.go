@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -74,8 +75,8 @@ type startConfig struct {
 	ClusterID string
 	Dir       string // of the log and the snapshots
 	Raft      RaftConfig
-	Bootstrap *formation // the agreed members, used if the log is empty; may be nil
-	Member    bool       // this node has been a member before: an empty log is a lost one
+	Bootstrap *datadir.Formation // the agreed members, used if the log is empty; may be nil
+	Member    bool               // this node has been a member before: an empty log is a lost one
 
 	// May is asked before a command enters the log. Its error refuses the command.
 	May   func(ctx context.Context, k *consensus, envelope []byte) error

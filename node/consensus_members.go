@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
+
+	"sluice/node/datadir"
 )
 
 // addVoter gives a node a vote, as the leader, and returns the index of that entry. The error is Raft's or the context's.
@@ -35,13 +37,13 @@ func (k *consensus) awaitIndex(ctx context.Context, future raft.IndexFuture) (ui
 }
 
 // servers is the newest configuration that this node has, committed or not.
-func (k *consensus) servers() (servers []member, err error) {
+func (k *consensus) servers() (servers []datadir.Member, err error) {
 	future := k.raft.GetConfiguration()
 	if err := future.Error(); err != nil {
 		return nil, fmt.Errorf("read raft configuration: %w", err)
 	}
 	for _, s := range future.Configuration().Servers {
-		servers = append(servers, member{ID: string(s.ID), Address: string(s.Address), Voter: s.Suffrage == raft.Voter})
+		servers = append(servers, datadir.Member{ID: string(s.ID), Address: string(s.Address), Voter: s.Suffrage == raft.Voter})
 	}
 	return servers, nil
 }

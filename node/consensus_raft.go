@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/node/logging"
 	"sluice/raftfsm"
@@ -45,7 +46,7 @@ type consensusConfig struct {
 	fsm       *raftfsm.FSM
 	log       *slog.Logger
 	fatal     func(error)
-	bootstrap *formation                                                     // agreed configuration, used where the log is empty
+	bootstrap *datadir.Formation                                             // agreed configuration, used where the log is empty
 	member    bool                                                           // this node has been a member before: an empty log is a lost one
 	may       func(ctx context.Context, k *consensus, envelope []byte) error // asked before a command comes into the log; nil: all may
 	storage   *storage

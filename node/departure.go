@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sluice/limiter"
+	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -23,7 +24,7 @@ type departureParts struct {
 	Self        string // this node's id
 	Log         *slog.Logger
 	Clock       func() time.Time // the cluster's time
-	Data        *dataDir
+	Data        *datadir.Dir
 	FSM         *raftfsm.FSM
 	Network     *peerNetwork
 	Gossip      *gossip
@@ -40,7 +41,7 @@ type departure struct {
 	self        string
 	log         *slog.Logger
 	clock       func() time.Time
-	data        *dataDir
+	data        *datadir.Dir
 	fsm         *raftfsm.FSM
 	network     *peerNetwork
 	gossip      *gossip
@@ -214,7 +215,7 @@ func (d *departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRe
 			return heir, err
 		}
 	}
-	if err := d.data.setLeft(heir, d.clock()); err != nil {
+	if err := d.data.SetLeft(heir, d.clock()); err != nil {
 		return heir, err
 	}
 	if err := d.gossip.leave(); err != nil {

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"sluice/limiter"
+	"sluice/node/datadir"
 	"sluice/raftfsm/state"
 )
 
@@ -33,11 +34,11 @@ type incoming struct {
 }
 
 // newHeir removes unfinished lists from the data directory. store gets each list that has arrived whole.
-func newHeir(data *dataDir, store func(leaver string, list [32]byte, r io.Reader) error) (*heir, error) {
-	if err := os.RemoveAll(filepath.Join(data.path, handoverDir)); err != nil {
+func newHeir(data *datadir.Dir, store func(leaver string, list [32]byte, r io.Reader) error) (*heir, error) {
+	if err := os.RemoveAll(filepath.Join(data.Path(), handoverDir)); err != nil {
 		return nil, fmt.Errorf("empty %s: %w", handoverDir, err)
 	}
-	dir, err := data.sub(handoverDir)
+	dir, err := data.Sub(handoverDir)
 	if err != nil {
 		return nil, err
 	}

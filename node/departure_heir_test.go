@@ -12,16 +12,17 @@ import (
 	"time"
 
 	"sluice/limiter"
+	"sluice/node/datadir"
 )
 
 // Parts get lost, come twice, and a sender begins anew: what is stored is whole, and stored once.
 func TestHeir_TakesPartsInOrder(t *testing.T) {
 	t.Parallel()
-	data, err := openDataDir(filepath.Join(t.TempDir(), "data"), time.Now())
+	data, err := datadir.Open(filepath.Join(t.TempDir(), "data"), time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer data.close()
+	defer data.Close()
 	stored := 0
 	var got []byte
 	var fails error

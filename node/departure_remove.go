@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/raftfsm/state"
 )
@@ -73,7 +74,7 @@ func (d *departure) haveLeave(ctx context.Context, by authapi.Operator, id strin
 		return err
 	}
 	for silent := 0; ; {
-		if !slices.ContainsFunc(d.membership.members(), func(m member) bool { return m.ID == id }) {
+		if !slices.ContainsFunc(d.membership.members(), func(m datadir.Member) bool { return m.ID == id }) {
 			return nil
 		}
 		if !d.membership.answers(ctx, id) {

@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/limiter"
+	"sluice/node/datadir"
 	"sluice/node/logging"
 )
 
@@ -168,7 +169,7 @@ func (n *Node) checkGossip() authapi.HealthCheck {
 	members := n.membership.members()
 	for _, p := range lim.Peers() {
 		// A node that was removed stays in rosters that govern windows still open.
-		member := slices.ContainsFunc(members, func(m member) bool { return m.ID == p.Node })
+		member := slices.ContainsFunc(members, func(m datadir.Member) bool { return m.ID == p.Node })
 		// A node that joins is in the roster before its limiter runs, which is when it has the whole log and votes. Gossip sees it already.
 		joins := p.Incarnation == 0 && n.gossip.isAlive(p.Node)
 		if member && !joins && p.Unheard > peerUnheard {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/node/datadir"
 	"sluice/raftfsm"
 )
 
@@ -20,7 +21,7 @@ type clusterMembersParts struct {
 	Log       *slog.Logger
 	Clock     func() time.Time // the cluster's time
 	Clocks    *clocks
-	Data      *dataDir
+	Data      *datadir.Dir
 	Sealer    *Sealer
 	FSM       *raftfsm.FSM
 	Network   *peerNetwork
@@ -43,7 +44,7 @@ type clusterMembers struct {
 	log       *slog.Logger
 	clock     func() time.Time
 	clocks    *clocks
-	data      *dataDir
+	data      *datadir.Dir
 	sealer    *Sealer
 	fsm       *raftfsm.FSM
 	network   *peerNetwork
@@ -102,7 +103,7 @@ func (ms *clusterMembers) deadRemoved() int64 { return ms.cleaned.Load() }
 func (ms *clusterMembers) agreedID() string { return ms.former.agreedID() }
 
 // members is the Raft configuration, or the formation before Raft runs.
-func (ms *clusterMembers) members() []member {
+func (ms *clusterMembers) members() []datadir.Member {
 	if k := ms.replica.running(); k != nil {
 		if servers, err := k.servers(); err == nil {
 			return servers
@@ -151,7 +152,7 @@ type memberHello struct {
 }
 
 // askMembers says hello to all members at once, in their order; this node speaks for itself.
-func (ms *clusterMembers) askMembers(ctx context.Context, members []member) []memberHello {
+func (ms *clusterMembers) askMembers(ctx context.Context, members []datadir.Member) []memberHello {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	out := make([]memberHello, len(members))

@@ -1,6 +1,10 @@
 package node
 
-import "context"
+import (
+	"context"
+
+	"sluice/node/datadir"
+)
 
 const pathJoin = "/v1/join"
 
@@ -23,10 +27,10 @@ type joinRequest struct {
 
 // joinReply is the leader's answer.
 type joinReply struct {
-	ClusterID string     `cbor:"1,keyasint"`
-	Servers   []member   `cbor:"2,keyasint"`
-	Infos     []nodeAddr `cbor:"3,keyasint"`
-	Index     uint64     `cbor:"4,keyasint"` // the caller is up to date once it has applied this
+	ClusterID string           `cbor:"1,keyasint"`
+	Servers   []datadir.Member `cbor:"2,keyasint"`
+	Infos     []nodeAddr       `cbor:"3,keyasint"`
+	Index     uint64           `cbor:"4,keyasint"` // the caller is up to date once it has applied this
 }
 
 // removeRequest asks the leader to take a node out of the configuration.

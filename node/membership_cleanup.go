@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"time"
+
+	"sluice/node/datadir"
 )
 
 // cleaner removes members that have been dead for long, as the leader: until then they count for the quorum, and each makes the
@@ -15,9 +17,9 @@ type cleaner struct {
 }
 
 // next is the member to remove now; ok is false for none.
-func (c *cleaner) next(self string, servers []member) (target member, silent time.Duration, ok bool) {
+func (c *cleaner) next(self string, servers []datadir.Member) (target datadir.Member, silent time.Duration, ok bool) {
 	if c.after <= 0 {
-		return member{}, 0, false
+		return datadir.Member{}, 0, false
 	}
 	voters, answering := 0, 0
 	for _, m := range servers {
@@ -39,11 +41,11 @@ func (c *cleaner) next(self string, servers []member) (target member, silent tim
 			return m, silent, true
 		}
 	}
-	return member{}, 0, false
+	return datadir.Member{}, 0, false
 }
 
 // cleanUp removes one dead member, if there is one: a round is soon over, and the next looks anew, also where this fails.
-func (o *office) cleanUp(ctx context.Context, servers []member) {
+func (o *office) cleanUp(ctx context.Context, servers []datadir.Member) {
 	target, silent, ok := o.cleaner.next(o.self, servers)
 	if !ok {
 		return

@@ -3,31 +3,33 @@ package node
 import (
 	"testing"
 	"time"
+
+	"sluice/node/datadir"
 )
 
 func TestCleaner_NeverTooFew(t *testing.T) {
 	t.Parallel()
 	const hour = time.Hour
-	voter := func(id string) member { return member{ID: id, Voter: true} }
+	voter := func(id string) datadir.Member { return datadir.Member{ID: id, Voter: true} }
 	for _, test := range []struct {
 		name      string
 		after     time.Duration
 		minVoters int
-		servers   []member
+		servers   []datadir.Member
 		dead      map[string]time.Duration
 		want      string
 	}{
-		{"nobody is dead", hour, 3, []member{voter("a"), voter("b"), voter("c"), voter("d")}, nil, ""},
-		{"not dead for long", hour, 3, []member{voter("a"), voter("b"), voter("c"), voter("d")}, map[string]time.Duration{"d": hour - 1}, ""},
-		{"one of four", hour, 3, []member{voter("a"), voter("b"), voter("c"), voter("d")}, map[string]time.Duration{"d": hour}, "d"},
-		{"off", 0, 3, []member{voter("a"), voter("b"), voter("c"), voter("d")}, map[string]time.Duration{"d": 99 * hour}, ""},
-		{"one of three", hour, 3, []member{voter("a"), voter("b"), voter("c")}, map[string]time.Duration{"c": hour}, ""},
-		{"one of three, where two are enough", hour, 2, []member{voter("a"), voter("b"), voter("c")}, map[string]time.Duration{"c": hour}, "c"},
-		{"one of five, another one silent", hour, 3, []member{voter("a"), voter("b"), voter("c"), voter("d"), voter("e")}, map[string]time.Duration{"d": hour, "e": 1}, "d"},
+		{"nobody is dead", hour, 3, []datadir.Member{voter("a"), voter("b"), voter("c"), voter("d")}, nil, ""},
+		{"not dead for long", hour, 3, []datadir.Member{voter("a"), voter("b"), voter("c"), voter("d")}, map[string]time.Duration{"d": hour - 1}, ""},
+		{"one of four", hour, 3, []datadir.Member{voter("a"), voter("b"), voter("c"), voter("d")}, map[string]time.Duration{"d": hour}, "d"},
+		{"off", 0, 3, []datadir.Member{voter("a"), voter("b"), voter("c"), voter("d")}, map[string]time.Duration{"d": 99 * hour}, ""},
+		{"one of three", hour, 3, []datadir.Member{voter("a"), voter("b"), voter("c")}, map[string]time.Duration{"c": hour}, ""},
+		{"one of three, where two are enough", hour, 2, []datadir.Member{voter("a"), voter("b"), voter("c")}, map[string]time.Duration{"c": hour}, "c"},
+		{"one of five, another one silent", hour, 3, []datadir.Member{voter("a"), voter("b"), voter("c"), voter("d"), voter("e")}, map[string]time.Duration{"d": hour, "e": 1}, "d"},
 		// Three of five are gone: whoever leads cannot commit anything anyhow, and must not try.
-		{"three of five", hour, 1, []member{voter("a"), voter("b"), voter("c"), voter("d"), voter("e")}, map[string]time.Duration{"c": hour, "d": hour, "e": hour}, ""},
-		{"one without a vote", hour, 3, []member{voter("a"), voter("b"), voter("c"), {ID: "d"}}, map[string]time.Duration{"d": hour}, "d"},
-		{"itself", hour, 1, []member{voter("a"), voter("b")}, map[string]time.Duration{"a": hour}, ""},
+		{"three of five", hour, 1, []datadir.Member{voter("a"), voter("b"), voter("c"), voter("d"), voter("e")}, map[string]time.Duration{"c": hour, "d": hour, "e": hour}, ""},
+		{"one without a vote", hour, 3, []datadir.Member{voter("a"), voter("b"), voter("c"), {ID: "d"}}, map[string]time.Duration{"d": hour}, "d"},
+		{"itself", hour, 1, []datadir.Member{voter("a"), voter("b")}, map[string]time.Duration{"a": hour}, ""},
 	} {
 		c := cleaner{after: test.after, minVoters: test.minVoters, dead: func(id string) time.Duration { return test.dead[id] }}
 		got, silent, ok := c.next("a", test.servers)
@@ -42,7 +44,7 @@ func TestProbation(t *testing.T) {
 	var p probation
 	began := time.Now()
 	at := func(s int) time.Time { return began.Add(time.Duration(s) * time.Second) }
-	servers := []member{{ID: "new"}, {ID: "old", Voter: true}}
+	servers := []datadir.Member{{ID: "new"}, {ID: "old", Voter: true}}
 	answers := true
 	look := func(s int) { p.look(at(s), servers, func(string) bool { return answers }) }
 	missing := func(s int, want time.Duration) {

@@ -14,6 +14,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"sluice/node/datadir"
 )
 
 // Formation of a cluster, in two steps, so that no two of the initial members ever form different ones:
@@ -40,12 +42,12 @@ type former struct {
 	count  int
 	others []string // who else may know of a cluster: it is joined where it exists already
 	expand func(ctx context.Context, entry string) ([]endpoint, error)
-	data   *dataDir
+	data   *datadir.Dir
 	hello  func(ctx context.Context, address string) (helloReply, error)
 	learn  func(helloReply) // called with every answer
 	log    *slog.Logger
 
-	agreed atomic.Pointer[formation]
+	agreed atomic.Pointer[datadir.Formation]
 	status atomic.Pointer[string] // why it is not done, for people
 }
 
@@ -65,15 +67,15 @@ func membersHash(addresses []string, count int) []byte {
 }
 
 // newFormation is the configuration that follows from the members' ids: the same on every node.
-func newFormation(cluster string, members []member) *formation {
+func newFormation(cluster string, members []datadir.Member) *datadir.Formation {
 	members = slices.Clone(members)
-	slices.SortFunc(members, func(a, b member) int { return strings.Compare(a.ID, b.ID) })
+	slices.SortFunc(members, func(a, b datadir.Member) int { return strings.Compare(a.ID, b.ID) })
 	h := sha256.New()
 	fmt.Fprintf(h, "sluice cluster 1\n%q\n", cluster)
 	for _, m := range members {
 		fmt.Fprintf(h, "%q %q %t\n", m.ID, m.Address, m.Voter)
 	}
-	return &formation{Version: 1, ClusterID: "clu_" + hex.EncodeToString(h.Sum(nil)[:16]), Members: members}
+	return &datadir.Formation{Version: 1, ClusterID: "clu_" + hex.EncodeToString(h.Sum(nil)[:16]), Members: members}
 }
 
 // agreedID is the id of the cluster that this node has agreed to form, "" if none yet.
@@ -102,7 +104,7 @@ func (f *former) setStatus(format string, args ...any) {
 // form returns the configuration to bootstrap with. It waits as long as it takes: for a member that comes an hour
 // later too. Errors: ErrNotMember, or errExists where there are others to ask; ErrFormationChanged, the data directory's, the
 // context's.
-func (f *former) form(ctx context.Context) (*formation, error) {
+func (f *former) form(ctx context.Context) (*datadir.Formation, error) {
 	if f.count == 0 && !slices.Contains(f.initial, f.address) {
 		f.log.Warn("own advertised peer address is not among initial_members as written there", "address", f.address)
 	}
@@ -167,7 +169,7 @@ func (f *former) round(ctx context.Context) (done bool, err error) {
 	}
 	next := newFormation(f.cluster, members)
 	if agreed == nil {
-		if err := f.data.setFormation(next); err != nil {
+		if err := f.data.SetFormation(next); err != nil {
 			return false, err
 		}
 		f.agreed.Store(next)
@@ -190,14 +192,14 @@ func (f *former) round(ctx context.Context) (done bool, err error) {
 }
 
 // membersOf are the initial members, nil where they are not all known or cannot be what is meant; the status then says why.
-func (f *former) membersOf(answers []formationAnswer, missing []string) []member {
+func (f *former) membersOf(answers []formationAnswer, missing []string) []datadir.Member {
 	if f.count == 0 && len(missing) > 0 {
 		f.setStatus("answers of %s", strings.Join(missing, ", "))
 		return nil
 	}
 	byID := make(map[string]endpoint, len(answers))
 	byEntry := make(map[string]string, len(answers))
-	var members []member
+	var members []datadir.Member
 	ours := membersHash(f.initial, f.count)
 	for _, a := range answers {
 		if a.err != nil {
@@ -220,7 +222,7 @@ func (f *former) membersOf(answers []formationAnswer, missing []string) []member
 			f.setStatus("%s to be started with the same initial_members and initial_count as this node", a.endpoint)
 			return nil
 		}
-		m := member{ID: a.reply.NodeID, Address: a.entry, Voter: true}
+		m := datadir.Member{ID: a.reply.NodeID, Address: a.entry, Voter: true}
 		if f.count > 0 {
 			// What was looked up is not the same everywhere; what a node says of itself is.
 			m.Address = a.reply.Peer

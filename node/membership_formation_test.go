@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"sluice/node/datadir"
 )
 
 // formers is a network of nodes that form a cluster. A node is there only while it is in up.
@@ -49,11 +51,11 @@ func (n *formers) hello(_ context.Context, address string) (helloReply, error) {
 // start makes a node with a data directory of its own.
 func (n *formers) start(t *testing.T, address string, initial ...string) *former {
 	t.Helper()
-	data, err := openDataDir(t.TempDir(), time.Now())
+	data, err := datadir.Open(t.TempDir(), time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { data.close() })
+	t.Cleanup(func() { data.Close() })
 	f := &former{
 		self: data.NodeID, address: address, cluster: "test", initial: initial, data: data,
 		expand: func(_ context.Context, entry string) ([]endpoint, error) { return n.names[entry].or(entry), nil },
@@ -113,7 +115,7 @@ func TestFormation_Waits(t *testing.T) {
 		t.Errorf("three clusters: %s %s %s", a.agreedID(), b.agreedID(), c.agreedID())
 	}
 	// What was agreed outlives the process.
-	if f, err := a.data.formation(); err != nil || f == nil || f.ClusterID != a.agreedID() || len(f.Members) != 3 {
+	if f, err := a.data.Formation(); err != nil || f == nil || f.ClusterID != a.agreedID() || len(f.Members) != 3 {
 		t.Errorf("on disk: %+v, %v", f, err)
 	}
 }

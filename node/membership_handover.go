@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/raftfsm/state"
 )
@@ -43,22 +44,22 @@ func (ms *clusterMembers) handOver(ctx context.Context, to string, worst spaceLe
 }
 
 // successor chooses the voter to hand over to.
-func (ms *clusterMembers) successor(ctx context.Context, k *consensus, to string, worst spaceLevel) (member, error) {
+func (ms *clusterMembers) successor(ctx context.Context, k *consensus, to string, worst spaceLevel) (datadir.Member, error) {
 	servers, err := k.servers()
 	if err != nil {
-		return member{}, err
+		return datadir.Member{}, err
 	}
-	var others []member
+	var others []datadir.Member
 	for _, m := range servers {
 		if m.Voter && m.ID != ms.self && (to == "" || m.ID == to) {
 			others = append(others, m)
 		}
 	}
 	if len(others) == 0 && to != "" {
-		return member{}, &refusedError{reason: ms.nameOf(to) + " does not vote"}
+		return datadir.Member{}, &refusedError{reason: ms.nameOf(to) + " does not vote"}
 	}
 	last := k.lastIndex()
-	var best member
+	var best datadir.Member
 	var bestReply helloReply
 	var unfit []string
 	for i, h := range ms.askMembers(ctx, others) {
@@ -86,11 +87,11 @@ func (ms *clusterMembers) successor(ctx context.Context, k *consensus, to string
 	case best.ID != "":
 		return best, nil
 	case to != "":
-		return member{}, &refusedError{reason: strings.Join(unfit, ", ")}
+		return datadir.Member{}, &refusedError{reason: strings.Join(unfit, ", ")}
 	case len(others) == 0:
-		return member{}, fmt.Errorf("%w: there is none", errNoSuccessor)
+		return datadir.Member{}, fmt.Errorf("%w: there is none", errNoSuccessor)
 	}
-	return member{}, fmt.Errorf("%w: %s", errNoSuccessor, strings.Join(unfit, ", "))
+	return datadir.Member{}, fmt.Errorf("%w: %s", errNoSuccessor, strings.Join(unfit, ", "))
 }
 
 // nameOf is what people call a node: its name, or its id if no name is known.

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"sluice/authapi"
+	"sluice/node/datadir"
 	"sluice/raftfsm/state"
 )
 
@@ -20,11 +21,11 @@ const (
 // foundCluster is how this node begins.
 type foundCluster struct {
 	clusterID string
-	formation *formation // the first configuration, or the one heard of when joining; nil where only the log knows
-	bootstrap *formation // to bootstrap with where the log is empty
-	member    bool       // this node was a member before
-	joining   bool       // this node has been taken in but does not vote yet
-	joinIndex uint64     // caught up once applied
+	formation *datadir.Formation // the first configuration, or the one heard of when joining; nil where only the log knows
+	bootstrap *datadir.Formation // to bootstrap with where the log is empty
+	member    bool               // this node was a member before
+	joining   bool               // this node has been taken in but does not vote yet
+	joinIndex uint64             // caught up once applied
 }
 
 // newFormer prepares what forms or joins, so that hello can tell about it from the first connection on.
@@ -78,11 +79,11 @@ func (ms *clusterMembers) waiting() string {
 // findCluster decides how this node begins: as the member that it was, by forming the cluster with the other initial
 // members, or by joining one.
 func (ms *clusterMembers) findCluster(ctx context.Context) (foundCluster, error) {
-	agreed, err := ms.data.formation()
+	agreed, err := ms.data.Formation()
 	if err != nil {
 		return foundCluster{}, err
 	}
-	mark, err := ms.data.membership()
+	mark, err := ms.data.Membership()
 	if err != nil {
 		return foundCluster{}, err
 	}
@@ -116,8 +117,8 @@ func (ms *clusterMembers) findCluster(ctx context.Context) (foundCluster, error)
 	}
 	// Written down as the addresses to begin with; the marker follows once the log holds something, since an empty log
 	// beside the marker means a lost one.
-	heard := &formation{Version: 1, ClusterID: reply.ClusterID, Members: reply.Servers, Joining: true}
-	if err := ms.data.setFormation(heard); err != nil {
+	heard := &datadir.Formation{Version: 1, ClusterID: reply.ClusterID, Members: reply.Servers, Joining: true}
+	if err := ms.data.SetFormation(heard); err != nil {
 		return foundCluster{}, err
 	}
 	return foundCluster{clusterID: reply.ClusterID, formation: heard, joining: true, joinIndex: reply.Index}, nil
@@ -153,11 +154,11 @@ func (ms *clusterMembers) finishJoin(ctx context.Context, k *consensus, found fo
 		if err := ms.fsm.WaitApplied(ctx, found.joinIndex); err != nil {
 			return err
 		}
-		if err := ms.data.setMembership(found.clusterID, ms.clock(), false); err != nil {
+		if err := ms.data.SetMembership(found.clusterID, ms.clock(), false); err != nil {
 			return err
 		}
 	}
-	mark, err := ms.data.membership()
+	mark, err := ms.data.Membership()
 	if err != nil {
 		return err
 	}
@@ -165,7 +166,7 @@ func (ms *clusterMembers) finishJoin(ctx context.Context, k *consensus, found fo
 	if err != nil {
 		return err
 	}
-	votes := slices.ContainsFunc(servers, func(s member) bool { return s.ID == ms.self && s.Voter })
+	votes := slices.ContainsFunc(servers, func(s datadir.Member) bool { return s.ID == ms.self && s.Voter })
 	if votes && !ms.cfg.Membership.Voter {
 		ms.log.Warn("this node votes, though membership.voter is false: that is asked for when a node joins; sluice cluster demote changes it")
 	}
@@ -180,7 +181,7 @@ func (ms *clusterMembers) finishJoin(ctx context.Context, k *consensus, found fo
 	if found.joining {
 		ms.log.Info("joined the cluster", "cluster_id", found.clusterID)
 	}
-	return ms.data.settle()
+	return ms.data.Settle()
 }
 
 // serveJoin takes a node in as the leader: one change of the configuration at a time, which Raft sees to.

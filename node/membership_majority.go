@@ -6,12 +6,13 @@ import (
 	"net/http"
 
 	"sluice/authapi/web"
+	"sluice/node/datadir"
 )
 
 // needMajority refuses a change that could not be made now: too few voters answer. It returns as soon as enough of them have, and after
 // statusTimeout at the latest.
 func (ms *clusterMembers) needMajority(ctx context.Context) *web.AdminProblem {
-	var voters []member
+	var voters []datadir.Member
 	for _, m := range ms.members() {
 		if m.Voter {
 			voters = append(voters, m)

@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/node/logging"
 	"sluice/raftfsm/state"
@@ -124,7 +125,7 @@ func (ms *clusterMembers) serveRemove(ctx context.Context, caller string, req re
 	if err != nil {
 		return err
 	}
-	at := slices.IndexFunc(servers, func(m member) bool { return m.ID == req.NodeID })
+	at := slices.IndexFunc(servers, func(m datadir.Member) bool { return m.ID == req.NodeID })
 	if at < 0 {
 		return nil // it is gone, perhaps by an earlier try
 	}
@@ -157,11 +158,11 @@ func (ms *clusterMembers) serveRemove(ctx context.Context, caller string, req re
 }
 
 // mayRemove refuses what would leave the cluster without a majority.
-func (ms *clusterMembers) mayRemove(ctx context.Context, servers []member, target member, force bool) error {
+func (ms *clusterMembers) mayRemove(ctx context.Context, servers []datadir.Member, target datadir.Member, force bool) error {
 	if !target.Voter {
 		return nil
 	}
-	var rest []member
+	var rest []datadir.Member
 	for _, m := range servers {
 		if m.Voter && m.ID != target.ID {
 			rest = append(rest, m)
@@ -221,12 +222,12 @@ type TransferredLeader struct {
 }
 
 // memberNamed finds a member by id or name.
-func (ms *clusterMembers) memberNamed(text string) (member, error) {
+func (ms *clusterMembers) memberNamed(text string) (datadir.Member, error) {
 	infos, err := ms.fsm.Nodes()
 	if err != nil {
-		return member{}, fmt.Errorf("read nodes: %w", err)
+		return datadir.Member{}, fmt.Errorf("read nodes: %w", err)
 	}
-	var found []member
+	var found []datadir.Member
 	for _, m := range ms.members() {
 		named := slices.ContainsFunc(infos, func(i state.NodeInfo) bool { return i.ID == m.ID && i.Name == text })
 		if m.ID == text || named {
@@ -235,9 +236,9 @@ func (ms *clusterMembers) memberNamed(text string) (member, error) {
 	}
 	switch {
 	case len(found) == 0:
-		return member{}, web.NewAdminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("%s is no member, by id or name", logging.Quote(text)))
+		return datadir.Member{}, web.NewAdminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("%s is no member, by id or name", logging.Quote(text)))
 	case len(found) > 1:
-		return member{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%d members have the name %s: say which one by its id", len(found), logging.Quote(text)))
+		return datadir.Member{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%d members have the name %s: say which one by its id", len(found), logging.Quote(text)))
 	}
 	return found[0], nil
 }

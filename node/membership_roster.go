@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/node/datadir"
 	"sluice/node/logging"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -178,13 +179,13 @@ func (o *office) propose(ctx context.Context, cmd state.Command) error {
 }
 
 // keepNodes marks nodes that the configuration no longer has.
-func (o *office) keepNodes(ctx context.Context, servers []member) error {
+func (o *office) keepNodes(ctx context.Context, servers []datadir.Member) error {
 	infos, err := o.fsm.Nodes()
 	if err != nil {
 		return fmt.Errorf("read nodes: %w", err)
 	}
 	for _, info := range infos {
-		if info.RemovedAt != 0 || slices.ContainsFunc(servers, func(m member) bool { return m.ID == info.ID }) {
+		if info.RemovedAt != 0 || slices.ContainsFunc(servers, func(m datadir.Member) bool { return m.ID == info.ID }) {
 			continue
 		}
 		info.RemovedAt = o.now().UnixMilli()
@@ -198,7 +199,7 @@ func (o *office) keepNodes(ctx context.Context, servers []member) error {
 // keepRoster commits a new roster where the list of nodes that should hold shares has changed. The first one holds all
 // members, whether they are seen already or not, and comes before the first horizon: so it governs the very first window
 // on every node.
-func (o *office) keepRoster(ctx context.Context, servers []member) error {
+func (o *office) keepRoster(ctx context.Context, servers []datadir.Member) error {
 	var previous state.Roster
 	limits := o.fsm.Limiter()
 	if l := len(limits.Rosters); l > 0 {
@@ -237,7 +238,7 @@ func (o *office) patience() time.Duration {
 
 // wanted is the sorted list of the nodes that should hold shares: members in the roster stay until neither gossip nor
 // Raft hears of them and they have been silent for too long; others come in when both do.
-func (o *office) wanted(servers []member, previous state.Roster) []string {
+func (o *office) wanted(servers []datadir.Member, previous state.Roster) []string {
 	var next []string
 	for _, m := range servers {
 		switch {

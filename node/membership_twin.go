@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/node/datadir"
 	"sluice/node/logging"
 )
 
@@ -21,7 +22,7 @@ func (ms *clusterMembers) twinOf(reply helloReply) error {
 	if reply.NodeID != ms.self || bytes.Equal(reply.Process, ms.process) {
 		return nil
 	}
-	return fmt.Errorf("%w: node %s runs at %s already: empty %s and let it join", ErrTwin, reply.NodeID, reply.Peer, ms.data.path)
+	return fmt.Errorf("%w: node %s runs at %s already: empty %s and let it join", ErrTwin, reply.NodeID, reply.Peer, ms.data.Path())
 }
 
 // findTwin asks at every address that this node is known to have who is there. That takes statusTimeout, and as long again if the other
@@ -86,13 +87,13 @@ func (ms *clusterMembers) chosenName() string {
 }
 
 // nameFree refuses the name of a member that runs: operators call nodes by their names.
-func (ms *clusterMembers) nameFree(ctx context.Context, servers []member, name string) error {
+func (ms *clusterMembers) nameFree(ctx context.Context, servers []datadir.Member, name string) error {
 	infos, err := ms.fsm.Nodes()
 	if err != nil {
 		return fmt.Errorf("read nodes: %w", err)
 	}
 	for _, info := range infos {
-		member := slices.ContainsFunc(servers, func(m member) bool { return m.ID == info.ID })
+		member := slices.ContainsFunc(servers, func(m datadir.Member) bool { return m.ID == info.ID })
 		if name != "" && info.Name == name && member && ms.answers(ctx, info.ID) {
 			return &refusedError{reason: fmt.Sprintf("%s is the name of %s, which runs at %s: give this node another name", logging.Quote(name), info.ID, info.PeerAddress)}
 		}

@@ -11,6 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/datadir"
 	"sluice/raftfsm/state"
 )
 
@@ -37,7 +38,7 @@ type probation struct {
 const probationGap = 5 * time.Second
 
 // look notes who answers now.
-func (p *probation) look(now time.Time, servers []member, answers func(id string) bool) {
+func (p *probation) look(now time.Time, servers []datadir.Member, answers func(id string) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.since == nil || now.Sub(p.last) > probationGap {
@@ -77,7 +78,7 @@ func (ms *clusterMembers) stable(id string) error {
 	return nil
 }
 
-func votersOf(servers []member) (count int) {
+func votersOf(servers []datadir.Member) (count int) {
 	for _, m := range servers {
 		if m.Voter {
 			count++
@@ -99,7 +100,7 @@ func (ms *clusterMembers) serveVote(ctx context.Context, caller string, req vote
 	if err != nil {
 		return err
 	}
-	at := slices.IndexFunc(servers, func(m member) bool { return m.ID == req.NodeID })
+	at := slices.IndexFunc(servers, func(m datadir.Member) bool { return m.ID == req.NodeID })
 	if at < 0 {
 		return &refusedError{reason: "it is no member"}
 	}
@@ -142,11 +143,11 @@ func (ms *clusterMembers) serveVote(ctx context.Context, caller string, req vote
 }
 
 // mayPromote refuses a voter that would be no help.
-func (ms *clusterMembers) mayPromote(ctx context.Context, k *consensus, servers []member, target member, force bool) error {
+func (ms *clusterMembers) mayPromote(ctx context.Context, k *consensus, servers []datadir.Member, target datadir.Member, force bool) error {
 	if votersOf(servers) >= maxVoters {
 		return &refusedError{reason: fmt.Sprintf("%d nodes vote already, and more would only make writes slower: demote one first", maxVoters)}
 	}
-	hello := ms.askMembers(ctx, []member{target})[0]
+	hello := ms.askMembers(ctx, []datadir.Member{target})[0]
 	switch last := k.lastIndex(); {
 	case hello.err != nil:
 		return &refusedError{reason: fmt.Sprintf("it does not answer (%v), and would count for the majority", rootCause(hello.err))}
@@ -163,7 +164,7 @@ func (ms *clusterMembers) mayPromote(ctx context.Context, k *consensus, servers 
 }
 
 // mayDemote refuses what would leave too few voters, or those that are left without a majority.
-func (ms *clusterMembers) mayDemote(ctx context.Context, servers []member, target member, force bool) error {
+func (ms *clusterMembers) mayDemote(ctx context.Context, servers []datadir.Member, target datadir.Member, force bool) error {
 	if least := ms.cfg.Membership.MinVoters; !force && votersOf(servers)-1 < least {
 		return &refusedError{reason: fmt.Sprintf("%d voters would be left, and membership.min_voters is %d: promote another node first", votersOf(servers)-1, least)}
 	}

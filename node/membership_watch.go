@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/raftfsm/state"
 )
@@ -109,7 +110,7 @@ func (ms *clusterMembers) missesSomebody() bool {
 	if k == nil || k.leader() == "" {
 		return true
 	}
-	return slices.ContainsFunc(ms.members(), func(m member) bool {
+	return slices.ContainsFunc(ms.members(), func(m datadir.Member) bool {
 		if m.ID == ms.self {
 			return false
 		}
@@ -192,7 +193,7 @@ func (ms *clusterMembers) isRemoved(ctx context.Context) bool {
 
 			continue
 		}
-		if !slices.ContainsFunc(r.Servers, func(m member) bool { return m.ID == ms.self }) {
+		if !slices.ContainsFunc(r.Servers, func(m datadir.Member) bool { return m.ID == ms.self }) {
 			return true
 		}
 	}

@@ -16,8 +16,10 @@ package node
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"time"
 
 	"sluice/authapi/web"
+	"sluice/node/datadir"
 	"sluice/node/secret"
 )
 
@@ -60,4 +62,21 @@ func ParseCertificates(text []byte) ([]*x509.Certificate, error) {
 // ParseKeyPair returns the certificate, with its chain, and the key of two PEM files. See [secret.ParseKeyPair].
 func ParseKeyPair(certificate, key []byte) (tls.Certificate, error) {
 	return secret.ParseKeyPair(certificate, key)
+}
+
+// Errors of package [datadir].
+var (
+	// ErrDataDirInUse: another process holds the data directory.
+	ErrDataDirInUse = datadir.ErrDataDirInUse
+	// ErrNotDataDir: data_dir is a directory with files that no node has put there.
+	ErrNotDataDir = datadir.ErrNotDataDir
+	// ErrLeft: this data directory is of a node that left the cluster for good; another node has its shares.
+	ErrLeft = datadir.ErrLeft
+	// ErrRecovering: a recovery of the data directory was cut off.
+	ErrRecovering = datadir.ErrRecovering
+)
+
+// NodeID is the id of the node whose data directory that is. See [datadir.NodeID].
+func NodeID(dataDirectory string, now time.Time) (string, error) {
+	return datadir.NodeID(dataDirectory, now)
 }

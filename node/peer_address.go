@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"sluice/node/datadir"
 	"sluice/node/secret"
 )
 
@@ -105,7 +106,7 @@ func (b *addressBook) setState(nodes []nodeAddr) {
 }
 
 // setServers replaces the addresses of the configuration.
-func (b *addressBook) setServers(servers []member) {
+func (b *addressBook) setServers(servers []datadir.Member) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.raft = make(map[string]string, len(servers))

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"sluice/node/datadir"
 )
 
 func TestAdvertised(t *testing.T) {
@@ -35,7 +37,7 @@ func TestAddressBook_WhoIsBelieved(t *testing.T) {
 			t.Errorf("%q, %v, want %q", got, err, address)
 		}
 	}
-	b.setServers([]member{{ID: id, Address: "raft:1"}})
+	b.setServers([]datadir.Member{{ID: id, Address: "raft:1"}})
 	want("raft:1")
 	b.setState([]nodeAddr{{ID: id, Peer: "state:1"}})
 	want("state:1")

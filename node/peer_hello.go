@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"time"
 
+	"sluice/node/datadir"
 	"sluice/node/secret"
 )
 
@@ -27,9 +28,9 @@ type helloReply struct {
 	Formed   string `cbor:"8,keyasint"` // cluster id that it has formed or joined; "" if none yet
 	LeaderID string `cbor:"9,keyasint"`
 	// Servers is its Raft configuration, empty before it has one.
-	Servers []member `cbor:"10,keyasint"`
-	Applied uint64   `cbor:"11,keyasint"`
-	Now     int64    `cbor:"12,keyasint"` // its clock, Unix nanoseconds
+	Servers []datadir.Member `cbor:"10,keyasint"`
+	Applied uint64           `cbor:"11,keyasint"`
+	Now     int64            `cbor:"12,keyasint"` // its clock, Unix nanoseconds
 	// Problems say, for people, what keeps it from being ready.
 	Problems []string `cbor:"13,keyasint"`
 	// Settings is the version of the settings that it goes by.

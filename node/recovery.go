@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/node/datadir"
 	"sluice/node/logging"
 	"sluice/raftfsm"
 	"sluice/raftfsm/logstore"
@@ -70,7 +71,7 @@ type Recovery struct {
 
 // recoveredStores are the opened parts of a stopped node's directory.
 type recoveredStores struct {
-	data  *dataDir
+	data  *datadir.Dir
 	log   *logstore.Store
 	snaps raft.SnapshotStore
 	fsm   *raftfsm.FSM
@@ -95,7 +96,7 @@ func Recover(cfg Config, o RecoverOptions) (report Recovery, err error) {
 	if o.DeadSince.After(now) {
 		return report, errors.New("the lost nodes cannot have been dead since a time that is to come")
 	}
-	if _, err := os.Stat(filepath.Join(cfg.DataDir, identityFile)); err != nil {
+	if _, err := os.Stat(filepath.Join(cfg.DataDir, datadir.IdentityFile)); err != nil {
 		return report, fmt.Errorf("%s is no node's data directory: %w", cfg.DataDir, err)
 	}
 	s, err := openRecovered(cfg, now, o.Logger)
@@ -103,15 +104,15 @@ func Recover(cfg Config, o RecoverOptions) (report Recovery, err error) {
 		return report, err
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
-	mark, err := s.data.membership()
+	mark, err := s.data.Membership()
 	if err != nil {
 		return report, err
 	}
 	if mark == nil {
 		return report, errors.New("this node is no member of a cluster yet: there is nothing to recover")
 	}
-	var plan recoveryPlan
-	begun, err := s.data.readRecovery(&plan)
+	var plan datadir.RecoveryPlan
+	begun, err := s.data.ReadRecovery(&plan)
 	if err != nil {
 		return report, err
 	}
@@ -120,7 +121,7 @@ func Recover(cfg Config, o RecoverOptions) (report Recovery, err error) {
 		return report, err
 	}
 	if !begun {
-		plan = recoveryPlan{
+		plan = datadir.RecoveryPlan{
 			Version: 1, Previous: mark.ClusterID, ClusterID: recoveredClusterID(mark.ClusterID), Lost: report.Lost, At: now.UnixMilli(),
 			Until: o.DeadSince.Add(unheardHorizon(cfg)).UnixMilli(),
 		}
@@ -136,10 +137,10 @@ func Recover(cfg Config, o RecoverOptions) (report Recovery, err error) {
 		if plan.Committed, plan.Since, err = s.committed(); err != nil {
 			return report, err
 		}
-		if plan.Backup, err = s.data.copyAside(now); err != nil {
+		if plan.Backup, err = s.data.CopyAside(now); err != nil {
 			return report, fmt.Errorf("copy aside, nothing was changed: %w", err)
 		}
-		if err := s.data.beginRecovery(&plan); err != nil {
+		if err := s.data.BeginRecovery(&plan); err != nil {
 			return report, err
 		}
 	}
@@ -147,14 +148,14 @@ func Recover(cfg Config, o RecoverOptions) (report Recovery, err error) {
 	if err := s.rewrite(plan, now, &report); err != nil {
 		return report, fmt.Errorf("%w; what was there before is in %s", err, plan.Backup)
 	}
-	own := []member{{ID: s.data.NodeID, Address: ownAddress(report), Voter: true}}
-	if err := s.data.setFormation(&formation{Version: 1, ClusterID: plan.ClusterID, Members: own}); err != nil {
+	own := []datadir.Member{{ID: s.data.NodeID, Address: ownAddress(report), Voter: true}}
+	if err := s.data.SetFormation(&datadir.Formation{Version: 1, ClusterID: plan.ClusterID, Members: own}); err != nil {
 		return report, err
 	}
-	if err := s.data.setMembership(plan.ClusterID, now, true); err != nil {
+	if err := s.data.SetMembership(plan.ClusterID, now, true); err != nil {
 		return report, err
 	}
-	if err := s.data.endRecovery(); err != nil {
+	if err := s.data.EndRecovery(); err != nil {
 		return report, err
 	}
 	report.Done = true
@@ -184,14 +185,14 @@ func openRecovered(cfg Config, now time.Time, log *slog.Logger) (_ *recoveredSto
 			err = errors.Join(err, s.close())
 		}
 	}()
-	if s.data, err = openDataDir(cfg.DataDir, now); err != nil {
+	if s.data, err = datadir.Open(cfg.DataDir, now); err != nil {
 		return nil, err
 	}
-	if err := s.data.removeLeftovers(); err != nil {
+	if err := s.data.RemoveLeftovers(); err != nil {
 		return nil, err
 	}
 	fatal := func(err error) { s.fatal = err }
-	dir := filepath.Join(cfg.DataDir, raftDir)
+	dir := filepath.Join(cfg.DataDir, datadir.RaftDir)
 	if _, err := os.Stat(filepath.Join(dir, "log.db")); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrLogLost, err)
 	}
@@ -202,15 +203,15 @@ func openRecovered(cfg Config, now time.Time, log *slog.Logger) (_ *recoveredSto
 	if s.snaps, err = raft.NewFileSnapshotStoreWithLogger(dir, snapshotsKept, hlog); err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
-	if begun, err := s.data.readRecovery(new(recoveryPlan)); err != nil {
+	if begun, err := s.data.ReadRecovery(new(datadir.RecoveryPlan)); err != nil {
 		return nil, err
 	} else if begun {
 		// The state may be of the new id already, and the newest snapshot not: all of it is in the log and the snapshots.
-		if err := os.RemoveAll(filepath.Join(cfg.DataDir, stateDir)); err != nil {
+		if err := os.RemoveAll(filepath.Join(cfg.DataDir, datadir.StateDir)); err != nil {
 			return nil, fmt.Errorf("remove half a state: %w", err)
 		}
 	}
-	path, err := s.data.sub(stateDir)
+	path, err := s.data.Sub(datadir.StateDir)
 	if err != nil {
 		return nil, err
 	}
@@ -235,7 +236,7 @@ func (s *recoveredStores) close() error {
 		errs = append(errs, s.log.Close())
 	}
 	if s.data != nil {
-		errs = append(errs, s.data.close())
+		errs = append(errs, s.data.Close())
 	}
 	return errors.Join(errs...)
 }
@@ -330,7 +331,7 @@ func (s *recoveredStores) lastTerm(last uint64) (uint64, error) {
 }
 
 // rewrite does steps 3 and 4.
-func (s *recoveredStores) rewrite(plan recoveryPlan, now time.Time, r *Recovery) error {
+func (s *recoveredStores) rewrite(plan datadir.RecoveryPlan, now time.Time, r *Recovery) error {
 	event := operatorEvent("cluster.recovered", s.data.NodeID, now, "from", plan.Previous, "to", plan.ClusterID,
 		"lost", strings.Join(plan.Lost, " "), "index", strconv.FormatUint(r.LastIndex, 10))
 	if u, err := user.Current(); err == nil {

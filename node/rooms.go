@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/limiter"
+	"sluice/node/datadir"
 	"sluice/node/secret"
 	"sluice/raftfsm/state"
 )
@@ -136,7 +137,7 @@ func (n *Node) otherCluster(caller, id string) {
 		return
 	}
 	if supersedes(id, ours) {
-		n.fail(fmt.Errorf("%w: it is %s now, and this node is of %s; empty %s, and let it join as a new node", ErrSuperseded, id, ours, n.data.path))
+		n.fail(fmt.Errorf("%w: it is %s now, and this node is of %s; empty %s, and let it join as a new node", ErrSuperseded, id, ours, n.data.Path()))
 		return
 	}
 	if n.once.Allow("other cluster "+caller, refusedLogInterval) {
@@ -190,11 +191,11 @@ func (n *Node) openLimiter(secrets *state.ClusterSecrets) (*limiter.Limiter, err
 	if len(secrets.BucketKey) != 16 {
 		return nil, fmt.Errorf("the cluster's bucket key has %d bytes instead of 16", len(secrets.BucketKey))
 	}
-	dir, err := n.data.sub(limiterDir)
+	dir, err := n.data.Sub(datadir.LimiterDir)
 	if err != nil {
 		return nil, err
 	}
-	incarnation, err := n.data.nextIncarnation()
+	incarnation, err := n.data.NextIncarnation()
 	if err != nil {
 		return nil, err
 	}

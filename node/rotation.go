@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/datadir"
 	"sluice/node/secret"
 )
 
@@ -157,7 +158,7 @@ func (ks *rotation) secretsStatus(ctx context.Context) SecretsStatus {
 }
 
 // secretsOf puts together what members said.
-func (ks *rotation) secretsOf(members []member, hellos []memberHello) SecretsStatus {
+func (ks *rotation) secretsOf(members []datadir.Member, hellos []memberHello) SecretsStatus {
 	ring := ks.sealer.Ring()
 	s := SecretsStatus{Key: ring.InUse().Name(), Configured: ring.Configured().Name(), Nodes: []SecretsNode{}, Unused: []string{}, Problems: []string{}}
 	leader := ks.replica.LeaderID()

@@ -16,6 +16,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/grpcapi"
 	"sluice/authapi/hashworker"
+	"sluice/node/datadir"
 	"sluice/node/logging"
 	"sluice/node/secret"
 	"sluice/node/tracing"
@@ -57,7 +58,7 @@ type Node struct {
 	limits     *limits
 	keys       secret.ClusterKeys
 	sealer     *Sealer
-	data       *dataDir
+	data       *datadir.Dir
 	network    *peerNetwork
 	heir       *heir
 	storage    *storage
@@ -187,13 +188,13 @@ func (n *Node) openStores() error {
 	if n.sealer, err = secret.NewSealer(keys...); err != nil {
 		return err
 	}
-	if n.data, err = openDataDir(n.cfg.DataDir, n.opts.clock()); err != nil {
+	if n.data, err = datadir.Open(n.cfg.DataDir, n.opts.clock()); err != nil {
 		return err
 	}
-	if err := n.data.removeLeftovers(); err != nil {
+	if err := n.data.RemoveLeftovers(); err != nil {
 		return err
 	}
-	if err := n.data.unfinishedRecovery(); err != nil {
+	if err := n.data.UnfinishedRecovery(); err != nil {
 		return err
 	}
 	n.log = nodeLogger(n.opts.logger, n.data.NodeID, n.cfg.Name)
@@ -214,8 +215,8 @@ func (n *Node) openStores() error {
 		return err
 	}
 	paths := [3]string{}
-	for i, name := range []string{raftDir, stateDir, limiterDir} {
-		if paths[i], err = n.data.sub(name); err != nil {
+	for i, name := range []string{datadir.RaftDir, datadir.StateDir, datadir.LimiterDir} {
+		if paths[i], err = n.data.Sub(name); err != nil {
 			return err
 		}
 	}
@@ -224,7 +225,7 @@ func (n *Node) openStores() error {
 		return err
 	}
 	c := raftfsm.Config{Dir: paths[1], Logger: n.log.With("component", "state"), Fatal: n.opts.fatal, Room: n.storage.applyRoom}
-	m, err := n.data.membership()
+	m, err := n.data.Membership()
 	if err != nil {
 		return err
 	}
@@ -233,7 +234,7 @@ func (n *Node) openStores() error {
 		n.formedID.Store(&m.ClusterID)
 	}
 	if n.fsm, err = raftfsm.Open(c); err != nil {
-		return n.data.lost(err)
+		return n.data.ExplainDamage(err)
 	}
 	if err := n.openTracing(); err != nil {
 		return err
@@ -306,7 +307,7 @@ func (n *Node) form(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	dir, err := n.data.sub(raftDir)
+	dir, err := n.data.Sub(datadir.RaftDir)
 	if err != nil {
 		return err
 	}
@@ -318,11 +319,11 @@ func (n *Node) form(ctx context.Context) error {
 		May: n.membership.mayCommit, Fatal: n.opts.fatal, Wrap: n.opts.logs,
 	})
 	if err != nil {
-		return n.data.lost(err)
+		return n.data.ExplainDamage(err)
 	}
 	n.formedID.Store(&found.clusterID)
 	if found.bootstrap != nil {
-		if err := n.data.setMembership(found.clusterID, n.opts.clock(), true); err != nil {
+		if err := n.data.SetMembership(found.clusterID, n.opts.clock(), true); err != nil {
 			return err
 		}
 	}

@@ -132,7 +132,7 @@ func (n *Node) Close() error {
 			add("close state", n.fsm.Close())
 		}
 		if n.data != nil {
-			add("release data directory", n.data.close())
+			add("release data directory", n.data.Close())
 		}
 		n.closeErr = errors.Join(errs...)
 		if n.closeErr == nil {

@@ -1,4 +1,4 @@
-package node
+package datadir
 
 import (
 	"errors"
@@ -11,15 +11,15 @@ import (
 	"sluice/raftfsm"
 )
 
-// removeLeftovers removes what a crash, or a full disk, left of files in the making. It comes before the look at the free space: on a disk
+// RemoveLeftovers removes what a crash, or a full disk, left of files in the making. It comes before the look at the free space: on a disk
 // that filled up that way the node could not start otherwise. What is left of a restore is also everybody's names and hashes, in the clear.
-func (d *dataDir) removeLeftovers() error {
-	err := raftfsm.RemoveUnfinished(filepath.Join(d.path, stateDir))
+func (d *Dir) RemoveLeftovers() error {
+	err := raftfsm.RemoveUnfinished(filepath.Join(d.path, StateDir))
 	for _, left := range []struct{ dir, prefix, suffix string }{
-		{"", restoreDir, restoreDir},
+		{"", RestoreDir, RestoreDir},
 		{"", "before-recovery-", partialSuffix},
-		{raftDir, "log.db", ".new"},
-		{filepath.Join(raftDir, "snapshots"), "", ".tmp"}, // Raft's store skips them and keeps them
+		{RaftDir, "log.db", ".new"},
+		{filepath.Join(RaftDir, "snapshots"), "", ".tmp"}, // Raft's store skips them and keeps them
 	} {
 		entries, readErr := os.ReadDir(filepath.Join(d.path, left.dir))
 		if !errors.Is(readErr, fs.ErrNotExist) {

@@ -1,4 +1,4 @@
-package node
+package datadir
 
 import (
 	"errors"
@@ -13,7 +13,7 @@ import (
 func TestOpenDataDir(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "data")
-	first, err := openDataDir(path, time.Now())
+	first, err := Open(path, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,33 +23,33 @@ func TestOpenDataDir(t *testing.T) {
 	if !secret.ValidNodeID(first.NodeID) {
 		t.Errorf("malformed id %q", first.NodeID)
 	}
-	if _, err := openDataDir(path, time.Now()); !errors.Is(err, ErrDataDirInUse) {
+	if _, err := Open(path, time.Now()); !errors.Is(err, ErrDataDirInUse) {
 		t.Errorf("second open: %v, want ErrDataDirInUse", err)
 	}
-	if inc, err := first.nextIncarnation(); err != nil || inc != 1 {
+	if inc, err := first.NextIncarnation(); err != nil || inc != 1 {
 		t.Errorf("first incarnation is %d, %v", inc, err)
 	}
-	if err := first.setMembership("clu_1", time.Now(), true); err != nil {
+	if err := first.SetMembership("clu_1", time.Now(), true); err != nil {
 		t.Fatal(err)
 	}
-	if err := first.close(); err != nil {
+	if err := first.Close(); err != nil {
 		t.Fatal(err)
 	}
-	second, err := openDataDir(path, time.Now())
+	second, err := Open(path, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer second.close()
+	defer second.Close()
 	if second.NodeID != first.NodeID {
 		t.Errorf("id %s after reopening, %s before", second.NodeID, first.NodeID)
 	}
-	if inc, err := second.nextIncarnation(); err != nil || inc != 2 {
+	if inc, err := second.NextIncarnation(); err != nil || inc != 2 {
 		t.Errorf("second incarnation is %d, %v", inc, err)
 	}
-	if m, err := second.membership(); err != nil || m == nil || m.ClusterID != "clu_1" {
+	if m, err := second.Membership(); err != nil || m == nil || m.ClusterID != "clu_1" {
 		t.Errorf("membership %+v, %v", m, err)
 	}
-	if f, err := second.formation(); err != nil || f != nil {
+	if f, err := second.Formation(); err != nil || f != nil {
 		t.Errorf("formation %+v, %v, want none", f, err)
 	}
 }
@@ -63,10 +63,10 @@ func TestOpenDataDir_OfSomethingElse(t *testing.T) {
 	}{
 		"another program's":       {[]string{"dpkg/status"}, true},
 		"one file":                {[]string{"notes"}, true},
-		"another identity":        {[]string{identityFile}, true},
-		"a node's without a name": {[]string{raftDir + "/log.db", lockFile}, true},
+		"another identity":        {[]string{IdentityFile}, true},
+		"a node's without a name": {[]string{RaftDir + "/log.db", lockFile}, true},
 		"a fresh volume":          {[]string{"lost+found/x"}, false},
-		"begun":                   {[]string{lockFile, identityFile + ".new"}, false},
+		"begun":                   {[]string{lockFile, IdentityFile + ".new"}, false},
 		"empty":                   {nil, false},
 	} {
 		path := t.TempDir()
@@ -79,9 +79,9 @@ func TestOpenDataDir_OfSomethingElse(t *testing.T) {
 		if err := os.Chmod(path, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		d, err := openDataDir(path, time.Now())
+		d, err := Open(path, time.Now())
 		if err == nil {
-			d.close()
+			d.Close()
 		}
 		if (err != nil) != test.refused {
 			t.Errorf("%s: %v", name, err)
@@ -103,11 +103,11 @@ func TestOpenDataDir_OfSomethingElse(t *testing.T) {
 func TestOpenDataDir_IdentityLost(t *testing.T) {
 	t.Parallel()
 	path := t.TempDir()
-	if err := os.Mkdir(filepath.Join(path, raftDir), 0o700); err != nil {
+	if err := os.Mkdir(filepath.Join(path, RaftDir), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if d, err := openDataDir(path, time.Now()); err == nil {
-		d.close()
+	if d, err := Open(path, time.Now()); err == nil {
+		d.Close()
 		t.Error("a directory with a log but no identity was opened")
 	}
 }
@@ -119,11 +119,11 @@ func TestOpenDataDir_Garbled(t *testing.T) {
 		"bad id": `{"version":1,"node_id":"node1"}`,
 	} {
 		path := t.TempDir()
-		if err := os.WriteFile(filepath.Join(path, identityFile), []byte(text), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(path, IdentityFile), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if d, err := openDataDir(path, time.Now()); err == nil {
-			d.close()
+		if d, err := Open(path, time.Now()); err == nil {
+			d.Close()
 			t.Errorf("%s: opened", name)
 		}
 	}

@@ -1,4 +1,4 @@
-package node
+package datadir
 
 import (
 	"errors"
@@ -16,8 +16,8 @@ const recoveryFile = "recovery.json"
 // partialSuffix ends the name of a copy that is not complete yet.
 const partialSuffix = ".partial"
 
-// recoveryPlan is recovery.json.
-type recoveryPlan struct {
+// RecoveryPlan is recovery.json.
+type RecoveryPlan struct {
 	Version   int      `json:"version"`
 	Previous  string   `json:"previous"`
 	ClusterID string   `json:"cluster_id"`
@@ -29,8 +29,8 @@ type recoveryPlan struct {
 	At        int64    `json:"at"`
 }
 
-// copyAside copies the log, the snapshots and the marks into a directory of their own, whose path it returns.
-func (d *dataDir) copyAside(now time.Time) (path string, err error) {
+// CopyAside copies the log, the snapshots and the marks into a directory of their own, whose path it returns.
+func (d *Dir) CopyAside(now time.Time) (path string, err error) {
 	path = filepath.Join(d.path, "before-recovery-"+now.UTC().Format("20060102T150405.000Z"))
 	partial := path + partialSuffix
 	if err := os.RemoveAll(partial); err != nil {
@@ -39,7 +39,7 @@ func (d *dataDir) copyAside(now time.Time) (path string, err error) {
 	if err := os.MkdirAll(partial, 0o700); err != nil {
 		return "", err
 	}
-	for _, name := range []string{raftDir, memberFile, formationFile} {
+	for _, name := range []string{RaftDir, memberFile, formationFile} {
 		if err := copyTree(filepath.Join(d.path, name), filepath.Join(partial, name)); err != nil {
 			return "", err
 		}
@@ -47,7 +47,7 @@ func (d *dataDir) copyAside(now time.Time) (path string, err error) {
 	if err := os.Rename(partial, path); err != nil {
 		return "", err
 	}
-	return path, syncDir(d.path)
+	return path, SyncDir(d.path)
 }
 
 // copyTree copies a file or a directory, durably. What is not there is left out.
@@ -81,7 +81,7 @@ func copyFile(from, to string) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, out.Close(), syncDir(filepath.Dir(to))) }()
+	defer func() { err = errors.Join(err, out.Close(), SyncDir(filepath.Dir(to))) }()
 	if _, err := io.Copy(out, in); err != nil {
 		return err
 	}
@@ -89,16 +89,16 @@ func copyFile(from, to string) (err error) {
 }
 
 // remove takes a file away, durably.
-func (d *dataDir) remove(name string) error {
+func (d *Dir) remove(name string) error {
 	if err := os.Remove(filepath.Join(d.path, name)); err != nil {
 		return fmt.Errorf("remove %s: %w", name, err)
 	}
-	return syncDir(d.path)
+	return SyncDir(d.path)
 }
 
-// unfinishedRecovery is ErrRecovering where one was cut off.
-func (d *dataDir) unfinishedRecovery() error {
-	var plan recoveryPlan
+// UnfinishedRecovery is ErrRecovering where one was cut off.
+func (d *Dir) UnfinishedRecovery() error {
+	var plan RecoveryPlan
 	begun, err := d.read(recoveryFile, &plan)
 	if err == nil && begun {
 		err = fmt.Errorf("%w (from %s to %s)", ErrRecovering, plan.Previous, plan.ClusterID)
@@ -106,13 +106,13 @@ func (d *dataDir) unfinishedRecovery() error {
 	return err
 }
 
-// readRecovery fills plan and reports true if a recovery is under way.
-func (d *dataDir) readRecovery(plan *recoveryPlan) (begun bool, err error) {
+// ReadRecovery fills plan and reports true if a recovery is under way.
+func (d *Dir) ReadRecovery(plan *RecoveryPlan) (begun bool, err error) {
 	return d.read(recoveryFile, plan)
 }
 
-// beginRecovery stores the plan. No node starts on the directory until endRecovery is called.
-func (d *dataDir) beginRecovery(plan *recoveryPlan) error { return d.write(recoveryFile, plan) }
+// BeginRecovery stores the plan. No node starts on the directory until EndRecovery is called.
+func (d *Dir) BeginRecovery(plan *RecoveryPlan) error { return d.write(recoveryFile, plan) }
 
-// endRecovery removes the plan of a finished recovery.
-func (d *dataDir) endRecovery() error { return d.remove(recoveryFile) }
+// EndRecovery removes the plan of a finished recovery.
+func (d *Dir) EndRecovery() error { return d.remove(recoveryFile) }

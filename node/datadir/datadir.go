@@ -1,4 +1,8 @@
-package node
+// Package datadir keeps what a node's directory remembers about it: its id, its cluster, and whether it has left.
+//
+// Start with [Open]. It locks the directory, so two processes never share one. Each file is replaced atomically and synced. The mark
+// of membership lies outside the Raft log, so that a node notices a lost log.
+package datadir
 
 import (
 	"crypto/rand"
@@ -23,13 +27,13 @@ import (
 // Files of the data directory. The directory is 0700 and everything in it 0600.
 const (
 	lockFile      = "LOCK"
-	identityFile  = "identity.json"
+	IdentityFile  = "identity.json"
 	formationFile = "formation.json"
 	memberFile    = "member.json"
 	leftFile      = "left.json"
-	stateDir      = "state"
-	raftDir       = "raft"
-	limiterDir    = "limiter"
+	StateDir      = "state"
+	RaftDir       = "raft"
+	LimiterDir    = "limiter"
 )
 
 // identity is who this node is. It is made with the data directory and never changes; the incarnation rises whenever the
@@ -41,26 +45,26 @@ type identity struct {
 	Incarnation uint64 `json:"incarnation"`
 }
 
-// formation is the configuration that this node has agreed to form a cluster with. Once written it is never replaced:
+// Formation is the configuration that this node has agreed to form a cluster with. Once written it is never replaced:
 // another one might have been acted on by a peer already.
-type formation struct {
+type Formation struct {
 	Version   int      `json:"version"`
 	ClusterID string   `json:"cluster_id"`
-	Members   []member `json:"members"` // sorted by id
+	Members   []Member `json:"members"` // sorted by id
 	// Joining: these are the addresses to begin with of a cluster that this node joins, and nothing to form one by.
 	Joining bool `json:"joining,omitempty"`
 }
 
-// member is one server of a configuration.
-type member struct {
+// Member is one server of a configuration.
+type Member struct {
 	ID      string `json:"id" cbor:"1,keyasint"`
 	Address string `json:"address" cbor:"2,keyasint"`
 	Voter   bool   `json:"voter" cbor:"3,keyasint"`
 }
 
-// membership marks a node that has become part of a cluster. It lives outside the log on purpose: an emptied log beside
+// Membership marks a node that has become part of a cluster. It lives outside the log on purpose: an emptied log beside
 // it means that the node must not start.
-type membership struct {
+type Membership struct {
 	Version   int    `json:"version"`
 	ClusterID string `json:"cluster_id"`
 	JoinedAt  int64  `json:"joined_at"`
@@ -68,8 +72,8 @@ type membership struct {
 	Settled bool `json:"settled,omitempty"`
 }
 
-// dataDir is an opened, locked data directory. Not safe for concurrent use but for the paths.
-type dataDir struct {
+// Dir is an opened, locked data directory. Not safe for concurrent use but for the paths.
+type Dir struct {
 	path string
 	lock *os.File
 	identity
@@ -89,7 +93,7 @@ func checkDataDir(path string) error {
 	for _, e := range entries {
 		switch e.Name() {
 		case "lost+found": // of a fresh volume
-		case lockFile, identityFile + ".new": // of a node that was stopped while it made its identity
+		case lockFile, IdentityFile + ".new": // of a node that was stopped while it made its identity
 		default:
 			others = append(others, e.Name())
 		}
@@ -98,9 +102,9 @@ func checkDataDir(path string) error {
 	if _, found, err := readIdentity(path); err != nil || found || len(others) == 0 {
 		return err
 	}
-	for _, name := range []string{stateDir, raftDir, limiterDir, memberFile, formationFile} {
+	for _, name := range []string{StateDir, RaftDir, LimiterDir, memberFile, formationFile} {
 		if slices.Contains(others, name) {
-			return fmt.Errorf("%w: %s holds %s but no %s", ErrNotDataDir, path, name, identityFile)
+			return fmt.Errorf("%w: %s holds %s but no %s", ErrNotDataDir, path, name, IdentityFile)
 		}
 	}
 	if more := len(others) - 3; more > 0 {
@@ -109,8 +113,8 @@ func checkDataDir(path string) error {
 	return fmt.Errorf("%w: %s holds %s: name a directory that is empty, or that does not exist yet", ErrNotDataDir, path, strings.Join(others, ", "))
 }
 
-// openDataDir makes the directory if need be, locks it, and reads or makes the identity.
-func openDataDir(path string, now time.Time) (_ *dataDir, err error) {
+// Open makes the directory if need be, locks it, and reads or makes the identity.
+func Open(path string, now time.Time) (_ *Dir, err error) {
 	if path == "" {
 		return nil, errors.New("data_dir is not set")
 	}
@@ -139,7 +143,7 @@ func openDataDir(path string, now time.Time) (_ *dataDir, err error) {
 		}
 		return nil, fmt.Errorf("lock data directory: %w", err)
 	}
-	d := &dataDir{path: path, lock: lock}
+	d := &Dir{path: path, lock: lock}
 	var left leftMark
 	if gone, err := d.read(leftFile, &left); err != nil {
 		return nil, err
@@ -156,7 +160,7 @@ func openDataDir(path string, now time.Time) (_ *dataDir, err error) {
 			return nil, fmt.Errorf("make node id: %w", err)
 		}
 		d.identity = identity{Version: 1, NodeID: secret.NodeIDPrefix + strings.ToLower(id.String()), CreatedAt: now.UnixMilli()}
-		if err := d.write(identityFile, &d.identity); err != nil {
+		if err := d.write(IdentityFile, &d.identity); err != nil {
 			return nil, err
 		}
 	}
@@ -165,19 +169,22 @@ func openDataDir(path string, now time.Time) (_ *dataDir, err error) {
 
 // readIdentity reads who the node of a data directory is; found is false if it holds none.
 func readIdentity(path string) (id identity, found bool, err error) {
-	found, err = (&dataDir{path: path}).read(identityFile, &id)
+	found, err = (&Dir{path: path}).read(IdentityFile, &id)
 	if err == nil && found && (id.Version != 1 || !secret.ValidNodeID(id.NodeID)) {
-		err = fmt.Errorf("%s: unknown version or malformed node id", filepath.Join(path, identityFile))
+		err = fmt.Errorf("%s: unknown version or malformed node id", filepath.Join(path, IdentityFile))
 	}
 	return id, found, err
 }
 
-// nextIncarnation raises the limiter's incarnation durably, so that no two of its lives ever act under the same one. The
+// Path returns the directory's path.
+func (d *Dir) Path() string { return d.path }
+
+// NextIncarnation raises the limiter's incarnation durably, so that no two of its lives ever act under the same one. The
 // first is 1: only that one may take an empty limiter directory for a first start.
-func (d *dataDir) nextIncarnation() (uint64, error) {
+func (d *Dir) NextIncarnation() (uint64, error) {
 	next := d.identity
 	next.Incarnation++
-	if err := d.write(identityFile, &next); err != nil {
+	if err := d.write(IdentityFile, &next); err != nil {
 		return 0, err
 	}
 	d.Incarnation = next.Incarnation
@@ -197,8 +204,8 @@ func lockWithin(f *os.File, patience time.Duration) error {
 	}
 }
 
-// sub returns the path of a directory inside, made if need be.
-func (d *dataDir) sub(name string) (string, error) {
+// Sub returns the path of a directory inside, made if need be.
+func (d *Dir) Sub(name string) (string, error) {
 	path := filepath.Join(d.path, name)
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return "", fmt.Errorf("make %s directory: %w", name, err)
@@ -206,18 +213,18 @@ func (d *dataDir) sub(name string) (string, error) {
 	return path, nil
 }
 
-// formation returns the agreed configuration, nil if there is none yet.
-func (d *dataDir) formation() (*formation, error) {
-	f := new(formation)
+// Formation returns the agreed configuration, nil if there is none yet.
+func (d *Dir) Formation() (*Formation, error) {
+	f := new(Formation)
 	if found, err := d.read(formationFile, f); err != nil || !found {
 		return nil, err
 	}
 	return f, nil
 }
 
-// membership returns the marker, nil if this node is no member yet.
-func (d *dataDir) membership() (*membership, error) {
-	m := new(membership)
+// Membership returns the marker, nil if this node is no member yet.
+func (d *Dir) Membership() (*Membership, error) {
+	m := new(Membership)
 	if found, err := d.read(memberFile, m); err != nil || !found {
 		return nil, err
 	}
@@ -231,22 +238,22 @@ type leftMark struct {
 	LeftAt  int64  `json:"left_at"`
 }
 
-// setLeft persists that nothing in the directory is to be used again.
-func (d *dataDir) setLeft(heir string, now time.Time) error {
+// SetLeft persists that nothing in the directory is to be used again.
+func (d *Dir) SetLeft(heir string, now time.Time) error {
 	return d.write(leftFile, &leftMark{Version: 1, Heir: heir, LeftAt: now.UnixMilli()})
 }
 
-// setFormation persists the agreed configuration.
-func (d *dataDir) setFormation(f *formation) error { return d.write(formationFile, f) }
+// SetFormation persists the agreed configuration.
+func (d *Dir) SetFormation(f *Formation) error { return d.write(formationFile, f) }
 
-// setMembership persists the marker.
-func (d *dataDir) setMembership(clusterID string, now time.Time, settled bool) error {
-	return d.write(memberFile, &membership{Version: 1, ClusterID: clusterID, JoinedAt: now.UnixMilli(), Settled: settled})
+// SetMembership persists the marker.
+func (d *Dir) SetMembership(clusterID string, now time.Time, settled bool) error {
+	return d.write(memberFile, &Membership{Version: 1, ClusterID: clusterID, JoinedAt: now.UnixMilli(), Settled: settled})
 }
 
-// settle notes that the node is done with joining.
-func (d *dataDir) settle() error {
-	m, err := d.membership()
+// Settle notes that the node is done with joining.
+func (d *Dir) Settle() error {
+	m, err := d.Membership()
 	if err != nil || m == nil || m.Settled {
 		return err
 	}
@@ -255,7 +262,7 @@ func (d *dataDir) settle() error {
 }
 
 // read decodes a file strictly; found is false where there is none.
-func (d *dataDir) read(name string, v any) (found bool, err error) {
+func (d *Dir) read(name string, v any) (found bool, err error) {
 	path := filepath.Join(d.path, name)
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -271,7 +278,7 @@ func (d *dataDir) read(name string, v any) (found bool, err error) {
 }
 
 // write replaces a file durably: new file, synced, renamed, directory synced.
-func (d *dataDir) write(name string, v any) error {
+func (d *Dir) write(name string, v any) error {
 	text, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return fmt.Errorf("write %s: %w", name, err)
@@ -287,7 +294,7 @@ func (d *dataDir) write(name string, v any) error {
 		err = os.Rename(path+".new", path)
 	}
 	if err == nil {
-		err = syncDir(d.path)
+		err = SyncDir(d.path)
 	}
 	if err != nil {
 		return fmt.Errorf("write %s: %w", name, err)
@@ -295,8 +302,8 @@ func (d *dataDir) write(name string, v any) error {
 	return nil
 }
 
-// syncDir makes a rename in a directory durable.
-func syncDir(path string) error {
+// SyncDir makes a rename in a directory durable.
+func SyncDir(path string) error {
 	dir, err := os.Open(path)
 	if err != nil {
 		return err
@@ -304,40 +311,40 @@ func syncDir(path string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// lost adds what to do to the error of a store, if the store is damaged.
-func (d *dataDir) lost(err error) error {
+// ExplainDamage adds what to do to the error of a store, if the store is damaged.
+func (d *Dir) ExplainDamage(err error) error {
 	if errors.Is(err, raftfsm.ErrDamaged) || errors.Is(err, logstore.ErrCorrupt) {
 		return fmt.Errorf("%w: remove this node (`sluice cluster remove %s` on another one), empty %s, and let it join", err, d.NodeID, d.path)
 	}
 	return err
 }
 
-// close gives the lock back. The lock file stays: removing it would let two processes lock two different files.
-func (d *dataDir) close() error { return d.lock.Close() }
+// Close gives the lock back. The lock file stays: removing it would let two processes lock two different files.
+func (d *Dir) Close() error { return d.lock.Close() }
 
 // NodeID is the id of the node whose data directory that is. It is made, with the directory, where there is none yet: a certificate
 // can name a node before it starts for the first time. A node that runs is not disturbed.
 func NodeID(dataDirectory string, now time.Time) (string, error) {
-	d, err := openDataDir(dataDirectory, now)
+	d, err := Open(dataDirectory, now)
 	if err == nil {
-		return d.NodeID, d.close()
+		return d.NodeID, d.Close()
 	}
 	if !errors.Is(err, ErrDataDirInUse) {
 		return "", err
 	}
-	running := &dataDir{path: dataDirectory}
-	found, err := running.read(identityFile, &running.identity)
+	running := &Dir{path: dataDirectory}
+	found, err := running.read(IdentityFile, &running.identity)
 	if err == nil && !found {
-		err = fmt.Errorf("read %s: %w", filepath.Join(dataDirectory, identityFile), fs.ErrNotExist)
+		err = fmt.Errorf("read %s: %w", filepath.Join(dataDirectory, IdentityFile), fs.ErrNotExist)
 	}
 	if err != nil {
 		return "", err
 	}
 	if !secret.ValidNodeID(running.NodeID) {
-		return "", fmt.Errorf("%s: malformed node id", filepath.Join(dataDirectory, identityFile))
+		return "", fmt.Errorf("%s: malformed node id", filepath.Join(dataDirectory, IdentityFile))
 	}
 	return running.NodeID, nil
 }
 
-// restoreDir is in the data directory; what is in it is of a restore under way or of a crash in one.
-const restoreDir = "restore"
+// RestoreDir is in the data directory; what is in it is of a restore under way or of a crash in one.
+const RestoreDir = "restore"
