@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/secret"
+	"sluice/node/tomlfile"
 )
 
 // Config is one node's configuration file (TOML), the environment's overrides applied. Every field has a line in
@@ -59,7 +60,7 @@ type Config struct {
 	// IdentityHeaders name what tells applications who asks.
 	IdentityHeaders IdentityHeadersConfig `toml:"identity_headers"`
 
-	origins *origins // nil where the Config was not loaded
+	origins *tomlfile.Origins // nil where the Config was not loaded
 }
 
 // IdentityHeadersConfig names the identity headers of the forward-auth check and of gateway routes: a preset's, but for those that are set.

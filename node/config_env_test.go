@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"sluice/node/tomlfile"
 )
 
 func TestLoadConfig_Environment(t *testing.T) {
@@ -74,17 +76,17 @@ rules = [{ methods = ["*"] }]
 
 func TestLoadConfig_EnvironmentReachesEverySetting(t *testing.T) {
 	t.Parallel()
-	for _, name := range variableNames(reflect.TypeFor[Config]()) {
+	for _, name := range tomlfile.VariableNames(reflect.TypeFor[Config]()) {
 		cfg := DefaultConfig()
-		cfg.origins = newOrigins("")
+		cfg.origins = tomlfile.NewOrigins("")
 		for _, m := range cfg.override([]string{name + "=\x00"}) {
 			if strings.Contains(m.Message, "unknown variable") {
 				t.Errorf("%s: %v", name, m)
 			}
 		}
 	}
-	if len(variableNames(reflect.TypeFor[Config]())) < 70 {
-		t.Errorf("only %d variables", len(variableNames(reflect.TypeFor[Config]())))
+	if len(tomlfile.VariableNames(reflect.TypeFor[Config]())) < 70 {
+		t.Errorf("only %d variables", len(tomlfile.VariableNames(reflect.TypeFor[Config]())))
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
 )
 
@@ -86,17 +87,17 @@ func (c Config) readSettings(source, text string, kept bool) (next Config, secti
 	if len(text) > state.MaxSettingsText {
 		return c, nil, []Mistake{{Source: source, Message: fmt.Sprintf("the settings are longer than %d KiB", state.MaxSettingsText>>10)}}
 	}
-	document, plain, mistake := parseTOML(source, []byte(text))
+	document, plain, mistake := tomlfile.Parse(source, []byte(text))
 	if mistake != nil {
 		return c, nil, []Mistake{*mistake}
 	}
 	if at := bytes.Index(plain, []byte("\ufffd")); at >= 0 && !kept {
 		// It comes as JSON, whose readers put this character in the place of what is not UTF-8.
 		line := 1 + bytes.Count(plain[:at], []byte("\n"))
-		return c, nil, []Mistake{{Source: source, Line: line, Column: at - lineStart(plain, line) + 1, Message: "U+FFFD stands in the place of a character that was lost: send the text as UTF-8"}}
+		return c, nil, []Mistake{{Source: source, Line: line, Column: at - tomlfile.LineStart(plain, line) + 1, Message: "U+FFFD stands in the place of a character that was lost: send the text as UTF-8"}}
 	}
 	next = c.forSettings()
-	places := locate(plain)
+	places := tomlfile.Locate(plain)
 	defaults := DefaultConfig()
 	for _, s := range liveSections {
 		if !has(document, s.key) {
@@ -104,17 +105,17 @@ func (c Config) readSettings(source, text string, kept bool) (next Config, secti
 		}
 		sections = append(sections, s.key)
 		s.reset(&next, &defaults)
-		next.origins.forget(s.key)
+		next.origins.Forget(s.key)
 	}
-	next.origins.add(source, places)
-	set := newSetter(&next, next.origins, kept)
+	next.origins.Add(source, places)
+	set := tomlfile.NewSetter(&next, next.origins, kept)
 	next.onlyLive(set, document)
-	set.setDocument(document)
+	set.SetDocument(document)
 	next.fillEntries()
 
 	// A value that could not be read has left its default behind, which says nothing about the document.
-	unreadable := make(map[string]bool, len(set.mistakes))
-	for _, m := range set.mistakes {
+	unreadable := make(map[string]bool, len(set.Mistakes()))
+	for _, m := range set.Mistakes() {
 		unreadable[m.Key] = true
 	}
 	v := validator{c: &next, kept: kept}
@@ -124,10 +125,10 @@ func (c Config) readSettings(source, text string, kept bool) (next Config, secti
 	for i := range next.Routes {
 		v.route(i)
 	}
-	if len(set.mistakes) == 0 {
+	if len(set.Mistakes()) == 0 {
 		v.build()
 	}
-	mistakes = set.mistakes
+	mistakes = set.Mistakes()
 	for _, m := range v.mistakes {
 		if !unreadable[m.Key] {
 			mistakes = append(mistakes, m)
@@ -138,7 +139,7 @@ func (c Config) readSettings(source, text string, kept bool) (next Config, secti
 
 // forSettings is a copy that shares nothing with c that reading settings changes.
 func (c Config) forSettings() Config {
-	c.origins = c.origins.clone()
+	c.origins = c.origins.Clone()
 	c.Plans, c.OAuth.Providers = maps.Clone(c.Plans), maps.Clone(c.OAuth.Providers)
 	c.Limits.Policies, c.Routes = slices.Clone(c.Limits.Policies), slices.Clone(c.Routes)
 	for i := range c.Routes {
@@ -163,8 +164,8 @@ func has(document map[string]any, key string) bool {
 }
 
 // onlyLive takes out of a document, and notes, all that is no part of a section that changes live. What is left, the setter reads.
-func (c *Config) onlyLive(s *setter, document map[string]any) {
-	known := fieldNames(reflect.TypeFor[Config]())
+func (c *Config) onlyLive(s *tomlfile.Setter, document map[string]any) {
+	known := tomlfile.FieldNames(reflect.TypeFor[Config]())
 	for _, name := range slices.Sorted(maps.Keys(document)) {
 		var parts []string // of the table that change live; nil: all of it, or nothing
 		whole := false
@@ -179,9 +180,9 @@ func (c *Config) onlyLive(s *setter, document map[string]any) {
 		case whole:
 		case parts == nil:
 			if slices.Contains(known, name) {
-				s.fail(name, "does not change live: it is in each node's configuration")
+				s.Fail(name, "does not change live: it is in each node's configuration")
 			} else {
-				s.fail(name, "unknown key%s", suggest(name, liveKeys()))
+				s.Fail(name, "unknown key%s", tomlfile.Suggest(name, liveKeys()))
 			}
 			delete(document, name)
 		default:
@@ -189,15 +190,15 @@ func (c *Config) onlyLive(s *setter, document map[string]any) {
 			if !ok {
 				continue // for the setter to refuse
 			}
-			field, _ := fieldNamed(reflect.ValueOf(c).Elem(), name)
+			field, _ := tomlfile.FieldNamed(reflect.ValueOf(c).Elem(), name)
 			for _, part := range slices.Sorted(maps.Keys(table)) {
 				switch {
 				case slices.Contains(parts, part):
 					continue
-				case slices.Contains(fieldNames(field.Type()), part):
-					s.fail(join(name, part), "does not change live: it is in each node's configuration")
+				case slices.Contains(tomlfile.FieldNames(field.Type()), part):
+					s.Fail(tomlfile.Join(name, part), "does not change live: it is in each node's configuration")
 				default:
-					s.fail(join(name, part), "unknown key%s", suggest(part, parts))
+					s.Fail(tomlfile.Join(name, part), "unknown key%s", tomlfile.Suggest(part, parts))
 				}
 				delete(table, part)
 			}
@@ -334,7 +335,7 @@ func (c *Config) liveNotes(sections []string) []string {
 	notes := []string{}
 	for _, key := range sections {
 		// Not the nearest table around it: [limits] alone sets nothing of it.
-		if p, ok := c.origins.exactly(key); ok {
+		if p, ok := c.origins.Exactly(key); ok {
 			notes = append(notes, fmt.Sprintf("%s is set at %s, too: the settings go before it, on every node", key, p))
 		}
 	}

@@ -128,7 +128,7 @@ func TestWithSettings_Mistakes(t *testing.T) {
 	// What the file has and the settings leave to it can be what does not go: that is told with the file's place.
 	_, err := base.withSettings("s.toml", "[plans.silver]\nlimit = 1\n[scopes]\nresources = [\"things\"]")
 	if err == nil || strings.Count(err.Error(), "\n") != 1 || strings.Contains(err.Error(), "s.toml") ||
-		!strings.Contains(err.Error(), base.origins.mistake("", "").Source) || !strings.Contains(err.Error(), "limits.policies[0].plans[0]") || !strings.Contains(err.Error(), "routes[0].rules[0].scopes[0]") {
+		!strings.Contains(err.Error(), base.origins.Mistake("", "").Source) || !strings.Contains(err.Error(), "limits.policies[0].plans[0]") || !strings.Contains(err.Error(), "routes[0].rules[0].scopes[0]") {
 		t.Errorf("got %v", err)
 	}
 	// Several mistakes are all told, in their order.

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"sluice/authapi"
+	"sluice/node/tomlfile"
 )
 
 // maxConfigBytes bounds a configuration file; the largest sensible one is a hundred times smaller.
@@ -85,7 +86,7 @@ func LoadIdentity(path string, environ []string) (cluster, dataDirectory string,
 		return "", "", err
 	}
 	if cfg.DataDir == "" {
-		return "", "", &ConfigError{Mistakes: []Mistake{cfg.origins.mistake("data_dir", "is missing")}}
+		return "", "", &ConfigError{Mistakes: []Mistake{cfg.origins.Mistake("data_dir", "is missing")}}
 	}
 	return cfg.Cluster, cfg.DataDir, nil
 }
@@ -93,7 +94,7 @@ func LoadIdentity(path string, environ []string) (cluster, dataDirectory string,
 // readConfig is LoadConfig without the check of what the values mean.
 func readConfig(path string, environ []string) (Config, []Mistake, error) {
 	cfg := DefaultConfig()
-	cfg.origins = newOrigins(path)
+	cfg.origins = tomlfile.NewOrigins(path)
 	var mistakes []Mistake
 	if path != "" {
 		data, err := os.ReadFile(path)
@@ -119,14 +120,14 @@ func (c *Config) decode(path string, data []byte) (mistakes []Mistake, readable 
 	}
 	// The first pass takes the text apart, with TOML's rules about repeated keys and tables; the second finds the place
 	// of every key; then reflection sets the values and can tell every mistake instead of the first.
-	document, text, mistake := parseTOML(path, data)
+	document, text, mistake := tomlfile.Parse(path, data)
 	if mistake != nil {
 		return []Mistake{*mistake}, false
 	}
-	c.origins.add(path, locate(text))
-	s := newSetter(c, c.origins, false)
-	s.setDocument(document)
-	return s.mistakes, true
+	c.origins.Add(path, tomlfile.Locate(text))
+	s := tomlfile.NewSetter(c, c.origins, false)
+	s.SetDocument(document)
+	return s.Mistakes(), true
 }
 
 // resolve makes the paths absolute and derives the addresses that follow from others.
@@ -140,7 +141,7 @@ func (c *Config) resolve(path string) error {
 		if *path == "" || filepath.IsAbs(*path) {
 			return
 		}
-		if p, ok := c.origins.at(key); ok && !p.environment {
+		if p, ok := c.origins.At(key); ok && !p.Environment {
 			*path = filepath.Join(base, *path)
 			return
 		}
@@ -197,7 +198,7 @@ func (c *Config) fillEntries() {
 		fill(&r.MaxWebSockets, defaultRouteMaxWebSockets)
 		fill(&r.CORS.MaxAge, Duration(authapi.DefaultCORSMaxAge))
 		fill(&r.Name, strings.Trim(r.Path, "/"))
-		if r.Retries == 0 && !c.origins.named(fmt.Sprintf("routes[%d].retries", i)) {
+		if r.Retries == 0 && !c.origins.Named(fmt.Sprintf("routes[%d].retries", i)) {
 			r.Retries = defaultRouteRetries
 		}
 		for _, list := range []*[]string{&r.Credentials, &r.Upstreams, &r.CORS.Origins, &r.CORS.Headers, &r.CORS.Expose} {
@@ -210,7 +211,7 @@ func (c *Config) fillEntries() {
 		}
 		for j := range r.Rules {
 			rule := &r.Rules[j]
-			if rule.Cost == 0 && !c.origins.named(fmt.Sprintf("routes[%d].rules[%d].cost", i, j)) {
+			if rule.Cost == 0 && !c.origins.Named(fmt.Sprintf("routes[%d].rules[%d].cost", i, j)) {
 				rule.Cost = defaultRuleCost
 			}
 			if rule.Scopes == nil {
@@ -257,7 +258,7 @@ func (c *Config) fillEntries() {
 		c.OAuth.Providers[name] = p
 	}
 	for name, plan := range c.Plans {
-		if plan.Window == 0 && !c.origins.named("plans."+name+".window") {
+		if plan.Window == 0 && !c.origins.Named("plans."+name+".window") {
 			plan.Window = c.Limits.APIKey.Window
 		}
 		if plan.Algorithm == "" {
@@ -271,7 +272,7 @@ func (c *Config) fillEntries() {
 // fillSignIn gives sign-ins the limit of all anonymous requests if that lets more through and they have none of their own: it was raised for a
 // proxy or an office whose people share one address.
 func (c *Config) fillSignIn() {
-	if c.origins.hasPrefix("limits.sign_in") {
+	if c.origins.HasPrefix("limits.sign_in") {
 		return
 	}
 	l := &c.Limits
@@ -304,7 +305,7 @@ func (c *Config) override(environ []string) []Mistake {
 	var variables []variable
 	for _, entry := range environ {
 		name, value, _ := strings.Cut(entry, "=")
-		if rest, ok := strings.CutPrefix(name, environmentPrefix); ok {
+		if rest, ok := strings.CutPrefix(name, tomlfile.EnvironmentPrefix); ok {
 			variables = append(variables, variable{name, value, strings.Split(strings.ToLower(rest), "__")})
 		}
 	}
@@ -318,9 +319,9 @@ func (c *Config) override(environ []string) []Mistake {
 			return cmp.Compare(a, b)
 		})
 	})
-	s := newSetter(c, c.origins, false)
+	s := tomlfile.NewSetter(c, c.origins, false)
 	for _, v := range variables {
-		s.setVariable(v.name, v.path, v.value)
+		s.SetVariable(v.name, v.path, v.value)
 	}
 	// A secret of one kind replaces one of the other: that the file names a file is no reason to refuse the variable.
 	type pair struct {
@@ -340,15 +341,15 @@ func (c *Config) override(environ []string) []Mistake {
 		defer p.put()
 	}
 	for _, pair := range pairs {
-		value, file := c.origins.of(pair.value), c.origins.of(pair.file)
-		if value.environment && !file.environment {
+		value, file := c.origins.Of(pair.value), c.origins.Of(pair.file)
+		if value.Environment && !file.Environment {
 			*pair.clearFile = ""
 		}
-		if file.environment && !value.environment {
+		if file.Environment && !value.Environment {
 			*pair.clearValue = ""
 		}
 	}
-	return s.mistakes
+	return s.Mistakes()
 }
 
 // DefaultsWith is the default configuration with the environment's overrides. It is not checked, since it is not
@@ -370,25 +371,25 @@ func SetListen(path, address string) error {
 	if err != nil {
 		return fmt.Errorf("read configuration: %w", err)
 	}
-	_, data, mistake := parseTOML(path, data)
+	_, data, mistake := tomlfile.Parse(path, data)
 	if mistake != nil {
 		return &ConfigError{Mistakes: []Mistake{*mistake}}
 	}
-	p, ok := locate(data)["http.listen"]
+	p, ok := tomlfile.Locate(data)["http.listen"]
 	if !ok {
 		return &ConfigError{Mistakes: []Mistake{{Source: path, Key: "http.listen", Message: "is missing"}}}
 	}
 	lines := bytes.SplitAfter(data, []byte("\n"))
-	old := lines[p.line-1]
+	old := lines[p.Line-1]
 	key, _, _ := bytes.Cut(old, []byte("="))
 	if name := strings.TrimSpace(string(key)); name != "listen" && name != "http.listen" {
-		return &ConfigError{Mistakes: []Mistake{{Source: path, Line: p.line, Column: p.column, Key: "http.listen", Message: "is not on a line of its own: change it by hand to " + address}}}
+		return &ConfigError{Mistakes: []Mistake{{Source: path, Line: p.Line, Column: p.Column, Key: "http.listen", Message: "is not on a line of its own: change it by hand to " + address}}}
 	}
 	changed := fmt.Sprintf("%s= %q\n", key, address)
 	if changed == string(old) {
 		return nil
 	}
-	lines[p.line-1] = []byte(changed)
+	lines[p.Line-1] = []byte(changed)
 	partial := path + ".partial"
 	if err := os.WriteFile(partial, bytes.Join(lines, nil), 0o600); err != nil {
 		return fmt.Errorf("write configuration: %w", err)

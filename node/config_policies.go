@@ -11,6 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/logging"
+	"sluice/node/tomlfile"
 )
 
 // namedPolicy is a limit of the configuration, with its key.
@@ -135,7 +136,7 @@ func (v *validator) policies() {
 
 func (v *validator) policy(i int) {
 	p, key := v.c.Limits.Policies[i], fmt.Sprintf("limits.policies[%d]", i)
-	named := func(name string) bool { return v.c.origins == nil || v.c.origins.named(key+"."+name) }
+	named := func(name string) bool { return v.c.origins == nil || v.c.origins.Named(key+"."+name) }
 	switch {
 	case p.Name == "":
 		v.fail(key+".name", "is missing")
@@ -175,7 +176,7 @@ func (v *validator) words(key string, list, known []string) {
 		case len(known) == 0:
 			v.fail(at, "%s is not there, and nothing else that could stand here", logging.Quote(word))
 		case !slices.Contains(known, word):
-			v.fail(at, "want one of %s, not %s%s", strings.Join(known[:min(len(known), 10)], ", "), logging.Quote(word), suggest(word, known))
+			v.fail(at, "want one of %s, not %s%s", strings.Join(known[:min(len(known), 10)], ", "), logging.Quote(word), tomlfile.Suggest(word, known))
 		case slices.Index(list, word) < i:
 			v.fail(at, "%s is in the list twice", word)
 		}

@@ -12,6 +12,7 @@ import (
 	"sluice/authapi"
 	"sluice/node/logging"
 	"sluice/node/secret"
+	"sluice/node/tomlfile"
 )
 
 // ownPaths belong to the API itself, which comes before the routes: a gateway route there would never be reached.
@@ -221,7 +222,7 @@ func (v *validator) route(i int) {
 		if other.Path == r.Path && other.Host == r.Host {
 			v.fail(key+".path", "%s is the path of %s as well, for the same host", r.Path, v.also(fmt.Sprintf("routes[%d].path", j)))
 		}
-		if other.Name == r.Name && r.Name != "" && v.c.origins != nil && v.c.origins.named(key+".name") {
+		if other.Name == r.Name && r.Name != "" && v.c.origins != nil && v.c.origins.Named(key+".name") {
 			v.fail(key+".name", "%s is the name of %s as well", logging.Quote(r.Name), v.also(fmt.Sprintf("routes[%d].name", j)))
 		}
 	}
@@ -267,7 +268,7 @@ func (v *validator) routeRule(key string, rule RouteRuleConfig, taken map[string
 		case !ok || action != "*" && !actionName.MatchString(action):
 			v.fail(at, `want a scope as in "triggers:read", not %s`, logging.Quote(scope))
 		case !slices.Contains(v.c.Scopes.Resources, resource):
-			v.fail(at, "%s is not in scopes.resources%s", logging.Quote(resource), suggest(resource, v.c.Scopes.Resources))
+			v.fail(at, "%s is not in scopes.resources%s", logging.Quote(resource), tomlfile.Suggest(resource, v.c.Scopes.Resources))
 		}
 	}
 	v.count(key+".cost", rule.Cost, 1, maxRouteCost)

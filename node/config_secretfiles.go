@@ -31,8 +31,8 @@ func (c *Config) secretFileNotes() []string {
 		files[p.key+".client_secret_file"], values[p.key+".client_secret"] = p.ClientSecretFile, p.ClientSecret
 	}
 	for key, value := range values {
-		if p, ok := c.origins.at(key); ok && value != "" && !p.environment {
-			files[key] = p.source
+		if p, ok := c.origins.At(key); ok && value != "" && !p.Environment {
+			files[key] = p.Source
 		}
 	}
 	var notes []string

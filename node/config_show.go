@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/pelletier/go-toml/v2"
+
+	"sluice/node/tomlfile"
 )
 
 // Show writes the configuration as TOML, secrets masked. What it writes can be read again but for the secrets that were
@@ -49,9 +51,9 @@ func (c Config) differences(other Config) []string {
 				walk(a.Field(i), b.Field(i), key)
 			case !ok:
 			case field.Type.Kind() == reflect.Struct:
-				walk(a.Field(i), b.Field(i), join(key, tag))
+				walk(a.Field(i), b.Field(i), tomlfile.Join(key, tag))
 			case !reflect.DeepEqual(a.Field(i).Interface(), b.Field(i).Interface()):
-				names = append(names, join(key, tag))
+				names = append(names, tomlfile.Join(key, tag))
 			}
 		}
 	}

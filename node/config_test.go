@@ -17,6 +17,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/limiter"
+	"sluice/node/tomlfile"
 )
 
 const examplePath = "../cluster.example.toml"
@@ -84,7 +85,7 @@ func TestExample_DecodesStrictlyWithEverySetting(t *testing.T) {
 					walk(typ.Field(i).Type, key)
 				}
 				if tag, ok := typ.Field(i).Tag.Lookup("toml"); ok {
-					walk(typ.Field(i).Type, join(key, tag))
+					walk(typ.Field(i).Type, tomlfile.Join(key, tag))
 				}
 			}
 		case reflect.Map:
@@ -96,7 +97,7 @@ func TestExample_DecodesStrictlyWithEverySetting(t *testing.T) {
 			}
 			fallthrough
 		default:
-			if !cfg.origins.named(key) {
+			if !cfg.origins.Named(key) {
 				missing = append(missing, key)
 			}
 		}
@@ -664,10 +665,10 @@ func FuzzLoadConfig(f *testing.F) {
 	if example, err := os.ReadFile(examplePath); err == nil {
 		f.Add(example, "x")
 	}
-	names := append(variableNames(reflect.TypeFor[Config]()), "SLUICE_ROUTES__0__RULES__0__COST", "SLUICE_PLANS__A__LIMIT")
+	names := append(tomlfile.VariableNames(reflect.TypeFor[Config]()), "SLUICE_ROUTES__0__RULES__0__COST", "SLUICE_PLANS__A__LIMIT")
 	f.Fuzz(func(t *testing.T, data []byte, value string) {
 		cfg := DefaultConfig()
-		cfg.origins = newOrigins("f")
+		cfg.origins = tomlfile.NewOrigins("f")
 		mistakes, _ := cfg.decode("f", data)
 		if len(data) > 0 {
 			mistakes = append(mistakes, cfg.override([]string{names[len(data)%len(names)] + "=" + value})...)

@@ -9,12 +9,13 @@ import (
 	"sluice/authapi/textfile"
 	"sluice/node/logging"
 	"sluice/node/secret"
+	"sluice/node/tomlfile"
 )
 
-// wordProblem is textProblem for a text that is compared whole with somebody else's, such as a client id or a URL: it has no space, quote
+// wordProblem is tomlfile.TextProblem for a text that is compared whole with somebody else's, such as a client id or a URL: it has no space, quote
 // or look-alike of a plain character in it.
 func wordProblem(text string) string {
-	if problem := textProblem(text); problem != "" {
+	if problem := tomlfile.TextProblem(text); problem != "" {
 		return problem
 	}
 	for _, r := range text {
@@ -49,7 +50,7 @@ func (c *Config) pathMistakes() []Mistake {
 	var list []Mistake
 	c.eachPath(func(key string, path *string) {
 		if problem := pathProblem(*path); problem != "" {
-			list = append(list, c.origins.mistake(key, "%s (it is %s)", problem, logging.Quote(*path)))
+			list = append(list, c.origins.Mistake(key, "%s (it is %s)", problem, logging.Quote(*path)))
 		}
 	})
 	return list
@@ -91,5 +92,5 @@ func (c *Config) eachPath(fn func(key string, path *string)) {
 
 // withoutServiceLinks leaves out what Kubernetes has set: that concerns a node, and no command that calls one.
 func withoutServiceLinks(mistakes []Mistake) []Mistake {
-	return slices.DeleteFunc(mistakes, func(m Mistake) bool { return m.Key == "" && serviceLink.MatchString(m.Source) })
+	return slices.DeleteFunc(mistakes, func(m Mistake) bool { return m.Key == "" && tomlfile.ServiceLink.MatchString(m.Source) })
 }

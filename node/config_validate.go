@@ -16,6 +16,7 @@ import (
 	"sluice/authapi"
 	"sluice/node/logging"
 	"sluice/node/secret"
+	"sluice/node/tomlfile"
 )
 
 // Validate tells everything that is wrong with the configuration: a *ConfigError, or nil. It reads the secrets' files,
@@ -79,12 +80,12 @@ type validator struct {
 }
 
 func (v *validator) fail(key, format string, args ...any) {
-	v.mistakes = append(v.mistakes, v.c.origins.mistake(key, format, args...))
+	v.mistakes = append(v.mistakes, v.c.origins.Mistake(key, format, args...))
 }
 
 // also names the other half of a conflict, with its place where it has one.
 func (v *validator) also(key string) string {
-	if p, ok := v.c.origins.at(key); ok {
+	if p, ok := v.c.origins.At(key); ok {
 		return key + " (" + p.String() + ")"
 	}
 	return key
@@ -96,7 +97,7 @@ func (v *validator) oneOf(key, value string, allowed ...string) {
 		for i, a := range allowed {
 			quoted[i] = strconv.Quote(a)
 		}
-		v.fail(key, "want %s, not %s%s", strings.Join(quoted, " or "), logging.Quote(value), suggest(value, allowed))
+		v.fail(key, "want %s, not %s%s", strings.Join(quoted, " or "), logging.Quote(value), tomlfile.Suggest(value, allowed))
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 	"sluice/authapi/web"
 	"sluice/node/datadir"
 	"sluice/node/secret"
+	"sluice/node/tomlfile"
 )
 
 // AdminProblem is an error of the admin API. See [web.AdminProblem].
@@ -79,4 +80,18 @@ var (
 // NodeID is the id of the node whose data directory that is. See [datadir.NodeID].
 func NodeID(dataDirectory string, now time.Time) (string, error) {
 	return datadir.NodeID(dataDirectory, now)
+}
+
+// Types of package [tomlfile].
+type (
+	// Mistake is one thing that is wrong with a configuration.
+	Mistake = tomlfile.Mistake
+	// Duration is a time.Duration written as "1s" or "15m".
+	Duration = tomlfile.Duration
+)
+
+// EnvironmentName is the variable that overrides a setting: "limits.anonymous.limit" is SLUICE_LIMITS__ANONYMOUS__LIMIT. See
+// [tomlfile.EnvironmentName].
+func EnvironmentName(key string) string {
+	return tomlfile.EnvironmentName(key)
 }

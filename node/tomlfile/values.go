@@ -1,4 +1,4 @@
-package node
+package tomlfile
 
 import (
 	"errors"
@@ -40,9 +40,9 @@ func (d *Duration) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// textProblem returns what is wrong with the text of any setting, "" for nothing: none begins or ends with a space, or has a control
+// TextProblem returns what is wrong with the text of any setting, "" for nothing: none begins or ends with a space, or has a control
 // character. The message quotes that character alone.
-func textProblem(text string) string {
+func TextProblem(text string) string {
 	if !utf8.ValidString(text) {
 		return "it is not UTF-8"
 	}

@@ -1,4 +1,4 @@
-package node
+package tomlfile
 
 import (
 	"bytes"
@@ -7,9 +7,9 @@ import (
 	"github.com/pelletier/go-toml/v2/unstable"
 )
 
-// locate finds line and column of every key and list element of a TOML document that is known to parse.
-func locate(data []byte) map[string]place {
-	l := locator{data: data, places: make(map[string]place), tables: make(map[string]int)}
+// Locate finds line and column of every key and list element of a TOML document that is known to parse.
+func Locate(data []byte) map[string]Place {
+	l := locator{data: data, places: make(map[string]Place), tables: make(map[string]int)}
 	l.parser.Reset(data)
 	prefix := ""
 	for l.parser.NextExpression() {
@@ -29,7 +29,7 @@ func locate(data []byte) map[string]place {
 type locator struct {
 	parser unstable.Parser
 	data   []byte
-	places map[string]place
+	places map[string]Place
 	tables map[string]int // how many tables a list of tables has so far
 	offset int            // of line
 	line   int
@@ -39,7 +39,7 @@ type locator struct {
 func (l *locator) enter(prefix string, key unstable.Iterator, more bool) string {
 	path := prefix
 	for key.Next() {
-		path = join(path, string(key.Node().Data))
+		path = Join(path, string(key.Node().Data))
 		if _, known := l.places[path]; !known {
 			l.places[path] = l.place(key.Node().Raw)
 		}
@@ -81,7 +81,7 @@ func (l *locator) value(path string, node *unstable.Node) {
 }
 
 // place turns an offset into line and column. Keys come in the order of the text, so that it counts on from the last.
-func (l *locator) place(r unstable.Range) place {
+func (l *locator) place(r unstable.Range) Place {
 	at := int(r.Offset)
 	if at < l.offset {
 		l.offset, l.line = 0, 0
@@ -89,7 +89,7 @@ func (l *locator) place(r unstable.Range) place {
 	for {
 		next := bytes.IndexByte(l.data[l.offset:at], '\n')
 		if next < 0 {
-			return place{line: l.line + 1, column: at - l.offset + 1}
+			return Place{Line: l.line + 1, Column: at - l.offset + 1}
 		}
 		l.offset += next + 1
 		l.line++

@@ -1,4 +1,4 @@
-package node
+package tomlfile
 
 import (
 	"bytes"
@@ -12,9 +12,9 @@ import (
 	"sluice/authapi/textfile"
 )
 
-// parseTOML takes a document apart. It also returns the text in which places are counted, which has no byte-order mark. source is what the
+// Parse takes a document apart. It also returns the text in which places are counted, which has no byte-order mark. source is what the
 // mistake calls the document; it is nil if there is none.
-func parseTOML(source string, data []byte) (document map[string]any, text []byte, mistake *Mistake) {
+func Parse(source string, data []byte) (document map[string]any, text []byte, mistake *Mistake) {
 	text, err := textfile.Decode(data)
 	if err != nil {
 		m := textMistake(source, err)
@@ -30,7 +30,7 @@ func parseTOML(source string, data []byte) (document map[string]any, text []byte
 	if errors.As(err, &wrong) {
 		m.Line, m.Column = wrong.Position()
 		m.Key = strings.Join(wrong.Key(), ".")
-		at = lineStart(text, m.Line) + m.Column - 1
+		at = LineStart(text, m.Line) + m.Column - 1
 	}
 	m.Message = tomlProblem(text, min(at, len(text)), strings.TrimPrefix(err.Error(), "toml: "))
 	return nil, nil, &m
@@ -46,8 +46,8 @@ func textMistake(source string, err error) Mistake {
 	return m
 }
 
-// lineStart is the offset of a line, from 1.
-func lineStart(text []byte, line int) int {
+// LineStart is the offset of a line, from 1.
+func LineStart(text []byte, line int) int {
 	at := 0
 	for range line - 1 {
 		at += bytes.IndexByte(text[at:], '\n') + 1

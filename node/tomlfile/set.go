@@ -1,4 +1,4 @@
-package node
+package tomlfile
 
 import (
 	"cmp"
@@ -16,51 +16,54 @@ import (
 	"sluice/node/secret"
 )
 
-// setter writes what TOML or the environment says into a struct and notes what does not fit.
-type setter struct {
+// Setter writes what TOML or the environment says into a struct and notes what does not fit.
+type Setter struct {
 	root     reflect.Value // the struct
-	origins  *origins
+	origins  *Origins
 	kept     bool // the values are in force already: texts are taken as they are
 	mistakes []Mistake
 }
 
-// newSetter returns a setter for the struct that target points to. If kept is set, texts are not checked for odd characters.
-func newSetter(target any, origins *origins, kept bool) *setter {
-	return &setter{root: reflect.ValueOf(target).Elem(), origins: origins, kept: kept}
+// NewSetter returns a setter for the struct that target points to. If kept is set, texts are not checked for odd characters.
+func NewSetter(target any, origins *Origins, kept bool) *Setter {
+	return &Setter{root: reflect.ValueOf(target).Elem(), origins: origins, kept: kept}
 }
 
-// setDocument writes all values of a parsed document.
-func (s *setter) setDocument(document map[string]any) { s.setTable(s.root, "", document) }
+// Mistakes returns what did not fit so far.
+func (s *Setter) Mistakes() []Mistake { return s.mistakes }
+
+// SetDocument writes all values of a parsed document.
+func (s *Setter) SetDocument(document map[string]any) { s.setTable(s.root, "", document) }
 
 var (
 	durationType = reflect.TypeFor[Duration]()
-	secretType   = reflect.TypeFor[Secret]()
+	secretType   = reflect.TypeFor[secret.Secret]()
 )
 
-// fail notes a mistake at the place where key was set.
-func (s *setter) fail(key, format string, args ...any) {
-	s.mistakes = append(s.mistakes, s.origins.mistake(key, format, args...))
+// Fail notes a mistake at the place where key was set.
+func (s *Setter) Fail(key, format string, args ...any) {
+	s.mistakes = append(s.mistakes, s.origins.Mistake(key, format, args...))
 }
 
 // setTable sets the fields of a struct.
-func (s *setter) setTable(v reflect.Value, key string, table map[string]any) {
+func (s *Setter) setTable(v reflect.Value, key string, table map[string]any) {
 	for _, name := range slices.Sorted(maps.Keys(table)) {
-		field, ok := fieldNamed(v, name)
+		field, ok := FieldNamed(v, name)
 		if !ok {
-			s.fail(join(key, name), "unknown key%s", cmp.Or(belongs(s.root.Type(), key, name), suggest(name, fieldNames(v.Type()))))
+			s.Fail(Join(key, name), "unknown key%s", cmp.Or(belongs(s.root.Type(), key, name), Suggest(name, FieldNames(v.Type()))))
 			continue
 		}
-		s.set(field, join(key, name), table[name])
+		s.set(field, Join(key, name), table[name])
 	}
 }
 
 // set writes a value as TOML has it.
-func (s *setter) set(v reflect.Value, key string, value any) {
+func (s *Setter) set(v reflect.Value, key string, value any) {
 	switch v.Type() {
 	case durationType:
 		text, ok := value.(string)
 		if !ok {
-			s.fail(key, `want a duration in quotes with its unit, as in "15m", not %s`, describe(value))
+			s.Fail(key, `want a duration in quotes with its unit, as in "15m", not %s`, describe(value))
 			return
 		}
 		s.setDuration(v, key, text)
@@ -68,7 +71,7 @@ func (s *setter) set(v reflect.Value, key string, value any) {
 	case secretType:
 		text, ok := value.(string)
 		if !ok {
-			s.fail(key, "want a text in quotes") // what stands there may be the secret
+			s.Fail(key, "want a text in quotes") // what stands there may be the secret
 			return
 		}
 		v.SetString(text)
@@ -78,50 +81,50 @@ func (s *setter) set(v reflect.Value, key string, value any) {
 	case reflect.String:
 		text, ok := value.(string)
 		if !ok {
-			s.fail(key, "want a text in quotes, not %s", describe(value))
+			s.Fail(key, "want a text in quotes, not %s", describe(value))
 			return
 		}
 		s.setString(v, key, text)
 	case reflect.Bool:
 		b, ok := value.(bool)
 		if !ok {
-			s.fail(key, "want true or false, not %s%s", describe(value), inQuotes(value))
+			s.Fail(key, "want true or false, not %s%s", describe(value), inQuotes(value))
 			return
 		}
 		v.SetBool(b)
 	case reflect.Int, reflect.Int64, reflect.Uint64:
 		n, ok := value.(int64)
 		if f, isFloat := value.(float64); isFloat && f == math.Trunc(f) && math.Abs(f) < 1<<53 {
-			s.fail(key, "want a whole number: write it without a point, as %d", int64(f))
+			s.Fail(key, "want a whole number: write it without a point, as %d", int64(f))
 			return
 		}
 		if !ok {
-			s.fail(key, "want a whole number, not %s%s", describe(value), inQuotes(value))
+			s.Fail(key, "want a whole number, not %s%s", describe(value), inQuotes(value))
 			return
 		}
 		s.setInteger(v, key, n)
 	case reflect.Struct:
 		table, ok := value.(map[string]any)
 		if !ok {
-			s.fail(key, "want a table, not %s", describe(value))
+			s.Fail(key, "want a table, not %s", describe(value))
 			return
 		}
 		s.setTable(v, key, table)
 	case reflect.Map:
 		table, ok := value.(map[string]any)
 		if !ok {
-			s.fail(key, "want a table, not %s", describe(value))
+			s.Fail(key, "want a table, not %s", describe(value))
 			return
 		}
 		for _, name := range slices.Sorted(maps.Keys(table)) {
 			element := reflect.New(v.Type().Elem()).Elem()
-			s.set(element, join(key, name), table[name])
+			s.set(element, Join(key, name), table[name])
 			setIndex(v, name, element)
 		}
 	case reflect.Slice:
 		list, ok := value.([]any)
 		if !ok {
-			s.fail(key, "want a list in brackets, not %s", describe(value))
+			s.Fail(key, "want a list in brackets, not %s", describe(value))
 			return
 		}
 		out := reflect.MakeSlice(v.Type(), len(list), len(list))
@@ -143,27 +146,27 @@ func inQuotes(value any) string {
 	return ""
 }
 
-func (s *setter) setString(v reflect.Value, key, text string) {
-	if problem := textProblem(text); problem != "" && !s.kept {
-		s.fail(key, "%s (it is %s)", problem, logging.Quote(text))
+func (s *Setter) setString(v reflect.Value, key, text string) {
+	if problem := TextProblem(text); problem != "" && !s.kept {
+		s.Fail(key, "%s (it is %s)", problem, logging.Quote(text))
 		return
 	}
 	v.SetString(text)
 }
 
-func (s *setter) setDuration(v reflect.Value, key, text string) {
+func (s *Setter) setDuration(v reflect.Value, key, text string) {
 	var d Duration
 	if err := d.UnmarshalText([]byte(text)); err != nil {
-		s.fail(key, "%v, not %s", err, logging.Quote(text))
+		s.Fail(key, "%v, not %s", err, logging.Quote(text))
 		return
 	}
 	v.SetInt(int64(d))
 }
 
-func (s *setter) setInteger(v reflect.Value, key string, n int64) {
+func (s *Setter) setInteger(v reflect.Value, key string, n int64) {
 	if v.Kind() == reflect.Uint64 {
 		if n < 0 {
-			s.fail(key, "want a number of at least 0, not %d", n)
+			s.Fail(key, "want a number of at least 0, not %d", n)
 			return
 		}
 		v.SetUint(uint64(n))
@@ -172,8 +175,8 @@ func (s *setter) setInteger(v reflect.Value, key string, n int64) {
 	v.SetInt(n) // int has 64 bits on every supported platform
 }
 
-// setVariable writes an environment variable's text to the setting at path.
-func (s *setter) setVariable(name string, path []string, text string) {
+// SetVariable writes an environment variable's text to the setting at path.
+func (s *Setter) SetVariable(name string, path []string, text string) {
 	if name != strings.ToUpper(name) {
 		s.mistakes = append(s.mistakes, Mistake{Source: name, Message: "unknown variable: did you mean " + strings.ToUpper(name) + "?"})
 		return
@@ -181,29 +184,29 @@ func (s *setter) setVariable(name string, path []string, text string) {
 	if s.descend(s.root, "", name, path, text) {
 		return
 	}
-	m := Mistake{Source: name, Message: "unknown variable" + suggest(name, variableNames(s.root.Type()))}
-	if serviceLink.MatchString(name) {
+	m := Mistake{Source: name, Message: "unknown variable" + Suggest(name, VariableNames(s.root.Type()))}
+	if ServiceLink.MatchString(name) {
 		m.Message = "Kubernetes sets this variable for a Service whose name begins with sluice: put `enableServiceLinks: false` into the pod's specification"
 	}
 	s.mistakes = append(s.mistakes, m)
 }
 
 // descend reports whether path exists.
-func (s *setter) descend(v reflect.Value, key, name string, path []string, text string) bool {
+func (s *Setter) descend(v reflect.Value, key, name string, path []string, text string) bool {
 	if len(path) == 0 {
 		s.setText(v, key, name, text)
 		return true
 	}
 	switch v.Kind() {
 	case reflect.Struct:
-		field, ok := fieldNamed(v, path[0])
-		return ok && s.descend(field, join(key, path[0]), name, path[1:], text)
+		field, ok := FieldNamed(v, path[0])
+		return ok && s.descend(field, Join(key, path[0]), name, path[1:], text)
 	case reflect.Map:
 		element := reflect.New(v.Type().Elem()).Elem()
 		if old := v.MapIndex(reflect.ValueOf(path[0])); old.IsValid() {
 			element.Set(old)
 		}
-		if path[0] == "" || !s.descend(element, join(key, path[0]), name, path[1:], text) {
+		if path[0] == "" || !s.descend(element, Join(key, path[0]), name, path[1:], text) {
 			return false
 		}
 		setIndex(v, path[0], element)
@@ -228,15 +231,15 @@ func (s *setter) descend(v reflect.Value, key, name string, path []string, text 
 
 // setText writes an environment variable's text: texts and durations as they are, numbers and truth values as in TOML,
 // lists separated by commas or as in TOML, tables and lists of tables as in TOML.
-func (s *setter) setText(v reflect.Value, key, name, text string) {
-	s.origins.forget(key)
-	s.origins.places[key] = place{source: name, environment: true}
+func (s *Setter) setText(v reflect.Value, key, name, text string) {
+	s.origins.Forget(key)
+	s.origins.places[key] = Place{Source: name, Environment: true}
 	trimmed := strings.TrimSpace(text)
 	switch {
 	case v.Type() == secretType:
 		v.SetString(text)
 	case secret.Quoted(trimmed):
-		s.fail(key, "the quotes are a part of the value: take them out (a shell removes them, Docker's --env-file does not)")
+		s.Fail(key, "the quotes are a part of the value: take them out (a shell removes them, Docker's --env-file does not)")
 	case v.Type() == durationType:
 		s.setDuration(v, key, trimmed)
 	case v.Kind() == reflect.String:
@@ -244,14 +247,14 @@ func (s *setter) setText(v reflect.Value, key, name, text string) {
 	case v.Kind() == reflect.Bool:
 		b, err := strconv.ParseBool(trimmed)
 		if err != nil {
-			s.fail(key, "want true or false, not %s", logging.Quote(text))
+			s.Fail(key, "want true or false, not %s", logging.Quote(text))
 			return
 		}
 		v.SetBool(b)
 	case v.Kind() == reflect.Int, v.Kind() == reflect.Int64, v.Kind() == reflect.Uint64:
 		n, err := strconv.ParseInt(strings.ReplaceAll(trimmed, "_", ""), 10, 64)
 		if err != nil {
-			s.fail(key, "want a whole number, not %s", logging.Quote(text))
+			s.Fail(key, "want a whole number, not %s", logging.Quote(text))
 			return
 		}
 		s.setInteger(v, key, n)
@@ -268,7 +271,7 @@ func (s *setter) setText(v reflect.Value, key, name, text string) {
 		// A line break would let the text set other keys, and be no value of this one.
 		err := toml.Unmarshal([]byte("value = "+strings.ReplaceAll(trimmed, "\n", " ")), &document)
 		if err != nil || len(document) != 1 {
-			s.fail(key, "want a value as in TOML, as in %s", example(v))
+			s.Fail(key, "want a value as in TOML, as in %s", example(v))
 			return
 		}
 		if v.Kind() == reflect.Map {
@@ -290,18 +293,18 @@ func belongs(root reflect.Type, table, key string) string {
 	t, around := root, "" // the table that is looked at
 	for _, part := range append(splitKey(table), "") {
 		if t.Kind() == reflect.Struct {
-			field, ok := fieldNamed(reflect.New(t).Elem(), key)
+			field, ok := FieldNamed(reflect.New(t).Elem(), key)
 			if ok && part != "" && field.Kind() != reflect.Struct && field.Kind() != reflect.Map {
 				if around == "" {
 					return ": it belongs above the first table"
 				}
-				return fmt.Sprintf(": it belongs to %s, above %s", around, join(around, part))
+				return fmt.Sprintf(": it belongs to %s, above %s", around, Join(around, part))
 			}
-			if field, ok = fieldNamed(reflect.New(t).Elem(), part); !ok {
+			if field, ok = FieldNamed(reflect.New(t).Elem(), part); !ok {
 				return ""
 			}
 			t = field.Type()
-			around = join(around, part)
+			around = Join(around, part)
 			continue
 		}
 		t = t.Elem()
@@ -319,12 +322,12 @@ func example(v reflect.Value) string {
 	return `{ name = { limit = 10 } }`
 }
 
-// fieldNamed finds the field of a struct by its name in TOML. The fields of an embedded struct are its own.
-func fieldNamed(v reflect.Value, name string) (reflect.Value, bool) {
+// FieldNamed finds the field of a struct by its name in TOML. The fields of an embedded struct are its own.
+func FieldNamed(v reflect.Value, name string) (reflect.Value, bool) {
 	t := v.Type()
 	for i := range t.NumField() {
 		if t.Field(i).Anonymous {
-			if field, ok := fieldNamed(v.Field(i), name); ok {
+			if field, ok := FieldNamed(v.Field(i), name); ok {
 				return field, true
 			}
 		}
@@ -335,12 +338,12 @@ func fieldNamed(v reflect.Value, name string) (reflect.Value, bool) {
 	return reflect.Value{}, false
 }
 
-// fieldNames returns the names that a struct's fields have in TOML.
-func fieldNames(t reflect.Type) []string {
+// FieldNames returns the names that a struct's fields have in TOML.
+func FieldNames(t reflect.Type) []string {
 	var names []string
 	for i := range t.NumField() {
 		if t.Field(i).Anonymous {
-			names = append(names, fieldNames(t.Field(i).Type)...)
+			names = append(names, FieldNames(t.Field(i).Type)...)
 		}
 		if tag, ok := t.Field(i).Tag.Lookup("toml"); ok {
 			names = append(names, tag)
@@ -349,8 +352,8 @@ func fieldNames(t reflect.Type) []string {
 	return names
 }
 
-// variableNames are the names of all variables but for those inside of plans, policies, descriptors and routes, which have no end.
-func variableNames(root reflect.Type) []string {
+// VariableNames are the names of all variables but for those inside of plans, policies, descriptors and routes, which have no end.
+func VariableNames(root reflect.Type) []string {
 	var names []string
 	var walk func(t reflect.Type, key string)
 	walk = func(t reflect.Type, key string) {
@@ -360,18 +363,18 @@ func variableNames(root reflect.Type) []string {
 				continue
 			}
 			if t.Field(i).Type.Kind() == reflect.Struct {
-				walk(t.Field(i).Type, join(key, tag))
+				walk(t.Field(i).Type, Join(key, tag))
 				continue
 			}
-			names = append(names, EnvironmentName(join(key, tag)))
+			names = append(names, EnvironmentName(Join(key, tag)))
 		}
 	}
 	walk(root, "")
 	return names
 }
 
-// suggest is ": did you mean …?" where one of the known names is near, "" where none is.
-func suggest(name string, known []string) string {
+// Suggest is ": did you mean …?" where one of the known names is near, "" where none is.
+func Suggest(name string, known []string) string {
 	best, distance := "", len(name)/3+2
 	for _, k := range known {
 		if d := editDistance(name, k); d < distance {

@@ -1,0 +1,180 @@
+// Package tomlfile writes a TOML document and environment variables into a struct, and remembers where each value came from.
+//
+// [Parse] reads the text, [Locate] finds the line of each key, and a [Setter] writes the values. A TOML decoder stops at the first
+// mistake. This package reports every [Mistake] with its place. Package config says which settings exist and what they mean.
+package tomlfile
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Mistake is one thing that is wrong with a configuration.
+type Mistake struct {
+	Source  string // the file, or the environment variable; "" where neither sets the key
+	Line    int    // from 1, within the file; 0 where there is none
+	Column  int    // from 1, in bytes; 0 where there is none
+	Key     string // as in "limits.anonymous.window" or "routes[0].upstream"; "" for a mistake of the text as a whole
+	Message string // never quotes a secret
+}
+
+// String is "FILE:LINE:COLUMN: key: message", without the parts that are not known.
+func (m Mistake) String() string {
+	var b strings.Builder
+	if m.Source != "" {
+		b.WriteString(m.Source)
+		if m.Line > 0 {
+			fmt.Fprintf(&b, ":%d:%d", m.Line, m.Column)
+		}
+		b.WriteString(": ")
+	}
+	if m.Key != "" {
+		b.WriteString(m.Key + ": ")
+	}
+	b.WriteString(m.Message)
+	return b.String()
+}
+
+// Place is where a setting was made.
+type Place struct {
+	Source       string
+	Line, Column int
+	Environment  bool
+}
+
+// String returns the source, with the line if there is one.
+func (p Place) String() string {
+	if p.Line > 0 {
+		return fmt.Sprintf("%s:%d", p.Source, p.Line)
+	}
+	return p.Source
+}
+
+// Origins remembers where each setting was made, by key. It is filled while loading and only read afterwards.
+type Origins struct {
+	file   string
+	places map[string]Place
+}
+
+// NewOrigins returns empty origins. Mistakes of keys that nothing sets are attributed to file.
+func NewOrigins(file string) *Origins { return &Origins{file: file, places: make(map[string]Place)} }
+
+// Clone returns a copy that can be changed. The copy of nil is empty.
+func (o *Origins) Clone() *Origins {
+	if o == nil {
+		return NewOrigins("")
+	}
+	return &Origins{file: o.file, places: maps.Clone(o.places)}
+}
+
+// Add notes the places of a document's keys. source names the document.
+func (o *Origins) Add(source string, places map[string]Place) {
+	for key, p := range places {
+		p.Source = source
+		o.places[key] = p
+	}
+}
+
+// Of returns the place of exactly this key, or the zero value.
+func (o *Origins) Of(key string) Place { return o.places[key] }
+
+// HasPrefix reports whether a key that begins with prefix was set.
+func (o *Origins) HasPrefix(prefix string) bool {
+	if o == nil {
+		return false
+	}
+	for key := range o.places {
+		if strings.HasPrefix(key, prefix) {
+			return true
+		}
+	}
+	return false
+}
+
+// At is the place of key, or of the nearest table or list around it that was named.
+func (o *Origins) At(key string) (Place, bool) {
+	if o == nil {
+		return Place{}, false
+	}
+	for key != "" {
+		if p, ok := o.places[key]; ok {
+			return p, true
+		}
+		key = key[:max(strings.LastIndexAny(key, ".["), 0)]
+	}
+	return Place{}, false
+}
+
+// Mistake makes the Mistake for key, at the place where key was set.
+func (o *Origins) Mistake(key, format string, args ...any) Mistake {
+	m := Mistake{Key: key, Message: fmt.Sprintf(format, args...)}
+	if p, ok := o.At(key); ok {
+		m.Source, m.Line, m.Column = p.Source, p.Line, p.Column
+	} else if o != nil {
+		m.Source = o.file
+	}
+	return m
+}
+
+// Named reports whether key itself was set.
+func (o *Origins) Named(key string) bool {
+	_, ok := o.places[key]
+	return ok
+}
+
+// Exactly is the place where key itself was set, or the first element of its list.
+func (o *Origins) Exactly(key string) (Place, bool) {
+	if o == nil {
+		return Place{}, false
+	}
+	if p, ok := o.places[key]; ok {
+		return p, true
+	}
+	p, ok := o.places[key+"[0]"]
+	if ok {
+		return p, true
+	}
+	// A variable of the environment sets one key of a table and not the table.
+	for _, known := range slices.Sorted(maps.Keys(o.places)) {
+		if strings.HasPrefix(known, key+".") {
+			return o.places[known], true
+		}
+	}
+	return Place{}, false
+}
+
+// Forget drops the places of key and of everything in it.
+func (o *Origins) Forget(key string) {
+	for known := range o.places {
+		if rest, ok := strings.CutPrefix(known, key); ok && (rest == "" || rest[0] == '.' || rest[0] == '[') {
+			delete(o.places, known)
+		}
+	}
+}
+
+// Join returns the dotted key of an entry in the table prefix, which is "" for the top level.
+func Join(prefix, key string) string {
+	if prefix == "" {
+		return key
+	}
+	return prefix + "." + key
+}
+
+// splitKey takes "routes[0].rules[1].cost" apart: routes, 0, rules, 1, cost.
+func splitKey(key string) []string {
+	return strings.FieldsFunc(key, func(r rune) bool { return r == '.' || r == '[' || r == ']' })
+}
+
+// EnvironmentName is the variable that overrides a setting: "limits.anonymous.limit" is SLUICE_LIMITS__ANONYMOUS__LIMIT.
+func EnvironmentName(key string) string {
+	return EnvironmentPrefix + strings.ToUpper(strings.Join(splitKey(key), "__"))
+}
+
+// EnvironmentPrefix begins the name of every environment variable that holds a setting.
+const EnvironmentPrefix = "SLUICE_"
+
+// ServiceLink matches the variables that Kubernetes sets in every pod for a Service whose name begins with sluice.
+var ServiceLink = regexp.MustCompile(`^SLUICE_([A-Z0-9_]+_)?(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT|PORT_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)$`)
