@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"sluice/authapi/web"
+	"sluice/node/config"
 )
 
 // OperatorHeader, with the value 1, marks a call of the admin listener that comes over loopback without a token. The commands send it.
@@ -23,8 +24,8 @@ const OperatorHeader = "Sluice-Operator"
 
 // adminAccess decides who may call the admin listener. Safe for concurrent use; the tokens can be replaced.
 type adminAccess struct {
-	local  adminRole // of callers on this machine without a token
-	tokens atomic.Pointer[[]adminToken]
+	local  config.AdminRole // of callers on this machine without a token
+	tokens atomic.Pointer[[]config.AdminToken]
 	log    *slog.Logger
 
 	refused [3]atomic.Uint64 // by refusal
@@ -52,19 +53,19 @@ const refusedLogEvery = time.Second
 
 // newAdminAccess reads the tokens that the configuration names.
 func newAdminAccess(c AdminConfig, log *slog.Logger) (*adminAccess, error) {
-	access := &adminAccess{local: adminOpen, log: log, nowFunc: time.Now}
+	access := &adminAccess{local: config.AdminOpen, log: log, nowFunc: time.Now}
 	switch c.LocalRole {
 	case "operate":
-		access.local = adminOperate
+		access.local = config.AdminOperate
 	case "read":
-		access.local = adminRead
+		access.local = config.AdminRead
 	}
 	return access, access.load(c)
 }
 
 // load takes the tokens of a configuration in the place of those before.
 func (a *adminAccess) load(c AdminConfig) error {
-	tokens, err := c.tokens()
+	tokens, err := c.ReadTokens()
 	if err != nil {
 		return err
 	}
@@ -74,10 +75,10 @@ func (a *adminAccess) load(c AdminConfig) error {
 
 // tokenOf finds the token that somebody presents, the zero value if there is none. It compares with each token, in a time that does not
 // depend on which one it is or where they differ.
-func (a *adminAccess) tokenOf(presented string) (found adminToken) {
+func (a *adminAccess) tokenOf(presented string) (found config.AdminToken) {
 	digest := sha256.Sum256([]byte(presented))
 	for _, t := range *a.tokens.Load() {
-		if subtle.ConstantTimeCompare(digest[:], t.digest[:]) == 1 && (found.digest != t.digest || t.role > found.role) {
+		if subtle.ConstantTimeCompare(digest[:], t.Digest[:]) == 1 && (found.Digest != t.Digest || t.Role > found.Role) {
 			found = t
 		}
 	}
@@ -88,8 +89,8 @@ func (a *adminAccess) tokenOf(presented string) (found adminToken) {
 // has none, from anywhere. Without a token a caller on this machine has the configured role: one on loopback that sends OperatorHeader
 // and is neither a proxy for others nor a browser under a foreign name (DNS rebinding), or one on the Unix socket, whose file's
 // mode has let it in.
-func (a *adminAccess) check(r *http.Request, need adminRole) *web.AdminProblem {
-	if need == adminOpen {
+func (a *adminAccess) check(r *http.Request, need config.AdminRole) *web.AdminProblem {
+	if need == config.AdminOpen {
 		return nil
 	}
 	role, p, why := a.caller(r)
@@ -103,23 +104,23 @@ func (a *adminAccess) check(r *http.Request, need adminRole) *web.AdminProblem {
 	return p
 }
 
-func (a *adminAccess) caller(r *http.Request) (adminRole, *web.AdminProblem, refusal) {
+func (a *adminAccess) caller(r *http.Request) (config.AdminRole, *web.AdminProblem, refusal) {
 	if text := r.Header.Get("Authorization"); text != "" {
 		scheme, token, _ := strings.Cut(text, " ")
 		if strings.EqualFold(scheme, "Bearer") {
 			switch t := a.tokenOf(strings.TrimSpace(token)); {
-			case slices.Contains(t.calls, r.Pattern):
-				return adminOperate, nil, 0
-			case t.digest != [sha256.Size]byte{}:
-				return t.role, nil, 0
+			case slices.Contains(t.Calls, r.Pattern):
+				return config.AdminOperate, nil, 0
+			case t.Digest != [sha256.Size]byte{}:
+				return t.Role, nil, 0
 			}
 		}
-		return adminOpen, web.NewAdminProblem(http.StatusUnauthorized, "invalid_credential", "this is not a token of the admin listener"), refusedToken
+		return config.AdminOpen, web.NewAdminProblem(http.StatusUnauthorized, "invalid_credential", "this is not a token of the admin listener"), refusedToken
 	}
 	local := a.isLocal(r)
-	if local && a.local != adminOpen {
+	if local && a.local != config.AdminOpen {
 		if r.Header.Get(OperatorHeader) != "1" && !onSocket(r) {
-			return adminOpen, web.NewAdminProblem(http.StatusForbidden, "forbidden", "a call without a token needs the header "+OperatorHeader+": 1"), refusedWithout
+			return config.AdminOpen, web.NewAdminProblem(http.StatusForbidden, "forbidden", "a call without a token needs the header "+OperatorHeader+": 1"), refusedWithout
 		}
 		return a.local, nil, 0
 	}
@@ -128,9 +129,9 @@ func (a *adminAccess) caller(r *http.Request) (adminRole, *web.AdminProblem, ref
 		whence = "all calls"
 	}
 	if len(*a.tokens.Load()) == 0 {
-		return adminOpen, web.NewAdminProblem(http.StatusForbidden, "forbidden", whence+" need a token, and none is configured (admin.token_file, admin.read_token_file)"), refusedWithout
+		return config.AdminOpen, web.NewAdminProblem(http.StatusForbidden, "forbidden", whence+" need a token, and none is configured (admin.token_file, admin.read_token_file)"), refusedWithout
 	}
-	return adminOpen, web.NewAdminProblem(http.StatusUnauthorized, "authentication_required", whence+" need a token"), refusedWithout
+	return config.AdminOpen, web.NewAdminProblem(http.StatusUnauthorized, "authentication_required", whence+" need a token"), refusedWithout
 }
 
 // isLocal reports whether the caller is on this machine and speaks for itself.
@@ -176,7 +177,7 @@ func plainHost(host string) bool {
 }
 
 // setTokens replaces the tokens that are valid.
-func (a *adminAccess) setTokens(tokens []adminToken) { a.tokens.Store(&tokens) }
+func (a *adminAccess) setTokens(tokens []config.AdminToken) { a.tokens.Store(&tokens) }
 
 // refusedCalls yields each reason for a refusal with the number of calls that were refused for it.
 func (a *adminAccess) refusedCalls(yield func(reason string, count uint64) bool) {

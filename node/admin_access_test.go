@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"sluice/node/config"
 )
 
 func accessOf(t *testing.T, c AdminConfig) *adminAccess {
@@ -26,57 +28,57 @@ func accessOf(t *testing.T, c AdminConfig) *adminAccess {
 }
 
 // adminRoles is what each route asks for, a second time: a new route is decided on, and a changed one is noticed.
-var adminRoles = map[string]adminRole{
-	"GET /livez":   adminOpen,
-	"GET /readyz":  adminOpen,
-	"GET /metrics": adminOpen,
+var adminRoles = map[string]config.AdminRole{
+	"GET /livez":   config.AdminOpen,
+	"GET /readyz":  config.AdminOpen,
+	"GET /metrics": config.AdminOpen,
 
-	"/v1/":                                              adminRead,
-	"GET /v1/cluster":                                   adminRead,
-	"POST /v1/cluster/remove":                           adminOperate,
-	"POST /v1/cluster/transfer-leader":                  adminOperate,
-	"POST /v1/cluster/rotate-signing-key":               adminOperate,
-	"POST /v1/cluster/promote":                          adminOperate,
-	"POST /v1/cluster/demote":                           adminOperate,
-	"GET /v1/cluster/keyring":                           adminRead,
-	"POST /v1/cluster/keyring/install":                  adminOperate,
-	"POST /v1/cluster/keyring/use":                      adminOperate,
-	"POST /v1/cluster/keyring/remove":                   adminOperate,
-	"GET /v1/limits/explain":                            adminRead,
-	"POST /v1/limits/explain":                           adminRead,
-	"POST /v1/limits/reset":                             adminOperate,
-	"GET /v1/settings":                                  adminRead,
-	"GET /v1/settings/versions":                         adminRead,
-	"GET /v1/settings/versions/{version}":               adminRead,
-	"POST /v1/settings/check":                           adminRead,
-	"PUT /v1/settings":                                  adminOperate,
-	"POST /v1/settings/rollback":                        adminOperate,
-	"GET /v1/users":                                     adminRead,
-	"GET /v1/users/{user}":                              adminRead,
-	"GET /v1/users/{user}/sessions":                     adminRead,
-	"POST /v1/sessions/{session}/end":                   adminOperate,
-	"GET /v1/organizations":                             adminRead,
-	"POST /v1/organizations/{organization}/revoke-keys": adminOperate,
-	"GET /v1/keys":                                      adminRead,
-	"GET /v1/keys/{key}":                                adminRead,
-	"POST /v1/keys/{key}/revoke":                        adminOperate,
-	"POST /v1/users/{user}/disable":                     adminOperate,
-	"POST /v1/users/{user}/enable":                      adminOperate,
-	"POST /v1/users/{user}/password":                    adminOperate,
-	"POST /v1/organizations/{organization}/plan":        adminOperate,
-	"GET /v1/audit":                                     adminRead,
-	"GET /v1/secrets":                                   adminRead,
-	"POST /v1/secrets/rotate":                           adminOperate,
-	"GET /v1/contents":                                  adminRead,
-	"GET /v1/backup":                                    adminOperate,
-	"POST /v1/restore":                                  adminOperate,
-	"GET /v1/export":                                    adminOperate,
-	"POST /v1/import":                                   adminOperate,
-	"GET /debug/pprof/":                                 adminOperate,
-	"GET /debug/pprof/cmdline":                          adminOperate,
-	"GET /debug/pprof/profile":                          adminOperate,
-	"GET /debug/pprof/symbol":                           adminOperate,
-	"GET /debug/pprof/trace":                            adminOperate,
+	"/v1/":                                              config.AdminRead,
+	"GET /v1/cluster":                                   config.AdminRead,
+	"POST /v1/cluster/remove":                           config.AdminOperate,
+	"POST /v1/cluster/transfer-leader":                  config.AdminOperate,
+	"POST /v1/cluster/rotate-signing-key":               config.AdminOperate,
+	"POST /v1/cluster/promote":                          config.AdminOperate,
+	"POST /v1/cluster/demote":                           config.AdminOperate,
+	"GET /v1/cluster/keyring":                           config.AdminRead,
+	"POST /v1/cluster/keyring/install":                  config.AdminOperate,
+	"POST /v1/cluster/keyring/use":                      config.AdminOperate,
+	"POST /v1/cluster/keyring/remove":                   config.AdminOperate,
+	"GET /v1/limits/explain":                            config.AdminRead,
+	"POST /v1/limits/explain":                           config.AdminRead,
+	"POST /v1/limits/reset":                             config.AdminOperate,
+	"GET /v1/settings":                                  config.AdminRead,
+	"GET /v1/settings/versions":                         config.AdminRead,
+	"GET /v1/settings/versions/{version}":               config.AdminRead,
+	"POST /v1/settings/check":                           config.AdminRead,
+	"PUT /v1/settings":                                  config.AdminOperate,
+	"POST /v1/settings/rollback":                        config.AdminOperate,
+	"GET /v1/users":                                     config.AdminRead,
+	"GET /v1/users/{user}":                              config.AdminRead,
+	"GET /v1/users/{user}/sessions":                     config.AdminRead,
+	"POST /v1/sessions/{session}/end":                   config.AdminOperate,
+	"GET /v1/organizations":                             config.AdminRead,
+	"POST /v1/organizations/{organization}/revoke-keys": config.AdminOperate,
+	"GET /v1/keys":                                      config.AdminRead,
+	"GET /v1/keys/{key}":                                config.AdminRead,
+	"POST /v1/keys/{key}/revoke":                        config.AdminOperate,
+	"POST /v1/users/{user}/disable":                     config.AdminOperate,
+	"POST /v1/users/{user}/enable":                      config.AdminOperate,
+	"POST /v1/users/{user}/password":                    config.AdminOperate,
+	"POST /v1/organizations/{organization}/plan":        config.AdminOperate,
+	"GET /v1/audit":                                     config.AdminRead,
+	"GET /v1/secrets":                                   config.AdminRead,
+	"POST /v1/secrets/rotate":                           config.AdminOperate,
+	"GET /v1/contents":                                  config.AdminRead,
+	"GET /v1/backup":                                    config.AdminOperate,
+	"POST /v1/restore":                                  config.AdminOperate,
+	"GET /v1/export":                                    config.AdminOperate,
+	"POST /v1/import":                                   config.AdminOperate,
+	"GET /debug/pprof/":                                 config.AdminOperate,
+	"GET /debug/pprof/cmdline":                          config.AdminOperate,
+	"GET /debug/pprof/profile":                          config.AdminOperate,
+	"GET /debug/pprof/symbol":                           config.AdminOperate,
+	"GET /debug/pprof/trace":                            config.AdminOperate,
 }
 
 func TestAdminRoutes_EachWithEachRole(t *testing.T) {
@@ -107,8 +109,8 @@ func TestAdminRoutes_EachWithEachRole(t *testing.T) {
 		path = strings.NewReplacer("{user}", "anna", "{organization}", "org_1", "{session}", "ses_1", "{key}", "key_1", "{version}", "1").Replace(path)
 		for _, caller := range []struct {
 			token string
-			role  adminRole
-		}{{"", adminOpen}, {NewSecret(), -1}, {read, adminRead}, {operate, adminOperate}} {
+			role  config.AdminRole
+		}{{"", config.AdminOpen}, {NewSecret(), -1}, {read, config.AdminRead}, {operate, config.AdminOperate}} {
 			r := httptest.NewRequest(method, path, nil)
 			r.RemoteAddr = "127.0.0.1:5"
 			if caller.token != "" {
@@ -118,8 +120,8 @@ func TestAdminRoutes_EachWithEachRole(t *testing.T) {
 			mux.ServeHTTP(w, r)
 			want := http.StatusNoContent
 			switch {
-			case route.role == adminOpen:
-			case caller.role <= adminOpen:
+			case route.role == config.AdminOpen:
+			case caller.role <= config.AdminOpen:
 				want = http.StatusUnauthorized
 			case caller.role < route.role:
 				want = http.StatusForbidden
@@ -170,7 +172,7 @@ func TestAdminAccess_LocalRole(t *testing.T) {
 			r.Header.Set(test.header, "Bearer "+token)
 		}
 		got := 0
-		if p := a.check(r, adminOperate); p != nil {
+		if p := a.check(r, config.AdminOperate); p != nil {
 			got = p.Status
 		}
 		if got != test.want {
@@ -197,7 +199,7 @@ func TestAdminAccess_TokensAreReplaced(t *testing.T) {
 	if err := a.load(cfg); err != nil {
 		t.Fatal(err)
 	}
-	if a.tokenOf(old).role != adminOperate || a.tokenOf(fresh).role != adminOperate || a.tokenOf(third).role != adminRead {
+	if a.tokenOf(old).Role != config.AdminOperate || a.tokenOf(fresh).Role != config.AdminOperate || a.tokenOf(third).Role != config.AdminRead {
 		t.Error("not both tokens hold")
 	}
 	if token, err := cfg.BearerToken(); token != fresh || err != nil {
@@ -207,11 +209,11 @@ func TestAdminAccess_TokensAreReplaced(t *testing.T) {
 	if err := a.load(cfg); !errors.Is(err, ErrWeakSecret) || strings.Contains(err.Error(), fresh) {
 		t.Errorf("a weak token: %v", err)
 	}
-	if a.tokenOf(old).role != adminOperate {
+	if a.tokenOf(old).Role != config.AdminOperate {
 		t.Error("a file that cannot be used took the tokens away")
 	}
 	write(fresh)
-	if err := a.load(cfg); err != nil || a.tokenOf(old).role != adminOpen || a.tokenOf(fresh).role != adminOperate {
+	if err := a.load(cfg); err != nil || a.tokenOf(old).Role != config.AdminOpen || a.tokenOf(fresh).Role != config.AdminOperate {
 		t.Errorf("the old token lives: %v", err)
 	}
 }
@@ -229,12 +231,12 @@ func TestAdminAccess_RefusalsAreLogged(t *testing.T) {
 	r := httptest.NewRequest(http.MethodGet, "/v1/cluster?x=private", nil)
 	r.Header.Set("Authorization", "Bearer private")
 	for range 50 {
-		if a.check(r, adminRead) == nil {
+		if a.check(r, config.AdminRead) == nil {
 			t.Fatal("let in")
 		}
 	}
 	now = now.Add(refusedLogEvery)
-	a.check(r, adminRead)
+	a.check(r, config.AdminRead)
 	if text := log.String(); strings.Count(text, "\n") != 2 || !strings.Contains(text, `"refused_before":49`) || strings.Contains(text, "private") {
 		t.Errorf("log: %s", text)
 	}
@@ -291,7 +293,7 @@ func TestAdminRoutes_AreWhatTokensMayName(t *testing.T) {
 	for _, route := range (&adminServer{}).routes() {
 		patterns = append(patterns, route.pattern)
 	}
-	if got := adminCalls(); !slices.Equal(got, patterns) {
+	if got := config.AdminCalls(); !slices.Equal(got, patterns) {
 		t.Errorf("the configuration knows the calls\n%q\nand the listener serves\n%q", got, patterns)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"sluice/authapi/web"
+	"sluice/node/config"
 	"sluice/raftfsm/state"
 )
 
@@ -53,7 +54,7 @@ func TestAdminAccess_WhoMayCall(t *testing.T) {
 			want   int
 		}{{without, test.none}, {with, test.set}} {
 			got := 0
-			if p := c.access.check(r, adminOperate); p != nil {
+			if p := c.access.check(r, config.AdminOperate); p != nil {
 				got = p.Status
 				if strings.Contains(p.Detail, secret[:10]) {
 					t.Errorf("%s: the token is in the answer", test.name)
@@ -74,7 +75,7 @@ func TestAdminChange_Bodies(t *testing.T) {
 	a := &adminServer{log: slog.New(slog.DiscardHandler), access: accessOf(t, AdminConfig{LocalRole: "operate"})}
 	mux := http.NewServeMux()
 	calls := make(chan input, 1)
-	a.serveRoutes(mux, append(a.routes(), adminRoute{"POST /v1/thing", adminOperate, adminChange(a, func(_ context.Context, in input) (any, error) {
+	a.serveRoutes(mux, append(a.routes(), adminRoute{"POST /v1/thing", config.AdminOperate, adminChange(a, func(_ context.Context, in input) (any, error) {
 		calls <- in
 		switch in.Node {
 		case "refused":
@@ -163,7 +164,7 @@ func TestAdminConfig_Token(t *testing.T) {
 	if got, err := cfg.Admin.BearerToken(); got != secret || err != nil {
 		t.Errorf("from the file: %v, %v", got == secret, err)
 	}
-	if a := accessOf(t, cfg.Admin); a.tokenOf(secret).role != adminOperate || a.tokenOf(secret+"\n").role != adminOpen || a.tokenOf("").role != adminOpen {
+	if a := accessOf(t, cfg.Admin); a.tokenOf(secret).Role != config.AdminOperate || a.tokenOf(secret+"\n").Role != config.AdminOpen || a.tokenOf("").Role != config.AdminOpen {
 		t.Error("token of the file")
 	}
 	other := NewSecret()
@@ -171,7 +172,7 @@ func TestAdminConfig_Token(t *testing.T) {
 	if err != nil || cfg.Admin.TokenFile != "" {
 		t.Errorf("the variable does not replace the file: %v", err)
 	}
-	if none := accessOf(t, AdminConfig{}); none.tokenOf("").role != adminOpen || none.tokenOf(secret).role != adminOpen {
+	if none := accessOf(t, AdminConfig{}); none.tokenOf("").Role != config.AdminOpen || none.tokenOf(secret).Role != config.AdminOpen {
 		t.Error("no token opens something")
 	}
 	for _, test := range []struct{ text, variable, want string }{

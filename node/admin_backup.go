@@ -101,7 +101,7 @@ func (a *adminServer) backupOptions(r *http.Request) (recipients []age.Recipient
 	case plain || len(recipients) > 0:
 		return recipients, stale, nil
 	}
-	recipients, err = a.cfg.Backup.recipients()
+	recipients, err = a.cfg.Backup.Recipients()
 	return recipients, stale, err
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"sluice/authapi/web"
+	"sluice/node/config"
 	"sluice/node/logging"
 	"sluice/raftfsm/state"
 )
@@ -67,11 +68,11 @@ type KeyringChanged struct {
 // keyringRoutes are the calls about the keys of gossip.
 func (a *adminServer) keyringRoutes() []adminRoute {
 	return []adminRoute{
-		{"GET /v1/cluster/keyring", adminRead, a.read(func(r *http.Request) (any, error) {
+		{"GET /v1/cluster/keyring", config.AdminRead, a.read(func(r *http.Request) (any, error) {
 			a.catchUpToKeyring(r.Context())
 			return a.keyringStatus(a.askKeyrings(r.Context())), nil
 		})},
-		{"POST /v1/cluster/keyring/install", adminOperate, adminChangeOf(a, func(r *http.Request, in KeyringInstall) (any, error) {
+		{"POST /v1/cluster/keyring/install", config.AdminOperate, adminChangeOf(a, func(r *http.Request, in KeyringInstall) (any, error) {
 			key, err := newGossipKey(in.Key)
 			if err != nil {
 				return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", err.Error())
@@ -80,12 +81,12 @@ func (a *adminServer) keyringRoutes() []adminRoute {
 				return a.installGossipKey(ring, nodes, key)
 			})
 		})},
-		{"POST /v1/cluster/keyring/use", adminOperate, adminChangeOf(a, func(r *http.Request, in KeyringChange) (any, error) {
+		{"POST /v1/cluster/keyring/use", config.AdminOperate, adminChangeOf(a, func(r *http.Request, in KeyringChange) (any, error) {
 			return a.changeKeyring(r, operatorEvent("gossip_key.used", a.self, a.clock()), in.Key, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 				return useGossipKey(ring, nodes, in.Key)
 			})
 		})},
-		{"POST /v1/cluster/keyring/remove", adminOperate, adminChangeOf(a, func(r *http.Request, in KeyringChange) (any, error) {
+		{"POST /v1/cluster/keyring/remove", config.AdminOperate, adminChangeOf(a, func(r *http.Request, in KeyringChange) (any, error) {
 			return a.changeKeyring(r, operatorEvent("gossip_key.removed", a.self, a.clock()), in.Key, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 				return removeGossipKey(ring, nodes, in.Key)
 			})

@@ -10,11 +10,13 @@ import (
 	"strconv"
 	"syscall"
 	"time"
+
+	"sluice/node/config"
 )
 
 // listenAdmin opens the operators' listener, without TLS.
 func listenAdmin(c AdminConfig) (net.Listener, error) {
-	path, ok := socketPath(c.Listen)
+	path, ok := config.SocketPath(c.Listen)
 	if !ok {
 		ln, err := net.Listen("tcp", c.Listen)
 		if err != nil {

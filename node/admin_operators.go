@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"sluice/authapi"
+	"sluice/node/config"
 	"sluice/node/logging"
 )
 
@@ -36,12 +37,12 @@ func (a *adminAccess) operator(r *http.Request) authapi.Operator {
 	_, text, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	token := a.tokenOf(strings.TrimSpace(text))
 	switch {
-	case token.name != "":
-		o.Name = token.name
+	case token.Name != "":
+		o.Name = token.Name
 	case r.TLS != nil && len(r.TLS.PeerCertificates) > 0:
 		o.Name = r.TLS.PeerCertificates[0].Subject.CommonName
-	case token.role != adminOpen:
-		o.Name = "token-" + hex.EncodeToString(token.digest[:4])
+	case token.Role != config.AdminOpen:
+		o.Name = "token-" + hex.EncodeToString(token.Digest[:4])
 	case onSocket(r) && r.RemoteAddr != "@":
 		o.Name = r.RemoteAddr
 	}

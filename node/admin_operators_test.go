@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"sluice/node/config"
 )
 
 // TestOperators_HaveNames calls the listener in each way that names its caller, and looks at what the audit log gets.
@@ -42,7 +44,7 @@ func TestOperators_HaveNames(t *testing.T) {
 	server := &adminServer{access: a}
 	handler := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { seen = r.Context() })
 	server.serveRoutes(mux, []adminRoute{
-		{"GET /v1/audit", adminRead, handler}, {"POST /v1/users/{user}/password", adminOperate, handler}, {"POST /v1/users/{user}/disable", adminOperate, handler},
+		{"GET /v1/audit", config.AdminRead, handler}, {"POST /v1/users/{user}/password", config.AdminOperate, handler}, {"POST /v1/users/{user}/disable", config.AdminOperate, handler},
 	})
 	certificate := &tls.ConnectionState{PeerCertificates: []*x509.Certificate{{Subject: pkix.Name{CommonName: "grace"}}}}
 	for _, c := range []struct {

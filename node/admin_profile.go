@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"net/http/pprof"
 	"time"
+
+	"sluice/node/config"
 )
 
 // maxProfileTime bounds what a profile may take, its own seconds included.
@@ -29,10 +31,10 @@ func (a *adminServer) profile(serve http.HandlerFunc) http.Handler {
 // profiles are the routes of net/http/pprof, whose index shows the named ones too.
 func (a *adminServer) profiles() []adminRoute {
 	return []adminRoute{
-		{"GET /debug/pprof/", adminOperate, a.profile(pprof.Index)},
-		{"GET /debug/pprof/cmdline", adminOperate, a.profile(pprof.Cmdline)},
-		{"GET /debug/pprof/profile", adminOperate, a.profile(pprof.Profile)},
-		{"GET /debug/pprof/symbol", adminOperate, a.profile(pprof.Symbol)},
-		{"GET /debug/pprof/trace", adminOperate, a.profile(pprof.Trace)},
+		{"GET /debug/pprof/", config.AdminOperate, a.profile(pprof.Index)},
+		{"GET /debug/pprof/cmdline", config.AdminOperate, a.profile(pprof.Cmdline)},
+		{"GET /debug/pprof/profile", config.AdminOperate, a.profile(pprof.Profile)},
+		{"GET /debug/pprof/symbol", config.AdminOperate, a.profile(pprof.Symbol)},
+		{"GET /debug/pprof/trace", config.AdminOperate, a.profile(pprof.Trace)},
 	}
 }

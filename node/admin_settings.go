@@ -7,6 +7,7 @@ import (
 
 	"sluice/authapi/textfile"
 	"sluice/authapi/web"
+	"sluice/node/config"
 	"sluice/raftfsm/state"
 )
 
@@ -79,7 +80,7 @@ func (a *adminServer) checkSettings(r *http.Request, in SettingsCheck) (any, err
 		if err != nil {
 			return nil, err
 		}
-		return a.settings.planSettings(settingsName(s.Version), s.Text)
+		return a.settings.planSettings(config.SettingsName(s.Version), s.Text)
 	}
 	source, err := settingsSource(in.Source)
 	if err != nil {
@@ -108,7 +109,7 @@ func (a *adminServer) rollBackSettings(r *http.Request, in SettingsRollback) (an
 	if err != nil {
 		return nil, err
 	}
-	return a.editor.proposeSettings(r.Context(), operatorOf(r), settingsName(s.Version), s.Text, *in.ExpectedVersion, &s.Version)
+	return a.editor.proposeSettings(r.Context(), operatorOf(r), config.SettingsName(s.Version), s.Text, *in.ExpectedVersion, &s.Version)
 }
 
 // unmarked leaves out a byte-order mark: every node that applies the text has to read it, also one of an earlier version.

@@ -156,7 +156,7 @@ func (s *backupSchedule) lookAround() error {
 
 // write makes a backup. It bears its name once it is on the disk as a whole.
 func (s *backupSchedule) write(ctx context.Context) error {
-	recipients, err := s.config.recipients()
+	recipients, err := s.config.Recipients()
 	if err != nil {
 		return err
 	}

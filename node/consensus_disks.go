@@ -94,7 +94,7 @@ func (s *storage) close() { s.stopOnce.Do(func() { close(s.stop) }) }
 
 // nextLevel is the level of a volume that was at before.
 func nextLevel(c *StorageConfig, before spaceLevel, space DiskSpace) spaceLevel {
-	low, critical := c.marks(space.Size)
+	low, critical := c.Marks(space.Size)
 	few, none := int64(fewInodes), int64(noInodes)
 	below := func(level spaceLevel, mark, inodes int64) bool {
 		if before >= level { // until it is clearly over the mark again
@@ -129,7 +129,7 @@ func (s *storage) check(v *volume) spaceLevel {
 	if v.level == before {
 		return v.level
 	}
-	low, critical := s.config.marks(space.Size)
+	low, critical := s.config.Marks(space.Size)
 	args := []any{"volume", v.name, "free_bytes", space.Free, "size_bytes", space.Size, "low_mark_bytes", low, "critical_mark_bytes", critical}
 	switch {
 	case v.level == spaceEnough:
@@ -195,7 +195,7 @@ func (s *storage) applyRoom() bool {
 func (s *storage) snapshotRoom(size int64) error {
 	s.check(s.raft)
 	level, space := s.raft.now()
-	_, critical := s.config.marks(space.Size)
+	_, critical := s.config.Marks(space.Size)
 	if level == spaceCritical || critical > 0 && space.Free-size < critical {
 		return fmt.Errorf("no room for a snapshot: %s free on the volume of raft, %s to write", byteText(space.Free), byteText(size))
 	}
@@ -207,7 +207,7 @@ func (s *storage) largestSnapshot() int64 {
 	room := int64(math.MaxInt64)
 	for _, v := range []*volume{s.raft, s.state} {
 		_, space := v.now()
-		_, critical := s.config.marks(space.Size)
+		_, critical := s.config.Marks(space.Size)
 		room = min(room, space.Free-critical)
 	}
 	return max(room, 1)
@@ -220,7 +220,7 @@ func (s *storage) retired() string {
 	}
 	if v, level := s.worst(); level == spaceCritical {
 		_, space := v.now()
-		_, critical := s.config.marks(space.Size)
+		_, critical := s.config.Marks(space.Size)
 		return fmt.Sprintf("not ready for writes: %s free on the volume of %s, less than storage.critical_free_bytes and _percent (%s): this node takes no entries", spaceText(space), v.name, byteText(critical))
 	}
 	if stall := s.stall.Load(); stall != nil {
@@ -236,7 +236,7 @@ func (s *storage) low() string {
 		return ""
 	}
 	_, space := v.now()
-	low, _ := s.config.marks(space.Size)
+	low, _ := s.config.Marks(space.Size)
 	return fmt.Sprintf("not ready for writes: %s free on the volume of %s, less than storage.low_free_bytes and _percent (%s): this node does not lead where another can", spaceText(space), v.name, byteText(low))
 }
 
@@ -399,7 +399,7 @@ func (s *storage) enough() error {
 	s.checkAll()
 	for _, v := range s.volumes {
 		level, space := v.now()
-		low, critical := s.config.marks(space.Size)
+		low, critical := s.config.Marks(space.Size)
 		if level == spaceCritical && !v.told {
 			return fmt.Errorf("%w: %s free in %s, and the mark of storage.critical_free_bytes and _percent is %s", ErrNoSpace, spaceText(space), v.path, byteText(critical))
 		}

@@ -109,7 +109,7 @@ func (s *storage) stats() diskStats {
 	var volumes []VolumeStats
 	for _, v := range s.volumes {
 		level, space := v.now()
-		low, critical := s.config.marks(space.Size)
+		low, critical := s.config.Marks(space.Size)
 		volumes = append(volumes, VolumeStats{Name: v.name, Space: space, Level: level, Low: low, Critical: critical})
 	}
 	now := time.Now()

@@ -3,6 +3,8 @@ package node
 import (
 	"fmt"
 	"log/slog"
+
+	"sluice/node/config"
 )
 
 const (
@@ -24,7 +26,7 @@ type openFiles struct {
 
 // filesNeeded adds up what the configuration allows for.
 func filesNeeded(c *Config) uint64 {
-	n := ownFiles + c.HTTP.MaxConns + maxPendingHandshakes + maxServers*maxConnsPerPeer
+	n := ownFiles + c.HTTP.MaxConns + maxPendingHandshakes + config.MaxServers*maxConnsPerPeer
 	if c.Admin.Listen != "" {
 		n += maxAdminConns
 	}

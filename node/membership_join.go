@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"sluice/authapi"
+	"sluice/node/config"
 	"sluice/node/datadir"
 	"sluice/raftfsm/state"
 )
@@ -227,7 +228,7 @@ func (ms *clusterMembers) serveJoin(ctx context.Context, caller string, req join
 	case votes:
 	case !req.Voter && known:
 	case !req.Voter:
-		if len(servers) >= maxServers {
+		if len(servers) >= config.MaxServers {
 			return joinReply{}, &refusedError{reason: fmt.Sprintf("the cluster has %d members already", len(servers))}
 		}
 		if err := ms.nameFree(ctx, servers, req.Name); err != nil {
@@ -239,7 +240,7 @@ func (ms *clusterMembers) serveJoin(ctx context.Context, caller string, req join
 		ms.log.Info("node taken in", "joined", caller, "address", req.Address)
 	case !known:
 		return joinReply{}, &refusedError{reason: "ask to be taken in first"}
-	case voters >= maxVoters:
+	case voters >= config.MaxVoters:
 		// It goes on listening: a larger quorum would only make writes slower.
 	case req.Applied+maxLag < k.lastIndex():
 		return joinReply{}, &notYetError{reason: fmt.Sprintf("it is %d entries behind", k.lastIndex()-req.Applied)}

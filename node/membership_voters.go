@@ -11,6 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/config"
 	"sluice/node/datadir"
 	"sluice/raftfsm/state"
 )
@@ -144,8 +145,8 @@ func (ms *clusterMembers) serveVote(ctx context.Context, caller string, req vote
 
 // mayPromote refuses a voter that would be no help.
 func (ms *clusterMembers) mayPromote(ctx context.Context, k *consensus, servers []datadir.Member, target datadir.Member, force bool) error {
-	if votersOf(servers) >= maxVoters {
-		return &refusedError{reason: fmt.Sprintf("%d nodes vote already, and more would only make writes slower: demote one first", maxVoters)}
+	if votersOf(servers) >= config.MaxVoters {
+		return &refusedError{reason: fmt.Sprintf("%d nodes vote already, and more would only make writes slower: demote one first", config.MaxVoters)}
 	}
 	hello := ms.askMembers(ctx, []datadir.Member{target})[0]
 	switch last := k.lastIndex(); {

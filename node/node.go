@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"sluice/authapi/web"
+	"sluice/node/config"
 	"sluice/node/datadir"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
@@ -94,4 +95,109 @@ type (
 // [tomlfile.EnvironmentName].
 func EnvironmentName(key string) string {
 	return tomlfile.EnvironmentName(key)
+}
+
+// Types of package [config].
+type (
+	// Config is one node's configuration file (TOML), the environment's overrides applied.
+	Config = config.Config
+	// IdentityHeadersConfig names the identity headers of the forward-auth check and of gateway routes: a preset's, but for those that
+	// are set.
+	IdentityHeadersConfig = config.IdentityHeadersConfig
+	// HTTPConfig is the public listener.
+	HTTPConfig = config.HTTPConfig
+	// CORSConfig says which web pages may call the API from a browser.
+	CORSConfig = config.CORSConfig
+	// PeerConfig is the listener for Raft and forwarded writes, mutual TLS.
+	PeerConfig = config.PeerConfig
+	// GossipConfig is memberlist's listener, UDP and TCP, encrypted.
+	GossipConfig = config.GossipConfig
+	// AdminConfig is the operators' listener: /metrics, /livez, /readyz, and the admin API.
+	AdminConfig = config.AdminConfig
+	// GRPCConfig is the listener for proxies and services that ask over gRPC: Envoy's rate limits and authorization, and Gubernator's
+	// API.
+	GRPCConfig = config.GRPCConfig
+	// GubernatorConfig is the listener for Gubernator's clients that speak HTTP and have no key.
+	GubernatorConfig = config.GubernatorConfig
+	// DescriptorConfig is one [[limits.descriptors]] entry: which policy counts descriptors of Envoy's rate-limit service.
+	DescriptorConfig = config.DescriptorConfig
+	// DescriptorEntryConfig is a part of a descriptor.
+	DescriptorEntryConfig = config.DescriptorEntryConfig
+	// SecretsConfig says where the two secrets come from; a file or the value itself (by environment), never both.
+	SecretsConfig = config.SecretsConfig
+	// LogConfig steers the log on standard error.
+	LogConfig = config.LogConfig
+	// RaftConfig tunes consensus.
+	RaftConfig = config.RaftConfig
+	// StorageConfig says when a disk is too full, and when it takes too long.
+	StorageConfig = config.StorageConfig
+	// MembershipConfig says who votes, and when the leader removes a member by itself.
+	MembershipConfig = config.MembershipConfig
+	// BackupConfig is the schedule of this node's backups, and whom all its backups are encrypted for.
+	BackupConfig = config.BackupConfig
+	// RuleConfig is one limit.
+	RuleConfig = config.RuleConfig
+	// PolicyConfig is one [[limits.policies]] entry: a limit on top of the layers' own.
+	PolicyConfig = config.PolicyConfig
+	// LimitsConfig holds the policies by layer and the ledger's settings.
+	LimitsConfig = config.LimitsConfig
+	// AuthConfig steers tokens, sessions and passwords.
+	AuthConfig = config.AuthConfig
+	// Argon2Config are the parameters of new password hashes and of the queue before them.
+	Argon2Config = config.Argon2Config
+	// OAuthConfig lists the providers.
+	OAuthConfig = config.OAuthConfig
+	// ProviderConfig is one OAuth provider; off while ClientID is "".
+	ProviderConfig = config.ProviderConfig
+	// NamedProviderConfig is one [oauth.providers.<name>]: nothing about it is built in.
+	NamedProviderConfig = config.NamedProviderConfig
+	// ScopesConfig is the catalogue of resources that scopes may name.
+	ScopesConfig = config.ScopesConfig
+	// RouteConfig is one [[routes]] entry.
+	RouteConfig = config.RouteConfig
+	// RouteCORSConfig says which web pages may call a gateway route, in place of its upstreams.
+	RouteCORSConfig = config.RouteCORSConfig
+	// RouteRuleConfig says what requests of some methods need.
+	RouteRuleConfig = config.RouteRuleConfig
+	// AdminTokenConfig is one [[admin.tokens]] entry: the token of one operator, or of an application.
+	AdminTokenConfig = config.AdminTokenConfig
+	// SettingChange is one setting that differs between two configurations.
+	SettingChange = config.SettingChange
+	// ConfigError tells everything that is wrong with a configuration, in the order of the file.
+	ConfigError = config.ConfigError
+	// TracingConfig says where traces go, and how many.
+	TracingConfig = config.TracingConfig
+)
+
+// DefaultConfig is the configuration of an empty file. See [config.Default].
+func DefaultConfig() Config {
+	return config.Default()
+}
+
+// LoadConfig reads the file, applies the overrides of environ (as os.Environ gives them) and checks the result. See [config.Load].
+func LoadConfig(path string, environ []string) (Config, error) {
+	return config.Load(path, environ)
+}
+
+// LoadUnchecked is LoadConfig for who only has to find the node: it checks that every setting is one and of its kind, and nothing of
+// what the values mean, such as secrets, which may be handed to the node by other ways and be nobody else's to read. See
+// [config.LoadUnchecked].
+func LoadUnchecked(path string, environ []string) (Config, error) {
+	return config.LoadUnchecked(path, environ)
+}
+
+// LoadIdentity reads from a configuration what a node's certificate names: the cluster, and the data directory that the node's id is
+// in. See [config.LoadIdentity].
+func LoadIdentity(path string, environ []string) (cluster, dataDirectory string, err error) {
+	return config.LoadIdentity(path, environ)
+}
+
+// DefaultsWith is the default configuration with the environment's overrides. See [config.DefaultsWith].
+func DefaultsWith(environ []string) (Config, error) {
+	return config.DefaultsWith(environ)
+}
+
+// SetListen changes http.listen in a configuration file and leaves every other line as it is. See [config.SetListen].
+func SetListen(path, address string) error {
+	return config.SetListen(path, address)
 }

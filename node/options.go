@@ -75,7 +75,7 @@ func WithHashWorker(path string, args []string) Option {
 // NewLogger returns the logger that log asks for, writing to w. The configuration is a valid one; an unknown level is
 // info, an unknown format JSON.
 func NewLogger(log LogConfig, w io.Writer) *slog.Logger {
-	options := &slog.HandlerOptions{Level: log.level()}
+	options := &slog.HandlerOptions{Level: log.SlogLevel()}
 	if log.Format == "text" {
 		return slog.New(slog.NewTextHandler(w, options))
 	}

@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"time"
 
+	"sluice/node/config"
 	"sluice/node/logging"
 	"sluice/node/secret"
 )
@@ -26,7 +27,7 @@ type PeerPair struct {
 // NewPeerAuthority makes an authority for the certificates of a cluster's nodes: Ed25519, good from a day before now, for clocks that are
 // behind, until life after it. It may sign certificates of nodes and nothing else.
 func NewPeerAuthority(cluster string, life time.Duration, now time.Time) (PeerPair, error) {
-	if !validName(cluster) {
+	if !config.ValidName(cluster) {
 		return PeerPair{}, fmt.Errorf("cluster: want 1 to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(cluster))
 	}
 	serial, err := newSerial()
@@ -54,7 +55,7 @@ var ErrPeerAuthority = errors.New("not an authority's certificate and key")
 // NewPeerCertificate makes the certificate of one node, signed by an authority as NewPeerAuthority makes one, or by any other whose
 // certificate and key (PKCS #8) fit. It ends with the authority at the latest.
 func NewPeerCertificate(authority PeerPair, id PeerIdentity, life time.Duration, now time.Time) (PeerPair, error) {
-	if !validName(id.Cluster) {
+	if !config.ValidName(id.Cluster) {
 		return PeerPair{}, fmt.Errorf("cluster: want 1 to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(id.Cluster))
 	}
 	if !secret.ValidNodeID(id.NodeID) {

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"sluice/node/config"
 )
 
 // Discovery: what initial_members and join name is looked up anew for each try, and again whenever a member is lost, since
@@ -43,7 +45,7 @@ func (d discovery) expand(ctx context.Context, entry string) ([]endpoint, error)
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	var out []endpoint
-	if name, ok := srvName(entry); ok {
+	if name, ok := config.SRVName(entry); ok {
 		_, records, err := d.resolver.LookupSRV(ctx, "", "", name)
 		if err != nil {
 			return nil, fmt.Errorf("look up %s: %w", entry, err)

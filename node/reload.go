@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/node/config"
 	"sluice/node/secret"
 )
 
@@ -36,7 +37,7 @@ func (n *Node) Reload(load func() (Config, error)) error {
 	defer r.one.Unlock()
 	next, err := load()
 	if err == nil {
-		next.raiseSignIn()
+		next.RaiseSignIn()
 		err = n.takeOver(next)
 	}
 	r.mu.Lock()
@@ -54,7 +55,7 @@ func (n *Node) Reload(load func() (Config, error)) error {
 	running.Admin.Tokens = next.Admin.Tokens
 	running.Admin.TokenFile, running.Admin.ReadTokenFile = next.Admin.TokenFile, next.Admin.ReadTokenFile
 	n.log.Info("configuration reloaded", "log_level", next.Log.Level)
-	if changed := running.differences(next); len(changed) > 0 {
+	if changed := running.Differences(next); len(changed) > 0 {
 		n.log.Warn("other settings have changed too and take effect at the next start", "settings", strings.Join(changed, ", "))
 	}
 	return nil
@@ -62,10 +63,10 @@ func (n *Node) Reload(load func() (Config, error)) error {
 
 // takeOver is Reload of a configuration that was read. What may still fail comes first, and the keys are put back if the last step fails.
 func (n *Node) takeOver(next Config) error {
-	var tokens []adminToken
+	var tokens []config.AdminToken
 	var err error
 	if n.admin != nil {
-		if tokens, err = next.Admin.tokens(); err != nil {
+		if tokens, err = next.Admin.ReadTokens(); err != nil {
 			return fmt.Errorf("reload tokens: %w", err)
 		}
 	}
@@ -81,7 +82,7 @@ func (n *Node) takeOver(next Config) error {
 		n.admin.access.setTokens(tokens)
 	}
 	if n.opts.logLevel != nil {
-		n.opts.logLevel.Set(next.Log.level())
+		n.opts.logLevel.Set(next.Log.SlogLevel())
 	}
 	return nil
 }

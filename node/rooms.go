@@ -164,7 +164,7 @@ func (n *Node) metricSources() *metricSources {
 // apiConfig returns the API's configuration, connected to this node.
 func (n *Node) apiConfig() (authapi.Config, error) {
 	in := n.settings.inForce()
-	c, err := n.cfg.apiConfig(&in)
+	c, err := n.cfg.API(&in)
 	if err != nil {
 		return c, err
 	}

@@ -105,7 +105,7 @@ func (ks *rotation) reloadSecretsKeys(next Config) (undo func(), err error) {
 			err = fmt.Errorf("reload keys for secrets at rest: %w", err)
 		}
 	}()
-	keys, err := next.Secrets.keys()
+	keys, err := next.Secrets.ReadKeys()
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"sluice/authapi"
+	"sluice/node/config"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -17,7 +18,7 @@ import (
 type runningSettings struct {
 	version uint64 // 0: its own configuration alone
 	text    string
-	live    liveSettings
+	live    config.LiveSettings
 	// newest is what the log has, and problem why it is not what runs, nil where it is.
 	newest  state.Settings
 	problem error
@@ -67,7 +68,7 @@ func (lv *settings) newestSettings() state.Settings {
 // chooseSettings is what to go by: the newest version that goes with this node's configuration, but none older than what runs.
 // kept are the versions in the log; running is nil at the start.
 func chooseSettings(base Config, kept []state.Settings, running *runningSettings) *runningSettings {
-	next := &runningSettings{live: liveSettings{Config: base}}
+	next := &runningSettings{live: config.LiveSettings{Config: base}}
 	if n := len(kept); n > 0 {
 		next.newest = kept[n-1]
 	}
@@ -78,7 +79,7 @@ func chooseSettings(base Config, kept []state.Settings, running *runningSettings
 		if running != nil && s.Version <= running.version {
 			break
 		}
-		live, err := base.withKept(s.Version, s.Text)
+		live, err := base.WithKept(s.Version, s.Text)
 		if err == nil {
 			next.version, next.text, next.live = s.Version, s.Text, live
 			return next
@@ -127,7 +128,7 @@ func (lv *settings) takeUpSettings() {
 		return
 	}
 	if next.version != running.version || next.text != running.text {
-		live, err := next.live.Config.apiLive()
+		live, err := next.live.Config.APILive()
 		if err == nil {
 			err = lv.api().SetLive(live)
 		}
@@ -168,7 +169,7 @@ func (lv *settings) SettingsVersion() uint64 { return lv.now.Load().version }
 // ReloadOAuth takes over the providers and redirect targets of next, which is valid, secrets in files included. Where the settings
 // have redirect targets, those stay in force. Sign-ins under way go on. Nothing is changed on an error.
 func (lv *settings) ReloadOAuth(next Config) error {
-	cfg, err := next.apiOAuth()
+	cfg, err := next.APIOAuth()
 	if err != nil {
 		return fmt.Errorf("reload oauth: %w", err)
 	}
@@ -177,7 +178,7 @@ func (lv *settings) ReloadOAuth(next Config) error {
 	base := lv.base
 	base.OAuth.RedirectURIs = next.OAuth.RedirectURIs
 	running := *lv.now.Load()
-	if running.live, err = base.withKept(running.version, running.text); err != nil {
+	if running.live, err = base.WithKept(running.version, running.text); err != nil {
 		return fmt.Errorf("reload oauth: %w", err)
 	}
 	cfg.RedirectURIs = slices.Clone(running.live.Config.OAuth.RedirectURIs)

@@ -28,7 +28,7 @@ type settingsReply struct {
 }
 
 func (lv *settings) serveSettings(_ context.Context, _ string, req settingsRequest) (settingsReply, error) {
-	_, err := lv.settingsBase().withSettings(logging.Clip(req.Source, maxSettingsSource), req.Text)
+	_, err := lv.settingsBase().WithSettings(logging.Clip(req.Source, maxSettingsSource), req.Text)
 	var wrong *ConfigError
 	if !errors.As(err, &wrong) {
 		return settingsReply{}, err

@@ -47,14 +47,14 @@ func TestSettings_KeptTemplatesStayInForce(t *testing.T) {
 	t.Parallel()
 	const text = "[[routes]]\npath = \"/users/{id}\"\nrules = [{ methods = [\"GET\"] }]\n"
 	base := DefaultConfig()
-	if _, err := base.withSettings("s.toml", text); err == nil || !strings.Contains(err.Error(), `s.toml:2:1: routes[0].path: want a plain path`) {
+	if _, err := base.WithSettings("s.toml", text); err == nil || !strings.Contains(err.Error(), `s.toml:2:1: routes[0].path: want a plain path`) {
 		t.Errorf("new settings: %v", err)
 	}
 	next := chooseSettings(base, []state.Settings{{Version: 1, Text: text}}, nil)
 	if next.version != 1 || next.problem != nil {
 		t.Fatalf("version %d is in force: %v", next.version, next.problem)
 	}
-	if live, err := next.live.Config.apiLive(); err != nil || authapi.CheckPolicies(live.Limit, live.Routes) != nil {
+	if live, err := next.live.Config.APILive(); err != nil || authapi.CheckPolicies(live.Limit, live.Routes) != nil {
 		t.Errorf("the API does not take them: %v", err)
 	}
 }

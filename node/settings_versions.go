@@ -110,7 +110,7 @@ func (lv *settings) keptSettings(version uint64) (state.Settings, error) {
 // planSettings checks a document and says what applying it would change.
 func (lv *settings) planSettings(source, text string) (SettingsPlan, error) {
 	base := lv.settingsBase()
-	next, err := base.withSettings(source, text)
+	next, err := base.WithSettings(source, text)
 	if err != nil {
 		return SettingsPlan{}, settingsProblem(err)
 	}
@@ -118,8 +118,8 @@ func (lv *settings) planSettings(source, text string) (SettingsPlan, error) {
 	fresh := slices.DeleteFunc(slices.Clone(next.Sections), func(s string) bool { return slices.Contains(running.live.Sections, s) })
 	plan := SettingsPlan{
 		Version: newest.Version, Same: newest.Version > 0 && newest.Text == text,
-		Changes: running.live.Config.liveChanges(&next.Config),
-		Notes:   append(base.liveNotes(fresh), running.live.Config.bucketNotes(&next.Config)...),
+		Changes: running.live.Config.LiveChanges(&next.Config),
+		Notes:   append(base.LiveNotes(fresh), running.live.Config.BucketNotes(&next.Config)...),
 	}
 	return plan, nil
 }

@@ -117,7 +117,7 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 	for _, opt := range opts {
 		opt(&o)
 	}
-	cfg.raiseSignIn()
+	cfg.RaiseSignIn()
 	if o.logger == nil {
 		o.logger = NewLogger(cfg.Log, os.Stderr)
 	}
@@ -181,7 +181,7 @@ func (n *Node) openStores() error {
 	if n.keys, err = secret.DeriveClusterKeys(material); err != nil {
 		return err
 	}
-	keys, err := n.cfg.Secrets.keys()
+	keys, err := n.cfg.Secrets.ReadKeys()
 	if err != nil {
 		return err
 	}
@@ -198,7 +198,7 @@ func (n *Node) openStores() error {
 		return err
 	}
 	n.log = nodeLogger(n.opts.logger, n.data.NodeID, n.cfg.Name)
-	for _, note := range n.cfg.secretFileNotes() {
+	for _, note := range n.cfg.SecretFileNotes() {
 		n.log.Warn("a secret is open to others", "component", "secrets", "problem", note)
 	}
 	n.network, err = newNetwork(networkConfig{

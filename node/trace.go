@@ -18,11 +18,11 @@ func (n *Node) openTracing() error {
 	if c.Endpoint == "" {
 		return nil
 	}
-	headers, err := c.headers()
+	headers, err := c.ReadHeaders()
 	if err != nil {
 		return err
 	}
-	roots, err := c.roots()
+	roots, err := c.ReadRoots()
 	if err != nil {
 		return err
 	}

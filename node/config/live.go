@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"bytes"
@@ -43,34 +43,34 @@ func liveKeys() []string {
 	return keys
 }
 
-// liveSettings is a configuration with a document of settings over it.
-type liveSettings struct {
+// LiveSettings is a configuration with a document of settings over it.
+type LiveSettings struct {
 	Config   Config
 	Sections []string // that the document sets, in the order in which they are shown
 }
 
-// withSettings reads a document of settings, TOML, and gives the configuration with what it sets in the place of c's own. source is
+// WithSettings reads a document of settings, TOML, and gives the configuration with what it sets in the place of c's own. source is
 // what mistakes call the document. c is not changed. Mistakes are a *ConfigError: of the document, in its order, or of c, where a
 // part that the document leaves to it does not go with what the document sets.
-func (c Config) withSettings(source, text string) (liveSettings, error) {
+func (c Config) WithSettings(source, text string) (LiveSettings, error) {
 	return c.overlay(source, text, false)
 }
 
-// withKept is withSettings for a version out of the log. It takes what the version that proposed it took.
-func (c Config) withKept(version uint64, text string) (liveSettings, error) {
-	return c.overlay(settingsName(version), text, true)
+// WithKept is WithSettings for a version out of the log. It takes what the version that proposed it took.
+func (c Config) WithKept(version uint64, text string) (LiveSettings, error) {
+	return c.overlay(SettingsName(version), text, true)
 }
 
-func (c Config) overlay(source, text string, kept bool) (liveSettings, error) {
+func (c Config) overlay(source, text string, kept bool) (LiveSettings, error) {
 	next, sections, mistakes := c.readSettings(source, text, kept)
 	if len(mistakes) > 0 {
-		slices.SortStableFunc(mistakes, func(a, b Mistake) int {
+		slices.SortStableFunc(mistakes, func(a, b tomlfile.Mistake) int {
 			// Those of the document first.
 			return cmp.Or(compareBool(a.Source != source, b.Source != source), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column))
 		})
-		return liveSettings{}, &ConfigError{Mistakes: mistakes}
+		return LiveSettings{}, &ConfigError{Mistakes: mistakes}
 	}
-	return liveSettings{Config: next, Sections: sections}, nil
+	return LiveSettings{Config: next, Sections: sections}, nil
 }
 
 func compareBool(a, b bool) int {
@@ -83,22 +83,22 @@ func compareBool(a, b bool) int {
 	return 1
 }
 
-func (c Config) readSettings(source, text string, kept bool) (next Config, sections []string, mistakes []Mistake) {
+func (c Config) readSettings(source, text string, kept bool) (next Config, sections []string, mistakes []tomlfile.Mistake) {
 	if len(text) > state.MaxSettingsText {
-		return c, nil, []Mistake{{Source: source, Message: fmt.Sprintf("the settings are longer than %d KiB", state.MaxSettingsText>>10)}}
+		return c, nil, []tomlfile.Mistake{{Source: source, Message: fmt.Sprintf("the settings are longer than %d KiB", state.MaxSettingsText>>10)}}
 	}
 	document, plain, mistake := tomlfile.Parse(source, []byte(text))
 	if mistake != nil {
-		return c, nil, []Mistake{*mistake}
+		return c, nil, []tomlfile.Mistake{*mistake}
 	}
 	if at := bytes.Index(plain, []byte("\ufffd")); at >= 0 && !kept {
 		// It comes as JSON, whose readers put this character in the place of what is not UTF-8.
 		line := 1 + bytes.Count(plain[:at], []byte("\n"))
-		return c, nil, []Mistake{{Source: source, Line: line, Column: at - tomlfile.LineStart(plain, line) + 1, Message: "U+FFFD stands in the place of a character that was lost: send the text as UTF-8"}}
+		return c, nil, []tomlfile.Mistake{{Source: source, Line: line, Column: at - tomlfile.LineStart(plain, line) + 1, Message: "U+FFFD stands in the place of a character that was lost: send the text as UTF-8"}}
 	}
 	next = c.forSettings()
 	places := tomlfile.Locate(plain)
-	defaults := DefaultConfig()
+	defaults := Default()
 	for _, s := range liveSections {
 		if !has(document, s.key) {
 			continue
@@ -304,8 +304,8 @@ type SettingChange struct {
 	To   *string `json:"to"`   // null: it is not there any more
 }
 
-// liveChanges tells what differs in next: what c has in c's order, then what is new.
-func (c *Config) liveChanges(next *Config) []SettingChange {
+// LiveChanges tells what differs in next: what c has in c's order, then what is new.
+func (c *Config) LiveChanges(next *Config) []SettingChange {
 	changes := []SettingChange{}
 	after := map[string]string{}
 	for _, v := range next.liveValues() {
@@ -330,8 +330,8 @@ func (c *Config) liveChanges(next *Config) []SettingChange {
 	return changes
 }
 
-// liveNotes says which sections, that a document sets and the one before did not, c sets, too.
-func (c *Config) liveNotes(sections []string) []string {
+// LiveNotes says which sections, that a document sets and the one before did not, c sets, too.
+func (c *Config) LiveNotes(sections []string) []string {
 	notes := []string{}
 	for _, key := range sections {
 		// Not the nearest table around it: [limits] alone sets nothing of it.
@@ -342,9 +342,9 @@ func (c *Config) liveNotes(sections []string) []string {
 	return notes
 }
 
-// bucketNotes says which policies count from nothing after the change from c to next: buckets go by a policy's name, window,
+// BucketNotes says which policies count from nothing after the change from c to next: buckets go by a policy's name, window,
 // algorithm and dimensions.
-func (c *Config) bucketNotes(next *Config) []string {
+func (c *Config) BucketNotes(next *Config) []string {
 	type identity struct{ window, algorithm, by string }
 	buckets := func(c *Config) map[string]identity {
 		out := map[string]identity{}
@@ -380,5 +380,5 @@ func (c SettingChange) Text() string {
 	return "~ " + c.Key + " = " + *c.From + " → " + *c.To
 }
 
-// settingsName returns what mistakes call a stored version of the settings.
-func settingsName(version uint64) string { return fmt.Sprintf("settings version %d", version) }
+// SettingsName returns what mistakes call a stored version of the settings.
+func SettingsName(version uint64) string { return fmt.Sprintf("settings version %d", version) }

@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"fmt"
@@ -53,7 +53,7 @@ func (v *validator) identityHeaders() {
 }
 
 const (
-	maxRouteTimeout   = Duration(time.Hour)
+	maxRouteTimeout   = tomlfile.Duration(time.Hour)
 	maxRouteBodyBytes = 1 << 40
 	maxRouteCost      = 1_000_000
 	maxRouteAtOnce    = 1 << 20
@@ -78,16 +78,16 @@ func (v *validator) gateway(key string, r *RouteConfig) {
 		}
 	}
 	v.upstreams(key, r)
-	v.between(key+".connect_timeout", r.ConnectTimeout, Duration(time.Millisecond), maxRouteTimeout)
-	v.between(key+".timeout", r.Timeout, Duration(time.Millisecond), maxRouteTimeout)
-	v.between(key+".idle_timeout", r.IdleTimeout, Duration(time.Millisecond), 24*maxRouteTimeout)
+	v.between(key+".connect_timeout", r.ConnectTimeout, tomlfile.Duration(time.Millisecond), maxRouteTimeout)
+	v.between(key+".timeout", r.Timeout, tomlfile.Duration(time.Millisecond), maxRouteTimeout)
+	v.between(key+".idle_timeout", r.IdleTimeout, tomlfile.Duration(time.Millisecond), 24*maxRouteTimeout)
 	v.count(key+".max_body_bytes", r.MaxBodyBytes, 1, maxRouteBodyBytes)
 	v.count(key+".max_answer_bytes", r.MaxAnswerBytes, 0, maxRouteBodyBytes)
 	v.count(key+".max_requests", int64(r.MaxRequests), 1, maxRouteAtOnce)
 	v.count(key+".retries", int64(r.Retries), 0, maxRouteRetries)
 	v.count(key+".max_fails", int64(r.MaxFails), 1, maxRouteFails)
-	v.between(key+".eject_time", r.EjectTime, Duration(time.Millisecond), maxRouteTimeout)
-	v.between(key+".websocket_idle_timeout", r.WebSocketIdle, Duration(time.Second), 24*maxRouteTimeout)
+	v.between(key+".eject_time", r.EjectTime, tomlfile.Duration(time.Millisecond), maxRouteTimeout)
+	v.between(key+".websocket_idle_timeout", r.WebSocketIdle, tomlfile.Duration(time.Second), 24*maxRouteTimeout)
 	v.count(key+".max_websockets", int64(r.MaxWebSockets), 1, maxRouteAtOnce)
 	if len(r.CORS.Origins) == 0 && (len(r.CORS.Headers) > 0 || len(r.CORS.Expose) > 0 || r.CORS.Credentials) {
 		v.fail(key+".cors.origins", "is empty, so that the rest of cors means nothing")

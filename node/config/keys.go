@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"bytes"
@@ -15,8 +15,8 @@ import (
 // maxPreviousKeys bounds the keys for secrets at rest besides the one that is to be used.
 const maxPreviousKeys = 8
 
-// keys are those for secrets at rest that a configuration names, the one that is to be used first.
-func (c SecretsConfig) keys() ([][]byte, error) {
+// ReadKeys are those for secrets at rest that a configuration names, the one that is to be used first.
+func (c SecretsConfig) ReadKeys() ([][]byte, error) {
 	key, err := secret.Read("secrets.key", c.Key, c.KeyFile)
 	if err != nil {
 		return nil, err
@@ -66,9 +66,9 @@ func (v *validator) previousKeys(cluster []byte) {
 	}
 }
 
-// recipients are whom the node's backups are encrypted for, none where they are not. The file is read each time: it may be
+// Recipients are whom the node's backups are encrypted for, none where they are not. The file is read each time: it may be
 // replaced while the node runs.
-func (c BackupConfig) recipients() ([]age.Recipient, error) {
+func (c BackupConfig) Recipients() ([]age.Recipient, error) {
 	if c.KeyFile == "" {
 		return nil, nil
 	}
@@ -111,7 +111,7 @@ func (v *validator) peerFiles() {
 	}
 	cert, _, err := secret.LoadCertificate(c.TLSCert, c.TLSKey)
 	if err == nil {
-		if err = secret.PeerCertificateProblem(cert, PeerIdentity{Cluster: v.c.Cluster}); err != nil {
+		if err = secret.PeerCertificateProblem(cert, secret.PeerIdentity{Cluster: v.c.Cluster}); err != nil {
 			err = fmt.Errorf("%s: %w", c.TLSCert, err)
 		}
 	}

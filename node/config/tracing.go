@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"bufio"
@@ -15,22 +15,23 @@ import (
 
 	"sluice/authapi/textfile"
 	"sluice/node/secret"
+	"sluice/node/tomlfile"
 )
 
 // TracingConfig says where traces go, and how many.
 type TracingConfig struct {
-	Endpoint    string   `toml:"endpoint"`      // URL of a collector that takes OTLP over HTTP; "": nothing is traced
-	HeadersFile string   `toml:"headers_file"`  // lines "Name: value", sent with every batch
-	CA          string   `toml:"ca"`            // PEM; the collector's certificate is of one of these. "": of the system's
-	SampleOneIn int64    `toml:"sample_one_in"` // of the traces that begin here
-	Timeout     Duration `toml:"timeout"`       // of one batch
-	Queue       int      `toml:"queue"`         // spans
+	Endpoint    string            `toml:"endpoint"`      // URL of a collector that takes OTLP over HTTP; "": nothing is traced
+	HeadersFile string            `toml:"headers_file"`  // lines "Name: value", sent with every batch
+	CA          string            `toml:"ca"`            // PEM; the collector's certificate is of one of these. "": of the system's
+	SampleOneIn int64             `toml:"sample_one_in"` // of the traces that begin here
+	Timeout     tomlfile.Duration `toml:"timeout"`       // of one batch
+	Queue       int               `toml:"queue"`         // spans
 }
 
-var defaultTracing = TracingConfig{SampleOneIn: 100, Timeout: Duration(5 * time.Second), Queue: 4096}
+var defaultTracing = TracingConfig{SampleOneIn: 100, Timeout: tomlfile.Duration(5 * time.Second), Queue: 4096}
 
-// headers reads HeadersFile. The error names a line and never what is in it.
-func (c TracingConfig) headers() (map[string]string, error) {
+// ReadHeaders reads HeadersFile. The error names a line and never what is in it.
+func (c TracingConfig) ReadHeaders() (map[string]string, error) {
 	out := map[string]string{}
 	if c.HeadersFile == "" {
 		return out, nil
@@ -58,8 +59,8 @@ func (c TracingConfig) headers() (map[string]string, error) {
 	return out, nil
 }
 
-// roots are the certificates of CA, nil for the system's.
-func (c TracingConfig) roots() (*x509.CertPool, error) {
+// ReadRoots are the certificates of CA, nil for the system's.
+func (c TracingConfig) ReadRoots() (*x509.CertPool, error) {
 	if c.CA == "" {
 		return nil, nil
 	}
@@ -84,17 +85,17 @@ func (c TracingConfig) checkEndpoint() error {
 func (v *validator) tracing() {
 	t := v.c.Tracing
 	v.count("tracing.sample_one_in", t.SampleOneIn, 0, 1_000_000_000)
-	v.between("tracing.timeout", t.Timeout, Duration(100*time.Millisecond), Duration(time.Minute))
+	v.between("tracing.timeout", t.Timeout, tomlfile.Duration(100*time.Millisecond), tomlfile.Duration(time.Minute))
 	v.count("tracing.queue", int64(t.Queue), 1, 1<<20)
 	if t.Endpoint != "" {
 		if err := t.checkEndpoint(); err != nil {
 			v.fail("tracing.endpoint", "%v", err)
 		}
 	}
-	if _, err := t.headers(); err != nil {
+	if _, err := t.ReadHeaders(); err != nil {
 		v.fail("tracing.headers_file", "%v", err)
 	}
-	if _, err := t.roots(); err != nil {
+	if _, err := t.ReadRoots(); err != nil {
 		v.fail("tracing.ca", "%v", err)
 	}
 }

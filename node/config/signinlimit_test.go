@@ -1,4 +1,4 @@
-package node
+package config
 
 import "testing"
 
@@ -17,7 +17,7 @@ func TestLimits_SignIn(t *testing.T) {
 		{"[limits.anonymous]\nlimit = 5000\n", "[limits.sign_in]\nlimit = 8\n", 8},
 		{"[limits.sign_in]\nlimit = 7\n", "[limits.anonymous]\nlimit = 5000\n", 7},
 	} {
-		live, err := liveBase(t, c.file).withSettings("s.toml", c.settings)
+		live, err := liveBase(t, c.file).WithSettings("s.toml", c.settings)
 		if err != nil {
 			t.Fatalf("%q, %q: %v", c.file, c.settings, err)
 		}
@@ -31,12 +31,12 @@ func TestLimits_SignIn(t *testing.T) {
 func TestOpen_SignIn(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ signIn, want int64 }{{0, 5000}, {100, 5000}, {7, 7}} {
-		cfg := DefaultConfig()
+		cfg := Default()
 		cfg.Limits.Anonymous.Limit = 5000
 		if cfg.Limits.SignIn.Limit = c.signIn; c.signIn == 0 {
 			cfg.Limits.SignIn = RuleConfig{}
 		}
-		if cfg.raiseSignIn(); cfg.Limits.SignIn.Limit != c.want {
+		if cfg.RaiseSignIn(); cfg.Limits.SignIn.Limit != c.want {
 			t.Errorf("%d: %d, want %d", c.signIn, cfg.Limits.SignIn.Limit, c.want)
 		}
 	}

@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"fmt"
@@ -46,8 +46,8 @@ func pathProblem(path string) string {
 }
 
 // pathMistakes are of all settings that are paths.
-func (c *Config) pathMistakes() []Mistake {
-	var list []Mistake
+func (c *Config) pathMistakes() []tomlfile.Mistake {
+	var list []tomlfile.Mistake
 	c.eachPath(func(key string, path *string) {
 		if problem := pathProblem(*path); problem != "" {
 			list = append(list, c.origins.Mistake(key, "%s (it is %s)", problem, logging.Quote(*path)))
@@ -84,13 +84,13 @@ func (c *Config) eachPath(fn func(key string, path *string)) {
 		fn(p.key+".client_secret_file", &p.ClientSecretFile)
 		p.put() // what a map holds has no address
 	}
-	if socket, ok := socketPath(c.Admin.Listen); ok && !strings.HasPrefix(socket, "@") {
+	if socket, ok := SocketPath(c.Admin.Listen); ok && !strings.HasPrefix(socket, "@") {
 		fn("admin.listen", &socket)
 		c.Admin.Listen = socketPrefix + socket
 	}
 }
 
 // withoutServiceLinks leaves out what Kubernetes has set: that concerns a node, and no command that calls one.
-func withoutServiceLinks(mistakes []Mistake) []Mistake {
-	return slices.DeleteFunc(mistakes, func(m Mistake) bool { return m.Key == "" && tomlfile.ServiceLink.MatchString(m.Source) })
+func withoutServiceLinks(mistakes []tomlfile.Mistake) []tomlfile.Mistake {
+	return slices.DeleteFunc(mistakes, func(m tomlfile.Mistake) bool { return m.Key == "" && tomlfile.ServiceLink.MatchString(m.Source) })
 }

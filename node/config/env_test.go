@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"errors"
@@ -19,7 +19,7 @@ limit = 500
 path = "/a"
 rules = [{ methods = ["*"] }]
 `)
-	cfg, err := LoadConfig(path, append(secretVariables(),
+	cfg, err := Load(path, append(secretVariables(),
 		"SLUICE_LIMITS__ANONYMOUS__LIMIT=1_000",
 		"SLUICE_LIMITS__API_KEY__WINDOW=1h",
 		"SLUICE_LIMITS__USER__ALGORITHM=fixed_window",
@@ -50,15 +50,15 @@ rules = [{ methods = ["*"] }]
 	}{
 		{"anonymous", cfg.Limits.Anonymous.Limit, int64(1000)},
 		{"sign_in, which was not set", cfg.Limits.SignIn, cfg.Limits.Anonymous},
-		{"api_key", cfg.Limits.APIKey.Window, Duration(time.Hour)},
+		{"api_key", cfg.Limits.APIKey.Window, tomlfile.Duration(time.Hour)},
 		{"user", cfg.Limits.User.Algorithm, "fixed_window"},
 		{"on_isolation", cfg.Limits.OnIsolation, "available"},
-		{"grace", cfg.Auth.RefreshReuseGrace, Duration(0)},
-		{"staleness", cfg.Auth.MaxStaleness, Duration(7 * time.Second)},
+		{"grace", cfg.Auth.RefreshReuseGrace, tomlfile.Duration(0)},
+		{"staleness", cfg.Auth.MaxStaleness, tomlfile.Duration(7 * time.Second)},
 		{"public_url", cfg.PublicURL, "https://api.example.com"},
 		{"proxies", cfg.TrustedProxies, []string{"10.0.0.0/8", "::1"}},
 		{"redirects", cfg.OAuth.RedirectURIs, []string{"https://a.example/x,y"}},
-		{"pro", cfg.Plans["pro"], RuleConfig{Limit: 600, Window: Duration(time.Hour), Algorithm: "sliding_window"}},
+		{"pro", cfg.Plans["pro"], RuleConfig{Limit: 600, Window: tomlfile.Duration(time.Hour), Algorithm: "sliding_window"}},
 		{"big", cfg.Plans["big"].Limit, int64(9000)},
 		{"upstream", cfg.Routes[0].Upstream, "http://127.0.0.1:1"},
 		{"added route", cfg.Routes[1].Path + " " + cfg.Routes[1].Name, "/b b"},
@@ -77,7 +77,7 @@ rules = [{ methods = ["*"] }]
 func TestLoadConfig_EnvironmentReachesEverySetting(t *testing.T) {
 	t.Parallel()
 	for _, name := range tomlfile.VariableNames(reflect.TypeFor[Config]()) {
-		cfg := DefaultConfig()
+		cfg := Default()
 		cfg.origins = tomlfile.NewOrigins("")
 		for _, m := range cfg.override([]string{name + "=\x00"}) {
 			if strings.Contains(m.Message, "unknown variable") {
@@ -108,7 +108,7 @@ func TestLoadConfig_EnvironmentMistakes(t *testing.T) {
 		{"SLUICE_OAUTH__GOOGLE__CLIENT_ID=x", "oauth.google.client_secret: is missing"},
 		{"SLUICE_SECRETS__CLUSTER=short", "SLUICE_SECRETS__CLUSTER: secrets.cluster: "},
 	} {
-		_, err := LoadConfig(write(t, minimal), append(secretVariables(), test.entry))
+		_, err := Load(write(t, minimal), append(secretVariables(), test.entry))
 		var ce *ConfigError
 		if !errors.As(err, &ce) || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: got %v, want %q", test.entry, err, test.want)

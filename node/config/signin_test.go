@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"errors"
@@ -27,7 +27,7 @@ func TestLoadConfig_SignInTexts(t *testing.T) {
 		{"UTF-16", "\xff\xfeG\x00O\x00", "UTF-16"},
 		{"empty", "\n", "want one line"},
 	} {
-		cfg, err := LoadConfig(write(t, settings("client_secret_file = '"+write(t, test.file)+"'")), secretVariables())
+		cfg, err := Load(write(t, settings("client_secret_file = '"+write(t, test.file)+"'")), secretVariables())
 		if test.want != "" {
 			if err == nil || !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), secret) {
 				t.Errorf("%s: got %v, want %s", test.name, err, test.want)
@@ -38,7 +38,7 @@ func TestLoadConfig_SignInTexts(t *testing.T) {
 			t.Errorf("%s: %v", test.name, err)
 			continue
 		}
-		if got, err := cfg.apiOAuth(); err != nil || got.Providers[0].ClientSecret != secret {
+		if got, err := cfg.APIOAuth(); err != nil || got.Providers[0].ClientSecret != secret {
 			t.Errorf("%s: got %+v, %v", test.name, got, err)
 		}
 	}
@@ -51,18 +51,18 @@ func TestLoadConfig_SignInTexts(t *testing.T) {
 		"oauth.google = { client_id = \"123\", client_secret = \"s\", issuer = \"https://a.example/\u00a0x\" }",
 		"oauth.google = { client_id = \"123\", client_secret = \"s\", scopes = [\"email\\u200b\"] }",
 	} {
-		_, err := LoadConfig(write(t, text+"\n"+minimal), secretVariables())
+		_, err := Load(write(t, text+"\n"+minimal), secretVariables())
 		var wrong *ConfigError
 		if !errors.As(err, &wrong) || len(wrong.Mistakes) != 1 || wrong.Mistakes[0].Line != 1 {
 			t.Errorf("%s: got %v, want one mistake in line 1", text, err)
 		}
 	}
 	// What is in force already stays so.
-	base := DefaultConfig()
-	if _, err := base.withKept(1, "[oauth]\nredirect_uris = [\"https://app.example.com/signed-in \"]"); err != nil {
+	base := Default()
+	if _, err := base.WithKept(1, "[oauth]\nredirect_uris = [\"https://app.example.com/signed-in \"]"); err != nil {
 		t.Errorf("kept settings: %v", err)
 	}
-	if _, err := base.withSettings("s", "[oauth]\nredirect_uris = [\"https://app.example.com/signed-in \"]"); err == nil {
+	if _, err := base.WithSettings("s", "[oauth]\nredirect_uris = [\"https://app.example.com/signed-in \"]"); err == nil {
 		t.Error("new settings are taken")
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"fmt"
@@ -11,8 +11,8 @@ import (
 	"sluice/limiter"
 )
 
-// apiLive maps what may change to authapi's.
-func (c *Config) apiLive() (authapi.LiveConfig, error) {
+// APILive maps what may change to authapi's.
+func (c *Config) APILive() (authapi.LiveConfig, error) {
 	limit, err := c.apiLimits()
 	if err != nil {
 		return authapi.LiveConfig{}, err
@@ -109,9 +109,9 @@ func prefixes(texts []string) ([]netip.Prefix, error) {
 	return out, nil
 }
 
-// apiConfig maps the configuration to authapi's. The configuration is a valid one.
+// API maps the configuration to authapi's. The configuration is a valid one.
 // in is the configuration with the live settings in force. The caller adds the parts of the running node.
-func (c *Config) apiConfig(in *Config) (authapi.Config, error) {
+func (c *Config) API(in *Config) (authapi.Config, error) {
 	proxies, err := prefixes(c.TrustedProxies)
 	if err != nil {
 		return authapi.Config{}, err
@@ -120,11 +120,11 @@ func (c *Config) apiConfig(in *Config) (authapi.Config, error) {
 	if err != nil {
 		return authapi.Config{}, err
 	}
-	live, err := in.apiLive()
+	live, err := in.APILive()
 	if err != nil {
 		return authapi.Config{}, err
 	}
-	oauth, err := c.apiOAuth()
+	oauth, err := c.APIOAuth()
 	if err != nil {
 		return authapi.Config{}, err
 	}

@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
+	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
 
@@ -16,12 +17,12 @@ import (
 // set as values.
 func (c Config) Show(w io.Writer) error {
 	// go-toml writes a text type as its bytes, whatever its MarshalText says.
-	for _, secret := range []*Secret{&c.Secrets.Cluster, &c.Secrets.Key, &c.Secrets.PreviousKey, &c.Admin.Token, &c.Admin.ReadToken, &c.GRPC.Token} {
-		*secret = Secret(secret.String())
+	for _, hidden := range []*secret.Secret{&c.Secrets.Cluster, &c.Secrets.Key, &c.Secrets.PreviousKey, &c.Admin.Token, &c.Admin.ReadToken, &c.GRPC.Token} {
+		*hidden = secret.Secret(hidden.String())
 	}
 	c.OAuth.Providers = maps.Clone(c.OAuth.Providers) // the caller's keep their secrets
 	for _, p := range c.oauthProviders() {
-		p.ClientSecret = Secret(p.ClientSecret.String())
+		p.ClientSecret = secret.Secret(p.ClientSecret.String())
 		p.put()
 	}
 	encoder := toml.NewEncoder(w)
@@ -38,8 +39,8 @@ func (c Config) Equal(other Config) bool {
 	return reflect.DeepEqual(c, other)
 }
 
-// differences are the settings that two configurations have otherwise, as "http.listen", in alphabetical order.
-func (c Config) differences(other Config) []string {
+// Differences are the settings that two configurations have otherwise, as "http.listen", in alphabetical order.
+func (c Config) Differences(other Config) []string {
 	var names []string
 	var walk func(a, b reflect.Value, key string)
 	walk = func(a, b reflect.Value, key string) {

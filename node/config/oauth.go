@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"cmp"
@@ -14,6 +14,7 @@ import (
 	"sluice/authapi/textfile"
 	"sluice/node/logging"
 	"sluice/node/secret"
+	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
 )
 
@@ -105,8 +106,8 @@ func clientSecretProblem(text string) string {
 	return ""
 }
 
-// apiOAuth maps the providers that are on.
-func (c *Config) apiOAuth() (authapi.OAuthConfig, error) {
+// APIOAuth maps the providers that are on.
+func (c *Config) APIOAuth() (authapi.OAuthConfig, error) {
 	out := authapi.OAuthConfig{RedirectURIs: slices.Clone(c.OAuth.RedirectURIs)}
 	for _, p := range c.oauthOn() {
 		secret, err := p.clientSecret()
@@ -180,7 +181,7 @@ func (v *validator) provider(p oauthProvider) {
 	switch {
 	case p.ClientID == "" && p.ClientSecret == "" && p.ClientSecretFile == "":
 	case p.ClientID != "" && p.ClientSecret == "" && p.ClientSecretFile == "":
-		v.fail(secret, "is missing, and %s is set; %s sets it without writing it down, and %s_file names a file", v.also(p.key+".client_id"), EnvironmentName(secret), secret)
+		v.fail(secret, "is missing, and %s is set; %s sets it without writing it down, and %s_file names a file", v.also(p.key+".client_id"), tomlfile.EnvironmentName(secret), secret)
 	case p.ClientSecret != "" && p.ClientSecretFile != "":
 		v.fail(secret+"_file", "is set together with %s", v.also(secret))
 	case p.ClientID == "" && !named && p.ClientSecret != "":

@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"bytes"
@@ -13,16 +13,16 @@ import (
 
 func TestConfig_PreviousKeys(t *testing.T) {
 	t.Parallel()
-	one, two := NewSecret(), NewSecret()
+	one, two := secret.New(), secret.New()
 	file := filepath.Join(t.TempDir(), "previous")
 	if err := os.WriteFile(file, []byte(one+"\n\n"+two+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cfg, err := LoadConfig(write(t, minimal+"secrets.previous_key_file = \""+file+"\"\n"), secretVariables())
+	cfg, err := Load(write(t, minimal+"secrets.previous_key_file = \""+file+"\"\n"), secretVariables())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if keys, err := cfg.Secrets.keys(); err != nil || len(keys) != 3 || string(keys[1]) == string(keys[2]) {
+	if keys, err := cfg.Secrets.ReadKeys(); err != nil || len(keys) != 3 || string(keys[1]) == string(keys[2]) {
 		t.Errorf("%d keys, %v", len(keys), err)
 	}
 	// What the steps of a rotation leave on the way: the present key in both places, and no previous one at the end.
@@ -30,16 +30,16 @@ func TestConfig_PreviousKeys(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		cfg, err := LoadConfig(write(t, minimal+"secrets.previous_key_file = \""+file+"\"\n"), secretVariables())
-		if keys, problem := cfg.Secrets.keys(); err != nil || problem != nil || len(keys) != 1 {
+		cfg, err := Load(write(t, minimal+"secrets.previous_key_file = \""+file+"\"\n"), secretVariables())
+		if keys, problem := cfg.Secrets.ReadKeys(); err != nil || problem != nil || len(keys) != 1 {
 			t.Errorf("%s file: %d keys, %v, %v", name, len(keys), err, problem)
 		}
-		cfg, err = LoadConfig(write(t, minimal), append(secretVariables(), "SLUICE_SECRETS__PREVIOUS_KEY="+text))
-		if keys, problem := cfg.Secrets.keys(); err != nil || problem != nil || len(keys) != 1 {
+		cfg, err = Load(write(t, minimal), append(secretVariables(), "SLUICE_SECRETS__PREVIOUS_KEY="+text))
+		if keys, problem := cfg.Secrets.ReadKeys(); err != nil || problem != nil || len(keys) != 1 {
 			t.Errorf("%s variable: %d keys, %v, %v", name, len(keys), err, problem)
 		}
 	}
-	if _, err := LoadConfig(write(t, minimal), append(secretVariables(), "SLUICE_SECRETS__PREVIOUS_KEY="+string(cfg.Secrets.Key))); err != nil {
+	if _, err := Load(write(t, minimal), append(secretVariables(), "SLUICE_SECRETS__PREVIOUS_KEY="+string(cfg.Secrets.Key))); err != nil {
 		t.Errorf("the present key as a previous one: %v", err)
 	}
 	var shared string
@@ -59,7 +59,7 @@ func TestConfig_PreviousKeys(t *testing.T) {
 		{"secrets.previous_key_file = \"" + file + ".not\"\n", "read secrets.previous_key_file"},
 		{"secrets.previous_key = \"" + strings.Repeat(one+"\\n", 9) + "\"\n", "may have 8"},
 	} {
-		_, err := LoadConfig(write(t, minimal+test.text), variables)
+		_, err := Load(write(t, minimal+test.text), variables)
 		if err == nil || !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), one) {
 			t.Errorf("got %v, want %s", err, test.want)
 		}
@@ -67,24 +67,24 @@ func TestConfig_PreviousKeys(t *testing.T) {
 }
 
 // decorated is a secret as it comes out of editors, shells and copied settings, with something around it that is no part of it.
-func decorated(secret string) map[string]string {
-	wide := make([]byte, 0, 2*len(secret))
-	for _, c := range []byte(secret) {
+func decorated(hidden string) map[string]string {
+	wide := make([]byte, 0, 2*len(hidden))
+	for _, c := range []byte(hidden) {
 		wide = append(wide, c, 0)
 	}
 	return map[string]string{
-		"quotes": `"` + secret + `"`, "single quotes": "'" + secret + "'\n", "half a quote": secret + `"`, "typographic quotes": "“" + secret + "”",
-		"a comment": "# cluster secret\n" + secret + "\n", "a comment behind": secret + " # ours", "a name": "SLUICE_SECRETS__CLUSTER=" + secret,
-		"YAML": "secret: " + secret, "JSON": `{"secret":"` + secret + `"}`, "two": secret + "\n" + NewSecret(), "two in a line": secret + NewSecret(),
-		"a capital": "S" + secret[1:], "a zero-width space": "\u200b" + secret, "another alphabet": "M\xfcller " + secret,
-		"UTF-16": "\xff\xfe" + string(wide), "UTF-16 without a mark": string(wide), "a NUL": secret + "\x00",
+		"quotes": `"` + hidden + `"`, "single quotes": "'" + hidden + "'\n", "half a quote": hidden + `"`, "typographic quotes": "“" + hidden + "”",
+		"a comment": "# cluster secret\n" + hidden + "\n", "a comment behind": hidden + " # ours", "a name": "SLUICE_SECRETS__CLUSTER=" + hidden,
+		"YAML": "secret: " + hidden, "JSON": `{"secret":"` + hidden + `"}`, "two": hidden + "\n" + secret.New(), "two in a line": hidden + secret.New(),
+		"a capital": "S" + hidden[1:], "a zero-width space": "\u200b" + hidden, "another alphabet": "M\xfcller " + hidden,
+		"UTF-16": "\xff\xfe" + string(wide), "UTF-16 without a mark": string(wide), "a NUL": hidden + "\x00",
 	}
 }
 
 // Each kind of secret is the same with a byte-order mark and line ends of any kind, and refused with anything else around it.
 func TestSecrets_StandAlone(t *testing.T) {
 	t.Parallel()
-	hidden := NewSecret()
+	hidden := secret.New()
 	dir := t.TempDir()
 	file := func(text string) string {
 		t.Helper()
@@ -97,36 +97,36 @@ func TestSecrets_StandAlone(t *testing.T) {
 		}
 		return f.Name()
 	}
-	read := map[string]func(value Secret, file string) error{
-		"secret": func(value Secret, file string) error {
+	read := map[string]func(value secret.Secret, file string) error{
+		"secret": func(value secret.Secret, file string) error {
 			got, err := secret.Read("s", value, file)
 			if want, _ := secret.Material("s", hidden); err == nil && !bytes.Equal(got, want) {
 				return errors.New("another secret")
 			}
 			return err
 		},
-		"token": func(value Secret, file string) error {
+		"token": func(value secret.Secret, file string) error {
 			got, err := GRPCConfig{Token: value, TokenFile: file}.BearerToken()
 			if err == nil && got != hidden {
 				return errors.New("another token")
 			}
 			return err
 		},
-		"tokens": func(value Secret, file string) error {
+		"tokens": func(value secret.Secret, file string) error {
 			got, err := AdminConfig{Token: value, TokenFile: file}.BearerToken()
 			if err == nil && got != hidden {
 				return errors.New("another token")
 			}
 			return err
 		},
-		"previous keys": func(value Secret, file string) error {
+		"previous keys": func(value secret.Secret, file string) error {
 			_, err := SecretsConfig{PreviousKey: value, PreviousKeyFile: file}.previousKeys()
 			return err
 		},
 	}
 	for kind, read := range read {
 		for _, text := range []string{hidden, hidden + "\r\n", "\ufeff" + hidden + "\r\n", " " + hidden + "\u00a0\n\n"} {
-			if err := errors.Join(read(Secret(text), ""), read("", file(text))); err != nil {
+			if err := errors.Join(read(secret.Secret(text), ""), read("", file(text))); err != nil {
 				t.Errorf("%s: %q: %v", kind, text, err)
 			}
 		}
@@ -134,27 +134,27 @@ func TestSecrets_StandAlone(t *testing.T) {
 			if name == "two" && (kind == "tokens" || kind == "previous keys") {
 				continue // a line each
 			}
-			for _, err := range []error{read(Secret(text), ""), read("", file(text))} {
+			for _, err := range []error{read(secret.Secret(text), ""), read("", file(text))} {
 				if err == nil || strings.Contains(err.Error(), hidden[6:]) {
 					t.Errorf("%s: %s: %v", kind, name, err)
 				}
 			}
 		}
 	}
-	converted, err := TextSecret([]byte(`"` + hidden + `"`))
+	converted, err := secret.TextSecret([]byte(`"` + hidden + `"`))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, text := range []string{`"correct horse battery staple and some more of it"`, "“correct horse battery staple and some more of it”", `"` + converted + `"`, "# a comment\n" + converted,
 		"# a comment\ncorrect horse battery staple and some more of it", "correct horse battery staple and some more of it\n# a comment", "#comment\ncorrect horse battery staple and some more of it",
 		"CLUSTER_SECRET=correct horse battery staple and some more of it", "export TOKEN=correct horse battery staple and some more of it"} {
-		if _, err := secret.Read("s", Secret(text), ""); err == nil {
+		if _, err := secret.Read("s", secret.Secret(text), ""); err == nil {
 			t.Errorf("%.12s… is taken", text)
 		}
 	}
 	// What programs write: two lines of base64, and text with signs of all kinds.
 	for _, text := range []string{strings.Repeat("abcdefgh01234567", 4) + "\nABCDEFGH01234567+/==", "#correct horse battery staple, and some more = it"} {
-		if _, err := secret.Read("s", Secret(text), ""); err != nil {
+		if _, err := secret.Read("s", secret.Secret(text), ""); err != nil {
 			t.Errorf("%.12s…: %v", text, err)
 		}
 	}

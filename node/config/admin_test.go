@@ -1,14 +1,16 @@
-package node
+package config
 
 import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"sluice/node/secret"
 )
 
 func TestConfig_AdminListener(t *testing.T) {
 	t.Parallel()
-	token := NewSecret()
+	token := secret.New()
 	for _, test := range []struct{ text, want string }{
 		{"listen = \"unix:/run/sluice/admin.sock\"\nsocket_mode = \"0660\"", ""},
 		{"listen = \"unix:admin.sock\"", ""},
@@ -25,14 +27,14 @@ func TestConfig_AdminListener(t *testing.T) {
 		{"read_token = \"" + token + "\"\ntoken = \"" + token + "\"", "one token has one role"},
 		{"read_token = \"short\"", "admin.read_token: weak secret"},
 	} {
-		cfg, err := LoadConfig(write(t, minimal+"\n[admin]\n"+test.text+"\n"), secretVariables())
+		cfg, err := Load(write(t, minimal+"\n[admin]\n"+test.text+"\n"), secretVariables())
 		switch {
 		case test.want == "" && err != nil:
 			t.Errorf("%s: %v", test.text, err)
 		case test.want != "" && (err == nil || !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), token)):
 			t.Errorf("%s: got %v, want %s", strings.ReplaceAll(test.text, token, "…"), err, test.want)
 		}
-		if path, ok := socketPath(cfg.Admin.Listen); err == nil && ok && !filepath.IsAbs(path) {
+		if path, ok := SocketPath(cfg.Admin.Listen); err == nil && ok && !filepath.IsAbs(path) {
 			t.Errorf("%s: %s is not taken from the file's directory", test.text, path)
 		}
 		if err == nil {

@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"errors"
@@ -14,7 +14,7 @@ import (
 func liveBase(t *testing.T, more string) Config {
 	t.Helper()
 	path := write(t, minimal+more)
-	c, err := LoadConfig(path, append(secretVariables(), "SLUICE_LIMITS__USER__LIMIT=70"))
+	c, err := Load(path, append(secretVariables(), "SLUICE_LIMITS__USER__LIMIT=70"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func TestWithSettings(t *testing.T) {
 	t.Parallel()
 	base := liveBase(t, liveFile)
 	was := fmt.Sprintf("%+v", base.liveValues())
-	live, err := base.withSettings("s.toml", `
+	live, err := base.WithSettings("s.toml", `
 [limits.anonymous]
 limit = 3
 
@@ -68,7 +68,7 @@ rules = [{ methods = ["*"], anonymous = true }]
 	}
 	c := live.Config
 	// A section that is set is whole: what it leaves out is the default, not the file's.
-	if got, want := c.Limits.Anonymous, (RuleConfig{Limit: 3, Window: DefaultConfig().Limits.Anonymous.Window, Algorithm: "sliding_window"}); got != want {
+	if got, want := c.Limits.Anonymous, (RuleConfig{Limit: 3, Window: Default().Limits.Anonymous.Window, Algorithm: "sliding_window"}); got != want {
 		t.Errorf("anonymous %+v, want %+v", got, want)
 	}
 	if c.Limits.User.Limit != 70 || len(c.Limits.Policies) != 0 || len(c.Plans) != 1 || c.Plans["silver"].Window != c.Limits.APIKey.Window {
@@ -80,11 +80,11 @@ rules = [{ methods = ["*"], anonymous = true }]
 	if got := fmt.Sprintf("%+v", base.liveValues()); got != was {
 		t.Errorf("the file's own changed:\n%s\n%s", got, was)
 	}
-	empty, err := base.withSettings("s.toml", "# nothing\n")
+	empty, err := base.WithSettings("s.toml", "# nothing\n")
 	if err != nil || len(empty.Sections) != 0 || !empty.Config.Equal(base) {
 		t.Errorf("empty settings: %v, %+v", err, empty.Sections)
 	}
-	if notes := strings.Join(base.liveNotes([]string{"limits.anonymous", "limits.user", "limits.api_key", "routes"}), "\n"); strings.Count(notes, "\n") != 2 ||
+	if notes := strings.Join(base.LiveNotes([]string{"limits.anonymous", "limits.user", "limits.api_key", "routes"}), "\n"); strings.Count(notes, "\n") != 2 ||
 		!strings.Contains(notes, "limits.user is set at SLUICE_LIMITS__USER__LIMIT") {
 		t.Errorf("notes %q", notes)
 	}
@@ -116,7 +116,7 @@ func TestWithSettings_Mistakes(t *testing.T) {
 		{"[[routes]]\npath = \"/caf\u00e9\"\nrules = [{ methods = [\"GET\"] }]", "s.toml:2:1: routes[0].path: "},
 		{strings.Repeat("#", state.MaxSettingsText+1), "s.toml: the settings are longer than 48 KiB"},
 	} {
-		_, err := base.withSettings("s.toml", test.text)
+		_, err := base.WithSettings("s.toml", test.text)
 		var wrong *ConfigError
 		if !errors.As(err, &wrong) || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%.60q:\ngot  %v\nwant %s", test.text, err, test.want)
@@ -126,13 +126,13 @@ func TestWithSettings_Mistakes(t *testing.T) {
 		}
 	}
 	// What the file has and the settings leave to it can be what does not go: that is told with the file's place.
-	_, err := base.withSettings("s.toml", "[plans.silver]\nlimit = 1\n[scopes]\nresources = [\"things\"]")
+	_, err := base.WithSettings("s.toml", "[plans.silver]\nlimit = 1\n[scopes]\nresources = [\"things\"]")
 	if err == nil || strings.Count(err.Error(), "\n") != 1 || strings.Contains(err.Error(), "s.toml") ||
 		!strings.Contains(err.Error(), base.origins.Mistake("", "").Source) || !strings.Contains(err.Error(), "limits.policies[0].plans[0]") || !strings.Contains(err.Error(), "routes[0].rules[0].scopes[0]") {
 		t.Errorf("got %v", err)
 	}
 	// Several mistakes are all told, in their order.
-	_, err = base.withSettings("s.toml", "http = 1\n[limits.user]\nlimit = -1\nwindow = \"1ms\"")
+	_, err = base.WithSettings("s.toml", "http = 1\n[limits.user]\nlimit = -1\nwindow = \"1ms\"")
 	if err == nil || strings.Count(err.Error(), "\n") != 2 || !strings.HasPrefix(err.Error(), "s.toml:1:1: http") {
 		t.Errorf("got %v", err)
 	}
@@ -141,7 +141,7 @@ func TestWithSettings_Mistakes(t *testing.T) {
 func TestLiveChanges(t *testing.T) {
 	t.Parallel()
 	base := liveBase(t, liveFile)
-	live, err := base.withSettings("s.toml", `
+	live, err := base.WithSettings("s.toml", `
 [limits.anonymous]
 limit = 7
 
@@ -160,7 +160,7 @@ shadow = true
 		t.Fatal(err)
 	}
 	var got []string
-	for _, c := range base.liveChanges(&live.Config) {
+	for _, c := range base.LiveChanges(&live.Config) {
 		got = append(got, c.Text())
 	}
 	want := []string{
@@ -182,11 +182,11 @@ shadow = true
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
-	notes := strings.Join(base.bucketNotes(&live.Config), "\n")
+	notes := strings.Join(base.BucketNotes(&live.Config), "\n")
 	if strings.Count(notes, "\n") != 1 || !strings.Contains(notes, "limits.anonymous counts from nothing") || !strings.Contains(notes, "plans.gold counts from nothing") {
 		t.Errorf("notes %q", notes)
 	}
-	if same := base.liveChanges(&base); len(same) != 0 {
+	if same := base.LiveChanges(&base); len(same) != 0 {
 		t.Errorf("nothing changed, and %+v is told", same)
 	}
 }
@@ -196,9 +196,9 @@ func FuzzWithSettings(f *testing.F) {
 	f.Add("[limits]\npolicies = [{ name = \"a\", by = [\"key\"], limit = 1, window = \"1s\" }]")
 	f.Add("limits.user.limit = 1\nplans = { a = { limit = 1 } }")
 	f.Add("[[routes]]\n[[routes.rules]]\nmethods = []")
-	base := DefaultConfig()
+	base := Default()
 	f.Fuzz(func(t *testing.T, text string) {
-		live, err := base.withSettings("s.toml", text)
+		live, err := base.WithSettings("s.toml", text)
 		if err != nil {
 			var wrong *ConfigError
 			if !errors.As(err, &wrong) || len(wrong.Mistakes) == 0 {
@@ -206,14 +206,14 @@ func FuzzWithSettings(f *testing.F) {
 			}
 			return
 		}
-		api, err := live.Config.apiLive()
+		api, err := live.Config.APILive()
 		if err == nil {
 			err = api.Check()
 		}
 		if err != nil {
 			t.Fatalf("what was checked cannot be used: %v", err)
 		}
-		if again := live.Config.liveChanges(&live.Config); len(again) != 0 {
+		if again := live.Config.LiveChanges(&live.Config); len(again) != 0 {
 			t.Fatalf("not its own: %+v", again)
 		}
 	})

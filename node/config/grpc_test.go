@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"os"
@@ -6,17 +6,19 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"sluice/node/secret"
 )
 
 func TestLoadConfig_GRPC(t *testing.T) {
 	t.Parallel()
-	secret := filepath.Join(t.TempDir(), "grpc.token")
-	if err := os.WriteFile(secret, []byte(NewSecret()+"\n"), 0o600); err != nil {
+	token := filepath.Join(t.TempDir(), "grpc.token")
+	if err := os.WriteFile(token, []byte(secret.New()+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	path := write(t, minimal+`
 grpc.listen = "127.0.0.1:7103"
-grpc.token_file = "`+secret+`"
+grpc.token_file = "`+token+`"
 grpc.max_streams = 7
 gubernator.listen = "127.0.0.1:7104"
 [[limits.policies]]
@@ -34,7 +36,7 @@ domain = "edge"
 entries = [{ key = "remote_address", value = "10.0.0.1" }]
 unlimited = true
 `)
-	cfg, err := LoadConfig(path, secretVariables())
+	cfg, err := Load(path, secretVariables())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +58,7 @@ unlimited = true
 	if notes := strings.Join(cfg.Notes(), "\n"); !strings.Contains(notes, "grpc.listen is :7103") {
 		t.Errorf("notes: %s", notes)
 	}
-	cfg.GRPC.Token = Secret(NewSecret())
+	cfg.GRPC.Token = secret.Secret(secret.New())
 	var shown strings.Builder
 	if err := cfg.Show(&shown); err != nil || strings.Contains(shown.String(), string(cfg.GRPC.Token)) || !strings.Contains(shown.String(), "[grpc]") {
 		t.Errorf("%v; the token, or nothing of it, is in\n%s", err, shown.String())
@@ -88,7 +90,7 @@ func TestLoadConfig_GRPCMistakes(t *testing.T) {
 		{"layers of descriptors", policy + "layers = [\"user\"]\n", "limits.policies[0].layers: means nothing to a policy for descriptors"},
 		{"a name that is there", strings.Replace(policy, `"d"`, `"gubernator"`, 1), "always there"},
 	} {
-		_, err := LoadConfig(write(t, minimal+tt.text), secretVariables())
+		_, err := Load(write(t, minimal+tt.text), secretVariables())
 		if err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v, want %q", tt.name, err, tt.want)
 		}
@@ -100,7 +102,7 @@ func TestLoadConfig_GRPCDocuments(t *testing.T) {
 	t.Parallel()
 	block := regexp.MustCompile("(?s)\n```toml\n(.*?)\n```\n")
 	for _, name := range []string{"envoy.md", "gubernator.md"} {
-		doc, err := os.ReadFile(filepath.Join("..", "docs", name))
+		doc, err := os.ReadFile(filepath.Join("..", "..", "docs", name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -109,7 +111,7 @@ func TestLoadConfig_GRPCDocuments(t *testing.T) {
 			t.Errorf("%s shows none", name)
 		}
 		for _, b := range blocks {
-			if _, err := LoadConfig(write(t, minimal+string(b[1])+"\n"), secretVariables()); err != nil {
+			if _, err := Load(write(t, minimal+string(b[1])+"\n"), secretVariables()); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
 		}

@@ -1,17 +1,18 @@
-package node
+package config
 
 import (
 	"time"
 
 	"sluice/authapi"
 	"sluice/authapi/grpcapi"
+	"sluice/node/tomlfile"
 )
 
-// DefaultConfig is the configuration of an empty file. It is not complete: a node also needs its two secrets and either
+// Default is the configuration of an empty file. It is not complete: a node also needs its two secrets and either
 // InitialMembers or Join.
-func DefaultConfig() Config {
+func Default() Config {
 	perMinute := func(limit int64) RuleConfig {
-		return RuleConfig{Limit: limit, Window: Duration(time.Minute), Algorithm: "sliding_window"}
+		return RuleConfig{Limit: limit, Window: tomlfile.Duration(time.Minute), Algorithm: "sliding_window"}
 	}
 	return Config{
 		Cluster:        "sluice",
@@ -27,42 +28,42 @@ func DefaultConfig() Config {
 		Join:            []string{},
 		HTTP: HTTPConfig{
 			Listen:       ":8080",
-			ReadTimeout:  Duration(5 * time.Second),
-			WriteTimeout: Duration(10 * time.Second),
-			IdleTimeout:  Duration(authapi.DefaultIdleTimeout),
+			ReadTimeout:  tomlfile.Duration(5 * time.Second),
+			WriteTimeout: tomlfile.Duration(10 * time.Second),
+			IdleTimeout:  tomlfile.Duration(authapi.DefaultIdleTimeout),
 			MaxHeader:    authapi.DefaultMaxHeader,
 			MaxConns:     16384,
 			// Most of a node's clients come through a few load balancers, which trusted_proxies exempts; what is left are
 			// people and services that connect by themselves.
 			MaxConnsPerIP: 1024,
-			DrainDelay:    Duration(2 * time.Second),
-			DrainTimeout:  Duration(15 * time.Second),
+			DrainDelay:    tomlfile.Duration(2 * time.Second),
+			DrainTimeout:  tomlfile.Duration(15 * time.Second),
 		},
-		CORS:   CORSConfig{Origins: []string{}, MaxAge: Duration(authapi.DefaultCORSMaxAge)},
+		CORS:   CORSConfig{Origins: []string{}, MaxAge: tomlfile.Duration(authapi.DefaultCORSMaxAge)},
 		Peer:   PeerConfig{Listen: ":7100"},
 		Gossip: GossipConfig{Listen: ":7101"},
 		Admin:  AdminConfig{Listen: "127.0.0.1:7102", SocketMode: "0600", LocalRole: "operate", Tokens: []AdminTokenConfig{}},
 		GRPC:   GRPCConfig{MaxConns: grpcapi.DefaultMaxConns, MaxStreams: grpcapi.DefaultMaxStreams, ResponseHeaders: true},
 		Log:    LogConfig{Level: "info", Format: "json"},
 		Raft: RaftConfig{
-			HeartbeatTimeout:  Duration(time.Second),
-			ElectionTimeout:   Duration(time.Second),
+			HeartbeatTimeout:  tomlfile.Duration(time.Second),
+			ElectionTimeout:   tomlfile.Duration(time.Second),
 			SnapshotThreshold: 8192,
-			SnapshotInterval:  Duration(2 * time.Minute),
+			SnapshotInterval:  tomlfile.Duration(2 * time.Minute),
 			TrailingLogs:      16384,
 		},
 		Tracing: defaultTracing,
 		Storage: StorageConfig{
 			LowFreeBytes: 1 << 30, LowFreePercent: 10,
 			CriticalFreeBytes: 256 << 20, CriticalFreePercent: 4,
-			AppendTimeout: Duration(2 * time.Second),
+			AppendTimeout: tomlfile.Duration(2 * time.Second),
 		},
 		Membership: MembershipConfig{
-			Voter: true, MinVoters: 3, StabilizationTime: Duration(10 * time.Second),
+			Voter: true, MinVoters: 3, StabilizationTime: tomlfile.Duration(10 * time.Second),
 			// Longer than a weekend: a machine that comes back after all finds its place.
-			DeadServerCleanup: Duration(72 * time.Hour),
+			DeadServerCleanup: tomlfile.Duration(72 * time.Hour),
 		},
-		Backup: BackupConfig{Interval: Duration(24 * time.Hour), Keep: 7},
+		Backup: BackupConfig{Interval: tomlfile.Duration(24 * time.Hour), Keep: 7},
 		Limits: LimitsConfig{
 			Anonymous:    perMinute(10),
 			APIKey:       perMinute(100),
@@ -72,21 +73,21 @@ func DefaultConfig() Config {
 			Policies:     []PolicyConfig{},
 			Descriptors:  []DescriptorConfig{},
 			OnIsolation:  "strict",
-			MaxClockSkew: Duration(time.Second),
-			Lease:        Duration(10 * time.Second),
-			DeadAfter:    Duration(15 * time.Second),
+			MaxClockSkew: tomlfile.Duration(time.Second),
+			Lease:        tomlfile.Duration(10 * time.Second),
+			DeadAfter:    tomlfile.Duration(15 * time.Second),
 			MaxBuckets:   1 << 18,
 		},
 		Auth: AuthConfig{
-			TokenTTL:            Duration(time.Hour),
-			RefreshTTL:          Duration(720 * time.Hour),
-			RefreshReuseGrace:   Duration(10 * time.Second),
-			MaxStaleness:        Duration(5 * time.Second),
+			TokenTTL:            tomlfile.Duration(time.Hour),
+			RefreshTTL:          tomlfile.Duration(720 * time.Hour),
+			RefreshReuseGrace:   tomlfile.Duration(10 * time.Second),
+			MaxStaleness:        tomlfile.Duration(5 * time.Second),
 			OnStale:             "refuse",
 			SigningAlgorithm:    "ES256",
-			SigningRotation:     Duration(720 * time.Hour),
+			SigningRotation:     tomlfile.Duration(720 * time.Hour),
 			MaxSessions:         20,
-			AuditRetention:      Duration(2160 * time.Hour),
+			AuditRetention:      tomlfile.Duration(2160 * time.Hour),
 			ImportedKeyPrefixes: []string{},
 			CredentialCache:     true,
 			Argon2:              Argon2Config{MemoryKiB: 19456, Iterations: 2, Parallelism: 1},
@@ -105,16 +106,16 @@ func DefaultConfig() Config {
 	}
 }
 
-// Defaults of the entries of lists, which DefaultConfig cannot show.
+// Defaults of the entries of lists, which Default cannot show.
 const (
-	defaultRouteConnectTimeout = Duration(authapi.DefaultRouteConnectTimeout)
-	defaultRouteTimeout        = Duration(authapi.DefaultRouteTimeout)
+	defaultRouteConnectTimeout = tomlfile.Duration(authapi.DefaultRouteConnectTimeout)
+	defaultRouteTimeout        = tomlfile.Duration(authapi.DefaultRouteTimeout)
 	defaultRouteMaxBodyBytes   = authapi.DefaultRouteMaxBody
 	defaultRouteMaxRequests    = authapi.DefaultRouteMaxRequests
 	defaultRouteRetries        = authapi.DefaultRouteRetries
 	defaultRouteMaxFails       = authapi.DefaultRouteMaxFails
-	defaultRouteEjectTime      = Duration(authapi.DefaultRouteEjectTime)
-	defaultRouteWebSocketIdle  = Duration(authapi.DefaultRouteWebSocketIdle)
+	defaultRouteEjectTime      = tomlfile.Duration(authapi.DefaultRouteEjectTime)
+	defaultRouteWebSocketIdle  = tomlfile.Duration(authapi.DefaultRouteWebSocketIdle)
 	defaultRouteMaxWebSockets  = authapi.DefaultRouteMaxWebSockets
 	defaultRuleCost            = 1
 )

@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	goflag "flag"
@@ -8,11 +8,14 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"sluice/node/secret"
+	"sluice/node/tomlfile"
 )
 
 var updateReference = goflag.Bool("update-reference", false, "write docs/reference.md anew")
 
-const referencePath = "../docs/reference.md"
+const referencePath = "../../docs/reference.md"
 
 var (
 	referenceHeader  = regexp.MustCompile(`^\[\[?([a-z0-9_.]+)\]\]?$`)
@@ -58,9 +61,9 @@ func typeOfSetting(key string) string {
 
 func typeText(typ reflect.Type) string {
 	switch {
-	case typ == reflect.TypeFor[Duration]():
+	case typ == reflect.TypeFor[tomlfile.Duration]():
 		return "duration"
-	case typ == reflect.TypeFor[Secret]():
+	case typ == reflect.TypeFor[secret.Secret]():
 		return "secret"
 	case typ.Kind() == reflect.String:
 		return "text"
@@ -181,6 +184,6 @@ func TestReference_IsOfTheExample(t *testing.T) {
 	}
 	got, err := os.ReadFile(referencePath)
 	if err != nil || string(got) != want {
-		t.Errorf("docs/reference.md is not what the example says (%v): go test ./node -run Reference -update-reference", err)
+		t.Errorf("docs/reference.md is not what the example says (%v): go test ./node/config -run Reference -update-reference", err)
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"fmt"
@@ -10,10 +10,11 @@ import (
 	"strings"
 
 	"sluice/node/backup"
+	"sluice/node/secret"
 )
 
-// secretFileNotes names the files with secrets that every user of the machine can read.
-func (c *Config) secretFileNotes() []string {
+// SecretFileNotes names the files with secrets that every user of the machine can read.
+func (c *Config) SecretFileNotes() []string {
 	files := map[string]string{
 		"secrets.cluster_file": c.Secrets.ClusterFile, "secrets.key_file": c.Secrets.KeyFile, "secrets.previous_key_file": c.Secrets.PreviousKeyFile,
 		"admin.token_file": c.Admin.TokenFile, "admin.read_token_file": c.Admin.ReadTokenFile, "grpc.token_file": c.GRPC.TokenFile,
@@ -23,7 +24,7 @@ func (c *Config) secretFileNotes() []string {
 	if key, err := backup.ReadKeyFile(c.Backup.KeyFile); err == nil && len(key.Identities) > 0 {
 		files["backup.key_file"] = c.Backup.KeyFile
 	}
-	values := map[string]Secret{
+	values := map[string]secret.Secret{
 		"secrets.cluster": c.Secrets.Cluster, "secrets.key": c.Secrets.Key, "secrets.previous_key": c.Secrets.PreviousKey,
 		"admin.token": c.Admin.Token, "admin.read_token": c.Admin.ReadToken, "grpc.token": c.GRPC.Token,
 	}

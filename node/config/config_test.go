@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"bytes"
@@ -17,10 +17,11 @@ import (
 
 	"sluice/authapi"
 	"sluice/limiter"
+	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
 
-const examplePath = "../cluster.example.toml"
+const examplePath = "../../cluster.example.toml"
 
 // exampleText returns the example's text, its commented settings uncommented where all is set.
 func exampleText(t *testing.T, all bool) string {
@@ -52,7 +53,7 @@ func TestExample_IsTheDefault(t *testing.T) {
 		t.Fatalf("read the example: %v, %v", err, mistakes)
 	}
 	got.origins = nil
-	want := DefaultConfig()
+	want := Default()
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("the example and DefaultConfig differ:\n%+v\n%+v", got, want)
 	}
@@ -106,12 +107,12 @@ func TestExample_DecodesStrictlyWithEverySetting(t *testing.T) {
 	if len(missing) > 0 {
 		t.Errorf("settings without a line in cluster.example.toml: %s", strings.Join(missing, ", "))
 	}
-	cfg.Secrets = SecretsConfig{Cluster: Secret(NewSecret()), Key: Secret(NewSecret())}
+	cfg.Secrets = SecretsConfig{Cluster: secret.Secret(secret.New()), Key: secret.Secret(secret.New())}
 	cfg.InitialMembers, cfg.Peer.Advertise = []string{"10.0.0.1:7100"}, "10.0.0.1:7100"
 	acme := cfg.OAuth.Providers["acme"]
 	acme.ClientSecretFile = write(t, "the secret of a client\n") // there is none where the example says
 	cfg.OAuth.Providers["acme"] = acme
-	cfg.Admin.Tokens[0].File = write(t, NewSecret()+"\n")
+	cfg.Admin.Tokens[0].File = write(t, secret.New()+"\n")
 	if err := cfg.resolve(path); err != nil {
 		t.Fatal(err)
 	}
@@ -135,12 +136,12 @@ peer.listen = "127.0.0.1:7100"
 `
 
 func secretVariables() []string {
-	return []string{"SLUICE_SECRETS__CLUSTER=" + NewSecret(), "SLUICE_SECRETS__KEY=" + NewSecret(), "PATH=/bin"}
+	return []string{"SLUICE_SECRETS__CLUSTER=" + secret.New(), "SLUICE_SECRETS__KEY=" + secret.New(), "PATH=/bin"}
 }
 
 func TestLoadConfig_Minimal(t *testing.T) {
 	t.Parallel()
-	cfg, err := LoadConfig(write(t, minimal), secretVariables())
+	cfg, err := Load(write(t, minimal), secretVariables())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -156,11 +157,11 @@ func TestLoadConfig_Minimal(t *testing.T) {
 func TestLoadConfig_SRVNeedsACount(t *testing.T) {
 	t.Parallel()
 	text := "initial_members = [\"srv:_peer._tcp.sluice.example\"]\npeer.listen = \"127.0.0.1:7100\"\n"
-	_, err := LoadConfig(write(t, text), secretVariables())
+	_, err := Load(write(t, text), secretVariables())
 	if err == nil || !strings.Contains(err.Error(), "initial_count: is missing") {
 		t.Errorf("without a count: %v", err)
 	}
-	cfg, err := LoadConfig(write(t, text+"initial_count = 3\n"), secretVariables())
+	cfg, err := Load(write(t, text+"initial_count = 3\n"), secretVariables())
 	if err != nil || cfg.InitialCount != 3 {
 		t.Errorf("with one: %v, %d", err, cfg.InitialCount)
 	}
@@ -171,11 +172,11 @@ func TestLoadConfig_PathsAreRelativeToTheFile(t *testing.T) {
 	path := write(t, minimal+"data_dir = \"data\"\nsecrets.cluster_file = \"c\"\nsecrets.key_file = \"k\"\n")
 	dir := filepath.Dir(path)
 	for _, name := range []string{"c", "k"} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(NewSecret()+"\n"), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(secret.New()+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	cfg, err := LoadConfig(path, nil)
+	cfg, err := Load(path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -183,7 +184,7 @@ func TestLoadConfig_PathsAreRelativeToTheFile(t *testing.T) {
 		t.Errorf("paths: %q %q, want them in %q", cfg.DataDir, cfg.Secrets.ClusterFile, dir)
 	}
 	// A secret by environment takes the place of the file.
-	cfg, err = LoadConfig(path, []string{"SLUICE_SECRETS__KEY=" + NewSecret()})
+	cfg, err = Load(path, []string{"SLUICE_SECRETS__KEY=" + secret.New()})
 	if err != nil || cfg.Secrets.KeyFile != "" {
 		t.Errorf("secret by environment: %v, key_file %q", err, cfg.Secrets.KeyFile)
 	}
@@ -360,7 +361,7 @@ func TestLoadConfig_Mistakes(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
 			path := write(t, minimal+test.text)
-			_, err := LoadConfig(path, secretVariables())
+			_, err := Load(path, secretVariables())
 			var ce *ConfigError
 			if !errors.As(err, &ce) {
 				t.Fatalf("got %v, want a ConfigError", err)
@@ -407,13 +408,13 @@ limit = 1
 path = "/a"
 rules = [{ methods = ["*"] }]
 `
-	cfg, err := LoadConfig(write(t, text), append(secretVariables(),
+	cfg, err := Load(write(t, text), append(secretVariables(),
 		"SLUICE_LIMITS__POLICIES__0__LIMIT=7", "SLUICE_LIMITS__POLICIES__1__BY=key,route", "SLUICE_LIMITS__POLICIES__1__SHADOW=true",
 		"SLUICE_LIMITS__ON_ISOLATION=available", `SLUICE_INITIAL_MEMBERS=127.0.0.1:7100,a:1,b:1,c:1,d:1`))
 	if err != nil {
 		t.Fatal(err)
 	}
-	rule := RuleConfig{Limit: 7, Window: Duration(time.Second), Algorithm: "sliding_window"}
+	rule := RuleConfig{Limit: 7, Window: tomlfile.Duration(time.Second), Algorithm: "sliding_window"}
 	want := PolicyConfig{Name: "p0", By: []string{"key"}, Layers: []string{}, Routes: []string{}, Plans: []string{}, RuleConfig: rule}
 	if got := cfg.Limits.Policies[0]; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
@@ -445,11 +446,11 @@ rules = [{ methods = ["*"] }]
 		t.Errorf("shadow policies exceed nothing:\n%s", notes)
 	}
 	// The whole list by environment.
-	cfg, err = LoadConfig(write(t, text), append(secretVariables(), `SLUICE_LIMITS__POLICIES=[{ name = "x", by = ["address"], limit = 3, window = "1h" }]`))
-	if err != nil || len(cfg.Limits.Policies) != 1 || cfg.Limits.Policies[0].Limit != 3 || cfg.Limits.Policies[0].Window != Duration(time.Hour) {
+	cfg, err = Load(write(t, text), append(secretVariables(), `SLUICE_LIMITS__POLICIES=[{ name = "x", by = ["address"], limit = 3, window = "1h" }]`))
+	if err != nil || len(cfg.Limits.Policies) != 1 || cfg.Limits.Policies[0].Limit != 3 || cfg.Limits.Policies[0].Window != tomlfile.Duration(time.Hour) {
 		t.Errorf("the list by environment: %v %+v", err, cfg.Limits.Policies)
 	}
-	_, err = LoadConfig(write(t, text), append(secretVariables(), `SLUICE_LIMITS__POLICIES=[{ name = "x", by = ["keyy"], limit = 3, window = "1h" }]`))
+	_, err = Load(write(t, text), append(secretVariables(), `SLUICE_LIMITS__POLICIES=[{ name = "x", by = ["keyy"], limit = 3, window = "1h" }]`))
 	if err == nil || !strings.Contains(err.Error(), "SLUICE_LIMITS__POLICIES: limits.policies[0].by[0]: want one of address, key, user, organization, route, check, descriptor, not \"keyy\": did you mean key?") {
 		t.Errorf("a mistake in the environment: %v", err)
 	}
@@ -473,12 +474,12 @@ limit = 0
 window = "1s"
 algorithm = "token_bucket"
 `
-	cfg, err := LoadConfig(write(t, text), append(secretVariables(), "SLUICE_LIMITS__USER__ALGORITHM=token_bucket", "SLUICE_LIMITS__USER__BURST=7"))
+	cfg, err := Load(write(t, text), append(secretVariables(), "SLUICE_LIMITS__USER__ALGORITHM=token_bucket", "SLUICE_LIMITS__USER__BURST=7"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	bucket := func(limit int64, window time.Duration, burst int64) RuleConfig {
-		return RuleConfig{Limit: limit, Window: Duration(window), Algorithm: "token_bucket", Burst: burst}
+		return RuleConfig{Limit: limit, Window: tomlfile.Duration(window), Algorithm: "token_bucket", Burst: burst}
 	}
 	for name, check := range map[string]struct{ got, want RuleConfig }{
 		"anonymous": {cfg.Limits.Anonymous, bucket(10, time.Minute, 10)},
@@ -498,7 +499,7 @@ algorithm = "token_bucket"
 
 func TestLoadConfig_TellsEveryMistake(t *testing.T) {
 	t.Parallel()
-	_, err := LoadConfig(write(t, `nam = "x"
+	_, err := Load(write(t, `nam = "x"
 trusted_proxies = ["x", "y"]
 [auth]
 token_ttl = 5
@@ -521,7 +522,7 @@ window = "1ms"
 // TestLoadConfig_NoTOML shows that a text that cannot be taken apart is told alone: what seems to be missing stands in it.
 func TestLoadConfig_NoTOML(t *testing.T) {
 	t.Parallel()
-	_, err := LoadConfig(write(t, "name = \n"+minimal), nil)
+	_, err := Load(write(t, "name = \n"+minimal), nil)
 	var ce *ConfigError
 	if !errors.As(err, &ce) || len(ce.Mistakes) != 1 || ce.Mistakes[0].Line != 1 {
 		t.Errorf("got %v", err)
@@ -531,7 +532,7 @@ func TestLoadConfig_NoTOML(t *testing.T) {
 func TestSecret_IsNeverShown(t *testing.T) {
 	t.Parallel()
 	const secret = "hunter2-hunter2"
-	cfg := DefaultConfig()
+	cfg := Default()
 	cfg.Secrets.Key = secret
 	cfg.OAuth.Google.ClientSecret = secret
 	var out bytes.Buffer
@@ -561,7 +562,7 @@ func TestSecret_IsNeverShown(t *testing.T) {
 
 func TestConfig_ShowCanBeReadAgain(t *testing.T) {
 	t.Parallel()
-	cfg, err := LoadConfig(write(t, minimal+"[[routes]]\npath = \"/a\"\nrules = [{ methods = [\"*\"] }]\n[plans.pro]\nlimit = 7\n"+manyPolicies(2)), secretVariables())
+	cfg, err := Load(write(t, minimal+"[[routes]]\npath = \"/a\"\nrules = [{ methods = [\"*\"] }]\n[plans.pro]\nlimit = 7\n"+manyPolicies(2)), secretVariables())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -569,7 +570,7 @@ func TestConfig_ShowCanBeReadAgain(t *testing.T) {
 	if err := cfg.Show(&out); err != nil {
 		t.Fatal(err)
 	}
-	again, err := LoadConfig(write(t, out.String()), secretVariables())
+	again, err := Load(write(t, out.String()), secretVariables())
 	if err != nil {
 		t.Fatalf("%v in\n%s", err, out.String())
 	}
@@ -597,14 +598,14 @@ client_secret_file = "acme.secret"
 			t.Fatal(err)
 		}
 	}
-	cfg, err := LoadConfig(path, append(secretVariables(), "SLUICE_OAUTH__PROVIDERS__ACME__CLIENT_SECRET=from the environment",
+	cfg, err := Load(path, append(secretVariables(), "SLUICE_OAUTH__PROVIDERS__ACME__CLIENT_SECRET=from the environment",
 		"SLUICE_OAUTH__PROVIDERS__HUB__KIND=github", "SLUICE_OAUTH__PROVIDERS__HUB__CLIENT_ID=h", "SLUICE_OAUTH__PROVIDERS__HUB__CLIENT_SECRET=s",
 		"SLUICE_OAUTH__PROVIDERS__HUB__AUTH_URL=https://hub.example/a", "SLUICE_OAUTH__PROVIDERS__HUB__TOKEN_URL=https://hub.example/t",
 		"SLUICE_OAUTH__PROVIDERS__HUB__USERINFO_URL=https://hub.example/u"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := cfg.apiOAuth()
+	got, err := cfg.APIOAuth()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -651,7 +652,7 @@ func TestNotes_ProvidersThatDoNotWork(t *testing.T) {
 func TestDuration_Text(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{"90s": "1m30s", "60m": "1h", "1h0m0s": "1h", "0s": "0s", "1500ms": "1.5s", "10m": "10m", "720h": "720h", "1h10m": "1h10m"} {
-		var d Duration
+		var d tomlfile.Duration
 		if err := d.UnmarshalText([]byte(text)); err != nil || d.String() != want {
 			t.Errorf("%s: got %s, %v, want %s", text, d, err, want)
 		}
@@ -667,7 +668,7 @@ func FuzzLoadConfig(f *testing.F) {
 	}
 	names := append(tomlfile.VariableNames(reflect.TypeFor[Config]()), "SLUICE_ROUTES__0__RULES__0__COST", "SLUICE_PLANS__A__LIMIT")
 	f.Fuzz(func(t *testing.T, data []byte, value string) {
-		cfg := DefaultConfig()
+		cfg := Default()
 		cfg.origins = tomlfile.NewOrigins("f")
 		mistakes, _ := cfg.decode("f", data)
 		if len(data) > 0 {

@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"crypto/x509"
@@ -15,6 +15,7 @@ import (
 	"unicode"
 
 	"sluice/authapi"
+	"sluice/node/tomlfile"
 )
 
 // TestRoutes_Gateway reads a route with every setting and one with none, as the API gets them.
@@ -55,7 +56,7 @@ rules = [{ methods = ["*"], anonymous = true }]
 	if err := os.WriteFile(filepath.Join(filepath.Dir(path), "ca.pem"), certificate, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cfg, err := LoadConfig(path, secretVariables())
+	cfg, err := Load(path, secretVariables())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +94,7 @@ rules = [{ methods = ["*"], anonymous = true }]
 	if err := os.WriteFile(filepath.Join(filepath.Dir(path), "ca.pem"), []byte("nothing"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := LoadConfig(path, secretVariables()); err == nil {
+	if _, err := Load(path, secretVariables()); err == nil {
 		t.Error("a file without a certificate was taken")
 	}
 }
@@ -141,7 +142,7 @@ func TestRoutes_Paths(t *testing.T) {
 		"/(users|orders)/[0-9]+": `write "/"`,
 		".*":                     `write "/"`,
 	} {
-		c := DefaultConfig()
+		c := Default()
 		c.Routes = []RouteConfig{{Path: path, Rules: []RouteRuleConfig{{Methods: []string{"*"}, Cost: 1}}}}
 		v := validator{c: &c}
 		v.route(0)
@@ -165,12 +166,12 @@ func TestRoutes_PathsThatPassAreTaken(t *testing.T) {
 	try := func(text string) {
 		t.Helper()
 		for _, path := range []string{"/" + text, "/a" + text, "/a" + text + "b", "/a/" + text + "/b", text} {
-			c := DefaultConfig()
+			c := Default()
 			c.Routes = []RouteConfig{{Path: path, Rules: []RouteRuleConfig{{Methods: []string{"*"}, Cost: 1}}}}
 			for _, kept := range []bool{false, true} {
 				v := validator{c: &c, kept: kept}
 				v.route(0)
-				if slices.ContainsFunc(v.mistakes, func(m Mistake) bool { return m.Key == "routes[0].path" }) {
+				if slices.ContainsFunc(v.mistakes, func(m tomlfile.Mistake) bool { return m.Key == "routes[0].path" }) {
 					continue
 				}
 				passed++
@@ -217,7 +218,7 @@ func TestRoutes_Notes(t *testing.T) {
 		{"case alone", "[[routes]]\npath = \"/shop\"\n" + rules + "[[routes]]\npath = \"/Shop\"\n" + rules, []string{"set case_sensitive"}},
 		{"case that counts", "[[routes]]\npath = \"/shop\"\n" + rules + "[[routes]]\npath = \"/Shop\"\ncase_sensitive = true\n" + rules, nil},
 	} {
-		cfg, err := LoadConfig(write(t, strings.Replace(test.text, "[[", minimal+"[[", 1)), secretVariables())
+		cfg, err := Load(write(t, strings.Replace(test.text, "[[", minimal+"[[", 1)), secretVariables())
 		if err != nil {
 			t.Errorf("%s: %v", test.name, err)
 			continue

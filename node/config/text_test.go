@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"errors"
@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"sluice/node/tomlfile"
 )
 
 // A configuration is read however an editor saves it, and a mistake in it is told in the words of whoever wrote it.
@@ -15,7 +17,7 @@ func TestLoadConfig_Texts(t *testing.T) {
 		"a byte-order mark": "\ufeff" + minimal, "CR": strings.ReplaceAll(minimal, "\n", "\r"), "CRLF": strings.ReplaceAll(minimal, "\n", "\r\n"), "no newline at the end": strings.TrimSpace(minimal),
 		"letters": "# Müller, 東京\n" + minimal,
 	} {
-		if _, err := LoadConfig(write(t, text), secretVariables()); err != nil {
+		if _, err := Load(write(t, text), secretVariables()); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -62,7 +64,7 @@ func TestLoadConfig_Texts(t *testing.T) {
 		{"[http]\ndata_dir = \"/a\"", "http.data_dir: unknown key: it belongs above the first table"},
 		{"[[routes]]\npath = \"/a\"\n[[routes.rules]]\nmethods = [\"*\"]\nupstream = \"http://a\"", "routes[0].rules[0].upstream: unknown key: it belongs to routes, above routes.rules"},
 	} {
-		_, err := LoadConfig(write(t, test.text), secretVariables())
+		_, err := Load(write(t, test.text), secretVariables())
 		var wrong *ConfigError
 		if !errors.As(err, &wrong) || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%q:\ngot  %v\nwant %s", test.text, err, test.want)
@@ -88,12 +90,12 @@ func TestLoadConfig_PathsForAShell(t *testing.T) {
 		{"/var/lib/sluice\u00a0", "U+00A0"}, {"\ufeff/var/lib/sluice", "U+FEFF"}, {"/var\t/lib", "U+0009"},
 	} {
 		for _, key := range []string{"data_dir", "http.tls_cert", "secrets.cluster_file", "backup.dir", "oauth.google.client_secret_file"} {
-			variables := append(secretVariables(), EnvironmentName(key)+"="+test.path)
+			variables := append(secretVariables(), tomlfile.EnvironmentName(key)+"="+test.path)
 			escaped := strings.NewReplacer(`"`, `\"`, "\r", `\r`, "\t", `\t`).Replace(test.path)
 			for where, load := range map[string]func() error{
-				"variable": func() error { _, err := LoadConfig(write(t, minimal), variables); return err },
+				"variable": func() error { _, err := Load(write(t, minimal), variables); return err },
 				"file": func() error {
-					_, err := LoadConfig(write(t, key+" = \""+escaped+"\"\n"+minimal), nil)
+					_, err := Load(write(t, key+" = \""+escaped+"\"\n"+minimal), nil)
 					return err
 				},
 				"command": func() error { _, err := LoadUnchecked(write(t, minimal), variables); return err },
@@ -105,7 +107,7 @@ func TestLoadConfig_PathsForAShell(t *testing.T) {
 			}
 		}
 	}
-	if _, err := LoadConfig(write(t, minimal), append(secretVariables(), "SLUICE_DATA_DIR="+filepath.Join(dir, "Ann's data (1) $x~"))); err != nil {
+	if _, err := Load(write(t, minimal), append(secretVariables(), "SLUICE_DATA_DIR="+filepath.Join(dir, "Ann's data (1) $x~"))); err != nil {
 		t.Errorf("an odd path that is one: %v", err)
 	}
 	if left, err := os.ReadDir("."); err != nil || len(left) > 0 && left[0].Name() == `"` {
@@ -130,7 +132,7 @@ func TestLoadConfig_Variables(t *testing.T) {
 		{"SLUICE_ADMIN_PORT_7102_TCP=tcp://10.0.0.1:7102", "enableServiceLinks: false"},
 	} {
 		variables := append(secretVariables(), test.variable)
-		if _, err := LoadConfig(write(t, minimal), variables); err == nil || !strings.Contains(err.Error(), test.want) {
+		if _, err := Load(write(t, minimal), variables); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: got %v, want %s", test.variable, err, test.want)
 		}
 		_, err := LoadUnchecked(write(t, minimal), variables)

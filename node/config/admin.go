@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"crypto/sha256"
@@ -12,22 +12,22 @@ import (
 	"sluice/node/secret"
 )
 
-// adminRole is what a caller of the admin listener may do. Each role may do what those below it may.
-type adminRole int
+// AdminRole is what a caller of the admin listener may do. Each role may do what those below it may.
+type AdminRole int
 
 // The roles, from the lowest to the highest.
 const (
-	adminOpen    adminRole = iota // anyone who reaches the listener: probes and metrics
-	adminRead                     // look at what is no secret
-	adminOperate                  // change anything, or see what opens something
+	AdminOpen    AdminRole = iota // anyone who reaches the listener: probes and metrics
+	AdminRead                     // look at what is no secret
+	AdminOperate                  // change anything, or see what opens something
 )
 
 // String returns the role's name as the configuration has it.
-func (r adminRole) String() string {
+func (r AdminRole) String() string {
 	switch r {
-	case adminOpen:
+	case AdminOpen:
 		return "none"
-	case adminRead:
+	case AdminRead:
 		return "read"
 	}
 	return "operate"
@@ -36,12 +36,12 @@ func (r adminRole) String() string {
 // maxAdminTokens bounds the tokens of one role: two while one replaces another, and some for several operators.
 const maxAdminTokens = 32
 
-// adminToken is the digest of one token. The zero value is that of a caller without one.
-type adminToken struct {
-	role   adminRole
-	digest [sha256.Size]byte
-	name   string   // "" unless it is one of admin.tokens
-	calls  []string // beside those of the role
+// AdminToken is the digest of one token. The zero value is that of a caller without one.
+type AdminToken struct {
+	Role   AdminRole
+	Digest [sha256.Size]byte
+	Name   string   // "" unless it is one of admin.tokens
+	Calls  []string // beside those of the role
 }
 
 // AdminTokenConfig is one [[admin.tokens]] entry: the token of one operator, or of an application.
@@ -53,14 +53,14 @@ type AdminTokenConfig struct {
 }
 
 // role returns what a token may do beside the single calls.
-func (t AdminTokenConfig) role() adminRole {
+func (t AdminTokenConfig) role() AdminRole {
 	switch {
-	case len(t.Calls) == 0, slices.Contains(t.Calls, adminOperate.String()):
-		return adminOperate
-	case slices.Contains(t.Calls, adminRead.String()):
-		return adminRead
+	case len(t.Calls) == 0, slices.Contains(t.Calls, AdminOperate.String()):
+		return AdminOperate
+	case slices.Contains(t.Calls, AdminRead.String()):
+		return AdminRead
 	}
-	return adminOpen
+	return AdminOpen
 }
 
 // BearerToken is the token that commands present, "" where none is configured: the first one of the role operate, or else
@@ -88,17 +88,17 @@ func firstOf(list []string) string {
 // tokenSetting is where tokens are configured.
 type tokenSetting struct {
 	key, fileKey string
-	value        Secret
+	value        secret.Secret
 	file         string
-	role         adminRole
+	role         AdminRole
 	name         string
 	calls        []string
 }
 
 func (c AdminConfig) tokenSettings() []tokenSetting {
 	list := []tokenSetting{
-		{key: "admin.token", fileKey: "admin.token_file", value: c.Token, file: c.TokenFile, role: adminOperate},
-		{key: "admin.read_token", fileKey: "admin.read_token_file", value: c.ReadToken, file: c.ReadTokenFile, role: adminRead},
+		{key: "admin.token", fileKey: "admin.token_file", value: c.Token, file: c.TokenFile, role: AdminOperate},
+		{key: "admin.read_token", fileKey: "admin.read_token_file", value: c.ReadToken, file: c.ReadTokenFile, role: AdminRead},
 	}
 	for i, t := range c.Tokens {
 		key := fmt.Sprintf("admin.tokens[%d]", i)
@@ -119,20 +119,20 @@ func (t tokenSetting) read() ([]string, error) {
 	}
 	tokens, err := secret.ReadLines(t.key, t.value, t.file, maxAdminTokens)
 	if err == nil && len(tokens) == 0 {
-		return nil, fmt.Errorf("%s: %w: it is empty", t.key, ErrWeakSecret)
+		return nil, fmt.Errorf("%s: %w: it is empty", t.key, secret.ErrWeakSecret)
 	}
 	return tokens, err
 }
 
-// tokens reads all that a configuration names.
-func (c AdminConfig) tokens() (tokens []adminToken, err error) {
+// ReadTokens reads all that a configuration names.
+func (c AdminConfig) ReadTokens() (tokens []AdminToken, err error) {
 	for _, t := range c.tokenSettings() {
 		list, err := t.read()
 		if err != nil {
 			return nil, err
 		}
 		for _, token := range list {
-			tokens = append(tokens, adminToken{role: t.role, digest: sha256.Sum256([]byte(token)), name: t.name, calls: t.calls})
+			tokens = append(tokens, AdminToken{Role: t.role, Digest: sha256.Sum256([]byte(token)), Name: t.name, Calls: t.calls})
 		}
 	}
 	return tokens, nil
@@ -144,8 +144,8 @@ const socketPrefix = "unix:"
 // maxSocketPath is how long the path of a Unix socket may be, in bytes (sockaddr_un).
 const maxSocketPath = 107
 
-// socketPath is the path of a Unix socket in an admin.listen.
-func socketPath(address string) (path string, ok bool) {
+// SocketPath is the path of a Unix socket in an admin.listen.
+func SocketPath(address string) (path string, ok bool) {
 	return strings.CutPrefix(address, socketPrefix)
 }
 
@@ -165,7 +165,7 @@ func (v *validator) admin() {
 			v.fail("admin.client_ca", "%v", err)
 		}
 	}
-	if path, ok := socketPath(a.Listen); ok {
+	if path, ok := SocketPath(a.Listen); ok {
 		switch {
 		case path == "" || path == "/" || path[0] == '@' || strings.HasSuffix(path, "/"):
 			v.fail("admin.listen", `want "unix:" and the path of a file, not %s`, logging.Quote(a.Listen))
@@ -220,8 +220,8 @@ var operatorNames = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@+-]{0,63}$`)
 
 // namedTokens checks admin.tokens, but for what is in the files.
 func (v *validator) namedTokens() {
-	known := map[string]bool{adminRead.String(): true, adminOperate.String(): true}
-	for _, call := range adminCalls() {
+	known := map[string]bool{AdminRead.String(): true, AdminOperate.String(): true}
+	for _, call := range AdminCalls() {
 		known[call] = true
 	}
 	for i, t := range v.c.Admin.Tokens {
@@ -240,8 +240,8 @@ func (v *validator) namedTokens() {
 	}
 }
 
-// adminCalls returns the calls that admin.tokens may name. A test of the admin listener compares them with its routes.
-func adminCalls() []string {
+// AdminCalls returns the calls that admin.tokens may name. A test of the admin listener compares them with its routes.
+func AdminCalls() []string {
 	return []string{
 		"GET /livez",
 		"GET /readyz",

@@ -1,4 +1,8 @@
-package node
+// Package config reads, checks and shows a node's configuration.
+//
+// Start with [Config] and [Load]. [Config.Validate] reports all mistakes at once. [Config.WithSettings] lays the settings that
+// change live over a node's own, and [Config.API] translates the result for package authapi.
+package config
 
 import (
 	"cmp"
@@ -86,24 +90,24 @@ func (c IdentityHeadersConfig) names() authapi.IdentityHeaders {
 
 // HTTPConfig is the public listener.
 type HTTPConfig struct {
-	Listen        string   `toml:"listen"`
-	ReadTimeout   Duration `toml:"read_timeout"`
-	WriteTimeout  Duration `toml:"write_timeout"`
-	IdleTimeout   Duration `toml:"idle_timeout"`
-	MaxConns      int      `toml:"max_connections"`
-	MaxConnsPerIP int      `toml:"max_connections_per_address"`
-	MaxHeader     int      `toml:"max_header_bytes"` // of a request's first line and headers
-	ProxyProtocol bool     `toml:"proxy_protocol"`   // connections of trusted proxies begin with a PROXY header
-	TLSCert       string   `toml:"tls_cert"`         // PEM, with the chain; "" with TLSKey: plain HTTP
-	TLSKey        string   `toml:"tls_key"`          // PEM
-	DrainDelay    Duration `toml:"drain_delay"`      // between "not ready" and refusing new connections
-	DrainTimeout  Duration `toml:"drain_timeout"`    // for requests in flight
+	Listen        string            `toml:"listen"`
+	ReadTimeout   tomlfile.Duration `toml:"read_timeout"`
+	WriteTimeout  tomlfile.Duration `toml:"write_timeout"`
+	IdleTimeout   tomlfile.Duration `toml:"idle_timeout"`
+	MaxConns      int               `toml:"max_connections"`
+	MaxConnsPerIP int               `toml:"max_connections_per_address"`
+	MaxHeader     int               `toml:"max_header_bytes"` // of a request's first line and headers
+	ProxyProtocol bool              `toml:"proxy_protocol"`   // connections of trusted proxies begin with a PROXY header
+	TLSCert       string            `toml:"tls_cert"`         // PEM, with the chain; "" with TLSKey: plain HTTP
+	TLSKey        string            `toml:"tls_key"`          // PEM
+	DrainDelay    tomlfile.Duration `toml:"drain_delay"`      // between "not ready" and refusing new connections
+	DrainTimeout  tomlfile.Duration `toml:"drain_timeout"`    // for requests in flight
 }
 
 // CORSConfig says which web pages may call the API from a browser.
 type CORSConfig struct {
-	Origins []string `toml:"origins"` // "https://app.example.com", compared whole
-	MaxAge  Duration `toml:"max_age"`
+	Origins []string          `toml:"origins"` // "https://app.example.com", compared whole
+	MaxAge  tomlfile.Duration `toml:"max_age"`
 }
 
 // PeerConfig is the listener for Raft and forwarded writes, mutual TLS.
@@ -134,10 +138,10 @@ type AdminConfig struct {
 	LocalRole string `toml:"local_role"`
 	// Tokens of the roles operate and read, one a line, the first of which is the one that commands present. From a file or the
 	// value itself, never both. Calls from elsewhere than this machine need one.
-	TokenFile     string `toml:"token_file"`
-	Token         Secret `toml:"token"`
-	ReadTokenFile string `toml:"read_token_file"`
-	ReadToken     Secret `toml:"read_token"`
+	TokenFile     string        `toml:"token_file"`
+	Token         secret.Secret `toml:"token"`
+	ReadTokenFile string        `toml:"read_token_file"`
+	ReadToken     secret.Secret `toml:"read_token"`
 	// Tokens are those of single operators and applications.
 	Tokens []AdminTokenConfig `toml:"tokens"`
 }
@@ -150,11 +154,11 @@ type GRPCConfig struct {
 	TLSKey   string `toml:"tls_key"`   // PEM
 	ClientCA string `toml:"client_ca"` // PEM; callers need a certificate of one of these. "": none
 	// From a file or the value itself, never both; neither: callers need no token.
-	TokenFile       string `toml:"token_file"`
-	Token           Secret `toml:"token"`
-	MaxConns        int    `toml:"max_connections"`
-	MaxStreams      int    `toml:"max_streams"`      // calls at once of one connection
-	ResponseHeaders bool   `toml:"response_headers"` // the rate-limit service tells Envoy the limit headers
+	TokenFile       string        `toml:"token_file"`
+	Token           secret.Secret `toml:"token"`
+	MaxConns        int           `toml:"max_connections"`
+	MaxStreams      int           `toml:"max_streams"`      // calls at once of one connection
+	ResponseHeaders bool          `toml:"response_headers"` // the rate-limit service tells Envoy the limit headers
 }
 
 // BearerToken is the token as callers present it, "" where none is configured. It reads the file that the configuration
@@ -191,13 +195,13 @@ type DescriptorEntryConfig struct {
 
 // SecretsConfig says where the two secrets come from; a file or the value itself (by environment), never both.
 type SecretsConfig struct {
-	ClusterFile string `toml:"cluster_file"` // the cluster secret: who holds it is a peer
-	Cluster     Secret `toml:"cluster"`
-	KeyFile     string `toml:"key_file"` // the key for secrets at rest; the same on every node
-	Key         Secret `toml:"key"`
+	ClusterFile string        `toml:"cluster_file"` // the cluster secret: who holds it is a peer
+	Cluster     secret.Secret `toml:"cluster"`
+	KeyFile     string        `toml:"key_file"` // the key for secrets at rest; the same on every node
+	Key         secret.Secret `toml:"key"`
 	// Further keys for secrets at rest, one a line, which open what was sealed before a rotation, or before this one is used.
-	PreviousKeyFile string `toml:"previous_key_file"`
-	PreviousKey     Secret `toml:"previous_key"`
+	PreviousKeyFile string        `toml:"previous_key_file"`
+	PreviousKey     secret.Secret `toml:"previous_key"`
 }
 
 // LogConfig steers the log on standard error.
@@ -208,11 +212,11 @@ type LogConfig struct {
 
 // RaftConfig tunes consensus.
 type RaftConfig struct {
-	HeartbeatTimeout  Duration `toml:"heartbeat_timeout"`
-	ElectionTimeout   Duration `toml:"election_timeout"`
-	SnapshotThreshold uint64   `toml:"snapshot_threshold"`
-	SnapshotInterval  Duration `toml:"snapshot_interval"`
-	TrailingLogs      uint64   `toml:"trailing_logs"`
+	HeartbeatTimeout  tomlfile.Duration `toml:"heartbeat_timeout"`
+	ElectionTimeout   tomlfile.Duration `toml:"election_timeout"`
+	SnapshotThreshold uint64            `toml:"snapshot_threshold"`
+	SnapshotInterval  tomlfile.Duration `toml:"snapshot_interval"`
+	TrailingLogs      uint64            `toml:"trailing_logs"`
 }
 
 // StorageConfig says when a disk is too full, and when it takes too long.
@@ -224,31 +228,31 @@ type StorageConfig struct {
 	CriticalFreeBytes   int64 `toml:"critical_free_bytes"`
 	CriticalFreePercent int   `toml:"critical_free_percent"`
 	// AppendTimeout is how long one write of the Raft log may take until this node gives up leading.
-	AppendTimeout Duration `toml:"append_timeout"`
+	AppendTimeout tomlfile.Duration `toml:"append_timeout"`
 }
 
 // MembershipConfig says who votes, and when the leader removes a member by itself.
 type MembershipConfig struct {
-	Voter             bool     `toml:"voter"`               // false: a node that joins listens and limits, without a vote
-	MinVoters         int      `toml:"min_voters"`          // what nobody goes below without --force, and the leader never
-	StabilizationTime Duration `toml:"stabilization_time"`  // for how long a node that joined answers before it votes
-	DeadServerCleanup Duration `toml:"dead_server_cleanup"` // after how long a dead member is removed; 0: never
+	Voter             bool              `toml:"voter"`               // false: a node that joins listens and limits, without a vote
+	MinVoters         int               `toml:"min_voters"`          // what nobody goes below without --force, and the leader never
+	StabilizationTime tomlfile.Duration `toml:"stabilization_time"`  // for how long a node that joined answers before it votes
+	DeadServerCleanup tomlfile.Duration `toml:"dead_server_cleanup"` // after how long a dead member is removed; 0: never
 }
 
 // BackupConfig is the schedule of this node's backups, and whom all its backups are encrypted for.
 type BackupConfig struct {
-	Dir      string   `toml:"dir"` // "": none by itself
-	Interval Duration `toml:"interval"`
-	Keep     int      `toml:"keep"`     // of this node's in Dir
-	KeyFile  string   `toml:"key_file"` // age keys; "": not encrypted
+	Dir      string            `toml:"dir"` // "": none by itself
+	Interval tomlfile.Duration `toml:"interval"`
+	Keep     int               `toml:"keep"`     // of this node's in Dir
+	KeyFile  string            `toml:"key_file"` // age keys; "": not encrypted
 }
 
 // RuleConfig is one limit.
 type RuleConfig struct {
-	Limit     int64    `toml:"limit"`
-	Window    Duration `toml:"window"`
-	Algorithm string   `toml:"algorithm"` // "sliding_window", "fixed_window" or "token_bucket"
-	Burst     int64    `toml:"burst"`     // what a token bucket holds when full; 0: its limit, and of the others nothing else
+	Limit     int64             `toml:"limit"`
+	Window    tomlfile.Duration `toml:"window"`
+	Algorithm string            `toml:"algorithm"` // "sliding_window", "fixed_window" or "token_bucket"
+	Burst     int64             `toml:"burst"`     // what a token bucket holds when full; 0: its limit, and of the others nothing else
 }
 
 // PolicyConfig is one [[limits.policies]] entry: a limit on top of the layers' own.
@@ -272,25 +276,25 @@ type LimitsConfig struct {
 	Policies     []PolicyConfig     `toml:"policies"`
 	Descriptors  []DescriptorConfig `toml:"descriptors"`
 	OnIsolation  string             `toml:"on_isolation"` // "strict" (default) or "available"
-	MaxClockSkew Duration           `toml:"max_clock_skew"`
-	Lease        Duration           `toml:"lease"`      // how far ahead of the leader's clock the horizon is set
-	DeadAfter    Duration           `toml:"dead_after"` // a node silent for so long loses its share
+	MaxClockSkew tomlfile.Duration  `toml:"max_clock_skew"`
+	Lease        tomlfile.Duration  `toml:"lease"`      // how far ahead of the leader's clock the horizon is set
+	DeadAfter    tomlfile.Duration  `toml:"dead_after"` // a node silent for so long loses its share
 	MaxBuckets   int                `toml:"max_buckets"`
 	DebugHeader  bool               `toml:"debug_header"` // responses say whether their decision waited for a message
 }
 
 // AuthConfig steers tokens, sessions and passwords.
 type AuthConfig struct {
-	TokenTTL          Duration `toml:"token_ttl"`
-	RefreshTTL        Duration `toml:"refresh_ttl"`
-	RefreshReuseGrace Duration `toml:"refresh_reuse_grace"`
-	MaxStaleness      Duration `toml:"max_staleness"`
-	OnStale           string   `toml:"on_stale"` // "refuse" (default) or "serve"
-	SigningAlgorithm  string   `toml:"signing_algorithm"`
-	SigningRotation   Duration `toml:"signing_rotation"`
-	MaxSessions       int      `toml:"max_sessions"`
-	CookieSessions    bool     `toml:"cookie_sessions"`
-	AuditRetention    Duration `toml:"audit_retention"`
+	TokenTTL          tomlfile.Duration `toml:"token_ttl"`
+	RefreshTTL        tomlfile.Duration `toml:"refresh_ttl"`
+	RefreshReuseGrace tomlfile.Duration `toml:"refresh_reuse_grace"`
+	MaxStaleness      tomlfile.Duration `toml:"max_staleness"`
+	OnStale           string            `toml:"on_stale"` // "refuse" (default) or "serve"
+	SigningAlgorithm  string            `toml:"signing_algorithm"`
+	SigningRotation   tomlfile.Duration `toml:"signing_rotation"`
+	MaxSessions       int               `toml:"max_sessions"`
+	CookieSessions    bool              `toml:"cookie_sessions"`
+	AuditRetention    tomlfile.Duration `toml:"audit_retention"`
 	// ImportedKeyPrefixes is how keys of other programs begin that were imported by their hash.
 	ImportedKeyPrefixes []string     `toml:"imported_key_prefixes"`
 	CredentialCache     bool         `toml:"credential_cache"` // false for measurements
@@ -316,16 +320,16 @@ type OAuthConfig struct {
 
 // ProviderConfig is one OAuth provider; off while ClientID is "". Empty URLs mean the built-in ones.
 type ProviderConfig struct {
-	ClientID         string   `toml:"client_id"`
-	ClientSecret     Secret   `toml:"client_secret"`
-	ClientSecretFile string   `toml:"client_secret_file"` // in its place
-	Issuer           string   `toml:"issuer"`
-	PreviousIssuers  []string `toml:"previous_issuers"` // other names of the same issuer
-	AuthURL          string   `toml:"auth_url"`
-	TokenURL         string   `toml:"token_url"`
-	UserInfoURL      string   `toml:"userinfo_url"`
-	JWKSURL          string   `toml:"jwks_url"`
-	Scopes           []string `toml:"scopes"`
+	ClientID         string        `toml:"client_id"`
+	ClientSecret     secret.Secret `toml:"client_secret"`
+	ClientSecretFile string        `toml:"client_secret_file"` // in its place
+	Issuer           string        `toml:"issuer"`
+	PreviousIssuers  []string      `toml:"previous_issuers"` // other names of the same issuer
+	AuthURL          string        `toml:"auth_url"`
+	TokenURL         string        `toml:"token_url"`
+	UserInfoURL      string        `toml:"userinfo_url"`
+	JWKSURL          string        `toml:"jwks_url"`
+	Scopes           []string      `toml:"scopes"`
 }
 
 // NamedProviderConfig is one [oauth.providers.<name>]: nothing about it is built in.
@@ -354,31 +358,31 @@ type RouteConfig struct {
 	Upstream    string   `toml:"upstream"`
 	Upstreams   []string `toml:"upstreams"` // several in place of one, in turn
 
-	UpstreamCAFile string          `toml:"upstream_ca_file"` // PEM; "": the system's
-	StripPrefix    bool            `toml:"strip_prefix"`
-	PreserveHost   bool            `toml:"preserve_host"` // the client's Host goes to upstreams
-	ConnectTimeout Duration        `toml:"connect_timeout"`
-	Timeout        Duration        `toml:"timeout"`      // until the answer's header
-	IdleTimeout    Duration        `toml:"idle_timeout"` // 0: timeout
-	MaxBodyBytes   int64           `toml:"max_body_bytes"`
-	MaxAnswerBytes int64           `toml:"max_answer_bytes"` // 0: any
-	MaxRequests    int             `toml:"max_requests"`     // at once, to each upstream
-	Retries        int             `toml:"retries"`
-	MaxFails       int             `toml:"max_fails"` // in a row, until an upstream is left out
-	EjectTime      Duration        `toml:"eject_time"`
-	WebSocket      bool            `toml:"websocket"`
-	WebSocketIdle  Duration        `toml:"websocket_idle_timeout"`
-	MaxWebSockets  int             `toml:"max_websockets"`
-	CORS           RouteCORSConfig `toml:"cors"`
+	UpstreamCAFile string            `toml:"upstream_ca_file"` // PEM; "": the system's
+	StripPrefix    bool              `toml:"strip_prefix"`
+	PreserveHost   bool              `toml:"preserve_host"` // the client's Host goes to upstreams
+	ConnectTimeout tomlfile.Duration `toml:"connect_timeout"`
+	Timeout        tomlfile.Duration `toml:"timeout"`      // until the answer's header
+	IdleTimeout    tomlfile.Duration `toml:"idle_timeout"` // 0: timeout
+	MaxBodyBytes   int64             `toml:"max_body_bytes"`
+	MaxAnswerBytes int64             `toml:"max_answer_bytes"` // 0: any
+	MaxRequests    int               `toml:"max_requests"`     // at once, to each upstream
+	Retries        int               `toml:"retries"`
+	MaxFails       int               `toml:"max_fails"` // in a row, until an upstream is left out
+	EjectTime      tomlfile.Duration `toml:"eject_time"`
+	WebSocket      bool              `toml:"websocket"`
+	WebSocketIdle  tomlfile.Duration `toml:"websocket_idle_timeout"`
+	MaxWebSockets  int               `toml:"max_websockets"`
+	CORS           RouteCORSConfig   `toml:"cors"`
 }
 
 // RouteCORSConfig says which web pages may call a gateway route, in place of its upstreams. Without origins those answer for themselves.
 type RouteCORSConfig struct {
-	Origins     []string `toml:"origins"`
-	Headers     []string `toml:"headers"` // of requests, besides those that the API takes
-	Expose      []string `toml:"expose"`  // of answers, besides those that Sluice sets
-	Credentials bool     `toml:"credentials"`
-	MaxAge      Duration `toml:"max_age"`
+	Origins     []string          `toml:"origins"`
+	Headers     []string          `toml:"headers"` // of requests, besides those that the API takes
+	Expose      []string          `toml:"expose"`  // of answers, besides those that Sluice sets
+	Credentials bool              `toml:"credentials"`
+	MaxAge      tomlfile.Duration `toml:"max_age"`
 }
 
 // gateway says whether requests go on to upstreams.
@@ -392,8 +396,8 @@ type RouteRuleConfig struct {
 	Cost      int64    `toml:"cost"`
 }
 
-// level returns the configured level, or info if it is unknown.
-func (c LogConfig) level() slog.Level {
+// SlogLevel returns the configured level, or info if it is unknown.
+func (c LogConfig) SlogLevel() slog.Level {
 	var level slog.Level
 	if level.UnmarshalText([]byte(c.Level)) != nil {
 		return slog.LevelInfo
@@ -401,8 +405,8 @@ func (c LogConfig) level() slog.Level {
 	return level
 }
 
-// marks are the free bytes below which a volume of a size is low and critical.
-func (c *StorageConfig) marks(size int64) (low, critical int64) {
+// Marks are the free bytes below which a volume of a size is low and critical.
+func (c *StorageConfig) Marks(size int64) (low, critical int64) {
 	return spaceMark(c.LowFreeBytes, c.LowFreePercent, size), spaceMark(c.CriticalFreeBytes, c.CriticalFreePercent, size)
 }
 
@@ -415,14 +419,14 @@ func spaceMark(bytes int64, percent int, size int64) int64 {
 	return min(bytes, size/100*int64(percent))
 }
 
-// maxVoters bounds the voters of the Raft configuration, which rides in every one of its entries and snapshots.
-const maxVoters = 7
+// MaxVoters bounds the voters of the Raft configuration, which rides in every one of its entries and snapshots.
+const MaxVoters = 7
 
-// maxServers bounds the members of a cluster, with or without a vote.
-const maxServers = 27
+// MaxServers bounds the members of a cluster, with or without a vote.
+const MaxServers = 27
 
 // srvPrefix begins an entry that names an SRV record. No URL: it has no path, no user and no port, which is the record's.
 const srvPrefix = "srv:"
 
-// srvName is the record that an entry names, ok where it names one.
-func srvName(entry string) (name string, ok bool) { return strings.CutPrefix(entry, srvPrefix) }
+// SRVName is the record that an entry names, ok where it names one.
+func SRVName(entry string) (name string, ok bool) { return strings.CutPrefix(entry, srvPrefix) }

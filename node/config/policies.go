@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"cmp"
@@ -56,7 +56,7 @@ func (c Config) Notes() []string {
 	notes = append(notes, c.providerNotes()...)
 	notes = append(notes, c.openNotes()...)
 	notes = append(notes, c.routeNotes()...)
-	notes = append(notes, c.secretFileNotes()...)
+	notes = append(notes, c.SecretFileNotes()...)
 	if c.Limits.OnIsolation != "available" {
 		return notes
 	}

@@ -1,10 +1,12 @@
-package node
+package config
 
 import (
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"sluice/node/secret"
 )
 
 // Files with secrets that every user can read are named; those that a group can read, or that lie in a closed directory, are not.
@@ -37,11 +39,11 @@ func TestSecretFileNotes(t *testing.T) {
 		t.Skip("the directory for temporary files is closed to others")
 	}
 	config := func(mode os.FileMode, dir string) string {
-		return minimal + "secrets.cluster_file = '" + file(dir, NewSecret(), mode) + "'\nsecrets.key_file = '" + file(dir, NewSecret(), mode) +
-			"'\nadmin.token_file = '" + file(dir, NewSecret(), mode) + "'\n"
+		return minimal + "secrets.cluster_file = '" + file(dir, secret.New(), mode) + "'\nsecrets.key_file = '" + file(dir, secret.New(), mode) +
+			"'\nadmin.token_file = '" + file(dir, secret.New(), mode) + "'\n"
 	}
 	link := filepath.Join(open, "link")
-	if err := os.Symlink(file(open, NewSecret(), 0o604), link); err != nil {
+	if err := os.Symlink(file(open, secret.New(), 0o604), link); err != nil {
 		t.Fatal(err)
 	}
 	for _, test := range []struct {
@@ -52,16 +54,16 @@ func TestSecretFileNotes(t *testing.T) {
 		{"a group's", file(open, config(0o640, open), 0o644), nil},
 		{"in a closed directory", file(open, config(0o644, closed), 0o644), nil},
 		{"everybody's", file(open, config(0o644, open), 0o644), []string{"admin.token_file: ", "secrets.cluster_file: ", "secrets.key_file: "}},
-		{"behind a link", file(open, minimal+"secrets.cluster_file = '"+link+"'\nsecrets.key_file = '"+file(open, NewSecret(), 0o600)+"'\n", 0o644), []string{"secrets.cluster_file: "}},
-		{"in the configuration itself", file(open, minimal+"secrets.cluster = '"+NewSecret()+"'\nsecrets.key = '"+NewSecret()+"'\n", 0o644), []string{"secrets.cluster: "}},
-		{"in a configuration that is closed", file(open, minimal+"secrets.cluster = '"+NewSecret()+"'\nsecrets.key = '"+NewSecret()+"'\n", 0o640), nil},
+		{"behind a link", file(open, minimal+"secrets.cluster_file = '"+link+"'\nsecrets.key_file = '"+file(open, secret.New(), 0o600)+"'\n", 0o644), []string{"secrets.cluster_file: "}},
+		{"in the configuration itself", file(open, minimal+"secrets.cluster = '"+secret.New()+"'\nsecrets.key = '"+secret.New()+"'\n", 0o644), []string{"secrets.cluster: "}},
+		{"in a configuration that is closed", file(open, minimal+"secrets.cluster = '"+secret.New()+"'\nsecrets.key = '"+secret.New()+"'\n", 0o640), nil},
 	} {
-		cfg, err := LoadConfig(test.path, nil)
+		cfg, err := Load(test.path, nil)
 		if err != nil {
 			t.Errorf("%s: %v", test.name, err)
 			continue
 		}
-		notes := cfg.secretFileNotes()
+		notes := cfg.SecretFileNotes()
 		if len(notes) != len(test.want) {
 			t.Errorf("%s: %q, want %q", test.name, notes, test.want)
 			continue

@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"sluice/authapi"
+	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
 
@@ -20,7 +21,7 @@ const maxConfigBytes = 4 << 20
 
 // ConfigError tells everything that is wrong with a configuration, in the order of the file.
 type ConfigError struct {
-	Mistakes []Mistake
+	Mistakes []tomlfile.Mistake
 }
 
 // Error is one line per mistake.
@@ -32,13 +33,13 @@ func (e *ConfigError) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// LoadConfig reads the file, applies the overrides of environ (as os.Environ gives them) and checks the result. path ""
+// Load reads the file, applies the overrides of environ (as os.Environ gives them) and checks the result. path ""
 // reads no file. Relative paths in the file are taken from the file's directory, those from the environment from the
 // working directory; the Config has them absolute.
 //
 // A mistake in the configuration is a *ConfigError with every mistake that can be told; any other error means that the
 // file could not be read.
-func LoadConfig(path string, environ []string) (Config, error) {
+func Load(path string, environ []string) (Config, error) {
 	cfg, mistakes, err := readConfig(path, environ)
 	if err != nil {
 		return Config{}, err
@@ -57,7 +58,7 @@ func LoadConfig(path string, environ []string) (Config, error) {
 		}
 	}
 	if len(mistakes) > 0 {
-		slices.SortStableFunc(mistakes, func(a, b Mistake) int {
+		slices.SortStableFunc(mistakes, func(a, b tomlfile.Mistake) int {
 			return cmp.Or(cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column), cmp.Compare(a.Source, b.Source))
 		})
 		return Config{}, &ConfigError{Mistakes: mistakes}
@@ -65,7 +66,7 @@ func LoadConfig(path string, environ []string) (Config, error) {
 	return cfg, nil
 }
 
-// LoadUnchecked is LoadConfig for who only has to find the node: it checks that every setting is one and of its kind, and nothing of
+// LoadUnchecked is Load for who only has to find the node: it checks that every setting is one and of its kind, and nothing of
 // what the values mean, such as secrets, which may be handed to the node by other ways and be nobody else's to read.
 func LoadUnchecked(path string, environ []string) (Config, error) {
 	cfg, mistakes, err := readConfig(path, environ)
@@ -86,16 +87,16 @@ func LoadIdentity(path string, environ []string) (cluster, dataDirectory string,
 		return "", "", err
 	}
 	if cfg.DataDir == "" {
-		return "", "", &ConfigError{Mistakes: []Mistake{cfg.origins.Mistake("data_dir", "is missing")}}
+		return "", "", &ConfigError{Mistakes: []tomlfile.Mistake{cfg.origins.Mistake("data_dir", "is missing")}}
 	}
 	return cfg.Cluster, cfg.DataDir, nil
 }
 
-// readConfig is LoadConfig without the check of what the values mean.
-func readConfig(path string, environ []string) (Config, []Mistake, error) {
-	cfg := DefaultConfig()
+// readConfig is Load without the check of what the values mean.
+func readConfig(path string, environ []string) (Config, []tomlfile.Mistake, error) {
+	cfg := Default()
 	cfg.origins = tomlfile.NewOrigins(path)
-	var mistakes []Mistake
+	var mistakes []tomlfile.Mistake
 	if path != "" {
 		data, err := os.ReadFile(path)
 		if err != nil {
@@ -114,15 +115,15 @@ func readConfig(path string, environ []string) (Config, []Mistake, error) {
 }
 
 // decode sets what data, a TOML document, sets. readable is false where it is none.
-func (c *Config) decode(path string, data []byte) (mistakes []Mistake, readable bool) {
+func (c *Config) decode(path string, data []byte) (mistakes []tomlfile.Mistake, readable bool) {
 	if len(data) > maxConfigBytes {
-		return []Mistake{{Source: path, Message: fmt.Sprintf("the file is larger than %d MiB", maxConfigBytes>>20)}}, false
+		return []tomlfile.Mistake{{Source: path, Message: fmt.Sprintf("the file is larger than %d MiB", maxConfigBytes>>20)}}, false
 	}
 	// The first pass takes the text apart, with TOML's rules about repeated keys and tables; the second finds the place
 	// of every key; then reflection sets the values and can tell every mistake instead of the first.
 	document, text, mistake := tomlfile.Parse(path, data)
 	if mistake != nil {
-		return []Mistake{*mistake}, false
+		return []tomlfile.Mistake{*mistake}, false
 	}
 	c.origins.Add(path, tomlfile.Locate(text))
 	s := tomlfile.NewSetter(c, c.origins, false)
@@ -196,7 +197,7 @@ func (c *Config) fillEntries() {
 		fill(&r.EjectTime, defaultRouteEjectTime)
 		fill(&r.WebSocketIdle, defaultRouteWebSocketIdle)
 		fill(&r.MaxWebSockets, defaultRouteMaxWebSockets)
-		fill(&r.CORS.MaxAge, Duration(authapi.DefaultCORSMaxAge))
+		fill(&r.CORS.MaxAge, tomlfile.Duration(authapi.DefaultCORSMaxAge))
 		fill(&r.Name, strings.Trim(r.Path, "/"))
 		if r.Retries == 0 && !c.origins.Named(fmt.Sprintf("routes[%d].retries", i)) {
 			r.Retries = defaultRouteRetries
@@ -276,15 +277,15 @@ func (c *Config) fillSignIn() {
 		return
 	}
 	l := &c.Limits
-	l.SignIn = DefaultConfig().Limits.SignIn
+	l.SignIn = Default().Limits.SignIn
 	if l.Anonymous.Limit*int64(l.SignIn.Window) > l.SignIn.Limit*int64(l.Anonymous.Window) {
 		l.SignIn = l.Anonymous
 	}
 }
 
-// raiseSignIn is fillSignIn for a configuration that a program made: it may have raised Limits.Anonymous without a thought of Limits.SignIn.
-func (c *Config) raiseSignIn() {
-	if s := c.Limits.SignIn; s == DefaultConfig().Limits.SignIn || s == (RuleConfig{}) {
+// RaiseSignIn is fillSignIn for a configuration that a program made: it may have raised Limits.Anonymous without a thought of Limits.SignIn.
+func (c *Config) RaiseSignIn() {
+	if s := c.Limits.SignIn; s == Default().Limits.SignIn || s == (RuleConfig{}) {
 		c.fillSignIn()
 	}
 }
@@ -297,7 +298,7 @@ func (r *RuleConfig) fillBurst() {
 }
 
 // override applies the environment's settings, outer ones first so that an inner one can correct a part of an outer.
-func (c *Config) override(environ []string) []Mistake {
+func (c *Config) override(environ []string) []tomlfile.Mistake {
 	type variable struct {
 		name, value string
 		path        []string
@@ -326,7 +327,7 @@ func (c *Config) override(environ []string) []Mistake {
 	// A secret of one kind replaces one of the other: that the file names a file is no reason to refuse the variable.
 	type pair struct {
 		value, file string
-		clearValue  *Secret
+		clearValue  *secret.Secret
 		clearFile   *string
 	}
 	pairs := []pair{
@@ -373,17 +374,17 @@ func SetListen(path, address string) error {
 	}
 	_, data, mistake := tomlfile.Parse(path, data)
 	if mistake != nil {
-		return &ConfigError{Mistakes: []Mistake{*mistake}}
+		return &ConfigError{Mistakes: []tomlfile.Mistake{*mistake}}
 	}
 	p, ok := tomlfile.Locate(data)["http.listen"]
 	if !ok {
-		return &ConfigError{Mistakes: []Mistake{{Source: path, Key: "http.listen", Message: "is missing"}}}
+		return &ConfigError{Mistakes: []tomlfile.Mistake{{Source: path, Key: "http.listen", Message: "is missing"}}}
 	}
 	lines := bytes.SplitAfter(data, []byte("\n"))
 	old := lines[p.Line-1]
 	key, _, _ := bytes.Cut(old, []byte("="))
 	if name := strings.TrimSpace(string(key)); name != "listen" && name != "http.listen" {
-		return &ConfigError{Mistakes: []Mistake{{Source: path, Line: p.Line, Column: p.Column, Key: "http.listen", Message: "is not on a line of its own: change it by hand to " + address}}}
+		return &ConfigError{Mistakes: []tomlfile.Mistake{{Source: path, Line: p.Line, Column: p.Column, Key: "http.listen", Message: "is not on a line of its own: change it by hand to " + address}}}
 	}
 	changed := fmt.Sprintf("%s= %q\n", key, address)
 	if changed == string(old) {

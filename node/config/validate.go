@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"errors"
@@ -28,7 +28,7 @@ func (c Config) Validate() error {
 	return nil
 }
 
-func (c *Config) mistakes() []Mistake {
+func (c *Config) mistakes() []tomlfile.Mistake {
 	v := validator{c: c}
 	v.identity()
 	v.members()
@@ -59,7 +59,7 @@ func (v *validator) build() {
 	if len(v.mistakes) > 0 {
 		return
 	}
-	live, err := v.c.apiLive()
+	live, err := v.c.APILive()
 	if err == nil {
 		err = live.Check()
 	}
@@ -74,7 +74,7 @@ func (v *validator) build() {
 
 type validator struct {
 	c        *Config
-	mistakes []Mistake
+	mistakes []tomlfile.Mistake
 	// kept: the settings are in force already. What an earlier version took and this one refuses as a mistake of the author's stays.
 	kept bool
 }
@@ -101,7 +101,7 @@ func (v *validator) oneOf(key, value string, allowed ...string) {
 	}
 }
 
-func (v *validator) between(key string, value, least, most Duration) {
+func (v *validator) between(key string, value, least, most tomlfile.Duration) {
 	if value < least || value > most {
 		v.fail(key, "want %s to %s, not %s", least, most, value)
 	}
@@ -113,7 +113,7 @@ func (v *validator) count(key string, value, least, most int64) {
 	}
 }
 
-const day = Duration(24 * time.Hour)
+const day = tomlfile.Duration(24 * time.Hour)
 
 var (
 	nodeName     = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
@@ -127,10 +127,10 @@ var (
 )
 
 func (v *validator) identity() {
-	if v.c.Name != "" && !validName(v.c.Name) {
+	if v.c.Name != "" && !ValidName(v.c.Name) {
 		v.fail("name", "want up to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(v.c.Name))
 	}
-	if !validName(v.c.Cluster) {
+	if !ValidName(v.c.Cluster) {
 		v.fail("cluster", "want 1 to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(v.c.Cluster))
 	}
 	if v.c.DataDir == "" {
@@ -238,7 +238,7 @@ func (v *validator) members() {
 			key := fmt.Sprintf("%s[%d]", list.key, i)
 			if problem := entryProblem(member); problem != "" {
 				v.fail(key, "%s", problem)
-			} else if _, srv := srvName(member); srv && list.key == "initial_members" && count == 0 {
+			} else if _, srv := SRVName(member); srv && list.key == "initial_members" && count == 0 {
 				v.fail("initial_count", "is missing: how many nodes %s names is not known before they all run", logging.Quote(member))
 			} else if first := slices.Index(list.members, member); first < i {
 				v.fail(key, "%s is in the list twice", member)
@@ -253,7 +253,7 @@ func (v *validator) members() {
 
 // entryProblem says what is wrong with an entry of initial_members or join, "" where nothing is.
 func entryProblem(entry string) string {
-	name, srv := srvName(entry)
+	name, srv := SRVName(entry)
 	switch {
 	case !srv:
 		return addressProblem(entry, false)
@@ -273,7 +273,7 @@ func (v *validator) listeners() {
 		if l.address == "" && slices.Contains(optional, l.key) {
 			continue
 		}
-		if _, isSocket := socketPath(l.address); isSocket && l.key == "admin.listen" {
+		if _, isSocket := SocketPath(l.address); isSocket && l.key == "admin.listen" {
 			continue // see admin
 		}
 		if problem := addressProblem(l.address, true); problem != "" {
@@ -296,11 +296,11 @@ func (v *validator) listeners() {
 			}
 		}
 	}
-	v.between("http.read_timeout", c.HTTP.ReadTimeout, Duration(100*time.Millisecond), Duration(time.Hour))
-	v.between("http.write_timeout", c.HTTP.WriteTimeout, Duration(100*time.Millisecond), Duration(time.Hour))
-	v.between("http.idle_timeout", c.HTTP.IdleTimeout, Duration(100*time.Millisecond), Duration(time.Hour))
-	v.between("http.drain_delay", c.HTTP.DrainDelay, 0, Duration(5*time.Minute))
-	v.between("http.drain_timeout", c.HTTP.DrainTimeout, 0, Duration(5*time.Minute))
+	v.between("http.read_timeout", c.HTTP.ReadTimeout, tomlfile.Duration(100*time.Millisecond), tomlfile.Duration(time.Hour))
+	v.between("http.write_timeout", c.HTTP.WriteTimeout, tomlfile.Duration(100*time.Millisecond), tomlfile.Duration(time.Hour))
+	v.between("http.idle_timeout", c.HTTP.IdleTimeout, tomlfile.Duration(100*time.Millisecond), tomlfile.Duration(time.Hour))
+	v.between("http.drain_delay", c.HTTP.DrainDelay, 0, tomlfile.Duration(5*time.Minute))
+	v.between("http.drain_timeout", c.HTTP.DrainTimeout, 0, tomlfile.Duration(5*time.Minute))
 	v.count("http.max_connections", int64(c.HTTP.MaxConns), 1, 1<<20)
 	v.certificate("http", c.HTTP.TLSCert, c.HTTP.TLSKey)
 	v.peerFiles()
@@ -408,7 +408,7 @@ func collide(a, b string) bool {
 
 func (v *validator) secrets() {
 	s := v.c.Secrets
-	read := func(key string, value Secret, file string) []byte {
+	read := func(key string, value secret.Secret, file string) []byte {
 		name := strings.TrimPrefix(key, "secrets.")
 		at := key
 		if file != "" {
@@ -418,7 +418,7 @@ func (v *validator) secrets() {
 		switch {
 		case err == nil:
 		case value == "" && file == "":
-			v.fail(key+"_file", "is missing: name a file with a secret (`sluice secret new` makes one), or set %s", EnvironmentName(key))
+			v.fail(key+"_file", "is missing: name a file with a secret (`sluice secret new` makes one), or set %s", tomlfile.EnvironmentName(key))
 		case value != "" && file != "":
 			v.fail(at, "is set together with %s", v.also(key))
 		default:
@@ -442,12 +442,12 @@ func (v *validator) secrets() {
 
 func (v *validator) raft() {
 	r := v.c.Raft
-	v.between("raft.heartbeat_timeout", r.HeartbeatTimeout, Duration(50*time.Millisecond), Duration(30*time.Second))
-	v.between("raft.election_timeout", r.ElectionTimeout, Duration(50*time.Millisecond), Duration(30*time.Second))
+	v.between("raft.heartbeat_timeout", r.HeartbeatTimeout, tomlfile.Duration(50*time.Millisecond), tomlfile.Duration(30*time.Second))
+	v.between("raft.election_timeout", r.ElectionTimeout, tomlfile.Duration(50*time.Millisecond), tomlfile.Duration(30*time.Second))
 	if r.ElectionTimeout < r.HeartbeatTimeout {
 		v.fail("raft.election_timeout", "%s is shorter than %s, which is %s", r.ElectionTimeout, v.also("raft.heartbeat_timeout"), r.HeartbeatTimeout)
 	}
-	v.between("raft.snapshot_interval", r.SnapshotInterval, Duration(time.Second), day)
+	v.between("raft.snapshot_interval", r.SnapshotInterval, tomlfile.Duration(time.Second), day)
 	if r.SnapshotThreshold < 16 || r.SnapshotThreshold > 1<<30 {
 		v.fail("raft.snapshot_threshold", "want 16 to %d entries, not %d", 1<<30, r.SnapshotThreshold)
 	}
@@ -472,7 +472,7 @@ func (v *validator) storage() {
 		v.fail("storage.critical_free_percent", "%d is more than %s, which is %d: the node would stop before it hands over",
 			s.CriticalFreePercent, v.also("storage.low_free_percent"), s.LowFreePercent)
 	}
-	v.between("storage.append_timeout", s.AppendTimeout, Duration(100*time.Millisecond), Duration(time.Minute))
+	v.between("storage.append_timeout", s.AppendTimeout, tomlfile.Duration(100*time.Millisecond), tomlfile.Duration(time.Minute))
 }
 
 func (v *validator) membership() {
@@ -480,8 +480,8 @@ func (v *validator) membership() {
 	if !m.Voter && len(v.c.Join) == 0 {
 		v.fail("membership.voter", "is of nodes that join, and join is empty: initial members vote")
 	}
-	v.count("membership.min_voters", int64(m.MinVoters), 1, maxVoters)
-	v.between("membership.stabilization_time", m.StabilizationTime, 0, Duration(time.Hour))
+	v.count("membership.min_voters", int64(m.MinVoters), 1, MaxVoters)
+	v.between("membership.stabilization_time", m.StabilizationTime, 0, tomlfile.Duration(time.Hour))
 	v.between("membership.dead_server_cleanup", m.DeadServerCleanup, 0, 366*day)
 	if m.DeadServerCleanup != 0 && m.DeadServerCleanup < v.c.Limits.DeadAfter {
 		v.fail("membership.dead_server_cleanup", "%s is shorter than %s, which is %s; \"0s\" turns it off", m.DeadServerCleanup, v.also("limits.dead_after"), v.c.Limits.DeadAfter)
@@ -490,12 +490,12 @@ func (v *validator) membership() {
 
 func (v *validator) backup() {
 	b := v.c.Backup
-	v.between("backup.interval", b.Interval, Duration(time.Minute), 366*day)
+	v.between("backup.interval", b.Interval, tomlfile.Duration(time.Minute), 366*day)
 	v.count("backup.keep", int64(b.Keep), 1, 10_000)
 	if b.Dir != "" && within(b.Dir, v.c.DataDir) {
 		v.fail("backup.dir", "is inside %s: a backup that goes with the data is none", v.also("data_dir"))
 	}
-	if _, err := b.recipients(); err != nil {
+	if _, err := b.Recipients(); err != nil {
 		v.fail("backup.key_file", "%v", err)
 	}
 }
@@ -514,9 +514,9 @@ const (
 func (v *validator) rule(key string, r RuleConfig) {
 	v.count(key+".limit", r.Limit, 0, maxLimit)
 	switch {
-	case r.Window < Duration(time.Second) || r.Window > maxWindow:
+	case r.Window < tomlfile.Duration(time.Second) || r.Window > maxWindow:
 		v.fail(key+".window", "want 1s to %s, not %s", maxWindow, r.Window)
-	case r.Window%Duration(time.Second) != 0:
+	case r.Window%tomlfile.Duration(time.Second) != 0:
 		v.fail(key+".window", "want whole seconds, not %s", r.Window)
 	}
 	v.oneOf(key+".algorithm", r.Algorithm, "sliding_window", "fixed_window", "token_bucket")
@@ -543,8 +543,8 @@ func (v *validator) limits() {
 	}
 	v.policies()
 	v.oneOf("limits.on_isolation", l.OnIsolation, "strict", "available")
-	v.between("limits.max_clock_skew", l.MaxClockSkew, Duration(10*time.Millisecond), Duration(time.Minute))
-	v.between("limits.lease", l.Lease, Duration(2*time.Second), Duration(time.Minute))
+	v.between("limits.max_clock_skew", l.MaxClockSkew, tomlfile.Duration(10*time.Millisecond), tomlfile.Duration(time.Minute))
+	v.between("limits.lease", l.Lease, tomlfile.Duration(2*time.Second), tomlfile.Duration(time.Minute))
 	if l.Lease < 2*l.MaxClockSkew {
 		v.fail("limits.lease", "%s is less than twice %s, which is %s: clocks that are allowed to differ would make nodes refuse",
 			l.Lease, v.also("limits.max_clock_skew"), l.MaxClockSkew)
@@ -554,14 +554,14 @@ func (v *validator) limits() {
 		v.fail("limits.lease", "%s is shorter than a failover, for which %s and %s allow %s: every failover would make nodes refuse",
 			l.Lease, v.also("raft.heartbeat_timeout"), v.also("raft.election_timeout"), failover)
 	}
-	v.between("limits.dead_after", l.DeadAfter, Duration(2*time.Second), Duration(time.Hour))
+	v.between("limits.dead_after", l.DeadAfter, tomlfile.Duration(2*time.Second), tomlfile.Duration(time.Hour))
 	v.count("limits.max_buckets", int64(l.MaxBuckets), 1024, 1<<26)
 }
 
 func (v *validator) auth() {
 	a := v.c.Auth
-	v.between("auth.token_ttl", a.TokenTTL, Duration(time.Second), Duration(authapi.MaxTokenTTL))
-	v.between("auth.refresh_ttl", a.RefreshTTL, Duration(time.Second), 3650*day)
+	v.between("auth.token_ttl", a.TokenTTL, tomlfile.Duration(time.Second), tomlfile.Duration(authapi.MaxTokenTTL))
+	v.between("auth.refresh_ttl", a.RefreshTTL, tomlfile.Duration(time.Second), 3650*day)
 	if a.RefreshTTL <= a.TokenTTL {
 		v.fail("auth.refresh_ttl", "%s is not longer than %s, which is %s: a refresh token would end before the token that it renews",
 			a.RefreshTTL, v.also("auth.token_ttl"), a.TokenTTL)
@@ -569,7 +569,7 @@ func (v *validator) auth() {
 	if a.RefreshReuseGrace < 0 || a.RefreshReuseGrace >= a.RefreshTTL {
 		v.fail("auth.refresh_reuse_grace", "%s is negative or not shorter than %s, which is %s", a.RefreshReuseGrace, v.also("auth.refresh_ttl"), a.RefreshTTL)
 	}
-	v.between("auth.max_staleness", a.MaxStaleness, Duration(500*time.Millisecond), Duration(time.Hour))
+	v.between("auth.max_staleness", a.MaxStaleness, tomlfile.Duration(500*time.Millisecond), tomlfile.Duration(time.Hour))
 	for i, prefix := range a.ImportedKeyPrefixes {
 		key := fmt.Sprintf("auth.imported_key_prefixes[%d]", i)
 		switch {
@@ -585,7 +585,7 @@ func (v *validator) auth() {
 		v.fail("auth.signing_rotation", "%s is shorter than %s, which is %s; \"0s\" turns the rotation off", a.SigningRotation, v.also("auth.token_ttl"), a.TokenTTL)
 	}
 	v.count("auth.max_sessions", int64(a.MaxSessions), 1, 1000)
-	v.between("auth.audit_retention", a.AuditRetention, Duration(time.Hour), 36500*day)
+	v.between("auth.audit_retention", a.AuditRetention, tomlfile.Duration(time.Hour), 36500*day)
 	v.count("auth.argon2.memory_kib", int64(a.Argon2.MemoryKiB), 19456, 4<<20)
 	v.count("auth.argon2.iterations", int64(a.Argon2.Iterations), 2, 100)
 	v.count("auth.argon2.parallelism", int64(a.Argon2.Parallelism), 1, 64)
@@ -635,5 +635,5 @@ func (v *validator) scopes() {
 	}
 }
 
-// validName reports whether a node or a cluster may have this name.
-func validName(name string) bool { return nodeName.MatchString(name) }
+// ValidName reports whether a node or a cluster may have this name.
+func ValidName(name string) bool { return nodeName.MatchString(name) }
