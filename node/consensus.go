@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/node/clustertime"
 	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/raftfsm"
@@ -20,7 +21,7 @@ type replicaParts struct {
 	Self         string        // this node's id
 	MaxStaleness time.Duration // how old a fresh state may be
 	Log          *slog.Logger
-	Time         *clusterTime
+	Time         *clustertime.Clock
 	FSM          *raftfsm.FSM
 	Storage      *storage
 	Network      *peerNetwork
@@ -35,7 +36,7 @@ type replicaParts struct {
 type replica struct {
 	self     string
 	log      *slog.Logger
-	time     *clusterTime
+	time     *clustertime.Clock
 	fsm      *raftfsm.FSM
 	storage  *storage
 	network  *peerNetwork
@@ -57,7 +58,7 @@ func newReplica(p replicaParts) *replica {
 		self: p.Self, log: p.Log, time: p.Time, fsm: p.FSM, storage: p.Storage, network: p.Network, ctx: p.Context, spawn: p.Spawn,
 		fail: p.Fail, abdicate: p.Abdicate,
 	}
-	rp.proposer = newProposer(p.Self, rp.running, newForwarder(p.Context, p.Network.client), p.Time.now)
+	rp.proposer = newProposer(p.Self, rp.running, newForwarder(p.Context, p.Network.client), p.Time.Now)
 	rp.proposer.standby, rp.proposer.admit = p.Storage.retired, p.Storage.admit
 	rp.freshness = newFreshness(rp.confirm, p.FSM.WaitApplied, p.MaxStaleness)
 	rp.barriers = newBarriers(func(ctx context.Context, cmd state.Command) (state.Result, error) {
@@ -65,7 +66,7 @@ func newReplica(p replicaParts) *replica {
 		if k == nil {
 			return state.Result{}, errNotLeader
 		}
-		return k.proposeHere(ctx, p.Time.now(), cmd)
+		return k.proposeHere(ctx, p.Time.Now(), cmd)
 	})
 	return rp
 }

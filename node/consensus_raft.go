@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/node/clustertime"
 	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/node/logging"
@@ -55,7 +56,7 @@ type consensusConfig struct {
 	end       func(error)             // ends the node
 	hangUp    func()                  // ends the connections that Raft has accepted
 	room      func(id string, size int64) error
-	time      *clusterTime
+	time      *clustertime.Clock
 	standBack *atomic.Bool // nothing is dialled for Raft while it is set
 }
 
@@ -67,7 +68,7 @@ type consensus struct {
 	store *logstore.Store
 	log   *slog.Logger
 	times *raftTimes
-	time  *clusterTime
+	time  *clustertime.Clock
 
 	may func(ctx context.Context, k *consensus, envelope []byte) error
 
@@ -416,7 +417,7 @@ func (idAddresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 
 // stamped returns a command with the cluster's time in place of the proposer's. Every command passes here on its way into the log.
 func (k *consensus) stamped(envelope []byte) []byte {
-	return state.Stamp(envelope, k.time.stamp(func() bool {
+	return state.Stamp(envelope, k.time.Stamp(func() bool {
 		servers := k.raft.GetConfiguration()
 		return servers.Error() == nil && len(servers.Configuration().Servers) == 1
 	}, k.fsm.Time()))

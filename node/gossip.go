@@ -21,6 +21,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/oklog/ulid/v2"
 
+	"sluice/node/clustertime"
 	"sluice/node/gate"
 	"sluice/node/logging"
 	"sluice/node/secret"
@@ -50,7 +51,7 @@ type gossip struct {
 	transport *gossipTransport
 	keyring   *memberlist.Keyring // set by start
 	address   string              // advertised
-	clocks    *clocks
+	clocks    *clustertime.Peers
 	discovery discovery
 	events    gate.Broadcast                                           // somebody came or went
 	connected func(ctx context.Context, id string) (netip.Addr, error) // where the other connections to a member lead; nil: there are none
@@ -81,7 +82,7 @@ type gossip struct {
 
 // listenGossip binds the UDP and TCP port, so that the address is known before the cluster is.
 // connected tells which address this node's other connections to a member lead to. It may be nil.
-func listenGossip(self, listen, advertise string, names discovery, connected func(ctx context.Context, id string) (netip.Addr, error), clocks *clocks, logger *slog.Logger) (*gossip, error) {
+func listenGossip(self, listen, advertise string, names discovery, connected func(ctx context.Context, id string) (netip.Addr, error), clocks *clustertime.Peers, logger *slog.Logger) (*gossip, error) {
 	host, portText, err := net.SplitHostPort(listen)
 	if err != nil {
 		return nil, fmt.Errorf("gossip.listen: %w", err)
@@ -462,7 +463,7 @@ func (e *gossipEvents) NotifyLeave(n *memberlist.Node) {
 	delete(e.alive, n.Name)
 	e.lost[n.Name] = time.Now()
 	e.mu.Unlock()
-	e.clocks.forget(n.Name)
+	e.clocks.Forget(n.Name)
 	e.transport.members.forget(n.Name)
 	if n.Name != e.self {
 		e.log.Info("node lost", "peer", n.Name, "address", n.Address())
@@ -481,7 +482,7 @@ func (e *gossipEvents) NotifyUpdate(n *memberlist.Node) {
 type gossipPing gossip
 
 func (p *gossipPing) AckPayload() []byte {
-	return binary.BigEndian.AppendUint64(nil, uint64(p.clocks.own().UnixNano()))
+	return binary.BigEndian.AppendUint64(nil, uint64(p.clocks.Own().UnixNano()))
 }
 
 func (p *gossipPing) NotifyPingComplete(other *memberlist.Node, rtt time.Duration, payload []byte) {
@@ -489,7 +490,7 @@ func (p *gossipPing) NotifyPingComplete(other *memberlist.Node, rtt time.Duratio
 		return
 	}
 	theirs := time.Unix(0, int64(binary.BigEndian.Uint64(payload)))
-	p.clocks.observe(other.Name, theirs, rtt)
+	p.clocks.Observe(other.Name, theirs, rtt)
 }
 
 // gossipConflict is memberlist's ConflictDelegate.

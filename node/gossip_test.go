@@ -16,6 +16,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"sluice/node/clustertime"
 	"sluice/node/secret"
 )
 
@@ -64,7 +65,7 @@ func testGossipKey(b byte) []byte { return append(bytes.Repeat([]byte{0}, 31), b
 // member of a gossip on loopback.
 func gossiper(t *testing.T, clusterID string, key byte, members func() []nodeAddr) *gossip {
 	t.Helper()
-	g, err := listenGossip(newNodeID(), "127.0.0.1:0", "", discovery{}, nil, newClocks(time.Now), discard())
+	g, err := listenGossip(newNodeID(), "127.0.0.1:0", "", discovery{}, nil, clustertime.NewPeers(time.Now), discard())
 	if err != nil {
 		t.Fatal(err)
 	}

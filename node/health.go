@@ -145,7 +145,7 @@ func limiterTrouble(s *limiter.Stats, maxBuckets int) string {
 
 func (n *Node) checkClock() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "clock"}
-	skew, peers := n.clocks.skew()
+	skew, peers := n.clocks.Skew()
 	if peers == 0 || skew.Abs() <= time.Duration(n.cfg.Limits.MaxClockSkew) {
 		return c
 	}

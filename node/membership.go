@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/node/clustertime"
 	"sluice/node/datadir"
 	"sluice/raftfsm"
 )
@@ -20,7 +21,7 @@ type clusterMembersParts struct {
 	Config    Config
 	Log       *slog.Logger
 	Clock     func() time.Time // the cluster's time
-	Clocks    *clocks
+	Clocks    *clustertime.Peers
 	Data      *datadir.Dir
 	Sealer    *Sealer
 	FSM       *raftfsm.FSM
@@ -43,7 +44,7 @@ type clusterMembers struct {
 	cfg       Config
 	log       *slog.Logger
 	clock     func() time.Time
-	clocks    *clocks
+	clocks    *clustertime.Peers
 	data      *datadir.Dir
 	sealer    *Sealer
 	fsm       *raftfsm.FSM

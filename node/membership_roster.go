@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/node/clustertime"
 	"sluice/node/datadir"
 	"sluice/node/logging"
 	"sluice/raftfsm"
@@ -33,7 +34,7 @@ type office struct {
 	cleaned   *atomic.Int64 // counts the dead members that were removed
 	barriers  *barriers
 	gossip    *gossip
-	clocks    *clocks
+	clocks    *clustertime.Peers
 	lease     time.Duration
 	deadAfter time.Duration
 	maxSkew   time.Duration
@@ -135,7 +136,7 @@ func (o *office) keepUp(ctx context.Context) {
 
 // round does what is due now.
 func (o *office) round(ctx context.Context) error {
-	if skew, peers := o.clocks.skew(); peers > 0 && skew.Abs() > o.maxSkew {
+	if skew, peers := o.clocks.Skew(); peers > 0 && skew.Abs() > o.maxSkew {
 		// The horizon never falls: one leader with a clock in the future would freeze the roster for as long.
 		if time.Since(o.abdicated) >= abdicateInterval {
 			o.abdicated = time.Now()

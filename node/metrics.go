@@ -12,6 +12,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/grpcapi"
 	"sluice/limiter"
+	"sluice/node/clustertime"
 	"sluice/node/secret"
 	"sluice/node/tracing"
 	"sluice/raftfsm"
@@ -31,7 +32,7 @@ type metricSources struct {
 	Config            Config
 	Log               *slog.Logger
 	Clock             func() time.Time // the cluster's time
-	Clocks            *clocks
+	Clocks            *clustertime.Peers
 	Sealer            *Sealer
 	FSM               *raftfsm.FSM
 	Storage           *storage

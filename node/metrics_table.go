@@ -68,12 +68,12 @@ var metrics = []metric{
 	{"sluice_roster_nodes", kindGauge, "Nodes that hold shares by the newest roster.", one(func(s *scrape) float64 { return float64(len(s.roster().Nodes)) })},
 	{"sluice_roster_member", kindGauge, "Whether this node is one of them.", one(func(s *scrape) float64 { return flag(s.inRoster()) })},
 	{"sluice_clock_skew_seconds", kindGauge, "How far this node's clock is ahead of the median of the cluster's, as far as that is proven.", one(func(s *scrape) float64 {
-		skew, _ := s.Clocks.skew()
+		skew, _ := s.Clocks.Skew()
 		return skew.Seconds()
 	})},
 	{"sluice_clock_peer_offset_seconds", kindGauge, "How far another node's clock is ahead of this node's.", func(s *scrape, out *samples) {
-		for _, o := range s.Clocks.offsets() {
-			out.add("", fmt.Sprintf("peer=%q", o.peer), o.offset.Seconds())
+		for _, o := range s.Clocks.Offsets() {
+			out.add("", fmt.Sprintf("peer=%q", o.Peer), o.Offset.Seconds())
 		}
 	}},
 

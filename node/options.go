@@ -14,7 +14,7 @@ type options struct {
 	logger   *slog.Logger
 	logLevel *slog.LevelVar // set by Reload; nil: it stays
 	version  string
-	clock    func() time.Time // once the node is open, its clusterTime
+	clock    func() time.Time // once the node is open, its clustertime.Clock
 	given    func() time.Time // the clock as it is, nil for the system's: the limiter reads that one with another thing
 	fatal    func(error)
 	http     net.Listener

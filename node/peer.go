@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.opentelemetry.io/otel/trace"
 
+	"sluice/node/clustertime"
 	"sluice/node/gate"
 	"sluice/node/secret"
 )
@@ -21,7 +22,7 @@ type networkConfig struct {
 	Self         PeerIdentity
 	Keys         secret.ClusterKeys
 	Peer         PeerConfig
-	Clocks       *clocks
+	Clocks       *clustertime.Peers
 	Resolver     *net.Resolver
 	ClusterID    func() string                // returns "" before the node belongs to a cluster
 	OtherCluster func(peer, clusterID string) // is told of each peer that belongs to another cluster
@@ -45,7 +46,7 @@ type peerNetwork struct {
 
 // newNetwork makes or reads the node's certificates. It opens no socket.
 func newNetwork(c networkConfig) (*peerNetwork, error) {
-	derived, err := newDerivedCredentials(c.Keys, c.Self, c.Clocks.own)
+	derived, err := newDerivedCredentials(c.Keys, c.Self, c.Clocks.Own)
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 
+	"sluice/node/clustertime"
 	"sluice/node/secret"
 	"sluice/raftfsm/state"
 )
@@ -24,7 +25,7 @@ type rpcClient struct {
 	http      *http.Client
 	clusterID func() string
 	self      nodeAddr
-	clocks    *clocks // nil: clocks are not compared
+	clocks    *clustertime.Peers // nil: clocks are not compared
 	// identity reads whose certificate a connection is by; nil: what a node says of itself is not compared with it.
 	identity func(tls.ConnectionState) (PeerIdentity, error)
 	// otherCluster is told of a peer that refused a call since it belongs to another cluster; nil: nobody is.

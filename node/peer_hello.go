@@ -92,7 +92,7 @@ func (c *rpcClient) hello(ctx context.Context, target string) (helloReply, error
 		return reply, fmt.Errorf("%w: it says that it is %s, by the certificate of %s", errOtherNode, reply.NodeID, from)
 	}
 	if c.clocks != nil && reply.Now != 0 {
-		c.clocks.observe(reply.NodeID, time.Unix(0, reply.Now), took)
+		c.clocks.Observe(reply.NodeID, time.Unix(0, reply.Now), took)
 	}
 	return reply, nil
 }

@@ -117,7 +117,7 @@ func (n *Node) hello(caller string) helloReply {
 	reply := helloReply{
 		NodeID: n.data.NodeID, Name: n.cfg.Name, Version: n.opts.version,
 		Peer: n.network.self().Peer, Gossip: n.gossip.address, Members: membersHash(n.cfg.InitialMembers, n.cfg.InitialCount),
-		Agreed: n.membership.agreedID(), Formed: n.clusterID(), LeaderID: n.replica.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.own().UnixNano(),
+		Agreed: n.membership.agreedID(), Formed: n.clusterID(), LeaderID: n.replica.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.Own().UnixNano(),
 		Problems: n.problems(), Settings: n.settings.SettingsVersion(), Level: state.Level, Sealing: n.rotation.sealing(),
 		Storage: n.storage.fitness(), Process: n.process, Caller: known, Room: n.storage.largestSnapshot(),
 	}
@@ -181,7 +181,7 @@ func (n *Node) apiConfig() (authapi.Config, error) {
 	c.Members = func() int { return len(n.membership.members()) }
 	c.MayReset = n.mayReset
 
-	c.ClockConfirmed = n.time.confirmed
+	c.ClockConfirmed = n.time.Confirmed
 	c.Started = n.ready
 	return c, nil
 }

@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"sluice/limiter"
+	"sluice/node/clustertime"
 )
 
 // TestCalls_OverTheWire lets a node call itself.
 func TestCalls_OverTheWire(t *testing.T) {
 	t.Parallel()
 	none := func() string { return "" }
-	network, err := newNetwork(networkConfig{Self: PeerIdentity{NodeID: newNodeID(), Cluster: "blue"}, Clocks: newClocks(time.Now), ClusterID: none, Log: discard()})
+	network, err := newNetwork(networkConfig{Self: PeerIdentity{NodeID: newNodeID(), Cluster: "blue"}, Clocks: clustertime.NewPeers(time.Now), ClusterID: none, Log: discard()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/grpcapi"
 	"sluice/authapi/hashworker"
+	"sluice/node/clustertime"
 	"sluice/node/datadir"
 	"sluice/node/logging"
 	"sluice/node/secret"
@@ -53,8 +54,8 @@ type Node struct {
 	process []byte // random, of this process
 
 	// The rooms. They are set while Open runs and never change afterwards.
-	clocks     *clocks
-	time       *clusterTime
+	clocks     *clustertime.Peers
+	time       *clustertime.Clock
 	limits     *limits
 	keys       secret.ClusterKeys
 	sealer     *Sealer
@@ -121,12 +122,12 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 	if o.logger == nil {
 		o.logger = NewLogger(cfg.Log, os.Stderr)
 	}
-	n := &Node{cfg: cfg, opts: o, log: o.logger, clocks: newClocks(o.clock), limits: newLimits(o.clock), ready: make(chan struct{})}
+	n := &Node{cfg: cfg, opts: o, log: o.logger, clocks: clustertime.NewPeers(o.clock), limits: newLimits(o.clock), ready: make(chan struct{})}
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	process := newRequestID()
 	n.process = process[:]
-	n.time = newClusterTime(o.clock, n.clocks, max(time.Duration(cfg.Limits.MaxClockSkew), time.Millisecond))
-	n.opts.clock = n.time.now
+	n.time = clustertime.New(o.clock, n.clocks, max(time.Duration(cfg.Limits.MaxClockSkew), time.Millisecond))
+	n.opts.clock = n.time.Now
 	n.reloads.running, n.reloads.taken = cfg, o.clock()
 	defer func() {
 		if err != nil {
@@ -148,8 +149,8 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 		return nil, err
 	}
 	n.wg.Go(func() { n.storage.watchSpace(n.ctx) })
-	n.clocks.setLog(n.fsm.Time)
-	n.wg.Go(func() { n.time.run(n.ctx) })
+	n.clocks.SetLog(n.fsm.Time)
+	n.wg.Go(func() { n.time.Run(n.ctx) })
 	n.replica = newReplica(replicaParts{
 		Self: n.data.NodeID, MaxStaleness: time.Duration(n.cfg.Auth.MaxStaleness), Log: n.log, Time: n.time, FSM: n.fsm,
 		Storage: n.storage, Network: n.network, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,

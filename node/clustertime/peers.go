@@ -1,4 +1,4 @@
-package node
+package clustertime
 
 import (
 	"slices"
@@ -15,9 +15,9 @@ const (
 	clockSampleLife = time.Minute
 )
 
-// clocks measures how far this node's clock is from its peers', from the replies to hellos and to gossip's pings. Safe for
+// Peers measures how far this node's clock is from its peers', from the replies to hellos and to gossip's pings. Safe for
 // concurrent use.
-type clocks struct {
+type Peers struct {
 	now func() time.Time
 	log func() int64 // the log's time, Unix milliseconds; 0 if there is none
 
@@ -32,13 +32,13 @@ type clockSample struct {
 	doubt  time.Duration
 }
 
-// newClocks returns an empty set of measurements. now is this node's own clock.
-func newClocks(now func() time.Time) *clocks {
-	return &clocks{now: now, log: func() int64 { return 0 }, peers: make(map[string][]clockSample)}
+// NewPeers returns an empty set of measurements. now is this node's own clock.
+func NewPeers(now func() time.Time) *Peers {
+	return &Peers{now: now, log: func() int64 { return 0 }, peers: make(map[string][]clockSample)}
 }
 
-// observe notes a reply that said theirs and took rtt.
-func (c *clocks) observe(peer string, theirs time.Time, rtt time.Duration) {
+// Observe notes a reply that said theirs and took rtt.
+func (c *Peers) Observe(peer string, theirs time.Time, rtt time.Duration) {
 	now := c.now()
 	s := clockSample{at: now, offset: theirs.Sub(now.Round(0).Add(-rtt / 2)), doubt: rtt / 2}
 	c.mu.Lock()
@@ -50,15 +50,15 @@ func (c *clocks) observe(peer string, theirs time.Time, rtt time.Duration) {
 	c.peers[peer] = samples
 }
 
-// forget drops a peer that is gone.
-func (c *clocks) forget(peer string) {
+// Forget drops a peer that is gone.
+func (c *Peers) Forget(peer string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.peers, peer)
 }
 
 // clear drops all measurements.
-func (c *clocks) clear() {
+func (c *Peers) clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.peers)
@@ -67,10 +67,10 @@ func (c *clocks) clear() {
 // apart is how much two clocks differ when one of them must have been set wrong.
 const apart = time.Minute
 
-// skew is how far this node's clock is ahead of (positive) or behind the median of the cluster's clocks, its own among
+// Skew is how far this node's clock is ahead of (positive) or behind the median of the cluster's clocks, its own among
 // them, by no more than the measurements prove: what the round trips leave in doubt is taken off. peers counts the
 // others that it rests on.
-func (c *clocks) skew() (skew time.Duration, peers int) {
+func (c *Peers) Skew() (skew time.Duration, peers int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.now()
@@ -121,29 +121,29 @@ func bestSample(samples []clockSample, now time.Time) (best clockSample, ok bool
 	return best, ok
 }
 
-// peerOffset is how far a peer's clock is ahead of this node's.
-type peerOffset struct {
-	peer   string
-	offset time.Duration
+// Offset is how far a peer's clock is ahead of this node's.
+type Offset struct {
+	Peer   string
+	Offset time.Duration
 }
 
-// offsets are the peers' whose clocks were measured lately, by peer.
-func (c *clocks) offsets() []peerOffset {
+// Offsets are the peers' whose clocks were measured lately, by peer.
+func (c *Peers) Offsets() []Offset {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.now()
-	var out []peerOffset
+	var out []Offset
 	for peer, samples := range c.peers {
 		if s, ok := bestSample(samples, now); ok {
-			out = append(out, peerOffset{peer, s.offset})
+			out = append(out, Offset{peer, s.offset})
 		}
 	}
-	slices.SortFunc(out, func(a, b peerOffset) int { return strings.Compare(a.peer, b.peer) })
+	slices.SortFunc(out, func(a, b Offset) int { return strings.Compare(a.Peer, b.Peer) })
 	return out
 }
 
-// own returns what this node's clock says, without correction.
-func (c *clocks) own() time.Time { return c.now() }
+// Own returns what this node's clock says, without correction.
+func (c *Peers) Own() time.Time { return c.now() }
 
-// setLog sets what tells the log's time in Unix milliseconds. Call it before any concurrent use.
-func (c *clocks) setLog(at func() int64) { c.log = at }
+// SetLog sets what tells the log's time in Unix milliseconds. Call it before any concurrent use.
+func (c *Peers) SetLog(at func() int64) { c.log = at }

@@ -1,4 +1,4 @@
-package node
+package clustertime
 
 import (
 	"testing"
@@ -24,14 +24,14 @@ type timing struct {
 	passed time.Duration
 	slept  time.Duration // while the monotonic clock stood still
 	begun  time.Time
-	clocks *clocks
-	time   *clusterTime
+	clocks *Peers
+	time   *Clock
 }
 
 func newTiming(off time.Duration) *timing {
 	c := &timing{begun: time.Now(), off: off}
-	c.clocks = newClocks(c.read)
-	c.time = newClusterTime(c.read, c.clocks, time.Second)
+	c.clocks = NewPeers(c.read)
+	c.time = New(c.read, c.clocks, time.Second)
 	c.time.boot = func() time.Duration { return c.passed + c.slept }
 	c.time.begin()
 	return c
@@ -44,7 +44,7 @@ func (c *timing) read() time.Time  { return setClock(c.right(), c.off) }
 func (c *timing) ping(peers ...time.Duration) {
 	for i, off := range peers {
 		for range clockSamples {
-			c.clocks.observe(string(rune('a'+i)), c.right().Round(0).Add(off), time.Millisecond)
+			c.clocks.Observe(string(rune('a'+i)), c.right().Round(0).Add(off), time.Millisecond)
 		}
 	}
 	c.time.look()
@@ -52,10 +52,10 @@ func (c *timing) ping(peers ...time.Duration) {
 
 func (c *timing) want(t *testing.T, what string, off time.Duration, confirmed bool) {
 	t.Helper()
-	if got := c.time.now().Round(0).Sub(c.right().Round(0)); (got - off).Abs() > 50*time.Millisecond {
+	if got := c.time.Now().Round(0).Sub(c.right().Round(0)); (got - off).Abs() > 50*time.Millisecond {
 		t.Errorf("%s: the node's time is off by %s, want %s", what, got, off)
 	}
-	if got := c.time.confirmed(); got != confirmed {
+	if got := c.time.Confirmed(); got != confirmed {
 		t.Errorf("%s: confirmed is %v, want %v", what, got, confirmed)
 	}
 }
@@ -98,7 +98,7 @@ func TestClusterTime_AfterASuspension(t *testing.T) {
 	c.ping(0, 0)
 	c.slept = 8 * time.Hour
 	for range 2 {
-		if off := c.time.now().Round(0).Sub(c.right().Round(0)); off != 0 {
+		if off := c.time.Now().Round(0).Sub(c.right().Round(0)); off != 0 {
 			t.Errorf("the node's time is off by %s", off)
 		}
 		c.time.look()
@@ -147,25 +147,25 @@ func TestClusterTime_Stamp(t *testing.T) {
 	alone := func(is bool) func() bool { return func() bool { return is } }
 	c := newTiming(8 * time.Hour)
 	before := c.right().UnixMilli()
-	if got := c.time.stamp(alone(false), before); got != before {
+	if got := c.time.Stamp(alone(false), before); got != before {
 		t.Errorf("no peer was heard yet: the log's time moves by %d ms", got-before)
 	}
-	if got := c.time.stamp(alone(true), before); got < before+8*3600_000 {
+	if got := c.time.Stamp(alone(true), before); got < before+8*3600_000 {
 		t.Errorf("a node alone goes by its clock: the log's time moves by %d ms", got-before)
 	}
-	if got := c.time.stamp(alone(false), 0); got == 0 {
+	if got := c.time.Stamp(alone(false), 0); got == 0 {
 		t.Error("the first entry of a log has no time")
 	}
 	c.ping(0, 0)
-	if got := c.time.stamp(alone(false), before); got < before || got > before+1000 {
+	if got := c.time.Stamp(alone(false), before); got < before || got > before+1000 {
 		t.Errorf("the peers are right: the log's time moves by %d ms", got-before)
 	}
 }
 
 // Each request asks for the time.
 func TestClusterTime_Allocates(t *testing.T) {
-	c := newClusterTime(time.Now, newClocks(time.Now), time.Second)
-	if n := testing.AllocsPerRun(100, func() { c.now() }); n > 0 {
+	c := New(time.Now, NewPeers(time.Now), time.Second)
+	if n := testing.AllocsPerRun(100, func() { c.Now() }); n > 0 {
 		t.Errorf("%v allocations", n)
 	}
 }
@@ -188,12 +188,12 @@ func TestClocks_Skew(t *testing.T) {
 		{"beyond it", []time.Duration{4 * time.Second, 4 * time.Second}, 2 * time.Second, -3 * time.Second},
 	} {
 		now := base
-		c := newClocks(func() time.Time { return now })
+		c := NewPeers(func() time.Time { return now })
 		for i, offset := range tt.offsets {
 			// The peer read its clock in the middle of the round trip.
-			c.observe(string(rune('a'+i)), now.Round(0).Add(-tt.rtt/2).Add(offset), tt.rtt)
+			c.Observe(string(rune('a'+i)), now.Round(0).Add(-tt.rtt/2).Add(offset), tt.rtt)
 		}
-		if got, peers := c.skew(); got != tt.want || peers != len(tt.offsets) {
+		if got, peers := c.Skew(); got != tt.want || peers != len(tt.offsets) {
 			t.Errorf("%s: %s by %d peers, want %s", tt.name, got, peers, tt.want)
 		}
 	}

@@ -1,4 +1,8 @@
-package node
+// Package clustertime gives a node the cluster's time, even if its own clock is wrong.
+//
+// [Peers] measures the clocks of other nodes. [Clock.Now] follows the node's own clock while that agrees with their median. Without
+// this, one wrong clock would put its time into tokens, sessions and the log.
+package clustertime
 
 import (
 	"context"
@@ -14,13 +18,13 @@ const (
 	timeSettles = 5 * time.Minute
 )
 
-// clusterTime is the time that a node acts by: its own clock's as long as that agrees with the cluster's, otherwise the cluster's. A
+// Clock is the time that a node acts by: its own clock's as long as that agrees with the cluster's, otherwise the cluster's. A
 // clock that is set runs on as it was until the peers have been asked, so one wrong reading does not get into tokens, sessions or the log.
 // Without peers the clock is followed at once. Safe for concurrent use.
-type clusterTime struct {
+type Clock struct {
 	clock  func() time.Time
 	boot   func() time.Duration // sinceBoot
-	clocks *clocks
+	clocks *Peers
 	most   time.Duration // by how much clocks may differ
 
 	mu   sync.Mutex // one look at a time
@@ -36,20 +40,20 @@ type timeBase struct {
 	peers int       // that were compared with
 }
 
-// newClusterTime returns a time that follows clock while it differs from the peers' by no more than most.
-func newClusterTime(clock func() time.Time, clocks *clocks, most time.Duration) *clusterTime {
-	c := &clusterTime{clock: clock, boot: sinceBoot, clocks: clocks, most: most}
+// New returns a time that follows clock while it differs from the peers' by no more than most.
+func New(clock func() time.Time, clocks *Peers, most time.Duration) *Clock {
+	c := &Clock{clock: clock, boot: sinceBoot, clocks: clocks, most: most}
 	c.begin()
 	return c
 }
 
-func (c *clusterTime) begin() {
+func (c *Clock) begin() {
 	now := c.clock()
 	c.base.Store(&timeBase{read: now, boot: c.boot(), right: now.Round(0), set: now})
 }
 
-// now returns the time to act by. It takes no lock and allocates nothing.
-func (c *clusterTime) now() time.Time {
+// Now returns the time to act by. It takes no lock and allocates nothing.
+func (c *Clock) Now() time.Time {
 	read := c.clock()
 	b := c.base.Load()
 	off := read.Round(0).Sub(b.right) - read.Sub(b.read)
@@ -63,12 +67,12 @@ func (c *clusterTime) now() time.Time {
 }
 
 // suspended returns for how long the machine slept since b: the monotonic clock stands still then.
-func (c *clusterTime) suspended(b *timeBase, read time.Time) time.Duration {
+func (c *Clock) suspended(b *timeBase, read time.Time) time.Duration {
 	return max(0, c.boot()-b.boot-read.Sub(b.read))
 }
 
 // look compares the clock with itself and with the peers'.
-func (c *clusterTime) look() *timeBase {
+func (c *Clock) look() *timeBase {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last, read := c.base.Load(), c.clock()
@@ -81,15 +85,15 @@ func (c *clusterTime) look() *timeBase {
 		next.set = read
 	}
 	var skew time.Duration
-	if skew, next.peers = c.clocks.skew(); skew.Abs() > c.most {
+	if skew, next.peers = c.clocks.Skew(); skew.Abs() > c.most {
 		next.right = next.right.Add(-skew)
 	}
 	c.base.Store(next)
 	return next
 }
 
-// run looks until ctx ends.
-func (c *clusterTime) run(ctx context.Context) {
+// Run looks until ctx ends.
+func (c *Clock) Run(ctx context.Context) {
 	ticker := time.NewTicker(timeLook)
 	defer ticker.Stop()
 	for {
@@ -105,8 +109,8 @@ func (c *clusterTime) run(ctx context.Context) {
 // settled reports whether the clock has run for some minutes since it was set.
 func (b *timeBase) settled() bool { return b.read.Sub(b.set) >= timeSettles }
 
-// confirmed reports whether the clock may decide what is removed for good: the peers' agree with it, or there are none and it has settled.
-func (c *clusterTime) confirmed() bool {
+// Confirmed reports whether the clock may decide what is removed for good: the peers' agree with it, or there are none and it has settled.
+func (c *Clock) Confirmed() bool {
 	b := c.look()
 	if b.peers == 0 {
 		return b.settled()
@@ -114,11 +118,11 @@ func (c *clusterTime) confirmed() bool {
 	return b.right.Equal(b.read.Round(0))
 }
 
-// stamp returns the time for an entry that this node, as the leader, puts into the log; last is the log's. Before the peers were heard this
+// Stamp returns the time for an entry that this node, as the leader, puts into the log; last is the log's. Before the peers were heard this
 // clock may be wrong, and the log's time stands still.
-func (c *clusterTime) stamp(alone func() bool, last int64) int64 {
+func (c *Clock) Stamp(alone func() bool, last int64) int64 {
 	if b := c.base.Load(); last > 0 && b.peers == 0 && !b.settled() && !alone() {
 		return last
 	}
-	return c.now().UnixMilli()
+	return c.Now().UnixMilli()
 }
