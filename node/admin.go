@@ -15,6 +15,7 @@ import (
 	"sluice/authapi"
 	"sluice/node/gate"
 	"sluice/node/logging"
+	"sluice/node/peer"
 	"sluice/raftfsm"
 )
 
@@ -43,7 +44,7 @@ type adminServerParts struct {
 	Log          *slog.Logger
 	Clock        func() time.Time // the cluster's time
 	FSM          *raftfsm.FSM
-	Network      *peerNetwork
+	Network      *peer.Network
 	Gossip       *gossip
 	Keyring      *keyring
 	Replica      *replica
@@ -70,7 +71,7 @@ type adminServer struct {
 	log          *slog.Logger
 	clock        func() time.Time
 	fsm          *raftfsm.FSM
-	network      *peerNetwork
+	network      *peer.Network
 	gossip       *gossip
 	keyring      *keyring
 	replica      *replica

@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -27,7 +28,7 @@ const (
 // adminProblemOf is the one table from errors to answers. listed is false where err belongs in the log.
 func adminProblemOf(err error) (p *web.AdminProblem, listed bool) {
 	var own *web.AdminProblem
-	var refused *refusedError
+	var refused *peer.RefusedError
 	var refusal *state.Refusal
 	var public *authapi.Problem
 	switch {
@@ -44,13 +45,13 @@ func adminProblemOf(err error) (p *web.AdminProblem, listed bool) {
 		}
 		return web.NewAdminProblem(public.Status, public.Code, detail), true
 	case errors.As(err, &refused):
-		return web.NewAdminProblem(http.StatusConflict, "conflict", refused.reason), true
+		return web.NewAdminProblem(http.StatusConflict, "conflict", refused.Reason), true
 	case errors.As(err, &refusal) && refusal.Code != state.CodeInvalid:
 		return web.NewAdminProblem(http.StatusConflict, "conflict", "the cluster refused it: "+refusal.Code), true
-	case errors.Is(err, errNotLeader), errors.Is(err, state.ErrUnavailable), errors.Is(err, errNotSent), errors.Is(err, errNoAddress):
-		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "nothing was changed: "+rootCause(err).Error()), true
+	case errors.Is(err, peer.ErrNotLeader), errors.Is(err, state.ErrUnavailable), errors.Is(err, peer.ErrNotSent), errors.Is(err, peer.ErrNoAddress):
+		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "nothing was changed: "+peer.RootCause(err).Error()), true
 	case errors.Is(err, state.ErrUnknown), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; look before you repeat the call: "+rootCause(err).Error()), true
+		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; look before you repeat the call: "+peer.RootCause(err).Error()), true
 	}
 	return web.NewAdminProblem(http.StatusInternalServerError, "internal_error", "the node's log says more"), false
 }

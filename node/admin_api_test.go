@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi/web"
 	"sluice/node/config"
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -79,7 +80,7 @@ func TestAdminChange_Bodies(t *testing.T) {
 		calls <- in
 		switch in.Node {
 		case "refused":
-			return nil, &refusedError{reason: "it would lose the quorum"}
+			return nil, &peer.RefusedError{Reason: "it would lose the quorum"}
 		case "unknown":
 			return nil, state.ErrUnknown
 		case "away":

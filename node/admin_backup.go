@@ -12,6 +12,7 @@ import (
 
 	"sluice/authapi/web"
 	"sluice/node/backup"
+	"sluice/node/peer"
 )
 
 const (
@@ -45,7 +46,7 @@ func (a *adminServer) backup(w http.ResponseWriter, r *http.Request) {
 		if !stale {
 			if err := a.replica.upToDate(r.Context()); err != nil {
 				return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable",
-					"the leader does not confirm that this node is up to date ("+rootCause(err).Error()+"); a backup of what it has is made with stale=true")
+					"the leader does not confirm that this node is up to date ("+peer.RootCause(err).Error()+"); a backup of what it has is made with stale=true")
 			}
 		}
 		w.Header().Set("Content-Type", "application/octet-stream")

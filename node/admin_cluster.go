@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sluice/node/datadir"
+	"sluice/node/peer"
 )
 
 // ClusterStatus is the answer of GET /v1/cluster: the cluster as one node sees it. Fields may be added.
@@ -139,7 +140,7 @@ func (a *adminServer) clusterStatus(ctx context.Context) (ClusterStatus, error) 
 		}
 		problem := func(format string, args ...any) { node.Problems = append(node.Problems, fmt.Sprintf(format, args...)) }
 		if h := hellos[i]; h.err != nil {
-			problem("does not answer: %v", rootCause(h.err))
+			problem("does not answer: %v", peer.RootCause(h.err))
 		} else {
 			if m.Voter {
 				alive++
@@ -153,7 +154,7 @@ func (a *adminServer) clusterStatus(ctx context.Context) (ClusterStatus, error) 
 			if lag > maxLag {
 				problem("is %d entries behind", lag)
 			}
-			for _, text := range h.reply.Problems[:min(len(h.reply.Problems), maxHelloProblems)] {
+			for _, text := range h.reply.Problems[:min(len(h.reply.Problems), peer.MaxHelloProblems)] {
 				problem("%s", text)
 			}
 			if s.Leader != "" && h.reply.LeaderID != "" && h.reply.LeaderID != s.Leader {

@@ -14,6 +14,7 @@ import (
 	"sluice/authapi/web"
 	"sluice/node/config"
 	"sluice/node/logging"
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -126,10 +127,10 @@ func (a *adminServer) keyringStatus(nodes []memberKeyring) KeyringStatus {
 	for _, m := range nodes {
 		node := KeyringNode{ID: m.id, Keys: []string{}}
 		switch {
-		case errors.Is(m.err, errNoSuchCall):
+		case errors.Is(m.err, peer.ErrNoSuchCall):
 			node.Problem = "its version does not know keyrings"
 		case m.err != nil:
-			node.Problem = "does not answer: " + rootCause(m.err).Error()
+			node.Problem = "does not answer: " + peer.RootCause(m.err).Error()
 		default:
 			version := m.reply.Version
 			node.Alive, node.Version, node.Primary, node.Problem = true, &version, m.reply.Primary, m.reply.Problem
@@ -214,7 +215,7 @@ func keyringConflict(format string, args ...any) *web.AdminProblem {
 // installGossipKey adds a key that packets are opened with from then on.
 func (a *adminServer) installGossipKey(ring *state.GossipKeyring, nodes []memberKeyring, key gossipKey) (bool, error) {
 	for _, m := range nodes {
-		if errors.Is(m.err, errNoSuchCall) {
+		if errors.Is(m.err, peer.ErrNoSuchCall) {
 			return false, keyringConflict("%s is of a version that does not know keyrings, and would stop at one: upgrade it first", m.id)
 		}
 	}
@@ -244,7 +245,7 @@ func useGossipKey(ring *state.GossipKeyring, nodes []memberKeyring, id string) (
 		switch {
 		case m.down():
 		case m.err != nil:
-			return false, keyringConflict("%s runs, and does not say whether it has the key: %v", m.id, rootCause(m.err))
+			return false, keyringConflict("%s runs, and does not say whether it has the key: %v", m.id, peer.RootCause(m.err))
 		case !slices.Contains(m.reply.Keys, id):
 			return false, keyringConflict("%s does not have the key yet, and could not read what the others seal with it%s", m.id, because(m.reply.Problem))
 		}
@@ -266,7 +267,7 @@ func removeGossipKey(ring *state.GossipKeyring, nodes []memberKeyring, id string
 		switch {
 		case m.down():
 		case m.err != nil:
-			return false, keyringConflict("%s runs, and does not say which key it seals with: %v", m.id, rootCause(m.err))
+			return false, keyringConflict("%s runs, and does not say which key it seals with: %v", m.id, peer.RootCause(m.err))
 		case m.reply.Primary != ring.Primary:
 			return false, keyringConflict("%s still seals with another key than the one in use, and the others could not read it%s", m.id, because(m.reply.Problem))
 		}
@@ -299,12 +300,12 @@ type memberKeyring struct {
 
 // down says that nothing is heard of the member at all: it gets the keyring with the log when it comes back.
 func (m *memberKeyring) down() bool {
-	return m.err != nil && !m.seen && !errors.Is(m.err, errNoSuchCall)
+	return m.err != nil && !m.seen && !errors.Is(m.err, peer.ErrNoSuchCall)
 }
 
 // askKeyrings asks all members at once, in their order; this node speaks for itself.
 func (a *adminServer) askKeyrings(ctx context.Context) []memberKeyring {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
 	members := a.membership.members()
 	out := make([]memberKeyring, len(members))
@@ -316,7 +317,7 @@ func (a *adminServer) askKeyrings(ctx context.Context) []memberKeyring {
 			continue
 		}
 		wg.Go(func() {
-			out[i].reply, out[i].err = callKeyring(ctx, a.network.client, m.ID)
+			out[i].reply, out[i].err = callKeyring(ctx, a.network.Client(), m.ID)
 			out[i].seen = a.gossip.isAlive(m.ID)
 		})
 	}

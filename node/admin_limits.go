@@ -17,6 +17,7 @@ import (
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/node/logging"
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -339,7 +340,7 @@ func (a *adminServer) askBuckets(ctx context.Context, s *authapi.Subject) ([]exp
 }
 
 func (a *adminServer) askExplain(ctx context.Context, s *authapi.Subject) []explainAnswer {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
 	var req explainRequest
 	for _, b := range s.Buckets {
@@ -357,7 +358,7 @@ func (a *adminServer) askExplain(ctx context.Context, s *authapi.Subject) []expl
 	var wg sync.WaitGroup
 	for i := range answers[1:] {
 		answer := &answers[i+1]
-		wg.Go(func() { answer.reply, answer.err = callExplain(ctx, a.network.client, answer.node, req) })
+		wg.Go(func() { answer.reply, answer.err = callExplain(ctx, a.network.Client(), answer.node, req) })
 	}
 	wg.Wait()
 	return answers
@@ -375,7 +376,7 @@ func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, name
 		node := NodeExplained{Node: a.node, Name: names[a.node]}
 		switch {
 		case a.err != nil:
-			p.Complete, node.Error = false, logging.Clip(rootCause(a.err).Error(), 200)
+			p.Complete, node.Error = false, logging.Clip(peer.RootCause(a.err).Error(), 200)
 		case a.reply.Buckets[i] == nil:
 			p.Complete, node.Error = false, "its limits are not of this kind: another version or configuration?"
 		default:

@@ -6,11 +6,12 @@ import (
 	"sync"
 
 	"sluice/authapi"
+	"sluice/node/peer"
 )
 
 // refused asks all members for refused requests with an id. What a member that does not answer remembers is missing.
 func (a *adminServer) refused(ctx context.Context, id string) []authapi.AuditEntry {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
 	members := a.membership.members()
 	replies := make([]explainReply, len(members))
@@ -22,7 +23,7 @@ func (a *adminServer) refused(ctx context.Context, id string) []authapi.AuditEnt
 			if m.ID == a.self {
 				replies[i], err = a.settings.explainHere(req)
 			} else {
-				replies[i], err = callExplain(ctx, a.network.client, m.ID, req)
+				replies[i], err = callExplain(ctx, a.network.Client(), m.ID, req)
 			}
 			if err != nil {
 				a.log.Warn("refused requests of a node are not known", "component", "admin", "peer", m.ID, "error", err)

@@ -17,6 +17,7 @@ import (
 	"sluice/node/backup"
 	"sluice/node/datadir"
 	"sluice/node/logging"
+	"sluice/node/peer"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -101,7 +102,7 @@ func (a *archive) restore(ctx context.Context, file *os.File, level uint64, how 
 	defer cancel()
 	k := a.replica.running()
 	if k == nil || !k.leads() {
-		return errNotLeader
+		return peer.ErrNotLeader
 	}
 	if _, err := k.proposeHere(ctx, a.clock(), state.Horizon{Until: a.clock().Add(within).UnixMilli(), Leader: a.self}); err != nil {
 		return fmt.Errorf("raise horizon: %w", err)

@@ -12,6 +12,7 @@ import (
 	"sluice/node/clustertime"
 	"sluice/node/datadir"
 	"sluice/node/gate"
+	"sluice/node/peer"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -24,7 +25,7 @@ type replicaParts struct {
 	Time         *clustertime.Clock
 	FSM          *raftfsm.FSM
 	Storage      *storage
-	Network      *peerNetwork
+	Network      *peer.Network
 	Context      context.Context             // ends with the node
 	Spawn        func(func())                // starts a goroutine that the node waits for when it closes
 	Fail         func(error)                 // ends the node
@@ -39,7 +40,7 @@ type replica struct {
 	time     *clustertime.Clock
 	fsm      *raftfsm.FSM
 	storage  *storage
-	network  *peerNetwork
+	network  *peer.Network
 	ctx      context.Context
 	spawn    func(func())
 	fail     func(error)
@@ -58,13 +59,13 @@ func newReplica(p replicaParts) *replica {
 		self: p.Self, log: p.Log, time: p.Time, fsm: p.FSM, storage: p.Storage, network: p.Network, ctx: p.Context, spawn: p.Spawn,
 		fail: p.Fail, abdicate: p.Abdicate,
 	}
-	rp.proposer = newProposer(p.Self, rp.running, newForwarder(p.Context, p.Network.client), p.Time.Now)
+	rp.proposer = newProposer(p.Self, rp.running, peer.NewForwarder(p.Context, p.Network.Client()), p.Time.Now)
 	rp.proposer.standby, rp.proposer.admit = p.Storage.retired, p.Storage.admit
 	rp.freshness = newFreshness(rp.confirm, p.FSM.WaitApplied, p.MaxStaleness)
 	rp.barriers = newBarriers(func(ctx context.Context, cmd state.Command) (state.Result, error) {
 		k := rp.running()
 		if k == nil {
-			return state.Result{}, errNotLeader
+			return state.Result{}, peer.ErrNotLeader
 		}
 		return k.proposeHere(ctx, p.Time.Now(), cmd)
 	})
@@ -90,9 +91,9 @@ func (rp *replica) start(c startConfig) (*consensus, error) {
 	k, err := openConsensus(consensusConfig{
 		self: rp.self, dir: c.Dir, raft: c.Raft, bootstrap: c.Bootstrap, member: c.Member, may: c.May, fatal: c.Fatal, wrap: c.Wrap,
 		fsm: rp.fsm, log: rp.log, time: rp.time, storage: rp.storage, end: rp.fail, standBack: &rp.standBack, room: rp.roomAt,
-		stream: rp.network.raftStream(c.ClusterID, &rp.standBack),
-		cut:    func(id string) { rp.network.cutRaft(c.ClusterID, id) },
-		hangUp: rp.network.hangUpRaft,
+		stream: rp.network.RaftStream(c.ClusterID, &rp.standBack),
+		cut:    func(id string) { rp.network.CutRaft(c.ClusterID, id) },
+		hangUp: rp.network.HangUpRaft,
 	})
 	if err != nil {
 		return nil, err
@@ -114,25 +115,25 @@ func (rp *replica) propose(ctx context.Context, requestID [16]byte, cmd state.Co
 func (rp *replica) confirm(ctx context.Context, patience time.Duration) (uint64, error) {
 	k := rp.running()
 	if k == nil {
-		return 0, errNotLeader
+		return 0, peer.ErrNotLeader
 	}
 	if k.leads() {
 		return rp.barriers.ask(ctx, patience)
 	}
 	leader := k.leader()
 	if leader == "" || leader == rp.self {
-		return 0, errNotLeader
+		return 0, peer.ErrNotLeader
 	}
 	ctx, release := k.under(ctx, leader)
 	defer release()
-	return rp.network.client.barrier(ctx, leader, patience)
+	return rp.network.Client().Barrier(ctx, leader, patience)
 }
 
 // roomAt returns an error if a member has no room for a snapshot of so many bytes. One that does not answer is left to Raft.
 func (rp *replica) roomAt(id string, size int64) error {
-	ctx, cancel := context.WithTimeout(rp.ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(rp.ctx, peer.StatusTimeout)
 	defer cancel()
-	reply, err := rp.network.client.hello(ctx, id)
+	reply, err := rp.network.Client().Hello(ctx, id)
 	if err != nil || reply.Room == 0 || reply.Room >= size {
 		return nil
 	}
@@ -164,7 +165,7 @@ func (rp *replica) onFreshState(ctx context.Context, check func() error) error {
 func (rp *replica) serveForward(ctx context.Context, caller string, envelope []byte) (state.Result, error) {
 	k := rp.running()
 	if k == nil || !k.leads() {
-		return state.Result{}, errNotLeader
+		return state.Result{}, peer.ErrNotLeader
 	}
 	if err := k.checkMember(caller); err != nil {
 		return state.Result{}, err
@@ -175,7 +176,7 @@ func (rp *replica) serveForward(ctx context.Context, caller string, envelope []b
 func (rp *replica) serveBarrier(ctx context.Context, caller string, patience time.Duration) (uint64, error) {
 	k := rp.running()
 	if k == nil || !k.leads() {
-		return 0, errNotLeader
+		return 0, peer.ErrNotLeader
 	}
 	if err := k.checkMember(caller); err != nil {
 		return 0, err
@@ -192,7 +193,7 @@ func (rp *replica) LeaderID() string {
 }
 
 // register adds the calls of this package to the server for peers.
-func (rp *replica) register(s *rpcServer) {
-	s.handleForward(rp.serveForward)
-	s.handleBarrier(rp.serveBarrier)
+func (rp *replica) register(s *peer.Server) {
+	s.HandleForward(rp.serveForward)
+	s.HandleBarrier(rp.serveBarrier)
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -51,7 +52,7 @@ type volume struct {
 
 	mu    sync.Mutex
 	space DiskSpace
-	level spaceLevel
+	level peer.SpaceLevel
 	err   error // of the last look
 }
 
@@ -93,10 +94,10 @@ func newStorage(config StorageConfig, look func(string) (DiskSpace, error), raft
 func (s *storage) close() { s.stopOnce.Do(func() { close(s.stop) }) }
 
 // nextLevel is the level of a volume that was at before.
-func nextLevel(c *StorageConfig, before spaceLevel, space DiskSpace) spaceLevel {
+func nextLevel(c *StorageConfig, before peer.SpaceLevel, space DiskSpace) peer.SpaceLevel {
 	low, critical := c.Marks(space.Size)
 	few, none := int64(fewInodes), int64(noInodes)
-	below := func(level spaceLevel, mark, inodes int64) bool {
+	below := func(level peer.SpaceLevel, mark, inodes int64) bool {
 		if before >= level { // until it is clearly over the mark again
 			mark += mark / spaceReturn
 			inodes += inodes / spaceReturn
@@ -104,16 +105,16 @@ func nextLevel(c *StorageConfig, before spaceLevel, space DiskSpace) spaceLevel 
 		return space.Free < mark || space.Inodes >= 0 && space.Inodes < inodes
 	}
 	switch {
-	case critical > 0 && below(spaceCritical, critical, none):
-		return spaceCritical
-	case low > 0 && below(spaceLow, low, few):
-		return spaceLow
+	case critical > 0 && below(peer.SpaceCritical, critical, none):
+		return peer.SpaceCritical
+	case low > 0 && below(peer.SpaceLow, low, few):
+		return peer.SpaceLow
 	}
-	return spaceEnough
+	return peer.SpaceEnough
 }
 
 // check looks at a volume and tells when its level has changed.
-func (s *storage) check(v *volume) spaceLevel {
+func (s *storage) check(v *volume) peer.SpaceLevel {
 	space, err := s.look(v.path)
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -132,11 +133,11 @@ func (s *storage) check(v *volume) spaceLevel {
 	low, critical := s.config.Marks(space.Size)
 	args := []any{"volume", v.name, "free_bytes", space.Free, "size_bytes", space.Size, "low_mark_bytes", low, "critical_mark_bytes", critical}
 	switch {
-	case v.level == spaceEnough:
+	case v.level == peer.SpaceEnough:
 		s.log.Info("enough space on the disk again", args...)
 	case v.told:
 		s.log.Warn("little space on the disk of the limiter's records, which need no more than they have", args...)
-	case v.level == spaceLow:
+	case v.level == peer.SpaceLow:
 		s.log.Warn("little space on the disk: this node gives up leading", args...)
 	default:
 		s.log.Error("no space on the disk: this node takes no entries until there is some", args...)
@@ -152,14 +153,14 @@ func (s *storage) checkAll() {
 }
 
 // now is the volume's level and space as of the last look.
-func (v *volume) now() (spaceLevel, DiskSpace) {
+func (v *volume) now() (peer.SpaceLevel, DiskSpace) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.level, v.space
 }
 
 // worst is the volume with the highest level that anything follows from.
-func (s *storage) worst() (*volume, spaceLevel) {
+func (s *storage) worst() (*volume, peer.SpaceLevel) {
 	r, _ := s.raft.now()
 	if l, _ := s.state.now(); l > r {
 		return s.state, l
@@ -171,7 +172,7 @@ func (s *storage) worst() (*volume, spaceLevel) {
 func (s *storage) appendRoom() error {
 	s.check(s.raft)
 	v, level := s.worst()
-	if level < spaceCritical {
+	if level < peer.SpaceCritical {
 		return nil
 	}
 	s.refusedAppends.Add(1)
@@ -181,7 +182,7 @@ func (s *storage) appendRoom() error {
 
 // applyRoom waits until the state may be written; false where the node stops before that.
 func (s *storage) applyRoom() bool {
-	for s.check(s.state) == spaceCritical {
+	for s.check(s.state) == peer.SpaceCritical {
 		select {
 		case <-time.After(roomLook):
 		case <-s.stop:
@@ -196,7 +197,7 @@ func (s *storage) snapshotRoom(size int64) error {
 	s.check(s.raft)
 	level, space := s.raft.now()
 	_, critical := s.config.Marks(space.Size)
-	if level == spaceCritical || critical > 0 && space.Free-size < critical {
+	if level == peer.SpaceCritical || critical > 0 && space.Free-size < critical {
 		return fmt.Errorf("no room for a snapshot: %s free on the volume of raft, %s to write", byteText(space.Free), byteText(size))
 	}
 	return nil
@@ -218,7 +219,7 @@ func (s *storage) retired() string {
 	if err := s.failed.Load(); err != nil {
 		return "not ready for writes: " + (*err).Error()
 	}
-	if v, level := s.worst(); level == spaceCritical {
+	if v, level := s.worst(); level == peer.SpaceCritical {
 		_, space := v.now()
 		_, critical := s.config.Marks(space.Size)
 		return fmt.Sprintf("not ready for writes: %s free on the volume of %s, less than storage.critical_free_bytes and _percent (%s): this node takes no entries", spaceText(space), v.name, byteText(critical))
@@ -232,7 +233,7 @@ func (s *storage) retired() string {
 // low says why this node should not lead, "" if it may.
 func (s *storage) low() string {
 	v, level := s.worst()
-	if level != spaceLow {
+	if level != peer.SpaceLow {
 		return ""
 	}
 	_, space := v.now()
@@ -244,7 +245,7 @@ func (s *storage) low() string {
 func (s *storage) told() string {
 	var list []string
 	for _, v := range s.volumes {
-		if level, space := v.now(); v.told && level != spaceEnough {
+		if level, space := v.now(); v.told && level != peer.SpaceEnough {
 			list = append(list, fmt.Sprintf("%s free on the volume of %s", spaceText(space), v.name))
 		}
 	}
@@ -252,14 +253,14 @@ func (s *storage) told() string {
 }
 
 // fitness is what peers are told of it.
-func (s *storage) fitness() spaceLevel {
+func (s *storage) fitness() peer.SpaceLevel {
 	if s.retired() != "" {
-		return spaceCritical
+		return peer.SpaceCritical
 	}
 	if s.low() != "" {
-		return spaceLow
+		return peer.SpaceLow
 	}
-	return spaceEnough
+	return peer.SpaceEnough
 }
 
 // admit says whether the leader proposes a client's command: one that is short of space and has nobody to hand over to keeps what is
@@ -273,7 +274,7 @@ func (s *storage) admit(cmd state.Command) error {
 	if !s.alone.Load() {
 		return fmt.Errorf("%w: leadership is being handed over, for lack of disk space", state.ErrUnavailable)
 	}
-	return &refusedError{reason: "no node that could lead has disk space left"}
+	return &peer.RefusedError{Reason: "no node that could lead has disk space left"}
 }
 
 // essential reports whether a command is taken while the leader's disk is nearly full: what ends or narrows a credential, what the cluster
@@ -381,7 +382,7 @@ func (rp *replica) collectValueLog(ctx context.Context) {
 }
 
 func (rp *replica) collectOnce() {
-	if _, level := rp.storage.worst(); level == spaceCritical {
+	if _, level := rp.storage.worst(); level == peer.SpaceCritical {
 		return // it writes before it removes
 	}
 	rewritten, err := rp.fsm.CollectValueLog()
@@ -400,7 +401,7 @@ func (s *storage) enough() error {
 	for _, v := range s.volumes {
 		level, space := v.now()
 		low, critical := s.config.Marks(space.Size)
-		if level == spaceCritical && !v.told {
+		if level == peer.SpaceCritical && !v.told {
 			return fmt.Errorf("%w: %s free in %s, and the mark of storage.critical_free_bytes and _percent is %s", ErrNoSpace, spaceText(space), v.path, byteText(critical))
 		}
 		if critical > 0 && critical < leastCritical && !v.told {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sluice/node/gate"
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -288,7 +289,7 @@ func (b *barriers) run(ctx context.Context) {
 			served := b.take()
 			wg.Go(func() {
 				defer func() { <-slots }()
-				ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+				ctx, cancel := context.WithTimeout(ctx, peer.AttemptTimeout)
 				defer cancel()
 				_, _ = b.commitFor(ctx, state.Barrier{}, served) // those who wait are told
 			})

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -61,7 +62,7 @@ func TestFreshness_ProbeTriesAgainAndGivesUp(t *testing.T) {
 		fail.Store(5)
 		f := newFreshness(func(context.Context, time.Duration) (uint64, error) {
 			if fail.Add(-1) >= 0 {
-				return 0, errNotLeader
+				return 0, peer.ErrNotLeader
 			}
 			return 1, nil
 		}, func(context.Context, uint64) error { return nil }, 5*time.Second)

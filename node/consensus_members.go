@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/node/datadir"
+	"sluice/node/peer"
 )
 
 // addVoter gives a node a vote, as the leader, and returns the index of that entry. The error is Raft's or the context's.
@@ -60,5 +61,5 @@ func (k *consensus) checkMember(caller string) error {
 			return nil
 		}
 	}
-	return &refusedError{reason: "not a member of the cluster"}
+	return &peer.RefusedError{Reason: "not a member of the cluster"}
 }

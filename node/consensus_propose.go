@@ -13,6 +13,7 @@ import (
 
 	"sluice/authapi/histogram"
 	"sluice/node/gate"
+	"sluice/node/peer"
 	"sluice/node/tracing"
 	"sluice/raftfsm/state"
 )
@@ -35,7 +36,7 @@ const (
 type proposer struct {
 	self      string
 	consensus func() *consensus // nil before Raft runs and after it was closed
-	forwarder *forwarder
+	forwarder *peer.Forwarder
 	now       func() time.Time
 
 	done, unavailable, unknown atomic.Uint64 // by outcome
@@ -47,7 +48,7 @@ type proposer struct {
 	own, foreign *gate.Slots
 }
 
-func newProposer(self string, consensus func() *consensus, forwarder *forwarder, now func() time.Time) *proposer {
+func newProposer(self string, consensus func() *consensus, forwarder *peer.Forwarder, now func() time.Time) *proposer {
 	return &proposer{
 		self: self, consensus: consensus, forwarder: forwarder, now: now,
 		standby: func() string { return "" }, admit: func(state.Command) error { return nil },
@@ -129,11 +130,11 @@ func (p *proposer) untilDone(ctx context.Context, cmd state.Command, envelope []
 		if err == nil {
 			return result, nil
 		}
-		var refused *refusedError
+		var refused *peer.RefusedError
 		switch {
 		case errors.As(err, &refused):
 			return state.Result{}, p.ended(unknown, err)
-		case errors.Is(err, errNotLeader), errors.Is(err, state.ErrUnavailable), errors.Is(err, errNotSent), errors.Is(err, errNoAddress):
+		case errors.Is(err, peer.ErrNotLeader), errors.Is(err, state.ErrUnavailable), errors.Is(err, peer.ErrNotSent), errors.Is(err, peer.ErrNoAddress):
 		default:
 			unknown = true
 		}
@@ -163,7 +164,7 @@ func (p *proposer) ended(unknown bool, cause error) error {
 
 // attempt tries once, here or at the leader.
 func (p *proposer) attempt(ctx context.Context, k *consensus, cmd state.Command, envelope []byte) (state.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.AttemptTimeout)
 	defer cancel()
 	if k.leads() {
 		if err := p.admit(cmd); err != nil {
@@ -173,9 +174,9 @@ func (p *proposer) attempt(ctx context.Context, k *consensus, cmd state.Command,
 	}
 	leader := k.leader()
 	if leader == "" || leader == p.self {
-		return state.Result{}, errNotLeader
+		return state.Result{}, peer.ErrNotLeader
 	}
-	return p.forwarder.forward(ctx, leader, envelope, k.under)
+	return p.forwarder.Forward(ctx, leader, envelope, k.under)
 }
 
 // serve applies a command that a peer forwarded. The bytes are decoded first: what does not decode would stop every
@@ -183,7 +184,7 @@ func (p *proposer) attempt(ctx context.Context, k *consensus, cmd state.Command,
 func (p *proposer) serve(ctx context.Context, envelope []byte) (state.Result, error) {
 	decoded, err := state.Decode(envelope)
 	if err != nil {
-		return state.Result{}, &refusedError{reason: err.Error()}
+		return state.Result{}, &peer.RefusedError{Reason: err.Error()}
 	}
 	k := p.consensus()
 	if k == nil {
@@ -202,10 +203,10 @@ func (p *proposer) serve(ctx context.Context, envelope []byte) (state.Result, er
 }
 
 // apply proposes an entry as the leader and waits until this node has applied it.
-// Errors: errNotLeader and state.ErrUnavailable mean that nothing happened; anything else leaves the outcome unknown.
+// Errors: peer.ErrNotLeader and state.ErrUnavailable mean that nothing happened; anything else leaves the outcome unknown.
 func (k *consensus) apply(ctx context.Context, envelope []byte) (state.Result, error) {
 	if !k.leads() {
-		return state.Result{}, errNotLeader
+		return state.Result{}, peer.ErrNotLeader
 	}
 	if k.may != nil {
 		if err := k.may(ctx, k, envelope); err != nil {
@@ -244,7 +245,7 @@ func (k *consensus) commit(ctx context.Context, envelope []byte) (_ state.Result
 func classify(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader):
-		return errNotLeader
+		return peer.ErrNotLeader
 	case errors.Is(err, raft.ErrEnqueueTimeout), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
 	default:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -18,7 +19,7 @@ import (
 func (k *consensus) replaceState(ctx context.Context, prepare func() (*os.File, error), drop func(*os.File)) error {
 	term := k.raft.CurrentTerm()
 	if !k.setFence(true) {
-		return &refusedError{reason: "another backup is being restored"}
+		return &peer.RefusedError{Reason: "another backup is being restored"}
 	}
 	defer k.setFence(false)
 	if err := k.await(ctx, k.raft.Barrier(enqueueTimeout)); err != nil {
@@ -58,7 +59,7 @@ func (k *consensus) replaceState(ctx context.Context, prepare func() (*os.File, 
 	case err == nil:
 		return nil
 	case guarded.refused.Load(), errors.Is(err, raft.ErrNotLeader):
-		return errNotLeader
+		return peer.ErrNotLeader
 	}
 	return fmt.Errorf("%w: %w", state.ErrUnknown, err)
 }
@@ -88,7 +89,7 @@ type guardedReader struct {
 func (g *guardedReader) Read(p []byte) (int, error) {
 	if g.k.raft.CurrentTerm() != g.term || !g.begun && g.givenUp.Load() {
 		g.refused.Store(true)
-		return 0, errNotLeader
+		return 0, peer.ErrNotLeader
 	}
 	g.begun = true
 	return g.r.Read(p)

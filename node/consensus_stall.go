@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/node/peer"
 	"sluice/raftfsm"
 	"sluice/raftfsm/logstore"
 )
@@ -88,7 +89,7 @@ func (o *operations) stalled(now time.Time, bound time.Duration) time.Duration {
 func (s *storage) noteStalls(now time.Time) {
 	bound := time.Duration(s.config.AppendTimeout)
 	appending, applying := s.appends.stalled(now, bound), s.applies.stalled(now, applyPatience*bound)
-	if _, level := s.worst(); level == spaceCritical {
+	if _, level := s.worst(); level == peer.SpaceCritical {
 		applying = 0 // it waits for room, which is told as that
 	}
 	before := s.stall.Load()

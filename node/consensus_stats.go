@@ -7,6 +7,7 @@ import (
 
 	"sluice/authapi/histogram"
 	"sluice/node/gate"
+	"sluice/node/peer"
 )
 
 // proposalStats are the figures of this node's writes.
@@ -73,7 +74,7 @@ func (k *consensus) snapshotIndex() uint64 {
 type VolumeStats struct {
 	Name          string
 	Space         DiskSpace
-	Level         spaceLevel
+	Level         peer.SpaceLevel
 	Low, Critical int64 // the free bytes below which the volume has that level
 }
 

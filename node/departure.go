@@ -15,6 +15,7 @@ import (
 	"sluice/limiter"
 	"sluice/node/datadir"
 	"sluice/node/gate"
+	"sluice/node/peer"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -26,7 +27,7 @@ type departureParts struct {
 	Clock       func() time.Time // the cluster's time
 	Data        *datadir.Dir
 	FSM         *raftfsm.FSM
-	Network     *peerNetwork
+	Network     *peer.Network
 	Gossip      *gossip
 	Replica     *replica
 	Membership  *clusterMembers
@@ -43,7 +44,7 @@ type departure struct {
 	clock       func() time.Time
 	data        *datadir.Dir
 	fsm         *raftfsm.FSM
-	network     *peerNetwork
+	network     *peer.Network
 	gossip      *gossip
 	replica     *replica
 	membership  *clusterMembers
@@ -320,11 +321,11 @@ func (d *departure) sendBequest(ctx context.Context, heir string, q limiter.Bequ
 			return fmt.Errorf("read list: %w", err)
 		}
 		reply, err := func() (bequestReply, error) {
-			ctx, cancel := context.WithTimeout(ctx, rpcServerTimeout)
+			ctx, cancel := context.WithTimeout(ctx, peer.ServerTimeout)
 			defer cancel()
-			return callBequest(ctx, d.network.client, heir, part)
+			return callBequest(ctx, d.network.Client(), heir, part)
 		}()
-		var refused *refusedError
+		var refused *peer.RefusedError
 		switch {
 		case err == nil && reply.Stored:
 			return nil
@@ -355,7 +356,7 @@ func (d *departure) removeSelf(ctx context.Context, req leaveRequest) error {
 	for {
 		if k := d.replica.running(); k != nil && k.leads() {
 			try, cancel := context.WithTimeout(ctx, 5*time.Second)
-			if err := d.membership.handOver(try, "", spaceLow); err != nil {
+			if err := d.membership.handOver(try, "", peer.SpaceLow); err != nil {
 				d.log.Info("leadership not handed over", "error", err)
 			}
 			cancel()

@@ -6,6 +6,8 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+
+	"sluice/node/peer"
 )
 
 // Paths of the calls around leaving.
@@ -51,27 +53,27 @@ func (d *departure) receivePart(w http.ResponseWriter, r *http.Request, caller s
 	var part bequestPart
 	n, err := hex.Decode(part.list[:], []byte(r.Header.Get(headerList)))
 	if err != nil || n != len(part.list) {
-		return nil, &refusedError{reason: "malformed list name"}
+		return nil, &peer.RefusedError{Reason: "malformed list name"}
 	}
 	offset, err := strconv.ParseUint(r.Header.Get(headerOffset), 10, 62)
 	total, terr := strconv.ParseUint(r.Header.Get(headerTotal), 10, 62)
 	if err != nil || terr != nil || total > maxBequest || offset > total {
-		return nil, &refusedError{reason: "malformed part of a list"}
+		return nil, &peer.RefusedError{Reason: "malformed part of a list"}
 	}
 	if part.data, err = io.ReadAll(http.MaxBytesReader(w, r.Body, bequestChunk)); err != nil {
-		return nil, &refusedError{reason: "part of a list too large or cut short"}
+		return nil, &peer.RefusedError{Reason: "part of a list too large or cut short"}
 	}
 	part.offset, part.total = int64(offset), int64(total)
 	return d.serveBequest(r.Context(), caller, part)
 }
 
-func callBequest(ctx context.Context, c *rpcClient, target string, part bequestPart) (reply bequestReply, err error) {
-	return decodeAnswer[bequestReply](c.call(ctx, target, http.MethodPost, pathBequest, part.data, maxSmallBody,
+func callBequest(ctx context.Context, c *peer.Client, target string, part bequestPart) (reply bequestReply, err error) {
+	return peer.Decode[bequestReply](c.Do(ctx, target, http.MethodPost, pathBequest, part.data, peer.MaxSmallBody,
 		headerList, hex.EncodeToString(part.list[:]), headerOffset, strconv.FormatInt(part.offset, 10), headerTotal, strconv.FormatInt(part.total, 10)))
 }
 
 // register adds the calls of this package to the server for peers.
-func (d *departure) register(s *rpcServer) {
-	handlePost(s, pathLeave, d.serveLeave)
-	s.handleRequest("POST "+pathBequest, d.receivePart)
+func (d *departure) register(s *peer.Server) {
+	peer.HandlePost(s, pathLeave, d.serveLeave)
+	s.HandleRequest("POST "+pathBequest, d.receivePart)
 }

@@ -11,6 +11,7 @@ import (
 
 	"sluice/limiter"
 	"sluice/node/datadir"
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -83,7 +84,7 @@ func (h *heir) take(leaver string, part bequestPart) (bequestReply, error) {
 	err = errors.Join(h.store(leaver, part.list, f), f.Close(), os.Remove(path))
 	switch {
 	case errors.Is(err, limiter.ErrLeaving), errors.Is(err, limiter.ErrBequest), errors.Is(err, limiter.ErrConfig):
-		return bequestReply{}, &refusedError{reason: err.Error()}
+		return bequestReply{}, &peer.RefusedError{Reason: err.Error()}
 	case err != nil:
 		return bequestReply{}, err
 	}
@@ -100,7 +101,7 @@ func (d *departure) serveBequest(_ context.Context, caller string, part bequestP
 		return bequestReply{}, err
 	}
 	if d.draining() {
-		return bequestReply{}, &refusedError{reason: "this node goes down itself"}
+		return bequestReply{}, &peer.RefusedError{Reason: "this node goes down itself"}
 	}
 	return d.heir.take(caller, part)
 }

@@ -13,6 +13,7 @@ import (
 
 	"sluice/limiter"
 	"sluice/node/datadir"
+	"sluice/node/peer"
 )
 
 // Parts get lost, come twice, and a sender begins anew: what is stored is whole, and stored once.
@@ -82,7 +83,7 @@ func TestHeir_TakesPartsInOrder(t *testing.T) {
 		refused bool
 	}{{limiter.ErrLeaving, true}, {limiter.ErrBequest, true}, {errors.New("disk"), false}} {
 		fails = test.err
-		var refused *refusedError
+		var refused *peer.RefusedError
 		if _, err := h.take("nod_b", bequestPart{total: 1, data: []byte{1}}); err == nil || errors.As(err, &refused) != test.refused {
 			t.Errorf("%v: got %v", test.err, err)
 		}

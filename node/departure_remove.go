@@ -11,6 +11,7 @@ import (
 	"sluice/authapi/web"
 	"sluice/node/datadir"
 	"sluice/node/gate"
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -70,7 +71,7 @@ func (d *departure) haveLeave(ctx context.Context, by authapi.Operator, id strin
 		}
 		return d.leaving.wait(ctx)
 	}
-	if err := d.network.client.post(ctx, id, pathLeave, req); err != nil {
+	if err := d.network.Client().Post(ctx, id, pathLeave, req); err != nil {
 		return err
 	}
 	for silent := 0; ; {
@@ -83,7 +84,7 @@ func (d *departure) haveLeave(ctx context.Context, by authapi.Operator, id strin
 			silent = 0
 		}
 		if silent > 50 {
-			return &refusedError{reason: "it stopped answering while it left; --force removes it as it is"}
+			return &peer.RefusedError{Reason: "it stopped answering while it left; --force removes it as it is"}
 		}
 		if !gate.Pause(ctx, removePoll) {
 			return fmt.Errorf("%w: %w", state.ErrUnknown, context.Cause(ctx))

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 
 	"sluice/node/config"
+	"sluice/node/peer"
 )
 
 const (
@@ -26,7 +27,7 @@ type openFiles struct {
 
 // filesNeeded adds up what the configuration allows for.
 func filesNeeded(c *Config) uint64 {
-	n := ownFiles + c.HTTP.MaxConns + maxPendingHandshakes + config.MaxServers*maxConnsPerPeer
+	n := ownFiles + c.HTTP.MaxConns + peer.MaxPendingHandshakes + config.MaxServers*peer.MaxConnsPerPeer
 	if c.Admin.Listen != "" {
 		n += maxAdminConns
 	}

@@ -24,6 +24,7 @@ import (
 	"sluice/node/clustertime"
 	"sluice/node/gate"
 	"sluice/node/logging"
+	"sluice/node/peer"
 	"sluice/node/secret"
 )
 
@@ -52,7 +53,7 @@ type gossip struct {
 	keyring   *memberlist.Keyring // set by start
 	address   string              // advertised
 	clocks    *clustertime.Peers
-	discovery discovery
+	discovery peer.Discovery
 	events    gate.Broadcast                                           // somebody came or went
 	connected func(ctx context.Context, id string) (netip.Addr, error) // where the other connections to a member lead; nil: there are none
 
@@ -82,7 +83,7 @@ type gossip struct {
 
 // listenGossip binds the UDP and TCP port, so that the address is known before the cluster is.
 // connected tells which address this node's other connections to a member lead to. It may be nil.
-func listenGossip(self, listen, advertise string, names discovery, connected func(ctx context.Context, id string) (netip.Addr, error), clocks *clustertime.Peers, logger *slog.Logger) (*gossip, error) {
+func listenGossip(self, listen, advertise string, names peer.Discovery, connected func(ctx context.Context, id string) (netip.Addr, error), clocks *clustertime.Peers, logger *slog.Logger) (*gossip, error) {
 	host, portText, err := net.SplitHostPort(listen)
 	if err != nil {
 		return nil, fmt.Errorf("gossip.listen: %w", err)
@@ -94,7 +95,7 @@ func listenGossip(self, listen, advertise string, names discovery, connected fun
 	if host == "" {
 		host = "0.0.0.0"
 	}
-	ip, err := names.ip(host)
+	ip, err := names.IP(host)
 	if err != nil {
 		return nil, fmt.Errorf("gossip.listen: %w", err)
 	}
@@ -103,7 +104,7 @@ func listenGossip(self, listen, advertise string, names discovery, connected fun
 	if err != nil {
 		return nil, fmt.Errorf("listen for gossip on %s: %w", listen, err)
 	}
-	address, err := advertised(advertise, &net.TCPAddr{IP: ip, Port: transport.port()}, "gossip")
+	address, err := peer.Advertised(advertise, &net.TCPAddr{IP: ip, Port: transport.port()}, "gossip")
 	if err != nil {
 		return nil, errors.Join(err, transport.Shutdown())
 	}
@@ -132,12 +133,12 @@ func listenGossip(self, listen, advertise string, names discovery, connected fun
 
 // start joins the gossip of a cluster. members lists who should be seen, with their gossip addresses; packets that name
 // another sender than a known one are dropped. keys open packets, the first one seals them; see setKeys.
-func (g *gossip) start(clusterID string, keys [][]byte, members func() []nodeAddr, known func(id string) bool) error {
+func (g *gossip) start(clusterID string, keys [][]byte, members func() []peer.Addr, known func(id string) bool) error {
 	host, portText, err := net.SplitHostPort(g.address)
 	if err != nil {
 		return fmt.Errorf("gossip.advertise: %w", err)
 	}
-	ip, err := g.discovery.ownIP(host, g.transport.ip())
+	ip, err := g.discovery.OwnIP(host, g.transport.ip())
 	if err != nil {
 		return fmt.Errorf("gossip.advertise: %w", err)
 	}
@@ -239,7 +240,7 @@ func (g *gossip) refused(what, line string) {
 
 // rejoin looks up members that gossip does not see. memberlist forgets the dead, so that two halves of a cluster would
 // never find each other again by themselves.
-func (g *gossip) rejoin(members func() []nodeAddr) {
+func (g *gossip) rejoin(members func() []peer.Addr) {
 	tried := make(map[string]time.Time)
 	for {
 		for _, m := range members() {
@@ -258,7 +259,7 @@ func (g *gossip) rejoin(members func() []nodeAddr) {
 				continue
 			}
 			// One at a time: each names one node and fails for itself.
-			address, err := g.discovery.numeric(g.ctx, m.Gossip)
+			address, err := g.discovery.Numeric(g.ctx, m.Gossip)
 			g.tries(m.ID, cmp.Or(address, m.Gossip))
 			if err == nil {
 				_, err = g.list.Join([]string{address})

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"sluice/authapi"
+	"sluice/node/peer"
 	"sluice/node/secret"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -139,7 +140,7 @@ func (kr *keyring) check() error {
 
 // start begins to gossip with the keys that the log has. members lists who should be seen. Packets of senders that are not known
 // are dropped.
-func (kr *keyring) start(clusterID string, members func() []nodeAddr, known func(id string) bool) error {
+func (kr *keyring) start(clusterID string, members func() []peer.Addr, known func(id string) bool) error {
 	kr.mu.Lock()
 	defer kr.mu.Unlock()
 	running, err := kr.openKeyring(kr.fsm.GossipKeyring())

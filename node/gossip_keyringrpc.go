@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"sluice/node/logging"
+	"sluice/node/peer"
 )
 
 const (
@@ -35,12 +36,12 @@ func (kr *keyring) serveKeyring() keyringReply {
 	return reply
 }
 
-// callKeyring asks a peer what its gossip goes by. errNoSuchCall: it is older than that question.
-func callKeyring(ctx context.Context, c *rpcClient, target string) (keyringReply, error) {
-	return decodeAnswer[keyringReply](c.call(ctx, target, http.MethodGet, pathKeyring, nil, maxKeyringAnswer))
+// callKeyring asks a peer what its gossip goes by. peer.ErrNoSuchCall: it is older than that question.
+func callKeyring(ctx context.Context, c *peer.Client, target string) (keyringReply, error) {
+	return peer.Decode[keyringReply](c.Do(ctx, target, http.MethodGet, pathKeyring, nil, maxKeyringAnswer))
 }
 
 // register adds the calls of this package to the server for peers.
-func (kr *keyring) register(s *rpcServer) {
-	s.handleRequest("GET "+pathKeyring, func(http.ResponseWriter, *http.Request, string) (any, error) { return kr.serveKeyring(), nil })
+func (kr *keyring) register(s *peer.Server) {
+	s.HandleRequest("GET "+pathKeyring, func(http.ResponseWriter, *http.Request, string) (any, error) { return kr.serveKeyring(), nil })
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"sluice/node/peer"
 )
 
 // gossipPlaces knows at which addresses members are reached from here. memberlist goes by what a member says of itself, and that may be
@@ -58,7 +60,7 @@ func (p *gossipPlaces) set(id string, place gossipPlace) {
 }
 
 // locate finds out where a member that gossip sees is reached. It is cheap if that is known already.
-func (g *gossip) locate(m nodeAddr) {
+func (g *gossip) locate(m peer.Addr) {
 	g.mu.RLock()
 	seen := g.alive[m.ID]
 	g.mu.RUnlock()
@@ -70,7 +72,7 @@ func (g *gossip) locate(m nodeAddr) {
 	if err != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(g.ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(g.ctx, peer.StatusTimeout)
 	defer cancel()
 	ip, err := g.reached(ctx, m, from.Addr().Unmap())
 	if err != nil {
@@ -86,7 +88,7 @@ func (g *gossip) locate(m nodeAddr) {
 
 // reached is the address of a member, which says that it has said. An address that its operator has written is right. Behind a name it is
 // the one that the other connections to the member lead to, if it has the same name there, or else what the name leads to from here.
-func (g *gossip) reached(ctx context.Context, m nodeAddr, said netip.Addr) (netip.Addr, error) {
+func (g *gossip) reached(ctx context.Context, m peer.Addr, said netip.Addr) (netip.Addr, error) {
 	host, _, err := net.SplitHostPort(m.Gossip)
 	if err != nil || net.ParseIP(host) != nil {
 		return said, err
@@ -97,13 +99,13 @@ func (g *gossip) reached(ctx context.Context, m nodeAddr, said netip.Addr) (neti
 			return ip, err
 		}
 	}
-	list, err := g.discovery.expand(ctx, m.Gossip)
+	list, err := g.discovery.Expand(ctx, m.Gossip)
 	if err != nil {
 		return said, err
 	}
 	var ips []netip.Addr
 	for _, e := range list {
-		if a, err := netip.ParseAddrPort(e.address); err == nil && a.Addr().Is4() == said.Is4() {
+		if a, err := netip.ParseAddrPort(e.Address); err == nil && a.Addr().Is4() == said.Is4() {
 			ips = append(ips, a.Addr())
 		}
 	}

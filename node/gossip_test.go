@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"sluice/node/clustertime"
+	"sluice/node/peer"
 	"sluice/node/secret"
 )
 
@@ -63,9 +64,9 @@ func FuzzOpenPacket(f *testing.F) {
 func testGossipKey(b byte) []byte { return append(bytes.Repeat([]byte{0}, 31), b) }
 
 // member of a gossip on loopback.
-func gossiper(t *testing.T, clusterID string, key byte, members func() []nodeAddr) *gossip {
+func gossiper(t *testing.T, clusterID string, key byte, members func() []peer.Addr) *gossip {
 	t.Helper()
-	g, err := listenGossip(newNodeID(), "127.0.0.1:0", "", discovery{}, nil, clustertime.NewPeers(time.Now), discard())
+	g, err := listenGossip(newNodeID(), "127.0.0.1:0", "", peer.Discovery{}, nil, clustertime.NewPeers(time.Now), discard())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,8 +86,8 @@ func gossiper(t *testing.T, clusterID string, key byte, members func() []nodeAdd
 func TestGossip_PacketsAndStrangers(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
-	var all []nodeAddr
-	members := func() []nodeAddr {
+	var all []peer.Addr
+	members := func() []peer.Addr {
 		mu.Lock()
 		defer mu.Unlock()
 		return all
@@ -94,7 +95,7 @@ func TestGossip_PacketsAndStrangers(t *testing.T) {
 	enter := func(g *gossip) {
 		mu.Lock()
 		defer mu.Unlock()
-		all = append(all, nodeAddr{ID: g.self, Gossip: g.address})
+		all = append(all, peer.Addr{ID: g.self, Gossip: g.address})
 	}
 	a, b := gossiper(t, "clu_1", 1, members), gossiper(t, "clu_1", 1, members)
 	otherKey, otherLabel := gossiper(t, "clu_1", 2, members), gossiper(t, "clu_2", 1, members)
@@ -130,7 +131,7 @@ func TestGossip_PacketsAndStrangers(t *testing.T) {
 		key  byte
 		id   string
 	}{{"another secret", 2, "clu_1"}, {"another cluster", 1, "clu_2"}} {
-		g := gossiper(t, strange.id, strange.key, func() []nodeAddr { return nil })
+		g := gossiper(t, strange.id, strange.key, func() []peer.Addr { return nil })
 		before := b.strangePackets()
 		for b.strangePackets() == before {
 			if err := g.list.SendToAddress(memberlist.Address{Addr: b.address}, []byte("hello")); err != nil {
@@ -168,7 +169,7 @@ func TestGossip_PacketsAndStrangers(t *testing.T) {
 func TestGossip_CloseWithoutStart(t *testing.T) {
 	t.Parallel()
 	silent := gossiper(t, "", 0, nil)
-	loud := gossiper(t, "clu_1", 1, func() []nodeAddr { return []nodeAddr{{ID: newNodeID(), Gossip: silent.address}} })
+	loud := gossiper(t, "clu_1", 1, func() []peer.Addr { return []peer.Addr{{ID: newNodeID(), Gossip: silent.address}} })
 	if _, err := loud.list.Join([]string{silent.address}); err == nil {
 		t.Error("joined a gossip that has not started")
 	}
@@ -212,7 +213,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 // A genuine packet is taken once: sent again, or changed in any byte, it is dropped and counted, whoever sends it.
 func TestGossip_ReplayedAndAltered(t *testing.T) {
 	t.Parallel()
-	nobody := func() []nodeAddr { return nil }
+	nobody := func() []peer.Addr { return nil }
 	// A cluster of its own: nodes of other tests may look for one that had a port of these.
 	id := newNodeID()
 	a, b := gossiper(t, id, 1, nobody), gossiper(t, id, 1, nobody)
@@ -284,7 +285,7 @@ func TestGossip_ReplayedAndAltered(t *testing.T) {
 // never more of them than places, and a member finds one all the same.
 func TestGossip_StreamsOfStrangers(t *testing.T) {
 	t.Parallel()
-	nobody := func() []nodeAddr { return nil }
+	nobody := func() []peer.Addr { return nil }
 	id := newNodeID()
 	a, b := gossiper(t, id, 1, nobody), gossiper(t, id, 1, nobody)
 	stream := func(text []byte) {
@@ -341,7 +342,7 @@ func TestGossip_StreamsOfStrangers(t *testing.T) {
 func TestGossip_AlteredStreams(t *testing.T) {
 	t.Parallel()
 	id := newNodeID()
-	nobody := func() []nodeAddr { return nil }
+	nobody := func() []peer.Addr { return nil }
 	a, b := gossiper(t, id, 1, nobody), gossiper(t, id, 1, nobody)
 	ear, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -405,7 +406,7 @@ func TestGossip_AlteredStreams(t *testing.T) {
 // Whatever becomes of the keys, the first one seals, all of them open, and no other does.
 func TestGossip_SetKeys(t *testing.T) {
 	t.Parallel()
-	g := gossiper(t, newNodeID(), 1, func() []nodeAddr { return nil })
+	g := gossiper(t, newNodeID(), 1, func() []peer.Addr { return nil })
 	seed := uint64(time.Now().UnixNano())
 	random := mathrand.New(mathrand.NewPCG(seed, 0))
 	for round := range 500 {

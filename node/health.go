@@ -11,6 +11,7 @@ import (
 	"sluice/limiter"
 	"sluice/node/datadir"
 	"sluice/node/logging"
+	"sluice/node/peer"
 )
 
 const (
@@ -63,7 +64,7 @@ func (n *Node) checkFresh() authapi.HealthCheck {
 		err = fmt.Errorf("state may be older than %s", time.Duration(n.cfg.Auth.MaxStaleness))
 	}
 	if trouble := n.replica.freshness.trouble(); err != nil && trouble != nil {
-		err = fmt.Errorf("%w: %w", err, rootCause(trouble))
+		err = fmt.Errorf("%w: %w", err, peer.RootCause(trouble))
 	}
 	if err != nil && known && n.cfg.Auth.OnStale == "serve" {
 		c.Degraded = err.Error()
@@ -190,7 +191,7 @@ func (n *Node) problems() []string {
 		if c.Err != nil {
 			text = c.Err.Error()
 		}
-		if text != "" && len(list) < maxHelloProblems {
+		if text != "" && len(list) < peer.MaxHelloProblems {
 			list = append(list, c.Name+": "+logging.Clip(text, 200))
 		}
 	}

@@ -1,9 +1,17 @@
 package node
 
 import (
+	"errors"
+	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
+
+	"github.com/oklog/ulid/v2"
+
+	"sluice/node/secret"
 )
 
 func write(t *testing.T, text string) string {
@@ -22,6 +30,15 @@ peer.listen = "127.0.0.1:7100"
 
 func secretVariables() []string {
 	return []string{"SLUICE_SECRETS__CLUSTER=" + NewSecret(), "SLUICE_SECRETS__KEY=" + NewSecret(), "PATH=/bin"}
+}
+
+func newNodeID() string { return secret.NodeIDPrefix + strings.ToLower(ulid.Make().String()) }
+
+func discard() *slog.Logger { return slog.New(slog.DiscardHandler) }
+
+func isTimeout(err error) bool {
+	var n net.Error
+	return errors.As(err, &n) && n.Timeout()
 }
 
 // liveBase is a node's own configuration, read from a file.

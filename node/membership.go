@@ -10,6 +10,7 @@ import (
 	"sluice/authapi"
 	"sluice/node/clustertime"
 	"sluice/node/datadir"
+	"sluice/node/peer"
 	"sluice/raftfsm"
 )
 
@@ -25,12 +26,12 @@ type clusterMembersParts struct {
 	Data      *datadir.Dir
 	Sealer    *Sealer
 	FSM       *raftfsm.FSM
-	Network   *peerNetwork
+	Network   *peer.Network
 	Gossip    *gossip
 	Replica   *replica
 	API       func() *authapi.Server         // the API's server, which exists before Raft starts
 	ClusterID func() string                  // returns "" before the node belongs to a cluster
-	Hello     func(caller string) helloReply // what this node says about itself
+	Hello     func(caller string) peer.Hello // what this node says about itself
 	Context   context.Context                // ends with the node
 	Spawn     func(func())                   // starts a goroutine that the node waits for when it closes
 	Fail      func(error)                    // ends the node
@@ -48,12 +49,12 @@ type clusterMembers struct {
 	data      *datadir.Dir
 	sealer    *Sealer
 	fsm       *raftfsm.FSM
-	network   *peerNetwork
+	network   *peer.Network
 	gossip    *gossip
 	replica   *replica
 	api       func() *authapi.Server
 	clusterID func() string
-	hello     func(caller string) helloReply
+	hello     func(caller string) peer.Hello
 	ctx       context.Context
 	spawn     func(func())
 	fail      func(error)
@@ -84,7 +85,7 @@ func (ms *clusterMembers) start(ctx context.Context, k *consensus, leaving func(
 		lease: time.Duration(ms.cfg.Limits.Lease), deadAfter: time.Duration(ms.cfg.Limits.DeadAfter),
 		maxSkew: time.Duration(ms.cfg.Limits.MaxClockSkew), keep: max(minRosterKeep, 2*longestWindow),
 		now: ms.clock, maintain: ms.maintain(k),
-		probation: &ms.probation, record: ms.record, abdicate: func(ctx context.Context) error { return ms.handOver(ctx, "", spaceLow) },
+		probation: &ms.probation, record: ms.record, abdicate: func(ctx context.Context) error { return ms.handOver(ctx, "", peer.SpaceLow) },
 		cleaner: cleaner{
 			after: time.Duration(ms.cfg.Membership.DeadServerCleanup), minVoters: ms.cfg.Membership.MinVoters,
 			dead: func(id string) time.Duration { return ms.deadFor(k, id) },
@@ -117,11 +118,11 @@ func (ms *clusterMembers) members() []datadir.Member {
 }
 
 // gossipMembers lists who gossip should see.
-func (ms *clusterMembers) gossipMembers() []nodeAddr {
-	var out []nodeAddr
+func (ms *clusterMembers) gossipMembers() []peer.Addr {
+	var out []peer.Addr
 	for _, m := range ms.members() {
-		address, _ := ms.network.book.peer(m.ID) // "" where it is not known
-		out = append(out, nodeAddr{ID: m.ID, Peer: address, Gossip: ms.network.book.gossip(m.ID)})
+		address, _ := ms.network.Book().Peer(m.ID) // "" where it is not known
+		out = append(out, peer.Addr{ID: m.ID, Peer: address, Gossip: ms.network.Book().Gossip(m.ID)})
 	}
 	return out
 }
@@ -132,29 +133,29 @@ func (ms *clusterMembers) refreshBook() {
 	if err != nil {
 		return
 	}
-	nodes := make([]nodeAddr, 0, len(infos))
+	nodes := make([]peer.Addr, 0, len(infos))
 	for _, i := range infos {
 		if i.RemovedAt == 0 {
-			nodes = append(nodes, nodeAddr{ID: i.ID, Peer: i.PeerAddress, Gossip: i.GossipAddress})
+			nodes = append(nodes, peer.Addr{ID: i.ID, Peer: i.PeerAddress, Gossip: i.GossipAddress})
 		}
 	}
-	ms.network.book.setState(nodes)
+	ms.network.Book().SetState(nodes)
 	if k := ms.replica.running(); k != nil {
 		if servers, err := k.servers(); err == nil && len(servers) > 0 {
-			ms.network.book.setServers(servers)
+			ms.network.Book().SetServers(servers)
 		}
 	}
 }
 
 // memberHello is a member's answer, or the reason why it gave none.
 type memberHello struct {
-	reply helloReply
+	reply peer.Hello
 	err   error
 }
 
 // askMembers says hello to all members at once, in their order; this node speaks for itself.
 func (ms *clusterMembers) askMembers(ctx context.Context, members []datadir.Member) []memberHello {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
 	out := make([]memberHello, len(members))
 	var wg sync.WaitGroup
@@ -163,7 +164,7 @@ func (ms *clusterMembers) askMembers(ctx context.Context, members []datadir.Memb
 			out[i].reply = ms.hello(ms.self)
 			continue
 		}
-		wg.Go(func() { out[i].reply, out[i].err = ms.network.client.hello(ctx, m.ID) })
+		wg.Go(func() { out[i].reply, out[i].err = ms.network.Client().Hello(ctx, m.ID) })
 	}
 	wg.Wait()
 	return out

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"sluice/node/datadir"
+	"sluice/node/peer"
 )
 
 const pathJoin = "/v1/join"
@@ -18,7 +19,7 @@ type joinRequest struct {
 	Voter   bool   `cbor:"2,keyasint"`
 	Applied uint64 `cbor:"3,keyasint"`
 	Key     []byte `cbor:"4,keyasint"` // fingerprint of the first of its keys for secrets at rest
-	Level   uint64 `cbor:"5,keyasint"` // as in helloReply
+	Level   uint64 `cbor:"5,keyasint"` // as in peer.Hello
 	// Keys are the fingerprints of all of them; empty of a version that knows one only.
 	Keys [][]byte `cbor:"47,keyasint,omitempty"`
 	// Name was chosen for the node; "" if it has the machine's.
@@ -29,7 +30,7 @@ type joinRequest struct {
 type joinReply struct {
 	ClusterID string           `cbor:"1,keyasint"`
 	Servers   []datadir.Member `cbor:"2,keyasint"`
-	Infos     []nodeAddr       `cbor:"3,keyasint"`
+	Infos     []peer.Addr      `cbor:"3,keyasint"`
 	Index     uint64           `cbor:"4,keyasint"` // the caller is up to date once it has applied this
 }
 
@@ -48,14 +49,14 @@ type transferRequest struct {
 	By     string `cbor:"2,keyasint"`
 }
 
-func callJoin(ctx context.Context, c *rpcClient, target string, req joinRequest) (joinReply, error) {
-	return callPeer[joinReply](ctx, c, target, pathJoin, req, maxHelloBytes)
+func callJoin(ctx context.Context, c *peer.Client, target string, req joinRequest) (joinReply, error) {
+	return peer.Call[joinReply](ctx, c, target, pathJoin, req, peer.MaxHelloBytes)
 }
 
 // register adds the calls of this package to the server for peers.
-func (ms *clusterMembers) register(s *rpcServer) {
-	handleCall(s, pathJoin, maxSmallBody, ms.serveJoin)
-	handlePost(s, pathRemove, ms.serveRemove)
-	handlePost(s, pathTransfer, ms.serveTransfer)
-	handlePost(s, pathVote, ms.serveVote)
+func (ms *clusterMembers) register(s *peer.Server) {
+	peer.Handle(s, pathJoin, peer.MaxSmallBody, ms.serveJoin)
+	peer.HandlePost(s, pathRemove, ms.serveRemove)
+	peer.HandlePost(s, pathTransfer, ms.serveTransfer)
+	peer.HandlePost(s, pathVote, ms.serveVote)
 }

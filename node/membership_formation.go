@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"sluice/node/datadir"
+	"sluice/node/peer"
 )
 
 // Formation of a cluster, in two steps, so that no two of the initial members ever form different ones:
@@ -41,10 +42,10 @@ type former struct {
 	// count is how many nodes initial names; 0: as many as it has entries, each of them one.
 	count  int
 	others []string // who else may know of a cluster: it is joined where it exists already
-	expand func(ctx context.Context, entry string) ([]endpoint, error)
+	expand func(ctx context.Context, entry string) ([]peer.Endpoint, error)
 	data   *datadir.Dir
-	hello  func(ctx context.Context, address string) (helloReply, error)
-	learn  func(helloReply) // called with every answer
+	hello  func(ctx context.Context, address string) (peer.Hello, error)
+	learn  func(peer.Hello) // called with every answer
 	log    *slog.Logger
 
 	agreed atomic.Pointer[datadir.Formation]
@@ -125,8 +126,8 @@ func (f *former) form(ctx context.Context) (*datadir.Formation, error) {
 }
 
 type formationAnswer struct {
-	endpoint
-	reply helloReply
+	peer.Endpoint
+	reply peer.Hello
 	err   error
 	other bool // not of initial_members
 }
@@ -140,14 +141,14 @@ func (f *former) round(ctx context.Context) (done bool, err error) {
 	agreed := f.agreed.Load()
 	there := make(map[string]bool, len(answers))
 	for _, a := range answers {
-		there[a.entry] = there[a.entry] || a.err == nil
+		there[a.Entry] = there[a.Entry] || a.err == nil
 	}
 	var missing []string
 	for _, a := range answers {
 		if a.err != nil {
 			// One address of a node's may be of a network that does not lead there.
-			if !a.other && (f.count > 0 || !there[a.entry]) {
-				missing = append(missing, fmt.Sprintf("%s (%v)", a.endpoint, rootCause(a.err)))
+			if !a.other && (f.count > 0 || !there[a.Entry]) {
+				missing = append(missing, fmt.Sprintf("%s (%v)", a.Endpoint, peer.RootCause(a.err)))
 			}
 			continue
 		}
@@ -160,7 +161,7 @@ func (f *former) round(ctx context.Context) (done bool, err error) {
 		if agreed == nil && len(f.others) > 0 {
 			return false, errExists
 		}
-		return false, fmt.Errorf("%w: %s (%s) belongs to %s; to add this node to it, set join", ErrNotMember, a.endpoint, a.reply.NodeID, a.reply.Formed)
+		return false, fmt.Errorf("%w: %s (%s) belongs to %s; to add this node to it, set join", ErrNotMember, a.Endpoint, a.reply.NodeID, a.reply.Formed)
 	}
 	answers = slices.DeleteFunc(answers, func(a formationAnswer) bool { return a.other })
 	members := f.membersOf(answers, missing)
@@ -197,7 +198,7 @@ func (f *former) membersOf(answers []formationAnswer, missing []string) []datadi
 		f.setStatus("answers of %s", strings.Join(missing, ", "))
 		return nil
 	}
-	byID := make(map[string]endpoint, len(answers))
+	byID := make(map[string]peer.Endpoint, len(answers))
 	byEntry := make(map[string]string, len(answers))
 	var members []datadir.Member
 	ours := membersHash(f.initial, f.count)
@@ -206,23 +207,23 @@ func (f *former) membersOf(answers []formationAnswer, missing []string) []datadi
 			continue // one of more addresses than there are nodes, perhaps
 		}
 		if other, twice := byID[a.reply.NodeID]; twice {
-			if f.count > 0 || other.entry == a.entry {
+			if f.count > 0 || other.Entry == a.Entry {
 				continue // a node may have several addresses
 			}
-			f.setStatus("initial_members to be mended: %s and %s are the same node", other, a.endpoint)
+			f.setStatus("initial_members to be mended: %s and %s are the same node", other, a.Endpoint)
 			return nil
 		}
-		byID[a.reply.NodeID] = a.endpoint
-		if other, twice := byEntry[a.entry]; twice && f.count == 0 {
-			f.setStatus("initial_count to be set: %s leads to several nodes, %s and %s", a.entry, other, a.reply.NodeID)
+		byID[a.reply.NodeID] = a.Endpoint
+		if other, twice := byEntry[a.Entry]; twice && f.count == 0 {
+			f.setStatus("initial_count to be set: %s leads to several nodes, %s and %s", a.Entry, other, a.reply.NodeID)
 			return nil
 		}
-		byEntry[a.entry] = a.reply.NodeID
+		byEntry[a.Entry] = a.reply.NodeID
 		if !slices.Equal(a.reply.Members, ours) {
-			f.setStatus("%s to be started with the same initial_members and initial_count as this node", a.endpoint)
+			f.setStatus("%s to be started with the same initial_members and initial_count as this node", a.Endpoint)
 			return nil
 		}
-		m := datadir.Member{ID: a.reply.NodeID, Address: a.entry, Voter: true}
+		m := datadir.Member{ID: a.reply.NodeID, Address: a.Entry, Voter: true}
 		if f.count > 0 {
 			// What was looked up is not the same everywhere; what a node says of itself is.
 			m.Address = a.reply.Peer
@@ -241,9 +242,9 @@ func (f *former) membersOf(answers []formationAnswer, missing []string) []datadi
 		f.setStatus("%d of %d initial members%s", f.count-len(members), f.count, more)
 	case !listed:
 		f.setStatus("initial_members to be mended: none of them is this node")
-	case f.count == 0 && len(f.initial) == 1 && own.entry != f.address && own.entry != own.address && !loopbackAddress(own.address):
+	case f.count == 0 && len(f.initial) == 1 && own.Entry != f.address && own.Entry != own.Address && !loopbackAddress(own.Address):
 		// The name of all members, looked up before the others were there, would make every one of them a cluster.
-		f.setStatus("initial_count to be set, or peer.advertise to %s, if that is the name of this node alone", own.entry)
+		f.setStatus("initial_count to be set, or peer.advertise to %s, if that is the name of this node alone", own.Entry)
 	default:
 		return members
 	}
@@ -264,16 +265,16 @@ func (f *former) ask(ctx context.Context) []formationAnswer {
 	for i, entry := range entries {
 		other := i >= len(f.initial)
 		if entry == f.address {
-			looked[i] = []formationAnswer{{endpoint: endpoint{entry: entry, address: entry}, other: other}}
+			looked[i] = []formationAnswer{{Endpoint: peer.Endpoint{Entry: entry, Address: entry}, other: other}}
 			continue
 		}
 		wg.Go(func() {
 			list, err := f.expand(ctx, entry)
 			if err != nil || len(list) == 0 {
-				looked[i] = []formationAnswer{{endpoint: endpoint{entry: entry, address: entry}, err: cmp.Or(err, errNoAddress), other: other}}
+				looked[i] = []formationAnswer{{Endpoint: peer.Endpoint{Entry: entry, Address: entry}, err: cmp.Or(err, peer.ErrNoAddress), other: other}}
 			}
 			for _, l := range list {
-				looked[i] = append(looked[i], formationAnswer{endpoint: l, other: other})
+				looked[i] = append(looked[i], formationAnswer{Endpoint: l, other: other})
 			}
 		})
 	}
@@ -282,12 +283,12 @@ func (f *former) ask(ctx context.Context) []formationAnswer {
 	ctx, cancel := context.WithTimeout(ctx, formationTimeout)
 	defer cancel()
 	for i := range answers {
-		address := answers[i].address
+		address := answers[i].Address
 		if answers[i].err != nil {
 			continue
 		}
 		if address == f.address {
-			answers[i].reply = helloReply{NodeID: f.self, Peer: f.address, Members: membersHash(f.initial, f.count)}
+			answers[i].reply = peer.Hello{NodeID: f.self, Peer: f.address, Members: membersHash(f.initial, f.count)}
 			continue
 		}
 		wg.Go(func() {
@@ -305,7 +306,7 @@ func (f *former) ask(ctx context.Context) []formationAnswer {
 type joiner struct {
 	self    string   // own advertised peer address, which a name of all nodes leads to as well
 	targets []string // entries of join
-	expand  func(ctx context.Context, entry string) ([]endpoint, error)
+	expand  func(ctx context.Context, entry string) ([]peer.Endpoint, error)
 	join    func(ctx context.Context, target string, req joinRequest) (joinReply, error)
 	learn   func(joinReply)
 	log     *slog.Logger
@@ -331,25 +332,25 @@ func (j *joiner) setStatus(format string, args ...any) {
 func (j *joiner) ask(ctx context.Context, req func() joinRequest) (joinReply, error) {
 	for {
 		for _, target := range j.look(ctx) {
-			reply, err := j.askOne(ctx, target.address, req())
+			reply, err := j.askOne(ctx, target.Address, req())
 			if err == nil {
 				j.learn(reply)
 				return reply, nil
 			}
-			var refused *refusedError
+			var refused *peer.RefusedError
 			if errors.As(err, &refused) {
 				return joinReply{}, fmt.Errorf("join: %w", err)
 			}
 			if ctx.Err() != nil {
 				return joinReply{}, context.Cause(ctx)
 			}
-			var early *notYetError
+			var early *peer.NotYetError
 			if errors.As(err, &early) {
 				// The leader's own word, which others would only pass on.
-				j.setStatus("the leader to agree: %s", early.reason)
+				j.setStatus("the leader to agree: %s", early.Reason)
 				break
 			}
-			j.setStatus("the leader, by way of %s (%v)", target, rootCause(err))
+			j.setStatus("the leader, by way of %s (%v)", target, peer.RootCause(err))
 		}
 		select {
 		case <-time.After(formationPoll):
@@ -360,15 +361,15 @@ func (j *joiner) ask(ctx context.Context, req func() joinRequest) (joinReply, er
 }
 
 // look lists whom to ask now.
-func (j *joiner) look(ctx context.Context) []endpoint {
-	var out []endpoint
+func (j *joiner) look(ctx context.Context) []peer.Endpoint {
+	var out []peer.Endpoint
 	for _, entry := range j.targets {
 		list, err := j.expand(ctx, entry)
 		if err != nil && ctx.Err() == nil {
-			j.setStatus("%s to be looked up (%v)", entry, rootCause(err))
+			j.setStatus("%s to be looked up (%v)", entry, peer.RootCause(err))
 		}
 		for _, e := range list {
-			if e.address != j.self && e.entry != j.self {
+			if e.Address != j.self && e.Entry != j.self {
 				out = append(out, e)
 			}
 		}
@@ -380,9 +381,9 @@ func (j *joiner) askOne(ctx context.Context, target string, req joinRequest) (jo
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	reply, err := j.join(ctx, target, req)
-	var hint *leaderHint
-	if errors.As(err, &hint) && hint.leaderID != "" && hint.leaderID != target {
-		return j.join(ctx, hint.leaderID, req)
+	var hint *peer.LeaderHint
+	if errors.As(err, &hint) && hint.LeaderID != "" && hint.LeaderID != target {
+		return j.join(ctx, hint.LeaderID, req)
 	}
 	return reply, err
 }

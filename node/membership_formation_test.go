@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"sluice/node/datadir"
+	"sluice/node/peer"
 )
 
 // formers is a network of nodes that form a cluster. A node is there only while it is in up.
@@ -24,26 +25,26 @@ type formers struct {
 // addresses are what a name stands for.
 type addresses []string
 
-func (a addresses) or(entry string) (list []endpoint) {
+func (a addresses) or(entry string) (list []peer.Endpoint) {
 	if a == nil {
 		a = addresses{entry}
 	}
 	for _, address := range a {
-		list = append(list, endpoint{entry: entry, address: address})
+		list = append(list, peer.Endpoint{Entry: entry, Address: address})
 	}
 	return list
 }
 
 var errAbsent = errors.New("nobody there")
 
-func (n *formers) hello(_ context.Context, address string) (helloReply, error) {
+func (n *formers) hello(_ context.Context, address string) (peer.Hello, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f := n.up[address]
 	if f == nil {
-		return helloReply{}, errAbsent
+		return peer.Hello{}, errAbsent
 	}
-	return helloReply{
+	return peer.Hello{
 		NodeID: f.self, Peer: f.address, Members: membersHash(f.initial, f.count), Agreed: f.agreedID(), Formed: n.formed[address],
 	}, nil
 }
@@ -58,8 +59,8 @@ func (n *formers) start(t *testing.T, address string, initial ...string) *former
 	t.Cleanup(func() { data.Close() })
 	f := &former{
 		self: data.NodeID, address: address, cluster: "test", initial: initial, data: data,
-		expand: func(_ context.Context, entry string) ([]endpoint, error) { return n.names[entry].or(entry), nil },
-		hello:  n.hello, learn: func(helloReply) {}, log: discard(),
+		expand: func(_ context.Context, entry string) ([]peer.Endpoint, error) { return n.names[entry].or(entry), nil },
+		hello:  n.hello, learn: func(peer.Hello) {}, log: discard(),
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()

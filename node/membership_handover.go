@@ -11,13 +11,14 @@ import (
 
 	"sluice/node/datadir"
 	"sluice/node/gate"
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
 // handOver makes another voter the leader and waits until this node does not lead, or ctx ends. If to names a node, it is tried once.
 // Otherwise the best one that answers is tried, then the next. Nodes with a storage level above worst are left out. On a follower nothing
-// happens. Errors: errNoSuccessor, state.ErrUnavailable, a *refusedError if to cannot lead.
-func (ms *clusterMembers) handOver(ctx context.Context, to string, worst spaceLevel) error {
+// happens. Errors: errNoSuccessor, state.ErrUnavailable, a *peer.RefusedError if to cannot lead.
+func (ms *clusterMembers) handOver(ctx context.Context, to string, worst peer.SpaceLevel) error {
 	k := ms.replica.running()
 	for {
 		if k == nil || !k.leads() {
@@ -33,7 +34,7 @@ func (ms *clusterMembers) handOver(ctx context.Context, to string, worst spaceLe
 		switch busy := errors.Is(err, raft.ErrLeadershipTransferInProgress); {
 		case busy:
 		case to != "":
-			return &refusedError{reason: fmt.Sprintf("%s did not take the leadership over: %v", ms.nameOf(to), rootCause(err))}
+			return &peer.RefusedError{Reason: fmt.Sprintf("%s did not take the leadership over: %v", ms.nameOf(to), peer.RootCause(err))}
 		default:
 			ms.log.Info("leadership not handed over", "to", next.ID, "error", err)
 		}
@@ -44,7 +45,7 @@ func (ms *clusterMembers) handOver(ctx context.Context, to string, worst spaceLe
 }
 
 // successor chooses the voter to hand over to.
-func (ms *clusterMembers) successor(ctx context.Context, k *consensus, to string, worst spaceLevel) (datadir.Member, error) {
+func (ms *clusterMembers) successor(ctx context.Context, k *consensus, to string, worst peer.SpaceLevel) (datadir.Member, error) {
 	servers, err := k.servers()
 	if err != nil {
 		return datadir.Member{}, err
@@ -56,11 +57,11 @@ func (ms *clusterMembers) successor(ctx context.Context, k *consensus, to string
 		}
 	}
 	if len(others) == 0 && to != "" {
-		return datadir.Member{}, &refusedError{reason: ms.nameOf(to) + " does not vote"}
+		return datadir.Member{}, &peer.RefusedError{Reason: ms.nameOf(to) + " does not vote"}
 	}
 	last := k.lastIndex()
 	var best datadir.Member
-	var bestReply helloReply
+	var bestReply peer.Hello
 	var unfit []string
 	for i, h := range ms.askMembers(ctx, others) {
 		m, r := others[i], h.reply
@@ -87,7 +88,7 @@ func (ms *clusterMembers) successor(ctx context.Context, k *consensus, to string
 	case best.ID != "":
 		return best, nil
 	case to != "":
-		return datadir.Member{}, &refusedError{reason: strings.Join(unfit, ", ")}
+		return datadir.Member{}, &peer.RefusedError{Reason: strings.Join(unfit, ", ")}
 	case len(others) == 0:
 		return datadir.Member{}, fmt.Errorf("%w: there is none", errNoSuccessor)
 	}

@@ -11,6 +11,7 @@ import (
 	"sluice/authapi"
 	"sluice/node/config"
 	"sluice/node/datadir"
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -32,40 +33,40 @@ type foundCluster struct {
 // newFormer prepares what forms or joins, so that hello can tell about it from the first connection on.
 func (ms *clusterMembers) newFormer(logger *slog.Logger) {
 	ms.former = &former{
-		self: ms.self, address: ms.network.self().Peer, cluster: ms.cfg.Cluster, initial: ms.cfg.InitialMembers,
-		count: ms.cfg.InitialCount, others: ms.cfg.Join, expand: ms.network.discovery.expand,
-		data: ms.data, hello: ms.network.client.hello, learn: ms.learn, log: logger,
+		self: ms.self, address: ms.network.Self().Peer, cluster: ms.cfg.Cluster, initial: ms.cfg.InitialMembers,
+		count: ms.cfg.InitialCount, others: ms.cfg.Join, expand: ms.network.Discovery().Expand,
+		data: ms.data, hello: ms.network.Client().Hello, learn: ms.learn, log: logger,
 	}
 	ms.joiner = &joiner{
-		self: ms.network.self().Peer, targets: ms.cfg.Join, expand: ms.network.discovery.expand, log: logger,
+		self: ms.network.Self().Peer, targets: ms.cfg.Join, expand: ms.network.Discovery().Expand, log: logger,
 		join: func(ctx context.Context, target string, req joinRequest) (joinReply, error) {
-			reply, err := callJoin(ctx, ms.network.client, target, req)
-			if errors.Is(err, errNotLeader) {
+			reply, err := callJoin(ctx, ms.network.Client(), target, req)
+			if errors.Is(err, peer.ErrNotLeader) {
 				// The asked node knows where the leader is.
-				if hello, err := ms.network.client.hello(ctx, target); err == nil {
+				if hello, err := ms.network.Client().Hello(ctx, target); err == nil {
 					ms.learn(hello)
 				}
 			}
 			return reply, err
 		},
 		learn: func(reply joinReply) {
-			ms.network.book.setServers(reply.Servers)
+			ms.network.Book().SetServers(reply.Servers)
 			for _, a := range reply.Infos {
-				ms.network.book.hear(a)
+				ms.network.Book().Hear(a)
 			}
 		},
 	}
 }
 
 // learn notes what a peer said of itself and of its configuration.
-func (ms *clusterMembers) learn(reply helloReply) {
+func (ms *clusterMembers) learn(reply peer.Hello) {
 	if err := ms.twinOf(reply); err != nil && ms.replica.running() == nil {
 		ms.fail(err)
 		return
 	}
-	ms.network.book.hear(nodeAddr{ID: reply.NodeID, Peer: reply.Peer, Gossip: reply.Gossip})
+	ms.network.Book().Hear(peer.Addr{ID: reply.NodeID, Peer: reply.Peer, Gossip: reply.Gossip})
 	if len(reply.Servers) > 0 && ms.replica.running() == nil {
-		ms.network.book.setServers(reply.Servers)
+		ms.network.Book().SetServers(reply.Servers)
 	}
 }
 
@@ -92,7 +93,7 @@ func (ms *clusterMembers) findCluster(ctx context.Context) (foundCluster, error)
 		return foundCluster{clusterID: mark.ClusterID, formation: agreed, member: true}, nil
 	}
 	if len(ms.cfg.InitialMembers) > 0 && !ms.forms() {
-		ms.log.Info("not among initial_members as written there: joining", "address", ms.network.self().Peer)
+		ms.log.Info("not among initial_members as written there: joining", "address", ms.network.Self().Peer)
 	}
 	if ms.forms() && (agreed == nil || !agreed.Joining) {
 		if agreed != nil {
@@ -129,7 +130,7 @@ func (ms *clusterMembers) findCluster(ctx context.Context) (foundCluster, error)
 // runs with this node's id.
 func (ms *clusterMembers) prepare(ctx context.Context, found foundCluster) error {
 	if found.formation != nil {
-		ms.network.book.setServers(found.formation.Members)
+		ms.network.Book().SetServers(found.formation.Members)
 	}
 	if found.member {
 		ms.refreshBook()
@@ -144,7 +145,7 @@ func (ms *clusterMembers) prepare(ctx context.Context, found foundCluster) error
 // has both lists and is not in the first joins.
 func (ms *clusterMembers) forms() bool {
 	initial := ms.cfg.InitialMembers
-	return len(initial) > 0 && (ms.cfg.InitialCount > 0 || len(ms.cfg.Join) == 0 || slices.Contains(initial, ms.network.self().Peer))
+	return len(initial) > 0 && (ms.cfg.InitialCount > 0 || len(ms.cfg.Join) == 0 || slices.Contains(initial, ms.network.Self().Peer))
 }
 
 // finishJoin makes a node that was taken in a voter, once it has caught up, unless it is to listen only. A node that was stopped in
@@ -189,24 +190,24 @@ func (ms *clusterMembers) finishJoin(ctx context.Context, k *consensus, found fo
 func (ms *clusterMembers) serveJoin(ctx context.Context, caller string, req joinRequest) (joinReply, error) {
 	k := ms.replica.running()
 	if k == nil || !k.leads() {
-		return joinReply{}, errNotLeader
+		return joinReply{}, peer.ErrNotLeader
 	}
 	if req.Address == "" || len(req.Address) > 255 {
-		return joinReply{}, &refusedError{reason: "malformed address"}
+		return joinReply{}, &peer.RefusedError{Reason: "malformed address"}
 	}
 	// A node with another key could read none of the cluster's secrets. It must not come into the configuration, where it
 	// would count for the quorum and yet never serve.
 	fresh, all := ms.opens(append(req.Keys, req.Key))
 	switch {
 	case !fresh:
-		return joinReply{}, &refusedError{reason: authapi.ErrSecretsKey.Error()}
+		return joinReply{}, &peer.RefusedError{Reason: authapi.ErrSecretsKey.Error()}
 	case !all: // while the key is replaced, and until a new leader has seen that it is
 		return joinReply{}, errSealing
 	}
 	ms.levels.Lock()
 	defer ms.levels.Unlock()
 	if level := ms.fsm.Level(); levelOf(req.Level) < level {
-		return joinReply{}, &refusedError{reason: fmt.Sprintf("the cluster is of level %d, and this version knows levels up to %d: start a newer one", level, levelOf(req.Level))}
+		return joinReply{}, &peer.RefusedError{Reason: fmt.Sprintf("the cluster is of level %d, and this version knows levels up to %d: start a newer one", level, levelOf(req.Level))}
 	}
 	servers, err := k.servers()
 	if err != nil {
@@ -219,8 +220,8 @@ func (ms *clusterMembers) serveJoin(ctx context.Context, caller string, req join
 		}
 		if s.ID == caller {
 			known, votes = true, s.Voter
-		} else if where, err := ms.network.book.peer(s.ID); err == nil && where == req.Address || err != nil && s.Address == req.Address {
-			return joinReply{}, &refusedError{reason: fmt.Sprintf("%s is the address of the member %s; if that one is gone for good, remove it first", req.Address, s.ID)}
+		} else if where, err := ms.network.Book().Peer(s.ID); err == nil && where == req.Address || err != nil && s.Address == req.Address {
+			return joinReply{}, &peer.RefusedError{Reason: fmt.Sprintf("%s is the address of the member %s; if that one is gone for good, remove it first", req.Address, s.ID)}
 		}
 	}
 	index := k.commitIndex()
@@ -229,7 +230,7 @@ func (ms *clusterMembers) serveJoin(ctx context.Context, caller string, req join
 	case !req.Voter && known:
 	case !req.Voter:
 		if len(servers) >= config.MaxServers {
-			return joinReply{}, &refusedError{reason: fmt.Sprintf("the cluster has %d members already", len(servers))}
+			return joinReply{}, &peer.RefusedError{Reason: fmt.Sprintf("the cluster has %d members already", len(servers))}
 		}
 		if err := ms.nameFree(ctx, servers, req.Name); err != nil {
 			return joinReply{}, err
@@ -239,11 +240,11 @@ func (ms *clusterMembers) serveJoin(ctx context.Context, caller string, req join
 		}
 		ms.log.Info("node taken in", "joined", caller, "address", req.Address)
 	case !known:
-		return joinReply{}, &refusedError{reason: "ask to be taken in first"}
+		return joinReply{}, &peer.RefusedError{Reason: "ask to be taken in first"}
 	case voters >= config.MaxVoters:
 		// It goes on listening: a larger quorum would only make writes slower.
 	case req.Applied+maxLag < k.lastIndex():
-		return joinReply{}, &notYetError{reason: fmt.Sprintf("it is %d entries behind", k.lastIndex()-req.Applied)}
+		return joinReply{}, &peer.NotYetError{Reason: fmt.Sprintf("it is %d entries behind", k.lastIndex()-req.Applied)}
 	default:
 		if err := ms.stable(caller); err != nil {
 			return joinReply{}, err
@@ -258,8 +259,8 @@ func (ms *clusterMembers) serveJoin(ctx context.Context, caller string, req join
 	}
 	reply := joinReply{ClusterID: ms.clusterID(), Servers: servers, Index: index}
 	for _, s := range servers {
-		a := nodeAddr{ID: s.ID, Gossip: ms.network.book.gossip(s.ID)}
-		if a.Peer, err = ms.network.book.peer(s.ID); err != nil {
+		a := peer.Addr{ID: s.ID, Gossip: ms.network.Book().Gossip(s.ID)}
+		if a.Peer, err = ms.network.Book().Peer(s.ID); err != nil {
 			a.Peer = s.Address
 		}
 		reply.Infos = append(reply.Infos, a)
@@ -273,7 +274,7 @@ var errSealing = fmt.Errorf("%w: secrets at rest may still be sealed under a key
 // joinRequest completes a request to be taken in with who asks.
 func (ms *clusterMembers) joinRequest(req joinRequest) joinRequest {
 	ring := ms.sealer.Ring()
-	req.Address, req.Key, req.Keys, req.Level = ms.network.self().Peer, ring.Configured().Fingerprint(), ring.Fingerprints(), state.Level
+	req.Address, req.Key, req.Keys, req.Level = ms.network.Self().Peer, ring.Configured().Fingerprint(), ring.Fingerprints(), state.Level
 	req.Name = ms.chosenName()
 	return req
 }

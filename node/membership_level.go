@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -26,7 +27,7 @@ func (ms *clusterMembers) mayCommit(ctx context.Context, k *consensus, envelope 
 	return ms.raiseLevel(ctx, k, level)
 }
 
-// raiseLevel makes the cluster's level at least level. Errors: *refusedError where a member is of a lower one or does not say.
+// raiseLevel makes the cluster's level at least level. Errors: *peer.RefusedError where a member is of a lower one or does not say.
 func (ms *clusterMembers) raiseLevel(ctx context.Context, k *consensus, level uint64) error {
 	ms.levels.Lock() // nobody joins meanwhile
 	defer ms.levels.Unlock()
@@ -49,7 +50,7 @@ func (ms *clusterMembers) raiseLevel(ctx context.Context, k *consensus, level ui
 		}
 	}
 	if len(behind) > 0 {
-		return &refusedError{reason: fmt.Sprintf("%v: this takes level %d, and it is raised from %d once every member is of a version that knows it: %s",
+		return &peer.RefusedError{Reason: fmt.Sprintf("%v: this takes level %d, and it is raised from %d once every member is of a version that knows it: %s",
 			errLevel, level, ms.fsm.Level(), strings.Join(behind, "; "))}
 	}
 	envelope, err := state.Encode(state.Envelope{

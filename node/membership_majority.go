@@ -7,10 +7,11 @@ import (
 
 	"sluice/authapi/web"
 	"sluice/node/datadir"
+	"sluice/node/peer"
 )
 
 // needMajority refuses a change that could not be made now: too few voters answer. It returns as soon as enough of them have, and after
-// statusTimeout at the latest.
+// peer.StatusTimeout at the latest.
 func (ms *clusterMembers) needMajority(ctx context.Context) *web.AdminProblem {
 	var voters []datadir.Member
 	for _, m := range ms.members() {
@@ -18,7 +19,7 @@ func (ms *clusterMembers) needMajority(ctx context.Context) *web.AdminProblem {
 			voters = append(voters, m)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
 	answers := make(chan bool, len(voters))
 	for _, m := range voters {
@@ -27,7 +28,7 @@ func (ms *clusterMembers) needMajority(ctx context.Context) *web.AdminProblem {
 			continue
 		}
 		go func() {
-			_, err := ms.network.client.hello(ctx, m.ID)
+			_, err := ms.network.Client().Hello(ctx, m.ID)
 			answers <- err == nil
 		}()
 	}

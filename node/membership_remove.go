@@ -17,6 +17,7 @@ import (
 	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/node/logging"
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -83,13 +84,13 @@ func (ms *clusterMembers) atLeader(ctx context.Context, fn func(ctx context.Cont
 				defer cancel()
 				return fn(ctx, target)
 			}()
-			var refused *refusedError
+			var refused *peer.RefusedError
 			if err == nil || errors.As(err, &refused) {
 				return err
 			}
-			var other *leaderHint
-			if errors.As(err, &other) && other.leaderID != "" && other.leaderID != target {
-				hint = other.leaderID
+			var other *peer.LeaderHint
+			if errors.As(err, &other) && other.LeaderID != "" && other.LeaderID != target {
+				hint = other.LeaderID
 			}
 			if last = err; ctx.Err() != nil || hint != "" {
 				break
@@ -99,7 +100,7 @@ func (ms *clusterMembers) atLeader(ctx context.Context, fn func(ctx context.Cont
 			continue
 		}
 		if last == nil {
-			last = errNotLeader
+			last = peer.ErrNotLeader
 		}
 		return last
 	}
@@ -111,7 +112,7 @@ func (ms *clusterMembers) askRemoval(ctx context.Context, req removeRequest) err
 		if target == ms.self {
 			return ms.serveRemove(ctx, ms.self, req)
 		}
-		return ms.network.client.post(ctx, target, pathRemove, req)
+		return ms.network.Client().Post(ctx, target, pathRemove, req)
 	})
 }
 
@@ -119,7 +120,7 @@ func (ms *clusterMembers) askRemoval(ctx context.Context, req removeRequest) err
 func (ms *clusterMembers) serveRemove(ctx context.Context, caller string, req removeRequest) error {
 	k := ms.replica.running()
 	if k == nil || !k.leads() {
-		return errNotLeader
+		return peer.ErrNotLeader
 	}
 	servers, err := k.servers()
 	if err != nil {
@@ -138,10 +139,10 @@ func (ms *clusterMembers) serveRemove(ctx context.Context, caller string, req re
 	if req.NodeID == ms.self {
 		try, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
-		if err := ms.handOver(try, "", spaceLow); err != nil {
+		if err := ms.handOver(try, "", peer.SpaceLow); err != nil {
 			return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
 		}
-		return errNotLeader
+		return peer.ErrNotLeader
 	}
 	ctx, cancel := finishing(ctx)
 	defer cancel()
@@ -169,7 +170,7 @@ func (ms *clusterMembers) mayRemove(ctx context.Context, servers []datadir.Membe
 		}
 	}
 	if len(rest) == 0 {
-		return &refusedError{reason: "it is the last voter: stop it instead"}
+		return &peer.RefusedError{Reason: "it is the last voter: stop it instead"}
 	}
 	if force {
 		return nil
@@ -184,7 +185,7 @@ func (ms *clusterMembers) mayRemove(ctx context.Context, servers []datadir.Membe
 		}
 	}
 	if need := len(rest)/2 + 1; alive < need {
-		return &refusedError{reason: fmt.Sprintf("of the %d voters that would be left %d answer (not %s), and %d have to: the cluster would lose its majority",
+		return &peer.RefusedError{Reason: fmt.Sprintf("of the %d voters that would be left %d answer (not %s), and %d have to: the cluster would lose its majority",
 			len(rest), alive, strings.Join(down, ", "), need)}
 	}
 	return nil
@@ -194,7 +195,7 @@ func (ms *clusterMembers) mayRemove(ctx context.Context, servers []datadir.Membe
 func (ms *clusterMembers) serveTransfer(ctx context.Context, caller string, req transferRequest) error {
 	k := ms.replica.running()
 	if k == nil || !k.leads() {
-		return errNotLeader
+		return peer.ErrNotLeader
 	}
 	if err := k.checkMember(caller); err != nil {
 		return err
@@ -202,8 +203,8 @@ func (ms *clusterMembers) serveTransfer(ctx context.Context, caller string, req 
 	if req.NodeID == ms.self {
 		return nil
 	}
-	if err := ms.handOver(ctx, req.NodeID, spaceLow); errors.Is(err, errNoSuccessor) {
-		return &refusedError{reason: err.Error()}
+	if err := ms.handOver(ctx, req.NodeID, peer.SpaceLow); errors.Is(err, errNoSuccessor) {
+		return &peer.RefusedError{Reason: err.Error()}
 	} else if err != nil {
 		return err
 	}
@@ -248,9 +249,9 @@ func (ms *clusterMembers) answers(ctx context.Context, id string) bool {
 	if id == ms.self {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
-	_, err := ms.network.client.hello(ctx, id)
+	_, err := ms.network.Client().Hello(ctx, id)
 	return err == nil
 }
 
@@ -274,7 +275,7 @@ func (ms *clusterMembers) transferLeader(ctx context.Context, by authapi.Operato
 		if leader == ms.self {
 			return ms.serveTransfer(ctx, ms.self, transferRequest{NodeID: id, By: ms.askedBy(by)})
 		}
-		return ms.network.client.post(ctx, leader, pathTransfer, transferRequest{NodeID: id, By: ms.askedBy(by)})
+		return ms.network.Client().Post(ctx, leader, pathTransfer, transferRequest{NodeID: id, By: ms.askedBy(by)})
 	})
 	if err != nil {
 		return TransferredLeader{}, err

@@ -12,6 +12,7 @@ import (
 	"sluice/node/clustertime"
 	"sluice/node/datadir"
 	"sluice/node/logging"
+	"sluice/node/peer"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -109,7 +110,7 @@ func (o *office) serve(ctx context.Context) error {
 }
 
 func (o *office) timed(ctx context.Context, fn func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.AttemptTimeout)
 	defer cancel()
 	return fn(ctx)
 }

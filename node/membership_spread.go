@@ -43,7 +43,7 @@ func (ms *clusterMembers) spread(ctx context.Context, index uint64) {
 			continue
 		}
 		wg.Go(func() {
-			if err := ms.network.client.applied(ctx, m.ID, index); err != nil {
+			if err := ms.network.Client().Applied(ctx, m.ID, index); err != nil {
 				// Nothing can be done about it here: the member refuses by itself once its state is too old.
 				ms.log.Debug("change not confirmed by a member", "peer", m.ID, "error", err)
 			}

@@ -12,26 +12,27 @@ import (
 
 	"sluice/node/datadir"
 	"sluice/node/logging"
+	"sluice/node/peer"
 )
 
 // A data directory may be copied while its node runs: by the snapshot of a virtual machine, or with a volume. Two processes then have one id,
 // and could both vote in one term. So a node looks for its twin before Raft starts, and ends if there is one. A node that moved has none.
 
 // twinOf is the error for a hello that another process gave under this node's id, nil for any other.
-func (ms *clusterMembers) twinOf(reply helloReply) error {
+func (ms *clusterMembers) twinOf(reply peer.Hello) error {
 	if reply.NodeID != ms.self || bytes.Equal(reply.Process, ms.process) {
 		return nil
 	}
 	return fmt.Errorf("%w: node %s runs at %s already: empty %s and let it join", ErrTwin, reply.NodeID, reply.Peer, ms.data.Path())
 }
 
-// findTwin asks at every address that this node is known to have who is there. That takes statusTimeout, and as long again if the other
+// findTwin asks at every address that this node is known to have who is there. That takes peer.StatusTimeout, and as long again if the other
 // nodes know an address that this one does not.
-func (ms *clusterMembers) findTwin(ctx context.Context) (helloReply, error) {
+func (ms *clusterMembers) findTwin(ctx context.Context) (peer.Hello, error) {
 	// Members must not learn this node's address by the question: they would turn to it instead of the twin.
-	client := ms.network.client.incognito()
-	targets := append(ms.network.book.others(ms.self), ms.network.self().Peer)
-	if own, err := ms.network.book.peer(ms.self); err == nil && own != ms.network.self().Peer {
+	client := ms.network.Client().Incognito()
+	targets := append(ms.network.Book().Others(ms.self), ms.network.Self().Peer)
+	if own, err := ms.network.Book().Peer(ms.self); err == nil && own != ms.network.Self().Peer {
 		targets = append(targets, own)
 	}
 	for asked := targets; len(targets) > 0; asked = append(asked, targets...) {
@@ -46,19 +47,19 @@ func (ms *clusterMembers) findTwin(ctx context.Context) (helloReply, error) {
 			}
 		}
 	}
-	return helloReply{}, nil
+	return peer.Hello{}, nil
 }
 
-// askAll says hello to all targets at once and returns the answers that come within statusTimeout.
-func askAll(ctx context.Context, client *rpcClient, targets []string) []helloReply {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+// askAll says hello to all targets at once and returns the answers that come within peer.StatusTimeout.
+func askAll(ctx context.Context, client *peer.Client, targets []string) []peer.Hello {
+	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
 	var mu sync.Mutex
-	var replies []helloReply
+	var replies []peer.Hello
 	var wg sync.WaitGroup
 	for _, target := range targets {
 		wg.Go(func() {
-			if reply, err := client.hello(ctx, target); err == nil {
+			if reply, err := client.Hello(ctx, target); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				replies = append(replies, reply)
@@ -95,7 +96,7 @@ func (ms *clusterMembers) nameFree(ctx context.Context, servers []datadir.Member
 	for _, info := range infos {
 		member := slices.ContainsFunc(servers, func(m datadir.Member) bool { return m.ID == info.ID })
 		if name != "" && info.Name == name && member && ms.answers(ctx, info.ID) {
-			return &refusedError{reason: fmt.Sprintf("%s is the name of %s, which runs at %s: give this node another name", logging.Quote(name), info.ID, info.PeerAddress)}
+			return &peer.RefusedError{Reason: fmt.Sprintf("%s is the name of %s, which runs at %s: give this node another name", logging.Quote(name), info.ID, info.PeerAddress)}
 		}
 	}
 	return nil

@@ -13,6 +13,7 @@ import (
 	"sluice/authapi/web"
 	"sluice/node/config"
 	"sluice/node/datadir"
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -74,7 +75,7 @@ func (p *probation) missing(now time.Time, id string, whole time.Duration) time.
 func (ms *clusterMembers) stable(id string) error {
 	whole := time.Duration(ms.cfg.Membership.StabilizationTime)
 	if missing := ms.probation.missing(time.Now(), id, whole); missing > 0 {
-		return &notYetError{reason: fmt.Sprintf("a node has to answer for %s before it votes (membership.stabilization_time)", whole)}
+		return &peer.NotYetError{Reason: fmt.Sprintf("a node has to answer for %s before it votes (membership.stabilization_time)", whole)}
 	}
 	return nil
 }
@@ -92,7 +93,7 @@ func votersOf(servers []datadir.Member) (count int) {
 func (ms *clusterMembers) serveVote(ctx context.Context, caller string, req voteRequest) error {
 	k := ms.replica.running()
 	if k == nil || !k.leads() {
-		return errNotLeader
+		return peer.ErrNotLeader
 	}
 	if err := k.checkMember(caller); err != nil {
 		return err
@@ -103,7 +104,7 @@ func (ms *clusterMembers) serveVote(ctx context.Context, caller string, req vote
 	}
 	at := slices.IndexFunc(servers, func(m datadir.Member) bool { return m.ID == req.NodeID })
 	if at < 0 {
-		return &refusedError{reason: "it is no member"}
+		return &peer.RefusedError{Reason: "it is no member"}
 	}
 	target := servers[at]
 	if target.Voter == req.Voter {
@@ -122,10 +123,10 @@ func (ms *clusterMembers) serveVote(ctx context.Context, caller string, req vote
 		if target.ID == ms.self {
 			try, cancel := context.WithTimeout(ctx, 5*time.Second)
 			defer cancel()
-			if err := ms.handOver(try, "", spaceLow); err != nil {
+			if err := ms.handOver(try, "", peer.SpaceLow); err != nil {
 				return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
 			}
-			return errNotLeader
+			return peer.ErrNotLeader
 		}
 	}
 	ctx, cancel := finishing(ctx)
@@ -146,20 +147,20 @@ func (ms *clusterMembers) serveVote(ctx context.Context, caller string, req vote
 // mayPromote refuses a voter that would be no help.
 func (ms *clusterMembers) mayPromote(ctx context.Context, k *consensus, servers []datadir.Member, target datadir.Member, force bool) error {
 	if votersOf(servers) >= config.MaxVoters {
-		return &refusedError{reason: fmt.Sprintf("%d nodes vote already, and more would only make writes slower: demote one first", config.MaxVoters)}
+		return &peer.RefusedError{Reason: fmt.Sprintf("%d nodes vote already, and more would only make writes slower: demote one first", config.MaxVoters)}
 	}
 	hello := ms.askMembers(ctx, []datadir.Member{target})[0]
 	switch last := k.lastIndex(); {
 	case hello.err != nil:
-		return &refusedError{reason: fmt.Sprintf("it does not answer (%v), and would count for the majority", rootCause(hello.err))}
+		return &peer.RefusedError{Reason: fmt.Sprintf("it does not answer (%v), and would count for the majority", peer.RootCause(hello.err))}
 	case hello.reply.Applied+maxLag < last:
-		return &refusedError{reason: fmt.Sprintf("it is %d entries behind, and may be %d", last-hello.reply.Applied, maxLag)}
+		return &peer.RefusedError{Reason: fmt.Sprintf("it is %d entries behind, and may be %d", last-hello.reply.Applied, maxLag)}
 	case force:
 		return nil
 	}
-	var early *notYetError
+	var early *peer.NotYetError
 	if err := ms.stable(target.ID); errors.As(err, &early) {
-		return &refusedError{reason: early.reason + "; --force lets it vote at once"}
+		return &peer.RefusedError{Reason: early.Reason + "; --force lets it vote at once"}
 	}
 	return nil
 }
@@ -167,7 +168,7 @@ func (ms *clusterMembers) mayPromote(ctx context.Context, k *consensus, servers 
 // mayDemote refuses what would leave too few voters, or those that are left without a majority.
 func (ms *clusterMembers) mayDemote(ctx context.Context, servers []datadir.Member, target datadir.Member, force bool) error {
 	if least := ms.cfg.Membership.MinVoters; !force && votersOf(servers)-1 < least {
-		return &refusedError{reason: fmt.Sprintf("%d voters would be left, and membership.min_voters is %d: promote another node first", votersOf(servers)-1, least)}
+		return &peer.RefusedError{Reason: fmt.Sprintf("%d voters would be left, and membership.min_voters is %d: promote another node first", votersOf(servers)-1, least)}
 	}
 	return ms.mayRemove(ctx, servers, target, force)
 }
@@ -200,9 +201,9 @@ func (ms *clusterMembers) changeVote(ctx context.Context, by authapi.Operator, i
 		if leader == ms.self {
 			return ms.serveVote(ctx, ms.self, req)
 		}
-		err := ms.network.client.post(ctx, leader, pathVote, req)
-		if errors.Is(err, errNoSuchCall) {
-			return &refusedError{reason: "the leader's version does not know the call: upgrade it first"}
+		err := ms.network.Client().Post(ctx, leader, pathVote, req)
+		if errors.Is(err, peer.ErrNoSuchCall) {
+			return &peer.RefusedError{Reason: "the leader's version does not know the call: upgrade it first"}
 		}
 		return err
 	})

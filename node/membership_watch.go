@@ -9,6 +9,7 @@ import (
 
 	"sluice/node/datadir"
 	"sluice/node/gate"
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -21,7 +22,7 @@ const rediscoverInterval = 5 * time.Second
 // announce tells the others where this node is: at once those it can reach, then by an entry, where what the state says
 // is not so any more.
 func (ms *clusterMembers) announce(ctx context.Context) {
-	self := ms.network.self()
+	self := ms.network.Self()
 	for _, m := range ms.members() {
 		if m.ID == self.ID {
 			continue
@@ -29,7 +30,7 @@ func (ms *clusterMembers) announce(ctx context.Context) {
 		ms.spawn(func() {
 			ctx, cancel := context.WithTimeout(ctx, formationTimeout)
 			defer cancel()
-			if reply, err := ms.network.client.hello(ctx, m.ID); err == nil {
+			if reply, err := ms.network.Client().Hello(ctx, m.ID); err == nil {
 				ms.learn(reply)
 			}
 		})
@@ -64,7 +65,7 @@ func (ms *clusterMembers) announced() bool {
 	if err != nil {
 		return false
 	}
-	self := ms.network.self()
+	self := ms.network.Self()
 	return slices.ContainsFunc(infos, func(i state.NodeInfo) bool {
 		return i.ID == self.ID && i.Name == ms.cfg.Name && i.PeerAddress == self.Peer && i.GossipAddress == self.Gossip && i.Version == ms.version
 	})
@@ -83,11 +84,11 @@ func (ms *clusterMembers) rediscover(ctx context.Context) {
 		if time.Since(last) < rediscoverInterval || !ms.missesSomebody() {
 			continue
 		}
-		for _, f := range ms.network.discovery.expandAll(ctx, entries) {
-			if f.address == ms.network.self().Peer || f.entry == ms.network.self().Peer {
+		for _, f := range ms.network.Discovery().ExpandAll(ctx, entries) {
+			if f.Address == ms.network.Self().Peer || f.Entry == ms.network.Self().Peer {
 				continue
 			}
-			ms.greet(f.address)
+			ms.greet(f.Address)
 		}
 		last = time.Now()
 	}
@@ -98,7 +99,7 @@ func (ms *clusterMembers) greet(address string) {
 	ms.spawn(func() {
 		ctx, cancel := context.WithTimeout(ms.ctx, formationTimeout)
 		defer cancel()
-		if reply, err := ms.network.client.hello(ctx, address); err == nil {
+		if reply, err := ms.network.Client().Hello(ctx, address); err == nil {
 			ms.learn(reply)
 		}
 	})
@@ -124,7 +125,7 @@ const lostCalled = 30 * 24 * time.Hour
 
 // tellLost calls those who were lost in a recovery, where they were last: one that comes back without having heard ends then.
 func (ms *clusterMembers) tellLost() {
-	if _, recoveries := splitClusterID(ms.clusterID()); recoveries == 0 {
+	if _, recoveries := peer.SplitClusterID(ms.clusterID()); recoveries == 0 {
 		return
 	}
 	infos, err := ms.fsm.Nodes()

@@ -13,6 +13,7 @@ import (
 	"sluice/authapi/grpcapi"
 	"sluice/limiter"
 	"sluice/node/clustertime"
+	"sluice/node/peer"
 	"sluice/node/secret"
 	"sluice/node/tracing"
 	"sluice/raftfsm"
@@ -36,7 +37,7 @@ type metricSources struct {
 	Sealer            *Sealer
 	FSM               *raftfsm.FSM
 	Storage           *storage
-	Network           *peerNetwork
+	Network           *peer.Network
 	Gossip            *gossip
 	Keyring           *keyring
 	Replica           *replica
@@ -73,7 +74,7 @@ type scrape struct {
 	cache     authapi.CacheCount
 	passwords authapi.PasswordCount
 	storage   raftfsm.Storage
-	network   networkStats
+	network   peer.Stats
 	gossip    gossipStats
 	proposals proposalStats
 	durations raftDurations
@@ -86,7 +87,7 @@ func (src *metricSources) scrape() *scrape {
 	s := &scrape{
 		metricSources: src, now: src.Clock(), checks: src.Health(), raft: src.Replica.running(), shares: src.FSM.Limiter(), limit: src.Limits.current(),
 		cache: src.API.CredentialCache(), passwords: src.API.Passwords(), storage: src.FSM.Storage(),
-		network: src.Network.stats(), gossip: src.Gossip.stats(), proposals: src.Replica.stats(), durations: src.Replica.durations(),
+		network: src.Network.Stats(), gossip: src.Gossip.stats(), proposals: src.Replica.stats(), durations: src.Replica.durations(),
 		disks: src.Storage.stats(), backups: src.Archive.stats(),
 	}
 	if src.Tracing != nil {

@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/gate"
+	"sluice/node/peer"
 )
 
 var membershipMetrics = []metric{
@@ -91,11 +92,11 @@ var secretsMetrics = []metric{
 	{"sluice_secrets_key_missing", kindGauge, "Whether the cluster seals under a key that this node does not hold: it does not start again without it.", one(func(s *scrape) float64 {
 		return flag(s.Rotation.keyMissing())
 	})},
-	{"sluice_secrets_records", kindGauge, "Records that hold something sealed, as the leader counted them last; 0 elsewhere.", ofResealing(func(r *sealing) int { return r.Records })},
-	{"sluice_secrets_checked", kindGauge, "Of them, those that the leader has looked at in its present look at all; 0 elsewhere.", ofResealing(func(r *sealing) int { return r.Checked })},
-	{"sluice_secrets_unopenable", kindGauge, "Of them, those that none of the leader's keys opens; 0 elsewhere.", ofResealing(func(r *sealing) int { return r.Unopenable })},
-	{"sluice_secrets_resealed", kindGauge, "Records that the leader has sealed anew since the key in use was made so; 0 elsewhere.", ofResealing(func(r *sealing) int { return r.Resealed })},
-	{"sluice_secrets_settled", kindGauge, "Whether the leader has found that nothing needs another key any more; 0 elsewhere.", ofResealing(func(r *sealing) int {
+	{"sluice_secrets_records", kindGauge, "Records that hold something sealed, as the leader counted them last; 0 elsewhere.", ofResealing(func(r *peer.Sealing) int { return r.Records })},
+	{"sluice_secrets_checked", kindGauge, "Of them, those that the leader has looked at in its present look at all; 0 elsewhere.", ofResealing(func(r *peer.Sealing) int { return r.Checked })},
+	{"sluice_secrets_unopenable", kindGauge, "Of them, those that none of the leader's keys opens; 0 elsewhere.", ofResealing(func(r *peer.Sealing) int { return r.Unopenable })},
+	{"sluice_secrets_resealed", kindGauge, "Records that the leader has sealed anew since the key in use was made so; 0 elsewhere.", ofResealing(func(r *peer.Sealing) int { return r.Resealed })},
+	{"sluice_secrets_settled", kindGauge, "Whether the leader has found that nothing needs another key any more; 0 elsewhere.", ofResealing(func(r *peer.Sealing) int {
 		if r.Done {
 			return 1
 		}
@@ -103,7 +104,7 @@ var secretsMetrics = []metric{
 	})},
 }
 
-func ofResealing(read func(*sealing) int) func(*scrape, *samples) {
+func ofResealing(read func(*peer.Sealing) int) func(*scrape, *samples) {
 	return one(func(s *scrape) float64 { return float64(read(s.Rotation.sealing())) })
 }
 

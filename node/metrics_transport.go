@@ -1,6 +1,10 @@
 package node
 
-import "fmt"
+import (
+	"fmt"
+
+	"sluice/node/peer"
+)
 
 // What is told of the traffic between nodes, and of strangers who reach for it.
 var transportMetrics = []metric{
@@ -40,7 +44,7 @@ var transportMetrics = []metric{
 }
 
 // refusals writes a sample for each reason.
-func (o *samples) refusals(list []RefusalCount) {
+func (o *samples) refusals(list []peer.RefusalCount) {
 	for _, r := range list {
 		o.add("", fmt.Sprintf("reason=%q", r.Reason), float64(r.Count))
 	}

@@ -21,6 +21,7 @@ import (
 	"sluice/authapi/web"
 	"sluice/node/config"
 	"sluice/node/datadir"
+	"sluice/node/peer"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
@@ -200,4 +201,27 @@ func DefaultsWith(environ []string) (Config, error) {
 // SetListen changes http.listen in a configuration file and leaves every other line as it is. See [config.SetListen].
 func SetListen(path, address string) error {
 	return config.SetListen(path, address)
+}
+
+// Types of package [peer].
+type (
+	// PeerPair is a certificate and its key, PEM each.
+	PeerPair = peer.Pair
+	// PeerCredentials supplies the TLS settings between nodes and reads who is at the other end.
+	PeerCredentials = peer.Credentials
+)
+
+// ErrPeerAuthority is of what was given and is no authority that could sign.
+var ErrPeerAuthority = peer.ErrAuthority
+
+// NewPeerAuthority makes an authority for the certificates of a cluster's nodes: Ed25519, good from a day before now, for clocks
+// that are behind, until life after it. See [peer.NewAuthority].
+func NewPeerAuthority(cluster string, life time.Duration, now time.Time) (PeerPair, error) {
+	return peer.NewAuthority(cluster, life, now)
+}
+
+// NewPeerCertificate makes the certificate of one node, signed by an authority as NewPeerAuthority makes one, or by any other whose
+// certificate and key (PKCS #8) fit. See [peer.NewCertificate].
+func NewPeerCertificate(authority PeerPair, id PeerIdentity, life time.Duration, now time.Time) (PeerPair, error) {
+	return peer.NewCertificate(authority, id, life, now)
 }

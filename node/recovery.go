@@ -15,6 +15,7 @@ import (
 
 	"sluice/node/datadir"
 	"sluice/node/logging"
+	"sluice/node/peer"
 	"sluice/raftfsm"
 	"sluice/raftfsm/logstore"
 	"sluice/raftfsm/state"
@@ -122,7 +123,7 @@ func Recover(cfg Config, o RecoverOptions) (report Recovery, err error) {
 	}
 	if !begun {
 		plan = datadir.RecoveryPlan{
-			Version: 1, Previous: mark.ClusterID, ClusterID: recoveredClusterID(mark.ClusterID), Lost: report.Lost, At: now.UnixMilli(),
+			Version: 1, Previous: mark.ClusterID, ClusterID: peer.RecoveredClusterID(mark.ClusterID), Lost: report.Lost, At: now.UnixMilli(),
 			Until: o.DeadSince.Add(unheardHorizon(cfg)).UnixMilli(),
 		}
 	}

@@ -122,7 +122,7 @@ func (n *Node) ReloadCertificate() error {
 			problems = append(problems, c.Reload(true))
 		}
 	}
-	problems = append(problems, n.network.reloadCertificate())
+	problems = append(problems, n.network.ReloadCertificate())
 	return errors.Join(problems...)
 }
 

@@ -9,6 +9,7 @@ import (
 	"sluice/authapi"
 	"sluice/limiter"
 	"sluice/node/datadir"
+	"sluice/node/peer"
 	"sluice/node/secret"
 	"sluice/raftfsm/state"
 )
@@ -42,9 +43,9 @@ func (n *Node) makeRooms() {
 func (n *Node) publicAPI() *authapi.Server { return n.api }
 
 // peerCalls returns the server with the calls that each room answers for peers.
-func (n *Node) peerCalls() *rpcServer {
-	s := n.network.newServer(n.replica.LeaderID, n.tracer())
-	s.handleHello(n.hello)
+func (n *Node) peerCalls() *peer.Server {
+	s := n.network.NewServer(n.replica.LeaderID, n.tracer())
+	s.HandleHello(n.hello)
 	n.replica.register(s)
 	n.keyring.register(s)
 	n.membership.register(s)
@@ -108,15 +109,15 @@ func (n *Node) startGossip(ctx context.Context, clusterID string, joining bool) 
 	if err := n.replica.onFreshState(ctx, n.keyring.check); err != nil {
 		return err
 	}
-	return n.keyring.start(clusterID, n.membership.gossipMembers, n.network.book.isServer)
+	return n.keyring.start(clusterID, n.membership.gossipMembers, n.network.Book().IsServer)
 }
 
 // hello returns what this node tells a peer about itself.
-func (n *Node) hello(caller string) helloReply {
-	known, _ := n.network.book.peer(caller) // "" if it is not known
-	reply := helloReply{
+func (n *Node) hello(caller string) peer.Hello {
+	known, _ := n.network.Book().Peer(caller) // "" if it is not known
+	reply := peer.Hello{
 		NodeID: n.data.NodeID, Name: n.cfg.Name, Version: n.opts.version,
-		Peer: n.network.self().Peer, Gossip: n.gossip.address, Members: membersHash(n.cfg.InitialMembers, n.cfg.InitialCount),
+		Peer: n.network.Self().Peer, Gossip: n.gossip.address, Members: membersHash(n.cfg.InitialMembers, n.cfg.InitialCount),
 		Agreed: n.membership.agreedID(), Formed: n.clusterID(), LeaderID: n.replica.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.Own().UnixNano(),
 		Problems: n.problems(), Settings: n.settings.SettingsVersion(), Level: state.Level, Sealing: n.rotation.sealing(),
 		Storage: n.storage.fitness(), Process: n.process, Caller: known, Room: n.storage.largestSnapshot(),
@@ -136,14 +137,14 @@ func (n *Node) otherCluster(caller, id string) {
 	if ours == "" || id == "" || id == ours {
 		return
 	}
-	if supersedes(id, ours) {
+	if peer.Supersedes(id, ours) {
 		n.fail(fmt.Errorf("%w: it is %s now, and this node is of %s; empty %s, and let it join as a new node", ErrSuperseded, id, ours, n.data.Path()))
 		return
 	}
-	if n.once.Allow("other cluster "+caller, refusedLogInterval) {
-		text := errOtherCluster
-		if supersedes(ours, id) {
-			text = errOlderCluster
+	if n.once.Allow("other cluster "+caller, peer.RefusedLogInterval) {
+		text := peer.ErrOtherCluster
+		if peer.Supersedes(ours, id) {
+			text = peer.ErrOlderCluster
 		}
 		n.log.Warn("peer refused", "peer", caller, "cluster_id", id, "own_cluster_id", ours, "error", text)
 	}

@@ -15,6 +15,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/node/datadir"
+	"sluice/node/peer"
 	"sluice/node/secret"
 )
 
@@ -85,9 +86,9 @@ type RotatedSecrets struct {
 }
 
 // sealing is what this node says of itself.
-func (ks *rotation) sealing() *sealing {
+func (ks *rotation) sealing() *peer.Sealing {
 	ring := ks.sealer.Ring()
-	out := &sealing{Keys: ring.Fingerprints(), InUse: ring.InUse().Fingerprint()}
+	out := &peer.Sealing{Keys: ring.Fingerprints(), InUse: ring.InUse().Fingerprint()}
 	if k := ks.replica.running(); k == nil || !k.leads() {
 		return out
 	}
@@ -168,7 +169,7 @@ func (ks *rotation) secretsOf(members []datadir.Member, hellos []memberHello) Se
 			node.Name, node.Alive = h.reply.Name, true
 			said := h.reply.Sealing
 			if said == nil {
-				said = new(sealing)
+				said = new(peer.Sealing)
 			}
 			for _, fingerprint := range said.Keys {
 				node.Keys = append(node.Keys, secret.KeyName(fingerprint))

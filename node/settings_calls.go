@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"sluice/node/logging"
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -47,9 +48,9 @@ func (lv *settings) settingsBase() Config {
 	return lv.base
 }
 
-// callCheck asks a peer whether settings go with its configuration. errNoSuchCall: it is older than that question.
-func callCheck(ctx context.Context, c *rpcClient, target string, req settingsRequest) (settingsReply, error) {
-	return callPeer[settingsReply](ctx, c, target, pathSettings, req, maxSettingsAnswer)
+// callCheck asks a peer whether settings go with its configuration. peer.ErrNoSuchCall: it is older than that question.
+func callCheck(ctx context.Context, c *peer.Client, target string, req settingsRequest) (settingsReply, error) {
+	return peer.Call[settingsReply](ctx, c, target, pathSettings, req, maxSettingsAnswer)
 }
 
 const pathSettings = "/v1/settings"
@@ -63,10 +64,10 @@ func (lv *settings) serveApplied(ctx context.Context, index uint64) error {
 }
 
 // register adds the calls of this package to the server for peers.
-func (lv *settings) register(s *rpcServer) {
-	s.handleApplied(lv.serveApplied)
-	handleCall(s, pathSettings, maxSettingsRequest, lv.serveSettings)
-	handleCall(s, pathExplain, maxExplainRequest, func(_ context.Context, _ string, req explainRequest) (explainReply, error) {
+func (lv *settings) register(s *peer.Server) {
+	s.HandleApplied(lv.serveApplied)
+	peer.Handle(s, pathSettings, maxSettingsRequest, lv.serveSettings)
+	peer.Handle(s, pathExplain, maxExplainRequest, func(_ context.Context, _ string, req explainRequest) (explainReply, error) {
 		return lv.explainHere(req)
 	})
 }

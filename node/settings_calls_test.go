@@ -9,13 +9,14 @@ import (
 
 	"sluice/limiter"
 	"sluice/node/clustertime"
+	"sluice/node/peer"
 )
 
 // TestCalls_OverTheWire lets a node call itself.
 func TestCalls_OverTheWire(t *testing.T) {
 	t.Parallel()
 	none := func() string { return "" }
-	network, err := newNetwork(networkConfig{Self: PeerIdentity{NodeID: newNodeID(), Cluster: "blue"}, Clocks: clustertime.NewPeers(time.Now), ClusterID: none, Log: discard()})
+	network, err := peer.New(peer.Config{Self: PeerIdentity{NodeID: newNodeID(), Cluster: "blue"}, Clocks: clustertime.NewPeers(time.Now), ClusterID: none, Log: discard()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,21 +24,21 @@ func TestCalls_OverTheWire(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := network.newServer(none, nil)
-	handleCall(server, pathSettings, maxSettingsRequest, func(_ context.Context, _ string, req settingsRequest) (settingsReply, error) {
+	server := network.NewServer(none, nil)
+	peer.Handle(server, pathSettings, maxSettingsRequest, func(_ context.Context, _ string, req settingsRequest) (settingsReply, error) {
 		return settingsReply{Mistakes: []string{req.Source + ": " + req.Text}}, nil
 	})
-	handleCall(server, pathExplain, maxExplainRequest, func(_ context.Context, _ string, req explainRequest) (explainReply, error) {
+	peer.Handle(server, pathExplain, maxExplainRequest, func(_ context.Context, _ string, req explainRequest) (explainReply, error) {
 		return explainReply{Buckets: []*limiter.Explanation{{Used: 1500, Cells: []limiter.CellView{{Peer: "b", Given: true}}}, nil}[:len(req.Buckets)]}, nil
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	network.serve(ctx, ln, server, wg.Go)
-	defer network.close()
+	network.Serve(ctx, ln, server, wg.Go)
+	defer network.Close()
 
-	rpc, address := network.client, ln.Addr().String()
+	rpc, address := network.Client(), ln.Addr().String()
 	two := explainRequest{Buckets: make([]explainedBucket, 2)}
 	if reply, err := callExplain(ctx, rpc, address, two); err != nil || reply.Buckets[1] != nil || reply.Buckets[0].Used != 1500 || !reply.Buckets[0].Cells[0].Given {
 		t.Errorf("explain: %+v, %v", reply, err)

@@ -12,6 +12,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -19,7 +20,7 @@ import (
 type settingsEditorParts struct {
 	Self       string // this node's id
 	Log        *slog.Logger
-	Network    *peerNetwork
+	Network    *peer.Network
 	Replica    *replica
 	Membership *clusterMembers
 	Settings   *settings
@@ -30,7 +31,7 @@ type settingsEditorParts struct {
 type settingsEditor struct {
 	self       string
 	log        *slog.Logger
-	network    *peerNetwork
+	network    *peer.Network
 	replica    *replica
 	membership *clusterMembers
 	settings   *settings
@@ -103,7 +104,7 @@ func (e *settingsEditor) proposeSettings(ctx context.Context, by authapi.Operato
 // askSettings lets every other member check settings before they are proposed. One that does not answer is a note and no refusal: a
 // cluster must take settings while a node is down.
 func (e *settingsEditor) askSettings(ctx context.Context, source, text string) (notes []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
 	members, names := e.membership.members(), e.membership.nodeNames()
 	replies, errs := make([]settingsReply, len(members)), make([]error, len(members))
@@ -111,7 +112,7 @@ func (e *settingsEditor) askSettings(ctx context.Context, source, text string) (
 	for i, m := range members {
 		if m.ID != e.self {
 			wg.Go(func() {
-				replies[i], errs[i] = callCheck(ctx, e.network.client, m.ID, settingsRequest{Source: source, Text: text})
+				replies[i], errs[i] = callCheck(ctx, e.network.Client(), m.ID, settingsRequest{Source: source, Text: text})
 			})
 		}
 	}
@@ -119,10 +120,10 @@ func (e *settingsEditor) askSettings(ctx context.Context, source, text string) (
 	for i, m := range members {
 		who := fmt.Sprintf("node %s (%s)", m.ID, names[m.ID])
 		switch {
-		case errors.Is(errs[i], errNoSuchCall):
+		case errors.Is(errs[i], peer.ErrNoSuchCall):
 			return nil, web.NewAdminProblem(http.StatusConflict, "conflict", who+" is of a version whose settings do not change live, and would stop: upgrade it first")
 		case errs[i] != nil:
-			notes = append(notes, fmt.Sprintf("%s was not asked (%v): if these settings do not go with its configuration, it keeps those it has and is not ready", who, rootCause(errs[i])))
+			notes = append(notes, fmt.Sprintf("%s was not asked (%v): if these settings do not go with its configuration, it keeps those it has and is not ready", who, peer.RootCause(errs[i])))
 		case len(replies[i].Mistakes) > 0:
 			p := web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", who+" cannot take these settings: "+strings.Join(replies[i].Mistakes, "; "))
 			return nil, p

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"sluice/limiter"
+	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -47,7 +48,7 @@ type explainReply struct {
 // explainHere tells how buckets stand on this node.
 func (lv *settings) explainHere(req explainRequest) (explainReply, error) {
 	if len(req.Buckets) > maxExplained {
-		return explainReply{}, &refusedError{reason: fmt.Sprintf("at most %d buckets", maxExplained)}
+		return explainReply{}, &peer.RefusedError{Reason: fmt.Sprintf("at most %d buckets", maxExplained)}
 	}
 	if req.RequestID != "" {
 		return lv.refusedHere(req.RequestID)
@@ -59,7 +60,7 @@ func (lv *settings) explainHere(req explainRequest) (explainReply, error) {
 	reply := explainReply{Buckets: make([]*limiter.Explanation, len(req.Buckets)), LastRefused: make([]string, len(req.Buckets))}
 	for i, b := range req.Buckets {
 		if len(b.Bucket) != len(limiter.BucketID{}) {
-			return explainReply{}, &refusedError{reason: "malformed bucket"}
+			return explainReply{}, &peer.RefusedError{Reason: "malformed bucket"}
 		}
 		rule := limiter.Rule{Limit: b.Limit, Window: b.Window, Algorithm: limiter.Algorithm(b.Algorithm), Burst: b.Burst}
 		e, ok := l.Explain(limiter.BucketID(b.Bucket), rule)
@@ -74,8 +75,8 @@ func (lv *settings) explainHere(req explainRequest) (explainReply, error) {
 }
 
 // callExplain asks a peer how buckets stand there.
-func callExplain(ctx context.Context, c *rpcClient, target string, req explainRequest) (explainReply, error) {
-	reply, err := callPeer[explainReply](ctx, c, target, pathExplain, req, maxExplainedAnswer)
+func callExplain(ctx context.Context, c *peer.Client, target string, req explainRequest) (explainReply, error) {
+	reply, err := peer.Call[explainReply](ctx, c, target, pathExplain, req, maxExplainedAnswer)
 	if err != nil {
 		return reply, err
 	}

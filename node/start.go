@@ -19,6 +19,7 @@ import (
 	"sluice/node/clustertime"
 	"sluice/node/datadir"
 	"sluice/node/logging"
+	"sluice/node/peer"
 	"sluice/node/secret"
 	"sluice/node/tracing"
 	"sluice/raftfsm"
@@ -60,7 +61,7 @@ type Node struct {
 	keys       secret.ClusterKeys
 	sealer     *Sealer
 	data       *datadir.Dir
-	network    *peerNetwork
+	network    *peer.Network
 	heir       *heir
 	storage    *storage
 	fsm        *raftfsm.FSM
@@ -154,7 +155,7 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 	n.replica = newReplica(replicaParts{
 		Self: n.data.NodeID, MaxStaleness: time.Duration(n.cfg.Auth.MaxStaleness), Log: n.log, Time: n.time, FSM: n.fsm,
 		Storage: n.storage, Network: n.network, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,
-		Abdicate: func(ctx context.Context) error { return n.membership.handOver(ctx, "", spaceEnough) },
+		Abdicate: func(ctx context.Context) error { return n.membership.handOver(ctx, "", peer.SpaceEnough) },
 	})
 	n.wg.Go(func() { n.replica.watchOffice(n.ctx) })
 	n.wg.Go(func() { n.replica.collectValueLog(n.ctx) })
@@ -202,7 +203,7 @@ func (n *Node) openStores() error {
 	for _, note := range n.cfg.SecretFileNotes() {
 		n.log.Warn("a secret is open to others", "component", "secrets", "problem", note)
 	}
-	n.network, err = newNetwork(networkConfig{
+	n.network, err = peer.New(peer.Config{
 		Self: PeerIdentity{NodeID: n.data.NodeID, Cluster: n.cfg.Cluster}, Keys: n.keys, Peer: n.cfg.Peer, Clocks: n.clocks,
 		Resolver: n.opts.resolver, ClusterID: n.clusterID, OtherCluster: n.otherCluster, Log: n.log.With("component", "peer"),
 	})
@@ -249,7 +250,7 @@ func (n *Node) openStores() error {
 // listen opens all listeners and serves on them.
 func (n *Node) listen() error {
 	var err error
-	n.gossip, err = listenGossip(n.data.NodeID, n.cfg.Gossip.Listen, n.cfg.Gossip.Advertise, n.network.discovery, n.network.client.connectedTo, n.clocks, n.log)
+	n.gossip, err = listenGossip(n.data.NodeID, n.cfg.Gossip.Listen, n.cfg.Gossip.Advertise, n.network.Discovery(), n.network.Client().ConnectedTo, n.clocks, n.log)
 	if err != nil {
 		return err
 	}
@@ -258,13 +259,13 @@ func (n *Node) listen() error {
 			return fmt.Errorf("listen for peers: %w", err)
 		}
 	}
-	address, err := advertised(n.cfg.Peer.Advertise, n.opts.peer.Addr(), "peer")
+	address, err := peer.Advertised(n.cfg.Peer.Advertise, n.opts.peer.Addr(), "peer")
 	if err != nil {
 		return err
 	}
-	n.network.advertise(address, n.gossip.address)
+	n.network.Advertise(address, n.gossip.address)
 	n.makeRooms()
-	n.network.serve(n.ctx, n.opts.peer, n.peerCalls(), n.wg.Go)
+	n.network.Serve(n.ctx, n.opts.peer, n.peerCalls(), n.wg.Go)
 
 	apiConfig, err := n.apiConfig()
 	if err != nil {
@@ -298,7 +299,7 @@ func (n *Node) listen() error {
 			n.fail(err)
 		}
 	})
-	n.log.Info("listening", "http", n.httpAddress.String(), "tls", n.certificates != nil, "peer", n.network.self().Peer, "gossip", n.gossip.address)
+	n.log.Info("listening", "http", n.httpAddress.String(), "tls", n.certificates != nil, "peer", n.network.Self().Peer, "gossip", n.gossip.address)
 	return nil
 }
 
@@ -460,7 +461,7 @@ func (n *Node) AdminAddr() net.Addr {
 }
 
 // PeerAddress is the advertised host:port of the peer listener.
-func (n *Node) PeerAddress() string { return n.network.self().Peer }
+func (n *Node) PeerAddress() string { return n.network.Self().Peer }
 
 // GossipAddress is the advertised host:port of the gossip listener.
 func (n *Node) GossipAddress() string { return n.gossip.address }

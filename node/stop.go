@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net"
 	"time"
+
+	"sluice/node/peer"
 )
 
 // Run waits until ctx ends, then drains and closes the node; or until the node fails, and closes it. The error is the
@@ -28,7 +30,7 @@ func (n *Node) Drain(ctx context.Context) error {
 		errs := []error{n.stopServing(ctx)}
 		timeout, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
-		if err := n.membership.handOver(timeout, "", spaceLow); err != nil {
+		if err := n.membership.handOver(timeout, "", peer.SpaceLow); err != nil {
 			n.log.Info("leadership not handed over", "error", err)
 		}
 		if err := n.gossip.leave(); err != nil {
@@ -113,7 +115,7 @@ func (n *Node) Close() error {
 		}
 		// Connections go before Raft: its loops must not wait for a peer that does not answer.
 		if n.network != nil {
-			errs = append(errs, n.network.close())
+			errs = append(errs, n.network.Close())
 		}
 		if n.storage != nil {
 			n.storage.close() // Raft's end waits for the state, which may wait for room

@@ -1,10 +1,12 @@
-package node
+package peer
 
 import (
 	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"sluice/node/secret"
 )
 
 // Each authority of a file counts, however the file was saved; one that cannot be read is an error and never left out.
@@ -12,7 +14,7 @@ func TestParseCertificates(t *testing.T) {
 	t.Parallel()
 	pair := func() (certificate, key string) {
 		t.Helper()
-		p, err := NewPeerAuthority("test", time.Hour, time.Now())
+		p, err := NewAuthority("test", time.Hour, time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -55,15 +57,15 @@ func TestParseCertificates(t *testing.T) {
 		"nothing":                      {"", 0, "no certificate"},
 		"a key alone":                  {key, 0, "no certificate"},
 	} {
-		list, err := ParseCertificates([]byte(test.text))
+		list, err := secret.ParseCertificates([]byte(test.text))
 		if len(list) != test.want || (err == nil) != (test.err == "") || err != nil && !strings.Contains(err.Error(), test.err) {
 			t.Errorf("%s: %d certificates, %v; want %d, %q", name, len(list), err, test.want, test.err)
 		}
 	}
-	if _, err := ParseKeyPair([]byte("\ufeff"+a), []byte("\ufeff"+key)); err != nil {
+	if _, err := secret.ParseKeyPair([]byte("\ufeff"+a), []byte("\ufeff"+key)); err != nil {
 		t.Errorf("a pair with byte-order marks: %v", err)
 	}
-	if _, err := ParseKeyPair([]byte(a+damaged), []byte(key)); err == nil || !strings.HasPrefix(err.Error(), "certificate: line ") {
+	if _, err := secret.ParseKeyPair([]byte(a+damaged), []byte(key)); err == nil || !strings.HasPrefix(err.Error(), "certificate: line ") {
 		t.Errorf("a chain with a damaged authority: %v", err)
 	}
 }
@@ -72,11 +74,11 @@ func TestParseCertificates(t *testing.T) {
 func TestParseKeyPair_Causes(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	authority, err := NewPeerAuthority("test", time.Hour, now)
+	authority, err := NewAuthority("test", time.Hour, now)
 	if err != nil {
 		t.Fatal(err)
 	}
-	node, err := NewPeerCertificate(authority, PeerIdentity{Cluster: "test", NodeID: "nod_01m8ag5eyf8461aa7me63pwnrg"}, time.Hour, now)
+	node, err := NewCertificate(authority, secret.PeerIdentity{Cluster: "test", NodeID: "nod_01m8ag5eyf8461aa7me63pwnrg"}, time.Hour, now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,7 +95,7 @@ func TestParseKeyPair_Causes(t *testing.T) {
 		{"no key", cert, cert, "it holds no private key"},
 		{"a damaged key", cert, strings.ReplaceAll(cert, "CERTIFICATE", "PRIVATE KEY"), "line 1: the key that begins here is damaged"},
 	} {
-		pair, err := ParseKeyPair([]byte(test.certificate), []byte(test.key))
+		pair, err := secret.ParseKeyPair([]byte(test.certificate), []byte(test.key))
 		if test.want == "" && (err != nil || len(pair.Certificate) != 2 || pair.Leaf == nil) || test.want != "" && (err == nil || !strings.Contains(err.Error(), test.want)) {
 			t.Errorf("%s: %d certificates, %v; want %q", test.name, len(pair.Certificate), err, test.want)
 		}

@@ -1,4 +1,4 @@
-package node
+package peer
 
 import (
 	"context"
@@ -46,14 +46,14 @@ const (
 )
 
 const (
-	// maxHelloBytes bounds an answer that lists the members.
-	maxHelloBytes = 64 << 10
-	// maxSmallBody bounds a request or an answer with a few fields.
-	maxSmallBody = 4 << 10
+	// MaxHelloBytes bounds an answer that lists the members.
+	MaxHelloBytes = 64 << 10
+	// MaxSmallBody bounds a request or an answer with a few fields.
+	MaxSmallBody = 4 << 10
 	// maxServedCalls bounds the calls that this node works on for its peers at a time.
 	maxServedCalls = 1024
-	// rpcServerTimeout ends a call that its caller has forgotten.
-	rpcServerTimeout = 15 * time.Second
+	// ServerTimeout ends a call that its caller has forgotten.
+	ServerTimeout = 15 * time.Second
 )
 
 var rpcDecoding = func() cbor.DecMode {
@@ -71,23 +71,23 @@ var rpcDecoding = func() cbor.DecMode {
 	return mode
 }()
 
-// rpcServer serves the calls of authenticated peers. Each room registers its own calls before the network serves.
+// Server serves the calls of authenticated peers. Each room registers its own calls before the network serves.
 //
-// Handlers are called concurrently, with the caller's node id. If a handler returns errNotLeader, state.ErrUnavailable or a
-// *refusedError, the caller learns that nothing happened. Any other error is an unknown outcome.
-type rpcServer struct {
+// Handlers are called concurrently, with the caller's node id. If a handler returns ErrNotLeader, state.ErrUnavailable or a
+// *RefusedError, the caller learns that nothing happened. Any other error is an unknown outcome.
+type Server struct {
 	mux    *http.ServeMux
-	creds  PeerCredentials
+	creds  Credentials
 	slots  *gate.Slots
 	tracer trace.Tracer // nil: calls are not traced
 
 	clusterID, leaderID func() string
-	heard               func(nodeAddr) // gets what the caller says of itself
+	heard               func(Addr) // gets what the caller says of itself
 	otherCluster        func(caller, clusterID string)
 }
 
 // httpServer returns the HTTP/2 server of the registered calls.
-func (s *rpcServer) httpServer(logger *slog.Logger) *http.Server {
+func (s *Server) httpServer(logger *slog.Logger) *http.Server {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP2(true)
 	return &http.Server{
@@ -104,7 +104,7 @@ func (s *rpcServer) httpServer(logger *slog.Logger) *http.Server {
 type callerKey struct{}
 
 // guard names the caller, bounds the work in flight and refuses the members of another cluster.
-func (s *rpcServer) guard(next http.Handler) http.Handler {
+func (s *Server) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS == nil {
 			http.Error(w, "no TLS", http.StatusForbidden)
@@ -117,19 +117,19 @@ func (s *rpcServer) guard(next http.Handler) http.Handler {
 		}
 		if theirs, ours := r.Header.Get(headerClusterID), s.clusterID(); theirs != "" && ours != "" && theirs != ours {
 			w.Header().Set(headerClusterID, ours)
-			s.fail(w, &refusedError{reason: errOtherCluster.Error() + ": " + theirs})
+			s.fail(w, &RefusedError{Reason: ErrOtherCluster.Error() + ": " + theirs})
 			s.otherCluster(id.NodeID, theirs)
 			return
 		}
 		if peer, gossip := r.Header.Get(headerPeer), r.Header.Get(headerGossip); len(peer) <= 255 && len(gossip) <= 255 {
-			s.heard(nodeAddr{ID: id.NodeID, Peer: peer, Gossip: gossip})
+			s.heard(Addr{ID: id.NodeID, Peer: peer, Gossip: gossip})
 		}
 		if !s.slots.Take() {
 			s.fail(w, state.ErrUnavailable)
 			return
 		}
 		defer s.slots.Release()
-		ctx, cancel := context.WithTimeout(context.WithValue(r.Context(), callerKey{}, id.NodeID), rpcServerTimeout)
+		ctx, cancel := context.WithTimeout(context.WithValue(r.Context(), callerKey{}, id.NodeID), ServerTimeout)
 		defer cancel()
 		ctx, served := s.traceServed(ctx, r)
 		defer served()
@@ -137,29 +137,29 @@ func (s *rpcServer) guard(next http.Handler) http.Handler {
 	})
 }
 
-func (s *rpcServer) caller(r *http.Request) string {
+func (s *Server) caller(r *http.Request) string {
 	id, _ := r.Context().Value(callerKey{}).(string)
 	return id
 }
 
-// handleHello registers what answers a peer's hello.
-func (s *rpcServer) handleHello(fn func(caller string) helloReply) {
-	s.handleRequest("GET "+pathHello, func(_ http.ResponseWriter, _ *http.Request, caller string) (any, error) { return fn(caller), nil })
+// HandleHello registers what answers a peer's hello.
+func (s *Server) HandleHello(fn func(caller string) Hello) {
+	s.HandleRequest("GET "+pathHello, func(_ http.ResponseWriter, _ *http.Request, caller string) (any, error) { return fn(caller), nil })
 }
 
-// forwardFunc applies a command that a peer has forwarded.
-type forwardFunc = func(ctx context.Context, caller string, envelope []byte) (state.Result, error)
+// ForwardFunc applies a command that a peer has forwarded.
+type ForwardFunc = func(ctx context.Context, caller string, envelope []byte) (state.Result, error)
 
-// handleForward registers what applies forwarded commands, both single ones and batches.
-func (s *rpcServer) handleForward(apply forwardFunc) {
+// HandleForward registers what applies forwarded commands, both single ones and batches.
+func (s *Server) HandleForward(apply ForwardFunc) {
 	s.mux.HandleFunc("POST "+pathForward, func(w http.ResponseWriter, r *http.Request) { s.forward(w, r, apply) })
 	s.mux.HandleFunc("POST "+pathForwards, func(w http.ResponseWriter, r *http.Request) { s.forwards(w, r, apply) })
 }
 
-func (s *rpcServer) forward(w http.ResponseWriter, r *http.Request, apply forwardFunc) {
+func (s *Server) forward(w http.ResponseWriter, r *http.Request, apply ForwardFunc) {
 	envelope, err := io.ReadAll(http.MaxBytesReader(w, r.Body, state.MaxCommandSize))
 	if err != nil {
-		s.fail(w, &refusedError{reason: "command too large or cut short"})
+		s.fail(w, &RefusedError{Reason: "command too large or cut short"})
 		return
 	}
 	result, err := apply(r.Context(), s.caller(r), envelope)
@@ -176,53 +176,53 @@ func (s *rpcServer) forward(w http.ResponseWriter, r *http.Request, apply forwar
 	w.Write(body)
 }
 
-// handleBarrier registers what commits an entry for a peer and returns its index.
-func (s *rpcServer) handleBarrier(fn func(ctx context.Context, caller string, patience time.Duration) (uint64, error)) {
-	s.handleRequest("POST "+pathBarrier, func(_ http.ResponseWriter, r *http.Request, caller string) (any, error) {
+// HandleBarrier registers what commits an entry for a peer and returns its index.
+func (s *Server) HandleBarrier(fn func(ctx context.Context, caller string, patience time.Duration) (uint64, error)) {
+	s.HandleRequest("POST "+pathBarrier, func(_ http.ResponseWriter, r *http.Request, caller string) (any, error) {
 		ms, err := strconv.ParseUint(r.Header.Get(headerPatience), 10, 16)
 		if err != nil {
-			return nil, &refusedError{reason: "malformed patience"}
+			return nil, &RefusedError{Reason: "malformed patience"}
 		}
 		return fn(r.Context(), caller, time.Duration(ms)*time.Millisecond)
 	})
 }
 
-// handleApplied registers what waits until this node has applied an entry.
-func (s *rpcServer) handleApplied(fn func(ctx context.Context, index uint64) error) {
-	s.handleRequest("GET "+pathApplied, func(_ http.ResponseWriter, r *http.Request, _ string) (any, error) {
+// HandleApplied registers what waits until this node has applied an entry.
+func (s *Server) HandleApplied(fn func(ctx context.Context, index uint64) error) {
+	s.HandleRequest("GET "+pathApplied, func(_ http.ResponseWriter, r *http.Request, _ string) (any, error) {
 		index, err := strconv.ParseUint(r.Header.Get(headerIndex), 10, 64)
 		if err != nil {
-			return nil, &refusedError{reason: "malformed index"}
+			return nil, &RefusedError{Reason: "malformed index"}
 		}
 		return index, fn(r.Context(), index)
 	})
 }
 
-// handleCall registers a POST whose request, of at most limit bytes, and answer are CBOR values. callPeer is its client.
-func handleCall[Q, A any](s *rpcServer, path string, limit int64, fn func(ctx context.Context, caller string, req Q) (A, error)) {
-	s.handleRequest("POST "+path, func(w http.ResponseWriter, r *http.Request, caller string) (any, error) {
+// Handle registers a POST whose request, of at most limit bytes, and answer are CBOR values. Call is its client.
+func Handle[Q, A any](s *Server, path string, limit int64, fn func(ctx context.Context, caller string, req Q) (A, error)) {
+	s.HandleRequest("POST "+path, func(w http.ResponseWriter, r *http.Request, caller string) (any, error) {
 		var req Q
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 		if err == nil {
 			err = rpcDecoding.Unmarshal(body, &req)
 		}
 		if err != nil {
-			return nil, &refusedError{reason: "malformed request"}
+			return nil, &RefusedError{Reason: "malformed request"}
 		}
 		return fn(r.Context(), caller, req)
 	})
 }
 
-// handlePost is handleCall for a small request with an empty answer.
-func handlePost[Q any](s *rpcServer, path string, fn func(ctx context.Context, caller string, req Q) error) {
-	handleCall(s, path, maxSmallBody, func(ctx context.Context, caller string, req Q) (struct{}, error) {
+// HandlePost is Handle for a small request with an empty answer.
+func HandlePost[Q any](s *Server, path string, fn func(ctx context.Context, caller string, req Q) error) {
+	Handle(s, path, MaxSmallBody, func(ctx context.Context, caller string, req Q) (struct{}, error) {
 		return struct{}{}, fn(ctx, caller, req)
 	})
 }
 
-// handleRequest registers a call that reads its request itself. What fn returns is the answer, sent as CBOR. fn gets w for
+// HandleRequest registers a call that reads its request itself. What fn returns is the answer, sent as CBOR. fn gets w for
 // [http.MaxBytesReader] and does not write to it.
-func (s *rpcServer) handleRequest(pattern string, fn func(w http.ResponseWriter, r *http.Request, caller string) (any, error)) {
+func (s *Server) HandleRequest(pattern string, fn func(w http.ResponseWriter, r *http.Request, caller string) (any, error)) {
 	s.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		reply, err := fn(w, r, s.caller(r))
 		if err != nil {
@@ -233,7 +233,7 @@ func (s *rpcServer) handleRequest(pattern string, fn func(w http.ResponseWriter,
 	})
 }
 
-func (s *rpcServer) answer(w http.ResponseWriter, v any) {
+func (s *Server) answer(w http.ResponseWriter, v any) {
 	body, err := cbor.Marshal(v)
 	if err != nil {
 		s.fail(w, err)
@@ -243,7 +243,7 @@ func (s *rpcServer) answer(w http.ResponseWriter, v any) {
 	w.Write(body)
 }
 
-func (s *rpcServer) fail(w http.ResponseWriter, err error) {
+func (s *Server) fail(w http.ResponseWriter, err error) {
 	outcome, status, text := outcomeOf(err)
 	if outcome == outcomeNotLeader {
 		w.Header().Set(headerLeader, s.leaderID())
@@ -255,18 +255,18 @@ func (s *rpcServer) fail(w http.ResponseWriter, err error) {
 
 // outcomeOf is how an error of the service is told to the caller.
 func outcomeOf(err error) (outcome string, status int, text string) {
-	var refused *refusedError
+	var refused *RefusedError
 	switch {
-	case errors.Is(err, errNotLeader):
+	case errors.Is(err, ErrNotLeader):
 		return outcomeNotLeader, http.StatusMisdirectedRequest, ""
 	case errors.Is(err, state.ErrUnavailable):
-		var early *notYetError
+		var early *NotYetError
 		if errors.As(err, &early) {
-			text = early.reason
+			text = early.Reason
 		}
 		return outcomeUnavailable, http.StatusServiceUnavailable, text
 	case errors.As(err, &refused):
-		return outcomeRefused, http.StatusConflict, refused.reason
+		return outcomeRefused, http.StatusConflict, refused.Reason
 	}
 	return outcomeUnknown, http.StatusGatewayTimeout, ""
 }

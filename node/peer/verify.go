@@ -1,4 +1,4 @@
-package node
+package peer
 
 import (
 	"crypto/hmac"
@@ -16,7 +16,7 @@ import (
 // peerTLS is what all credentials of peers have in common: TLS 1.3 with certificates on both sides, whose URI says which node of which
 // cluster it is.
 type peerTLS struct {
-	self        PeerIdentity
+	self        secret.PeerIdentity
 	now         func() time.Time
 	certificate func() (*tls.Certificate, error)
 	trusts      func() peerRoots
@@ -41,7 +41,7 @@ func (p *peerTLS) base() *tls.Config {
 	}
 }
 
-// ServerConfig implements PeerCredentials.
+// ServerConfig implements Credentials.
 func (p *peerTLS) ServerConfig() *tls.Config {
 	c := p.base()
 	c.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return p.certificate() }
@@ -51,7 +51,7 @@ func (p *peerTLS) ServerConfig() *tls.Config {
 	return c
 }
 
-// ClientConfig implements PeerCredentials.
+// ClientConfig implements Credentials.
 func (p *peerTLS) ClientConfig(nodeID string) *tls.Config {
 	c := p.base()
 	c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return p.certificate() }
@@ -61,10 +61,10 @@ func (p *peerTLS) ClientConfig(nodeID string) *tls.Config {
 	return c
 }
 
-// Identity implements PeerCredentials.
-func (p *peerTLS) Identity(cs tls.ConnectionState) (PeerIdentity, error) {
+// Identity implements Credentials.
+func (p *peerTLS) Identity(cs tls.ConnectionState) (secret.PeerIdentity, error) {
 	if len(cs.PeerCertificates) == 0 {
-		return PeerIdentity{}, errNoPeerCertificate
+		return secret.PeerIdentity{}, errNoPeerCertificate
 	}
 	return secret.CertificateIdentity(cs.PeerCertificates[0])
 }
@@ -86,7 +86,7 @@ func (p *peerTLS) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage, wantNod
 		return fmt.Errorf("%w: it is an authority's own", secret.ErrNamesNoNode)
 	}
 	if id.Cluster != p.self.Cluster {
-		return fmt.Errorf("%w: it is of %q, this one of %q", errOtherCluster, id.Cluster, p.self.Cluster)
+		return fmt.Errorf("%w: it is of %q, this one of %q", ErrOtherCluster, id.Cluster, p.self.Cluster)
 	}
 	if wantNode != "" && id.NodeID != wantNode {
 		return fmt.Errorf("%w: %s instead of %s", errOtherNode, id.NodeID, wantNode)
@@ -129,7 +129,7 @@ func (p *peerTLS) chain(certificates []*x509.Certificate, usage x509.ExtKeyUsage
 	return nil, false, fmt.Errorf("peer certificate: %w", problem)
 }
 
-// Recheck implements PeerCredentials.
+// Recheck implements Credentials.
 func (p *peerTLS) Recheck(cs tls.ConnectionState, accepted bool) error {
 	usage := x509.ExtKeyUsageServerAuth
 	if accepted {
@@ -141,7 +141,7 @@ func (p *peerTLS) Recheck(cs tls.ConnectionState, accepted bool) error {
 // proofLabel is of what both ends show of the cluster secret.
 const proofLabel = "EXPORTER-sluice-cluster-secret"
 
-// Prove implements PeerCredentials. It shows that this end holds the cluster secret: each sends a MAC, under a key derived from the
+// Prove implements Credentials. It shows that this end holds the cluster secret: each sends a MAC, under a key derived from the
 // secret, of what is this connection's alone. A certificate that nodes derive shows as much by itself, so where both have one
 // nothing is sent.
 func (p *peerTLS) Prove(conn *tls.Conn, accepted bool) error {

@@ -1,4 +1,4 @@
-package node
+package peer
 
 import (
 	"context"
@@ -12,8 +12,8 @@ import (
 var (
 	// errOtherSecret: the peer's certificate was not made under this cluster's secret.
 	errOtherSecret = errors.New("the peer does not hold this cluster's secret")
-	// errOtherCluster: the peer holds the secret but belongs to a cluster of another name or id.
-	errOtherCluster = errors.New("the peer belongs to another cluster")
+	// ErrOtherCluster: the peer holds the secret but belongs to a cluster of another name or id.
+	ErrOtherCluster = errors.New("the peer belongs to another cluster")
 	// errOtherNode: the address is held by another node than the one that was meant.
 	errOtherNode = errors.New("another node answers at the address")
 	// errOtherAuthority: the peer's certificate is of no authority that this node trusts.
@@ -26,48 +26,48 @@ var (
 	errCrowded = errors.New("too many connections of one peer")
 	// errNoProtocol: the peer speaks TLS and nothing else that is known.
 	errNoProtocol = errors.New("the peer chose no protocol")
-	// errNotLeader: the asked node does not lead. Nothing happened.
-	errNotLeader = errors.New("not the leader")
+	// ErrNotLeader: the asked node does not lead. Nothing happened.
+	ErrNotLeader = errors.New("not the leader")
 	// errStandsBack: this node stands back from leading and sends nothing through Raft.
 	errStandsBack = errors.New("this node stands back from leading")
-	// errNotSent: the call never left this node.
-	errNotSent = errors.New("call not sent")
-	// errNoSuchCall: the asked node is of a version that does not know the call. Nothing happened.
-	errNoSuchCall = errors.New("the node's version does not know the call")
-	// errNoAddress: no address of the node is known.
-	errNoAddress = errors.New("no address known")
+	// ErrNotSent: the call never left this node.
+	ErrNotSent = errors.New("call not sent")
+	// ErrNoSuchCall: the asked node is of a version that does not know the call. Nothing happened.
+	ErrNoSuchCall = errors.New("the node's version does not know the call")
+	// ErrNoAddress: no address of the node is known.
+	ErrNoAddress = errors.New("no address known")
 )
 
-// errOlderCluster: the other end is of the cluster as it was before a recovery.
-var errOlderCluster = errors.New("it belongs to the cluster as it was before its recovery: its data directory has to be emptied, and it joins as a new node")
+// ErrOlderCluster: the other end is of the cluster as it was before a recovery.
+var ErrOlderCluster = errors.New("it belongs to the cluster as it was before its recovery: its data directory has to be emptied, and it joins as a new node")
 
-// refusedError is a call that the peer understood and refused for good.
-type refusedError struct{ reason string }
+// RefusedError is a call that the peer understood and refused for good.
+type RefusedError struct{ Reason string }
 
 // Error returns the reason with a prefix.
-func (e *refusedError) Error() string { return "refused by the peer: " + e.reason }
+func (e *RefusedError) Error() string { return "refused by the peer: " + e.Reason }
 
-// leaderHint is errNotLeader with the leader that the asked node knows of.
-type leaderHint struct{ leaderID string }
+// LeaderHint is ErrNotLeader with the leader that the asked node knows of.
+type LeaderHint struct{ LeaderID string }
 
 // Error names the node that may lead.
-func (e *leaderHint) Error() string { return "not the leader, which may be " + e.leaderID }
+func (e *LeaderHint) Error() string { return "not the leader, which may be " + e.LeaderID }
 
-// Is reports whether target is errNotLeader.
-func (e *leaderHint) Is(target error) bool { return target == errNotLeader }
+// Is reports whether target is ErrNotLeader.
+func (e *LeaderHint) Is(target error) bool { return target == ErrNotLeader }
 
-// notYetError is an state.ErrUnavailable with its reason.
-type notYetError struct{ reason string }
+// NotYetError is an state.ErrUnavailable with its reason.
+type NotYetError struct{ Reason string }
 
 // Error returns the reason.
-func (e *notYetError) Error() string { return e.reason }
+func (e *NotYetError) Error() string { return e.Reason }
 
 // Is reports whether target is state.ErrUnavailable.
-func (e *notYetError) Is(target error) bool { return target == state.ErrUnavailable }
+func (e *NotYetError) Is(target error) bool { return target == state.ErrUnavailable }
 
-// rootCause is the innermost error, which is what a person wants to read in one line.
-func rootCause(err error) error {
-	for _, plain := range []error{errOtherSecret, errOtherAuthority, errCertificateEnded, errOtherCluster, errOtherNode, context.DeadlineExceeded} {
+// RootCause is the innermost error, which is what a person wants to read in one line.
+func RootCause(err error) error {
+	for _, plain := range []error{errOtherSecret, errOtherAuthority, errCertificateEnded, ErrOtherCluster, errOtherNode, context.DeadlineExceeded} {
 		if errors.Is(err, plain) {
 			return plain
 		}

@@ -1,4 +1,4 @@
-package node
+package peer
 
 import (
 	"context"
@@ -25,7 +25,7 @@ func traceCall(req *http.Request) (*http.Request, func(error)) {
 }
 
 // traceServed begins the span of a peer's call that belongs to a trace. Peers are believed.
-func (s *rpcServer) traceServed(ctx context.Context, r *http.Request) (context.Context, func()) {
+func (s *Server) traceServed(ctx context.Context, r *http.Request) (context.Context, func()) {
 	if s.tracer == nil || r.Header.Get("Traceparent") == "" {
 		return ctx, func() {}
 	}

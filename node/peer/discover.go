@@ -1,4 +1,4 @@
-package node
+package peer
 
 import (
 	"context"
@@ -20,38 +20,38 @@ const (
 	lookupTimeout = 2 * time.Second
 )
 
-// discovery looks entries up.
-type discovery struct {
+// Discovery looks entries up.
+type Discovery struct {
 	resolver *net.Resolver
 }
 
-// endpoint is one address of an entry.
-type endpoint struct {
-	entry   string // as configured
-	address string // host:port to dial
+// Endpoint is one address of an entry.
+type Endpoint struct {
+	Entry   string // as configured
+	Address string // host:port to dial
 }
 
 // String names the entry and, where they differ, the address.
-func (f endpoint) String() string {
-	if f.entry == f.address {
-		return f.address
+func (f Endpoint) String() string {
+	if f.Entry == f.Address {
+		return f.Address
 	}
-	return f.entry + " at " + f.address
+	return f.Entry + " at " + f.Address
 }
 
-// expand lists what an entry stands for now: each target of an SRV record under its own name, which is dialled as it is, and each
+// Expand lists what an entry stands for now: each target of an SRV record under its own name, which is dialled as it is, and each
 // address of a host name. A list is sorted.
-func (d discovery) expand(ctx context.Context, entry string) ([]endpoint, error) {
+func (d Discovery) Expand(ctx context.Context, entry string) ([]Endpoint, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	var out []endpoint
+	var out []Endpoint
 	if name, ok := config.SRVName(entry); ok {
 		_, records, err := d.resolver.LookupSRV(ctx, "", "", name)
 		if err != nil {
 			return nil, fmt.Errorf("look up %s: %w", entry, err)
 		}
 		for _, r := range records {
-			out = append(out, endpoint{entry: entry, address: net.JoinHostPort(strings.TrimSuffix(r.Target, "."), fmt.Sprint(r.Port))})
+			out = append(out, Endpoint{Entry: entry, Address: net.JoinHostPort(strings.TrimSuffix(r.Target, "."), fmt.Sprint(r.Port))})
 		}
 	} else {
 		host, port, err := net.SplitHostPort(entry)
@@ -59,17 +59,17 @@ func (d discovery) expand(ctx context.Context, entry string) ([]endpoint, error)
 			return nil, fmt.Errorf("look up %s: %w", entry, err)
 		}
 		if _, err := netip.ParseAddr(host); err == nil {
-			return []endpoint{{entry: entry, address: entry}}, nil
+			return []Endpoint{{Entry: entry, Address: entry}}, nil
 		}
 		ips, err := d.resolver.LookupNetIP(ctx, "ip", host)
 		if err != nil {
 			return nil, fmt.Errorf("look up %s: %w", entry, err)
 		}
 		for _, ip := range ips {
-			out = append(out, endpoint{entry: entry, address: net.JoinHostPort(ip.Unmap().String(), port)})
+			out = append(out, Endpoint{Entry: entry, Address: net.JoinHostPort(ip.Unmap().String(), port)})
 		}
 	}
-	slices.SortFunc(out, func(a, b endpoint) int { return strings.Compare(a.address, b.address) })
+	slices.SortFunc(out, func(a, b Endpoint) int { return strings.Compare(a.Address, b.Address) })
 	out = slices.Compact(out)
 	if len(out) > maxDiscovered {
 		return nil, fmt.Errorf("look up %s: %d addresses, at most %d", entry, len(out), maxDiscovered)
@@ -77,11 +77,11 @@ func (d discovery) expand(ctx context.Context, entry string) ([]endpoint, error)
 	return out, nil
 }
 
-// expandAll is expand of several entries; what cannot be looked up is left out.
-func (d discovery) expandAll(ctx context.Context, entries []string) []endpoint {
-	var out []endpoint
+// ExpandAll is expand of several entries; what cannot be looked up is left out.
+func (d Discovery) ExpandAll(ctx context.Context, entries []string) []Endpoint {
+	var out []Endpoint
 	for _, entry := range entries {
-		list, err := d.expand(ctx, entry)
+		list, err := d.Expand(ctx, entry)
 		if err != nil {
 			continue
 		}
@@ -90,20 +90,20 @@ func (d discovery) expandAll(ctx context.Context, entries []string) []endpoint {
 	return out
 }
 
-// numeric is address with its host looked up, for those who know no names.
-func (d discovery) numeric(ctx context.Context, address string) (string, error) {
-	list, err := d.expand(ctx, address)
+// Numeric is address with its host looked up, for those who know no names.
+func (d Discovery) Numeric(ctx context.Context, address string) (string, error) {
+	list, err := d.Expand(ctx, address)
 	if err != nil {
 		return "", err
 	}
 	if len(list) == 0 {
 		return "", fmt.Errorf("look up %s: no address", address)
 	}
-	return list[0].address, nil
+	return list[0].Address, nil
 }
 
-// ip turns a host into an address; memberlist knows no names.
-func (d discovery) ip(host string) (net.IP, error) {
+// IP turns a host into an address; memberlist knows no names.
+func (d Discovery) IP(host string) (net.IP, error) {
 	if ip := net.ParseIP(host); ip != nil {
 		return ip, nil
 	}
@@ -116,9 +116,9 @@ func (d discovery) ip(host string) (net.IP, error) {
 	return ips[0], nil
 }
 
-// ownIP is the address that a node says it has. A name may lead to several: peers can use none of loopback, and none of a kind that the node
+// OwnIP is the address that a node says it has. A name may lead to several: peers can use none of loopback, and none of a kind that the node
 // does not listen on.
-func (d discovery) ownIP(host string, listens net.IP) (net.IP, error) {
+func (d Discovery) OwnIP(host string, listens net.IP) (net.IP, error) {
 	if ip := net.ParseIP(host); ip != nil {
 		return ip, nil
 	}

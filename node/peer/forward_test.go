@@ -1,4 +1,4 @@
-package node
+package peer
 
 import (
 	"context"
@@ -24,7 +24,7 @@ func TestForwarder_WaitingCommandsGoTogether(t *testing.T) {
 	var mu sync.Mutex
 	var sizes []int
 	hold := make(chan struct{})
-	f := &forwarder{base: t.Context(), many: func(_ context.Context, leader string, envelopes [][]byte) ([]forwardReply, error) {
+	f := &Forwarder{base: t.Context(), many: func(_ context.Context, leader string, envelopes [][]byte) ([]forwardReply, error) {
 		mu.Lock()
 		sizes = append(sizes, len(envelopes))
 		mu.Unlock()
@@ -54,10 +54,10 @@ func TestForwarder_WaitingCommandsGoTogether(t *testing.T) {
 	var wg sync.WaitGroup
 	ask := func(i int) {
 		wg.Go(func() {
-			result, err := f.forward(t.Context(), "nod_a", []byte{byte(i)}, untilCancelled)
-			var refused *refusedError
+			result, err := f.Forward(t.Context(), "nod_a", []byte{byte(i)}, untilCancelled)
+			var refused *RefusedError
 			switch {
-			case i%2 == 1 && (!errors.As(err, &refused) || refused.reason != string([]byte{byte(i)})):
+			case i%2 == 1 && (!errors.As(err, &refused) || refused.Reason != string([]byte{byte(i)})):
 				t.Errorf("command %d: got %v", i, err)
 			case i%2 == 0 && (err != nil || result.Index != uint64(byte(i))):
 				t.Errorf("command %d: got %+v, %v", i, result, err)
@@ -95,7 +95,7 @@ func await(t *testing.T, so func() bool) {
 func TestForwarder_OutcomesStayApart(t *testing.T) {
 	t.Parallel()
 	called := make(chan struct{}, maxForwardCalls)
-	f := &forwarder{base: t.Context(), many: func(ctx context.Context, _ string, _ [][]byte) ([]forwardReply, error) {
+	f := &Forwarder{base: t.Context(), many: func(ctx context.Context, _ string, _ [][]byte) ([]forwardReply, error) {
 		called <- struct{}{}
 		<-ctx.Done()
 		return nil, context.Cause(ctx)
@@ -109,7 +109,7 @@ func TestForwarder_OutcomesStayApart(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range maxForwardCalls {
 		wg.Go(func() {
-			if _, err := f.forward(t.Context(), "nod_a", []byte{1}, under); err == nil || errors.Is(err, errNotSent) || errors.Is(err, state.ErrUnavailable) {
+			if _, err := f.Forward(t.Context(), "nod_a", []byte{1}, under); err == nil || errors.Is(err, ErrNotSent) || errors.Is(err, state.ErrUnavailable) {
 				t.Errorf("call %d, cut off: got %v, want an unknown outcome", i, err)
 			}
 		})
@@ -117,7 +117,7 @@ func TestForwarder_OutcomesStayApart(t *testing.T) {
 	}
 	impatient, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := f.forward(impatient, "nod_a", []byte{1}, under); !errors.Is(err, errNotSent) {
+	if _, err := f.Forward(impatient, "nod_a", []byte{1}, under); !errors.Is(err, ErrNotSent) {
 		t.Errorf("given up while it waited: got %v, want errNotSent", err)
 	}
 	gone()
@@ -127,18 +127,18 @@ func TestForwarder_OutcomesStayApart(t *testing.T) {
 // TestForwarder_LeaderOfAnotherVersion falls back on calls of one command.
 func TestForwarder_LeaderOfAnotherVersion(t *testing.T) {
 	t.Parallel()
-	f := &forwarder{
+	f := &Forwarder{
 		base: t.Context(),
-		many: func(context.Context, string, [][]byte) ([]forwardReply, error) { return nil, errNoSuchCall },
+		many: func(context.Context, string, [][]byte) ([]forwardReply, error) { return nil, ErrNoSuchCall },
 		one: func(_ context.Context, leader string, envelope []byte) (state.Result, error) {
 			return state.Result{Index: uint64(envelope[0])}, nil
 		},
 	}
-	if result, err := f.forward(t.Context(), "nod_a", []byte{7}, untilCancelled); err != nil || result.Index != 7 {
+	if result, err := f.Forward(t.Context(), "nod_a", []byte{7}, untilCancelled); err != nil || result.Index != 7 {
 		t.Errorf("got %+v, %v", result, err)
 	}
 	f.many = func(context.Context, string, [][]byte) ([]forwardReply, error) { return nil, nil }
-	if _, err := f.forward(t.Context(), "nod_a", []byte{7}, untilCancelled); err == nil || errors.Is(err, errNotSent) {
+	if _, err := f.Forward(t.Context(), "nod_a", []byte{7}, untilCancelled); err == nil || errors.Is(err, ErrNotSent) {
 		t.Errorf("no answers to one command: got %v", err)
 	}
 }
@@ -152,21 +152,21 @@ func TestRPC_Forwards(t *testing.T) {
 	srv := service.server(server, service.serveForward)
 	go func() { _ = srv.Serve(listener.listener(listener.rpc, listener.inner.Addr())) }()
 	t.Cleanup(func() { srv.Close() })
-	rpc := &rpcClient{http: newRPCClient(dialerOf(t, client, address)), clusterID: func() string { return "" }}
+	rpc := &Client{http: newRPCClient(dialerOf(t, client, address)), clusterID: func() string { return "" }}
 	t.Cleanup(rpc.close)
 	replies, err := rpc.forwards(t.Context(), server.self.NodeID, [][]byte{{0}, {1}, {2}, {3}, {4}})
 	if err != nil || len(replies) != 5 {
 		t.Fatalf("got %v, %v", replies, err)
 	}
-	var refused *refusedError
-	var hint *leaderHint
+	var refused *RefusedError
+	var hint *LeaderHint
 	for i, check := range []func(state.Result, error) bool{
 		func(r state.Result, err error) bool { return err == nil && r.Index == 9 },
-		func(_ state.Result, err error) bool { return errors.As(err, &hint) && hint.leaderID == "nod_leader" },
+		func(_ state.Result, err error) bool { return errors.As(err, &hint) && hint.LeaderID == "nod_leader" },
 		func(_ state.Result, err error) bool { return errors.Is(err, state.ErrUnavailable) },
-		func(_ state.Result, err error) bool { return errors.As(err, &refused) && refused.reason == "no" },
+		func(_ state.Result, err error) bool { return errors.As(err, &refused) && refused.Reason == "no" },
 		func(_ state.Result, err error) bool {
-			return err != nil && !errors.Is(err, state.ErrUnavailable) && !errors.Is(err, errNotLeader) && !errors.Is(err, errNotSent)
+			return err != nil && !errors.Is(err, state.ErrUnavailable) && !errors.Is(err, ErrNotLeader) && !errors.Is(err, ErrNotSent)
 		},
 	} {
 		if result, err := replies[i].result(); !check(result, err) {
@@ -174,7 +174,7 @@ func TestRPC_Forwards(t *testing.T) {
 		}
 	}
 	for name, body := range map[string][]byte{"not CBOR": {0xff}, "none": {0x80}, "a number": {0x81, 0x01}} {
-		if _, err := rpc.call(t.Context(), server.self.NodeID, http.MethodPost, pathForwards, body, 1<<10); !errors.As(err, &refused) {
+		if _, err := rpc.Do(t.Context(), server.self.NodeID, http.MethodPost, pathForwards, body, 1<<10); !errors.As(err, &refused) {
 			t.Errorf("%s: got %v, want a refusal", name, err)
 		}
 	}
@@ -191,11 +191,11 @@ func (s *forwardsService) serveForward(_ context.Context, _ string, envelope []b
 	case 0:
 		return state.Result{Index: 9}, nil
 	case 1:
-		return state.Result{}, errNotLeader
+		return state.Result{}, ErrNotLeader
 	case 2:
 		return state.Result{}, fmt.Errorf("%w: full", state.ErrUnavailable)
 	case 3:
-		return state.Result{}, &refusedError{reason: "no"}
+		return state.Result{}, &RefusedError{Reason: "no"}
 	}
 	return state.Result{}, errors.New("lost")
 }

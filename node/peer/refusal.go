@@ -1,4 +1,4 @@
-package node
+package peer
 
 import (
 	"context"
@@ -23,7 +23,7 @@ var refusalKinds = []struct {
 	is     func(error) bool
 	hint   string
 }{
-	{"cluster", is(errOtherCluster), "one of the two has another cluster in its configuration, or the address is of another cluster's node"},
+	{"cluster", is(ErrOtherCluster), "one of the two has another cluster in its configuration, or the address is of another cluster's node"},
 	{"node", is(errOtherNode), "the address is another node's now: if the one that was meant is gone for good, `sluice cluster remove` it"},
 	{"secret", is(errOtherSecret), "give both the same secrets.cluster; where one has peer.tls_cert and the other none, see peer.tls_ca and peer.tls_accept_secret"},
 	{"authority", is(errOtherAuthority), "peer.tls_ca has to hold the authority of every node's certificate, on every node, also while one replaces another"},
@@ -81,7 +81,7 @@ func newRefusals() *refusals { return &refusals{counts: make([]atomic.Int64, len
 
 // note counts one and tells of it: every reason of an address once in a while, whatever a stranger makes of the error's text. who is
 // what the other end says of itself in a certificate, the zero value for nothing.
-func (r *refusals) note(log *slog.Logger, message, address string, who PeerIdentity, err error) {
+func (r *refusals) note(log *slog.Logger, message, address string, who secret.PeerIdentity, err error) {
 	for i, kind := range refusalKinds {
 		if !kind.is(err) {
 			continue
@@ -91,7 +91,7 @@ func (r *refusals) note(log *slog.Logger, message, address string, who PeerIdent
 		if splitErr != nil {
 			host = address
 		}
-		if !r.once.Allow(kind.reason+" "+host, refusedLogInterval) {
+		if !r.once.Allow(kind.reason+" "+host, RefusedLogInterval) {
 			return
 		}
 		attributes := []any{"address", address, "reason", kind.reason, "error", logging.Clip(err.Error(), 300), "hint", kind.hint}
@@ -119,20 +119,20 @@ func (r *refusals) read() []RefusalCount {
 }
 
 // claimed is who the other end says it is, believed or not.
-func claimed(cs tls.ConnectionState) PeerIdentity {
+func claimed(cs tls.ConnectionState) secret.PeerIdentity {
 	if len(cs.PeerCertificates) == 0 {
-		return PeerIdentity{}
+		return secret.PeerIdentity{}
 	}
 	id, err := secret.CertificateIdentity(cs.PeerCertificates[0])
 	if err != nil {
-		return PeerIdentity{}
+		return secret.PeerIdentity{}
 	}
 	return id
 }
 
 // claimError is a refused certificate with who it says it is of.
 type claimError struct {
-	who PeerIdentity
+	who secret.PeerIdentity
 	err error
 }
 
@@ -154,12 +154,12 @@ func withClaims(config *tls.Config) *tls.Config {
 	return config
 }
 
-func whoClaims(err error) PeerIdentity {
+func whoClaims(err error) secret.PeerIdentity {
 	var claim *claimError
 	if errors.As(err, &claim) {
 		return claim.who
 	}
-	return PeerIdentity{}
+	return secret.PeerIdentity{}
 }
 
 // peerHandshakeError says in whose eyes a handshake failed.

@@ -1,4 +1,4 @@
-package node
+package peer
 
 import (
 	"crypto/rand"
@@ -12,8 +12,8 @@ import (
 // cluster make two clusters.
 const recoveryMark = "_r"
 
-// splitClusterID takes a cluster's id apart; of one that was never recovered, recoveries is 0.
-func splitClusterID(id string) (root string, recoveries int) {
+// SplitClusterID takes a cluster's id apart; of one that was never recovered, recoveries is 0.
+func SplitClusterID(id string) (root string, recoveries int) {
 	root, rest, ok := strings.Cut(id, recoveryMark)
 	if !ok {
 		return id, 0
@@ -26,25 +26,25 @@ func splitClusterID(id string) (root string, recoveries int) {
 	return root, recoveries
 }
 
-// recoveredClusterID is the id of what comes after a cluster.
-func recoveredClusterID(id string) string {
-	root, recoveries := splitClusterID(id)
+// RecoveredClusterID is the id of what comes after a cluster.
+func RecoveredClusterID(id string) string {
+	root, recoveries := SplitClusterID(id)
 	var b [4]byte
 	rand.Read(b[:])
 	return fmt.Sprintf("%s%s%d_%s", root, recoveryMark, recoveries+1, hex.EncodeToString(b[:]))
 }
 
-// supersedes reports whether a cluster came out of a recovery of another one, or of one that did.
-func supersedes(newer, older string) bool {
-	rootNew, recoveriesNew := splitClusterID(newer)
-	rootOld, recoveriesOld := splitClusterID(older)
+// Supersedes reports whether a cluster came out of a recovery of another one, or of one that did.
+func Supersedes(newer, older string) bool {
+	rootNew, recoveriesNew := SplitClusterID(newer)
+	rootOld, recoveriesOld := SplitClusterID(older)
 	return rootNew == rootOld && recoveriesNew > recoveriesOld
 }
 
 // raftProto is the application protocol of Raft's connections within a cluster. From the first recovery on it names the cluster: Raft
 // itself would take entries from a leader of the cluster as it was.
 func raftProto(clusterID string) string {
-	if _, recoveries := splitClusterID(clusterID); recoveries > 0 {
+	if _, recoveries := SplitClusterID(clusterID); recoveries > 0 {
 		return protoRaft + "+" + clusterID
 	}
 	return protoRaft

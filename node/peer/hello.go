@@ -1,4 +1,4 @@
-package node
+package peer
 
 import (
 	"context"
@@ -13,11 +13,11 @@ import (
 	"sluice/node/secret"
 )
 
-// statusTimeout bounds the question to each member; one that is down costs this much.
-const statusTimeout = time.Second
+// StatusTimeout bounds the question to each member; one that is down costs this much.
+const StatusTimeout = time.Second
 
-// helloReply is what a node tells about itself. Keys are on the wire between versions: never reuse a number.
-type helloReply struct {
+// Hello is what a node tells about itself. Keys are on the wire between versions: never reuse a number.
+type Hello struct {
 	NodeID   string `cbor:"1,keyasint"`
 	Name     string `cbor:"2,keyasint"`
 	Version  string `cbor:"3,keyasint"`
@@ -38,9 +38,9 @@ type helloReply struct {
 	// Level is state.Level of its version; 0 of before there were levels, which is 1.
 	Level uint64 `cbor:"15,keyasint"`
 	// Sealing tells of secrets at rest; nil of a version that knows one key only.
-	Sealing *sealing `cbor:"47,keyasint,omitempty"`
+	Sealing *Sealing `cbor:"47,keyasint,omitempty"`
 	// Storage says whether it has disk space to lead with.
-	Storage spaceLevel `cbor:"20,keyasint,omitempty"`
+	Storage SpaceLevel `cbor:"20,keyasint,omitempty"`
 	// Process is random and the same in all answers of one process; nil of a version that has none.
 	Process []byte `cbor:"61,keyasint,omitempty"`
 	// Room is the size of the largest snapshot that it has room for, in bytes; 0 of a version that does not say.
@@ -49,8 +49,8 @@ type helloReply struct {
 	Caller string `cbor:"62,keyasint,omitempty"`
 }
 
-// sealing is the part of a hello that tells of secrets at rest.
-type sealing struct {
+// Sealing is the part of a hello that tells of secrets at rest.
+type Sealing struct {
 	Keys  [][]byte `cbor:"1,keyasint"` // fingerprints, the configured one first
 	InUse []byte   `cbor:"2,keyasint"`
 	// What follows is the leader's.
@@ -63,21 +63,21 @@ type sealing struct {
 	CheckedAt  int64 `cbor:"9,keyasint"` // Unix milliseconds
 }
 
-// spaceLevel is how full a volume is.
-type spaceLevel int32
+// SpaceLevel is how full a volume is.
+type SpaceLevel int32
 
 // Levels, as peers tell them each other.
 const (
-	spaceEnough   spaceLevel = 0
-	spaceLow      spaceLevel = 1 // the node gives up leading
-	spaceCritical spaceLevel = 2 // it takes no entry any more
+	SpaceEnough   SpaceLevel = 0
+	SpaceLow      SpaceLevel = 1 // the node gives up leading
+	SpaceCritical SpaceLevel = 2 // it takes no entry any more
 )
 
-// hello asks a node about itself, and notes what its clock says.
-func (c *rpcClient) hello(ctx context.Context, target string) (helloReply, error) {
-	var reply helloReply
+// Hello asks a node about itself, and notes what its clock says.
+func (c *Client) Hello(ctx context.Context, target string) (Hello, error) {
+	var reply Hello
 	began := time.Now()
-	text, from, err := c.callFrom(ctx, target, http.MethodGet, pathHello, nil, maxHelloBytes)
+	text, from, err := c.callFrom(ctx, target, http.MethodGet, pathHello, nil, MaxHelloBytes)
 	took := time.Since(began)
 	if err != nil {
 		return reply, err
@@ -97,17 +97,17 @@ func (c *rpcClient) hello(ctx context.Context, target string) (helloReply, error
 	return reply, nil
 }
 
-// connectedTo is the address that this node's connection to a member leads to. The member has proved who it is.
-func (c *rpcClient) connectedTo(ctx context.Context, id string) (netip.Addr, error) {
+// ConnectedTo is the address that this node's connection to a member leads to. The member has proved who it is.
+func (c *Client) ConnectedTo(ctx context.Context, id string) (netip.Addr, error) {
 	var remote netip.AddrPort
-	_, err := c.hello(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
+	_, err := c.Hello(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
 		remote, _ = netip.ParseAddrPort(info.Conn.RemoteAddr().String())
 	}}), id)
 	if err == nil && !remote.IsValid() {
-		err = errNoAddress
+		err = ErrNoAddress
 	}
 	return remote.Addr().Unmap(), err
 }
 
-// maxHelloProblems bounds what a hello tells of what is wrong.
-const maxHelloProblems = 16
+// MaxHelloProblems bounds what a hello tells of what is wrong.
+const MaxHelloProblems = 16

@@ -1,4 +1,4 @@
-package node
+package peer
 
 import (
 	"crypto"
@@ -18,21 +18,21 @@ import (
 	"sluice/node/secret"
 )
 
-// PeerPair is a certificate and its key, PEM each.
-type PeerPair struct {
+// Pair is a certificate and its key, PEM each.
+type Pair struct {
 	Certificate, Key []byte
 	NotAfter         time.Time
 }
 
-// NewPeerAuthority makes an authority for the certificates of a cluster's nodes: Ed25519, good from a day before now, for clocks that are
+// NewAuthority makes an authority for the certificates of a cluster's nodes: Ed25519, good from a day before now, for clocks that are
 // behind, until life after it. It may sign certificates of nodes and nothing else.
-func NewPeerAuthority(cluster string, life time.Duration, now time.Time) (PeerPair, error) {
+func NewAuthority(cluster string, life time.Duration, now time.Time) (Pair, error) {
 	if !config.ValidName(cluster) {
-		return PeerPair{}, fmt.Errorf("cluster: want 1 to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(cluster))
+		return Pair{}, fmt.Errorf("cluster: want 1 to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(cluster))
 	}
 	serial, err := newSerial()
 	if err != nil {
-		return PeerPair{}, err
+		return Pair{}, err
 	}
 	template := &x509.Certificate{
 		SerialNumber: serial,
@@ -49,32 +49,32 @@ func NewPeerAuthority(cluster string, life time.Duration, now time.Time) (PeerPa
 	return issue(template, nil, nil)
 }
 
-// ErrPeerAuthority is of what was given and is no authority that could sign.
-var ErrPeerAuthority = errors.New("not an authority's certificate and key")
+// ErrAuthority is of what was given and is no authority that could sign.
+var ErrAuthority = errors.New("not an authority's certificate and key")
 
-// NewPeerCertificate makes the certificate of one node, signed by an authority as NewPeerAuthority makes one, or by any other whose
+// NewCertificate makes the certificate of one node, signed by an authority as NewAuthority makes one, or by any other whose
 // certificate and key (PKCS #8) fit. It ends with the authority at the latest.
-func NewPeerCertificate(authority PeerPair, id PeerIdentity, life time.Duration, now time.Time) (PeerPair, error) {
+func NewCertificate(authority Pair, id secret.PeerIdentity, life time.Duration, now time.Time) (Pair, error) {
 	if !config.ValidName(id.Cluster) {
-		return PeerPair{}, fmt.Errorf("cluster: want 1 to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(id.Cluster))
+		return Pair{}, fmt.Errorf("cluster: want 1 to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(id.Cluster))
 	}
 	if !secret.ValidNodeID(id.NodeID) {
-		return PeerPair{}, fmt.Errorf("node id: want %s and 26 characters, as `sluice cert id` prints it, not %s", secret.NodeIDPrefix, logging.Quote(id.NodeID))
+		return Pair{}, fmt.Errorf("node id: want %s and 26 characters, as `sluice cert id` prints it, not %s", secret.NodeIDPrefix, logging.Quote(id.NodeID))
 	}
-	pair, err := ParseKeyPair(authority.Certificate, authority.Key)
+	pair, err := secret.ParseKeyPair(authority.Certificate, authority.Key)
 	if err != nil {
-		return PeerPair{}, fmt.Errorf("%w: %w", ErrPeerAuthority, err)
+		return Pair{}, fmt.Errorf("%w: %w", ErrAuthority, err)
 	}
 	signer, ok := pair.PrivateKey.(crypto.Signer)
 	if !ok || !pair.Leaf.IsCA || pair.Leaf.KeyUsage&x509.KeyUsageCertSign == 0 {
-		return PeerPair{}, fmt.Errorf("%w: the certificate of %q may not sign others", ErrPeerAuthority, pair.Leaf.Subject.CommonName)
+		return Pair{}, fmt.Errorf("%w: the certificate of %q may not sign others", ErrAuthority, pair.Leaf.Subject.CommonName)
 	}
 	if now.After(pair.Leaf.NotAfter) {
-		return PeerPair{}, fmt.Errorf("%w: it ended %s", ErrPeerAuthority, pair.Leaf.NotAfter.UTC().Format(time.RFC3339))
+		return Pair{}, fmt.Errorf("%w: it ended %s", ErrAuthority, pair.Leaf.NotAfter.UTC().Format(time.RFC3339))
 	}
 	serial, err := newSerial()
 	if err != nil {
-		return PeerPair{}, err
+		return Pair{}, err
 	}
 	ends := now.Add(life)
 	if ends.After(pair.Leaf.NotAfter) {
@@ -102,23 +102,23 @@ func newSerial() (*big.Int, error) {
 }
 
 // issue makes a key and signs its certificate; a nil signer lets it sign itself.
-func issue(template, parent *x509.Certificate, signer crypto.Signer) (PeerPair, error) {
+func issue(template, parent *x509.Certificate, signer crypto.Signer) (Pair, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
-		return PeerPair{}, fmt.Errorf("make a key: %w", err)
+		return Pair{}, fmt.Errorf("make a key: %w", err)
 	}
 	if signer == nil {
 		parent, signer = template, private
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, public, signer)
 	if err != nil {
-		return PeerPair{}, fmt.Errorf("sign a certificate: %w", err)
+		return Pair{}, fmt.Errorf("sign a certificate: %w", err)
 	}
 	key, err := x509.MarshalPKCS8PrivateKey(private)
 	if err != nil {
-		return PeerPair{}, fmt.Errorf("encode a key: %w", err)
+		return Pair{}, fmt.Errorf("encode a key: %w", err)
 	}
-	return PeerPair{
+	return Pair{
 		Certificate: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
 		Key:         pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}),
 		NotAfter:    template.NotAfter,

@@ -1,4 +1,4 @@
-package node
+package peer
 
 import (
 	"context"
@@ -34,8 +34,8 @@ type forwardReply struct {
 	Body []byte `cbor:"2,keyasint"`
 }
 
-// forwarder takes commands to the leader, those that wait at the same time in one call. Safe for concurrent use.
-type forwarder struct {
+// Forwarder takes commands to the leader, those that wait at the same time in one call. Safe for concurrent use.
+type Forwarder struct {
 	base context.Context // ends with the node
 	many func(ctx context.Context, leader string, envelopes [][]byte) ([]forwardReply, error)
 	// one is for a leader whose version does not know the other call.
@@ -45,9 +45,9 @@ type forwarder struct {
 	queues map[string]*forwardQueue // by leader; only while something waits or is under way
 }
 
-// newForwarder returns a forwarder that calls through c. Its calls end with base.
-func newForwarder(base context.Context, c *rpcClient) *forwarder {
-	return &forwarder{base: base, many: c.forwards, one: c.forward}
+// NewForwarder returns a forwarder that calls through c. Its calls end with base.
+func NewForwarder(base context.Context, c *Client) *Forwarder {
+	return &Forwarder{base: base, many: c.forwards, one: c.forward}
 }
 
 type forwardQueue struct {
@@ -65,9 +65,9 @@ type forwarded struct {
 	err      error
 }
 
-// forward implements the proposer's forward: errors are those of rpcClient.call. under ends a call when another node
+// Forward implements the proposer's forward: errors are those of Client.Do. under ends a call when another node
 // leads.
-func (f *forwarder) forward(ctx context.Context, leader string, envelope []byte, under func(context.Context, string) (context.Context, context.CancelFunc)) (state.Result, error) {
+func (f *Forwarder) Forward(ctx context.Context, leader string, envelope []byte, under func(context.Context, string) (context.Context, context.CancelFunc)) (state.Result, error) {
 	command := &forwarded{ctx: ctx, envelope: envelope, under: under, done: make(chan struct{})}
 	f.mu.Lock()
 	if f.queues == nil {
@@ -96,13 +96,13 @@ func (f *forwarder) forward(ctx context.Context, leader string, envelope []byte,
 	defer f.mu.Unlock()
 	if i := slices.Index(q.waiting, command); i >= 0 {
 		q.waiting = slices.Delete(q.waiting, i, i+1)
-		return state.Result{}, fmt.Errorf("%w: %w", errNotSent, context.Cause(ctx))
+		return state.Result{}, fmt.Errorf("%w: %w", ErrNotSent, context.Cause(ctx))
 	}
 	return state.Result{}, fmt.Errorf("call peer: %w", context.Cause(ctx))
 }
 
 // run makes one call after the other until nothing waits.
-func (f *forwarder) run(leader string, q *forwardQueue) {
+func (f *Forwarder) run(leader string, q *forwardQueue) {
 	for {
 		batch := f.take(leader, q)
 		if batch == nil {
@@ -116,7 +116,7 @@ func (f *forwarder) run(leader string, q *forwardQueue) {
 }
 
 // take is the next call's commands; nil, and the call's place is given back, where nothing waits.
-func (f *forwarder) take(leader string, q *forwardQueue) []*forwarded {
+func (f *Forwarder) take(leader string, q *forwardQueue) []*forwarded {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	n, size := 0, 0
@@ -138,9 +138,9 @@ func (f *forwarder) take(leader string, q *forwardQueue) []*forwarded {
 }
 
 // send makes one call and tells each command of it what became of it.
-func (f *forwarder) send(leader string, batch []*forwarded) {
+func (f *Forwarder) send(leader string, batch []*forwarded) {
 	// The first one's trace goes on at the leader, but the call outlives its patience: others wait for it too.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(batch[0].ctx), attemptTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(batch[0].ctx), AttemptTimeout)
 	defer cancel()
 	defer context.AfterFunc(f.base, cancel)()
 	ctx, release := batch[0].under(ctx, leader)
@@ -151,7 +151,7 @@ func (f *forwarder) send(leader string, batch []*forwarded) {
 	}
 	replies, err := f.many(ctx, leader, envelopes)
 	switch {
-	case errors.Is(err, errNoSuchCall):
+	case errors.Is(err, ErrNoSuchCall):
 		var wg sync.WaitGroup
 		for _, command := range batch {
 			wg.Go(func() { command.result, command.err = f.one(ctx, leader, command.envelope) })
@@ -170,7 +170,7 @@ func (f *forwarder) send(leader string, batch []*forwarded) {
 	}
 }
 
-// result is the answer to one command, as rpcClient.call would give it.
+// result is the answer to one command, as Client.Do would give it.
 func (r forwardReply) result() (state.Result, error) {
 	switch r.Outcome {
 	case outcomeDone:
@@ -180,34 +180,34 @@ func (r forwardReply) result() (state.Result, error) {
 		}
 		return result, nil
 	case outcomeNotLeader:
-		return state.Result{}, &leaderHint{leaderID: string(r.Body)}
+		return state.Result{}, &LeaderHint{LeaderID: string(r.Body)}
 	case outcomeUnavailable:
 		if len(r.Body) > 0 {
-			return state.Result{}, &notYetError{reason: string(r.Body)}
+			return state.Result{}, &NotYetError{Reason: string(r.Body)}
 		}
 		return state.Result{}, state.ErrUnavailable
 	case outcomeRefused:
-		return state.Result{}, &refusedError{reason: string(r.Body)}
+		return state.Result{}, &RefusedError{Reason: string(r.Body)}
 	default:
 		return state.Result{}, errors.New("call peer: the outcome is unknown there too")
 	}
 }
 
 // forwards is the client's side of pathForwards. Errors: as call.
-func (c *rpcClient) forwards(ctx context.Context, target string, envelopes [][]byte) ([]forwardReply, error) {
-	return callPeer[[]forwardReply](ctx, c, target, pathForwards, envelopes, int64(len(envelopes))*(state.MaxResultSize+64))
+func (c *Client) forwards(ctx context.Context, target string, envelopes [][]byte) ([]forwardReply, error) {
+	return Call[[]forwardReply](ctx, c, target, pathForwards, envelopes, int64(len(envelopes))*(state.MaxResultSize+64))
 }
 
 // forwards serves pathForwards. The commands are independent, as if each had come in a call of its own; they reach Raft
 // together, which writes what it finds waiting with one sync.
-func (s *rpcServer) forwards(w http.ResponseWriter, r *http.Request, apply forwardFunc) {
+func (s *Server) forwards(w http.ResponseWriter, r *http.Request, apply ForwardFunc) {
 	var envelopes [][]byte
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxForwardsBody))
 	if err == nil {
 		err = rpcDecoding.Unmarshal(body, &envelopes)
 	}
 	if err != nil || len(envelopes) == 0 || len(envelopes) > maxForwardBatch {
-		s.fail(w, &refusedError{reason: "malformed request"})
+		s.fail(w, &RefusedError{Reason: "malformed request"})
 		return
 	}
 	replies := make([]forwardReply, len(envelopes))
@@ -233,6 +233,6 @@ func (s *rpcServer) forwards(w http.ResponseWriter, r *http.Request, apply forwa
 	s.answer(w, replies)
 }
 
-// attemptTimeout bounds one try. A leader that stopped answering is left for the next one well before a client's
+// AttemptTimeout bounds one try. A leader that stopped answering is left for the next one well before a client's
 // patience ends; the request id makes the repetition safe.
-const attemptTimeout = 3 * time.Second
+const AttemptTimeout = 3 * time.Second

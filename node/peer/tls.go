@@ -1,4 +1,4 @@
-package node
+package peer
 
 import (
 	"crypto/ed25519"
@@ -21,17 +21,17 @@ const (
 	protoRPC  = "h2"
 )
 
-// PeerCredentials supplies the TLS settings between nodes and reads who is at the other end. The built-in ones derive a
+// Credentials supplies the TLS settings between nodes and reads who is at the other end. The built-in ones derive a
 // certificate authority from the cluster secret; an implementation over an operator's own certificates takes its place
 // without a change elsewhere. All methods are safe for concurrent use, and the returned configurations are the
 // caller's to change (it sets NextProtos).
-type PeerCredentials interface {
+type Credentials interface {
 	// ServerConfig demands a client certificate and verifies it in the handshake.
 	ServerConfig() *tls.Config
 	// ClientConfig verifies the server's certificate in the handshake; nodeID is who has to answer, "" for any node.
 	ClientConfig(nodeID string) *tls.Config
 	// Identity reads a verified connection's other end.
-	Identity(tls.ConnectionState) (PeerIdentity, error)
+	Identity(tls.ConnectionState) (secret.PeerIdentity, error)
 	// Prove shows the other end, after the handshake, what this one's certificate does not, and demands the same of it. accepted says
 	// which end this is. The caller has set a deadline.
 	Prove(conn *tls.Conn, accepted bool) error
@@ -45,7 +45,7 @@ const (
 	nodeCertSlack = 24 * time.Hour
 )
 
-// derivedCredentials are PeerCredentials whose authority comes from the cluster secret: every holder of the secret
+// derivedCredentials are Credentials whose authority comes from the cluster secret: every holder of the secret
 // computes the same authority and signs a certificate of its own, with a key that lives as long as the process.
 type derivedCredentials struct {
 	peerTLS
@@ -58,7 +58,7 @@ type derivedCredentials struct {
 }
 
 // newDerivedCredentials makes the authority and the first node certificate.
-func newDerivedCredentials(keys secret.ClusterKeys, self PeerIdentity, now func() time.Time) (*derivedCredentials, error) {
+func newDerivedCredentials(keys secret.ClusterKeys, self secret.PeerIdentity, now func() time.Time) (*derivedCredentials, error) {
 	caKey := ed25519.NewKeyFromSeed(keys.CASeed[:])
 	// Everything in the template is constant, and Ed25519 signatures are deterministic (RFC 8032), so that all nodes
 	// have the same certificate, byte for byte.

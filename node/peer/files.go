@@ -1,4 +1,4 @@
-package node
+package peer
 
 import (
 	"crypto/sha256"
@@ -12,14 +12,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/node/config"
 	"sluice/node/secret"
 )
 
-// fileCredentials are PeerCredentials of the operator's own authority. Certificate, key and authorities are read again when their files
+// fileCredentials are Credentials of the operator's own authority. Certificate, key and authorities are read again when their files
 // change, like the public listener's; what does not fit, or is of another node, leaves what is in use.
 type fileCredentials struct {
 	peerTLS
-	config  PeerConfig
+	config  config.PeerConfig
 	derived *derivedCredentials
 	log     *slog.Logger
 	// changed is called when authorities have changed, to look at the connections again.
@@ -42,7 +43,7 @@ type peerFiles struct {
 }
 
 // newFileCredentials reads the files for the first time. derived makes what is trusted besides, and shown where there is no certificate.
-func newFileCredentials(config PeerConfig, derived *derivedCredentials, proof [32]byte, log *slog.Logger) (*fileCredentials, error) {
+func newFileCredentials(config config.PeerConfig, derived *derivedCredentials, proof [32]byte, log *slog.Logger) (*fileCredentials, error) {
 	f := &fileCredentials{config: config, derived: derived, log: log, changed: func() {}}
 	f.peerTLS = peerTLS{self: derived.self, now: derived.now, certificate: f.own, ownDerived: config.TLSCert == "", trusts: f.roots, proof: proof}
 	files, held, err := f.load()

@@ -1,4 +1,4 @@
-package node
+package peer
 
 import (
 	"bytes"
@@ -20,31 +20,31 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// rpcClient calls peers. A target is a node id or a host:port. Safe for concurrent use.
-type rpcClient struct {
+// Client calls peers. A target is a node id or a host:port. Safe for concurrent use.
+type Client struct {
 	http      *http.Client
 	clusterID func() string
-	self      nodeAddr
+	self      Addr
 	clocks    *clustertime.Peers // nil: clocks are not compared
 	// identity reads whose certificate a connection is by; nil: what a node says of itself is not compared with it.
-	identity func(tls.ConnectionState) (PeerIdentity, error)
+	identity func(tls.ConnectionState) (secret.PeerIdentity, error)
 	// otherCluster is told of a peer that refused a call since it belongs to another cluster; nil: nobody is.
 	otherCluster func(peer, clusterID string)
 }
 
-// call sends one request and returns the body of an answer that says it was done.
-// Errors: a *leaderHint, state.ErrUnavailable and *refusedError mean that nothing happened, and so does errNotSent; anything
+// Do sends one request and returns the body of an answer that says it was done.
+// Errors: a *LeaderHint, state.ErrUnavailable and *RefusedError mean that nothing happened, and so does ErrNotSent; anything
 // else leaves the outcome unknown.
-func (c *rpcClient) call(ctx context.Context, target, method, path string, body []byte, limit int64, header ...string) ([]byte, error) {
+func (c *Client) Do(ctx context.Context, target, method, path string, body []byte, limit int64, header ...string) ([]byte, error) {
 	text, _, err := c.callFrom(ctx, target, method, path, body, limit, header...)
 	return text, err
 }
 
 // callFrom is call that also says which node's certificate the answer came by, "" where that was not looked at.
-func (c *rpcClient) callFrom(ctx context.Context, target, method, path string, body []byte, limit int64, header ...string) (answer []byte, from string, err error) {
+func (c *Client) callFrom(ctx context.Context, target, method, path string, body []byte, limit int64, header ...string) (answer []byte, from string, err error) {
 	req, err := http.NewRequestWithContext(ctx, method, "https://"+target+path, bytes.NewReader(body))
 	if err != nil {
-		return nil, "", fmt.Errorf("%w: %w", errNotSent, err)
+		return nil, "", fmt.Errorf("%w: %w", ErrNotSent, err)
 	}
 	// Without it net/http would send the request again by itself on a broken connection; the repetitions are ours.
 	req.GetBody = nil
@@ -62,7 +62,7 @@ func (c *rpcClient) callFrom(ctx context.Context, target, method, path string, b
 	resp, err := c.http.Do(sent.req)
 	if err != nil {
 		if !sent.any() {
-			return nil, "", fmt.Errorf("%w: %w", errNotSent, err)
+			return nil, "", fmt.Errorf("%w: %w", ErrNotSent, err)
 		}
 		return nil, "", fmt.Errorf("call peer: %w", err)
 	}
@@ -85,36 +85,36 @@ func (c *rpcClient) callFrom(ctx context.Context, target, method, path string, b
 		}
 		return text, from, nil
 	case outcomeNotLeader:
-		return nil, "", &leaderHint{leaderID: resp.Header.Get(headerLeader)}
+		return nil, "", &LeaderHint{LeaderID: resp.Header.Get(headerLeader)}
 	case outcomeUnavailable:
 		if len(text) > 0 {
-			return nil, "", &notYetError{reason: string(text)}
+			return nil, "", &NotYetError{Reason: string(text)}
 		}
 		return nil, "", state.ErrUnavailable
 	case outcomeRefused:
 		if theirs := resp.Header.Get(headerClusterID); theirs != "" && c.otherCluster != nil {
 			c.otherCluster(target, theirs)
 		}
-		return nil, "", &refusedError{reason: string(text)}
+		return nil, "", &RefusedError{Reason: string(text)}
 	default:
 		if resp.StatusCode == http.StatusNotFound {
-			return nil, "", errNoSuchCall
+			return nil, "", ErrNoSuchCall
 		}
 		return nil, "", fmt.Errorf("call peer: answered %s", resp.Status)
 	}
 }
 
-// callPeer posts req as CBOR and decodes an answer of at most limit bytes. The errors are those of rpcClient.call.
-func callPeer[A any](ctx context.Context, c *rpcClient, target, path string, req any, limit int64) (reply A, err error) {
+// Call posts req as CBOR and decodes an answer of at most limit bytes. The errors are those of Client.Do.
+func Call[A any](ctx context.Context, c *Client, target, path string, req any, limit int64) (reply A, err error) {
 	body, err := cbor.Marshal(req)
 	if err != nil {
-		return reply, fmt.Errorf("%w: %w", errNotSent, err)
+		return reply, fmt.Errorf("%w: %w", ErrNotSent, err)
 	}
-	return decodeAnswer[A](c.call(ctx, target, http.MethodPost, path, body, limit))
+	return Decode[A](c.Do(ctx, target, http.MethodPost, path, body, limit))
 }
 
-// decodeAnswer decodes what rpcClient.call returned, and passes its error on.
-func decodeAnswer[A any](text []byte, err error) (A, error) {
+// Decode decodes what Client.Do returned, and passes its error on.
+func Decode[A any](text []byte, err error) (A, error) {
 	var reply A
 	if err != nil {
 		return reply, err
@@ -125,21 +125,21 @@ func decodeAnswer[A any](text []byte, err error) (A, error) {
 	return reply, nil
 }
 
-// post sends a small request with an empty answer. handlePost serves it.
-func (c *rpcClient) post(ctx context.Context, target, path string, req any) error {
-	_, err := callPeer[struct{}](ctx, c, target, path, req, maxSmallBody)
+// Post sends a small request with an empty answer. HandlePost serves it.
+func (c *Client) Post(ctx context.Context, target, path string, req any) error {
+	_, err := Call[struct{}](ctx, c, target, path, req, MaxSmallBody)
 	return err
 }
 
-// incognito returns a client that tells no addresses and compares no clocks.
-func (c *rpcClient) incognito() *rpcClient {
+// Incognito returns a client that tells no addresses and compares no clocks.
+func (c *Client) Incognito() *Client {
 	quiet := *c
-	quiet.self, quiet.clocks = nodeAddr{}, nil
+	quiet.self, quiet.clocks = Addr{}, nil
 	return &quiet
 }
 
-func (c *rpcClient) forward(ctx context.Context, target string, envelope []byte) (state.Result, error) {
-	text, err := c.call(ctx, target, http.MethodPost, pathForward, envelope, state.MaxResultSize)
+func (c *Client) forward(ctx context.Context, target string, envelope []byte) (state.Result, error) {
+	text, err := c.Do(ctx, target, http.MethodPost, pathForward, envelope, state.MaxResultSize)
 	if err != nil {
 		return state.Result{}, err
 	}
@@ -150,19 +150,19 @@ func (c *rpcClient) forward(ctx context.Context, target string, envelope []byte)
 	return result, nil
 }
 
-// barrier asks the leader for an entry that is proposed after the call, and returns its index.
-func (c *rpcClient) barrier(ctx context.Context, target string, patience time.Duration) (uint64, error) {
-	return decodeAnswer[uint64](c.call(ctx, target, http.MethodPost, pathBarrier, nil, 16, headerPatience, strconv.FormatInt(patience.Milliseconds(), 10)))
+// Barrier asks the leader for an entry that is proposed after the call, and returns its index.
+func (c *Client) Barrier(ctx context.Context, target string, patience time.Duration) (uint64, error) {
+	return Decode[uint64](c.Do(ctx, target, http.MethodPost, pathBarrier, nil, 16, headerPatience, strconv.FormatInt(patience.Milliseconds(), 10)))
 }
 
-// applied returns once the peer has applied the entry at index.
-func (c *rpcClient) applied(ctx context.Context, target string, index uint64) error {
-	_, err := c.call(ctx, target, http.MethodGet, pathApplied, nil, 16, headerIndex, strconv.FormatUint(index, 10))
+// Applied returns once the peer has applied the entry at index.
+func (c *Client) Applied(ctx context.Context, target string, index uint64) error {
+	_, err := c.Do(ctx, target, http.MethodGet, pathApplied, nil, 16, headerIndex, strconv.FormatUint(index, 10))
 	return err
 }
 
 // close drops the idle connections; calls in flight end with their contexts.
-func (c *rpcClient) close() { c.http.CloseIdleConnections() }
+func (c *Client) close() { c.http.CloseIdleConnections() }
 
 // newRPCClient returns an HTTP/2 client for URLs whose host is a node id or a host:port.
 func newRPCClient(d *dialer) *http.Client {

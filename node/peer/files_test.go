@@ -1,4 +1,4 @@
-package node
+package peer
 
 import (
 	"bytes"
@@ -13,18 +13,19 @@ import (
 	"testing"
 	"time"
 
+	"sluice/node/config"
 	"sluice/node/secret"
 )
 
 // peerAuthority makes certificates in files for tests.
 type peerAuthority struct {
 	t    *testing.T
-	pair PeerPair
+	pair Pair
 }
 
 func newPeerAuthority(t *testing.T) *peerAuthority {
 	t.Helper()
-	pair, err := NewPeerAuthority("blue", 48*time.Hour, time.Now())
+	pair, err := NewAuthority("blue", 48*time.Hour, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,13 +33,13 @@ func newPeerAuthority(t *testing.T) *peerAuthority {
 }
 
 // issue writes a node's certificate and the bundle of authorities into dir.
-func (a *peerAuthority) issue(dir string, id PeerIdentity, now time.Time, bundle ...*peerAuthority) PeerConfig {
+func (a *peerAuthority) issue(dir string, id secret.PeerIdentity, now time.Time, bundle ...*peerAuthority) config.PeerConfig {
 	a.t.Helper()
-	pair, err := NewPeerCertificate(a.pair, id, 24*time.Hour, now)
+	pair, err := NewCertificate(a.pair, id, 24*time.Hour, now)
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	c := PeerConfig{TLSCert: filepath.Join(dir, "peer.crt"), TLSKey: filepath.Join(dir, "peer.key"), TLSCA: filepath.Join(dir, "ca.crt")}
+	c := config.PeerConfig{TLSCert: filepath.Join(dir, "peer.crt"), TLSKey: filepath.Join(dir, "peer.key"), TLSCA: filepath.Join(dir, "ca.crt")}
 	writePEM(a.t, c.TLSCert, pair.Certificate)
 	writePEM(a.t, c.TLSKey, pair.Key)
 	bundleInto(a.t, c.TLSCA, append(bundle, a)...)
@@ -65,7 +66,7 @@ func writePEM(t *testing.T, path string, text []byte) {
 }
 
 // withFiles are credentials of a node from files.
-func withFiles(t *testing.T, clusterSecret, cluster string, config PeerConfig, id string) *fileCredentials {
+func withFiles(t *testing.T, clusterSecret, cluster string, config config.PeerConfig, id string) *fileCredentials {
 	t.Helper()
 	f, err := tryFiles(clusterSecret, cluster, config, id)
 	if err != nil {
@@ -74,12 +75,12 @@ func withFiles(t *testing.T, clusterSecret, cluster string, config PeerConfig, i
 	return f
 }
 
-func tryFiles(clusterSecret, cluster string, config PeerConfig, id string) (*fileCredentials, error) {
+func tryFiles(clusterSecret, cluster string, config config.PeerConfig, id string) (*fileCredentials, error) {
 	keys, err := secret.DeriveClusterKeys([]byte(clusterSecret))
 	if err != nil {
 		return nil, err
 	}
-	derived, err := newDerivedCredentials(keys, PeerIdentity{NodeID: id, Cluster: cluster}, time.Now)
+	derived, err := newDerivedCredentials(keys, secret.PeerIdentity{NodeID: id, Cluster: cluster}, time.Now)
 	if err != nil {
 		return nil, err
 	}
@@ -131,20 +132,20 @@ func TestPeerRefusals_BothLogsTell(t *testing.T) {
 	t.Parallel()
 	const clusterSecret, foreign = "the secret of the cluster blue", "the secret of another cluster"
 	ours, theirs := newPeerAuthority(t), newPeerAuthority(t)
-	files := func(a *peerAuthority, clusterSecret, cluster string, ends time.Duration) func(t *testing.T) PeerCredentials {
-		return func(t *testing.T) PeerCredentials {
+	files := func(a *peerAuthority, clusterSecret, cluster string, ends time.Duration) func(t *testing.T) Credentials {
+		return func(t *testing.T) Credentials {
 			id := newNodeID()
-			config := a.issue(t.TempDir(), PeerIdentity{NodeID: id, Cluster: cluster}, time.Now().Add(ends-24*time.Hour))
+			config := a.issue(t.TempDir(), secret.PeerIdentity{NodeID: id, Cluster: cluster}, time.Now().Add(ends-24*time.Hour))
 			return withFiles(t, clusterSecret, cluster, config, id)
 		}
 	}
-	derived := func(clusterSecret, cluster string) func(t *testing.T) PeerCredentials {
-		return func(t *testing.T) PeerCredentials { return credentials(t, clusterSecret, cluster, time.Now) }
+	derived := func(clusterSecret, cluster string) func(t *testing.T) Credentials {
+		return func(t *testing.T) Credentials { return credentials(t, clusterSecret, cluster, time.Now) }
 	}
 	good := files(ours, clusterSecret, "blue", time.Hour)
 	for _, tt := range []struct {
 		name           string
-		server, client func(t *testing.T) PeerCredentials
+		server, client func(t *testing.T) Credentials
 		other          bool // another node is dialled than the one that answers
 		accepted       string
 		dialled        string
@@ -209,22 +210,22 @@ func TestPeerRefusals_BothLogsTell(t *testing.T) {
 func TestPeerFiles_ChangeOver(t *testing.T) {
 	t.Parallel()
 	a := newPeerAuthority(t)
-	stages := []func(t *testing.T) PeerCredentials{
-		func(t *testing.T) PeerCredentials { return credentials(t, "secret", "blue", time.Now) },
+	stages := []func(t *testing.T) Credentials{
+		func(t *testing.T) Credentials { return credentials(t, "secret", "blue", time.Now) },
 	}
-	for _, change := range []func(*PeerConfig){
-		func(c *PeerConfig) { c.TLSCert, c.TLSKey = "", "" },
-		func(c *PeerConfig) { c.TLSAcceptSecret = true },
-		func(*PeerConfig) {},
+	for _, change := range []func(*config.PeerConfig){
+		func(c *config.PeerConfig) { c.TLSCert, c.TLSKey = "", "" },
+		func(c *config.PeerConfig) { c.TLSAcceptSecret = true },
+		func(*config.PeerConfig) {},
 	} {
-		stages = append(stages, func(t *testing.T) PeerCredentials {
+		stages = append(stages, func(t *testing.T) Credentials {
 			id := newNodeID()
-			config := a.issue(t.TempDir(), PeerIdentity{NodeID: id, Cluster: "blue"}, time.Now())
+			config := a.issue(t.TempDir(), secret.PeerIdentity{NodeID: id, Cluster: "blue"}, time.Now())
 			change(&config)
 			return withFiles(t, "secret", "blue", config, id)
 		})
 	}
-	speak := func(client, server PeerCredentials) error {
+	speak := func(client, server Credentials) error {
 		_, address := listenPeers(t, server)
 		conn, err := dialerOf(t, client, address).dial(t.Context(), address, protoRPC)
 		if err == nil {
@@ -251,12 +252,12 @@ func TestPeerFiles_Reload(t *testing.T) {
 	old, next := newPeerAuthority(t), newPeerAuthority(t)
 	type member struct {
 		creds  *fileCredentials
-		config PeerConfig
+		config config.PeerConfig
 		dir    string
-		id     PeerIdentity
+		id     secret.PeerIdentity
 	}
 	make1 := func() *member {
-		m := &member{dir: t.TempDir(), id: PeerIdentity{NodeID: newNodeID(), Cluster: "blue"}}
+		m := &member{dir: t.TempDir(), id: secret.PeerIdentity{NodeID: newNodeID(), Cluster: "blue"}}
 		m.config = old.issue(m.dir, m.id, time.Now())
 		m.creds = withFiles(t, "secret", "blue", m.config, m.id.NodeID)
 		return m
@@ -291,9 +292,11 @@ func TestPeerFiles_Reload(t *testing.T) {
 	}
 	before := client.creds.current.Load()
 	for name, spoil := range map[string]func(){
-		"another node's": func() { old.issue(client.dir, PeerIdentity{NodeID: newNodeID(), Cluster: "blue"}, time.Now(), next) },
+		"another node's": func() {
+			old.issue(client.dir, secret.PeerIdentity{NodeID: newNodeID(), Cluster: "blue"}, time.Now(), next)
+		},
 		"another cluster's": func() {
-			old.issue(client.dir, PeerIdentity{NodeID: client.id.NodeID, Cluster: "green"}, time.Now(), next)
+			old.issue(client.dir, secret.PeerIdentity{NodeID: client.id.NodeID, Cluster: "green"}, time.Now(), next)
 		},
 		"of no authority in the bundle": func() {
 			newPeerAuthority(t).issue(client.dir, client.id, time.Now())
@@ -350,23 +353,23 @@ func TestPeerFiles_Refused(t *testing.T) {
 	a, other := newPeerAuthority(t), newPeerAuthority(t)
 	id := newNodeID()
 	for name, tt := range map[string]struct {
-		config func(dir string) PeerConfig
+		config func(dir string) config.PeerConfig
 		want   string
 	}{
-		"another node's": {func(dir string) PeerConfig {
-			return a.issue(dir, PeerIdentity{NodeID: newNodeID(), Cluster: "blue"}, time.Now())
+		"another node's": {func(dir string) config.PeerConfig {
+			return a.issue(dir, secret.PeerIdentity{NodeID: newNodeID(), Cluster: "blue"}, time.Now())
 		}, "this node is " + id},
-		"another cluster's": {func(dir string) PeerConfig {
-			return a.issue(dir, PeerIdentity{NodeID: id, Cluster: "green"}, time.Now())
+		"another cluster's": {func(dir string) config.PeerConfig {
+			return a.issue(dir, secret.PeerIdentity{NodeID: id, Cluster: "green"}, time.Now())
 		}, `of cluster "green"`},
-		"an authority's": {func(dir string) PeerConfig {
-			c := a.issue(dir, PeerIdentity{NodeID: id, Cluster: "blue"}, time.Now())
+		"an authority's": {func(dir string) config.PeerConfig {
+			c := a.issue(dir, secret.PeerIdentity{NodeID: id, Cluster: "blue"}, time.Now())
 			writePEM(t, c.TLSCert, a.pair.Certificate)
 			writePEM(t, c.TLSKey, a.pair.Key)
 			return c
 		}, "names no node"},
-		"of another authority": {func(dir string) PeerConfig {
-			c := a.issue(dir, PeerIdentity{NodeID: id, Cluster: "blue"}, time.Now())
+		"of another authority": {func(dir string) config.PeerConfig {
+			c := a.issue(dir, secret.PeerIdentity{NodeID: id, Cluster: "blue"}, time.Now())
 			bundleInto(t, c.TLSCA, other)
 			return c
 		}, "is of no authority in"},
@@ -376,7 +379,7 @@ func TestPeerFiles_Refused(t *testing.T) {
 			t.Errorf("%s: %v, want %q", name, err, tt.want)
 		}
 	}
-	if _, err := NewPeerCertificate(PeerPair{Certificate: other.pair.Certificate, Key: a.pair.Key}, PeerIdentity{NodeID: id, Cluster: "blue"}, time.Hour, time.Now()); !errors.Is(err, ErrPeerAuthority) {
+	if _, err := NewCertificate(Pair{Certificate: other.pair.Certificate, Key: a.pair.Key}, secret.PeerIdentity{NodeID: id, Cluster: "blue"}, time.Hour, time.Now()); !errors.Is(err, ErrAuthority) {
 		t.Errorf("a key of another authority signs: %v", err)
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package peer
 
 import (
 	"context"
@@ -30,7 +30,7 @@ func credentials(t *testing.T, clusterSecret, cluster string, now func() time.Ti
 	if err != nil {
 		t.Fatal(err)
 	}
-	d, err := newDerivedCredentials(keys, PeerIdentity{NodeID: newNodeID(), Cluster: cluster}, now)
+	d, err := newDerivedCredentials(keys, secret.PeerIdentity{NodeID: newNodeID(), Cluster: cluster}, now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func credentials(t *testing.T, clusterSecret, cluster string, now func() time.Ti
 }
 
 // listenPeers serves a node's peer listener until the test's end.
-func listenPeers(t *testing.T, creds PeerCredentials) (*peerListener, string) {
+func listenPeers(t *testing.T, creds Credentials) (*peerListener, string) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -53,7 +53,7 @@ func listenPeers(t *testing.T, creds PeerCredentials) (*peerListener, string) {
 	return p, ln.Addr().String()
 }
 
-func dialerOf(t *testing.T, creds PeerCredentials, address string) *dialer {
+func dialerOf(t *testing.T, creds Credentials, address string) *dialer {
 	t.Helper()
 	d := newDialer(creds, func(string) (string, error) { return address, nil }, nil, discard())
 	t.Cleanup(d.close)
@@ -74,7 +74,7 @@ func TestPeerTLS_WhoIsLetIn(t *testing.T) {
 		{"same cluster, by id", credentials(t, "secret", "blue", time.Now), server.self.NodeID, nil},
 		{"another node was meant", credentials(t, "secret", "blue", time.Now), newNodeID(), errOtherNode},
 		{"another secret", credentials(t, "other", "blue", time.Now), address, errOtherSecret},
-		{"another cluster", credentials(t, "secret", "green", time.Now), address, errOtherCluster},
+		{"another cluster", credentials(t, "secret", "green", time.Now), address, ErrOtherCluster},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -189,7 +189,7 @@ func TestPeerListener_SilentStrangers(t *testing.T) {
 	server := credentials(t, "secret", "blue", time.Now)
 	_, address := listenPeers(t, server)
 	var silent []net.Conn
-	for range maxPendingHandshakes / 2 {
+	for range MaxPendingHandshakes / 2 {
 		conn, err := net.Dial("tcp", address)
 		if err != nil {
 			t.Fatal(err)
@@ -212,7 +212,7 @@ func TestPeerListener_ConnectionsOfOnePeer(t *testing.T) {
 	t.Parallel()
 	server := credentials(t, "secret", "blue", time.Now)
 	p, address := listenPeers(t, server)
-	accepted := make(chan net.Conn, 2*maxConnsPerPeer)
+	accepted := make(chan net.Conn, 2*MaxConnsPerPeer)
 	ln := p.listener(p.rpc, nil)
 	go func() {
 		for {
@@ -226,7 +226,7 @@ func TestPeerListener_ConnectionsOfOnePeer(t *testing.T) {
 	defer ln.Close()
 	client := credentials(t, "secret", "blue", time.Now)
 	d := dialerOf(t, client, address)
-	for range maxConnsPerPeer {
+	for range MaxConnsPerPeer {
 		if _, err := d.dial(t.Context(), address, protoRPC); err != nil {
 			t.Fatal(err)
 		}
@@ -236,7 +236,7 @@ func TestPeerListener_ConnectionsOfOnePeer(t *testing.T) {
 	if conn, err := d.dial(t.Context(), address, protoRPC); err == nil {
 		conn.SetReadDeadline(time.Now().Add(5 * time.Second))
 		if _, err := conn.Read(make([]byte, 1)); err == nil || isTimeout(err) {
-			t.Errorf("connection %d was served: %v", maxConnsPerPeer+1, err)
+			t.Errorf("connection %d was served: %v", MaxConnsPerPeer+1, err)
 		}
 	}
 	if _, err := dialerOf(t, credentials(t, "secret", "blue", time.Now), address).dial(t.Context(), address, protoRPC); err != nil {
@@ -252,28 +252,28 @@ func isTimeout(err error) bool {
 // fakeService answers calls as the test says.
 type fakeService struct {
 	forward func(caller string, envelope []byte) (state.Result, error)
-	from    chan nodeAddr
+	from    chan Addr
 }
 
 // server serves the calls of f, with apply for forwarded commands.
-func (f *fakeService) server(creds PeerCredentials, apply forwardFunc) *http.Server {
-	s := &rpcServer{
+func (f *fakeService) server(creds Credentials, apply ForwardFunc) *http.Server {
+	s := &Server{
 		mux: http.NewServeMux(), creds: creds, slots: gate.NewSlots(maxServedCalls),
 		clusterID: f.clusterID, leaderID: f.leaderID, heard: f.heard, otherCluster: f.otherCluster,
 	}
-	s.handleHello(f.hello)
-	s.handleBarrier(f.serveBarrier)
-	s.handleForward(apply)
-	handlePost(s, "/v1/refuse", func(_ context.Context, _, reason string) error { return &refusedError{reason: reason} })
+	s.HandleHello(f.hello)
+	s.HandleBarrier(f.serveBarrier)
+	s.HandleForward(apply)
+	HandlePost(s, "/v1/refuse", func(_ context.Context, _, reason string) error { return &RefusedError{Reason: reason} })
 	return s.httpServer(discard())
 }
 
-func (f *fakeService) hello(string) helloReply {
-	return helloReply{NodeID: newNodeID(), Formed: "clu_1"}
+func (f *fakeService) hello(string) Hello {
+	return Hello{NodeID: newNodeID(), Formed: "clu_1"}
 }
 func (f *fakeService) clusterID() string { return "clu_1" }
 func (f *fakeService) leaderID() string  { return "nod_leader" }
-func (f *fakeService) heard(a nodeAddr) {
+func (f *fakeService) heard(a Addr) {
 	select {
 	case f.from <- a:
 	default:
@@ -292,33 +292,33 @@ func TestRPC(t *testing.T) {
 	t.Parallel()
 	server := credentials(t, "secret", "blue", time.Now)
 	p, address := listenPeers(t, server)
-	service := &fakeService{from: make(chan nodeAddr, 1)}
+	service := &fakeService{from: make(chan Addr, 1)}
 	srv := service.server(server, service.serveForward)
 	go srv.Serve(p.listener(p.rpc, advertisedAddr(address)))
 	t.Cleanup(func() { srv.Close() })
 
 	client := credentials(t, "secret", "blue", time.Now)
-	self := nodeAddr{ID: client.self.NodeID, Peer: "127.0.0.1:1", Gossip: "127.0.0.1:2"}
+	self := Addr{ID: client.self.NodeID, Peer: "127.0.0.1:1", Gossip: "127.0.0.1:2"}
 	id := "clu_1"
-	rpc := &rpcClient{http: newRPCClient(dialerOf(t, client, address)), clusterID: func() string { return id }, self: self}
+	rpc := &Client{http: newRPCClient(dialerOf(t, client, address)), clusterID: func() string { return id }, self: self}
 	t.Cleanup(rpc.close)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 
-	if reply, err := rpc.hello(ctx, address); err != nil || reply.Formed != "clu_1" {
+	if reply, err := rpc.Hello(ctx, address); err != nil || reply.Formed != "clu_1" {
 		t.Fatalf("hello: %+v, %v", reply, err)
 	}
 	if got := <-service.from; got != self {
 		t.Errorf("the server heard of %+v, want %+v", got, self)
 	}
-	if index, err := rpc.barrier(ctx, server.self.NodeID, time.Second); err != nil || index != 42 {
+	if index, err := rpc.Barrier(ctx, server.self.NodeID, time.Second); err != nil || index != 42 {
 		t.Errorf("barrier: %d, %v", index, err)
 	}
-	if _, err := rpc.call(ctx, server.self.NodeID, http.MethodPost, "/v1/of-a-later-version", nil, 64); !errors.Is(err, errNoSuchCall) {
+	if _, err := rpc.Do(ctx, server.self.NodeID, http.MethodPost, "/v1/of-a-later-version", nil, 64); !errors.Is(err, ErrNoSuchCall) {
 		t.Errorf("a call that the peer does not know: %v", err)
 	}
-	var refused *refusedError
-	if err := rpc.post(ctx, server.self.NodeID, "/v1/refuse", "full"); !errors.As(err, &refused) || refused.reason != "full" {
+	var refused *RefusedError
+	if err := rpc.Post(ctx, server.self.NodeID, "/v1/refuse", "full"); !errors.As(err, &refused) || refused.Reason != "full" {
 		t.Errorf("post: %v, want the refusal", err)
 	}
 	for _, tt := range []struct {
@@ -327,14 +327,14 @@ func TestRPC(t *testing.T) {
 		ok   func(error) bool
 	}{
 		{"done", nil, func(err error) bool { return err == nil }},
-		{"not the leader", errNotLeader, func(err error) bool {
-			var hint *leaderHint
-			return errors.Is(err, errNotLeader) && errors.As(err, &hint) && hint.leaderID == "nod_leader"
+		{"not the leader", ErrNotLeader, func(err error) bool {
+			var hint *LeaderHint
+			return errors.Is(err, ErrNotLeader) && errors.As(err, &hint) && hint.LeaderID == "nod_leader"
 		}},
 		{"unavailable", state.ErrUnavailable, func(err error) bool { return errors.Is(err, state.ErrUnavailable) }},
-		{"refused", &refusedError{reason: "no"}, func(err error) bool { return errors.As(err, &refused) }},
+		{"refused", &RefusedError{Reason: "no"}, func(err error) bool { return errors.As(err, &refused) }},
 		{"anything else is unknown", io.ErrUnexpectedEOF, func(err error) bool {
-			return err != nil && !errors.Is(err, state.ErrUnavailable) && !errors.Is(err, errNotLeader) && !errors.Is(err, errNotSent)
+			return err != nil && !errors.Is(err, state.ErrUnavailable) && !errors.Is(err, ErrNotLeader) && !errors.Is(err, ErrNotSent)
 		}},
 	} {
 		service.forward = func(caller string, envelope []byte) (state.Result, error) {
@@ -370,9 +370,9 @@ func TestRPC_NobodyThere(t *testing.T) {
 	address := ln.Addr().String()
 	ln.Close()
 	client := credentials(t, "secret", "blue", time.Now)
-	rpc := &rpcClient{http: newRPCClient(dialerOf(t, client, address)), clusterID: func() string { return "" }}
+	rpc := &Client{http: newRPCClient(dialerOf(t, client, address)), clusterID: func() string { return "" }}
 	t.Cleanup(rpc.close)
-	if _, err := rpc.forward(t.Context(), newNodeID(), []byte("x")); !errors.Is(err, errNotSent) {
+	if _, err := rpc.forward(t.Context(), newNodeID(), []byte("x")); !errors.Is(err, ErrNotSent) {
 		t.Errorf("nobody there: %v, want errNotSent: nothing can have happened", err)
 	}
 }
@@ -381,6 +381,6 @@ func FuzzRPCDecoding(f *testing.F) {
 	f.Add([]byte{0xa1, 1, 0x61, 'x'})
 	f.Add([]byte{0xa0})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		_, _ = decodeAnswer[helloReply](data, nil)
+		_, _ = Decode[Hello](data, nil)
 	})
 }

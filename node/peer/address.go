@@ -1,4 +1,4 @@
-package node
+package peer
 
 import (
 	"fmt"
@@ -11,21 +11,21 @@ import (
 	"sluice/node/secret"
 )
 
-// addressBook knows where nodes are. What a node has said of itself lately beats what the cluster's state says, which
+// AddressBook knows where nodes are. What a node has said of itself lately beats what the cluster's state says, which
 // beats the address that the node was taken in with. Safe for concurrent use.
-type addressBook struct {
+type AddressBook struct {
 	mu    sync.RWMutex
-	heard map[string]nodeAddr // from hellos and join answers
-	state map[string]nodeAddr // from the replicated NodeInfo
-	raft  map[string]string   // from the Raft configuration or the formation
+	heard map[string]Addr   // from hellos and join answers
+	state map[string]Addr   // from the replicated NodeInfo
+	raft  map[string]string // from the Raft configuration or the formation
 }
 
-func newAddressBook() *addressBook {
-	return &addressBook{heard: make(map[string]nodeAddr), state: make(map[string]nodeAddr), raft: make(map[string]string)}
+func newAddressBook() *AddressBook {
+	return &AddressBook{heard: make(map[string]Addr), state: make(map[string]Addr), raft: make(map[string]string)}
 }
 
-// peer returns the host:port of a node's peer listener.
-func (b *addressBook) peer(id string) (string, error) {
+// Peer returns the host:port of a node's peer listener.
+func (b *AddressBook) Peer(id string) (string, error) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	if a := b.heard[id].Peer; a != "" {
@@ -37,11 +37,11 @@ func (b *addressBook) peer(id string) (string, error) {
 	if a := b.raft[id]; a != "" {
 		return a, nil
 	}
-	return "", fmt.Errorf("%w: %s", errNoAddress, id)
+	return "", fmt.Errorf("%w: %s", ErrNoAddress, id)
 }
 
-// others lists the ids of all known nodes but one.
-func (b *addressBook) others(than string) []string {
+// Others lists the ids of all known nodes but one.
+func (b *AddressBook) Others(than string) []string {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	ids := make(map[string]struct{})
@@ -55,16 +55,16 @@ func (b *addressBook) others(than string) []string {
 	return slices.Collect(maps.Keys(ids))
 }
 
-// isServer reports whether the Raft configuration has the node.
-func (b *addressBook) isServer(id string) bool {
+// IsServer reports whether the Raft configuration has the node.
+func (b *AddressBook) IsServer(id string) bool {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	_, ok := b.raft[id]
 	return ok
 }
 
-// gossip returns the host:port of a node's gossip listener, "" where it is not known.
-func (b *addressBook) gossip(id string) string {
+// Gossip returns the host:port of a node's gossip listener, "" where it is not known.
+func (b *AddressBook) Gossip(id string) string {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	if a := b.heard[id].Gossip; a != "" {
@@ -73,8 +73,8 @@ func (b *addressBook) gossip(id string) string {
 	return b.state[id].Gossip
 }
 
-// hear notes what a node said of itself.
-func (b *addressBook) hear(a nodeAddr) {
+// Hear notes what a node said of itself.
+func (b *AddressBook) Hear(a Addr) {
 	if !secret.ValidNodeID(a.ID) {
 		return
 	}
@@ -90,12 +90,12 @@ func (b *addressBook) hear(a nodeAddr) {
 	b.heard[a.ID] = a
 }
 
-// setState replaces what the replicated state says. A node whose entry there has changed is believed anew: what was
+// SetState replaces what the replicated state says. A node whose entry there has changed is believed anew: what was
 // heard of it before is older.
-func (b *addressBook) setState(nodes []nodeAddr) {
+func (b *AddressBook) SetState(nodes []Addr) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	next := make(map[string]nodeAddr, len(nodes))
+	next := make(map[string]Addr, len(nodes))
 	for _, n := range nodes {
 		next[n.ID] = n
 		if b.state[n.ID] != n {
@@ -105,8 +105,8 @@ func (b *addressBook) setState(nodes []nodeAddr) {
 	b.state = next
 }
 
-// setServers replaces the addresses of the configuration.
-func (b *addressBook) setServers(servers []datadir.Member) {
+// SetServers replaces the addresses of the configuration.
+func (b *AddressBook) SetServers(servers []datadir.Member) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.raft = make(map[string]string, len(servers))
@@ -115,8 +115,8 @@ func (b *addressBook) setServers(servers []datadir.Member) {
 	}
 }
 
-// advertised is the address to tell peers: the configured one, or the listener's own where that can be reached.
-func advertised(configured string, listener net.Addr, what string) (string, error) {
+// Advertised is the address to tell peers: the configured one, or the listener's own where that can be reached.
+func Advertised(configured string, listener net.Addr, what string) (string, error) {
 	host, port, err := net.SplitHostPort(listener.String())
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", what, err)
@@ -137,8 +137,8 @@ func advertised(configured string, listener net.Addr, what string) (string, erro
 	return net.JoinHostPort(host, port), nil
 }
 
-// nodeAddr is where a node is.
-type nodeAddr struct {
+// Addr is where a node is.
+type Addr struct {
 	ID     string `cbor:"1,keyasint"`
 	Peer   string `cbor:"2,keyasint"`
 	Gossip string `cbor:"3,keyasint"`

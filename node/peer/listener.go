@@ -1,4 +1,4 @@
-package node
+package peer
 
 import (
 	"context"
@@ -16,20 +16,20 @@ import (
 	"sluice/node/secret"
 )
 
-// Bounds of the peer listener. A stranger who reaches it can cost this node at most maxPendingHandshakes handshakes at
-// a time, each for handshakeTimeout; a peer at most maxConnsPerPeer connections.
+// Bounds of the peer listener. A stranger who reaches it can cost this node at most MaxPendingHandshakes handshakes at
+// a time, each for handshakeTimeout; a peer at most MaxConnsPerPeer connections.
 const (
 	handshakeTimeout     = 3 * time.Second
-	maxPendingHandshakes = 64
-	maxConnsPerPeer      = 24
-	refusedLogInterval   = 10 * time.Second
+	MaxPendingHandshakes = 64
+	MaxConnsPerPeer      = 24
+	RefusedLogInterval   = 10 * time.Second
 )
 
 // peerListener accepts the peers' connections, authenticates them and hands them to Raft or to the RPC server by the
 // application protocol they chose. It owns the TCP listener, one accepting goroutine and one goroutine per handshake.
 type peerListener struct {
 	inner net.Listener
-	creds PeerCredentials
+	creds Credentials
 	log   *slog.Logger
 	raft  chan net.Conn // to Accept of the stream layer
 	rpc   chan net.Conn // to Accept of the HTTP server
@@ -49,7 +49,7 @@ type peerListener struct {
 
 // newPeerListener accepts from the start on. clusterID is the cluster that this node is a member of, "" where it is of none yet:
 // nobody of before a recovery is let in, not even while Raft does not run.
-func newPeerListener(inner net.Listener, creds PeerCredentials, clusterID string, logger *slog.Logger) *peerListener {
+func newPeerListener(inner net.Listener, creds Credentials, clusterID string, logger *slog.Logger) *peerListener {
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &peerListener{
 		inner: inner, creds: creds, log: logger,
@@ -96,7 +96,7 @@ func (p *peerListener) forget(c *countedConn) {
 }
 
 func (p *peerListener) accept() {
-	pending := make(chan struct{}, maxPendingHandshakes)
+	pending := make(chan struct{}, MaxPendingHandshakes)
 	for {
 		// The place is taken before the connection is accepted: beyond the bound, strangers wait in the kernel's queue.
 		select {
@@ -172,12 +172,12 @@ func (p *peerListener) handshake(conn *countedConn) (*tls.Conn, error) {
 		return nil, err
 	}
 	if state.NegotiatedProtocol == protoRaft && own != protoRaft {
-		return nil, fmt.Errorf("%s: %w", id.NodeID, errOlderCluster)
+		return nil, fmt.Errorf("%s: %w", id.NodeID, ErrOlderCluster)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.byPeer[id.NodeID] >= maxConnsPerPeer {
-		return nil, &claimError{who: id, err: fmt.Errorf("%w: more than %d", errCrowded, maxConnsPerPeer)}
+	if p.byPeer[id.NodeID] >= MaxConnsPerPeer {
+		return nil, &claimError{who: id, err: fmt.Errorf("%w: more than %d", errCrowded, MaxConnsPerPeer)}
 	}
 	p.byPeer[id.NodeID]++
 	conn.peer, conn.tls = id.NodeID, tlsConn
@@ -238,7 +238,7 @@ func (p *peerListener) close() error {
 }
 
 // prove lets both ends show what their certificates do not, within the time.
-func prove(conn *tls.Conn, creds PeerCredentials, accepted bool, within time.Duration) error {
+func prove(conn *tls.Conn, creds Credentials, accepted bool, within time.Duration) error {
 	if err := conn.SetDeadline(time.Now().Add(within)); err != nil {
 		return err
 	}
@@ -302,7 +302,7 @@ func (a advertisedAddr) String() string { return string(a) }
 
 // dialer opens authenticated connections to peers, by node id or by address.
 type dialer struct {
-	creds   PeerCredentials
+	creds   Credentials
 	resolve func(nodeID string) (string, error) // to a host:port
 	net     net.Dialer
 	log     *slog.Logger
@@ -313,7 +313,7 @@ type dialer struct {
 	closed bool
 }
 
-func newDialer(creds PeerCredentials, resolve func(string) (string, error), names *net.Resolver, logger *slog.Logger) *dialer {
+func newDialer(creds Credentials, resolve func(string) (string, error), names *net.Resolver, logger *slog.Logger) *dialer {
 	return &dialer{creds: creds, resolve: resolve, net: net.Dialer{Resolver: names}, log: logger, refused: newRefusals(), open: make(map[*dialedConn]struct{})}
 }
 

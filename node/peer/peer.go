@@ -1,0 +1,173 @@
+// Package peer is how nodes find, trust and call each other.
+//
+// Start with [Network]. One port carries both Raft and the calls over HTTP/2. Both ends of a connection prove that they hold the
+// cluster secret before anything else is read.
+//
+// Each package registers its own calls with [Handle] and makes them with [Call]. An error tells whether nothing happened or the
+// outcome is unknown: see [Client.Do].
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+	"go.opentelemetry.io/otel/trace"
+
+	"sluice/node/clustertime"
+	"sluice/node/config"
+	"sluice/node/gate"
+	"sluice/node/secret"
+)
+
+// Config is what New needs.
+type Config struct {
+	Self         secret.PeerIdentity
+	Keys         secret.ClusterKeys
+	Peer         config.PeerConfig
+	Clocks       *clustertime.Peers
+	Resolver     *net.Resolver
+	ClusterID    func() string                // returns "" before the node belongs to a cluster
+	OtherCluster func(peer, clusterID string) // is told of each peer that belongs to another cluster
+	Log          *slog.Logger
+}
+
+// Network is a node's connections to its peers, in both directions. It is safe for concurrent use once it serves.
+type Network struct {
+	log       *slog.Logger
+	creds     Credentials
+	files     *fileCredentials // nil if certificates are derived from the cluster secret
+	discovery Discovery
+	book      *AddressBook
+	dialer    *dialer
+	client    *Client
+	calls     *gate.Slots // that are being served
+
+	listener *peerListener // nil until the network serves
+	server   *http.Server  // likewise
+}
+
+// New makes or reads the node's certificates. It opens no socket.
+func New(c Config) (*Network, error) {
+	derived, err := newDerivedCredentials(c.Keys, c.Self, c.Clocks.Own)
+	if err != nil {
+		return nil, err
+	}
+	w := &Network{log: c.Log, creds: derived, discovery: Discovery{resolver: c.Resolver}, book: newAddressBook(), calls: gate.NewSlots(maxServedCalls)}
+	if c.Peer.TLSCA != "" {
+		if w.files, err = newFileCredentials(c.Peer, derived, c.Keys.Proof, c.Log); err != nil {
+			return nil, err
+		}
+		w.creds = w.files
+	}
+	w.dialer = newDialer(w.creds, w.book.Peer, c.Resolver, c.Log)
+	w.client = &Client{
+		http: newRPCClient(w.dialer), clusterID: c.ClusterID, clocks: c.Clocks, identity: w.creds.Identity, otherCluster: c.OtherCluster,
+		self: Addr{ID: c.Self.NodeID},
+	}
+	return w, nil
+}
+
+// Discovery returns what looks up names of nodes.
+func (w *Network) Discovery() Discovery { return w.discovery }
+
+// Client returns the client for calls to peers.
+func (w *Network) Client() *Client { return w.client }
+
+// Book returns the addresses of the nodes.
+func (w *Network) Book() *AddressBook { return w.book }
+
+// Advertise sets the addresses that every call tells the peer. Call it once, before the first call and before serving.
+func (w *Network) Advertise(peer, gossip string) {
+	w.client.self.Peer, w.client.self.Gossip = peer, gossip
+}
+
+// Self returns this node's id and its advertised addresses.
+func (w *Network) Self() Addr { return w.client.self }
+
+// NewServer returns a server without calls. leaderID gives the hint for callers that need the leader. tracer may be nil.
+func (w *Network) NewServer(leaderID func() string, tracer trace.Tracer) *Server {
+	return &Server{
+		mux: http.NewServeMux(), creds: w.creds, slots: w.calls, tracer: tracer,
+		clusterID: w.client.clusterID, leaderID: leaderID, heard: w.book.Hear, otherCluster: w.client.otherCluster,
+	}
+}
+
+// Serve begins to accept peers on ln and to follow the certificate files. It starts its goroutines through spawn. They end once
+// ctx has ended and the network is closed.
+func (w *Network) Serve(ctx context.Context, ln net.Listener, s *Server, spawn func(func())) {
+	w.listener = newPeerListener(ln, w.creds, w.client.clusterID(), w.log)
+	if f := w.files; f != nil {
+		f.mu.Lock()
+		f.changed = func() { // ends the connections that the new authorities do not cover
+			w.listener.recheck()
+			w.dialer.recheck()
+		}
+		f.mu.Unlock()
+		spawn(func() { secret.Watch(ctx, f.reload) })
+	}
+	w.server = s.httpServer(w.log)
+	spawn(func() { w.server.Serve(w.listener.listener(w.listener.rpc, advertisedAddr(w.Self().Peer))) })
+}
+
+// RaftStream admits the Raft connections of a cluster and returns Raft's transport. Nothing is dialled while standBack is set.
+func (w *Network) RaftStream(clusterID string, standBack *atomic.Bool) raft.StreamLayer {
+	w.listener.setCluster(clusterID)
+	return &streamLayer{
+		protoListener: w.listener.listener(w.listener.raft, advertisedAddr(w.Self().Peer)),
+		dialer:        w.dialer, standBack: standBack, proto: raftProto(clusterID),
+	}
+}
+
+// CutRaft ends the connections that Raft has dialled to a node, or to all nodes if target is "".
+func (w *Network) CutRaft(clusterID, target string) { w.dialer.cut(raftProto(clusterID), target) }
+
+// HangUpRaft ends the connections that Raft has accepted.
+func (w *Network) HangUpRaft() { w.listener.hangUp() }
+
+// ReloadCertificate reads the certificate files again, if there are any. On an error the certificate in use stays.
+func (w *Network) ReloadCertificate() error {
+	if w.files == nil {
+		return nil
+	}
+	return w.files.reload(true)
+}
+
+// Stats are the figures of a Network.
+type Stats struct {
+	Calls                          gate.Count
+	RefusedAccepts, RefusedDials   []RefusalCount
+	CertificateEnds, AuthorityEnds float64 // Unix seconds; 0 without a certificate file
+	CertificateFailing             bool    // the files hold something that could not be used
+}
+
+// Stats returns the figures of a network that serves.
+func (w *Network) Stats() Stats {
+	s := Stats{
+		Calls: w.calls.Count("peer_calls"), RefusedAccepts: w.listener.refused.read(), RefusedDials: w.dialer.refused.read(),
+		CertificateFailing: w.files != nil && w.files.failing.Load(),
+	}
+	s.CertificateEnds, s.AuthorityEnds = w.files.expiry()
+	return s
+}
+
+// Close stops serving and cuts every connection, including Raft's.
+func (w *Network) Close() error {
+	var errs []error
+	if w.server != nil {
+		if err := w.server.Close(); err != nil {
+			errs = append(errs, fmt.Errorf("close peer calls: %w", err))
+		}
+		if err := w.listener.close(); err != nil {
+			errs = append(errs, fmt.Errorf("close peer listener: %w", err))
+		}
+	}
+	w.dialer.close()
+	w.client.close()
+	return errors.Join(errs...)
+}
