@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/gate"
+	"sluice/node/gossip"
 	"sluice/node/logging"
 	"sluice/node/peer"
 	"sluice/raftfsm"
@@ -45,8 +46,8 @@ type adminServerParts struct {
 	Clock        func() time.Time // the cluster's time
 	FSM          *raftfsm.FSM
 	Network      *peer.Network
-	Gossip       *gossip
-	Keyring      *keyring
+	Gossip       *gossip.Gossip
+	Keyring      *gossip.Keyring
 	Replica      *replica
 	Membership   *clusterMembers
 	Departure    *departure
@@ -72,8 +73,8 @@ type adminServer struct {
 	clock        func() time.Time
 	fsm          *raftfsm.FSM
 	network      *peer.Network
-	gossip       *gossip
-	keyring      *keyring
+	gossip       *gossip.Gossip
+	keyring      *gossip.Keyring
 	replica      *replica
 	membership   *clusterMembers
 	departure    *departure

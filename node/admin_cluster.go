@@ -161,9 +161,9 @@ func (a *adminServer) clusterStatus(ctx context.Context) (ClusterStatus, error) 
 				problem("takes %s for the leader", h.reply.LeaderID)
 			}
 		}
-		if m.ID != a.self && a.gossip.running() && !a.gossip.isAlive(m.ID) {
+		if m.ID != a.self && a.gossip.Running() && !a.gossip.IsAlive(m.ID) {
 			where := ""
-			if node.GossipTried = a.gossip.lookedForAt(m.ID); node.GossipTried != "" {
+			if node.GossipTried = a.gossip.LookedForAt(m.ID); node.GossipTried != "" {
 				where = " at " + node.GossipTried
 			}
 			problem("is not seen by gossip%s: shares cannot be moved to it or from it", where)

@@ -13,6 +13,7 @@ import (
 
 	"sluice/authapi/web"
 	"sluice/node/config"
+	"sluice/node/gossip"
 	"sluice/node/logging"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
@@ -74,11 +75,11 @@ func (a *adminServer) keyringRoutes() []adminRoute {
 			return a.keyringStatus(a.askKeyrings(r.Context())), nil
 		})},
 		{"POST /v1/cluster/keyring/install", config.AdminOperate, adminChangeOf(a, func(r *http.Request, in KeyringInstall) (any, error) {
-			key, err := newGossipKey(in.Key)
+			key, err := gossip.NewKey(in.Key)
 			if err != nil {
 				return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", err.Error())
 			}
-			return a.changeKeyring(r, operatorEvent("gossip_key.installed", a.self, a.clock()), key.id, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
+			return a.changeKeyring(r, operatorEvent("gossip_key.installed", a.self, a.clock()), key.ID(), func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 				return a.installGossipKey(ring, nodes, key)
 			})
 		})},
@@ -98,14 +99,14 @@ func (a *adminServer) keyringRoutes() []adminRoute {
 // catchUpToKeyring lets what is read next show what was acknowledged on any node before, where there is a leader.
 func (a *adminServer) catchUpToKeyring(ctx context.Context) {
 	a.editor.catchUpToSettings(ctx)
-	a.keyring.takeUpKeyring()
+	a.keyring.TakeUp()
 }
 
 // keyringStatus says what the log has and which nodes go by it.
 func (a *adminServer) keyringStatus(nodes []memberKeyring) KeyringStatus {
 	stored := a.fsm.GossipKeyring()
 	if stored.Version == 0 {
-		id := a.keyring.derivedID()
+		id := a.keyring.DerivedID()
 		stored = state.GossipKeyring{Primary: id, Keys: []state.GossipKey{{ID: id}}}
 	}
 	s := KeyringStatus{Version: stored.Version, Primary: stored.Primary, Keys: []KeyringKey{}, Nodes: []KeyringNode{}, Notes: []string{}}
@@ -161,7 +162,7 @@ func (a *adminServer) changeKeyring(r *http.Request, event state.AuditEvent, id 
 	if err := a.replica.freshness.catchUp(proposing); err != nil {
 		return out, err
 	}
-	ring, err := a.keyring.storedKeyring()
+	ring, err := a.keyring.Stored()
 	if err != nil {
 		return out, err
 	}
@@ -187,7 +188,7 @@ func (a *adminServer) changeKeyring(r *http.Request, event state.AuditEvent, id 
 	case result.Refused != "":
 		return out, &state.Refusal{Code: result.Refused}
 	}
-	a.keyring.takeUpKeyring()
+	a.keyring.TakeUp()
 	out.Changed = true
 	waiting, stop := context.WithTimeout(ctx, keyringPatience)
 	defer stop()
@@ -213,23 +214,23 @@ func keyringConflict(format string, args ...any) *web.AdminProblem {
 }
 
 // installGossipKey adds a key that packets are opened with from then on.
-func (a *adminServer) installGossipKey(ring *state.GossipKeyring, nodes []memberKeyring, key gossipKey) (bool, error) {
+func (a *adminServer) installGossipKey(ring *state.GossipKeyring, nodes []memberKeyring, key gossip.Key) (bool, error) {
 	for _, m := range nodes {
 		if errors.Is(m.err, peer.ErrNoSuchCall) {
 			return false, keyringConflict("%s is of a version that does not know keyrings, and would stop at one: upgrade it first", m.id)
 		}
 	}
-	if slices.ContainsFunc(ring.Keys, func(k state.GossipKey) bool { return k.ID == key.id }) {
+	if slices.ContainsFunc(ring.Keys, func(k state.GossipKey) bool { return k.ID == key.ID() }) {
 		return false, nil
 	}
 	if len(ring.Keys) >= state.MaxGossipKeys {
 		return false, keyringConflict("there are %d keys, which is the most: remove one that is not in use", len(ring.Keys))
 	}
-	sealed, err := a.keyring.seal(key)
+	sealed, err := a.keyring.Seal(key)
 	if err != nil {
 		return false, fmt.Errorf("seal key of gossip: %w", err)
 	}
-	ring.Keys = append(ring.Keys, state.GossipKey{ID: key.id, Sealed: sealed, InstalledAt: a.clock().UnixMilli()})
+	ring.Keys = append(ring.Keys, state.GossipKey{ID: key.ID(), Sealed: sealed, InstalledAt: a.clock().UnixMilli()})
 	return true, nil
 }
 
@@ -293,7 +294,7 @@ const keyringPatience = 5 * time.Second
 // memberKeyring is what a member said of its keyring, or why it did not.
 type memberKeyring struct {
 	id    string
-	reply keyringReply
+	reply gossip.KeyringReply
 	err   error
 	seen  bool // by this node's gossip
 }
@@ -313,12 +314,12 @@ func (a *adminServer) askKeyrings(ctx context.Context) []memberKeyring {
 	for i, m := range members {
 		out[i].id = m.ID
 		if m.ID == a.self {
-			out[i].reply, out[i].seen = a.keyring.serveKeyring(), true
+			out[i].reply, out[i].seen = a.keyring.Report(), true
 			continue
 		}
 		wg.Go(func() {
-			out[i].reply, out[i].err = callKeyring(ctx, a.network.Client(), m.ID)
-			out[i].seen = a.gossip.isAlive(m.ID)
+			out[i].reply, out[i].err = gossip.CallKeyring(ctx, a.network.Client(), m.ID)
+			out[i].seen = a.gossip.IsAlive(m.ID)
 		})
 	}
 	wg.Wait()

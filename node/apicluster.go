@@ -5,6 +5,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/limiter"
+	"sluice/node/gossip"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -61,5 +62,5 @@ var (
 	_ authapi.Limits  = (*limits)(nil)
 	_ authapi.Sealer  = (*Sealer)(nil)
 
-	_ limiter.Transport = (*gossip)(nil)
+	_ limiter.Transport = (*gossip.Gossip)(nil)
 )

@@ -15,6 +15,7 @@ import (
 	"sluice/limiter"
 	"sluice/node/datadir"
 	"sluice/node/gate"
+	"sluice/node/gossip"
 	"sluice/node/peer"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -28,7 +29,7 @@ type departureParts struct {
 	Data        *datadir.Dir
 	FSM         *raftfsm.FSM
 	Network     *peer.Network
-	Gossip      *gossip
+	Gossip      *gossip.Gossip
 	Replica     *replica
 	Membership  *clusterMembers
 	Heir        *heir
@@ -45,7 +46,7 @@ type departure struct {
 	data        *datadir.Dir
 	fsm         *raftfsm.FSM
 	network     *peer.Network
-	gossip      *gossip
+	gossip      *gossip.Gossip
 	replica     *replica
 	membership  *clusterMembers
 	heir        *heir
@@ -219,7 +220,7 @@ func (d *departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRe
 	if err := d.data.SetLeft(heir, d.clock()); err != nil {
 		return heir, err
 	}
-	if err := d.gossip.leave(); err != nil {
+	if err := d.gossip.Leave(); err != nil {
 		d.log.Info("gossip not left", "error", err)
 	}
 	return heir, nil

@@ -172,7 +172,7 @@ func (n *Node) checkGossip() authapi.HealthCheck {
 		// A node that was removed stays in rosters that govern windows still open.
 		member := slices.ContainsFunc(members, func(m datadir.Member) bool { return m.ID == p.Node })
 		// A node that joins is in the roster before its limiter runs, which is when it has the whole log and votes. Gossip sees it already.
-		joins := p.Incarnation == 0 && n.gossip.isAlive(p.Node)
+		joins := p.Incarnation == 0 && n.gossip.IsAlive(p.Node)
 		if member && !joins && p.Unheard > peerUnheard {
 			silent = append(silent, fmt.Sprintf("%s for %s", p.Node, p.Unheard.Round(time.Second)))
 		}

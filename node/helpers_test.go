@@ -1,9 +1,7 @@
 package node
 
 import (
-	"errors"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -32,14 +30,9 @@ func secretVariables() []string {
 	return []string{"SLUICE_SECRETS__CLUSTER=" + NewSecret(), "SLUICE_SECRETS__KEY=" + NewSecret(), "PATH=/bin"}
 }
 
-func newNodeID() string { return secret.NodeIDPrefix + strings.ToLower(ulid.Make().String()) }
-
 func discard() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
-func isTimeout(err error) bool {
-	var n net.Error
-	return errors.As(err, &n) && n.Timeout()
-}
+func newNodeID() string { return secret.NodeIDPrefix + strings.ToLower(ulid.Make().String()) }
 
 // liveBase is a node's own configuration, read from a file.
 func liveBase(t *testing.T, more string) Config {

@@ -10,6 +10,7 @@ import (
 	"sluice/authapi"
 	"sluice/node/clustertime"
 	"sluice/node/datadir"
+	"sluice/node/gossip"
 	"sluice/node/peer"
 	"sluice/raftfsm"
 )
@@ -27,7 +28,7 @@ type clusterMembersParts struct {
 	Sealer    *Sealer
 	FSM       *raftfsm.FSM
 	Network   *peer.Network
-	Gossip    *gossip
+	Gossip    *gossip.Gossip
 	Replica   *replica
 	API       func() *authapi.Server         // the API's server, which exists before Raft starts
 	ClusterID func() string                  // returns "" before the node belongs to a cluster
@@ -50,7 +51,7 @@ type clusterMembers struct {
 	sealer    *Sealer
 	fsm       *raftfsm.FSM
 	network   *peer.Network
-	gossip    *gossip
+	gossip    *gossip.Gossip
 	replica   *replica
 	api       func() *authapi.Server
 	clusterID func() string

@@ -67,5 +67,5 @@ func (ms *clusterMembers) deadFor(k *consensus, id string) time.Duration {
 	if _, silent := k.silentSince(id); !silent {
 		return 0
 	}
-	return ms.gossip.lostFor(id)
+	return ms.gossip.LostFor(id)
 }

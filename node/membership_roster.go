@@ -11,6 +11,7 @@ import (
 
 	"sluice/node/clustertime"
 	"sluice/node/datadir"
+	"sluice/node/gossip"
 	"sluice/node/logging"
 	"sluice/node/peer"
 	"sluice/raftfsm"
@@ -34,7 +35,7 @@ type office struct {
 	fsm       *raftfsm.FSM
 	cleaned   *atomic.Int64 // counts the dead members that were removed
 	barriers  *barriers
-	gossip    *gossip
+	gossip    *gossip.Gossip
 	clocks    *clustertime.Peers
 	lease     time.Duration
 	deadAfter time.Duration
@@ -92,7 +93,7 @@ func (o *office) serve(ctx context.Context) error {
 	}()
 	interval := min(horizonInterval, o.lease/6)
 	for {
-		events, changed := o.gossip.changed(), o.k.leaderChanged()
+		events, changed := o.gossip.Changed(), o.k.leaderChanged()
 		if !o.k.leads() {
 			return nil
 		}
@@ -250,7 +251,7 @@ func (o *office) wanted(servers []datadir.Member, previous state.Roster) []strin
 				continue
 			}
 		default:
-			if _, lost := o.k.silentSince(m.ID); lost || !o.gossip.isAlive(m.ID) {
+			if _, lost := o.k.silentSince(m.ID); lost || !o.gossip.IsAlive(m.ID) {
 				continue
 			}
 		}
@@ -267,7 +268,7 @@ func (o *office) silence(id string) time.Duration {
 	if !silent {
 		return 0
 	}
-	if o.gossip.isAlive(id) {
+	if o.gossip.IsAlive(id) {
 		return 0
 	}
 	return time.Since(lost)

@@ -9,6 +9,7 @@ import (
 
 	"sluice/node/datadir"
 	"sluice/node/gate"
+	"sluice/node/gossip"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
@@ -77,7 +78,7 @@ func (ms *clusterMembers) rediscover(ctx context.Context) {
 	entries := slices.Concat(ms.cfg.InitialMembers, ms.cfg.Join)
 	var last, told time.Time
 	for gate.Pause(ctx, rediscoverLook) {
-		if time.Since(told) >= rejoinInterval {
+		if time.Since(told) >= gossip.RejoinInterval {
 			ms.tellLost()
 			told = time.Now()
 		}
@@ -116,7 +117,7 @@ func (ms *clusterMembers) missesSomebody() bool {
 			return false
 		}
 		_, silent := k.silentSince(m.ID)
-		return silent || !ms.gossip.isAlive(m.ID)
+		return silent || !ms.gossip.IsAlive(m.ID)
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"sluice/authapi/grpcapi"
 	"sluice/limiter"
 	"sluice/node/clustertime"
+	"sluice/node/gossip"
 	"sluice/node/peer"
 	"sluice/node/secret"
 	"sluice/node/tracing"
@@ -38,8 +39,8 @@ type metricSources struct {
 	FSM               *raftfsm.FSM
 	Storage           *storage
 	Network           *peer.Network
-	Gossip            *gossip
-	Keyring           *keyring
+	Gossip            *gossip.Gossip
+	Keyring           *gossip.Keyring
 	Replica           *replica
 	Membership        *clusterMembers
 	Rotation          *rotation
@@ -75,7 +76,7 @@ type scrape struct {
 	passwords authapi.PasswordCount
 	storage   raftfsm.Storage
 	network   peer.Stats
-	gossip    gossipStats
+	gossip    gossip.Stats
 	proposals proposalStats
 	durations raftDurations
 	disks     diskStats
@@ -87,7 +88,7 @@ func (src *metricSources) scrape() *scrape {
 	s := &scrape{
 		metricSources: src, now: src.Clock(), checks: src.Health(), raft: src.Replica.running(), shares: src.FSM.Limiter(), limit: src.Limits.current(),
 		cache: src.API.CredentialCache(), passwords: src.API.Passwords(), storage: src.FSM.Storage(),
-		network: src.Network.Stats(), gossip: src.Gossip.stats(), proposals: src.Replica.stats(), durations: src.Replica.durations(),
+		network: src.Network.Stats(), gossip: src.Gossip.Stats(), proposals: src.Replica.stats(), durations: src.Replica.durations(),
 		disks: src.Storage.stats(), backups: src.Archive.stats(),
 	}
 	if src.Tracing != nil {

@@ -36,7 +36,7 @@ var transportMetrics = []metric{
 		return float64(s.gossip.CutStreams)
 	})},
 	{"sluice_gossip_keyring_version", kindGauge, "Version of the keyring that this node goes by; 0 for the key that is derived from the cluster secret.", one(func(s *scrape) float64 {
-		return float64(s.Keyring.version())
+		return float64(s.Keyring.Version())
 	})},
 	{"sluice_gossip_keyring_newest_version", kindGauge, "The newest version applied here; another than the one before, and the node may not read the others for long.", one(func(s *scrape) float64 {
 		return float64(s.FSM.GossipKeyring().Version)

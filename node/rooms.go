@@ -9,6 +9,7 @@ import (
 	"sluice/authapi"
 	"sluice/limiter"
 	"sluice/node/datadir"
+	"sluice/node/gossip"
 	"sluice/node/peer"
 	"sluice/node/secret"
 	"sluice/raftfsm/state"
@@ -16,7 +17,7 @@ import (
 
 // makeRooms makes the rooms that need the node's addresses. It starts nothing.
 func (n *Node) makeRooms() {
-	n.keyring = newKeyring(keyringParts{
+	n.keyring = gossip.NewKeyring(gossip.KeyringParts{
 		Derived: n.keys.Gossip[:], Log: n.log, Sealer: n.sealer, FSM: n.fsm, Gossip: n.gossip,
 	})
 	n.membership = newClusterMembers(clusterMembersParts{
@@ -47,7 +48,7 @@ func (n *Node) peerCalls() *peer.Server {
 	s := n.network.NewServer(n.replica.LeaderID, n.tracer())
 	s.HandleHello(n.hello)
 	n.replica.register(s)
-	n.keyring.register(s)
+	n.keyring.Register(s)
 	n.membership.register(s)
 	n.departure.register(s)
 	n.settings.register(s)
@@ -106,10 +107,10 @@ func (n *Node) startGossip(ctx context.Context, clusterID string, joining bool) 
 		_ = n.replica.freshness.catchUp(ctx) // without it the log brings the keyring later
 		cancel()
 	}
-	if err := n.replica.onFreshState(ctx, n.keyring.check); err != nil {
+	if err := n.replica.onFreshState(ctx, n.keyring.Check); err != nil {
 		return err
 	}
-	return n.keyring.start(clusterID, n.membership.gossipMembers, n.network.Book().IsServer)
+	return n.keyring.Start(clusterID, n.membership.gossipMembers, n.network.Book().IsServer)
 }
 
 // hello returns what this node tells a peer about itself.
@@ -117,7 +118,7 @@ func (n *Node) hello(caller string) peer.Hello {
 	known, _ := n.network.Book().Peer(caller) // "" if it is not known
 	reply := peer.Hello{
 		NodeID: n.data.NodeID, Name: n.cfg.Name, Version: n.opts.version,
-		Peer: n.network.Self().Peer, Gossip: n.gossip.address, Members: membersHash(n.cfg.InitialMembers, n.cfg.InitialCount),
+		Peer: n.network.Self().Peer, Gossip: n.gossip.Address(), Members: membersHash(n.cfg.InitialMembers, n.cfg.InitialCount),
 		Agreed: n.membership.agreedID(), Formed: n.clusterID(), LeaderID: n.replica.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.Own().UnixNano(),
 		Problems: n.problems(), Settings: n.settings.SettingsVersion(), Level: state.Level, Sealing: n.rotation.sealing(),
 		Storage: n.storage.fitness(), Process: n.process, Caller: known, Room: n.storage.largestSnapshot(),

@@ -18,6 +18,7 @@ import (
 	"sluice/authapi/hashworker"
 	"sluice/node/clustertime"
 	"sluice/node/datadir"
+	"sluice/node/gossip"
 	"sluice/node/logging"
 	"sluice/node/peer"
 	"sluice/node/secret"
@@ -68,8 +69,8 @@ type Node struct {
 	tracing    *tracing.Tracing // nil where nothing is traced
 	settings   *settings
 	replica    *replica
-	gossip     *gossip
-	keyring    *keyring
+	gossip     *gossip.Gossip
+	keyring    *gossip.Keyring
 	membership *clusterMembers
 	departure  *departure
 	rotation   *rotation
@@ -250,7 +251,7 @@ func (n *Node) openStores() error {
 // listen opens all listeners and serves on them.
 func (n *Node) listen() error {
 	var err error
-	n.gossip, err = listenGossip(n.data.NodeID, n.cfg.Gossip.Listen, n.cfg.Gossip.Advertise, n.network.Discovery(), n.network.Client().ConnectedTo, n.clocks, n.log)
+	n.gossip, err = gossip.Listen(n.data.NodeID, n.cfg.Gossip.Listen, n.cfg.Gossip.Advertise, n.network.Discovery(), n.network.Client().ConnectedTo, n.clocks, n.log)
 	if err != nil {
 		return err
 	}
@@ -263,7 +264,7 @@ func (n *Node) listen() error {
 	if err != nil {
 		return err
 	}
-	n.network.Advertise(address, n.gossip.address)
+	n.network.Advertise(address, n.gossip.Address())
 	n.makeRooms()
 	n.network.Serve(n.ctx, n.opts.peer, n.peerCalls(), n.wg.Go)
 
@@ -299,7 +300,7 @@ func (n *Node) listen() error {
 			n.fail(err)
 		}
 	})
-	n.log.Info("listening", "http", n.httpAddress.String(), "tls", n.certificates != nil, "peer", n.network.Self().Peer, "gossip", n.gossip.address)
+	n.log.Info("listening", "http", n.httpAddress.String(), "tls", n.certificates != nil, "peer", n.network.Self().Peer, "gossip", n.gossip.Address())
 	return nil
 }
 
@@ -361,7 +362,7 @@ func (n *Node) followState(ctx context.Context) {
 		n.settings.tellLimiter()
 		n.settings.takeUpSettings()
 		n.rotation.takeUpSecretsKey()
-		n.keyring.takeUpKeyring()
+		n.keyring.TakeUp()
 		n.membership.refreshBook()
 		select {
 		case <-wake:
@@ -387,7 +388,7 @@ func (n *Node) startLimiter(ctx context.Context) error {
 				return err
 			}
 			l.SetState(n.settings.limiterNow())
-			n.gossip.setReceiver(l.Receive)
+			n.gossip.SetReceiver(l.Receive)
 			n.limits.set(l)
 			// The state may have moved between the reading and the publishing: from here on followState sees to it.
 			n.settings.tellLimiter()
@@ -464,7 +465,7 @@ func (n *Node) AdminAddr() net.Addr {
 func (n *Node) PeerAddress() string { return n.network.Self().Peer }
 
 // GossipAddress is the advertised host:port of the gossip listener.
-func (n *Node) GossipAddress() string { return n.gossip.address }
+func (n *Node) GossipAddress() string { return n.gossip.Address() }
 
 // LeaderID is the id of the node that leads as far as this one knows, "" for none.
 func (n *Node) LeaderID() string { return n.replica.LeaderID() }

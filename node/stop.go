@@ -33,7 +33,7 @@ func (n *Node) Drain(ctx context.Context) error {
 		if err := n.membership.handOver(timeout, "", peer.SpaceLow); err != nil {
 			n.log.Info("leadership not handed over", "error", err)
 		}
-		if err := n.gossip.leave(); err != nil {
+		if err := n.gossip.Leave(); err != nil {
 			n.log.Info("gossip not left", "error", err)
 		}
 		n.drainErr = errors.Join(errs...)
@@ -124,7 +124,7 @@ func (n *Node) Close() error {
 		n.wg.Wait() // form may have started Raft or the limiter meanwhile
 		n.closeConsensus(add)
 		if n.gossip != nil {
-			add("close gossip", n.gossip.close())
+			add("close gossip", n.gossip.Close())
 		}
 		if l := n.limits.current(); l != nil {
 			add("close limiter", l.Close())

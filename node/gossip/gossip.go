@@ -1,4 +1,8 @@
-package node
+// Package gossip runs memberlist with its keys, and carries the limiter's packets.
+//
+// [Listen] binds the port before the cluster is known. [Keyring.Start] begins to gossip with the keys of the replicated state.
+// Gossip tells which nodes are alive and grants nothing: Raft says who is a member, and the roster says who holds a share.
+package gossip
 
 import (
 	"bytes"
@@ -37,16 +41,16 @@ const (
 	packetHeader = 1 + 16
 	// packetQueue bounds the packets that wait for the limiter: what it cannot take, the next batch makes good.
 	packetQueue = 4096
-	// rejoinInterval is how often a member that gossip has lost sight of is looked up again; where nobody else is seen,
+	// RejoinInterval is how often a member that gossip has lost sight of is looked up again; where nobody else is seen,
 	// at every look.
-	rejoinInterval = 10 * time.Second
+	RejoinInterval = 10 * time.Second
 	rejoinLook     = 500 * time.Millisecond
 	leaveTimeout   = 800 * time.Millisecond
 )
 
-// gossip is this node's memberlist: liveness, clock offsets and the limiter's packets. Nothing that it says gives a
+// Gossip is this node's memberlist: liveness, clock offsets and the limiter's packets. Nothing that it says gives a
 // right: who is a member says the Raft configuration, who holds a share says the roster.
-type gossip struct {
+type Gossip struct {
 	self      string
 	log       *slog.Logger
 	transport *gossipTransport
@@ -81,9 +85,9 @@ type gossip struct {
 	once    logging.Throttle
 }
 
-// listenGossip binds the UDP and TCP port, so that the address is known before the cluster is.
+// Listen binds the UDP and TCP port, so that the address is known before the cluster is.
 // connected tells which address this node's other connections to a member lead to. It may be nil.
-func listenGossip(self, listen, advertise string, names peer.Discovery, connected func(ctx context.Context, id string) (netip.Addr, error), clocks *clustertime.Peers, logger *slog.Logger) (*gossip, error) {
+func Listen(self, listen, advertise string, names peer.Discovery, connected func(ctx context.Context, id string) (netip.Addr, error), clocks *clustertime.Peers, logger *slog.Logger) (*Gossip, error) {
 	host, portText, err := net.SplitHostPort(listen)
 	if err != nil {
 		return nil, fmt.Errorf("gossip.listen: %w", err)
@@ -110,7 +114,7 @@ func listenGossip(self, listen, advertise string, names peer.Discovery, connecte
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	drainCtx, drain := context.WithCancel(ctx)
-	g := &gossip{
+	g := &Gossip{
 		self: self, log: logger, transport: transport, address: address, clocks: clocks, discovery: names, connected: connected,
 		inbox: make(chan []byte, packetQueue), alive: make(map[string]*memberlist.Node), lost: make(map[string]time.Time), tried: make(map[string]string),
 		ctx: ctx, stop: stop, drain: drain, drained: make(chan struct{}),
@@ -131,9 +135,12 @@ func listenGossip(self, listen, advertise string, names peer.Discovery, connecte
 	return g, nil
 }
 
+// Address returns the advertised host:port.
+func (g *Gossip) Address() string { return g.address }
+
 // start joins the gossip of a cluster. members lists who should be seen, with their gossip addresses; packets that name
 // another sender than a known one are dropped. keys open packets, the first one seals them; see setKeys.
-func (g *gossip) start(clusterID string, keys [][]byte, members func() []peer.Addr, known func(id string) bool) error {
+func (g *Gossip) start(clusterID string, keys [][]byte, members func() []peer.Addr, known func(id string) bool) error {
 	host, portText, err := net.SplitHostPort(g.address)
 	if err != nil {
 		return fmt.Errorf("gossip.advertise: %w", err)
@@ -184,7 +191,7 @@ func (g *gossip) start(clusterID string, keys [][]byte, members func() []peer.Ad
 
 // setKeys makes keys what packets are opened with, and the first of them what they are sealed with, while packets come and go. It is
 // not called concurrently, nor before start.
-func (g *gossip) setKeys(keys [][]byte) error {
+func (g *Gossip) setKeys(keys [][]byte) error {
 	contains := func(list [][]byte, key []byte) bool {
 		return slices.ContainsFunc(list, func(other []byte) bool { return bytes.Equal(other, key) })
 	}
@@ -214,14 +221,14 @@ func (g *gossip) setKeys(keys [][]byte) error {
 }
 
 // strangePackets counts packets that were made without the cluster's keys, or altered, or for another cluster.
-func (g *gossip) strangePackets() int64 { return g.strange.Load() + g.transport.altered.Load() }
+func (g *Gossip) strangePackets() int64 { return g.strange.Load() + g.transport.altered.Load() }
 
 // strangeStreams counts streams that were not of the cluster, or broke off.
-func (g *gossip) strangeStreams() int64 { return g.unreadable.Load() + g.transport.unanswered.Load() }
+func (g *Gossip) strangeStreams() int64 { return g.unreadable.Load() + g.transport.unanswered.Load() }
 
 // refused tells of a packet or a stream that was dropped since who made it does not hold the cluster's keys, once in a while: a
 // stranger can make any number. line is memberlist's, which quotes nothing of what was sent but its label.
-func (g *gossip) refused(what, line string) {
+func (g *Gossip) refused(what, line string) {
 	if !g.once.Allow("refused "+what, time.Minute) {
 		return
 	}
@@ -240,14 +247,14 @@ func (g *gossip) refused(what, line string) {
 
 // rejoin looks up members that gossip does not see. memberlist forgets the dead, so that two halves of a cluster would
 // never find each other again by themselves.
-func (g *gossip) rejoin(members func() []peer.Addr) {
+func (g *Gossip) rejoin(members func() []peer.Addr) {
 	tried := make(map[string]time.Time)
 	for {
 		for _, m := range members() {
 			if m.ID == g.self {
 				continue
 			}
-			if g.isAlive(m.ID) {
+			if g.IsAlive(m.ID) {
 				g.locate(m)
 				continue
 			}
@@ -255,7 +262,7 @@ func (g *gossip) rejoin(members func() []peer.Addr) {
 			if m.Gossip == "" {
 				continue
 			}
-			if at, ok := tried[m.ID]; ok && time.Since(at) < rejoinInterval && g.seen() > 1 {
+			if at, ok := tried[m.ID]; ok && time.Since(at) < RejoinInterval && g.seen() > 1 {
 				continue
 			}
 			// One at a time: each names one node and fails for itself.
@@ -281,7 +288,7 @@ func (g *gossip) rejoin(members func() []peer.Addr) {
 }
 
 // deliver hands packets to the limiter, one at a time.
-func (g *gossip) deliver(known func(id string) bool) {
+func (g *Gossip) deliver(known func(id string) bool) {
 	senders := make(numbers)
 	for {
 		select {
@@ -333,7 +340,7 @@ func openPacket(msg []byte) (from string, packet []byte, ok bool) {
 
 // Send implements limiter.Transport: best effort, one packet of at most 1,200 bytes, dropped where the node is not seen.
 // It keeps nothing of packet.
-func (g *gossip) Send(node string, packet []byte) {
+func (g *Gossip) Send(node string, packet []byte) {
 	g.mu.RLock()
 	to := g.alive[node]
 	g.mu.RUnlock()
@@ -354,24 +361,24 @@ func (g *gossip) Send(node string, packet []byte) {
 	g.sent.Add(1)
 }
 
-// setReceiver sets what gets the limiter's packets, one at a time. Until then they are dropped.
-func (g *gossip) setReceiver(receive func(from string, packet []byte)) { g.receive.Store(&receive) }
+// SetReceiver sets what gets the limiter's packets, one at a time. Until then they are dropped.
+func (g *Gossip) SetReceiver(receive func(from string, packet []byte)) { g.receive.Store(&receive) }
 
-// running reports whether gossip was started.
-func (g *gossip) running() bool { return g.started.Load() }
+// Running reports whether gossip was started.
+func (g *Gossip) Running() bool { return g.started.Load() }
 
-// changed returns a channel that is closed when a node is next seen or lost.
-func (g *gossip) changed() <-chan struct{} { return g.events.Wait() }
+// Changed returns a channel that is closed when a node is next seen or lost.
+func (g *Gossip) Changed() <-chan struct{} { return g.events.Wait() }
 
-// isAlive reports whether gossip sees the node.
-func (g *gossip) isAlive(id string) bool {
+// IsAlive reports whether gossip sees the node.
+func (g *Gossip) IsAlive(id string) bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	return g.alive[id] != nil
 }
 
-// lostFor is for how long the node has not been seen, since this one looks for it at the most; 0 where it is seen.
-func (g *gossip) lostFor(id string) time.Duration {
+// LostFor is for how long the node has not been seen, since this one looks for it at the most; 0 where it is seen.
+func (g *Gossip) LostFor(id string) time.Duration {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	if since, ok := g.lost[id]; ok && g.alive[id] == nil {
@@ -381,22 +388,22 @@ func (g *gossip) lostFor(id string) time.Duration {
 }
 
 // seen counts the nodes that gossip sees, this one included.
-func (g *gossip) seen() int {
+func (g *Gossip) seen() int {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	return len(g.alive)
 }
 
 // healthScore is memberlist's own, 0 before it runs.
-func (g *gossip) healthScore() int {
+func (g *Gossip) healthScore() int {
 	if !g.started.Load() {
 		return 0
 	}
 	return g.list.GetHealthScore()
 }
 
-// leave tells the others that this node is going.
-func (g *gossip) leave() error {
+// Leave tells the others that this node is going.
+func (g *Gossip) Leave() error {
 	g.ending.Lock()
 	defer g.ending.Unlock()
 	if g.ended || !g.started.Load() {
@@ -405,8 +412,8 @@ func (g *gossip) leave() error {
 	return g.list.Leave(leaveTimeout)
 }
 
-// close stops everything and waits for it.
-func (g *gossip) close() error {
+// Close stops everything and waits for it.
+func (g *Gossip) Close() error {
 	g.stop()
 	g.ending.Lock()
 	g.ended = true
@@ -422,7 +429,7 @@ func (g *gossip) close() error {
 }
 
 // gossipDelegate is memberlist's Delegate.
-type gossipDelegate gossip
+type gossipDelegate Gossip
 
 // NodeMeta tells nothing: a node's name is its id, and the replicated state knows the rest.
 func (*gossipDelegate) NodeMeta(int) []byte { return nil }
@@ -445,7 +452,7 @@ func (*gossipDelegate) LocalState(bool) []byte          { return nil }
 func (*gossipDelegate) MergeRemoteState([]byte, bool)   {}
 
 // gossipEvents is memberlist's EventDelegate.
-type gossipEvents gossip
+type gossipEvents Gossip
 
 func (e *gossipEvents) NotifyJoin(n *memberlist.Node) {
 	node := *n
@@ -480,7 +487,7 @@ func (e *gossipEvents) NotifyUpdate(n *memberlist.Node) {
 }
 
 // gossipPing is memberlist's PingDelegate: every acknowledgement carries the clock of the node that sent it.
-type gossipPing gossip
+type gossipPing Gossip
 
 func (p *gossipPing) AckPayload() []byte {
 	return binary.BigEndian.AppendUint64(nil, uint64(p.clocks.Own().UnixNano()))
@@ -495,7 +502,7 @@ func (p *gossipPing) NotifyPingComplete(other *memberlist.Node, rtt time.Duratio
 }
 
 // gossipConflict is memberlist's ConflictDelegate.
-type gossipConflict gossip
+type gossipConflict Gossip
 
 func (c *gossipConflict) NotifyConflict(existing, other *memberlist.Node) {
 	if c.once.Allow("conflict "+existing.Name, time.Minute) {

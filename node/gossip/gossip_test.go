@@ -1,4 +1,4 @@
-package node
+package gossip
 
 import (
 	"bytes"
@@ -64,14 +64,14 @@ func FuzzOpenPacket(f *testing.F) {
 func testGossipKey(b byte) []byte { return append(bytes.Repeat([]byte{0}, 31), b) }
 
 // member of a gossip on loopback.
-func gossiper(t *testing.T, clusterID string, key byte, members func() []peer.Addr) *gossip {
+func gossiper(t *testing.T, clusterID string, key byte, members func() []peer.Addr) *Gossip {
 	t.Helper()
-	g, err := listenGossip(newNodeID(), "127.0.0.1:0", "", peer.Discovery{}, nil, clustertime.NewPeers(time.Now), discard())
+	g, err := Listen(newNodeID(), "127.0.0.1:0", "", peer.Discovery{}, nil, clustertime.NewPeers(time.Now), discard())
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := g.close(); err != nil {
+		if err := g.Close(); err != nil {
 			t.Errorf("close gossip: %v", err)
 		}
 	})
@@ -92,14 +92,14 @@ func TestGossip_PacketsAndStrangers(t *testing.T) {
 		defer mu.Unlock()
 		return all
 	}
-	enter := func(g *gossip) {
+	enter := func(g *Gossip) {
 		mu.Lock()
 		defer mu.Unlock()
 		all = append(all, peer.Addr{ID: g.self, Gossip: g.address})
 	}
 	a, b := gossiper(t, "clu_1", 1, members), gossiper(t, "clu_1", 1, members)
 	otherKey, otherLabel := gossiper(t, "clu_1", 2, members), gossiper(t, "clu_2", 1, members)
-	for _, g := range []*gossip{a, b, otherKey, otherLabel} {
+	for _, g := range []*Gossip{a, b, otherKey, otherLabel} {
 		enter(g)
 	}
 	got := make(chan string, 1)
@@ -144,17 +144,17 @@ func TestGossip_PacketsAndStrangers(t *testing.T) {
 			}
 		}
 	}
-	for _, g := range []*gossip{a, b} {
-		if g.isAlive(otherKey.self) || g.isAlive(otherLabel.self) || g.seen() != 2 {
+	for _, g := range []*Gossip{a, b} {
+		if g.IsAlive(otherKey.self) || g.IsAlive(otherLabel.self) || g.seen() != 2 {
 			t.Errorf("%s sees %d nodes", g.self, g.seen())
 		}
 	}
-	if err := a.leave(); err != nil {
+	if err := a.Leave(); err != nil {
 		t.Errorf("leave: %v", err)
 	}
-	for b.isAlive(a.self) {
+	for b.IsAlive(a.self) {
 		changed := b.events.Wait()
-		if !b.isAlive(a.self) {
+		if !b.IsAlive(a.self) {
 			break
 		}
 		select {
@@ -176,7 +176,7 @@ func TestGossip_CloseWithoutStart(t *testing.T) {
 }
 
 // sealed is a packet as g would send it now.
-func sealed(t *testing.T, g *gossip, msg []byte) []byte {
+func sealed(t *testing.T, g *Gossip, msg []byte) []byte {
 	t.Helper()
 	ear, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
@@ -258,7 +258,7 @@ func TestGossip_ReplayedAndAltered(t *testing.T) {
 	}
 	// What was sealed with a key that has gone is not read any more.
 	old := sealed(t, a, msg)
-	for _, g := range []*gossip{a, b} {
+	for _, g := range []*Gossip{a, b} {
 		if err := errors.Join(g.setKeys([][]byte{testGossipKey(1), testGossipKey(9)}), g.setKeys([][]byte{testGossipKey(9)})); err != nil {
 			t.Fatal(err)
 		}
@@ -400,7 +400,7 @@ func TestGossip_AlteredStreams(t *testing.T) {
 		t.Errorf("%d nodes are seen", b.seen())
 	}
 	send(genuine) // or all of this would prove nothing
-	eventually(t, "the genuine stream", func() bool { return b.isAlive(a.self) })
+	eventually(t, "the genuine stream", func() bool { return b.IsAlive(a.self) })
 }
 
 // Whatever becomes of the keys, the first one seals, all of them open, and no other does.
@@ -430,7 +430,7 @@ func TestGossip_SetKeys(t *testing.T) {
 
 func TestNewKey_RefusesQuotes(t *testing.T) {
 	t.Parallel()
-	if _, err := newGossipKey(`"` + NewSecret() + `"`); err == nil {
+	if _, err := NewKey(`"` + secret.New() + `"`); err == nil {
 		t.Error("a key of gossip with quotes is taken")
 	}
 }

@@ -1,4 +1,4 @@
-package node
+package gossip
 
 import (
 	"runtime"
@@ -23,7 +23,7 @@ func TestInbox_Flood(t *testing.T) {
 		}
 	}
 
-	g := &gossip{inbox: make(chan []byte, packetQueue)}
+	g := &Gossip{inbox: make(chan []byte, packetQueue)}
 	before := heapAfter()
 	packet := make([]byte, packetHeader+maxPacket)
 	for range flood {

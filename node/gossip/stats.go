@@ -1,9 +1,9 @@
-package node
+package gossip
 
 import "sluice/node/gate"
 
-// gossipStats are the figures of a node's gossip.
-type gossipStats struct {
+// Stats are the figures of a node's gossip.
+type Stats struct {
 	Members        int        // nodes that are seen, including this one
 	HealthScore    int        // memberlist's; 0 is healthy
 	Inbox          gate.Count // packets that wait for the limiter
@@ -17,9 +17,9 @@ type gossipStats struct {
 	CutStreams     int64 // ended because they were too long
 }
 
-// stats returns the current figures.
-func (g *gossip) stats() gossipStats {
-	return gossipStats{
+// Stats returns the current figures.
+func (g *Gossip) Stats() Stats {
+	return Stats{
 		Members:        g.seen(),
 		HealthScore:    g.healthScore(),
 		Inbox:          gate.Count{Name: "gossip", Length: int64(len(g.inbox)), Max: int64(cap(g.inbox)), Rejected: uint64(g.dropped.Load())},

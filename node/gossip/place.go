@@ -1,4 +1,4 @@
-package node
+package gossip
 
 import (
 	"context"
@@ -60,7 +60,7 @@ func (p *gossipPlaces) set(id string, place gossipPlace) {
 }
 
 // locate finds out where a member that gossip sees is reached. It is cheap if that is known already.
-func (g *gossip) locate(m peer.Addr) {
+func (g *Gossip) locate(m peer.Addr) {
 	g.mu.RLock()
 	seen := g.alive[m.ID]
 	g.mu.RUnlock()
@@ -88,7 +88,7 @@ func (g *gossip) locate(m peer.Addr) {
 
 // reached is the address of a member, which says that it has said. An address that its operator has written is right. Behind a name it is
 // the one that the other connections to the member lead to, if it has the same name there, or else what the name leads to from here.
-func (g *gossip) reached(ctx context.Context, m peer.Addr, said netip.Addr) (netip.Addr, error) {
+func (g *Gossip) reached(ctx context.Context, m peer.Addr, said netip.Addr) (netip.Addr, error) {
 	host, _, err := net.SplitHostPort(m.Gossip)
 	if err != nil || net.ParseIP(host) != nil {
 		return said, err
@@ -116,14 +116,14 @@ func (g *gossip) reached(ctx context.Context, m peer.Addr, said netip.Addr) (net
 }
 
 // tries notes where a member is looked for that gossip does not see.
-func (g *gossip) tries(id, address string) {
+func (g *Gossip) tries(id, address string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.tried[id] = address
 }
 
 // misses notes since when a member is looked for that gossip has never seen.
-func (g *gossip) misses(id string) {
+func (g *Gossip) misses(id string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if _, ok := g.lost[id]; !ok && g.alive[id] == nil {
@@ -131,8 +131,8 @@ func (g *gossip) misses(id string) {
 	}
 }
 
-// lookedForAt is the address of a member that gossip does not see, "" if it sees the member or has not looked yet.
-func (g *gossip) lookedForAt(id string) string {
+// LookedForAt is the address of a member that gossip does not see, "" if it sees the member or has not looked yet.
+func (g *Gossip) LookedForAt(id string) string {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	if g.alive[id] != nil {

@@ -1,4 +1,4 @@
-package node
+package gossip
 
 import (
 	"bytes"
@@ -24,16 +24,19 @@ import (
 // depend on gossip: a node that slept through a rotation is behind for as long as its log is. The log cannot know what a process goes
 // by, so before a key is used or removed every member is asked.
 
-// gossipKey is a key of the keyring, opened.
-type gossipKey struct {
+// Key is a key of the keyring, opened.
+type Key struct {
 	id  string
 	key []byte
 }
 
+// ID returns the key's fingerprint.
+func (k Key) ID() string { return k.id }
+
 // runningKeyring is what this node's gossip goes by. It is immutable.
 type runningKeyring struct {
 	version uint64 // 0: the derived key alone
-	keys    []gossipKey
+	keys    []Key
 	primary string
 	// newest is what the log has, and problem why it is not what runs, nil where it is.
 	newest  state.GossipKeyring
@@ -58,22 +61,22 @@ func (r *runningKeyring) material() [][]byte {
 	return keys
 }
 
-// keyringParts is what newKeyring needs. All fields are required.
-type keyringParts struct {
+// KeyringParts is what NewKeyring needs. All fields are required.
+type KeyringParts struct {
 	Derived []byte // the key that the cluster secret gives
 	Log     *slog.Logger
-	Sealer  *Sealer
+	Sealer  *secret.Sealer
 	FSM     *raftfsm.FSM
-	Gossip  *gossip
+	Gossip  *Gossip
 }
 
-// keyring keeps gossip by the newest keyring in the log.
-type keyring struct {
+// Keyring keeps gossip by the newest keyring in the log.
+type Keyring struct {
 	derived []byte
 	log     *slog.Logger
-	sealer  *Sealer
+	sealer  *secret.Sealer
 	fsm     *raftfsm.FSM
-	gossip  *gossip
+	gossip  *Gossip
 
 	mu  sync.Mutex // of whoever changes what runs
 	now atomic.Pointer[runningKeyring]
@@ -81,9 +84,9 @@ type keyring struct {
 	gossiping bool
 }
 
-// newKeyring returns the keyring of a gossip that has not started.
-func newKeyring(p keyringParts) *keyring {
-	return &keyring{
+// NewKeyring returns the keyring of a gossip that has not started.
+func NewKeyring(p KeyringParts) *Keyring {
+	return &Keyring{
 		derived: p.Derived, log: p.Log, sealer: p.Sealer, fsm: p.FSM, gossip: p.Gossip,
 	}
 }
@@ -104,10 +107,10 @@ func gossipKeyID(key []byte) string {
 }
 
 // openKeyring opens what the log has.
-func (kr *keyring) openKeyring(stored state.GossipKeyring) (*runningKeyring, error) {
+func (kr *Keyring) openKeyring(stored state.GossipKeyring) (*runningKeyring, error) {
 	if stored.Version == 0 {
-		derived := gossipKey{id: kr.derivedID(), key: kr.derived}
-		return &runningKeyring{keys: []gossipKey{derived}, primary: derived.id}, nil
+		derived := Key{id: kr.DerivedID(), key: kr.derived}
+		return &runningKeyring{keys: []Key{derived}, primary: derived.id}, nil
 	}
 	r := &runningKeyring{version: stored.Version, primary: stored.Primary, newest: stored}
 	for _, k := range stored.Keys {
@@ -118,9 +121,9 @@ func (kr *keyring) openKeyring(stored state.GossipKeyring) (*runningKeyring, err
 		if len(key) != 32 || gossipKeyID(key) != k.ID {
 			return nil, fmt.Errorf("the key of gossip %s is garbled", k.ID)
 		}
-		r.keys = append(r.keys, gossipKey{id: k.ID, key: key})
+		r.keys = append(r.keys, Key{id: k.ID, key: key})
 	}
-	slices.SortStableFunc(r.keys, func(a, b gossipKey) int {
+	slices.SortStableFunc(r.keys, func(a, b Key) int {
 		switch stored.Primary {
 		case a.id:
 			return -1
@@ -132,15 +135,15 @@ func (kr *keyring) openKeyring(stored state.GossipKeyring) (*runningKeyring, err
 	return r, nil
 }
 
-// check returns an error if this node cannot open the keys that the log has.
-func (kr *keyring) check() error {
+// Check returns an error if this node cannot open the keys that the log has.
+func (kr *Keyring) Check() error {
 	_, err := kr.openKeyring(kr.fsm.GossipKeyring())
 	return err
 }
 
-// start begins to gossip with the keys that the log has. members lists who should be seen. Packets of senders that are not known
+// Start begins to gossip with the keys that the log has. members lists who should be seen. Packets of senders that are not known
 // are dropped.
-func (kr *keyring) start(clusterID string, members func() []peer.Addr, known func(id string) bool) error {
+func (kr *Keyring) Start(clusterID string, members func() []peer.Addr, known func(id string) bool) error {
 	kr.mu.Lock()
 	defer kr.mu.Unlock()
 	running, err := kr.openKeyring(kr.fsm.GossipKeyring())
@@ -155,8 +158,8 @@ func (kr *keyring) start(clusterID string, members func() []peer.Addr, known fun
 	return nil
 }
 
-// takeUpKeyring lets gossip go by the newest keyring that was applied here. It is cheap where nothing is new.
-func (kr *keyring) takeUpKeyring() {
+// TakeUp lets gossip go by the newest keyring that was applied here. It is cheap where nothing is new.
+func (kr *Keyring) TakeUp() {
 	running := kr.now.Load()
 	if running == nil || sameKeyring(running.newest, kr.fsm.GossipKeyring()) {
 		return
@@ -199,8 +202,8 @@ func sameKeyring(a, b state.GossipKeyring) bool {
 	})
 }
 
-// newGossipKey makes a key: of text, which is a secret as `sluice secret new` prints it, or a random one where text is "".
-func newGossipKey(text string) (gossipKey, error) {
+// NewKey makes a key: of text, which is a secret as `sluice secret new` prints it, or a random one where text is "".
+func NewKey(text string) (Key, error) {
 	var key []byte
 	if text == "" {
 		key = make([]byte, 32)
@@ -208,24 +211,24 @@ func newGossipKey(text string) (gossipKey, error) {
 	} else {
 		material, err := secret.Material("key", text)
 		if err != nil {
-			return gossipKey{}, err
+			return Key{}, err
 		}
 		if key, err = gossipKeyFrom(material); err != nil {
-			return gossipKey{}, err
+			return Key{}, err
 		}
 	}
-	return gossipKey{id: gossipKeyID(key), key: key}, nil
+	return Key{id: gossipKeyID(key), key: key}, nil
 }
 
-// storedKeyring is the present keyring as the log has it, or would have it: before the first change that is the derived key, which
+// Stored is the present keyring as the log has it, or would have it: before the first change that is the derived key, which
 // is written down with that change, so that from then on the record alone says everything.
-func (kr *keyring) storedKeyring() (state.GossipKeyring, error) {
+func (kr *Keyring) Stored() (state.GossipKeyring, error) {
 	stored := kr.fsm.GossipKeyring()
 	if stored.Version > 0 {
 		stored.Keys = slices.Clone(stored.Keys)
 		return stored, nil
 	}
-	id := kr.derivedID()
+	id := kr.DerivedID()
 	sealed, err := kr.sealer.Seal(authapi.GossipKeyPurpose(id), kr.derived)
 	if err != nil {
 		return stored, fmt.Errorf("seal key of gossip: %w", err)
@@ -233,16 +236,16 @@ func (kr *keyring) storedKeyring() (state.GossipKeyring, error) {
 	return state.GossipKeyring{Keys: []state.GossipKey{{ID: id, Sealed: sealed}}, Primary: id}, nil
 }
 
-// derivedID returns the fingerprint of the key that every node derives from the cluster secret.
-func (kr *keyring) derivedID() string { return gossipKeyID(kr.derived) }
+// DerivedID returns the fingerprint of the key that every node derives from the cluster secret.
+func (kr *Keyring) DerivedID() string { return gossipKeyID(kr.derived) }
 
-// seal encrypts a key for the replicated state.
-func (kr *keyring) seal(k gossipKey) ([]byte, error) {
+// Seal encrypts a key for the replicated state.
+func (kr *Keyring) Seal(k Key) ([]byte, error) {
 	return kr.sealer.Seal(authapi.GossipKeyPurpose(k.id), k.key)
 }
 
-// version returns the version of the keyring in use. It is 0 for the derived key, and before gossip runs.
-func (kr *keyring) version() uint64 {
+// Version returns the version of the keyring in use. It is 0 for the derived key, and before gossip runs.
+func (kr *Keyring) Version() uint64 {
 	if r := kr.now.Load(); r != nil {
 		return r.version
 	}
