@@ -13,6 +13,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"sluice/authapi"
+	"sluice/node/consensus"
 	"sluice/node/gate"
 	"sluice/node/gossip"
 	"sluice/node/logging"
@@ -48,7 +49,7 @@ type adminServerParts struct {
 	Network      *peer.Network
 	Gossip       *gossip.Gossip
 	Keyring      *gossip.Keyring
-	Replica      *replica
+	Replica      *consensus.Replica
 	Membership   *clusterMembers
 	Departure    *departure
 	Rotation     *rotation
@@ -75,7 +76,7 @@ type adminServer struct {
 	network      *peer.Network
 	gossip       *gossip.Gossip
 	keyring      *gossip.Keyring
-	replica      *replica
+	replica      *consensus.Replica
 	membership   *clusterMembers
 	departure    *departure
 	rotation     *rotation

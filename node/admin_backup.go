@@ -44,7 +44,7 @@ func (a *adminServer) backup(w http.ResponseWriter, r *http.Request) {
 		}
 		defer done()
 		if !stale {
-			if err := a.replica.upToDate(r.Context()); err != nil {
+			if err := a.replica.UpToDate(r.Context()); err != nil {
 				return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable",
 					"the leader does not confirm that this node is up to date ("+peer.RootCause(err).Error()+"); a backup of what it has is made with stale=true")
 			}

@@ -96,11 +96,11 @@ func (a *adminServer) clusterStatus(ctx context.Context) (ClusterStatus, error) 
 		}
 	}
 	members := a.membership.members()
-	k := a.replica.running()
+	k := a.replica.Running()
 	if k == nil {
 		s.Problems = append(s.Problems, "not formed yet: waiting for "+a.membership.waiting())
 	} else {
-		s.Term, s.CommitIndex = k.term(), k.commitIndex()
+		s.Term, s.CommitIndex = k.Term(), k.CommitIndex()
 		if s.Leader == "" {
 			s.Problems = append(s.Problems, "no leader is known: writes wait, and windows end without new ones being opened")
 		}

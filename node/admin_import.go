@@ -32,7 +32,7 @@ func (a *adminServer) export(w http.ResponseWriter, r *http.Request) {
 			return err
 		}
 		defer done()
-		if err := a.replica.upToDate(r.Context()); err != nil {
+		if err := a.replica.UpToDate(r.Context()); err != nil {
 			return err
 		}
 		m, err := a.fsm.Moment()
@@ -79,7 +79,7 @@ func (a *adminServer) importLines(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), adminChangeTimeout)
 	defer cancel()
 	if dry {
-		err = a.replica.upToDate(ctx)
+		err = a.replica.UpToDate(ctx)
 	}
 	var report authapi.ImportReport
 	if err == nil {

@@ -13,6 +13,7 @@ import (
 
 	"sluice/authapi/web"
 	"sluice/node/config"
+	"sluice/node/consensus"
 	"sluice/node/gossip"
 	"sluice/node/logging"
 	"sluice/node/peer"
@@ -157,9 +158,9 @@ func (a *adminServer) changeKeyring(r *http.Request, event state.AuditEvent, id 
 	if id == "" {
 		return out, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "key is required: a fingerprint, as GET /v1/cluster/keyring has it")
 	}
-	proposing, cancel := context.WithTimeout(ctx, proposeTimeout)
+	proposing, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 	defer cancel()
-	if err := a.replica.freshness.catchUp(proposing); err != nil {
+	if err := a.replica.Freshness().CatchUp(proposing); err != nil {
 		return out, err
 	}
 	ring, err := a.keyring.Stored()
@@ -179,7 +180,7 @@ func (a *adminServer) changeKeyring(r *http.Request, event state.AuditEvent, id 
 	by := operatorOf(r)
 	event.SubjectType, event.SubjectID, event.ActorID, event.IP, event.UserAgent = "gossip_key", id, by.Name, by.Address, logging.Clip(strings.ToValidUTF8(by.UserAgent, "?"), 200)
 	event.Detail = []state.Pair{{Name: "version", Value: strconv.FormatUint(ring.Version, 10)}, {Name: "asked", Value: a.self}}
-	result, err := a.replica.propose(proposing, newRequestID(), state.PutGossipKeyring{Keyring: ring, Audit: []state.AuditEvent{event}})
+	result, err := a.replica.Propose(proposing, consensus.NewRequestID(), state.PutGossipKeyring{Keyring: ring, Audit: []state.AuditEvent{event}})
 	switch {
 	case err != nil:
 		return out, err

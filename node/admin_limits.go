@@ -16,6 +16,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/limiter"
+	"sluice/node/consensus"
 	"sluice/node/logging"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
@@ -458,7 +459,7 @@ func (a *adminServer) resetBuckets(ctx context.Context, q LimitsQuery) (LimitsRe
 	if len(s.Buckets) == 0 {
 		return LimitsReset{}, web.NewAdminProblem(http.StatusNotFound, "not_found", "no policy counts this subject alone")
 	}
-	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 	defer cancel()
 	if err := a.api.ResetLimitsBy(ctx, operatorFrom(ctx), s); err != nil {
 		return LimitsReset{}, resetProblem(err)

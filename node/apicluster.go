@@ -5,6 +5,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/limiter"
+	"sluice/node/consensus"
 	"sluice/node/gossip"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -12,7 +13,7 @@ import (
 
 // apiCluster is the node as authapi sees it.
 type apiCluster struct {
-	replica    *replica
+	replica    *consensus.Replica
 	membership *clusterMembers
 	settings   *settings
 	clusterID  func() string
@@ -27,7 +28,7 @@ func (a *apiCluster) Propose(ctx context.Context, requestID [16]byte, cmd state.
 		c.Secrets.ClusterID = a.clusterID()
 		cmd = c
 	}
-	result, err := a.replica.propose(ctx, requestID, cmd)
+	result, err := a.replica.Propose(ctx, requestID, cmd)
 	if _, ok := cmd.(state.ResetBucket); ok && err == nil {
 		a.settings.tellLimiter() // the next request here is the new generation's already
 	}
@@ -41,15 +42,15 @@ func (a *apiCluster) Propose(ctx context.Context, requestID [16]byte, cmd state.
 }
 
 // CatchUp implements authapi.Cluster.
-func (a *apiCluster) CatchUp(ctx context.Context) error { return a.replica.freshness.catchUp(ctx) }
+func (a *apiCluster) CatchUp(ctx context.Context) error { return a.replica.Freshness().CatchUp(ctx) }
 
 // Fresh implements authapi.Cluster.
-func (a *apiCluster) Fresh() bool { return a.replica.freshness.fresh() }
+func (a *apiCluster) Fresh() bool { return a.replica.Freshness().Fresh() }
 
 // Leader implements authapi.Cluster.
 func (a *apiCluster) Leader() bool {
-	k := a.replica.running()
-	return k != nil && k.leads()
+	k := a.replica.Running()
+	return k != nil && k.Leads()
 }
 
 // Health implements authapi.Cluster.

@@ -14,6 +14,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/node/backup"
+	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/raftfsm"
@@ -28,7 +29,7 @@ type archiveParts struct {
 	Clock      func() time.Time // the cluster's time
 	Data       *datadir.Dir
 	FSM        *raftfsm.FSM
-	Replica    *replica
+	Replica    *consensus.Replica
 	Membership *clusterMembers
 	API        func() *authapi.Server // the API's server, which exists before Raft starts
 	ClusterID  func() string          // returns "" before the node belongs to a cluster
@@ -44,7 +45,7 @@ type archive struct {
 	clock      func() time.Time
 	data       *datadir.Dir
 	fsm        *raftfsm.FSM
-	replica    *replica
+	replica    *consensus.Replica
 	membership *clusterMembers
 	api        func() *authapi.Server
 	clusterID  func() string
@@ -79,7 +80,7 @@ func (a *archive) contents(ctx context.Context) (backup.Summary, error) {
 		return backup.Summary{}, err
 	}
 	defer done()
-	if err := a.replica.upToDate(ctx); err != nil {
+	if err := a.replica.UpToDate(ctx); err != nil {
 		return backup.Summary{}, err
 	}
 	m, err := a.fsm.Moment()

@@ -100,11 +100,11 @@ func (a *archive) restore(ctx context.Context, file *os.File, level uint64, how 
 	within := restoreWithin(info.Size())
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	k := a.replica.running()
-	if k == nil || !k.leads() {
+	k := a.replica.Running()
+	if k == nil || !k.Leads() {
 		return peer.ErrNotLeader
 	}
-	if _, err := k.proposeHere(ctx, a.clock(), state.Horizon{Until: a.clock().Add(within).UnixMilli(), Leader: a.self}); err != nil {
+	if _, err := k.ProposeHere(ctx, a.clock(), state.Horizon{Until: a.clock().Add(within).UnixMilli(), Leader: a.self}); err != nil {
 		return fmt.Errorf("raise horizon: %w", err)
 	}
 	if level > a.fsm.Level() {
@@ -113,7 +113,7 @@ func (a *archive) restore(ctx context.Context, file *os.File, level uint64, how 
 			return err
 		}
 	}
-	return k.replaceState(ctx, func() (*os.File, error) { return a.mergeBackup(file, how) }, dropFile)
+	return k.ReplaceState(ctx, func() (*os.File, error) { return a.mergeBackup(file, how) }, dropFile)
 }
 
 // mergeBackup writes what the nodes are to restore, with the fence up.
@@ -207,7 +207,7 @@ func (a *archive) restoreFrom(ctx context.Context, by authapi.Operator, options 
 	}
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
-	if err := a.replica.upToDate(ctx); err != nil {
+	if err := a.replica.UpToDate(ctx); err != nil {
 		return nil, err
 	}
 	if err := a.mayReplace(options); err != nil {

@@ -166,7 +166,7 @@ func (s *backupSchedule) write(ctx context.Context) error {
 	}
 	defer done()
 	// One that looks new and is not would be found out when it is needed.
-	if err := s.archive.replica.upToDate(ctx); err != nil {
+	if err := s.archive.replica.UpToDate(ctx); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(s.config.Dir, 0o700); err != nil {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sluice/limiter"
+	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/node/gossip"
@@ -30,7 +31,7 @@ type departureParts struct {
 	FSM         *raftfsm.FSM
 	Network     *peer.Network
 	Gossip      *gossip.Gossip
-	Replica     *replica
+	Replica     *consensus.Replica
 	Membership  *clusterMembers
 	Heir        *heir
 	Limiter     func() *limiter.Limiter     // returns nil before the limiter is open
@@ -47,7 +48,7 @@ type departure struct {
 	fsm         *raftfsm.FSM
 	network     *peer.Network
 	gossip      *gossip.Gossip
-	replica     *replica
+	replica     *consensus.Replica
 	membership  *clusterMembers
 	heir        *heir
 	limiter     func() *limiter.Limiter
@@ -145,7 +146,7 @@ func (d *departure) begun() bool { return d.leaving.begun() }
 // startLeaving begins to leave, unless that has begun. The error says why this node may not; then nothing has happened.
 func (d *departure) startLeaving(ctx context.Context, req leaveRequest) error {
 	lim := d.limiter()
-	if d.replica.running() == nil || lim == nil {
+	if d.replica.Running() == nil || lim == nil {
 		return state.ErrUnavailable
 	}
 	if !d.leaving.begin() {
@@ -298,7 +299,7 @@ func (d *departure) bequeathTo(ctx context.Context, lim *limiter.Limiter, heir, 
 		return err
 	}
 	now := d.clock()
-	result, err := d.replica.propose(ctx, newRequestID(), state.Leave{
+	result, err := d.replica.Propose(ctx, consensus.NewRequestID(), state.Leave{
 		Leaver: d.self, Heir: heir, List: q.List[:], Mark: q.MarkMillis, Applied: q.Applied,
 		Audit: []state.AuditEvent{operatorEvent("cluster.node_left", d.self, now, "heir", heir, "asked_by", by)},
 	})
@@ -355,7 +356,7 @@ func (d *departure) sendBequest(ctx context.Context, heir string, q limiter.Bequ
 // handed over its share is of no use.
 func (d *departure) removeSelf(ctx context.Context, req leaveRequest) error {
 	for {
-		if k := d.replica.running(); k != nil && k.leads() {
+		if k := d.replica.Running(); k != nil && k.Leads() {
 			try, cancel := context.WithTimeout(ctx, 5*time.Second)
 			if err := d.membership.handOver(try, "", peer.SpaceLow); err != nil {
 				d.log.Info("leadership not handed over", "error", err)
@@ -363,7 +364,7 @@ func (d *departure) removeSelf(ctx context.Context, req leaveRequest) error {
 			cancel()
 		}
 		err := func() error {
-			ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+			ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 			defer cancel()
 			return d.membership.askRemoval(ctx, removeRequest{NodeID: d.self, Force: req.Force, By: req.By, Left: true})
 		}()

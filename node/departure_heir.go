@@ -93,11 +93,11 @@ func (h *heir) take(leaver string, part bequestPart) (bequestReply, error) {
 }
 
 func (d *departure) serveBequest(_ context.Context, caller string, part bequestPart) (bequestReply, error) {
-	k := d.replica.running()
+	k := d.replica.Running()
 	if k == nil || d.limiter() == nil {
 		return bequestReply{}, state.ErrUnavailable
 	}
-	if err := k.checkMember(caller); err != nil {
+	if err := k.CheckMember(caller); err != nil {
 		return bequestReply{}, err
 	}
 	if d.draining() {

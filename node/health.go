@@ -26,14 +26,14 @@ const (
 // What is Degraded works, but not as it should.
 func (n *Node) Health() []authapi.HealthCheck {
 	list := []authapi.HealthCheck{
-		n.checkCluster(), n.storage.health(), n.checkLeader(), n.checkFresh(), n.checkHorizon(), n.checkRoster(), n.checkLimiter(), n.checkClock(), n.checkGossip(), n.settings.checkSettings(), n.checkConfiguration(),
+		n.checkCluster(), n.storage.Health(), n.checkLeader(), n.checkFresh(), n.checkHorizon(), n.checkRoster(), n.checkLimiter(), n.checkClock(), n.checkGossip(), n.settings.checkSettings(), n.checkConfiguration(),
 	}
 	return list
 }
 
 func (n *Node) checkCluster() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "cluster", Detail: n.clusterID()}
-	if n.replica.running() == nil {
+	if n.replica.Running() == nil {
 		c.Err = errors.New("not formed yet")
 		if w := n.membership.waiting(); w != "" {
 			c.Err = fmt.Errorf("waiting for %s", w)
@@ -52,7 +52,7 @@ func (n *Node) checkLeader() authapi.HealthCheck {
 
 func (n *Node) checkFresh() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "fresh"}
-	age, known := n.replica.freshness.age(time.Now())
+	age, known := n.replica.Freshness().Age(time.Now())
 	if known {
 		c.Detail = age.Round(time.Millisecond).String() + " old"
 	}
@@ -63,7 +63,7 @@ func (n *Node) checkFresh() authapi.HealthCheck {
 	case age > time.Duration(n.cfg.Auth.MaxStaleness):
 		err = fmt.Errorf("state may be older than %s", time.Duration(n.cfg.Auth.MaxStaleness))
 	}
-	if trouble := n.replica.freshness.trouble(); err != nil && trouble != nil {
+	if trouble := n.replica.Freshness().Trouble(); err != nil && trouble != nil {
 		err = fmt.Errorf("%w: %w", err, peer.RootCause(trouble))
 	}
 	if err != nil && known && n.cfg.Auth.OnStale == "serve" {

@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/clustertime"
+	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/gossip"
 	"sluice/node/peer"
@@ -29,7 +30,7 @@ type clusterMembersParts struct {
 	FSM       *raftfsm.FSM
 	Network   *peer.Network
 	Gossip    *gossip.Gossip
-	Replica   *replica
+	Replica   *consensus.Replica
 	API       func() *authapi.Server         // the API's server, which exists before Raft starts
 	ClusterID func() string                  // returns "" before the node belongs to a cluster
 	Hello     func(caller string) peer.Hello // what this node says about itself
@@ -52,7 +53,7 @@ type clusterMembers struct {
 	fsm       *raftfsm.FSM
 	network   *peer.Network
 	gossip    *gossip.Gossip
-	replica   *replica
+	replica   *consensus.Replica
 	api       func() *authapi.Server
 	clusterID func() string
 	hello     func(caller string) peer.Hello
@@ -80,9 +81,9 @@ func newClusterMembers(p clusterMembersParts) *clusterMembers {
 
 // start starts the loops that run beside Raft and gossip until ctx ends: the leader's work, the announcement of this node, the
 // search for lost members, and the watch for this node's removal. leaving reports whether the node leaves of its own accord.
-func (ms *clusterMembers) start(ctx context.Context, k *consensus, leaving func() bool) {
+func (ms *clusterMembers) start(ctx context.Context, k *consensus.Raft, leaving func() bool) {
 	o := &office{
-		self: ms.self, k: k, fsm: ms.fsm, cleaned: &ms.cleaned, barriers: ms.replica.barriers, gossip: ms.gossip, clocks: ms.clocks,
+		self: ms.self, k: k, fsm: ms.fsm, cleaned: &ms.cleaned, barriers: ms.replica.Barriers(), gossip: ms.gossip, clocks: ms.clocks,
 		lease: time.Duration(ms.cfg.Limits.Lease), deadAfter: time.Duration(ms.cfg.Limits.DeadAfter),
 		maxSkew: time.Duration(ms.cfg.Limits.MaxClockSkew), keep: max(minRosterKeep, 2*longestWindow),
 		now: ms.clock, maintain: ms.maintain(k),
@@ -107,8 +108,8 @@ func (ms *clusterMembers) agreedID() string { return ms.former.agreedID() }
 
 // members is the Raft configuration, or the formation before Raft runs.
 func (ms *clusterMembers) members() []datadir.Member {
-	if k := ms.replica.running(); k != nil {
-		if servers, err := k.servers(); err == nil {
+	if k := ms.replica.Running(); k != nil {
+		if servers, err := k.Servers(); err == nil {
 			return servers
 		}
 	}
@@ -141,8 +142,8 @@ func (ms *clusterMembers) refreshBook() {
 		}
 	}
 	ms.network.Book().SetState(nodes)
-	if k := ms.replica.running(); k != nil {
-		if servers, err := k.servers(); err == nil && len(servers) > 0 {
+	if k := ms.replica.Running(); k != nil {
+		if servers, err := k.Servers(); err == nil && len(servers) > 0 {
 			ms.network.Book().SetServers(servers)
 		}
 	}

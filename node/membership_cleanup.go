@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"sluice/node/consensus"
 	"sluice/node/datadir"
 )
 
@@ -50,7 +51,7 @@ func (o *office) cleanUp(ctx context.Context, servers []datadir.Member) {
 	if !ok {
 		return
 	}
-	if err := o.k.removeServer(ctx, target.ID); err != nil {
+	if err := o.k.RemoveServer(ctx, target.ID); err != nil {
 		if ctx.Err() == nil && o.once.Allow("clean up", 10*time.Second) {
 			o.log.Warn("dead node not removed", "dead", target.ID, "error", err)
 		}
@@ -63,8 +64,8 @@ func (o *office) cleanUp(ctx context.Context, servers []datadir.Member) {
 
 // deadFor is how long neither gossip nor Raft has heard of a member, 0 where one of them does. Gossip's own count goes on where
 // the leadership changes; Raft's begins with it.
-func (ms *clusterMembers) deadFor(k *consensus, id string) time.Duration {
-	if _, silent := k.silentSince(id); !silent {
+func (ms *clusterMembers) deadFor(k *consensus.Raft, id string) time.Duration {
+	if _, silent := k.SilentSince(id); !silent {
 		return 0
 	}
 	return ms.gossip.LostFor(id)

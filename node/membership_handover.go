@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/node/peer"
@@ -17,18 +18,18 @@ import (
 
 // handOver makes another voter the leader and waits until this node does not lead, or ctx ends. If to names a node, it is tried once.
 // Otherwise the best one that answers is tried, then the next. Nodes with a storage level above worst are left out. On a follower nothing
-// happens. Errors: errNoSuccessor, state.ErrUnavailable, a *peer.RefusedError if to cannot lead.
+// happens. Errors: consensus.ErrNoSuccessor, state.ErrUnavailable, a *peer.RefusedError if to cannot lead.
 func (ms *clusterMembers) handOver(ctx context.Context, to string, worst peer.SpaceLevel) error {
-	k := ms.replica.running()
+	k := ms.replica.Running()
 	for {
-		if k == nil || !k.leads() {
+		if k == nil || !k.Leads() {
 			return nil
 		}
 		next, err := ms.successor(ctx, k, to, worst)
 		if err != nil {
 			return err
 		}
-		if err = k.transferTo(ctx, next.ID, next.Address); err == nil {
+		if err = k.TransferTo(ctx, next.ID, next.Address); err == nil {
 			return nil
 		}
 		switch busy := errors.Is(err, raft.ErrLeadershipTransferInProgress); {
@@ -45,8 +46,8 @@ func (ms *clusterMembers) handOver(ctx context.Context, to string, worst peer.Sp
 }
 
 // successor chooses the voter to hand over to.
-func (ms *clusterMembers) successor(ctx context.Context, k *consensus, to string, worst peer.SpaceLevel) (datadir.Member, error) {
-	servers, err := k.servers()
+func (ms *clusterMembers) successor(ctx context.Context, k *consensus.Raft, to string, worst peer.SpaceLevel) (datadir.Member, error) {
+	servers, err := k.Servers()
 	if err != nil {
 		return datadir.Member{}, err
 	}
@@ -59,7 +60,7 @@ func (ms *clusterMembers) successor(ctx context.Context, k *consensus, to string
 	if len(others) == 0 && to != "" {
 		return datadir.Member{}, &peer.RefusedError{Reason: ms.nameOf(to) + " does not vote"}
 	}
-	last := k.lastIndex()
+	last := k.LastIndex()
 	var best datadir.Member
 	var bestReply peer.Hello
 	var unfit []string
@@ -73,7 +74,7 @@ func (ms *clusterMembers) successor(ctx context.Context, k *consensus, to string
 			why = fmt.Sprintf("is %d entries behind", last-r.Applied)
 		case r.Storage > worst:
 			why = "has a disk that is nearly full or does not answer"
-		case !k.mayTransferTo(m.ID, r.Applied):
+		case !k.MayTransferTo(m.ID, r.Applied):
 			why = "did not take the leadership over a moment ago"
 		}
 		if why != "" {
@@ -90,9 +91,9 @@ func (ms *clusterMembers) successor(ctx context.Context, k *consensus, to string
 	case to != "":
 		return datadir.Member{}, &peer.RefusedError{Reason: strings.Join(unfit, ", ")}
 	case len(others) == 0:
-		return datadir.Member{}, fmt.Errorf("%w: there is none", errNoSuccessor)
+		return datadir.Member{}, fmt.Errorf("%w: there is none", consensus.ErrNoSuccessor)
 	}
-	return datadir.Member{}, fmt.Errorf("%w: %s", errNoSuccessor, strings.Join(unfit, ", "))
+	return datadir.Member{}, fmt.Errorf("%w: %s", consensus.ErrNoSuccessor, strings.Join(unfit, ", "))
 }
 
 // nameOf is what people call a node: its name, or its id if no name is known.

@@ -10,6 +10,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/config"
+	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
@@ -60,12 +61,12 @@ func (ms *clusterMembers) newFormer(logger *slog.Logger) {
 
 // learn notes what a peer said of itself and of its configuration.
 func (ms *clusterMembers) learn(reply peer.Hello) {
-	if err := ms.twinOf(reply); err != nil && ms.replica.running() == nil {
+	if err := ms.twinOf(reply); err != nil && ms.replica.Running() == nil {
 		ms.fail(err)
 		return
 	}
 	ms.network.Book().Hear(peer.Addr{ID: reply.NodeID, Peer: reply.Peer, Gossip: reply.Gossip})
-	if len(reply.Servers) > 0 && ms.replica.running() == nil {
+	if len(reply.Servers) > 0 && ms.replica.Running() == nil {
 		ms.network.Book().SetServers(reply.Servers)
 	}
 }
@@ -150,7 +151,7 @@ func (ms *clusterMembers) forms() bool {
 
 // finishJoin makes a node that was taken in a voter, once it has caught up, unless it is to listen only. A node that was stopped in
 // between goes on where it was.
-func (ms *clusterMembers) finishJoin(ctx context.Context, k *consensus, found foundCluster) error {
+func (ms *clusterMembers) finishJoin(ctx context.Context, k *consensus.Raft, found foundCluster) error {
 	if found.joining {
 		ms.joiner.setStatus("the log up to entry %d", found.joinIndex)
 		if err := ms.fsm.WaitApplied(ctx, found.joinIndex); err != nil {
@@ -164,7 +165,7 @@ func (ms *clusterMembers) finishJoin(ctx context.Context, k *consensus, found fo
 	if err != nil {
 		return err
 	}
-	servers, err := k.servers()
+	servers, err := k.Servers()
 	if err != nil {
 		return err
 	}
@@ -188,8 +189,8 @@ func (ms *clusterMembers) finishJoin(ctx context.Context, k *consensus, found fo
 
 // serveJoin takes a node in as the leader: one change of the configuration at a time, which Raft sees to.
 func (ms *clusterMembers) serveJoin(ctx context.Context, caller string, req joinRequest) (joinReply, error) {
-	k := ms.replica.running()
-	if k == nil || !k.leads() {
+	k := ms.replica.Running()
+	if k == nil || !k.Leads() {
 		return joinReply{}, peer.ErrNotLeader
 	}
 	if req.Address == "" || len(req.Address) > 255 {
@@ -209,7 +210,7 @@ func (ms *clusterMembers) serveJoin(ctx context.Context, caller string, req join
 	if level := ms.fsm.Level(); levelOf(req.Level) < level {
 		return joinReply{}, &peer.RefusedError{Reason: fmt.Sprintf("the cluster is of level %d, and this version knows levels up to %d: start a newer one", level, levelOf(req.Level))}
 	}
-	servers, err := k.servers()
+	servers, err := k.Servers()
 	if err != nil {
 		return joinReply{}, err
 	}
@@ -224,7 +225,7 @@ func (ms *clusterMembers) serveJoin(ctx context.Context, caller string, req join
 			return joinReply{}, &peer.RefusedError{Reason: fmt.Sprintf("%s is the address of the member %s; if that one is gone for good, remove it first", req.Address, s.ID)}
 		}
 	}
-	index := k.commitIndex()
+	index := k.CommitIndex()
 	switch {
 	case votes:
 	case !req.Voter && known:
@@ -235,26 +236,26 @@ func (ms *clusterMembers) serveJoin(ctx context.Context, caller string, req join
 		if err := ms.nameFree(ctx, servers, req.Name); err != nil {
 			return joinReply{}, err
 		}
-		if index, err = k.addNonvoter(ctx, caller, req.Address); err != nil {
-			return joinReply{}, classify(err)
+		if index, err = k.AddNonvoter(ctx, caller, req.Address); err != nil {
+			return joinReply{}, consensus.Classify(err)
 		}
 		ms.log.Info("node taken in", "joined", caller, "address", req.Address)
 	case !known:
 		return joinReply{}, &peer.RefusedError{Reason: "ask to be taken in first"}
 	case voters >= config.MaxVoters:
 		// It goes on listening: a larger quorum would only make writes slower.
-	case req.Applied+maxLag < k.lastIndex():
-		return joinReply{}, &peer.NotYetError{Reason: fmt.Sprintf("it is %d entries behind", k.lastIndex()-req.Applied)}
+	case req.Applied+maxLag < k.LastIndex():
+		return joinReply{}, &peer.NotYetError{Reason: fmt.Sprintf("it is %d entries behind", k.LastIndex()-req.Applied)}
 	default:
 		if err := ms.stable(caller); err != nil {
 			return joinReply{}, err
 		}
-		if index, err = k.addVoter(ctx, caller, req.Address); err != nil {
-			return joinReply{}, classify(err)
+		if index, err = k.AddVoter(ctx, caller, req.Address); err != nil {
+			return joinReply{}, consensus.Classify(err)
 		}
 		ms.log.Info("node votes", "joined", caller)
 	}
-	if servers, err = k.servers(); err != nil {
+	if servers, err = k.Servers(); err != nil {
 		return joinReply{}, err
 	}
 	reply := joinReply{ClusterID: ms.clusterID(), Servers: servers, Index: index}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/node/consensus"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
@@ -19,7 +20,7 @@ func levelOf(said uint64) uint64 { return max(said, 1) }
 
 // mayCommit lets a command into the log, as the leader, only if every member's version knows it: one that does not would stop at it.
 // The cluster's level is raised for it where all are of that level by now.
-func (ms *clusterMembers) mayCommit(ctx context.Context, k *consensus, envelope []byte) error {
+func (ms *clusterMembers) mayCommit(ctx context.Context, k *consensus.Raft, envelope []byte) error {
 	level := state.LevelOf(state.TypeOf(envelope))
 	if level <= ms.fsm.Level() {
 		return nil
@@ -28,13 +29,13 @@ func (ms *clusterMembers) mayCommit(ctx context.Context, k *consensus, envelope 
 }
 
 // raiseLevel makes the cluster's level at least level. Errors: *peer.RefusedError where a member is of a lower one or does not say.
-func (ms *clusterMembers) raiseLevel(ctx context.Context, k *consensus, level uint64) error {
+func (ms *clusterMembers) raiseLevel(ctx context.Context, k *consensus.Raft, level uint64) error {
 	ms.levels.Lock() // nobody joins meanwhile
 	defer ms.levels.Unlock()
 	if level <= ms.fsm.Level() {
 		return nil
 	}
-	servers, err := k.servers()
+	servers, err := k.Servers()
 	if err != nil {
 		return err
 	}
@@ -54,12 +55,12 @@ func (ms *clusterMembers) raiseLevel(ctx context.Context, k *consensus, level ui
 			errLevel, level, ms.fsm.Level(), strings.Join(behind, "; "))}
 	}
 	envelope, err := state.Encode(state.Envelope{
-		RequestID: newRequestID(), ProposedAt: ms.clock().UnixMilli(), Command: state.RaiseLevel{Level: common},
+		RequestID: consensus.NewRequestID(), ProposedAt: ms.clock().UnixMilli(), Command: state.RaiseLevel{Level: common},
 	})
 	if err != nil {
 		return err
 	}
-	if _, err := k.commit(ctx, envelope); err != nil {
+	if _, err := k.Commit(ctx, envelope); err != nil {
 		return err
 	}
 	ms.log.Info("cluster's level raised: versions that do not know it can no longer be members", "level", common)
@@ -71,7 +72,7 @@ func (ms *clusterMembers) raiseLevel(ctx context.Context, k *consensus, level ui
 const levelPatience = 10 * time.Minute
 
 // maintain returns what the leader does once a second for the API and for the cluster's level.
-func (ms *clusterMembers) maintain(k *consensus) func(context.Context) error {
+func (ms *clusterMembers) maintain(k *consensus.Raft) func(context.Context) error {
 	watch := levelWatch{
 		patience: levelPatience,
 		now:      time.Now,
@@ -85,8 +86,8 @@ func (ms *clusterMembers) maintain(k *consensus) func(context.Context) error {
 }
 
 // commonLevel returns the highest level that every member's version knows, 0 if one does not answer.
-func (ms *clusterMembers) commonLevel(ctx context.Context, k *consensus) uint64 {
-	servers, err := k.servers()
+func (ms *clusterMembers) commonLevel(ctx context.Context, k *consensus.Raft) uint64 {
+	servers, err := k.Servers()
 	if err != nil {
 		return 0
 	}
@@ -136,7 +137,7 @@ func (w *levelWatch) look(ctx context.Context) error {
 func (ms *clusterMembers) raiseLevelAtFormation() {
 	ctx, cancel := context.WithTimeout(ms.ctx, 2*time.Second)
 	defer cancel()
-	if _, err := ms.replica.propose(ctx, newRequestID(), state.RaiseLevel{Level: state.Level}); err != nil {
+	if _, err := ms.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: state.Level}); err != nil {
 		ms.log.Debug("cluster's level not raised yet", "error", err)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/node/logging"
@@ -56,7 +57,7 @@ func finishing(ctx context.Context) (context.Context, context.CancelFunc) {
 func (ms *clusterMembers) record(ctx context.Context, events ...state.AuditEvent) {
 	ctx, cancel := finishing(ctx)
 	defer cancel()
-	if _, err := ms.replica.propose(ctx, newRequestID(), state.AppendAudit{Events: events}); err != nil {
+	if _, err := ms.replica.Propose(ctx, consensus.NewRequestID(), state.AppendAudit{Events: events}); err != nil {
 		ms.log.Error("an operator's act is not in the audit log", "event", events[0].Event, "subject", events[0].SubjectID, "error", err)
 	}
 }
@@ -80,7 +81,7 @@ func (ms *clusterMembers) atLeader(ctx context.Context, fn func(ctx context.Cont
 		var last error
 		for _, target := range targets {
 			err := func() error {
-				ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+				ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 				defer cancel()
 				return fn(ctx, target)
 			}()
@@ -118,11 +119,11 @@ func (ms *clusterMembers) askRemoval(ctx context.Context, req removeRequest) err
 
 // serveRemove takes a node out of the configuration, as the leader.
 func (ms *clusterMembers) serveRemove(ctx context.Context, caller string, req removeRequest) error {
-	k := ms.replica.running()
-	if k == nil || !k.leads() {
+	k := ms.replica.Running()
+	if k == nil || !k.Leads() {
 		return peer.ErrNotLeader
 	}
-	servers, err := k.servers()
+	servers, err := k.Servers()
 	if err != nil {
 		return err
 	}
@@ -130,7 +131,7 @@ func (ms *clusterMembers) serveRemove(ctx context.Context, caller string, req re
 	if at < 0 {
 		return nil // it is gone, perhaps by an earlier try
 	}
-	if err := k.checkMember(caller); err != nil {
+	if err := k.CheckMember(caller); err != nil {
 		return err
 	}
 	if err := ms.mayRemove(ctx, servers, servers[at], req.Force); err != nil || req.Check {
@@ -146,8 +147,8 @@ func (ms *clusterMembers) serveRemove(ctx context.Context, caller string, req re
 	}
 	ctx, cancel := finishing(ctx)
 	defer cancel()
-	if err := k.removeServer(ctx, req.NodeID); err != nil {
-		return classify(err)
+	if err := k.RemoveServer(ctx, req.NodeID); err != nil {
+		return consensus.Classify(err)
 	}
 	ms.log.Info("node removed", "removed", req.NodeID, "asked_by", req.By)
 	how := "without handing over"
@@ -193,22 +194,22 @@ func (ms *clusterMembers) mayRemove(ctx context.Context, servers []datadir.Membe
 
 // serveTransfer hands the office over, as the leader.
 func (ms *clusterMembers) serveTransfer(ctx context.Context, caller string, req transferRequest) error {
-	k := ms.replica.running()
-	if k == nil || !k.leads() {
+	k := ms.replica.Running()
+	if k == nil || !k.Leads() {
 		return peer.ErrNotLeader
 	}
-	if err := k.checkMember(caller); err != nil {
+	if err := k.CheckMember(caller); err != nil {
 		return err
 	}
 	if req.NodeID == ms.self {
 		return nil
 	}
-	if err := ms.handOver(ctx, req.NodeID, peer.SpaceLow); errors.Is(err, errNoSuccessor) {
+	if err := ms.handOver(ctx, req.NodeID, peer.SpaceLow); errors.Is(err, consensus.ErrNoSuccessor) {
 		return &peer.RefusedError{Reason: err.Error()}
 	} else if err != nil {
 		return err
 	}
-	ms.log.Info("leadership handed over", "to", k.leader(), "asked_by", req.By)
+	ms.log.Info("leadership handed over", "to", k.Leader(), "asked_by", req.By)
 	return nil
 }
 
@@ -265,7 +266,7 @@ func (ms *clusterMembers) transferLeader(ctx context.Context, by authapi.Operato
 		}
 		id = target.ID
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*proposeTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*consensus.ProposeTimeout)
 	defer cancel()
 	old := ""
 	err := ms.atLeader(ctx, func(ctx context.Context, leader string) error {

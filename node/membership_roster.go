@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sluice/node/clustertime"
+	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/gossip"
 	"sluice/node/logging"
@@ -31,10 +32,10 @@ const (
 // maintenance. One loop at a time; a barrier comes first, so that it acts on everything its predecessors committed.
 type office struct {
 	self      string
-	k         *consensus
+	k         *consensus.Raft
 	fsm       *raftfsm.FSM
 	cleaned   *atomic.Int64 // counts the dead members that were removed
-	barriers  *barriers
+	barriers  *consensus.Barriers
 	gossip    *gossip.Gossip
 	clocks    *clustertime.Peers
 	lease     time.Duration
@@ -56,8 +57,8 @@ type office struct {
 // run serves one term of office after another until ctx ends.
 func (o *office) run(ctx context.Context) {
 	for {
-		changed := o.k.leaderChanged()
-		if o.k.leads() {
+		changed := o.k.LeaderChanged()
+		if o.k.Leads() {
 			err := o.serve(ctx)
 			if ctx.Err() == nil && err != nil {
 				o.log.Info("leader's work interrupted", "error", err)
@@ -77,7 +78,7 @@ func (o *office) serve(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if err := o.timed(ctx, func(ctx context.Context) error {
-		_, err := o.barriers.commit(ctx, state.Barrier{})
+		_, err := o.barriers.Commit(ctx, state.Barrier{})
 		return err
 	}); err != nil {
 		return fmt.Errorf("first barrier: %w", err)
@@ -93,8 +94,8 @@ func (o *office) serve(ctx context.Context) error {
 	}()
 	interval := min(horizonInterval, o.lease/6)
 	for {
-		events, changed := o.gossip.Changed(), o.k.leaderChanged()
-		if !o.k.leads() {
+		events, changed := o.gossip.Changed(), o.k.LeaderChanged()
+		if !o.k.Leads() {
 			return nil
 		}
 		if err := o.timed(ctx, func(ctx context.Context) error { return o.round(ctx) }); err != nil {
@@ -147,12 +148,12 @@ func (o *office) round(ctx context.Context) error {
 		}
 		return nil
 	}
-	servers, err := o.k.servers()
+	servers, err := o.k.Servers()
 	if err != nil {
 		return err
 	}
 	o.probation.look(time.Now(), servers, func(id string) bool {
-		_, silent := o.k.silentSince(id)
+		_, silent := o.k.SilentSince(id)
 		return !silent
 	})
 	if err := o.keepNodes(ctx, servers); err != nil {
@@ -162,7 +163,7 @@ func (o *office) round(ctx context.Context) error {
 		return err
 	}
 	until := o.now().Add(o.lease).UnixMilli()
-	if _, err := o.barriers.commit(ctx, state.Horizon{Until: until, Leader: o.self}); err != nil {
+	if _, err := o.barriers.Commit(ctx, state.Horizon{Until: until, Leader: o.self}); err != nil {
 		return err
 	}
 	o.cleanUp(ctx, servers)
@@ -171,7 +172,7 @@ func (o *office) round(ctx context.Context) error {
 
 // propose applies one of the leader's own commands.
 func (o *office) propose(ctx context.Context, cmd state.Command) error {
-	result, err := o.k.proposeHere(ctx, o.now(), cmd)
+	result, err := o.k.ProposeHere(ctx, o.now(), cmd)
 	if err != nil {
 		return err
 	}
@@ -251,7 +252,7 @@ func (o *office) wanted(servers []datadir.Member, previous state.Roster) []strin
 				continue
 			}
 		default:
-			if _, lost := o.k.silentSince(m.ID); lost || !o.gossip.IsAlive(m.ID) {
+			if _, lost := o.k.SilentSince(m.ID); lost || !o.gossip.IsAlive(m.ID) {
 				continue
 			}
 		}
@@ -264,7 +265,7 @@ func (o *office) wanted(servers []datadir.Member, previous state.Roster) []strin
 // silence is how long nothing was heard of a node that neither gossip nor Raft hears: since Raft's last contact, as gossip
 // takes some seconds to make up its mind.
 func (o *office) silence(id string) time.Duration {
-	lost, silent := o.k.silentSince(id)
+	lost, silent := o.k.SilentSince(id)
 	if !silent {
 		return 0
 	}

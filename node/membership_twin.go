@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/logging"
 	"sluice/node/peer"
@@ -71,9 +72,9 @@ func askAll(ctx context.Context, client *peer.Client, targets []string) []peer.H
 }
 
 // lostToTwin is the error of a node without a leader whose twin has one: it started while the other could not be reached.
-func (ms *clusterMembers) lostToTwin(ctx context.Context, k *consensus) error {
+func (ms *clusterMembers) lostToTwin(ctx context.Context, k *consensus.Raft) error {
 	reply, err := ms.findTwin(ctx)
-	if err != nil && reply.LeaderID != "" && k.leader() == "" && k.role() != raft.Leader {
+	if err != nil && reply.LeaderID != "" && k.Leader() == "" && k.Role() != raft.Leader {
 		return err
 	}
 	return nil

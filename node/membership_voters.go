@@ -12,6 +12,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/node/config"
+	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
@@ -91,14 +92,14 @@ func votersOf(servers []datadir.Member) (count int) {
 
 // serveVote changes whether a member votes, as the leader.
 func (ms *clusterMembers) serveVote(ctx context.Context, caller string, req voteRequest) error {
-	k := ms.replica.running()
-	if k == nil || !k.leads() {
+	k := ms.replica.Running()
+	if k == nil || !k.Leads() {
 		return peer.ErrNotLeader
 	}
-	if err := k.checkMember(caller); err != nil {
+	if err := k.CheckMember(caller); err != nil {
 		return err
 	}
-	servers, err := k.servers()
+	servers, err := k.Servers()
 	if err != nil {
 		return err
 	}
@@ -132,12 +133,12 @@ func (ms *clusterMembers) serveVote(ctx context.Context, caller string, req vote
 	ctx, cancel := finishing(ctx)
 	defer cancel()
 	if req.Voter {
-		_, err = k.addVoter(ctx, target.ID, target.Address)
+		_, err = k.AddVoter(ctx, target.ID, target.Address)
 	} else {
-		err = k.demoteVoter(ctx, target.ID)
+		err = k.DemoteVoter(ctx, target.ID)
 	}
 	if err != nil {
-		return classify(err)
+		return consensus.Classify(err)
 	}
 	ms.log.Info("vote changed", "member", target.ID, "votes", req.Voter, "asked_by", req.By)
 	ms.record(ctx, event)
@@ -145,12 +146,12 @@ func (ms *clusterMembers) serveVote(ctx context.Context, caller string, req vote
 }
 
 // mayPromote refuses a voter that would be no help.
-func (ms *clusterMembers) mayPromote(ctx context.Context, k *consensus, servers []datadir.Member, target datadir.Member, force bool) error {
+func (ms *clusterMembers) mayPromote(ctx context.Context, k *consensus.Raft, servers []datadir.Member, target datadir.Member, force bool) error {
 	if votersOf(servers) >= config.MaxVoters {
 		return &peer.RefusedError{Reason: fmt.Sprintf("%d nodes vote already, and more would only make writes slower: demote one first", config.MaxVoters)}
 	}
 	hello := ms.askMembers(ctx, []datadir.Member{target})[0]
-	switch last := k.lastIndex(); {
+	switch last := k.LastIndex(); {
 	case hello.err != nil:
 		return &peer.RefusedError{Reason: fmt.Sprintf("it does not answer (%v), and would count for the majority", peer.RootCause(hello.err))}
 	case hello.reply.Applied+maxLag < last:
@@ -194,7 +195,7 @@ func (ms *clusterMembers) changeVote(ctx context.Context, by authapi.Operator, i
 	if err != nil {
 		return ChangedVote{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*proposeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*consensus.ProposeTimeout)
 	defer cancel()
 	req := voteRequest{NodeID: target.ID, Voter: voter, Force: in.Force, By: ms.askedBy(by)}
 	err = ms.atLeader(ctx, func(ctx context.Context, leader string) error {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/node/gossip"
@@ -41,9 +42,9 @@ func (ms *clusterMembers) announce(ctx context.Context) {
 			return
 		}
 		err := func() error {
-			ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+			ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 			defer cancel()
-			_, err := ms.replica.propose(ctx, newRequestID(), state.PutNode{Node: state.NodeInfo{
+			_, err := ms.replica.Propose(ctx, consensus.NewRequestID(), state.PutNode{Node: state.NodeInfo{
 				ID: self.ID, Name: ms.cfg.Name, PeerAddress: self.Peer, GossipAddress: self.Gossip,
 				Version: ms.version, JoinedAt: ms.clock().UnixMilli(),
 			}})
@@ -53,7 +54,7 @@ func (ms *clusterMembers) announce(ctx context.Context) {
 			return
 		}
 		select {
-		case <-time.After(retryMost):
+		case <-time.After(consensus.RetryMost):
 		case <-ctx.Done():
 			return
 		}
@@ -108,15 +109,15 @@ func (ms *clusterMembers) greet(address string) {
 
 // missesSomebody says whether no leader is known, or a member is not heard of.
 func (ms *clusterMembers) missesSomebody() bool {
-	k := ms.replica.running()
-	if k == nil || k.leader() == "" {
+	k := ms.replica.Running()
+	if k == nil || k.Leader() == "" {
 		return true
 	}
 	return slices.ContainsFunc(ms.members(), func(m datadir.Member) bool {
 		if m.ID == ms.self {
 			return false
 		}
-		_, silent := k.silentSince(m.ID)
+		_, silent := k.SilentSince(m.ID)
 		return silent || !ms.gossip.IsAlive(m.ID)
 	})
 }
@@ -153,18 +154,18 @@ const removalLook = 3 * time.Second
 
 // watchRemoval ends the node where the cluster removed it: Raft then shuts itself down, and the process must not live on
 // as if nothing had happened.
-func (ms *clusterMembers) watchRemoval(ctx context.Context, k *consensus, leaving func() bool) {
+func (ms *clusterMembers) watchRemoval(ctx context.Context, k *consensus.Raft, leaving func() bool) {
 	leaderless := time.Now()
 	for {
-		changed := k.leaderChanged()
-		if k.role() == raft.Shutdown {
+		changed := k.LeaderChanged()
+		if k.Role() == raft.Shutdown {
 			if ctx.Err() == nil && !leaving() {
 				ms.fail(ErrRemoved)
 			}
 			return
 		}
 		// Who was removed while it was down is told by nobody.
-		if k.leader() != "" {
+		if k.Leader() != "" {
 			leaderless = time.Now()
 		} else if time.Since(leaderless) > removalLook && !leaving() {
 			if ms.isRemoved(ctx) && ctx.Err() == nil {

@@ -13,6 +13,7 @@ import (
 	"sluice/authapi/grpcapi"
 	"sluice/limiter"
 	"sluice/node/clustertime"
+	"sluice/node/consensus"
 	"sluice/node/gossip"
 	"sluice/node/peer"
 	"sluice/node/secret"
@@ -37,11 +38,11 @@ type metricSources struct {
 	Clocks            *clustertime.Peers
 	Sealer            *Sealer
 	FSM               *raftfsm.FSM
-	Storage           *storage
+	Storage           *consensus.Disks
 	Network           *peer.Network
 	Gossip            *gossip.Gossip
 	Keyring           *gossip.Keyring
-	Replica           *replica
+	Replica           *consensus.Replica
 	Membership        *clusterMembers
 	Rotation          *rotation
 	Limits            *limits
@@ -66,7 +67,7 @@ type scrape struct {
 	*metricSources
 	now    time.Time
 	checks []authapi.HealthCheck
-	raft   *consensus // nil before the cluster is formed
+	raft   *consensus.Raft // nil before the cluster is formed
 	shares state.LimiterState
 	limit  *limiter.Limiter // nil before it is open; then stats and peers are zero
 	stats  limiter.Stats
@@ -77,19 +78,19 @@ type scrape struct {
 	storage   raftfsm.Storage
 	network   peer.Stats
 	gossip    gossip.Stats
-	proposals proposalStats
-	durations raftDurations
-	disks     diskStats
+	proposals consensus.ProposalStats
+	durations consensus.RaftDurations
+	disks     consensus.DiskStats
 	backups   archiveStats
 	traces    tracing.Stats // zero if nothing is traced
 }
 
 func (src *metricSources) scrape() *scrape {
 	s := &scrape{
-		metricSources: src, now: src.Clock(), checks: src.Health(), raft: src.Replica.running(), shares: src.FSM.Limiter(), limit: src.Limits.current(),
+		metricSources: src, now: src.Clock(), checks: src.Health(), raft: src.Replica.Running(), shares: src.FSM.Limiter(), limit: src.Limits.current(),
 		cache: src.API.CredentialCache(), passwords: src.API.Passwords(), storage: src.FSM.Storage(),
-		network: src.Network.Stats(), gossip: src.Gossip.Stats(), proposals: src.Replica.stats(), durations: src.Replica.durations(),
-		disks: src.Storage.stats(), backups: src.Archive.stats(),
+		network: src.Network.Stats(), gossip: src.Gossip.Stats(), proposals: src.Replica.Stats(), durations: src.Replica.Durations(),
+		disks: src.Storage.Stats(), backups: src.Archive.stats(),
 	}
 	if src.Tracing != nil {
 		s.traces = src.Tracing.Stats()
@@ -162,7 +163,7 @@ func one(read func(*scrape) float64) func(*scrape, *samples) {
 }
 
 // ofRaft reads one that is 0 before the cluster is formed.
-func ofRaft(read func(*consensus) float64) func(*scrape, *samples) {
+func ofRaft(read func(*consensus.Raft) float64) func(*scrape, *samples) {
 	return func(s *scrape, out *samples) {
 		if s.raft == nil {
 			out.add("", "", 0)

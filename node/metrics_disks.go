@@ -1,9 +1,13 @@
 package node
 
-import "fmt"
+import (
+	"fmt"
+
+	"sluice/node/consensus"
+)
 
 // ofVolumes reads what is told by volume.
-func ofVolumes(read func(v VolumeStats, add func(labels string, value float64))) func(*scrape, *samples) {
+func ofVolumes(read func(v consensus.VolumeStats, add func(labels string, value float64))) func(*scrape, *samples) {
 	return func(s *scrape, out *samples) {
 		for _, v := range s.disks.Volumes {
 			read(v, func(labels string, value float64) { out.add("", fmt.Sprintf("volume=%q", v.Name)+labels, value) })
@@ -12,17 +16,17 @@ func ofVolumes(read func(v VolumeStats, add func(labels string, value float64)))
 }
 
 var diskMetrics = []metric{
-	{"sluice_storage_free_bytes", kindGauge, "Free space on the volume of the Raft log, the state, or the limiter's records, as of the last look.", ofVolumes(func(v VolumeStats, add func(string, float64)) {
+	{"sluice_storage_free_bytes", kindGauge, "Free space on the volume of the Raft log, the state, or the limiter's records, as of the last look.", ofVolumes(func(v consensus.VolumeStats, add func(string, float64)) {
 		add("", float64(v.Space.Free))
 	})},
-	{"sluice_storage_size_bytes", kindGauge, "Size of that volume.", ofVolumes(func(v VolumeStats, add func(string, float64)) {
+	{"sluice_storage_size_bytes", kindGauge, "Size of that volume.", ofVolumes(func(v consensus.VolumeStats, add func(string, float64)) {
 		add("", float64(v.Space.Size))
 	})},
-	{"sluice_storage_mark_bytes", kindGauge, "Free space below which it is low, and critical.", ofVolumes(func(v VolumeStats, add func(string, float64)) {
+	{"sluice_storage_mark_bytes", kindGauge, "Free space below which it is low, and critical.", ofVolumes(func(v consensus.VolumeStats, add func(string, float64)) {
 		add(`,mark="low"`, float64(v.Low))
 		add(`,mark="critical"`, float64(v.Critical))
 	})},
-	{"sluice_storage_level", kindGauge, "0 for enough space, 1 for low: the node does not lead where another can, 2 for critical: it takes no entries.", ofVolumes(func(v VolumeStats, add func(string, float64)) {
+	{"sluice_storage_level", kindGauge, "0 for enough space, 1 for low: the node does not lead where another can, 2 for critical: it takes no entries.", ofVolumes(func(v consensus.VolumeStats, add func(string, float64)) {
 		add("", float64(v.Level))
 	})},
 	{"sluice_storage_failed", kindGauge, "Whether the log or the state could not be written: the node stands back until it is started again.", one(func(s *scrape) float64 {

@@ -7,16 +7,17 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/authapi/histogram"
+	"sluice/node/consensus"
 )
 
 // ofTimes reads a histogram of Raft's, empty before the cluster is formed.
-func ofTimes(read func(raftDurations) histogram.Reading) func(*scrape, *samples) {
+func ofTimes(read func(consensus.RaftDurations) histogram.Reading) func(*scrape, *samples) {
 	return func(s *scrape, out *samples) { out.histogram("", read(s.durations)) }
 }
 
 var storageMetrics = []metric{
-	{"sluice_raft_voters", kindGauge, "Members of the cluster that have a vote.", ofRaft(func(k *consensus) float64 {
-		servers, err := k.servers()
+	{"sluice_raft_voters", kindGauge, "Members of the cluster that have a vote.", ofRaft(func(k *consensus.Raft) float64 {
+		servers, err := k.Servers()
 		if err != nil {
 			return 0
 		}
@@ -29,10 +30,10 @@ var storageMetrics = []metric{
 		return float64(n)
 	})},
 	{"sluice_raft_peer_silent_seconds", kindGauge, "On the leader: since when another member does not answer its heartbeats; 0 where it does.", func(s *scrape, out *samples) {
-		if s.raft == nil || !s.raft.leads() {
+		if s.raft == nil || !s.raft.Leads() {
 			return
 		}
-		servers, err := s.raft.servers()
+		servers, err := s.raft.Servers()
 		if err != nil {
 			return
 		}
@@ -41,25 +42,25 @@ var storageMetrics = []metric{
 				continue
 			}
 			silent := 0.0
-			if at, ok := s.raft.silentSince(m.ID); ok {
+			if at, ok := s.raft.SilentSince(m.ID); ok {
 				silent = time.Since(at).Seconds()
 			}
 			out.add("", fmt.Sprintf("peer=%q", m.ID), silent)
 		}
 	}},
-	{"sluice_raft_log_append_duration_seconds", kindHistogram, "How long writes of entries to this node's log took, each with its fsync.", ofTimes(func(t raftDurations) histogram.Reading { return t.Appends })},
-	{"sluice_raft_apply_duration_seconds", kindHistogram, "How long the state took to apply entries, by batch.", ofTimes(func(t raftDurations) histogram.Reading { return t.Applies })},
-	{"sluice_raft_snapshot_duration_seconds", kindHistogram, "How long snapshots took to be written.", ofTimes(func(t raftDurations) histogram.Reading { return t.Snapshots })},
-	{"sluice_raft_restore_duration_seconds", kindHistogram, "How long the state took to be replaced by a snapshot.", ofTimes(func(t raftDurations) histogram.Reading { return t.Restores })},
-	{"sluice_raft_snapshot_index", kindGauge, "Index of the last entry that the newest snapshot holds; 0 for none.", ofRaft(func(k *consensus) float64 {
-		return float64(k.snapshotIndex())
+	{"sluice_raft_log_append_duration_seconds", kindHistogram, "How long writes of entries to this node's log took, each with its fsync.", ofTimes(func(t consensus.RaftDurations) histogram.Reading { return t.Appends })},
+	{"sluice_raft_apply_duration_seconds", kindHistogram, "How long the state took to apply entries, by batch.", ofTimes(func(t consensus.RaftDurations) histogram.Reading { return t.Applies })},
+	{"sluice_raft_snapshot_duration_seconds", kindHistogram, "How long snapshots took to be written.", ofTimes(func(t consensus.RaftDurations) histogram.Reading { return t.Snapshots })},
+	{"sluice_raft_restore_duration_seconds", kindHistogram, "How long the state took to be replaced by a snapshot.", ofTimes(func(t consensus.RaftDurations) histogram.Reading { return t.Restores })},
+	{"sluice_raft_snapshot_index", kindGauge, "Index of the last entry that the newest snapshot holds; 0 for none.", ofRaft(func(k *consensus.Raft) float64 {
+		return float64(k.SnapshotIndex())
 	})},
-	{"sluice_raft_log_bytes", kindGauge, "Size of the file of this node's log.", ofRaft(func(k *consensus) float64 {
-		size, _ := k.logSize()
+	{"sluice_raft_log_bytes", kindGauge, "Size of the file of this node's log.", ofRaft(func(k *consensus.Raft) float64 {
+		size, _ := k.LogSize()
 		return float64(size)
 	})},
-	{"sluice_raft_log_free_bytes", kindGauge, "Of these, what is free for new entries.", ofRaft(func(k *consensus) float64 {
-		_, free := k.logSize()
+	{"sluice_raft_log_free_bytes", kindGauge, "Of these, what is free for new entries.", ofRaft(func(k *consensus.Raft) float64 {
+		_, free := k.LogSize()
 		return float64(free)
 	})},
 	{"sluice_storage_lsm_bytes", kindGauge, "Size of the state's tables on disk, as Badger sees it once a minute.", one(func(s *scrape) float64 { return float64(s.storage.LSMBytes) })},
@@ -78,7 +79,7 @@ var storageMetrics = []metric{
 	{"sluice_proposals_max", kindGauge, "How many may be; more are refused.", one(func(s *scrape) float64 { return float64(s.proposals.Own.Max) })},
 	{"sluice_raft_state", kindGauge, "What this node is to Raft: 1 for the one that it is.", func(s *scrape, out *samples) {
 		for _, state := range []raft.RaftState{raft.Follower, raft.Candidate, raft.Leader, raft.Shutdown} {
-			is := s.raft != nil && s.raft.role() == state
+			is := s.raft != nil && s.raft.Role() == state
 			out.add("", fmt.Sprintf("state=%q", stateNames[state]), flag(is))
 		}
 	}},

@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/limiter"
+	"sluice/node/consensus"
 )
 
 var metrics = []metric{
@@ -28,28 +29,28 @@ var metrics = []metric{
 		}
 	}},
 
-	{"sluice_raft_is_leader", kindGauge, "Whether this node leads.", ofRaft(func(k *consensus) float64 { return flag(k.leads()) })},
-	{"sluice_raft_has_leader", kindGauge, "Whether this node knows a leader.", ofRaft(func(k *consensus) float64 { return flag(k.leader() != "") })},
-	{"sluice_raft_leader_changes_total", kindCounter, "Changes of the leader that this node saw.", ofRaft(func(k *consensus) float64 { return float64(k.leaderChanges()) })},
-	{"sluice_raft_term", kindGauge, "The present term.", ofRaft(func(k *consensus) float64 { return float64(k.term()) })},
-	{"sluice_raft_commit_index", kindGauge, "Index of the last entry known to be committed.", ofRaft(func(k *consensus) float64 { return float64(k.commitIndex()) })},
-	{"sluice_raft_last_index", kindGauge, "Index of the last entry in this node's log.", ofRaft(func(k *consensus) float64 { return float64(k.lastIndex()) })},
+	{"sluice_raft_is_leader", kindGauge, "Whether this node leads.", ofRaft(func(k *consensus.Raft) float64 { return flag(k.Leads()) })},
+	{"sluice_raft_has_leader", kindGauge, "Whether this node knows a leader.", ofRaft(func(k *consensus.Raft) float64 { return flag(k.Leader() != "") })},
+	{"sluice_raft_leader_changes_total", kindCounter, "Changes of the leader that this node saw.", ofRaft(func(k *consensus.Raft) float64 { return float64(k.LeaderChanges()) })},
+	{"sluice_raft_term", kindGauge, "The present term.", ofRaft(func(k *consensus.Raft) float64 { return float64(k.Term()) })},
+	{"sluice_raft_commit_index", kindGauge, "Index of the last entry known to be committed.", ofRaft(func(k *consensus.Raft) float64 { return float64(k.CommitIndex()) })},
+	{"sluice_raft_last_index", kindGauge, "Index of the last entry in this node's log.", ofRaft(func(k *consensus.Raft) float64 { return float64(k.LastIndex()) })},
 	{"sluice_raft_applied_index", kindGauge, "Index of the last entry applied here.", one(func(s *scrape) float64 { return float64(s.FSM.AppliedIndex()) })},
-	{"sluice_raft_last_contact_seconds", kindGauge, "Since when the leader was last heard; 0 on the leader.", ofRaft(func(k *consensus) float64 {
-		if k.role() == raft.Leader || k.lastContact().IsZero() {
+	{"sluice_raft_last_contact_seconds", kindGauge, "Since when the leader was last heard; 0 on the leader.", ofRaft(func(k *consensus.Raft) float64 {
+		if k.Role() == raft.Leader || k.LastContact().IsZero() {
 			return 0
 		}
-		return time.Since(k.lastContact()).Seconds()
+		return time.Since(k.LastContact()).Seconds()
 	})},
-	{"sluice_raft_servers", kindGauge, "Members of the cluster.", ofRaft(func(k *consensus) float64 {
-		servers, err := k.servers()
+	{"sluice_raft_servers", kindGauge, "Members of the cluster.", ofRaft(func(k *consensus.Raft) float64 {
+		servers, err := k.Servers()
 		if err != nil {
 			return 0
 		}
 		return float64(len(servers))
 	})},
 	{"sluice_state_age_seconds", kindGauge, "How old this node's state may be; -1 if that was never confirmed.", one(func(s *scrape) float64 {
-		age, ok := s.Replica.freshness.age(time.Now())
+		age, ok := s.Replica.Freshness().Age(time.Now())
 		if !ok {
 			return -1
 		}

@@ -20,6 +20,7 @@ import (
 
 	"sluice/authapi/web"
 	"sluice/node/config"
+	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/peer"
 	"sluice/node/secret"
@@ -225,3 +226,19 @@ func NewPeerAuthority(cluster string, life time.Duration, now time.Time) (PeerPa
 func NewPeerCertificate(authority PeerPair, id PeerIdentity, life time.Duration, now time.Time) (PeerPair, error) {
 	return peer.NewCertificate(authority, id, life, now)
 }
+
+// Types of package [consensus].
+type (
+	// DiskSpace is what a file system says of itself.
+	DiskSpace = consensus.DiskSpace
+	// LogStore is what Raft keeps its log and its vote in.
+	LogStore = consensus.LogStore
+)
+
+// Errors of package [consensus].
+var (
+	// ErrLogLost: the data directory says that this node has joined a cluster, and its log is gone.
+	ErrLogLost = consensus.ErrLogLost
+	// ErrNoSpace: there is less space on the data directory's disk than storage.critical_free_bytes and _percent say.
+	ErrNoSpace = consensus.ErrNoSpace
+)

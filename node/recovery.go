@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/logging"
 	"sluice/node/peer"
@@ -197,11 +198,11 @@ func openRecovered(cfg Config, now time.Time, log *slog.Logger) (_ *recoveredSto
 	if _, err := os.Stat(filepath.Join(dir, "log.db")); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrLogLost, err)
 	}
-	if s.log, err = openLogStore(dir, log, fatal, nil); err != nil {
+	if s.log, err = consensus.OpenLogStore(dir, log, fatal, nil); err != nil {
 		return nil, err
 	}
 	hlog := logging.NewHCLog(log, "raft")
-	if s.snaps, err = raft.NewFileSnapshotStoreWithLogger(dir, snapshotsKept, hlog); err != nil {
+	if s.snaps, err = raft.NewFileSnapshotStoreWithLogger(dir, consensus.SnapshotsKept, hlog); err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
 	if begun, err := s.data.ReadRecovery(new(datadir.RecoveryPlan)); err != nil {
@@ -244,7 +245,7 @@ func (s *recoveredStores) close() error {
 
 // describe reads who the members are and how far the log goes.
 func (s *recoveredStores) describe(r *Recovery) error {
-	last, snapshot, err := storedState(s.log, s.snaps)
+	last, snapshot, err := consensus.StoredState(s.log, s.snaps)
 	if err != nil {
 		return err
 	}
@@ -338,7 +339,7 @@ func (s *recoveredStores) rewrite(plan datadir.RecoveryPlan, now time.Time, r *R
 	if u, err := user.Current(); err == nil {
 		event.ActorID = u.Username
 	}
-	envelope, err := state.Encode(state.Envelope{RequestID: newRequestID(), ProposedAt: now.UnixMilli(), Command: state.RecoverCluster{
+	envelope, err := state.Encode(state.Envelope{RequestID: consensus.NewRequestID(), ProposedAt: now.UnixMilli(), Command: state.RecoverCluster{
 		Previous: plan.Previous, ClusterID: plan.ClusterID, Node: s.data.NodeID, Lost: plan.Lost, Until: plan.Until,
 		Committed: plan.Committed, Since: plan.Since, Audit: []state.AuditEvent{event},
 	}})

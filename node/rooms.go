@@ -47,7 +47,7 @@ func (n *Node) publicAPI() *authapi.Server { return n.api }
 func (n *Node) peerCalls() *peer.Server {
 	s := n.network.NewServer(n.replica.LeaderID, n.tracer())
 	s.HandleHello(n.hello)
-	n.replica.register(s)
+	n.replica.Register(s)
 	n.keyring.Register(s)
 	n.membership.register(s)
 	n.departure.register(s)
@@ -104,10 +104,10 @@ const gossipCatchUp = 2 * time.Second
 func (n *Node) startGossip(ctx context.Context, clusterID string, joining bool) error {
 	if joining || n.fsm.GossipKeyring().Version > 0 {
 		ctx, cancel := context.WithTimeout(ctx, gossipCatchUp)
-		_ = n.replica.freshness.catchUp(ctx) // without it the log brings the keyring later
+		_ = n.replica.Freshness().CatchUp(ctx) // without it the log brings the keyring later
 		cancel()
 	}
-	if err := n.replica.onFreshState(ctx, n.keyring.Check); err != nil {
+	if err := n.replica.OnFreshState(ctx, n.keyring.Check); err != nil {
 		return err
 	}
 	return n.keyring.Start(clusterID, n.membership.gossipMembers, n.network.Book().IsServer)
@@ -121,10 +121,10 @@ func (n *Node) hello(caller string) peer.Hello {
 		Peer: n.network.Self().Peer, Gossip: n.gossip.Address(), Members: membersHash(n.cfg.InitialMembers, n.cfg.InitialCount),
 		Agreed: n.membership.agreedID(), Formed: n.clusterID(), LeaderID: n.replica.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.Own().UnixNano(),
 		Problems: n.problems(), Settings: n.settings.SettingsVersion(), Level: state.Level, Sealing: n.rotation.sealing(),
-		Storage: n.storage.fitness(), Process: n.process, Caller: known, Room: n.storage.largestSnapshot(),
+		Storage: n.storage.Fitness(), Process: n.process, Caller: known, Room: n.storage.LargestSnapshot(),
 	}
-	if k := n.replica.running(); k != nil {
-		if servers, err := k.servers(); err == nil {
+	if k := n.replica.Running(); k != nil {
+		if servers, err := k.Servers(); err == nil {
 			reply.Servers = servers
 		}
 	}

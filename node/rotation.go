@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/peer"
 	"sluice/node/secret"
@@ -23,7 +24,7 @@ import (
 type rotationParts struct {
 	Log        *slog.Logger
 	Sealer     *Sealer
-	Replica    *replica
+	Replica    *consensus.Replica
 	Membership *clusterMembers
 	API        func() *authapi.Server // the API's server, which exists before Raft starts
 	Context    context.Context        // ends with the node
@@ -33,7 +34,7 @@ type rotationParts struct {
 type rotation struct {
 	log        *slog.Logger
 	sealer     *Sealer
-	replica    *replica
+	replica    *consensus.Replica
 	membership *clusterMembers
 	api        func() *authapi.Server
 	ctx        context.Context
@@ -89,7 +90,7 @@ type RotatedSecrets struct {
 func (ks *rotation) sealing() *peer.Sealing {
 	ring := ks.sealer.Ring()
 	out := &peer.Sealing{Keys: ring.Fingerprints(), InUse: ring.InUse().Fingerprint()}
-	if k := ks.replica.running(); k == nil || !k.leads() {
+	if k := ks.replica.Running(); k == nil || !k.Leads() {
 		return out
 	}
 	if r, ok := ks.api().Resealing(); ok {
@@ -207,7 +208,7 @@ func (ks *rotation) secretsOf(members []datadir.Member, hellos []memberHello) Se
 func (ks *rotation) rotateSecrets(ctx context.Context, by authapi.Operator, force bool) (RotatedSecrets, error) {
 	ks.secretsKeys.Lock()
 	defer ks.secretsKeys.Unlock()
-	if err := ks.replica.upToDate(ctx); err != nil {
+	if err := ks.replica.UpToDate(ctx); err != nil {
 		return RotatedSecrets{}, err
 	}
 	ks.takeUpSecretsKey()

@@ -12,6 +12,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/consensus"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
@@ -21,7 +22,7 @@ type settingsEditorParts struct {
 	Self       string // this node's id
 	Log        *slog.Logger
 	Network    *peer.Network
-	Replica    *replica
+	Replica    *consensus.Replica
 	Membership *clusterMembers
 	Settings   *settings
 	API        func() *authapi.Server // the API's server, which exists before Raft starts
@@ -32,7 +33,7 @@ type settingsEditor struct {
 	self       string
 	log        *slog.Logger
 	network    *peer.Network
-	replica    *replica
+	replica    *consensus.Replica
 	membership *clusterMembers
 	settings   *settings
 	api        func() *authapi.Server
@@ -53,7 +54,7 @@ const settingsReadBound = 500 * time.Millisecond
 func (e *settingsEditor) catchUpToSettings(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, settingsReadBound)
 	defer cancel()
-	if err := e.replica.freshness.catchUp(ctx); err != nil {
+	if err := e.replica.Freshness().CatchUp(ctx); err != nil {
 		e.log.Debug("settings read without catching up", "component", "settings", "error", err)
 	}
 	e.settings.takeUpSettings()
@@ -62,9 +63,9 @@ func (e *settingsEditor) catchUpToSettings(ctx context.Context) {
 // proposeSettings makes text the settings of the cluster, where expected is still the newest version, and returns once this node goes
 // by them. restores is the version that a rollback brings back, nil for none.
 func (e *settingsEditor) proposeSettings(ctx context.Context, by authapi.Operator, source, text string, expected uint64, restores *uint64) (SettingsApplied, error) {
-	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 	defer cancel()
-	if err := e.replica.freshness.catchUp(ctx); err != nil {
+	if err := e.replica.Freshness().CatchUp(ctx); err != nil {
 		return SettingsApplied{}, err
 	}
 	e.settings.takeUpSettings()

@@ -17,6 +17,7 @@ import (
 	"sluice/authapi/grpcapi"
 	"sluice/authapi/hashworker"
 	"sluice/node/clustertime"
+	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/gossip"
 	"sluice/node/logging"
@@ -64,11 +65,11 @@ type Node struct {
 	data       *datadir.Dir
 	network    *peer.Network
 	heir       *heir
-	storage    *storage
+	storage    *consensus.Disks
 	fsm        *raftfsm.FSM
 	tracing    *tracing.Tracing // nil where nothing is traced
 	settings   *settings
-	replica    *replica
+	replica    *consensus.Replica
 	gossip     *gossip.Gossip
 	keyring    *gossip.Keyring
 	membership *clusterMembers
@@ -116,7 +117,7 @@ var errClosed = errors.New("node closed")
 //
 // ctx bounds Open itself only. On an error everything is released.
 func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) {
-	o := options{version: "dev", clock: time.Now, space: diskSpace, resolver: net.DefaultResolver}
+	o := options{version: "dev", clock: time.Now, space: consensus.ReadDiskSpace, resolver: net.DefaultResolver}
 	for _, opt := range opts {
 		opt(&o)
 	}
@@ -126,7 +127,7 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 	}
 	n := &Node{cfg: cfg, opts: o, log: o.logger, clocks: clustertime.NewPeers(o.clock), limits: newLimits(o.clock), ready: make(chan struct{})}
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
-	process := newRequestID()
+	process := consensus.NewRequestID()
 	n.process = process[:]
 	n.time = clustertime.New(o.clock, n.clocks, max(time.Duration(cfg.Limits.MaxClockSkew), time.Millisecond))
 	n.opts.clock = n.time.Now
@@ -150,16 +151,16 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 	if err := n.openStores(); err != nil {
 		return nil, err
 	}
-	n.wg.Go(func() { n.storage.watchSpace(n.ctx) })
+	n.wg.Go(func() { n.storage.WatchSpace(n.ctx) })
 	n.clocks.SetLog(n.fsm.Time)
 	n.wg.Go(func() { n.time.Run(n.ctx) })
-	n.replica = newReplica(replicaParts{
+	n.replica = consensus.New(consensus.Parts{
 		Self: n.data.NodeID, MaxStaleness: time.Duration(n.cfg.Auth.MaxStaleness), Log: n.log, Time: n.time, FSM: n.fsm,
-		Storage: n.storage, Network: n.network, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,
+		Disks: n.storage, Network: n.network, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,
 		Abdicate: func(ctx context.Context) error { return n.membership.handOver(ctx, "", peer.SpaceEnough) },
 	})
-	n.wg.Go(func() { n.replica.watchOffice(n.ctx) })
-	n.wg.Go(func() { n.replica.collectValueLog(n.ctx) })
+	n.wg.Go(func() { n.replica.WatchOffice(n.ctx) })
+	n.wg.Go(func() { n.replica.CollectValueLog(n.ctx) })
 	if err := ctx.Err(); err != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -223,11 +224,11 @@ func (n *Node) openStores() error {
 			return err
 		}
 	}
-	n.storage = newStorage(n.cfg.Storage, n.opts.space, paths[0], paths[1], paths[2], n.log.With("component", "storage"))
-	if err := n.storage.enough(); err != nil {
+	n.storage = consensus.NewDisks(n.cfg.Storage, n.opts.space, paths[0], paths[1], paths[2], n.log.With("component", "storage"))
+	if err := n.storage.Enough(); err != nil {
 		return err
 	}
-	c := raftfsm.Config{Dir: paths[1], Logger: n.log.With("component", "state"), Fatal: n.opts.fatal, Room: n.storage.applyRoom}
+	c := raftfsm.Config{Dir: paths[1], Logger: n.log.With("component", "state"), Fatal: n.opts.fatal, Room: n.storage.ApplyRoom}
 	m, err := n.data.Membership()
 	if err != nil {
 		return err
@@ -317,7 +318,7 @@ func (n *Node) form(ctx context.Context) error {
 	if err := n.membership.prepare(ctx, found); err != nil {
 		return err
 	}
-	k, err := n.replica.start(startConfig{
+	k, err := n.replica.Start(consensus.StartConfig{
 		ClusterID: found.clusterID, Dir: dir, Raft: n.cfg.Raft, Bootstrap: found.bootstrap, Member: found.member,
 		May: n.membership.mayCommit, Fatal: n.opts.fatal, Wrap: n.opts.logs,
 	})
@@ -332,8 +333,8 @@ func (n *Node) form(ctx context.Context) error {
 	}
 	n.membership.refreshBook()
 	n.wg.Go(func() { n.followState(ctx) })
-	n.wg.Go(func() { n.replica.barriers.run(ctx) })
-	n.wg.Go(func() { n.replica.freshness.run(ctx) })
+	n.wg.Go(func() { n.replica.Barriers().Run(ctx) })
+	n.wg.Go(func() { n.replica.Freshness().Run(ctx) })
 	if err := n.startGossip(ctx, found.clusterID, found.joining); err != nil {
 		return err
 	}
@@ -380,7 +381,7 @@ func (n *Node) startLimiter(ctx context.Context) error {
 			return fmt.Errorf("read cluster secrets: %w", err)
 		}
 		if secrets != nil {
-			if err := n.replica.onFreshState(ctx, n.api.CheckSecrets); err != nil {
+			if err := n.replica.OnFreshState(ctx, n.api.CheckSecrets); err != nil {
 				return fmt.Errorf("%w; put it into secrets.previous_key_file: `sluice secret status` at another node names it", err)
 			}
 			l, err := n.openLimiter(secrets)

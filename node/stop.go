@@ -111,14 +111,14 @@ func (n *Node) Close() error {
 			add("close admin listener", n.admin.close())
 		}
 		if n.replica != nil {
-			n.replica.freshness.close()
+			n.replica.Freshness().Close()
 		}
 		// Connections go before Raft: its loops must not wait for a peer that does not answer.
 		if n.network != nil {
 			errs = append(errs, n.network.Close())
 		}
 		if n.storage != nil {
-			n.storage.close() // Raft's end waits for the state, which may wait for room
+			n.storage.Close() // Raft's end waits for the state, which may wait for room
 		}
 		n.closeConsensus(add)
 		n.wg.Wait() // form may have started Raft or the limiter meanwhile
@@ -148,8 +148,8 @@ func (n *Node) closeConsensus(add func(string, error)) {
 	if n.replica == nil {
 		return
 	}
-	if k := n.replica.running(); k != nil {
-		add("close raft", k.close())
+	if k := n.replica.Running(); k != nil {
+		add("close raft", k.Close())
 	}
 }
 

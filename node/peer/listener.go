@@ -441,7 +441,7 @@ func (d *dialer) dial(ctx context.Context, target, proto string) (*tls.Conn, err
 type streamLayer struct {
 	*protoListener
 	dialer *dialer
-	// standBack: this node stands back from leading; see consensus.retire.
+	// standBack: this node stands back from leading; see consensus.Raft.retire.
 	standBack *atomic.Bool
 	proto     string // of the cluster
 }

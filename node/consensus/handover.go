@@ -1,4 +1,4 @@
-package node
+package consensus
 
 import (
 	"context"
@@ -57,9 +57,9 @@ func (h *handovers) note(err error, now time.Time) time.Duration {
 	return 0
 }
 
-// transferTo hands the leadership to one voter, which has answered just now. If that fails, the connections to it are cut: Raft goes on
+// TransferTo hands the leadership to one voter, which has answered just now. If that fails, the connections to it are cut: Raft goes on
 // waiting for its answer, and takes no entry before that wait ends.
-func (k *consensus) transferTo(ctx context.Context, id, address string) error {
+func (k *Raft) TransferTo(ctx context.Context, id, address string) error {
 	err := k.await(ctx, k.raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(address)))
 	if err == nil {
 		return nil
@@ -72,14 +72,14 @@ func (k *consensus) transferTo(ctx context.Context, id, address string) error {
 }
 
 // noteHandover ends the node if Raft has refused entries for a hand-over for longer than one can take: only a new start ends that.
-func (k *consensus) noteHandover(err error) {
+func (k *Raft) noteHandover(err error) {
 	if refusing := k.handovers.note(err, time.Now()); refusing > k.handoverMost {
 		k.end(fmt.Errorf("%w: for %s", errHandoverStuck, refusing.Round(time.Second)))
 	}
 }
 
-// mayTransferTo reports whether a node that has applied the given index can be offered the leadership. After a failed attempt it
+// MayTransferTo reports whether a node that has applied the given index can be offered the leadership. After a failed attempt it
 // has to apply a later entry first.
-func (k *consensus) mayTransferTo(id string, applied uint64) bool {
+func (k *Raft) MayTransferTo(id string, applied uint64) bool {
 	return k.handovers.mayRetry(id, applied)
 }

@@ -1,4 +1,4 @@
-package node
+package consensus
 
 import (
 	"context"
@@ -21,12 +21,12 @@ func TestFreshness_CallerJoinsTheNextProbe(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 			return 7, nil
 		}, func(context.Context, uint64) error { return nil }, 5*time.Second)
-		defer f.close()
-		if f.fresh() {
+		defer f.Close()
+		if f.Fresh() {
 			t.Error("fresh before anything was proved")
 		}
 		results := make(chan error, 12)
-		catchUp := func() { results <- f.catchUp(t.Context()) }
+		catchUp := func() { results <- f.CatchUp(t.Context()) }
 		go catchUp()
 		synctest.Wait() // its probe is under way
 		called := time.Now()
@@ -45,11 +45,11 @@ func TestFreshness_CallerJoinsTheNextProbe(t *testing.T) {
 		if at := f.asOf.Load(); at.Before(called) {
 			t.Errorf("fresh as of %s before the callers came", called.Sub(*at))
 		}
-		if !f.fresh() {
+		if !f.Fresh() {
 			t.Error("not fresh after a probe")
 		}
 		time.Sleep(5*time.Second + time.Millisecond)
-		if f.fresh() {
+		if f.Fresh() {
 			t.Error("fresh beyond the greatest age")
 		}
 	})
@@ -66,13 +66,13 @@ func TestFreshness_ProbeTriesAgainAndGivesUp(t *testing.T) {
 			}
 			return 1, nil
 		}, func(context.Context, uint64) error { return nil }, 5*time.Second)
-		defer f.close()
-		if err := f.catchUp(t.Context()); err != nil {
+		defer f.Close()
+		if err := f.CatchUp(t.Context()); err != nil {
 			t.Errorf("after five misses: %v", err)
 		}
 		fail.Store(1 << 40)
 		began := time.Now()
-		err := f.catchUp(t.Context())
+		err := f.CatchUp(t.Context())
 		if !errors.Is(err, state.ErrUnavailable) || time.Since(began) > probeTimeout+time.Second {
 			t.Errorf("without a leader: %v after %s", err, time.Since(began))
 		}
@@ -92,15 +92,15 @@ func TestFreshness_AsOfTheAsking(t *testing.T) {
 			applied = index == 9
 			return nil
 		}, 5*time.Second)
-		defer f.close()
+		defer f.Close()
 		t0 := time.Now()
-		if err := f.catchUp(t.Context()); err != nil || !applied {
+		if err := f.CatchUp(t.Context()); err != nil || !applied {
 			t.Fatalf("%v, applied: %t", err, applied)
 		}
 		if at := f.asOf.Load(); !at.Equal(t0) {
 			t.Errorf("fresh as of %s after the asking, want 0s", at.Sub(t0))
 		}
-		if age, _ := f.age(time.Now()); age != 500*time.Millisecond {
+		if age, _ := f.Age(time.Now()); age != 500*time.Millisecond {
 			t.Errorf("%s old, want 500ms", age)
 		}
 	})
@@ -119,7 +119,7 @@ func TestBarriers_OneEntryForAllWhoWait(t *testing.T) {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			b.run(ctx)
+			b.Run(ctx)
 		}()
 		results := make(chan uint64, 10)
 		for range 10 {
@@ -133,7 +133,7 @@ func TestBarriers_OneEntryForAllWhoWait(t *testing.T) {
 		}
 		synctest.Wait()
 		// The horizon comes while they wait: its entry answers them all, and none of their own is needed.
-		if _, err := b.commit(ctx, state.Horizon{}); err != nil {
+		if _, err := b.Commit(ctx, state.Horizon{}); err != nil {
 			t.Fatal(err)
 		}
 		for range 10 {

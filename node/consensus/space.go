@@ -1,14 +1,14 @@
 //go:build unix
 
-package node
+package consensus
 
 import (
 	"fmt"
 	"syscall"
 )
 
-// diskSpace asks the file system of a path.
-func diskSpace(path string) (DiskSpace, error) {
+// ReadDiskSpace asks the file system of a path.
+func ReadDiskSpace(path string) (DiskSpace, error) {
 	var st syscall.Statfs_t
 	for {
 		err := syscall.Statfs(path, &st)

@@ -1,4 +1,4 @@
-package node
+package consensus
 
 import (
 	"context"
@@ -48,7 +48,7 @@ func TestQueues_Flood(t *testing.T) {
 	cancel()
 	wg.Wait()
 
-	p := newProposer("nod_x", func() *consensus { return nil }, nil, time.Now)
+	p := newProposer("nod_x", func() *Raft { return nil }, nil, time.Now)
 	for range maxProposals {
 		if !p.own.Take() || !p.foreign.Take() {
 			t.Fatal("a place is missing")
@@ -65,8 +65,8 @@ func TestQueues_Flood(t *testing.T) {
 	}
 	count = p.own.Count("proposals")
 	check("proposals", int(count.Length), int(count.Max), count.Rejected, maxProposals)
-	k := new(consensus)
-	p.consensus = func() *consensus { return k }
+	k := new(Raft)
+	p.consensus = func() *Raft { return k }
 	for range flood - maxProposals {
 		if _, err := p.serve(t.Context(), envelope); !errors.Is(err, state.ErrUnavailable) {
 			t.Fatalf("a forwarded proposal beyond the bound: %v", err)

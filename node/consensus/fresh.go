@@ -1,4 +1,4 @@
-package node
+package consensus
 
 import (
 	"context"
@@ -25,11 +25,11 @@ const (
 	askTimeout   = 1200 * time.Millisecond
 )
 
-// freshness knows how old this node's state may be. A state is fresh as of t0 where the leader, asked at t0 or later,
+// Freshness knows how old this node's state may be. A state is fresh as of t0 where the leader, asked at t0 or later,
 // committed an entry that this node has applied: then everything that was acknowledged anywhere before t0 is applied
 // here too. Arrival times of heartbeats prove nothing of the kind, since they can be delivered late. Safe for
 // concurrent use.
-type freshness struct {
+type Freshness struct {
 	// confirm asks the leader, which may wait for patience, for an entry to apply.
 	confirm func(ctx context.Context, patience time.Duration) (index uint64, err error)
 	wait    func(ctx context.Context, index uint64) error
@@ -53,14 +53,14 @@ type flight struct {
 	err  error
 }
 
-func newFreshness(confirm func(context.Context, time.Duration) (uint64, error), wait func(context.Context, uint64) error, max time.Duration) *freshness {
+func newFreshness(confirm func(context.Context, time.Duration) (uint64, error), wait func(context.Context, uint64) error, max time.Duration) *Freshness {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &freshness{confirm: confirm, wait: wait, max: max, ctx: ctx, cancel: cancel}
+	return &Freshness{confirm: confirm, wait: wait, max: max, ctx: ctx, cancel: cancel}
 }
 
-// age is how old the state may be; ok is false where nothing was proved yet. It goes by the monotonic clock and, since
+// Age is how old the state may be; ok is false where nothing was proved yet. It goes by the monotonic clock and, since
 // that one stands still while the machine is suspended, by the wall clock too: the greater counts.
-func (f *freshness) age(now time.Time) (age time.Duration, ok bool) {
+func (f *Freshness) Age(now time.Time) (age time.Duration, ok bool) {
 	at := f.asOf.Load()
 	if at == nil {
 		return 0, false
@@ -68,22 +68,22 @@ func (f *freshness) age(now time.Time) (age time.Duration, ok bool) {
 	return max(now.Sub(*at), now.Round(0).Sub(at.Round(0))), true
 }
 
-// trouble is why the newest try failed, nil where it did not.
-func (f *freshness) trouble() error {
+// Trouble is why the newest try failed, nil where it did not.
+func (f *Freshness) Trouble() error {
 	if err := f.lastErr.Load(); err != nil {
 		return *err
 	}
 	return nil
 }
 
-// fresh reports whether the state is young enough to honour credentials. Wait-free.
-func (f *freshness) fresh() bool {
-	age, ok := f.age(time.Now())
+// Fresh reports whether the state is young enough to honour credentials. Wait-free.
+func (f *Freshness) Fresh() bool {
+	age, ok := f.Age(time.Now())
 	return ok && age <= f.max
 }
 
 // note records that the state is fresh as of t0. Never moves back.
-func (f *freshness) note(t0 time.Time) {
+func (f *Freshness) note(t0 time.Time) {
 	for {
 		old := f.asOf.Load()
 		if old != nil && !t0.After(*old) {
@@ -95,9 +95,9 @@ func (f *freshness) note(t0 time.Time) {
 	}
 }
 
-// catchUp returns once everything that was acknowledged anywhere before the call is applied here. A caller joins the
+// CatchUp returns once everything that was acknowledged anywhere before the call is applied here. A caller joins the
 // next probe, never one that has begun: its t0 would be before the call.
-func (f *freshness) catchUp(ctx context.Context) error {
+func (f *Freshness) CatchUp(ctx context.Context) error {
 	f.mu.Lock()
 	if f.closed {
 		f.mu.Unlock()
@@ -121,7 +121,7 @@ func (f *freshness) catchUp(ctx context.Context) error {
 }
 
 // fly runs probes, one at a time, while somebody waits for one.
-func (f *freshness) fly() {
+func (f *Freshness) fly() {
 	for {
 		f.mu.Lock()
 		now := f.next
@@ -138,7 +138,7 @@ func (f *freshness) fly() {
 }
 
 // probe proves freshness once, trying again while there is no leader and time is left.
-func (f *freshness) probe(ctx context.Context, patience time.Duration) error {
+func (f *Freshness) probe(ctx context.Context, patience time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	wait := retryFirst
@@ -156,7 +156,7 @@ func (f *freshness) probe(ctx context.Context, patience time.Duration) error {
 		timer := time.NewTimer(wait)
 		select {
 		case <-timer.C:
-			wait = min(2*wait, retryMost)
+			wait = min(2*wait, RetryMost)
 		case <-ctx.Done():
 			timer.Stop()
 			return fmt.Errorf("%w: freshness not confirmed: %w", state.ErrUnavailable, err)
@@ -164,14 +164,14 @@ func (f *freshness) probe(ctx context.Context, patience time.Duration) error {
 	}
 }
 
-func (f *freshness) ask(ctx context.Context, patience time.Duration) (uint64, error) {
+func (f *Freshness) ask(ctx context.Context, patience time.Duration) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout+patience)
 	defer cancel()
 	return f.confirm(ctx, patience)
 }
 
-// run probes about once a second until ctx ends.
-func (f *freshness) run(ctx context.Context) {
+// Run probes about once a second until ctx ends.
+func (f *Freshness) Run(ctx context.Context) {
 	for {
 		pause := probePause
 		if f.probe(ctx, probePatience) != nil {
@@ -185,8 +185,8 @@ func (f *freshness) run(ctx context.Context) {
 	}
 }
 
-// close ends the probes and waits for them.
-func (f *freshness) close() {
+// Close ends the probes and waits for them.
+func (f *Freshness) Close() {
 	f.mu.Lock()
 	f.closed = true
 	f.mu.Unlock()
@@ -194,9 +194,9 @@ func (f *freshness) close() {
 	f.wg.Wait()
 }
 
-// barriers commits entries, as the leader, for those who want to know that it leads and what it has committed. One
+// Barriers commits entries, as the leader, for those who want to know that it leads and what it has committed. One
 // entry serves everybody who asked before it was proposed. Safe for concurrent use.
-type barriers struct {
+type Barriers struct {
 	propose func(ctx context.Context, cmd state.Command) (state.Result, error)
 
 	mu       sync.Mutex
@@ -218,12 +218,12 @@ type barrierAnswer struct {
 // maxBarrierWaiters is far above what a cluster's probes need: each node has one catch-up and one timed probe.
 const maxBarrierWaiters = 1024
 
-func newBarriers(propose func(ctx context.Context, cmd state.Command) (state.Result, error)) *barriers {
-	return &barriers{propose: propose, wake: make(chan struct{}, 1)}
+func newBarriers(propose func(ctx context.Context, cmd state.Command) (state.Result, error)) *Barriers {
+	return &Barriers{propose: propose, wake: make(chan struct{}, 1)}
 }
 
 // ask waits for the next entry that is proposed after the call, at most patience for somebody else's.
-func (b *barriers) ask(ctx context.Context, patience time.Duration) (uint64, error) {
+func (b *Barriers) ask(ctx context.Context, patience time.Duration) (uint64, error) {
 	w := &barrierWaiter{by: time.Now().Add(patience), done: make(chan barrierAnswer, 1)}
 	b.mu.Lock()
 	if len(b.waiting) >= maxBarrierWaiters {
@@ -246,7 +246,7 @@ func (b *barriers) ask(ctx context.Context, patience time.Duration) (uint64, err
 }
 
 // take empties the list of those who wait: the entry that is proposed next answers them.
-func (b *barriers) take() []*barrierWaiter {
+func (b *Barriers) take() []*barrierWaiter {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	served := b.waiting
@@ -254,12 +254,12 @@ func (b *barriers) take() []*barrierWaiter {
 	return served
 }
 
-// commit proposes cmd and answers with it everybody who waits now.
-func (b *barriers) commit(ctx context.Context, cmd state.Command) (state.Result, error) {
+// Commit proposes cmd and answers with it everybody who waits now.
+func (b *Barriers) Commit(ctx context.Context, cmd state.Command) (state.Result, error) {
 	return b.commitFor(ctx, cmd, b.take())
 }
 
-func (b *barriers) commitFor(ctx context.Context, cmd state.Command, served []*barrierWaiter) (state.Result, error) {
+func (b *Barriers) commitFor(ctx context.Context, cmd state.Command, served []*barrierWaiter) (state.Result, error) {
 	result, err := b.propose(ctx, cmd)
 	if err == nil && result.Refused != "" {
 		err = errors.New("barrier refused: " + result.Refused)
@@ -270,9 +270,9 @@ func (b *barriers) commitFor(ctx context.Context, cmd state.Command, served []*b
 	return result, err
 }
 
-// run proposes a Barrier whenever somebody's patience ends, until ctx does. Two may be under way at a time, so that
+// Run proposes a Barrier whenever somebody's patience ends, until ctx does. Two may be under way at a time, so that
 // those who come while one is being committed do not wait for all of it.
-func (b *barriers) run(ctx context.Context) {
+func (b *Barriers) Run(ctx context.Context) {
 	slots := make(chan struct{}, 2)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -309,7 +309,7 @@ func (b *barriers) run(ctx context.Context) {
 }
 
 // soonest is how long until the first waiter's patience ends.
-func (b *barriers) soonest() (wait time.Duration, any bool) {
+func (b *Barriers) soonest() (wait time.Duration, any bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i, w := range b.waiting {
@@ -320,7 +320,7 @@ func (b *barriers) soonest() (wait time.Duration, any bool) {
 	return wait, len(b.waiting) > 0
 }
 
-func (b *barriers) count() gate.Count {
+func (b *Barriers) count() gate.Count {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return gate.Count{Name: "barriers", Length: int64(len(b.waiting)), Max: maxBarrierWaiters, Rejected: b.rejected}

@@ -1,4 +1,4 @@
-package node
+package consensus
 
 import (
 	"context"
@@ -10,35 +10,35 @@ import (
 	"sluice/node/peer"
 )
 
-// addVoter gives a node a vote, as the leader, and returns the index of that entry. The error is Raft's or the context's.
-func (k *consensus) addVoter(ctx context.Context, id, address string) (uint64, error) {
+// AddVoter gives a node a vote, as the leader, and returns the index of that entry. The error is Raft's or the context's.
+func (k *Raft) AddVoter(ctx context.Context, id, address string) (uint64, error) {
 	return k.awaitIndex(ctx, k.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(address), 0, enqueueTimeout))
 }
 
-// addNonvoter is addVoter for a node that only follows the log.
-func (k *consensus) addNonvoter(ctx context.Context, id, address string) (uint64, error) {
+// AddNonvoter is AddVoter for a node that only follows the log.
+func (k *Raft) AddNonvoter(ctx context.Context, id, address string) (uint64, error) {
 	return k.awaitIndex(ctx, k.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(address), 0, enqueueTimeout))
 }
 
-// demoteVoter takes a member's vote away, as the leader. The error is Raft's or the context's.
-func (k *consensus) demoteVoter(ctx context.Context, id string) error {
+// DemoteVoter takes a member's vote away, as the leader. The error is Raft's or the context's.
+func (k *Raft) DemoteVoter(ctx context.Context, id string) error {
 	return k.await(ctx, k.raft.DemoteVoter(raft.ServerID(id), 0, enqueueTimeout))
 }
 
-// removeServer removes a member, as the leader. The error is Raft's or the context's.
-func (k *consensus) removeServer(ctx context.Context, id string) error {
+// RemoveServer removes a member, as the leader. The error is Raft's or the context's.
+func (k *Raft) RemoveServer(ctx context.Context, id string) error {
 	return k.await(ctx, k.raft.RemoveServer(raft.ServerID(id), 0, enqueueTimeout))
 }
 
-func (k *consensus) awaitIndex(ctx context.Context, future raft.IndexFuture) (uint64, error) {
+func (k *Raft) awaitIndex(ctx context.Context, future raft.IndexFuture) (uint64, error) {
 	if err := k.await(ctx, future); err != nil {
 		return 0, err
 	}
 	return future.Index(), nil
 }
 
-// servers is the newest configuration that this node has, committed or not.
-func (k *consensus) servers() (servers []datadir.Member, err error) {
+// Servers is the newest configuration that this node has, committed or not.
+func (k *Raft) Servers() (servers []datadir.Member, err error) {
 	future := k.raft.GetConfiguration()
 	if err := future.Error(); err != nil {
 		return nil, fmt.Errorf("read raft configuration: %w", err)
@@ -49,10 +49,10 @@ func (k *consensus) servers() (servers []datadir.Member, err error) {
 	return servers, nil
 }
 
-// checkMember refuses those whom the configuration does not have. Only the leader's is surely the newest, and only the
+// CheckMember refuses those whom the configuration does not have. Only the leader's is surely the newest, and only the
 // leader is asked for anything that matters.
-func (k *consensus) checkMember(caller string) error {
-	servers, err := k.servers()
+func (k *Raft) CheckMember(caller string) error {
+	servers, err := k.Servers()
 	if err != nil {
 		return err
 	}

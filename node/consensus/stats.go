@@ -1,4 +1,4 @@
-package node
+package consensus
 
 import (
 	"math"
@@ -10,8 +10,8 @@ import (
 	"sluice/node/peer"
 )
 
-// proposalStats are the figures of this node's writes.
-type proposalStats struct {
+// ProposalStats are the figures of this node's writes.
+type ProposalStats struct {
 	Done        uint64
 	Unavailable uint64
 	Unknown     uint64
@@ -21,10 +21,10 @@ type proposalStats struct {
 	Barriers    gate.Count
 }
 
-// stats returns the current figures.
-func (rp *replica) stats() proposalStats {
+// Stats returns the current figures.
+func (rp *Replica) Stats() ProposalStats {
 	p := rp.proposer
-	return proposalStats{
+	return ProposalStats{
 		Done:        p.done.Load(),
 		Unavailable: p.unavailable.Load(),
 		Unknown:     p.unknown.Load(),
@@ -35,34 +35,34 @@ func (rp *replica) stats() proposalStats {
 	}
 }
 
-// raftDurations say how long Raft's work on this node's disk took.
-type raftDurations struct {
+// RaftDurations say how long Raft's work on this node's disk took.
+type RaftDurations struct {
 	Appends, Applies, Snapshots, Restores histogram.Reading
 }
 
-// durations returns Raft's durations. They are empty before Raft runs.
-func (rp *replica) durations() raftDurations {
-	if k := rp.running(); k != nil {
+// Durations returns Raft's durations. They are empty before Raft runs.
+func (rp *Replica) Durations() RaftDurations {
+	if k := rp.Running(); k != nil {
 		return k.times.read()
 	}
 	return newRaftTimes().read()
 }
 
-func (t *raftTimes) read() raftDurations {
-	return raftDurations{Appends: t.appends.Read(), Applies: t.applies.Read(), Snapshots: t.snapshots.Read(), Restores: t.restores.Read()}
+func (t *raftTimes) read() RaftDurations {
+	return RaftDurations{Appends: t.appends.Read(), Applies: t.applies.Read(), Snapshots: t.snapshots.Read(), Restores: t.restores.Read()}
 }
 
-// leaderChanges returns how many changes of the leader this node has seen.
-func (k *consensus) leaderChanges() int64 { return k.leaderMoves.Load() }
+// LeaderChanges returns how many changes of the leader this node has seen.
+func (k *Raft) LeaderChanges() int64 { return k.leaderMoves.Load() }
 
-// lastContact returns when the leader was last heard, or the zero time.
-func (k *consensus) lastContact() time.Time { return k.raft.LastContact() }
+// LastContact returns when the leader was last heard, or the zero time.
+func (k *Raft) LastContact() time.Time { return k.raft.LastContact() }
 
-// logSize returns the bytes of the log's file, and how many of them are free.
-func (k *consensus) logSize() (size, free int64) { return k.store.Size() }
+// LogSize returns the bytes of the log's file, and how many of them are free.
+func (k *Raft) LogSize() (size, free int64) { return k.store.Size() }
 
-// snapshotIndex returns the index of the last entry in the newest snapshot, or 0.
-func (k *consensus) snapshotIndex() uint64 {
+// SnapshotIndex returns the index of the last entry in the newest snapshot, or 0.
+func (k *Raft) SnapshotIndex() uint64 {
 	index, err := strconv.ParseUint(k.raft.Stats()["last_snapshot_index"], 10, 64)
 	if err != nil {
 		return 0
@@ -90,8 +90,8 @@ func (o *operations) read() histogram.Reading {
 	return r
 }
 
-// diskStats are the figures of a node's disks.
-type diskStats struct {
+// DiskStats are the figures of a node's disks.
+type DiskStats struct {
 	Volumes        []VolumeStats
 	Failed         bool // a store could not be written
 	Appends        histogram.Reading
@@ -105,8 +105,8 @@ type diskStats struct {
 	Rewritten      uint64 // collections that rewrote a file
 }
 
-// stats returns the current figures.
-func (s *storage) stats() diskStats {
+// Stats returns the current figures.
+func (s *Disks) Stats() DiskStats {
 	var volumes []VolumeStats
 	for _, v := range s.volumes {
 		level, space := v.now()
@@ -116,7 +116,7 @@ func (s *storage) stats() diskStats {
 	now := time.Now()
 	appending, _ := s.appends.longest(now)
 	applying, _ := s.applies.longest(now)
-	return diskStats{
+	return DiskStats{
 		Volumes:        volumes,
 		Failed:         s.failed.Load() != nil,
 		Appends:        s.appends.read(),

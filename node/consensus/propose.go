@@ -1,4 +1,4 @@
-package node
+package consensus
 
 import (
 	"context"
@@ -19,23 +19,23 @@ import (
 )
 
 const (
-	// proposeTimeout bounds a proposal whose context has no end of its own.
-	proposeTimeout = 10 * time.Second
+	// ProposeTimeout bounds a proposal whose context has no end of its own.
+	ProposeTimeout = 10 * time.Second
 	// maxProposals bounds the proposals of this node that wait for an answer, those of its clients and, separately, those
 	// forwarded to it.
 	maxProposals = 512
 	// startPatience is how long a proposal waits for Raft to run.
 	startPatience = 2 * time.Second
 	retryFirst    = 10 * time.Millisecond
-	// retryMost is the longest pause between two attempts.
-	retryMost = 200 * time.Millisecond
+	// RetryMost is the longest pause between two attempts.
+	RetryMost = 200 * time.Millisecond
 )
 
 // proposer is the one bridge from commands to Raft: it applies them here on the leader and forwards them elsewhere. It
 // waits on contexts, which Raft does not. Safe for concurrent use.
 type proposer struct {
 	self      string
-	consensus func() *consensus // nil before Raft runs and after it was closed
+	consensus func() *Raft // nil before Raft runs and after it was closed
 	forwarder *peer.Forwarder
 	now       func() time.Time
 
@@ -48,7 +48,7 @@ type proposer struct {
 	own, foreign *gate.Slots
 }
 
-func newProposer(self string, consensus func() *consensus, forwarder *peer.Forwarder, now func() time.Time) *proposer {
+func newProposer(self string, consensus func() *Raft, forwarder *peer.Forwarder, now func() time.Time) *proposer {
 	return &proposer{
 		self: self, consensus: consensus, forwarder: forwarder, now: now,
 		standby: func() string { return "" }, admit: func(state.Command) error { return nil },
@@ -56,8 +56,8 @@ func newProposer(self string, consensus func() *consensus, forwarder *peer.Forwa
 	}
 }
 
-// newRequestID returns a fresh id for a proposal.
-func newRequestID() (id [16]byte) {
+// NewRequestID returns a fresh id for a proposal.
+func NewRequestID() (id [16]byte) {
 	rand.Read(id[:])
 	return id
 }
@@ -86,7 +86,7 @@ func (p *proposer) try(ctx context.Context, requestID [16]byte, cmd state.Comman
 	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, proposeTimeout)
+		ctx, cancel = context.WithTimeout(ctx, ProposeTimeout)
 		defer cancel()
 	}
 	// What another node would apply could not be waited for here.
@@ -145,7 +145,7 @@ func (p *proposer) untilDone(ctx context.Context, cmd state.Command, envelope []
 		select {
 		case <-changed:
 		case <-timer.C:
-			wait = min(2*wait, retryMost)
+			wait = min(2*wait, RetryMost)
 		case <-ctx.Done():
 			timer.Stop()
 			return state.Result{}, p.ended(unknown, err)
@@ -163,16 +163,16 @@ func (p *proposer) ended(unknown bool, cause error) error {
 }
 
 // attempt tries once, here or at the leader.
-func (p *proposer) attempt(ctx context.Context, k *consensus, cmd state.Command, envelope []byte) (state.Result, error) {
+func (p *proposer) attempt(ctx context.Context, k *Raft, cmd state.Command, envelope []byte) (state.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, peer.AttemptTimeout)
 	defer cancel()
-	if k.leads() {
+	if k.Leads() {
 		if err := p.admit(cmd); err != nil {
 			return state.Result{}, err
 		}
 		return k.apply(ctx, envelope)
 	}
-	leader := k.leader()
+	leader := k.Leader()
 	if leader == "" || leader == p.self {
 		return state.Result{}, peer.ErrNotLeader
 	}
@@ -194,7 +194,7 @@ func (p *proposer) serve(ctx context.Context, envelope []byte) (state.Result, er
 		return state.Result{}, state.ErrUnavailable
 	}
 	defer p.foreign.Release()
-	if k.leads() {
+	if k.Leads() {
 		if err := p.admit(decoded.Command); err != nil {
 			return state.Result{}, err
 		}
@@ -204,8 +204,8 @@ func (p *proposer) serve(ctx context.Context, envelope []byte) (state.Result, er
 
 // apply proposes an entry as the leader and waits until this node has applied it.
 // Errors: peer.ErrNotLeader and state.ErrUnavailable mean that nothing happened; anything else leaves the outcome unknown.
-func (k *consensus) apply(ctx context.Context, envelope []byte) (state.Result, error) {
-	if !k.leads() {
+func (k *Raft) apply(ctx context.Context, envelope []byte) (state.Result, error) {
+	if !k.Leads() {
 		return state.Result{}, peer.ErrNotLeader
 	}
 	if k.may != nil {
@@ -213,11 +213,11 @@ func (k *consensus) apply(ctx context.Context, envelope []byte) (state.Result, e
 			return state.Result{}, err
 		}
 	}
-	return k.commit(ctx, envelope)
+	return k.Commit(ctx, envelope)
 }
 
-// commit is apply of what may be in the log.
-func (k *consensus) commit(ctx context.Context, envelope []byte) (_ state.Result, err error) {
+// Commit is apply of what may be in the log.
+func (k *Raft) Commit(ctx context.Context, envelope []byte) (_ state.Result, err error) {
 	ctx, ended := tracing.SpanWithin(ctx, "replicate")
 	defer func() { ended(err) }()
 	future, err := k.enqueue(envelope)
@@ -227,7 +227,7 @@ func (k *consensus) commit(ctx context.Context, envelope []byte) (_ state.Result
 	err = k.await(ctx, future)
 	k.noteHandover(err)
 	if err != nil {
-		return state.Result{}, classify(err)
+		return state.Result{}, Classify(err)
 	}
 	switch response := future.Response().(type) {
 	case state.Result:
@@ -240,9 +240,9 @@ func (k *consensus) commit(ctx context.Context, envelope []byte) (_ state.Result
 	}
 }
 
-// classify turns Raft's errors into the three outcomes. Only what Raft refused before it touched its log did surely not
+// Classify turns Raft's errors into the three outcomes. Only what Raft refused before it touched its log did surely not
 // happen; a lost leadership, a shutdown, an expired wait and any error of the store leave it open.
-func classify(err error) error {
+func Classify(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader):
 		return peer.ErrNotLeader
@@ -253,10 +253,10 @@ func classify(err error) error {
 	}
 }
 
-// proposeHere proposes a command on this node only, as the leader's own work does: what another leader should do is not
+// ProposeHere proposes a command on this node only, as the leader's own work does: what another leader should do is not
 // forwarded. The error is as apply's.
-func (k *consensus) proposeHere(ctx context.Context, now time.Time, cmd state.Command) (state.Result, error) {
-	envelope, err := state.Encode(state.Envelope{RequestID: newRequestID(), ProposedAt: now.UnixMilli(), Command: cmd})
+func (k *Raft) ProposeHere(ctx context.Context, now time.Time, cmd state.Command) (state.Result, error) {
+	envelope, err := state.Encode(state.Envelope{RequestID: NewRequestID(), ProposedAt: now.UnixMilli(), Command: cmd})
 	if err != nil {
 		return state.Result{}, err
 	}
@@ -264,7 +264,7 @@ func (k *consensus) proposeHere(ctx context.Context, now time.Time, cmd state.Co
 }
 
 // enqueue hands a proposal to Raft, unless nothing may be proposed now.
-func (k *consensus) enqueue(envelope []byte) (raft.ApplyFuture, error) {
+func (k *Raft) enqueue(envelope []byte) (raft.ApplyFuture, error) {
 	k.fence.RLock()
 	defer k.fence.RUnlock()
 	if k.fenced {

@@ -1,4 +1,4 @@
-package node
+package consensus
 
 import (
 	"errors"
@@ -86,7 +86,7 @@ func (o *operations) stalled(now time.Time, bound time.Duration) time.Duration {
 }
 
 // noteStalls looks for operations that have taken too long. One goroutine calls it.
-func (s *storage) noteStalls(now time.Time) {
+func (s *Disks) noteStalls(now time.Time) {
 	bound := time.Duration(s.config.AppendTimeout)
 	appending, applying := s.appends.stalled(now, bound), s.applies.stalled(now, applyPatience*bound)
 	if _, level := s.worst(); level == peer.SpaceCritical {
@@ -112,7 +112,7 @@ func (s *storage) noteStalls(now time.Time) {
 }
 
 // fail notes that a store has failed for good; the first error counts.
-func (s *storage) fail(err error) {
+func (s *Disks) fail(err error) {
 	if s.failed.CompareAndSwap(nil, &err) {
 		s.log.Error("a store has failed: this node stands back until it is started again", "error", err)
 	}
@@ -127,7 +127,7 @@ type LogStore interface {
 // watchedLog tells how long its writes take, and of those that fail.
 type watchedLog struct {
 	LogStore
-	storage *storage
+	storage *Disks
 	end     func(error) // ends the node
 }
 
@@ -190,7 +190,7 @@ func (l watchedLog) SetUint64(key []byte, value uint64) error {
 // watchedState is the state machine as Raft calls it: it tells how long its writes take, and refuses a snapshot that there is no room for.
 type watchedState struct {
 	*raftfsm.FSM
-	storage *storage
+	storage *Disks
 }
 
 var (
@@ -235,7 +235,7 @@ func (f watchedState) Snapshot() (raft.FSMSnapshot, error) {
 // watchedSnapshots writes nothing where there is no room: neither the node's own nor a leader's.
 type watchedSnapshots struct {
 	raft.SnapshotStore
-	storage *storage
+	storage *Disks
 	// hangUp ends the connection by which a leader's snapshot comes: Raft would read and drop all that is left of one that was refused.
 	hangUp func()
 }
@@ -267,7 +267,7 @@ func (s watchedSnapshots) Create(version raft.SnapshotVersion, index, term uint6
 
 type watchedSink struct {
 	raft.SnapshotSink
-	storage *storage
+	storage *Disks
 	hangUp  func()
 }
 

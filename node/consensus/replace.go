@@ -1,4 +1,4 @@
-package node
+package consensus
 
 import (
 	"context"
@@ -14,16 +14,16 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// replaceState makes a snapshot the state of all nodes, as the leader. It stops all proposals, waits until the earlier ones are
+// ReplaceState makes a snapshot the state of all nodes, as the leader. It stops all proposals, waits until the earlier ones are
 // applied, and then calls prepare for the snapshot. drop gets that file once Raft is done with it, which may be after the return.
-func (k *consensus) replaceState(ctx context.Context, prepare func() (*os.File, error), drop func(*os.File)) error {
+func (k *Raft) ReplaceState(ctx context.Context, prepare func() (*os.File, error), drop func(*os.File)) error {
 	term := k.raft.CurrentTerm()
 	if !k.setFence(true) {
 		return &peer.RefusedError{Reason: "another backup is being restored"}
 	}
 	defer k.setFence(false)
 	if err := k.await(ctx, k.raft.Barrier(enqueueTimeout)); err != nil {
-		return classify(err) // in either case nothing of the backup is in the log
+		return Classify(err) // in either case nothing of the backup is in the log
 	}
 	merged, err := prepare()
 	if err != nil {
@@ -65,7 +65,7 @@ func (k *consensus) replaceState(ctx context.Context, prepare func() (*os.File, 
 }
 
 // setFence lets nothing be proposed, or lets it again; false where it was so already.
-func (k *consensus) setFence(up bool) bool {
+func (k *Raft) setFence(up bool) bool {
 	k.fence.Lock()
 	defer k.fence.Unlock()
 	if k.fenced == up {
@@ -80,7 +80,7 @@ func (k *consensus) setFence(up bool) bool {
 // the end of the reading.
 type guardedReader struct {
 	r                io.Reader
-	k                *consensus
+	k                *Raft
 	term             uint64
 	begun            bool // of Raft's goroutine alone
 	givenUp, refused atomic.Bool

@@ -1,4 +1,4 @@
-package node
+package consensus
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/node/clustertime"
+	"sluice/node/config"
 	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/node/logging"
@@ -30,10 +31,10 @@ const (
 	raftTimeout = 5 * time.Second
 	// raftStop bounds the wait for Raft's goroutines at the end.
 	raftStop = 10 * time.Second
-	// handoverSlack is what a hand-over may take beyond Raft's own time-outs before the node ends: see consensus.noteHandover.
+	// handoverSlack is what a hand-over may take beyond Raft's own time-outs before the node ends: see Raft.noteHandover.
 	handoverSlack = 2 * time.Second
-	// snapshotsKept is how many snapshots stay on disk: an unreadable one must not be the only one.
-	snapshotsKept = 3
+	// SnapshotsKept is how many snapshots stay on disk: an unreadable one must not be the only one.
+	SnapshotsKept = 3
 	// enqueueTimeout bounds the wait for Raft's main loop to take an entry.
 	enqueueTimeout = time.Second
 )
@@ -42,15 +43,15 @@ const (
 type consensusConfig struct {
 	self      string
 	dir       string
-	raft      RaftConfig
+	raft      config.RaftConfig
 	stream    raft.StreamLayer
 	fsm       *raftfsm.FSM
 	log       *slog.Logger
 	fatal     func(error)
-	bootstrap *datadir.Formation                                             // agreed configuration, used where the log is empty
-	member    bool                                                           // this node has been a member before: an empty log is a lost one
-	may       func(ctx context.Context, k *consensus, envelope []byte) error // asked before a command comes into the log; nil: all may
-	storage   *storage
+	bootstrap *datadir.Formation                                        // agreed configuration, used where the log is empty
+	member    bool                                                      // this node has been a member before: an empty log is a lost one
+	may       func(ctx context.Context, k *Raft, envelope []byte) error // asked before a command comes into the log; nil: all may
+	storage   *Disks
 	wrap      func(LogStore) LogStore // nil but in tests
 	cut       func(peer string)       // ends the connections that Raft has dialled to a node, "" for all
 	end       func(error)             // ends the node
@@ -60,8 +61,8 @@ type consensusConfig struct {
 	standBack *atomic.Bool // nothing is dialled for Raft while it is set
 }
 
-// consensus is this node's Raft with what has to be known about it all the time. Safe for concurrent use.
-type consensus struct {
+// Raft is this node's Raft with what has to be known about it all the time. Safe for concurrent use.
+type Raft struct {
 	self  string
 	raft  *raft.Raft
 	fsm   *raftfsm.FSM
@@ -70,7 +71,7 @@ type consensus struct {
 	times *raftTimes
 	time  *clustertime.Clock
 
-	may func(ctx context.Context, k *consensus, envelope []byte) error
+	may func(ctx context.Context, k *Raft, envelope []byte) error
 
 	// retired: this node may not lead, whatever Raft takes it for.
 	retired      *atomic.Bool
@@ -101,8 +102,8 @@ type consensus struct {
 	predecessorHeard      time.Time
 }
 
-// storedState reports whether the log or a snapshot holds anything.
-func storedState(logs raft.LogStore, snaps raft.SnapshotStore) (last, snapshot uint64, err error) {
+// StoredState reports whether the log or a snapshot holds anything.
+func StoredState(logs raft.LogStore, snaps raft.SnapshotStore) (last, snapshot uint64, err error) {
 	if last, err = logs.LastIndex(); err != nil {
 		return 0, 0, fmt.Errorf("read log: %w", err)
 	}
@@ -117,8 +118,8 @@ func storedState(logs raft.LogStore, snaps raft.SnapshotStore) (last, snapshot u
 }
 
 // openConsensus opens the log and starts Raft on it. On an error everything it opened is closed again.
-func openConsensus(cfg consensusConfig) (_ *consensus, err error) {
-	store, err := openLogStore(cfg.dir, cfg.log, cfg.fatal, cfg.storage.appendRoom)
+func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
+	store, err := OpenLogStore(cfg.dir, cfg.log, cfg.fatal, cfg.storage.appendRoom)
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +134,7 @@ func openConsensus(cfg consensusConfig) (_ *consensus, err error) {
 		return nil, err
 	}
 	snaps := watchedSnapshots{files, cfg.storage, cfg.hangUp}
-	last, snapshot, err := storedState(store, snaps)
+	last, snapshot, err := StoredState(store, snaps)
 	if err != nil {
 		return nil, err
 	}
@@ -170,7 +171,7 @@ func openConsensus(cfg consensusConfig) (_ *consensus, err error) {
 		cfg.log.Info("restoring the state from the newest snapshot", "applied", applied, "snapshot", snapshot)
 	}
 
-	k := &consensus{
+	k := &Raft{
 		self: cfg.self, fsm: cfg.fsm, store: store, log: cfg.log, may: cfg.may, times: newRaftTimes(), time: cfg.time,
 		notify: make(chan bool, 1), observed: make(chan raft.Observation, 256), stop: make(chan struct{}),
 		contactLost: make(map[string]time.Time),
@@ -222,7 +223,7 @@ func openConsensus(cfg consensusConfig) (_ *consensus, err error) {
 }
 
 // watch drains what Raft tells, so that it never blocks on it, and keeps who leads and who is silent.
-func (k *consensus) watch() {
+func (k *Raft) watch() {
 	for {
 		select {
 		case <-k.notify:
@@ -255,7 +256,7 @@ const neverAnswered = 100 * time.Millisecond
 
 // lastHeard is when a peer that does not answer was last heard of. Nobody listened for a peer here before this leadership,
 // but for the leader of before: where that never answered since, its last heartbeat counts. contactMu is held.
-func (k *consensus) lastHeard(peer string, contact time.Time) time.Time {
+func (k *Raft) lastHeard(peer string, contact time.Time) time.Time {
 	if contact.After(k.becameLeader.Add(neverAnswered)) {
 		return contact
 	}
@@ -269,8 +270,8 @@ func (k *consensus) lastHeard(peer string, contact time.Time) time.Time {
 }
 
 // noteLeader re-reads who leads and tells who waits for a change.
-func (k *consensus) noteLeader() {
-	leader := k.leader()
+func (k *Raft) noteLeader() {
+	leader := k.Leader()
 	if old := k.lastLeader.Load(); old == nil || *old != leader {
 		k.lastLeader.Store(&leader)
 		if leader != "" {
@@ -298,8 +299,8 @@ func (k *consensus) noteLeader() {
 	k.leadership.Signal()
 }
 
-// leader is the id of the node that leads as far as this one knows, "" for none.
-func (k *consensus) leader() string {
+// Leader is the id of the node that leads as far as this one knows, "" for none.
+func (k *Raft) Leader() string {
 	_, id := k.raft.LeaderWithID()
 	if string(id) == k.self && k.retired.Load() {
 		return "" // the others elect one, or have, and Raft may not have heard of it
@@ -307,14 +308,14 @@ func (k *consensus) leader() string {
 	return string(id)
 }
 
-// leads reports whether this node takes itself for the leader. Only a committed entry proves it.
-func (k *consensus) leads() bool { return !k.retired.Load() && k.raft.State() == raft.Leader }
+// Leads reports whether this node takes itself for the leader. Only a committed entry proves it.
+func (k *Raft) Leads() bool { return !k.retired.Load() && k.raft.State() == raft.Leader }
 
 // retire makes this node stand back from leading, or ends that; changed says whether it did not before. Raft keeps a leader in office whose
 // disk does not answer: its heartbeats come from other goroutines than the one that waits, and a transfer of the leadership waits for that one
 // as well. So nothing that Raft sends leaves this node: its followers miss the heartbeats and elect another. What comes in is let through,
 // the new leader's heartbeats among it.
-func (k *consensus) retire(on bool) (changed bool) {
+func (k *Raft) retire(on bool) (changed bool) {
 	if k.retired.Swap(on) == on {
 		return false
 	}
@@ -327,13 +328,13 @@ func (k *consensus) retire(on bool) (changed bool) {
 
 // under derives a context for a question to the leader, which ends when another node leads or none: a leader that was
 // paused or cut off does not answer, and waiting for it would only take from the time that its successor needs.
-func (k *consensus) under(ctx context.Context, leader string) (context.Context, context.CancelFunc) {
+func (k *Raft) under(ctx context.Context, leader string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		defer cancel()
 		for {
 			changed := k.leadership.Wait()
-			if k.leader() != leader {
+			if k.Leader() != leader {
 				return
 			}
 			select {
@@ -346,8 +347,8 @@ func (k *consensus) under(ctx context.Context, leader string) (context.Context, 
 	return ctx, cancel
 }
 
-// silentSince is, on the leader, since when a peer has not answered; ok is false where it answers.
-func (k *consensus) silentSince(id string) (since time.Time, ok bool) {
+// SilentSince is, on the leader, since when a peer has not answered; ok is false where it answers.
+func (k *Raft) SilentSince(id string) (since time.Time, ok bool) {
 	k.contactMu.Lock()
 	defer k.contactMu.Unlock()
 	since, ok = k.contactLost[id]
@@ -356,7 +357,7 @@ func (k *consensus) silentSince(id string) (since time.Time, ok bool) {
 
 // shutdown stops Raft and waits for its goroutines, but not for ever: a leader that was deposed may have left one behind that
 // sends into a pipeline whose reader has gone, and waits there until the process ends. It holds nothing that is closed next.
-func (k *consensus) shutdown() error {
+func (k *Raft) shutdown() error {
 	done := make(chan error, 1)
 	go func() { done <- k.raft.Shutdown().Error() }()
 	timer := time.NewTimer(raftStop)
@@ -370,8 +371,8 @@ func (k *consensus) shutdown() error {
 	}
 }
 
-// close stops Raft and closes the log. The FSM and the stream layer are the caller's.
-func (k *consensus) close() error {
+// Close stops Raft and closes the log. The FSM and the stream layer are the caller's.
+func (k *Raft) Close() error {
 	k.closeOnce.Do(func() {
 		err := k.shutdown()
 		k.raft.DeregisterObserver(k.observer)
@@ -385,7 +386,7 @@ func (k *consensus) close() error {
 
 // await waits for a future of Raft's, the context, or Raft's end, whichever is first. The wait for the future goes on in
 // a goroutine of its own; Raft answers each but those that it had committed and not yet applied when it stopped.
-func (k *consensus) await(ctx context.Context, future raft.Future) error {
+func (k *Raft) await(ctx context.Context, future raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- future.Error() }()
 	select {
@@ -398,8 +399,8 @@ func (k *consensus) await(ctx context.Context, future raft.Future) error {
 	}
 }
 
-// openLogStore opens the durable log. The first write that fails ends the process through fatal.
-func openLogStore(dir string, logger *slog.Logger, fatal func(error), room func() error) (*logstore.Store, error) {
+// OpenLogStore opens the durable log. The first write that fails ends the process through fatal.
+func OpenLogStore(dir string, logger *slog.Logger, fatal func(error), room func() error) (*logstore.Store, error) {
 	store, err := logstore.Open(logstore.Config{Path: filepath.Join(dir, "log.db"), Logger: logger.With("component", "log-store"), Fatal: fatal, Room: room})
 	if err != nil {
 		return nil, fmt.Errorf("open log store: %w", err)
@@ -416,24 +417,24 @@ func (idAddresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 }
 
 // stamped returns a command with the cluster's time in place of the proposer's. Every command passes here on its way into the log.
-func (k *consensus) stamped(envelope []byte) []byte {
+func (k *Raft) stamped(envelope []byte) []byte {
 	return state.Stamp(envelope, k.time.Stamp(func() bool {
 		servers := k.raft.GetConfiguration()
 		return servers.Error() == nil && len(servers.Configuration().Servers) == 1
 	}, k.fsm.Time()))
 }
 
-// lastIndex returns the index of the last entry in this node's log.
-func (k *consensus) lastIndex() uint64 { return k.raft.LastIndex() }
+// LastIndex returns the index of the last entry in this node's log.
+func (k *Raft) LastIndex() uint64 { return k.raft.LastIndex() }
 
-// commitIndex returns the index of the last entry that is known to be committed.
-func (k *consensus) commitIndex() uint64 { return k.raft.CommitIndex() }
+// CommitIndex returns the index of the last entry that is known to be committed.
+func (k *Raft) CommitIndex() uint64 { return k.raft.CommitIndex() }
 
-// term returns the current term.
-func (k *consensus) term() uint64 { return k.raft.CurrentTerm() }
+// Term returns the current term.
+func (k *Raft) Term() uint64 { return k.raft.CurrentTerm() }
 
-// role returns what this node is to Raft. A leader that stands back is still a leader here.
-func (k *consensus) role() raft.RaftState { return k.raft.State() }
+// Role returns what this node is to Raft. A leader that stands back is still a leader here.
+func (k *Raft) Role() raft.RaftState { return k.raft.State() }
 
-// leaderChanged returns a channel that is closed when the leader or this node's role changes. Take it before reading either.
-func (k *consensus) leaderChanged() <-chan struct{} { return k.leadership.Wait() }
+// LeaderChanged returns a channel that is closed when the leader or this node's role changes. Take it before reading either.
+func (k *Raft) LeaderChanged() <-chan struct{} { return k.leadership.Wait() }

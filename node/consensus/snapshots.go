@@ -1,4 +1,4 @@
-package node
+package consensus
 
 import (
 	"errors"
@@ -21,7 +21,7 @@ type snapshotStore struct {
 
 // openSnapshots opens the store in a directory.
 func openSnapshots(dir string, log hclog.Logger) (*snapshotStore, error) {
-	files, err := raft.NewFileSnapshotStoreWithLogger(dir, snapshotsKept, log)
+	files, err := raft.NewFileSnapshotStoreWithLogger(dir, SnapshotsKept, log)
 	if err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}

@@ -1,4 +1,4 @@
-package node
+package consensus
 
 import "errors"
 
@@ -15,5 +15,5 @@ var errHandoverStuck = errors.New("raft takes no entries because it still hands 
 // errLogSuperseded: the node's log was longer than the snapshot that replaced it. The next start follows the leader.
 var errLogSuperseded = errors.New("a snapshot has replaced a log that the cluster does not have: the node has to start again to follow")
 
-// errNoSuccessor is the error if no other voter can lead just now. Nothing has happened then.
-var errNoSuccessor = errors.New("no other voter can take the leadership")
+// ErrNoSuccessor is the error if no other voter can lead just now. Nothing has happened then.
+var ErrNoSuccessor = errors.New("no other voter can take the leadership")

@@ -1,4 +1,8 @@
-package node
+// Package consensus runs Raft on this node: writes, freshness, and disks that fill up or stall.
+//
+// Start with [Replica], which exists for the node's whole life. [Raft] exists once the cluster is known. [Replica.Propose] takes a
+// write to the leader. [Freshness] proves how old the local state can be. [Disks] keeps a node with a bad disk from leading.
+package consensus
 
 import (
 	"context"
@@ -10,6 +14,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/clustertime"
+	"sluice/node/config"
 	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/node/peer"
@@ -17,14 +22,14 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// replicaParts is what newReplica needs. All fields are required.
-type replicaParts struct {
+// Parts is what New needs. All fields are required.
+type Parts struct {
 	Self         string        // this node's id
 	MaxStaleness time.Duration // how old a fresh state may be
 	Log          *slog.Logger
 	Time         *clustertime.Clock
 	FSM          *raftfsm.FSM
-	Storage      *storage
+	Disks        *Disks
 	Network      *peer.Network
 	Context      context.Context             // ends with the node
 	Spawn        func(func())                // starts a goroutine that the node waits for when it closes
@@ -32,14 +37,14 @@ type replicaParts struct {
 	Abdicate     func(context.Context) error // hands the leadership to a voter with enough disk space
 }
 
-// replica is this node's part in the replicated log. It exists before Raft runs, so that callers get an answer while the cluster
+// Replica is this node's part in the replicated log. It exists before Raft runs, so that callers get an answer while the cluster
 // forms. It is safe for concurrent use.
-type replica struct {
+type Replica struct {
 	self     string
 	log      *slog.Logger
 	time     *clustertime.Clock
 	fsm      *raftfsm.FSM
-	storage  *storage
+	storage  *Disks
 	network  *peer.Network
 	ctx      context.Context
 	spawn    func(func())
@@ -47,47 +52,53 @@ type replica struct {
 	abdicate func(context.Context) error
 
 	proposer  *proposer
-	freshness *freshness
-	barriers  *barriers
-	current   atomic.Pointer[consensus] // nil before Raft runs
-	standBack atomic.Bool               // set while this node may not lead; see consensus.retire
+	freshness *Freshness
+	barriers  *Barriers
+	current   atomic.Pointer[Raft] // nil before Raft runs
+	standBack atomic.Bool          // set while this node may not lead; see Raft.retire
 }
 
-// newReplica returns a replica whose Raft does not run yet.
-func newReplica(p replicaParts) *replica {
-	rp := &replica{
-		self: p.Self, log: p.Log, time: p.Time, fsm: p.FSM, storage: p.Storage, network: p.Network, ctx: p.Context, spawn: p.Spawn,
+// New returns a replica whose Raft does not run yet.
+func New(p Parts) *Replica {
+	rp := &Replica{
+		self: p.Self, log: p.Log, time: p.Time, fsm: p.FSM, storage: p.Disks, network: p.Network, ctx: p.Context, spawn: p.Spawn,
 		fail: p.Fail, abdicate: p.Abdicate,
 	}
-	rp.proposer = newProposer(p.Self, rp.running, peer.NewForwarder(p.Context, p.Network.Client()), p.Time.Now)
-	rp.proposer.standby, rp.proposer.admit = p.Storage.retired, p.Storage.admit
+	rp.proposer = newProposer(p.Self, rp.Running, peer.NewForwarder(p.Context, p.Network.Client()), p.Time.Now)
+	rp.proposer.standby, rp.proposer.admit = p.Disks.retired, p.Disks.admit
 	rp.freshness = newFreshness(rp.confirm, p.FSM.WaitApplied, p.MaxStaleness)
 	rp.barriers = newBarriers(func(ctx context.Context, cmd state.Command) (state.Result, error) {
-		k := rp.running()
+		k := rp.Running()
 		if k == nil {
 			return state.Result{}, peer.ErrNotLeader
 		}
-		return k.proposeHere(ctx, p.Time.Now(), cmd)
+		return k.ProposeHere(ctx, p.Time.Now(), cmd)
 	})
 	return rp
 }
 
-// startConfig says how Raft starts.
-type startConfig struct {
+// StartConfig says how Raft starts.
+type StartConfig struct {
 	ClusterID string
 	Dir       string // of the log and the snapshots
-	Raft      RaftConfig
+	Raft      config.RaftConfig
 	Bootstrap *datadir.Formation // the agreed members, used if the log is empty; may be nil
 	Member    bool               // this node has been a member before: an empty log is a lost one
 
 	// May is asked before a command enters the log. Its error refuses the command.
-	May   func(ctx context.Context, k *consensus, envelope []byte) error
+	May   func(ctx context.Context, k *Raft, envelope []byte) error
 	Fatal func(error)             // ends the process after a failed write; nil for the log store's default
 	Wrap  func(LogStore) LogStore // puts something between Raft and its log; may be nil
 }
 
-// start opens the log and starts Raft. Call it once, when the network serves. The caller closes the result.
-func (rp *replica) start(c startConfig) (*consensus, error) {
+// Freshness returns what knows the age of this node's state.
+func (rp *Replica) Freshness() *Freshness { return rp.freshness }
+
+// Barriers returns what commits the leader's proofs of freshness.
+func (rp *Replica) Barriers() *Barriers { return rp.barriers }
+
+// Start opens the log and starts Raft. Call it once, when the network serves. The caller closes the result.
+func (rp *Replica) Start(c StartConfig) (*Raft, error) {
 	k, err := openConsensus(consensusConfig{
 		self: rp.self, dir: c.Dir, raft: c.Raft, bootstrap: c.Bootstrap, member: c.Member, may: c.May, fatal: c.Fatal, wrap: c.Wrap,
 		fsm: rp.fsm, log: rp.log, time: rp.time, storage: rp.storage, end: rp.fail, standBack: &rp.standBack, room: rp.roomAt,
@@ -102,25 +113,25 @@ func (rp *replica) start(c startConfig) (*consensus, error) {
 	return k, nil
 }
 
-// running returns Raft, or nil before it was started.
-func (rp *replica) running() *consensus { return rp.current.Load() }
+// Running returns Raft, or nil before it was started.
+func (rp *Replica) Running() *Raft { return rp.current.Load() }
 
-// propose has the leader commit a command, and returns once this node has applied it. state.ErrUnavailable means that nothing
+// Propose has the leader commit a command, and returns once this node has applied it. state.ErrUnavailable means that nothing
 // happened. After state.ErrUnknown, only a retry with the same request id is safe.
-func (rp *replica) propose(ctx context.Context, requestID [16]byte, cmd state.Command) (state.Result, error) {
+func (rp *Replica) Propose(ctx context.Context, requestID [16]byte, cmd state.Command) (state.Result, error) {
 	return rp.proposer.propose(ctx, requestID, cmd)
 }
 
 // confirm asks the leader, wherever it is, for an entry that proves freshness.
-func (rp *replica) confirm(ctx context.Context, patience time.Duration) (uint64, error) {
-	k := rp.running()
+func (rp *Replica) confirm(ctx context.Context, patience time.Duration) (uint64, error) {
+	k := rp.Running()
 	if k == nil {
 		return 0, peer.ErrNotLeader
 	}
-	if k.leads() {
+	if k.Leads() {
 		return rp.barriers.ask(ctx, patience)
 	}
-	leader := k.leader()
+	leader := k.Leader()
 	if leader == "" || leader == rp.self {
 		return 0, peer.ErrNotLeader
 	}
@@ -130,7 +141,7 @@ func (rp *replica) confirm(ctx context.Context, patience time.Duration) (uint64,
 }
 
 // roomAt returns an error if a member has no room for a snapshot of so many bytes. One that does not answer is left to Raft.
-func (rp *replica) roomAt(id string, size int64) error {
+func (rp *Replica) roomAt(id string, size int64) error {
 	ctx, cancel := context.WithTimeout(rp.ctx, peer.StatusTimeout)
 	defer cancel()
 	reply, err := rp.network.Client().Hello(ctx, id)
@@ -140,60 +151,60 @@ func (rp *replica) roomAt(id string, size int64) error {
 	return fmt.Errorf("no room for a snapshot of %s on its disk", byteText(size))
 }
 
-// upToDate returns once all that was acknowledged before is applied here.
-func (rp *replica) upToDate(ctx context.Context) error {
+// UpToDate returns once all that was acknowledged before is applied here.
+func (rp *Replica) UpToDate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout+time.Second)
 	defer cancel()
-	return rp.freshness.catchUp(ctx)
+	return rp.freshness.CatchUp(ctx)
 }
 
-// onFreshState returns what check says. If check misses a key, it is asked again once the state is fresh: what a node finds on its disk
+// OnFreshState returns what check says. If check misses a key, it is asked again once the state is fresh: what a node finds on its disk
 // may be from before a rotation, and sealed under a key that was taken away since.
-func (rp *replica) onFreshState(ctx context.Context, check func() error) error {
+func (rp *Replica) OnFreshState(ctx context.Context, check func() error) error {
 	err := check()
 	if !errors.Is(err, authapi.ErrSecretsKey) {
 		return err
 	}
-	for rp.freshness.catchUp(ctx) != nil {
-		if !gate.Pause(ctx, retryMost) {
+	for rp.freshness.CatchUp(ctx) != nil {
+		if !gate.Pause(ctx, RetryMost) {
 			return err
 		}
 	}
 	return check()
 }
 
-func (rp *replica) serveForward(ctx context.Context, caller string, envelope []byte) (state.Result, error) {
-	k := rp.running()
-	if k == nil || !k.leads() {
+func (rp *Replica) serveForward(ctx context.Context, caller string, envelope []byte) (state.Result, error) {
+	k := rp.Running()
+	if k == nil || !k.Leads() {
 		return state.Result{}, peer.ErrNotLeader
 	}
-	if err := k.checkMember(caller); err != nil {
+	if err := k.CheckMember(caller); err != nil {
 		return state.Result{}, err
 	}
 	return rp.proposer.serve(ctx, envelope)
 }
 
-func (rp *replica) serveBarrier(ctx context.Context, caller string, patience time.Duration) (uint64, error) {
-	k := rp.running()
-	if k == nil || !k.leads() {
+func (rp *Replica) serveBarrier(ctx context.Context, caller string, patience time.Duration) (uint64, error) {
+	k := rp.Running()
+	if k == nil || !k.Leads() {
 		return 0, peer.ErrNotLeader
 	}
-	if err := k.checkMember(caller); err != nil {
+	if err := k.CheckMember(caller); err != nil {
 		return 0, err
 	}
 	return rp.barriers.ask(ctx, min(patience, 2*probePatience))
 }
 
 // LeaderID is the id of the node that leads as far as this one knows, "" for none.
-func (rp *replica) LeaderID() string {
-	if k := rp.running(); k != nil {
-		return k.leader()
+func (rp *Replica) LeaderID() string {
+	if k := rp.Running(); k != nil {
+		return k.Leader()
 	}
 	return ""
 }
 
-// register adds the calls of this package to the server for peers.
-func (rp *replica) register(s *peer.Server) {
+// Register adds the calls of this package to the server for peers.
+func (rp *Replica) Register(s *peer.Server) {
 	s.HandleForward(rp.serveForward)
 	s.HandleBarrier(rp.serveBarrier)
 }

@@ -1,4 +1,4 @@
-package node
+package consensus
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/node/config"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
@@ -56,9 +57,9 @@ type volume struct {
 	err   error // of the last look
 }
 
-// storage watches what the node writes to. Safe for concurrent use.
-type storage struct {
-	config  StorageConfig
+// Disks watches what the node writes to. Safe for concurrent use.
+type Disks struct {
+	config  config.StorageConfig
 	look    func(path string) (DiskSpace, error)
 	log     *slog.Logger
 	volumes []*volume
@@ -80,9 +81,9 @@ type storage struct {
 	stopOnce sync.Once
 }
 
-// newStorage returns the watch over a node's three directories. look tells the free space of a path.
-func newStorage(config StorageConfig, look func(string) (DiskSpace, error), raftPath, statePath, limiterPath string, log *slog.Logger) *storage {
-	s := &storage{
+// NewDisks returns the watch over a node's three directories. look tells the free space of a path.
+func NewDisks(config config.StorageConfig, look func(string) (DiskSpace, error), raftPath, statePath, limiterPath string, log *slog.Logger) *Disks {
+	s := &Disks{
 		config: config, look: look, log: log, stop: make(chan struct{}),
 		raft: &volume{name: "raft", path: raftPath}, state: &volume{name: "state", path: statePath},
 	}
@@ -90,11 +91,11 @@ func newStorage(config StorageConfig, look func(string) (DiskSpace, error), raft
 	return s
 }
 
-// close ends the waiting for room.
-func (s *storage) close() { s.stopOnce.Do(func() { close(s.stop) }) }
+// Close ends the waiting for room.
+func (s *Disks) Close() { s.stopOnce.Do(func() { close(s.stop) }) }
 
 // nextLevel is the level of a volume that was at before.
-func nextLevel(c *StorageConfig, before peer.SpaceLevel, space DiskSpace) peer.SpaceLevel {
+func nextLevel(c *config.StorageConfig, before peer.SpaceLevel, space DiskSpace) peer.SpaceLevel {
 	low, critical := c.Marks(space.Size)
 	few, none := int64(fewInodes), int64(noInodes)
 	below := func(level peer.SpaceLevel, mark, inodes int64) bool {
@@ -114,7 +115,7 @@ func nextLevel(c *StorageConfig, before peer.SpaceLevel, space DiskSpace) peer.S
 }
 
 // check looks at a volume and tells when its level has changed.
-func (s *storage) check(v *volume) peer.SpaceLevel {
+func (s *Disks) check(v *volume) peer.SpaceLevel {
 	space, err := s.look(v.path)
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -146,7 +147,7 @@ func (s *storage) check(v *volume) peer.SpaceLevel {
 }
 
 // checkAll looks at all volumes.
-func (s *storage) checkAll() {
+func (s *Disks) checkAll() {
 	for _, v := range s.volumes {
 		s.check(v)
 	}
@@ -160,7 +161,7 @@ func (v *volume) now() (peer.SpaceLevel, DiskSpace) {
 }
 
 // worst is the volume with the highest level that anything follows from.
-func (s *storage) worst() (*volume, peer.SpaceLevel) {
+func (s *Disks) worst() (*volume, peer.SpaceLevel) {
 	r, _ := s.raft.now()
 	if l, _ := s.state.now(); l > r {
 		return s.state, l
@@ -169,7 +170,7 @@ func (s *storage) worst() (*volume, peer.SpaceLevel) {
 }
 
 // appendRoom says whether the Raft log may take an entry: that is looked at before each, since a disk can fill up between two looks.
-func (s *storage) appendRoom() error {
+func (s *Disks) appendRoom() error {
 	s.check(s.raft)
 	v, level := s.worst()
 	if level < peer.SpaceCritical {
@@ -180,8 +181,8 @@ func (s *storage) appendRoom() error {
 	return fmt.Errorf("%s free on the volume of %s", byteText(space.Free), v.name)
 }
 
-// applyRoom waits until the state may be written; false where the node stops before that.
-func (s *storage) applyRoom() bool {
+// ApplyRoom waits until the state may be written; false where the node stops before that.
+func (s *Disks) ApplyRoom() bool {
 	for s.check(s.state) == peer.SpaceCritical {
 		select {
 		case <-time.After(roomLook):
@@ -193,7 +194,7 @@ func (s *storage) applyRoom() bool {
 }
 
 // snapshotRoom says whether so many bytes of a snapshot can be written.
-func (s *storage) snapshotRoom(size int64) error {
+func (s *Disks) snapshotRoom(size int64) error {
 	s.check(s.raft)
 	level, space := s.raft.now()
 	_, critical := s.config.Marks(space.Size)
@@ -203,8 +204,8 @@ func (s *storage) snapshotRoom(size int64) error {
 	return nil
 }
 
-// largestSnapshot is how many bytes a leader's snapshot may have, 1 for none: the state that is made of it takes as much again.
-func (s *storage) largestSnapshot() int64 {
+// LargestSnapshot is how many bytes a leader's snapshot may have, 1 for none: the state that is made of it takes as much again.
+func (s *Disks) LargestSnapshot() int64 {
 	room := int64(math.MaxInt64)
 	for _, v := range []*volume{s.raft, s.state} {
 		_, space := v.now()
@@ -215,7 +216,7 @@ func (s *storage) largestSnapshot() int64 {
 }
 
 // retired says why this node may not lead, "" if it may: others are to be elected, whatever Raft takes this node for.
-func (s *storage) retired() string {
+func (s *Disks) retired() string {
 	if err := s.failed.Load(); err != nil {
 		return "not ready for writes: " + (*err).Error()
 	}
@@ -231,7 +232,7 @@ func (s *storage) retired() string {
 }
 
 // low says why this node should not lead, "" if it may.
-func (s *storage) low() string {
+func (s *Disks) low() string {
 	v, level := s.worst()
 	if level != peer.SpaceLow {
 		return ""
@@ -242,7 +243,7 @@ func (s *storage) low() string {
 }
 
 // told says which volumes are short of space though nothing follows from it.
-func (s *storage) told() string {
+func (s *Disks) told() string {
 	var list []string
 	for _, v := range s.volumes {
 		if level, space := v.now(); v.told && level != peer.SpaceEnough {
@@ -252,8 +253,8 @@ func (s *storage) told() string {
 	return strings.Join(list, ", ")
 }
 
-// fitness is what peers are told of it.
-func (s *storage) fitness() peer.SpaceLevel {
+// Fitness is what peers are told of it.
+func (s *Disks) Fitness() peer.SpaceLevel {
 	if s.retired() != "" {
 		return peer.SpaceCritical
 	}
@@ -265,7 +266,7 @@ func (s *storage) fitness() peer.SpaceLevel {
 
 // admit says whether the leader proposes a client's command: one that is short of space and has nobody to hand over to keeps what is
 // left for what must not wait.
-func (s *storage) admit(cmd state.Command) error {
+func (s *Disks) admit(cmd state.Command) error {
 	reason := s.low()
 	if reason == "" || essential(cmd) {
 		return nil
@@ -290,8 +291,8 @@ func essential(cmd state.Command) bool {
 	return false
 }
 
-// watchSpace looks at the volumes until ctx ends.
-func (s *storage) watchSpace(ctx context.Context) {
+// WatchSpace looks at the volumes until ctx ends.
+func (s *Disks) WatchSpace(ctx context.Context) {
 	tick := time.NewTicker(spaceLook)
 	defer tick.Stop()
 	for {
@@ -304,8 +305,8 @@ func (s *storage) watchSpace(ctx context.Context) {
 	}
 }
 
-// watchOffice keeps a leader whose disk does not answer, or has no room, from staying one, until ctx ends.
-func (rp *replica) watchOffice(ctx context.Context) {
+// WatchOffice keeps a leader whose disk does not answer, or has no room, from staying one, until ctx ends.
+func (rp *Replica) WatchOffice(ctx context.Context) {
 	s := rp.storage
 	bound := time.Duration(s.config.AppendTimeout)
 	tick := time.NewTicker(min(max(bound/8, 5*time.Millisecond), spaceLook))
@@ -319,7 +320,7 @@ func (rp *replica) watchOffice(ctx context.Context) {
 			return
 		}
 		s.noteStalls(time.Now())
-		k := rp.running()
+		k := rp.Running()
 		if k == nil {
 			continue
 		}
@@ -331,7 +332,7 @@ func (rp *replica) watchOffice(ctx context.Context) {
 				rp.log.Info("this node may lead again")
 			}
 		}
-		if s.low() == "" || !k.leads() {
+		if s.low() == "" || !k.Leads() {
 			s.alone.Store(false)
 			continue
 		}
@@ -346,12 +347,12 @@ func (rp *replica) watchOffice(ctx context.Context) {
 }
 
 // handOverForSpace makes a voter leader that has space and is not behind.
-func (rp *replica) handOverForSpace(ctx context.Context, k *consensus) {
+func (rp *Replica) handOverForSpace(ctx context.Context, k *Raft) {
 	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
 	err := rp.abdicate(ctx)
 	switch {
-	case errors.Is(err, errNoSuccessor):
+	case errors.Is(err, ErrNoSuccessor):
 		if !rp.storage.alone.Swap(true) || k.once.Allow("nobody to hand over to", time.Minute) {
 			rp.log.Warn("little space on the disk, and no other node that could lead has more: new accounts, keys and sessions are refused", "reason", err.Error())
 		}
@@ -363,12 +364,12 @@ func (rp *replica) handOverForSpace(ctx context.Context, k *consensus) {
 	default:
 		rp.storage.alone.Store(false)
 		rp.storage.handovers.Add(1)
-		rp.log.Warn("leadership handed over, for lack of disk space", "to", k.leader())
+		rp.log.Warn("leadership handed over, for lack of disk space", "to", k.Leader())
 	}
 }
 
-// collectValueLog has Badger look through its value log once an hour, until ctx ends.
-func (rp *replica) collectValueLog(ctx context.Context) {
+// CollectValueLog has Badger look through its value log once an hour, until ctx ends.
+func (rp *Replica) CollectValueLog(ctx context.Context) {
 	tick := time.NewTicker(collectInterval)
 	defer tick.Stop()
 	for {
@@ -381,7 +382,7 @@ func (rp *replica) collectValueLog(ctx context.Context) {
 	}
 }
 
-func (rp *replica) collectOnce() {
+func (rp *Replica) collectOnce() {
 	if _, level := rp.storage.worst(); level == peer.SpaceCritical {
 		return // it writes before it removes
 	}
@@ -395,8 +396,8 @@ func (rp *replica) collectOnce() {
 	}
 }
 
-// enough says at the start whether there is room to open anything.
-func (s *storage) enough() error {
+// Enough says at the start whether there is room to open anything.
+func (s *Disks) Enough() error {
 	s.checkAll()
 	for _, v := range s.volumes {
 		level, space := v.now()
@@ -412,8 +413,8 @@ func (s *storage) enough() error {
 	return nil
 }
 
-// health tells of the disks.
-func (s *storage) health() authapi.HealthCheck {
+// Health tells of the disks.
+func (s *Disks) Health() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "storage"}
 	if reason := s.retired(); reason != "" {
 		c.Err = errors.New(reason)
