@@ -17,6 +17,7 @@ import (
 	"sluice/node/gate"
 	"sluice/node/gossip"
 	"sluice/node/logging"
+	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/raftfsm"
 )
@@ -50,7 +51,7 @@ type adminServerParts struct {
 	Gossip       *gossip.Gossip
 	Keyring      *gossip.Keyring
 	Replica      *consensus.Replica
-	Membership   *clusterMembers
+	Membership   *membership.Membership
 	Departure    *departure
 	Rotation     *rotation
 	Settings     *settings
@@ -77,7 +78,7 @@ type adminServer struct {
 	gossip       *gossip.Gossip
 	keyring      *gossip.Keyring
 	replica      *consensus.Replica
-	membership   *clusterMembers
+	membership   *membership.Membership
 	departure    *departure
 	rotation     *rotation
 	settings     *settings

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"sluice/node/membership"
 )
 
 // remedies are what to do about a check that says something, by its name. What is missing follows from others, or goes by itself.
@@ -41,7 +43,7 @@ func (s *ClusterStatus) advise() {
 		switch {
 		case !n.Alive && s.VotersAnswering >= majority:
 			advice("%s: start it again; where it is gone for good, let a new node join and `sluice cluster remove %s`", who, n.ID)
-		case n.Lag != nil && *n.Lag > maxLag:
+		case n.Lag != nil && *n.Lag > membership.MaxLag:
 			advice("%s: it should catch up; where its lag does not fall, look at its disk, its load and its way to the leader", who)
 		}
 		for _, r := range remedies {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sluice/node/datadir"
+	"sluice/node/membership"
 	"sluice/node/peer"
 )
 
@@ -95,10 +96,10 @@ func (a *adminServer) clusterStatus(ctx context.Context) (ClusterStatus, error) 
 			s.Roster.From = unixMillis(newest.From)
 		}
 	}
-	members := a.membership.members()
+	members := a.membership.Members()
 	k := a.replica.Running()
 	if k == nil {
-		s.Problems = append(s.Problems, "not formed yet: waiting for "+a.membership.waiting())
+		s.Problems = append(s.Problems, "not formed yet: waiting for "+a.membership.Waiting())
 	} else {
 		s.Term, s.CommitIndex = k.Term(), k.CommitIndex()
 		if s.Leader == "" {
@@ -116,11 +117,11 @@ func (a *adminServer) clusterStatus(ctx context.Context) (ClusterStatus, error) 
 	for _, l := range limits.Leaves {
 		s.Leaves = append(s.Leaves, LeaveEntry{Node: l.Leaver, Name: names[l.Leaver], Heir: l.Heir, HeirName: names[l.Heir], LeftAt: *unixMillis(l.Mark)})
 	}
-	hellos := a.membership.askMembers(ctx, members)
+	hellos := a.membership.AskMembers(ctx, members)
 	newest := s.CommitIndex
 	for _, h := range hellos {
-		if h.err == nil {
-			newest = max(newest, h.reply.Applied)
+		if h.Err == nil {
+			newest = max(newest, h.Reply.Applied)
 		}
 	}
 	voters, alive := 0, 0
@@ -139,26 +140,26 @@ func (a *adminServer) clusterStatus(ctx context.Context) (ClusterStatus, error) 
 			}
 		}
 		problem := func(format string, args ...any) { node.Problems = append(node.Problems, fmt.Sprintf(format, args...)) }
-		if h := hellos[i]; h.err != nil {
-			problem("does not answer: %v", peer.RootCause(h.err))
+		if h := hellos[i]; h.Err != nil {
+			problem("does not answer: %v", peer.RootCause(h.Err))
 		} else {
 			if m.Voter {
 				alive++
 			}
 			node.Alive = true
-			node.Name, node.Version, node.PeerAddress, node.GossipAddress = h.reply.Name, h.reply.Version, h.reply.Peer, h.reply.Gossip
-			applied, lag := h.reply.Applied, newest-min(newest, h.reply.Applied)
+			node.Name, node.Version, node.PeerAddress, node.GossipAddress = h.Reply.Name, h.Reply.Version, h.Reply.Peer, h.Reply.Gossip
+			applied, lag := h.Reply.Applied, newest-min(newest, h.Reply.Applied)
 			node.AppliedIndex, node.Lag = &applied, &lag
-			level := levelOf(h.reply.Level)
-			node.SettingsVersion, node.Level = &h.reply.Settings, &level
-			if lag > maxLag {
+			level := membership.LevelOf(h.Reply.Level)
+			node.SettingsVersion, node.Level = &h.Reply.Settings, &level
+			if lag > membership.MaxLag {
 				problem("is %d entries behind", lag)
 			}
-			for _, text := range h.reply.Problems[:min(len(h.reply.Problems), peer.MaxHelloProblems)] {
+			for _, text := range h.Reply.Problems[:min(len(h.Reply.Problems), peer.MaxHelloProblems)] {
 				problem("%s", text)
 			}
-			if s.Leader != "" && h.reply.LeaderID != "" && h.reply.LeaderID != s.Leader {
-				problem("takes %s for the leader", h.reply.LeaderID)
+			if s.Leader != "" && h.Reply.LeaderID != "" && h.Reply.LeaderID != s.Leader {
+				problem("takes %s for the leader", h.Reply.LeaderID)
 			}
 		}
 		if m.ID != a.self && a.gossip.Running() && !a.gossip.IsAlive(m.ID) {

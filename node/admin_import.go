@@ -12,6 +12,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/membership"
 	"sluice/raftfsm"
 )
 
@@ -90,10 +91,10 @@ func (a *adminServer) importLines(w http.ResponseWriter, r *http.Request) {
 		err = web.NewAdminProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the lines of one call are more than 16 MiB")
 	}
 	if report.Users+report.Keys > 0 && !dry {
-		event := operatorEvent("accounts.imported", a.self, a.clock(),
+		event := membership.OperatorEvent("accounts.imported", a.self, a.clock(),
 			"users", strconv.Itoa(report.Users), "api_keys", strconv.Itoa(report.Keys))
 		event.ActorID, event.IP = operatorOf(r).Name, operatorOf(r).Address
-		a.membership.record(ctx, event)
+		a.membership.Record(ctx, event)
 	}
 	if deadline := control.SetWriteDeadline(time.Now().Add(backupStall)); err == nil {
 		err = deadline

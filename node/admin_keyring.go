@@ -16,6 +16,7 @@ import (
 	"sluice/node/consensus"
 	"sluice/node/gossip"
 	"sluice/node/logging"
+	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
@@ -80,17 +81,17 @@ func (a *adminServer) keyringRoutes() []adminRoute {
 			if err != nil {
 				return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", err.Error())
 			}
-			return a.changeKeyring(r, operatorEvent("gossip_key.installed", a.self, a.clock()), key.ID(), func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
+			return a.changeKeyring(r, membership.OperatorEvent("gossip_key.installed", a.self, a.clock()), key.ID(), func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 				return a.installGossipKey(ring, nodes, key)
 			})
 		})},
 		{"POST /v1/cluster/keyring/use", config.AdminOperate, adminChangeOf(a, func(r *http.Request, in KeyringChange) (any, error) {
-			return a.changeKeyring(r, operatorEvent("gossip_key.used", a.self, a.clock()), in.Key, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
+			return a.changeKeyring(r, membership.OperatorEvent("gossip_key.used", a.self, a.clock()), in.Key, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 				return useGossipKey(ring, nodes, in.Key)
 			})
 		})},
 		{"POST /v1/cluster/keyring/remove", config.AdminOperate, adminChangeOf(a, func(r *http.Request, in KeyringChange) (any, error) {
-			return a.changeKeyring(r, operatorEvent("gossip_key.removed", a.self, a.clock()), in.Key, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
+			return a.changeKeyring(r, membership.OperatorEvent("gossip_key.removed", a.self, a.clock()), in.Key, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 				return removeGossipKey(ring, nodes, in.Key)
 			})
 		})},
@@ -309,7 +310,7 @@ func (m *memberKeyring) down() bool {
 func (a *adminServer) askKeyrings(ctx context.Context) []memberKeyring {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
-	members := a.membership.members()
+	members := a.membership.Members()
 	out := make([]memberKeyring, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {

@@ -306,7 +306,7 @@ func (a *adminServer) explainLimits(ctx context.Context, q LimitsQuery) (LimitsE
 	if err != nil {
 		return out, err
 	}
-	names := a.membership.nodeNames()
+	names := a.membership.NodeNames()
 	for i, b := range s.Buckets {
 		out.Policies = append(out.Policies, explainBucket(b, i, answers, names))
 	}
@@ -350,7 +350,7 @@ func (a *adminServer) askExplain(ctx context.Context, s *authapi.Subject) []expl
 		})
 	}
 	answers := []explainAnswer{{node: a.self}}
-	for _, m := range a.membership.members() {
+	for _, m := range a.membership.Members() {
 		if m.ID != a.self {
 			answers = append(answers, explainAnswer{node: m.ID})
 		}

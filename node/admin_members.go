@@ -8,7 +8,7 @@ import (
 // withMajority is for calls that change something.
 func (a *adminServer) withMajority(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if p := a.membership.needMajority(r.Context()); p != nil {
+		if p := a.membership.NeedMajority(r.Context()); p != nil {
 			a.refuse(w, p)
 			return
 		}
@@ -17,11 +17,11 @@ func (a *adminServer) withMajority(next http.Handler) http.Handler {
 }
 
 func (a *adminServer) promoteNode(ctx context.Context, in ChangeVote) (any, error) {
-	return a.membership.changeVote(ctx, operatorFrom(ctx), in, true)
+	return a.membership.ChangeVote(ctx, operatorFrom(ctx), in, true)
 }
 
 func (a *adminServer) demoteNode(ctx context.Context, in ChangeVote) (any, error) {
-	return a.membership.changeVote(ctx, operatorFrom(ctx), in, false)
+	return a.membership.ChangeVote(ctx, operatorFrom(ctx), in, false)
 }
 
 // RotateSecrets is the body of POST /v1/secrets/rotate.
@@ -43,5 +43,5 @@ func (a *adminServer) removeNode(ctx context.Context, in RemoveNode) (any, error
 }
 
 func (a *adminServer) transferLeader(ctx context.Context, in TransferLeader) (any, error) {
-	return a.membership.transferLeader(ctx, operatorFrom(ctx), in)
+	return a.membership.TransferLeader(ctx, operatorFrom(ctx), in)
 }

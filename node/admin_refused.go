@@ -13,7 +13,7 @@ import (
 func (a *adminServer) refused(ctx context.Context, id string) []authapi.AuditEntry {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
-	members := a.membership.members()
+	members := a.membership.Members()
 	replies := make([]explainReply, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {

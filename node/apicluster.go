@@ -7,6 +7,7 @@ import (
 	"sluice/limiter"
 	"sluice/node/consensus"
 	"sluice/node/gossip"
+	"sluice/node/membership"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -14,7 +15,7 @@ import (
 // apiCluster is the node as authapi sees it.
 type apiCluster struct {
 	replica    *consensus.Replica
-	membership *clusterMembers
+	membership *membership.Membership
 	settings   *settings
 	clusterID  func() string
 	health     func() []authapi.HealthCheck
@@ -33,10 +34,10 @@ func (a *apiCluster) Propose(ctx context.Context, requestID [16]byte, cmd state.
 		a.settings.tellLimiter() // the next request here is the new generation's already
 	}
 	if _, ok := cmd.(state.InitCluster); ok && err == nil {
-		a.spawn(a.membership.raiseLevelAtFormation)
+		a.spawn(a.membership.RaiseLevelAtFormation)
 	}
-	if err == nil && narrows(cmd, result) {
-		a.membership.spread(ctx, result.Index)
+	if err == nil && membership.Narrows(cmd, result) {
+		a.membership.Spread(ctx, result.Index)
 	}
 	return result, err
 }

@@ -17,6 +17,7 @@ import (
 	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/gate"
+	"sluice/node/membership"
 	"sluice/raftfsm"
 )
 
@@ -30,7 +31,7 @@ type archiveParts struct {
 	Data       *datadir.Dir
 	FSM        *raftfsm.FSM
 	Replica    *consensus.Replica
-	Membership *clusterMembers
+	Membership *membership.Membership
 	API        func() *authapi.Server // the API's server, which exists before Raft starts
 	ClusterID  func() string          // returns "" before the node belongs to a cluster
 	Ready      <-chan struct{}        // closed once the node has been ready
@@ -46,7 +47,7 @@ type archive struct {
 	data       *datadir.Dir
 	fsm        *raftfsm.FSM
 	replica    *consensus.Replica
-	membership *clusterMembers
+	membership *membership.Membership
 	api        func() *authapi.Server
 	clusterID  func() string
 	ready      <-chan struct{}

@@ -17,6 +17,7 @@ import (
 	"sluice/node/backup"
 	"sluice/node/datadir"
 	"sluice/node/logging"
+	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -34,7 +35,7 @@ import (
 // there a crash or an error leaves everything as it was; from there on every node has the snapshot on disk before it
 // goes by it, and a leader that dies in the middle leaves a cluster that either has it or does not.
 const (
-	// restoreLeast and restoreMost bound how far ahead the horizon is put, and with it how long a restore may take from there
+	// restoreLeast and membership.RestoreMost bound how far ahead the horizon is put, and with it how long a restore may take from there
 	// on: a second more for each restoreRate bytes of the backup. The call itself has restoreTimeout.
 	restoreLeast = 2 * time.Minute
 	restoreRate  = 4 << 20
@@ -88,7 +89,7 @@ func dropFile(file *os.File) {
 
 // restoreWithin is how long the restore of a backup of so many bytes may take.
 func restoreWithin(size int64) time.Duration {
-	return restoreLeast + time.Duration(min(size/restoreRate, int64((restoreMost-restoreLeast)/time.Second)))*time.Second
+	return restoreLeast + time.Duration(min(size/restoreRate, int64((membership.RestoreMost-restoreLeast)/time.Second)))*time.Second
 }
 
 // restore brings a checked backup, whose state is of a level, into the cluster, from this node as its leader.
@@ -109,7 +110,7 @@ func (a *archive) restore(ctx context.Context, file *os.File, level uint64, how 
 	}
 	if level > a.fsm.Level() {
 		// The backup may hold what members of an older version cannot read.
-		if err := a.membership.raiseLevel(ctx, k, level); err != nil {
+		if err := a.membership.RaiseLevel(ctx, k, level); err != nil {
 			return err
 		}
 	}
@@ -215,7 +216,7 @@ func (a *archive) restoreFrom(ctx context.Context, by authapi.Operator, options 
 	}
 	if a.replica.LeaderID() != a.self {
 		// A leader's place is with the file.
-		if _, err := a.membership.transferLeader(ctx, by, TransferLeader{Node: a.self}); err != nil {
+		if _, err := a.membership.TransferLeader(ctx, by, TransferLeader{Node: a.self}); err != nil {
 			return nil, err
 		}
 	}
@@ -229,10 +230,10 @@ func (a *archive) restoreFrom(ctx context.Context, by authapi.Operator, options 
 		return nil, err
 	}
 	a.log.Warn("backup restored", "component", "backup", "of", header.ClusterID, "index", header.Index)
-	event := operatorEvent("cluster.restored", a.self, a.clock(), "from", header.ClusterID, "index", strconv.FormatUint(header.Index, 10),
+	event := membership.OperatorEvent("cluster.restored", a.self, a.clock(), "from", header.ClusterID, "index", strconv.FormatUint(header.Index, 10),
 		"made_at", header.CreatedAt.Format(time.RFC3339), "sessions_ended", strconv.FormatBool(options.RevokeSessions))
 	event.ActorID, event.IP = by.Name, by.Address
-	a.membership.record(ctx, event)
+	a.membership.Record(ctx, event)
 	return &Restored{Cluster: a.clusterID(), From: header, Holds: backup.Summarize(contents)}, nil
 }
 

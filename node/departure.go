@@ -17,6 +17,7 @@ import (
 	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/node/gossip"
+	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -32,7 +33,7 @@ type departureParts struct {
 	Network     *peer.Network
 	Gossip      *gossip.Gossip
 	Replica     *consensus.Replica
-	Membership  *clusterMembers
+	Membership  *membership.Membership
 	Heir        *heir
 	Limiter     func() *limiter.Limiter     // returns nil before the limiter is open
 	Draining    func() bool                 // reports whether the node is going down
@@ -49,7 +50,7 @@ type departure struct {
 	network     *peer.Network
 	gossip      *gossip.Gossip
 	replica     *consensus.Replica
-	membership  *clusterMembers
+	membership  *membership.Membership
 	heir        *heir
 	limiter     func() *limiter.Limiter
 	draining    func() bool
@@ -153,7 +154,7 @@ func (d *departure) startLeaving(ctx context.Context, req leaveRequest) error {
 		return nil
 	}
 	if !lim.Leaving() {
-		err := d.membership.askRemoval(ctx, removeRequest{NodeID: d.self, Check: true, Force: req.Force, By: req.By})
+		err := d.membership.AskRemoval(ctx, membership.RemoveRequest{NodeID: d.self, Check: true, Force: req.Force, By: req.By})
 		if err != nil {
 			d.leaving.end(err)
 			return err
@@ -210,7 +211,7 @@ func (d *departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRe
 		}
 	}
 	// A process that died after the removal leaves nothing to do; and nobody takes anything from it any more.
-	if !resumed || !d.membership.isRemoved(ctx) {
+	if !resumed || !d.membership.IsRemoved(ctx) {
 		if heir, err = d.bequeath(ctx, lim, req.By); err != nil {
 			d.log.Warn("no heir: this node's share stands idle until the windows end", "error", err)
 		}
@@ -233,7 +234,7 @@ func (d *departure) bequeath(ctx context.Context, lim *limiter.Limiter, by strin
 	defer cancel()
 	var last error
 	for {
-		if heir := d.membership.heirOf(d.self); heir != "" {
+		if heir := d.membership.HeirOf(d.self); heir != "" {
 			return heir, nil
 		}
 		for _, candidate := range d.heirs() {
@@ -241,12 +242,12 @@ func (d *departure) bequeath(ctx context.Context, lim *limiter.Limiter, by strin
 				return candidate, nil
 			}
 			d.log.Info("not handed over", "to", candidate, "error", last)
-			if heir := d.membership.heirOf(d.self); heir != "" || ctx.Err() != nil {
+			if heir := d.membership.HeirOf(d.self); heir != "" || ctx.Err() != nil {
 				break
 			}
 		}
 		if !gate.Pause(ctx, leavePause) {
-			if heir := d.membership.heirOf(d.self); heir != "" {
+			if heir := d.membership.HeirOf(d.self); heir != "" {
 				return heir, nil
 			}
 			return "", errors.Join(context.Cause(ctx), last)
@@ -268,9 +269,9 @@ func (d *departure) heirs() []string {
 		return append(slices.Clone(ids[at:]), ids[:at]...)
 	}
 	var in, out []string
-	for _, m := range d.membership.members() {
+	for _, m := range d.membership.Members() {
 		switch {
-		case m.ID == d.self || d.membership.heirOf(m.ID) != "":
+		case m.ID == d.self || d.membership.HeirOf(m.ID) != "":
 		case slices.Contains(roster, m.ID):
 			in = append(in, m.ID)
 		default:
@@ -301,7 +302,7 @@ func (d *departure) bequeathTo(ctx context.Context, lim *limiter.Limiter, heir, 
 	now := d.clock()
 	result, err := d.replica.Propose(ctx, consensus.NewRequestID(), state.Leave{
 		Leaver: d.self, Heir: heir, List: q.List[:], Mark: q.MarkMillis, Applied: q.Applied,
-		Audit: []state.AuditEvent{operatorEvent("cluster.node_left", d.self, now, "heir", heir, "asked_by", by)},
+		Audit: []state.AuditEvent{membership.OperatorEvent("cluster.node_left", d.self, now, "heir", heir, "asked_by", by)},
 	})
 	if err != nil {
 		return fmt.Errorf("commit leave: %w", err)
@@ -358,7 +359,7 @@ func (d *departure) removeSelf(ctx context.Context, req leaveRequest) error {
 	for {
 		if k := d.replica.Running(); k != nil && k.Leads() {
 			try, cancel := context.WithTimeout(ctx, 5*time.Second)
-			if err := d.membership.handOver(try, "", peer.SpaceLow); err != nil {
+			if err := d.membership.HandOver(try, "", peer.SpaceLow); err != nil {
 				d.log.Info("leadership not handed over", "error", err)
 			}
 			cancel()
@@ -366,9 +367,9 @@ func (d *departure) removeSelf(ctx context.Context, req leaveRequest) error {
 		err := func() error {
 			ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 			defer cancel()
-			return d.membership.askRemoval(ctx, removeRequest{NodeID: d.self, Force: req.Force, By: req.By, Left: true})
+			return d.membership.AskRemoval(ctx, membership.RemoveRequest{NodeID: d.self, Force: req.Force, By: req.By, Left: true})
 		}()
-		if err == nil || d.membership.isRemoved(ctx) {
+		if err == nil || d.membership.IsRemoved(ctx) {
 			return nil
 		}
 		if ctx.Err() != nil {

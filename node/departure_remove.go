@@ -11,6 +11,7 @@ import (
 	"sluice/authapi/web"
 	"sluice/node/datadir"
 	"sluice/node/gate"
+	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
@@ -36,15 +37,15 @@ func (d *departure) removeNode(ctx context.Context, by authapi.Operator, in Remo
 	if in.Node == "" {
 		return RemovedNode{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
 	}
-	target, err := d.membership.memberNamed(in.Node)
+	target, err := d.membership.MemberNamed(in.Node)
 	if err != nil {
 		return RemovedNode{}, err
 	}
 	answer := RemovedNode{Node: target.ID}
-	if d.membership.answers(ctx, target.ID) {
+	if d.membership.Answers(ctx, target.ID) {
 		err := d.haveLeave(ctx, by, target.ID, in.Force)
 		if err == nil {
-			answer.Heir = d.membership.heirOf(target.ID)
+			answer.Heir = d.membership.HeirOf(target.ID)
 			return answer, nil
 		}
 		if !in.Force {
@@ -52,17 +53,17 @@ func (d *departure) removeNode(ctx context.Context, by authapi.Operator, in Remo
 		}
 		d.log.Warn("node does not leave by itself and is removed", "removed", target.ID, "error", err)
 	}
-	err = d.membership.askRemoval(ctx, removeRequest{NodeID: target.ID, Force: in.Force, By: d.membership.askedBy(by)})
+	err = d.membership.AskRemoval(ctx, membership.RemoveRequest{NodeID: target.ID, Force: in.Force, By: d.membership.AskedBy(by)})
 	if err != nil {
 		return RemovedNode{}, err
 	}
-	answer.Heir = d.membership.heirOf(target.ID)
+	answer.Heir = d.membership.HeirOf(target.ID)
 	return answer, nil
 }
 
 // haveLeave tells a node to leave and waits until it has.
 func (d *departure) haveLeave(ctx context.Context, by authapi.Operator, id string, force bool) error {
-	req := leaveRequest{By: d.membership.askedBy(by), Force: force}
+	req := leaveRequest{By: d.membership.AskedBy(by), Force: force}
 	ctx, cancel := context.WithTimeoutCause(ctx, removePatience, fmt.Errorf("it has not left after %s; it goes on trying", removePatience))
 	defer cancel()
 	if id == d.self {
@@ -75,10 +76,10 @@ func (d *departure) haveLeave(ctx context.Context, by authapi.Operator, id strin
 		return err
 	}
 	for silent := 0; ; {
-		if !slices.ContainsFunc(d.membership.members(), func(m datadir.Member) bool { return m.ID == id }) {
+		if !slices.ContainsFunc(d.membership.Members(), func(m datadir.Member) bool { return m.ID == id }) {
 			return nil
 		}
-		if !d.membership.answers(ctx, id) {
+		if !d.membership.Answers(ctx, id) {
 			silent++
 		} else {
 			silent = 0
@@ -86,7 +87,7 @@ func (d *departure) haveLeave(ctx context.Context, by authapi.Operator, id strin
 		if silent > 50 {
 			return &peer.RefusedError{Reason: "it stopped answering while it left; --force removes it as it is"}
 		}
-		if !gate.Pause(ctx, removePoll) {
+		if !gate.Pause(ctx, membership.RemovePoll) {
 			return fmt.Errorf("%w: %w", state.ErrUnknown, context.Cause(ctx))
 		}
 	}

@@ -35,7 +35,7 @@ func (n *Node) checkCluster() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "cluster", Detail: n.clusterID()}
 	if n.replica.Running() == nil {
 		c.Err = errors.New("not formed yet")
-		if w := n.membership.waiting(); w != "" {
+		if w := n.membership.Waiting(); w != "" {
 			c.Err = fmt.Errorf("waiting for %s", w)
 		}
 	}
@@ -167,7 +167,7 @@ func (n *Node) checkGossip() authapi.HealthCheck {
 		return c
 	}
 	var silent []string
-	members := n.membership.members()
+	members := n.membership.Members()
 	for _, p := range lim.Peers() {
 		// A node that was removed stays in rosters that govern windows still open.
 		member := slices.ContainsFunc(members, func(m datadir.Member) bool { return m.ID == p.Node })

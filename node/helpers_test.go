@@ -30,9 +30,9 @@ func secretVariables() []string {
 	return []string{"SLUICE_SECRETS__CLUSTER=" + NewSecret(), "SLUICE_SECRETS__KEY=" + NewSecret(), "PATH=/bin"}
 }
 
-func discard() *slog.Logger { return slog.New(slog.DiscardHandler) }
-
 func newNodeID() string { return secret.NodeIDPrefix + strings.ToLower(ulid.Make().String()) }
+
+func discard() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
 // liveBase is a node's own configuration, read from a file.
 func liveBase(t *testing.T, more string) Config {

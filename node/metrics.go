@@ -15,6 +15,7 @@ import (
 	"sluice/node/clustertime"
 	"sluice/node/consensus"
 	"sluice/node/gossip"
+	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/node/secret"
 	"sluice/node/tracing"
@@ -43,7 +44,7 @@ type metricSources struct {
 	Gossip            *gossip.Gossip
 	Keyring           *gossip.Keyring
 	Replica           *consensus.Replica
-	Membership        *clusterMembers
+	Membership        *membership.Membership
 	Rotation          *rotation
 	Limits            *limits
 	Settings          *settings

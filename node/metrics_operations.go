@@ -11,7 +11,7 @@ import (
 
 var membershipMetrics = []metric{
 	{"sluice_cluster_dead_nodes_removed_total", kindCounter, "Members that this node removed as the leader since they were dead for longer than membership.dead_server_cleanup.", one(func(s *scrape) float64 {
-		return float64(s.Membership.deadRemoved())
+		return float64(s.Membership.DeadRemoved())
 	})},
 }
 

@@ -22,6 +22,7 @@ import (
 	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
+	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
@@ -241,4 +242,29 @@ var (
 	ErrLogLost = consensus.ErrLogLost
 	// ErrNoSpace: there is less space on the data directory's disk than storage.critical_free_bytes and _percent say.
 	ErrNoSpace = consensus.ErrNoSpace
+)
+
+// Types of package [membership].
+type (
+	// TransferLeader is the body of POST /v1/cluster/transfer-leader.
+	TransferLeader = membership.TransferLeader
+	// TransferredLeader is its answer.
+	TransferredLeader = membership.TransferredLeader
+	// ChangeVote is the body of POST /v1/cluster/promote and /v1/cluster/demote.
+	ChangeVote = membership.ChangeVote
+	// ChangedVote is its answer.
+	ChangedVote = membership.ChangedVote
+)
+
+// Errors of package [membership].
+var (
+	// ErrNotMember: the initial members have formed a cluster already and this data directory is no part of it.
+	ErrNotMember = membership.ErrNotMember
+	// ErrFormationChanged: an initial member lost its data directory while the cluster was being formed, and nobody can tell whether it
+	// had been formed.
+	ErrFormationChanged = membership.ErrFormationChanged
+	// ErrRemoved: the cluster removed this node from its configuration.
+	ErrRemoved = membership.ErrRemoved
+	// ErrTwin: another process runs with a copy of this data directory.
+	ErrTwin = membership.ErrTwin
 )

@@ -16,6 +16,7 @@ import (
 	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/logging"
+	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/raftfsm"
 	"sluice/raftfsm/logstore"
@@ -167,7 +168,7 @@ func Recover(cfg Config, o RecoverOptions) (report Recovery, err error) {
 // unheardHorizon is how far ahead of the time of its death the horizon of a leader may have been that this node did not hear
 // any more: by its lease, or by a restore under way, and by its clock.
 func unheardHorizon(cfg Config) time.Duration {
-	return max(restoreMost, time.Duration(cfg.Limits.Lease)) + 2*time.Duration(cfg.Limits.MaxClockSkew)
+	return max(membership.RestoreMost, time.Duration(cfg.Limits.Lease)) + 2*time.Duration(cfg.Limits.MaxClockSkew)
 }
 
 func ownAddress(r Recovery) string {
@@ -334,7 +335,7 @@ func (s *recoveredStores) lastTerm(last uint64) (uint64, error) {
 
 // rewrite does steps 3 and 4.
 func (s *recoveredStores) rewrite(plan datadir.RecoveryPlan, now time.Time, r *Recovery) error {
-	event := operatorEvent("cluster.recovered", s.data.NodeID, now, "from", plan.Previous, "to", plan.ClusterID,
+	event := membership.OperatorEvent("cluster.recovered", s.data.NodeID, now, "from", plan.Previous, "to", plan.ClusterID,
 		"lost", strings.Join(plan.Lost, " "), "index", strconv.FormatUint(r.LastIndex, 10))
 	if u, err := user.Current(); err == nil {
 		event.ActorID = u.Username

@@ -10,6 +10,7 @@ import (
 	"sluice/limiter"
 	"sluice/node/datadir"
 	"sluice/node/gossip"
+	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/node/secret"
 	"sluice/raftfsm/state"
@@ -20,7 +21,7 @@ func (n *Node) makeRooms() {
 	n.keyring = gossip.NewKeyring(gossip.KeyringParts{
 		Derived: n.keys.Gossip[:], Log: n.log, Sealer: n.sealer, FSM: n.fsm, Gossip: n.gossip,
 	})
-	n.membership = newClusterMembers(clusterMembersParts{
+	n.membership = membership.New(membership.Parts{
 		Self: n.data.NodeID, Version: n.opts.version, Process: n.process, Config: n.cfg, Log: n.log, Clock: n.opts.clock,
 		Clocks: n.clocks, Data: n.data, Sealer: n.sealer, FSM: n.fsm, Network: n.network, Gossip: n.gossip, Replica: n.replica,
 		API: n.publicAPI, ClusterID: n.clusterID, Hello: n.hello, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,
@@ -49,7 +50,7 @@ func (n *Node) peerCalls() *peer.Server {
 	s.HandleHello(n.hello)
 	n.replica.Register(s)
 	n.keyring.Register(s)
-	n.membership.register(s)
+	n.membership.Register(s)
 	n.departure.register(s)
 	n.settings.register(s)
 	return s
@@ -110,7 +111,7 @@ func (n *Node) startGossip(ctx context.Context, clusterID string, joining bool) 
 	if err := n.replica.OnFreshState(ctx, n.keyring.Check); err != nil {
 		return err
 	}
-	return n.keyring.Start(clusterID, n.membership.gossipMembers, n.network.Book().IsServer)
+	return n.keyring.Start(clusterID, n.membership.GossipMembers, n.network.Book().IsServer)
 }
 
 // hello returns what this node tells a peer about itself.
@@ -118,8 +119,8 @@ func (n *Node) hello(caller string) peer.Hello {
 	known, _ := n.network.Book().Peer(caller) // "" if it is not known
 	reply := peer.Hello{
 		NodeID: n.data.NodeID, Name: n.cfg.Name, Version: n.opts.version,
-		Peer: n.network.Self().Peer, Gossip: n.gossip.Address(), Members: membersHash(n.cfg.InitialMembers, n.cfg.InitialCount),
-		Agreed: n.membership.agreedID(), Formed: n.clusterID(), LeaderID: n.replica.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.Own().UnixNano(),
+		Peer: n.network.Self().Peer, Gossip: n.gossip.Address(), Members: membership.MembersHash(n.cfg.InitialMembers, n.cfg.InitialCount),
+		Agreed: n.membership.AgreedID(), Formed: n.clusterID(), LeaderID: n.replica.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.Own().UnixNano(),
 		Problems: n.problems(), Settings: n.settings.SettingsVersion(), Level: state.Level, Sealing: n.rotation.sealing(),
 		Storage: n.storage.Fitness(), Process: n.process, Caller: known, Room: n.storage.LargestSnapshot(),
 	}
@@ -180,7 +181,7 @@ func (n *Node) apiConfig() (authapi.Config, error) {
 	c.Tracer = n.tracer()
 	c.NodeID = n.data.NodeID
 
-	c.Members = func() int { return len(n.membership.members()) }
+	c.Members = func() int { return len(n.membership.Members()) }
 	c.MayReset = n.mayReset
 
 	c.ClockConfirmed = n.time.Confirmed

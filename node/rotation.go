@@ -16,6 +16,7 @@ import (
 	"sluice/authapi/web"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
+	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/node/secret"
 )
@@ -25,7 +26,7 @@ type rotationParts struct {
 	Log        *slog.Logger
 	Sealer     *Sealer
 	Replica    *consensus.Replica
-	Membership *clusterMembers
+	Membership *membership.Membership
 	API        func() *authapi.Server // the API's server, which exists before Raft starts
 	Context    context.Context        // ends with the node
 }
@@ -35,7 +36,7 @@ type rotation struct {
 	log        *slog.Logger
 	sealer     *Sealer
 	replica    *consensus.Replica
-	membership *clusterMembers
+	membership *membership.Membership
 	api        func() *authapi.Server
 	ctx        context.Context
 
@@ -155,20 +156,20 @@ func (ks *rotation) takeUpSecretsKey() {
 
 // secretsStatus asks all members which keys they hold.
 func (ks *rotation) secretsStatus(ctx context.Context) SecretsStatus {
-	members := ks.membership.members()
-	return ks.secretsOf(members, ks.membership.askMembers(ctx, members))
+	members := ks.membership.Members()
+	return ks.secretsOf(members, ks.membership.AskMembers(ctx, members))
 }
 
 // secretsOf puts together what members said.
-func (ks *rotation) secretsOf(members []datadir.Member, hellos []memberHello) SecretsStatus {
+func (ks *rotation) secretsOf(members []datadir.Member, hellos []membership.MemberHello) SecretsStatus {
 	ring := ks.sealer.Ring()
 	s := SecretsStatus{Key: ring.InUse().Name(), Configured: ring.Configured().Name(), Nodes: []SecretsNode{}, Unused: []string{}, Problems: []string{}}
 	leader := ks.replica.LeaderID()
 	for i, m := range members {
 		node := SecretsNode{ID: m.ID, Keys: []string{}}
-		if h := hellos[i]; h.err == nil {
-			node.Name, node.Alive = h.reply.Name, true
-			said := h.reply.Sealing
+		if h := hellos[i]; h.Err == nil {
+			node.Name, node.Alive = h.Reply.Name, true
+			said := h.Reply.Sealing
 			if said == nil {
 				said = new(peer.Sealing)
 			}
@@ -218,17 +219,17 @@ func (ks *rotation) rotateSecrets(ctx context.Context, by authapi.Operator, forc
 		return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict",
 			"secrets are sealed under this node's first key already; put a new one into secrets.key_file and the present one into secrets.previous_key_file on every node, and reload them")
 	}
-	members := ks.membership.members()
-	for i, h := range ks.membership.askMembers(ctx, members) {
+	members := ks.membership.Members()
+	for i, h := range ks.membership.AskMembers(ctx, members) {
 		id := members[i].ID
 		switch {
-		case h.err != nil && !force:
+		case h.Err != nil && !force:
 			return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict",
 				fmt.Sprintf("%s does not answer, and may not hold the key %s: without it, it could not go on; force goes on all the same", id, configured.Name()))
-		case h.err != nil:
-		case h.reply.Sealing == nil:
+		case h.Err != nil:
+		case h.Reply.Sealing == nil:
 			return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s runs a version that knows one key only: upgrade it first", id))
-		case !slices.ContainsFunc(h.reply.Sealing.Keys, func(key []byte) bool { return bytes.Equal(key, configured.Fingerprint()) }):
+		case !slices.ContainsFunc(h.Reply.Sealing.Keys, func(key []byte) bool { return bytes.Equal(key, configured.Fingerprint()) }):
 			return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s does not hold the key %s yet", id, configured.Name()))
 		}
 	}

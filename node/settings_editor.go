@@ -13,6 +13,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/node/consensus"
+	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
@@ -23,7 +24,7 @@ type settingsEditorParts struct {
 	Log        *slog.Logger
 	Network    *peer.Network
 	Replica    *consensus.Replica
-	Membership *clusterMembers
+	Membership *membership.Membership
 	Settings   *settings
 	API        func() *authapi.Server // the API's server, which exists before Raft starts
 }
@@ -34,7 +35,7 @@ type settingsEditor struct {
 	log        *slog.Logger
 	network    *peer.Network
 	replica    *consensus.Replica
-	membership *clusterMembers
+	membership *membership.Membership
 	settings   *settings
 	api        func() *authapi.Server
 }
@@ -107,7 +108,7 @@ func (e *settingsEditor) proposeSettings(ctx context.Context, by authapi.Operato
 func (e *settingsEditor) askSettings(ctx context.Context, source, text string) (notes []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
-	members, names := e.membership.members(), e.membership.nodeNames()
+	members, names := e.membership.Members(), e.membership.NodeNames()
 	replies, errs := make([]settingsReply, len(members)), make([]error, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {

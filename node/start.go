@@ -21,6 +21,7 @@ import (
 	"sluice/node/datadir"
 	"sluice/node/gossip"
 	"sluice/node/logging"
+	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/node/secret"
 	"sluice/node/tracing"
@@ -72,7 +73,7 @@ type Node struct {
 	replica    *consensus.Replica
 	gossip     *gossip.Gossip
 	keyring    *gossip.Keyring
-	membership *clusterMembers
+	membership *membership.Membership
 	departure  *departure
 	rotation   *rotation
 	archive    *archive
@@ -157,7 +158,7 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 	n.replica = consensus.New(consensus.Parts{
 		Self: n.data.NodeID, MaxStaleness: time.Duration(n.cfg.Auth.MaxStaleness), Log: n.log, Time: n.time, FSM: n.fsm,
 		Disks: n.storage, Network: n.network, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,
-		Abdicate: func(ctx context.Context) error { return n.membership.handOver(ctx, "", peer.SpaceEnough) },
+		Abdicate: func(ctx context.Context) error { return n.membership.HandOver(ctx, "", peer.SpaceEnough) },
 	})
 	n.wg.Go(func() { n.replica.WatchOffice(n.ctx) })
 	n.wg.Go(func() { n.replica.CollectValueLog(n.ctx) })
@@ -307,7 +308,7 @@ func (n *Node) listen() error {
 
 // form brings this node into its cluster and starts what rests on it. It owns every loop it starts: they end with ctx.
 func (n *Node) form(ctx context.Context) error {
-	found, err := n.membership.findCluster(ctx)
+	found, err := n.membership.Find(ctx)
 	if err != nil {
 		return err
 	}
@@ -315,35 +316,35 @@ func (n *Node) form(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := n.membership.prepare(ctx, found); err != nil {
+	if err := n.membership.Prepare(ctx, found); err != nil {
 		return err
 	}
 	k, err := n.replica.Start(consensus.StartConfig{
-		ClusterID: found.clusterID, Dir: dir, Raft: n.cfg.Raft, Bootstrap: found.bootstrap, Member: found.member,
-		May: n.membership.mayCommit, Fatal: n.opts.fatal, Wrap: n.opts.logs,
+		ClusterID: found.ClusterID, Dir: dir, Raft: n.cfg.Raft, Bootstrap: found.Bootstrap, Member: found.Member,
+		May: n.membership.MayCommit, Fatal: n.opts.fatal, Wrap: n.opts.logs,
 	})
 	if err != nil {
 		return n.data.ExplainDamage(err)
 	}
-	n.formedID.Store(&found.clusterID)
-	if found.bootstrap != nil {
-		if err := n.data.SetMembership(found.clusterID, n.opts.clock(), true); err != nil {
+	n.formedID.Store(&found.ClusterID)
+	if found.Bootstrap != nil {
+		if err := n.data.SetMembership(found.ClusterID, n.opts.clock(), true); err != nil {
 			return err
 		}
 	}
-	n.membership.refreshBook()
+	n.membership.RefreshBook()
 	n.wg.Go(func() { n.followState(ctx) })
 	n.wg.Go(func() { n.replica.Barriers().Run(ctx) })
 	n.wg.Go(func() { n.replica.Freshness().Run(ctx) })
-	if err := n.startGossip(ctx, found.clusterID, found.joining); err != nil {
+	if err := n.startGossip(ctx, found.ClusterID, found.Joining); err != nil {
 		return err
 	}
-	n.membership.start(ctx, k, n.departure.begun)
+	n.membership.Start(ctx, k, n.departure.begun)
 	n.wg.Go(func() { n.endAfterLeaving(ctx) })
 	if n.cfg.Backup.Dir != "" {
 		n.wg.Go(func() { n.archive.run(ctx) })
 	}
-	if err := n.membership.finishJoin(ctx, k, found); err != nil {
+	if err := n.membership.FinishJoin(ctx, k, found); err != nil {
 		return err
 	}
 	return n.startLimiter(ctx)
@@ -364,7 +365,7 @@ func (n *Node) followState(ctx context.Context) {
 		n.settings.takeUpSettings()
 		n.rotation.takeUpSecretsKey()
 		n.keyring.TakeUp()
-		n.membership.refreshBook()
+		n.membership.RefreshBook()
 		select {
 		case <-wake:
 		case <-ctx.Done():

@@ -30,7 +30,7 @@ func (n *Node) Drain(ctx context.Context) error {
 		errs := []error{n.stopServing(ctx)}
 		timeout, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
-		if err := n.membership.handOver(timeout, "", peer.SpaceLow); err != nil {
+		if err := n.membership.HandOver(timeout, "", peer.SpaceLow); err != nil {
 			n.log.Info("leadership not handed over", "error", err)
 		}
 		if err := n.gossip.Leave(); err != nil {

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"cmp"
@@ -55,8 +55,8 @@ type former struct {
 // errExists: a cluster was formed without this node, which may join it.
 var errExists = errors.New("the cluster exists already")
 
-// membersHash fingerprints initial_members, and how many they name, without regard to the order.
-func membersHash(addresses []string, count int) []byte {
+// MembersHash fingerprints initial_members, and how many they name, without regard to the order.
+func MembersHash(addresses []string, count int) []byte {
 	sorted := slices.Clone(addresses)
 	slices.Sort(sorted)
 	text := strings.Join(sorted, "\n")
@@ -201,7 +201,7 @@ func (f *former) membersOf(answers []formationAnswer, missing []string) []datadi
 	byID := make(map[string]peer.Endpoint, len(answers))
 	byEntry := make(map[string]string, len(answers))
 	var members []datadir.Member
-	ours := membersHash(f.initial, f.count)
+	ours := MembersHash(f.initial, f.count)
 	for _, a := range answers {
 		if a.err != nil {
 			continue // one of more addresses than there are nodes, perhaps
@@ -288,7 +288,7 @@ func (f *former) ask(ctx context.Context) []formationAnswer {
 			continue
 		}
 		if address == f.address {
-			answers[i].reply = peer.Hello{NodeID: f.self, Peer: f.address, Members: membersHash(f.initial, f.count)}
+			answers[i].reply = peer.Hello{NodeID: f.self, Peer: f.address, Members: MembersHash(f.initial, f.count)}
 			continue
 		}
 		wg.Go(func() {

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -23,15 +23,15 @@ import (
 )
 
 const (
-	// removePoll is the pause between two looks at a change of the members.
-	removePoll = 100 * time.Millisecond
+	// RemovePoll is the pause between two looks at a change of the members.
+	RemovePoll = 100 * time.Millisecond
 	// finishPatience is how long the cluster has for the end of an operator's act whose caller may have gone.
 	finishPatience = 30 * time.Second
 )
 
-// operatorEvent is what an operator did to a node. It concerns no organization. More are pairs of names and values; asked_by is what askedBy
+// OperatorEvent is what an operator did to a node. It concerns no organization. More are pairs of names and values; asked_by is what AskedBy
 // returned.
-func operatorEvent(event, nodeID string, now time.Time, more ...string) state.AuditEvent {
+func OperatorEvent(event, nodeID string, now time.Time, more ...string) state.AuditEvent {
 	e := state.AuditEvent{
 		ID: "evt_" + strings.ToLower(ulid.MustNew(ulid.Timestamp(now), rand.Reader).String()), Event: event,
 		ActorType: "operator", SubjectType: "node", SubjectID: nodeID, Result: "success", At: now.UnixMilli(),
@@ -53,8 +53,8 @@ func finishing(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), finishPatience)
 }
 
-// record writes audit events down; what they are about has happened already.
-func (ms *clusterMembers) record(ctx context.Context, events ...state.AuditEvent) {
+// Record writes audit events down; what they are about has happened already.
+func (ms *Membership) Record(ctx context.Context, events ...state.AuditEvent) {
 	ctx, cancel := finishing(ctx)
 	defer cancel()
 	if _, err := ms.replica.Propose(ctx, consensus.NewRequestID(), state.AppendAudit{Events: events}); err != nil {
@@ -64,7 +64,7 @@ func (ms *clusterMembers) record(ctx context.Context, events ...state.AuditEvent
 
 // atLeader calls fn with the node that leads, this one included, until it has answered for good or ctx ends. fn must do no
 // harm when it is repeated.
-func (ms *clusterMembers) atLeader(ctx context.Context, fn func(ctx context.Context, target string) error) error {
+func (ms *Membership) atLeader(ctx context.Context, fn func(ctx context.Context, target string) error) error {
 	hint := ""
 	for {
 		leader := ms.replica.LeaderID()
@@ -74,7 +74,7 @@ func (ms *clusterMembers) atLeader(ctx context.Context, fn func(ctx context.Cont
 		targets := []string{leader}
 		if leader == "" { // somebody may know
 			targets = targets[:0]
-			for _, m := range ms.members() {
+			for _, m := range ms.Members() {
 				targets = append(targets, m.ID)
 			}
 		}
@@ -97,7 +97,7 @@ func (ms *clusterMembers) atLeader(ctx context.Context, fn func(ctx context.Cont
 				break
 			}
 		}
-		if ctx.Err() == nil && (hint != "" || gate.Pause(ctx, removePoll)) {
+		if ctx.Err() == nil && (hint != "" || gate.Pause(ctx, RemovePoll)) {
 			continue
 		}
 		if last == nil {
@@ -107,8 +107,8 @@ func (ms *clusterMembers) atLeader(ctx context.Context, fn func(ctx context.Cont
 	}
 }
 
-// askRemoval asks the leader, which may be this node, to remove a member. It retries until it has an answer or ctx ends.
-func (ms *clusterMembers) askRemoval(ctx context.Context, req removeRequest) error {
+// AskRemoval asks the leader, which may be this node, to remove a member. It retries until it has an answer or ctx ends.
+func (ms *Membership) AskRemoval(ctx context.Context, req RemoveRequest) error {
 	return ms.atLeader(ctx, func(ctx context.Context, target string) error {
 		if target == ms.self {
 			return ms.serveRemove(ctx, ms.self, req)
@@ -118,7 +118,7 @@ func (ms *clusterMembers) askRemoval(ctx context.Context, req removeRequest) err
 }
 
 // serveRemove takes a node out of the configuration, as the leader.
-func (ms *clusterMembers) serveRemove(ctx context.Context, caller string, req removeRequest) error {
+func (ms *Membership) serveRemove(ctx context.Context, caller string, req RemoveRequest) error {
 	k := ms.replica.Running()
 	if k == nil || !k.Leads() {
 		return peer.ErrNotLeader
@@ -140,7 +140,7 @@ func (ms *clusterMembers) serveRemove(ctx context.Context, caller string, req re
 	if req.NodeID == ms.self {
 		try, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
-		if err := ms.handOver(try, "", peer.SpaceLow); err != nil {
+		if err := ms.HandOver(try, "", peer.SpaceLow); err != nil {
 			return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
 		}
 		return peer.ErrNotLeader
@@ -155,12 +155,12 @@ func (ms *clusterMembers) serveRemove(ctx context.Context, caller string, req re
 	if req.Left {
 		how = "left cleanly"
 	}
-	ms.record(ctx, operatorEvent("cluster.node_removed", req.NodeID, ms.clock(), "how", how, "asked_by", req.By))
+	ms.Record(ctx, OperatorEvent("cluster.node_removed", req.NodeID, ms.clock(), "how", how, "asked_by", req.By))
 	return nil
 }
 
 // mayRemove refuses what would leave the cluster without a majority.
-func (ms *clusterMembers) mayRemove(ctx context.Context, servers []datadir.Member, target datadir.Member, force bool) error {
+func (ms *Membership) mayRemove(ctx context.Context, servers []datadir.Member, target datadir.Member, force bool) error {
 	if !target.Voter {
 		return nil
 	}
@@ -178,8 +178,8 @@ func (ms *clusterMembers) mayRemove(ctx context.Context, servers []datadir.Membe
 	}
 	alive := 0
 	var down []string
-	for i, h := range ms.askMembers(ctx, rest) {
-		if h.err == nil {
+	for i, h := range ms.AskMembers(ctx, rest) {
+		if h.Err == nil {
 			alive++
 		} else {
 			down = append(down, rest[i].ID)
@@ -193,7 +193,7 @@ func (ms *clusterMembers) mayRemove(ctx context.Context, servers []datadir.Membe
 }
 
 // serveTransfer hands the office over, as the leader.
-func (ms *clusterMembers) serveTransfer(ctx context.Context, caller string, req transferRequest) error {
+func (ms *Membership) serveTransfer(ctx context.Context, caller string, req transferRequest) error {
 	k := ms.replica.Running()
 	if k == nil || !k.Leads() {
 		return peer.ErrNotLeader
@@ -204,7 +204,7 @@ func (ms *clusterMembers) serveTransfer(ctx context.Context, caller string, req 
 	if req.NodeID == ms.self {
 		return nil
 	}
-	if err := ms.handOver(ctx, req.NodeID, peer.SpaceLow); errors.Is(err, consensus.ErrNoSuccessor) {
+	if err := ms.HandOver(ctx, req.NodeID, peer.SpaceLow); errors.Is(err, consensus.ErrNoSuccessor) {
 		return &peer.RefusedError{Reason: err.Error()}
 	} else if err != nil {
 		return err
@@ -223,14 +223,14 @@ type TransferredLeader struct {
 	Leader string `json:"leader"`
 }
 
-// memberNamed finds a member by id or name.
-func (ms *clusterMembers) memberNamed(text string) (datadir.Member, error) {
+// MemberNamed finds a member by id or name.
+func (ms *Membership) MemberNamed(text string) (datadir.Member, error) {
 	infos, err := ms.fsm.Nodes()
 	if err != nil {
 		return datadir.Member{}, fmt.Errorf("read nodes: %w", err)
 	}
 	var found []datadir.Member
-	for _, m := range ms.members() {
+	for _, m := range ms.Members() {
 		named := slices.ContainsFunc(infos, func(i state.NodeInfo) bool { return i.ID == m.ID && i.Name == text })
 		if m.ID == text || named {
 			found = append(found, m)
@@ -245,8 +245,8 @@ func (ms *clusterMembers) memberNamed(text string) (datadir.Member, error) {
 	return found[0], nil
 }
 
-// answers says whether a node can be told to leave.
-func (ms *clusterMembers) answers(ctx context.Context, id string) bool {
+// Answers says whether a node can be told to leave.
+func (ms *Membership) Answers(ctx context.Context, id string) bool {
 	if id == ms.self {
 		return true
 	}
@@ -256,11 +256,11 @@ func (ms *clusterMembers) answers(ctx context.Context, id string) bool {
 	return err == nil
 }
 
-// transferLeader moves the leadership.
-func (ms *clusterMembers) transferLeader(ctx context.Context, by authapi.Operator, in TransferLeader) (TransferredLeader, error) {
+// TransferLeader moves the leadership.
+func (ms *Membership) TransferLeader(ctx context.Context, by authapi.Operator, in TransferLeader) (TransferredLeader, error) {
 	id := ""
 	if in.Node != "" {
-		target, err := ms.memberNamed(in.Node)
+		target, err := ms.MemberNamed(in.Node)
 		if err != nil {
 			return TransferredLeader{}, err
 		}
@@ -274,20 +274,20 @@ func (ms *clusterMembers) transferLeader(ctx context.Context, by authapi.Operato
 			old = leader
 		}
 		if leader == ms.self {
-			return ms.serveTransfer(ctx, ms.self, transferRequest{NodeID: id, By: ms.askedBy(by)})
+			return ms.serveTransfer(ctx, ms.self, transferRequest{NodeID: id, By: ms.AskedBy(by)})
 		}
-		return ms.network.Client().Post(ctx, leader, pathTransfer, transferRequest{NodeID: id, By: ms.askedBy(by)})
+		return ms.network.Client().Post(ctx, leader, pathTransfer, transferRequest{NodeID: id, By: ms.AskedBy(by)})
 	})
 	if err != nil {
 		return TransferredLeader{}, err
 	}
 	for {
 		leader := ms.replica.LeaderID()
-		if leader != "" && (id == "" && (leader != old || len(ms.members()) == 1) || leader == id) {
-			ms.record(ctx, operatorEvent("cluster.leader_transferred", leader, ms.clock(), "from", old, "asked_by", ms.askedBy(by)))
+		if leader != "" && (id == "" && (leader != old || len(ms.Members()) == 1) || leader == id) {
+			ms.Record(ctx, OperatorEvent("cluster.leader_transferred", leader, ms.clock(), "from", old, "asked_by", ms.AskedBy(by)))
 			return TransferredLeader{Leader: leader}, nil
 		}
-		if !gate.Pause(ctx, removePoll) {
+		if !gate.Pause(ctx, RemovePoll) {
 			return TransferredLeader{}, fmt.Errorf("%w: no other leader seen yet", state.ErrUnknown)
 		}
 	}

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -15,21 +15,21 @@ import (
 // errLevel: another version than this one has a say.
 var errLevel = errors.New("the cluster's level is too low")
 
-// levelOf is what a node says of itself; versions of before there were levels say nothing.
-func levelOf(said uint64) uint64 { return max(said, 1) }
+// LevelOf is what a node says of itself; versions of before there were levels say nothing.
+func LevelOf(said uint64) uint64 { return max(said, 1) }
 
-// mayCommit lets a command into the log, as the leader, only if every member's version knows it: one that does not would stop at it.
+// MayCommit lets a command into the log, as the leader, only if every member's version knows it: one that does not would stop at it.
 // The cluster's level is raised for it where all are of that level by now.
-func (ms *clusterMembers) mayCommit(ctx context.Context, k *consensus.Raft, envelope []byte) error {
+func (ms *Membership) MayCommit(ctx context.Context, k *consensus.Raft, envelope []byte) error {
 	level := state.LevelOf(state.TypeOf(envelope))
 	if level <= ms.fsm.Level() {
 		return nil
 	}
-	return ms.raiseLevel(ctx, k, level)
+	return ms.RaiseLevel(ctx, k, level)
 }
 
-// raiseLevel makes the cluster's level at least level. Errors: *peer.RefusedError where a member is of a lower one or does not say.
-func (ms *clusterMembers) raiseLevel(ctx context.Context, k *consensus.Raft, level uint64) error {
+// RaiseLevel makes the cluster's level at least level. Errors: *peer.RefusedError where a member is of a lower one or does not say.
+func (ms *Membership) RaiseLevel(ctx context.Context, k *consensus.Raft, level uint64) error {
 	ms.levels.Lock() // nobody joins meanwhile
 	defer ms.levels.Unlock()
 	if level <= ms.fsm.Level() {
@@ -40,12 +40,12 @@ func (ms *clusterMembers) raiseLevel(ctx context.Context, k *consensus.Raft, lev
 		return err
 	}
 	common, behind := state.Level, []string(nil)
-	for i, h := range ms.askMembers(ctx, servers) {
-		switch known := levelOf(h.reply.Level); {
-		case h.err != nil:
+	for i, h := range ms.AskMembers(ctx, servers) {
+		switch known := LevelOf(h.Reply.Level); {
+		case h.Err != nil:
 			behind = append(behind, fmt.Sprintf("%s does not answer", servers[i].ID))
 		case known < level:
-			behind = append(behind, fmt.Sprintf("%s, version %s, knows levels up to %d", servers[i].ID, h.reply.Version, known))
+			behind = append(behind, fmt.Sprintf("%s, version %s, knows levels up to %d", servers[i].ID, h.Reply.Version, known))
 		default:
 			common = min(common, known)
 		}
@@ -72,13 +72,13 @@ func (ms *clusterMembers) raiseLevel(ctx context.Context, k *consensus.Raft, lev
 const levelPatience = 10 * time.Minute
 
 // maintain returns what the leader does once a second for the API and for the cluster's level.
-func (ms *clusterMembers) maintain(k *consensus.Raft) func(context.Context) error {
+func (ms *Membership) maintain(k *consensus.Raft) func(context.Context) error {
 	watch := levelWatch{
 		patience: levelPatience,
 		now:      time.Now,
 		level:    ms.fsm.Level,
 		common:   func(ctx context.Context) uint64 { return ms.commonLevel(ctx, k) },
-		raise:    func(ctx context.Context, level uint64) error { return ms.raiseLevel(ctx, k, level) },
+		raise:    func(ctx context.Context, level uint64) error { return ms.RaiseLevel(ctx, k, level) },
 	}
 	return func(ctx context.Context) error {
 		return errors.Join(ms.api().Maintain(ctx), watch.look(ctx))
@@ -86,17 +86,17 @@ func (ms *clusterMembers) maintain(k *consensus.Raft) func(context.Context) erro
 }
 
 // commonLevel returns the highest level that every member's version knows, 0 if one does not answer.
-func (ms *clusterMembers) commonLevel(ctx context.Context, k *consensus.Raft) uint64 {
+func (ms *Membership) commonLevel(ctx context.Context, k *consensus.Raft) uint64 {
 	servers, err := k.Servers()
 	if err != nil {
 		return 0
 	}
 	common := state.Level
-	for _, h := range ms.askMembers(ctx, servers) {
-		if h.err != nil {
+	for _, h := range ms.AskMembers(ctx, servers) {
+		if h.Err != nil {
 			return 0
 		}
-		common = min(common, levelOf(h.reply.Level))
+		common = min(common, LevelOf(h.Reply.Level))
 	}
 	return common
 }
@@ -133,8 +133,8 @@ func (w *levelWatch) look(ctx context.Context) error {
 	return nil
 }
 
-// raiseLevelAtFormation spares a cluster that forms with this version the question at its first command of a newer level.
-func (ms *clusterMembers) raiseLevelAtFormation() {
+// RaiseLevelAtFormation spares a cluster that forms with this version the question at its first command of a newer level.
+func (ms *Membership) RaiseLevelAtFormation() {
 	ctx, cancel := context.WithTimeout(ms.ctx, 2*time.Second)
 	defer cancel()
 	if _, err := ms.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: state.Level}); err != nil {

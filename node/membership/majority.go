@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -10,11 +10,11 @@ import (
 	"sluice/node/peer"
 )
 
-// needMajority refuses a change that could not be made now: too few voters answer. It returns as soon as enough of them have, and after
+// NeedMajority refuses a change that could not be made now: too few voters answer. It returns as soon as enough of them have, and after
 // peer.StatusTimeout at the latest.
-func (ms *clusterMembers) needMajority(ctx context.Context) *web.AdminProblem {
+func (ms *Membership) NeedMajority(ctx context.Context) *web.AdminProblem {
 	var voters []datadir.Member
-	for _, m := range ms.members() {
+	for _, m := range ms.Members() {
 		if m.Voter {
 			voters = append(voters, m)
 		}

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -34,8 +34,8 @@ type joinReply struct {
 	Index     uint64           `cbor:"4,keyasint"` // the caller is up to date once it has applied this
 }
 
-// removeRequest asks the leader to take a node out of the configuration.
-type removeRequest struct {
+// RemoveRequest asks the leader to take a node out of the configuration.
+type RemoveRequest struct {
 	NodeID string `cbor:"1,keyasint"`
 	Force  bool   `cbor:"2,keyasint"` // though the rest has no majority
 	Check  bool   `cbor:"3,keyasint"` // only say whether it would be done
@@ -43,7 +43,7 @@ type removeRequest struct {
 	Left   bool   `cbor:"5,keyasint"` // the node asks for itself, having handed over what it holds
 }
 
-// transferRequest asks the leader to hand its office over, to NodeID or to whom it chooses.
+// transferRequest asks the leader to hand its office over, to datadir.NodeID or to whom it chooses.
 type transferRequest struct {
 	NodeID string `cbor:"1,keyasint"`
 	By     string `cbor:"2,keyasint"`
@@ -53,8 +53,8 @@ func callJoin(ctx context.Context, c *peer.Client, target string, req joinReques
 	return peer.Call[joinReply](ctx, c, target, pathJoin, req, peer.MaxHelloBytes)
 }
 
-// register adds the calls of this package to the server for peers.
-func (ms *clusterMembers) register(s *peer.Server) {
+// Register adds the calls of this package to the server for peers.
+func (ms *Membership) Register(s *peer.Server) {
 	peer.Handle(s, pathJoin, peer.MaxSmallBody, ms.serveJoin)
 	peer.HandlePost(s, pathRemove, ms.serveRemove)
 	peer.HandlePost(s, pathTransfer, ms.serveTransfer)

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -23,9 +23,9 @@ const rediscoverInterval = 5 * time.Second
 
 // announce tells the others where this node is: at once those it can reach, then by an entry, where what the state says
 // is not so any more.
-func (ms *clusterMembers) announce(ctx context.Context) {
+func (ms *Membership) announce(ctx context.Context) {
 	self := ms.network.Self()
-	for _, m := range ms.members() {
+	for _, m := range ms.Members() {
 		if m.ID == self.ID {
 			continue
 		}
@@ -62,7 +62,7 @@ func (ms *clusterMembers) announce(ctx context.Context) {
 }
 
 // announced reports whether the replicated state says of this node what it would say itself.
-func (ms *clusterMembers) announced() bool {
+func (ms *Membership) announced() bool {
 	infos, err := ms.fsm.Nodes()
 	if err != nil {
 		return false
@@ -75,7 +75,7 @@ func (ms *clusterMembers) announced() bool {
 
 // rediscover looks up the configured entries again while a member is lost, and asks who is there: all nodes may have come back
 // at once at other addresses, and then none can tell another one where it is.
-func (ms *clusterMembers) rediscover(ctx context.Context) {
+func (ms *Membership) rediscover(ctx context.Context) {
 	entries := slices.Concat(ms.cfg.InitialMembers, ms.cfg.Join)
 	var last, told time.Time
 	for gate.Pause(ctx, rediscoverLook) {
@@ -97,7 +97,7 @@ func (ms *clusterMembers) rediscover(ctx context.Context) {
 }
 
 // greet says hello to whoever is at an address, and learns who that is.
-func (ms *clusterMembers) greet(address string) {
+func (ms *Membership) greet(address string) {
 	ms.spawn(func() {
 		ctx, cancel := context.WithTimeout(ms.ctx, formationTimeout)
 		defer cancel()
@@ -108,12 +108,12 @@ func (ms *clusterMembers) greet(address string) {
 }
 
 // missesSomebody says whether no leader is known, or a member is not heard of.
-func (ms *clusterMembers) missesSomebody() bool {
+func (ms *Membership) missesSomebody() bool {
 	k := ms.replica.Running()
 	if k == nil || k.Leader() == "" {
 		return true
 	}
-	return slices.ContainsFunc(ms.members(), func(m datadir.Member) bool {
+	return slices.ContainsFunc(ms.Members(), func(m datadir.Member) bool {
 		if m.ID == ms.self {
 			return false
 		}
@@ -126,7 +126,7 @@ func (ms *clusterMembers) missesSomebody() bool {
 const lostCalled = 30 * 24 * time.Hour
 
 // tellLost calls those who were lost in a recovery, where they were last: one that comes back without having heard ends then.
-func (ms *clusterMembers) tellLost() {
+func (ms *Membership) tellLost() {
 	if _, recoveries := peer.SplitClusterID(ms.clusterID()); recoveries == 0 {
 		return
 	}
@@ -134,7 +134,7 @@ func (ms *clusterMembers) tellLost() {
 	if err != nil {
 		return
 	}
-	members := ms.members()
+	members := ms.Members()
 	for _, info := range infos {
 		if info.RemovedAt == 0 || info.PeerAddress == "" || ms.clock().Sub(time.UnixMilli(info.RemovedAt)) > lostCalled {
 			continue
@@ -154,7 +154,7 @@ const removalLook = 3 * time.Second
 
 // watchRemoval ends the node where the cluster removed it: Raft then shuts itself down, and the process must not live on
 // as if nothing had happened.
-func (ms *clusterMembers) watchRemoval(ctx context.Context, k *consensus.Raft, leaving func() bool) {
+func (ms *Membership) watchRemoval(ctx context.Context, k *consensus.Raft, leaving func() bool) {
 	leaderless := time.Now()
 	for {
 		changed := k.LeaderChanged()
@@ -168,7 +168,7 @@ func (ms *clusterMembers) watchRemoval(ctx context.Context, k *consensus.Raft, l
 		if k.Leader() != "" {
 			leaderless = time.Now()
 		} else if time.Since(leaderless) > removalLook && !leaving() {
-			if ms.isRemoved(ctx) && ctx.Err() == nil {
+			if ms.IsRemoved(ctx) && ctx.Err() == nil {
 				ms.fail(ErrRemoved)
 				return
 			}
@@ -187,11 +187,11 @@ func (ms *clusterMembers) watchRemoval(ctx context.Context, k *consensus.Raft, l
 	}
 }
 
-// isRemoved asks the others: a node that was removed hears of nothing any more.
-func (ms *clusterMembers) isRemoved(ctx context.Context) bool {
-	for _, h := range ms.askMembers(ctx, ms.members()) {
-		r := h.reply
-		if h.err != nil || r.NodeID == ms.self || r.LeaderID != r.NodeID || r.Formed != ms.clusterID() || len(r.Servers) == 0 ||
+// IsRemoved asks the others: a node that was removed hears of nothing any more.
+func (ms *Membership) IsRemoved(ctx context.Context) bool {
+	for _, h := range ms.AskMembers(ctx, ms.Members()) {
+		r := h.Reply
+		if h.Err != nil || r.NodeID == ms.self || r.LeaderID != r.NodeID || r.Formed != ms.clusterID() || len(r.Servers) == 0 ||
 			r.Applied < ms.fsm.AppliedIndex() { // a leader of before, perhaps, from whose time this node is not
 
 			continue

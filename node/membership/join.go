@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"bytes"
@@ -17,22 +17,22 @@ import (
 )
 
 const (
-	// maxLag is how many entries a node may be behind when it becomes a voter.
-	maxLag = 250
+	// MaxLag is how many entries a node may be behind when it becomes a voter.
+	MaxLag = 250
 )
 
-// foundCluster is how this node begins.
-type foundCluster struct {
-	clusterID string
+// Found is how this node begins.
+type Found struct {
+	ClusterID string
 	formation *datadir.Formation // the first configuration, or the one heard of when joining; nil where only the log knows
-	bootstrap *datadir.Formation // to bootstrap with where the log is empty
-	member    bool               // this node was a member before
-	joining   bool               // this node has been taken in but does not vote yet
+	Bootstrap *datadir.Formation // to bootstrap with where the log is empty
+	Member    bool               // this node was a member before
+	Joining   bool               // this node has been taken in but does not vote yet
 	joinIndex uint64             // caught up once applied
 }
 
 // newFormer prepares what forms or joins, so that hello can tell about it from the first connection on.
-func (ms *clusterMembers) newFormer(logger *slog.Logger) {
+func (ms *Membership) newFormer(logger *slog.Logger) {
 	ms.former = &former{
 		self: ms.self, address: ms.network.Self().Peer, cluster: ms.cfg.Cluster, initial: ms.cfg.InitialMembers,
 		count: ms.cfg.InitialCount, others: ms.cfg.Join, expand: ms.network.Discovery().Expand,
@@ -60,7 +60,7 @@ func (ms *clusterMembers) newFormer(logger *slog.Logger) {
 }
 
 // learn notes what a peer said of itself and of its configuration.
-func (ms *clusterMembers) learn(reply peer.Hello) {
+func (ms *Membership) learn(reply peer.Hello) {
 	if err := ms.twinOf(reply); err != nil && ms.replica.Running() == nil {
 		ms.fail(err)
 		return
@@ -71,27 +71,27 @@ func (ms *clusterMembers) learn(reply peer.Hello) {
 	}
 }
 
-// waiting says what the node waits for before Raft can run.
-func (ms *clusterMembers) waiting() string {
+// Waiting says what the node waits for before Raft can run.
+func (ms *Membership) Waiting() string {
 	if w := ms.joiner.waiting(); w != "" {
 		return w
 	}
 	return ms.former.waiting()
 }
 
-// findCluster decides how this node begins: as the member that it was, by forming the cluster with the other initial
+// Find decides how this node begins: as the member that it was, by forming the cluster with the other initial
 // members, or by joining one.
-func (ms *clusterMembers) findCluster(ctx context.Context) (foundCluster, error) {
+func (ms *Membership) Find(ctx context.Context) (Found, error) {
 	agreed, err := ms.data.Formation()
 	if err != nil {
-		return foundCluster{}, err
+		return Found{}, err
 	}
 	mark, err := ms.data.Membership()
 	if err != nil {
-		return foundCluster{}, err
+		return Found{}, err
 	}
 	if mark != nil {
-		return foundCluster{clusterID: mark.ClusterID, formation: agreed, member: true}, nil
+		return Found{ClusterID: mark.ClusterID, formation: agreed, Member: true}, nil
 	}
 	if len(ms.cfg.InitialMembers) > 0 && !ms.forms() {
 		ms.log.Info("not among initial_members as written there: joining", "address", ms.network.Self().Peer)
@@ -102,39 +102,39 @@ func (ms *clusterMembers) findCluster(ctx context.Context) (foundCluster, error)
 		}
 		formed, err := ms.former.form(ctx)
 		if err == nil {
-			return foundCluster{clusterID: formed.ClusterID, formation: formed, bootstrap: formed}, nil
+			return Found{ClusterID: formed.ClusterID, formation: formed, Bootstrap: formed}, nil
 		}
 		if !errors.Is(err, errExists) {
-			return foundCluster{}, err
+			return Found{}, err
 		}
 		ms.log.Info("the cluster exists already: joining it")
 	}
 	if len(ms.cfg.Join) == 0 {
-		return foundCluster{}, errors.New("the data directory is empty: set initial_members to form a cluster or join to enter one")
+		return Found{}, errors.New("the data directory is empty: set initial_members to form a cluster or join to enter one")
 	}
 	reply, err := ms.joiner.ask(ctx, func() joinRequest {
 		return ms.joinRequest(joinRequest{})
 	})
 	if err != nil {
-		return foundCluster{}, err
+		return Found{}, err
 	}
 	// Written down as the addresses to begin with; the marker follows once the log holds something, since an empty log
 	// beside the marker means a lost one.
 	heard := &datadir.Formation{Version: 1, ClusterID: reply.ClusterID, Members: reply.Servers, Joining: true}
 	if err := ms.data.SetFormation(heard); err != nil {
-		return foundCluster{}, err
+		return Found{}, err
 	}
-	return foundCluster{clusterID: reply.ClusterID, formation: heard, joining: true, joinIndex: reply.Index}, nil
+	return Found{ClusterID: reply.ClusterID, formation: heard, Joining: true, joinIndex: reply.Index}, nil
 }
 
-// prepare comes between findCluster and the start of Raft. It notes where the members are. It returns ErrTwin if another process
+// Prepare comes between Find and the start of Raft. It notes where the members are. It returns ErrTwin if another process
 // runs with this node's id.
-func (ms *clusterMembers) prepare(ctx context.Context, found foundCluster) error {
+func (ms *Membership) Prepare(ctx context.Context, found Found) error {
 	if found.formation != nil {
 		ms.network.Book().SetServers(found.formation.Members)
 	}
-	if found.member {
-		ms.refreshBook()
+	if found.Member {
+		ms.RefreshBook()
 		if _, err := ms.findTwin(ctx); err != nil {
 			return err
 		}
@@ -144,20 +144,20 @@ func (ms *clusterMembers) prepare(ctx context.Context, found foundCluster) error
 
 // forms says whether this node is one of those that form the cluster, as far as that can be told before they are asked: who
 // has both lists and is not in the first joins.
-func (ms *clusterMembers) forms() bool {
+func (ms *Membership) forms() bool {
 	initial := ms.cfg.InitialMembers
 	return len(initial) > 0 && (ms.cfg.InitialCount > 0 || len(ms.cfg.Join) == 0 || slices.Contains(initial, ms.network.Self().Peer))
 }
 
-// finishJoin makes a node that was taken in a voter, once it has caught up, unless it is to listen only. A node that was stopped in
+// FinishJoin makes a node that was taken in a voter, once it has caught up, unless it is to listen only. A node that was stopped in
 // between goes on where it was.
-func (ms *clusterMembers) finishJoin(ctx context.Context, k *consensus.Raft, found foundCluster) error {
-	if found.joining {
+func (ms *Membership) FinishJoin(ctx context.Context, k *consensus.Raft, found Found) error {
+	if found.Joining {
 		ms.joiner.setStatus("the log up to entry %d", found.joinIndex)
 		if err := ms.fsm.WaitApplied(ctx, found.joinIndex); err != nil {
 			return err
 		}
-		if err := ms.data.SetMembership(found.clusterID, ms.clock(), false); err != nil {
+		if err := ms.data.SetMembership(found.ClusterID, ms.clock(), false); err != nil {
 			return err
 		}
 	}
@@ -181,14 +181,14 @@ func (ms *clusterMembers) finishJoin(ctx context.Context, k *consensus.Raft, fou
 			return err
 		}
 	}
-	if found.joining {
-		ms.log.Info("joined the cluster", "cluster_id", found.clusterID)
+	if found.Joining {
+		ms.log.Info("joined the cluster", "cluster_id", found.ClusterID)
 	}
 	return ms.data.Settle()
 }
 
 // serveJoin takes a node in as the leader: one change of the configuration at a time, which Raft sees to.
-func (ms *clusterMembers) serveJoin(ctx context.Context, caller string, req joinRequest) (joinReply, error) {
+func (ms *Membership) serveJoin(ctx context.Context, caller string, req joinRequest) (joinReply, error) {
 	k := ms.replica.Running()
 	if k == nil || !k.Leads() {
 		return joinReply{}, peer.ErrNotLeader
@@ -207,8 +207,8 @@ func (ms *clusterMembers) serveJoin(ctx context.Context, caller string, req join
 	}
 	ms.levels.Lock()
 	defer ms.levels.Unlock()
-	if level := ms.fsm.Level(); levelOf(req.Level) < level {
-		return joinReply{}, &peer.RefusedError{Reason: fmt.Sprintf("the cluster is of level %d, and this version knows levels up to %d: start a newer one", level, levelOf(req.Level))}
+	if level := ms.fsm.Level(); LevelOf(req.Level) < level {
+		return joinReply{}, &peer.RefusedError{Reason: fmt.Sprintf("the cluster is of level %d, and this version knows levels up to %d: start a newer one", level, LevelOf(req.Level))}
 	}
 	servers, err := k.Servers()
 	if err != nil {
@@ -244,7 +244,7 @@ func (ms *clusterMembers) serveJoin(ctx context.Context, caller string, req join
 		return joinReply{}, &peer.RefusedError{Reason: "ask to be taken in first"}
 	case voters >= config.MaxVoters:
 		// It goes on listening: a larger quorum would only make writes slower.
-	case req.Applied+maxLag < k.LastIndex():
+	case req.Applied+MaxLag < k.LastIndex():
 		return joinReply{}, &peer.NotYetError{Reason: fmt.Sprintf("it is %d entries behind", k.LastIndex()-req.Applied)}
 	default:
 		if err := ms.stable(caller); err != nil {
@@ -273,7 +273,7 @@ func (ms *clusterMembers) serveJoin(ctx context.Context, caller string, req join
 var errSealing = fmt.Errorf("%w: secrets at rest may still be sealed under a key that the joining node does not hold", state.ErrUnavailable)
 
 // joinRequest completes a request to be taken in with who asks.
-func (ms *clusterMembers) joinRequest(req joinRequest) joinRequest {
+func (ms *Membership) joinRequest(req joinRequest) joinRequest {
 	ring := ms.sealer.Ring()
 	req.Address, req.Key, req.Keys, req.Level = ms.network.Self().Peer, ring.Configured().Fingerprint(), ring.Fingerprints(), state.Level
 	req.Name = ms.chosenName()
@@ -282,7 +282,7 @@ func (ms *clusterMembers) joinRequest(req joinRequest) joinRequest {
 
 // opens reports whether who holds these keys opens what is sealed from now on, and all that this leader's cluster may have sealed:
 // until nothing is under another key, that may be under any of the leader's.
-func (ms *clusterMembers) opens(keys [][]byte) (fresh, all bool) {
+func (ms *Membership) opens(keys [][]byte) (fresh, all bool) {
 	holds := func(fingerprint []byte) bool {
 		return slices.ContainsFunc(keys, func(key []byte) bool { return bytes.Equal(key, fingerprint) })
 	}

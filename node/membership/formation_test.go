@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -45,7 +45,7 @@ func (n *formers) hello(_ context.Context, address string) (peer.Hello, error) {
 		return peer.Hello{}, errAbsent
 	}
 	return peer.Hello{
-		NodeID: f.self, Peer: f.address, Members: membersHash(f.initial, f.count), Agreed: f.agreedID(), Formed: n.formed[address],
+		NodeID: f.self, Peer: f.address, Members: MembersHash(f.initial, f.count), Agreed: f.agreedID(), Formed: n.formed[address],
 	}, nil
 }
 

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -12,9 +12,9 @@ import (
 // has not applied it by then is cut off or stands still; what it may still do is bounded by auth.max_staleness.
 const spreadPatience = 150 * time.Millisecond
 
-// narrows reports whether a command, applied with this result, may end or narrow what a credential can do, lets a limit count
+// Narrows reports whether a command, applied with this result, may end or narrow what a credential can do, lets a limit count
 // from nothing, or changes the settings: until the other nodes know, they refuse what the operator has just allowed, or the reverse.
-func narrows(cmd state.Command, result state.Result) bool {
+func Narrows(cmd state.Command, result state.Result) bool {
 	if result.Refused != "" || result.Replay != nil {
 		return false
 	}
@@ -31,14 +31,14 @@ func narrows(cmd state.Command, result state.Result) bool {
 	return false
 }
 
-// spread waits until every other member has applied the entry at index, or spreadPatience has passed. Followers hear
+// Spread waits until every other member has applied the entry at index, or spreadPatience has passed. Followers hear
 // that an entry was committed with the next message only; without this a revoked credential would outlive the answer
 // to its revocation by that long, and by much more on a machine without a free core.
-func (ms *clusterMembers) spread(ctx context.Context, index uint64) {
+func (ms *Membership) Spread(ctx context.Context, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, spreadPatience)
 	defer cancel()
 	var wg sync.WaitGroup
-	for _, m := range ms.members() {
+	for _, m := range ms.Members() {
 		if m.ID == ms.self {
 			continue
 		}

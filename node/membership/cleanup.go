@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -59,12 +59,12 @@ func (o *office) cleanUp(ctx context.Context, servers []datadir.Member) {
 	}
 	o.cleaned.Add(1)
 	o.log.Warn("dead node removed", "removed", target.ID, "voter", target.Voter, "silent", silent.Round(time.Second).String(), "after", o.cleaner.after.String())
-	o.record(ctx, operatorEvent("cluster.node_removed", target.ID, o.now(), "how", "dead", "silent", silent.Round(time.Second).String()))
+	o.record(ctx, OperatorEvent("cluster.node_removed", target.ID, o.now(), "how", "dead", "silent", silent.Round(time.Second).String()))
 }
 
 // deadFor is how long neither gossip nor Raft has heard of a member, 0 where one of them does. Gossip's own count goes on where
 // the leadership changes; Raft's begins with it.
-func (ms *clusterMembers) deadFor(k *consensus.Raft, id string) time.Duration {
+func (ms *Membership) deadFor(k *consensus.Raft, id string) time.Duration {
 	if _, silent := k.SilentSince(id); !silent {
 		return 0
 	}

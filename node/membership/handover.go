@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"cmp"
@@ -16,10 +16,10 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// handOver makes another voter the leader and waits until this node does not lead, or ctx ends. If to names a node, it is tried once.
+// HandOver makes another voter the leader and waits until this node does not lead, or ctx ends. If to names a node, it is tried once.
 // Otherwise the best one that answers is tried, then the next. Nodes with a storage level above worst are left out. On a follower nothing
 // happens. Errors: consensus.ErrNoSuccessor, state.ErrUnavailable, a *peer.RefusedError if to cannot lead.
-func (ms *clusterMembers) handOver(ctx context.Context, to string, worst peer.SpaceLevel) error {
+func (ms *Membership) HandOver(ctx context.Context, to string, worst peer.SpaceLevel) error {
 	k := ms.replica.Running()
 	for {
 		if k == nil || !k.Leads() {
@@ -39,14 +39,14 @@ func (ms *clusterMembers) handOver(ctx context.Context, to string, worst peer.Sp
 		default:
 			ms.log.Info("leadership not handed over", "to", next.ID, "error", err)
 		}
-		if !gate.Pause(ctx, removePoll) {
+		if !gate.Pause(ctx, RemovePoll) {
 			return fmt.Errorf("%w: hand over: %w", state.ErrUnavailable, err)
 		}
 	}
 }
 
 // successor chooses the voter to hand over to.
-func (ms *clusterMembers) successor(ctx context.Context, k *consensus.Raft, to string, worst peer.SpaceLevel) (datadir.Member, error) {
+func (ms *Membership) successor(ctx context.Context, k *consensus.Raft, to string, worst peer.SpaceLevel) (datadir.Member, error) {
 	servers, err := k.Servers()
 	if err != nil {
 		return datadir.Member{}, err
@@ -64,13 +64,13 @@ func (ms *clusterMembers) successor(ctx context.Context, k *consensus.Raft, to s
 	var best datadir.Member
 	var bestReply peer.Hello
 	var unfit []string
-	for i, h := range ms.askMembers(ctx, others) {
-		m, r := others[i], h.reply
+	for i, h := range ms.AskMembers(ctx, others) {
+		m, r := others[i], h.Reply
 		why := ""
 		switch {
-		case h.err != nil:
+		case h.Err != nil:
 			why = "does not answer"
-		case r.Applied+maxLag < last:
+		case r.Applied+MaxLag < last:
 			why = fmt.Sprintf("is %d entries behind", last-r.Applied)
 		case r.Storage > worst:
 			why = "has a disk that is nearly full or does not answer"
@@ -97,7 +97,7 @@ func (ms *clusterMembers) successor(ctx context.Context, k *consensus.Raft, to s
 }
 
 // nameOf is what people call a node: its name, or its id if no name is known.
-func (ms *clusterMembers) nameOf(id string) string {
+func (ms *Membership) nameOf(id string) string {
 	infos, err := ms.fsm.Nodes()
 	if err == nil {
 		for _, i := range infos {

@@ -1,4 +1,8 @@
-package node
+// Package membership decides who belongs to the cluster: forming, joining, voting and removal.
+//
+// [Membership.Find] forms or joins a cluster. All initial members form it together, never after a count or a time-out, so they
+// cannot form two. [Membership.Start] runs the leader's work, which keeps the roster and the horizon.
+package membership
 
 import (
 	"context"
@@ -9,24 +13,26 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/clustertime"
+	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/gossip"
 	"sluice/node/peer"
+	"sluice/node/secret"
 	"sluice/raftfsm"
 )
 
-// clusterMembersParts is what newClusterMembers needs. All fields are required.
-type clusterMembersParts struct {
+// Parts is what New needs. All fields are required.
+type Parts struct {
 	Self      string // this node's id
 	Version   string // of the program
 	Process   []byte // random bytes that tell this process from another with the same id
-	Config    Config
+	Config    config.Config
 	Log       *slog.Logger
 	Clock     func() time.Time // the cluster's time
 	Clocks    *clustertime.Peers
 	Data      *datadir.Dir
-	Sealer    *Sealer
+	Sealer    *secret.Sealer
 	FSM       *raftfsm.FSM
 	Network   *peer.Network
 	Gossip    *gossip.Gossip
@@ -39,17 +45,17 @@ type clusterMembersParts struct {
 	Fail      func(error)                    // ends the node
 }
 
-// clusterMembers knows who belongs to the cluster, and changes that. It is safe for concurrent use.
-type clusterMembers struct {
+// Membership knows who belongs to the cluster, and changes that. It is safe for concurrent use.
+type Membership struct {
 	self      string
 	version   string
 	process   []byte
-	cfg       Config
+	cfg       config.Config
 	log       *slog.Logger
 	clock     func() time.Time
 	clocks    *clustertime.Peers
 	data      *datadir.Dir
-	sealer    *Sealer
+	sealer    *secret.Sealer
 	fsm       *raftfsm.FSM
 	network   *peer.Network
 	gossip    *gossip.Gossip
@@ -68,9 +74,9 @@ type clusterMembers struct {
 	levels    sync.Mutex   // held while the cluster's level is raised, and while a node is taken in
 }
 
-// newClusterMembers returns the membership of a node whose network advertises its addresses. It starts nothing.
-func newClusterMembers(p clusterMembersParts) *clusterMembers {
-	ms := &clusterMembers{
+// New returns the membership of a node whose network advertises its addresses. It starts nothing.
+func New(p Parts) *Membership {
+	ms := &Membership{
 		self: p.Self, version: p.Version, process: p.Process, cfg: p.Config, log: p.Log, clock: p.Clock, clocks: p.Clocks,
 		data: p.Data, sealer: p.Sealer, fsm: p.FSM, network: p.Network, gossip: p.Gossip, replica: p.Replica, api: p.API,
 		clusterID: p.ClusterID, hello: p.Hello, ctx: p.Context, spawn: p.Spawn, fail: p.Fail,
@@ -79,15 +85,15 @@ func newClusterMembers(p clusterMembersParts) *clusterMembers {
 	return ms
 }
 
-// start starts the loops that run beside Raft and gossip until ctx ends: the leader's work, the announcement of this node, the
+// Start starts the loops that run beside Raft and gossip until ctx ends: the leader's work, the announcement of this node, the
 // search for lost members, and the watch for this node's removal. leaving reports whether the node leaves of its own accord.
-func (ms *clusterMembers) start(ctx context.Context, k *consensus.Raft, leaving func() bool) {
+func (ms *Membership) Start(ctx context.Context, k *consensus.Raft, leaving func() bool) {
 	o := &office{
 		self: ms.self, k: k, fsm: ms.fsm, cleaned: &ms.cleaned, barriers: ms.replica.Barriers(), gossip: ms.gossip, clocks: ms.clocks,
 		lease: time.Duration(ms.cfg.Limits.Lease), deadAfter: time.Duration(ms.cfg.Limits.DeadAfter),
 		maxSkew: time.Duration(ms.cfg.Limits.MaxClockSkew), keep: max(minRosterKeep, 2*longestWindow),
 		now: ms.clock, maintain: ms.maintain(k),
-		probation: &ms.probation, record: ms.record, abdicate: func(ctx context.Context) error { return ms.handOver(ctx, "", peer.SpaceLow) },
+		probation: &ms.probation, record: ms.Record, abdicate: func(ctx context.Context) error { return ms.HandOver(ctx, "", peer.SpaceLow) },
 		cleaner: cleaner{
 			after: time.Duration(ms.cfg.Membership.DeadServerCleanup), minVoters: ms.cfg.Membership.MinVoters,
 			dead: func(id string) time.Duration { return ms.deadFor(k, id) },
@@ -100,14 +106,14 @@ func (ms *clusterMembers) start(ctx context.Context, k *consensus.Raft, leaving 
 	ms.spawn(func() { ms.watchRemoval(ctx, k, leaving) })
 }
 
-// deadRemoved returns how many dead members this node has removed as the leader.
-func (ms *clusterMembers) deadRemoved() int64 { return ms.cleaned.Load() }
+// DeadRemoved returns how many dead members this node has removed as the leader.
+func (ms *Membership) DeadRemoved() int64 { return ms.cleaned.Load() }
 
-// agreedID returns the id of the cluster that this node has agreed to form, or "".
-func (ms *clusterMembers) agreedID() string { return ms.former.agreedID() }
+// AgreedID returns the id of the cluster that this node has agreed to form, or "".
+func (ms *Membership) AgreedID() string { return ms.former.agreedID() }
 
-// members is the Raft configuration, or the formation before Raft runs.
-func (ms *clusterMembers) members() []datadir.Member {
+// Members is the Raft configuration, or the formation before Raft runs.
+func (ms *Membership) Members() []datadir.Member {
 	if k := ms.replica.Running(); k != nil {
 		if servers, err := k.Servers(); err == nil {
 			return servers
@@ -119,18 +125,18 @@ func (ms *clusterMembers) members() []datadir.Member {
 	return nil
 }
 
-// gossipMembers lists who gossip should see.
-func (ms *clusterMembers) gossipMembers() []peer.Addr {
+// GossipMembers lists who gossip should see.
+func (ms *Membership) GossipMembers() []peer.Addr {
 	var out []peer.Addr
-	for _, m := range ms.members() {
+	for _, m := range ms.Members() {
 		address, _ := ms.network.Book().Peer(m.ID) // "" where it is not known
 		out = append(out, peer.Addr{ID: m.ID, Peer: address, Gossip: ms.network.Book().Gossip(m.ID)})
 	}
 	return out
 }
 
-// refreshBook copies the addresses of the replicated state and the configuration.
-func (ms *clusterMembers) refreshBook() {
+// RefreshBook copies the addresses of the replicated state and the configuration.
+func (ms *Membership) RefreshBook() {
 	infos, err := ms.fsm.Nodes()
 	if err != nil {
 		return
@@ -149,31 +155,31 @@ func (ms *clusterMembers) refreshBook() {
 	}
 }
 
-// memberHello is a member's answer, or the reason why it gave none.
-type memberHello struct {
-	reply peer.Hello
-	err   error
+// MemberHello is a member's answer, or the reason why it gave none.
+type MemberHello struct {
+	Reply peer.Hello
+	Err   error
 }
 
-// askMembers says hello to all members at once, in their order; this node speaks for itself.
-func (ms *clusterMembers) askMembers(ctx context.Context, members []datadir.Member) []memberHello {
+// AskMembers says hello to all members at once, in their order; this node speaks for itself.
+func (ms *Membership) AskMembers(ctx context.Context, members []datadir.Member) []MemberHello {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
-	out := make([]memberHello, len(members))
+	out := make([]MemberHello, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
 		if m.ID == ms.self {
-			out[i].reply = ms.hello(ms.self)
+			out[i].Reply = ms.hello(ms.self)
 			continue
 		}
-		wg.Go(func() { out[i].reply, out[i].err = ms.network.Client().Hello(ctx, m.ID) })
+		wg.Go(func() { out[i].Reply, out[i].Err = ms.network.Client().Hello(ctx, m.ID) })
 	}
 	wg.Wait()
 	return out
 }
 
-// nodeNames returns the names of all known nodes by id.
-func (ms *clusterMembers) nodeNames() map[string]string {
+// NodeNames returns the names of all known nodes by id.
+func (ms *Membership) NodeNames() map[string]string {
 	names := map[string]string{ms.self: ms.cfg.Name}
 	infos, err := ms.fsm.Nodes()
 	if err != nil {
@@ -185,16 +191,16 @@ func (ms *clusterMembers) nodeNames() map[string]string {
 	return names
 }
 
-// askedBy tells other nodes who asked for a change, and at which node. operatorEvent takes it apart.
-func (ms *clusterMembers) askedBy(by authapi.Operator) string {
+// AskedBy tells other nodes who asked for a change, and at which node. OperatorEvent takes it apart.
+func (ms *Membership) AskedBy(by authapi.Operator) string {
 	if by.Name != "" {
 		return by.Name + "@" + ms.self
 	}
 	return ms.self
 }
 
-// heirOf is the heir of this node that the log names, "" for none.
-func (ms *clusterMembers) heirOf(node string) string {
+// HeirOf is the heir of this node that the log names, "" for none.
+func (ms *Membership) HeirOf(node string) string {
 	for _, l := range ms.fsm.Limiter().Leaves {
 		if l.Leaver == node {
 			return l.Heir

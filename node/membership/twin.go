@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"bytes"
@@ -20,7 +20,7 @@ import (
 // and could both vote in one term. So a node looks for its twin before Raft starts, and ends if there is one. A node that moved has none.
 
 // twinOf is the error for a hello that another process gave under this node's id, nil for any other.
-func (ms *clusterMembers) twinOf(reply peer.Hello) error {
+func (ms *Membership) twinOf(reply peer.Hello) error {
 	if reply.NodeID != ms.self || bytes.Equal(reply.Process, ms.process) {
 		return nil
 	}
@@ -29,7 +29,7 @@ func (ms *clusterMembers) twinOf(reply peer.Hello) error {
 
 // findTwin asks at every address that this node is known to have who is there. That takes peer.StatusTimeout, and as long again if the other
 // nodes know an address that this one does not.
-func (ms *clusterMembers) findTwin(ctx context.Context) (peer.Hello, error) {
+func (ms *Membership) findTwin(ctx context.Context) (peer.Hello, error) {
 	// Members must not learn this node's address by the question: they would turn to it instead of the twin.
 	client := ms.network.Client().Incognito()
 	targets := append(ms.network.Book().Others(ms.self), ms.network.Self().Peer)
@@ -72,7 +72,7 @@ func askAll(ctx context.Context, client *peer.Client, targets []string) []peer.H
 }
 
 // lostToTwin is the error of a node without a leader whose twin has one: it started while the other could not be reached.
-func (ms *clusterMembers) lostToTwin(ctx context.Context, k *consensus.Raft) error {
+func (ms *Membership) lostToTwin(ctx context.Context, k *consensus.Raft) error {
 	reply, err := ms.findTwin(ctx)
 	if err != nil && reply.LeaderID != "" && k.Leader() == "" && k.Role() != raft.Leader {
 		return err
@@ -81,7 +81,7 @@ func (ms *clusterMembers) lostToTwin(ctx context.Context, k *consensus.Raft) err
 }
 
 // chosenName is this node's name, "" if it is only the machine's: several nodes of one machine may have that.
-func (ms *clusterMembers) chosenName() string {
+func (ms *Membership) chosenName() string {
 	if machine, err := os.Hostname(); err == nil && machine == ms.cfg.Name {
 		return ""
 	}
@@ -89,14 +89,14 @@ func (ms *clusterMembers) chosenName() string {
 }
 
 // nameFree refuses the name of a member that runs: operators call nodes by their names.
-func (ms *clusterMembers) nameFree(ctx context.Context, servers []datadir.Member, name string) error {
+func (ms *Membership) nameFree(ctx context.Context, servers []datadir.Member, name string) error {
 	infos, err := ms.fsm.Nodes()
 	if err != nil {
 		return fmt.Errorf("read nodes: %w", err)
 	}
 	for _, info := range infos {
 		member := slices.ContainsFunc(servers, func(m datadir.Member) bool { return m.ID == info.ID })
-		if name != "" && info.Name == name && member && ms.answers(ctx, info.ID) {
+		if name != "" && info.Name == name && member && ms.Answers(ctx, info.ID) {
 			return &peer.RefusedError{Reason: fmt.Sprintf("%s is the name of %s, which runs at %s: give this node another name", logging.Quote(name), info.ID, info.PeerAddress)}
 		}
 	}

@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"context"
@@ -73,7 +73,7 @@ func (p *probation) missing(now time.Time, id string, whole time.Duration) time.
 }
 
 // stable refuses, as not yet, a node that has not answered for membership.stabilization_time.
-func (ms *clusterMembers) stable(id string) error {
+func (ms *Membership) stable(id string) error {
 	whole := time.Duration(ms.cfg.Membership.StabilizationTime)
 	if missing := ms.probation.missing(time.Now(), id, whole); missing > 0 {
 		return &peer.NotYetError{Reason: fmt.Sprintf("a node has to answer for %s before it votes (membership.stabilization_time)", whole)}
@@ -91,7 +91,7 @@ func votersOf(servers []datadir.Member) (count int) {
 }
 
 // serveVote changes whether a member votes, as the leader.
-func (ms *clusterMembers) serveVote(ctx context.Context, caller string, req voteRequest) error {
+func (ms *Membership) serveVote(ctx context.Context, caller string, req voteRequest) error {
 	k := ms.replica.Running()
 	if k == nil || !k.Leads() {
 		return peer.ErrNotLeader
@@ -111,20 +111,20 @@ func (ms *clusterMembers) serveVote(ctx context.Context, caller string, req vote
 	if target.Voter == req.Voter {
 		return nil // perhaps by an earlier try
 	}
-	event := operatorEvent("cluster.node_promoted", target.ID, ms.clock(), "asked_by", req.By)
+	event := OperatorEvent("cluster.node_promoted", target.ID, ms.clock(), "asked_by", req.By)
 	if req.Voter {
 		if err := ms.mayPromote(ctx, k, servers, target, req.Force); err != nil {
 			return err
 		}
 	} else {
-		event = operatorEvent("cluster.node_demoted", target.ID, ms.clock(), "asked_by", req.By)
+		event = OperatorEvent("cluster.node_demoted", target.ID, ms.clock(), "asked_by", req.By)
 		if err := ms.mayDemote(ctx, servers, target, req.Force); err != nil {
 			return err
 		}
 		if target.ID == ms.self {
 			try, cancel := context.WithTimeout(ctx, 5*time.Second)
 			defer cancel()
-			if err := ms.handOver(try, "", peer.SpaceLow); err != nil {
+			if err := ms.HandOver(try, "", peer.SpaceLow); err != nil {
 				return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
 			}
 			return peer.ErrNotLeader
@@ -141,21 +141,21 @@ func (ms *clusterMembers) serveVote(ctx context.Context, caller string, req vote
 		return consensus.Classify(err)
 	}
 	ms.log.Info("vote changed", "member", target.ID, "votes", req.Voter, "asked_by", req.By)
-	ms.record(ctx, event)
+	ms.Record(ctx, event)
 	return nil
 }
 
 // mayPromote refuses a voter that would be no help.
-func (ms *clusterMembers) mayPromote(ctx context.Context, k *consensus.Raft, servers []datadir.Member, target datadir.Member, force bool) error {
+func (ms *Membership) mayPromote(ctx context.Context, k *consensus.Raft, servers []datadir.Member, target datadir.Member, force bool) error {
 	if votersOf(servers) >= config.MaxVoters {
 		return &peer.RefusedError{Reason: fmt.Sprintf("%d nodes vote already, and more would only make writes slower: demote one first", config.MaxVoters)}
 	}
-	hello := ms.askMembers(ctx, []datadir.Member{target})[0]
+	hello := ms.AskMembers(ctx, []datadir.Member{target})[0]
 	switch last := k.LastIndex(); {
-	case hello.err != nil:
-		return &peer.RefusedError{Reason: fmt.Sprintf("it does not answer (%v), and would count for the majority", peer.RootCause(hello.err))}
-	case hello.reply.Applied+maxLag < last:
-		return &peer.RefusedError{Reason: fmt.Sprintf("it is %d entries behind, and may be %d", last-hello.reply.Applied, maxLag)}
+	case hello.Err != nil:
+		return &peer.RefusedError{Reason: fmt.Sprintf("it does not answer (%v), and would count for the majority", peer.RootCause(hello.Err))}
+	case hello.Reply.Applied+MaxLag < last:
+		return &peer.RefusedError{Reason: fmt.Sprintf("it is %d entries behind, and may be %d", last-hello.Reply.Applied, MaxLag)}
 	case force:
 		return nil
 	}
@@ -167,7 +167,7 @@ func (ms *clusterMembers) mayPromote(ctx context.Context, k *consensus.Raft, ser
 }
 
 // mayDemote refuses what would leave too few voters, or those that are left without a majority.
-func (ms *clusterMembers) mayDemote(ctx context.Context, servers []datadir.Member, target datadir.Member, force bool) error {
+func (ms *Membership) mayDemote(ctx context.Context, servers []datadir.Member, target datadir.Member, force bool) error {
 	if least := ms.cfg.Membership.MinVoters; !force && votersOf(servers)-1 < least {
 		return &peer.RefusedError{Reason: fmt.Sprintf("%d voters would be left, and membership.min_voters is %d: promote another node first", votersOf(servers)-1, least)}
 	}
@@ -186,18 +186,18 @@ type ChangedVote struct {
 	Voter bool   `json:"voter"`
 }
 
-// changeVote asks the leader to give a member a vote, or to take it away.
-func (ms *clusterMembers) changeVote(ctx context.Context, by authapi.Operator, in ChangeVote, voter bool) (ChangedVote, error) {
+// ChangeVote asks the leader to give a member a vote, or to take it away.
+func (ms *Membership) ChangeVote(ctx context.Context, by authapi.Operator, in ChangeVote, voter bool) (ChangedVote, error) {
 	if in.Node == "" {
 		return ChangedVote{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
 	}
-	target, err := ms.memberNamed(in.Node)
+	target, err := ms.MemberNamed(in.Node)
 	if err != nil {
 		return ChangedVote{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*consensus.ProposeTimeout)
 	defer cancel()
-	req := voteRequest{NodeID: target.ID, Voter: voter, Force: in.Force, By: ms.askedBy(by)}
+	req := voteRequest{NodeID: target.ID, Voter: voter, Force: in.Force, By: ms.AskedBy(by)}
 	err = ms.atLeader(ctx, func(ctx context.Context, leader string) error {
 		if leader == ms.self {
 			return ms.serveVote(ctx, ms.self, req)
