@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/consensus"
+	"sluice/node/departure"
 	"sluice/node/gate"
 	"sluice/node/gossip"
 	"sluice/node/logging"
@@ -52,7 +53,7 @@ type adminServerParts struct {
 	Keyring      *gossip.Keyring
 	Replica      *consensus.Replica
 	Membership   *membership.Membership
-	Departure    *departure
+	Departure    *departure.Departure
 	Rotation     *rotation
 	Settings     *settings
 	Editor       *settingsEditor
@@ -79,7 +80,7 @@ type adminServer struct {
 	keyring      *gossip.Keyring
 	replica      *consensus.Replica
 	membership   *membership.Membership
-	departure    *departure
+	departure    *departure.Departure
 	rotation     *rotation
 	settings     *settings
 	editor       *settingsEditor

@@ -39,7 +39,7 @@ func (a *adminServer) rotateSecrets(r *http.Request, in RotateSecrets) (any, err
 }
 
 func (a *adminServer) removeNode(ctx context.Context, in RemoveNode) (any, error) {
-	return a.departure.removeNode(ctx, operatorFrom(ctx), in)
+	return a.departure.RemoveNode(ctx, operatorFrom(ctx), in)
 }
 
 func (a *adminServer) transferLeader(ctx context.Context, in TransferLeader) (any, error) {

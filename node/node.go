@@ -22,6 +22,7 @@ import (
 	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
+	"sluice/node/departure"
 	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/node/secret"
@@ -267,4 +268,12 @@ var (
 	ErrRemoved = membership.ErrRemoved
 	// ErrTwin: another process runs with a copy of this data directory.
 	ErrTwin = membership.ErrTwin
+)
+
+// Types of package [departure].
+type (
+	// RemoveNode is the body of POST /v1/cluster/remove.
+	RemoveNode = departure.RemoveNode
+	// RemovedNode is its answer.
+	RemovedNode = departure.RemovedNode
 )

@@ -9,6 +9,7 @@ import (
 	"sluice/authapi"
 	"sluice/limiter"
 	"sluice/node/datadir"
+	"sluice/node/departure"
 	"sluice/node/gossip"
 	"sluice/node/membership"
 	"sluice/node/peer"
@@ -26,7 +27,7 @@ func (n *Node) makeRooms() {
 		Clocks: n.clocks, Data: n.data, Sealer: n.sealer, FSM: n.fsm, Network: n.network, Gossip: n.gossip, Replica: n.replica,
 		API: n.publicAPI, ClusterID: n.clusterID, Hello: n.hello, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,
 	})
-	n.departure = newDeparture(departureParts{
+	n.departure = departure.New(departure.Parts{
 		Self: n.data.NodeID, Log: n.log, Clock: n.opts.clock, Data: n.data, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
 		Replica: n.replica, Membership: n.membership, Heir: n.heir, Limiter: n.limits.current, Draining: n.draining.Load,
 		StopServing: n.stopServing,
@@ -51,7 +52,7 @@ func (n *Node) peerCalls() *peer.Server {
 	n.replica.Register(s)
 	n.keyring.Register(s)
 	n.membership.Register(s)
-	n.departure.register(s)
+	n.departure.Register(s)
 	n.settings.register(s)
 	return s
 }

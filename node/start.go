@@ -19,6 +19,7 @@ import (
 	"sluice/node/clustertime"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
+	"sluice/node/departure"
 	"sluice/node/gossip"
 	"sluice/node/logging"
 	"sluice/node/membership"
@@ -65,7 +66,7 @@ type Node struct {
 	sealer     *Sealer
 	data       *datadir.Dir
 	network    *peer.Network
-	heir       *heir
+	heir       *departure.Heir
 	storage    *consensus.Disks
 	fsm        *raftfsm.FSM
 	tracing    *tracing.Tracing // nil where nothing is traced
@@ -74,7 +75,7 @@ type Node struct {
 	gossip     *gossip.Gossip
 	keyring    *gossip.Keyring
 	membership *membership.Membership
-	departure  *departure
+	departure  *departure.Departure
 	rotation   *rotation
 	archive    *archive
 	cluster    *apiCluster
@@ -213,7 +214,7 @@ func (n *Node) openStores() error {
 	if err != nil {
 		return err
 	}
-	n.heir, err = newHeir(n.data, func(leaver string, list [32]byte, r io.Reader) error {
+	n.heir, err = departure.OpenHeir(n.data, func(leaver string, list [32]byte, r io.Reader) error {
 		return n.limits.current().StoreBequest(leaver, list, r)
 	})
 	if err != nil {
@@ -339,7 +340,7 @@ func (n *Node) form(ctx context.Context) error {
 	if err := n.startGossip(ctx, found.ClusterID, found.Joining); err != nil {
 		return err
 	}
-	n.membership.Start(ctx, k, n.departure.begun)
+	n.membership.Start(ctx, k, n.departure.Begun)
 	n.wg.Go(func() { n.endAfterLeaving(ctx) })
 	if n.cfg.Backup.Dir != "" {
 		n.wg.Go(func() { n.archive.run(ctx) })
@@ -396,7 +397,7 @@ func (n *Node) startLimiter(ctx context.Context) error {
 			n.settings.tellLimiter()
 			if l.Leaving() {
 				n.draining.Store(true)
-				n.departure.resumeLeaving(ctx)
+				n.departure.Resume(ctx)
 			}
 			return nil
 		}

@@ -155,7 +155,7 @@ func (n *Node) closeConsensus(add func(string, error)) {
 
 // endAfterLeaving ends the node once it has left the cluster.
 func (n *Node) endAfterLeaving(ctx context.Context) {
-	if !n.departure.awaitLeave(ctx) {
+	if !n.departure.AwaitLeave(ctx) {
 		return
 	}
 	if n.admin != nil {

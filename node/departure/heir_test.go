@@ -1,4 +1,4 @@
-package node
+package departure
 
 import (
 	"bytes"
@@ -27,7 +27,7 @@ func TestHeir_TakesPartsInOrder(t *testing.T) {
 	stored := 0
 	var got []byte
 	var fails error
-	h, err := newHeir(data, func(leaver string, list [32]byte, r io.Reader) error {
+	h, err := OpenHeir(data, func(leaver string, list [32]byte, r io.Reader) error {
 		if fails != nil {
 			return fails
 		}

@@ -1,4 +1,4 @@
-package node
+package departure
 
 import (
 	"context"
@@ -49,7 +49,7 @@ type bequestReply struct {
 }
 
 // receivePart reads one part of a list from a request and takes it in.
-func (d *departure) receivePart(w http.ResponseWriter, r *http.Request, caller string) (any, error) {
+func (d *Departure) receivePart(w http.ResponseWriter, r *http.Request, caller string) (any, error) {
 	var part bequestPart
 	n, err := hex.Decode(part.list[:], []byte(r.Header.Get(headerList)))
 	if err != nil || n != len(part.list) {
@@ -72,8 +72,8 @@ func callBequest(ctx context.Context, c *peer.Client, target string, part beques
 		headerList, hex.EncodeToString(part.list[:]), headerOffset, strconv.FormatInt(part.offset, 10), headerTotal, strconv.FormatInt(part.total, 10)))
 }
 
-// register adds the calls of this package to the server for peers.
-func (d *departure) register(s *peer.Server) {
+// Register adds the calls of this package to the server for peers.
+func (d *Departure) Register(s *peer.Server) {
 	peer.HandlePost(s, pathLeave, d.serveLeave)
 	s.HandleRequest("POST "+pathBequest, d.receivePart)
 }

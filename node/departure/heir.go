@@ -1,4 +1,4 @@
-package node
+package departure
 
 import (
 	"context"
@@ -19,9 +19,9 @@ import (
 // over. Nothing in it counts: it is emptied at each start.
 const handoverDir = "handover"
 
-// heir takes in what leavers hand over. Parts arrive in order, each beginning where the file ends; the answer says where
+// Heir takes in what leavers hand over. Parts arrive in order, each beginning where the file ends; the answer says where
 // that is, so that a sender that lost an answer, or a node that was started again, goes on from there or from the beginning.
-type heir struct {
+type Heir struct {
 	dir    string
 	store  func(leaver string, list [32]byte, r io.Reader) error
 	mu     sync.Mutex
@@ -34,8 +34,8 @@ type incoming struct {
 	total, have int64
 }
 
-// newHeir removes unfinished lists from the data directory. store gets each list that has arrived whole.
-func newHeir(data *datadir.Dir, store func(leaver string, list [32]byte, r io.Reader) error) (*heir, error) {
+// OpenHeir removes unfinished lists from the data directory. store gets each list that has arrived whole.
+func OpenHeir(data *datadir.Dir, store func(leaver string, list [32]byte, r io.Reader) error) (*Heir, error) {
 	if err := os.RemoveAll(filepath.Join(data.Path(), handoverDir)); err != nil {
 		return nil, fmt.Errorf("empty %s: %w", handoverDir, err)
 	}
@@ -43,11 +43,11 @@ func newHeir(data *datadir.Dir, store func(leaver string, list [32]byte, r io.Re
 	if err != nil {
 		return nil, err
 	}
-	return &heir{dir: dir, store: store, coming: make(map[string]*incoming), stored: make(map[string][32]byte)}, nil
+	return &Heir{dir: dir, store: store, coming: make(map[string]*incoming), stored: make(map[string][32]byte)}, nil
 }
 
 // take takes one part in. leaver is authenticated, and its id a plain file name.
-func (h *heir) take(leaver string, part bequestPart) (bequestReply, error) {
+func (h *Heir) take(leaver string, part bequestPart) (bequestReply, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if list, ok := h.stored[leaver]; ok && list == part.list {
@@ -92,7 +92,7 @@ func (h *heir) take(leaver string, part bequestPart) (bequestReply, error) {
 	return bequestReply{Have: part.total, Stored: true}, nil
 }
 
-func (d *departure) serveBequest(_ context.Context, caller string, part bequestPart) (bequestReply, error) {
+func (d *Departure) serveBequest(_ context.Context, caller string, part bequestPart) (bequestReply, error) {
 	k := d.replica.Running()
 	if k == nil || d.limiter() == nil {
 		return bequestReply{}, state.ErrUnavailable

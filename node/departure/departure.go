@@ -1,4 +1,8 @@
-package node
+// Package departure lets a node leave the cluster for good and hand its shares of the limits to an heir.
+//
+// [Departure.RemoveNode] is the operator's request, [Departure.AwaitLeave] is the side of the node that leaves, and [Heir] receives
+// what that node has spent. The package lies above membership because it needs the limiter and stops the public API.
+package departure
 
 import (
 	"context"
@@ -23,8 +27,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// departureParts is what newDeparture needs. All fields are required.
-type departureParts struct {
+// Parts is what New needs. All fields are required.
+type Parts struct {
 	Self        string // this node's id
 	Log         *slog.Logger
 	Clock       func() time.Time // the cluster's time
@@ -34,14 +38,14 @@ type departureParts struct {
 	Gossip      *gossip.Gossip
 	Replica     *consensus.Replica
 	Membership  *membership.Membership
-	Heir        *heir
+	Heir        *Heir
 	Limiter     func() *limiter.Limiter     // returns nil before the limiter is open
 	Draining    func() bool                 // reports whether the node is going down
 	StopServing func(context.Context) error // makes the node unready and finishes its requests
 }
 
-// departure lets this node leave the cluster, asks others to leave, and takes over their shares. It is safe for concurrent use.
-type departure struct {
+// Departure lets this node leave the cluster, asks others to leave, and takes over their shares. It is safe for concurrent use.
+type Departure struct {
 	self        string
 	log         *slog.Logger
 	clock       func() time.Time
@@ -51,7 +55,7 @@ type departure struct {
 	gossip      *gossip.Gossip
 	replica     *consensus.Replica
 	membership  *membership.Membership
-	heir        *heir
+	heir        *Heir
 	limiter     func() *limiter.Limiter
 	draining    func() bool
 	stopServing func(context.Context) error
@@ -59,9 +63,9 @@ type departure struct {
 	leaving leaving
 }
 
-// newDeparture returns the departure of a node that is not leaving. It starts nothing.
-func newDeparture(p departureParts) *departure {
-	d := &departure{
+// New returns the departure of a node that is not leaving. It starts nothing.
+func New(p Parts) *Departure {
+	d := &Departure{
 		self: p.Self, log: p.Log, clock: p.Clock, data: p.Data, fsm: p.FSM, network: p.Network, gossip: p.Gossip, replica: p.Replica,
 		membership: p.Membership, heir: p.Heir, limiter: p.Limiter, draining: p.Draining, stopServing: p.StopServing,
 	}
@@ -87,7 +91,7 @@ const (
 
 // leaving is how far this node is with it.
 type leaving struct {
-	start chan leaveRequest // to awaitLeave
+	start chan leaveRequest // to AwaitLeave
 
 	mu   sync.Mutex
 	done chan struct{} // nil before it began; closed when the node has left, or could not
@@ -141,11 +145,11 @@ func (l *leaving) wait(ctx context.Context) error {
 	}
 }
 
-// begun reports whether this node is leaving or has left.
-func (d *departure) begun() bool { return d.leaving.begun() }
+// Begun reports whether this node is leaving or has left.
+func (d *Departure) Begun() bool { return d.leaving.begun() }
 
 // startLeaving begins to leave, unless that has begun. The error says why this node may not; then nothing has happened.
-func (d *departure) startLeaving(ctx context.Context, req leaveRequest) error {
+func (d *Departure) startLeaving(ctx context.Context, req leaveRequest) error {
 	lim := d.limiter()
 	if d.replica.Running() == nil || lim == nil {
 		return state.ErrUnavailable
@@ -164,8 +168,8 @@ func (d *departure) startLeaving(ctx context.Context, req leaveRequest) error {
 	return nil
 }
 
-// awaitLeave waits until this node is to leave, and leaves. It reports false if ctx ends first.
-func (d *departure) awaitLeave(ctx context.Context) (left bool) {
+// AwaitLeave waits until this node is to leave, and leaves. It reports false if ctx ends first.
+func (d *Departure) AwaitLeave(ctx context.Context) (left bool) {
 	for {
 		var req leaveRequest
 		select {
@@ -187,15 +191,15 @@ func (d *departure) awaitLeave(ctx context.Context) (left bool) {
 	}
 }
 
-// resumeLeaving goes on where an earlier process was. Call it if the limiter says that the node is leaving.
-func (d *departure) resumeLeaving(ctx context.Context) {
+// Resume goes on where an earlier process was. Call it if the limiter says that the node is leaving.
+func (d *Departure) Resume(ctx context.Context) {
 	if err := d.startLeaving(ctx, leaveRequest{By: d.self}); err != nil && ctx.Err() == nil {
 		d.log.Error("could not go on leaving", "error", err)
 	}
 }
 
 // leave does steps 2 to 6. It gives up only where ctx ends or a file fails.
-func (d *departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRequest) (heir string, err error) {
+func (d *Departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRequest) (heir string, err error) {
 	resumed := lim.Leaving()
 	if err := d.stopServing(ctx); err != nil {
 		d.log.Info("requests not finished in time", "error", err)
@@ -229,7 +233,7 @@ func (d *departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRe
 }
 
 // bequeath finds an heir, hands it what this node spent and commits that.
-func (d *departure) bequeath(ctx context.Context, lim *limiter.Limiter, by string) (heir string, err error) {
+func (d *Departure) bequeath(ctx context.Context, lim *limiter.Limiter, by string) (heir string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, heirPatience)
 	defer cancel()
 	var last error
@@ -257,7 +261,7 @@ func (d *departure) bequeath(ctx context.Context, lim *limiter.Limiter, by strin
 
 // heirs lists who may be the heir, the best first: the next of the roster by id, so that shares spread when several
 // nodes leave; then members that come into a roster later. Who goes away itself refuses.
-func (d *departure) heirs() []string {
+func (d *Departure) heirs() []string {
 	limits := d.fsm.Limiter()
 	var roster []string
 	if l := len(limits.Rosters); l > 0 {
@@ -282,7 +286,7 @@ func (d *departure) heirs() []string {
 }
 
 // bequeathTo hands the list to one heir and commits the leave.
-func (d *departure) bequeathTo(ctx context.Context, lim *limiter.Limiter, heir, by string) error {
+func (d *Departure) bequeathTo(ctx context.Context, lim *limiter.Limiter, heir, by string) error {
 	path := filepath.Join(d.heir.dir, "own")
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR|os.O_TRUNC, 0o600)
 	if err != nil {
@@ -315,7 +319,7 @@ func (d *departure) bequeathTo(ctx context.Context, lim *limiter.Limiter, heir, 
 }
 
 // sendBequest sends the list in parts; an answer says from where on.
-func (d *departure) sendBequest(ctx context.Context, heir string, q limiter.Bequest, r io.ReaderAt) error {
+func (d *Departure) sendBequest(ctx context.Context, heir string, q limiter.Bequest, r io.ReaderAt) error {
 	buf := make([]byte, bequestChunk)
 	var offset int64
 	for failures := 0; ; {
@@ -355,7 +359,7 @@ func (d *departure) sendBequest(ctx context.Context, heir string, q limiter.Bequ
 
 // removeSelf hands leadership over and has the leader take this node out. It tries as long as it takes: a node that has
 // handed over its share is of no use.
-func (d *departure) removeSelf(ctx context.Context, req leaveRequest) error {
+func (d *Departure) removeSelf(ctx context.Context, req leaveRequest) error {
 	for {
 		if k := d.replica.Running(); k != nil && k.Leads() {
 			try, cancel := context.WithTimeout(ctx, 5*time.Second)

@@ -1,4 +1,4 @@
-package node
+package departure
 
 import (
 	"context"
@@ -32,8 +32,8 @@ type RemovedNode struct {
 	Heir string `json:"heir"`
 }
 
-// removeNode lets a node leave, or removes it where it cannot.
-func (d *departure) removeNode(ctx context.Context, by authapi.Operator, in RemoveNode) (RemovedNode, error) {
+// RemoveNode lets a node leave, or removes it where it cannot.
+func (d *Departure) RemoveNode(ctx context.Context, by authapi.Operator, in RemoveNode) (RemovedNode, error) {
 	if in.Node == "" {
 		return RemovedNode{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
 	}
@@ -62,7 +62,7 @@ func (d *departure) removeNode(ctx context.Context, by authapi.Operator, in Remo
 }
 
 // haveLeave tells a node to leave and waits until it has.
-func (d *departure) haveLeave(ctx context.Context, by authapi.Operator, id string, force bool) error {
+func (d *Departure) haveLeave(ctx context.Context, by authapi.Operator, id string, force bool) error {
 	req := leaveRequest{By: d.membership.AskedBy(by), Force: force}
 	ctx, cancel := context.WithTimeoutCause(ctx, removePatience, fmt.Errorf("it has not left after %s; it goes on trying", removePatience))
 	defer cancel()
@@ -94,6 +94,6 @@ func (d *departure) haveLeave(ctx context.Context, by authapi.Operator, id strin
 }
 
 // serveLeave makes this node leave. It returns once that has begun.
-func (d *departure) serveLeave(ctx context.Context, _ string, req leaveRequest) error {
+func (d *Departure) serveLeave(ctx context.Context, _ string, req leaveRequest) error {
 	return d.startLeaving(ctx, req)
 }
