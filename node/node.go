@@ -25,6 +25,7 @@ import (
 	"sluice/node/departure"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/node/recovery"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
@@ -277,3 +278,18 @@ type (
 	// RemovedNode is its answer.
 	RemovedNode = departure.RemovedNode
 )
+
+// Types of package [recovery].
+type (
+	// RecoverOptions say what Recover does.
+	RecoverOptions = recovery.Options
+	// RecoveredMember is one member of the cluster as it was.
+	RecoveredMember = recovery.RecoveredMember
+	// Recovery is what Recover found, and did or would do.
+	Recovery = recovery.Recovery
+)
+
+// Recover makes a cluster of its own of a stopped node whose cluster has lost its majority for good. See [recovery.Recover].
+func Recover(cfg Config, o RecoverOptions) (report Recovery, err error) {
+	return recovery.Recover(cfg, o)
+}

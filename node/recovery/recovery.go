@@ -1,4 +1,7 @@
-package node
+// Package recovery makes a new cluster from one stopped node after the majority was lost for good.
+//
+// Start with [Recover]. It works on the data directory alone and calls no peer. It can be repeated after a crash at any step.
+package recovery
 
 import (
 	"errors"
@@ -13,6 +16,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/logging"
@@ -37,8 +41,8 @@ import (
 // The new id is what keeps it one cluster. Calls, gossip and, from the first recovery on, Raft's connections are of one id, so
 // nodes of before reach nothing; and it tells by itself that it comes after the old one, so that they end as soon as they hear it.
 
-// RecoverOptions say what Recover does.
-type RecoverOptions struct {
+// Options say what Recover does.
+type Options struct {
 	// Apply: do it. Otherwise it is only said what would be done.
 	Apply bool
 	// DeadSince is since when no lost node has run; zero: until just now. Windows that began earlier are not this node's to
@@ -83,9 +87,9 @@ type recoveredStores struct {
 	fatal error
 }
 
-// Recover makes a cluster of its own of a stopped node whose cluster has lost its majority for good. Errors: ErrDataDirInUse where the
-// node runs, ErrLeft, ErrLogLost; what the disk says. Where it fails before recovery.json was written, nothing has changed.
-func Recover(cfg Config, o RecoverOptions) (report Recovery, err error) {
+// Recover makes a cluster of its own of a stopped node whose cluster has lost its majority for good. Errors: datadir.ErrDataDirInUse where the
+// node runs, datadir.ErrLeft, consensus.ErrLogLost; what the disk says. Where it fails before recovery.json was written, nothing has changed.
+func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
@@ -167,7 +171,7 @@ func Recover(cfg Config, o RecoverOptions) (report Recovery, err error) {
 
 // unheardHorizon is how far ahead of the time of its death the horizon of a leader may have been that this node did not hear
 // any more: by its lease, or by a restore under way, and by its clock.
-func unheardHorizon(cfg Config) time.Duration {
+func unheardHorizon(cfg config.Config) time.Duration {
 	return max(membership.RestoreMost, time.Duration(cfg.Limits.Lease)) + 2*time.Duration(cfg.Limits.MaxClockSkew)
 }
 
@@ -181,7 +185,7 @@ func ownAddress(r Recovery) string {
 }
 
 // openRecovered opens everything of a stopped node; nothing of it is changed by that.
-func openRecovered(cfg Config, now time.Time, log *slog.Logger) (_ *recoveredStores, err error) {
+func openRecovered(cfg config.Config, now time.Time, log *slog.Logger) (_ *recoveredStores, err error) {
 	s := new(recoveredStores)
 	defer func() {
 		if err != nil {
@@ -197,7 +201,7 @@ func openRecovered(cfg Config, now time.Time, log *slog.Logger) (_ *recoveredSto
 	fatal := func(err error) { s.fatal = err }
 	dir := filepath.Join(cfg.DataDir, datadir.RaftDir)
 	if _, err := os.Stat(filepath.Join(dir, "log.db")); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrLogLost, err)
+		return nil, fmt.Errorf("%w: %w", consensus.ErrLogLost, err)
 	}
 	if s.log, err = consensus.OpenLogStore(dir, log, fatal, nil); err != nil {
 		return nil, err
@@ -251,11 +255,11 @@ func (s *recoveredStores) describe(r *Recovery) error {
 		return err
 	}
 	if last == 0 && snapshot == 0 {
-		return ErrLogLost
+		return consensus.ErrLogLost
 	}
 	r.LastIndex, r.SnapshotIndex = max(last, snapshot), snapshot
 	if r.AppliedIndex > r.LastIndex {
-		return fmt.Errorf("%w: the state holds entries up to %d, the log only up to %d", ErrLogLost, r.AppliedIndex, r.LastIndex)
+		return fmt.Errorf("%w: the state holds entries up to %d, the log only up to %d", consensus.ErrLogLost, r.AppliedIndex, r.LastIndex)
 	}
 	if r.LastTerm, err = s.lastTerm(last); err != nil {
 		return err
