@@ -20,6 +20,7 @@ import (
 	"sluice/node/logging"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/node/rotation"
 	"sluice/raftfsm"
 )
 
@@ -54,7 +55,7 @@ type adminServerParts struct {
 	Replica      *consensus.Replica
 	Membership   *membership.Membership
 	Departure    *departure.Departure
-	Rotation     *rotation
+	Rotation     *rotation.Rotation
 	Settings     *settings
 	Editor       *settingsEditor
 	Archive      *archive
@@ -81,7 +82,7 @@ type adminServer struct {
 	replica      *consensus.Replica
 	membership   *membership.Membership
 	departure    *departure.Departure
-	rotation     *rotation
+	rotation     *rotation.Rotation
 	settings     *settings
 	editor       *settingsEditor
 	archive      *archive

@@ -180,7 +180,7 @@ func (a *adminServer) clusterStatus(ctx context.Context) (ClusterStatus, error) 
 			s.Problems = append(s.Problems, fmt.Sprintf("%s is in the roster and no member: its share stands idle until the next roster governs", id))
 		}
 	}
-	secrets := a.rotation.secretsOf(members, hellos)
+	secrets := a.rotation.StatusOf(members, hellos)
 	s.Secrets = &secrets
 	s.Problems = append(s.Problems, secrets.Problems...)
 	s.Voters, s.VotersAnswering = voters, alive

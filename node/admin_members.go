@@ -31,11 +31,11 @@ type RotateSecrets struct {
 }
 
 func (a *adminServer) secretsStatus(r *http.Request) (any, error) {
-	return a.rotation.secretsStatus(r.Context()), nil
+	return a.rotation.Status(r.Context()), nil
 }
 
 func (a *adminServer) rotateSecrets(r *http.Request, in RotateSecrets) (any, error) {
-	return a.rotation.rotateSecrets(r.Context(), operatorOf(r), in.Force)
+	return a.rotation.Rotate(r.Context(), operatorOf(r), in.Force)
 }
 
 func (a *adminServer) removeNode(ctx context.Context, in RemoveNode) (any, error) {

@@ -17,6 +17,7 @@ import (
 	"sluice/node/gossip"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/node/rotation"
 	"sluice/node/secret"
 	"sluice/node/tracing"
 	"sluice/raftfsm"
@@ -45,7 +46,7 @@ type metricSources struct {
 	Keyring           *gossip.Keyring
 	Replica           *consensus.Replica
 	Membership        *membership.Membership
-	Rotation          *rotation
+	Rotation          *rotation.Rotation
 	Limits            *limits
 	Settings          *settings
 	Archive           *archive

@@ -90,7 +90,7 @@ var secretsMetrics = []metric{
 		return flag(s.Sealer.Ring().Rotated())
 	})},
 	{"sluice_secrets_key_missing", kindGauge, "Whether the cluster seals under a key that this node does not hold: it does not start again without it.", one(func(s *scrape) float64 {
-		return flag(s.Rotation.keyMissing())
+		return flag(s.Rotation.KeyMissing())
 	})},
 	{"sluice_secrets_records", kindGauge, "Records that hold something sealed, as the leader counted them last; 0 elsewhere.", ofResealing(func(r *peer.Sealing) int { return r.Records })},
 	{"sluice_secrets_checked", kindGauge, "Of them, those that the leader has looked at in its present look at all; 0 elsewhere.", ofResealing(func(r *peer.Sealing) int { return r.Checked })},
@@ -105,7 +105,7 @@ var secretsMetrics = []metric{
 }
 
 func ofResealing(read func(*peer.Sealing) int) func(*scrape, *samples) {
-	return one(func(s *scrape) float64 { return float64(read(s.Rotation.sealing())) })
+	return one(func(s *scrape) float64 { return float64(read(s.Rotation.Sealing())) })
 }
 
 // queues lists all that waits for something on this node, and the bounds of it. docs/resources.md has what happens beyond each.

@@ -26,6 +26,7 @@ import (
 	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/node/recovery"
+	"sluice/node/rotation"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
@@ -293,3 +294,15 @@ type (
 func Recover(cfg Config, o RecoverOptions) (report Recovery, err error) {
 	return recovery.Recover(cfg, o)
 }
+
+// Types of package [rotation].
+type (
+	// SecretsStatus is the answer of GET /v1/secrets: how secrets at rest are sealed.
+	SecretsStatus = rotation.SecretsStatus
+	// SecretsNode is what one member holds.
+	SecretsNode = rotation.SecretsNode
+	// SecretsProgress is how far the leader is with sealing everything under the key in use.
+	SecretsProgress = rotation.SecretsProgress
+	// RotatedSecrets is its answer.
+	RotatedSecrets = rotation.RotatedSecrets
+)

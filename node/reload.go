@@ -70,7 +70,7 @@ func (n *Node) takeOver(next Config) error {
 			return fmt.Errorf("reload tokens: %w", err)
 		}
 	}
-	putBack, err := n.rotation.reloadSecretsKeys(next)
+	putBack, err := n.rotation.Reload(next)
 	if err != nil {
 		return err
 	}
@@ -129,7 +129,7 @@ func (n *Node) ReloadCertificate() error {
 // ReloadSecretsKeys takes the keys for secrets at rest from a configuration, whose files are read again. The key in use has to be
 // among them, and they have to open what this node needs; else those before stay, and the error says why.
 func (n *Node) ReloadSecretsKeys(next Config) error {
-	_, err := n.rotation.reloadSecretsKeys(next)
+	_, err := n.rotation.Reload(next)
 	return err
 }
 

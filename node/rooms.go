@@ -13,6 +13,7 @@ import (
 	"sluice/node/gossip"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/node/rotation"
 	"sluice/node/secret"
 	"sluice/raftfsm/state"
 )
@@ -32,7 +33,7 @@ func (n *Node) makeRooms() {
 		Replica: n.replica, Membership: n.membership, Heir: n.heir, Limiter: n.limits.current, Draining: n.draining.Load,
 		StopServing: n.stopServing,
 	})
-	n.rotation = newRotation(rotationParts{
+	n.rotation = rotation.New(rotation.Parts{
 		Log: n.log, Sealer: n.sealer, Replica: n.replica, Membership: n.membership, API: n.publicAPI, Context: n.ctx,
 	})
 	n.archive = newArchive(archiveParts{
@@ -122,7 +123,7 @@ func (n *Node) hello(caller string) peer.Hello {
 		NodeID: n.data.NodeID, Name: n.cfg.Name, Version: n.opts.version,
 		Peer: n.network.Self().Peer, Gossip: n.gossip.Address(), Members: membership.MembersHash(n.cfg.InitialMembers, n.cfg.InitialCount),
 		Agreed: n.membership.AgreedID(), Formed: n.clusterID(), LeaderID: n.replica.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.Own().UnixNano(),
-		Problems: n.problems(), Settings: n.settings.SettingsVersion(), Level: state.Level, Sealing: n.rotation.sealing(),
+		Problems: n.problems(), Settings: n.settings.SettingsVersion(), Level: state.Level, Sealing: n.rotation.Sealing(),
 		Storage: n.storage.Fitness(), Process: n.process, Caller: known, Room: n.storage.LargestSnapshot(),
 	}
 	if k := n.replica.Running(); k != nil {

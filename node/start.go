@@ -24,6 +24,7 @@ import (
 	"sluice/node/logging"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/node/rotation"
 	"sluice/node/secret"
 	"sluice/node/tracing"
 	"sluice/raftfsm"
@@ -76,7 +77,7 @@ type Node struct {
 	keyring    *gossip.Keyring
 	membership *membership.Membership
 	departure  *departure.Departure
-	rotation   *rotation
+	rotation   *rotation.Rotation
 	archive    *archive
 	cluster    *apiCluster
 	hashing    *hashworker.Process // nil: in this process
@@ -364,7 +365,7 @@ func (n *Node) followState(ctx context.Context) {
 	for {
 		n.settings.tellLimiter()
 		n.settings.takeUpSettings()
-		n.rotation.takeUpSecretsKey()
+		n.rotation.TakeUp()
 		n.keyring.TakeUp()
 		n.membership.RefreshBook()
 		select {

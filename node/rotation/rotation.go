@@ -1,4 +1,8 @@
-package node
+// Package rotation replaces the key that encrypts a cluster's stored secrets.
+//
+// [Rotation.Reload] gives this node other keys, and [Rotation.Rotate] makes one of them the cluster's. Both ask the members first if
+// a key could go missing. A node keeps a previous key until the leader has re-encrypted everything.
+package rotation
 
 import (
 	"bytes"
@@ -14,6 +18,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
+	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/membership"
@@ -21,20 +26,20 @@ import (
 	"sluice/node/secret"
 )
 
-// rotationParts is what newRotation needs. All fields are required.
-type rotationParts struct {
+// Parts is what New needs. All fields are required.
+type Parts struct {
 	Log        *slog.Logger
-	Sealer     *Sealer
+	Sealer     *secret.Sealer
 	Replica    *consensus.Replica
 	Membership *membership.Membership
 	API        func() *authapi.Server // the API's server, which exists before Raft starts
 	Context    context.Context        // ends with the node
 }
 
-// rotation keeps this node's keys for secrets at rest in step with the cluster. It is safe for concurrent use.
-type rotation struct {
+// Rotation keeps this node's keys for secrets at rest in step with the cluster. It is safe for concurrent use.
+type Rotation struct {
 	log        *slog.Logger
-	sealer     *Sealer
+	sealer     *secret.Sealer
 	replica    *consensus.Replica
 	membership *membership.Membership
 	api        func() *authapi.Server
@@ -44,9 +49,9 @@ type rotation struct {
 	secretsKeys  sync.Mutex  // held while the keys for secrets at rest are exchanged or rotated
 }
 
-// newRotation returns the rotation of the keys that p.Sealer holds.
-func newRotation(p rotationParts) *rotation {
-	return &rotation{
+// New returns the rotation of the keys that p.Sealer holds.
+func New(p Parts) *Rotation {
+	return &Rotation{
 		log: p.Log, sealer: p.Sealer, replica: p.Replica, membership: p.Membership, api: p.API, ctx: p.Context,
 	}
 }
@@ -87,8 +92,8 @@ type RotatedSecrets struct {
 	Previous string `json:"previous"` // needed until everything is sealed anew
 }
 
-// sealing is what this node says of itself.
-func (ks *rotation) sealing() *peer.Sealing {
+// Sealing is what this node says of itself.
+func (ks *Rotation) Sealing() *peer.Sealing {
 	ring := ks.sealer.Ring()
 	out := &peer.Sealing{Keys: ring.Fingerprints(), InUse: ring.InUse().Fingerprint()}
 	if k := ks.replica.Running(); k == nil || !k.Leads() {
@@ -101,8 +106,8 @@ func (ks *rotation) sealing() *peer.Sealing {
 	return out
 }
 
-// reloadSecretsKeys is ReloadSecretsKeys that can be undone.
-func (ks *rotation) reloadSecretsKeys(next Config) (undo func(), err error) {
+// Reload is ReloadSecretsKeys that can be undone.
+func (ks *Rotation) Reload(next config.Config) (undo func(), err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("reload keys for secrets at rest: %w", err)
@@ -125,25 +130,25 @@ func (ks *rotation) reloadSecretsKeys(next Config) (undo func(), err error) {
 		undo()
 		return nil, fmt.Errorf("%w: something is still sealed under a key that is not among them (`sluice secret status`)", err)
 	}
-	ks.takeUpSecretsKey() // which may be the one that this node lacked
+	ks.TakeUp() // which may be the one that this node lacked
 	return undo, nil
 }
 
 // mayDropKeys says whether this node can do without those of its keys that are not among others.
-func (ks *rotation) mayDropKeys(keys [][]byte) error {
+func (ks *Rotation) mayDropKeys(keys [][]byte) error {
 	dropped, err := ks.sealer.Ring().NotAmong(keys)
 	if err != nil || dropped == "" {
 		return err
 	}
-	s := ks.secretsStatus(ks.ctx)
+	s := ks.Status(ks.ctx)
 	if p := s.Progress; p == nil || !p.Done || p.Key != s.Key {
 		return fmt.Errorf("key %s may still be needed: the leader has not found yet that everything is sealed under %s (`sluice secret status`)", dropped, s.Key)
 	}
 	return nil
 }
 
-// takeUpSecretsKey seals under the key that the state says.
-func (ks *rotation) takeUpSecretsKey() {
+// TakeUp seals under the key that the state says.
+func (ks *Rotation) TakeUp() {
 	before := ks.sealer.Ring().InUse()
 	err := ks.api().UseSecretsKey()
 	if ks.secretsAmiss.Swap(err != nil) != (err != nil) && err != nil {
@@ -154,14 +159,14 @@ func (ks *rotation) takeUpSecretsKey() {
 	}
 }
 
-// secretsStatus asks all members which keys they hold.
-func (ks *rotation) secretsStatus(ctx context.Context) SecretsStatus {
+// Status asks all members which keys they hold.
+func (ks *Rotation) Status(ctx context.Context) SecretsStatus {
 	members := ks.membership.Members()
-	return ks.secretsOf(members, ks.membership.AskMembers(ctx, members))
+	return ks.StatusOf(members, ks.membership.AskMembers(ctx, members))
 }
 
-// secretsOf puts together what members said.
-func (ks *rotation) secretsOf(members []datadir.Member, hellos []membership.MemberHello) SecretsStatus {
+// StatusOf puts together what members said.
+func (ks *Rotation) StatusOf(members []datadir.Member, hellos []membership.MemberHello) SecretsStatus {
 	ring := ks.sealer.Ring()
 	s := SecretsStatus{Key: ring.InUse().Name(), Configured: ring.Configured().Name(), Nodes: []SecretsNode{}, Unused: []string{}, Problems: []string{}}
 	leader := ks.replica.LeaderID()
@@ -205,14 +210,14 @@ func (ks *rotation) secretsOf(members []datadir.Member, hellos []membership.Memb
 	return s
 }
 
-// rotateSecrets makes the configured key of this node the one in use, where every member holds it.
-func (ks *rotation) rotateSecrets(ctx context.Context, by authapi.Operator, force bool) (RotatedSecrets, error) {
+// Rotate makes the configured key of this node the one in use, where every member holds it.
+func (ks *Rotation) Rotate(ctx context.Context, by authapi.Operator, force bool) (RotatedSecrets, error) {
 	ks.secretsKeys.Lock()
 	defer ks.secretsKeys.Unlock()
 	if err := ks.replica.UpToDate(ctx); err != nil {
 		return RotatedSecrets{}, err
 	}
-	ks.takeUpSecretsKey()
+	ks.TakeUp()
 	ring := ks.sealer.Ring()
 	configured, inUse := ring.Configured(), ring.InUse()
 	if configured.Name() == inUse.Name() {
@@ -240,5 +245,5 @@ func (ks *rotation) rotateSecrets(ctx context.Context, by authapi.Operator, forc
 	return RotatedSecrets{Key: configured.Name(), Previous: inUse.Name()}, nil
 }
 
-// keyMissing reports whether the cluster uses a key that this node does not hold.
-func (ks *rotation) keyMissing() bool { return ks.secretsAmiss.Load() }
+// KeyMissing reports whether the cluster uses a key that this node does not hold.
+func (ks *Rotation) KeyMissing() bool { return ks.secretsAmiss.Load() }
