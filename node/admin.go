@@ -21,6 +21,7 @@ import (
 	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/node/rotation"
+	"sluice/node/settings"
 	"sluice/raftfsm"
 )
 
@@ -56,8 +57,8 @@ type adminServerParts struct {
 	Membership   *membership.Membership
 	Departure    *departure.Departure
 	Rotation     *rotation.Rotation
-	Settings     *settings
-	Editor       *settingsEditor
+	Settings     *settings.Live
+	Editor       *settings.Editor
 	Archive      *archive
 	Access       *adminAccess
 	API          *authapi.Server
@@ -83,8 +84,8 @@ type adminServer struct {
 	membership   *membership.Membership
 	departure    *departure.Departure
 	rotation     *rotation.Rotation
-	settings     *settings
-	editor       *settingsEditor
+	settings     *settings.Live
+	editor       *settings.Editor
 	archive      *archive
 	access       *adminAccess
 	api          *authapi.Server

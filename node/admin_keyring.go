@@ -100,7 +100,7 @@ func (a *adminServer) keyringRoutes() []adminRoute {
 
 // catchUpToKeyring lets what is read next show what was acknowledged on any node before, where there is a leader.
 func (a *adminServer) catchUpToKeyring(ctx context.Context) {
-	a.editor.catchUpToSettings(ctx)
+	a.editor.CatchUp(ctx)
 	a.keyring.TakeUp()
 }
 

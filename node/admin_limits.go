@@ -19,6 +19,7 @@ import (
 	"sluice/node/consensus"
 	"sluice/node/logging"
 	"sluice/node/peer"
+	"sluice/node/settings"
 	"sluice/raftfsm/state"
 )
 
@@ -288,9 +289,9 @@ func (a *adminServer) resolve(q LimitsQuery, only func(authapi.SubjectBucket) bo
 			"policy %s counts by more than the subject's name tells: name the bucket itself", q.Policy))
 	case (q.Policy != "" || q.Route != "") && len(s.Buckets) == 0:
 		return s, web.NewAdminProblem(http.StatusNotFound, "not_found", "no such policy counts this subject")
-	case len(s.Buckets) > maxExplained:
+	case len(s.Buckets) > settings.MaxExplained:
 		return s, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", fmt.Sprintf(
-			"%d buckets count this subject, and %d can be told at once: name a policy, or a route", len(s.Buckets), maxExplained))
+			"%d buckets count this subject, and %d can be told at once: name a policy, or a route", len(s.Buckets), settings.MaxExplained))
 	}
 	return s, nil
 }
@@ -320,7 +321,7 @@ func limitsSubject(s authapi.Subject) LimitsSubject {
 
 type explainAnswer struct {
 	node  string
-	reply explainReply
+	reply settings.ExplainReply
 	err   error
 }
 
@@ -343,9 +344,9 @@ func (a *adminServer) askBuckets(ctx context.Context, s *authapi.Subject) ([]exp
 func (a *adminServer) askExplain(ctx context.Context, s *authapi.Subject) []explainAnswer {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
-	var req explainRequest
+	var req settings.ExplainRequest
 	for _, b := range s.Buckets {
-		req.Buckets = append(req.Buckets, explainedBucket{
+		req.Buckets = append(req.Buckets, settings.ExplainedBucket{
 			Bucket: b.Bucket[:], Limit: b.Rule.Limit, Window: b.Rule.Window, Algorithm: uint8(b.Rule.Algorithm), Burst: b.Rule.Burst,
 		})
 	}
@@ -355,11 +356,11 @@ func (a *adminServer) askExplain(ctx context.Context, s *authapi.Subject) []expl
 			answers = append(answers, explainAnswer{node: m.ID})
 		}
 	}
-	answers[0].reply, answers[0].err = a.settings.explainHere(req)
+	answers[0].reply, answers[0].err = a.settings.Explain(req)
 	var wg sync.WaitGroup
 	for i := range answers[1:] {
 		answer := &answers[i+1]
-		wg.Go(func() { answer.reply, answer.err = callExplain(ctx, a.network.Client(), answer.node, req) })
+		wg.Go(func() { answer.reply, answer.err = settings.CallExplain(ctx, a.network.Client(), answer.node, req) })
 	}
 	wg.Wait()
 	return answers
@@ -464,7 +465,7 @@ func (a *adminServer) resetBuckets(ctx context.Context, q LimitsQuery) (LimitsRe
 	if err := a.api.ResetLimitsBy(ctx, operatorFrom(ctx), s); err != nil {
 		return LimitsReset{}, resetProblem(err)
 	}
-	a.settings.tellLimiter() // the next request here is the new generation's already
+	a.settings.TellLimiter() // the next request here is the new generation's already
 	out := LimitsReset{Subject: limitsSubject(s)}
 	for _, b := range s.Buckets {
 		out.Reset = append(out.Reset, BucketReset{

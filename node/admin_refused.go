@@ -7,6 +7,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/peer"
+	"sluice/node/settings"
 )
 
 // refused asks all members for refused requests with an id. What a member that does not answer remembers is missing.
@@ -14,16 +15,16 @@ func (a *adminServer) refused(ctx context.Context, id string) []authapi.AuditEnt
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
 	members := a.membership.Members()
-	replies := make([]explainReply, len(members))
+	replies := make([]settings.ExplainReply, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
 		wg.Go(func() {
-			req := explainRequest{RequestID: id}
+			req := settings.ExplainRequest{RequestID: id}
 			var err error
 			if m.ID == a.self {
-				replies[i], err = a.settings.explainHere(req)
+				replies[i], err = a.settings.Explain(req)
 			} else {
-				replies[i], err = callExplain(ctx, a.network.Client(), m.ID, req)
+				replies[i], err = settings.CallExplain(ctx, a.network.Client(), m.ID, req)
 			}
 			if err != nil {
 				a.log.Warn("refused requests of a node are not known", "component", "admin", "peer", m.ID, "error", err)

@@ -8,6 +8,7 @@ import (
 	"sluice/authapi/textfile"
 	"sluice/authapi/web"
 	"sluice/node/config"
+	"sluice/node/settings"
 	"sluice/raftfsm/state"
 )
 
@@ -44,15 +45,15 @@ type SettingsRollback struct {
 // The calls about settings that change live.
 
 func (a *adminServer) settingsNow(r *http.Request) (any, error) {
-	a.editor.catchUpToSettings(r.Context())
-	return a.settings.settingsStatus(a.settings.newestSettings()), nil
+	a.editor.CatchUp(r.Context())
+	return a.settings.Status(a.settings.Newest()), nil
 }
 
 func (a *adminServer) settingsVersions(r *http.Request) (any, error) {
-	a.editor.catchUpToSettings(r.Context())
+	a.editor.CatchUp(r.Context())
 	out := SettingsVersions{Data: []SettingsVersion{}}
 	for _, s := range a.fsm.Settings() {
-		out.Data = append([]SettingsVersion{settingsVersion(s)}, out.Data...)
+		out.Data = append([]SettingsVersion{settings.VersionOf(s)}, out.Data...)
 	}
 	return out, nil
 }
@@ -62,54 +63,54 @@ func (a *adminServer) settingsVersion(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, web.NewAdminProblem(http.StatusNotFound, "not_found", "a version is a whole number")
 	}
-	a.editor.catchUpToSettings(r.Context())
-	s, err := a.settings.keptSettings(version)
+	a.editor.CatchUp(r.Context())
+	s, err := a.settings.Kept(version)
 	if err != nil {
 		return nil, err
 	}
-	return a.settings.settingsStatus(s), nil
+	return a.settings.Status(s), nil
 }
 
 func (a *adminServer) checkSettings(r *http.Request, in SettingsCheck) (any, error) {
-	a.editor.catchUpToSettings(r.Context())
+	a.editor.CatchUp(r.Context())
 	switch {
 	case (in.Text == nil) == (in.Version == nil):
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "give either text or version")
 	case in.Version != nil:
-		s, err := a.settings.keptSettings(*in.Version)
+		s, err := a.settings.Kept(*in.Version)
 		if err != nil {
 			return nil, err
 		}
-		return a.settings.planSettings(config.SettingsName(s.Version), s.Text)
+		return a.settings.Plan(config.SettingsName(s.Version), s.Text)
 	}
-	source, err := settingsSource(in.Source)
+	source, err := settings.SourceName(in.Source)
 	if err != nil {
 		return nil, err
 	}
-	return a.settings.planSettings(source, unmarked(*in.Text))
+	return a.settings.Plan(source, unmarked(*in.Text))
 }
 
 func (a *adminServer) putSettings(r *http.Request, in SettingsPut) (any, error) {
 	if in.Text == nil || in.ExpectedVersion == nil {
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "text and expected_version are required")
 	}
-	source, err := settingsSource(in.Source)
+	source, err := settings.SourceName(in.Source)
 	if err != nil {
 		return nil, err
 	}
-	return a.editor.proposeSettings(r.Context(), operatorOf(r), source, unmarked(*in.Text), *in.ExpectedVersion, nil)
+	return a.editor.Propose(r.Context(), operatorOf(r), source, unmarked(*in.Text), *in.ExpectedVersion, nil)
 }
 
 func (a *adminServer) rollBackSettings(r *http.Request, in SettingsRollback) (any, error) {
 	if in.Version == nil || in.ExpectedVersion == nil {
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "version and expected_version are required")
 	}
-	a.editor.catchUpToSettings(r.Context())
-	s, err := a.settings.keptSettings(*in.Version)
+	a.editor.CatchUp(r.Context())
+	s, err := a.settings.Kept(*in.Version)
 	if err != nil {
 		return nil, err
 	}
-	return a.editor.proposeSettings(r.Context(), operatorOf(r), config.SettingsName(s.Version), s.Text, *in.ExpectedVersion, &s.Version)
+	return a.editor.Propose(r.Context(), operatorOf(r), config.SettingsName(s.Version), s.Text, *in.ExpectedVersion, &s.Version)
 }
 
 // unmarked leaves out a byte-order mark: every node that applies the text has to read it, also one of an earlier version.

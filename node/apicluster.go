@@ -8,6 +8,7 @@ import (
 	"sluice/node/consensus"
 	"sluice/node/gossip"
 	"sluice/node/membership"
+	"sluice/node/settings"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -16,7 +17,7 @@ import (
 type apiCluster struct {
 	replica    *consensus.Replica
 	membership *membership.Membership
-	settings   *settings
+	settings   *settings.Live
 	clusterID  func() string
 	health     func() []authapi.HealthCheck
 	spawn      func(func())
@@ -31,7 +32,7 @@ func (a *apiCluster) Propose(ctx context.Context, requestID [16]byte, cmd state.
 	}
 	result, err := a.replica.Propose(ctx, requestID, cmd)
 	if _, ok := cmd.(state.ResetBucket); ok && err == nil {
-		a.settings.tellLimiter() // the next request here is the new generation's already
+		a.settings.TellLimiter() // the next request here is the new generation's already
 	}
 	if _, ok := cmd.(state.InitCluster); ok && err == nil {
 		a.spawn(a.membership.RaiseLevelAtFormation)
@@ -61,7 +62,7 @@ func (a *apiCluster) Health() []authapi.HealthCheck { return a.health() }
 var (
 	_ authapi.State   = (*raftfsm.View)(nil)
 	_ authapi.Cluster = (*apiCluster)(nil)
-	_ authapi.Limits  = (*limits)(nil)
+	_ authapi.Limits  = (*settings.Limits)(nil)
 	_ authapi.Sealer  = (*Sealer)(nil)
 
 	_ limiter.Transport = (*gossip.Gossip)(nil)

@@ -26,7 +26,7 @@ const (
 // What is Degraded works, but not as it should.
 func (n *Node) Health() []authapi.HealthCheck {
 	list := []authapi.HealthCheck{
-		n.checkCluster(), n.storage.Health(), n.checkLeader(), n.checkFresh(), n.checkHorizon(), n.checkRoster(), n.checkLimiter(), n.checkClock(), n.checkGossip(), n.settings.checkSettings(), n.checkConfiguration(),
+		n.checkCluster(), n.storage.Health(), n.checkLeader(), n.checkFresh(), n.checkHorizon(), n.checkRoster(), n.checkLimiter(), n.checkClock(), n.checkGossip(), n.settings.Health(), n.checkConfiguration(),
 	}
 	return list
 }
@@ -103,7 +103,7 @@ func (n *Node) checkRoster() authapi.HealthCheck {
 
 func (n *Node) checkLimiter() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "limiter"}
-	lim := n.limits.current()
+	lim := n.limits.Limiter()
 	if lim == nil {
 		c.Err = errors.New("not open yet")
 		return c
@@ -162,7 +162,7 @@ func (n *Node) checkClock() authapi.HealthCheck {
 // checkGossip says which nodes do not share what they know. Shares stay right without it, and move less.
 func (n *Node) checkGossip() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "gossip"}
-	lim := n.limits.current()
+	lim := n.limits.Limiter()
 	if lim == nil {
 		return c
 	}

@@ -19,6 +19,7 @@ import (
 	"sluice/node/peer"
 	"sluice/node/rotation"
 	"sluice/node/secret"
+	"sluice/node/settings"
 	"sluice/node/tracing"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -47,8 +48,8 @@ type metricSources struct {
 	Replica           *consensus.Replica
 	Membership        *membership.Membership
 	Rotation          *rotation.Rotation
-	Limits            *limits
-	Settings          *settings
+	Limits            *settings.Limits
+	Settings          *settings.Live
 	Archive           *archive
 	API               *authapi.Server
 	Health            func() []authapi.HealthCheck
@@ -89,7 +90,7 @@ type scrape struct {
 
 func (src *metricSources) scrape() *scrape {
 	s := &scrape{
-		metricSources: src, now: src.Clock(), checks: src.Health(), raft: src.Replica.Running(), shares: src.FSM.Limiter(), limit: src.Limits.current(),
+		metricSources: src, now: src.Clock(), checks: src.Health(), raft: src.Replica.Running(), shares: src.FSM.Limiter(), limit: src.Limits.Limiter(),
 		cache: src.API.CredentialCache(), passwords: src.API.Passwords(), storage: src.FSM.Storage(),
 		network: src.Network.Stats(), gossip: src.Gossip.Stats(), proposals: src.Replica.Stats(), durations: src.Replica.Durations(),
 		disks: src.Storage.Stats(), backups: src.Archive.stats(),

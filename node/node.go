@@ -28,6 +28,7 @@ import (
 	"sluice/node/recovery"
 	"sluice/node/rotation"
 	"sluice/node/secret"
+	"sluice/node/settings"
 	"sluice/node/tomlfile"
 )
 
@@ -305,4 +306,16 @@ type (
 	SecretsProgress = rotation.SecretsProgress
 	// RotatedSecrets is its answer.
 	RotatedSecrets = rotation.RotatedSecrets
+)
+
+// Types of package [settings].
+type (
+	// SettingsVersion is one version of the settings.
+	SettingsVersion = settings.SettingsVersion
+	// Settings is the answer of GET /v1/settings and /v1/settings/versions/{version}.
+	Settings = settings.Settings
+	// SettingsPlan says what applying a document would do.
+	SettingsPlan = settings.SettingsPlan
+	// SettingsApplied is the answer of both.
+	SettingsApplied = settings.SettingsApplied
 )

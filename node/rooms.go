@@ -15,6 +15,7 @@ import (
 	"sluice/node/peer"
 	"sluice/node/rotation"
 	"sluice/node/secret"
+	"sluice/node/settings"
 	"sluice/raftfsm/state"
 )
 
@@ -30,7 +31,7 @@ func (n *Node) makeRooms() {
 	})
 	n.departure = departure.New(departure.Parts{
 		Self: n.data.NodeID, Log: n.log, Clock: n.opts.clock, Data: n.data, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
-		Replica: n.replica, Membership: n.membership, Heir: n.heir, Limiter: n.limits.current, Draining: n.draining.Load,
+		Replica: n.replica, Membership: n.membership, Heir: n.heir, Limiter: n.limits.Limiter, Draining: n.draining.Load,
 		StopServing: n.stopServing,
 	})
 	n.rotation = rotation.New(rotation.Parts{
@@ -54,7 +55,7 @@ func (n *Node) peerCalls() *peer.Server {
 	n.keyring.Register(s)
 	n.membership.Register(s)
 	n.departure.Register(s)
-	n.settings.register(s)
+	n.settings.Register(s)
 	return s
 }
 
@@ -83,7 +84,7 @@ func (n *Node) openAdmin() error {
 		}
 	}
 	sources := n.metricSources()
-	editor := newSettingsEditor(settingsEditorParts{
+	editor := settings.NewEditor(settings.EditorParts{
 		Self: n.data.NodeID, Log: n.log, Network: n.network, Replica: n.replica, Membership: n.membership, Settings: n.settings,
 		API: n.publicAPI,
 	})
@@ -123,7 +124,7 @@ func (n *Node) hello(caller string) peer.Hello {
 		NodeID: n.data.NodeID, Name: n.cfg.Name, Version: n.opts.version,
 		Peer: n.network.Self().Peer, Gossip: n.gossip.Address(), Members: membership.MembersHash(n.cfg.InitialMembers, n.cfg.InitialCount),
 		Agreed: n.membership.AgreedID(), Formed: n.clusterID(), LeaderID: n.replica.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.Own().UnixNano(),
-		Problems: n.problems(), Settings: n.settings.SettingsVersion(), Level: state.Level, Sealing: n.rotation.Sealing(),
+		Problems: n.problems(), Settings: n.settings.Version(), Level: state.Level, Sealing: n.rotation.Sealing(),
 		Storage: n.storage.Fitness(), Process: n.process, Caller: known, Room: n.storage.LargestSnapshot(),
 	}
 	if k := n.replica.Running(); k != nil {
@@ -168,7 +169,7 @@ func (n *Node) metricSources() *metricSources {
 
 // apiConfig returns the API's configuration, connected to this node.
 func (n *Node) apiConfig() (authapi.Config, error) {
-	in := n.settings.inForce()
+	in := n.settings.InForce()
 	c, err := n.cfg.API(&in)
 	if err != nil {
 		return c, err

@@ -26,6 +26,7 @@ import (
 	"sluice/node/peer"
 	"sluice/node/rotation"
 	"sluice/node/secret"
+	"sluice/node/settings"
 	"sluice/node/tracing"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -62,7 +63,7 @@ type Node struct {
 	// The rooms. They are set while Open runs and never change afterwards.
 	clocks     *clustertime.Peers
 	time       *clustertime.Clock
-	limits     *limits
+	limits     *settings.Limits
 	keys       secret.ClusterKeys
 	sealer     *Sealer
 	data       *datadir.Dir
@@ -71,7 +72,7 @@ type Node struct {
 	storage    *consensus.Disks
 	fsm        *raftfsm.FSM
 	tracing    *tracing.Tracing // nil where nothing is traced
-	settings   *settings
+	settings   *settings.Live
 	replica    *consensus.Replica
 	gossip     *gossip.Gossip
 	keyring    *gossip.Keyring
@@ -128,7 +129,7 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 	if o.logger == nil {
 		o.logger = NewLogger(cfg.Log, os.Stderr)
 	}
-	n := &Node{cfg: cfg, opts: o, log: o.logger, clocks: clustertime.NewPeers(o.clock), limits: newLimits(o.clock), ready: make(chan struct{})}
+	n := &Node{cfg: cfg, opts: o, log: o.logger, clocks: clustertime.NewPeers(o.clock), limits: settings.NewLimits(o.clock), ready: make(chan struct{})}
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	process := consensus.NewRequestID()
 	n.process = process[:]
@@ -216,7 +217,7 @@ func (n *Node) openStores() error {
 		return err
 	}
 	n.heir, err = departure.OpenHeir(n.data, func(leaver string, list [32]byte, r io.Reader) error {
-		return n.limits.current().StoreBequest(leaver, list, r)
+		return n.limits.Limiter().StoreBequest(leaver, list, r)
 	})
 	if err != nil {
 		return err
@@ -246,7 +247,7 @@ func (n *Node) openStores() error {
 	if err := n.openTracing(); err != nil {
 		return err
 	}
-	n.settings = newSettings(settingsParts{
+	n.settings = settings.New(settings.Parts{
 		Config: n.cfg, Log: n.log, FSM: n.fsm, Limits: n.limits, API: n.publicAPI,
 	})
 	return nil
@@ -363,8 +364,8 @@ func (n *Node) followState(ctx context.Context) {
 	})
 	defer cancel()
 	for {
-		n.settings.tellLimiter()
-		n.settings.takeUpSettings()
+		n.settings.TellLimiter()
+		n.settings.TakeUp()
 		n.rotation.TakeUp()
 		n.keyring.TakeUp()
 		n.membership.RefreshBook()
@@ -391,11 +392,11 @@ func (n *Node) startLimiter(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			l.SetState(n.settings.limiterNow())
+			l.SetState(n.settings.LimiterNow())
 			n.gossip.SetReceiver(l.Receive)
-			n.limits.set(l)
+			n.limits.Set(l)
 			// The state may have moved between the reading and the publishing: from here on followState sees to it.
-			n.settings.tellLimiter()
+			n.settings.TellLimiter()
 			if l.Leaving() {
 				n.draining.Store(true)
 				n.departure.Resume(ctx)
@@ -475,7 +476,7 @@ func (n *Node) GossipAddress() string { return n.gossip.Address() }
 func (n *Node) LeaderID() string { return n.replica.LeaderID() }
 
 // SettingsVersion is the version of the settings that this node goes by, 0 for its own configuration alone.
-func (n *Node) SettingsVersion() uint64 { return n.settings.SettingsVersion() }
+func (n *Node) SettingsVersion() uint64 { return n.settings.Version() }
 
 // Cluster is what the handlers of the public API use of the node.
 func (n *Node) Cluster() authapi.Cluster { return n.cluster }

@@ -126,7 +126,7 @@ func (n *Node) Close() error {
 		if n.gossip != nil {
 			add("close gossip", n.gossip.Close())
 		}
-		if l := n.limits.current(); l != nil {
+		if l := n.limits.Limiter(); l != nil {
 			add("close limiter", l.Close())
 		}
 		n.closeTracing()

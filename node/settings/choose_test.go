@@ -1,4 +1,4 @@
-package node
+package settings
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"sluice/authapi"
+	"sluice/node/config"
 	"sluice/raftfsm/state"
 )
 
@@ -46,7 +47,7 @@ func TestChooseSettings(t *testing.T) {
 func TestSettings_KeptTemplatesStayInForce(t *testing.T) {
 	t.Parallel()
 	const text = "[[routes]]\npath = \"/users/{id}\"\nrules = [{ methods = [\"GET\"] }]\n"
-	base := DefaultConfig()
+	base := config.Default()
 	if _, err := base.WithSettings("s.toml", text); err == nil || !strings.Contains(err.Error(), `s.toml:2:1: routes[0].path: want a plain path`) {
 		t.Errorf("new settings: %v", err)
 	}
@@ -61,10 +62,10 @@ func TestSettings_KeptTemplatesStayInForce(t *testing.T) {
 
 func TestChangesText_IsBounded(t *testing.T) {
 	t.Parallel()
-	long := make([]SettingChange, 100)
+	long := make([]config.SettingChange, 100)
 	for i := range long {
 		text := strings.Repeat("x", 50)
-		long[i] = SettingChange{Key: fmt.Sprint("key", i), To: &text}
+		long[i] = config.SettingChange{Key: fmt.Sprint("key", i), To: &text}
 	}
 	if text := changesText(long); len(text) > maxChangesText+30 || !strings.HasSuffix(text, " more") {
 		t.Errorf("%d bytes: %q", len(text), text)

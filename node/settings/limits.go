@@ -1,4 +1,4 @@
-package node
+package settings
 
 import (
 	"sync/atomic"
@@ -8,24 +8,24 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// limits is authapi's Limits. Before the cluster's secrets are known there is no limiter, and nothing can be decided.
-type limits struct {
+// Limits is authapi's Limits. Before the cluster's secrets are known there is no limiter, and nothing can be decided.
+type Limits struct {
 	limiter atomic.Pointer[limiter.Limiter]
 	now     func() time.Time
 }
 
-// newLimits returns limits without a limiter. now is the node's uncorrected clock.
-func newLimits(now func() time.Time) *limits { return &limits{now: now} }
+// NewLimits returns limits without a limiter. now is the node's uncorrected clock.
+func NewLimits(now func() time.Time) *Limits { return &Limits{now: now} }
 
-// set lets a limiter decide from now on.
-func (l *limits) set(lim *limiter.Limiter) { l.limiter.Store(lim) }
+// Set lets a limiter decide from now on.
+func (l *Limits) Set(lim *limiter.Limiter) { l.limiter.Store(lim) }
 
-// current returns the limiter, or nil before it is open.
-func (l *limits) current() *limiter.Limiter { return l.limiter.Load() }
+// Limiter returns the limiter, or nil before it is open.
+func (l *Limits) Limiter() *limiter.Limiter { return l.limiter.Load() }
 
 // Bucket implements authapi.Limits. Without a limiter it is the zero id, which Take and Peek do not decide about later
 // either.
-func (l *limits) Bucket(policy string, rule limiter.Rule, subject []byte) limiter.BucketID {
+func (l *Limits) Bucket(policy string, rule limiter.Rule, subject []byte) limiter.BucketID {
 	if lim := l.limiter.Load(); lim != nil {
 		return lim.Bucket(policy, rule, subject)
 	}
@@ -33,7 +33,7 @@ func (l *limits) Bucket(policy string, rule limiter.Rule, subject []byte) limite
 }
 
 // Take implements authapi.Limits.
-func (l *limits) Take(charges []limiter.Charge, verdicts []limiter.Verdict) limiter.Outcome {
+func (l *Limits) Take(charges []limiter.Charge, verdicts []limiter.Verdict) limiter.Outcome {
 	lim, ok := l.decidable(charges)
 	if ok {
 		return lim.Take(charges, verdicts)
@@ -42,7 +42,7 @@ func (l *limits) Take(charges []limiter.Charge, verdicts []limiter.Verdict) limi
 }
 
 // decidable is the limiter, ok where it is there and was when the charges' buckets were named.
-func (l *limits) decidable(charges []limiter.Charge) (lim *limiter.Limiter, ok bool) {
+func (l *Limits) decidable(charges []limiter.Charge) (lim *limiter.Limiter, ok bool) {
 	lim = l.limiter.Load()
 	ok = lim != nil
 	for i := range charges {
@@ -51,7 +51,7 @@ func (l *limits) decidable(charges []limiter.Charge) (lim *limiter.Limiter, ok b
 	return lim, ok
 }
 
-func (l *limits) undecidedAll(charges []limiter.Charge, verdicts []limiter.Verdict) limiter.Outcome {
+func (l *Limits) undecidedAll(charges []limiter.Charge, verdicts []limiter.Verdict) limiter.Outcome {
 	for i := range charges {
 		verdicts[i] = l.undecided(charges[i])
 	}
@@ -59,7 +59,7 @@ func (l *limits) undecidedAll(charges []limiter.Charge, verdicts []limiter.Verdi
 }
 
 // TryTake implements authapi.Limits.
-func (l *limits) TryTake(charges []limiter.Charge, verdicts []limiter.Verdict) (limiter.Outcome, bool) {
+func (l *Limits) TryTake(charges []limiter.Charge, verdicts []limiter.Verdict) (limiter.Outcome, bool) {
 	lim, ok := l.decidable(charges)
 	if ok {
 		return lim.TryTake(charges, verdicts)
@@ -68,7 +68,7 @@ func (l *limits) TryTake(charges []limiter.Charge, verdicts []limiter.Verdict) (
 }
 
 // Peek implements authapi.Limits.
-func (l *limits) Peek(charge limiter.Charge) limiter.Verdict {
+func (l *Limits) Peek(charge limiter.Charge) limiter.Verdict {
 	lim := l.limiter.Load()
 	if lim == nil || charge.Bucket == (limiter.BucketID{}) {
 		return l.undecided(charge)
@@ -77,14 +77,14 @@ func (l *limits) Peek(charge limiter.Charge) limiter.Verdict {
 }
 
 // Refund implements authapi.Limits.
-func (l *limits) Refund(charges []limiter.Charge) {
+func (l *Limits) Refund(charges []limiter.Charge) {
 	if lim := l.limiter.Load(); lim != nil {
 		lim.Refund(charges)
 	}
 }
 
 // undecided is the verdict of a node that does not know the cluster's state yet: headers have to be there all the same.
-func (l *limits) undecided(c limiter.Charge) limiter.Verdict {
+func (l *Limits) undecided(c limiter.Charge) limiter.Verdict {
 	v := limiter.Verdict{Outcome: limiter.Undecided, Limit: c.Rule.Limit, RetryAfter: 1}
 	if c.Rule.Window > 0 {
 		now := l.now().Unix()
@@ -93,18 +93,18 @@ func (l *limits) undecided(c limiter.Charge) limiter.Verdict {
 	return v
 }
 
-// tellLimiter hands on what the replicated state says about shares and resets, if the limiter is there.
-func (lv *settings) tellLimiter() {
-	if l := lv.limits.current(); l != nil {
-		l.SetState(lv.limiterNow())
+// TellLimiter hands on what the replicated state says about shares and resets, if the limiter is there.
+func (lv *Live) TellLimiter() {
+	if l := lv.limits.Limiter(); l != nil {
+		l.SetState(lv.LimiterNow())
 	}
 }
 
-// limiterNow is what the replicated state says about shares and resets. All settings from before its horizon in the log are in force
+// LimiterNow is what the replicated state says about shares and resets. All settings from before its horizon in the log are in force
 // here when it returns: so no window that begins after that horizon is opened by an older limit.
-func (lv *settings) limiterNow() limiter.State {
+func (lv *Live) LimiterNow() limiter.State {
 	s := limiterState(lv.fsm.Limiter(), lv.fsm.Resets())
-	lv.takeUpSettings()
+	lv.TakeUp()
 	return s
 }
 

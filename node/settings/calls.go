@@ -1,9 +1,10 @@
-package node
+package settings
 
 import (
 	"context"
 	"errors"
 
+	"sluice/node/config"
 	"sluice/node/logging"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
@@ -28,9 +29,9 @@ type settingsReply struct {
 	Mistakes []string `cbor:"1,keyasint"`
 }
 
-func (lv *settings) serveSettings(_ context.Context, _ string, req settingsRequest) (settingsReply, error) {
+func (lv *Live) serveSettings(_ context.Context, _ string, req settingsRequest) (settingsReply, error) {
 	_, err := lv.settingsBase().WithSettings(logging.Clip(req.Source, maxSettingsSource), req.Text)
-	var wrong *ConfigError
+	var wrong *config.ConfigError
 	if !errors.As(err, &wrong) {
 		return settingsReply{}, err
 	}
@@ -42,7 +43,7 @@ func (lv *settings) serveSettings(_ context.Context, _ string, req settingsReque
 }
 
 // settingsBase is this node's own configuration as it is now.
-func (lv *settings) settingsBase() Config {
+func (lv *Live) settingsBase() config.Config {
 	lv.mu.Lock()
 	defer lv.mu.Unlock()
 	return lv.base
@@ -55,19 +56,19 @@ func callCheck(ctx context.Context, c *peer.Client, target string, req settingsR
 
 const pathSettings = "/v1/settings"
 
-func (lv *settings) serveApplied(ctx context.Context, index uint64) error {
+func (lv *Live) serveApplied(ctx context.Context, index uint64) error {
 	if err := lv.fsm.WaitApplied(ctx, index); err != nil {
 		return err
 	}
-	lv.takeUpSettings() // whoever waits for a change wants it to be in force
+	lv.TakeUp() // whoever waits for a change wants it to be in force
 	return nil
 }
 
-// register adds the calls of this package to the server for peers.
-func (lv *settings) register(s *peer.Server) {
+// Register adds the calls of this package to the server for peers.
+func (lv *Live) Register(s *peer.Server) {
 	s.HandleApplied(lv.serveApplied)
 	peer.Handle(s, pathSettings, maxSettingsRequest, lv.serveSettings)
-	peer.Handle(s, pathExplain, maxExplainRequest, func(_ context.Context, _ string, req explainRequest) (explainReply, error) {
-		return lv.explainHere(req)
+	peer.Handle(s, pathExplain, maxExplainRequest, func(_ context.Context, _ string, req ExplainRequest) (ExplainReply, error) {
+		return lv.Explain(req)
 	})
 }

@@ -1,4 +1,4 @@
-package node
+package settings
 
 import (
 	"context"
@@ -10,13 +10,14 @@ import (
 	"sluice/limiter"
 	"sluice/node/clustertime"
 	"sluice/node/peer"
+	"sluice/node/secret"
 )
 
 // TestCalls_OverTheWire lets a node call itself.
 func TestCalls_OverTheWire(t *testing.T) {
 	t.Parallel()
 	none := func() string { return "" }
-	network, err := peer.New(peer.Config{Self: PeerIdentity{NodeID: newNodeID(), Cluster: "blue"}, Clocks: clustertime.NewPeers(time.Now), ClusterID: none, Log: discard()})
+	network, err := peer.New(peer.Config{Self: secret.PeerIdentity{NodeID: newNodeID(), Cluster: "blue"}, Clocks: clustertime.NewPeers(time.Now), ClusterID: none, Log: discard()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,8 +29,8 @@ func TestCalls_OverTheWire(t *testing.T) {
 	peer.Handle(server, pathSettings, maxSettingsRequest, func(_ context.Context, _ string, req settingsRequest) (settingsReply, error) {
 		return settingsReply{Mistakes: []string{req.Source + ": " + req.Text}}, nil
 	})
-	peer.Handle(server, pathExplain, maxExplainRequest, func(_ context.Context, _ string, req explainRequest) (explainReply, error) {
-		return explainReply{Buckets: []*limiter.Explanation{{Used: 1500, Cells: []limiter.CellView{{Peer: "b", Given: true}}}, nil}[:len(req.Buckets)]}, nil
+	peer.Handle(server, pathExplain, maxExplainRequest, func(_ context.Context, _ string, req ExplainRequest) (ExplainReply, error) {
+		return ExplainReply{Buckets: []*limiter.Explanation{{Used: 1500, Cells: []limiter.CellView{{Peer: "b", Given: true}}}, nil}[:len(req.Buckets)]}, nil
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -39,8 +40,8 @@ func TestCalls_OverTheWire(t *testing.T) {
 	defer network.Close()
 
 	rpc, address := network.Client(), ln.Addr().String()
-	two := explainRequest{Buckets: make([]explainedBucket, 2)}
-	if reply, err := callExplain(ctx, rpc, address, two); err != nil || reply.Buckets[1] != nil || reply.Buckets[0].Used != 1500 || !reply.Buckets[0].Cells[0].Given {
+	two := ExplainRequest{Buckets: make([]ExplainedBucket, 2)}
+	if reply, err := CallExplain(ctx, rpc, address, two); err != nil || reply.Buckets[1] != nil || reply.Buckets[0].Used != 1500 || !reply.Buckets[0].Cells[0].Given {
 		t.Errorf("explain: %+v, %v", reply, err)
 	}
 	if reply, err := callCheck(ctx, rpc, address, settingsRequest{Source: "s", Text: "bad"}); err != nil || len(reply.Mistakes) != 1 || reply.Mistakes[0] != "s: bad" {

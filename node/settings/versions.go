@@ -1,4 +1,4 @@
-package node
+package settings
 
 import (
 	"crypto/sha256"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"sluice/authapi/web"
+	"sluice/node/config"
 	"sluice/raftfsm/state"
 )
 
@@ -42,10 +43,10 @@ type Settings struct {
 
 // SettingsPlan says what applying a document would do.
 type SettingsPlan struct {
-	Version uint64          `json:"version"` // the newest now
-	Same    bool            `json:"same"`    // the document is the newest version's, byte for byte
-	Changes []SettingChange `json:"changes"` // in what the answering node goes by; others may have other configurations
-	Notes   []string        `json:"notes"`
+	Version uint64                 `json:"version"` // the newest now
+	Same    bool                   `json:"same"`    // the document is the newest version's, byte for byte
+	Changes []config.SettingChange `json:"changes"` // in what the answering node goes by; others may have other configurations
+	Notes   []string               `json:"notes"`
 }
 
 // SettingsApplied is the answer of both. Version is the newest now, and Applied says whether this call made it: settings that are in
@@ -55,8 +56,8 @@ type SettingsApplied struct {
 	Applied bool `json:"applied"`
 }
 
-// settingsSource checks the name that an operator gave a document. An empty name becomes "settings".
-func settingsSource(source string) (string, error) {
+// SourceName checks the name that an operator gave a document. An empty name becomes "settings".
+func SourceName(source string) (string, error) {
 	switch {
 	case source == "":
 		return "settings", nil
@@ -66,8 +67,8 @@ func settingsSource(source string) (string, error) {
 	return source, nil
 }
 
-// settingsVersion describes stored settings without their text.
-func settingsVersion(s state.Settings) SettingsVersion {
+// VersionOf describes stored settings without their text.
+func VersionOf(s state.Settings) SettingsVersion {
 	digest := sha256.Sum256([]byte(s.Text))
 	v := SettingsVersion{Version: s.Version, SHA256: hex.EncodeToString(digest[:]), Bytes: len(s.Text), Address: s.Address}
 	if s.Version > 0 {
@@ -79,18 +80,18 @@ func settingsVersion(s state.Settings) SettingsVersion {
 	return v
 }
 
-// settingsStatus describes a version, and says which version is in force on this node.
-func (lv *settings) settingsStatus(s state.Settings) Settings {
+// Status describes a version, and says which version is in force on this node.
+func (lv *Live) Status(s state.Settings) Settings {
 	running := lv.now.Load()
-	out := Settings{SettingsVersion: settingsVersion(s), Text: s.Text, Running: running.version}
+	out := Settings{SettingsVersion: VersionOf(s), Text: s.Text, Running: running.version}
 	if running.problem != nil {
 		out.Problem = running.problem.Error()
 	}
 	return out
 }
 
-// keptSettings finds a version; 0, that of before the first, is always there.
-func (lv *settings) keptSettings(version uint64) (state.Settings, error) {
+// Kept finds a version; 0, that of before the first, is always there.
+func (lv *Live) Kept(version uint64) (state.Settings, error) {
 	kept := lv.fsm.Settings()
 	for _, s := range kept {
 		if s.Version == version {
@@ -107,14 +108,14 @@ func (lv *settings) keptSettings(version uint64) (state.Settings, error) {
 	return state.Settings{}, web.NewAdminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("there is no version %d: %s", version, detail))
 }
 
-// planSettings checks a document and says what applying it would change.
-func (lv *settings) planSettings(source, text string) (SettingsPlan, error) {
+// Plan checks a document and says what applying it would change.
+func (lv *Live) Plan(source, text string) (SettingsPlan, error) {
 	base := lv.settingsBase()
 	next, err := base.WithSettings(source, text)
 	if err != nil {
 		return SettingsPlan{}, settingsProblem(err)
 	}
-	running, newest := lv.now.Load(), lv.newestSettings()
+	running, newest := lv.now.Load(), lv.Newest()
 	fresh := slices.DeleteFunc(slices.Clone(next.Sections), func(s string) bool { return slices.Contains(running.live.Sections, s) })
 	plan := SettingsPlan{
 		Version: newest.Version, Same: newest.Version > 0 && newest.Text == text,
@@ -126,7 +127,7 @@ func (lv *settings) planSettings(source, text string) (SettingsPlan, error) {
 
 // settingsProblem tells every mistake with its place.
 func settingsProblem(err error) error {
-	var wrong *ConfigError
+	var wrong *config.ConfigError
 	if !errors.As(err, &wrong) {
 		return err
 	}
@@ -146,7 +147,7 @@ func errSettingsMoved(newest, expected uint64) error {
 }
 
 // changesText is what the audit log has of a change.
-func changesText(changes []SettingChange) string {
+func changesText(changes []config.SettingChange) string {
 	var b strings.Builder
 	for i, c := range changes {
 		text := c.Text()

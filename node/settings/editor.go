@@ -1,4 +1,4 @@
-package node
+package settings
 
 import (
 	"context"
@@ -18,31 +18,31 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// settingsEditorParts is what newSettingsEditor needs. All fields are required.
-type settingsEditorParts struct {
+// EditorParts is what NewEditor needs. All fields are required.
+type EditorParts struct {
 	Self       string // this node's id
 	Log        *slog.Logger
 	Network    *peer.Network
 	Replica    *consensus.Replica
 	Membership *membership.Membership
-	Settings   *settings
+	Settings   *Live
 	API        func() *authapi.Server // the API's server, which exists before Raft starts
 }
 
-// settingsEditor changes the settings of the whole cluster. It is safe for concurrent use.
-type settingsEditor struct {
+// Editor changes the settings of the whole cluster. It is safe for concurrent use.
+type Editor struct {
 	self       string
 	log        *slog.Logger
 	network    *peer.Network
 	replica    *consensus.Replica
 	membership *membership.Membership
-	settings   *settings
+	settings   *Live
 	api        func() *authapi.Server
 }
 
-// newSettingsEditor returns an editor that works through this node.
-func newSettingsEditor(p settingsEditorParts) *settingsEditor {
-	return &settingsEditor{
+// NewEditor returns an editor that works through this node.
+func NewEditor(p EditorParts) *Editor {
+	return &Editor{
 		self: p.Self, log: p.Log, network: p.Network, replica: p.Replica, membership: p.Membership, settings: p.Settings, api: p.API,
 	}
 }
@@ -50,27 +50,27 @@ func newSettingsEditor(p settingsEditorParts) *settingsEditor {
 // settingsReadBound is how long a look at the settings waits to see what other nodes acknowledged before.
 const settingsReadBound = 500 * time.Millisecond
 
-// catchUpToSettings lets what is read next show what was acknowledged on any node before. It is an attempt: a cluster without a
+// CatchUp lets what is read next show what was acknowledged on any node before. It is an attempt: a cluster without a
 // leader answers from what this node knows.
-func (e *settingsEditor) catchUpToSettings(ctx context.Context) {
+func (e *Editor) CatchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, settingsReadBound)
 	defer cancel()
 	if err := e.replica.Freshness().CatchUp(ctx); err != nil {
 		e.log.Debug("settings read without catching up", "component", "settings", "error", err)
 	}
-	e.settings.takeUpSettings()
+	e.settings.TakeUp()
 }
 
-// proposeSettings makes text the settings of the cluster, where expected is still the newest version, and returns once this node goes
+// Propose makes text the settings of the cluster, where expected is still the newest version, and returns once this node goes
 // by them. restores is the version that a rollback brings back, nil for none.
-func (e *settingsEditor) proposeSettings(ctx context.Context, by authapi.Operator, source, text string, expected uint64, restores *uint64) (SettingsApplied, error) {
+func (e *Editor) Propose(ctx context.Context, by authapi.Operator, source, text string, expected uint64, restores *uint64) (SettingsApplied, error) {
 	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 	defer cancel()
 	if err := e.replica.Freshness().CatchUp(ctx); err != nil {
 		return SettingsApplied{}, err
 	}
-	e.settings.takeUpSettings()
-	plan, err := e.settings.planSettings(source, text)
+	e.settings.TakeUp()
+	plan, err := e.settings.Plan(source, text)
 	if err != nil {
 		return SettingsApplied{}, err
 	}
@@ -93,19 +93,19 @@ func (e *settingsEditor) proposeSettings(ctx context.Context, by authapi.Operato
 	if err := e.api().PutSettings(ctx, by, s, changesText(plan.Changes)); err != nil {
 		var refusal *state.Refusal
 		if errors.As(err, &refusal) && refusal.Code == state.CodeConflict {
-			e.catchUpToSettings(ctx)
-			return out, errSettingsMoved(e.settings.newestSettings().Version, expected)
+			e.CatchUp(ctx)
+			return out, errSettingsMoved(e.settings.Newest().Version, expected)
 		}
 		return out, err
 	}
-	e.settings.takeUpSettings()
+	e.settings.TakeUp()
 	out.Version, out.Applied = s.Version, true
 	return out, nil
 }
 
 // askSettings lets every other member check settings before they are proposed. One that does not answer is a note and no refusal: a
 // cluster must take settings while a node is down.
-func (e *settingsEditor) askSettings(ctx context.Context, source, text string) (notes []string, err error) {
+func (e *Editor) askSettings(ctx context.Context, source, text string) (notes []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
 	members, names := e.membership.Members(), e.membership.NodeNames()

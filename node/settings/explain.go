@@ -1,4 +1,4 @@
-package node
+package settings
 
 import (
 	"context"
@@ -11,23 +11,23 @@ import (
 )
 
 const (
-	// maxExplained bounds the buckets of one call.
-	maxExplained = 64
+	// MaxExplained bounds the buckets of one call.
+	MaxExplained = 64
 	// maxExplainedPeers bounds what is told of each list of a bucket: cells, peers.
 	maxExplainedPeers  = 256
 	maxExplainRequest  = 16 << 10
 	maxExplainedAnswer = 4 << 20
 )
 
-// explainRequest asks how buckets stand on a node. Keys are on the wire between versions: never reuse a number.
-type explainRequest struct {
-	Buckets []explainedBucket `cbor:"1,keyasint"`
+// ExplainRequest asks how buckets stand on a node. Keys are on the wire between versions: never reuse a number.
+type ExplainRequest struct {
+	Buckets []ExplainedBucket `cbor:"1,keyasint"`
 	// RequestID asks for refused requests with this id; "" for none.
 	RequestID string `cbor:"71,keyasint,omitempty"`
 }
 
-// explainedBucket is one bucket of an explainRequest, with its rule.
-type explainedBucket struct {
+// ExplainedBucket is one bucket of an ExplainRequest, with its rule.
+type ExplainedBucket struct {
 	Bucket []byte `cbor:"1,keyasint"` // 16 bytes
 	// Limit, Window, Algorithm and Burst are the rule; a window of 0 stands for the one that the node counts by.
 	Limit     int64 `cbor:"2,keyasint"`
@@ -36,8 +36,8 @@ type explainedBucket struct {
 	Burst     int64 `cbor:"5,keyasint,omitempty"`
 }
 
-// explainReply has one element for each bucket, nil where the node cannot tell.
-type explainReply struct {
+// ExplainReply has one element for each bucket, nil where the node cannot tell.
+type ExplainReply struct {
 	Buckets []*limiter.Explanation `cbor:"1,keyasint"`
 	// LastRefused are the ids of the requests that were refused last for the buckets, "" where none is known; empty of a version that does not say.
 	LastRefused []string `cbor:"71,keyasint,omitempty"`
@@ -45,22 +45,22 @@ type explainReply struct {
 	Refused [][]byte `cbor:"72,keyasint,omitempty"`
 }
 
-// explainHere tells how buckets stand on this node.
-func (lv *settings) explainHere(req explainRequest) (explainReply, error) {
-	if len(req.Buckets) > maxExplained {
-		return explainReply{}, &peer.RefusedError{Reason: fmt.Sprintf("at most %d buckets", maxExplained)}
+// Explain tells how buckets stand on this node.
+func (lv *Live) Explain(req ExplainRequest) (ExplainReply, error) {
+	if len(req.Buckets) > MaxExplained {
+		return ExplainReply{}, &peer.RefusedError{Reason: fmt.Sprintf("at most %d buckets", MaxExplained)}
 	}
 	if req.RequestID != "" {
 		return lv.refusedHere(req.RequestID)
 	}
-	l := lv.limits.current()
+	l := lv.limits.Limiter()
 	if l == nil {
-		return explainReply{}, state.ErrUnavailable
+		return ExplainReply{}, state.ErrUnavailable
 	}
-	reply := explainReply{Buckets: make([]*limiter.Explanation, len(req.Buckets)), LastRefused: make([]string, len(req.Buckets))}
+	reply := ExplainReply{Buckets: make([]*limiter.Explanation, len(req.Buckets)), LastRefused: make([]string, len(req.Buckets))}
 	for i, b := range req.Buckets {
 		if len(b.Bucket) != len(limiter.BucketID{}) {
-			return explainReply{}, &peer.RefusedError{Reason: "malformed bucket"}
+			return ExplainReply{}, &peer.RefusedError{Reason: "malformed bucket"}
 		}
 		rule := limiter.Rule{Limit: b.Limit, Window: b.Window, Algorithm: limiter.Algorithm(b.Algorithm), Burst: b.Burst}
 		e, ok := l.Explain(limiter.BucketID(b.Bucket), rule)
@@ -74,9 +74,9 @@ func (lv *settings) explainHere(req explainRequest) (explainReply, error) {
 	return reply, nil
 }
 
-// callExplain asks a peer how buckets stand there.
-func callExplain(ctx context.Context, c *peer.Client, target string, req explainRequest) (explainReply, error) {
-	reply, err := peer.Call[explainReply](ctx, c, target, pathExplain, req, maxExplainedAnswer)
+// CallExplain asks a peer how buckets stand there.
+func CallExplain(ctx context.Context, c *peer.Client, target string, req ExplainRequest) (ExplainReply, error) {
+	reply, err := peer.Call[ExplainReply](ctx, c, target, pathExplain, req, maxExplainedAnswer)
 	if err != nil {
 		return reply, err
 	}
@@ -89,7 +89,7 @@ func callExplain(ctx context.Context, c *peer.Client, target string, req explain
 const pathExplain = "/v1/limits"
 
 // refusedHere tells what this node remembers of refused requests with an id.
-func (lv *settings) refusedHere(id string) (reply explainReply, err error) {
+func (lv *Live) refusedHere(id string) (reply ExplainReply, err error) {
 	for _, entry := range lv.api().RefusedRequests(id) {
 		text, err := json.Marshal(entry)
 		if err != nil {

@@ -1,4 +1,9 @@
-package node
+// Package settings puts the settings and the shares of the replicated log into force on this node.
+//
+// [Live.TakeUp] hands new settings to the API. If they do not fit this node's configuration, the previous ones stay and the node is
+// not ready. [Live.TellLimiter] updates the API before the limiter, so that no new window opens under an old limit. [Editor] changes
+// the settings of the whole cluster.
+package settings
 
 import (
 	"errors"
@@ -24,30 +29,30 @@ type runningSettings struct {
 	problem error
 }
 
-// settingsParts is what newSettings needs. All fields are required.
-type settingsParts struct {
-	Config Config
+// Parts is what New needs. All fields are required.
+type Parts struct {
+	Config config.Config
 	Log    *slog.Logger
 	FSM    *raftfsm.FSM
-	Limits *limits
+	Limits *Limits
 	API    func() *authapi.Server // the API's server, which exists before Raft starts
 }
 
-// settings keeps the server of the public API by the newest settings in the log.
-type settings struct {
+// Live keeps the server of the public API by the newest settings in the log.
+type Live struct {
 	log    *slog.Logger
 	fsm    *raftfsm.FSM
-	limits *limits
+	limits *Limits
 	api    func() *authapi.Server
 
-	mu   sync.Mutex // of whoever changes what runs
-	base Config     // this node's own configuration; redirect targets are reloaded
+	mu   sync.Mutex    // of whoever changes what runs
+	base config.Config // this node's own configuration; redirect targets are reloaded
 	now  atomic.Pointer[runningSettings]
 }
 
-// newSettings chooses what the node starts with: what it went by before it stopped, or something newer.
-func newSettings(p settingsParts) *settings {
-	lv := &settings{
+// New chooses what the node starts with: what it went by before it stopped, or something newer.
+func New(p Parts) *Live {
+	lv := &Live{
 		log: p.Log, fsm: p.FSM, limits: p.Limits, api: p.API,
 	}
 	lv.base = p.Config
@@ -57,8 +62,8 @@ func newSettings(p settingsParts) *settings {
 	return lv
 }
 
-// newestSettings is the version in force, the zero value for none.
-func (lv *settings) newestSettings() state.Settings {
+// Newest is the version in force, the zero value for none.
+func (lv *Live) Newest() state.Settings {
 	if kept := lv.fsm.Settings(); len(kept) > 0 {
 		return kept[len(kept)-1]
 	}
@@ -67,7 +72,7 @@ func (lv *settings) newestSettings() state.Settings {
 
 // chooseSettings is what to go by: the newest version that goes with this node's configuration, but none older than what runs.
 // kept are the versions in the log; running is nil at the start.
-func chooseSettings(base Config, kept []state.Settings, running *runningSettings) *runningSettings {
+func chooseSettings(base config.Config, kept []state.Settings, running *runningSettings) *runningSettings {
 	next := &runningSettings{live: config.LiveSettings{Config: base}}
 	if n := len(kept); n > 0 {
 		next.newest = kept[n-1]
@@ -105,7 +110,7 @@ func (r *runningSettings) isOf(kept []state.Settings) bool {
 	return slices.ContainsFunc(kept, func(s state.Settings) bool { return s.Version == r.version && s.Text == r.text })
 }
 
-func (lv *settings) logSettings(s *runningSettings) {
+func (lv *Live) logSettings(s *runningSettings) {
 	log := lv.log.With("component", "settings")
 	switch {
 	case s.problem != nil:
@@ -115,9 +120,9 @@ func (lv *settings) logSettings(s *runningSettings) {
 	}
 }
 
-// takeUpSettings lets the public API go by the newest settings that were applied here. It is cheap where nothing is new.
-func (lv *settings) takeUpSettings() {
-	if lv.now.Load().newest == lv.newestSettings() {
+// TakeUp lets the public API go by the newest settings that were applied here. It is cheap where nothing is new.
+func (lv *Live) TakeUp() {
+	if lv.now.Load().newest == lv.Newest() {
 		return
 	}
 	lv.mu.Lock()
@@ -140,11 +145,11 @@ func (lv *settings) takeUpSettings() {
 	lv.logSettings(next)
 }
 
-// checkSettings says whether the newest settings are in force here. A node that goes by older ones would limit, route and admit
+// Health says whether the newest settings are in force here. A node that goes by older ones would limit, route and admit
 // otherwise than the others.
-func (lv *settings) checkSettings() authapi.HealthCheck {
+func (lv *Live) Health() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "settings"}
-	lv.takeUpSettings() // or a probe in between would find the node unfit
+	lv.TakeUp() // or a probe in between would find the node unfit
 	switch s := lv.now.Load(); {
 	case s.problem != nil:
 		c.Err = fmt.Errorf("version %d runs, for version %d does not go with this node's configuration: %w", s.version, s.newest.Version, firstMistake(s.problem))
@@ -156,19 +161,19 @@ func (lv *settings) checkSettings() authapi.HealthCheck {
 
 // firstMistake is the first line of what is wrong with settings.
 func firstMistake(err error) error {
-	var wrong *ConfigError
+	var wrong *config.ConfigError
 	if errors.As(err, &wrong) && len(wrong.Mistakes) > 1 {
 		return fmt.Errorf("%s, and %d more", wrong.Mistakes[0], len(wrong.Mistakes)-1)
 	}
 	return err
 }
 
-// SettingsVersion is the version of the settings that this node goes by, 0 for its own configuration alone.
-func (lv *settings) SettingsVersion() uint64 { return lv.now.Load().version }
+// Version is the version of the settings that this node goes by, 0 for its own configuration alone.
+func (lv *Live) Version() uint64 { return lv.now.Load().version }
 
 // ReloadOAuth takes over the providers and redirect targets of next, which is valid, secrets in files included. Where the settings
 // have redirect targets, those stay in force. Sign-ins under way go on. Nothing is changed on an error.
-func (lv *settings) ReloadOAuth(next Config) error {
+func (lv *Live) ReloadOAuth(next config.Config) error {
 	cfg, err := next.APIOAuth()
 	if err != nil {
 		return fmt.Errorf("reload oauth: %w", err)
@@ -190,5 +195,5 @@ func (lv *settings) ReloadOAuth(next Config) error {
 	return nil
 }
 
-// inForce returns the configuration with the settings that are in force.
-func (lv *settings) inForce() Config { return lv.now.Load().live.Config }
+// InForce returns the configuration with the settings that are in force.
+func (lv *Live) InForce() config.Config { return lv.now.Load().live.Config }
