@@ -13,6 +13,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"sluice/authapi"
+	"sluice/node/archive"
 	"sluice/node/consensus"
 	"sluice/node/departure"
 	"sluice/node/gate"
@@ -59,7 +60,7 @@ type adminServerParts struct {
 	Rotation     *rotation.Rotation
 	Settings     *settings.Live
 	Editor       *settings.Editor
-	Archive      *archive
+	Archive      *archive.Archive
 	Access       *adminAccess
 	API          *authapi.Server
 	ClusterID    func() string // returns "" before the node belongs to a cluster
@@ -86,7 +87,7 @@ type adminServer struct {
 	rotation     *rotation.Rotation
 	settings     *settings.Live
 	editor       *settings.Editor
-	archive      *archive
+	archive      *archive.Archive
 	access       *adminAccess
 	api          *authapi.Server
 	clusterID    func() string

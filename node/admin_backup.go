@@ -26,7 +26,7 @@ func (a *adminServer) contents(w http.ResponseWriter, r *http.Request) {
 		a.answer(w, r, nil, err)
 		return
 	}
-	contents, err := a.archive.contents(r.Context())
+	contents, err := a.archive.Contents(r.Context())
 	a.answer(w, r, contents, err)
 }
 
@@ -38,7 +38,7 @@ func (a *adminServer) backup(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			return err
 		}
-		done, err := a.archive.beginBackup()
+		done, err := a.archive.BeginBackup()
 		if err != nil {
 			return err
 		}
@@ -53,7 +53,7 @@ func (a *adminServer) backup(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		out := &patientWriter{w: w, control: http.NewResponseController(w), ctx: r.Context(), begun: &begun}
-		header, err := a.archive.writeBackup(out, recipients)
+		header, err := a.archive.WriteBackup(out, recipients)
 		if err == nil {
 			a.log.Info("backup streamed", "component", "backup", "index", header.Index, "bytes", out.bytes, "encrypted", len(recipients) > 0)
 		}
@@ -143,7 +143,7 @@ func (a *adminServer) restore(w http.ResponseWriter, r *http.Request) {
 		a.answer(w, r, nil, err)
 		return
 	}
-	restored, err := a.archive.restoreFrom(r.Context(), operatorOf(r), options, body, func() error {
+	restored, err := a.archive.Restore(r.Context(), operatorOf(r), options, body, func() error {
 		// Raft may take its time from here on; the answer itself is small.
 		return errors.Join(control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Now().Add(adminChangeTimeout)))
 	})

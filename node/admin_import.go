@@ -28,7 +28,7 @@ var _ authapi.Export = (*raftfsm.Moment)(nil)
 func (a *adminServer) export(w http.ResponseWriter, r *http.Request) {
 	begun := false
 	err := func() error {
-		done, err := a.archive.beginBackup()
+		done, err := a.archive.BeginBackup()
 		if err != nil {
 			return err
 		}

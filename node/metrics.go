@@ -12,6 +12,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/grpcapi"
 	"sluice/limiter"
+	"sluice/node/archive"
 	"sluice/node/clustertime"
 	"sluice/node/consensus"
 	"sluice/node/gossip"
@@ -50,7 +51,7 @@ type metricSources struct {
 	Rotation          *rotation.Rotation
 	Limits            *settings.Limits
 	Settings          *settings.Live
-	Archive           *archive
+	Archive           *archive.Archive
 	API               *authapi.Server
 	Health            func() []authapi.HealthCheck
 	Draining          func() bool          // reports whether the node is going down
@@ -84,7 +85,7 @@ type scrape struct {
 	proposals consensus.ProposalStats
 	durations consensus.RaftDurations
 	disks     consensus.DiskStats
-	backups   archiveStats
+	backups   archive.Stats
 	traces    tracing.Stats // zero if nothing is traced
 }
 
@@ -93,7 +94,7 @@ func (src *metricSources) scrape() *scrape {
 		metricSources: src, now: src.Clock(), checks: src.Health(), raft: src.Replica.Running(), shares: src.FSM.Limiter(), limit: src.Limits.Limiter(),
 		cache: src.API.CredentialCache(), passwords: src.API.Passwords(), storage: src.FSM.Storage(),
 		network: src.Network.Stats(), gossip: src.Gossip.Stats(), proposals: src.Replica.Stats(), durations: src.Replica.Durations(),
-		disks: src.Storage.Stats(), backups: src.Archive.stats(),
+		disks: src.Storage.Stats(), backups: src.Archive.Stats(),
 	}
 	if src.Tracing != nil {
 		s.traces = src.Tracing.Stats()

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"sluice/authapi/web"
+	"sluice/node/archive"
 	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
@@ -318,4 +319,12 @@ type (
 	SettingsPlan = settings.SettingsPlan
 	// SettingsApplied is the answer of both.
 	SettingsApplied = settings.SettingsApplied
+)
+
+// Types of package [archive].
+type (
+	// RestoreOptions say what a restore may replace.
+	RestoreOptions = archive.RestoreOptions
+	// Restored is the answer of POST /v1/restore.
+	Restored = archive.Restored
 )

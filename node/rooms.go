@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/limiter"
+	"sluice/node/archive"
 	"sluice/node/datadir"
 	"sluice/node/departure"
 	"sluice/node/gossip"
@@ -37,7 +38,7 @@ func (n *Node) makeRooms() {
 	n.rotation = rotation.New(rotation.Parts{
 		Log: n.log, Sealer: n.sealer, Replica: n.replica, Membership: n.membership, API: n.publicAPI, Context: n.ctx,
 	})
-	n.archive = newArchive(archiveParts{
+	n.archive = archive.New(archive.Parts{
 		Self: n.data.NodeID, Version: n.opts.version, Config: n.cfg, Log: n.log, Clock: n.opts.clock, Data: n.data, FSM: n.fsm,
 		Replica: n.replica, Membership: n.membership, API: n.publicAPI, ClusterID: n.clusterID, Ready: n.ready,
 	})

@@ -16,6 +16,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/grpcapi"
 	"sluice/authapi/hashworker"
+	"sluice/node/archive"
 	"sluice/node/clustertime"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
@@ -79,7 +80,7 @@ type Node struct {
 	membership *membership.Membership
 	departure  *departure.Departure
 	rotation   *rotation.Rotation
-	archive    *archive
+	archive    *archive.Archive
 	cluster    *apiCluster
 	hashing    *hashworker.Process // nil: in this process
 	api        *authapi.Server
@@ -345,7 +346,7 @@ func (n *Node) form(ctx context.Context) error {
 	n.membership.Start(ctx, k, n.departure.Begun)
 	n.wg.Go(func() { n.endAfterLeaving(ctx) })
 	if n.cfg.Backup.Dir != "" {
-		n.wg.Go(func() { n.archive.run(ctx) })
+		n.wg.Go(func() { n.archive.Run(ctx) })
 	}
 	if err := n.membership.FinishJoin(ctx, k, found); err != nil {
 		return err

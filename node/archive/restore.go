@@ -1,4 +1,4 @@
-package node
+package archive
 
 import (
 	"bufio"
@@ -57,7 +57,7 @@ type Restored struct {
 }
 
 // receiveBackup keeps an uploaded backup's snapshot on the disk, checked whole.
-func (a *archive) receiveBackup(r io.Reader) (file *os.File, header backup.Header, contents raftfsm.Contents, err error) {
+func (a *Archive) receiveBackup(r io.Reader) (file *os.File, header backup.Header, contents raftfsm.Contents, err error) {
 	dir, err := a.data.Sub(datadir.RestoreDir)
 	if err != nil {
 		return nil, header, contents, err
@@ -93,7 +93,7 @@ func restoreWithin(size int64) time.Duration {
 }
 
 // restore brings a checked backup, whose state is of a level, into the cluster, from this node as its leader.
-func (a *archive) restore(ctx context.Context, file *os.File, level uint64, how raftfsm.Replacement) error {
+func (a *Archive) restore(ctx context.Context, file *os.File, level uint64, how raftfsm.Replacement) error {
 	info, err := file.Stat()
 	if err != nil {
 		return err
@@ -118,7 +118,7 @@ func (a *archive) restore(ctx context.Context, file *os.File, level uint64, how 
 }
 
 // mergeBackup writes what the nodes are to restore, with the fence up.
-func (a *archive) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.File, err error) {
+func (a *Archive) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.File, err error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
@@ -155,7 +155,7 @@ func (a *archive) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.Fil
 }
 
 // mayReplace refuses what an operator would not want to happen by mistake.
-func (a *archive) mayReplace(o RestoreOptions) error {
+func (a *Archive) mayReplace(o RestoreOptions) error {
 	m, err := a.fsm.Moment()
 	if err != nil {
 		return err
@@ -177,9 +177,9 @@ func (a *archive) mayReplace(o RestoreOptions) error {
 // restoreTimeout bounds a restore once its backup has arrived. The admin listener waits one minute longer for the answer.
 const restoreTimeout = 9 * time.Minute
 
-// restoreFrom reads an unencrypted backup from body, checks it and brings it into the cluster. This node becomes the leader for
+// Restore reads an unencrypted backup from body, checks it and brings it into the cluster. This node becomes the leader for
 // that. received is called once all of body was read.
-func (a *archive) restoreFrom(ctx context.Context, by authapi.Operator, options RestoreOptions, body io.Reader, received func() error) (*Restored, error) {
+func (a *Archive) Restore(ctx context.Context, by authapi.Operator, options RestoreOptions, body io.Reader, received func() error) (*Restored, error) {
 	// Before the transfer, and again after it.
 	if err := a.mayReplace(options); err != nil {
 		return nil, err
@@ -216,7 +216,7 @@ func (a *archive) restoreFrom(ctx context.Context, by authapi.Operator, options 
 	}
 	if a.replica.LeaderID() != a.self {
 		// A leader's place is with the file.
-		if _, err := a.membership.TransferLeader(ctx, by, TransferLeader{Node: a.self}); err != nil {
+		if _, err := a.membership.TransferLeader(ctx, by, membership.TransferLeader{Node: a.self}); err != nil {
 			return nil, err
 		}
 	}

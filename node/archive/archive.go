@@ -1,4 +1,8 @@
-package node
+// Package archive takes, schedules and restores backups.
+//
+// Start with [Archive.WriteBackup] and [Archive.Restore]. A restore changes nothing until the whole backup is on the disk and
+// checked. Package backup defines the file format.
+package archive
 
 import (
 	"context"
@@ -14,6 +18,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/node/backup"
+	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/gate"
@@ -21,11 +26,11 @@ import (
 	"sluice/raftfsm"
 )
 
-// archiveParts is what newArchive needs. All fields are required.
-type archiveParts struct {
+// Parts is what New needs. All fields are required.
+type Parts struct {
 	Self       string // this node's id
 	Version    string // of the program
-	Config     Config
+	Config     config.Config
 	Log        *slog.Logger
 	Clock      func() time.Time // the cluster's time
 	Data       *datadir.Dir
@@ -37,11 +42,11 @@ type archiveParts struct {
 	Ready      <-chan struct{}        // closed once the node has been ready
 }
 
-// archive takes and restores backups. It is safe for concurrent use.
-type archive struct {
+// Archive takes and restores backups. It is safe for concurrent use.
+type Archive struct {
 	self       string
 	version    string
-	cfg        Config
+	cfg        config.Config
 	log        *slog.Logger
 	clock      func() time.Time
 	data       *datadir.Dir
@@ -57,9 +62,9 @@ type archive struct {
 	restoring sync.Mutex  // held while a backup is taken in; one at a time
 }
 
-// newArchive returns the archive of a node. It starts nothing.
-func newArchive(p archiveParts) *archive {
-	a := &archive{
+// New returns the archive of a node. It starts nothing.
+func New(p Parts) *Archive {
+	a := &Archive{
 		self: p.Self, version: p.Version, cfg: p.Config, log: p.Log, clock: p.Clock, data: p.Data, fsm: p.FSM, replica: p.Replica,
 		membership: p.Membership, api: p.API, clusterID: p.ClusterID, ready: p.Ready,
 	}
@@ -68,15 +73,15 @@ func newArchive(p archiveParts) *archive {
 	return a
 }
 
-// run writes a backup into backup.dir whenever one is due, until ctx ends.
-func (a *archive) run(ctx context.Context) { a.schedule.run(ctx) }
+// Run writes a backup into backup.dir whenever one is due, until ctx ends.
+func (a *Archive) Run(ctx context.Context) { a.schedule.run(ctx) }
 
 // maxBackups bounds the backups that a node writes, and the contents that it adds up, at a time: each reads everything.
 const maxBackups = 2
 
-// contents says what this node's state holds.
-func (a *archive) contents(ctx context.Context) (backup.Summary, error) {
-	done, err := a.beginBackup()
+// Contents says what this node's state holds.
+func (a *Archive) Contents(ctx context.Context) (backup.Summary, error) {
+	done, err := a.BeginBackup()
 	if err != nil {
 		return backup.Summary{}, err
 	}
@@ -96,16 +101,16 @@ func (a *archive) contents(ctx context.Context) (backup.Summary, error) {
 	return backup.Summarize(contents), nil
 }
 
-// beginBackup takes one of the places for those who read everything.
-func (a *archive) beginBackup() (done func(), err error) {
+// BeginBackup takes one of the places for those who read everything.
+func (a *Archive) BeginBackup() (done func(), err error) {
 	if !a.backingUp.Take() {
 		return nil, web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", fmt.Sprintf("this node writes %d backups already", maxBackups))
 	}
 	return a.backingUp.Release, nil
 }
 
-// writeBackup writes this node's state as it is.
-func (a *archive) writeBackup(w io.Writer, recipients []age.Recipient) (backup.Header, error) {
+// WriteBackup writes this node's state as it is.
+func (a *Archive) WriteBackup(w io.Writer, recipients []age.Recipient) (backup.Header, error) {
 	m, err := a.fsm.Moment()
 	if err != nil {
 		return backup.Header{}, err
@@ -118,15 +123,15 @@ func (a *archive) writeBackup(w io.Writer, recipients []age.Recipient) (backup.H
 	return header, backup.Write(w, header, recipients, m.WriteSnapshot)
 }
 
-func (a *archive) backupHeader(h raftfsm.SnapshotHeader) backup.Header {
+func (a *Archive) backupHeader(h raftfsm.SnapshotHeader) backup.Header {
 	return backup.Header{
 		Cluster: a.cfg.Cluster, ClusterID: h.ClusterID, NodeID: a.self, Index: h.Index, Term: h.Term,
 		CreatedAt: a.clock().UTC().Truncate(time.Second), Version: a.version,
 	}
 }
 
-// archiveStats are the figures of a node's backups.
-type archiveStats struct {
+// Stats are the figures of a node's backups.
+type Stats struct {
 	Readers    gate.Count    // backups and exports under way
 	Age        time.Duration // of the newest scheduled backup
 	LastMillis int64         // its Unix time; 0 for none
@@ -135,10 +140,10 @@ type archiveStats struct {
 	Took       time.Duration // likewise
 }
 
-// stats returns the current figures.
-func (a *archive) stats() archiveStats {
+// Stats returns the current figures.
+func (a *Archive) Stats() Stats {
 	s := a.schedule
-	return archiveStats{
+	return Stats{
 		Readers:    a.backingUp.Count("backups"),
 		Age:        s.age(a.clock()),
 		LastMillis: s.last.Load(),

@@ -1,4 +1,4 @@
-package node
+package archive
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sluice/node/backup"
+	"sluice/node/config"
 	"sluice/node/datadir"
 )
 
@@ -32,8 +33,8 @@ const (
 // backupSchedule writes backups into a directory. Each node that is told to does so by itself, of its own state: no leader
 // has to be known at the time, and a directory holds all backups of whoever writes there, whoever led meanwhile.
 type backupSchedule struct {
-	archive *archive
-	config  BackupConfig
+	archive *Archive
+	config  config.BackupConfig
 
 	began    time.Time                 // since when there could have been one
 	last     atomic.Int64              // Unix milliseconds: the newest in the directory, by its name; 0 for none
@@ -160,7 +161,7 @@ func (s *backupSchedule) write(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	done, err := s.archive.beginBackup()
+	done, err := s.archive.BeginBackup()
 	if err != nil {
 		return err
 	}
@@ -180,7 +181,7 @@ func (s *backupSchedule) write(ctx context.Context) error {
 		return err
 	}
 	out := &boundedWriter{file: file, ctx: ctx}
-	_, err = s.archive.writeBackup(&backup.Paced{File: out}, recipients)
+	_, err = s.archive.WriteBackup(&backup.Paced{File: out}, recipients)
 	err = errors.Join(err, file.Sync(), file.Close())
 	if err == nil {
 		err = os.Rename(file.Name(), path)
