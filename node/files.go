@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 
+	"sluice/node/admin"
 	"sluice/node/config"
 	"sluice/node/peer"
 )
@@ -29,7 +30,7 @@ type openFiles struct {
 func filesNeeded(c *Config) uint64 {
 	n := ownFiles + c.HTTP.MaxConns + peer.MaxPendingHandshakes + config.MaxServers*peer.MaxConnsPerPeer
 	if c.Admin.Listen != "" {
-		n += maxAdminConns
+		n += admin.MaxConns
 	}
 	if c.GRPC.Listen != "" {
 		n += c.GRPC.MaxConns

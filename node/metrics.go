@@ -12,6 +12,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/grpcapi"
 	"sluice/limiter"
+	"sluice/node/admin"
 	"sluice/node/archive"
 	"sluice/node/clustertime"
 	"sluice/node/consensus"
@@ -63,7 +64,7 @@ type metricSources struct {
 	LastReload        func() (taken time.Time, problem error)
 	FilesLimit        uint64 // file descriptors that the process may have; 0 if unknown
 	FilesNeeded       uint64
-	Admin             *adminServer
+	Admin             *admin.Server
 }
 
 // scrape is what one answer is made from.

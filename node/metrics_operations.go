@@ -57,7 +57,7 @@ var backupMetrics = []metric{
 // adminMetrics are about the operators' listener, which is there whenever they are read.
 var adminMetrics = []metric{
 	{"sluice_admin_refused_total", kindCounter, "Calls of the admin listener that were not let in, by reason.", func(s *scrape, out *samples) {
-		for name, count := range s.Admin.access.refusedCalls {
+		for name, count := range s.Admin.Access().RefusedCalls {
 			out.add("", fmt.Sprintf("reason=%q", name), float64(count))
 		}
 	}},
@@ -112,7 +112,7 @@ func ofResealing(read func(*peer.Sealing) int) func(*scrape, *samples) {
 func (s *scrape) queues() []authapi.QueueCount {
 	var list []authapi.QueueCount
 	for _, q := range []gate.Count{
-		s.proposals.Own, s.proposals.Forwarded, s.network.Calls, s.backups.Readers, s.Admin.imports(), s.proposals.Barriers, s.gossip.Inbox,
+		s.proposals.Own, s.proposals.Forwarded, s.network.Calls, s.backups.Readers, s.Admin.Imports(), s.proposals.Barriers, s.gossip.Inbox,
 	} {
 		list = append(list, authapi.QueueCount(q))
 	}

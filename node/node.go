@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"sluice/authapi/web"
+	"sluice/node/admin"
 	"sluice/node/archive"
 	"sluice/node/config"
 	"sluice/node/consensus"
@@ -328,3 +329,72 @@ type (
 	// Restored is the answer of POST /v1/restore.
 	Restored = archive.Restored
 )
+
+// Types of package [admin].
+type (
+	// NoteRequest is the body of calls that need nothing but a reason.
+	NoteRequest = admin.NoteRequest
+	// UserStateRequest is the body of POST /v1/users/{user}/disable and …/enable.
+	UserStateRequest = admin.UserStateRequest
+	// PasswordRequest is the body of POST /v1/users/{user}/password: what goes together with the password.
+	PasswordRequest = admin.PasswordRequest
+	// PlanRequest is the body of POST /v1/organizations/{organization}/plan.
+	PlanRequest = admin.PlanRequest
+	// ClusterStatus is the answer of GET /v1/cluster: the cluster as one node sees it.
+	ClusterStatus = admin.ClusterStatus
+	// RosterStatus is the newest list of nodes that hold shares.
+	RosterStatus = admin.RosterStatus
+	// LeaveEntry says who has the share of a node that left.
+	LeaveEntry = admin.LeaveEntry
+	// NodeStatus is one member.
+	NodeStatus = admin.NodeStatus
+	// KeyringStatus is the answer of GET /v1/cluster/keyring: what the nodes seal and open gossip with.
+	KeyringStatus = admin.KeyringStatus
+	// KeyringKey is one key.
+	KeyringKey = admin.KeyringKey
+	// KeyringNode is what one member goes by.
+	KeyringNode = admin.KeyringNode
+	// KeyringInstall is the body of POST /v1/cluster/keyring/install.
+	KeyringInstall = admin.KeyringInstall
+	// KeyringChange is the body of POST /v1/cluster/keyring/use and …/remove.
+	KeyringChange = admin.KeyringChange
+	// KeyringChanged is the answer of all three: Key is what the call was about, and Changed is false where all was so before.
+	KeyringChanged = admin.KeyringChanged
+	// LimitsQuery names whose limits a call is about.
+	LimitsQuery = admin.LimitsQuery
+	// LimitsExplained is the answer of /v1/limits/explain.
+	LimitsExplained = admin.LimitsExplained
+	// LimitsSubject is whom the limits count.
+	LimitsSubject = admin.LimitsSubject
+	// PolicyExplained is one policy's bucket for a subject, all nodes together.
+	PolicyExplained = admin.PolicyExplained
+	// Units are thousandths of units as JSON numbers of units.
+	Units = admin.Units
+	// RefusalExplained is the last request that was not admitted.
+	RefusalExplained = admin.RefusalExplained
+	// NodeExplained is one node's part of a bucket.
+	NodeExplained = admin.NodeExplained
+	// TransferExplained is what one node lent another in the window.
+	TransferExplained = admin.TransferExplained
+	// AskExplained is a request for shares that is on its way.
+	AskExplained = admin.AskExplained
+	// BeliefExplained is what a node last heard from another: it decides whom to ask, never what may pass.
+	BeliefExplained = admin.BeliefExplained
+	// LimitsReset is the answer of /v1/limits/reset.
+	LimitsReset = admin.LimitsReset
+	// BucketReset is a bucket that counts from nothing again.
+	BucketReset = admin.BucketReset
+	// RotateSecrets is the body of POST /v1/secrets/rotate.
+	RotateSecrets = admin.RotateSecrets
+	// SettingsVersions is the answer of GET /v1/settings/versions: what is kept, the newest first.
+	SettingsVersions = admin.SettingsVersions
+	// SettingsCheck is the body of POST /v1/settings/check: a document, or a version that is kept.
+	SettingsCheck = admin.SettingsCheck
+	// SettingsPut is the body of PUT /v1/settings.
+	SettingsPut = admin.SettingsPut
+	// SettingsRollback is the body of POST /v1/settings/rollback.
+	SettingsRollback = admin.SettingsRollback
+)
+
+// OperatorHeader, with the value 1, marks a call of the admin listener that comes over loopback without a token.
+const OperatorHeader = admin.OperatorHeader

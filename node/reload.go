@@ -79,7 +79,7 @@ func (n *Node) takeOver(next Config) error {
 		return err
 	}
 	if n.admin != nil {
-		n.admin.access.setTokens(tokens)
+		n.admin.Access().SetTokens(tokens)
 	}
 	if n.opts.logLevel != nil {
 		n.opts.logLevel.Set(next.Log.SlogLevel())
@@ -107,7 +107,7 @@ func (n *Node) ReloadTokens(next Config) error {
 	if n.admin == nil {
 		return nil
 	}
-	if err := n.admin.access.load(next.Admin); err != nil {
+	if err := n.admin.Access().Load(next.Admin); err != nil {
 		return fmt.Errorf("reload tokens: %w", err)
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/limiter"
+	"sluice/node/admin"
 	"sluice/node/archive"
 	"sluice/node/datadir"
 	"sluice/node/departure"
@@ -67,7 +68,7 @@ func (n *Node) openAdmin() error {
 		return nil
 	}
 	log := n.log.With("component", "admin")
-	access, err := newAdminAccess(c, log)
+	access, err := admin.NewAccess(c, log)
 	if err != nil {
 		return err
 	}
@@ -80,7 +81,7 @@ func (n *Node) openAdmin() error {
 		n.wg.Go(func() { secret.Watch(n.ctx, n.adminCertificates.Reload) })
 	}
 	if n.opts.admin == nil {
-		if n.opts.admin, err = listenAdmin(c); err != nil {
+		if n.opts.admin, err = admin.Listen(c); err != nil {
 			return err
 		}
 	}
@@ -89,15 +90,15 @@ func (n *Node) openAdmin() error {
 		Self: n.data.NodeID, Log: n.log, Network: n.network, Replica: n.replica, Membership: n.membership, Settings: n.settings,
 		API: n.publicAPI,
 	})
-	n.admin = newAdminServer(adminServerParts{
+	n.admin = admin.New(admin.Parts{
 		Self: n.data.NodeID, Config: n.cfg, Log: n.log, Clock: n.opts.clock, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
 		Keyring: n.keyring, Replica: n.replica, Membership: n.membership, Departure: n.departure, Rotation: n.rotation,
 		Settings: n.settings, Editor: editor, Archive: n.archive, Access: access, API: n.api, ClusterID: n.clusterID,
 		Health: n.Health, Draining: n.draining.Load, WriteMetrics: sources.write,
 	})
 	sources.Admin = n.admin
-	n.wg.Go(func() { n.admin.serve(n.opts.admin, secure) })
-	log.Info("admin listener open", "address", n.opts.admin.Addr().String(), "tls", secure != nil, "client_certificates", c.ClientCA != "", "local_role", access.local.String())
+	n.wg.Go(func() { n.admin.Serve(n.opts.admin, secure) })
+	log.Info("admin listener open", "address", n.opts.admin.Addr().String(), "tls", secure != nil, "client_certificates", c.ClientCA != "", "local_role", access.LocalRole().String())
 	return nil
 }
 

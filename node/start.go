@@ -16,6 +16,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/grpcapi"
 	"sluice/authapi/hashworker"
+	"sluice/node/admin"
 	"sluice/node/archive"
 	"sluice/node/clustertime"
 	"sluice/node/consensus"
@@ -84,7 +85,7 @@ type Node struct {
 	cluster    *apiCluster
 	hashing    *hashworker.Process // nil: in this process
 	api        *authapi.Server
-	admin      *adminServer // nil if that listener is off
+	admin      *admin.Server // nil if that listener is off
 
 	// certificates is the public listener's, grpcCertificates that of the listener for gRPC, adminCertificates the operators'; nil for
 	// plain HTTP.

@@ -108,7 +108,7 @@ func (n *Node) Close() error {
 			}
 		}
 		if n.admin != nil {
-			add("close admin listener", n.admin.close())
+			add("close admin listener", n.admin.Close())
 		}
 		if n.replica != nil {
 			n.replica.Freshness().Close()
@@ -162,7 +162,7 @@ func (n *Node) endAfterLeaving(ctx context.Context) {
 		// An operator may have asked for it right here, and waits for the answer.
 		ctx, cancel := context.WithTimeout(ctx, closeGrace)
 		defer cancel()
-		if err := n.admin.shutdown(ctx); err != nil {
+		if err := n.admin.Shutdown(ctx); err != nil {
 			n.log.Debug("admin listener closed with calls under way", "error", err)
 		}
 	}

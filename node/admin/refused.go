@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 )
 
 // refused asks all members for refused requests with an id. What a member that does not answer remembers is missing.
-func (a *adminServer) refused(ctx context.Context, id string) []authapi.AuditEntry {
+func (a *Server) refused(ctx context.Context, id string) []authapi.AuditEntry {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
 	members := a.membership.Members()

@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"filippo.io/age"
 
 	"sluice/authapi/web"
+	"sluice/node/archive"
 	"sluice/node/backup"
 	"sluice/node/peer"
 )
@@ -21,7 +22,7 @@ const (
 )
 
 // contents reads everything, which the listener's time for an answer is too short for.
-func (a *adminServer) contents(w http.ResponseWriter, r *http.Request) {
+func (a *Server) contents(w http.ResponseWriter, r *http.Request) {
 	if err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(adminChangeTimeout)); err != nil {
 		a.answer(w, r, nil, err)
 		return
@@ -31,7 +32,7 @@ func (a *adminServer) contents(w http.ResponseWriter, r *http.Request) {
 }
 
 // backup streams one. An error after the first byte cuts the answer off, which the file's own checksum shows as well.
-func (a *adminServer) backup(w http.ResponseWriter, r *http.Request) {
+func (a *Server) backup(w http.ResponseWriter, r *http.Request) {
 	begun := false
 	err := func() error {
 		recipients, stale, err := a.backupOptions(r)
@@ -71,7 +72,7 @@ func (a *adminServer) backup(w http.ResponseWriter, r *http.Request) {
 }
 
 // backupOptions reads a backup's query. Without recipients the node's own key is taken, where it has one.
-func (a *adminServer) backupOptions(r *http.Request) (recipients []age.Recipient, stale bool, err error) {
+func (a *Server) backupOptions(r *http.Request) (recipients []age.Recipient, stale bool, err error) {
 	plain := false
 	for name, values := range r.URL.Query() {
 		switch name {
@@ -130,7 +131,7 @@ func (p *patientWriter) Write(data []byte) (int, error) {
 
 // restore takes a backup, unencrypted, and brings it into the cluster. The body's type is one that no form and no page from
 // elsewhere can send without asking first.
-func (a *adminServer) restore(w http.ResponseWriter, r *http.Request) {
+func (a *Server) restore(w http.ResponseWriter, r *http.Request) {
 	kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if err != nil || kind != "application/octet-stream" {
 		a.refuse(w, web.NewAdminProblem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must be application/octet-stream"))
@@ -150,7 +151,7 @@ func (a *adminServer) restore(w http.ResponseWriter, r *http.Request) {
 	a.answer(w, r, restored, err)
 }
 
-func restoreOptions(r *http.Request) (o RestoreOptions, err error) {
+func restoreOptions(r *http.Request) (o archive.RestoreOptions, err error) {
 	for name, values := range r.URL.Query() {
 		switch {
 		case len(values) != 1:

@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"context"
@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"sluice/node/config"
+	"sluice/node/secret"
 )
 
 // TestOperators_HaveNames calls the listener in each way that names its caller, and looks at what the audit log gets.
@@ -29,8 +30,8 @@ func TestOperators_HaveNames(t *testing.T) {
 		}
 		return path
 	}
-	ada, old, mailer, viewer, nameless := NewSecret(), NewSecret(), NewSecret(), NewSecret(), NewSecret()
-	cfg := AdminConfig{LocalRole: "operate", Token: Secret(nameless), Tokens: []AdminTokenConfig{
+	ada, old, mailer, viewer, nameless := secret.New(), secret.New(), secret.New(), secret.New(), secret.New()
+	cfg := config.AdminConfig{LocalRole: "operate", Token: secret.Secret(nameless), Tokens: []config.AdminTokenConfig{
 		{Name: "ada", File: file("ada", ada, old)},
 		{Name: "mailer", File: file("mailer", mailer), Calls: []string{"POST /v1/users/{user}/password"}},
 		{Name: "viewer", File: file("viewer", viewer), Calls: []string{"read"}},
@@ -41,7 +42,7 @@ func TestOperators_HaveNames(t *testing.T) {
 	a := accessOf(t, cfg)
 	var seen context.Context
 	mux := http.NewServeMux()
-	server := &adminServer{access: a}
+	server := &Server{access: a}
 	handler := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { seen = r.Context() })
 	server.serveRoutes(mux, []adminRoute{
 		{"GET /v1/audit", config.AdminRead, handler}, {"POST /v1/users/{user}/password", config.AdminOperate, handler}, {"POST /v1/users/{user}/disable", config.AdminOperate, handler},
@@ -88,11 +89,11 @@ func TestOperators_OnTheSocket(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ln, err := listenAdmin(AdminConfig{Listen: "unix:" + filepath.Join(t.TempDir(), "s"), SocketMode: "0600"})
+	ln, err := Listen(config.AdminConfig{Listen: "unix:" + filepath.Join(t.TempDir(), "s"), SocketMode: "0600"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := accessOf(t, AdminConfig{LocalRole: "operate"})
+	a := accessOf(t, config.AdminConfig{LocalRole: "operate"})
 	names := make(chan string, 1)
 	server := &http.Server{ReadHeaderTimeout: time.Second, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { names <- a.operator(r).Name })}
 	go server.Serve(ln)

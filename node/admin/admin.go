@@ -1,4 +1,8 @@
-package node
+// Package admin serves the operators' listener: probes, the admin API and profiles.
+//
+// The table in routes.go lists every call with the role that it needs. [Access] decides which role a caller has. A call that changes
+// something is refused at once if no majority of the voters answers.
+package admin
 
 import (
 	"context"
@@ -14,6 +18,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/archive"
+	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/departure"
 	"sluice/node/gate"
@@ -26,28 +31,31 @@ import (
 	"sluice/raftfsm"
 )
 
-// serve answers calls on ln until the server is closed. secure is nil for plain HTTP.
-func (a *adminServer) serve(ln net.Listener, secure *tls.Config) {
-	ln = netutil.LimitListener(ln, maxAdminConns)
+// Access returns what decides who may call.
+func (a *Server) Access() *Access { return a.access }
+
+// Serve answers calls on ln until the server is closed. secure is nil for plain HTTP.
+func (a *Server) Serve(ln net.Listener, secure *tls.Config) {
+	ln = netutil.LimitListener(ln, MaxConns)
 	if secure != nil {
 		ln = tls.NewListener(ln, secure)
 	}
 	a.http.Serve(ln)
 }
 
-// shutdown stops serving and waits for the calls under way until ctx ends.
-func (a *adminServer) shutdown(ctx context.Context) error { return a.http.Shutdown(ctx) }
+// Shutdown stops serving and waits for the calls under way until ctx ends.
+func (a *Server) Shutdown(ctx context.Context) error { return a.http.Shutdown(ctx) }
 
-// close stops serving at once.
-func (a *adminServer) close() error { return a.http.Close() }
+// Close stops serving at once.
+func (a *Server) Close() error { return a.http.Close() }
 
-// imports returns how many imports are under way.
-func (a *adminServer) imports() gate.Count { return a.importing.Count("imports") }
+// Imports returns how many imports are under way.
+func (a *Server) Imports() gate.Count { return a.importing.Count("imports") }
 
-// adminServerParts is what newAdminServer needs. All fields are required.
-type adminServerParts struct {
+// Parts is what New needs. All fields are required.
+type Parts struct {
 	Self         string // this node's id
-	Config       Config
+	Config       config.Config
 	Log          *slog.Logger
 	Clock        func() time.Time // the cluster's time
 	FSM          *raftfsm.FSM
@@ -61,7 +69,7 @@ type adminServerParts struct {
 	Settings     *settings.Live
 	Editor       *settings.Editor
 	Archive      *archive.Archive
-	Access       *adminAccess
+	Access       *Access
 	API          *authapi.Server
 	ClusterID    func() string // returns "" before the node belongs to a cluster
 	Health       func() []authapi.HealthCheck
@@ -69,12 +77,12 @@ type adminServerParts struct {
 	WriteMetrics func(io.Writer)
 }
 
-// adminServer is the operators' listener: liveness, readiness with every check, metrics, and the admin API under /v1/.
-// The former have no authentication and tell no secret; for the rest see adminAccess and the table in adminroutes.go. It
+// Server is the operators' listener: liveness, readiness with every check, metrics, and the admin API under /v1/.
+// The former have no authentication and tell no secret; for the rest see Access and the table in adminroutes.go. It
 // listens on loopback unless configured otherwise.
-type adminServer struct {
+type Server struct {
 	self         string
-	cfg          Config
+	cfg          config.Config
 	log          *slog.Logger
 	clock        func() time.Time
 	fsm          *raftfsm.FSM
@@ -88,7 +96,7 @@ type adminServer struct {
 	settings     *settings.Live
 	editor       *settings.Editor
 	archive      *archive.Archive
-	access       *adminAccess
+	access       *Access
 	api          *authapi.Server
 	clusterID    func() string
 	health       func() []authapi.HealthCheck
@@ -99,9 +107,9 @@ type adminServer struct {
 	importing *gate.Slots // accounts, by operators
 }
 
-// newAdminServer returns a server that does not listen yet.
-func newAdminServer(p adminServerParts) *adminServer {
-	a := &adminServer{
+// New returns a server that does not listen yet.
+func New(p Parts) *Server {
+	a := &Server{
 		self: p.Self, cfg: p.Config, log: p.Log, clock: p.Clock, fsm: p.FSM, network: p.Network, gossip: p.Gossip,
 		keyring: p.Keyring, replica: p.Replica, membership: p.Membership, departure: p.Departure, rotation: p.Rotation,
 		settings: p.Settings, editor: p.Editor, archive: p.Archive, access: p.Access, api: p.API, clusterID: p.ClusterID,
@@ -123,7 +131,7 @@ func newAdminServer(p adminServerParts) *adminServer {
 }
 
 // readyz lists every check, always: an operator asked.
-func (a *adminServer) readyz(w http.ResponseWriter, _ *http.Request) {
+func (a *Server) readyz(w http.ResponseWriter, _ *http.Request) {
 	checks := a.health()
 	if check, ok := a.api.ProxyCheck(); ok {
 		checks = append(checks, check)
@@ -157,5 +165,5 @@ func (a *adminServer) readyz(w http.ResponseWriter, _ *http.Request) {
 	io.WriteString(w, text+"not ready\n")
 }
 
-// maxAdminConns bounds the connections to the admin listener: operators, and whoever scrapes.
-const maxAdminConns = 256
+// MaxConns bounds the connections to the admin listener: operators, and whoever scrapes.
+const MaxConns = 256

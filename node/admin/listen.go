@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"context"
@@ -14,8 +14,8 @@ import (
 	"sluice/node/config"
 )
 
-// listenAdmin opens the operators' listener, without TLS.
-func listenAdmin(c AdminConfig) (net.Listener, error) {
+// Listen opens the operators' listener, without TLS.
+func Listen(c config.AdminConfig) (net.Listener, error) {
 	path, ok := config.SocketPath(c.Listen)
 	if !ok {
 		ln, err := net.Listen("tcp", c.Listen)

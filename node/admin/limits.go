@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"cmp"
@@ -217,7 +217,7 @@ var refusalTexts = map[limiter.Reason]string{
 	limiter.ReasonLeft:     "the node leaves the cluster for good",
 }
 
-func (a *adminServer) explainGet(r *http.Request) (any, error) {
+func (a *Server) explainGet(r *http.Request) (any, error) {
 	q := r.URL.Query()
 	for name := range q {
 		if name != "subject" && name != "policy" && name != "route" {
@@ -227,11 +227,11 @@ func (a *adminServer) explainGet(r *http.Request) (any, error) {
 	return a.explainLimits(r.Context(), LimitsQuery{Subject: q.Get("subject"), Policy: q.Get("policy"), Route: q.Get("route")})
 }
 
-func (a *adminServer) explainPost(ctx context.Context, q LimitsQuery) (any, error) {
+func (a *Server) explainPost(ctx context.Context, q LimitsQuery) (any, error) {
 	return a.explainLimits(ctx, q)
 }
 
-func (a *adminServer) resetLimits(ctx context.Context, q LimitsQuery) (any, error) {
+func (a *Server) resetLimits(ctx context.Context, q LimitsQuery) (any, error) {
 	return a.resetBuckets(ctx, q)
 }
 
@@ -240,7 +240,7 @@ var errSecretSubject = web.NewAdminProblem(http.StatusUnprocessableEntity, "inva
 	"this is an API key itself: name it by its id (key_…), or by its SHA-256 as key_sha256 in the body of a POST")
 
 // subjectOf finds whom a query is about, and all that counts it.
-func (a *adminServer) subjectOf(q LimitsQuery) (authapi.Subject, error) {
+func (a *Server) subjectOf(q LimitsQuery) (authapi.Subject, error) {
 	switch {
 	case (q.Subject == "") == (q.KeySHA256 == ""):
 		return authapi.Subject{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "give either subject or key_sha256")
@@ -263,7 +263,7 @@ const subjectBucket = "bucket"
 
 // resolve is subjectOf with the buckets that the query wants, and errors as callers see them. only says which of a
 // subject's buckets are meant where the query names no policy.
-func (a *adminServer) resolve(q LimitsQuery, only func(authapi.SubjectBucket) bool) (authapi.Subject, error) {
+func (a *Server) resolve(q LimitsQuery, only func(authapi.SubjectBucket) bool) (authapi.Subject, error) {
 	s, err := a.subjectOf(q)
 	switch {
 	case errors.Is(err, authapi.ErrSubject):
@@ -297,7 +297,7 @@ func (a *adminServer) resolve(q LimitsQuery, only func(authapi.SubjectBucket) bo
 }
 
 // explainLimits puts together what all members say of a subject's buckets.
-func (a *adminServer) explainLimits(ctx context.Context, q LimitsQuery) (LimitsExplained, error) {
+func (a *Server) explainLimits(ctx context.Context, q LimitsQuery) (LimitsExplained, error) {
 	s, err := a.resolve(q, func(authapi.SubjectBucket) bool { return true })
 	if err != nil {
 		return LimitsExplained{}, err
@@ -327,7 +327,7 @@ type explainAnswer struct {
 
 // askBuckets asks all members, this node first, how the subject's buckets stand. A bucket of which only the name is known
 // gets the rule that some node counts by.
-func (a *adminServer) askBuckets(ctx context.Context, s *authapi.Subject) ([]explainAnswer, error) {
+func (a *Server) askBuckets(ctx context.Context, s *authapi.Subject) ([]explainAnswer, error) {
 	answers := a.askExplain(ctx, s)
 	if s.Kind != subjectBucket {
 		return answers, nil
@@ -341,7 +341,7 @@ func (a *adminServer) askBuckets(ctx context.Context, s *authapi.Subject) ([]exp
 	return nil, web.NewAdminProblem(http.StatusNotFound, "not_found", "no node that answers has counters of this bucket")
 }
 
-func (a *adminServer) askExplain(ctx context.Context, s *authapi.Subject) []explainAnswer {
+func (a *Server) askExplain(ctx context.Context, s *authapi.Subject) []explainAnswer {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
 	var req settings.ExplainRequest
@@ -446,7 +446,7 @@ func explainNode(out *NodeExplained, e *limiter.Explanation) {
 
 // resetBuckets lets a subject's own buckets count from nothing; those that it shares with others only where the policy is
 // named.
-func (a *adminServer) resetBuckets(ctx context.Context, q LimitsQuery) (LimitsReset, error) {
+func (a *Server) resetBuckets(ctx context.Context, q LimitsQuery) (LimitsReset, error) {
 	s, err := a.resolve(q, func(b authapi.SubjectBucket) bool { return !b.Shared })
 	if err != nil {
 		return LimitsReset{}, err

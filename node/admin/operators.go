@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"context"
@@ -29,7 +29,7 @@ func operatorOf(r *http.Request) authapi.Operator { return operatorFrom(r.Contex
 
 // operator says who makes a call that was let in: by the name of the token, the client's certificate, the token's digest, or the user at the other end
 // of the Unix socket. The name is "" for a caller over loopback without a token.
-func (a *adminAccess) operator(r *http.Request) authapi.Operator {
+func (a *Access) operator(r *http.Request) authapi.Operator {
 	o := authapi.Operator{UserAgent: r.UserAgent()}
 	if host, _, err := net.SplitHostPort(r.RemoteAddr); err == nil {
 		o.Address = host

@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"io"
@@ -19,7 +19,7 @@ type adminRoute struct {
 
 // routes is the one table of the listener. What changes something, or shows what opens or undoes something (a backup holds all
 // hashes, an export everybody's address, a profile the memory), is for config.AdminOperate.
-func (a *adminServer) routes() []adminRoute {
+func (a *Server) routes() []adminRoute {
 	list := slices.Concat([]adminRoute{
 		{"GET /livez", config.AdminOpen, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "ok\n") })},
 		{"GET /readyz", config.AdminOpen, http.HandlerFunc(a.readyz)},
@@ -81,7 +81,7 @@ func (a *adminServer) routes() []adminRoute {
 }
 
 // serveRoutes gives the mux the routes, each behind its role.
-func (a *adminServer) serveRoutes(mux *http.ServeMux, routes []adminRoute) {
+func (a *Server) serveRoutes(mux *http.ServeMux, routes []adminRoute) {
 	for _, route := range routes {
 		mux.HandleFunc(route.pattern, func(w http.ResponseWriter, r *http.Request) {
 			if p := a.access.check(r, route.role); p != nil {
@@ -93,7 +93,7 @@ func (a *adminServer) serveRoutes(mux *http.ServeMux, routes []adminRoute) {
 	}
 }
 
-func (a *adminServer) metrics(w http.ResponseWriter, _ *http.Request) {
+func (a *Server) metrics(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 	a.writeMetrics(w)
 }

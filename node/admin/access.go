@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"crypto/sha256"
@@ -22,8 +22,8 @@ import (
 // An application on the machine that fetches addresses for its users, such as pictures and web hooks, does not.
 const OperatorHeader = "Sluice-Operator"
 
-// adminAccess decides who may call the admin listener. Safe for concurrent use; the tokens can be replaced.
-type adminAccess struct {
+// Access decides who may call the admin listener. Safe for concurrent use; the tokens can be replaced.
+type Access struct {
 	local  config.AdminRole // of callers on this machine without a token
 	tokens atomic.Pointer[[]config.AdminToken]
 	log    *slog.Logger
@@ -51,20 +51,23 @@ var refusalNames = [...]string{"no_token", "wrong_token", "role"}
 // refusedLogEvery bounds the lines about refused calls: whoever reaches the listener could else fill the disk with them.
 const refusedLogEvery = time.Second
 
-// newAdminAccess reads the tokens that the configuration names.
-func newAdminAccess(c AdminConfig, log *slog.Logger) (*adminAccess, error) {
-	access := &adminAccess{local: config.AdminOpen, log: log, nowFunc: time.Now}
+// NewAccess reads the tokens that the configuration names.
+func NewAccess(c config.AdminConfig, log *slog.Logger) (*Access, error) {
+	access := &Access{local: config.AdminOpen, log: log, nowFunc: time.Now}
 	switch c.LocalRole {
 	case "operate":
 		access.local = config.AdminOperate
 	case "read":
 		access.local = config.AdminRead
 	}
-	return access, access.load(c)
+	return access, access.Load(c)
 }
 
-// load takes the tokens of a configuration in the place of those before.
-func (a *adminAccess) load(c AdminConfig) error {
+// LocalRole returns the role of callers on this machine that have no token.
+func (a *Access) LocalRole() config.AdminRole { return a.local }
+
+// Load takes the tokens of a configuration in the place of those before.
+func (a *Access) Load(c config.AdminConfig) error {
 	tokens, err := c.ReadTokens()
 	if err != nil {
 		return err
@@ -75,7 +78,7 @@ func (a *adminAccess) load(c AdminConfig) error {
 
 // tokenOf finds the token that somebody presents, the zero value if there is none. It compares with each token, in a time that does not
 // depend on which one it is or where they differ.
-func (a *adminAccess) tokenOf(presented string) (found config.AdminToken) {
+func (a *Access) tokenOf(presented string) (found config.AdminToken) {
 	digest := sha256.Sum256([]byte(presented))
 	for _, t := range *a.tokens.Load() {
 		if subtle.ConstantTimeCompare(digest[:], t.Digest[:]) == 1 && (found.Digest != t.Digest || t.Role > found.Role) {
@@ -89,7 +92,7 @@ func (a *adminAccess) tokenOf(presented string) (found config.AdminToken) {
 // has none, from anywhere. Without a token a caller on this machine has the configured role: one on loopback that sends OperatorHeader
 // and is neither a proxy for others nor a browser under a foreign name (DNS rebinding), or one on the Unix socket, whose file's
 // mode has let it in.
-func (a *adminAccess) check(r *http.Request, need config.AdminRole) *web.AdminProblem {
+func (a *Access) check(r *http.Request, need config.AdminRole) *web.AdminProblem {
 	if need == config.AdminOpen {
 		return nil
 	}
@@ -104,7 +107,7 @@ func (a *adminAccess) check(r *http.Request, need config.AdminRole) *web.AdminPr
 	return p
 }
 
-func (a *adminAccess) caller(r *http.Request) (config.AdminRole, *web.AdminProblem, refusal) {
+func (a *Access) caller(r *http.Request) (config.AdminRole, *web.AdminProblem, refusal) {
 	if text := r.Header.Get("Authorization"); text != "" {
 		scheme, token, _ := strings.Cut(text, " ")
 		if strings.EqualFold(scheme, "Bearer") {
@@ -135,7 +138,7 @@ func (a *adminAccess) caller(r *http.Request) (config.AdminRole, *web.AdminProbl
 }
 
 // isLocal reports whether the caller is on this machine and speaks for itself.
-func (a *adminAccess) isLocal(r *http.Request) bool {
+func (a *Access) isLocal(r *http.Request) bool {
 	if r.Header.Get("Forwarded") != "" || r.Header.Get("X-Forwarded-For") != "" || r.Header.Get("Origin") != "" {
 		return false
 	}
@@ -153,7 +156,7 @@ func onSocket(r *http.Request) bool {
 }
 
 // tell logs a refused call, some of them where there are many. What the caller presented is left out.
-func (a *adminAccess) tell(r *http.Request, why string) {
+func (a *Access) tell(r *http.Request, why string) {
 	a.mu.Lock()
 	now := a.nowFunc()
 	if now.Sub(a.said) < refusedLogEvery {
@@ -176,11 +179,11 @@ func plainHost(host string) bool {
 	return err == nil || host == "localhost"
 }
 
-// setTokens replaces the tokens that are valid.
-func (a *adminAccess) setTokens(tokens []config.AdminToken) { a.tokens.Store(&tokens) }
+// SetTokens replaces the tokens that are valid.
+func (a *Access) SetTokens(tokens []config.AdminToken) { a.tokens.Store(&tokens) }
 
-// refusedCalls yields each reason for a refusal with the number of calls that were refused for it.
-func (a *adminAccess) refusedCalls(yield func(reason string, count uint64) bool) {
+// RefusedCalls yields each reason for a refusal with the number of calls that were refused for it.
+func (a *Access) RefusedCalls(yield func(reason string, count uint64) bool) {
 	for i, name := range refusalNames {
 		if !yield(name, a.refused[i].Load()) {
 			return

@@ -1,9 +1,11 @@
-package node
+package admin
 
 import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"sluice/node/secret"
 )
 
 func write(t *testing.T, text string) string {
@@ -21,5 +23,5 @@ peer.listen = "127.0.0.1:7100"
 `
 
 func secretVariables() []string {
-	return []string{"SLUICE_SECRETS__CLUSTER=" + NewSecret(), "SLUICE_SECRETS__KEY=" + NewSecret(), "PATH=/bin"}
+	return []string{"SLUICE_SECRETS__CLUSTER=" + secret.New(), "SLUICE_SECRETS__KEY=" + secret.New(), "PATH=/bin"}
 }

@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"sluice/node/datadir"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/node/rotation"
 )
 
 // ClusterStatus is the answer of GET /v1/cluster: the cluster as one node sees it. Fields may be added.
@@ -35,7 +36,7 @@ type ClusterStatus struct {
 	Problems        []string `json:"problems"` // of the cluster as a whole; those of nodes stand there
 	Advice          []string `json:"advice"`   // what to do, the most urgent first; some of it about what is no problem yet
 	// Secrets is how secrets at rest are sealed; its problems are among Problems.
-	Secrets *SecretsStatus `json:"secrets,omitempty"`
+	Secrets *rotation.SecretsStatus `json:"secrets,omitempty"`
 }
 
 // RosterStatus is the newest list of nodes that hold shares.
@@ -76,10 +77,10 @@ type NodeStatus struct {
 	Problems []string `json:"problems"`
 }
 
-func (a *adminServer) cluster(r *http.Request) (any, error) { return a.clusterStatus(r.Context()) }
+func (a *Server) cluster(r *http.Request) (any, error) { return a.clusterStatus(r.Context()) }
 
 // clusterStatus asks every member and says what it found.
-func (a *adminServer) clusterStatus(ctx context.Context) (ClusterStatus, error) {
+func (a *Server) clusterStatus(ctx context.Context) (ClusterStatus, error) {
 	s := ClusterStatus{
 		Cluster: a.cfg.Cluster, ClusterID: a.clusterID(), AnsweredBy: a.self, Leader: a.replica.LeaderID(),
 		Nodes: []NodeStatus{}, Leaves: []LeaveEntry{}, Problems: []string{}, Advice: []string{}, Roster: RosterStatus{Nodes: []string{}},

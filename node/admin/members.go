@@ -1,12 +1,15 @@
-package node
+package admin
 
 import (
 	"context"
 	"net/http"
+
+	"sluice/node/departure"
+	"sluice/node/membership"
 )
 
 // withMajority is for calls that change something.
-func (a *adminServer) withMajority(next http.Handler) http.Handler {
+func (a *Server) withMajority(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if p := a.membership.NeedMajority(r.Context()); p != nil {
 			a.refuse(w, p)
@@ -16,11 +19,11 @@ func (a *adminServer) withMajority(next http.Handler) http.Handler {
 	})
 }
 
-func (a *adminServer) promoteNode(ctx context.Context, in ChangeVote) (any, error) {
+func (a *Server) promoteNode(ctx context.Context, in membership.ChangeVote) (any, error) {
 	return a.membership.ChangeVote(ctx, operatorFrom(ctx), in, true)
 }
 
-func (a *adminServer) demoteNode(ctx context.Context, in ChangeVote) (any, error) {
+func (a *Server) demoteNode(ctx context.Context, in membership.ChangeVote) (any, error) {
 	return a.membership.ChangeVote(ctx, operatorFrom(ctx), in, false)
 }
 
@@ -30,18 +33,18 @@ type RotateSecrets struct {
 	Force bool `json:"force"`
 }
 
-func (a *adminServer) secretsStatus(r *http.Request) (any, error) {
+func (a *Server) secretsStatus(r *http.Request) (any, error) {
 	return a.rotation.Status(r.Context()), nil
 }
 
-func (a *adminServer) rotateSecrets(r *http.Request, in RotateSecrets) (any, error) {
+func (a *Server) rotateSecrets(r *http.Request, in RotateSecrets) (any, error) {
 	return a.rotation.Rotate(r.Context(), operatorOf(r), in.Force)
 }
 
-func (a *adminServer) removeNode(ctx context.Context, in RemoveNode) (any, error) {
+func (a *Server) removeNode(ctx context.Context, in departure.RemoveNode) (any, error) {
 	return a.departure.RemoveNode(ctx, operatorFrom(ctx), in)
 }
 
-func (a *adminServer) transferLeader(ctx context.Context, in TransferLeader) (any, error) {
+func (a *Server) transferLeader(ctx context.Context, in membership.TransferLeader) (any, error) {
 	return a.membership.TransferLeader(ctx, operatorFrom(ctx), in)
 }

@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"bufio"
@@ -25,7 +25,7 @@ const maxImports = 8
 var _ authapi.Export = (*raftfsm.Moment)(nil)
 
 // export streams users, organizations, members and keys as of one moment.
-func (a *adminServer) export(w http.ResponseWriter, r *http.Request) {
+func (a *Server) export(w http.ResponseWriter, r *http.Request) {
 	begun := false
 	err := func() error {
 		done, err := a.archive.BeginBackup()
@@ -59,7 +59,7 @@ func (a *adminServer) export(w http.ResponseWriter, r *http.Request) {
 }
 
 // importLines takes lines of NDJSON; the query has dry_run and first_line, by which mistakes are told.
-func (a *adminServer) importLines(w http.ResponseWriter, r *http.Request) {
+func (a *Server) importLines(w http.ResponseWriter, r *http.Request) {
 	kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if err != nil || kind != "application/x-ndjson" {
 		a.refuse(w, web.NewAdminProblem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must be application/x-ndjson"))

@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"context"
@@ -14,7 +14,7 @@ const maxProfileTime = 5 * time.Minute
 
 // profile serves one of net/http/pprof. Profiles show what is in the process's memory, command line included, so they are for
 // who may do anything. The listener's time for an answer is too short for them.
-func (a *adminServer) profile(serve http.HandlerFunc) http.Handler {
+func (a *Server) profile(serve http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(maxProfileTime)); err != nil {
 			a.answer(w, r, nil, err)
@@ -29,7 +29,7 @@ func (a *adminServer) profile(serve http.HandlerFunc) http.Handler {
 }
 
 // profiles are the routes of net/http/pprof, whose index shows the named ones too.
-func (a *adminServer) profiles() []adminRoute {
+func (a *Server) profiles() []adminRoute {
 	return []adminRoute{
 		{"GET /debug/pprof/", config.AdminOperate, a.profile(pprof.Index)},
 		{"GET /debug/pprof/cmdline", config.AdminOperate, a.profile(pprof.Cmdline)},

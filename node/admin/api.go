@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"context"
@@ -60,7 +60,7 @@ func adminProblemOf(err error) (p *web.AdminProblem, listed bool) {
 const anyQuery = "*"
 
 // read is a call that changes nothing and takes these query parameters. What fn returns is the answer's JSON.
-func (a *adminServer) read(fn func(r *http.Request) (any, error), query ...string) http.Handler {
+func (a *Server) read(fn func(r *http.Request) (any, error), query ...string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if p := checkQuery(r, query); p != nil {
 			a.refuse(w, p)
@@ -93,18 +93,18 @@ func checkQuery(r *http.Request, known []string) *web.AdminProblem {
 
 // adminChange is a call that changes something. Its body is one JSON object of type T and nothing else: a page in a
 // browser cannot send such a body elsewhere without asking first, and nobody answers that question here.
-func adminChange[T any](a *adminServer, fn func(ctx context.Context, in T) (any, error)) http.Handler {
+func adminChange[T any](a *Server, fn func(ctx context.Context, in T) (any, error)) http.Handler {
 	return adminChangeOf(a, func(r *http.Request, in T) (any, error) { return fn(r.Context(), in) })
 }
 
 // adminChangeOf is adminChange for a call that looks at its path or its caller too. The request's context ends when the
 // call's time is up.
-func adminChangeOf[T any](a *adminServer, fn func(r *http.Request, in T) (any, error)) http.Handler {
+func adminChangeOf[T any](a *Server, fn func(r *http.Request, in T) (any, error)) http.Handler {
 	return adminChangeUpTo(a, maxAdminBody, fn)
 }
 
 // adminChangeUpTo is adminChangeOf for a body of up to most bytes, a multiple of 1 KiB.
-func adminChangeUpTo[T any](a *adminServer, most int64, fn func(r *http.Request, in T) (any, error)) http.Handler {
+func adminChangeUpTo[T any](a *Server, most int64, fn func(r *http.Request, in T) (any, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 		if err != nil || kind != "application/json" {
@@ -141,7 +141,7 @@ func adminChangeUpTo[T any](a *adminServer, most int64, fn func(r *http.Request,
 	})
 }
 
-func (a *adminServer) answer(w http.ResponseWriter, r *http.Request, v any, err error) {
+func (a *Server) answer(w http.ResponseWriter, r *http.Request, v any, err error) {
 	var text []byte
 	if err == nil {
 		text, err = json.MarshalIndent(v, "", "  ")
@@ -161,7 +161,7 @@ func (a *adminServer) answer(w http.ResponseWriter, r *http.Request, v any, err 
 	w.Write(append(text, '\n'))
 }
 
-func (a *adminServer) refuse(w http.ResponseWriter, p *web.AdminProblem) {
+func (a *Server) refuse(w http.ResponseWriter, p *web.AdminProblem) {
 	text, err := json.Marshal(p)
 	if err != nil {
 		text = []byte(`{"type":"about:blank","title":"Internal Server Error","status":500,"code":"internal_error"}`)

@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"bytes"
@@ -16,11 +16,12 @@ import (
 	"time"
 
 	"sluice/node/config"
+	"sluice/node/secret"
 )
 
-func accessOf(t *testing.T, c AdminConfig) *adminAccess {
+func accessOf(t *testing.T, c config.AdminConfig) *Access {
 	t.Helper()
-	a, err := newAdminAccess(c, slog.New(slog.DiscardHandler))
+	a, err := NewAccess(c, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,8 +84,8 @@ var adminRoles = map[string]config.AdminRole{
 
 func TestAdminRoutes_EachWithEachRole(t *testing.T) {
 	t.Parallel()
-	read, operate := NewSecret(), NewSecret()
-	a := &adminServer{log: slog.New(slog.DiscardHandler), access: accessOf(t, AdminConfig{LocalRole: "none", ReadToken: Secret(read), Token: Secret(operate)})}
+	read, operate := secret.New(), secret.New()
+	a := &Server{log: slog.New(slog.DiscardHandler), access: accessOf(t, config.AdminConfig{LocalRole: "none", ReadToken: secret.Secret(read), Token: secret.Secret(operate)})}
 	routes := a.routes()
 	seen := map[string]bool{}
 	for i := range routes {
@@ -110,7 +111,7 @@ func TestAdminRoutes_EachWithEachRole(t *testing.T) {
 		for _, caller := range []struct {
 			token string
 			role  config.AdminRole
-		}{{"", config.AdminOpen}, {NewSecret(), -1}, {read, config.AdminRead}, {operate, config.AdminOperate}} {
+		}{{"", config.AdminOpen}, {secret.New(), -1}, {read, config.AdminRead}, {operate, config.AdminOperate}} {
 			r := httptest.NewRequest(method, path, nil)
 			r.RemoteAddr = "127.0.0.1:5"
 			if caller.token != "" {
@@ -140,7 +141,7 @@ func TestAdminRoutes_EachWithEachRole(t *testing.T) {
 
 func TestAdminAccess_LocalRole(t *testing.T) {
 	t.Parallel()
-	token := NewSecret()
+	token := secret.New()
 	for _, test := range []struct {
 		local, path string
 		socket      bool
@@ -158,7 +159,7 @@ func TestAdminAccess_LocalRole(t *testing.T) {
 		{"operate", "@", true, "X-Forwarded-For", 401},
 		{"operate", "@", false, "", 401},
 	} {
-		a := accessOf(t, AdminConfig{LocalRole: test.local, Token: Secret(token)})
+		a := accessOf(t, config.AdminConfig{LocalRole: test.local, Token: secret.Secret(token)})
 		r := httptest.NewRequest(http.MethodPost, "http://localhost/v1/thing", nil)
 		r.RemoteAddr = test.path
 		if test.socket {
@@ -185,7 +186,7 @@ func TestAdminAccess_LocalRole(t *testing.T) {
 func TestAdminAccess_TokensAreReplaced(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "tokens")
-	old, fresh, third := NewSecret(), NewSecret(), NewSecret()
+	old, fresh, third := secret.New(), secret.New(), secret.New()
 	write := func(lines ...string) {
 		t.Helper()
 		if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
@@ -193,10 +194,10 @@ func TestAdminAccess_TokensAreReplaced(t *testing.T) {
 		}
 	}
 	write(old)
-	cfg := AdminConfig{TokenFile: file, ReadToken: Secret(third)}
+	cfg := config.AdminConfig{TokenFile: file, ReadToken: secret.Secret(third)}
 	a := accessOf(t, cfg)
 	write(fresh, "", old)
-	if err := a.load(cfg); err != nil {
+	if err := a.Load(cfg); err != nil {
 		t.Fatal(err)
 	}
 	if a.tokenOf(old).Role != config.AdminOperate || a.tokenOf(fresh).Role != config.AdminOperate || a.tokenOf(third).Role != config.AdminRead {
@@ -206,14 +207,14 @@ func TestAdminAccess_TokensAreReplaced(t *testing.T) {
 		t.Errorf("commands do not present the first one: %v", err)
 	}
 	write(fresh, "cut")
-	if err := a.load(cfg); !errors.Is(err, ErrWeakSecret) || strings.Contains(err.Error(), fresh) {
+	if err := a.Load(cfg); !errors.Is(err, secret.ErrWeakSecret) || strings.Contains(err.Error(), fresh) {
 		t.Errorf("a weak token: %v", err)
 	}
 	if a.tokenOf(old).Role != config.AdminOperate {
 		t.Error("a file that cannot be used took the tokens away")
 	}
 	write(fresh)
-	if err := a.load(cfg); err != nil || a.tokenOf(old).Role != config.AdminOpen || a.tokenOf(fresh).Role != config.AdminOperate {
+	if err := a.Load(cfg); err != nil || a.tokenOf(old).Role != config.AdminOpen || a.tokenOf(fresh).Role != config.AdminOperate {
 		t.Errorf("the old token lives: %v", err)
 	}
 }
@@ -222,7 +223,7 @@ func TestAdminAccess_TokensAreReplaced(t *testing.T) {
 func TestAdminAccess_RefusalsAreLogged(t *testing.T) {
 	t.Parallel()
 	var log bytes.Buffer
-	a, err := newAdminAccess(AdminConfig{LocalRole: "none"}, slog.New(slog.NewJSONHandler(&log, nil)))
+	a, err := NewAccess(config.AdminConfig{LocalRole: "none"}, slog.New(slog.NewJSONHandler(&log, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -290,7 +291,7 @@ func TestListenSocket(t *testing.T) {
 func TestAdminRoutes_AreWhatTokensMayName(t *testing.T) {
 	t.Parallel()
 	var patterns []string
-	for _, route := range (&adminServer{}).routes() {
+	for _, route := range (&Server{}).routes() {
 		patterns = append(patterns, route.pattern)
 	}
 	if got := config.AdminCalls(); !slices.Equal(got, patterns) {

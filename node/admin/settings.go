@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"net/http"
@@ -19,7 +19,7 @@ const (
 
 // SettingsVersions is the answer of GET /v1/settings/versions: what is kept, the newest first.
 type SettingsVersions struct {
-	Data []SettingsVersion `json:"data"`
+	Data []settings.SettingsVersion `json:"data"`
 }
 
 // SettingsCheck is the body of POST /v1/settings/check: a document, or a version that is kept.
@@ -44,21 +44,21 @@ type SettingsRollback struct {
 
 // The calls about settings that change live.
 
-func (a *adminServer) settingsNow(r *http.Request) (any, error) {
+func (a *Server) settingsNow(r *http.Request) (any, error) {
 	a.editor.CatchUp(r.Context())
 	return a.settings.Status(a.settings.Newest()), nil
 }
 
-func (a *adminServer) settingsVersions(r *http.Request) (any, error) {
+func (a *Server) settingsVersions(r *http.Request) (any, error) {
 	a.editor.CatchUp(r.Context())
-	out := SettingsVersions{Data: []SettingsVersion{}}
+	out := SettingsVersions{Data: []settings.SettingsVersion{}}
 	for _, s := range a.fsm.Settings() {
-		out.Data = append([]SettingsVersion{settings.VersionOf(s)}, out.Data...)
+		out.Data = append([]settings.SettingsVersion{settings.VersionOf(s)}, out.Data...)
 	}
 	return out, nil
 }
 
-func (a *adminServer) settingsVersion(r *http.Request) (any, error) {
+func (a *Server) settingsVersion(r *http.Request) (any, error) {
 	version, err := strconv.ParseUint(r.PathValue("version"), 10, 64)
 	if err != nil {
 		return nil, web.NewAdminProblem(http.StatusNotFound, "not_found", "a version is a whole number")
@@ -71,7 +71,7 @@ func (a *adminServer) settingsVersion(r *http.Request) (any, error) {
 	return a.settings.Status(s), nil
 }
 
-func (a *adminServer) checkSettings(r *http.Request, in SettingsCheck) (any, error) {
+func (a *Server) checkSettings(r *http.Request, in SettingsCheck) (any, error) {
 	a.editor.CatchUp(r.Context())
 	switch {
 	case (in.Text == nil) == (in.Version == nil):
@@ -90,7 +90,7 @@ func (a *adminServer) checkSettings(r *http.Request, in SettingsCheck) (any, err
 	return a.settings.Plan(source, unmarked(*in.Text))
 }
 
-func (a *adminServer) putSettings(r *http.Request, in SettingsPut) (any, error) {
+func (a *Server) putSettings(r *http.Request, in SettingsPut) (any, error) {
 	if in.Text == nil || in.ExpectedVersion == nil {
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "text and expected_version are required")
 	}
@@ -101,7 +101,7 @@ func (a *adminServer) putSettings(r *http.Request, in SettingsPut) (any, error) 
 	return a.editor.Propose(r.Context(), operatorOf(r), source, unmarked(*in.Text), *in.ExpectedVersion, nil)
 }
 
-func (a *adminServer) rollBackSettings(r *http.Request, in SettingsRollback) (any, error) {
+func (a *Server) rollBackSettings(r *http.Request, in SettingsRollback) (any, error) {
 	if in.Version == nil || in.ExpectedVersion == nil {
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "version and expected_version are required")
 	}

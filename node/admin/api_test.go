@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"context"
@@ -15,14 +15,15 @@ import (
 	"sluice/authapi/web"
 	"sluice/node/config"
 	"sluice/node/peer"
+	"sluice/node/secret"
 	"sluice/raftfsm/state"
 )
 
 func TestAdminAccess_WhoMayCall(t *testing.T) {
 	t.Parallel()
-	secret := NewSecret()
-	without := accessOf(t, AdminConfig{LocalRole: "operate"})
-	with := accessOf(t, AdminConfig{LocalRole: "operate", Token: Secret(secret)})
+	token := secret.New()
+	without := accessOf(t, config.AdminConfig{LocalRole: "operate"})
+	with := accessOf(t, config.AdminConfig{LocalRole: "operate", Token: secret.Secret(token)})
 	for _, test := range []struct {
 		name, peer, host, header, value string
 		none, set                       int // status without a token configured and with one; 0: may call
@@ -33,11 +34,11 @@ func TestAdminAccess_WhoMayCall(t *testing.T) {
 		{"this machine, mapped", "[::ffff:127.0.0.1]:5", "127.0.0.1", "", "", 0, 0},
 		{"an application of this machine that fetches addresses for others", "127.0.0.1:5", "127.0.0.1:7102", OperatorHeader, "", 403, 403},
 		{"elsewhere", "10.0.0.9:5", "10.0.0.1:7102", "", "", 403, 401},
-		{"elsewhere with the token", "10.0.0.9:5", "10.0.0.1:7102", "Authorization", "Bearer " + secret, 401, 0},
-		{"scheme in lower case", "10.0.0.9:5", "10.0.0.1:7102", "Authorization", "bearer " + secret, 401, 0},
+		{"elsewhere with the token", "10.0.0.9:5", "10.0.0.1:7102", "Authorization", "Bearer " + token, 401, 0},
+		{"scheme in lower case", "10.0.0.9:5", "10.0.0.1:7102", "Authorization", "bearer " + token, 401, 0},
 		{"a wrong token from this machine", "127.0.0.1:5", "127.0.0.1", "Authorization", "Bearer no", 401, 401},
-		{"the token cut short", "10.0.0.9:5", "10.0.0.1", "Authorization", "Bearer " + secret[:20], 401, 401},
-		{"another scheme", "10.0.0.9:5", "10.0.0.1", "Authorization", "Basic " + secret, 401, 401},
+		{"the token cut short", "10.0.0.9:5", "10.0.0.1", "Authorization", "Bearer " + token[:20], 401, 401},
+		{"another scheme", "10.0.0.9:5", "10.0.0.1", "Authorization", "Basic " + token, 401, 401},
 		{"behind a proxy on this machine", "127.0.0.1:5", "127.0.0.1", "X-Forwarded-For", "203.0.113.4", 403, 401},
 		{"behind a proxy of RFC 7239", "127.0.0.1:5", "127.0.0.1", "Forwarded", "for=203.0.113.4", 403, 401},
 		{"a page in a browser", "127.0.0.1:5", "127.0.0.1", "Origin", "https://example.com", 403, 401},
@@ -51,13 +52,13 @@ func TestAdminAccess_WhoMayCall(t *testing.T) {
 			r.Header.Set(test.header, test.value)
 		}
 		for _, c := range []struct {
-			access *adminAccess
+			access *Access
 			want   int
 		}{{without, test.none}, {with, test.set}} {
 			got := 0
 			if p := c.access.check(r, config.AdminOperate); p != nil {
 				got = p.Status
-				if strings.Contains(p.Detail, secret[:10]) {
+				if strings.Contains(p.Detail, token[:10]) {
 					t.Errorf("%s: the token is in the answer", test.name)
 				}
 			}
@@ -73,7 +74,7 @@ func TestAdminChange_Bodies(t *testing.T) {
 	type input struct {
 		Node string `json:"node"`
 	}
-	a := &adminServer{log: slog.New(slog.DiscardHandler), access: accessOf(t, AdminConfig{LocalRole: "operate"})}
+	a := &Server{log: slog.New(slog.DiscardHandler), access: accessOf(t, config.AdminConfig{LocalRole: "operate"})}
 	mux := http.NewServeMux()
 	calls := make(chan input, 1)
 	a.serveRoutes(mux, append(a.routes(), adminRoute{"POST /v1/thing", config.AdminOperate, adminChange(a, func(_ context.Context, in input) (any, error) {
@@ -153,38 +154,38 @@ func TestAdminChange_Bodies(t *testing.T) {
 
 func TestAdminConfig_Token(t *testing.T) {
 	t.Parallel()
-	secret := NewSecret()
+	token := secret.New()
 	file := filepath.Join(t.TempDir(), "admin.token")
-	if err := os.WriteFile(file, []byte(secret+"\n"), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(token+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cfg, err := LoadConfig(write(t, minimal+"admin.token_file = \""+file+"\"\n"), secretVariables())
+	cfg, err := config.Load(write(t, minimal+"admin.token_file = \""+file+"\"\n"), secretVariables())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := cfg.Admin.BearerToken(); got != secret || err != nil {
-		t.Errorf("from the file: %v, %v", got == secret, err)
+	if got, err := cfg.Admin.BearerToken(); got != token || err != nil {
+		t.Errorf("from the file: %v, %v", got == token, err)
 	}
-	if a := accessOf(t, cfg.Admin); a.tokenOf(secret).Role != config.AdminOperate || a.tokenOf(secret+"\n").Role != config.AdminOpen || a.tokenOf("").Role != config.AdminOpen {
+	if a := accessOf(t, cfg.Admin); a.tokenOf(token).Role != config.AdminOperate || a.tokenOf(token+"\n").Role != config.AdminOpen || a.tokenOf("").Role != config.AdminOpen {
 		t.Error("token of the file")
 	}
-	other := NewSecret()
-	cfg, err = LoadConfig(write(t, minimal+"admin.token_file = \""+file+"\"\n"), append(secretVariables(), "SLUICE_ADMIN__TOKEN="+other))
+	other := secret.New()
+	cfg, err = config.Load(write(t, minimal+"admin.token_file = \""+file+"\"\n"), append(secretVariables(), "SLUICE_ADMIN__TOKEN="+other))
 	if err != nil || cfg.Admin.TokenFile != "" {
 		t.Errorf("the variable does not replace the file: %v", err)
 	}
-	if none := accessOf(t, AdminConfig{}); none.tokenOf("").Role != config.AdminOpen || none.tokenOf(secret).Role != config.AdminOpen {
+	if none := accessOf(t, config.AdminConfig{}); none.tokenOf("").Role != config.AdminOpen || none.tokenOf(token).Role != config.AdminOpen {
 		t.Error("no token opens something")
 	}
 	for _, test := range []struct{ text, variable, want string }{
 		{"admin.token = \"short\"\n", "", "admin.token: admin.token: weak secret"},
-		{"admin.token = \"" + secret + "\"\nadmin.token_file = \"" + file + "\"\n", "", "is set together with admin.token"},
+		{"admin.token = \"" + token + "\"\nadmin.token_file = \"" + file + "\"\n", "", "is set together with admin.token"},
 		{"admin.token_file = \"" + file + ".not\"\n", "", "admin.token_file: read admin.token_file"},
-		{"admin.token_file = \"" + file + "\"\n", "SLUICE_SECRETS__CLUSTER=" + secret, "is the same secret as one of [secrets]"},
+		{"admin.token_file = \"" + file + "\"\n", "SLUICE_SECRETS__CLUSTER=" + token, "is the same secret as one of [secrets]"},
 	} {
-		_, err := LoadConfig(write(t, minimal+test.text), append(secretVariables(), test.variable))
-		if err == nil || !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), secret) {
-			t.Errorf("%s: got %v, want %s", strings.ReplaceAll(test.text, secret, "…"), err, test.want)
+		_, err := config.Load(write(t, minimal+test.text), append(secretVariables(), test.variable))
+		if err == nil || !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), token) {
+			t.Errorf("%s: got %v, want %s", strings.ReplaceAll(test.text, token, "…"), err, test.want)
 		}
 	}
 }

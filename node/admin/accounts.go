@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"net/http"
@@ -10,61 +10,61 @@ import (
 // The calls about users, organizations, signing keys and the audit log. What they do and refuse is authapi's; these are
 // their ways in.
 
-func (a *adminServer) findUser(r *http.Request) (any, error) {
+func (a *Server) findUser(r *http.Request) (any, error) {
 	return a.api.FindUser(r.PathValue("user"))
 }
 
-func (a *adminServer) setUserDisabled(disabled bool) func(r *http.Request, in UserStateRequest) (any, error) {
+func (a *Server) setUserDisabled(disabled bool) func(r *http.Request, in UserStateRequest) (any, error) {
 	return func(r *http.Request, in UserStateRequest) (any, error) {
 		return a.api.SetUserDisabled(r.Context(), operatorOf(r), r.PathValue("user"), disabled, in.Note)
 	}
 }
 
-func (a *adminServer) setOneTimePassword(r *http.Request, in PasswordRequest) (any, error) {
+func (a *Server) setOneTimePassword(r *http.Request, in PasswordRequest) (any, error) {
 	return a.api.ResetPassword(r.Context(), operatorOf(r), r.PathValue("user"),
 		authapi.Cleanup{Identities: in.UnlinkIdentities, APIKeys: in.RevokeAPIKeys})
 }
 
-func (a *adminServer) setPlan(r *http.Request, in PlanRequest) (any, error) {
+func (a *Server) setPlan(r *http.Request, in PlanRequest) (any, error) {
 	if in.Plan == nil {
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", `plan is required; "" takes the plan away`)
 	}
 	return a.api.SetPlan(r.Context(), operatorOf(r), r.PathValue("organization"), *in.Plan)
 }
 
-func (a *adminServer) listUsers(r *http.Request) (any, error) {
+func (a *Server) listUsers(r *http.Request) (any, error) {
 	return a.api.ListUsers(r.URL.Query().Get)
 }
 
-func (a *adminServer) listOrganizations(r *http.Request) (any, error) {
+func (a *Server) listOrganizations(r *http.Request) (any, error) {
 	return a.api.ListOrganizations(r.URL.Query().Get)
 }
 
-func (a *adminServer) listSessions(r *http.Request) (any, error) {
+func (a *Server) listSessions(r *http.Request) (any, error) {
 	return a.api.ListSessions(r.PathValue("user"))
 }
 
-func (a *adminServer) endSession(r *http.Request, in NoteRequest) (any, error) {
+func (a *Server) endSession(r *http.Request, in NoteRequest) (any, error) {
 	return struct{}{}, a.api.EndSession(r.Context(), operatorOf(r), r.PathValue("session"), in.Note)
 }
 
-func (a *adminServer) listKeys(r *http.Request) (any, error) {
+func (a *Server) listKeys(r *http.Request) (any, error) {
 	return a.api.ListKeys(r.URL.Query().Get)
 }
 
-func (a *adminServer) findKey(r *http.Request) (any, error) {
+func (a *Server) findKey(r *http.Request) (any, error) {
 	return a.api.FindKey(r.PathValue("key"))
 }
 
-func (a *adminServer) revokeKey(r *http.Request, in NoteRequest) (any, error) {
+func (a *Server) revokeKey(r *http.Request, in NoteRequest) (any, error) {
 	return a.api.RevokeKey(r.Context(), operatorOf(r), r.PathValue("key"), in.Note)
 }
 
-func (a *adminServer) revokeKeys(r *http.Request, in NoteRequest) (any, error) {
+func (a *Server) revokeKeys(r *http.Request, in NoteRequest) (any, error) {
 	return a.api.RevokeKeys(r.Context(), operatorOf(r), r.PathValue("organization"), in.Note)
 }
 
-func (a *adminServer) rotateSigningKey(r *http.Request, _ struct{}) (any, error) {
+func (a *Server) rotateSigningKey(r *http.Request, _ struct{}) (any, error) {
 	return a.api.RotateSigningKey(r.Context(), operatorOf(r))
 }
 
@@ -73,7 +73,7 @@ var pageQuery = []string{"limit", "cursor"}
 
 var auditQuery = []string{"organization_id", "event", "actor", "subject", "result", "request_id", "since", "until", "limit", "cursor"}
 
-func (a *adminServer) auditLog(r *http.Request) (any, error) {
+func (a *Server) auditLog(r *http.Request) (any, error) {
 	query := r.URL.Query()
 	page, err := a.api.AuditLog(query.Get)
 	if id := query.Get("request_id"); err == nil && id != "" && query.Get("cursor") == "" {

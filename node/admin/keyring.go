@@ -1,4 +1,4 @@
-package node
+package admin
 
 import (
 	"context"
@@ -70,7 +70,7 @@ type KeyringChanged struct {
 }
 
 // keyringRoutes are the calls about the keys of gossip.
-func (a *adminServer) keyringRoutes() []adminRoute {
+func (a *Server) keyringRoutes() []adminRoute {
 	return []adminRoute{
 		{"GET /v1/cluster/keyring", config.AdminRead, a.read(func(r *http.Request) (any, error) {
 			a.catchUpToKeyring(r.Context())
@@ -99,13 +99,13 @@ func (a *adminServer) keyringRoutes() []adminRoute {
 }
 
 // catchUpToKeyring lets what is read next show what was acknowledged on any node before, where there is a leader.
-func (a *adminServer) catchUpToKeyring(ctx context.Context) {
+func (a *Server) catchUpToKeyring(ctx context.Context) {
 	a.editor.CatchUp(ctx)
 	a.keyring.TakeUp()
 }
 
 // keyringStatus says what the log has and which nodes go by it.
-func (a *adminServer) keyringStatus(nodes []memberKeyring) KeyringStatus {
+func (a *Server) keyringStatus(nodes []memberKeyring) KeyringStatus {
 	stored := a.fsm.GossipKeyring()
 	if stored.Version == 0 {
 		id := a.keyring.DerivedID()
@@ -153,7 +153,7 @@ func (a *adminServer) keyringStatus(nodes []memberKeyring) KeyringStatus {
 
 // changeKeyring lets decide change the present keyring, makes the result the cluster's, and returns once every node that runs goes by
 // it, or after keyringPatience. decide hears what every member goes by now; changed is false where there is nothing to do.
-func (a *adminServer) changeKeyring(r *http.Request, event state.AuditEvent, id string, decide func(*state.GossipKeyring, []memberKeyring) (changed bool, err error)) (KeyringChanged, error) {
+func (a *Server) changeKeyring(r *http.Request, event state.AuditEvent, id string, decide func(*state.GossipKeyring, []memberKeyring) (changed bool, err error)) (KeyringChanged, error) {
 	ctx := r.Context()
 	out := KeyringChanged{Key: id}
 	if id == "" {
@@ -216,7 +216,7 @@ func keyringConflict(format string, args ...any) *web.AdminProblem {
 }
 
 // installGossipKey adds a key that packets are opened with from then on.
-func (a *adminServer) installGossipKey(ring *state.GossipKeyring, nodes []memberKeyring, key gossip.Key) (bool, error) {
+func (a *Server) installGossipKey(ring *state.GossipKeyring, nodes []memberKeyring, key gossip.Key) (bool, error) {
 	for _, m := range nodes {
 		if errors.Is(m.err, peer.ErrNoSuchCall) {
 			return false, keyringConflict("%s is of a version that does not know keyrings, and would stop at one: upgrade it first", m.id)
@@ -307,7 +307,7 @@ func (m *memberKeyring) down() bool {
 }
 
 // askKeyrings asks all members at once, in their order; this node speaks for itself.
-func (a *adminServer) askKeyrings(ctx context.Context) []memberKeyring {
+func (a *Server) askKeyrings(ctx context.Context) []memberKeyring {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
 	members := a.membership.Members()
