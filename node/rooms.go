@@ -14,6 +14,7 @@ import (
 	"sluice/node/departure"
 	"sluice/node/gossip"
 	"sluice/node/membership"
+	"sluice/node/metrics"
 	"sluice/node/peer"
 	"sluice/node/rotation"
 	"sluice/node/secret"
@@ -94,7 +95,7 @@ func (n *Node) openAdmin() error {
 		Self: n.data.NodeID, Config: n.cfg, Log: n.log, Clock: n.opts.clock, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
 		Keyring: n.keyring, Replica: n.replica, Membership: n.membership, Departure: n.departure, Rotation: n.rotation,
 		Settings: n.settings, Editor: editor, Archive: n.archive, Access: access, API: n.api, ClusterID: n.clusterID,
-		Health: n.Health, Draining: n.draining.Load, WriteMetrics: sources.write,
+		Health: n.Health, Draining: n.draining.Load, WriteMetrics: sources.Write,
 	})
 	sources.Admin = n.admin
 	n.wg.Go(func() { n.admin.Serve(n.opts.admin, secure) })
@@ -158,10 +159,10 @@ func (n *Node) otherCluster(caller, id string) {
 }
 
 // metricSources returns what the metrics are read from, except for the admin server.
-func (n *Node) metricSources() *metricSources {
-	return &metricSources{
+func (n *Node) metricSources() *metrics.Sources {
+	return &metrics.Sources{
 		Self: n.data.NodeID, Version: n.opts.version, Config: n.cfg, Log: n.log, Clock: n.opts.clock, Clocks: n.clocks,
-		Sealer: n.sealer, FSM: n.fsm, Storage: n.storage, Network: n.network, Gossip: n.gossip, Keyring: n.keyring,
+		Sealer: n.sealer, FSM: n.fsm, Disks: n.storage, Network: n.network, Gossip: n.gossip, Keyring: n.keyring,
 		Replica: n.replica, Membership: n.membership, Rotation: n.rotation, Limits: n.limits, Settings: n.settings,
 		Archive: n.archive, API: n.api, Health: n.Health, Draining: n.draining.Load, GRPC: n.grpc, Tracing: n.tracing,
 		Certificates: n.certificates, GRPCCertificates: n.grpcCertificates, AdminCertificates: n.adminCertificates,

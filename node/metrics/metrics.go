@@ -1,4 +1,8 @@
-package node
+// Package metrics writes a node's figures in the text format of Prometheus.
+//
+// Start with [Sources.Write] and table.go. The other packages keep their own counters and know nothing about this one. Two nodes in
+// one process share only the figures of the process.
+package metrics
 
 import (
 	"bytes"
@@ -15,6 +19,7 @@ import (
 	"sluice/node/admin"
 	"sluice/node/archive"
 	"sluice/node/clustertime"
+	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/gossip"
 	"sluice/node/membership"
@@ -33,17 +38,17 @@ import (
 // All are read when they are asked for, each source once, so that the numbers of one answer belong together. (Prometheus' own client
 // keeps the numbers itself, or has each declared and copied for each scrape; it is used for the process's own, see metricsprocess.go.)
 
-// metricSources are the parts of a node that metrics are read from. They must not change after the first scrape.
-type metricSources struct {
+// Sources are the parts of a node that metrics are read from. They must not change after the first scrape.
+type Sources struct {
 	Self              string // this node's id
 	Version           string // of the program
-	Config            Config
+	Config            config.Config
 	Log               *slog.Logger
 	Clock             func() time.Time // the cluster's time
 	Clocks            *clustertime.Peers
-	Sealer            *Sealer
+	Sealer            *secret.Sealer
 	FSM               *raftfsm.FSM
-	Storage           *consensus.Disks
+	Disks             *consensus.Disks
 	Network           *peer.Network
 	Gossip            *gossip.Gossip
 	Keyring           *gossip.Keyring
@@ -69,7 +74,7 @@ type metricSources struct {
 
 // scrape is what one answer is made from.
 type scrape struct {
-	*metricSources
+	*Sources
 	now    time.Time
 	checks []authapi.HealthCheck
 	raft   *consensus.Raft // nil before the cluster is formed
@@ -90,12 +95,12 @@ type scrape struct {
 	traces    tracing.Stats // zero if nothing is traced
 }
 
-func (src *metricSources) scrape() *scrape {
+func (src *Sources) scrape() *scrape {
 	s := &scrape{
-		metricSources: src, now: src.Clock(), checks: src.Health(), raft: src.Replica.Running(), shares: src.FSM.Limiter(), limit: src.Limits.Limiter(),
+		Sources: src, now: src.Clock(), checks: src.Health(), raft: src.Replica.Running(), shares: src.FSM.Limiter(), limit: src.Limits.Limiter(),
 		cache: src.API.CredentialCache(), passwords: src.API.Passwords(), storage: src.FSM.Storage(),
 		network: src.Network.Stats(), gossip: src.Gossip.Stats(), proposals: src.Replica.Stats(), durations: src.Replica.Durations(),
-		disks: src.Storage.Stats(), backups: src.Archive.Stats(),
+		disks: src.Disks.Stats(), backups: src.Archive.Stats(),
 	}
 	if src.Tracing != nil {
 		s.traces = src.Tracing.Stats()
@@ -145,8 +150,8 @@ func (o *samples) outcomes(policy string, admitted, refused, undecided uint64) {
 	o.add("", fmt.Sprintf("policy=%q,outcome=\"undecided\"", policy), float64(undecided))
 }
 
-// write writes all of them.
-func (src *metricSources) write(w io.Writer) {
+// Write writes all of them.
+func (src *Sources) Write(w io.Writer) {
 	s := src.scrape()
 	var out samples
 	for _, m := range slices.Concat(metrics, membershipMetrics, storageMetrics, requestMetrics, traceMetrics, backupMetrics, transportMetrics, adminMetrics, reloadMetrics, secretsMetrics, diskMetrics, queueMetrics) {
