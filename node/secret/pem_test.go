@@ -1,4 +1,4 @@
-package peer
+package secret_test
 
 import (
 	"strconv"
@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/node/peer"
 	"sluice/node/secret"
 )
 
@@ -14,7 +15,7 @@ func TestParseCertificates(t *testing.T) {
 	t.Parallel()
 	pair := func() (certificate, key string) {
 		t.Helper()
-		p, err := NewAuthority("test", time.Hour, time.Now())
+		p, err := peer.NewAuthority("test", time.Hour, time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -74,11 +75,11 @@ func TestParseCertificates(t *testing.T) {
 func TestParseKeyPair_Causes(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	authority, err := NewAuthority("test", time.Hour, now)
+	authority, err := peer.NewAuthority("test", time.Hour, now)
 	if err != nil {
 		t.Fatal(err)
 	}
-	node, err := NewCertificate(authority, secret.PeerIdentity{Cluster: "test", NodeID: "nod_01m8ag5eyf8461aa7me63pwnrg"}, time.Hour, now)
+	node, err := peer.NewCertificate(authority, secret.PeerIdentity{Cluster: "test", NodeID: "nod_01m8ag5eyf8461aa7me63pwnrg"}, time.Hour, now)
 	if err != nil {
 		t.Fatal(err)
 	}
