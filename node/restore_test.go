@@ -95,7 +95,9 @@ func TestRestore_IntoAnotherCluster_Long(t *testing.T) {
 		if got := contentHash(t, m); got != want {
 			t.Errorf("node %d has the content hash %s, want %s", i, got, want)
 		}
-		// Her session and her key are good there, on every node.
+	}
+	// Her session and her key are good there, on every node. This comes after all hashes: the use of a key changes the contents.
+	for _, m := range target.Members {
 		exchange(t, "GET", publicURL(m)+"/api/v1/auth/me", anna.Token, nil, nil, 200)
 		exchange(t, "GET", publicURL(m)+"/api/v1/auth/me", apiKey.Key, nil, nil, 200)
 	}
