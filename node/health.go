@@ -26,7 +26,7 @@ const (
 // What is Degraded works, but not as it should.
 func (n *Node) Health() []authapi.HealthCheck {
 	list := []authapi.HealthCheck{
-		n.checkCluster(), n.storage.Health(), n.checkLeader(), n.checkFresh(), n.checkHorizon(), n.checkRoster(), n.checkLimiter(), n.checkClock(), n.checkGossip(), n.settings.Health(), n.checkConfiguration(),
+		n.checkCluster(), n.disks.Health(), n.checkLeader(), n.checkFresh(), n.checkHorizon(), n.checkRoster(), n.checkLimiter(), n.checkClock(), n.checkGossip(), n.settings.Health(), n.checkConfiguration(),
 	}
 	return list
 }

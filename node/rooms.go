@@ -128,7 +128,7 @@ func (n *Node) hello(caller string) peer.Hello {
 		Peer: n.network.Self().Peer, Gossip: n.gossip.Address(), Members: membership.MembersHash(n.cfg.InitialMembers, n.cfg.InitialCount),
 		Agreed: n.membership.AgreedID(), Formed: n.clusterID(), LeaderID: n.replica.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.Own().UnixNano(),
 		Problems: n.problems(), Settings: n.settings.Version(), Level: state.Level, Sealing: n.rotation.Sealing(),
-		Storage: n.storage.Fitness(), Process: n.process, Caller: known, Room: n.storage.LargestSnapshot(),
+		Storage: n.disks.Fitness(), Process: n.process, Caller: known, Room: n.disks.LargestSnapshot(),
 	}
 	if k := n.replica.Running(); k != nil {
 		if servers, err := k.Servers(); err == nil {
@@ -162,7 +162,7 @@ func (n *Node) otherCluster(caller, id string) {
 func (n *Node) metricSources() *metrics.Sources {
 	return &metrics.Sources{
 		Self: n.data.NodeID, Version: n.opts.version, Config: n.cfg, Log: n.log, Clock: n.opts.clock, Clocks: n.clocks,
-		Sealer: n.sealer, FSM: n.fsm, Disks: n.storage, Network: n.network, Gossip: n.gossip, Keyring: n.keyring,
+		Sealer: n.sealer, FSM: n.fsm, Disks: n.disks, Network: n.network, Gossip: n.gossip, Keyring: n.keyring,
 		Replica: n.replica, Membership: n.membership, Rotation: n.rotation, Limits: n.limits, Settings: n.settings,
 		Archive: n.archive, API: n.api, Health: n.Health, Draining: n.draining.Load, GRPC: n.grpc, Tracing: n.tracing,
 		Certificates: n.certificates, GRPCCertificates: n.grpcCertificates, AdminCertificates: n.adminCertificates,

@@ -71,7 +71,7 @@ type Node struct {
 	data       *datadir.Dir
 	network    *peer.Network
 	heir       *departure.Heir
-	storage    *consensus.Disks
+	disks      *consensus.Disks
 	fsm        *raftfsm.FSM
 	tracing    *tracing.Tracing // nil where nothing is traced
 	settings   *settings.Live
@@ -157,12 +157,12 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 	if err := n.openStores(); err != nil {
 		return nil, err
 	}
-	n.wg.Go(func() { n.storage.WatchSpace(n.ctx) })
+	n.wg.Go(func() { n.disks.WatchSpace(n.ctx) })
 	n.clocks.SetLog(n.fsm.Time)
 	n.wg.Go(func() { n.time.Run(n.ctx) })
 	n.replica = consensus.New(consensus.Parts{
 		Self: n.data.NodeID, MaxStaleness: time.Duration(n.cfg.Auth.MaxStaleness), Log: n.log, Time: n.time, FSM: n.fsm,
-		Disks: n.storage, Network: n.network, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,
+		Disks: n.disks, Network: n.network, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,
 		Abdicate: func(ctx context.Context) error { return n.membership.HandOver(ctx, "", peer.SpaceEnough) },
 	})
 	n.wg.Go(func() { n.replica.WatchOffice(n.ctx) })
@@ -230,11 +230,11 @@ func (n *Node) openStores() error {
 			return err
 		}
 	}
-	n.storage = consensus.NewDisks(n.cfg.Storage, n.opts.space, paths[0], paths[1], paths[2], n.log.With("component", "storage"))
-	if err := n.storage.Enough(); err != nil {
+	n.disks = consensus.NewDisks(n.cfg.Storage, n.opts.space, paths[0], paths[1], paths[2], n.log.With("component", "storage"))
+	if err := n.disks.Enough(); err != nil {
 		return err
 	}
-	c := raftfsm.Config{Dir: paths[1], Logger: n.log.With("component", "state"), Fatal: n.opts.fatal, Room: n.storage.ApplyRoom}
+	c := raftfsm.Config{Dir: paths[1], Logger: n.log.With("component", "state"), Fatal: n.opts.fatal, Room: n.disks.ApplyRoom}
 	m, err := n.data.Membership()
 	if err != nil {
 		return err

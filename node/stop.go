@@ -117,8 +117,8 @@ func (n *Node) Close() error {
 		if n.network != nil {
 			errs = append(errs, n.network.Close())
 		}
-		if n.storage != nil {
-			n.storage.Close() // Raft's end waits for the state, which may wait for room
+		if n.disks != nil {
+			n.disks.Close() // Raft's end waits for the state, which may wait for room
 		}
 		n.closeConsensus(add)
 		n.wg.Wait() // form may have started Raft or the limiter meanwhile

@@ -36,7 +36,7 @@ type Access struct {
 	nowFunc func() time.Time
 }
 
-// refusal is why a call is not let in. The numbers are indices of adminAccess.refused.
+// refusal is why a call is not let in. The numbers are indices of Access.refused.
 type refusal int
 
 const (

@@ -78,7 +78,7 @@ type Parts struct {
 }
 
 // Server is the operators' listener: liveness, readiness with every check, metrics, and the admin API under /v1/.
-// The former have no authentication and tell no secret; for the rest see Access and the table in adminroutes.go. It
+// The former have no authentication and tell no secret; for the rest see Access and the table in routes.go. It
 // listens on loopback unless configured otherwise.
 type Server struct {
 	self         string

@@ -44,7 +44,7 @@ type Replica struct {
 	log      *slog.Logger
 	time     *clustertime.Clock
 	fsm      *raftfsm.FSM
-	storage  *Disks
+	disks    *Disks
 	network  *peer.Network
 	ctx      context.Context
 	spawn    func(func())
@@ -61,7 +61,7 @@ type Replica struct {
 // New returns a replica whose Raft does not run yet.
 func New(p Parts) *Replica {
 	rp := &Replica{
-		self: p.Self, log: p.Log, time: p.Time, fsm: p.FSM, storage: p.Disks, network: p.Network, ctx: p.Context, spawn: p.Spawn,
+		self: p.Self, log: p.Log, time: p.Time, fsm: p.FSM, disks: p.Disks, network: p.Network, ctx: p.Context, spawn: p.Spawn,
 		fail: p.Fail, abdicate: p.Abdicate,
 	}
 	rp.proposer = newProposer(p.Self, rp.Running, peer.NewForwarder(p.Context, p.Network.Client()), p.Time.Now)
@@ -101,7 +101,7 @@ func (rp *Replica) Barriers() *Barriers { return rp.barriers }
 func (rp *Replica) Start(c StartConfig) (*Raft, error) {
 	k, err := openConsensus(consensusConfig{
 		self: rp.self, dir: c.Dir, raft: c.Raft, bootstrap: c.Bootstrap, member: c.Member, may: c.May, fatal: c.Fatal, wrap: c.Wrap,
-		fsm: rp.fsm, log: rp.log, time: rp.time, storage: rp.storage, end: rp.fail, standBack: &rp.standBack, room: rp.roomAt,
+		fsm: rp.fsm, log: rp.log, time: rp.time, disks: rp.disks, end: rp.fail, standBack: &rp.standBack, room: rp.roomAt,
 		stream: rp.network.RaftStream(c.ClusterID, &rp.standBack),
 		cut:    func(id string) { rp.network.CutRaft(c.ClusterID, id) },
 		hangUp: rp.network.HangUpRaft,

@@ -307,7 +307,7 @@ func (s *Disks) WatchSpace(ctx context.Context) {
 
 // WatchOffice keeps a leader whose disk does not answer, or has no room, from staying one, until ctx ends.
 func (rp *Replica) WatchOffice(ctx context.Context) {
-	s := rp.storage
+	s := rp.disks
 	bound := time.Duration(s.config.AppendTimeout)
 	tick := time.NewTicker(min(max(bound/8, 5*time.Millisecond), spaceLook))
 	defer tick.Stop()
@@ -353,17 +353,17 @@ func (rp *Replica) handOverForSpace(ctx context.Context, k *Raft) {
 	err := rp.abdicate(ctx)
 	switch {
 	case errors.Is(err, ErrNoSuccessor):
-		if !rp.storage.alone.Swap(true) || k.once.Allow("nobody to hand over to", time.Minute) {
+		if !rp.disks.alone.Swap(true) || k.once.Allow("nobody to hand over to", time.Minute) {
 			rp.log.Warn("little space on the disk, and no other node that could lead has more: new accounts, keys and sessions are refused", "reason", err.Error())
 		}
 	case err != nil:
-		rp.storage.alone.Store(false)
+		rp.disks.alone.Store(false)
 		if k.once.Allow("hand over for space", 10*time.Second) {
 			rp.log.Warn("leadership not handed over", "error", err)
 		}
 	default:
-		rp.storage.alone.Store(false)
-		rp.storage.handovers.Add(1)
+		rp.disks.alone.Store(false)
+		rp.disks.handovers.Add(1)
 		rp.log.Warn("leadership handed over, for lack of disk space", "to", k.Leader())
 	}
 }
@@ -383,13 +383,13 @@ func (rp *Replica) CollectValueLog(ctx context.Context) {
 }
 
 func (rp *Replica) collectOnce() {
-	if _, level := rp.storage.worst(); level == peer.SpaceCritical {
+	if _, level := rp.disks.worst(); level == peer.SpaceCritical {
 		return // it writes before it removes
 	}
 	rewritten, err := rp.fsm.CollectValueLog()
-	rp.storage.collections.Add(1)
+	rp.disks.collections.Add(1)
 	if rewritten {
-		rp.storage.rewritten.Add(1)
+		rp.disks.rewritten.Add(1)
 	}
 	if err != nil {
 		rp.log.Warn("value log not collected", "error", err)

@@ -51,7 +51,7 @@ type consensusConfig struct {
 	bootstrap *datadir.Formation                                        // agreed configuration, used where the log is empty
 	member    bool                                                      // this node has been a member before: an empty log is a lost one
 	may       func(ctx context.Context, k *Raft, envelope []byte) error // asked before a command comes into the log; nil: all may
-	storage   *Disks
+	disks     *Disks
 	wrap      func(LogStore) LogStore // nil but in tests
 	cut       func(peer string)       // ends the connections that Raft has dialled to a node, "" for all
 	end       func(error)             // ends the node
@@ -119,7 +119,7 @@ func StoredState(logs raft.LogStore, snaps raft.SnapshotStore) (last, snapshot u
 
 // openConsensus opens the log and starts Raft on it. On an error everything it opened is closed again.
 func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
-	store, err := OpenLogStore(cfg.dir, cfg.log, cfg.fatal, cfg.storage.appendRoom)
+	store, err := OpenLogStore(cfg.dir, cfg.log, cfg.fatal, cfg.disks.appendRoom)
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +133,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	if err != nil {
 		return nil, err
 	}
-	snaps := watchedSnapshots{files, cfg.storage, cfg.hangUp}
+	snaps := watchedSnapshots{files, cfg.disks, cfg.hangUp}
 	last, snapshot, err := StoredState(store, snaps)
 	if err != nil {
 		return nil, err
@@ -181,7 +181,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	if cfg.wrap != nil {
 		logs = cfg.wrap(logs)
 	}
-	watched := watchedLog{LogStore: logs, storage: cfg.storage, end: cfg.end}
+	watched := watchedLog{LogStore: logs, disks: cfg.disks, end: cfg.end}
 	c.NotifyCh = k.notify
 	trans := raftTransport{patience: c.HeartbeatTimeout, room: cfg.room, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider: idAddresses{},
@@ -206,10 +206,10 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 			return nil, fmt.Errorf("bootstrap raft: %w", err)
 		}
 	}
-	if k.raft, err = raft.NewRaft(c, measuredFSM{watchedState{FSM: cfg.fsm, storage: cfg.storage}, k.times}, measuredLog{watched, k.times}, watched, snaps, trans); err != nil {
+	if k.raft, err = raft.NewRaft(c, measuredFSM{watchedState{FSM: cfg.fsm, disks: cfg.disks}, k.times}, measuredLog{watched, k.times}, watched, snaps, trans); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
-	cfg.storage.installed.Store(nil) // what Raft restores at its start leaves nothing behind
+	cfg.disks.installed.Store(nil) // what Raft restores at its start leaves nothing behind
 	k.observer = raft.NewObserver(k.observed, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
 		case raft.LeaderObservation, raft.FailedHeartbeatObservation, raft.ResumedHeartbeatObservation, raft.RaftState:

@@ -127,8 +127,8 @@ type LogStore interface {
 // watchedLog tells how long its writes take, and of those that fail.
 type watchedLog struct {
 	LogStore
-	storage *Disks
-	end     func(error) // ends the node
+	disks *Disks
+	end   func(error) // ends the node
 }
 
 var _ raft.MonotonicLogStore = watchedLog{}
@@ -145,21 +145,21 @@ func (l watchedLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.L
 // write runs one, by the clock. An append that was refused for lack of space has touched nothing; after any other error what is on the disk is not known,
 // and this node neither leads nor counts as ready before it has read it again, at its next start.
 func (l watchedLog) write(fn func() error) error {
-	defer l.storage.appends.begin()()
+	defer l.disks.appends.begin()()
 	return l.noted(fn())
 }
 
 // noted takes note of a write's error.
 func (l watchedLog) noted(err error) error {
 	if err != nil && !errors.Is(err, logstore.ErrNoSpace) {
-		l.storage.fail(fmt.Errorf("the raft log cannot be written: %w", err))
+		l.disks.fail(fmt.Errorf("the raft log cannot be written: %w", err))
 	}
 	return err
 }
 
 // StoreLogs implements raft.LogStore.
 func (l watchedLog) StoreLogs(logs []*raft.Log) error {
-	l.storage.installed.Store(nil)
+	l.disks.installed.Store(nil)
 	return l.write(func() error { return l.LogStore.StoreLogs(logs) })
 }
 
@@ -167,7 +167,7 @@ func (l watchedLog) StoreLogs(logs []*raft.Log) error {
 func (l watchedLog) DeleteRange(min, max uint64) error {
 	// After a leader's snapshot Raft drops the whole log, and goes on taking its old end for the newest entry. If that lies behind the
 	// snapshot, or is another entry than the snapshot's last, each append that follows is refused until Raft reads its log again.
-	if s := l.storage.installed.Load(); s != nil && max >= s.index {
+	if s := l.disks.installed.Load(); s != nil && max >= s.index {
 		var last raft.Log
 		if err := l.GetLog(max, &last); err == nil && (max > s.index || last.Term != s.term) {
 			defer l.end(errLogSuperseded)
@@ -190,7 +190,7 @@ func (l watchedLog) SetUint64(key []byte, value uint64) error {
 // watchedState is the state machine as Raft calls it: it tells how long its writes take, and refuses a snapshot that there is no room for.
 type watchedState struct {
 	*raftfsm.FSM
-	storage *Disks
+	disks *Disks
 }
 
 var (
@@ -203,11 +203,11 @@ func (f watchedState) Apply(entry *raft.Log) any { return f.ApplyBatch([]*raft.L
 
 // ApplyBatch implements raft.BatchingFSM.
 func (f watchedState) ApplyBatch(entries []*raft.Log) []any {
-	defer f.storage.applies.begin()()
+	defer f.disks.applies.begin()()
 	answers := f.FSM.ApplyBatch(entries)
 	for _, answer := range answers {
 		if err, ok := answer.(error); ok && errors.Is(err, raftfsm.ErrFailed) {
-			f.storage.fail(fmt.Errorf("the state cannot be written: %w", err))
+			f.disks.fail(fmt.Errorf("the state cannot be written: %w", err))
 			break
 		}
 	}
@@ -218,7 +218,7 @@ func (f watchedState) ApplyBatch(entries []*raft.Log) []any {
 func (f watchedState) Restore(source io.ReadCloser) error {
 	err := f.FSM.Restore(source)
 	if err == nil {
-		f.storage.installed.Store(f.storage.opened.Load())
+		f.disks.installed.Store(f.disks.opened.Load())
 	}
 	return err
 }
@@ -226,7 +226,7 @@ func (f watchedState) Restore(source io.ReadCloser) error {
 // Snapshot implements raft.FSM.
 func (f watchedState) Snapshot() (raft.FSMSnapshot, error) {
 	tables, values := f.Size()
-	if err := f.storage.snapshotRoom(tables + values); err != nil {
+	if err := f.disks.snapshotRoom(tables + values); err != nil {
 		return nil, err
 	}
 	return f.FSM.Snapshot()
@@ -235,7 +235,7 @@ func (f watchedState) Snapshot() (raft.FSMSnapshot, error) {
 // watchedSnapshots writes nothing where there is no room: neither the node's own nor a leader's.
 type watchedSnapshots struct {
 	raft.SnapshotStore
-	storage *Disks
+	disks *Disks
 	// hangUp ends the connection by which a leader's snapshot comes: Raft would read and drop all that is left of one that was refused.
 	hangUp func()
 }
@@ -247,14 +247,14 @@ type lastEntry struct{ index, term uint64 }
 func (s watchedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, source, err := s.SnapshotStore.Open(id)
 	if err == nil {
-		s.storage.opened.Store(&lastEntry{meta.Index, meta.Term})
+		s.disks.opened.Store(&lastEntry{meta.Index, meta.Term})
 	}
 	return meta, source, err
 }
 
 // Create implements raft.SnapshotStore.
 func (s watchedSnapshots) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration, configurationIndex uint64, trans raft.Transport) (raft.SnapshotSink, error) {
-	if err := s.storage.snapshotRoom(0); err != nil {
+	if err := s.disks.snapshotRoom(0); err != nil {
 		s.hangUp()
 		return nil, err
 	}
@@ -262,18 +262,18 @@ func (s watchedSnapshots) Create(version raft.SnapshotVersion, index, term uint6
 	if err != nil {
 		return nil, err
 	}
-	return watchedSink{sink, s.storage, s.hangUp}, nil
+	return watchedSink{sink, s.disks, s.hangUp}, nil
 }
 
 type watchedSink struct {
 	raft.SnapshotSink
-	storage *Disks
-	hangUp  func()
+	disks  *Disks
+	hangUp func()
 }
 
 // Write implements io.Writer.
 func (s watchedSink) Write(p []byte) (int, error) {
-	if err := s.storage.snapshotRoom(int64(len(p))); err != nil {
+	if err := s.disks.snapshotRoom(int64(len(p))); err != nil {
 		s.hangUp()
 		return 0, err
 	}

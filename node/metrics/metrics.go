@@ -36,7 +36,7 @@ import (
 // together. Names carry their unit and stay; labels have few values: policies, outcomes, checks and nodes, never a client.
 //
 // All are read when they are asked for, each source once, so that the numbers of one answer belong together. (Prometheus' own client
-// keeps the numbers itself, or has each declared and copied for each scrape; it is used for the process's own, see metricsprocess.go.)
+// keeps the numbers itself, or has each declared and copied for each scrape; it is used for the process's own, see process.go.)
 
 // Sources are the parts of a node that metrics are read from. They must not change after the first scrape.
 type Sources struct {

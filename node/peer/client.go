@@ -40,7 +40,7 @@ func (c *Client) Do(ctx context.Context, target, method, path string, body []byt
 	return text, err
 }
 
-// callFrom is call that also says which node's certificate the answer came by, "" where that was not looked at.
+// callFrom is Do that also says which node's certificate the answer came by, "" where that was not looked at.
 func (c *Client) callFrom(ctx context.Context, target, method, path string, body []byte, limit int64, header ...string) (answer []byte, from string, err error) {
 	req, err := http.NewRequestWithContext(ctx, method, "https://"+target+path, bytes.NewReader(body))
 	if err != nil {

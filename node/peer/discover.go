@@ -77,7 +77,7 @@ func (d Discovery) Expand(ctx context.Context, entry string) ([]Endpoint, error)
 	return out, nil
 }
 
-// ExpandAll is expand of several entries; what cannot be looked up is left out.
+// ExpandAll is Expand of several entries; what cannot be looked up is left out.
 func (d Discovery) ExpandAll(ctx context.Context, entries []string) []Endpoint {
 	var out []Endpoint
 	for _, entry := range entries {

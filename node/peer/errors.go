@@ -56,7 +56,7 @@ func (e *LeaderHint) Error() string { return "not the leader, which may be " + e
 // Is reports whether target is ErrNotLeader.
 func (e *LeaderHint) Is(target error) bool { return target == ErrNotLeader }
 
-// NotYetError is an state.ErrUnavailable with its reason.
+// NotYetError is a state.ErrUnavailable with its reason.
 type NotYetError struct{ Reason string }
 
 // Error returns the reason.

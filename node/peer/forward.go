@@ -193,8 +193,9 @@ func (r forwardReply) result() (state.Result, error) {
 	}
 }
 
-// forwards is the client's side of pathForwards. Errors: as call.
+// forwards is the client's side of pathForwards. Errors: as Do.
 func (c *Client) forwards(ctx context.Context, target string, envelopes [][]byte) ([]forwardReply, error) {
+	// No more than the answers to that many calls of one command.
 	return Call[[]forwardReply](ctx, c, target, pathForwards, envelopes, int64(len(envelopes))*(state.MaxResultSize+64))
 }
 

@@ -29,6 +29,7 @@ type settingsReply struct {
 	Mistakes []string `cbor:"1,keyasint"`
 }
 
+// serveSettings tells a peer whether settings fit this node's configuration.
 func (lv *Live) serveSettings(_ context.Context, _ string, req settingsRequest) (settingsReply, error) {
 	_, err := lv.settingsBase().WithSettings(logging.Clip(req.Source, maxSettingsSource), req.Text)
 	var wrong *config.ConfigError
