@@ -11,6 +11,42 @@
 //
 // The package knows no HTTP payload of the public API: package authapi does, over the small interfaces that this
 // package implements.
+//
+// # What is defined here
+//
+//   - Life: [Open], [Node.Run], [Node.Drain], [Node.Close], [Node.Done], [Node.Err], [NeedsOperator], [ErrOtherKey], [ErrSuperseded].
+//   - Options: [Option] and the functions whose names begin with With; [NewLogger].
+//   - Health: [Node.Ready], [Node.Health].
+//   - Reloading: [Node.Reload], [Node.ReloadCertificate], [Node.ReloadOAuth], [Node.ReloadSecretsKeys], [Node.ReloadTokens].
+//   - Addresses: [Node.HTTPAddr], [Node.AdminAddr], [Node.GRPCAddr], [Node.GubernatorAddr], [Node.PeerAddress], [Node.GossipAddress].
+//   - The cluster: [Node.ID], [Node.LeaderID], [Node.Cluster], [Node.State], [Node.AppliedIndex], [Node.Rosters], [Node.Resets],
+//     [Node.SettingsVersion].
+//
+// # The rooms
+//
+// Everything else lies in the packages below this one. Each imports only those that follow it in this list. The rest of this file
+// gives programs the names that they need from there.
+//
+//   - [sluice/node/metrics]: the figures for Prometheus.
+//   - [admin]: the operators' listener and its API.
+//   - [archive]: taking, scheduling and restoring backups.
+//   - [settings]: putting the settings of the replicated log into force.
+//   - [rotation]: replacing the key that encrypts stored secrets.
+//   - [recovery]: a new cluster from one node, after the majority was lost.
+//   - [departure]: leaving for good, and handing the shares to an heir.
+//   - [membership]: forming, joining, voting, removal, and the leader's work.
+//   - [consensus]: Raft, writes, freshness, and disks that fill up or stall.
+//   - [sluice/node/gossip]: memberlist with its keys, and the limiter's packets.
+//   - [peer]: how nodes find, trust and call each other.
+//   - [sluice/node/clustertime]: the cluster's time, even if this node's clock is wrong.
+//   - [config]: the configuration and its checks.
+//   - [tomlfile]: reading TOML and the environment, with the place of each mistake.
+//   - [datadir]: what a node's directory remembers about it.
+//   - [secret]: secrets, the encryption of stored secrets, and certificates from files.
+//   - [sluice/node/logging]: the log lines of libraries, without floods.
+//   - [sluice/node/gate]: waiting for a free place or for a signal.
+//   - [sluice/node/backup]: the format of a backup file.
+//   - [sluice/node/tracing]: sending traces.
 package node
 
 import (
