@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -52,6 +53,14 @@ func sendBackup(t *testing.T, m *nodetest.Member, query string, data []byte, wan
 
 func contentHash(t *testing.T, m *nodetest.Member) string {
 	t.Helper()
+	// The leader of a new cluster writes this record by itself, up to a second after the start. The hash covers it.
+	nodetest.WaitFor(t, "the issuers of providers", func() error {
+		issuers, err := m.Node.State().ProviderIssuers()
+		if err == nil && issuers == nil {
+			return errors.New("not written yet")
+		}
+		return err
+	})
 	var s backup.Summary
 	exchange(t, "GET", adminURL(m)+"/contents", "", nil, &s, 200)
 	return s.ContentHash
@@ -73,8 +82,8 @@ func TestRestore_IntoAnotherCluster_Long(t *testing.T) {
 	var apiKey struct{ Key, ID string }
 	exchange(t, "POST", publicURL(source.Members[0])+"/api/v1/api-keys", anna.Token, map[string]any{
 		"name": "k", "organization_id": anna.Org, "scopes": []string{"organizations:read"}}, &apiKey, 201)
-	data := takeBackup(t, source.Members[0], "")
 	want := contentHash(t, source.Members[0])
+	data := takeBackup(t, source.Members[0], "")
 
 	target := nodetest.Start(t, 3, sameKey(key))
 	// Damage, whatever kind, is found before anything happens.
@@ -95,9 +104,7 @@ func TestRestore_IntoAnotherCluster_Long(t *testing.T) {
 		if got := contentHash(t, m); got != want {
 			t.Errorf("node %d has the content hash %s, want %s", i, got, want)
 		}
-	}
-	// Her session and her key are good there, on every node. This comes after all hashes: the use of a key changes the contents.
-	for _, m := range target.Members {
+		// Her session and her key are good there, on every node.
 		exchange(t, "GET", publicURL(m)+"/api/v1/auth/me", anna.Token, nil, nil, 200)
 		exchange(t, "GET", publicURL(m)+"/api/v1/auth/me", apiKey.Key, nil, nil, 200)
 	}
