@@ -10,7 +10,7 @@ import (
 
 // Errors that end a node. Each is final for this process. [NeedsOperator] tells which ones the next start would give again.
 var (
-	// ErrOtherKey: this node does not hold the key that the cluster's secrets at rest are sealed under.
+	// ErrOtherKey means that this node does not hold the key that the cluster's secrets at rest are sealed under.
 	ErrOtherKey = authapi.ErrSecretsKey
 )
 
@@ -25,7 +25,7 @@ func NeedsOperator(err error) bool {
 	return false
 }
 
-// ErrSuperseded: the cluster was recovered without this node, and this data directory is of before.
+// ErrSuperseded means that the cluster was recovered without this node, and this data directory is of before.
 var ErrSuperseded = errors.New("the cluster was recovered without this node")
 
 // errLeft is the cause of a node's end after it left: no failure.

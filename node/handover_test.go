@@ -44,10 +44,10 @@ func TestHandOver_SilentSuccessor(t *testing.T) {
 	followers := c.Followers()
 	target, asked := followers[0], c.Members[followers[1]]
 	name := c.Members[target].Config.Name
-	handOver := func() (err error, took time.Duration) {
+	handOver := func() (took time.Duration, err error) {
 		began := time.Now()
 		err = adminPost(asked, "/v1/cluster/transfer-leader", node.TransferLeader{Node: name}, new(node.TransferredLeader))
-		return err, time.Since(began)
+		return time.Since(began), err
 	}
 	users := 0
 	writes := func() {
@@ -63,19 +63,19 @@ func TestHandOver_SilentSuccessor(t *testing.T) {
 	unblock := d.block(target)
 	t.Cleanup(unblock)
 	writes()
-	if err, took := handOver(); !refused(err, "conflict", name+" did not take the leadership over") || took > 5*time.Second {
+	if took, err := handOver(); !refused(err, "conflict", name+" did not take the leadership over") || took > 5*time.Second {
 		t.Errorf("to a node whose disk stands still: %v after %s", err, took)
 	}
 	writes()
 	for range 3 {
-		if err, took := handOver(); !refused(err, "conflict", name+" did not take the leadership over a moment ago") || took > time.Second {
+		if took, err := handOver(); !refused(err, "conflict", name+" did not take the leadership over a moment ago") || took > time.Second {
 			t.Errorf("the same again: %v after %s", err, took)
 		}
 	}
 	writes()
 	unblock()
 	nodetest.WaitFor(t, "the leadership to be taken over", func() error {
-		err, _ := handOver()
+		_, err := handOver()
 		return err
 	})
 	if got := c.Leader(); got != target {
@@ -83,9 +83,9 @@ func TestHandOver_SilentSuccessor(t *testing.T) {
 	}
 	writes()
 
-	target, name = first, c.Members[first].Config.Name
+	name = c.Members[first].Config.Name
 	c.Stop(first)
-	if err, took := handOver(); !refused(err, "conflict", name+" does not answer") || took > 3*time.Second {
+	if took, err := handOver(); !refused(err, "conflict", name+" does not answer") || took > 3*time.Second {
 		t.Errorf("to a node that is down: %v after %s", err, took)
 	}
 	writes()

@@ -87,7 +87,7 @@ type (
 	Secret = secret.Secret
 )
 
-// ErrWeakSecret: a secret is too short or too plain to be one. `sluice secret new` prints a good one.
+// ErrWeakSecret means that a secret is too short or too plain to be one. `sluice secret new` prints a good one.
 var ErrWeakSecret = secret.ErrWeakSecret
 
 // NewSecret returns a fresh secret for secrets.cluster or secrets.key: 32 random bytes in unpadded base64url behind a recognisable
@@ -113,13 +113,13 @@ func ParseKeyPair(certificate, key []byte) (tls.Certificate, error) {
 
 // Errors of package [datadir].
 var (
-	// ErrDataDirInUse: another process holds the data directory.
+	// ErrDataDirInUse means that another process holds the data directory.
 	ErrDataDirInUse = datadir.ErrDataDirInUse
-	// ErrNotDataDir: data_dir is a directory with files that no node has put there.
+	// ErrNotDataDir means that data_dir is a directory with files that no node has put there.
 	ErrNotDataDir = datadir.ErrNotDataDir
-	// ErrLeft: this data directory is of a node that left the cluster for good; another node has its shares.
+	// ErrLeft means that this data directory is of a node that left the cluster for good; another node has its shares.
 	ErrLeft = datadir.ErrLeft
-	// ErrRecovering: a recovery of the data directory was cut off.
+	// ErrRecovering means that a recovery of the data directory was cut off.
 	ErrRecovering = datadir.ErrRecovering
 )
 
@@ -280,9 +280,9 @@ type (
 
 // Errors of package [consensus].
 var (
-	// ErrLogLost: the data directory says that this node has joined a cluster, and its log is gone.
+	// ErrLogLost means that the data directory says that this node has joined a cluster, and its log is gone.
 	ErrLogLost = consensus.ErrLogLost
-	// ErrNoSpace: there is less space on the data directory's disk than storage.critical_free_bytes and _percent say.
+	// ErrNoSpace means that there is less space on the data directory's disk than storage.critical_free_bytes and _percent say.
 	ErrNoSpace = consensus.ErrNoSpace
 )
 
@@ -300,14 +300,14 @@ type (
 
 // Errors of package [membership].
 var (
-	// ErrNotMember: the initial members have formed a cluster already and this data directory is no part of it.
+	// ErrNotMember means that the initial members have formed a cluster already and this data directory is no part of it.
 	ErrNotMember = membership.ErrNotMember
-	// ErrFormationChanged: an initial member lost its data directory while the cluster was being formed, and nobody can tell whether it
+	// ErrFormationChanged means that an initial member lost its data directory while the cluster was being formed, and nobody can tell whether it
 	// had been formed.
 	ErrFormationChanged = membership.ErrFormationChanged
-	// ErrRemoved: the cluster removed this node from its configuration.
+	// ErrRemoved means that the cluster removed this node from its configuration.
 	ErrRemoved = membership.ErrRemoved
-	// ErrTwin: another process runs with a copy of this data directory.
+	// ErrTwin means that another process runs with a copy of this data directory.
 	ErrTwin = membership.ErrTwin
 )
 
@@ -432,5 +432,5 @@ type (
 	SettingsRollback = admin.SettingsRollback
 )
 
-// OperatorHeader, with the value 1, marks a call of the admin listener that comes over loopback without a token.
+// OperatorHeader with the value 1 marks a call of the admin listener that comes over loopback without a token.
 const OperatorHeader = admin.OperatorHeader

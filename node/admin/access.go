@@ -18,7 +18,7 @@ import (
 	"sluice/node/config"
 )
 
-// OperatorHeader, with the value 1, marks a call of the admin listener that comes over loopback without a token. The commands send it.
+// OperatorHeader with the value 1 marks a call of the admin listener that comes over loopback without a token. The commands send it.
 // An application on the machine that fetches addresses for its users, such as pictures and web hooks, does not.
 const OperatorHeader = "Sluice-Operator"
 

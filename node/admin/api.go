@@ -77,7 +77,7 @@ func checkQuery(r *http.Request, known []string) *web.AdminProblem {
 		return nil
 	}
 	for name, values := range r.URL.Query() {
-		detail := ""
+		var detail string
 		switch {
 		case !slices.Contains(known, name):
 			detail = name + " is not known"

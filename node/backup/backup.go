@@ -42,13 +42,13 @@ const (
 
 // Errors. None goes away by trying again.
 var (
-	// ErrDamaged: the file is cut, changed, or no backup.
+	// ErrDamaged means that the file is cut, changed, or no backup.
 	ErrDamaged = errors.New("damaged backup")
-	// ErrVersion: it was written by a version with another format.
+	// ErrVersion means that it was written by a version with another format.
 	ErrVersion = errors.New("backup of an unknown format version")
-	// ErrKeyNeeded: it is encrypted and no key was given.
+	// ErrKeyNeeded means that it is encrypted and no key was given.
 	ErrKeyNeeded = errors.New("the backup is encrypted: its key is needed")
-	// ErrKey: it is encrypted for another key.
+	// ErrKey means that it is encrypted for another key.
 	ErrKey = errors.New("the backup is encrypted for another key")
 )
 

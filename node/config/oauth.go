@@ -130,7 +130,7 @@ func (c *Config) providerNotes() (notes []string) {
 		if err != nil {
 			continue
 		}
-		why := ""
+		var why string
 		switch host := strings.ToLower(issuer.Hostname()); {
 		case host == "appleid.apple.com" || host == "account.apple.com":
 			why = "Apple sends its answer as a form (response_mode=form_post) if it is asked for an e-mail address"

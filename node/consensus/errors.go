@@ -2,11 +2,11 @@ package consensus
 
 import "errors"
 
-// ErrLogLost: the data directory says that this node has joined a cluster, and its log is gone. Going on would let it
+// ErrLogLost means that the data directory says that this node has joined a cluster, and its log is gone. Going on would let it
 // vote twice in one term. Remove the node from the cluster, empty the directory and join as a new one.
 var ErrLogLost = errors.New("the log of a node that had joined a cluster is gone")
 
-// ErrNoSpace: there is less space on the data directory's disk than storage.critical_free_bytes and _percent say. The node starts once there is more.
+// ErrNoSpace means that there is less space on the data directory's disk than storage.critical_free_bytes and _percent say. The node starts once there is more.
 var ErrNoSpace = errors.New("no space to start on")
 
 // errHandoverStuck: Raft never ended a hand-over of its leadership. Only a new start does.

@@ -2,15 +2,15 @@ package datadir
 
 import "errors"
 
-// ErrDataDirInUse: another process holds the data directory.
+// ErrDataDirInUse means that another process holds the data directory.
 var ErrDataDirInUse = errors.New("data directory is in use by another process")
 
-// ErrNotDataDir: data_dir is a directory with files that no node has put there. Nothing in it was changed.
+// ErrNotDataDir means that data_dir is a directory with files that no node has put there. Nothing in it was changed.
 var ErrNotDataDir = errors.New("data_dir is no node's directory")
 
-// ErrLeft: this data directory is of a node that left the cluster for good; another node has its shares. Empty it and
+// ErrLeft means that this data directory is of a node that left the cluster for good; another node has its shares. Empty it and
 // join as a new one.
 var ErrLeft = errors.New("this node has left the cluster for good")
 
-// ErrRecovering: a recovery of the data directory was cut off.
+// ErrRecovering means that a recovery of the data directory was cut off.
 var ErrRecovering = errors.New("a recovery of this data directory has begun and not ended: repeat `sluice cluster recover`")

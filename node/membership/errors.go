@@ -2,16 +2,16 @@ package membership
 
 import "errors"
 
-// ErrNotMember: the initial members have formed a cluster already and this data directory is no part of it. A new
+// ErrNotMember means that the initial members have formed a cluster already and this data directory is no part of it. A new
 // node has to join instead.
 var ErrNotMember = errors.New("the cluster exists already and this node is not a member of it")
 
-// ErrFormationChanged: an initial member lost its data directory while the cluster was being formed, and nobody can
+// ErrFormationChanged means that an initial member lost its data directory while the cluster was being formed, and nobody can
 // tell whether it had been formed. All initial members have to start over with empty data directories.
 var ErrFormationChanged = errors.New("an initial member changed its identity while the cluster was being formed")
 
-// ErrRemoved: the cluster removed this node from its configuration.
+// ErrRemoved means that the cluster removed this node from its configuration.
 var ErrRemoved = errors.New("this node was removed from the cluster")
 
-// ErrTwin: another process runs with a copy of this data directory. Empty this one and join as a new node.
+// ErrTwin means that another process runs with a copy of this data directory. Empty this one and join as a new node.
 var ErrTwin = errors.New("the data directory is a copy of a running node's")

@@ -12,7 +12,7 @@ import (
 var (
 	// errOtherSecret: the peer's certificate was not made under this cluster's secret.
 	errOtherSecret = errors.New("the peer does not hold this cluster's secret")
-	// ErrOtherCluster: the peer holds the secret but belongs to a cluster of another name or id.
+	// ErrOtherCluster means that the peer holds the secret but belongs to a cluster of another name or id.
 	ErrOtherCluster = errors.New("the peer belongs to another cluster")
 	// errOtherNode: the address is held by another node than the one that was meant.
 	errOtherNode = errors.New("another node answers at the address")
@@ -26,19 +26,19 @@ var (
 	errCrowded = errors.New("too many connections of one peer")
 	// errNoProtocol: the peer speaks TLS and nothing else that is known.
 	errNoProtocol = errors.New("the peer chose no protocol")
-	// ErrNotLeader: the asked node does not lead. Nothing happened.
+	// ErrNotLeader means that the asked node does not lead. Nothing happened.
 	ErrNotLeader = errors.New("not the leader")
 	// errStandsBack: this node stands back from leading and sends nothing through Raft.
 	errStandsBack = errors.New("this node stands back from leading")
-	// ErrNotSent: the call never left this node.
+	// ErrNotSent means that the call never left this node.
 	ErrNotSent = errors.New("call not sent")
-	// ErrNoSuchCall: the asked node is of a version that does not know the call. Nothing happened.
+	// ErrNoSuchCall means that the asked node is of a version that does not know the call. Nothing happened.
 	ErrNoSuchCall = errors.New("the node's version does not know the call")
-	// ErrNoAddress: no address of the node is known.
+	// ErrNoAddress means that no address of the node is known.
 	ErrNoAddress = errors.New("no address known")
 )
 
-// ErrOlderCluster: the other end is of the cluster as it was before a recovery.
+// ErrOlderCluster means that the other end is of the cluster as it was before a recovery.
 var ErrOlderCluster = errors.New("it belongs to the cluster as it was before its recovery: its data directory has to be emptied, and it joins as a new node")
 
 // RefusedError is a call that the peer understood and refused for good.

@@ -183,7 +183,7 @@ func DeriveClusterKeys(secret []byte) (ClusterKeys, error) {
 // the key that a cluster begins with.
 const LabelGossipKey = "sluice/v1 gossip"
 
-// ErrWeakSecret: a secret is too short or too plain to be one. `sluice secret new` prints a good one.
+// ErrWeakSecret means that a secret is too short or too plain to be one. `sluice secret new` prints a good one.
 var ErrWeakSecret = errors.New("weak secret")
 
 // Quotes are all characters that people and programs put around a text.
