@@ -9,3 +9,13 @@
 //
 // No other part of authapi may import raftfsm/rules or raftfsm/record: handlers know only raftfsm/state.
 package authtest
+
+import "sluice/authapi/cluster"
+
+// HealthCheck is one line of what [Cluster.Health] returns.
+type HealthCheck = cluster.HealthCheck
+
+var (
+	_ cluster.State   = (*Cluster)(nil)
+	_ cluster.Cluster = (*Cluster)(nil)
+)
