@@ -375,10 +375,10 @@ func TestRefreshSession_EveryTokenOfTheGrace(t *testing.T) {
 		}
 	}
 	f.must(state.CreateSession{Session: session("ses_older", "usr_ada", f.now)})
-	end := rotate("ses_older", 0, 3, 100)
+	rotate("ses_older", 0, 3, 100)
 	f.must(state.RaiseLevel{Level: 3})
 	// What an older version did not note is known from the first rotation on.
-	end = rotate("ses_older", 3, 5, 100)
+	end := rotate("ses_older", 3, 5, 100)
 	want("ses_older", 4, end, state.OutcomeReplayed, 0)
 	want("ses_older", 2, end, state.OutcomeReplayed, 2)
 	want("ses_older", 1, end, state.OutcomeReused, 0)
