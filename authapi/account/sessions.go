@@ -286,22 +286,11 @@ func (s *Service) handlePassword(c *edge.Call) error {
 	if err := web.InvalidFields(wrong); err != nil {
 		return err
 	}
-	attempt, err := c.Settings.GuardSignIn(s.limits, c.Client.Addr, user.ID)
-	if err != nil {
-		return err
-	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	found, err := s.passwords.Check(ctx, current, req.CurrentPassword)
-	if err != nil {
-		attempt.Refund()
+	if _, err := s.confirm(ctx, c, user.ID, user, current, req.CurrentPassword); err != nil {
 		return err
 	}
-	if found == password.NoMatch {
-		signInFailed(c, user)
-		return errInvalidCredentials()
-	}
-	attempt.Refund()
 	return s.setPassword(ctx, c, user, req)
 }
 

@@ -65,23 +65,13 @@ func (s *Service) handleLogin(c *edge.Call) error {
 	if user != nil {
 		hash, once = password.Of(user, c.Now)
 	}
-	// By the name as typed: going by the account would tell that a name and an address belong together.
-	attempt, err := c.Settings.GuardSignIn(s.limits, c.Client.Addr, guardedName(name))
-	if err != nil {
-		return err
-	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	found, err := s.passwords.Check(ctx, hash, req.Password)
+	// By the name as typed: going by the account would tell that a name and an address belong together.
+	found, err := s.confirm(ctx, c, guardedName(name), user, hash, req.Password)
 	if err != nil {
-		attempt.Refund()
 		return err
 	}
-	if found == password.NoMatch {
-		signInFailed(c, user)
-		return errInvalidCredentials()
-	}
-	attempt.Refund() // whatever comes now is no guess
 	if hash, err = s.replaceOneTime(ctx, c, user, once, req); err != nil {
 		return err
 	}
@@ -232,21 +222,24 @@ func (s *Service) Reauthenticate(c *edge.Call, user *state.User, secret string) 
 	if secret == "" {
 		return web.Invalid("password", "is required")
 	}
-	attempt, err := c.Settings.GuardSignIn(s.limits, c.Client.Addr, user.ID)
-	if err != nil {
-		return err
-	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	found, err := s.passwords.Check(ctx, hash, secret)
+	_, err := s.confirm(ctx, c, user.ID, user, hash, secret)
+	return err
+}
+
+// confirm checks a password against hash, within the limits on guesses for the name guarded. Only a wrong password counts as a guess; it is audited
+// and returned as a 401. For an unknown account user is nil and hash is empty, and the check takes as long as any other that fails.
+func (s *Service) confirm(ctx context.Context, c *edge.Call, guarded string, user *state.User, hash, secret string) (password.Match, error) {
+	attempt, err := c.Settings.GuardSignIn(s.limits, c.Client.Addr, guarded)
 	if err != nil {
-		attempt.Refund()
-		return err
+		return password.NoMatch, err
 	}
-	if found == password.NoMatch {
+	found, err := s.passwords.Check(ctx, hash, secret)
+	if err == nil && found == password.NoMatch {
 		signInFailed(c, user)
-		return errInvalidCredentials()
+		return found, errInvalidCredentials()
 	}
 	attempt.Refund()
-	return nil
+	return found, err
 }
