@@ -2,7 +2,7 @@
 // configured upstreams, and the documents that describe them.
 //
 // Start with [New], which takes everything a [Server] needs as a [Config], and [Server.Serve]. What the handlers read
-// and change of the cluster is behind the interfaces in deps.go ([State], [Cluster], [Limits], [Sealer]); package
+// and change of the cluster is behind four interfaces ([State], [Cluster], [Limits], [Sealer]); package
 // authtest has fakes of all four.
 //
 // Guarantees: every answer is well-formed and carries a request id, and all but those of /livez and /readyz the limit
@@ -12,6 +12,40 @@
 //
 // It does not replicate, count or listen by itself: it knows neither Raft nor gossip, and serves the listeners that it
 // is given.
+//
+// # Rooms
+//
+// This package only puts the API together (build.go). The work is done in the packages below it. Each of them imports
+// only packages that come later in this list.
+//
+//   - [operator]: what operators and the leader do with accounts
+//   - [oauth]: signing in through Google, GitHub or an OpenID Connect provider
+//   - [account]: users, sessions and passwords, and what others may ask about a token
+//   - [organization]: organizations with their members, API keys and audit log
+//   - [ratelimit]: the check API, Envoy's descriptors and Gubernator's API
+//   - [gateway]: passing requests and WebSockets on to upstreams
+//   - [idempotency]: repeating a request without repeating its effect
+//   - [edge]: who asks, what it costs, and whether the request may continue
+//   - [credential]: how tokens and keys are made, checked and cached
+//   - [cluster]: the replicated state as handlers use it
+//   - [policy]: the routes and limits in force
+//   - [conn]: connections, and who is at the other end
+//   - [password]: hashing passwords and refusing weak ones
+//   - [queue]: sharing bounded places among customers
+//   - [web]: problems, strict JSON, forms, ids, times and paths
+//
+// # Contents
+//
+// [Config], [AuthConfig], [LiveConfig], their defaults and [Server] are defined here. All other names stand in this
+// file and lead to the package that defines them.
+//
+// Server also has the methods of [operator.Service]:
+//
+//   - users: FindUser, ListUsers, SetUserDisabled, SetOneTimePassword, ResetPassword, ListSessions, EndSession, Import
+//   - organizations: ListOrganizations, SetPlan, AuditLog
+//   - API keys: FindKey, ListKeys, RevokeKey, RevokeKeys
+//   - limits: PutSettings, Subject, SubjectByKey, ResetLimits, ResetLimitsBy
+//   - upkeep: Maintain, RotateSigningKey, RotateSecretsKey, UseSecretsKey, CheckSecrets, OpensSecrets, Resealing
 package authapi
 
 import (
