@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/credential"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -58,7 +59,7 @@ func TestCredentialFailed_IsAudited(t *testing.T) {
 	e.want(e.send("POST", "/api/v1/api-keys/"+replaced["id"].(string)+"/rotate", p.token, nil), 200, "")
 	a := e.send("POST", "/api/v1/api-keys", p.token, object{"name": "k", "organization_id": p.org, "scopes": []string{"events:read"}, "expires_at": "2026-03-04T05:07:00Z"})
 	expired := a.object(t)
-	unknown, _, _ := authapi.NewAPIKey("live")
+	unknown, _, _ := credential.NewKey("live")
 	ended := e.register()
 	second := e.login(ended)["token"].(string)
 	e.want(e.send("POST", "/api/v1/auth/logout", ended.token, nil), 204, "")

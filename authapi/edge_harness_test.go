@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/authtest"
+	"sluice/authapi/credential"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -191,7 +192,7 @@ func (e *edge) key(change func(*state.APIKey), scopes ...string) string {
 }
 
 func newKey(scopes ...string) (string, state.APIKey) {
-	secret, hash, prefix := authapi.NewAPIKey("live")
+	secret, hash, prefix := credential.NewKey("live")
 	return secret, state.APIKey{
 		ID: "key_" + strings.ToLower(secret[8:34]), OrganizationID: "org_1", Name: "k", Hash: hash[:], Prefix: prefix,
 		Scopes: scopes, Environment: "live", CreatedAt: 1,

@@ -13,27 +13,15 @@ import (
 
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
-	"sluice/authapi/operator"
 	"sluice/authapi/organization"
 	"sluice/authapi/policy"
-	"sluice/authapi/web"
 )
 
 // Tests hash passwords at the lowest cost.
 func init() { passwordFloor = Argon2Config{MemoryKiB: 8, Iterations: 1, Parallelism: 1} }
 
-// What the tests of the whole API use of its parts.
-var (
-	ErrTokenExpired    = credential.ErrTokenExpired
-	ErrTokenInvalid    = credential.ErrTokenInvalid
-	GenerateSigningKey = credential.GenerateSigningKey
-	KeyLead            = operator.KeyLead
-	NewAPIKey          = credential.NewKey
-	NormalEmail        = web.NormalEmail
-	NormalUsername     = web.NormalUsername
-	OpenAPI            = openAPI
-	Trimmed            = web.Trimmed
-)
+// OpenAPI is the document that the server serves.
+var OpenAPI = openAPI
 
 // Permission is a row of the matrix.
 type Permission struct {

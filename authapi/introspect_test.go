@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/credential"
 	"sluice/raftfsm/state"
 )
 
@@ -116,7 +117,7 @@ func TestIntrospect_Inactive(t *testing.T) {
 	for name, token := range map[string]string{
 		"nonsense": "x", "a foreign key": e.createKey(stranger.token, stranger.org, "*")["key"].(string),
 		"a stranger's token": stranger.token, "a stranger's refresh token": stranger.refresh,
-		"a key that nobody has": func() string { s, _, _ := authapi.NewAPIKey("live"); return s }(), "a mistyped key": caller[:len(caller)-1] + "!",
+		"a key that nobody has": func() string { s, _, _ := credential.NewKey("live"); return s }(), "a mistyped key": caller[:len(caller)-1] + "!",
 		"half a key": "sk_live_", "a token cut off": member.token[:len(member.token)-3], "a refresh token cut off": member.refresh[:30],
 		"a token of nobody": strings.Repeat("a", 9) + ".b.c", "a token that is too long": member.token + strings.Repeat("A", 4000), "unprintable": "\x00\xc3\xa9",
 	} {
@@ -388,7 +389,7 @@ func TestRevoke_UnknownIsDone(t *testing.T) {
 	t.Parallel()
 	e := newAccounts(t, nil)
 	p := e.register()
-	secret, _, _ := authapi.NewAPIKey("live")
+	secret, _, _ := credential.NewKey("live")
 	before := e.cluster.Index()
 	for _, token := range []string{"x", secret, "sk_live_x", "rt_x", p.refresh[:40], p.token[:len(p.token)-4], "a.b.c", strings.Repeat("x", 5000),
 		b64([]byte(`{"alg":"HS256","kid":"ffffffffffffffff","typ":"at+jwt"}`)) + ".e30.e30", b64([]byte(`{"alg":"none"}`)) + ".e30.e30"} {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/credential"
+	"sluice/authapi/operator"
 )
 
 // A clock that nobody confirms removes nothing, makes no key, and leaves no key behind that signs nothing for long.
@@ -41,7 +43,7 @@ func TestMaintain_WithAWrongClock(t *testing.T) {
 	old, _ := e.cluster.SigningKeys()
 	maintain()
 	keys, _ := e.cluster.SigningKeys()
-	if len(keys) != 2 || keys[1].ID == old[1].ID || keys[1].SignsFrom > e.clock.Now().Add(authapi.KeyLead).UnixMilli() {
+	if len(keys) != 2 || keys[1].ID == old[1].ID || keys[1].SignsFrom > e.clock.Now().Add(operator.KeyLead).UnixMilli() {
 		t.Errorf("a key that signs in 100 days was not replaced: %+v", keys)
 	}
 	// Nor does it stand in an operator's way.
@@ -49,7 +51,7 @@ func TestMaintain_WithAWrongClock(t *testing.T) {
 		t.Errorf("RotateSigningKey: %v", err)
 	}
 	e.login(p)
-	e.clock.Advance(authapi.KeyLead + time.Second)
+	e.clock.Advance(operator.KeyLead + time.Second)
 	e.login(p)
 	e.want(e.send("GET", "/api/v1/auth/me", p.token, nil), 200, "")
 }
@@ -60,7 +62,7 @@ func TestMaintain_NewDefaultAlgorithm(t *testing.T) {
 	var sealer authapi.Sealer
 	e := newAccounts(t, func(cfg *authapi.Config) { sealer = cfg.Sealer })
 	e.cluster.SetLevel(2)
-	hs, err := authapi.GenerateSigningKey(sealer, "HS256", e.clock.Now(), e.clock.Now())
+	hs, err := credential.GenerateSigningKey(sealer, "HS256", e.clock.Now(), e.clock.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +84,7 @@ func TestMaintain_NewDefaultAlgorithm(t *testing.T) {
 		if _, err := e.srv.RotateSigningKey(t.Context(), authapi.Operator{}); err != nil {
 			t.Fatal(err)
 		}
-		e.clock.Advance(authapi.KeyLead)
+		e.clock.Advance(operator.KeyLead)
 	}
 	if got := algorithms(); !slices.Equal(got, []string{"HS256"}) {
 		t.Errorf("the new default rotates at once: %q", got)

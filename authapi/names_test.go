@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/authtest/idp"
+	"sluice/authapi/web"
 )
 
 // TestEmail_OfSomebodyElse: an address that only becomes an account's in lower case belongs to somebody else.
@@ -42,7 +43,7 @@ func TestEmail_Unseen(t *testing.T) {
 		"\u009b", "\u0085", "\x1b", "\x7f", "\x00", "\n", "\u202e", "\u2066", "\u200f", "\u061c", "\u2028", "\u200b", "\u00ad", "\ufeff", "\u00a0", "\u3164", "\ufe0f",
 	} {
 		emails := []string{"x" + ch + "1a@example.com", "x@exam" + ch + "ple.com"}
-		if authapi.Trimmed(ch) != "" {
+		if web.Trimmed(ch) != "" {
 			emails = append(emails, ch+"x@example.com", "x@example.com"+ch)
 		}
 		for _, email := range emails {
@@ -53,7 +54,7 @@ func TestEmail_Unseen(t *testing.T) {
 		}
 	}
 	for _, email := range []string{"jürgen.müller+x@example.com", "\u7530\u4e2d@example.com", "o'neil@example.com"} {
-		if got, ok := authapi.NormalEmail(email); !ok || got != email {
+		if got, ok := web.NormalEmail(email); !ok || got != email {
 			t.Errorf("%q becomes %q, %v", email, got, ok)
 		}
 	}
@@ -126,7 +127,7 @@ func TestEmail_OfOlderAccounts(t *testing.T) {
 		u.Email = stored
 		x.cluster.PutUser(*u)
 		x.want(x.send("POST", "/api/v1/auth/login", "", object{"username": stored, "password": goodPassword}), 200, "")
-		normal, ok := authapi.NormalEmail(stored)
+		normal, ok := web.NormalEmail(stored)
 		if i == 1 || i == 2 {
 			continue // such an address is nobody's, or another one
 		}

@@ -15,6 +15,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/authtest/idp"
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -501,7 +502,7 @@ func TestOAuth_UserNamesAreDerived(t *testing.T) {
 		x.want(a, 200, "")
 		me := x.send("GET", "/api/v1/auth/me", a.object(t)["token"].(string), nil).object(t)["user"].(object)
 		name := me["username"].(string)
-		if normal, ok := authapi.NormalUsername(name); !ok || normal != name || seen[name] || !strings.HasPrefix(name, u.want) {
+		if normal, ok := web.NormalUsername(name); !ok || normal != name || seen[name] || !strings.HasPrefix(name, u.want) {
 			t.Errorf("%q became %q, want %q", u.name, name, u.want)
 		}
 		seen[name] = true

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/operator"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -241,7 +242,7 @@ func TestOperator_RotatesSigningKeys(t *testing.T) {
 	if err != nil || made.ID == "" || made.Algorithm != "ES256" || made.SignsFrom == "" {
 		t.Fatalf("rotate: %+v, %v", made, err)
 	}
-	e.clock.Advance(authapi.KeyLead + time.Second)
+	e.clock.Advance(operator.KeyLead + time.Second)
 	e.want(e.send("GET", "/api/v1/auth/me", p.token, nil), 200, "") // of the key before
 	token := e.login(p)["token"].(string)
 	if header, _, _ := strings.Cut(token, "."); header != b64([]byte(`{"alg":"ES256","kid":"`+made.ID+`","typ":"at+jwt"}`)) {

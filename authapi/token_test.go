@@ -15,6 +15,8 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"sluice/authapi"
+	"sluice/authapi/credential"
+	"sluice/authapi/operator"
 	"sluice/raftfsm/state"
 )
 
@@ -62,7 +64,7 @@ func TestVerify_KeysOverTime(t *testing.T) {
 			if kidOf(old) != first {
 				t.Error("a new key signs at once")
 			}
-			e.clock.Advance(authapi.KeyLead)
+			e.clock.Advance(operator.KeyLead)
 			fresh := e.login(p)["token"].(string)
 			if kidOf(fresh) == first {
 				t.Error("the new key does not sign when its time has come")
@@ -74,7 +76,7 @@ func TestVerify_KeysOverTime(t *testing.T) {
 			e.clock.Advance(time.Hour - time.Minute)
 			e.want(e.send("GET", "/api/v1/auth/me", fresh, nil), 200, "")
 			e.clock.Advance(2 * time.Minute)
-			if _, err := e.srv.VerifyToken([]byte(old), e.clock.Now()); !errors.Is(err, authapi.ErrTokenExpired) && !errors.Is(err, authapi.ErrTokenInvalid) {
+			if _, err := e.srv.VerifyToken([]byte(old), e.clock.Now()); !errors.Is(err, credential.ErrTokenExpired) && !errors.Is(err, credential.ErrTokenInvalid) {
 				t.Errorf("token of the old key: %v", err)
 			}
 			set := e.do("GET", "/.well-known/jwks.json", "")
@@ -200,12 +202,12 @@ func TestMaintain(t *testing.T) {
 	}
 	// Not while four keys verify.
 	for range 2 {
-		e.clock.Advance(2 * authapi.KeyLead)
+		e.clock.Advance(2 * operator.KeyLead)
 		if _, err := e.srv.RotateSigningKey(t.Context(), authapi.Operator{}); err != nil {
 			t.Fatalf("RotateSigningKey: %v", err)
 		}
 	}
-	e.clock.Advance(2 * authapi.KeyLead)
+	e.clock.Advance(2 * operator.KeyLead)
 	if _, err := e.srv.RotateSigningKey(t.Context(), authapi.Operator{}); problemCode(err) != "conflict" {
 		t.Errorf("a fifth key: %v", err)
 	}
