@@ -172,7 +172,7 @@ func TestGetRateLimits_DrainsAndResets(t *testing.T) {
 		t.Errorf("commands %+v, want one reset of one bucket", resets)
 	}
 	may.Store(false)
-	if _, _, problem := ask(1, 8); !strings.Contains(problem, "as many as clients may reset") {
+	if _, _, problem := ask(1, 8); !strings.Contains(problem, "maximum number of resets") {
 		t.Errorf("with no room for resets: error %q", problem)
 	}
 	may.Store(true)

@@ -178,7 +178,7 @@ func (n *Node) checkGossip() authapi.HealthCheck {
 		}
 	}
 	if len(silent) > 0 {
-		c.Degraded = "nothing heard of " + strings.Join(silent, ", ")
+		c.Degraded = "nothing heard from " + strings.Join(silent, ", ")
 	}
 	return c
 }

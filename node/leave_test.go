@@ -152,7 +152,7 @@ func TestRemove_Guards(t *testing.T) {
 	leader, followers := c.Leader(), c.Followers()
 	asked := c.Members[followers[0]]
 	var removed node.RemovedNode
-	if err := adminPost(asked, "/v1/cluster/remove", node.RemoveNode{Node: "nod_nobody"}, &removed); !refused(err, "not_found", "no member") {
+	if err := adminPost(asked, "/v1/cluster/remove", node.RemoveNode{Node: "nod_nobody"}, &removed); !refused(err, "not_found", "not the id or name of a member") {
 		t.Errorf("nobody: %v", err)
 	}
 	if err := adminPost(asked, "/v1/cluster/remove", node.RemoveNode{}, &removed); !refused(err, "invalid_input", "missing") {

@@ -218,7 +218,7 @@ func TestDegraded_Shows_Long(t *testing.T) {
 		operator, client := adminText(t, n, "/readyz"), get(t, n, "/readyz?verbose")
 		served := readMetrics(t, adminText(t, n, "/metrics"))
 		for check, says := range map[string]string{
-			"gossip": "nothing heard of ", "horizon": "passed", "fresh": "state may be older",
+			"gossip": "nothing heard from ", "horizon": "passed", "fresh": "state may be older",
 		} {
 			line := "[!] " + check + ": " + says
 			if !strings.Contains(operator, line) || !strings.Contains(client, line) {

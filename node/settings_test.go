@@ -277,7 +277,7 @@ func TestSettings_OtherNodesConfiguration_Long(t *testing.T) {
 	c.Start(2)
 	nodetest.WaitFor(t, "the node that cannot take the settings to say so", func() error {
 		for _, check := range c.Members[2].Node.Health() {
-			if check.Name == "settings" && check.Err != nil && strings.Contains(check.Err.Error(), "version 1 runs, for version 2 does not go") {
+			if check.Name == "settings" && check.Err != nil && strings.Contains(check.Err.Error(), "version 1 runs, because version 2 conflicts") {
 				return nil
 			}
 		}

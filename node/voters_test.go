@@ -72,7 +72,7 @@ func TestVoters_PromoteAndDemote(t *testing.T) {
 		path, node, code, text string
 	}{
 		{"promote", "", "invalid_input", "node is missing"},
-		{"promote", "nod_nobody", "not_found", "no member"},
+		{"promote", "nod_nobody", "not_found", "not the id or name of a member"},
 		{"demote", voter, "conflict", "2 voters would be left, and membership.min_voters is 3"},
 	} {
 		if err := adminPost(asked, "/v1/cluster/"+test.path, node.ChangeVote{Node: test.node}, &changed); !refused(err, test.code, test.text) {

@@ -68,7 +68,7 @@ func (s *Service) ChangePassword(ctx context.Context, p PasswordChange) (Standin
 	}
 	if s.state.Level() < 3 {
 		return StandingAccess{}, web.NewProblem(http.StatusConflict, "conflict",
-			"identities and keys cannot go together with a password until every node has the new version; change the password alone, then unlink and revoke them")
+			"identities and keys cannot be removed in a password change until every node has the new version; change only the password, then unlink and revoke them")
 	}
 	stays, err := s.standingAccess(p.User.ID, p.roles)
 	if err != nil {

@@ -44,7 +44,7 @@ func (s *Service) handleRevokeToken(c *edge.Call) error {
 }
 
 func errNotOwner() *web.Problem {
-	return web.NewProblem(http.StatusForbidden, "forbidden", "the token belongs to another than the credential of this request")
+	return web.NewProblem(http.StatusForbidden, "forbidden", "the token does not belong to the caller")
 }
 
 func (s *Service) revokeRefresh(c *edge.Call, token string) error {
@@ -72,7 +72,7 @@ func (s *Service) revokeAccess(c *edge.Call, token string) error {
 	case err == nil:
 		return s.revokeSession(c, cl.SessionID, cl.UserID, tokenAccess)
 	case errors.Is(err, credential.ErrTokenInvalid) && credential.ForeignType(token):
-		return web.NewProblem(http.StatusBadRequest, "unsupported_token_type", "signed tokens of that type are not this server's to revoke")
+		return web.NewProblem(http.StatusBadRequest, "unsupported_token_type", "this server cannot revoke signed tokens of that type")
 	case errors.Is(err, credential.ErrTokenInvalid), errors.Is(err, credential.ErrTokenExpired), errors.Is(err, credential.ErrUnknownKey):
 		return nil
 	}

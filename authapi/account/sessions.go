@@ -36,7 +36,7 @@ func SessionEnded() *web.Problem {
 }
 
 func errTokenReused() *web.Problem {
-	return web.NewProblem(http.StatusUnauthorized, "refresh_token_reused", "this refresh token was spent before; the session has ended")
+	return web.NewProblem(http.StatusUnauthorized, "refresh_token_reused", "this refresh token was already used; the session has ended")
 }
 
 // graceLevel is the level from which on every token that was spent within the grace may come again, not only the last one.

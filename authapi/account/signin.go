@@ -31,7 +31,7 @@ func (r *loginRequest) name() (string, []web.FieldError) {
 	case r.Username != "" && r.Email != "":
 		return "", []web.FieldError{{Field: "username", Detail: "must not be given together with email"}, {Field: "email", Detail: "must not be given together with username"}}
 	case r.Username == "" && r.Email == "":
-		return "", []web.FieldError{{Field: "username", Detail: "is required, or email"}, {Field: "email", Detail: "is required, or username"}}
+		return "", []web.FieldError{{Field: "username", Detail: "is required unless email is given"}, {Field: "email", Detail: "is required unless username is given"}}
 	}
 	return r.Username + r.Email, nil
 }
@@ -215,7 +215,7 @@ func (s *Service) Reauthenticate(c *edge.Call, user *state.User, secret string) 
 			return err
 		}
 		if session == nil || c.Now.UnixMilli()-session.CreatedAt > reauthenticationAge.Milliseconds() {
-			return web.NewProblem(http.StatusForbidden, "reauthentication_required", "sign in again: this needs a sign-in of the last ten minutes")
+			return web.NewProblem(http.StatusForbidden, "reauthentication_required", "sign in again: this requires a sign-in within the last ten minutes")
 		}
 		return nil
 	}

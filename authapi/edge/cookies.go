@@ -64,7 +64,7 @@ func (b *Browsers) sentCookie(c *Call) []byte {
 }
 
 func errCSRF() *web.Problem {
-	return web.NewProblem(http.StatusForbidden, "csrf_failed", "a request that a cookie authorises needs the session's X-CSRF-Token, from a page of an allowed origin")
+	return web.NewProblem(http.StatusForbidden, "csrf_failed", "a request authorised by a cookie needs the session's X-CSRF-Token and must come from an allowed origin")
 }
 
 // CheckCSRF guards what the cookies of a session authorise. Reading needs no proof: what another site makes the browser read

@@ -79,7 +79,7 @@ func isKeyID(id string) bool { return strings.HasPrefix(id, web.IDKey+"_") }
 // CheckClient refuses the id of another key. Every other id is a name that the client gives itself.
 func (c *Call) CheckClient() error {
 	if isKeyID(c.oauth.id) && c.oauth.id != c.Principal.KeyID {
-		return credential.Invalid("the client's id is not that of its key").Because(cluster.WhyMalformed)
+		return credential.Invalid("the client's id does not match its key").Because(cluster.WhyMalformed)
 	}
 	return nil
 }

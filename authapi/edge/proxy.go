@@ -23,7 +23,7 @@ type Proxy interface {
 
 // RouteBodyTooLarge returns the 413 for a body that is longer than its gateway route allows.
 func RouteBodyTooLarge() *web.Problem {
-	return web.NewProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the body is longer than this route takes")
+	return web.NewProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the body is longer than this route allows")
 }
 
 // gateway is the whole of a request to a configured route that has an upstream: the caller's limit, what the route's

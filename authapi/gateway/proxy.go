@@ -20,7 +20,7 @@ import (
 
 // errBadGateway and errGatewayTimeout answer for an upstream that cannot be reached or does not answer.
 func errBadGateway() *web.Problem {
-	return web.NewProblem(http.StatusBadGateway, "bad_gateway", "the upstream could not be reached or broke off")
+	return web.NewProblem(http.StatusBadGateway, "bad_gateway", "the upstream could not be reached or aborted the exchange")
 }
 
 func errGatewayTimeout() *web.Problem {
@@ -28,7 +28,7 @@ func errGatewayTimeout() *web.Problem {
 }
 
 func errLargeAnswer() *web.Problem {
-	return web.NewProblem(http.StatusBadGateway, "answer_too_large", "the upstream's answer is longer than this route passes on")
+	return web.NewProblem(http.StatusBadGateway, "answer_too_large", "the upstream's answer is longer than this route allows")
 }
 
 // proxy passes the request to an upstream and its answer back. Bodies are streamed both ways.

@@ -53,7 +53,7 @@ func (a *authorization) Check(_ context.Context, req *authv3.CheckRequest) (*aut
 func descriptionOf(from *authv3.AttributeContext) (*authapi.Description, error) {
 	r := from.GetRequest().GetHttp()
 	if r == nil {
-		return nil, status.Error(codes.InvalidArgument, "attributes.request.http is missing: only requests of HTTP can be checked")
+		return nil, status.Error(codes.InvalidArgument, "attributes.request.http is missing: only HTTP requests can be checked")
 	}
 	d := &authapi.Description{Method: r.GetMethod(), Host: r.GetHost(), Path: r.GetPath()}
 	if addr, err := netip.ParseAddr(from.GetSource().GetAddress().GetSocketAddress().GetAddress()); err == nil {

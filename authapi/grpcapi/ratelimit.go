@@ -69,7 +69,7 @@ func (e fieldError) Error() string { return string(e) }
 func descriptorOf(from *commonv3.RateLimitDescriptor, hits int64) (authapi.Descriptor, error) {
 	d := authapi.Descriptor{Cost: hits, Entries: make([]authapi.DescriptorEntry, 0, min(len(from.GetEntries()), authapi.MaxEntries+1))}
 	if from.GetIsNegativeHits() {
-		return d, fieldError("is_negative_hits must not be set: what was spent is not given back")
+		return d, fieldError("is_negative_hits must not be set: refunds are not supported")
 	}
 	if own := from.GetHitsAddend(); own != nil {
 		d.Cost = int64(min(own.GetValue(), math.MaxInt64)) // LimitDescriptors has a lower bound

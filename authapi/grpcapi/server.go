@@ -238,7 +238,7 @@ func (s endingStream) Context() context.Context { return s.ctx }
 
 func (s *Server) panicked(method string, reason any) error {
 	s.log.Error("handler panicked", "panic", fmt.Sprint(reason), "method", method, "stack", string(debug.Stack()))
-	return status.Error(codes.Internal, "something went wrong on this node; its log knows more")
+	return status.Error(codes.Internal, "something went wrong on this node; see its log")
 }
 
 // mayCall looks at the token, in a time that does not depend on where it differs.
@@ -268,7 +268,7 @@ func (s *Server) failure(method string, err error) error {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
 	s.log.Error("call failed", "method", method, "error", err)
-	return status.Error(codes.Internal, "something went wrong on this node; its log knows more")
+	return status.Error(codes.Internal, "something went wrong on this node; see its log")
 }
 
 // CallCount is how many calls of a method ended with a code, since the server was made.

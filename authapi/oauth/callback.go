@@ -30,7 +30,7 @@ func (s *Service) handleCallback(c *edge.Call) error {
 	issuer, ok4 := single(c, "iss")
 	if !ok1 || !ok2 || !ok3 || !ok4 {
 		noteFailure(c, p.Name, stateMalformed, nil)
-		return errState("a parameter is there twice")
+		return errState("a parameter occurs twice")
 	}
 	st, reason, err := s.begun(c, p, text)
 	if err != nil {
@@ -38,7 +38,7 @@ func (s *Service) handleCallback(c *edge.Call) error {
 	}
 	if st == nil {
 		noteFailure(c, p.Name, reason, nil)
-		return errState("this sign-in was not begun in this browser, or too long ago; begin again")
+		return errState("this sign-in did not start in this browser, or has expired; start again")
 	}
 	e, err := p.endpoints()
 	if err != nil {
@@ -51,7 +51,7 @@ func (s *Service) handleCallback(c *edge.Call) error {
 	switch {
 	case cluster.RefusedWith(err, state.CodeAlreadyUsed):
 		noteFailure(c, p.Name, stateReused, nil)
-		return errState("this sign-in was finished before; begin again")
+		return errState("this sign-in is already finished; start again")
 	case err != nil:
 		return err
 	}

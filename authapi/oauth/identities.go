@@ -61,7 +61,7 @@ func (s *Service) finishLink(ctx context.Context, c *edge.Call, p *provider, st 
 		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event(account.EventIdentityLinked, user.PersonalOrg, cluster.KindUser, user.ID, "provider", p.Name, "subject", who.subject))},
 	})
 	if cluster.RefusedWith(err, state.CodeConflict) {
-		return web.NewProblem(http.StatusConflict, state.CodeConflict, "the account has another identity of this provider; unlink that one first")
+		return web.NewProblem(http.StatusConflict, state.CodeConflict, "the account already has an identity from this provider; unlink that identity first")
 	}
 	if err != nil {
 		return err

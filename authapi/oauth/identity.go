@@ -64,7 +64,7 @@ func (w *watchedKeys) VerifySignature(ctx context.Context, token string) ([]byte
 }
 
 func errIssuer() *web.Problem {
-	return web.NewProblem(http.StatusBadRequest, "issuer_mismatch", "the answer is of another issuer than the one that was asked")
+	return web.NewProblem(http.StatusBadRequest, "issuer_mismatch", "the answer comes from a different issuer")
 }
 
 // ownIssuer says whether an issuer is the provider. Google's tokens may leave the scheme out.

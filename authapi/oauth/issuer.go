@@ -42,7 +42,7 @@ func (p *Provider) vouchesFor(i *state.Identity) bool {
 
 func errIssuerChanged() *web.Problem {
 	return web.NewProblem(http.StatusConflict, "issuer_changed",
-		"the account with this identity belongs to another issuer of the provider; if it is the same one, the operator can say so (previous_issuers)")
+		"the account with this identity belongs to a different issuer of the provider; if both issuers are the same, the operator can set previous_issuers")
 }
 
 // newIdentity makes the record of a person's identity.

@@ -25,7 +25,7 @@ func (t *target) checkChallenge(strict bool) error {
 	own := scheme != "" && !strings.EqualFold(scheme, "https") && !strings.EqualFold(scheme, "http")
 	switch {
 	case strict && own && t.ResponseMode != modeCode:
-		return web.Invalid("response_mode", "must be code: other programs may see what returns to the scheme of an application")
+		return web.Invalid("response_mode", "must be code: other programs may see a redirect to an application's scheme")
 	case strict && own && t.challenge == "":
 		return web.Invalid("code_challenge", "is required for the scheme of an application: the SHA-256 of a code_verifier, in base64url")
 	case t.challenge == "":

@@ -129,7 +129,7 @@ func (p *provider) endpoints() (*endpoints, error) {
 	if e := p.found.Load(); e != nil {
 		return e, nil
 	}
-	pr := web.NewProblem(http.StatusServiceUnavailable, "provider_unavailable", "this node has not found out yet where the provider is; try again soon")
+	pr := web.NewProblem(http.StatusServiceUnavailable, "provider_unavailable", "this node has not discovered the provider's endpoints yet; try again soon")
 	pr.RetryAfter = web.RetryUnavailable
 	return nil, pr
 }
@@ -330,7 +330,7 @@ func exchangeError(err error) error {
 	case "incorrect_client_credentials", "invalid_client", "unauthorized_client":
 		hint = ": client_id or client_secret is wrong"
 	case "redirect_uri_mismatch":
-		hint = ": the callback that is registered there is not the one that public_url makes"
+		hint = ": the callback that is registered at the provider does not match public_url"
 	}
 	status := 0
 	if refused.Response != nil {

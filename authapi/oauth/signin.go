@@ -18,7 +18,7 @@ func errEmailInUse() *web.Problem {
 }
 
 func errEmailNotVerified() *web.Problem {
-	return web.NewProblem(http.StatusConflict, "email_not_verified", "the provider gives no verified e-mail address that an account could have")
+	return web.NewProblem(http.StatusConflict, "email_not_verified", "the provider returned no verified e-mail address that is valid for an account")
 }
 
 func errIdentityRefused() *web.Problem {
@@ -26,7 +26,7 @@ func errIdentityRefused() *web.Problem {
 }
 
 func errInvalidCode() *web.Problem {
-	return web.NewProblem(http.StatusUnauthorized, "invalid_code", "the code is unknown, spent or expired; begin again")
+	return web.NewProblem(http.StatusUnauthorized, "invalid_code", "the code is unknown, already used or expired; start again")
 }
 
 // finishSignIn does what was begun with the person that the provider vouches for.
@@ -242,7 +242,7 @@ func (s *Service) handleExchange(c *edge.Call) error {
 	}
 	if !code.provenBy(req.CodeVerifier, s.state.Level() >= challengeLevel) {
 		noteFailure(c, code.Provider, "verifier_wrong", user)
-		return web.NewProblem(http.StatusUnauthorized, "invalid_code", "the code_verifier is not that of the code_challenge with which the sign-in began")
+		return web.NewProblem(http.StatusUnauthorized, "invalid_code", "the code_verifier does not match the sign-in's code_challenge")
 	}
 	ctx, cancel := c.Context()
 	defer cancel()

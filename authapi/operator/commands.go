@@ -86,7 +86,7 @@ func (o Operator) event(now time.Time, name, organizationID, subjectType, subjec
 // operatorError makes a *Problem of every error that has a meaning for the caller.
 func operatorError(err error) error {
 	if errors.Is(err, errSigningKeys) {
-		return web.NewProblem(http.StatusConflict, "conflict", "too many signing keys still verify tokens; try again when the oldest tokens have ended")
+		return web.NewProblem(http.StatusConflict, "conflict", "too many signing keys still verify tokens; try again when the oldest tokens have expired")
 	}
 	if p, listed := web.ProblemOf(err); listed {
 		return p
@@ -194,7 +194,7 @@ func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, c
 		return OneTimePassword{}, operatorError(err)
 	}
 	if user.DisabledAt != 0 {
-		return OneTimePassword{}, web.NewProblem(http.StatusConflict, "conflict", "the user is disabled; enable it first")
+		return OneTimePassword{}, web.NewProblem(http.StatusConflict, "conflict", "the user is disabled; enable the user first")
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()

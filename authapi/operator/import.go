@@ -240,7 +240,7 @@ func (s *Service) importRow(text []byte) (row importedRow, detail string) {
 		}
 	}
 	if l.ID != "" && !ownID(l.ID, map[bool]string{true: web.IDUser, false: web.IDKey}[l.Type == "user"]) {
-		return row, "id: must be one of Sluice's own, of this kind; leave it out for a new one"
+		return row, "id: must be a Sluice id of this kind; omit it to get a new one"
 	}
 	switch l.Type {
 	case "user":
@@ -273,7 +273,7 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 		return row, "sha256: must be the SHA-256 of the key's text, 64 hexadecimal digits"
 	}
 	if [32]byte(key.Hash) == sha256.Sum256(nil) {
-		return row, "sha256: is that of an empty text"
+		return row, "sha256: is the hash of an empty string"
 	}
 	if wrong != "" {
 		return row, "name: " + wrong
@@ -312,15 +312,15 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 		return row, "needs owner (a user name or address, for its personal organization) or organization_id, and not both"
 	case strings.Contains(l.Owner, "@"):
 		if _, ok = web.NormalEmail(l.Owner); !ok {
-			return row, "owner: is no e-mail address"
+			return row, "owner: is not an e-mail address"
 		}
 		row.given = l.Owner
 	case l.Owner != "":
 		if owner, ok = web.NormalUsername(l.Owner); !ok {
-			return row, "owner: is no user name; an e-mail address will do"
+			return row, "owner: is not a user name; an e-mail address is also accepted"
 		}
 	case len(l.OrganizationID) > 64 || strings.IndexByte(l.OrganizationID, 0) >= 0:
-		return row, "organization_id: is none"
+		return row, "organization_id: is not an organization's id"
 	}
 	row.row = state.ImportRow{Key: &key, Owner: owner}
 	return row, ""
@@ -334,7 +334,7 @@ var rowErrors = map[byte]ImportError{
 	state.RowKeyTaken:      {Code: "conflict", Detail: "this key belongs to another organization, or was revoked or replaced"},
 	state.RowConflict:      {Code: "conflict", Detail: "the id is taken"},
 	rowSharedOwner:         {Code: "conflict", Detail: "several users have the name of this key's owner: give the owner's e-mail address"},
-	state.RowInvalid:       {Code: "invalid_line", Detail: "it cannot be stored"},
+	state.RowInvalid:       {Code: "invalid_line", Detail: "the record cannot be stored"},
 }
 
 func (r *ImportReport) count(item *importedRow, code byte) {
@@ -354,7 +354,7 @@ func (r *ImportReport) count(item *importedRow, code byte) {
 	default:
 		e, known := rowErrors[code]
 		if !known {
-			e = ImportError{Code: "internal_error", Detail: "the cluster said something that this version does not know"}
+			e = ImportError{Code: "internal_error", Detail: "the cluster returned a result that this version does not know"}
 		}
 		r.fail(item.line, e.Code, e.Detail)
 	}

@@ -20,7 +20,7 @@ const ImportHead = 4 << 10
 // ImportProblem returns why a text that begins with head is no import at all, and what makes one of it. It returns "" for lines of JSON: a
 // mistake in one of them leaves the others good.
 func ImportProblem(head []byte) string {
-	const wanted = "lines of JSON are wanted, an object on each"
+	const wanted = "lines of JSON are required, one object per line"
 	if bytes.HasPrefix(head, []byte("\x1f\x8b")) {
 		return "it is compressed, and " + wanted + ": gunzip it"
 	}
@@ -35,13 +35,13 @@ func ImportProblem(head []byte) string {
 	first, _, _ := bytes.Cut(plain, []byte("\n"))
 	switch {
 	case bytes.ContainsRune(first[:len(first)-1], '\r'):
-		return "its lines end with carriage returns alone: `tr '\\r' '\\n' <FILE` makes line feeds of them"
+		return "its lines end with carriage returns alone: `tr '\\r' '\\n' <FILE` converts them to line feeds"
 	case plain[0] == '[':
-		return "it is one JSON array, and " + wanted + ": `jq -c '.[]' FILE` makes them"
+		return "it is one JSON array, and " + wanted + ": `jq -c '.[]' FILE` converts the file"
 	case plain[0] == '{':
 		var object json.RawMessage
 		if json.NewDecoder(bytes.NewReader(plain)).Decode(&object) == nil && bytes.IndexByte(object, '\n') >= 0 {
-			return "an object goes over several lines, and " + wanted + ": `jq -c . FILE` makes them"
+			return "an object goes over several lines, and " + wanted + ": `jq -c . FILE` converts the file"
 		}
 	case bytes.ContainsAny(first, ",;\t"):
 		return "it is CSV, and " + wanted
@@ -85,9 +85,9 @@ func decodeLine(text []byte, v any) string {
 	case len(rest) == 0:
 		return ""
 	case rest[0] == ',':
-		return "there is a comma after the object: take it out"
+		return "there is a comma after the object: remove it"
 	case rest[0] == '{':
-		return "there are two objects: each needs a line of its own"
+		return "there are two objects: each needs a separate line"
 	}
 	return "there is something after the object"
 }
@@ -102,7 +102,7 @@ func fieldWanted(field string, t reflect.Type) string {
 // syntaxProblem says why the text of an object is no JSON at an offset.
 func syntaxProblem(text []byte, at int) string {
 	if at == len(text) {
-		return "the object has no end on this line"
+		return "the object does not end on this line"
 	}
 	r, _ := utf8.DecodeRune(text[at:])
 	if name := textfile.Lookalike(r); name != "" {
@@ -111,9 +111,9 @@ func syntaxProblem(text []byte, at int) string {
 	before := bytes.TrimSpace(text[:at])
 	switch {
 	case r == '\'':
-		return "JSON has double quotes in the place of single ones"
+		return "JSON requires double quotes instead of single quotes"
 	case (r == '}' || r == ']') && bytes.HasSuffix(before, []byte(",")):
-		return "there is a comma after the last field: take it out"
+		return "there is a comma after the last field: remove it"
 	case r < ' ':
 		return fmt.Sprintf("there is a control character (U+%04X) in a text", r)
 	case bytes.HasSuffix(before, []byte(`\`)):
@@ -123,5 +123,5 @@ func syntaxProblem(text []byte, at int) string {
 	case bytes.HasSuffix(before, []byte(",")), bytes.HasSuffix(before, []byte("{")):
 		return "the name of a field needs double quotes"
 	}
-	return fmt.Sprintf("it is no JSON from column %d on: is a comma or a quote missing before it?", at+1)
+	return fmt.Sprintf("the line is not valid JSON from column %d on: is a comma or a quote missing before that column?", at+1)
 }

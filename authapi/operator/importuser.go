@@ -32,7 +32,7 @@ func (s *Service) importUserRow(l *importLine, created int64) (line importedRow,
 	if user.PersonalOrg == "" {
 		user.PersonalOrg = web.NewID(web.IDOrganization, now)
 	} else if !ownID(user.PersonalOrg, web.IDOrganization) {
-		return line, "personal_organization_id: must be one of Sluice's own; leave it out for a new one"
+		return line, "personal_organization_id: must be a Sluice id; omit it to get a new one"
 	}
 	address, ok := l.Email, false
 	if address == "" {

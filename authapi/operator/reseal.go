@@ -117,7 +117,7 @@ func (s *Service) RotateSecretsKey(ctx context.Context, by Operator, name string
 		Audit: []state.AuditEvent{by.event(now, "secrets_key.rotated", "", cluster.KindSecretsKey, name)},
 	})
 	if cluster.RefusedWith(err, state.CodeConflict) {
-		return web.NewProblem(http.StatusConflict, "conflict", "somebody else changed the key at the same time; look at it again")
+		return web.NewProblem(http.StatusConflict, "conflict", "another call changed the key at the same time; check its status again")
 	}
 	if err != nil {
 		return operatorError(err)

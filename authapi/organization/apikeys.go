@@ -206,10 +206,10 @@ func mayGrant(c *edge.Call, scopes []string, expiresAt int64) error {
 		return nil
 	}
 	if !state.ScopeCovers(c.Principal.Scopes, scopes) {
-		return errBeyond("the key would have scopes that this key does not have")
+		return errBeyond("the key would have scopes that the calling key does not have")
 	}
 	if own := c.Principal.ExpiresAt; own != 0 && (expiresAt == 0 || expiresAt > own) {
-		return errBeyond("the key would outlive this key")
+		return errBeyond("the key would outlive the calling key")
 	}
 	return nil
 }
@@ -230,7 +230,7 @@ func (s *Service) mayMakeKeys(c *edge.Call) error {
 		}
 		maker = key.CreatedBy
 	}
-	return errBeyond(fmt.Sprintf("%d keys made each other already; let a user make this one", state.MaxKeyChain))
+	return errBeyond(fmt.Sprintf("this chain of keys creating keys is already %d long; a user must create this key", state.MaxKeyChain))
 }
 
 func errBeyond(detail string) *web.Problem {
@@ -404,7 +404,7 @@ func (s *Service) handleDeleteKey(c *edge.Call) error {
 			return web.NewProblem(http.StatusForbidden, "forbidden", "only a signed-in user can keep the keys that a revoked key made")
 		}
 		if s.state.Level() < 3 {
-			return web.NewProblem(http.StatusConflict, "conflict", "the cluster is being upgraded; try again when all nodes are of this version")
+			return web.NewProblem(http.StatusConflict, "conflict", "the cluster is being upgraded; try again when all nodes run this version")
 		}
 		event.Detail = append(event.Detail, state.Pair{Name: "keep_children", Value: keep})
 		revoke.Audit = []state.AuditEvent{event}

@@ -139,7 +139,7 @@ func mayGive(c *edge.Call, a Access, roles ...string) error {
 	for _, role := range roles {
 		switch {
 		case role == state.RoleOwner && a.role != state.RoleOwner:
-			return web.NewProblem(http.StatusForbidden, "forbidden", "only an owner gives or takes the role owner")
+			return web.NewProblem(http.StatusForbidden, "forbidden", "only an owner can grant or remove the role owner")
 		case role == state.RoleAdmin && c.Principal.Method == credential.MethodAPIKey && !state.ScopeAllows(c.Principal.Scopes, "*"):
 			return web.MissingScope("*")
 		}

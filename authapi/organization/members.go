@@ -41,7 +41,7 @@ func (r userRequest) field() string {
 func (r userRequest) check(wrong []web.FieldError) []web.FieldError {
 	switch {
 	case r.Username == "" && r.UserID == "":
-		return append(wrong, web.FieldError{Field: "username", Detail: "is required, or user_id"})
+		return append(wrong, web.FieldError{Field: "username", Detail: "is required unless user_id is given"})
 	case r.Username != "" && r.UserID != "":
 		return append(wrong, web.FieldError{Field: "username", Detail: "must not be given together with user_id"})
 	}

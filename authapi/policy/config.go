@@ -155,7 +155,7 @@ func CheckRule(r limiter.Rule) error {
 	switch r.Algorithm {
 	case limiter.FixedWindow, limiter.SlidingWindow:
 		if r.Burst != 0 {
-			return fmt.Errorf("burst %d of a limit that is no token bucket", r.Burst)
+			return fmt.Errorf("burst %d is set, but the limit is not a token bucket", r.Burst)
 		}
 	case limiter.TokenBucket:
 		if r.Burst < 1 || r.Burst > MaxLimit {

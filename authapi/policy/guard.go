@@ -67,7 +67,7 @@ func (lv *Set) GuardSignIn(limits Limits, from netip.Addr, subject string) (*Att
 	case limiter.Undecided:
 		return nil, state.ErrUnavailable
 	}
-	p := web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded", "too many attempts to sign in; retry_after says when to come back")
+	p := web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded", "too many attempts to sign in; retry_after says when to retry")
 	p.Type = "https://iana.org/assignments/http-problem-types#quota-exceeded"
 	p.Violated = []string{"sign_in"}
 	p.RetryAfter = 1

@@ -394,7 +394,7 @@ func checkPolicy(p Policy, taken []string) error {
 	}
 	for _, d := range p.By {
 		if !slices.Contains(dimensions, d) {
-			return fmt.Errorf("it counts by %q, which is nothing that a request has", d)
+			return fmt.Errorf("it counts by %q, which is not a property of a request", d)
 		}
 	}
 	if slices.Contains(p.By, ByCheck) && (len(p.By) > 1 || len(p.Layers)+len(p.Routes)+len(p.Plans) > 0 || p.Shadow) {

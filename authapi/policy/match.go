@@ -212,7 +212,7 @@ func parseUpstream(text string) (Upstream, error) {
 	u, err := url.Parse(text)
 	switch {
 	case err != nil:
-		return Upstream{}, errors.New("an upstream is no URL") // the parser's error would quote it, with what may be a password
+		return Upstream{}, errors.New("an upstream is not a URL") // the parser's error would quote it, with what may be a password
 	case u.Scheme != "http" && u.Scheme != "https" || u.Host == "":
 		return Upstream{}, fmt.Errorf("upstream %q is not an http or https URL", u.Redacted())
 	case u.RawQuery != "" || u.Fragment != "" || u.User != nil:

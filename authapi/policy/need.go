@@ -148,7 +148,7 @@ func (q *Question) methods() (overrides []string, bad string) {
 			switch {
 			case text == "":
 			case !plainMethod([]byte(text)):
-				bad = "a header that overrides the method names none"
+				bad = "a header that overrides the method does not name a valid method"
 			case !slices.Contains(overrides, text):
 				overrides = append(overrides, text)
 			}

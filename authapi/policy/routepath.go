@@ -32,7 +32,7 @@ func prefixProblem(path string) string {
 		return example + ": the text is not UTF-8"
 	case path[0] != '/':
 		if strings.Contains(path, "://") {
-			return example + ": the host has a setting of its own"
+			return example + ": the host has a separate setting"
 		}
 		return example + ", with a slash at its beginning"
 	}

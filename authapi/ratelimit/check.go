@@ -168,14 +168,14 @@ func (r *checkRoom) asked(batch bool) (list []check, single bool, err error) {
 			return nil, false, web.Invalid("checks", "is missing")
 		}
 		if given&fieldAtomic != 0 {
-			return nil, false, web.Invalid("atomic", "is for a batch")
+			return nil, false, web.Invalid("atomic", "is only allowed in a batch")
 		}
 		r.checks[0] = r.outer
 		r.reader.n = 1
 		return r.checks[:1], true, nil
 	}
 	if given&^(fieldChecks|fieldAtomic) != 0 {
-		return nil, false, web.Invalid("checks", "stands for itself: a limit beside it belongs into an entry of its own")
+		return nil, false, web.Invalid("checks", "must be given alone: put any other limit into a separate entry")
 	}
 	if r.reader.n == 0 {
 		return nil, false, web.Invalid("checks", "must have at least one entry")
@@ -204,7 +204,7 @@ func resolveCheck(lv *policy.Set, ch *check, slot *checkSlot, at int, fields []w
 		}
 		for f := fieldLimit; f <= fieldBurst; f <<= 1 {
 			if ch.given&f != 0 {
-				wrong(f, "is the policy's to say")
+				wrong(f, "is set by the policy")
 			}
 		}
 	} else {
@@ -220,7 +220,7 @@ func resolveCheck(lv *policy.Set, ch *check, slot *checkSlot, at int, fields []w
 		wrong(fieldCost, "must be 0 to 1000000000000")
 	case len(fields) == before && most > 0 && slot.cost > most:
 		// It could never pass: a mistake, and no client should wait for it. Of a limit of 0 that is so of any cost, and meant.
-		wrong(fieldCost, "must not be above what the limit can ever let through at once, which is "+strconv.FormatInt(most, 10))
+		wrong(fieldCost, "must not exceed the most that the limit can admit at once, which is "+strconv.FormatInt(most, 10))
 	}
 	return fields
 }
@@ -245,13 +245,13 @@ func (ch *check) rule(wrong func(checkField, string)) limiter.Rule {
 	r := limiter.Rule{Limit: ch.limit, Window: ch.window, Algorithm: limiter.SlidingWindow}
 	switch {
 	case ch.given&fieldLimit == 0:
-		wrong(fieldLimit, "is missing, and so is a policy")
+		wrong(fieldLimit, "is required unless a policy is given")
 	case r.Limit < 0 || r.Limit > policy.MaxLimit:
 		wrong(fieldLimit, "must be 0 to 1000000000000")
 	}
 	switch {
 	case ch.given&fieldWindow == 0:
-		wrong(fieldWindow, "is missing, and so is a policy")
+		wrong(fieldWindow, "is required unless a policy is given")
 	case r.Window < 1 || r.Window > policy.MaxWindow:
 		wrong(fieldWindow, "must be 1 to 2678400")
 	}
@@ -271,7 +271,7 @@ func (ch *check) rule(wrong func(checkField, string)) limiter.Rule {
 	case r.Algorithm == limiter.TokenBucket:
 		r.Burst = ch.burst
 	case ch.given&fieldBurst != 0:
-		wrong(fieldBurst, "means nothing to this algorithm")
+		wrong(fieldBurst, "does not apply to this algorithm")
 	}
 	return r
 }

@@ -206,7 +206,7 @@ func checkDescriptors(domain string, list []Descriptor) error {
 		}
 		if d.Limit != nil {
 			if err := policy.CheckRule(*d.Limit); err != nil {
-				return fail(at+".limit", "cannot be kept: "+err.Error())
+				return fail(at+".limit", "cannot be enforced: "+err.Error())
 			}
 		}
 	}

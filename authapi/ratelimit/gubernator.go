@@ -306,7 +306,7 @@ func (l *rateLimit) resetTarget() state.ResetTarget {
 func (l *rateLimit) resetFailed(err error) {
 	text := "the bucket could not be reset: "
 	if errors.Is(err, errTooManyResets) {
-		text += "as many as clients may reset are remembered, or were reset in this second"
+		text += "clients have reached the maximum number of resets, in total or in this second"
 	} else {
 		text += "the cluster cannot decide now"
 	}
@@ -420,7 +420,7 @@ func evenRule(limit, millis, burst int64) (rule limiter.Rule, detail string) {
 		shared = 1000
 	}
 	if limit > math.MaxInt64/1000 || limit*(1000/shared) > policy.MaxLimit {
-		return rule, "field 'limit' is too high for a 'duration' that is no multiple of a second"
+		return rule, "field 'limit' is too high for a 'duration' that is not a multiple of a second"
 	}
 	return limiter.Rule{Limit: limit * (1000 / shared), Window: millis / shared, Algorithm: limiter.TokenBucket, Burst: burst}, ""
 }

@@ -43,7 +43,7 @@ func Decode(text []byte) ([]byte, error) {
 	for {
 		r, size := utf8.DecodeRune(text[at:])
 		if r == utf8.RuneError && size == 1 {
-			return nil, errorAt(text, at, "it is not UTF-8, as which it has to be saved")
+			return nil, errorAt(text, at, "it is not UTF-8: save it as UTF-8")
 		}
 		at += size
 	}

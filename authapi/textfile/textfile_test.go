@@ -51,7 +51,7 @@ func TestReadFile(t *testing.T) {
 	if err := os.WriteFile(path, []byte("\ufeffone\r\nM\xfcller"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ReadFile(path); err == nil || err.Error() != path+": line 2: it is not UTF-8, as which it has to be saved" {
+	if _, err := ReadFile(path); err == nil || err.Error() != path+": line 2: it is not UTF-8: save it as UTF-8" {
 		t.Errorf("got %v", err)
 	}
 	if _, err := ReadFile(path + ".not"); !errors.Is(err, os.ErrNotExist) {

@@ -11,7 +11,7 @@ import (
 func Misreadable(req *fasthttp.Request) string {
 	h := &req.Header
 	if p := h.Protocol(); string(p) != "HTTP/1.1" && string(p) != "HTTP/1.0" {
-		return "the request is not of HTTP/1.1 or 1.0"
+		return "the request is neither HTTP/1.1 nor HTTP/1.0"
 	}
 	if framedTwice(h) {
 		return "the request has a Content-Length and a Transfer-Encoding"
@@ -24,7 +24,7 @@ func Misreadable(req *fasthttp.Request) string {
 		return "the host is not a name or an address"
 	}
 	if target[0] != '/' && !bytes.EqualFold(req.URI().Host(), host) {
-		return "the request is for another host than its Host header says"
+		return "the host in the request's target differs from its Host header"
 	}
 	for _, ch := range target {
 		if ch <= ' ' || ch == 0x7f || ch == '#' {

@@ -67,7 +67,7 @@ func (p Cursors) Read(query func(name string) string) (limit int, after string, 
 		end -= cursorSum
 	}
 	if err != nil || end < 1 || end > cursorMax || end < len(b) && subtle.ConstantTimeCompare(b[end:], p.sum(string(b[:end]))) != 1 {
-		return 0, "", Invalid("cursor", "is not one that a list gave")
+		return 0, "", Invalid("cursor", "is not a cursor that a list returned")
 	}
 	return limit, string(b[:end]), nil
 }

@@ -96,13 +96,13 @@ var refusals = map[string]struct {
 	state.CodeEmailTaken:    {http.StatusConflict, "this e-mail address is taken"},
 	state.CodeSessionEnded:  {http.StatusUnauthorized, "the session has ended"},
 	state.CodeLastOwner: {http.StatusConflict,
-		"an organization needs an owner who can act: make somebody else one first, or delete the organization"},
+		"an organization needs an active owner: make another member an owner first, or delete the organization"},
 	state.CodePersonalOrganization: {http.StatusConflict,
-		"a personal organization has its one owner and goes with the account"},
+		"a personal organization has exactly one owner and is deleted only with the account"},
 	state.CodeAlreadyMember: {http.StatusConflict, "the user is a member already; change the role instead"},
 	state.CodeMembershipLimit: {http.StatusConflict,
-		"there are as many members or memberships as there can be; remove or leave some first"},
-	state.CodeKeyLimit:      {http.StatusConflict, "the organization has as many API keys as there can be; revoke some first"},
+		"the maximum number of members or memberships is reached; remove a member or leave an organization first"},
+	state.CodeKeyLimit:      {http.StatusConflict, "the organization has the maximum number of API keys; revoke some first"},
 	state.CodeIdentityTaken: {http.StatusConflict, "this identity belongs to another account"},
 	state.CodeLastSignIn: {http.StatusConflict,
 		"the account would be left without a way to sign in; set a password or link another identity first"},
@@ -117,10 +117,10 @@ var conditions = []struct {
 	detail string
 }{
 	{state.ErrUnavailable, http.StatusServiceUnavailable, "cluster_unavailable", "this node cannot decide now; nothing was changed"},
-	{state.ErrUnknown, http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; look before you repeat the request"},
+	{state.ErrUnknown, http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; check the current state before you retry the request"},
 	{state.ErrOverloaded, http.StatusServiceUnavailable, "overloaded", "too many requests of this kind at once; nothing was changed"},
-	{context.DeadlineExceeded, http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; look before you repeat the request"},
-	{context.Canceled, http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; look before you repeat the request"},
+	{context.DeadlineExceeded, http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; check the current state before you retry the request"},
+	{context.Canceled, http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; check the current state before you retry the request"},
 }
 
 // ProblemOf is the one table from errors to answers. listed is false where err has no entry: the answer is then a 500
@@ -144,7 +144,7 @@ func ProblemOf(err error) (p *Problem, listed bool) {
 			return p, true
 		}
 	}
-	return NewProblem(http.StatusInternalServerError, "internal_error", "something went wrong on this node; its log knows the request id"), false
+	return NewProblem(http.StatusInternalServerError, "internal_error", "something went wrong on this node; search its log for the request id"), false
 }
 
 // Encode is the body. Marshalling these plain fields cannot fail.
@@ -196,7 +196,7 @@ func NoSuchUser() *Problem {
 
 // InvalidRedirectURI returns the 400 for a redirect_uri that a sign-in may not return to.
 func InvalidRedirectURI() *Problem {
-	return NewProblem(http.StatusBadRequest, "invalid_redirect_uri", "redirect_uri is not one of those that a sign-in may return to")
+	return NewProblem(http.StatusBadRequest, "invalid_redirect_uri", "redirect_uri is not among the allowed redirect URIs")
 }
 
 // Concern returns what the refusal is about, for the audit log. It is nil if nothing is known.
@@ -204,7 +204,7 @@ func (p *Problem) Concern() *Concern { return p.concern }
 
 // MethodNotAllowed returns the 405 of a path that takes only the methods in allow.
 func MethodNotAllowed(allow string) *Problem {
-	p := NewProblem(http.StatusMethodNotAllowed, "method_not_allowed", "this path does not take the method; Allow lists those that it takes")
+	p := NewProblem(http.StatusMethodNotAllowed, "method_not_allowed", "this path does not accept the method; Allow lists the accepted methods")
 	p.Allow = allow
 	return p
 }

@@ -127,7 +127,7 @@ func (a *Access) caller(r *http.Request) (config.AdminRole, *web.AdminProblem, r
 		}
 		return a.local, nil, 0
 	}
-	whence := "calls from elsewhere than this machine"
+	whence := "calls from other machines"
 	if local {
 		whence = "all calls"
 	}

@@ -280,7 +280,7 @@ func TestListenSocket(t *testing.T) {
 	if err := os.WriteFile(path, []byte("somebody's"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := listenSocket(path, 0o600); err == nil || !strings.Contains(err.Error(), "no socket") {
+	if _, err := listenSocket(path, 0o600); err == nil || !strings.Contains(err.Error(), "not a socket") {
 		t.Errorf("over a file: %v", err)
 	}
 	if text, err := os.ReadFile(path); string(text) != "somebody's" {

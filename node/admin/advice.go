@@ -10,10 +10,10 @@ import (
 
 // remedies are what to do about a check that says something, by its name. What is missing follows from others, or goes by itself.
 var remedies = []struct{ check, do string }{
-	{"storage", "see to its disk, and make room if it is full (docs/runbook.md); it goes on by itself"},
-	{"clock", "repair its time service; it goes on by itself"},
-	{"settings", "correct its configuration and restart it, or apply settings that go with it (`sluice policy apply`)"},
-	{"configuration", "correct its configuration and reload it; do not restart it before"},
+	{"storage", "check its disk, and make room if it is full (docs/runbook.md); the node resumes automatically"},
+	{"clock", "repair its time service; the node resumes automatically"},
+	{"settings", "correct its configuration and restart it, or apply compatible settings (`sluice policy apply`)"},
+	{"configuration", "correct its configuration and reload it; do not restart it until then"},
 }
 
 // says reports whether a check of the node says something.
@@ -31,9 +31,9 @@ func (s *ClusterStatus) advise() {
 	case s.Voters == 0:
 		return // not formed: the problem says whom it waits for
 	case s.VotersAnswering < majority:
-		advice("start voters that do not answer until %d of %d do; where they are lost for good, `sluice cluster recover` makes a cluster of one that is left (docs/membership.md)", majority, s.Voters)
+		advice("start voters that do not answer until %d of %d do; if they are permanently lost, `sluice cluster recover` rebuilds the cluster from one remaining node (docs/membership.md)", majority, s.Voters)
 	case s.Leader == "" && !slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool { return n.says("storage") || n.says("clock") }): // with which nobody leads
-		advice("a majority answers and nobody leads: an election takes a second or two; where it does not end, the voters do not reach each other's peer addresses")
+		advice("a majority answers but there is no leader: an election takes a second or two; if it does not end, the voters cannot reach each other's peer addresses")
 	}
 	for _, n := range s.Nodes {
 		who := n.ID
@@ -42,9 +42,9 @@ func (s *ClusterStatus) advise() {
 		}
 		switch {
 		case !n.Alive && s.VotersAnswering >= majority:
-			advice("%s: start it again; where it is gone for good, let a new node join and `sluice cluster remove %s`", who, n.ID)
+			advice("%s: start it again; if it is gone for good, let a new node join and `sluice cluster remove %s`", who, n.ID)
 		case n.Lag != nil && *n.Lag > membership.MaxLag:
-			advice("%s: it should catch up; where its lag does not fall, look at its disk, its load and its way to the leader", who)
+			advice("%s: it should catch up; if its lag does not fall, check its disk, its load and its connection to the leader", who)
 		}
 		for _, r := range remedies {
 			if n.says(r.check) {
@@ -58,8 +58,8 @@ func (s *ClusterStatus) advise() {
 	switch {
 	case s.VotersAnswering < majority:
 	case s.Voters == 2:
-		advice("two voters survive the loss of neither: let a third node join")
+		advice("two voters cannot survive the loss of either: let a third node join")
 	case s.Voters > 2 && s.Voters%2 == 0:
-		advice("%d voters survive the loss of no more than %d would: let one more join or be promoted, or demote one", s.Voters, s.Voters-1)
+		advice("%d voters tolerate no more failures than %d would: add or promote one more, or demote one", s.Voters, s.Voters-1)
 	}
 }

@@ -51,7 +51,7 @@ func adminProblemOf(err error) (p *web.AdminProblem, listed bool) {
 	case errors.Is(err, peer.ErrNotLeader), errors.Is(err, state.ErrUnavailable), errors.Is(err, peer.ErrNotSent), errors.Is(err, peer.ErrNoAddress):
 		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "nothing was changed: "+peer.RootCause(err).Error()), true
 	case errors.Is(err, state.ErrUnknown), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; look before you repeat the call: "+peer.RootCause(err).Error()), true
+		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; check the current state before you retry the call: "+peer.RootCause(err).Error()), true
 	}
 	return web.NewAdminProblem(http.StatusInternalServerError, "internal_error", "the node's log says more"), false
 }
@@ -82,7 +82,7 @@ func checkQuery(r *http.Request, known []string) *web.AdminProblem {
 		case !slices.Contains(known, name):
 			detail = name + " is not known"
 		case len(values) > 1:
-			detail = name + " is there twice"
+			detail = name + " occurs twice"
 		default:
 			continue
 		}

@@ -47,7 +47,7 @@ func (a *Server) backup(w http.ResponseWriter, r *http.Request) {
 		if !stale {
 			if err := a.replica.UpToDate(r.Context()); err != nil {
 				return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable",
-					"the leader does not confirm that this node is up to date ("+peer.RootCause(err).Error()+"); a backup of what it has is made with stale=true")
+					"the leader does not confirm that this node is up to date ("+peer.RootCause(err).Error()+"); use stale=true to back up its state anyway")
 			}
 		}
 		w.Header().Set("Content-Type", "application/octet-stream")
@@ -94,7 +94,7 @@ func (a *Server) backupOptions(r *http.Request) (recipients []age.Recipient, sta
 				plain = values[0] == "true"
 			}
 		default:
-			return nil, false, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+" is unknown: there are recipient, stale and unencrypted")
+			return nil, false, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+" is unknown: the parameters are recipient, stale and unencrypted")
 		}
 	}
 	switch {
@@ -155,7 +155,7 @@ func restoreOptions(r *http.Request) (o archive.RestoreOptions, err error) {
 	for name, values := range r.URL.Query() {
 		switch {
 		case len(values) != 1:
-			return o, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+" is there more than once")
+			return o, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+" occurs more than once")
 		case name == "replace":
 			o.Replace = values[0]
 		case name == "revoke_sessions" && (values[0] == "true" || values[0] == "false"):
@@ -163,7 +163,7 @@ func restoreOptions(r *http.Request) (o archive.RestoreOptions, err error) {
 		case name == "revoke_sessions":
 			return o, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+": want true or false")
 		default:
-			return o, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+" is unknown: there are replace and revoke_sessions")
+			return o, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+" is unknown: the parameters are replace and revoke_sessions")
 		}
 	}
 	return o, nil

@@ -160,7 +160,7 @@ func (a *Server) clusterStatus(ctx context.Context) (ClusterStatus, error) {
 				problem("%s", text)
 			}
 			if s.Leader != "" && h.Reply.LeaderID != "" && h.Reply.LeaderID != s.Leader {
-				problem("takes %s for the leader", h.Reply.LeaderID)
+				problem("believes that %s is the leader", h.Reply.LeaderID)
 			}
 		}
 		if m.ID != a.self && a.gossip.Running() && !a.gossip.IsAlive(m.ID) {
@@ -171,14 +171,14 @@ func (a *Server) clusterStatus(ctx context.Context) (ClusterStatus, error) {
 			problem("is not seen by gossip%s: shares cannot be moved to it or from it", where)
 		}
 		if s.Roster.Index != 0 && !node.InRoster {
-			problem("is not in the roster: it holds no share of its own in new windows")
+			problem("is not in the roster: it gets no base share in new windows")
 		}
 		s.Nodes = append(s.Nodes, node)
 	}
 	slices.SortFunc(s.Nodes, func(a, b NodeStatus) int { return strings.Compare(a.ID, b.ID) })
 	for _, id := range s.Roster.Nodes {
 		if !slices.ContainsFunc(members, func(m datadir.Member) bool { return m.ID == id }) {
-			s.Problems = append(s.Problems, fmt.Sprintf("%s is in the roster and no member: its share stands idle until the next roster governs", id))
+			s.Problems = append(s.Problems, fmt.Sprintf("%s is in the roster but is not a member: its share is unused until the next roster takes effect", id))
 		}
 	}
 	secrets := a.rotation.StatusOf(members, hellos)

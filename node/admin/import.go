@@ -66,7 +66,7 @@ func (a *Server) importLines(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if !a.importing.Take() {
-		a.refuse(w, web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", fmt.Sprintf("this node takes in %d imports already", maxImports)))
+		a.refuse(w, web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", fmt.Sprintf("this node is already running %d imports", maxImports)))
 		return
 	}
 	defer a.importing.Release()
@@ -118,7 +118,7 @@ func importOptions(r *http.Request) (first int, dry bool, err error) {
 			ok = false
 		}
 		if !ok {
-			return 0, false, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+": there are first_line (from 1) and dry_run (true or false), once each")
+			return 0, false, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+": the parameters are first_line (from 1) and dry_run (true or false), once each")
 		}
 	}
 	return first, dry, nil

@@ -131,7 +131,7 @@ func (a *Server) keyringStatus(nodes []memberKeyring) KeyringStatus {
 		node := KeyringNode{ID: m.id, Keys: []string{}}
 		switch {
 		case errors.Is(m.err, peer.ErrNoSuchCall):
-			node.Problem = "its version does not know keyrings"
+			node.Problem = "its version does not support keyrings"
 		case m.err != nil:
 			node.Problem = "does not answer: " + peer.RootCause(m.err).Error()
 		default:
@@ -139,7 +139,7 @@ func (a *Server) keyringStatus(nodes []memberKeyring) KeyringStatus {
 			node.Alive, node.Version, node.Primary, node.Problem = true, &version, m.reply.Primary, m.reply.Problem
 			node.Keys = append(node.Keys, m.reply.Keys...)
 			if node.Problem == "" && version != stored.Version {
-				node.Problem = fmt.Sprintf("goes by version %d", version)
+				node.Problem = fmt.Sprintf("uses version %d", version)
 			}
 		}
 		if node.Problem != "" {
@@ -157,7 +157,7 @@ func (a *Server) changeKeyring(r *http.Request, event state.AuditEvent, id strin
 	ctx := r.Context()
 	out := KeyringChanged{Key: id}
 	if id == "" {
-		return out, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "key is required: a fingerprint, as GET /v1/cluster/keyring has it")
+		return out, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "key is required: a fingerprint, as listed by GET /v1/cluster/keyring")
 	}
 	proposing, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 	defer cancel()
@@ -186,7 +186,7 @@ func (a *Server) changeKeyring(r *http.Request, event state.AuditEvent, id strin
 	case err != nil:
 		return out, err
 	case result.Refused == state.CodeConflict:
-		return out, keyringConflict("the keyring was changed by somebody else meanwhile: look at it again")
+		return out, keyringConflict("another call changed the keyring in the meantime: list it again")
 	case result.Refused != "":
 		return out, &state.Refusal{Code: result.Refused}
 	}
@@ -219,14 +219,14 @@ func keyringConflict(format string, args ...any) *web.AdminProblem {
 func (a *Server) installGossipKey(ring *state.GossipKeyring, nodes []memberKeyring, key gossip.Key) (bool, error) {
 	for _, m := range nodes {
 		if errors.Is(m.err, peer.ErrNoSuchCall) {
-			return false, keyringConflict("%s is of a version that does not know keyrings, and would stop at one: upgrade it first", m.id)
+			return false, keyringConflict("%s runs a version that does not support keyrings, and would stop: upgrade it first", m.id)
 		}
 	}
 	if slices.ContainsFunc(ring.Keys, func(k state.GossipKey) bool { return k.ID == key.ID() }) {
 		return false, nil
 	}
 	if len(ring.Keys) >= state.MaxGossipKeys {
-		return false, keyringConflict("there are %d keys, which is the most: remove one that is not in use", len(ring.Keys))
+		return false, keyringConflict("there are %d keys, which is the maximum: remove one that is not in use", len(ring.Keys))
 	}
 	sealed, err := a.keyring.Seal(key)
 	if err != nil {
@@ -248,9 +248,9 @@ func useGossipKey(ring *state.GossipKeyring, nodes []memberKeyring, id string) (
 		switch {
 		case m.down():
 		case m.err != nil:
-			return false, keyringConflict("%s runs, and does not say whether it has the key: %v", m.id, peer.RootCause(m.err))
+			return false, keyringConflict("%s is running, but does not say whether it has the key: %v", m.id, peer.RootCause(m.err))
 		case !slices.Contains(m.reply.Keys, id):
-			return false, keyringConflict("%s does not have the key yet, and could not read what the others seal with it%s", m.id, because(m.reply.Problem))
+			return false, keyringConflict("%s does not have the key yet, and could not read packets encrypted with it%s", m.id, because(m.reply.Problem))
 		}
 	}
 	ring.Primary = id
@@ -270,9 +270,9 @@ func removeGossipKey(ring *state.GossipKeyring, nodes []memberKeyring, id string
 		switch {
 		case m.down():
 		case m.err != nil:
-			return false, keyringConflict("%s runs, and does not say which key it seals with: %v", m.id, peer.RootCause(m.err))
+			return false, keyringConflict("%s is running, but does not say which key it encrypts with: %v", m.id, peer.RootCause(m.err))
 		case m.reply.Primary != ring.Primary:
-			return false, keyringConflict("%s still seals with another key than the one in use, and the others could not read it%s", m.id, because(m.reply.Problem))
+			return false, keyringConflict("%s still encrypts with a different key, and the other nodes could not read its packets%s", m.id, because(m.reply.Problem))
 		}
 	}
 	ring.Keys = slices.Delete(ring.Keys, at, at+1)

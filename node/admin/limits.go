@@ -201,27 +201,27 @@ func algorithmName(a limiter.Algorithm) string {
 // refusalTexts say a reason to people.
 var refusalTexts = map[limiter.Reason]string{
 	limiter.ReasonUsedUp:   "the node's share is used up, and no other node was believed to have anything to spare",
-	limiter.ReasonWait:     "others were believed to have shares left, and none came in time",
-	limiter.ReasonSilent:   "the node's share is used up, and of the nodes that may have something to spare some did not answer",
+	limiter.ReasonWait:     "other nodes were believed to have shares left, but no share arrived in time",
+	limiter.ReasonSilent:   "the node's share is used up, and some nodes that may have spare shares did not answer",
 	limiter.ReasonCost:     "the request costs more than the limit",
 	limiter.ReasonLost:     "the node holds no share in this window: it cannot prove what it did before its last start",
-	limiter.ReasonOverflow: "the room for counters is used up, so that the bucket counts together with others",
+	limiter.ReasonOverflow: "there is no room for more counters, so the bucket is counted together with others",
 	limiter.ReasonQueue:    "too many requests wait for shares of this bucket already",
 	limiter.ReasonMark:     "the node's clock is beyond the time that is safely on its disk",
 	limiter.ReasonRoster:   "the node does not know yet who holds shares",
-	limiter.ReasonHorizon:  "the node does not hear the cluster's log, and may open no new window",
+	limiter.ReasonHorizon:  "the node does not receive the cluster's log, and may not open a new window",
 	limiter.ReasonGone:     "the window is long over: the node's clock stepped back",
 	limiter.ReasonRoom:     "there is nowhere left to count",
 	limiter.ReasonOpenNext: "the node's clock was ahead: it acted in the next window already",
 	limiter.ReasonClosed:   "the node is being shut down",
-	limiter.ReasonLeft:     "the node leaves the cluster for good",
+	limiter.ReasonLeft:     "the node is leaving the cluster permanently",
 }
 
 func (a *Server) explainGet(r *http.Request) (any, error) {
 	q := r.URL.Query()
 	for name := range q {
 		if name != "subject" && name != "policy" && name != "route" {
-			return nil, web.NewAdminProblem(http.StatusBadRequest, "invalid_request", "the query has subject, policy and route, and nothing else")
+			return nil, web.NewAdminProblem(http.StatusBadRequest, "invalid_request", "the query may only have subject, policy and route")
 		}
 	}
 	return a.explainLimits(r.Context(), LimitsQuery{Subject: q.Get("subject"), Policy: q.Get("policy"), Route: q.Get("route")})
@@ -249,7 +249,7 @@ func (a *Server) subjectOf(q LimitsQuery) (authapi.Subject, error) {
 	case q.KeySHA256 != "":
 		hash, err := hex.DecodeString(q.KeySHA256)
 		if err != nil || len(hash) != 32 {
-			return authapi.Subject{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "key_sha256 is not of 64 hexadecimal digits")
+			return authapi.Subject{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "key_sha256 must be 64 hexadecimal digits")
 		}
 		return a.api.SubjectByKey([32]byte(hash))
 	}
@@ -286,12 +286,12 @@ func (a *Server) resolve(q LimitsQuery, only func(authapi.SubjectBucket) bool) (
 	switch {
 	case q.Policy != "" && slices.Contains(s.Others, q.Policy):
 		return s, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", fmt.Sprintf(
-			"policy %s counts by more than the subject's name tells: name the bucket itself", q.Policy))
+			"policy %s counts by more than this subject: name the bucket itself", q.Policy))
 	case (q.Policy != "" || q.Route != "") && len(s.Buckets) == 0:
 		return s, web.NewAdminProblem(http.StatusNotFound, "not_found", "no such policy counts this subject")
 	case len(s.Buckets) > settings.MaxExplained:
 		return s, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", fmt.Sprintf(
-			"%d buckets count this subject, and %d can be told at once: name a policy, or a route", len(s.Buckets), settings.MaxExplained))
+			"%d buckets count this subject, but one call handles at most %d: name a policy, or a route", len(s.Buckets), settings.MaxExplained))
 	}
 	return s, nil
 }
@@ -481,7 +481,7 @@ func (a *Server) resetBuckets(ctx context.Context, q LimitsQuery) (LimitsReset, 
 func resetProblem(err error) error {
 	var refusal *state.Refusal
 	if errors.As(err, &refusal) && refusal.Code == state.CodeTooManyResets {
-		return web.NewAdminProblem(http.StatusConflict, refusal.Code, "as many resets as can be remembered are still in force; try again when their windows have ended")
+		return web.NewAdminProblem(http.StatusConflict, refusal.Code, "the maximum number of resets is in force; try again when their windows have ended")
 	}
 	return err
 }

@@ -68,7 +68,7 @@ func removeStaleSocket(path string) error {
 	case err != nil:
 		return err
 	case info.Mode().Type() != fs.ModeSocket:
-		return fmt.Errorf("%s is there and no socket: it is left as it is", path)
+		return fmt.Errorf("%s exists and is not a socket: it is left unchanged", path)
 	}
 	conn, err := net.DialTimeout("unix", path, time.Second)
 	switch {

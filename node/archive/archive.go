@@ -104,7 +104,7 @@ func (a *Archive) Contents(ctx context.Context) (backup.Summary, error) {
 // BeginBackup takes one of the places for those who read everything.
 func (a *Archive) BeginBackup() (done func(), err error) {
 	if !a.backingUp.Take() {
-		return nil, web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", fmt.Sprintf("this node writes %d backups already", maxBackups))
+		return nil, web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", fmt.Sprintf("this node is already writing %d backups", maxBackups))
 	}
 	return a.backingUp.Release, nil
 }

@@ -169,7 +169,7 @@ func (a *Archive) mayReplace(o RestoreOptions) error {
 		return web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("this is cluster %s, not %s", id, logging.Clip(o.Replace, 64)))
 	case o.Replace == "" && !m.Empty():
 		return web.NewAdminProblem(http.StatusConflict, "conflict",
-			fmt.Sprintf("cluster %s has users: they, and all that came after the backup, would be gone; --force --yes-replace %s says that this is meant", id, id))
+			fmt.Sprintf("cluster %s has users: they would be lost, with every change since the backup; confirm with --force --yes-replace %s", id, id))
 	}
 	return nil
 }
@@ -198,9 +198,9 @@ func (a *Archive) Restore(ctx context.Context, by authapi.Operator, options Rest
 	}
 	if contents.Secrets == nil {
 		if header.Encrypted() {
-			return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup", "it is encrypted, and its key is not sent to nodes: `sluice restore --key-file` decrypts it")
+			return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup", "the backup is encrypted, and its key is not sent to nodes: `sluice restore --key-file` decrypts it")
 		}
-		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup", "it is from before its cluster had formed")
+		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup", "the backup was taken before its cluster had formed")
 	}
 	if err := a.api().OpensSecrets(contents.Secrets); err != nil {
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup",

@@ -174,7 +174,7 @@ func openHead(r io.Reader) (*Reader, [sha256.Size]byte, error) {
 		return nil, none, fmt.Errorf("%w: no header: %w", ErrDamaged, err)
 	}
 	if string(fixed[:len(magic)]) != magic {
-		return nil, none, fmt.Errorf("%w: this is no backup of Sluice", ErrDamaged)
+		return nil, none, fmt.Errorf("%w: this is not a Sluice backup", ErrDamaged)
 	}
 	if v := binary.BigEndian.Uint16(fixed[len(magic):]); v != version {
 		return nil, none, fmt.Errorf("%w: version %d, this one reads %d", ErrVersion, v, version)

@@ -168,9 +168,9 @@ func TestReadKeyFile_Mistakes(t *testing.T) {
 	dir := t.TempDir()
 	for name, test := range map[string]struct{ text, want string }{
 		"empty":     {"# nothing\n", "holds no key"},
-		"other":     {"# c\nslsec_abcdef\n", "line 2 is no age key"},
+		"other":     {"# c\nslsec_abcdef\n", "line 2 is not an age key"},
 		"cut":       {"AGE-SECRET-KEY-1QQQQQQ\n", "line 1 is a damaged age key"},
-		"malformed": {"age1qqqqqqqqqq\n", "line 1 is no age key"},
+		"malformed": {"age1qqqqqqqqqq\n", "line 1 is not an age key"},
 	} {
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, []byte(test.text), 0o600); err != nil {

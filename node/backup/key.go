@@ -69,7 +69,7 @@ func parseKey(text string) (Key, error) {
 		if !strings.HasPrefix(line, "AGE-SECRET-KEY-") {
 			recipients, err := ParseRecipients(line)
 			if err != nil {
-				return Key{}, fmt.Errorf("line %d is no age key (AGE-SECRET-KEY-… or age1…; `sluice backup key` makes one)", number)
+				return Key{}, fmt.Errorf("line %d is not an age key (AGE-SECRET-KEY-… or age1…; `sluice backup key` makes one)", number)
 			}
 			key.Recipients = append(key.Recipients, recipients...)
 			continue
@@ -100,7 +100,7 @@ func parseKey(text string) (Key, error) {
 func ParseRecipients(text string) ([]age.Recipient, error) {
 	recipients, err := age.ParseRecipients(strings.NewReader(text))
 	if err != nil {
-		return nil, errors.New("no public key of age (age1…)")
+		return nil, errors.New("not an age public key (age1…)")
 	}
 	return recipients, nil
 }

@@ -83,7 +83,7 @@ func (v *validator) descriptors() {
 		case !known:
 			v.fail(key+".policy", "there is no policy %s in limits.policies", logging.Quote(d.Policy))
 		case !slices.Contains(p.By, "descriptor"):
-			v.fail(key+".policy", "%s is no policy for descriptors: it would need by = [\"descriptor\"]", logging.Quote(d.Policy))
+			v.fail(key+".policy", "%s is not a policy for descriptors: it would need by = [\"descriptor\"]", logging.Quote(d.Policy))
 		}
 		id := fmt.Sprintf("%q %q", d.Domain, d.Entries)
 		if first, again := seen[id]; again {

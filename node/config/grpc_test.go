@@ -84,7 +84,7 @@ func TestLoadConfig_GRPCMistakes(t *testing.T) {
 		{"no policy", policy + "[[limits.descriptors]]\ndomain = \"x\"\nentries = [{ key = \"a\" }]\n", "limits.descriptors[0].policy: is missing"},
 		{"no such policy", policy + "[[limits.descriptors]]\ndomain = \"x\"\nentries = [{ key = \"a\" }]\npolicy = \"e\"\n", `there is no policy "e"`},
 		{"a policy and none", policy + "[[limits.descriptors]]\ndomain = \"x\"\nentries = [{ key = \"a\" }]\npolicy = \"d\"\nunlimited = true\n", "limits.descriptors[0].unlimited: is set together with"},
-		{"a policy of requests", "[[limits.policies]]\nname = \"d\"\nby = [\"address\"]\nlimit = 1\nwindow = \"1m\"\n[[limits.descriptors]]\ndomain = \"x\"\nentries = [{ key = \"a\" }]\npolicy = \"d\"\n", `"d" is no policy for descriptors`},
+		{"a policy of requests", "[[limits.policies]]\nname = \"d\"\nby = [\"address\"]\nlimit = 1\nwindow = \"1m\"\n[[limits.descriptors]]\ndomain = \"x\"\nentries = [{ key = \"a\" }]\npolicy = \"d\"\n", `"d" is not a policy for descriptors`},
 		{"the same twice", policy + strings.Repeat("[[limits.descriptors]]\ndomain = \"x\"\nentries = [{ key = \"a\" }]\npolicy = \"d\"\n", 2), "limits.descriptors[1].entries: has the domain and entries of limits.descriptors[0]"},
 		{"descriptor beside others", strings.Replace(policy, `["descriptor"]`, `["descriptor", "address"]`, 1), "limits.policies[0].by: descriptor stands alone"},
 		{"layers of descriptors", policy + "layers = [\"user\"]\n", "limits.policies[0].layers: means nothing to a policy for descriptors"},

@@ -384,7 +384,7 @@ func SetListen(path, address string) error {
 	old := lines[p.Line-1]
 	key, _, _ := bytes.Cut(old, []byte("="))
 	if name := strings.TrimSpace(string(key)); name != "listen" && name != "http.listen" {
-		return &ConfigError{Mistakes: []tomlfile.Mistake{{Source: path, Line: p.Line, Column: p.Column, Key: "http.listen", Message: "is not on a line of its own: change it by hand to " + address}}}
+		return &ConfigError{Mistakes: []tomlfile.Mistake{{Source: path, Line: p.Line, Column: p.Column, Key: "http.listen", Message: "is not on a separate line: change it by hand to " + address}}}
 	}
 	changed := fmt.Sprintf("%s= %q\n", key, address)
 	if changed == string(old) {

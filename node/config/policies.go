@@ -190,7 +190,7 @@ func (v *validator) policyReach(key string, p PolicyConfig, routes bool) {
 		what := "checks"
 		switch {
 		case by("check") && len(p.By) > 1:
-			v.fail(key+".by", "check stands alone: a check has a key of its own, and nothing else that a request has")
+			v.fail(key+".by", "check stands alone: a check has only its own key, and no other property of a request")
 		case by("descriptor") && len(p.By) > 1:
 			v.fail(key+".by", "descriptor stands alone: its entries are all that a descriptor has")
 		case by("check") && p.Shadow:

@@ -22,7 +22,7 @@ func (c *Config) routeNotes() []string {
 	for i, r := range c.Routes {
 		if r.Host != "" && !byHost {
 			byHost = true
-			notes = append(notes, fmt.Sprintf("routes[%d].host: rules differ by host, so a proxy that asks Sluice has to name the host that it goes by itself, as nginx does "+
+			notes = append(notes, fmt.Sprintf("routes[%d].host: rules differ by host, so a proxy that asks Sluice has to name the host that it uses itself, as nginx does "+
 				"with $host and not with $http_host: docs/proxies.md", i))
 		}
 		if hidden := c.hiddenPaths(&r); len(hidden) > 0 {

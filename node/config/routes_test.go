@@ -115,7 +115,7 @@ func TestRoutes_Paths(t *testing.T) {
 		"/a\ufeff":               "U+FEFF is in it",
 		"/a\tb":                  "U+0009 is in it",
 		"orders":                 "with a slash at its beginning",
-		"https://a.example/b":    "the host has a setting of its own",
+		"https://a.example/b":    "the host has a separate setting",
 		"/a/":                    "without a slash at its end",
 		"/a//b":                  "an empty segment",
 		"/a/../b":                "an empty segment",

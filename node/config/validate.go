@@ -190,7 +190,7 @@ func originProblem(origin string) string {
 	}
 	port := u.Port()
 	if u.Scheme == "https" && port == "443" || u.Scheme == "http" && port == "80" {
-		return fmt.Sprintf("want no port where it is the scheme's own, as browsers leave it out, in %s", logging.Quote(origin))
+		return fmt.Sprintf("want no port if it is the scheme's default, because browsers omit it, in %s", logging.Quote(origin))
 	}
 	if want := u.Scheme + "://" + strings.ToLower(u.Host); origin != want {
 		return fmt.Sprintf("want %s, as browsers spell it, not %s", logging.Quote(want), logging.Quote(origin))
@@ -493,7 +493,7 @@ func (v *validator) backup() {
 	v.between("backup.interval", b.Interval, tomlfile.Duration(time.Minute), 366*day)
 	v.count("backup.keep", int64(b.Keep), 1, 10_000)
 	if b.Dir != "" && within(b.Dir, v.c.DataDir) {
-		v.fail("backup.dir", "is inside %s: a backup that goes with the data is none", v.also("data_dir"))
+		v.fail("backup.dir", "is inside %s: the backups would be lost together with the data", v.also("data_dir"))
 	}
 	if _, err := b.Recipients(); err != nil {
 		v.fail("backup.key_file", "%v", err)

@@ -239,7 +239,7 @@ func (s *Disks) low() string {
 	}
 	_, space := v.now()
 	low, _ := s.config.Marks(space.Size)
-	return fmt.Sprintf("not ready for writes: %s free on the volume of %s, less than storage.low_free_bytes and _percent (%s): this node does not lead where another can", spaceText(space), v.name, byteText(low))
+	return fmt.Sprintf("not ready for writes: %s free on the volume of %s, less than storage.low_free_bytes and _percent (%s): this node does not lead if another can", spaceText(space), v.name, byteText(low))
 }
 
 // told says which volumes are short of space though nothing follows from it.

@@ -64,7 +64,7 @@ func (d *Departure) RemoveNode(ctx context.Context, by authapi.Operator, in Remo
 // haveLeave tells a node to leave and waits until it has.
 func (d *Departure) haveLeave(ctx context.Context, by authapi.Operator, id string, force bool) error {
 	req := leaveRequest{By: d.membership.AskedBy(by), Force: force}
-	ctx, cancel := context.WithTimeoutCause(ctx, removePatience, fmt.Errorf("it has not left after %s; it goes on trying", removePatience))
+	ctx, cancel := context.WithTimeoutCause(ctx, removePatience, fmt.Errorf("the node has not left after %s; it keeps trying", removePatience))
 	defer cancel()
 	if id == d.self {
 		if err := d.startLeaving(ctx, req); err != nil {
@@ -85,7 +85,7 @@ func (d *Departure) haveLeave(ctx context.Context, by authapi.Operator, id strin
 			silent = 0
 		}
 		if silent > 50 {
-			return &peer.RefusedError{Reason: "it stopped answering while it left; --force removes it as it is"}
+			return &peer.RefusedError{Reason: "the node stopped answering while it was leaving; --force removes it without a handover"}
 		}
 		if !gate.Pause(ctx, membership.RemovePoll) {
 			return fmt.Errorf("%w: %w", state.ErrUnknown, context.Cause(ctx))

@@ -186,7 +186,7 @@ func (ms *Membership) mayRemove(ctx context.Context, servers []datadir.Member, t
 		}
 	}
 	if need := len(rest)/2 + 1; alive < need {
-		return &peer.RefusedError{Reason: fmt.Sprintf("of the %d voters that would be left %d answer (not %s), and %d have to: the cluster would lose its majority",
+		return &peer.RefusedError{Reason: fmt.Sprintf("%d voters would be left and %d of them answer (not %s), but %d are required: the cluster would lose its majority",
 			len(rest), alive, strings.Join(down, ", "), need)}
 	}
 	return nil
@@ -238,7 +238,7 @@ func (ms *Membership) MemberNamed(text string) (datadir.Member, error) {
 	}
 	switch {
 	case len(found) == 0:
-		return datadir.Member{}, web.NewAdminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("%s is no member, by id or name", logging.Quote(text)))
+		return datadir.Member{}, web.NewAdminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("%s is not the id or name of a member", logging.Quote(text)))
 	case len(found) > 1:
 		return datadir.Member{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%d members have the name %s: say which one by its id", len(found), logging.Quote(text)))
 	}

@@ -105,7 +105,7 @@ func (ms *Membership) serveVote(ctx context.Context, caller string, req voteRequ
 	}
 	at := slices.IndexFunc(servers, func(m datadir.Member) bool { return m.ID == req.NodeID })
 	if at < 0 {
-		return &peer.RefusedError{Reason: "it is no member"}
+		return &peer.RefusedError{Reason: "it is not a member"}
 	}
 	target := servers[at]
 	if target.Voter == req.Voter {
@@ -155,7 +155,7 @@ func (ms *Membership) mayPromote(ctx context.Context, k *consensus.Raft, servers
 	case hello.Err != nil:
 		return &peer.RefusedError{Reason: fmt.Sprintf("it does not answer (%v), and would count for the majority", peer.RootCause(hello.Err))}
 	case hello.Reply.Applied+MaxLag < last:
-		return &peer.RefusedError{Reason: fmt.Sprintf("it is %d entries behind, and may be %d", last-hello.Reply.Applied, MaxLag)}
+		return &peer.RefusedError{Reason: fmt.Sprintf("it is %d entries behind; the maximum is %d", last-hello.Reply.Applied, MaxLag)}
 	case force:
 		return nil
 	}
@@ -204,7 +204,7 @@ func (ms *Membership) ChangeVote(ctx context.Context, by authapi.Operator, in Ch
 		}
 		err := ms.network.Client().Post(ctx, leader, pathVote, req)
 		if errors.Is(err, peer.ErrNoSuchCall) {
-			return &peer.RefusedError{Reason: "the leader's version does not know the call: upgrade it first"}
+			return &peer.RefusedError{Reason: "the leader's version does not support the call: upgrade it first"}
 		}
 		return err
 	})

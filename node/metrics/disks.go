@@ -16,40 +16,40 @@ func ofVolumes(read func(v consensus.VolumeStats, add func(labels string, value 
 }
 
 var diskMetrics = []metric{
-	{"sluice_storage_free_bytes", kindGauge, "Free space on the volume of the Raft log, the state, or the limiter's records, as of the last look.", ofVolumes(func(v consensus.VolumeStats, add func(string, float64)) {
+	{"sluice_storage_free_bytes", kindGauge, "Free space on the volume of the Raft log, the state, or the limiter's records, at the last check.", ofVolumes(func(v consensus.VolumeStats, add func(string, float64)) {
 		add("", float64(v.Space.Free))
 	})},
-	{"sluice_storage_size_bytes", kindGauge, "Size of that volume.", ofVolumes(func(v consensus.VolumeStats, add func(string, float64)) {
+	{"sluice_storage_size_bytes", kindGauge, "Size of the volume of the Raft log, the state, or the limiter's records.", ofVolumes(func(v consensus.VolumeStats, add func(string, float64)) {
 		add("", float64(v.Space.Size))
 	})},
-	{"sluice_storage_mark_bytes", kindGauge, "Free space below which it is low, and critical.", ofVolumes(func(v consensus.VolumeStats, add func(string, float64)) {
+	{"sluice_storage_mark_bytes", kindGauge, "Free space below which a volume counts as low or critical.", ofVolumes(func(v consensus.VolumeStats, add func(string, float64)) {
 		add(`,mark="low"`, float64(v.Low))
 		add(`,mark="critical"`, float64(v.Critical))
 	})},
-	{"sluice_storage_level", kindGauge, "0 for enough space, 1 for low: the node does not lead where another can, 2 for critical: it takes no entries.", ofVolumes(func(v consensus.VolumeStats, add func(string, float64)) {
+	{"sluice_storage_level", kindGauge, "0: enough space. 1: low; the node does not lead if another can. 2: critical; the node accepts no log entries.", ofVolumes(func(v consensus.VolumeStats, add func(string, float64)) {
 		add("", float64(v.Level))
 	})},
-	{"sluice_storage_failed", kindGauge, "Whether the log or the state could not be written: the node stands back until it is started again.", one(func(s *scrape) float64 {
+	{"sluice_storage_failed", kindGauge, "Whether the log or the state could not be written. The node then does not lead until it is restarted.", one(func(s *scrape) float64 {
 		return flag(s.disks.Failed)
 	})},
 	{"sluice_storage_append_seconds", kindHistogram, "How long writes of the Raft log took.", func(s *scrape, out *samples) {
 		out.histogram("", s.disks.Appends)
 	}},
-	{"sluice_storage_pending_seconds", kindGauge, "How long the oldest write that is under way has taken so far: of the Raft log (append), of the state (apply).", func(s *scrape, out *samples) {
+	{"sluice_storage_pending_seconds", kindGauge, "Age of the oldest unfinished write to the Raft log (append) or to the state (apply).", func(s *scrape, out *samples) {
 		out.add("", `operation="append"`, s.disks.Appending.Seconds())
 		out.add("", `operation="apply"`, s.disks.Applying.Seconds())
 	}},
-	{"sluice_storage_stalls_total", kindCounter, "Times that one took too long, so that the node stood back from leading.", one(func(s *scrape) float64 { return float64(s.disks.Stalls) })},
+	{"sluice_storage_stalls_total", kindCounter, "Times that a disk write took so long that the node withdrew from leadership.", one(func(s *scrape) float64 { return float64(s.disks.Stalls) })},
 	{"sluice_storage_handovers_total", kindCounter, "Times that this node handed leadership over for lack of space.", one(func(s *scrape) float64 { return float64(s.disks.Handovers) })},
 	{"sluice_storage_refused_appends_total", kindCounter, "Appends to the Raft log refused for lack of space.", one(func(s *scrape) float64 { return float64(s.disks.RefusedAppends) })},
-	{"sluice_storage_refused_writes_total", kindCounter, "Clients' writes that this node, leading, turned away for lack of space.", one(func(s *scrape) float64 { return float64(s.disks.RefusedWrites) })},
-	{"sluice_state_value_log_collections_total", kindCounter, "Times that Badger's value log was looked through, once an hour.", one(func(s *scrape) float64 { return float64(s.disks.Collections) })},
-	{"sluice_state_value_log_rewrites_total", kindCounter, "Of these, times that a file of it was rewritten.", one(func(s *scrape) float64 { return float64(s.disks.Rewritten) })},
-	{"sluice_state_database_bytes", kindGauge, "What Badger has on the disk, as of its last look: tables, and the value log.", func(s *scrape, out *samples) {
+	{"sluice_storage_refused_writes_total", kindCounter, "Clients' writes that this node refused as the leader for lack of space.", one(func(s *scrape) float64 { return float64(s.disks.RefusedWrites) })},
+	{"sluice_state_value_log_collections_total", kindCounter, "Garbage collections of Badger's value log, which run once an hour.", one(func(s *scrape) float64 { return float64(s.disks.Collections) })},
+	{"sluice_state_value_log_rewrites_total", kindCounter, "Garbage collections that rewrote a file of Badger's value log.", one(func(s *scrape) float64 { return float64(s.disks.Rewritten) })},
+	{"sluice_state_database_bytes", kindGauge, "Disk space used by Badger's tables and value log, at its last check.", func(s *scrape, out *samples) {
 		tables, values := s.FSM.Size()
 		out.add("", `part="tables"`, float64(tables))
 		out.add("", `part="values"`, float64(values))
 	}},
-	{"sluice_files_limit", kindGauge, "File descriptors that the process may have; 0 where that is not known.", one(func(s *scrape) float64 { return float64(s.FilesLimit) })},
-	{"sluice_files_needed", kindGauge, "How many the configured connections and the node itself can come to need.", one(func(s *scrape) float64 { return float64(s.FilesNeeded) })},
+	{"sluice_files_limit", kindGauge, "File descriptors that the process may have; 0 if unknown.", one(func(s *scrape) float64 { return float64(s.FilesLimit) })},
+	{"sluice_files_needed", kindGauge, "File descriptors that the configured connections and the node itself may need.", one(func(s *scrape) float64 { return float64(s.FilesNeeded) })},
 }

@@ -35,7 +35,7 @@ var requestMetrics = []metric{
 			out.histogram(fmt.Sprintf("group=%q", d.Group), d.Reading)
 		}
 	}},
-	{"sluice_grpc_call_duration_seconds", kindHistogram, "How long calls over gRPC took, but for streams, where that is on.", func(s *scrape, out *samples) {
+	{"sluice_grpc_call_duration_seconds", kindHistogram, "How long gRPC calls took, except streams, if gRPC is enabled.", func(s *scrape, out *samples) {
 		if s.GRPC == nil {
 			return
 		}
@@ -43,26 +43,26 @@ var requestMetrics = []metric{
 			out.histogram(fmt.Sprintf("method=%q", d.Method), d.Reading)
 		}
 	}},
-	{"sluice_gateway_upstream_duration_seconds", kindHistogram, "How long upstreams took to begin the answers that they gave.", func(s *scrape, out *samples) {
+	{"sluice_gateway_upstream_duration_seconds", kindHistogram, "How long upstreams took to begin their answers.", func(s *scrape, out *samples) {
 		for _, d := range s.API.UpstreamDurations() {
 			out.histogram(fmt.Sprintf("route=%q,upstream=%q", d.Route, d.URL), d.Reading)
 		}
 	}},
 
-	{"sluice_credential_cache_hits_total", kindCounter, "Well-formed credentials that the cache knew.", one(func(s *scrape) float64 { return float64(s.cache.Hits) })},
-	{"sluice_credential_cache_misses_total", kindCounter, "Well-formed credentials that were looked up in the replicated state, those that are not good among them.", one(func(s *scrape) float64 { return float64(s.cache.Misses) })},
+	{"sluice_credential_cache_hits_total", kindCounter, "Well-formed credentials found in the cache.", one(func(s *scrape) float64 { return float64(s.cache.Hits) })},
+	{"sluice_credential_cache_misses_total", kindCounter, "Well-formed credentials looked up in the replicated state, including invalid ones.", one(func(s *scrape) float64 { return float64(s.cache.Misses) })},
 	{"sluice_credential_cache_entries", kindGauge, "Credentials in the cache.", one(func(s *scrape) float64 { return float64(s.cache.Entries) })},
-	{"sluice_credential_cache_entries_max", kindGauge, "Room for credentials in the cache.", one(func(s *scrape) float64 { return float64(s.cache.Room) })},
+	{"sluice_credential_cache_entries_max", kindGauge, "Capacity of the credential cache.", one(func(s *scrape) float64 { return float64(s.cache.Room) })},
 
-	{"sluice_password_workers", kindGauge, "Passwords that are hashed at once, at most (auth.argon2.workers).", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Workers) })},
-	{"sluice_password_hashes_running", kindGauge, "Passwords that are hashed now.", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Running) })},
+	{"sluice_password_workers", kindGauge, "Maximum number of passwords hashed at once (auth.argon2.workers).", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Workers) })},
+	{"sluice_password_hashes_running", kindGauge, "Passwords being hashed now.", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Running) })},
 	{"sluice_password_queue_length", kindGauge, "Requests that wait for their password to be hashed.", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Waiting) })},
-	{"sluice_password_queue_max", kindGauge, "How many may wait (auth.argon2.queue).", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Room) })},
-	{"sluice_password_rejections_total", kindCounter, "Requests refused since the queue was full, or since their turn did not come in time.", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Rejected) })},
-	{"sluice_password_wait_seconds", kindHistogram, "How long requests waited for their turn that got it.", func(s *scrape, out *samples) {
+	{"sluice_password_queue_max", kindGauge, "Maximum number of requests that may wait for a password hash (auth.argon2.queue).", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Room) })},
+	{"sluice_password_rejections_total", kindCounter, "Requests refused because the password queue was full, or because their wait timed out.", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Rejected) })},
+	{"sluice_password_wait_seconds", kindHistogram, "How long requests waited in the password queue before their turn came.", func(s *scrape, out *samples) {
 		out.histogram("", s.passwords.Waits)
 	}},
-	{"sluice_password_hash_duration_seconds", kindHistogram, "How long hashes took, without the wait.", func(s *scrape, out *samples) {
+	{"sluice_password_hash_duration_seconds", kindHistogram, "How long password hashes took, without the wait.", func(s *scrape, out *samples) {
 		out.histogram("", s.passwords.Hashes)
 	}},
 }

@@ -12,10 +12,10 @@ import (
 )
 
 var metrics = []metric{
-	{"sluice_build_info", kindGauge, "Always 1; the labels say what runs.", func(s *scrape, out *samples) {
+	{"sluice_build_info", kindGauge, "Always 1; the labels give the version and the node.", func(s *scrape, out *samples) {
 		out.add("", fmt.Sprintf("version=%q,node=%q", s.Version, s.Self), 1)
 	}},
-	{"sluice_ready", kindGauge, "Whether the node is fit for traffic, as /readyz says.", one(func(s *scrape) float64 {
+	{"sluice_ready", kindGauge, "Whether the node is ready for traffic, as reported by /readyz.", one(func(s *scrape) float64 {
 		return flag(s.ready())
 	})},
 	{"sluice_check_failing", kindGauge, "Whether a check of /readyz fails: the node is then not ready.", func(s *scrape, out *samples) {
@@ -23,20 +23,20 @@ var metrics = []metric{
 			out.add("", fmt.Sprintf("check=%q", c.Name), flag(c.Err != nil))
 		}
 	}},
-	{"sluice_degraded", kindGauge, "Whether a check of /readyz says that the node does less than it should, or is about to.", func(s *scrape, out *samples) {
+	{"sluice_degraded", kindGauge, "Whether a check of /readyz reports that the node is degraded, or is about to be.", func(s *scrape, out *samples) {
 		for _, c := range s.checks {
 			out.add("", fmt.Sprintf("check=%q", c.Name), flag(c.Degraded != ""))
 		}
 	}},
 
-	{"sluice_raft_is_leader", kindGauge, "Whether this node leads.", ofRaft(func(k *consensus.Raft) float64 { return flag(k.Leads()) })},
+	{"sluice_raft_is_leader", kindGauge, "Whether this node is the leader.", ofRaft(func(k *consensus.Raft) float64 { return flag(k.Leads()) })},
 	{"sluice_raft_has_leader", kindGauge, "Whether this node knows a leader.", ofRaft(func(k *consensus.Raft) float64 { return flag(k.Leader() != "") })},
 	{"sluice_raft_leader_changes_total", kindCounter, "Changes of the leader that this node saw.", ofRaft(func(k *consensus.Raft) float64 { return float64(k.LeaderChanges()) })},
-	{"sluice_raft_term", kindGauge, "The present term.", ofRaft(func(k *consensus.Raft) float64 { return float64(k.Term()) })},
+	{"sluice_raft_term", kindGauge, "The current Raft term.", ofRaft(func(k *consensus.Raft) float64 { return float64(k.Term()) })},
 	{"sluice_raft_commit_index", kindGauge, "Index of the last entry known to be committed.", ofRaft(func(k *consensus.Raft) float64 { return float64(k.CommitIndex()) })},
 	{"sluice_raft_last_index", kindGauge, "Index of the last entry in this node's log.", ofRaft(func(k *consensus.Raft) float64 { return float64(k.LastIndex()) })},
 	{"sluice_raft_applied_index", kindGauge, "Index of the last entry applied here.", one(func(s *scrape) float64 { return float64(s.FSM.AppliedIndex()) })},
-	{"sluice_raft_last_contact_seconds", kindGauge, "Since when the leader was last heard; 0 on the leader.", ofRaft(func(k *consensus.Raft) float64 {
+	{"sluice_raft_last_contact_seconds", kindGauge, "Seconds since the last contact with the leader; 0 on the leader.", ofRaft(func(k *consensus.Raft) float64 {
 		if k.Role() == raft.Leader || k.LastContact().IsZero() {
 			return 0
 		}
@@ -57,8 +57,8 @@ var metrics = []metric{
 		return age.Seconds()
 	})},
 
-	{"sluice_settings_version", kindGauge, "Version of the settings that this node goes by; 0 for its own configuration alone.", one(func(s *scrape) float64 { return float64(s.Settings.Version()) })},
-	{"sluice_settings_newest_version", kindGauge, "The newest version applied here; another than the one before, and the node goes by older settings.", one(func(s *scrape) float64 { return float64(s.Settings.Newest().Version) })},
+	{"sluice_settings_version", kindGauge, "Version of the settings in force on this node; 0 if it uses only its own configuration.", one(func(s *scrape) float64 { return float64(s.Settings.Version()) })},
+	{"sluice_settings_newest_version", kindGauge, "Newest version of the settings replicated to this node. If it differs from the version in force, the node uses older settings.", one(func(s *scrape) float64 { return float64(s.Settings.Newest().Version) })},
 
 	{"sluice_horizon_ahead_seconds", kindGauge, "How far the horizon is ahead of this node's clock; negative once it has passed.", func(s *scrape, out *samples) {
 		if s.shares.Horizon != 0 {
@@ -66,9 +66,9 @@ var metrics = []metric{
 		}
 	}},
 	{"sluice_roster_index", kindGauge, "Log index of the newest roster; 0 for none.", one(func(s *scrape) float64 { return float64(s.roster().Index) })},
-	{"sluice_roster_nodes", kindGauge, "Nodes that hold shares by the newest roster.", one(func(s *scrape) float64 { return float64(len(s.roster().Nodes)) })},
-	{"sluice_roster_member", kindGauge, "Whether this node is one of them.", one(func(s *scrape) float64 { return flag(s.inRoster()) })},
-	{"sluice_clock_skew_seconds", kindGauge, "How far this node's clock is ahead of the median of the cluster's, as far as that is proven.", one(func(s *scrape) float64 {
+	{"sluice_roster_nodes", kindGauge, "Nodes that hold shares in the newest roster.", one(func(s *scrape) float64 { return float64(len(s.roster().Nodes)) })},
+	{"sluice_roster_member", kindGauge, "Whether this node is in the newest roster.", one(func(s *scrape) float64 { return flag(s.inRoster()) })},
+	{"sluice_clock_skew_seconds", kindGauge, "How far this node's clock is provably ahead of the median of the cluster's clocks.", one(func(s *scrape) float64 {
 		skew, _ := s.Clocks.Skew()
 		return skew.Seconds()
 	})},
@@ -81,10 +81,10 @@ var metrics = []metric{
 	{"sluice_gossip_members", kindGauge, "Nodes that gossip sees, this one included.", one(func(s *scrape) float64 { return float64(s.gossip.Members) })},
 	{"sluice_gossip_packets_sent_total", kindCounter, "The limiter's packets handed to the network.", one(func(s *scrape) float64 { return float64(s.gossip.Sent) })},
 	{"sluice_gossip_packets_received_total", kindCounter, "The limiter's packets received from members.", one(func(s *scrape) float64 { return float64(s.gossip.Received) })},
-	{"sluice_gossip_packets_dropped_total", kindCounter, "Packets received and dropped since the limiter was behind.", one(func(s *scrape) float64 { return float64(s.gossip.Inbox.Rejected) })},
-	{"sluice_gossip_packets_malformed_total", kindCounter, "Packets received with the cluster's secret but not of a member or of no known form.", one(func(s *scrape) float64 { return float64(s.gossip.Malformed) })},
-	{"sluice_gossip_packets_strange_total", kindCounter, "Packets dropped that were made without the cluster's keys, altered, or for another cluster.", one(func(s *scrape) float64 { return float64(s.gossip.StrangePackets) })},
-	{"sluice_gossip_peer_unheard_seconds", kindGauge, "Since when a node that shares limits was last heard; each says something at least every 0.2 s, with more than 17 nodes every second.", func(s *scrape, out *samples) {
+	{"sluice_gossip_packets_dropped_total", kindCounter, "Packets dropped because the limiter could not keep up.", one(func(s *scrape) float64 { return float64(s.gossip.Inbox.Rejected) })},
+	{"sluice_gossip_packets_malformed_total", kindCounter, "Packets that had the cluster's secret, but came from a non-member or had an unknown format.", one(func(s *scrape) float64 { return float64(s.gossip.Malformed) })},
+	{"sluice_gossip_packets_strange_total", kindCounter, "Packets dropped because they were made without the cluster's keys, altered, or meant for another cluster.", one(func(s *scrape) float64 { return float64(s.gossip.StrangePackets) })},
+	{"sluice_gossip_peer_unheard_seconds", kindGauge, "Seconds since the last packet from a node that shares limits. Each sends at least every 0.2 s, or every second with more than 17 nodes.", func(s *scrape, out *samples) {
 		for _, p := range s.peers {
 			out.add("", fmt.Sprintf("peer=%q", p.Node), p.Unheard.Seconds())
 		}
@@ -93,16 +93,16 @@ var metrics = []metric{
 	{"sluice_http_connections", kindGauge, "Connections to the public listener.", one(func(s *scrape) float64 {
 		return float64(s.API.Connections().Open)
 	})},
-	{"sluice_http_connections_refused_total", kindCounter, "Connections closed since their address had too many.", one(func(s *scrape) float64 {
+	{"sluice_http_connections_refused_total", kindCounter, "Connections closed because their address had too many.", one(func(s *scrape) float64 {
 		return float64(s.API.Connections().Refused)
 	})},
-	{"sluice_http_certificate_expiry_timestamp_seconds", kindGauge, "When the public listener's certificate ends, in Unix time; 0 without TLS.", one(func(s *scrape) float64 {
+	{"sluice_http_certificate_expiry_timestamp_seconds", kindGauge, "When the public listener's certificate expires, in Unix time; 0 without TLS.", one(func(s *scrape) float64 {
 		return s.Certificates.Expiry()
 	})},
-	{"sluice_http_certificate_failing", kindGauge, "Whether its files hold no pair that could be loaded, so that an older one is in use.", one(func(s *scrape) float64 {
+	{"sluice_http_certificate_failing", kindGauge, "Whether the listener's certificate files failed to load, so that the previous certificate is in use.", one(func(s *scrape) float64 {
 		return flag(s.Certificates.Failing())
 	})},
-	{"sluice_http_client_address_malformed_total", kindCounter, "Times a trusted proxy named a client in a way that could not be used.", func(s *scrape, out *samples) {
+	{"sluice_http_client_address_malformed_total", kindCounter, "Times that a trusted proxy sent an unusable client address.", func(s *scrape, out *samples) {
 		for _, m := range s.API.MalformedAddresses() {
 			out.add("", fmt.Sprintf("source=%q", m.Source), float64(m.Count))
 		}
@@ -114,25 +114,25 @@ var metrics = []metric{
 		}
 	}},
 
-	{"sluice_gateway_attempts_total", kindCounter, "Attempts at a route's upstream, by what came of them; a request that is sent again has several.", ofUpstreams(func(u *authapi.UpstreamCount, add func(labels string, value float64)) {
+	{"sluice_gateway_attempts_total", kindCounter, "Attempts to call a route's upstream, by outcome; a retried request has several.", ofUpstreams(func(u *authapi.UpstreamCount, add func(labels string, value float64)) {
 		add(`,outcome="answered"`, float64(u.Answered))
 		add(`,outcome="failed"`, float64(u.Failed))
 		add(`,outcome="timeout"`, float64(u.TimedOut))
 		add(`,outcome="abandoned"`, float64(u.Abandoned))
 	})},
-	{"sluice_gateway_answers_broken_total", kindCounter, "Answers of an upstream that were cut off, stood still or were too long.", ofUpstreams(func(u *authapi.UpstreamCount, add func(labels string, value float64)) {
+	{"sluice_gateway_answers_broken_total", kindCounter, "Answers from an upstream that were cut off, stalled or were too long.", ofUpstreams(func(u *authapi.UpstreamCount, add func(labels string, value float64)) {
 		add("", float64(u.Broken))
 	})},
-	{"sluice_gateway_upstream_up", kindGauge, "Whether an upstream is in use; 0 while it is left out after failures.", ofUpstreams(func(u *authapi.UpstreamCount, add func(labels string, value float64)) {
+	{"sluice_gateway_upstream_up", kindGauge, "Whether an upstream is in use; 0 while it is ejected after failures.", ofUpstreams(func(u *authapi.UpstreamCount, add func(labels string, value float64)) {
 		add("", flag(u.Up))
 	})},
-	{"sluice_gateway_ejections_total", kindCounter, "Times an upstream was left out.", ofUpstreams(func(u *authapi.UpstreamCount, add func(labels string, value float64)) {
+	{"sluice_gateway_ejections_total", kindCounter, "Times that an upstream was ejected.", ofUpstreams(func(u *authapi.UpstreamCount, add func(labels string, value float64)) {
 		add("", float64(u.Ejections))
 	})},
-	{"sluice_gateway_requests", kindGauge, "Requests at an upstream now, WebSockets among them.", ofUpstreams(func(u *authapi.UpstreamCount, add func(labels string, value float64)) {
+	{"sluice_gateway_requests", kindGauge, "Requests in flight to an upstream, including WebSockets.", ofUpstreams(func(u *authapi.UpstreamCount, add func(labels string, value float64)) {
 		add("", float64(u.InFlight))
 	})},
-	{"sluice_gateway_retries_total", kindCounter, "Attempts beyond the first of a request.", func(s *scrape, out *samples) {
+	{"sluice_gateway_retries_total", kindCounter, "Retries: attempts after a request's first one.", func(s *scrape, out *samples) {
 		for _, r := range s.API.GatewayRoutes() {
 			out.add("", fmt.Sprintf("route=%q", r.Route), float64(r.Retries))
 		}
@@ -143,7 +143,7 @@ var metrics = []metric{
 		}
 	}},
 
-	{"sluice_grpc_calls_total", kindCounter, "Calls over gRPC by method and code, where that is on.", func(s *scrape, out *samples) {
+	{"sluice_grpc_calls_total", kindCounter, "Calls over gRPC by method and code, if gRPC is enabled.", func(s *scrape, out *samples) {
 		if s.GRPC == nil {
 			return
 		}
@@ -151,10 +151,10 @@ var metrics = []metric{
 			out.add("", fmt.Sprintf("method=%q,code=%q", c.Method, c.Code), float64(c.Count))
 		}
 	}},
-	{"sluice_grpc_certificate_expiry_timestamp_seconds", kindGauge, "When the certificate of the listener for gRPC ends, in Unix time; 0 without TLS.", one(func(s *scrape) float64 {
+	{"sluice_grpc_certificate_expiry_timestamp_seconds", kindGauge, "When the gRPC listener's certificate expires, in Unix time; 0 without TLS.", one(func(s *scrape) float64 {
 		return s.GRPCCertificates.Expiry()
 	})},
-	{"sluice_grpc_certificate_failing", kindGauge, "Whether its files hold no pair that could be loaded, so that an older one is in use.", one(func(s *scrape) float64 {
+	{"sluice_grpc_certificate_failing", kindGauge, "Whether the listener's certificate files failed to load, so that the previous certificate is in use.", one(func(s *scrape) float64 {
 		return flag(s.GRPCCertificates.Failing())
 	})},
 
@@ -163,7 +163,7 @@ var metrics = []metric{
 			out.outcomes(d.Policy, d.Admitted, d.Refused, d.Undecided)
 		}
 	}},
-	{"sluice_limit_descriptors_unmatched_total", kindCounter, "Descriptors of Envoy's rate-limit service that passed since no rule counts them.", func(s *scrape, out *samples) {
+	{"sluice_limit_descriptors_unmatched_total", kindCounter, "Descriptors of Envoy's rate-limit service that passed because no rule counts them.", func(s *scrape, out *samples) {
 		domain, entries := s.API.UnmatchedDescriptors()
 		out.add("", `reason="domain"`, float64(domain))
 		out.add("", `reason="entries"`, float64(entries))
@@ -173,12 +173,12 @@ var metrics = []metric{
 			out.outcomes(d.Policy, d.Admitted, d.Refused, d.Undecided)
 		}
 	}},
-	{"sluice_limit_decisions_waited_total", kindCounter, "Of these, decisions that waited for a message of another node.", func(s *scrape, out *samples) {
+	{"sluice_limit_decisions_waited_total", kindCounter, "Limit decisions that waited for a message from another node.", func(s *scrape, out *samples) {
 		for _, d := range s.API.Decisions() {
 			out.add("", fmt.Sprintf("policy=%q", d.Policy), float64(d.Waited))
 		}
 	}},
-	{"sluice_limit_wait_seconds", kindHistogram, "How long requests waited that did.", func(s *scrape, out *samples) {
+	{"sluice_limit_wait_seconds", kindHistogram, "How long requests waited for another node; only requests that waited are counted.", func(s *scrape, out *samples) {
 		if s.limit == nil {
 			return
 		}
@@ -192,57 +192,57 @@ var metrics = []metric{
 		out.add("_sum", "", s.stats.WaitTime.Seconds())
 		out.add("_count", "", float64(sum))
 	}},
-	{"sluice_limit_waits_skipped_total", kindCounter, "Requests decided at once instead of waiting, as the processor is too busy to wake them in time.", ofLimiter(func(s *limiter.Stats) uint64 { return s.WaitsSkipped })},
-	{"sluice_limit_wait_timeouts_total", kindCounter, "Requests that waited as long as they may, in vain.", ofLimiter(func(s *limiter.Stats) uint64 { return s.WaitTimeouts })},
+	{"sluice_limit_waits_skipped_total", kindCounter, "Requests decided without waiting, because the processor was too busy to wake them in time.", ofLimiter(func(s *limiter.Stats) uint64 { return s.WaitsSkipped })},
+	{"sluice_limit_wait_timeouts_total", kindCounter, "Requests whose wait for another node timed out.", ofLimiter(func(s *limiter.Stats) uint64 { return s.WaitTimeouts })},
 
-	{"sluice_limit_asks_sent_total", kindCounter, "Asks for shares sent to other nodes.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Asks })},
-	{"sluice_limit_asks_unanswered_total", kindCounter, "Of these, asks without an answer after 5 ms.", ofLimiter(func(s *limiter.Stats) uint64 { return s.AsksUnanswered })},
-	{"sluice_limit_asks_answered_total", kindCounter, "Asks of other nodes that this one answered, with or without a gift.", ofLimiter(func(s *limiter.Stats) uint64 { return s.AsksAnswered })},
-	{"sluice_limit_answers_received_total", kindCounter, "Answers received, late ones too.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Answers })},
+	{"sluice_limit_asks_sent_total", kindCounter, "Requests for shares (asks) sent to other nodes.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Asks })},
+	{"sluice_limit_asks_unanswered_total", kindCounter, "Requests for shares that had no answer after 5 ms.", ofLimiter(func(s *limiter.Stats) uint64 { return s.AsksUnanswered })},
+	{"sluice_limit_asks_answered_total", kindCounter, "Requests for shares that this node answered, whether or not it gave any.", ofLimiter(func(s *limiter.Stats) uint64 { return s.AsksAnswered })},
+	{"sluice_limit_answers_received_total", kindCounter, "Answers to this node's requests for shares, including late ones.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Answers })},
 	{"sluice_limit_given_units_total", kindCounter, "Units given to other nodes.", ofLimiter(func(s *limiter.Stats) uint64 { return s.UnitsGiven })},
 	{"sluice_limit_received_units_total", kindCounter, "Units received from other nodes.", ofLimiter(func(s *limiter.Stats) uint64 { return s.UnitsReceived })},
 	{"sluice_limit_sent_packets_total", kindCounter, "Packets for other nodes: counters (news), asks and answers (transfer).", byKind(func(s *limiter.Stats) (news, transfers uint64) {
 		return s.GossipPackets, s.TransferPackets
 	})},
-	{"sluice_limit_sent_bytes_total", kindCounter, "Bytes of these, before they are sealed.", byKind(func(s *limiter.Stats) (news, transfers uint64) {
+	{"sluice_limit_sent_bytes_total", kindCounter, "Bytes in the limiter's packets for other nodes, before encryption.", byKind(func(s *limiter.Stats) (news, transfers uint64) {
 		return s.GossipBytes, s.TransferBytes
 	})},
-	{"sluice_limit_received_packets_total", kindCounter, "Packets of other nodes that reached the limiter.", ofLimiter(func(s *limiter.Stats) uint64 { return s.PacketsReceived })},
-	{"sluice_limit_received_bytes_total", kindCounter, "Bytes of these.", ofLimiter(func(s *limiter.Stats) uint64 { return s.BytesReceived })},
-	{"sluice_limit_refused_packets_total", kindCounter, "Of these, packets of an unknown version or a form that is not allowed.", ofLimiter(func(s *limiter.Stats) uint64 { return s.PacketsRefused })},
-	{"sluice_limit_foreign_packets_total", kindCounter, "Of these, packets for another node, or not of the node that they came from.", ofLimiter(func(s *limiter.Stats) uint64 { return s.PacketsForeign })},
+	{"sluice_limit_received_packets_total", kindCounter, "Packets from other nodes that reached the limiter.", ofLimiter(func(s *limiter.Stats) uint64 { return s.PacketsReceived })},
+	{"sluice_limit_received_bytes_total", kindCounter, "Bytes in the packets that reached the limiter.", ofLimiter(func(s *limiter.Stats) uint64 { return s.BytesReceived })},
+	{"sluice_limit_refused_packets_total", kindCounter, "Packets that the limiter refused for an unknown version or an invalid format.", ofLimiter(func(s *limiter.Stats) uint64 { return s.PacketsRefused })},
+	{"sluice_limit_foreign_packets_total", kindCounter, "Packets that reached the limiter but were meant for another node, or named the wrong sender.", ofLimiter(func(s *limiter.Stats) uint64 { return s.PacketsForeign })},
 
 	{"sluice_limit_buckets", kindGauge, "Live buckets in memory.", ofLimiter(func(s *limiter.Stats) int { return s.Buckets })},
-	{"sluice_limit_buckets_max", kindGauge, "Room for buckets (limits.max_buckets); one policy's may fill a quarter.", one(func(s *scrape) float64 { return float64(s.Config.Limits.MaxBuckets) })},
-	{"sluice_limit_overflow_cells", kindGauge, "Cells that several buckets share, since there was no room for each.", ofLimiter(func(s *limiter.Stats) int { return s.OverflowCells })},
-	{"sluice_limit_overflow_decisions_total", kindCounter, "Decisions made in such a cell: stricter, never more generous.", ofLimiter(func(s *limiter.Stats) uint64 { return s.OverflowDecisions })},
-	{"sluice_limit_overflow_full_total", kindCounter, "Decisions that could not be made since even these were used up.", ofLimiter(func(s *limiter.Stats) uint64 { return s.OverflowFull })},
-	{"sluice_limit_records_used", kindGauge, "Slots in use of the file that outlives the process.", ofLimiter(func(s *limiter.Stats) int { return s.RecordsUsed })},
-	{"sluice_limit_records_max", kindGauge, "All its slots.", ofLimiter(func(s *limiter.Stats) int { return s.Records })},
+	{"sluice_limit_buckets_max", kindGauge, "Maximum number of buckets (limits.max_buckets); one policy may use a quarter.", one(func(s *scrape) float64 { return float64(s.Config.Limits.MaxBuckets) })},
+	{"sluice_limit_overflow_cells", kindGauge, "Overflow cells, which several buckets share because there was no room for each.", ofLimiter(func(s *limiter.Stats) int { return s.OverflowCells })},
+	{"sluice_limit_overflow_decisions_total", kindCounter, "Decisions made in an overflow cell: stricter, never more generous.", ofLimiter(func(s *limiter.Stats) uint64 { return s.OverflowDecisions })},
+	{"sluice_limit_overflow_full_total", kindCounter, "Decisions that could not be made because the overflow cells were used up too.", ofLimiter(func(s *limiter.Stats) uint64 { return s.OverflowFull })},
+	{"sluice_limit_records_used", kindGauge, "Slots in use in the limiter's records file, which outlives the process.", ofLimiter(func(s *limiter.Stats) int { return s.RecordsUsed })},
+	{"sluice_limit_records_max", kindGauge, "Total slots in the limiter's records file.", ofLimiter(func(s *limiter.Stats) int { return s.Records })},
 	{"sluice_limit_mark_ahead_seconds", kindGauge, "How far the persisted mark is ahead of the clock; at 0 decisions stop.", func(s *scrape, out *samples) {
 		if s.limit != nil {
 			out.add("", "", float64(s.stats.MarkMillis-s.now.UnixMilli())/1000)
 		}
 	}},
-	{"sluice_limit_mark_failing", kindGauge, "Whether the mark cannot be written.", ofLimiter(func(s *limiter.Stats) int { return int(flag(s.MarkFailing)) })},
+	{"sluice_limit_mark_failing", kindGauge, "Whether the limiter's persisted mark cannot be written.", ofLimiter(func(s *limiter.Stats) int { return int(flag(s.MarkFailing)) })},
 	{"sluice_limit_incarnation", kindGauge, "Starts of this node's limiter so far.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Incarnation })},
 
 	{"sluice_limit_overadmitted_total", kindCounter, "Units that the auditor found spent beyond a limit. Stays 0.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Audit.Overadmitted })},
-	{"sluice_limit_unused_ratio", kindGauge, "Part of the limit left unused in windows in which this node refused somebody, on average over the last five to ten minutes; 0 without any.", func(s *scrape, out *samples) {
+	{"sluice_limit_unused_ratio", kindGauge, "Fraction of the limit left unused in windows in which this node refused a request, averaged over the last five to ten minutes; 0 without such windows.", func(s *scrape, out *samples) {
 		if s.limit == nil {
 			return
 		}
 		a := s.stats.Audit
 		out.add("", "", float64(a.RecentUnused)/1e6/float64(max(a.RecentContested, 1)))
 	}},
-	{"sluice_limit_contested_windows_total", kindCounter, "Such windows, audited after their end.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Audit.Contested })},
-	{"sluice_limit_unused_windows_total", kindCounter, "Their unused parts, summed up: one window wholly unused counts 1.", func(s *scrape, out *samples) {
+	{"sluice_limit_contested_windows_total", kindCounter, "Windows in which this node refused a request, audited after their end.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Audit.Contested })},
+	{"sluice_limit_unused_windows_total", kindCounter, "Sum of the unused fractions of windows with a refusal; a wholly unused window counts 1.", func(s *scrape, out *samples) {
 		if s.limit != nil {
 			out.add("", "", float64(s.stats.Audit.Unused)/1e6)
 		}
 	}},
 	{"sluice_limit_audited_windows_total", kindCounter, "Windows of buckets that the auditor summed up after their end.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Audit.Windows })},
-	{"sluice_limit_unaudited_windows_total", kindCounter, "Windows that it left out: a restart, a refund or a changed limit in them, or seen too late.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Audit.Skipped })},
+	{"sluice_limit_unaudited_windows_total", kindCounter, "Windows that the auditor skipped because of a restart, a refund or a changed limit, or because it saw them too late.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Audit.Skipped })},
 }
 
 // ofUpstreams reads what is counted by upstream.

@@ -230,7 +230,7 @@ func (ks *Rotation) Rotate(ctx context.Context, by authapi.Operator, force bool)
 		switch {
 		case h.Err != nil && !force:
 			return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict",
-				fmt.Sprintf("%s does not answer, and may not hold the key %s: without it, it could not go on; force goes on all the same", id, configured.Name()))
+				fmt.Sprintf("%s does not answer, and may not hold the key %s, which it needs to run; use force to rotate anyway", id, configured.Name()))
 		case h.Err != nil:
 		case h.Reply.Sealing == nil:
 			return RotatedSecrets{}, web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("%s runs a version that knows one key only: upgrade it first", id))

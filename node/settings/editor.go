@@ -123,9 +123,9 @@ func (e *Editor) askSettings(ctx context.Context, source, text string) (notes []
 		who := fmt.Sprintf("node %s (%s)", m.ID, names[m.ID])
 		switch {
 		case errors.Is(errs[i], peer.ErrNoSuchCall):
-			return nil, web.NewAdminProblem(http.StatusConflict, "conflict", who+" is of a version whose settings do not change live, and would stop: upgrade it first")
+			return nil, web.NewAdminProblem(http.StatusConflict, "conflict", who+" runs a version that cannot change settings live, and would stop: upgrade it first")
 		case errs[i] != nil:
-			notes = append(notes, fmt.Sprintf("%s was not asked (%v): if these settings do not go with its configuration, it keeps those it has and is not ready", who, peer.RootCause(errs[i])))
+			notes = append(notes, fmt.Sprintf("%s was not asked (%v): if these settings conflict with its configuration, it keeps its current settings and is not ready", who, peer.RootCause(errs[i])))
 		case len(replies[i].Mistakes) > 0:
 			p := web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", who+" cannot take these settings: "+strings.Join(replies[i].Mistakes, "; "))
 			return nil, p

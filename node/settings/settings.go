@@ -152,7 +152,7 @@ func (lv *Live) Health() authapi.HealthCheck {
 	lv.TakeUp() // or a probe in between would find the node unfit
 	switch s := lv.now.Load(); {
 	case s.problem != nil:
-		c.Err = fmt.Errorf("version %d runs, for version %d does not go with this node's configuration: %w", s.version, s.newest.Version, firstMistake(s.problem))
+		c.Err = fmt.Errorf("version %d runs, because version %d conflicts with this node's configuration: %w", s.version, s.newest.Version, firstMistake(s.problem))
 	case s.version > 0:
 		c.Detail = fmt.Sprintf("version %d", s.version)
 	}

@@ -143,7 +143,7 @@ func settingsProblem(err error) error {
 
 // errSettingsMoved: somebody else was first, or the caller has seen no such version.
 func errSettingsMoved(newest, expected uint64) error {
-	return web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("the settings are at version %d, not %d: look at them, and apply yours again", newest, expected))
+	return web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("the settings are at version %d, not %d: review them, and apply yours again", newest, expected))
 }
 
 // changesText is what the audit log has of a change.

@@ -127,7 +127,7 @@ func tomlProblem(text []byte, at int, said string) string {
 	if strings.Contains(said, "expected newline") {
 		return "there is something after the value; a comment begins with #"
 	}
-	return "this is no TOML from here on"
+	return "this is not valid TOML from here on"
 }
 
 func isWord(c byte) bool {
