@@ -11,12 +11,12 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// StandingAccess is what opens an account, or acts for its user, whatever the password is. Somebody who had a session may
-// have made it, so every change of a password names what stays.
+// StandingAccess lists the identities and API keys that work regardless of the password. A thief of a session may have added
+// them, so a password change reports them.
 type StandingAccess struct {
 	Identities []StandingIdentity `json:"identities"` // that sign in to the account, by provider
 	APIKeys    []StandingKey      `json:"api_keys"`   // that the user made, or that such a key made, by organization and age
-	// More is true if there may be more keys: 200 are named, and 5,000 looked at.
+	// More is true if there may be more keys. The search stops once it has found 200 keys or read 5,000.
 	More bool `json:"more"`
 }
 
@@ -32,7 +32,7 @@ type StandingKey struct {
 	CreatedAt      string `json:"created_at"`
 }
 
-// Cleanup says what goes together with a password.
+// Cleanup selects what is removed together with a password change.
 type Cleanup struct {
 	Identities bool // all identities at providers
 	APIKeys    bool // all keys of StandingAccess
@@ -50,15 +50,15 @@ type PasswordChange struct {
 	User    *state.User
 	Set     state.SetPassword
 	Cleanup Cleanup
-	// roles are those with which the user may revoke keys of an organization; keys of others are not named. nil: an operator asks,
-	// who may revoke every key.
+	// roles are those that let the user revoke an organization's keys. Keys of other organizations are not listed. For an
+	// operator, who may revoke every key, roles is nil.
 	roles []string
-	// Event makes an audit event of who asks.
+	// Event returns an audit event with the caller as its actor.
 	Event func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent
 }
 
-// ChangePassword makes the change and returns what still opens the account after it. Errors: cluster.Cluster.Propose's and the
-// refusals of state.SetPassword; nothing was changed then.
+// ChangePassword makes the change and returns what still opens the account afterwards. It returns the errors of
+// [cluster.Client.Propose], including the refusals of [state.SetPassword], and those of reading the state.
 func (s *Service) ChangePassword(ctx context.Context, p PasswordChange) (StandingAccess, error) {
 	if p.Cleanup == (Cleanup{}) {
 		if _, err := s.cluster.Propose(ctx, p.Set); err != nil {
@@ -77,7 +77,7 @@ func (s *Service) ChangePassword(ctx context.Context, p PasswordChange) (Standin
 	if _, err := s.cluster.Propose(ctx, p.command(&p.Set, &stays)); err != nil {
 		return StandingAccess{}, err
 	}
-	// The sessions have ended, so only keys can have made more keys meanwhile, and those that did not fit are left.
+	// Revoke the keys that did not fit, and those that other keys have made meanwhile. The other sessions have ended.
 	for last := ""; ; {
 		if stays, err = s.standingAccess(p.User.ID, p.roles); err != nil {
 			return StandingAccess{}, err
@@ -93,7 +93,7 @@ func (s *Service) ChangePassword(ctx context.Context, p PasswordChange) (Standin
 	}
 }
 
-// command takes away as much of found as one command can.
+// command returns a command that removes as much of found as fits.
 func (p *PasswordChange) command(set *state.SetPassword, found *StandingAccess) state.SecureAccount {
 	c := state.SecureAccount{UserID: p.User.ID, Password: set, Operator: p.roles == nil, Roles: p.roles, At: p.Set.At}
 	if set != nil && p.Cleanup.Identities {
@@ -113,8 +113,8 @@ func (p *PasswordChange) command(set *state.SetPassword, found *StandingAccess) 
 	return c
 }
 
-// standingAccess finds what opens a user's account beside the password, and the keys that go back to the user in
-// organizations where the user has one of the roles; nil: in all.
+// standingAccess returns a user's identities and the keys that descend from the user. It searches the organizations in which
+// the user has one of the roles, or all of the user's organizations if roles is nil.
 func (s *Service) standingAccess(userID string, roles []string) (StandingAccess, error) {
 	a := StandingAccess{Identities: []StandingIdentity{}, APIKeys: []StandingKey{}}
 	identities, err := s.state.IdentitiesOf(userID)

@@ -1,13 +1,36 @@
 // Package account manages users with their sessions and passwords, and answers what others may ask about a token.
 //
-// Start with [Service.Routes], then signin.go and sessions.go. introspect.go, revoke.go and jwks.go serve other programs.
+// Start with [Service.Routes], then signin.go and sessions.go. introspect.go, revoke.go and jwks.go serve other programs. A
+// change goes into the replicated log in one command with its audit events. The state machine decides what is unique, live and
+// permitted. The checks here only give earlier and more precise answers.
 //
-// A failed sign-in gets the same answer whether the account exists or not. Wrong passwords are limited by name and address
-// together, and by address, so a stranger elsewhere cannot lock a user out.
+// # Signing in
 //
-// Each refresh token is spent once. If it comes again after the grace period, the session ends, because one of its two
-// holders has stolen it. Changes that outlast a session need [Service.Reauthenticate]; otherwise a stolen token would be
-// enough to take over the account.
+// An unknown, disabled or deleted account, an account without a password and a wrong password all get the same answer after the
+// same work. Guesses are limited by name and client address together, and by address alone, so a stranger elsewhere cannot lock
+// a user out. An attempt is charged before the hash is computed, so parallel guesses count too. Slow guessing from many
+// addresses remains possible, which is why package password refuses common passwords.
+//
+// User names and e-mail addresses are unique in lower case. Two accounts that differ only in case would be a duplicate or an
+// impostor.
+//
+// # Sessions
+//
+// Each refresh token is spent once. If it comes again within the grace period, the client gets the newest pair: browser tabs
+// that share a stored token may each be several rotations behind. If it comes later, the session ends, because one of its two
+// holders has stolen it. A token that this cluster did not make ends nothing. Otherwise a session's id would be enough to end
+// it.
+//
+// Changes that outlast a session need [Service.Reauthenticate]: setting a first password, linking or unlinking an identity, and
+// deleting the account. Otherwise a thief with a token could link an identity and unlink the owner's. Creating an API key needs
+// no such proof, because programs do it. Instead, a password change can list and revoke the keys ([StandingAccess]).
+//
+// # Deleting an account
+//
+// The only owner of an organization with other members cannot delete the account. Organizations without other members are
+// deleted with it; the others keep their keys. The e-mail address becomes free. The user name and the id do not, because
+// applications may know the person by the name and the audit log refers to the id. Only names deleted below feature level 3 are
+// free.
 package account
 
 import (
@@ -35,10 +58,10 @@ type Config struct {
 	Organizations *organization.Service
 	Logger        *slog.Logger
 
-	PublicURL         string        // the base that clients see; "": that of each request
-	RefreshTTL        time.Duration // of refresh tokens
+	PublicURL         string        // the base URL that clients see; if empty, taken from each request
+	RefreshTTL        time.Duration // lifetime of a refresh token
 	RefreshReuseGrace time.Duration // how long a spent refresh token may come again; 0: not at all
-	MaxSessions       int           // of one user
+	MaxSessions       int           // live sessions per user
 }
 
 // Service answers the requests about users, sessions and tokens. It is safe for concurrent use.

@@ -6,7 +6,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// accountEvents bounds the audit events that go with the end of an account; those of more organizations follow it.
+// accountEvents bounds the audit events in the command that deletes an account. Further events follow in separate commands.
 const accountEvents = 100
 
 type deleteMeRequest struct {
@@ -51,7 +51,7 @@ func (s *Service) handleDeleteMe(c *edge.Call) error {
 	return c.NoContent()
 }
 
-// accountEnds are the audit events of the end of an account, in every organization that it concerns.
+// accountEnds returns the audit events for deleting an account, in every organization concerned.
 func (s *Service) accountEnds(c *edge.Call, user *state.User) ([]state.AuditEvent, error) {
 	memberships, err := s.state.MembershipsOf(user.ID)
 	if err != nil {

@@ -12,14 +12,15 @@ import (
 
 const scopeIntrospect = "tokens:introspect"
 
-// Kinds of tokens. The first two are hints of RFC 7009; what a token is shows in its form.
+// Kinds of tokens. The first two are also hints in RFC 7009.
 const (
 	tokenAccess  = "access_token"
 	tokenRefresh = "refresh_token"
 	tokenKey     = "api_key"
 )
 
-// sentToken reads the form of introspection and revocation. The hint is not looked at: a token's form tells what it is.
+// sentToken returns the token of an introspection or revocation request. It ignores the hint, even an unknown one, because a
+// token's format shows its kind (RFC 7009, section 2.1).
 func sentToken(c *edge.Call) (string, error) {
 	if err := c.CheckClient(); err != nil {
 		return "", err
@@ -37,7 +38,7 @@ func sentToken(c *edge.Call) (string, error) {
 	return token, nil
 }
 
-// kindOfToken tells by the form. What is no token of ours can be an imported key.
+// kindOfToken returns a token's kind by its format. Text in an unknown format may be an imported key.
 func (s *Service) kindOfToken(token string) string {
 	switch {
 	case s.credentials.MeantAsKey([]byte(token)):
@@ -64,18 +65,18 @@ type introspection struct {
 	Issuer    string `json:"iss,omitempty"`
 	ID        string `json:"jti,omitempty"`
 
-	// Our own.
+	// Sluice's extensions.
 	OrganizationID string `json:"organization_id,omitempty"`
 	Role           string `json:"role,omitempty"`
 	SessionID      string `json:"sid,omitempty"`
 	Environment    string `json:"environment,omitempty"`
 }
 
-// inactive says all that a caller may know of a token that is not active, or not its organization's.
+// inactive is the whole answer for a token that is not active or belongs to another organization.
 var inactive = []byte(`{"active":false}`)
 
-// handleIntrospect tells a key what a token of its organization may do: one of its keys, or a token of a member. Looking
-// spends nothing of the token's limit and is no use of it.
+// handleIntrospect describes a key of the caller's organization, or a member's token with the role and scopes that the member
+// has there (RFC 7662). It bypasses the cache, spends nothing from the token's limit and does not count as a use.
 func (s *Service) handleIntrospect(c *edge.Call) error {
 	token, err := sentToken(c)
 	if err != nil {
@@ -102,8 +103,8 @@ func (s *Service) handleIntrospect(c *edge.Call) error {
 	return c.WriteJSON(http.StatusOK, in)
 }
 
-// introspect looks a token up in this node's state as it is. It is nil where the token is not the organization's; the
-// errors are lookup's.
+// introspect looks a token up in this node's state, without catching up. It returns nil if the token is not the organization's.
+// A spent refresh token is inactive even within its grace period. Errors are those of the credential store.
 func (s *Service) introspect(c *edge.Call, token, org string) (*introspection, error) {
 	switch s.kindOfToken(token) {
 	case tokenKey:
@@ -190,7 +191,7 @@ func (s *Service) introspectRefresh(c *edge.Call, token, org string) (*introspec
 	return in, nil
 }
 
-// introspectUser is what is told of a member of the organization; nil for anybody else.
+// introspectUser describes a member of the organization. It returns nil for any other user.
 func (s *Service) introspectUser(userID, org string) (*introspection, error) {
 	member, err := s.state.Membership(org, userID)
 	if err != nil || member == nil {

@@ -28,13 +28,13 @@ type metadata struct {
 	Documentation string   `json:"service_documentation"`
 	Introspection string   `json:"introspection_endpoint"`
 	Revocation    string   `json:"revocation_endpoint"`
-	// By a key, and by holding the token that is revoked.
+	// Introspection needs an API key. Revocation needs only the token itself.
 	IntrospectionAuth []string `json:"introspection_endpoint_auth_methods_supported"`
 	RevocationAuth    []string `json:"revocation_endpoint_auth_methods_supported"`
 }
 
-// handleMetadata describes the issuer. Without a configured public URL, links are made from the request's host, which
-// only the one who asks is told.
+// handleMetadata describes the issuer. Without a configured public URL, links are made from the request's host. A forged host
+// misleads only its sender.
 func (s *Service) handleMetadata(c *edge.Call) error {
 	algorithms, err := s.credentials.Tokens().Algorithms(c.Now)
 	if err != nil {

@@ -9,16 +9,16 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// What may end with an account in one entry of the log: organizations, somewhat fewer than the state machine takes, since others may
-// have been made meanwhile, and memberships.
+// How many organizations and memberships can be deleted with an account in one log entry. The state machine accepts somewhat
+// more organizations, because others may be created meanwhile.
 const (
 	organizationsAtOnce = 250
 	membershipsAtOnce   = 1000
 )
 
-// endManyOrganizations makes sure that a user's account can end in one entry of the log. Before level 3 a user could make any number of
-// organizations. Those that are more than fit in an entry, and have no other member, are deleted beforehand, as the user could do. If
-// something else keeps the account, nothing is deleted.
+// endManyOrganizations makes the deletion of an account fit into one log entry. Below feature level 3, a user could create any
+// number of organizations. It deletes the excess of those without other members. If the account cannot be deleted for another
+// reason, it deletes nothing.
 func (s *Service) endManyOrganizations(c *edge.Call, user *state.User) error {
 	memberships, err := s.state.MembershipsOf(user.ID)
 	if err != nil || len(memberships) <= organizationsAtOnce {
@@ -56,7 +56,8 @@ func (s *Service) endManyOrganizations(c *edge.Call, user *state.User) error {
 	return errors.Join(errs...)
 }
 
-// hasOthers reports whether an organization has other members than m. It is a refusal where m is the only owner who can act among them.
+// hasOthers reports whether an organization has members besides m. If it has and m is the only active owner, it also returns a
+// refusal.
 func (s *Service) hasOthers(m state.Membership) (bool, error) {
 	const page = 200
 	others, owners := false, m.Role != state.RoleOwner

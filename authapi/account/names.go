@@ -20,8 +20,8 @@ func (s *Service) UserWithEmail(address string) (*state.User, error) {
 	return nil, nil
 }
 
-// CheckOlderEmail refuses a normal address that an account of an earlier version has in another form. The state machine would
-// not see that it is the same.
+// CheckOlderEmail refuses a normalized address if an account from an earlier version has it in another Unicode form. The state
+// machine would not see that the two are the same.
 func (s *Service) CheckOlderEmail(normal string) error {
 	if web.IsASCII(normal) {
 		return nil
@@ -53,7 +53,7 @@ func (s *Service) signInUser(name string) (*state.User, error) {
 	return user, nil
 }
 
-// guardedName returns what attempts to sign in under a name or an address are counted by: the same for all its spellings.
+// guardedName returns the name under which sign-in attempts are counted. It is the same for all spellings.
 func guardedName(name string) string {
 	if email, ok := web.NormalEmail(name); ok {
 		return email
@@ -67,11 +67,11 @@ func guardedName(name string) string {
 // MaxNameTries is how many user names are tried for a new account.
 const MaxNameTries = 8
 
-// latin writes letters that no decomposition makes ASCII.
+// latin transliterates letters that do not decompose into ASCII.
 var latin = strings.NewReplacer("ß", "ss", "æ", "ae", "œ", "oe", "ø", "o", "ł", "l", "đ", "d", "ð", "d", "þ", "th", "ı", "i")
 
-// NameFor makes a user name of what another system calls the user, or of the e-mail address. From the second try on, and if
-// little is left of the name, it ends with suffix, which has at most 6 characters.
+// NameFor derives a user name from the user's name in another system, or from the e-mail address. If try is above 0 or the name
+// is too short, it appends a hyphen and suffix(), which has at most 6 characters.
 func NameFor(name, email string, try int, suffix func() string) string {
 	const least, most, ending = 3, 32, 6
 	if name == "" || strings.Contains(name, "@") {
@@ -87,7 +87,7 @@ func NameFor(name, email string, try int, suffix func() string) string {
 	return text
 }
 
-// asciiName returns what a user name can have of a text.
+// asciiName reduces text to the characters allowed in a user name.
 func asciiName(text string, most int) string {
 	b := make([]byte, 0, most)
 	for _, r := range norm.NFKD.String(latin.Replace(strings.ToLower(text))) {

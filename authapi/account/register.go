@@ -24,7 +24,7 @@ func newUserBody(u *state.User) *userBody {
 	return &userBody{ID: u.ID, Username: u.Username, Email: u.Email, CreatedAt: web.FormatTime(u.CreatedAt)}
 }
 
-// TokensBody is a pair of tokens.
+// TokensBody is an access token and a refresh token, as the API returns them. Times are RFC 3339 in UTC.
 type TokensBody struct {
 	Token            string `json:"token"`
 	TokenType        string `json:"token_type"`
@@ -64,7 +64,7 @@ func (s *Service) handleRegister(c *edge.Call) error {
 	defer once.End()
 	ctx, cancel := c.Context()
 	defer cancel()
-	// Before the dear part: most of those that are refused here know it after a look. The state machine decides anyway.
+	// Refuse a taken name before the expensive hash. The state machine checks again.
 	if !once.Active {
 		if err := s.checkTaken(username, email); err != nil {
 			return err
@@ -127,7 +127,7 @@ func (s *Service) checkTaken(username, email string) error {
 	return nil
 }
 
-// checkRegistration normalises the names and says everything that is wrong at once.
+// checkRegistration normalizes the names and returns all mistakes at once.
 func checkRegistration(req registerRequest) (username, email string, wrong []web.FieldError) {
 	username, ok := web.NormalUsername(req.Username)
 	if !ok {
@@ -142,7 +142,7 @@ func checkRegistration(req registerRequest) (username, email string, wrong []web
 	return username, email, wrong
 }
 
-// NewSession makes a session of a user with its pair of tokens. Nothing of it holds before it is proposed.
+// NewSession returns a new session of a user with its tokens. They are not valid until the caller has proposed the session.
 func (s *Service) NewSession(c *edge.Call, userID, organizationID string) (state.Session, *TokensBody, error) {
 	keys, err := s.credentials.Secrets()
 	if err != nil {
@@ -177,7 +177,7 @@ func newTokensBody(token string, expires int64, refresh string, refreshExpires i
 // maxSessionAge is how long a session lives at most, however often it is refreshed.
 const maxSessionAge = 365 * 24 * time.Hour
 
-// refreshExpiry is when a refresh token of a session, made at createdAt, ends if it is issued now.
+// refreshExpiry returns when a refresh token issued now expires, for a session created at createdAt (both Unix milliseconds).
 func (s *Service) refreshExpiry(c *edge.Call, createdAt int64) int64 {
 	expires := c.Now.Add(s.cfg.RefreshTTL).UnixMilli()
 	return min(expires, createdAt+maxSessionAge.Milliseconds())

@@ -18,9 +18,12 @@ const eventTokenRevoked = "token.revoked"
 
 func hashOf(token string) [sha256.Size]byte { return sha256.Sum256([]byte(token)) }
 
-// handleRevokeToken ends a token for whoever holds it (RFC 7009): of a session the whole session, of an API key the key, or,
-// in the grace after a rotation, the old secret. What is unknown or dead already is a 200 too. A credential beside the
-// token must own it.
+// handleRevokeToken revokes a token (RFC 7009). An access or refresh token ends its session, and a key's secret ends the key.
+// After a rotation, the previous secret ends only itself: an old secret found in a repository must not disable the key in use.
+//
+// No credential is needed, because whoever holds a token could do worse with it. If the request has a credential, it must own
+// the token, so that a confused client finds out. An unknown or dead token gets a 200. A JWT of another type, such as an ID
+// token, gets a 400, because the client can revoke it at its provider.
 func (s *Service) handleRevokeToken(c *edge.Call) error {
 	token, err := sentToken(c)
 	if err != nil {
@@ -56,7 +59,7 @@ func (s *Service) revokeRefresh(c *edge.Call, token string) error {
 	if !ok {
 		return nil
 	}
-	// Of whatever generation: one that was spent and turns up is no reason to let the session live.
+	// A token of any generation ends the session, even a spent one.
 	return s.revokeSession(c, presented.SessionID(), "", tokenRefresh)
 }
 
@@ -79,7 +82,7 @@ func (s *Service) revokeAccess(c *edge.Call, token string) error {
 	return err
 }
 
-// revokeSession ends a session; userID is whose it has to be, "" where the token does not say.
+// revokeSession ends a session. Unless userID is empty, the session must belong to that user.
 func (s *Service) revokeSession(c *edge.Call, id, userID, kind string) error {
 	session, err := cluster.Found(s.cluster, func() (*state.Session, error) { return s.state.Session(id) })
 	if err != nil {
@@ -116,7 +119,7 @@ func (s *Service) revokeKey(c *edge.Call, token string) error {
 		return nil
 	}
 	hash := hashOf(token)
-	// Which of its two secrets it is may change under the hands: look again, once.
+	// A concurrent rotation may turn the current secret into the previous one, so retry once.
 	for attempt := 0; ; attempt++ {
 		key, err := cluster.Found(s.cluster, func() (*state.APIKey, error) { return s.state.KeyByHash(hash) })
 		if err != nil {

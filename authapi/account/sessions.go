@@ -39,11 +39,11 @@ func errTokenReused() *web.Problem {
 	return web.NewProblem(http.StatusUnauthorized, "refresh_token_reused", "this refresh token was already used; the session has ended")
 }
 
-// graceLevel is the level from which on every token that was spent within the grace may come again, not only the last one.
+// graceLevel is the feature level from which every token spent within the grace period may come again, not only the last one.
 const graceLevel = 3
 
-// handleRefresh spends a refresh token for a new pair. What was not made by this cluster changes nothing; what was, and
-// is spent, ends its session.
+// handleRefresh spends a refresh token for a new pair. A token that this cluster did not make changes nothing. A genuine token
+// that was spent longer ago than the grace period ends its session.
 func (s *Service) handleRefresh(c *edge.Call) error {
 	var req edge.RefreshRequest
 	cookies, err := s.browsers.WantsCookies(c)
@@ -148,8 +148,7 @@ func endedAnswer(session *state.Session) *web.Problem {
 	return SessionEnded()
 }
 
-// Replaced is what a sign-in that ends the user's oldest sessions leaves in the audit log; their number is added where it
-// is known, when it happens.
+// Replaced returns the audit event for a sign-in that ends the user's oldest sessions. The state machine adds their number.
 func Replaced(c *edge.Call, user *state.User) []state.AuditEvent {
 	e := c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endTooMany)
 	e.ActorType, e.ActorID = cluster.KindSystem, ""
@@ -319,8 +318,8 @@ func (s *Service) setPassword(ctx context.Context, c *edge.Call, user *state.Use
 	return c.WriteJSON(http.StatusOK, stays)
 }
 
-// firstPassword gives a password to an account that has none. There is no current one that would prove that the user is at
-// the keyboard and not somebody with a stolen token, so the session has to be new.
+// firstPassword sets the password of an account that has none. No current password can prove that the token was not stolen, so
+// the session has to be recent.
 func (s *Service) firstPassword(c *edge.Call, user *state.User, req passwordRequest) error {
 	var wrong []web.FieldError
 	if req.CurrentPassword != "" {

@@ -25,7 +25,7 @@ func errInvalidCredentials() *web.Problem {
 	return web.NewProblem(http.StatusUnauthorized, "invalid_credentials", "user name or password is wrong")
 }
 
-// name returns what the request names the account by, or what is wrong with it.
+// name returns the user name or e-mail address in the request, or what is wrong with it.
 func (r *loginRequest) name() (string, []web.FieldError) {
 	switch {
 	case r.Username != "" && r.Email != "":
@@ -52,8 +52,8 @@ func (s *Service) handleLogin(c *edge.Call) error {
 	if err := web.InvalidFields(missing); err != nil {
 		return err
 	}
-	// An account that another node made an instant ago must work here, and one that is unknown must not take longer for
-	// being looked for: so every sign-in catches up, whatever it names. It needs the leader in any case.
+	// An account just created on another node must work here, and an unknown name must not take longer than a known one. So
+	// every sign-in catches up. It needs the leader in any case.
 	if err := s.cluster.CatchUp(); err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (s *Service) handleLogin(c *edge.Call) error {
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	// By the name as typed: going by the account would tell that a name and an address belong together.
+	// Count guesses by the typed name. Counting by account would reveal that a name and an e-mail address belong together.
 	found, err := s.confirm(ctx, c, guardedName(name), user, hash, req.Password)
 	if err != nil {
 		return err
@@ -97,7 +97,7 @@ func (s *Service) handleLogin(c *edge.Call) error {
 	return s.WritePair(c, pair, session.ID, cookies)
 }
 
-// signInFailed notes a failed sign-in. user is nil where no account was named; what was typed instead is not kept: it is
+// signInFailed audits a failed sign-in. user is nil if no account has the name. The typed name is not recorded, because it is
 // too often a password.
 func signInFailed(c *edge.Call, user *state.User) {
 	what := web.Concern{Kind: cluster.KindUser}
@@ -107,8 +107,8 @@ func signInFailed(c *edge.Call, user *state.User) {
 	c.Note(cluster.SessionFailed, what)
 }
 
-// replaceOneTime puts the password that the request brings in the place of a one-time one that was right, and gives the
-// hash that the sign-in goes by. Of an ordinary password it is the hash as it is.
+// replaceOneTime replaces a correct one-time password with the request's new password and returns the new hash. For an ordinary
+// password it returns the stored hash.
 func (s *Service) replaceOneTime(ctx context.Context, c *edge.Call, user *state.User, once bool, req loginRequest) (string, error) {
 	switch {
 	case !once && req.NewPassword == "":
@@ -140,8 +140,8 @@ func (s *Service) replaceOneTime(ctx context.Context, c *edge.Call, user *state.
 	return hash, err
 }
 
-// renewHash hashes a password again that matched a weak hash or one of another form, and returns what is the account's hash then.
-// If it cannot be done at this moment, the sign-in goes on.
+// renewHash replaces an outdated hash by compare-and-set, without ending sessions, and returns the account's hash afterwards.
+// If that fails, the sign-in continues with the old hash.
 func (s *Service) renewHash(ctx context.Context, user *state.User, hash, secret string, found password.Match) string {
 	if !s.passwords.Outdated(hash, found) {
 		return hash
@@ -151,7 +151,7 @@ func (s *Service) renewHash(ctx context.Context, user *state.User, hash, secret 
 		return hash
 	}
 	if _, err := s.cluster.Propose(ctx, state.ReplacePassword{UserID: user.ID, OldHash: hash, NewHash: renewed}); err != nil {
-		// It happened after all, or another sign-in with the same password came first.
+		// The change may have been applied despite the error, or another sign-in may have renewed the hash first.
 		if now, err := s.state.User(user.ID); err == nil && now != nil && now.PasswordHash != hash {
 			if now.PasswordHash == renewed {
 				return renewed
@@ -165,7 +165,7 @@ func (s *Service) renewHash(ctx context.Context, user *state.User, hash, secret 
 	return renewed
 }
 
-// cookieBody stands where a pair of tokens would.
+// cookieBody is the answer if the tokens are sent as cookies.
 type cookieBody struct {
 	ExpiresAt        string `json:"expires_at"`
 	RefreshExpiresAt string `json:"refresh_expires_at"`
@@ -184,12 +184,12 @@ func (s *Service) WritePair(c *edge.Call, pair *TokensBody, sessionID string, co
 	return c.WriteJSON(http.StatusOK, cookieBody{ExpiresAt: pair.ExpiresAt, RefreshExpiresAt: pair.RefreshExpiresAt, CSRFToken: csrf})
 }
 
-// reauthenticationAge is how long ago a user without a password may have signed in to do what takes one: long enough to
-// read what it says, too short for a page left open.
+// reauthenticationAge is how long a sign-in can stand in for a password. It is long enough to read a confirmation, and too
+// short for a page that was left open.
 const reauthenticationAge = 10 * time.Minute
 
-// OwnAccount returns the account of the signed-in user as every node knows it: another node may have changed the password
-// an instant ago.
+// OwnAccount returns the account of the signed-in user. It catches up first, because another node may have just changed the
+// password.
 func (s *Service) OwnAccount(c *edge.Call) (*state.User, error) {
 	if err := s.cluster.CatchUp(); err != nil {
 		return nil, err
@@ -204,9 +204,9 @@ func (s *Service) OwnAccount(c *edge.Call) (*state.User, error) {
 	return user, nil
 }
 
-// Reauthenticate makes sure that the user asks, and not somebody who has the session's token: by the password, or if the
-// account has none, by the age of the session. Everything that would still open the account after the session has ended
-// needs it. An account with a one-time password has no password of its own yet, and may go by either.
+// Reauthenticate checks that the request comes from the user, not from a thief of the session's token. It checks the password
+// or, if the account has no password, the age of the session. For an account with a one-time password, either proof is
+// accepted.
 func (s *Service) Reauthenticate(c *edge.Call, user *state.User, secret string) error {
 	hash, once := password.Of(user, c.Now)
 	if hash == "" || once && secret == "" {

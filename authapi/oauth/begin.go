@@ -22,8 +22,8 @@ type target struct {
 	challenge string // the client's own code_challenge, of a sign-in only: a link returns nothing that is worth stealing
 }
 
-// checkTarget refuses everything that the configuration does not allow, and settles the mode. user is who asks, nil for
-// anybody.
+// checkTarget refuses everything that the configuration does not allow, and settles the mode. user is the caller, or nil if not
+// signed in.
 func (s *Service) checkTarget(c *edge.Call, x *clients, p *provider, t *target, user *state.User) error {
 	if t.RedirectURI != "" && !s.mayReturnTo(t.RedirectURI) {
 		noteFailure(c, p.Name, "invalid_redirect_uri", user)
@@ -67,7 +67,7 @@ func queryTarget(c *edge.Call) (target, error) {
 	return t, nil
 }
 
-// single is a query parameter that may be there once; "" where it is not.
+// single returns a query parameter, or "" if it is absent. ok is false if it occurs more than once.
 func single(c *edge.Call, name string) (value string, ok bool) {
 	values := c.HTTP.QueryArgs().PeekMulti(name)
 	if len(values) == 0 {
@@ -76,7 +76,7 @@ func single(c *edge.Call, name string) (value string, ok bool) {
 	return string(values[0]), len(values) == 1
 }
 
-// handleBeginSignIn sends the browser to a provider. It asks nobody and writes nothing.
+// handleBeginSignIn sends the browser to a provider. It makes no network call and writes nothing.
 func (s *Service) handleBeginSignIn(c *edge.Call) error {
 	x := s.clients.Load()
 	p, err := x.provider(c.Param(0))
@@ -101,7 +101,7 @@ func (s *Service) handleBeginSignIn(c *edge.Call) error {
 	return nil
 }
 
-// linkRequest is a target with what proves that the user asks.
+// linkRequest is a target with the password for reauthentication.
 type linkRequest struct {
 	target
 	Password string `json:"password"`
@@ -142,7 +142,7 @@ func (s *Service) handleBeginLink(c *edge.Call) error {
 	return c.WriteJSON(http.StatusOK, linkResponse{AuthorizationURL: address, ExpiresAt: web.FormatTime(c.Now.Add(stateLife).UnixMilli())})
 }
 
-// begin makes a sign-in, or a link where a user is given, keeps it in the browser and gives the provider's address.
+// begin starts a sign-in, or a link if userID is set. It sets the cookie and returns the provider's authorization URL.
 func (s *Service) begin(c *edge.Call, p *provider, t target, userID, sessionID string) (string, error) {
 	e, err := p.endpoints()
 	if err != nil {
@@ -159,8 +159,8 @@ func (s *Service) begin(c *edge.Call, p *provider, t target, userID, sessionID s
 	return p.authorizationURL(e, st, text), nil
 }
 
-// callbackURL is where the provider sends the browser back to. Without a public URL it is of the name that the client
-// used: a provider accepts only what was registered with it.
+// callbackURL returns the URL to which the provider sends the browser back. Without a public URL it uses the Host header. A
+// forged host is harmless, because a provider accepts only registered callbacks.
 func (s *Service) callbackURL(c *edge.Call, p *provider) string {
 	base := strings.TrimRight(s.cfg.PublicURL, "/")
 	if base == "" {
@@ -169,7 +169,7 @@ func (s *Service) callbackURL(c *edge.Call, p *provider) string {
 	return base + authPath + "/" + p.Name + "/callback"
 }
 
-// redirect answers 302. address is used as it is: what it may be was decided before.
+// redirect answers 302. The caller has checked address.
 func redirect(c *edge.Call, address string) {
 	c.HTTP.SetStatusCode(http.StatusFound)
 	h := &c.HTTP.Response.Header

@@ -23,7 +23,7 @@ func (s *Service) handleCallback(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	// Where one of them is there twice it is none of a provider's making.
+	// A provider never sends one of these parameters twice.
 	text, ok1 := single(c, "state")
 	code, ok2 := single(c, "code")
 	failure, ok3 := single(c, "error")
@@ -71,10 +71,10 @@ func (s *Service) handleCallback(c *edge.Call) error {
 	return nil
 }
 
-// answered is whom the provider's answer vouches for.
+// answered returns the person that the provider's answer vouches for.
 func answered(ctx context.Context, p *provider, e *endpoints, st *signIn, code, failure, issuer string) (*person, error) {
 	switch {
-	// First of all: an answer of somebody else says nothing (RFC 9207, section 2.4).
+	// Check the issuer first: nothing in another issuer's answer can be trusted (RFC 9207, section 2.4).
 	case issuer != "" && p.Issuer != "" && !p.ownIssuer(issuer), issuer == "" && e.sendsIssuer:
 		return nil, &providerError{errIssuer(), "issuer_mismatch", nil}
 	case failure == "access_denied":
@@ -87,7 +87,7 @@ func answered(ctx context.Context, p *provider, e *endpoints, st *signIn, code, 
 	return p.identify(ctx, e, st, code)
 }
 
-// giveUp tells why there is no sign-in: the page that began it, or the browser.
+// giveUp reports a failed sign-in to the page that began it, or to the browser if there is no such page.
 func (s *Service) giveUp(c *edge.Call, p *provider, st *signIn, err error) {
 	reason := ""
 	var at *providerError
@@ -118,12 +118,12 @@ func (s *Service) giveUp(c *edge.Call, p *provider, st *signIn, err error) {
 	returnTo(c, st, "error", pr.Code, "error_description", pr.Detail)
 }
 
-// toldError is one that is in the audit log already.
+// toldError is an error that has already been audited.
 type toldError struct{ *web.Problem }
 
 func (e *toldError) Unwrap() error { return e.Problem }
 
-// linkingUser is the user on whose behalf a link was begun, nil where it is none.
+// linkingUser returns the user who began a link, or nil if the sign-in links no identity.
 func (s *Service) linkingUser(st *signIn) *state.User {
 	if st.UserID == "" {
 		return nil
@@ -157,8 +157,8 @@ func returnTo(c *edge.Call, st *signIn, pairs ...string) {
 	redirect(c, b.String())
 }
 
-// noteFailure notes a sign-in or link that came to nothing. provider is "" where even that is not known; user is whose
-// account is concerned, nil where that is not known: the subject is then the provider.
+// noteFailure audits a failed sign-in or link. provider is "" and user is nil if unknown. Without a user, the event's subject
+// is the provider.
 func noteFailure(c *edge.Call, provider, reason string, user *state.User) {
 	what := web.Concern{Kind: cluster.KindProvider, ID: provider, Why: reason}
 	if user != nil {

@@ -21,11 +21,11 @@ type Settings struct {
 	// RedirectURIs are compared whole, byte for byte: absolute, without a fragment.
 	RedirectURIs []string
 	Providers    []Provider
-	// Timeout is for all that one sign-in asks of a provider; 0: DefaultProviderTimeout.
+	// Timeout bounds the calls to a provider during a sign-in. Zero means DefaultProviderTimeout.
 	Timeout time.Duration
 }
 
-// Provider is one provider. What is empty of the two built-in ones, ProviderGoogle and ProviderGitHub, is built in.
+// Provider configures one provider. For ProviderGoogle and ProviderGitHub, empty fields get built-in values.
 type Provider struct {
 	Name         string // in the paths and in audit events; see CheckProviderName
 	Kind         string // KindOIDC or KindGitHub; "" for a built-in one
@@ -40,8 +40,9 @@ type Provider struct {
 	TokenURL        string
 	UserInfoURL     string // KindGitHub: the e-mails are at UserInfoURL + "/emails"
 	JWKSURL         string
-	Scopes          []string // empty: those that an identity takes
-	// TrustEmail takes the provider's addresses for verified, whatever it says of them. For KindOIDC, and not for Google.
+	Scopes          []string // empty: the scopes needed to identify the user
+	// TrustEmail treats the provider's e-mail addresses as verified, whatever it says. It is allowed only for KindOIDC, and not
+	// for Google.
 	TrustEmail bool
 }
 
@@ -64,8 +65,8 @@ const DefaultProviderTimeout = 5 * time.Second
 
 const googleIssuer = "https://accounts.google.com"
 
-// builtIn are the providers whose endpoints need no configuration and no discovery, so that a redirect to them asks
-// nobody.
+// builtIn are the providers whose endpoints need no configuration and no discovery, so that a redirect to them needs no network
+// call.
 var builtIn = map[string]Provider{
 	ProviderGoogle: {
 		Kind: KindOIDC, Issuer: googleIssuer, AuthURL: "https://accounts.google.com/o/oauth2/v2/auth",
@@ -87,7 +88,7 @@ func (p Provider) complete() Provider {
 	switch {
 	case !ok:
 	case p.Kind == KindOIDC && p.Issuer != "" && p.Issuer != own.Issuer:
-		// Somebody else: nothing of the built-in one applies to it.
+		// A different issuer: the built-in values do not apply.
 	default:
 		if p.Issuer == "" && (p.Kind == KindOIDC || p.AuthURL == "") {
 			p.Issuer = own.Issuer
@@ -109,7 +110,7 @@ func (p Provider) complete() Provider {
 	return p
 }
 
-// discovers says whether something of a completed provider has to be found out from its discovery document.
+// discovers reports whether a completed provider needs its discovery document.
 func (p Provider) discovers() bool {
 	return p.Kind == KindOIDC && (p.AuthURL == "" || p.TokenURL == "" || p.JWKSURL == "")
 }
@@ -134,7 +135,7 @@ func (p Provider) check() error {
 	return nil
 }
 
-// ErrTrustEmail: Provider.TrustEmail is set for a provider that says which addresses it has verified.
+// ErrTrustEmail means that Provider.TrustEmail is set for a provider that says which addresses it has verified.
 var ErrTrustEmail = errors.New("is for providers that do not say which addresses they have verified, and Google and GitHub do")
 
 var providerName = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,31}$`)
@@ -144,7 +145,7 @@ var reservedNames = []string{"verify", "register", "login", "refresh", "logout",
 
 const authPath = "/api/v1/auth"
 
-// CheckProviderName says why a provider cannot have a name, nil where it can.
+// CheckProviderName returns an error if name is malformed or reserved.
 func CheckProviderName(name string) error {
 	if !providerName.MatchString(name) {
 		return errors.New("want a name of up to 32 lower-case letters, digits, dashes and underscores that begins with a letter")
@@ -155,7 +156,8 @@ func CheckProviderName(name string) error {
 	return nil
 }
 
-// CheckRedirectURI says why a sign-in cannot return to a URI, nil where it can. secure leaves http to this machine alone.
+// CheckRedirectURI returns an error if a sign-in cannot return to uri. If secure is true, http is allowed only for loopback
+// hosts.
 func CheckRedirectURI(uri string, secure bool) error {
 	const longest = 1024 // it travels in a cookie
 	u, err := url.Parse(uri)
@@ -181,7 +183,7 @@ func CheckRedirectURI(uri string, secure bool) error {
 	return errors.New("want https, or the scheme of an application as in com.example.app:/signed-in")
 }
 
-// clients is what the configuration of one moment makes possible. It is immutable but for what its providers find out.
+// clients holds the providers of one configuration. Only their discovered endpoints change.
 type clients struct {
 	providers map[string]*provider
 
@@ -190,8 +192,8 @@ type clients struct {
 	idle func()         // closes idle connections
 }
 
-// Configure replaces the providers, and where sign-ins may return to, while the server runs. Sign-ins that are under way go on with the new settings. The
-// error names what is missing or impossible; nothing was changed then.
+// Configure replaces the providers and the redirect URIs while the server runs. Sign-ins in progress continue with the new
+// settings. If it returns an error, nothing has changed.
 func (s *Service) Configure(cfg Settings) error {
 	redirects, err := NewRedirects(cfg.RedirectURIs)
 	if err != nil {
@@ -210,7 +212,7 @@ func (s *Service) Configure(cfg Settings) error {
 	return nil
 }
 
-// samePlace says whether two providers are one, whatever client we are there.
+// samePlace reports whether two providers are equal apart from client credentials, scopes and previous issuers.
 func samePlace(a, b Provider) bool {
 	a.ClientID, a.ClientSecret, a.Scopes, a.PreviousIssuers = b.ClientID, b.ClientSecret, nil, nil
 	b.Scopes, b.PreviousIssuers = nil, nil
@@ -267,7 +269,7 @@ func errNoProvider() *web.Problem {
 	return web.NewProblem(http.StatusNotFound, "provider_not_configured", "sign-in with this provider is not configured")
 }
 
-// provider is the provider of the route.
+// provider returns the provider with this name, or a 404.
 func (x *clients) provider(name string) (*provider, error) {
 	if p := x.providers[name]; p != nil {
 		return p, nil

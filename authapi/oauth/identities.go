@@ -37,8 +37,7 @@ func (s *Service) handleListIdentities(c *edge.Call) error {
 	return c.WritePage(list, next)
 }
 
-// finishLink gives the user who began the link the identity. The state machine looks again whether the session still lives:
-// who signed out meanwhile, or was signed out, links nothing.
+// finishLink links the identity to the user who began the link. The state machine refuses if that session has ended meanwhile.
 func (s *Service) finishLink(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) error {
 	user, err := s.state.User(st.UserID)
 	if err != nil {
@@ -47,7 +46,7 @@ func (s *Service) finishLink(ctx context.Context, c *edge.Call, p *provider, st 
 	if user == nil {
 		return account.SessionEnded()
 	}
-	// The address is for people, who tell accounts at a provider apart by it; that it cannot be had is no reason to fail.
+	// The address only helps people to tell their accounts apart, so the link succeeds without it.
 	email, err := who.address(ctx)
 	if err != nil || len(email) > 254 || strings.ContainsFunc(email, web.Unseen) {
 		email = ""
@@ -96,8 +95,8 @@ func (s *Service) handleUnlink(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	// The state machine does not know which providers are configured, nor what passwords look like: an identity of one that
-	// is not, or of another issuer, opens nothing, and a one-time password nothing for long.
+	// The user must keep a way to sign in. The state machine cannot see that three things do not count: an identity of an
+	// unconfigured provider, an identity of a different issuer, and a one-time password.
 	hash, once := password.Of(user, c.Now)
 	subject, usable := "", hash != "" && !once
 	for _, i := range identities {

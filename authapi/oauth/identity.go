@@ -81,7 +81,7 @@ func (p *provider) oidcPerson(ctx context.Context, e *endpoints, token *oauth2.T
 	keys := &watchedKeys{KeySet: e.keys}
 	verifier := oidc.NewVerifier(p.Issuer, keys, &oidc.Config{
 		ClientID: p.ClientID, SupportedSigningAlgs: e.algorithms, Now: p.clock,
-		SkipIssuerCheck: true, // checked below, where it gets an answer of its own
+		SkipIssuerCheck: true, // checked below, to give a specific error
 	})
 	id, err := verifier.Verify(ctx, raw)
 	if err != nil {
@@ -113,7 +113,8 @@ func (p *provider) oidcPerson(ctx context.Context, e *endpoints, token *oauth2.T
 	return who, nil
 }
 
-// userInfoEmail asks for what the ID token does not say of the address (OpenID Connect Core 1.0, section 5.4). told is what it says.
+// userInfoEmail fetches what the ID token leaves out about the address (OpenID Connect Core 1.0, section 5.4). told holds the
+// token's claims.
 func (p *provider) userInfoEmail(ctx context.Context, e *endpoints, token *oauth2.Token, subject string, told emailClaims) (string, bool, error) {
 	var info struct {
 		emailClaims
@@ -136,7 +137,7 @@ func (p *provider) userInfoEmail(ctx context.Context, e *endpoints, token *oauth
 	return info.Email, info.verified(), nil
 }
 
-// githubPerson reads the token's user. The number is what stays: names change hands.
+// githubPerson reads the token's user. The subject is the numeric id, because login names can pass to other people.
 func (p *provider) githubPerson(ctx context.Context, e *endpoints, token *oauth2.Token) (*person, error) {
 	var user struct {
 		ID    json.Number `json:"id"`

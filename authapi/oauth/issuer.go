@@ -22,7 +22,7 @@ const (
 	issuerSample = 100
 )
 
-// authority names who gives the provider's subjects out: its issuer, and for a server with GitHub's API that server.
+// authority returns the issuer of the provider's subjects. For KindGitHub it is the origin of the API.
 func (p *Provider) authority() string {
 	if p.Kind != KindGitHub {
 		return p.Issuer
@@ -35,7 +35,7 @@ func (p *Provider) authority() string {
 }
 
 // vouchesFor reports whether an identity is one of the provider's, as it is configured now. Until the cluster has noted the
-// issuers of older identities, these are everybody's.
+// issuers of older identities, they match any issuer.
 func (p *Provider) vouchesFor(i *state.Identity) bool {
 	return i.Issuer == "" || i.Issuer == p.authority() || slices.Contains(p.PreviousIssuers, i.Issuer)
 }
@@ -54,8 +54,8 @@ func (s *Service) newIdentity(c *edge.Call, p *provider, who *person, userID, em
 	return i
 }
 
-// KeepIssuers notes, once, whose subjects the identities have that were made before identities had an issuer: those of the
-// providers that are configured now.
+// KeepIssuers assigns the currently configured issuers to the identities that were stored without an issuer. It takes effect
+// once per cluster, from feature level 3.
 func (s *Service) KeepIssuers(ctx context.Context) error {
 	if s.state.Level() < issuerLevel {
 		return nil
@@ -75,7 +75,7 @@ func (s *Service) KeepIssuers(ctx context.Context) error {
 	return err
 }
 
-// warnOfIssuers tells the operator of providers with identities of another issuer, which open nothing.
+// warnOfIssuers logs the providers that have identities from a different issuer. Those identities cannot sign in.
 func (s *Service) warnOfIssuers(x *clients) {
 	for name, p := range x.providers {
 		identities, err := s.state.IdentitiesAt(name, issuerSample)

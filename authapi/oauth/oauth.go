@@ -1,12 +1,33 @@
 // Package oauth signs users in through Google, GitHub or an OpenID Connect provider.
 //
-// Start with [Service.Configure], then follow a sign-in through begin.go, callback.go and signin.go.
+// Start with [Service.Configure], then follow a sign-in through begin.go, callback.go and signin.go. docs/oauth.md describes
+// what users and operators see.
 //
-// An unfinished sign-in is kept in an encrypted cookie. So any node can finish it, and beginning one writes nothing. The
-// cluster records each state and code when it is used, so each works once. Tokens return only to configured URIs.
+// # Unfinished sign-ins
 //
-// An identity is never linked to an account because their e-mail addresses match. Otherwise whoever registered an address
-// first would share the account with its real owner.
+// An unfinished sign-in is kept in an encrypted cookie, so any node can finish it and beginning one writes nothing. With a
+// replicated record instead, any stranger could fill the state. In the state parameter, the PKCE verifier would reach browser
+// histories and the provider's logs.
+//
+// The callback records the state as used before it asks the provider. So if two nodes get the same callback, only one
+// continues. A 503 before that point leaves the cookie, and the callback can be retried. A code for /exchange is encrypted too
+// and stands for an identity, not a session, so an unused code leaves no session behind. Tokens return only to URIs that are
+// configured both when the sign-in begins and when it ends.
+//
+// # Identities
+//
+// An identity is a provider, an issuer and a subject. A new identity gets an account without a password if its e-mail address
+// is verified or trusted, and no account has that address.
+//
+// An identity is never linked to an account because their e-mail addresses match. Otherwise whoever registered an address first
+// would share the account with its real owner, and a provider could open other people's accounts. The owner can claim the
+// address, but only on request: most people in that situation own both accounts and want to link them. The other account is
+// kept, because its address may be a typing mistake.
+//
+// # Providers
+//
+// A provider's answer is trusted only if it is signed or comes from the provider's own endpoint. Redirects are not followed,
+// and the size and time of answers are bounded. A provider's error text is not passed on to clients.
 package oauth
 
 import (
@@ -29,8 +50,8 @@ type Config struct {
 	Clock       cluster.Clock
 	Logger      *slog.Logger
 
-	PublicURL   string // the base that clients see; "": that of each request
-	MaxSessions int    // of one user
+	PublicURL   string // the base URL that clients see; if empty, taken from each request
+	MaxSessions int    // live sessions per user
 }
 
 // Service signs users in through providers. Call Configure before the first request, and Close at the end. It is safe for concurrent use.

@@ -18,8 +18,8 @@ const (
 	challengeLevel = 3
 )
 
-// checkChallenge refuses a challenge that could prove nothing. If strict, an application's own scheme takes one: every
-// program on a device may register the same scheme (RFC 8252, section 8.1).
+// checkChallenge refuses a challenge that could prove nothing. If strict, an application's own scheme requires a challenge:
+// every program on a device may register the same scheme (RFC 8252, section 8.1).
 func (t *target) checkChallenge(strict bool) error {
 	scheme, _, _ := strings.Cut(t.RedirectURI, ":")
 	own := scheme != "" && !strings.EqualFold(scheme, "https") && !strings.EqualFold(scheme, "http")

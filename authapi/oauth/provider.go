@@ -30,7 +30,7 @@ const (
 	maxProviderBody = 1 << 20
 	// keysEvery is how often a provider's key set is fetched at most, whatever its tokens name.
 	keysEvery = 10 * time.Second
-	// A discovery document is looked at again so often, and after a failure so soon.
+	// Discovery repeats every discoverEvery. After failures the pause doubles from discoverFirst to discoverMost.
 	discoverEvery = time.Hour
 	discoverFirst = time.Second
 	discoverMost  = time.Minute
@@ -63,7 +63,7 @@ var signatures = []string{
 	oidc.RS256, oidc.RS384, oidc.RS512, oidc.ES256, oidc.ES384, oidc.ES512, oidc.PS256, oidc.PS384, oidc.PS512, oidc.EdDSA,
 }
 
-// newProviderTransport connects to providers: with TLS 1.2 or newer, following no redirect, reading no endless answer.
+// newProviderTransport returns the transport for providers: TLS 1.2 or newer, with bounded waits and headers.
 func newProviderTransport(timeout time.Duration) *http.Transport {
 	return &http.Transport{
 		Proxy:                  http.ProxyFromEnvironment,
@@ -86,7 +86,7 @@ func providerClient(transport http.RoundTripper, timeout time.Duration) *http.Cl
 	}
 }
 
-// open makes the provider ready, as far as that takes no discovery.
+// open prepares the provider's client, and its endpoints unless they need discovery.
 func (p *provider) open(transport http.RoundTripper, timeout time.Duration) {
 	p.transport = bounded{transport}
 	p.client, p.timeout = providerClient(p.transport, timeout), timeout
@@ -124,7 +124,7 @@ func (p *provider) keySet(jwks string) oidc.KeySet {
 	return oidc.NewRemoteKeySet(oidc.ClientContext(context.Background(), providerClient(source, p.timeout)), jwks)
 }
 
-// endpoints is where the provider is. A provider that is not known yet cannot be used: nobody waits for it.
+// endpoints returns the provider's endpoints. Until discovery has succeeded, it returns a 503 without waiting.
 func (p *provider) endpoints() (*endpoints, error) {
 	if e := p.found.Load(); e != nil {
 		return e, nil
@@ -216,7 +216,7 @@ func (p *provider) discoverOnce(ctx context.Context) error {
 	return nil
 }
 
-// checkEndpoint accepts https, and http where the issuer itself, which the operator chose, is of this machine by http.
+// checkEndpoint accepts https. It accepts http only for a loopback host, and only if the configured issuer uses http too.
 func checkEndpoint(endpoint, issuer string) error {
 	u, err := url.Parse(endpoint)
 	if err != nil || u.Host == "" || u.User != nil || u.Fragment != "" {
@@ -235,7 +235,7 @@ func isLoopback(host string) bool {
 	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
-// config is the client at its provider.
+// config returns the OAuth client configuration for the provider.
 func (p *provider) config(e *endpoints, callback string) *oauth2.Config {
 	return &oauth2.Config{ClientID: p.ClientID, ClientSecret: p.ClientSecret, Endpoint: e.Endpoint, RedirectURL: callback, Scopes: p.Scopes}
 }
@@ -340,7 +340,7 @@ func exchangeError(err error) error {
 	return failedAt("token_request", fmt.Errorf("status %d, error %q%s", status, plainCode(refused.ErrorCode), hint))
 }
 
-// plainCode is an error code that a provider sent, "" for what is none (RFC 6749, section 5.2).
+// plainCode returns a provider's error code, or "" if the text does not look like a code (RFC 6749, section 5.2).
 func plainCode(code string) string {
 	if len(code) > 64 {
 		return ""
@@ -415,8 +415,8 @@ func (b *boundedBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// keySource answers requests for a key set from memory where one was fetched a moment ago: a token that names an unknown
-// key makes the verifier fetch the set again, and such tokens must not become requests one to one.
+// keySource caches a key set for keysEvery. The verifier fetches the set for every token with an unknown key, and each such
+// token must not cause a request to the provider.
 type keySource struct {
 	next  http.RoundTripper
 	clock cluster.Clock

@@ -29,7 +29,7 @@ func errInvalidCode() *web.Problem {
 	return web.NewProblem(http.StatusUnauthorized, "invalid_code", "the code is unknown, already used or expired; start again")
 }
 
-// finishSignIn does what was begun with the person that the provider vouches for.
+// finishSignIn completes a sign-in or link for the person that the provider vouches for.
 func (s *Service) finishSignIn(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) error {
 	if st.UserID != "" {
 		return s.finishLink(ctx, c, p, st, who)
@@ -49,7 +49,7 @@ func (s *Service) finishSignIn(ctx context.Context, c *edge.Call, p *provider, s
 	return nil
 }
 
-// signInPerson makes a session for the user who has the identity, whom it makes too where nobody has it.
+// signInPerson creates a session for the user who has the identity. If no user has it, it registers one.
 func (s *Service) signInPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) (*account.TokensBody, error) {
 	for range 3 {
 		user, err := s.userWith(c, p, who.subject)
@@ -72,9 +72,8 @@ func (s *Service) signInPerson(ctx context.Context, c *edge.Call, p *provider, s
 	return nil, &state.Refusal{Code: state.CodeConflict}
 }
 
-// userWith is the user who has an identity, nil for none. The callback has proposed before, and the identity is decided
-// about again when the session is made, so this node's own state will do. An identity of another issuer is a 409: it is not
-// this person's.
+// userWith returns the user who has an identity, or nil. It returns a 409 if the identity belongs to a different issuer. The
+// local state is fresh enough: the callback has just proposed, and the state machine checks the identity again.
 func (s *Service) userWith(c *edge.Call, p *provider, subject string) (*state.User, error) {
 	identity, err := s.state.Identity(p.Name, subject)
 	if err != nil || identity == nil {
@@ -110,8 +109,8 @@ func identityRefused(c *edge.Call, provider string, user *state.User) error {
 	return &toldError{errIdentityRefused()}
 }
 
-// registerPerson makes an account for somebody who has none. Its e-mail address is one that the provider has verified;
-// where an account has that already, only its owner can bring the two together.
+// registerPerson creates an account with the e-mail address that the provider has verified. If another account has that
+// address, only its owner can link the two.
 func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person, session bool) (*account.TokensBody, error) {
 	address, err := who.address(ctx)
 	if err != nil {
@@ -211,9 +210,9 @@ type exchangeRequest struct {
 	CodeVerifier string `json:"code_verifier"`
 }
 
-// handleExchange gives the tokens for a code, once. All that a code stands for is in it. A code that comes again was seen
-// by somebody else, and nobody knows who was first: the session of the first exchange ends (RFC 6749, section 4.1.2).
-// Whoever cannot prove to have begun the sign-in neither spends the code nor ends anything.
+// handleExchange exchanges a code for tokens, once. If a code comes twice, either sender may be a thief, so the session of the
+// first exchange ends (RFC 6749, section 4.1.2). A wrong verifier neither spends the code nor ends the session. Otherwise
+// anyone who saw a code could sign the user out.
 func (s *Service) handleExchange(c *edge.Call) error {
 	cookies, err := s.browsers.WantsCookies(c)
 	if err != nil {

@@ -20,11 +20,12 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// What is between the redirect to a provider and its callback is in a cookie of the browser that began, sealed under a
-// replicated key: so any node finishes what another began, nothing is stored, and a callback that another browser was
-// made to call finds no cookie. It is named after its state, so that several tabs can sign in at once.
+// Between the redirect and the callback, a sign-in is kept in a cookie, sealed under a replicated key. If another browser is
+// tricked into calling the callback, it has no such cookie. The cookie is named after its state, so several tabs can sign in at
+// once.
 //
-// The seal is XChaCha20-Poly1305, whose nonces are long enough to be random however many are made: anybody may make one.
+// Anyone can have a cookie sealed. So the cipher is XChaCha20-Poly1305, whose nonces are long enough to be chosen at random any
+// number of times. The nonces used for secrets at rest are too short for that.
 const (
 	// stateName is how much of a state is in the cookie's name.
 	stateName = 8
@@ -63,7 +64,7 @@ type signIn struct {
 	Challenge string `json:"h,omitempty"` // the client's own; see exchangeCode
 	TakeEmail bool   `json:"e,omitempty"` // the new account may get an address that another one has
 	At        int64  `json:"t"`           // Unix milliseconds
-	// Of a link: on whose behalf.
+	// For a link: the user and the session that began it.
 	UserID    string `json:"u"`
 	SessionID string `json:"i"`
 }
@@ -76,7 +77,7 @@ func (st *signIn) once() state.Once {
 	return state.Once{Kind: onceState, Hash: credential.OnceHash(onceState, st.StateHash), ExpiresAt: st.expiresAt()}
 }
 
-// newSignIn makes one with its state, which is all that the outside gets to see of it.
+// newSignIn returns a new sign-in and its state parameter.
 func newSignIn(now time.Time) (st *signIn, state string) {
 	state = randomText()
 	sum := sha256.Sum256([]byte(state))
@@ -122,8 +123,7 @@ func (s *Service) setOAuthCookie(c *edge.Call, name, value string) {
 	c.HTTP.Response.Header.SetCookie(&k)
 }
 
-// keepSignIn gives the browser the cookie of a sign-in, and takes away those of the oldest that it has begun and not
-// finished, and those that are over.
+// keepSignIn sets the cookie of a sign-in. It removes expired sign-in cookies, and the oldest beyond maxPending.
 func (s *Service) keepSignIn(c *edge.Call, p *provider, st *signIn, state string) error {
 	keys, err := s.credentials.Secrets()
 	if err != nil {
@@ -176,8 +176,8 @@ const (
 	stateReused    = "state_reused"
 )
 
-// begun finds the sign-in that a callback of a provider finishes: the browser's own, with this state, not too old. reason
-// says why there is none. Whether it was finished before is the replicated state's to say.
+// begun returns this browser's unexpired sign-in with the given state, or the reason why there is none. It does not check
+// whether the state has been used.
 func (s *Service) begun(c *edge.Call, p *provider, state string) (st *signIn, reason string, err error) {
 	if state == "" {
 		return nil, stateMissing, nil

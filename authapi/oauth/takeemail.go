@@ -15,9 +15,9 @@ const (
 	eventEmailLost  = "user.email_lost"
 )
 
-// takeEmail makes cmd give the new user the address even if another account has it: anybody can register with any address, and the owner must not be
-// kept out by that. An address that a provider has verified for the other account stays there. The address has to be verified by the provider itself:
-// that its operator trusts it is not enough to take something away.
+// takeEmail makes cmd give the address to the new user even if another account has it. Anyone can register with any address,
+// and that must not keep its owner out. If a provider has verified the address for the other account, it stays there. The
+// caller checks that the provider itself verified the address: TrustEmail is not enough.
 func (s *Service) takeEmail(c *edge.Call, p *provider, cmd *state.RegisterIdentity, user state.User) error {
 	if s.state.Level() < takeLevel {
 		return nil
@@ -26,7 +26,7 @@ func (s *Service) takeEmail(c *edge.Call, p *provider, cmd *state.RegisterIdenti
 	if err != nil || holder == nil { // nobody has it, or an account of an earlier version has it in another form
 		return err
 	}
-	// The state machine looks, too, but knows no normal form, which identities of earlier versions do not have.
+	// The state machine checks this too, but it does not normalize the addresses of identities from earlier versions.
 	identities, err := s.state.IdentitiesOf(holder.ID)
 	if err != nil {
 		return err

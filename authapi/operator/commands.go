@@ -19,8 +19,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Operator is who calls the methods below, as the audit log has it. They are for whoever runs the cluster: the caller
-// has checked that. Their errors are *Problem for what the operator did or the cluster could not, and else for the log.
+// Operator identifies the caller of a command in the audit log.
 type Operator struct {
 	Name      string // "" where it is not known
 	Address   string // of the caller, "" where it is not known
@@ -48,17 +47,17 @@ type Membership struct {
 	Role     string  `json:"role"`
 }
 
-// OneTimePassword is what SetOneTimePassword made.
+// OneTimePassword is the result of ResetPassword and SetOneTimePassword.
 type OneTimePassword struct {
 	UserID    string `json:"user_id"`
 	Username  string `json:"username"`
 	Password  string `json:"password"` // shown here only
 	ExpiresAt string `json:"expires_at"`
-	// Stays is what opens the account all the same.
+	// Stays lists the identities and keys that still work.
 	Stays account.StandingAccess `json:"stays"`
 }
 
-// PlanChange is what SetPlan did.
+// PlanChange is the result of SetPlan.
 type PlanChange struct {
 	OrganizationID string  `json:"organization_id"`
 	Plan           *string `json:"plan"` // null: none, the layer's default
@@ -68,7 +67,7 @@ type PlanChange struct {
 type RotatedKey struct {
 	ID        string `json:"id"`
 	Algorithm string `json:"algorithm"`
-	SignsFrom string `json:"signs_from"` // tokens are signed by the one before until then
+	SignsFrom string `json:"signs_from"` // the previous key signs until then
 }
 
 // event makes an audit event with an operator as its actor; detail is pairs of name and value.
@@ -83,7 +82,7 @@ func (o Operator) event(now time.Time, name, organizationID, subjectType, subjec
 	return e
 }
 
-// operatorError makes a *Problem of every error that has a meaning for the caller.
+// operatorError converts an error to a *web.Problem if it has a meaning for the caller.
 func operatorError(err error) error {
 	if errors.Is(err, errSigningKeys) {
 		return web.NewProblem(http.StatusConflict, "conflict", "too many signing keys still verify tokens; try again when the oldest tokens have expired")
@@ -99,9 +98,9 @@ func (s *Service) operatorContext(ctx context.Context) (context.Context, context
 	return context.WithTimeout(ctx, s.cfg.HandlerTimeout)
 }
 
-// lookUpUser finds a user by id, user name or e-mail address, in this order.
+// lookUpUser finds a user by id, user name or e-mail address. The id comes first, because a user name can look like an id.
 func (s *Service) lookUpUser(name string) (*state.User, error) {
-	// Whoever registered on another node an instant ago is found, and a decision goes by what is so everywhere.
+	// Catch up, so that changes just made through another node are seen.
 	if err := s.cluster.CatchUp(); err != nil {
 		return nil, err
 	}
@@ -117,7 +116,7 @@ func (s *Service) lookUpUser(name string) (*state.User, error) {
 	return user, err
 }
 
-// FindUser shows a user, named by id, user name or e-mail address. One whose account was deleted is found by its id.
+// FindUser returns a user by id, user name or e-mail address. A deleted user is found only by id.
 func (s *Service) FindUser(name string) (User, error) {
 	user, err := s.lookUpUser(name)
 	if err != nil {
@@ -127,7 +126,7 @@ func (s *Service) FindUser(name string) (User, error) {
 }
 
 func (s *Service) operatorUser(user *state.User) (User, error) {
-	password, _ := password.Of(user, s.clock()) // a one-time password that nobody used is none after its day
+	password, _ := password.Of(user, s.clock()) // an expired one-time password does not count
 	u := User{
 		ID: user.ID, Username: user.Username, Email: user.Email, CreatedAt: web.FormatTime(user.CreatedAt), DisabledAt: web.TimeOrNull(user.DisabledAt),
 		DeletedAt: web.TimeOrNull(user.DeletedAt), HasPassword: password != "", Organizations: []Membership{},
@@ -151,8 +150,8 @@ func (s *Service) operatorUser(user *state.User) (User, error) {
 // maxNote bounds an operator's note, in bytes.
 const maxNote = 500
 
-// SetUserDisabled disables a user, whose sessions end and whose keys are dead while it lasts, or enables one again. note
-// goes into the audit log and may be "".
+// SetUserDisabled disables or enables a user. Disabling ends the user's sessions and suspends the user's keys. note goes into
+// the audit log and may be "".
 func (s *Service) SetUserDisabled(ctx context.Context, by Operator, name string, disabled bool, note string) (User, error) {
 	if err := checkNote(note); err != nil {
 		return User{}, err
@@ -181,13 +180,13 @@ func (s *Service) SetUserDisabled(ctx context.Context, by Operator, name string,
 	return s.operatorUser(user)
 }
 
-// SetOneTimePassword is ResetPassword that takes nothing else away.
+// SetOneTimePassword is ResetPassword without a cleanup.
 func (s *Service) SetOneTimePassword(ctx context.Context, by Operator, name string) (OneTimePassword, error) {
 	return s.ResetPassword(ctx, by, name, account.Cleanup{})
 }
 
-// ResetPassword gives a user a password that works for a day, for one sign-in, which has to bring the password that
-// replaces it. The previous one is gone at once, all sessions end, and what cleanup says goes with them.
+// ResetPassword replaces a user's password with a one-time password that is valid for a day. The sign-in that uses it must set
+// a new password. All sessions end at once, and whatever cleanup selects is removed.
 func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, cleanup account.Cleanup) (OneTimePassword, error) {
 	user, err := s.lookUpUser(name)
 	if err != nil {
@@ -221,7 +220,7 @@ func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, c
 	return OneTimePassword{UserID: user.ID, Username: user.Username, Password: secret, ExpiresAt: web.FormatTime(until), Stays: stays}, nil
 }
 
-// SetPlan gives an organization a plan of the configuration, or none with "".
+// SetPlan assigns a configured plan to an organization. An empty plan removes the assignment.
 func (s *Service) SetPlan(ctx context.Context, by Operator, organizationID, plan string) (PlanChange, error) {
 	if plan != "" && !slices.Contains(s.settings.Live().Plans(), plan) {
 		return PlanChange{}, web.Invalid("plan", s.noSuchPlan())
@@ -261,9 +260,8 @@ func (s *Service) noSuchPlan() string {
 	return "is unknown: the settings in force have " + strings.Join(plans, ", ")
 }
 
-// PutSettings makes a new version of the settings that change live: settings has its number, its text and what it restores, and
-// changes says what is new in it. It returns once this node has applied it. A *state.Refusal with CodeConflict is among the errors:
-// the number is not the next one.
+// PutSettings stores a new version of the live settings. changes describes the differences for the audit log. It returns once
+// this node has applied the version. If the version number is not the next one, it returns a *state.Refusal with CodeConflict.
 func (s *Service) PutSettings(ctx context.Context, by Operator, settings state.Settings, changes string) error {
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
@@ -311,8 +309,8 @@ func (s *Service) RotateSigningKey(ctx context.Context, by Operator) (RotatedKey
 // AuditPage is one page of the audit log.
 type AuditPage = Page[cluster.AuditEntry]
 
-// AuditLog lists events of every organization and of none, newest first. query takes what the public endpoint takes, and
-// for no organization_id means all.
+// AuditLog lists audit events, newest first. query takes the filters of the public endpoint. Without organization_id it lists
+// all events, including those that belong to no organization.
 func (s *Service) AuditLog(query func(name string) string) (AuditPage, error) {
 	cursors := web.NewCursors(s.state.Level(), "operators' audit log", query("organization_id"), organization.AuditQuery, query)
 	limit, before, err := cursors.Read(query)

@@ -9,7 +9,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Export is where an export comes from: one moment of the state.
+// Export is a snapshot of the state from which an export is written.
 type Export interface {
 	Users(fn func(*state.User) error) error
 	Organizations(fn func(*state.Organization) error) error
@@ -61,9 +61,9 @@ type exportedKey struct {
 	RotatedAt      *string                     `json:"rotated_at"`
 }
 
-// WriteExport writes users, organizations, members and keys as NDJSON, in this order and each by id: what they are, and nothing that
-// opens anything, hashes included. Users and organizations that were deleted are left out; revoked keys are not, as what they did is
-// in the audit log.
+// WriteExport writes users, organizations, members and keys as NDJSON, in this order and each sorted by id. It writes no
+// secrets or hashes. Deleted users and organizations are left out. Revoked keys are included, because the audit log refers to
+// them.
 func WriteExport(w io.Writer, from Export) error {
 	out := json.NewEncoder(w)
 	out.SetEscapeHTML(false)

@@ -27,10 +27,10 @@ const (
 	// importBatch is how many bytes of rows go into one command at most, importRows how many rows.
 	importBatch = 56 << 10
 	importRows  = 512
-	// importsAtOnce is how many commands are under way at a time: while Raft syncs some, others are applied. What is written beside
-	// an import waits for so many to be applied.
+	// importsAtOnce is how many commands are under way at a time: while Raft syncs some, others are applied. Other writes may
+	// have to wait for this many commands.
 	importsAtOnce = 16
-	// maxImportErrors bounds what one answer tells of.
+	// maxImportErrors bounds the errors in one report.
 	maxImportErrors = 1000
 )
 
@@ -39,22 +39,22 @@ type ImportReport struct {
 	Lines int `json:"lines"`
 	Users int `json:"users"`    // that were added
 	Keys  int `json:"api_keys"` // that were added
-	// HeaderKeys are those of the keys, added or there already, that X-API-Key alone takes: auth.imported_key_prefixes has no
-	// beginning of theirs.
+	// HeaderKeys counts the added or existing keys that work only in X-API-Key, because they match none of
+	// auth.imported_key_prefixes.
 	HeaderKeys int `json:"api_keys_without_prefix"`
 	Exist      int `json:"exist"`  // that were there already
-	Failed     int `json:"failed"` // that were not taken
-	// LeftOut are lines of an export that an import has no use for: organizations, members and revoked keys. Unhashed are its keys
-	// without their hash, which an export does not have.
+	Failed     int `json:"failed"` // lines that were refused
+	// LeftOut counts the skipped lines of an export: organizations, members and revoked keys. Unhashed counts its keys without
+	// a hash, which exports do not include.
 	LeftOut  int `json:"left_out"`
 	Unhashed int `json:"api_keys_without_hash"`
-	// Names are the user names that were made for people who could not have theirs.
+	// Names are the user names generated for people whose own were invalid or taken.
 	Names []MadeName `json:"made_usernames"`
-	// Errors are the first 1,000 of these, by line.
+	// Errors describes the first 1,000 refused lines, sorted by line.
 	Errors []ImportError `json:"errors"`
 }
 
-// ImportError is why one line was not taken. It changed nothing.
+// ImportError says why a line was refused. The line changed nothing.
 type ImportError struct {
 	Line   int    `json:"line"`
 	Code   string `json:"code"` // "invalid_line", or one of the state machine's
@@ -83,7 +83,7 @@ type importLine struct {
 
 	CreatedAt string `json:"created_at"`
 
-	// Of an export.
+	// Fields that an export writes.
 	PersonalOrg string          `json:"personal_organization_id"`
 	CreatedBy   json.RawMessage `json:"created_by"`
 	RevokedAt   json.RawMessage `json:"revoked_at"`
@@ -102,7 +102,7 @@ type importedRow struct {
 	size int
 	// headerKey: a key that cannot be told from a token by how it begins.
 	headerKey bool
-	// leftOut: the line is no row, and nothing is wrong with it. unhashed: because it is a key without its hash.
+	// leftOut marks a valid line that is skipped. unhashed marks that the reason is a missing key hash.
 	leftOut, unhashed bool
 	// given is the name that the line has for its user, or for its key's owner. made: the user got another one. tries counts those.
 	given string
@@ -110,10 +110,11 @@ type importedRow struct {
 	tries int
 }
 
-// Import takes users and keys from NDJSON, each line for itself: it is applied whole, or told of with its number, the
-// first one's being firstLine. Users come before keys. The same lines may be sent again: what is there already is counted and
-// left as it is. With dryRun nothing is changed. Lines are applied while later ones are read. Errors: the reader's,
-// state.ErrUnavailable and state.ErrUnknown; then some lines may have been taken, and all can be sent again.
+// Import reads users and keys from NDJSON. Each line is either applied whole or reported with its number, counted from
+// firstLine. Users are applied before keys. Existing records are counted and left unchanged. With dryRun nothing is changed.
+//
+// Errors: those of r, state.ErrUnavailable and state.ErrUnknown. Lines are applied while later ones are read, so some may have
+// been applied before an error. It is safe to send all lines again.
 func (s *Service) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {
 	report := ImportReport{Errors: []ImportError{}, Names: []MadeName{}}
 	if !dryRun {
@@ -172,11 +173,11 @@ func (r *ImportReport) fail(line int, code, detail string) {
 	}
 }
 
-// readImport gives what each line holds, in order: a row, or what is wrong with it.
+// readImport calls each for every line, in order, with its row or what is wrong with it.
 func (s *Service) readImport(r io.Reader, firstLine int, each func(line importedRow, wrong string) error) error {
 	lines := bufio.NewReaderSize(r, maxImportLine)
 	if firstLine == 1 {
-		head, _ := lines.Peek(ImportHead) // what is wrong with reading, the first line meets too
+		head, _ := lines.Peek(ImportHead) // a read error shows again at the first line
 		if problem := ImportProblem(head); problem != "" {
 			return each(importedRow{line: 1}, problem)
 		}

@@ -7,7 +7,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// dryImport looks at what an import would do, by the state of now and the users of the same call.
+// dryImport predicts what an import would do, from the current state and the users in the same call.
 type dryImport struct {
 	s      *Service
 	report *ImportReport

@@ -17,8 +17,8 @@ import (
 // ImportHead is how many bytes of an import ImportProblem looks at.
 const ImportHead = 4 << 10
 
-// ImportProblem returns why a text that begins with head is no import at all, and what makes one of it. It returns "" for lines of JSON: a
-// mistake in one of them leaves the others good.
+// ImportProblem returns why a file that begins with head cannot be imported at all, and how to convert it. It returns "" for
+// NDJSON, because a mistake in one line does not affect the others.
 func ImportProblem(head []byte) string {
 	const wanted = "lines of JSON are required, one object per line"
 	if bytes.HasPrefix(head, []byte("\x1f\x8b")) {
@@ -99,7 +99,7 @@ func fieldWanted(field string, t reflect.Type) string {
 	return "must be " + web.JSONTypeName(t)
 }
 
-// syntaxProblem says why the text of an object is no JSON at an offset.
+// syntaxProblem says why the text of an object is not valid JSON at an offset.
 func syntaxProblem(text []byte, at int) string {
 	if at == len(text) {
 		return "the object does not end on this line"

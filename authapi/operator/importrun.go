@@ -10,9 +10,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// importRun applies the lines of one call while they are read: the cluster works on some commands as the next is being
-// filled. Commands under way depend on none of each other, so that their order does not matter: a key waits for the users
-// of lines before it.
+// importRun applies the lines of one call while they are read: the cluster works on some commands as the next is being filled.
+// Commands under way do not depend on each other, so their order does not matter: a key waits for the users of lines before it.
 type importRun struct {
 	s      *Service
 	ctx    context.Context // ends with the call, or with the first command that failed; nothing is proposed afterwards
@@ -20,7 +19,7 @@ type importRun struct {
 	slots  chan struct{} // an element for each command under way
 	wg     sync.WaitGroup
 
-	// Of the reader alone.
+	// Only the reading goroutine uses these.
 	next  []importedRow // users, or keys that no user came before: of the command being filled
 	size  int           // of next
 	users bool          // there were users
@@ -30,16 +29,16 @@ type importRun struct {
 	report *ImportReport
 	// early are keys whose owner was not there. It may be a user of a later line.
 	early []importedRow
-	// again are users whose name was another's. They have another one.
+	// again are users whose name was taken. They are retried under a new name.
 	again []importedRow
-	// shared are names that several users have: a key's owner must not be told by them.
+	// shared are names that several users have. They cannot identify a key's owner.
 	shared map[string]bool
 }
 
 // importPatience is how long a command of an import waits for the cluster.
 const importPatience = time.Minute
 
-// applyImport is Import but for a dry run.
+// applyImport is Import without dryRun.
 func (s *Service) applyImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport) error {
 	run := &importRun{s: s, slots: make(chan struct{}, importsAtOnce), report: report, shared: map[string]bool{}}
 	run.ctx, run.cancel = context.WithCancelCause(ctx)
@@ -73,7 +72,7 @@ func (s *Service) applyImport(ctx context.Context, r io.Reader, firstLine int, r
 	return context.Cause(run.ctx)
 }
 
-// take takes a line. It waits where the cluster is behind, and fails once the run has.
+// take accepts a line. It blocks if the cluster is behind, and returns an error once the run has failed.
 func (r *importRun) take(line importedRow, wrong string) error {
 	r.mu.Lock()
 	row := r.report.read(&line, wrong)
@@ -102,7 +101,7 @@ func (r *importRun) add(line importedRow) {
 	r.size += line.size
 }
 
-// send proposes the next command and does not wait for the answer, but for a place.
+// send proposes the next command. It waits for a free slot, but not for the answer.
 func (r *importRun) send() {
 	batch := r.next
 	r.next, r.size = nil, 0
@@ -124,7 +123,7 @@ func (r *importRun) send() {
 		for i := range batch {
 			cmd.Rows[i] = batch[i].row
 		}
-		// The report has to tell of all that was added, also if the caller has gone.
+		// The report must include everything that was added, even if the caller has gone.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), importPatience)
 		defer cancel()
 		result, err := r.s.cluster.Propose(ctx, cmd)
@@ -165,7 +164,7 @@ func (r *importRun) settle(line *importedRow, code byte) error {
 	return nil
 }
 
-// owned returns the rows that can be proposed: keys whose owner is told by address get the owner's name.
+// owned returns the rows that can be proposed: keys whose owner is named by address get the owner's name.
 func (r *importRun) owned(batch []importedRow) ([]importedRow, error) {
 	rows := make([]importedRow, 0, len(batch))
 	for i := range batch {

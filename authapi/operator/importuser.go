@@ -8,9 +8,10 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// People of other systems may sign in by address alone, and have names that nobody can have here, or the same one twice. They
-// get a user name that is made of the address, and go on signing in by address. The name depends on the line alone, so that a
-// second run of a file finds everybody again.
+// Users of other systems may have no user name, an invalid one or a duplicate. They get a name derived from their e-mail
+// address, and keep signing in with the address. The name depends only on the line, so a second import finds the same users.
+
+// MadeName is a user name that an import generated.
 
 // MadeName is a user name that an import made.
 type MadeName struct {
@@ -67,7 +68,7 @@ func (s *Service) importUserRow(l *importLine, created int64) (line importedRow,
 	return line, ""
 }
 
-// nameOf makes the user name of the line's next try. An ending is made of the address.
+// nameOf returns the user name for the line's next try. Its suffix is derived from the address.
 func (l *importedRow) nameOf(email string) string {
 	return account.NameFor("", email, l.tries, func() string {
 		sum := sha256.Sum256([]byte(email))
@@ -79,8 +80,8 @@ func (l *importedRow) nameOf(email string) string {
 	})
 }
 
-// settleUser decides about a user whose name or address somebody has. The address tells who it is: if the name is another
-// person's, again is true and the row has another name. coming has the names and addresses that a dry run would add.
+// settleUser handles a user whose name or address is taken. The address identifies the person. If the name belongs to another
+// person, it renames the row and again is true. coming holds the names and addresses that a dry run would add.
 func (s *Service) settleUser(line *importedRow, code byte, coming map[string]string) (settled byte, again bool, err error) {
 	user := line.row.User
 	if user == nil || code != state.RowUsernameTaken && (code != state.RowEmailTaken || !line.made) {
@@ -91,7 +92,7 @@ func (s *Service) settleUser(line *importedRow, code byte, coming map[string]str
 		return state.RowExists, false, err
 	}
 	holder, err := s.state.UserByName(user.Username)
-	// The name of an account that has ended stays taken. It may have been this person's, who is not to come back by an import.
+	// The name of a deleted account stays taken. It may have been this person's, and an import must not bring the account back.
 	if err != nil || holder == nil && coming[user.Username] == "" || line.tries == account.MaxNameTries-1 {
 		return code, false, err
 	}
@@ -104,7 +105,8 @@ func (s *Service) settleUser(line *importedRow, code byte, coming map[string]str
 	return code, true, nil
 }
 
-// rowSharedOwner is what becomes of a key whose owner's name several users of the file have. The state machine does not say it.
+// rowSharedOwner is the result for a key whose owner's name is shared by several users in the file. The state machine never
+// returns it.
 const rowSharedOwner = 0xff
 
 // noteShared notes the name of a line if another user has it.

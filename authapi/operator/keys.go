@@ -21,7 +21,7 @@ type Key struct {
 	RevokedAt *string `json:"revoked_at"`
 }
 
-// RevokedKeys is what RevokeKeys did.
+// RevokedKeys is the result of RevokeKeys.
 type RevokedKeys struct {
 	OrganizationID string `json:"organization_id"`
 	Revoked        int    `json:"revoked"`
@@ -83,7 +83,7 @@ func (s *Service) lookUpKey(name string) (*state.APIKey, error) {
 	return key, err
 }
 
-// FindKey shows a key, named by its id or its SHA-256. A revoked one is found too.
+// FindKey returns a key by its id or its SHA-256 in hexadecimal, even if it is revoked.
 func (s *Service) FindKey(name string) (Key, error) {
 	key, err := s.lookUpKey(name)
 	if err != nil {
@@ -92,7 +92,7 @@ func (s *Service) FindKey(name string) (Key, error) {
 	return s.operatorKey(key)
 }
 
-// RevokeKey revokes a key, and with it all keys that go back to it. note goes into the audit log and may be "".
+// RevokeKey revokes a key, and with it all keys that descend from it. note goes into the audit log and may be "".
 func (s *Service) RevokeKey(ctx context.Context, by Operator, name, note string) (Key, error) {
 	if err := checkNote(note); err != nil {
 		return Key{}, err
@@ -117,7 +117,7 @@ func (s *Service) RevokeKey(ctx context.Context, by Operator, name, note string)
 	}
 }
 
-// revokeForOperator ends a key by what its record says of its secret, which takes no permission in its organization.
+// revokeForOperator revokes a key by its stored hash. That command needs no permission in the key's organization.
 func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state.APIKey, note string) error {
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
@@ -135,7 +135,7 @@ func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state
 // revokesAtOnce is how many keys are revoked at the same time.
 const revokesAtOnce = 16
 
-// RevokeKeys revokes all keys of an organization, with an event for each. After an error some are revoked: the next call goes on.
+// RevokeKeys revokes all keys of an organization, with an event for each. After an error, some keys may remain; call it again.
 func (s *Service) RevokeKeys(ctx context.Context, by Operator, organizationID, note string) (RevokedKeys, error) {
 	done := RevokedKeys{OrganizationID: organizationID}
 	if err := checkNote(note); err != nil {

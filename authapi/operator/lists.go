@@ -38,7 +38,8 @@ type Session struct {
 	IP          *string `json:"ip"`
 }
 
-// listForOperator makes one page of what read returns, in the order of key. of says whose list it is, "" for everybody's.
+// listForOperator makes one page of what read returns, in the order of key. of is the id of the list's owner, or "" for a
+// global list.
 func listForOperator[E, T any](s *Service, list, of string, query func(name string) string, read func(after string, limit int) ([]E, error),
 	key func(e *E) string, show func(e *E) (T, error),
 ) (page Page[T], err error) {

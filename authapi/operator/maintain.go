@@ -34,7 +34,8 @@ const (
 	sessionKeep = 2 * credential.MaxTokenTTL
 
 	bucketKeyLen = 16
-	// checkText is what ClusterSecrets.SealedCheck says to a node that holds the cluster's key for secrets at rest.
+	// checkText is the plaintext of ClusterSecrets.SealedCheck. A node that can decrypt it holds the cluster's key for secrets
+	// at rest.
 	checkPurpose = "secrets-check"
 	checkText    = "sluice secrets check v1"
 )
@@ -45,11 +46,12 @@ type upkeep struct {
 	prune time.Time  // when the next one is due
 }
 
-// Maintain does the leader's work on accounts: it makes the cluster's secrets and first signing key, replaces the
-// signing key when its time has come, prunes what is over, and seals anew what is under another key than the one in use. What goes by age
-// waits until the clock is confirmed (Config.ClockConfirmed). The leader calls it about once a second; a round in which nothing is due reads
-// a few records and proposes nothing. Another leader that does the same at the same time does no harm. Errors are the
-// cluster's and the store's: the next round tries again.
+// Maintain does one round of the leader's upkeep. It creates the cluster's secrets and first signing key, rotates the signing
+// key when due, prunes expired records, and re-encrypts what is under a previous key. Work that depends on age waits for
+// Config.ClockConfirmed.
+//
+// The leader calls it about once a second. If nothing is due, it reads a few records and proposes nothing. It is safe if two
+// leaders run it at once. After an error, the next round retries.
 func (s *Service) Maintain(ctx context.Context) error {
 	u := &s.upkeep
 	u.mu.Lock()
@@ -84,8 +86,8 @@ func (s *Service) Maintain(ctx context.Context) error {
 	return nil
 }
 
-// CheckSecrets says whether this node can work with the cluster's secrets: it seals under the cluster's key from now on, and
-// opens the refresh key, every signing key and every key of gossip. nil also where the cluster has no secrets yet.
+// CheckSecrets makes this node encrypt under the cluster's key. It returns an error unless the node can decrypt the refresh
+// key, every signing key and every gossip key. It returns nil if the cluster has no secrets yet.
 func (s *Service) CheckSecrets() error {
 	secrets, err := s.state.ClusterSecrets()
 	if err != nil {
@@ -100,8 +102,7 @@ func (s *Service) CheckSecrets() error {
 	return s.opensAllKeys(secrets)
 }
 
-// OpensSecrets says whether one of this node's keys for secrets at rest is the one that these secrets are sealed with, which may
-// be a backup's: ErrSecretsKey where none is.
+// OpensSecrets returns ErrSecretsKey unless one of this node's keys decrypts secrets, which may come from a backup.
 func (s *Service) OpensSecrets(secrets *state.ClusterSecrets) error {
 	if text, err := s.sealer.Open(checkPurpose, secrets.SealedCheck); err != nil || string(text) != checkText {
 		return ErrSecretsKey
@@ -113,7 +114,7 @@ func (s *Service) initCluster(ctx context.Context) error {
 	now := s.clock()
 	root := make([]byte, credential.RefreshKeyLen)
 	rand.Read(root)
-	// A Cluster that has an identity of its own puts it in the place of this one.
+	// If the cluster already has an id, the Cluster implementation puts it in place of this one.
 	secrets := state.ClusterSecrets{ClusterID: web.NewID("clu", now), BucketKey: make([]byte, bucketKeyLen)}
 	rand.Read(secrets.BucketKey)
 	var err error
@@ -134,10 +135,10 @@ func (s *Service) initCluster(ctx context.Context) error {
 	return err
 }
 
-// nextAlgorithm is that of the next signing key. changed reports whether it is a reason to rotate now.
+// nextAlgorithm returns the algorithm of the next signing key. changed reports whether to rotate now because of it.
 //
-// HS256 was the default of older versions. So the change from it to ES256 is no reason: it comes with the next rotation. While some nodes
-// may be of an older version it waits for them, because as leaders they would change back at once.
+// HS256 was the default of older versions, so a change from it to ES256 waits for the next rotation. It also waits until all
+// nodes are upgraded, because an older leader would change back at once.
 func (s *Service) nextAlgorithm(newest string) (algorithm string, changed bool) {
 	algorithm = s.cfg.SigningAlgorithm
 	if newest != credential.AlgHS256 || algorithm != credential.AlgES256 {
@@ -149,8 +150,8 @@ func (s *Service) nextAlgorithm(newest string) (algorithm string, changed bool) 
 	return algorithm, false
 }
 
-// rotateSigningKey adds a key where the newest is too old or of another algorithm than configured, or an operator asks
-// for it, who is then told of what stands in the way. It gives the key, nil where none was due.
+// rotateSigningKey adds a key if the newest is too old, its algorithm is not the configured one, or an operator asks. It
+// returns the new key, or nil if no rotation was due. An obstacle is an error only if an operator asks.
 func (s *Service) rotateSigningKey(ctx context.Context, asked *Operator) (*state.SigningKey, error) {
 	now := s.clock()
 	keys, verifying, err := s.credentials.Tokens().SigningKeys(now)
@@ -165,7 +166,8 @@ func (s *Service) rotateSigningKey(ctx context.Context, asked *Operator) (*state
 	}
 	newest := keys[len(keys)-1]
 	old := s.cfg.SigningRotation > 0 && now.UnixMilli()-newest.SignsFrom >= s.cfg.SigningRotation.Milliseconds()
-	// A key that signs later than any key made now was made by a clock that was ahead. Its first one signs nevertheless (credential.keyring.signer).
+	// A key that signs later than any key made now was made by a clock that was ahead. A cluster's first key is exempt, because
+	// it signs regardless of its time.
 	ahead := len(keys) > 1 && newest.SignsFrom > now.Add(KeyLead+keyMargin).UnixMilli()
 	algorithm, changed := s.nextAlgorithm(newest.Algorithm)
 	if asked == nil && (!(old || ahead) || !s.cfg.ClockConfirmed()) && !changed {
@@ -204,7 +206,7 @@ func (s *Service) rotateSigningKey(ctx context.Context, asked *Operator) (*state
 	return &key, nil
 }
 
-// pruneState removes what is over; more says that there is more of it.
+// pruneState removes expired records. more reports whether others may remain.
 func (s *Service) pruneState(ctx context.Context, now time.Time) (more bool, err error) {
 	cmd := state.Prune{
 		IdempotencyBefore: now.Add(-idempotencyLife).UnixMilli(),
@@ -219,7 +221,7 @@ func (s *Service) pruneState(ctx context.Context, now time.Time) (more bool, err
 	return res.Count >= pruneMax, err
 }
 
-// ErrSecretsKey: this node's key for secrets at rest is not the one that the cluster's secrets are encrypted under.
+// ErrSecretsKey means that this node's key for secrets at rest is not the one that the cluster's secrets are encrypted under.
 // Retrying does not help: the node needs the cluster's key.
 var ErrSecretsKey = errors.New("the key for secrets at rest is not the cluster's")
 

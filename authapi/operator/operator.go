@@ -1,15 +1,25 @@
 // Package operator has what operators and the leader do with accounts, outside the public API.
 //
-// Start with commands.go for single changes, [Service.Import] for accounts from other systems, and [Service.Maintain] for
-// the leader's upkeep: signing keys, pruning and re-encryption.
+// Start with commands.go for single changes, [Service.Import] for accounts from other systems, and [Service.Maintain] for the
+// leader's upkeep. authapi.Server embeds [Service], so each exported method of Service is part of that package's API too.
 //
-// Nothing here checks permissions: the admin listener does that before it calls. Commands that take an [Operator] name it
-// in the audit log.
+// Nothing here checks permissions: the admin listener does that before it calls. Commands that take an [Operator] name it in
+// the audit log. An error of type *web.Problem can be shown to the operator; other errors are for the log, unless a method
+// lists them.
 //
-// A new signing key is published [KeyLead] before it signs. Otherwise programs that cache the key set would refuse the
-// first new tokens.
+// # Signing keys
 //
-// authapi.Server embeds [Service], so each exported method of Service is part of that package's API too.
+// The signing key is rotated on schedule, by command, or because the configured algorithm has changed. A new key is published
+// [KeyLead] before it signs. Otherwise programs that cache the key set would refuse the first new tokens. The previous key then
+// verifies for one token lifetime and one minute more. At most four keys verify at once. Beyond that, a scheduled rotation
+// waits and a command is refused.
+//
+// # Re-encryption
+//
+// After [Service.RotateSecretsKey], the leader re-encrypts the refresh key, the signing keys, the gossip keys and the stored
+// answers of idempotent requests, a part in each round. Its position is not replicated: a new leader starts again and skips
+// what is done. The work is complete after two passes in a row find nothing. One pass is not enough, because a node that has
+// not yet seen the new key may still encrypt an answer under the previous one.
 package operator
 
 import (
@@ -44,7 +54,7 @@ type Config struct {
 
 	SigningAlgorithm string        // of new signing keys
 	SigningRotation  time.Duration // how often the signing key is replaced; 0: only by command
-	TokenTTL         time.Duration // of access tokens
+	TokenTTL         time.Duration // lifetime of an access token
 	AuditRetention   time.Duration // 0: events are kept for ever
 }
 

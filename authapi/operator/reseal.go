@@ -17,35 +17,35 @@ import (
 )
 
 const (
-	// resealPage is how many records are looked at at once, and sealed anew by one command at most.
+	// resealPage is how many records are read at once, and the most that one command re-encrypts.
 	resealPage = 128
 	// resealSpan bounds the work of one round of maintenance, which others wait for.
 	resealSpan = 300 * time.Millisecond
 	// resealBytes bounds the sealed values of one command, whose size is bounded (64 KiB). One value alone always fits: it came in a
 	// command, with more beside it.
 	resealBytes = 32 << 10
-	// resealPause is between two looks at everything. It is longer than a change may be on its way: what a node that had not heard of
-	// the new key sealed under the old one is in the log when the second look begins.
+	// resealPause is the time between two passes. It is longer than a proposal can take, so whatever a lagging node encrypted
+	// under the previous key is in the log before the second pass.
 	resealPause = 30 * time.Second
-	// resealLooks is how many looks in a row have to find nothing until nothing is under another key.
+	// resealLooks is how many passes in a row must find nothing before the work is complete.
 	resealLooks = 2
-	// resealAgain is when a leader that is through looks again, for what a restored backup brought.
+	// resealAgain is the time between passes after that. They find what a restored backup brings.
 	resealAgain = time.Hour
 )
 
-// Resealing says how far a leader is with sealing everything under the key in use.
+// Resealing is the leader's progress in re-encrypting everything under the current key.
 type Resealing struct {
-	Records    int  // that hold something sealed, as of the last look at everything; of the first one, as far as it is
-	Checked    int  // that the present look has looked at; all of them between two looks
-	Resealed   int  // that this node has sealed anew under the key in use
-	Unopenable int  // that none of this node's keys opens
+	Records    int  // encrypted records found by the last pass, or so far by the first
+	Checked    int  // records read by the current pass; all of them between passes
+	Resealed   int  // records that this node has re-encrypted
+	Unopenable int  // records that none of this node's keys decrypts
 	Done       bool // everything is under the key in use; no other key is needed
 	CheckedAt  time.Time
 
 	check []byte // ClusterSecrets.SealedCheck that it is about
 }
 
-// resealing is what the leader remembers of it. Only the leader's maintenance changes it.
+// resealing is the leader's state between rounds. Only Maintain changes it.
 type resealing struct {
 	check   []byte // ClusterSecrets.SealedCheck: which key this is about
 	look    look
@@ -57,7 +57,7 @@ type resealing struct {
 	last     atomic.Pointer[Resealing]
 }
 
-// look is one look at everything.
+// look is one pass over all encrypted records.
 type look struct {
 	begun               bool
 	after               []byte // scope up to which answers were looked at; nil before the first
@@ -65,8 +65,8 @@ type look struct {
 	found               int // under another key
 }
 
-// Resealing is this node's own view; only a leader's moves on. ok is false before its first look under the key in use: what it found
-// under the one before says nothing any more, from the moment on that the state has another.
+// Resealing returns this node's progress, which advances only on the leader. ok is false until the node has begun a pass under
+// the current key.
 func (s *Service) Resealing() (r Resealing, ok bool) {
 	p := s.resealing.last.Load()
 	if p == nil {
@@ -79,8 +79,8 @@ func (s *Service) Resealing() (r Resealing, ok bool) {
 	return *p, true
 }
 
-// UseSecretsKey makes this node seal under the key that the cluster's secrets are under. It is to be called whenever they may have
-// changed; ErrSecretsKey where this node does not hold that key.
+// UseSecretsKey makes this node encrypt under the key of the cluster's secrets. Call it whenever they may have changed. It
+// returns ErrSecretsKey if this node does not hold that key.
 func (s *Service) UseSecretsKey() error {
 	secrets, err := s.state.ClusterSecrets()
 	if err != nil {
@@ -95,8 +95,8 @@ func (s *Service) UseSecretsKey() error {
 	return nil
 }
 
-// RotateSecretsKey makes another key the one under which secrets are sealed. seal seals under it; name tells it to people. The
-// caller has made sure that every node holds it. What is sealed already is sealed anew by the leader's maintenance.
+// RotateSecretsKey switches the cluster to a new key for secrets at rest. seal encrypts under that key, and name identifies it
+// in the audit log. The caller must check that every node holds the key. Maintain re-encrypts the existing secrets.
 func (s *Service) RotateSecretsKey(ctx context.Context, by Operator, name string, seal func(purpose string, plaintext []byte) ([]byte, error)) error {
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
@@ -125,8 +125,7 @@ func (s *Service) RotateSecretsKey(ctx context.Context, by Operator, name string
 	return s.UseSecretsKey()
 }
 
-// reseal does a part of the leader's work of sealing everything under the key in use. It goes on where it was, from round to round;
-// a new leader begins anew, and finds what is done already.
+// reseal does one round of re-encryption, continuing from the previous round.
 func (s *Service) reseal(ctx context.Context, now time.Time) error {
 	r := &s.resealing
 	secrets, err := s.state.ClusterSecrets()
@@ -140,7 +139,7 @@ func (s *Service) reseal(ctx context.Context, now time.Time) error {
 	if now.Before(r.next) {
 		return nil
 	}
-	// The sealer seals under another key than the state says where this node has not heard of that yet, or does not hold it.
+	// If this node has not switched to the cluster's key, or does not hold it, the sealer still uses another key.
 	if fresh, err := s.sealer.Reseal(checkPurpose, secrets.SealedCheck); err != nil || fresh != nil {
 		return s.UseSecretsKey()
 	}
@@ -151,7 +150,7 @@ func (s *Service) reseal(ctx context.Context, now time.Time) error {
 			return err
 		}
 	}
-	// With one key there is nothing to do about answers, of which there may be many; whether it opens them is looked at once.
+	// With a single key there is nothing to re-encrypt. Answers may be many, so check only once that the key opens them.
 	last := r.last.Load()
 	more := s.sealer.Keys() > 1 || !r.through || last != nil && last.Unopenable > 0
 	for end := time.Now().Add(resealSpan); more && time.Now().Before(end) && ctx.Err() == nil; {
@@ -178,7 +177,7 @@ func (s *Service) reseal(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// publish tells how far the look is.
+// publish makes the progress available to Resealing.
 func (r *resealing) publish(now time.Time, more bool) {
 	p := Resealing{Records: r.look.records, Checked: r.look.records, Resealed: r.resealed, Unopenable: r.look.unopenable, CheckedAt: now, check: r.check}
 	if last := r.last.Load(); more && last != nil {
@@ -229,10 +228,10 @@ func (s *Service) resealAnswers(ctx context.Context) (more bool, err error) {
 	return len(page) == resealPage, b.send(ctx)
 }
 
-// GossipKeyPurpose is what a key of gossip is sealed for, by its id.
+// GossipKeyPurpose returns the purpose under which the gossip key with this id is sealed.
 func GossipKeyPurpose(id string) string { return "gossip-key:" + id }
 
-// resealBatch collects what one command seals anew.
+// resealBatch collects what one command re-encrypts.
 type resealBatch struct {
 	s                   *Service
 	cmd                 state.Reseal
@@ -254,7 +253,7 @@ func (b *resealBatch) add(kind uint8, id []byte, purpose string, sealed []byte) 
 	}
 }
 
-// makeRoom sends what is there where one more of a size would be too much for a command.
+// makeRoom sends the batch if size more bytes would not fit into its command.
 func (b *resealBatch) makeRoom(ctx context.Context, size int) error {
 	if b.size+size <= resealBytes {
 		return nil
@@ -282,8 +281,8 @@ func (b *resealBatch) send(ctx context.Context) error {
 	return nil
 }
 
-// opensAllKeys says whether this node's keys open the refresh key and every signing key, without which it can serve nobody, and the keys of
-// gossip, without which it cannot start again.
+// opensAllKeys returns an error unless this node can decrypt the refresh key and the signing keys, which it needs to serve
+// requests, and the gossip keys, which it needs to restart.
 func (s *Service) opensAllKeys(secrets *state.ClusterSecrets) error {
 	problems := []error{}
 	if _, err := s.sealer.Open(credential.RefreshKeyPurpose, secrets.SealedRefreshKey); err != nil {

@@ -15,14 +15,15 @@ import (
 )
 
 var (
-	// ErrSubject: the text names nothing that limits are counted by.
+	// ErrSubject means that the text names nothing that limits are counted by.
 	ErrSubject = errors.New("neither an id of a key, user or organization nor an address")
-	// ErrNoSubject: there is no such key, user or organization.
+	// ErrNoSubject means that there is no such key, user or organization.
 	ErrNoSubject = errors.New("no such key, user or organization")
 )
 
-// Subject finds whom text names, an id ("key_…", "usr_…", "org_…"), an address, or a user's name or e-mail address, and what counts its requests: by the
-// same rules as requests themselves. Errors: ErrSubject, ErrNoSubject, state.ErrUnavailable, the store's.
+// Subject returns the subject that text names, with the buckets that count its requests. text is an id ("key_…", "usr_…",
+// "org_…"), an IP address, a user name or an e-mail address. Errors: ErrSubject, ErrNoSubject, state.ErrUnavailable and those
+// of the store.
 func (s *Service) Subject(text string) (policy.Subject, error) {
 	switch kind, _, _ := strings.Cut(text, "_"); {
 	case !web.PlainID(text):
@@ -46,7 +47,7 @@ func (s *Service) Subject(text string) (policy.Subject, error) {
 	return subject, err
 }
 
-// SubjectByKey is Subject for whoever has a key's secret: hash is its SHA-256.
+// SubjectByKey is like Subject for the API key whose secret has this SHA-256.
 func (s *Service) SubjectByKey(hash [32]byte) (policy.Subject, error) {
 	k, err := foundHere(s, func() (*state.APIKey, error) { return s.state.KeyByHash(hash) })
 	if err != nil {
@@ -55,8 +56,8 @@ func (s *Service) SubjectByKey(hash [32]byte) (policy.Subject, error) {
 	return s.keySubject(k)
 }
 
-// foundHere reads an entity, once more after catching up where this node does not have it, or gives ErrNoSubject. A cluster
-// without a leader answers from what this node knows.
+// foundHere reads an entity or returns ErrNoSubject. If the entity is missing, it catches up and reads again. Without a leader
+// it answers from the local state.
 func foundHere[T any](s *Service, read func() (*T, error)) (*T, error) {
 	v, err := read()
 	if v == nil && err == nil && s.cluster.CatchUp() == nil {
@@ -127,14 +128,14 @@ func (s *Service) addressSubject(text string) (policy.Subject, error) {
 	return s.settings.Live().ExplainAddress(s.limits, out, addr)
 }
 
-// ResetLimits lets the subject's buckets count from nothing, on every node as soon as it hears of it, and leaves one audit
-// event for each 64 of them. It returns once this node has applied it. Errors: those of cluster.Cluster.Propose, and a
-// *state.Refusal; where there are more than 64 buckets some may have been reset all the same.
+// ResetLimits sets the subject's counters back to zero on every node, with one command and audit event per 64 buckets. It
+// returns once this node has applied the reset. Errors are those of [cluster.Client.Propose]. After an error, earlier groups of
+// 64 buckets stay reset.
 func (s *Service) ResetLimits(ctx context.Context, subject policy.Subject) error {
 	return s.ResetLimitsBy(ctx, Operator{}, subject)
 }
 
-// ResetLimitsBy is ResetLimits with the name of who asks for it.
+// ResetLimitsBy is like ResetLimits and names the operator in the audit log.
 func (s *Service) ResetLimitsBy(ctx context.Context, by Operator, subject policy.Subject) error {
 	for buckets := range slices.Chunk(subject.Buckets, cluster.MaxResets) {
 		now := s.clock()

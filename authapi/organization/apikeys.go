@@ -138,7 +138,7 @@ func (s *Service) handleCreateKey(c *edge.Call) error {
 	return once.Answer(res, http.StatusCreated, answer)
 }
 
-// fillKey checks a request and takes what it says into key; all mistakes at once.
+// fillKey copies a request's fields into key. It returns all mistakes at once.
 func fillKey(c *edge.Call, key *state.APIKey, req createKeyRequest) error {
 	var wrong []web.FieldError
 	add := func(field, detail string) {
@@ -237,7 +237,7 @@ func errBeyond(detail string) *web.Problem {
 	return web.NewProblem(http.StatusForbidden, "forbidden", detail)
 }
 
-// managedKey is the key of the route, for a caller that may manage it.
+// managedKey returns the key named in the path, if the caller may manage it.
 func (s *Service) managedKey(c *edge.Call) (*state.APIKey, error) {
 	if !web.PlainID(c.Param(0)) {
 		return nil, web.NotFound()
@@ -271,7 +271,7 @@ func (s *Service) handleGetKey(c *edge.Call) error {
 	return s.writeKey(c, key)
 }
 
-// updateKeyRequest tells absent (empty) from null: null takes an expiry or a limit of its own away.
+// updateKeyRequest tells an absent field (empty) from null. null removes the key's expiry or its own limit.
 type updateKeyRequest struct {
 	Name      json.RawMessage `json:"name"`
 	Scopes    json.RawMessage `json:"scopes"`
@@ -323,8 +323,8 @@ func (s *Service) handleUpdateKey(c *edge.Call) error {
 	return s.writeKey(c, key)
 }
 
-// keyUpdate checks a request, all mistakes at once, and makes the command of it, but for the actor. It has no audit
-// event where the request changes nothing.
+// keyUpdate returns the command for a request, without its actor, or all mistakes at once. If the request changes nothing, the
+// command has no audit event.
 func keyUpdate(c *edge.Call, key *state.APIKey, req updateKeyRequest) (state.UpdateKey, error) {
 	cmd := state.UpdateKey{KeyID: key.ID}
 	var wrong []web.FieldError
@@ -385,8 +385,8 @@ func keyUpdate(c *edge.Call, key *state.APIKey, req updateKeyRequest) (state.Upd
 	return cmd, nil
 }
 
-// handleDeleteKey revokes a key, and with it all keys that go back to it, unless a user wants to keep these. A key may not: whoever found
-// it would keep what he made with it.
+// handleDeleteKey revokes a key and all keys that descend from it. A user may ask to keep the descendants. A key may not,
+// because a thief would keep the keys made with it.
 func (s *Service) handleDeleteKey(c *edge.Call) error {
 	key, err := s.managedKey(c)
 	if err != nil {

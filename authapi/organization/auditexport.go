@@ -137,7 +137,7 @@ func (x *auditExport) Close() error {
 	return nil
 }
 
-// stillReads says whether a credential that was good for an organization's audit log still is: nil, or errExportEnded.
+// stillReads returns errExportEnded if a credential may no longer read an organization's audit log.
 func (s *Service) stillReads(old *credential.Entry, org string) error {
 	p := old.Principal
 	if p.Method == credential.MethodAPIKey {
@@ -162,7 +162,7 @@ func (s *Service) stillReads(old *credential.Entry, org string) error {
 	return orEnded(holds, err)
 }
 
-// orEnded is errExportEnded where a credential does not hold, or the store's error.
+// orEnded returns errExportEnded if the credential is no longer valid, otherwise err.
 func orEnded(holds bool, err error) error {
 	var refused *web.Problem
 	if errors.As(err, &refused) || errors.Is(err, credential.ErrUnknown) || err == nil && !holds {
@@ -171,5 +171,5 @@ func orEnded(holds bool, err error) error {
 	return err
 }
 
-// NewExports returns the places for audit logs that are on their way to clients. Organizations share them.
+// NewExports returns the slots that bound concurrent audit exports. Organizations share them.
 func NewExports() *queue.Places { return queue.NewPlaces("audit_exports", maxExports, maxExportsOf) }

@@ -15,7 +15,7 @@ import (
 const (
 	// KeyPage is how many keys are read at once where a request looks at many.
 	KeyPage = 200
-	// MaxKeysLooked bounds the keys that a filtered page looks at; it is cut short there, with a cursor.
+	// MaxKeysLooked bounds the keys read for one filtered page. The page then ends early, with a cursor.
 	MaxKeysLooked = 5000
 	// maxKeysCounted bounds the keys that statistics are made of.
 	maxKeysCounted = 20_000
@@ -115,8 +115,7 @@ func (s *Service) handleListKeys(c *edge.Call) error {
 	return c.WritePage(list, next)
 }
 
-// selectKeys is one page of a list; next is the cursor of the one after it, "" where there is none. A page that has
-// looked at enough is cut short.
+// selectKeys returns one page of keys and the cursor of the next page, or "" for the last page. See MaxKeysLooked.
 func (s *Service) selectKeys(c *edge.Call, org, after string, limit int, filter keyFilter) (keys []state.APIKey, next string, err error) {
 	for looked := 0; ; {
 		page := KeyPage

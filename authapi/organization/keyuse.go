@@ -16,26 +16,30 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// The uses of a key are gathered in memory on each node and proposed in batches: a key about once a minute in the whole
-// cluster, by whichever node is first. The others see that in the state and wait; useEvery, useSpread, UseTick and a
-// proposal together stay below the minute within which last_used_at is right.
+// Each key's uses are written about once a minute in the whole cluster, by whichever node is first. The other nodes see that
+// write in the state and wait. useEvery, useSpread, UseTick and one proposal add up to less than a minute, so last_used_at is
+// correct within a minute.
 const (
 	useEvery   = 58 * time.Second // between two writes of a key
 	useSpread  = time.Second      // nodes that find a key due at the same time are spread over this
-	useOverdue = 59 * time.Second // what is not known elsewhere is written after this, whoever wrote last
-	// useCounts is how long uses may wait of which only the number is not known yet: others write later uses of the key.
+	useOverdue = 59 * time.Second // a use newer than the recorded one is written after this, whoever wrote last
+	// useCounts is how long uses may wait if they only add to the count, because other nodes have written later uses.
 	useCounts = 10 * time.Minute
+	// UseTick is the interval between calls of [KeyUses.Flush].
 	UseTick   = 500 * time.Millisecond
 	useForget = 10 * time.Minute // an unused key's entry is dropped
 	useSweep  = time.Minute
 	useBatch  = 400 // keys in a proposal; some 110 bytes each
-	// useRound bounds the proposals of a tick. What is more waits for the next one, at the cost of the minute.
+	// useRound bounds the proposals of a tick. The rest wait for the next tick, even if that takes them past the minute.
 	useRound  = 16
 	useShards = 64
 )
 
-// KeyUses are the uses of keys on this node. Noting the use of a key that was seen lately allocates nothing and takes a
-// shard's read lock.
+// KeyUses collects the uses of API keys on this node. Noting a recently used key takes a shard's read lock and allocates
+// nothing.
+//
+// Counts are approximate: a crash loses the pending uses, and a write with an unknown outcome is added again. Exact counts
+// would need another protocol, for a number that is not meant for billing.
 type KeyUses struct {
 	state   cluster.State
 	cluster *cluster.Client
@@ -59,15 +63,15 @@ type useShard struct {
 type keyUse struct {
 	id     string
 	last   atomic.Int64 // Unix milliseconds
-	first  atomic.Int64 // the same of the first use that is not written
+	first  atomic.Int64 // time of the first unwritten use
 	count  atomic.Int64 // uses that are not written
 	listed atomic.Bool  // in pending or held
 	// The address of the last use, or of one at the same moment. Both halves change under mu.
 	high, low atomic.Uint64
 	mu        sync.Mutex
 
-	// Of the flush alone, Unix milliseconds.
-	look    int64 // not before
+	// Only Flush uses these. Both are Unix milliseconds.
+	look    int64 // when to check the key again
 	written int64
 }
 
@@ -80,7 +84,7 @@ func NewKeyUses(view cluster.State, c *cluster.Client, clock cluster.Clock, log 
 	return u
 }
 
-// Note notes that a key was used from an address.
+// Note records that a key was used from an address.
 func (u *KeyUses) Note(id string, from netip.Addr, at time.Time) {
 	now := at.UnixMilli()
 	shard := &u.shards[maphash.String(u.seed, id)%useShards]
@@ -125,7 +129,7 @@ func (k *keyUse) address() string {
 	return netip.AddrFrom16(a).Unmap().String()
 }
 
-// spread is this node's part of useSpread for a key that was written at a time, in milliseconds.
+// spread returns this node's random delay for a key last written at recorded, in milliseconds below useSpread.
 func (u *KeyUses) spread(id string, recorded int64) int64 {
 	var h maphash.Hash
 	h.SetSeed(u.seed)
@@ -149,7 +153,7 @@ func (u *KeyUses) due(k *keyUse, usage *state.KeyUsage, now int64) int64 {
 	return min(max(recorded+useEvery.Milliseconds(), first)+spread, max(first, usage.LastAt)+useOverdue.Milliseconds())
 }
 
-// Flush proposes the uses that are due, or all of them where all is set.
+// Flush proposes the uses that are due. If all is true, as at a clean stop, it proposes every pending use.
 func (u *KeyUses) Flush(ctx context.Context, all bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -209,8 +213,8 @@ func (u *KeyUses) collect(now int64) {
 	}
 }
 
-// writeKeyUses proposes those of keys that are due, and keeps the others held. ok is false where the state cannot be
-// read or changed now; what was not written is then the caller's.
+// writeKeyUses proposes the keys that are due and keeps the others held. It returns false if the state cannot be read or
+// changed now. The caller must then keep the keys.
 func (u *KeyUses) writeKeyUses(ctx context.Context, keys []*keyUse, now int64, all bool) (ok bool) {
 	ids := make([]string, len(keys))
 	for i, k := range keys {

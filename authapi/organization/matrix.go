@@ -30,11 +30,11 @@ const (
 	opReadAudit  Operation = 8
 )
 
-// Permission is who may do an operation: a user by the role in that organization, a key of it by a scope.
+// Permission says who may do an operation: users by their role in the organization, and its keys by a scope.
 type Permission struct {
-	Name  string // in docs/permissions.md, which a test holds to this table
+	Name  string // in docs/permissions.md, which a test compares with this table
 	Roles []string
-	Scope string // "": no key may
+	Scope string // empty if keys may not do it
 }
 
 const (
@@ -43,10 +43,8 @@ const (
 	scopeReadAudit           = "audit-logs:read"
 )
 
-// matrix is every permission within an organization, by operation. Nothing else decides who may what: handlers ask
-// Service.Allow, and the state machine gets its roles and scopes from here (actor). Routes that take the id of an
-// organization, or of what belongs to one, leave the scope to Service.Allow too: what is not the caller's is a 404 before
-// anything is said of scopes.
+// matrix holds every permission within an organization, by operation. Handlers read it through Service.Allow, and the state
+// machine gets its roles and scopes through Actor.
 var matrix = [...]Permission{
 	opReadOrganization:     {"read the organization", policy.RolesAll, scopeReadOrganizations},
 	opRenameOrganization:   {"rename it", policy.RolesAdmin, scopeManageOrganizations},
@@ -59,14 +57,14 @@ var matrix = [...]Permission{
 	opReadAudit:            {"read the audit log", policy.RolesAdmin, scopeReadAudit},
 }
 
-// Access is a caller in an organization.
+// Access is an organization with the caller's role in it.
 type Access struct {
 	org  *state.Organization
 	role string // "" for a key
 }
 
-// Allow says whether the caller may do op in an organization: 404 for one that is not the caller's, whether it exists or
-// not, and 403 where a role or a scope is missing in the caller's own.
+// Allow checks that the caller may do op in an organization. It returns a 404 if the caller does not belong to the
+// organization, whether it exists or not. It returns a 403 if the caller lacks the role or the scope.
 func (s *Service) Allow(c *edge.Call, op Operation, organizationID string) (Access, error) {
 	a, err := s.access(c, organizationID)
 	if err != nil {
@@ -123,8 +121,8 @@ func (s *Service) access(c *edge.Call, organizationID string) (Access, error) {
 	return a, nil
 }
 
-// Actor is the caller as the state machine checks it again for an operation: a user by one of the roles, a key by the
-// scope and by what more it needs.
+// Actor describes the caller for the state machine's check of op. A user needs one of the operation's roles. A key needs the
+// operation's scope and all scopes in more.
 func Actor(c *edge.Call, op Operation, more ...string) state.Actor {
 	p := &matrix[op]
 	if c.Principal.Method == credential.MethodAPIKey {
@@ -133,8 +131,8 @@ func Actor(c *edge.Call, op Operation, more ...string) state.Actor {
 	return state.Actor{UserID: c.Principal.UserID, Roles: p.Roles}
 }
 
-// mayGive refuses roles that are not the caller's to give or to take, as the state machine does: an owner's is the
-// owners' alone; an admin's takes a key that may do everything, since an admin can make such a key.
+// mayGive refuses roles that the caller may not grant or remove, as the state machine does. Only owners manage owners. A key
+// needs the scope "*" to manage admins, because an admin can make such a key.
 func mayGive(c *edge.Call, a Access, roles ...string) error {
 	for _, role := range roles {
 		switch {
@@ -147,8 +145,7 @@ func mayGive(c *edge.Call, a Access, roles ...string) error {
 	return nil
 }
 
-// allowOwn is allow for what a request names no organization of, or none that can be read: a key is asked for the scope in
-// its own one.
+// allowOwn is Allow for a request without a readable organization id. A key is checked in its own organization.
 func (s *Service) allowOwn(c *edge.Call, op Operation) error {
 	if c.Principal.Method != credential.MethodAPIKey {
 		return nil
@@ -157,8 +154,8 @@ func (s *Service) allowOwn(c *edge.Call, op Operation) error {
 	return err
 }
 
-// notYours is the 404 for an organization that is not the caller's. Asking for one that exists is audited; the answer is
-// the same.
+// notYours returns the 404 for an organization that is not the caller's. The request is audited only if the organization
+// exists, because a mistyped id is not an attack. The event goes to the caller's log, and the answer is the same.
 func (s *Service) notYours(organizationID string) error {
 	p := web.NotFound()
 	if org, err := s.state.Organization(organizationID); err == nil && org != nil {

@@ -12,7 +12,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// memberBody is a member as the others see it: nobody's e-mail address.
+// memberBody is a member as other members see it, without the e-mail address.
 type memberBody struct {
 	UserID    string `json:"user_id"`
 	Username  string `json:"username"`
@@ -24,13 +24,13 @@ func newMemberBody(m *state.Membership, username string) *memberBody {
 	return &memberBody{UserID: m.UserID, Username: username, Role: m.Role, CreatedAt: web.FormatTime(m.CreatedAt)}
 }
 
-// userRequest names a user, by one of the two.
+// userRequest names a user by exactly one of its fields.
 type userRequest struct {
 	Username string `json:"username"`
 	UserID   string `json:"user_id"`
 }
 
-// field is the one that is given.
+// field returns the name of the field that is set.
 func (r userRequest) field() string {
 	if r.UserID != "" {
 		return "user_id"
@@ -48,7 +48,7 @@ func (r userRequest) check(wrong []web.FieldError) []web.FieldError {
 	return wrong
 }
 
-// userOf finds the user that a request names: one that can sign in, 404 for every other.
+// userOf returns the user that a request names. Unknown, deleted and disabled users all get the same 404.
 func (s *Service) userOf(r userRequest) (*state.User, error) {
 	read := func() (*state.User, error) { return s.state.User(r.UserID) }
 	if r.Username != "" {

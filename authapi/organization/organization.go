@@ -1,13 +1,33 @@
 // Package organization manages organizations with their members, API keys and audit log.
 //
-// Start with [Service.Routes] and matrix.go, the one table of who may do what.
+// Start with [Service.Routes] and matrix.go, the one table of who may do what. docs/permissions.md shows that table to users.
 //
-// [Service.Allow] answers 404 for another customer's organization, so ids cannot be probed. Commands carry an [Actor], and
-// the state machine checks the permission again. Otherwise a member who was just removed could still make a change through
-// a node that lags behind.
+// # Permissions
 //
-// [KeyUses] counts the uses of keys in memory and writes them in batches. Without it, every request would be a write to
-// the replicated log.
+// [Service.Allow] answers 404 for another customer's organization, so ids cannot be probed. It does so before scopes, page
+// bounds or the body's fields are checked. That is why routes with an id name no scope: the edge would check it first and
+// answer 403.
+//
+// Commands carry an [Actor], and the state machine checks the permission again. Otherwise a member who was just removed could
+// still make a change through a node that lags behind.
+//
+// # API keys
+//
+// A key cannot grant scopes or a lifetime that it does not have. It cannot rotate a stronger key either, because rotating
+// reveals the secret, nor change a key with more scopes. It may revoke such a key.
+//
+// A key that another key made ends with its maker and loses the scopes that its maker loses, because a thief's first step is to
+// make another key. So the revocation time, expiry and scopes of a key that is read may come from its makers. Keys also stop
+// working while the user they descend from is disabled. Who rotated a key does not matter; otherwise revoking the key of a
+// nightly rotation job would revoke all keys.
+//
+// [KeyUses] counts the uses of keys in memory and writes them in batches. Without it, every request would be a write to the
+// replicated log.
+//
+// # Audit log
+//
+// An export holds one page in memory, whatever the size of the log. If its credential is revoked, the export breaks off with an
+// error, because a stream that ended normally would look complete.
 package organization
 
 import (

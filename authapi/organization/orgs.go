@@ -179,8 +179,8 @@ func (s *Service) handleTransferOrganization(c *edge.Call) error {
 		return err
 	}
 	defer once.End()
-	// Who repeats a transfer whose answer was lost is no owner any more: the state machine decides, after it has looked
-	// for the first answer.
+	// A caller who retries a completed transfer is no longer an owner. So leave the decision to the state machine, which looks
+	// for the stored answer first.
 	if !once.Active || c.Principal.Method == credential.MethodAPIKey {
 		if _, err := s.Allow(c, opTransferOrganization, a.org.ID); err != nil {
 			return err
