@@ -32,8 +32,8 @@ type TokensBody struct {
 	RefreshToken     string `json:"refresh_token"`
 	RefreshExpiresAt string `json:"refresh_expires_at"`
 
-	expires, refreshExpires int64 // the same, Unix milliseconds
-	Session                 string
+	expires, refreshExpires int64  // the same, Unix milliseconds
+	Session                 string `json:"-"` // its id
 }
 
 type registerRequest struct {
