@@ -43,7 +43,7 @@ func TestGateway_OtherSpellings(t *testing.T) {
 				t.Errorf("the upstream got %s: %q", got, lines)
 			}
 		}
-		if len(h["X.kept"])+len(h["X.Kept"]) != 1 {
+		if len(h.Values("X.Kept")) != 1 {
 			t.Errorf("a header that means nothing here did not arrive: %v", h)
 		}
 	}

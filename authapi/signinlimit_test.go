@@ -62,7 +62,7 @@ func TestSignInLimit(t *testing.T) {
 		counted(x.do("GET", "/api/v1/auth/google/callback?state=x", ""), "sign_in")
 	}
 	// It is a limit all the same, and a backend's key has its own.
-	status := 0
+	var status int
 	for range 100 {
 		if status = x.do("GET", "/api/v1/auth/google", "").status; status == 429 {
 			break

@@ -27,7 +27,7 @@ type Entry struct {
 	Payer     policy.Payer
 }
 
-// ErrUnknown: well-formed, but this node's state does not know it.
+// ErrUnknown means that a credential is well-formed, but this node's state does not know it.
 var ErrUnknown = errors.New("unknown credential")
 
 // Invalid is the 401 for a credential that is present and not good.

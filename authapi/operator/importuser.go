@@ -35,7 +35,8 @@ func (s *Service) importUserRow(l *importLine, created int64) (line importedRow,
 	} else if !ownID(user.PersonalOrg, web.IDOrganization) {
 		return line, "personal_organization_id: must be a Sluice id; omit it to get a new one"
 	}
-	address, ok := l.Email, false
+	var ok bool
+	address := l.Email
 	if address == "" {
 		address = l.Username
 	}

@@ -72,7 +72,7 @@ func Compile(limits LimitConfig, routes []Route, scopes []string, last *Set) (*S
 	return lv, nil
 }
 
-// ErrMoved: the limits that a request was admitted by are no longer in force, and it has given back what it spent.
+// ErrMoved means that the limits that a request was admitted by are no longer in force, and it has given back what it spent.
 var ErrMoved = errors.New("limits changed meanwhile")
 
 // InForce tells which settings are in force now.

@@ -195,7 +195,8 @@ func (r *reader) read(how, differ int) bool {
 // a dot or a slash. swallowed: a character that lacks bytes stands before a slash, which may be taken for one of them.
 func misleadingUTF8(b []byte) (bad, swallowed bool) {
 	for i := 0; i < len(b); i++ {
-		ch, more := b[i], 0
+		ch := b[i]
+		var more int
 		switch {
 		case ch < 0xc0:
 			continue

@@ -35,7 +35,7 @@ func TestParts(t *testing.T) {
 		t.Error("the one place did not come back")
 	}
 	bounded := NewParts(1000, 2)
-	if !bounded.Take("a") || !bounded.Take("a") || bounded.Take("a") {
+	if first, second, third := bounded.Take("a"), bounded.Take("a"), bounded.Take("a"); !first || !second || third {
 		t.Error("a customer has not exactly the most that it may have")
 	}
 }
