@@ -32,7 +32,7 @@ func (a *apiCluster) Propose(ctx context.Context, requestID [16]byte, cmd state.
 	}
 	result, err := a.replica.Propose(ctx, requestID, cmd)
 	if _, ok := cmd.(state.ResetBucket); ok && err == nil {
-		a.settings.TellLimiter() // the next request here is the new generation's already
+		a.settings.TellLimiter() // so that the next request on this node sees the reset
 	}
 	if _, ok := cmd.(state.InitCluster); ok && err == nil {
 		a.spawn(a.membership.RaiseLevelAtFormation)

@@ -14,8 +14,8 @@ var (
 	ErrOtherKey = authapi.ErrSecretsKey
 )
 
-// NeedsOperator reports whether a node ended with an error that no later start gets over by itself: its data directory or its secrets
-// have to be changed first. Other errors may pass, such as a port in use, or a cluster that refuses the node for now.
+// NeedsOperator reports whether a restart would fail with the same error until an operator changes the data directory or the
+// secrets. Other errors may be temporary, such as a port in use or a cluster that refuses the node for now.
 func NeedsOperator(err error) bool {
 	for _, final := range []error{ErrNotDataDir, ErrLogLost, ErrFormationChanged, ErrOtherKey, ErrRemoved, ErrLeft, ErrTwin, ErrSuperseded, ErrRecovering, ErrWeakSecret, raftfsm.ErrDamaged, logstore.ErrCorrupt} {
 		if errors.Is(err, final) {
@@ -25,8 +25,8 @@ func NeedsOperator(err error) bool {
 	return false
 }
 
-// ErrSuperseded means that the cluster was recovered without this node, and this data directory is of before.
+// ErrSuperseded means that the cluster was recovered without this node, so this data directory is obsolete.
 var ErrSuperseded = errors.New("the cluster was recovered without this node")
 
-// errLeft is the cause of a node's end after it left: no failure.
+// errLeft is the cause with which a node ends after it left the cluster. It is not a failure.
 var errLeft = errors.New("this node left the cluster")

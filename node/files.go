@@ -10,13 +10,12 @@ import (
 )
 
 const (
-	// ownFiles is what a node has open beside its clients' connections: the database's tables, logs, listeners, pipes of the runtime, files
-	// being written. A million accounts are some hundred tables.
+	// ownFiles is the number of descriptors reserved for the node itself: database tables, logs, listeners, pipes and files being
+	// written. A million accounts need a few hundred tables.
 	ownFiles = 1024
-	// leastFiles is what a node does not start without: it could not keep its own files open, and an open that fails in the middle of
-	// a compaction ends the process.
+	// leastFiles is the lowest limit with which a node starts. An open that fails during a compaction ends the process.
 	leastFiles = 512
-	// leastConns is how many clients' connections are left at least where there are too few descriptors for all.
+	// leastConns is the minimum number of client connections that remain if descriptors are scarce.
 	leastConns = 64
 )
 
@@ -26,7 +25,7 @@ type openFiles struct {
 	needed uint64
 }
 
-// filesNeeded adds up what the configuration allows for.
+// filesNeeded returns how many descriptors the configuration can use at most.
 func filesNeeded(c *Config) uint64 {
 	n := ownFiles + c.HTTP.MaxConns + peer.MaxPendingHandshakes + config.MaxServers*peer.MaxConnsPerPeer
 	if c.Admin.Listen != "" {
@@ -45,9 +44,8 @@ func filesNeeded(c *Config) uint64 {
 	return uint64(n)
 }
 
-// checkFiles raises the limit as far as the process may, and compares it with what the configuration needs. Where that is more, clients' connections
-// to the public listener are bounded by what is left: refused one by one they are a busy node, while a node that runs out of
-// descriptors cannot open its own files.
+// checkFiles raises the limit of open files as far as allowed. If the configuration needs more, it lowers the number of
+// connections to the public listener. Refusing clients is better than being unable to open the node's own files.
 func checkFiles(c *Config, raise func() (uint64, error), log *slog.Logger) (files openFiles, maxConns int, err error) {
 	files.needed, maxConns = filesNeeded(c), c.HTTP.MaxConns
 	if files.limit, err = raise(); err != nil {
@@ -60,7 +58,7 @@ func checkFiles(c *Config, raise func() (uint64, error), log *slog.Logger) (file
 	if files.limit >= files.needed {
 		return files, maxConns, nil
 	}
-	// The rest of what the configuration allows for is hardly ever reached all at once; the public listener is what strangers fill.
+	// The other maximums are rarely reached all at once, but strangers can fill the public listener.
 	own := min(files.limit/2, ownFiles)
 	maxConns = min(maxConns, int(max((files.limit-own)/2, leastConns)))
 	log.Warn("the limit of open files is less than the configured connections need: the public listener takes fewer of them",

@@ -13,11 +13,12 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// maxClientResets is how many of the resets that the cluster remembers may be clients' below level 3; the rest is for operators. From
-// then on the state machine keeps room for each customer.
+// maxClientResets bounds the remembered resets that clients may use below level 3. The rest is reserved for operators. From level
+// 3 on, the state machine reserves room for each customer.
 const maxClientResets = 1024
 
-// listenGRPC opens the listeners for gRPC and for Gubernator's clients, where they are on, and serves on them.
+// listenGRPC serves gRPC and Gubernator's clients, if configured. Both listeners are off by default, because they trust their
+// callers.
 func (n *Node) listenGRPC() error {
 	if address := n.cfg.Gubernator.Listen; address != "" {
 		ln, err := net.Listen("tcp", address)
@@ -74,10 +75,10 @@ func (n *Node) shutdownClients(ctx context.Context) error {
 	return errors.Join(n.api.Shutdown(ctx), <-ended)
 }
 
-// GRPCAddr is where calls of gRPC are answered, nil if that is off.
+// GRPCAddr returns the address of the gRPC listener, or nil if it is off.
 func (n *Node) GRPCAddr() net.Addr { return addrOf(n.grpcListener) }
 
-// GubernatorAddr is where Gubernator's clients are served that have no key, nil if that is off.
+// GubernatorAddr returns the address of the listener for Gubernator's clients without a key, or nil if it is off.
 func (n *Node) GubernatorAddr() net.Addr { return addrOf(n.gubernatorListener) }
 
 func addrOf(ln net.Listener) net.Addr {
@@ -87,7 +88,7 @@ func addrOf(ln net.Listener) net.Addr {
 	return ln.Addr()
 }
 
-// mayReset says whether a client may have a bucket reset. One that is remembered as reset takes no more room.
+// mayReset reports whether a client may reset a bucket. Repeating a remembered reset needs no more room.
 func (n *Node) mayReset(bucket limiter.BucketID) bool {
 	resets := n.fsm.Resets()
 	return n.fsm.Level() >= 3 || len(resets) < maxClientResets || slices.ContainsFunc(resets, func(r state.Reset) bool { return string(r.Bucket) == string(bucket[:]) })

@@ -5,7 +5,7 @@ import (
 	"sluice/authapi/hashworker"
 )
 
-// startHashing has passwords hashed by a process beside this one where the program offers one (WithHashWorker).
+// startHashing moves password hashing to a separate process, if WithHashWorker named one.
 func (n *Node) startHashing(config *authapi.Config) {
 	if n.opts.hashWorker == "" {
 		return

@@ -15,15 +15,16 @@ import (
 )
 
 const (
-	// peerUnheard is how long a node that shares limits may be silent: it says something every 200 ms, in large clusters every
-	// second, unless that is lost on the way.
+	// peerUnheard is how long a peer's limiter may be silent. It sends a packet every 200 ms, or every second in large clusters.
 	peerUnheard = 2 * time.Second
-	// nearlyFull is from which part on, in per cent, a table is called full: it takes what comes in the next seconds.
+	// nearlyFull is the percentage from which a table is reported as full. The rest lasts for the next few seconds.
 	nearlyFull = 90
 )
 
-// Health lists the checks behind /readyz, always the same ones in the same order. A node is ready when every Err is nil.
-// What is Degraded works, but not as it should.
+// Health returns the checks of /readyz, always in the same order. The node is ready if every Err is nil.
+//
+// A failed check takes the node out of the load balancer, so a check fails only if the node cannot decide correctly. Lesser
+// problems, such as a silent peer or a full table, are reported as Degraded.
 func (n *Node) Health() []authapi.HealthCheck {
 	list := []authapi.HealthCheck{
 		n.checkCluster(), n.disks.Health(), n.checkLeader(), n.checkFresh(), n.checkHorizon(), n.checkRoster(), n.checkLimiter(), n.checkClock(), n.checkGossip(), n.settings.Health(), n.checkConfiguration(),
@@ -129,7 +130,7 @@ func (n *Node) checkLimiter() authapi.HealthCheck {
 	return c
 }
 
-// limiterTrouble says what an operator should look at though all decisions are made.
+// limiterTrouble describes problems that need attention but do not stop decisions.
 func limiterTrouble(s *limiter.Stats, maxBuckets int) string {
 	var trouble []string
 	if s.Audit.Overadmitted > 0 {
@@ -159,7 +160,7 @@ func (n *Node) checkClock() authapi.HealthCheck {
 	return c
 }
 
-// checkGossip says which nodes do not share what they know. Shares stay right without it, and move less.
+// checkGossip reports silent peers. Without gossip the shares stay correct, but move less between nodes.
 func (n *Node) checkGossip() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "gossip"}
 	lim := n.limits.Limiter()

@@ -1,16 +1,18 @@
 // Package node runs one Sluice node: it reads the configuration, opens the data directory, forms or finds the cluster,
 // replicates the state through Raft, gossips the limiter's packets and serves the public API.
 //
-// Start with [Open], which returns a running [Node], and [Node.Run], which waits for the end. [LoadConfig] reads what
-// Open takes. The order of start and stop, with the reasons, stands at the top of start.go; DESIGN.md says why the parts
-// are as they are.
+// Start with [Open], which returns a running [Node], and [Node.Run], which waits until it ends. [LoadConfig] reads the
+// configuration for Open. The top of start.go explains the order of start and stop. Each room's package comment explains its
+// design.
 //
-// Guarantees. Two processes never share a data directory. A cluster is formed once, by all initial members together,
-// never by a count or a time-out. A node that lost its log but not its identity refuses to start. Every connection
-// between nodes is mutually authenticated under the cluster secret before a byte of it is believed.
+// Guarantees. Two processes never share a data directory. A cluster is formed once, by all initial members together, never by a
+// count or a time-out. A node that lost its log but not its identity refuses to start. Every connection between nodes is mutually
+// authenticated under the cluster secret before any of its data is trusted.
 //
-// The package knows no HTTP payload of the public API: package authapi does, over the small interfaces that this
-// package implements.
+// A node that cannot trust its disk exits with code 3 and relies on a supervisor to restart it. [NeedsOperator] identifies the
+// failures that a restart does not fix. docs/runbook.md describes each failure and its remedy.
+//
+// Package authapi handles the payloads of the public API. This package only implements the small interfaces that authapi needs.
 //
 // # What is defined here
 //
@@ -90,13 +92,13 @@ type (
 // ErrWeakSecret means that a secret is too short or too plain to be one. `sluice secret new` prints a good one.
 var ErrWeakSecret = secret.ErrWeakSecret
 
-// NewSecret returns a fresh secret for secrets.cluster or secrets.key: 32 random bytes in unpadded base64url behind a recognisable
+// NewSecret returns a fresh secret for secrets.cluster or secrets.key: 32 random bytes in unpadded base64url after a recognisable
 // prefix. See [secret.New].
 func NewSecret() string {
 	return secret.New()
 }
 
-// TextSecret returns a secret with exactly the bytes of text, but for spaces around them. See [secret.TextSecret].
+// TextSecret returns a secret with exactly the bytes of text, without surrounding spaces. See [secret.TextSecret].
 func TextSecret(text []byte) (string, error) {
 	return secret.TextSecret(text)
 }
@@ -117,13 +119,13 @@ var (
 	ErrDataDirInUse = datadir.ErrDataDirInUse
 	// ErrNotDataDir means that data_dir is a directory with files that no node has put there.
 	ErrNotDataDir = datadir.ErrNotDataDir
-	// ErrLeft means that this data directory is of a node that left the cluster for good; another node has its shares.
+	// ErrLeft means that the data directory belongs to a node that left the cluster permanently.
 	ErrLeft = datadir.ErrLeft
-	// ErrRecovering means that a recovery of the data directory was cut off.
+	// ErrRecovering means that a recovery of the data directory was interrupted.
 	ErrRecovering = datadir.ErrRecovering
 )
 
-// NodeID is the id of the node whose data directory that is. See [datadir.NodeID].
+// NodeID returns the id of the node that owns this data directory. See [datadir.NodeID].
 func NodeID(dataDirectory string, now time.Time) (string, error) {
 	return datadir.NodeID(dataDirectory, now)
 }
@@ -146,8 +148,8 @@ func EnvironmentName(key string) string {
 type (
 	// Config is one node's configuration file (TOML), the environment's overrides applied.
 	Config = config.Config
-	// IdentityHeadersConfig names the identity headers of the forward-auth check and of gateway routes: a preset's, but for those that
-	// are set.
+	// IdentityHeadersConfig names the identity headers of the forward-auth check and of gateway routes. Fields that are set
+	// override the preset.
 	IdentityHeadersConfig = config.IdentityHeadersConfig
 	// HTTPConfig is the public listener.
 	HTTPConfig = config.HTTPConfig
@@ -170,7 +172,7 @@ type (
 	DescriptorEntryConfig = config.DescriptorEntryConfig
 	// SecretsConfig says where the two secrets come from; a file or the value itself (by environment), never both.
 	SecretsConfig = config.SecretsConfig
-	// LogConfig steers the log on standard error.
+	// LogConfig configures the log on standard error.
 	LogConfig = config.LogConfig
 	// RaftConfig tunes consensus.
 	RaftConfig = config.RaftConfig
@@ -178,7 +180,7 @@ type (
 	StorageConfig = config.StorageConfig
 	// MembershipConfig says who votes, and when the leader removes a member by itself.
 	MembershipConfig = config.MembershipConfig
-	// BackupConfig is the schedule of this node's backups, and whom all its backups are encrypted for.
+	// BackupConfig sets the schedule and the encryption keys of this node's backups.
 	BackupConfig = config.BackupConfig
 	// RuleConfig is one limit.
 	RuleConfig = config.RuleConfig
@@ -186,9 +188,9 @@ type (
 	PolicyConfig = config.PolicyConfig
 	// LimitsConfig holds the policies by layer and the ledger's settings.
 	LimitsConfig = config.LimitsConfig
-	// AuthConfig steers tokens, sessions and passwords.
+	// AuthConfig configures tokens, sessions and passwords.
 	AuthConfig = config.AuthConfig
-	// Argon2Config are the parameters of new password hashes and of the queue before them.
+	// Argon2Config holds the parameters of new password hashes and the size of the hashing queue.
 	Argon2Config = config.Argon2Config
 	// OAuthConfig lists the providers.
 	OAuthConfig = config.OAuthConfig
@@ -200,7 +202,7 @@ type (
 	ScopesConfig = config.ScopesConfig
 	// RouteConfig is one [[routes]] entry.
 	RouteConfig = config.RouteConfig
-	// RouteCORSConfig says which web pages may call a gateway route, in place of its upstreams.
+	// RouteCORSConfig lists the web pages that may call a gateway route. Without origins, the upstreams handle CORS themselves.
 	RouteCORSConfig = config.RouteCORSConfig
 	// RouteRuleConfig says what requests of some methods need.
 	RouteRuleConfig = config.RouteRuleConfig
@@ -208,13 +210,13 @@ type (
 	AdminTokenConfig = config.AdminTokenConfig
 	// SettingChange is one setting that differs between two configurations.
 	SettingChange = config.SettingChange
-	// ConfigError tells everything that is wrong with a configuration, in the order of the file.
+	// ConfigError lists every mistake in a configuration, in the order of the file.
 	ConfigError = config.ConfigError
 	// TracingConfig says where traces go, and how many.
 	TracingConfig = config.TracingConfig
 )
 
-// DefaultConfig is the configuration of an empty file. See [config.Default].
+// DefaultConfig returns the configuration of an empty file. See [config.Default].
 func DefaultConfig() Config {
 	return config.Default()
 }
@@ -224,20 +226,20 @@ func LoadConfig(path string, environ []string) (Config, error) {
 	return config.Load(path, environ)
 }
 
-// LoadUnchecked is LoadConfig for who only has to find the node: it checks that every setting is one and of its kind, and nothing of
-// what the values mean, such as secrets, which may be handed to the node by other ways and be nobody else's to read. See
+// LoadUnchecked is LoadConfig for commands that only need to find the node. It checks only the names and types of settings. See
 // [config.LoadUnchecked].
 func LoadUnchecked(path string, environ []string) (Config, error) {
 	return config.LoadUnchecked(path, environ)
 }
 
-// LoadIdentity reads from a configuration what a node's certificate names: the cluster, and the data directory that the node's id is
-// in. See [config.LoadIdentity].
+// LoadIdentity returns the cluster's name and the data directory, which are needed to issue a node's certificate. It validates
+// nothing else, because other settings may name files that do not exist yet. See [config.LoadIdentity].
 func LoadIdentity(path string, environ []string) (cluster, dataDirectory string, err error) {
 	return config.LoadIdentity(path, environ)
 }
 
-// DefaultsWith is the default configuration with the environment's overrides. See [config.DefaultsWith].
+// DefaultsWith returns the default configuration with the environment's overrides. The result is incomplete and not validated.
+// See [config.DefaultsWith].
 func DefaultsWith(environ []string) (Config, error) {
 	return config.DefaultsWith(environ)
 }
@@ -255,24 +257,24 @@ type (
 	PeerCredentials = peer.Credentials
 )
 
-// ErrPeerAuthority is of what was given and is no authority that could sign.
+// ErrPeerAuthority means that the given certificate and key are not an authority that can sign.
 var ErrPeerAuthority = peer.ErrAuthority
 
-// NewPeerAuthority makes an authority for the certificates of a cluster's nodes: Ed25519, good from a day before now, for clocks
-// that are behind, until life after it. See [peer.NewAuthority].
+// NewPeerAuthority creates an Ed25519 authority for the certificates of a cluster's nodes. It is valid until now plus life, and
+// from one day before now, to allow for slow clocks. See [peer.NewAuthority].
 func NewPeerAuthority(cluster string, life time.Duration, now time.Time) (PeerPair, error) {
 	return peer.NewAuthority(cluster, life, now)
 }
 
-// NewPeerCertificate makes the certificate of one node, signed by an authority as NewPeerAuthority makes one, or by any other whose
-// certificate and key (PKCS #8) fit. See [peer.NewCertificate].
+// NewPeerCertificate creates the certificate of one node. The authority comes from NewPeerAuthority, or is any other matching
+// certificate and key (PKCS #8). See [peer.NewCertificate].
 func NewPeerCertificate(authority PeerPair, id PeerIdentity, life time.Duration, now time.Time) (PeerPair, error) {
 	return peer.NewCertificate(authority, id, life, now)
 }
 
 // Types of package [consensus].
 type (
-	// DiskSpace is what a file system says of itself.
+	// DiskSpace is the size and the free space of a file system.
 	DiskSpace = consensus.DiskSpace
 	// LogStore is what Raft keeps its log and its vote in.
 	LogStore = consensus.LogStore
@@ -282,7 +284,7 @@ type (
 var (
 	// ErrLogLost means that the data directory says that this node has joined a cluster, and its log is gone.
 	ErrLogLost = consensus.ErrLogLost
-	// ErrNoSpace means that there is less space on the data directory's disk than storage.critical_free_bytes and _percent say.
+	// ErrNoSpace means that the data directory's disk has less free space than the critical mark of [StorageConfig].
 	ErrNoSpace = consensus.ErrNoSpace
 )
 
@@ -290,20 +292,20 @@ var (
 type (
 	// TransferLeader is the body of POST /v1/cluster/transfer-leader.
 	TransferLeader = membership.TransferLeader
-	// TransferredLeader is its answer.
+	// TransferredLeader is the answer of POST /v1/cluster/transfer-leader.
 	TransferredLeader = membership.TransferredLeader
 	// ChangeVote is the body of POST /v1/cluster/promote and /v1/cluster/demote.
 	ChangeVote = membership.ChangeVote
-	// ChangedVote is its answer.
+	// ChangedVote is the answer of POST /v1/cluster/promote and /v1/cluster/demote.
 	ChangedVote = membership.ChangedVote
 )
 
 // Errors of package [membership].
 var (
-	// ErrNotMember means that the initial members have formed a cluster already and this data directory is no part of it.
+	// ErrNotMember means that the initial members have formed a cluster already and this data directory does not belong to it.
 	ErrNotMember = membership.ErrNotMember
-	// ErrFormationChanged means that an initial member lost its data directory while the cluster was being formed, and nobody can tell whether it
-	// had been formed.
+	// ErrFormationChanged means that an initial member lost its data directory while the cluster was being formed. It is unknown
+	// whether the formation completed.
 	ErrFormationChanged = membership.ErrFormationChanged
 	// ErrRemoved means that the cluster removed this node from its configuration.
 	ErrRemoved = membership.ErrRemoved
@@ -315,7 +317,7 @@ var (
 type (
 	// RemoveNode is the body of POST /v1/cluster/remove.
 	RemoveNode = departure.RemoveNode
-	// RemovedNode is its answer.
+	// RemovedNode is the answer of POST /v1/cluster/remove.
 	RemovedNode = departure.RemovedNode
 )
 
@@ -329,7 +331,8 @@ type (
 	Recovery = recovery.Recovery
 )
 
-// Recover makes a cluster of its own of a stopped node whose cluster has lost its majority for good. See [recovery.Recover].
+// Recover turns a stopped node into a one-node cluster, after its cluster has permanently lost the majority. See
+// [recovery.Recover].
 func Recover(cfg Config, o RecoverOptions) (report Recovery, err error) {
 	return recovery.Recover(cfg, o)
 }
@@ -338,11 +341,11 @@ func Recover(cfg Config, o RecoverOptions) (report Recovery, err error) {
 type (
 	// SecretsStatus is the answer of GET /v1/secrets: how secrets at rest are sealed.
 	SecretsStatus = rotation.SecretsStatus
-	// SecretsNode is what one member holds.
+	// SecretsNode lists the keys that one member holds.
 	SecretsNode = rotation.SecretsNode
-	// SecretsProgress is how far the leader is with sealing everything under the key in use.
+	// SecretsProgress is the leader's progress in re-encrypting all secrets with the current key.
 	SecretsProgress = rotation.SecretsProgress
-	// RotatedSecrets is its answer.
+	// RotatedSecrets is the answer of POST /v1/secrets/rotate.
 	RotatedSecrets = rotation.RotatedSecrets
 )
 
@@ -354,7 +357,8 @@ type (
 	Settings = settings.Settings
 	// SettingsPlan says what applying a document would do.
 	SettingsPlan = settings.SettingsPlan
-	// SettingsApplied is the answer of both.
+	// SettingsApplied is the answer of PUT /v1/settings and POST /v1/settings/rollback. Version is the newest version. Applied is
+	// false if the same text was the newest version already.
 	SettingsApplied = settings.SettingsApplied
 )
 
@@ -372,7 +376,7 @@ type (
 	NoteRequest = admin.NoteRequest
 	// UserStateRequest is the body of POST /v1/users/{user}/disable and …/enable.
 	UserStateRequest = admin.UserStateRequest
-	// PasswordRequest is the body of POST /v1/users/{user}/password: what goes together with the password.
+	// PasswordRequest is the body of POST /v1/users/{user}/password. It selects what is revoked together with the old password.
 	PasswordRequest = admin.PasswordRequest
 	// PlanRequest is the body of POST /v1/organizations/{organization}/plan.
 	PlanRequest = admin.PlanRequest
@@ -388,23 +392,23 @@ type (
 	KeyringStatus = admin.KeyringStatus
 	// KeyringKey is one key.
 	KeyringKey = admin.KeyringKey
-	// KeyringNode is what one member goes by.
+	// KeyringNode is the keyring in force on one member.
 	KeyringNode = admin.KeyringNode
 	// KeyringInstall is the body of POST /v1/cluster/keyring/install.
 	KeyringInstall = admin.KeyringInstall
 	// KeyringChange is the body of POST /v1/cluster/keyring/use and …/remove.
 	KeyringChange = admin.KeyringChange
-	// KeyringChanged is the answer of all three: Key is what the call was about, and Changed is false where all was so before.
+	// KeyringChanged is the answer to installing, using or removing Key. Changed is false if there was nothing to do.
 	KeyringChanged = admin.KeyringChanged
 	// LimitsQuery names whose limits a call is about.
 	LimitsQuery = admin.LimitsQuery
 	// LimitsExplained is the answer of /v1/limits/explain.
 	LimitsExplained = admin.LimitsExplained
-	// LimitsSubject is whom the limits count.
+	// LimitsSubject identifies the key, user, organization, address or bucket that a call is about.
 	LimitsSubject = admin.LimitsSubject
 	// PolicyExplained is one policy's bucket for a subject, all nodes together.
 	PolicyExplained = admin.PolicyExplained
-	// Units are thousandths of units as JSON numbers of units.
+	// Units is an amount in thousandths of a unit. JSON shows it in units: 1500 is 1.5.
 	Units = admin.Units
 	// RefusalExplained is the last request that was not admitted.
 	RefusalExplained = admin.RefusalExplained
@@ -414,11 +418,11 @@ type (
 	TransferExplained = admin.TransferExplained
 	// AskExplained is a request for shares that is on its way.
 	AskExplained = admin.AskExplained
-	// BeliefExplained is what a node last heard from another: it decides whom to ask, never what may pass.
+	// BeliefExplained is what a node last heard from a peer. The node uses it to choose whom to ask, never to admit a request.
 	BeliefExplained = admin.BeliefExplained
 	// LimitsReset is the answer of /v1/limits/reset.
 	LimitsReset = admin.LimitsReset
-	// BucketReset is a bucket that counts from nothing again.
+	// BucketReset is a bucket whose counters were set back to zero.
 	BucketReset = admin.BucketReset
 	// RotateSecrets is the body of POST /v1/secrets/rotate.
 	RotateSecrets = admin.RotateSecrets

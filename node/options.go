@@ -15,7 +15,7 @@ type options struct {
 	logLevel *slog.LevelVar // set by Reload; nil: it stays
 	version  string
 	clock    func() time.Time // once the node is open, its clustertime.Clock
-	given    func() time.Time // the clock as it is, nil for the system's: the limiter reads that one with another thing
+	given    func() time.Time // the uncorrected clock, for the limiter; nil for the system's
 	fatal    func(error)
 	http     net.Listener
 	peer     net.Listener
@@ -31,7 +31,7 @@ type options struct {
 // WithLogger sets the logger; without it the node logs to standard error as the configuration's [log] says.
 func WithLogger(logger *slog.Logger) Option { return func(o *options) { o.logger = logger } }
 
-// WithLogLevel names the level that the logger goes by: Reload changes it.
+// WithLogLevel supplies the logger's level, so that Reload can change it.
 func WithLogLevel(level *slog.LevelVar) Option { return func(o *options) { o.logLevel = level } }
 
 // WithVersion sets the version that the node shows; without it "dev".
@@ -42,19 +42,19 @@ func WithClock(clock func() time.Time) Option {
 	return func(o *options) { o.clock, o.given = clock, clock }
 }
 
-// WithFatal replaces what ends the process where going on would make replicas differ or trust a disk that has failed;
-// without it the process exits with 3 at once.
+// WithFatal replaces the function that ends the process when replicas would diverge or the disk has failed. By default the
+// process exits at once with code 3.
 func WithFatal(fatal func(error)) Option { return func(o *options) { o.fatal = fatal } }
 
-// WithDiskSpace replaces what tells of the free space on the file system of a path.
+// WithDiskSpace replaces the function that reads the free space of a path's file system.
 func WithDiskSpace(look func(path string) (DiskSpace, error)) Option {
 	return func(o *options) { o.space = look }
 }
 
-// WithLogStore puts something between Raft and the store that it keeps its log in: a slow disk, or one that fails.
+// WithLogStore wraps Raft's log store, for example to simulate a slow or failing disk.
 func WithLogStore(wrap func(LogStore) LogStore) Option { return func(o *options) { o.logs = wrap } }
 
-// WithResolver looks up names of other nodes; without it the system's resolver does.
+// WithResolver sets the resolver for the names of other nodes. The default is the system's resolver.
 func WithResolver(r *net.Resolver) Option { return func(o *options) { o.resolver = r } }
 
 // WithHTTPListener serves the public API on a listener that is open already. The node closes it.
@@ -66,14 +66,13 @@ func WithPeerListener(ln net.Listener) Option { return func(o *options) { o.peer
 // WithAdminListener serves operators on a listener that is open already. The node closes it.
 func WithAdminListener(ln net.Listener) Option { return func(o *options) { o.admin = ln } }
 
-// WithHashWorker has passwords hashed by a program that calls hashworker.Serve, as a process beside the node; args begin with its
-// name. Without it, or with a path of "", they are hashed in this process, where they compete with requests.
+// WithHashWorker hashes passwords in a separate process. The program at path must call hashworker.Serve, and args[0] is its name.
+// By default, or if path is "", passwords are hashed in this process and compete with requests.
 func WithHashWorker(path string, args []string) Option {
 	return func(o *options) { o.hashWorker, o.hashWorkerArgs = path, args }
 }
 
-// NewLogger returns the logger that log asks for, writing to w. The configuration is a valid one; an unknown level is
-// info, an unknown format JSON.
+// NewLogger returns a logger that writes to w as log specifies. An unknown level means info, and an unknown format JSON.
 func NewLogger(log LogConfig, w io.Writer) *slog.Logger {
 	options := &slog.HandlerOptions{Level: log.SlogLevel()}
 	if log.Format == "text" {

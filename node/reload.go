@@ -12,7 +12,7 @@ import (
 	"sluice/node/secret"
 )
 
-// reloads is how a node's configuration was read again. Safe for concurrent use.
+// reloads records the outcome of configuration reloads. It is safe for concurrent use.
 type reloads struct {
 	one sync.Mutex // held by a reload: one at a time
 
@@ -28,9 +28,9 @@ func (r *reloads) now() (taken time.Time, problem error) {
 	return r.taken, r.problem
 }
 
-// Reload reads the configuration again and takes over what can change while the node runs: the log's level (WithLogLevel), the providers
-// to sign in with, the operators' tokens, and the keys for secrets at rest. It takes all of that or nothing. The health and the metrics of
-// the node show an error until another reload succeeds; the log has it too.
+// Reload reads the configuration again and applies what can change while the node runs: the log level (see WithLogLevel), the
+// sign-in providers, the operators' tokens and the keys for secrets at rest. It applies all of them or none. An error is logged,
+// and health and metrics show it until a reload succeeds.
 func (n *Node) Reload(load func() (Config, error)) error {
 	r := &n.reloads
 	r.one.Lock()
@@ -61,7 +61,7 @@ func (n *Node) Reload(load func() (Config, error)) error {
 	return nil
 }
 
-// takeOver is Reload of a configuration that was read. What may still fail comes first, and the keys are put back if the last step fails.
+// takeOver applies a loaded configuration. Steps that can fail come first. If the last of them fails, the keys are restored.
 func (n *Node) takeOver(next Config) error {
 	var tokens []config.AdminToken
 	var err error
@@ -87,7 +87,7 @@ func (n *Node) takeOver(next Config) error {
 	return nil
 }
 
-// checkConfiguration says whether the node would start again with the files that it has.
+// checkConfiguration reports whether the node would start again with the files that it has.
 func (n *Node) checkConfiguration() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "configuration"}
 	_, problem := n.reloads.now()
@@ -101,8 +101,8 @@ func (n *Node) checkConfiguration() authapi.HealthCheck {
 	return c
 }
 
-// ReloadTokens takes the tokens of the admin listener from a configuration, whose files are read again. On an error, which names
-// no token, those before stay.
+// ReloadTokens reads the admin listener's tokens from next and its files. On an error the previous tokens stay valid. The error
+// never contains a token.
 func (n *Node) ReloadTokens(next Config) error {
 	if n.admin == nil {
 		return nil
@@ -113,8 +113,8 @@ func (n *Node) ReloadTokens(next Config) error {
 	return nil
 }
 
-// ReloadCertificate reads the certificates of the public listener, of that for gRPC, of the operators' and of the one for peers again. It does nothing without TLS. The
-// error, which is logged too, says why the one in use stays.
+// ReloadCertificate reloads the certificates of the public, gRPC, admin and peer listeners, if they have any. On an error, which
+// is also logged, that listener keeps its previous certificate.
 func (n *Node) ReloadCertificate() error {
 	var problems []error
 	for _, c := range []*secret.Certificates{n.certificates, n.grpcCertificates, n.adminCertificates} {
@@ -126,13 +126,13 @@ func (n *Node) ReloadCertificate() error {
 	return errors.Join(problems...)
 }
 
-// ReloadSecretsKeys takes the keys for secrets at rest from a configuration, whose files are read again. The key in use has to be
-// among them, and they have to open what this node needs; else those before stay, and the error says why.
+// ReloadSecretsKeys reads the keys for secrets at rest from next and its files. They must include the key in use and decrypt
+// everything that this node needs. Otherwise it returns an error and keeps the previous keys.
 func (n *Node) ReloadSecretsKeys(next Config) error {
 	_, err := n.rotation.Reload(next)
 	return err
 }
 
-// ReloadOAuth takes over the providers and redirect targets of next, which is valid, secrets in files included. Where the settings
-// have redirect targets, those stay in force. Sign-ins under way go on. Nothing is changed on an error.
+// ReloadOAuth applies the providers and redirect targets of next, which must be valid. It reads their secret files again.
+// Redirect targets from the live settings stay in force. Sign-ins in progress continue. On an error nothing changes.
 func (n *Node) ReloadOAuth(next Config) error { return n.settings.ReloadOAuth(next) }

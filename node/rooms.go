@@ -62,7 +62,7 @@ func (n *Node) peerCalls() *peer.Server {
 	return s
 }
 
-// openAdmin opens the operators' listener and serves on it, where there is one.
+// openAdmin opens the operators' listener and serves on it, if it is configured.
 func (n *Node) openAdmin() error {
 	c := n.cfg.Admin
 	if c.Listen == "" && n.opts.admin == nil {
@@ -106,8 +106,8 @@ func (n *Node) openAdmin() error {
 // gossipCatchUp is how long a node whose cluster has, or may have, rotated its keys waits for the newest ones before it gossips.
 const gossipCatchUp = 2 * time.Second
 
-// startGossip begins to gossip by the newest keyring that this node can have. Where keys were rotated before, or may have been since
-// the node is new to the cluster, it waits a moment for the log: what it sealed with an old key nobody could read.
+// startGossip starts gossip with the newest keyring available. If keys were ever rotated, or the node is joining, it first waits
+// briefly for the log: peers could not read packets encrypted with an old key.
 func (n *Node) startGossip(ctx context.Context, clusterID string, joining bool) error {
 	if joining || n.fsm.GossipKeyring().Version > 0 {
 		ctx, cancel := context.WithTimeout(ctx, gossipCatchUp)
@@ -138,8 +138,8 @@ func (n *Node) hello(caller string) peer.Hello {
 	return reply
 }
 
-// otherCluster is told of a peer that belongs to another cluster of this one's name. Where that one came out of a recovery of this
-// one, this node is of the past: it ends, so that there are never two.
+// otherCluster handles a peer from a different cluster with the same name. If that cluster is a recovery of this one, this node
+// ends, so that the two do not run side by side.
 func (n *Node) otherCluster(caller, id string) {
 	ours := n.clusterID()
 	if ours == "" || id == "" || id == ours {

@@ -41,12 +41,12 @@ import (
 //  3. Listeners: gossip, peers, gRPC, admin, public. All addresses are known from here on, and whoever asks gets an answer: the
 //     public API says 503 until the node is ready, peers get this node's hello, which the formation needs.
 //  4. The cluster is formed, joined or found again, however long that takes.
-//  5. Raft, then gossip, which goes by Raft's members; then what rests on both: freshness probes and the leader's work.
+//  5. Raft, then gossip, which uses Raft's members; then what needs both: freshness probes and the leader's work.
 //  6. The limiter, once the replicated state has the key of the bucket hash.
 //
 // Order of the stop (Drain, then Close):
 //
-//  1. Readiness goes, so that load balancers look elsewhere; drain_delay lets them notice.
+//  1. The node turns unready, so that load balancers look elsewhere; drain_delay lets them notice.
 //  2. The listeners for clients close and requests in flight are finished; all of the node still works for them.
 //  3. Leadership is handed over, before Raft stops, so that writes elsewhere do not wait for an election.
 //  4. Gossip says goodbye. The node stays in the Raft configuration: it is expected back.
@@ -73,7 +73,7 @@ type Node struct {
 	heir       *departure.Heir
 	disks      *consensus.Disks
 	fsm        *raftfsm.FSM
-	tracing    *tracing.Tracing // nil where nothing is traced
+	tracing    *tracing.Tracing // nil if tracing is off
 	settings   *settings.Live
 	replica    *consensus.Replica
 	gossip     *gossip.Gossip
@@ -90,7 +90,7 @@ type Node struct {
 	// certificates is the public listener's, grpcCertificates that of the listener for gRPC, adminCertificates the operators'; nil for
 	// plain HTTP.
 	certificates, grpcCertificates, adminCertificates *secret.Certificates
-	// grpc answers on grpcListener; both are nil where that is off, as is the other where that is.
+	// grpc serves on grpcListener. Each of these fields is nil if its listener is off.
 	grpc                             *grpcapi.Server
 	grpcListener, gubernatorListener net.Listener
 	httpAddress                      net.Addr
@@ -115,11 +115,11 @@ type Node struct {
 	apiErr    error
 }
 
-// errClosed is the cause of a context that ended since the node was closed.
+// errClosed is the cause of a context that ended because the node was closed.
 var errClosed = errors.New("node closed")
 
-// Open starts a node. It returns once the node listens; the cluster is formed, joined or found again in the background,
-// which may take as long as other nodes do: see Ready. What ends the node later is told by Run and Done.
+// Open starts a node and returns once it listens. The node forms, joins or finds its cluster in the background, which may have to
+// wait for other nodes: see Ready. Run and Done report later failures.
 //
 // ctx bounds Open itself only. On an error everything is released.
 func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) {
@@ -405,7 +405,7 @@ func (n *Node) startLimiter(ctx context.Context) error {
 			}
 			return nil
 		}
-		// Only the first leader of a new cluster is waited for.
+		// This waits only in a new cluster, until its first leader has created the secrets.
 		if err := n.fsm.WaitApplied(ctx, n.fsm.AppliedIndex()+1); err != nil {
 			return err
 		}
@@ -440,13 +440,13 @@ func (n *Node) watchReady() {
 // fail ends the node with an error, which Run returns; the first one counts.
 func (n *Node) fail(err error) { n.cancel(err) }
 
-// Ready is closed once the node was fit for traffic for the first time. See Health for what is so now.
+// Ready returns a channel that is closed when the node is ready for the first time. Health reports the current state.
 func (n *Node) Ready() <-chan struct{} { return n.ready }
 
-// Done is closed when the node has failed or was closed; Err says why.
+// Done returns a channel that is closed when the node has failed, was closed or has left the cluster. See Err.
 func (n *Node) Done() <-chan struct{} { return n.ctx.Done() }
 
-// Err is what ended the node, nil while it runs, after a plain Close and after it left the cluster.
+// Err returns the failure that ended the node. It is nil while the node runs, after Close, and after leaving the cluster.
 func (n *Node) Err() error {
 	if err := context.Cause(n.ctx); err != nil && !errors.Is(err, errClosed) && !errors.Is(err, errLeft) {
 		return err
@@ -457,10 +457,10 @@ func (n *Node) Err() error {
 // ID is the node's id.
 func (n *Node) ID() string { return n.data.NodeID }
 
-// HTTPAddr is where clients are served.
+// HTTPAddr returns the address of the public listener.
 func (n *Node) HTTPAddr() net.Addr { return n.httpAddress }
 
-// AdminAddr is where operators are served, nil if that is off.
+// AdminAddr returns the address of the admin listener, or nil if it is off.
 func (n *Node) AdminAddr() net.Addr {
 	if n.admin == nil {
 		return nil
@@ -474,13 +474,13 @@ func (n *Node) PeerAddress() string { return n.network.Self().Peer }
 // GossipAddress is the advertised host:port of the gossip listener.
 func (n *Node) GossipAddress() string { return n.gossip.Address() }
 
-// LeaderID is the id of the node that leads as far as this one knows, "" for none.
+// LeaderID returns the id of the leader that this node knows, or "".
 func (n *Node) LeaderID() string { return n.replica.LeaderID() }
 
-// SettingsVersion is the version of the settings that this node goes by, 0 for its own configuration alone.
+// SettingsVersion returns the version of the settings in force on this node, or 0 if only its own configuration applies.
 func (n *Node) SettingsVersion() uint64 { return n.settings.Version() }
 
-// Cluster is what the handlers of the public API use of the node.
+// Cluster returns the interface through which the public API uses the node.
 func (n *Node) Cluster() authapi.Cluster { return n.cluster }
 
 // State is this node's view of the replicated state.
@@ -489,13 +489,13 @@ func (n *Node) State() *raftfsm.View { return n.fsm.View() }
 // AppliedIndex is the index of the last entry that this node has applied.
 func (n *Node) AppliedIndex() uint64 { return n.fsm.AppliedIndex() }
 
-// Rosters is what the log says about shares, as applied here.
+// Rosters returns the replicated state of the shares, as applied on this node.
 func (n *Node) Rosters() state.LimiterState { return n.fsm.Limiter() }
 
 // Resets lists the buckets that were reset, as applied here.
 func (n *Node) Resets() []state.Reset { return slices.Clone(n.fsm.Resets()) }
 
-// strict says whether a node cut off from the log opens no new window.
+// strict reports whether a node cut off from the log opens no new window.
 func (n *Node) strict() bool { return n.cfg.Limits.OnIsolation != "available" }
 
 // clusterID is the id of the cluster that this node belongs to, "" before it does.

@@ -10,8 +10,8 @@ import (
 	"sluice/node/peer"
 )
 
-// Run waits until ctx ends, then drains and closes the node; or until the node fails, and closes it. The error is the
-// failure's, nil after a clean end, which leaving the cluster is as well.
+// Run blocks until ctx ends, then drains and closes the node. If the node fails first, Run closes it and returns the failure.
+// Leaving the cluster is not a failure.
 func (n *Node) Run(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -74,10 +74,10 @@ func (n *Node) shutdownAPI(ctx context.Context) error {
 	return n.apiErr
 }
 
-// closeGrace is what requests in flight get where Close was not preceded by Drain.
+// closeGrace is the time that requests in flight get if Close is called without Drain.
 const closeGrace = 200 * time.Millisecond
 
-// Close stops the node at once and releases everything; see Drain for a polite end. It is idempotent, goes on past
+// Close stops the node at once and releases everything; see Drain for a graceful shutdown. It is idempotent, goes on past
 // failures and joins the errors.
 func (n *Node) Close() error {
 	n.closeOnce.Do(func() {
@@ -100,7 +100,7 @@ func (n *Node) Close() error {
 			add("end the hashing of passwords", n.hashing.Close())
 		}
 		if n.httpAddress != nil {
-			n.opts.http.Close() // where Serve had not begun yet
+			n.opts.http.Close() // in case Serve has not begun yet
 		}
 		for _, ln := range []net.Listener{n.grpcListener, n.gubernatorListener} {
 			if ln != nil {

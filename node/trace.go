@@ -12,7 +12,7 @@ import (
 // tracingStop bounds the sending of the last spans when the node ends.
 const tracingStop = 2 * time.Second
 
-// openTracing starts to trace, where that is on.
+// openTracing starts tracing, if it is configured.
 func (n *Node) openTracing() error {
 	c := n.cfg.Tracing
 	if c.Endpoint == "" {
@@ -33,7 +33,7 @@ func (n *Node) openTracing() error {
 	return err
 }
 
-// tracer is what spans begin at, nil where nothing is traced.
+// tracer returns the node's tracer, or nil if tracing is off.
 func (n *Node) tracer() trace.Tracer {
 	if n.tracing == nil {
 		return nil

@@ -22,7 +22,7 @@ import (
 // An application on the machine that fetches addresses for its users, such as pictures and web hooks, does not.
 const OperatorHeader = "Sluice-Operator"
 
-// Access decides who may call the admin listener. Safe for concurrent use; the tokens can be replaced.
+// Access decides who may call the admin listener. It is safe for concurrent use, and its tokens can be replaced.
 type Access struct {
 	local  config.AdminRole // of callers on this machine without a token
 	tokens atomic.Pointer[[]config.AdminToken]
@@ -48,7 +48,7 @@ const (
 // refusalNames are the values of the metric's label, by refusal.
 var refusalNames = [...]string{"no_token", "wrong_token", "role"}
 
-// refusedLogEvery bounds the lines about refused calls: whoever reaches the listener could else fill the disk with them.
+// refusedLogEvery bounds the lines about refused calls: whoever reaches the listener could otherwise fill the disk with them.
 const refusedLogEvery = time.Second
 
 // NewAccess reads the tokens that the configuration names.
@@ -66,7 +66,7 @@ func NewAccess(c config.AdminConfig, log *slog.Logger) (*Access, error) {
 // LocalRole returns the role of callers on this machine that have no token.
 func (a *Access) LocalRole() config.AdminRole { return a.local }
 
-// Load takes the tokens of a configuration in the place of those before.
+// Load replaces the tokens with those of c. On an error the previous tokens stay valid.
 func (a *Access) Load(c config.AdminConfig) error {
 	tokens, err := c.ReadTokens()
 	if err != nil {
@@ -76,8 +76,7 @@ func (a *Access) Load(c config.AdminConfig) error {
 	return nil
 }
 
-// tokenOf finds the token that somebody presents, the zero value if there is none. It compares with each token, in a time that does not
-// depend on which one it is or where they differ.
+// tokenOf returns the presented token's entry, or the zero value. It compares the digest with every token in constant time.
 func (a *Access) tokenOf(presented string) (found config.AdminToken) {
 	digest := sha256.Sum256([]byte(presented))
 	for _, t := range *a.tokens.Load() {
@@ -88,10 +87,9 @@ func (a *Access) tokenOf(presented string) (found config.AdminToken) {
 	return found
 }
 
-// check decides whether a call that needs a role may be made. Whoever presents a token has the token's role, and a wrong one
-// has none, from anywhere. Without a token a caller on this machine has the configured role: one on loopback that sends OperatorHeader
-// and is neither a proxy for others nor a browser under a foreign name (DNS rebinding), or one on the Unix socket, whose file's
-// mode has let it in.
+// check returns nil if the caller has the required role. A caller with a token has that token's role. A wrong token is always
+// refused. Without a token, a local caller has admin.local_role. It must either use the Unix socket, whose file mode admitted it,
+// or send OperatorHeader over loopback. Proxies and browsers (DNS rebinding) do not count as local.
 func (a *Access) check(r *http.Request, need config.AdminRole) *web.AdminProblem {
 	if need == config.AdminOpen {
 		return nil
@@ -155,7 +153,7 @@ func onSocket(r *http.Request) bool {
 	return ok && address.Network() == "unix"
 }
 
-// tell logs a refused call, some of them where there are many. What the caller presented is left out.
+// tell logs a refused call, at most once per refusedLogEvery. It never logs the token.
 func (a *Access) tell(r *http.Request, why string) {
 	a.mu.Lock()
 	now := a.nowFunc()
@@ -170,7 +168,7 @@ func (a *Access) tell(r *http.Request, why string) {
 	a.log.Warn("admin call refused", "reason", why, "method", r.Method, "path", r.URL.Path, "caller", r.RemoteAddr, "refused_before", untold)
 }
 
-// plainHost reports whether a Host header names an address or this machine, which no web site can be called.
+// plainHost reports whether a Host header is an IP address or localhost. DNS rebinding cannot produce either.
 func plainHost(host string) bool {
 	if h, _, err := net.SplitHostPort(host); err == nil {
 		host = h

@@ -7,8 +7,7 @@ import (
 	"sluice/authapi/web"
 )
 
-// The calls about users, organizations, signing keys and the audit log. What they do and refuse is authapi's; these are
-// their ways in.
+// The calls about users, organizations, signing keys and the audit log. Package authapi checks and performs them.
 
 func (a *Server) findUser(r *http.Request) (any, error) {
 	return a.api.FindUser(r.PathValue("user"))
@@ -90,7 +89,7 @@ type NoteRequest struct {
 // UserStateRequest is the body of POST /v1/users/{user}/disable and …/enable.
 type UserStateRequest = NoteRequest
 
-// PasswordRequest is the body of POST /v1/users/{user}/password: what goes together with the password.
+// PasswordRequest is the body of POST /v1/users/{user}/password. It selects what is revoked together with the old password.
 type PasswordRequest struct {
 	UnlinkIdentities bool `json:"unlink_identities,omitempty"`
 	RevokeAPIKeys    bool `json:"revoke_api_keys,omitempty"`

@@ -1,7 +1,29 @@
-// Package admin serves the operators' listener: probes, the admin API and profiles.
+// Package admin serves the operators' listener: probes, metrics, the admin API and profiles.
 //
-// The table in routes.go lists every call with the role that it needs. [Access] decides which role a caller has. A call that changes
-// something is refused at once if no majority of the voters answers.
+// Start with the table in routes.go, which lists every call with its required role. One wrapper checks the role, so no handler
+// can forget to. Most handlers only decode the call and pass it on, together with the operator's identity for the audit log. A
+// call that changes something is refused at once if no majority of the voters answers.
+//
+// # Access
+//
+// [Access] decides which role a caller has. Probes and metrics are open, because Prometheus and load balancers must reach them.
+// The API is protected, because it shows clients' addresses and changes the cluster. There are only two roles, read and operate:
+// a caller that can restore a backup can do anything. A named token can also be limited to single calls.
+//
+// By default, local callers need no token, so that commands on the node work without a token file. A browser or a proxy on the
+// same machine must not get that privilege. Therefore a local call must show no sign of either, and a change requires a content
+// type that an HTML form cannot send.
+//
+// Refused calls are counted and logged, at most one line per second. They are not audited: with an entry in the replicated log
+// for each, a stranger could fill every node's disk.
+//
+// # Questions about the whole cluster
+//
+// The cluster's status, the keyring and the explanation of a limit are never cached. The answering node asks every member and
+// reports which ones did not answer. This reveals a member whose gossip or log has stalled.
+//
+// An explanation finds its buckets through [authapi.Server.Subject], with the same functions as a request. It therefore cannot
+// describe a different bucket from the one that counts the request.
 package admin
 
 import (
@@ -31,7 +53,7 @@ import (
 	"sluice/raftfsm"
 )
 
-// Access returns what decides who may call.
+// Access returns the server's access control.
 func (a *Server) Access() *Access { return a.access }
 
 // Serve answers calls on ln until the server is closed. secure is nil for plain HTTP.

@@ -8,7 +8,7 @@ import (
 	"sluice/node/membership"
 )
 
-// remedies are what to do about a check that says something, by its name. What is missing follows from others, or goes by itself.
+// remedies holds the advice for each health check. The other checks recover by themselves or fail only as a consequence.
 var remedies = []struct{ check, do string }{
 	{"storage", "check its disk, and make room if it is full (docs/runbook.md); the node resumes automatically"},
 	{"clock", "repair its time service; the node resumes automatically"},
@@ -16,7 +16,7 @@ var remedies = []struct{ check, do string }{
 	{"configuration", "correct its configuration and reload it; do not restart it until then"},
 }
 
-// says reports whether a check of the node says something.
+// says reports whether the node lists a problem for this check.
 func (n *NodeStatus) says(check string) bool {
 	return slices.ContainsFunc(n.Problems, func(p string) bool { return strings.HasPrefix(p, check+": ") })
 }
@@ -32,7 +32,7 @@ func (s *ClusterStatus) advise() {
 		return // not formed: the problem says whom it waits for
 	case s.VotersAnswering < majority:
 		advice("start voters that do not answer until %d of %d do; if they are permanently lost, `sluice cluster recover` rebuilds the cluster from one remaining node (docs/membership.md)", majority, s.Voters)
-	case s.Leader == "" && !slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool { return n.says("storage") || n.says("clock") }): // with which nobody leads
+	case s.Leader == "" && !slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool { return n.says("storage") || n.says("clock") }): // these prevent leading
 		advice("a majority answers but there is no leader: an election takes a second or two; if it does not end, the voters cannot reach each other's peer addresses")
 	}
 	for _, n := range s.Nodes {

@@ -25,7 +25,7 @@ const (
 	adminChangeTimeout = 10 * time.Minute
 )
 
-// adminProblemOf is the one table from errors to answers. listed is false where err belongs in the log.
+// adminProblemOf maps an error to its answer. listed is false for an unexpected error, which the caller should log.
 func adminProblemOf(err error) (p *web.AdminProblem, listed bool) {
 	var own *web.AdminProblem
 	var refused *peer.RefusedError
@@ -91,8 +91,8 @@ func checkQuery(r *http.Request, known []string) *web.AdminProblem {
 	return nil
 }
 
-// adminChange is a call that changes something. Its body is one JSON object of type T and nothing else: a page in a
-// browser cannot send such a body elsewhere without asking first, and nobody answers that question here.
+// adminChange returns the handler of a call that changes something. The body must be exactly one JSON object of type T. A browser
+// needs a CORS preflight to send JSON across origins, and this listener grants none.
 func adminChange[T any](a *Server, fn func(ctx context.Context, in T) (any, error)) http.Handler {
 	return adminChangeOf(a, func(r *http.Request, in T) (any, error) { return fn(r.Context(), in) })
 }

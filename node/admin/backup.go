@@ -21,7 +21,7 @@ const (
 	backupStall = 30 * time.Second
 )
 
-// contents reads everything, which the listener's time for an answer is too short for.
+// contents extends the write deadline, because it reads the whole state.
 func (a *Server) contents(w http.ResponseWriter, r *http.Request) {
 	if err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(adminChangeTimeout)); err != nil {
 		a.answer(w, r, nil, err)
@@ -31,7 +31,7 @@ func (a *Server) contents(w http.ResponseWriter, r *http.Request) {
 	a.answer(w, r, contents, err)
 }
 
-// backup streams one. An error after the first byte cuts the answer off, which the file's own checksum shows as well.
+// backup streams a backup. An error after the first byte cuts the answer off, which the file's own checksum shows as well.
 func (a *Server) backup(w http.ResponseWriter, r *http.Request) {
 	begun := false
 	err := func() error {
@@ -71,7 +71,7 @@ func (a *Server) backup(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// backupOptions reads a backup's query. Without recipients the node's own key is taken, where it has one.
+// backupOptions reads a backup's query. Without recipients the node's own key is used, if it has one.
 func (a *Server) backupOptions(r *http.Request) (recipients []age.Recipient, stale bool, err error) {
 	plain := false
 	for name, values := range r.URL.Query() {
@@ -107,7 +107,7 @@ func (a *Server) backupOptions(r *http.Request) (recipients []age.Recipient, sta
 	return recipients, stale, err
 }
 
-// patientWriter gives each piece of a long answer a time of its own, in place of the listener's for whole answers.
+// patientWriter renews the deadline for each write, so that a long answer can outlast the listener's timeout.
 type patientWriter struct {
 	w       io.Writer
 	control *http.ResponseController
@@ -129,8 +129,8 @@ func (p *patientWriter) Write(data []byte) (int, error) {
 	return n, err
 }
 
-// restore takes a backup, unencrypted, and brings it into the cluster. The body's type is one that no form and no page from
-// elsewhere can send without asking first.
+// restore takes a backup, unencrypted, and brings it into the cluster. The body's type is one that a browser cannot send across
+// origins without a preflight.
 func (a *Server) restore(w http.ResponseWriter, r *http.Request) {
 	kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if err != nil || kind != "application/octet-stream" {
@@ -169,7 +169,7 @@ func restoreOptions(r *http.Request) (o archive.RestoreOptions, err error) {
 	return o, nil
 }
 
-// patientReader gives each piece of a long body a time of its own.
+// patientReader renews the deadline for each read of a long body.
 type patientReader struct {
 	r       io.Reader
 	control *http.ResponseController

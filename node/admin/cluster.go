@@ -19,7 +19,7 @@ type ClusterStatus struct {
 	Cluster     string       `json:"cluster"`
 	ClusterID   string       `json:"cluster_id"`  // "" before it is formed
 	AnsweredBy  string       `json:"answered_by"` // node id
-	Leader      string       `json:"leader"`      // node id, "" where none is known
+	Leader      string       `json:"leader"`      // node id, "" if none is known
 	Term        uint64       `json:"term"`
 	CommitIndex uint64       `json:"commit_index"`
 	Horizon     *time.Time   `json:"horizon"` // windows that begin before it may be opened
@@ -27,14 +27,14 @@ type ClusterStatus struct {
 	Nodes       []NodeStatus `json:"nodes"`  // by id
 	Leaves      []LeaveEntry `json:"leaves"` // of nodes whose shares count in windows that may be open
 	Level       uint64       `json:"level"`  // what all members' versions can read (state.Level)
-	// Certificates: nodes show each other certificates of an operator's own (peer.tls_cert).
+	// Certificates is true if the nodes use certificates that the operator supplied (peer.tls_cert).
 	Certificates bool `json:"certificates"`
-	// Voters and how many of them answered just now; MayFail more may stop doing so before there is no majority.
+	// Voters counts all voters, and VotersAnswering those that just answered. The majority survives MayFail more failures.
 	Voters          int      `json:"voters"`
 	VotersAnswering int      `json:"voters_answering"`
 	MayFail         int      `json:"may_fail"`
-	Problems        []string `json:"problems"` // of the cluster as a whole; those of nodes stand there
-	Advice          []string `json:"advice"`   // what to do, the most urgent first; some of it about what is no problem yet
+	Problems        []string `json:"problems"` // of the cluster as a whole; see also NodeStatus.Problems
+	Advice          []string `json:"advice"`   // what to do, the most urgent first; includes precautions
 	// Secrets is how secrets at rest are sealed; its problems are among Problems.
 	Secrets *rotation.SecretsStatus `json:"secrets,omitempty"`
 }
@@ -61,18 +61,18 @@ type NodeStatus struct {
 	Name          string `json:"name"`
 	PeerAddress   string `json:"peer_address"`
 	GossipAddress string `json:"gossip_address"`
-	// GossipTried is where the answering node looks for it by gossip, in vain.
+	// GossipTried is the address at which the answering node's gossip fails to reach the member.
 	GossipTried string `json:"gossip_tried,omitempty"`
 	Version     string `json:"version"`
 	Role        string `json:"role"`  // "leader", "voter" or "nonvoter"
 	Alive       bool   `json:"alive"` // it answered just now
-	// AppliedIndex and Lag, in log entries, are null where it did not answer.
+	// AppliedIndex and Lag, in log entries, are null if it did not answer.
 	AppliedIndex *uint64 `json:"applied_index"`
 	Lag          *uint64 `json:"lag"`
 	InRoster     bool    `json:"in_roster"`
-	// SettingsVersion is what it goes by, 0 for its own configuration alone, null where it did not answer.
+	// SettingsVersion is the version in force on the member: 0 if only its own configuration applies, null if it did not answer.
 	SettingsVersion *uint64 `json:"settings_version"`
-	// Level is the highest that its version knows, null where it did not answer.
+	// Level is the highest level that the member's release supports, null if it did not answer.
 	Level    *uint64  `json:"level"`
 	Problems []string `json:"problems"`
 }

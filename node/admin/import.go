@@ -58,7 +58,7 @@ func (a *Server) export(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// importLines takes lines of NDJSON; the query has dry_run and first_line, by which mistakes are told.
+// importLines imports NDJSON. The query takes dry_run, and first_line for the line numbers in mistakes.
 func (a *Server) importLines(w http.ResponseWriter, r *http.Request) {
 	kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if err != nil || kind != "application/x-ndjson" {

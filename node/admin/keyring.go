@@ -28,7 +28,7 @@ type KeyringStatus struct {
 	Primary string        `json:"primary"` // the one that seals
 	Keys    []KeyringKey  `json:"keys"`
 	Nodes   []KeyringNode `json:"nodes"` // by id
-	// Notes say what an operator should know: nodes that do not answer, or do not go by this keyring.
+	// Notes say what an operator should know: nodes that do not answer, or do not use this keyring.
 	Notes []string `json:"notes"`
 }
 
@@ -42,7 +42,7 @@ type KeyringKey struct {
 	UsedBy      int `json:"used_by"`
 }
 
-// KeyringNode is what one member goes by.
+// KeyringNode is the keyring in force on one member.
 type KeyringNode struct {
 	ID      string   `json:"id"`
 	Alive   bool     `json:"alive"` // it answered just now
@@ -62,14 +62,15 @@ type KeyringChange struct {
 	Key string `json:"key"` // its fingerprint
 }
 
-// KeyringChanged is the answer of all three: Key is what the call was about, and Changed is false where all was so before.
+// KeyringChanged is the answer to installing, using or removing Key. Changed is false if there was nothing to do.
 type KeyringChanged struct {
 	Key     string `json:"key"`
 	Changed bool   `json:"changed"`
 	KeyringStatus
 }
 
-// keyringRoutes are the calls about the keys of gossip.
+// keyringRoutes returns the calls about gossip keys. Install, use and remove are separate calls: a single call would have to wait
+// for the slowest node, and could be interrupted halfway.
 func (a *Server) keyringRoutes() []adminRoute {
 	return []adminRoute{
 		{"GET /v1/cluster/keyring", config.AdminRead, a.read(func(r *http.Request) (any, error) {
@@ -98,13 +99,13 @@ func (a *Server) keyringRoutes() []adminRoute {
 	}
 }
 
-// catchUpToKeyring lets what is read next show what was acknowledged on any node before, where there is a leader.
+// catchUpToKeyring makes earlier changes through any node visible on this one, if there is a leader.
 func (a *Server) catchUpToKeyring(ctx context.Context) {
 	a.editor.CatchUp(ctx)
 	a.keyring.TakeUp()
 }
 
-// keyringStatus says what the log has and which nodes go by it.
+// keyringStatus describes the stored keyring and which nodes use it.
 func (a *Server) keyringStatus(nodes []memberKeyring) KeyringStatus {
 	stored := a.fsm.GossipKeyring()
 	if stored.Version == 0 {
@@ -151,8 +152,9 @@ func (a *Server) keyringStatus(nodes []memberKeyring) KeyringStatus {
 	return s
 }
 
-// changeKeyring lets decide change the present keyring, makes the result the cluster's, and returns once every node that runs goes by
-// it, or after keyringPatience. decide hears what every member goes by now; changed is false where there is nothing to do.
+// changeKeyring calls decide to edit the stored keyring and proposes the result. It returns once every running node uses the new
+// keyring, or after keyringPatience. decide gets the keyrings that the members really use, which may lag behind the log. It
+// returns false if there is nothing to do.
 func (a *Server) changeKeyring(r *http.Request, event state.AuditEvent, id string, decide func(*state.GossipKeyring, []memberKeyring) (changed bool, err error)) (KeyringChanged, error) {
 	ctx := r.Context()
 	out := KeyringChanged{Key: id}
@@ -290,7 +292,7 @@ func noGossipKey(id string) *web.AdminProblem {
 	return web.NewAdminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("there is no key %q: they are named by their fingerprints, as `sluice cluster keyring list` shows", logging.Clip(id, 40)))
 }
 
-// keyringPatience is how long a change waits until every node that runs goes by it.
+// keyringPatience is how long a change waits until every running node uses it.
 const keyringPatience = 5 * time.Second
 
 // memberKeyring is what a member said of its keyring, or why it did not.
@@ -301,7 +303,7 @@ type memberKeyring struct {
 	seen  bool // by this node's gossip
 }
 
-// down says that nothing is heard of the member at all: it gets the keyring with the log when it comes back.
+// down reports whether neither calls nor gossip reach the member. It gets the keyring with the log when it comes back.
 func (m *memberKeyring) down() bool {
 	return m.err != nil && !m.seen && !errors.Is(m.err, peer.ErrNoSuchCall)
 }

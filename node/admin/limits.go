@@ -30,7 +30,7 @@ type LimitsQuery struct {
 	// KeySHA256 is the SHA-256 of an API key in hexadecimal digits, for those who have the key and not its id.
 	KeySHA256 string `json:"key_sha256,omitempty"`
 	Policy    string `json:"policy,omitempty"` // "": all
-	Route     string `json:"route,omitempty"`  // of policies that count by route, that of this route alone
+	Route     string `json:"route,omitempty"`  // only the buckets of this route
 }
 
 // LimitsExplained is the answer of /v1/limits/explain. Fields may be added.
@@ -41,20 +41,20 @@ type LimitsExplained struct {
 	Policies   []PolicyExplained `json:"policies"`
 }
 
-// LimitsSubject is whom the limits count.
+// LimitsSubject identifies the key, user, organization, address or bucket that a call is about.
 type LimitsSubject struct {
 	Kind           string   `json:"kind"` // "api_key", "user", "organization", "address" or "bucket"
 	ID             string   `json:"id"`
 	OrganizationID string   `json:"organization_id,omitempty"`
 	Note           string   `json:"note,omitempty"`
-	Others         []string `json:"other_policies,omitempty"` // count it together with something that its name does not tell
+	Others         []string `json:"other_policies,omitempty"` // policies whose buckets depend on more than the subject
 }
 
 // PolicyExplained is one policy's bucket for a subject, all nodes together.
 type PolicyExplained struct {
-	Policy        string `json:"policy"` // "" where only the bucket's name is known
+	Policy        string `json:"policy"` // "" if only the bucket's name is known
 	Route         string `json:"route,omitempty"`
-	Source        string `json:"source,omitempty"` // where the limit comes from, where not from the policy itself
+	Source        string `json:"source,omitempty"` // where the limit comes from, if not from the policy itself
 	Shadow        bool   `json:"shadow,omitempty"` // never enforced
 	Shared        bool   `json:"shared,omitempty"` // it counts others with the subject
 	Bucket        string `json:"bucket"`           // its name in hexadecimal digits
@@ -69,17 +69,15 @@ type PolicyExplained struct {
 	Used        Units     `json:"used"`
 	UsedBefore  Units     `json:"used_before"` // in the window before
 	Remaining   int64     `json:"remaining"`
-	// Complete says that every member answered, of the same window; otherwise what the others used and hold is missing in the
-	// sums.
+	// Complete is true if every member answered for the same window. Otherwise the sums lack some members' parts.
 	Complete bool `json:"complete"`
-	// NextPass is when a request of one unit would pass, if nobody else spends any; null where none ever does, or nobody
-	// can decide.
+	// NextPass is when a request of one unit would pass if nothing else is spent. It is null if that is never or unknown.
 	NextPass    *time.Time        `json:"next_pass"`
 	LastRefusal *RefusalExplained `json:"last_refusal"` // the newest that a node remembers
 	Nodes       []NodeExplained   `json:"nodes"`        // by id
 }
 
-// Units are thousandths of units as JSON numbers of units.
+// Units is an amount in thousandths of a unit. JSON shows it in units: 1500 is 1.5.
 type Units int64
 
 // MarshalJSON writes 1.5 for 1500.
@@ -113,7 +111,7 @@ type RefusalExplained struct {
 	RequestID string `json:"request_id,omitempty"`
 }
 
-// NodeExplained is one node's part of a bucket. Where it did not answer, Error says why and the rest is zero.
+// NodeExplained is one node's part of a bucket. If the node did not answer, Error says why and the rest is zero.
 type NodeExplained struct {
 	Node     string `json:"node"`
 	Name     string `json:"name"`
@@ -156,10 +154,10 @@ type AskExplained struct {
 	Units     Units  `json:"units"`   // that these want
 }
 
-// BeliefExplained is what a node last heard from another: it decides whom to ask, never what may pass.
+// BeliefExplained is what a node last heard from a peer. The node uses it to choose whom to ask, never to admit a request.
 type BeliefExplained struct {
 	Peer        string     `json:"peer"`
-	WindowBegin *time.Time `json:"window_begin"` // null where it has said nothing of the bucket
+	WindowBegin *time.Time `json:"window_begin"` // null if it has said nothing of the bucket
 	Share       Units      `json:"share"`
 	Used        Units      `json:"used"`
 	Room        Units      `json:"room"`             // share less what was spent and given; a sliding window's past left out
@@ -174,7 +172,7 @@ type LimitsReset struct {
 	Reset   []BucketReset `json:"reset"`
 }
 
-// BucketReset is a bucket that counts from nothing again.
+// BucketReset is a bucket whose counters were set back to zero.
 type BucketReset struct {
 	Policy        string `json:"policy"`
 	Route         string `json:"route,omitempty"`
@@ -198,7 +196,7 @@ func algorithmName(a limiter.Algorithm) string {
 	return fmt.Sprintf("algorithm %d", a)
 }
 
-// refusalTexts say a reason to people.
+// refusalTexts explains each reason to operators.
 var refusalTexts = map[limiter.Reason]string{
 	limiter.ReasonUsedUp:   "the node's share is used up, and no other node was believed to have anything to spare",
 	limiter.ReasonWait:     "other nodes were believed to have shares left, but no share arrived in time",
@@ -261,8 +259,8 @@ func (a *Server) subjectOf(q LimitsQuery) (authapi.Subject, error) {
 
 const subjectBucket = "bucket"
 
-// resolve is subjectOf with the buckets that the query wants, and errors as callers see them. only says which of a
-// subject's buckets are meant where the query names no policy.
+// resolve returns the query's subject with the selected buckets, or an error for the caller. If the query names no policy, the
+// function only filters the buckets.
 func (a *Server) resolve(q LimitsQuery, only func(authapi.SubjectBucket) bool) (authapi.Subject, error) {
 	s, err := a.subjectOf(q)
 	switch {
@@ -325,8 +323,8 @@ type explainAnswer struct {
 	err   error
 }
 
-// askBuckets asks all members, this node first, how the subject's buckets stand. A bucket of which only the name is known
-// gets the rule that some node counts by.
+// askBuckets asks all members for the state of the subject's buckets. A bucket's name does not reveal its rule. If only the name
+// is known, askBuckets takes the rule from a node that has the bucket, and asks again.
 func (a *Server) askBuckets(ctx context.Context, s *authapi.Subject) ([]explainAnswer, error) {
 	answers := a.askExplain(ctx, s)
 	if s.Kind != subjectBucket {
@@ -429,7 +427,7 @@ func explainNode(out *NodeExplained, e *limiter.Explanation) {
 	}
 	for _, k := range e.Peers {
 		var begin *time.Time
-		if k.Window >= 0 { // else the number is one that no window has, and too early for a time in JSON
+		if k.Window >= 0 { // otherwise the number is one that no window has, and too early for a time in JSON
 			begin = unixMillis(k.Window * e.Rule.Window * 1000)
 		}
 		out.Beliefs = append(out.Beliefs, BeliefExplained{
@@ -444,15 +442,14 @@ func explainNode(out *NodeExplained, e *limiter.Explanation) {
 	}
 }
 
-// resetBuckets lets a subject's own buckets count from nothing; those that it shares with others only where the policy is
-// named.
+// resetBuckets sets a subject's counters back to zero. It resets a bucket shared with others only if the query names its policy.
 func (a *Server) resetBuckets(ctx context.Context, q LimitsQuery) (LimitsReset, error) {
 	s, err := a.resolve(q, func(b authapi.SubjectBucket) bool { return !b.Shared })
 	if err != nil {
 		return LimitsReset{}, err
 	}
 	if s.Kind == subjectBucket {
-		// The name alone does not say what kind of window has to end: somebody who counts in the bucket does.
+		// The reset needs the bucket's rule, which only a node with its counters knows.
 		if _, err := a.askBuckets(ctx, &s); err != nil {
 			return LimitsReset{}, err
 		}
@@ -465,7 +462,7 @@ func (a *Server) resetBuckets(ctx context.Context, q LimitsQuery) (LimitsReset, 
 	if err := a.api.ResetLimitsBy(ctx, operatorFrom(ctx), s); err != nil {
 		return LimitsReset{}, resetProblem(err)
 	}
-	a.settings.TellLimiter() // the next request here is the new generation's already
+	a.settings.TellLimiter() // so that the next request on this node sees the reset
 	out := LimitsReset{Subject: limitsSubject(s)}
 	for _, b := range s.Buckets {
 		out.Reset = append(out.Reset, BucketReset{
@@ -477,7 +474,7 @@ func (a *Server) resetBuckets(ctx context.Context, q LimitsQuery) (LimitsReset, 
 	return out, nil
 }
 
-// resetProblem tells the refusal that a reset can meet.
+// resetProblem explains the refusal for too many resets. It returns other errors unchanged.
 func resetProblem(err error) error {
 	var refusal *state.Refusal
 	if errors.As(err, &refusal) && refusal.Code == state.CodeTooManyResets {

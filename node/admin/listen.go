@@ -35,17 +35,15 @@ func Listen(c config.AdminConfig) (net.Listener, error) {
 	return socketListener{ln}, nil
 }
 
-// errSocketInUse is when somebody serves on the socket's path already.
+// errSocketInUse means that another process listens on the socket's path.
 var errSocketInUse = errors.New("another process serves on this socket")
 
-// listenSocket opens a Unix socket. One that a process left behind when it died is taken away; one that is served, and any other
-// file, stays.
+// listenSocket opens a Unix socket. It removes a socket that a dead process left behind, but never a live socket or another file.
 func listenSocket(path string, mode os.FileMode) (net.Listener, error) {
 	if err := removeStaleSocket(path); err != nil {
 		return nil, err
 	}
-	// The mode is set before the file is there, which Linux does by the socket's own mode: no moment is left in which anyone could
-	// connect. Elsewhere the call may fail, and the one below does it.
+	// On Linux the file inherits the socket's mode, so it is never open to other users. Other systems rely on the Chmod below.
 	config := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
 		return c.Control(func(fd uintptr) { _ = syscall.Fchmod(int(fd), uint32(mode)) })
 	}}

@@ -8,7 +8,7 @@ import (
 	"sluice/node/membership"
 )
 
-// withMajority is for calls that change something.
+// withMajority refuses a call at once if no majority of the voters answers.
 func (a *Server) withMajority(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if p := a.membership.NeedMajority(r.Context()); p != nil {
@@ -29,7 +29,7 @@ func (a *Server) demoteNode(ctx context.Context, in membership.ChangeVote) (any,
 
 // RotateSecrets is the body of POST /v1/secrets/rotate.
 type RotateSecrets struct {
-	// Force goes on though members do not answer. One that answers has to hold the key in any case.
+	// Force rotates even if some members do not answer. Every member that answers must still hold the key.
 	Force bool `json:"force"`
 }
 

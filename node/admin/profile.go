@@ -12,8 +12,8 @@ import (
 // maxProfileTime bounds what a profile may take, its own seconds included.
 const maxProfileTime = 5 * time.Minute
 
-// profile serves one of net/http/pprof. Profiles show what is in the process's memory, command line included, so they are for
-// who may do anything. The listener's time for an answer is too short for them.
+// profile serves a handler of net/http/pprof with a longer deadline. Profiles reveal memory and the command line, so they require
+// the role operate.
 func (a *Server) profile(serve http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(maxProfileTime)); err != nil {

@@ -17,8 +17,8 @@ type adminRoute struct {
 	handler http.Handler
 }
 
-// routes is the one table of the listener. What changes something, or shows what opens or undoes something (a backup holds all
-// hashes, an export everybody's address, a profile the memory), is for config.AdminOperate.
+// routes returns every call of the listener. A call requires the role operate if it changes something or reveals secrets: a
+// backup holds all hashes, an export all addresses, and a profile the memory.
 func (a *Server) routes() []adminRoute {
 	list := slices.Concat([]adminRoute{
 		{"GET /livez", config.AdminOpen, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "ok\n") })},
@@ -67,7 +67,7 @@ func (a *Server) routes() []adminRoute {
 		{"GET /v1/export", config.AdminOperate, http.HandlerFunc(a.export)},
 		{"POST /v1/import", config.AdminOperate, http.HandlerFunc(a.importLines)},
 
-		// Who may call nothing is not told what there is.
+		// Unknown paths require a role too, so that strangers cannot discover which paths exist.
 		{"/v1/", config.AdminRead, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			a.refuse(w, web.NewAdminProblem(http.StatusNotFound, "not_found", "there is no "+r.Method+" of this path"))
 		})},

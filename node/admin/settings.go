@@ -25,7 +25,7 @@ type SettingsVersions struct {
 // SettingsCheck is the body of POST /v1/settings/check: a document, or a version that is kept.
 type SettingsCheck struct {
 	Text    *string `json:"text,omitempty"`
-	Source  string  `json:"source,omitempty"` // what mistakes call the document; "settings", unless given
+	Source  string  `json:"source,omitempty"` // the document's name in mistakes; "settings", unless given
 	Version *uint64 `json:"version,omitempty"`
 }
 

@@ -1,7 +1,22 @@
-// Package archive takes, schedules and restores backups.
+// Package archive takes, schedules and restores backups. Package backup defines the file format.
 //
-// Start with [Archive.WriteBackup] and [Archive.Restore]. A restore changes nothing until the whole backup is on the disk and
-// checked. Package backup defines the file format.
+// Start with [Archive.WriteBackup] and [Archive.Restore]. The steps of a restore are listed at the top of restore.go.
+//
+// # Backups
+//
+// The node itself encrypts a backup, so it only needs public keys. A scheduled backup fails if the leader cannot confirm that the
+// state is fresh: a stale backup that looks new would be noticed only when it is needed. Each node runs its own schedule. If the
+// leader did this work, the files would be scattered over the disks of all past leaders.
+//
+// # Restores
+//
+// A restore changes nothing until the whole backup is on the disk and checked. Raft distributes the result like any snapshot.
+// That snapshot is not the backup itself: shares, horizon and resets must keep their current values, or limits would be exceeded.
+// So the leader stops proposing and merges the backup with its own state. Followers cannot do the merge, because their state may
+// be older. The node that received the file becomes the leader, which is cheaper than forwarding the file.
+//
+// Nothing is committed during the merge, and clients' writes are retried until their deadlines. The leader first moves the
+// horizon two to eight minutes ahead, depending on the backup's size. The next roster takes effect that much later.
 package archive
 
 import (
@@ -76,10 +91,10 @@ func New(p Parts) *Archive {
 // Run writes a backup into backup.dir whenever one is due, until ctx ends.
 func (a *Archive) Run(ctx context.Context) { a.schedule.run(ctx) }
 
-// maxBackups bounds the backups that a node writes, and the contents that it adds up, at a time: each reads everything.
+// maxBackups bounds the concurrent backups, exports and summaries. Each reads the whole state.
 const maxBackups = 2
 
-// Contents says what this node's state holds.
+// Contents returns a summary of this node's state, after the leader has confirmed that it is fresh.
 func (a *Archive) Contents(ctx context.Context) (backup.Summary, error) {
 	done, err := a.BeginBackup()
 	if err != nil {
@@ -101,7 +116,7 @@ func (a *Archive) Contents(ctx context.Context) (backup.Summary, error) {
 	return backup.Summarize(contents), nil
 }
 
-// BeginBackup takes one of the places for those who read everything.
+// BeginBackup reserves a slot for reading the whole state, or fails at once if none is free. done releases the slot.
 func (a *Archive) BeginBackup() (done func(), err error) {
 	if !a.backingUp.Take() {
 		return nil, web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", fmt.Sprintf("this node is already writing %d backups", maxBackups))
@@ -109,7 +124,7 @@ func (a *Archive) BeginBackup() (done func(), err error) {
 	return a.backingUp.Release, nil
 }
 
-// WriteBackup writes this node's state as it is.
+// WriteBackup writes this node's state to w, encrypted if there are recipients. It does not check that the state is fresh.
 func (a *Archive) WriteBackup(w io.Writer, recipients []age.Recipient) (backup.Header, error) {
 	m, err := a.fsm.Moment()
 	if err != nil {

@@ -27,13 +27,13 @@ import (
 //
 //  1. All of it is on this node's disk and was checked, and its secrets can be opened: until here nothing has changed.
 //  2. The horizon is raised, so that limits go on deciding while nothing can be committed.
-//  3. The fence goes up: no proposal is handed to Raft any more, of anybody's. What was, is applied once a barrier is.
+//  3. The fence goes up: no more proposals reach Raft. A barrier waits until the earlier ones are applied.
 //  4. The backup is merged with what stays the cluster's own as of that moment (raftfsm.Moment.WriteReplaced).
 //  5. Raft takes the result as a snapshot, installs it here and on the followers, and a first entry after it is committed.
 //
-// Step 5 looks at the term: had another leader been in office since the fence went up, its entries would be lost. Up to
-// there a crash or an error leaves everything as it was; from there on every node has the snapshot on disk before it
-// goes by it, and a leader that dies in the middle leaves a cluster that either has it or does not.
+// Step 5 fails if the term has changed since the fence went up, because another leader's entries would be lost. Before that step,
+// a crash or an error leaves the accounts unchanged. Every node stores the snapshot before using it. If the leader dies halfway,
+// the cluster has either all of the backup or none of it.
 const (
 	// restoreLeast and membership.RestoreMost bound how far ahead the horizon is put, and with it how long a restore may take from there
 	// on: a second more for each restoreRate bytes of the backup. The call itself has restoreTimeout.
@@ -43,7 +43,7 @@ const (
 
 // RestoreOptions say what a restore may replace.
 type RestoreOptions struct {
-	// Replace is the id of the cluster whose accounts are to be replaced; "" where there are none yet.
+	// Replace is the id of the cluster whose accounts are to be replaced; "" if the cluster has no accounts.
 	Replace string
 	// RevokeSessions ends all sessions of the backup.
 	RevokeSessions bool
@@ -92,7 +92,7 @@ func restoreWithin(size int64) time.Duration {
 	return restoreLeast + time.Duration(min(size/restoreRate, int64((membership.RestoreMost-restoreLeast)/time.Second)))*time.Second
 }
 
-// restore brings a checked backup, whose state is of a level, into the cluster, from this node as its leader.
+// restore installs a checked backup in the cluster. level is the level of its state. This node must be the leader.
 func (a *Archive) restore(ctx context.Context, file *os.File, level uint64, how raftfsm.Replacement) error {
 	info, err := file.Stat()
 	if err != nil {
@@ -143,7 +143,7 @@ func (a *Archive) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.Fil
 	if err := m.WriteReplaced(merged, from, how); err != nil {
 		return nil, err
 	}
-	// Raft ends the process where a snapshot that it took cannot be restored: better to know before.
+	// Check first: Raft ends the process if it cannot restore a snapshot that it has accepted.
 	if _, err := merged.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
@@ -154,7 +154,7 @@ func (a *Archive) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.Fil
 	return merged, err
 }
 
-// mayReplace refuses what an operator would not want to happen by mistake.
+// mayReplace refuses to overwrite accounts unless the operator named this cluster.
 func (a *Archive) mayReplace(o RestoreOptions) error {
 	m, err := a.fsm.Moment()
 	if err != nil {
@@ -215,7 +215,7 @@ func (a *Archive) Restore(ctx context.Context, by authapi.Operator, options Rest
 		return nil, err
 	}
 	if a.replica.LeaderID() != a.self {
-		// A leader's place is with the file.
+		// The leader merges the backup, and the file is on this node.
 		if _, err := a.membership.TransferLeader(ctx, by, membership.TransferLeader{Node: a.self}); err != nil {
 			return nil, err
 		}

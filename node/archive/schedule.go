@@ -21,7 +21,7 @@ const (
 	// backupRetryLeast and backupRetryMost bound the time to the next try after a failure, a tenth of the interval.
 	backupRetryLeast = 10 * time.Second
 	backupRetryMost  = 5 * time.Minute
-	// backupLook is how often the wall clock is looked at while none is due: it may be set, or stand still with the machine.
+	// backupLook is how often the schedule checks the wall clock, which may jump while a timer runs.
 	backupLook = time.Minute
 
 	backupPrefix     = "sluice-"
@@ -30,13 +30,12 @@ const (
 	backupTimeLayout = "20060102T150405Z"
 )
 
-// backupSchedule writes backups into a directory. Each node that is told to does so by itself, of its own state: no leader
-// has to be known at the time, and a directory holds all backups of whoever writes there, whoever led meanwhile.
+// backupSchedule writes backups of this node's state into a directory. It runs on leaders and followers alike.
 type backupSchedule struct {
 	archive *Archive
 	config  config.BackupConfig
 
-	began    time.Time                 // since when there could have been one
+	began    time.Time                 // when the schedule was created
 	last     atomic.Int64              // Unix milliseconds: the newest in the directory, by its name; 0 for none
 	written  atomic.Pointer[time.Time] // when this process wrote the last one, with its monotonic reading; nil for never
 	failures atomic.Uint64
@@ -44,7 +43,7 @@ type backupSchedule struct {
 	took     atomic.Int64 // nanoseconds, the same
 }
 
-// run writes one whenever it is due, until ctx ends.
+// run writes a backup whenever one is due, until ctx ends.
 func (s *backupSchedule) run(ctx context.Context) {
 	select {
 	case <-s.archive.ready: // before that it would only fail
@@ -82,7 +81,7 @@ func (s *backupSchedule) run(ctx context.Context) {
 	}
 }
 
-// due is how long until the next one.
+// due returns the time until the next backup.
 func (s *backupSchedule) due() time.Duration {
 	now, last := s.archive.clock(), s.last.Load()
 	if last == 0 || last > now.UnixMilli() { // the clock was set back: its time means nothing
@@ -91,8 +90,8 @@ func (s *backupSchedule) due() time.Duration {
 	return time.UnixMilli(last).Add(time.Duration(s.config.Interval)).Sub(now)
 }
 
-// age is how old the newest backup is; without one, for how long there could have been one. A backup that was written while the clock was
-// ahead is as old as the monotonic clock says.
+// age returns the age of the newest backup, or of the schedule if there is no backup. A backup that was written while the clock
+// was ahead is as old as the monotonic clock says.
 func (s *backupSchedule) age(now time.Time) time.Duration {
 	at := s.began
 	if written := s.written.Load(); written != nil {
@@ -105,7 +104,7 @@ func (s *backupSchedule) age(now time.Time) time.Duration {
 	return age
 }
 
-// own begins the names of this node's backups of this cluster. The directory may be shared.
+// own returns the prefix of this node's backup files. Other nodes and clusters may share the directory.
 func (s *backupSchedule) own() string {
 	return backupPrefix + s.archive.clusterID() + "-" + s.archive.self + "-"
 }
@@ -135,8 +134,8 @@ func (s *backupSchedule) list() (names []string, times []time.Time, err error) {
 	return names, times, nil
 }
 
-// lookAround finds the newest backup, and removes what an earlier process left unfinished. A backup with a name from the future was
-// written while the clock was ahead: nobody knows when.
+// lookAround finds the newest backup, and removes what an earlier process left unfinished. A backup with a name from the future
+// was written while the clock was ahead, so it is ignored.
 func (s *backupSchedule) lookAround() error {
 	_, times, err := s.list()
 	if err != nil {
@@ -155,7 +154,7 @@ func (s *backupSchedule) lookAround() error {
 	return err
 }
 
-// write makes a backup. It bears its name once it is on the disk as a whole.
+// write makes a backup. The file gets its final name only when it is completely on the disk.
 func (s *backupSchedule) write(ctx context.Context) error {
 	recipients, err := s.config.Recipients()
 	if err != nil {
@@ -166,7 +165,7 @@ func (s *backupSchedule) write(ctx context.Context) error {
 		return err
 	}
 	defer done()
-	// One that looks new and is not would be found out when it is needed.
+	// A stale backup that looks new would be noticed only when it is needed.
 	if err := s.archive.replica.UpToDate(ctx); err != nil {
 		return err
 	}
@@ -199,8 +198,8 @@ func (s *backupSchedule) write(ctx context.Context) error {
 	return nil
 }
 
-// prune removes all but the newest of this node's. The one that was written last is the newest: those with later names are from a time
-// when the clock was ahead, and go first.
+// prune removes this node's oldest backups until backup.keep remain. Files dated after the last backup were written while the
+// clock was ahead, and are removed first.
 func (s *backupSchedule) prune() error {
 	names, times, err := s.list()
 	if err != nil {

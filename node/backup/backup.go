@@ -10,10 +10,10 @@
 //	body: SHA-256 of everything before (32) · snapshot, as raftfsm defines it
 //	SHA-256 of everything before (32)
 //
-// Where the header says "age", the body is an age file (age-encryption.org/v1) whose content is that. The header stays
-// readable, so that a file can be told from another without the key; the hash in the body ties it to what follows. age
-// encrypts in chunks, so neither side holds more than one, and a body that was cut or changed is noticed. The last
-// checksum needs no key: whoever keeps backups can check them without being able to read them.
+// If the header says "age", the body is encrypted as an age file (age-encryption.org/v1). The header stays readable, so that a
+// file can be told from another without the key; the hash in the body ties it to what follows. age encrypts in chunks, so neither
+// side holds more than one, and a body that was cut or changed is noticed. The last checksum needs no key: whoever keeps backups
+// can check them without being able to read them.
 package backup
 
 import (
@@ -42,13 +42,13 @@ const (
 
 // Errors. None goes away by trying again.
 var (
-	// ErrDamaged means that the file is cut, changed, or no backup.
+	// ErrDamaged means that the file is truncated, modified, or not a backup.
 	ErrDamaged = errors.New("damaged backup")
-	// ErrVersion means that it was written by a version with another format.
+	// ErrVersion means that the backup was written by a version with another format.
 	ErrVersion = errors.New("backup of an unknown format version")
-	// ErrKeyNeeded means that it is encrypted and no key was given.
+	// ErrKeyNeeded means that the backup is encrypted and no key was given.
 	ErrKeyNeeded = errors.New("the backup is encrypted: its key is needed")
-	// ErrKey means that it is encrypted for another key.
+	// ErrKey means that the backup is encrypted for another key.
 	ErrKey = errors.New("the backup is encrypted for another key")
 )
 
@@ -70,8 +70,8 @@ type Header struct {
 // Encrypted reports whether a key is needed to read the body.
 func (h Header) Encrypted() bool { return h.Encryption != "" }
 
-// Write writes a backup whose snapshot write produces, encrypted for all of recipients where there are any; h.Encryption is
-// set accordingly. w gets it in order and is not closed. The bytes are of no use where an error is returned.
+// Write writes a backup to w. The function snapshot produces its content. If there are recipients, Write encrypts the body for
+// all of them and sets h.Encryption. It does not close w. After an error the output is unusable.
 func Write(w io.Writer, h Header, recipients []age.Recipient, snapshot func(io.Writer) error) error {
 	h.Encryption = ""
 	if len(recipients) > 0 {
@@ -122,8 +122,8 @@ type Reader struct {
 	body   io.Reader
 }
 
-// Open reads up to the beginning of the snapshot. identities are tried on an encrypted backup, and not looked at for another
-// one. Errors: ErrDamaged, ErrVersion, ErrKeyNeeded, ErrKey, the reader's.
+// Open reads up to the beginning of the snapshot. identities are used only if the backup is encrypted. Errors: ErrDamaged,
+// ErrVersion, ErrKeyNeeded, ErrKey, the reader's.
 func Open(r io.Reader, identities []age.Identity) (*Reader, error) {
 	b, tie, err := openHead(r)
 	if err != nil {
@@ -249,8 +249,7 @@ func (s *summed) check() error {
 	return nil
 }
 
-// Check reads a whole backup and looks at what can be looked at without a key: the checksum over all of it. Errors:
-// ErrDamaged, ErrVersion, the reader's.
+// Check reads a whole backup and verifies its checksum, which needs no key. Errors: ErrDamaged, ErrVersion, the reader's.
 func Check(r io.Reader) (Header, error) {
 	b, _, err := openHead(r)
 	if err != nil {
@@ -259,8 +258,8 @@ func Check(r io.Reader) (Header, error) {
 	return b.Header, b.Finish()
 }
 
-// Inspect reads a whole backup and says what it is and holds; a raftfsm.Contents with a nil Secrets and no sections where
-// it is encrypted and no identities were given: then only the file's checksum was looked at. Errors: as Open and Finish.
+// Inspect verifies a whole backup and returns its header and contents. If the backup is encrypted and there are no identities, it
+// verifies only the checksum and returns zero contents. The errors are those of Open and Finish.
 func Inspect(r io.Reader, identities []age.Identity) (Header, raftfsm.Contents, error) {
 	b, tie, err := openHead(r)
 	if err != nil {

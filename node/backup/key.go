@@ -15,7 +15,7 @@ import (
 // maxKeyFile bounds a key file; a post-quantum key is some 2 KiB.
 const maxKeyFile = 1 << 20
 
-// Key is what a key file holds. Public keys are enough to make backups, which then only the holder of the other half reads.
+// Key is what a key file holds. Public keys are enough to make backups, but reading them requires the secret key.
 type Key struct {
 	Recipients []age.Recipient // for whom to encrypt
 	Identities []age.Identity  // to decrypt with; none in a file of public keys

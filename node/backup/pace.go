@@ -5,8 +5,8 @@ import "io"
 // paceStep is how many bytes may wait in memory for the disk.
 const paceStep = 4 << 20
 
-// Paced is a file in the making that is synced as it grows. One that is synced at its end alone makes hundreds of megabytes
-// wait for the disk, and on many file systems the small syncs of others, such as of Raft's log, wait for all of them.
+// Paced syncs a file while it grows. With a single sync at the end, hundreds of megabytes would wait for the disk. On many file
+// systems that also delays small syncs, such as those of Raft's log.
 type Paced struct {
 	File interface { // an *os.File
 		io.Writer
@@ -15,7 +15,7 @@ type Paced struct {
 	waiting int
 }
 
-// Write implements io.Writer. The last bytes are the caller's to sync.
+// Write implements io.Writer. The caller must sync after the last write.
 func (p *Paced) Write(data []byte) (int, error) {
 	n, err := p.File.Write(data)
 	if p.waiting += n; err == nil && p.waiting >= paceStep {

@@ -18,7 +18,7 @@ type Summary struct {
 	Sections    []Section `json:"sections"`
 }
 
-// Section is one kind of what there is.
+// Section summarizes the records of one kind.
 type Section struct {
 	Name    string `json:"name"`
 	Records uint64 `json:"records"`
@@ -27,7 +27,7 @@ type Section struct {
 	InHash bool `json:"in_content_hash"`
 }
 
-// Summarize puts contents in words.
+// Summarize converts contents to a Summary.
 func Summarize(c raftfsm.Contents) Summary {
 	s := Summary{
 		ClusterID: c.Header.ClusterID, Index: c.Header.Index, At: time.UnixMilli(c.Time).UTC(),

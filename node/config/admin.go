@@ -12,14 +12,14 @@ import (
 	"sluice/node/secret"
 )
 
-// AdminRole is what a caller of the admin listener may do. Each role may do what those below it may.
+// AdminRole is a caller's level of access to the admin listener. Each role includes the lower ones.
 type AdminRole int
 
 // The roles, from the lowest to the highest.
 const (
 	AdminOpen    AdminRole = iota // anyone who reaches the listener: probes and metrics
-	AdminRead                     // look at what is no secret
-	AdminOperate                  // change anything, or see what opens something
+	AdminRead                     // read anything that is not secret
+	AdminOperate                  // change anything, or read secrets
 )
 
 // String returns the role's name as the configuration has it.
@@ -41,14 +41,14 @@ type AdminToken struct {
 	Role   AdminRole
 	Digest [sha256.Size]byte
 	Name   string   // "" unless it is one of admin.tokens
-	Calls  []string // beside those of the role
+	Calls  []string // allowed in addition to the role's calls
 }
 
 // AdminTokenConfig is one [[admin.tokens]] entry: the token of one operator, or of an application.
 type AdminTokenConfig struct {
 	Name string `toml:"name"` // as the audit log shows it
 	File string `toml:"file"`
-	// Calls are "read" or "operate", for all that needs this role, or single calls as "POST /v1/users/{user}/password". Empty: "operate".
+	// Calls lists roles ("read", "operate") or single calls, such as "POST /v1/users/{user}/password". Empty means "operate".
 	Calls []string `toml:"calls"`
 }
 
@@ -63,12 +63,12 @@ func (t AdminTokenConfig) role() AdminRole {
 	return AdminOpen
 }
 
-// BearerToken is the token that commands present, "" where none is configured: the first one of the role operate, or else
-// of the role read. It reads the files that the configuration names.
+// BearerToken returns the token that commands present: the first of the role operate, otherwise the first of the role read,
+// otherwise "". It reads the token files.
 func (c AdminConfig) BearerToken() (string, error) {
 	for _, t := range c.tokenSettings() {
 		if t.name != "" {
-			break // it is somebody's own
+			break // a named token belongs to one operator
 		}
 		tokens, err := t.read()
 		if err != nil || len(tokens) > 0 {
@@ -112,7 +112,7 @@ func (c AdminConfig) hasTokens() bool {
 	return c.Token != "" || c.TokenFile != "" || c.ReadToken != "" || c.ReadTokenFile != "" || len(c.Tokens) > 0
 }
 
-// read gives the tokens, one a line; none where none is configured. The error never quotes one.
+// read returns the configured tokens, one per line. The error never quotes a token.
 func (t tokenSetting) read() ([]string, error) {
 	if t.value == "" && t.file == "" {
 		return nil, nil
@@ -124,7 +124,7 @@ func (t tokenSetting) read() ([]string, error) {
 	return tokens, err
 }
 
-// ReadTokens reads all that a configuration names.
+// ReadTokens reads all configured tokens and returns their digests.
 func (c AdminConfig) ReadTokens() (tokens []AdminToken, err error) {
 	for _, t := range c.tokenSettings() {
 		list, err := t.read()
@@ -144,7 +144,7 @@ const socketPrefix = "unix:"
 // maxSocketPath is how long the path of a Unix socket may be, in bytes (sockaddr_un).
 const maxSocketPath = 107
 
-// SocketPath is the path of a Unix socket in an admin.listen.
+// SocketPath returns the path in an admin.listen value, and reports whether the value names a Unix socket.
 func SocketPath(address string) (path string, ok bool) {
 	return strings.CutPrefix(address, socketPrefix)
 }
@@ -179,7 +179,7 @@ func (v *validator) admin() {
 	}
 }
 
-// adminTokens checks the tokens. The secrets are those of [secrets], nil where they could not be read.
+// adminTokens checks the tokens. The secrets are those of [secrets], nil if they could not be read.
 func (v *validator) adminTokens(secrets ...[]byte) {
 	seen := map[string]string{}
 	for _, t := range v.c.Admin.tokenSettings() {
@@ -218,7 +218,7 @@ func (v *validator) adminTokens(secrets ...[]byte) {
 // operatorNames is what a name in the configuration may be.
 var operatorNames = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@+-]{0,63}$`)
 
-// namedTokens checks admin.tokens, but for what is in the files.
+// namedTokens checks admin.tokens, except for what is in the files.
 func (v *validator) namedTokens() {
 	known := map[string]bool{AdminRead.String(): true, AdminOperate.String(): true}
 	for _, call := range AdminCalls() {

@@ -11,7 +11,7 @@ import (
 	"sluice/limiter"
 )
 
-// APILive maps what may change to authapi's.
+// APILive translates the settings that can change live for package authapi.
 func (c *Config) APILive() (authapi.LiveConfig, error) {
 	limit, err := c.apiLimits()
 	if err != nil {
@@ -109,8 +109,8 @@ func prefixes(texts []string) ([]netip.Prefix, error) {
 	return out, nil
 }
 
-// API maps the configuration to authapi's. The configuration is a valid one.
-// in is the configuration with the live settings in force. The caller adds the parts of the running node.
+// API translates a valid configuration for package authapi. in is the same configuration with the live settings applied. The
+// caller adds the parts of the running node.
 func (c *Config) API(in *Config) (authapi.Config, error) {
 	proxies, err := prefixes(c.TrustedProxies)
 	if err != nil {

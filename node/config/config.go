@@ -1,7 +1,22 @@
 // Package config reads, checks and shows a node's configuration.
 //
-// Start with [Config] and [Load]. [Config.Validate] reports all mistakes at once. [Config.WithSettings] lays the settings that
-// change live over a node's own, and [Config.API] translates the result for package authapi.
+// Start with [Config] and [Load]. Load begins with [Default], applies the file and then the environment, and validates the
+// result. [Config.API] translates it for package authapi. cluster.example.toml documents every setting.
+//
+// Validation reports all mistakes at once, each with its line or its environment variable. No message quotes a secret. Validation
+// also reads the files that the configuration names and builds the API's limits and routes, so that `sluice config check` finds
+// these mistakes before a restart does. [Config.Notes] lists what is valid but risky.
+//
+// # Live settings
+//
+// [Config.WithSettings] applies the cluster's live settings on top of a node's configuration (live.go). Live settings use the
+// syntax of the configuration file, so both share one parser, one check and one reference.
+//
+// The settings replace whole sections, and keys that they omit get their defaults. If they were merged key by key with each
+// node's file, they could mean something different on every node.
+//
+// [Config.WithKept] is more lenient with settings that are already in the log. Otherwise an upgrade that adds a check could make
+// a node reject the settings that are in force.
 package config
 
 import (
@@ -28,15 +43,15 @@ type Config struct {
 	// ForwardedHeader is where trusted proxies name the client: "x-forwarded-for" (default) or "forwarded" (RFC 7239).
 	ForwardedHeader string `toml:"forwarded_header"`
 	RoutesDefault   string `toml:"routes_default"` // "deny" (default) or "allow"
-	// APIHosts are the only hosts on which Sluice's own API is there; empty for all.
+	// APIHosts are the only hosts on which Sluice serves its own API. Empty means all hosts.
 	APIHosts []string `toml:"api_hosts"`
 	// InitialMembers are the peer addresses of the nodes that form the cluster, the same list on each of them. Used on an
 	// empty data directory only.
 	InitialMembers []string `toml:"initial_members"`
 	// InitialCount is how many nodes InitialMembers name; 0: as many as it has entries.
 	InitialCount int `toml:"initial_count"`
-	// Join are peer addresses of running nodes; a node with an empty data directory and without InitialMembers asks them
-	// to take it in. With both, it joins where a cluster exists already, or it is none of InitialMembers.
+	// Join lists peer addresses of running nodes. A node with an empty data directory asks them to admit it. If InitialMembers is
+	// set too, the node joins only if a cluster already exists or if it is not an initial member.
 	Join []string `toml:"join"`
 
 	HTTP   HTTPConfig   `toml:"http"`
@@ -61,13 +76,14 @@ type Config struct {
 	Scopes     ScopesConfig          `toml:"scopes"`
 	Routes     []RouteConfig         `toml:"routes"`
 	Membership MembershipConfig      `toml:"membership"`
-	// IdentityHeaders name what tells applications who asks.
+	// IdentityHeaders names the headers that identify the caller to applications.
 	IdentityHeaders IdentityHeadersConfig `toml:"identity_headers"`
 
-	origins *tomlfile.Origins // nil where the Config was not loaded
+	origins *tomlfile.Origins // nil if the Config was not loaded
 }
 
-// IdentityHeadersConfig names the identity headers of the forward-auth check and of gateway routes: a preset's, but for those that are set.
+// IdentityHeadersConfig names the identity headers of the forward-auth check and of gateway routes. Fields that are set override
+// the preset.
 type IdentityHeadersConfig struct {
 	Preset       string `toml:"preset"` // "x-auth" (default), "x-auth-request" or "remote"
 	Method       string `toml:"method"`
@@ -79,7 +95,7 @@ type IdentityHeadersConfig struct {
 	Email        string `toml:"email"`    // "": not sent
 }
 
-// names are those in effect. The preset is a valid one.
+// names returns the header names in effect. The preset must be valid.
 func (c IdentityHeadersConfig) names() authapi.IdentityHeaders {
 	h, _ := authapi.IdentityPreset(c.Preset)
 	h.Method, h.User = cmp.Or(c.Method, h.Method), cmp.Or(c.User, h.User)
@@ -133,11 +149,11 @@ type AdminConfig struct {
 	SocketMode string `toml:"socket_mode"` // of a Unix socket's file: "0600" or "0660"
 	TLSCert    string `toml:"tls_cert"`    // PEM, with the chain; "" with TLSKey: plain HTTP
 	TLSKey     string `toml:"tls_key"`     // PEM
-	ClientCA   string `toml:"client_ca"`   // PEM; callers need a certificate of one of these. "": none
+	ClientCA   string `toml:"client_ca"`   // PEM; authorities of the required client certificates; "": not required
 	// LocalRole is what callers on this machine without a token may do: "operate", "read" or "none".
 	LocalRole string `toml:"local_role"`
-	// Tokens of the roles operate and read, one a line, the first of which is the one that commands present. From a file or the
-	// value itself, never both. Calls from elsewhere than this machine need one.
+	// TokenFile or Token holds the tokens of the role operate, and ReadTokenFile or ReadToken those of the role read. There is
+	// one token per line, and commands present the first. Calls from other machines require a token.
 	TokenFile     string        `toml:"token_file"`
 	Token         secret.Secret `toml:"token"`
 	ReadTokenFile string        `toml:"read_token_file"`
@@ -146,14 +162,14 @@ type AdminConfig struct {
 	Tokens []AdminTokenConfig `toml:"tokens"`
 }
 
-// GRPCConfig is the listener for proxies and services that ask over gRPC: Envoy's rate limits and authorization, and
-// Gubernator's API. Who may call is believed.
+// GRPCConfig is the listener for proxies and services that ask over gRPC: Envoy's rate limits and authorization, and Gubernator's
+// API. Authorized callers are trusted.
 type GRPCConfig struct {
 	Listen   string `toml:"listen"`    // "": off
 	TLSCert  string `toml:"tls_cert"`  // PEM, with the chain; "" with TLSKey: plain HTTP/2
 	TLSKey   string `toml:"tls_key"`   // PEM
-	ClientCA string `toml:"client_ca"` // PEM; callers need a certificate of one of these. "": none
-	// From a file or the value itself, never both; neither: callers need no token.
+	ClientCA string `toml:"client_ca"` // PEM; authorities of the required client certificates; "": not required
+	// TokenFile or Token holds the callers' token. If neither is set, no token is required.
 	TokenFile       string        `toml:"token_file"`
 	Token           secret.Secret `toml:"token"`
 	MaxConns        int           `toml:"max_connections"`
@@ -161,8 +177,7 @@ type GRPCConfig struct {
 	ResponseHeaders bool          `toml:"response_headers"` // the rate-limit service tells Envoy the limit headers
 }
 
-// BearerToken is the token as callers present it, "" where none is configured. It reads the file that the configuration
-// names.
+// BearerToken returns the token that callers must present, or "" if none is configured. It reads the token file.
 func (c GRPCConfig) BearerToken() (string, error) {
 	if c.Token == "" && c.TokenFile == "" {
 		return "", nil
@@ -187,7 +202,7 @@ type DescriptorConfig struct {
 	Unlimited bool                    `toml:"unlimited"` // in place of a policy
 }
 
-// DescriptorEntryConfig is a part of a descriptor. Value "" stands for any, and one with a star at its end for a beginning.
+// DescriptorEntryConfig is a part of a descriptor. An empty Value matches anything, and a trailing * matches a prefix.
 type DescriptorEntryConfig struct {
 	Key   string `toml:"key"`
 	Value string `toml:"value"`
@@ -195,16 +210,17 @@ type DescriptorEntryConfig struct {
 
 // SecretsConfig says where the two secrets come from; a file or the value itself (by environment), never both.
 type SecretsConfig struct {
-	ClusterFile string        `toml:"cluster_file"` // the cluster secret: who holds it is a peer
+	ClusterFile string        `toml:"cluster_file"` // the cluster secret: whoever holds it is a peer
 	Cluster     secret.Secret `toml:"cluster"`
 	KeyFile     string        `toml:"key_file"` // the key for secrets at rest; the same on every node
 	Key         secret.Secret `toml:"key"`
-	// Further keys for secrets at rest, one a line, which open what was sealed before a rotation, or before this one is used.
+	// PreviousKeyFile or PreviousKey holds further keys for secrets at rest, one per line. They decrypt secrets that are not yet
+	// encrypted with Key.
 	PreviousKeyFile string        `toml:"previous_key_file"`
 	PreviousKey     secret.Secret `toml:"previous_key"`
 }
 
-// LogConfig steers the log on standard error.
+// LogConfig configures the log on standard error.
 type LogConfig struct {
 	Level  string `toml:"level"`  // debug, info, warn, error
 	Format string `toml:"format"` // json, text
@@ -221,8 +237,8 @@ type RaftConfig struct {
 
 // StorageConfig says when a disk is too full, and when it takes too long.
 type StorageConfig struct {
-	// A volume is low, or critical, below so many bytes or so many per cent of it, whichever is less; a per cent of 0 does not count, and
-	// with 0 bytes there is no mark.
+	// A volume is low, or critical, if its free space is below both the bytes and the percentage. A percentage of 0 is ignored. 0
+	// bytes turns the mark off.
 	LowFreeBytes        int64 `toml:"low_free_bytes"`
 	LowFreePercent      int   `toml:"low_free_percent"`
 	CriticalFreeBytes   int64 `toml:"critical_free_bytes"`
@@ -234,16 +250,16 @@ type StorageConfig struct {
 // MembershipConfig says who votes, and when the leader removes a member by itself.
 type MembershipConfig struct {
 	Voter             bool              `toml:"voter"`               // false: a node that joins listens and limits, without a vote
-	MinVoters         int               `toml:"min_voters"`          // what nobody goes below without --force, and the leader never
+	MinVoters         int               `toml:"min_voters"`          // only an operator with --force can go below it
 	StabilizationTime tomlfile.Duration `toml:"stabilization_time"`  // for how long a node that joined answers before it votes
 	DeadServerCleanup tomlfile.Duration `toml:"dead_server_cleanup"` // after how long a dead member is removed; 0: never
 }
 
-// BackupConfig is the schedule of this node's backups, and whom all its backups are encrypted for.
+// BackupConfig sets the schedule and the encryption keys of this node's backups.
 type BackupConfig struct {
-	Dir      string            `toml:"dir"` // "": none by itself
+	Dir      string            `toml:"dir"` // "": no scheduled backups
 	Interval tomlfile.Duration `toml:"interval"`
-	Keep     int               `toml:"keep"`     // of this node's in Dir
+	Keep     int               `toml:"keep"`     // how many of this node's backups stay in Dir
 	KeyFile  string            `toml:"key_file"` // age keys; "": not encrypted
 }
 
@@ -252,7 +268,7 @@ type RuleConfig struct {
 	Limit     int64             `toml:"limit"`
 	Window    tomlfile.Duration `toml:"window"`
 	Algorithm string            `toml:"algorithm"` // "sliding_window", "fixed_window" or "token_bucket"
-	Burst     int64             `toml:"burst"`     // what a token bucket holds when full; 0: its limit, and of the others nothing else
+	Burst     int64             `toml:"burst"`     // capacity, for token buckets only; 0: Limit
 }
 
 // PolicyConfig is one [[limits.policies]] entry: a limit on top of the layers' own.
@@ -283,7 +299,7 @@ type LimitsConfig struct {
 	DebugHeader  bool               `toml:"debug_header"` // responses say whether their decision waited for a message
 }
 
-// AuthConfig steers tokens, sessions and passwords.
+// AuthConfig configures tokens, sessions and passwords.
 type AuthConfig struct {
 	TokenTTL          tomlfile.Duration `toml:"token_ttl"`
 	RefreshTTL        tomlfile.Duration `toml:"refresh_ttl"`
@@ -295,13 +311,13 @@ type AuthConfig struct {
 	MaxSessions       int               `toml:"max_sessions"`
 	CookieSessions    bool              `toml:"cookie_sessions"`
 	AuditRetention    tomlfile.Duration `toml:"audit_retention"`
-	// ImportedKeyPrefixes is how keys of other programs begin that were imported by their hash.
+	// ImportedKeyPrefixes are the prefixes of API keys that were imported by hash from other programs.
 	ImportedKeyPrefixes []string     `toml:"imported_key_prefixes"`
 	CredentialCache     bool         `toml:"credential_cache"` // false for measurements
 	Argon2              Argon2Config `toml:"argon2"`
 }
 
-// Argon2Config are the parameters of new password hashes and of the queue before them.
+// Argon2Config holds the parameters of new password hashes and the size of the hashing queue.
 type Argon2Config struct {
 	MemoryKiB   int `toml:"memory_kib"`
 	Iterations  int `toml:"iterations"`
@@ -322,7 +338,7 @@ type OAuthConfig struct {
 type ProviderConfig struct {
 	ClientID         string        `toml:"client_id"`
 	ClientSecret     secret.Secret `toml:"client_secret"`
-	ClientSecretFile string        `toml:"client_secret_file"` // in its place
+	ClientSecretFile string        `toml:"client_secret_file"` // alternative to ClientSecret
 	Issuer           string        `toml:"issuer"`
 	PreviousIssuers  []string      `toml:"previous_issuers"` // other names of the same issuer
 	AuthURL          string        `toml:"auth_url"`
@@ -344,7 +360,7 @@ type ScopesConfig struct {
 	Resources []string `toml:"resources"`
 }
 
-// RouteConfig is one [[routes]] entry. What is below Upstreams is of routes with upstreams alone.
+// RouteConfig is one [[routes]] entry. The fields after Upstreams apply only to routes with upstreams.
 type RouteConfig struct {
 	Name string `toml:"name"`
 	Host string `toml:"host"`
@@ -376,7 +392,7 @@ type RouteConfig struct {
 	CORS           RouteCORSConfig   `toml:"cors"`
 }
 
-// RouteCORSConfig says which web pages may call a gateway route, in place of its upstreams. Without origins those answer for themselves.
+// RouteCORSConfig lists the web pages that may call a gateway route. Without origins, the upstreams handle CORS themselves.
 type RouteCORSConfig struct {
 	Origins     []string          `toml:"origins"`
 	Headers     []string          `toml:"headers"` // of requests, besides those that the API takes
@@ -385,7 +401,7 @@ type RouteCORSConfig struct {
 	MaxAge      tomlfile.Duration `toml:"max_age"`
 }
 
-// gateway says whether requests go on to upstreams.
+// gateway reports whether requests go on to upstreams.
 func (r *RouteConfig) gateway() bool { return r.Upstream != "" || len(r.Upstreams) > 0 }
 
 // RouteRuleConfig says what requests of some methods need.
@@ -405,13 +421,13 @@ func (c LogConfig) SlogLevel() slog.Level {
 	return level
 }
 
-// Marks are the free bytes below which a volume of a size is low and critical.
+// Marks returns the free bytes below which a volume of this size is low and critical.
 func (c *StorageConfig) Marks(size int64) (low, critical int64) {
 	return spaceMark(c.LowFreeBytes, c.LowFreePercent, size), spaceMark(c.CriticalFreeBytes, c.CriticalFreePercent, size)
 }
 
-// spaceMark is the smaller one of a number of bytes and a part of the volume: neither would a hundred gigabytes of a large volume be kept
-// free, nor a gigabyte of one that has hardly more. A percentage of 0 does not count.
+// spaceMark returns the smaller of bytes and a percentage of the volume, so that one default suits small and large volumes. A
+// percentage of 0 is ignored.
 func spaceMark(bytes int64, percent int, size int64) int64 {
 	if percent == 0 {
 		return bytes
@@ -425,8 +441,8 @@ const MaxVoters = 7
 // MaxServers bounds the members of a cluster, with or without a vote.
 const MaxServers = 27
 
-// srvPrefix begins an entry that names an SRV record. No URL: it has no path, no user and no port, which is the record's.
+// srvPrefix begins an entry that names an SRV record. The entry is not a URL: it has no path, user or port.
 const srvPrefix = "srv:"
 
-// SRVName is the record that an entry names, ok where it names one.
+// SRVName returns the SRV record in an entry, and reports whether the entry names one.
 func SRVName(entry string) (name string, ok bool) { return strings.CutPrefix(entry, srvPrefix) }

@@ -8,7 +8,7 @@ import (
 	"sluice/node/tomlfile"
 )
 
-// Default is the configuration of an empty file. It is not complete: a node also needs its two secrets and either
+// Default returns the configuration of an empty file. It is not complete: a node also needs its two secrets and either
 // InitialMembers or Join.
 func Default() Config {
 	perMinute := func(limit int64) RuleConfig {

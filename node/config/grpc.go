@@ -13,7 +13,7 @@ import (
 // maxDescriptorRules bounds limits.descriptors; a tree of them is looked up, so that many cost no more than few.
 const maxDescriptorRules = 10_000
 
-// openNotes tells of listeners that take anybody's word.
+// openNotes warns about listeners that trust every caller on the network.
 func (c Config) openNotes() []string {
 	var notes []string
 	open := func(address string) bool {
@@ -29,7 +29,7 @@ func (c Config) openNotes() []string {
 	return notes
 }
 
-// grpc checks the listeners for gRPC and for Gubernator's clients, but for their addresses.
+// grpc checks the listeners for gRPC and for Gubernator's clients, except for their addresses.
 func (v *validator) grpc() {
 	g := v.c.GRPC
 	v.certificate("grpc", g.TLSCert, g.TLSKey)

@@ -15,7 +15,7 @@ import (
 // maxPreviousKeys bounds the keys for secrets at rest besides the one that is to be used.
 const maxPreviousKeys = 8
 
-// ReadKeys are those for secrets at rest that a configuration names, the one that is to be used first.
+// ReadKeys returns the configured keys for secrets at rest, secrets.key first.
 func (c SecretsConfig) ReadKeys() ([][]byte, error) {
 	key, err := secret.Read("secrets.key", c.Key, c.KeyFile)
 	if err != nil {
@@ -26,7 +26,7 @@ func (c SecretsConfig) ReadKeys() ([][]byte, error) {
 	return append(keys, previous...), err
 }
 
-// previousKeys are those that only open, one a line. A file without any is what a finished rotation leaves.
+// previousKeys returns the keys of secrets.previous_key. The file may be empty after a finished rotation.
 func (c SecretsConfig) previousKeys() ([][]byte, error) {
 	if c.PreviousKey == "" && c.PreviousKeyFile == "" {
 		return nil, nil
@@ -66,8 +66,8 @@ func (v *validator) previousKeys(cluster []byte) {
 	}
 }
 
-// Recipients are whom the node's backups are encrypted for, none where they are not. The file is read each time: it may be
-// replaced while the node runs.
+// Recipients returns the public keys for encrypting backups, or nil if encryption is off. It reads the key file on each call, so
+// the file can be replaced while the node runs.
 func (c BackupConfig) Recipients() ([]age.Recipient, error) {
 	if c.KeyFile == "" {
 		return nil, nil
@@ -76,7 +76,7 @@ func (c BackupConfig) Recipients() ([]age.Recipient, error) {
 	return key.Recipients, err
 }
 
-// peerFiles checks peer.tls_* but for the node's id, which only its data directory knows.
+// peerFiles checks peer.tls_* except for the node's id, which only its data directory knows.
 func (v *validator) peerFiles() {
 	c := v.c.Peer
 	set := []struct{ key, value string }{{"peer.tls_cert", c.TLSCert}, {"peer.tls_key", c.TLSKey}}

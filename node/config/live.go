@@ -49,14 +49,14 @@ type LiveSettings struct {
 	Sections []string // that the document sets, in the order in which they are shown
 }
 
-// WithSettings reads a document of settings, TOML, and gives the configuration with what it sets in the place of c's own. source is
-// what mistakes call the document. c is not changed. Mistakes are a *ConfigError: of the document, in its order, or of c, where a
-// part that the document leaves to it does not go with what the document sets.
+// WithSettings returns a copy of c in which the TOML document text replaces the sections that it sets. source names the document
+// in mistakes. The error is a *ConfigError. It lists the document's mistakes first, then the parts of c that conflict with the
+// document.
 func (c Config) WithSettings(source, text string) (LiveSettings, error) {
 	return c.overlay(source, text, false)
 }
 
-// WithKept is WithSettings for a version out of the log. It takes what the version that proposed it took.
+// WithKept is WithSettings for a version that is stored in the log. It accepts what earlier releases accepted.
 func (c Config) WithKept(version uint64, text string) (LiveSettings, error) {
 	return c.overlay(SettingsName(version), text, true)
 }
@@ -137,7 +137,7 @@ func (c Config) readSettings(source, text string, kept bool) (next Config, secti
 	return next, sections, mistakes
 }
 
-// forSettings is a copy that shares nothing with c that reading settings changes.
+// forSettings returns a copy to which settings can be applied without changing c.
 func (c Config) forSettings() Config {
 	c.origins = c.origins.Clone()
 	c.Plans, c.OAuth.Providers = maps.Clone(c.Plans), maps.Clone(c.OAuth.Providers)
@@ -148,7 +148,7 @@ func (c Config) forSettings() Config {
 	return c
 }
 
-// has says whether a document has a value for a section, which may be one that is no table.
+// has reports whether a document has a value for a section, even if that value is not a table.
 func has(document map[string]any, key string) bool {
 	table, name, nested := strings.Cut(key, ".")
 	value, ok := document[table]
@@ -163,7 +163,7 @@ func has(document map[string]any, key string) bool {
 	return ok
 }
 
-// onlyLive takes out of a document, and notes, all that is no part of a section that changes live. What is left, the setter reads.
+// onlyLive removes every key that cannot change live from the document, and records a mistake for each.
 func (c *Config) onlyLive(s *tomlfile.Setter, document map[string]any) {
 	known := tomlfile.FieldNames(reflect.TypeFor[Config]())
 	for _, name := range slices.Sorted(maps.Keys(document)) {
@@ -304,7 +304,7 @@ type SettingChange struct {
 	To   *string `json:"to"`   // null: it is not there any more
 }
 
-// LiveChanges tells what differs in next: what c has in c's order, then what is new.
+// LiveChanges returns the live settings that differ in next: changed and removed ones in c's order, then new ones.
 func (c *Config) LiveChanges(next *Config) []SettingChange {
 	changes := []SettingChange{}
 	after := map[string]string{}
@@ -330,7 +330,7 @@ func (c *Config) LiveChanges(next *Config) []SettingChange {
 	return changes
 }
 
-// LiveNotes says which sections, that a document sets and the one before did not, c sets, too.
+// LiveNotes returns a note for each of these sections that c sets too, because the live settings override it.
 func (c *Config) LiveNotes(sections []string) []string {
 	notes := []string{}
 	for _, key := range sections {
@@ -342,8 +342,8 @@ func (c *Config) LiveNotes(sections []string) []string {
 	return notes
 }
 
-// BucketNotes says which policies count from nothing after the change from c to next: buckets go by a policy's name, window,
-// algorithm and dimensions.
+// BucketNotes returns a note for each policy whose counters restart at zero after the change from c to next. A bucket's identity
+// depends on the policy's name, window, algorithm and dimensions.
 func (c *Config) BucketNotes(next *Config) []string {
 	type identity struct{ window, algorithm, by string }
 	buckets := func(c *Config) map[string]identity {
@@ -369,7 +369,7 @@ func (c *Config) BucketNotes(next *Config) []string {
 	return notes
 }
 
-// Text is a change in a line.
+// Text formats the change as one line.
 func (c SettingChange) Text() string {
 	switch {
 	case c.From == nil:
@@ -380,5 +380,5 @@ func (c SettingChange) Text() string {
 	return "~ " + c.Key + " = " + *c.From + " → " + *c.To
 }
 
-// SettingsName returns what mistakes call a stored version of the settings.
+// SettingsName returns the name of a stored version of the settings, for use in mistakes.
 func SettingsName(version uint64) string { return fmt.Sprintf("settings version %d", version) }

@@ -19,7 +19,7 @@ import (
 // maxConfigBytes bounds a configuration file; the largest sensible one is a hundred times smaller.
 const maxConfigBytes = 4 << 20
 
-// ConfigError tells everything that is wrong with a configuration, in the order of the file.
+// ConfigError lists every mistake in a configuration, in the order of the file.
 type ConfigError struct {
 	Mistakes []tomlfile.Mistake
 }
@@ -66,8 +66,8 @@ func Load(path string, environ []string) (Config, error) {
 	return cfg, nil
 }
 
-// LoadUnchecked is Load for who only has to find the node: it checks that every setting is one and of its kind, and nothing of
-// what the values mean, such as secrets, which may be handed to the node by other ways and be nobody else's to read.
+// LoadUnchecked is Load for commands that only need to find the node. It checks only the names and types of settings. It does not
+// read secrets, which may be available to the node alone.
 func LoadUnchecked(path string, environ []string) (Config, error) {
 	cfg, mistakes, err := readConfig(path, environ)
 	if err != nil {
@@ -79,8 +79,8 @@ func LoadUnchecked(path string, environ []string) (Config, error) {
 	return cfg, cfg.resolve(path)
 }
 
-// LoadIdentity reads from a configuration what a node's certificate names: the cluster, and the data directory that the node's id is in.
-// Nothing else is checked, since other settings may name the very files that are going to be made.
+// LoadIdentity returns the cluster's name and the data directory, which are needed to issue a node's certificate. It validates
+// nothing else, because other settings may name files that do not exist yet.
 func LoadIdentity(path string, environ []string) (cluster, dataDirectory string, err error) {
 	cfg, err := LoadUnchecked(path, environ)
 	if err != nil {
@@ -104,7 +104,7 @@ func readConfig(path string, environ []string) (Config, []tomlfile.Mistake, erro
 		}
 		var readable bool
 		if mistakes, readable = cfg.decode(path, data); !readable {
-			// Nothing of the file is known, so whatever seemed to be missing or in conflict would be no mistake of it.
+			// The file could not be parsed, so further checks would report false mistakes.
 			return Config{}, nil, &ConfigError{Mistakes: mistakes}
 		}
 	}
@@ -114,7 +114,7 @@ func readConfig(path string, environ []string) (Config, []tomlfile.Mistake, erro
 	return cfg, mistakes, nil
 }
 
-// decode sets what data, a TOML document, sets. readable is false where it is none.
+// decode applies the TOML document in data. readable is false if the document cannot be parsed.
 func (c *Config) decode(path string, data []byte) (mistakes []tomlfile.Mistake, readable bool) {
 	if len(data) > maxConfigBytes {
 		return []tomlfile.Mistake{{Source: path, Message: fmt.Sprintf("the file is larger than %d MiB", maxConfigBytes>>20)}}, false
@@ -270,8 +270,8 @@ func (c *Config) fillEntries() {
 	}
 }
 
-// fillSignIn gives sign-ins the limit of all anonymous requests if that lets more through and they have none of their own: it was raised for a
-// proxy or an office whose people share one address.
+// fillSignIn sets limits.sign_in, unless it is configured, to its default or the anonymous limit, whichever is more generous.
+// Operators raise the anonymous limit for a proxy or an office in which many people share one address.
 func (c *Config) fillSignIn() {
 	if c.origins.HasPrefix("limits.sign_in") {
 		return
@@ -283,14 +283,15 @@ func (c *Config) fillSignIn() {
 	}
 }
 
-// RaiseSignIn is fillSignIn for a configuration that a program made: it may have raised Limits.Anonymous without a thought of Limits.SignIn.
+// RaiseSignIn raises a default or zero Limits.SignIn to Limits.Anonymous, if that is more generous. Load already does this.
+// RaiseSignIn is for configurations that a program builds.
 func (c *Config) RaiseSignIn() {
 	if s := c.Limits.SignIn; s == Default().Limits.SignIn || s == (RuleConfig{}) {
 		c.fillSignIn()
 	}
 }
 
-// fillBurst gives a token bucket without a burst one of its limit.
+// fillBurst sets a token bucket's missing burst to its limit.
 func (r *RuleConfig) fillBurst() {
 	if r.Algorithm == "token_bucket" && r.Burst == 0 {
 		r.Burst = max(r.Limit, 1)
@@ -324,7 +325,7 @@ func (c *Config) override(environ []string) []tomlfile.Mistake {
 	for _, v := range variables {
 		s.SetVariable(v.name, v.path, v.value)
 	}
-	// A secret of one kind replaces one of the other: that the file names a file is no reason to refuse the variable.
+	// A secret from the environment overrides the configuration file, even if one is a value and the other a path.
 	type pair struct {
 		value, file string
 		clearValue  *secret.Secret
@@ -353,8 +354,7 @@ func (c *Config) override(environ []string) []tomlfile.Mistake {
 	return s.Mistakes()
 }
 
-// DefaultsWith is the default configuration with the environment's overrides. It is not checked, since it is not
-// complete.
+// DefaultsWith returns the default configuration with the environment's overrides. The result is incomplete and not validated.
 func DefaultsWith(environ []string) (Config, error) {
 	cfg, mistakes, err := readConfig("", environ)
 	if err != nil {

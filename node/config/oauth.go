@@ -94,7 +94,7 @@ func secretInFile(data []byte) (secret, problem string) {
 	return text, clientSecretProblem(text)
 }
 
-// clientSecretProblem returns what no provider's secret has, "" for a good one. It never quotes the secret.
+// clientSecretProblem returns why text cannot be a client secret, or "". It never quotes the secret.
 func clientSecretProblem(text string) string {
 	odd := func(r rune) bool { return r < ' ' || r >= 0x7f } // RFC 6749, appendix A.2
 	if strings.TrimSpace(text) != text || strings.ContainsFunc(text, odd) || strings.Contains(text, "client_secret") || secret.Labelled.MatchString(text) {
@@ -106,7 +106,7 @@ func clientSecretProblem(text string) string {
 	return ""
 }
 
-// APIOAuth maps the providers that are on.
+// APIOAuth translates the enabled providers for package authapi. It reads their secret files.
 func (c *Config) APIOAuth() (authapi.OAuthConfig, error) {
 	out := authapi.OAuthConfig{RedirectURIs: slices.Clone(c.OAuth.RedirectURIs)}
 	for _, p := range c.oauthOn() {

@@ -42,7 +42,7 @@ func (c *Config) policies() []namedPolicy {
 	return list
 }
 
-// Notes says what an operator should know about a valid configuration, a sentence each.
+// Notes returns warnings about a valid configuration, one sentence each.
 func (c Config) Notes() []string {
 	var notes []string
 	if failover := c.Raft.HeartbeatTimeout + c.Raft.ElectionTimeout; c.Auth.MaxStaleness <= failover && c.Auth.OnStale == "refuse" {
@@ -72,9 +72,8 @@ func (c Config) Notes() []string {
 	return notes
 }
 
-// excess says by how much a limit may be exceeded by nodes that go on by themselves: each by its share of the limit, which
-// is what the roster gives it that it knows. A minority at most can be cut off while the rest takes its shares over, and
-// whoever is cut off later had a greater one.
+// excess describes by how much isolated nodes can exceed a limit. Each can spend its share under the last roster that it knows.
+// At most a minority can be cut off while the others take over its shares. A node that is cut off later has a larger share.
 func excess(limit, nodes int64) string {
 	if nodes == 0 {
 		return fmt.Sprintf("for each node that is cut off by up to its share, %d divided by the number of nodes", limit)
@@ -102,12 +101,11 @@ const maxPolicies = 64
 var (
 	policyDimensions = []string{"address", "key", "user", "organization", "route", "check", "descriptor"}
 	policyLayers     = []string{"anonymous", "api_key", "user"}
-	// policyNames are those of the layers' own policies, and of what brings its limit along; names that begin with guardPrefix are of
-	// sign-ins and their guard.
+	// policyNames are reserved for built-in policies. Names that begin with guardPrefix are reserved for sign-ins.
 	policyNames = []string{"anonymous", "api_key", "user", "documents", "check", "descriptor", "gubernator"}
 )
 
-// policies checks limits.policies but for the rules themselves.
+// policies checks limits.policies except for the rules themselves.
 func (v *validator) policies() {
 	all := v.c.Limits.Policies
 	if len(all) > maxPolicies {
@@ -124,7 +122,7 @@ func (v *validator) policies() {
 	}
 	limits, err := v.c.apiLimits()
 	if err != nil {
-		return // a rule that is a mistake of its own
+		return // the invalid rule is reported separately
 	}
 	var tooMany *authapi.TooManyPoliciesError
 	if errors.As(authapi.CheckPolicies(limits, v.c.apiRoutes()), &tooMany) {

@@ -9,7 +9,7 @@ import (
 // everywherePaths are answered on every host: balancers ask for health by address, and a check comes with the host that it is about.
 var everywherePaths = []string{"/livez", "/readyz", "/api/v1/auth/verify"}
 
-// ownHost reports whether each request of a route for a host, "" for any, would reach the API itself, whose path it has.
+// ownHost reports whether the API itself would answer every request for one of its paths on host. "" means any host.
 func (c *Config) ownHost(host, path string) bool {
 	return len(c.APIHosts) == 0 || slices.Contains(c.APIHosts, host) ||
 		slices.ContainsFunc(everywherePaths, func(own string) bool { return below(path, own) })

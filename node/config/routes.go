@@ -27,7 +27,7 @@ func below(p, prefix string) bool {
 	return ok && (rest == "" || rest[0] == '/' || strings.HasSuffix(prefix, "/"))
 }
 
-// identityHeaders looks at the names in effect: two of them may be alike by one setting and one of the preset.
+// identityHeaders checks the names in effect, because a configured name may collide with one from the preset.
 func (v *validator) identityHeaders() {
 	c := v.c.IdentityHeaders
 	v.oneOf("identity_headers.preset", c.Preset, "x-auth", "x-auth-request", "remote")
@@ -148,7 +148,7 @@ func (v *validator) upstreams(key string, r *RouteConfig) {
 	}
 }
 
-// apiRoutes maps the routes, but for their authorities.
+// apiRoutes maps the routes, except for their authorities.
 func (c *Config) apiRoutes() []authapi.Route {
 	routes := make([]authapi.Route, 0, len(c.Routes))
 	for _, r := range c.Routes {

@@ -47,8 +47,8 @@ func (c *Config) SecretFileNotes() []string {
 	return notes
 }
 
-// openToAll reports whether every user of the machine can read a file. What an orchestrator mounts into a container has such a mode, and
-// nobody else is there.
+// openToAll reports whether every user of the machine can read a file. Secrets that an orchestrator mounts are exempt, because a
+// container has no other users.
 func openToAll(path string) bool {
 	path, err := filepath.EvalSymlinks(path)
 	if err != nil || strings.HasPrefix(path, "/run/secrets/") || strings.Contains(path, "/..") { // of Docker, and of Kubernetes

@@ -13,8 +13,8 @@ import (
 	"sluice/node/tomlfile"
 )
 
-// Show writes the configuration as TOML, secrets masked. What it writes can be read again but for the secrets that were
-// set as values.
+// Show writes the configuration as TOML, secrets masked. What it writes can be read again except for the secrets that were set as
+// values.
 func (c Config) Show(w io.Writer) error {
 	// go-toml writes a text type as its bytes, whatever its MarshalText says.
 	for _, hidden := range []*secret.Secret{&c.Secrets.Cluster, &c.Secrets.Key, &c.Secrets.PreviousKey, &c.Admin.Token, &c.Admin.ReadToken, &c.GRPC.Token} {
@@ -33,13 +33,13 @@ func (c Config) Show(w io.Writer) error {
 	return nil
 }
 
-// Equal reports whether two configurations say the same, wherever they say it.
+// Equal reports whether two configurations have the same values, regardless of where they were set.
 func (c Config) Equal(other Config) bool {
 	c.origins, other.origins = nil, nil
 	return reflect.DeepEqual(c, other)
 }
 
-// Differences are the settings that two configurations have otherwise, as "http.listen", in alphabetical order.
+// Differences returns the sorted keys, such as "http.listen", whose values differ between the configurations.
 func (c Config) Differences(other Config) []string {
 	var names []string
 	var walk func(a, b reflect.Value, key string)

@@ -12,8 +12,8 @@ import (
 	"sluice/node/tomlfile"
 )
 
-// wordProblem is tomlfile.TextProblem for a text that is compared whole with somebody else's, such as a client id or a URL: it has no space, quote
-// or look-alike of a plain character in it.
+// wordProblem is tomlfile.TextProblem for a text that is compared exactly by another system, such as a client id or a URL: it has
+// no space, quote or look-alike of a plain character in it.
 func wordProblem(text string) string {
 	if problem := tomlfile.TextProblem(text); problem != "" {
 		return problem
@@ -45,7 +45,7 @@ func pathProblem(path string) string {
 	return ""
 }
 
-// pathMistakes are of all settings that are paths.
+// pathMistakes checks every setting that is a path.
 func (c *Config) pathMistakes() []tomlfile.Mistake {
 	var list []tomlfile.Mistake
 	c.eachPath(func(key string, path *string) {
@@ -90,7 +90,7 @@ func (c *Config) eachPath(fn func(key string, path *string)) {
 	}
 }
 
-// withoutServiceLinks leaves out what Kubernetes has set: that concerns a node, and no command that calls one.
+// withoutServiceLinks drops mistakes about variables that Kubernetes sets. They matter to a node, but not to other commands.
 func withoutServiceLinks(mistakes []tomlfile.Mistake) []tomlfile.Mistake {
 	return slices.DeleteFunc(mistakes, func(m tomlfile.Mistake) bool { return m.Key == "" && tomlfile.ServiceLink.MatchString(m.Source) })
 }

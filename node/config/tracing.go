@@ -22,7 +22,7 @@ import (
 type TracingConfig struct {
 	Endpoint    string            `toml:"endpoint"`      // URL of a collector that takes OTLP over HTTP; "": nothing is traced
 	HeadersFile string            `toml:"headers_file"`  // lines "Name: value", sent with every batch
-	CA          string            `toml:"ca"`            // PEM; the collector's certificate is of one of these. "": of the system's
+	CA          string            `toml:"ca"`            // PEM; authorities of the collector's certificate; "": the system's
 	SampleOneIn int64             `toml:"sample_one_in"` // of the traces that begin here
 	Timeout     tomlfile.Duration `toml:"timeout"`       // of one batch
 	Queue       int               `toml:"queue"`         // spans
@@ -59,7 +59,7 @@ func (c TracingConfig) ReadHeaders() (map[string]string, error) {
 	return out, nil
 }
 
-// ReadRoots are the certificates of CA, nil for the system's.
+// ReadRoots returns the certificates in CA, or nil for the system's.
 func (c TracingConfig) ReadRoots() (*x509.CertPool, error) {
 	if c.CA == "" {
 		return nil, nil

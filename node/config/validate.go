@@ -19,8 +19,7 @@ import (
 	"sluice/node/tomlfile"
 )
 
-// Validate tells everything that is wrong with the configuration: a *ConfigError, or nil. It reads the secrets' files,
-// and nothing else outside c.
+// Validate returns a *ConfigError with every mistake, or nil. It reads the secrets, keys and certificates that c names.
 func (c Config) Validate() error {
 	if m := c.mistakes(); len(m) > 0 {
 		return &ConfigError{Mistakes: m}
@@ -75,7 +74,7 @@ func (v *validator) build() {
 type validator struct {
 	c        *Config
 	mistakes []tomlfile.Mistake
-	// kept: the settings are in force already. What an earlier version took and this one refuses as a mistake of the author's stays.
+	// kept is set for settings that are already in force. Checks that earlier releases did not have are then skipped.
 	kept bool
 }
 
@@ -83,7 +82,7 @@ func (v *validator) fail(key, format string, args ...any) {
 	v.mistakes = append(v.mistakes, v.c.origins.Mistake(key, format, args...))
 }
 
-// also names the other half of a conflict, with its place where it has one.
+// also names the other half of a conflict, with its place if it has one.
 func (v *validator) also(key string) string {
 	if p, ok := v.c.origins.At(key); ok {
 		return key + " (" + p.String() + ")"
@@ -178,8 +177,8 @@ func (v *validator) identity() {
 	v.oneOf("log.format", v.c.Log.Format, "json", "text")
 }
 
-// originProblem says what is wrong with a web page's origin, "" where nothing is. Browsers spell one in one way only, and
-// it is compared whole.
+// originProblem says what is wrong with a web page's origin, "" if nothing is. Browsers spell one in one way only, and it is
+// compared whole.
 func originProblem(origin string) string {
 	if origin == "*" || origin == "null" {
 		return fmt.Sprintf("%s would let every web page act for its visitors: name the origins", logging.Quote(origin))
@@ -251,7 +250,7 @@ func (v *validator) members() {
 	}
 }
 
-// entryProblem says what is wrong with an entry of initial_members or join, "" where nothing is.
+// entryProblem says what is wrong with an entry of initial_members or join, "" if nothing is.
 func entryProblem(entry string) string {
 	name, srv := SRVName(entry)
 	switch {
@@ -323,8 +322,8 @@ func (v *validator) certificate(listener, cert, key string) {
 	}
 }
 
-// addressProblem says what is wrong with a host:port, "" where nothing is. Only what is listened on may lack a host,
-// name the wildcard address or port 0, which lets the system choose.
+// addressProblem says what is wrong with a host:port, "" if nothing is. Only what is listened on may lack a host, name the
+// wildcard address or port 0, which lets the system choose.
 func addressProblem(address string, listen bool) string {
 	host, portText, err := net.SplitHostPort(address)
 	if err != nil {
@@ -348,9 +347,8 @@ func addressProblem(address string, listen bool) string {
 	return ""
 }
 
-// withPort returns an address that other nodes reach this one at, with listen's port if it has none of its own: an IP address, in brackets
-// or not, or a name. An IPv6 address that ends with the port of listen was most likely meant to have one, and is left as it is, to be
-// refused.
+// withPort adds listen's port to an advertised host that has no port. An IPv6 address without brackets that ends with this port
+// was probably meant to include it. Such an address is returned unchanged, and validation refuses it.
 func withPort(address, listen string) string {
 	_, port, err := net.SplitHostPort(listen)
 	if err != nil || address == "" {
@@ -383,7 +381,7 @@ func wildcard(address string) bool {
 	return host == "" || err == nil && ip.IsUnspecified()
 }
 
-// sameHost is the host of one address with the port of another, "" where either is no address.
+// sameHost is the host of one address with the port of another, "" if either is invalid.
 func sameHost(host, port string) string {
 	h, _, err := net.SplitHostPort(host)
 	if err != nil {
@@ -463,7 +461,7 @@ func (v *validator) storage() {
 	v.count("storage.critical_free_bytes", s.CriticalFreeBytes, 0, 1<<50)
 	v.count("storage.low_free_percent", int64(s.LowFreePercent), 0, 90)
 	v.count("storage.critical_free_percent", int64(s.CriticalFreePercent), 0, 90)
-	// A mark of zero bytes is none.
+	// Zero bytes turns a mark off.
 	if s.CriticalFreeBytes > 0 && s.LowFreeBytes > 0 && s.CriticalFreeBytes > s.LowFreeBytes {
 		v.fail("storage.critical_free_bytes", "%d is more than %s, which is %d: the node would stop before it hands over",
 			s.CriticalFreeBytes, v.also("storage.low_free_bytes"), s.LowFreeBytes)
@@ -593,8 +591,8 @@ func (v *validator) auth() {
 	v.count("auth.argon2.queue", int64(a.Argon2.Queue), 0, 1<<20)
 }
 
-// urlProblem says what is wrong with an http or https URL, "" where nothing is. With secure, http is for this machine
-// alone: what goes to a provider must not be read on its way.
+// urlProblem says what is wrong with an http or https URL, "" if nothing is. With secure, http is for this machine alone: what
+// goes to a provider must not be read on its way.
 func urlProblem(text string, secure bool) string {
 	u, err := url.Parse(text)
 	switch {

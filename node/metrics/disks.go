@@ -6,7 +6,7 @@ import (
 	"sluice/node/consensus"
 )
 
-// ofVolumes reads what is told by volume.
+// ofVolumes reads a metric for each volume.
 func ofVolumes(read func(v consensus.VolumeStats, add func(labels string, value float64))) func(*scrape, *samples) {
 	return func(s *scrape, out *samples) {
 		for _, v := range s.disks.Volumes {

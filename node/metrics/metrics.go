@@ -1,7 +1,14 @@
-// Package metrics writes a node's figures in the text format of Prometheus.
+// Package metrics writes a node's metrics in the text format of Prometheus, version 0.0.4.
 //
-// Start with [Sources.Write] and table.go. The other packages keep their own counters and know nothing about this one. Two nodes in
-// one process share only the figures of the process.
+// Start with [Sources.Write] and table.go. The other packages keep their own counters and know nothing about this one. It is
+// separate from package admin, which serves the text, because it reads from nearly every package, admin included.
+//
+// Values are read during a scrape. Related counters are read together, so that the numbers of one answer are consistent.
+// Prometheus' client library would keep a second copy of each, so it is used only for the metrics of the process (process.go).
+// Two nodes in one process share only those.
+//
+// Names include their unit and never change. Labels have few values, such as policies, outcomes, checks and nodes. A label never
+// identifies a client. docs/metrics.md lists every metric, and a test compares that page with the tables here.
 package metrics
 
 import (
@@ -31,12 +38,6 @@ import (
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
-
-// The metrics that a node serves, in the text format of Prometheus 0.0.4. docs/metrics.md lists them, and a test holds the two
-// together. Names carry their unit and stay; labels have few values: policies, outcomes, checks and nodes, never a client.
-//
-// All are read when they are asked for, each source once, so that the numbers of one answer belong together. (Prometheus' own client
-// keeps the numbers itself, or has each declared and copied for each scrape; it is used for the process's own, see process.go.)
 
 // Sources are the parts of a node that metrics are read from. They must not change after the first scrape.
 type Sources struct {
@@ -150,7 +151,7 @@ func (o *samples) outcomes(policy string, admitted, refused, undecided uint64) {
 	o.add("", fmt.Sprintf("policy=%q,outcome=\"undecided\"", policy), float64(undecided))
 }
 
-// Write writes all of them.
+// Write writes all metrics to w.
 func (src *Sources) Write(w io.Writer) {
 	s := src.scrape()
 	var out samples
@@ -172,7 +173,7 @@ func one(read func(*scrape) float64) func(*scrape, *samples) {
 	return func(s *scrape, out *samples) { out.add("", "", read(s)) }
 }
 
-// ofRaft reads one that is 0 before the cluster is formed.
+// ofRaft reads a metric that is 0 before the cluster is formed.
 func ofRaft(read func(*consensus.Raft) float64) func(*scrape, *samples) {
 	return func(s *scrape, out *samples) {
 		if s.raft == nil {
@@ -183,7 +184,7 @@ func ofRaft(read func(*consensus.Raft) float64) func(*scrape, *samples) {
 	}
 }
 
-// ofLimiter reads one that is not there before the limiter is open.
+// ofLimiter reads a metric that has no sample before the limiter is open.
 func ofLimiter[T int | int64 | uint64](read func(*limiter.Stats) T) func(*scrape, *samples) {
 	return func(s *scrape, out *samples) {
 		if s.limit != nil {

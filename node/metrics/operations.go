@@ -26,7 +26,7 @@ var traceMetrics = []metric{
 	{"sluice_trace_queue_length", kindGauge, "Spans that wait to be sent.", one(func(s *scrape) float64 { return float64(s.traces.Waiting) })},
 }
 
-// backupMetrics are 0 on a node that writes none by itself, but for the failures and sizes of before.
+// backupMetrics are 0 on a node without scheduled backups.
 var backupMetrics = []metric{
 	{"sluice_backup_interval_seconds", kindGauge, "Seconds between this node's scheduled backups; 0 if they are off.", one(func(s *scrape) float64 {
 		if s.Config.Backup.Dir == "" {
@@ -108,7 +108,7 @@ func ofResealing(read func(*peer.Sealing) int) func(*scrape, *samples) {
 	return one(func(s *scrape) float64 { return float64(read(s.Rotation.Sealing())) })
 }
 
-// queues lists all that waits for something on this node, and the bounds of it. docs/resources.md has what happens beyond each.
+// queues lists this node's queues with their bounds. docs/resources.md describes what happens when each is full.
 func (s *scrape) queues() []authapi.QueueCount {
 	var list []authapi.QueueCount
 	for _, q := range []gate.Count{

@@ -10,8 +10,8 @@ import (
 	"github.com/prometheus/common/expfmt"
 )
 
-// processMetrics are those of the Go runtime and the process, which all nodes of a process share: under the names that Prometheus' own
-// client gives them, since dashboards for any Go program go by these.
+// processMetrics are those of the Go runtime and the process, which all nodes of a process share: under the names that
+// Prometheus' own client gives them, because dashboards for Go programs expect them.
 var processMetrics = sync.OnceValue(func() *prometheus.Registry {
 	r := prometheus.NewRegistry()
 	r.MustRegister(
@@ -23,7 +23,7 @@ var processMetrics = sync.OnceValue(func() *prometheus.Registry {
 
 func writeProcessMetrics(w io.Writer) error {
 	families, err := processMetrics().Gather()
-	for _, f := range families { // what could be read, whatever could not
+	for _, f := range families { // Gather may return results despite an error
 		if _, err := expfmt.MetricFamilyToText(w, f); err != nil {
 			return fmt.Errorf("write metrics of the process: %w", err)
 		}

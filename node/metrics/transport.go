@@ -6,7 +6,7 @@ import (
 	"sluice/node/peer"
 )
 
-// What is told of the traffic between nodes, and of strangers who reach for it.
+// transportMetrics describe the traffic between nodes, including refused connections and packets.
 var transportMetrics = []metric{
 	{"sluice_peer_connections_refused_total", kindCounter, "Refused connections to the peer listener, by reason.", func(s *scrape, out *samples) {
 		out.refusals(s.network.RefusedAccepts)

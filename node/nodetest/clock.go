@@ -6,11 +6,11 @@ import (
 	"unsafe"
 )
 
-// Clock is the clock of a machine that somebody sets: its wall time jumps, and its monotonic time runs on. The zero value is right. It
-// is for [WithClock]. Safe for concurrent use.
+// Clock simulates a system clock that is set: its wall time jumps, and its monotonic time runs on. The zero value shows the
+// correct time. Use it with [WithClock]. It is safe for concurrent use.
 type Clock struct{ ahead atomic.Int64 }
 
-// Set makes the clock so many whole seconds wrong: ahead, or behind where it is negative. It works for years that Go keeps
+// Set makes the clock so many whole seconds wrong: ahead, or behind if the value is negative. It works for years that Go keeps
 // monotonic time in: 1885 to 2157.
 func (c *Clock) Set(ahead time.Duration) { c.ahead.Store(int64(ahead / time.Second)) }
 

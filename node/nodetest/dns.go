@@ -55,7 +55,7 @@ func (d *DNS) Resolver() *net.Resolver {
 
 func canonical(name string) string { return strings.ToLower(strings.TrimSuffix(name, ".")) + "." }
 
-// SetIPs makes a name lead to addresses, none for a name that does not exist.
+// SetIPs sets the addresses of a name. Without hosts it removes them.
 func (d *DNS) SetIPs(name string, hosts ...string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -73,7 +73,7 @@ func (d *DNS) SetSRV(name string, targets ...SRV) {
 	d.srvs[canonical(name)] = targets
 }
 
-// Asked is how often somebody has asked for a name.
+// Asked returns the number of queries for a name.
 func (d *DNS) Asked(name string) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -94,7 +94,7 @@ func (d *DNS) serve() {
 	}
 }
 
-// answer is that to one question; what is none gets none.
+// answer returns the reply to a query, or false if the query is malformed.
 func (d *DNS) answer(query []byte) ([]byte, bool) {
 	var p dnsmessage.Parser
 	header, err := p.Start(query)

@@ -1,8 +1,13 @@
-// Package nodetest runs clusters of real nodes in one process, for tests: real listeners on loopback, real data
-// directories, real consensus and gossip. Start with [Start]; [Cluster.Stop], [Cluster.Start] and [WaitFor] do the rest.
+// Package nodetest runs clusters of real nodes in one process, for tests: real listeners on loopback, real data directories, real
+// consensus and gossip.
 //
-// A node that is stopped here is closed abruptly: no drain, no handing over of leadership, no goodbye. What a process
-// killed by the system leaves behind beyond that (unsynced files) is not covered; tests with processes are.
+// Begin with [Start]; [Cluster.Stop], [Cluster.Start] and [WaitFor] do the rest. [Clock] simulates a wrong clock, and [DNS] a
+// name server. The nodes are closed when the test ends. If the test failed, their log is printed.
+//
+// On Linux each cluster gets a random loopback address, so other tests do not take the port of a stopped node.
+//
+// Stop closes a node abruptly: it does not drain, hand over the leadership or leave gossip. It does close its files. To see what
+// a killed process leaves behind, use a test with real processes.
 package nodetest
 
 import (
@@ -25,8 +30,7 @@ import (
 // Timeout is how long the waits of this package take at most.
 const Timeout = 30 * time.Second
 
-// Cluster is a set of members that know each other. Its methods are for the test's goroutine but for those that say
-// otherwise.
+// Cluster is a set of members that know each other. Its methods are for the test's goroutine unless they say otherwise.
 type Cluster struct {
 	t       testing.TB
 	host    string
@@ -76,7 +80,7 @@ func WithConfig(change func(i int, cfg *node.Config)) Option {
 	return func(c *Cluster) { c.change = change }
 }
 
-// WithClock gives each member a clock of its own, i counted from 0.
+// WithClock gives each member its own clock, i counted from 0.
 func WithClock(clock func(i int) func() time.Time) Option {
 	return func(c *Cluster) { c.clock = clock }
 }
@@ -86,7 +90,7 @@ func WithOptions(options func(i int) []node.Option) Option {
 	return func(c *Cluster) { c.options = options }
 }
 
-// WithResolver has all members look up names with r.
+// WithResolver makes all members look up names with r.
 func WithResolver(r *net.Resolver) Option { return func(c *Cluster) { c.names = r } }
 
 // New prepares n members whose initial_members are all of them, without starting any.
@@ -141,8 +145,7 @@ func Start(t testing.TB, n int, opts ...Option) *Cluster {
 	return c
 }
 
-// loopback is an address of the loopback network of this cluster's own, so that a port that is free between a node's
-// stop and its next start is not taken by others meanwhile.
+// loopback returns a random loopback address, so that other tests do not take a port while its node is stopped.
 func loopback(t testing.TB) string {
 	t.Helper()
 	var b [3]byte
@@ -186,7 +189,7 @@ func (c *Cluster) add() *Member {
 	return m
 }
 
-// Add makes a place for a member that joins those that run. Its number is returned.
+// Add prepares a member that will join the others, and returns its number.
 func (c *Cluster) Add() int {
 	c.t.Helper()
 	m := c.add()
@@ -229,7 +232,7 @@ func (c *Cluster) Start(i int) *node.Node {
 	return n
 }
 
-// Open is Start for a node that may refuse to.
+// Open is like Start, but returns the error instead of failing the test.
 func (c *Cluster) Open(i int) (*node.Node, error) {
 	c.t.Helper()
 	m := c.Members[i]
@@ -358,7 +361,7 @@ func RequestID() (id [16]byte) {
 	return id
 }
 
-// Register is a command that makes a user of a name, with everything it needs.
+// Register returns a command that creates a user with a personal organization and a session.
 func Register(name string) state.RegisterUser {
 	now := time.Now().UnixMilli()
 	return state.RegisterUser{

@@ -13,18 +13,17 @@ import (
 const (
 	maxSettingsRequest = state.MaxSettingsText + 4<<10
 	maxSettingsAnswer  = 64 << 10
-	// maxToldMistakes bounds what a node says about settings that do not go with its configuration.
+	// maxToldMistakes bounds what a node says about settings that do not fit its configuration.
 	maxToldMistakes = 20
 )
 
-// settingsRequest asks whether settings go with a node's configuration. Keys are on the wire between versions: never reuse a
-// number.
+// settingsRequest asks whether settings fit a node's configuration. Keys are on the wire between versions: never reuse a number.
 type settingsRequest struct {
-	Source string `cbor:"1,keyasint"` // what mistakes call the document
+	Source string `cbor:"1,keyasint"` // the document's name in mistakes
 	Text   string `cbor:"2,keyasint"`
 }
 
-// settingsReply says what does not, a line each.
+// settingsReply lists the conflicts with the node's configuration, one per line.
 type settingsReply struct {
 	Mistakes []string `cbor:"1,keyasint"`
 }
@@ -50,7 +49,7 @@ func (lv *Live) settingsBase() config.Config {
 	return lv.base
 }
 
-// callCheck asks a peer whether settings go with its configuration. peer.ErrNoSuchCall: it is older than that question.
+// callCheck asks a peer whether settings fit its configuration. It returns peer.ErrNoSuchCall if the peer's release is too old.
 func callCheck(ctx context.Context, c *peer.Client, target string, req settingsRequest) (settingsReply, error) {
 	return peer.Call[settingsReply](ctx, c, target, pathSettings, req, maxSettingsAnswer)
 }

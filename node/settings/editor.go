@@ -47,11 +47,10 @@ func NewEditor(p EditorParts) *Editor {
 	}
 }
 
-// settingsReadBound is how long a look at the settings waits to see what other nodes acknowledged before.
+// settingsReadBound is how long a read of the settings waits to catch up with the leader.
 const settingsReadBound = 500 * time.Millisecond
 
-// CatchUp lets what is read next show what was acknowledged on any node before. It is an attempt: a cluster without a
-// leader answers from what this node knows.
+// CatchUp tries to make earlier changes through any node visible on this one. Without a leader, it gives up after a short wait.
 func (e *Editor) CatchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, settingsReadBound)
 	defer cancel()
@@ -61,8 +60,8 @@ func (e *Editor) CatchUp(ctx context.Context) {
 	e.settings.TakeUp()
 }
 
-// Propose makes text the settings of the cluster, where expected is still the newest version, and returns once this node goes
-// by them. restores is the version that a rollback brings back, nil for none.
+// Propose makes text the cluster's settings, if expected is still the newest version. It returns once they are in force on this
+// node. For a rollback, restores is the version that comes back. Otherwise it is nil.
 func (e *Editor) Propose(ctx context.Context, by authapi.Operator, source, text string, expected uint64, restores *uint64) (SettingsApplied, error) {
 	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 	defer cancel()
@@ -103,8 +102,8 @@ func (e *Editor) Propose(ctx context.Context, by authapi.Operator, source, text 
 	return out, nil
 }
 
-// askSettings lets every other member check settings before they are proposed. One that does not answer is a note and no refusal: a
-// cluster must take settings while a node is down.
+// askSettings asks every other member to check settings before they are proposed. A member that does not answer only causes a
+// note, because settings must be changeable while a node is down.
 func (e *Editor) askSettings(ctx context.Context, source, text string) (notes []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()

@@ -19,7 +19,7 @@ const (
 	maxExplainedAnswer = 4 << 20
 )
 
-// ExplainRequest asks how buckets stand on a node. Keys are on the wire between versions: never reuse a number.
+// ExplainRequest asks for the state of buckets on a node. Keys are on the wire between versions: never reuse a number.
 type ExplainRequest struct {
 	Buckets []ExplainedBucket `cbor:"1,keyasint"`
 	// RequestID asks for refused requests with this id; "" for none.
@@ -36,16 +36,17 @@ type ExplainedBucket struct {
 	Burst     int64 `cbor:"5,keyasint,omitempty"`
 }
 
-// ExplainReply has one element for each bucket, nil where the node cannot tell.
+// ExplainReply has one element for each bucket, nil if the node cannot tell.
 type ExplainReply struct {
 	Buckets []*limiter.Explanation `cbor:"1,keyasint"`
-	// LastRefused are the ids of the requests that were refused last for the buckets, "" where none is known; empty of a version that does not say.
+	// LastRefused holds the id of each bucket's last refused request, or "" if unknown. Older releases omit the list.
 	LastRefused []string `cbor:"71,keyasint,omitempty"`
 	// Refused are the refused requests that were asked for, each as JSON.
 	Refused [][]byte `cbor:"72,keyasint,omitempty"`
 }
 
-// Explain tells how buckets stand on this node.
+// Explain returns the state of buckets on this node. If req has a RequestID, it returns the refused requests with that id
+// instead.
 func (lv *Live) Explain(req ExplainRequest) (ExplainReply, error) {
 	if len(req.Buckets) > MaxExplained {
 		return ExplainReply{}, &peer.RefusedError{Reason: fmt.Sprintf("at most %d buckets", MaxExplained)}
@@ -74,7 +75,7 @@ func (lv *Live) Explain(req ExplainRequest) (ExplainReply, error) {
 	return reply, nil
 }
 
-// CallExplain asks a peer how buckets stand there.
+// CallExplain asks a peer for the state of buckets there.
 func CallExplain(ctx context.Context, c *peer.Client, target string, req ExplainRequest) (ExplainReply, error) {
 	reply, err := peer.Call[ExplainReply](ctx, c, target, pathExplain, req, maxExplainedAnswer)
 	if err != nil {

@@ -8,7 +8,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Limits is authapi's Limits. Before the cluster's secrets are known there is no limiter, and nothing can be decided.
+// Limits implements authapi.Limits. The limiter opens only once the cluster's secrets are known. Until then, every request is
+// undecided.
 type Limits struct {
 	limiter atomic.Pointer[limiter.Limiter]
 	now     func() time.Time
@@ -17,14 +18,13 @@ type Limits struct {
 // NewLimits returns limits without a limiter. now is the node's uncorrected clock.
 func NewLimits(now func() time.Time) *Limits { return &Limits{now: now} }
 
-// Set lets a limiter decide from now on.
+// Set installs the limiter.
 func (l *Limits) Set(lim *limiter.Limiter) { l.limiter.Store(lim) }
 
 // Limiter returns the limiter, or nil before it is open.
 func (l *Limits) Limiter() *limiter.Limiter { return l.limiter.Load() }
 
-// Bucket implements authapi.Limits. Without a limiter it is the zero id, which Take and Peek do not decide about later
-// either.
+// Bucket implements authapi.Limits. Without a limiter it returns the zero id, for which Take and Peek are always undecided.
 func (l *Limits) Bucket(policy string, rule limiter.Rule, subject []byte) limiter.BucketID {
 	if lim := l.limiter.Load(); lim != nil {
 		return lim.Bucket(policy, rule, subject)
@@ -41,7 +41,7 @@ func (l *Limits) Take(charges []limiter.Charge, verdicts []limiter.Verdict) limi
 	return l.undecidedAll(charges, verdicts)
 }
 
-// decidable is the limiter, ok where it is there and was when the charges' buckets were named.
+// decidable returns the limiter, and reports whether it was already open when the charges' bucket ids were computed.
 func (l *Limits) decidable(charges []limiter.Charge) (lim *limiter.Limiter, ok bool) {
 	lim = l.limiter.Load()
 	ok = lim != nil
@@ -93,15 +93,15 @@ func (l *Limits) undecided(c limiter.Charge) limiter.Verdict {
 	return v
 }
 
-// TellLimiter hands on what the replicated state says about shares and resets, if the limiter is there.
+// TellLimiter passes the replicated shares and resets to the limiter, if it is open.
 func (lv *Live) TellLimiter() {
 	if l := lv.limits.Limiter(); l != nil {
 		l.SetState(lv.LimiterNow())
 	}
 }
 
-// LimiterNow is what the replicated state says about shares and resets. All settings from before its horizon in the log are in force
-// here when it returns: so no window that begins after that horizon is opened by an older limit.
+// LimiterNow returns the replicated shares and resets. It also takes up all settings that precede the returned horizon in the
+// log, so that the limiter never learns of a horizon before the API has those settings.
 func (lv *Live) LimiterNow() limiter.State {
 	s := limiterState(lv.fsm.Limiter(), lv.fsm.Resets())
 	lv.TakeUp()

@@ -1,8 +1,33 @@
 // Package settings puts the settings and the shares of the replicated log into force on this node.
 //
-// [Live.TakeUp] hands new settings to the API. If they do not fit this node's configuration, the previous ones stay and the node is
-// not ready. [Live.TellLimiter] updates the API before the limiter, so that no new window opens under an old limit. [Editor] changes
-// the settings of the whole cluster.
+// Start with [Live.TakeUp], which hands new settings to the API, and [Editor.Propose], which changes them for the whole cluster.
+// [Limits] connects the API to the limiter, and [Live.Explain] reports this node's part of a bucket.
+//
+// # Changing the settings
+//
+// A version of the settings is a TOML text. It is stored exactly as applied, with its comments, so operators can show, edit and
+// apply it again. A new setting needs no new command in the log. The node never writes the settings into the operator's file. Nor
+// does it reload limits and routes on SIGHUP: nodes would differ until the operator had reached them all.
+//
+// A change is a compare-and-set on the version, so only the difference that the operator confirmed is applied. Every member
+// checks the text before the proposal. The state machine cannot do that: replicas would diverge if it consulted a node's own
+// configuration. A member that is down does not block the change.
+//
+// # Settings that do not fit
+//
+// If the newest version conflicts with this node's configuration, the node uses the newest version that fits and is not ready. It
+// never falls back to a version older than the one in force. If the node exited instead, one bad file could cause an outage as
+// the nodes restart. If it stayed ready, it would hide that it limits and routes differently from the others.
+//
+// The version in force is identified by number and text, because a restored backup may have other texts under the same numbers.
+//
+// # Order
+//
+// The loop that follows the state, the proposer, and a peer's call that waits for an entry all call TakeUp. So a member confirms
+// a change only after it has tried to put the change into force.
+//
+// [Live.TellLimiter] updates the API before the limiter learns of a later horizon. With strict isolation, a node that is cut off
+// or paused therefore opens windows under an old limit for at most one lease after the change.
 package settings
 
 import (
@@ -19,12 +44,12 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// runningSettings is what this node goes by. It is immutable.
+// runningSettings holds the settings in force on this node. It is immutable.
 type runningSettings struct {
 	version uint64 // 0: its own configuration alone
 	text    string
 	live    config.LiveSettings
-	// newest is what the log has, and problem why it is not what runs, nil where it is.
+	// newest is the newest version in the log. problem is why it is not in force, or nil.
 	newest  state.Settings
 	problem error
 }
@@ -38,19 +63,19 @@ type Parts struct {
 	API    func() *authapi.Server // the API's server, which exists before Raft starts
 }
 
-// Live keeps the server of the public API by the newest settings in the log.
+// Live keeps the public API up to date with the settings in the log. It is safe for concurrent use.
 type Live struct {
 	log    *slog.Logger
 	fsm    *raftfsm.FSM
 	limits *Limits
 	api    func() *authapi.Server
 
-	mu   sync.Mutex    // of whoever changes what runs
+	mu   sync.Mutex    // guards base and writes to now
 	base config.Config // this node's own configuration; redirect targets are reloaded
 	now  atomic.Pointer[runningSettings]
 }
 
-// New chooses what the node starts with: what it went by before it stopped, or something newer.
+// New returns a Live that starts with the newest stored settings that fit the configuration.
 func New(p Parts) *Live {
 	lv := &Live{
 		log: p.Log, fsm: p.FSM, limits: p.Limits, api: p.API,
@@ -62,7 +87,7 @@ func New(p Parts) *Live {
 	return lv
 }
 
-// Newest is the version in force, the zero value for none.
+// Newest returns the newest stored version, or the zero value. It may differ from the version in force: see Version.
 func (lv *Live) Newest() state.Settings {
 	if kept := lv.fsm.Settings(); len(kept) > 0 {
 		return kept[len(kept)-1]
@@ -70,8 +95,8 @@ func (lv *Live) Newest() state.Settings {
 	return state.Settings{}
 }
 
-// chooseSettings is what to go by: the newest version that goes with this node's configuration, but none older than what runs.
-// kept are the versions in the log; running is nil at the start.
+// chooseSettings returns the newest version that fits this node's configuration and is not older than running. kept are the
+// versions in the log. running is nil at the start.
 func chooseSettings(base config.Config, kept []state.Settings, running *runningSettings) *runningSettings {
 	next := &runningSettings{live: config.LiveSettings{Config: base}}
 	if n := len(kept); n > 0 {
@@ -102,7 +127,7 @@ func chooseSettings(base config.Config, kept []state.Settings, running *runningS
 	return next
 }
 
-// isOf says whether what runs is of the history that kept is the end of.
+// isOf reports whether r belongs to the history that ends with kept.
 func (r *runningSettings) isOf(kept []state.Settings) bool {
 	if r.version == 0 || len(kept) > 0 && r.version < kept[0].Version {
 		return true
@@ -120,7 +145,7 @@ func (lv *Live) logSettings(s *runningSettings) {
 	}
 }
 
-// TakeUp lets the public API go by the newest settings that were applied here. It is cheap where nothing is new.
+// TakeUp puts the newest stored settings into force in the public API. It is cheap if nothing has changed.
 func (lv *Live) TakeUp() {
 	if lv.now.Load().newest == lv.Newest() {
 		return
@@ -145,8 +170,7 @@ func (lv *Live) TakeUp() {
 	lv.logSettings(next)
 }
 
-// Health says whether the newest settings are in force here. A node that goes by older ones would limit, route and admit
-// otherwise than the others.
+// Health returns a check that fails unless the newest settings are in force on this node.
 func (lv *Live) Health() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "settings"}
 	lv.TakeUp() // or a probe in between would find the node unfit
@@ -168,11 +192,11 @@ func firstMistake(err error) error {
 	return err
 }
 
-// Version is the version of the settings that this node goes by, 0 for its own configuration alone.
+// Version returns the version of the settings in force on this node, or 0 if only its own configuration applies.
 func (lv *Live) Version() uint64 { return lv.now.Load().version }
 
-// ReloadOAuth takes over the providers and redirect targets of next, which is valid, secrets in files included. Where the settings
-// have redirect targets, those stay in force. Sign-ins under way go on. Nothing is changed on an error.
+// ReloadOAuth applies the providers and redirect targets of next, which must be valid. It reads their secret files again.
+// Redirect targets from the live settings stay in force. Sign-ins in progress continue. On an error nothing changes.
 func (lv *Live) ReloadOAuth(next config.Config) error {
 	cfg, err := next.APIOAuth()
 	if err != nil {

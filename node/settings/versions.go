@@ -23,20 +23,20 @@ const maxChangesText = 1000
 
 // SettingsVersion is one version of the settings. Fields may be added.
 type SettingsVersion struct {
-	Version   uint64     `json:"version"`    // 0: none was ever applied, and each node goes by its own configuration
+	Version   uint64     `json:"version"`    // 0: none was ever applied, and each node uses its own configuration
 	AppliedAt *time.Time `json:"applied_at"` // null for version 0
 	SHA256    string     `json:"sha256"`     // of the text
 	Bytes     int        `json:"bytes"`
-	// Restores is the version that a rollback brought back, null where it was none; 0 is that of before the first.
+	// Restores is the version that a rollback brought back, or null if this version is not a rollback. 0 means no settings.
 	Restores *uint64 `json:"restores"`
-	Address  string  `json:"address"` // whence the operator came
+	Address  string  `json:"address"` // the operator's address
 }
 
 // Settings is the answer of GET /v1/settings and /v1/settings/versions/{version}.
 type Settings struct {
 	SettingsVersion
 	Text string `json:"text"` // TOML, as it was applied
-	// Running is the version that the answering node goes by; Problem says why it is not the newest, "" where it is.
+	// Running is the version in force on the answering node. If it is not the newest, Problem says why.
 	Running uint64 `json:"running"`
 	Problem string `json:"problem,omitempty"`
 }
@@ -45,12 +45,12 @@ type Settings struct {
 type SettingsPlan struct {
 	Version uint64                 `json:"version"` // the newest now
 	Same    bool                   `json:"same"`    // the document is the newest version's, byte for byte
-	Changes []config.SettingChange `json:"changes"` // in what the answering node goes by; others may have other configurations
+	Changes []config.SettingChange `json:"changes"` // on the answering node; others may have other configurations
 	Notes   []string               `json:"notes"`
 }
 
-// SettingsApplied is the answer of both. Version is the newest now, and Applied says whether this call made it: settings that are in
-// force already are not applied again.
+// SettingsApplied is the answer of PUT /v1/settings and POST /v1/settings/rollback. Version is the newest version. Applied is
+// false if the same text was the newest version already.
 type SettingsApplied struct {
 	SettingsPlan
 	Applied bool `json:"applied"`
@@ -90,7 +90,7 @@ func (lv *Live) Status(s state.Settings) Settings {
 	return out
 }
 
-// Kept finds a version; 0, that of before the first, is always there.
+// Kept returns a stored version. Version 0 always exists and has no settings.
 func (lv *Live) Kept(version uint64) (state.Settings, error) {
 	kept := lv.fsm.Settings()
 	for _, s := range kept {
@@ -141,7 +141,7 @@ func settingsProblem(err error) error {
 	return p
 }
 
-// errSettingsMoved: somebody else was first, or the caller has seen no such version.
+// errSettingsMoved returns the conflict for a caller that did not expect the newest version.
 func errSettingsMoved(newest, expected uint64) error {
 	return web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("the settings are at version %d, not %d: review them, and apply yours again", newest, expected))
 }

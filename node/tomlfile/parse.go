@@ -12,8 +12,8 @@ import (
 	"sluice/authapi/textfile"
 )
 
-// Parse takes a document apart. It also returns the text in which places are counted, which has no byte-order mark. source is what the
-// mistake calls the document; it is nil if there is none.
+// Parse decodes a TOML document. It also returns the text without a byte-order mark, to which all places refer. source names the
+// document in the mistake, which is nil on success.
 func Parse(source string, data []byte) (document map[string]any, text []byte, mistake *Mistake) {
 	text, err := textfile.Decode(data)
 	if err != nil {
@@ -46,7 +46,7 @@ func textMistake(source string, err error) Mistake {
 	return m
 }
 
-// LineStart is the offset of a line, from 1.
+// LineStart returns the byte offset of a line. Lines count from 1.
 func LineStart(text []byte, line int) int {
 	at := 0
 	for range line - 1 {
@@ -55,7 +55,7 @@ func LineStart(text []byte, line int) int {
 	return at
 }
 
-// tomlProblems has what people do most, by what the parser says to it. The first that fits counts.
+// tomlProblems maps the parser's messages to explanations of common mistakes. The first match wins.
 var tomlProblems = []struct{ said, problem string }{
 	{"cannot have new lines", "the text has no quote at its end"},
 	{"unterminated", "the text has no quote at its end"},
@@ -81,8 +81,8 @@ var tomlTwice = regexp.MustCompile(`^(key|table) .* (is already defined|already 
 // tomlNumber matches a value that was meant as a number.
 var tomlNumber = regexp.MustCompile(`^[-+]?[0-9_]+\s*(#|$)`)
 
-// tomlProblem says in the words of whoever writes a configuration why it cannot be read at an offset. It never quotes a value, which may be
-// a secret, but for one character.
+// tomlProblem explains a syntax error at an offset in plain words. It quotes at most one character, because a value may be
+// secret.
 func tomlProblem(text []byte, at int, said string) string {
 	if tomlTwice.MatchString(said) {
 		return "it is there twice, or once as a table and once as a value"

@@ -268,7 +268,7 @@ func (s *Setter) setText(v reflect.Value, key, name, text string) {
 		v.Set(reflect.ValueOf(list))
 	default:
 		var document map[string]any
-		// A line break would let the text set other keys, and be no value of this one.
+		// A line break would let the text set other keys.
 		err := toml.Unmarshal([]byte("value = "+strings.ReplaceAll(trimmed, "\n", " ")), &document)
 		if err != nil || len(document) != 1 {
 			s.Fail(key, "want a value as in TOML, as in %s", example(v))
@@ -288,7 +288,8 @@ func setIndex(v reflect.Value, name string, element reflect.Value) {
 	v.SetMapIndex(reflect.ValueOf(name), element)
 }
 
-// belongs says where a key belongs that a table around its own has, "" if none has it. TOML takes a line for a part of the table above it.
+// belongs returns a hint if key is a setting of an enclosing table, otherwise "". The mistake is common, because TOML assigns
+// each line to the last table header above it.
 func belongs(root reflect.Type, table, key string) string {
 	t, around := root, "" // the table that is looked at
 	for _, part := range append(splitKey(table), "") {
@@ -322,7 +323,7 @@ func example(v reflect.Value) string {
 	return `{ name = { limit = 10 } }`
 }
 
-// FieldNamed finds the field of a struct by its name in TOML. The fields of an embedded struct are its own.
+// FieldNamed finds the field of a struct by its name in TOML. It also searches embedded structs.
 func FieldNamed(v reflect.Value, name string) (reflect.Value, bool) {
 	t := v.Type()
 	for i := range t.NumField() {
@@ -352,7 +353,7 @@ func FieldNames(t reflect.Type) []string {
 	return names
 }
 
-// VariableNames are the names of all variables but for those inside of plans, policies, descriptors and routes, which have no end.
+// VariableNames returns the environment variable of every setting, except for the entries of lists and maps.
 func VariableNames(root reflect.Type) []string {
 	var names []string
 	var walk func(t reflect.Type, key string)
@@ -373,7 +374,7 @@ func VariableNames(root reflect.Type) []string {
 	return names
 }
 
-// Suggest is ": did you mean …?" where one of the known names is near, "" where none is.
+// Suggest returns ": did you mean …?" if a known name is similar to name, otherwise "".
 func Suggest(name string, known []string) string {
 	best, distance := "", len(name)/3+2
 	for _, k := range known {

@@ -1,7 +1,14 @@
 // Package tomlfile writes a TOML document and environment variables into a struct, and remembers where each value came from.
 //
-// [Parse] reads the text, [Locate] finds the line of each key, and a [Setter] writes the values. A TOML decoder stops at the first
-// mistake. This package reports every [Mistake] with its place. Package config says which settings exist and what they mean.
+// [Parse] reads the text, [Locate] finds the line of each key, and a [Setter] writes the values. [Origins] keeps the places, so
+// that later checks can point to them too.
+//
+// An ordinary TOML decoder stops at the first mistake. Here only a syntax error does: the Setter reports every unknown key and
+// every value of the wrong type as a [Mistake] with its place. A syntax error quotes at most one character, because the line may
+// hold a secret.
+//
+// The package is separate from package config because it knows no setting. It works by reflection on the struct's toml tags.
+// Package config defines which settings exist and what they mean.
 package tomlfile
 
 import (
@@ -14,9 +21,9 @@ import (
 
 // Mistake is one thing that is wrong with a configuration.
 type Mistake struct {
-	Source  string // the file, or the environment variable; "" where neither sets the key
-	Line    int    // from 1, within the file; 0 where there is none
-	Column  int    // from 1, in bytes; 0 where there is none
+	Source  string // the file, or the environment variable; "" if neither sets the key
+	Line    int    // from 1, within the file; 0 if unknown
+	Column  int    // from 1, in bytes; 0 if unknown
 	Key     string // as in "limits.anonymous.window" or "routes[0].upstream"; "" for a mistake of the text as a whole
 	Message string // never quotes a secret
 }
@@ -94,7 +101,7 @@ func (o *Origins) HasPrefix(prefix string) bool {
 	return false
 }
 
-// At is the place of key, or of the nearest table or list around it that was named.
+// At returns the place of key, or of the nearest enclosing table or list that was set.
 func (o *Origins) At(key string) (Place, bool) {
 	if o == nil {
 		return Place{}, false
@@ -125,7 +132,7 @@ func (o *Origins) Named(key string) bool {
 	return ok
 }
 
-// Exactly is the place where key itself was set, or the first element of its list.
+// Exactly returns the place where key, or something inside it, was set. Unlike At, it ignores enclosing tables.
 func (o *Origins) Exactly(key string) (Place, bool) {
 	if o == nil {
 		return Place{}, false

@@ -27,7 +27,7 @@ func (d Duration) String() string {
 	return s
 }
 
-// MarshalText is String.
+// MarshalText returns the same text as String.
 func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
 
 // UnmarshalText reads what time.ParseDuration does.
@@ -40,8 +40,8 @@ func (d *Duration) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// TextProblem returns what is wrong with the text of any setting, "" for nothing: none begins or ends with a space, or has a control
-// character. The message quotes that character alone.
+// TextProblem returns why text is invalid for any setting, or "". A text must be UTF-8 without control characters or surrounding
+// spaces. The message names only the offending character.
 func TextProblem(text string) string {
 	if !utf8.ValidString(text) {
 		return "it is not UTF-8"

@@ -7,8 +7,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// SpanWithin begins a span below that of ctx, if that one is recorded here. The function that it returns ends it. What is done for nobody's
-// request has no span.
+// SpanWithin starts a child of the span in ctx, if that span is being recorded. The returned function ends the child.
 func SpanWithin(ctx context.Context, name string, options ...trace.SpanStartOption) (context.Context, func(error)) {
 	parent := trace.SpanFromContext(ctx)
 	if !parent.IsRecording() {

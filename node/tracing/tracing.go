@@ -1,8 +1,16 @@
-// Package tracing records spans of OpenTelemetry and sends them to a collector, as OTLP over HTTP. Open starts it, Tracer is what
-// spans begin at.
+// Package tracing records OpenTelemetry spans and sends them to a collector, as OTLP over HTTP.
 //
-// Nothing that is traced waits for the collector: spans go through a bounded queue, and what finds it full is dropped and counted. The
-// SDK's own batch processor does the same, but does not tell how many it dropped.
+// Start with [Open] and [Tracing.Tracer]. If tracing is off, there is no tracer, and a request costs one comparison with nil.
+//
+// Traced code never waits for the collector. Spans pass through a bounded queue, which drops and counts them when it is full. The
+// SDK's batch processor does not report how many it drops. A failed batch is dropped too: traces are only samples.
+//
+// [SpanWithin] starts a span only below a recorded one, so heartbeats, probes and the leader's work create no traces. Calls to
+// peers carry the trace even if it is not recorded, so one sampling decision holds for all nodes. Only peers and trusted proxies
+// may supply a parent. Otherwise strangers could fill the queue and write into other traces.
+//
+// Spans must not contain ids of keys or users, because a trace goes to a system with other readers and longer retention. The
+// request id links a trace to the audit log.
 package tracing
 
 import (
@@ -38,11 +46,11 @@ type Config struct {
 	Endpoint string
 	Headers  map[string]string // sent with every batch; secrets
 	RootCAs  *x509.CertPool    // nil: the system's
-	// SampleOneIn has one in so many traces recorded that no parent decides on; 1: all, 0: none.
+	// SampleOneIn records one in this many traces without a parent. 1 records all, and 0 none.
 	SampleOneIn int64
 	Timeout     time.Duration // of one batch
 	Queue       int           // spans that wait to be sent, at most
-	// What the spans are said to come from.
+	// Cluster, Node and Version identify the source of the spans.
 	Cluster, Node, Version string
 	Logger                 *slog.Logger
 }
@@ -53,11 +61,11 @@ type Tracing struct {
 	queue    *queue
 }
 
-// Open starts it. A collector that is not there is no error.
+// Open starts tracing. It succeeds even if the collector is unreachable.
 func Open(cfg Config) (*Tracing, error) {
 	options := []otlptracehttp.Option{
 		otlptracehttp.WithEndpointURL(cfg.Endpoint),
-		otlptracehttp.WithHeaders(cfg.Headers), // also where there are none: else the process's environment would name some
+		otlptracehttp.WithHeaders(cfg.Headers), // even if empty, to override headers from the environment
 		otlptracehttp.WithTimeout(cfg.Timeout),
 		otlptracehttp.WithCompression(otlptracehttp.GzipCompression),
 		// A batch that fails is dropped: trying again would hold up those behind it.
@@ -91,25 +99,25 @@ func Open(cfg Config) (*Tracing, error) {
 	}, nil
 }
 
-// Tracer is what spans begin at.
+// Tracer returns the tracer that starts spans.
 func (t *Tracing) Tracer() trace.Tracer { return t.provider.Tracer("sluice") }
 
-// Stats are what became of spans since Open.
+// Stats counts what happened to spans since Open.
 type Stats struct {
 	Sent     uint64 // spans that the collector took
-	Full     uint64 // spans dropped since the queue was full
-	Failed   uint64 // spans dropped since their batch could not be sent
+	Full     uint64 // spans dropped because the queue was full
+	Failed   uint64 // spans dropped because their batch could not be sent
 	Failures uint64 // batches that could not be sent
 	Waiting  int    // spans in the queue now
 }
 
-// Stats counts.
+// Stats returns the current counts.
 func (t *Tracing) Stats() Stats {
 	q := t.queue
 	return Stats{Sent: q.sent.Load(), Full: q.full.Load(), Failed: q.failed.Load(), Failures: q.failures.Load(), Waiting: len(q.spans)}
 }
 
-// Close sends what waits until ctx ends. It may be called more than once.
+// Close sends the queued spans until ctx ends. It may be called more than once.
 func (t *Tracing) Close(ctx context.Context) error {
 	if err := t.provider.Shutdown(ctx); err != nil {
 		return fmt.Errorf("close tracing: %w", err)

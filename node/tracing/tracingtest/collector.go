@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Span is one that came, with the attributes as text.
+// Span is a received span, with its attributes as text.
 type Span struct {
 	Node, Name, Trace, ID, Parent string
 	Links                         []string // trace ids
@@ -111,7 +111,7 @@ func texts(list []*common.KeyValue) map[string]string {
 	return out
 }
 
-// Spans are those of one trace, all for "".
+// Spans returns the spans of one trace, or all spans if trace is "".
 func (c *Collector) Spans(trace string) []Span {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -124,7 +124,7 @@ func (c *Collector) Spans(trace string) []Span {
 	return out
 }
 
-// Raw is all that came, unpacked; Headers are those of the requests.
+// Raw returns the decompressed bodies and the headers of all requests.
 func (c *Collector) Raw() (raw []byte, headers []http.Header) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
