@@ -1,7 +1,39 @@
 // Package consensus runs Raft on this node: writes, freshness, and disks that fill up or stall.
 //
-// Start with [Replica], which exists for the node's whole life. [Raft] exists once the cluster is known. [Replica.Propose] takes a
-// write to the leader. [Freshness] proves how old the local state can be. [Disks] keeps a node with a bad disk from leading.
+// Start with [Replica], which exists for the node's whole life. [Raft] exists once the cluster is known.
+//
+// # Writes
+//
+// [Replica.Propose] applies a command on the leader or forwards it there. An attempt has three outcomes: applied, refused
+// before it touched the log, or unknown. Temporary refusals and unknown outcomes are retried until the deadline. The state
+// machine remembers the request id, so the command takes effect once.
+//
+// After a success the node waits until it has applied the entry itself, so that its next read sees the write. On an idle
+// follower that adds 10 to 20 ms. A node's own proposals and forwarded ones are bounded separately, so that neither kind can
+// crowd out the other.
+//
+// # Freshness
+//
+// [Freshness] proves how old the local state can be, and the only proof is a committed entry. Heartbeats can arrive late, the
+// leader's lease is not a read lease, and Raft's VerifyLeader counts answers to messages sent before the call. [Barriers]
+// shares one entry among all waiting nodes, so an idle cluster writes one entry a second.
+//
+// # Disks
+//
+// [Disks] checks free space on a timer and before each write. A statfs costs a microsecond, and an append hundreds. Each
+// threshold is the lesser of a size and a percentage, so that one default suits small and large volumes.
+//
+//   - Low space: the leader hands over to a node with space. If there is no such node, it stays and accepts only essential
+//     commands, such as revocations. Without a leader, reads would fail too.
+//   - Critical space: appends are refused before they touch the disk, and applying waits. Term and vote have reserved space.
+//     The node stands back, or it could be elected, fail at its first entry, and be elected again.
+//   - A stalled write: the node stands back until the disk answers. Ending the process would not help, because a thread that
+//     waits for a disk cannot be killed and keeps the sockets open. Real writes are timed, because a probe file says little
+//     about the log.
+//   - A failed write: the process ends. A second sync may succeed although the kernel has dropped the pages, so only a restart
+//     can trust the disk's contents.
+//
+// A node that stands back cuts Raft's outgoing connections and dials no new ones, so that the others elect a new leader.
 package consensus
 
 import (
@@ -91,10 +123,10 @@ type StartConfig struct {
 	Wrap  func(LogStore) LogStore // puts something between Raft and its log; may be nil
 }
 
-// Freshness returns what knows the age of this node's state.
+// Freshness returns the tracker of the local state's age.
 func (rp *Replica) Freshness() *Freshness { return rp.freshness }
 
-// Barriers returns what commits the leader's proofs of freshness.
+// Barriers returns the leader's queue of requests for a proof of freshness.
 func (rp *Replica) Barriers() *Barriers { return rp.barriers }
 
 // Start opens the log and starts Raft. Call it once, when the network serves. The caller closes the result.
@@ -116,8 +148,8 @@ func (rp *Replica) Start(c StartConfig) (*Raft, error) {
 // Running returns Raft, or nil before it was started.
 func (rp *Replica) Running() *Raft { return rp.current.Load() }
 
-// Propose has the leader commit a command, and returns once this node has applied it. state.ErrUnavailable means that nothing
-// happened. After state.ErrUnknown, only a retry with the same request id is safe.
+// Propose asks the leader to commit a command, and returns once this node has applied it. state.ErrUnavailable means that
+// nothing happened. After state.ErrUnknown, only a retry with the same request id is safe.
 func (rp *Replica) Propose(ctx context.Context, requestID [16]byte, cmd state.Command) (state.Result, error) {
 	return rp.proposer.propose(ctx, requestID, cmd)
 }
@@ -140,7 +172,7 @@ func (rp *Replica) confirm(ctx context.Context, patience time.Duration) (uint64,
 	return rp.network.Client().Barrier(ctx, leader, patience)
 }
 
-// roomAt returns an error if a member has no room for a snapshot of so many bytes. One that does not answer is left to Raft.
+// roomAt returns an error if a member reports too little space for a snapshot of size bytes. A silent member is left to Raft.
 func (rp *Replica) roomAt(id string, size int64) error {
 	ctx, cancel := context.WithTimeout(rp.ctx, peer.StatusTimeout)
 	defer cancel()
@@ -151,15 +183,15 @@ func (rp *Replica) roomAt(id string, size int64) error {
 	return fmt.Errorf("no room for a snapshot of %s on its disk", byteText(size))
 }
 
-// UpToDate returns once all that was acknowledged before is applied here.
+// UpToDate is [Freshness.CatchUp] with a time-out.
 func (rp *Replica) UpToDate(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout+time.Second)
 	defer cancel()
 	return rp.freshness.CatchUp(ctx)
 }
 
-// OnFreshState returns what check says. If check misses a key, it is asked again once the state is fresh: what a node finds on its disk
-// may be from before a rotation, and sealed under a key that was taken away since.
+// OnFreshState returns the result of check. If check fails for a missing key, it runs again once the state is fresh. The state
+// on disk may predate a rotation and need a key that has since been removed.
 func (rp *Replica) OnFreshState(ctx context.Context, check func() error) error {
 	err := check()
 	if !errors.Is(err, authapi.ErrSecretsKey) {
@@ -195,7 +227,7 @@ func (rp *Replica) serveBarrier(ctx context.Context, caller string, patience tim
 	return rp.barriers.ask(ctx, min(patience, 2*probePatience))
 }
 
-// LeaderID is the id of the node that leads as far as this one knows, "" for none.
+// LeaderID returns the id of the leader that this node knows, or "".
 func (rp *Replica) LeaderID() string {
 	if k := rp.Running(); k != nil {
 		return k.Leader()

@@ -18,28 +18,27 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// A node watches the disks that it writes to. DESIGN.md says what it does when one fills up or does not answer.
-
 const (
-	// spaceLook is how often free space is looked at besides at each append and each batch of entries applied.
+	// spaceLook is the interval of the timer that checks free space.
 	spaceLook = 250 * time.Millisecond
-	// roomLook is how often one who waits for room looks again.
+	// roomLook is the polling interval of a writer that waits for space.
 	roomLook = 100 * time.Millisecond
 	// handoverInterval is the time from one try to find a node with space to the next.
 	handoverInterval = time.Second
 	handoverTimeout  = 3 * time.Second
-	// collectInterval is how often Badger's value log is looked through.
+	// collectInterval is how often Badger's value log is garbage-collected.
 	collectInterval = time.Hour
-	// spaceReturn is by which part, 1/spaceReturn, there must be more than a mark until it counts as passed again.
+	// spaceReturn is the hysteresis: a volume recovers at 1/spaceReturn above its threshold. Otherwise each compaction could
+	// change its level.
 	spaceReturn = 8
-	// fewInodes and noInodes are marks for what a volume has of these, where it counts them.
+	// fewInodes and noInodes are the low and critical thresholds for free inodes.
 	fewInodes, noInodes = 256, 32
-	// leastCritical is what Badger may be writing while nothing new is applied: a memtable, and the tables of a compaction. Below it a
-	// note says so.
+	// leastCritical is what Badger may write while nothing new is applied: a memtable and the tables of a compaction. A lower
+	// critical threshold causes a warning.
 	leastCritical = 64 << 20
 )
 
-// DiskSpace is what a file system says of itself. Inodes are of those left; -1 where it does not count them.
+// DiskSpace is the space of a file system. Inodes is the number of free inodes, or -1 if the file system does not count them.
 type DiskSpace struct {
 	Free, Size int64 // bytes; Free is what an unprivileged process may use
 	Inodes     int64
@@ -48,7 +47,7 @@ type DiskSpace struct {
 // volume is a directory whose file system is watched. Safe for concurrent use.
 type volume struct {
 	name, path string
-	// told means that nothing but a message follows from its level: all space in it that is ever used is allocated.
+	// told means that a shortage is only reported, because the volume's files are preallocated.
 	told bool
 
 	mu    sync.Mutex
@@ -57,7 +56,7 @@ type volume struct {
 	err   error // of the last look
 }
 
-// Disks watches what the node writes to. Safe for concurrent use.
+// Disks watches the node's volumes for lack of space, stalls and failures. It is safe for concurrent use.
 type Disks struct {
 	config  config.StorageConfig
 	look    func(path string) (DiskSpace, error)
@@ -69,10 +68,10 @@ type Disks struct {
 	appends, applies operations
 	// stall says, while not nil, which of the node's disks does not answer.
 	stall  atomic.Pointer[string]
-	failed atomic.Pointer[error] // a store has, for good
-	alone  atomic.Bool           // as a leader short of space: there is nobody to hand over to
-	// opened is the last entry of the snapshot that was opened last, installed that of the one that has replaced the state since the
-	// last append to the log; nil for none.
+	failed atomic.Pointer[error] // the first permanent failure of a store
+	alone  atomic.Bool           // this leader is low on space and has no successor
+	// opened is the last entry of the most recently opened snapshot. installed is the last entry of a snapshot that has
+	// replaced the state since the last append. Both may be nil.
 	opened, installed atomic.Pointer[lastEntry]
 
 	stalls, handovers, refusedAppends, refusedWrites, collections, rewritten atomic.Uint64
@@ -81,7 +80,7 @@ type Disks struct {
 	stopOnce sync.Once
 }
 
-// NewDisks returns the watch over a node's three directories. look tells the free space of a path.
+// NewDisks returns a watcher for a node's three directories. look reads the space of a path, as [ReadDiskSpace] does.
 func NewDisks(config config.StorageConfig, look func(string) (DiskSpace, error), raftPath, statePath, limiterPath string, log *slog.Logger) *Disks {
 	s := &Disks{
 		config: config, look: look, log: log, stop: make(chan struct{}),
@@ -91,10 +90,10 @@ func NewDisks(config config.StorageConfig, look func(string) (DiskSpace, error),
 	return s
 }
 
-// Close ends the waiting for room.
+// Close ends all waits in [Disks.ApplyRoom].
 func (s *Disks) Close() { s.stopOnce.Do(func() { close(s.stop) }) }
 
-// nextLevel is the level of a volume that was at before.
+// nextLevel returns a volume's level, given its previous level and its space.
 func nextLevel(c *config.StorageConfig, before peer.SpaceLevel, space DiskSpace) peer.SpaceLevel {
 	low, critical := c.Marks(space.Size)
 	few, none := int64(fewInodes), int64(noInodes)
@@ -114,7 +113,7 @@ func nextLevel(c *config.StorageConfig, before peer.SpaceLevel, space DiskSpace)
 	return peer.SpaceEnough
 }
 
-// check looks at a volume and tells when its level has changed.
+// check measures a volume and logs a change of its level.
 func (s *Disks) check(v *volume) peer.SpaceLevel {
 	space, err := s.look(v.path)
 	v.mu.Lock()
@@ -160,7 +159,7 @@ func (v *volume) now() (peer.SpaceLevel, DiskSpace) {
 	return v.level, v.space
 }
 
-// worst is the volume with the highest level that anything follows from.
+// worst returns the log's or the state's volume, whichever has the higher level.
 func (s *Disks) worst() (*volume, peer.SpaceLevel) {
 	r, _ := s.raft.now()
 	if l, _ := s.state.now(); l > r {
@@ -169,7 +168,8 @@ func (s *Disks) worst() (*volume, peer.SpaceLevel) {
 	return s.raft, r
 }
 
-// appendRoom says whether the Raft log may take an entry: that is looked at before each, since a disk can fill up between two looks.
+// appendRoom returns an error if there is no space for a log entry. It measures each time, because a disk can fill up between
+// two ticks.
 func (s *Disks) appendRoom() error {
 	s.check(s.raft)
 	v, level := s.worst()
@@ -181,7 +181,7 @@ func (s *Disks) appendRoom() error {
 	return fmt.Errorf("%s free on the volume of %s", byteText(space.Free), v.name)
 }
 
-// ApplyRoom waits until the state may be written; false where the node stops before that.
+// ApplyRoom waits until there is space to write the state. It returns false if Close is called first.
 func (s *Disks) ApplyRoom() bool {
 	for s.check(s.state) == peer.SpaceCritical {
 		select {
@@ -193,7 +193,7 @@ func (s *Disks) ApplyRoom() bool {
 	return true
 }
 
-// snapshotRoom says whether so many bytes of a snapshot can be written.
+// snapshotRoom returns an error if there is no space for size bytes of a snapshot.
 func (s *Disks) snapshotRoom(size int64) error {
 	s.check(s.raft)
 	level, space := s.raft.now()
@@ -204,7 +204,8 @@ func (s *Disks) snapshotRoom(size int64) error {
 	return nil
 }
 
-// LargestSnapshot is how many bytes a leader's snapshot may have, 1 for none: the state that is made of it takes as much again.
+// LargestSnapshot returns the size in bytes of the largest snapshot that fits on both the log's and the state's volume. It
+// returns at least 1, because 0 in a hello means unknown.
 func (s *Disks) LargestSnapshot() int64 {
 	room := int64(math.MaxInt64)
 	for _, v := range []*volume{s.raft, s.state} {
@@ -215,7 +216,7 @@ func (s *Disks) LargestSnapshot() int64 {
 	return max(room, 1)
 }
 
-// retired says why this node may not lead, "" if it may: others are to be elected, whatever Raft takes this node for.
+// retired returns why this node must not lead, or "".
 func (s *Disks) retired() string {
 	if err := s.failed.Load(); err != nil {
 		return "not ready for writes: " + (*err).Error()
@@ -231,7 +232,7 @@ func (s *Disks) retired() string {
 	return ""
 }
 
-// low says why this node should not lead, "" if it may.
+// low returns why this node should hand the leadership over, or "".
 func (s *Disks) low() string {
 	v, level := s.worst()
 	if level != peer.SpaceLow {
@@ -242,7 +243,7 @@ func (s *Disks) low() string {
 	return fmt.Sprintf("not ready for writes: %s free on the volume of %s, less than storage.low_free_bytes and _percent (%s): this node does not lead if another can", spaceText(space), v.name, byteText(low))
 }
 
-// told says which volumes are short of space though nothing follows from it.
+// told lists the shortages that are only reported.
 func (s *Disks) told() string {
 	var list []string
 	for _, v := range s.volumes {
@@ -253,7 +254,7 @@ func (s *Disks) told() string {
 	return strings.Join(list, ", ")
 }
 
-// Fitness is what peers are told of it.
+// Fitness returns the level that this node reports to its peers. A stalled or failed disk counts as critical.
 func (s *Disks) Fitness() peer.SpaceLevel {
 	if s.retired() != "" {
 		return peer.SpaceCritical
@@ -264,8 +265,7 @@ func (s *Disks) Fitness() peer.SpaceLevel {
 	return peer.SpaceEnough
 }
 
-// admit says whether the leader proposes a client's command: one that is short of space and has nobody to hand over to keeps what is
-// left for what must not wait.
+// admit returns an error if the leader is low on space and the command is not essential.
 func (s *Disks) admit(cmd state.Command) error {
 	reason := s.low()
 	if reason == "" || essential(cmd) {
@@ -278,8 +278,8 @@ func (s *Disks) admit(cmd state.Command) error {
 	return &peer.RefusedError{Reason: "no node that could lead has disk space left"}
 }
 
-// essential reports whether a command is taken while the leader's disk is nearly full: what ends or narrows a credential, what the cluster
-// itself lives on, and what makes space. Each is small.
+// essential reports whether a command is accepted while the leader's disk is nearly full. Such commands are small. They end or
+// restrict a credential, keep the cluster running, or free space.
 func essential(cmd state.Command) bool {
 	switch cmd.(type) {
 	case state.EndSession, state.EndSessions, state.SetPassword, state.UpdateKey, state.RotateKey, state.RevokeKey, state.RevokeKeyBySecret,
@@ -291,7 +291,7 @@ func essential(cmd state.Command) bool {
 	return false
 }
 
-// WatchSpace looks at the volumes until ctx ends.
+// WatchSpace measures the volumes periodically until ctx ends.
 func (s *Disks) WatchSpace(ctx context.Context) {
 	tick := time.NewTicker(spaceLook)
 	defer tick.Stop()
@@ -305,7 +305,7 @@ func (s *Disks) WatchSpace(ctx context.Context) {
 	}
 }
 
-// WatchOffice keeps a leader whose disk does not answer, or has no room, from staying one, until ctx ends.
+// WatchOffice makes this node give up the leadership whenever its disk stalls or runs out of space. It runs until ctx ends.
 func (rp *Replica) WatchOffice(ctx context.Context) {
 	s := rp.disks
 	bound := time.Duration(s.config.AppendTimeout)
@@ -346,7 +346,7 @@ func (rp *Replica) WatchOffice(ctx context.Context) {
 	}
 }
 
-// handOverForSpace makes a voter leader that has space and is not behind.
+// handOverForSpace hands the leadership to a voter that has space and is not behind.
 func (rp *Replica) handOverForSpace(ctx context.Context, k *Raft) {
 	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
@@ -368,7 +368,7 @@ func (rp *Replica) handOverForSpace(ctx context.Context, k *Raft) {
 	}
 }
 
-// CollectValueLog has Badger look through its value log once an hour, until ctx ends.
+// CollectValueLog garbage-collects Badger's value log once an hour, until ctx ends.
 func (rp *Replica) CollectValueLog(ctx context.Context) {
 	tick := time.NewTicker(collectInterval)
 	defer tick.Stop()
@@ -396,7 +396,7 @@ func (rp *Replica) collectOnce() {
 	}
 }
 
-// Enough says at the start whether there is room to open anything.
+// Enough returns [ErrNoSpace] if there is too little space to open the stores.
 func (s *Disks) Enough() error {
 	s.checkAll()
 	for _, v := range s.volumes {
@@ -413,7 +413,7 @@ func (s *Disks) Enough() error {
 	return nil
 }
 
-// Health tells of the disks.
+// Health returns the "storage" check of /readyz.
 func (s *Disks) Health() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "storage"}
 	if reason := s.retired(); reason != "" {
@@ -424,7 +424,7 @@ func (s *Disks) Health() authapi.HealthCheck {
 	return c
 }
 
-// spaceText is what is free, for people.
+// spaceText formats the free space for people.
 func spaceText(s DiskSpace) string {
 	if s.Inodes >= 0 && s.Inodes < fewInodes+fewInodes/spaceReturn {
 		return fmt.Sprintf("%s and %d inodes", byteText(s.Free), s.Inodes)

@@ -2,11 +2,12 @@ package consensus
 
 import "errors"
 
-// ErrLogLost means that the data directory says that this node has joined a cluster, and its log is gone. Going on would let it
-// vote twice in one term. Remove the node from the cluster, empty the directory and join as a new one.
+// ErrLogLost means that a member's log is missing, or ends before its state. If the node continued, it could vote twice in one
+// term. Remove the node from the cluster, empty the directory and join as a new node.
 var ErrLogLost = errors.New("the log of a node that had joined a cluster is gone")
 
-// ErrNoSpace means that there is less space on the data directory's disk than storage.critical_free_bytes and _percent say. The node starts once there is more.
+// ErrNoSpace means that the free space is below the threshold of storage.critical_free_bytes and storage.critical_free_percent.
+// The node can start once there is more.
 var ErrNoSpace = errors.New("no space to start on")
 
 // errHandoverStuck: Raft never ended a hand-over of its leadership. Only a new start does.

@@ -14,10 +14,9 @@ import (
 )
 
 const (
-	// probePause is how long after a proof of freshness the next one is begun when nobody asks for it, and probePatience
-	// how long that one may wait at the leader for an entry that is proposed anyway: the horizon, which comes every
-	// second. So each node falls into step with the leader's second: an idle cluster writes one entry a second, not one a
-	// node, and no state is much older than a second.
+	// probePause is the pause between two background probes. probePatience is how long such a probe may wait at the leader for
+	// an entry that is proposed anyway: the horizon, once a second. So all nodes share that entry, and no state is much older
+	// than a second.
 	probePause    = 750 * time.Millisecond
 	probePatience = 300 * time.Millisecond
 	// probeTimeout bounds one probe, askTimeout one question to a leader that may be gone.
@@ -25,18 +24,17 @@ const (
 	askTimeout   = 1200 * time.Millisecond
 )
 
-// Freshness knows how old this node's state may be. A state is fresh as of t0 where the leader, asked at t0 or later,
-// committed an entry that this node has applied: then everything that was acknowledged anywhere before t0 is applied
-// here too. Arrival times of heartbeats prove nothing of the kind, since they can be delivered late. Safe for
+// Freshness tracks how old this node's state may be. The state is fresh as of t0 if the leader, asked at t0 or later, committed
+// an entry that this node has applied. Every write acknowledged anywhere before t0 is then applied here too. It is safe for
 // concurrent use.
 type Freshness struct {
-	// confirm asks the leader, which may wait for patience, for an entry to apply.
+	// confirm asks the leader for the index of a new entry. The leader may wait up to patience before it proposes one.
 	confirm func(ctx context.Context, patience time.Duration) (index uint64, err error)
 	wait    func(ctx context.Context, index uint64) error
 	max     time.Duration
 
 	asOf    atomic.Pointer[time.Time]
-	lastErr atomic.Pointer[error] // of the newest try; nil where it succeeded
+	lastErr atomic.Pointer[error] // of the latest attempt; nil after a success
 
 	mu      sync.Mutex
 	running bool
@@ -58,8 +56,8 @@ func newFreshness(confirm func(context.Context, time.Duration) (uint64, error), 
 	return &Freshness{confirm: confirm, wait: wait, max: max, ctx: ctx, cancel: cancel}
 }
 
-// Age is how old the state may be; ok is false where nothing was proved yet. It goes by the monotonic clock and, since
-// that one stands still while the machine is suspended, by the wall clock too: the greater counts.
+// Age returns how old the state may be. ok is false before the first proof. It takes the greater of the monotonic and the wall
+// clock's age, because the monotonic clock stops while the machine is suspended.
 func (f *Freshness) Age(now time.Time) (age time.Duration, ok bool) {
 	at := f.asOf.Load()
 	if at == nil {
@@ -68,7 +66,7 @@ func (f *Freshness) Age(now time.Time) (age time.Duration, ok bool) {
 	return max(now.Sub(*at), now.Round(0).Sub(at.Round(0))), true
 }
 
-// Trouble is why the newest try failed, nil where it did not.
+// Trouble returns the error of the latest attempt to prove freshness, or nil.
 func (f *Freshness) Trouble() error {
 	if err := f.lastErr.Load(); err != nil {
 		return *err
@@ -120,7 +118,7 @@ func (f *Freshness) CatchUp(ctx context.Context) error {
 	}
 }
 
-// fly runs probes, one at a time, while somebody waits for one.
+// fly runs probes, one at a time, while callers wait.
 func (f *Freshness) fly() {
 	for {
 		f.mu.Lock()
@@ -194,8 +192,8 @@ func (f *Freshness) Close() {
 	f.wg.Wait()
 }
 
-// Barriers commits entries, as the leader, for those who want to know that it leads and what it has committed. One
-// entry serves everybody who asked before it was proposed. Safe for concurrent use.
+// Barriers commits the entries that prove freshness, as the leader. One entry serves all callers that asked before it was
+// proposed. It is safe for concurrent use.
 type Barriers struct {
 	propose func(ctx context.Context, cmd state.Command) (state.Result, error)
 
@@ -222,7 +220,7 @@ func newBarriers(propose func(ctx context.Context, cmd state.Command) (state.Res
 	return &Barriers{propose: propose, wake: make(chan struct{}, 1)}
 }
 
-// ask waits for the next entry that is proposed after the call, at most patience for somebody else's.
+// ask returns the index of an entry proposed after the call. If no other entry comes within patience, Run proposes a barrier.
 func (b *Barriers) ask(ctx context.Context, patience time.Duration) (uint64, error) {
 	w := &barrierWaiter{by: time.Now().Add(patience), done: make(chan barrierAnswer, 1)}
 	b.mu.Lock()
@@ -245,7 +243,7 @@ func (b *Barriers) ask(ctx context.Context, patience time.Duration) (uint64, err
 	}
 }
 
-// take empties the list of those who wait: the entry that is proposed next answers them.
+// take removes and returns the waiters. The next proposed entry answers them.
 func (b *Barriers) take() []*barrierWaiter {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -254,7 +252,7 @@ func (b *Barriers) take() []*barrierWaiter {
 	return served
 }
 
-// Commit proposes cmd and answers with it everybody who waits now.
+// Commit proposes cmd and answers all current waiters with its index.
 func (b *Barriers) Commit(ctx context.Context, cmd state.Command) (state.Result, error) {
 	return b.commitFor(ctx, cmd, b.take())
 }
@@ -270,8 +268,8 @@ func (b *Barriers) commitFor(ctx context.Context, cmd state.Command, served []*b
 	return result, err
 }
 
-// Run proposes a Barrier whenever somebody's patience ends, until ctx does. Two may be under way at a time, so that
-// those who come while one is being committed do not wait for all of it.
+// Run proposes a barrier whenever a waiter's patience ends, until ctx ends. Two barriers may be in flight, so that a new waiter
+// need not wait for the previous commit.
 func (b *Barriers) Run(ctx context.Context) {
 	slots := make(chan struct{}, 2)
 	var wg sync.WaitGroup

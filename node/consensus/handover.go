@@ -11,10 +11,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// handovers keeps Raft out of a trap. While it hands its leadership over it takes no entry, and for a successor that does not answer that
-// can last for good: each attempt leaves a question to the follower's replication, which has room for one. The next attempt waits for
-// that room, and nothing ends its wait. So a follower gets a second attempt only after it has applied a later entry, which shows that its
-// replication runs. The zero value is ready. Safe for concurrent use.
+// handovers avoids a deadlock in Raft, which accepts no entry during a hand-over. Each attempt queues a request for the
+// follower's replication, and that queue holds one request. If the follower is silent, a second attempt blocks forever. So a
+// follower gets another attempt only after it has applied a later entry, which shows that its replication runs. The zero value
+// is ready. Safe for concurrent use.
 type handovers struct {
 	mu     sync.Mutex
 	failed map[string]uint64 // by node, the last index at the end of its failed attempt
@@ -71,7 +71,7 @@ func (k *Raft) TransferTo(ctx context.Context, id, address string) error {
 	return fmt.Errorf("hand over: %w", err)
 }
 
-// noteHandover ends the node if Raft has refused entries for a hand-over for longer than one can take: only a new start ends that.
+// noteHandover ends the node if a hand-over has blocked entries for longer than it can take. Only a restart unblocks Raft.
 func (k *Raft) noteHandover(err error) {
 	if refusing := k.handovers.note(err, time.Now()); refusing > k.handoverMost {
 		k.end(fmt.Errorf("%w: for %s", errHandoverStuck, refusing.Round(time.Second)))

@@ -9,8 +9,8 @@ import (
 	"sluice/authapi/histogram"
 )
 
-// raftTimes is how long Raft's work on this node's disk takes. The state reads no clock, and Raft tells of its times only to a sink that
-// all nodes of a process share; so they are taken where Raft calls.
+// raftTimes holds the durations of Raft's disk operations. Wrappers measure them, because the state machine must not read a
+// clock, and Raft's own metrics are shared by all nodes of a process.
 type raftTimes struct {
 	appends, applies, snapshots, restores *histogram.Histogram
 }
@@ -22,7 +22,7 @@ func newRaftTimes() *raftTimes {
 	}
 }
 
-// since counts what began at began and ends now.
+// since records the time since began.
 func since(h *histogram.Histogram, began time.Time) { h.Observe(0, time.Since(began)) }
 
 // measuredFSM is the state, timed.
@@ -48,7 +48,7 @@ func (f measuredFSM) ApplyBatch(entries []*raft.Log) []any {
 	return f.watchedState.ApplyBatch(entries)
 }
 
-// Snapshot implements raft.FSM. What takes long is to write it.
+// Snapshot implements raft.FSM. Only Persist is timed, because it does the work.
 func (f measuredFSM) Snapshot() (raft.FSMSnapshot, error) {
 	s, err := f.watchedState.Snapshot()
 	if err != nil {

@@ -37,7 +37,7 @@ func (k *Raft) awaitIndex(ctx context.Context, future raft.IndexFuture) (uint64,
 	return future.Index(), nil
 }
 
-// Servers is the newest configuration that this node has, committed or not.
+// Servers returns this node's newest Raft configuration, committed or not.
 func (k *Raft) Servers() (servers []datadir.Member, err error) {
 	future := k.raft.GetConfiguration()
 	if err := future.Error(); err != nil {
@@ -49,8 +49,8 @@ func (k *Raft) Servers() (servers []datadir.Member, err error) {
 	return servers, nil
 }
 
-// CheckMember refuses those whom the configuration does not have. Only the leader's is surely the newest, and only the
-// leader is asked for anything that matters.
+// CheckMember returns a *peer.RefusedError if the caller is not in this node's configuration. Only the leader's configuration
+// is certain to be the newest.
 func (k *Raft) CheckMember(caller string) error {
 	servers, err := k.Servers()
 	if err != nil {

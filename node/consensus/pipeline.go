@@ -7,16 +7,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// maxAppendBytes is how much of the log one call to a follower carries, but for a single entry that is larger. It has to get there within
-// raftTimeout, and within a heartbeat's time in a pipeline: each try that takes longer begins anew, and the follower never catches up.
+// maxAppendBytes bounds the entries in one call to a follower. A single entry may be larger. A call must finish within
+// raftTimeout, or within the heartbeat time-out in a pipeline. A slower call starts over, and the follower would never catch
+// up.
 const maxAppendBytes = 256 << 10
 
-// raftTransport is Raft's network transport, with calls that fit their time-outs, with snapshots for those alone that have room for them, and
-// with pipelines that never hold up their sender for good.
+// raftTransport wraps Raft's network transport. It bounds the size of appends, sends snapshots only to nodes with enough space,
+// and closes blocked pipelines.
 //
-// Raft's reader of a pipeline goes away at the first answer that is no success, as of a follower that has no room for an entry or was
-// stopped. Its sender may be sending then, and waits to hand over what nobody takes any more, until the process ends: that
-// follower would get no entry from this leader ever again.
+// Raft stops reading a pipeline at the first unsuccessful answer, for example from a follower with a full disk. A sender that
+// is active at that moment would block forever, and the follower would get no more entries from this leader.
 type raftTransport struct {
 	*raft.NetworkTransport
 	patience time.Duration
@@ -24,7 +24,7 @@ type raftTransport struct {
 	room func(id string, size int64) error
 }
 
-// shorten leaves a call as many entries as it can carry. Raft goes on after the last one that it finds in the call.
+// shorten cuts a call's entries to maxAppendBytes. Raft continues after the last entry that remains in the call.
 func shorten(args *raft.AppendEntriesRequest) {
 	size := 0
 	for i, entry := range args.Entries {
@@ -41,8 +41,8 @@ func (t raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress
 	return t.NetworkTransport.AppendEntries(id, target, args, resp)
 }
 
-// InstallSnapshot implements raft.Transport. Raft tries again after ten seconds at the most: without the question, it would send the whole
-// state each time.
+// InstallSnapshot implements raft.Transport. It first asks whether the follower has space. Otherwise Raft would resend the
+// whole state at least every ten seconds.
 func (t raftTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if err := t.room(string(id), args.Size); err != nil {
 		return err
@@ -69,11 +69,11 @@ type raftPipeline struct {
 	patience time.Duration
 }
 
-// AppendEntries implements raft.AppendPipeline. Where it takes too long the pipeline is closed, and Raft makes another one.
+// AppendEntries implements raft.AppendPipeline. If it takes too long, it closes the pipeline, and Raft opens a new one.
 func (p raftPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	shorten(args)
 	timer := time.AfterFunc(p.patience, func() {
-		// It only closes a connection; what that says changes nothing.
+		// This only closes a connection, so the error does not matter.
 		_ = p.Close()
 	})
 	defer timer.Stop()

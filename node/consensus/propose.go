@@ -19,10 +19,9 @@ import (
 )
 
 const (
-	// ProposeTimeout bounds a proposal whose context has no end of its own.
+	// ProposeTimeout bounds a proposal whose context has no deadline.
 	ProposeTimeout = 10 * time.Second
-	// maxProposals bounds the proposals of this node that wait for an answer, those of its clients and, separately, those
-	// forwarded to it.
+	// maxProposals bounds the pending proposals. This node's own and forwarded ones are counted separately.
 	maxProposals = 512
 	// startPatience is how long a proposal waits for Raft to run.
 	startPatience = 2 * time.Second
@@ -35,13 +34,14 @@ const (
 // waits on contexts, which Raft does not. Safe for concurrent use.
 type proposer struct {
 	self      string
-	consensus func() *Raft // nil before Raft runs and after it was closed
+	consensus func() *Raft // returns nil before Raft runs
 	forwarder *peer.Forwarder
 	now       func() time.Time
 
 	done, unavailable, unknown atomic.Uint64 // by outcome
 	took                       *histogram.Histogram
-	// standby says why nothing is proposed or forwarded here, "" for nothing; admit whether this node proposes a command as the leader.
+	// standby returns why this node neither proposes nor forwards, or "". admit returns an error if the leader refuses a
+	// command.
 	standby func() string
 	admit   func(state.Command) error
 	// own are the proposals of this node's clients that wait, foreign those that were forwarded to it.
@@ -89,7 +89,7 @@ func (p *proposer) try(ctx context.Context, requestID [16]byte, cmd state.Comman
 		ctx, cancel = context.WithTimeout(ctx, ProposeTimeout)
 		defer cancel()
 	}
-	// What another node would apply could not be waited for here.
+	// A node that stands back could not apply the entry, so it does not forward either.
 	if reason := p.standby(); reason != "" {
 		return state.Result{}, fmt.Errorf("%w: %s", state.ErrUnavailable, reason)
 	}
@@ -112,8 +112,8 @@ func (p *proposer) try(ctx context.Context, requestID [16]byte, cmd state.Comman
 	return result, nil
 }
 
-// untilDone tries until the command was applied, refused for good, or the context has ended. Repetitions carry the same
-// request id, so that they happen once however often they are tried.
+// untilDone retries until the command is applied or permanently refused, or ctx ends. All attempts carry the same request id,
+// so the command takes effect once.
 func (p *proposer) untilDone(ctx context.Context, cmd state.Command, envelope []byte) (state.Result, error) {
 	unknown := false
 	wait := retryFirst
@@ -216,7 +216,9 @@ func (k *Raft) apply(ctx context.Context, envelope []byte) (state.Result, error)
 	return k.Commit(ctx, envelope)
 }
 
-// Commit is apply of what may be in the log.
+// Commit proposes an encoded command as the leader and waits until this node has applied it. It skips the check of
+// StartConfig.May. peer.ErrNotLeader and state.ErrUnavailable mean that nothing happened. Any other error leaves the outcome
+// unknown.
 func (k *Raft) Commit(ctx context.Context, envelope []byte) (_ state.Result, err error) {
 	ctx, ended := tracing.SpanWithin(ctx, "replicate")
 	defer func() { ended(err) }()
@@ -240,8 +242,8 @@ func (k *Raft) Commit(ctx context.Context, envelope []byte) (_ state.Result, err
 	}
 }
 
-// Classify turns Raft's errors into the three outcomes. Only what Raft refused before it touched its log did surely not
-// happen; a lost leadership, a shutdown, an expired wait and any error of the store leave it open.
+// Classify translates an error of Raft. It returns peer.ErrNotLeader or state.ErrUnavailable if Raft refused before it touched
+// the log. A lost leadership, a shutdown, an expired wait and any error of the store leave the outcome unknown.
 func Classify(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader):
@@ -253,8 +255,8 @@ func Classify(err error) error {
 	}
 }
 
-// ProposeHere proposes a command on this node only, as the leader's own work does: what another leader should do is not
-// forwarded. The error is as apply's.
+// ProposeHere proposes a command only if this node leads, and never forwards it. The errors are those of [Raft.Commit] and
+// StartConfig.May.
 func (k *Raft) ProposeHere(ctx context.Context, now time.Time, cmd state.Command) (state.Result, error) {
 	envelope, err := state.Encode(state.Envelope{RequestID: NewRequestID(), ProposedAt: now.UnixMilli(), Command: cmd})
 	if err != nil {

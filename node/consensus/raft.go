@@ -23,9 +23,8 @@ import (
 )
 
 const (
-	// commitTimeout is how long a follower may wait to hear that an entry was committed, when no other entry tells it
-	// sooner (Raft spreads it over one to two times this). A write through a follower waits for it; a connection to each
-	// follower is used that often while all is idle.
+	// commitTimeout is how long an idle follower waits to learn of a commit. Raft randomizes it up to twice this value, and has
+	// no call to tell followers at once. A write through a follower waits this long. A shorter time costs CPU on idle clusters.
 	commitTimeout = 10 * time.Millisecond
 	// raftTimeout bounds one exchange between Raft peers.
 	raftTimeout = 5 * time.Second
@@ -52,7 +51,7 @@ type consensusConfig struct {
 	member    bool                                                      // this node has been a member before: an empty log is a lost one
 	may       func(ctx context.Context, k *Raft, envelope []byte) error // asked before a command comes into the log; nil: all may
 	disks     *Disks
-	wrap      func(LogStore) LogStore // nil but in tests
+	wrap      func(LogStore) LogStore // nil except in tests
 	cut       func(peer string)       // ends the connections that Raft has dialled to a node, "" for all
 	end       func(error)             // ends the node
 	hangUp    func()                  // ends the connections that Raft has accepted
@@ -61,7 +60,7 @@ type consensusConfig struct {
 	standBack *atomic.Bool // nothing is dialled for Raft while it is set
 }
 
-// Raft is this node's Raft with what has to be known about it all the time. Safe for concurrent use.
+// Raft wraps this node's running Raft, and tracks the leader and the silent followers. It is safe for concurrent use.
 type Raft struct {
 	self  string
 	raft  *raft.Raft
@@ -73,7 +72,7 @@ type Raft struct {
 
 	may func(ctx context.Context, k *Raft, envelope []byte) error
 
-	// retired: this node may not lead, whatever Raft takes it for.
+	// retired is set while this node must not lead, whatever its role in Raft.
 	retired      *atomic.Bool
 	cut          func(peer string)
 	end          func(error)
@@ -93,16 +92,16 @@ type Raft struct {
 	contactMu    sync.Mutex
 	contactLost  map[string]time.Time // as leader: since when a peer does not answer heartbeats
 	becameLeader time.Time            // guarded by contactMu
-	// fence is held for reading while a proposal is handed to Raft: who holds it for writing knows that none is under way.
+	// fence is read-locked while a proposal is handed to Raft. The write lock therefore excludes new proposals.
 	fence  sync.RWMutex
 	fenced bool // a backup is being restored: nothing is proposed; guarded by fence
-	// followed is whom this node followed last; predecessor the same when it became the leader, and when it last heard of
-	// that one. Guarded by contactMu.
+	// followed is the last leader that this node followed. predecessor is its value when this node became the leader, and
+	// predecessorHeard the last contact with that node. Guarded by contactMu.
 	followed, predecessor string
 	predecessorHeard      time.Time
 }
 
-// StoredState reports whether the log or a snapshot holds anything.
+// StoredState returns the last index of the log and the index of the newest snapshot. Each is 0 if nothing is stored.
 func StoredState(logs raft.LogStore, snaps raft.SnapshotStore) (last, snapshot uint64, err error) {
 	if last, err = logs.LastIndex(); err != nil {
 		return 0, 0, fmt.Errorf("read log: %w", err)
@@ -150,13 +149,13 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	c.LocalID = raft.ServerID(cfg.self)
 	c.HeartbeatTimeout = time.Duration(cfg.raft.HeartbeatTimeout)
 	c.ElectionTimeout = time.Duration(cfg.raft.ElectionTimeout)
-	// Nothing is read on the strength of the lease (design: freshness), so that it need not be shorter than the
-	// followers' patience; a shorter one only costs leaders on a busy machine.
+	// No read relies on the lease (see Freshness), so it need not be shorter than the followers' time-out. A shorter lease
+	// would only depose leaders on a busy machine.
 	c.LeaderLeaseTimeout = c.HeartbeatTimeout
 	c.CommitTimeout = commitTimeout
 	c.MaxAppendEntries = 256
-	// Raft batches the proposals that wait all the same. With a buffer (BatchApplyCh), one that lies in it when Raft
-	// stops, or stops leading, would not be told, and the time-out of enqueueing would mean nothing.
+	// Raft batches waiting proposals even without this buffer. A buffered proposal would get no answer if Raft stops or loses
+	// the leadership, and enqueueTimeout would have no effect.
 	c.BatchApplyCh = false
 	c.SnapshotThreshold = cfg.raft.SnapshotThreshold
 	c.SnapshotInterval = time.Duration(cfg.raft.SnapshotInterval)
@@ -164,8 +163,8 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	c.TrailingLogs = max(cfg.raft.TrailingLogs, 2*cfg.raft.SnapshotThreshold)
 	c.Logger = hlog
 	c.NoLegacyTelemetry = true
-	// The state is durable by itself. Only where it is behind the newest snapshot (a database thrown away after a crash
-	// of the machine, a restore that did not finish) has the snapshot to be read again: the log before it is gone.
+	// The state is durable by itself. The snapshot is restored only if the state is behind it: after a crash of the machine or
+	// an unfinished restore.
 	c.NoSnapshotRestoreOnStart = applied >= snapshot
 	if !c.NoSnapshotRestoreOnStart {
 		cfg.log.Info("restoring the state from the newest snapshot", "applied", applied, "snapshot", snapshot)
@@ -222,7 +221,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	return k, nil
 }
 
-// watch drains what Raft tells, so that it never blocks on it, and keeps who leads and who is silent.
+// watch drains Raft's notifications, so that Raft never blocks on them. It records the leader and the silent followers.
 func (k *Raft) watch() {
 	for {
 		select {
@@ -250,12 +249,12 @@ func (k *Raft) watch() {
 	}
 }
 
-// neverAnswered is how long after this node became the leader a peer's last contact, as Raft tells it, can still be the
-// moment at which Raft began to ask it, which it takes for a contact.
+// neverAnswered is the time after an election in which a reported contact may not be real: Raft counts the start of replication
+// as a contact.
 const neverAnswered = 100 * time.Millisecond
 
-// lastHeard is when a peer that does not answer was last heard of. Nobody listened for a peer here before this leadership,
-// but for the leader of before: where that never answered since, its last heartbeat counts. contactMu is held.
+// lastHeard returns when a silent peer was last heard. Before it led, this node heard only the previous leader. For that peer,
+// the last heartbeat counts. The caller holds contactMu.
 func (k *Raft) lastHeard(peer string, contact time.Time) time.Time {
 	if contact.After(k.becameLeader.Add(neverAnswered)) {
 		return contact
@@ -269,7 +268,7 @@ func (k *Raft) lastHeard(peer string, contact time.Time) time.Time {
 	return contact
 }
 
-// noteLeader re-reads who leads and tells who waits for a change.
+// noteLeader reads the leader again and signals the change.
 func (k *Raft) noteLeader() {
 	leader := k.Leader()
 	if old := k.lastLeader.Load(); old == nil || *old != leader {
@@ -299,7 +298,7 @@ func (k *Raft) noteLeader() {
 	k.leadership.Signal()
 }
 
-// Leader is the id of the node that leads as far as this one knows, "" for none.
+// Leader returns the id of the leader that this node knows, or "".
 func (k *Raft) Leader() string {
 	_, id := k.raft.LeaderWithID()
 	if string(id) == k.self && k.retired.Load() {
@@ -308,13 +307,14 @@ func (k *Raft) Leader() string {
 	return string(id)
 }
 
-// Leads reports whether this node takes itself for the leader. Only a committed entry proves it.
+// Leads reports whether this node considers itself the leader. Only a committed entry proves that it is.
 func (k *Raft) Leads() bool { return !k.retired.Load() && k.raft.State() == raft.Leader }
 
-// retire makes this node stand back from leading, or ends that; changed says whether it did not before. Raft keeps a leader in office whose
-// disk does not answer: its heartbeats come from other goroutines than the one that waits, and a transfer of the leadership waits for that one
-// as well. So nothing that Raft sends leaves this node: its followers miss the heartbeats and elect another. What comes in is let through,
-// the new leader's heartbeats among it.
+// retire starts or ends standing back, and reports whether that is a change.
+//
+// Raft keeps a leader whose disk stalls: the main loop waits, but other goroutines send the heartbeats. A transfer of the
+// leadership would wait for the main loop too. So the node blocks Raft's outgoing connections, and the followers elect a new
+// leader. Incoming connections stay open for that leader's heartbeats.
 func (k *Raft) retire(on bool) (changed bool) {
 	if k.retired.Swap(on) == on {
 		return false
@@ -326,8 +326,8 @@ func (k *Raft) retire(on bool) (changed bool) {
 	return true
 }
 
-// under derives a context for a question to the leader, which ends when another node leads or none: a leader that was
-// paused or cut off does not answer, and waiting for it would only take from the time that its successor needs.
+// under returns a context that ends when leader no longer leads. A paused or cut-off leader does not answer, and waiting for it
+// would use up the time for a retry at its successor.
 func (k *Raft) under(ctx context.Context, leader string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
@@ -347,7 +347,7 @@ func (k *Raft) under(ctx context.Context, leader string) (context.Context, conte
 	return ctx, cancel
 }
 
-// SilentSince is, on the leader, since when a peer has not answered; ok is false where it answers.
+// SilentSince returns, on the leader, when a silent peer was last heard. ok is false if the peer answers.
 func (k *Raft) SilentSince(id string) (since time.Time, ok bool) {
 	k.contactMu.Lock()
 	defer k.contactMu.Unlock()
@@ -355,8 +355,8 @@ func (k *Raft) SilentSince(id string) (since time.Time, ok bool) {
 	return since, ok
 }
 
-// shutdown stops Raft and waits for its goroutines, but not for ever: a leader that was deposed may have left one behind that
-// sends into a pipeline whose reader has gone, and waits there until the process ends. It holds nothing that is closed next.
+// shutdown stops Raft and waits up to raftStop for its goroutines. After a lost leadership, one of them may block forever on a
+// pipeline. That goroutine holds nothing that is closed afterwards.
 func (k *Raft) shutdown() error {
 	done := make(chan error, 1)
 	go func() { done <- k.raft.Shutdown().Error() }()
@@ -384,8 +384,8 @@ func (k *Raft) Close() error {
 	return k.closeErr
 }
 
-// await waits for a future of Raft's, the context, or Raft's end, whichever is first. The wait for the future goes on in
-// a goroutine of its own; Raft answers each but those that it had committed and not yet applied when it stopped.
+// await waits until the future resolves, ctx ends or Raft stops. A goroutine keeps waiting for the future. Raft resolves all
+// futures except those that were committed but not applied when it stopped.
 func (k *Raft) await(ctx context.Context, future raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- future.Error() }()
@@ -433,7 +433,7 @@ func (k *Raft) CommitIndex() uint64 { return k.raft.CommitIndex() }
 // Term returns the current term.
 func (k *Raft) Term() uint64 { return k.raft.CurrentTerm() }
 
-// Role returns what this node is to Raft. A leader that stands back is still a leader here.
+// Role returns this node's state in Raft. A leader that stands back is still reported as the leader.
 func (k *Raft) Role() raft.RaftState { return k.raft.State() }
 
 // LeaderChanged returns a channel that is closed when the leader or this node's role changes. Take it before reading either.

@@ -39,7 +39,7 @@ func (k *Raft) ReplaceState(ctx context.Context, prepare func() (*os.File, error
 	}
 	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: k.fsm.AppliedIndex(), Term: term, Size: info.Size()}
 	guarded := &guardedReader{r: merged, k: k, term: term}
-	// Up to its first read Raft has changed nothing. Later the fence may go down whatever comes of it: proposals queue up
+	// Raft changes nothing before its first read. After that read the fence can be lifted safely, because proposals queue
 	// behind the restore.
 	defer guarded.givenUp.Store(true)
 	done := make(chan error, 1)
@@ -64,7 +64,7 @@ func (k *Raft) ReplaceState(ctx context.Context, prepare func() (*os.File, error
 	return fmt.Errorf("%w: %w", state.ErrUnknown, err)
 }
 
-// setFence lets nothing be proposed, or lets it again; false where it was so already.
+// setFence blocks or allows proposals, and reports whether that is a change.
 func (k *Raft) setFence(up bool) bool {
 	k.fence.Lock()
 	defer k.fence.Unlock()
@@ -75,9 +75,8 @@ func (k *Raft) setFence(up bool) bool {
 	return true
 }
 
-// guardedReader refuses to be read in another term than the one in which the fence went up, and after the restore was given
-// up. Raft reads from the goroutine that leads, so that no other leader, and no proposal, can come between the look and
-// the end of the reading.
+// guardedReader fails if the term has changed since the fence went up, or if the restore was abandoned before the first read.
+// Raft reads from its leader loop, so no new leader or proposal can come between the check and the end of the reading.
 type guardedReader struct {
 	r                io.Reader
 	k                *Raft

@@ -12,8 +12,8 @@ import (
 	"sluice/node/backup"
 )
 
-// snapshotStore is Raft's own store of files, but that what is written to it goes to the disk step by step, so that the log's
-// syncs never wait for a whole snapshot's.
+// snapshotStore wraps Raft's file store and syncs a snapshot in steps, so that a sync of the log never waits for a whole
+// snapshot.
 type snapshotStore struct {
 	raft.SnapshotStore
 	dir string
@@ -34,7 +34,7 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	if err != nil {
 		return nil, err
 	}
-	// Raft keeps its own handle of the file to itself; syncing any of them syncs the file.
+	// Raft does not expose its file handle. Syncing a second handle syncs the same file.
 	path := filepath.Join(s.dir, sink.ID()+".tmp")
 	file, err := os.Open(filepath.Join(path, "state.bin"))
 	if err != nil {
@@ -53,7 +53,7 @@ type pacedSink struct {
 // Write implements io.Writer.
 func (s *pacedSink) Write(data []byte) (int, error) { return s.pace.Write(data) }
 
-// syncedSink is one that can be synced. Raft ends a sink more than once where something fails.
+// syncedSink is a sink that can be synced. After a failure, Raft may end a sink more than once.
 type syncedSink struct {
 	raft.SnapshotSink
 	file  *os.File
@@ -61,7 +61,7 @@ type syncedSink struct {
 	ended bool
 }
 
-// Sync makes what was written so far, but for what the sink still buffers, survive a crash of the machine.
+// Sync makes the data written so far durable, except what the sink still buffers.
 func (s *syncedSink) Sync() error { return s.file.Sync() }
 
 // Close implements raft.SnapshotSink.

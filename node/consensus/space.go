@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// ReadDiskSpace asks the file system of a path.
+// ReadDiskSpace returns the space of the file system that holds path.
 func ReadDiskSpace(path string) (DiskSpace, error) {
 	var st syscall.Statfs_t
 	for {
@@ -20,7 +20,7 @@ func ReadDiskSpace(path string) (DiskSpace, error) {
 		}
 		break
 	}
-	block := uint64(st.Bsize) // of another type on each system
+	block := uint64(st.Bsize) // its type differs between systems
 	space := DiskSpace{Free: int64(st.Bavail * block), Size: int64(st.Blocks * block), Inodes: -1}
 	if st.Files > 0 {
 		space.Inodes = int64(st.Ffree)

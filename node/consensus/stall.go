@@ -15,11 +15,11 @@ import (
 	"sluice/raftfsm/logstore"
 )
 
-// applyPatience is how many times as long as an append a batch of entries may take to apply: it waits for Badger, whose writes are held
-// up while tables are written, on every node alike.
+// applyPatience is the time-out for applying a batch, as a multiple of the time-out for an append. Badger delays writes while
+// it flushes tables, on every node alike.
 const applyPatience = 5
 
-// operations are the writes of one kind that are under way, and how long those took that ended. Safe for concurrent use.
+// operations tracks the running writes of one kind and the durations of finished ones. Safe for concurrent use.
 type operations struct {
 	mu      sync.Mutex
 	next    uint64
@@ -30,10 +30,10 @@ type operations struct {
 	nanos   atomic.Int64
 }
 
-// appendBounds are the histogram's, in seconds.
+// appendBounds are the histogram's bucket bounds, in seconds.
 var appendBounds = [...]float64{0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10}
 
-// begin notes that one begins; what it returns, that it has ended.
+// begin records the start of a write. The returned function records its end.
 func (o *operations) begin() (end func()) {
 	now := time.Now()
 	o.mu.Lock()
@@ -58,7 +58,7 @@ func (o *operations) begin() (end func()) {
 	}
 }
 
-// longest is the age of the oldest under way, 0 for none.
+// longest returns the age and id of the oldest running write, or zeros.
 func (o *operations) longest(now time.Time) (age time.Duration, id uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -70,8 +70,8 @@ func (o *operations) longest(now time.Time) (age time.Duration, id uint64) {
 	return age, id
 }
 
-// stalled is the age of one that has taken longer than bound at two looks in a row, 0 for none: after a pause of the whole process
-// every one looks old once.
+// stalled returns the age of a write that was older than bound at two checks in a row, or 0. After a pause of the whole
+// process, every write looks old once.
 func (o *operations) stalled(now time.Time, bound time.Duration) time.Duration {
 	age, id := o.longest(now)
 	if age <= bound {
@@ -90,7 +90,7 @@ func (s *Disks) noteStalls(now time.Time) {
 	bound := time.Duration(s.config.AppendTimeout)
 	appending, applying := s.appends.stalled(now, bound), s.applies.stalled(now, applyPatience*bound)
 	if _, level := s.worst(); level == peer.SpaceCritical {
-		applying = 0 // it waits for room, which is told as that
+		applying = 0 // waiting for space is reported separately
 	}
 	before := s.stall.Load()
 	var text string
@@ -118,13 +118,13 @@ func (s *Disks) fail(err error) {
 	}
 }
 
-// LogStore is what Raft keeps its log and its vote in.
+// LogStore stores Raft's log, term and vote.
 type LogStore interface {
 	raft.LogStore
 	raft.StableStore
 }
 
-// watchedLog tells how long its writes take, and of those that fail.
+// watchedLog reports the durations and failures of its writes to Disks.
 type watchedLog struct {
 	LogStore
 	disks *Disks
@@ -142,14 +142,14 @@ func (l watchedLog) IsMonotonic() bool {
 // StoreLog implements raft.LogStore.
 func (l watchedLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
-// write runs one, by the clock. An append that was refused for lack of space has touched nothing; after any other error what is on the disk is not known,
-// and this node neither leads nor counts as ready before it has read it again, at its next start.
+// write runs and times fn. An append refused for lack of space has changed nothing. After any other error the disk's contents
+// are unknown, and the node neither leads nor is ready until it restarts.
 func (l watchedLog) write(fn func() error) error {
 	defer l.disks.appends.begin()()
 	return l.noted(fn())
 }
 
-// noted takes note of a write's error.
+// noted records a failed write and returns err.
 func (l watchedLog) noted(err error) error {
 	if err != nil && !errors.Is(err, logstore.ErrNoSpace) {
 		l.disks.fail(fmt.Errorf("the raft log cannot be written: %w", err))
@@ -165,15 +165,15 @@ func (l watchedLog) StoreLogs(logs []*raft.Log) error {
 
 // DeleteRange implements raft.LogStore.
 func (l watchedLog) DeleteRange(min, max uint64) error {
-	// After a leader's snapshot Raft drops the whole log, and goes on taking its old end for the newest entry. If that lies behind the
-	// snapshot, or is another entry than the snapshot's last, each append that follows is refused until Raft reads its log again.
+	// After installing a leader's snapshot, Raft drops the whole log but still remembers its last entry. If that entry comes
+	// after the snapshot or has a different term, Raft refuses every append until it restarts.
 	if s := l.disks.installed.Load(); s != nil && max >= s.index {
 		var last raft.Log
 		if err := l.GetLog(max, &last); err == nil && (max > s.index || last.Term != s.term) {
 			defer l.end(errLogSuperseded)
 		}
 	}
-	// How long it takes says nothing: the log's beginning is dropped in steps, and appends get their turn between them.
+	// This is not timed: the log is truncated in steps, and appends run between them.
 	return l.noted(l.LogStore.DeleteRange(min, max))
 }
 
@@ -187,7 +187,7 @@ func (l watchedLog) SetUint64(key []byte, value uint64) error {
 	return l.write(func() error { return l.LogStore.SetUint64(key, value) })
 }
 
-// watchedState is the state machine as Raft calls it: it tells how long its writes take, and refuses a snapshot that there is no room for.
+// watchedState reports the state machine's writes to Disks, and refuses a snapshot if space is short.
 type watchedState struct {
 	*raftfsm.FSM
 	disks *Disks
@@ -232,11 +232,12 @@ func (f watchedState) Snapshot() (raft.FSMSnapshot, error) {
 	return f.FSM.Snapshot()
 }
 
-// watchedSnapshots writes nothing where there is no room: neither the node's own nor a leader's.
+// watchedSnapshots refuses to write this node's or a leader's snapshot if space is short.
 type watchedSnapshots struct {
 	raft.SnapshotStore
 	disks *Disks
-	// hangUp ends the connection by which a leader's snapshot comes: Raft would read and drop all that is left of one that was refused.
+	// hangUp closes the connection that carries a leader's snapshot. Raft would otherwise read and discard the rest of a
+	// refused one.
 	hangUp func()
 }
 

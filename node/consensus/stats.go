@@ -70,7 +70,7 @@ func (k *Raft) SnapshotIndex() uint64 {
 	return index
 }
 
-// VolumeStats describes one watched volume as of the last look.
+// VolumeStats describes one watched volume at its last measurement.
 type VolumeStats struct {
 	Name          string
 	Space         DiskSpace
@@ -78,7 +78,7 @@ type VolumeStats struct {
 	Low, Critical int64 // the free bytes below which the volume has that level
 }
 
-// read returns how long the operations took that have ended.
+// read returns the durations of the finished writes.
 func (o *operations) read() histogram.Reading {
 	r := histogram.Reading{Sum: time.Duration(o.nanos.Load())}
 	for _, bound := range appendBounds {

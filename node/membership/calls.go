@@ -13,16 +13,16 @@ const pathRemove = "/v1/remove"
 
 const pathTransfer = "/v1/transfer"
 
-// joinRequest asks the leader to take the caller in: first as one that only listens, then, caught up, as a voter.
+// joinRequest asks the leader to add the caller: first as a non-voter, and as a voter once it has caught up.
 type joinRequest struct {
 	Address string `cbor:"1,keyasint"`
 	Voter   bool   `cbor:"2,keyasint"`
 	Applied uint64 `cbor:"3,keyasint"`
 	Key     []byte `cbor:"4,keyasint"` // fingerprint of the first of its keys for secrets at rest
 	Level   uint64 `cbor:"5,keyasint"` // as in peer.Hello
-	// Keys are the fingerprints of all of them; empty of a version that knows one only.
+	// Keys are the fingerprints of all its keys. Versions that support only one key leave it empty.
 	Keys [][]byte `cbor:"47,keyasint,omitempty"`
-	// Name was chosen for the node; "" if it has the machine's.
+	// Name is the node's configured name, or "" if it uses the host name.
 	Name string `cbor:"63,keyasint,omitempty"`
 }
 
@@ -37,13 +37,13 @@ type joinReply struct {
 // RemoveRequest asks the leader to take a node out of the configuration.
 type RemoveRequest struct {
 	NodeID string `cbor:"1,keyasint"`
-	Force  bool   `cbor:"2,keyasint"` // though the rest has no majority
-	Check  bool   `cbor:"3,keyasint"` // only say whether it would be done
+	Force  bool   `cbor:"2,keyasint"` // remove it even if the remaining voters have no majority
+	Check  bool   `cbor:"3,keyasint"` // only check that the removal is allowed
 	By     string `cbor:"4,keyasint"`
-	Left   bool   `cbor:"5,keyasint"` // the node asks for itself, having handed over what it holds
+	Left   bool   `cbor:"5,keyasint"` // the node asks for its own removal after handing over its shares
 }
 
-// transferRequest asks the leader to hand its office over, to datadir.NodeID or to whom it chooses.
+// transferRequest asks the leader to hand the leadership to NodeID. If NodeID is "", the leader chooses.
 type transferRequest struct {
 	NodeID string `cbor:"1,keyasint"`
 	By     string `cbor:"2,keyasint"`

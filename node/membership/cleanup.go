@@ -8,16 +8,18 @@ import (
 	"sluice/node/datadir"
 )
 
-// cleaner removes members that have been dead for long, as the leader: until then they count for the quorum, and each makes the
-// next failure worse. It acts on what this node saw itself, gossip and Raft together, and does nothing where that would be of
-// no use: with too few voters left, or without a majority that answers.
+// cleaner chooses long-dead members for the leader to remove. A dead voter still counts for the quorum and makes the next
+// failure worse. A voter is removed only if min_voters remain and a majority of the rest answers.
+//
+// The default wait is long, because a removed node has to be emptied before it can return. A new node does not replace a dead
+// one at once: during a rollout, healthy nodes are away for a minute too.
 type cleaner struct {
 	after     time.Duration // 0: never
 	minVoters int
 	dead      func(id string) time.Duration // for how long neither gossip nor Raft has heard of a node
 }
 
-// next is the member to remove now; ok is false for none.
+// next returns the member to remove now, if there is one.
 func (c *cleaner) next(self string, servers []datadir.Member) (target datadir.Member, silent time.Duration, ok bool) {
 	if c.after <= 0 {
 		return datadir.Member{}, 0, false
@@ -45,7 +47,7 @@ func (c *cleaner) next(self string, servers []datadir.Member) (target datadir.Me
 	return datadir.Member{}, 0, false
 }
 
-// cleanUp removes one dead member, if there is one: a round is soon over, and the next looks anew, also where this fails.
+// cleanUp removes at most one dead member. The next round continues, or retries after a failure.
 func (o *office) cleanUp(ctx context.Context, servers []datadir.Member) {
 	target, silent, ok := o.cleaner.next(o.self, servers)
 	if !ok {
@@ -62,8 +64,8 @@ func (o *office) cleanUp(ctx context.Context, servers []datadir.Member) {
 	o.record(ctx, OperatorEvent("cluster.node_removed", target.ID, o.now(), "how", "dead", "silent", silent.Round(time.Second).String()))
 }
 
-// deadFor is how long neither gossip nor Raft has heard of a member, 0 where one of them does. Gossip's own count goes on where
-// the leadership changes; Raft's begins with it.
+// deadFor returns how long a member has been lost, or 0 if gossip or Raft hears it. The duration is gossip's, because Raft's
+// starts again with each leader.
 func (ms *Membership) deadFor(k *consensus.Raft, id string) time.Duration {
 	if _, silent := k.SilentSince(id); !silent {
 		return 0

@@ -2,12 +2,11 @@ package membership
 
 import "errors"
 
-// ErrNotMember means that the initial members have formed a cluster already and this data directory is no part of it. A new
-// node has to join instead.
+// ErrNotMember means that the initial members have already formed a cluster without this data directory. The node has to join.
 var ErrNotMember = errors.New("the cluster exists already and this node is not a member of it")
 
-// ErrFormationChanged means that an initial member lost its data directory while the cluster was being formed, and nobody can
-// tell whether it had been formed. All initial members have to start over with empty data directories.
+// ErrFormationChanged means that an initial member lost its data directory during formation, so it is unknown whether the
+// cluster was formed. All initial members have to start over with empty data directories.
 var ErrFormationChanged = errors.New("an initial member changed its identity while the cluster was being formed")
 
 // ErrRemoved means that the cluster removed this node from its configuration.

@@ -19,15 +19,18 @@ import (
 	"sluice/node/peer"
 )
 
-// Formation of a cluster, in two steps, so that no two of the initial members ever form different ones:
+// A cluster forms in two steps, so that the initial members never form different clusters:
 //
-//  1. A node that has heard the ids of all initial members writes down the configuration that follows from them, for
-//     good, and says so in its hello ("agreed").
-//  2. It bootstraps Raft once all the others say that they agreed to the same configuration, or one of them has formed
-//     a cluster of it already, which proves the same.
+//  1. A node that has heard the ids of all initial members stores the resulting configuration permanently. Its hello reports
+//     that it has agreed.
+//  2. The node bootstraps Raft once all others have agreed to the same configuration, or one of them has already formed that
+//     cluster. All write the same bytes at the same index, so their order does not matter.
 //
-// A member whose data directory is lost between the steps comes back under another id. Nobody can tell then whether a
-// third one has bootstrapped meanwhile, so the rest stop with ErrFormationChanged rather than guess.
+// One step is not enough: a member may lose its disk and return under a new id, and a third node would hear only the new id. If
+// that happens between the steps, the others cannot know whether a node has bootstrapped. They stop with ErrFormationChanged.
+//
+// If one name stands for several nodes, lookups differ between nodes and over time. A node then continues only when it hears
+// exactly initial_count different ids. Two clusters would need two disjoint sets of that size under one name.
 const (
 	formationPoll    = 200 * time.Millisecond
 	formationTimeout = 2 * time.Second
@@ -39,9 +42,9 @@ type former struct {
 	address string // own advertised peer address
 	cluster string // configured name
 	initial []string
-	// count is how many nodes initial names; 0: as many as it has entries, each of them one.
+	// count is the number of nodes behind initial. 0 means one node for each entry.
 	count  int
-	others []string // who else may know of a cluster: it is joined where it exists already
+	others []string // entries of join: if they know a cluster, this node joins it
 	expand func(ctx context.Context, entry string) ([]peer.Endpoint, error)
 	data   *datadir.Dir
 	hello  func(ctx context.Context, address string) (peer.Hello, error)
@@ -55,7 +58,7 @@ type former struct {
 // errExists: a cluster was formed without this node, which may join it.
 var errExists = errors.New("the cluster exists already")
 
-// MembersHash fingerprints initial_members, and how many they name, without regard to the order.
+// MembersHash returns a fingerprint of initial_members and initial_count. The order of the addresses does not matter.
 func MembersHash(addresses []string, count int) []byte {
 	sorted := slices.Clone(addresses)
 	slices.Sort(sorted)
@@ -102,9 +105,9 @@ func (f *former) setStatus(format string, args ...any) {
 	}
 }
 
-// form returns the configuration to bootstrap with. It waits as long as it takes: for a member that comes an hour
-// later too. Errors: ErrNotMember, or errExists where there are others to ask; ErrFormationChanged, the data directory's, the
-// context's.
+// form returns the configuration to bootstrap with. It waits without a time limit. If the cluster exists without this node, it
+// returns errExists if the node can join, and otherwise ErrNotMember. Other errors: ErrFormationChanged, the data directory's
+// and the context's.
 func (f *former) form(ctx context.Context) (*datadir.Formation, error) {
 	if f.count == 0 && !slices.Contains(f.initial, f.address) {
 		f.log.Warn("own advertised peer address is not among initial_members as written there", "address", f.address)
@@ -146,7 +149,7 @@ func (f *former) round(ctx context.Context) (done bool, err error) {
 	var missing []string
 	for _, a := range answers {
 		if a.err != nil {
-			// One address of a node's may be of a network that does not lead there.
+			// A node may have several addresses, and not all of them have to be reachable.
 			if !a.other && (f.count > 0 || !there[a.Entry]) {
 				missing = append(missing, fmt.Sprintf("%s (%v)", a.Endpoint, peer.RootCause(a.err)))
 			}
@@ -192,7 +195,7 @@ func (f *former) round(ctx context.Context) (done bool, err error) {
 	return true, nil
 }
 
-// membersOf are the initial members, nil where they are not all known or cannot be what is meant; the status then says why.
+// membersOf returns the initial members. If some are unknown or the list is misconfigured, it sets the status and returns nil.
 func (f *former) membersOf(answers []formationAnswer, missing []string) []datadir.Member {
 	if f.count == 0 && len(missing) > 0 {
 		f.setStatus("answers of %s", strings.Join(missing, ", "))
@@ -204,7 +207,7 @@ func (f *former) membersOf(answers []formationAnswer, missing []string) []datadi
 	ours := MembersHash(f.initial, f.count)
 	for _, a := range answers {
 		if a.err != nil {
-			continue // one of more addresses than there are nodes, perhaps
+			continue // there may be more addresses than nodes
 		}
 		if other, twice := byID[a.reply.NodeID]; twice {
 			if f.count > 0 || other.Entry == a.Entry {
@@ -225,7 +228,7 @@ func (f *former) membersOf(answers []formationAnswer, missing []string) []datadi
 		}
 		m := datadir.Member{ID: a.reply.NodeID, Address: a.Entry, Voter: true}
 		if f.count > 0 {
-			// What was looked up is not the same everywhere; what a node says of itself is.
+			// Lookups differ between nodes. The advertised address is the same for all.
 			m.Address = a.reply.Peer
 		}
 		members = append(members, m)
@@ -243,7 +246,7 @@ func (f *former) membersOf(answers []formationAnswer, missing []string) []datadi
 	case !listed:
 		f.setStatus("initial_members to be mended: none of them is this node")
 	case f.count == 0 && len(f.initial) == 1 && own.Entry != f.address && own.Entry != own.Address && !loopbackAddress(own.Address):
-		// The name of all members, looked up before the others were there, would make every one of them a cluster.
+		// A name shared by all members, looked up before the others exist, would make each member a separate cluster.
 		f.setStatus("initial_count to be set, or peer.advertise to %s, if that is the name of this node alone", own.Entry)
 	default:
 		return members
@@ -251,13 +254,13 @@ func (f *former) membersOf(answers []formationAnswer, missing []string) []datadi
 	return nil
 }
 
-// loopbackAddress reports whether a host:port is of this machine alone.
+// loopbackAddress reports whether a host:port is a loopback address.
 func loopbackAddress(address string) bool {
 	ap, err := netip.ParseAddrPort(address)
 	return err == nil && ap.Addr().IsLoopback()
 }
 
-// ask calls all members at once, and whoever else may know of a cluster.
+// ask calls all initial members and all entries of join concurrently.
 func (f *former) ask(ctx context.Context) []formationAnswer {
 	entries := slices.Concat(f.initial, f.others)
 	looked := make([][]formationAnswer, len(entries))
@@ -327,8 +330,8 @@ func (j *joiner) setStatus(format string, args ...any) {
 	}
 }
 
-// ask asks until the leader has answered: each target in turn, and whoever they name as the leader. req is made anew
-// for each try. Errors: a refusal for good, the context's.
+// ask retries until the leader has answered. It tries each target, then the leader that the target names. req is called for
+// each attempt. The error is a permanent refusal or the context's.
 func (j *joiner) ask(ctx context.Context, req func() joinRequest) (joinReply, error) {
 	for {
 		for _, target := range j.look(ctx) {
@@ -346,7 +349,7 @@ func (j *joiner) ask(ctx context.Context, req func() joinRequest) (joinReply, er
 			}
 			var early *peer.NotYetError
 			if errors.As(err, &early) {
-				// The leader's own word, which others would only pass on.
+				// The leader itself has answered, so other targets would add nothing.
 				j.setStatus("the leader to agree: %s", early.Reason)
 				break
 			}
@@ -360,7 +363,7 @@ func (j *joiner) ask(ctx context.Context, req func() joinRequest) (joinReply, er
 	}
 }
 
-// look lists whom to ask now.
+// look resolves the targets and leaves out this node.
 func (j *joiner) look(ctx context.Context) []peer.Endpoint {
 	var out []peer.Endpoint
 	for _, entry := range j.targets {

@@ -96,7 +96,7 @@ func (ms *Membership) successor(ctx context.Context, k *consensus.Raft, to strin
 	return datadir.Member{}, fmt.Errorf("%w: %s", consensus.ErrNoSuccessor, strings.Join(unfit, ", "))
 }
 
-// nameOf is what people call a node: its name, or its id if no name is known.
+// nameOf returns a node's name, or its id if no name is known.
 func (ms *Membership) nameOf(id string) string {
 	infos, err := ms.fsm.Nodes()
 	if err == nil {

@@ -21,17 +21,17 @@ const (
 	MaxLag = 250
 )
 
-// Found is how this node begins.
+// Found is the result of [Membership.Find]: the node's cluster, and how the node enters it.
 type Found struct {
 	ClusterID string
-	formation *datadir.Formation // the first configuration, or the one heard of when joining; nil where only the log knows
-	Bootstrap *datadir.Formation // to bootstrap with where the log is empty
+	formation *datadir.Formation // the first configuration, or the one received when joining; may be nil
+	Bootstrap *datadir.Formation // used if the log is empty; nil unless this node forms the cluster
 	Member    bool               // this node was a member before
 	Joining   bool               // this node has been taken in but does not vote yet
 	joinIndex uint64             // caught up once applied
 }
 
-// newFormer prepares what forms or joins, so that hello can tell about it from the first connection on.
+// newFormer creates the former and the joiner early, so that the first hello can report their status.
 func (ms *Membership) newFormer(logger *slog.Logger) {
 	ms.former = &former{
 		self: ms.self, address: ms.network.Self().Peer, cluster: ms.cfg.Cluster, initial: ms.cfg.InitialMembers,
@@ -59,7 +59,7 @@ func (ms *Membership) newFormer(logger *slog.Logger) {
 	}
 }
 
-// learn notes what a peer said of itself and of its configuration.
+// learn records the addresses in a peer's hello. Before Raft runs, it ends the node if the hello comes from a twin.
 func (ms *Membership) learn(reply peer.Hello) {
 	if err := ms.twinOf(reply); err != nil && ms.replica.Running() == nil {
 		ms.fail(err)
@@ -71,7 +71,7 @@ func (ms *Membership) learn(reply peer.Hello) {
 	}
 }
 
-// Waiting says what the node waits for before Raft can run.
+// Waiting returns what forming or joining waits for, as text for people.
 func (ms *Membership) Waiting() string {
 	if w := ms.joiner.waiting(); w != "" {
 		return w
@@ -118,8 +118,8 @@ func (ms *Membership) Find(ctx context.Context) (Found, error) {
 	if err != nil {
 		return Found{}, err
 	}
-	// Written down as the addresses to begin with; the marker follows once the log holds something, since an empty log
-	// beside the marker means a lost one.
+	// Store only the addresses now. The membership marker follows once the log has entries, because an empty log beside the
+	// marker counts as lost.
 	heard := &datadir.Formation{Version: 1, ClusterID: reply.ClusterID, Members: reply.Servers, Joining: true}
 	if err := ms.data.SetFormation(heard); err != nil {
 		return Found{}, err
@@ -142,15 +142,15 @@ func (ms *Membership) Prepare(ctx context.Context, found Found) error {
 	return nil
 }
 
-// forms says whether this node is one of those that form the cluster, as far as that can be told before they are asked: who
-// has both lists and is not in the first joins.
+// forms reports whether this node is configured as an initial member. A node with both lists joins if initial_members does not
+// name it.
 func (ms *Membership) forms() bool {
 	initial := ms.cfg.InitialMembers
 	return len(initial) > 0 && (ms.cfg.InitialCount > 0 || len(ms.cfg.Join) == 0 || slices.Contains(initial, ms.network.Self().Peer))
 }
 
-// FinishJoin makes a node that was taken in a voter, once it has caught up, unless it is to listen only. A node that was stopped in
-// between goes on where it was.
+// FinishJoin waits until a joining node has caught up, then asks for its vote if membership.voter is set. It resumes a join
+// that was interrupted.
 func (ms *Membership) FinishJoin(ctx context.Context, k *consensus.Raft, found Found) error {
 	if found.Joining {
 		ms.joiner.setStatus("the log up to entry %d", found.joinIndex)
@@ -187,7 +187,7 @@ func (ms *Membership) FinishJoin(ctx context.Context, k *consensus.Raft, found F
 	return ms.data.Settle()
 }
 
-// serveJoin takes a node in as the leader: one change of the configuration at a time, which Raft sees to.
+// serveJoin adds a node, as the leader. Raft serializes the changes of the configuration.
 func (ms *Membership) serveJoin(ctx context.Context, caller string, req joinRequest) (joinReply, error) {
 	k := ms.replica.Running()
 	if k == nil || !k.Leads() {
@@ -202,7 +202,7 @@ func (ms *Membership) serveJoin(ctx context.Context, caller string, req joinRequ
 	switch {
 	case !fresh:
 		return joinReply{}, &peer.RefusedError{Reason: authapi.ErrSecretsKey.Error()}
-	case !all: // while the key is replaced, and until a new leader has seen that it is
+	case !all: // during a rotation, and until a new leader has found it complete
 		return joinReply{}, errSealing
 	}
 	ms.levels.Lock()
@@ -243,7 +243,7 @@ func (ms *Membership) serveJoin(ctx context.Context, caller string, req joinRequ
 	case !known:
 		return joinReply{}, &peer.RefusedError{Reason: "ask to be taken in first"}
 	case voters >= config.MaxVoters:
-		// It goes on listening: a larger quorum would only make writes slower.
+		// The node stays a non-voter: a larger quorum would only make writes slower.
 	case req.Applied+MaxLag < k.LastIndex():
 		return joinReply{}, &peer.NotYetError{Reason: fmt.Sprintf("it is %d entries behind", k.LastIndex()-req.Applied)}
 	default:
@@ -269,10 +269,10 @@ func (ms *Membership) serveJoin(ctx context.Context, caller string, req joinRequ
 	return reply, nil
 }
 
-// errSealing is what a node is told that joins without a key that may still be needed; it asks again.
+// errSealing answers a joining node that lacks a key which may still be needed. The node retries.
 var errSealing = fmt.Errorf("%w: secrets at rest may still be sealed under a key that the joining node does not hold", state.ErrUnavailable)
 
-// joinRequest completes a request to be taken in with who asks.
+// joinRequest adds this node's address, keys, level and name to req.
 func (ms *Membership) joinRequest(req joinRequest) joinRequest {
 	ring := ms.sealer.Ring()
 	req.Address, req.Key, req.Keys, req.Level = ms.network.Self().Peer, ring.Configured().Fingerprint(), ring.Fingerprints(), state.Level
@@ -280,8 +280,8 @@ func (ms *Membership) joinRequest(req joinRequest) joinRequest {
 	return req
 }
 
-// opens reports whether who holds these keys opens what is sealed from now on, and all that this leader's cluster may have sealed:
-// until nothing is under another key, that may be under any of the leader's.
+// opens reports whether a node with these keys can decrypt new secrets (fresh) and all stored secrets (all). Until
+// re-encryption is done, any of the leader's keys may be needed.
 func (ms *Membership) opens(keys [][]byte) (fresh, all bool) {
 	holds := func(fingerprint []byte) bool {
 		return slices.ContainsFunc(keys, func(key []byte) bool { return bytes.Equal(key, fingerprint) })

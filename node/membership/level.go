@@ -12,14 +12,14 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// errLevel: another version than this one has a say.
+// errLevel means that a command needs a higher level than the cluster has.
 var errLevel = errors.New("the cluster's level is too low")
 
-// LevelOf is what a node says of itself; versions of before there were levels say nothing.
+// LevelOf returns the level of a node that reported said. Versions without levels report 0, which means 1.
 func LevelOf(said uint64) uint64 { return max(said, 1) }
 
-// MayCommit lets a command into the log, as the leader, only if every member's version knows it: one that does not would stop at it.
-// The cluster's level is raised for it where all are of that level by now.
+// MayCommit returns nil if every member's version knows the command. A member would stop at an unknown command. MayCommit runs
+// on the leader, and raises the cluster's level if the command needs that.
 func (ms *Membership) MayCommit(ctx context.Context, k *consensus.Raft, envelope []byte) error {
 	level := state.LevelOf(state.TypeOf(envelope))
 	if level <= ms.fsm.Level() {
@@ -28,9 +28,10 @@ func (ms *Membership) MayCommit(ctx context.Context, k *consensus.Raft, envelope
 	return ms.RaiseLevel(ctx, k, level)
 }
 
-// RaiseLevel makes the cluster's level at least level. Errors: *peer.RefusedError where a member is of a lower one or does not say.
+// RaiseLevel raises the cluster's level to at least level. It returns a *peer.RefusedError if a member does not support that
+// level or does not answer.
 func (ms *Membership) RaiseLevel(ctx context.Context, k *consensus.Raft, level uint64) error {
-	ms.levels.Lock() // nobody joins meanwhile
+	ms.levels.Lock() // no node joins meanwhile
 	defer ms.levels.Unlock()
 	if level <= ms.fsm.Level() {
 		return nil
@@ -133,7 +134,8 @@ func (w *levelWatch) look(ctx context.Context) error {
 	return nil
 }
 
-// RaiseLevelAtFormation spares a cluster that forms with this version the question at its first command of a newer level.
+// RaiseLevelAtFormation tries to give a new cluster this version's level, so that no later command has to ask all members
+// first.
 func (ms *Membership) RaiseLevelAtFormation() {
 	ctx, cancel := context.WithTimeout(ms.ctx, 2*time.Second)
 	defer cancel()

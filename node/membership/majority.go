@@ -10,8 +10,8 @@ import (
 	"sluice/node/peer"
 )
 
-// NeedMajority refuses a change that could not be made now: too few voters answer. It returns as soon as enough of them have, and after
-// peer.StatusTimeout at the latest.
+// NeedMajority returns a problem if too few voters answer to commit a change. It returns as soon as a majority has answered,
+// and after peer.StatusTimeout at the latest.
 func (ms *Membership) NeedMajority(ctx context.Context) *web.AdminProblem {
 	var voters []datadir.Member
 	for _, m := range ms.Members() {

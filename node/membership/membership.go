@@ -1,7 +1,38 @@
 // Package membership decides who belongs to the cluster: forming, joining, voting and removal.
 //
-// [Membership.Find] forms or joins a cluster. All initial members form it together, never after a count or a time-out, so they
-// cannot form two. [Membership.Start] runs the leader's work, which keeps the roster and the horizon.
+// Start with [Membership.Find], which forms or joins a cluster. [Membership.Prepare] runs before Raft starts,
+// [Membership.Start] and [Membership.FinishJoin] afterwards.
+//
+// # Forming
+//
+// All initial members form the cluster together, and wait for each other as long as it takes (formation.go). Bootstrapping by
+// one chosen node, after a time-out, or as soon as enough nodes answer could each make two clusters. The cluster's id is a hash
+// of its name and its first configuration. A member with an emptied directory is a new node and has to join.
+//
+// # Joining
+//
+// A new node enters as a non-voter, because Raft would otherwise count it for the quorum with an empty log. The node catches
+// up, marks its directory as a member's, and asks for a vote. The leader agrees if the node is at most [MaxLag] entries behind
+// and has answered for membership.stabilization_time without a break. Every step can be repeated after a crash. The node
+// becomes ready only after these steps, so an operator who replaces nodes one by one can wait for /readyz.
+//
+// # Removal
+//
+// The leader refuses a removal after which no majority of the remaining voters would answer, unless it is forced. Raft would
+// commit such a change, and the cluster could not undo it. The last voter is never removed. A node that was removed while it
+// was down gets no message. So after three seconds without a leader, a node asks the others for their configuration.
+//
+// # The leader's work
+//
+// The roster lists the nodes that hold shares of the limits. The horizon is the time up to which the roster is fixed. The
+// leader updates both about once a second, and whenever gossip sees a node come or go (roster.go).
+//
+// A node leaves the roster only if both gossip and Raft have lost it, and returns when both hear it. Either alone is often
+// wrong: UDP is filtered, a busy machine misses pings, or Raft's connections break. A leader whose clock is off by more than
+// limits.max_clock_skew raises no horizon and hands the leadership over.
+//
+// [Membership.HandOver] chooses a successor that has just answered. Raft's own choice may be a silent node or one with a full
+// disk, and Raft accepts no entry while it waits for the successor.
 package membership
 
 import (
@@ -112,7 +143,7 @@ func (ms *Membership) DeadRemoved() int64 { return ms.cleaned.Load() }
 // AgreedID returns the id of the cluster that this node has agreed to form, or "".
 func (ms *Membership) AgreedID() string { return ms.former.agreedID() }
 
-// Members is the Raft configuration, or the formation before Raft runs.
+// Members returns the Raft configuration. Before Raft runs, it returns the agreed initial members, or nil.
 func (ms *Membership) Members() []datadir.Member {
 	if k := ms.replica.Running(); k != nil {
 		if servers, err := k.Servers(); err == nil {
@@ -125,17 +156,17 @@ func (ms *Membership) Members() []datadir.Member {
 	return nil
 }
 
-// GossipMembers lists who gossip should see.
+// GossipMembers returns the members that gossip should see, with their addresses.
 func (ms *Membership) GossipMembers() []peer.Addr {
 	var out []peer.Addr
 	for _, m := range ms.Members() {
-		address, _ := ms.network.Book().Peer(m.ID) // "" where it is not known
+		address, _ := ms.network.Book().Peer(m.ID) // "" if unknown
 		out = append(out, peer.Addr{ID: m.ID, Peer: address, Gossip: ms.network.Book().Gossip(m.ID)})
 	}
 	return out
 }
 
-// RefreshBook copies the addresses of the replicated state and the configuration.
+// RefreshBook updates the address book from the replicated state and the Raft configuration.
 func (ms *Membership) RefreshBook() {
 	infos, err := ms.fsm.Nodes()
 	if err != nil {
@@ -161,7 +192,7 @@ type MemberHello struct {
 	Err   error
 }
 
-// AskMembers says hello to all members at once, in their order; this node speaks for itself.
+// AskMembers sends a hello to the members concurrently and returns the answers in the same order. This node answers locally.
 func (ms *Membership) AskMembers(ctx context.Context, members []datadir.Member) []MemberHello {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
@@ -191,7 +222,7 @@ func (ms *Membership) NodeNames() map[string]string {
 	return names
 }
 
-// AskedBy tells other nodes who asked for a change, and at which node. OperatorEvent takes it apart.
+// AskedBy returns "operator@node", or only this node's id if the operator has no name. [OperatorEvent] parses the result.
 func (ms *Membership) AskedBy(by authapi.Operator) string {
 	if by.Name != "" {
 		return by.Name + "@" + ms.self
@@ -199,7 +230,7 @@ func (ms *Membership) AskedBy(by authapi.Operator) string {
 	return ms.self
 }
 
-// HeirOf is the heir of this node that the log names, "" for none.
+// HeirOf returns the heir that the log names for a node that left, or "".
 func (ms *Membership) HeirOf(node string) string {
 	for _, l := range ms.fsm.Limiter().Leaves {
 		if l.Leaver == node {

@@ -23,14 +23,14 @@ import (
 )
 
 const (
-	// RemovePoll is the pause between two looks at a change of the members.
+	// RemovePoll is the polling interval while a change of the members or the leader is under way.
 	RemovePoll = 100 * time.Millisecond
-	// finishPatience is how long the cluster has for the end of an operator's act whose caller may have gone.
+	// finishPatience bounds the last steps of an operator's action, which continue if the caller disconnects.
 	finishPatience = 30 * time.Second
 )
 
-// OperatorEvent is what an operator did to a node. It concerns no organization. More are pairs of names and values; asked_by is what AskedBy
-// returned.
+// OperatorEvent returns the audit event for an operator's action on a node. It belongs to no organization. more holds pairs of
+// names and values. The value of asked_by comes from [Membership.AskedBy].
 func OperatorEvent(event, nodeID string, now time.Time, more ...string) state.AuditEvent {
 	e := state.AuditEvent{
 		ID: "evt_" + strings.ToLower(ulid.MustNew(ulid.Timestamp(now), rand.Reader).String()), Event: event,
@@ -47,13 +47,13 @@ func OperatorEvent(event, nodeID string, now time.Time, more ...string) state.Au
 	return e
 }
 
-// finishing returns a context for what was begun and has to be finished, and told of, also if its caller has gone. It has the
-// values of ctx and not its end.
+// finishing returns a context with the values of ctx but without its cancellation. An action that has begun must be finished
+// and audited even if its caller has gone.
 func finishing(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), finishPatience)
 }
 
-// Record writes audit events down; what they are about has happened already.
+// Record appends events to the audit log. It only logs a failure, because the actions have already happened.
 func (ms *Membership) Record(ctx context.Context, events ...state.AuditEvent) {
 	ctx, cancel := finishing(ctx)
 	defer cancel()
@@ -62,8 +62,8 @@ func (ms *Membership) Record(ctx context.Context, events ...state.AuditEvent) {
 	}
 }
 
-// atLeader calls fn with the node that leads, this one included, until it has answered for good or ctx ends. fn must do no
-// harm when it is repeated.
+// atLeader calls fn with the leader's id, which may be this node's. It retries until fn succeeds, is refused, or ctx ends. fn
+// must be idempotent.
 func (ms *Membership) atLeader(ctx context.Context, fn func(ctx context.Context, target string) error) error {
 	hint := ""
 	for {
@@ -72,7 +72,7 @@ func (ms *Membership) atLeader(ctx context.Context, fn func(ctx context.Context,
 			leader, hint = hint, ""
 		}
 		targets := []string{leader}
-		if leader == "" { // somebody may know
+		if leader == "" { // another member may know the leader
 			targets = targets[:0]
 			for _, m := range ms.Members() {
 				targets = append(targets, m.ID)
@@ -192,7 +192,7 @@ func (ms *Membership) mayRemove(ctx context.Context, servers []datadir.Member, t
 	return nil
 }
 
-// serveTransfer hands the office over, as the leader.
+// serveTransfer hands the leadership over, as the leader.
 func (ms *Membership) serveTransfer(ctx context.Context, caller string, req transferRequest) error {
 	k := ms.replica.Running()
 	if k == nil || !k.Leads() {
@@ -215,10 +215,10 @@ func (ms *Membership) serveTransfer(ctx context.Context, caller string, req tran
 
 // TransferLeader is the body of POST /v1/cluster/transfer-leader.
 type TransferLeader struct {
-	Node string `json:"node"` // id or name; "": whom Raft chooses
+	Node string `json:"node"` // id or name; if empty, the leader chooses
 }
 
-// TransferredLeader is its answer.
+// TransferredLeader is the answer to [TransferLeader].
 type TransferredLeader struct {
 	Leader string `json:"leader"`
 }
@@ -245,7 +245,7 @@ func (ms *Membership) MemberNamed(text string) (datadir.Member, error) {
 	return found[0], nil
 }
 
-// Answers says whether a node can be told to leave.
+// Answers reports whether a node answers a hello within peer.StatusTimeout.
 func (ms *Membership) Answers(ctx context.Context, id string) bool {
 	if id == ms.self {
 		return true
@@ -256,7 +256,7 @@ func (ms *Membership) Answers(ctx context.Context, id string) bool {
 	return err == nil
 }
 
-// TransferLeader moves the leadership.
+// TransferLeader moves the leadership and waits until this node sees the new leader.
 func (ms *Membership) TransferLeader(ctx context.Context, by authapi.Operator, in TransferLeader) (TransferredLeader, error) {
 	id := ""
 	if in.Node != "" {

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// horizonInterval is how often the leader raises the horizon, unless the lease asks for more.
+	// horizonInterval is how often the leader raises the horizon. A short lease shortens the interval.
 	horizonInterval = time.Second
 	// minRosterKeep is how long a superseded roster is kept at least: 62 days, twice the longest window.
 	minRosterKeep = 62 * 24 * time.Hour
@@ -73,7 +73,7 @@ func (o *office) run(ctx context.Context) {
 	}
 }
 
-// serve is one term, or what is left of it after an error. It returns when the leadership or ctx ends.
+// serve does the leader's work until the leadership or ctx ends, or a round fails.
 func (o *office) serve(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -117,7 +117,7 @@ func (o *office) timed(ctx context.Context, fn func(context.Context) error) erro
 	return fn(ctx)
 }
 
-// keepUp runs the API's maintenance about once a second. It has a goroutine of its own: pruning must not hold up the
+// keepUp runs the API's maintenance about once a second. It runs in a separate goroutine, so that pruning cannot delay the
 // horizon.
 func (o *office) keepUp(ctx context.Context) {
 	for {
@@ -200,9 +200,8 @@ func (o *office) keepNodes(ctx context.Context, servers []datadir.Member) error 
 	return nil
 }
 
-// keepRoster commits a new roster where the list of nodes that should hold shares has changed. The first one holds all
-// members, whether they are seen already or not, and comes before the first horizon: so it governs the very first window
-// on every node.
+// keepRoster commits a new roster if the set of nodes that should hold shares has changed. The first roster lists all members,
+// seen or not. It is committed before the first horizon, so it governs the first window on every node.
 func (o *office) keepRoster(ctx context.Context, servers []datadir.Member) error {
 	var previous state.Roster
 	limits := o.fsm.Limiter()
@@ -222,7 +221,7 @@ func (o *office) keepRoster(ctx context.Context, servers []datadir.Member) error
 	})
 	var refusal *state.Refusal
 	if errors.As(err, &refusal) {
-		return nil // somebody else's came between: the next round looks again
+		return nil // another roster was committed meanwhile; the next round retries
 	}
 	if err != nil {
 		return fmt.Errorf("set roster: %w", err)
@@ -234,14 +233,14 @@ func (o *office) keepRoster(ctx context.Context, servers []datadir.Member) error
 // minSilence is how long a node is silent at least before it leaves the roster, whatever dead_after says.
 const minSilence = 2 * time.Second
 
-// patience is the silence after which a node leaves the roster, so that the first window that begins deadAfter after
-// its death is shared out without it: a new roster governs from the horizon on, which lies a lease ahead.
+// patience returns how long a node may be silent before it leaves the roster. Windows that begin deadAfter after its death must
+// be shared without it. A new roster governs only from the horizon on, which is one lease ahead.
 func (o *office) patience() time.Duration {
 	return max(o.deadAfter-o.lease-horizonInterval, minSilence)
 }
 
-// wanted is the sorted list of the nodes that should hold shares: members in the roster stay until neither gossip nor
-// Raft hears of them and they have been silent for too long; others come in when both do.
+// wanted returns the sorted ids of the nodes that should hold shares. A node in the roster stays until both gossip and Raft
+// have lost it for too long. Another member enters when both hear it.
 func (o *office) wanted(servers []datadir.Member, previous state.Roster) []string {
 	var next []string
 	for _, m := range servers {
@@ -262,8 +261,8 @@ func (o *office) wanted(servers []datadir.Member, previous state.Roster) []strin
 	return next
 }
 
-// silence is how long nothing was heard of a node that neither gossip nor Raft hears: since Raft's last contact, as gossip
-// takes some seconds to make up its mind.
+// silence returns how long a node has been silent, or 0 if gossip or Raft hears it. It counts from Raft's last contact, because
+// gossip needs some seconds to declare a node dead.
 func (o *office) silence(id string) time.Duration {
 	lost, silent := o.k.SilentSince(id)
 	if !silent {

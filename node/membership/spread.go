@@ -8,12 +8,12 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// spreadPatience bounds how long the answer to a revocation, or a reset of limits, waits for the other nodes. A node that
-// has not applied it by then is cut off or stands still; what it may still do is bounded by auth.max_staleness.
+// spreadPatience bounds the wait in Spread. A member that takes longer is cut off or stalled, and auth.max_staleness limits how
+// long it acts on its old state.
 const spreadPatience = 150 * time.Millisecond
 
-// Narrows reports whether a command, applied with this result, may end or narrow what a credential can do, lets a limit count
-// from nothing, or changes the settings: until the other nodes know, they refuse what the operator has just allowed, or the reverse.
+// Narrows reports whether a command with this result may end or restrict a credential, resets a limit, or changes the settings.
+// The answer to such a command should wait for [Membership.Spread].
 func Narrows(cmd state.Command, result state.Result) bool {
 	if result.Refused != "" || result.Replay != nil {
 		return false
@@ -31,9 +31,9 @@ func Narrows(cmd state.Command, result state.Result) bool {
 	return false
 }
 
-// Spread waits until every other member has applied the entry at index, or spreadPatience has passed. Followers hear
-// that an entry was committed with the next message only; without this a revoked credential would outlive the answer
-// to its revocation by that long, and by much more on a machine without a free core.
+// Spread waits until every other member has applied the entry at index, for 150 ms at most. It costs one call to each member.
+// Followers learn of a commit only with the leader's next message. Without this wait, a credential would still work on them
+// after its revocation was acknowledged.
 func (ms *Membership) Spread(ctx context.Context, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, spreadPatience)
 	defer cancel()

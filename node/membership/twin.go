@@ -16,10 +16,11 @@ import (
 	"sluice/node/peer"
 )
 
-// A data directory may be copied while its node runs: by the snapshot of a virtual machine, or with a volume. Two processes then have one id,
-// and could both vote in one term. So a node looks for its twin before Raft starts, and ends if there is one. A node that moved has none.
+// A data directory may be copied while its node runs, for example by a snapshot of a virtual machine or a volume. Two processes
+// then have one id and could both vote in one term. So a node looks for such a twin before Raft starts, and ends if it finds
+// one. Gossip's name conflicts cannot replace this check: gossip starts after Raft, and both nodes see the conflict.
 
-// twinOf is the error for a hello that another process gave under this node's id, nil for any other.
+// twinOf returns ErrTwin if the hello comes from another process with this node's id.
 func (ms *Membership) twinOf(reply peer.Hello) error {
 	if reply.NodeID != ms.self || bytes.Equal(reply.Process, ms.process) {
 		return nil
@@ -27,10 +28,10 @@ func (ms *Membership) twinOf(reply peer.Hello) error {
 	return fmt.Errorf("%w: node %s runs at %s already: empty %s and let it join", ErrTwin, reply.NodeID, reply.Peer, ms.data.Path())
 }
 
-// findTwin asks at every address that this node is known to have who is there. That takes peer.StatusTimeout, and as long again if the other
-// nodes know an address that this one does not.
+// findTwin sends a hello to the other nodes and to every known address of this node. That takes up to peer.StatusTimeout, and
+// as long again if the others know a further address.
 func (ms *Membership) findTwin(ctx context.Context) (peer.Hello, error) {
-	// Members must not learn this node's address by the question: they would turn to it instead of the twin.
+	// The call must not reveal this node's address: members would then dial it instead of the twin.
 	client := ms.network.Client().Incognito()
 	targets := append(ms.network.Book().Others(ms.self), ms.network.Self().Peer)
 	if own, err := ms.network.Book().Peer(ms.self); err == nil && own != ms.network.Self().Peer {
@@ -71,7 +72,8 @@ func askAll(ctx context.Context, client *peer.Client, targets []string) []peer.H
 	return replies
 }
 
-// lostToTwin is the error of a node without a leader whose twin has one: it started while the other could not be reached.
+// lostToTwin returns ErrTwin if this node has no leader and its twin has one. That happens if the twin was unreachable at the
+// start.
 func (ms *Membership) lostToTwin(ctx context.Context, k *consensus.Raft) error {
 	reply, err := ms.findTwin(ctx)
 	if err != nil && reply.LeaderID != "" && k.Leader() == "" && k.Role() != raft.Leader {
@@ -80,7 +82,7 @@ func (ms *Membership) lostToTwin(ctx context.Context, k *consensus.Raft) error {
 	return nil
 }
 
-// chosenName is this node's name, "" if it is only the machine's: several nodes of one machine may have that.
+// chosenName returns this node's name, or "" if it is the host name, which several nodes may share.
 func (ms *Membership) chosenName() string {
 	if machine, err := os.Hostname(); err == nil && machine == ms.cfg.Name {
 		return ""

@@ -18,10 +18,10 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// pathVote is the call by which a node asks the leader to let a member vote, or not.
+// pathVote is the call that promotes or demotes a member.
 const pathVote = "/v1/vote"
 
-// voteRequest asks the leader to let a member vote, or to let it only listen.
+// voteRequest asks the leader to promote or demote a member.
 type voteRequest struct {
 	NodeID string `cbor:"1,keyasint"`
 	Voter  bool   `cbor:"2,keyasint"`
@@ -29,15 +29,16 @@ type voteRequest struct {
 	By     string `cbor:"4,keyasint"`
 }
 
-// probation is, on the leader, since when each node that only listens has answered without a break. A node that comes and
-// goes must not vote: it would count for the quorum and not be there. Safe for concurrent use.
+// probation tracks, on the leader, how long each non-voter has answered without a break. An unstable node must not vote: it
+// would count for the quorum while it is away. Safe for concurrent use.
 type probation struct {
 	mu    sync.Mutex
 	since map[string]time.Time
 	last  time.Time // of look
 }
 
-// probationGap is how long nobody may have looked: in between, another node led.
+// probationGap is the longest pause between two checks. After a longer one, another node may have led, and the times start
+// again.
 const probationGap = 5 * time.Second
 
 // look notes who answers now.
@@ -61,7 +62,7 @@ func (p *probation) look(now time.Time, servers []datadir.Member, answers func(i
 	p.since = next
 }
 
-// missing is how much of a time a node still has to answer, 0 where it has done so long enough.
+// missing returns how much longer a node has to answer until it has done so for whole.
 func (p *probation) missing(now time.Time, id string, whole time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -72,7 +73,7 @@ func (p *probation) missing(now time.Time, id string, whole time.Duration) time.
 	return max(0, whole-now.Sub(since))
 }
 
-// stable refuses, as not yet, a node that has not answered for membership.stabilization_time.
+// stable returns a *peer.NotYetError until a node has answered for membership.stabilization_time.
 func (ms *Membership) stable(id string) error {
 	whole := time.Duration(ms.cfg.Membership.StabilizationTime)
 	if missing := ms.probation.missing(time.Now(), id, whole); missing > 0 {
@@ -145,7 +146,7 @@ func (ms *Membership) serveVote(ctx context.Context, caller string, req voteRequ
 	return nil
 }
 
-// mayPromote refuses a voter that would be no help.
+// mayPromote refuses a node that is silent, behind or unstable, and any node if the cluster has the maximum of voters.
 func (ms *Membership) mayPromote(ctx context.Context, k *consensus.Raft, servers []datadir.Member, target datadir.Member, force bool) error {
 	if votersOf(servers) >= config.MaxVoters {
 		return &peer.RefusedError{Reason: fmt.Sprintf("%d nodes vote already, and more would only make writes slower: demote one first", config.MaxVoters)}
@@ -166,7 +167,7 @@ func (ms *Membership) mayPromote(ctx context.Context, k *consensus.Raft, servers
 	return nil
 }
 
-// mayDemote refuses what would leave too few voters, or those that are left without a majority.
+// mayDemote refuses a demotion that would leave too few voters, or no majority that answers.
 func (ms *Membership) mayDemote(ctx context.Context, servers []datadir.Member, target datadir.Member, force bool) error {
 	if least := ms.cfg.Membership.MinVoters; !force && votersOf(servers)-1 < least {
 		return &peer.RefusedError{Reason: fmt.Sprintf("%d voters would be left, and membership.min_voters is %d: promote another node first", votersOf(servers)-1, least)}
@@ -176,11 +177,11 @@ func (ms *Membership) mayDemote(ctx context.Context, servers []datadir.Member, t
 
 // ChangeVote is the body of POST /v1/cluster/promote and /v1/cluster/demote.
 type ChangeVote struct {
-	Node  string `json:"node"`  // id, or a name that one member alone has
-	Force bool   `json:"force"` // promote: before it is stable; demote: though too few voters are left, or without a majority
+	Node  string `json:"node"`  // id or unique name
+	Force bool   `json:"force"` // promote an unstable node, or demote even if too few voters or no majority remain
 }
 
-// ChangedVote is its answer.
+// ChangedVote is the answer to [ChangeVote].
 type ChangedVote struct {
 	Node  string `json:"node"`
 	Voter bool   `json:"voter"`

@@ -15,14 +15,13 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// rediscoverLook is how often it is looked whether somebody is lost.
+// rediscoverLook is how often the node checks for lost members.
 const rediscoverLook = 500 * time.Millisecond
 
-// rediscoverInterval is how often names are then looked up.
+// rediscoverInterval is how often names are looked up while a member is lost.
 const rediscoverInterval = 5 * time.Second
 
-// announce tells the others where this node is: at once those it can reach, then by an entry, where what the state says
-// is not so any more.
+// announce tells the other members this node's addresses. It greets each of them, then updates the replicated state if needed.
 func (ms *Membership) announce(ctx context.Context) {
 	self := ms.network.Self()
 	for _, m := range ms.Members() {
@@ -61,7 +60,7 @@ func (ms *Membership) announce(ctx context.Context) {
 	}
 }
 
-// announced reports whether the replicated state says of this node what it would say itself.
+// announced reports whether this node's record in the replicated state is up to date.
 func (ms *Membership) announced() bool {
 	infos, err := ms.fsm.Nodes()
 	if err != nil {
@@ -73,8 +72,8 @@ func (ms *Membership) announced() bool {
 	})
 }
 
-// rediscover looks up the configured entries again while a member is lost, and asks who is there: all nodes may have come back
-// at once at other addresses, and then none can tell another one where it is.
+// rediscover resolves the configured entries and greets each address while a member is lost. If all nodes restart at new
+// addresses at once, this is the only way for them to find each other.
 func (ms *Membership) rediscover(ctx context.Context) {
 	entries := slices.Concat(ms.cfg.InitialMembers, ms.cfg.Join)
 	var last, told time.Time
@@ -107,7 +106,7 @@ func (ms *Membership) greet(address string) {
 	})
 }
 
-// missesSomebody says whether no leader is known, or a member is not heard of.
+// missesSomebody reports whether no leader is known or a member is silent.
 func (ms *Membership) missesSomebody() bool {
 	k := ms.replica.Running()
 	if k == nil || k.Leader() == "" {
@@ -122,10 +121,11 @@ func (ms *Membership) missesSomebody() bool {
 	})
 }
 
-// lostCalled is for how long after a recovery the lost are called.
+// lostCalled is how long the lost nodes are called after a recovery.
 const lostCalled = 30 * 24 * time.Hour
 
-// tellLost calls those who were lost in a recovery, where they were last: one that comes back without having heard ends then.
+// tellLost greets the nodes that were lost in a recovery at their last addresses. A node that has come back learns of the
+// recovery and ends.
 func (ms *Membership) tellLost() {
 	if _, recoveries := peer.SplitClusterID(ms.clusterID()); recoveries == 0 {
 		return
@@ -149,11 +149,10 @@ func (ms *Membership) tellLost() {
 	}
 }
 
-// removalLook is how long no leader is known before the others are asked whether this node is still one of them.
+// removalLook is how long a node is without a leader before it asks whether it is still a member.
 const removalLook = 3 * time.Second
 
-// watchRemoval ends the node where the cluster removed it: Raft then shuts itself down, and the process must not live on
-// as if nothing had happened.
+// watchRemoval ends the node if the cluster has removed it. Raft then shuts down, and the process must not continue without it.
 func (ms *Membership) watchRemoval(ctx context.Context, k *consensus.Raft, leaving func() bool) {
 	leaderless := time.Now()
 	for {
@@ -164,7 +163,7 @@ func (ms *Membership) watchRemoval(ctx context.Context, k *consensus.Raft, leavi
 			}
 			return
 		}
-		// Who was removed while it was down is told by nobody.
+		// A node that was removed while it was down gets no message.
 		if k.Leader() != "" {
 			leaderless = time.Now()
 		} else if time.Since(leaderless) > removalLook && !leaving() {
@@ -180,19 +179,20 @@ func (ms *Membership) watchRemoval(ctx context.Context, k *consensus.Raft, leavi
 		}
 		select {
 		case <-changed:
-		case <-time.After(time.Second): // Raft tells nobody of its own end
+		case <-time.After(time.Second): // Raft does not signal its shutdown
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// IsRemoved asks the others: a node that was removed hears of nothing any more.
+// IsRemoved asks the members and reports whether the leader's configuration lacks this node. The local configuration cannot
+// tell, because a removed node receives no more entries.
 func (ms *Membership) IsRemoved(ctx context.Context) bool {
 	for _, h := range ms.AskMembers(ctx, ms.Members()) {
 		r := h.Reply
 		if h.Err != nil || r.NodeID == ms.self || r.LeaderID != r.NodeID || r.Formed != ms.clusterID() || len(r.Servers) == 0 ||
-			r.Applied < ms.fsm.AppliedIndex() { // a leader of before, perhaps, from whose time this node is not
+			r.Applied < ms.fsm.AppliedIndex() { // perhaps a deposed leader from before this node joined
 
 			continue
 		}
