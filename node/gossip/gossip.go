@@ -1,7 +1,29 @@
 // Package gossip runs memberlist with its keys, and carries the limiter's packets.
 //
-// [Listen] binds the port before the cluster is known. [Keyring.Start] begins to gossip with the keys of the replicated state.
-// Gossip tells which nodes are alive and grants nothing: Raft says who is a member, and the roster says who holds a share.
+// [Listen] binds the port before the cluster is known, because the address is part of the hello. [Keyring.Start] begins to
+// gossip. [Gossip.Send] sends a packet of at most 1,200 bytes, without a guarantee of delivery.
+//
+// Gossip tells which nodes are alive and grants nothing: Raft decides who is a member, and the roster decides who holds a
+// share. Packets are encrypted and labelled with the cluster's id. They are not signed, so a holder of the key can forge any
+// sender.
+//
+// # Transport
+//
+// The package replaces memberlist's transport (transport.go), which lets a stranger reserve 20 MiB for each of any number of
+// streams. The replacement also checks the cipher's version byte. memberlist does not authenticate that byte, and a changed one
+// would crash the process.
+//
+// Recent duplicates are dropped and counted (replays.go). Correctness does not depend on that: the limiter's counters are
+// cumulative and memberlist's messages have incarnations, so an old packet changes nothing.
+//
+// # Keys
+//
+// A cluster begins with a key derived from the cluster secret. Once an operator installs another, the [Keyring] is in the
+// replicated state, encrypted like other secrets at rest. The log does not depend on gossip, so a node that missed a rotation
+// still gets the new keys. Distribution by gossip would fail in exactly that case.
+//
+// Installing, using and removing a key are separate steps, so that no command has to wait for the slowest node. The log cannot
+// tell which keys a process uses. So the members are asked with [CallKeyring] before a key is used or removed.
 package gossip
 
 import (
@@ -39,17 +61,15 @@ const (
 	// packetKind is the first byte of a user message that carries a limiter's packet; the sender's ULID follows.
 	packetKind   = 1
 	packetHeader = 1 + 16
-	// packetQueue bounds the packets that wait for the limiter: what it cannot take, the next batch makes good.
+	// packetQueue bounds the packets that wait for the limiter. A later packet makes up for a dropped one.
 	packetQueue = 4096
-	// RejoinInterval is how often a member that gossip has lost sight of is looked up again; where nobody else is seen,
-	// at every look.
+	// RejoinInterval is how often gossip tries to reach a lost member. If it sees no other node, it tries twice a second.
 	RejoinInterval = 10 * time.Second
 	rejoinLook     = 500 * time.Millisecond
 	leaveTimeout   = 800 * time.Millisecond
 )
 
-// Gossip is this node's memberlist: liveness, clock offsets and the limiter's packets. Nothing that it says gives a
-// right: who is a member says the Raft configuration, who holds a share says the roster.
+// Gossip is this node's memberlist. It tracks liveness, measures clock offsets and carries the limiter's packets.
 type Gossip struct {
 	self      string
 	log       *slog.Logger
@@ -58,8 +78,8 @@ type Gossip struct {
 	address   string              // advertised
 	clocks    *clustertime.Peers
 	discovery peer.Discovery
-	events    gate.Broadcast                                           // somebody came or went
-	connected func(ctx context.Context, id string) (netip.Addr, error) // where the other connections to a member lead; nil: there are none
+	events    gate.Broadcast                                           // a node came or went
+	connected func(ctx context.Context, id string) (netip.Addr, error) // see Listen; may be nil
 
 	receive atomic.Pointer[func(from string, packet []byte)]
 	inbox   chan []byte
@@ -68,14 +88,14 @@ type Gossip struct {
 
 	mu    sync.RWMutex
 	alive map[string]*memberlist.Node
-	lost  map[string]time.Time // since when nodes are not seen; of one that never was, since it is looked for
+	lost  map[string]time.Time // when each node was lost, or first searched for
 	tried map[string]string    // where nodes that are not seen were looked for
 
 	dropped, badPackets, received, sent atomic.Int64
-	old                                 atomic.Int64 // of the received: came before, by their number
-	strange, unreadable                 atomic.Int64 // packets and streams without the cluster's keys; packets for another cluster, too
+	old                                 atomic.Int64 // received packets whose number marks them as replays
+	strange, unreadable                 atomic.Int64 // packets and streams with a wrong key; strange also counts wrong labels
 
-	ending  sync.Mutex // held by leave and close: memberlist panics if it is to leave after its end
+	ending  sync.Mutex // held by Leave and Close: memberlist panics if it leaves after its shutdown
 	ended   bool       // guarded by ending
 	stop    context.CancelFunc
 	ctx     context.Context
@@ -119,7 +139,7 @@ func Listen(self, listen, advertise string, names peer.Discovery, connected func
 		inbox: make(chan []byte, packetQueue), alive: make(map[string]*memberlist.Node), lost: make(map[string]time.Time), tried: make(map[string]string),
 		ctx: ctx, stop: stop, drain: drain, drained: make(chan struct{}),
 	}
-	// What comes before there is a memberlist is dropped, not kept for it.
+	// Drop everything that arrives before memberlist runs.
 	g.wg.Go(func() {
 		defer close(g.drained)
 		for {
@@ -138,8 +158,8 @@ func Listen(self, listen, advertise string, names peer.Discovery, connected func
 // Address returns the advertised host:port.
 func (g *Gossip) Address() string { return g.address }
 
-// start joins the gossip of a cluster. members lists who should be seen, with their gossip addresses; packets that name
-// another sender than a known one are dropped. keys open packets, the first one seals them; see setKeys.
+// start joins the gossip of a cluster. members lists the nodes that should be seen. Packets from unknown senders are dropped.
+// keys are as in setKeys.
 func (g *Gossip) start(clusterID string, keys [][]byte, members func() []peer.Addr, known func(id string) bool) error {
 	host, portText, err := net.SplitHostPort(g.address)
 	if err != nil {
@@ -161,15 +181,13 @@ func (g *Gossip) start(clusterID string, keys [][]byte, members func() []peer.Ad
 	c.Transport = g.transport
 	c.AdvertiseAddr, c.AdvertisePort = ip.String(), port
 	c.BindPort = port
-	// The label is authenticated with every packet: another cluster's packets are dropped even where somebody gave
-	// both the same secret.
+	// The label is authenticated with every packet, so another cluster's packets are dropped even if it has the same secret.
 	c.Label = clusterID
 	c.Keyring = g.keyring
 	c.GossipVerifyIncoming, c.GossipVerifyOutgoing = true, true
 	c.EnableCompression = false
 	c.TCPTimeout = 3 * time.Second
-	// A member that is dead at one address may live at another. Names are ids that are never given twice, so nobody else is
-	// mistaken for it.
+	// A dead member may return at another address. That is safe, because node ids are never reused.
 	c.DeadNodeReclaimTime = time.Second
 	c.Logger = log.New(&strangeLines{
 		next: logging.NewLineLogger(g.log).Writer(), packets: &g.strange, streams: &g.unreadable, refused: g.refused,
@@ -189,8 +207,8 @@ func (g *Gossip) start(clusterID string, keys [][]byte, members func() []peer.Ad
 	return nil
 }
 
-// setKeys makes keys what packets are opened with, and the first of them what they are sealed with, while packets come and go. It is
-// not called concurrently, nor before start.
+// setKeys replaces the keys while gossip runs. All keys decrypt, and the first encrypts. It must not be called concurrently or
+// before start.
 func (g *Gossip) setKeys(keys [][]byte) error {
 	contains := func(list [][]byte, key []byte) bool {
 		return slices.ContainsFunc(list, func(other []byte) bool { return bytes.Equal(other, key) })
@@ -203,8 +221,8 @@ func (g *Gossip) setKeys(keys [][]byte) error {
 	if err := g.keyring.UseKey(keys[0]); err != nil {
 		return err
 	}
-	// memberlist closes the gap that a key leaves in the very list that is being read for packets, so keys go only from its end: the
-	// others are moved to the front before. Where they are at the end already, as that of a rotation is, nothing moves.
+	// memberlist removes a key by shifting the same slice that it reads for packets. So move the remaining keys to the front
+	// first, and remove only from the end. After a usual rotation, nothing has to move.
 	if slices.ContainsFunc(g.keyring.GetKeys()[:len(keys)], func(key []byte) bool { return !contains(keys, key) }) {
 		for _, key := range slices.Backward(keys) {
 			if err := g.keyring.UseKey(key); err != nil {
@@ -223,11 +241,11 @@ func (g *Gossip) setKeys(keys [][]byte) error {
 // strangePackets counts packets that were made without the cluster's keys, or altered, or for another cluster.
 func (g *Gossip) strangePackets() int64 { return g.strange.Load() + g.transport.altered.Load() }
 
-// strangeStreams counts streams that were not of the cluster, or broke off.
+// strangeStreams counts streams that did not come from the cluster, or broke off.
 func (g *Gossip) strangeStreams() int64 { return g.unreadable.Load() + g.transport.unanswered.Load() }
 
-// refused tells of a packet or a stream that was dropped since who made it does not hold the cluster's keys, once in a while: a
-// stranger can make any number. line is memberlist's, which quotes nothing of what was sent but its label.
+// refused logs a packet or stream that was sent without the cluster's keys. It is throttled, because a stranger can send any
+// number. line is memberlist's message, which quotes only the label of the input.
 func (g *Gossip) refused(what, line string) {
 	if !g.once.Allow("refused "+what, time.Minute) {
 		return
@@ -265,7 +283,7 @@ func (g *Gossip) rejoin(members func() []peer.Addr) {
 			if at, ok := tried[m.ID]; ok && time.Since(at) < RejoinInterval && g.seen() > 1 {
 				continue
 			}
-			// One at a time: each names one node and fails for itself.
+			// Join one node at a time, so that each failure is reported separately.
 			address, err := g.discovery.Numeric(g.ctx, m.Gossip)
 			g.tries(m.ID, cmp.Or(address, m.Gossip))
 			if err == nil {
@@ -304,7 +322,7 @@ func (g *Gossip) deliver(known func(id string) bool) {
 			}
 			g.received.Add(1)
 			if senders.again(from, packet) {
-				g.old.Add(1) // and passed on all the same: whether it is of use is the limiter's to say
+				g.old.Add(1) // delivered anyway: the limiter decides whether it is useful
 			}
 			(*receive)(from, packet)
 		case <-g.ctx.Done():
@@ -338,8 +356,8 @@ func openPacket(msg []byte) (from string, packet []byte, ok bool) {
 	return secret.NodeIDPrefix + strings.ToLower(id.String()), msg[packetHeader:], true
 }
 
-// Send implements limiter.Transport: best effort, one packet of at most 1,200 bytes, dropped where the node is not seen.
-// It keeps nothing of packet.
+// Send implements limiter.Transport. It sends one packet of at most 1,200 bytes, best effort. If gossip does not see the node,
+// the packet is dropped. Send does not retain packet.
 func (g *Gossip) Send(node string, packet []byte) {
 	g.mu.RLock()
 	to := g.alive[node]
@@ -361,7 +379,7 @@ func (g *Gossip) Send(node string, packet []byte) {
 	g.sent.Add(1)
 }
 
-// SetReceiver sets what gets the limiter's packets, one at a time. Until then they are dropped.
+// SetReceiver sets the function that receives the limiter's packets, one at a time. Until then they are dropped.
 func (g *Gossip) SetReceiver(receive func(from string, packet []byte)) { g.receive.Store(&receive) }
 
 // Running reports whether gossip was started.
@@ -377,7 +395,8 @@ func (g *Gossip) IsAlive(id string) bool {
 	return g.alive[id] != nil
 }
 
-// LostFor is for how long the node has not been seen, since this one looks for it at the most; 0 where it is seen.
+// LostFor returns how long gossip has missed a node, or 0 if it sees the node. For a node that was never seen, the time counts
+// from the first search.
 func (g *Gossip) LostFor(id string) time.Duration {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
@@ -394,7 +413,7 @@ func (g *Gossip) seen() int {
 	return len(g.alive)
 }
 
-// healthScore is memberlist's own, 0 before it runs.
+// healthScore returns memberlist's health score, or 0 before it runs.
 func (g *Gossip) healthScore() int {
 	if !g.started.Load() {
 		return 0
@@ -434,7 +453,7 @@ type gossipDelegate Gossip
 // NodeMeta tells nothing: a node's name is its id, and the replicated state knows the rest.
 func (*gossipDelegate) NodeMeta(int) []byte { return nil }
 
-// NotifyMsg runs on memberlist's only handler for messages of low priority, suspicions included: it copies and goes.
+// NotifyMsg copies and queues a message. It must not block: the same goroutine of memberlist handles suspicions.
 func (d *gossipDelegate) NotifyMsg(msg []byte) {
 	if len(msg) == 0 || len(msg) > packetHeader+maxPacket {
 		d.badPackets.Add(1)

@@ -19,12 +19,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// The keys of gossip. A cluster begins with one that every node derives from the cluster secret; from the first key that is installed
-// on, the keyring is in the replicated state, each key sealed under secrets.key. It reaches nodes through the log, which does not
-// depend on gossip: a node that slept through a rotation is behind for as long as its log is. The log cannot know what a process goes
-// by, so before a key is used or removed every member is asked.
-
-// Key is a key of the keyring, opened.
+// Key is a decrypted key of the keyring.
 type Key struct {
 	id  string
 	key []byte
@@ -33,12 +28,12 @@ type Key struct {
 // ID returns the key's fingerprint.
 func (k Key) ID() string { return k.id }
 
-// runningKeyring is what this node's gossip goes by. It is immutable.
+// runningKeyring is the keyring that this node's gossip uses. It is immutable.
 type runningKeyring struct {
 	version uint64 // 0: the derived key alone
 	keys    []Key
 	primary string
-	// newest is what the log has, and problem why it is not what runs, nil where it is.
+	// newest is the keyring in the log. problem is why it is not in use, or nil.
 	newest  state.GossipKeyring
 	problem error
 }
@@ -63,14 +58,14 @@ func (r *runningKeyring) material() [][]byte {
 
 // KeyringParts is what NewKeyring needs. All fields are required.
 type KeyringParts struct {
-	Derived []byte // the key that the cluster secret gives
+	Derived []byte // the key derived from the cluster secret
 	Log     *slog.Logger
 	Sealer  *secret.Sealer
 	FSM     *raftfsm.FSM
 	Gossip  *Gossip
 }
 
-// Keyring keeps gossip by the newest keyring in the log.
+// Keyring keeps gossip's keys in step with the newest keyring in the log.
 type Keyring struct {
 	derived []byte
 	log     *slog.Logger
@@ -78,7 +73,7 @@ type Keyring struct {
 	fsm     *raftfsm.FSM
 	gossip  *Gossip
 
-	mu  sync.Mutex // of whoever changes what runs
+	mu  sync.Mutex // held while the keys in use change
 	now atomic.Pointer[runningKeyring]
 	// gossiping says that gossip runs and takes changes; guarded by mu.
 	gossiping bool
@@ -100,13 +95,13 @@ func gossipKeyFrom(material []byte) ([]byte, error) {
 	return key, nil
 }
 
-// gossipKeyID is a key's fingerprint, 16 hexadecimal digits. It is made from 32 bytes of randomness, or what passes for it, one way.
+// gossipKeyID returns a key's fingerprint: 16 hexadecimal digits of a one-way hash.
 func gossipKeyID(key []byte) string {
 	digest := sha256.Sum256(append([]byte("sluice/v1 fingerprint of a key of gossip\x00"), key...))
 	return hex.EncodeToString(digest[:8])
 }
 
-// openKeyring opens what the log has.
+// openKeyring decrypts a stored keyring.
 func (kr *Keyring) openKeyring(stored state.GossipKeyring) (*runningKeyring, error) {
 	if stored.Version == 0 {
 		derived := Key{id: kr.DerivedID(), key: kr.derived}
@@ -135,14 +130,14 @@ func (kr *Keyring) openKeyring(stored state.GossipKeyring) (*runningKeyring, err
 	return r, nil
 }
 
-// Check returns an error if this node cannot open the keys that the log has.
+// Check returns an error if this node cannot decrypt the stored keyring.
 func (kr *Keyring) Check() error {
 	_, err := kr.openKeyring(kr.fsm.GossipKeyring())
 	return err
 }
 
-// Start begins to gossip with the keys that the log has. members lists who should be seen. Packets of senders that are not known
-// are dropped.
+// Start begins to gossip with the stored keyring. members lists the nodes that should be seen. Packets from senders that known
+// rejects are dropped.
 func (kr *Keyring) Start(clusterID string, members func() []peer.Addr, known func(id string) bool) error {
 	kr.mu.Lock()
 	defer kr.mu.Unlock()
@@ -158,7 +153,7 @@ func (kr *Keyring) Start(clusterID string, members func() []peer.Addr, known fun
 	return nil
 }
 
-// TakeUp lets gossip go by the newest keyring that was applied here. It is cheap where nothing is new.
+// TakeUp switches gossip to the newest keyring that this node has applied. It is cheap if nothing has changed.
 func (kr *Keyring) TakeUp() {
 	running := kr.now.Load()
 	if running == nil || sameKeyring(running.newest, kr.fsm.GossipKeyring()) {
@@ -174,14 +169,14 @@ func (kr *Keyring) TakeUp() {
 	log := kr.log.With("component", "gossip")
 	next, err := kr.openKeyring(stored)
 	if err == nil && running.problem == nil && sameKeys(running, next) {
-		kr.now.Store(next) // sealed anew: gossip goes on as it is
+		kr.now.Store(next) // only re-encrypted, so gossip needs no change
 		return
 	}
 	if err == nil {
 		err = kr.gossip.setKeys(next.material())
 	}
 	if err != nil {
-		// What runs goes on: the others have its key until it is removed, which is refused while this node needs it.
+		// Keep the current keys. The other nodes still have them, because a key cannot be removed while this node needs it.
 		kr.now.Store(&runningKeyring{version: running.version, keys: running.keys, primary: running.primary, newest: stored, problem: err})
 		log.Error("the newest keyring is not in use", "newest", stored.Version, "running", running.version, "error", err)
 		return
@@ -190,19 +185,19 @@ func (kr *Keyring) TakeUp() {
 	log.Info("keyring in use", "version", next.version, "keys", next.ids(), "primary", next.primary)
 }
 
-// sameKeys says that gossip goes by the same keys, however the log has them sealed. An id is a key's fingerprint.
+// sameKeys reports whether two keyrings have the same version and keys, however they are encrypted in the log.
 func sameKeys(a, b *runningKeyring) bool {
 	return a.version == b.version && a.primary == b.primary && slices.Equal(a.ids(), b.ids())
 }
 
-// sameKeyring compares what the log has; a restore can bring another history under the same number.
+// sameKeyring compares two stored keyrings in full, because a restore can bring different keys under the same version.
 func sameKeyring(a, b state.GossipKeyring) bool {
 	return a.Version == b.Version && a.Primary == b.Primary && slices.EqualFunc(a.Keys, b.Keys, func(x, y state.GossipKey) bool {
 		return x.ID == y.ID && bytes.Equal(x.Sealed, y.Sealed)
 	})
 }
 
-// NewKey makes a key: of text, which is a secret as `sluice secret new` prints it, or a random one where text is "".
+// NewKey derives a key from text, a secret such as `sluice secret new` prints. If text is "", the key is random.
 func NewKey(text string) (Key, error) {
 	var key []byte
 	if text == "" {
@@ -220,8 +215,8 @@ func NewKey(text string) (Key, error) {
 	return Key{id: gossipKeyID(key), key: key}, nil
 }
 
-// Stored is the present keyring as the log has it, or would have it: before the first change that is the derived key, which
-// is written down with that change, so that from then on the record alone says everything.
+// Stored returns the keyring in its stored form, as the base for a change. Before the first change it holds only the derived
+// key. That change stores the derived key too, so the record is complete from then on.
 func (kr *Keyring) Stored() (state.GossipKeyring, error) {
 	stored := kr.fsm.GossipKeyring()
 	if stored.Version > 0 {

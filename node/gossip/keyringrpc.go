@@ -13,18 +13,18 @@ const (
 	maxKeyringAnswer = 16 << 10
 )
 
-// KeyringReply says what a node's gossip goes by. Keys are on the wire between versions: never reuse a number.
+// KeyringReply lists the keys that a node's gossip uses. The CBOR keys are on the wire between versions: never reuse a number.
 type KeyringReply struct {
 	Version uint64   `cbor:"1,keyasint"`
 	Primary string   `cbor:"2,keyasint"` // "" before gossip runs
 	Keys    []string `cbor:"3,keyasint"` // ids
-	// Problem says, for people, why it is not the newest that the node knows.
+	// Problem explains why the node does not use its newest keyring, or is "".
 	Problem string `cbor:"4,keyasint"`
 }
 
 // Report returns which keys this node's gossip uses.
 func (kr *Keyring) Report() KeyringReply {
-	kr.TakeUp() // what the caller made known must not wait for its turn
+	kr.TakeUp() // include a change that was just applied
 	r := kr.now.Load()
 	if r == nil {
 		return KeyringReply{Problem: "gossip does not run yet"}
@@ -36,7 +36,7 @@ func (kr *Keyring) Report() KeyringReply {
 	return reply
 }
 
-// CallKeyring asks a peer what its gossip goes by. peer.ErrNoSuchCall: it is older than that question.
+// CallKeyring asks a peer which keys its gossip uses. An older version gives peer.ErrNoSuchCall.
 func CallKeyring(ctx context.Context, c *peer.Client, target string) (KeyringReply, error) {
 	return peer.Decode[KeyringReply](c.Do(ctx, target, http.MethodGet, pathKeyring, nil, maxKeyringAnswer))
 }

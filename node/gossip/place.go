@@ -13,28 +13,28 @@ import (
 	"sluice/node/peer"
 )
 
-// gossipPlaces knows at which addresses members are reached from here. memberlist goes by what a member says of itself, and that may be
-// right on the member's own machine alone: /etc/hosts often leads a machine's own name to loopback, in containers to a private address.
-// Safe for concurrent use.
+// gossipPlaces holds the addresses at which this node reaches the members. memberlist uses the address that a member
+// advertises, which may be right only on that member's machine. /etc/hosts often maps a machine's own name to loopback, or to a
+// container's private address. Safe for concurrent use.
 type gossipPlaces struct {
 	mu sync.RWMutex
 	by map[string]gossipPlace // by node id
 }
 
-// forget has a member looked for anew when it is seen again: it may have moved, and yet say the same of itself.
+// forget drops a member's address. The member may return elsewhere and still advertise the same address.
 func (p *gossipPlaces) forget(id string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.by, id)
 }
 
-// gossipPlace is two host:port of a member.
+// gossipPlace is a member's advertised and actual host:port.
 type gossipPlace struct {
 	said string // by itself
 	at   string // where it is reached
 }
 
-// of is where to send what is for a member. A member that says another address than before is believed until that is looked into.
+// of returns where to send to a member. A newly advertised address is used as it is until locate has checked it.
 func (p *gossipPlaces) of(to memberlist.Address) string {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
@@ -86,8 +86,8 @@ func (g *Gossip) locate(m peer.Addr) {
 	}
 }
 
-// reached is the address of a member, which says that it has said. An address that its operator has written is right. Behind a name it is
-// the one that the other connections to the member lead to, if it has the same name there, or else what the name leads to from here.
+// reached returns the address at which to reach a member that advertises said. A configured IP address is trusted. If the
+// member uses one name for gossip and peers, the address of the peer connection counts. Otherwise the name is resolved here.
 func (g *Gossip) reached(ctx context.Context, m peer.Addr, said netip.Addr) (netip.Addr, error) {
 	host, _, err := net.SplitHostPort(m.Gossip)
 	if err != nil || net.ParseIP(host) != nil {
@@ -115,14 +115,14 @@ func (g *Gossip) reached(ctx context.Context, m peer.Addr, said netip.Addr) (net
 	return ips[0], nil
 }
 
-// tries notes where a member is looked for that gossip does not see.
+// tries records the address at which gossip searches for a lost member.
 func (g *Gossip) tries(id, address string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.tried[id] = address
 }
 
-// misses notes since when a member is looked for that gossip has never seen.
+// misses records when gossip first searched for a member that it has never seen.
 func (g *Gossip) misses(id string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -131,7 +131,8 @@ func (g *Gossip) misses(id string) {
 	}
 }
 
-// LookedForAt is the address of a member that gossip does not see, "" if it sees the member or has not looked yet.
+// LookedForAt returns the address at which gossip last searched for a lost member. It returns "" if the member is seen or no
+// search was made yet.
 func (g *Gossip) LookedForAt(id string) string {
 	g.mu.RLock()
 	defer g.mu.RUnlock()

@@ -6,15 +6,14 @@ import (
 	"sluice/limiter"
 )
 
-// replayFilter remembers the last packets, so that one which comes again is noticed: every packet is sealed with a nonce of its
-// own, so no two are equal. It need not be complete, since nothing rests on it: who is alive and what was counted are told in a way
-// that an old packet cannot turn back. Of one goroutine.
+// replayFilter remembers hashes of recent packets to detect duplicates. Every packet has a fresh nonce, so no two genuine
+// packets are equal. The filter may miss a duplicate, which does no harm. Not safe for concurrent use.
 type replayFilter struct {
-	seed  maphash.Seed // of the process, so that nobody can choose packets that are taken for each other
+	seed  maphash.Seed // random, so that an attacker cannot choose collisions
 	slots []uint64     // by the hash's low bits; made with the first packet
 }
 
-// seen remembers a packet, and says whether it is among those remembered.
+// seen records a packet and reports whether it was already recorded.
 func (f *replayFilter) seen(packet []byte) bool {
 	if f.slots == nil {
 		f.slots = make([]uint64, replayWindow)
@@ -31,8 +30,8 @@ func (f *replayFilter) seen(packet []byte) bool {
 // numberWindow is how far behind its sender's newest packet one may come without being taken for an old one.
 const numberWindow = 4096
 
-// numbers notices packets of the limiter that came before, however long ago: its packets are numbered. By sender, which is a member. Of
-// one goroutine.
+// numbers detects replays of any age by the sequence numbers of the limiter's packets. Its keys are members' ids. Not safe for
+// concurrent use.
 type numbers map[string]*senderNumbers
 
 type senderNumbers struct {
@@ -40,7 +39,8 @@ type senderNumbers struct {
 	seen                [numberWindow / 64]uint64 // a bit for each of the last, at its number's place
 }
 
-// again notes a packet, and says whether it came before or is too old to tell. What has no number is never told to.
+// again records a packet and reports whether it came before or is too old to tell. It returns false for a packet without a
+// number.
 func (n numbers) again(from string, packet []byte) bool {
 	incarnation, sequence, ok := limiter.PacketNumber(packet)
 	if !ok {

@@ -17,26 +17,25 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Bounds of the gossip port. What a stranger sends is read, looked at and forgotten: a datagram at a time, and at most
-// maxGossipStreams streams of at most maxGossipStream bytes, each for as long as memberlist gives it (Config.TCPTimeout).
+// Bounds of the gossip port. A stranger can occupy one datagram at a time, and maxGossipStreams streams of maxGossipStream
+// bytes. Each stream lasts at most memberlist's Config.TCPTimeout.
 const (
-	// maxGossipDatagram is more than memberlist ever sends: what is longer is no packet of a node.
+	// maxGossipDatagram is more than memberlist ever sends. A longer datagram does not come from a node.
 	maxGossipDatagram = 2048
-	// maxGossipStream is many times the list of all members, which is the longest message of a stream. memberlist itself would
-	// make room for 20 MiB as soon as somebody announces that much, and for any number of streams.
+	// maxGossipStream is many times the size of the member list, the longest message of a stream.
 	maxGossipStream  = 256 << 10
 	maxGossipStreams = 64
-	// gossipReadBuffer is what the kernel keeps of datagrams while nobody reads; it may give less.
+	// gossipReadBuffer is the requested size of the kernel's receive buffer.
 	gossipReadBuffer = 2 << 20
 	// replayWindow is how many of the last packets are remembered, a power of two.
 	replayWindow = 1 << 16
-	// gossipCipher is the version of memberlist's cipher that nodes use, in a byte that it does not authenticate: a sealed packet whose
-	// byte was changed to the older version is opened all the same, and what is then taken for padding ends the process.
+	// gossipCipher is the version of memberlist's cipher that nodes use. memberlist does not authenticate this byte. If it is
+	// changed to the older version, the packet still decrypts, and removing the supposed padding crashes the process.
 	gossipCipher = 1
 )
 
-// gossipTransport is memberlist's way to the network, in place of its own: that one makes room for 64 KiB for each datagram, and
-// has neither a bound on streams nor an eye for packets that come twice. It owns the two sockets and a goroutine for each.
+// gossipTransport replaces memberlist's transport, which allocates 64 KiB for each datagram, does not bound streams and does
+// not detect replays. It owns the two sockets and a goroutine for each.
 type gossipTransport struct {
 	tcp     *net.TCPListener
 	udp     *net.UDPConn
@@ -52,16 +51,16 @@ type gossipTransport struct {
 
 	// oversized counts datagrams that no node sends, replayed those that came before, byte for byte.
 	oversized, replayed atomic.Int64
-	// cut counts streams that were ended since they were longer than any of a node, unanswered those that said something and got no
-	// answer: memberlist answers whatever it understands.
+	// cut counts streams that were closed for being too long. unanswered counts streams that sent data and got no answer:
+	// memberlist answers everything that it understands.
 	cut, unanswered atomic.Int64
-	// altered counts packets under the cluster's label with another cipher than the nodes'.
+	// altered counts packets with the cluster's label and a wrong cipher version.
 	altered atomic.Int64
 }
 
 var _ memberlist.NodeAwareTransport = (*gossipTransport)(nil)
 
-// openGossipTransport binds both protocols on one port. With port 0 the one that TCP got may be taken on UDP: another try.
+// openGossipTransport binds TCP and UDP on one port. With port 0, it retries if the port chosen for TCP is taken on UDP.
 func openGossipTransport(ip net.IP, port int) (*gossipTransport, error) {
 	var problem error
 	for range 10 {
@@ -100,14 +99,14 @@ func (t *gossipTransport) ip() net.IP { return t.tcp.Addr().(*net.TCPAddr).IP }
 
 func (t *gossipTransport) port() int { return t.tcp.Addr().(*net.TCPAddr).Port }
 
-// setLabel says what packets and streams of the cluster are labelled with.
+// setLabel sets the label of the cluster's packets and streams.
 func (t *gossipTransport) setLabel(label string) {
 	header := append([]byte{244, byte(len(label))}, label...)
 	t.label.Store(&header)
 }
 
-// otherCipher says whether a packet of the cluster is sealed by another cipher than the nodes'. What is not labelled as the cluster's
-// memberlist looks at no further.
+// otherCipher reports whether a packet has the cluster's label and a wrong cipher version. memberlist itself drops other
+// labels.
 func (t *gossipTransport) otherCipher(packet []byte) bool {
 	label := t.label.Load()
 	if label == nil {
@@ -117,7 +116,7 @@ func (t *gossipTransport) otherCipher(packet []byte) bool {
 	return ok && (len(sealed) == 0 || sealed[0] != gossipCipher)
 }
 
-// readPackets hands on what may be a packet of a node.
+// readPackets passes plausible packets to memberlist.
 func (t *gossipTransport) readPackets() {
 	buf := make([]byte, maxGossipDatagram+1)
 	for {
@@ -156,7 +155,7 @@ func (t *gossipTransport) readPackets() {
 	}
 }
 
-// accept hands on streams. The place is taken before the connection is: beyond the bound, strangers wait in the kernel's queue.
+// accept passes streams to memberlist. It takes a slot before accepting, so excess connections wait in the kernel's queue.
 func (t *gossipTransport) accept() {
 	for {
 		select {
@@ -190,17 +189,17 @@ func (t *gossipTransport) accept() {
 	}
 }
 
-// streamCipherAt is where in a stream, behind its label, the cipher's version stands: after the kind of message and its length.
+// streamCipherAt is the offset of the cipher's version after a stream's label. The message's type and length come first.
 const streamCipherAt = 1 + 4
 
-// gossipStream is a stream that ends where it is longer than any of a node, or sealed by another cipher: see gossipCipher.
+// gossipStream is a stream that fails if it is too long or has a wrong cipher version: see gossipCipher.
 type gossipStream struct {
 	net.Conn
 	transport *gossipTransport
-	left      int // as answered, of the goroutine that has the stream
+	left      int // bytes still allowed; only the stream's goroutine uses left and answered
 	cipher    int // how many bytes come before the cipher's version
 	answered  bool
-	gone      func() // gives its place back; nil where it has none
+	gone      func() // releases the slot; nil for a dialled stream
 	once      sync.Once
 }
 
@@ -222,7 +221,7 @@ func (s *gossipStream) Write(p []byte) (int, error) {
 	return s.Conn.Write(p)
 }
 
-// errOtherCipher: a stream is not sealed as nodes seal theirs. It may be no node's at all.
+// errOtherCipher means that a stream has a wrong cipher version. It may not come from a node at all.
 var errOtherCipher = fmt.Errorf("%w: not sealed by the nodes' cipher", io.ErrUnexpectedEOF)
 
 func (s *gossipStream) Close() error {
@@ -278,7 +277,7 @@ func (t *gossipTransport) DialTimeout(address string, timeout time.Duration) (ne
 // StreamCh implements memberlist.Transport.
 func (t *gossipTransport) StreamCh() <-chan net.Conn { return t.streams }
 
-// Shutdown implements memberlist.Transport. Nothing that was read waits for anybody to take it.
+// Shutdown implements memberlist.Transport. It drops what was read and not yet delivered.
 func (t *gossipTransport) Shutdown() error {
 	var err error
 	t.once.Do(func() {
@@ -289,8 +288,8 @@ func (t *gossipTransport) Shutdown() error {
 	return err
 }
 
-// strangeLines counts what memberlist drops since who made it does not hold the cluster's keys: it says so in its log only. Tests
-// send such packets and streams, so that another wording is noticed.
+// strangeLines counts what memberlist drops for a wrong key or label, which memberlist reports only in its log. Trying the keys
+// in the transport would decrypt everything twice. Tests send such packets and streams, to notice a change of wording.
 type strangeLines struct {
 	next             io.Writer
 	packets, streams *atomic.Int64

@@ -11,8 +11,8 @@ import (
 	"sluice/node/secret"
 )
 
-// AddressBook knows where nodes are. What a node has said of itself lately beats what the cluster's state says, which
-// beats the address that the node was taken in with. Safe for concurrent use.
+// AddressBook maps node ids to addresses. It prefers what a node last reported itself, then the replicated state, then the Raft
+// configuration. It is safe for concurrent use.
 type AddressBook struct {
 	mu    sync.RWMutex
 	heard map[string]Addr   // from hellos and join answers
@@ -40,7 +40,7 @@ func (b *AddressBook) Peer(id string) (string, error) {
 	return "", fmt.Errorf("%w: %s", ErrNoAddress, id)
 }
 
-// Others lists the ids of all known nodes but one.
+// Others returns the ids in the replicated state and the Raft configuration, except the given one.
 func (b *AddressBook) Others(than string) []string {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
@@ -63,7 +63,7 @@ func (b *AddressBook) IsServer(id string) bool {
 	return ok
 }
 
-// Gossip returns the host:port of a node's gossip listener, "" where it is not known.
+// Gossip returns the host:port of a node's gossip listener, or "" if it is unknown.
 func (b *AddressBook) Gossip(id string) string {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
@@ -73,7 +73,7 @@ func (b *AddressBook) Gossip(id string) string {
 	return b.state[id].Gossip
 }
 
-// Hear notes what a node said of itself.
+// Hear records the addresses that a node reported. An empty address keeps the previous value.
 func (b *AddressBook) Hear(a Addr) {
 	if !secret.ValidNodeID(a.ID) {
 		return
@@ -90,8 +90,7 @@ func (b *AddressBook) Hear(a Addr) {
 	b.heard[a.ID] = a
 }
 
-// SetState replaces what the replicated state says. A node whose entry there has changed is believed anew: what was
-// heard of it before is older.
+// SetState replaces the addresses from the replicated state. A changed record overrides what was heard from that node earlier.
 func (b *AddressBook) SetState(nodes []Addr) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -115,7 +114,8 @@ func (b *AddressBook) SetServers(servers []datadir.Member) {
 	}
 }
 
-// Advertised is the address to tell peers: the configured one, or the listener's own where that can be reached.
+// Advertised returns the address to tell peers: the configured one, or otherwise the listener's, which must not be a wildcard.
+// A configured port 0 means the listener's port. what names the configuration table in errors.
 func Advertised(configured string, listener net.Addr, what string) (string, error) {
 	host, port, err := net.SplitHostPort(listener.String())
 	if err != nil {
@@ -137,7 +137,7 @@ func Advertised(configured string, listener net.Addr, what string) (string, erro
 	return net.JoinHostPort(host, port), nil
 }
 
-// Addr is where a node is.
+// Addr is a node's id with the host:port of its peer and gossip listeners.
 type Addr struct {
 	ID     string `cbor:"1,keyasint"`
 	Peer   string `cbor:"2,keyasint"`

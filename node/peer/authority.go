@@ -18,14 +18,14 @@ import (
 	"sluice/node/secret"
 )
 
-// Pair is a certificate and its key, PEM each.
+// Pair is a certificate and its key, both in PEM.
 type Pair struct {
 	Certificate, Key []byte
 	NotAfter         time.Time
 }
 
-// NewAuthority makes an authority for the certificates of a cluster's nodes: Ed25519, good from a day before now, for clocks that are
-// behind, until life after it. It may sign certificates of nodes and nothing else.
+// NewAuthority creates an Ed25519 authority for the certificates of a cluster's nodes. It expires at now plus life, and is
+// backdated by a day for slow clocks. It cannot sign other authorities.
 func NewAuthority(cluster string, life time.Duration, now time.Time) (Pair, error) {
 	if !config.ValidName(cluster) {
 		return Pair{}, fmt.Errorf("cluster: want 1 to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(cluster))
@@ -49,11 +49,11 @@ func NewAuthority(cluster string, life time.Duration, now time.Time) (Pair, erro
 	return issue(template, nil, nil)
 }
 
-// ErrAuthority is of what was given and is no authority that could sign.
+// ErrAuthority means that the given certificate and key cannot sign a node's certificate.
 var ErrAuthority = errors.New("not an authority's certificate and key")
 
-// NewCertificate makes the certificate of one node, signed by an authority as NewAuthority makes one, or by any other whose
-// certificate and key (PKCS #8) fit. It ends with the authority at the latest.
+// NewCertificate creates a node's certificate and key. The authority may come from [NewAuthority] or from another tool. The
+// certificate expires no later than the authority.
 func NewCertificate(authority Pair, id secret.PeerIdentity, life time.Duration, now time.Time) (Pair, error) {
 	if !config.ValidName(id.Cluster) {
 		return Pair{}, fmt.Errorf("cluster: want 1 to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(id.Cluster))
@@ -101,7 +101,7 @@ func newSerial() (*big.Int, error) {
 	return serial, nil
 }
 
-// issue makes a key and signs its certificate; a nil signer lets it sign itself.
+// issue creates a key and signs its certificate. If signer is nil, the certificate is self-signed.
 func issue(template, parent *x509.Certificate, signer crypto.Signer) (Pair, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {

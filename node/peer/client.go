@@ -26,27 +26,27 @@ type Client struct {
 	clusterID func() string
 	self      Addr
 	clocks    *clustertime.Peers // nil: clocks are not compared
-	// identity reads whose certificate a connection is by; nil: what a node says of itself is not compared with it.
+	// identity reads the peer's identity from a connection. If it is nil, hellos are not checked against the certificate.
 	identity func(tls.ConnectionState) (secret.PeerIdentity, error)
-	// otherCluster is told of a peer that refused a call since it belongs to another cluster; nil: nobody is.
+	// otherCluster is called if a peer refuses a call because it belongs to another cluster. It may be nil.
 	otherCluster func(peer, clusterID string)
 }
 
-// Do sends one request and returns the body of an answer that says it was done.
-// Errors: a *LeaderHint, state.ErrUnavailable and *RefusedError mean that nothing happened, and so does ErrNotSent; anything
-// else leaves the outcome unknown.
+// Do sends one request and returns the body of a successful answer, at most limit bytes. header holds pairs of names and
+// values. A *LeaderHint, a *RefusedError, state.ErrUnavailable, ErrNotSent and ErrNoSuchCall mean that nothing happened. Any
+// other error leaves the outcome unknown.
 func (c *Client) Do(ctx context.Context, target, method, path string, body []byte, limit int64, header ...string) ([]byte, error) {
 	text, _, err := c.callFrom(ctx, target, method, path, body, limit, header...)
 	return text, err
 }
 
-// callFrom is Do that also says which node's certificate the answer came by, "" where that was not looked at.
+// callFrom is like Do, and also returns the node id in the peer's certificate, or "" if that was not read.
 func (c *Client) callFrom(ctx context.Context, target, method, path string, body []byte, limit int64, header ...string) (answer []byte, from string, err error) {
 	req, err := http.NewRequestWithContext(ctx, method, "https://"+target+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, "", fmt.Errorf("%w: %w", ErrNotSent, err)
 	}
-	// Without it net/http would send the request again by itself on a broken connection; the repetitions are ours.
+	// With GetBody, net/http would resend the request after a broken connection. Only the caller may retry.
 	req.GetBody = nil
 	if id := c.clusterID(); id != "" {
 		req.Header.Set(headerClusterID, id)
@@ -131,7 +131,7 @@ func (c *Client) Post(ctx context.Context, target, path string, req any) error {
 	return err
 }
 
-// Incognito returns a client that tells no addresses and compares no clocks.
+// Incognito returns a client that does not send this node's addresses and does not compare clocks.
 func (c *Client) Incognito() *Client {
 	quiet := *c
 	quiet.self, quiet.clocks = Addr{}, nil

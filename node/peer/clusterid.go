@@ -8,11 +8,11 @@ import (
 	"strings"
 )
 
-// recoveryMark joins a cluster's first id and what recoveries add: their number, and some randomness, since two recoveries of one
-// cluster make two clusters.
+// recoveryMark separates a cluster's original id from the number of recoveries and a random suffix. The suffix is needed
+// because two recoveries of one cluster make two clusters.
 const recoveryMark = "_r"
 
-// SplitClusterID takes a cluster's id apart; of one that was never recovered, recoveries is 0.
+// SplitClusterID returns a cluster's original id and the number of its recoveries.
 func SplitClusterID(id string) (root string, recoveries int) {
 	root, rest, ok := strings.Cut(id, recoveryMark)
 	if !ok {
@@ -26,7 +26,7 @@ func SplitClusterID(id string) (root string, recoveries int) {
 	return root, recoveries
 }
 
-// RecoveredClusterID is the id of what comes after a cluster.
+// RecoveredClusterID returns a new id for the cluster that a recovery makes from the cluster id.
 func RecoveredClusterID(id string) string {
 	root, recoveries := SplitClusterID(id)
 	var b [4]byte
@@ -34,15 +34,16 @@ func RecoveredClusterID(id string) string {
 	return fmt.Sprintf("%s%s%d_%s", root, recoveryMark, recoveries+1, hex.EncodeToString(b[:]))
 }
 
-// Supersedes reports whether a cluster came out of a recovery of another one, or of one that did.
+// Supersedes reports whether newer has the same original id as older, and more recoveries.
 func Supersedes(newer, older string) bool {
 	rootNew, recoveriesNew := SplitClusterID(newer)
 	rootOld, recoveriesOld := SplitClusterID(older)
 	return rootNew == rootOld && recoveriesNew > recoveriesOld
 }
 
-// raftProto is the application protocol of Raft's connections within a cluster. From the first recovery on it names the cluster: Raft
-// itself would take entries from a leader of the cluster as it was.
+// raftProto returns the ALPN protocol of a cluster's Raft connections. After a recovery it includes the cluster's id, because
+// Raft would accept entries from a leader of the old cluster. A cluster that was never recovered uses the plain name, which
+// older versions expect.
 func raftProto(clusterID string) string {
 	if _, recoveries := SplitClusterID(clusterID); recoveries > 0 {
 		return protoRaft + "+" + clusterID

@@ -12,15 +12,13 @@ import (
 	"sluice/node/config"
 )
 
-// Discovery: what initial_members and join name is looked up anew for each try, and again whenever a member is lost, since
-// addresses behind names change and names are all that stays.
 const (
-	// maxDiscovered bounds the addresses of one entry; more are no list of members.
+	// maxDiscovered bounds the addresses of one entry. A longer answer cannot be a list of members.
 	maxDiscovered = 64
 	lookupTimeout = 2 * time.Second
 )
 
-// Discovery looks entries up.
+// Discovery resolves the entries of initial_members and join. An entry is a host:port, or "srv:" and the name of an SRV record.
 type Discovery struct {
 	resolver *net.Resolver
 }
@@ -31,7 +29,7 @@ type Endpoint struct {
 	Address string // host:port to dial
 }
 
-// String names the entry and, where they differ, the address.
+// String returns the entry, with the address if that differs.
 func (f Endpoint) String() string {
 	if f.Entry == f.Address {
 		return f.Address
@@ -39,8 +37,7 @@ func (f Endpoint) String() string {
 	return f.Entry + " at " + f.Address
 }
 
-// Expand lists what an entry stands for now: each target of an SRV record under its own name, which is dialled as it is, and each
-// address of a host name. A list is sorted.
+// Expand resolves an entry to a sorted list. An SRV record gives the names of its targets. A host name gives its IP addresses.
 func (d Discovery) Expand(ctx context.Context, entry string) ([]Endpoint, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -77,7 +74,7 @@ func (d Discovery) Expand(ctx context.Context, entry string) ([]Endpoint, error)
 	return out, nil
 }
 
-// ExpandAll is Expand of several entries; what cannot be looked up is left out.
+// ExpandAll expands several entries and skips those that fail.
 func (d Discovery) ExpandAll(ctx context.Context, entries []string) []Endpoint {
 	var out []Endpoint
 	for _, entry := range entries {
@@ -90,7 +87,7 @@ func (d Discovery) ExpandAll(ctx context.Context, entries []string) []Endpoint {
 	return out
 }
 
-// Numeric is address with its host looked up, for those who know no names.
+// Numeric resolves a host:port to its first ip:port.
 func (d Discovery) Numeric(ctx context.Context, address string) (string, error) {
 	list, err := d.Expand(ctx, address)
 	if err != nil {
@@ -102,7 +99,7 @@ func (d Discovery) Numeric(ctx context.Context, address string) (string, error) 
 	return list[0].Address, nil
 }
 
-// IP turns a host into an address; memberlist knows no names.
+// IP resolves a host to its first address. memberlist does not accept names.
 func (d Discovery) IP(host string) (net.IP, error) {
 	if ip := net.ParseIP(host); ip != nil {
 		return ip, nil
@@ -116,8 +113,8 @@ func (d Discovery) IP(host string) (net.IP, error) {
 	return ips[0], nil
 }
 
-// OwnIP is the address that a node says it has. A name may lead to several: peers can use none of loopback, and none of a kind that the node
-// does not listen on.
+// OwnIP resolves the host that this node advertises. Among several addresses it prefers the IP family that the node listens on,
+// and then an address that is not loopback.
 func (d Discovery) OwnIP(host string, listens net.IP) (net.IP, error) {
 	if ip := net.ParseIP(host); ip != nil {
 		return ip, nil

@@ -12,19 +12,19 @@ import (
 var (
 	// errOtherSecret: the peer's certificate was not made under this cluster's secret.
 	errOtherSecret = errors.New("the peer does not hold this cluster's secret")
-	// ErrOtherCluster means that the peer holds the secret but belongs to a cluster of another name or id.
+	// ErrOtherCluster means that the peer belongs to a cluster with a different name or id.
 	ErrOtherCluster = errors.New("the peer belongs to another cluster")
-	// errOtherNode: the address is held by another node than the one that was meant.
+	// errOtherNode: a different node than the expected one answers at the address.
 	errOtherNode = errors.New("another node answers at the address")
-	// errOtherAuthority: the peer's certificate is of no authority that this node trusts.
+	// errOtherAuthority: no trusted authority has signed the peer's certificate.
 	errOtherAuthority = errors.New("the peer's certificate is of an authority that this node does not trust")
-	// errCertificateEnded: the peer's certificate is not good any more, or not yet.
+	// errCertificateEnded: the peer's certificate has expired or is not valid yet.
 	errCertificateEnded = errors.New("the peer's certificate is not good at this time")
-	// errNoPeerCertificate: the peer shows none.
+	// errNoPeerCertificate: the peer presents no certificate.
 	errNoPeerCertificate = errors.New("the peer shows no certificate")
-	// errCrowded: the peer has as many connections as it may.
+	// errCrowded: the peer has reached MaxConnsPerPeer.
 	errCrowded = errors.New("too many connections of one peer")
-	// errNoProtocol: the peer speaks TLS and nothing else that is known.
+	// errNoProtocol: the peer negotiated no application protocol.
 	errNoProtocol = errors.New("the peer chose no protocol")
 	// ErrNotLeader means that the asked node does not lead. Nothing happened.
 	ErrNotLeader = errors.New("not the leader")
@@ -32,16 +32,16 @@ var (
 	errStandsBack = errors.New("this node stands back from leading")
 	// ErrNotSent means that the call never left this node.
 	ErrNotSent = errors.New("call not sent")
-	// ErrNoSuchCall means that the asked node is of a version that does not know the call. Nothing happened.
+	// ErrNoSuchCall means that the peer's version does not know the call. Nothing happened.
 	ErrNoSuchCall = errors.New("the node's version does not know the call")
 	// ErrNoAddress means that no address of the node is known.
 	ErrNoAddress = errors.New("no address known")
 )
 
-// ErrOlderCluster means that the other end is of the cluster as it was before a recovery.
+// ErrOlderCluster means that the peer still has the cluster's id from before a recovery.
 var ErrOlderCluster = errors.New("it belongs to the cluster as it was before its recovery: its data directory has to be emptied, and it joins as a new node")
 
-// RefusedError is a call that the peer understood and refused for good.
+// RefusedError means that the peer understood a call and refused it. Nothing happened, and a retry will not help.
 type RefusedError struct{ Reason string }
 
 // Error returns the reason with a prefix.
@@ -65,7 +65,7 @@ func (e *NotYetError) Error() string { return e.Reason }
 // Is reports whether target is state.ErrUnavailable.
 func (e *NotYetError) Is(target error) bool { return target == state.ErrUnavailable }
 
-// RootCause is the innermost error, which is what a person wants to read in one line.
+// RootCause returns the innermost meaningful error, for a message of one line.
 func RootCause(err error) error {
 	for _, plain := range []error{errOtherSecret, errOtherAuthority, errCertificateEnded, ErrOtherCluster, errOtherNode, context.DeadlineExceeded} {
 		if errors.Is(err, plain) {

@@ -16,14 +16,14 @@ import (
 	"sluice/node/secret"
 )
 
-// fileCredentials are Credentials of the operator's own authority. Certificate, key and authorities are read again when their files
-// change, like the public listener's; what does not fit, or is of another node, leaves what is in use.
+// fileCredentials are Credentials from the operator's own authority. The files are reloaded when they change. If they are
+// invalid or belong to another node, the previous credentials stay in use.
 type fileCredentials struct {
 	peerTLS
 	config  config.PeerConfig
 	derived *derivedCredentials
 	log     *slog.Logger
-	// changed is called when authorities have changed, to look at the connections again.
+	// changed is called after the authorities have changed, to verify the open connections again.
 	changed func()
 
 	current atomic.Pointer[peerFiles]
@@ -38,11 +38,13 @@ type peerFiles struct {
 	cert    *tls.Certificate // nil without peer.tls_cert: the derived one
 	roots   *x509.CertPool
 	rootsID [sha256.Size]byte
-	// certEnds and caEnds are when the certificate, and the first authority of its chain, end; zero without a certificate.
+	// certEnds is the certificate's expiry, and caEnds the earliest expiry of its authorities. Both are zero without a
+	// certificate.
 	certEnds, caEnds time.Time
 }
 
-// newFileCredentials reads the files for the first time. derived makes what is trusted besides, and shown where there is no certificate.
+// newFileCredentials reads the files for the first time. derived supplies the certificate if peer.tls_cert is not set. Its
+// authority is trusted in that case and with peer.tls_accept_secret, so that nodes can switch over one at a time.
 func newFileCredentials(config config.PeerConfig, derived *derivedCredentials, proof [32]byte, log *slog.Logger) (*fileCredentials, error) {
 	f := &fileCredentials{config: config, derived: derived, log: log, changed: func() {}}
 	f.peerTLS = peerTLS{self: derived.self, now: derived.now, certificate: f.own, ownDerived: config.TLSCert == "", trusts: f.roots, proof: proof}
@@ -70,7 +72,7 @@ func (f *fileCredentials) roots() peerRoots {
 	return r
 }
 
-// load reads the files and checks that they are this node's, and that its own authorities would let it in.
+// load reads the files. It checks that the certificate is this node's and that the authorities accept it.
 func (f *fileCredentials) load() (*peerFiles, [3][sha256.Size]byte, error) {
 	var held [3][sha256.Size]byte
 	text, err := os.ReadFile(f.config.TLSCA)
@@ -101,13 +103,13 @@ func (f *fileCredentials) load() (*peerFiles, [3][sha256.Size]byte, error) {
 		}
 		certificates = append(certificates, c)
 	}
-	// By files, not by what is in use: both may be new.
+	// Verify against the authorities just read, because they may have changed too.
 	trial := peerTLS{now: f.now, trusts: func() peerRoots { return peerRoots{files: files.roots} }}
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		chain, _, err := trial.chain(certificates, usage)
 		switch {
 		case errors.Is(err, errCertificateEnded):
-			// It is used all the same: this node's clock may be what is wrong, and the others say so if it is not.
+			// Use it anyway: this node's clock may be wrong. If it is right, the peers report the refusal.
 			f.log.Warn("the peer certificate is not good now", "file", f.config.TLSCert, "error", err)
 			files.caEnds = cert.Leaf.NotAfter
 		case errors.Is(err, errOtherAuthority):
@@ -127,8 +129,7 @@ func (f *fileCredentials) load() (*peerFiles, [3][sha256.Size]byte, error) {
 	return files, held, nil
 }
 
-// reload reads the files again, and takes what they hold where that has changed or force is set. The error says why what is in use
-// stays.
+// reload loads the files if they have changed or force is set. On an error the previous credentials stay in use.
 func (f *fileCredentials) reload(force bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -168,7 +169,7 @@ func (f *fileCredentials) held() (held [3][sha256.Size]byte) {
 	return held
 }
 
-// expiry is when the certificate and its authority end, in Unix seconds; 0 without one.
+// expiry returns when the certificate and its authority expire, in Unix seconds, or zeros without a certificate.
 func (f *fileCredentials) expiry() (cert, ca float64) {
 	if f == nil || f.current.Load().cert == nil {
 		return 0, 0

@@ -17,28 +17,28 @@ import (
 const pathForwards = "/v1/forwards"
 
 const (
-	// maxForwardCalls is how many calls with commands are under way to a leader at a time. Commands that come meanwhile
-	// wait for the first of them to end and go together: the busier a node, the more a call carries.
+	// maxForwardCalls bounds the concurrent calls to one leader. With only one, a slow call would delay all commands.
 	maxForwardCalls = 4
 	// maxForwardBatch and maxForwardBytes bound what one call carries; a single command always fits.
 	maxForwardBatch = 128
 	maxForwardBytes = 1 << 20
-	// maxForwardsBody is that in CBOR.
+	// maxForwardsBody is the largest batch with its CBOR framing.
 	maxForwardsBody = maxForwardBytes + maxForwardBatch*5 + 5
 )
 
-// forwardReply is what became of one command of a call. Keys are on the wire between versions: never reuse a number.
+// forwardReply is the outcome of one command in a batch. Keys are on the wire between versions: never reuse a number.
 type forwardReply struct {
 	Outcome string `cbor:"1,keyasint"`
 	// Body is an encoded state.Result, the leader that the asked node knows of, or the reason of a refusal.
 	Body []byte `cbor:"2,keyasint"`
 }
 
-// Forwarder takes commands to the leader, those that wait at the same time in one call. Safe for concurrent use.
+// Forwarder sends commands to the leader in batches. Commands that arrive while all calls are busy go together in the next
+// call. There is no timer, so a command on an idle node does not wait. It is safe for concurrent use.
 type Forwarder struct {
 	base context.Context // ends with the node
 	many func(ctx context.Context, leader string, envelopes [][]byte) ([]forwardReply, error)
-	// one is for a leader whose version does not know the other call.
+	// one is the fallback for a leader whose version does not know batches.
 	one func(ctx context.Context, leader string, envelope []byte) (state.Result, error)
 
 	mu     sync.Mutex
@@ -57,7 +57,7 @@ type forwardQueue struct {
 
 // forwarded is a command that waits for its answer.
 type forwarded struct {
-	ctx      context.Context // for what it carries
+	ctx      context.Context // only for its trace
 	envelope []byte
 	under    func(ctx context.Context, leader string) (context.Context, context.CancelFunc)
 	done     chan struct{} // closed when result and err are set
@@ -65,8 +65,8 @@ type forwarded struct {
 	err      error
 }
 
-// Forward implements the proposer's forward: errors are those of Client.Do. under ends a call when another node
-// leads.
+// Forward sends an encoded command to the leader and returns its result. The errors are those of [Client.Do]. under derives a
+// context that ends when the leader changes.
 func (f *Forwarder) Forward(ctx context.Context, leader string, envelope []byte, under func(context.Context, string) (context.Context, context.CancelFunc)) (state.Result, error) {
 	command := &forwarded{ctx: ctx, envelope: envelope, under: under, done: make(chan struct{})}
 	f.mu.Lock()
@@ -115,7 +115,7 @@ func (f *Forwarder) run(leader string, q *forwardQueue) {
 	}
 }
 
-// take is the next call's commands; nil, and the call's place is given back, where nothing waits.
+// take returns the next batch. If no command waits, it releases the call's slot and returns nil.
 func (f *Forwarder) take(leader string, q *forwardQueue) []*forwarded {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -137,9 +137,9 @@ func (f *Forwarder) take(leader string, q *forwardQueue) []*forwarded {
 	return batch
 }
 
-// send makes one call and tells each command of it what became of it.
+// send makes one call and sets each command's result.
 func (f *Forwarder) send(leader string, batch []*forwarded) {
-	// The first one's trace goes on at the leader, but the call outlives its patience: others wait for it too.
+	// The call carries the first command's trace but not its deadline, because other commands wait for it too.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(batch[0].ctx), AttemptTimeout)
 	defer cancel()
 	defer context.AfterFunc(f.base, cancel)()
@@ -195,12 +195,12 @@ func (r forwardReply) result() (state.Result, error) {
 
 // forwards is the client's side of pathForwards. Errors: as Do.
 func (c *Client) forwards(ctx context.Context, target string, envelopes [][]byte) ([]forwardReply, error) {
-	// No more than the answers to that many calls of one command.
+	// The limit is the sum of the limits for single commands.
 	return Call[[]forwardReply](ctx, c, target, pathForwards, envelopes, int64(len(envelopes))*(state.MaxResultSize+64))
 }
 
-// forwards serves pathForwards. The commands are independent, as if each had come in a call of its own; they reach Raft
-// together, which writes what it finds waiting with one sync.
+// forwards serves pathForwards. The commands are independent. Each gets a goroutine, so that Raft finds them all waiting and
+// writes them with one sync.
 func (s *Server) forwards(w http.ResponseWriter, r *http.Request, apply ForwardFunc) {
 	var envelopes [][]byte
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxForwardsBody))
@@ -234,6 +234,6 @@ func (s *Server) forwards(w http.ResponseWriter, r *http.Request, apply ForwardF
 	s.answer(w, replies)
 }
 
-// AttemptTimeout bounds one try. A leader that stopped answering is left for the next one well before a client's
-// patience ends; the request id makes the repetition safe.
+// AttemptTimeout bounds one attempt at the leader. It leaves time to retry at a new leader before the client gives up. The
+// request id makes the retry safe.
 const AttemptTimeout = 3 * time.Second

@@ -13,7 +13,7 @@ import (
 	"sluice/node/secret"
 )
 
-// StatusTimeout bounds the question to each member; one that is down costs this much.
+// StatusTimeout bounds a status call to one member. A member that is down can delay the caller this long.
 const StatusTimeout = time.Second
 
 // Hello is what a node tells about itself. Keys are on the wire between versions: never reuse a number.
@@ -31,29 +31,29 @@ type Hello struct {
 	Servers []datadir.Member `cbor:"10,keyasint"`
 	Applied uint64           `cbor:"11,keyasint"`
 	Now     int64            `cbor:"12,keyasint"` // its clock, Unix nanoseconds
-	// Problems say, for people, what keeps it from being ready.
+	// Problems are the reasons why the node is not ready, as text for people.
 	Problems []string `cbor:"13,keyasint"`
-	// Settings is the version of the settings that it goes by.
+	// Settings is the version of the settings in force on the node.
 	Settings uint64 `cbor:"14,keyasint"`
-	// Level is state.Level of its version; 0 of before there were levels, which is 1.
+	// Level is the state.Level of the node's version. Versions without levels send 0, which means 1.
 	Level uint64 `cbor:"15,keyasint"`
-	// Sealing tells of secrets at rest; nil of a version that knows one key only.
+	// Sealing describes the node's keys for secrets at rest. It is nil from versions that support only one key.
 	Sealing *Sealing `cbor:"47,keyasint,omitempty"`
-	// Storage says whether it has disk space to lead with.
+	// Storage is the state of the node's disks, which decides whether it can lead.
 	Storage SpaceLevel `cbor:"20,keyasint,omitempty"`
-	// Process is random and the same in all answers of one process; nil of a version that has none.
+	// Process is a random id of the process. It is nil from older versions.
 	Process []byte `cbor:"61,keyasint,omitempty"`
-	// Room is the size of the largest snapshot that it has room for, in bytes; 0 of a version that does not say.
+	// Room is the size in bytes of the largest snapshot that the node has space for. It is 0 from older versions.
 	Room int64 `cbor:"64,keyasint,omitempty"`
-	// Caller is the peer address at which the answering node knows the caller, "" for none.
+	// Caller is the caller's peer address as the answering node knows it, or "".
 	Caller string `cbor:"62,keyasint,omitempty"`
 }
 
-// Sealing is the part of a hello that tells of secrets at rest.
+// Sealing is the part of a hello about secrets at rest.
 type Sealing struct {
 	Keys  [][]byte `cbor:"1,keyasint"` // fingerprints, the configured one first
 	InUse []byte   `cbor:"2,keyasint"`
-	// What follows is the leader's.
+	// Known is true if the fields below hold the progress of re-encryption. Only the leader sets them.
 	Known      bool  `cbor:"3,keyasint"`
 	Records    int   `cbor:"4,keyasint"`
 	Checked    int   `cbor:"5,keyasint"`
@@ -66,14 +66,14 @@ type Sealing struct {
 // SpaceLevel is how full a volume is.
 type SpaceLevel int32
 
-// Levels, as peers tell them each other.
+// The levels of free space. Their numbers are on the wire.
 const (
 	SpaceEnough   SpaceLevel = 0
 	SpaceLow      SpaceLevel = 1 // the node gives up leading
-	SpaceCritical SpaceLevel = 2 // it takes no entry any more
+	SpaceCritical SpaceLevel = 2 // the node accepts no more entries
 )
 
-// Hello asks a node about itself, and notes what its clock says.
+// Hello asks a node about itself and records the offset of its clock.
 func (c *Client) Hello(ctx context.Context, target string) (Hello, error) {
 	var reply Hello
 	began := time.Now()
@@ -97,7 +97,7 @@ func (c *Client) Hello(ctx context.Context, target string) (Hello, error) {
 	return reply, nil
 }
 
-// ConnectedTo is the address that this node's connection to a member leads to. The member has proved who it is.
+// ConnectedTo returns the remote IP address of this node's authenticated connection to a member.
 func (c *Client) ConnectedTo(ctx context.Context, id string) (netip.Addr, error) {
 	var remote netip.AddrPort
 	_, err := c.Hello(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
@@ -109,5 +109,5 @@ func (c *Client) ConnectedTo(ctx context.Context, id string) (netip.Addr, error)
 	return remote.Addr().Unmap(), err
 }
 
-// MaxHelloProblems bounds what a hello tells of what is wrong.
+// MaxHelloProblems bounds the length of Hello.Problems.
 const MaxHelloProblems = 16

@@ -16,8 +16,9 @@ import (
 	"sluice/node/secret"
 )
 
-// Bounds of the peer listener. A stranger who reaches it can cost this node at most MaxPendingHandshakes handshakes at
-// a time, each for handshakeTimeout; a peer at most MaxConnsPerPeer connections.
+// Bounds of the peer listener. Unauthenticated callers can hold at most MaxPendingHandshakes handshakes at a time, each for
+// handshakeTimeout. A peer can hold MaxConnsPerPeer connections. A refusal is logged once per RefusedLogInterval for each
+// reason and host.
 const (
 	handshakeTimeout     = 3 * time.Second
 	MaxPendingHandshakes = 64
@@ -34,7 +35,7 @@ type peerListener struct {
 	raft  chan net.Conn // to Accept of the stream layer
 	rpc   chan net.Conn // to Accept of the HTTP server
 
-	raftProto atomic.Pointer[string] // nil before the cluster is known: nobody speaks Raft here then
+	raftProto atomic.Pointer[string] // nil until the cluster is known
 
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -47,8 +48,8 @@ type peerListener struct {
 	closed bool
 }
 
-// newPeerListener accepts from the start on. clusterID is the cluster that this node is a member of, "" where it is of none yet:
-// nobody of before a recovery is let in, not even while Raft does not run.
+// newPeerListener starts accepting at once. clusterID is "" if this node is not a member yet. With an id, Raft connections from
+// before a recovery are refused even before Raft runs.
 func newPeerListener(inner net.Listener, creds Credentials, clusterID string, logger *slog.Logger) *peerListener {
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &peerListener{
@@ -64,13 +65,13 @@ func newPeerListener(inner net.Listener, creds Credentials, clusterID string, lo
 	return p
 }
 
-// setCluster says of which cluster Raft's connections have to be.
+// setCluster sets the cluster whose Raft connections are accepted.
 func (p *peerListener) setCluster(id string) {
 	proto := raftProto(id)
 	p.raftProto.Store(&proto)
 }
 
-// countedConn is a raw connection that leaves the listener's books when it is closed.
+// countedConn is a raw connection that the listener tracks until it is closed.
 type countedConn struct {
 	net.Conn
 	owner *peerListener
@@ -98,7 +99,7 @@ func (p *peerListener) forget(c *countedConn) {
 func (p *peerListener) accept() {
 	pending := make(chan struct{}, MaxPendingHandshakes)
 	for {
-		// The place is taken before the connection is accepted: beyond the bound, strangers wait in the kernel's queue.
+		// Take the slot before accepting, so that excess connections wait in the kernel's queue.
 		select {
 		case pending <- struct{}{}:
 		case <-p.ctx.Done():
@@ -144,13 +145,13 @@ func (p *peerListener) accept() {
 	}
 }
 
-// handshake authenticates the other end within the deadline and enters the connection under its name.
+// handshake authenticates the peer within the deadline and counts the connection for its node id.
 func (p *peerListener) handshake(conn *countedConn) (*tls.Conn, error) {
 	config := withClaims(p.creds.ServerConfig())
 	config.NextProtos = []string{protoRaft, protoRPC}
 	own := protoRaft
 	if p := p.raftProto.Load(); p != nil && *p != protoRaft {
-		// The plain one is offered all the same, so that a node of before the recovery can be told apart from a stranger.
+		// Offer the plain protocol too, to tell a node from before the recovery from a stranger.
 		own = *p
 		config.NextProtos = []string{own, protoRaft, protoRPC}
 	}
@@ -184,7 +185,7 @@ func (p *peerListener) handshake(conn *countedConn) (*tls.Conn, error) {
 	return tlsConn, nil
 }
 
-// deliver hands a connection to its protocol's server, or closes it where that one is not there.
+// deliver hands a connection to its protocol's server. It closes the connection if that server does not take it in time.
 func (p *peerListener) deliver(conn *tls.Conn) {
 	to := p.rpc
 	if conn.ConnectionState().NegotiatedProtocol != protoRPC {
@@ -237,7 +238,7 @@ func (p *peerListener) close() error {
 	return err
 }
 
-// prove lets both ends show what their certificates do not, within the time.
+// prove runs Credentials.Prove with a deadline.
 func prove(conn *tls.Conn, creds Credentials, accepted bool, within time.Duration) error {
 	if err := conn.SetDeadline(time.Now().Add(within)); err != nil {
 		return err
@@ -248,7 +249,7 @@ func prove(conn *tls.Conn, creds Credentials, accepted bool, within time.Duratio
 	return conn.SetDeadline(time.Time{})
 }
 
-// recheck cuts the connections that would not be let in any more.
+// recheck closes the accepted connections whose certificates are no longer trusted.
 func (p *peerListener) recheck() {
 	p.mu.Lock()
 	conns := make(map[*countedConn]*tls.Conn)
@@ -317,7 +318,7 @@ func newDialer(creds Credentials, resolve func(string) (string, error), names *n
 	return &dialer{creds: creds, resolve: resolve, net: net.Dialer{Resolver: names}, log: logger, refused: newRefusals(), open: make(map[*dialedConn]struct{})}
 }
 
-// dialedConn is a raw connection that leaves the dialer's books when it is closed.
+// dialedConn is a raw connection that the dialer tracks until it is closed.
 type dialedConn struct {
 	net.Conn
 	owner *dialer
@@ -333,7 +334,7 @@ func (c *dialedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// track enters a connection, or refuses it after close.
+// track registers a connection. It fails after close.
 func (d *dialer) track(conn net.Conn, proto, target string) (*dialedConn, error) {
 	c := &dialedConn{Conn: conn, owner: d, proto: proto, target: target}
 	d.mu.Lock()
@@ -436,8 +437,8 @@ func (d *dialer) dial(ctx context.Context, target, proto string) (*tls.Conn, err
 	return conn, nil
 }
 
-// streamLayer is Raft's transport over the peer listener. It implements raft.StreamLayer; an address that it dials is a
-// node id, so that a node is reached wherever it is known to be now, and nobody else is mistaken for it.
+// streamLayer implements raft.StreamLayer over the peer listener. It dials node ids, so it reaches a node at its current
+// address and verifies its identity.
 type streamLayer struct {
 	*protoListener
 	dialer *dialer
@@ -459,7 +460,7 @@ func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	if err != nil {
 		return nil, err
 	}
-	if s.standBack.Load() { // since then: cut may not have seen it
+	if s.standBack.Load() { // set during the dial, so cut may have missed this connection
 		conn.Close()
 		return nil, errStandsBack
 	}

@@ -1,10 +1,33 @@
 // Package peer is how nodes find, trust and call each other.
 //
-// Start with [Network]. One port carries both Raft and the calls over HTTP/2. Both ends of a connection prove that they hold the
-// cluster secret before anything else is read.
+// Start with [Network]. Each package registers its own calls with [Handle] and makes them with [Call]. An error tells whether
+// nothing happened or the outcome is unknown: see [Client.Do].
 //
-// Each package registers its own calls with [Handle] and makes them with [Call]. An error tells whether nothing happened or the
-// outcome is unknown: see [Client.Do].
+// # Trust
+//
+// Connections use TLS 1.3 with certificates on both sides. A certificate names the cluster and the node's id, not a host, so a
+// node notices if an address now belongs to another node. By default every node derives the same certificate authority from the
+// cluster secret and signs its own certificate (tls.go).
+//
+// Operators can use their own authority instead (files.go). Both ends then also prove that they hold the cluster secret, before
+// anything else is read. Certificates and the secret are kept in different places, so one leak is not enough. If an authority
+// is removed, its connections are closed, because a Raft connection can live for months.
+//
+// An authenticated peer is trusted: Raft does not tolerate malicious members. The leader checks membership for forwarded
+// commands and barriers. Raft's connections are not checked, because a follower with an old configuration would refuse the
+// leader that brings the new one.
+//
+// # Connections
+//
+// One port carries Raft and the HTTP/2 calls, told apart by ALPN. The listener bounds the number and duration of handshakes,
+// which Raft's own transport does not. Both sides log a refusal. Only the refusing side knows the reason, because TLS sends
+// just an alert.
+//
+// # Addresses
+//
+// Nodes dial node ids, and the [AddressBook] resolves them. Every call carries the caller's addresses, so a node can restart at
+// a new address and only has to greet the members. [Discovery] caches no names: a cache would save little and cause an outage
+// after a rollout.
 package peer
 
 import (
@@ -33,7 +56,7 @@ type Config struct {
 	Clocks       *clustertime.Peers
 	Resolver     *net.Resolver
 	ClusterID    func() string                // returns "" before the node belongs to a cluster
-	OtherCluster func(peer, clusterID string) // is told of each peer that belongs to another cluster
+	OtherCluster func(peer, clusterID string) // called for each peer that belongs to another cluster
 	Log          *slog.Logger
 }
 
@@ -73,7 +96,7 @@ func New(c Config) (*Network, error) {
 	return w, nil
 }
 
-// Discovery returns what looks up names of nodes.
+// Discovery returns the resolver for names of nodes.
 func (w *Network) Discovery() Discovery { return w.discovery }
 
 // Client returns the client for calls to peers.

@@ -16,8 +16,8 @@ import (
 	"sluice/node/secret"
 )
 
-// refusalKinds are why a peer, or what takes itself for one, is not let in or not spoken to: the label of the metric, and what an
-// operator is told to do. The order is that in which an error is looked at.
+// refusalKinds are the reasons for a failed handshake, each with its metric label and a hint for operators. The first match
+// counts.
 var refusalKinds = []struct {
 	reason string
 	is     func(error) bool
@@ -56,14 +56,14 @@ func isCertificateError(err error) bool {
 	return errors.As(err, &invalid) || errors.As(err, &critical) || errors.As(err, &algorithm)
 }
 
-// isRefusedByPeer says whether the other end ended the handshake by an alert.
+// isRefusedByPeer reports whether the other end aborted the handshake with an alert.
 func isRefusedByPeer(err error) bool {
 	var alert tls.AlertError
 	var remote *net.OpError
 	return errors.As(err, &alert) || errors.As(err, &remote) && remote.Op == "remote error"
 }
 
-// isNoTLS says whether this end could make nothing of what the other one sent: those errors of the library have no type.
+// isNoTLS reports whether the other end sent something unintelligible. Most such errors of crypto/tls have no type.
 func isNoTLS(err error) bool {
 	var record tls.RecordHeaderError
 	var network *net.OpError
@@ -71,7 +71,7 @@ func isNoTLS(err error) bool {
 		!errors.As(err, &network) && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, net.ErrClosed) && !isNetTimeout(err)
 }
 
-// refusals count and tell of handshakes that came to nothing. Safe for concurrent use.
+// refusals counts and logs failed handshakes. Safe for concurrent use.
 type refusals struct {
 	counts []atomic.Int64 // by refusalKinds
 	once   logging.Throttle
@@ -79,8 +79,8 @@ type refusals struct {
 
 func newRefusals() *refusals { return &refusals{counts: make([]atomic.Int64, len(refusalKinds))} }
 
-// note counts one and tells of it: every reason of an address once in a while, whatever a stranger makes of the error's text. who is
-// what the other end says of itself in a certificate, the zero value for nothing.
+// note counts and logs a failed handshake. The log is throttled by reason and host, never by the error's text, which a stranger
+// can vary. who is the identity claimed in the certificate, if any.
 func (r *refusals) note(log *slog.Logger, message, address string, who secret.PeerIdentity, err error) {
 	for i, kind := range refusalKinds {
 		if !kind.is(err) {
@@ -118,7 +118,7 @@ func (r *refusals) read() []RefusalCount {
 	return list
 }
 
-// claimed is who the other end says it is, believed or not.
+// claimed returns the unverified identity in the peer's certificate.
 func claimed(cs tls.ConnectionState) secret.PeerIdentity {
 	if len(cs.PeerCertificates) == 0 {
 		return secret.PeerIdentity{}
@@ -130,7 +130,7 @@ func claimed(cs tls.ConnectionState) secret.PeerIdentity {
 	return id
 }
 
-// claimError is a refused certificate with who it says it is of.
+// claimError is a refusal with the identity that the certificate claimed.
 type claimError struct {
 	who secret.PeerIdentity
 	err error
@@ -139,7 +139,8 @@ type claimError struct {
 func (e *claimError) Error() string { return e.err.Error() }
 func (e *claimError) Unwrap() error { return e.err }
 
-// withClaims lets errors of config's check carry who was refused: the connection's state has no certificates of a failed handshake.
+// withClaims adds the claimed identity to verification errors. After a failed handshake, the connection's state has no
+// certificates.
 func withClaims(config *tls.Config) *tls.Config {
 	verify := config.VerifyConnection
 	if verify == nil {
@@ -162,7 +163,7 @@ func whoClaims(err error) secret.PeerIdentity {
 	return secret.PeerIdentity{}
 }
 
-// peerHandshakeError says in whose eyes a handshake failed.
+// peerHandshakeError adds to err which side refused.
 func peerHandshakeError(err error) error {
 	var claim *claimError
 	switch {

@@ -17,7 +17,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Paths of the calls between nodes. Bodies are CBOR but for a forwarded command, which is its bytes in the log.
+// Paths of the calls between nodes. Bodies are CBOR, except that a forwarded command is sent as its bytes in the log.
 const (
 	pathForward = "/v1/forward"
 	pathBarrier = "/v1/barrier"
@@ -52,7 +52,7 @@ const (
 	MaxSmallBody = 4 << 10
 	// maxServedCalls bounds the calls that this node works on for its peers at a time.
 	maxServedCalls = 1024
-	// ServerTimeout ends a call that its caller has forgotten.
+	// ServerTimeout bounds how long this node works on one call.
 	ServerTimeout = 15 * time.Second
 )
 
@@ -71,7 +71,7 @@ var rpcDecoding = func() cbor.DecMode {
 	return mode
 }()
 
-// Server serves the calls of authenticated peers. Each room registers its own calls before the network serves.
+// Server serves the calls of authenticated peers. Each package registers its own calls before the network serves.
 //
 // Handlers are called concurrently, with the caller's node id. If a handler returns ErrNotLeader, state.ErrUnavailable or a
 // *RefusedError, the caller learns that nothing happened. Any other error is an unknown outcome.
@@ -142,7 +142,7 @@ func (s *Server) caller(r *http.Request) string {
 	return id
 }
 
-// HandleHello registers what answers a peer's hello.
+// HandleHello registers the handler for [Client.Hello].
 func (s *Server) HandleHello(fn func(caller string) Hello) {
 	s.HandleRequest("GET "+pathHello, func(_ http.ResponseWriter, _ *http.Request, caller string) (any, error) { return fn(caller), nil })
 }
@@ -150,7 +150,7 @@ func (s *Server) HandleHello(fn func(caller string) Hello) {
 // ForwardFunc applies a command that a peer has forwarded.
 type ForwardFunc = func(ctx context.Context, caller string, envelope []byte) (state.Result, error)
 
-// HandleForward registers what applies forwarded commands, both single ones and batches.
+// HandleForward registers the handler for forwarded commands, both single ones and batches.
 func (s *Server) HandleForward(apply ForwardFunc) {
 	s.mux.HandleFunc("POST "+pathForward, func(w http.ResponseWriter, r *http.Request) { s.forward(w, r, apply) })
 	s.mux.HandleFunc("POST "+pathForwards, func(w http.ResponseWriter, r *http.Request) { s.forwards(w, r, apply) })
@@ -176,7 +176,7 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, apply ForwardFu
 	w.Write(body)
 }
 
-// HandleBarrier registers what commits an entry for a peer and returns its index.
+// HandleBarrier registers the handler for [Client.Barrier]. fn commits an entry and returns its index.
 func (s *Server) HandleBarrier(fn func(ctx context.Context, caller string, patience time.Duration) (uint64, error)) {
 	s.HandleRequest("POST "+pathBarrier, func(_ http.ResponseWriter, r *http.Request, caller string) (any, error) {
 		ms, err := strconv.ParseUint(r.Header.Get(headerPatience), 10, 16)
@@ -187,7 +187,7 @@ func (s *Server) HandleBarrier(fn func(ctx context.Context, caller string, patie
 	})
 }
 
-// HandleApplied registers what waits until this node has applied an entry.
+// HandleApplied registers the handler for [Client.Applied]. fn waits until this node has applied the entry.
 func (s *Server) HandleApplied(fn func(ctx context.Context, index uint64) error) {
 	s.HandleRequest("GET "+pathApplied, func(_ http.ResponseWriter, r *http.Request, _ string) (any, error) {
 		index, err := strconv.ParseUint(r.Header.Get(headerIndex), 10, 64)
@@ -198,7 +198,7 @@ func (s *Server) HandleApplied(fn func(ctx context.Context, index uint64) error)
 	})
 }
 
-// Handle registers a POST whose request, of at most limit bytes, and answer are CBOR values. Call is its client.
+// Handle registers a POST with a CBOR request of at most limit bytes and a CBOR answer. [Call] is its client.
 func Handle[Q, A any](s *Server, path string, limit int64, fn func(ctx context.Context, caller string, req Q) (A, error)) {
 	s.HandleRequest("POST "+path, func(w http.ResponseWriter, r *http.Request, caller string) (any, error) {
 		var req Q
@@ -253,7 +253,7 @@ func (s *Server) fail(w http.ResponseWriter, err error) {
 	io.WriteString(w, text)
 }
 
-// outcomeOf is how an error of the service is told to the caller.
+// outcomeOf maps a handler's error to the answer for the caller.
 func outcomeOf(err error) (outcome string, status int, text string) {
 	var refused *RefusedError
 	switch {

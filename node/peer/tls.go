@@ -21,21 +21,20 @@ const (
 	protoRPC  = "h2"
 )
 
-// Credentials supplies the TLS settings between nodes and reads who is at the other end. The built-in ones derive a
-// certificate authority from the cluster secret; an implementation over an operator's own certificates takes its place
-// without a change elsewhere. All methods are safe for concurrent use, and the returned configurations are the
-// caller's to change (it sets NextProtos).
+// Credentials supplies the TLS settings between nodes and identifies the other end. One implementation derives a certificate
+// authority from the cluster secret, and another reads the operator's files. All methods are safe for concurrent use. The
+// caller may change the returned configurations.
 type Credentials interface {
 	// ServerConfig demands a client certificate and verifies it in the handshake.
 	ServerConfig() *tls.Config
-	// ClientConfig verifies the server's certificate in the handshake; nodeID is who has to answer, "" for any node.
+	// ClientConfig verifies the server's certificate in the handshake. nodeID is the expected node, or "" for any node.
 	ClientConfig(nodeID string) *tls.Config
-	// Identity reads a verified connection's other end.
+	// Identity returns the identity of the peer on a verified connection.
 	Identity(tls.ConnectionState) (secret.PeerIdentity, error)
-	// Prove shows the other end, after the handshake, what this one's certificate does not, and demands the same of it. accepted says
-	// which end this is. The caller has set a deadline.
+	// Prove exchanges proofs of the cluster secret after the handshake, unless the certificates prove it. accepted is true on
+	// the server's side. The caller has set a deadline.
 	Prove(conn *tls.Conn, accepted bool) error
-	// Recheck says whether a connection that was let in before would be let in now.
+	// Recheck returns an error if an established connection would be refused now.
 	Recheck(cs tls.ConnectionState, accepted bool) error
 }
 
@@ -45,8 +44,8 @@ const (
 	nodeCertSlack = 24 * time.Hour
 )
 
-// derivedCredentials are Credentials whose authority comes from the cluster secret: every holder of the secret
-// computes the same authority and signs a certificate of its own, with a key that lives as long as the process.
+// derivedCredentials are Credentials whose authority comes from the cluster secret. Every node computes the same authority and
+// signs its own certificate. The certificate's key exists only in memory.
 type derivedCredentials struct {
 	peerTLS
 	ca    *x509.Certificate
@@ -90,8 +89,8 @@ func newDerivedCredentials(keys secret.ClusterKeys, self secret.PeerIdentity, no
 	return d, nil
 }
 
-// certificate returns the present node certificate. It is made again when a third of its life is over, and when the clock is before the
-// time at which it was made: then that clock was wrong, and peers may not accept the certificate for as long as it was ahead.
+// certificate returns the current node certificate. It is renewed after a third of its life. It is also renewed if the clock is
+// set back before its creation, because peers might not consider it valid yet.
 func (d *derivedCredentials) certificate() (*tls.Certificate, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -13,7 +13,8 @@ import (
 
 var traceContext propagation.TraceContext
 
-// traceCall begins the span of a call to a peer and has the request carry the trace, recorded or not.
+// traceCall begins the span of a call to a peer. The request carries the trace even if it is not recorded, so that one sampling
+// decision holds on all nodes.
 func traceCall(req *http.Request) (*http.Request, func(error)) {
 	if !trace.SpanContextFromContext(req.Context()).IsValid() {
 		return req, func(error) {}
@@ -24,7 +25,7 @@ func traceCall(req *http.Request) (*http.Request, func(error)) {
 	return req.WithContext(ctx), ended
 }
 
-// traceServed begins the span of a peer's call that belongs to a trace. Peers are believed.
+// traceServed begins the span of a peer's call that belongs to a trace. The trace headers of peers are trusted.
 func (s *Server) traceServed(ctx context.Context, r *http.Request) (context.Context, func()) {
 	if s.tracer == nil || r.Header.Get("Traceparent") == "" {
 		return ctx, func() {}

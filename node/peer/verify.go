@@ -20,12 +20,12 @@ type peerTLS struct {
 	now         func() time.Time
 	certificate func() (*tls.Certificate, error)
 	trusts      func() peerRoots
-	ownDerived  bool // what certificate gives was made under the cluster secret
-	// proof is the key by which both ends show each other that they hold the cluster secret, where a certificate alone does not.
+	ownDerived  bool // this node's certificate is derived from the cluster secret
+	// proof is the key with which Prove shows that this node holds the cluster secret.
 	proof [32]byte
 }
 
-// peerRoots are the authorities that are trusted, by where they come from; nil for none.
+// peerRoots are the trusted authorities, by origin. Either pool may be nil.
 type peerRoots struct {
 	files   *x509.CertPool // peer.tls_ca
 	derived *x509.CertPool // that of the cluster secret
@@ -69,7 +69,7 @@ func (p *peerTLS) Identity(cs tls.ConnectionState) (secret.PeerIdentity, error) 
 	return secret.CertificateIdentity(cs.PeerCertificates[0])
 }
 
-// verify checks chain, role, cluster and, where wantNode is set, the node.
+// verify checks the chain, the key usage and the cluster. If wantNode is set, it checks the node id too.
 func (p *peerTLS) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage, wantNode string) error {
 	if len(cs.PeerCertificates) == 0 {
 		return errNoPeerCertificate
@@ -94,7 +94,8 @@ func (p *peerTLS) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage, wantNod
 	return nil
 }
 
-// chain finds the way from a certificate, which others may follow, to an authority; derived says that this is the cluster secret's.
+// chain verifies the first certificate, with the others as intermediates. derived is true if the authority is the one derived
+// from the cluster secret.
 func (p *peerTLS) chain(certificates []*x509.Certificate, usage x509.ExtKeyUsage) (chain []*x509.Certificate, derived bool, err error) {
 	roots := p.trusts()
 	between := x509.NewCertPool()
@@ -112,7 +113,7 @@ func (p *peerTLS) chain(certificates []*x509.Certificate, usage x509.ExtKeyUsage
 		}
 		var unknown x509.UnknownAuthorityError
 		if problem == nil || !errors.As(err, &unknown) {
-			problem = err // the other pool's says more
+			problem = err // any other error says more than "unknown authority"
 		}
 	}
 	var unknown x509.UnknownAuthorityError
@@ -138,12 +139,11 @@ func (p *peerTLS) Recheck(cs tls.ConnectionState, accepted bool) error {
 	return p.verify(cs, usage, "")
 }
 
-// proofLabel is of what both ends show of the cluster secret.
+// proofLabel is the TLS exporter label for the proof of the cluster secret.
 const proofLabel = "EXPORTER-sluice-cluster-secret"
 
-// Prove implements Credentials. It shows that this end holds the cluster secret: each sends a MAC, under a key derived from the
-// secret, of what is this connection's alone. A certificate that nodes derive shows as much by itself, so where both have one
-// nothing is sent.
+// Prove implements Credentials. Each end sends a MAC over keying material exported from this connection, under a key derived
+// from the cluster secret. If both certificates are derived, they already prove the secret, and nothing is sent.
 func (p *peerTLS) Prove(conn *tls.Conn, accepted bool) error {
 	cs := conn.ConnectionState()
 	usage, ours, theirs := x509.ExtKeyUsageServerAuth, "client", "server"
