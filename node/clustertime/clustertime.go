@@ -1,7 +1,18 @@
 // Package clustertime gives a node the cluster's time, even if its own clock is wrong.
 //
-// [Peers] measures the clocks of other nodes. [Clock.Now] follows the node's own clock while that agrees with their median. Without
-// this, one wrong clock would put its time into tokens, sessions and the log.
+// [Peers] measures the clocks of other nodes. [Clock.Now] follows the node's own clock while that agrees with the median, and
+// otherwise follows the peers. Without this, one wrong clock would put its time into tokens, sessions and the log. The package
+// stands alone because peer and gossip both supply measurements, and consensus and membership use them.
+//
+// Requests, tokens, commands and the leader's work use this time. The leader writes it into every entry ([Clock.Stamp]). The
+// limiter, gossip and hellos read the uncorrected clock.
+//
+// Hellos carry the sender's clock, so a leader knows its skew before it raises the first horizon. If there are only two clocks
+// and they differ by less than a minute, each counts as off by half. If they differ by more, the log's time decides.
+//
+// Maintenance removes records by age only if [Clock.Confirmed] allows it. A node without peers waits five minutes for that
+// after its clock was set. For everything else it follows the clock at once, or other services would refuse its tokens after a
+// correction.
 package clustertime
 
 import (
@@ -14,13 +25,12 @@ import (
 const (
 	// timeLook is how often the clock is compared with the others'.
 	timeLook = 250 * time.Millisecond
-	// timeSettles is how long a clock that no peer confirms has to run, from its start or since it was set, before anything is removed by it.
+	// timeSettles is how long a clock without peers has to run without a jump before it counts as confirmed.
 	timeSettles = 5 * time.Minute
 )
 
-// Clock is the time that a node acts by: its own clock's as long as that agrees with the cluster's, otherwise the cluster's. A
-// clock that is set runs on as it was until the peers have been asked, so one wrong reading does not get into tokens, sessions or the log.
-// Without peers the clock is followed at once. Safe for concurrent use.
+// Clock is a node's corrected time. If the system clock jumps, Clock continues on the monotonic clock until the next comparison
+// with the peers. Without peers, it then follows the system clock. It is safe for concurrent use.
 type Clock struct {
 	clock  func() time.Time
 	boot   func() time.Duration // sinceBoot
@@ -35,12 +45,12 @@ type Clock struct {
 type timeBase struct {
 	read  time.Time // the clock, with its monotonic part
 	boot  time.Duration
-	right time.Time // what it should have said, without one
+	right time.Time // the corrected time, without a monotonic part
 	set   time.Time // when the clock was set last, or first read; monotonic
 	peers int       // that were compared with
 }
 
-// New returns a time that follows clock while it differs from the peers' by no more than most.
+// New returns a Clock that follows clock as long as its skew does not exceed most.
 func New(clock func() time.Time, clocks *Peers, most time.Duration) *Clock {
 	c := &Clock{clock: clock, boot: sinceBoot, clocks: clocks, most: most}
 	c.begin()
@@ -52,7 +62,7 @@ func (c *Clock) begin() {
 	c.base.Store(&timeBase{read: now, boot: c.boot(), right: now.Round(0), set: now})
 }
 
-// Now returns the time to act by. It takes no lock and allocates nothing.
+// Now returns the corrected time. It takes no lock and allocates nothing.
 func (c *Clock) Now() time.Time {
 	read := c.clock()
 	b := c.base.Load()
@@ -71,7 +81,7 @@ func (c *Clock) suspended(b *timeBase, read time.Time) time.Duration {
 	return max(0, c.boot()-b.boot-read.Sub(b.read))
 }
 
-// look compares the clock with itself and with the peers'.
+// look checks the clock for jumps and compares it with the peers' clocks.
 func (c *Clock) look() *timeBase {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -92,7 +102,7 @@ func (c *Clock) look() *timeBase {
 	return next
 }
 
-// Run looks until ctx ends.
+// Run compares the clocks four times a second until ctx ends.
 func (c *Clock) Run(ctx context.Context) {
 	ticker := time.NewTicker(timeLook)
 	defer ticker.Stop()
@@ -109,7 +119,8 @@ func (c *Clock) Run(ctx context.Context) {
 // settled reports whether the clock has run for some minutes since it was set.
 func (b *timeBase) settled() bool { return b.read.Sub(b.set) >= timeSettles }
 
-// Confirmed reports whether the clock may decide what is removed for good: the peers' agree with it, or there are none and it has settled.
+// Confirmed reports whether the clock is reliable enough to delete records by age. The peers' clocks must agree with it.
+// Without peers, it must have run for five minutes without a jump.
 func (c *Clock) Confirmed() bool {
 	b := c.look()
 	if b.peers == 0 {
@@ -118,8 +129,8 @@ func (c *Clock) Confirmed() bool {
 	return b.right.Equal(b.read.Round(0))
 }
 
-// Stamp returns the time for an entry that this node, as the leader, puts into the log; last is the log's. Before the peers were heard this
-// clock may be wrong, and the log's time stands still.
+// Stamp returns the time for a new log entry, in Unix milliseconds. last is the log's current time. While no peer was heard and
+// the clock has not settled, Stamp returns last, unless alone reports that this node is the only member.
 func (c *Clock) Stamp(alone func() bool, last int64) int64 {
 	if b := c.base.Load(); last > 0 && b.peers == 0 && !b.settled() && !alone() {
 		return last

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// clockSamples are kept of each peer; the one with the shortest round trip is believed. Few, so that a clock that is
-	// stepped is found out after as many pings.
+	// clockSamples is the number of samples kept for each peer. The one with the shortest round trip counts. The number is
+	// small, so that a jump of a clock is noticed after few pings.
 	clockSamples = 3
 	// clockSampleLife is how long a sample counts: a peer is pinged every few seconds.
 	clockSampleLife = time.Minute
@@ -37,7 +37,7 @@ func NewPeers(now func() time.Time) *Peers {
 	return &Peers{now: now, log: func() int64 { return 0 }, peers: make(map[string][]clockSample)}
 }
 
-// Observe notes a reply that said theirs and took rtt.
+// Observe records a peer's time from a reply that has just arrived after a round trip of rtt.
 func (c *Peers) Observe(peer string, theirs time.Time, rtt time.Duration) {
 	now := c.now()
 	s := clockSample{at: now, offset: theirs.Sub(now.Round(0).Add(-rtt / 2)), doubt: rtt / 2}
@@ -67,9 +67,8 @@ func (c *Peers) clear() {
 // apart is how much two clocks differ when one of them must have been set wrong.
 const apart = time.Minute
 
-// Skew is how far this node's clock is ahead of (positive) or behind the median of the cluster's clocks, its own among
-// them, by no more than the measurements prove: what the round trips leave in doubt is taken off. peers counts the
-// others that it rests on.
+// Skew returns how far this node's clock is ahead of the median of all clocks, including its own. It is negative if the clock
+// is behind. The uncertainty of the round trips is subtracted. peers is the number of other clocks that were measured.
 func (c *Peers) Skew() (skew time.Duration, peers int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -83,7 +82,7 @@ func (c *Peers) Skew() (skew time.Duration, peers int) {
 	slices.SortFunc(best, func(a, b clockSample) int { return int(max(-1, min(1, a.offset-b.offset))) })
 	n := len(best)
 	if n == 2 {
-		// Of two clocks that are far apart the log's time tells which is wrong: it ran on with the right one.
+		// If two clocks are far apart, the one closer to the log's time is right.
 		theirs := best[0].offset + best[1].offset // one of the two is this node's, which is 0
 		if at := c.log(); at > 0 && theirs.Abs() > apart {
 			mine := now.Sub(time.UnixMilli(at))
@@ -105,7 +104,7 @@ func (c *Peers) Skew() (skew time.Duration, peers int) {
 	return 0, n - 1
 }
 
-// bestSample is the sample with the least doubt, as of now; ok is false where all are too old.
+// bestSample returns the sample with the least uncertainty, adjusted to now. ok is false if all are too old.
 func bestSample(samples []clockSample, now time.Time) (best clockSample, ok bool) {
 	for _, s := range samples {
 		if now.Sub(s.at) > clockSampleLife || ok && s.doubt > best.doubt {
@@ -114,7 +113,7 @@ func bestSample(samples []clockSample, now time.Time) (best clockSample, ok bool
 		best, ok = s, true
 	}
 	if ok {
-		// Where this node's own clock was stepped since, the offset moved by as much.
+		// If this node's clock has jumped since the sample, the offset has changed by the same amount.
 		stepped := now.Round(0).Sub(best.at.Round(0)) - now.Sub(best.at)
 		best.offset -= stepped
 	}
@@ -127,7 +126,7 @@ type Offset struct {
 	Offset time.Duration
 }
 
-// Offsets are the peers' whose clocks were measured lately, by peer.
+// Offsets returns the offsets measured within the last minute, sorted by peer.
 func (c *Peers) Offsets() []Offset {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -145,5 +144,5 @@ func (c *Peers) Offsets() []Offset {
 // Own returns what this node's clock says, without correction.
 func (c *Peers) Own() time.Time { return c.now() }
 
-// SetLog sets what tells the log's time in Unix milliseconds. Call it before any concurrent use.
+// SetLog sets the source of the log's time, in Unix milliseconds. Call it before any concurrent use.
 func (c *Peers) SetLog(at func() int64) { c.log = at }

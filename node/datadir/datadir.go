@@ -1,7 +1,18 @@
 // Package datadir keeps what a node's directory remembers about it: its id, its cluster, and whether it has left.
 //
-// Start with [Open]. It locks the directory, so two processes never share one. Each file is replaced atomically and synced. The mark
-// of membership lies outside the Raft log, so that a node notices a lost log.
+// Start with [Open]. It locks the directory, so two processes never share one. Each of these files is replaced atomically and
+// synced:
+//
+//   - identity.json holds the node's id and the limiter's incarnation. The incarnation is kept here so that an emptied limiter
+//     directory is not mistaken for a first start.
+//   - formation.json holds the initial members, or the members known when the node joined.
+//   - member.json marks the node as a member. It is written once the log has entries, and lies outside the log. So an empty log
+//     beside it is a lost log, and the node refuses to start.
+//   - left.json marks a node that has left. Open refuses such a directory.
+//   - recovery.json exists while a recovery is under way.
+//
+// The node's id is random and is created with the directory. It never comes from the configuration or a certificate: a node
+// that lost its disk and returned under its old id could vote twice in one term.
 package datadir
 
 import (
@@ -45,13 +56,13 @@ type identity struct {
 	Incarnation uint64 `json:"incarnation"`
 }
 
-// Formation is the configuration that this node has agreed to form a cluster with. Once written it is never replaced:
-// another one might have been acted on by a peer already.
+// Formation is the configuration with which this node has agreed to form a cluster. The node never agrees to a second one,
+// because a peer may already have acted on the first.
 type Formation struct {
 	Version   int      `json:"version"`
 	ClusterID string   `json:"cluster_id"`
 	Members   []Member `json:"members"` // sorted by id
-	// Joining: these are the addresses to begin with of a cluster that this node joins, and nothing to form one by.
+	// Joining means that Members only gives the addresses of a cluster that this node joins. It must not be used to bootstrap.
 	Joining bool `json:"joining,omitempty"`
 }
 
@@ -68,19 +79,20 @@ type Membership struct {
 	Version   int    `json:"version"`
 	ClusterID string `json:"cluster_id"`
 	JoinedAt  int64  `json:"joined_at"`
-	// Settled: this node has asked for its vote, or wanted none. From then on operators decide whether it votes.
+	// Settled means that this node has asked for its vote or did not want one. It never asks again, so a demotion survives
+	// restarts.
 	Settled bool `json:"settled,omitempty"`
 }
 
-// Dir is an opened, locked data directory. Not safe for concurrent use but for the paths.
+// Dir is an open, locked data directory. Only the methods that return paths are safe for concurrent use.
 type Dir struct {
 	path string
 	lock *os.File
 	identity
 }
 
-// checkDataDir refuses a directory that is neither empty nor a node's. It changes nothing: to lock such a directory up would take it from
-// whoever it belongs to.
+// checkDataDir refuses a directory that is neither empty nor a node's. It runs before the mode is changed, which would lock out
+// the directory's users.
 func checkDataDir(path string) error {
 	entries, err := os.ReadDir(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -98,7 +110,7 @@ func checkDataDir(path string) error {
 			others = append(others, e.Name())
 		}
 	}
-	// Looked for last: another node may just have begun with the directory.
+	// Read the identity last, because another process may just have created it.
 	if _, found, err := readIdentity(path); err != nil || found || len(others) == 0 {
 		return err
 	}
@@ -113,7 +125,8 @@ func checkDataDir(path string) error {
 	return fmt.Errorf("%w: %s holds %s: name a directory that is empty, or that does not exist yet", ErrNotDataDir, path, strings.Join(others, ", "))
 }
 
-// Open makes the directory if need be, locks it, and reads or makes the identity.
+// Open creates the directory if needed, locks it, and reads or creates the identity. Errors include [ErrDataDirInUse],
+// [ErrNotDataDir] and [ErrLeft].
 func Open(path string, now time.Time) (_ *Dir, err error) {
 	if path == "" {
 		return nil, errors.New("data_dir is not set")
@@ -124,7 +137,7 @@ func Open(path string, now time.Time) (_ *Dir, err error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("make data directory: %w", err)
 	}
-	// An existing directory may be more open than what it is going to hold allows.
+	// An existing directory may have a mode that is too permissive.
 	if err := os.Chmod(path, 0o700); err != nil {
 		return nil, fmt.Errorf("close data directory to others: %w", err)
 	}
@@ -167,7 +180,7 @@ func Open(path string, now time.Time) (_ *Dir, err error) {
 	return d, nil
 }
 
-// readIdentity reads who the node of a data directory is; found is false if it holds none.
+// readIdentity reads a directory's identity file. found is false if the file is missing.
 func readIdentity(path string) (id identity, found bool, err error) {
 	found, err = (&Dir{path: path}).read(IdentityFile, &id)
 	if err == nil && found && (id.Version != 1 || !secret.ValidNodeID(id.NodeID)) {
@@ -179,8 +192,8 @@ func readIdentity(path string) (id identity, found bool, err error) {
 // Path returns the directory's path.
 func (d *Dir) Path() string { return d.path }
 
-// NextIncarnation raises the limiter's incarnation durably, so that no two of its lives ever act under the same one. The
-// first is 1: only that one may take an empty limiter directory for a first start.
+// NextIncarnation increments the limiter's incarnation durably and returns it. Call it each time the limiter is opened. Only
+// incarnation 1 may treat an empty limiter directory as a first start.
 func (d *Dir) NextIncarnation() (uint64, error) {
 	next := d.identity
 	next.Incarnation++
@@ -191,8 +204,7 @@ func (d *Dir) NextIncarnation() (uint64, error) {
 	return next.Incarnation, nil
 }
 
-// lockPatience is how long a lock held by another process is waited for: one that was killed holds it until the system
-// has taken it down, which outlasts the signal.
+// lockPatience is how long Open waits for the lock. A killed process holds it until the kernel has finished cleaning up.
 const lockPatience = 2 * time.Second
 
 func lockWithin(f *os.File, patience time.Duration) error {
@@ -204,7 +216,7 @@ func lockWithin(f *os.File, patience time.Duration) error {
 	}
 }
 
-// Sub returns the path of a directory inside, made if need be.
+// Sub returns the path of a subdirectory, and creates it if needed.
 func (d *Dir) Sub(name string) (string, error) {
 	path := filepath.Join(d.path, name)
 	if err := os.MkdirAll(path, 0o700); err != nil {
@@ -222,7 +234,7 @@ func (d *Dir) Formation() (*Formation, error) {
 	return f, nil
 }
 
-// Membership returns the marker, nil if this node is no member yet.
+// Membership returns the marker, or nil if this node is not a member yet.
 func (d *Dir) Membership() (*Membership, error) {
 	m := new(Membership)
 	if found, err := d.read(memberFile, m); err != nil || !found {
@@ -238,7 +250,7 @@ type leftMark struct {
 	LeftAt  int64  `json:"left_at"`
 }
 
-// SetLeft persists that nothing in the directory is to be used again.
+// SetLeft records that the node has left. From then on, Open returns [ErrLeft].
 func (d *Dir) SetLeft(heir string, now time.Time) error {
 	return d.write(leftFile, &leftMark{Version: 1, Heir: heir, LeftAt: now.UnixMilli()})
 }
@@ -261,7 +273,7 @@ func (d *Dir) Settle() error {
 	return d.write(memberFile, m)
 }
 
-// read decodes a file strictly; found is false where there is none.
+// read decodes a JSON file. found is false if the file is missing.
 func (d *Dir) read(name string, v any) (found bool, err error) {
 	path := filepath.Join(d.path, name)
 	text, err := os.ReadFile(path)
@@ -311,7 +323,7 @@ func SyncDir(path string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// ExplainDamage adds what to do to the error of a store, if the store is damaged.
+// ExplainDamage adds advice for the operator if err means that a store is damaged.
 func (d *Dir) ExplainDamage(err error) error {
 	if errors.Is(err, raftfsm.ErrDamaged) || errors.Is(err, logstore.ErrCorrupt) {
 		return fmt.Errorf("%w: remove this node (`sluice cluster remove %s` on another one), empty %s, and let it join", err, d.NodeID, d.path)
@@ -322,8 +334,8 @@ func (d *Dir) ExplainDamage(err error) error {
 // Close gives the lock back. The lock file stays: removing it would let two processes lock two different files.
 func (d *Dir) Close() error { return d.lock.Close() }
 
-// NodeID is the id of the node whose data directory that is. It is made, with the directory, where there is none yet: a certificate
-// can name a node before it starts for the first time. A node that runs is not disturbed.
+// NodeID returns the node id of a data directory. It creates the directory and the id if needed, so that a certificate can be
+// issued before the first start. It does not disturb a running node.
 func NodeID(dataDirectory string, now time.Time) (string, error) {
 	d, err := Open(dataDirectory, now)
 	if err == nil {
@@ -346,5 +358,5 @@ func NodeID(dataDirectory string, now time.Time) (string, error) {
 	return running.NodeID, nil
 }
 
-// RestoreDir is in the data directory; what is in it is of a restore under way or of a crash in one.
+// RestoreDir is the subdirectory for the temporary files of a restore.
 const RestoreDir = "restore"

@@ -8,9 +8,8 @@ var ErrDataDirInUse = errors.New("data directory is in use by another process")
 // ErrNotDataDir means that data_dir is a directory with files that no node has put there. Nothing in it was changed.
 var ErrNotDataDir = errors.New("data_dir is no node's directory")
 
-// ErrLeft means that this data directory is of a node that left the cluster for good; another node has its shares. Empty it and
-// join as a new one.
+// ErrLeft means that the directory's node has left the cluster permanently. Empty the directory and join as a new node.
 var ErrLeft = errors.New("this node has left the cluster for good")
 
-// ErrRecovering means that a recovery of the data directory was cut off.
+// ErrRecovering means that a recovery of the data directory was interrupted.
 var ErrRecovering = errors.New("a recovery of this data directory has begun and not ended: repeat `sluice cluster recover`")

@@ -11,8 +11,8 @@ import (
 	"sluice/raftfsm"
 )
 
-// RemoveLeftovers removes what a crash, or a full disk, left of files in the making. It comes before the look at the free space: on a disk
-// that filled up that way the node could not start otherwise. What is left of a restore is also everybody's names and hashes, in the clear.
+// RemoveLeftovers removes unfinished files after a crash or a full disk. Call it before checking free space, because these
+// files may be what fills the disk. The leftovers of a restore also hold all users' names and hashes unencrypted.
 func (d *Dir) RemoveLeftovers() error {
 	err := raftfsm.RemoveUnfinished(filepath.Join(d.path, StateDir))
 	for _, left := range []struct{ dir, prefix, suffix string }{

@@ -16,7 +16,7 @@ const recoveryFile = "recovery.json"
 // partialSuffix ends the name of a copy that is not complete yet.
 const partialSuffix = ".partial"
 
-// RecoveryPlan is recovery.json.
+// RecoveryPlan is the content of recovery.json. Most fields go into the state.RecoverCluster command.
 type RecoveryPlan struct {
 	Version   int      `json:"version"`
 	Previous  string   `json:"previous"`
@@ -29,7 +29,7 @@ type RecoveryPlan struct {
 	At        int64    `json:"at"`
 }
 
-// CopyAside copies the log, the snapshots and the marks into a directory of their own, whose path it returns.
+// CopyAside copies the log, the snapshots and the membership files into a new subdirectory, and returns its path.
 func (d *Dir) CopyAside(now time.Time) (path string, err error) {
 	path = filepath.Join(d.path, "before-recovery-"+now.UTC().Format("20060102T150405.000Z"))
 	partial := path + partialSuffix
@@ -96,7 +96,7 @@ func (d *Dir) remove(name string) error {
 	return SyncDir(d.path)
 }
 
-// UnfinishedRecovery is ErrRecovering where one was cut off.
+// UnfinishedRecovery returns [ErrRecovering] if a recovery was interrupted.
 func (d *Dir) UnfinishedRecovery() error {
 	var plan RecoveryPlan
 	begun, err := d.read(recoveryFile, &plan)

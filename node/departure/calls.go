@@ -24,15 +24,15 @@ const (
 )
 
 const (
-	// bequestChunk is a part of a list that is sent at a time; maxBequest bounds the whole.
+	// bequestChunk is the size of one part of a list, and maxBequest bounds the whole list. Both are in bytes.
 	bequestChunk = 1 << 20
 	maxBequest   = 8 << 30
 )
 
 // leaveRequest tells a node to leave for good.
 type leaveRequest struct {
-	By    string `cbor:"1,keyasint"` // node id of whom the operator asked
-	Force bool   `cbor:"2,keyasint"` // though the rest has no majority
+	By    string `cbor:"1,keyasint"` // from Membership.AskedBy
+	Force bool   `cbor:"2,keyasint"` // leave even if the remaining voters have no majority
 }
 
 // bequestPart is one part of a list.
@@ -42,10 +42,10 @@ type bequestPart struct {
 	data          []byte
 }
 
-// bequestReply says up to where the heir has the list; a part that does not begin there changed nothing.
+// bequestReply tells how many bytes of the list the heir has. A part that does not continue there is ignored.
 type bequestReply struct {
 	Have   int64 `cbor:"1,keyasint"`
-	Stored bool  `cbor:"2,keyasint"` // all of it, on its disk
+	Stored bool  `cbor:"2,keyasint"` // the whole list is on the heir's disk
 }
 
 // receivePart reads one part of a list from a request and takes it in.

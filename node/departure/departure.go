@@ -1,7 +1,28 @@
-// Package departure lets a node leave the cluster for good and hand its shares of the limits to an heir.
+// Package departure lets a node leave the cluster permanently and hand its shares of the limits to an heir.
 //
-// [Departure.RemoveNode] is the operator's request, [Departure.AwaitLeave] is the side of the node that leaves, and [Heir] receives
-// what that node has spent. The package lies above membership because it needs the limiter and stops the public API.
+// [Departure.RemoveNode] is the operator's request, [Departure.AwaitLeave] is the side of the node that leaves, and [Heir]
+// receives the list of what that node has spent. The package is separate from membership because it needs the limiter and stops
+// the public API.
+//
+// A node leaves in this order:
+//
+//  1. It asks the leader whether the remaining voters keep a majority.
+//  2. It becomes unready and finishes its requests, as for a stop.
+//  3. Its limiter stops spending and giving, and records that on disk.
+//  4. It sends its list to an heir, which stores it. One log entry then names the heir.
+//  5. It hands the leadership over, and the leader removes it from the configuration.
+//  6. It writes left.json, so that the directory never starts again. It leaves gossip, and the process ends.
+//
+// After a crash before step 3, the node restarts as a normal member. After step 3, a restart serves no client and continues to
+// leave. There is no way back, because the entry of step 4 may be committed although its answer was lost.
+//
+// The list travels from file to file in parts of 1 MiB, so neither end holds its bytes in memory. Several nodes may have stored
+// it, and only the log entry makes one of them the heir. If no heir is found within 30 seconds, the node leaves anyway. Its
+// share then stays unused until the windows end, as after a crash.
+//
+// If another voter dies meanwhile, the leader may refuse step 5. The node then stays as a voter without a share, and retries.
+//
+// A normal stop hands nothing over: a restarted node knows what it has spent, and would otherwise have to join again.
 package departure
 
 import (
@@ -73,23 +94,14 @@ func New(p Parts) *Departure {
 	return d
 }
 
-// Leaving for good, in this order:
-//
-//  1. The leader is asked whether the rest keeps a majority. From here on there is no way back but the last step's.
-//  2. The node is unready and finishes its requests, as for a stop.
-//  3. The limiter spends and gives nothing any more, and its file says so: a start from here on goes on with 4.
-//  4. What it spent goes to an heir, who stores it, and one entry of the log names the heir.
-//  5. Leadership is handed over, and the leader takes the node out of the configuration; the roster follows by itself.
-//  6. left.json says that this directory is nobody's any more, gossip is left, and the process ends.
 const (
-	// heirPatience is how long heirs are tried. Without one the node leaves all the same: its share then stands idle in
-	// windows that are open.
+	// heirPatience is how long the node searches for an heir before it leaves without one.
 	heirPatience = 30 * time.Second
-	// leavePause is between two tries of whatever did not work.
+	// leavePause is the pause before a retry.
 	leavePause = 200 * time.Millisecond
 )
 
-// leaving is how far this node is with it.
+// leaving is the progress of this node's departure.
 type leaving struct {
 	start chan leaveRequest // to AwaitLeave
 
@@ -98,7 +110,7 @@ type leaving struct {
 	err  error         // set before done is closed
 }
 
-// begin reports whether it begins now; it may begin again where it could not.
+// begin reports whether this call starts the departure. A failed departure can start again.
 func (l *leaving) begin() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -116,7 +128,7 @@ func (l *leaving) begin() bool {
 	return true
 }
 
-// begun says that it is under way or done.
+// begun reports whether the departure is under way or done.
 func (l *leaving) begun() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -130,7 +142,7 @@ func (l *leaving) end(err error) {
 	close(l.done)
 }
 
-// wait waits for the end of what has begun.
+// wait waits for the end of a departure that has begun.
 func (l *leaving) wait(ctx context.Context) error {
 	l.mu.Lock()
 	done := l.done
@@ -148,7 +160,7 @@ func (l *leaving) wait(ctx context.Context) error {
 // Begun reports whether this node is leaving or has left.
 func (d *Departure) Begun() bool { return d.leaving.begun() }
 
-// startLeaving begins to leave, unless that has begun. The error says why this node may not; then nothing has happened.
+// startLeaving starts the departure unless it has begun. After an error, nothing has changed.
 func (d *Departure) startLeaving(ctx context.Context, req leaveRequest) error {
 	lim := d.limiter()
 	if d.replica.Running() == nil || lim == nil {
@@ -168,7 +180,7 @@ func (d *Departure) startLeaving(ctx context.Context, req leaveRequest) error {
 	return nil
 }
 
-// AwaitLeave waits until this node is to leave, and leaves. It reports false if ctx ends first.
+// AwaitLeave waits for a request to leave, and leaves. It returns false if ctx ends first.
 func (d *Departure) AwaitLeave(ctx context.Context) (left bool) {
 	for {
 		var req leaveRequest
@@ -191,14 +203,14 @@ func (d *Departure) AwaitLeave(ctx context.Context) (left bool) {
 	}
 }
 
-// Resume goes on where an earlier process was. Call it if the limiter says that the node is leaving.
+// Resume continues the departure of an earlier process. Call it if the limiter reports that the node is leaving.
 func (d *Departure) Resume(ctx context.Context) {
 	if err := d.startLeaving(ctx, leaveRequest{By: d.self}); err != nil && ctx.Err() == nil {
 		d.log.Error("could not go on leaving", "error", err)
 	}
 }
 
-// leave does steps 2 to 6. It gives up only where ctx ends or a file fails.
+// leave does steps 2 to 6 of the package comment. It gives up only if ctx ends or left.json cannot be written.
 func (d *Departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRequest) (heir string, err error) {
 	resumed := lim.Leaving()
 	if err := d.stopServing(ctx); err != nil {
@@ -214,7 +226,7 @@ func (d *Departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRe
 			return "", context.Cause(ctx)
 		}
 	}
-	// A process that died after the removal leaves nothing to do; and nobody takes anything from it any more.
+	// If the earlier process died after the removal, steps 4 and 5 are over, and the members would refuse the calls.
 	if !resumed || !d.membership.IsRemoved(ctx) {
 		if heir, err = d.bequeath(ctx, lim, req.By); err != nil {
 			d.log.Warn("no heir: this node's share stands idle until the windows end", "error", err)
@@ -259,8 +271,8 @@ func (d *Departure) bequeath(ctx context.Context, lim *limiter.Limiter, by strin
 	}
 }
 
-// heirs lists who may be the heir, the best first: the next of the roster by id, so that shares spread when several
-// nodes leave; then members that come into a roster later. Who goes away itself refuses.
+// heirs returns the candidates for heir, best first. The roster comes first, starting after this node's id, so that shares
+// spread when several nodes leave. The other members follow.
 func (d *Departure) heirs() []string {
 	limits := d.fsm.Limiter()
 	var roster []string
@@ -312,13 +324,13 @@ func (d *Departure) bequeathTo(ctx context.Context, lim *limiter.Limiter, heir, 
 		return fmt.Errorf("commit leave: %w", err)
 	}
 	if result.Refused != "" {
-		// Mostly since this node became an heir after it wrote the list: the next one knows.
+		// Usually this node became an heir after it wrote the list. The next list includes the inheritance.
 		return fmt.Errorf("commit leave: %w", &state.Refusal{Code: result.Refused})
 	}
 	return nil
 }
 
-// sendBequest sends the list in parts; an answer says from where on.
+// sendBequest sends the list in parts. Each answer gives the offset of the next part.
 func (d *Departure) sendBequest(ctx context.Context, heir string, q limiter.Bequest, r io.ReaderAt) error {
 	buf := make([]byte, bequestChunk)
 	var offset int64
@@ -338,7 +350,7 @@ func (d *Departure) sendBequest(ctx context.Context, heir string, q limiter.Bequ
 			return nil
 		case err == nil && reply.Have >= 0 && reply.Have < q.Bytes:
 			if reply.Have <= offset {
-				failures++ // it begins anew, or the part was lost on the way
+				failures++ // the heir starts over, or the part was lost
 			} else {
 				failures = 0
 			}
@@ -357,8 +369,8 @@ func (d *Departure) sendBequest(ctx context.Context, heir string, q limiter.Bequ
 	}
 }
 
-// removeSelf hands leadership over and has the leader take this node out. It tries as long as it takes: a node that has
-// handed over its share is of no use.
+// removeSelf hands the leadership over and asks the leader to remove this node. It retries until ctx ends, because the node can
+// no longer serve.
 func (d *Departure) removeSelf(ctx context.Context, req leaveRequest) error {
 	for {
 		if k := d.replica.Running(); k != nil && k.Leads() {

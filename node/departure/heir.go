@@ -15,12 +15,11 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// handoverDir holds the parts of lists that are on their way, one file a leaver, and the list that this node itself hands
-// over. Nothing in it counts: it is emptied at each start.
+// handoverDir holds the incoming lists, one file for each leaver, and this node's outgoing list. It is emptied at each start.
 const handoverDir = "handover"
 
-// Heir takes in what leavers hand over. Parts arrive in order, each beginning where the file ends; the answer says where
-// that is, so that a sender that lost an answer, or a node that was started again, goes on from there or from the beginning.
+// Heir receives the lists of nodes that leave. Parts arrive in order, and each answer gives the next offset. So a sender can
+// continue after a lost answer, or start over after the heir has restarted.
 type Heir struct {
 	dir    string
 	store  func(leaver string, list [32]byte, r io.Reader) error
@@ -46,7 +45,7 @@ func OpenHeir(data *datadir.Dir, store func(leaver string, list [32]byte, r io.R
 	return &Heir{dir: dir, store: store, coming: make(map[string]*incoming), stored: make(map[string][32]byte)}, nil
 }
 
-// take takes one part in. leaver is authenticated, and its id a plain file name.
+// take stores one part. leaver is an authenticated node id, so it is safe as a file name.
 func (h *Heir) take(leaver string, part bequestPart) (bequestReply, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

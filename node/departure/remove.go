@@ -21,18 +21,19 @@ const removePatience = 2 * time.Minute
 
 // RemoveNode is the body of POST /v1/cluster/remove.
 type RemoveNode struct {
-	Node  string `json:"node"`  // id, or a name that one member alone has
-	Force bool   `json:"force"` // though the rest loses its majority, or the node does not hand over what it holds
+	Node  string `json:"node"`  // id or unique name
+	Force bool   `json:"force"` // remove it even if the majority is lost or the hand-over fails
 }
 
-// RemovedNode is its answer.
+// RemovedNode is the answer to [RemoveNode].
 type RemovedNode struct {
 	Node string `json:"node"`
-	// Heir has its share now; "": the share comes back in windows that begin later.
+	// Heir is the node that took over the share. If it is "", the share is redistributed in later windows.
 	Heir string `json:"heir"`
 }
 
-// RemoveNode lets a node leave, or removes it where it cannot.
+// RemoveNode asks a node to leave and waits until it has. A node that does not answer is removed without a hand-over. With
+// in.Force, so is a node that fails to leave.
 func (d *Departure) RemoveNode(ctx context.Context, by authapi.Operator, in RemoveNode) (RemovedNode, error) {
 	if in.Node == "" {
 		return RemovedNode{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")

@@ -1,6 +1,8 @@
-// Package gate holds the ways in which a node's work waits: for a free place, for a signal, or for some time.
+// Package gate holds the ways in which a node's work waits: for a free slot, for a signal, or for some time.
 //
-// [Slots] bounds work and turns the rest away, so that a flood cannot fill the memory. [Broadcast] wakes all who wait for a change.
+// [Slots] bounds concurrent work and rejects the rest, so that a flood cannot fill the memory. Its [Count] feeds the metrics,
+// and docs/resources.md lists all such bounds. [Broadcast] wakes all goroutines that wait for a change. [Pause] is a sleep that
+// ends with its context.
 package gate
 
 import (
@@ -10,16 +12,16 @@ import (
 	"time"
 )
 
-// Slots bounds how many do something at the same time, and counts who was turned away.
+// Slots bounds concurrent work and counts the rejections. It is safe for concurrent use.
 type Slots struct {
 	taken    chan struct{}
 	rejected atomic.Uint64
 }
 
-// NewSlots returns n free places.
+// NewSlots returns n free slots.
 func NewSlots(n int) *Slots { return &Slots{taken: make(chan struct{}, n)} }
 
-// Take takes one, for which the caller gives one back; false where none is free.
+// Take takes a slot without waiting, and reports whether one was free. If so, the caller must call Release.
 func (s *Slots) Take() bool {
 	select {
 	case s.taken <- struct{}{}:
@@ -30,7 +32,7 @@ func (s *Slots) Take() bool {
 	}
 }
 
-// Release gives a place back.
+// Release frees a slot.
 func (s *Slots) Release() { <-s.taken }
 
 // Count returns the current figures under a name.
@@ -38,8 +40,8 @@ func (s *Slots) Count(name string) Count {
 	return Count{Name: name, Length: int64(len(s.taken)), Max: int64(cap(s.taken)), Rejected: s.rejected.Load()}
 }
 
-// Broadcast wakes everybody who waits. The zero value is ready. Take the channel first, then look at the state, then
-// wait: a change in between is not missed.
+// Broadcast wakes all waiting goroutines. The zero value is ready. To miss no change, call Wait first, then read the state,
+// then receive from the channel.
 type Broadcast struct {
 	mu sync.Mutex
 	ch chan struct{}
@@ -55,7 +57,7 @@ func (b *Broadcast) Wait() <-chan struct{} {
 	return b.ch
 }
 
-// Signal wakes all who wait.
+// Signal wakes all current waiters.
 func (b *Broadcast) Signal() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -65,7 +67,7 @@ func (b *Broadcast) Signal() {
 	}
 }
 
-// Pause waits; false where ctx ended first.
+// Pause waits for d. It returns false if ctx ends first.
 func Pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):

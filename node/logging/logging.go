@@ -1,7 +1,10 @@
 // Package logging writes the log lines of libraries into the node's own log, without floods.
 //
-// [NewHCLog] is for Raft, and [NewLineLogger] for memberlist and net/http. A stranger's packets can cause any number of lines, so
-// [Throttle] limits how often a message appears. [Clip] and [Quote] limit the length of foreign text.
+// [NewHCLog] is for Raft, and [NewLineLogger] for memberlist and net/http. Both lower a line by one level, because a library's
+// errors, such as an unreachable peer, are routine for a cluster. Repetitions within a minute go to the debug level.
+//
+// A stranger's packets can cause any number of lines, so [Throttle] limits how often a message appears. [Clip] and [Quote]
+// limit the length of untrusted text.
 package logging
 
 import (
@@ -19,8 +22,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// hclogAdapter writes Raft's log through slog. Raft tells of every vote and every retry at info and above; what is
-// routine for an operator goes to debug here.
+// hclogAdapter writes Raft's log through slog, one level lower. Raft logs every vote and retry at info or above.
 type hclogAdapter struct {
 	log  *slog.Logger
 	name string
@@ -44,7 +46,7 @@ func level(l hclog.Level) slog.Level {
 	}
 }
 
-// attributes turns hclog's loosely typed pairs into slog's, with values as text where they are not plain.
+// attributes converts hclog's pairs to slog attributes, with underscores for dashes in the keys.
 func attributes(args []any) []any {
 	out := make([]any, 0, len(args)+1)
 	for i := 0; i+1 < len(args); i += 2 {
@@ -60,7 +62,7 @@ func attributes(args []any) []any {
 func (h *hclogAdapter) Log(l hclog.Level, msg string, args ...any) {
 	at := level(l)
 	for _, arg := range args {
-		// Said of connections that this node has closed itself.
+		// This node closed the connection itself.
 		if err, ok := arg.(error); ok && errors.Is(err, net.ErrClosed) {
 			at = slog.LevelDebug
 		}
@@ -110,9 +112,8 @@ func (h *hclogAdapter) enabled(l hclog.Level) bool {
 	return h.log.Enabled(context.Background(), level(l))
 }
 
-// lineWriter takes a standard logger's lines, as memberlist and net/http write them, and passes them on at debug, or at
-// warn where the line says so; the same line is passed on once a minute at most, since a stranger's packets can make
-// memberlist write one each.
+// lineWriter passes a standard logger's lines to slog, one level below their prefix. Each kind of line appears above debug at
+// most once a minute, because memberlist may write a line for every packet of a stranger.
 type lineWriter struct {
 	log  *slog.Logger
 	once Throttle
@@ -141,13 +142,13 @@ func (w *lineWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Throttle lets a message through once in a while. The zero value is ready. Safe for concurrent use.
+// Throttle limits how often a message is logged. The zero value is ready. It is safe for concurrent use.
 type Throttle struct {
 	mu   sync.Mutex
 	seen map[string]time.Time
 }
 
-// onceInMax bounds the memory of Throttle against messages of a stranger's making.
+// onceInMax bounds the keys that a Throttle remembers, because a stranger may be able to vary them.
 const onceInMax = 256
 
 // Allow reports whether the message with this key may appear now. It allows one in each interval.

@@ -5,7 +5,7 @@ import (
 	"unicode/utf8"
 )
 
-// Clip cuts text to at most size bytes, between characters.
+// Clip cuts text that is longer than size bytes at a character boundary, and then appends an ellipsis.
 func Clip(text string, size int) string {
 	if len(text) <= size {
 		return text
@@ -16,7 +16,7 @@ func Clip(text string, size int) string {
 	return text[:size] + "…"
 }
 
-// Quote shortens what a message repeats.
+// Quote shortens text to at most 80 bytes and quotes it for use in a message.
 func Quote(text string) string {
 	if len(text) > 80 {
 		cut := 77

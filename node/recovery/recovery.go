@@ -1,6 +1,24 @@
-// Package recovery makes a new cluster from one stopped node after the majority was lost for good.
+// Package recovery makes a new cluster from one stopped node after the majority was lost permanently.
 //
-// Start with [Recover]. It works on the data directory alone and calls no peer. It can be repeated after a crash at any step.
+// Start with [Recover]. The package is separate from membership because it works on the data directory alone and calls no peer.
+// Exactly one node continues: several would need identical logs, and the others can join again cheaply. Recovery is an explicit
+// command, so that the operator can see the plan first and no forgotten file can trigger it at a start.
+//
+// Each step can be repeated after a crash:
+//
+//  1. Copy the log, the snapshots and the membership files aside.
+//  2. Write the plan to recovery.json. No node starts while that file exists, and a repeated command continues the same plan.
+//  3. Append a state.RecoverCluster entry with the cluster's new id and the lost nodes.
+//  4. Replay the whole log and take a snapshot whose configuration is this node alone (raft.RecoverCluster).
+//  5. Write the new id to the membership files and remove recovery.json.
+//
+// The new id keeps the old cluster out: calls, gossip and Raft's connections all carry it. The id includes the number of
+// recoveries, so an old node that hears it knows that it is superseded, and ends.
+//
+// The lost nodes may have committed a roster without this node, and shared out its part of the limits. So this node has no
+// share from its last known horizon to the furthest horizon that they can have reached. Only applied entries or the newest
+// snapshot count as known. The cluster may have replaced the rest of the log, so rosters and departures in it are ignored. Its
+// other entries are applied.
 package recovery
 
 import (
@@ -27,33 +45,19 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// A cluster that has lost its majority for good goes on from one node, in this order, on that node's stopped directory:
-//
-//  1. The log, the snapshots and the marks are copied aside. Until here nothing has changed.
-//  2. recovery.json says that a recovery is under way, and which: a node does not start beside it, and whoever repeats the
-//     command goes on with the same.
-//  3. One more entry goes into the log (state.RecoverCluster): the cluster's new id, and who was lost.
-//  4. Raft replays all of the log into the state and takes a snapshot whose configuration is this node alone (raft.RecoverCluster).
-//  5. The marks say the new id; recovery.json goes.
-//
-// Every step may be the last before a crash, and may be repeated.
-//
-// The new id is what keeps it one cluster. Calls, gossip and, from the first recovery on, Raft's connections are of one id, so
-// nodes of before reach nothing; and it tells by itself that it comes after the old one, so that they end as soon as they hear it.
-
-// Options say what Recover does.
+// Options configure [Recover].
 type Options struct {
-	// Apply: do it. Otherwise it is only said what would be done.
+	// Apply performs the recovery. If it is false, Recover only reports the plan.
 	Apply bool
-	// DeadSince is since when no lost node has run; zero: until just now. Windows that began earlier are not this node's to
-	// spend in.
+	// DeadSince is the time after which no lost node has run. Zero means now. This node has no share in windows that began
+	// earlier.
 	DeadSince time.Time
 	// Now replaces time.Now in tests.
 	Now    func() time.Time
 	Logger *slog.Logger // nil: slog.Default()
 }
 
-// RecoveredMember is one member of the cluster as it was.
+// RecoveredMember is a member of the cluster before the recovery.
 type RecoveredMember struct {
 	ID      string `json:"id"`
 	Address string `json:"address"`
@@ -63,16 +67,16 @@ type RecoveredMember struct {
 // Recovery is what Recover found, and did or would do.
 type Recovery struct {
 	Node          string            `json:"node"`
-	Cluster       string            `json:"cluster_id"` // as it was
-	Becomes       string            `json:"becomes"`    // its id from then on; "" where that is not chosen yet
-	LastIndex     uint64            `json:"last_index"` // of the log: of several nodes that are left, the one with the highest term, then index, has most
+	Cluster       string            `json:"cluster_id"` // before the recovery
+	Becomes       string            `json:"becomes"`    // the new id; "" if not chosen yet
+	LastIndex     uint64            `json:"last_index"` // the best survivor has the highest LastTerm, then LastIndex
 	LastTerm      uint64            `json:"last_term"`
 	AppliedIndex  uint64            `json:"applied_index"`
 	SnapshotIndex uint64            `json:"snapshot_index"`
-	Members       []RecoveredMember `json:"members"` // as it was
+	Members       []RecoveredMember `json:"members"` // before the recovery
 	Lost          []string          `json:"lost"`    // node ids
 	SharesFrom    time.Time         `json:"shares_from"`
-	Backup        string            `json:"backup"` // path; "" where nothing was done
+	Backup        string            `json:"backup"` // path of the copy; "" if nothing was done
 	Done          bool              `json:"done"`
 }
 
@@ -87,8 +91,9 @@ type recoveredStores struct {
 	fatal error
 }
 
-// Recover makes a cluster of its own of a stopped node whose cluster has lost its majority for good. Errors: datadir.ErrDataDirInUse where the
-// node runs, datadir.ErrLeft, consensus.ErrLogLost; what the disk says. Where it fails before recovery.json was written, nothing has changed.
+// Recover turns a stopped node into a cluster of one. It returns datadir.ErrDataDirInUse if the node runs. Other errors are
+// datadir.ErrLeft, consensus.ErrLogLost and those of the disk. If it fails before it writes recovery.json, the node still
+// belongs to the old cluster.
 func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 	if o.Now == nil {
 		o.Now = time.Now
@@ -169,8 +174,8 @@ func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 	return report, nil
 }
 
-// unheardHorizon is how far ahead of the time of its death the horizon of a leader may have been that this node did not hear
-// any more: by its lease, or by a restore under way, and by its clock.
+// unheardHorizon returns how far a lost leader's horizon can have been ahead of its death: a lease or a restore, plus clock
+// skew.
 func unheardHorizon(cfg config.Config) time.Duration {
 	return max(membership.RestoreMost, time.Duration(cfg.Limits.Lease)) + 2*time.Duration(cfg.Limits.MaxClockSkew)
 }
@@ -184,7 +189,7 @@ func ownAddress(r Recovery) string {
 	return ""
 }
 
-// openRecovered opens everything of a stopped node; nothing of it is changed by that.
+// openRecovered opens the stores of a stopped node. It removes unfinished files, and the state of an interrupted recovery.
 func openRecovered(cfg config.Config, now time.Time, log *slog.Logger) (_ *recoveredStores, err error) {
 	s := new(recoveredStores)
 	defer func() {
@@ -213,7 +218,8 @@ func openRecovered(cfg config.Config, now time.Time, log *slog.Logger) (_ *recov
 	if begun, err := s.data.ReadRecovery(new(datadir.RecoveryPlan)); err != nil {
 		return nil, err
 	} else if begun {
-		// The state may be of the new id already, and the newest snapshot not: all of it is in the log and the snapshots.
+		// The state may already have the new id while the newest snapshot does not. It is rebuilt from the snapshots and the
+		// log.
 		if err := os.RemoveAll(filepath.Join(cfg.DataDir, datadir.StateDir)); err != nil {
 			return nil, fmt.Errorf("remove half a state: %w", err)
 		}
@@ -222,7 +228,7 @@ func openRecovered(cfg config.Config, now time.Time, log *slog.Logger) (_ *recov
 	if err != nil {
 		return nil, err
 	}
-	// Without a cluster's id: which one the state is of changes on the way.
+	// No cluster id is passed, because the recovery changes it.
 	if s.fsm, err = raftfsm.Open(raftfsm.Config{Dir: path, Logger: log.With("component", "state"), Fatal: fatal}); err != nil {
 		return nil, err
 	}
@@ -230,7 +236,7 @@ func openRecovered(cfg config.Config, now time.Time, log *slog.Logger) (_ *recov
 	s.conf.LocalID = raft.ServerID(s.data.NodeID)
 	s.conf.Logger = hlog
 	s.conf.NoLegacyTelemetry = true
-	_, s.trans = raft.NewInmemTransport(raft.ServerAddress(s.data.NodeID)) // nobody is dialled
+	_, s.trans = raft.NewInmemTransport(raft.ServerAddress(s.data.NodeID)) // never dials
 	return s, nil
 }
 
@@ -265,7 +271,7 @@ func (s *recoveredStores) describe(r *Recovery) error {
 		return err
 	}
 	conf := *s.conf
-	conf.NoSnapshotRestoreOnStart = true // who is asked for stands beside the snapshot
+	conf.NoSnapshotRestoreOnStart = true // the configuration is in the snapshot's metadata
 	configuration, err := raft.GetConfiguration(&conf, s.fsm, s.log, s.log, s.snaps, s.trans)
 	if err != nil {
 		return fmt.Errorf("read raft configuration: %w", err)
@@ -279,8 +285,8 @@ func (s *recoveredStores) describe(r *Recovery) error {
 	return nil
 }
 
-// committed is up to which entry all is surely committed, and the horizon then. What was applied was; where the state was thrown away
-// after a crash of the machine, the newest snapshot says as much.
+// committed returns the last index that is certainly committed, and the horizon at that index. This is the applied index. If
+// the state was discarded after a crash of the machine, it is the newest snapshot's.
 func (s *recoveredStores) committed() (index uint64, horizon int64, err error) {
 	if s.fsm.AppliedIndex() == 0 {
 		list, err := s.snaps.List()
@@ -301,7 +307,7 @@ func (s *recoveredStores) committed() (index uint64, horizon int64, err error) {
 	return s.fsm.AppliedIndex(), s.fsm.Limiter().Horizon, nil
 }
 
-// releasing gives a snapshot back once it is written: raft.RecoverCluster does not, and the state waits for it when it is closed.
+// releasing releases a snapshot once it is written. raft.RecoverCluster does not, and closing the state would wait for it.
 type releasing struct{ raft.FSM }
 
 // Snapshot implements raft.FSM.
@@ -337,7 +343,7 @@ func (s *recoveredStores) lastTerm(last uint64) (uint64, error) {
 	return entry.Term, nil
 }
 
-// rewrite does steps 3 and 4.
+// rewrite does steps 3 and 4 of the package comment.
 func (s *recoveredStores) rewrite(plan datadir.RecoveryPlan, now time.Time, r *Recovery) error {
 	event := membership.OperatorEvent("cluster.recovered", s.data.NodeID, now, "from", plan.Previous, "to", plan.ClusterID,
 		"lost", strings.Join(plan.Lost, " "), "index", strconv.FormatUint(r.LastIndex, 10))
@@ -358,7 +364,7 @@ func (s *recoveredStores) rewrite(plan datadir.RecoveryPlan, now time.Time, r *R
 	alone := raft.Configuration{Servers: []raft.Server{{
 		Suffrage: raft.Voter, ID: raft.ServerID(s.data.NodeID), Address: raft.ServerAddress(ownAddress(*r)),
 	}}}
-	if alone.Servers[0].Address == "" { // it was no member of its own configuration any more
+	if alone.Servers[0].Address == "" { // this node was no longer in its configuration
 		alone.Servers[0].Address = raft.ServerAddress(s.data.NodeID)
 	}
 	err = raft.RecoverCluster(s.conf, releasing{s.fsm}, s.log, s.log, s.snaps, s.trans, alone)

@@ -1,7 +1,17 @@
 // Package rotation replaces the key that encrypts a cluster's stored secrets.
 //
-// [Rotation.Reload] gives this node other keys, and [Rotation.Rotate] makes one of them the cluster's. Both ask the members first if
-// a key could go missing. A node keeps a previous key until the leader has re-encrypted everything.
+// [Rotation.Reload] gives this node new keys, and [Rotation.Rotate] makes one of them the cluster's. The package is separate
+// from secret, which encrypts, because it needs the log and the other members.
+//
+// A node holds several keys. The replicated state selects the key in use: the one that decrypts its check text. The order in
+// the configuration only decides which key a rotation would take. Rotate first asks every member whether it holds that key. So
+// nodes can reload and restart in any order, and no node encrypts what another cannot decrypt.
+//
+// If each node encrypted with its own first key, a rotation would need two rolling restarts in the right order. A data key in
+// the state, wrapped by the nodes' key, would not help: the wrapping key needs rotation too, and opens every old backup.
+//
+// Reload refuses to drop a previous key until the leader has found that everything is re-encrypted. That result is not
+// replicated, so a new leader checks again.
 package rotation
 
 import (
@@ -56,43 +66,43 @@ func New(p Parts) *Rotation {
 	}
 }
 
-// SecretsStatus is the answer of GET /v1/secrets: how secrets at rest are sealed. Keys are told by names that say nothing of them.
+// SecretsStatus is the answer of GET /v1/secrets. It names keys by fingerprints, which reveal nothing about them.
 type SecretsStatus struct {
-	Key        string           `json:"key"`        // the one in use, on all nodes
-	Configured string           `json:"configured"` // the first one of the answering node: a rotation makes it the one in use
+	Key        string           `json:"key"`        // the key in use on all nodes
+	Configured string           `json:"configured"` // the answering node's first key, which a rotation would use
 	Nodes      []SecretsNode    `json:"nodes"`      // members, by id
-	Progress   *SecretsProgress `json:"progress"`   // null where no leader tells
-	Unused     []string         `json:"unused"`     // keys that some node holds and nothing is sealed under: they can be taken out
+	Progress   *SecretsProgress `json:"progress"`   // null if no leader reports it
+	Unused     []string         `json:"unused"`     // keys that a node still holds and that can be removed
 	Problems   []string         `json:"problems"`
 }
 
-// SecretsNode is what one member holds.
+// SecretsNode lists the keys that one member holds.
 type SecretsNode struct {
 	ID    string   `json:"id"`
 	Name  string   `json:"name"`
 	Alive bool     `json:"alive"`
-	Keys  []string `json:"keys"` // the configured one first; empty where it did not answer
+	Keys  []string `json:"keys"` // the configured key first; empty if the node did not answer
 }
 
-// SecretsProgress is how far the leader is with sealing everything under the key in use.
+// SecretsProgress is the leader's progress in re-encrypting everything with the key in use.
 type SecretsProgress struct {
 	Leader     string    `json:"leader"`     // node id
-	Key        string    `json:"key"`        // under which it seals
-	Records    int       `json:"records"`    // that hold something sealed
-	Checked    int       `json:"checked"`    // of them, in the present look at all
-	Resealed   int       `json:"resealed"`   // sealed anew by this leader
-	Unopenable int       `json:"unopenable"` // that none of its keys opens
+	Key        string    `json:"key"`        // the key that the leader encrypts with
+	Records    int       `json:"records"`    // records that hold a secret
+	Checked    int       `json:"checked"`    // records checked in the current pass
+	Resealed   int       `json:"resealed"`   // re-encrypted by this leader
+	Unopenable int       `json:"unopenable"` // not decrypted by any of the leader's keys
 	Done       bool      `json:"done"`       // nothing needs another key any more
 	CheckedAt  time.Time `json:"checked_at"`
 }
 
-// RotatedSecrets is its answer.
+// RotatedSecrets is the result of [Rotation.Rotate].
 type RotatedSecrets struct {
 	Key      string `json:"key"`      // in use from now on
-	Previous string `json:"previous"` // needed until everything is sealed anew
+	Previous string `json:"previous"` // needed until everything is re-encrypted
 }
 
-// Sealing is what this node says of itself.
+// Sealing returns this node's keys for its hello. On the leader it includes the progress of re-encryption.
 func (ks *Rotation) Sealing() *peer.Sealing {
 	ring := ks.sealer.Ring()
 	out := &peer.Sealing{Keys: ring.Fingerprints(), InUse: ring.InUse().Fingerprint()}
@@ -106,7 +116,8 @@ func (ks *Rotation) Sealing() *peer.Sealing {
 	return out
 }
 
-// Reload is ReloadSecretsKeys that can be undone.
+// Reload replaces this node's keys with those that next configures. It fails if a missing key may still be needed. undo
+// restores the previous keys.
 func (ks *Rotation) Reload(next config.Config) (undo func(), err error) {
 	defer func() {
 		if err != nil {
@@ -130,11 +141,11 @@ func (ks *Rotation) Reload(next config.Config) (undo func(), err error) {
 		undo()
 		return nil, fmt.Errorf("%w: something is still sealed under a key that is not among them (`sluice secret status`)", err)
 	}
-	ks.TakeUp() // which may be the one that this node lacked
+	ks.TakeUp() // the new keys may include the one that this node lacked
 	return undo, nil
 }
 
-// mayDropKeys says whether this node can do without those of its keys that are not among others.
+// mayDropKeys returns an error if keys lacks a current key that may still be needed.
 func (ks *Rotation) mayDropKeys(keys [][]byte) error {
 	dropped, err := ks.sealer.Ring().NotAmong(keys)
 	if err != nil || dropped == "" {
@@ -147,7 +158,7 @@ func (ks *Rotation) mayDropKeys(keys [][]byte) error {
 	return nil
 }
 
-// TakeUp seals under the key that the state says.
+// TakeUp switches to the key that the replicated state selects.
 func (ks *Rotation) TakeUp() {
 	before := ks.sealer.Ring().InUse()
 	err := ks.api().UseSecretsKey()
@@ -165,7 +176,7 @@ func (ks *Rotation) Status(ctx context.Context) SecretsStatus {
 	return ks.StatusOf(members, ks.membership.AskMembers(ctx, members))
 }
 
-// StatusOf puts together what members said.
+// StatusOf builds the status from the members' hellos, which are in the order of members.
 func (ks *Rotation) StatusOf(members []datadir.Member, hellos []membership.MemberHello) SecretsStatus {
 	ring := ks.sealer.Ring()
 	s := SecretsStatus{Key: ring.InUse().Name(), Configured: ring.Configured().Name(), Nodes: []SecretsNode{}, Unused: []string{}, Problems: []string{}}
@@ -210,7 +221,7 @@ func (ks *Rotation) StatusOf(members []datadir.Member, hellos []membership.Membe
 	return s
 }
 
-// Rotate makes the configured key of this node the one in use, where every member holds it.
+// Rotate makes this node's configured key the key in use, if every member holds it. force ignores members that do not answer.
 func (ks *Rotation) Rotate(ctx context.Context, by authapi.Operator, force bool) (RotatedSecrets, error) {
 	ks.secretsKeys.Lock()
 	defer ks.secretsKeys.Unlock()

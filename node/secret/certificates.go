@@ -14,28 +14,27 @@ import (
 	"time"
 )
 
-// certificateEvery is how often the files of a listener's certificate are looked at.
+// certificateEvery is how often certificate files are polled.
 const certificateEvery = 2 * time.Second
 
-// Certificates is a listener's certificate, with the authorities of its callers' where it asks for them, which is read again when
-// its files change. What cannot be used leaves the last good ones in place: what renews certificates may write the files one after
-// the other, or a broken one.
+// Certificates holds a listener's certificate and, optionally, the authorities for client certificates. If a reload finds
+// unusable files, the previous contents stay in use. It is safe for concurrent use.
 type Certificates struct {
 	certFile, keyFile string
-	clientCA          string // setting of the authorities of callers' certificates, for errors
-	clientCAFile      string // "": callers are asked for none
+	clientCA          string // name of the client_ca setting, for errors
+	clientCAFile      string // "" if clients need no certificate
 	log               *slog.Logger
 
 	current atomic.Pointer[tls.Certificate]
-	clients atomic.Pointer[x509.CertPool] // nil where callers are asked for no certificate
+	clients atomic.Pointer[x509.CertPool] // nil if clients need no certificate
 	failing atomic.Bool                   // the files hold something that could not be used
 
 	mu   sync.Mutex           // one reload at a time
-	seen [3][sha256.Size]byte // hashes of what the files held when they were last taken; zero for one that could not be read
+	seen [3][sha256.Size]byte // hashes of the files at the last load; zero for an unreadable file
 }
 
-// OpenCertificates reads the files for the first time. table names the listener's settings; clientCA "" asks callers for no
-// certificate.
+// OpenCertificates reads the files for the first time. table names the listener's settings in errors. If clientCA is "",
+// clients need no certificate.
 func OpenCertificates(table, certFile, keyFile, clientCA string, log *slog.Logger) (*Certificates, error) {
 	c := &Certificates{certFile: certFile, keyFile: keyFile, clientCA: table + ".client_ca", clientCAFile: clientCA, log: log}
 	cert, clients, held, err := c.load()
@@ -49,7 +48,7 @@ func OpenCertificates(table, certFile, keyFile, clientCA string, log *slog.Logge
 	return c, nil
 }
 
-// load reads all files and says what they held.
+// load reads all files. held has the hashes of their contents.
 func (c *Certificates) load() (cert *tls.Certificate, clients *x509.CertPool, held [3][sha256.Size]byte, err error) {
 	cert, pair, err := LoadCertificate(c.certFile, c.keyFile)
 	held[0], held[1] = pair[0], pair[1]
@@ -67,8 +66,8 @@ func (c *Certificates) load() (cert *tls.Certificate, clients *x509.CertPool, he
 	return cert, clients, held, err
 }
 
-// LoadCertificate reads a certificate with its chain, and its key, and says what the files held. Errors name the file. It follows
-// symbolic links, which is how orchestrators swap a whole directory.
+// LoadCertificate reads a certificate with its chain and its key. held has the hashes of the files that could be read, even
+// after an error. Errors name the file. Symbolic links are followed.
 func LoadCertificate(certFile, keyFile string) (cert *tls.Certificate, held [2][sha256.Size]byte, err error) {
 	var texts [2][]byte
 	var problems []error
@@ -90,9 +89,8 @@ func LoadCertificate(certFile, keyFile string) (cert *tls.Certificate, held [2][
 	return &pair, held, nil
 }
 
-// Reload reads the files again, and takes what they hold where that has changed or force is set. What they hold is compared, since
-// two contents can have one time of change: a file system's clock may stand still for milliseconds. The error says why the
-// pair in use stays.
+// Reload reads the files, and uses them if they have changed or force is set. On an error the previous certificate stays in
+// use. Reload compares contents, because two writes within milliseconds can have the same size and modification time.
 func (c *Certificates) Reload(force bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -113,15 +111,14 @@ func (c *Certificates) Reload(force bool) error {
 	return nil
 }
 
-// warnIfEnded tells of a certificate that clients will refuse. It is served all the same: some of them may not, and the node's
-// clock may be wrong.
+// warnIfEnded logs an expired certificate. It is still served: some clients may accept it, and the node's clock may be wrong.
 func (c *Certificates) warnIfEnded() {
 	if leaf := c.current.Load().Leaf; time.Now().After(leaf.NotAfter) {
 		c.log.Warn("the certificate has ended", "at", leaf.NotAfter)
 	}
 }
 
-// Expiry is when the certificate in use ends, in Unix seconds; 0 without one.
+// Expiry returns when the certificate in use expires, in Unix seconds. It returns 0 if c is nil.
 func (c *Certificates) Expiry() float64 {
 	if c == nil {
 		return 0
@@ -143,7 +140,7 @@ func Watch(ctx context.Context, reload func(force bool) error) {
 	}
 }
 
-// PublicTLS is TLS as the public listener speaks it: 1.2 and up with Go's choice of ciphers, and HTTP/1.1 in it.
+// PublicTLS returns the public listener's configuration: TLS 1.2 or later, Go's default ciphers, and HTTP/1.1.
 func (c *Certificates) PublicTLS() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
@@ -154,7 +151,7 @@ func (c *Certificates) PublicTLS() *tls.Config {
 	}
 }
 
-// GRPCTLS is TLS as the listener for gRPC speaks it.
+// GRPCTLS returns the gRPC listener's configuration: HTTP/2, with client certificates if they are configured.
 func (c *Certificates) GRPCTLS() *tls.Config {
 	config := c.PublicTLS()
 	config.NextProtos = []string{"h2"}
@@ -162,8 +159,8 @@ func (c *Certificates) GRPCTLS() *tls.Config {
 	return config
 }
 
-// askClients makes callers show a certificate of one of the authorities, where there are any: of those that the file held last. A session is never
-// taken up again, since the caller's certificate would not be looked at anew.
+// askClients requires a client certificate from the current authorities, if any are configured. It disables session resumption,
+// which would skip the verification.
 func (c *Certificates) askClients(config *tls.Config) {
 	if c.clientCAFile == "" {
 		return
@@ -185,7 +182,8 @@ func LoadPool(path string) (*x509.CertPool, error) {
 	return parsePool(path, text)
 }
 
-// AdminTLS is TLS as the operators' listener speaks it: 1.3, since commands of this program are its callers.
+// AdminTLS returns the admin listener's configuration, with client certificates if they are configured. It requires TLS 1.3,
+// because the callers are this program's own commands.
 func (c *Certificates) AdminTLS() *tls.Config {
 	config := c.PublicTLS()
 	config.MinVersion = tls.VersionTLS13

@@ -33,7 +33,7 @@ type PeerIdentity struct {
 // ErrNamesNoNode is returned for a certificate that is not a node's.
 var ErrNamesNoNode = errors.New("the peer's certificate names no node of a cluster")
 
-// IdentityURI is the subject alternative name of a node: sluice:/cluster/<name>/node/<id>.
+// IdentityURI returns the subject alternative name of a node: sluice:/cluster/<name>/node/<id>.
 func IdentityURI(id PeerIdentity) *url.URL {
 	path := "/cluster/" + url.PathEscape(id.Cluster) + "/node/" + url.PathEscape(id.NodeID)
 	return &url.URL{Scheme: "sluice", Opaque: path}
@@ -53,7 +53,8 @@ func parseIdentityURI(u *url.URL) (PeerIdentity, bool) {
 	return PeerIdentity{NodeID: node, Cluster: cluster}, err1 == nil && err2 == nil && ValidNodeID(node)
 }
 
-// CertificateIdentity reads which node of which cluster a certificate is of.
+// CertificateIdentity returns the node and cluster that a certificate names, or [ErrNamesNoNode]. It does not verify the
+// certificate.
 func CertificateIdentity(leaf *x509.Certificate) (PeerIdentity, error) {
 	for _, u := range leaf.URIs {
 		if id, ok := parseIdentityURI(u); ok {
@@ -63,7 +64,7 @@ func CertificateIdentity(leaf *x509.Certificate) (PeerIdentity, error) {
 	return PeerIdentity{}, ErrNamesNoNode
 }
 
-// PeerCertificateProblem says why a certificate is not this node's.
+// PeerCertificateProblem returns an error if cert does not name self. An empty self.NodeID matches any node.
 func PeerCertificateProblem(cert *tls.Certificate, self PeerIdentity) error {
 	id, err := CertificateIdentity(cert.Leaf)
 	switch {

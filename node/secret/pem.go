@@ -35,7 +35,7 @@ func pemBlocks(text []byte) ([]pemBlock, error) {
 		return nil, err
 	}
 	var blocks []pemBlock
-	var open []byte // the block at work, nil between blocks
+	var open []byte // the current block; nil between blocks
 	begin := 0
 	number := 0
 	for line := range bytes.Lines(text) {
@@ -71,7 +71,7 @@ func pemBlocks(text []byte) ([]pemBlock, error) {
 	return blocks, nil
 }
 
-// pemText returns text without a byte-order mark. The error names what else than a PEM file it is.
+// pemText returns text without a byte-order mark. If text has a different format, the error names it.
 func pemText(text []byte) ([]byte, error) {
 	if bytes.HasPrefix(text, []byte{0x30, 0x82}) {
 		return nil, errors.New("it is DER, and PEM is wanted: `openssl x509 -inform der -in FILE -out FILE.pem` converts a certificate")
@@ -184,7 +184,7 @@ func parseKey(text []byte) (crypto.Signer, error) {
 	return nil, errors.New("it holds no private key in PEM")
 }
 
-// ParseAuthorities reads PEM certificates of authorities; what else is in the text is a mistake.
+// ParseAuthorities parses PEM certificates of authorities. Any other block or certificate is an error.
 func ParseAuthorities(text []byte) (*x509.CertPool, error) {
 	blocks, err := pemBlocks(text)
 	if err != nil {

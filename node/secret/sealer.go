@@ -22,18 +22,18 @@ const sealVersion = 1
 // fingerprintSize is the length of a fingerprint of a key for secrets at rest, in bytes.
 const fingerprintSize = 16
 
-// Sealer encrypts secrets at rest with AES-256-GCM under a key derived from secrets.key: version, 12 random bytes of
-// nonce, ciphertext. The purpose is bound as associated data. Further keys open what was sealed before; which one seals is
-// the cluster's to say (Use). Safe for concurrent use.
+// Sealer encrypts secrets at rest with AES-256-GCM under a key derived from secrets.key. A sealed value is a version byte, a
+// random nonce of 12 bytes, and the ciphertext. The purpose is bound as associated data. [Sealer.Use] selects the key that
+// encrypts, and all keys decrypt. It is safe for concurrent use.
 //
-// A value does not name its key: opening tries them, the one in use first, and the tag says whether it was right. Random nonces are
-// good for 2^32 values under one key (NIST SP 800-38D, 8.3); a cluster seals some per session.
+// A value does not name its key: Open tries each key, starting with the one in use. Random nonces are safe for 2^32 values
+// under one key (NIST SP 800-38D, 8.3). A cluster seals a few values per session.
 type Sealer struct {
 	mu   sync.Mutex // held while ring is changed
 	ring atomic.Pointer[Ring]
 }
 
-// Ring is the keys of a moment. It is immutable.
+// Ring is an immutable snapshot of a Sealer's keys.
 type Ring struct {
 	keys   []Key // the first is that of secrets.key
 	sealer int   // index of the one that seals
@@ -49,7 +49,7 @@ type Key struct {
 // Fingerprint identifies the key without revealing it. The caller must not change it.
 func (k Key) Fingerprint() []byte { return k.fingerprint }
 
-// Name is a key as people see it.
+// Name returns the key's name for people: the start of its fingerprint, in hexadecimal.
 func (k Key) Name() string { return KeyName(k.fingerprint) }
 
 // KeyName returns the name that people see for a key with this fingerprint.
@@ -102,7 +102,7 @@ func newSealKey(secret []byte) (Key, error) {
 	return Key{aead, fingerprint}, nil
 }
 
-// find is the index of a key, -1 where it is not held.
+// find returns the index of a key, or -1.
 func (r *Ring) find(fingerprint []byte) int {
 	for i, key := range r.keys {
 		if bytes.Equal(key.fingerprint, fingerprint) {
@@ -112,13 +112,13 @@ func (r *Ring) find(fingerprint []byte) int {
 	return -1
 }
 
-// Configured is the key of secrets.key.
+// Configured returns the key of secrets.key.
 func (r *Ring) Configured() Key { return r.keys[0] }
 
-// InUse is the key that seals.
+// InUse returns the key that encrypts new values.
 func (r *Ring) InUse() Key { return r.keys[r.sealer] }
 
-// Fingerprints are those of all keys, the configured one first.
+// Fingerprints returns the fingerprints of all keys, the configured key first.
 func (r *Ring) Fingerprints() [][]byte {
 	list := make([][]byte, len(r.keys))
 	for i, key := range r.keys {
@@ -134,7 +134,7 @@ func (k Key) Seal(purpose string, plaintext []byte) ([]byte, error) {
 	return k.aead.Seal(out, nil, plaintext, []byte(purpose)), nil
 }
 
-// open gives the index of the key that opens too.
+// open decrypts a value and also returns the index of the matching key.
 func (r *Ring) open(purpose string, sealed []byte) (int, []byte, error) {
 	at := func(i int) ([]byte, bool) {
 		aead := r.keys[i].aead
@@ -163,13 +163,14 @@ func (s *Sealer) Seal(purpose string, plaintext []byte) ([]byte, error) {
 	return s.ring.Load().InUse().Seal(purpose, plaintext)
 }
 
-// Open undoes Seal for the same purpose, under whichever of the keys.
+// Open decrypts a value that was sealed for the same purpose under any of the keys.
 func (s *Sealer) Open(purpose string, sealed []byte) ([]byte, error) {
 	_, plaintext, err := s.ring.Load().open(purpose, sealed)
 	return plaintext, err
 }
 
-// Reseal implements authapi.Sealer: it is nil where the key in use sealed the value.
+// Reseal implements authapi.Sealer. It re-encrypts a value with the key in use, or returns nil if the value already has that
+// key.
 func (s *Sealer) Reseal(purpose string, sealed []byte) ([]byte, error) {
 	ring := s.ring.Load()
 	key, plaintext, err := ring.open(purpose, sealed)
@@ -179,7 +180,7 @@ func (s *Sealer) Reseal(purpose string, sealed []byte) ([]byte, error) {
 	return ring.InUse().Seal(purpose, plaintext)
 }
 
-// Use implements authapi.Sealer: the key that sealed a value seals from now on.
+// Use implements authapi.Sealer. The key that decrypts sealed becomes the key in use.
 func (s *Sealer) Use(purpose string, sealed []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -191,10 +192,10 @@ func (s *Sealer) Use(purpose string, sealed []byte) error {
 	return err
 }
 
-// Keys implements authapi.Sealer.
+// Keys implements authapi.Sealer. It returns the number of keys.
 func (s *Sealer) Keys() int { return len(s.ring.Load().keys) }
 
-// Replace takes other keys, among which the one in use has to be, and returns a function that puts the previous keys back.
+// Replace replaces all keys. The new ones must include the key in use. undo restores the previous keys.
 func (s *Sealer) Replace(secrets [][]byte) (undo func(), err error) {
 	ring, err := newSealRing(secrets)
 	if err != nil {
@@ -220,7 +221,7 @@ func (s *Sealer) Ring() *Ring { return s.ring.Load() }
 // Rotated reports whether the configured key is the one in use.
 func (r *Ring) Rotated() bool { return r.sealer == 0 }
 
-// NotAmong returns the name of a key of the ring that none of the secrets gives, or "" if they give all.
+// NotAmong returns the name of a key in the ring that cannot be derived from secrets, or "" if all can.
 func (r *Ring) NotAmong(secrets [][]byte) (name string, err error) {
 	next, err := newSealRing(secrets)
 	if err != nil {

@@ -1,7 +1,15 @@
 // Package secret reads secrets and certificates, and encrypts the secrets that a cluster stores.
 //
-// Start with [Read], [Sealer] and [OpenCertificates]. No error quotes a secret, and a [Secret] prints as a mask. If a certificate's
-// files change into something unusable, the previous certificate stays in use.
+// [Read] takes a secret from a setting or a file. It refuses a weak secret, and one with quotes or a comment around it, which
+// would silently give different keys. No error quotes a secret, and a [Secret] prints as a mask. [DeriveClusterKeys] derives a
+// separate key for each use of the cluster secret.
+//
+// [Sealer] encrypts ("seals") and decrypts ("opens") secrets at rest. It holds several keys, so that a cluster can rotate them.
+//
+// [OpenCertificates] loads a listener's certificate, and [Watch] polls the files every two seconds. Polling works whether a
+// tool rewrites a file, renames it, or swaps a directory behind a symbolic link. A certificate and a key that do not match are
+// normal between two writes. The previous pair then stays in use until the files change again. An expired certificate is still
+// served, because the node's clock may be wrong.
 package secret
 
 import (
@@ -25,20 +33,20 @@ const secretPrefix = "slsec_"
 // textPrefix begins a secret that is written down as the base64url of its bytes, whatever they are. See [TextSecret].
 const textPrefix = "sltext_"
 
-// minSecretLength is the least length of a secret of the operator's own making, in bytes. A passphrase of that length
-// is no match for 32 random bytes, but it is out of reach of an offline search.
+// minSecretLength is the minimum length in bytes of a secret that the operator chose. Such a passphrase is weaker than 32
+// random bytes, but out of reach of an offline search.
 const minSecretLength = 32
 
-// New returns a fresh secret for secrets.cluster or secrets.key: 32 random bytes in unpadded base64url behind a
-// recognisable prefix.
+// New returns a fresh secret for secrets.cluster or secrets.key: a recognisable prefix, then 32 random bytes in unpadded
+// base64url.
 func New() string {
 	var b [32]byte
 	rand.Read(b[:]) // never fails: crypto/rand ends the process instead
 	return secretPrefix + base64.RawURLEncoding.EncodeToString(b[:])
 }
 
-// TextSecret returns a secret with exactly the bytes of text, but for spaces around them. Versions that took a file as it stood made such
-// secrets of a generated one with quotes around it. A text that is a secret as it stands is returned unchanged.
+// TextSecret encodes the exact bytes of text as a secret, without surrounding white space. It preserves the keys of a cluster
+// whose older version read quotes or comments as part of the secret. A valid generated secret is returned unchanged.
 func TextSecret(text []byte) (string, error) {
 	text = bytes.TrimSpace(text)
 	if _, err := Material("secret", string(text)); err == nil && bytes.HasPrefix(text, []byte(secretPrefix)) {
@@ -88,7 +96,7 @@ func Material(name, text string) ([]byte, error) {
 	return []byte(text), nil
 }
 
-// Read takes a secret from the value itself or from a file, never from both.
+// Read returns the [Material] of a secret. Exactly one of value and file must be set. name is the setting's name for errors.
 func Read(name string, value Secret, file string) ([]byte, error) {
 	text, err := ReadText(name, value, file)
 	if err != nil {
@@ -97,7 +105,7 @@ func Read(name string, value Secret, file string) ([]byte, error) {
 	return Material(name, text)
 }
 
-// ReadText is Read without the derivation: the checked text, which a token is presented as.
+// ReadText is like Read, but returns the checked text, as a client presents it in a token.
 func ReadText(name string, value Secret, file string) (string, error) {
 	text, name, err := secretSource(name, value, file)
 	if err != nil {
@@ -109,7 +117,7 @@ func ReadText(name string, value Secret, file string) (string, error) {
 	return strings.TrimSpace(text), nil
 }
 
-// ReadLines takes up to most secrets, one a line. Empty lines do not count, and there may be no others.
+// ReadLines reads one secret per line, and fails if there are more than most. It skips empty lines. Comments are not allowed.
 func ReadLines(name string, value Secret, file string, most int) ([]string, error) {
 	text, name, err := secretSource(name, value, file)
 	if err != nil {
@@ -134,7 +142,7 @@ func ReadLines(name string, value Secret, file string, most int) ([]string, erro
 	return list, nil
 }
 
-// secretSource is the text of a secret, and what errors about it name.
+// secretSource returns a secret's text and the name of the setting that it came from.
 func secretSource(name string, value Secret, file string) (text, source string, err error) {
 	switch {
 	case value != "" && file != "":
@@ -155,11 +163,11 @@ func secretSource(name string, value Secret, file string) (text, source string, 
 	return string(data), name, nil
 }
 
-// ClusterKeys are the keys derived from the cluster secret. Who holds the secret is a peer.
+// ClusterKeys are the keys derived from the cluster secret. Any holder of the secret can derive them.
 type ClusterKeys struct {
 	CASeed [32]byte // Ed25519 seed of the certificate authority of peers
 	Gossip [32]byte // AES-256 key of memberlist
-	Proof  [32]byte // of connections between nodes with certificates of an operator's own
+	Proof  [32]byte // HMAC key that proves the secret if nodes use the operator's certificates
 }
 
 // DeriveClusterKeys separates the uses of the one secret by HKDF-SHA-256 (RFC 5869) with a label per use.
@@ -179,17 +187,17 @@ func DeriveClusterKeys(secret []byte) (ClusterKeys, error) {
 	return keys, nil
 }
 
-// LabelGossipKey separates keys of gossip from whatever else is derived from the same secret. The cluster secret given as a key is
-// the key that a cluster begins with.
+// LabelGossipKey is the HKDF label for gossip keys. Installed keys use the same label, so installing the cluster secret gives
+// the cluster's first key.
 const LabelGossipKey = "sluice/v1 gossip"
 
-// ErrWeakSecret means that a secret is too short or too plain to be one. `sluice secret new` prints a good one.
+// ErrWeakSecret means that a secret is too short, too repetitive or mistyped. `sluice secret new` prints a good one.
 var ErrWeakSecret = errors.New("weak secret")
 
 // Quotes are all characters that people and programs put around a text.
 const Quotes = "\"'`“”„‟‘’‚‛«»"
 
-// Quoted reports whether quotes stand around a text.
+// Quoted reports whether text begins and ends with a quotation mark.
 func Quoted(text string) bool {
 	first, size := utf8.DecodeRuneInString(text)
 	last, _ := utf8.DecodeLastRuneInString(text)

@@ -34,7 +34,7 @@ func (s Secret) Format(f fmt.State, verb rune) {
 	}
 }
 
-// MarshalText masks the secret in every encoding that goes by text.
+// MarshalText masks the secret in JSON, TOML and other text encodings.
 func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
 // LogValue masks the secret in logs.
