@@ -5,18 +5,16 @@
 // and change of the cluster is behind four interfaces ([State], [Cluster], [Limits], [Sealer]); package
 // authtest has fakes of all four.
 //
-// Guarantees: every answer is well-formed and carries a request id, and all but those of /livez and /readyz the limit
-// headers, whatever went wrong; an error says nothing of the inside; a caller whose credential this node has seen lately
-// is checked without a disk, a lock or an allocation; nothing of a request is kept after its handler has returned.
-// DESIGN.md says why things are as they are.
+// Every answer is well-formed and carries a request id, whatever went wrong. All answers except those of /livez and /readyz
+// also carry the limit headers. Errors reveal no internals. A cached credential is checked without a disk, a lock or an
+// allocation. Nothing of a request is kept after its handler has returned.
 //
-// It does not replicate, count or listen by itself: it knows neither Raft nor gossip, and serves the listeners that it
-// is given.
+// The package knows neither Raft nor gossip, and opens no listeners: it serves those that it is given.
 //
 // # Rooms
 //
-// This package only puts the API together (build.go). The work is done in the packages below it. Each of them imports
-// only packages that come later in this list.
+// This package only puts the API together (build.go). The packages below it do the work, and their package comments explain the
+// design. Each of them imports only packages that come later in this list.
 //
 //   - [operator]: what operators and the leader do with accounts
 //   - [oauth]: signing in through Google, GitHub or an OpenID Connect provider
@@ -36,7 +34,7 @@
 //
 // # Contents
 //
-// [Config], [AuthConfig], [LiveConfig], their defaults and [Server] are defined here. All other names stand in this
+// [Config], [AuthConfig], [LiveConfig], their defaults and [Server] are defined here. All other names are in this
 // file and lead to the package that defines them.
 //
 // Server also has the methods of [operator.Service]:

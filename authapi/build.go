@@ -16,7 +16,8 @@ import (
 	"sluice/authapi/ratelimit"
 )
 
-// passwordFloor is the lowest cost of password hashes. It is zero, which means the safe default. Only tests lower it: they would take minutes otherwise.
+// passwordFloor is the lowest cost of password hashes. It is zero, which means the safe default. Only tests lower it: they
+// would take minutes otherwise.
 var passwordFloor Argon2Config
 
 // build makes the rooms, each after those that it needs, and puts the first settings into force.

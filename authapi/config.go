@@ -17,32 +17,34 @@ type Config struct {
 	Cluster Cluster
 	Limits  Limits
 	Sealer  Sealer
-	// HashWorker, where not nil, hashes passwords elsewhere.
+	// HashWorker hashes passwords outside this process. If it is nil, the server hashes them itself.
 	HashWorker HashWorker
 	Clock      Clock        // nil: time.Now
 	Logger     *slog.Logger // nil: discards
 	Tracer     trace.Tracer // nil: requests are not traced, and traceparent passes gateway routes as it is
 	Version    string       // shown by /api/v1/health
 	NodeID     string
-	Members    func() int // of the cluster, as Gubernator's clients are told; nil: this node alone
-	// MayReset says whether a client may have a bucket reset: the cluster remembers resets, and not any number. nil: always.
+	Members    func() int // the cluster's size, for Gubernator's clients; nil: 1
+	// MayReset reports whether a client may reset a bucket. The cluster can remember only a limited number of resets. nil:
+	// always.
 	MayReset func(limiter.BucketID) bool
-	// Started is closed once the node has been fit for traffic. Until then requests wait for it, for two seconds at most. nil: it has been.
+	// Started is closed when the node first becomes ready. Until then a request waits for up to two seconds. nil: no waiting.
 	Started <-chan struct{}
-	// ClockConfirmed reports whether Clock is surely right. Until then nothing is removed for its age. nil: always.
+	// ClockConfirmed reports whether Clock is known to be right. Until then nothing is removed because of its age. nil: always.
 	ClockConfirmed func() bool
 
-	// PublicURL is the base that clients see, without a trailing slash; issuer of tokens. "" : Issuer is "sluice".
+	// PublicURL is the base URL that clients see, without a trailing slash. It is the issuer of tokens. If it is empty, the
+	// issuer is "sluice".
 	PublicURL string
-	// TrustedProxies may describe the client in X-Forwarded-*. Empty: nobody.
+	// TrustedProxies may describe the client in X-Forwarded-*. Empty: no proxy is trusted.
 	TrustedProxies []netip.Prefix
-	// Forwarded takes the client's address from Forwarded (RFC 7239) in place of X-Forwarded-For, which then means nothing.
+	// Forwarded takes the client's address from Forwarded (RFC 7239). X-Forwarded-For is then ignored.
 	Forwarded bool
-	// NAT64 are prefixes of IPv6 addresses that hold a client's IPv4 address (RFC 6052), besides 64:ff9b::/96. They have 32, 40, 48, 56, 64
-	// or 96 bits.
+	// NAT64 are prefixes of IPv6 addresses that hold a client's IPv4 address (RFC 6052), besides 64:ff9b::/96. They have 32,
+	// 40, 48, 56, 64 or 96 bits.
 	NAT64 []netip.Prefix
-	// ProxyProtocol expects every connection of a trusted proxy to begin with a PROXY header, version 1 or 2. Connections of
-	// others never do.
+	// ProxyProtocol requires a PROXY header, version 1 or 2, on every connection from a trusted proxy. Other peers must not
+	// send one.
 	ProxyProtocol bool
 
 	// Identity names the headers that tell applications who asks.
@@ -55,23 +57,23 @@ type Config struct {
 	Routes []Route
 	// RoutesDefaultAllow lets a described request that matches no route through (routes_default = "allow").
 	RoutesDefaultAllow bool
-	// APIHosts are the only hosts, in lower case, on which the API is there; empty for all. Checks of health and of forward auth are on every
-	// host.
+	// APIHosts are the only hosts that the API is served on, in lower case; empty for all. Health checks and forward-auth
+	// checks are served on every host.
 	APIHosts []string
 	// ScopeResources are the resources that scopes may name.
 	ScopeResources []string
 
-	// TLS is what Serve speaks; nil: plain HTTP. Its NextProtos must be HTTP/1.1 alone, or none.
+	// TLS is the TLS configuration of Serve; nil for plain HTTP. Its NextProtos must be empty or name only HTTP/1.1.
 	TLS *tls.Config
 
 	ReadTimeout, WriteTimeout, IdleTimeout time.Duration
 	MaxConns, MaxConnsPerIP                int // 0: the defaults
-	// MaxHeader bounds a request's first line and header lines together, in bytes; 0: DefaultMaxHeader. Each open connection takes as much
-	// memory.
+	// MaxHeader bounds a request's first line and headers together, in bytes; 0: DefaultMaxHeader. Each open connection has a
+	// buffer of this size.
 	MaxHeader int
 }
 
-// AuthConfig steers tokens, sessions and password hashing.
+// AuthConfig configures tokens, sessions and password hashing.
 type AuthConfig struct {
 	TokenTTL          time.Duration // of access tokens, at most MaxTokenTTL; default 1h
 	RefreshTTL        time.Duration // of refresh tokens; default 30 days
@@ -83,8 +85,8 @@ type AuthConfig struct {
 	MaxSessions       int           // live sessions of a user; default 20
 	Argon2            Argon2Config
 	AuditRetention    time.Duration
-	// ImportedKeyPrefixes is how imported keys begin that have not this program's form.
+	// ImportedKeyPrefixes are the prefixes of imported keys that are not in Sluice's own format.
 	ImportedKeyPrefixes []string
-	// NoCredentialCache has every request look its credential up, as if it had never been seen. For measurements.
+	// NoCredentialCache makes every request look its credential up in the state. It is meant for measurements.
 	NoCredentialCache bool
 }

@@ -30,7 +30,7 @@ const (
 	handlerTimeout = 8 * time.Second
 )
 
-// DefaultScopeResources are the resources that scopes name unless the configuration says otherwise.
+// DefaultScopeResources returns the resources that scopes may name unless the configuration says otherwise.
 func DefaultScopeResources() []string {
 	return []string{"triggers", "events", "organizations", "api-keys", "audit-logs", "limits", "tokens"}
 }

@@ -12,7 +12,7 @@ import (
 // answered as before.
 func (s *Server) SetDraining() { s.draining.Store(true) }
 
-// checks are the node's own and whether this server is draining. ready says that none has failed.
+// checks returns the node's health checks together with the server's. ready is true if no check has failed.
 func (s *Server) checks() (list []HealthCheck, ready bool) {
 	list = s.cfg.Cluster.Health()
 	if s.draining.Load() {
@@ -100,7 +100,7 @@ func (s *Server) handleHealth(c *edge.Call) error {
 	return c.WriteJSON(status, answer)
 }
 
-// Ready says whether the node is fit for traffic, as /readyz does. Safe for concurrent use.
+// Ready reports whether the node is ready for traffic, as /readyz does. Safe for concurrent use.
 func (s *Server) Ready() bool {
 	_, ready := s.checks()
 	return ready
@@ -109,7 +109,8 @@ func (s *Server) Ready() bool {
 // errDraining is the reason of /readyz while the node is being shut down.
 var errDraining = errors.New("shutting down")
 
-// ProxyCheck is the line of the health checks that tells of such headers, ok if there were some lately. Safe for concurrent use.
+// ProxyCheck returns the health check that warns of forwarding headers from untrusted addresses. ok is false if no such header
+// came in the last ten minutes. Safe for concurrent use.
 func (s *Server) ProxyCheck() (check HealthCheck, ok bool) {
 	if !s.gate.SawStranger() {
 		return HealthCheck{}, false

@@ -9,23 +9,22 @@ import (
 
 // LiveConfig is the part of a Config that may change while the Server runs: see Server.SetLive.
 type LiveConfig struct {
-	Limit          LimitConfig // but for DebugHeader, which stays as it is
+	Limit          LimitConfig // except DebugHeader, which cannot change
 	Routes         []Route
 	ScopeResources []string
 	RedirectURIs   []string // as in OAuthConfig
 }
 
-// Live is the part of c that may change.
+// Live returns the part of c that may change.
 func (c Config) Live() LiveConfig {
 	return LiveConfig{Limit: c.Limit, Routes: c.Routes, ScopeResources: c.ScopeResources, RedirectURIs: c.OAuth.RedirectURIs}
 }
 
-// SetLive replaces limits, plans, policies, routes, the scopes' catalogue and the targets that sign-ins may return to, all that cfg
-// has: nothing is added to it but the limits of layers, which have defaults, and an empty catalogue's. Requests that were
-// admitted go on by what they began with, others begin anew. The error names what is impossible; nothing was changed then.
+// SetLive replaces the limits, plans, policies, routes, scope resources and redirect URIs with those of cfg. Only the layers'
+// limits and an empty list of scope resources get defaults. Admitted requests finish with the previous settings; other requests
+// start again. If cfg is invalid, the error says why and nothing changes.
 //
-// A bucket is the same before and after where its policy's name, window, algorithm and, for a configured policy, dimensions are: it
-// goes on with what was spent of it.
+// A bucket keeps what was spent from it if its policy keeps its name, window, algorithm and dimensions. The limit may change.
 func (s *Server) SetLive(cfg LiveConfig) error {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
@@ -40,7 +39,7 @@ func (s *Server) SetLive(cfg LiveConfig) error {
 
 // use puts next into force.
 func (s *Server) use(next *policy.Set) {
-	if !s.draining.Load() { // else Shutdown has been here, or comes
+	if !s.draining.Load() { // otherwise Shutdown has run or is about to
 		s.shadows.Start(next)
 	}
 	proxies, retire := s.gateway.Configure(next)
@@ -48,13 +47,13 @@ func (s *Server) use(next *policy.Set) {
 	retire()
 }
 
-// Check builds all that SetLive would build of c and drops it. The error names what is impossible.
+// Check returns the error that SetLive would return for c. It changes nothing.
 func (c LiveConfig) Check() error {
 	_, _, err := buildLive(c, nil)
 	return err
 }
 
-// buildLive builds what cfg says, with the counters of last, which is nil for none.
+// buildLive compiles cfg. The counters of last continue; last may be nil.
 func buildLive(cfg LiveConfig, last *policy.Set) (*policy.Set, oauth.Redirects, error) {
 	if err := cfg.fill(); err != nil {
 		return nil, nil, err
@@ -67,7 +66,7 @@ func buildLive(cfg LiveConfig, last *policy.Set) (*policy.Set, oauth.Redirects, 
 	return lv, redirects, err
 }
 
-// fill gives what is empty its default and checks the rules.
+// fill sets the defaults of empty fields and checks the limits.
 func (c *LiveConfig) fill() error {
 	if len(c.ScopeResources) == 0 {
 		c.ScopeResources = DefaultScopeResources()
@@ -75,8 +74,8 @@ func (c *LiveConfig) fill() error {
 	return policy.FillLimits(&c.Limit)
 }
 
-// SetOAuth replaces the providers, and where sign-ins may return to, while the server runs. Sign-ins that are under way go on with the new settings. The
-// error names what is missing or impossible; nothing was changed then.
+// SetOAuth replaces the providers and the redirect URIs while the server runs. Unfinished sign-ins continue with the new
+// settings. If cfg is invalid, the error says why and nothing changes.
 func (s *Server) SetOAuth(cfg OAuthConfig) error {
 	s.liveMu.Lock()
 	defer s.liveMu.Unlock()
@@ -84,7 +83,7 @@ func (s *Server) SetOAuth(cfg OAuthConfig) error {
 		return err
 	}
 	if s.draining.Load() {
-		s.providers.Close() // Shutdown may have been here already
+		s.providers.Close() // Shutdown may have run already
 	}
 	return nil
 }

@@ -9,8 +9,8 @@ import (
 	"sluice/authapi/edge"
 )
 
-// openAPIParts describe every route of the table, a file for each part of the API; a test holds routes and document
-// together. base.json has what the whole document says of itself and what its parts share.
+// openAPIParts describe every route, in one file for each part of the API. A test compares them with the route table. base.json
+// has the document's metadata and the shared components.
 //
 //go:embed openapi
 var openAPIParts embed.FS
@@ -26,7 +26,7 @@ var openAPI = func() []byte {
 
 var openAPITag = edge.ETagOf(openAPI)
 
-// joinOpenAPI makes one document of the parts. A path or a component that two of them have is a mistake.
+// joinOpenAPI merges the parts into one document. It is an error if two parts define the same path or component.
 func joinOpenAPI(parts fs.FS) ([]byte, error) {
 	names, err := fs.Glob(parts, "openapi/*.json")
 	if err != nil {

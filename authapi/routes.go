@@ -11,7 +11,7 @@ func (s *Server) routeTable() []edge.Route {
 	return slices.Concat(s.edgeRoutes(), s.limits.Routes(), s.accounts.Routes(), s.organizations.Routes(), s.providers.Routes())
 }
 
-// edgeRoutes are the rows of this half: checks of health, documents, and the forward-auth check.
+// edgeRoutes returns the routes of the health checks, the OpenAPI document and the forward-auth check.
 func (s *Server) edgeRoutes() []edge.Route {
 	return append(edge.VerifyRoutes(), []edge.Route{
 		{Method: "GET", Pattern: "/livez", Handle: handleLivez, Query: edge.AnyQuery, Layer: edge.LayerNone},

@@ -60,8 +60,8 @@ type Server struct {
 // operations gives Server the operators' methods without an exported field.
 type operations = operator.Service
 
-// New makes a Server; nothing runs before Serve, but for the workers that hash passwords and those of shadow policies, which Shutdown stops. The
-// error names what is missing or impossible in cfg.
+// New returns a Server and starts its background workers, which Shutdown stops. The error names what is missing or invalid in
+// cfg.
 func New(cfg Config) (*Server, error) {
 	s, err := build(cfg)
 	if err != nil {
@@ -75,11 +75,12 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// Serve answers requests from ln until Shutdown, which makes it return nil, even where it came first.
+// Serve answers requests from ln until Shutdown, and then returns nil. If Shutdown was called before, Serve returns nil at
+// once.
 func (s *Server) Serve(ln net.Listener) error {
 	ln = s.gate.Listen(ln)
 	if s.cfg.TLS != nil {
-		ln = tls.NewListener(ln, s.cfg.TLS) // the handshake is the connection's own goroutine's, at its first read
+		ln = tls.NewListener(ln, s.cfg.TLS) // the handshake runs in the connection's first read, within the read timeout
 	}
 	if err := s.http.Serve(ln); err != nil {
 		return fmt.Errorf("serve http: %w", err)
@@ -105,10 +106,10 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return nil
 }
 
-// Handler is what Serve runs for each request, for tests and for servers of the caller's own.
+// Handler returns the handler that Serve runs, for tests and for callers that bring their own server.
 func (s *Server) Handler() fasthttp.RequestHandler { return s.http.Handler }
 
-// flushLoop proposes what this node gathered, every now and then until ctx ends, and then once more all of it.
+// flushLoop calls flush at every interval. When ctx ends, it flushes all that is left.
 func flushLoop(ctx context.Context, every time.Duration, flush func(ctx context.Context, all bool)) {
 	const bound, last = 10 * time.Second, 2 * time.Second
 	tick := time.NewTicker(every)
@@ -128,8 +129,8 @@ func flushLoop(ctx context.Context, every time.Duration, flush func(ctx context.
 	}
 }
 
-// ServeGubernator answers Gubernator's HTTP API from ln, to anybody: it must not be within the reach of others than the
-// services that keep limits. It returns nil once ln is closed, which Shutdown does too.
+// ServeGubernator serves Gubernator's HTTP API on ln without authentication. Only trusted services must be able to reach ln. It
+// returns nil once ln is closed. Shutdown closes ln.
 func (s *Server) ServeGubernator(ln net.Listener) error {
 	if err := s.gubernator.Serve(conn.WithLinger(ln)); err != nil {
 		return fmt.Errorf("serve gubernator's api: %w", err)

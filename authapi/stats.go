@@ -2,7 +2,7 @@ package authapi
 
 import "sluice/limiter"
 
-// Queues lists those of the API.
+// Queues returns the figures of the API's bounded queues.
 func (s *Server) Queues() []QueueCount {
 	requests, webSockets := s.gateway.Queues()
 	return []QueueCount{s.passwords.Queue(), s.cluster.Queue(), s.exports.Count(), s.shadows.Queue(), requests, webSockets}

@@ -30,7 +30,8 @@ const (
 	ResultDenied  = "denied"
 )
 
-// InOrder gives events that were made in the same millisecond ids that sort as the events stand: lists go by id.
+// InOrder redistributes the ids of events from the same millisecond, so that they sort in the given order. Lists are sorted by
+// id.
 func InOrder(events ...state.AuditEvent) []state.AuditEvent {
 	ids := make([]string, len(events))
 	for i := range events {

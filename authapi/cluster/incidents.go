@@ -16,22 +16,21 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Incidents are what an attacker can make happen as often as he likes: credentials that fail, sign-ins that fail,
-// requests that are denied. They are audited by source and minute: the first of a source at once, what follows as a
-// number a minute later. What a node writes of them in a minute is bounded, so that an attack fills neither the log nor
-// the disks, and shared among the organizations that it concerns, so that none hides another's. What is beyond that, or beyond
-// the memory for it, is one sum for each organization, in its own log.
+// An incident is a refusal that an attacker can cause at will: a wrong credential, a failed sign-in, a denied request. The
+// first incident of a source is audited at once, and those that follow as one count a minute later. A node writes a bounded
+// number of events a minute, so an attack cannot fill the disks. Organizations share that number, so one cannot hide another's
+// incidents. Whatever exceeds the bounds becomes one sum in each organization's log.
 const (
+	// IncidentTick is the interval between calls of [Incidents.Flush].
 	IncidentTick  = 250 * time.Millisecond
 	incidentQuiet = time.Minute // between two events of a source
-	// Events of a node in a minute, of each kind, beside the sums: those that concern organizations are shared among these, and
-	// noise without any organization uses up none of them. No kind uses up another's.
+	// Events of each kind that a node writes in a minute, besides the sums: with a known organization, and without one.
 	incidentsKnown   = 256
 	incidentsUnknown = 16
-	// Sources that a shard remembers, of each kind, shared likewise; what comes from more at once is only counted.
+	// Sources of each kind that a shard remembers. Incidents from further sources only go into the sums.
 	incidentsHeldKnown   = 64
 	incidentsHeldUnknown = 16
-	incidentSums         = 64 // organizations of which a shard counts these, of each kind
+	incidentSums         = 64 // organizations that a shard keeps sums for, of each kind
 	incidentShards       = 16
 	incidentBatch        = 32 // events in a proposal
 )
@@ -67,13 +66,13 @@ const (
 	WhyExpired        = "expired"
 	WhyRevoked        = "revoked"         // a key, or its organization
 	WhyDisabled       = "disabled"        // a key whose maker is disabled
-	WhyReplaced       = "replaced"        // the secret of before a rotation
+	WhyReplaced       = "replaced"        // the previous secret of a rotated key
 	WhySessionEnded   = "session_ended"   // or its user's account
 	WhyRefreshInvalid = "refresh_invalid" // a refresh token that this cluster did not make
 	WhyForeign        = "foreign"         // access.denied: what was asked for belongs to others
 )
 
-// incidentID is what makes incidents one.
+// incidentID is equal for incidents that are counted together.
 type incidentID struct {
 	kind         IncidentKind
 	source       [16]byte // the address, or the /64 of it
@@ -84,7 +83,7 @@ type incidentID struct {
 	why          string
 }
 
-// class is 1 where an organization is concerned, else 0. Each has memory and events of its own.
+// class returns 1 if an organization is concerned, otherwise 0. Each class has separate bounds.
 func (id *incidentID) class() int {
 	if id.organization != "" {
 		return 1
@@ -92,7 +91,7 @@ func (id *incidentID) class() int {
 	return 0
 }
 
-// part is who shares memory and events with others: the organization, or the source where none is concerned.
+// part returns the customer in queue.Parts: the organization if there is one, otherwise the source.
 func (id *incidentID) part() string {
 	if id.organization != "" {
 		return id.organization
@@ -107,7 +106,7 @@ type incident struct {
 	quiet  int64            // not before this time
 }
 
-// Incidents are those that are not audited yet.
+// Incidents collects refusals until Flush writes them to the audit log. It is safe for concurrent use.
 type Incidents struct {
 	cluster *Client
 	clock   Clock
@@ -115,7 +114,7 @@ type Incidents struct {
 
 	seed   maphash.Seed
 	shards [incidentShards]incidentShard
-	// beyond counts what no event of its own will stand for, by kind, where no organization is concerned, or too many are.
+	// beyond sums up, by kind, the incidents over the bounds that are in no organization's sum.
 	beyond [incidentKinds]atomic.Int64
 
 	mu     sync.Mutex // one flush at a time; guards what follows
@@ -128,7 +127,7 @@ type incidentShard struct {
 	mu      sync.Mutex
 	pending [2][incidentKinds]map[incidentID]*incident // without an organization, with one
 	held    [2][incidentKinds]queue.Parts              // how many these are
-	beyond  [incidentKinds]map[string]int64            // what no event of its own will stand for, by organization
+	beyond  [incidentKinds]map[string]int64            // incidents over the bounds, by organization
 }
 
 // NewIncidents returns an empty collection. The caller calls Flush every [IncidentTick].
@@ -151,7 +150,7 @@ func NewIncidents(c *Client, clock Clock, log *slog.Logger) *Incidents {
 	return in
 }
 
-// sum counts what no event of its own will stand for. The caller holds the shard's lock.
+// sum counts n incidents that get no separate event. The caller holds the shard's lock.
 func (in *Incidents) sum(shard *incidentShard, kind IncidentKind, organization string, n int64) {
 	sums := shard.beyond[kind]
 	if _, known := sums[organization]; organization == "" || !known && len(sums) >= incidentSums {
@@ -219,12 +218,12 @@ func (p *incident) take(now int64) state.AuditEvent {
 	if p.count > 1 {
 		e.Detail = append(e.Detail, state.Pair{Name: "first_at", Value: web.FormatTime(e.At)}, state.Pair{Name: "last_at", Value: web.FormatTime(p.latest)})
 	}
-	// Lists go by time and id, and whoever follows one must not miss what is written late.
+	// The event gets the time of writing. Otherwise a reader who follows the log by time or id would miss it.
 	e.ID, e.At = web.NewID(web.IDEvent, time.UnixMilli(now)), now
 	return e
 }
 
-// sums are the events for what no other stands for, one for each kind and organization.
+// sums returns one event for each kind and organization that had incidents over the bounds.
 func (in *Incidents) sums(now int64) (events []state.AuditEvent) {
 	for kind := range incidentKinds {
 		sums := map[string]int64{"": in.beyond[kind].Swap(0)}
@@ -251,8 +250,8 @@ func (in *Incidents) sums(now int64) (events []state.AuditEvent) {
 	return events
 }
 
-// Flush proposes the events that are due, or all of them where all is set. Those of no organization go to the
-// node's log too: no organization sees them.
+// Flush proposes the events that are due, or all events if all is set. Events without an organization also go to the node's
+// log.
 func (in *Incidents) Flush(ctx context.Context, all bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -282,8 +281,8 @@ func (in *Incidents) Flush(ctx context.Context, all bool) {
 	}
 }
 
-// Note counts a refusal. actor is the id of the caller's user or key, "" for none. Only the first of a series of equal refusals calls event, which
-// returns the audit event with the given name; the others allocate nothing.
+// Note counts a refusal. actor is the id of the caller's user or key, "" for none. Only the first of a series of equal refusals
+// calls event, which returns the audit event with the given name; the others allocate nothing.
 func (in *Incidents) Note(kind IncidentKind, what web.Concern, from netip.Addr, actor string, now time.Time, event func(name string) state.AuditEvent) {
 	id := incidentID{kind: kind, organization: what.Organization, actor: actor, subject: what.ID, why: what.Why}
 	var buf [16]byte

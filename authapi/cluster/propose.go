@@ -47,7 +47,7 @@ func unknown(err error) bool {
 	return errors.Is(err, state.ErrUnknown) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 }
 
-// RefusedWith says whether err is a refusal with code.
+// RefusedWith reports whether err is a refusal with code.
 func RefusedWith(err error, code string) bool {
 	var r *state.Refusal
 	return errors.As(err, &r) && r.Code == code
@@ -56,8 +56,8 @@ func RefusedWith(err error, code string) bool {
 // readBound is how long a read waits to see what other nodes acknowledged before it answers with what this node has.
 const readBound = 500 * time.Millisecond
 
-// CatchUpToRead lets a list or a look at a setting show what was acknowledged on any node before. It is an attempt: a
-// cluster without a leader still answers reads, from what this node knows.
+// CatchUpToRead tries for half a second to catch up, so that a client sees its own writes on any node. Failure is not an error:
+// without a leader, the node still answers reads from what it has.
 func (c *Client) CatchUpToRead() {
 	ctx, cancel := context.WithTimeout(context.Background(), readBound)
 	defer cancel()
@@ -66,8 +66,8 @@ func (c *Client) CatchUpToRead() {
 	}
 }
 
-// Found reads an entity, and where this node does not have it, once more after catching up: another node may have made
-// it an instant ago. nil where there is none.
+// Found returns the result of read. If that is nil, it catches up and reads again, because another node may just have created
+// the entity. If catching up fails, it returns that error rather than a wrong "not found".
 func Found[T any](c *Client, read func() (*T, error)) (*T, error) {
 	v, err := read()
 	if v != nil || err != nil {
@@ -82,7 +82,7 @@ func Found[T any](c *Client, read func() (*T, error)) (*T, error) {
 const (
 	// catchUpTimeout bounds how long a request with an unknown credential waits for this node to catch up.
 	catchUpTimeout = time.Second
-	// maxCatchUps bounds how many requests wait so at once; they share the probe, not the memory.
+	// maxCatchUps bounds how many requests wait at once. They share one probe, but each takes memory.
 	maxCatchUps = 2048
 )
 
@@ -106,7 +106,7 @@ func (c *Client) CatchUp() error {
 // maxWaiting bounds how many charges of one request wait at once.
 const maxWaiting = 100
 
-// SideBySide does something for each index, up to maxWaiting at once.
+// SideBySide calls do for each index, up to 100 calls at once, and waits for all of them.
 func SideBySide(indexes []int, do func(int)) {
 	if len(indexes) == 1 {
 		do(indexes[0])

@@ -16,8 +16,8 @@ type State interface {
 	// credential can do (a revocation, rotation, ended session, changed scopes, own limit or plan, role, disabled user,
 	// signing key). A cache entry made while reading at epoch e holds exactly as long as Epoch() == e, e read first.
 	Epoch() uint64
-	// Level is what every member of the cluster can read (state.Level): new fields of commands and records are written only
-	// if it is high enough. Wait-free.
+	// Level returns the feature level that every member supports (state.Level). New fields of commands and records are written
+	// only if it is high enough. Wait-free.
 	Level() uint64
 
 	User(id string) (*state.User, error)
@@ -25,7 +25,7 @@ type State interface {
 	Users(after string, limit int) ([]state.User, error)
 	UserByName(username string) (*state.User, error)
 	UserByEmail(email string) (*state.User, error)
-	// WasUsername reports whether an account that has ended had the name, which nobody can take any more.
+	// WasUsername reports whether a deleted account had this name. Such a name cannot be taken again.
 	WasUsername(username string) (bool, error)
 	Organization(id string) (*state.Organization, error)
 	// Organizations lists organizations, deleted ones too, by id, after the id `after` ("" for the first page).
@@ -37,26 +37,28 @@ type State interface {
 	MembersOf(organizationID, after string, limit int) ([]state.Membership, error)
 	// PlannedOrganizations lists those organizations of a user that have a plan, by id, and reads no others.
 	PlannedOrganizations(userID string) ([]state.Organization, error)
-	// KeyAuth finds what deciding about a key takes by the SHA-256 of its present or previous secret, all of one moment;
-	// revoked and expired keys too.
+	// KeyAuth returns all that is needed to authenticate a key, in one consistent read. hash is the SHA-256 of the current or
+	// previous secret. It also finds revoked and expired keys.
 	KeyAuth(hash [32]byte) (*state.KeyAuth, error)
-	// TokenAuth finds what deciding about an access token takes, all of one moment; nil where there is no such session. With
-	// no organization it is the user's own.
+	// TokenAuth returns all that is needed to authenticate an access token, in one consistent read, or nil if the session is
+	// unknown. An empty organizationID means the user's personal organization.
 	TokenAuth(sessionID, userID, organizationID string) (*state.TokenAuth, error)
 	// KeyByHash finds a key by the SHA-256 of its present or previous secret, revoked and expired ones too, without its
 	// last use.
 	KeyByHash(hash [32]byte) (*state.APIKey, error)
-	// Key, and all that return keys, give them as their makers leave them (state.Lineage).
+	// Key returns a key by its id. Like all methods that return keys, it applies the revocation, expiry and scopes of the keys
+	// that created it (state.Lineage).
 	Key(id string) (*state.APIKey, error)
 	// Keys lists an organization's keys that were not revoked themselves, oldest first, after the id `after` ("" for the first page).
 	// One that ended with the key that made it has a RevokedAt.
 	Keys(organizationID, after string, limit int) ([]state.APIKey, error)
-	// AllKeys is Keys for all organizations, by organization and then by id, after the key afterID of the organization afterOrganization.
+	// AllKeys is Keys for all organizations, by organization and then by id, after the key afterID of the organization
+	// afterOrganization.
 	AllKeys(afterOrganization, afterID string, limit int) ([]state.APIKey, error)
-	// KeyUsage is what is known of the uses of keys, in the order of the ids; zero for a key that was never used.
+	// KeyUsage returns the recorded uses of keys, in the order of the ids; zero for a key that was never used.
 	KeyUsage(ids ...string) ([]state.KeyUsage, error)
 	Session(id string) (*state.Session, error)
-	// Identity finds who signs in by a subject of a provider.
+	// Identity returns the identity that has this subject at the provider.
 	Identity(provider, subject string) (*state.Identity, error)
 	// IdentitiesOf lists a user's identities, by provider.
 	IdentitiesOf(userID string) ([]state.Identity, error)
@@ -66,16 +68,16 @@ type State interface {
 	ProviderIssuers() (*state.ProviderIssuers, error)
 	// SessionsOf lists a user's live sessions, oldest first.
 	SessionsOf(userID string) ([]state.Session, error)
-	// SigningKeys lists all that may still verify, oldest first.
+	// SigningKeys lists the keys that may still verify tokens, oldest first.
 	SigningKeys() ([]state.SigningKey, error)
 	// ClusterSecrets is nil until the first leader has made them.
 	ClusterSecrets() (*state.ClusterSecrets, error)
 	// Answers lists the records of requests with an Idempotency-Key, by scope, after a scope (nil for the first).
 	Answers(after []byte, limit int) ([]state.Idempotency, error)
-	// GossipKeyring is nil until a key of gossip was installed.
+	// GossipKeyring is nil until a gossip key has been installed.
 	GossipKeyring() (*state.GossipKeyring, error)
 	// Audit lists at most limit events, newest first, older than the event id `before` ("" for the newest). next is the
-	// `before` to go on with, "" where the list ends. A page may be shorter than limit, or empty, and yet have a next.
+	// `before` to go on with, "" if the list ends. A page may be shorter than limit, or empty, and yet have a next.
 	Audit(filter AuditFilter, before string, limit int) (events []state.AuditEvent, next string, err error)
 }
 
@@ -91,7 +93,7 @@ type Cluster interface {
 	// CatchUp returns once this node has applied everything that was acknowledged anywhere before the call. Concurrent
 	// calls share one probe. Errors: state.ErrUnavailable, or the context's.
 	CatchUp(ctx context.Context) error
-	// Fresh says whether this node's state is young enough to honour credentials (auth.max_staleness). Wait-free.
+	// Fresh reports whether this node's state is recent enough to accept credentials (auth.max_staleness). Wait-free.
 	Fresh() bool
 	// Health lists the checks behind /readyz, always in the same order.
 	Health() []HealthCheck
@@ -104,9 +106,9 @@ type HealthCheck struct {
 	Name   string
 	Err    error
 	Detail string
-	// Degraded says what is not as it should be though the node is fit for traffic; "" for nothing.
+	// Degraded describes a problem that does not make the node unready; "" for none.
 	Degraded string
 }
 
-// Clock is time.Now but for tests.
+// Clock returns the current time. It is time.Now except in tests.
 type Clock func() time.Time

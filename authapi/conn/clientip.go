@@ -16,12 +16,12 @@ type Client struct {
 	peer    netip.Addr // the other end of the connection
 	Addr    netip.Addr // the client as far as trusted proxies tell
 	Trusted bool       // peer is a trusted proxy
-	hop     []byte     // the entry of the list that names addr; nil for none. It dies with the call
+	hop     []byte     // the list entry that names Addr, or nil; valid only during the request
 }
 
-// Client finds the client: the peer, unless that is a trusted proxy; then the right-most entry of X-Forwarded-For, or of
-// Forwarded where that is configured, that is not one, all header lines being one list. Where every entry is a trusted
-// proxy the left-most stands, and where an entry that has to be looked at is not an address, the peer.
+// Client returns the client of a request. That is the peer, unless the peer is a trusted proxy. Then it is the right-most
+// untrusted entry of X-Forwarded-For, or of Forwarded if that is configured. All lines of the header form one list. If every
+// entry is trusted, the left-most is the client. If an entry on the way is not an address, the peer is the client.
 func (g *Gate) Client(ctx *fasthttp.RequestCtx) Client {
 	cl := g.Direct(ctx)
 	if !g.isTrusted(peerAddr(ctx.RemoteAddr())) {
@@ -36,7 +36,7 @@ func (g *Gate) Client(ctx *fasthttp.RequestCtx) Client {
 	return cl
 }
 
-// Direct is the client of a request that nobody else speaks for.
+// Direct returns the peer as the client, ignoring forwarding headers.
 func (g *Gate) Direct(ctx *fasthttp.RequestCtx) Client {
 	peer := g.Untranslated(peerAddr(ctx.RemoteAddr()))
 	return Client{peer: peer, Addr: peer}
@@ -71,7 +71,7 @@ func (g *Gate) follow(cl *Client, lines [][]byte) {
 	}
 }
 
-// forwardedAddr reads an entry of the list, and counts one that is no address.
+// forwardedAddr reads an entry of the list, and counts one that is not an address.
 func (g *Gate) forwardedAddr(entry []byte) (netip.Addr, bool) {
 	if !g.cfg.Forwarded {
 		addr, ok := parseForwarded(entry)
@@ -99,7 +99,7 @@ func (g *Gate) isTrusted(a netip.Addr) bool {
 	return false
 }
 
-// peerAddr is the address of a connection; the zero address where it has none (a Unix socket), which is trusted by nobody.
+// peerAddr returns the IP address of a peer, or 0.0.0.0 if it has none, as on a Unix socket.
 func peerAddr(addr net.Addr) netip.Addr {
 	if tcp, ok := addr.(*net.TCPAddr); ok {
 		if a, ok := netip.AddrFromSlice(tcp.IP); ok {

@@ -8,6 +8,13 @@
 //
 // A connection that is closed with unread bytes sends a TCP reset, which can destroy the answer before the client has read
 // it. [Linger] prevents that.
+//
+// Only one of X-Forwarded-For and Forwarded is ever read: a proxy that writes one passes the other on as the client sent it.
+// With the PROXY protocol, trusted proxies must send the header and other peers cannot. If it were optional, clients could
+// choose their address. The header is read in the connection's goroutine, so a slow peer delays no other.
+//
+// Forwarding headers from untrusted peers usually mean that a proxy is missing from the settings, so they are counted and
+// logged (strangers.go). They never affect readiness, because any client can send them.
 package conn
 
 import (
@@ -36,7 +43,7 @@ type Gate struct {
 	log   *slog.Logger
 
 	admission *admission
-	nat64     []netip.Prefix // see untranslated
+	nat64     []netip.Prefix // see Untranslated
 	malformed malformed
 	strangers strangers
 }

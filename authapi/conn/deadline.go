@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-// deadline is one direction's deadline of a connection. Setting the system's takes as long as a small decision, and the
-// HTTP library sets three for each request, nearly all of which only put off what is never reached. So a later deadline is only noted: when
-// the one before passes, what timed out goes on until the later one. An earlier one is set at once, and wakes who waits.
-// Safe for concurrent use.
+// deadline is a connection's deadline in one direction. Setting a real deadline takes as long as a small decision, and fasthttp
+// sets three for each request. Nearly all of them only postpone a deadline that is never reached. So a later deadline is only
+// noted; if the real one passes, the read or write is retried until the noted one. An earlier deadline is set at once. Safe for
+// concurrent use.
 type deadline struct {
 	mu sync.Mutex
 	// want is what was asked for, set what the connection has: never later than want. Zero is none.
 	want, set time.Time
 }
 
-// change sets a deadline by way of apply, where it must be.
+// change notes a new deadline, and calls apply only if it is earlier than the real one.
 func (d *deadline) change(to time.Time, apply func(time.Time) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -32,11 +32,11 @@ func (d *deadline) change(to time.Time, apply func(time.Time) error) error {
 	return nil
 }
 
-// later says whether a is a later deadline than b.
+// later reports whether a is a later deadline than b.
 func later(a, b time.Time) bool { return !b.IsZero() && (a.IsZero() || a.After(b)) }
 
-// extended says whether what ended with err, by a deadline, is to go on: the deadline that was asked for last is later, and
-// is set now.
+// extended reports whether to retry after err. If err is a timeout and the noted deadline has not passed, it sets that deadline
+// and returns true.
 func (d *deadline) extended(err error, apply func(time.Time) error) bool {
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		return false

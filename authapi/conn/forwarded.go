@@ -7,19 +7,19 @@ import (
 	"sluice/authapi/web"
 )
 
-// malformed counts what was to name a client and did not, so that the peer stood in.
+// malformed counts client addresses from trusted proxies that could not be parsed.
 type malformed struct {
 	forwardedFor, forwarded, proxyProtocol atomic.Uint64
 }
 
-// MalformedCount is how often a trusted proxy named a client in a way that could not be used, since the server was made. The
-// request then counted for the peer; without a proper PROXY header the connection was closed.
+// MalformedCount counts the unusable client addresses that trusted proxies have sent. Such a request counts for the peer. A
+// malformed PROXY header closes the connection.
 type MalformedCount struct {
 	Source string // "x-forwarded-for", "forwarded" or "proxy_protocol"
 	Count  uint64
 }
 
-// MalformedAddresses lists all sources. Safe for concurrent use.
+// MalformedAddresses returns one count for each source. Safe for concurrent use.
 func (g *Gate) MalformedAddresses() []MalformedCount {
 	return []MalformedCount{
 		{"x-forwarded-for", g.malformed.forwardedFor.Load()},
@@ -34,8 +34,8 @@ type hop struct {
 	node, proto, host []byte
 }
 
-// lastElement is where the last element of a list begins. Commas in quoted strings divide nothing. From the right it does not
-// matter what a client wrote before: a proxy's own element is well-formed and stands behind it.
+// lastElement returns where the last element of a list begins, ignoring commas in quoted strings. Reading from the right is
+// safe whatever the client wrote: the proxy's element is well-formed and comes last.
 func lastElement(line []byte) int {
 	quoted := false
 	for i := len(line) - 1; i >= 0; i-- {
@@ -53,7 +53,7 @@ func lastElement(line []byte) int {
 	return 0
 }
 
-// escaped says whether an odd number of backslashes stands before b[i].
+// escaped reports whether an odd number of backslashes stands before b[i].
 func escaped(b []byte, i int) bool {
 	n := 0
 	for i--; i >= 0 && b[i] == '\\'; i-- {
@@ -62,9 +62,9 @@ func escaped(b []byte, i int) bool {
 	return n%2 == 1
 }
 
-// parseHop reads one element: pairs of a name and a token or quoted string, divided by semicolons. Each name may occur once.
-// What needs an escape is no address, host or scheme, so a quoted string with one is taken for no value at all. Spaces around
-// pairs, which the standard does not have, are what some proxies write.
+// parseHop parses one element: name=value pairs separated by semicolons, each name at most once. Addresses, hosts and schemes
+// need no escapes, so a quoted string with an escape counts as empty. Spaces around pairs are accepted, because some proxies
+// write them.
 func parseHop(b []byte) (h hop, ok bool) {
 	for {
 		b = web.TrimSpace(b)
@@ -114,7 +114,7 @@ func forwardedValue(b []byte) (value, rest []byte, ok bool) {
 		return nil, nil, false
 	}
 	if b[0] != '"' {
-		// A colon or a bracket takes quotes, by the standard, and some leave them out.
+		// The standard requires quotes around colons and brackets, but some proxies omit them.
 		n := 0
 		for n < len(b) && (web.IsTokenChar(b[n]) || b[n] == ':' || b[n] == '[' || b[n] == ']') {
 			n++

@@ -6,7 +6,7 @@ import (
 	"sluice/authapi/web"
 )
 
-// SetForwarded tells the upstream about the client. What a trusted proxy said is kept, what anybody else said is not.
+// SetForwarded sets X-Forwarded-For, -Proto and -Host for an upstream. Incoming values are kept only from a trusted proxy.
 func (g *Gate) SetForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, cl *Client) {
 	in := &ctx.Request.Header
 	var list []byte
@@ -40,7 +40,7 @@ func (g *Gate) SetForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, cl *Cl
 	h.SetCanonical(headerForwardedHost, g.ForwardedHost(ctx, cl))
 }
 
-// ForwardedHost is what the upstream is told of the client's host: what a trusted proxy said, or Host.
+// ForwardedHost returns the host that the client asked for: the one that a trusted proxy names, otherwise Host.
 func (g *Gate) ForwardedHost(ctx *fasthttp.RequestCtx, cl *Client) []byte {
 	h := &ctx.Request.Header
 	switch {
@@ -58,8 +58,8 @@ func (g *Gate) ForwardedHost(ctx *fasthttp.RequestCtx, cl *Client) []byte {
 
 var schemeHTTP, schemeHTTPS = []byte("http"), []byte("https")
 
-// clientScheme is the scheme that a client used, by the lines of a list to which each proxy adds on the right: the first entry. nil if that is
-// no scheme of HTTP or WebSocket.
+// clientScheme returns the client's scheme, which is the first entry of the list. It returns nil unless that is an HTTP or
+// WebSocket scheme.
 func clientScheme(lines ...[]byte) []byte {
 	for _, line := range lines {
 		for len(line) > 0 {

@@ -17,16 +17,15 @@ import (
 	"github.com/valyala/fasthttp"
 )
 
-// admission bounds the connections of a Server: in all, by not accepting more, and per client address, by closing what
-// is too many. Trusted proxies may have any number. fasthttp's own bounds are not used, because they answer in a form
-// of their own.
+// admission bounds the connections of a Gate. At the total bound it stops accepting. Beyond the bound for one address it closes
+// new connections, except those of trusted proxies. fasthttp's own bounds are not used, because their answers lack our headers.
 type admission struct {
 	gate  *Gate
 	perIP int
 	slots chan struct{} // one element for each open connection
 
 	open    atomic.Int64
-	refused atomic.Uint64 // connections closed since their address had too many
+	refused atomic.Uint64 // connections closed because their address had too many
 
 	mu        sync.Mutex // guards what follows, and conn.counted and conn.closed
 	counts    map[netip.Addr]int
@@ -38,13 +37,13 @@ func newAdmission(s *Gate) *admission {
 	return &admission{gate: s, perIP: s.cfg.MaxConnsPerIP, slots: make(chan struct{}, s.cfg.MaxConns), counts: map[netip.Addr]int{}}
 }
 
-// ConnectionCount is what became of connections to the public listener.
+// ConnectionCount counts the connections to the public listener.
 type ConnectionCount struct {
 	Open    int64  // now
-	Refused uint64 // closed since their address had too many, since the server was made
+	Refused uint64 // total closed because their address had too many
 }
 
-// Connections counts those of all listeners. Safe for concurrent use.
+// Connections returns the counts of all listeners. Safe for concurrent use.
 func (g *Gate) Connections() ConnectionCount {
 	return ConnectionCount{Open: g.admission.open.Load(), Refused: g.admission.refused.Load()}
 }
@@ -80,23 +79,23 @@ func (ad *admission) count(c *conn, addr netip.Addr) error {
 	return nil
 }
 
-// conn is an accepted connection. It gives its place back when it is closed.
+// conn is an accepted connection. Close frees its slot. fasthttp's ConnState cannot do that, because it sees only the TLS
+// wrapper.
 type conn struct {
 	net.Conn
 	ad      *admission
 	counted netip.Addr // what it is counted under; zero for nothing
 	closed  bool
 
-	// behind holds what the peer, a trusted proxy that has to begin with a PROXY header, sent at first; nil once it is used
-	// up, or where there is nothing of the kind. Only Read uses it and what follows.
+	// behind buffers the first bytes of a connection that must begin with a PROXY header. It is nil on other connections, and
+	// once it is drained. Only Read uses it and the next three fields.
 	behind     *bufio.Reader
 	identified bool
 	greeted    bool // the first bytes have been looked at
 	failed     error
-	// linger: what the client still sends is taken before the end, or the system would reset the connection and the answer
-	// with it.
+	// linger makes Close read what the client still sends. Otherwise the system would reset the connection and lose the answer.
 	linger atomic.Bool
-	// refused: it gets no answer, whatever Read's error is made into.
+	// refused makes writes fail, so that the peer gets no answer to Read's error.
 	refused atomic.Bool
 	// client is the address that the PROXY header names; nil for the peer's.
 	client atomic.Pointer[net.TCPAddr]
@@ -209,8 +208,8 @@ func (c *conn) SetDeadline(t time.Time) error {
 	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
-// identify reads the PROXY header. Where there is none, or one that makes no sense, nothing behind it can be told from a
-// client's own words, so the connection is of no use. A header that names no address of a client leaves the peer's.
+// identify reads the PROXY header. If the header is missing or malformed, the connection cannot be trusted and fails. If the
+// header names no client, the peer's address stays.
 func (c *conn) identify() error {
 	if _, err := c.behind.Peek(1); err != nil {
 		return err // a health check that only connects
@@ -272,12 +271,12 @@ const (
 	// lingerTime and lingerBytes bound what is taken of a client that was refused in the middle of what it sent.
 	lingerTime  = time.Second
 	lingerBytes = 2 << 20
-	// LingerBody is the length from which fasthttp leaves a body that nobody wants unread, and closes.
+	// LingerBody is the length from which fasthttp closes the connection instead of discarding an unread body.
 	LingerBody = 256 << 10
 )
 
-// drain ends the answer and takes what still comes, for a while. Without it a proxy in front sees a reset in the place of a 413 or
-// 431, and takes the node for a dead one.
+// drain closes the sending side and discards input for a while. Otherwise a proxy sees a reset instead of a 413 or 431 and
+// marks the node as failed. One client with long headers could then take all nodes out of the proxy's rotation.
 func drain(raw net.Conn) {
 	tcp, ok := raw.(*net.TCPConn)
 	if !ok || tcp.CloseWrite() != nil || tcp.SetReadDeadline(time.Now().Add(lingerTime)) != nil {
@@ -286,7 +285,7 @@ func drain(raw net.Conn) {
 	_, _ = io.CopyN(io.Discard, tcp, lingerBytes) // however it ends
 }
 
-// Linger lets the connection of a call take what the client still sends before it is closed.
+// Linger makes a connection read and discard what the client still sends before it closes.
 func Linger(raw net.Conn) {
 	if own := acceptedOf(raw); own != nil {
 		own.linger.Store(true)
@@ -295,7 +294,7 @@ func Linger(raw net.Conn) {
 	}
 }
 
-// Reset has a connection end with a reset.
+// Reset makes a connection end with a TCP reset.
 func Reset(raw net.Conn) {
 	own := acceptedOf(raw)
 	if own == nil {
@@ -303,7 +302,7 @@ func Reset(raw net.Conn) {
 	}
 	own.linger.Store(false)
 	if tcp, ok := own.Conn.(*net.TCPConn); ok {
-		_ = tcp.SetLinger(0) // where it cannot be set it is closed already
+		_ = tcp.SetLinger(0) // fails only if the connection is closed already
 	}
 }
 
@@ -316,7 +315,7 @@ func acceptedOf(raw net.Conn) *conn {
 	return own
 }
 
-// TCPOf is the TCP connection below, nil where there is none.
+// TCPOf returns the underlying TCP connection, or nil.
 func TCPOf(raw net.Conn) *net.TCPConn {
 	if own := acceptedOf(raw); own != nil {
 		raw = own.Conn
@@ -361,10 +360,10 @@ func (ad *admission) stop() error {
 	return errors.Join(problems...)
 }
 
-// acceptPause is how long Accept waits where the process has no file descriptor left, which passes.
+// acceptPause is how long Accept waits if the process has run out of file descriptors.
 const acceptPause = 50 * time.Millisecond
 
-// Accept implements net.Listener. It waits for a free slot, and goes on where the system's own bounds are reached.
+// Accept implements net.Listener. It waits for a free slot, and retries if the system is out of resources.
 func (l *admittedListener) Accept() (net.Conn, error) {
 	for {
 		select {
@@ -384,7 +383,7 @@ func (l *admittedListener) Accept() (net.Conn, error) {
 			if err == nil {
 				return c, nil
 			}
-			c.Close() // it gave up meanwhile
+			c.Close() // the peer has gone already
 			continue
 		}
 		<-l.ad.slots
@@ -403,7 +402,7 @@ func (l *admittedListener) Accept() (net.Conn, error) {
 // Close implements net.Listener. It may be called more than once.
 func (l *admittedListener) Close() error { return l.close() }
 
-// plainListener accepts connections that let a client have its answer which is refused in the middle of what it sends.
+// plainListener accepts connections that support Linger and nothing else.
 type plainListener struct{ net.Listener }
 
 // Accept implements net.Listener.

@@ -9,8 +9,9 @@ import (
 // wellKnownNAT64 is the prefix that translators use unless they have one of their own (RFC 6052, section 2.1).
 var wellKnownNAT64 = netip.MustParsePrefix("64:ff9b::/96")
 
-// Untranslated returns the IPv4 address that a translator wrote into an IPv6 address, or the address itself if it is no such one. Without
-// it all clients behind a translator would be one: IPv6 addresses count by /64. Whether an address is a trusted proxy is asked before.
+// Untranslated returns the IPv4 address that a NAT64 translator embedded in a, otherwise a itself. IPv6 addresses count by /64,
+// so all clients of a translator would otherwise count as one. Trust must be decided before this call, or a sender in the
+// translator's prefix could pose as any proxy.
 func (g *Gate) Untranslated(a netip.Addr) netip.Addr {
 	if !a.Is6() {
 		return a
@@ -39,7 +40,7 @@ func NAT64Bits(bits int) bool {
 	return false
 }
 
-// embeddedIPv4 reads the four bytes behind a prefix. The ninth byte of the address is never one of them.
+// embeddedIPv4 reads the four bytes after a prefix. The ninth byte of the address is never one of them.
 func embeddedIPv4(a netip.Addr, bits int) netip.Addr {
 	from := a.As16()
 	var to [4]byte

@@ -12,9 +12,9 @@ import (
 	"sluice/authapi/web"
 )
 
-// strangers counts headers that describe a client and do not come from a trusted proxy. They are ignored. If the sender is a proxy that is
-// missing in TrustedProxies, no route's rules apply to its checks, and all its clients count as one: operators have to see that. Clients can
-// send such headers too, in any number, so the log has at most one line in strangerLogEvery.
+// strangers counts headers that describe a client and do not come from a trusted proxy. They are ignored. If the sender is a
+// proxy that is missing in TrustedProxies, no route's rules apply to its checks, and all its clients count as one: operators
+// have to see that. Clients can send such headers too, in any number, so the log has at most one line in strangerLogEvery.
 type strangers struct {
 	counts         [len(strangerSources)]atomic.Uint64
 	seen, reported atomic.Int64 // Unix nanoseconds of the last one, and of the last that was logged; 0: none
@@ -37,13 +37,13 @@ const (
 	strangerShown = 10 * time.Minute
 )
 
-// UntrustedCount is how often a sender that is not a trusted proxy described a client, since the server was made. The description was ignored.
+// UntrustedCount counts the forwarding headers that were ignored because their sender is not a trusted proxy.
 type UntrustedCount struct {
 	Source string // "x-forwarded", "x-original", "forwarded" or "proxy_protocol"
 	Count  uint64
 }
 
-// UntrustedDescriptions lists all sources. Safe for concurrent use.
+// UntrustedDescriptions returns one count for each source. Safe for concurrent use.
 func (g *Gate) UntrustedDescriptions() []UntrustedCount {
 	out := make([]UntrustedCount, len(strangerSources))
 	for i, name := range strangerSources {
@@ -52,7 +52,7 @@ func (g *Gate) UntrustedDescriptions() []UntrustedCount {
 	return out
 }
 
-// NoteStranger looks for such headers in a request whose sender is no trusted proxy. It counts the first one that it finds.
+// NoteStranger counts the first forwarding header, if any, in a request from an untrusted peer.
 func (g *Gate) NoteStranger(ctx *fasthttp.RequestCtx, now time.Time) {
 	for raw := ctx.Request.Header.RawHeaders(); len(raw) > 0; {
 		if source, ok := sourceOf(raw); ok {
@@ -96,7 +96,7 @@ func isProxyHeader(first []byte) bool {
 	return bytes.HasPrefix(first, proxyVersion1) || bytes.HasPrefix(first, proxyVersion2)
 }
 
-// noteProxyHeader is for a connection that begins with a PROXY header, and none is expected from that address.
+// noteProxyHeader counts an unexpected PROXY header.
 func (g *Gate) noteProxyHeader(from net.Addr) {
 	peer, setting := peerAddr(from), "trusted_proxies"
 	if g.isTrusted(peer) {

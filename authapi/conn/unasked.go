@@ -5,14 +5,16 @@ import (
 	"time"
 )
 
-// The HTTP library reads the first 8 KiB of a body before it calls the handler. A forward-auth check never reads a body, and many proxies
-// send it the length of their client's body without the body: the library would wait for it until the read timeout. So a check's
-// connection gives the library what has arrived with the header, and no more: its next read ends with ErrBodyTooLarge, which the library
-// takes for "leave the rest to the handler". The connection is of no use afterwards and closes.
+// The HTTP library reads the first 8 KiB of a body before it calls the handler. A forward-auth check never reads a body, and
+// many proxies send it the length of their client's body without the body: the library would wait for it until the read
+// timeout. So a check's connection gives the library what has arrived with the header, and no more: its next read ends with
+// ErrBodyTooLarge, which the library takes for "leave the rest to the handler". The connection is of no use afterwards and
+// closes.
 //
-// HeaderReceived knows the header alone, and what it says about the body reaches the connection as a read deadline.
+// fasthttp's HeaderReceived has no access to the connection, so it signals this by a special read deadline. Treating such
+// checks like "Expect: 100-continue" would close the connection after every check that has a body.
 
-// UnaskedBody is the read timeout that HeaderReceived gives for a body that nobody will read.
+// UnaskedBody is the read timeout by which HeaderReceived marks a body that will not be read.
 const UnaskedBody = 200 * 365 * 24 * time.Hour
 
 // beyondDeadlines is a time that no other deadline reaches, in Unix seconds: the year 2200.
@@ -22,10 +24,11 @@ const beyondDeadlines = 7_258_118_400
 const (
 	bodyAsked   = 0
 	bodyUnasked = 1 // a read from here on ends at once
-	bodyLeft    = 2 // one has: a part of the body is missing
+	bodyLeft    = 2 // a read has ended so: a part of the body is missing
 )
 
-// LeavesBody reports whether a part of the request's body has not been read, so that nobody knows where the next request would begin.
+// LeavesBody reports whether a part of the request's body was left unread. The connection must then close, because the start of
+// the next request is unknown.
 func LeavesBody(raw net.Conn) bool {
 	own := acceptedOf(raw)
 	return own != nil && own.unasked.Swap(bodyAsked) == bodyLeft

@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// credentialCache remembers good credentials. It never holds one that failed. It is a fixed number of slots without a
-// lock: a reader loads pointers, a writer replaces one, and losing an entry costs one look-up.
+// credentialCache remembers valid credentials in a fixed number of slots, without a lock. A reader loads pointers and a writer
+// replaces one. Losing an entry costs one look-up, so an LRU is not worth its cost on every hit.
 type credentialCache struct {
 	sets []cacheSet
 	mask uint64
@@ -29,7 +29,7 @@ func (cc *credentialCache) set(hash *[32]byte) *cacheSet {
 	return &cc.sets[binary.LittleEndian.Uint64(hash[:8])&cc.mask]
 }
 
-// get finds a credential that holds for this live, by its number, at this epoch and time, nil where it has to be looked up.
+// get returns the entry that is valid for the set with the number live, at this epoch and time. It returns nil on a miss.
 func (cc *credentialCache) get(hash *[32]byte, live, epoch uint64, nowMillis int64) *Entry {
 	set := cc.set(hash)
 	for i := range set {
@@ -43,7 +43,7 @@ func (cc *credentialCache) get(hash *[32]byte, live, epoch uint64, nowMillis int
 	return nil
 }
 
-// put remembers e: in the place of its older self, of an empty slot, of one from another epoch or of other settings, or of any.
+// put stores e. It prefers the slot of the same credential, then an empty slot, then one with an outdated entry.
 func (cc *credentialCache) put(e *Entry) {
 	set := cc.set(&e.Hash)
 	victim := int(e.Hash[8]) % cacheWays

@@ -8,6 +8,16 @@
 //
 // A token's whole header selects the signing key, and the key decides the algorithm. So a token cannot choose how it is
 // verified.
+//
+// The cache holds only valid credentials. A cache of failures would have to be emptied for every new key, because a key must
+// work on all nodes at once. The address's limit already bounds what failures cost.
+//
+// A change of the settings does not raise the epoch; entries carry the number of their set instead. The set is swapped a moment
+// after the log entry is applied. A credential that is looked up in between would otherwise be cached with the new epoch and
+// the old policies.
+//
+// The formats are described in keyformat.go, token.go and refreshtoken.go. The state holds only hashes of API keys and refresh
+// tokens.
 package credential
 
 import (
@@ -30,7 +40,7 @@ type Config struct {
 	WithUsername, WithEmail bool          // look up these names of a token's user too
 }
 
-// Store finds out whose a key or a token is, and remembers the answer. It is safe for concurrent use.
+// Store finds out who owns a key or a token, and remembers the answer. It is safe for concurrent use.
 type Store struct {
 	cfg    Config
 	state  cluster.State
@@ -61,23 +71,25 @@ func New(cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// Sealer encrypts what must be kept but not read from a disk: signing keys, stored answers with one-time secrets.
+// Sealer encrypts secrets at rest: signing keys, and stored answers that hold keys or tokens.
 type Sealer interface {
-	// Seal encrypts plaintext bound to purpose; Open needs the same purpose. Open's error never tells which was wrong.
+	// Seal encrypts plaintext and binds it to purpose.
 	Seal(purpose string, plaintext []byte) ([]byte, error)
+	// Open decrypts a value that was sealed for the same purpose. Its error does not tell whether key or purpose was wrong.
 	Open(purpose string, sealed []byte) ([]byte, error)
-	// Reseal is what a sealed value is under the key that seals now; nil where that key sealed it. Errors are as Open's.
+	// Reseal re-encrypts a value with the current key. It returns nil if that key has sealed the value already. It fails as
+	// Open does.
 	Reseal(purpose string, sealed []byte) ([]byte, error)
-	// Use makes the key that sealed a value the one that seals from now on. Errors are as Open's: that key is not held.
+	// Use makes the key that sealed this value the current key. If that key is not held, it fails as Open does.
 	Use(purpose string, sealed []byte) error
-	// Keys is how many keys are held.
+	// Keys returns how many keys are held.
 	Keys() int
 }
 
 // Method is how a request authenticated. Its text is what X-Auth-Method and /auth/me show.
 type Method string
 
-// The three ways.
+// The methods of authentication.
 const (
 	MethodAnonymous Method = "anonymous"
 	MethodAPIKey    Method = "api_key"
@@ -96,7 +108,7 @@ type Principal struct {
 	TokenID        string   // JWT: jti
 }
 
-// Anonymous is everybody without a credential.
+// Anonymous is the principal of every request without a credential.
 var Anonymous = &Principal{Method: MethodAnonymous}
 
 // Tokens returns what issues and verifies access tokens.

@@ -2,8 +2,8 @@ package credential
 
 import "bytes"
 
-// Keys that were imported come from programs with forms of their own, and are found by their hash like any other. In X-API-Key
-// every text is meant as a key. In Authorization a key is told from a token by how it begins (AuthConfig.ImportedKeyPrefixes).
+// Imported keys have the formats of other programs, and are found by their hash like any key. In X-API-Key every text counts as
+// a key. In Authorization the prefix tells a key from a token (Config.ImportedKeyPrefixes).
 
 // importedKeyMin is the length, in bytes, from which on an unknown key makes the node catch up with the cluster.
 const importedKeyMin = 16
@@ -25,7 +25,7 @@ func (s *Store) importedForm(b []byte) bool {
 	return false
 }
 
-// PossibleKey is WellFormedKey for a text that is known to be no token.
+// PossibleKey is WellFormedKey for a text that is known not to be a token.
 func (s *Store) PossibleKey(b []byte) bool {
 	return s.WellFormedKey(b) || !s.MeantAsKey(b) && len(b) >= importedKeyMin
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // An API key is "sk_" + environment + "_" + 32 base62 characters of randomness (190 bits) + 6 base62 characters of the
-// CRC-32 (IEEE) of everything before them. The checksum is no secret: it lets a mistyped key fail without a look-up.
+// CRC-32 (IEEE) of everything before them. The checksum is not secret: it lets a mistyped key fail without a look-up.
 const (
 	keyRandomLen   = 32
 	keyChecksumLen = 6
@@ -69,7 +69,7 @@ func checksum(b []byte) (digits [keyChecksumLen]byte) {
 	return digits
 }
 
-// looksLikeKey says whether a bearer token is meant as an API key rather than as a JWT, well-formed or not.
+// looksLikeKey reports whether a bearer token is meant as an API key rather than as a JWT, well-formed or not.
 func looksLikeKey(b []byte) bool {
 	return len(b) >= 3 && b[0] == 's' && b[1] == 'k' && b[2] == '_'
 }
@@ -90,7 +90,7 @@ func validAPIKey(b []byte) bool {
 	return checksum(b[:keyLen-keyChecksumLen]) == [keyChecksumLen]byte(b[keyLen-keyChecksumLen:])
 }
 
-// DamagedKey reports whether a credential has the length and the beginning of a key that this program made, and cannot be one.
+// DamagedKey reports whether b has the length and prefix of a Sluice key, but a wrong character or checksum.
 func DamagedKey(b []byte) bool {
 	return len(b) == keyLen && (bytes.HasPrefix(b, []byte("sk_live_")) || bytes.HasPrefix(b, []byte("sk_test_"))) && !validAPIKey(b)
 }

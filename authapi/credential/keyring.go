@@ -43,8 +43,8 @@ type signingKey struct {
 	method jwt.SigningMethod
 	sign   any // what method.Sign takes
 	verify any // what method.Verify takes; of the type that belongs to the algorithm, never bytes for an asymmetric one
-	// header is the first part of every token of this key. A token is of this key exactly where its first part is this
-	// text: so no token can name an algorithm, a type or a parameter (jku, jwk, x5u, crit) of its own.
+	// header is the first part of every token of this key, and is compared as text. So a token cannot choose an algorithm, a
+	// type or a parameter (jku, jwk, x5u, crit).
 	header string
 }
 
@@ -92,7 +92,7 @@ func (h *ringHolder) current() (*keyring, error) {
 	return r, nil
 }
 
-// load opens a key, or takes it from the ring before: a key's secret never changes, the end of its life does.
+// load decrypts a key, or reuses it from the previous ring: only a key's times change, never its secret.
 func (h *ringHolder) load(old *keyring, rec state.SigningKey) (*signingKey, error) {
 	if old != nil {
 		for _, k := range old.keys {
@@ -114,8 +114,8 @@ func (h *ringHolder) load(old *keyring, rec state.SigningKey) (*signingKey, erro
 	return k, nil
 }
 
-// signer is the key that signs at nowMillis: the newest whose time has come, otherwise the oldest. So there is always one, even if the clock
-// of the node that made the keys was ahead of this one's.
+// signer is the key that signs at nowMillis: the newest whose time has come, otherwise the oldest. So there is always one, even
+// if the clock of the node that made the keys was ahead of this one's.
 func (r *keyring) signer(nowMillis int64) *signingKey {
 	for i := len(r.keys) - 1; i >= 0; i-- {
 		if k := r.keys[i]; k.record.SignsFrom <= nowMillis && k.verifiesAt(nowMillis) {
@@ -189,7 +189,7 @@ func tokenHeader(alg, kid string) string {
 	return base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"` + alg + `","kid":"` + kid + `","typ":"` + tokenType + `"}`))
 }
 
-// GenerateSigningKey makes a new key of an algorithm that signs from a time on.
+// GenerateSigningKey returns the record of a new key that starts signing at signsFrom. Its secret is sealed.
 func GenerateSigningKey(sealer Sealer, algorithm string, now, signsFrom time.Time) (state.SigningKey, error) {
 	var id [keyIDLen / 2]byte
 	rand.Read(id[:])

@@ -23,31 +23,31 @@ type Entry struct {
 	Principal *Principal
 	Role      string     // JWT: in the organization of the principal
 	Scopes    string     // joined by spaces, as X-Auth-Scopes shows them
-	Names     *UserNames // JWT, if applications are told any
+	Names     *UserNames // JWT: nil unless names are sent to applications
 	Payer     policy.Payer
 }
 
-// ErrUnknown means that a credential is well-formed, but this node's state does not know it.
+// ErrUnknown means that the credential is well-formed, but this node's state does not have it.
 var ErrUnknown = errors.New("unknown credential")
 
-// Invalid is the 401 for a credential that is present and not good.
+// Invalid returns the 401 for an invalid credential.
 func Invalid(detail string) *web.Problem {
 	p := web.NewProblem(http.StatusUnauthorized, "invalid_credential", detail)
 	p.Challenge = web.ChallengeInvalid
 	return p
 }
 
-// failedKey is failed for a key that is known; why is for the audit log of its organization.
+// failedKey is Invalid for a key that is known; why is for the audit log of its organization.
 func failedKey(k *state.APIKey, detail, why string) *web.Problem {
 	return Invalid(detail).Concerning(k.OrganizationID, cluster.KindKey, k.ID, why)
 }
 
-// failedSession is failed for a genuine token of a session that has ended.
+// failedSession is Invalid for a genuine token of a session that has ended.
 func failedSession(cl *Claims) *web.Problem {
 	return Invalid("the session has ended").Concerning(cl.OrganizationID, cluster.KindSession, cl.SessionID, cluster.WhySessionEnded)
 }
 
-// Remembered is what the cache knows of a credential, nil where it has to be looked up.
+// Remembered returns the cached entry of a credential, or nil. live is the number of the request's set (policy.Set.Seq).
 func (s *Store) Remembered(hash *[32]byte, live uint64, now time.Time) *Entry {
 	if s.cfg.NoCredentialCache {
 		return nil
@@ -55,8 +55,8 @@ func (s *Store) Remembered(hash *[32]byte, live uint64, now time.Time) *Entry {
 	return s.cache.get(hash, live, s.state.Epoch(), now.UnixMilli())
 }
 
-// Lookup checks a credential against this node's state as it is. Errors: a *Problem where it is known and not good,
-// ErrUnknown, or the store's.
+// Lookup checks a credential against this node's state, without catching up. key says that it is meant as an API key. Errors:
+// ErrUnknown; a *web.Problem if the credential is invalid; the state's.
 func (s *Store) Lookup(lv *policy.Set, raw []byte, hash [32]byte, key bool, now time.Time) (*Entry, error) {
 	epoch := s.state.Epoch()
 	var cred *Entry
@@ -76,8 +76,8 @@ func (s *Store) Lookup(lv *policy.Set, raw []byte, hash [32]byte, key bool, now 
 // Never is the ValidTo of a credential that does not expire.
 const Never = int64(1<<63 - 1)
 
-// LookupKey reads the API key with this hash from the state, without the cache. Errors: ErrUnknown; a *web.Problem if the key has ended;
-// the state's.
+// LookupKey reads the API key with this hash from the state, without the cache. Errors: ErrUnknown; a *web.Problem if the key
+// has ended; the state's.
 func (s *Store) LookupKey(lv *policy.Set, hash [32]byte, nowMillis int64) (*Entry, error) {
 	auth, err := s.state.KeyAuth(hash)
 	if err != nil {
@@ -117,8 +117,8 @@ func (s *Store) LookupKey(lv *policy.Set, hash [32]byte, nowMillis int64) (*Entr
 	return cred, nil
 }
 
-// keyCredential is what a key's record says. All its text is in one piece, and the record, of which the rest is not needed,
-// is not kept by it.
+// keyCredential builds the entry of a key. It copies its strings into one allocation, so that they do not keep the record in
+// memory.
 func keyCredential(k *state.APIKey) *Entry {
 	size := len(k.ID) + len(k.OrganizationID)
 	for _, scope := range k.Scopes {
@@ -156,8 +156,8 @@ func keyCredential(k *state.APIKey) *Entry {
 	return &made.credential
 }
 
-// LookupToken verifies an access token and reads its session from the state. Errors: ErrUnknown; a *web.Problem if the token is invalid or
-// has ended; the state's.
+// LookupToken verifies an access token and reads its session from the state. Errors: ErrUnknown; a *web.Problem if the token is
+// invalid or has ended; the state's.
 func (s *Store) LookupToken(lv *policy.Set, raw []byte, now time.Time) (*Entry, error) {
 	cl, err := s.tokens.Verify(raw, now)
 	switch {
@@ -182,7 +182,7 @@ func (s *Store) LookupToken(lv *policy.Set, raw []byte, now time.Time) (*Entry, 
 	if session.EndedAt != 0 || session.UserID != cl.UserID || session.ExpiresAt <= now.UnixMilli() || !auth.UserActive {
 		return nil, failedSession(&cl)
 	}
-	// What is kept are the claims' strings: the session's would keep all of its record.
+	// Keep the claims' strings: the session's strings would keep its whole record in memory.
 	cred := &Entry{
 		ValidTo: min(cl.ExpiresAt, session.ExpiresAt),
 		Role:    auth.Role,
@@ -199,10 +199,10 @@ func (s *Store) LookupToken(lv *policy.Set, raw []byte, now time.Time) (*Entry, 
 	return cred, nil
 }
 
-// UserNames are what applications may call a token's user. "" stands for what they are not told.
+// UserNames are the names of a token's user for the identity headers. A name that is not sent is "".
 type UserNames struct{ Username, Email string }
 
-// namesOf reads what applications are told of a user, nil if that is nothing. What changes it raises the epoch.
+// namesOf reads a user's names, or returns nil if none are sent to applications. A change of the names raises the epoch.
 func (s *Store) namesOf(userID string) (*UserNames, error) {
 	if !s.cfg.WithUsername && !s.cfg.WithEmail {
 		return nil, nil
@@ -233,5 +233,5 @@ func headerText(text string) string {
 	if strings.ContainsFunc(text, unicode.IsControl) {
 		return ""
 	}
-	return strings.Clone(text) // which may be a part of a whole record's
+	return strings.Clone(text) // text may share its memory with a whole record
 }

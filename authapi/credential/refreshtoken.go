@@ -24,21 +24,25 @@ import (
 // The tag is an HMAC over the rest under a replicated key: so every node can tell a token that the cluster once made
 // from one that was made up, long after its hash is gone. Only the former may end a session.
 //
-// The secret of generation n+1 is an HMAC over session, n and the secret of n under another key: so the successor is a
-// function of the token presented, and an honest replay gets the same one from any node though nothing keeps it.
+// The secret of generation n+1 is an HMAC over session, n and the secret of n, under another key. So a client that lost the
+// answer gets the same successor from any node. A random successor would have to be stored: one more secret at rest for each
+// session, which a lagging node would not have yet.
 const (
-	RefreshPrefix     = "rt_"
-	refreshSecretLen  = 32
-	refreshTagLen     = 16
-	refreshSecretAt   = 16 + 4
-	refreshTagAt      = refreshSecretAt + refreshSecretLen
-	refreshLen        = refreshTagAt + refreshTagLen
-	refreshTextLen    = len(RefreshPrefix) + (refreshLen*8+5)/6
+	// RefreshPrefix begins every refresh token.
+	RefreshPrefix    = "rt_"
+	refreshSecretLen = 32
+	refreshTagLen    = 16
+	refreshSecretAt  = 16 + 4
+	refreshTagAt     = refreshSecretAt + refreshSecretLen
+	refreshLen       = refreshTagAt + refreshTagLen
+	refreshTextLen   = len(RefreshPrefix) + (refreshLen*8+5)/6
+	// RefreshKeyPurpose is the purpose that the root key of [Secrets] is sealed for.
 	RefreshKeyPurpose = "refresh-key"
-	RefreshKeyLen     = 32
+	// RefreshKeyLen is the length of that root key in bytes.
+	RefreshKeyLen = 32
 )
 
-// Secrets are what refresh tokens and fingerprints of requests are derived with, and sign-ins with a provider sealed. They never change.
+// Secrets holds the keys for refresh tokens, CSRF tokens, request fingerprints and unfinished OAuth sign-ins. It is immutable.
 type Secrets struct {
 	tag, next, fingerprint, csrf, oauth []byte
 }
@@ -59,7 +63,7 @@ func hmacSum(key []byte, parts ...[]byte) []byte {
 	return h.Sum(nil)
 }
 
-// refreshKeyHolder loads the keys, and again where a restored backup brought others.
+// refreshKeyHolder loads the Secrets, and reloads them if a restored backup has brought different ones.
 type refreshKeyHolder struct {
 	state  cluster.State
 	sealer Sealer
@@ -72,7 +76,7 @@ type loadedRefreshKeys struct {
 	keys   *Secrets
 }
 
-// get is state.ErrUnavailable until the first leader has made the cluster's secrets and this node knows them.
+// get returns state.ErrUnavailable until the first leader has made the cluster's secrets and this node knows them.
 func (h *refreshKeyHolder) get() (*Secrets, error) {
 	epoch, old := h.state.Epoch(), h.loaded.Load()
 	if old != nil && old.epoch == epoch {
@@ -117,7 +121,7 @@ func (k *Secrets) First(sessionID string) (RefreshToken, error) {
 	return t, nil
 }
 
-// Successor is the token that follows t.
+// Successor returns the token that follows t.
 func (k *Secrets) Successor(t RefreshToken) RefreshToken {
 	next := t
 	copy(next[refreshSecretAt:refreshTagAt], hmacSum(k.next, t[:refreshTagAt]))
@@ -144,18 +148,18 @@ func (k *Secrets) Parse(text string) (t RefreshToken, ok bool) {
 	return t, hmac.Equal(tag, t[refreshTagAt:])
 }
 
-// Text is what the client holds.
+// Text returns the token as the client gets it.
 func (t RefreshToken) Text() string {
 	return RefreshPrefix + base64.RawURLEncoding.EncodeToString(t[:])
 }
 
-// Hash is what the state holds.
+// Hash returns the token's SHA-256, which the state stores.
 func (t RefreshToken) Hash() []byte {
 	sum := sha256.Sum256([]byte(t.Text()))
 	return sum[:]
 }
 
-// Generation is how many tokens of the session came before.
+// Generation returns how many tokens of the session came before.
 func (t RefreshToken) Generation() uint64 { return uint64(binary.BigEndian.Uint32(t[16:])) }
 
 // SessionID returns the id of the token's session.

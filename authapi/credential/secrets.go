@@ -12,7 +12,7 @@ import (
 	"golang.org/x/crypto/chacha20poly1305"
 )
 
-// CSRFToken is what a page sends as X-CSRF-Token in a session.
+// CSRFToken returns what a page sends as X-CSRF-Token in a session.
 func (k *Secrets) CSRFToken(sessionID string) string {
 	return base64.RawURLEncoding.EncodeToString(hmacSum(k.csrf, []byte(sessionID)))
 }
@@ -26,7 +26,7 @@ func OnceHash(kind string, value []byte) []byte {
 	return sum[:]
 }
 
-// SealOAuth makes a text of v that only this cluster can read, for this purpose.
+// SealOAuth encrypts v into a text that only this cluster can open, and only for this purpose.
 func (k *Secrets) SealOAuth(purpose string, v any) (string, error) {
 	var plain bytes.Buffer
 	encoder := json.NewEncoder(&plain)
@@ -43,7 +43,7 @@ func (k *Secrets) SealOAuth(purpose string, v any) (string, error) {
 	return base64.RawURLEncoding.EncodeToString(aead.Seal(nonce, nonce, plain.Bytes(), []byte(purpose))), nil
 }
 
-// OpenOAuth undoes SealOAuth. once is what identifies the text; ok is false for everything else than SealOAuth made.
+// OpenOAuth decrypts a text of SealOAuth into v. once is the text's [OnceHash]. ok is false for any other text.
 func (k *Secrets) OpenOAuth(purpose, text string, v any) (once []byte, ok bool) {
 	if len(text) > maxSealed {
 		return nil, false

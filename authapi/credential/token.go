@@ -19,8 +19,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// MaxTokenTTL is the longest exp-iat that verifies, whatever a key has signed, and so the greatest AuthConfig.TokenTTL.
-// It is not the configured lifetime, so that a change of that one, node by node, ends no token.
+// MaxTokenTTL is the longest lifetime (exp-iat) that Verify accepts, and so the maximum of Config.TokenTTL. Verify does not use
+// the configured lifetime, so that changing it node by node invalidates no token.
 const MaxTokenTTL = 24 * time.Hour
 
 const (
@@ -28,7 +28,7 @@ const (
 	maxTokenLen = 2048
 	// maxIssuedAhead is how far in the future iat may be: clocks of nodes differ. exp has no leeway.
 	maxIssuedAhead = 30 * time.Second
-	// defaultIssuer is iss and aud where no public URL is configured.
+	// defaultIssuer is iss and aud if no public URL is configured.
 	defaultIssuer = "sluice"
 	// OwnClient is the client_id of every token: people sign in by the API of this server, and not through a client of OAuth.
 	OwnClient = "sluice"
@@ -45,11 +45,11 @@ type Claims struct {
 }
 
 var (
-	// ErrTokenInvalid: malformed, forged, or not one of ours.
+	// ErrTokenInvalid means that the token is malformed, forged or from another issuer.
 	ErrTokenInvalid = errors.New("invalid token")
-	// ErrTokenExpired: genuine, and over.
+	// ErrTokenExpired means that the token is genuine but has expired.
 	ErrTokenExpired = errors.New("expired token")
-	// ErrUnknownKey: the token names a signing key that this node does not know (yet).
+	// ErrUnknownKey means that the token names a signing key that this node does not know (yet).
 	ErrUnknownKey = errors.New("unknown signing key")
 )
 
@@ -68,7 +68,7 @@ type accessClaims struct {
 	ClientID       string           `json:"client_id,omitempty"` // missing in tokens of older versions
 }
 
-// The methods are jwt.Claims.
+// These methods implement jwt.Claims.
 
 func (c *accessClaims) GetExpirationTime() (*jwt.NumericDate, error) {
 	return numericDate(c.Expires), nil
@@ -128,8 +128,8 @@ func newTokens(cfg Config) (*Tokens, error) {
 	}, nil
 }
 
-// Issue makes an access token. expiresAt is in Unix milliseconds, of whole seconds. state.ErrUnavailable where the cluster has
-// no signing key yet.
+// Issue returns a new access token. expiresAt is in Unix milliseconds, rounded down to a second. The error is
+// state.ErrUnavailable if the cluster has no signing key yet.
 func (t *Tokens) Issue(userID, sessionID, organizationID string, now time.Time) (token string, expiresAt int64, err error) {
 	ring, err := t.current()
 	if err != nil {
@@ -181,7 +181,7 @@ func (t *Tokens) Verify(raw []byte, now time.Time) (Claims, error) {
 	return cl, err
 }
 
-// verifyFully is verify without the memory. It says by which key, where the token is good.
+// verifyFully is Verify without the cache. For a valid token it also returns the key.
 func (t *Tokens) verifyFully(ring *keyring, raw []byte, now time.Time) (Claims, *signingKey, error) {
 	header, _, _ := bytes.Cut(raw, []byte("."))
 	key := ring.byHeader[string(header)]
@@ -203,7 +203,7 @@ func (t *Tokens) verifyFully(ring *keyring, raw []byte, now time.Time) (Claims, 
 	return cl, key, err
 }
 
-// verifyOther is verifyFully for a token of the key that may look in any way.
+// verifyOther verifies a token of key with the JWT library, whatever the layout of its claims.
 func (t *Tokens) verifyOther(key *signingKey, token string, now time.Time) (Claims, error) {
 	var ac accessClaims
 	_, err := jwt.NewParser(
@@ -228,9 +228,10 @@ func (t *Tokens) verifyOther(key *signingKey, token string, now time.Time) (Clai
 	return cl.plausible(*ac.Issued, *ac.Expires, now)
 }
 
-// plausible completes claims that were signed, or says ErrTokenInvalid: this program never signed any like them. Times are in seconds.
+// plausible adds the times, given in seconds, to signed claims. It returns ErrTokenInvalid for claims that Sluice would never
+// sign.
 func (cl Claims) plausible(issued, expires int64, now time.Time) (Claims, error) {
-	const maxUnix = 1 << 40 // keeps the sums below from running over
+	const maxUnix = 1 << 40 // keeps the sums below from overflowing
 	switch {
 	case issued < 0 || issued > now.Unix()+int64(maxIssuedAhead/time.Second),
 		expires > maxUnix,
@@ -253,7 +254,7 @@ var base64URL = func() (is [256]bool) {
 	return is
 }()
 
-// TokenForm says whether b is three parts of unpadded base64url. Go's decoder alone would skip line breaks.
+// TokenForm reports whether b is three parts of unpadded base64url. Go's decoder alone would skip line breaks.
 func TokenForm(b []byte) bool {
 	dots, part := 0, 0
 	for _, c := range b {
@@ -273,7 +274,7 @@ func TokenForm(b []byte) bool {
 	return dots == 2 && part > 0
 }
 
-// couldBeOurs says whether a header that no key of ring has is the header of a key that this node may yet learn of.
+// couldBeOurs reports whether a header that no key of ring has is the header of a key that this node may yet learn of.
 func couldBeOurs(header string, ring *keyring) bool {
 	b, err := base64.RawURLEncoding.Strict().DecodeString(header)
 	if err != nil {
@@ -299,8 +300,8 @@ func couldBeOurs(header string, ring *keyring) bool {
 	return header == tokenHeader(h.Algorithm, h.KeyID)
 }
 
-// ForeignType says whether a token is a JWT that calls itself something else than an access token, like the id_token of a
-// provider. Its holder would be wrong to think that it is revoked now (RFC 7009, section 2.2.1).
+// ForeignType reports whether token is a JWT whose type is not that of an access token, such as a provider's id_token. Its
+// holder must not be told that it was revoked (RFC 7009, section 2.2.1).
 func ForeignType(token string) bool {
 	if len(token) > maxTokenLen || !TokenForm([]byte(token)) {
 		return false

@@ -10,9 +10,9 @@ import (
 	"sluice/authapi/web"
 )
 
-// tokenShape is what the claims of this node's own tokens look like, byte by byte: encoding/json writes accessClaims in the
-// order of its fields. A token that looks so is read here, in one pass, without reflection; any other is the JWT library's
-// to read. So this reader has no rules of its own to get wrong: what it takes means the same to both.
+// tokenShape is the exact layout of the claims in Sluice's own tokens: encoding/json writes accessClaims in field order. Such a
+// token is read in one pass, without reflection. The JWT library reads all others. So this reader needs no rules for repeated
+// fields or escapes, and cannot disagree with the library as a second JSON parser could.
 type tokenShape struct {
 	first    string // up to the subject
 	audience string // from the subject's end to the value of exp
@@ -40,7 +40,7 @@ func (s *tokenShape) read(payload string) (cl Claims, issued, expires int64, ok 
 	cl.TokenID = r.id()
 	r.text(`","sid":"`)
 	cl.SessionID = r.id()
-	if strings.HasPrefix(r.rest, `","org":"`) { // which is left out where it is empty
+	if strings.HasPrefix(r.rest, `","org":"`) { // which is left out if it is empty
 		r.text(`","org":"`)
 		cl.OrganizationID = r.id()
 	}
@@ -89,7 +89,7 @@ func (r *shapeReader) part(n int) string {
 	return part
 }
 
-// maxSignature is longer than any of the algorithms' signatures, in bytes.
+// maxSignature is the length of the longest signature, in bytes.
 const maxSignature = 64
 
 var strictBase64 = base64.RawURLEncoding.Strict()
@@ -97,9 +97,9 @@ var strictBase64 = base64.RawURLEncoding.Strict()
 // maxOwnPayload is longer than the claims of a token of this node's own, in bytes, unless its issuer's name is very long.
 const maxOwnPayload = 1 << 10
 
-// verifyOwn is verifyFully for a token whose header is the key's and that looks as this node's own do; ours is false where it does
-// not, and nothing is said of it. The signature is the JWT library's to check. That the rest is three parts of base64url the decoder
-// says, but for line breaks, which it skips.
+// verifyOwn is the fast path of verifyFully, for a token with key's header and Sluice's own layout. For any other layout ours
+// is false and nothing is decided. The JWT library checks the signature. The decoder checks the base64url, except for line
+// breaks, which it would skip.
 func (t *Tokens) verifyOwn(key *signingKey, raw []byte, now time.Time) (cl Claims, ours bool, err error) {
 	first, last := bytes.IndexByte(raw, '.'), bytes.LastIndexByte(raw, '.')
 	if first == last || bytes.IndexByte(raw, '\n') >= 0 || bytes.IndexByte(raw, '\r') >= 0 {

@@ -47,14 +47,14 @@ func (c *Call) WriteText(status int, text string) {
 	c.HTTP.Response.SetBodyString(text)
 }
 
-// ETagOf is the strong validator of a document (RFC 9110, section 8.8.3).
+// ETagOf returns the strong validator of a document (RFC 9110, section 8.8.3).
 func ETagOf(body []byte) string {
 	sum := sha256.Sum256(body)
 	return `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + `"`
 }
 
-// WriteTagged answers with a public document that may be kept for a while and asked for again by its tag, for every page:
-// nothing in it is anybody's. body is not copied.
+// WriteTagged answers with a public JSON document that any web page may read, or with 304 if the client has etag. maxAge is the
+// value of Cache-Control. body is not copied.
 func (c *Call) WriteTagged(body []byte, etag, maxAge string) {
 	h := &c.HTTP.Response.Header
 	h.Set("ETag", etag)
@@ -69,7 +69,7 @@ func (c *Call) WriteTagged(body []byte, etag, maxAge string) {
 	c.HTTP.Response.SetBodyRaw(body)
 }
 
-// tagMatches says whether one of the tags in If-None-Match is etag, compared weakly (RFC 9110, section 13.1.2).
+// tagMatches reports whether one of the tags in If-None-Match is etag, compared weakly (RFC 9110, section 13.1.2).
 func tagMatches(lines [][]byte, etag string) bool {
 	for _, line := range lines {
 		for tag := range bytes.SplitSeq(line, []byte{','}) {
@@ -123,7 +123,7 @@ func (c *Call) WriteProblem(p *web.Problem) {
 	switch {
 	case p.Challenge != "":
 		h.SetCanonical(web.HeaderChallenge, []byte(p.Challenge))
-	case p.Status == http.StatusUnauthorized: // which never goes without one (RFC 9110, section 15.5.2)
+	case p.Status == http.StatusUnauthorized: // a 401 must have a challenge (RFC 9110, section 15.5.2)
 		h.SetCanonical(web.HeaderChallenge, []byte(web.ChallengeNone))
 	}
 	if p.Allow != "" {

@@ -30,13 +30,13 @@ func (c *Call) Event(name, organizationID, subjectType, subjectID string, detail
 	return e
 }
 
-// UserAgent is the request's, as it is kept.
+// UserAgent returns the request's User-Agent in the form in which it is stored.
 func (c *Call) UserAgent() string {
 	b := c.HTTP.UserAgent()
 	return web.Printable(string(b[:min(len(b), web.MaxUserAgent)]))
 }
 
-// Note counts an incident of the caller's.
+// Note counts an incident of the caller for the audit log. detail is pairs of name and value.
 func (c *Call) Note(kind cluster.IncidentKind, what web.Concern, detail ...string) {
 	actor := cmp.Or(c.Principal.UserID, c.Principal.KeyID)
 	c.edge.incidents.Note(kind, what, c.Client.Addr, actor, c.Now, func(name string) state.AuditEvent {
@@ -52,7 +52,7 @@ func (c *Call) noteRefusal(p *web.Problem) {
 	case p.Status == http.StatusUnauthorized && p.Concern() != nil:
 		c.Note(cluster.CredentialFailed, *p.Concern())
 	case c.Principal.Method == credential.MethodAnonymous:
-		// Nobody was denied anything.
+		// There is no actor to audit.
 	case p.Concern() != nil:
 		c.noteDenied(p, *p.Concern())
 	case p.Status == http.StatusForbidden:
@@ -60,8 +60,8 @@ func (c *Call) noteRefusal(p *web.Problem) {
 	}
 }
 
-// noteDenied audits what the caller may not do in the log of the caller's own organization. The subject is what was
-// asked for: a foreign entity by its id, else the endpoint.
+// noteDenied audits a denial in the log of the caller's own organization. The subject is the id of the foreign entity that the
+// caller asked for, otherwise the endpoint.
 func (c *Call) noteDenied(p *web.Problem, what web.Concern) {
 	what.Organization = c.Principal.OrganizationID
 	endpoint := c.Pattern()

@@ -32,11 +32,11 @@ type authenticator struct {
 
 // authenticate finds out who calls and whose limit the request spends from, and spends. cost is what the route takes.
 //
-// A credential that the cache or this node's state knows is never refused for its address, unless a configured policy by
-// address counts its layer. One that fails spends from the address. One that is well-formed but unknown makes the node
-// catch up once, unless its address is exhausted.
+// A known credential is not refused because of its address, unless a configured policy counts its layer by address. A wrong
+// credential spends from the address. A well-formed but unknown one makes the node catch up once, unless the address has used
+// up its limit.
 //
-// If the route needs no credential, one that is not good counts as none: clients send what they have stored with every request.
+// If the route needs no credential, an invalid one is ignored: clients send what they have stored with every request.
 func (a *authenticator) authenticate(c *Call, cost int64) error {
 	cred, err := a.findCredential(c)
 	if err != nil {
@@ -60,8 +60,8 @@ func (a *authenticator) authenticate(c *Call, cost int64) error {
 	return nil
 }
 
-// findCredential returns the request's credential, nil if there is none. The error is a *Problem if the credential is not good, and otherwise says
-// why this node cannot decide.
+// findCredential returns the request's credential, nil if there is none. The error is a *web.Problem if the credential is
+// invalid. Other errors say why this node cannot decide.
 func (a *authenticator) findCredential(c *Call) (*credential.Entry, error) {
 	raw, bad := a.sentCredential(c)
 	switch {
@@ -98,7 +98,7 @@ func (c *Call) refuse(err error) error {
 	return err
 }
 
-// reject spends from the address for a credential that failed, and gives the answer: p, or the 429 or 503 of the address.
+// reject charges the address for a bad request or credential. It returns p, or the 429 or 503 of the address's limit.
 func (c *Call) reject(p *web.Problem) error {
 	c.decide().GatherAddress(false, 1)
 	if err := c.take(); err != nil {
@@ -107,19 +107,20 @@ func (c *Call) reject(p *web.Problem) error {
 	return p
 }
 
-// peekAddress lets the response show the address's policies. refused says that one of them is used up.
+// peekAddress puts the address's policies into the limit headers without spending. It reports whether one of them is used up.
 func (c *Call) peekAddress() (refused bool) {
 	c.decide().GatherAddress(false, 1)
 	return c.decision.Peek()
 }
 
-// takeDocument spends from the address's limit for documents, which no other policy comes on top of.
+// takeDocument spends from the address's limit for documents, and from no other policy.
 func (c *Call) takeDocument() error {
 	c.decide().GatherDocument()
 	return c.take()
 }
 
-// resolve looks a credential up in the state.
+// resolve looks a credential up in the state. Before catching up, it only peeks at the address's limit. That keeps made-up keys
+// from causing probes, and a burst with a key that another node has just created costs the address nothing.
 func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential.Entry, error) {
 	key := a.meantAsKey(c, raw)
 	if key && credential.DamagedKey(raw) {
@@ -159,10 +160,10 @@ func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential
 	return cred, nil
 }
 
-// inKeyPlace reports whether the request's credential stands where only a key does: in X-API-Key, or as the secret of a key's id.
+// inKeyPlace reports whether the credential came where only a key belongs: in X-API-Key, or as the secret of a key's id.
 func (c *Call) inKeyPlace() bool { return c.inKeyHeader || c.oauth.meant }
 
-// meantAsKey reports whether the request's credential is meant as an API key, by where it stands or how it begins.
+// meantAsKey reports whether the request's credential is meant as an API key, by its place or its prefix.
 func (a *authenticator) meantAsKey(c *Call, raw []byte) bool {
 	return c.inKeyPlace() || a.credentials.MeantAsKey(raw)
 }

@@ -15,8 +15,8 @@ var errRequestTimeout = web.NewProblem(http.StatusRequestTimeout, "request_timeo
 
 var errBodyTooLarge = web.NewProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the body is longer than 64 KiB")
 
-// Body reads the request's body, at most web.MaxBody bytes of it, and gives it, or the error, again when asked again. The bytes die with
-// the call.
+// Body reads the request's body, up to web.MaxBody bytes. Later calls return the same result. The bytes are valid until the
+// handler returns.
 func (c *Call) Body() ([]byte, error) {
 	if c.sent == nil && c.unread == nil {
 		c.sent, c.unread = c.ReadBody(nil)
@@ -24,7 +24,7 @@ func (c *Call) Body() ([]byte, error) {
 	return c.sent, c.unread
 }
 
-// ReadBody reads the body once, into room where it comes as a stream.
+// ReadBody reads the body and can be called only once. A streamed body is appended to room.
 func (c *Call) ReadBody(room []byte) ([]byte, error) {
 	req := &c.HTTP.Request
 	if req.Header.ContentLength() > web.MaxBody {
@@ -40,7 +40,7 @@ func (c *Call) ReadBody(room []byte) ([]byte, error) {
 	}
 	b, err := readUpTo(stream, room, web.MaxBody)
 	if err != nil {
-		c.closeAfter = true // nobody knows where the next request would begin
+		c.closeAfter = true // the start of the next request is unknown
 		var netErr net.Error
 		if errors.As(err, &netErr) && netErr.Timeout() {
 			return nil, errRequestTimeout
@@ -53,7 +53,7 @@ func (c *Call) ReadBody(room []byte) ([]byte, error) {
 	return b, nil
 }
 
-// readUpTo reads r to its end, or one byte more than most, into the room behind b.
+// readUpTo appends r to b, until r ends or b is one byte longer than most.
 func readUpTo(r io.Reader, b []byte, most int) ([]byte, error) {
 	if cap(b) == 0 {
 		b = make([]byte, 0, 512)
@@ -74,8 +74,7 @@ func readUpTo(r io.Reader, b []byte, most int) ([]byte, error) {
 	return b, nil
 }
 
-// Decode reads the body into v, a pointer to a struct: one JSON object in UTF-8, every name known and spelled exactly,
-// none twice, nothing after it. What does not hold is a 400 that names the field where there is one.
+// Decode reads the body into v, a pointer to a struct, by the rules of [web.DecodeJSON].
 func (c *Call) Decode(v any) error {
 	b, err := c.Body()
 	if err != nil {
@@ -84,7 +83,7 @@ func (c *Call) Decode(v any) error {
 	return c.decodeBytes(b, v)
 }
 
-// DecodeOptional is decode for requests whose body may be empty; v is then left as it is.
+// DecodeOptional is like Decode, but accepts an empty body and then leaves v unchanged.
 func (c *Call) DecodeOptional(v any) error {
 	b, err := c.Body()
 	if err != nil || web.IsBlank(web.WithoutMark(b)) {
@@ -100,14 +99,14 @@ func (c *Call) decodeBytes(b []byte, v any) error {
 	return web.DecodeJSON(b, v)
 }
 
-// CheckBodyHeaders refuses a body that says of itself that it is not plain JSON.
+// CheckBodyHeaders returns a problem if the headers declare anything but uncompressed JSON.
 func (c *Call) CheckBodyHeaders() error {
 	h := &c.HTTP.Request.Header
 	if web.RawCount(h.RawHeaders(), "content-type") > 1 {
 		return web.DuplicateHeader("Content-Type")
 	}
-	// A body of no stated type cannot be a form that a browser was made to send: what a cookie authorises needs a header
-	// that no form can set (CheckCSRF).
+	// A missing Content-Type is not a CSRF risk: a request that a cookie authorises needs a header that forms cannot set
+	// (CheckCSRF).
 	if t := h.ContentType(); len(t) > 0 && !isJSON(t) {
 		return wrongContentType("application/json", t)
 	}
@@ -117,8 +116,7 @@ func (c *Call) CheckBodyHeaders() error {
 	return nil
 }
 
-// DecodeForm reads the body as application/x-www-form-urlencoded. As RFC 6749, section 3.2, has it: a parameter occurs
-// once at most, one without a value is left out, and those that nobody knows are ignored.
+// DecodeForm reads the body as application/x-www-form-urlencoded, by the rules of [web.ParseForm].
 func (c *Call) DecodeForm() (map[string]string, error) {
 	h := &c.HTTP.Request.Header
 	if web.RawCount(h.RawHeaders(), "content-type") > 1 {
@@ -137,7 +135,7 @@ func (c *Call) DecodeForm() (map[string]string, error) {
 	return web.ParseForm(b)
 }
 
-// wrongContentType is the answer to a body of another type than the one that is wanted. It names the type that was sent if it is no longer than types are.
+// wrongContentType returns the 415 for a body of the wrong type. It quotes the type that was sent, unless that is too long.
 func wrongContentType(want string, sent []byte) *web.Problem {
 	detail := "the header Content-Type must be " + want
 	if len(sent) > 0 && len(sent) <= 100 {

@@ -10,7 +10,8 @@ import (
 	"sluice/authapi/web"
 )
 
-// Browsers holds what only web pages need: CORS, security headers, session cookies and their protection against CSRF. It is safe for concurrent use.
+// Browsers holds what only web pages need: CORS, security headers, session cookies and their protection against CSRF. It is
+// safe for concurrent use.
 type Browsers struct {
 	credentials *credential.Store
 	cors        *web.CORS
@@ -31,12 +32,12 @@ func NewBrowsers(credentials *credential.Store, publicURL string, pages web.CORS
 // HTTPS reports whether clients reach the API over TLS.
 func (b *Browsers) HTTPS() bool { return b.https }
 
-// SetProviders records whether any sign-in provider is configured. If so, pages may send cookies, because linking an identity needs one.
+// SetProviders records whether any sign-in provider is configured. If so, pages may send cookies, because linking an identity
+// needs one.
 func (b *Browsers) SetProviders(configured bool) { b.providers.Store(configured) }
 
-// preflight says whether the request is a browser's question whether it may send another one, to one of Sluice's own
-// routes or to a configured one that has its own list of pages; another one's OPTIONS is its upstream's to answer. The
-// forward-auth check answers every method alike, so there it never is.
+// preflight reports whether the request is a CORS preflight that Sluice answers: one for its own routes, or for a gateway route
+// with CORS settings. On other routes the upstream answers. The forward-auth check treats OPTIONS like any other method.
 func (b *Browsers) preflight(c *Call, end *endpoint, configured *policy.Matched) bool {
 	switch {
 	case end == nil && configured != nil && configured.Upstreams != nil:
@@ -51,7 +52,7 @@ func (b *Browsers) preflight(c *Call, end *endpoint, configured *policy.Matched)
 	return string(h.Method()) == http.MethodOptions && len(h.PeekBytes(web.HeaderOrigin)) > 0 && len(h.PeekBytes(web.HeaderRequestMethod)) > 0
 }
 
-// corsList is the list of pages that counts for the request, nil for none.
+// corsList returns the CORS rules that apply to the request, nil for none.
 func (b *Browsers) corsList(c *Call) *web.CORS {
 	if c.pages != nil {
 		return c.pages
@@ -59,8 +60,8 @@ func (b *Browsers) corsList(c *Call) *web.CORS {
 	return b.cors
 }
 
-// answerPreflight needs no credential, which browsers do not send with it, and spends from the documents' limit: it is as
-// cheap, and must not use up what the request itself will need. An origin that is not listed gets no permission.
+// answerPreflight answers without a credential, because browsers send none. It spends from the limit for documents, so that it
+// does not use up what the request itself will need. An origin that is not listed gets no permission.
 func (b *Browsers) answerPreflight(c *Call) error {
 	if err := c.takeDocument(); err != nil {
 		return err
@@ -70,7 +71,7 @@ func (b *Browsers) answerPreflight(c *Call) error {
 	return nil
 }
 
-// writeCORS lets a listed page read the answer, whatever it is: an error too, so that it can tell its user why.
+// writeCORS lets an allowed origin read the answer. That includes errors, so that the page can show the reason.
 func (b *Browsers) writeCORS(c *Call) {
 	x := b.corsList(c)
 	if x == nil || c.route != nil && c.route.Layer == LayerDocuments {
@@ -98,7 +99,7 @@ var (
 	valueHSTS       = []byte("max-age=31536000")
 )
 
-// writeSecurity sets them on every answer of Sluice's own. What an upstream says of its pages is its own business.
+// writeSecurity sets the security headers. Only Sluice's own answers get them, not those of upstreams.
 func (b *Browsers) writeSecurity(c *Call) {
 	h := &c.HTTP.Response.Header
 	h.SetCanonical(headerNosniff, valueNosniff)
@@ -110,7 +111,7 @@ func (b *Browsers) writeSecurity(c *Call) {
 	}
 }
 
-// originOf is the origin of a URL without a path, as browsers spell it; "" where url is.
+// originOf returns the origin of a URL as browsers spell it, or "" if the URL has no scheme.
 func originOf(url string) string {
 	scheme, rest, ok := strings.Cut(url, "://")
 	if !ok {

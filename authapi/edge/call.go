@@ -21,8 +21,8 @@ type Call struct {
 	HTTP       *fasthttp.RequestCtx
 	Settings   *policy.Set // from the beginning of the request to its end
 	Now        time.Time   // read once per request
-	RequestID  string      // "" in verify and lean routes, which answer from idBuf alone
-	ClientIP   string      // canonical text of the client's address; "" as RequestID is
+	RequestID  string      // "" in checks, documents, gateway routes and Lean routes
+	ClientIP   string      // canonical text of the client's address; "" if RequestID is ""
 	Client     conn.Client
 	Principal  *credential.Principal
 	Credential *credential.Entry // the cache's entry of the credential; nil for anonymous
@@ -38,43 +38,42 @@ type Call struct {
 	// says that it lets requests without a credential pass.
 	target *policy.Matched
 	open   bool
-	// left are the headers with credentials that the application of the request's route has for itself.
+	// left are the credential headers that the route leaves to its application.
 	left policy.CredentialHeaders
 	// need is what a request to a gateway route has to meet.
 	need     policy.Need
-	asked    *Description     // what a check is about that did not come over HTTP; else nil
-	decision *policy.Decision // its own for as long as the call is; without policies: no limit headers
+	asked    *Description     // set only in a check that did not come over HTTP
+	decision *policy.Decision // reused with the call; if it is empty, there are no limit headers
 	// byCookie: the credential came in a cookie, which the browser sends by itself.
 	byCookie bool
 	// inKeyHeader: the credential came in X-API-Key and is meant as a key.
 	inKeyHeader bool
 	// proxied: the answer is an upstream's.
 	proxied bool
-	// pages are those that may read the answer, where the route has its own list.
+	// pages are the route's own CORS rules, if it has any.
 	pages *web.CORS
-	// origin is the page's where it must be known after the body is on its way, nil for the header's.
+	// origin is a copy of the Origin header, for use while the body is being streamed. nil: read the header.
 	origin []byte
-	// asking: the client waits for leave to send the body, which a gateway route gives once the request has passed. waiting: it
-	// has, and goes on with the body.
+	// asking: the client of a gateway route waits for 100 Continue. waiting: the request is admitted and waits for its body.
 	asking, waiting bool
-	oauth           oauthClient // of a route with oauth
+	oauth           oauthClient // only if Route.OAuth is set
 	// closeAfter ends the connection with this response.
 	closeAfter bool
 	raw        [maxParams][]byte
 	sent       []byte // the body, once it has been read
 	unread     error  // why it could not be read
 	scratch    []byte
-	// traced holds the request's span and nothing of the request's; nil where it is not traced.
+	// traced holds the request's span and none of its bytes; nil if the request is not traced.
 	traced context.Context
-	// stripe is where the call counts; it stays with the memory of the call.
+	// stripe selects the counters that the call writes to. It stays the same when the call is reused.
 	stripe uint8
 }
 
-// Handler answers a call. An error becomes problem+json through web.ProblemOf: return a *Problem for what the
-// client did, anything else for what went wrong here.
+// Handler answers a call. An error becomes problem+json through [web.ProblemOf]. Return a *web.Problem for the client's
+// mistakes, and any other error for failures of the node.
 type Handler func(c *Call) error
 
-// Context bounds everything that a handler waits for.
+// Context returns the context that bounds everything that a handler waits for.
 func (c *Call) Context() (context.Context, context.CancelFunc) {
 	parent := c.traced
 	if parent == nil {
@@ -89,8 +88,8 @@ var callPool = sync.Pool{New: func() any {
 
 var callsMade atomic.Uint32
 
-// acquireCall begins the call of a request. Its time is the server's clock and never ctx.Time: the HTTP library sets that one just before
-// it calls Handler, so in ExpectHandler and ErrorHandler it is the time of the request before on the connection, or no time at all.
+// acquireCall begins the call of a request. It reads the server's clock, never ctx.Time. fasthttp sets ctx.Time just before it
+// calls Handler, so in ExpectHandler and ErrorHandler it is zero or the time of the previous request.
 func (e *Edge) acquireCall(ctx *fasthttp.RequestCtx) *Call {
 	c := callPool.Get().(*Call)
 	c.edge, c.HTTP, c.Now = e, ctx, e.clock()
@@ -99,8 +98,7 @@ func (e *Edge) acquireCall(ctx *fasthttp.RequestCtx) *Call {
 	return c
 }
 
-// again makes c the call that it was before dispatch, by what is live now. Until a request is admitted nothing is written, and
-// nothing read of its body.
+// again resets c to its state before dispatch, with the settings now in force. Nothing is written before a request is admitted.
 func (c *Call) again() {
 	c.decision.Reset()
 	c.use(c.edge.routing.Load())
@@ -117,7 +115,7 @@ func (c *Call) release() {
 	callPool.Put(c)
 }
 
-// Param is the value of the pattern's i-th named segment.
+// Param returns the value of the pattern's i-th named segment.
 func (c *Call) Param(i int) string { return c.params[i] }
 
 // use makes the call follow these settings.

@@ -12,14 +12,14 @@ import (
 	"sluice/authapi/web"
 )
 
-// Cookie sessions are for pages that want no token within reach of their scripts. A sign-in or refresh with
-// "X-Session-Mode: cookie" answers with cookies in place of the pair of tokens; afterwards the access token's cookie is a
-// credential like any other on the API's own routes, but not for the forward-auth check and not for the gateway: a proxy
-// would let through by it what another site made the browser send.
+// Cookie sessions keep tokens out of the reach of a page's scripts. A sign-in or refresh with "X-Session-Mode: cookie" answers
+// with cookies instead of tokens. Only the API's own routes accept the cookie as a credential. The forward-auth check and the
+// gateway do not: upstreams know nothing of the proof below, so another site could forge requests to them.
 //
-// What a browser sends by itself needs a proof that a page of ours asked for it. Three stand in a row: SameSite=Strict; the
-// Origin header, where there is one; and X-CSRF-Token, which must be the session's own. That one is an HMAC of the session's id
-// under a replicated key, so every node knows it, nothing keeps it, and it lives exactly as long as the session.
+// Browsers send cookies automatically, so a request must prove that an allowed page made it. There are three checks:
+// SameSite=Strict, the Origin header if present, and X-CSRF-Token. That token is an HMAC of the session's id under a replicated
+// key. So every node can compute it, and it ends with the session. Comparing a header with a cookie would be weaker: an
+// attacker who can plant a cookie would pass.
 const (
 	headerSessionMode = "X-Session-Mode"
 	headerCSRF        = "X-CSRF-Token"
@@ -33,7 +33,7 @@ const (
 	refreshPath = "/api/v1/auth"
 )
 
-// cookieNames are the cookies' names; nil in Server where cookie sessions are off. With https the prefixes make browsers
+// cookieNames are the cookies' names; nil in Browsers if cookie sessions are off. With https the prefixes make browsers
 // refuse a cookie that another host of the domain tries to plant (RFC 6265bis, section 4.1.3).
 type cookieNames struct {
 	access, refresh, csrf string
@@ -50,8 +50,8 @@ func newCookieNames(enabled, https bool) *cookieNames {
 	return &cookieNames{access: cookieAccess, refresh: cookieRefresh, csrf: cookieCSRF}
 }
 
-// sentCookie is the access token in the request's cookie, nil where there is none or the route takes none: signing in
-// must work whatever old cookie the browser sends along.
+// sentCookie returns the access token in the request's cookie. It returns nil if there is none or the route accepts no cookie:
+// signing in must work even if the browser sends an old one.
 func (b *Browsers) sentCookie(c *Call) []byte {
 	n := b.cookies
 	if n == nil || c.route == nil || c.route.Auth == AuthNone || c.route.Auth == AuthRule {
@@ -67,8 +67,8 @@ func errCSRF() *web.Problem {
 	return web.NewProblem(http.StatusForbidden, "csrf_failed", "a request authorised by a cookie needs the session's X-CSRF-Token and must come from an allowed origin")
 }
 
-// CheckCSRF guards what the cookies of a session authorise. Reading needs no proof: what another site makes the browser read
-// it does not get to see.
+// CheckCSRF returns a 403 unless the request proves that an allowed page made it for this session. Reads need no proof, because
+// another site cannot see their answers.
 func (b *Browsers) CheckCSRF(c *Call, sessionID string) error {
 	h := &c.HTTP.Request.Header
 	switch string(h.Method()) {
@@ -88,7 +88,7 @@ func (b *Browsers) CheckCSRF(c *Call, sessionID string) error {
 	return nil
 }
 
-// ownOrigin says whether a page of origin may act for the browser's user.
+// ownOrigin reports whether a page of origin may act for the browser's user.
 func (b *Browsers) ownOrigin(c *Call, origin []byte) bool {
 	if b.cors != nil && b.cors.Allows(origin) {
 		return true
@@ -96,12 +96,12 @@ func (b *Browsers) ownOrigin(c *Call, origin []byte) bool {
 	if b.origin != "" {
 		return string(origin) == b.origin
 	}
-	// Without a public_url the name that the client used has to do.
+	// Without a public_url the request's Host is the only name to compare with.
 	_, host, ok := strings.Cut(string(origin), "://")
 	return ok && strings.EqualFold(host, string(c.HTTP.Request.Header.Host()))
 }
 
-// WantsCookies says whether the request asks for cookies instead of tokens.
+// WantsCookies reports whether the request asks for cookies instead of tokens.
 func (b *Browsers) WantsCookies(c *Call) (bool, error) {
 	mode := c.HTTP.Request.Header.Peek(headerSessionMode)
 	switch {
@@ -115,7 +115,7 @@ func (b *Browsers) WantsCookies(c *Call) (bool, error) {
 	return true, nil
 }
 
-// SentRefreshCookie is the refresh token in the request's cookie, "" for none.
+// SentRefreshCookie returns the refresh token in the request's cookie, "" for none.
 func (b *Browsers) SentRefreshCookie(c *Call) string {
 	return string(c.HTTP.Request.Header.Cookie(b.cookies.refresh))
 }
@@ -129,7 +129,7 @@ func (b *Browsers) DropCookies(c *Call) {
 	}
 }
 
-// setCookie sets one until expires, Unix milliseconds; 0 removes it.
+// setCookie sets a cookie until expires, in Unix milliseconds; 0 removes it.
 func (b *Browsers) setCookie(c *Call, name, value, path string, expires int64, httpOnly bool) {
 	var k fasthttp.Cookie
 	k.SetKey(name)
@@ -181,7 +181,8 @@ func (b *Browsers) hideSignIns(h *fasthttp.RequestHeader) {
 	}
 }
 
-// SetSession puts a session's tokens into cookies and returns its CSRF token. The times are Unix milliseconds. Cookie sessions must be on.
+// SetSession puts a session's tokens into cookies and returns its CSRF token. The times are Unix milliseconds. Cookie sessions
+// must be on.
 func (b *Browsers) SetSession(c *Call, sessionID, access, refresh string, expires, refreshExpires int64) (csrf string, err error) {
 	keys, err := b.credentials.Secrets()
 	if err != nil {

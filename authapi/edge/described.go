@@ -14,25 +14,25 @@ import (
 	"sluice/authapi/web"
 )
 
-// Description is a request that a proxy asks about over a protocol of its own.
+// Description is a request that a proxy asks about over another protocol, such as Envoy's gRPC check.
 type Description struct {
 	Method, Host string
 	Path         string // as sent, with its query
-	// Source is the other end of the connection to the proxy; the zero address where it has none. Where it is a trusted
-	// proxy, the headers tell the client.
+	// Source is the proxy's peer, or the zero address if that is unknown. If Source is a trusted proxy, the headers name the
+	// client.
 	Source netip.Addr
 	// Headers are pairs of name and value, in the order of the request. Those that the check does not read may be left out;
 	// see DescribedHeader.
 	Headers   []web.HeaderPair
 	RequestID string // "": a new one
 
-	// What the operator asks for beside the route's rules; it can only tighten them.
+	// Scopes, DenyAnonymous and Cost are the operator's additions to the route's rules. They can only tighten the rules.
 	Scopes        []string
 	DenyAnonymous bool
 	Cost          int64
 }
 
-// Answer is what a check says of a Description, in HTTP's words.
+// Answer is the result of checking a Description, as an HTTP response.
 type Answer struct {
 	Status  int // as the forward-auth check over HTTP: 200, or 400, 401, 403, 429, 503
 	Headers []web.HeaderPair
@@ -45,19 +45,19 @@ var describedHeaders = map[string]bool{
 	"sec-websocket-protocol": true,
 }
 
-// DescribedHeader says whether the check reads a header, whose name is in lower case.
+// DescribedHeader reports whether the check reads a header, whose name is in lower case.
 func DescribedHeader(name string) bool {
 	return describedHeaders[name] || policy.OverridesMethod([]byte(name))
 }
 
-// IdentityHeaderNames are the names that a check that passes gives the client's identity under.
+// IdentityHeaderNames returns the names of the identity headers that a successful check sets.
 func (e *Edge) IdentityHeaderNames() []string { return slices.Clone(e.identity.all) }
 
 // describedRoute is the row of checks that do not come over HTTP.
 var describedRoute = &Route{Method: "ANY", Pattern: "check of a described request", Handle: handleVerify, Auth: AuthRule, verify: dialectDescribed}
 
-// CheckDescribed is the forward-auth check for a request that comes described: the same decision as the HTTP endpoints', by
-// the same code. Whoever may call it is believed. Safe for concurrent use.
+// CheckDescribed runs the forward-auth check for d, with the same code as the HTTP endpoints. The caller is trusted. Safe for
+// concurrent use.
 func (e *Edge) CheckDescribed(d *Description) Answer {
 	var ctx fasthttp.RequestCtx
 	var peer net.Addr
@@ -92,7 +92,7 @@ func (e *Edge) CheckDescribed(d *Description) Answer {
 	return a
 }
 
-// handleDescribed is handle for such a request.
+// handleDescribed is handle for a described request.
 func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) {
 	e.AwaitStart()
 	c := e.acquireCall(ctx)

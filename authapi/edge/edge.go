@@ -7,8 +7,33 @@
 // Every answer carries a request id, even after a panic. The check of a cached credential allocates nothing. Calls are
 // reused, so a handler must keep neither the Call nor bytes of the request.
 //
-// A request spends from its limits before its permission is checked. Otherwise refused requests would be free and
-// unlimited. If the settings change before a request is admitted, it gets its cost back and starts again.
+// # The order of checks
+//
+//  1. Framing and path. A request that another server could read differently gets a 400.
+//  2. Credential. It decides whose limit counts, so it comes before the limit and has to be cheap: the cache, then a checksum
+//     or a signature, then one look-up.
+//  3. Limit, before anything expensive. If it came after the permission, refused requests would be free and unlimited.
+//  4. Permission, then body. A refused caller learns nothing from a body that was never parsed. Only a body that may hold the
+//     credential is read earlier.
+//
+// Bad requests and wrong credentials spend from the client's address. A wrong credential gets a 401 and does not pass as
+// anonymous, because the caller thinks that it is authenticated. Only [AuthNone] routes ignore it: a page sends its expired
+// token with the refresh too, and would take a 401 for the end of the session. A valid credential does not spend from the
+// anonymous limit, so one broken script cannot lock out an office behind a NAT.
+//
+// If this node cannot decide, it answers 503 and refunds the cost. If the settings change before a request is admitted, the
+// request gets its cost back and starts again.
+//
+// # The forward-auth check
+//
+// Each proxy dialect has its own endpoint and reads only its own headers. nginx passes a client's headers on, so with one
+// endpoint a client could send whichever header takes precedence. The check's query can only tighten the rules, because Caddy
+// may merge the client's query into it. Checks over gRPC run the same code (described.go).
+//
+// # fasthttp
+//
+// Bodies arrive as streams. So the gateway can pass gigabytes, and other routes refuse more than 64 KiB without reading it.
+// Deadlines are contexts ([Call.Context]), because fasthttp's TimeoutHandler leaves the handler running.
 package edge
 
 import (
@@ -40,7 +65,7 @@ type Config struct {
 
 	Uses    Uses
 	Tracer  trace.Tracer    // nil: requests are not traced
-	Started <-chan struct{} // closed once the node has been ready; nil: it has been
+	Started <-chan struct{} // closed when the node first becomes ready; nil: no waiting
 	NodeID  string
 
 	Identity           IdentityHeaders // zero: the X-Auth headers
@@ -110,8 +135,8 @@ type gatewayRow struct {
 	proxy Proxy
 }
 
-// Use puts a set into force, together with a proxy for each of its routes that has upstreams. Call it before the first request and at each change;
-// calls must not overlap. Requests that are admitted already finish with the previous set.
+// Use puts a set into force, together with a proxy for each of its routes that has upstreams. Call it before the first request
+// and at each change; calls must not overlap. Requests that are admitted already finish with the previous set.
 func (e *Edge) Use(lv *policy.Set, proxies map[*policy.Matched]Proxy) {
 	next := &routing{live: lv, gateways: make(map[*policy.Matched]gatewayRow, len(proxies))}
 	for r, proxy := range proxies {

@@ -13,8 +13,8 @@ import (
 
 // The steps of a request whose client waits for 100 Continue before it sends the body (RFC 9110, section 10.1.1).
 
-// expect is fasthttp's ExpectHandler: a body that nobody will read is refused before the client sends it. A gateway route's request
-// is decided on here altogether.
+// expect is fasthttp's ExpectHandler. It refuses a body that will not be read before the client sends it. A request to a
+// gateway route goes through all its checks here.
 func (e *Edge) expect(ctx *fasthttp.RequestCtx) int {
 	if isCheck(ctx.Request.Header.RequestURI()) {
 		e.handle(ctx) // which reads no body
@@ -29,26 +29,26 @@ func (e *Edge) expect(ctx *fasthttp.RequestCtx) int {
 	if ctx.Request.Header.ContentLength() <= web.MaxBody {
 		return http.StatusContinue
 	}
-	e.handle(ctx) // which never gets as far as to read it
+	e.handle(ctx) // answers without reading the body
 	return ctx.Response.StatusCode()
 }
 
-// errAdmitted: the request may go on, and its body may come.
+// errAdmitted means that the request has passed and the client may send its body.
 var errAdmitted = errors.New("admitted")
 
 type admittedKey struct{}
 
-// admit decides on a request to a gateway route before the client is told to send its body. status is 100 where it may, and the
-// call then waits for handle; or that of the answer.
+// admit checks a request to a gateway route before the client sends its body. If the request passes, status is 100 and the call
+// waits for handle. Otherwise status is that of the answer.
 func (e *Edge) admit(ctx *fasthttp.RequestCtx) (status int) {
 	e.ask(ctx)
 	if ctx.UserValue(admittedKey{}) != nil {
 		return http.StatusContinue
 	}
-	return ctx.Response.StatusCode() // read once the call has ended, which a panic does too
+	return ctx.Response.StatusCode() // read after finish, which may have turned a panic into a 500
 }
 
-// ask leaves the call in ctx if the request may go on, or else the answer.
+// ask stores the call in ctx if the request passes. Otherwise it writes the answer.
 func (e *Edge) ask(ctx *fasthttp.RequestCtx) {
 	c := e.acquireCall(ctx)
 	defer c.finish()
@@ -62,7 +62,7 @@ func (e *Edge) ask(ctx *fasthttp.RequestCtx) {
 	}
 }
 
-// admitted is the call of a request that admit let go on, nil where there is none.
+// admitted returns the call that admit has stored in ctx, or nil.
 func admitted(ctx *fasthttp.RequestCtx) *Call {
 	c, _ := ctx.UserValue(admittedKey{}).(*Call)
 	if c != nil {

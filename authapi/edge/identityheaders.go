@@ -11,17 +11,18 @@ import (
 	"sluice/authapi/web"
 )
 
-// IdentityHeaders are the names of the headers in which applications learn who asks: as answers of the forward-auth check, and on requests
-// that the gateway passes on. Each begins with X- or Remote-, and none is another's. The zero value means those of the preset "x-auth".
+// IdentityHeaders names the headers that tell applications who the caller is. They are set on answers of the forward-auth check
+// and on requests that the gateway passes on. The names must differ and begin with X- or Remote-. The zero value means the
+// preset "x-auth".
 type IdentityHeaders struct {
 	Method       string // "anonymous", "api_key" or "jwt"
 	User         string // id of a token's user
 	Organization string // id of the key's organization, or of the one that a token is for
 	Key          string // id of the key
 	Scopes       string // of the key, with spaces between them
-	// The rest is of a token's user, and is not sent if the header has no name. No preset names any.
+	// Username and Email describe a token's user. They are sent only if they have a name here, and no preset names them.
 	Username string
-	Email    string // only an address that a provider has verified: anybody can register with another one's
+	Email    string // only an address that a provider has verified: anyone can register with another person's address
 }
 
 // identityPresets are names that applications may know already, by the name of the preset.
@@ -36,14 +37,14 @@ var identityPresets = map[string]IdentityHeaders{
 	"remote": {Method: "Remote-Method", User: "Remote-User", Organization: "Remote-Groups", Key: "Remote-Key", Scopes: "Remote-Scopes"},
 }
 
-// IdentityPreset gives the names of a preset: "x-auth", "x-auth-request" (as oauth2-proxy spells them, the organization as groups) or
-// "remote" (as CGI programs know them); false for another name.
+// IdentityPreset returns the names of a preset: "x-auth", "x-auth-request" (as in oauth2-proxy, with the organization as
+// groups) or "remote" (as in CGI). It returns false for any other name.
 func IdentityPreset(name string) (IdentityHeaders, bool) {
 	h, ok := identityPresets[name]
 	return h, ok
 }
 
-// IdentityHeaderProblem says why name cannot be that of an identity header, "" where it can.
+// IdentityHeaderProblem returns why name is not valid for an identity header, or "" if it is valid.
 func IdentityHeaderProblem(name string) string {
 	lower := strings.ToLower(name)
 	if len(name) > 64 || strings.Trim(lower, "abcdefghijklmnopqrstuvwxyz0123456789-") != "" || strings.HasSuffix(name, "-") ||
@@ -101,7 +102,7 @@ func newIdentityNames(h IdentityHeaders) (identityNames, error) {
 	return n, errors.Join(problems...)
 }
 
-// Claims says whether a client that sends this header would speak in the place of the node, or shows a credential of ours.
+// Claims reports whether a request header, in any spelling, holds a credential or may be set only by this node or a proxy.
 func (e *Edge) Claims(key []byte) bool {
 	if ownHeader(key) {
 		return true
@@ -114,7 +115,8 @@ func (e *Edge) Claims(key []byte) bool {
 	return false
 }
 
-// setIdentity sets the identity headers, each always, empty where there is nothing to say.
+// setIdentity sets all identity headers, even empty ones. Proxies differ in what they do with a client's copy of a header that
+// the check did not send.
 func (c *Call) setIdentity(h web.HeaderSetter) {
 	p, names := c.Principal, &c.edge.identity
 	b := append(c.scratch[:0], p.Method...)
@@ -147,8 +149,8 @@ func (c *Call) setIdentity(h web.HeaderSetter) {
 	c.scratch = b[:0]
 }
 
-// ownNames are the request headers that only this node or a proxy in front may set, besides those of the configuration and those that begin
-// with an ownPrefix.
+// ownNames are the request headers that only this node or a proxy in front may set, besides those of the configuration and
+// those that begin with an ownPrefix.
 var ownNames = map[string]bool{
 	"authorization": true, "x-api-key": true, "x-request-id": true, "forwarded": true, "x-real-ip": true, "x-original-url": true, "x-original-method": true,
 	"remote-user": true, "remote-groups": true, "remote-name": true, "remote-email": true, "remote-method": true, "remote-key": true, "remote-scopes": true,
@@ -173,8 +175,8 @@ func ownHeader(key []byte) bool {
 	return ownNames[string(buf[:len(key)])]
 }
 
-// Disguised reports whether name is another spelling of a request header that only this node or a proxy in front may set, as X.Auth.User is of
-// X-Auth-User. Applications may take one for the other, so no client's may reach them. Safe for concurrent use.
+// Disguised reports whether name is another spelling of a reserved request header, such as X.Auth.User for X-Auth-User.
+// Applications may confuse the two, so such a header must not reach them. Safe for concurrent use.
 func (e *Edge) Disguised(name string) bool {
 	for i := range len(name) {
 		if c := name[i]; c != '-' && web.FoldName(c) == '-' {

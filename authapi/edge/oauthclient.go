@@ -11,8 +11,8 @@ import (
 	"sluice/authapi/web"
 )
 
-// oauthClient is how a request to an endpoint of OAuth authenticated as a client: by HTTP Basic, or by the form (RFC 6749, section 2.3.1). The
-// client's secret is an API key.
+// oauthClient is how a request to an endpoint of OAuth authenticated as a client: by HTTP Basic, or by the form (RFC 6749,
+// section 2.3.1). The client's secret is an API key.
 type oauthClient struct {
 	tried bool
 	// meant: the id or the secret has the form of a key or of its id. So it was sent for this server, and not for a proxy before it.
@@ -41,7 +41,7 @@ func (a *authenticator) basicCredential(c *Call, value []byte) (secret []byte, o
 	return secret, secret != nil
 }
 
-// unescaped undoes the encoding that RFC 6749 has clients apply and many leave out. No key holds a space, so a plus stands for itself.
+// unescaped undoes the encoding that RFC 6749 requires and many clients omit. Keys have no spaces, so a plus sign stays.
 func unescaped(text string) string {
 	if plain, err := url.PathUnescape(text); err == nil {
 		return plain
@@ -49,7 +49,7 @@ func unescaped(text string) string {
 	return text
 }
 
-// formCredential finds a client's secret in the form, nil if there is none. What is wrong with the form is the handler's to say.
+// formCredential returns the client's secret from the form, or nil. The handler reports mistakes in the form.
 func (a *authenticator) formCredential(c *Call) []byte {
 	b, err := c.Body()
 	if err != nil || !isForm(c.HTTP.Request.Header.ContentType()) {
@@ -62,7 +62,8 @@ func (a *authenticator) formCredential(c *Call) []byte {
 	return a.clientSecret(c, form["client_id"], form["client_secret"])
 }
 
-// clientSecret returns the secret of a client, nil for a client that has only an id. A key may stand in the place of the id, as with curl's -u "$KEY:".
+// clientSecret returns the secret of a client, nil for a client that has only an id. A key may stand in the place of the id, as
+// with curl's -u "$KEY:".
 func (a *authenticator) clientSecret(c *Call, id, secret string) []byte {
 	if secret == "" {
 		if !a.credentials.MeantAsKey([]byte(id)) {
@@ -76,7 +77,7 @@ func (a *authenticator) clientSecret(c *Call, id, secret string) []byte {
 
 func isKeyID(id string) bool { return strings.HasPrefix(id, web.IDKey+"_") }
 
-// CheckClient refuses the id of another key. Every other id is a name that the client gives itself.
+// CheckClient returns a 401 if the OAuth client id is the id of a different key. Any other client id is accepted.
 func (c *Call) CheckClient() error {
 	if isKeyID(c.oauth.id) && c.oauth.id != c.Principal.KeyID {
 		return credential.Invalid("the client's id does not match its key").Because(cluster.WhyMalformed)
@@ -84,7 +85,7 @@ func (c *Call) CheckClient() error {
 	return nil
 }
 
-// oauthProblem gives a problem what clients of OAuth look for.
+// oauthProblem adds the challenge and the error code that OAuth clients expect.
 func (c *Call) oauthProblem(p *web.Problem) {
 	switch {
 	case p.Status != http.StatusUnauthorized:

@@ -62,7 +62,7 @@ func (c *Call) meets(r *policy.Rule) error {
 	return nil
 }
 
-// has says whether the credential gives a scope: a key by its scopes, a user by the role in the organization that the
+// has reports whether the credential gives a scope: a key by its scopes, a user by the role in the organization that the
 // token speaks for.
 func (c *Call) has(scope string) bool {
 	switch c.Principal.Method {

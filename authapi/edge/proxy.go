@@ -26,12 +26,11 @@ func RouteBodyTooLarge() *web.Problem {
 	return web.NewProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the body is longer than this route allows")
 }
 
-// gateway is the whole of a request to a configured route that has an upstream: the caller's limit, what the route's
-// rule needs, and the upstream's answer.
+// gateway serves a request to a route with upstreams: it charges the caller, checks the route's rule and calls the proxy.
 func (e *Edge) gateway(c *Call, r *policy.Matched) error {
 	c.route, c.target, c.left, c.pages = c.routing.gateways[r].row, c.need.Counted, r.Left, r.CORS
 	if r.CORS != nil {
-		c.origin = bytes.Clone(c.HTTP.Request.Header.PeekBytes(web.HeaderOrigin)) // trailers may come beside the answer
+		c.origin = bytes.Clone(c.HTTP.Request.Header.PeekBytes(web.HeaderOrigin)) // trailers may arrive while the answer is written
 	}
 	need := c.need.Rule
 	cost := int64(1)
@@ -84,7 +83,7 @@ type Pass struct {
 	from      conn.Client
 	// How long the result holds.
 	live    uint64 // policy.Set.Seq
-	known   bool   // the client showed a credential; the rest is of that
+	known   bool   // the client showed a credential; epoch and validTo belong to it
 	epoch   uint64
 	validTo int64 // Unix milliseconds
 }
@@ -99,8 +98,9 @@ func NewPass(c *Call) *Pass {
 	return p
 }
 
-// StillAdmits reports whether the request of p would still be admitted. It spends nothing, and looks only at what may have changed. If this node
-// cannot tell, the result is true. leads reports whether the route that now covers the path leads to the same place, and whether that is final.
+// StillAdmits reports whether the request of p would still be admitted. It spends nothing, and looks only at what may have
+// changed. If this node cannot tell, the result is true. leads reports whether the route that now covers the path leads to the
+// same place, and whether that is final.
 func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next *policy.Matched, path []byte) (same, final bool)) bool {
 	routes := e.routing.Load()
 	lv := routes.live

@@ -13,7 +13,7 @@ var AnyQuery = []string{"*"}
 // PageQuery are the parameters of every list.
 var PageQuery = []string{"limit", "cursor"}
 
-// Query is the value of a query parameter, decoded; "" where it is missing.
+// Query returns the decoded value of a query parameter, or "" if it is missing.
 func (c *Call) Query(name string) string { return string(c.HTTP.QueryArgs().Peek(name)) }
 
 // maxQueryErrors bounds the mistakes that one answer lists.
@@ -73,8 +73,8 @@ type page struct {
 	NextCursor *string `json:"next_cursor"`
 }
 
-// WritePage answers with one page. data is a slice that is not nil; next, the last id of the page, comes back through
-// PageArgs; "" if the list ends here.
+// WritePage answers with one page. data must be a non-nil slice. next is the page's last id, or "" if the list ends here.
+// PageArgs returns it in the request for the next page.
 func (c *Call) WritePage(data any, next string) error {
 	return c.WriteJSON(http.StatusOK, page{Data: data, NextCursor: c.cursors().Cursor(next)})
 }

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// refusedSlots is how many clients' last refusals a node remembers, refusedEach of each. A client has one place, so a flood of one client
-	// hides no other's.
+	// refusedSlots is the number of clients whose last refusedEach refusals a node remembers. Each client writes to one slot,
+	// so its flood does not push out the refusals in other slots.
 	refusedSlots = 4096
 	refusedEach  = 4
 )
@@ -80,7 +80,7 @@ func bucketKey(b *limiter.BucketID) uint64 {
 	return uint64(b[0]) | uint64(b[1])<<8 | uint64(b[2])<<16
 }
 
-// remember makes this request one that operators find by its id.
+// remember records a refused request, so that operators can find it by its id.
 func (e *Edge) remember(c *Call, status int, code string) {
 	if status != http.StatusUnauthorized && status != http.StatusForbidden && status != http.StatusTooManyRequests && status < http.StatusInternalServerError {
 		return
@@ -140,7 +140,8 @@ func (n *refusedNote) entry(node string) cluster.AuditEntry {
 	return e
 }
 
-// RefusedRequests returns what this node remembers of refused requests with an id: the last ones of each client, answered with 401, 403, 429 or 5xx.
+// RefusedRequests returns the refused requests with this request id. The node remembers the last few requests of each client
+// that got 401, 403, 429 or 5xx.
 func (e *Edge) RefusedRequests(id string) []cluster.AuditEntry {
 	list := []cluster.AuditEntry{}
 	for i := range e.refused.slots {
@@ -153,7 +154,7 @@ func (e *Edge) RefusedRequests(id string) []cluster.AuditEntry {
 	return list
 }
 
-// LastRefused returns the id of the last request that this node remembers to have refused for a bucket, "" for none.
+// LastRefused returns the id of the last remembered request that this bucket refused, or "".
 func (e *Edge) LastRefused(bucket limiter.BucketID) string {
 	id, at := "", int64(-1)
 	e.refused.slots[bucketKey(&bucket)%refusedSlots].Load().each(func(n *refusedNote) {

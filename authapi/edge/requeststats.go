@@ -14,10 +14,10 @@ import (
 
 // RequestCount is how many requests of one route had one status.
 type RequestCount struct {
-	// Route is a route's pattern in the API, the name of a configured one, or "none" where a request belongs to no route or
+	// Route is the pattern of an API route or the name of a configured route. It is "none" if the request matched no route or
 	// could not be read.
 	Route  string
-	Method string // the route's, "ANY" where it takes all; not what the client wrote
+	Method string // the route's method or "ANY"; never the client's text
 	Status string // the number, or "other" for one that no standard knows
 	Count  uint64
 }
@@ -28,7 +28,7 @@ type RequestDurations struct {
 	Reading histogram.Reading
 }
 
-// group is which routes' durations are counted together: what one may expect of the others.
+// group is a set of similar routes whose durations are counted together. A histogram for each route would be most of a scrape.
 type group uint8
 
 const (
@@ -64,7 +64,8 @@ func groupOf(r *Route) group {
 	return groupAPI
 }
 
-// knownStatuses have a counter of their own: those of the HTTP registry that a server or an upstream may answer with.
+// knownStatuses are the registered statuses, which get a counter each. All others share one, so the number of series is
+// bounded.
 var knownStatuses = []int{
 	101, 200, 201, 202, 203, 204, 205, 206, 207, 208, 226, 300, 301, 302, 303, 304, 305, 307, 308,
 	400, 401, 402, 403, 404, 405, 406, 407, 408, 409, 410, 411, 412, 413, 414, 415, 416, 417, 418, 421, 422, 423, 424, 425, 426, 428, 429, 431, 451,
@@ -102,10 +103,10 @@ type credentialLooks struct {
 	_            [48]byte
 }
 
-// requestStats counts requests. What a request writes to is spread over stripes by the call that it uses, and calls come from a pool
-// that each processor has its own part of.
+// requestStats counts requests. Each call writes to one stripe of the counters, and calls come from a pool with a part for each
+// processor. So processors rarely write to the same cache line.
 type requestStats struct {
-	mu     sync.Mutex // guards routes, which only the making of routes and reading look at
+	mu     sync.Mutex // guards routes, which requests do not use
 	routes map[routeName]*routeStats
 
 	none      *routeStats // requests without a route
@@ -122,7 +123,7 @@ func newRequestStats() *requestStats {
 	return r
 }
 
-// of is the counters of a route, the same for the same name.
+// of returns the counters of the route with this name, and creates them if needed.
 func (r *requestStats) of(name routeName, g group) *routeStats {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -142,8 +143,8 @@ func (r *requestStats) table(routes []Route) []Route {
 	return routes
 }
 
-// configured gives each gateway route its counters, which go on where there was one of the same name, and forgets those of routes that
-// are no more.
+// configured gives each gateway route its counters. A route that keeps its name keeps its counters. Those of removed routes are
+// dropped.
 func (r *requestStats) configured(gateways map[*policy.Matched]gatewayRow) {
 	named := map[routeName]bool{}
 	for c, g := range gateways {
@@ -174,7 +175,7 @@ func (r *requestStats) note(c *Call) {
 	r.durations[stats.group].Observe(stripe, c.edge.clock().Sub(c.Now))
 }
 
-// Requests counts by route and status, in the same order each time; what never happened is left out. Safe for concurrent use.
+// Requests returns the counts by route and status, sorted and without zero counts. Safe for concurrent use.
 func (e *Edge) Requests() []RequestCount {
 	r := e.requests
 	r.mu.Lock()
@@ -202,7 +203,7 @@ func (e *Edge) Requests() []RequestCount {
 	return out
 }
 
-// RequestDurations are those of all groups.
+// RequestDurations returns the durations of all groups of routes.
 func (e *Edge) RequestDurations() []RequestDurations {
 	var out []RequestDurations
 	for i, h := range e.requests.durations {
@@ -211,13 +212,13 @@ func (e *Edge) RequestDurations() []RequestDurations {
 	return out
 }
 
-// CacheCount is what became of look-ups in a cache, since the server was made.
+// CacheCount holds the figures of a cache, counted from the server's start.
 type CacheCount struct {
 	Hits, Misses  uint64
-	Entries, Room int // now, and at most
+	Entries, Room int // current size and capacity
 }
 
-// CredentialCache counts look-ups of well-formed credentials. A miss is looked up in the replicated state, or is one that fails.
+// CredentialCache returns the figures of the credential cache. Invalid credentials count as misses.
 func (e *Edge) CredentialCache() CacheCount {
 	var n CacheCount
 	n.Entries, n.Room = e.credentials.CacheSize()

@@ -4,15 +4,15 @@ package edge
 type Auth uint8
 
 const (
-	// AuthNone: anyone. A good credential decides whose limit is spent; one that is not good counts as none.
+	// AuthNone admits anyone. A valid credential decides whose limit is spent. An invalid one is ignored.
 	AuthNone Auth = 0
-	// AuthAny: a JWT or a key that has the route's scope.
+	// AuthAny requires a JWT or a key that has the route's scope.
 	AuthAny Auth = 1
-	// AuthJWT: a signed-in user.
+	// AuthJWT requires a signed-in user.
 	AuthJWT Auth = 2
-	// AuthKey: a key that has the route's scope.
+	// AuthKey requires a key that has the route's scope.
 	AuthKey Auth = 3
-	// AuthRule: what the rule of a configured route needs. A credential that is present must be good.
+	// AuthRule requires what the rule of a configured route says. If a credential is sent, it must be valid.
 	AuthRule Auth = 4
 )
 
@@ -20,15 +20,16 @@ const (
 type Layer uint8
 
 const (
-	// layerCaller: the caller's own: the address, the key or the user.
+	// layerCaller is the limit of the caller's address, key or user.
 	layerCaller Layer = 0 //nolint:unused // rows leave it out
-	// LayerDocuments: public documents, by address under a policy of their own; credentials are not looked at.
+	// LayerDocuments is the limit for public documents. It counts by address and ignores credentials.
 	LayerDocuments Layer = 1
-	// LayerNone: not limited, and without limit headers.
+	// LayerNone means no limit and no limit headers.
 	LayerNone Layer = 2
-	// LayerSignIn: signing in. Without a good credential the address spends from a policy of its own.
+	// LayerSignIn is for sign-ins. Without a valid credential, the address spends from the policy for sign-ins.
 	LayerSignIn Layer = 3
-	// LayerRenewal: as LayerSignIn, but a good refresh token spends for its session. One that is not good is any anonymous request.
+	// LayerRenewal is like LayerSignIn, but counts by the refresh token's session. With an invalid token the request counts as
+	// anonymous.
 	LayerRenewal Layer = 4
 )
 
@@ -48,9 +49,9 @@ type Route struct {
 	Query []string
 	// verify marks the forward-auth checks, whose cost and needs come from the request that they describe.
 	verify dialect
-	// OAuth marks the endpoints of OAuth, whose errors have its `error` member beside our own.
+	// OAuth marks an OAuth endpoint. Its problems also have OAuth's `error` member.
 	OAuth bool
-	// Lean marks a handler that uses neither RequestID nor ClientIP nor params, which then are not made.
+	// Lean marks a handler that does not use RequestID, ClientIP or Param. That saves their allocations.
 	Lean bool
 	// stats count the route's requests; nil: they are counted elsewhere.
 	stats *routeStats
@@ -157,7 +158,7 @@ func (e *endpoint) put(r *Route) {
 	}
 }
 
-// pick finds the route for a method, nil where the endpoint has none.
+// pick finds the route for a method, nil if the endpoint has none.
 func (e *endpoint) pick(method []byte) *Route {
 	for i := range e.methods {
 		m := e.methods[i].method

@@ -20,16 +20,17 @@ const (
 	HeaderProtocol = "Sec-Websocket-Protocol"
 )
 
-// A page cannot set a header when it opens a WebSocket, but it can name subprotocols. One that begins with protocolCredential holds a credential.
-// Browsers want an answer that names a subprotocol which the page offered, and that one must not be the credential: ProtocolOwn is there for it.
+// A page cannot set a header when it opens a WebSocket, but it can offer subprotocols. One that begins with protocolCredential
+// holds a credential. Browsers require the answer to select an offered subprotocol, and it must not echo the credential.
 const (
 	protocolCredential = "sluice.token."
-	ProtocolOwn        = "sluice"
+	// ProtocolOwn is the subprotocol that a page offers next to its credential, for the answer to select.
+	ProtocolOwn = "sluice"
 )
 
-// sentCredential finds the request's credential, nil if there is none. Clients that are generated send one in every place that the API names, so the
-// same one twice is one credential. Two that differ are a 400, and so are two header lines; one that no scheme explains is a 401. Headers that the
-// route leaves to the application are not looked at.
+// sentCredential returns the request's credential, or nil. Generated clients send it in every place that the API names, so
+// equal copies count as one. Two different credentials or a repeated header get a 400. An unknown scheme gets a 401. Headers
+// that the route leaves to the application are ignored.
 func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
 	h := &c.HTTP.Request.Header
 	c.inKeyHeader = false
@@ -144,7 +145,8 @@ func Offers(h *fasthttp.RequestHeader, protocol string) bool {
 	return false
 }
 
-// WithoutCredential returns a list of subprotocols (Sec-WebSocket-Protocol) without the entries that hold a credential, "" if there is no other.
+// WithoutCredential returns a list of subprotocols (Sec-WebSocket-Protocol) without the entries that hold a credential, "" if
+// there is no other.
 func WithoutCredential(protocols string) string {
 	return withoutProtocols(protocols, func(entry string) bool { return strings.HasPrefix(entry, protocolCredential) })
 }
@@ -167,7 +169,8 @@ func withoutProtocols(list string, unwanted func(entry string) bool) string {
 	return strings.Join(kept, ", ")
 }
 
-// looksLikeToken reports whether a credential has the form of a JWT. One that is in X-API-Key and in another place, too, is a token then.
+// looksLikeToken reports whether a credential has the form of a JWT. One that is in X-API-Key and in another place, too, is a
+// token then.
 func looksLikeToken(b []byte) bool {
 	return bytes.HasPrefix(b, []byte("eyJ")) && bytes.Count(b, []byte(".")) == 2
 }

@@ -26,8 +26,8 @@ func (e *Edge) NewServer() *fasthttp.Server {
 	return server
 }
 
-// NewOpenServer returns a server that gives every request to handle, without credentials, limits or trusted proxies. A body of more than maxBytes is
-// refused with the detail tooLarge.
+// NewOpenServer returns a server that gives every request to handle, without credentials, limits or trusted proxies. A body of
+// more than maxBytes is refused with the detail tooLarge.
 func (e *Edge) NewOpenServer(handle Handler, maxBytes int, tooLarge string) *fasthttp.Server {
 	run := func(ctx *fasthttp.RequestCtx, handle Handler) {
 		c := e.acquireCall(ctx)
@@ -72,7 +72,7 @@ func (e *Edge) baseServer() *fasthttp.Server {
 	}
 }
 
-// handle is every request that could be read.
+// handle serves every request that could be read.
 func (e *Edge) handle(ctx *fasthttp.RequestCtx) {
 	c := admitted(ctx)
 	if c != nil {
@@ -99,7 +99,7 @@ func (c *Call) finish() {
 		c.fail(errPanic)
 	}
 	if c.waiting {
-		return // for its body; handle goes on with it
+		return // handle continues when the body arrives
 	}
 	c.HTTP.Response.Header.SetCanonical(web.HeaderRequestID, c.idBuf[:c.idLen])
 	c.decision.WriteHeaders(&c.HTTP.Response.Header, c.Now.Unix(), c.edge.cfg.DebugHeader)
@@ -116,7 +116,7 @@ func (c *Call) finish() {
 	if c.closeAfter {
 		c.HTTP.SetConnectionClose()
 	}
-	// A client that was too slow has been waited for.
+	// After a timeout the node does not wait for the client again.
 	if (c.closeAfter || n > conn.LingerBody || n == -1) && c.HTTP.Response.StatusCode() != http.StatusRequestTimeout {
 		conn.Linger(c.HTTP.Conn())
 	}
@@ -125,7 +125,7 @@ func (c *Call) finish() {
 	c.release()
 }
 
-// Pattern names the route for the log; never the path, which may hold anything.
+// Pattern returns the route's method and pattern for the log. The path is never logged, because it may hold anything.
 func (c *Call) Pattern() string {
 	if c.route == nil {
 		return ""
@@ -133,7 +133,7 @@ func (c *Call) Pattern() string {
 	return c.route.Method + " " + c.route.Pattern
 }
 
-// serve is one request, from the beginning once more where what changes live did before it was admitted.
+// serve runs one request. If the settings change before the request is admitted, it starts again.
 func (e *Edge) serve(c *Call) error {
 	c.newRequestID() // first, so that even a panic has one
 	c.Client = e.gate.Client(c.HTTP)
@@ -172,7 +172,7 @@ func (e *Edge) dispatch(c *Call) error {
 	if end != nil {
 		c.route = end.pick(c.HTTP.Method())
 	}
-	hostless := misread == "" && len(c.HTTP.Request.Header.Host()) == 0 // as balancers ask, and then routes for one host do not count
+	hostless := misread == "" && len(c.HTTP.Request.Header.Host()) == 0 // a balancer's probe; routes for one host do not apply
 	if (bad == nil || hostless) && c.route == nil && string(c.HTTP.Method()) == http.MethodOptions {
 		if c.route = e.ping(path); c.route != nil && bad != nil {
 			bad, configured = nil, nil
@@ -231,7 +231,7 @@ func (e *Edge) dispatch(c *Call) error {
 	return c.route.Handle(c)
 }
 
-// takeRequestID takes a trusted proxy's X-Request-Id where it is sane, so that one id follows a request through all logs.
+// takeRequestID takes a trusted proxy's X-Request-Id if it is valid, so that one id follows a request through all logs.
 func (c *Call) takeRequestID() {
 	if c.Client.Trusted {
 		if id := c.HTTP.Request.Header.PeekBytes(web.HeaderRequestID); len(id) > 0 && len(id) <= web.RequestIDMax && web.IsToken(id) {

@@ -1,7 +1,7 @@
 package edge
 
-// gatherAnonymous names what a request without a good credential spends from. Sign-ins have their own policy, because an office, a school or a
-// mobile carrier is one address.
+// gatherAnonymous names what a request without a good credential spends from. Sign-ins have their own policy, because an
+// office, a school or a mobile carrier is one address.
 func (a *authenticator) gatherAnonymous(c *Call, open bool, cost int64) {
 	if c.route != nil {
 		switch c.route.Layer {
@@ -18,8 +18,8 @@ func (a *authenticator) gatherAnonymous(c *Call, open bool, cost int64) {
 	c.decide().GatherAddress(open, cost)
 }
 
-// renewedSession returns the session that the refresh token of the request belongs to, "" if this cluster did not make the token. Mistakes are the
-// handler's to find.
+// renewedSession returns the session that the refresh token of the request belongs to, "" if this cluster did not make the
+// token. Mistakes are the handler's to find.
 func (a *authenticator) renewedSession(c *Call) string {
 	keys, err := a.credentials.Secrets()
 	if err != nil {
@@ -39,8 +39,8 @@ func (a *authenticator) renewedSession(c *Call) string {
 	return token.SessionID()
 }
 
-// spareSignIns gives back what a sign-in spent from the policy for sign-ins if its password or code was wrong. The guard counts these: a script with an
-// old password must not keep everybody else at its address out.
+// spareSignIns refunds the policy for sign-ins after a wrong password or code. The guard counts those failures instead.
+// Otherwise a script with an old password would lock out everyone at its address.
 func (c *Call) spareSignIns() {
 	if c.route != nil && c.route.Layer == LayerSignIn {
 		c.decision.RefundSignIn()

@@ -8,7 +8,7 @@ import (
 // startPatience is how long a request waits for a node that was just started. An election takes about as long.
 const startPatience = 2 * time.Second
 
-// hasStarted reports whether the node has been fit for traffic. It is for the hot path.
+// hasStarted reports whether the node has ever been ready. It does not block.
 func (e *Edge) hasStarted() bool {
 	if e.cfg.Started == nil {
 		return true
@@ -21,7 +21,7 @@ func (e *Edge) hasStarted() bool {
 	}
 }
 
-// AwaitStart returns once the node has been fit for traffic, and after startPatience at the latest.
+// AwaitStart waits until the node has first become ready, for two seconds at most.
 func (e *Edge) AwaitStart() {
 	if e.hasStarted() {
 		return
@@ -34,7 +34,7 @@ func (e *Edge) AwaitStart() {
 	}
 }
 
-// holdUntilStart is the server's, but for probes. What was read before the wait is read again.
+// holdUntilStart calls AwaitStart unless the request is a health probe. Then it reads the time and the settings again.
 func (e *Edge) holdUntilStart(c *Call) {
 	if e.hasStarted() {
 		return

@@ -10,12 +10,11 @@ import (
 	"sluice/authapi/web"
 )
 
-// healthPath is that of the check of health for people.
+// healthPath is the path of the detailed health report.
 const healthPath = "/api/v1/health"
 
-// target finds what a request is for: an endpoint of Sluice's own, or what it needs as a request to a configured route. Only one of the two is
-// there, or neither.
-// told is the host that an upstream is told of besides Host.
+// target finds what a request is for: an endpoint of the API, a configured route, or neither. told is the host that an upstream
+// gets in X-Forwarded-Host.
 func (e *Edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, params *[maxParams][]byte) (end *endpoint, n policy.Need) {
 	uri := ctx.Request.URI()
 	path := uri.PathOriginal()
@@ -56,8 +55,8 @@ func (e *Edge) endpoint(host, path []byte, params *[maxParams][]byte) *endpoint 
 	return nil
 }
 
-// everywhere reports whether an endpoint is there on every host. Balancers ask for health by address, and proxies send a check with the
-// host of the request that it is about.
+// everywhere reports whether an endpoint is there on every host. Balancers ask for health by address, and proxies send a check
+// with the host of the request that it is about.
 func (e *endpoint) everywhere() bool {
 	if e.any != nil {
 		return e.any.verify != 0

@@ -16,9 +16,9 @@ import (
 	"sluice/limiter"
 )
 
-// Traces leave the cluster for a system of its own, with rights of its own. So a span says what was asked and decided, by names of the
-// configuration, and never who asked: no address, no user, organization, session or key, no path, query or header of the client's. The
-// audit log has who; the request id leads from one to the other.
+// Traces go to a separate system with its own access rights. So a span says what was asked and decided, using names from the
+// configuration, and never who asked. It has no address, user, organization, session, key, path, query or header. The request
+// id links it to the audit log, which names the caller.
 
 // traceContext reads and writes W3C's headers, traceparent and tracestate.
 var traceContext propagation.TraceContext
@@ -34,8 +34,8 @@ func (r requestCarrier) Set(string, string) {}
 
 func (r requestCarrier) Keys() []string { return nil }
 
-// TraceHeader returns the value of one of the headers of W3C's trace context, given its lines. A traceparent that is there twice is none. All
-// lines of tracestate are one list (section 3.3.1 of the recommendation), whose empty entries mean nothing.
+// TraceHeader returns the value of a W3C trace context header, given its lines. A repeated traceparent is ignored. The lines of
+// tracestate are joined into one list without empty entries (section 3.3.1 of the recommendation).
 func TraceHeader(key string, lines []string) string {
 	if !strings.EqualFold(key, "tracestate") {
 		if len(lines) == 1 {
@@ -54,8 +54,8 @@ func TraceHeader(key string, lines []string) string {
 	return strings.Join(entries, ",")
 }
 
-// beginSpan begins the request's span where requests are traced. A trusted proxy's trace goes on. Anybody else's would let the client
-// decide what is recorded: a new trace begins, which names the other.
+// beginSpan begins the request's span if tracing is on. It continues the trace of a trusted proxy. Any other client's trace is
+// only linked, because the client could otherwise decide what is recorded.
 func (e *Edge) beginSpan(c *Call) {
 	if e.cfg.Tracer == nil {
 		return
@@ -131,16 +131,16 @@ func (c *Call) traceProblem(p *web.Problem) {
 	}
 }
 
-// LogIDs are what a line of the log about the request has to find it by.
+// LogIDs returns the request id and the trace id as attributes for a log line.
 func (c *Call) LogIDs() slog.Attr {
 	ids := []any{slog.String("request_id", string(c.idBuf[:c.idLen]))}
 	if c.traced != nil {
 		ids = append(ids, slog.String("trace_id", trace.SpanContextFromContext(c.traced).TraceID().String()))
 	}
-	return slog.Group("", ids...) // without a name: they stand beside the others
+	return slog.Group("", ids...) // a group without a name is inlined
 }
 
-// MethodName is a method of the standards, "_OTHER" for what a client made up.
+// MethodName returns the name of a standard method, and "_OTHER" for any other.
 func MethodName(method []byte) string {
 	switch name := string(method); name {
 	case http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete, http.MethodOptions,

@@ -11,8 +11,8 @@ import (
 	"sluice/authapi/web"
 )
 
-// dialect is where a forward-auth check finds the description of the request that it is about. Each has an endpoint of
-// its own, so that no client can choose.
+// dialect says where a forward-auth check finds the description of its request. Each dialect has a separate endpoint, so that a
+// client cannot choose it.
 type dialect uint8
 
 const (
@@ -28,7 +28,7 @@ const (
 	verifyEnvoyPath = verifyPath + "/envoy"
 )
 
-// VerifyRoutes are the rows of the forward-auth check.
+// VerifyRoutes returns the routes of the forward-auth check.
 func VerifyRoutes() []Route {
 	return []Route{
 		{Method: "ANY", Pattern: verifyPath, Handle: handleVerify, Query: AnyQuery, Auth: AuthRule, verify: dialectForwarded},
@@ -37,7 +37,7 @@ func VerifyRoutes() []Route {
 	}
 }
 
-// envoyRest is the described path of a check in Envoy's dialect, ok where path is one.
+// envoyRest returns the described path of a check in Envoy's dialect. ok is false if path is not such a check.
 func envoyRest(path []byte) (rest []byte, ok bool) {
 	n := len(verifyEnvoyPath)
 	if len(path) < n || string(path[:n]) != verifyEnvoyPath || len(path) > n && path[n] != '/' {
@@ -59,7 +59,7 @@ var (
 	nginxNames     = &policy.QuestionNames{Method: "X-Original-Method", Host: "X-Original-URL", Path: "X-Original-URL"}
 )
 
-// describe reads the description in the route's dialect. From anybody but a trusted proxy there is none.
+// describe reads the description in the route's dialect. Only trusted proxies can give one.
 func (c *Call) describe() (d described) {
 	d.names = policy.SentNames
 	if c.route.verify == dialectDescribed {
@@ -102,7 +102,7 @@ func (c *Call) describe() (d described) {
 	return d
 }
 
-// one takes the only line of a header. Several are a client's own beside the proxy's, and nobody can say which is which.
+// one returns the only line of a header. With several lines, the proxy's cannot be told from the client's.
 func (d *described) one(h *fasthttp.RequestHeader, name string) []byte {
 	switch lines := h.PeekAll(name); len(lines) {
 	case 0:
@@ -140,7 +140,7 @@ func (e *Edge) needOf(c *Call, d *described) policy.Need {
 
 func errNoRoute() *web.Problem { return policy.Unclear("no_route", "no route covers this request") }
 
-// verify is the whole of a check behind its route.
+// verify runs a forward-auth check.
 func (e *Edge) verify(c *Call) error {
 	d := c.describe()
 	var n policy.Need
@@ -161,7 +161,7 @@ func (e *Edge) verify(c *Call) error {
 	if n.Rule != nil {
 		cost, c.open = n.Rule.Cost, n.Rule.Anonymous
 	}
-	// The query is the operator's, who can tighten by it what the request needs. Envoy's is that of the client's own request.
+	// The operator can tighten the rules in the check's query. Envoy sends the client's query, so that one is ignored.
 	var args *fasthttp.Args
 	if c.route.verify != dialectEnvoy {
 		args = c.HTTP.QueryArgs()
@@ -198,7 +198,7 @@ func (e *Edge) verify(c *Call) error {
 // hasBytes is has for a scope out of a query.
 func (c *Call) hasBytes(scope []byte) bool { return len(scope) > 0 && c.has(string(scope)) }
 
-// problemScope is web.MissingScope for a scope out of a query, which is shown only where it can stand in a header.
+// problemScope is web.MissingScope for a scope from a query. It names the scope only if that is safe in a header.
 func problemScope(scope []byte) *web.Problem {
 	if s := string(scope); policy.IsScope(s) {
 		return web.MissingScope(s)
@@ -214,7 +214,8 @@ func (c *Call) writeErrorCode(code string) {
 	}
 }
 
-// handleVerify answers a check that passed.
+// handleVerify answers a successful check with 200 and no body. Envoy accepts only 200, and nginx drops the connection after a
+// check with a body.
 func handleVerify(c *Call) error {
 	h := &c.HTTP.Response.Header
 	c.HTTP.SetStatusCode(http.StatusOK)

@@ -1,6 +1,9 @@
-// Package histogram counts how long things take in buckets of fixed bounds, as Prometheus' histograms do. Observe takes no lock and
-// allocates nothing: counts are atomic and spread over stripes, so that requests on different processors rarely write to one cache
-// line. Read sums them up.
+// Package histogram counts durations in buckets with fixed bounds, as Prometheus' histograms do.
+//
+// Start with [New]. [Histogram.Observe] takes no lock and allocates nothing. Its counters are spread over stripes, so that
+// different processors rarely write to one cache line. [Histogram.Read] adds the stripes up.
+//
+// Prometheus' own histograms are not used, because all requests would share their cache lines.
 package histogram
 
 import (
@@ -14,14 +17,14 @@ const Stripes = 8
 // maxBounds is the most bounds that a Histogram may have.
 const maxBounds = 18
 
-// Bounds for what takes a part of a millisecond where all is well: requests.
+// Bounds are for work that usually takes less than a millisecond, such as requests.
 var Bounds = []time.Duration{
 	50 * time.Microsecond, 100 * time.Microsecond, 250 * time.Microsecond, 500 * time.Microsecond,
 	time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond, 10 * time.Millisecond, 25 * time.Millisecond, 50 * time.Millisecond,
 	100 * time.Millisecond, 250 * time.Millisecond, 500 * time.Millisecond, time.Second, 2500 * time.Millisecond, 5 * time.Second, 10 * time.Second,
 }
 
-// SlowBounds for what takes milliseconds to minutes: the disk, passwords, snapshots.
+// SlowBounds are for work that takes milliseconds to minutes: disk writes, password hashes, snapshots.
 var SlowBounds = []time.Duration{
 	500 * time.Microsecond, time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond, 10 * time.Millisecond, 25 * time.Millisecond,
 	50 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond, 500 * time.Millisecond, time.Second, 2500 * time.Millisecond,
@@ -41,7 +44,8 @@ type stripe struct {
 	_      [32]byte
 }
 
-// New makes a Histogram. bounds are the buckets' upper ends, rising, 18 at most; it is kept.
+// New returns a Histogram. bounds are the buckets' upper ends in ascending order. New keeps the slice, and panics if it has
+// more than 18 elements.
 func New(bounds []time.Duration) *Histogram {
 	if len(bounds) > maxBounds {
 		panic("histogram: too many bounds")
@@ -49,7 +53,7 @@ func New(bounds []time.Duration) *Histogram {
 	return &Histogram{bounds: bounds}
 }
 
-// Observe counts d in one of the stripes, any number. A negative d, as a clock that is set back gives, counts as 0.
+// Observe counts d in the stripe in, modulo Stripes. A negative d, from a clock that was set back, counts as 0.
 func (h *Histogram) Observe(in uint8, d time.Duration) {
 	d = max(d, 0)
 	s := &h.stripes[in%Stripes]
@@ -64,7 +68,7 @@ func (h *Histogram) Observe(in uint8, d time.Duration) {
 // Reading is what a Histogram has counted.
 type Reading struct {
 	Bounds []time.Duration
-	Counts []uint64 // by bucket, not summed up; the last is of what is above all bounds
+	Counts []uint64 // by bucket, not cumulative; the last counts durations above all bounds
 	Sum    time.Duration
 }
 

@@ -8,6 +8,13 @@
 //
 // Stored answers are encrypted, because they hold new API keys and tokens. Otherwise a backup would reveal secrets of
 // which the cluster is meant to keep only hashes.
+//
+// One of the two encryption keys is derived from the Idempotency-Key, so clients should send random ones.
+//
+// Only successful requests are recorded. Of two concurrent requests on one node, the second gets a 409. On two nodes, both get
+// the same answer.
+//
+// The package stands apart because both accounts and organizations use it, while the edge does not need it.
 package idempotency
 
 import (
@@ -27,7 +34,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Keeper knows which requests with an Idempotency-Key are in flight on this node, and encrypts their answers. It is safe for concurrent use.
+// Keeper knows which requests with an Idempotency-Key are in flight on this node, and encrypts their answers. It is safe for
+// concurrent use.
 type Keeper struct {
 	state       cluster.State
 	sealer      credential.Sealer
@@ -82,11 +90,12 @@ type Once struct {
 	fingerprint []byte
 	// answerKey seals the answer. It is made from the Idempotency-Key, which only the client has.
 	answerKey []byte
-	Active    bool
+	// Active is true if the request carried a key.
+	Active bool
 }
 
-// Begin reads the request's Idempotency-Key and claims it on this node; the caller must end it. Scope and
-// fingerprint are keyed hashes, since a body may hold a password, which a plain hash would let a thief of the state guess.
+// Begin reads the request's Idempotency-Key and claims it on this node. The caller must call End. Scope and fingerprint are
+// keyed hashes: a body may hold a password, which could be guessed from a plain hash in a stolen backup.
 func (k *Keeper) Begin(c *edge.Call) (Once, error) {
 	o := Once{keeper: k, call: c}
 	lines := c.HTTP.Request.Header.PeekAll(headerIdempotencyKey)
@@ -118,7 +127,7 @@ func (k *Keeper) Begin(c *edge.Call) (Once, error) {
 	return o, nil
 }
 
-// caller names the credential, or the address where there is none.
+// caller names the credential, or the address if there is none.
 func caller(c *edge.Call) string {
 	switch c.Principal.Method {
 	case credential.MethodAPIKey:
@@ -137,8 +146,8 @@ func (o *Once) End() {
 	}
 }
 
-// Record is what goes with the change: the answer that a repetition gets. nil for a request without a key. An answer may hold
-// a whole API key or tokens, so it is sealed twice: a backup and the key for secrets at rest together do not open it.
+// Record returns the stored answer that goes into the command, or nil if the request has no key. An answer may hold an API key
+// or tokens, so it is sealed twice. Even a backup together with the key for secrets at rest does not open it.
 func (o *Once) Record(status int, answer any) (*state.Idempotency, error) {
 	if !o.Active {
 		return nil, nil
@@ -163,7 +172,7 @@ func (o *Once) Record(status int, answer any) (*state.Idempotency, error) {
 
 func (o *Once) purpose() string { return credential.AnswerPurpose(o.scope[:]) }
 
-// Answer writes the answer of a change: its own, or the first one's where res says that this was a repetition.
+// Answer writes answer. If res says that the request was a repetition, it writes the first request's answer instead.
 func (o *Once) Answer(res state.Result, status int, answer any) error {
 	if res.Replay == nil {
 		return o.call.WriteJSON(status, answer)

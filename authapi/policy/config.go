@@ -18,15 +18,15 @@ type LimitConfig struct {
 	Documents limiter.Rule // policy "documents": by address
 	SignIn    limiter.Rule // policy "sign_in": by address, and renewals by session
 	Plans     map[string]limiter.Rule
-	Policies  []Policy // on top of those; a request spends from all that count it, or from none
+	Policies  []Policy // in addition to the above; a request spends from all that count it, or from none
 	// Descriptors say which limits Envoy's rate-limit service keeps.
 	Descriptors []DescriptorRule
-	// DebugHeader adds X-RateLimit-Debug to every response with a decision: waited=1 where it waited for a message of
-	// another node, waited=0 where not. For measurements: it tells clients how the cluster works.
+	// DebugHeader adds X-RateLimit-Debug to every response with a decision: waited=1 if the decision waited for another node,
+	// otherwise waited=0. It is meant for measurements, because it shows clients how the cluster works.
 	DebugHeader bool
 }
 
-// DefaultLimits are the policies of the contract.
+// DefaultLimits returns the default limits of the layers.
 func DefaultLimits() LimitConfig {
 	return LimitConfig{
 		Anonymous: limiter.Rule{Limit: 10, Window: 60, Algorithm: limiter.SlidingWindow},
@@ -42,39 +42,41 @@ type Route struct {
 	Name       string
 	Host       string // "" for any
 	PathPrefix string // matches the path itself and everything below it; see RoutePathProblem
-	// CaseSensitive: the application tells paths apart by their case. Otherwise a path in another case has to meet the route's rules too.
+	// CaseSensitive means that the application tells paths apart by case. Otherwise the route's rules apply to its path in any
+	// case.
 	CaseSensitive bool
 	Rules         []RouteRule
-	// Credentials are the headers in which this node looks for a credential, "x-api-key" and "authorization"; none for both. What is not
-	// among them is the application's: no part of the decision, and passed on as it came.
+	// Credentials lists the headers that may hold a credential for Sluice: "x-api-key" and "authorization"; empty for both. A
+	// header that is not listed belongs to the application and is passed on unchanged.
 	Credentials []string
-	// Upstreams are the URLs that requests go to in turn, Upstream before them; none for a rule of verify only. What follows is of
-	// routes with upstreams alone, and zero values are defaults.
+	// Upstream and Upstreams are the URLs that requests go to in turn. A route without any serves only the forward-auth check.
+	// The fields below apply only to routes with upstreams, and zero means the default.
 	Upstream  string
 	Upstreams []string
-	// UpstreamCA vouches for the certificates of https upstreams; nil: the system's.
+	// UpstreamCA verifies the certificates of https upstreams; nil: the system's roots.
 	UpstreamCA *x509.CertPool
 	// StripPrefix removes PathPrefix before the upstream sees the path.
 	StripPrefix bool
 	// PreserveHost sends upstreams the client's Host in place of their own.
 	PreserveHost bool
-	// ConnectTimeout is for a connection with its TLS handshake, Timeout from the end of the request to the answer's header,
-	// IdleTimeout for each silence of the upstream while bodies are on their way (0: Timeout). None bounds the whole.
+	// ConnectTimeout bounds connecting, including the TLS handshake. Timeout runs from the end of the request to the answer's
+	// header. IdleTimeout bounds each silence of the upstream during a body (0: Timeout). The total time has no bound.
 	ConnectTimeout, Timeout, IdleTimeout time.Duration
 	MaxBodyBytes                         int64 // of a request's body
 	MaxAnswerBytes                       int64 // of an answer's body; 0: any
 	// MaxRequests is how many requests, WebSockets among them, may be at one upstream at once.
 	MaxRequests int
-	// Retries is how often a request may be sent again, where that is safe; negative for never.
+	// Retries is how often a request may be sent again, if that is safe; negative for never.
 	Retries int
-	// MaxFails in a row eject an upstream for EjectTime, and longer each time that it fails again right away.
+	// MaxFails failures in a row eject an upstream for EjectTime. The time grows if the upstream fails again right away.
 	MaxFails  int
 	EjectTime time.Duration
 	// WebSocket lets handshakes through; MaxWebSockets may be open at once, each silent for WebSocketIdleTimeout at most.
 	WebSocket            bool
 	WebSocketIdleTimeout time.Duration
 	MaxWebSockets        int
-	// CORS are the web pages that may call the route, in place of what upstreams say of that. nil: they answer for themselves.
+	// CORS lists the web pages that may call the route, and replaces the upstreams' CORS headers. nil: the upstreams handle
+	// CORS.
 	CORS *RouteCORS
 }
 
@@ -90,18 +92,19 @@ type RouteCORS struct {
 // request that none covers is 405.
 type RouteRule struct {
 	Methods   []string // "*" for all
-	Scopes    []string // all needed of a key
+	Scopes    []string // the caller needs all of them
 	Anonymous bool     // may pass without a credential
 	Cost      int64    // units; at least 1
 }
 
-// RouteError is why a Route is impossible.
+// RouteError says why a Route is invalid.
 type RouteError struct {
 	Index int // in the list of routes
 	Name  string
 	Err   error
 }
 
+// Error returns the route's name and the reason.
 func (e *RouteError) Error() string { return fmt.Sprintf("route %s: %v", e.Name, e.Err) }
 
 // Unwrap returns Err.
@@ -129,7 +132,7 @@ const (
 	DefaultRouteMaxWebSockets = 1000
 )
 
-// maxUpstreams is what a set of them in 64 bits can hold.
+// maxUpstreams lets a set of upstreams fit into 64 bits.
 const maxUpstreams = 64
 
 // maxRetries bounds what one request may cost when all is broken.

@@ -7,8 +7,8 @@ import (
 	"sluice/limiter"
 )
 
-// DecisionCount is what one policy decided since the server was made, or since there is a policy of its name. A layer's policy,
-// plans' and keys' own limits that stand in its place count under one name.
+// DecisionCount counts the decisions of one policy, from the server's start or from when the policy was added. Plans and keys'
+// own limits count under the name of their layer's policy.
 type DecisionCount struct {
 	Policy    string
 	Admitted  uint64
@@ -33,7 +33,7 @@ type decisions struct {
 	cells []*[decisionStripes]decisionCell
 }
 
-// newDecisions counts on where last, which may be nil, has counted under the same name.
+// newDecisions returns counters for names. It continues those that last has under the same name; last may be nil.
 func newDecisions(names []string, last *decisions) *decisions {
 	d := &decisions{names: names, cells: make([]*[decisionStripes]decisionCell, len(names))}
 	for i, name := range names {
@@ -48,8 +48,8 @@ func newDecisions(names []string, last *decisions) *decisions {
 	return d
 }
 
-// note counts one policy's part of a decision whose outcome for all policies together is whole. A policy that would have let a
-// request pass which another one refused has decided nothing.
+// note counts one policy's verdict. whole is the outcome of all policies together. If only another policy refused, nothing is
+// counted.
 func (d *decisions) note(index int, bucket *limiter.BucketID, v *limiter.Verdict, whole limiter.Outcome) {
 	cell := &d.cells[index][bucket[len(bucket)-1]%decisionStripes]
 	switch {
@@ -67,8 +67,8 @@ func (d *decisions) note(index int, bucket *limiter.BucketID, v *limiter.Verdict
 	}
 }
 
-// Decisions are what all policies that are enforced now decided, in an order that is the same for the same configuration.
-// Guards on sign-in are among them, as sign_in_*. Safe for concurrent use.
+// Decisions returns the counts of all enforced policies, in a stable order. They include the sign-in guard, as sign_in_*. Safe
+// for concurrent use.
 func (lv *Set) Decisions() []DecisionCount {
 	d := lv.decisions
 	out := make([]DecisionCount, 0, len(d.names))

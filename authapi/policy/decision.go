@@ -13,8 +13,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Decision is what the policies that count a request say of it: first the layer's own, then the configured ones in
-// their order. Behind those that are enforced come the shadow policies that were charged.
+// Decision holds the charges and verdicts of one request. The layer's policy comes first, then the enforced configured
+// policies, then the shadow policies that were charged.
 type Decision struct {
 	limits Limits
 	live   *Set
@@ -29,7 +29,7 @@ type Decision struct {
 	verdicts [MaxCharges]limiter.Verdict
 	charged  bool
 	set      *policySet // nil: the layer's policy is alone
-	// Room for a bucket's subject; on the stack it would not stay.
+	// Buffers for a bucket's subject. Local variables would escape to the heap.
 	subject []byte
 	address [16]byte
 	text    []byte // room for the value of a header
@@ -41,8 +41,8 @@ func (d *Decision) Reset() {
 	d.limits, d.live, d.route, d.payer = nil, nil, nil, nil
 }
 
-// Begin starts the decision about a request from this address. route is nil if no configured route covers the request. One of the Gather methods
-// comes next.
+// Begin starts the decision about a request from this address. route is nil if no configured route covers the request. One of
+// the Gather methods comes next.
 func (d *Decision) Begin(limits Limits, lv *Set, route *Matched, from netip.Addr) {
 	d.Reset()
 	d.limits, d.live, d.route, d.from = limits, lv, route, from
@@ -59,7 +59,7 @@ func (d *Decision) At(i int) (name string, bucket limiter.BucketID, outcome limi
 // Charged reports whether the request has spent its cost and has not been refunded.
 func (d *Decision) Charged() bool { return d.charged }
 
-// add appends an enforced policy. New sees to it that there is room.
+// add appends an enforced policy. Compile ensures that there is room.
 func (d *Decision) add(p *Limit, bucket limiter.BucketID, cost int64) {
 	d.policies[d.n] = p
 	d.charges[d.n] = limiter.Charge{Bucket: bucket, Rule: p.Rule, Cost: cost}
@@ -109,8 +109,8 @@ func (d *Decision) GatherPayer(p *Payer, cost int64) {
 	d.gather(p.policy, p.bucket, p.group, cost)
 }
 
-// GatherAddress names what a request without a good credential spends from. open means that the request may pass without one. Otherwise only
-// policies by address count it, so that it cannot use up a limit that others share.
+// GatherAddress names what a request without a good credential spends from. open means that the request may pass without one.
+// Otherwise only policies by address count it, so that it cannot use up a limit that others share.
 func (d *Decision) GatherAddress(open bool, cost int64) {
 	p := d.live.policies.anonymous
 	d.gather(p, d.addressBucket(p), d.anonymousGroup(open), cost)
@@ -154,8 +154,8 @@ func (d *Decision) addressBucket(p *Limit) limiter.BucketID {
 // state.ErrUnavailable if the limiter cannot decide.
 func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
 	outcome := d.limits.Take(d.charges[:d.n], d.verdicts[:d.n])
-	// The node tells the limiter of a horizon only after all earlier settings are in force. So if the limiter has opened a window in which the old
-	// limits apply nowhere any more, the change is visible here.
+	// The node tells the limiter of a horizon only after all earlier settings are in force. So if the limiter has opened a
+	// window in which the old limits apply nowhere any more, the change is visible here.
 	if outcome == limiter.Admitted && settings.Live() != d.live {
 		d.limits.Refund(d.charges[:d.n])
 		return ErrMoved
@@ -177,7 +177,7 @@ func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
 	}
 }
 
-// Peek lets the response show what was gathered, without spending. refused says that nothing more would pass.
+// Peek fills in the verdicts for the limit headers without spending. It reports whether a policy would refuse.
 func (d *Decision) Peek() (refused bool) {
 	for i := range d.n {
 		d.verdicts[i] = d.limits.Peek(d.charges[i])
@@ -186,7 +186,7 @@ func (d *Decision) Peek() (refused bool) {
 	return refused
 }
 
-// Refund gives back all that the request spent, where it ends in a 503 of this node's making.
+// Refund gives back all that the request spent. It is for requests that this node answers with 503.
 func (d *Decision) Refund() {
 	if !d.charged {
 		return
@@ -200,8 +200,7 @@ func (d *Decision) Refund() {
 	}
 }
 
-// tightest is the policy that the X-RateLimit headers show: of those that refuse the one to wait for longest, or else the
-// one with the smallest part of its limit left. Of equals it is the one with the longest window.
+// tightest returns the policy that the X-RateLimit headers show; see Tighter.
 func (d *Decision) tightest() int {
 	best := 0
 	for i := 1; i < d.n; i++ {
@@ -216,7 +215,8 @@ func (d *Decision) tighter(i, j int) bool {
 	return Tighter(d.policies[i], &d.verdicts[i], d.policies[j], &d.verdicts[j])
 }
 
-// Tighter compares what two policies say: pa is the one that headers show rather than pb.
+// Tighter reports whether the headers should show pa rather than pb. A refusal comes first, and of two refusals the one with
+// the longer wait. Otherwise the smaller remaining fraction of the limit wins. The longer window breaks a tie.
 func Tighter(pa *Limit, a *limiter.Verdict, pb *Limit, b *limiter.Verdict) bool {
 	longer := pa.Rule.Window > pb.Rule.Window
 	switch refusedA, refusedB := a.Outcome == limiter.Refused, b.Outcome == limiter.Refused; {
@@ -227,7 +227,7 @@ func Tighter(pa *Limit, a *limiter.Verdict, pb *Limit, b *limiter.Verdict) bool 
 	case refusedA:
 		return longer
 	}
-	// What is left of a to what can be, against b's, in 128 bits; a limit of 0 is used up.
+	// Compare the remaining fractions by cross-multiplying in 128 bits. A limit of 0 counts as used up.
 	ah, al := bits.Mul64(uint64(max(a.Remaining, 0)), uint64(max(pb.most(), 1)))
 	bh, bl := bits.Mul64(uint64(max(b.Remaining, 0)), uint64(max(pa.most(), 1)))
 	if ah != bh || al != bl {
@@ -236,7 +236,8 @@ func Tighter(pa *Limit, a *limiter.Verdict, pb *Limit, b *limiter.Verdict) bool 
 	return longer
 }
 
-// RetryAfter is how long the policies that refuse ask to wait, in seconds.
+// RetryAfter returns the longest wait among the policies that refuse, in seconds, at least 1. An earlier retry would be
+// refused.
 func (d *Decision) RetryAfter() int64 {
 	wait := int64(1)
 	for i := range d.n {
@@ -247,8 +248,8 @@ func (d *Decision) RetryAfter() int64 {
 	return wait
 }
 
-// ErrRefused is the 429 for the decision at hand. It is answered by writeRefused, without allocating: under attack this is
-// the answer that counts.
+// ErrRefused means that a limit is used up. It is not a Problem, so that package edge can write the 429 without allocating:
+// under attack this is the most frequent answer.
 var ErrRefused = errors.New("limit used up")
 
 // WriteHeaders sets the limit headers: the X-RateLimit trio and window of the tightest policy, and the two fields of
@@ -294,8 +295,9 @@ func (d *Decision) WriteHeaders(h *fasthttp.ResponseHeader, now int64, debugHead
 	}
 }
 
-// AppendState appends the policy's item of RateLimit. Versions 8 to 11 of the draft call the available units r and the seconds that they
-// are for t; version 12 calls them a and w, and its clients ignore an item without a. Both ignore parameters that they do not know.
+// AppendState appends the policy's item of RateLimit. Versions 8 to 11 of the draft call the available units r and the seconds
+// that they are for t; version 12 calls them a and w, and its clients ignore an item without a. Both ignore parameters that
+// they do not know.
 func (p *Limit) AppendState(b []byte, available, window int64) []byte {
 	b = strconv.AppendInt(append(b, p.head...), available, 10)
 	b = strconv.AppendInt(append(b, ";t="...), window, 10)
@@ -303,13 +305,13 @@ func (p *Limit) AppendState(b []byte, available, window int64) []byte {
 	return strconv.AppendInt(append(b, ";w="...), window, 10)
 }
 
-// shown is what headers say of the i-th policy: units left, the end of its window in Unix seconds, and the seconds until
-// there may be more. A token bucket has no window: it is when it will be full.
+// shown calls Shown for the i-th policy.
 func (d *Decision) shown(i int, now int64) (remaining, reset, wait int64) {
 	return d.policies[i].Shown(&d.verdicts[i], now)
 }
 
-// Shown is what headers say of a policy's verdict.
+// Shown returns a verdict's values for the headers: the units left, the end of the window in Unix seconds, and the seconds
+// until more may be available. For a token bucket, reset is when the bucket will be full.
 func (p *Limit) Shown(v *limiter.Verdict, now int64) (remaining, reset, wait int64) {
 	remaining, reset = min(max(v.Remaining, 0), p.most()), v.ResetAt
 	if v.Outcome == limiter.Undecided || reset <= 0 {
@@ -317,7 +319,7 @@ func (p *Limit) Shown(v *limiter.Verdict, now int64) (remaining, reset, wait int
 	}
 	wait = max(reset-now, 0)
 	if v.Outcome == limiter.Refused {
-		// Never a reset that asks for more patience than Retry-After does.
+		// The wait must not be longer than Retry-After.
 		remaining, wait = 0, max(v.RetryAfter, 1)
 	}
 	return remaining, reset, wait

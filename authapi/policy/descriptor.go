@@ -13,25 +13,26 @@ import (
 const policyDescriptor = "descriptor"
 
 const (
-	// MaxDescriptors bounds a request's descriptors, MaxEntries the entries of each.
+	// MaxDescriptors bounds the descriptors of a request.
 	MaxDescriptors = 100
-	MaxEntries     = 32
+	// MaxEntries bounds the entries of a descriptor.
+	MaxEntries = 32
 	// MaxEntryText bounds a domain, and an entry's key and value, in bytes.
 	MaxEntryText = 1024
 )
 
-// DescriptorEntry is a part of a descriptor: a key and its value. In a DescriptorRule "" stands for any value, each of which
-// has a bucket of its own, and one with a star at its end for those that begin so.
+// DescriptorEntry is one key of a descriptor with its value. In a DescriptorRule, the value "" matches any value, and a
+// trailing star matches a prefix. Each matching value gets a separate bucket.
 type DescriptorEntry struct{ Key, Value string }
 
-// DescriptorRule says which policy counts the descriptors of a domain that have these entries, in this order and no others.
-// Where several rules fit, they are told apart entry by entry from the first: the value itself comes before the longest
-// beginning of it, and that before any value. What was left behind at an entry is not looked at again.
+// DescriptorRule says which policy counts the descriptors of a domain that have exactly these entries, in this order. Rules are
+// matched entry by entry: an exact value wins over the longest prefix, and a prefix over any value. There is no backtracking,
+// so a configuration selects the same rules as in Envoy's reference service.
 type DescriptorRule struct {
 	Domain  string
 	Entries []DescriptorEntry
-	Policy  string // the name of one with By = ByDescriptor
-	// Unlimited lets them pass uncounted, in place of a policy: an exception from a wider rule.
+	Policy  string // the name of a policy with By = ByDescriptor
+	// Unlimited lets the descriptors pass uncounted, as an exception to a wider rule. Policy must then be empty.
 	Unlimited bool
 }
 
@@ -101,7 +102,7 @@ func (d domains) add(r DescriptorRule, configured []*Limit) error {
 	return nil
 }
 
-// child is the node of an entry of a rule, made where there is none yet.
+// child is the node of an entry of a rule, created if needed.
 func (n *descriptorNode) child(e DescriptorEntry) *descriptorNode {
 	if e.Value == "" {
 		if n.any == nil {
@@ -145,7 +146,7 @@ func (n *descriptorNode) next(e DescriptorEntry) *descriptorNode {
 	return n.any[e.Key]
 }
 
-// find is the rule of a descriptor, nil where none counts it.
+// find is the rule of a descriptor, nil if none counts it.
 func (n *descriptorNode) find(entries []DescriptorEntry) *descriptorLimit {
 	for _, e := range entries {
 		if n = n.next(e); n == nil {
@@ -158,8 +159,8 @@ func (n *descriptorNode) find(entries []DescriptorEntry) *descriptorLimit {
 // HasDomain reports whether any descriptor rule is for this domain.
 func (lv *Set) HasDomain(domain string) bool { return lv.policies.domains[domain] != nil }
 
-// Descriptor returns the policy of a descriptor. own is the rule that the descriptor brings, nil for none. If the descriptor is unlimited, p is nil
-// and matched is true.
+// Descriptor returns the policy of a descriptor. own is the rule that the descriptor brings, nil for none. If the descriptor is
+// unlimited, p is nil and matched is true.
 func (lv *Set) Descriptor(domain string, entries []DescriptorEntry, own *limiter.Rule) (p *Limit, matched bool) {
 	tree := lv.policies.domains[domain]
 	switch {

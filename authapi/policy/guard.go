@@ -10,9 +10,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// The guard slows guessing down. Its rules are spent by attempts and given back by those that succeed, so they count
-// failures, and also attempts that run at the same time. Each is by address: nobody can use an account's guard to keep
-// its owner out from elsewhere. They show in no header.
+// The guard slows down password guessing. Every attempt is charged first and refunded if it succeeds, so parallel guesses count
+// too. All rules count by address, so an attacker cannot lock an owner out from elsewhere. No header shows the rules.
 var guardRules = []struct {
 	policy  string
 	rule    limiter.Rule
@@ -25,7 +24,7 @@ var guardRules = []struct {
 
 const guardCharges = 3
 
-// guardNames are the policies' names with those of the guard behind them, as decisions counts them.
+// guardNames returns the policies' names followed by the guard's, in the order of the counters.
 func guardNames(policies []string) []string {
 	names := slices.Clone(policies)
 	for _, r := range guardRules {
@@ -43,7 +42,7 @@ type Attempt struct {
 // Refund gives an attempt back: it succeeded, or this node could not decide it.
 func (a *Attempt) Refund() { a.limits.Refund(a.charges[:]) }
 
-// GuardSignIn lets an attempt through, or is the 429. subject is the name that was tried, or a signed-in user's id.
+// GuardSignIn charges one attempt, or returns a 429. subject is the name that was tried, or a signed-in user's id.
 func (lv *Set) GuardSignIn(limits Limits, from netip.Addr, subject string) (*Attempt, error) {
 	var buf [16]byte
 	address := web.AddressKey(from, &buf)

@@ -31,11 +31,11 @@ const (
 	ByUser         Dimension = "user"
 	ByOrganization Dimension = "organization"
 	ByRoute        Dimension = "route"
-	// ByCheck, which stands alone, is the key of a check (POST /api/v1/limits/check) that names the policy, within the
-	// caller's organization. The policy counts no request.
+	// ByCheck counts by the key of a check (POST /api/v1/limits/check) that names the policy, within the caller's organization.
+	// It cannot be combined with other dimensions, and the policy counts no requests.
 	ByCheck Dimension = "check"
-	// ByDescriptor, which stands alone, is a descriptor of Envoy's rate-limit service, within its domain. The policy counts
-	// no request; LimitConfig.Descriptors says which descriptors it counts.
+	// ByDescriptor counts by a descriptor of Envoy's rate-limit service, within its domain. It cannot be combined with other
+	// dimensions, and the policy counts no requests. LimitConfig.Descriptors selects the descriptors.
 	ByDescriptor Dimension = "descriptor"
 )
 
@@ -45,14 +45,15 @@ var dimensions = []Dimension{ByOrganization, ByKey, ByUser, ByRoute, ByAddress, 
 // PlanNone stands in Policy.Plans for organizations without a plan.
 const PlanNone = "none"
 
-// MaxCharges is how many policies may count one request at most, its layer's own and shadow policies among them.
+// MaxCharges is the most policies that may count one request, including its layer's policy and shadow policies. It bounds the
+// size of a Decision and the locks that the limiter takes for it.
 const MaxCharges = 8
 
-// Policy is a limit on top of the layers' own. It counts a request where all of its selectors name the request, and
-// where the request has all that By names: a request without a credential has no key, user, organization or plan, and
-// one that matches no configured route has no route.
+// Policy is a limit in addition to the layers' limits. It counts a request if all its selectors match and the request has every
+// dimension in By. A request without a credential has no key, user, organization or plan. A request that matches no configured
+// route has no route.
 type Policy struct {
-	Name   string // of 1 to 63 of a–z, 0–9, '_' and '-'; no other policy's
+	Name   string // unique; 1 to 63 characters of a–z, 0–9, '_' and '-'
 	Rule   limiter.Rule
 	By     []Dimension // at least one; together they are the bucket's subject
 	Layers []string    // "anonymous", "api_key", "user"; empty for all
@@ -70,12 +71,12 @@ type Limit struct {
 	limit  []byte
 	window []byte
 
-	// index is the place in policies.names. A layer's own policy and those that stand in its place (plans', keys' own
-	// limits) share one: it numbers what metrics tell apart.
+	// index is the position in policies.names, and selects the metrics. Plans and keys' own limits share the index of their
+	// layer.
 	index int
-	// Space is the part of the bucket's identity that the subject is told apart in; for a layer's policy its name.
+	// Space is the namespace of the policy's buckets. For a layer's policy it is the name.
 	Space string
-	// The rest is of configured policies only.
+	// Only configured policies have the fields below.
 	by     []Dimension // in the order of dimensions
 	layers []string
 	routes []string
@@ -103,11 +104,11 @@ func newPolicy(name string, index int, rule limiter.Rule) *Limit {
 	return p
 }
 
-// newConfigured makes a policy of one of the configuration's.
+// newConfigured prepares a configured policy.
 func newConfigured(from Policy, index int) *Limit {
 	p := newPolicy(from.Name, index, from.Rule)
 	p.layers, p.routes, p.plans, p.Shadow = from.Layers, from.Routes, from.Plans, from.Shadow
-	// The subject's shape is in the identity, so that a policy that is counted by something else starts anew.
+	// The dimensions are part of the identity, so a policy whose dimensions change gets fresh buckets.
 	p.Space = "policy/" + from.Name
 	for _, d := range dimensions {
 		if slices.Contains(from.By, d) {
@@ -118,7 +119,7 @@ func newConfigured(from Policy, index int) *Limit {
 	return p
 }
 
-// counts says whether p counts the requests of a layer, plan ("" for none) and route (nil for none).
+// counts reports whether p counts the requests of a layer, plan ("" for none) and route (nil for none).
 func (p *Limit) counts(layer, plan string, route *Matched) bool {
 	if len(p.layers) > 0 && !slices.Contains(p.layers, layer) {
 		return false
@@ -146,7 +147,7 @@ func (p *Limit) counts(layer, plan string, route *Matched) bool {
 	return true
 }
 
-// perRequest says whether the bucket depends on more than the credential.
+// perRequest reports whether the bucket depends on more than the credential.
 func (p *Limit) perRequest() bool {
 	return slices.Contains(p.by, ByAddress) || slices.Contains(p.by, ByRoute)
 }
@@ -198,7 +199,7 @@ type policySet struct {
 // member is a policy in a set.
 type member struct {
 	*Limit
-	// fixed is the place of its bucket in credential.buckets; -1 where the bucket depends on the request.
+	// fixed is the place of its bucket in Payer.buckets; -1 if the bucket depends on the request.
 	fixed int
 }
 
@@ -224,8 +225,8 @@ type policies struct {
 	names      []string
 	configured []*Limit
 
-	// failed counts requests whose credential is no good, and those without one on routes that need one: by address
-	// alone, or somebody without any right could use up what others share. open counts those that may go on.
+	// failed counts requests with an invalid credential, or without a required one. It has only policies by address. open
+	// counts anonymous requests that may pass.
 	failed, open *policyGroup
 	keys, users  map[string]*policyGroup // by plan, "" for none
 }
@@ -299,6 +300,7 @@ type TooManyPoliciesError struct {
 	Policies           []string // the configured ones that would count it, in their order; the layer's own comes on top
 }
 
+// Error names the kind of request and the policies that would count it.
 func (e *TooManyPoliciesError) Error() string {
 	where := "of layer " + e.Layer
 	if e.Plan != "" {
@@ -311,7 +313,7 @@ func (e *TooManyPoliciesError) Error() string {
 		len(e.Policies)+1, where, MaxCharges, strings.Join(e.Policies, ", "))
 }
 
-// CheckPolicies says what New would find wrong with limits as a whole; a TooManyPoliciesError is in its tree.
+// CheckPolicies returns the error that Compile would return for these limits and routes. It may wrap a *TooManyPoliciesError.
 func CheckPolicies(limits LimitConfig, routes []Route) error {
 	m, err := newMatcher(routes)
 	if err != nil {
@@ -321,7 +323,7 @@ func CheckPolicies(limits LimitConfig, routes []Route) error {
 	return err
 }
 
-// newPolicyGroup makes the sets for each route of the policies that count says.
+// newPolicyGroup builds each route's set from the policies that count selects.
 func newPolicyGroup(all []*Limit, routes []*Matched, count func(*Limit, *Matched) bool) (*policyGroup, *TooManyPoliciesError) {
 	g := &policyGroup{}
 	known := map[string]*policySet{} // most routes have the same
@@ -387,7 +389,7 @@ func checkPolicy(p Policy, taken []string) error {
 	switch {
 	case p.Name == "" || len(p.Name) > 63 || strings.Trim(p.Name, "abcdefghijklmnopqrstuvwxyz0123456789_-") != "":
 		return errors.New("the name is not of 1 to 63 lower-case letters, digits, dashes and underscores")
-	case slices.Contains(taken, p.Name) || strings.HasPrefix(p.Name, policySignIn): // the guard's begin so, too
+	case slices.Contains(taken, p.Name) || strings.HasPrefix(p.Name, policySignIn): // the guard's names have this prefix
 		return errors.New("the name is taken")
 	case len(p.By) == 0:
 		return errors.New("it counts by nothing")
@@ -423,5 +425,5 @@ func moreGenerous(a, b limiter.Rule) bool {
 // policyCheck counts the checks whose limit comes with them.
 const policyCheck = "check"
 
-// NameGubernator counts what is asked by Gubernator's API.
+// NameGubernator is the name of the policy that counts the requests of Gubernator's API.
 const NameGubernator = "gubernator"

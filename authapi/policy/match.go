@@ -34,10 +34,10 @@ type Matched struct {
 	caseSensitive bool
 	rules         []Rule
 	slot          int // from 1, in the order of trying
-	// Left are the headers with credentials that are the application's own.
+	// Left are the credential headers that the route leaves to its application.
 	Left CredentialHeaders
-	// The rest is of gateway routes alone.
-	Upstreams []Upstream // nil: a rule of verify only
+	// Only gateway routes have the fields below.
+	Upstreams []Upstream // nil: the route serves only the forward-auth check
 	Settings  Route      // with all defaults filled in; Retries is 0 for never
 	CORS      *web.CORS  // nil: the upstream answers for itself
 }
@@ -59,7 +59,7 @@ type Rule struct {
 	Anonymous bool
 	Cost      int64
 	Never     bool // nothing meets it
-	// Other is what the request needs besides by another reading of its path; nil for none.
+	// Other is a rule that the request must also meet, because of another reading of its path; nil for none.
 	Other *Rule
 }
 
@@ -204,7 +204,7 @@ func (r *Matched) prepareGateway(from Route) error {
 type Upstream struct {
 	URL    string // as configured, for logs and metrics
 	Scheme string
-	Host   string // with a port where the URL has one
+	Host   string // with a port if the URL has one
 	Base   string // path before the request's own, without a trailing slash
 }
 
@@ -225,7 +225,7 @@ func parseUpstream(text string) (Upstream, error) {
 	return Upstream{URL: text, Scheme: u.Scheme, Host: u.Host, Base: base}, nil
 }
 
-// IsScope says whether s can be a scope at all: printable ASCII that needs no quoting in a header, with a colon.
+// IsScope reports whether s can be a scope at all: printable ASCII that needs no quoting in a header, with a colon.
 func IsScope(s string) bool {
 	for i := range len(s) {
 		if s[i] <= ' ' || s[i] >= 0x7f || s[i] == '"' || s[i] == '\\' {
@@ -242,8 +242,8 @@ const (
 	coverAll    = coverFolded | coverSuffix
 )
 
-// first finds the first route that covers a reading, where folded is the same in one case. host is in the form of HostOnly. Routes that come
-// after until, and until itself, are not looked at: until is the answer then.
+// first returns the first route other than until that covers the reading text. It skips routes that are less specific than
+// until, and returns until if it finds nothing. folded is text with its case folded. host is in the form of HostOnly.
 func (m *matcher) first(host, text, folded []byte, how int, until *Matched) *Matched {
 	for _, r := range m.routes {
 		if until != nil && until.before(r) {
@@ -297,7 +297,7 @@ func (r *Matched) covers(text, folded []byte, how int) bool {
 	return slash < 0 || slash == len(rest)-1
 }
 
-// Below returns what is left of a path as it came without the route's own, which has as many segments there.
+// Below returns path without the route's prefix. It counts segments, so escapes in the prefix do not matter.
 func (r *Matched) Below(path []byte) []byte {
 	for range strings.Count(r.prefix, "/") {
 		if i := bytes.IndexByte(path[1:], '/'); i >= 0 {
@@ -309,7 +309,7 @@ func (r *Matched) Below(path []byte) []byte {
 	return path
 }
 
-// rule finds what a method needs, nil where no rule covers it. HEAD is GET unless a rule names it.
+// rule finds what a method needs, nil if no rule covers it. HEAD is GET unless a rule names it.
 func (r *Matched) rule(method []byte) *Rule {
 	head := string(method) == http.MethodHead
 	for i := range r.rules {

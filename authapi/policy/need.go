@@ -14,19 +14,20 @@ import (
 // Question is a request whose rules are looked up, as it came. Its bytes are the request's.
 type Question struct {
 	Method, Host, Path, Query []byte
-	// Told is another host or a list of them that the application is told of; nil for none.
+	// Told is the forwarded host that the application gets besides Host, or a list of hosts; nil for none.
 	Told []byte
-	// Client has what the client sent besides.
+	// Client holds the client's headers.
 	Client *fasthttp.RequestHeader
-	// Open: a request that no route covers may pass.
+	// Open means that a request that no route covers may pass.
 	Open bool
-	// Own is the server whose own paths are not the routes'; nil in a check, which is about the paths of an application.
+	// Own knows the API's paths, which no route may get in any reading. It is nil in a check, which is about an application's
+	// paths.
 	Own OwnPaths
-	// Names are how problems call the parts.
+	// Names are the names of the request's parts in error messages.
 	Names *QuestionNames
 }
 
-// QuestionNames are what a question's parts are read from.
+// QuestionNames says where the parts of a Question came from, for error messages.
 type QuestionNames struct{ Method, Host, Path string }
 
 // SentNames names the parts of a request that came to this node itself.
@@ -35,15 +36,16 @@ var SentNames = &QuestionNames{"the method", "Host", "the path"}
 // Need is what a request has to meet in every form in which an application may understand it.
 type Need struct {
 	Route *Matched // of the request as it came; nil for none
-	// Counted is the route whose policies count the request: the most specific one that it may be for.
+	// Counted is the route whose policies count the request. It is the most specific route of any reading, so that another
+	// spelling cannot get around a limit.
 	Counted *Matched
 	Rule    *Rule // nil: none covers it
 	// Bad is why the request cannot be understood, nil if it can. Its status is that of a check.
 	Bad *web.Problem
 }
 
-// PreflightRule is for a browser's question whether a page may send a request. It comes without a credential (Fetch standard, section 4.8),
-// and the application answers it.
+// PreflightRule is for a browser's question whether a page may send a request. It comes without a credential (Fetch standard,
+// section 4.8), and the application answers it.
 var PreflightRule = &Rule{Anonymous: true, Cost: 1}
 
 // openRule is for requests that no route covers, if those may pass.
@@ -119,7 +121,7 @@ func (m *matcher) need(q *Question) (n Need) {
 	return n
 }
 
-// addTold takes up the routes of the hosts that the application is told of, which may be the ones that it goes by.
+// addTold adds the routes of the forwarded hosts, because the application may route by those.
 func (m *matcher) addTold(p *place, q *Question) {
 	for name := range bytes.SplitSeq(q.Told, []byte{','}) {
 		there, _ := m.locate(q, HostOnly(web.TrimSpace(name)))
@@ -136,8 +138,8 @@ func AmbiguousPath(names *QuestionNames) *web.Problem {
 	return Unclear("invalid_path", names.Path+" can be read as that of another resource, whose rules may differ")
 }
 
-// methods are what an application may take for the request's method: the one that it came with, and those that the client names to take its
-// place. bad says what is wrong with them.
+// methods returns the method overrides in the request's headers and query. bad says what is wrong with a method, "" for
+// nothing.
 func (q *Question) methods() (overrides []string, bad string) {
 	if len(q.Method) > 0 && !plainMethod(q.Method) {
 		return nil, q.Names.Method + " is not written in capitals: methods are case-sensitive, and some applications ignore that"
@@ -222,7 +224,8 @@ func sameName(name []byte, lower string) bool {
 	return true
 }
 
-// plainMethod reports whether b is a method that no application takes for another one: capitals, with digits, hyphens and underscores.
+// plainMethod reports whether b is a method that no application takes for another one: capitals, with digits, hyphens and
+// underscores.
 func plainMethod(b []byte) bool {
 	for i, ch := range b {
 		if (ch < 'A' || ch > 'Z') && (i == 0 || (ch < '0' || ch > '9') && ch != '-' && ch != '_') {

@@ -22,7 +22,8 @@ type PlanState interface {
 	PlannedOrganizations(userID string) ([]state.Organization, error)
 }
 
-// KeyPayer returns the buckets of an API key. id is k.ID; the result keeps it, so pass a copy that does not hold the whole record in memory.
+// KeyPayer returns the buckets of an API key. id is k.ID; the result keeps it, so pass a copy that does not hold the whole
+// record in memory.
 func (lv *Set) KeyPayer(limits Limits, id string, k *state.APIKey, org *state.Organization) Payer {
 	p := Payer{key: id, organization: k.OrganizationID}
 	p.policy, p.group = lv.keyPolicy(k, org)
@@ -49,8 +50,7 @@ func (p *Payer) name(limits Limits, subject string) {
 // Named reports whether the buckets have names. They have none while the limiter has not started, and then p must not be cached.
 func (p *Payer) Named() bool { return p.bucket != (limiter.BucketID{}) }
 
-// keyPolicy is what limits a key: its own limit, its organization's plan, or the layer's policy; and what else counts its
-// requests.
+// keyPolicy returns a key's limit: its own, its organization's plan, or the layer's. It also returns the configured policies.
 func (lv *Set) keyPolicy(k *state.APIKey, org *state.Organization) (*Limit, *policyGroup) {
 	p, group := lv.policies.apiKey, lv.policies.keys[""]
 	if plan := lv.policies.keyPlans[org.Plan]; plan != nil {
@@ -66,8 +66,8 @@ func (lv *Set) keyPolicy(k *state.APIKey, org *state.Organization) (*Limit, *pol
 	return p, group
 }
 
-// userPolicy is what limits a user whose token is of the organization own: a plan's policy or the layer's; what else counts
-// the requests, and for which organization.
+// userPolicy returns the limit of a user whose token is for the organization own: a plan's or the layer's. It also returns the
+// configured policies, and the organization that they charge.
 func (lv *Set) userPolicy(plans PlanState, userID, own string) (p *Limit, group *policyGroup, organization string, err error) {
 	plan, organization, err := lv.userPlan(plans, userID, own)
 	if err != nil {
@@ -80,10 +80,9 @@ func (lv *Set) userPolicy(plans PlanState, userID, own string) (p *Limit, group 
 	return p, lv.policies.users[plan], organization, nil
 }
 
-// userPlan is the most generous plan of the user's organizations, and the organization that has it: that one's policies
-// count the user's requests, or a member of several could spend one's plan on another's account. Of equal ones it is own,
-// the token's organization, or else the first. Without a plan it is "" and own. Where the configuration has no plans that
-// costs nothing, however many organizations there are.
+// userPlan returns the most generous plan of the user's organizations, and the organization that has it. That organization is
+// charged; otherwise a member of two could use the rate of one and the quota of the other. In a tie own wins, then the first.
+// Without a plan the result is "" and own. If no plans are configured, nothing is read.
 func (lv *Set) userPlan(plans PlanState, userID, own string) (plan, organization string, err error) {
 	if len(lv.policies.userPlans) == 0 {
 		return "", own, nil

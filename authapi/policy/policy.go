@@ -9,6 +9,21 @@
 //
 // Applications read the same path in different ways. So a request has to meet the rules of every route that some reading
 // of its path leads to (readings.go). Otherwise an unusual spelling would get past a rule.
+//
+// # Policies
+//
+// A request is counted by its layer's policy and by the configured policies that select it. Compile works out which those are:
+// a group for each layer and plan, and in it a set for each route (limit.go). A [Payer] holds the buckets that depend only on
+// the credential. So a request searches for no policy, and hashes only buckets that count by address or route.
+//
+// A bucket's identity has the policy's name, window, algorithm and dimensions, but not its limit. So a lowered limit still sees
+// what was spent. A plan has one limit; further windows are policies that name the plan.
+//
+// A request without the right to pass counts only in policies by address. Otherwise a stranger could use up a limit that the
+// callers of a route share.
+//
+// Shadow policies are charged after the enforced ones have admitted the request. Each is charged alone, to show what it would
+// add. They never make a request wait ([Shadows]).
 package policy
 
 import (
@@ -26,7 +41,7 @@ type Limits interface {
 	// Take charges every charge or none and fills verdicts (same length and order). It may wait some milliseconds for a
 	// transfer. The returned outcome is the worst of all: Undecided over Refused over Admitted.
 	Take(charges []limiter.Charge, verdicts []limiter.Verdict) limiter.Outcome
-	// TryTake is Take without waiting. wouldWait says that Take would wait: nothing was charged, and the rest says nothing.
+	// TryTake is Take without waiting. If wouldWait is true, nothing was charged and the other results have no meaning.
 	TryTake(charges []limiter.Charge, verdicts []limiter.Verdict) (outcome limiter.Outcome, wouldWait bool)
 	// Peek is Take's answer without the charge and without waiting.
 	Peek(charge limiter.Charge) limiter.Verdict
@@ -34,23 +49,23 @@ type Limits interface {
 	Refund(charges []limiter.Charge)
 }
 
-// Set is one version of the routes, limits and scopes. It is immutable except for its counters. Policies, routes and buckets refer to each
-// other by their positions in it. So a request takes one Set at its beginning and keeps it, or starts again ([ErrMoved]). A cached
-// credential is valid only for the Set that it was looked up with. It knows that Set by its number, so that it does not keep the Set in
-// memory.
+// Set is one version of the routes, limits and scopes. It is immutable except for its counters. Policies, routes and buckets
+// refer to each other by their positions in it. So a request takes one Set at its beginning and keeps it, or starts again
+// ([ErrMoved]). A cached credential is valid only for the Set that it was looked up with. It knows that Set by its number, so
+// that it does not keep the Set in memory.
 type Set struct {
-	seq       uint64 // counts them
+	seq       uint64 // see Seq
 	policies  policies
 	matcher   *matcher
 	decisions *decisions
 	shadows   *shadowSet
 	scopes    []string
-	// plans are their rules by name.
+	// plans are the plans' rules by name.
 	plans map[string]limiter.Rule
 }
 
-// Compile returns the Set for these settings. The limits must have passed [FillLimits]. Counters of policies that last has too continue;
-// last is nil for the first set.
+// Compile returns the Set for these settings. The limits must have passed [FillLimits]. Counters of policies that last has too
+// continue; last is nil for the first set.
 func Compile(limits LimitConfig, routes []Route, scopes []string, last *Set) (*Set, error) {
 	m, err := newMatcher(routes)
 	if err != nil {
@@ -72,7 +87,7 @@ func Compile(limits LimitConfig, routes []Route, scopes []string, last *Set) (*S
 	return lv, nil
 }
 
-// ErrMoved means that the limits that a request was admitted by are no longer in force, and it has given back what it spent.
+// ErrMoved means that the settings changed while a request was being admitted. The request was refunded and must start again.
 var ErrMoved = errors.New("limits changed meanwhile")
 
 // InForce tells which settings are in force now.

@@ -10,12 +10,12 @@ import (
 	"sluice/authapi/web"
 )
 
-// Applications read one path in several ways: they decode escapes once or twice, take an escaped slash for a slash or not, merge slashes,
-// cut a segment at a semicolon, ignore case, or leave out a suffix as in "/admin.json". A request may pass only if it may in each reading
-// that leads to a rule. The upstream gets the path as it came.
+// Applications read one path in several ways: they decode escapes once or twice, take an escaped slash for a slash or not,
+// merge slashes, cut a segment at a semicolon, ignore case, or leave out a suffix as in "/admin.json". A request may pass only
+// if it may in each reading that leads to a rule. The upstream gets the path as it came.
 
-// ordinaryPath reports whether the only other readings of a path are those in another case and without a suffix. It has no escapes, no empty
-// segment, none that ends with a dot, and only characters that a URL may have.
+// ordinaryPath reports whether the only other readings of a path are those in another case and without a suffix. It has no
+// escapes, no empty segment, none that ends with a dot, and only characters that a URL may have.
 func ordinaryPath(p []byte) bool {
 	if len(p) == 0 || p[0] != '/' || p[len(p)-1] == '.' {
 		return false
@@ -56,9 +56,9 @@ type reader struct {
 
 var readers = sync.Pool{New: func() any { return new(reader) }}
 
-// each calls yield for each reading, beginning with the one of RFC 3986. clear is false if the path is no path, has a segment "." or ".."
-// in one of the readings, or has what some decoders make a dot or a slash. vague reports that a slash may belong to a broken character before
-// it, so that the rest may be anything.
+// each calls yield for each reading, beginning with that of RFC 3986. clear is false if the path is malformed, has a segment
+// "." or ".." in any reading, or has bytes that some decoders turn into a dot or a slash. vague means that a broken character
+// may swallow a slash, so that the path may lead anywhere.
 func (r *reader) each(path []byte, yield func()) (clear, vague bool) {
 	if len(path) == 0 || path[0] != '/' {
 		return false, false
@@ -95,7 +95,7 @@ func (r *reader) each(path []byte, yield func()) (clear, vague bool) {
 	}
 }
 
-// decode takes one layer of escapes off. A percent sign that begins no escape is one only after the first layer.
+// decode removes one layer of escapes. A stray percent sign is an error in the first layer, and a literal in later ones.
 func (r *reader) decode(first bool) (changed, ok bool) {
 	b, n := r.decoded, 0
 	for i := 0; i < len(b); i++ {
@@ -191,8 +191,9 @@ func (r *reader) read(how, differ int) bool {
 	return true
 }
 
-// misleadingUTF8 looks for bytes that lenient decoders read as something else. bad: a character in more bytes than it needs, which may be
-// a dot or a slash. swallowed: a character that lacks bytes stands before a slash, which may be taken for one of them.
+// misleadingUTF8 looks for bytes that lenient decoders read as something else. bad: a character in more bytes than it needs,
+// which may be a dot or a slash. swallowed: a character that lacks bytes stands before a slash, which may be taken for one of
+// them.
 func misleadingUTF8(b []byte) (bad, swallowed bool) {
 	for i := 0; i < len(b); i++ {
 		ch := b[i]
@@ -254,8 +255,8 @@ func appendFolded(dst, b []byte) []byte {
 // place is what a path belongs to.
 type place struct {
 	route *Matched // of the path as it came; nil for none
-	// others are routes that it belongs to in other readings, without those that are less specific than route: who gave a path a route
-	// of its own meant that.
+	// others are the routes of other readings. Routes that are less specific than route are left out: an operator who gave
+	// "/app.js" its own route meant that route to apply.
 	others []*Matched
 	// byHost reports that one of them is for one host alone.
 	byHost bool
@@ -263,7 +264,8 @@ type place struct {
 	own bool
 }
 
-// locate finds the routes of a question's path. host is in the form of HostOnly, or anyHost. ok is false if the path cannot be understood.
+// locate finds the routes of a question's path. host is in the form of HostOnly, or anyHost. ok is false if the path cannot be
+// understood.
 func (m *matcher) locate(q *Question, host []byte) (p place, ok bool) {
 	path := q.Path
 	if ordinaryPath(path) {
@@ -299,7 +301,7 @@ func (m *matcher) locate(q *Question, host []byte) (p place, ok bool) {
 	return p, clear
 }
 
-// add takes up the routes of a reading.
+// add adds the routes of a reading.
 func (p *place) add(m *matcher, host, text, folded []byte) {
 	for how := range coverAll + 1 {
 		if c := m.first(host, text, folded, how, p.route); c != p.route && !slices.Contains(p.others, c) {

@@ -13,8 +13,8 @@ import (
 // plainPathWanted begins every message about a route's path.
 const plainPathWanted = `want a plain path as in "/api/v1/triggers"`
 
-// RoutePathProblem returns what is wrong with path as the path of a route, and how to write it. It returns "" for a path that is good:
-// New and SetLive take every such path.
+// RoutePathProblem returns what is wrong with a route's path, and how to correct it. It returns "" for a valid path. Compile
+// accepts every such path.
 func RoutePathProblem(path string) string {
 	if path != "/" && strings.HasSuffix(path, "/") && prefixProblem(path) == "" {
 		return plainPathWanted + ", without a slash at its end"
@@ -90,8 +90,8 @@ func escapeProblem(path string) string {
 	return ""
 }
 
-// RouteTemplateProblem returns what is wrong with a path that looks like a template or a regular expression of other programs, "" for
-// nothing. A route takes it literally, so the path has no mistake for RoutePathProblem, and no request has such a path.
+// RouteTemplateProblem returns a message if path looks like a template or a regular expression, otherwise "". Such a path may
+// pass RoutePathProblem, but routes match literally, so it would not match the intended requests.
 func RouteTemplateProblem(path string) string {
 	path = escapedBraces.Replace(path)
 	covers := strings.TrimSuffix(strings.TrimPrefix(path, "^"), "$")
@@ -107,7 +107,7 @@ func RouteTemplateProblem(path string) string {
 	if !template {
 		return ""
 	}
-	covers, _, _ = strings.Cut(covers, "(") // whose other half was in what is cut off
+	covers, _, _ = strings.Cut(covers, "(") // the closing parenthesis was cut off
 	if covers = strings.TrimSuffix(covers, "/"); !strings.HasPrefix(covers, "/") {
 		covers = "/"
 	}
@@ -115,7 +115,7 @@ func RouteTemplateProblem(path string) string {
 		plainPathWanted, covers)
 }
 
-// escapedBraces makes a template of one that a browser has escaped.
+// escapedBraces restores braces that a browser has escaped.
 var escapedBraces = strings.NewReplacer("%7B", "{", "%7b", "{", "%7D", "}", "%7d", "}")
 
 // templateText reports whether a segment has what stands for other text elsewhere: {id}, <id>, [0-9]+, :id or .*. A colon after a

@@ -94,7 +94,7 @@ func RoleGrants() []RoleGrant { return roleScopes[:] }
 // ownResources are Sluice's own: what is done with them is management.
 var ownResources = [...]string{"organizations", "api-keys", "audit-logs", "tokens"}
 
-// classOf allocates nothing: it stands on the way of every check.
+// classOf allocates nothing: it runs in every check.
 func classOf(scope string) scopeClass {
 	resource, action, _ := strings.Cut(scope, ":")
 	if resource == "*" || resource == "" {
@@ -111,12 +111,12 @@ func classOf(scope string) scopeClass {
 	return classUse
 }
 
-// RoleAllows says whether a role gives a scope.
+// RoleAllows reports whether a role gives a scope.
 func RoleAllows(role, scope string) bool {
 	return slices.Contains(roleScopes[classOf(scope)].Roles, role)
 }
 
-// ScopesOfRole writes what RoleAllows as scopes.
+// ScopesOfRole returns the scopes that RoleAllows grants to a role.
 func (lv *Set) ScopesOfRole(role string) []string {
 	var scopes []string
 	for _, resource := range lv.scopes {

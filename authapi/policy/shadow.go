@@ -23,7 +23,7 @@ const (
 type ShadowCount struct {
 	Policy    string
 	Admitted  uint64
-	Refused   uint64 // would have been
+	Refused   uint64 // would have been refused
 	Undecided uint64 // the node could not decide, or too many decisions were waiting
 }
 
@@ -34,8 +34,9 @@ type shadowCounter struct {
 	_                            [32]byte
 }
 
-// Shadows evaluates shadow policies. Requests never wait for it: what this node can decide by itself is decided at once,
-// the rest by workers.
+// Shadows evaluates shadow policies without making requests wait. What this node can decide alone is decided at once, so that
+// requests do not all share the queue's lock. Workers ask other nodes for the rest. Counting only this node's share would
+// report refusals that enforcing would not cause.
 type Shadows struct {
 	limits  Limits
 	log     *slog.Logger
@@ -48,7 +49,7 @@ type Shadows struct {
 	done    sync.WaitGroup
 }
 
-// shadowSet are the shadow policies of one live, with their counters.
+// shadowSet holds the shadow policies of one Set, with their counters.
 type shadowSet struct {
 	policies []*Limit
 	counters []*shadowCounter // by Limit.index; nil for those that are enforced
@@ -64,7 +65,7 @@ func NewShadows(limits Limits, log *slog.Logger) *Shadows {
 	return &Shadows{limits: limits, log: log, queue: make(chan shadowCharge, shadowQueue), stop: make(chan struct{})}
 }
 
-// newShadowSet counts on where last, which may be nil, has counted for a shadow policy of the same name.
+// newShadowSet continues the counters that last has under the same name. last may be nil.
 func newShadowSet(p *policies, last *shadowSet) *shadowSet {
 	set := &shadowSet{counters: make([]*shadowCounter, len(p.names))}
 	for _, c := range p.configured {
@@ -174,8 +175,8 @@ func (s *Shadows) reportAll() {
 	}
 }
 
-// Report logs, for each policy that would have refused since the last time, how often: no more than a line for each
-// policy, whatever the traffic, and nothing of who was concerned.
+// Report logs how often each shadow policy would have refused after the previous report. It writes at most one line for each
+// policy, and names no client.
 func (s *Shadows) Report() {
 	set := s.now.Load()
 	for _, p := range set.policies {
@@ -187,7 +188,7 @@ func (s *Shadows) Report() {
 	}
 }
 
-// ShadowCounts tells what each shadow policy would have done, in the order of the configuration. Safe for concurrent
+// ShadowCounts returns what each shadow policy would have done, in the order of the configuration. Safe for concurrent
 // use.
 func (lv *Set) ShadowCounts() []ShadowCount {
 	set := lv.shadows
@@ -199,7 +200,8 @@ func (lv *Set) ShadowCounts() []ShadowCount {
 	return out
 }
 
-// Take spends one charge from the shadow policy p. It never waits for another node: such a charge is queued, and the verdict is that of a look.
+// Take spends one charge from the shadow policy p. If that needs another node, it queues the charge and returns the verdict of
+// Peek.
 func (s *Shadows) Take(lv *Set, p *Limit, charge limiter.Charge) limiter.Verdict {
 	charges, verdicts := [1]limiter.Charge{charge}, [1]limiter.Verdict{}
 	counter := lv.shadows.counters[p.index]

@@ -10,15 +10,15 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Subject is whom limits count, as operators name it, with everything that counts it.
+// Subject is an address, key, user or organization with all the buckets that count it, as operators see it.
 type Subject struct {
 	Kind string // "address", "api_key", "user" or "organization"; "bucket" is for callers that have only its name
 	ID   string // an address in its usual form, with /64 for IPv6
 	// OrganizationID is the one that the subject belongs to, "" for none.
 	OrganizationID string
-	Note           string // why its requests may count elsewhere, "" where they do not
+	Note           string // why its requests may count elsewhere, "" if they do not
 	Buckets        []SubjectBucket
-	// Others are the policies that count the subject's requests by something else too, so that its name alone names no bucket.
+	// Others are the policies that also count by another dimension, so that the subject alone does not identify a bucket.
 	Others []string
 }
 
@@ -27,10 +27,10 @@ type SubjectBucket struct {
 	Policy string
 	Rule   limiter.Rule
 	Bucket limiter.BucketID
-	Route  string // where the policy counts by route, too
+	Route  string // set if the policy also counts by route
 	Source string // where the rule comes from: "plan gold", "the key's own limit"; "" for the configuration's
 	Shadow bool
-	Shared bool // it counts others' requests with the subject's: by organization or route alone
+	Shared bool // others spend from the bucket too: it counts only by organization or route
 }
 
 func layerBucket(limits Limits, p *Limit, source string, subject []byte) SubjectBucket {
@@ -91,7 +91,7 @@ func (lv *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, sub
 	}
 }
 
-// named gives the subject if its buckets have names: they have none before the limiter is there.
+// named returns s, or state.ErrUnavailable if the limiter has not started and the buckets have no names yet.
 func (s Subject) named() (Subject, error) {
 	for i := range s.Buckets {
 		if s.Buckets[i].Bucket == (limiter.BucketID{}) {
@@ -140,7 +140,7 @@ func (lv *Set) ExplainOrganization(limits Limits, out Subject, org *state.Organi
 	if lv.policies.keyPlans[plan] == nil {
 		plan = ""
 	}
-	// A member's requests count for the organization whose plan they go by, with the users' policies of that plan.
+	// A member's requests count for the organization whose plan applies, with the users' policies of that plan.
 	groups := []*policyGroup{lv.policies.keys[plan], lv.policies.users[plan]}
 	lv.countedBy(limits, &out, groups, subjectOf{organization: org.ID}, ByOrganization)
 	return out.named()

@@ -7,10 +7,10 @@ const partOfFree = 8
 // if there is any, and more as long as it has less than an eighth of what is free. So a single customer gets a ninth of all
 // places, and dozens of customers that take whatever they get leave a place for the next one. It is not safe for concurrent use.
 type Parts struct {
-	places int            // that there are
-	most   int            // that one customer may have, whatever is free; 0: no such bound
-	total  int            // that are taken
-	of     map[string]int // that are taken, by customer
+	places int            // capacity
+	most   int            // maximum for one customer; 0: no such bound
+	total  int            // places taken
+	of     map[string]int // places taken, by customer
 }
 
 // Take gives a customer a place, and reports whether there was one.

@@ -8,9 +8,12 @@
 //
 // The package stands alone because audit events, audit exports and resets of limits all need this rule and have nothing
 // else in common.
+//
+// A fixed share for each customer would not work, because there may be a million organizations. Places are never taken back:
+// that would break off an export or lose a reset.
 package queue
 
-// Count is one of a node's queues: what is in it, how much may be, and how much was turned away since it was full.
+// Count describes one of a node's queues: its length, its capacity, and how many entries it rejected because it was full.
 type Count struct {
 	Name        string
 	Length, Max int64

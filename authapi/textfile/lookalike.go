@@ -6,8 +6,8 @@ import (
 	"unicode/utf8"
 )
 
-// Lookalike returns what a character is that word processors and web pages put in the place of a plain one, and what to write. It returns
-// "" for any other character.
+// Lookalike describes a character that word processors and web pages substitute for a plain one, and says what to write
+// instead. It returns "" for any other character.
 func Lookalike(r rune) string {
 	switch {
 	case r < utf8.RuneSelf:

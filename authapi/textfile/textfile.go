@@ -1,5 +1,9 @@
-// Package textfile reads texts that people bring: files, standard input and variables, as editors and shells save them. All of them are
-// UTF-8. A byte-order mark at the beginning means nothing.
+// Package textfile reads text that people supply in files, on standard input or in variables.
+//
+// Start with [ReadFile] or [Decode]. Text must be UTF-8. A leading byte-order mark is dropped; otherwise it would become an
+// invisible part of a secret or a name. Errors never quote the text. [Lookalike] explains characters that come from copying.
+//
+// The package stands apart so that all readers of such text follow the same rules. It imports only the standard library.
 package textfile
 
 import (
@@ -18,7 +22,7 @@ type Error struct {
 	Problem      string
 }
 
-// Error is the problem, after the line if there is one.
+// Error returns the problem, after the line number if there is one.
 func (e *Error) Error() string {
 	if e.Line == 0 {
 		return e.Problem
@@ -26,8 +30,8 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("line %d: %s", e.Line, e.Problem)
 }
 
-// Decode returns text without a byte-order mark, and with line feeds if its lines end with carriage returns alone. It returns an *Error for
-// text that is not UTF-8 or holds a NUL byte.
+// Decode returns text without a byte-order mark, and with line feeds if its lines end with carriage returns alone. It returns
+// an *Error for text that is not UTF-8 or holds a NUL byte.
 func Decode(text []byte) ([]byte, error) {
 	text, err := Unmark(text)
 	if err != nil {
@@ -49,7 +53,7 @@ func Decode(text []byte) ([]byte, error) {
 	}
 }
 
-// Unmark is Decode for a text whose encoding does not matter otherwise: it refuses UTF-16 and NUL bytes alone.
+// Unmark removes a byte-order mark and refuses UTF-16 and NUL bytes. Unlike Decode, it does not require valid UTF-8.
 func Unmark(text []byte) ([]byte, error) {
 	text = bytes.TrimPrefix(text, []byte(Mark))
 	at := bytes.IndexByte(text, 0)

@@ -9,7 +9,7 @@ type AdminProblem struct {
 	Status int    `json:"status"`
 	Detail string `json:"detail,omitempty"`
 	Code   string `json:"code"` // one of docs/errors.md
-	// Errors tell every mistake of settings.
+	// Errors lists every mistake in the settings.
 	Errors []AdminFieldError `json:"errors,omitempty"`
 }
 
@@ -22,7 +22,7 @@ type AdminFieldError struct {
 	Column int    `json:"column,omitempty"` // from 1, in bytes
 }
 
-// Error is for logs.
+// Error returns the code and the detail, for logs.
 func (p *AdminProblem) Error() string { return p.Code + ": " + p.Detail }
 
 // NewAdminProblem returns a problem of the admin API. The code is one of docs/errors.md.

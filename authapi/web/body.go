@@ -28,7 +28,8 @@ func InvalidJSONField(field, detail string) *Problem {
 	return p
 }
 
-// DecodeJSON is decode without the request.
+// DecodeJSON reads b into v, a pointer to a struct. b must be exactly one JSON object in UTF-8. Every name must be known,
+// spelled exactly, and occur only once. Otherwise the error is a 400, which names the field if there is one.
 func DecodeJSON(b []byte, v any) error {
 	b = WithoutMark(b)
 	odd, bad := ReadJSON(b)
@@ -56,7 +57,7 @@ func DecodeJSON(b []byte, v any) error {
 	}
 }
 
-// JSONTypeName says in JSON's words what a Go type takes.
+// JSONTypeName describes the JSON values that a Go type accepts, for error messages.
 func JSONTypeName(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.String:
@@ -134,7 +135,7 @@ func checkNames(d *json.Decoder, t reflect.Type, at string) error {
 	return nil
 }
 
-// fieldType is the type of the field with that JSON name, nil where there is none. Embedded structs are looked into.
+// fieldType is the type of the field with that JSON name, nil if there is none. Embedded structs are looked into.
 func fieldType(t reflect.Type, name string) reflect.Type {
 	for i := range t.NumField() {
 		f := t.Field(i)
@@ -152,8 +153,8 @@ func fieldType(t reflect.Type, name string) reflect.Type {
 	return nil
 }
 
-// EncodeJSON is the body of an answer. URLs are as they are, to be copied from a terminal; browsers are told that this is no
-// page.
+// EncodeJSON returns v as the body of an answer. It does not escape HTML, so that URLs can be copied from a terminal. The
+// answer's headers keep browsers from rendering it.
 func EncodeJSON(v any) ([]byte, error) {
 	var b bytes.Buffer
 	encoder := json.NewEncoder(&b)

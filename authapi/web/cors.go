@@ -28,11 +28,11 @@ const (
 		"X-RateLimit-Remaining, X-RateLimit-Reset, X-RateLimit-Window, X-Request-Id"
 )
 
-// CORS is CORSConfig prepared for requests. nil where no page may call.
+// CORS is CORSConfig prepared for requests. It is nil if no page may call.
 type CORS struct {
 	origins     map[string]struct{}
 	maxAge      []byte
-	credentials bool // cookies are a credential here; where not, pages still keep the cookie that a link to a provider takes
+	credentials bool // pages may send cookies; WriteAnswer can also allow that
 	// What preflights allow, and what pages may read.
 	methods, headers, exposed []byte
 }
@@ -76,7 +76,7 @@ var (
 
 // allowedHeaders returns the headers that a page of a listed origin may send: those that are always named, and all that it asks for.
 // Tracing libraries add headers to every request of a page, and the origin is what guards the API: a header that Sluice does not know
-// means nothing to it. What is no header name is left out.
+// means nothing to it. Invalid header names are left out.
 func (x *CORS) allowedHeaders(asked [][]byte) []byte {
 	allowed := x.headers[:len(x.headers):len(x.headers)]
 	for _, line := range asked {
@@ -108,8 +108,8 @@ func lists(list, name []byte) bool {
 	return false
 }
 
-// NewApplicationCORS returns the rules for an application behind the gateway, never nil. methods replaces the API's methods unless it is empty.
-// headers and exposed are added to the API's.
+// NewApplicationCORS returns the rules for an application behind the gateway, never nil. methods replaces the API's methods
+// unless it is empty. headers and exposed are added to the API's.
 func NewApplicationCORS(cfg CORSConfig, credentials bool, methods string, headers, exposed []string) *CORS {
 	SetDefault(&cfg.MaxAge, DefaultCORSMaxAge)
 	x := NewCORS(cfg, credentials)

@@ -16,7 +16,8 @@ func InvalidForm(detail string) *Problem {
 	return NewProblem(http.StatusBadRequest, "invalid_request", detail)
 }
 
-// ParseForm is DecodeForm without the request.
+// ParseForm parses an application/x-www-form-urlencoded body. As in RFC 6749, section 3.2, a parameter may occur only once, and
+// one without a value is left out.
 func ParseForm(b []byte) (map[string]string, error) {
 	if bytes.Count(b, []byte{'&'}) >= maxFormFields {
 		return nil, InvalidForm("the form has too many parameters")

@@ -6,8 +6,8 @@ import (
 	"github.com/valyala/fasthttp"
 )
 
-// Misreadable says what in a request another server on its way may read differently, "" for nothing. fasthttp itself refuses most
-// of what is not well-formed; what it is lenient about is refused here. testdata/smuggling has a case for each.
+// Misreadable returns why another server could read the request differently, or "". fasthttp refuses most malformed requests;
+// this function finds those that it tolerates. authapi/testdata/smuggling has a case for each.
 func Misreadable(req *fasthttp.Request) string {
 	h := &req.Header
 	if p := h.Protocol(); string(p) != "HTTP/1.1" && string(p) != "HTTP/1.0" {
@@ -34,7 +34,7 @@ func Misreadable(req *fasthttp.Request) string {
 	return ""
 }
 
-// plainLines says whether all header lines end with CR and LF and begin with a name and its colon. Others take a line that begins
+// plainLines reports whether all header lines end with CR and LF and begin with a name and its colon. Others take a line that begins
 // with a space for the end of the one before, and a bare LF for the end of a line or for a part of it.
 func plainLines(raw []byte) bool {
 	for len(raw) > 0 {
@@ -45,7 +45,7 @@ func plainLines(raw []byte) bool {
 		line := raw[:end-1]
 		raw = raw[end+1:]
 		if len(line) == 0 {
-			continue // the end of all
+			continue // the end of the headers
 		}
 		n := 0
 		for n < len(line) && IsTokenChar(line[n]) {
@@ -58,7 +58,7 @@ func plainLines(raw []byte) bool {
 	return true
 }
 
-// PlainHost says whether b can be a name or an address with a port or without one. There is none in HTTP/1.0.
+// PlainHost reports whether b has only the characters of a host name or address and a port. b may be empty, as in HTTP/1.0.
 func PlainHost(b []byte) bool {
 	for _, ch := range b {
 		if !IsBase62(ch) && ch != '-' && ch != '.' && ch != '_' && ch != '~' && ch != ':' && ch != '[' && ch != ']' {
@@ -68,7 +68,7 @@ func PlainHost(b []byte) bool {
 	return true
 }
 
-// framedTwice says whether a request has both a Content-Length and a Transfer-Encoding, on which servers disagree where
+// framedTwice reports whether a request has both a Content-Length and a Transfer-Encoding, on which servers disagree where
 // it ends. fasthttp serves such a request and closes the connection; we refuse it.
 func framedTwice(h *fasthttp.RequestHeader) bool {
 	switch n := h.ContentLength(); {

@@ -1,10 +1,10 @@
 package web
 
-// Applications that follow CGI (RFC 3875, section 4.1.18) get each request header as a variable, with an underscore for whatever no variable's
-// name can have: X-Auth-User, X_Auth_User and X.Auth.User are one to them. So they are one here too, wherever a client's header may stand
-// for one of ours: every byte that is neither a letter nor a digit counts as a hyphen.
+// CGI applications (RFC 3875, section 4.1.18) get each request header as a variable, with underscores for other punctuation.
+// They cannot tell X-Auth-User from X_Auth_User or X.Auth.User. So Sluice treats these spellings as one name wherever a
+// client's header could pass for one of its own.
 
-// FoldName is a byte of a header's name as all spellings of the name have it.
+// FoldName normalizes one byte of a header's name: letters become lower case, digits stay, and all other bytes become a hyphen.
 func FoldName(c byte) byte {
 	switch {
 	case c >= 'A' && c <= 'Z':

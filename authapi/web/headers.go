@@ -1,6 +1,6 @@
 package web
 
-// The header names, in the spelling that clients see.
+// Header names and values, in the spelling that clients see.
 var (
 	HeaderRequestID    = []byte("X-Request-Id")
 	HeaderErrorCode    = []byte("X-Error-Code")
@@ -21,7 +21,7 @@ var (
 	TypeProblem        = []byte("application/problem+json")
 )
 
-// HeaderPair is a header of an answer that does not go out by HTTP here.
+// HeaderPair is an HTTP header that travels over another protocol, such as gRPC.
 type HeaderPair struct{ Name, Value string }
 
 // HeaderSetter is what request and response headers have in common here.

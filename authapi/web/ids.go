@@ -19,9 +19,9 @@ const (
 	IDToken        = "tok"
 )
 
-// NewID makes an id of a type at a time.
+// NewID returns a new id of this kind. Ids of one kind sort by now, to the millisecond.
 func NewID(kind string, now time.Time) string {
-	// The only errors are those of the source, which has none, and of a year beyond 10889.
+	// MustNew panics only if crypto/rand fails, which it does not, or after the year 10889.
 	return kind + "_" + strings.ToLower(ulid.MustNew(ulid.Timestamp(now), rand.Reader).String())
 }
 
@@ -48,7 +48,7 @@ func ParseTime(s string) (millis int64, ok bool) {
 	return t.UnixMilli(), true
 }
 
-// TextOrNull is nil for "".
+// TextOrNull returns a pointer to s, or nil if s is empty.
 func TextOrNull(s string) *string {
 	if s == "" {
 		return nil
@@ -56,7 +56,7 @@ func TextOrNull(s string) *string {
 	return &s
 }
 
-// PlainID says whether s could be an id at all: everything else is not found without a look-up.
+// PlainID reports whether s could be an id. Any other text needs no look-up.
 func PlainID(s string) bool {
 	if s == "" || len(s) > 64 {
 		return false
@@ -75,8 +75,8 @@ const RequestIDMax = 64
 // Crockford is Crockford's base 32 alphabet in lower case.
 const Crockford = "0123456789abcdefghjkmnpqrstvwxyz"
 
-// AddressKey returns what stands for a client's address in limits and counts: an IPv4 address, or the /64 of an IPv6 address, which is
-// what one subscriber gets. The result lies in buf.
+// AddressKey returns what stands for a client's address in limits and counts: an IPv4 address, or the /64 of an IPv6 address,
+// which is what one subscriber gets. The result lies in buf.
 func AddressKey(addr netip.Addr, buf *[16]byte) []byte {
 	if addr.Is4() {
 		a := addr.As4()

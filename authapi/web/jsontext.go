@@ -16,8 +16,8 @@ var (
 	ErrNoObject = InvalidJSON("the body is not a JSON object")
 )
 
-// jsonText finds the first mistake in JSON (RFC 8259). Its methods read one thing each. They return what was expected at the place where they
-// stopped, "" if there was no mistake. What stands there is never repeated: it may be a password.
+// jsonText finds the first mistake in JSON (RFC 8259). Its methods read one thing each. They return what was expected at the
+// place where they stopped, "" if there was no mistake. The input is never quoted: it may be a password.
 type jsonText struct {
 	b     []byte
 	at    int // of the next byte
@@ -26,7 +26,8 @@ type jsonText struct {
 	odd [][2]int
 }
 
-// ReadJSON reads a body that is one JSON value in UTF-8, of no more than maxDepth levels. It returns the numbers with a fraction or an exponent.
+// ReadJSON checks that b is one JSON value in UTF-8 with at most 16 levels. odd holds the start and end of each number that has
+// a fraction or an exponent.
 func ReadJSON(b []byte) (odd [][2]int, bad *Problem) {
 	if IsBlank(b) {
 		return nil, errEmptyBody
@@ -248,8 +249,7 @@ func Hex4(b []byte, i int) (r rune, ok bool) {
 // IsDigit reports whether c is an ASCII digit.
 func IsDigit(c byte) bool { return c >= '0' && c <= '9' }
 
-// WholeNumber reads a JSON number that is a whole one, however it is written: 60, 60.0 and 6e1 are the same. ok is false if it has a fraction, or if an
-// int64 does not hold it.
+// WholeNumber parses a JSON number with an integer value, such as 60, 60.0 or 6e1. ok is false if the value is not an int64.
 func WholeNumber(text []byte) (n int64, ok bool) {
 	if n, err := strconv.ParseInt(string(text), 10, 64); err == nil {
 		return n, true
@@ -280,7 +280,7 @@ func WholeNumber(text []byte) (n int64, ok bool) {
 	return n, err == nil
 }
 
-// PlainNumbers returns b with its odd whole numbers in digits alone: encoding/json takes no others for an integer.
+// PlainNumbers rewrites the whole numbers among odd (see ReadJSON) as plain digits, which encoding/json requires for integers.
 func PlainNumbers(b []byte, odd [][2]int) []byte {
 	if len(odd) == 0 {
 		return b
@@ -296,7 +296,7 @@ func PlainNumbers(b []byte, odd [][2]int) []byte {
 	return append(plain, b[from:]...)
 }
 
-// WithoutMark returns a body without the byte order mark that some programs begin a text with, which a parser may skip (RFC 8259, section 8.1).
+// WithoutMark returns b without a leading byte order mark, which a parser may skip (RFC 8259, section 8.1).
 func WithoutMark(b []byte) []byte { return bytes.TrimPrefix(b, []byte("\uFEFF")) }
 
 // IsBlank reports whether b holds nothing but white space.

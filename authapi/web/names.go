@@ -11,11 +11,10 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// User names, e-mail addresses and passwords have one normal form, and this file alone makes it: registration, sign-in,
-// members, imports, providers and operators' commands ask here. Names and addresses are unique in it.
+// User names and e-mail addresses have one normal form, in which they are unique. Only this file computes it, for registration,
+// sign-in, members, imports, providers and operators' commands.
 
-// Trimmed returns a name or an address without what keyboards and copying leave at its ends: white space, and characters that
-// show nothing, such as marks of direction.
+// Trimmed returns s without white space and invisible characters at its ends. Keyboards and copying often leave them there.
 func Trimmed(s string) string {
 	return strings.TrimFunc(s, func(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) })
 }
@@ -51,10 +50,10 @@ func narrow(r rune) rune {
 // maxSentEmail bounds an address before its domain is encoded, in bytes.
 const maxSentEmail = 1024
 
-// NormalEmail returns the form in which addresses are unique, of an address that an account may get: lower case, composed
-// letters, and the domain as DNS has it (RFC 5891). It refuses characters that cannot be seen: control characters, line ends and
-// changes of direction would act on whoever looks at the address. It also refuses characters that some program could take for
-// ASCII. Two addresses that look alike would pass for each other.
+// NormalEmail returns the form in which addresses are unique: lower case, composed letters, and the domain as in DNS (RFC
+// 5891). It returns false if an account may not have the address. It refuses invisible characters, because they can change how
+// text is displayed. It also refuses characters that a program could take for ASCII, because one address could then pass for
+// another.
 func NormalEmail(s string) (string, bool) {
 	s = Trimmed(s)
 	at := strings.LastIndexByte(s, '@')
@@ -118,7 +117,7 @@ func knownEmail(s string) (string, bool) {
 }
 
 // lowersToASCII reports whether lower case makes an ASCII letter of another one, as k of the Kelvin sign (U+212A): an address
-// with it belongs to somebody else than the address that it would become.
+// with it belongs to a different person than the address that it would become.
 func lowersToASCII(r rune) bool {
 	return r > unicode.MaxASCII && unicode.ToLower(r) <= unicode.MaxASCII
 }
@@ -148,8 +147,8 @@ func EmailForms(s string) []string {
 // NameMax bounds names of organizations and keys, in code points.
 const NameMax = 100
 
-// CheckName trims the name of an organization or a key and says what is wrong with it, "" for nothing. A name may have what
-// spelling needs and nobody sees, as the joiners of Persian, Hindi and emoji. It must not act on the text around it.
+// CheckName trims the name of an organization or a key. wrong says why the name is invalid, or is "". A name may have invisible
+// characters that spelling needs, such as the joiners of Persian, Hindi and emoji. It must not affect the text around it.
 func CheckName(name string) (trimmed, wrong string) {
 	name = strings.TrimSpace(name)
 	if n := utf8.RuneCountInString(name); n > NameMax || !strings.ContainsFunc(name, shows) {

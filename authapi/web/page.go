@@ -48,7 +48,7 @@ func (p Cursors) sum(next string) []byte {
 	return sum[:cursorSum]
 }
 
-// Read reads ?limit= and ?cursor=. after is what cursor was given, "" for the first page.
+// Read reads ?limit= and ?cursor=. after is the value that was passed to Cursor, "" for the first page.
 func (p Cursors) Read(query func(name string) string) (limit int, after string, err error) {
 	limit = pageDefault
 	if q := query("limit"); q != "" {

@@ -5,10 +5,10 @@ import (
 	"unicode/utf8"
 )
 
-// CanonicalPath says whether a path as sent means one thing only to every server on its way: it begins with a slash,
-// has no empty, "." or ".." segment but for a last empty one, no backslash, semicolon, hash sign, control or non-ASCII byte,
-// and escapes (%XX) nothing that would change that, that needs no escape, or that is not UTF-8: of that, some decoders make
-// dots and slashes.
+// CanonicalPath reports whether a raw path means the same to every server. Such a path begins with a slash. It has no "." or
+// ".." segment, and only its last segment may be empty. It has no backslash, semicolon, hash sign, control or non-ASCII byte.
+// Its escapes (%XX) hide no separator or control character, are all necessary, and form valid UTF-8. Some decoders turn invalid
+// UTF-8 into dots and slashes.
 func CanonicalPath(p []byte) bool {
 	if len(p) == 0 || p[0] != '/' {
 		return false
@@ -53,7 +53,7 @@ func CanonicalPath(p []byte) bool {
 	return true
 }
 
-// EscapedRune says how many escapes at the beginning of p are one character in UTF-8.
+// EscapedRune returns how many escapes at the start of p form one UTF-8 character. ok is false if they form no valid character.
 func EscapedRune(p []byte) (n int, ok bool) {
 	var b [utf8.UTFMax]byte
 	for n < len(b) && len(p) >= 3 && p[0] == '%' && !utf8.FullRune(b[:n]) {
@@ -92,7 +92,8 @@ func Unreserved(ch byte) bool {
 	return IsBase62(ch) || ch == '-' || ch == '.' || ch == '_' || ch == '~'
 }
 
-// PlainEscapes returns p without the escapes of characters that need none (RFC 3986, section 6.2.2.2). It is p itself if there are none.
+// PlainEscapes returns p without the escapes of characters that need none (RFC 3986, section 6.2.2.2). It is p itself if there
+// are none.
 func PlainEscapes(p []byte) []byte {
 	at := bytes.IndexByte(p, '%')
 	if at < 0 {

@@ -31,7 +31,7 @@ type Problem struct {
 	Challenge string `json:"-"`
 	// Allow is the Allow header of a 405.
 	Allow string `json:"-"`
-	// concern is for the audit log; nil where there is nothing to say.
+	// concern is for the audit log; nil if there is nothing to say.
 	concern *Concern
 }
 
@@ -55,7 +55,7 @@ func NewProblem(status int, code, detail string) *Problem {
 	return &Problem{Type: "about:blank", Title: http.StatusText(status), Status: status, Code: code, Detail: detail}
 }
 
-// Invalid is the 422 for one field; more pairs of (field, detail) may follow.
+// Invalid returns the 422 for one field; more pairs of (field, detail) may follow.
 func Invalid(field, detail string, more ...string) *Problem {
 	p := NewProblem(http.StatusUnprocessableEntity, "invalid_input", "some fields are not valid")
 	p.Errors = append(p.Errors, FieldError{Field: field, Detail: detail})
@@ -65,7 +65,7 @@ func Invalid(field, detail string, more ...string) *Problem {
 	return p
 }
 
-// InvalidFields is the 422 for several fields, nil where there are none.
+// InvalidFields returns the 422 for several fields, or nil if fields is empty.
 func InvalidFields(fields []FieldError) error {
 	if len(fields) == 0 {
 		return nil
@@ -75,7 +75,7 @@ func InvalidFields(fields []FieldError) error {
 	return p
 }
 
-// NotFound answers for what does not exist and for what is not the caller's alike.
+// NotFound returns the 404, both for what does not exist and for what the caller may not see.
 func NotFound() *Problem { return NewProblem(http.StatusNotFound, state.CodeNotFound, detailNotFound) }
 
 const detailNotFound = "there is nothing here, or nothing that this credential may see"
@@ -83,8 +83,8 @@ const detailNotFound = "there is nothing here, or nothing that this credential m
 // RetryUnavailable is the Retry-After of a 503, in seconds: an election takes about one.
 const RetryUnavailable = 1
 
-// The refusals of the replicated state machine, but state.CodeInvalid: that one is a mistake of this node's own making,
-// so it is a 500 that says nothing, and the log's to tell.
+// refusals maps the state machine's refusals to answers. state.CodeInvalid is left out: it means a bug in this node, so it
+// becomes a 500 and is logged.
 var refusals = map[string]struct {
 	status int
 	detail string
@@ -123,8 +123,8 @@ var conditions = []struct {
 	{context.Canceled, http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; check the current state before you retry the request"},
 }
 
-// ProblemOf is the one table from errors to answers. listed is false where err has no entry: the answer is then a 500
-// that says nothing, and err belongs in the log. The Problem is the caller's to change.
+// ProblemOf returns the answer for an error. If the tables do not have err, listed is false, p is a 500 without details, and
+// the caller should log err. The caller may change p.
 func ProblemOf(err error) (p *Problem, listed bool) {
 	var own *Problem
 	if errors.As(err, &own) {
@@ -147,7 +147,7 @@ func ProblemOf(err error) (p *Problem, listed bool) {
 	return NewProblem(http.StatusInternalServerError, "internal_error", "something went wrong on this node; search its log for the request id"), false
 }
 
-// Encode is the body. Marshalling these plain fields cannot fail.
+// Encode returns the problem as JSON.
 func (p *Problem) Encode() []byte {
 	b, err := json.Marshal(p)
 	if err != nil {
@@ -156,20 +156,20 @@ func (p *Problem) Encode() []byte {
 	return b
 }
 
-// Concern is whom an incident is about: whose log it goes to, and its subject.
+// Concern describes a refusal for the audit log: the organization whose log gets it, the subject and the reason.
 type Concern struct {
-	Organization string // "" where none is known
+	Organization string // "" if unknown
 	Kind, ID     string
 	Why          string
 }
 
-// Concerning says whom a refusal is about, for the audit log; the answer stays as it is.
+// Concerning attaches a Concern to p and returns p. The client does not see it.
 func (p *Problem) Concerning(organization, kind, id, why string) *Problem {
 	p.concern = &Concern{organization, kind, id, why}
 	return p
 }
 
-// Because is concerning where nobody is known.
+// Because is like Concerning, for a refusal without a known subject.
 func (p *Problem) Because(why string) *Problem { return p.Concerning("", "", "", why) }
 
 // DuplicateHeader returns the 400 for a header that must occur only once.
@@ -182,7 +182,7 @@ func NoCredential() *Problem {
 	return NewProblem(http.StatusUnauthorized, "authentication_required", "this needs a credential")
 }
 
-// MissingScope is the 403 for a credential without the scopes that are needed, joined by spaces.
+// MissingScope returns the 403 for a credential that lacks a required scope. scopes is a list separated by spaces.
 func MissingScope(scopes string) *Problem {
 	p := NewProblem(http.StatusForbidden, "insufficient_scope", "the credential lacks the scope "+scopes)
 	p.Challenge = `Bearer realm="sluice", error="insufficient_scope", scope="` + scopes + `"`

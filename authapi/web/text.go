@@ -13,7 +13,7 @@ func TrimSpace(b []byte) []byte {
 	return b
 }
 
-// IsTokenChar says whether c may stand in a token (RFC 9110, section 5.6.2).
+// IsTokenChar reports whether c may occur in a token (RFC 9110, section 5.6.2).
 func IsTokenChar(c byte) bool {
 	switch c {
 	case '!', '#', '$', '%', '&', '\'', '*', '+', '-', '.', '^', '_', '`', '|', '~':
@@ -37,7 +37,7 @@ func IsBase62(c byte) bool {
 	return c >= '0' && c <= '9' || c >= 'A' && c <= 'Z' || c >= 'a' && c <= 'z'
 }
 
-// EqualFold compares with lower, which is in lower case.
+// EqualFold reports whether b equals lower, ignoring ASCII case. lower must be in lower case.
 func EqualFold(b []byte, lower string) bool {
 	if len(b) != len(lower) {
 		return false
@@ -73,7 +73,7 @@ func NextEntry(list []byte) (entry, rest []byte) {
 // MaxUserAgent is how much of a User-Agent is kept, in bytes.
 const MaxUserAgent = 256
 
-// Printable is a User-Agent cut to a bound and without what is not printable ASCII.
+// Printable cuts text to MaxUserAgent bytes and replaces each byte that is not printable ASCII with '?'.
 func Printable(text string) string {
 	b := []byte(text[:min(len(text), MaxUserAgent)])
 	for i, ch := range b {
