@@ -57,8 +57,8 @@ func (h *handovers) note(err error, now time.Time) time.Duration {
 	return 0
 }
 
-// TransferTo hands the leadership to one voter, which has answered just now. If that fails, the connections to it are cut: Raft goes on
-// waiting for its answer, and takes no entry before that wait ends.
+// TransferTo hands the leadership to a voter that has just answered. After a failure it cuts the connections to that voter,
+// because Raft accepts no entry while it still waits for the answer.
 func (k *Raft) TransferTo(ctx context.Context, id, address string) error {
 	err := k.await(ctx, k.raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(address)))
 	if err == nil {

@@ -47,7 +47,7 @@ type consensusConfig struct {
 	fsm       *raftfsm.FSM
 	log       *slog.Logger
 	fatal     func(error)
-	bootstrap *datadir.Formation                                        // agreed configuration, used where the log is empty
+	bootstrap *datadir.Formation                                        // agreed configuration, used if the log is empty
 	member    bool                                                      // this node has been a member before: an empty log is a lost one
 	may       func(ctx context.Context, k *Raft, envelope []byte) error // asked before a command comes into the log; nil: all may
 	disks     *Disks

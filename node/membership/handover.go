@@ -16,9 +16,10 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// HandOver makes another voter the leader and waits until this node does not lead, or ctx ends. If to names a node, it is tried once.
-// Otherwise the best one that answers is tried, then the next. Nodes with a storage level above worst are left out. On a follower nothing
-// happens. Errors: consensus.ErrNoSuccessor, state.ErrUnavailable, a *peer.RefusedError if to cannot lead.
+// HandOver makes another voter the leader and waits until this node no longer leads, or ctx ends. If to names a node, that node
+// is tried once. Otherwise the voters that answer are tried, best first. Nodes with a storage level above worst are skipped. On
+// a follower nothing happens. Errors: consensus.ErrNoSuccessor, state.ErrUnavailable, or a *peer.RefusedError if to cannot
+// lead.
 func (ms *Membership) HandOver(ctx context.Context, to string, worst peer.SpaceLevel) error {
 	k := ms.replica.Running()
 	for {

@@ -68,8 +68,8 @@ func (ms *Membership) RaiseLevel(ctx context.Context, k *consensus.Raft, level u
 	return nil
 }
 
-// levelPatience is how long all members have to know a newer level before the leader raises the cluster's by itself. Until then each node
-// can go back to the version before.
+// levelPatience is how long all members have to support a newer level before the leader raises it by itself. Until then each
+// node can be downgraded.
 const levelPatience = 10 * time.Minute
 
 // maintain returns what the leader does once a second for the API and for the cluster's level.
@@ -102,8 +102,8 @@ func (ms *Membership) commonLevel(ctx context.Context, k *consensus.Raft) uint64
 	return common
 }
 
-// levelWatch raises the cluster's level once all members have known a newer one for a while: rules that a level corrects come into force
-// without a command that needs it.
+// levelWatch raises the cluster's level once all members have supported a newer one for a while. That level's corrected rules
+// then take effect even if no command needs it.
 type levelWatch struct {
 	patience time.Duration
 	now      func() time.Time // monotonic

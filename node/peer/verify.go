@@ -13,8 +13,8 @@ import (
 	"sluice/node/secret"
 )
 
-// peerTLS is what all credentials of peers have in common: TLS 1.3 with certificates on both sides, whose URI says which node of which
-// cluster it is.
+// peerTLS is the common part of all Credentials: TLS 1.3 with certificates on both sides. A certificate's URI names the node
+// and its cluster.
 type peerTLS struct {
 	self        secret.PeerIdentity
 	now         func() time.Time

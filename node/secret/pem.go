@@ -27,8 +27,8 @@ type pemBlock struct {
 // almostPEM matches the first or the last line of a block, with any number and kind of dashes.
 var almostPEM = regexp.MustCompile(`(?i)[-\x{2010}-\x{2015}] ?(BEGIN|END) .*(CERTIFICATE|KEY)`)
 
-// pemBlocks returns all blocks of a PEM file. Text between blocks is a comment. [pem.Decode] skips each block that it cannot read, so that
-// a damaged authority would be missing without a word; here such a block is an error that names its line.
+// pemBlocks returns all blocks of a PEM file. Text between blocks is a comment. A damaged block is an error that names its
+// line. [pem.Decode] would skip it silently, and an authority would be missing.
 func pemBlocks(text []byte) ([]pemBlock, error) {
 	text, err := pemText(text)
 	if err != nil {
@@ -79,8 +79,8 @@ func pemText(text []byte) ([]byte, error) {
 	return textfile.Unmark(text) // comments may have any encoding
 }
 
-// ParseCertificates returns all certificates of a PEM file, in its order. Blocks of other kinds, such as keys, are left out. The error names
-// the line of a certificate that cannot be read, or says that there is none.
+// ParseCertificates returns all certificates of a PEM file, in order. It skips other blocks, such as keys. It fails if the file
+// has no certificate or a damaged one.
 func ParseCertificates(text []byte) ([]*x509.Certificate, error) {
 	blocks, err := pemBlocks(text)
 	if err != nil {
