@@ -113,7 +113,7 @@ func (s *Service) revokeSession(c *edge.Call, id, userID, kind string) error {
 	return err
 }
 
-// revokeKey ends an API key by its secret, or the secret alone where a rotation has replaced it.
+// revokeKey ends an API key by its secret, or the secret alone if a rotation has replaced it.
 func (s *Service) revokeKey(c *edge.Call, token string) error {
 	if !s.credentials.PossibleKey([]byte(token)) {
 		return nil

@@ -241,7 +241,8 @@ func (s *Service) handleEndSession(c *edge.Call) error {
 	return err
 }
 
-// passwordRequest changes a password. A request that has one of the last two fields, true or false, is told what still opens the account.
+// passwordRequest changes a password. A request that has one of the last two fields, true or false, is told what still opens
+// the account.
 type passwordRequest struct {
 	CurrentPassword  string `json:"current_password"`
 	NewPassword      string `json:"new_password"`

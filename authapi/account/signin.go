@@ -172,7 +172,7 @@ type cookieBody struct {
 	CSRFToken        string `json:"csrf_token"`
 }
 
-// WritePair answers a sign-in or refresh with the tokens, or with cookies where the request asked for them.
+// WritePair answers a sign-in or refresh with the tokens, or with cookies if the request asked for them.
 func (s *Service) WritePair(c *edge.Call, pair *TokensBody, sessionID string, cookies bool) error {
 	if !cookies {
 		return c.WriteJSON(http.StatusOK, pair)
@@ -228,8 +228,9 @@ func (s *Service) Reauthenticate(c *edge.Call, user *state.User, secret string) 
 	return err
 }
 
-// confirm checks a password against hash, within the limits on guesses for the name guarded. Only a wrong password counts as a guess; it is audited
-// and returned as a 401. For an unknown account user is nil and hash is empty, and the check takes as long as any other that fails.
+// confirm checks a password against hash, within the limits on guesses for the name guarded. Only a wrong password counts as a
+// guess; it is audited and returned as a 401. For an unknown account user is nil and hash is empty, and the check takes as long
+// as any other that fails.
 func (s *Service) confirm(ctx context.Context, c *edge.Call, guarded string, user *state.User, hash, secret string) (password.Match, error) {
 	attempt, err := c.Settings.GuardSignIn(s.limits, c.Client.Addr, guarded)
 	if err != nil {

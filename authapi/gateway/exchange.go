@@ -33,8 +33,8 @@ var (
 	errEnded      = errors.New("the exchange is over")
 )
 
-// maxStale is how many connections that were kept and turned out to be closed one attempt may meet. net/http goes on to the next
-// where nothing can have happened twice.
+// maxStale is how many reused connections may turn out to be closed in one attempt. net/http tries the next connection by
+// itself if that is safe.
 const maxStale = 3
 
 // exchange is one request's way to an upstream and back. It may go on after the handler, as long as the answer's body or a tunnel
@@ -48,8 +48,8 @@ type exchange struct {
 	watch   *watched
 	body    *uploadReader // nil for none
 	scheme  string        // that upstreams are told the client uses
-	up      *upstream     // of the present attempt; nil where none is counted in
-	// conns are the connections that the present attempt got, reused whether the last of them was kept from before.
+	up      *upstream     // of the present attempt; nil between attempts
+	// conns counts the connections of the current attempt. reused is true if the last one came from the idle pool.
 	conns  int
 	reused bool
 
@@ -58,7 +58,7 @@ type exchange struct {
 	once sync.Once
 }
 
-// newExchange begins one. end has to be called.
+// newExchange begins an exchange. The caller must call end.
 func (g *Gateway) newExchange(c *edge.Call, r *proxy) *exchange {
 	x := &exchange{gateway: g, route: r, conn: c.HTTP.Conn(), traced: c.Traced()}
 	x.ctx, x.cancel = context.WithCancelCause(context.Background())
@@ -80,17 +80,17 @@ func (x *exchange) end() {
 	})
 }
 
-// outgoing is a request as the upstream will get it, but for the upstream.
+// outgoing is the part of a request that is the same for all upstreams.
 type outgoing struct {
 	method string
 	host   string // "": the upstream's own
 	path   string // as sent, without the upstream's own
 	query  string
 	header http.Header
-	length int64 // of the body: -1 where it comes in chunks
+	length int64 // of the body: -1 if it comes in chunks
 }
 
-// request makes it a request to u.
+// request builds the request to u.
 func (x *exchange) request(ctx context.Context, out *outgoing, u *upstream) *http.Request {
 	path := u.Base + out.path
 	if path == "" {
@@ -119,8 +119,8 @@ func (x *exchange) request(ctx context.Context, out *outgoing, u *upstream) *htt
 	return req.WithContext(ctx)
 }
 
-// send has the request answered by one upstream or another. Errors: a *Problem or state.ErrOverloaded where none was asked, or the last
-// attempt's.
+// send sends the request, with retries, and returns the answer or the last attempt's error. If no attempt was made, the error
+// is a *web.Problem or state.ErrOverloaded.
 func (x *exchange) send(out *outgoing) (*http.Response, error) {
 	p := x.route.pool
 	var tried uint64
@@ -189,10 +189,10 @@ func (x *exchange) try(out *outgoing, u *upstream) (*http.Response, error) {
 		cancel(err)
 		return nil, err
 	}
-	return resp, nil // ctx ends with x.ctx, which the answer's body outlives no longer than the client's interest in it
+	return resp, nil // ctx ends with x.ctx; the body still needs it
 }
 
-// outcomeOf says what an attempt that ended with err was.
+// outcomeOf classifies an attempt that ended with err.
 func (x *exchange) outcomeOf(err error) outcome {
 	var netErr net.Error
 	switch {
@@ -206,9 +206,8 @@ func (x *exchange) outcomeOf(err error) outcome {
 	return outcomeFailed
 }
 
-// repeatable says whether the request may be sent once more, after an attempt that ended like this: where nothing was sent, or where
-// it may happen twice by its method and has no body that is gone. A time that was waited in vain is not waited for again: it would
-// double the load on what is slow.
+// repeatable reports whether the request may be retried: nothing was sent, or it has an idempotent method and no body. A sent
+// request that timed out is not retried, because that would double the load on a slow upstream.
 func (x *exchange) repeatable(out *outgoing, what outcome) bool {
 	switch {
 	case what == outcomeAbandoned, x.body != nil && x.body.begun():
@@ -231,18 +230,18 @@ var errRouteBody = errors.New("body longer than the route takes")
 // errAnswerTooLarge: the upstream answered with more than the route passes on.
 var errAnswerTooLarge = errors.New("answer longer than the route's max_answer_bytes")
 
-// minUploadRate is what a client has to send a second, on average, for its upload to go on.
+// minUploadRate is the lowest average rate of an upload, in bytes per second.
 const minUploadRate = 1 << 10
 
-// uploadReader is the client's body on its way to the upstream. It ends with an error where the body is too long or comes too
-// slowly, and remembers it, to tell it from the upstream's. The upstream may answer before it has all, so reading may go on beside
-// the answer, in a goroutine of the transport's; after stop nothing is read any more.
+// uploadReader is the client's body on its way to the upstream. It ends with an error if the body is too long or comes too
+// slowly, and remembers it, to tell it from the upstream's. The upstream may answer before it has all, so reading may go on
+// beside the answer, in a goroutine of the transport's; after stop nothing is read any more.
 type uploadReader struct {
 	ctx   *fasthttp.RequestCtx
 	src   io.Reader
 	grace time.Duration // for the first bytes
 	idle  time.Duration // for the upstream to take some
-	last  time.Duration // for it to take the last of them and to answer, where nothing else bounds that it takes them
+	last  time.Duration // for the upstream to take the last bytes and answer
 	stall *time.Timer
 
 	mu      sync.Mutex // held while reading; guards what follows
@@ -313,7 +312,7 @@ func (u *uploadReader) expect(d time.Duration) {
 	}
 }
 
-// answered ends that: what an upstream that has answered still takes is its own business.
+// answered stops the stall timer. An upstream that has answered need not read the rest of the body.
 func (u *uploadReader) answered() {
 	u.stopping.Lock()
 	defer u.stopping.Unlock()
@@ -321,7 +320,7 @@ func (u *uploadReader) answered() {
 	u.stall.Stop()
 }
 
-// arm sets the deadline of the next read, unless there must be none.
+// arm sets the deadline of the next read. After stop it returns errEnded.
 func (u *uploadReader) arm(due time.Time) error {
 	u.stopping.Lock()
 	defer u.stopping.Unlock()
@@ -341,7 +340,7 @@ func (u *uploadReader) stop() {
 	first := !u.stopped
 	u.stopped = true
 	if first && !u.mu.TryLock() {
-		_ = u.ctx.SetReadDeadline(time.Unix(1, 0)) // wakes the read; where it cannot be set the connection is closed already
+		_ = u.ctx.SetReadDeadline(time.Unix(1, 0)) // wakes the read; if it cannot be set the connection is closed already
 	} else if first {
 		u.mu.Unlock()
 	}
@@ -351,7 +350,7 @@ func (u *uploadReader) stop() {
 	defer u.mu.Unlock()
 }
 
-// finished says whether all of the body has been read.
+// finished reports whether all of the body has been read.
 func (u *uploadReader) finished() bool {
 	// A read that is going on has not seen the end.
 	if !u.mu.TryLock() {
@@ -361,16 +360,16 @@ func (u *uploadReader) finished() bool {
 	return u.ended
 }
 
-// begun says whether anything was asked of the client.
+// begun reports whether reading the body has begun.
 func (u *uploadReader) begun() bool {
 	if !u.mu.TryLock() {
-		return true // it is now
+		return true // a read is in progress
 	}
 	defer u.mu.Unlock()
 	return u.touched
 }
 
-// failure is what was wrong with what the client sent, nil for nothing so far.
+// failure returns the error from reading the client's body, or nil.
 func (u *uploadReader) failure() error {
 	if !u.mu.TryLock() {
 		return nil
@@ -382,14 +381,14 @@ func (u *uploadReader) failure() error {
 	return u.err
 }
 
-// downloadReader is the upstream's body on its way to the client. Whenever there is something to write, the client gets the whole
-// write timeout anew to take it.
+// downloadReader is the upstream's body on its way to the client. Whenever there is something to write, the client gets the
+// whole write timeout again to take it.
 type downloadReader struct {
 	x     *exchange
 	src   io.ReadCloser
 	left  int64 // of the answer's limit; negative for none
 	stall *time.Timer
-	// ctx gets its write deadline moved; nil where the answer is held back.
+	// ctx gets its write deadline moved; nil if the answer is held back.
 	ctx *fasthttp.RequestCtx
 	err error
 }
@@ -434,7 +433,7 @@ func (d *downloadReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// broke tells of an answer that will not be whole. A client that has its beginning finds out by the framing.
+// broke counts and logs an answer that broke off. The client notices by the framing.
 func (x *exchange) broke(err error) {
 	if errors.Is(err, errClientGone) || errors.Is(err, errEnded) || x.body != nil && x.body.failure() != nil {
 		return
@@ -453,7 +452,7 @@ func (d *downloadReader) Close() error {
 	return nil
 }
 
-// traceAttempt begins the span of an attempt at an upstream and has the request carry it. The function that it returns ends it.
+// traceAttempt starts the span of an attempt and adds it to the request's headers. The returned function ends the span.
 func (x *exchange) traceAttempt(out *outgoing, u *upstream) func(*http.Response, error) {
 	if x.traced == nil {
 		return func(*http.Response, error) {}

@@ -1,14 +1,32 @@
 // Package gateway passes requests and WebSockets on to upstreams.
 //
-// Start with [Gateway.Configure], then proxy.go for the headers and exchange.go for attempts and bodies. A request arrives
-// here after the edge has admitted it.
+// Start with [Gateway.Configure], then proxy.go for the headers and exchange.go for attempts and bodies. A request arrives here
+// after the edge has admitted it. docs/gateway.md describes what users see.
 //
-// Bodies are streamed. A request is sent again only if that is safe. An upstream that fails repeatedly is ejected for a
-// while, unless it is the last one in use. Headers that claim an identity are removed from the client's request, so
-// upstreams can trust them.
+// # Requests
 //
-// Open WebSockets are checked again when credentials or settings change. Otherwise a revoked key would keep working for as
-// long as its connection lasts.
+// The upstream gets what the edge has checked: the path is not re-encoded, and the framing is made again. Headers that claim an
+// identity are removed from the client's request, so upstreams can trust them. Control characters in headers are refused in
+// both directions, because a recipient might end a line at them. Bodies are streamed, and timeouts bound idleness, not size. A
+// request is retried only if nothing was sent or repeating it is harmless.
+//
+// Upstreams are called with net/http's transport, not fasthttp's client. It reads an answer while it sends the body, so an
+// upstream that refuses an upload does not look broken. It also supports contexts and upgrades. This costs about 100
+// allocations per request. httputil.ReverseProxy does not fit: fasthttp's adaptor hides the connection that deadlines and
+// upgrades need, and a separate net/http server would need a second edge.
+//
+// # Health
+//
+// There are no probes, because a probe tests only its own path and every node would send its own. An upstream that fails
+// several times in a row is ejected for a while. No status counts as a failure, because a client can provoke a 500 at will. A
+// client can provoke timeouts too, so the last upstream in use is never ejected.
+//
+// # WebSockets
+//
+// A tunnel needs a complete handshake from both sides. Otherwise any 101 would let a client use the upstream's connection
+// unchecked. The handshake is checked again when credentials or settings change, and when its credential expires. Without that,
+// a revoked key would work as long as its connection lasts. Ending all tunnels instead would let one revocation disconnect
+// every client.
 package gateway
 
 import (
@@ -80,8 +98,9 @@ type proxy struct {
 // Serve passes an admitted request on to an upstream.
 func (r *proxy) Serve(c *edge.Call) error { return r.gateway.proxy(c, r) }
 
-// Configure returns a proxy for each route of lv that has upstreams. A route whose upstreams have not changed keeps their connections, health and
-// counters. Call retire once the proxies are in force: it closes the idle connections that no route needs any more. Calls must not overlap.
+// Configure returns a proxy for each route of lv that has upstreams. A route whose upstreams have not changed keeps their
+// connections, health and counters. Call retire once the proxies are in force: it closes the idle connections that no route
+// needs any more. Calls must not overlap.
 func (g *Gateway) Configure(lv *policy.Set) (proxies map[*policy.Matched]edge.Proxy, retire func()) {
 	last := *g.proxies.Load()
 	var next []*proxy

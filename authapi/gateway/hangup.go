@@ -22,14 +22,15 @@ type hangups struct {
 	running bool
 }
 
-// watched is one connection under watch. The nil pointer is one of nothing.
+// watched is one watched connection. A nil pointer is valid and watches nothing.
 type watched struct {
 	in   *hangups
 	tcp  *net.TCPConn
 	gone func() // called at most once, from the watching goroutine
 }
 
-// watch has gone called once the other end of conn is closed, until stop. gone must not block. nil where it cannot be noticed.
+// watch calls gone when the client closes raw, unless stop comes first. gone must not block. watch returns nil if hang-ups
+// cannot be detected.
 func (h *hangups) watch(raw net.Conn, gone func()) *watched {
 	tcp := conn.TCPOf(raw)
 	if tcp == nil || !hangupNoticed {

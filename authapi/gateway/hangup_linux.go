@@ -8,8 +8,8 @@ import (
 
 const hangupNoticed = true
 
-// hungUp says whether the other end has closed the connection, whatever of what it sent has not been read yet. A connection that
-// is closed here counts too.
+// hungUp reports whether either end has closed the connection. It polls instead of reading, so the unread bytes of a pipelined
+// request do not hide the close.
 func hungUp(tcp *net.TCPConn) bool {
 	raw, err := tcp.SyscallConn()
 	if err != nil {

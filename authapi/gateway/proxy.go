@@ -92,7 +92,7 @@ func (g *Gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
 	}
 	if errors.Is(err, errClientGone) {
 		c.CloseAfter()
-		return errBadGateway() // which nobody reads
+		return errBadGateway() // the client will not read it
 	}
 	if x.body != nil {
 		if bad := x.body.failure(); bad != nil {
@@ -114,11 +114,11 @@ func (g *Gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
 	return errBadGateway()
 }
 
-// holdBack is how much of an answer of unknown length is held back until its end, on routes whose limit is no more than that, so
-// that the client gets an error for one that is too long. Of longer ones it has the beginning already and is cut off.
+// holdBack is the highest max_answer_bytes for which an answer of unknown length is buffered, so that the client gets an error
+// if it is too long. With a higher limit, the answer is streamed and cut off.
 const holdBack = 64 << 10
 
-// copyResponse makes the upstream's answer ours. kept says that the exchange goes on with the body.
+// copyResponse passes the upstream's answer to the client. kept reports whether the exchange stays open for the body.
 func (g *Gateway) copyResponse(c *edge.Call, x *exchange, resp *http.Response) (kept bool, err error) {
 	out := &c.HTTP.Response
 	length := resp.ContentLength
@@ -163,7 +163,7 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, resp *http.Response) (
 		out.Header.SetContentLength(int(max(length, -1)))
 	case length == 0 || resp.Body == http.NoBody:
 	case length < 0 && !c.HTTP.Request.Header.IsHTTP11():
-		// What knows no chunks has the body's end by the connection's.
+		// HTTP/1.0 has no chunks, which fasthttp would send. So the end of the connection marks the end of the body.
 		out.Header.SetContentLength(-2)
 		untilClose(c, x, resp.Body)
 		return true, nil
@@ -188,12 +188,12 @@ func untilClose(c *edge.Call, x *exchange, body io.ReadCloser) {
 	})
 }
 
-// takeOver has the connection used by use alone once the answer's header is written, and then closed. over is called where it does
-// not come to that.
+// takeOver hijacks the connection, writes the answer's header and calls use. The connection closes when use returns. If use is
+// never reached, over is called.
 func takeOver(c *edge.Call, x *exchange, over func(), use func(conn net.Conn)) {
 	ctx := c.HTTP // which outlives the call, as it belongs to the connection until use returns
 	unused := context.AfterFunc(x.ctx, over)
-	ctx.HijackSetNoResponse(true) // fasthttp would close a connection of HTTP/1.0 behind it
+	ctx.HijackSetNoResponse(true) // fasthttp would close an HTTP/1.0 connection after the header
 	ctx.Hijack(func(conn net.Conn) {
 		defer x.gateway.recovered("connection")
 		unused()
@@ -209,7 +209,7 @@ func takeOver(c *edge.Call, x *exchange, over func(), use func(conn net.Conn)) {
 	})
 }
 
-// recovered keeps a panic of a goroutine of a connection's own from ending the process.
+// recovered keeps a panic in a connection's goroutine from ending the process.
 func (g *Gateway) recovered(where string) {
 	if r := recover(); r != nil {
 		g.log.Error("handler panicked", "panic", r, "in", where)
@@ -223,7 +223,8 @@ func isEventStream(h http.Header) bool {
 	return len(kind) >= len(eventStream) && strings.EqualFold(kind[:len(eventStream)], eventStream)
 }
 
-// copyAnswerHeader copies the answer's header without what is of the hop and what we say ourselves. Addresses of upstreams become the client's.
+// copyAnswerHeader copies the answer's headers, except hop-by-hop headers and those that this node sets. It rewrites upstream
+// URLs for the client.
 func copyAnswerHeader(c *edge.Call, x *exchange, resp *http.Response) {
 	h := &c.HTTP.Response.Header
 	named := connectionNames(resp.Header["Connection"])
@@ -243,13 +244,14 @@ func copyAnswerHeader(c *edge.Call, x *exchange, resp *http.Response) {
 	}
 }
 
-// Via entries for what came in either version; the name is the product's, since the node's own is no client's business.
+// Via entries by HTTP version. They name the product, so that clients do not learn the node's name.
 const (
 	viaHTTP11 = "1.1 sluice"
 	viaHTTP10 = "1.0 sluice"
 )
 
-// plainHeader says whether all names are names and no value has a control character, which a client might take for the end of a line.
+// plainHeader reports whether all names are valid tokens and no value has a control character, which a client might take for
+// the end of a line.
 func plainHeader(h http.Header) bool {
 	for name, values := range h {
 		for i := range len(name) {
@@ -275,14 +277,14 @@ func plainValue(b []byte) bool {
 	return true
 }
 
-// upstreamHeader lets what sets headers of fasthttp set those of net/http.
+// upstreamHeader adapts an http.Header to web.HeaderSetter.
 type upstreamHeader http.Header
 
 // SetCanonical implements web.HeaderSetter.
 func (h upstreamHeader) SetCanonical(key, value []byte) { h[string(key)] = []string{string(value)} }
 
-// outgoing makes the upstream's request: the client's headers without those of the hop, the credentials and all that only this
-// node may say, and with what it says.
+// outgoing builds the upstream's request. It copies the client's headers, except hop-by-hop headers, credentials and those that
+// only this node may set. Then it adds this node's headers.
 func (g *Gateway) outgoing(c *edge.Call, r *proxy) (*outgoing, error) {
 	in := &c.HTTP.Request
 	h := make(upstreamHeader, in.Header.Len()+12)
@@ -309,7 +311,8 @@ func (g *Gateway) outgoing(c *edge.Call, r *proxy) (*outgoing, error) {
 		}
 		h[name] = append(h[name], text)
 	}
-	// net/http would repeat a request by these that may have been seen, and name itself.
+	// net/http takes these headers as permission to retry a request that the upstream may have seen. It does not recognize them
+	// in lower case. It would also add its own User-Agent.
 	for _, name := range []string{"Idempotency-Key", "X-Idempotency-Key"} {
 		if values, ok := h[name]; ok {
 			delete(h, name)
@@ -328,7 +331,7 @@ func (g *Gateway) outgoing(c *edge.Call, r *proxy) (*outgoing, error) {
 	return out, nil
 }
 
-// upstreamPath is what upstreams get of a request's path, without their own in front.
+// upstreamPath returns the request's path for upstreams, without their base path.
 func upstreamPath(r *policy.Matched, path []byte) []byte {
 	if r.Settings.StripPrefix {
 		return r.Below(path)
@@ -336,7 +339,7 @@ func upstreamPath(r *policy.Matched, path []byte) []byte {
 	return path
 }
 
-// connectionNames are the headers that Connection headers declare to be of this hop only.
+// connectionNames returns the headers that Connection headers declare to be of this hop only.
 func connectionNames(lines []string) [][]byte {
 	var names [][]byte
 	for _, line := range lines {
@@ -349,8 +352,8 @@ func connectionNames(lines []string) [][]byte {
 	return names
 }
 
-// hopHeader says whether a header is of one connection only (RFC 9110, section 7.6.1) or frames the message. Trailer is among them:
-// trailers are not passed on, which a recipient of theirs may do (section 6.5.1).
+// hopHeader reports whether a header is of one connection only (RFC 9110, section 7.6.1) or frames the message. Trailer is
+// among them: trailers are not passed on, which a recipient of theirs may do (section 6.5.1).
 func hopHeader(key []byte, named [][]byte) bool {
 	switch string(key) {
 	case "Connection", "Proxy-Connection", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade", "Proxy-Authenticate",
@@ -365,7 +368,7 @@ func hopHeader(key []byte, named [][]byte) bool {
 	return false
 }
 
-// limitHeader says whether a response header is one that this node sets for every response.
+// limitHeader reports whether a response header is one that this node sets for every response.
 func limitHeader(key []byte) bool {
 	switch string(key) {
 	case "X-Request-Id", "Ratelimit", "Ratelimit-Policy", "Date":

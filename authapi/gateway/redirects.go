@@ -2,12 +2,15 @@ package gateway
 
 import "strings"
 
-// An application behind the gateway writes addresses as it knows them: with the upstream's host, and with the upstream's path. Clients get the path
-// that they have to ask for instead. An address that is a path alone is passed on as it is: applications that know where they are for clients write
-// the right one.
+// An application behind the gateway writes URLs with the upstream's host and path. The gateway replaces them with the path that
+// clients have to request. A URL that is only a path stays unchanged, because applications that know their public path write it
+// correctly.
 
-// clientAddress returns an address of an answer's header as the client has to write it: a path if it leads to an upstream of the route. Other
-// addresses are returned as they are.
+// clientAddress returns the client's path for a URL that leads to one of the route's upstreams. It returns other URLs
+// unchanged.
+
+// clientAddress returns an address of an answer's header as the client has to write it: a path if it leads to an upstream of
+// the route. Other addresses are returned as they are.
 func (x *exchange) clientAddress(address string) string {
 	scheme, host, path, ok := cutAddress(address)
 	if !ok {
@@ -38,8 +41,9 @@ func (x *exchange) clientAddress(address string) string {
 	return address
 }
 
-// meant reports whether scheme and host are those of an upstream. An application may also have taken the scheme from X-Forwarded-Proto. But
-// https in place of http, with the usual ports, may be where it sends all that is not encrypted.
+// meant reports whether scheme and host are those of an upstream. An application may also have taken the scheme from
+// X-Forwarded-Proto. Otherwise, https in place of http on the default ports does not match: it may be the application's
+// redirect to TLS.
 func (x *exchange) meant(u *upstream, scheme, host string) bool {
 	if scheme == "" || scheme == u.Scheme {
 		return strings.EqualFold(withoutPort(u.Scheme, host), withoutPort(u.Scheme, u.Host))
@@ -68,7 +72,7 @@ func withoutPort(scheme, host string) string {
 	return strings.TrimSuffix(host, ":80")
 }
 
-// unusualPort reports whether a host has a port, and none that has a scheme of its own.
+// unusualPort reports whether host has a port other than 80 and 443.
 func unusualPort(host string) bool {
 	return strings.LastIndexByte(host, ':') > strings.LastIndexByte(host, ']') && !strings.HasSuffix(host, ":80") && !strings.HasSuffix(host, ":443")
 }
@@ -102,7 +106,7 @@ func (x *exchange) clientRefresh(text string) string {
 	return text[:at] + x.clientAddress(text[at:end]) + text[end:]
 }
 
-// readdress is the value of an answer's header with addresses for the client.
+// readdress returns the value of an answer's header with its URL rewritten for the client.
 func (x *exchange) readdress(key, value string) string {
 	switch key {
 	case "Location", "Content-Location":

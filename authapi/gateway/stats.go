@@ -8,26 +8,26 @@ import (
 	"sluice/authapi/queue"
 )
 
-// UpstreamCount is what became of requests to one upstream of a gateway route, since the server was made.
+// UpstreamCount holds the counters of one upstream of a route.
 type UpstreamCount struct {
 	Route, URL string
 	Up         bool  // not ejected
 	InFlight   int64 // requests now, WebSockets among them
-	// Attempts at it, by what came of them: an answer of any status; no connection, no answer or none in HTTP; none in time; given
-	// up since the client went away or broke off.
+	// Attempts by outcome. Answered: an answer with any status. Failed: no connection or no valid HTTP answer. TimedOut: no
+	// answer in time. Abandoned: the client left or its body broke off.
 	Answered, Failed, TimedOut, Abandoned uint64
-	Broken                                uint64 // of the answers, those that were cut off, stood still or were too long
+	Broken                                uint64 // answers that were cut off, stalled or were too long
 	Ejections                             uint64
 }
 
-// RouteCount is what became of the requests of one gateway route.
+// RouteCount holds the counters of one route.
 type RouteCount struct {
 	Route      string
 	Retries    uint64 // attempts beyond the first of a request
 	WebSockets int64  // open now
 }
 
-// Upstreams counts by route and upstream. Entries of the configuration with one name are one route. Safe for concurrent use.
+// Upstreams returns the counters by route and upstream. Routes with the same name are added up.
 func (g *Gateway) Upstreams() []UpstreamCount {
 	type name struct{ route, url string }
 	at := map[name]int{}
@@ -57,7 +57,7 @@ func (g *Gateway) Upstreams() []UpstreamCount {
 	return out
 }
 
-// GatewayRoutes counts by route, as Upstreams does.
+// GatewayRoutes returns the counters by route. Routes with the same name are added up.
 func (g *Gateway) GatewayRoutes() []RouteCount {
 	at := map[string]int{}
 	var out []RouteCount
@@ -74,13 +74,13 @@ func (g *Gateway) GatewayRoutes() []RouteCount {
 	return out
 }
 
-// UpstreamDurations is how long an upstream took to begin its answers, over all that it gave.
+// UpstreamDurations is a histogram of the time until an upstream's answers began.
 type UpstreamDurations struct {
 	Route, URL string
 	Reading    histogram.Reading
 }
 
-// UpstreamDurations are those of all upstreams of gateway routes, as Upstreams names them.
+// UpstreamDurations returns a histogram for each entry of Upstreams.
 func (g *Gateway) UpstreamDurations() []UpstreamDurations {
 	var out []UpstreamDurations
 	for _, r := range *g.proxies.Load() {
@@ -100,7 +100,7 @@ func (g *Gateway) UpstreamDurations() []UpstreamDurations {
 	return out
 }
 
-// timed counts what began at began and has just ended.
+// timed records the time since began in h.
 func (g *Gateway) timed(h *histogram.Histogram, began time.Time) { h.Observe(0, g.clock().Sub(began)) }
 
 // Queues returns how many requests are at upstreams and how many WebSockets are open, over all routes.

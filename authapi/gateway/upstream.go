@@ -30,7 +30,7 @@ type outcome int
 const (
 	// outcomeAnswered: there was an answer, whatever its status.
 	outcomeAnswered outcome = 0
-	// outcomeFailed: it could not be reached, broke off or said what is no HTTP.
+	// outcomeFailed: it could not be reached, broke off or did not speak HTTP.
 	outcomeFailed outcome = 1
 	// outcomeTimeout: it did not answer in time.
 	outcomeTimeout outcome = 2
@@ -42,12 +42,11 @@ const (
 	outcomes = 5
 )
 
-// upstreams are where the requests of one route go, in turn. Those that fail are left out for a while.
+// upstreams holds the upstreams of one route, which get its requests in turn.
 //
-// Only what became of requests tells how an upstream is: nothing is sent that no client asked for. After maxFails failures in
-// a row it is ejected, for eject at first and twice as long with each time that it fails again right away, up to eight times.
-// Then a single request tries it. The last one that is in use stays so however it fails, since an error of its own says more
-// than one of ours; ejected ones are asked after all where a request has no other left.
+// After maxFails failures in a row, an upstream is ejected for eject. Then a single request tries it. Each failed trial doubles
+// the time, up to eight times eject. The last upstream in use is never ejected, because its own error says more than ours. If a
+// request has no other choice, it goes to an ejected upstream.
 type upstreams struct {
 	all         []*upstream
 	transport   *http.Transport
@@ -65,7 +64,7 @@ type upstreams struct {
 	next int
 }
 
-// upstream is one of them.
+// upstream is one server of a route, with its counters and health.
 type upstream struct {
 	policy.Upstream
 
@@ -81,8 +80,8 @@ type health struct {
 	inFlight  int
 	fails     int       // in a row
 	ejections int       // in a row, without an answer since
-	until     time.Time // of the ejection, which its end does not clear but an answer does; zero: in use
-	trying    bool      // one request has it tried after that
+	until     time.Time // end of the ejection; only an answer clears it; zero while in use
+	trying    bool      // a trial request is in flight
 }
 
 func (h *health) inUse() bool { return h.until.IsZero() }
@@ -101,9 +100,9 @@ func newUpstreams(route *policy.Matched) *upstreams {
 	return p
 }
 
-// newUpstreamTransport is net/http's client of HTTP/1.1, which keeps connections, streams both ways at once, hands connections over
-// after a 101 and is strict about what an upstream answers. It adds nothing of its own to requests, follows no proxy of the
-// environment, and looks at certificates as anybody would.
+// newUpstreamTransport is net/http's client of HTTP/1.1, which keeps connections, streams both ways at once, hands connections
+// over after a 101 and is strict about what an upstream answers. It does not ask for compression, ignores the environment's
+// proxy, and verifies certificates.
 func newUpstreamTransport(connect, timeout time.Duration, idle int, ca *x509.CertPool) *http.Transport {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
@@ -121,8 +120,9 @@ func newUpstreamTransport(connect, timeout time.Duration, idle int, ca *x509.Cer
 	}
 }
 
-// pick chooses the upstream of the next attempt, in turn, and counts it in until leave. tried is the set of those that the
-// request has failed at. nil: there is none left, and busy says that one would have been, with fewer requests on it.
+// pick chooses the upstream for the next attempt and counts the request as in flight until leave. tried is a bit set of the
+// upstreams at which the request has failed. If none is left, u is nil, and busy reports whether one was skipped for having too
+// many requests.
 func (p *upstreams) pick(now time.Time, tried uint64) (u *upstream, index int, busy bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -166,8 +166,8 @@ func (p *upstreams) leave(u *upstream) {
 	u.health.inFlight--
 }
 
-// note counts what became of an attempt and draws the conclusion for the upstream. stale says that it failed on a connection that
-// was kept from before, which may have been closed meanwhile: that tells nothing of the upstream as it is now.
+// note counts an attempt's outcome and updates the upstream's health. stale means that the attempt failed on a reused
+// connection, which says nothing about the upstream's health.
 func (p *upstreams) note(u *upstream, o outcome, stale bool, now time.Time) (ejected bool) {
 	u.counts[o].Add(1)
 	p.mu.Lock()
@@ -201,7 +201,7 @@ func (p *upstreams) othersInUse(u *upstream) bool {
 	return false
 }
 
-// same says whether two lead to the same places in the same way.
+// same reports whether two pools have the same upstreams and settings.
 func (p *upstreams) same(q *upstreams) bool {
 	return p.maxFails == q.maxFails && p.eject == q.eject && p.retries == q.retries && p.maxRequests == q.maxRequests &&
 		p.connect == q.connect && p.timeout == q.timeout &&
@@ -209,5 +209,5 @@ func (p *upstreams) same(q *upstreams) bool {
 		slices.EqualFunc(p.all, q.all, func(u, v *upstream) bool { return u.URL == v.URL })
 }
 
-// close lets go of the connections that nobody uses.
+// close closes the idle connections.
 func (p *upstreams) close() { p.transport.CloseIdleConnections() }

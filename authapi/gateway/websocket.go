@@ -20,16 +20,16 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// tunnelCheck is how long it may take until a tunnel is ended that would not be opened any more.
+// tunnelCheck is how often open tunnels are checked.
 const tunnelCheck = 100 * time.Millisecond
 
-// tunnelBuffer is the room for what is on its way in one direction.
+// tunnelBuffer is the buffer size for one direction, in bytes.
 const tunnelBuffer = 4 << 10
 
 // tunnels are the connections that were upgraded to WebSocket, whose bytes go both ways unread. The request that began one was
-// authenticated and counted like any other; what follows is not counted. A tunnel ends with either side, after idle time without
-// a byte in either direction, when the same handshake would be refused or go elsewhere, and when the server shuts down: then clients come back,
-// to another node.
+// authenticated and counted like any other; what follows is not counted. A tunnel ends with either side, after idle time
+// without a byte in either direction, when the same handshake would be refused or go elsewhere, and when the server shuts down:
+// then clients come back, to another node.
 type tunnels struct {
 	edge  *edge.Edge
 	state State
@@ -41,7 +41,7 @@ type tunnels struct {
 	closed, checking bool
 }
 
-// tunnel is one of them, from the handshake on.
+// tunnel is one WebSocket connection, from its handshake on.
 type tunnel struct {
 	in *tunnels
 	x  *exchange
@@ -58,8 +58,8 @@ type tunnel struct {
 	over bool
 }
 
-// asksForWebSocket says whether the request is a handshake that the route takes. What is none, or an upgrade to something else, goes
-// on as the plain request that it also is.
+// asksForWebSocket reports whether the request is a WebSocket handshake that the route accepts. Any other upgrade is passed on
+// as a plain request.
 func asksForWebSocket(c *edge.Call, r *proxy) bool {
 	h := &c.HTTP.Request.Header
 	if r.Settings.MaxWebSockets == 0 || !h.IsGet() || !h.IsHTTP11() || h.ContentLength() > 0 || h.ContentLength() == -1 {
@@ -77,7 +77,7 @@ func asksForWebSocket(c *edge.Call, r *proxy) bool {
 	return false
 }
 
-// newTunnel takes a place for a tunnel, or says that there are too many.
+// newTunnel registers a tunnel. It returns state.ErrOverloaded if the route has too many or the server is shutting down.
 func (g *Gateway) newTunnel(c *edge.Call, x *exchange) (*tunnel, error) {
 	t := &tunnel{in: &g.tunnels, x: x, admitted: edge.NewPass(c), client: x.conn, begun: time.Now()}
 	if x.route.webSockets.Add(1) > int64(x.route.Settings.MaxWebSockets) {
@@ -123,7 +123,7 @@ func (t *tunnel) remove() {
 	}
 }
 
-// unneeded is for a handshake that the upstream did not take.
+// unneeded unregisters a tunnel whose handshake the upstream declined.
 func (t *tunnel) unneeded() { t.once.Do(t.remove) }
 
 // end closes both sides and gives the place back. It may be called more than once, from anywhere.
@@ -183,7 +183,7 @@ func (g *Gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, out *out
 	return nil
 }
 
-// webSocketAccept is what a server that understood the handshake answers to its key (RFC 6455, section 4.2.2).
+// webSocketAccept returns what a server that understood the handshake answers to its key (RFC 6455, section 4.2.2).
 func webSocketAccept(key string) string {
 	sum := sha1.Sum([]byte(key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11")) // RFC 6455 requires SHA-1; it protects nothing here
 	return base64.StdEncoding.EncodeToString(sum[:])
@@ -192,7 +192,7 @@ func webSocketAccept(key string) string {
 // run passes bytes until either side ends. client reads what fasthttp has read already first.
 func (t *tunnel) run(client net.Conn) {
 	defer t.end()
-	t.x.watch.stop() // reading tells from here on
+	t.x.watch.stop() // from here on, a read notices a hang-up
 	t.touch()
 	done := make(chan struct{})
 	go func() {
@@ -248,21 +248,21 @@ func (ts *tunnels) check() {
 		now, epoch := ts.clock(), ts.state.Epoch()
 		for _, t := range list {
 			if t.silent() || !t.entitled(now, epoch) {
-				go t.end() // saying goodbye over TLS may take a client's time
+				go t.end() // closing a TLS connection may block on a slow client
 			}
 		}
 		clear(list)
 	}
 }
 
-// silent says whether no byte came for too long. A handshake that is under way has the timeouts of any request.
+// silent reports whether no byte came for too long. A handshake that is under way has the timeouts of any request.
 func (t *tunnel) silent() bool {
 	last := t.last.Load()
 	return last > 0 && time.Since(t.begun)-time.Duration(last) > t.x.route.Settings.WebSocketIdleTimeout
 }
 
-// entitled reports whether the same handshake would open the tunnel still, and to the same place. Only what may have changed is asked again. If
-// this node cannot tell, the tunnel stays, as a request under way does.
+// entitled reports whether the same handshake would open the tunnel still, and to the same place. Only what may have changed is
+// asked again. If this node cannot tell, the tunnel stays, as a request under way does.
 func (t *tunnel) entitled(now time.Time, epoch uint64) bool {
 	return t.in.edge.StillAdmits(t.admitted, now, epoch, func(next *policy.Matched, path []byte) (same, final bool) {
 		t.mu.Lock()
@@ -273,13 +273,13 @@ func (t *tunnel) entitled(now time.Time, epoch uint64) bool {
 	})
 }
 
-// leadsAs reports whether next sends a request for path as r does to up, one of r's upstreams; nil for any.
+// leadsAs reports whether next would send a request for path to up in the same way as r. A nil up matches any upstream.
 func (r *proxy) leadsAs(next *policy.Matched, path []byte, up *upstream) bool {
 	return next.Settings.PreserveHost == r.Settings.PreserveHost && bytes.Equal(upstreamPath(next, path), upstreamPath(r.Matched, path)) &&
 		(up == nil || slices.ContainsFunc(next.Upstreams, func(u policy.Upstream) bool { return u.URL == up.URL }))
 }
 
-// close ends all tunnels, and lets none begin. It waits until they are over, or ctx is.
+// close ends all tunnels and refuses new ones. It waits until they have ended or ctx ends.
 func (ts *tunnels) close(ctx context.Context) error {
 	ts.mu.Lock()
 	ts.closed = true

@@ -49,7 +49,7 @@ func (a *authorization) Check(_ context.Context, req *authv3.CheckRequest) (*aut
 	return denied(answer), nil
 }
 
-// descriptionOf is the request that Envoy asks about.
+// descriptionOf returns the request that Envoy asks about.
 func descriptionOf(from *authv3.AttributeContext) (*authapi.Description, error) {
 	r := from.GetRequest().GetHttp()
 	if r == nil {
@@ -129,7 +129,8 @@ func hideOffered(ok *authv3.OkHttpResponse, d *authapi.Description) {
 	}
 }
 
-// allowed lets the request pass with the client's identity under names, and takes off what a client sent in its place, disguised headers too.
+// allowed builds the answer that lets a request pass. It sets the identity headers in names, and removes the client's copies
+// and the disguised headers.
 func allowed(answer authapi.Answer, names, disguised []string) *authv3.CheckResponse {
 	ok := &authv3.OkHttpResponse{HeadersToRemove: disguised}
 	identity := map[string]string{}
@@ -157,7 +158,7 @@ func allowed(answer authapi.Answer, names, disguised []string) *authv3.CheckResp
 	}
 }
 
-// limitHeader says whether a header of a check that passes is for the client.
+// limitHeader reports whether a header of a check that passes is for the client.
 func limitHeader(name string) bool {
 	return strings.HasPrefix(strings.ToLower(name), "x-ratelimit-") || name == "RateLimit" || name == "RateLimit-Policy"
 }
@@ -174,7 +175,7 @@ func denied(answer authapi.Answer) *authv3.CheckResponse {
 	}
 }
 
-// codeOf is the code that means what a status of a denial does.
+// codeOf returns the gRPC code for the HTTP status of a denial.
 func codeOf(httpStatus int) codes.Code {
 	switch httpStatus {
 	case http.StatusUnauthorized:

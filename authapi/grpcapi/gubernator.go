@@ -24,7 +24,7 @@ func (g *gubernator) GetRateLimits(ctx context.Context, req *gubernatorpb.GetRat
 	return resp, nil
 }
 
-// HealthCheck implements the service. Like Gubernator's own it fails with UNAVAILABLE where the node is not fit for traffic.
+// HealthCheck implements the service. Like Gubernator's own it fails with UNAVAILABLE if the node is not fit for traffic.
 func (g *gubernator) HealthCheck(context.Context, *gubernatorpb.HealthCheckReq) (*gubernatorpb.HealthCheckResp, error) {
 	health := g.server.api.GubernatorHealth()
 	if health.GetStatus() != "healthy" {

@@ -65,14 +65,14 @@ type fieldError string
 
 func (e fieldError) Error() string { return string(e) }
 
-// descriptorOf translates a descriptor. hits is what the request adds for those that do not say.
+// descriptorOf translates a descriptor. hits is its cost unless it has a hits_addend.
 func descriptorOf(from *commonv3.RateLimitDescriptor, hits int64) (authapi.Descriptor, error) {
 	d := authapi.Descriptor{Cost: hits, Entries: make([]authapi.DescriptorEntry, 0, min(len(from.GetEntries()), authapi.MaxEntries+1))}
 	if from.GetIsNegativeHits() {
 		return d, fieldError("is_negative_hits must not be set: refunds are not supported")
 	}
 	if own := from.GetHitsAddend(); own != nil {
-		d.Cost = int64(min(own.GetValue(), math.MaxInt64)) // LimitDescriptors has a lower bound
+		d.Cost = int64(min(own.GetValue(), math.MaxInt64)) // LimitDescriptors enforces a smaller maximum
 	}
 	for i, e := range from.GetEntries() {
 		if i > authapi.MaxEntries {
@@ -102,7 +102,7 @@ var unitSeconds = map[typev3.RateLimitUnit]int64{
 	typev3.RateLimitUnit_MONTH: 30 * 86400,
 }
 
-// statusOf is what Envoy is told of a descriptor.
+// statusOf returns what Envoy is told of a descriptor.
 func statusOf(st *authapi.DescriptorStatus) *ratelimitv3.RateLimitResponse_DescriptorStatus {
 	out := &ratelimitv3.RateLimitResponse_DescriptorStatus{Code: ratelimitv3.RateLimitResponse_OK}
 	if st.Policy == "" {
@@ -117,7 +117,7 @@ func statusOf(st *authapi.DescriptorStatus) *ratelimitv3.RateLimitResponse_Descr
 	return out
 }
 
-// limitOf says a limit in Envoy's units. A window that is no unit is several of the greatest that divides it.
+// limitOf converts a limit to Envoy's units, using the largest unit that divides the window.
 func limitOf(st *authapi.DescriptorStatus) *ratelimitv3.RateLimitResponse_RateLimit {
 	out := &ratelimitv3.RateLimitResponse_RateLimit{Name: st.Policy, RequestsPerUnit: clamp(st.Rule.Limit)}
 	for _, u := range []struct {

@@ -37,9 +37,10 @@ import (
 )
 
 const (
-	// DefaultMaxStreams bounds the calls at once of one connection, DefaultMaxConns the connections.
+	// DefaultMaxStreams is the default bound on the concurrent calls of one connection.
 	DefaultMaxStreams = 1024
-	DefaultMaxConns   = 1024
+	// DefaultMaxConns is the default bound on connections.
+	DefaultMaxConns = 1024
 
 	// maxMessage bounds a call's message: a thousand requests of Gubernator's fit, and a described request with its headers.
 	maxMessage = 1 << 20
@@ -48,7 +49,7 @@ const (
 	// handshakeTimeout bounds the beginning of a connection, callTimeout what one call may wait for.
 	handshakeTimeout = 5 * time.Second
 	callTimeout      = 8 * time.Second
-	// keepaliveEvery is how long a connection is silent before it is asked for; clients may ask as often as pingsEvery.
+	// keepaliveEvery is how long a connection is silent before the server pings. Clients may ping once per pingsEvery.
 	keepaliveEvery   = 30 * time.Second
 	keepaliveTimeout = 10 * time.Second
 	pingsEvery       = 5 * time.Second
@@ -62,7 +63,7 @@ type Config struct {
 	API *authapi.Server
 	// Token is what callers send as "authorization: Bearer …"; "": none is needed. The health service never needs one.
 	Token string
-	// TLS is what Serve speaks; nil: plain HTTP/2.
+	// TLS configures the listener's TLS. If it is nil, Serve speaks plain HTTP/2.
 	TLS                  *tls.Config
 	MaxStreams, MaxConns int // 0: the defaults
 	// NoHeaders leaves the limit headers out of what the rate-limit service answers.
@@ -117,7 +118,7 @@ func New(cfg Config) *Server {
 	return s
 }
 
-// Serve answers calls from ln until Shutdown, which makes it return nil, even where it came first.
+// Serve answers calls from ln until Shutdown, and then returns nil. If Shutdown was called first, it returns nil at once.
 func (s *Server) Serve(ln net.Listener) error {
 	served := make(chan struct{})
 	var watch sync.WaitGroup
@@ -131,10 +132,10 @@ func (s *Server) Serve(ln net.Listener) error {
 	return nil
 }
 
-// SetDraining makes the health service say that the node is not for new calls, at once; they are still answered.
+// SetDraining makes the health service report NOT_SERVING at once. Calls are still answered.
 func (s *Server) SetDraining() { s.health.Shutdown() }
 
-// Shutdown takes no new calls and waits for those that run until ctx ends, which then cuts them off. It is safe to call more than
+// Shutdown refuses new calls and waits for the running ones. If ctx ends first, it cuts them off. It may be called more than
 // once.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.SetDraining()
@@ -148,7 +149,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	select {
 	case <-finished:
 	case <-ctx.Done():
-		s.grpc.Stop() // which ends the other
+		s.grpc.Stop() // also ends GracefulStop
 		<-finished
 		err = fmt.Errorf("shut down grpc: %w", ctx.Err())
 	}
@@ -184,7 +185,7 @@ func (s *Server) showHealth(ready bool) {
 	}
 }
 
-// unary is every call but those of streams.
+// unary intercepts every call that is not a stream.
 func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
 	began := time.Now()
 	ctx, traced := s.traced(ctx, info.FullMethod)
@@ -204,7 +205,7 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	return handler(ctx, req)
 }
 
-// stream is the health service's Watch.
+// stream intercepts streams. The only one is the health service's Watch.
 func (s *Server) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -241,7 +242,7 @@ func (s *Server) panicked(method string, reason any) error {
 	return status.Error(codes.Internal, "something went wrong on this node; see its log")
 }
 
-// mayCall looks at the token, in a time that does not depend on where it differs.
+// mayCall checks the caller's token in constant time.
 func (s *Server) mayCall(ctx context.Context, method string) error {
 	if s.cfg.Token == "" || strings.HasPrefix(method, "/"+healthpb.Health_ServiceDesc.ServiceName+"/") {
 		return nil
@@ -259,7 +260,7 @@ func (s *Server) mayCall(ctx context.Context, method string) error {
 	return nil
 }
 
-// failure is what callers see of an error of authapi's.
+// failure converts an error from authapi to a gRPC status.
 func (s *Server) failure(method string, err error) error {
 	switch {
 	case errors.Is(err, authapi.ErrUnavailable), errors.Is(err, authapi.ErrUnknown), errors.Is(err, authapi.ErrOverloaded):
@@ -285,7 +286,7 @@ const maxCode = codes.Unauthenticated
 type counts struct {
 	methods []string
 	cells   map[string]*[maxCode + 1]atomic.Uint64
-	times   map[string]*histogram.Histogram // of calls that are no streams
+	times   map[string]*histogram.Histogram // of unary calls
 }
 
 func (c *counts) init(services map[string]grpc.ServiceInfo) {
@@ -323,7 +324,7 @@ type CallDurations struct {
 	Reading histogram.Reading
 }
 
-// Durations are those of all methods but streams, in the same order each time.
+// Durations returns a histogram for each unary method, always in the same order.
 func (s *Server) Durations() []CallDurations {
 	var out []CallDurations
 	for _, method := range s.counts.methods {
@@ -334,8 +335,7 @@ func (s *Server) Durations() []CallDurations {
 	return out
 }
 
-// Calls counts what was answered, by method and code, in the same order each time. Those that never happened are left out but for
-// each method's OK.
+// Calls returns the number of calls by method and code, always in the same order. Zero counts are left out, except for OK.
 func (s *Server) Calls() []CallCount {
 	var out []CallCount
 	for _, method := range s.counts.methods {

@@ -23,7 +23,7 @@ func (m metadataCarrier) Get(key string) string {
 func (m metadataCarrier) Set(string, string) {}
 func (m metadataCarrier) Keys() []string     { return nil }
 
-// traced begins the span of a call, under the caller's: who may call is believed. The function that it returns ends it.
+// traced starts a call's span as a child of the caller's, because callers are trusted. The returned function ends the span.
 func (s *Server) traced(ctx context.Context, method string) (context.Context, func(error)) {
 	if s.cfg.Tracer == nil || s.counts.cells[method] == nil {
 		return ctx, func(error) {}

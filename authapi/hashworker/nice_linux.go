@@ -8,16 +8,18 @@ import (
 	"syscall"
 )
 
-// niceness makes a hash yield to whatever else wants to run, and still get a tenth of a core that is never idle: sign-ins
-// go on, slowly, where checks take all there is.
+// niceness makes a hash yield to whatever else wants to run, and still get a tenth of a core that is never idle: sign-ins go
+// on, slowly, if checks take all there is.
 const niceness = 10
 
 // oomScore is the greatest oom_score_adj. The node goes on without this process, and hashes by itself.
 const oomScore = 1000
 
-// Yield makes this process the first that the kernel ends for lack of memory, and gives it a low priority. The priority is a thread's here, and a Go program has several before main
-// begins, so the program replaces itself once its main thread has it: arguments and environment are those of now and
-// must lead back here. It returns where that has been done.
+// Yield lowers this process's priority and makes it the first that the kernel kills for lack of memory.
+//
+// On Linux a priority belongs to a thread, and a Go program has several before main begins. So Yield lowers the priority of its
+// thread and executes the program again, with the same arguments and environment. The program must then call Yield again, and
+// that call returns.
 func Yield() error {
 	sacrificed := os.WriteFile("/proc/self/oom_score_adj", []byte(strconv.Itoa(oomScore)), 0)
 	runtime.LockOSThread()

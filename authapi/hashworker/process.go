@@ -15,16 +15,17 @@ import (
 )
 
 const (
-	// patience bounds a job: the dearest hash that is accepted takes some seconds, at a low priority perhaps ten times that.
+	// patience bounds a job: the most expensive hash that is accepted takes some seconds, at a low priority perhaps ten times
+	// that.
 	patience = time.Minute
-	// restartPause is between two starts, so that a process that ends at once is not started for each sign-in.
+	// restartPause is the least time between two starts, so that a process that ends at once is not started for each sign-in.
 	restartPause = time.Second
 )
 
-// ErrGone is of another process that could not be started, or ended before the answer. Nothing is lost; hash by other means.
+// ErrGone means that the worker could not be started or did not answer. The caller can compute the hash itself.
 var ErrGone = errors.New("the process that hashes passwords has gone")
 
-// Process is the other process, started when it is needed first and again when it has ended. Safe for concurrent use.
+// Process is the worker process. It is started at first use, and again if it has ended. It is safe for concurrent use.
 type Process struct {
 	path  string
 	args  []string
@@ -37,8 +38,8 @@ type Process struct {
 	closed  bool
 }
 
-// New makes a Process of a program that calls Serve on its standard input and output, with its arguments, its own name
-// among them. It may use so many cores.
+// New returns a Process for the program at path, which must call Serve on its standard input and output. args begins with the
+// program's name. cores becomes its GOMAXPROCS.
 func New(path string, args []string, cores int, log *slog.Logger) *Process {
 	return &Process{path: path, args: args, cores: cores, log: log}
 }
@@ -55,24 +56,24 @@ type running struct {
 	gone    bool
 }
 
-// Argon2id is argon2.IDKey there. Errors: ErrGone.
+// Argon2id computes argon2.IDKey in the worker. Errors: ErrGone.
 func (p *Process) Argon2id(password, salt []byte, iterations, memoryKiB uint32, parallelism, length uint8) ([]byte, error) {
 	return p.key(&job{
 		kind: kindArgon2id, password: password, salt: salt, iterations: iterations, memoryKiB: memoryKiB, parallelism: parallelism, length: length,
 	})
 }
 
-// PBKDF2 is pbkdf2.Key there, with the digest of this size and a key as long. Errors: ErrGone.
+// PBKDF2 computes pbkdf2.Key in the worker. digest is the size of the hash function and of the key, in bytes. Errors: ErrGone.
 func (p *Process) PBKDF2(password, salt []byte, iterations uint32, digest uint8) ([]byte, error) {
 	return p.key(&job{kind: kindPBKDF2, password: password, salt: salt, iterations: iterations, length: digest})
 }
 
-// Scrypt is scrypt.Key there. Errors: ErrGone.
+// Scrypt computes scrypt.Key in the worker. Errors: ErrGone.
 func (p *Process) Scrypt(password, salt []byte, n, r uint32, parallelism, length uint8) ([]byte, error) {
 	return p.key(&job{kind: kindScrypt, password: password, salt: salt, iterations: n, memoryKiB: r, parallelism: parallelism, length: length})
 }
 
-// key does a job whose answer has the length that it names.
+// key runs a job and checks the length of its answer.
 func (p *Process) key(j *job) ([]byte, error) {
 	answer, err := p.do(j)
 	if err == nil && len(answer) != int(j.length) {
@@ -81,7 +82,7 @@ func (p *Process) key(j *job) ([]byte, error) {
 	return answer, err
 }
 
-// Bcrypt says whether a well-formed bcrypt hash was made of password. Errors: ErrGone.
+// Bcrypt reports whether a well-formed bcrypt hash was made of password. Errors: ErrGone.
 func (p *Process) Bcrypt(hash, password []byte) (bool, error) {
 	answer, err := p.do(&job{kind: kindBcrypt, password: password, salt: hash})
 	return err == nil && len(answer) == 1 && answer[0] == 1, err
@@ -118,14 +119,14 @@ func (p *Process) do(j *job) ([]byte, error) {
 			return nil, ErrGone
 		}
 	case <-timer.C:
-		// It stands still, or is starved: others shall not wait as long.
+		// The worker hangs or is starved. Kill it, so that other jobs do not wait as long.
 		r.leave(id)
-		_ = r.cmd.Process.Kill() // it has ended otherwise
+		_ = r.cmd.Process.Kill() // fails only if the worker has ended
 		return nil, fmt.Errorf("%w: no answer within %v", ErrGone, patience)
 	}
 }
 
-// write keeps frames whole; a full pipe makes callers wait for each other, which their number bounds.
+// write sends one whole frame. If the pipe is full, callers wait for each other.
 func (r *running) write(frame []byte) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -133,7 +134,7 @@ func (r *running) write(frame []byte) error {
 	return err
 }
 
-// enter books a job; no channel where the process has gone.
+// enter registers a job. The channel is nil if the worker has ended.
 func (r *running) enter() (uint64, chan []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -154,7 +155,7 @@ func (r *running) leave(id uint64) (answer chan []byte) {
 	return answer
 }
 
-// ready is the process, started if need be.
+// ready returns the running worker, and starts it if necessary.
 func (p *Process) ready() (*running, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -185,7 +186,7 @@ func (p *Process) ready() (*running, error) {
 func (p *Process) start() (*running, error) {
 	cmd := &exec.Cmd{Path: p.path, Args: p.args}
 	for _, variable := range os.Environ() {
-		// It has no business with what the node was told, secrets among it.
+		// The worker does not need the node's settings, which include secrets.
 		if !strings.HasPrefix(variable, "SLUICE_") && !strings.HasPrefix(variable, "GOMAXPROCS=") {
 			cmd.Env = append(cmd.Env, variable)
 		}
@@ -225,7 +226,7 @@ func (p *Process) start() (*running, error) {
 	return r, nil
 }
 
-// Close ends the process and waits for its end. Jobs at work get ErrGone, and all later ones.
+// Close ends the worker and waits for it. Running and later jobs get ErrGone.
 func (p *Process) Close() error {
 	p.mu.Lock()
 	r := p.running

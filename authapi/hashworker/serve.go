@@ -106,8 +106,8 @@ func (j *job) digest() func() hash.Hash {
 	return nil
 }
 
-// do is the work itself. For bcrypt the answer is one byte, which is 1 where the password is right. The answer is
-// empty for parameters that the library refuses.
+// do computes the job's answer. For bcrypt the answer is one byte, which is 1 if the password is right. The answer is empty for
+// parameters that the library refuses.
 func (j *job) do() []byte {
 	switch j.kind {
 	case kindPBKDF2:
@@ -123,7 +123,7 @@ func (j *job) do() []byte {
 		}
 		return key
 	case kindBcrypt:
-		// The caller has read the hash, so that an error means another password.
+		// The caller has validated the hash, so an error means a wrong password.
 		if bcrypt.CompareHashAndPassword(j.salt, j.password) == nil {
 			return []byte{1}
 		}
@@ -132,8 +132,8 @@ func (j *job) do() []byte {
 	return argon2.IDKey(j.password, j.salt, j.iterations, j.memoryKiB, j.parallelism, uint32(j.length))
 }
 
-// Serve does the jobs that come from r, each in a goroutine: who sends them bounds how many there are. It returns nil at
-// the end of r, when whoever asked has gone.
+// Serve reads jobs from r and writes their answers to w. Each job gets a goroutine, so the sender must bound their number. It
+// returns nil at the end of r.
 func Serve(r io.Reader, w io.Writer) error {
 	in := bufio.NewReader(r)
 	var mu sync.Mutex

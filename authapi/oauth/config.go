@@ -115,7 +115,7 @@ func (p Provider) discovers() bool {
 	return p.Kind == KindOIDC && (p.AuthURL == "" || p.TokenURL == "" || p.JWKSURL == "")
 }
 
-// check says what is missing of a completed provider.
+// check returns what is missing of a completed provider.
 func (p Provider) check() error {
 	if err := CheckProviderName(p.Name); err != nil {
 		return err
@@ -290,7 +290,7 @@ func NewRedirects(uris []string) (Redirects, error) {
 	return out, errors.Join(problems...)
 }
 
-// mayReturnTo says whether a sign-in may return to uri.
+// mayReturnTo reports whether a sign-in may return to uri.
 func (s *Service) mayReturnTo(uri string) bool {
 	_, ok := (*s.redirects.Load())[uri]
 	return ok

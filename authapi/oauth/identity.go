@@ -32,8 +32,8 @@ type idClaims struct {
 	PreferredUsername string `json:"preferred_username"`
 }
 
-// emailClaims are what an ID token or /userinfo says about the user's address. EmailVerified is nil if it does not say whether the provider has
-// verified it.
+// emailClaims are what an ID token or /userinfo says about the user's address. EmailVerified is nil if it does not say whether
+// the provider has verified it.
 type emailClaims struct {
 	Email         string    `json:"email"`
 	EmailVerified *flexBool `json:"email_verified"`
@@ -67,7 +67,7 @@ func errIssuer() *web.Problem {
 	return web.NewProblem(http.StatusBadRequest, "issuer_mismatch", "the answer comes from a different issuer")
 }
 
-// ownIssuer says whether an issuer is the provider. Google's tokens may leave the scheme out.
+// ownIssuer reports whether an issuer is the provider. Google's tokens may leave the scheme out.
 func (p *provider) ownIssuer(issuer string) bool {
 	return issuer == p.Issuer || p.Issuer == googleIssuer && issuer == "accounts.google.com"
 }

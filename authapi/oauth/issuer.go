@@ -16,7 +16,7 @@ import (
 // A provider's subjects mean something within its issuer only (OpenID Connect Core 1.0, section 2): subject 7 of another one
 // is somebody else. The name of a provider stays when its issuer changes, so every identity keeps the issuer too.
 const (
-	// issuerLevel is the cluster's level from which identities have an issuer.
+	// issuerLevel is the feature level from which identities have an issuer.
 	issuerLevel = 3
 	// issuerSample is how many identities of a provider are looked at for the warning after a reload.
 	issuerSample = 100

@@ -54,7 +54,8 @@ type Config struct {
 	MaxSessions int    // live sessions per user
 }
 
-// Service signs users in through providers. Call Configure before the first request, and Close at the end. It is safe for concurrent use.
+// Service signs users in through providers. Call Configure before the first request, and Close at the end. It is safe for
+// concurrent use.
 type Service struct {
 	cfg         Config
 	state       cluster.State

@@ -9,12 +9,12 @@ import (
 	"sluice/authapi/web"
 )
 
-// A code travels through the address of a page or an application, where other programs may see it. So whoever begins a
-// sign-in can bind its code to a secret (PKCE, RFC 7636): the hash comes with the beginning, the secret with the exchange.
-// It is the client's proof to Sluice; signIn.Verifier is Sluice's own to the provider.
+// A code travels through the address of a page or an application, where other programs may see it. So whoever begins a sign-in
+// can bind its code to a secret (PKCE, RFC 7636): the hash comes with the beginning, the secret with the exchange. It is the
+// client's proof to Sluice; signIn.Verifier is Sluice's own to the provider.
 const (
 	methodS256 = "S256"
-	// challengeLevel is the cluster's level from which every node knows challenges. Below it a node may have dropped one.
+	// challengeLevel is the feature level from which every node knows challenges. Below it a node may have dropped one.
 	challengeLevel = 3
 )
 

@@ -106,8 +106,8 @@ func (p *provider) open(transport http.RoundTripper, timeout time.Duration) {
 	p.found.Store(e)
 }
 
-// authStyle is how the client's secret goes to the token endpoint, given the methods that discovery lists (nil for
-// none). It is never tried out: that could send a code twice.
+// authStyle returns how the client's secret goes to the token endpoint, given the methods that discovery lists (nil for none).
+// It is never tried out: that could send a code twice.
 func (p *provider) authStyle(methods []string) oauth2.AuthStyle {
 	_, own := builtIn[p.Name]
 	switch {
@@ -229,7 +229,7 @@ func checkEndpoint(endpoint, issuer string) error {
 	return nil
 }
 
-// isLoopback says whether a host is this machine.
+// isLoopback reports whether a host is this machine.
 func isLoopback(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && ip.IsLoopback()
@@ -240,7 +240,7 @@ func (p *provider) config(e *endpoints, callback string) *oauth2.Config {
 	return &oauth2.Config{ClientID: p.ClientID, ClientSecret: p.ClientSecret, Endpoint: e.Endpoint, RedirectURL: callback, Scopes: p.Scopes}
 }
 
-// authorizationURL is where the browser goes.
+// authorizationURL returns where the browser goes.
 func (p *provider) authorizationURL(e *endpoints, st *signIn, state string) string {
 	options := []oauth2.AuthCodeOption{oauth2.S256ChallengeOption(st.Verifier)}
 	if p.Kind == KindOIDC {
@@ -252,11 +252,11 @@ func (p *provider) authorizationURL(e *endpoints, st *signIn, state string) stri
 // person is whom a provider vouches for.
 type person struct {
 	subject  string
-	name     string // what the provider calls the user; "" where it does not say
+	name     string // what the provider calls the user; "" if it does not say
 	email    string
 	verified bool // the provider has seen that the address is the user's
 	trusted  bool // the operator trusts the provider's addresses, verified or not
-	// more asks for what is not known yet of the address; nil where there is nothing to ask.
+	// more asks for what is not known yet of the address; nil if there is nothing to ask.
 	more func(context.Context) (email string, verified bool, err error)
 }
 

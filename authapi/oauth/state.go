@@ -69,10 +69,10 @@ type signIn struct {
 	SessionID string `json:"i"`
 }
 
-// expiresAt is when the sign-in is over, Unix milliseconds.
+// expiresAt returns when the sign-in is over, Unix milliseconds.
 func (st *signIn) expiresAt() int64 { return st.At + stateLife.Milliseconds() }
 
-// once is how the replicated state knows that the sign-in was finished.
+// once returns the record that marks the sign-in as finished in the replicated state.
 func (st *signIn) once() state.Once {
 	return state.Once{Kind: onceState, Hash: credential.OnceHash(onceState, st.StateHash), ExpiresAt: st.expiresAt()}
 }
@@ -84,7 +84,7 @@ func newSignIn(now time.Time) (st *signIn, state string) {
 	return &signIn{StateHash: sum[:], Nonce: randomText(), Verifier: oauth2.GenerateVerifier(), At: now.UnixMilli()}, state
 }
 
-// randomText is 256 random bits.
+// randomText returns 256 random bits.
 func randomText() string {
 	var b [32]byte
 	rand.Read(b[:])
@@ -100,7 +100,7 @@ type exchangeCode struct {
 	Challenge string `json:"h,omitempty"` // only its verifier exchanges the code; "": whoever has the code
 }
 
-// oauthCookie is the name of the cookie of a state.
+// oauthCookie returns the name of the cookie of a state.
 func (s *Service) oauthCookie(state string) string {
 	return s.browsers.OAuthCookiePrefix() + state[:stateName]
 }

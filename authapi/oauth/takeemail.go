@@ -7,7 +7,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// takeLevel is the cluster's level from which the owner of an address can take it from an account that registered it first.
+// takeLevel is the feature level from which the owner of an address can take it from an account that registered it first.
 const takeLevel = 3
 
 const (

@@ -21,8 +21,8 @@ import (
 
 // Operator identifies the caller of a command in the audit log.
 type Operator struct {
-	Name      string // "" where it is not known
-	Address   string // of the caller, "" where it is not known
+	Name      string // "" if it is not known
+	Address   string // of the caller, "" if it is not known
 	UserAgent string
 }
 

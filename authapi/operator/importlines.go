@@ -99,7 +99,7 @@ func fieldWanted(field string, t reflect.Type) string {
 	return "must be " + web.JSONTypeName(t)
 }
 
-// syntaxProblem says why the text of an object is not valid JSON at an offset.
+// syntaxProblem returns why the text of an object is not valid JSON at an offset.
 func syntaxProblem(text []byte, at int) string {
 	if at == len(text) {
 		return "the object does not end on this line"

@@ -92,7 +92,7 @@ func (r *importRun) take(line importedRow, wrong string) error {
 	return context.Cause(r.ctx)
 }
 
-// add puts a row into the next command, and sends that one where it is full.
+// add puts a row into the next command, and sends that one if it is full.
 func (r *importRun) add(line importedRow) {
 	if len(r.next) == importRows || len(r.next) > 0 && r.size+line.size > importBatch {
 		r.send()

@@ -39,8 +39,8 @@ func (s *Service) operatorKey(k *state.APIKey) (Key, error) {
 	return Key{*organization.NewKeyBody(k, &usage[0], s.clock()), web.TimeOrNull(k.RevokedAt)}, nil
 }
 
-// ListKeys lists the keys that are not revoked themselves, by organization and age. query has limit and cursor, and organization_id for those of one
-// organization.
+// ListKeys lists the keys that are not revoked themselves, by organization and age. query has limit and cursor, and
+// organization_id for those of one organization.
 func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 	of := query("organization_id")
 	if of != "" {

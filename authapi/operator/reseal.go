@@ -21,8 +21,8 @@ const (
 	resealPage = 128
 	// resealSpan bounds the work of one round of maintenance, which others wait for.
 	resealSpan = 300 * time.Millisecond
-	// resealBytes bounds the sealed values of one command, whose size is bounded (64 KiB). One value alone always fits: it came in a
-	// command, with more beside it.
+	// resealBytes bounds the sealed values of one command, whose size is bounded (64 KiB). One value alone always fits: it came
+	// in a command, with more beside it.
 	resealBytes = 32 << 10
 	// resealPause is the time between two passes. It is longer than a proposal can take, so whatever a lagging node encrypted
 	// under the previous key is in the log before the second pass.

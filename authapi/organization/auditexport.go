@@ -27,7 +27,7 @@ const (
 	maxExportsOf = 2
 )
 
-// wantsNDJSON says whether the audit log is to be one stream of lines instead of a page.
+// wantsNDJSON reports whether the audit log is to be one stream of lines instead of a page.
 func wantsNDJSON(c *edge.Call) (bool, error) {
 	switch format := c.Query("format"); format {
 	case "ndjson":
@@ -38,7 +38,7 @@ func wantsNDJSON(c *edge.Call) (bool, error) {
 	return false, web.Invalid("format", `must be "json" or "ndjson"`)
 }
 
-// acceptsNDJSON says whether NDJSON is asked for by name, and not turned down.
+// acceptsNDJSON reports whether NDJSON is asked for by name, and not turned down.
 func acceptsNDJSON(accept string) bool {
 	for media := range strings.SplitSeq(accept, ",") {
 		name, quality, _ := strings.Cut(media, ";")

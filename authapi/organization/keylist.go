@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// KeyPage is how many keys are read at once where a request looks at many.
+	// KeyPage is how many keys are read at once if a request looks at many.
 	KeyPage = 200
 	// MaxKeysLooked bounds the keys read for one filtered page. The page then ends early, with a cursor.
 	MaxKeysLooked = 5000
@@ -156,7 +156,7 @@ type keyStatsBody struct {
 	UsedLastDay    int     `json:"used_last_day"`
 	UsageCount     int64   `json:"usage_count"`
 	LastUsedAt     *string `json:"last_used_at"`
-	// Complete is false where the organization has more keys than are looked at.
+	// Complete is false if the organization has more keys than are looked at.
 	Complete bool `json:"complete"`
 }
 

@@ -138,7 +138,7 @@ func (u *KeyUses) spread(id string, recorded int64) int64 {
 	return int64(h.Sum64() % uint64(useSpread.Milliseconds()))
 }
 
-// due is when a key's uses are to be written, given what the state says of it, in Unix milliseconds.
+// due returns when a key's uses are to be written, given what the state says of it, in Unix milliseconds.
 func (u *KeyUses) due(k *keyUse, usage *state.KeyUsage, now int64) int64 {
 	first := k.first.Load()
 	recorded := max(k.written, usage.RecordedAt, usage.LastAt)

@@ -107,7 +107,7 @@ func (s *Service) handleListMembers(c *edge.Call) error {
 	return c.WritePage(list, next)
 }
 
-// username is "" for a user that is gone.
+// username returns "" for a user that is gone.
 func (s *Service) username(userID string) (string, error) {
 	user, err := s.state.User(userID)
 	if err != nil || user == nil {

@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// Programs keep the same hashes in wrappers and spellings of their own. foreignHash reads them all into the few that accounts
-// have.
+// foreignHash converts another program's spelling of a hash to the one stored form of its kind. For an unsupported kind it
+// returns "" or a text that readHash refuses.
 
 // foreignHash returns a hash as accounts have it, "" if its kind is not supported.
 func foreignHash(text string) string {

@@ -22,20 +22,21 @@ import (
 
 // passwordHash is a stored hash of one kind, with all that is needed to compare a password with it.
 type passwordHash interface {
-	// matches compares in a time that does not depend on where the two differ. It runs in a slot of its caller's.
+	// matches compares in a time that does not depend on where the two differ. The caller holds a slot.
 	matches(p *Hasher, password string) (bool, error)
 	work() hashWork
 }
 
-// KeyWorker is a HashWorker that also computes what other programs hash passwords with.
+// KeyWorker is an optional extension of HashWorker for the algorithms of imported hashes.
 type KeyWorker interface {
-	// PBKDF2 is crypto/pbkdf2.Key with SHA-1, SHA-256 or SHA-512: digest is the size of its hash, which is the length of the key too.
+	// PBKDF2 is crypto/pbkdf2.Key with SHA-1, SHA-256 or SHA-512: digest is the size of its hash, which is the length of the
+	// key too.
 	PBKDF2(password, salt []byte, iterations uint32, digest uint8) ([]byte, error)
 	// Scrypt is scrypt.Key.
 	Scrypt(password, salt []byte, n, r uint32, p, length uint8) ([]byte, error)
 }
 
-// readHash reads a hash as an account has it.
+// readHash parses a stored hash.
 func readHash(encoded string) (passwordHash, error) {
 	switch {
 	case isBcrypt(encoded):
@@ -148,7 +149,7 @@ func (h pbkdf2Hash) work() (w hashWork) {
 	return w
 }
 
-// pbkdf2 computes the first block of a key. It runs in a slot of its caller's.
+// pbkdf2 computes the first block of a key. The caller holds a slot.
 func (p *Hasher) pbkdf2(digest int, iterations uint32, salt []byte, password string) ([]byte, error) {
 	d := digests[digest]
 	if worker, ok := p.elsewhere.(KeyWorker); ok {
@@ -163,14 +164,14 @@ type scryptHash struct {
 	n, r       uint32
 	p          uint8
 	salt, hash []byte
-	// signer is the project's key of Firebase, whose hash is this key encrypted under scrypt's. Otherwise it is nil, and the hash is
-	// scrypt's key itself.
+	// signer is the signer key of a Firebase project. The hash is then this key, encrypted under scrypt's output. If signer is
+	// nil, the hash is scrypt's output itself.
 	signer []byte
 }
 
 var errScrypt = errors.New("malformed scrypt hash")
 
-// String renders $scrypt$ln=14,r=8,p=1$salt$hash, or $firescrypt$… with the signer's key behind it.
+// String renders $scrypt$ln=14,r=8,p=1$salt$hash, or $firescrypt$… with the signer's key after it.
 func (h scryptHash) String() string {
 	text := fmt.Sprintf("scrypt$ln=%d,r=%d,p=%d$%s$%s", bits.TrailingZeros32(h.n), h.r, h.p,
 		base64.RawStdEncoding.EncodeToString(h.salt), base64.RawStdEncoding.EncodeToString(h.hash))
@@ -228,7 +229,7 @@ func (h scryptHash) work() hashWork {
 	return hashWork{scrypt: int64(h.n) * int64(h.r) * int64(h.p), blocks: int64(h.n) * int64(h.r)}
 }
 
-// scrypt computes a key. It runs in a slot of its caller's.
+// scrypt computes a key. The caller holds a slot.
 func (p *Hasher) scrypt(n, r uint32, parallelism uint8, salt []byte, password string, length int) ([]byte, error) {
 	if worker, ok := p.elsewhere.(KeyWorker); ok {
 		if key, err := worker.Scrypt([]byte(password), salt, n, r, parallelism, uint8(length)); err == nil {

@@ -16,15 +16,15 @@ const (
 	maxScryptBlocks       = 1 << 21 // of 128 bytes: 256 MiB
 )
 
-// hashLevel is the cluster's level from which on every node compares a password's normal form, and reads all kinds of hashes.
+// hashLevel is the feature level from which every node normalizes passwords and reads all kinds of hashes.
 const hashLevel = 3
 
-// isBcrypt tells the hashes that other programs left from those of this one.
+// isBcrypt reports whether encoded has the prefix of a bcrypt hash.
 func isBcrypt(encoded string) bool {
 	return strings.HasPrefix(encoded, "$2a$") || strings.HasPrefix(encoded, "$2b$") || strings.HasPrefix(encoded, "$2y$")
 }
 
-// ImportedHash returns a password's hash as accounts have it, or what is wrong with it.
+// ImportedHash converts another system's hash to the stored form. If the hash is unsupported or too expensive, wrong says why.
 func (p *Hasher) ImportedHash(text string) (encoded, wrong string) {
 	encoded = foreignHash(text)
 	h, err := readHash(encoded)
@@ -59,8 +59,7 @@ func (p *Hasher) ImportedHash(text string) (encoded, wrong string) {
 	return encoded, ""
 }
 
-// checkBcrypt compares in a time that does not depend on where the two differ. encoded is well-formed. It runs in a slot of its
-// caller's.
+// checkBcrypt compares in a time that does not depend on where the two differ. encoded is well-formed. The caller holds a slot.
 func (p *Hasher) checkBcrypt(encoded, password string) (bool, error) {
 	if p.elsewhere != nil {
 		if ok, err := p.elsewhere.Bcrypt([]byte(encoded), []byte(password)); err == nil {
@@ -74,13 +73,14 @@ func (p *Hasher) checkBcrypt(encoded, password string) (bool, error) {
 	return err == nil, err
 }
 
-// weak says whether a hash is not one that this program would make, or is weaker than the least that it makes.
+// weak reports whether a hash is not argon2id or its cost is below the floor.
 func (p *Hasher) weak(encoded string) bool {
 	h, err := parsePHC(encoded)
 	return err != nil || h.params.memoryKiB < p.floor.memoryKiB || h.params.iterations < p.floor.iterations
 }
 
-// Outdated reports whether a hash that has just matched should be replaced: it is weak, foreign, or of a password that was not normalized.
+// Outdated reports whether a hash that has just matched should be replaced: it is weak, foreign, or of a password that was not
+// normalized.
 func (p *Hasher) Outdated(encoded string, found Match) bool {
 	if found == oldMatch {
 		return !p.upgrading()

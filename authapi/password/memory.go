@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// availableMemory is how many bytes this process may use: the least of GOMEMLIMIT, the control groups' limits and the
+// availableMemory returns how many bytes this process may use: the least of GOMEMLIMIT, the control groups' limits and the
 // machine's memory, as far as each is known.
 func availableMemory() int64 {
 	least := min(debug.SetMemoryLimit(-1), groupMemory(os.DirFS("/")))
@@ -26,8 +26,8 @@ func availableMemory() int64 {
 	return least
 }
 
-// LimitMemory has Go's collector keep this process below nine tenths of what its control groups allow, in bytes: Go knows nothing of them.
-// set is false if there is no such limit, or GOMEMLIMIT says another.
+// LimitMemory sets Go's memory limit to nine tenths of what the process's control groups allow, because the runtime does not
+// read that limit. It returns the limit in force, in bytes. set is false if the groups have no limit or GOMEMLIMIT is set.
 func LimitMemory() (limit int64, set bool) {
 	allowed := groupMemory(os.DirFS("/"))
 	if allowed == math.MaxInt64 || os.Getenv("GOMEMLIMIT") != "" {
@@ -38,8 +38,8 @@ func LimitMemory() (limit int64, set bool) {
 	return limit, true
 }
 
-// groupMemory is what the control group of this process and those around it allow, in bytes: the least of their limits, math.MaxInt64
-// without one. root is the file system.
+// groupMemory returns what the control group of this process and those around it allow, in bytes: the least of their limits,
+// math.MaxInt64 without one. root is the file system.
 func groupMemory(root fs.FS) int64 {
 	groups, err := fs.ReadFile(root, "proc/self/cgroup")
 	if err != nil {
@@ -65,7 +65,7 @@ func groupMemory(root fs.FS) int64 {
 				if err != nil {
 					continue
 				}
-				if n, err := strconv.ParseInt(string(bytes.TrimSpace(text)), 10, 64); err == nil && n > 0 { // "max" is none
+				if n, err := strconv.ParseInt(string(bytes.TrimSpace(text)), 10, 64); err == nil && n > 0 { // "max" means no limit
 					least = min(least, n)
 				}
 			}

@@ -10,24 +10,24 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// A one-time password is set by an operator for a user who cannot sign in. It opens nothing by itself: signing in with
-// it takes the password that replaces it, so it is used once at most, and nobody goes on with one that an operator knows.
+// An operator sets a one-time password for a user who cannot sign in. The sign-in must bring a new password, so the user never
+// keeps one that an operator knows. This avoids a restricted kind of session that every endpoint would have to know.
 //
-// In the user's record it stands where every password's hash does, as "once:<time>:<PHC string>", and works until that
-// time, Unix milliseconds. So what compares and swaps the hash does so with this one too.
+// It is stored as the user's password hash, in the form "once:<expiry in Unix milliseconds>:<PHC string>". Replacing it is an
+// ordinary compare-and-set, so it works at most once.
 const (
 	oneTimePrefix = "once:"
-	// OneTimeLife is how long one works.
+	// OneTimeLife is how long a one-time password is valid.
 	OneTimeLife = 24 * time.Hour
 )
 
-// OneTimeHash is what the user's record holds of a one-time password.
+// OneTimeHash returns the stored form of a one-time password that expires at until, in Unix milliseconds.
 func OneTimeHash(phc string, until int64) string {
 	return oneTimePrefix + strconv.FormatInt(until, 10) + ":" + phc
 }
 
-// Of is the PHC string of a user's password, "" where there is none that works now, and whether it is a one-time
-// one.
+// Of returns the hash of a user's password, and whether it is a one-time password. hash is "" if the user has no password or it
+// has expired.
 func Of(user *state.User, now time.Time) (hash string, once bool) {
 	rest, once := strings.CutPrefix(user.PasswordHash, oneTimePrefix)
 	if !once {
@@ -41,7 +41,7 @@ func Of(user *state.User, now time.Time) (hash string, once bool) {
 	return hash, true
 }
 
-// NewOneTime makes one of 100 random bits, in groups that can be read out: no 0, 1, 8 or 9.
+// NewOneTime returns a one-time password of 100 random bits. It is easy to read aloud: four groups without 0, 1, 8 or 9.
 func NewOneTime() string {
 	b := make([]byte, 15)
 	rand.Read(b)

@@ -1,13 +1,21 @@
 // Package password hashes passwords and refuses weak ones.
 //
-// Start with [New], [Hasher.Hash] and [Hasher.Check]. [Problem] says why a new password is refused. [Hasher.ImportedHash]
-// reads the hashes of other systems.
+// Start with [New], [Hasher.Hash] and [Hasher.Check]. [Problem] says why a new password is refused.
 //
-// New hashes are argon2id. Only a fixed number run at once, and only a fixed number of requests wait. Without these
-// bounds, a flood of sign-ins would use up the node's memory.
+// New hashes are argon2id with at least 19 MiB and two passes, stored as PHC strings. Only a fixed number run at once, and only
+// a fixed number of requests wait. Without these bounds, a flood of sign-ins would use up the node's memory. A [HashWorker]
+// also keeps them from slowing other requests. Each hash is checked with its own costs, so new settings apply when a password
+// next changes.
 //
-// A failed check does as much work as the most expensive stored hashes take, which [Hasher.Survey] finds. Otherwise the
-// time of an answer would show whether an account exists.
+// A failed check does as much work as the most expensive stored hashes take, which [Hasher.Survey] finds. Otherwise the time of
+// an answer would show whether an account exists.
+//
+// Passwords are hashed in their normal form ([Normalize]). Older and imported hashes are of the password as it was sent, so a
+// check tries both forms if they differ. That doubles the work of a failure for every account alike.
+//
+// [Hasher.ImportedHash] converts the hashes of other systems and bounds their cost. Callers replace them after a successful
+// sign-in ([Hasher.Outdated]). Wrapping them in argon2id instead would cost one hash per imported account and keep the foreign
+// algorithm in use.
 package password
 
 import (
@@ -50,7 +58,8 @@ type State interface {
 // Config is what New needs.
 type Config struct {
 	Argon2 Argon2Config
-	// Floor is the lowest cost that is accepted. The zero value means 19 MiB and two passes; anything less is unsafe for real passwords.
+	// Floor is the lowest cost that is accepted. The zero value means 19 MiB and two passes; anything less is unsafe for real
+	// passwords.
 	Floor  Argon2Config
 	Worker HashWorker   // nil: this process hashes
 	State  State        // only Survey needs it; nil: all nodes run this version
@@ -60,7 +69,7 @@ type Config struct {
 const (
 	hashSaltLen = 16
 	hashLen     = 32
-	// queuePerWorker is how many requests may wait for each worker where the configuration does not say.
+	// queuePerWorker is how many requests may wait for each worker if the configuration does not say.
 	queuePerWorker = 64
 )
 
@@ -74,10 +83,10 @@ type Hasher struct {
 	slots   chan struct{} // a value in it is a running hash
 	waiting atomic.Int64
 	queue   int64
-	// rejected found the queue full, or had no turn in time. waits are of those that got one, hashes without the wait.
+	// rejected counts requests that found the queue full or timed out. waits times the wait for a slot, hashes the work in it.
 	rejected      atomic.Uint64
 	waits, hashes *histogram.Histogram
-	// elsewhere hashes in another process, where it can; nil: this one does.
+	// elsewhere hashes in another process. If it is nil or fails, this process hashes.
 	elsewhere HashWorker
 	// dummy is the hash that stands in for accounts that have none.
 	dummy phc
@@ -86,17 +95,17 @@ type Hasher struct {
 	failed  atomic.Bool
 }
 
-// HashWorker computes password hashes where they do not compete with requests. An error means that it cannot at this
-// moment; the caller does it then. Safe for concurrent use; hashworker.Process is one.
+// HashWorker computes password hashes apart from the process that serves requests. After an error, the caller computes the hash
+// itself. It must be safe for concurrent use. hashworker.Process implements it.
 type HashWorker interface {
 	// Argon2id is argon2.IDKey.
 	Argon2id(password, salt []byte, iterations, memoryKiB uint32, parallelism, length uint8) ([]byte, error)
-	// Bcrypt says whether a well-formed bcrypt hash was made of password.
+	// Bcrypt reports whether a well-formed bcrypt hash was made of password.
 	Bcrypt(hash, password []byte) (bool, error)
 }
 
-// HashesAtOnce is how many password hashes a node computes at a time: half the cores unless the configuration says another
-// number, and no more than an eighth of the memory that this process may use holds.
+// HashesAtOnce returns how many hashes a node computes at a time: cfg.Workers, if set. Otherwise it is half the cores or as
+// many as fit into an eighth of the available memory, whichever is less, and at least 1.
 func HashesAtOnce(cfg Argon2Config) int {
 	if cfg.Workers > 0 {
 		return cfg.Workers
@@ -138,7 +147,7 @@ func New(c Config) *Hasher {
 	return p
 }
 
-// acquire waits for a turn. state.ErrOverloaded where the queue is full or ctx ends first; nothing happened then.
+// acquire waits for a slot. It returns state.ErrOverloaded if the queue is full or ctx ends first.
 func (p *Hasher) acquire(ctx context.Context) error {
 	select {
 	case p.slots <- struct{}{}:
@@ -163,13 +172,14 @@ func (p *Hasher) acquire(ctx context.Context) error {
 	}
 }
 
-// release ends a turn that hashed since began.
+// release frees a slot that was in use since began.
 func (p *Hasher) release(began time.Time) {
 	p.hashes.Observe(0, time.Since(began))
 	<-p.slots
 }
 
-// Hash makes the PHC string of a password, of its normal form unless the cluster is being upgraded. Errors: state.ErrOverloaded.
+// Hash returns the PHC string of a password. It normalizes the password, unless the cluster has nodes that do not. The only
+// error is state.ErrOverloaded.
 func (p *Hasher) Hash(ctx context.Context, password string) (string, error) {
 	if err := p.acquire(ctx); err != nil {
 		return "", err
@@ -196,9 +206,8 @@ const (
 	goodMatch
 )
 
-// Check compares password with the one that encoded was made of. An encoded of "" stands for an account without a password, or
-// for no account. If the password is wrong, the same work is done whatever encoded is, through the same queue.
-// Errors: state.ErrOverloaded, or that encoded is damaged.
+// Check compares password with the hash encoded. Pass "" if there is no account or it has no password. Every mismatch takes the
+// same work, through the same queue. It returns state.ErrOverloaded, or another error if encoded is damaged.
 func (p *Hasher) Check(ctx context.Context, encoded, password string) (Match, error) {
 	if encoded != "" {
 		p.Learn(encoded)
@@ -219,7 +228,7 @@ func (p *Hasher) Check(ctx context.Context, encoded, password string) (Match, er
 	return found, err
 }
 
-// compare is check for one form of a password. It runs in a slot of its caller's.
+// compare is Check for one form of a password. The caller holds a slot.
 func (p *Hasher) compare(encoded, password string) (bool, error) {
 	var h passwordHash = p.dummy
 	if encoded != "" {
@@ -239,7 +248,7 @@ func (p *Hasher) compare(encoded, password string) (bool, error) {
 	return false, nil
 }
 
-// derive computes argon2id, in the other process if there is one. It runs in a slot of its caller's.
+// derive computes argon2id, in the other process if there is one. The caller holds a slot.
 func (p *Hasher) derive(h hashParams, password string, salt []byte, n int) []byte {
 	if p.elsewhere != nil {
 		if hash, err := p.elsewhere.Argon2id([]byte(password), salt, h.iterations, h.memoryKiB, h.parallelism, uint8(n)); err == nil {
@@ -294,25 +303,25 @@ func parsePHC(s string) (phc, error) {
 	return h, nil
 }
 
-// Argon2Config are the parameters of new password hashes and of the queue in front of them.
+// Argon2Config holds the parameters of new password hashes and of the queue in front of them.
 type Argon2Config struct {
 	MemoryKiB   uint32 // at least 19456
 	Iterations  uint32 // at least 2
 	Parallelism uint8  // at least 1
-	Workers     int    // hashes at once; 0: half the cores, at least 1
+	Workers     int    // hashes at once; 0: see HashesAtOnce
 	Queue       int    // requests that may wait; beyond it 503; 0: 64 a worker
 }
 
-// Count is how the queue for hashing passwords stands.
+// Count holds the counters of the queue for hashing passwords.
 type Count struct {
 	Workers, Running int // hashes at once, at most and now
 	Room, Waiting    int // requests that wait for a turn, at most and now
 	Rejected         uint64
-	// Waits are of those that got a turn, Hashes without the wait.
+	// Waits is the time that requests waited for a worker, and Hashes the time that they used it.
 	Waits, Hashes histogram.Reading
 }
 
-// Count counts sign-ins, registrations and changes of passwords alike.
+// Count returns the counters, which cover sign-ins, registrations and password changes alike.
 func (p *Hasher) Count() Count {
 	return Count{
 		Workers: cap(p.slots), Running: len(p.slots), Room: int(p.queue), Waiting: int(max(p.waiting.Load(), 0)), Rejected: p.rejected.Load(),

@@ -12,13 +12,13 @@ import (
 const (
 	passwordMin = 10
 	passwordMax = 128
-	// ownPartMin is how much of a password must be left, in code points, when the account's own name and address are
-	// taken out of it.
+	// ownPartMin is how much of a password must be left, in code points, when the account's own name and address are taken out
+	// of it. Refusing every password that contains the name would refuse good long ones.
 	ownPartMin = 8
 )
 
-// Problem says what is wrong with a new password, "" for nothing. username and email are the account's, in lower
-// case; either may be "".
+// Problem returns why a new password is refused, or "" if it is accepted. username and email are the account's, in lower case;
+// either may be "".
 func Problem(password, username, email string) string {
 	if !utf8.ValidString(password) {
 		return "must be valid UTF-8"
@@ -105,7 +105,7 @@ var commonPasswords = sync.OnceValue(func() commonSets {
 	return c
 })
 
-// commonPassword says whether a password, in any case, is on the list.
+// commonPassword reports whether a password, in any case, is on the list.
 func commonPassword(password string) bool {
 	p := strings.ToLower(password)
 	if strings.Count(p, p[:1]) == len(p) {
@@ -118,7 +118,7 @@ func commonPassword(password string) bool {
 	return sets.made(p, 2)
 }
 
-// made says whether p is a word, or one twice, before up to n endings.
+// made reports whether p is a word, or one twice, before up to n endings.
 func (c commonSets) made(p string, n int) bool {
 	if half := len(p) / 2; c.words[p] || c.words[p[:half]] && p[:half] == p[half:] {
 		return true

@@ -9,9 +9,11 @@ import (
 	"time"
 )
 
-// A sign-in that fails must not tell by its time whether the account exists, or where its hash comes from. So every failure
-// does the same work: as much of each kind as the slowest hashes take that accounts have. A failed check adds
-// what its own hash has left to do. Work is what can be made equal: times differ from moment to moment.
+// The time of a failed sign-in must not show whether the account exists or where its hash comes from. So every failure does as
+// much work of each kind as the slowest stored hash of that kind. Work is made equal rather than time, because time varies with
+// the load.
+
+// hashWork is the work of checking a password.
 
 // hashWork is what checking a password takes.
 type hashWork struct {
@@ -55,7 +57,7 @@ func (w hashWork) most(other hashWork) hashWork {
 	return w
 }
 
-// Learn takes note of a hash that accounts have.
+// Learn raises the work of failed checks to cover a stored hash.
 func (p *Hasher) Learn(encoded string) {
 	work := workOf(encoded)
 	for {
@@ -67,11 +69,11 @@ func (p *Hasher) Learn(encoded string) {
 	}
 }
 
-// even does what is left of a failure's work after a check that did some. It runs in a slot of its caller's.
+// even does the rest of a failure's work, beyond done. The caller holds a slot.
 func (p *Hasher) even(done hashWork, password string) {
 	p.failed.Store(true)
 	all := *p.slowest.Load()
-	// Passes over the memory of the slowest hash, and one over what is left. Less than a sixteenth is below what time tells.
+	// Passes over the memory of the slowest hash, and one over what is left. Less than a sixteenth does not show in the timing.
 	for left := all.argon2 - done.argon2; left > all.argon2/16; {
 		memory, passes := int64(all.memory), left/int64(all.memory)
 		if passes == 0 {
@@ -82,14 +84,14 @@ func (p *Hasher) even(done hashWork, password string) {
 	}
 	for digest, rounds := range all.pbkdf2 {
 		if left := rounds - done.pbkdf2[digest]; left > rounds/16 {
-			_, _ = p.pbkdf2(digest, uint32(left), p.dummy.salt, password) // that it is wrong is known
+			_, _ = p.pbkdf2(digest, uint32(left), p.dummy.salt, password) // only the work matters
 		}
 	}
 	const block = 8 // r
 	for left := all.scrypt - done.scrypt; left > all.scrypt/16 && left >= 2*block; {
 		n := int64(1) << (bits.Len64(uint64(max(min(left, all.blocks)/block, 2))) - 1)
 		passes := min(left/(n*block), 1<<7)
-		_, _ = p.scrypt(uint32(n), block, uint8(passes), p.dummy.salt, password, hashLen) // that it is wrong is known
+		_, _ = p.scrypt(uint32(n), block, uint8(passes), p.dummy.salt, password, hashLen) // only the work matters
 		left -= n * block * passes
 	}
 	// Cost n, and again n, n+1, … up to below m, are together as many rounds as cost m.
@@ -104,19 +106,19 @@ func (p *Hasher) even(done hashWork, password string) {
 }
 
 func (p *Hasher) dummyBcrypt(cost int, password string) {
-	_, _ = p.checkBcrypt(fmt.Sprintf("$2b$%02d$%s", cost, strings.Repeat(".", 53)), password) // that it is wrong is known
+	_, _ = p.checkBcrypt(fmt.Sprintf("$2b$%02d$%s", cost, strings.Repeat(".", 53)), password) // only the work matters
 }
 
 const (
-	// surveyPage is how many accounts are looked at at once, and surveyPause how long the others go first after it.
+	// surveyPage is how many accounts are read at once, and surveyPause the pause after each page.
 	surveyPage  = 500
 	surveyPause = 5 * time.Millisecond
-	// surveyRest is how many times as long as a survey the time until the next one is.
+	// surveyRest is the least pause between surveys, as a multiple of the last survey's duration.
 	surveyRest = 100
 )
 
-// Survey finds out which hashes accounts have: at the start, and after failed sign-ins, since other nodes import accounts
-// too, and hashes are renewed. It ends with ctx.
+// Survey scans all accounts for the most expensive hashes, until ctx ends. It scans at the start and again after failed checks,
+// because other nodes import and renew hashes too. Scanning takes at most a hundredth of the time.
 func (p *Hasher) Survey(ctx context.Context) {
 	const tick = time.Second
 	ticker := time.NewTicker(tick)

@@ -22,7 +22,7 @@ const (
 	maxCheckKey = 256
 )
 
-// checkRoom is what a batch needs while it is decided.
+// checkRoom is the reusable memory for deciding a batch.
 type checkRoom struct {
 	reader  checkReader
 	body    []byte
@@ -31,7 +31,7 @@ type checkRoom struct {
 	outer   check
 	checks  [maxChecks]check
 	slots   [maxChecks]checkSlot
-	// Those that spend, in the order of the checks: places are their indexes.
+	// The n checks that spend, in order. places holds their indexes in checks.
 	n        int
 	places   [maxChecks]int
 	charges  [maxChecks]limiter.Charge
@@ -47,7 +47,7 @@ type checkSlot struct {
 	verdict limiter.Verdict
 }
 
-// keptRoom bounds the buffers that stay with a room once a large body has come by; most are far smaller.
+// keptRoom is the largest buffer that a pooled checkRoom keeps, in bytes.
 const keptRoom = 16 << 10
 
 var checkRooms = sync.Pool{New: func() any { return new(checkRoom) }}
@@ -59,12 +59,12 @@ func (r *checkRoom) release() {
 		}
 	}
 	r.reader.body = nil
-	clear(r.checks[:r.reader.n]) // they lead to bodies
+	clear(r.checks[:r.reader.n]) // they point into the body
 	r.outer = check{}
 	checkRooms.Put(r)
 }
 
-// handleCheck decides one check. It also takes a batch, as clients sent it before handleChecks was there.
+// handleCheck decides one check. For older clients it also accepts a batch.
 func (s *Service) handleCheck(c *edge.Call) error { return s.decideBody(c, false) }
 
 // handleChecks decides a batch.
@@ -153,14 +153,14 @@ func (s *Service) decideChecks(c *edge.Call, lv *policy.Set, room *checkRoom, li
 // giveBack gives back what the checks that were just decided have spent.
 func (r *checkRoom) giveBack(limits policy.Limits, allowed bool) {
 	for at := range r.n {
-		// Together they spend all, or nothing whatever each would have got.
+		// An atomic batch has spent everything or nothing, whatever the single verdicts say.
 		if r.reader.atomic && allowed || !r.reader.atomic && r.verdicts[at].Outcome == limiter.Admitted {
 			limits.Refund(r.charges[at : at+1])
 		}
 	}
 }
 
-// asked are the checks of a request: the object itself, which a batch cannot be, or those of "checks".
+// asked returns the checks of a request: the elements of "checks", or the object itself unless batch is true.
 func (r *checkRoom) asked(batch bool) (list []check, single bool, err error) {
 	given := r.outer.given
 	if given&fieldChecks == 0 {
@@ -219,13 +219,13 @@ func resolveCheck(lv *policy.Set, ch *check, slot *checkSlot, at int, fields []w
 	case slot.cost < 0 || slot.cost > policy.MaxCost:
 		wrong(fieldCost, "must be 0 to 1000000000000")
 	case len(fields) == before && most > 0 && slot.cost > most:
-		// It could never pass: a mistake, and no client should wait for it. Of a limit of 0 that is so of any cost, and meant.
+		// This cost can never pass, and a refusal would promise that waiting helps. A limit of 0 is meant to refuse everything.
 		wrong(fieldCost, "must not exceed the most that the limit can admit at once, which is "+strconv.FormatInt(most, 10))
 	}
 	return fields
 }
 
-// ceiling is the most that may pass at once.
+// ceiling returns the most that may pass at once.
 func ceiling(r limiter.Rule) int64 {
 	if r.Algorithm == limiter.TokenBucket {
 		return r.Burst
@@ -240,7 +240,7 @@ var checkAlgorithms = map[string]limiter.Algorithm{
 	"token_bucket":   limiter.TokenBucket,
 }
 
-// rule is the limit that a check brings along; what is wrong with it goes to wrong.
+// rule returns the limit that a check brings along; what is wrong with it goes to wrong.
 func (ch *check) rule(wrong func(checkField, string)) limiter.Rule {
 	r := limiter.Rule{Limit: ch.limit, Window: ch.window, Algorithm: limiter.SlidingWindow}
 	switch {
@@ -318,7 +318,8 @@ func (s *Service) decideEach(lv *policy.Set, room *checkRoom, slots []checkSlot)
 	return outcome == limiter.Admitted, nil
 }
 
-// takeWaiting, which allocates, takes those charges that wait for other nodes: side by side, or a batch could wait a hundred times.
+// takeWaiting takes the charges that must wait for other nodes. It takes them concurrently, so that their waits do not add up.
+// It allocates.
 func (s *Service) takeWaiting(charges []limiter.Charge, verdicts []limiter.Verdict, waiting []int) {
 	cluster.SideBySide(waiting, func(at int) {
 		verdicts[at].Outcome = s.limits.Take(charges[at:at+1], verdicts[at:at+1])
@@ -359,7 +360,7 @@ func (s *Service) decideTogether(lv *policy.Set, room *checkRoom, slots []checkS
 	return whole == limiter.Admitted, nil
 }
 
-// charge adds the charge of the i-th check, and says where.
+// charge adds the charge of the i-th check and returns its index.
 func (r *checkRoom) charge(i int, slot *checkSlot) int {
 	at := r.n
 	r.n++

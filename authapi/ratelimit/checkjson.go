@@ -8,7 +8,7 @@ import (
 	"sluice/authapi/web"
 )
 
-// check is one limit that a caller asks about, as sent. Its bytes are the body's, or of the reader's room.
+// check is one limit that a caller asks about, as sent. Its slices point into the body or into the reader's buffer.
 type check struct {
 	key, policy, algorithm     []byte
 	limit, window, burst, cost int64
@@ -26,11 +26,11 @@ const (
 	fieldBurst
 	fieldCost
 	fieldPolicy
-	fieldChecks // of the object around alone, as is the next
+	fieldChecks // only in the outer object, like fieldAtomic
 	fieldAtomic
 )
 
-// checkNamed finds a field by its name, 0 where there is none.
+// checkNamed finds a field by its name, 0 if there is none.
 func checkNamed(name []byte, outer bool) checkField {
 	switch string(name) {
 	case "key":
@@ -59,7 +59,7 @@ func checkNamed(name []byte, outer bool) checkField {
 	return 0
 }
 
-// name is the field's own.
+// name returns the field's name in JSON.
 func (f checkField) name() string {
 	switch f {
 	case fieldKey:
@@ -84,7 +84,7 @@ func (f checkField) name() string {
 	return ""
 }
 
-// checkReader reads the body of a check by the same rules as web.DecodeJSON reads others, without allocating for what is right.
+// checkReader reads the body of a check by the same rules as web.DecodeJSON reads others, without allocating for a valid body.
 type checkReader struct {
 	body []byte
 	at   int    // of the next byte
@@ -104,7 +104,7 @@ const (
 // errNotJSON stands for a mistake that web.ReadJSON explains.
 var errNotJSON = web.InvalidJSON("the body is not valid JSON")
 
-// read reads body: the outer object into outer, what "checks" holds into r.list. It gives nil where the body is well-formed.
+// read reads body: the outer object into outer, what "checks" holds into r.list. It returns nil if the body is well-formed.
 func (r *checkReader) read(body []byte, outer *check) *web.Problem {
 	r.body, r.at, r.n, r.index, r.atomic = web.WithoutMark(body), 0, 0, -1, false
 	*outer = check{}
@@ -138,7 +138,7 @@ func (r *checkReader) whole(outer *check) *web.Problem {
 // path names a field of the object at hand.
 func (r *checkReader) path(name string) string { return checkPath(r.index, name) }
 
-// checkPath names a field of the i-th check, or of the only one where i is negative.
+// checkPath names a field of the i-th check, or of the only one if i is negative.
 func checkPath(i int, name string) string {
 	if i < 0 {
 		return name
@@ -198,7 +198,7 @@ func (r *checkReader) object(c *check) *web.Problem {
 		}
 		seen |= f
 		r.space()
-		if !r.word("null") { // which is as good as nothing
+		if !r.word("null") { // null counts as absent
 			if bad := r.value(c, f); bad != nil {
 				return bad
 			}

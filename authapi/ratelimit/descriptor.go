@@ -16,22 +16,22 @@ import (
 // Descriptor is what Envoy's rate-limit service is asked about.
 type Descriptor struct {
 	Entries []policy.DescriptorEntry
-	// Limit is the descriptor's own, in place of its policy's; nil for none.
+	// Limit overrides the limit of the descriptor's policy, unless it is nil.
 	Limit *limiter.Rule
 	Cost  int64 // 0 only looks whether one unit would pass
 }
 
-// DescriptorStatus is what became of a descriptor.
+// DescriptorStatus is the result for one descriptor.
 type DescriptorStatus struct {
-	// Policy is the name of what counts it, "" where nothing does: then it passes, and the rest means nothing.
+	// Policy names the policy that counts the descriptor. If it is "", the descriptor passes and the other fields are unset.
 	Policy string
 	Rule   limiter.Rule
-	// Shadow: it passes whatever the verdict says.
+	// Shadow is true if the descriptor passes regardless of the verdict.
 	Shadow bool
 	// Verdict is that of the descriptor alone.
 	Verdict limiter.Verdict
-	// Remaining are the units left, ResetAt is the end of the window in Unix seconds, as headers say them; ResetIn are the seconds
-	// until then.
+	// Remaining is the number of units left, as in the headers. ResetAt is the end of the window in Unix seconds, and ResetIn
+	// the seconds until then.
 	Remaining, ResetAt, ResetIn int64
 
 	policy *policy.Limit
@@ -39,18 +39,19 @@ type DescriptorStatus struct {
 	cost   int64
 }
 
-// Over says that the descriptor is over its limit, and that this counts.
+// Over reports whether the descriptor is over an enforced limit.
 func (d *DescriptorStatus) Over() bool {
 	return d.Policy != "" && !d.Shadow && d.Verdict.Outcome == limiter.Refused
 }
 
-// ErrDescriptor is in the tree of what LimitDescriptors says of a request that makes no sense.
+// ErrDescriptor is wrapped by the error that LimitDescriptors returns for an invalid request.
 var ErrDescriptor = errors.New("invalid descriptors")
 
-// LimitDescriptors spends from the limits of all descriptors, or from none where one is over its limit: over then. Those of
-// shadow policies are spent from by themselves once the others have let the request pass. A domain without rules limits
-// nothing, whatever limits its descriptors bring along. Errors: ErrDescriptor with what is wrong; state.ErrUnavailable, and then
-// nothing was spent. Safe for concurrent use.
+// LimitDescriptors spends from the limits of all descriptors. If one is over its limit, it spends nothing and over is true.
+// Shadow policies are charged separately, after the others have let the request pass. A domain without rules limits nothing,
+// even if its descriptors carry limits.
+//
+// Errors: ErrDescriptor and state.ErrUnavailable. After an error nothing is spent.
 func (s *Service) LimitDescriptors(domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
 	if err := checkDescriptors(domain, list); err != nil {
 		return nil, false, err
@@ -69,7 +70,7 @@ func (s *Service) LimitDescriptors(domain string, list []Descriptor) (statuses [
 	}
 }
 
-// limitDescriptors is LimitDescriptors by lv. moved says that lv is no longer in force, and what was spent has been given back.
+// limitDescriptors is LimitDescriptors under the settings lv. If they were replaced meanwhile, it refunds and moved is true.
 func (s *Service) limitDescriptors(lv *policy.Set, domain string, list []Descriptor) (statuses []DescriptorStatus, outcome limiter.Outcome, moved bool) {
 	statuses = make([]DescriptorStatus, len(list))
 	if !lv.HasDomain(domain) {
@@ -106,11 +107,11 @@ func (s *Service) limitDescriptors(lv *policy.Set, domain string, list []Descrip
 	return statuses, outcome, false
 }
 
-// unmatched counts descriptors that no rule counts: a name that is misspelled somewhere would go unnoticed.
+// unmatched counts the descriptors that match no rule. Without it, a misspelled name would go unnoticed.
 type unmatched struct{ domain, entries atomic.Uint64 }
 
-// UnmatchedDescriptors are how many descriptors passed since the server was made because nothing is configured for their domain, and how
-// many because no rule of their domain has their entries. Safe for concurrent use.
+// UnmatchedDescriptors returns how many descriptors have passed because their domain is not configured, and how many because no
+// rule matches their entries.
 func (s *Service) UnmatchedDescriptors() (domain, entries uint64) {
 	return s.unmatched.domain.Load(), s.unmatched.entries.Load()
 }
@@ -155,7 +156,7 @@ func (s *Service) takeDescriptors(lv *policy.Set, statuses []DescriptorStatus) (
 	return whole, false
 }
 
-// takeShadowDescriptor spends from a shadow policy where the request passes; otherwise it only looks.
+// takeShadowDescriptor spends from a shadow policy if the request passes; otherwise it only looks.
 func (s *Service) takeShadowDescriptor(lv *policy.Set, st *DescriptorStatus, passes bool) {
 	if !passes || st.cost == 0 {
 		st.Verdict = s.limits.Peek(st.charge(max(st.cost, 1)))
@@ -168,7 +169,8 @@ func (d *DescriptorStatus) charge(cost int64) limiter.Charge {
 	return limiter.Charge{Bucket: d.bucket, Rule: d.Rule, Cost: cost}
 }
 
-// appendDescriptor writes what a descriptor's bucket is told apart by: each text with its length before it.
+// appendDescriptor appends the subject of a descriptor's bucket: the domain and all entries, each text after its length. So one
+// policy can serve many rules.
 func appendDescriptor(b []byte, domain string, entries []policy.DescriptorEntry) []byte {
 	text := func(s string) { b = append(append(b, byte(len(s)>>8), byte(len(s))), s...) }
 	text(domain)
@@ -179,7 +181,7 @@ func appendDescriptor(b []byte, domain string, entries []policy.DescriptorEntry)
 	return b
 }
 
-// checkDescriptors says what is wrong with a request.
+// checkDescriptors returns what is wrong with a request.
 func checkDescriptors(domain string, list []Descriptor) error {
 	fail := func(field, detail string) error { return fmt.Errorf("%w: %s %s", ErrDescriptor, field, detail) }
 	switch {
@@ -213,8 +215,8 @@ func checkDescriptors(domain string, list []Descriptor) error {
 	return nil
 }
 
-// DescriptorHeaders are the limit headers for the request that statuses are about: the X-RateLimit trio and window of the
-// tightest limit, RateLimit-Policy and RateLimit of all that are enforced, and Retry-After where one is over.
+// DescriptorHeaders returns the limit headers for statuses. The X-RateLimit headers show the tightest limit. RateLimit-Policy
+// and RateLimit list all enforced limits. Retry-After is set if a limit is exceeded.
 func (s *Service) DescriptorHeaders(statuses []DescriptorStatus) []web.HeaderPair {
 	// One item for each policy, the tightest: names are unique in the header, whichever descriptors a policy counts.
 	var shown []*DescriptorStatus

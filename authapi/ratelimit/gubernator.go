@@ -36,10 +36,11 @@ const (
 	MaxGubernatorRequests = 1000
 	// maxGubernatorName bounds a name and a unique key, in bytes.
 	maxGubernatorName = 1024
-	// resetsEach is how many buckets a node resets in a second for one customer, and resetsAll for all: each reset is an entry of the log.
+	// resetsEach is how many buckets a node resets in a second for one customer, and resetsAll for all: each reset is an entry
+	// of the log.
 	resetsEach = 10
 	resetsAll  = 100
-	// noOrganization stands for the callers without a key where customers share something.
+	// noOrganization is the customer name under which callers without a key share the reset budget.
 	noOrganization = "-"
 )
 
@@ -84,7 +85,7 @@ func writeProto(c *edge.Call, status int, m proto.Message) error {
 	if err != nil {
 		return fmt.Errorf("encode answer: %w", err)
 	}
-	var compact bytes.Buffer // protojson puts spaces here and there, so that nobody relies on its bytes
+	var compact bytes.Buffer // protojson puts spaces here and there, so that clients do not rely on its bytes
 	if err := json.Compact(&compact, out); err != nil {
 		return fmt.Errorf("encode answer: %w", err)
 	}
@@ -92,7 +93,7 @@ func writeProto(c *edge.Call, status int, m proto.Message) error {
 	return nil
 }
 
-// protoDetail is what is wrong with JSON, for people, without the library's own beginning and of no more than some length.
+// protoDetail returns the text of a protojson error, shortened and without the library's prefix.
 func protoDetail(err error) string {
 	text := strings.ToValidUTF8(strings.TrimLeft(strings.TrimPrefix(err.Error(), "proto:"), "\u00a0 "), "")
 	const most = 200
@@ -116,9 +117,10 @@ type rateLimit struct {
 	bucket limiter.BucketID
 }
 
-// GetRateLimits answers Gubernator's call: each request by itself, one that makes no sense with an error of its own.
-// organization keeps callers apart, "" is that of callers without a key. Errors: ErrGubernator; state.ErrUnavailable, and then
-// nothing is spent. Safe for concurrent use.
+// GetRateLimits answers Gubernator's call. It decides each request separately, and an invalid request gets an error in its
+// response. organization separates the callers' buckets; it is "" for callers without a key.
+//
+// Errors: ErrGubernator and state.ErrUnavailable. After an error nothing is spent.
 func (s *Service) GetRateLimits(ctx context.Context, organization string, req *gubernatorpb.GetRateLimitsReq) (*gubernatorpb.GetRateLimitsResp, error) {
 	n := len(req.GetRequests())
 	if n > MaxGubernatorRequests {
@@ -146,7 +148,7 @@ func (s *Service) GetRateLimits(ctx context.Context, organization string, req *g
 			resets = append(resets, l)
 		}
 	}
-	// Nobody can take a reset back, so what may fail comes first.
+	// A reset cannot be undone, so the step that can fail the call comes first.
 	if err := s.takeRateLimits(list); err != nil {
 		return nil, err
 	}
@@ -227,7 +229,7 @@ func (s *Service) takeRateLimits(list []rateLimit) error {
 	return nil
 }
 
-// gubernatorReset is the end of the present window in Unix milliseconds; of a leaky bucket, when it will be full.
+// gubernatorReset returns the end of the present window in Unix milliseconds; of a leaky bucket, when it will be full.
 func gubernatorReset(rule limiter.Rule, resetAt int64, now time.Time) int64 {
 	if resetAt <= 0 {
 		resetAt = now.Unix() - now.Unix()%rule.Window + rule.Window
@@ -238,7 +240,7 @@ func gubernatorReset(rule limiter.Rule, resetAt int64, now time.Time) int64 {
 // drain spends what is left of a bucket that refused, as far as this node knows and can reach it.
 func (s *Service) drain(charge limiter.Charge, v *limiter.Verdict) {
 	var last [1]limiter.Verdict
-	for range 3 { // what is left may go to somebody else at the same time
+	for range 3 { // another request may spend at the same time
 		if v.Remaining <= 0 {
 			return
 		}
@@ -251,8 +253,8 @@ func (s *Service) drain(charge limiter.Charge, v *limiter.Verdict) {
 	}
 }
 
-// resetRateLimits lets buckets count from nothing, by one entry of the log for each 64 of them. The cluster remembers resets, and
-// customers share the room for them and the entries.
+// resetRateLimits sets buckets back to zero, with one log entry per 64 buckets. The cluster remembers a limited number of
+// resets, which customers share.
 func (s *Service) resetRateLimits(ctx context.Context, customer string, list []*rateLimit) {
 	now := s.clock()
 	var targets []state.ResetTarget
@@ -314,7 +316,8 @@ func (l *rateLimit) resetFailed(err error) {
 	l.resp.Error = text
 }
 
-// resetBuckets proposes resets, and says of each what came of it. Where a customer has no room for all of them, each is tried alone.
+// resetBuckets proposes resets, and says of each what came of it. If a customer has no room for all of them, each is tried
+// alone.
 func (s *Service) resetBuckets(ctx context.Context, customer string, now time.Time, targets []state.ResetTarget) (errs []error) {
 	errs = make([]error, len(targets))
 	cmd := state.ResetBucket{At: now.UnixMilli(), Buckets: targets}
@@ -357,10 +360,10 @@ func (b *resetBudget) take(customer string, now time.Time) bool {
 	return b.parts.Take(customer)
 }
 
-// Kinds of intervals, with DURATION_IS_GREGORIAN, and how many seconds those have that can be kept.
+// gregorian maps the supported intervals of DURATION_IS_GREGORIAN to seconds.
 var gregorian = map[int64]int64{0: 60, 1: 3600, 2: 86400}
 
-// gubernatorRule is the limit that a request brings along, or what is wrong with it.
+// gubernatorRule returns the limit that a request brings along, or what is wrong with it.
 func gubernatorRule(r *gubernatorpb.RateLimitReq) (rule limiter.Rule, detail string) {
 	switch {
 	case r == nil:
@@ -395,8 +398,8 @@ func gubernatorRule(r *gubernatorpb.RateLimitReq) (rule limiter.Rule, detail str
 		if whole {
 			return limiter.Rule{Limit: r.GetLimit(), Window: millis / 1000, Algorithm: limiter.FixedWindow}, ""
 		}
-		// Windows are of whole seconds. An even flow with the limit at once lets through no more in any time than windows
-		// from any moment on might.
+		// Windows here are whole seconds, so use a token bucket. With limit L and duration D, it admits at most L + L·t/D in
+		// any time t. Gubernator's windows admit up to L·(⌊t/D⌋ + 2), which is never less.
 		return evenRule(r.GetLimit(), millis, r.GetLimit())
 	case gubernatorpb.Algorithm_LEAKY_BUCKET:
 		burst := r.GetBurst()
@@ -408,8 +411,8 @@ func gubernatorRule(r *gubernatorpb.RateLimitReq) (rule limiter.Rule, detail str
 	return rule, "field 'algorithm' must be TOKEN_BUCKET or LEAKY_BUCKET"
 }
 
-// evenRule is a token bucket that gains limit units in millis milliseconds. Where that takes too long a window to say, millis
-// is rounded up to a whole second, of 2,678 at least.
+// evenRule returns a token bucket that gains limit units in millis milliseconds. If the exact rate needs too long a window,
+// millis is rounded up to a whole second. That happens only above 2,678 seconds.
 func evenRule(limit, millis, burst int64) (rule limiter.Rule, detail string) {
 	if limit == 0 {
 		return limiter.Rule{Window: (millis + 999) / 1000, Algorithm: limiter.FixedWindow}, "" // nothing ever passes

@@ -12,7 +12,8 @@ import (
 // maxGubernatorBody is room for as many requests as a call may have.
 const maxGubernatorBody = 1 << 20
 
-// NewGubernatorServer makes the server of Gubernator's API for callers without a key.
+// NewGubernatorServer returns the server of Gubernator's API for callers without a key. It is separate so that the public
+// listener needs no exception from authentication.
 func (s *Service) NewGubernatorServer() *fasthttp.Server {
 	return s.edge.NewOpenServer(s.gubernatorCall, maxGubernatorBody, "the body is longer than 1 MiB")
 }
@@ -23,7 +24,7 @@ func (s *Service) gubernatorCall(c *edge.Call) error {
 		return web.NewProblem(http.StatusBadRequest, "malformed_request", misread)
 	}
 	if len(c.HTTP.Request.Header.PeekBytes(web.HeaderOrigin)) > 0 {
-		// A page in somebody's browser, which may reach what the rest of the world may not.
+		// Refuse browsers: a web page can post to loopback and to private networks.
 		return web.NewProblem(http.StatusForbidden, "forbidden", "this listener is not for web pages")
 	}
 	var method string

@@ -1,12 +1,32 @@
 // Package ratelimit keeps limits for callers' own keys: the check API, Envoy's descriptors and Gubernator's API.
 //
-// Start with check.go, [Service.LimitDescriptors] and [Service.GetRateLimits]. Package grpcapi serves the last two over
-// gRPC.
+// Start with check.go, [Service.LimitDescriptors] and [Service.GetRateLimits]. Package grpcapi serves the last two over gRPC.
+// docs/check-api.md, docs/envoy.md and docs/gubernator.md describe what callers may rely on.
 //
 // The buckets of a caller with an API key are named with its organization, so organizations cannot spend from each other's
-// limits. If the limiter cannot decide one part of a call, the whole call fails and the other parts are refunded.
+// limits. If the limiter cannot decide one part of a call, the whole call fails and the other parts are refunded. An error in a
+// single response would look like a decision to clients that read only its status.
+//
+// # Checks
+//
+// By default each check of a batch is decided separately, so one exhausted key does not refuse the others. The caller's own
+// limit is charged once per request, because the edge charges it before the body is read. Named policies are those with by =
+// ["check"]; callers cannot choose a plan or a policy for requests. All inline limits are one policy to the limiter, so callers
+// who invent keys cannot use up the buckets of other policies.
 //
 // Checks have their own JSON reader (checkjson.go), because the general one allocates. A fuzz test compares the two.
+//
+// # Descriptors
+//
+// A call spends from all descriptors or from none, so a client that one limit stops does not use up another. Inline limits
+// count only in configured domains, so a misspelled domain does not seem to work. Negative hits are refused, because the
+// limiter refunds only charges that this node made.
+//
+// # Gubernator
+//
+// Gubernator's token bucket is a window that begins with the first hit. Here it is a fixed window aligned to the clock, because
+// nodes would otherwise have to agree on the first hit. Its leaky bucket is a token bucket here, at the same rate. Resets go
+// through the replicated log, so they are limited. They are too common to be audited.
 package ratelimit
 
 import (
