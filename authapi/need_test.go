@@ -71,6 +71,9 @@ func (s *shop) ways(t *testing.T, r request) map[string]string {
 		if a.status == 200 {
 			return "200"
 		}
+		if !strings.Contains(a.body, `"title":"`+http.StatusText(a.status)) {
+			t.Errorf("%+v: the title is not that of status %d: %s", r, a.status, a.body)
+		}
 		return itoa(a.status) + " " + a.problem(t).Code
 	}
 	got := map[string]string{
@@ -151,7 +154,9 @@ func TestNeed_Methods(t *testing.T) {
 	public := newShop(t, nil, authapi.Route{PathPrefix: "/forms", Rules: []authapi.RouteRule{
 		{Methods: []string{"GET", "POST"}, Anonymous: true}, {Methods: []string{"DELETE"}, Scopes: []string{"triggers:write"}},
 	}})
-	public.want(t, request{method: "POST", target: "/forms?a=1&%5Fmethod=delete"}, "401 authentication_required")
+	for _, query := range []string{"a=1&%5Fmethod=delete", "_m%65thod=DELETE", "_METHOD=D%45LETE", "a=1;_method=DELETE", ".method=DELETE", "+_method=DELETE"} {
+		public.want(t, request{method: "POST", target: "/forms?" + query}, "401 authentication_required")
+	}
 	public.want(t, request{method: "POST", target: "/forms?payment_method=delete&_method=card"}, "200")
 	public.want(t, request{method: "GET", target: "/forms?_method=delete"}, "200")
 }
@@ -206,7 +211,7 @@ func TestNeed_OtherReadings(t *testing.T) {
 	for _, target := range []string{"/Keys", "/KEYS/7", "/keYs", "/keys.json", "/Keys.xml", "/keys.json/", "/keys.", "/keys./x", "/keys%20", "/%20keys/x", "//keys", "//keys/x", "/keys%2Fx",
 		"/%2Fkeys", "/keys;v=1", "/keys;v=1/x", "/keys%3Bv", "/;x/keys", "/%256Beys", "/%25256beys", "/keys%252F7", "/keys%5Cx", "/%5Ckeys", "/keys%3Fx", "/keys%23",
 		"/keys." + strings.Repeat("x", 600), "/keys." + strings.Repeat("x", 600) + "/", "/;" + strings.Repeat("x", 600) + "/keys",
-		"/%E2%84%AAeys", "/admin/CAF%C3%89", "/admin//caf%C3%A9", "/admin%2Fcaf%25C3%25A9", "/%c3/keys"} {
+		"/%E2%84%AAeys", "/adm%C4%B1n/caf%C3%A9", "/admin/CAF%C3%89", "/admin//caf%C3%A9", "/admin%2Fcaf%25C3%25A9", "/%c3/keys"} {
 		s.want(t, request{method: "GET", target: target}, "400 invalid_path", "403 invalid_path")
 		s.want(t, request{method: "GET", target: target, key: writer}, "200")
 	}
@@ -304,7 +309,8 @@ func TestNeed_Hosts(t *testing.T) {
 func TestNeed_HostsThatUpstreamsAreTold(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, nil, authapi.Route{Host: "shop.example", PathPrefix: "/", Rules: guarded}, authapi.Route{PathPrefix: "/", Rules: anybody})
-	for told, want := range map[string]int{"other.example": 200, "shop.example": 400, "SHOP.example:80": 400, "shop.example, lb.internal": 400, "cdn.example, lb.internal": 200} {
+	for told, want := range map[string]int{"other.example": 200, "shop.example": 400, "SHOP.example:80": 400, "shop.example, lb.internal": 400, "cdn.example, lb.internal": 200,
+		"shop.example:1:2": 400, "a@shop.example": 400, "shop.example/": 400} {
 		if a := s.plain(t, "/cart", "other.example", "X-Forwarded-Host: "+told); a.status != want {
 			t.Errorf("X-Forwarded-Host %q: %d, want %d; %s", told, a.status, want, a.body)
 		}
@@ -337,6 +343,11 @@ func TestNeed_Preflight(t *testing.T) {
 		{method: "OPTIONS", target: "/cart", headers: asks + "X-HTTP-Method-Override: DELETE\r\n"}, {method: "OPTIONS", target: "/strict", headers: asks},
 	} {
 		s.want(t, r, "429 rate_limit_exceeded") // as a request without a credential
+	}
+	for _, body := range []string{"Content-Length: 2\r\n\r\n{}", "Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n"} {
+		if a, err := s.raw("OPTIONS /cart HTTP/1.1\r\nHost: a\r\n" + asks + body); err != nil || a.status != 429 {
+			t.Errorf("with %q: %d, %v; want 429", body, a.status, err)
+		}
 	}
 }
 

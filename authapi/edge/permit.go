@@ -36,7 +36,7 @@ func (c *Call) permitRule(r *policy.Rule) error {
 	if c.meets(r.Other) != nil {
 		p := policy.AmbiguousPath(policy.SentNames)
 		if c.route.verify == 0 {
-			p.Status = http.StatusBadRequest
+			return web.NewProblem(http.StatusBadRequest, p.Code, p.Detail)
 		}
 		return p
 	}

@@ -25,12 +25,14 @@ func (e *Edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, par
 			return end, n
 		}
 	}
+	length := ctx.Request.Header.ContentLength() // -1 for a body in chunks
 	n = lv.Match(&policy.Question{
 		Method: ctx.Method(), Host: uri.Host(), Path: path, Query: uri.QueryString(), Told: told, Client: &ctx.Request.Header, Own: e, Names: policy.SentNames,
+		HasBody: length > 0 || length == -1,
 	})
 	switch {
 	case n.Bad != nil:
-		n.Bad.Status = http.StatusBadRequest
+		n.Bad = web.NewProblem(http.StatusBadRequest, n.Bad.Code, n.Bad.Detail)
 		if n.Bad.Code == "no_route" {
 			n.Bad.Code = "malformed_request"
 		}

@@ -20,6 +20,8 @@ type Question struct {
 	Client *fasthttp.RequestHeader
 	// Open means that a request that no route covers may pass.
 	Open bool
+	// HasBody is true if the request is known to have a body. A browser's preflight has none.
+	HasBody bool
 	// Own knows the API's paths, which no route may get in any reading. It is nil in a check, which is about an application's
 	// paths.
 	Own OwnPaths
@@ -77,8 +79,9 @@ func (m *matcher) need(q *Question) (n Need) {
 		n.Bad = Unclear("no_route", q.Names.Host+" does not name exactly one host, and the rules differ by host")
 		return n
 	}
-	if m.byHost && len(q.Told) > 0 && !bytes.Equal(q.Told, q.Host) {
-		m.addTold(&p, q)
+	if m.byHost && len(q.Told) > 0 && !bytes.Equal(q.Told, q.Host) && !m.addTold(&p, q) {
+		n.Bad = Unclear("no_route", "X-Forwarded-Host has an entry that is not a host, and the rules differ by host")
+		return n
 	}
 	if p.route == nil && !q.Open {
 		if len(p.others) > 0 {
@@ -121,16 +124,20 @@ func (m *matcher) need(q *Question) (n Need) {
 	return n
 }
 
-// addTold adds the routes of the forwarded hosts, because the application may route by those.
-func (m *matcher) addTold(p *place, q *Question) {
+// addTold adds the routes of the forwarded hosts, because the application may route by those. It reports whether every entry is a host.
+func (m *matcher) addTold(p *place, q *Question) bool {
 	for name := range bytes.SplitSeq(q.Told, []byte{','}) {
-		there, _ := m.locate(q, HostOnly(web.TrimSpace(name)))
+		if name = web.TrimSpace(name); !oneHost(name) {
+			return false
+		}
+		there, _ := m.locate(q, HostOnly(name))
 		for _, r := range append(there.others, there.route) {
 			if r != nil && r != p.route && r.host != "" && !slices.Contains(p.others, r) {
 				p.others = append(p.others, r)
 			}
 		}
 	}
+	return true
 }
 
 // AmbiguousPath returns the 403 for a path that applications may read as that of another route.
@@ -175,17 +182,32 @@ func (q *Question) methods() (overrides []string, bad string) {
 			add(web.TrimSpace(bytes.TrimSuffix(line[i+1:], []byte("\r"))))
 		}
 	}
-	if string(q.Method) == http.MethodPost && bytes.Contains(q.Query, []byte("ethod")) {
-		var args fasthttp.Args
-		args.ParseBytes(q.Query)
-		for key, value := range args.All() {
-			// Here any other program's parameter may have such a name, so only what is a method counts.
-			if name := strings.ToUpper(string(web.TrimSpace(value))); (sameName(key, "-method") || OverridesMethod(key)) && slices.Contains(usualMethods, name) {
-				add([]byte(name))
-			}
-		}
+	if string(q.Method) == http.MethodPost {
+		queryMethods(q.Query, add)
 	}
 	return overrides, bad
+}
+
+// queryMethods calls found for each parameter of a query that frameworks take for the method of a POST. It allocates only if there is one.
+func queryMethods(query []byte, found func(method []byte)) {
+	for len(query) > 0 {
+		pair := query
+		if end := bytes.IndexAny(query, "&;"); end >= 0 { // older parsers split at semicolons too
+			pair, query = query[:end], query[end+1:]
+		} else {
+			query = nil
+		}
+		key, value, _ := bytes.Cut(pair, []byte{'='})
+		var room [128]byte
+		key = fasthttp.AppendUnquotedArg(room[:0], key)
+		if trimmed := bytes.TrimLeft(key, " "); !sameName(key, "-method") && !sameName(trimmed, "-method") && !OverridesMethod(trimmed) {
+			continue
+		}
+		// An application may use such a name for something else, so only the name of a method counts.
+		if name := bytes.ToUpper(web.TrimSpace(fasthttp.AppendUnquotedArg(nil, value))); slices.Contains(usualMethods, string(name)) {
+			found(name)
+		}
+	}
 }
 
 var usualMethods = []string{
@@ -258,7 +280,8 @@ func (q *Question) ruleOf(r *Matched, overrides []string) *Rule {
 
 // preflight reports whether the request is a browser's question whether a page may send another one.
 func (q *Question) preflight() bool {
-	return string(q.Method) == http.MethodOptions && len(q.Client.PeekBytes(web.HeaderOrigin)) > 0 && len(q.Client.PeekBytes(web.HeaderRequestMethod)) > 0
+	return string(q.Method) == http.MethodOptions && !q.HasBody &&
+		len(q.Client.PeekBytes(web.HeaderOrigin)) > 0 && len(q.Client.PeekBytes(web.HeaderRequestMethod)) > 0
 }
 
 // names reports whether a rule of the route names a method.

@@ -240,7 +240,7 @@ func appendFolded(dst, b []byte) []byte {
 			continue
 		}
 		b = b[size:]
-		least := min(r, unicode.ToLower(r))
+		least := min(r, unicode.ToLower(r), unicode.ToUpper(r))
 		for next := unicode.SimpleFold(r); next != r; next = unicode.SimpleFold(next) {
 			least = min(least, next)
 		}
