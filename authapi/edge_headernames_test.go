@@ -30,7 +30,7 @@ func TestGateway_OtherSpellings(t *testing.T) {
 		func(c *authapi.Config, _ *authapi.Route) { c.Identity = names })
 	for _, name := range []string{
 		names.Method, names.User, names.Organization, names.Key, names.Scopes, "X-Auth-User", "X-Auth-Request-User", "Remote-User", "Remote-Groups",
-		"X-API-Key", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Prefix", "X-Real-IP", "X-Request-Id", "X-Original-URL",
+		"X-API-Key", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Prefix", "X-Real-IP", "X-Request-Id", "X-Original-URL", "X-Rewrite-URL",
 	} {
 		headers := []string{"X.Kept", "kept"}
 		for _, other := range spellings(name) {

@@ -152,7 +152,8 @@ func (c *Call) setIdentity(h web.HeaderSetter) {
 // ownNames are the request headers that only this node or a proxy in front may set, besides those of the configuration and
 // those that begin with an ownPrefix.
 var ownNames = map[string]bool{
-	"authorization": true, "x-api-key": true, "x-request-id": true, "forwarded": true, "x-real-ip": true, "x-original-url": true, "x-original-method": true,
+	"authorization": true, "x-api-key": true, "x-request-id": true, "forwarded": true, "x-real-ip": true,
+	"x-rewrite-url": true, "x-original-url": true, "x-original-method": true,
 	"remote-user": true, "remote-groups": true, "remote-name": true, "remote-email": true, "remote-method": true, "remote-key": true, "remote-scopes": true,
 }
 

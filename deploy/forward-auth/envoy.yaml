@@ -30,6 +30,8 @@ static_resources:
                       mutations:
                         - remove_on_match: { key_matcher: { safe_regex: { regex: "[^:]*[^:a-z0-9-][^:]*" } } }
                         - remove: x-real-ip
+                        - remove: x-original-url
+                        - remove: x-rewrite-url
                 route_config:
                   name: clients
                   # The application needs no credential. Done behind the filters, so that the check has them.

@@ -335,6 +335,11 @@ func (f *front) spoofing(t *testing.T) {
 		}
 		f.want(t, request{method: "GET", path: "/open", header: others}, 200)
 	}
+	f.want(t, request{method: "GET", path: "/open", header: map[string]string{"X-Original-Url": "/spoofed", "X-Rewrite-Url": "/spoofed", "X-Real-Ip": "spoofed"}}, 200)
+	// Cookies are for the application alone.
+	if _, s := f.want(t, request{method: "GET", path: "/open", header: map[string]string{"Cookie": "a=b"}}, 200); s.header.Get("Cookie") != "a=b" {
+		t.Errorf("the application got the cookies %q", s.header.Get("Cookie"))
+	}
 	for _, claims := range []map[string]string{
 		{"X-Forwarded-Uri": "/open", "X-Forwarded-Method": "GET", "X-Forwarded-Host": "x"},
 		{"x-forwarded-uri": "/open", "X_Forwarded_Uri": "/open"},

@@ -36,6 +36,8 @@ http:
         customRequestHeaders:
           Authorization: ""
           X-Api-Key: ""
+          X-Original-Url: "" # some frameworks take these two for the path
+          X-Rewrite-Url: ""
     another-node:
       retry:
         attempts: 3
