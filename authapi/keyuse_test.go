@@ -329,3 +329,15 @@ func TestKeyStats(t *testing.T) {
 	e.want(e.send("GET", path, e.createKey(p.token, p.org, "events:read")["key"].(string), nil), 403, "insufficient_scope")
 	e.want(e.send("GET", path, e.createKey(p.token, p.org, "api-keys:manage")["key"].(string), nil), 200, "")
 }
+
+func TestKeyUse_AfterTheClockWasAhead(t *testing.T) {
+	t.Parallel()
+	e := newAccounts(t, nil)
+	e.cluster.PutKey(state.APIKey{ID: "key_a"})
+	for i, jump := range []time.Duration{8 * time.Hour, -8 * time.Hour} {
+		e.clock.Advance(jump)
+		e.srv.NoteKeyUse("key_a", netip.MustParseAddr("192.0.2.1"), e.clock.Now())
+		e.clock.Advance(time.Minute)
+		eventually(t, "the use is recorded", func() bool { return e.usage("key_a").Count == int64(i+1) })
+	}
+}

@@ -111,7 +111,7 @@ func (g *Gate) stranger(source int, from netip.Addr, header []byte, setting stri
 	g.strangers.counts[source].Add(1)
 	g.strangers.seen.Store(at)
 	last := g.strangers.reported.Load()
-	if last != 0 && at-last < int64(strangerLogEvery) || !g.strangers.reported.CompareAndSwap(last, at) {
+	if last != 0 && time.Duration(at-last).Abs() < strangerLogEvery || !g.strangers.reported.CompareAndSwap(last, at) {
 		return
 	}
 	g.log.Warn("headers that describe a client are ignored, because their sender is not a trusted proxy",
@@ -121,5 +121,5 @@ func (g *Gate) stranger(source int, from netip.Addr, header []byte, setting stri
 // SawStranger reports whether an address that is not a trusted proxy has described a client in the last ten minutes.
 func (g *Gate) SawStranger() bool {
 	seen := g.strangers.seen.Load()
-	return seen != 0 && g.clock().UnixNano()-seen <= int64(strangerShown)
+	return seen != 0 && time.Duration(g.clock().UnixNano()-seen).Abs() <= strangerShown
 }

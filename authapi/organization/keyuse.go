@@ -141,6 +141,9 @@ func (u *KeyUses) spread(id string, recorded int64) int64 {
 // due returns when a key's uses are to be written, given what the state says of it, in Unix milliseconds.
 func (u *KeyUses) due(k *keyUse, usage *state.KeyUsage, now int64) int64 {
 	first := k.first.Load()
+	if ahead := now + useEvery.Milliseconds(); first > ahead || usage.LastAt > ahead && now-k.written >= useEvery.Milliseconds() {
+		return now // a clock was ahead, and the write corrects the record
+	}
 	recorded := max(k.written, usage.RecordedAt, usage.LastAt)
 	if recorded > now+useEvery.Milliseconds() {
 		recorded = k.written // by a clock that is far ahead: it must not silence the others
@@ -168,6 +171,9 @@ func (u *KeyUses) Flush(ctx context.Context, all bool) {
 	for len(held) > 0 {
 		k := held[0]
 		held = held[1:]
+		if k.look > now+2*useEvery.Milliseconds() || k.written > now {
+			k.look, k.written = 0, 0 // the clock was ahead
+		}
 		if k.look <= now || all {
 			look = append(look, k)
 		} else {
@@ -192,7 +198,7 @@ func (u *KeyUses) Flush(ctx context.Context, all bool) {
 
 // collect takes over what was noted, and forgets keys that are not used any more.
 func (u *KeyUses) collect(now int64) {
-	sweep := now >= u.sweep
+	sweep := now >= u.sweep || u.sweep > now+useSweep.Milliseconds()
 	if sweep {
 		u.sweep = now + useSweep.Milliseconds()
 	}
