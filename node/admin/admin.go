@@ -145,7 +145,7 @@ func New(p Parts) *Server {
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       5 * time.Second,
 		WriteTimeout:      30 * time.Second,
-		IdleTimeout:       time.Minute,
+		IdleTimeout:       authapi.DefaultIdleTimeout,
 		MaxHeaderBytes:    8 << 10,
 		ErrorLog:          logging.NewLineLogger(a.log.With("component", "admin")),
 	}
