@@ -26,6 +26,7 @@ func TestInput_RefusedBeforeTheCall(t *testing.T) {
 		{"\xff\xfes\x00", "FILE: it is UTF-16", []string{"cluster", "keyring", "install", "--key-file", "FILE"}},
 		{"[{}]", "jq -c '.[]' FILE", []string{"import", "FILE"}},
 		{"a,b\n", "FILE: it is CSV", []string{"import", "FILE"}},
+		{"", "--organization is empty", []string{"key", "list", "--organization", ""}},
 		{"", "not UTF-8", []string{"user", "disable", "ada", "--note", "M\xfcller"}},
 	} {
 		path := filepath.Join(dir, string(rune('a'+i)))

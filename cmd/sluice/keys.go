@@ -20,15 +20,18 @@ type keyCommand struct {
 }
 
 type keyListCommand struct {
-	Organization string `placeholder:"ID" help:"Only this organization's keys."`
+	Organization *string `placeholder:"ID" help:"Only this organization's keys."`
 	listFlags
 }
 
 // Run prints the keys.
 func (c *keyListCommand) Run(ctx context.Context, env environment) error {
 	query := url.Values{}
-	if c.Organization != "" {
-		query.Set("organization_id", c.Organization)
+	if c.Organization != nil {
+		if *c.Organization == "" {
+			return usagef("--organization is empty: leave the flag out to list the keys of all organizations")
+		}
+		query.Set("organization_id", *c.Organization)
 	}
 	return printList(ctx, &c.listFlags, env, "/v1/keys", query, writeKey)
 }

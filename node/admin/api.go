@@ -8,6 +8,7 @@ import (
 	"io"
 	"mime"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -73,16 +74,22 @@ func (a *Server) read(fn func(r *http.Request) (any, error), query ...string) ht
 
 // checkQuery refuses parameters that a call does not take, and those that are there twice. It returns nil if there is none.
 func checkQuery(r *http.Request, known []string) *web.AdminProblem {
+	query, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
+		return web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "the query cannot be read: write % as %25 and ; as %3B")
+	}
 	if slices.Contains(known, anyQuery) {
 		return nil
 	}
-	for name, values := range r.URL.Query() {
+	for name, values := range query {
 		var detail string
 		switch {
 		case !slices.Contains(known, name):
 			detail = name + " is not known"
 		case len(values) > 1:
 			detail = name + " occurs twice"
+		case values[0] == "" && (strings.HasSuffix(name, "_id") || name == "actor" || name == "subject"):
+			detail = name + " is empty: leave the parameter out to select all"
 		default:
 			continue
 		}
