@@ -46,7 +46,6 @@ func TestDeploy_SystemdUnit_Long(t *testing.T) {
 
 // TestDeploy_DockerBuild_Long runs the build step of the Dockerfile, which has to make a program that needs nothing else of an image.
 func TestDeploy_DockerBuild_Long(t *testing.T) {
-	t.Parallel()
 	m := regexp.MustCompile(`(?m)^RUN (CGO_ENABLED=0 go build .*) -o /out/sluice (\S+)$`).FindStringSubmatch(readDeploy(t, "Dockerfile"))
 	if m == nil {
 		t.Fatal("the Dockerfile has no such step")

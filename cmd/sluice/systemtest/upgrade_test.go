@@ -174,8 +174,8 @@ func (c *cluster) startElsewhere(t *testing.T) {
 // TestUpgrade_Rolling_Long replaces the program of three nodes under load, one after another, from the version before to this one, and
 // the first one back in between.
 func TestUpgrade_Rolling_Long(t *testing.T) {
+	before := previousBinary(t) // before other tests run: beside the compiler their nodes hash no passwords
 	t.Parallel()
-	before := previousBinary(t)
 	dir := t.TempDir()
 	c := startCluster(t, options{binary: before, dir: dir, variables: append([]string{"SLUICE_LIMITS__ANONYMOUS__WINDOW=" + longWindow()}, wide...)})
 	a := register(t, c.urls[0])
