@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -41,6 +42,27 @@ func TestDeploy_SystemdUnit_Long(t *testing.T) {
 	}
 	if line := regexp.MustCompile("Overall exposure level.*").Find(out); line != nil {
 		t.Logf("%s", line)
+	}
+}
+
+// TestDeploy_SystemdRestarts holds what systemd-analyze does not judge: every end but that of a wrong configuration is followed by a start.
+func TestDeploy_SystemdRestarts(t *testing.T) {
+	t.Parallel()
+	var wrong *exec.ExitError
+	if err := exec.Command(binary, "node", "--config", filepath.Join(t.TempDir(), "missing.toml")).Run(); !errors.As(err, &wrong) || wrong.ExitCode() == 2 {
+		t.Fatalf("without a configuration: %v; want a code that differs from that of a panic", err)
+	}
+	unit, service, _ := strings.Cut(readDeploy(t, "systemd/sluice.service"), "\n[Service]")
+	for line, section := range map[string]string{
+		"StartLimitIntervalSec=0": unit, "Restart=always": service, "RestartSec=5s": service, "OOMPolicy=continue": service,
+		"RestartPreventExitStatus=" + strconv.Itoa(wrong.ExitCode()): service,
+	} {
+		if !strings.Contains(section, "\n"+line+"\n") {
+			t.Errorf("%s is missing in its section", line)
+		}
+	}
+	if strings.Contains(service, "\nExecStartPre=") {
+		t.Error("RestartPreventExitStatus does not count for ExecStartPre")
 	}
 }
 
