@@ -49,7 +49,9 @@ func (r *LoadReport) Within(bound time.Duration) (v Verdict, text string) {
 	v = Kept
 	for _, rounds := range r.byKind() {
 		var shares, p99s []float64
+		var failed, requests int64
 		for _, s := range rounds {
+			failed, requests = failed+s.Failed, requests+s.Requests
 			if q := s.typical(); q.Count > 0 {
 				shares, p99s = append(shares, q.P99Micros*1e3/float64(bound)), append(p99s, q.P99Micros)
 			}
@@ -58,11 +60,17 @@ func (r *LoadReport) Within(bound time.Duration) (v Verdict, text string) {
 		if len(shares) == 1 && shares[0] > 1 {
 			found = Exceeded
 		}
-		if found == Kept || len(shares) == 0 {
+		failing := 100*failed > requests // then 99 of 100 requests were not served in any time
+		if !failing && (found == Kept || len(shares) == 0) {
 			continue
 		}
 		if text != "" {
 			text += "; "
+		}
+		if failing {
+			v = Exceeded
+			text += fmt.Sprintf("%s of %s requests failed, so no p99 is kept", count(failed), count(requests))
+			continue
 		}
 		if found == Exceeded {
 			v = Exceeded

@@ -41,4 +41,9 @@ func TestLoadReport_Within(t *testing.T) {
 			t.Errorf("%v: got %s, %q", test.p99s, got, text)
 		}
 	}
+	failing := report(9)
+	failing.Steps[0].Requests, failing.Steps[0].Failed = 40, 20
+	if got, text := failing.Within(time.Second); got != Exceeded || !strings.HasPrefix(text, "20 of 40 requests failed") {
+		t.Errorf("with failures: got %s, %q", got, text)
+	}
 }
