@@ -138,6 +138,7 @@ func TestJSON_SaysWhatIsWrong(t *testing.T) {
 		{`{"a":"\ud83d"}`, `line 1, column 7: expected both halves of a surrogate pair`},
 		{`{"a":"\ude00"}`, `line 1, column 7: expected both halves of a surrogate pair`},
 		{"{\n\"a\":\"\xff\"}", `line 2, column 6: not valid UTF-8`},
+		{"\xff\xfe{\x00}\x00", `line 1, column 1: the body is UTF-16: send it as UTF-8`},
 		{`{"password":"secret`, `line 1, column 20: the body ends here, expected the string's closing double quote`},
 		{`{"a":1`, `line 1, column 7: the body ends here, expected "," or "}"`},
 		{"{\n", `line 2, column 1: the body ends here, expected a name in double quotes`},

@@ -32,6 +32,9 @@ func ReadJSON(b []byte) (odd [][2]int, bad *Problem) {
 	if IsBlank(b) {
 		return nil, errEmptyBody
 	}
+	if len(b) >= 2 && (string(b[:2]) == "\xff\xfe" || string(b[:2]) == "\xfe\xff") {
+		return nil, invalidJSONAt(b, 0, "the body is UTF-16: send it as UTF-8")
+	}
 	for at := 0; at < len(b); {
 		char, size := utf8.DecodeRune(b[at:])
 		if char == utf8.RuneError && size == 1 {
