@@ -181,6 +181,7 @@ func (f *benchLoadFlags) load(env environment) (l bench.Load, err error) {
 		text string
 	}{
 		{f.Zipf != nil && f.Distribution != bench.Zipf, "--zipf: needs --distribution zipf"},
+		{len(f.Admin) == 0 && f.AdminCA+f.AdminCert+f.AdminKey != "", "--admin-ca, --admin-cert and --admin-key: need --admin"},
 		{f.Path != "" && !f.uses(mix, "gateway"), "--path: is for the scenario gateway"},
 		{f.Limit != nil && !checks && !newKeys, "--limit: is for new keys of verify-key and gateway, and for limits-check; existing keys have their own limits"},
 		{f.Window != nil && !checks && !newKeys, "--window: is for new keys of verify-key and gateway, and for limits-check; existing keys have their own limits"},

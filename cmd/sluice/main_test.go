@@ -56,6 +56,7 @@ func TestRun_ExitCodes(t *testing.T) {
 		{[]string{"bench", "run", "--scenario", "sleep"}, exitUsage, "", "scenario: there is no \"sleep\""},
 		{[]string{"bench", "run", "--scenario", "mixed", "--mix", "login"}, exitUsage, "", "--mix: want SCENARIO=WEIGHT, not \"login\""},
 		{[]string{"bench", "run", "--rate", "0"}, exitUsage, "", "rates: want 0.1 to 1000000, not 0"},
+		{[]string{"bench", "run", "--target", "http://127.0.0.1:1", "--admin-key", "x"}, exitUsage, "", "need --admin"},
 		{[]string{"bench", "run", "--keys", "0"}, exitUsage, "", "--keys: want at least 1, not 0"},
 		{[]string{"bench", "run", "--target", "http://127.0.0.1:1"}, exitFailed, "", "target http://127.0.0.1:1 cannot be reached"},
 		{[]string{"bench", "compare", bad}, exitUsage, "", "want two reports, or one with --baseline, not 1"},
