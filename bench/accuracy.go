@@ -226,6 +226,7 @@ func (a Accuracy) Run(ctx context.Context) (report *Report, err error) {
 				report.Incomplete = fmt.Sprintf("ended after %d of %d measurements", len(report.Results), report.Planned)
 				if ctx.Err() != nil {
 					report.Incomplete = fmt.Sprintf("interrupted after %d of %d measurements", len(report.Results), report.Planned)
+					return report, context.Cause(ctx)
 				}
 				return report, fmt.Errorf("measure %s with a limit of %d: %w", pattern.Name, limit, err)
 			}

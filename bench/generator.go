@@ -266,7 +266,7 @@ func (g *generator) run(ctx context.Context, rate float64, length time.Duration,
 		return took, context.Cause(ctx)
 	}
 	c.collect(g, took.seconds)
-	if rate > 0 {
+	if rate > 0 && ctx.Err() == nil {
 		// Requests that were due and never sent count with the time that they have waited: left out, they would make an
 		// overloaded target look fast.
 		shift := r.pacer.shift

@@ -190,8 +190,8 @@ func TestLoad_EndsWithItsContext(t *testing.T) {
 	if err := report.WriteText(&text); err != nil || !strings.Contains(text.String(), "INCOMPLETE: ended after ") || !strings.Contains(text.String(), " of 3,600 s in step 1 of 1") {
 		t.Errorf("%v, text:\n%s", err, text.String())
 	}
-	if report != nil && len(report.Steps) == 1 && report.Steps[0].Unsent > 10 {
-		t.Errorf("%d requests count as unsent whose time had not come", report.Steps[0].Unsent)
+	if report != nil && len(report.Steps) == 1 && report.Steps[0].Unsent > 0 {
+		t.Errorf("%d requests count as unsent because of the interruption", report.Steps[0].Unsent)
 	}
 }
 

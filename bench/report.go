@@ -161,7 +161,7 @@ func (r *Report) WriteJSON(w io.Writer) error { return writeJSON(w, r) }
 // WriteText writes the report for people: a table for each pattern.
 func (r *Report) WriteText(w io.Writer) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, %d targets, %s, %d requests in flight, seed %d\n%s %s %s, %d × %s\n", r.Started.Format(time.RFC3339), len(r.Targets),
+	fmt.Fprintf(&b, "%s, %s, %s, %d requests in flight, seed %d\n%s %s %s, %d × %s\n", r.Started.Format(time.RFC3339), plural(len(r.Targets), "target"),
 		r.Algorithm, r.Concurrency, r.Seed, cmpOr(r.Version, "unknown version"), r.Go, r.Platform, r.CPUs, cmpOr(r.CPU, "CPU"))
 	for i := 0; i < len(r.Results); {
 		pattern := r.Results[i].Pattern
