@@ -131,6 +131,8 @@ type Search struct {
 	Interrupted bool `json:"interrupted,omitempty"`
 	// Best is the index of the report's last step at Rate, or -1.
 	Best int `json:"best_step"`
+	// Answered is the answers per second of that step, up to its last answer. It is below Rate if a queue grew meanwhile.
+	Answered float64 `json:"answered,omitempty"`
 }
 
 // rampTime is how long a closed loop runs to find out whether more connections are needed.
@@ -249,7 +251,7 @@ func (l *Load) searchOnce(ctx context.Context, g *generator, report *LoadReport,
 		found.Rate = sent[s.low]
 		for i := range report.Steps {
 			if s.low > 0 && report.Steps[i].Rate == s.low && fails(&report.Steps[i], float64(l.MaxP99.Microseconds())) == "" {
-				found.Best = i
+				found.Best, found.Answered = i, report.Steps[i].Throughput
 			}
 		}
 	}
@@ -260,21 +262,24 @@ func (l *Load) searchOnce(ctx context.Context, g *generator, report *LoadReport,
 func (m *MaxRateOf) sum() {
 	last := &m.Searches[len(m.Searches)-1]
 	m.FailedRate, m.Why, m.Client = last.FailedRate, last.Why, ""
-	var rates, above []float64
+	var rates, below, above []float64
 	for _, s := range m.Searches {
 		m.Client = cmpOr(m.Client, s.Client)
 		if s.Rate > 0 {
 			rates, above = append(rates, s.Rate), append(above, max(s.FailedRate, s.Rate))
+			// A short trial holds a rate that the target cannot keep up, as long as the queue stays within the bound.
+			below = append(below, min(s.Rate, cmpOr(s.Answered, s.Rate)))
 		}
 	}
 	switch len(rates) {
 	case 0:
 		m.Rate, m.Low, m.High = 0, 0, last.FailedRate
 	case 1:
-		m.Rate, m.Low, m.High = rates[0], rates[0], above[0]
+		m.Rate, m.Low, m.High = rates[0], below[0], above[0]
 	default:
 		// A search knows its result as well as the rates that it tried lie apart.
-		m.Rate, m.Low, _ = meanOf(rates)
+		m.Rate, _, _ = meanOf(rates)
+		_, m.Low, _ = meanOf(below)
 		_, _, m.High = meanOf(above)
 	}
 }
