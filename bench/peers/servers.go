@@ -216,6 +216,12 @@ func freePort(count int) (int, error) {
 				break
 			}
 			l.Close()
+			packets, err := net.ListenPacket("udp", l.Addr().String())
+			if err != nil {
+				free = false
+				break
+			}
+			packets.Close()
 		}
 		if free {
 			return port, nil
@@ -323,7 +329,7 @@ func startCluster(ctx context.Context, p *plan, dir string, nodes int, variables
 	if err != nil {
 		return nil, err
 	}
-	port, err := freePort(nodes)
+	port, err := freePort(41) // `sluice dev` uses ports up to 40 above the first
 	if err != nil {
 		return nil, err
 	}
