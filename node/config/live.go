@@ -251,6 +251,15 @@ func (c *Config) liveValues() []liveValue {
 			add(key+".shadow", "true")
 		}
 	}
+	for i, d := range l.Descriptors {
+		key := fmt.Sprintf("limits.descriptors[%d]", i)
+		add(key+".domain", "%q", d.Domain)
+		for j, entry := range d.Entries {
+			add(fmt.Sprintf("%s.entries[%d]", key, j), "{ key = %q, value = %q }", entry.Key, entry.Value)
+		}
+		add(key+".policy", "%q", d.Policy)
+		add(key+".unlimited", "%v", d.Unlimited)
+	}
 	named := map[string]int{}
 	for _, r := range c.Routes {
 		name := cmp.Or(r.Name, r.Path)
@@ -262,7 +271,7 @@ func (c *Config) liveValues() []liveValue {
 		if r.CaseSensitive {
 			add(key+".case_sensitive", "true")
 		}
-		for _, part := range []struct{ name, value string }{{"host", r.Host}, {"upstream", r.Upstream}} {
+		for _, part := range []struct{ name, value string }{{"host", r.Host}, {"upstream", r.Upstream}, {"upstream_ca_file", r.UpstreamCAFile}} {
 			if part.value != "" {
 				add(key+"."+part.name, "%q", part.value)
 			}
@@ -271,10 +280,30 @@ func (c *Config) liveValues() []liveValue {
 		if r.PreserveHost {
 			add(key+".preserve_host", "true")
 		}
-		if r.Upstream != "" {
+		words(key+".upstreams", r.Upstreams)
+		if r.gateway() {
 			add(key+".strip_prefix", "%v", r.StripPrefix)
 			add(key+".timeout", "%q", r.Timeout.String())
 			add(key+".max_body_bytes", "%d", r.MaxBodyBytes)
+			add(key+".max_answer_bytes", "%d", r.MaxAnswerBytes)
+			add(key+".connect_timeout", "%q", r.ConnectTimeout.String())
+			add(key+".idle_timeout", "%q", r.IdleTimeout.String())
+			add(key+".max_requests", "%d", r.MaxRequests)
+			add(key+".retries", "%d", r.Retries)
+			add(key+".max_fails", "%d", r.MaxFails)
+			add(key+".eject_time", "%q", r.EjectTime.String())
+		}
+		if r.WebSocket {
+			add(key+".websocket", "true")
+			add(key+".websocket_idle_timeout", "%q", r.WebSocketIdle.String())
+			add(key+".max_websockets", "%d", r.MaxWebSockets)
+		}
+		if len(r.CORS.Origins) > 0 {
+			words(key+".cors.origins", r.CORS.Origins)
+			words(key+".cors.headers", r.CORS.Headers)
+			words(key+".cors.expose", r.CORS.Expose)
+			add(key+".cors.credentials", "%v", r.CORS.Credentials)
+			add(key+".cors.max_age", "%q", r.CORS.MaxAge.String())
 		}
 		for i, rr := range r.Rules {
 			at := fmt.Sprintf("%s.rules[%d]", key, i)
