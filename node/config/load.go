@@ -336,6 +336,7 @@ func (c *Config) override(environ []string) []tomlfile.Mistake {
 		{"secrets.key", "secrets.key_file", &c.Secrets.Key, &c.Secrets.KeyFile},
 		{"secrets.previous_key", "secrets.previous_key_file", &c.Secrets.PreviousKey, &c.Secrets.PreviousKeyFile},
 		{"admin.token", "admin.token_file", &c.Admin.Token, &c.Admin.TokenFile},
+		{"grpc.token", "grpc.token_file", &c.GRPC.Token, &c.GRPC.TokenFile},
 		{"admin.read_token", "admin.read_token_file", &c.Admin.ReadToken, &c.Admin.ReadTokenFile},
 	}
 	for _, p := range c.oauthProviders() {

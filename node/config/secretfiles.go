@@ -24,6 +24,9 @@ func (c *Config) SecretFileNotes() []string {
 	if key, err := backup.ReadKeyFile(c.Backup.KeyFile); err == nil && len(key.Identities) > 0 {
 		files["backup.key_file"] = c.Backup.KeyFile
 	}
+	for i, token := range c.Admin.Tokens {
+		files[fmt.Sprintf("admin.tokens[%d].file", i)] = token.File
+	}
 	values := map[string]secret.Secret{
 		"secrets.cluster": c.Secrets.Cluster, "secrets.key": c.Secrets.Key, "secrets.previous_key": c.Secrets.PreviousKey,
 		"admin.token": c.Admin.Token, "admin.read_token": c.Admin.ReadToken, "grpc.token": c.GRPC.Token,

@@ -54,6 +54,7 @@ func TestSecretFileNotes(t *testing.T) {
 		{"a group's", file(open, config(0o640, open), 0o644), nil},
 		{"in a closed directory", file(open, config(0o644, closed), 0o644), nil},
 		{"everybody's", file(open, config(0o644, open), 0o644), []string{"admin.token_file: ", "secrets.cluster_file: ", "secrets.key_file: "}},
+		{"a named token", file(open, config(0o600, open)+"admin.tokens = [{ name = 'ada', file = '"+link+"' }]\n", 0o644), []string{"admin.tokens[0].file: "}},
 		{"behind a link", file(open, minimal+"secrets.cluster_file = '"+link+"'\nsecrets.key_file = '"+file(open, secret.New(), 0o600)+"'\n", 0o644), []string{"secrets.cluster_file: "}},
 		{"in the configuration itself", file(open, minimal+"secrets.cluster = '"+secret.New()+"'\nsecrets.key = '"+secret.New()+"'\n", 0o644), []string{"secrets.cluster: "}},
 		{"in a configuration that is closed", file(open, minimal+"secrets.cluster = '"+secret.New()+"'\nsecrets.key = '"+secret.New()+"'\n", 0o640), nil},
