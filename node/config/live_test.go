@@ -260,3 +260,14 @@ func TestLiveChanges_ShowEveryField(t *testing.T) {
 	change("routes", reflect.ValueOf(after.Routes))
 	change("descriptors", reflect.ValueOf(after.Limits.Descriptors))
 }
+
+func TestRaiseSignIn_LargeLimits(t *testing.T) {
+	t.Parallel()
+	for limit := int64(1000); limit <= 1e12; limit *= 2 {
+		c := Default()
+		c.Limits.Anonymous.Limit = limit
+		if c.RaiseSignIn(); c.Limits.SignIn.Limit != limit {
+			t.Errorf("beside %d anonymous requests: %d sign-ins", limit, c.Limits.SignIn.Limit)
+		}
+	}
+}

@@ -278,7 +278,7 @@ func (c *Config) fillSignIn() {
 	}
 	l := &c.Limits
 	l.SignIn = Default().Limits.SignIn
-	if l.Anonymous.Limit*int64(l.SignIn.Window) > l.SignIn.Limit*int64(l.Anonymous.Window) {
+	if float64(l.Anonymous.Limit)*float64(l.SignIn.Window) > float64(l.SignIn.Limit)*float64(l.Anonymous.Window) {
 		l.SignIn = l.Anonymous
 	}
 }
