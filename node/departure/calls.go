@@ -51,8 +51,8 @@ type bequestReply struct {
 // receivePart reads one part of a list from a request and takes it in.
 func (d *Departure) receivePart(w http.ResponseWriter, r *http.Request, caller string) (any, error) {
 	var part bequestPart
-	n, err := hex.Decode(part.list[:], []byte(r.Header.Get(headerList)))
-	if err != nil || n != len(part.list) {
+	list, err := hex.DecodeString(r.Header.Get(headerList))
+	if err != nil || len(list) != len(part.list) {
 		return nil, &peer.RefusedError{Reason: "malformed list name"}
 	}
 	offset, err := strconv.ParseUint(r.Header.Get(headerOffset), 10, 62)
@@ -63,7 +63,7 @@ func (d *Departure) receivePart(w http.ResponseWriter, r *http.Request, caller s
 	if part.data, err = io.ReadAll(http.MaxBytesReader(w, r.Body, bequestChunk)); err != nil {
 		return nil, &peer.RefusedError{Reason: "part of a list too large or cut short"}
 	}
-	part.offset, part.total = int64(offset), int64(total)
+	part.list, part.offset, part.total = [32]byte(list), int64(offset), int64(total)
 	return d.serveBequest(r.Context(), caller, part)
 }
 
