@@ -43,7 +43,6 @@ type Route struct {
 	Handle  Handler
 	Auth    Auth
 	Scope   string // what a key needs; "" for nothing. A JWT's role is looked at by the handler.
-	cost    int64  // units; 0 means 1
 	Layer   Layer
 	// Query are the names of the query parameters that the route takes. Others are refused, unless it is AnyQuery.
 	Query []string

@@ -206,7 +206,7 @@ func (e *Edge) dispatch(c *Call) error {
 	case c.route.verify != 0:
 		return e.verify(c)
 	}
-	if err := e.auth.authenticate(c, c.route.cost); err != nil {
+	if err := e.auth.authenticate(c, 1); err != nil {
 		return err
 	}
 	if c.byCookie {

@@ -24,7 +24,7 @@ type target struct {
 
 // checkTarget refuses everything that the configuration does not allow, and settles the mode. user is the caller, or nil if not
 // signed in.
-func (s *Service) checkTarget(c *edge.Call, x *clients, p *provider, t *target, user *state.User) error {
+func (s *Service) checkTarget(c *edge.Call, p *provider, t *target, user *state.User) error {
 	if t.RedirectURI != "" && !s.mayReturnTo(t.RedirectURI) {
 		noteFailure(c, p.Name, "invalid_redirect_uri", user)
 		return web.InvalidRedirectURI()
@@ -87,7 +87,7 @@ func (s *Service) handleBeginSignIn(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	if err := s.checkTarget(c, x, p, &t, nil); err != nil {
+	if err := s.checkTarget(c, p, &t, nil); err != nil {
 		return err
 	}
 	if err := t.checkChallenge(s.state.Level() >= challengeLevel); err != nil {
@@ -129,7 +129,7 @@ func (s *Service) handleBeginLink(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	if err := s.checkTarget(c, x, p, &req.target, user); err != nil {
+	if err := s.checkTarget(c, p, &req.target, user); err != nil {
 		return err
 	}
 	if err := s.accounts.Reauthenticate(c, user, req.Password); err != nil {
