@@ -124,8 +124,8 @@ type (
 	UntrustedCount = conn.UntrustedCount
 )
 
-// NAT64Bits calls [conn.NAT64Bits].
-func NAT64Bits(bits int) bool { return conn.NAT64Bits(bits) }
+// ValidNAT64Bits calls [conn.ValidNAT64Bits].
+func ValidNAT64Bits(bits int) bool { return conn.ValidNAT64Bits(bits) }
 
 // Routes and limits.
 type (
@@ -352,8 +352,8 @@ type (
 	ImportReport = operator.ImportReport
 	// ImportError is [operator.ImportError].
 	ImportError = operator.ImportError
-	// MadeName is [operator.MadeName].
-	MadeName = operator.MadeName
+	// GeneratedName is [operator.GeneratedName].
+	GeneratedName = operator.GeneratedName
 	// OperatorKey is [operator.Key].
 	OperatorKey = operator.Key
 	// RevokedKeys is [operator.RevokedKeys].

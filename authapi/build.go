@@ -105,7 +105,7 @@ func (s *Server) buildHandlers() {
 	s.operations = operator.New(operator.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.edge, Sealer: cfg.Sealer, Credentials: s.credentials,
 		Passwords: s.passwords, Accounts: s.accounts, Gate: s.gate, Clock: cfg.Clock, NodeID: cfg.NodeID,
-		ClockConfirmed: cfg.ClockConfirmed, KeepIssuers: s.providers.KeepIssuers, HandlerTimeout: handlerTimeout,
+		ClockConfirmed: cfg.ClockConfirmed, RecordIssuers: s.providers.RecordIssuers, HandlerTimeout: handlerTimeout,
 		SigningAlgorithm: cfg.Auth.SigningAlgorithm, SigningRotation: cfg.Auth.SigningRotation, TokenTTL: cfg.Auth.TokenTTL,
 		AuditRetention: cfg.Auth.AuditRetention,
 	})

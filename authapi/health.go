@@ -112,7 +112,7 @@ var errDraining = errors.New("shutting down")
 // ProxyCheck returns the health check that warns of forwarding headers from untrusted addresses. ok is false if no such header
 // came in the last ten minutes. Safe for concurrent use.
 func (s *Server) ProxyCheck() (check HealthCheck, ok bool) {
-	if !s.gate.SawStranger() {
+	if !s.gate.SawUntrusted() {
 		return HealthCheck{}, false
 	}
 	return HealthCheck{

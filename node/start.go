@@ -165,7 +165,7 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 		Disks: n.disks, Network: n.network, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,
 		Abdicate: func(ctx context.Context) error { return n.membership.HandOver(ctx, "", peer.SpaceEnough) },
 	})
-	n.wg.Go(func() { n.replica.WatchOffice(n.ctx) })
+	n.wg.Go(func() { n.replica.WatchLeadership(n.ctx) })
 	n.wg.Go(func() { n.replica.CollectValueLog(n.ctx) })
 	if err := ctx.Err(); err != nil {
 		return nil, context.Cause(ctx)
@@ -234,7 +234,7 @@ func (n *Node) openStores() error {
 	if err := n.disks.Enough(); err != nil {
 		return err
 	}
-	c := raftfsm.Config{Dir: paths[1], Logger: n.log.With("component", "state"), Fatal: n.opts.fatal, Room: n.disks.ApplyRoom}
+	c := raftfsm.Config{Dir: paths[1], Logger: n.log.With("component", "state"), Fatal: n.opts.fatal, Room: n.disks.WaitForSpace}
 	m, err := n.data.Membership()
 	if err != nil {
 		return err
@@ -367,9 +367,9 @@ func (n *Node) followState(ctx context.Context) {
 	defer cancel()
 	for {
 		n.settings.TellLimiter()
-		n.settings.TakeUp()
-		n.rotation.TakeUp()
-		n.keyring.TakeUp()
+		n.settings.Adopt()
+		n.rotation.Adopt()
+		n.keyring.Adopt()
 		n.membership.RefreshBook()
 		select {
 		case <-wake:

@@ -286,7 +286,7 @@ func TestKeepIssuers(t *testing.T) {
 	if got := issuer("google"); got != "" {
 		t.Errorf("issuer %q before one was noted", got)
 	}
-	keep := state.KeepIssuers{Issuers: state.ProviderIssuers{Issuers: []state.Pair{{Name: "google", Value: "https://a.example"}}}}
+	keep := state.RecordIssuers{Issuers: state.ProviderIssuers{Issuers: []state.Pair{{Name: "google", Value: "https://a.example"}}}}
 	f.must(state.RaiseLevel{Level: 3})
 	f.must(keep)
 	f.refused(state.CodeConflict, keep)

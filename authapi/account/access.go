@@ -135,7 +135,7 @@ func (s *Service) standingAccess(userID string, roles []string) (StandingAccess,
 		}
 		theirs := map[string]bool{userID: true} // the user, and keys that go back to the user; older ones come first
 		for after, more := "", true; more; {
-			if looked >= organization.MaxKeysLooked || len(a.APIKeys) >= maxStandingKeys {
+			if looked >= organization.MaxKeysScanned || len(a.APIKeys) >= maxStandingKeys {
 				a.More = true
 				return a, nil
 			}

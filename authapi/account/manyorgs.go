@@ -48,7 +48,7 @@ func (s *Service) endManyOrganizations(c *edge.Call, user *state.User) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	errs := make([]error, len(commands))
-	cluster.SideBySide(indexes, func(i int) {
+	cluster.Concurrently(indexes, func(i int) {
 		if _, err := s.cluster.Propose(ctx, commands[i]); !cluster.RefusedWith(err, state.CodeNotFound) {
 			errs[i] = err
 		}

@@ -20,9 +20,9 @@ func (s *Service) UserWithEmail(address string) (*state.User, error) {
 	return nil, nil
 }
 
-// CheckOlderEmail refuses a normalized address if an account from an earlier version has it in another Unicode form. The state
+// CheckLegacyEmail refuses a normalized address if an account from an earlier version has it in another Unicode form. The state
 // machine would not see that the two are the same.
-func (s *Service) CheckOlderEmail(normal string) error {
+func (s *Service) CheckLegacyEmail(normal string) error {
 	if web.IsASCII(normal) {
 		return nil
 	}

@@ -70,7 +70,7 @@ func (s *Service) handleRegister(c *edge.Call) error {
 			return err
 		}
 	}
-	if err := s.CheckOlderEmail(email); err != nil {
+	if err := s.CheckLegacyEmail(email); err != nil {
 		return err
 	}
 	hash, err := s.passwords.Hash(ctx, req.Password)

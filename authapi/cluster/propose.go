@@ -106,8 +106,8 @@ func (c *Client) CatchUp() error {
 // maxWaiting bounds how many charges of one request wait at once.
 const maxWaiting = 100
 
-// SideBySide calls do for each index, up to 100 calls at once, and waits for all of them.
-func SideBySide(indexes []int, do func(int)) {
+// Concurrently calls do for each index, up to 100 calls at once, and waits for all of them.
+func Concurrently(indexes []int, do func(int)) {
 	if len(indexes) == 1 {
 		do(indexes[0])
 		return

@@ -31,8 +31,8 @@ func nat64Prefixes(configured []netip.Prefix) []netip.Prefix {
 	return all
 }
 
-// NAT64Bits reports whether a prefix of that length can hold IPv4 addresses (RFC 6052, section 2.2).
-func NAT64Bits(bits int) bool {
+// ValidNAT64Bits reports whether a prefix of that length can hold IPv4 addresses (RFC 6052, section 2.2).
+func ValidNAT64Bits(bits int) bool {
 	switch bits {
 	case 32, 40, 48, 56, 64, 96:
 		return true

@@ -52,8 +52,8 @@ func (g *Gate) UntrustedDescriptions() []UntrustedCount {
 	return out
 }
 
-// NoteStranger counts the first forwarding header, if any, in a request from an untrusted peer.
-func (g *Gate) NoteStranger(ctx *fasthttp.RequestCtx, now time.Time) {
+// NoteUntrusted counts the first forwarding header, if any, in a request from an untrusted peer.
+func (g *Gate) NoteUntrusted(ctx *fasthttp.RequestCtx, now time.Time) {
 	for raw := ctx.Request.Header.RawHeaders(); len(raw) > 0; {
 		if source, ok := sourceOf(raw); ok {
 			name, _, _ := bytes.Cut(raw, []byte{':'})
@@ -73,9 +73,9 @@ func sourceOf(raw []byte) (source int, ok bool) {
 	switch raw[0] | 0x20 {
 	case 'x':
 		switch {
-		case web.BeginsAs(raw, "x-forwarded-"):
+		case web.HasNamePrefix(raw, "x-forwarded-"):
 			return sourceForwardedFor, true
-		case web.BeginsAs(raw, "x-original-"):
+		case web.HasNamePrefix(raw, "x-original-"):
 			return sourceOriginal, true
 		}
 	case 'f':
@@ -118,8 +118,8 @@ func (g *Gate) stranger(source int, from netip.Addr, header []byte, setting stri
 		"address", from.String(), "header", string(header), "setting", setting)
 }
 
-// SawStranger reports whether an address that is not a trusted proxy has described a client in the last ten minutes.
-func (g *Gate) SawStranger() bool {
+// SawUntrusted reports whether an address that is not a trusted proxy has described a client in the last ten minutes.
+func (g *Gate) SawUntrusted() bool {
 	seen := g.strangers.seen.Load()
 	return seen != 0 && time.Duration(g.clock().UnixNano()-seen).Abs() <= strangerShown
 }

@@ -86,7 +86,7 @@ func (c *Call) Decode(v any) error {
 // DecodeOptional is like Decode, but accepts an empty body and then leaves v unchanged.
 func (c *Call) DecodeOptional(v any) error {
 	b, err := c.Body()
-	if err != nil || web.IsBlank(web.WithoutMark(b)) {
+	if err != nil || web.IsBlank(web.TrimBOM(b)) {
 		return err
 	}
 	return c.decodeBytes(b, v)

@@ -108,7 +108,7 @@ func (e *Edge) Claims(key []byte) bool {
 		return true
 	}
 	for _, name := range e.identity.all {
-		if len(key) == len(name) && web.BeginsAs(key, name) {
+		if len(key) == len(name) && web.HasNamePrefix(key, name) {
 			return true
 		}
 	}
@@ -162,7 +162,7 @@ var ownPrefixes = []string{"x-auth-", "x-forwarded-"}
 // ownHeader reports whether a request header is, in any spelling, a credential of ours or claims what only this node may say.
 func ownHeader(key []byte) bool {
 	for _, prefix := range ownPrefixes {
-		if web.BeginsAs(key, prefix) {
+		if web.HasNamePrefix(key, prefix) {
 			return true
 		}
 	}

@@ -138,7 +138,7 @@ func (e *Edge) serve(c *Call) error {
 	c.newRequestID() // first, so that even a panic has one
 	c.Client = e.gate.Client(c.HTTP)
 	if !c.Client.Trusted {
-		e.gate.NoteStranger(c.HTTP, c.Now)
+		e.gate.NoteUntrusted(c.HTTP, c.Now)
 	}
 	c.takeRequestID()
 	e.beginSpan(c)

@@ -230,7 +230,7 @@ func copyAnswerHeader(c *edge.Call, x *exchange, resp *http.Response) {
 	named := connectionNames(resp.Header["Connection"])
 	for key, values := range resp.Header {
 		name := []byte(key)
-		if hopHeader(name, named) || limitHeader(name) || x.route.CORS != nil && web.BeginsAs(name, "access-control-") {
+		if hopHeader(name, named) || limitHeader(name) || x.route.CORS != nil && web.HasNamePrefix(name, "access-control-") {
 			continue
 		}
 		for _, value := range values {
@@ -374,5 +374,5 @@ func limitHeader(key []byte) bool {
 	case "X-Request-Id", "Ratelimit", "Ratelimit-Policy", "Date":
 		return true
 	}
-	return web.BeginsAs(key, "x-ratelimit-") || web.BeginsAs(key, "x-auth-")
+	return web.HasNamePrefix(key, "x-ratelimit-") || web.HasNamePrefix(key, "x-auth-")
 }

@@ -54,9 +54,9 @@ func (s *Service) newIdentity(c *edge.Call, p *provider, who *person, userID, em
 	return i
 }
 
-// KeepIssuers assigns the currently configured issuers to the identities that were stored without an issuer. It takes effect
+// RecordIssuers assigns the currently configured issuers to the identities that were stored without an issuer. It takes effect
 // once per cluster, from feature level 3.
-func (s *Service) KeepIssuers(ctx context.Context) error {
+func (s *Service) RecordIssuers(ctx context.Context) error {
 	if s.state.Level() < issuerLevel {
 		return nil
 	}
@@ -64,7 +64,7 @@ func (s *Service) KeepIssuers(ctx context.Context) error {
 		return err
 	}
 	providers := s.clients.Load().providers
-	var c state.KeepIssuers
+	var c state.RecordIssuers
 	for _, name := range slices.Sorted(maps.Keys(providers)) {
 		c.Issuers.Issuers = append(c.Issuers.Issuers, state.Pair{Name: name, Value: providers[name].authority()})
 	}

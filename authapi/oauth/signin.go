@@ -146,7 +146,7 @@ func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider,
 		user.Username = account.NameFor(who.name, email, try, randomEnding)
 		cmd.User = user
 		cmd.Organization = state.Organization{ID: user.PersonalOrg, Name: user.Username, Personal: true, CreatedAt: at, CreatedBy: user.ID}
-		if err = s.accounts.CheckOlderEmail(email); err != nil {
+		if err = s.accounts.CheckLegacyEmail(email); err != nil {
 			break
 		}
 		if _, err = s.cluster.Propose(ctx, cmd); !cluster.RefusedWith(err, state.CodeUsernameTaken) {

@@ -49,7 +49,7 @@ type ImportReport struct {
 	LeftOut  int `json:"left_out"`
 	Unhashed int `json:"api_keys_without_hash"`
 	// Names are the user names generated for people whose own were invalid or taken.
-	Names []MadeName `json:"made_usernames"`
+	Names []GeneratedName `json:"made_usernames"`
 	// Errors describes the first 1,000 refused lines, sorted by line.
 	Errors []ImportError `json:"errors"`
 }
@@ -116,7 +116,7 @@ type importedRow struct {
 // Errors: those of r, state.ErrUnavailable and state.ErrUnknown. Lines are applied while later ones are read, so some may have
 // been applied before an error. It is safe to send all lines again.
 func (s *Service) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {
-	report := ImportReport{Errors: []ImportError{}, Names: []MadeName{}}
+	report := ImportReport{Errors: []ImportError{}, Names: []GeneratedName{}}
 	if !dryRun {
 		err := s.applyImport(ctx, r, firstLine, &report)
 		report.sort()
@@ -147,7 +147,7 @@ func (s *Service) Import(ctx context.Context, r io.Reader, firstLine int, dryRun
 
 func (r *ImportReport) sort() {
 	slices.SortStableFunc(r.Errors, func(a, b ImportError) int { return a.Line - b.Line })
-	slices.SortFunc(r.Names, func(a, b MadeName) int { return a.Line - b.Line })
+	slices.SortFunc(r.Names, func(a, b GeneratedName) int { return a.Line - b.Line })
 }
 
 // read counts a line, and reports whether it is a row.
@@ -350,7 +350,7 @@ func (r *ImportReport) count(item *importedRow, code byte) {
 	case code == state.RowDone:
 		r.Users++
 		if user := item.row.User; item.made {
-			r.Names = append(r.Names, MadeName{Line: item.line, Username: user.Username, Email: user.Email})
+			r.Names = append(r.Names, GeneratedName{Line: item.line, Username: user.Username, Email: user.Email})
 		}
 	default:
 		e, known := rowErrors[code]

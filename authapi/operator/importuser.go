@@ -11,10 +11,10 @@ import (
 // Users of other systems may have no user name, an invalid one or a duplicate. They get a name derived from their e-mail
 // address, and keep signing in with the address. The name depends only on the line, so a second import finds the same users.
 
-// MadeName is a user name that an import generated.
+// GeneratedName is a user name that an import generated.
 
-// MadeName is a user name that an import made.
-type MadeName struct {
+// GeneratedName is a user name that an import made.
+type GeneratedName struct {
 	Line     int    `json:"line"`
 	Username string `json:"username"`
 	Email    string `json:"email"`

@@ -77,7 +77,7 @@ func (s *Service) Maintain(ctx context.Context) error {
 			u.prune = now.Add(pruneEvery)
 		}
 	}
-	if err := s.cfg.KeepIssuers(ctx); err != nil {
+	if err := s.cfg.RecordIssuers(ctx); err != nil {
 		return fmt.Errorf("note the issuers of identities: %w", err)
 	}
 	if err := s.reseal(ctx, s.clock()); err != nil {

@@ -49,7 +49,7 @@ type Config struct {
 
 	NodeID         string
 	ClockConfirmed func() bool                 // until it is true, nothing is removed for its age
-	KeepIssuers    func(context.Context) error // records the providers' issuers; part of each round of upkeep
+	RecordIssuers  func(context.Context) error // records the providers' issuers; part of each round of upkeep
 	HandlerTimeout time.Duration               // bounds one command
 
 	SigningAlgorithm string        // of new signing keys

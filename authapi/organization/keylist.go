@@ -15,8 +15,8 @@ import (
 const (
 	// KeyPage is how many keys are read at once if a request looks at many.
 	KeyPage = 200
-	// MaxKeysLooked bounds the keys read for one filtered page. The page then ends early, with a cursor.
-	MaxKeysLooked = 5000
+	// MaxKeysScanned bounds the keys read for one filtered page. The page then ends early, with a cursor.
+	MaxKeysScanned = 5000
 	// maxKeysCounted bounds the keys that statistics are made of.
 	maxKeysCounted = 20_000
 )
@@ -115,7 +115,7 @@ func (s *Service) handleListKeys(c *edge.Call) error {
 	return c.WritePage(list, next)
 }
 
-// selectKeys returns one page of keys and the cursor of the next page, or "" for the last page. See MaxKeysLooked.
+// selectKeys returns one page of keys and the cursor of the next page, or "" for the last page. See MaxKeysScanned.
 func (s *Service) selectKeys(c *edge.Call, org, after string, limit int, filter keyFilter) (keys []state.APIKey, next string, err error) {
 	for looked := 0; ; {
 		page := KeyPage
@@ -139,7 +139,7 @@ func (s *Service) selectKeys(c *edge.Call, org, after string, limit int, filter 
 		switch {
 		case len(batch) < page:
 			return keys, "", nil
-		case looked >= MaxKeysLooked:
+		case looked >= MaxKeysScanned:
 			return keys, after, nil
 		}
 	}

@@ -395,7 +395,7 @@ func applicationsOwn(names []string) (CredentialHeaders, error) {
 
 // Has reports whether a request header, in any spelling, is in the set.
 func (set CredentialHeaders) Has(key []byte) bool {
-	return set&InAPIKey != 0 && len(key) == len("x-api-key") && web.BeginsAs(key, "x-api-key") ||
+	return set&InAPIKey != 0 && len(key) == len("x-api-key") && web.HasNamePrefix(key, "x-api-key") ||
 		set&InAuthorization != 0 && web.EqualFold(key, "authorization")
 }
 

@@ -321,7 +321,7 @@ func (s *Service) decideEach(lv *policy.Set, room *checkRoom, slots []checkSlot)
 // takeWaiting takes the charges that must wait for other nodes. It takes them concurrently, so that their waits do not add up.
 // It allocates.
 func (s *Service) takeWaiting(charges []limiter.Charge, verdicts []limiter.Verdict, waiting []int) {
-	cluster.SideBySide(waiting, func(at int) {
+	cluster.Concurrently(waiting, func(at int) {
 		verdicts[at].Outcome = s.limits.Take(charges[at:at+1], verdicts[at:at+1])
 	})
 }

@@ -106,7 +106,7 @@ var errNotJSON = web.InvalidJSON("the body is not valid JSON")
 
 // read reads body: the outer object into outer, what "checks" holds into r.list. It returns nil if the body is well-formed.
 func (r *checkReader) read(body []byte, outer *check) *web.Problem {
-	r.body, r.at, r.n, r.index, r.atomic = web.WithoutMark(body), 0, 0, -1, false
+	r.body, r.at, r.n, r.index, r.atomic = web.TrimBOM(body), 0, 0, -1, false
 	*outer = check{}
 	bad := r.whole(outer)
 	if bad != nil {

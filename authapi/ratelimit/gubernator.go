@@ -58,7 +58,7 @@ func (s *Service) handleGubernator(c *edge.Call) error {
 
 // answerGubernator decides what a body asks.
 func (s *Service) answerGubernator(c *edge.Call, body []byte, organization string) error {
-	body = web.WithoutMark(body)
+	body = web.TrimBOM(body)
 	if _, bad := web.ReadJSON(body); bad != nil {
 		return bad
 	}
@@ -213,7 +213,7 @@ func (s *Service) takeRateLimits(list []rateLimit) error {
 			drains = append(drains, i)
 		}
 	}
-	cluster.SideBySide(drains, func(i int) { s.drain(charges[i], &verdicts[i]) })
+	cluster.Concurrently(drains, func(i int) { s.drain(charges[i], &verdicts[i]) })
 	now := s.clock()
 	for i := range list {
 		l, v := &list[i], &verdicts[i]

@@ -31,7 +31,7 @@ func InvalidJSONField(field, detail string) *Problem {
 // DecodeJSON reads b into v, a pointer to a struct. b must be exactly one JSON object in UTF-8. Every name must be known,
 // spelled exactly, and occur only once. Otherwise the error is a 400, which names the field if there is one.
 func DecodeJSON(b []byte, v any) error {
-	b = WithoutMark(b)
+	b = TrimBOM(b)
 	odd, bad := ReadJSON(b)
 	if bad != nil {
 		return bad

@@ -15,8 +15,8 @@ func FoldName(c byte) byte {
 	return '-'
 }
 
-// BeginsAs reports whether key is a spelling of a name that begins with prefix.
-func BeginsAs(key []byte, prefix string) bool {
+// HasNamePrefix reports whether key is a spelling of a name that begins with prefix.
+func HasNamePrefix(key []byte, prefix string) bool {
 	if len(key) < len(prefix) {
 		return false
 	}

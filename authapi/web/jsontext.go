@@ -299,8 +299,8 @@ func PlainNumbers(b []byte, odd [][2]int) []byte {
 	return append(plain, b[from:]...)
 }
 
-// WithoutMark returns b without a leading byte order mark, which a parser may skip (RFC 8259, section 8.1).
-func WithoutMark(b []byte) []byte { return bytes.TrimPrefix(b, []byte("\uFEFF")) }
+// TrimBOM returns b without a leading byte order mark, which a parser may skip (RFC 8259, section 8.1).
+func TrimBOM(b []byte) []byte { return bytes.TrimPrefix(b, []byte("\uFEFF")) }
 
 // IsBlank reports whether b holds nothing but white space.
 func IsBlank(b []byte) bool { return len(bytes.TrimLeft(b, " \t\r\n")) == 0 }

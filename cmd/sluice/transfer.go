@@ -143,7 +143,7 @@ func writeImport(w io.Writer, r authapi.ImportReport, dryRun bool, took time.Dur
 
 // sendLines adds up what the calls say.
 func sendLines(ctx context.Context, client *adminClient, lines *bufio.Reader, dryRun bool, p *progress) (total authapi.ImportReport, err error) {
-	total.Errors, total.Names = []authapi.ImportError{}, []authapi.MadeName{}
+	total.Errors, total.Names = []authapi.ImportError{}, []authapi.GeneratedName{}
 	var chunk bytes.Buffer
 	first, count := 1, 0
 	flush := func() error {

@@ -86,7 +86,7 @@ func TestImport_TellsOfNamesAndKeys(t *testing.T) {
 	t.Parallel()
 	address := adminOf(t, func(w http.ResponseWriter, r *http.Request) {
 		first := r.URL.Query().Get("first_line")
-		report := authapi.ImportReport{Lines: 1, LeftOut: 2, Unhashed: 3, HeaderKeys: 4, Names: []authapi.MadeName{{Line: 1, Username: "ada-" + first, Email: "ada@example.com"}}}
+		report := authapi.ImportReport{Lines: 1, LeftOut: 2, Unhashed: 3, HeaderKeys: 4, Names: []authapi.GeneratedName{{Line: 1, Username: "ada-" + first, Email: "ada@example.com"}}}
 		if err := json.NewEncoder(w).Encode(report); err != nil {
 			t.Error(err)
 		}

@@ -165,7 +165,7 @@ func (a *Server) clusterStatus(ctx context.Context) (ClusterStatus, error) {
 		}
 		if m.ID != a.self && a.gossip.Running() && !a.gossip.IsAlive(m.ID) {
 			where := ""
-			if node.GossipTried = a.gossip.LookedForAt(m.ID); node.GossipTried != "" {
+			if node.GossipTried = a.gossip.LastTriedAddress(m.ID); node.GossipTried != "" {
 				where = " at " + node.GossipTried
 			}
 			problem("is not seen by gossip%s: shares cannot be moved to it or from it", where)

@@ -102,7 +102,7 @@ func (a *Server) keyringRoutes() []adminRoute {
 // catchUpToKeyring makes earlier changes through any node visible on this one, if there is a leader.
 func (a *Server) catchUpToKeyring(ctx context.Context) {
 	a.editor.CatchUp(ctx)
-	a.keyring.TakeUp()
+	a.keyring.Adopt()
 }
 
 // keyringStatus describes the stored keyring and which nodes use it.
@@ -192,7 +192,7 @@ func (a *Server) changeKeyring(r *http.Request, event state.AuditEvent, id strin
 	case result.Refused != "":
 		return out, &state.Refusal{Code: result.Refused}
 	}
-	a.keyring.TakeUp()
+	a.keyring.Adopt()
 	out.Changed = true
 	waiting, stop := context.WithTimeout(ctx, keyringPatience)
 	defer stop()

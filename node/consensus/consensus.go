@@ -198,7 +198,7 @@ func (rp *Replica) OnFreshState(ctx context.Context, check func() error) error {
 		return err
 	}
 	for rp.freshness.CatchUp(ctx) != nil {
-		if !gate.Pause(ctx, RetryMost) {
+		if !gate.Pause(ctx, MaxRetryPause) {
 			return err
 		}
 	}

@@ -90,7 +90,7 @@ func NewDisks(config config.StorageConfig, look func(string) (DiskSpace, error),
 	return s
 }
 
-// Close ends all waits in [Disks.ApplyRoom].
+// Close ends all waits in [Disks.WaitForSpace].
 func (s *Disks) Close() { s.stopOnce.Do(func() { close(s.stop) }) }
 
 // nextLevel returns a volume's level, given its previous level and its space.
@@ -181,8 +181,8 @@ func (s *Disks) appendRoom() error {
 	return fmt.Errorf("%s free on the volume of %s", byteText(space.Free), v.name)
 }
 
-// ApplyRoom waits until there is space to write the state. It returns false if Close is called first.
-func (s *Disks) ApplyRoom() bool {
+// WaitForSpace waits until there is space to write the state. It returns false if Close is called first.
+func (s *Disks) WaitForSpace() bool {
 	for s.check(s.state) == peer.SpaceCritical {
 		select {
 		case <-time.After(roomLook):
@@ -305,8 +305,8 @@ func (s *Disks) WatchSpace(ctx context.Context) {
 	}
 }
 
-// WatchOffice makes this node give up the leadership whenever its disk stalls or runs out of space. It runs until ctx ends.
-func (rp *Replica) WatchOffice(ctx context.Context) {
+// WatchLeadership makes this node give up the leadership whenever its disk stalls or runs out of space. It runs until ctx ends.
+func (rp *Replica) WatchLeadership(ctx context.Context) {
 	s := rp.disks
 	bound := time.Duration(s.config.AppendTimeout)
 	tick := time.NewTicker(min(max(bound/8, 5*time.Millisecond), spaceLook))

@@ -154,7 +154,7 @@ func (f *Freshness) probe(ctx context.Context, patience time.Duration) error {
 		timer := time.NewTimer(wait)
 		select {
 		case <-timer.C:
-			wait = min(2*wait, RetryMost)
+			wait = min(2*wait, MaxRetryPause)
 		case <-ctx.Done():
 			timer.Stop()
 			return fmt.Errorf("%w: freshness not confirmed: %w", state.ErrUnavailable, err)

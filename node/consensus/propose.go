@@ -26,8 +26,8 @@ const (
 	// startPatience is how long a proposal waits for Raft to run.
 	startPatience = 2 * time.Second
 	retryFirst    = 10 * time.Millisecond
-	// RetryMost is the longest pause between two attempts.
-	RetryMost = 200 * time.Millisecond
+	// MaxRetryPause is the longest pause between two attempts.
+	MaxRetryPause = 200 * time.Millisecond
 )
 
 // proposer is the one bridge from commands to Raft: it applies them here on the leader and forwards them elsewhere. It
@@ -145,7 +145,7 @@ func (p *proposer) untilDone(ctx context.Context, cmd state.Command, envelope []
 		select {
 		case <-changed:
 		case <-timer.C:
-			wait = min(2*wait, RetryMost)
+			wait = min(2*wait, MaxRetryPause)
 		case <-ctx.Done():
 			timer.Stop()
 			return state.Result{}, p.ended(unknown, err)

@@ -153,8 +153,8 @@ func (kr *Keyring) Start(clusterID string, members func() []peer.Addr, known fun
 	return nil
 }
 
-// TakeUp switches gossip to the newest keyring that this node has applied. It is cheap if nothing has changed.
-func (kr *Keyring) TakeUp() {
+// Adopt switches gossip to the newest keyring that this node has applied. It is cheap if nothing has changed.
+func (kr *Keyring) Adopt() {
 	running := kr.now.Load()
 	if running == nil || sameKeyring(running.newest, kr.fsm.GossipKeyring()) {
 		return

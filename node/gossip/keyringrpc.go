@@ -24,7 +24,7 @@ type KeyringReply struct {
 
 // Report returns which keys this node's gossip uses.
 func (kr *Keyring) Report() KeyringReply {
-	kr.TakeUp() // include a change that was just applied
+	kr.Adopt() // include a change that was just applied
 	r := kr.now.Load()
 	if r == nil {
 		return KeyringReply{Problem: "gossip does not run yet"}

@@ -131,9 +131,9 @@ func (g *Gossip) misses(id string) {
 	}
 }
 
-// LookedForAt returns the address at which gossip last searched for a lost member. It returns "" if the member is seen or no
+// LastTriedAddress returns the address at which gossip last searched for a lost member. It returns "" if the member is seen or no
 // search was made yet.
-func (g *Gossip) LookedForAt(id string) string {
+func (g *Gossip) LastTriedAddress(id string) string {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	if g.alive[id] != nil {

@@ -12,8 +12,8 @@ type Stats struct {
 	Malformed      int64
 	Replayed       int64
 	Oversized      int64
-	StrangePackets int64 // made without the cluster's keys
-	StrangeStreams int64 // likewise
+	ForeignPackets int64 // made without the cluster's keys
+	ForeignStreams int64 // likewise
 	CutStreams     int64 // ended because they were too long
 }
 
@@ -28,8 +28,8 @@ func (g *Gossip) Stats() Stats {
 		Malformed:      g.badPackets.Load(),
 		Replayed:       g.transport.replayed.Load() + g.old.Load(),
 		Oversized:      g.transport.oversized.Load(),
-		StrangePackets: g.strangePackets(),
-		StrangeStreams: g.strangeStreams(),
+		ForeignPackets: g.strangePackets(),
+		ForeignStreams: g.strangeStreams(),
 		CutStreams:     g.transport.cut.Load(),
 	}
 }

@@ -277,5 +277,5 @@ func (o *office) silence(id string) time.Duration {
 // longestWindow is the longest window of any policy; a key's own window may be as long as the limiter allows.
 const longestWindow = 31 * 24 * time.Hour
 
-// RestoreMost is the longest that a restore may take. The leader raises the horizon by up to that much.
-const RestoreMost = 8 * time.Minute
+// MaxRestoreTime is the longest that a restore may take. The leader raises the horizon by up to that much.
+const MaxRestoreTime = 8 * time.Minute

@@ -53,7 +53,7 @@ func (ms *Membership) announce(ctx context.Context) {
 			return
 		}
 		select {
-		case <-time.After(consensus.RetryMost):
+		case <-time.After(consensus.MaxRetryPause):
 		case <-ctx.Done():
 			return
 		}

@@ -83,7 +83,7 @@ var metrics = []metric{
 	{"sluice_gossip_packets_received_total", kindCounter, "The limiter's packets received from members.", one(func(s *scrape) float64 { return float64(s.gossip.Received) })},
 	{"sluice_gossip_packets_dropped_total", kindCounter, "Packets dropped because the limiter could not keep up.", one(func(s *scrape) float64 { return float64(s.gossip.Inbox.Rejected) })},
 	{"sluice_gossip_packets_malformed_total", kindCounter, "Packets that had the cluster's secret, but came from a non-member or had an unknown format.", one(func(s *scrape) float64 { return float64(s.gossip.Malformed) })},
-	{"sluice_gossip_packets_strange_total", kindCounter, "Packets dropped because they were made without the cluster's keys, altered, or meant for another cluster.", one(func(s *scrape) float64 { return float64(s.gossip.StrangePackets) })},
+	{"sluice_gossip_packets_strange_total", kindCounter, "Packets dropped because they were made without the cluster's keys, altered, or meant for another cluster.", one(func(s *scrape) float64 { return float64(s.gossip.ForeignPackets) })},
 	{"sluice_gossip_peer_unheard_seconds", kindGauge, "Seconds since the last packet from a node that shares limits. Each sends at least every 0.2 s, or every second with more than 17 nodes.", func(s *scrape, out *samples) {
 		for _, p := range s.peers {
 			out.add("", fmt.Sprintf("peer=%q", p.Node), p.Unheard.Seconds())

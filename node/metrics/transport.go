@@ -15,10 +15,10 @@ var transportMetrics = []metric{
 		out.refusals(s.network.RefusedDials)
 	}},
 	{"sluice_peer_certificate_expiry_timestamp_seconds", kindGauge, "When this node's peer certificate expires, in Unix time; 0 if nodes derive their certificates.", one(func(s *scrape) float64 {
-		return s.network.CertificateEnds
+		return s.network.CertificateExpiry
 	})},
 	{"sluice_peer_authority_expiry_timestamp_seconds", kindGauge, "When the authority of this node's peer certificate expires, in Unix time; 0 if nodes derive their certificates.", one(func(s *scrape) float64 {
-		return s.network.AuthorityEnds
+		return s.network.AuthorityExpiry
 	})},
 	{"sluice_peer_certificate_failing", kindGauge, "Whether the peer certificate files failed to load, so that the previous ones are in use.", one(func(s *scrape) float64 {
 		return flag(s.network.CertificateFailing)
@@ -30,7 +30,7 @@ var transportMetrics = []metric{
 		return float64(s.gossip.Oversized)
 	})},
 	{"sluice_gossip_streams_strange_total", kindCounter, "Streams that were made without the cluster's keys, meant for another cluster, or cut off.", one(func(s *scrape) float64 {
-		return float64(s.gossip.StrangeStreams)
+		return float64(s.gossip.ForeignStreams)
 	})},
 	{"sluice_gossip_streams_cut_total", kindCounter, "Streams closed because they were longer than any that a node sends.", one(func(s *scrape) float64 {
 		return float64(s.gossip.CutStreams)

@@ -163,10 +163,10 @@ func (w *Network) ReloadCertificate() error {
 
 // Stats are the figures of a Network.
 type Stats struct {
-	Calls                          gate.Count
-	RefusedAccepts, RefusedDials   []RefusalCount
-	CertificateEnds, AuthorityEnds float64 // Unix seconds; 0 without a certificate file
-	CertificateFailing             bool    // the files hold something that could not be used
+	Calls                              gate.Count
+	RefusedAccepts, RefusedDials       []RefusalCount
+	CertificateExpiry, AuthorityExpiry float64 // Unix seconds; 0 without a certificate file
+	CertificateFailing                 bool    // the files hold something that could not be used
 }
 
 // Stats returns the figures of a network that serves.
@@ -175,7 +175,7 @@ func (w *Network) Stats() Stats {
 		Calls: w.calls.Count("peer_calls"), RefusedAccepts: w.listener.refused.read(), RefusedDials: w.dialer.refused.read(),
 		CertificateFailing: w.files != nil && w.files.failing.Load(),
 	}
-	s.CertificateEnds, s.AuthorityEnds = w.files.expiry()
+	s.CertificateExpiry, s.AuthorityExpiry = w.files.expiry()
 	return s
 }
 

@@ -29,7 +29,7 @@ var refusalKinds = []struct {
 	{"authority", is(errOtherAuthority), "peer.tls_ca has to hold the authority of every node's certificate, on every node, also while one replaces another"},
 	{"expired", is(errCertificateEnded), "make that node a new certificate (`sluice cert new node`), or set its clock or this one's right"},
 	{"certificate", func(err error) bool {
-		return errors.Is(err, errNoPeerCertificate) || errors.Is(err, secret.ErrNamesNoNode) || isCertificateError(err)
+		return errors.Is(err, errNoPeerCertificate) || errors.Is(err, secret.ErrNoNodeIdentity) || isCertificateError(err)
 	}, "a node shows a certificate of its own that names its cluster and its id (`sluice cert new node`); others have no business here"},
 	{"crowded", is(errCrowded), "the node opens connections and does not close them: look at its log"},
 	{"refused", isRefusedByPeer, "the other node's log says why, at this time and with this node's address"},

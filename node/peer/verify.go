@@ -83,7 +83,7 @@ func (p *peerTLS) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage, wantNod
 		return err
 	}
 	if leaf.IsCA {
-		return fmt.Errorf("%w: it is an authority's own", secret.ErrNamesNoNode)
+		return fmt.Errorf("%w: it is an authority's own", secret.ErrNoNodeIdentity)
 	}
 	if id.Cluster != p.self.Cluster {
 		return fmt.Errorf("%w: it is of %q, this one of %q", ErrOtherCluster, id.Cluster, p.self.Cluster)

@@ -177,7 +177,7 @@ func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 // unheardHorizon returns how far a lost leader's horizon can have been ahead of its death: a lease or a restore, plus clock
 // skew.
 func unheardHorizon(cfg config.Config) time.Duration {
-	return max(membership.RestoreMost, time.Duration(cfg.Limits.Lease)) + 2*time.Duration(cfg.Limits.MaxClockSkew)
+	return max(membership.MaxRestoreTime, time.Duration(cfg.Limits.Lease)) + 2*time.Duration(cfg.Limits.MaxClockSkew)
 }
 
 func ownAddress(r Recovery) string {

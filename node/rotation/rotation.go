@@ -141,7 +141,7 @@ func (ks *Rotation) Reload(next config.Config) (undo func(), err error) {
 		undo()
 		return nil, fmt.Errorf("%w: something is still sealed under a key that is not among them (`sluice secret status`)", err)
 	}
-	ks.TakeUp() // the new keys may include the one that this node lacked
+	ks.Adopt() // the new keys may include the one that this node lacked
 	return undo, nil
 }
 
@@ -158,8 +158,8 @@ func (ks *Rotation) mayDropKeys(keys [][]byte) error {
 	return nil
 }
 
-// TakeUp switches to the key that the replicated state selects.
-func (ks *Rotation) TakeUp() {
+// Adopt switches to the key that the replicated state selects.
+func (ks *Rotation) Adopt() {
 	before := ks.sealer.Ring().InUse()
 	err := ks.api().UseSecretsKey()
 	if ks.secretsAmiss.Swap(err != nil) != (err != nil) && err != nil {
@@ -228,7 +228,7 @@ func (ks *Rotation) Rotate(ctx context.Context, by authapi.Operator, force bool)
 	if err := ks.replica.UpToDate(ctx); err != nil {
 		return RotatedSecrets{}, err
 	}
-	ks.TakeUp()
+	ks.Adopt()
 	ring := ks.sealer.Ring()
 	configured, inUse := ring.Configured(), ring.InUse()
 	if configured.Name() == inUse.Name() {

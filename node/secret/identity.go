@@ -30,8 +30,8 @@ type PeerIdentity struct {
 	Cluster string // the cluster's configured name
 }
 
-// ErrNamesNoNode is returned for a certificate that is not a node's.
-var ErrNamesNoNode = errors.New("the peer's certificate names no node of a cluster")
+// ErrNoNodeIdentity is returned for a certificate that is not a node's.
+var ErrNoNodeIdentity = errors.New("the peer's certificate names no node of a cluster")
 
 // IdentityURI returns the subject alternative name of a node: sluice:/cluster/<name>/node/<id>.
 func IdentityURI(id PeerIdentity) *url.URL {
@@ -53,7 +53,7 @@ func parseIdentityURI(u *url.URL) (PeerIdentity, bool) {
 	return PeerIdentity{NodeID: node, Cluster: cluster}, err1 == nil && err2 == nil && ValidNodeID(node)
 }
 
-// CertificateIdentity returns the node and cluster that a certificate names, or [ErrNamesNoNode]. It does not verify the
+// CertificateIdentity returns the node and cluster that a certificate names, or [ErrNoNodeIdentity]. It does not verify the
 // certificate.
 func CertificateIdentity(leaf *x509.Certificate) (PeerIdentity, error) {
 	for _, u := range leaf.URIs {
@@ -61,7 +61,7 @@ func CertificateIdentity(leaf *x509.Certificate) (PeerIdentity, error) {
 			return id, nil
 		}
 	}
-	return PeerIdentity{}, ErrNamesNoNode
+	return PeerIdentity{}, ErrNoNodeIdentity
 }
 
 // PeerCertificateProblem returns an error if cert does not name self. An empty self.NodeID matches any node.

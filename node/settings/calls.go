@@ -60,7 +60,7 @@ func (lv *Live) serveApplied(ctx context.Context, index uint64) error {
 	if err := lv.fsm.WaitApplied(ctx, index); err != nil {
 		return err
 	}
-	lv.TakeUp() // whoever waits for a change wants it to be in force
+	lv.Adopt() // whoever waits for a change wants it to be in force
 	return nil
 }
 

@@ -57,7 +57,7 @@ func (e *Editor) CatchUp(ctx context.Context) {
 	if err := e.replica.Freshness().CatchUp(ctx); err != nil {
 		e.log.Debug("settings read without catching up", "component", "settings", "error", err)
 	}
-	e.settings.TakeUp()
+	e.settings.Adopt()
 }
 
 // Propose makes text the cluster's settings, if expected is still the newest version. It returns once they are in force on this
@@ -68,7 +68,7 @@ func (e *Editor) Propose(ctx context.Context, by authapi.Operator, source, text 
 	if err := e.replica.Freshness().CatchUp(ctx); err != nil {
 		return SettingsApplied{}, err
 	}
-	e.settings.TakeUp()
+	e.settings.Adopt()
 	plan, err := e.settings.Plan(source, text)
 	if err != nil {
 		return SettingsApplied{}, err
@@ -97,7 +97,7 @@ func (e *Editor) Propose(ctx context.Context, by authapi.Operator, source, text 
 		}
 		return out, err
 	}
-	e.settings.TakeUp()
+	e.settings.Adopt()
 	out.Version, out.Applied = s.Version, true
 	return out, nil
 }

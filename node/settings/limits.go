@@ -104,7 +104,7 @@ func (lv *Live) TellLimiter() {
 // log, so that the limiter never learns of a horizon before the API has those settings.
 func (lv *Live) LimiterNow() limiter.State {
 	s := limiterState(lv.fsm.Limiter(), lv.fsm.Resets())
-	lv.TakeUp()
+	lv.Adopt()
 	return s
 }
 

@@ -1,6 +1,6 @@
 // Package settings puts the settings and the shares of the replicated log into force on this node.
 //
-// Start with [Live.TakeUp], which hands new settings to the API, and [Editor.Propose], which changes them for the whole cluster.
+// Start with [Live.Adopt], which hands new settings to the API, and [Editor.Propose], which changes them for the whole cluster.
 // [Limits] connects the API to the limiter, and [Live.Explain] reports this node's part of a bucket.
 //
 // # Changing the settings
@@ -23,7 +23,7 @@
 //
 // # Order
 //
-// The loop that follows the state, the proposer, and a peer's call that waits for an entry all call TakeUp. So a member confirms
+// The loop that follows the state, the proposer, and a peer's call that waits for an entry all call Adopt. So a member confirms
 // a change only after it has tried to put the change into force.
 //
 // [Live.TellLimiter] updates the API before the limiter learns of a later horizon. With strict isolation, a node that is cut off
@@ -145,8 +145,8 @@ func (lv *Live) logSettings(s *runningSettings) {
 	}
 }
 
-// TakeUp puts the newest stored settings into force in the public API. It is cheap if nothing has changed.
-func (lv *Live) TakeUp() {
+// Adopt puts the newest stored settings into force in the public API. It is cheap if nothing has changed.
+func (lv *Live) Adopt() {
 	if lv.now.Load().newest == lv.Newest() {
 		return
 	}
@@ -173,7 +173,7 @@ func (lv *Live) TakeUp() {
 // Health returns a check that fails unless the newest settings are in force on this node.
 func (lv *Live) Health() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "settings"}
-	lv.TakeUp() // or a probe in between would find the node unfit
+	lv.Adopt() // or a probe in between would find the node unfit
 	switch s := lv.now.Load(); {
 	case s.problem != nil:
 		c.Err = fmt.Errorf("version %d runs, because version %d conflicts with this node's configuration: %w", s.version, s.newest.Version, firstMistake(s.problem))

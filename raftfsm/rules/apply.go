@@ -125,7 +125,7 @@ func dispatch(b *Batch, command state.Command) state.Result {
 		return linkIdentity(b, c)
 	case state.UnlinkIdentity:
 		return unlinkIdentity(b, c)
-	case state.KeepIssuers:
+	case state.RecordIssuers:
 		return keepIssuers(b, c)
 	case state.EndExchanged:
 		return endExchanged(b, c)

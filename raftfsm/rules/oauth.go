@@ -165,7 +165,7 @@ func endExchanged(b *Batch, c state.EndExchanged) state.Result {
 	return state.Result{Count: 1}
 }
 
-func keepIssuers(b *Batch, c state.KeepIssuers) state.Result {
+func keepIssuers(b *Batch, c state.RecordIssuers) state.Result {
 	if b.has(record.AtIssuers) {
 		return refuse(state.CodeConflict)
 	}

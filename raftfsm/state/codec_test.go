@@ -44,7 +44,7 @@ var samples = []state.Command{
 	&state.RotateSecretsKey{}, &state.Reseal{},
 	&state.RecoverCluster{},
 	&state.RevokeKeyAlone{},
-	&state.SecureAccount{}, &state.EndExchanged{}, &state.KeepIssuers{},
+	&state.SecureAccount{}, &state.EndExchanged{}, &state.RecordIssuers{},
 }
 
 // fill sets every field of v to something that is not zero and depends on nothing but the order of the fields.

@@ -75,8 +75,8 @@ type EndExchanged struct {
 	Audit  []AuditEvent `cbor:"5,keyasint"`
 }
 
-// KeepIssuers makes the record ProviderIssuers. The first one wins; a later one is refused with CodeConflict.
-type KeepIssuers struct {
+// RecordIssuers makes the record ProviderIssuers. The first one wins; a later one is refused with CodeConflict.
+type RecordIssuers struct {
 	Issuers ProviderIssuers `cbor:"1,keyasint"`
 }
 
@@ -86,4 +86,4 @@ func (SignInByIdentity) CommandType() uint16 { return TypeSignInByIdentity }
 func (LinkIdentity) CommandType() uint16     { return TypeLinkIdentity }
 func (UnlinkIdentity) CommandType() uint16   { return TypeUnlinkIdentity }
 func (EndExchanged) CommandType() uint16     { return TypeEndExchanged }
-func (KeepIssuers) CommandType() uint16      { return TypeKeepIssuers }
+func (RecordIssuers) CommandType() uint16    { return TypeKeepIssuers }

@@ -26,7 +26,7 @@
 //   - Users: [RegisterUser], [SetPassword], [ReplacePassword], [SecureAccount], [SetUserDisabled], [DeleteUser],
 //     [ImportAccounts], [ImportRow].
 //   - Sessions: [StartSession], [CreateSession], [RefreshSession], [EndSession], [EndSessions].
-//   - Providers: [RegisterIdentity], [SignInByIdentity], [LinkIdentity], [UnlinkIdentity], [KeepIssuers], [UseOnce], [Once],
+//   - Providers: [RegisterIdentity], [SignInByIdentity], [LinkIdentity], [UnlinkIdentity], [RecordIssuers], [UseOnce], [Once],
 //     [EndExchanged].
 //   - Organizations: [CreateOrg], [UpdateOrg], [TransferOrg], [DeleteOrg], [SetPlan], [AddMember], [UpdateMember],
 //     [RemoveMember].
