@@ -109,7 +109,7 @@ type MaxRateOf struct {
 	BoundMicros float64 `json:"p99_bound_us"`
 	// Rate is the highest rate that held, or 0. With several searches it is their geometric mean.
 	Rate float64 `json:"rate"`
-	// Low and High are the 95 % confidence interval of several searches, and otherwise Rate and FailedRate.
+	// Low and High are the 95 % confidence interval of several searches, and otherwise the rate that was answered and FailedRate.
 	Low        float64 `json:"low"`
 	High       float64 `json:"high"`
 	FailedRate float64 `json:"failed_rate"`   // the lowest that did not hold, in the last search; 0: none
