@@ -41,11 +41,6 @@ linters:
               desc: the limiter opens no sockets
             - pkg: net/http
               desc: the limiter knows no HTTP
-        textfile:
-          list-mode: strict
-          files: ["**/textfile/*.go"]
-          allow:
-            - $gostd
         authapi:
           files: ["**/authapi/**"]
           deny:
@@ -63,6 +58,13 @@ linters:
               desc: node imports authapi
             - pkg: sluice/cmd
               desc: nobody imports cmd
+        authapi-rules: # the test doubles apply the real rules; nothing else here may
+          files: ["**/authapi/**", "!**/authapi/authtest/*.go"]
+          deny:
+            - pkg: sluice/raftfsm/rules
+              desc: only sluice/raftfsm/state, which is pure data
+            - pkg: sluice/raftfsm/record
+              desc: only sluice/raftfsm/state, which is pure data
         raftfsm:
           files: ["**/raftfsm/**"]
           deny:
@@ -80,13 +82,6 @@ linters:
               desc: node imports raftfsm
             - pkg: sluice/cmd
               desc: nobody imports cmd
-        state:
-          list-mode: strict
-          files: ["**/raftfsm/state/*.go", "!$test"]
-          allow:
-            - $gostd
-            - github.com/fxamacker/cbor/v2
-            - sluice/raftfsm/state
         node:
           files: ["**/node/**"]
           deny:
@@ -125,6 +120,240 @@ linters:
               desc: io and os do it
             - pkg: math/rand$
               desc: math/rand/v2, or crypto/rand where it must not be guessed
+        # Each room has the list of what it may import. A new entry is a decision: see CONTRIBUTING.md.
+        room-authapi:
+          list-mode: strict
+          files: ["**/authapi/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/, sluice/limiter$, sluice/raftfsm/state$, github.com/valyala/fasthttp, go.opentelemetry.io/otel]
+        room-authapi-account:
+          list-mode: strict
+          files: ["**/authapi/account/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/edge$, sluice/authapi/idempotency$,
+            sluice/authapi/organization$, sluice/authapi/password$, sluice/authapi/policy$, sluice/authapi/web$,
+            sluice/raftfsm/state$, golang.org/x/text]
+        room-authapi-cluster:
+          list-mode: strict
+          files: ["**/authapi/cluster/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/queue$, sluice/authapi/web$, sluice/raftfsm/state$]
+        room-authapi-conn:
+          list-mode: strict
+          files: ["**/authapi/conn/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/web$, github.com/pires/go-proxyproto, github.com/valyala/fasthttp]
+        room-authapi-credential:
+          list-mode: strict
+          files: ["**/authapi/credential/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/policy$, sluice/authapi/web$, sluice/raftfsm/state$,
+            github.com/golang-jwt/jwt/v5, github.com/oklog/ulid/v2, golang.org/x/crypto]
+        room-authapi-edge:
+          list-mode: strict
+          files: ["**/authapi/edge/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/credential$, sluice/authapi/histogram$,
+            sluice/authapi/policy$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm/state$, github.com/valyala/fasthttp,
+            go.opentelemetry.io/otel]
+        room-authapi-gateway:
+          list-mode: strict
+          files: ["**/authapi/gateway/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/edge$, sluice/authapi/histogram$,
+            sluice/authapi/policy$, sluice/authapi/queue$, sluice/authapi/web$, sluice/raftfsm/state$,
+            github.com/valyala/fasthttp, go.opentelemetry.io/otel, golang.org/x/sys]
+        room-authapi-grpcapi:
+          list-mode: strict
+          files: ["**/authapi/grpcapi/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/gubernatorpb$, sluice/authapi/histogram$, sluice/limiter$,
+            github.com/envoyproxy/go-control-plane/envoy, go.opentelemetry.io/otel, golang.org/x/net,
+            google.golang.org/genproto/googleapis/rpc, google.golang.org/grpc, google.golang.org/protobuf]
+        room-authapi-gubernatorpb:
+          list-mode: strict
+          files: ["**/authapi/gubernatorpb/*.go", "!$test"]
+          allow: [$gostd, google.golang.org/grpc, google.golang.org/protobuf]
+        room-authapi-hashworker:
+          list-mode: strict
+          files: ["**/authapi/hashworker/*.go", "!$test"]
+          allow: [$gostd, golang.org/x/crypto]
+        room-authapi-histogram:
+          list-mode: strict
+          files: ["**/authapi/histogram/*.go", "!$test"]
+          allow: [$gostd]
+        room-authapi-idempotency:
+          list-mode: strict
+          files: ["**/authapi/idempotency/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/edge$, sluice/authapi/web$,
+            sluice/raftfsm/state$, golang.org/x/crypto]
+        room-authapi-oauth:
+          list-mode: strict
+          files: ["**/authapi/oauth/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/account$, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/edge$,
+            sluice/authapi/password$, sluice/authapi/web$, sluice/raftfsm/state$, github.com/coreos/go-oidc/v3,
+            github.com/valyala/fasthttp, golang.org/x/oauth2]
+        room-authapi-operator:
+          list-mode: strict
+          files: ["**/authapi/operator/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/account$, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/credential$,
+            sluice/authapi/organization$, sluice/authapi/password$, sluice/authapi/policy$, sluice/authapi/textfile$,
+            sluice/authapi/web$, sluice/raftfsm/state$]
+        room-authapi-organization:
+          list-mode: strict
+          files: ["**/authapi/organization/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/edge$, sluice/authapi/idempotency$,
+            sluice/authapi/policy$, sluice/authapi/queue$, sluice/authapi/web$, sluice/raftfsm/state$,
+            github.com/valyala/fasthttp]
+        room-authapi-password:
+          list-mode: strict
+          files: ["**/authapi/password/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/histogram$, sluice/authapi/queue$, sluice/raftfsm/state$, golang.org/x/crypto, golang.org/x/text]
+        room-authapi-policy:
+          list-mode: strict
+          files: ["**/authapi/policy/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/queue$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm/state$, github.com/valyala/fasthttp]
+        room-authapi-queue:
+          list-mode: strict
+          files: ["**/authapi/queue/*.go", "!$test"]
+          allow: [$gostd]
+        room-authapi-ratelimit:
+          list-mode: strict
+          files: ["**/authapi/ratelimit/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/edge$, sluice/authapi/gubernatorpb$, sluice/authapi/policy$,
+            sluice/authapi/queue$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm/state$, github.com/valyala/fasthttp,
+            google.golang.org/protobuf]
+        room-authapi-textfile:
+          list-mode: strict
+          files: ["**/authapi/textfile/*.go", "!$test"]
+          allow: [$gostd]
+        room-authapi-web:
+          list-mode: strict
+          files: ["**/authapi/web/*.go", "!$test"]
+          allow: [$gostd, sluice/raftfsm/state$, github.com/oklog/ulid/v2, github.com/valyala/fasthttp, golang.org/x/net, golang.org/x/text]
+        room-node:
+          list-mode: strict
+          files: ["**/node/*.go", "!$test"]
+          allow: [$gostd, sluice/node/, sluice/authapi$, sluice/authapi/grpcapi$, sluice/authapi/hashworker$, sluice/authapi/web$,
+            sluice/limiter$, sluice/raftfsm$, sluice/raftfsm/logstore$, sluice/raftfsm/state$, go.opentelemetry.io/otel]
+        room-node-admin:
+          list-mode: strict
+          files: ["**/node/admin/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/textfile$, sluice/authapi/web$, sluice/limiter$, sluice/node/archive$,
+            sluice/node/backup$, sluice/node/config$, sluice/node/consensus$, sluice/node/datadir$, sluice/node/departure$,
+            sluice/node/gate$, sluice/node/gossip$, sluice/node/logging$, sluice/node/membership$, sluice/node/peer$,
+            sluice/node/rotation$, sluice/node/settings$, sluice/raftfsm$, sluice/raftfsm/state$, filippo.io/age,
+            golang.org/x/net, golang.org/x/sys]
+        room-node-archive:
+          list-mode: strict
+          files: ["**/node/archive/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/web$, sluice/node/backup$, sluice/node/config$, sluice/node/consensus$,
+            sluice/node/datadir$, sluice/node/gate$, sluice/node/logging$, sluice/node/membership$, sluice/node/peer$,
+            sluice/raftfsm$, sluice/raftfsm/state$, filippo.io/age]
+        room-node-backup:
+          list-mode: strict
+          files: ["**/node/backup/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/textfile$, sluice/raftfsm$, filippo.io/age]
+        room-node-clustertime:
+          list-mode: strict
+          files: ["**/node/clustertime/*.go", "!$test"]
+          allow: [$gostd, golang.org/x/sys]
+        room-node-config:
+          list-mode: strict
+          files: ["**/node/config/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/grpcapi$, sluice/authapi/textfile$, sluice/limiter$, sluice/node/backup$,
+            sluice/node/logging$, sluice/node/secret$, sluice/node/tomlfile$, sluice/raftfsm/state$, filippo.io/age,
+            github.com/pelletier/go-toml/v2, golang.org/x/net]
+        room-node-consensus:
+          list-mode: strict
+          files: ["**/node/consensus/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/histogram$, sluice/node/backup$, sluice/node/clustertime$, sluice/node/config$,
+            sluice/node/datadir$, sluice/node/gate$, sluice/node/logging$, sluice/node/peer$, sluice/node/tracing$,
+            sluice/raftfsm$, sluice/raftfsm/logstore$, sluice/raftfsm/state$, github.com/hashicorp/go-hclog,
+            github.com/hashicorp/raft]
+        room-node-datadir:
+          list-mode: strict
+          files: ["**/node/datadir/*.go", "!$test"]
+          allow: [$gostd, sluice/node/secret$, sluice/raftfsm$, sluice/raftfsm/logstore$, github.com/oklog/ulid/v2]
+        room-node-departure:
+          list-mode: strict
+          files: ["**/node/departure/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/web$, sluice/limiter$, sluice/node/consensus$, sluice/node/datadir$,
+            sluice/node/gate$, sluice/node/gossip$, sluice/node/membership$, sluice/node/peer$, sluice/raftfsm$,
+            sluice/raftfsm/state$]
+        room-node-gate:
+          list-mode: strict
+          files: ["**/node/gate/*.go", "!$test"]
+          allow: [$gostd]
+        room-node-gossip:
+          list-mode: strict
+          files: ["**/node/gossip/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi$, sluice/limiter$, sluice/node/clustertime$, sluice/node/gate$, sluice/node/logging$,
+            sluice/node/peer$, sluice/node/secret$, sluice/raftfsm$, sluice/raftfsm/state$, github.com/hashicorp/memberlist,
+            github.com/oklog/ulid/v2]
+        room-node-logging:
+          list-mode: strict
+          files: ["**/node/logging/*.go", "!$test"]
+          allow: [$gostd, github.com/hashicorp/go-hclog]
+        room-node-membership:
+          list-mode: strict
+          files: ["**/node/membership/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/web$, sluice/node/clustertime$, sluice/node/config$, sluice/node/consensus$,
+            sluice/node/datadir$, sluice/node/gate$, sluice/node/gossip$, sluice/node/logging$, sluice/node/peer$,
+            sluice/node/secret$, sluice/raftfsm$, sluice/raftfsm/state$, github.com/hashicorp/raft, github.com/oklog/ulid/v2]
+        room-node-metrics:
+          list-mode: strict
+          files: ["**/node/metrics/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/grpcapi$, sluice/authapi/histogram$, sluice/limiter$, sluice/node/admin$,
+            sluice/node/archive$, sluice/node/clustertime$, sluice/node/config$, sluice/node/consensus$, sluice/node/gate$,
+            sluice/node/gossip$, sluice/node/membership$, sluice/node/peer$, sluice/node/rotation$, sluice/node/secret$,
+            sluice/node/settings$, sluice/node/tracing$, sluice/raftfsm$, sluice/raftfsm/state$, github.com/hashicorp/raft,
+            github.com/prometheus/client_golang, github.com/prometheus/common]
+        room-node-peer:
+          list-mode: strict
+          files: ["**/node/peer/*.go", "!$test"]
+          allow: [$gostd, sluice/node/clustertime$, sluice/node/config$, sluice/node/datadir$, sluice/node/gate$, sluice/node/logging$,
+            sluice/node/secret$, sluice/node/tracing$, sluice/raftfsm/state$, github.com/fxamacker/cbor/v2,
+            github.com/hashicorp/raft, go.opentelemetry.io/otel]
+        room-node-recovery:
+          list-mode: strict
+          files: ["**/node/recovery/*.go", "!$test"]
+          allow: [$gostd, sluice/node/config$, sluice/node/consensus$, sluice/node/datadir$, sluice/node/logging$, sluice/node/membership$,
+            sluice/node/peer$, sluice/raftfsm$, sluice/raftfsm/logstore$, sluice/raftfsm/state$, github.com/hashicorp/raft]
+        room-node-rotation:
+          list-mode: strict
+          files: ["**/node/rotation/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/web$, sluice/node/config$, sluice/node/consensus$, sluice/node/datadir$,
+            sluice/node/membership$, sluice/node/peer$, sluice/node/secret$]
+        room-node-secret:
+          list-mode: strict
+          files: ["**/node/secret/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/textfile$, github.com/oklog/ulid/v2]
+        room-node-settings:
+          list-mode: strict
+          files: ["**/node/settings/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/web$, sluice/limiter$, sluice/node/config$, sluice/node/consensus$,
+            sluice/node/logging$, sluice/node/membership$, sluice/node/peer$, sluice/raftfsm$, sluice/raftfsm/state$]
+        room-node-tomlfile:
+          list-mode: strict
+          files: ["**/node/tomlfile/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/textfile$, sluice/node/logging$, sluice/node/secret$, github.com/pelletier/go-toml/v2]
+        room-node-tracing:
+          list-mode: strict
+          files: ["**/node/tracing/*.go", "!$test"]
+          allow: [$gostd, go.opentelemetry.io/otel]
+        room-raftfsm:
+          list-mode: strict
+          files: ["**/raftfsm/*.go", "!$test"]
+          allow: [$gostd, sluice/raftfsm/, github.com/dgraph-io/badger/v4, github.com/hashicorp/raft]
+        room-raftfsm-logstore:
+          list-mode: strict
+          files: ["**/raftfsm/logstore/*.go", "!$test"]
+          allow: [$gostd, github.com/hashicorp/raft, go.etcd.io/bbolt, golang.org/x/sys]
+        room-raftfsm-record:
+          list-mode: strict
+          files: ["**/raftfsm/record/*.go", "!$test"]
+          allow: [$gostd, sluice/raftfsm/state$]
+        room-raftfsm-rules:
+          list-mode: strict
+          files: ["**/raftfsm/rules/*.go", "!$test"]
+          allow: [$gostd, sluice/raftfsm/record$, sluice/raftfsm/state$]
+        room-raftfsm-state:
+          list-mode: strict
+          files: ["**/raftfsm/state/*.go", "!$test"]
+          allow: [$gostd, github.com/fxamacker/cbor/v2]
     forbidigo:
       analyze-types: true
       forbid:
@@ -155,7 +384,6 @@ linters:
     staticcheck:
       checks:
         - all
-        - -ST1000 # package comments stand in doc.go where a package has one
         - -QF* # quick fixes are matters of taste
   exclusions:
     rules:
