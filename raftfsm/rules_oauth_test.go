@@ -267,8 +267,8 @@ func TestEndExchanged(t *testing.T) {
 	}
 }
 
-// TestKeepIssuers: identities of before have the issuer that was noted first, others their own.
-func TestKeepIssuers(t *testing.T) {
+// TestRecordIssuers: identities of before have the issuer that was noted first, others their own.
+func TestRecordIssuers(t *testing.T) {
 	t.Parallel()
 	f := fresh(t)
 	f.register("ada")

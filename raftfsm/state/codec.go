@@ -148,7 +148,7 @@ var decoders = map[uint16]func([]byte) (Command, error){
 	TypeRevokeKeyAlone: decodeAs[RevokeKeyAlone],
 	TypeSecureAccount:  decodeAs[SecureAccount],
 	TypeEndExchanged:   decodeAs[EndExchanged],
-	TypeKeepIssuers:    decodeAs[RecordIssuers],
+	TypeRecordIssuers:  decodeAs[RecordIssuers],
 }
 
 func decodeAs[T Command](data []byte) (Command, error) {

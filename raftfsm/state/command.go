@@ -75,7 +75,7 @@ const (
 	TypeRevokeKeyAlone uint16 = 62
 	TypeSecureAccount  uint16 = 61
 	TypeEndExchanged   uint16 = 64
-	TypeKeepIssuers    uint16 = 63
+	TypeRecordIssuers  uint16 = 63
 )
 
 // InitCluster sets the replicated secrets. The first one wins; a later one is refused with CodeConflict.

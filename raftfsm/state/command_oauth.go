@@ -86,4 +86,4 @@ func (SignInByIdentity) CommandType() uint16 { return TypeSignInByIdentity }
 func (LinkIdentity) CommandType() uint16     { return TypeLinkIdentity }
 func (UnlinkIdentity) CommandType() uint16   { return TypeUnlinkIdentity }
 func (EndExchanged) CommandType() uint16     { return TypeEndExchanged }
-func (RecordIssuers) CommandType() uint16    { return TypeKeepIssuers }
+func (RecordIssuers) CommandType() uint16    { return TypeRecordIssuers }
