@@ -69,7 +69,6 @@ type node struct {
 
 // endpoint is what one pattern answers, by method.
 type endpoint struct {
-	pattern string
 	any     *Route
 	methods []methodRoute
 	allow   string // the Allow header of a 405
@@ -104,7 +103,7 @@ func (n *node) add(r *Route) {
 		switch {
 		case seg == "*":
 			if n.rest == nil {
-				n.rest = &endpoint{pattern: r.Pattern}
+				n.rest = new(endpoint)
 			}
 			n.rest.put(r)
 			return
@@ -129,7 +128,7 @@ func (n *node) add(r *Route) {
 		}
 	}
 	if n.end == nil {
-		n.end = &endpoint{pattern: r.Pattern}
+		n.end = new(endpoint)
 	}
 	n.end.put(r)
 }
