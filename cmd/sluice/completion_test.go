@@ -34,15 +34,18 @@ func TestCompletion_Bash(t *testing.T) {
 }
 
 func TestCompletion_KnowsEveryCommand(t *testing.T) {
-	if testing.Short() {
-		t.Skip("walks all commands one by one: half a minute with the race detector")
-	}
 	t.Parallel()
 	help, _, code := program(t, nil, "--help")
 	if code != exitDone {
 		t.Fatal(help)
 	}
 	_, list, _ := strings.Cut(help, "Commands:\n")
+	scripts := map[string]string{}
+	for _, shell := range []string{"bash", "zsh", "fish"} {
+		if scripts[shell], _, code = program(t, nil, "completion", shell); code != exitDone {
+			t.Fatalf("%s: code %d", shell, code)
+		}
+	}
 	names := 0
 	for line := range strings.Lines(list) {
 		if !strings.HasPrefix(line, "  ") || strings.HasPrefix(line, "   ") {
@@ -50,9 +53,9 @@ func TestCompletion_KnowsEveryCommand(t *testing.T) {
 		}
 		name := strings.Fields(line)[0]
 		names++
-		for _, shell := range []string{"bash", "zsh", "fish"} {
-			if script, _, code := program(t, nil, "completion", shell); code != exitDone || !strings.Contains(script, name) {
-				t.Errorf("%s: code %d, no %s", shell, code, name)
+		for shell, script := range scripts {
+			if !strings.Contains(script, name) {
+				t.Errorf("%s: no %s", shell, name)
 			}
 		}
 	}
