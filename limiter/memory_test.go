@@ -258,7 +258,7 @@ func BenchmarkMemory(b *testing.B) {
 
 // A flood of addresses fills what one policy may have and no more; the limits of others are exact meanwhile; and when the
 // windows have ended, the memory is given back a little at a time.
-func TestMemory_Flood(t *testing.T) { // not parallel: it measures the heap
+func TestMemory_Flood_Long(t *testing.T) { // not parallel: it measures the heap
 	if raceEnabled || testing.Short() {
 		t.Skip("some seconds; the race detector takes memory of its own")
 	}

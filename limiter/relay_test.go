@@ -79,7 +79,7 @@ func (s *sim) rounds(count int) {
 }
 
 // Whatever the size of the cluster, after two intervals every node has heard of every change, and none of them twice.
-func TestRelay_ReachesEveryone(t *testing.T) {
+func TestRelay_ReachesEveryone_Long(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{directMost + 1, directMost + 2, 50, 101, 200} {
 		if raceEnabled && nodes > 50 {
@@ -102,7 +102,7 @@ func TestRelay_ReachesEveryone(t *testing.T) {
 }
 
 // The same of token buckets, of which most nodes cannot know by themselves what is left.
-func TestRelay_LevelsReachEveryone(t *testing.T) {
+func TestRelay_LevelsReachEveryone_Long(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{directMost + 1, 50, 101} {
 		if raceEnabled && nodes > 50 {
@@ -131,7 +131,7 @@ func (s *sim) heard() (entries int) {
 
 // A node that is down is not trusted to pass anything on once it has been silent for some seconds; before, what it
 // would have passed on comes with the next change.
-func TestRelay_DeadNodes(t *testing.T) {
+func TestRelay_DeadNodes_Long(t *testing.T) {
 	t.Parallel()
 	s := bigCluster(50, 2, 1_000_000)
 	s.spendSome(200)

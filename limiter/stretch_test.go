@@ -46,7 +46,7 @@ func (s *sim) ask(n *simNode, count int) (admitted, undecided int) {
 }
 
 // A clock that was wrong costs nothing once it is right: of windows that it left the rest can be used, and of later ones all.
-func TestStretch_UsableOnceTheClockIsRight(t *testing.T) {
+func TestStretch_UsableOnceTheClockIsRight_Long(t *testing.T) {
 	t.Parallel()
 	const hour = int64(3_600_000)
 	for _, nodes := range []int{1, 3} {

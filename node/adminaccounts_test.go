@@ -214,7 +214,7 @@ func TestAdminAccounts(t *testing.T) {
 
 // Tokens of the key before a rotation verify on every node until they end; the new key signs on every node once it has
 // been known for long enough.
-func TestRotateSigningKey_OnAllNodes(t *testing.T) {
+func TestRotateSigningKey_OnAllNodes_Long(t *testing.T) {
 	t.Parallel()
 	var ahead atomic.Int64
 	clock := func(int) func() time.Time {

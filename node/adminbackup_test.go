@@ -41,7 +41,7 @@ func takeBackup(t *testing.T, m *nodetest.Member, query string) []byte {
 	return data
 }
 
-func TestAdminBackup_FromAnyNode(t *testing.T) {
+func TestAdminBackup_FromAnyNode_Long(t *testing.T) {
 	t.Parallel()
 	path, configured := keyFile(t)
 	_, asked := keyFile(t)

@@ -51,7 +51,7 @@ func hexHash(key string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-func TestAdminImport_PeopleMoveHere(t *testing.T) {
+func TestAdminImport_PeopleMoveHere_Long(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		generous(i, cfg)

@@ -92,7 +92,7 @@ func (a *authority) trust() *tls.Config {
 	return &tls.Config{RootCAs: pool, ServerName: "127.0.0.1"}
 }
 
-func TestTLS_ServesAndReloads(t *testing.T) {
+func TestTLS_ServesAndReloads_Long(t *testing.T) {
 	t.Parallel()
 	a := newAuthority(t)
 	dir := t.TempDir()

@@ -146,7 +146,7 @@ func TestLeave_ReplaceAll_Long(t *testing.T) {
 	}
 }
 
-func TestRemove_Guards(t *testing.T) {
+func TestRemove_Guards_Long(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(monthly))
 	leader, followers := c.Leader(), c.Followers()
@@ -200,7 +200,7 @@ func TestRemove_Guards(t *testing.T) {
 }
 
 // A leaver that is stopped on its way goes on at its next start; the leader among them.
-func TestLeave_GoesOnAfterARestart(t *testing.T) {
+func TestLeave_GoesOnAfterARestart_Long(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 4, nodetest.WithConfig(monthly))
 	if got := spend(t, c, "203.0.113.1", 4, 0, 1, 2, 3); got != 4 {

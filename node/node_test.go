@@ -274,7 +274,7 @@ func TestPropose_SameRequestHappensOnce(t *testing.T) {
 	}
 }
 
-func TestPropose_WithoutMajority(t *testing.T) {
+func TestPropose_WithoutMajority_Long(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3)
 	followers := c.Followers()

@@ -13,7 +13,7 @@ import (
 
 // A machine that was cloned with its data directory ends, at another address, and the node that it is a copy of goes on. Once that one is
 // down the copy is a node that has moved.
-func TestTwin_OfRunningNode(t *testing.T) {
+func TestTwin_OfRunningNode_Long(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3)
 	original := c.Followers()[0]

@@ -45,7 +45,7 @@ func roleOf(s node.ClusterStatus, id string) string {
 
 // A node that only listens validates and limits like any other; votes are given and taken by operators, and stay as they were
 // said over restarts.
-func TestVoters_PromoteAndDemote(t *testing.T) {
+func TestVoters_PromoteAndDemote_Long(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(monthly))
 	register(t, c.Members[0].Node, "anna")

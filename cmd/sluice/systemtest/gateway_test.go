@@ -201,8 +201,8 @@ func TestGateway_UpstreamKilled_Long(t *testing.T) {
 	t.Logf("%d requests", done.Load())
 }
 
-// TestGateway_WebSocketRevoked opens WebSockets on every node by one key and revokes it on one of them: all end.
-func TestGateway_WebSocketRevoked(t *testing.T) {
+// TestGateway_WebSocketRevoked_Long opens WebSockets on every node by one key and revokes it on one of them: all end.
+func TestGateway_WebSocketRevoked_Long(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, options{variables: gatewayRoutes(startBackend(t))})
 	a := register(t, c.urls[0])

@@ -19,8 +19,8 @@ import (
 	"time"
 )
 
-// TestHTTPS runs a node with a certificate, and lets it read that again at a hangup.
-func TestHTTPS(t *testing.T) {
+// TestHTTPS_Long runs a node with a certificate, and lets it read that again at a hangup.
+func TestHTTPS_Long(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, options{nodes: 1})
 	c.stop() // its file is enough to go on
