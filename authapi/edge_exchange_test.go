@@ -437,9 +437,9 @@ func TestExchange_Continue(t *testing.T) {
 	}
 }
 
-// TestExchange_ManyDownloads holds a thousand downloads open at once, each in the middle of a body that is far larger than what
+// TestExchange_ManyDownloads_Long holds a thousand downloads open at once, each in the middle of a body that is far larger than what
 // memory there is for it, and reads them all to the end.
-func TestExchange_ManyDownloads(t *testing.T) {
+func TestExchange_ManyDownloads_Long(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes some seconds")
 	}

@@ -19,8 +19,8 @@ const (
 	slowBound = 500 * time.Millisecond
 )
 
-// TestSlowClients_DelayNobody attacks with slow headers and slow bodies while a good client goes about its business.
-func TestSlowClients_DelayNobody(t *testing.T) {
+// TestSlowClients_DelayNobody_Long attacks with slow headers and slow bodies while a good client goes about its business.
+func TestSlowClients_DelayNobody_Long(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds")
 	}
