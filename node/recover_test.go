@@ -244,7 +244,7 @@ func TestRecover_NothingThere(t *testing.T) {
 	t.Parallel()
 	cfg := node.DefaultConfig()
 	cfg.DataDir = t.TempDir()
-	if _, err := node.Recover(cfg, node.RecoverOptions{Apply: true, Logger: slog.New(slog.DiscardHandler)}); err == nil || !strings.Contains(err.Error(), "no node's data directory") {
+	if _, err := node.Recover(cfg, node.RecoverOptions{Apply: true, Logger: slog.New(slog.DiscardHandler)}); err == nil || !strings.Contains(err.Error(), "not a node's data directory") {
 		t.Errorf("an empty directory: %v", err)
 	}
 	if names, err := os.ReadDir(cfg.DataDir); err != nil || len(names) > 0 {

@@ -200,7 +200,7 @@ func readCurrent(dir string) (string, error) {
 	}
 	name := strings.TrimSpace(string(content))
 	if _, ok := dbNumber(name); !ok {
-		return "", fmt.Errorf("%s names %q, which is no database directory", currentFile, name)
+		return "", fmt.Errorf("%s names %q, which is not a database directory", currentFile, name)
 	}
 	return name, nil
 }

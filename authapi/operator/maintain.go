@@ -81,7 +81,7 @@ func (s *Service) Maintain(ctx context.Context) error {
 		return fmt.Errorf("note the issuers of identities: %w", err)
 	}
 	if err := s.reseal(ctx, s.clock()); err != nil {
-		return fmt.Errorf("seal secrets anew: %w", err)
+		return fmt.Errorf("re-encrypt secrets: %w", err)
 	}
 	return nil
 }

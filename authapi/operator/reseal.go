@@ -267,7 +267,7 @@ func (b *resealBatch) send(ctx context.Context) error {
 	if len(b.cmd.Records) > 0 {
 		res, err := b.s.cluster.Propose(ctx, b.cmd)
 		if err != nil {
-			return fmt.Errorf("seal anew: %w", err)
+			return fmt.Errorf("re-encrypt: %w", err)
 		}
 		r.look.found += len(b.cmd.Records) // what was not replaced has changed or gone meanwhile: the next look will tell
 		r.resealed += res.Count

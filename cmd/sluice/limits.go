@@ -225,7 +225,7 @@ func writeNodeNotes(w io.Writer, n *node.NodeExplained, label func(id string) st
 func nextText(next *time.Time, now time.Time) string {
 	switch {
 	case next == nil:
-		return "no request passes: the limit is below one, or nobody can decide"
+		return "no request passes: the limit is below one, or no node can decide"
 	case !next.After(now):
 		return "the next request passes now"
 	}

@@ -72,7 +72,7 @@ func removeStaleSocket(path string) error {
 	switch {
 	case err == nil:
 		return errors.Join(fmt.Errorf("%s: %w", path, errSocketInUse), conn.Close())
-	case errors.Is(err, syscall.ECONNREFUSED): // nobody listens: its process is gone
+	case errors.Is(err, syscall.ECONNREFUSED): // nothing listens: its process is gone
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -80,5 +80,5 @@ func removeStaleSocket(path string) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	}
-	return fmt.Errorf("look whether somebody serves on %s: %w", path, err)
+	return fmt.Errorf("check whether a process serves on %s: %w", path, err)
 }

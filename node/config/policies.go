@@ -17,7 +17,7 @@ import (
 // namedPolicy is a limit of the configuration, with its key.
 type namedPolicy struct {
 	key    string
-	title  string // the key, and the name where that is not in it
+	title  string // the key, and the name if the key lacks it
 	rule   RuleConfig
 	shadow bool
 }

@@ -114,7 +114,7 @@ func Listen(self, listen, advertise string, names peer.Discovery, connected func
 	}
 	port, err := strconv.ParseUint(portText, 10, 16)
 	if err != nil {
-		return nil, fmt.Errorf("gossip.listen: port %q is no number", portText)
+		return nil, fmt.Errorf("gossip.listen: port %q is not a number", portText)
 	}
 	if host == "" {
 		host = "0.0.0.0"

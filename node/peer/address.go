@@ -132,7 +132,7 @@ func Advertised(configured string, listener net.Addr, what string) (string, erro
 		return net.JoinHostPort(h, p), nil
 	}
 	if ip := net.ParseIP(host); ip == nil || ip.IsUnspecified() {
-		return "", fmt.Errorf("%s.advertise has to be set where %s.listen (%s) is no address that peers can reach", what, what, listener)
+		return "", fmt.Errorf("%s.advertise has to be set if %s.listen (%s) is not an address that peers can reach", what, what, listener)
 	}
 	return net.JoinHostPort(host, port), nil
 }

@@ -109,7 +109,7 @@ func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 		return report, errors.New("the lost nodes cannot have been dead since a time that is to come")
 	}
 	if _, err := os.Stat(filepath.Join(cfg.DataDir, datadir.IdentityFile)); err != nil {
-		return report, fmt.Errorf("%s is no node's data directory: %w", cfg.DataDir, err)
+		return report, fmt.Errorf("%s is not a node's data directory: %w", cfg.DataDir, err)
 	}
 	s, err := openRecovered(cfg, now, o.Logger)
 	if err != nil {
