@@ -79,7 +79,7 @@ func TestBenchRun_TellsItsOwnPause_Long(t *testing.T) {
 	if err := run.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	<-time.After(2 * time.Second)
+	<-time.After(2500 * time.Millisecond)
 	if err := run.Process.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
