@@ -66,6 +66,8 @@ func TestContract_Refusals_Long(t *testing.T) {
 	c := startCluster(t, options{variables: []string{
 		"SLUICE_LIMITS__ANONYMOUS__WINDOW=5s", "SLUICE_LIMITS__USER__LIMIT=40", "SLUICE_LIMITS__USER__WINDOW=5s", "SLUICE_LIMITS__DOCUMENTS__LIMIT=60",
 		"SLUICE_LIMITS__DOCUMENTS__WINDOW=5s",
+		// A sliding window would free a unit between two requests now and then.
+		"SLUICE_LIMITS__ANONYMOUS__ALGORITHM=fixed_window", "SLUICE_LIMITS__USER__ALGORITHM=fixed_window", "SLUICE_LIMITS__DOCUMENTS__ALGORITHM=fixed_window",
 		"SLUICE_LIMITS__DEAD_AFTER=60s", "SLUICE_PUBLIC_URL=http://sluice.example",
 		"SLUICE_OAUTH__GOOGLE__CLIENT_ID=" + idp.ClientID, "SLUICE_OAUTH__GOOGLE__CLIENT_SECRET=" + idp.ClientSecret, "SLUICE_OAUTH__GOOGLE__ISSUER=" + provider.URL,
 		"SLUICE_OAUTH__GITHUB__CLIENT_ID=" + idp.ClientID, "SLUICE_OAUTH__GITHUB__CLIENT_SECRET=" + idp.ClientSecret,
@@ -151,14 +153,18 @@ func (w *refusalWalk) call(op string) call {
 func (w *refusalWalk) usedUp(k, spend call, policy string) {
 	w.t.Helper()
 	method, path := spend.path(w.t)
-	for range 200 {
+	// Until every node says that nothing passes for more than a second.
+	for closed, deadline := 0, time.Now().Add(readyWithin); closed <= len(w.c.urls); {
+		if time.Now().After(deadline) {
+			w.t.Fatalf("%s: the limit %s was not used up", spend.op, policy)
+		}
 		res, err := send(w.c.urls[w.n%len(w.c.urls)], request{method: method, path: path, token: spend.token, key: spend.key, address: spend.from})
 		w.n++
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		if res.status == http.StatusTooManyRequests {
-			break
+		if closed++; res.status != http.StatusTooManyRequests || res.header.Get("Retry-After") == "1" {
+			closed = 0
 		}
 	}
 	k.code, k.token, k.key, k.from = "rate_limit_exceeded", spend.token, spend.key, spend.from
