@@ -39,7 +39,7 @@
 //
 // Server also has the methods of [operator.Service]:
 //
-//   - users: FindUser, ListUsers, SetUserDisabled, SetOneTimePassword, ResetPassword, ListSessions, EndSession, Import
+//   - users: CreateUser, FindUser, ListUsers, SetUserDisabled, SetOneTimePassword, ResetPassword, ListSessions, EndSession, Import
 //   - organizations: ListOrganizations, SetPlan, AuditLog
 //   - API keys: FindKey, ListKeys, RevokeKey, RevokeKeys
 //   - limits: PutSettings, Subject, SubjectByKey, ResetLimits, ResetLimitsBy
@@ -340,6 +340,8 @@ type (
 	OperatorMembership = operator.Membership
 	// OneTimePassword is [operator.OneTimePassword].
 	OneTimePassword = operator.OneTimePassword
+	// CreatedUser is [operator.CreatedUser].
+	CreatedUser = operator.CreatedUser
 	// PlanChange is [operator.PlanChange].
 	PlanChange = operator.PlanChange
 	// RotatedKey is [operator.RotatedKey].

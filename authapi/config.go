@@ -89,4 +89,6 @@ type AuthConfig struct {
 	ImportedKeyPrefixes []string
 	// NoCredentialCache makes every request look its credential up in the state. It is meant for measurements.
 	NoCredentialCache bool
+	// RegistrationClosed leaves the making of accounts to operators.
+	RegistrationClosed bool
 }

@@ -378,6 +378,8 @@ type (
 	UserStateRequest = admin.UserStateRequest
 	// PasswordRequest is the body of POST /v1/users/{user}/password. It selects what is revoked together with the old password.
 	PasswordRequest = admin.PasswordRequest
+	// UserRequest is the body of POST /v1/users.
+	UserRequest = admin.UserRequest
 	// PlanRequest is the body of POST /v1/organizations/{organization}/plan.
 	PlanRequest = admin.PlanRequest
 	// ClusterStatus is the answer of GET /v1/cluster: the cluster as one node sees it.

@@ -62,6 +62,8 @@ type Config struct {
 	RefreshTTL        time.Duration // lifetime of a refresh token
 	RefreshReuseGrace time.Duration // how long a spent refresh token may come again; 0: not at all
 	MaxSessions       int           // live sessions per user
+
+	RegistrationClosed bool // only operators create accounts
 }
 
 // Service answers the requests about users, sessions and tokens. It is safe for concurrent use.

@@ -48,12 +48,27 @@ type registerResponse struct {
 	TokensBody
 }
 
+// MayRegister returns a 403 if people cannot create their own accounts.
+func (s *Service) MayRegister() error {
+	if s.cfg.RegistrationClosed {
+		return web.NewProblem(http.StatusForbidden, "registration_closed", "registration is closed; ask the operators of this service for an account")
+	}
+	return nil
+}
+
 func (s *Service) handleRegister(c *edge.Call) error {
+	// This comes first, so that the answer reveals no taken name and repeats no earlier registration.
+	if err := s.MayRegister(); err != nil {
+		return err
+	}
 	var req registerRequest
 	if err := c.Decode(&req); err != nil {
 		return err
 	}
-	username, email, wrong := checkRegistration(req)
+	username, email, wrong := CheckNames(req.Username, req.Email)
+	if detail := password.Problem(req.Password, username, email); detail != "" {
+		wrong = append(wrong, web.FieldError{Field: "password", Detail: detail})
+	}
 	if err := web.InvalidFields(wrong); err != nil {
 		return err
 	}
@@ -127,17 +142,14 @@ func (s *Service) checkTaken(username, email string) error {
 	return nil
 }
 
-// checkRegistration normalizes the names and returns all mistakes at once.
-func checkRegistration(req registerRequest) (username, email string, wrong []web.FieldError) {
-	username, ok := web.NormalUsername(req.Username)
+// CheckNames returns the normal forms of the user name and the e-mail address of a new account, and their mistakes.
+func CheckNames(name, address string) (username, email string, wrong []web.FieldError) {
+	username, ok := web.NormalUsername(name)
 	if !ok {
 		wrong = append(wrong, web.FieldError{Field: "username", Detail: "must be 3 to 32 letters, digits, dots, underscores or hyphens"})
 	}
-	if email, ok = web.NormalEmail(req.Email); !ok {
+	if email, ok = web.NormalEmail(address); !ok {
 		wrong = append(wrong, web.FieldError{Field: "email", Detail: "must be an e-mail address"})
-	}
-	if detail := password.Problem(req.Password, username, email); detail != "" {
-		wrong = append(wrong, web.FieldError{Field: "password", Detail: detail})
 	}
 	return username, email, wrong
 }

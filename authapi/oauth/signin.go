@@ -112,6 +112,9 @@ func identityRefused(c *edge.Call, provider string, user *state.User) error {
 // registerPerson creates an account with the e-mail address that the provider has verified. If another account has that
 // address, only its owner can link the two.
 func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person, session bool) (*account.TokensBody, error) {
+	if err := s.accounts.MayRegister(); err != nil {
+		return nil, err
+	}
 	address, err := who.address(ctx)
 	if err != nil {
 		return nil, err

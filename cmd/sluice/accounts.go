@@ -22,6 +22,7 @@ const operatorPatience = 15 * time.Second
 const manyKeysPatience = 3 * time.Minute
 
 type userCommand struct {
+	Create      userCreateCommand   `cmd:"" help:"Create an account, and print its one-time password."`
 	List        userListCommand     `cmd:"" help:"List users, the oldest first."`
 	Show        userShowCommand     `cmd:"" help:"Show a user and their organizations."`
 	Disable     userDisableCommand  `cmd:"" help:"End a user's sessions. Refuse the user and the keys they created until the user is enabled again."`
@@ -46,6 +47,22 @@ func (u userArgument) path(call string) (string, error) {
 		return "", usagef("%q is not a user", u.User)
 	}
 	return "/v1/users/" + url.PathEscape(u.User) + call, nil
+}
+
+type userCreateCommand struct {
+	Username string `arg:"" help:"User name."`
+	Email    string `arg:"" help:"E-mail address."`
+	adminFlags
+}
+
+// Run creates the account.
+func (c *userCreateCommand) Run(ctx context.Context, env environment) error {
+	req := postRequest("/v1/users", node.UserRequest{Username: c.Username, Email: c.Email}, operatorPatience)
+	return printAnswer(ctx, &c.adminFlags, env, req, func(w io.Writer, made authapi.CreatedUser) error {
+		_, err := fmt.Fprintf(w, "%s\n%s (%s, organization %s) signs in with it once, until %s, with new_password beside it\n",
+			made.Password, made.Username, made.UserID, made.OrganizationID, made.ExpiresAt)
+		return err
+	})
 }
 
 type userListCommand struct {

@@ -33,6 +33,8 @@ func TestAccountCommands_CallTheAdminAPI(t *testing.T) {
 		{[]string{"user", "enable", "ada"}, `POST /v1/users/ada/enable {}`, user, exitDone, "usr_1 ada: enabled\n", ""},
 		{[]string{"user", "set-password", "ada"}, `POST /v1/users/ada/password {}`, `{"username":"ada","password":"aaaaa-bbbbb","expires_at":"soon"}`, exitDone, "aaaaa-bbbbb\nada signs in with it once, until soon", ""},
 		{[]string{"user", "set-password", "ada", "--output", "json"}, `POST /v1/users/ada/password {}`, `{"password":"aaaaa-bbbbb"}`, exitDone, `"password": "aaaaa-bbbbb"`, ""},
+		{[]string{"user", "create", "ada", "ada@example.com"}, `POST /v1/users {"username":"ada","email":"ada@example.com"}`,
+			`{"user_id":"usr_1","username":"ada","organization_id":"org_1","password":"abc"}`, exitDone, "abc\nada (usr_1, organization org_1) signs in", ""},
 		{[]string{"user", "set-password", "ada", "--unlink-identities", "--revoke-keys"}, `POST /v1/users/ada/password {"unlink_identities":true,"revoke_api_keys":true}`, `{"username":"ada"}`, exitDone, "all sessions have ended\n", ""},
 		{[]string{"user", "set-password", "ada"}, `POST /v1/users/ada/password {}`, `{"username":"ada","stays":{"identities":[{"provider":"google","subject":"7","email":null,"created_at":"then"}],
 			"api_keys":[{"id":"key_1","name":"ci","prefix":"sk_live_ab","organization_id":"org_1","created_at":"then"}],"more":true}}`, exitDone,

@@ -55,6 +55,7 @@ var adminRoles = map[string]config.AdminRole{
 	"PUT /v1/settings":                                  config.AdminOperate,
 	"POST /v1/settings/rollback":                        config.AdminOperate,
 	"GET /v1/users":                                     config.AdminRead,
+"POST /v1/users": config.AdminOperate,
 	"GET /v1/users/{user}":                              config.AdminRead,
 	"GET /v1/users/{user}/sessions":                     config.AdminRead,
 	"POST /v1/sessions/{session}/end":                   config.AdminOperate,

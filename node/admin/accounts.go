@@ -13,6 +13,10 @@ func (a *Server) findUser(r *http.Request) (any, error) {
 	return a.api.FindUser(r.PathValue("user"))
 }
 
+func (a *Server) createUser(r *http.Request, in UserRequest) (any, error) {
+	return a.api.CreateUser(r.Context(), operatorOf(r), in.Username, in.Email)
+}
+
 func (a *Server) setUserDisabled(disabled bool) func(r *http.Request, in UserStateRequest) (any, error) {
 	return func(r *http.Request, in UserStateRequest) (any, error) {
 		return a.api.SetUserDisabled(r.Context(), operatorOf(r), r.PathValue("user"), disabled, in.Note)
@@ -84,6 +88,12 @@ func (a *Server) auditLog(r *http.Request) (any, error) {
 // NoteRequest is the body of calls that need nothing but a reason.
 type NoteRequest struct {
 	Note string `json:"note,omitempty"` // for the audit log, at most 500 bytes
+}
+
+// UserRequest is the body of POST /v1/users.
+type UserRequest struct {
+	Username string `json:"username"`
+	Email    string `json:"email"`
 }
 
 // UserStateRequest is the body of POST /v1/users/{user}/disable and …/enable.

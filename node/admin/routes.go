@@ -44,6 +44,7 @@ func (a *Server) routes() []adminRoute {
 		{"POST /v1/settings/rollback", config.AdminOperate, adminChangeOf(a, a.rollBackSettings)},
 
 		{"GET /v1/users", config.AdminRead, a.read(a.listUsers, pageQuery...)},
+{"POST /v1/users", config.AdminOperate, adminChangeOf(a, a.createUser)},
 		{"GET /v1/users/{user}", config.AdminRead, a.read(a.findUser)},
 		{"GET /v1/users/{user}/sessions", config.AdminRead, a.read(a.listSessions)},
 		{"POST /v1/users/{user}/disable", config.AdminOperate, adminChangeOf(a, a.setUserDisabled(true))},

@@ -262,6 +262,7 @@ func AdminCalls() []string {
 		"PUT /v1/settings",
 		"POST /v1/settings/rollback",
 		"GET /v1/users",
+"POST /v1/users",
 		"GET /v1/users/{user}",
 		"GET /v1/users/{user}/sessions",
 		"POST /v1/users/{user}/disable",

@@ -145,6 +145,7 @@ func (c *Config) API(in *Config) (authapi.Config, error) {
 			SigningAlgorithm:    c.Auth.SigningAlgorithm,
 			SigningRotation:     time.Duration(c.Auth.SigningRotation),
 			MaxSessions:         c.Auth.MaxSessions,
+			RegistrationClosed:  c.Auth.Registration == "closed",
 			CookieSessions:      c.Auth.CookieSessions,
 			AuditRetention:      time.Duration(c.Auth.AuditRetention),
 			ImportedKeyPrefixes: slices.Clone(c.Auth.ImportedKeyPrefixes),

@@ -504,6 +504,7 @@ trusted_proxies = ["x", "y"]
 [auth]
 token_ttl = 5
 on_stale = "maybe"
+registration = "close"
 [limits.user]
 window = "1ms"
 `), nil)
@@ -512,7 +513,7 @@ window = "1ms"
 		t.Fatal(err)
 	}
 	text := err.Error()
-	for _, want := range []string{"nam", "trusted_proxies[0]", "trusted_proxies[1]", "auth.token_ttl", "auth.on_stale", "limits.user.window", "secrets.cluster_file", "secrets.key_file", "initial_members", "peer.advertise"} {
+	for _, want := range []string{"nam", "trusted_proxies[0]", "trusted_proxies[1]", "auth.token_ttl", "auth.on_stale", "auth.registration", "limits.user.window", "secrets.cluster_file", "secrets.key_file", "initial_members", "peer.advertise"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no word about %s in:\n%s", want, text)
 		}

@@ -87,6 +87,7 @@ func Default() Config {
 			SigningAlgorithm:    "ES256",
 			SigningRotation:     tomlfile.Duration(720 * time.Hour),
 			MaxSessions:         20,
+			Registration:        "open",
 			AuditRetention:      tomlfile.Duration(2160 * time.Hour),
 			ImportedKeyPrefixes: []string{},
 			CredentialCache:     true,

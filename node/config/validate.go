@@ -583,6 +583,7 @@ func (v *validator) auth() {
 		v.fail("auth.signing_rotation", "%s is shorter than %s, which is %s; \"0s\" turns the rotation off", a.SigningRotation, v.also("auth.token_ttl"), a.TokenTTL)
 	}
 	v.count("auth.max_sessions", int64(a.MaxSessions), 1, 1000)
+	v.oneOf("auth.registration", a.Registration, "open", "closed")
 	v.between("auth.audit_retention", a.AuditRetention, tomlfile.Duration(time.Hour), 36500*day)
 	v.count("auth.argon2.memory_kib", int64(a.Argon2.MemoryKiB), 19456, 4<<20)
 	v.count("auth.argon2.iterations", int64(a.Argon2.Iterations), 2, 100)

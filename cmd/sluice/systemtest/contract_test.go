@@ -306,6 +306,8 @@ func TestContract_Long(t *testing.T) {
 	elsewhere := map[string][]int{"GET /api/v1/auth/{provider}/callback": {200, 302, 401, 403, 409}, "GET /readyz": {503},
 		"DELETE /api/v1/auth/identities/{provider}": {204, 409, 422}, "POST /api/v1/auth/password": {200}, "POST /api/v1/auth/exchange": {200, 403},
 		"POST /api/v1/api-keys": {409}, "POST /api/v1/organizations": {409}, "DELETE /api/v1/api-keys/{id}": {409},
+		// These need other settings (TestContract_Closed_Long).
+		"POST /api/v1/auth/register": {403},
 	}
 	for _, op := range slices.Sorted(maps.Keys(operations)) {
 		for status := range operations[op].Responses {
