@@ -97,6 +97,18 @@ func (s *Service) handleRefresh(c *edge.Call) error {
 	if session.EndedAt != 0 {
 		return endedAnswer(session).Concerning(user.PersonalOrg, cluster.KindSession, session.ID, cluster.WhySessionEnded)
 	}
+	pair, err := s.renew(c, keys, presented, user, session, req.OrganizationID)
+	if err != nil {
+		return err
+	}
+	return s.WritePair(c, pair, session.ID, cookies)
+}
+
+// renew spends a genuine refresh token of a live session. chosen is the organization that the request names, or "".
+func (s *Service) renew(c *edge.Call, keys *credential.Secrets, presented credential.RefreshToken, user *state.User, session *state.Session, chosen string) (*TokensBody, error) {
+	if err := s.CheckChoice(chosen); err != nil {
+		return nil, err
+	}
 	next := keys.Successor(presented)
 	ctx, cancel := c.Context()
 	defer cancel()
@@ -112,20 +124,27 @@ func (s *Service) handleRefresh(c *edge.Call) error {
 	if s.state.Level() >= graceLevel {
 		cmd.Generation = next.Generation()
 	}
+	if chosen != "" {
+		cmd.OrganizationID = chosen
+		cmd.ChoiceAudit = []state.AuditEvent{cluster.ByUser(user.ID, c.Event("session.switched", chosen, cluster.KindSession, session.ID))}
+	}
 	res, err := s.cluster.Propose(ctx, cmd)
-	if cluster.RefusedWith(err, state.CodeSessionEnded) || cluster.RefusedWith(err, state.CodeNotFound) {
+	if cluster.RefusedWith(err, state.CodeNotFound) {
+		return nil, NotAMember()
+	}
+	if cluster.RefusedWith(err, state.CodeSessionEnded) {
 		if session, err := s.state.Session(session.ID); err == nil && session != nil && session.EndedAt != 0 {
-			return endedAnswer(session).Concerning(user.PersonalOrg, cluster.KindSession, session.ID, cluster.WhySessionEnded)
+			return nil, endedAnswer(session).Concerning(user.PersonalOrg, cluster.KindSession, session.ID, cluster.WhySessionEnded)
 		}
-		return SessionEnded().Concerning(user.PersonalOrg, cluster.KindSession, session.ID, cluster.WhySessionEnded)
+		return nil, SessionEnded().Concerning(user.PersonalOrg, cluster.KindSession, session.ID, cluster.WhySessionEnded)
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	switch res.Outcome {
 	case state.OutcomeRotated, state.OutcomeReplayed:
 	default:
-		return errTokenReused()
+		return nil, errTokenReused()
 	}
 	for range res.Count {
 		next = keys.Successor(next)
@@ -133,11 +152,11 @@ func (s *Service) handleRefresh(c *edge.Call) error {
 	if res.ExpiresAt != 0 {
 		expires = res.ExpiresAt
 	}
-	token, tokenExpires, err := s.credentials.Tokens().Issue(user.ID, session.ID, user.PersonalOrg, c.Now)
+	token, tokenExpires, err := s.renewedToken(c, user, session.ID, chosen)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return s.WritePair(c, newTokensBody(token, tokenExpires, next.Text(), expires), session.ID, cookies)
+	return newTokensBody(token, tokenExpires, next.Text(), expires), nil
 }
 
 // endedAnswer tells the holder of a genuine refresh token why its session is over, the same on every node.
@@ -163,9 +182,13 @@ func (s *Service) handleLogout(c *edge.Call) error {
 func (s *Service) endSession(c *edge.Call, sessionID, reason string) error {
 	ctx, cancel := c.Context()
 	defer cancel()
-	_, err := s.cluster.Propose(ctx, state.EndSession{
+	events, err := s.signedOut(c, cluster.KindSession, sessionID, reason)
+	if err != nil {
+		return err
+	}
+	_, err = s.cluster.Propose(ctx, state.EndSession{
 		SessionID: sessionID, UserID: c.Principal.UserID, At: c.Now.UnixMilli(), Reason: reason,
-		Audit: []state.AuditEvent{c.Event("session.ended", c.Principal.OrganizationID, cluster.KindSession, sessionID, "reason", reason)},
+		Audit: events,
 	})
 	if err != nil {
 		return err
@@ -177,9 +200,13 @@ func (s *Service) handleLogoutAll(c *edge.Call) error {
 	s.browsers.DropCookies(c)
 	ctx, cancel := c.Context()
 	defer cancel()
-	_, err := s.cluster.Propose(ctx, state.EndSessions{
+	events, err := s.signedOut(c, cluster.KindUser, c.Principal.UserID, endLogoutAll)
+	if err != nil {
+		return err
+	}
+	_, err = s.cluster.Propose(ctx, state.EndSessions{
 		UserID: c.Principal.UserID, At: c.Now.UnixMilli(), Reason: endLogoutAll,
-		Audit: []state.AuditEvent{c.Event("session.ended", c.Principal.OrganizationID, cluster.KindUser, c.Principal.UserID, "reason", endLogoutAll)},
+		Audit: events,
 	})
 	if err != nil {
 		return err

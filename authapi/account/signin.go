@@ -18,6 +18,8 @@ type loginRequest struct {
 	Password string `json:"password"`
 	// NewPassword takes the place of a one-time password.
 	NewPassword string `json:"new_password"`
+	// OrganizationID is the organization that the tokens speak for; "" for the personal one.
+	OrganizationID string `json:"organization_id"`
 }
 
 // errInvalidCredentials is one answer for every way in which a sign-in can fail.
@@ -72,19 +74,20 @@ func (s *Service) handleLogin(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
+	// A wrong organization must not use up a one-time password.
+	session, pair, err := s.SessionFor(c, user, req.OrganizationID)
+	if err != nil {
+		return err
+	}
 	if hash, err = s.replaceOneTime(ctx, c, user, once, req); err != nil {
 		return err
 	}
 	if !once {
 		hash = s.renewHash(ctx, user, hash, req.Password, found)
 	}
-	session, pair, err := s.NewSession(c, user.ID, user.PersonalOrg)
-	if err != nil {
-		return err
-	}
 	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: Replaced(c, user), ByPassword: &state.CreateSession{
 		Session: session, MaxSessions: s.cfg.MaxSessions, PasswordHash: hash,
-		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event("session.created", user.PersonalOrg, cluster.KindSession, session.ID))},
+		Audit: Created(c, user, &session),
 	}})
 	if cluster.RefusedWith(err, state.CodeNotFound) {
 		// Disabled, deleted, or given another password while this one was being checked.

@@ -102,7 +102,7 @@ type Principal struct {
 	UserID         string   // JWT: the user; key: ""
 	SessionID      string   // JWT
 	KeyID          string   // key
-	OrganizationID string   // key: its organization; JWT: the user's personal organization
+	OrganizationID string   // key: its organization; JWT: the one chosen at sign-in, or the personal one
 	Scopes         []string // key: granted; JWT: nil (the role decides)
 	ExpiresAt      int64    // Unix milliseconds; 0: never
 	TokenID        string   // JWT: jti

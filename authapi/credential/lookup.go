@@ -193,7 +193,7 @@ func (s *Store) LookupToken(lv *policy.Set, raw []byte, now time.Time) (*Entry, 
 	if cred.Names, err = s.namesOf(cl.UserID); err != nil {
 		return nil, err
 	}
-	if cred.Payer, err = lv.UserPayer(s.limits, s.state, cl.UserID, org); err != nil {
+	if cred.Payer, err = s.sessionPayer(lv, &cl, auth); err != nil {
 		return nil, err
 	}
 	return cred, nil

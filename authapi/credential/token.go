@@ -38,7 +38,7 @@ const (
 type Claims struct {
 	UserID         string
 	SessionID      string
-	OrganizationID string // the user's personal organization
+	OrganizationID string // that the token speaks for
 	TokenID        string
 	IssuedAt       int64 // Unix milliseconds
 	ExpiresAt      int64 // Unix milliseconds

@@ -50,4 +50,6 @@ func (c *Call) spareSignIns() {
 // RefreshRequest is the body of a renewal. The edge reads it too, because a renewal counts against its session.
 type RefreshRequest struct {
 	RefreshToken string `json:"refresh_token"`
+	// OrganizationID changes the organization that the session speaks for; "" keeps it.
+	OrganizationID string `json:"organization_id"`
 }

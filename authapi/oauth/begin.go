@@ -20,6 +20,8 @@ type target struct {
 
 	takeEmail bool   // of a sign-in only; see signIn
 	challenge string // the client's own code_challenge, of a sign-in only: a link returns nothing that is worth stealing
+
+	organization string // of a sign-in only; see signIn
 }
 
 // checkTarget refuses everything that the configuration does not allow, and settles the mode. user is the caller, or nil if not
@@ -48,7 +50,7 @@ func (s *Service) checkTarget(c *edge.Call, p *provider, t *target, user *state.
 	return nil
 }
 
-var signInQuery = []string{"redirect_uri", "response_mode", "state", "code_challenge", "code_challenge_method", "take_email"}
+var signInQuery = []string{"redirect_uri", "response_mode", "state", "code_challenge", "code_challenge_method", "take_email", "organization_id"}
 
 // queryTarget reads the target from the query.
 func queryTarget(c *edge.Call) (target, error) {
@@ -91,6 +93,10 @@ func (s *Service) handleBeginSignIn(c *edge.Call) error {
 		return err
 	}
 	if err := t.checkChallenge(s.state.Level() >= challengeLevel); err != nil {
+		return err
+	}
+	t.organization = c.Query("organization_id")
+	if err := s.accounts.CheckChoice(t.organization); err != nil {
 		return err
 	}
 	address, err := s.begin(c, p, t, "", "")
@@ -151,7 +157,7 @@ func (s *Service) begin(c *edge.Call, p *provider, t target, userID, sessionID s
 	st, text := newSignIn(c.Now)
 	st.Callback = s.callbackURL(c, p)
 	st.Return, st.Mode, st.Client = t.RedirectURI, t.ResponseMode, t.State
-	st.Challenge, st.TakeEmail = t.challenge, t.takeEmail
+	st.Challenge, st.TakeEmail, st.Organization = t.challenge, t.takeEmail, t.organization
 	st.UserID, st.SessionID = userID, sessionID
 	if err := s.keepSignIn(c, p, st, text); err != nil {
 		return "", err

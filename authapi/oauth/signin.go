@@ -1,6 +1,7 @@
 package oauth
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -63,7 +64,7 @@ func (s *Service) signInPerson(ctx context.Context, c *edge.Call, p *provider, s
 			}
 			return pair, err
 		}
-		pair, err = s.signInUserWith(ctx, c, p.Name, who.subject, user, state.Once{})
+		pair, err = s.signInUserWith(ctx, c, p.Name, who.subject, user, st.Organization, state.Once{})
 		if cluster.RefusedWith(err, state.CodeNotFound) || cluster.RefusedWith(err, state.CodeConflict) {
 			continue // taken away, or given to another, meanwhile
 		}
@@ -88,14 +89,14 @@ func (s *Service) userWith(c *edge.Call, p *provider, subject string) (*state.Us
 }
 
 // signInUserWith makes a session of a user by the identity.
-func (s *Service) signInUserWith(ctx context.Context, c *edge.Call, provider, subject string, user *state.User, once state.Once) (*account.TokensBody, error) {
-	session, pair, err := s.accounts.NewSession(c, user.ID, user.PersonalOrg)
+func (s *Service) signInUserWith(ctx context.Context, c *edge.Call, provider, subject string, user *state.User, organizationID string, once state.Once) (*account.TokensBody, error) {
+	session, pair, err := s.accounts.SessionFor(c, user, organizationID)
 	if err != nil {
 		return nil, err
 	}
 	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: account.Replaced(c, user), ByIdentity: &state.SignInByIdentity{
 		Provider: provider, Subject: subject, Session: session, MaxSessions: s.cfg.MaxSessions, Once: once,
-		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event("session.created", user.PersonalOrg, cluster.KindSession, session.ID, "provider", provider))},
+		Audit: account.Created(c, user, &session, "provider", provider),
 	}})
 	if cluster.RefusedWith(err, state.CodeForbidden) {
 		return nil, identityRefused(c, provider, user)
@@ -114,6 +115,9 @@ func identityRefused(c *edge.Call, provider string, user *state.User) error {
 func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person, session bool) (*account.TokensBody, error) {
 	if err := s.accounts.MayRegister(); err != nil {
 		return nil, err
+	}
+	if st.Organization != "" {
+		return nil, account.NotAMember() // a new account would not be a member
 	}
 	address, err := who.address(ctx)
 	if err != nil {
@@ -200,6 +204,7 @@ func (s *Service) finishWithCode(ctx context.Context, c *edge.Call, p *provider,
 	}
 	code, err := keys.SealOAuth(purposeCode, exchangeCode{
 		Provider: p.Name, Subject: who.subject, UserID: user.ID, ExpiresAt: c.Now.Add(codeLife).UnixMilli(), Challenge: st.Challenge,
+		Organization: st.Organization,
 	})
 	if err != nil {
 		return err
@@ -211,6 +216,8 @@ func (s *Service) finishWithCode(ctx context.Context, c *edge.Call, p *provider,
 type exchangeRequest struct {
 	Code         string `json:"code"`
 	CodeVerifier string `json:"code_verifier"`
+	// OrganizationID replaces the organization that the sign-in began with.
+	OrganizationID string `json:"organization_id"`
 }
 
 // handleExchange exchanges a code for tokens, once. If a code comes twice, either sender may be a thief, so the session of the
@@ -255,7 +262,8 @@ func (s *Service) handleExchange(c *edge.Call) error {
 		}
 		return errInvalidCode()
 	}
-	pair, err := s.signInUserWith(ctx, c, code.Provider, code.Subject, user, state.Once{Kind: onceCode, Hash: hash, ExpiresAt: code.ExpiresAt})
+	pair, err := s.signInUserWith(ctx, c, code.Provider, code.Subject, user, cmp.Or(req.OrganizationID, code.Organization),
+		state.Once{Kind: onceCode, Hash: hash, ExpiresAt: code.ExpiresAt})
 	switch {
 	case cluster.RefusedWith(err, state.CodeAlreadyUsed):
 		noteFailure(c, code.Provider, "code_reused", user)

@@ -67,6 +67,8 @@ type signIn struct {
 	// For a link: the user and the session that began it.
 	UserID    string `json:"u"`
 	SessionID string `json:"i"`
+	// Organization is the id of the organization that the tokens will speak for; "" for the personal one.
+	Organization string `json:"o,omitempty"`
 }
 
 // expiresAt returns when the sign-in is over, Unix milliseconds.
@@ -98,6 +100,8 @@ type exchangeCode struct {
 	UserID    string `json:"u"`
 	ExpiresAt int64  `json:"t"`           // Unix milliseconds
 	Challenge string `json:"h,omitempty"` // only its verifier exchanges the code; "": whoever has the code
+	// Organization is the id of the organization that the tokens will speak for; "" for the personal one.
+	Organization string `json:"o,omitempty"`
 }
 
 // oauthCookie returns the name of the cookie of a state.

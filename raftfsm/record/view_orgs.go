@@ -36,6 +36,7 @@ func (v *View) TokenAuth(sessionID, userID, organizationID string) (auth *state.
 		if found.UserActive = user.active; organizationID == "" {
 			found.OrganizationID = user.personalOrg
 		}
+		found.Chosen = found.OrganizationID != user.personalOrg
 		if found.Role, err = v.facts.role(r, epoch, found.OrganizationID, userID); err != nil {
 			return err
 		}

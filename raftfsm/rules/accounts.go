@@ -218,6 +218,31 @@ func makeRoom(b *Batch, open []state.Session, limit int, at int64) int {
 }
 
 func refreshSession(b *Batch, c state.RefreshSession) state.Result {
+	result := spendToken(b, c)
+	if result.Refused != "" || result.Outcome == state.OutcomeReused {
+		return result
+	}
+	s := load[state.Session](b, record.Session.Key(c.SessionID))
+	if s == nil || s.OrganizationID == "" && c.OrganizationID == "" {
+		return result
+	}
+	user, org := activeUser(b, s.UserID), cmp.Or(c.OrganizationID, s.OrganizationID)
+	if user == nil || !validID(org) || membership(b, org, user.ID) == nil {
+		return refuse(state.CodeNotFound)
+	}
+	if org == user.PersonalOrg {
+		org = ""
+	}
+	if org != s.OrganizationID {
+		s.OrganizationID = org
+		b.store(record.Session.Key(s.ID), s)
+		audit(b, c.ChoiceAudit)
+	}
+	return result
+}
+
+// spendToken is the part of refreshSession that concerns the refresh token.
+func spendToken(b *Batch, c state.RefreshSession) state.Result {
 	if len(c.PresentedHash) != record.HashSize || len(c.SuccessorHash) != record.HashSize {
 		return refuse(state.CodeInvalid)
 	}

@@ -131,6 +131,10 @@ type RefreshSession struct {
 	ReuseAudit    []AuditEvent `cbor:"7,keyasint"`
 	// Generation is the generation of the successor token. It is 0 below level 3.
 	Generation uint64 `cbor:"8,keyasint,omitempty" level:"3"`
+	// OrganizationID replaces the session's organization unless it is "". If that changes the session, ChoiceAudit is recorded.
+	// If the user is not a member of the resulting organization, the command is refused with CodeNotFound and spends nothing.
+	OrganizationID string       `cbor:"9,keyasint,omitempty" level:"3"`
+	ChoiceAudit    []AuditEvent `cbor:"10,keyasint,omitempty" level:"3"`
 }
 
 // EndSession ends one session of a user. Refused with CodeNotFound if it is not that user's; ending an ended one succeeds.

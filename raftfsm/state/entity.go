@@ -129,6 +129,7 @@ type TokenAuth struct {
 	// OrganizationID is the one that was asked for, or the user's own.
 	OrganizationID string
 	Role           string // the user's role in that organization; "" for a non-member
+	Chosen         bool   // that organization is not the user's personal one
 }
 
 // MaxKeyChain is the longest chain of keys in which each made the next, the last one included.
@@ -161,6 +162,8 @@ type Session struct {
 	// Spent are the tokens that were spent before PreviousHash and may still come again: generation and time of each, 8 bytes big endian, the
 	// oldest first.
 	Spent []byte `cbor:"13,keyasint,omitempty" level:"3"`
+	// OrganizationID is the organization that the session's next access token speaks for; "" for the user's personal one.
+	OrganizationID string `cbor:"14,keyasint,omitempty" level:"3"`
 }
 
 // SigningKey signs access tokens. Exactly one algorithm belongs to a key.

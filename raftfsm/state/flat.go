@@ -155,6 +155,8 @@ func (s *Session) read(r *flatReader, field uint64) {
 		s.Generation = r.head(flatUint)
 	case 13:
 		s.Spent = r.bytes()
+	case 14:
+		s.OrganizationID = r.string()
 	default:
 		r.failed = true
 	}

@@ -185,7 +185,7 @@ func TestContract_Providers_Long(t *testing.T) {
 	for op, want := range map[string][]int{
 		opBegin:    {302, 400, 404, 422, 503},
 		opCallback: {200, 302, 400, 401, 403, 404, 409, 502, 504}, // and 503 where the cluster cannot decide
-		opExchange: {200, 401, 403, 422},
+		opExchange: {200, 401, 403, 404, 422},
 		opLink:     {200, 403, 404},
 		opUnlink:   {204, 403, 404, 409},
 	} {
@@ -235,6 +235,7 @@ func (w *providerWalk) signIns() {
 		b.cookies = maps.Clone(cookies)
 		b.refused(query, 400, "invalid_state", "state_reused")
 	}
+	w.do(call{op: opExchange, body: object{"code": code, "organization_id": "org_none"}, code: "not_found"}, 404)
 	w.has(w.do(call{op: opExchange, body: object{"code": code}}, 200), "token", "token_type", "expires_at", "refresh_token", "refresh_expires_at")
 	for range w.c.urls {
 		w.do(call{op: opExchange, body: object{"code": code}, code: "invalid_code"}, 401)

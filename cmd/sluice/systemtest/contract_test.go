@@ -293,6 +293,7 @@ func TestContract_Long(t *testing.T) {
 
 	w.roles(who, at)
 	w.accounts(who)
+	w.choice(who, at)
 	w.organizations(who, at)
 	w.keys(who, at)
 	w.tokens(who, at)
@@ -304,7 +305,7 @@ func TestContract_Long(t *testing.T) {
 
 	// What takes a provider is walked where there is one (TestContract_Providers_Long). Whether a request meets its twin in flight is chance.
 	elsewhere := map[string][]int{"GET /api/v1/auth/{provider}/callback": {200, 302, 401, 403, 409}, "GET /readyz": {503},
-		"DELETE /api/v1/auth/identities/{provider}": {204, 409, 422}, "POST /api/v1/auth/password": {200}, "POST /api/v1/auth/exchange": {200, 403},
+		"DELETE /api/v1/auth/identities/{provider}": {204, 409, 422}, "POST /api/v1/auth/password": {200}, "POST /api/v1/auth/exchange": {200, 403, 404},
 		"POST /api/v1/api-keys": {409}, "POST /api/v1/organizations": {409}, "DELETE /api/v1/api-keys/{id}": {409},
 		// These need other settings (TestContract_Closed_Long).
 		"POST /api/v1/auth/register": {403},

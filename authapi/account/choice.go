@@ -1,0 +1,102 @@
+package account
+
+import (
+	"cmp"
+	"net/http"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// choiceLevel is the cluster's level from which a session can speak for any organization of its user.
+const choiceLevel = 3
+
+// NotAMember returns the 404 for a chosen organization that is not the user's, whether it exists or not.
+func NotAMember() *web.Problem {
+	return web.NewProblem(http.StatusNotFound, state.CodeNotFound, "the user is not a member of this organization; name one of the user's organizations in organization_id")
+}
+
+// CheckChoice refuses an organization_id that no user could choose. "" means that the request has none.
+func (s *Service) CheckChoice(organizationID string) error {
+	switch {
+	case organizationID == "":
+	case s.state.Level() < choiceLevel:
+		return web.Invalid("organization_id", "cannot be used until every node has the new version; leave it out")
+	case !web.PlainID(organizationID):
+		return NotAMember()
+	}
+	return nil
+}
+
+// SessionFor is NewSession for a user who has proved who they are, and who may have chosen an organization. If the membership
+// ends before the session is stored, the session's tokens are refused.
+func (s *Service) SessionFor(c *edge.Call, user *state.User, organizationID string) (state.Session, *TokensBody, error) {
+	if organizationID == user.PersonalOrg {
+		organizationID = ""
+	}
+	if err := s.CheckChoice(organizationID); err != nil {
+		return state.Session{}, nil, err
+	}
+	if organizationID != "" {
+		member, err := cluster.Found(s.cluster, func() (*state.Membership, error) { return s.state.Membership(organizationID, user.ID) })
+		if err != nil {
+			return state.Session{}, nil, err
+		}
+		if member == nil {
+			return state.Session{}, nil, NotAMember()
+		}
+	}
+	session, pair, err := s.NewSession(c, user.ID, cmp.Or(organizationID, user.PersonalOrg))
+	session.OrganizationID = organizationID
+	return session, pair, err
+}
+
+// Created returns the audit events of a sign-in. The user's own log always gets one. Otherwise a thief could hide a sign-in by
+// choosing an organization.
+func Created(c *edge.Call, user *state.User, session *state.Session, detail ...string) []state.AuditEvent {
+	var events []state.AuditEvent
+	for _, org := range logsOf(user, session.OrganizationID) {
+		events = append(events, cluster.ByUser(user.ID, c.Event("session.created", org, cluster.KindSession, session.ID, detail...)))
+	}
+	return events
+}
+
+// signedOut returns the audit events for sessions that the caller ends. The token's organization learns only of its own session.
+func (s *Service) signedOut(c *edge.Call, kind, id, reason string) ([]state.AuditEvent, error) {
+	user, err := s.state.User(c.Principal.UserID)
+	if err != nil || user == nil {
+		return nil, err
+	}
+	chosen := c.Principal.OrganizationID
+	if kind == cluster.KindSession && id != c.Principal.SessionID {
+		chosen = ""
+	}
+	var events []state.AuditEvent
+	for _, org := range logsOf(user, chosen) {
+		events = append(events, c.Event("session.ended", org, kind, id, "reason", reason))
+	}
+	return events, nil
+}
+
+// logsOf returns the user's personal organization, and the chosen one if it is another.
+func logsOf(user *state.User, chosen string) []string {
+	if chosen == "" || chosen == user.PersonalOrg {
+		return []string{user.PersonalOrg}
+	}
+	return []string{user.PersonalOrg, chosen}
+}
+
+// renewedToken issues the access token of a refresh that this node has applied. It reads the session again, because the node may
+// have been behind an earlier change of the organization.
+func (s *Service) renewedToken(c *edge.Call, user *state.User, sessionID, chosen string) (token string, expires int64, err error) {
+	session, err := s.state.Session(sessionID)
+	if err != nil {
+		return "", 0, err
+	}
+	if session == nil {
+		return "", 0, SessionEnded()
+	}
+	return s.credentials.Tokens().Issue(user.ID, sessionID, cmp.Or(chosen, session.OrganizationID, user.PersonalOrg), c.Now)
+}

@@ -1,0 +1,28 @@
+package credential
+
+import (
+	"sluice/authapi/cluster"
+	"sluice/authapi/policy"
+	"sluice/raftfsm/state"
+)
+
+// sessionPayer returns the buckets of a user's token. It refuses a token for an organization that the user has left.
+func (s *Store) sessionPayer(lv *policy.Set, cl *Claims, auth *state.TokenAuth) (policy.Payer, error) {
+	switch {
+	case !auth.Chosen:
+		return lv.UserPayer(s.limits, s.state, cl.UserID, auth.OrganizationID)
+	case auth.Role == "" && auth.Session.OrganizationID != auth.OrganizationID:
+		return policy.Payer{}, ErrUnknown // this node may be behind both the membership and the refresh that chose it
+	case auth.Role == "":
+		return policy.Payer{}, Invalid("the user is no longer a member of the token's organization").
+			Concerning(auth.OrganizationID, cluster.KindSession, cl.SessionID, cluster.WhyRevoked)
+	}
+	org, err := s.state.Organization(auth.OrganizationID)
+	if err != nil {
+		return policy.Payer{}, err
+	}
+	if org == nil {
+		return policy.Payer{}, ErrUnknown
+	}
+	return lv.MemberPayer(s.limits, cl.UserID, org), nil
+}

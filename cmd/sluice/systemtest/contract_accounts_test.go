@@ -1,0 +1,38 @@
+package systemtest
+
+import (
+	"strings"
+	"testing"
+)
+
+// choice: a viewer signs in for the team, and every node knows for whom the session speaks.
+func (w *walk) choice(who people, at *place) {
+	const refresh = "POST /api/v1/auth/refresh"
+	viewer := who.byRole["viewer"]
+	login := object{"username": viewer.username, "password": viewer.password, "organization_id": who.stranger.organization}
+	w.do(call{op: opLogin, body: login, code: "not_found"}, 404)
+	login["organization_id"] = at.id
+	spent := w.do(call{op: opLogin, body: login}, 200).field(w.t, "refresh_token")
+	w.do(call{op: refresh, body: object{"refresh_token": spent, "organization_id": who.stranger.organization}, code: "not_found"}, 404)
+	token := w.do(call{op: refresh, body: object{"refresh_token": spent}}, 200).field(w.t, "token")
+	for range w.c.urls {
+		w.do(call{op: "GET /api/v1/auth/verify", query: "?scope=events:write", token: token, code: "insufficient_scope"}, 403)
+	}
+}
+
+// TestContract_Closed_Long walks a cluster in which only operators create accounts.
+func TestContract_Closed_Long(t *testing.T) {
+	c := startCluster(t, options{variables: []string{"SLUICE_AUTH__REGISTRATION=closed"}})
+	w := &walk{t: t, c: c, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}
+	const password = "seven lamps by the tide"
+	for range c.urls {
+		w.do(call{op: "POST /api/v1/auth/register", body: object{"username": "eve", "email": "eve@example.com", "password": password}, code: "registration_closed"}, 403)
+	}
+	// signIn uses the secret that a command prints.
+	signIn := func(name string, command ...string) (token string) {
+		secret, _, _ := strings.Cut(c.operate(t, 2, command...), "\n")
+		return w.do(call{op: opLogin, body: object{"username": name, "password": secret, "new_password": password}}, 200).field(t, "token")
+	}
+	ada := signIn("ada", "user", "create", "ada", "ada@example.com")
+	w.do(call{op: opMe, token: ada}, 200)
+}
