@@ -39,7 +39,7 @@
 //
 // Server also has the methods of [operator.Service]:
 //
-//   - users: CreateUser, FindUser, ListUsers, SetUserDisabled, SetOneTimePassword, ResetPassword, ListSessions, EndSession, Import
+//   - users: CreateUser, FindUser, ListUsers, SetUserDisabled, SetOneTimePassword, ResetPassword, IssueResetCode, ListSessions, EndSession, Import
 //   - organizations: ListOrganizations, SetPlan, AuditLog
 //   - API keys: FindKey, ListKeys, RevokeKey, RevokeKeys
 //   - limits: PutSettings, Subject, SubjectByKey, ResetLimits, ResetLimitsBy
@@ -342,6 +342,8 @@ type (
 	OneTimePassword = operator.OneTimePassword
 	// CreatedUser is [operator.CreatedUser].
 	CreatedUser = operator.CreatedUser
+	// ResetCode is [operator.ResetCode].
+	ResetCode = operator.ResetCode
 	// PlanChange is [operator.PlanChange].
 	PlanChange = operator.PlanChange
 	// RotatedKey is [operator.RotatedKey].

@@ -63,14 +63,9 @@ func (s *Service) handleLogin(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	hash, once := "", false
-	if user != nil {
-		hash, once = password.Of(user, c.Now)
-	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	// Count guesses by the typed name. Counting by account would reveal that a name and an e-mail address belong together.
-	found, err := s.confirm(ctx, c, guardedName(name), user, hash, req.Password)
+	once, found, err := s.prove(ctx, c, name, user, req.Password)
 	if err != nil {
 		return err
 	}
@@ -79,10 +74,11 @@ func (s *Service) handleLogin(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	if hash, err = s.replaceOneTime(ctx, c, user, once, req); err != nil {
+	hash, err := s.replaceOneTime(ctx, c, user, once, req)
+	if err != nil {
 		return err
 	}
-	if !once {
+	if once == "" {
 		hash = s.renewHash(ctx, user, hash, req.Password, found)
 	}
 	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: Replaced(c, user), ByPassword: &state.CreateSession{
@@ -100,6 +96,24 @@ func (s *Service) handleLogin(c *edge.Call) error {
 	return s.WritePair(c, pair, session.ID, cookies)
 }
 
+// prove checks the secret of a sign-in. If the secret must be replaced, once is its kind as the audit log names it.
+func (s *Service) prove(ctx context.Context, c *edge.Call, name string, user *state.User, secret string) (once string, found password.Match, err error) {
+	// The limits on guesses do not stop a valid code: its user has often just used them up. A wrong code counts as a wrong password.
+	if valid, err := s.isResetCode(user, secret, c.Now); valid || err != nil {
+		return resetKind, password.NoMatch, err
+	}
+	hash, oneTime := "", false
+	if user != nil {
+		hash, oneTime = password.Of(user, c.Now)
+	}
+	if oneTime {
+		once = "one_time"
+	}
+	// Guesses count by the name as typed. Counting by account would reveal that a name and an address belong together.
+	found, err = s.confirm(ctx, c, guardedName(name), user, hash, secret)
+	return once, found, err
+}
+
 // signInFailed audits a failed sign-in. user is nil if no account has the name. The typed name is not recorded, because it is
 // too often a password.
 func signInFailed(c *edge.Call, user *state.User) {
@@ -112,12 +126,12 @@ func signInFailed(c *edge.Call, user *state.User) {
 
 // replaceOneTime replaces a correct one-time password with the request's new password and returns the new hash. For an ordinary
 // password it returns the stored hash.
-func (s *Service) replaceOneTime(ctx context.Context, c *edge.Call, user *state.User, once bool, req loginRequest) (string, error) {
+func (s *Service) replaceOneTime(ctx context.Context, c *edge.Call, user *state.User, once string, req loginRequest) (string, error) {
 	switch {
-	case !once && req.NewPassword == "":
+	case once == "" && req.NewPassword == "":
 		return user.PasswordHash, nil
-	case !once:
-		return "", web.Invalid("new_password", "is only for signing in with a one-time password")
+	case once == "":
+		return "", web.Invalid("new_password", "is only for signing in with a one-time password or a reset code")
 	case req.NewPassword == "":
 		return "", web.NewProblem(http.StatusForbidden, "password_change_required", "this is a one-time password: send new_password with it")
 	}
@@ -133,7 +147,7 @@ func (s *Service) replaceOneTime(ctx context.Context, c *edge.Call, user *state.
 	}
 	_, err = s.cluster.Propose(ctx, state.SetPassword{
 		UserID: user.ID, OldHash: user.PasswordHash, NewHash: hash, At: c.Now.UnixMilli(),
-		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event("user.password_changed", user.PersonalOrg, cluster.KindUser, user.ID, "replaced", "one_time"))},
+		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event("user.password_changed", user.PersonalOrg, cluster.KindUser, user.ID, "replaced", once))},
 	})
 	if cluster.RefusedWith(err, state.CodeNotFound) || cluster.RefusedWith(err, state.CodeConflict) {
 		// Used by another request, replaced, or the account is gone or disabled.

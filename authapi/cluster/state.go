@@ -66,6 +66,8 @@ type State interface {
 	IdentitiesAt(provider string, limit int) ([]state.Identity, error)
 	// ProviderIssuers is nil until the cluster has noted the issuers of older identities.
 	ProviderIssuers() (*state.ProviderIssuers, error)
+	// Once finds the record that state.UseOnce made for a hash, even if it has expired.
+	Once(hash []byte) (*state.OnceRecord, error)
 	// SessionsOf lists a user's live sessions, oldest first.
 	SessionsOf(userID string) ([]state.Session, error)
 	// SigningKeys lists the keys that may still verify tokens, oldest first.

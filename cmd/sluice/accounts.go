@@ -28,6 +28,7 @@ type userCommand struct {
 	Disable     userDisableCommand  `cmd:"" help:"End a user's sessions. Refuse the user and the keys they created until the user is enabled again."`
 	Enable      userEnableCommand   `cmd:"" help:"Enable a disabled user. Their keys work again; their old sessions do not."`
 	SetPassword userPasswordCommand `cmd:"" help:"Give a user a one-time password, and print it."`
+	ResetCode   userResetCommand    `cmd:"" help:"Print a code with which a user can set a new password. The old password works until then."`
 }
 
 type orgCommand struct {
@@ -176,6 +177,24 @@ func (c *userPasswordCommand) Run(ctx context.Context, env environment) error {
 		fmt.Fprintf(w, "%s\n%s signs in with it once, until %s, with new_password beside it; all sessions have ended\n",
 			made.Password, made.Username, made.ExpiresAt)
 		return writeStanding(w, made.Stays)
+	})
+}
+
+type userResetCommand struct {
+	userArgument
+	adminFlags
+}
+
+// Run prints a new reset code.
+func (c *userResetCommand) Run(ctx context.Context, env environment) error {
+	path, err := c.path("/reset-code")
+	if err != nil {
+		return err
+	}
+	return printAnswer(ctx, &c.adminFlags, env, postRequest(path, struct{}{}, operatorPatience), func(w io.Writer, made authapi.ResetCode) error {
+		_, err := fmt.Fprintf(w, "%s\nsend it to %s; %s signs in with it once, until %s, with new_password beside it\n",
+			made.Code, made.Email, made.Username, made.ExpiresAt)
+		return err
 	})
 }
 

@@ -28,6 +28,10 @@ func (a *Server) setOneTimePassword(r *http.Request, in PasswordRequest) (any, e
 		authapi.Cleanup{Identities: in.UnlinkIdentities, APIKeys: in.RevokeAPIKeys})
 }
 
+func (a *Server) issueResetCode(r *http.Request, _ struct{}) (any, error) {
+	return a.api.IssueResetCode(r.Context(), operatorOf(r), r.PathValue("user"))
+}
+
 func (a *Server) setPlan(r *http.Request, in PlanRequest) (any, error) {
 	if in.Plan == nil {
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", `plan is required; "" takes the plan away`)

@@ -52,3 +52,8 @@ func (v *View) identities(prefix []byte, base string, limit int) (list []state.I
 func (v *View) ProviderIssuers() (*state.ProviderIssuers, error) {
 	return one[state.ProviderIssuers](v, AtIssuers)
 }
+
+// Once finds the record that state.UseOnce made for a hash, even if it has expired.
+func (v *View) Once(hash []byte) (*state.OnceRecord, error) {
+	return one[state.OnceRecord](v, Once.Key(string(hash)))
+}

@@ -35,4 +35,5 @@ func TestContract_Closed_Long(t *testing.T) {
 	}
 	ada := signIn("ada", "user", "create", "ada", "ada@example.com")
 	w.do(call{op: opMe, token: ada}, 200)
+	signIn("ada", "user", "reset-code", "ada@example.com")
 }

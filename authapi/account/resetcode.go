@@ -1,0 +1,41 @@
+package account
+
+import (
+	"crypto/rand"
+	"strings"
+	"time"
+
+	"sluice/authapi/credential"
+	"sluice/raftfsm/state"
+)
+
+// A reset code lets a user who forgot the password set a new one. The cluster stores one hash of the code, the user, the e-mail
+// address and the password's hash. So an account can have any number of codes, and a new password or address ends all of them.
+const (
+	resetPrefix = "rc_"
+	resetKind   = "reset_code"
+	resetLife   = time.Hour
+)
+
+// NewResetCode returns a code of at least 128 random bits. It is valid after the cluster has recorded issued with state.UseOnce.
+func NewResetCode(user *state.User, now time.Time) (code string, issued state.Once) {
+	code = resetPrefix + strings.ToLower(rand.Text())
+	return code, state.Once{Kind: resetKind, Hash: resetHash(user, code), ExpiresAt: now.Add(resetLife).UnixMilli()}
+}
+
+func resetHash(user *state.User, code string) []byte {
+	return credential.OnceHash(resetKind, []byte(strings.Join([]string{user.ID, user.Email, user.PasswordHash, code}, "\x00")))
+}
+
+// isResetCode reports whether secret is a valid reset code of the user, who may be nil.
+func (s *Service) isResetCode(user *state.User, secret string, now time.Time) (bool, error) {
+	code := strings.TrimSpace(secret) // people copy it from a mail
+	if !strings.HasPrefix(code, resetPrefix) {
+		return false, nil
+	}
+	if user == nil {
+		user = &state.User{} // has no codes, and takes as long as an account that exists
+	}
+	issued, err := s.state.Once(resetHash(user, code))
+	return issued != nil && now.UnixMilli() < issued.ExpiresAt, err
+}

@@ -1,0 +1,50 @@
+package operator
+
+import (
+	"context"
+	"net/http"
+
+	"sluice/authapi/account"
+	"sluice/authapi/cluster"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// resetLevel is the cluster's level from which every node accepts reset codes.
+const resetLevel = 3
+
+// ResetCode is the result of IssueResetCode.
+type ResetCode struct {
+	UserID    string `json:"user_id"`
+	Username  string `json:"username"`
+	Email     string `json:"email"` // the only address to which the code may be sent
+	Code      string `json:"code"`  // shown here only
+	ExpiresAt string `json:"expires_at"`
+}
+
+// IssueResetCode returns a code for one sign-in with a new password. The account does not change until that sign-in, so a
+// stranger who asks for a code locks no one out.
+func (s *Service) IssueResetCode(ctx context.Context, by Operator, name string) (ResetCode, error) {
+	user, err := s.lookUpUser(name)
+	switch {
+	case err != nil:
+		return ResetCode{}, operatorError(err)
+	case user.DeletedAt != 0:
+		return ResetCode{}, web.NoSuchUser()
+	case user.DisabledAt != 0:
+		return ResetCode{}, web.NewProblem(http.StatusConflict, "conflict", "the user is disabled; enable it first")
+	case user.Email == "":
+		return ResetCode{}, web.NewProblem(http.StatusConflict, "conflict", "the account has no e-mail address; set a one-time password instead")
+	case s.state.Level() < resetLevel:
+		return ResetCode{}, web.NewProblem(http.StatusConflict, "conflict", "reset codes do not work until every node has the new version; set a one-time password instead")
+	}
+	ctx, cancel := s.operatorContext(ctx)
+	defer cancel()
+	now := s.clock()
+	code, issued := account.NewResetCode(user, now)
+	event := by.event(now, "user.reset_code_issued", user.PersonalOrg, cluster.KindUser, user.ID)
+	if _, err := s.cluster.Propose(ctx, state.UseOnce{Once: issued, Audit: []state.AuditEvent{event}}); err != nil {
+		return ResetCode{}, operatorError(err)
+	}
+	return ResetCode{UserID: user.ID, Username: user.Username, Email: user.Email, Code: code, ExpiresAt: web.FormatTime(issued.ExpiresAt)}, nil
+}
