@@ -101,7 +101,7 @@ func TestMaintain_NewDefaultAlgorithm(t *testing.T) {
 	for _, token := range []string{p.token, e.login(p)["token"].(string)} {
 		e.want(e.send("GET", "/api/v1/auth/me", token, nil), 200, "")
 	}
-	if keys := e.do("GET", "/.well-known/jwks.json", "").object(t)["keys"].([]any); len(keys) != 1 || keys[0].(object)["alg"] != "ES256" {
+	if keys := e.do("GET", "/.well-known/jwks.json", "").object(t)["keys"].([]any); len(keys) != 3 || keys[0].(object)["alg"] != "ES256" {
 		t.Errorf("public keys: %v", keys)
 	}
 	if m := e.do("GET", "/.well-known/oauth-authorization-server", "").object(t); encode(m["access_token_signing_alg_values_supported"]) != `["ES256","HS256"]` {

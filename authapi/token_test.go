@@ -95,7 +95,7 @@ func checkJWKS(t *testing.T, a answer, alg, token string) {
 		t.Fatal(err)
 	}
 	if alg == "HS256" {
-		if len(set.Keys) != 0 {
+		if strings.Contains(a.body, "HS256") || strings.Contains(a.body, `"k":`) {
 			t.Errorf("a symmetric key is published: %s", a.body)
 		}
 		return

@@ -104,6 +104,7 @@ func (s *Service) Routes() []edge.Route {
 		{Method: "DELETE", Pattern: "/api/v1/auth/sessions/{id}", Handle: s.handleEndSession, Auth: edge.AuthJWT},
 		{Method: "GET", Pattern: "/.well-known/jwks.json", Handle: s.handleJWKS, Layer: edge.LayerDocuments},
 		{Method: "GET", Pattern: "/.well-known/oauth-authorization-server", Handle: s.handleMetadata, Layer: edge.LayerDocuments},
+		{Method: "POST", Pattern: "/oauth2/token", Handle: s.handleToken, Auth: edge.AuthKey, Query: edge.AnyQuery, OAuth: true},
 		{Method: "POST", Pattern: "/oauth2/introspect", Handle: s.handleIntrospect, Auth: edge.AuthKey, Scope: scopeIntrospect, Query: edge.AnyQuery, OAuth: true},
 		{Method: "POST", Pattern: "/oauth2/revoke", Handle: s.handleRevokeToken, Query: edge.AnyQuery, OAuth: true},
 	}

@@ -147,6 +147,9 @@ func (s *Service) introspectAccess(c *edge.Call, token, org string) (*introspect
 	if err != nil {
 		return nil, err
 	}
+	if cl.Key != nil {
+		return s.introspectKeyToken(cred, &cl, org), nil
+	}
 	in, err := s.introspectUser(cl.UserID, org)
 	if err != nil || in == nil {
 		return nil, err

@@ -72,6 +72,8 @@ func (s *Service) revokeAccess(c *edge.Call, token string) error {
 		cl, err = s.credentials.Tokens().Verify([]byte(token), c.Now)
 	}
 	switch {
+	case err == nil && cl.Key != nil:
+		return web.NewProblem(http.StatusBadRequest, "unsupported_token_type", "this token ends with its API key; rotate or revoke the key")
 	case err == nil:
 		return s.revokeSession(c, cl.SessionID, cl.UserID, tokenAccess)
 	case errors.Is(err, credential.ErrTokenInvalid) && credential.ForeignType(token):

@@ -105,7 +105,7 @@ type Principal struct {
 	OrganizationID string   // key: its organization; JWT: the one chosen at sign-in, or the personal one
 	Scopes         []string // key: granted; JWT: nil (the role decides)
 	ExpiresAt      int64    // Unix milliseconds; 0: never
-	TokenID        string   // JWT: jti
+	TokenID        string   // jti of a user's or a key's token
 }
 
 // Anonymous is the principal of every request without a credential.

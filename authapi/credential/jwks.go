@@ -31,7 +31,7 @@ func (t *Tokens) PublicKeys(now time.Time) (JWKSet, error) {
 	}
 	set := JWKSet{Keys: []jwk{}}
 	for i := len(ring.keys) - 1; i >= 0; i-- {
-		k := ring.keys[i]
+		k := ring.keys[i].asymmetric()
 		if !k.verifiesAt(now.UnixMilli()) {
 			continue
 		}

@@ -46,6 +46,8 @@ type signingKey struct {
 	// header is the first part of every token of this key, and is compared as text. So a token cannot choose an algorithm, a
 	// type or a parameter (jku, jwk, x5u, crit).
 	header string
+	// published is the key that signs the tokens of API keys in the place of an HS256 key; nil for other algorithms.
+	published *signingKey
 }
 
 // keyring is every signing key of one epoch. It is immutable.
@@ -87,6 +89,12 @@ func (h *ringHolder) current() (*keyring, error) {
 		}
 		r.keys = append(r.keys, k)
 		r.byHeader[k.header] = k
+		if rec.Algorithm == AlgHS256 {
+			if k.published, err = derivePublished(k); err != nil {
+				return nil, err
+			}
+			r.byHeader[k.published.header] = k.published
+		}
 	}
 	h.ring.Store(r)
 	return r, nil
@@ -134,8 +142,10 @@ func (r *keyring) signer(nowMillis int64) *signingKey {
 func (r *keyring) algorithms(nowMillis int64) []string {
 	list := []string{}
 	for i := len(r.keys) - 1; i >= 0; i-- {
-		if k := r.keys[i]; k.verifiesAt(nowMillis) && !slices.Contains(list, k.record.Algorithm) {
-			list = append(list, k.record.Algorithm)
+		for _, k := range []*signingKey{r.keys[i], r.keys[i].asymmetric()} {
+			if k.verifiesAt(nowMillis) && !slices.Contains(list, k.record.Algorithm) {
+				list = append(list, k.record.Algorithm)
+			}
 		}
 	}
 	return list

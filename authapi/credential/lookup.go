@@ -25,6 +25,7 @@ type Entry struct {
 	Scopes    string     // joined by spaces, as X-Auth-Scopes shows them
 	Names     *UserNames // JWT: nil unless names are sent to applications
 	Payer     policy.Payer
+	madeFrom  *[32]byte // of a key's token: the SHA-256 of the key
 }
 
 // ErrUnknown means that the credential is well-formed, but this node's state does not have it.
@@ -170,6 +171,9 @@ func (s *Store) LookupToken(lv *policy.Set, raw []byte, now time.Time) (*Entry, 
 		return nil, Invalid("the token is not valid").Because(cluster.WhyInvalid)
 	default:
 		return nil, err
+	}
+	if cl.Key != nil {
+		return s.lookupKeyToken(lv, &cl, now)
 	}
 	auth, err := s.state.TokenAuth(cl.SessionID, cl.UserID, cl.OrganizationID)
 	if err != nil {

@@ -30,7 +30,7 @@ const (
 	maxIssuedAhead = 30 * time.Second
 	// defaultIssuer is iss and aud if no public URL is configured.
 	defaultIssuer = "sluice"
-	// OwnClient is the client_id of every token: people sign in by the API of this server, and not through a client of OAuth.
+	// OwnClient is the client_id of every user's token: people sign in by the API of this server, and not through a client of OAuth.
 	OwnClient = "sluice"
 )
 
@@ -42,6 +42,8 @@ type Claims struct {
 	TokenID        string
 	IssuedAt       int64 // Unix milliseconds
 	ExpiresAt      int64 // Unix milliseconds
+	// Key is set instead of UserID and SessionID if the token was made from an API key.
+	Key *KeyClaims
 }
 
 var (
@@ -63,9 +65,11 @@ type accessClaims struct {
 	Issued         *int64           `json:"iat"`
 	NotBefore      *int64           `json:"nbf,omitempty"`
 	ID             string           `json:"jti"`
-	SessionID      string           `json:"sid"`
+	SessionID      string           `json:"sid,omitempty"`
 	OrganizationID string           `json:"org,omitempty"`
 	ClientID       string           `json:"client_id,omitempty"` // missing in tokens of older versions
+	Scope          string           `json:"scope,omitempty"`     // of a key's token
+	KeyTag         string           `json:"key_tag,omitempty"`   // of a key's token
 }
 
 // These methods implement jwt.Claims.
@@ -140,17 +144,23 @@ func (t *Tokens) Issue(userID, sessionID, organizationID string, now time.Time) 
 		return "", 0, state.ErrUnavailable
 	}
 	issued, expires := now.Unix(), now.Unix()+int64(t.ttl/time.Second)
-	tok := jwt.NewWithClaims(key.method, &accessClaims{
+	token, err = key.token(&accessClaims{
 		Issuer: t.issuer, Subject: userID, Audience: jwt.ClaimStrings{t.issuer}, Expires: &expires, Issued: &issued,
 		ID: web.NewID(web.IDToken, now), SessionID: sessionID, OrganizationID: organizationID, ClientID: OwnClient,
 	})
-	tok.Header["kid"] = key.record.ID
+	return token, expires * 1000, err
+}
+
+// token signs the claims.
+func (k *signingKey) token(claims *accessClaims) (string, error) {
+	tok := jwt.NewWithClaims(k.method, claims)
+	tok.Header["kid"] = k.record.ID
 	tok.Header["typ"] = tokenType
-	token, err = tok.SignedString(key.sign)
+	token, err := tok.SignedString(k.sign)
 	if err != nil {
-		return "", 0, fmt.Errorf("sign token: %w", err)
+		return "", fmt.Errorf("sign token: %w", err)
 	}
-	return token, expires * 1000, nil
+	return token, nil
 }
 
 // Verify checks a token completely: form, key, signature, and every claim. It does not look at the session. Errors:
@@ -225,6 +235,9 @@ func (t *Tokens) verifyOther(key *signingKey, token string, now time.Time) (Clai
 		return Claims{}, ErrTokenInvalid
 	}
 	cl := Claims{UserID: ac.Subject, SessionID: ac.SessionID, OrganizationID: ac.OrganizationID, TokenID: ac.ID}
+	if ac.KeyTag != "" {
+		cl.UserID, cl.Key = "", &KeyClaims{ID: ac.Subject, Scope: ac.Scope, tag: ac.KeyTag}
+	}
 	return cl.plausible(*ac.Issued, *ac.Expires, now)
 }
 
@@ -237,8 +250,8 @@ func (cl Claims) plausible(issued, expires int64, now time.Time) (Claims, error)
 		expires > maxUnix,
 		expires-issued > int64(MaxTokenTTL/time.Second),
 		expires <= issued,
-		!strings.HasPrefix(cl.UserID, web.IDUser+"_"),
-		!strings.HasPrefix(cl.SessionID, web.IDSession+"_"),
+		cl.Key == nil && !strings.HasPrefix(cl.UserID, web.IDUser+"_"),
+		cl.Key == nil && !strings.HasPrefix(cl.SessionID, web.IDSession+"_"),
 		cl.TokenID == "":
 		return Claims{}, ErrTokenInvalid
 	}

@@ -72,7 +72,7 @@ func (a *authenticator) findCredential(c *Call) (*credential.Entry, error) {
 	}
 	hash := sha256.Sum256(raw)
 	cred := a.credentials.Remembered(&hash, c.Settings.Seq(), c.Now)
-	if cred != nil && a.meantAsKey(c, raw) != (cred.Principal.Method == credential.MethodAPIKey) {
+	if cred != nil && a.meantAsKey(c, raw) != cred.IsKey() {
 		cred = nil // a token where a key belongs, or the other way round
 	}
 	looks := &a.requests.looks[c.stripe%histogram.Stripes]

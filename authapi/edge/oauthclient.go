@@ -117,7 +117,7 @@ func oauthError(p *web.Problem) string {
 	case http.StatusInternalServerError:
 		return "server_error"
 	}
-	if p.Code == "unsupported_token_type" {
+	if p.Code == "unsupported_token_type" || p.Code == "unsupported_grant_type" || p.Code == "invalid_scope" {
 		return p.Code
 	}
 	return "invalid_request"

@@ -141,7 +141,7 @@ func (x *auditExport) Close() error {
 func (s *Service) stillReads(old *credential.Entry, org string) error {
 	p := old.Principal
 	if p.Method == credential.MethodAPIKey {
-		now, err := s.credentials.LookupKey(s.settings.Live(), old.Hash, s.clock().UnixMilli())
+		now, err := s.credentials.LookupKey(s.settings.Live(), old.KeyHash(), s.clock().UnixMilli())
 		return orEnded(err == nil && state.ScopeAllows(now.Principal.Scopes, matrix[opReadAudit].Scope), err)
 	}
 	o, err := s.state.Organization(org)

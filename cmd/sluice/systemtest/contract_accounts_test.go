@@ -20,6 +20,18 @@ func (w *walk) choice(who people, at *place) {
 	}
 }
 
+// keyTokens: a token that one node made from a key works at all of them.
+func (w *walk) keyTokens(at *place) {
+	k := call{op: "POST /oauth2/token", key: at.keys["*"], raw: "grant_type=client_credentials&scope=events:read",
+		header: map[string]string{"Content-Type": "application/x-www-form-urlencoded"}}
+	token := w.do(k, 200).field(w.t, "access_token")
+	for range w.c.urls {
+		w.do(call{op: "GET /api/v1/auth/verify", query: "?scope=events:read", token: token}, 200)
+	}
+	k.key, k.token, k.code = "", token, "forbidden"
+	w.do(k, 403)
+}
+
 // TestContract_Closed_Long walks a cluster in which only operators create accounts.
 func TestContract_Closed_Long(t *testing.T) {
 	c := startCluster(t, options{variables: []string{"SLUICE_AUTH__REGISTRATION=closed"}})

@@ -294,6 +294,7 @@ func TestContract_Long(t *testing.T) {
 	w.roles(who, at)
 	w.accounts(who)
 	w.choice(who, at)
+	w.keyTokens(at)
 	w.organizations(who, at)
 	w.keys(who, at)
 	w.tokens(who, at)
@@ -417,7 +418,7 @@ func (w *walk) everywhere(operations map[string]operation, who people, at *place
 		}
 		caller := func(k *call) {
 			switch {
-			case op == "POST /oauth2/introspect", strings.HasPrefix(op, "POST /api/v1/limits/"), op == "POST /v1/GetRateLimits":
+			case op == "POST /oauth2/introspect", op == "POST /oauth2/token", strings.HasPrefix(op, "POST /api/v1/limits/"), op == "POST /v1/GetRateLimits":
 				k.key = at.keys["*"]
 			case o.needsCredential():
 				k.token = owner
@@ -445,7 +446,7 @@ func (w *walk) everywhere(operations map[string]operation, who people, at *place
 		}
 		w.do(with(func(k *call) { caller(k); k.header["Content-Type"], k.code = "text/plain", "unsupported_media_type" }), 415)
 		w.do(with(func(k *call) { caller(k); k.raw, k.code = `{"a":"`+strings.Repeat("x", 65<<10)+`"}`, "body_too_large" }), 413)
-		if op != "POST /oauth2/introspect" && op != "POST /oauth2/revoke" {
+		if !strings.HasPrefix(op, "POST /oauth2/") {
 			if op != "POST /v1/GetRateLimits" { // which drops what it does not know
 				w.do(with(func(k *call) { caller(k); k.raw, k.code = `{"is_admin":true}`, "invalid_json" }), 400)
 			}

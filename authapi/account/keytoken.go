@@ -1,0 +1,92 @@
+package account
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+
+	"sluice/authapi/credential"
+	"sluice/authapi/edge"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+const (
+	grantClient = "client_credentials"
+	// keyTokenLevel is the cluster's level from which every node accepts the tokens of API keys.
+	keyTokenLevel = 3
+)
+
+// keyTokenBody is the answer of RFC 6749, section 5.1.
+type keyTokenBody struct {
+	AccessToken string `json:"access_token"`
+	TokenType   string `json:"token_type"`
+	ExpiresIn   int64  `json:"expires_in"` // seconds
+	Scope       string `json:"scope"`
+}
+
+// handleToken gives a short-lived token for an API key (RFC 6749, section 4.4). It writes nothing to the replicated log.
+func (s *Service) handleToken(c *edge.Call) error {
+	if !c.Credential.IsKey() {
+		return web.NewProblem(http.StatusForbidden, "forbidden", "a token cannot get another token; send the API key")
+	}
+	if err := c.CheckClient(); err != nil {
+		return err
+	}
+	form, err := c.DecodeForm()
+	switch {
+	case err != nil:
+		return err
+	case form["grant_type"] == "":
+		return web.InvalidForm("the form has no grant_type; send grant_type=" + grantClient)
+	case form["grant_type"] != grantClient:
+		return web.NewProblem(http.StatusBadRequest, "unsupported_grant_type", "grant_type must be "+grantClient+"; users sign in at /api/v1/auth/login")
+	case s.state.Level() < keyTokenLevel:
+		return web.NewProblem(http.StatusBadRequest, "unsupported_grant_type", "tokens for API keys do not work until every node has the new version; use the key itself")
+	}
+	scope, err := grantedScope(c, form["scope"])
+	if err != nil {
+		return err
+	}
+	token, seconds, err := s.credentials.IssueForKey(c.Credential, scope, c.Now)
+	if errors.Is(err, credential.ErrTooManyScopes) {
+		return invalidScope("the scopes do not fit into one token; name fewer in scope")
+	}
+	if err != nil {
+		return err
+	}
+	c.HTTP.Response.Header.Set("Pragma", "no-cache")
+	return c.WriteJSON(http.StatusOK, keyTokenBody{AccessToken: token, TokenType: "Bearer", ExpiresIn: seconds, Scope: scope})
+}
+
+func invalidScope(detail string) *web.Problem {
+	return web.NewProblem(http.StatusBadRequest, "invalid_scope", detail)
+}
+
+// grantedScope returns the scopes that the client asks for, or all of its key's if it names none.
+func grantedScope(c *edge.Call, asked string) (string, error) {
+	if asked == "" {
+		return c.Credential.Scopes, nil
+	}
+	scopes, wrong := c.Settings.CheckScopes(strings.Fields(asked))
+	if wrong != "" {
+		return "", invalidScope("scope: " + wrong)
+	}
+	for _, scope := range scopes {
+		if !state.ScopeAllows(c.Principal.Scopes, scope) {
+			return "", invalidScope("the API key lacks the scope " + scope)
+		}
+	}
+	return strings.Join(scopes, " "), nil
+}
+
+// introspectKeyToken describes a valid token of an API key. It returns nil if the key is not the organization's.
+func (s *Service) introspectKeyToken(cred *credential.Entry, cl *credential.Claims, org string) *introspection {
+	if cred.Principal.OrganizationID != org {
+		return nil
+	}
+	return &introspection{
+		Scope: cred.Scopes, ClientID: cl.Key.ID, TokenType: "Bearer", Subject: cl.Key.ID, ID: cl.TokenID,
+		Issued: cl.IssuedAt / 1000, Expires: cred.ValidTo / 1000, Audience: s.credentials.Tokens().Issuer(),
+	}
+}
