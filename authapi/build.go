@@ -91,7 +91,7 @@ func (s *Server) buildHandlers() {
 	s.exports = organization.NewExports()
 	s.organizations = organization.New(organization.Config{
 		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Settings: s.edge, Idempotency: s.idempotency,
-		Exports: s.exports, Clock: cfg.Clock, Logger: cfg.Logger, WriteTimeout: cfg.WriteTimeout,
+		Exports: s.exports, Clock: cfg.Clock, Logger: cfg.Logger, WriteTimeout: cfg.WriteTimeout, Invitations: cfg.Auth.Invitations,
 	})
 	s.accounts = account.New(account.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.credentials, Passwords: s.passwords,

@@ -91,4 +91,6 @@ type AuthConfig struct {
 	NoCredentialCache bool
 	// RegistrationClosed leaves the making of accounts to operators.
 	RegistrationClosed bool
+	// Invitations makes a membership begin only when the user accepts it.
+	Invitations bool
 }

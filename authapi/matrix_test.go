@@ -102,6 +102,13 @@ var matrixRows = map[string]matrixRow{
 		body: func(place) object { return object{"role": "member"} }, good: 200},
 	"DELETE /api/v1/organizations/{id}/members/{user_id}": {operation: "add, change and remove members",
 		path: func(p place) string { return organizationsPath + p.org + "/members/" + p.extra }, body: noBody, good: 204},
+	"GET /api/v1/organizations/{id}/invitations": {operation: "list and read members",
+		path: func(p place) string { return organizationsPath + p.org + "/invitations" }, body: noBody, good: 200},
+	"DELETE /api/v1/organizations/{id}/invitations/{user_id}": {operation: "add, change and remove members",
+		path: func(p place) string { return organizationsPath + p.org + "/invitations/usr_free" }, body: noBody, good: 404}, // not invited
+	// TestInvitations_AcceptRefuseExpire tries these two.
+	"POST /api/v1/auth/me/invitations/{id}/accept": {body: noBody},
+	"DELETE /api/v1/auth/me/invitations/{id}":      {body: noBody},
 	"POST /api/v1/api-keys": {operation: "make, list, change, rotate and revoke API keys",
 		path: func(place) string { return "/api/v1/api-keys" },
 		body: func(p place) object {

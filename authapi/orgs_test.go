@@ -75,7 +75,7 @@ func TestMembers(t *testing.T) {
 	path := organizationsPath + org + "/members"
 	a := e.send("POST", path, owner.token, object{"username": strings.ToUpper(p.name), "role": "admin"}, "Idempotency-Key", "one")
 	e.want(a, 201, "")
-	if m := a.object(t); m["user_id"] != p.id || m["username"] != p.name || m["role"] != "admin" || m["created_at"] == nil || len(m) != 4 {
+	if m := a.object(t); m["user_id"] != p.id || m["username"] != p.name || m["role"] != "admin" || m["created_at"] == nil || m["status"] != "active" || len(m) != 5 {
 		t.Errorf("added: %s", a.body)
 	}
 	again := e.send("POST", path, owner.token, object{"username": strings.ToUpper(p.name), "role": "admin"}, "Idempotency-Key", "one")

@@ -57,6 +57,7 @@ var sections = []struct {
 	{"settings", record.Settings, "p", true},
 	// These change by themselves: a key is used, a record is forgotten, an attack is noted.
 	{"key_usage", record.KeyUsage, "tT", false},
+	{"invitations", record.Invitation, "VUE", false},
 	{"audit_events", record.Audit, "aAb", false},
 	{"idempotency", record.Idempotency, "dD", false},
 	{"used_once", record.Once, "wW", false},

@@ -35,6 +35,12 @@ type State interface {
 	MembershipsOf(userID string) ([]state.Membership, error)
 	// MembersOf lists an organization's memberships, by user id, after the user id `after` ("" for the first page).
 	MembersOf(organizationID, after string, limit int) ([]state.Membership, error)
+	// Invitation finds a user's invitation to an organization, even an expired one.
+	Invitation(organizationID, userID string) (*state.Invitation, error)
+	// InvitationsTo lists the invitations to an organization, by user id, after the id `after` ("" for the first page).
+	InvitationsTo(organizationID, after string, limit int) ([]state.Invitation, error)
+	// InvitationsOf lists a user's invitations, by organization id, after the id `after` ("" for the first page).
+	InvitationsOf(userID, after string, limit int) ([]state.Invitation, error)
 	// PlannedOrganizations lists those organizations of a user that have a plan, by id, and reads no others.
 	PlannedOrganizations(userID string) ([]state.Organization, error)
 	// KeyAuth returns all that is needed to authenticate a key, in one consistent read. hash is the SHA-256 of the current or

@@ -18,10 +18,11 @@ type memberBody struct {
 	Username  string `json:"username"`
 	Role      string `json:"role"`
 	CreatedAt string `json:"created_at"`
+	Status    string `json:"status"` // "active", or "invited" until the user accepts
 }
 
 func newMemberBody(m *state.Membership, username string) *memberBody {
-	return &memberBody{UserID: m.UserID, Username: username, Role: m.Role, CreatedAt: web.FormatTime(m.CreatedAt)}
+	return &memberBody{UserID: m.UserID, Username: username, Role: m.Role, CreatedAt: web.FormatTime(m.CreatedAt), Status: "active"}
 }
 
 // userRequest names a user by exactly one of its fields.
@@ -183,6 +184,9 @@ func (s *Service) handleAddMember(c *edge.Call) error {
 	}
 	m := state.Membership{OrganizationID: a.org.ID, UserID: user.ID, Role: req.Role, CreatedAt: c.Now.UnixMilli()}
 	answer := newMemberBody(&m, user.Username)
+	if s.cfg.Invitations {
+		return s.invite(c, &once, &m, answer)
+	}
 	record, err := once.Record(http.StatusCreated, answer)
 	if err != nil {
 		return err

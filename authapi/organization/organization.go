@@ -54,6 +54,7 @@ type Config struct {
 	Logger      *slog.Logger
 
 	WriteTimeout time.Duration // for each piece of an export
+	Invitations  bool          // a membership begins only when the user accepts it
 }
 
 // Service answers the requests about organizations, members, API keys and audit logs. It is safe for concurrent use.
@@ -92,6 +93,11 @@ func (s *Service) Routes() []edge.Route {
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}/members/{user_id}", Handle: s.handleGetMember, Auth: edge.AuthAny},
 		{Method: "PATCH", Pattern: "/api/v1/organizations/{id}/members/{user_id}", Handle: s.handleUpdateMember, Auth: edge.AuthAny},
 		{Method: "DELETE", Pattern: "/api/v1/organizations/{id}/members/{user_id}", Handle: s.handleRemoveMember, Auth: edge.AuthAny},
+		{Method: "GET", Pattern: "/api/v1/organizations/{id}/invitations", Handle: s.handleListInvitations, Auth: edge.AuthAny, Query: edge.PageQuery},
+		{Method: "DELETE", Pattern: "/api/v1/organizations/{id}/invitations/{user_id}", Handle: s.handleWithdrawInvitation, Auth: edge.AuthAny},
+		{Method: "GET", Pattern: "/api/v1/auth/me/invitations", Handle: s.handleOwnInvitations, Auth: edge.AuthJWT, Query: edge.PageQuery},
+		{Method: "POST", Pattern: "/api/v1/auth/me/invitations/{id}/accept", Handle: s.handleAcceptInvitation, Auth: edge.AuthJWT},
+		{Method: "DELETE", Pattern: "/api/v1/auth/me/invitations/{id}", Handle: s.handleRefuseInvitation, Auth: edge.AuthJWT},
 		{Method: "POST", Pattern: "/api/v1/api-keys", Handle: s.handleCreateKey, Auth: edge.AuthAny},
 		{Method: "GET", Pattern: "/api/v1/api-keys", Handle: s.handleListKeys, Auth: edge.AuthAny, Query: keyListQuery},
 		{Method: "GET", Pattern: "/api/v1/api-keys/{id}", Handle: s.handleGetKey, Auth: edge.AuthAny},

@@ -92,7 +92,7 @@ func TestAuditDocument_HasEveryEvent(t *testing.T) {
 		}
 	}
 	inSources := make(map[string]bool)
-	event := regexp.MustCompile(`"((?:access|api_key|credential|identity|limit|member|oauth|organization|policy|secrets_key|session|signing_key|token|user)\.[a-z_]+)"`)
+	event := regexp.MustCompile(`"((?:access|api_key|credential|identity|limit|member|invitation|oauth|organization|policy|secrets_key|session|signing_key|token|user)\.[a-z_]+)"`)
 	ofNodes := regexp.MustCompile(`[oO]peratorEvent\("([a-z_]+\.[a-z_]+)"`) // a node's settings are spelt like events
 	for folder, names := range map[string]*regexp.Regexp{"authapi": event, "node": ofNodes} {
 		for _, m := range names.FindAllStringSubmatch(sources(t, folder), -1) {

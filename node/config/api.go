@@ -146,6 +146,7 @@ func (c *Config) API(in *Config) (authapi.Config, error) {
 			SigningRotation:     time.Duration(c.Auth.SigningRotation),
 			MaxSessions:         c.Auth.MaxSessions,
 			RegistrationClosed:  c.Auth.Registration == "closed",
+			Invitations:         c.Auth.Invitations,
 			CookieSessions:      c.Auth.CookieSessions,
 			AuditRetention:      time.Duration(c.Auth.AuditRetention),
 			ImportedKeyPrefixes: slices.Clone(c.Auth.ImportedKeyPrefixes),

@@ -310,6 +310,7 @@ type AuthConfig struct {
 	SigningRotation   tomlfile.Duration `toml:"signing_rotation"`
 	MaxSessions       int               `toml:"max_sessions"`
 	Registration      string            `toml:"registration"` // "open" (default) or "closed"
+	Invitations       bool              `toml:"invitations"`
 	CookieSessions    bool              `toml:"cookie_sessions"`
 	AuditRetention    tomlfile.Duration `toml:"audit_retention"`
 	// ImportedKeyPrefixes are the prefixes of API keys that were imported by hash from other programs.

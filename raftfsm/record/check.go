@@ -26,6 +26,8 @@ func Check(key, value []byte) error {
 		err = state.Unmarshal(value, new(state.Organization))
 	case Member:
 		err = state.Unmarshal(value, new(state.Membership))
+	case Invitation:
+		err = state.Unmarshal(value, new(state.Invitation))
 	case APIKey:
 		err = state.Unmarshal(value, new(state.APIKey))
 	case KeyUsage:
@@ -74,11 +76,11 @@ func Check(key, value []byte) error {
 		if len(key) != 1+HashSize {
 			err = errors.New("not a hash")
 		}
-	case SessionEnd, IdempotencyAge, OnceEnd:
+	case SessionEnd, InvitationEnd, IdempotencyAge, OnceEnd:
 		if len(key) < 9 {
 			err = errors.New("not an age")
 		}
-	case UserName, UserEmail, UserIdentity, UserMember, KeyHash, OrgKey,
+	case UserName, UserEmail, UserIdentity, UserMember, UserInvitation, KeyHash, OrgKey,
 		UserSession, OrgAudit, Gone:
 	default:
 		err = errors.New("unknown kind")

@@ -34,6 +34,9 @@ const (
 	Org            Kind = 'o' // o<org> -> Organization
 	Member         Kind = 'r' // r<org> 0 <user> -> Membership
 	UserMember     Kind = 'R' // R<user> 0 <org>
+	Invitation     Kind = 'V' // V<org> 0 <user> -> Invitation. From level 3 on
+	UserInvitation Kind = 'U' // U<user> 0 <org>
+	InvitationEnd  Kind = 'E' // E<time><org> 0 <user>; time is the record's ExpiresAt
 	APIKey         Kind = 'k' // k<key> -> APIKey, LastUsedAt left 0
 	KeyHash        Kind = 'h' // h<hash> -> key; present and previous secret
 	OrgKey         Kind = 'K' // K<org> 0 <key>; keys that are not revoked

@@ -95,6 +95,12 @@ func dispatch(b *Batch, command state.Command) state.Result {
 		return deleteOrg(b, c)
 	case state.AddMember:
 		return addMember(b, c)
+	case state.Invite:
+		return invite(b, c)
+	case state.AcceptInvitation:
+		return acceptInvitation(b, c)
+	case state.EndInvitation:
+		return endInvitation(b, c)
 	case state.UpdateMember:
 		return updateMember(b, c)
 	case state.RemoveMember:

@@ -255,6 +255,7 @@ func prune(b *Batch, c state.Prune) state.Result {
 	}
 	if b.level() >= 3 {
 		count += pruneNodes(b, limit)
+		count += pruneInvitations(b, min(limit, maxPrunedInvitations))
 	}
 	return state.Result{Count: count}
 }

@@ -178,6 +178,7 @@ func addMember(b *Batch, c state.AddMember) state.Result {
 		return refuse(state.CodeMembershipLimit)
 	}
 	PutMembership(b, &m)
+	dropInvitation(b, m.OrganizationID, m.UserID)
 	b.effects |= ChangedAccess // the organization's plan may be the more generous one
 	audit(b, c.Audit)
 	rememberAnswer(b, c.Idempotency)

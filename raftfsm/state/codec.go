@@ -125,6 +125,10 @@ var decoders = map[uint16]func([]byte) (Command, error){
 	TypeDeleteUser:      decodeAs[DeleteUser],
 	TypeSetUserDisabled: decodeAs[SetUserDisabled],
 
+	TypeInvite:           decodeAs[Invite],
+	TypeAcceptInvitation: decodeAs[AcceptInvitation],
+	TypeEndInvitation:    decodeAs[EndInvitation],
+
 	TypeRecordKeyUse:      decodeAs[RecordKeyUse],
 	TypeRevokeKeyBySecret: decodeAs[RevokeKeyBySecret],
 

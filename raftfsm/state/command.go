@@ -52,6 +52,10 @@ const (
 	TypeDeleteUser      uint16 = 32
 	TypeSetUserDisabled uint16 = 33
 
+	TypeInvite           uint16 = 70
+	TypeAcceptInvitation uint16 = 71
+	TypeEndInvitation    uint16 = 72
+
 	TypeRecordKeyUse      uint16 = 39
 	TypeRevokeKeyBySecret uint16 = 40
 

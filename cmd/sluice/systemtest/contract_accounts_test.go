@@ -32,9 +32,9 @@ func (w *walk) keyTokens(at *place) {
 	w.do(k, 403)
 }
 
-// TestContract_Closed_Long walks a cluster in which only operators create accounts.
+// TestContract_Closed_Long walks a cluster in which only operators create accounts, and members are invited.
 func TestContract_Closed_Long(t *testing.T) {
-	c := startCluster(t, options{variables: []string{"SLUICE_AUTH__REGISTRATION=closed"}})
+	c := startCluster(t, options{variables: []string{"SLUICE_AUTH__REGISTRATION=closed", "SLUICE_AUTH__INVITATIONS=true"}})
 	w := &walk{t: t, c: c, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}
 	const password = "seven lamps by the tide"
 	for range c.urls {
@@ -47,5 +47,40 @@ func TestContract_Closed_Long(t *testing.T) {
 	}
 	ada := signIn("ada", "user", "create", "ada", "ada@example.com")
 	w.do(call{op: opMe, token: ada}, 200)
+	w.invitations(ada, signIn("bob", "user", "create", "bob", "bob@example.com"))
 	signIn("ada", "user", "reset-code", "ada@example.com")
+}
+
+const (
+	opAccept   = "POST /api/v1/auth/me/invitations/{id}/accept"
+	opRefuse   = "DELETE /api/v1/auth/me/invitations/{id}"
+	opWithdraw = "DELETE /api/v1/organizations/{id}/invitations/{user_id}"
+)
+
+// noInvitations: a user cannot join an organization uninvited.
+func (w *walk) noInvitations(who people, at *place) {
+	w.has(w.do(call{op: "GET /api/v1/auth/me/invitations", token: who.stranger.token}, 200), "data", "next_cursor")
+	for _, op := range []string{opAccept, opRefuse} {
+		w.do(call{op: op, args: []string{at.id}, token: who.stranger.token, code: "not_found"}, 404)
+	}
+}
+
+// invitations: every way in which an invitation ends. owner and guest are tokens.
+func (w *walk) invitations(owner, guest string) {
+	org := w.do(call{op: opMe, token: owner}, 200).field(w.t, "auth", "organization_id")
+	user := w.do(call{op: opMe, token: guest}, 200).field(w.t, "user", "id")
+	args := []string{org, user}
+	invite := func(by string) {
+		w.do(call{op: "POST /api/v1/organizations/{id}/members", args: args, token: by, body: object{"user_id": user, "role": "viewer"}}, 201)
+	}
+	key := w.do(call{op: "POST /api/v1/api-keys", token: owner, body: object{"name": "k", "organization_id": org, "scopes": []string{"*"}}}, 201)
+	invite(key.field(w.t, "key"))
+	w.do(call{op: "DELETE /api/v1/api-keys/{id}", args: []string{key.field(w.t, "id")}, token: owner}, 204)
+	w.do(call{op: opAccept, args: args, token: guest, code: "conflict"}, 409)
+	w.do(call{op: opRefuse, args: args, token: guest}, 204)
+	invite(owner)
+	w.do(call{op: opWithdraw, args: args, token: owner}, 204)
+	invite(owner)
+	w.do(call{op: opAccept, args: args, token: guest}, 200)
+	w.do(call{op: "GET /api/v1/organizations/{id}", args: args, token: guest}, 200)
 }

@@ -252,6 +252,8 @@ var organizationRows = []organizationRow{
 	{op: "PATCH /api/v1/organizations/{id}/members/{user_id}", roles: "oa", scope: "organizations:manage", good: 200,
 		body: func(*place) any { return object{"role": "member"} }},
 	{op: "DELETE /api/v1/organizations/{id}/members/{user_id}", roles: "oa", scope: "organizations:manage", good: 204, spends: true},
+	{op: "GET /api/v1/organizations/{id}/invitations", roles: "oamv", scope: "organizations:read", good: 200},
+	{op: opWithdraw, roles: "oa", scope: "organizations:manage", good: 404}, // not invited
 	{op: "GET /api/v1/organizations/{id}/api-keys/stats", roles: "oa", scope: "api-keys:manage", good: 200},
 	{op: "POST /api/v1/api-keys", roles: "oa", scope: "api-keys:manage", good: 201,
 		body: func(p *place) any {
@@ -295,6 +297,7 @@ func TestContract_Long(t *testing.T) {
 	w.accounts(who)
 	w.choice(who, at)
 	w.keyTokens(at)
+	w.noInvitations(who, at)
 	w.organizations(who, at)
 	w.keys(who, at)
 	w.tokens(who, at)
@@ -309,7 +312,7 @@ func TestContract_Long(t *testing.T) {
 		"DELETE /api/v1/auth/identities/{provider}": {204, 409, 422}, "POST /api/v1/auth/password": {200}, "POST /api/v1/auth/exchange": {200, 403, 404},
 		"POST /api/v1/api-keys": {409}, "POST /api/v1/organizations": {409}, "DELETE /api/v1/api-keys/{id}": {409},
 		// These need other settings (TestContract_Closed_Long).
-		"POST /api/v1/auth/register": {403},
+		"POST /api/v1/auth/register": {403}, opAccept: {200, 409}, opRefuse: {204}, opWithdraw: {204},
 	}
 	for _, op := range slices.Sorted(maps.Keys(operations)) {
 		for status := range operations[op].Responses {

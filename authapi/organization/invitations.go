@@ -1,0 +1,171 @@
+package organization
+
+import (
+	"net/http"
+	"time"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
+	"sluice/authapi/idempotency"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+const (
+	// invitationLevel is the cluster's level from which every node knows invitations.
+	invitationLevel = 3
+	invitationLife  = 7 * 24 * time.Hour
+)
+
+// invitationBody is an invitation as both sides see it.
+type invitationBody struct {
+	OrganizationID   string `json:"organization_id"`
+	OrganizationName string `json:"organization_name"`
+	UserID           string `json:"user_id"`
+	Username         string `json:"username"`
+	Role             string `json:"role"`
+	CreatedAt        string `json:"created_at"`
+	ExpiresAt        string `json:"expires_at"`
+}
+
+// invite finishes handleAddMember if users must agree to a membership.
+func (s *Service) invite(c *edge.Call, once *idempotency.Once, m *state.Membership, answer *memberBody) error {
+	if s.state.Level() < invitationLevel {
+		return web.NewProblem(http.StatusConflict, "conflict", "users cannot be invited until every node has the new version; try again after the upgrade")
+	}
+	answer.Status = "invited"
+	record, err := once.Record(http.StatusCreated, answer)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	res, err := s.cluster.Propose(ctx, state.Invite{
+		Invitation: state.Invitation{
+			OrganizationID: m.OrganizationID, UserID: m.UserID, Role: m.Role, CreatedAt: m.CreatedAt,
+			ExpiresAt: c.Now.Add(invitationLife).UnixMilli(), By: Actor(c, opManageMembers),
+		},
+		Audit:       []state.AuditEvent{c.Event("invitation.created", m.OrganizationID, cluster.KindUser, m.UserID, "role", m.Role)},
+		Idempotency: record,
+	})
+	if err != nil {
+		return err
+	}
+	return once.Answer(res, http.StatusCreated, answer)
+}
+
+func (s *Service) handleListInvitations(c *edge.Call) error {
+	s.cluster.CatchUpToRead()
+	a, err := s.Allow(c, opReadMembers, c.Param(0))
+	if err != nil {
+		return err
+	}
+	return s.writeInvitations(c, a.org.ID, s.state.InvitationsTo, func(i *state.Invitation) string { return i.UserID })
+}
+
+func (s *Service) handleOwnInvitations(c *edge.Call) error {
+	s.cluster.CatchUpToRead()
+	return s.writeInvitations(c, c.Principal.UserID, s.state.InvitationsOf, func(i *state.Invitation) string { return i.OrganizationID })
+}
+
+// writeInvitations answers with a page of what read lists in the order of key. Invitations that are over make the page shorter.
+func (s *Service) writeInvitations(c *edge.Call, of string, read func(of, after string, limit int) ([]state.Invitation, error), key func(*state.Invitation) string) error {
+	limit, after, err := c.PageArgs()
+	if err != nil {
+		return err
+	}
+	found, err := read(of, after, limit+1)
+	if err != nil {
+		return err
+	}
+	list, next := []invitationBody{}, ""
+	if len(found) > limit {
+		found, next = found[:limit], key(&found[limit-1])
+	}
+	for _, i := range found {
+		org, err := s.state.Organization(i.OrganizationID)
+		if err != nil {
+			return err
+		}
+		name, err := s.username(i.UserID)
+		if err != nil {
+			return err
+		}
+		if org != nil && org.DeletedAt == 0 && name != "" && c.Now.UnixMilli() < i.ExpiresAt {
+			list = append(list, invitationBody{org.ID, org.Name, i.UserID, name, i.Role, web.FormatTime(i.CreatedAt), web.FormatTime(i.ExpiresAt)})
+		}
+	}
+	return c.WritePage(list, next)
+}
+
+// invitation finds an open invitation, or returns a 404.
+func (s *Service) invitation(c *edge.Call, organizationID, userID string) (*state.Invitation, error) {
+	if !web.PlainID(organizationID) || !web.PlainID(userID) {
+		return nil, web.NotFound()
+	}
+	// Another node may just have made or replaced it.
+	if err := s.cluster.CatchUp(); err != nil {
+		return nil, err
+	}
+	i, err := s.state.Invitation(organizationID, userID)
+	if err == nil && (i == nil || i.ExpiresAt <= c.Now.UnixMilli()) {
+		return nil, web.NotFound()
+	}
+	return i, err
+}
+
+func (s *Service) handleAcceptInvitation(c *edge.Call) error {
+	i, err := s.invitation(c, c.Param(0), c.Principal.UserID)
+	if err != nil {
+		return err
+	}
+	m := state.Membership{OrganizationID: i.OrganizationID, UserID: i.UserID, Role: i.Role, CreatedAt: c.Now.UnixMilli()}
+	event := c.Event("member.added", m.OrganizationID, cluster.KindUser, m.UserID, "role", m.Role, "invited_by", i.By.UserID+i.By.KeyID)
+	ctx, cancel := c.Context()
+	defer cancel()
+	_, err = s.cluster.Propose(ctx, state.AcceptInvitation{Membership: m, Audit: []state.AuditEvent{event}})
+	if cluster.RefusedWith(err, state.CodeForbidden) {
+		return web.NewProblem(http.StatusConflict, "conflict", "the sender of this invitation can no longer give the role; ask for a new invitation")
+	}
+	if err != nil {
+		return err
+	}
+	return s.writeMember(c, http.StatusOK, &m)
+}
+
+func (s *Service) handleRefuseInvitation(c *edge.Call) error {
+	i, err := s.invitation(c, c.Param(0), c.Principal.UserID)
+	if err != nil {
+		return err
+	}
+	event := c.Event("invitation.refused", i.OrganizationID, cluster.KindUser, i.UserID, "role", i.Role)
+	event.IP, event.UserAgent = "", "" // otherwise a stranger could learn them by inviting the user
+	return s.endInvitation(c, i, event)
+}
+
+func (s *Service) handleWithdrawInvitation(c *edge.Call) error {
+	a, err := s.Allow(c, opManageMembers, c.Param(0))
+	if err != nil {
+		return err
+	}
+	i, err := s.invitation(c, a.org.ID, c.Param(1))
+	if err != nil {
+		return err
+	}
+	if err := mayGive(c, a, i.Role); err != nil {
+		return err
+	}
+	return s.endInvitation(c, i, c.Event("invitation.withdrawn", i.OrganizationID, cluster.KindUser, i.UserID, "role", i.Role))
+}
+
+func (s *Service) endInvitation(c *edge.Call, i *state.Invitation, event state.AuditEvent) error {
+	ctx, cancel := c.Context()
+	defer cancel()
+	_, err := s.cluster.Propose(ctx, state.EndInvitation{
+		OrganizationID: i.OrganizationID, UserID: i.UserID, Actor: Actor(c, opManageMembers), Audit: []state.AuditEvent{event},
+	})
+	if err != nil {
+		return err
+	}
+	return c.NoContent()
+}
