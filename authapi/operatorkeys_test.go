@@ -131,3 +131,15 @@ func TestOperator_ListsAndEndsSessions(t *testing.T) {
 	}
 	wantCode(t, e.srv.EndSession(t.Context(), anOperator, p.session, ""), "not_found")
 }
+
+func TestOperator_SearchesKeys(t *testing.T) {
+	t.Parallel()
+	e := newAccounts(t, nil)
+	p := e.register()
+	e.createKey(p.token, p.org, "*")
+	key := e.createKey(p.token, p.org, "*")
+	query := map[string]string{"search": key["prefix"].(string)}
+	if page, err := e.srv.ListKeys(func(name string) string { return query[name] }); err != nil || len(page.Data) != 1 || page.Data[0].ID != key["id"] {
+		t.Errorf("found %+v, %v", page, err)
+	}
+}

@@ -39,7 +39,7 @@ func (s *Service) operatorKey(k *state.APIKey) (Key, error) {
 	return Key{*organization.NewKeyBody(k, &usage[0], s.clock()), web.TimeOrNull(k.RevokedAt)}, nil
 }
 
-// ListKeys lists the keys that are not revoked themselves, by organization and age. query has limit and cursor, and
+// ListKeys lists the keys that are not revoked themselves, by organization and age. query has search, limit and cursor, and
 // organization_id for those of one organization.
 func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 	of := query("organization_id")
@@ -59,7 +59,7 @@ func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 			return s.state.Keys(of, id, limit)
 		}
 		return s.state.AllKeys(organization, id, limit)
-	}, key, s.operatorKey)
+	}, key, func(k *state.APIKey) []string { return []string{k.ID, k.Name, k.Prefix} }, s.operatorKey)
 }
 
 // lookUpKey finds a key by its id, or by its SHA-256 in hexadecimal digits.

@@ -41,9 +41,9 @@ type Session struct {
 // listForOperator makes one page of what read returns, in the order of key. of is the id of the list's owner, or "" for a
 // global list.
 func listForOperator[E, T any](s *Service, list, of string, query func(name string) string, read func(after string, limit int) ([]E, error),
-	key func(e *E) string, show func(e *E) (T, error),
+	key func(e *E) string, texts func(e *E) []string, show func(e *E) (T, error),
 ) (page Page[T], err error) {
-	cursors := web.NewCursors(s.state.Level(), "operators' "+list, of, nil, query)
+	cursors := web.NewCursors(s.state.Level(), "operators' "+list, of, []string{"search"}, query)
 	limit, after, err := cursors.Read(query)
 	if err != nil {
 		return page, err
@@ -51,14 +51,11 @@ func listForOperator[E, T any](s *Service, list, of string, query func(name stri
 	if err := s.cluster.CatchUp(); err != nil && !errors.Is(err, state.ErrUnavailable) {
 		return page, operatorError(err)
 	}
-	found, err := read(after, limit+1)
+	found, next, err := search(query("search"), after, limit, read, key, texts)
 	if err != nil {
 		return page, err
 	}
-	if len(found) > limit {
-		found = found[:limit]
-		page.NextCursor = cursors.Cursor(key(&found[limit-1]))
-	}
+	page.NextCursor = cursors.Cursor(next)
 	page.Data = make([]T, 0, len(found))
 	for i := range found {
 		shown, err := show(&found[i])
@@ -70,14 +67,16 @@ func listForOperator[E, T any](s *Service, list, of string, query func(name stri
 	return page, nil
 }
 
-// ListUsers lists users, deleted ones too, the oldest first. query has limit and cursor.
+// ListUsers lists users, deleted ones too, the oldest first. query has search, limit and cursor.
 func (s *Service) ListUsers(query func(name string) string) (Page[User], error) {
-	return listForOperator(s, "users", "", query, s.state.Users, func(u *state.User) string { return u.ID }, s.operatorUser)
+	return listForOperator(s, "users", "", query, s.state.Users, func(u *state.User) string { return u.ID },
+		func(u *state.User) []string { return []string{u.ID, u.Username, u.Email} }, s.operatorUser)
 }
 
-// ListOrganizations lists organizations, deleted ones too, the oldest first. query has limit and cursor.
+// ListOrganizations lists organizations, deleted ones too, the oldest first. query has search, limit and cursor.
 func (s *Service) ListOrganizations(query func(name string) string) (Page[Organization], error) {
 	return listForOperator(s, "organizations", "", query, s.state.Organizations, func(o *state.Organization) string { return o.ID },
+		func(o *state.Organization) []string { return []string{o.ID, o.Name} },
 		func(o *state.Organization) (Organization, error) {
 			return Organization{o.ID, o.Name, o.Personal, web.TextOrNull(o.Plan), web.FormatTime(o.CreatedAt), web.TimeOrNull(o.DeletedAt)}, nil
 		})

@@ -67,12 +67,17 @@ func (c *userCreateCommand) Run(ctx context.Context, env environment) error {
 }
 
 type userListCommand struct {
+	Search *string `placeholder:"TEXT" help:"Only users with this text in their id, name or e-mail address."`
 	listFlags
 }
 
 // Run prints the users.
 func (c *userListCommand) Run(ctx context.Context, env environment) error {
-	return printList(ctx, &c.listFlags, env, "/v1/users", url.Values{}, writeUserLine)
+	query, err := searchQuery(c.Search)
+	if err != nil {
+		return err
+	}
+	return printList(ctx, &c.listFlags, env, "/v1/users", query, writeUserLine)
 }
 
 type userShowCommand struct {
@@ -219,12 +224,17 @@ func writeStanding(w io.Writer, a authapi.StandingAccess) error {
 }
 
 type orgListCommand struct {
+	Search *string `placeholder:"TEXT" help:"Only organizations with this text in their id or name."`
 	listFlags
 }
 
 // Run prints the organizations.
 func (c *orgListCommand) Run(ctx context.Context, env environment) error {
-	return printList(ctx, &c.listFlags, env, "/v1/organizations", url.Values{}, func(w io.Writer, o *authapi.OperatorOrganization) error {
+	query, err := searchQuery(c.Search)
+	if err != nil {
+		return err
+	}
+	return printList(ctx, &c.listFlags, env, "/v1/organizations", query, func(w io.Writer, o *authapi.OperatorOrganization) error {
 		kind := ""
 		if o.Personal {
 			kind = ", personal"

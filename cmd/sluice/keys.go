@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"regexp"
 	"strings"
 
 	"sluice/authapi"
@@ -19,14 +20,24 @@ type keyCommand struct {
 	Revoke keyRevokeCommand `cmd:"" help:"Revoke an API key and the keys it created, or all keys of an organization."`
 }
 
+// wholeKey matches the random part of an API key. Ids and displayed prefixes are shorter.
+var wholeKey = regexp.MustCompile(`[0-9A-Za-z]{32}`)
+
 type keyListCommand struct {
+	Search       *string `placeholder:"TEXT" help:"Only keys with this text in their id, name or displayed prefix."`
 	Organization *string `placeholder:"ID" help:"Only this organization's keys."`
 	listFlags
 }
 
 // Run prints the keys.
 func (c *keyListCommand) Run(ctx context.Context, env environment) error {
-	query := url.Values{}
+	query, err := searchQuery(c.Search)
+	if err != nil {
+		return err
+	}
+	if wholeKey.MatchString(textOf(c.Search)) {
+		return usagef("--search: this looks like a whole key, which must not be sent in a URL; use `sluice key show`")
+	}
 	if c.Organization != nil {
 		if *c.Organization == "" {
 			return usagef("--organization is empty: leave the flag out to list the keys of all organizations")

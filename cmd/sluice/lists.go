@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"strings"
 
 	"sluice/authapi"
 )
@@ -56,4 +57,15 @@ func printList[T any](ctx context.Context, f *listFlags, env environment, path s
 		query.Set("cursor", *page.NextCursor)
 	}
 	return nil
+}
+
+// searchQuery returns the query for the flag --search.
+func searchQuery(text *string) (url.Values, error) {
+	switch {
+	case text == nil:
+		return url.Values{}, nil
+	case strings.TrimSpace(*text) == "":
+		return nil, usagef("--search is empty: leave the flag out to list everything")
+	}
+	return url.Values{"search": {*text}}, nil
 }

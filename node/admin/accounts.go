@@ -75,8 +75,8 @@ func (a *Server) rotateSigningKey(r *http.Request, _ struct{}) (any, error) {
 	return a.api.RotateSigningKey(r.Context(), operatorOf(r))
 }
 
-// pageQuery are the parameters of every list.
-var pageQuery = []string{"limit", "cursor"}
+// pageQuery are the parameters of the lists of users, organizations and keys.
+var pageQuery = []string{"search", "limit", "cursor"}
 
 var auditQuery = []string{"organization_id", "event", "actor", "subject", "result", "request_id", "since", "until", "limit", "cursor"}
 

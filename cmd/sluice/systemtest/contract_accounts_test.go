@@ -49,6 +49,11 @@ func TestContract_Closed_Long(t *testing.T) {
 	w.do(call{op: opMe, token: ada}, 200)
 	w.invitations(ada, signIn("bob", "user", "create", "bob", "bob@example.com"))
 	signIn("ada", "user", "reset-code", "ada@example.com")
+	for _, list := range []string{"user", "org"} {
+		if out := c.operate(t, 1, list, "list", "--search", "BOB"); strings.Count(out, "\n") != 1 || !strings.Contains(out, "bob") {
+			t.Errorf("%s list finds %q", list, out)
+		}
+	}
 }
 
 const (
