@@ -393,7 +393,7 @@ func TestLimits_UserGetsTheMostGenerousPlan(t *testing.T) {
 		id := "org_" + itoa(i)
 		e.organization(id, plan)
 		e.cluster.PutMembership(state.Membership{OrganizationID: id, UserID: "usr_1", Role: state.RoleViewer})
-		if got, want := limit(), []string{"20", "500", "500", "500"}[i]; got != want {
+		if got, want := limit(), []string{"100", "500", "500", "500"}[i]; got != want {
 			t.Errorf("limit %s after joining one on plan %s, want %s", got, plan, want)
 		}
 	}

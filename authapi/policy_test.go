@@ -154,16 +154,6 @@ func TestPolicies_ByPlan(t *testing.T) {
 	// A key's own limit takes the place of the plan's, not of the policies on top.
 	own := e.key(func(k *state.APIKey) { k.OrganizationID, k.RateLimit, k.RateWindow = "org_pro", 7, 3600 })
 	e.wantLeft(e.verify("X-API-Key", own), 200, "api_key=6 pro-day=4998")
-	// A user's requests count for the organization whose plan they go by.
-	bearer := "Bearer " + signedIn(t, e.srv, e.cluster)
-	e.wantLeft(e.verify("Authorization", bearer), 200, "user=99 trial-day=49")
-	for _, join := range []struct{ org, want string }{{"org_free", "user=99 trial-day=49"}, {"org_pro", "user=999 pro-day=4997"}} {
-		e.cluster.PutMembership(state.Membership{OrganizationID: join.org, UserID: "usr_1", Role: state.RoleViewer})
-		if join.org == "org_free" {
-			continue // looked at together with the second, which is the more generous
-		}
-		e.wantLeft(e.verify("Authorization", bearer), 200, join.want)
-	}
 }
 
 func TestPolicies_ByRoute(t *testing.T) {

@@ -113,6 +113,7 @@ func TestSubject_Users(t *testing.T) {
 	if shadow < 0 || !s.Buckets[shadow].Shadow {
 		t.Errorf("the shadow policy is not told: %+v", s.Buckets)
 	}
+	e.cluster.PutUser(state.User{ID: "usr_1", Username: "one", PersonalOrg: "org_gold"})
 	e.cluster.PutMembership(state.Membership{OrganizationID: "org_gold", UserID: "usr_1", Role: state.RoleMember})
 	if s, err = e.srv.Subject("usr_1"); err != nil || s.Buckets[0].Source != "plan gold" || s.Buckets[0].Rule != window(77, 60) {
 		t.Errorf("with a plan: %+v, %v", s, err)

@@ -33,8 +33,8 @@ func (lv *Set) KeyPayer(limits Limits, id string, k *state.APIKey, org *state.Or
 
 // UserPayer returns the buckets of a user whose token is for the organization own.
 func (lv *Set) UserPayer(limits Limits, plans PlanState, userID, own string) (p Payer, err error) {
-	p.user = userID
-	if p.policy, p.group, p.organization, err = lv.userPolicy(plans, userID, own); err != nil {
+	p.user, p.organization = userID, own
+	if p.policy, p.group, err = lv.userPolicy(plans, userID, own); err != nil {
 		return Payer{}, err
 	}
 	p.name(limits, userID)
@@ -66,42 +66,30 @@ func (lv *Set) keyPolicy(k *state.APIKey, org *state.Organization) (*Limit, *pol
 	return p, group
 }
 
-// userPolicy returns the limit of a user whose token is for the organization own: a plan's or the layer's. It also returns the
-// configured policies, and the organization that they charge.
-func (lv *Set) userPolicy(plans PlanState, userID, own string) (p *Limit, group *policyGroup, organization string, err error) {
-	plan, organization, err := lv.userPlan(plans, userID, own)
-	if err != nil {
-		return nil, nil, "", err
-	}
-	p = lv.policies.user
-	if plan != "" {
-		p = lv.policies.userPlans[plan]
-	}
-	return p, lv.policies.users[plan], organization, nil
-}
-
-// userPlan returns the most generous plan of the user's organizations, and the organization that has it. That organization is
-// charged; otherwise a member of two could use the rate of one and the quota of the other. In a tie own wins, then the first.
-// Without a plan the result is "" and own. If no plans are configured, nothing is read.
-func (lv *Set) userPlan(plans PlanState, userID, own string) (plan, organization string, err error) {
+// userPolicy returns the limit of a user whose token is for the organization own, and the other policies that count the requests.
+//
+// Only own decides the other policies, and only its quotas pay. Anybody can make a user a member, and a user is an owner in the personal
+// organization. So another organization's plan may raise the limit, but it must not lower it, pay for the requests or open a route.
+func (lv *Set) userPolicy(plans PlanState, userID, own string) (*Limit, *policyGroup, error) {
+	base, group := lv.policies.user, lv.policies.users[""]
 	if len(lv.policies.userPlans) == 0 {
-		return "", own, nil
+		return base, group, nil // without reading the memberships, however many there are
 	}
 	planned, err := plans.PlannedOrganizations(userID)
 	if err != nil {
-		return "", "", err
+		return nil, nil, err
 	}
-	organization = own
-	var best *Limit
 	for i := range planned {
-		org := &planned[i]
-		p := lv.policies.userPlans[org.Plan]
-		if p == nil {
-			continue
-		}
-		if best == nil || moreGenerous(p.Rule, best.Rule) || org.ID == own && !moreGenerous(best.Rule, p.Rule) {
-			best, plan, organization = p, org.Plan, org.ID
+		if p := lv.policies.userPlans[planned[i].Plan]; p != nil && planned[i].ID == own {
+			base, group = p, lv.policies.users[planned[i].Plan]
 		}
 	}
-	return plan, organization, nil
+	best := base
+	for i := range planned {
+		// A higher rate is not enough: 2 a second would refuse a client that sends its 100 a minute at once.
+		if p := lv.policies.userPlans[planned[i].Plan]; p != nil && moreGenerous(p.Rule, best.Rule) && p.most() >= base.most() {
+			best = p
+		}
+	}
+	return best, group, nil
 }

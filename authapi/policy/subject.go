@@ -119,7 +119,7 @@ func (lv *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *stat
 
 // ExplainUser returns out with the buckets that count the requests of a user.
 func (lv *Set) ExplainUser(limits Limits, out Subject, plans PlanState, user *state.User) (Subject, error) {
-	p, group, organization, err := lv.userPolicy(plans, user.ID, user.PersonalOrg)
+	p, group, err := lv.userPolicy(plans, user.ID, user.PersonalOrg)
 	if err != nil {
 		return Subject{}, err
 	}
@@ -130,7 +130,7 @@ func (lv *Set) ExplainUser(limits Limits, out Subject, plans PlanState, user *st
 		}
 	}
 	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(user.ID))}
-	lv.countedBy(limits, &out, []*policyGroup{group}, subjectOf{user: user.ID, organization: organization}, ByUser, ByOrganization)
+	lv.countedBy(limits, &out, []*policyGroup{group}, subjectOf{user: user.ID, organization: user.PersonalOrg}, ByUser, ByOrganization)
 	return out.named()
 }
 
@@ -140,7 +140,7 @@ func (lv *Set) ExplainOrganization(limits Limits, out Subject, org *state.Organi
 	if lv.policies.keyPlans[plan] == nil {
 		plan = ""
 	}
-	// A member's requests count for the organization whose plan applies, with the users' policies of that plan.
+	// A member's requests count for the token's organization, with the users' policies of its plan.
 	groups := []*policyGroup{lv.policies.keys[plan], lv.policies.users[plan]}
 	lv.countedBy(limits, &out, groups, subjectOf{organization: org.ID}, ByOrganization)
 	return out.named()
