@@ -54,6 +54,10 @@ func (c *Call) meets(r *policy.Rule) error {
 		}
 		return web.NoCredential()
 	}
+	if payer := &c.Credential.Payer; !r.AdmitsPlan(payer) {
+		return web.NewProblem(http.StatusForbidden, "forbidden",
+			"the plan of the credential's organization ("+payer.Plan()+") does not include this request; ask the provider of this API for one that does")
+	}
 	for _, scope := range r.Scopes {
 		if !c.has(scope) {
 			return web.MissingScope(r.Text)

@@ -95,6 +95,8 @@ type RouteRule struct {
 	Scopes    []string // the caller needs all of them
 	Anonymous bool     // may pass without a credential
 	Cost      int64    // units; at least 1
+	// Plans are the plans of which the credential's organization needs one, as in Policy.Plans. Empty: any, or none.
+	Plans []string
 }
 
 // RouteError says why a Route is invalid.

@@ -205,6 +205,7 @@ type member struct {
 
 // policyGroup holds the sets of one layer and plan.
 type policyGroup struct {
+	plan   string       // "" for none
 	fixed  []*Limit     // those whose buckets the credential alone decides
 	routes []*policySet // by Matched.slot; the first is that of requests without a route
 }
@@ -280,6 +281,7 @@ func newPolicies(cfg LimitConfig, m *matcher) (policies, error) {
 			tooMany.Layer, tooMany.Plan = layer, plan
 			problems = append(problems, tooMany)
 		}
+		g.plan = plan
 		return g
 	}
 	p.open = group(policyAnonymous, "", nil)

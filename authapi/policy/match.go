@@ -59,6 +59,8 @@ type Rule struct {
 	Anonymous bool
 	Cost      int64
 	Never     bool // nothing meets it
+	// plans are those that may pass, sorted. nil admits every plan; an empty list admits no plan.
+	plans []string
 	// Other is a rule that the request must also meet, because of another reading of its path; nil for none.
 	Other *Rule
 }
@@ -131,6 +133,9 @@ func prepareRoute(r Route) (*Matched, error) {
 		p := Rule{Scopes: rr.Scopes, Text: strings.Join(rr.Scopes, " "), Anonymous: rr.Anonymous, Cost: max(rr.Cost, 1)}
 		if rr.Cost < 0 || rr.Cost > MaxCost {
 			return nil, fmt.Errorf("cost %d is not between 1 and %d", rr.Cost, MaxCost)
+		}
+		if p.plans = slices.Sorted(slices.Values(rr.Plans)); p.plans != nil && p.Anonymous {
+			return nil, errors.New("a rule with plans cannot admit anonymous requests")
 		}
 		if len(rr.Methods) == 0 {
 			return nil, errors.New("a rule names no methods")

@@ -294,7 +294,7 @@ func (r *Matched) anyRule() *Rule {
 	first := &r.rules[0]
 	for i := range r.rules {
 		p := &r.rules[i]
-		if p.Text != first.Text || p.Anonymous != first.Anonymous || p.Cost != first.Cost {
+		if p.Text != first.Text || p.Anonymous != first.Anonymous || p.Cost != first.Cost || !slices.Equal(p.plans, first.plans) {
 			return nil
 		}
 		if p.all {
@@ -310,6 +310,7 @@ func (r *Rule) and(another *Rule) *Rule {
 		return another
 	}
 	both := &Rule{Anonymous: r.Anonymous && another.Anonymous, Never: r.Never || another.Never, Cost: max(r.Cost, another.Cost)}
+	both.plans = commonPlans(r.plans, another.plans)
 	both.Scopes = slices.Clone(r.Scopes)
 	for _, scope := range another.Scopes {
 		if !slices.Contains(both.Scopes, scope) {

@@ -410,6 +410,7 @@ func (r *RouteConfig) gateway() bool { return r.Upstream != "" || len(r.Upstream
 type RouteRuleConfig struct {
 	Methods   []string `toml:"methods"`
 	Scopes    []string `toml:"scopes"`
+	Plans     []string `toml:"plans"` // names of [plans], or "none"; empty: all
 	Anonymous bool     `toml:"anonymous"`
 	Cost      int64    `toml:"cost"`
 }

@@ -309,6 +309,7 @@ func (c *Config) liveValues() []liveValue {
 			at := fmt.Sprintf("%s.rules[%d]", key, i)
 			add(at+".methods", "%s", wordsText(rr.Methods))
 			words(at+".scopes", rr.Scopes)
+			words(at+".plans", rr.Plans)
 			add(at+".anonymous", "%v", rr.Anonymous)
 			add(at+".cost", "%d", rr.Cost)
 		}

@@ -218,6 +218,9 @@ func (c *Config) fillEntries() {
 			if rule.Scopes == nil {
 				rule.Scopes = []string{}
 			}
+			if rule.Plans == nil {
+				rule.Plans = []string{}
+			}
 			if rule.Methods == nil {
 				rule.Methods = []string{}
 			}

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"maps"
 	"net/url"
 	"path"
 	"regexp"
@@ -172,6 +173,7 @@ func (c *Config) apiRoutes() []authapi.Route {
 		for _, rule := range r.Rules {
 			route.Rules = append(route.Rules, authapi.RouteRule{
 				Methods: slices.Clone(rule.Methods), Scopes: slices.Clone(rule.Scopes), Anonymous: rule.Anonymous, Cost: rule.Cost,
+				Plans: append([]string(nil), rule.Plans...),
 			})
 		}
 		routes = append(routes, route)
@@ -270,6 +272,10 @@ func (v *validator) routeRule(key string, rule RouteRuleConfig, taken map[string
 		case !slices.Contains(v.c.Scopes.Resources, resource):
 			v.fail(at, "%s is not in scopes.resources%s", logging.Quote(resource), tomlfile.Suggest(resource, v.c.Scopes.Resources))
 		}
+	}
+	v.words(key+".plans", rule.Plans, append(slices.Sorted(maps.Keys(v.c.Plans)), authapi.PlanNone))
+	if rule.Anonymous && len(rule.Plans) > 0 {
+		v.fail(key+".plans", "has no effect while %s is true, because callers can leave out their credential: remove one of the two", v.also(key+".anonymous"))
 	}
 	v.count(key+".cost", rule.Cost, 1, maxRouteCost)
 }
