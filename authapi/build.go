@@ -94,7 +94,8 @@ func (s *Server) buildHandlers() {
 		Exports: s.exports, Clock: cfg.Clock, Logger: cfg.Logger, WriteTimeout: cfg.WriteTimeout, Invitations: cfg.Auth.Invitations,
 	})
 	s.accounts = account.New(account.Config{
-		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.credentials, Passwords: s.passwords,
+		Introspectors: cfg.Auth.Introspectors,
+		State:         cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.credentials, Passwords: s.passwords,
 		Browsers: s.browsers, Idempotency: s.idempotency, Organizations: s.organizations, Logger: cfg.Logger, PublicURL: cfg.PublicURL,
 		RefreshTTL: cfg.Auth.RefreshTTL, RefreshReuseGrace: cfg.Auth.RefreshReuseGrace, MaxSessions: cfg.Auth.MaxSessions,
 		RegistrationClosed: cfg.Auth.RegistrationClosed,

@@ -87,6 +87,8 @@ type AuthConfig struct {
 	AuditRetention    time.Duration
 	// ImportedKeyPrefixes are the prefixes of imported keys that are not in Sluice's own format.
 	ImportedKeyPrefixes []string
+	// Introspectors are the ids of organizations whose keys may introspect the credentials of every organization.
+	Introspectors []string
 	// NoCredentialCache makes every request look its credential up in the state. It is meant for measurements.
 	NoCredentialCache bool
 	// RegistrationClosed leaves the making of accounts to operators.

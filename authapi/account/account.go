@@ -59,6 +59,7 @@ type Config struct {
 	Logger        *slog.Logger
 
 	PublicURL         string        // the base URL that clients see; if empty, taken from each request
+	Introspectors     []string      // organizations that may introspect the credentials of all others; may be empty
 	RefreshTTL        time.Duration // lifetime of a refresh token
 	RefreshReuseGrace time.Duration // how long a spent refresh token may come again; 0: not at all
 	MaxSessions       int           // live sessions per user

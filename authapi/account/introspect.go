@@ -1,8 +1,10 @@
 package account
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 
 	"sluice/authapi/credential"
@@ -11,6 +13,9 @@ import (
 )
 
 const scopeIntrospect = "tokens:introspect"
+
+// anyOrganization replaces the caller's organization if the caller may ask about all of them. The answer then names the token's own.
+const anyOrganization = "*"
 
 // Kinds of tokens. The first two are also hints in RFC 7009.
 const (
@@ -83,6 +88,9 @@ func (s *Service) handleIntrospect(c *edge.Call) error {
 		return err
 	}
 	org := c.Principal.OrganizationID
+	if slices.Contains(s.cfg.Introspectors, org) {
+		org = anyOrganization
+	}
 	in, err := s.introspect(c, token, org)
 	if errors.Is(err, credential.ErrUnknown) {
 		// Another node may have made it an instant ago.
@@ -99,7 +107,7 @@ func (s *Service) handleIntrospect(c *edge.Call) error {
 	case err != nil:
 		return err
 	}
-	in.Active, in.Issuer, in.OrganizationID = true, s.credentials.Tokens().Issuer(), org
+	in.Active, in.Issuer = true, s.credentials.Tokens().Issuer()
 	return c.WriteJSON(http.StatusOK, in)
 }
 
@@ -121,7 +129,7 @@ func (s *Service) introspectKey(c *edge.Call, token, org string) (*introspection
 	}
 	hash := hashOf(token)
 	cred, err := s.credentials.LookupKey(c.Settings, hash, c.Now.UnixMilli())
-	if err != nil || cred.Principal.OrganizationID != org {
+	if err != nil || org != anyOrganization && cred.Principal.OrganizationID != org {
 		return nil, err
 	}
 	key, err := s.state.Key(cred.Principal.KeyID)
@@ -130,7 +138,7 @@ func (s *Service) introspectKey(c *edge.Call, token, org string) (*introspection
 	}
 	in := &introspection{
 		Scope: strings.Join(cred.Principal.Scopes, " "), ClientID: key.ID, TokenType: tokenKey, Subject: key.ID, ID: key.ID,
-		Issued: key.CreatedAt / 1000, Environment: key.Environment,
+		Issued: key.CreatedAt / 1000, Environment: key.Environment, OrganizationID: key.OrganizationID,
 	}
 	if cred.ValidTo != credential.Never {
 		in.Expires = cred.ValidTo / 1000
@@ -150,7 +158,7 @@ func (s *Service) introspectAccess(c *edge.Call, token, org string) (*introspect
 	if cl.Key != nil {
 		return s.introspectKeyToken(cred, &cl, org), nil
 	}
-	in, err := s.introspectUser(cl.UserID, org)
+	in, err := s.introspectUser(cl.UserID, cred.Principal.OrganizationID, org)
 	if err != nil || in == nil {
 		return nil, err
 	}
@@ -185,7 +193,7 @@ func (s *Service) introspectRefresh(c *edge.Call, token, org string) (*introspec
 		}
 		return nil, credential.ErrUnknown // its predecessor may have been spent on another node an instant ago
 	}
-	in, err := s.introspectUser(session.UserID, org)
+	in, err := s.introspectUser(session.UserID, session.OrganizationID, org)
 	if err != nil || in == nil {
 		return nil, err
 	}
@@ -194,15 +202,18 @@ func (s *Service) introspectRefresh(c *edge.Call, token, org string) (*introspec
 	return in, nil
 }
 
-// introspectUser describes a member of the organization. It returns nil for any other user.
-func (s *Service) introspectUser(userID, org string) (*introspection, error) {
-	member, err := s.state.Membership(org, userID)
-	if err != nil || member == nil {
-		return nil, err
-	}
+// introspectUser describes a member of org, and returns nil for anybody else. own is the token's organization, "" for the personal one.
+func (s *Service) introspectUser(userID, own, org string) (*introspection, error) {
 	user, err := s.state.User(userID)
 	if err != nil || user == nil || user.DeletedAt != 0 || user.DisabledAt != 0 {
 		return nil, err
 	}
-	return &introspection{Username: user.Username, Subject: user.ID, Role: member.Role}, nil
+	if org == anyOrganization {
+		org = cmp.Or(own, user.PersonalOrg)
+	}
+	member, err := s.state.Membership(org, userID)
+	if err != nil || member == nil {
+		return nil, err
+	}
+	return &introspection{Username: user.Username, Subject: user.ID, OrganizationID: org, Role: member.Role}, nil
 }

@@ -82,11 +82,11 @@ func grantedScope(c *edge.Call, asked string) (string, error) {
 
 // introspectKeyToken describes a valid token of an API key. It returns nil if the key is not the organization's.
 func (s *Service) introspectKeyToken(cred *credential.Entry, cl *credential.Claims, org string) *introspection {
-	if cred.Principal.OrganizationID != org {
+	if org != anyOrganization && cred.Principal.OrganizationID != org {
 		return nil
 	}
 	return &introspection{
-		Scope: cred.Scopes, ClientID: cl.Key.ID, TokenType: "Bearer", Subject: cl.Key.ID, ID: cl.TokenID,
+		Scope: cred.Scopes, ClientID: cl.Key.ID, TokenType: "Bearer", Subject: cl.Key.ID, ID: cl.TokenID, OrganizationID: cred.Principal.OrganizationID,
 		Issued: cl.IssuedAt / 1000, Expires: cred.ValidTo / 1000, Audience: s.credentials.Tokens().Issuer(),
 	}
 }

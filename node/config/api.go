@@ -150,6 +150,7 @@ func (c *Config) API(in *Config) (authapi.Config, error) {
 			CookieSessions:      c.Auth.CookieSessions,
 			AuditRetention:      time.Duration(c.Auth.AuditRetention),
 			ImportedKeyPrefixes: slices.Clone(c.Auth.ImportedKeyPrefixes),
+			Introspectors:       slices.Clone(c.Auth.Introspectors),
 			NoCredentialCache:   !c.Auth.CredentialCache,
 			Argon2: authapi.Argon2Config{
 				MemoryKiB:   uint32(c.Auth.Argon2.MemoryKiB),

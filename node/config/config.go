@@ -315,6 +315,7 @@ type AuthConfig struct {
 	AuditRetention    tomlfile.Duration `toml:"audit_retention"`
 	// ImportedKeyPrefixes are the prefixes of API keys that were imported by hash from other programs.
 	ImportedKeyPrefixes []string     `toml:"imported_key_prefixes"`
+	Introspectors       []string     `toml:"introspectors"`    // ids of organizations
 	CredentialCache     bool         `toml:"credential_cache"` // false for measurements
 	Argon2              Argon2Config `toml:"argon2"`
 }

@@ -90,6 +90,7 @@ func Default() Config {
 			Registration:        "open",
 			AuditRetention:      tomlfile.Duration(2160 * time.Hour),
 			ImportedKeyPrefixes: []string{},
+			Introspectors:       []string{},
 			CredentialCache:     true,
 			Argon2:              Argon2Config{MemoryKiB: 19456, Iterations: 2, Parallelism: 1},
 		},

@@ -568,6 +568,7 @@ func (v *validator) auth() {
 		v.fail("auth.refresh_reuse_grace", "%s is negative or not shorter than %s, which is %s", a.RefreshReuseGrace, v.also("auth.refresh_ttl"), a.RefreshTTL)
 	}
 	v.between("auth.max_staleness", a.MaxStaleness, tomlfile.Duration(500*time.Millisecond), tomlfile.Duration(time.Hour))
+	v.organizations("auth.introspectors", a.Introspectors)
 	for i, prefix := range a.ImportedKeyPrefixes {
 		key := fmt.Sprintf("auth.imported_key_prefixes[%d]", i)
 		switch {
