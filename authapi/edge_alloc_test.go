@@ -84,6 +84,15 @@ func severalPolicies(cfg *authapi.Config) {
 	}
 }
 
+func TestRouteCookies_AllocateNothing(t *testing.T) {
+	e := newBrowser(t, func(c *authapi.Config) {
+		c.Routes = []authapi.Route{{PathPrefix: "/", Cookies: true, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Plans: []string{authapi.PlanNone}}}}}
+	})
+	cookie, csrf := e.cookieSession(e.register(), "")
+	wantNoAllocations(t, "cookie", newHot(t, e.srv.Handler(), "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-Forwarded-Method: POST\r\n"+
+		"X-Forwarded-Uri: /a\r\nOrigin: "+page+"\r\nCookie: "+cookie+"\r\nX-CSRF-Token: "+csrf+"\r\n\r\n"))
+}
+
 func TestVerify_AllocatesNothing(t *testing.T) {
 	for name, h := range hotRequests(t, nil) {
 		wantNoAllocations(t, name, h)

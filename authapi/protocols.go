@@ -15,6 +15,9 @@ func (s *Server) CheckDescribed(d *Description) Answer { return s.edge.CheckDesc
 // Disguised calls [edge.Edge.Disguised].
 func (s *Server) Disguised(name string) bool { return s.edge.Disguised(name) }
 
+// WithoutCookies calls [edge.Browsers.WithoutCookies].
+func (s *Server) WithoutCookies(header string) string { return s.browsers.WithoutCookies(header) }
+
 // LimitDescriptors calls [ratelimit.Service.LimitDescriptors].
 func (s *Server) LimitDescriptors(domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
 	return s.limits.LimitDescriptors(domain, list)

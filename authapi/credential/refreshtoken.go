@@ -9,6 +9,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/oklog/ulid/v2"
@@ -45,6 +46,8 @@ const (
 // Secrets holds the keys for refresh tokens, CSRF tokens, request fingerprints and unfinished OAuth sign-ins. It is immutable.
 type Secrets struct {
 	tag, next, fingerprint, csrf, oauth []byte
+
+	csrfChecks sync.Pool // of *csrfCheck
 }
 
 func newSecrets(root []byte) *Secrets {

@@ -40,10 +40,10 @@ type authenticator struct {
 func (a *authenticator) authenticate(c *Call, cost int64) error {
 	cred, err := a.findCredential(c)
 	if err != nil {
-		if c.route == nil || c.route.Auth != AuthNone || c.oauth.meant {
+		if !c.ignores(err) {
 			return c.refuse(err)
 		}
-		cred = nil
+		cred, c.byCookie = nil, false
 	}
 	if cred == nil {
 		a.gatherAnonymous(c, c.target == nil || c.open, cost)
@@ -58,6 +58,15 @@ func (a *authenticator) authenticate(c *Call, cost int64) error {
 		a.uses.Note(cred.Principal.KeyID, c.Client.Addr, c.Now)
 	}
 	return nil
+}
+
+// ignores reports whether a request goes on as anonymous after its credential has failed with err.
+func (c *Call) ignores(err error) bool {
+	if c.byCookie && c.open { // a page cannot remove the cookie of a session that has ended
+		var bad *web.Problem
+		return errors.As(err, &bad)
+	}
+	return c.route != nil && c.route.Auth == AuthNone && !c.oauth.meant
 }
 
 // findCredential returns the request's credential, nil if there is none. The error is a *web.Problem if the credential is

@@ -40,7 +40,7 @@ type Call struct {
 	open   bool
 	// left are the credential headers that the route leaves to its application.
 	left policy.CredentialHeaders
-	// need is what a request to a gateway route has to meet.
+	// need is what a request to a gateway route, or the one that a check describes, has to meet.
 	need     policy.Need
 	asked    *Description     // set only in a check that did not come over HTTP
 	decision *policy.Decision // reused with the call; if it is empty, there are no limit headers

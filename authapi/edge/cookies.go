@@ -2,9 +2,7 @@ package edge
 
 import (
 	"bytes"
-	"crypto/subtle"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/valyala/fasthttp"
@@ -13,8 +11,8 @@ import (
 )
 
 // Cookie sessions keep tokens out of the reach of a page's scripts. A sign-in or refresh with "X-Session-Mode: cookie" answers
-// with cookies instead of tokens. Only the API's own routes accept the cookie as a credential. The forward-auth check and the
-// gateway do not: upstreams know nothing of the proof below, so another site could forge requests to them.
+// with cookies instead of tokens. The API's own routes accept the cookie as a credential. Configured routes accept it only if
+// they ask for it (routecookies.go).
 //
 // Browsers send cookies automatically, so a request must prove that an allowed page made it. There are three checks:
 // SameSite=Strict, the Origin header if present, and X-CSRF-Token. That token is an HMAC of the session's id under a replicated
@@ -54,7 +52,7 @@ func newCookieNames(enabled, https bool) *cookieNames {
 // signing in must work even if the browser sends an old one.
 func (b *Browsers) sentCookie(c *Call) []byte {
 	n := b.cookies
-	if n == nil || c.route == nil || c.route.Auth == AuthNone || c.route.Auth == AuthRule {
+	if n == nil || c.route == nil || c.route.Auth == AuthNone || c.route.Auth == AuthRule && !c.need.Cookies() {
 		return nil
 	}
 	if token := c.HTTP.Request.Header.Cookie(n.access); len(token) > 0 {
@@ -75,21 +73,25 @@ func (b *Browsers) CheckCSRF(c *Call, sessionID string) error {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:
 		return nil
 	}
-	if origin := h.PeekBytes(web.HeaderOrigin); len(origin) > 0 && !b.ownOrigin(c, origin) {
+	if origin := h.PeekBytes(web.HeaderOrigin); len(origin) > 0 && !b.ownOrigin(origin, h.Host()) {
 		return errCSRF()
 	}
+	return b.checkCSRFToken(h, sessionID)
+}
+
+func (b *Browsers) checkCSRFToken(h *fasthttp.RequestHeader, sessionID string) error {
 	keys, err := b.credentials.Secrets()
 	if err != nil {
 		return err
 	}
-	if subtle.ConstantTimeCompare(h.Peek(headerCSRF), []byte(keys.CSRFToken(sessionID))) != 1 {
+	if !keys.IsCSRFToken(h.Peek(headerCSRF), sessionID) {
 		return errCSRF()
 	}
 	return nil
 }
 
 // ownOrigin reports whether a page of origin may act for the browser's user.
-func (b *Browsers) ownOrigin(c *Call, origin []byte) bool {
+func (b *Browsers) ownOrigin(origin, host []byte) bool {
 	if b.cors != nil && b.cors.Allows(origin) {
 		return true
 	}
@@ -97,8 +99,8 @@ func (b *Browsers) ownOrigin(c *Call, origin []byte) bool {
 		return string(origin) == b.origin
 	}
 	// Without a public_url the request's Host is the only name to compare with.
-	_, host, ok := strings.Cut(string(origin), "://")
-	return ok && strings.EqualFold(host, string(c.HTTP.Request.Header.Host()))
+	_, name, ok := bytes.Cut(origin, []byte("://"))
+	return ok && bytes.EqualFold(name, host)
 }
 
 // WantsCookies reports whether the request asks for cookies instead of tokens.
@@ -146,18 +148,6 @@ func (b *Browsers) setCookie(c *Call, name, value, path string, expires int64, h
 	c.HTTP.Response.Header.SetCookie(&k)
 }
 
-// HideCookies keeps the cookies of sessions and sign-ins from an upstream.
-func (b *Browsers) HideCookies(h *fasthttp.RequestHeader) {
-	if bytes.Contains(h.Peek("Cookie"), []byte(cookieOAuth)) {
-		b.hideSignIns(h)
-	}
-	if n := b.cookies; n != nil {
-		h.DelCookie(n.access)
-		h.DelCookie(n.refresh)
-		h.DelCookie(n.csrf)
-	}
-}
-
 const cookieOAuth = "sluice-oauth-"
 
 // OAuthCookiePrefix returns how the names of the cookies of unfinished sign-ins begin.
@@ -166,19 +156,6 @@ func (b *Browsers) OAuthCookiePrefix() string {
 		return "__Host-" + cookieOAuth
 	}
 	return cookieOAuth
-}
-
-// hideSignIns keeps the cookies of sign-ins from an upstream.
-func (b *Browsers) hideSignIns(h *fasthttp.RequestHeader) {
-	var names []string
-	for key := range h.Cookies() {
-		if bytes.HasPrefix(key, []byte(b.OAuthCookiePrefix())) {
-			names = append(names, string(key))
-		}
-	}
-	for _, name := range names {
-		h.DelCookie(name)
-	}
 }
 
 // SetSession puts a session's tokens into cookies and returns its CSRF token. The times are Unix milliseconds. Cookie sessions

@@ -42,7 +42,7 @@ type Answer struct {
 // describedHeaders are those that the check reads, in lower case, besides those that override the method.
 var describedHeaders = map[string]bool{
 	"authorization": true, "x-api-key": true, "x-forwarded-for": true, "forwarded": true, "origin": true, "access-control-request-method": true,
-	"sec-websocket-protocol": true,
+	"sec-websocket-protocol": true, "sec-websocket-key": true, "upgrade": true, "cookie": true, "x-csrf-token": true,
 }
 
 // DescribedHeader reports whether the check reads a header, whose name is in lower case.

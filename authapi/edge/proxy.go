@@ -47,6 +47,9 @@ func (e *Edge) gateway(c *Call, r *policy.Matched) error {
 	if need == nil || string(c.HTTP.Method()) == http.MethodConnect {
 		return web.MethodNotAllowed(r.Allow())
 	}
+	if err := e.browsers.guardRoute(c, c.HTTP.Request.Header.Host()); err != nil {
+		return err
+	}
 	if err := c.permitRule(need); err != nil {
 		return err
 	}
@@ -59,13 +62,14 @@ func (e *Edge) gateway(c *Call, r *policy.Matched) error {
 	return c.routing.gateways[r].proxy.Serve(c)
 }
 
-// gatewayRoute finds the gateway route that a request is for, and what it needs there; nil for none.
+// gatewayRoute returns the gateway route of a request and its rule, or nil. It sets c.need.
 func (e *Edge) gatewayRoute(c *Call) (*policy.Matched, *policy.Rule) {
 	var params [maxParams][]byte
 	end, n := e.target(c.Settings, c.HTTP, e.gate.ForwardedHost(c.HTTP, &c.Client), &params)
 	if end != nil || n.Bad != nil || n.Route == nil || n.Route.Upstreams == nil {
 		return nil, nil
 	}
+	c.need = n
 	return n.Route, n.Rule
 }
 
@@ -123,6 +127,9 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 	if refused != nil {
 		return false
 	}
+	if c.byCookie && !p.known { // the handshake passed as anonymous, and stays so
+		secret, c.byCookie = nil, false
+	}
 	var validTo int64
 	if secret != nil {
 		hash := sha256.Sum256(secret)
@@ -141,7 +148,8 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 		c.Principal, c.Credential = cred.Principal, cred
 		epoch, validTo = cred.Epoch, cred.ValidTo
 	}
-	if c.permitRule(rule) != nil {
+	var foreign *web.Problem
+	if c.permitRule(rule) != nil || errors.As(e.browsers.guardRoute(c, ctx.Request.Header.Host()), &foreign) {
 		return false
 	}
 	p.known, p.epoch, p.validTo = secret != nil, epoch, validTo

@@ -151,6 +151,7 @@ func (e *Edge) verify(c *Call) error {
 			c.left = n.Route.Left
 		}
 	}
+	c.need = n
 	if n.Rule == policy.PreflightRule {
 		if err := c.takeDocument(); err != nil {
 			return err
@@ -176,6 +177,9 @@ func (e *Edge) verify(c *Call) error {
 	}
 	if n.Bad != nil {
 		return n.Bad
+	}
+	if err := e.browsers.guardRoute(c, d.host); err != nil {
+		return err
 	}
 	if refuseAnonymous && c.Principal.Method == credential.MethodAnonymous {
 		return web.NoCredential()

@@ -294,7 +294,6 @@ func (g *Gateway) outgoing(c *edge.Call, r *proxy) (*outgoing, error) {
 	if r.Settings.PreserveHost {
 		out.host = string(in.Header.Host())
 	}
-	g.browsers.HideCookies(&in.Header)
 	named := connectionNames(web.Strings(in.Header.PeekAll("Connection")))
 	for key, value := range in.Header.All() {
 		if hopHeader(key, named) || g.edge.Claims(key) && !r.Left.Has(key) {
@@ -306,6 +305,11 @@ func (g *Gateway) outgoing(c *edge.Call, r *proxy) (*outgoing, error) {
 		name, text := textproto.CanonicalMIMEHeaderKey(string(key)), string(value)
 		if name == edge.HeaderProtocol {
 			if text = edge.UpstreamProtocols(text); text == "" {
+				continue
+			}
+		}
+		if name == "Cookie" { // the request itself keeps them, because an open WebSocket is checked again
+			if text = g.browsers.WithoutCookies(text); text == "" {
 				continue
 			}
 		}

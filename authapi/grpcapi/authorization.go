@@ -40,7 +40,8 @@ func (a *authorization) Check(_ context.Context, req *authv3.CheckRequest) (*aut
 	switch {
 	case answer.Status == http.StatusOK:
 		resp := allowed(answer, a.server.api.IdentityHeaderNames(), a.disguised(req.GetAttributes().GetRequest().GetHttp()))
-		hideOffered(resp.GetOkResponse(), d)
+		hideCredentials(resp.GetOkResponse(), d, "sec-websocket-protocol", ", ", authapi.WithoutCredential)
+		hideCredentials(resp.GetOkResponse(), d, "cookie", "; ", a.server.api.WithoutCookies)
 		return resp, nil
 	case answer.Status >= http.StatusInternalServerError:
 		// No decision: an error, for which Envoy has status_on_error and failure_mode_allow, and not a denial.
@@ -111,21 +112,21 @@ func (a *authorization) disguised(r *authv3.AttributeContext_HttpRequest) (names
 	return names
 }
 
-// hideOffered takes a credential that a page offered as a subprotocol off the request.
-func hideOffered(ok *authv3.OkHttpResponse, d *authapi.Description) {
-	var offered []string
+// hideCredentials makes Envoy remove credentials from a header that is a list. without returns the list without them.
+func hideCredentials(ok *authv3.OkHttpResponse, d *authapi.Description, name, separator string, without func(string) string) {
+	var lines []string
 	for _, h := range d.Headers {
-		if h.Name == "sec-websocket-protocol" {
-			offered = append(offered, h.Value)
+		if h.Name == name {
+			lines = append(lines, h.Value)
 		}
 	}
-	all := strings.Join(offered, ", ")
-	switch kept := authapi.WithoutCredential(all); kept {
+	all := strings.Join(lines, separator)
+	switch kept := without(all); kept {
 	case all:
 	case "":
-		ok.HeadersToRemove = append(ok.HeadersToRemove, "sec-websocket-protocol")
+		ok.HeadersToRemove = append(ok.HeadersToRemove, name)
 	default:
-		ok.Headers = append(ok.Headers, overwrite(authapi.HeaderPair{Name: "sec-websocket-protocol", Value: kept}))
+		ok.Headers = append(ok.Headers, overwrite(authapi.HeaderPair{Name: name, Value: kept}))
 	}
 }
 

@@ -457,3 +457,18 @@ func TestCheck_UndecidedAndMalformed(t *testing.T) {
 	_, err = client.Check(within(t), asked{method: "GET", host: "x.example", path: "/private", headers: map[string]string{"x-api-key": s.key("a:b")}}.request())
 	wantCode(t, err, codes.Unavailable, "cannot decide")
 }
+
+func TestCheck_HidesSessionCookies(t *testing.T) {
+	t.Parallel()
+	s := newService(t, func(c *authapi.Config) {
+		routed(c)
+		c.Auth.CookieSessions = true
+	})
+	for sent, want := range map[string]string{"a=1; sluice=x; sluice-csrf=y; b=2": "a=1; b=2", "sluice=x": "", "mysluice=1": "mysluice=1"} {
+		headers := map[string]string{"cookie": sent}
+		resp := s.authorize(asked{method: "GET", host: "x.example", path: "/events", headers: headers})
+		if got := apply(headers, resp.GetOkResponse())["cookie"]; got != want {
+			t.Errorf("of %q the application gets %q, want %q", sent, got, want)
+		}
+	}
+}

@@ -49,6 +49,8 @@ type Route struct {
 	// Credentials lists the headers that may hold a credential for Sluice: "x-api-key" and "authorization"; empty for both. A
 	// header that is not listed belongs to the application and is passed on unchanged.
 	Credentials []string
+	// Cookies accepts the cookie of a session as a credential, with protection against CSRF.
+	Cookies bool
 	// Upstream and Upstreams are the URLs that requests go to in turn. A route without any serves only the forward-auth check.
 	// The fields below apply only to routes with upstreams, and zero means the default.
 	Upstream  string

@@ -59,6 +59,7 @@ type Rule struct {
 	Anonymous bool
 	Cost      int64
 	Never     bool // nothing meets it
+	cookies   bool // a session's cookie is a credential
 	// plans are those that may pass, sorted. nil admits every plan; an empty list admits no plan.
 	plans []string
 	// Other is a rule that the request must also meet, because of another reading of its path; nil for none.
@@ -130,7 +131,7 @@ func prepareRoute(r Route) (*Matched, error) {
 		rules = []RouteRule{{Methods: []string{"*"}}}
 	}
 	for _, rr := range rules {
-		p := Rule{Scopes: rr.Scopes, Text: strings.Join(rr.Scopes, " "), Anonymous: rr.Anonymous, Cost: max(rr.Cost, 1)}
+		p := Rule{Scopes: rr.Scopes, Text: strings.Join(rr.Scopes, " "), Anonymous: rr.Anonymous, Cost: max(rr.Cost, 1), cookies: r.Cookies}
 		if rr.Cost < 0 || rr.Cost > MaxCost {
 			return nil, fmt.Errorf("cost %d is not between 1 and %d", rr.Cost, MaxCost)
 		}

@@ -44,6 +44,13 @@ type Need struct {
 	Rule    *Rule // nil: none covers it
 	// Bad is why the request cannot be understood, nil if it can. Its status is that of a check.
 	Bad *web.Problem
+	// Safe is true if the method is GET, HEAD or OPTIONS, and nothing overrides it.
+	Safe bool
+}
+
+// Cookies reports whether a session's cookie is a credential for the request. Every route that its path may lead to has to allow that.
+func (n *Need) Cookies() bool {
+	return n.Rule != nil && n.Rule.cookies && (n.Rule.Other == nil || n.Rule.Other.cookies)
 }
 
 // PreflightRule is for a browser's question whether a page may send a request. It comes without a credential (Fetch standard,
@@ -95,6 +102,10 @@ func (m *matcher) need(q *Question) (n Need) {
 		return n
 	}
 	n.Route, n.Counted = p.route, p.route
+	switch string(q.Method) {
+	case http.MethodGet, http.MethodHead, http.MethodOptions:
+		n.Safe = len(methods) == 0
+	}
 	if n.Rule = openRule; p.route != nil {
 		n.Rule = q.ruleOf(p.route, methods)
 	}
@@ -310,6 +321,7 @@ func (r *Rule) and(another *Rule) *Rule {
 		return another
 	}
 	both := &Rule{Anonymous: r.Anonymous && another.Anonymous, Never: r.Never || another.Never, Cost: max(r.Cost, another.Cost)}
+	both.cookies = r.cookies && another.cookies
 	both.plans = commonPlans(r.plans, another.plans)
 	both.Scopes = slices.Clone(r.Scopes)
 	for _, scope := range another.Scopes {

@@ -35,6 +35,7 @@ static_resources:
                 route_config:
                   name: clients
                   # The application needs no credential. Done behind the filters, so that the check has them.
+                  # Add cookie if the application has no cookies itself. Otherwise it sees Sluice's; the check over gRPC removes just those.
                   request_headers_to_remove: [authorization, x-api-key]
                   virtual_hosts:
                     - name: app
@@ -56,6 +57,10 @@ static_resources:
                           - { exact: sec-websocket-protocol, ignore_case: true }
                           - { exact: x-forwarded-for, ignore_case: true }
                           - { exact: x-request-id, ignore_case: true }
+                          # For routes with cookies = true.
+                          - { exact: cookie, ignore_case: true }
+                          - { exact: x-csrf-token, ignore_case: true }
+                          - { exact: sec-websocket-key, ignore_case: true }
                           # A browser's preflights are known by these.
                           - { exact: origin, ignore_case: true }
                           - { exact: access-control-request-method, ignore_case: true }

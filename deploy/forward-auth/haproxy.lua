@@ -7,7 +7,7 @@ local timeout = 4000 -- milliseconds; more than its backend takes for two nodes
 -- What a check is decided by. Nothing else of the client's goes along. The last three override the method in some applications; take them off
 -- the request if they do not go along.
 local decisive = {
-  "authorization", "x-api-key", "sec-websocket-protocol", "origin", "access-control-request-method",
+  "authorization", "x-api-key", "sec-websocket-protocol", "origin", "access-control-request-method", "x-csrf-token", "sec-websocket-key",
   "x-http-method-override", "x-http-method", "x-method-override",
 }
 
@@ -51,6 +51,16 @@ local function hide_credential(http, lines)
   end
 end
 
+-- Returns the cookies of Sluice's sessions, which are for the check, and the others, which are for the application.
+local function split_cookies(lines)
+  local own, others = {}, {}
+  for pair in table.concat(lines, ";"):gmatch("[^;%s][^;]*") do
+    local name = pair:match("^[^=]*"):gsub("^__Host%-", ""):gsub("^__Secure%-", "")
+    table.insert((name == "sluice" or name == "sluice-csrf" or name == "sluice-refresh") and own or others, pair)
+  end
+  return table.concat(own, "; "), table.concat(others, "; ")
+end
+
 core.register_action("sluice", { "http-req" }, function(txn)
   local client = txn.http:req_get_headers()
   local headers = {
@@ -69,6 +79,14 @@ core.register_action("sluice", { "http-req" }, function(txn)
   local hops = all(client, "x-forwarded-for")
   hops[#hops + 1] = txn.sf:src()
   headers["x-forwarded-for"] = { table.concat(hops, ", ") }
+  local session, cookies = split_cookies(all(client, "cookie"))
+  if session ~= "" then
+    headers["cookie"] = { session }
+    txn.http:req_del_header("cookie")
+    if cookies ~= "" then
+      txn.http:req_set_header("cookie", cookies)
+    end
+  end
 
   local answer = core.httpclient():get({ url = checks, headers = headers, timeout = timeout })
   local status = answer and answer.status or 0

@@ -374,6 +374,7 @@ type RouteConfig struct {
 	Rules []RouteRuleConfig `toml:"rules"`
 	// Credentials are the headers in which Sluice looks for a credential, "x-api-key" and "authorization"; empty: both.
 	Credentials []string `toml:"credentials"`
+	Cookies     bool     `toml:"cookies"` // a session's cookie is a credential too
 	Upstream    string   `toml:"upstream"`
 	Upstreams   []string `toml:"upstreams"` // several in place of one, in turn
 

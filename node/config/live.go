@@ -277,6 +277,9 @@ func (c *Config) liveValues() []liveValue {
 			}
 		}
 		words(key+".credentials", r.Credentials)
+		if r.Cookies {
+			add(key+".cookies", "true")
+		}
 		if r.PreserveHost {
 			add(key+".preserve_host", "true")
 		}

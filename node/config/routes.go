@@ -155,7 +155,7 @@ func (c *Config) apiRoutes() []authapi.Route {
 	for _, r := range c.Routes {
 		route := authapi.Route{
 			Name: r.Name, Host: r.Host, PathPrefix: r.Path, CaseSensitive: r.CaseSensitive, Upstream: r.Upstream, Upstreams: slices.Clone(r.Upstreams), StripPrefix: r.StripPrefix,
-			Credentials: slices.Clone(r.Credentials), PreserveHost: r.PreserveHost,
+			Credentials: slices.Clone(r.Credentials), Cookies: r.Cookies, PreserveHost: r.PreserveHost,
 			ConnectTimeout: time.Duration(r.ConnectTimeout), Timeout: time.Duration(r.Timeout), IdleTimeout: time.Duration(r.IdleTimeout),
 			MaxBodyBytes: r.MaxBodyBytes, MaxAnswerBytes: r.MaxAnswerBytes, MaxRequests: r.MaxRequests, Retries: r.Retries,
 			MaxFails: r.MaxFails, EjectTime: time.Duration(r.EjectTime),
@@ -230,6 +230,9 @@ func (v *validator) route(i int) {
 	}
 	for j, name := range r.Credentials {
 		v.oneOf(fmt.Sprintf("%s.credentials[%d]", key, j), name, "x-api-key", "authorization")
+	}
+	if r.Cookies && !v.c.Auth.CookieSessions && !v.kept {
+		v.fail(key+".cookies", "needs auth.cookie_sessions = true on every node")
 	}
 	v.gateway(key, &r)
 	if len(r.Rules) == 0 {

@@ -32,12 +32,12 @@ var protectedRoutes = []string{
 	  { name = "open", path = "/open", rules = [{ methods = ["*"], anonymous = true }] },
 	  { name = "tight", path = "/tight", rules = [{ methods = ["*"], anonymous = true }] },
 	  { name = "corpus", path = "/api/v1/auth", rules = [{ methods = ["*"], anonymous = true }] },
-	  { name = "app", path = "/app", rules = [{ methods = ["GET"], scopes = ["triggers:read"] }, { methods = ["*"], scopes = ["triggers:write"] }] },
+	  { name = "app", path = "/app", cookies = true, rules = [{ methods = ["GET"], scopes = ["triggers:read"] }, { methods = ["*"], scopes = ["triggers:write"] }] },
 	  { name = "private", host = "private.example", path = "/", rules = [{ methods = ["*"], scopes = ["events:read"] }] },
 	]`,
 	`SLUICE_LIMITS__POLICIES=[{ name = "tight", by = ["address"], routes = ["tight"], limit = 3, window = "24h", algorithm = "token_bucket", burst = 3 }]`,
 	"SLUICE_LIMITS__ANONYMOUS__LIMIT=10000000", "SLUICE_LIMITS__API_KEY__LIMIT=10000000", "SLUICE_LIMITS__USER__LIMIT=10000000",
-	"SLUICE_TRUSTED_PROXIES=127.0.0.1",
+	"SLUICE_TRUSTED_PROXIES=127.0.0.1", "SLUICE_AUTH__COOKIE_SESSIONS=true",
 }
 
 // proxyAddress is where the proxies connect from; trusted. Clients connect from others of 127.0.0.0/8.
@@ -91,6 +91,7 @@ func TestForwardAuth_Long(t *testing.T) {
 			f := &front{protected: p, kind: kind, url: kind.start(t, p, false), client: fmt.Sprintf("127.0.1.%d", 10*(i+1))}
 			t.Run("decisions", f.decisions)
 			t.Run("limits", f.limits)
+			t.Run("cookies", f.cookies)
 			t.Run("spoofing", f.spoofing)
 			t.Run("addresses", f.addresses)
 			t.Run("dodges", f.dodges)

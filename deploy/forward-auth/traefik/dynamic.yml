@@ -23,6 +23,9 @@ http:
           - X-Api-Key
           - Sec-WebSocket-Protocol
           - Origin
+          - Cookie
+          - X-Csrf-Token
+          - Sec-WebSocket-Key
           - Access-Control-Request-Method
           - X-Http-Method-Override
           - X-Http-Method
@@ -38,6 +41,8 @@ http:
           X-Api-Key: ""
           X-Original-Url: "" # some frameworks take these two for the path
           X-Rewrite-Url: ""
+          # Traefik cannot remove single cookies. If the application has none itself, hide Sluice's with:
+          # Cookie: ""
     another-node:
       retry:
         attempts: 3
