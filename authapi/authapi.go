@@ -131,6 +131,8 @@ func ValidNAT64Bits(bits int) bool { return conn.ValidNAT64Bits(bits) }
 type (
 	// LimitConfig is [policy.LimitConfig].
 	LimitConfig = policy.LimitConfig
+	// KeyCeiling is [policy.KeyCeiling].
+	KeyCeiling = policy.KeyCeiling
 	// Route is [policy.Route].
 	Route = policy.Route
 	// RouteCORS is [policy.RouteCORS].

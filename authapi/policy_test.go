@@ -21,7 +21,7 @@ func window(limit, seconds int64) limiter.Rule {
 	return limiter.Rule{Limit: limit, Window: seconds, Algorithm: limiter.FixedWindow}
 }
 
-var rateLimitItem = regexp.MustCompile(`^"([a-z0-9_-]+)";r=(\d+);t=(\d+);a=(\d+);w=(\d+)$`)
+var rateLimitItem = regexp.MustCompile(`^"([a-z0-9_.-]+)";r=(\d+);t=(\d+);a=(\d+);w=(\d+)$`)
 
 // left reads RateLimit: the units left by policy, "name=units" in the order of the field. It also holds RateLimit-Policy
 // to naming the same.

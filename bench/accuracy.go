@@ -393,7 +393,8 @@ func (c *crew) applies(rule Rule) error {
 		}
 		switch {
 		case got.limit != rule.Limit || got.window != rule.Window:
-			return fmt.Errorf("the cluster applies %d in %d s, not %d in %d s: a policy or a plan has a tighter limit than the key", got.limit, got.window, rule.Limit, rule.Window)
+			return fmt.Errorf("the cluster applies %d in %d s, not %d in %d s: a policy or a plan has a tighter limit than the key; "+
+				"an operator can exempt the key from its plan in limits.key_ceiling", got.limit, got.window, rule.Limit, rule.Window)
 		case rule.Burst > 0 && got.burst == 0:
 			return errors.New("the cluster names no burst, as one with token buckets does: limits.api_key.algorithm is fixed_window or sliding_window")
 		case rule.Burst == 0 && got.burst > 0:

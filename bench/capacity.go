@@ -168,7 +168,7 @@ func (c *Capacity) judge(r *LoadReport, best []*Step) {
 		}
 	}
 	if float64(refused) > decisiveShare*float64(requests) {
-		c.Unknown = fmt.Sprintf("%s of %s answers were refusals of an exhausted limit: raise it, or this is how many refusals the cluster takes", count(refused), count(requests))
+		c.Unknown = fmt.Sprintf("%s of %s answers were refusals of an exhausted limit: raise it (for keys see limits.key_ceiling), or this is how many refusals the cluster takes", count(refused), count(requests))
 		return
 	}
 	c.ClientText = fmt.Sprintf("%s of %s connections in use, late by %s at most in 99 of 100 requests", count(int64(client.InUse)), count(int64(client.Connections)), millisText(client.LateMicros))

@@ -361,7 +361,8 @@ func (r *LoadReport) Remarks() []string {
 			lines = append(lines, s.remarks(name)...)
 		}
 		if mostlyRefused(s.Admitted, s.Refused) {
-			lines = append(lines, fmt.Sprintf("%s measured refusals: %s of %s answers are of an exhausted limit", name, count(s.Refused), count(s.Requests)))
+			lines = append(lines, fmt.Sprintf("%s measured refusals: %s of %s answers are of an exhausted limit (for keys see limits.key_ceiling)",
+				name, count(s.Refused), count(s.Requests)))
 		}
 	}
 	return append(lines, r.Notes...)

@@ -374,6 +374,8 @@ type (
 type (
 	// NoteRequest is the body of calls that need nothing but a reason.
 	NoteRequest = admin.NoteRequest
+	// KeyLimitRequest is the body of POST /v1/keys/{key}/limit.
+	KeyLimitRequest = admin.KeyLimitRequest
 	// UserStateRequest is the body of POST /v1/users/{user}/disable and …/enable.
 	UserStateRequest = admin.UserStateRequest
 	// PasswordRequest is the body of POST /v1/users/{user}/password. It selects what is revoked together with the old password.

@@ -19,6 +19,8 @@ import (
 type Key struct {
 	organization.KeyBody
 	RevokedAt *string `json:"revoked_at"`
+	// AbovePlan is true if the key's own limit lets it send more than its plan allows.
+	AbovePlan bool `json:"above_plan"`
 }
 
 // RevokedKeys is the result of RevokeKeys.
@@ -36,7 +38,8 @@ func (s *Service) operatorKey(k *state.APIKey) (Key, error) {
 	if err != nil {
 		return Key{}, err
 	}
-	return Key{*organization.NewKeyBody(k, &usage[0], s.clock()), web.TimeOrNull(k.RevokedAt)}, nil
+	above, err := s.abovePlan(k)
+	return Key{*organization.NewKeyBody(k, &usage[0], s.clock()), web.TimeOrNull(k.RevokedAt), above}, err
 }
 
 // ListKeys lists the keys that are not revoked themselves, by organization and age. query has search, limit and cursor, and
@@ -52,9 +55,16 @@ func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 			return Page[Key]{}, err
 		}
 	}
+	above := query("above_plan")
+	if above != "" && above != "true" {
+		return Page[Key]{}, web.Invalid("above_plan", "must be true, or left out")
+	}
 	key := func(k *state.APIKey) string { return k.OrganizationID + "\x00" + k.ID }
 	return listForOperator(s, "keys", of, query, func(after string, limit int) ([]state.APIKey, error) {
 		organization, id, _ := strings.Cut(after, "\x00")
+		if above != "" {
+			return s.keysAbovePlan(of, organization, id, limit)
+		}
 		if of != "" {
 			return s.state.Keys(of, id, limit)
 		}

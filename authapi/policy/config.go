@@ -21,6 +21,8 @@ type LimitConfig struct {
 	Policies  []Policy // in addition to the above; a request spends from all that count it, or from none
 	// Descriptors say which limits Envoy's rate-limit service keeps.
 	Descriptors []DescriptorRule
+	// KeyCeiling names the keys whose own limit may be above their plan.
+	KeyCeiling KeyCeiling
 	// DebugHeader adds X-RateLimit-Debug to every response with a decision: waited=1 if the decision waited for another node,
 	// otherwise waited=0. It is meant for measurements, because it shows clients how the cluster works.
 	DebugHeader bool

@@ -24,9 +24,9 @@ type Decision struct {
 
 	n        int // enforced
 	shadows  int
-	policies [MaxCharges]*Limit
-	charges  [MaxCharges]limiter.Charge
-	verdicts [MaxCharges]limiter.Verdict
+	policies [MaxCharges + 1]*Limit // one more for a key's ceiling
+	charges  [MaxCharges + 1]limiter.Charge
+	verdicts [MaxCharges + 1]limiter.Verdict
 	charged  bool
 	set      *policySet // nil: the layer's policy is alone
 	// Buffers for a bucket's subject. Local variables would escape to the heap.
@@ -82,6 +82,9 @@ func (d *Decision) counted() subjectOf {
 // gather names what the request is to spend from: p's bucket and those of the policies that group has for its route.
 func (d *Decision) gather(p *Limit, bucket limiter.BucketID, group *policyGroup, cost int64) {
 	d.add(p, bucket, max(cost, 1))
+	if d.capped() {
+		d.add(d.payer.ceiling, d.payer.ceilingBucket, max(cost, 1))
+	}
 	set := group.routes[d.route.at()]
 	if len(set.enforced) == 0 && len(set.shadow) == 0 {
 		return
@@ -160,9 +163,7 @@ func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
 		d.limits.Refund(d.charges[:d.n])
 		return ErrMoved
 	}
-	for i := range d.n {
-		d.live.decisions.note(d.policies[i].index, &d.charges[i].Bucket, &d.verdicts[i], outcome)
-	}
+	d.count(outcome)
 	switch outcome {
 	case limiter.Admitted:
 		d.charged = true
@@ -272,7 +273,12 @@ func (d *Decision) WriteHeaders(h *fasthttp.ResponseHeader, now int64, debugHead
 		h.SetCanonical(web.HeaderPolicy, p.Header)
 	} else {
 		b = append(b[:0], d.policies[0].Header...)
-		b = append(b, d.set.header...)
+		if d.capped() {
+			b = append(append(b, ", "...), d.policies[1].Header...)
+		}
+		if d.set != nil {
+			b = append(b, d.set.header...)
+		}
 		h.SetCanonical(web.HeaderPolicy, b)
 	}
 	b = b[:0]

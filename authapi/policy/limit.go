@@ -221,6 +221,7 @@ type policies struct {
 	domains                domains
 
 	keyPlans, userPlans map[string]*Limit
+	exempt              KeyCeiling
 	// names of all policies by index, in an order that is the same for the same configuration: those that are always there
 	// and then the configured ones.
 	names      []string
@@ -245,6 +246,7 @@ func newPolicies(cfg LimitConfig, m *matcher) (policies, error) {
 		gubernator: newPolicy(NameGubernator, 6, limiter.Rule{}),
 		signIn:     newPolicy(policySignIn, 7, cfg.SignIn),
 
+		exempt:    cfg.KeyCeiling,
 		keyPlans:  map[string]*Limit{},
 		userPlans: map[string]*Limit{},
 		names: []string{

@@ -9,6 +9,9 @@ import (
 type Payer struct {
 	policy *Limit // of the layer, the plan or the key itself
 	bucket limiter.BucketID
+	// ceiling is the plan's limit if it counts a key in a separate bucket, besides the key's own limit. Otherwise it is nil.
+	ceiling       *Limit
+	ceilingBucket limiter.BucketID
 	// The configured policies of the layer and plan, and their buckets by policyGroup.fixed.
 	group   *policyGroup
 	buckets []limiter.BucketID
@@ -26,7 +29,7 @@ type PlanState interface {
 // record in memory.
 func (lv *Set) KeyPayer(limits Limits, id string, k *state.APIKey, org *state.Organization) Payer {
 	p := Payer{key: id, organization: k.OrganizationID}
-	p.policy, p.group = lv.keyPolicy(k, org)
+	p.policy, p.ceiling, p.group = lv.keyPolicy(k, org)
 	p.name(limits, id)
 	return p
 }
@@ -44,27 +47,14 @@ func (lv *Set) UserPayer(limits Limits, plans PlanState, userID, own string) (p 
 // name asks the limiter for the buckets. The layer's comes first: if it has a name, so have all.
 func (p *Payer) name(limits Limits, subject string) {
 	p.bucket = limits.Bucket(p.policy.Space, p.policy.Rule, []byte(subject))
+	if p.ceiling != nil {
+		p.ceilingBucket = limits.Bucket(p.ceiling.Space, p.ceiling.Rule, []byte(subject))
+	}
 	p.buckets = p.group.fixedBuckets(limits, subjectOf{key: p.key, user: p.user, organization: p.organization})
 }
 
 // Named reports whether the buckets have names. They have none while the limiter has not started, and then p must not be cached.
 func (p *Payer) Named() bool { return p.bucket != (limiter.BucketID{}) }
-
-// keyPolicy returns a key's limit: its own, its organization's plan, or the layer's. It also returns the configured policies.
-func (lv *Set) keyPolicy(k *state.APIKey, org *state.Organization) (*Limit, *policyGroup) {
-	p, group := lv.policies.apiKey, lv.policies.keys[""]
-	if plan := lv.policies.keyPlans[org.Plan]; plan != nil {
-		p, group = plan, lv.policies.keys[org.Plan]
-	}
-	if k.RateLimit > 0 && k.RateWindow > 0 {
-		rule := limiter.Rule{Limit: k.RateLimit, Window: k.RateWindow, Algorithm: lv.policies.apiKey.Rule.Algorithm}
-		if rule.Algorithm == limiter.TokenBucket {
-			rule.Burst = rule.Limit
-		}
-		p = newPolicy(policyAPIKey, lv.policies.apiKey.index, rule)
-	}
-	return p, group
-}
 
 // userPolicy returns the limit of a user whose token is for the organization own, and the other policies that count the requests.
 //

@@ -103,16 +103,19 @@ func (s Subject) named() (Subject, error) {
 
 // ExplainKey returns out with the buckets that count the requests of an API key.
 func (lv *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *state.Organization) (Subject, error) {
-	p, group := lv.keyPolicy(k, org)
-	source := ""
-	switch p {
-	case lv.policies.apiKey:
-	case lv.policies.keyPlans[org.Plan]:
-		source = "plan " + org.Plan
-	default:
-		source = "the key's own limit"
+	p, ceiling, group := lv.keyPolicy(k, org)
+	planSource := ""
+	if group.plan != "" {
+		planSource = "plan " + group.plan
+	}
+	source := "the key's own limit"
+	if plan, _ := lv.keyPlan(org); p == plan {
+		source = planSource
 	}
 	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(k.ID))}
+	if ceiling != nil {
+		out.Buckets = append(out.Buckets, layerBucket(limits, ceiling, planSource, []byte(k.ID)))
+	}
 	lv.countedBy(limits, &out, []*policyGroup{group}, subjectOf{key: k.ID, organization: k.OrganizationID}, ByKey, ByOrganization)
 	return out.named()
 }

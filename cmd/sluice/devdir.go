@@ -203,6 +203,10 @@ key_file = "key.secret"
 [log]
 format = "text"
 
+# Test keys may have a limit above limits.api_key, which "sluice bench" needs. Do not copy this to a public cluster.
+[limits.key_ceiling]
+exempt_environments = ["test"]
+
 # The upstream is a small server inside "sluice dev" that answers with what it got.
 [[routes]]
 name = "triggers"

@@ -18,6 +18,8 @@ type keyCommand struct {
 	List   keyListCommand   `cmd:"" help:"List API keys, by organization and age."`
 	Show   keyShowCommand   `cmd:"" help:"Show an API key with its organization and its last use."`
 	Revoke keyRevokeCommand `cmd:"" help:"Revoke an API key and the keys it created, or all keys of an organization."`
+
+	SetLimit keySetLimitCommand `cmd:"" help:"Give an API key its own limit, which may be above its plan."`
 }
 
 // wholeKey matches the random part of an API key. Ids and displayed prefixes are shorter.
@@ -26,6 +28,7 @@ var wholeKey = regexp.MustCompile(`[0-9A-Za-z]{32}`)
 type keyListCommand struct {
 	Search       *string `placeholder:"TEXT" help:"Only keys with this text in their id, name or displayed prefix."`
 	Organization *string `placeholder:"ID" help:"Only this organization's keys."`
+	AbovePlan    bool    `help:"Only keys whose own limit lets them send more than their plan allows."`
 	listFlags
 }
 
@@ -44,11 +47,17 @@ func (c *keyListCommand) Run(ctx context.Context, env environment) error {
 		}
 		query.Set("organization_id", *c.Organization)
 	}
+	if c.AbovePlan {
+		query.Set("above_plan", "true")
+	}
 	return printList(ctx, &c.listFlags, env, "/v1/keys", query, writeKey)
 }
 
 func writeKey(w io.Writer, k *authapi.OperatorKey) error {
 	state := ""
+	if k.AbovePlan {
+		state = ", " + keyLimitText(k)
+	}
 	if k.RevokedAt != nil {
 		state = ", revoked " + *k.RevokedAt
 	}

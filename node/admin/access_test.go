@@ -64,6 +64,7 @@ var adminRoles = map[string]config.AdminRole{
 	"GET /v1/keys":                                      config.AdminRead,
 	"GET /v1/keys/{key}":                                config.AdminRead,
 	"POST /v1/keys/{key}/revoke":                        config.AdminOperate,
+	"POST /v1/keys/{key}/limit":                         config.AdminOperate,
 	"POST /v1/users/{user}/disable":                     config.AdminOperate,
 	"POST /v1/users/{user}/enable":                      config.AdminOperate,
 	"POST /v1/users/{user}/password":                    config.AdminOperate,

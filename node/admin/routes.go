@@ -55,9 +55,10 @@ func (a *Server) routes() []adminRoute {
 		{"GET /v1/organizations", config.AdminRead, a.read(a.listOrganizations, pageQuery...)},
 		{"POST /v1/organizations/{organization}/plan", config.AdminOperate, adminChangeOf(a, a.setPlan)},
 		{"POST /v1/organizations/{organization}/revoke-keys", config.AdminOperate, adminChangeOf(a, a.revokeKeys)},
-		{"GET /v1/keys", config.AdminRead, a.read(a.listKeys, append([]string{"organization_id"}, pageQuery...)...)},
+		{"GET /v1/keys", config.AdminRead, a.read(a.listKeys, append([]string{"above_plan", "organization_id"}, pageQuery...)...)},
 		{"GET /v1/keys/{key}", config.AdminRead, a.read(a.findKey)},
 		{"POST /v1/keys/{key}/revoke", config.AdminOperate, adminChangeOf(a, a.revokeKey)},
+		{"POST /v1/keys/{key}/limit", config.AdminOperate, adminChangeOf(a, a.setKeyLimit)},
 		{"GET /v1/audit", config.AdminRead, a.read(a.auditLog, auditQuery...)},
 
 		{"GET /v1/secrets", config.AdminRead, a.read(a.secretsStatus)},

@@ -276,6 +276,7 @@ func AdminCalls() []string {
 		"GET /v1/keys",
 		"GET /v1/keys/{key}",
 		"POST /v1/keys/{key}/revoke",
+		"POST /v1/keys/{key}/limit",
 		"GET /v1/audit",
 		"GET /v1/secrets",
 		"POST /v1/secrets/rotate",

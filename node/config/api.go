@@ -29,6 +29,7 @@ func (c *Config) APILive() (authapi.LiveConfig, error) {
 // apiLimits maps the policies.
 func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 	limit := authapi.LimitConfig{Plans: make(map[string]limiter.Rule, len(c.Plans)), DebugHeader: c.Limits.DebugHeader}
+	limit.KeyCeiling = authapi.KeyCeiling(c.Limits.KeyCeiling)
 	var err error
 	for _, r := range []struct {
 		key  string

@@ -291,6 +291,7 @@ type LimitsConfig struct {
 	SignIn       RuleConfig         `toml:"sign_in"` // left out: 100 a minute, or Anonymous if that lets more through
 	Policies     []PolicyConfig     `toml:"policies"`
 	Descriptors  []DescriptorConfig `toml:"descriptors"`
+	KeyCeiling   KeyCeilingConfig   `toml:"key_ceiling"`
 	OnIsolation  string             `toml:"on_isolation"` // "strict" (default) or "available"
 	MaxClockSkew tomlfile.Duration  `toml:"max_clock_skew"`
 	Lease        tomlfile.Duration  `toml:"lease"`      // how far ahead of the leader's clock the horizon is set

@@ -252,6 +252,8 @@ func TestLoadConfig_Mistakes(t *testing.T) {
 		{"plan", "[plans.pro]\nlimit = -5\n", 2, "plans.pro.limit: want 0 to"},
 		{"plan's name", "[plans.\"Big One\"]\nlimit = 5\n", 1, "plans.Big One: want a name"},
 		{"plan of no plan", "[plans.none]\nlimit = 5\n", 1, "plans.none: \"none\" stands for organizations without a plan"},
+		{"exempt environment", "[limits.key_ceiling]\nexempt_environments = [\"dev\"]\n", 2, "limits.key_ceiling.exempt_environments[0]: want one of live, test"},
+		{"exempt organization", "[limits.key_ceiling]\nexempt_organizations = [\"acme\"]\n", 2, "limits.key_ceiling.exempt_organizations[0]: want an organization's id"},
 		{"cookies without sessions", "[[routes]]\npath = \"/a\"\ncookies = true\nrules = [{ methods = [\"*\"] }]\n", 3, "routes[0].cookies: needs auth.cookie_sessions"},
 		{"introspector", "[auth]\nintrospectors = [\"*\"]\n", 2, "auth.introspectors[0]: want an organization's id"},
 		{"rule's plan", "[[routes]]\npath = \"/a\"\n[[routes.rules]]\nmethods = [\"*\"]\nplans = [\"pro\"]\n", 5, "routes[0].rules[0].plans[0]: want one of none"},

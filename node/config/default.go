@@ -72,6 +72,7 @@ func Default() Config {
 			SignIn:       perMinute(100),
 			Policies:     []PolicyConfig{},
 			Descriptors:  []DescriptorConfig{},
+			KeyCeiling:   KeyCeilingConfig{ExemptEnvironments: []string{}, ExemptOrganizations: []string{}},
 			OnIsolation:  "strict",
 			MaxClockSkew: tomlfile.Duration(time.Second),
 			Lease:        tomlfile.Duration(10 * time.Second),

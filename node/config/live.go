@@ -27,6 +27,7 @@ var liveSections = []liveSection{
 	{"limits.user", func(c, d *Config) { c.Limits.User = d.Limits.User }},
 	{"limits.documents", func(c, d *Config) { c.Limits.Documents = d.Limits.Documents }},
 	{"limits.sign_in", func(c, d *Config) { c.Limits.SignIn = d.Limits.SignIn }},
+	{"limits.key_ceiling", func(c, d *Config) { c.Limits.KeyCeiling = d.Limits.KeyCeiling }},
 	{"plans", func(c, d *Config) { c.Plans = d.Plans }},
 	{"limits.policies", func(c, d *Config) { c.Limits.Policies = d.Limits.Policies }},
 	{"limits.descriptors", func(c, d *Config) { c.Limits.Descriptors = d.Limits.Descriptors }},
@@ -237,6 +238,8 @@ func (c *Config) liveValues() []liveValue {
 	rule("limits.user", l.User)
 	rule("limits.documents", l.Documents)
 	rule("limits.sign_in", l.SignIn)
+	words("limits.key_ceiling.exempt_environments", l.KeyCeiling.ExemptEnvironments)
+	words("limits.key_ceiling.exempt_organizations", l.KeyCeiling.ExemptOrganizations)
 	for _, name := range slices.Sorted(maps.Keys(c.Plans)) {
 		rule("plans."+name, c.Plans[name])
 	}

@@ -7,6 +7,12 @@ import (
 	"sluice/node/logging"
 )
 
+// KeyCeilingConfig names the keys whose own limit may be above their plan.
+type KeyCeilingConfig struct {
+	ExemptEnvironments  []string `toml:"exempt_environments"`  // "live", "test"; only in organizations without a plan
+	ExemptOrganizations []string `toml:"exempt_organizations"` // ids
+}
+
 var organizationID = regexp.MustCompile(`^org_[a-z0-9_]{1,60}$`)
 
 // organizations checks a list of organizations' ids.

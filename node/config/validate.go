@@ -540,6 +540,8 @@ func (v *validator) limits() {
 		}
 	}
 	v.policies()
+	v.words("limits.key_ceiling.exempt_environments", l.KeyCeiling.ExemptEnvironments, []string{"live", "test"})
+	v.organizations("limits.key_ceiling.exempt_organizations", l.KeyCeiling.ExemptOrganizations)
 	v.oneOf("limits.on_isolation", l.OnIsolation, "strict", "available")
 	v.between("limits.max_clock_skew", l.MaxClockSkew, tomlfile.Duration(10*time.Millisecond), tomlfile.Duration(time.Minute))
 	v.between("limits.lease", l.Lease, tomlfile.Duration(2*time.Second), tomlfile.Duration(time.Minute))

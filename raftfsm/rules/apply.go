@@ -65,6 +65,8 @@ func dispatch(b *Batch, command state.Command) state.Result {
 		return createKey(b, c)
 	case state.UpdateKey:
 		return updateKey(b, c)
+	case state.SetKeyLimit:
+		return setKeyLimit(b, c)
 	case state.RotateKey:
 		return rotateKey(b, c)
 	case state.RevokeKey:

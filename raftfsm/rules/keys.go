@@ -38,6 +38,7 @@ func createKey(b *Batch, c state.CreateKey) state.Result {
 		maker, _ := boundKey(b, c.Actor.KeyID)
 		key.ExpiresAt = state.Sooner(key.ExpiresAt, maker.ExpiresAt)
 	}
+	capLimit(b, &key)
 	PutKey(b, &key)
 	audit(b, c.Audit)
 	rememberAnswer(b, c.Idempotency)
@@ -144,7 +145,7 @@ func updateKey(b *Batch, c state.UpdateKey) state.Result {
 		}
 	}
 	if c.SetRateLimit {
-		key.RateLimit, key.RateWindow = c.RateLimit, c.RateWindow
+		changeLimit(b, key, c.RateLimit, c.RateWindow)
 	}
 	if c.Scopes != nil || c.ExpiresAt != nil || c.SetRateLimit {
 		b.effects |= ChangedAccess

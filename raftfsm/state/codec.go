@@ -150,6 +150,7 @@ var decoders = map[uint16]func([]byte) (Command, error){
 	TypeRecoverCluster:   decodeAs[RecoverCluster],
 
 	TypeRevokeKeyAlone: decodeAs[RevokeKeyAlone],
+	TypeSetKeyLimit:    decodeAs[SetKeyLimit],
 	TypeSecureAccount:  decodeAs[SecureAccount],
 	TypeEndExchanged:   decodeAs[EndExchanged],
 	TypeRecordIssuers:  decodeAs[RecordIssuers],

@@ -43,6 +43,7 @@ var samples = []state.Command{
 	&state.RaiseLevel{},
 	&state.PutGossipKeyring{},
 	&state.RotateSecretsKey{}, &state.Reseal{},
+	&state.SetKeyLimit{},
 	&state.RecoverCluster{},
 	&state.RevokeKeyAlone{},
 	&state.SecureAccount{}, &state.EndExchanged{}, &state.RecordIssuers{},

@@ -25,5 +25,15 @@ type RevokeKeyBySecret struct {
 	Audit    []AuditEvent `cbor:"4,keyasint"`
 }
 
+// SetKeyLimit is an operator's change of a key's own limit. The plan does not cap this limit. Refused with CodeNotFound (gone
+// or revoked) or CodeInvalid.
+type SetKeyLimit struct {
+	KeyID      string       `cbor:"1,keyasint"`
+	RateLimit  int64        `cbor:"2,keyasint"` // 0 removes the key's own limit
+	RateWindow int64        `cbor:"3,keyasint"` // seconds; 0 with RateLimit 0
+	Audit      []AuditEvent `cbor:"4,keyasint"`
+}
+
+func (SetKeyLimit) CommandType() uint16       { return TypeSetKeyLimit }
 func (RecordKeyUse) CommandType() uint16      { return TypeRecordKeyUse }
 func (RevokeKeyBySecret) CommandType() uint16 { return TypeRevokeKeyBySecret }

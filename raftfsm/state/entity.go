@@ -111,6 +111,9 @@ type APIKey struct {
 	OwnEnd    int64  `cbor:"20,keyasint,omitempty" level:"3"`
 	// Made counts this key's unrevoked descendants that were made at level 3 or above.
 	Made int64 `cbor:"21,keyasint,omitempty" level:"3"`
+	// RateCapped is true if the plan's limit applies besides RateLimit. It is false for a limit that an operator set, or that
+	// was set below level 3. The rules decide it; its value in a command is ignored.
+	RateCapped bool `cbor:"22,keyasint,omitempty" level:"3"`
 }
 
 // KeyAuth holds everything needed to authenticate an API key, read at one moment of the state.

@@ -97,6 +97,8 @@ func (k *APIKey) read(r *flatReader, field uint64) {
 		k.OwnEnd = r.int()
 	case 21:
 		k.Made = r.int()
+	case 22:
+		k.RateCapped = r.bool()
 	default:
 		r.failed = true
 	}

@@ -31,7 +31,7 @@
 //   - Organizations: [CreateOrg], [UpdateOrg], [TransferOrg], [DeleteOrg], [SetPlan], [AddMember], [UpdateMember],
 //     [RemoveMember].
 //   - API keys: [CreateKey], [UpdateKey], [RotateKey], [RevokeKey], [RevokeKeyAlone], [RevokeKeyBySecret], [RecordKeyUse],
-//     [KeyUses], [TouchKeys], [KeyUse].
+//     [KeyUses], [TouchKeys], [KeyUse], [SetKeyLimit].
 //   - Secrets: [InitCluster], [PutSigningKey], [RotateSecretsKey], [Reseal], [ResealedRecord], [PutGossipKeyring].
 //   - The cluster: [PutNode], [PutSettings], [RaiseLevel], [RecoverCluster], [AppendAudit], [Prune], [Barrier].
 //   - The limiter: [Horizon], [SetRoster], [Leave], [ResetBucket], [ResetTarget].

@@ -173,6 +173,7 @@ func (a account) newKey(t *testing.T, base string, limit int, scopes ...string) 
 	body := map[string]any{"name": unique("key"), "organization_id": a.organization, "scopes": scopes}
 	if limit > 0 {
 		body["rate_limit"] = map[string]any{"limit": limit, "window_seconds": 60}
+		body["environment"] = "test" // `sluice dev` exempts these from the ceiling
 	}
 	res := must(t, base, request{method: "POST", path: "/api/v1/api-keys", token: a.token, address: a.address, body: body}, http.StatusCreated)
 	return apiKey{id: res.field(t, "id"), secret: res.field(t, "key")}

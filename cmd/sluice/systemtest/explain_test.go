@@ -74,7 +74,7 @@ func TestLimits_ExplainAndReset_Long(t *testing.T) {
 	a := register(t, c.urls[0])
 	res := must(t, c.urls[1], request{method: "POST", path: "/api/v1/api-keys", token: a.token, address: a.address, body: map[string]any{
 		"name": unique("key"), "organization_id": a.organization, "scopes": []string{"triggers:read"},
-		"rate_limit": map[string]any{"limit": limit, "window_seconds": int(window / time.Second)},
+		"environment": "test", "rate_limit": map[string]any{"limit": limit, "window_seconds": int(window / time.Second)},
 	}}, http.StatusCreated)
 	key := apiKey{id: res.field(t, "id"), secret: res.field(t, "key")}
 	r := request{path: "/api/v1/triggers", key: key.secret, address: a.address}

@@ -60,7 +60,7 @@ func (p *protected) limitedKey(t *testing.T, limit int) apiKey {
 	t.Helper()
 	res := must(t, p.cluster.urls[1], request{method: "POST", path: "/api/v1/api-keys", token: p.owner.token, address: p.owner.address, body: map[string]any{
 		"name": unique("key"), "organization_id": p.owner.organization, "scopes": []string{"triggers:*"},
-		"rate_limit": map[string]any{"limit": limit, "window_seconds": 86400},
+		"environment": "test", "rate_limit": map[string]any{"limit": limit, "window_seconds": 86400},
 	}}, http.StatusCreated)
 	return apiKey{id: res.field(t, "id"), secret: res.field(t, "key")}
 }

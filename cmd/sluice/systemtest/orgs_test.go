@@ -131,7 +131,7 @@ func TestOrganizations_ChangesHoldEverywhere_Long(t *testing.T) {
 		tm = newTeam(t, origin, "viewer")
 		secret := tm.owner.act(t, origin, "POST", "/api/v1/api-keys", map[string]any{
 			"name": "k", "organization_id": tm.id, "scopes": []string{"triggers:read"},
-			"rate_limit": map[string]any{"limit": 1_000_000, "window_seconds": 60}}, http.StatusCreated).field(t, "key")
+			"environment": "test", "rate_limit": map[string]any{"limit": 1_000_000, "window_seconds": 60}}, http.StatusCreated).field(t, "key")
 		use = request{path: "/api/v1/triggers", key: secret, address: tm.owner.address}
 		everywhere(t, c, use, http.StatusOK)
 		tm.owner.act(t, origin, "DELETE", tm.path(""), nil, http.StatusNoContent)

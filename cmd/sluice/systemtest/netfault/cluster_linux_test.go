@@ -55,6 +55,8 @@ max_clock_skew = "1s"
 [limits.anonymous]
 limit = %[6]d
 window = "%[7]s"
+[limits.key_ceiling]
+exempt_environments = ["live"]
 [limits.user]
 limit = 100000000
 [auth]

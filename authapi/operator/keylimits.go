@@ -1,0 +1,74 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"strconv"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/organization"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// SetKeyLimit gives a key its own limit, which may be above its plan. If limit and windowSeconds are 0, the key returns to the plan's
+// limit. note goes into the audit log and may be "".
+func (s *Service) SetKeyLimit(ctx context.Context, by Operator, name string, limit, windowSeconds int64, note string) (Key, error) {
+	if err := checkNote(note); err != nil {
+		return Key{}, err
+	}
+	if limit != 0 || windowSeconds != 0 {
+		if err := web.InvalidFields(organization.CheckRateLimit(organization.RateLimitBody{Limit: limit, WindowSeconds: windowSeconds})); err != nil {
+			return Key{}, err
+		}
+	}
+	key, err := s.lookUpKey(name)
+	if err != nil {
+		return Key{}, operatorError(err)
+	}
+	ctx, cancel := s.operatorContext(ctx)
+	defer cancel()
+	detail := noted(note, "changed", "rate_limit", "limit", strconv.FormatInt(limit, 10), "window_seconds", strconv.FormatInt(windowSeconds, 10))
+	_, err = s.cluster.Propose(ctx, state.SetKeyLimit{KeyID: key.ID, RateLimit: limit, RateWindow: windowSeconds, Audit: []state.AuditEvent{
+		by.event(s.clock(), "api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, detail...),
+	}})
+	if err != nil {
+		return Key{}, operatorError(err)
+	}
+	return s.FindKey(key.ID)
+}
+
+// abovePlan reports whether a key may send more than its plan allows.
+func (s *Service) abovePlan(k *state.APIKey) (bool, error) {
+	if k.RateLimit == 0 || k.RevokedAt != 0 {
+		return false, nil
+	}
+	org, err := s.state.Organization(k.OrganizationID)
+	if err != nil || org == nil || org.DeletedAt != 0 {
+		return false, err
+	}
+	return s.settings.Live().AbovePlan(k, org), nil
+}
+
+// keysAbovePlan returns up to limit keys that are above their plan, after the key id of the organization org. If of is not "", it looks only at
+// that organization. Plans change without the keys, so there is no index and the call may read every key.
+func (s *Service) keysAbovePlan(of, org, id string, limit int) (found []state.APIKey, err error) {
+	for org = cmp.Or(of, org); ; {
+		keys, err := s.state.AllKeys(org, id, organization.KeyPage)
+		if err != nil || len(keys) == 0 {
+			return found, err
+		}
+		for i := range keys {
+			if org, id = keys[i].OrganizationID, keys[i].ID; len(found) == limit || of != "" && org != of {
+				return found, nil
+			}
+			above, err := s.abovePlan(&keys[i])
+			if err != nil {
+				return nil, err
+			}
+			if above {
+				found = append(found, keys[i])
+			}
+		}
+	}
+}
