@@ -3,7 +3,10 @@ package config
 import (
 	"fmt"
 	"regexp"
+	"slices"
+	"strings"
 
+	"sluice/authapi"
 	"sluice/node/logging"
 )
 
@@ -22,4 +25,32 @@ func (v *validator) organizations(key string, ids []string) {
 			v.fail(fmt.Sprintf("%s[%d]", key, i), "want an organization's id (org_…) from `sluice org list`, not %s", logging.Quote(id))
 		}
 	}
+}
+
+// doorNotes returns what strangers can do by registering.
+func (c *Config) doorNotes() (notes []string) {
+	if c.Auth.Registration != "open" {
+		return nil
+	}
+	var open []string
+	for i, r := range c.Routes {
+		if slices.ContainsFunc(r.Rules, RouteRuleConfig.letsStrangersWrite) {
+			open = append(open, fmt.Sprintf("routes[%d] (%s%s)", i, r.Host, r.Path))
+		}
+	}
+	if len(open) > 0 {
+		notes = append(notes, fmt.Sprintf(`auth.registration is "open", and anybody who registers has every scope and may write to %s: `+
+			`name plans in the rules, or close the registration (docs/public.md)`, strings.Join(open, ", ")))
+	}
+	if len(c.Limits.KeyCeiling.ExemptEnvironments) > 0 {
+		notes = append(notes, "limits.key_ceiling.exempt_environments lets anybody who registers make a key with any limit: "+
+			"use exempt_organizations if strangers can reach the cluster (docs/public.md)")
+	}
+	return notes
+}
+
+// letsStrangersWrite reports whether a new account is enough to change something. A rule that admits anonymous requests is open on purpose.
+func (r RouteRuleConfig) letsStrangersWrite() bool {
+	writes := slices.ContainsFunc(r.Methods, func(method string) bool { return method != "GET" && method != "HEAD" && method != "OPTIONS" })
+	return writes && !r.Anonymous && (len(r.Plans) == 0 || slices.Contains(r.Plans, authapi.PlanNone))
 }

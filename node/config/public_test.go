@@ -1,0 +1,28 @@
+package config
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestNotes_OpenDoor(t *testing.T) {
+	t.Parallel()
+	const writable = "may write to routes[0] (/orders)"
+	for _, tt := range []struct{ rule, more, want string }{
+		{`methods = ["*"], scopes = ["events:write"]`, "", writable},
+		{`methods = ["GET", "DELETE"], plans = ["pro", "none"]`, "", writable},
+		{`methods = ["*"], plans = ["pro"]`, "", ""},
+		{`methods = ["GET", "HEAD"]`, "", ""},
+		{`methods = ["POST"], anonymous = true`, "", ""},
+		{`methods = ["*"]`, "[auth]\nregistration = \"closed\"", ""},
+		{`methods = ["GET"]`, "[limits.key_ceiling]\nexempt_environments = [\"test\"]", "a key with any limit"},
+	} {
+		cfg, err := Load(write(t, minimal+"[plans.pro]\nlimit = 7\n[[routes]]\npath = \"/orders\"\nrules = [{ "+tt.rule+" }]\n"+tt.more), secretVariables())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(cfg.Notes(), "\n"); !strings.Contains(got, tt.want) || strings.Contains(got, "docs/public.md") != (tt.want != "") {
+			t.Errorf("%s %s: got %q, want %q", tt.rule, tt.more, got, tt.want)
+		}
+	}
+}
