@@ -143,12 +143,12 @@ linters:
           list-mode: strict
           files: ["**/authapi/credential/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/policy$, sluice/authapi/web$, sluice/raftfsm/state$,
-            github.com/golang-jwt/jwt/v5, github.com/oklog/ulid/v2, golang.org/x/crypto]
+            sluice/authapi/issuer$, github.com/golang-jwt/jwt/v5, github.com/oklog/ulid/v2, golang.org/x/crypto]
         room-authapi-edge:
           list-mode: strict
           files: ["**/authapi/edge/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/credential$, sluice/authapi/histogram$,
-            sluice/authapi/policy$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm/state$, github.com/valyala/fasthttp,
+            sluice/authapi/issuer$, sluice/authapi/policy$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm/state$, github.com/valyala/fasthttp,
             go.opentelemetry.io/otel]
         room-authapi-gateway:
           list-mode: strict
@@ -179,6 +179,10 @@ linters:
           files: ["**/authapi/idempotency/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/edge$, sluice/authapi/web$,
             sluice/raftfsm/state$, golang.org/x/crypto]
+        room-authapi-issuer:
+          list-mode: strict
+          files: ["**/authapi/issuer/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/web$, github.com/go-jose/go-jose/v4, github.com/golang-jwt/jwt/v5]
         room-authapi-oauth:
           list-mode: strict
           files: ["**/authapi/oauth/*.go", "!$test"]
@@ -189,7 +193,7 @@ linters:
           list-mode: strict
           files: ["**/authapi/operator/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/account$, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/credential$,
-            sluice/authapi/organization$, sluice/authapi/password$, sluice/authapi/policy$, sluice/authapi/textfile$,
+            sluice/authapi/issuer$, sluice/authapi/organization$, sluice/authapi/password$, sluice/authapi/policy$, sluice/authapi/textfile$,
             sluice/authapi/web$, sluice/raftfsm/state$]
         room-authapi-organization:
           list-mode: strict
@@ -254,6 +258,7 @@ linters:
           list-mode: strict
           files: ["**/node/config/*.go", "!$test"]
           allow: [$gostd, sluice/authapi$, sluice/authapi/grpcapi$, sluice/authapi/textfile$, sluice/limiter$, sluice/node/backup$,
+            sluice/authapi/issuer$, sluice/authapi/web$, sluice/node/issuers$,
             sluice/node/logging$, sluice/node/secret$, sluice/node/tomlfile$, sluice/raftfsm/state$, filippo.io/age,
             github.com/pelletier/go-toml/v2, golang.org/x/net]
         room-node-consensus:
@@ -283,6 +288,11 @@ linters:
           allow: [$gostd, sluice/authapi$, sluice/limiter$, sluice/node/clustertime$, sluice/node/gate$, sluice/node/logging$,
             sluice/node/peer$, sluice/node/secret$, sluice/raftfsm$, sluice/raftfsm/state$, github.com/hashicorp/memberlist,
             github.com/oklog/ulid/v2]
+        room-node-issuers:
+          list-mode: strict
+          files: ["**/node/issuers/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/issuer$, sluice/authapi/textfile$, sluice/node/logging$, sluice/node/secret$,
+            sluice/node/tomlfile$]
         room-node-logging:
           list-mode: strict
           files: ["**/node/logging/*.go", "!$test"]

@@ -25,6 +25,7 @@
 //   - [idempotency]: repeating a request without repeating its effect
 //   - [edge]: who asks, what it costs, and whether the request may continue
 //   - [credential]: how tokens and keys are made, checked and cached
+//   - [issuer]: checking the tokens of other issuers
 //   - [cluster]: the replicated state as handlers use it
 //   - [policy]: the routes and limits in force
 //   - [conn]: connections, and who is at the other end
@@ -42,6 +43,7 @@
 //   - users: CreateUser, FindUser, ListUsers, SetUserDisabled, SetOneTimePassword, ResetPassword, IssueResetCode, ListSessions, EndSession, Import
 //   - organizations: ListOrganizations, SetPlan, AuditLog
 //   - API keys: FindKey, ListKeys, RevokeKey, RevokeKeys
+//   - tokens: RevokeToken, ListRevokedTokens
 //   - limits: PutSettings, Subject, SubjectByKey, ResetLimits, ResetLimitsBy
 //   - upkeep: Maintain, RotateSigningKey, RotateSecretsKey, UseSecretsKey, CheckSecrets, OpensSecrets, Resealing
 package authapi
@@ -55,6 +57,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/gateway"
+	"sluice/authapi/issuer"
 	"sluice/authapi/oauth"
 	"sluice/authapi/operator"
 	"sluice/authapi/password"
@@ -226,6 +229,20 @@ type (
 	Method = credential.Method
 	// Principal is [credential.Principal].
 	Principal = credential.Principal
+)
+
+// Tokens of other issuers, and what operators do with tokens.
+type (
+	// Issuer is [issuer.Settings].
+	Issuer = issuer.Settings
+	// IssuerCount is [issuer.Count].
+	IssuerCount = issuer.Count
+	// CredentialReport is [edge.CredentialReport].
+	CredentialReport = edge.CredentialReport
+	// TokenRevocation is [operator.TokenRevocation].
+	TokenRevocation = operator.TokenRevocation
+	// RevokedToken is [operator.RevokedToken].
+	RevokedToken = operator.RevokedToken
 )
 
 // Constants of package [credential].

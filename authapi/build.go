@@ -30,6 +30,9 @@ func build(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkIssuers(cfg.Issuers, cfg.Routes); err != nil {
+		return nil, err
+	}
 	s := &Server{cfg: cfg}
 	if err := s.buildEdge(); err != nil {
 		return nil, err
@@ -39,6 +42,7 @@ func build(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s.edge.Mount(s.routeTable())
+	s.credentials.Issuers().Configure(cfg.Issuers)
 	s.use(lv)
 	s.http, s.gubernator = s.edge.NewServer(), s.limits.NewGubernatorServer()
 	return s, nil
@@ -59,6 +63,7 @@ func (s *Server) buildEdge() (err error) {
 		State: cfg.State, Limits: cfg.Limits, Sealer: cfg.Sealer, PublicURL: cfg.PublicURL, TokenTTL: cfg.Auth.TokenTTL,
 		ImportedKeyPrefixes: cfg.Auth.ImportedKeyPrefixes, NoCredentialCache: cfg.Auth.NoCredentialCache,
 		WithUsername: cfg.Identity.Username != "", WithEmail: cfg.Identity.Email != "",
+		IssuerDir: cfg.IssuerDir, Logger: cfg.Logger,
 	})
 	if err != nil {
 		return err

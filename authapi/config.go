@@ -49,6 +49,10 @@ type Config struct {
 
 	// Identity names the headers that tell applications who asks.
 	Identity IdentityHeaders
+	// Issuers are the other issuers whose tokens are accepted.
+	Issuers []Issuer
+	// IssuerDir is where their keys are kept across restarts. It is created when needed. "": nowhere.
+	IssuerDir string
 
 	CORS   CORSConfig
 	Auth   AuthConfig

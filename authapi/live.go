@@ -13,11 +13,12 @@ type LiveConfig struct {
 	Routes         []Route
 	ScopeResources []string
 	RedirectURIs   []string // as in OAuthConfig
+	Issuers        []Issuer
 }
 
 // Live returns the part of c that may change.
 func (c Config) Live() LiveConfig {
-	return LiveConfig{Limit: c.Limit, Routes: c.Routes, ScopeResources: c.ScopeResources, RedirectURIs: c.OAuth.RedirectURIs}
+	return LiveConfig{Limit: c.Limit, Routes: c.Routes, ScopeResources: c.ScopeResources, RedirectURIs: c.OAuth.RedirectURIs, Issuers: c.Issuers}
 }
 
 // SetLive replaces the limits, plans, policies, routes, scope resources and redirect URIs with those of cfg. Only the layers'
@@ -33,6 +34,7 @@ func (s *Server) SetLive(cfg LiveConfig) error {
 		return fmt.Errorf("configure api: %w", err)
 	}
 	s.providers.SetRedirects(redirects)
+	s.credentials.Issuers().Configure(cfg.Issuers)
 	s.use(next)
 	return nil
 }
@@ -56,6 +58,9 @@ func (c LiveConfig) Check() error {
 // buildLive compiles cfg. The counters of last continue; last may be nil.
 func buildLive(cfg LiveConfig, last *policy.Set) (*policy.Set, oauth.Redirects, error) {
 	if err := cfg.fill(); err != nil {
+		return nil, nil, err
+	}
+	if err := checkIssuers(cfg.Issuers, cfg.Routes); err != nil {
 		return nil, nil, err
 	}
 	redirects, err := oauth.NewRedirects(cfg.RedirectURIs)

@@ -96,6 +96,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.stop()
 	s.workers.Wait()
 	s.providers.Close()
+	s.credentials.Issuers().Close()
 	s.liveMu.Lock() // a change that comes later finds the server draining
 	defer s.liveMu.Unlock()
 	s.shadows.Close()

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/authapi/authtest/issuertest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -110,6 +111,7 @@ func readMetrics(t *testing.T, text string) exposition {
 // What a node of a cluster serves and docs/metrics.md lists is the same, to the word.
 func TestMetrics_AsDocumented(t *testing.T) {
 	t.Parallel()
+	issuer := issuertest.Start(t, issuertest.Okta)
 	c := nodetest.Start(t, 2, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		withAdmin(i, cfg)
 		cfg.Routes = []node.RouteConfig{{
@@ -117,6 +119,7 @@ func TestMetrics_AsDocumented(t *testing.T) {
 			Timeout: node.Duration(time.Second), IdleTimeout: node.Duration(time.Second), EjectTime: node.Duration(time.Second),
 			WebSocketIdle: node.Duration(time.Second), MaxBodyBytes: 1, MaxRequests: 1, MaxFails: 1, MaxWebSockets: 1, Rules: []node.RouteRuleConfig{{Methods: []string{"*"}, Anonymous: true, Cost: 1}},
 		}}
+		cfg.Auth.Issuers = []node.IssuerConfig{{Issuer: issuer.Name, Audience: []string{issuertest.Audience}}}
 		cfg.GRPC.Listen = "127.0.0.1:0"
 		cfg.Limits.Policies = []node.PolicyConfig{
 			{Name: "second", By: []string{"address"}, RuleConfig: node.RuleConfig{Limit: 100, Window: node.Duration(time.Second), Algorithm: "fixed_window"}},

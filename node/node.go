@@ -42,6 +42,7 @@
 //   - [peer]: how nodes find, trust and call each other.
 //   - [sluice/node/clustertime]: the cluster's time, even if this node's clock is wrong.
 //   - [config]: the configuration and its checks.
+//   - [issuers]: the settings of other issuers of tokens.
 //   - [tomlfile]: reading TOML and the environment, with the place of each mistake.
 //   - [datadir]: what a node's directory remembers about it.
 //   - [secret]: secrets, the encryption of stored secrets, and certificates from files.
@@ -63,6 +64,7 @@ import (
 	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/departure"
+	"sluice/node/issuers"
 	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/node/recovery"
@@ -202,6 +204,8 @@ type (
 	ScopesConfig = config.ScopesConfig
 	// RouteConfig is one [[routes]] entry.
 	RouteConfig = config.RouteConfig
+	// IssuerConfig is one [[auth.issuers]] entry.
+	IssuerConfig = issuers.Entry
 	// RouteCORSConfig lists the web pages that may call a gateway route. Without origins, the upstreams handle CORS themselves.
 	RouteCORSConfig = config.RouteCORSConfig
 	// RouteRuleConfig says what requests of some methods need.
@@ -376,6 +380,8 @@ type (
 	NoteRequest = admin.NoteRequest
 	// KeyLimitRequest is the body of POST /v1/keys/{key}/limit.
 	KeyLimitRequest = admin.KeyLimitRequest
+	// TokenCheck is the body of POST /v1/tokens/check.
+	TokenCheck = admin.TokenCheck
 	// UserStateRequest is the body of POST /v1/users/{user}/disable and …/enable.
 	UserStateRequest = admin.UserStateRequest
 	// PasswordRequest is the body of POST /v1/users/{user}/password. It selects what is revoked together with the old password.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"path/filepath"
 	"time"
 
 	"sluice/authapi"
@@ -186,6 +187,7 @@ func (n *Node) apiConfig() (authapi.Config, error) {
 	c.Version = n.opts.version
 	c.Tracer = n.tracer()
 	c.NodeID = n.data.NodeID
+	c.IssuerDir = filepath.Join(n.data.Path(), datadir.IssuerDir)
 
 	c.Members = func() int { return len(n.membership.Members()) }
 	c.MayReset = n.mayReset

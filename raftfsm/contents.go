@@ -51,7 +51,7 @@ var sections = []struct {
 	{"organizations", record.Org, "o", true},
 	{"members", record.Member, "rR", true},
 	{"api_keys", record.APIKey, "khK", true},
-	{"sessions", record.Session, "sSx", true},
+	{"sessions", record.Session, "sSxBC", true},
 	{"signing_keys", record.SigningKey, "g", true},
 	{"secrets", record.Secrets, "c", true},
 	{"settings", record.Settings, "p", true},

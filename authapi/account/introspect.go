@@ -89,6 +89,9 @@ func (s *Service) handleIntrospect(c *edge.Call) error {
 	}
 	org := c.Principal.OrganizationID
 	if slices.Contains(s.cfg.Introspectors, org) {
+		if in := s.introspectForeign(c, token); in != nil {
+			return c.WriteJSON(http.StatusOK, in)
+		}
 		org = anyOrganization
 	}
 	in, err := s.introspect(c, token, org)
@@ -216,4 +219,17 @@ func (s *Service) introspectUser(userID, own, org string) (*introspection, error
 		return nil, err
 	}
 	return &introspection{Username: user.Username, Subject: user.ID, OrganizationID: org, Role: member.Role}, nil
+}
+
+// introspectForeign describes a valid token of another issuer, and returns nil for anything else. It names no organization, because
+// organization_id always means one of this cluster's.
+func (s *Service) introspectForeign(c *edge.Call, token string) *introspection {
+	cred, err := s.credentials.Examine(c.Settings, []byte(token), c.Now)
+	if err != nil || cred.Principal.Foreign == nil {
+		return nil
+	}
+	t := cred.Principal.Foreign
+	return &introspection{
+		Active: true, TokenType: "Bearer", Issuer: t.Issuer, Subject: t.Subject, Audience: t.Audience, ID: t.ID, Scope: t.ScopeText, Expires: t.ExpiresAt / 1000,
+	}
 }

@@ -29,6 +29,9 @@ func (s *Service) handleRevokeToken(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
+	if _, err := s.credentials.Issuers().Verify([]byte(token), hashOf(token), c.Now); err == nil {
+		return web.NewProblem(http.StatusBadRequest, "unsupported_token_type", "the token comes from another issuer; only an operator can revoke it here")
+	}
 	switch s.kindOfToken(token) {
 	case tokenKey:
 		err = s.revokeKey(c, token)

@@ -21,6 +21,8 @@ const (
 	KindProvider     = "provider"
 	KindSettings     = "settings"
 	KindSecretsKey   = "secrets_key"
+	KindForeignUser  = "foreign_user" // a subject of another issuer
+	KindForeignToken = "foreign_token"
 )
 
 // Results in audit events.

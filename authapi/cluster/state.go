@@ -76,6 +76,10 @@ type State interface {
 	Once(hash []byte) (*state.OnceRecord, error)
 	// SessionsOf lists a user's live sessions, oldest first.
 	SessionsOf(userID string) ([]state.Session, error)
+	// Denied returns the denial that refuses a token of another issuer at a time in Unix milliseconds, or nil.
+	Denied(issuer, subject, tokenID string, at int64) (*state.Denial, error)
+	// Denials lists denials, expired ones too, by their hash, after the hash `after` ("" for the first page).
+	Denials(after string, limit int) ([]state.Denial, error)
 	// SigningKeys lists the keys that may still verify tokens, oldest first.
 	SigningKeys() ([]state.SigningKey, error)
 	// ClusterSecrets is nil until the first leader has made them.

@@ -34,7 +34,7 @@ func (cc *credentialCache) get(hash *[32]byte, live, epoch uint64, nowMillis int
 	set := cc.set(hash)
 	for i := range set {
 		if e := set[i].Load(); e != nil && e.Hash == *hash {
-			if e.live == live && e.Epoch == epoch && nowMillis < e.ValidTo {
+			if e.live == live && e.Epoch == epoch && nowMillis < e.ValidTo && (e.Principal.Foreign == nil || !e.Principal.Foreign.Withdrawn()) {
 				return e
 			}
 			return nil

@@ -21,9 +21,11 @@
 package credential
 
 import (
+	"log/slog"
 	"time"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
 )
 
@@ -38,6 +40,9 @@ type Config struct {
 	ImportedKeyPrefixes     []string      // how imported keys of other forms begin; may be empty
 	NoCredentialCache       bool          // look up every credential every time
 	WithUsername, WithEmail bool          // look up these names of a token's user too
+
+	IssuerDir string       // where the keys of other issuers are kept; "": nowhere
+	Logger    *slog.Logger // nil: discards
 }
 
 // Store finds out who owns a key or a token, and remembers the answer. It is safe for concurrent use.
@@ -48,6 +53,7 @@ type Store struct {
 	sealer Sealer
 
 	tokens  *Tokens
+	issuers *issuer.Registry
 	refresh refreshKeyHolder
 	cache   *credentialCache
 	// importedPrefixes is how imported keys of other forms begin.
@@ -68,6 +74,7 @@ func New(cfg Config) (*Store, error) {
 	if s.tokens, err = newTokens(cfg); err != nil {
 		return nil, err
 	}
+	s.issuers = issuer.New(issuer.Config{Own: s.tokens.issuer, Dir: cfg.IssuerDir, Logger: cfg.Logger, NoCache: cfg.NoCredentialCache})
 	return s, nil
 }
 
@@ -106,6 +113,8 @@ type Principal struct {
 	Scopes         []string // key: granted; JWT: nil (the role decides)
 	ExpiresAt      int64    // Unix milliseconds; 0: never
 	TokenID        string   // jti of a user's or a key's token
+	// Foreign is set for a token of another issuer. Then all ids above are empty, so that no handler can take it for an account.
+	Foreign *issuer.Token
 }
 
 // Anonymous is the principal of every request without a credential.

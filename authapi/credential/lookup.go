@@ -58,6 +58,8 @@ func (s *Store) Remembered(hash *[32]byte, live uint64, now time.Time) *Entry {
 
 // Lookup checks a credential against this node's state, without catching up. key says that it is meant as an API key. Errors:
 // ErrUnknown; a *web.Problem if the credential is invalid; the state's.
+//
+// It never waits. After issuer.ErrMustAsk, continue with AskIssuer or Renew.
 func (s *Store) Lookup(lv *policy.Set, raw []byte, hash [32]byte, key bool, now time.Time) (*Entry, error) {
 	epoch := s.state.Epoch()
 	var cred *Entry
@@ -65,7 +67,7 @@ func (s *Store) Lookup(lv *policy.Set, raw []byte, hash [32]byte, key bool, now 
 	if key {
 		cred, err = s.LookupKey(lv, hash, now.UnixMilli())
 	} else {
-		cred, err = s.LookupToken(lv, raw, now)
+		cred, err = s.lookupBearer(lv, raw, hash, now)
 	}
 	if err != nil {
 		return nil, err

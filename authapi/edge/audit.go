@@ -24,6 +24,9 @@ func (c *Call) Event(name, organizationID, subjectType, subjectID string, detail
 	default:
 		e.ActorType = cluster.KindAnonymous
 	}
+	if t := c.Principal.Foreign; t != nil {
+		e.ActorType, e.ActorID, e.Detail = cluster.KindForeignUser, t.Subject, []state.Pair{{Name: "issuer", Value: t.Issuer}}
+	}
 	for i := 0; i+1 < len(detail); i += 2 {
 		e.Detail = append(e.Detail, state.Pair{Name: detail[i], Value: detail[i+1]})
 	}
@@ -39,6 +42,9 @@ func (c *Call) UserAgent() string {
 // Note counts an incident of the caller for the audit log. detail is pairs of name and value.
 func (c *Call) Note(kind cluster.IncidentKind, what web.Concern, detail ...string) {
 	actor := cmp.Or(c.Principal.UserID, c.Principal.KeyID)
+	if t := c.Principal.Foreign; t != nil {
+		actor = t.Issuer + " " + t.Subject
+	}
 	c.edge.incidents.Note(kind, what, c.Client.Addr, actor, c.Now, func(name string) state.AuditEvent {
 		e := c.Event(name, what.Organization, what.Kind, what.ID, detail...)
 		e.RequestID = string(c.idBuf[:c.idLen]) // the call may have been refused before its id became a string

@@ -9,6 +9,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/histogram"
+	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -39,6 +40,9 @@ type authenticator struct {
 // If the route needs no credential, an invalid one is ignored: clients send what they have stored with every request.
 func (a *authenticator) authenticate(c *Call, cost int64) error {
 	cred, err := a.findCredential(c)
+	if cred != nil && cred.Principal.Foreign != nil && c.ignoresForeign() {
+		err = errForeignHere()
+	}
 	if err != nil {
 		if !c.ignores(err) {
 			return c.refuse(err)
@@ -137,6 +141,11 @@ func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential
 	}
 	stale := !a.serveStale && !a.cluster.Fresh()
 	cred, err := a.credentials.Lookup(c.Settings, raw, hash, key, c.Now)
+	if errors.Is(err, issuer.ErrMustAsk) && !stale {
+		if cred, err = a.askIssuer(c, raw, hash, err); errors.Is(err, policy.ErrRefused) {
+			return nil, err
+		}
+	}
 	if key && errors.Is(err, credential.ErrUnknown) && !a.mayBeNew(c, raw) {
 		return nil, a.unknownKey(c, raw)
 	}

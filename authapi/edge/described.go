@@ -51,7 +51,15 @@ func DescribedHeader(name string) bool {
 }
 
 // IdentityHeaderNames returns the names of the identity headers that a successful check sets.
-func (e *Edge) IdentityHeaderNames() []string { return slices.Clone(e.identity.all) }
+func (e *Edge) IdentityHeaderNames() []string {
+	names := slices.Clone(e.identity.all)
+	for _, name := range e.credentials.Issuers().Headers() {
+		if !slices.Contains(names, name.Text) {
+			names = append(names, name.Text)
+		}
+	}
+	return names
+}
 
 // describedRoute is the row of checks that do not come over HTTP.
 var describedRoute = &Route{Method: "ANY", Pattern: "check of a described request", Handle: handleVerify, Auth: AuthRule, verify: dialectDescribed}

@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/textproto"
@@ -23,18 +24,21 @@ type IdentityHeaders struct {
 	// Username and Email describe a token's user. They are sent only if they have a name here, and no preset names them.
 	Username string
 	Email    string // only an address that a provider has verified: anyone can register with another person's address
+	// Issuer carries the issuer of a foreign token, and is empty for all other callers. Every preset names it. "": not sent.
+	Issuer string
 }
 
 // identityPresets are names that applications may know already, by the name of the preset.
 var identityPresets = map[string]IdentityHeaders{
 	"x-auth": {
 		Method: "X-Auth-Method", User: "X-Auth-User", Organization: "X-Auth-Organization", Key: "X-Auth-Key", Scopes: "X-Auth-Scopes",
+		Issuer: "X-Auth-Issuer",
 	},
 	"x-auth-request": {
 		Method: "X-Auth-Request-Method", User: "X-Auth-Request-User", Organization: "X-Auth-Request-Groups", Key: "X-Auth-Request-Key",
-		Scopes: "X-Auth-Request-Scopes",
+		Scopes: "X-Auth-Request-Scopes", Issuer: "X-Auth-Request-Issuer",
 	},
-	"remote": {Method: "Remote-Method", User: "Remote-User", Organization: "Remote-Groups", Key: "Remote-Key", Scopes: "Remote-Scopes"},
+	"remote": {Method: "Remote-Method", User: "Remote-User", Organization: "Remote-Groups", Key: "Remote-Key", Scopes: "Remote-Scopes", Issuer: "Remote-Issuer"},
 }
 
 // IdentityPreset returns the names of a preset: "x-auth", "x-auth-request" (as in oauth2-proxy, with the organization as
@@ -66,13 +70,13 @@ func IdentityHeaderProblem(name string) string {
 // identityNames are IdentityHeaders, checked and as they are sent.
 type identityNames struct {
 	method, user, organization, key, scopes []byte
-	username, email                         []byte // nil: not sent
+	username, email, issuer                 []byte // nil: not sent
 	all                                     []string
 }
 
 func newIdentityNames(h IdentityHeaders) (identityNames, error) {
 	standard := h
-	standard.Username, standard.Email = "", ""
+	standard.Username, standard.Email, standard.Issuer = "", "", ""
 	if standard == (IdentityHeaders{}) {
 		standard = identityPresets["x-auth"]
 	}
@@ -85,6 +89,7 @@ func newIdentityNames(h IdentityHeaders) (identityNames, error) {
 	}{
 		{standard.Method, &n.method, false}, {standard.User, &n.user, false}, {standard.Organization, &n.organization, false},
 		{standard.Key, &n.key, false}, {standard.Scopes, &n.scopes, false}, {h.Username, &n.username, true}, {h.Email, &n.email, true},
+		{cmp.Or(h.Issuer, standard.Issuer), &n.issuer, true},
 	} {
 		if field.name == "" && field.optional {
 			continue
@@ -107,6 +112,11 @@ func (e *Edge) Claims(key []byte) bool {
 	if ownHeader(key) {
 		return true
 	}
+	for _, name := range e.credentials.Issuers().Headers() {
+		if len(key) == len(name.Text) && web.HasNamePrefix(key, name.Text) {
+			return true
+		}
+	}
 	for _, name := range e.identity.all {
 		if len(key) == len(name) && web.HasNamePrefix(key, name) {
 			return true
@@ -119,11 +129,15 @@ func (e *Edge) Claims(key []byte) bool {
 // the check did not send.
 func (c *Call) setIdentity(h web.HeaderSetter) {
 	p, names := c.Principal, &c.edge.identity
+	user, organization := p.UserID, p.OrganizationID
+	if p.Foreign != nil {
+		user, organization = p.Foreign.Subject, p.Foreign.Organization
+	}
 	b := append(c.scratch[:0], p.Method...)
 	h.SetCanonical(names.method, b)
-	b = append(b[:0], p.UserID...)
+	b = append(b[:0], user...)
 	h.SetCanonical(names.user, b)
-	b = append(b[:0], p.OrganizationID...)
+	b = append(b[:0], organization...)
 	h.SetCanonical(names.organization, b)
 	b = append(b[:0], p.KeyID...)
 	h.SetCanonical(names.key, b)
@@ -147,6 +161,7 @@ func (c *Call) setIdentity(h web.HeaderSetter) {
 		}
 	}
 	c.scratch = b[:0]
+	c.setIssuer(h)
 }
 
 // ownNames are the request headers that only this node or a proxy in front may set, besides those of the configuration and
@@ -155,6 +170,7 @@ var ownNames = map[string]bool{
 	"authorization": true, "x-api-key": true, "x-request-id": true, "forwarded": true, "x-real-ip": true,
 	"x-rewrite-url": true, "x-original-url": true, "x-original-method": true,
 	"remote-user": true, "remote-groups": true, "remote-name": true, "remote-email": true, "remote-method": true, "remote-key": true, "remote-scopes": true,
+	"remote-issuer": true,
 }
 
 var ownPrefixes = []string{"x-auth-", "x-forwarded-"}

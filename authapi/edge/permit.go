@@ -17,6 +17,8 @@ func (c *Call) permit() error {
 		return nil
 	case method == credential.MethodAnonymous:
 		return web.NoCredential()
+	case c.Principal.Foreign != nil:
+		return c.permitForeign()
 	case c.route.Auth == AuthJWT && method != credential.MethodJWT:
 		return web.NewProblem(http.StatusForbidden, "forbidden", "this needs a signed-in user; an API key cannot do it")
 	case c.route.Auth == AuthKey && method != credential.MethodAPIKey:
@@ -69,6 +71,9 @@ func (c *Call) meets(r *policy.Rule) error {
 // has reports whether the credential gives a scope: a key by its scopes, a user by the role in the organization that the
 // token speaks for.
 func (c *Call) has(scope string) bool {
+	if t := c.Principal.Foreign; t != nil {
+		return state.ScopeAllows(t.Scopes, scope)
+	}
 	switch c.Principal.Method {
 	case credential.MethodAPIKey:
 		return state.ScopeAllows(c.Principal.Scopes, scope)

@@ -11,6 +11,7 @@ import (
 
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
+	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
@@ -89,7 +90,8 @@ type Pass struct {
 	live    uint64 // policy.Set.Seq
 	known   bool   // the client showed a credential; epoch and validTo belong to it
 	epoch   uint64
-	validTo int64 // Unix milliseconds
+	validTo int64         // Unix milliseconds
+	foreign *issuer.Token // nil unless the credential is of another issuer
 }
 
 // NewPass returns the pass of an admitted request.
@@ -98,6 +100,7 @@ func NewPass(c *Call) *Pass {
 	c.HTTP.Request.Header.CopyTo(&p.handshake)
 	if c.Credential != nil {
 		p.known, p.epoch, p.validTo = true, c.Credential.Epoch, c.Credential.ValidTo
+		p.foreign = c.Principal.Foreign
 	}
 	return p
 }
@@ -108,7 +111,7 @@ func NewPass(c *Call) *Pass {
 func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next *policy.Matched, path []byte) (same, final bool)) bool {
 	routes := e.routing.Load()
 	lv := routes.live
-	if lv.Seq() == p.live && (!p.known || epoch == p.epoch && now.UnixMilli() < p.validTo) {
+	if lv.Seq() == p.live && (!p.known || epoch == p.epoch && now.UnixMilli() < p.validTo) && (p.foreign == nil || !p.foreign.Withdrawn()) {
 		return true
 	}
 	var ctx fasthttp.RequestCtx
@@ -137,6 +140,9 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 		if cred == nil {
 			var err error
 			cred, err = e.credentials.Lookup(lv, secret, hash, e.auth.meantAsKey(c, secret), now)
+			if errors.Is(err, issuer.ErrMustAsk) {
+				cred, err = e.credentials.Renew(lv, p.foreign, secret, hash, now)
+			}
 			var bad *web.Problem
 			switch {
 			case errors.As(err, &bad), errors.Is(err, credential.ErrUnknown):
@@ -153,6 +159,7 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 		return false
 	}
 	p.known, p.epoch, p.validTo = secret != nil, epoch, validTo
+	p.foreign = c.Principal.Foreign
 	if final {
 		p.live = lv.Seq()
 	}

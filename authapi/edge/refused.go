@@ -134,6 +134,9 @@ func (n *refusedNote) entry(node string) cluster.AuditEntry {
 	case n.route != nil:
 		e.Subject.ID = web.TextOrNull(n.route.Method + " " + n.route.Pattern)
 	}
+	if t := n.principal.Foreign; t != nil {
+		e.Actor, e.Detail["issuer"] = cluster.Party{Type: cluster.KindForeignUser, ID: web.TextOrNull(t.Subject)}, t.Issuer
+	}
 	if n.policy != "" {
 		e.Detail["policy"] = n.policy
 	}

@@ -52,6 +52,8 @@ type Route struct {
 	OAuth bool
 	// Lean marks a handler that does not use RequestID, ClientIP or Param. That saves their allocations.
 	Lean bool
+	// Foreign also admits tokens of other issuers that have Scope. Their Principal has no ids.
+	Foreign bool
 	// stats count the route's requests; nil: they are counted elsewhere.
 	stats *routeStats
 }

@@ -204,7 +204,7 @@ func (c *Call) hasBytes(scope []byte) bool { return len(scope) > 0 && c.has(stri
 
 // problemScope is web.MissingScope for a scope from a query. It names the scope only if that is safe in a header.
 func problemScope(scope []byte) *web.Problem {
-	if s := string(scope); policy.IsScope(s) {
+	if s := string(scope); web.ScopeToken(s) {
 		return web.MissingScope(s)
 	}
 	return web.MissingScope("*")

@@ -142,8 +142,8 @@ func prepareRoute(r Route) (*Matched, error) {
 			return nil, errors.New("a rule names no methods")
 		}
 		for _, s := range rr.Scopes {
-			if !IsScope(s) {
-				return nil, fmt.Errorf("scope %q is not <resource>:<action>", s)
+			if !web.ScopeToken(s) {
+				return nil, fmt.Errorf("scope %q is not printable ASCII without spaces, quotes and backslashes", s)
 			}
 		}
 		for _, name := range rr.Methods {
@@ -229,16 +229,6 @@ func parseUpstream(text string) (Upstream, error) {
 		return Upstream{}, fmt.Errorf("upstream %q has a path that is not in canonical form", text)
 	}
 	return Upstream{URL: text, Scheme: u.Scheme, Host: u.Host, Base: base}, nil
-}
-
-// IsScope reports whether s can be a scope at all: printable ASCII that needs no quoting in a header, with a colon.
-func IsScope(s string) bool {
-	for i := range len(s) {
-		if s[i] <= ' ' || s[i] >= 0x7f || s[i] == '"' || s[i] == '\\' {
-			return false
-		}
-	}
-	return s == "*" || strings.IndexByte(s, ':') > 0
 }
 
 // How freely a route covers a path.

@@ -138,6 +138,9 @@ func (s *Service) decideChecks(c *edge.Call, lv *policy.Set, room *checkRoom, li
 		return false, err
 	}
 	organization := c.Principal.OrganizationID
+	if c.Principal.Foreign != nil {
+		organization = c.Credential.Payer.Organization()
+	}
 	for i := range slots {
 		slot := &slots[i]
 		// No id has a NUL in it: no two pairs of organization and key meet in one subject.

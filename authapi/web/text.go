@@ -83,3 +83,13 @@ func Printable(text string) string {
 	}
 	return string(b)
 }
+
+// ScopeToken reports whether s can be a scope of any issuer (RFC 6749, section 3.3). Such a text needs no quoting in a header.
+func ScopeToken(s string) bool {
+	for i := range len(s) {
+		if s[i] <= ' ' || s[i] >= 0x7f || s[i] == '"' || s[i] == '\\' {
+			return false
+		}
+	}
+	return s != ""
+}

@@ -45,7 +45,7 @@ func argument(env environment, text string) (string, error) {
 		if env.stdin == nil {
 			return "", usagef("there is no standard input to read")
 		}
-		line, err := bufio.NewReader(io.LimitReader(env.stdin, 4<<10)).ReadString('\n')
+		line, err := bufio.NewReader(io.LimitReader(env.stdin, 48<<10)).ReadString('\n')
 		if err != nil && !errors.Is(err, io.EOF) {
 			return "", fmt.Errorf("read standard input: %w", err)
 		}

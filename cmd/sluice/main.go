@@ -61,6 +61,7 @@ type commandLine struct {
 	User       userCommand       `cmd:"" help:"Manage users."`
 	Org        orgCommand        `cmd:"" help:"Manage organizations."`
 	Key        keyCommand        `cmd:"" help:"List, show and revoke API keys."`
+	Token      tokenCommand      `cmd:"" help:"Check and revoke access tokens, including those of other issuers."`
 	Session    sessionCommand    `cmd:"" help:"List and end sessions."`
 	Audit      auditCommand      `cmd:"" help:"Print the audit log of all organizations, including events without an organization."`
 	Backup     backupCommand     `cmd:"" help:"Back up the cluster, or check a backup."`

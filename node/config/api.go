@@ -21,8 +21,13 @@ func (c *Config) APILive() (authapi.LiveConfig, error) {
 	if err != nil {
 		return authapi.LiveConfig{}, err
 	}
+	issuers, err := c.apiIssuers()
+	if err != nil {
+		return authapi.LiveConfig{}, err
+	}
 	return authapi.LiveConfig{
 		Limit: limit, Routes: routes, ScopeResources: slices.Clone(c.Scopes.Resources), RedirectURIs: slices.Clone(c.OAuth.RedirectURIs),
+		Issuers: issuers,
 	}, nil
 }
 
@@ -164,6 +169,7 @@ func (c *Config) API(in *Config) (authapi.Config, error) {
 		OAuth:              oauth,
 		Limit:              live.Limit,
 		Routes:             live.Routes,
+		Issuers:            live.Issuers,
 		RoutesDefaultAllow: c.RoutesDefault == "allow",
 		APIHosts:           slices.Clone(c.APIHosts),
 		ScopeResources:     live.ScopeResources,

@@ -26,6 +26,7 @@ import (
 	"strings"
 
 	"sluice/authapi"
+	"sluice/node/issuers"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
@@ -91,6 +92,7 @@ type IdentityHeadersConfig struct {
 	Organization string `toml:"organization"`
 	Key          string `toml:"key"`
 	Scopes       string `toml:"scopes"`
+	Issuer       string `toml:"issuer"`
 	Username     string `toml:"username"` // "": not sent
 	Email        string `toml:"email"`    // "": not sent
 }
@@ -100,7 +102,7 @@ func (c IdentityHeadersConfig) names() authapi.IdentityHeaders {
 	h, _ := authapi.IdentityPreset(c.Preset)
 	h.Method, h.User = cmp.Or(c.Method, h.Method), cmp.Or(c.User, h.User)
 	h.Organization, h.Key, h.Scopes = cmp.Or(c.Organization, h.Organization), cmp.Or(c.Key, h.Key), cmp.Or(c.Scopes, h.Scopes)
-	h.Username, h.Email = c.Username, c.Email
+	h.Issuer, h.Username, h.Email = cmp.Or(c.Issuer, h.Issuer), c.Username, c.Email
 	return h
 }
 
@@ -319,6 +321,8 @@ type AuthConfig struct {
 	Introspectors       []string     `toml:"introspectors"`    // ids of organizations
 	CredentialCache     bool         `toml:"credential_cache"` // false for measurements
 	Argon2              Argon2Config `toml:"argon2"`
+	// Issuers are the other issuers whose tokens are accepted.
+	Issuers []issuers.Entry `toml:"issuers"`
 }
 
 // Argon2Config holds the parameters of new password hashes and the size of the hashing queue.

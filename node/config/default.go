@@ -5,6 +5,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/grpcapi"
+	"sluice/node/issuers"
 	"sluice/node/tomlfile"
 )
 
@@ -92,6 +93,7 @@ func Default() Config {
 			AuditRetention:      tomlfile.Duration(2160 * time.Hour),
 			ImportedKeyPrefixes: []string{},
 			Introspectors:       []string{},
+			Issuers:             []issuers.Entry{},
 			CredentialCache:     true,
 			Argon2:              Argon2Config{MemoryKiB: 19456, Iterations: 2, Parallelism: 1},
 		},

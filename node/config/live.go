@@ -34,6 +34,7 @@ var liveSections = []liveSection{
 	{"routes", func(c, d *Config) { c.Routes = d.Routes }},
 	{"scopes.resources", func(c, d *Config) { c.Scopes.Resources = d.Scopes.Resources }},
 	{"oauth.redirect_uris", func(c, d *Config) { c.OAuth.RedirectURIs = d.OAuth.RedirectURIs }},
+	{"auth.issuers", func(c, d *Config) { c.Auth.Issuers = d.Auth.Issuers }},
 }
 
 func liveKeys() []string {
@@ -123,6 +124,7 @@ func (c Config) readSettings(source, text string, kept bool) (next Config, secti
 	v.limits()
 	v.redirects()
 	v.scopes()
+	v.issuers(c.Auth.Issuers)
 	for i := range next.Routes {
 		v.route(i)
 	}
@@ -141,6 +143,7 @@ func (c Config) readSettings(source, text string, kept bool) (next Config, secti
 // forSettings returns a copy to which settings can be applied without changing c.
 func (c Config) forSettings() Config {
 	c.origins = c.origins.Clone()
+	c.Auth.Issuers = slices.Clone(c.Auth.Issuers)
 	c.Plans, c.OAuth.Providers = maps.Clone(c.Plans), maps.Clone(c.OAuth.Providers)
 	c.Limits.Policies, c.Routes = slices.Clone(c.Limits.Policies), slices.Clone(c.Routes)
 	for i := range c.Routes {
@@ -322,7 +325,7 @@ func (c *Config) liveValues() []liveValue {
 	}
 	add("scopes.resources", "%s", wordsText(c.Scopes.Resources))
 	add("oauth.redirect_uris", "%s", wordsText(c.OAuth.RedirectURIs))
-	return list
+	return append(list, c.issuerValues()...)
 }
 
 func wordsText(list []string) string {

@@ -186,6 +186,7 @@ func fill[T comparable](field *T, value T) {
 
 // fillEntries gives the entries of lists their defaults.
 func (c *Config) fillEntries() {
+	c.fillIssuers()
 	for i := range c.Routes {
 		r := &c.Routes[i]
 		fill(&r.ConnectTimeout, defaultRouteConnectTimeout)

@@ -2,7 +2,6 @@ package config
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -54,7 +53,7 @@ func (p *oauthProvider) clientSecret() (string, error) {
 		if err != nil {
 			return "", fmt.Errorf("read %s.client_secret_file: %w", p.key, err)
 		}
-		text, problem := secretInFile(data)
+		text, problem := secret.ClientSecretIn(data)
 		if problem != "" {
 			return "", fmt.Errorf("%s.client_secret_file: %s", p.key, problem)
 		}
@@ -62,48 +61,10 @@ func (p *oauthProvider) clientSecret() (string, error) {
 	case p.ClientSecret == "":
 		return "", errors.New("neither client_secret nor client_secret_file is set")
 	}
-	if problem := clientSecretProblem(string(p.ClientSecret)); problem != "" {
+	if problem := secret.ClientSecretProblem(string(p.ClientSecret)); problem != "" {
 		return "", fmt.Errorf("%s.client_secret: %s", p.key, problem)
 	}
 	return string(p.ClientSecret), nil
-}
-
-// secretInFile finds the secret of a client in a file that holds it alone, or in the JSON that Google's console hands out.
-func secretInFile(data []byte) (secret, problem string) {
-	const wanted = "want one line with the secret alone, or the JSON file of Google's console"
-	text := strings.TrimSpace(string(data))
-	if strings.HasPrefix(text, "{") {
-		type client struct {
-			Secret string `json:"client_secret"`
-		}
-		var file struct {
-			client
-			Web       client `json:"web"`
-			Installed client `json:"installed"`
-		}
-		if err := json.Unmarshal([]byte(text), &file); err != nil {
-			return "", "it is damaged JSON: " + wanted
-		}
-		if text = cmp.Or(file.Web.Secret, file.Installed.Secret, file.client.Secret); text == "" {
-			return "", "it is JSON without a client_secret: " + wanted
-		}
-	}
-	if text == "" || strings.ContainsAny(text, "\r\n") {
-		return "", wanted
-	}
-	return text, clientSecretProblem(text)
-}
-
-// clientSecretProblem returns why text cannot be a client secret, or "". It never quotes the secret.
-func clientSecretProblem(text string) string {
-	odd := func(r rune) bool { return r < ' ' || r >= 0x7f } // RFC 6749, appendix A.2
-	if strings.TrimSpace(text) != text || strings.ContainsFunc(text, odd) || strings.Contains(text, "client_secret") || secret.Labelled.MatchString(text) {
-		return "there is something beside the secret, such as a space at its end: copy the secret alone"
-	}
-	if secret.Quoted(text) {
-		return "there are quotes around the secret: take them out"
-	}
-	return ""
 }
 
 // APIOAuth translates the enabled providers for package authapi. It reads their secret files.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/web"
 	"sluice/node/logging"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
@@ -39,6 +40,7 @@ func (v *validator) identityHeaders() {
 	seen := make(map[string]string)
 	for _, name := range []struct{ key, value string }{
 		{"method", h.Method}, {"user", h.User}, {"organization", h.Organization}, {"key", h.Key}, {"scopes", h.Scopes}, {"username", h.Username}, {"email", h.Email},
+		{"issuer", h.Issuer},
 	} {
 		if name.value == "" {
 			continue // only those without a default can be
@@ -265,7 +267,7 @@ func (v *validator) routeRule(key string, rule RouteRuleConfig, taken map[string
 	}
 	for n, scope := range rule.Scopes {
 		at := fmt.Sprintf("%s.scopes[%d]", key, n)
-		if scope == "*" {
+		if scope == "*" || len(v.c.Auth.Issuers) > 0 && web.ScopeToken(scope) { // other issuers have their own forms
 			continue
 		}
 		resource, action, ok := strings.Cut(scope, ":")

@@ -34,6 +34,9 @@ func (c *Config) SecretFileNotes() []string {
 	for _, p := range c.oauthProviders() {
 		files[p.key+".client_secret_file"], values[p.key+".client_secret"] = p.ClientSecretFile, p.ClientSecret
 	}
+	for i, e := range c.Auth.Issuers {
+		files[issuerKey(i)+".introspection.client_secret_file"] = e.Introspection.ClientSecretFile
+	}
 	for key, value := range values {
 		if p, ok := c.origins.At(key); ok && value != "" && !p.Environment {
 			files[key] = p.Source

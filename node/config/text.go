@@ -74,6 +74,10 @@ func (c *Config) eachPath(fn func(key string, path *string)) {
 	} {
 		fn(p.key, p.path)
 	}
+	for i := range c.Auth.Issuers {
+		fn(issuerKey(i)+".ca_file", &c.Auth.Issuers[i].CAFile)
+		fn(issuerKey(i)+".introspection.client_secret_file", &c.Auth.Issuers[i].Introspection.ClientSecretFile)
+	}
 	for i := range c.Admin.Tokens {
 		fn(fmt.Sprintf("admin.tokens[%d].file", i), &c.Admin.Tokens[i].File)
 	}

@@ -45,6 +45,7 @@ func (c *Config) mistakes() []tomlfile.Mistake {
 	v.oauth()
 	v.scopes()
 	v.identityHeaders()
+	v.issuers(c.Auth.Issuers)
 	for i := range c.Routes {
 		v.route(i)
 	}

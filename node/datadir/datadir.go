@@ -45,6 +45,7 @@ const (
 	StateDir      = "state"
 	RaftDir       = "raft"
 	LimiterDir    = "limiter"
+	IssuerDir     = "issuers" // public keys of other issuers
 )
 
 // identity is who this node is. It is made with the data directory and never changes; the incarnation rises whenever the

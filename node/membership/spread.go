@@ -21,7 +21,7 @@ func Narrows(cmd state.Command, result state.Result) bool {
 	switch cmd.(type) {
 	case state.EndSession, state.EndSessions, state.SetPassword, state.UpdateKey, state.RotateKey, state.RevokeKey, state.ResetBucket, state.PutSettings,
 		state.DeleteOrg, state.UpdateMember, state.RemoveMember, state.TransferOrg, state.SetPlan, state.DeleteUser, state.SetUserDisabled,
-		state.RevokeKeyBySecret:
+		state.RevokeKeyBySecret, state.DenyToken:
 		return true
 	case state.RefreshSession:
 		return result.Outcome == state.OutcomeReused

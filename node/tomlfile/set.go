@@ -68,6 +68,10 @@ func (s *Setter) set(v reflect.Value, key string, value any) {
 		}
 		s.setDuration(v, key, text)
 		return
+	case reflect.TypeFor[Texts]():
+		if text, ok := value.(string); ok {
+			value = []any{text}
+		}
 	case secretType:
 		text, ok := value.(string)
 		if !ok {

@@ -9,6 +9,9 @@ import (
 	"unicode/utf8"
 )
 
+// Texts is a list of texts. A single text may be written without brackets.
+type Texts []string
+
 // Duration is a time.Duration written as "1s" or "15m".
 type Duration time.Duration
 

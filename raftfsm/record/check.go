@@ -34,6 +34,8 @@ func Check(key, value []byte) error {
 		err = state.Unmarshal(value, new(state.KeyUsage))
 	case Session:
 		err = state.Unmarshal(value, new(state.Session))
+	case Denial:
+		err = state.Unmarshal(value, new(state.Denial))
 	case SigningKey:
 		err = state.Unmarshal(value, new(state.SigningKey))
 	case Audit:
@@ -76,7 +78,7 @@ func Check(key, value []byte) error {
 		if len(key) != 1+HashSize {
 			err = errors.New("not a hash")
 		}
-	case SessionEnd, InvitationEnd, IdempotencyAge, OnceEnd:
+	case SessionEnd, InvitationEnd, DenialEnd, IdempotencyAge, OnceEnd:
 		if len(key) < 9 {
 			err = errors.New("not an age")
 		}

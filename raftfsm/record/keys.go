@@ -45,6 +45,8 @@ const (
 	Session        Kind = 's' // s<session> -> Session
 	UserSession    Kind = 'S' // S<user> 0 <session>; sessions that have not ended
 	SessionEnd     Kind = 'x' // x<time><session>; time is EndedAt, or ExpiresAt while not ended
+	Denial         Kind = 'B' // B<hash> -> Denial. From level 3 on
+	DenialEnd      Kind = 'C' // C<time><hash>; time is the denial's ExpiresAt, if it has one
 	SigningKey     Kind = 'g' // g<sequence> -> SigningKey
 	Audit          Kind = 'a' // a<time><event> -> AuditEvent
 	OrgAudit       Kind = 'A' // A<org> 0 <time><event>

@@ -1,6 +1,10 @@
 package record
 
-import "sluice/raftfsm/state"
+import (
+	"sync/atomic"
+
+	"sluice/raftfsm/state"
+)
 
 // View reads the state as of the last applied entry. Each call sees one moment, even during a restore. A missing entity is
 // (nil, nil); an error means that the store failed or is closed. Results belong to the caller. Safe for concurrent use.
@@ -10,6 +14,8 @@ import "sluice/raftfsm/state"
 type View struct {
 	store Store
 	facts *facts
+
+	denials atomic.Pointer[knownDenials]
 }
 
 // Store is the state behind a View. All methods are safe for concurrent use.

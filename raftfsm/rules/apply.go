@@ -121,6 +121,8 @@ func dispatch(b *Batch, command state.Command) state.Result {
 		return revokeKeyBySecret(b, c)
 	case state.RevokeKeyAlone:
 		return revokeKeyAlone(b, c)
+	case state.DenyToken:
+		return denyToken(b, c)
 	case state.UseOnce:
 		return useOnce(b, c)
 	case state.RegisterIdentity:

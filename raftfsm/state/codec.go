@@ -149,6 +149,8 @@ var decoders = map[uint16]func([]byte) (Command, error){
 	TypeReseal:           decodeAs[Reseal],
 	TypeRecoverCluster:   decodeAs[RecoverCluster],
 
+	TypeDenyToken: decodeAs[DenyToken],
+
 	TypeRevokeKeyAlone: decodeAs[RevokeKeyAlone],
 	TypeSetKeyLimit:    decodeAs[SetKeyLimit],
 	TypeSecureAccount:  decodeAs[SecureAccount],

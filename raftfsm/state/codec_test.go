@@ -45,6 +45,7 @@ var samples = []state.Command{
 	&state.RotateSecretsKey{}, &state.Reseal{},
 	&state.SetKeyLimit{},
 	&state.RecoverCluster{},
+	&state.DenyToken{},
 	&state.RevokeKeyAlone{},
 	&state.SecureAccount{}, &state.EndExchanged{}, &state.RecordIssuers{},
 }

@@ -77,6 +77,8 @@ const (
 	TypeReseal           uint16 = 48
 	TypeRecoverCluster   uint16 = 49
 
+	TypeDenyToken uint16 = 80
+
 	TypeRevokeKeyAlone uint16 = 62
 	TypeSecureAccount  uint16 = 61
 	TypeEndExchanged   uint16 = 64

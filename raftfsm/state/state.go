@@ -28,6 +28,7 @@
 //   - Sessions: [StartSession], [CreateSession], [RefreshSession], [EndSession], [EndSessions].
 //   - Providers: [RegisterIdentity], [SignInByIdentity], [LinkIdentity], [UnlinkIdentity], [RecordIssuers], [UseOnce], [Once],
 //     [EndExchanged].
+//   - Tokens of other issuers: [DenyToken], [Denial].
 //   - Organizations: [CreateOrg], [UpdateOrg], [TransferOrg], [DeleteOrg], [SetPlan], [AddMember], [UpdateMember],
 //     [RemoveMember].
 //   - API keys: [CreateKey], [UpdateKey], [RotateKey], [RevokeKey], [RevokeKeyAlone], [RevokeKeyBySecret], [RecordKeyUse],

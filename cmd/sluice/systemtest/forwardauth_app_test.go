@@ -34,7 +34,7 @@ type seen struct {
 }
 
 // identityHeaders are those that only Sluice may set.
-var identityHeaders = []string{"X-Auth-Method", "X-Auth-User", "X-Auth-Organization", "X-Auth-Key", "X-Auth-Scopes"}
+var identityHeaders = []string{"X-Auth-Method", "X-Auth-User", "X-Auth-Organization", "X-Auth-Key", "X-Auth-Scopes", "X-Auth-Issuer"}
 
 func startApp(t *testing.T) *app {
 	t.Helper()

@@ -1,0 +1,135 @@
+package credential
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"net/http"
+	"strings"
+	"time"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/issuer"
+	"sluice/authapi/policy"
+	"sluice/authapi/web"
+)
+
+// Issuers returns the other issuers whose tokens are accepted.
+func (s *Store) Issuers() *issuer.Registry { return s.issuers }
+
+// lookupBearer is Lookup for a credential that is not meant as an API key.
+func (s *Store) lookupBearer(lv *policy.Set, raw []byte, hash [32]byte, now time.Time) (*Entry, error) {
+	if !s.ownToken(raw) {
+		if t, err := s.issuers.Verify(raw, hash, now); !errors.Is(err, issuer.ErrNotForeign) {
+			return s.foreignEntry(lv, t, err, now)
+		}
+	}
+	return s.LookupToken(lv, raw, now)
+}
+
+// ownToken reports whether a text begins like a token of this cluster. Such a text is never sent to another issuer.
+func (s *Store) ownToken(raw []byte) bool {
+	header, _, _ := bytes.Cut(raw, []byte("."))
+	ring, err := s.tokens.current()
+	return err == nil && ring.byHeader[string(header)] != nil || bytes.HasPrefix(raw, []byte(RefreshPrefix))
+}
+
+// AskIssuer continues a Lookup that returned issuer.ErrMustAsk. It may wait for 1.5 s. Errors: a *web.Problem, or the store's.
+func (s *Store) AskIssuer(lv *policy.Set, raw []byte, hash [32]byte, now time.Time) (*Entry, error) {
+	t, err := s.issuers.Ask(raw, hash, now)
+	epoch := s.state.Epoch()
+	cred, err := s.foreignEntry(lv, t, err, now)
+	if err != nil {
+		return nil, err
+	}
+	cred.Hash, cred.live, cred.Epoch = hash, lv.Seq(), epoch
+	return cred, nil
+}
+
+// Examine is Lookup for callers that may wait for an issuer. It tells keys from tokens by their form.
+func (s *Store) Examine(lv *policy.Set, raw []byte, now time.Time) (*Entry, error) {
+	hash := sha256.Sum256(raw)
+	cred, err := s.Lookup(lv, raw, hash, true, now) // an imported key can have any form
+	if errors.Is(err, ErrUnknown) && !s.MeantAsKey(raw) {
+		cred, err = s.Lookup(lv, raw, hash, false, now)
+	}
+	if errors.Is(err, issuer.ErrMustAsk) {
+		return s.AskIssuer(lv, raw, hash, now)
+	}
+	return cred, err
+}
+
+// Renew continues a Lookup that returned issuer.ErrMustAsk for an open connection, without waiting. last is what the token said before.
+// The result judges the token by last, and is not valid beyond now. Errors are as Lookup's.
+func (s *Store) Renew(lv *policy.Set, last *issuer.Token, raw []byte, hash [32]byte, now time.Time) (*Entry, error) {
+	if last == nil || !last.Opaque() || last.ExpiresAt != 0 && last.ExpiresAt <= now.UnixMilli() {
+		return nil, ErrUnknown
+	}
+	s.issuers.AskLater(raw, hash, now)
+	cred, err := s.foreignEntry(lv, last, nil, now)
+	if err == nil {
+		cred.ValidTo = now.UnixMilli()
+	}
+	return cred, err
+}
+
+// foreignEntry adds the cluster's denials and limits to the result of a check by package issuer.
+func (s *Store) foreignEntry(lv *policy.Set, t *issuer.Token, failure error, now time.Time) (*Entry, error) {
+	if failure != nil {
+		return nil, foreignProblem(failure)
+	}
+	switch denial, err := s.state.Denied(t.Issuer, t.Subject, t.ID, now.UnixMilli()); {
+	case err != nil:
+		return nil, err
+	case denial != nil && denial.Subject != "":
+		return nil, described("all tokens of this subject have been revoked").Concerning("", cluster.KindForeignUser, t.Subject, cluster.WhyRevoked)
+	case denial != nil:
+		return nil, described("the token has been revoked").Concerning("", cluster.KindForeignToken, t.ID, cluster.WhyRevoked)
+	}
+	made := &struct { // in one allocation
+		credential Entry
+		principal  Principal
+	}{}
+	made.principal = Principal{Method: MethodJWT, ExpiresAt: t.ExpiresAt, Foreign: t}
+	cred := &made.credential
+	cred.Principal, cred.ValidTo, cred.Scopes = &made.principal, t.ValidTo, t.ScopeText
+	cred.Payer = lv.ForeignPayer(s.limits, t.Issuer, t.Subject, t.Organization, t.Plans)
+	return cred, nil
+}
+
+func foreignProblem(err error) error {
+	var refusal *issuer.Refusal
+	switch refused := errors.As(err, &refusal); {
+	case refused && refusal.Expired:
+		return described(refusal.Detail).Because(cluster.WhyExpired)
+	case refused:
+		return described(refusal.Detail).Because(cluster.WhyInvalid)
+	case errors.Is(err, issuer.ErrNotForeign): // its issuer has just been removed
+		return Invalid("the token is not valid").Because(cluster.WhyInvalid)
+	case errors.Is(err, issuer.ErrUnavailable):
+		// Not a 503: proxies would try each node in turn and eject them all, so one issuer's outage would stop all traffic.
+		p := web.NewProblem(http.StatusUnauthorized, "issuer_unavailable", "the token cannot be checked now, because its issuer gives no usable answer")
+		p.Challenge, p.RetryAfter = described(p.Detail).Challenge, web.RetryUnavailable
+		return p
+	}
+	return err
+}
+
+// maxDescription bounds error_description, in bytes. Proxies have little room for headers.
+const maxDescription = 400
+
+// described is Invalid with the detail in WWW-Authenticate too (RFC 6750, section 3), because nginx drops the body.
+func described(detail string) *web.Problem {
+	text := strings.Map(func(r rune) rune {
+		switch {
+		case r == '"':
+			return '\''
+		case r < ' ' || r > '~' || r == '\\':
+			return '?'
+		}
+		return r
+	}, detail)
+	p := Invalid(detail)
+	p.Challenge += `, error_description="` + text[:min(len(text), maxDescription)] + `"`
+	return p
+}

@@ -1,0 +1,79 @@
+package edge
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+
+	"sluice/authapi/credential"
+	"sluice/authapi/policy"
+	"sluice/authapi/web"
+)
+
+// CredentialReport says what a credential may do. If it is not valid, only Reason is set.
+type CredentialReport struct {
+	Valid         bool         `json:"valid"`
+	Reason        string       `json:"reason,omitempty"`
+	Method        string       `json:"method,omitempty"`
+	Issuer        string       `json:"issuer,omitempty"` // "" for this cluster
+	User          string       `json:"user,omitempty"`
+	Organization  string       `json:"organization,omitempty"`
+	Role          string       `json:"role,omitempty"`
+	KeyID         string       `json:"key_id,omitempty"`
+	TokenID       string       `json:"token_id,omitempty"`
+	Scopes        []string     `json:"scopes,omitempty"`
+	ExpiresAt     *string      `json:"expires_at,omitempty"`
+	Limit         int64        `json:"limit,omitempty"`
+	WindowSeconds int64        `json:"window_seconds,omitempty"`
+	Rules         []RuleReport `json:"rules,omitempty"`
+}
+
+// RuleReport says whether a credential meets one rule of a route.
+type RuleReport struct {
+	Route   string   `json:"route"`
+	Methods []string `json:"methods"`
+	Allowed bool     `json:"allowed"`
+	Reason  string   `json:"reason,omitempty"`
+}
+
+// CheckCredential judges a key or a token with the code that judges requests. It spends nothing. An error means that this node cannot tell.
+func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
+	if text == "" {
+		return CredentialReport{}, web.Invalid("credential", "is required: an API key or an access token")
+	}
+	e.cluster.CatchUpToRead()
+	lv := e.Live()
+	cred, err := e.credentials.Examine(lv, []byte(text), e.clock())
+	var bad *web.Problem
+	switch {
+	case errors.Is(err, credential.ErrUnknown):
+		return CredentialReport{Reason: "this cluster does not know the credential"}, nil
+	case errors.As(err, &bad) && bad.Status == http.StatusUnauthorized:
+		return CredentialReport{Reason: bad.Detail}, nil
+	case err != nil:
+		return CredentialReport{}, err
+	}
+	p, limit := cred.Principal, cred.Payer.Limit().Rule
+	report := CredentialReport{
+		Valid: true, Method: string(p.Method), User: p.UserID, Organization: p.OrganizationID, Role: cred.Role, KeyID: p.KeyID, TokenID: p.TokenID,
+		Scopes: strings.Fields(cred.Scopes), ExpiresAt: web.TimeOrNull(p.ExpiresAt), Limit: limit.Limit, WindowSeconds: limit.Window,
+	}
+	if t := p.Foreign; t != nil {
+		report.Issuer, report.User, report.Organization, report.TokenID = t.Issuer, t.Subject, t.Organization, t.ID
+	} else if cred.Role != "" {
+		report.Scopes = lv.ScopesOfRole(cred.Role)
+	}
+	c := &Call{edge: e, Settings: lv, Principal: p, Credential: cred}
+	for _, route := range lv.Routes() {
+		route.EachRule(func(methods []string, rule *policy.Rule) {
+			err := c.meets(rule)
+			r := RuleReport{Route: route.Name, Methods: slices.Clone(methods), Allowed: err == nil}
+			if errors.As(err, &bad) {
+				r.Reason = bad.Detail
+			}
+			report.Rules = append(report.Rules, r)
+		})
+	}
+	return report, nil
+}

@@ -1,0 +1,66 @@
+package edge
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+
+	"sluice/authapi/credential"
+	"sluice/authapi/issuer"
+	"sluice/authapi/policy"
+	"sluice/authapi/web"
+)
+
+// askIssuer continues a look-up that ended with why, an issuer.ErrMustAsk. An exhausted address cannot cause requests to an issuer,
+// except for a token that was valid before.
+func (a *authenticator) askIssuer(c *Call, raw []byte, hash [32]byte, why error) (*credential.Entry, error) {
+	switch {
+	case c.ignoresForeign():
+		return nil, errForeignHere()
+	case !errors.Is(why, issuer.ErrMustRenew) && c.peekAddress():
+		return nil, policy.ErrRefused
+	}
+	return a.credentials.AskIssuer(c.Settings, raw, hash, c.Now)
+}
+
+// ignoresForeign reports whether a token of another issuer does not count as a credential of this request. The session cookie holds
+// only this cluster's tokens, and signing in and registering are limited by address.
+func (c *Call) ignoresForeign() bool { return c.byCookie || c.route != nil && c.route.Auth == AuthNone }
+
+func errForeignHere() *web.Problem {
+	return credential.Invalid("only a token of this server is valid here")
+}
+
+// permitForeign is permit for a token of another issuer.
+func (c *Call) permitForeign() error {
+	switch {
+	case !c.route.Foreign:
+		return web.NewProblem(http.StatusForbidden, "forbidden", "a token of another issuer has no account here; use an API key or a token of this server")
+	case !c.has(c.route.Scope):
+		return web.MissingScope(c.route.Scope)
+	}
+	return nil
+}
+
+// setIssuer sets the issuer's header and the headers for claims. All are always set, so that they replace a client's copies.
+func (c *Call) setIssuer(h web.HeaderSetter) {
+	t, names, b := c.Principal.Foreign, &c.edge.identity, c.scratch[:0]
+	if names.issuer != nil {
+		if t != nil {
+			b = append(b, t.Issuer...)
+		}
+		h.SetCanonical(names.issuer, b)
+	}
+	for _, name := range c.edge.credentials.Issuers().Headers() {
+		// Of the identity headers, a claim may fill only those for the user's name and address.
+		shared := t != nil && (name.Text == string(names.username) || name.Text == string(names.email))
+		if !shared && slices.Contains(names.all, name.Text) {
+			continue
+		}
+		if b = b[:0]; t != nil {
+			b = append(b, t.Header(name.Text)...)
+		}
+		h.SetCanonical(name.Bytes, b)
+	}
+	c.scratch = b[:0]
+}

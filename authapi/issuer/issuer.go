@@ -1,0 +1,278 @@
+// Package issuer checks the access tokens of other issuers: JWTs by their published keys, and opaque tokens by
+// introspection (RFC 7662).
+//
+// Start with [Registry.Configure] and [Registry.Verify]. Verify never waits. If only the issuer can tell, the caller
+// decides whether the client may cause a request, and calls [Registry.Ask].
+//
+// A token chooses only among the configured issuers and among their keys. It cannot bring a key or a URL, and the type
+// of the key limits the algorithm. No algorithm with a shared secret is accepted.
+//
+// Each issuer has its own connections, goroutine and bounds, so a slow issuer delays only its own new tokens. Keys are
+// kept on disk, and stay valid until the issuer publishes a set without them. The JWKS clients of libraries do neither,
+// so go-jose only decodes keys here, and golang-jwt checks signatures. object.go reads the claims, because
+// encoding/json accepts repeated names and would add a large part of the signature's cost.
+//
+// The package knows nothing of revocations, limits or routes. Package credential adds those.
+package issuer
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+var (
+	// ErrNotForeign means that the text is not a token of another issuer. It may be one of this cluster.
+	ErrNotForeign = errors.New("not a token of another issuer")
+	// ErrMustAsk means that only the issuer can tell whether the token is valid. Call Registry.Ask.
+	ErrMustAsk = errors.New("the issuer has to be asked")
+	// ErrMustRenew is ErrMustAsk for an opaque token that was valid when the issuer was last asked.
+	ErrMustRenew = fmt.Errorf("%w again", ErrMustAsk)
+	// ErrUnavailable means that the issuer gave no usable answer in time. A retry is safe.
+	ErrUnavailable = errors.New("the token's issuer does not answer")
+)
+
+// Refusal says why a token is not valid. Its text is meant for the client.
+type Refusal struct {
+	Detail  string
+	Expired bool
+}
+
+func (r *Refusal) Error() string { return r.Detail }
+
+func refuse(format string, args ...any) *Refusal {
+	return &Refusal{Detail: fmt.Sprintf(format, args...)}
+}
+
+const (
+	// MaxToken is the length of the longest token, in bytes.
+	MaxToken = 32 << 10
+	// patience is how long a request waits for an issuer. Proxies give up on a node after two seconds.
+	patience = 1500 * time.Millisecond
+	// verifiedSlots is how many checked signatures are remembered.
+	verifiedSlots = 1 << 16
+)
+
+// Config is what New needs.
+type Config struct {
+	Own     string       // the iss of this cluster's tokens
+	Dir     string       // where keys are kept across restarts; "": nowhere
+	Logger  *slog.Logger // nil: discards
+	NoCache bool         // check every signature every time
+}
+
+// Registry holds the issuers in force. It is safe for concurrent use.
+type Registry struct {
+	cfg Config
+	now atomic.Pointer[inForce]
+
+	mu      sync.Mutex // held while the issuers change, and while a worker is started
+	ctx     context.Context
+	stop    context.CancelFunc
+	workers sync.WaitGroup
+}
+
+// inForce is one version of the issuers. Only the slots of seen change.
+type inForce struct {
+	entries []*entry
+	headers []HeaderName
+	// seen saves the signature check after an unrelated change has emptied the caller's cache. It is nil without issuers.
+	seen *[verifiedSlots]atomic.Pointer[Token]
+}
+
+// entry is one issuer with one version of its settings.
+type entry struct {
+	Settings
+	keys     *keySet
+	opaque   *introspector // nil without introspection
+	replaced atomic.Bool
+}
+
+// HeaderName is the canonical name of a header that carries a claim.
+type HeaderName struct {
+	Text  string
+	Bytes []byte
+}
+
+// New returns a Registry without issuers. Close it if Configure was called.
+func New(cfg Config) *Registry {
+	if cfg.Logger == nil {
+		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	r := &Registry{cfg: cfg}
+	r.ctx, r.stop = context.WithCancel(context.Background())
+	r.now.Store(&inForce{})
+	return r
+}
+
+// Configure puts issuers into force, and fetches the keys of new ones in the background. The list must have passed [Check].
+func (r *Registry) Configure(list []Settings) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	last, next := r.now.Load(), &inForce{}
+	for _, s := range list {
+		e := r.entryLocked(s.withDefaults(), last.find(s.Issuer))
+		next.entries = append(next.entries, e)
+		for name := range e.Headers {
+			if !slices.ContainsFunc(next.headers, func(h HeaderName) bool { return h.Text == name }) {
+				next.headers = append(next.headers, HeaderName{name, []byte(name)})
+			}
+		}
+	}
+	if next.seen = last.seen; next.seen == nil && len(list) > 0 && !r.cfg.NoCache {
+		next.seen = new([verifiedSlots]atomic.Pointer[Token])
+	}
+	r.now.Store(next)
+	for _, old := range last.entries {
+		e := next.find(old.Issuer)
+		old.replaced.Store(e != old)
+		if e == nil || e.keys != old.keys {
+			old.keys.retire(e != nil && e.keys.file == old.keys.file)
+		}
+	}
+}
+
+// entryLocked returns the entry for s. It reuses as much as possible of old, which may be nil.
+func (r *Registry) entryLocked(s Settings, old *entry) *entry {
+	if old != nil && old.equal(s) {
+		return old
+	}
+	e := &entry{Settings: s}
+	if old != nil && old.JWKSURL == s.JWKSURL && old.RefreshInterval == s.RefreshInterval && old.CA.Equal(s.CA) {
+		e.keys = old.keys
+	} else {
+		ctx, stop := context.WithCancel(r.ctx)
+		e.keys = newKeySet(&s, r.cfg, stop)
+		if ctx.Err() == nil {
+			r.workers.Go(func() { e.keys.run(ctx) })
+		}
+	}
+	if s.Introspection.URL != "" {
+		e.opaque = newIntrospector(e, r.spawn)
+	}
+	return e
+}
+
+// spawn runs work in a goroutine that Close waits for. It reports false after Close.
+func (r *Registry) spawn(work func(context.Context)) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.ctx.Err() != nil {
+		return false
+	}
+	r.workers.Go(func() { work(r.ctx) })
+	return true
+}
+
+// Close ends all requests to issuers and waits for them. It may be called more than once.
+func (r *Registry) Close() {
+	r.mu.Lock()
+	r.stop()
+	r.mu.Unlock()
+	r.workers.Wait()
+}
+
+func (f *inForce) find(issuer string) *entry {
+	for _, e := range f.entries {
+		if e.Issuer == issuer {
+			return e
+		}
+	}
+	return nil
+}
+
+// Has reports whether an issuer is configured.
+func (r *Registry) Has(issuer string) bool { return r.now.Load().find(issuer) != nil }
+
+// Headers returns the headers that any issuer fills from claims. It allocates nothing. The caller must not change the result.
+func (r *Registry) Headers() []HeaderName { return r.now.Load().headers }
+
+// Verify checks a token with what this node knows. hash is the SHA-256 of raw. Errors: *Refusal, ErrNotForeign, ErrMustAsk.
+func (r *Registry) Verify(raw []byte, hash [32]byte, now time.Time) (*Token, error) {
+	return r.verify(raw, hash, now, false)
+}
+
+// Ask is Verify, but asks the issuer if necessary, and waits for up to 1.5 s. Errors: *Refusal, ErrNotForeign, ErrUnavailable.
+func (r *Registry) Ask(raw []byte, hash [32]byte, now time.Time) (*Token, error) {
+	return r.verify(raw, hash, now, true)
+}
+
+// AskLater asks the issuer of an opaque token in the background, so that a later Verify has the answer.
+func (r *Registry) AskLater(raw []byte, hash [32]byte, now time.Time) {
+	if in := r.now.Load().introspectorOf(raw); in != nil {
+		in.begin(raw, hash, now)
+	}
+}
+
+func (r *Registry) verify(raw []byte, hash [32]byte, now time.Time, ask bool) (*Token, error) {
+	if len(raw) > MaxToken {
+		return nil, ErrNotForeign
+	}
+	f := r.now.Load()
+	var slot *atomic.Pointer[Token]
+	if f.seen != nil {
+		slot = &f.seen[binary.LittleEndian.Uint64(hash[16:])%verifiedSlots]
+		if t := slot.Load(); t != nil && t.hash == hash && !t.Withdrawn() && now.UnixMilli() < t.ValidTo {
+			return t, nil
+		}
+	}
+	if in := f.introspectorOf(raw); in != nil {
+		return in.verify(raw, hash, now, ask)
+	}
+	t, err := f.verifyJWT(raw, r.cfg.Own, now, ask)
+	if err != nil {
+		return nil, err
+	}
+	if t.hash = hash; slot != nil {
+		slot.Store(t)
+	}
+	return t, nil
+}
+
+// Count holds the figures of one issuer on this node.
+type Count struct {
+	Issuer                                string
+	Keys                                  int
+	FetchedAt                             int64 // Unix seconds of the last successful fetch; 0: never
+	Fetches, FetchFailures                uint64
+	Introspections, IntrospectionFailures uint64
+}
+
+// Counts returns the figures of all issuers, in the order of the settings.
+func (r *Registry) Counts() (list []Count) {
+	for _, e := range r.now.Load().entries {
+		k := e.keys
+		list = append(list, Count{
+			Issuer: e.Issuer, Keys: len(*k.keys.Load()), FetchedAt: k.fetchedAt.Load(),
+			Fetches: k.fetches.total.Load(), FetchFailures: k.fetches.failed.Load(),
+			Introspections: k.introspections.total.Load(), IntrospectionFailures: k.introspections.failed.Load(),
+		})
+	}
+	return list
+}
+
+// newClient returns the client for all requests to one issuer.
+func newClient(s *Settings) *http.Client {
+	return &http.Client{
+		Transport: &http.Transport{
+			Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: s.CA, MinVersion: tls.VersionTLS12},
+			TLSHandshakeTimeout: fetchTimeout, MaxConnsPerHost: 4 * maxQuestions, MaxIdleConnsPerHost: maxQuestions,
+			IdleConnTimeout: time.Minute, MaxResponseHeaderBytes: 64 << 10,
+		},
+		CheckRedirect: func(next *http.Request, via []*http.Request) error {
+			// A POST carries a token, which must reach only the configured URL.
+			if via[0].Method != http.MethodGet || len(via) > 3 || !mayLead(via[0].URL.String(), next.URL.String()) {
+				return http.ErrUseLastResponse
+			}
+			return nil
+		},
+	}
+}

@@ -1,0 +1,350 @@
+package issuer
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	fetchTimeout = 10 * time.Second
+	// demandPause is the shortest time between two fetches that tokens cause. Anybody can make up key ids.
+	demandPause = 5 * time.Second
+	// The pause after a failed fetch doubles from retryFirst to retryMost.
+	retryFirst = time.Second
+	retryMost  = 30 * time.Second
+	maxAnswer  = 1 << 20 // bytes
+	maxWaiting = 1024    // requests that wait for one issuer
+	maxTries   = 4       // signature checks for one token, if several keys fit
+)
+
+// keySet keeps the keys of one issuer current. Only run fetches.
+type keySet struct {
+	issuer   string
+	discover bool
+	url      string // of the JWKS; owned by run
+	interval time.Duration
+	file     string // "": the keys are not saved
+	client   *http.Client
+	log      *slog.Logger
+	stop     context.CancelFunc
+
+	keys                    atomic.Pointer[[]*key]
+	fetchedAt               atomic.Int64
+	waiting                 atomic.Int64
+	fetches, introspections outcomes
+
+	wake     chan struct{} // tells run that a token has set fetching
+	mu       sync.Mutex
+	fetching chan struct{} // closed when the current fetch ends; nil if there is none
+	began    time.Time     // when fetching was set
+	demanded time.Time     // when a token last caused a fetch, by the callers' clock
+}
+
+// outcomes counts one kind of request to an issuer.
+type outcomes struct {
+	total, failed atomic.Uint64
+	failing       atomic.Bool
+}
+
+// note counts a request, and logs only when requests begin or cease to fail.
+func (o *outcomes) note(log *slog.Logger, request string, err error) {
+	switch failed := o.failing.Swap(err != nil); {
+	case err != nil && !failed:
+		log.Warn("request to an issuer failed", "request", request, "error", err)
+	case err == nil && failed:
+		log.Info("issuer answers again", "request", request)
+	}
+	if o.total.Add(1); err != nil {
+		o.failed.Add(1)
+	}
+}
+
+func newKeySet(s *Settings, cfg Config, stop context.CancelFunc) *keySet {
+	ks := &keySet{
+		issuer: s.Issuer, discover: s.JWKSURL == "", url: s.JWKSURL, interval: s.RefreshInterval, client: newClient(s),
+		log: cfg.Logger.With("issuer", s.Issuer), stop: stop, wake: make(chan struct{}, 1),
+	}
+	ks.keys.Store(new([]*key))
+	ks.beginLocked()
+	if cfg.Dir != "" {
+		ks.file = filepath.Join(cfg.Dir, fmt.Sprintf("%x.json", sha256.Sum256([]byte(s.Issuer+"\n"+s.JWKSURL))))
+		if err := ks.load(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			ks.log.Warn("saved keys of an issuer cannot be read", "error", err)
+		}
+	}
+	return ks
+}
+
+// retire ends run. The saved keys are removed, unless a successor uses them.
+func (ks *keySet) retire(keepFile bool) {
+	ks.stop()
+	if ks.file != "" && !keepFile {
+		os.Remove(ks.file)
+	}
+}
+
+// signed is the part of a JWT that its signature is checked with.
+type signed struct {
+	algorithm, keyID, text string
+	signature              []byte
+}
+
+// signer returns the key that made a signature. If ask is set, it may fetch the keys first.
+func (ks *keySet) signer(s *signed, now time.Time, ask bool) (*key, error) {
+	k, err := ks.try(s)
+	if !ask || !errors.Is(err, ErrMustAsk) {
+		return k, err
+	}
+	answered := ks.demand(now)
+	switch k, err = ks.try(s); {
+	case !errors.Is(err, ErrMustAsk):
+		return k, err
+	case !answered:
+		return nil, ErrUnavailable
+	case s.keyID == "":
+		return nil, refuse("the token names no key (kid), and its signature fits no key of its issuer")
+	}
+	return nil, refuse("the token's key %.100q is not among the signature keys of its issuer", s.keyID)
+}
+
+func (ks *keySet) try(s *signed) (*key, error) {
+	named, tries := false, 0
+	for _, k := range *ks.keys.Load() {
+		if s.keyID != "" && k.id != "" && k.id != s.keyID {
+			continue
+		}
+		named = named || s.keyID != "" && k.id != ""
+		if tries < maxTries && slices.Contains(k.algorithms, s.algorithm) {
+			if tries++; methods[s.algorithm].Verify(s.text, s.signature, k.public) == nil {
+				return k, nil
+			}
+		}
+	}
+	switch {
+	case !named:
+		return nil, ErrMustAsk
+	case tries == 0:
+		return nil, refuse("the token's key %.100q is not a key for %s", s.keyID, s.algorithm)
+	}
+	return nil, refuse("the token's signature is not valid")
+}
+
+// demand joins the current fetch, or starts one if the pause is over. It reports whether the latest fetch succeeded.
+func (ks *keySet) demand(now time.Time) bool {
+	ks.mu.Lock()
+	if ks.fetching == nil && now.Sub(ks.demanded).Abs() >= demandPause {
+		ks.demanded = now
+		ks.beginLocked()
+		ks.wake <- struct{}{} // has room: run empties it before each fetch
+	}
+	done, left := ks.fetching, patience-time.Since(ks.began)
+	ks.mu.Unlock()
+	return (done == nil || ks.await(done, left)) && !ks.fetches.failing.Load()
+}
+
+// await reports whether done was closed in time. It does not wait if too many requests wait for this issuer already.
+func (ks *keySet) await(done <-chan struct{}, most time.Duration) bool {
+	defer ks.waiting.Add(-1)
+	if ks.waiting.Add(1) > maxWaiting {
+		return false
+	}
+	select {
+	case <-done:
+		return true
+	case <-time.After(most):
+		return false
+	}
+}
+
+func (ks *keySet) beginLocked() {
+	if ks.fetching == nil {
+		ks.fetching, ks.began = make(chan struct{}), time.Now()
+	}
+}
+
+// run fetches at once, then by schedule and on demand, until ctx ends.
+func (ks *keySet) run(ctx context.Context) {
+	defer ks.client.CloseIdleConnections()
+	var discovered time.Time
+	for retry := retryFirst; ; {
+		rediscover := ks.discover && (time.Since(discovered) >= ks.interval || ks.fetches.failing.Load())
+		if rediscover {
+			discovered = time.Now()
+		}
+		err := ks.fetch(ctx, rediscover)
+		ks.mu.Lock()
+		if ctx.Err() == nil {
+			ks.fetches.note(ks.log, "keys", err)
+		}
+		close(ks.fetching)
+		ks.fetching = nil
+		ks.mu.Unlock()
+
+		pause := ks.interval
+		if err != nil {
+			pause, retry = min(retry, pause), min(2*retry, retryMost)
+		} else {
+			retry = retryFirst
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-ks.wake:
+		case <-time.After(pause):
+		}
+		ks.mu.Lock()
+		ks.beginLocked()
+		if len(ks.wake) > 0 {
+			<-ks.wake
+		}
+		ks.mu.Unlock()
+	}
+}
+
+func (ks *keySet) fetch(ctx context.Context, rediscover bool) error {
+	if rediscover {
+		if found, err := ks.findURL(ctx); err == nil {
+			ks.url = found
+		} else if ks.url == "" {
+			return err
+		}
+	}
+	document, err := ks.get(ctx, ks.url)
+	if err != nil {
+		return err
+	}
+	if err := ks.use(document, time.Now()); err != nil {
+		return err
+	}
+	if ks.file != "" && ctx.Err() == nil {
+		if err := ks.save(document); err != nil {
+			ks.log.Warn("keys of an issuer cannot be saved", "error", err)
+		}
+	}
+	return nil
+}
+
+// findURL reads the jwks_uri by OpenID Connect Discovery, or otherwise by RFC 8414.
+func (ks *keySet) findURL(ctx context.Context) (string, error) {
+	base := strings.TrimSuffix(ks.issuer, "/")
+	document, err := ks.get(ctx, base+"/.well-known/openid-configuration")
+	if u, bad := url.Parse(base); bad == nil && errors.Is(err, errStatus) {
+		u.Path = "/.well-known/oauth-authorization-server" + u.Path
+		if other, failed := ks.get(ctx, u.String()); failed == nil {
+			document, err = other, nil
+		}
+	}
+	if err != nil {
+		return "", err
+	}
+	var found struct {
+		Issuer string `json:"issuer"`
+		URL    string `json:"jwks_uri"`
+	}
+	switch err := json.Unmarshal(document, &found); {
+	case err != nil:
+		return "", fmt.Errorf("decode discovery document: %w", err)
+	case found.Issuer != ks.issuer:
+		return "", fmt.Errorf("the discovery document is for the issuer %.200q: correct issuer, or set jwks_url", found.Issuer)
+	case !mayLead(ks.issuer, found.URL):
+		return "", fmt.Errorf("the discovery document's jwks_uri %.200q is not an https URL", found.URL)
+	}
+	return found.URL, nil
+}
+
+func (ks *keySet) get(ctx context.Context, from string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, from, nil)
+	if err != nil {
+		return nil, err
+	}
+	return ks.send(req)
+}
+
+var errStatus = errors.New("unexpected status")
+
+// send returns the body of a 200. It ignores the content type, which providers often get wrong.
+func (ks *keySet) send(req *http.Request) ([]byte, error) {
+	req.Header.Set("Accept", "application/json, */*;q=0.5")
+	req.Header.Set("User-Agent", "sluice")
+	resp, err := ks.client.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
+	switch {
+	case resp.StatusCode != http.StatusOK:
+		return nil, fmt.Errorf("%s: %w %d", req.URL, errStatus, resp.StatusCode)
+	case err != nil:
+		return nil, fmt.Errorf("read %s: %w", req.URL, err)
+	case len(body) > maxAnswer:
+		return nil, fmt.Errorf("%s: the answer is longer than %d bytes", req.URL, maxAnswer)
+	}
+	return bytes.TrimPrefix(body, []byte("\ufeff")), nil
+}
+
+// use puts the keys of a JWKS into force. Cached tokens of the keys that remain stay valid.
+func (ks *keySet) use(document []byte, fetched time.Time) error {
+	next, err := readKeys(document)
+	if err != nil {
+		return err
+	}
+	last := *ks.keys.Load()
+	for i, k := range next {
+		if at := slices.IndexFunc(last, k.same); at >= 0 {
+			next[i] = last[at]
+		}
+	}
+	ks.keys.Store(&next)
+	for _, k := range last {
+		k.gone.Store(!slices.Contains(next, k))
+	}
+	ks.fetchedAt.Store(fetched.Unix())
+	return nil
+}
+
+func (ks *keySet) load() error {
+	info, err := os.Stat(ks.file)
+	if err != nil {
+		return err
+	}
+	document, err := os.ReadFile(ks.file)
+	if err != nil {
+		return err
+	}
+	return ks.use(document, info.ModTime())
+}
+
+// save replaces the file atomically.
+func (ks *keySet) save(document []byte) error {
+	if err := os.Mkdir(filepath.Dir(ks.file), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	f, err := os.OpenFile(ks.file+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(document)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), ks.file)
+}

@@ -1,0 +1,156 @@
+package issuer
+
+import (
+	"cmp"
+	"crypto/x509"
+	"fmt"
+	"maps"
+	"net/netip"
+	"net/textproto"
+	"net/url"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Defaults of Settings.
+const (
+	DefaultRefreshInterval = 5 * time.Minute
+	DefaultCacheTime       = 30 * time.Second
+)
+
+const (
+	maxIssuers = 64
+	maxHeaders = 16
+)
+
+// Settings describes one issuer. Only Issuer and Audience are required.
+type Settings struct {
+	Issuer          string         // exactly as in iss
+	Audience        []string       // a token must be meant for one of these
+	JWKSURL         string         // "": by discovery
+	Algorithms      []string       // empty: all that are supported
+	CA              *x509.CertPool // nil: the system's
+	RefreshInterval time.Duration  // between two fetches of the keys
+	Claims          Claims
+	Headers         map[string]string // header name to claim
+	Introspection   Introspection
+}
+
+// Claims names the claims to read. If no claim has exactly that name, dots lead into nested objects.
+type Claims struct {
+	User         string   // "": sub
+	Organization string   // "": none
+	Scopes       []string // empty: scope, scp and permissions
+	Plan         string   // "": none
+}
+
+// Introspection says where opaque tokens are checked. Without a URL the issuer has only JWTs.
+type Introspection struct {
+	URL, ClientID, ClientSecret string
+	Prefix                      string        // only tokens that begin with it are sent
+	CacheTime                   time.Duration // how long an answer is used
+}
+
+func (s Settings) withDefaults() Settings {
+	s.Audience, s.Algorithms, s.Claims.Scopes = slices.Clone(s.Audience), slices.Clone(s.Algorithms), slices.Clone(s.Claims.Scopes)
+	if len(s.Algorithms) == 0 {
+		s.Algorithms = slices.Sorted(maps.Keys(methods))
+	}
+	if len(s.Claims.Scopes) == 0 {
+		s.Claims.Scopes = []string{"scope", "scp", "permissions"}
+	}
+	s.Claims.User = cmp.Or(s.Claims.User, "sub")
+	s.RefreshInterval = cmp.Or(s.RefreshInterval, DefaultRefreshInterval)
+	s.Introspection.CacheTime = cmp.Or(s.Introspection.CacheTime, DefaultCacheTime)
+	headers := make(map[string]string, len(s.Headers))
+	for name, claim := range s.Headers {
+		headers[textproto.CanonicalMIMEHeaderKey(name)] = claim
+	}
+	s.Headers = headers
+	return s
+}
+
+func (s Settings) equal(other Settings) bool {
+	sameCA := s.CA.Equal(other.CA)
+	s.CA, other.CA = nil, nil
+	return sameCA && reflect.DeepEqual(s, other)
+}
+
+// Mistake is one wrong setting of an issuer.
+type Mistake struct {
+	Index   int    // in the list
+	Field   string // as in the configuration, such as "jwks_url"
+	Problem string
+}
+
+func (m Mistake) Error() string { return fmt.Sprintf("issuer %d: %s: %s", m.Index, m.Field, m.Problem) }
+
+// Check returns all mistakes in a list of issuers. It does not check the names of headers.
+func Check(list []Settings) (mistakes []Mistake) {
+	const wantURL = "want an https URL without a user name or a fragment; http is allowed only for loopback"
+	for i, s := range list {
+		fail := func(field, format string, args ...any) {
+			mistakes = append(mistakes, Mistake{i, field, fmt.Sprintf(format, args...)})
+		}
+		switch {
+		case i == maxIssuers:
+			fail("issuer", "there can be at most %d issuers", maxIssuers)
+		case s.Issuer == "":
+			fail("issuer", "is missing: copy the iss claim of a token")
+		case !PlainName(s.Issuer):
+			fail("issuer", "want up to %d bytes without control characters", MaxName)
+		case strings.Contains(s.Issuer, "/.well-known/"):
+			fail("issuer", "want the iss claim of a token, not the URL of a document")
+		case s.JWKSURL == "" && !secureURL(s.Issuer):
+			fail("issuer", "%s; for any other issuer, set jwks_url", wantURL)
+		case slices.ContainsFunc(list[:i], func(o Settings) bool { return o.Issuer == s.Issuer }):
+			fail("issuer", "%q is configured twice: use one entry with a list of audiences", s.Issuer)
+		}
+		if len(s.Audience) == 0 || slices.Contains(s.Audience, "") {
+			fail("audience", "is missing or empty: name your API as in the aud claim, so that tokens for other applications do not pass")
+		}
+		if s.JWKSURL != "" && !secureURL(s.JWKSURL) {
+			fail("jwks_url", wantURL)
+		}
+		for _, name := range s.Algorithms {
+			if methods[name] == nil {
+				fail("algorithms", "want some of %s, not %q", strings.Join(slices.Sorted(maps.Keys(methods)), ", "), name)
+			}
+		}
+		if d := s.RefreshInterval; d != 0 && (d < time.Second || d > 24*time.Hour) {
+			fail("refresh_interval", "want 1s to 24h, not %s", d)
+		}
+		if len(s.Headers) > maxHeaders {
+			fail("headers", "want at most %d headers", maxHeaders)
+		}
+		in := s.Introspection
+		switch {
+		case in.URL == "" && in.ClientID == "" && in.ClientSecret == "" && in.Prefix == "":
+		case !secureURL(in.URL):
+			fail("introspection.url", wantURL)
+		case in.ClientID == "":
+			fail("introspection.client_id", "is missing: name the client that may introspect tokens")
+		case in.CacheTime != 0 && (in.CacheTime < time.Second || in.CacheTime > time.Hour):
+			fail("introspection.cache_time", "want 1s to 1h, not %s", in.CacheTime)
+		case slices.ContainsFunc(list[:i], func(o Settings) bool { return o.Introspection.URL != "" && o.Introspection.Prefix == in.Prefix }):
+			fail("introspection.prefix", "another issuer has the same: give each its own, so that no token is sent to the wrong issuer")
+		}
+	}
+	return mistakes
+}
+
+func secureURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil || u.Hostname() == "" || u.User != nil || u.Fragment != "" {
+		return false
+	}
+	ip, _ := netip.ParseAddr(u.Hostname()) // the zero address is not loopback
+	return u.Scheme == "https" || u.Scheme == "http" && (ip.IsLoopback() || u.Hostname() == "localhost")
+}
+
+// mayLead reports whether an answer from one URL may send this node to another. https never leads to http.
+func mayLead(from, to string) bool {
+	return secureURL(to) && (strings.HasPrefix(to, "https:") || strings.HasPrefix(from, "http:"))
+}

@@ -1,0 +1,246 @@
+package issuer
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"sluice/authapi/web"
+)
+
+const (
+	// MaxName is the longest issuer, subject, organization or token id, in bytes.
+	MaxName = 512
+	// maxHeaderValue is the longest claim that is passed on in a header, in bytes.
+	maxHeaderValue = 8 << 10
+	// maxAhead is how far nbf and iat may be in the future, because clocks differ. exp has no leeway.
+	maxAhead = time.Minute
+	// maxSeconds is the end of the year 9999.
+	maxSeconds = 253402300799
+)
+
+// Token is what a valid token says. It is immutable. Its subject and organization have a meaning only together with its issuer.
+type Token struct {
+	Issuer, Subject string
+	Organization    string   // "": none
+	Audience        string   // the configured one that the token names
+	ID              string   // jti, or a digest if there is none
+	Scopes          []string // without repetitions
+	ScopeText       string   // Scopes, joined by spaces
+	Plans           []string // the values of the plan claim
+	ExpiresAt       int64    // Unix milliseconds; 0 for an opaque token without exp
+	ValidTo         int64    // until when the result may be cached, in Unix milliseconds, exclusive
+
+	headers []web.HeaderPair
+	hash    [32]byte
+	entry   *entry
+	key     *key // nil for an opaque token
+}
+
+// Withdrawn reports whether the token must be checked again, because its key is gone or its issuer's settings have changed. Wait-free.
+func (t *Token) Withdrawn() bool { return t.entry.replaced.Load() || t.key != nil && t.key.gone.Load() }
+
+// Opaque reports whether the token was checked by introspection.
+func (t *Token) Opaque() bool { return t.key == nil }
+
+// Header returns the claim for a header with a canonical name, or "".
+func (t *Token) Header(name string) string {
+	for _, h := range t.headers {
+		if h.Name == name {
+			return h.Value
+		}
+	}
+	return ""
+}
+
+// token checks claims that are known to come from the issuer. The result shares no memory with them, because tokens can be long.
+func (e *entry) token(claims object, now time.Time) (*Token, error) {
+	t := &Token{Issuer: e.Issuer, entry: e}
+	if err := t.readPurpose(claims); err != nil {
+		return nil, err
+	}
+	if err := t.readTimes(claims, now); err != nil {
+		return nil, err
+	}
+	if err := t.readNames(claims); err != nil {
+		return nil, err
+	}
+	t.readScopes(claims)
+	for item := range claims.find(e.Claims.Plan).items {
+		if plan, ok := item.scalar(); ok {
+			t.Plans = append(t.Plans, strings.Clone(plan))
+		}
+	}
+	for name, claim := range e.Headers {
+		t.headers = append(t.headers, web.HeaderPair{Name: name, Value: headerValue(claims.find(claim))})
+	}
+	return t, nil
+}
+
+// readPurpose checks that the token is a bearer access token for this API.
+func (t *Token) readPurpose(claims object) error {
+	expected, audience := t.entry.Audience, claims.get("aud")
+	for item := range audience.items {
+		if name, ok := item.text(); ok && slices.Contains(expected, name) {
+			t.Audience = expected[slices.Index(expected, name)]
+		}
+	}
+	switch {
+	case audience.absent():
+		return refuse("the token has no audience; expected one of %q", expected)
+	case t.Audience == "":
+		return refuse("the token's audience is %.200s; expected one of %q", audience, expected)
+	case !claims.get("cnf").absent():
+		return refuse("the token is bound to a key of its client (cnf); only bearer tokens are accepted")
+	}
+	for _, name := range [...]string{"typ", "token_use", "token_type"} {
+		if kind := claims.get(name); kind.among("id", "id_token", "refresh", "refresh_token", "offline", "logout") {
+			return refuse("the token is not an access token: its %s is %s", name, kind)
+		}
+	}
+	return nil
+}
+
+func (t *Token) readTimes(claims object, now time.Time) error {
+	for _, name := range [...]string{"exp", "nbf", "iat"} {
+		v := claims.get(name)
+		if v.absent() {
+			continue
+		}
+		seconds, err := strconv.ParseFloat(string(v), 64)
+		if err != nil || seconds < 0 || seconds > maxSeconds {
+			return refuse("the token's %s claim is not a time in seconds", name)
+		}
+		switch at := int64(seconds * 1000); {
+		case name == "exp" && at <= now.UnixMilli():
+			return expired(at)
+		case name == "exp":
+			t.ExpiresAt, t.ValidTo = at, at
+		case at > now.UnixMilli()+maxAhead.Milliseconds():
+			return refuse("the token is not valid before %s (%s)", web.FormatTime(at), name)
+		}
+	}
+	return nil
+}
+
+func expired(at int64) *Refusal {
+	return &Refusal{Detail: "the token expired at " + web.FormatTime(at), Expired: true}
+}
+
+func (t *Token) readNames(claims object) error {
+	names := &t.entry.Claims
+	user := claims.find(names.User)
+	subject, ok := user.scalar()
+	organization := onlyName(claims.find(names.Organization))
+	switch {
+	case user.absent():
+		return refuse("the token has no %s claim, which names the user", names.User)
+	case !ok || !PlainName(subject) || user == "true" || user == "false":
+		return refuse("the token's %s claim must be a text of 1 to %d bytes without control characters or space around it", names.User, MaxName)
+	case organization != "" && !PlainName(organization):
+		return refuse("the token's %s claim must have at most %d bytes, without control characters or space around it", names.Organization, MaxName)
+	// Applications that ignore the issuer's header would take such a token for one of this cluster's accounts.
+	case len(subject) == ownIDLen && ownID(strings.ToLower(subject)):
+		return refuse("the token's %s claim has the form of this server's own ids", names.User)
+	case ownID(organization):
+		return refuse("the token's %s claim has the form of this server's own ids", names.Organization)
+	}
+	t.Subject, t.Organization = strings.Clone(subject), strings.Clone(organization)
+	if id, ok := claims.get("jti").scalar(); ok && PlainName(id) {
+		t.ID = strings.Clone(id)
+	}
+	return nil
+}
+
+// onlyName returns a text, or the only name in a list or an object, as Keycloak writes organizations. Several names yield "".
+func onlyName(v value) (name string) {
+	if v != "" && v[0] == '{' {
+		if o, ok := readObject(nil, string(v)); ok && len(o) == 1 {
+			return o[0].name
+		}
+	}
+	count := 0
+	for item := range v.items {
+		name, _ = item.scalar()
+		count++
+	}
+	if count != 1 {
+		return ""
+	}
+	return name
+}
+
+const ownIDLen = len("usr_") + 26
+
+// ownID reports whether text has the form of web.NewID's results.
+func ownID(text string) bool {
+	if len(text) != ownIDLen || text[3] != '_' {
+		return false
+	}
+	return slices.Contains([]string{web.IDUser, web.IDOrganization, web.IDKey, web.IDSession, web.IDEvent, web.IDToken}, text[:3]) &&
+		strings.Trim(text[4:], "0123456789abcdefghijklmnopqrstuvwxyz") == ""
+}
+
+// PlainName reports whether text can name an issuer, a subject or a token. Such a name passes through a header unchanged.
+func PlainName(text string) bool {
+	return text != "" && len(text) <= MaxName && strings.TrimSpace(text) == text && printable(text)
+}
+
+// printable also refuses U+FFFD, which a decoder puts in the place of many different texts.
+func printable(text string) bool {
+	for _, r := range text {
+		if (r < ' ' || r > '~') && (unicode.IsControl(r) || r == utf8.RuneError) {
+			return false
+		}
+	}
+	return true
+}
+
+// readScopes splits a text at its spaces. An element of a list is never split: the group "not admin" must not grant "admin".
+func (t *Token) readScopes(claims object) {
+	scopes := make([]string, 0, 32)
+	for _, name := range t.entry.Claims.Scopes {
+		claim := claims.find(name)
+		if text, ok := claim.text(); ok {
+			for scope := range strings.SplitSeq(text, " ") {
+				scopes = withScope(scopes, scope)
+			}
+			continue
+		}
+		for item := range claim.items {
+			scope, _ := item.text()
+			scopes = withScope(scopes, scope)
+		}
+	}
+	if len(scopes) == 0 {
+		return
+	}
+	if t.ScopeText = strings.Join(scopes, " "); len(scopes) == 1 {
+		t.ScopeText = strings.Clone(t.ScopeText)
+	}
+	t.Scopes = strings.Split(t.ScopeText, " ")
+}
+
+func withScope(scopes []string, scope string) []string {
+	if !web.ScopeToken(scope) || slices.Contains(scopes, scope) {
+		return scopes
+	}
+	return append(scopes, scope)
+}
+
+// headerValue joins the elements of a list with commas. It leaves out what a header cannot carry, and elements that would be read as two.
+func headerValue(v value) string {
+	var parts []string
+	for item := range v.items {
+		if text, ok := item.scalar(); ok && printable(text) && (v[0] != '[' || !strings.Contains(text, ",")) {
+			parts = append(parts, text)
+		}
+	}
+	if text := strings.Join(parts, ","); len(text) <= maxHeaderValue {
+		return strings.Clone(text)
+	}
+	return ""
+}

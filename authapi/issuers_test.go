@@ -1,0 +1,271 @@
+package authapi_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/coder/websocket"
+
+	"sluice/authapi"
+	"sluice/authapi/authtest/issuertest"
+	"sluice/authapi/issuer"
+	"sluice/limiter"
+)
+
+func trustIssuer(c *authapi.Config, i *issuertest.Issuer) {
+	if c.Clock != nil {
+		i.Now = c.Clock
+	}
+	s := authapi.Issuer{Issuer: i.Name, Audience: []string{issuertest.Audience}, Claims: issuer.Claims{Organization: "org", Plan: "plan"}}
+	if len(c.Issuers) == 0 {
+		s.Introspection = issuer.Introspection{URL: i.IntrospectionURL, ClientID: issuertest.ClientID, ClientSecret: issuertest.ClientSecret, CacheTime: time.Second}
+	}
+	c.Issuers = append(c.Issuers, s)
+}
+
+func (e *edge) verifyBearer(token string) answer {
+	e.t.Helper()
+	return e.do("GET", "/api/v1/auth/verify", "", "Authorization", "Bearer "+token)
+}
+
+func TestIssuers_RefusalsSayWhy(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Okta)
+	e := newEdge(t, func(c *authapi.Config) { trustIssuer(c, i) })
+	cached := i.Token(nil)
+	e.want(e.verifyBearer(cached), 200, "")
+	e.clock.Advance(time.Hour)
+	for why, token := range map[string]string{
+		`issuer "stranger" is not configured`:               i.Token(issuertest.M{"iss": "stranger"}),
+		"must match exactly":                                i.Token(issuertest.M{"iss": i.Name + "/"}),
+		`audience is "web"; expected one of ["orders-api"]`: i.Token(issuertest.M{"aud": "web"}),
+		"expired at 2026-03-04T06:06:07Z":                   cached,
+	} {
+		a := e.verifyBearer(token)
+		e.want(a, 401, "invalid_credential")
+		if challenge := a.header.Get("WWW-Authenticate"); !strings.Contains(a.problem(t).Detail, why) || !strings.Contains(challenge, strings.ReplaceAll(why, `"`, "'")) {
+			t.Errorf("got %s and %s, want %s", a.body, challenge, why)
+		}
+	}
+	i.Down.Store(true)
+	a := e.verifyBearer(i.Opaque(nil))
+	if e.want(a, 401, "issuer_unavailable"); a.header.Get("Retry-After") == "" {
+		t.Error("no Retry-After")
+	}
+}
+
+// The token has every scope, and names a user and an organization that exist.
+func TestIssuers_NoAccountHere(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Okta)
+	e := newEdge(t, func(c *authapi.Config) {
+		trustIssuer(c, i)
+		c.Auth.CookieSessions, c.Limit.Anonymous = true, rule(1000)
+	})
+	own := signedIn(t, e.srv, e.cluster)
+	token := i.Token(issuertest.M{"sub": "usr_1", "sid": "ses_1", "org": "org_ann", "scp": "*"})
+	e.want(e.verifyBearer(token), 200, "")
+	var document struct{ Paths map[string]map[string]any }
+	if err := json.Unmarshal([]byte(e.do("GET", "/openapi.json", "").body), &document); err != nil {
+		t.Fatal(err)
+	}
+	forbidden, parameter := 0, regexp.MustCompile(`\{\w+\}`)
+	for path, methods := range document.Paths {
+		for method := range methods {
+			if method == "parameters" || strings.Contains(path, "/auth/verify") || strings.Contains(path, "/limits/check") {
+				continue
+			}
+			request := strings.ToUpper(method) + " " + parameter.ReplaceAllString(path, "org_ann") + " HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n"
+			without, _ := e.raw(request + "\r\n")
+			with, _ := e.raw(request + "Authorization: Bearer " + token + "\r\n\r\n")
+			if with.status == 403 && strings.Contains(with.body, "another issuer") {
+				forbidden++
+			} else if with.status != without.status {
+				t.Errorf("%s %s: %d %s, but %d without the token", method, path, with.status, with.body, without.status)
+			}
+		}
+	}
+	if forbidden < 25 {
+		t.Errorf("only %d operations were forbidden", forbidden)
+	}
+	e.want(e.do("GET", "/api/v1/auth/me", "", "Cookie", "sluice="+own), 200, "")
+	e.want(e.do("GET", "/api/v1/auth/me", "", "Cookie", "sluice="+token), 401, "invalid_credential")
+	e.want(e.do("GET", "/api/v1/auth/verify", "", "X-API-Key", token), 401, "invalid_credential")
+	e.want(e.do("POST", "/oauth2/revoke", "token="+token, "Content-Type", "application/x-www-form-urlencoded"), 400, "unsupported_token_type")
+
+	check := func(credential string) answer {
+		return e.do("POST", "/api/v1/limits/check", `{"key":"k","limit":1,"window_seconds":60}`, "Authorization", "Bearer "+credential, "Content-Type", "application/json")
+	}
+	for n, credential := range []string{e.key(nil, "limits:check"), token, i.Token(issuertest.M{"org": "org_1"}), i.Token(issuertest.M{"org": "org_1", "sub": "bob"})} {
+		if a := check(credential); !strings.Contains(a.body, fmt.Sprintf(`"allowed":%v`, n < 3)) {
+			t.Errorf("check %d: %s", n, a.body)
+		}
+	}
+	e.want(check(i.Token(issuertest.M{"scp": nil})), 403, "insufficient_scope")
+}
+
+func TestIssuers_Limits(t *testing.T) {
+	t.Parallel()
+	a, b := issuertest.Start(t, issuertest.Okta), issuertest.Start(t, issuertest.Okta)
+	e := newEdge(t, func(c *authapi.Config) {
+		trustIssuer(c, a)
+		trustIssuer(c, b)
+		c.Limit.User, c.Limit.Plans = rule(2), map[string]limiter.Rule{"free": rule(1), "gold": rule(3)}
+		c.Limit.Policies = []authapi.Policy{{Name: "team", By: []authapi.Dimension{authapi.ByOrganization}, Rule: rule(4)}}
+	})
+	for _, tt := range []struct {
+		by     *issuertest.Issuer
+		claims issuertest.M
+		passes int
+	}{
+		{a, nil, 3}, {b, nil, 3}, {a, issuertest.M{"sub": "colleague"}, 1},
+		{a, issuertest.M{"sub": "acme", "org": nil, "plan": "unknown"}, 2},
+		{a, issuertest.M{"sub": "loner", "org": nil, "plan": []string{"free", "gold"}}, 3},
+	} {
+		for range tt.passes {
+			e.want(e.verifyBearer(tt.by.Token(tt.claims)), 200, "")
+		}
+		e.want(e.verifyBearer(tt.by.Token(tt.claims)), 429, "")
+	}
+}
+
+func TestIssuers_WhatIsIntrospected(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Okta)
+	e := newEdge(t, func(c *authapi.Config) { trustIssuer(c, i) })
+	own, known := signedIn(t, e.srv, e.cluster), i.Opaque(nil)
+	for _, secret := range []string{own + ".", e.key(nil, "*") + "x", "rt_secret"} {
+		e.want(e.verifyBearer(secret), 401, "")
+	}
+	if n := i.Introspections.Load(); n != 0 {
+		t.Errorf("%d of this cluster's credentials were sent to the issuer", n)
+	}
+	e.want(e.verifyBearer(known), 200, "")
+	for n := range 30 {
+		e.verifyBearer(fmt.Sprint("made-up-", n))
+	}
+	e.clock.Advance(time.Second)
+	e.want(e.verifyBearer(known), 200, "")
+	if n := i.Introspections.Load(); n != 2+7 {
+		t.Errorf("%d requests, want 2 for the known token and the 7 that the address had left", n)
+	}
+}
+
+func TestIssuers_Revoke(t *testing.T) {
+	t.Parallel()
+	a, b := issuertest.Start(t, issuertest.Auth0), issuertest.Start(t, issuertest.Okta)
+	e := newEdge(t, func(c *authapi.Config) {
+		trustIssuer(c, a)
+		trustIssuer(c, b)
+		c.Limit.Anonymous = rule(1000)
+	})
+	tokens := []string{a.Token(nil), a.Token(nil), a.Opaque(nil), b.Token(issuertest.M{"jti": "7"}), signedIn(t, e.srv, e.cluster)}
+	step := func(r authapi.TokenRevocation, want string) {
+		t.Helper()
+		_, err := e.srv.RevokeToken(t.Context(), authapi.Operator{}, r)
+		var got []int
+		for _, token := range tokens {
+			got = append(got, e.verifyBearer(token).status)
+		}
+		if err != nil || fmt.Sprint(got) != want {
+			t.Fatalf("got %v, %v; want %s", got, err, want)
+		}
+	}
+	step(authapi.TokenRevocation{Issuer: a.Name, TokenID: "7"}, "[200 200 200 200 200]")
+	step(authapi.TokenRevocation{Issuer: a.Name, Subject: "alice"}, "[401 401 401 200 200]")
+	step(authapi.TokenRevocation{Token: tokens[0]}, "[401 401 401 200 200]")
+	step(authapi.TokenRevocation{Issuer: a.Name, Subject: "alice", Undo: true}, "[401 200 200 200 200]")
+	step(authapi.TokenRevocation{Issuer: b.Name, TokenID: "7", Seconds: 60}, "[401 200 200 401 200]")
+	e.clock.Advance(time.Minute)
+	step(authapi.TokenRevocation{Token: tokens[2]}, "[401 200 401 200 200]")
+	step(authapi.TokenRevocation{Token: tokens[4]}, "[401 200 401 200 401]")
+	for _, r := range []authapi.TokenRevocation{
+		{}, {Token: "x"}, {Token: e.key(nil, "*")}, {Token: tokens[1], Undo: true}, {Issuer: "typo", Subject: "alice"}, {Issuer: a.Name, Subject: "a\x00"},
+		{Issuer: a.Name, Subject: "a", TokenID: "b"}, {Issuer: a.Name, Subject: "a", Seconds: -1},
+	} {
+		if _, err := e.srv.RevokeToken(t.Context(), authapi.Operator{}, r); err == nil || !strings.HasPrefix(err.Error(), "422") {
+			t.Errorf("%+v: %v, want a 422", r, err)
+		}
+	}
+	query := map[string]string{"limit": "3"}
+	for _, want := range []int{3, 1} {
+		page, err := e.srv.ListRevokedTokens(func(name string) string { return query[name] })
+		if err != nil || len(page.Data) != want {
+			t.Fatalf("page %+v, %v; want %d entries", page, err, want)
+		}
+		if page.NextCursor != nil {
+			query["cursor"] = *page.NextCursor
+		}
+	}
+	e.cluster.Stale.Store(true)
+	e.want(e.verifyBearer(a.Token(nil)), 503, "cluster_unavailable")
+}
+
+func TestIssuers_WebSockets(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Okta)
+	i.Publish("second", i.Key, nil)
+	var cfg *authapi.Config
+	e, _ := newSocketRoute(t, func(c *authapi.Config, _ *authapi.Route) {
+		trustIssuer(c, i)
+		cfg, c.Issuers[0].RefreshInterval = c, time.Second
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	dial := func(token string) *websocket.Conn {
+		conn, _, err := websocket.Dial(ctx, "ws://"+e.addr+"/api/v1/events/live", &websocket.DialOptions{HTTPHeader: http.Header{"Authorization": {"Bearer " + token}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { conn.CloseNow() })
+		return conn
+	}
+	opaque, jwt := i.Opaque(nil), i.Token(nil)
+	stays, inactive, revoked := dial(i.Opaque(nil)), dial(opaque), dial(jwt)
+	rotated := dial(i.Sign("RS256", i.Key, issuertest.M{"kid": "second"}, i.JSON(i.Claims(nil))))
+	if _, err := e.srv.RevokeToken(ctx, authapi.Operator{}, authapi.TokenRevocation{Token: jwt}); err != nil {
+		t.Fatal(err)
+	}
+	wantEnd(t, revoked, "revoked")
+	i.Withdraw(opaque)
+	i.Withdraw("second")
+	wantEnd(t, inactive, "no longer active")
+	wantEnd(t, rotated, "its key is gone")
+	if err := echo(t, stays, "still here"); err != nil {
+		t.Fatal(err)
+	}
+	live := cfg.Live()
+	live.Issuers = nil
+	if err := e.srv.SetLive(live); err != nil {
+		t.Fatal(err)
+	}
+	wantEnd(t, stays, "its issuer is gone")
+}
+
+func TestIssuers_PlansCookiesAndIntrospectors(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Okta)
+	for _, introspector := range []string{"org_1", "org_2"} {
+		e := newGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *authapi.Route) {
+			trustIssuer(c, i)
+			c.Auth.Introspectors, c.Auth.CookieSessions, c.Limit.Plans = []string{introspector}, true, map[string]limiter.Rule{"gold": rule(100)}
+			r.Cookies, r.Rules = true, []authapi.RouteRule{{Methods: []string{"*"}, Plans: []string{"gold"}}}
+		})
+		e.want(e.do("GET", "/api/v1/events", "", "Authorization", "Bearer "+i.Token(issuertest.M{"plan": nil})), 403, "forbidden")
+		for _, token := range []string{i.Token(issuertest.M{"org": "org_1"}), i.Opaque(nil)} {
+			a := e.do("POST", "/oauth2/introspect", "token="+url.QueryEscape(token), "X-API-Key", e.key(nil, "*"), "Content-Type", "application/x-www-form-urlencoded")
+			if a.status != 200 || strings.Contains(a.body, i.Name) != (introspector == "org_1") {
+				t.Errorf("introspector %s: %s", introspector, a.body)
+			}
+			e.want(e.do("GET", "/api/v1/events", "", "Authorization", "Bearer "+token), 200, "")
+			e.want(e.do("GET", "/api/v1/events", "", "Cookie", "sluice="+token), 401, "invalid_credential")
+		}
+	}
+}

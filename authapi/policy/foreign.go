@@ -1,0 +1,39 @@
+package policy
+
+// ForeignPayer returns the buckets of a subject of another issuer. Its plan is the most generous of plans that is configured.
+// A subject without an organization counts as an organization by itself.
+//
+// The names contain the issuer and a control character. So they differ from all ids of this cluster and from the names of other issuers.
+func (lv *Set) ForeignPayer(limits Limits, issuer, subject, organization string, plans []string) (p Payer) {
+	p.user = issuer + "\x01" + subject
+	if p.organization = p.user; organization != "" {
+		p.organization = issuer + "\x02" + organization
+	}
+	p.policy = lv.policies.user
+	plan := ""
+	for _, name := range plans {
+		if limit := lv.policies.userPlans[name]; limit != nil && (plan == "" || moreGenerous(limit.Rule, p.policy.Rule)) {
+			p.policy, plan = limit, name
+		}
+	}
+	p.group = lv.policies.users[plan]
+	p.name(limits, p.user)
+	return p
+}
+
+// Organization returns the name under which policies count the payer's organization. It contains no zero byte.
+func (p *Payer) Organization() string { return p.organization }
+
+// Limit returns the limit of the payer's layer, plan or key.
+func (p *Payer) Limit() *Limit { return p.policy }
+
+// EachRule calls visit with every rule of the route and its methods, in order.
+func (r *Matched) EachRule(visit func(methods []string, rule *Rule)) {
+	for i := range r.rules {
+		if rule := &r.rules[i]; rule.all {
+			visit([]string{"*"}, rule)
+		} else {
+			visit(rule.methods, rule)
+		}
+	}
+}

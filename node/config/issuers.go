@@ -1,0 +1,69 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"sluice/authapi/issuer"
+	"sluice/node/issuers"
+)
+
+func issuerKey(i int) string { return fmt.Sprintf("auth.issuers[%d]", i) }
+
+func (c *Config) fillIssuers() {
+	for i := range c.Auth.Issuers {
+		c.Auth.Issuers[i].Fill()
+	}
+}
+
+func (c *Config) apiIssuers() (list []issuer.Settings, err error) {
+	for i := range c.Auth.Issuers {
+		s, field, err := c.Auth.Issuers[i].Load()
+		if err != nil {
+			return nil, fmt.Errorf("%s.%s: %w", issuerKey(i), field, err)
+		}
+		list = append(list, s)
+	}
+	return list, nil
+}
+
+// issuers checks auth.issuers. own are the entries of the node's own configuration. Only they can pair a secret's file with a URL:
+// otherwise whoever may change the live settings could make the node send any of its files anywhere.
+func (v *validator) issuers(own []issuers.Entry) {
+	var list []issuer.Settings
+	for i, e := range v.c.Auth.Issuers {
+		key, in := issuerKey(i), e.Introspection
+		paired := slices.ContainsFunc(own, func(o issuers.Entry) bool {
+			return o.Introspection.URL == in.URL && o.Introspection.ClientSecretFile == in.ClientSecretFile
+		})
+		if in.ClientSecretFile != "" && !paired {
+			v.fail(key+".introspection.client_secret_file", "does not change live: each node's configuration needs an issuer with this url and this file, by its absolute path")
+		} else if _, field, err := e.Load(); err != nil {
+			v.fail(key+"."+field, "%v", err)
+		}
+		if e.Issuer == cmp.Or(strings.TrimRight(v.c.PublicURL, "/"), "sluice") {
+			v.fail(key+".issuer", "is this cluster itself, whose tokens need no entry")
+		}
+		e.CheckHeaders(key, v.c.IdentityHeaders.names(), v.fail)
+		list = append(list, e.Settings())
+	}
+	for _, m := range issuer.Check(list) {
+		v.fail(issuerKey(m.Index)+"."+m.Field, "%s", m.Problem)
+	}
+}
+
+// issuerValues is the part of liveValues for auth.issuers.
+func (c *Config) issuerValues() (list []liveValue) {
+	for _, e := range c.Auth.Issuers {
+		values := e.Values()
+		for _, name := range slices.Sorted(maps.Keys(values)) {
+			if value := values[name]; value != `""` && value != "[]" {
+				list = append(list, liveValue{fmt.Sprintf("auth.issuers.%q.%s", e.Issuer, name), value})
+			}
+		}
+	}
+	return list
+}

@@ -1,0 +1,67 @@
+package config
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"sluice/node/issuers"
+)
+
+func TestIssuers_Mistakes(t *testing.T) {
+	t.Parallel()
+	const head = "[[auth.issuers]]\n"
+	const entry = head + "issuer = 'https://a.example/'\naudience = 'api'\n"
+	base, file := Default(), write(t, "a secret of a client\n")
+	base.Auth.Issuers = []issuers.Entry{{Introspection: issuers.Introspection{URL: "https://a.example/i", ClientSecretFile: file}}}
+	opaque := func(url, file string) string {
+		return fmt.Sprintf("introspection = { url = %q, client_id = 'c', client_secret_file = %q }\n", url, file)
+	}
+	paired := entry + opaque("https://a.example/i", file)
+	for text, want := range map[string]string{
+		paired: "",
+		entry + "[[routes]]\npath = '/a'\nrules = [{ methods = ['*'], scopes = ['Orders.Read', 'read:orders'] }]": "",
+
+		head + "audience = 'api'":            "issuer: is missing",
+		head + "issuer = 'https://a'":        "audience: is missing",
+		head + "issuer = 'http://a.example'": "issuer: want an https URL",
+		head + "issuer = 'sluice'":           "this cluster itself",
+		entry + entry:                        "configured twice",
+		entry + "jwks_url = 'http://a/keys'": "jwks_url: want an https URL",
+		entry + "algorithms = ['HS256']":     "algorithms: want some of",
+		entry + "refresh_interval = '1ms'":   "refresh_interval: want 1s",
+		entry + "ca_file = '" + file + "'":   "ca_file",
+		entry + "headers = { Host = 'a' }":   "begins with X-",
+
+		entry + "claims.headers = { x-auth-user = 'a' }":              "in use already",
+		entry + opaque("https://a.example/i", ""):                     "client_secret_file: is missing",
+		entry + opaque("https://b.example/i", file):                   "does not change live",
+		entry + opaque("https://a.example/i", file+"2"):               "does not change live",
+		paired + strings.Replace(paired, "a.example", "b.example", 1): "prefix: another issuer has the same",
+	} {
+		if _, err := base.WithSettings("settings", text); (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s\ngot %v, want %q", text, err, want)
+		}
+	}
+}
+
+func TestIssuers_ExamplesOfThePage(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../../docs/issuers.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := strings.ReplaceAll(string(page), "/etc/sluice/introspection.secret", write(t, "a secret of a client\n"))
+	for _, block := range regexp.MustCompile("(?s)```toml\n(.*?)```").FindAllStringSubmatch(text, -1) {
+		cfg, mistakes, err := readConfig(write(t, block[1]), nil)
+		if err != nil || len(mistakes) > 0 {
+			t.Fatal(block[1], err, mistakes)
+		}
+		empty := Default()
+		if live, err := cfg.WithSettings("page", block[1]); err != nil || len(empty.LiveChanges(&live.Config)) == 0 {
+			t.Errorf("%s\nchanges nothing: %v", block[1], err)
+		}
+	}
+}

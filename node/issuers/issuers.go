@@ -1,0 +1,163 @@
+// Package issuers holds one [[auth.issuers]] entry as operators write it, and translates it for package [issuer].
+//
+// Start with [Entry]. [Entry.Fill] adds the defaults, [Entry.Load] reads the files that the entry names, and
+// [Entry.Values] lists the settings for comparing two versions.
+//
+// An Entry never holds a secret, only the path of its file. So an entry can be shown, and can be part of the live
+// settings, which are stored in the log and in backups.
+//
+// [issuer.Check] and [Entry.CheckHeaders] have the rules for the values. Package config has the rules that
+// involve other settings, and decides which files live settings may name before it calls Load.
+package issuers
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"sluice/authapi"
+	"sluice/authapi/issuer"
+	"sluice/authapi/textfile"
+	"sluice/node/logging"
+	"sluice/node/secret"
+	"sluice/node/tomlfile"
+)
+
+// Entry is one [[auth.issuers]] entry. Empty fields have the defaults of [issuer.Settings].
+type Entry struct {
+	Issuer          string            `toml:"issuer"`
+	Audience        tomlfile.Texts    `toml:"audience"`
+	JWKSURL         string            `toml:"jwks_url"`
+	Algorithms      []string          `toml:"algorithms"`
+	CAFile          string            `toml:"ca_file"`
+	RefreshInterval tomlfile.Duration `toml:"refresh_interval"`
+	Headers         map[string]string `toml:"headers"`
+	Claims          Claims            `toml:"claims"`
+	Introspection   Introspection     `toml:"introspection"`
+}
+
+// Claims names the claims that are read.
+type Claims struct {
+	User         string         `toml:"user"`
+	Organization string         `toml:"organization"`
+	Scopes       tomlfile.Texts `toml:"scopes"`
+	Plan         string         `toml:"plan"`
+	// Headers adds to Entry.Headers, so that the line works above and below the table's heading.
+	Headers map[string]string `toml:"headers"`
+}
+
+// Introspection says where an issuer's opaque tokens are checked. The secret is always in a file, because live settings are not secret.
+type Introspection struct {
+	URL              string            `toml:"url"`
+	ClientID         string            `toml:"client_id"`
+	ClientSecretFile string            `toml:"client_secret_file"`
+	Prefix           string            `toml:"prefix"`
+	CacheTime        tomlfile.Duration `toml:"cache_time"`
+}
+
+// Fill gives empty settings their defaults.
+func (e *Entry) Fill() {
+	e.RefreshInterval = cmp.Or(e.RefreshInterval, tomlfile.Duration(issuer.DefaultRefreshInterval))
+	e.Introspection.CacheTime = cmp.Or(e.Introspection.CacheTime, tomlfile.Duration(issuer.DefaultCacheTime))
+	e.Claims.User = cmp.Or(e.Claims.User, "sub")
+	if e.Algorithms == nil {
+		e.Algorithms = []string{}
+	}
+	if e.Claims.Scopes == nil {
+		e.Claims.Scopes = tomlfile.Texts{}
+	}
+}
+
+// Settings translates the entry without reading its files.
+func (e *Entry) Settings() issuer.Settings {
+	in, headers := e.Introspection, map[string]string{}
+	maps.Copy(headers, e.Headers)
+	maps.Copy(headers, e.Claims.Headers)
+	return issuer.Settings{
+		Issuer: e.Issuer, Audience: e.Audience, JWKSURL: e.JWKSURL, Algorithms: e.Algorithms, RefreshInterval: e.RefreshInterval.D(), Headers: headers,
+		Claims:        issuer.Claims{User: e.Claims.User, Organization: e.Claims.Organization, Scopes: e.Claims.Scopes, Plan: e.Claims.Plan},
+		Introspection: issuer.Introspection{URL: in.URL, ClientID: in.ClientID, Prefix: in.Prefix, CacheTime: in.CacheTime.D()},
+	}
+}
+
+// Load is Settings with the contents of the files. field names the setting that an error is about.
+func (e *Entry) Load() (s issuer.Settings, field string, err error) {
+	if s = e.Settings(); e.CAFile != "" {
+		if s.CA, err = secret.LoadPool(e.CAFile); err != nil {
+			return s, "ca_file", err
+		}
+	}
+	s.Introspection.ClientSecret, err = e.Introspection.secret()
+	return s, "introspection.client_secret_file", err
+}
+
+func (in *Introspection) secret() (string, error) {
+	switch {
+	case in.URL == "" && in.ClientSecretFile == "":
+		return "", nil
+	case in.ClientSecretFile == "":
+		return "", errors.New("is missing: name a file with the client's secret")
+	}
+	data, err := textfile.ReadFile(in.ClientSecretFile)
+	if err != nil {
+		return "", err
+	}
+	text, problem := secret.ClientSecretIn(data)
+	if problem != "" {
+		return "", errors.New(problem)
+	}
+	return text, nil
+}
+
+// Values returns the settings by their keys, written as in TOML. It leaves out the name of the issuer.
+func (e *Entry) Values() map[string]string {
+	in := e.Introspection
+	values := map[string]string{"audience": wordsText(e.Audience), "algorithms": wordsText(e.Algorithms), "claims.scopes": wordsText(e.Claims.Scopes)}
+	texts := map[string]string{
+		"jwks_url": e.JWKSURL, "ca_file": e.CAFile, "refresh_interval": e.RefreshInterval.String(),
+		"claims.user": e.Claims.User, "claims.organization": e.Claims.Organization, "claims.plan": e.Claims.Plan,
+		"introspection.url": in.URL, "introspection.client_id": in.ClientID, "introspection.client_secret_file": in.ClientSecretFile,
+		"introspection.prefix": in.Prefix,
+	}
+	if in.URL != "" {
+		texts["introspection.cache_time"] = in.CacheTime.String()
+	}
+	for name, claim := range e.Settings().Headers {
+		texts["headers."+name] = claim
+	}
+	for name, text := range texts {
+		values[name] = fmt.Sprintf("%q", text)
+	}
+	return values
+}
+
+func wordsText(list []string) string {
+	quoted := make([]string, len(list))
+	for i, word := range list {
+		quoted[i] = fmt.Sprintf("%q", word)
+	}
+	return "[" + strings.Join(quoted, ", ") + "]"
+}
+
+// CheckHeaders calls fail for each header that a claim cannot fill. key is the entry's place in the configuration.
+func (e *Entry) CheckHeaders(key string, h authapi.IdentityHeaders, fail func(key, format string, args ...any)) {
+	taken := []string{h.Method, h.User, h.Organization, h.Key, h.Scopes, h.Issuer}
+	check := func(key string, headers map[string]string) {
+		for _, name := range slices.Sorted(maps.Keys(headers)) {
+			switch problem := authapi.IdentityHeaderProblem(name); {
+			case problem != "":
+				fail(key, "%s, not %s", problem, logging.Quote(name))
+			case slices.ContainsFunc(taken, func(other string) bool { return strings.EqualFold(name, other) }):
+				fail(key, "%s is in use already: choose another name", name)
+			case headers[name] == "":
+				fail(key, "%s names no claim", name)
+			}
+			taken = append(taken, name)
+		}
+	}
+	check(key+".headers", e.Headers)
+	check(key+".claims.headers", e.Claims.Headers)
+}

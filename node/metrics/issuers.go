@@ -1,0 +1,30 @@
+package metrics
+
+import (
+	"fmt"
+
+	"sluice/authapi"
+)
+
+var issuerMetrics = []metric{
+	{"sluice_issuer_keys", kindGauge, "Signature keys that this node has of another issuer.",
+		ofIssuers(func(c *authapi.IssuerCount) float64 { return float64(c.Keys) })},
+	{"sluice_issuer_last_fetch_timestamp_seconds", kindGauge, "When the issuer's keys were last fetched successfully, in Unix time; 0 for never.",
+		ofIssuers(func(c *authapi.IssuerCount) float64 { return float64(c.FetchedAt) })},
+	{"sluice_issuer_fetches_total", kindCounter, "Attempts to fetch the issuer's keys.",
+		ofIssuers(func(c *authapi.IssuerCount) float64 { return float64(c.Fetches) })},
+	{"sluice_issuer_fetch_failures_total", kindCounter, "Failed attempts to fetch the issuer's keys. The previous keys stay valid.",
+		ofIssuers(func(c *authapi.IssuerCount) float64 { return float64(c.FetchFailures) })},
+	{"sluice_issuer_introspections_total", kindCounter, "Requests to the issuer about opaque tokens.",
+		ofIssuers(func(c *authapi.IssuerCount) float64 { return float64(c.Introspections) })},
+	{"sluice_issuer_introspection_failures_total", kindCounter, "Requests about opaque tokens that got no usable answer.",
+		ofIssuers(func(c *authapi.IssuerCount) float64 { return float64(c.IntrospectionFailures) })},
+}
+
+func ofIssuers(read func(*authapi.IssuerCount) float64) func(*scrape, *samples) {
+	return func(s *scrape, out *samples) {
+		for _, c := range s.API.Issuers() {
+			out.add("", fmt.Sprintf("issuer=%q", c.Issuer), read(&c))
+		}
+	}
+}

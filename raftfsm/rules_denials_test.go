@@ -1,0 +1,63 @@
+package raftfsm_test
+
+import (
+	"bytes"
+	"io"
+	"strconv"
+	"testing"
+
+	"sluice/raftfsm/state"
+)
+
+func TestDenyToken(t *testing.T) {
+	t.Parallel()
+	f := fresh(t)
+	f.must(state.RaiseLevel{Level: 3})
+	want := func(denied bool, issuer, subject, id string, at int64) {
+		t.Helper()
+		if d := get[*state.Denial](t)(f.view.Denied(issuer, subject, id, at)); (d != nil) != denied {
+			t.Errorf("%s %s %s at %d: %+v", issuer, subject, id, at, d)
+		}
+	}
+	ada := func(until int64) state.Denial { return state.Denial{Issuer: "a", Subject: "ada", ExpiresAt: until} }
+	for _, d := range []state.Denial{{Issuer: "a"}, {Subject: "s"}, {Issuer: "a", Subject: "s", TokenID: "t"}, {Issuer: "a", Subject: "\x00"}, ada(-1)} {
+		f.refused(state.CodeInvalid, state.DenyToken{Denial: d})
+	}
+	want(false, "a", "ada", "t", 1)
+	for _, until := range []int64{5, 1000, 6} { // the latest counts
+		f.raises(true, func() { f.must(state.DenyToken{Denial: ada(until)}) })
+	}
+	want(true, "a", "ada", "t", 999)
+	want(false, "a", "ada", "t", 1000)
+	want(false, "b", "ada", "t", 1)
+	want(false, "a", "bob", "ada", 1)
+	for n := range 80 { // more than a View keeps in memory
+		f.must(state.DenyToken{Denial: state.Denial{Issuer: "a", TokenID: strconv.Itoa(n), ExpiresAt: int64(10 + n)}})
+	}
+	for n := range 81 {
+		want(n < 80, "a", "bob", strconv.Itoa(n), 1)
+	}
+	f.must(state.DenyToken{Denial: state.Denial{Issuer: "a", Subject: "eve"}, PruneBefore: 20})
+	if n := len(get[[]state.Denial](t)(f.view.Denials("", 100))); n != 72 {
+		t.Errorf("%d denials after pruning, want 72", n)
+	}
+	f.raises(true, func() { f.must(state.DenyToken{Denial: ada(0), Lift: true}) })
+	f.refused(state.CodeNotFound, state.DenyToken{Denial: ada(0), Lift: true})
+
+	moment, err := f.fsm.Moment()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer moment.Close()
+	var snapshot bytes.Buffer
+	if err := moment.WriteSnapshot(&snapshot); err != nil {
+		t.Fatal(err)
+	}
+	f = fresh(t)
+	want(false, "a", "eve", "t", 1)
+	if err := f.fsm.Restore(io.NopCloser(&snapshot)); err != nil {
+		t.Fatal(err)
+	}
+	want(true, "a", "eve", "t", 1<<50)
+	want(false, "a", "ada", "t", 1)
+}
