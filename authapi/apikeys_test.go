@@ -227,9 +227,9 @@ func TestUpdateKey(t *testing.T) {
 	if got["expires_at"] != nil || got["rate_limit"] != nil || got["name"] != "new" {
 		t.Errorf("patched with null: %v", got)
 	}
-	before := e.cluster.Index()
+	before := e.cluster.Changes()
 	patch(object{})
-	if e.cluster.Index() != before {
+	if e.cluster.Changes() != before {
 		t.Error("an empty change made a log entry")
 	}
 	for _, c := range []struct {

@@ -285,10 +285,10 @@ func TestCookieSession_EveryRoute(t *testing.T) {
 		for strings.Contains(path, "{") {
 			path = path[:strings.IndexByte(path, '{')] + "x" + path[strings.IndexByte(path, '}')+1:]
 		}
-		before := e.cluster.Index()
+		before := e.cluster.Changes()
 		e.want(e.browse(j, r.Method, path, ""), 403, "csrf_failed")
 		e.want(e.browse(j, r.Method, path, "", "X-CSRF-Token", csrf, "Origin", "https://evil.example"), 403, "csrf_failed")
-		if e.cluster.Index() != before || len(j) == 0 {
+		if e.cluster.Changes() != before || len(j) == 0 {
 			t.Errorf("%s %s changed something", r.Method, r.Pattern)
 		}
 	}

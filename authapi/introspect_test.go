@@ -390,14 +390,14 @@ func TestRevoke_UnknownIsDone(t *testing.T) {
 	e := newAccounts(t, nil)
 	p := e.register()
 	secret, _, _ := credential.NewKey("live")
-	before := e.cluster.Index()
+	before := e.cluster.Changes()
 	for _, token := range []string{"x", secret, "sk_live_x", "rt_x", p.refresh[:40], p.token[:len(p.token)-4], "a.b.c", strings.Repeat("x", 5000),
 		b64([]byte(`{"alg":"HS256","kid":"ffffffffffffffff","typ":"at+jwt"}`)) + ".e30.e30", b64([]byte(`{"alg":"none"}`)) + ".e30.e30"} {
 		a := e.revoke("", token)
 		e.want(a, 200, "")
 		wantHeaders(t, a)
 	}
-	if got := e.cluster.Index(); got != before {
+	if got := e.cluster.Changes(); got != before {
 		t.Errorf("unknown tokens made %d log entries", got-before)
 	}
 	e.clock.Advance(2 * time.Hour)

@@ -288,9 +288,9 @@ func TestMatrix_NoMassAssignment(t *testing.T) {
 		for _, name := range more {
 			with := maps.Clone(body)
 			with[name] = "x"
-			before := m.cluster.Index()
+			before := m.cluster.Changes()
 			m.want(m.send(method, path, owner, with), 400, "invalid_json")
-			if m.cluster.Index() != before {
+			if m.cluster.Changes() != before {
 				t.Errorf("%s %s with %q changed something", method, path, name)
 			}
 		}

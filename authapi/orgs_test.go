@@ -33,9 +33,9 @@ func TestOrganization_RenameAndDelete(t *testing.T) {
 	if got := e.send("GET", path, viewer.token, nil).object(t)["name"]; got != "Büro" {
 		t.Errorf("name = %v", got)
 	}
-	before := e.cluster.Index()
+	before := e.cluster.Changes()
 	e.want(e.send("PATCH", path, owner.token, object{}), 200, "")
-	if e.cluster.Index() != before {
+	if e.cluster.Changes() != before {
 		t.Error("an empty change made a log entry")
 	}
 	for _, bad := range []any{nil, "", " ", 5, strings.Repeat("x", 101), "a\nb"} {
@@ -156,7 +156,7 @@ func TestMembers_Escalation(t *testing.T) {
 	e.join(member, org, state.RoleMember)
 	managing := e.createKey(owner.token, org, "organizations:*", "api-keys:*")["key"].(string)
 	all := e.createKey(owner.token, org, "*")["key"].(string)
-	before := e.cluster.Index()
+	before := e.cluster.Changes()
 	for who, credential := range map[string]string{"admin": admin.token, "key": managing, "key with *": all} {
 		for _, r := range []struct {
 			method, path string
@@ -177,7 +177,7 @@ func TestMembers_Escalation(t *testing.T) {
 	e.want(e.send("PATCH", path+"/"+member.id, managing, object{"role": "admin"}), 403, "insufficient_scope")
 	e.want(e.send("PATCH", path+"/"+admin.id, managing, object{"role": "viewer"}), 403, "insufficient_scope")
 	e.want(e.send("DELETE", path+"/"+admin.id, managing, nil), 403, "insufficient_scope")
-	if e.cluster.Index() != before {
+	if e.cluster.Changes() != before {
 		t.Error("a refusal made a log entry")
 	}
 	e.want(e.send("POST", path, all, object{"user_id": extra.id, "role": "admin"}), 201, "")
@@ -350,9 +350,9 @@ func TestDeleteAccount_ManyOrganizations(t *testing.T) {
 		e.join(q, id, state.RoleOwner)
 		e.join(p, id, state.RoleMember)
 	}
-	before := e.cluster.Index()
+	before := e.cluster.Changes()
 	e.want(e.send("DELETE", "/api/v1/auth/me", p.token, object{"password": goodPassword}), 204, "")
-	if n := e.cluster.Index() - before; n != 3 {
+	if n := e.cluster.Changes() - before; n != 3 {
 		t.Errorf("%d entries", n)
 	}
 	count := 0

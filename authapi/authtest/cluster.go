@@ -31,6 +31,7 @@ type Cluster struct {
 	health    []HealthCheck
 	proposed  map[[16]byte]bool
 	index     uint64
+	changes   uint64
 	prunes    []state.Prune
 	onPropose OnPropose
 }
@@ -116,6 +117,11 @@ func (c *Cluster) Propose(ctx context.Context, requestID [16]byte, cmd state.Com
 		}
 	}
 	c.index++
+	switch cmd.(type) {
+	case state.AppendAudit, state.RecordKeyUse:
+	default:
+		c.changes++
+	}
 	c.proposed[requestID] = true
 	if prune, ok := cmd.(state.Prune); ok {
 		c.prunes = append(c.prunes, prune)
@@ -142,6 +148,13 @@ func (c *Cluster) Index() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.index
+}
+
+// Changes counts the entries but for those that a server writes in the background: audit events of refusals, and uses of keys.
+func (c *Cluster) Changes() uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.changes
 }
 
 // OnPropose runs before each command, under the Cluster's lock, unless the request id was applied before.
