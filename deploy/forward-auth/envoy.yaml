@@ -57,8 +57,8 @@ static_resources:
                           - { exact: sec-websocket-protocol, ignore_case: true }
                           - { exact: x-forwarded-for, ignore_case: true }
                           - { exact: x-request-id, ignore_case: true }
-                          # For routes with cookies = true.
-                          - { exact: cookie, ignore_case: true }
+                          # For routes with cookies = true. The check then gets all cookies: raise http.max_header_bytes if pages have many.
+                          # - { exact: cookie, ignore_case: true }
                           - { exact: x-csrf-token, ignore_case: true }
                           - { exact: sec-websocket-key, ignore_case: true }
                           # A browser's preflights are known by these.

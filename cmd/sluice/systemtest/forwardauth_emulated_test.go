@@ -31,6 +31,7 @@ func (p *protected) readYAML(t *testing.T, strict bool, out any, name string, re
 		t.Fatal(err)
 	}
 	replace = append(replace, "127.0.0.1:9000", p.app.address)
+	replace = append(replace, "# - Cookie", "- Cookie", "# - { exact: cookie", "- { exact: cookie") // as for routes with cookies
 	for i, url := range p.cluster.urls {
 		replace = append(replace, fmt.Sprintf("127.0.0.1:%d", 8080+i), strings.TrimPrefix(url, "http://"))
 	}

@@ -23,7 +23,8 @@ http:
           - X-Api-Key
           - Sec-WebSocket-Protocol
           - Origin
-          - Cookie
+          # For routes with cookies = true. The check then gets all cookies: raise http.max_header_bytes if pages have many.
+          # - Cookie
           - X-Csrf-Token
           - Sec-WebSocket-Key
           - Access-Control-Request-Method
