@@ -137,3 +137,23 @@ func TestKeyToken_Refusals(t *testing.T) {
 	e.cluster.SetLevel(2)
 	e.want(e.form("/oauth2/token", secret, clientGrant), 400, "unsupported_grant_type")
 }
+
+func TestKeyToken_ChangesNoKeysOrMembers(t *testing.T) {
+	t.Parallel()
+	e := newAccounts(t, nil)
+	p, other := e.register(), e.register()
+	key := e.createKey(p.token, p.org, "*")
+	token, org := e.keyToken(key, ""), "/api/v1/organizations/"+p.org
+	at := "/api/v1/api-keys/" + e.createKey(p.token, p.org, "events:read")["id"].(string)
+	for _, call := range [][2]string{
+		{"POST", "/api/v1/api-keys"}, {"PATCH", at}, {"POST", at + "/rotate"}, {"POST", org + "/members"}, {"PATCH", org + "/members/" + other.id},
+	} {
+		e.want(e.send(call[0], call[1], token, object{}), 403, "forbidden")
+	}
+	for _, path := range []string{at, org + "/members/" + other.id, org + "/invitations/" + other.id} {
+		e.want(e.send("DELETE", path, token, nil), 403, "forbidden")
+	}
+	e.want(e.send("GET", at, token, nil), 200, "")
+	e.want(e.send("GET", org+"/members", token, nil), 200, "")
+	e.want(e.send("DELETE", at, key["key"].(string), nil), 204, "")
+}

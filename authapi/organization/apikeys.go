@@ -219,10 +219,6 @@ func (s *Service) mayMakeKeys(c *edge.Call) error {
 	if c.Principal.Method != credential.MethodAPIKey {
 		return nil
 	}
-	if !c.Credential.IsKey() {
-		// The new key would end with the token, and a repeated Idempotency-Key would show the token a lasting secret.
-		return errBeyond("a token cannot create keys; send the API key itself")
-	}
 	maker := c.Principal.KeyID
 	for range state.MaxKeyChain {
 		key, err := s.state.Key(maker)

@@ -64,7 +64,8 @@ type Access struct {
 }
 
 // Allow checks that the caller may do op in an organization. It returns a 404 if the caller does not belong to the
-// organization, whether it exists or not. It returns a 403 if the caller lacks the role or the scope.
+// organization, whether it exists or not. It returns a 403 if the caller lacks the role or the scope, or if a key's token
+// asks to change keys or members: such a change would outlast the token.
 func (s *Service) Allow(c *edge.Call, op Operation, organizationID string) (Access, error) {
 	a, err := s.access(c, organizationID)
 	if err != nil {
@@ -77,6 +78,8 @@ func (s *Service) Allow(c *edge.Call, op Operation, organizationID string) (Acce
 			return Access{}, web.NewProblem(http.StatusForbidden, "forbidden", "this needs a signed-in user; an API key cannot do it")
 		case !state.ScopeAllows(c.Principal.Scopes, p.Scope):
 			return Access{}, web.MissingScope(p.Scope)
+		case (op == OpManageKeys || op == opManageMembers) && !c.Credential.IsKey() && !c.HTTP.IsGet() && !c.HTTP.IsHead():
+			return Access{}, errBeyond("a token cannot change keys or members; send the API key itself")
 		}
 		return a, nil
 	}
