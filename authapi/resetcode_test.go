@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/raftfsm/state"
 )
 
 func (e *edge) resetCode(p person) string {
@@ -66,6 +67,26 @@ func TestResetCode_Ends(t *testing.T) {
 	for _, name := range []string{p.name, "unknown"} {
 		if _, err := e.srv.IssueResetCode(t.Context(), authapi.Operator{}, name); err == nil {
 			t.Errorf("%s got a code", name)
+		}
+	}
+}
+
+func TestResetCode_UnlinksUnlessTheAddressIsVerified(t *testing.T) {
+	t.Parallel()
+	for _, verified := range []bool{false, true} {
+		e := newAccounts(t, nil)
+		p := e.register()
+		identity := state.Identity{Provider: "github", Subject: "1", UserID: p.id, Email: "stranger@example.com", CreatedAt: 1}
+		if verified {
+			identity.Email = p.email
+		}
+		if result, err := e.cluster.Propose(t.Context(), [16]byte{1}, state.LinkIdentity{Identity: identity, SessionID: p.session}); err != nil || result.Refused != "" {
+			t.Fatalf("%+v, %v", result, err)
+		}
+		e.want(e.useCode(p.name, e.resetCode(p), nextPassword), 200, "")
+		result, err := e.cluster.Propose(t.Context(), [16]byte{2}, state.UnlinkIdentity{UserID: p.id, Provider: "github"})
+		if stayed := result.Refused == ""; err != nil || stayed != verified {
+			t.Errorf("verified = %t, the identity stayed = %t, %v", verified, stayed, err)
 		}
 	}
 }

@@ -1,11 +1,15 @@
 package account
 
 import (
+	"context"
 	"crypto/rand"
+	"slices"
 	"strings"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/authapi/edge"
 	"sluice/raftfsm/state"
 )
 
@@ -38,4 +42,21 @@ func (s *Service) isResetCode(user *state.User, secret string, now time.Time) (b
 	}
 	issued, err := s.state.Once(resetHash(user, code))
 	return issued != nil && now.UnixMilli() < issued.ExpiresAt, err
+}
+
+// resetPassword sets the password of a user who has shown a reset code. If no provider has ever verified the address, it also
+// unlinks all identities: they may belong to a stranger who registered with this address.
+func (s *Service) resetPassword(ctx context.Context, c *edge.Call, user *state.User, set state.SetPassword) error {
+	identities, err := s.state.IdentitiesOf(user.ID)
+	if err != nil {
+		return err
+	}
+	verified := user.EmailVerified || slices.ContainsFunc(identities, func(i state.Identity) bool { return i.Email == user.Email })
+	_, err = s.ChangePassword(ctx, PasswordChange{
+		User: user, Set: set, Cleanup: Cleanup{Identities: !verified},
+		Event: func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
+			return cluster.ByUser(user.ID, c.Event(name, organizationID, subjectType, subjectID, detail...))
+		},
+	})
+	return err
 }

@@ -145,10 +145,15 @@ func (s *Service) replaceOneTime(ctx context.Context, c *edge.Call, user *state.
 	if err != nil {
 		return "", err
 	}
-	_, err = s.cluster.Propose(ctx, state.SetPassword{
+	set := state.SetPassword{
 		UserID: user.ID, OldHash: user.PasswordHash, NewHash: hash, At: c.Now.UnixMilli(),
 		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event("user.password_changed", user.PersonalOrg, cluster.KindUser, user.ID, "replaced", once))},
-	})
+	}
+	if once == resetKind {
+		err = s.resetPassword(ctx, c, user, set)
+	} else {
+		_, err = s.cluster.Propose(ctx, set)
+	}
 	if cluster.RefusedWith(err, state.CodeNotFound) || cluster.RefusedWith(err, state.CodeConflict) {
 		// Used by another request, replaced, or the account is gone or disabled.
 		signInFailed(c, user)
