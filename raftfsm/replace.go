@@ -80,7 +80,7 @@ func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) e
 			at, _ := record.DecodeApplied(value)
 			time = at.Time
 		}
-		if bytes.IndexByte([]byte(kept+dropped), key[0]) >= 0 {
+		if bytes.IndexByte([]byte(kept+dropped), key[0]) >= 0 || isResetCode(key, value) {
 			continue
 		}
 		same, err := ours.writeUpTo(out, key, time)
@@ -115,6 +115,16 @@ func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) e
 		return err
 	}
 	return out.end()
+}
+
+// isResetCode reports whether a record is a reset code. Neither side's codes are kept: a restore brings back the old password,
+// and with it a used code would be valid again. The index by time stays, and is pruned as usual.
+func isResetCode(key, value []byte) bool {
+	if record.KindOf(key) != record.Once {
+		return false
+	}
+	var once state.OnceRecord
+	return state.Unmarshal(value, &once) == nil && once.Kind == state.OnceResetCode
 }
 
 // adopted are the backup's secrets in the place of this cluster's: the cluster keeps its id, by which nodes know each other,
@@ -179,6 +189,9 @@ func (o *ownRecords) writeUpTo(out *snapshotWriter, key []byte, time int64) (sam
 			return false, nil
 		}
 		err := item.Value(func(value []byte) error {
+			if isResetCode(item.Key(), value) {
+				return nil
+			}
 			if string(item.Key()) == string(record.AtApplied) {
 				at, ok := record.DecodeApplied(value)
 				if !ok {

@@ -192,3 +192,22 @@ func TestWriteReplaced_KnowsEveryKind(t *testing.T) {
 		t.Errorf("kinds %q are in no section and under no rule", kinds)
 	}
 }
+
+func TestWriteReplaced_DropsResetCodes(t *testing.T) {
+	t.Parallel()
+	source, target := goldenState(t), goldenState(t)
+	codes := map[string][]*fixture{"there": {source}, "here": {target}, "both": {source, target}}
+	for code, sides := range codes {
+		for _, f := range sides {
+			f.must(state.UseOnce{Once: state.Once{Kind: state.OnceResetCode, Hash: hash(code), ExpiresAt: f.now + 100_000}})
+		}
+	}
+	if err := target.fsm.Restore(reader(replaced(t, target, takeSnapshot(t, source.fsm), raftfsm.Replacement{}))); err != nil {
+		t.Fatal(err)
+	}
+	for code := range codes {
+		if once, err := target.view.Once(hash(code)); once != nil || err != nil {
+			t.Errorf("code %q: %+v, %v", code, once, err)
+		}
+	}
+}

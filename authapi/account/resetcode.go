@@ -17,7 +17,7 @@ import (
 // address and the password's hash. So an account can have any number of codes, and a new password or address ends all of them.
 const (
 	resetPrefix = "rc_"
-	resetKind   = "reset_code"
+	resetKind   = state.OnceResetCode
 	resetLife   = time.Hour
 )
 

@@ -2,12 +2,15 @@ package state
 
 // Once is something that may happen a single time in the whole cluster: the use of a sign-in's state, or of a code.
 type Once struct {
-	Kind string `cbor:"1,keyasint"` // what it is, for people
+	Kind string `cbor:"1,keyasint"` // what it is; only OnceResetCode has an effect
 	Hash []byte `cbor:"2,keyasint"` // 32 unguessable bytes; unique over all kinds
 	// ExpiresAt is the deadline for the use, in Unix milliseconds. It must always be the same for one Hash, because the use is
 	// forgotten some time after it.
 	ExpiresAt int64 `cbor:"3,keyasint"`
 }
+
+// OnceResetCode is the Kind of a reset code. Its record means that the code is valid, not that it was used.
+const OnceResetCode = "reset_code"
 
 // UseOnce records the use of a Once. Refused with CodeAlreadyUsed if it was used before, or if it expired so long ago that a
 // use may have been forgotten.
