@@ -18,11 +18,15 @@ func Narrows(cmd state.Command, result state.Result) bool {
 	if result.Refused != "" || result.Replay != nil {
 		return false
 	}
-	switch cmd.(type) {
+	switch c := cmd.(type) {
 	case state.EndSession, state.EndSessions, state.SetPassword, state.UpdateKey, state.RotateKey, state.RevokeKey, state.ResetBucket, state.PutSettings,
 		state.DeleteOrg, state.UpdateMember, state.RemoveMember, state.TransferOrg, state.SetPlan, state.DeleteUser, state.SetUserDisabled,
-		state.RevokeKeyBySecret, state.DenyToken:
+		state.RevokeKeyBySecret, state.DenyToken, state.SetKeyLimit, state.RevokeKeyAlone, state.SecureAccount, state.UnlinkIdentity:
 		return true
+	case state.EndExchanged:
+		return result.Count > 0
+	case state.RegisterIdentity:
+		return c.TakeEmailFrom != "" // the other user's tokens lose the address
 	case state.RefreshSession:
 		return result.Outcome == state.OutcomeReused
 	case state.CreateSession, state.SignInByIdentity, state.StartSession:
