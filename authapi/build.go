@@ -30,6 +30,7 @@ func build(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	lv.SetIssuers(len(cfg.Issuers) > 0)
 	if err := checkIssuers(cfg.Issuers, cfg.Routes); err != nil {
 		return nil, err
 	}

@@ -269,3 +269,37 @@ func TestIssuers_PlansCookiesAndIntrospectors(t *testing.T) {
 		}
 	}
 }
+
+func TestIssuers_OwnCredentialsLackTheirScopes(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Okta)
+	for scope, status := range map[string]int{"Orders.Admin": 403, "read:orders": 403, "events": 403, "events:write": 200, "*": 200} {
+		var cfg *authapi.Config
+		e := newGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *authapi.Route) {
+			trustIssuer(c, i)
+			cfg, r.Rules = c, []authapi.RouteRule{{Methods: []string{"GET"}, Scopes: []string{scope}}, {Methods: []string{"POST"}, Scopes: []string{"events:read"}}}
+		})
+		own, live := []string{signedIn(t, e.srv, e.cluster), e.key(nil, "*")}, cfg.Live()
+		want := func(status int, credentials ...string) {
+			t.Helper()
+			for _, credential := range credentials {
+				bearer := "Bearer " + credential
+				e.want(e.do("GET", "/api/v1/events", "", "Authorization", bearer), status, "")
+				e.want(e.do("POST", "/api/v1/events", "", "Authorization", bearer, "X-HTTP-Method-Override", "GET"), status, "") // both rules
+				e.want(e.do("GET", "/api/v1/auth/verify?scope="+scope, "", "Authorization", bearer), status, "")
+			}
+		}
+		want(200, i.Token(issuertest.M{"scp": scope + " events:read"}))
+		want(status, own...)
+		for range 2 { // with the issuer, then without
+			if err := e.srv.SetLive(live); err != nil {
+				t.Fatal(err)
+			}
+			want(status, own...)
+			if !strings.Contains(scope, ":") { // other forms need an issuer
+				break
+			}
+			live.Issuers, status = nil, 200
+		}
+	}
+}

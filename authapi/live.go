@@ -68,7 +68,11 @@ func buildLive(cfg LiveConfig, last *policy.Set) (*policy.Set, oauth.Redirects, 
 		return nil, nil, err
 	}
 	lv, err := policy.Compile(cfg.Limit, cfg.Routes, cfg.ScopeResources, last)
-	return lv, redirects, err
+	if err != nil {
+		return nil, nil, err
+	}
+	lv.SetIssuers(len(cfg.Issuers) > 0)
+	return lv, redirects, nil
 }
 
 // fill sets the defaults of empty fields and checks the limits.

@@ -74,6 +74,9 @@ func (c *Call) has(scope string) bool {
 	if t := c.Principal.Foreign; t != nil {
 		return state.ScopeAllows(t.Scopes, scope)
 	}
+	if c.Settings.ForeignScope(scope) { // anybody who registers has "*"
+		return false
+	}
 	switch c.Principal.Method {
 	case credential.MethodAPIKey:
 		return state.ScopeAllows(c.Principal.Scopes, scope)

@@ -62,6 +62,8 @@ type Set struct {
 	scopes    []string
 	// plans are the plans' rules by name.
 	plans map[string]limiter.Rule
+	// issuers: the tokens of other issuers are accepted.
+	issuers bool
 }
 
 // Compile returns the Set for these settings. The limits must have passed [FillLimits]. Counters of policies that last has too

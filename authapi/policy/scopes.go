@@ -131,3 +131,15 @@ func (lv *Set) ScopesOfRole(role string) []string {
 	}
 	return scopes
 }
+
+// SetIssuers says whether other issuers are configured. Call it only before the Set is in use.
+func (lv *Set) SetIssuers(configured bool) { lv.issuers = configured }
+
+// ForeignScope reports whether only another issuer can grant a scope. It allocates nothing.
+func (lv *Set) ForeignScope(scope string) bool {
+	if !lv.issuers || scope == "*" {
+		return false
+	}
+	resource, _, ok := strings.Cut(scope, ":")
+	return !ok || !slices.Contains(lv.scopes, resource)
+}

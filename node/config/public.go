@@ -32,6 +32,10 @@ func (c *Config) doorNotes() (notes []string) {
 	if c.Auth.Registration != "open" {
 		return nil
 	}
+	if len(c.Auth.Issuers) > 0 {
+		notes = append(notes, `auth.registration is "open" beside auth.issuers, so anybody who registers passes rules without an account at an issuer: `+
+			"close the registration, or name a scope outside scopes.resources in each rule (docs/public.md)")
+	}
 	var open []string
 	for i, r := range c.Routes {
 		if slices.ContainsFunc(r.Rules, RouteRuleConfig.letsStrangersWrite) {

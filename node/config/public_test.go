@@ -8,6 +8,7 @@ import (
 func TestNotes_OpenDoor(t *testing.T) {
 	t.Parallel()
 	const writable = "may write to routes[0] (/orders)"
+	const issuer = "[[auth.issuers]]\nissuer = 'https://a.example/'\naudience = 'api'"
 	for _, tt := range []struct{ rule, more, want string }{
 		{`methods = ["*"], scopes = ["events:write"]`, "", writable},
 		{`methods = ["GET", "DELETE"], plans = ["pro", "none"]`, "", writable},
@@ -16,6 +17,8 @@ func TestNotes_OpenDoor(t *testing.T) {
 		{`methods = ["POST"], anonymous = true`, "", ""},
 		{`methods = ["*"]`, "[auth]\nregistration = \"closed\"", ""},
 		{`methods = ["GET"]`, "[limits.key_ceiling]\nexempt_environments = [\"test\"]", "a key with any limit"},
+		{`methods = ["GET"]`, issuer, "beside auth.issuers"},
+		{`methods = ["GET"]`, "[auth]\nregistration = 'closed'\n" + issuer, ""},
 	} {
 		cfg, err := Load(write(t, minimal+"[plans.pro]\nlimit = 7\n[[routes]]\npath = \"/orders\"\nrules = [{ "+tt.rule+" }]\n"+tt.more), secretVariables())
 		if err != nil {
