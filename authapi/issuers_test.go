@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -302,4 +303,25 @@ func TestIssuers_OwnCredentialsLackTheirScopes(t *testing.T) {
 			live.Issuers, status = nil, 200
 		}
 	}
+}
+
+func TestIssuers_WebSocketWithoutExpEndsInAnOutage(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Okta)
+	var ahead atomic.Int64
+	e, _ := newSocketRoute(t, func(c *authapi.Config, _ *authapi.Route) {
+		c.Clock = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+		trustIssuer(c, i)
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	header := http.Header{"Authorization": {"Bearer " + i.Opaque(issuertest.M{"exp": nil})}}
+	conn, _, err := websocket.Dial(ctx, "ws://"+e.addr+"/api/v1/events/live", &websocket.DialOptions{HTTPHeader: header})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.CloseNow()
+	i.Down.Store(true)
+	ahead.Store(int64(16 * time.Second))
+	wantEnd(t, conn, "its issuer is down")
 }

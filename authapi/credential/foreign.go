@@ -59,13 +59,20 @@ func (s *Store) Examine(lv *policy.Set, raw []byte, now time.Time) (*Entry, erro
 	return cred, err
 }
 
+// renewalGrace is how long a connection outlasts the issuer's last answer, if its token has no exp.
+const renewalGrace = 15 * time.Second
+
 // Renew continues a Lookup that returned issuer.ErrMustAsk for an open connection, without waiting. last is what the token said before.
 // The result judges the token by last, and is not valid beyond now. Errors are as Lookup's.
 func (s *Store) Renew(lv *policy.Set, last *issuer.Token, raw []byte, hash [32]byte, now time.Time) (*Entry, error) {
 	if last == nil || !last.Opaque() || last.ExpiresAt != 0 && last.ExpiresAt <= now.UnixMilli() {
 		return nil, ErrUnknown
 	}
-	s.issuers.AskLater(raw, hash, now)
+	// With a short cache time, newer answers than last can run out between two checks of the connection.
+	validTo := max(last.ValidTo, s.issuers.AskLater(raw, hash, now))
+	if last.ExpiresAt == 0 && now.UnixMilli() >= validTo+renewalGrace.Milliseconds() {
+		return nil, ErrUnknown
+	}
 	cred, err := s.foreignEntry(lv, last, nil, now)
 	if err == nil {
 		cred.ValidTo = now.UnixMilli()

@@ -121,6 +121,10 @@ func (in *introspector) answer(ctx context.Context, q *question, text string, ha
 	defer in.mu.Unlock()
 	delete(in.questions, hash)
 	switch {
+	case err != nil && !outage(err) && in.active[hash] != nil:
+		q.err = ErrUnavailable
+		delete(in.active, hash)
+		putBounded(in.refused, hash, refusedUntil{q.err, now.Add(refusalTime)}, maxRefused) // open connections find it there
 	case err != nil:
 		q.token, q.err = in.prolongLocked(hash, now)
 	case q.err != nil:
@@ -132,6 +136,22 @@ func (in *introspector) answer(ctx context.Context, q *question, text string, ha
 	default:
 		putBounded(in.active, hash, q.token, maxActive)
 	}
+}
+
+// outage reports whether the issuer could not answer, rather than would not.
+func outage(err error) bool {
+	var status statusError
+	return !errors.As(err, &status) || status == http.StatusTooManyRequests || status >= http.StatusInternalServerError
+}
+
+// validTo returns the ValidTo of the latest answer about a token, or 0.
+func (in *introspector) validTo(hash [32]byte) int64 {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if t := in.active[hash]; t != nil {
+		return t.ValidTo
+	}
+	return 0
 }
 
 // prolongLocked keeps a known token valid while its issuer cannot be asked, but only until the exp that the issuer gave it.

@@ -206,10 +206,13 @@ func (r *Registry) Ask(raw []byte, hash [32]byte, now time.Time) (*Token, error)
 }
 
 // AskLater asks the issuer of an opaque token in the background, so that a later Verify has the answer.
-func (r *Registry) AskLater(raw []byte, hash [32]byte, now time.Time) {
+// It returns the ValidTo of the latest answer, which may have passed, or 0.
+func (r *Registry) AskLater(raw []byte, hash [32]byte, now time.Time) int64 {
 	if in := r.now.Load().introspectorOf(raw); in != nil {
 		in.begin(raw, hash, now)
+		return in.validTo(hash)
 	}
+	return 0
 }
 
 func (r *Registry) verify(raw []byte, hash [32]byte, now time.Time, ask bool) (*Token, error) {

@@ -15,6 +15,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -240,6 +241,31 @@ func TestIntrospection(t *testing.T) {
 	f.refused(endless, "does not answer")
 	f.at = f.at.Add(2 * time.Hour)
 	f.refused(lasting, "does not answer")
+}
+
+func TestIntrospection_ProlongsOnlyInAnOutage(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Okta)
+	var status atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(int(status.Load()))
+		json.NewEncoder(w).Encode(i.Claims(m{"active": true}))
+	}))
+	t.Cleanup(server.Close)
+	s := settingsOf(i)
+	s.Introspection.URL = server.URL
+	for first, want := range map[int64]error{429: nil, 500: nil, 400: ErrUnavailable, 401: ErrUnavailable, 404: ErrUnavailable} {
+		f := open(t, "", s)
+		status.Store(200)
+		f.valid("op_known")
+		for _, next := range []int64{first, 503} { // an outage does not bring a forgotten token back
+			status.Store(next)
+			f.at = f.at.Add(DefaultCacheTime + refusalTime)
+			if _, err := f.ask("op_known"); !errors.Is(err, want) {
+				t.Errorf("%d, now %d: got %v, want %v", first, next, err, want)
+			}
+		}
+	}
 }
 
 func TestIntrospection_IsBounded(t *testing.T) {

@@ -244,7 +244,7 @@ func (ks *keySet) fetch(ctx context.Context, rediscover bool) error {
 func (ks *keySet) findURL(ctx context.Context) (string, error) {
 	base := strings.TrimSuffix(ks.issuer, "/")
 	document, err := ks.get(ctx, base+"/.well-known/openid-configuration")
-	if u, bad := url.Parse(base); bad == nil && errors.Is(err, errStatus) {
+	if u, bad := url.Parse(base); bad == nil && errors.As(err, new(statusError)) {
 		u.Path = "/.well-known/oauth-authorization-server" + u.Path
 		if other, failed := ks.get(ctx, u.String()); failed == nil {
 			document, err = other, nil
@@ -278,7 +278,10 @@ func (ks *keySet) get(ctx context.Context, from string) ([]byte, error) {
 	return ks.send(req)
 }
 
-var errStatus = errors.New("unexpected status")
+// statusError is a status other than 200.
+type statusError int
+
+func (s statusError) Error() string { return fmt.Sprintf("unexpected status %d", int(s)) }
 
 // send returns the body of a 200. It ignores the content type, which providers often get wrong.
 func (ks *keySet) send(req *http.Request) ([]byte, error) {
@@ -292,7 +295,7 @@ func (ks *keySet) send(req *http.Request) ([]byte, error) {
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
 	switch {
 	case resp.StatusCode != http.StatusOK:
-		return nil, fmt.Errorf("%s: %w %d", req.URL, errStatus, resp.StatusCode)
+		return nil, fmt.Errorf("%s: %w", req.URL, statusError(resp.StatusCode))
 	case err != nil:
 		return nil, fmt.Errorf("read %s: %w", req.URL, err)
 	case len(body) > maxAnswer:
