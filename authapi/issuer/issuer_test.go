@@ -117,6 +117,15 @@ func TestWrongTokens(t *testing.T) {
 	}
 }
 
+func TestOwnIDsInAnyCase(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Okta)
+	f := open(t, "", settingsOf(i))
+	for claim, prefix := range map[string]string{"sub": "USR_", "org_id": "ORG_"} {
+		f.refused(i.Token(m{claim: prefix + strings.Repeat("A", 26)}), "own ids")
+	}
+}
+
 func TestClaims(t *testing.T) {
 	t.Parallel()
 	i := issuertest.Start(t, issuertest.Okta)

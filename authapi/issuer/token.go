@@ -145,7 +145,7 @@ func (t *Token) readNames(claims object) error {
 	// Applications that ignore the issuer's header would take such a token for one of this cluster's accounts.
 	case len(subject) == ownIDLen && ownID(strings.ToLower(subject)):
 		return refuse("the token's %s claim has the form of this server's own ids", names.User)
-	case ownID(organization):
+	case len(organization) == ownIDLen && ownID(strings.ToLower(organization)):
 		return refuse("the token's %s claim has the form of this server's own ids", names.Organization)
 	}
 	t.Subject, t.Organization = strings.Clone(subject), strings.Clone(organization)
