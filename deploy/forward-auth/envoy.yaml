@@ -32,6 +32,9 @@ static_resources:
                         - remove: x-real-ip
                         - remove: x-original-url
                         - remove: x-rewrite-url
+                        # The check's answer replaces these two only if Sluice is configured to send them.
+                        - remove: x-auth-email
+                        - remove: x-auth-client
                 route_config:
                   name: clients
                   # The application needs no credential. Done behind the filters, so that the check has them.

@@ -65,3 +65,20 @@ func TestIssuers_ExamplesOfThePage(t *testing.T) {
 		}
 	}
 }
+
+func TestIssuers_ProxiesReplaceTheHeadersOfThePage(t *testing.T) {
+	t.Parallel()
+	for file, pattern := range map[string]string{
+		"nginx.conf": `proxy_set_header %s +\$sluice_`, "traefik/dynamic.yml": `authResponseHeaders: .*"%s"`, "envoy.yaml": `remove: %s`,
+	} {
+		text, err := os.ReadFile("../../deploy/forward-auth/" + file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range []string{"X-Auth-Email", "X-Auth-Client"} {
+			if !regexp.MustCompile("(?i)" + fmt.Sprintf(pattern, name)).Match(text) {
+				t.Errorf("%s passes on a client's %s", file, name)
+			}
+		}
+	}
+}
