@@ -82,3 +82,25 @@ func TestIssuers_ProxiesReplaceTheHeadersOfThePage(t *testing.T) {
 		}
 	}
 }
+
+func TestIssuers_RemoveTheLastOneLive(t *testing.T) {
+	t.Parallel()
+	const route, none = "[[routes]]\npath = '/a'\n", "[auth]\nissuers = []\n"
+	cfg, err := Load(write(t, minimal+route+"rules = [{ methods = ['*'], scopes = ['Orders.Read'] }]\n"+
+		"[[auth.issuers]]\nissuer = 'https://a.example/'\naudience = 'api'\n"), secretVariables())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := cfg.WithSettings("settings", none); !strings.Contains(fmt.Sprint(err), "Orders.Read") {
+		t.Errorf("got %v, want a mistake about the issuer's scope", err)
+	}
+	for text, want := range map[string]int{"": 1, none: 0} {
+		live, err := cfg.WithSettings("settings", text+route+"rules = [{ methods = ['*'] }]")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if list, err := live.Config.apiIssuers(); err != nil || len(list) != want {
+			t.Errorf("%q: %d issuers, %v; want %d", text, len(list), err, want)
+		}
+	}
+}
