@@ -61,9 +61,9 @@ func (a *Server) routes() []adminRoute {
 		{"POST /v1/keys/{key}/limit", config.AdminOperate, adminChangeOf(a, a.setKeyLimit)},
 		{"GET /v1/audit", config.AdminRead, a.read(a.auditLog, auditQuery...)},
 
-		{"POST /v1/tokens/check", config.AdminRead, adminChangeOf(a, a.checkToken)},
-		{"POST /v1/tokens/revoke", config.AdminOperate, adminChangeOf(a, a.revokeToken)},
-		{"GET /v1/tokens/revoked", config.AdminRead, a.read(a.listRevokedTokens, pageQuery...)},
+		{"POST /v1/tokens/check", config.AdminRead, adminChangeOf(a, tokenCalls{a}.checkToken)},
+		{"POST /v1/tokens/revoke", config.AdminOperate, adminChangeOf(a, tokenCalls{a}.revokeToken)},
+		{"GET /v1/tokens/revoked", config.AdminRead, a.read(tokenCalls{a}.listRevokedTokens, pageQuery...)},
 
 		{"GET /v1/secrets", config.AdminRead, a.read(a.secretsStatus)},
 		{"POST /v1/secrets/rotate", config.AdminOperate, adminChangeOf(a, a.rotateSecrets)},

@@ -11,14 +11,17 @@ type TokenCheck struct {
 	Credential string `json:"credential"` // an API key or an access token
 }
 
-func (a *Server) checkToken(_ *http.Request, in TokenCheck) (any, error) {
-	return a.api.CheckCredential(in.Credential)
+// tokenCalls are the calls below /v1/tokens.
+type tokenCalls struct{ server *Server }
+
+func (t tokenCalls) checkToken(_ *http.Request, in TokenCheck) (any, error) {
+	return t.server.api.CheckCredential(in.Credential)
 }
 
-func (a *Server) revokeToken(r *http.Request, in authapi.TokenRevocation) (any, error) {
-	return a.api.RevokeToken(r.Context(), operatorOf(r), in)
+func (t tokenCalls) revokeToken(r *http.Request, in authapi.TokenRevocation) (any, error) {
+	return t.server.api.RevokeToken(r.Context(), operatorOf(r), in)
 }
 
-func (a *Server) listRevokedTokens(r *http.Request) (any, error) {
-	return a.api.ListRevokedTokens(r.URL.Query().Get)
+func (t tokenCalls) listRevokedTokens(r *http.Request) (any, error) {
+	return t.server.api.ListRevokedTokens(r.URL.Query().Get)
 }
