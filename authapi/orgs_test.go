@@ -350,9 +350,9 @@ func TestDeleteAccount_ManyOrganizations(t *testing.T) {
 		e.join(q, id, state.RoleOwner)
 		e.join(p, id, state.RoleMember)
 	}
-	before := e.cluster.Changes()
+	before := e.cluster.Index()
 	e.want(e.send("DELETE", "/api/v1/auth/me", p.token, object{"password": goodPassword}), 204, "")
-	if n := e.cluster.Changes() - before; n != 3 {
+	if n := e.cluster.Index() - before; n != 3 {
 		t.Errorf("%d entries", n)
 	}
 	count := 0
