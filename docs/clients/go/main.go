@@ -23,7 +23,7 @@ func main() {
 	username := fmt.Sprintf("go-%x", time.Now().UnixMilli())
 	registered := answer(anybody.RegisterWithResponse(ctx, nil, made.RegisterJSONRequestBody{Username: username, Email: username + "@example.com", Password: password})).JSON201
 	signedIn := answer(anybody.LoginWithResponse(ctx, nil, made.LoginJSONRequestBody{Username: &username, Password: password})).JSON200
-	refreshed := answer(anybody.RefreshWithResponse(ctx, nil, made.RefreshJSONRequestBody{RefreshToken: signedIn.RefreshToken})).JSON200
+	refreshed := answer(anybody.RefreshWithResponse(ctx, nil, made.RefreshJSONRequestBody{RefreshToken: &signedIn.RefreshToken})).JSON200
 	user := client("Authorization", "Bearer "+refreshed.Token)
 	me := answer(user.MeWithResponse(ctx)).JSON200
 	expect(me.User.Id == registered.User.Id)
