@@ -32,9 +32,8 @@ func sumOf(e exposition, name string) (sum float64) {
 }
 
 // Random bytes on every port between nodes, plain and in frames that look like a beginning, cost no memory, stop no write, exceed no
-// limit, and are counted.
+// limit, and are counted. It runs alone, because it measures the memory of the whole process.
 func TestStrangers_RandomBytes_Long(t *testing.T) {
-	t.Parallel()
 	const limit = 60
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		monthly(i, cfg)
