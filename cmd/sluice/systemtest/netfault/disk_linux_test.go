@@ -169,10 +169,8 @@ func TestDiskFull_Long(t *testing.T) {
 		}
 		return errors.New("nobody says so")
 	})
-	// A write that began after that.
-	if err := w.write(ctx, a, leader); err != nil {
-		t.Errorf("a write through the new leader: %v", err)
-	}
+	// If the election took longer than auth.max_staleness, the new leader refuses credentials until a majority has confirmed its state.
+	eventually(t, time.Until(filled.Add(diskFullWithin)), "a write through the new leader", func() error { return w.write(ctx, a, leader) })
 	eventually(t, time.Until(filled.Add(diskFullWithin)), "writes go on", func() error {
 		if _, last := w.acknowledged(); last.Before(filled.Add(took)) {
 			return fmt.Errorf("the last one %v after the disk was full", last.Sub(filled))
