@@ -429,3 +429,11 @@ func TestIdempotencyKey_InFlight(t *testing.T) {
 	e.want(a, 409, "idempotency_key_in_use")
 	e.want(<-done, 201, "")
 }
+
+func TestSignInLimit_FollowsAHigherAnonymousLimit(t *testing.T) {
+	t.Parallel()
+	e := newEdge(t, func(c *authapi.Config) { c.Limit.Anonymous = rule(5000) })
+	if got := e.do("GET", "/api/v1/auth/google", "").header.Get("X-RateLimit-Limit"); got != "5000" {
+		t.Errorf("a sign-in has the limit %s", got)
+	}
+}

@@ -16,7 +16,7 @@ type LimitConfig struct {
 	APIKey    limiter.Rule // policy "api_key": by key
 	User      limiter.Rule // policy "user": by user
 	Documents limiter.Rule // policy "documents": by address
-	SignIn    limiter.Rule // policy "sign_in": by address, and renewals by session
+	SignIn    limiter.Rule // policy "sign_in": by address, and renewals by session; zero: 100 a minute, or Anonymous if that is more
 	Plans     map[string]limiter.Rule
 	Policies  []Policy // in addition to the above; a request spends from all that count it, or from none
 	// Descriptors say which limits Envoy's rate-limit service keeps.
@@ -28,14 +28,13 @@ type LimitConfig struct {
 	DebugHeader bool
 }
 
-// DefaultLimits returns the default limits of the layers.
+// DefaultLimits returns the default limits of the layers. SignIn is zero, because its default depends on Anonymous.
 func DefaultLimits() LimitConfig {
 	return LimitConfig{
 		Anonymous: limiter.Rule{Limit: 10, Window: 60, Algorithm: limiter.SlidingWindow},
 		APIKey:    limiter.Rule{Limit: 100, Window: 60, Algorithm: limiter.SlidingWindow},
 		User:      limiter.Rule{Limit: 100, Window: 60, Algorithm: limiter.SlidingWindow},
 		Documents: limiter.Rule{Limit: 600, Window: 60, Algorithm: limiter.SlidingWindow},
-		SignIn:    limiter.Rule{Limit: 100, Window: 60, Algorithm: limiter.SlidingWindow},
 	}
 }
 
@@ -180,6 +179,10 @@ func CheckRule(r limiter.Rule) error {
 func FillLimits(c *LimitConfig) error {
 	var problems []error
 	limits := DefaultLimits()
+	limits.SignIn = limiter.Rule{Limit: 100, Window: 60, Algorithm: limiter.SlidingWindow}
+	if moreGenerous(c.Anonymous, limits.SignIn) {
+		limits.SignIn = c.Anonymous // a program that raises only Anonymous means sign-ins too
+	}
 	for _, r := range []struct {
 		name      string
 		rule, def *limiter.Rule
