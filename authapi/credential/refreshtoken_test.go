@@ -21,7 +21,7 @@ func (k tokenChain) First(sessionID string) string {
 	return t.Text()
 }
 
-// Next is the successor of a token, "" where it is not genuine; and the session it names.
+// Next returns the successor of a token and its session. The successor is "" if the token is not genuine.
 func (k tokenChain) Next(text string) (successor, sessionID string) {
 	t, ok := k.k.Parse(text)
 	if !ok {

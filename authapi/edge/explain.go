@@ -29,7 +29,7 @@ type CredentialReport struct {
 	Rules         []RuleReport `json:"rules,omitempty"`
 }
 
-// RuleReport says whether a credential meets one rule of a route.
+// RuleReport is the result of checking a credential against one rule of a route.
 type RuleReport struct {
 	Route   string   `json:"route"`
 	Methods []string `json:"methods"`
