@@ -64,6 +64,7 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
 	"sluice/authapi/ratelimit"
+	"sluice/authapi/traffic"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -261,10 +262,10 @@ type (
 	Answer = edge.Answer
 	// IdentityHeaders is [edge.IdentityHeaders].
 	IdentityHeaders = edge.IdentityHeaders
-	// RequestCount is [edge.RequestCount].
-	RequestCount = edge.RequestCount
-	// RequestDurations is [edge.RequestDurations].
-	RequestDurations = edge.RequestDurations
+	// RequestCount is [traffic.RequestCount].
+	RequestCount = traffic.RequestCount
+	// RequestDurations is [traffic.RequestDurations].
+	RequestDurations = traffic.RequestDurations
 	// CacheCount is [edge.CacheCount].
 	CacheCount = edge.CacheCount
 )

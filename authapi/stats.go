@@ -33,10 +33,10 @@ func (s *Server) RefusedRequests(id string) []AuditEntry { return s.edge.Refused
 func (s *Server) LastRefused(bucket limiter.BucketID) string { return s.edge.LastRefused(bucket) }
 
 // Requests calls [edge.Edge.Requests].
-func (s *Server) Requests() []RequestCount { return s.edge.Requests() }
+func (s *Server) Requests() []RequestCount { return s.edge.Traffic().Requests() }
 
 // RequestDurations calls [edge.Edge.RequestDurations].
-func (s *Server) RequestDurations() []RequestDurations { return s.edge.RequestDurations() }
+func (s *Server) RequestDurations() []RequestDurations { return s.edge.Traffic().RequestDurations() }
 
 // CredentialCache calls [edge.Edge.CredentialCache].
 func (s *Server) CredentialCache() CacheCount { return s.edge.CredentialCache() }

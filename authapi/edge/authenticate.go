@@ -8,9 +8,9 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
-	"sluice/authapi/histogram"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
+	"sluice/authapi/traffic"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -27,7 +27,7 @@ type authenticator struct {
 	cluster     *cluster.Client
 	browsers    *Browsers
 	uses        Uses
-	requests    *requestStats
+	requests    *traffic.Counters
 	serveStale  bool
 }
 
@@ -88,12 +88,11 @@ func (a *authenticator) findCredential(c *Call) (*credential.Entry, error) {
 	if cred != nil && a.meantAsKey(c, raw) != cred.IsKey() {
 		cred = nil // a token where a key belongs, or the other way round
 	}
-	looks := &a.requests.looks[c.stripe%histogram.Stripes]
 	if cred == nil {
-		looks.misses.Add(1)
+		a.requests.Miss(c.stripe)
 		return a.resolve(c, raw, hash)
 	}
-	looks.hits.Add(1)
+	a.requests.Hit(c.stripe)
 	if !a.serveStale && !a.cluster.Fresh() {
 		c.decide().GatherPayer(&cred.Payer, 1)
 		c.decision.Peek()

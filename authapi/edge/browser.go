@@ -45,7 +45,7 @@ func (b *Browsers) preflight(c *Call, end *endpoint, configured *policy.Matched)
 		if c.pages == nil {
 			return false
 		}
-	case b.cors == nil || end == nil || end.any != nil:
+	case b.cors == nil || end == nil || end.Any != nil:
 		return false
 	}
 	h := &c.HTTP.Request.Header

@@ -11,6 +11,7 @@ import (
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
+	"sluice/authapi/router"
 	"sluice/authapi/web"
 )
 
@@ -30,7 +31,7 @@ type Call struct {
 	edge    *Edge
 	routing *routing
 	route   *Route
-	params  [maxParams]string // values of the pattern's {…}, in order
+	params  [router.MaxParams]string // values of the pattern's {…}, in order
 
 	idBuf [web.RequestIDMax]byte
 	idLen int
@@ -59,7 +60,7 @@ type Call struct {
 	oauth           oauthClient // only if Route.OAuth is set
 	// closeAfter ends the connection with this response.
 	closeAfter bool
-	raw        [maxParams][]byte
+	raw        [router.MaxParams][]byte
 	sent       []byte // the body, once it has been read
 	unread     error  // why it could not be read
 	scratch    []byte

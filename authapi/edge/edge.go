@@ -48,6 +48,8 @@ import (
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
+	"sluice/authapi/router"
+	"sluice/authapi/traffic"
 )
 
 // Config is what New needs. A field is required unless its comment says otherwise.
@@ -95,9 +97,9 @@ type Edge struct {
 
 	auth     authenticator
 	routing  atomic.Pointer[routing]
-	router   *node
+	routes   router.Tree[Route]
 	identity identityNames
-	requests *requestStats
+	requests *traffic.Counters
 	refused  refusedRequests
 }
 
@@ -107,7 +109,7 @@ func New(cfg Config) (*Edge, error) {
 		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, incidents: cfg.Incidents,
 		limits: cfg.Limits, shadows: cfg.Shadows, credentials: cfg.Credentials, gate: cfg.Gate,
 		browsers: cfg.Browsers, clock: cfg.Clock, log: cfg.Logger,
-		requests: newRequestStats(),
+		requests: traffic.New(),
 	}
 	e.refused.seed = maphash.MakeSeed()
 	e.auth = authenticator{
@@ -121,7 +123,13 @@ func New(cfg Config) (*Edge, error) {
 }
 
 // Mount sets the API's own routes. Call it once, before the first request. It panics if two routes have the same method and pattern.
-func (e *Edge) Mount(routes []Route) { e.router = buildRouter(e.requests.table(routes)) }
+func (e *Edge) Mount(routes []Route) {
+	for i := range routes {
+		r := &routes[i]
+		r.stats = e.requests.Route(r.Pattern, r.Method, groupOf(r))
+		e.routes.Add(r.Method, r.Pattern, r)
+	}
+}
 
 // routing is a set of settings together with the proxies of its routes. It is immutable.
 type routing struct {
@@ -142,7 +150,12 @@ func (e *Edge) Use(lv *policy.Set, proxies map[*policy.Matched]Proxy) {
 	for r, proxy := range proxies {
 		next.gateways[r] = gatewayRow{&Route{Method: "ANY", Pattern: "route " + r.Name, Auth: AuthRule}, proxy}
 	}
-	e.requests.configured(next.gateways)
+	names := map[string]bool{}
+	for c, g := range next.gateways {
+		names[c.Name] = true
+		g.row.stats = e.requests.Route(c.Name, "ANY", traffic.Gateway)
+	}
+	e.requests.KeepGateways(names)
 	e.routing.Store(next)
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/conn"
+	"sluice/authapi/router"
 	"sluice/authapi/web"
 )
 
@@ -21,7 +22,7 @@ func (e *Edge) expect(ctx *fasthttp.RequestCtx) int {
 		return ctx.Response.StatusCode()
 	}
 	if _, envoy := envoyRest(ctx.Request.URI().PathOriginal()); !envoy {
-		var params [maxParams][]byte
+		var params [router.MaxParams][]byte
 		if end, n := e.target(e.Live(), ctx, nil, &params); end == nil && n.Bad == nil && n.Route != nil && n.Route.Upstreams != nil {
 			return e.admit(ctx)
 		}

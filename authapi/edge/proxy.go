@@ -13,6 +13,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
+	"sluice/authapi/router"
 	"sluice/authapi/web"
 )
 
@@ -65,7 +66,7 @@ func (e *Edge) gateway(c *Call, r *policy.Matched) error {
 
 // gatewayRoute returns the gateway route of a request and its rule, or nil. It sets c.need.
 func (e *Edge) gatewayRoute(c *Call) (*policy.Matched, *policy.Rule) {
-	var params [maxParams][]byte
+	var params [router.MaxParams][]byte
 	end, n := e.target(c.Settings, c.HTTP, e.gate.ForwardedHost(c.HTTP, &c.Client), &params)
 	if end != nil || n.Bad != nil || n.Route == nil || n.Route.Upstreams == nil {
 		return nil, nil

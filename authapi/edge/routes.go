@@ -1,5 +1,10 @@
 package edge
 
+import (
+	"sluice/authapi/router"
+	"sluice/authapi/traffic"
+)
+
 // Auth is who may call a route at all.
 type Auth uint8
 
@@ -55,147 +60,8 @@ type Route struct {
 	// Foreign also admits tokens of other issuers that have Scope. Their Principal has no ids.
 	Foreign bool
 	// stats count the route's requests; nil: they are counted elsewhere.
-	stats *routeStats
-}
-
-// maxParams is how many "{name}" segments a pattern may have: len(Call.params).
-const maxParams = 4
-
-// node is one segment of the tree that paths are looked up in. Building it is the only write.
-type node struct {
-	literal map[string]*node
-	param   *node
-	rest    *endpoint // "*"
-	end     *endpoint
+	stats *traffic.Route
 }
 
 // endpoint is what one pattern answers, by method.
-type endpoint struct {
-	any     *Route
-	methods []methodRoute
-	allow   string // the Allow header of a 405
-}
-
-type methodRoute struct {
-	method string
-	route  *Route
-}
-
-// buildRouter makes the tree. It panics on a table that contradicts itself, which a test would find.
-func buildRouter(routes []Route) *node {
-	root := &node{}
-	for i := range routes {
-		root.add(&routes[i])
-	}
-	return root
-}
-
-func (n *node) add(r *Route) {
-	rest, params := r.Pattern, 0
-	for rest != "" {
-		rest = rest[1:] // the slash
-		seg := rest
-		for i := range len(rest) {
-			if rest[i] == '/' {
-				seg = rest[:i]
-				break
-			}
-		}
-		rest = rest[len(seg):]
-		switch {
-		case seg == "*":
-			if n.rest == nil {
-				n.rest = new(endpoint)
-			}
-			n.rest.put(r)
-			return
-		case seg != "" && seg[0] == '{':
-			if params++; params > maxParams {
-				panic("authapi: too many parameters in " + r.Pattern)
-			}
-			if n.param == nil {
-				n.param = &node{}
-			}
-			n = n.param
-		default:
-			next := n.literal[seg]
-			if next == nil {
-				next = &node{}
-				if n.literal == nil {
-					n.literal = map[string]*node{}
-				}
-				n.literal[seg] = next
-			}
-			n = next
-		}
-	}
-	if n.end == nil {
-		n.end = new(endpoint)
-	}
-	n.end.put(r)
-}
-
-func (e *endpoint) put(r *Route) {
-	if r.Method == "ANY" {
-		if e.any != nil {
-			panic("authapi: two routes for " + r.Pattern)
-		}
-		e.any = r
-		return
-	}
-	for _, m := range e.methods {
-		if m.method == r.Method {
-			panic("authapi: two routes for " + r.Method + " " + r.Pattern)
-		}
-	}
-	e.methods = append(e.methods, methodRoute{r.Method, r})
-	if e.allow != "" {
-		e.allow += ", "
-	}
-	e.allow += r.Method
-	if r.Method == "GET" {
-		e.allow += ", HEAD"
-	}
-}
-
-// pick finds the route for a method, nil if the endpoint has none.
-func (e *endpoint) pick(method []byte) *Route {
-	for i := range e.methods {
-		m := e.methods[i].method
-		if string(method) == m || m == "GET" && string(method) == "HEAD" {
-			return e.methods[i].route
-		}
-	}
-	return e.any
-}
-
-// find looks path up. params receives the values of the named segments, as parts of path.
-func (n *node) find(path []byte, params *[maxParams][]byte) *endpoint {
-	used := 0
-	for len(path) > 0 {
-		path = path[1:]
-		end := len(path)
-		for i, c := range path {
-			if c == '/' {
-				end = i
-				break
-			}
-		}
-		seg := path[:end]
-		switch next := n.literal[string(seg)]; {
-		case next != nil:
-			n = next
-		case n.param != nil && len(seg) > 0:
-			params[used] = seg
-			used++
-			n = n.param
-		default:
-			return n.rest
-		}
-		path = path[end:]
-	}
-	if n.end == nil {
-		return n.rest
-	}
-	return n.end
-}
+type endpoint = router.Endpoint[Route]

@@ -120,7 +120,7 @@ func (c *Call) finish() {
 	if (c.closeAfter || n > conn.LingerBody || n == -1) && c.HTTP.Response.StatusCode() != http.StatusRequestTimeout {
 		conn.Linger(c.HTTP.Conn())
 	}
-	c.edge.requests.note(c)
+	c.edge.count(c)
 	c.endSpan()
 	c.release()
 }
@@ -164,13 +164,13 @@ func (e *Edge) dispatch(c *Call) error {
 		bad = web.NewProblem(http.StatusBadRequest, "malformed_request", misread)
 	case envoy:
 		// What follows is a description, which is checked as such.
-		end = e.router.find(path[:len(path)-len(rest)], &c.raw)
+		end = e.routes.Find(path[:len(path)-len(rest)], &c.raw)
 	default:
 		end, c.need = e.target(c.Settings, c.HTTP, e.gate.ForwardedHost(c.HTTP, &c.Client), &c.raw)
 		configured, bad = c.need.Route, c.need.Bad
 	}
 	if end != nil {
-		c.route = end.pick(c.HTTP.Method())
+		c.route = end.Pick(c.HTTP.Method())
 	}
 	hostless := misread == "" && len(c.HTTP.Request.Header.Host()) == 0 // a balancer's probe; routes for one host do not apply
 	if (bad == nil || hostless) && c.route == nil && string(c.HTTP.Method()) == http.MethodOptions {
@@ -192,7 +192,7 @@ func (e *Edge) dispatch(c *Call) error {
 		if end == nil {
 			return web.NotFound()
 		}
-		return web.MethodNotAllowed(end.allow)
+		return web.MethodNotAllowed(end.Allow)
 	case c.route.Layer == LayerNone:
 		return c.route.Handle(c)
 	case c.route.Layer == LayerDocuments:

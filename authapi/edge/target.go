@@ -7,6 +7,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/policy"
+	"sluice/authapi/router"
 	"sluice/authapi/web"
 )
 
@@ -15,7 +16,7 @@ const healthPath = "/api/v1/health"
 
 // target finds what a request is for: an endpoint of the API, a configured route, or neither. told is the host that an upstream
 // gets in X-Forwarded-Host.
-func (e *Edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, params *[maxParams][]byte) (end *endpoint, n policy.Need) {
+func (e *Edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, params *[router.MaxParams][]byte) (end *endpoint, n policy.Need) {
 	uri := ctx.Request.URI()
 	path := uri.PathOriginal()
 	plain := web.PlainEscapes(path)
@@ -39,15 +40,15 @@ func (e *Edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, par
 	case n.Route == nil && !canonical:
 		n.Bad = web.NewProblem(http.StatusBadRequest, "invalid_path", "the path is not in canonical form")
 	case n.Route == nil && string(plain) == healthPath:
-		end = e.router.find(plain, params)
+		end = e.routes.Find(plain, params)
 	}
 	return end, n
 }
 
 // endpoint finds Sluice's own endpoint of a path on a host, nil for none.
-func (e *Edge) endpoint(host, path []byte, params *[maxParams][]byte) *endpoint {
-	end := e.router.find(path, params)
-	if end == nil || len(e.cfg.APIHosts) == 0 || end.everywhere() {
+func (e *Edge) endpoint(host, path []byte, params *[router.MaxParams][]byte) *endpoint {
+	end := e.routes.Find(path, params)
+	if end == nil || len(e.cfg.APIHosts) == 0 || everywhere(end) {
 		return end
 	}
 	host = policy.HostOnly(host)
@@ -59,11 +60,12 @@ func (e *Edge) endpoint(host, path []byte, params *[maxParams][]byte) *endpoint 
 
 // everywhere reports whether an endpoint is there on every host. Balancers ask for health by address, and proxies send a check
 // with the host of the request that it is about.
-func (e *endpoint) everywhere() bool {
-	if e.any != nil {
-		return e.any.verify != 0
+func everywhere(e *endpoint) bool {
+	if e.Any != nil {
+		return e.Any.verify != 0
 	}
-	return e.methods[0].route.Layer == LayerNone
+	r := e.Pick([]byte(http.MethodGet))
+	return r != nil && r.Layer == LayerNone
 }
 
 // ping returns the health check that answers OPTIONS for a path, which is how some balancers ask: HAProxy's "option httpchk" sends
@@ -72,9 +74,9 @@ func (e *Edge) ping(path []byte) *Route {
 	if string(path) == "/" {
 		path = []byte("/readyz")
 	}
-	var params [maxParams][]byte
-	if end := e.router.find(path, &params); end != nil {
-		if r := end.pick([]byte(http.MethodGet)); r != nil && r.Layer == LayerNone {
+	var params [router.MaxParams][]byte
+	if end := e.routes.Find(path, &params); end != nil {
+		if r := end.Pick([]byte(http.MethodGet)); r != nil && r.Layer == LayerNone {
 			return r
 		}
 	}
@@ -83,5 +85,5 @@ func (e *Edge) ping(path []byte) *Route {
 
 // Owns reports whether the API has an endpoint at this host and path.
 func (e *Edge) Owns(host, path []byte) bool {
-	return e.endpoint(host, path, new([maxParams][]byte)) != nil
+	return e.endpoint(host, path, new([router.MaxParams][]byte)) != nil
 }
