@@ -142,14 +142,14 @@ linters:
         room-authapi-credential:
           list-mode: strict
           files: ["**/authapi/credential/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/policy$, sluice/authapi/web$, sluice/raftfsm/state$,
-            sluice/authapi/issuer$, github.com/golang-jwt/jwt/v5, github.com/oklog/ulid/v2, golang.org/x/crypto]
+          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/issuer$, sluice/authapi/policy$, sluice/authapi/web$, sluice/raftfsm/state$,
+            github.com/golang-jwt/jwt/v5, github.com/oklog/ulid/v2, golang.org/x/crypto]
         room-authapi-edge:
           list-mode: strict
           files: ["**/authapi/edge/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/credential$, sluice/authapi/histogram$,
-            sluice/authapi/issuer$, sluice/authapi/policy$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm/state$, github.com/valyala/fasthttp,
-            go.opentelemetry.io/otel]
+          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/credential$, sluice/authapi/issuer$,
+            sluice/authapi/policy$, sluice/authapi/router$, sluice/authapi/traffic$, sluice/authapi/web$, sluice/limiter$,
+            sluice/raftfsm/state$, github.com/valyala/fasthttp, go.opentelemetry.io/otel]
         room-authapi-gateway:
           list-mode: strict
           files: ["**/authapi/gateway/*.go", "!$test"]
@@ -193,8 +193,8 @@ linters:
           list-mode: strict
           files: ["**/authapi/operator/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/account$, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/credential$,
-            sluice/authapi/issuer$, sluice/authapi/organization$, sluice/authapi/password$, sluice/authapi/policy$, sluice/authapi/textfile$,
-            sluice/authapi/web$, sluice/raftfsm/state$]
+            sluice/authapi/issuer$, sluice/authapi/organization$, sluice/authapi/password$, sluice/authapi/policy$,
+            sluice/authapi/textfile$, sluice/authapi/web$, sluice/raftfsm/state$]
         room-authapi-organization:
           list-mode: strict
           files: ["**/authapi/organization/*.go", "!$test"]
@@ -219,10 +219,18 @@ linters:
           allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/edge$, sluice/authapi/gubernatorpb$, sluice/authapi/policy$,
             sluice/authapi/queue$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm/state$, github.com/valyala/fasthttp,
             google.golang.org/protobuf]
+        room-authapi-router:
+          list-mode: strict
+          files: ["**/authapi/router/*.go", "!$test"]
+          allow: [$gostd]
         room-authapi-textfile:
           list-mode: strict
           files: ["**/authapi/textfile/*.go", "!$test"]
           allow: [$gostd]
+        room-authapi-traffic:
+          list-mode: strict
+          files: ["**/authapi/traffic/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/histogram$]
         room-authapi-web:
           list-mode: strict
           files: ["**/authapi/web/*.go", "!$test"]
@@ -237,9 +245,9 @@ linters:
           files: ["**/node/admin/*.go", "!$test"]
           allow: [$gostd, sluice/authapi$, sluice/authapi/textfile$, sluice/authapi/web$, sluice/limiter$, sluice/node/archive$,
             sluice/node/backup$, sluice/node/config$, sluice/node/consensus$, sluice/node/datadir$, sluice/node/departure$,
-            sluice/node/gate$, sluice/node/gossip$, sluice/node/logging$, sluice/node/membership$, sluice/node/peer$,
-            sluice/node/rotation$, sluice/node/settings$, sluice/raftfsm$, sluice/raftfsm/state$, filippo.io/age,
-            golang.org/x/net, golang.org/x/sys]
+            sluice/node/gate$, sluice/node/gossip$, sluice/node/logging$, sluice/node/membership$, sluice/node/netname$,
+            sluice/node/peer$, sluice/node/privilege$, sluice/node/rotation$, sluice/node/settings$, sluice/raftfsm$,
+            sluice/raftfsm/state$, filippo.io/age, golang.org/x/net, golang.org/x/sys]
         room-node-archive:
           list-mode: strict
           files: ["**/node/archive/*.go", "!$test"]
@@ -257,9 +265,9 @@ linters:
         room-node-config:
           list-mode: strict
           files: ["**/node/config/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi$, sluice/authapi/grpcapi$, sluice/authapi/textfile$, sluice/limiter$, sluice/node/backup$,
-            sluice/authapi/issuer$, sluice/authapi/web$, sluice/node/issuers$,
-            sluice/node/logging$, sluice/node/secret$, sluice/node/tomlfile$, sluice/raftfsm/state$, filippo.io/age,
+          allow: [$gostd, sluice/authapi$, sluice/authapi/grpcapi$, sluice/authapi/issuer$, sluice/authapi/textfile$, sluice/authapi/web$,
+            sluice/limiter$, sluice/node/backup$, sluice/node/issuers$, sluice/node/logging$, sluice/node/netname$,
+            sluice/node/privilege$, sluice/node/secret$, sluice/node/tomlfile$, sluice/raftfsm/state$, filippo.io/age,
             github.com/pelletier/go-toml/v2, golang.org/x/net]
         room-node-consensus:
           list-mode: strict
@@ -311,12 +319,20 @@ linters:
             sluice/node/gossip$, sluice/node/membership$, sluice/node/peer$, sluice/node/rotation$, sluice/node/secret$,
             sluice/node/settings$, sluice/node/tracing$, sluice/raftfsm$, sluice/raftfsm/state$, github.com/hashicorp/raft,
             github.com/prometheus/client_golang, github.com/prometheus/common]
+        room-node-netname:
+          list-mode: strict
+          files: ["**/node/netname/*.go", "!$test"]
+          allow: [$gostd, sluice/node/logging$]
         room-node-peer:
           list-mode: strict
           files: ["**/node/peer/*.go", "!$test"]
           allow: [$gostd, sluice/node/clustertime$, sluice/node/config$, sluice/node/datadir$, sluice/node/gate$, sluice/node/logging$,
-            sluice/node/secret$, sluice/node/tracing$, sluice/raftfsm/state$, github.com/fxamacker/cbor/v2,
-            github.com/hashicorp/raft, go.opentelemetry.io/otel]
+            sluice/node/netname$, sluice/node/secret$, sluice/node/tracing$, sluice/raftfsm/state$,
+            github.com/fxamacker/cbor/v2, github.com/hashicorp/raft, go.opentelemetry.io/otel]
+        room-node-privilege:
+          list-mode: strict
+          files: ["**/node/privilege/*.go", "!$test"]
+          allow: [$gostd, sluice/node/secret$]
         room-node-recovery:
           list-mode: strict
           files: ["**/node/recovery/*.go", "!$test"]

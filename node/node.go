@@ -67,6 +67,7 @@ import (
 	"sluice/node/issuers"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/node/privilege"
 	"sluice/node/recovery"
 	"sluice/node/rotation"
 	"sluice/node/secret"
@@ -211,7 +212,7 @@ type (
 	// RouteRuleConfig says what requests of some methods need.
 	RouteRuleConfig = config.RouteRuleConfig
 	// AdminTokenConfig is one [[admin.tokens]] entry: the token of one operator, or of an application.
-	AdminTokenConfig = config.AdminTokenConfig
+	AdminTokenConfig = privilege.Entry
 	// SettingChange is one setting that differs between two configurations.
 	SettingChange = config.SettingChange
 	// ConfigError lists every mistake in a configuration, in the order of the file.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/node/config"
+	"sluice/node/privilege"
 	"sluice/node/secret"
 )
 
@@ -63,7 +63,7 @@ func (n *Node) Reload(load func() (Config, error)) error {
 
 // takeOver applies a loaded configuration. Steps that can fail come first. If the last of them fails, the keys are restored.
 func (n *Node) takeOver(next Config) error {
-	var tokens []config.AdminToken
+	var tokens []privilege.Token
 	var err error
 	if n.admin != nil {
 		if tokens, err = next.Admin.ReadTokens(); err != nil {

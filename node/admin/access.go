@@ -16,6 +16,7 @@ import (
 
 	"sluice/authapi/web"
 	"sluice/node/config"
+	"sluice/node/privilege"
 )
 
 // OperatorHeader with the value 1 marks a call of the admin listener that comes over loopback without a token. The commands send it.
@@ -24,8 +25,8 @@ const OperatorHeader = "Sluice-Operator"
 
 // Access decides who may call the admin listener. It is safe for concurrent use, and its tokens can be replaced.
 type Access struct {
-	local  config.AdminRole // of callers on this machine without a token
-	tokens atomic.Pointer[[]config.AdminToken]
+	local  privilege.Role // of callers on this machine without a token
+	tokens atomic.Pointer[[]privilege.Token]
 	log    *slog.Logger
 
 	refused [3]atomic.Uint64 // by refusal
@@ -53,18 +54,18 @@ const refusedLogEvery = time.Second
 
 // NewAccess reads the tokens that the configuration names.
 func NewAccess(c config.AdminConfig, log *slog.Logger) (*Access, error) {
-	access := &Access{local: config.AdminOpen, log: log, nowFunc: time.Now}
+	access := &Access{local: privilege.Open, log: log, nowFunc: time.Now}
 	switch c.LocalRole {
 	case "operate":
-		access.local = config.AdminOperate
+		access.local = privilege.Operate
 	case "read":
-		access.local = config.AdminRead
+		access.local = privilege.Read
 	}
 	return access, access.Load(c)
 }
 
 // LocalRole returns the role of callers on this machine that have no token.
-func (a *Access) LocalRole() config.AdminRole { return a.local }
+func (a *Access) LocalRole() privilege.Role { return a.local }
 
 // Load replaces the tokens with those of c. On an error the previous tokens stay valid.
 func (a *Access) Load(c config.AdminConfig) error {
@@ -77,7 +78,7 @@ func (a *Access) Load(c config.AdminConfig) error {
 }
 
 // tokenOf returns the presented token's entry, or the zero value. It compares the digest with every token in constant time.
-func (a *Access) tokenOf(presented string) (found config.AdminToken) {
+func (a *Access) tokenOf(presented string) (found privilege.Token) {
 	digest := sha256.Sum256([]byte(presented))
 	for _, t := range *a.tokens.Load() {
 		if subtle.ConstantTimeCompare(digest[:], t.Digest[:]) == 1 && (found.Digest != t.Digest || t.Role > found.Role) {
@@ -90,8 +91,8 @@ func (a *Access) tokenOf(presented string) (found config.AdminToken) {
 // check returns nil if the caller has the required role. A caller with a token has that token's role. A wrong token is always
 // refused. Without a token, a local caller has admin.local_role. It must either use the Unix socket, whose file mode admitted it,
 // or send OperatorHeader over loopback. Proxies and browsers (DNS rebinding) do not count as local.
-func (a *Access) check(r *http.Request, need config.AdminRole) *web.AdminProblem {
-	if need == config.AdminOpen {
+func (a *Access) check(r *http.Request, need privilege.Role) *web.AdminProblem {
+	if need == privilege.Open {
 		return nil
 	}
 	role, p, why := a.caller(r)
@@ -105,23 +106,23 @@ func (a *Access) check(r *http.Request, need config.AdminRole) *web.AdminProblem
 	return p
 }
 
-func (a *Access) caller(r *http.Request) (config.AdminRole, *web.AdminProblem, refusal) {
+func (a *Access) caller(r *http.Request) (privilege.Role, *web.AdminProblem, refusal) {
 	if text := r.Header.Get("Authorization"); text != "" {
 		scheme, token, _ := strings.Cut(text, " ")
 		if strings.EqualFold(scheme, "Bearer") {
 			switch t := a.tokenOf(strings.TrimSpace(token)); {
 			case slices.Contains(t.Calls, r.Pattern):
-				return config.AdminOperate, nil, 0
+				return privilege.Operate, nil, 0
 			case t.Digest != [sha256.Size]byte{}:
 				return t.Role, nil, 0
 			}
 		}
-		return config.AdminOpen, web.NewAdminProblem(http.StatusUnauthorized, "invalid_credential", "this is not a token of the admin listener"), refusedToken
+		return privilege.Open, web.NewAdminProblem(http.StatusUnauthorized, "invalid_credential", "this is not a token of the admin listener"), refusedToken
 	}
 	local := a.isLocal(r)
-	if local && a.local != config.AdminOpen {
+	if local && a.local != privilege.Open {
 		if r.Header.Get(OperatorHeader) != "1" && !onSocket(r) {
-			return config.AdminOpen, web.NewAdminProblem(http.StatusForbidden, "forbidden", "a call without a token needs the header "+OperatorHeader+": 1"), refusedWithout
+			return privilege.Open, web.NewAdminProblem(http.StatusForbidden, "forbidden", "a call without a token needs the header "+OperatorHeader+": 1"), refusedWithout
 		}
 		return a.local, nil, 0
 	}
@@ -130,9 +131,9 @@ func (a *Access) caller(r *http.Request) (config.AdminRole, *web.AdminProblem, r
 		whence = "all calls"
 	}
 	if len(*a.tokens.Load()) == 0 {
-		return config.AdminOpen, web.NewAdminProblem(http.StatusForbidden, "forbidden", whence+" need a token, and none is configured (admin.token_file, admin.read_token_file)"), refusedWithout
+		return privilege.Open, web.NewAdminProblem(http.StatusForbidden, "forbidden", whence+" need a token, and none is configured (admin.token_file, admin.read_token_file)"), refusedWithout
 	}
-	return config.AdminOpen, web.NewAdminProblem(http.StatusUnauthorized, "authentication_required", whence+" need a token"), refusedWithout
+	return privilege.Open, web.NewAdminProblem(http.StatusUnauthorized, "authentication_required", whence+" need a token"), refusedWithout
 }
 
 // isLocal reports whether the caller is on this machine and speaks for itself.
@@ -178,7 +179,7 @@ func plainHost(host string) bool {
 }
 
 // SetTokens replaces the tokens that are valid.
-func (a *Access) SetTokens(tokens []config.AdminToken) { a.tokens.Store(&tokens) }
+func (a *Access) SetTokens(tokens []privilege.Token) { a.tokens.Store(&tokens) }
 
 // RefusedCalls yields each reason for a refusal with the number of calls that were refused for it.
 func (a *Access) RefusedCalls(yield func(reason string, count uint64) bool) {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"sluice/node/config"
+	"sluice/node/privilege"
 	"sluice/node/secret"
 )
 
@@ -29,63 +30,63 @@ func accessOf(t *testing.T, c config.AdminConfig) *Access {
 }
 
 // adminRoles is what each route asks for, a second time: a new route is decided on, and a changed one is noticed.
-var adminRoles = map[string]config.AdminRole{
-	"GET /livez":   config.AdminOpen,
-	"GET /readyz":  config.AdminOpen,
-	"GET /metrics": config.AdminOpen,
+var adminRoles = map[string]privilege.Role{
+	"GET /livez":   privilege.Open,
+	"GET /readyz":  privilege.Open,
+	"GET /metrics": privilege.Open,
 
-	"/v1/":                                              config.AdminRead,
-	"GET /v1/cluster":                                   config.AdminRead,
-	"POST /v1/cluster/remove":                           config.AdminOperate,
-	"POST /v1/cluster/transfer-leader":                  config.AdminOperate,
-	"POST /v1/cluster/rotate-signing-key":               config.AdminOperate,
-	"POST /v1/cluster/promote":                          config.AdminOperate,
-	"POST /v1/cluster/demote":                           config.AdminOperate,
-	"GET /v1/cluster/keyring":                           config.AdminRead,
-	"POST /v1/cluster/keyring/install":                  config.AdminOperate,
-	"POST /v1/cluster/keyring/use":                      config.AdminOperate,
-	"POST /v1/cluster/keyring/remove":                   config.AdminOperate,
-	"GET /v1/limits/explain":                            config.AdminRead,
-	"POST /v1/limits/explain":                           config.AdminRead,
-	"POST /v1/limits/reset":                             config.AdminOperate,
-	"GET /v1/settings":                                  config.AdminRead,
-	"GET /v1/settings/versions":                         config.AdminRead,
-	"GET /v1/settings/versions/{version}":               config.AdminRead,
-	"POST /v1/settings/check":                           config.AdminRead,
-	"PUT /v1/settings":                                  config.AdminOperate,
-	"POST /v1/settings/rollback":                        config.AdminOperate,
-	"GET /v1/users":                                     config.AdminRead,
-	"POST /v1/users":                                    config.AdminOperate,
-	"GET /v1/users/{user}":                              config.AdminRead,
-	"GET /v1/users/{user}/sessions":                     config.AdminRead,
-	"POST /v1/sessions/{session}/end":                   config.AdminOperate,
-	"GET /v1/organizations":                             config.AdminRead,
-	"POST /v1/organizations/{organization}/revoke-keys": config.AdminOperate,
-	"GET /v1/keys":                                      config.AdminRead,
-	"GET /v1/keys/{key}":                                config.AdminRead,
-	"POST /v1/keys/{key}/revoke":                        config.AdminOperate,
-	"POST /v1/keys/{key}/limit":                         config.AdminOperate,
-	"POST /v1/tokens/check":                             config.AdminRead,
-	"POST /v1/tokens/revoke":                            config.AdminOperate,
-	"GET /v1/tokens/revoked":                            config.AdminRead,
-	"POST /v1/users/{user}/disable":                     config.AdminOperate,
-	"POST /v1/users/{user}/enable":                      config.AdminOperate,
-	"POST /v1/users/{user}/password":                    config.AdminOperate,
-	"POST /v1/users/{user}/reset-code":                  config.AdminOperate,
-	"POST /v1/organizations/{organization}/plan":        config.AdminOperate,
-	"GET /v1/audit":                                     config.AdminRead,
-	"GET /v1/secrets":                                   config.AdminRead,
-	"POST /v1/secrets/rotate":                           config.AdminOperate,
-	"GET /v1/contents":                                  config.AdminRead,
-	"GET /v1/backup":                                    config.AdminOperate,
-	"POST /v1/restore":                                  config.AdminOperate,
-	"GET /v1/export":                                    config.AdminOperate,
-	"POST /v1/import":                                   config.AdminOperate,
-	"GET /debug/pprof/":                                 config.AdminOperate,
-	"GET /debug/pprof/cmdline":                          config.AdminOperate,
-	"GET /debug/pprof/profile":                          config.AdminOperate,
-	"GET /debug/pprof/symbol":                           config.AdminOperate,
-	"GET /debug/pprof/trace":                            config.AdminOperate,
+	"/v1/":                                              privilege.Read,
+	"GET /v1/cluster":                                   privilege.Read,
+	"POST /v1/cluster/remove":                           privilege.Operate,
+	"POST /v1/cluster/transfer-leader":                  privilege.Operate,
+	"POST /v1/cluster/rotate-signing-key":               privilege.Operate,
+	"POST /v1/cluster/promote":                          privilege.Operate,
+	"POST /v1/cluster/demote":                           privilege.Operate,
+	"GET /v1/cluster/keyring":                           privilege.Read,
+	"POST /v1/cluster/keyring/install":                  privilege.Operate,
+	"POST /v1/cluster/keyring/use":                      privilege.Operate,
+	"POST /v1/cluster/keyring/remove":                   privilege.Operate,
+	"GET /v1/limits/explain":                            privilege.Read,
+	"POST /v1/limits/explain":                           privilege.Read,
+	"POST /v1/limits/reset":                             privilege.Operate,
+	"GET /v1/settings":                                  privilege.Read,
+	"GET /v1/settings/versions":                         privilege.Read,
+	"GET /v1/settings/versions/{version}":               privilege.Read,
+	"POST /v1/settings/check":                           privilege.Read,
+	"PUT /v1/settings":                                  privilege.Operate,
+	"POST /v1/settings/rollback":                        privilege.Operate,
+	"GET /v1/users":                                     privilege.Read,
+	"POST /v1/users":                                    privilege.Operate,
+	"GET /v1/users/{user}":                              privilege.Read,
+	"GET /v1/users/{user}/sessions":                     privilege.Read,
+	"POST /v1/sessions/{session}/end":                   privilege.Operate,
+	"GET /v1/organizations":                             privilege.Read,
+	"POST /v1/organizations/{organization}/revoke-keys": privilege.Operate,
+	"GET /v1/keys":                                      privilege.Read,
+	"GET /v1/keys/{key}":                                privilege.Read,
+	"POST /v1/keys/{key}/revoke":                        privilege.Operate,
+	"POST /v1/keys/{key}/limit":                         privilege.Operate,
+	"POST /v1/tokens/check":                             privilege.Read,
+	"POST /v1/tokens/revoke":                            privilege.Operate,
+	"GET /v1/tokens/revoked":                            privilege.Read,
+	"POST /v1/users/{user}/disable":                     privilege.Operate,
+	"POST /v1/users/{user}/enable":                      privilege.Operate,
+	"POST /v1/users/{user}/password":                    privilege.Operate,
+	"POST /v1/users/{user}/reset-code":                  privilege.Operate,
+	"POST /v1/organizations/{organization}/plan":        privilege.Operate,
+	"GET /v1/audit":                                     privilege.Read,
+	"GET /v1/secrets":                                   privilege.Read,
+	"POST /v1/secrets/rotate":                           privilege.Operate,
+	"GET /v1/contents":                                  privilege.Read,
+	"GET /v1/backup":                                    privilege.Operate,
+	"POST /v1/restore":                                  privilege.Operate,
+	"GET /v1/export":                                    privilege.Operate,
+	"POST /v1/import":                                   privilege.Operate,
+	"GET /debug/pprof/":                                 privilege.Operate,
+	"GET /debug/pprof/cmdline":                          privilege.Operate,
+	"GET /debug/pprof/profile":                          privilege.Operate,
+	"GET /debug/pprof/symbol":                           privilege.Operate,
+	"GET /debug/pprof/trace":                            privilege.Operate,
 }
 
 func TestAdminRoutes_EachWithEachRole(t *testing.T) {
@@ -116,8 +117,8 @@ func TestAdminRoutes_EachWithEachRole(t *testing.T) {
 		path = strings.NewReplacer("{user}", "anna", "{organization}", "org_1", "{session}", "ses_1", "{key}", "key_1", "{version}", "1").Replace(path)
 		for _, caller := range []struct {
 			token string
-			role  config.AdminRole
-		}{{"", config.AdminOpen}, {secret.New(), -1}, {read, config.AdminRead}, {operate, config.AdminOperate}} {
+			role  privilege.Role
+		}{{"", privilege.Open}, {secret.New(), -1}, {read, privilege.Read}, {operate, privilege.Operate}} {
 			r := httptest.NewRequest(method, path, nil)
 			r.RemoteAddr = "127.0.0.1:5"
 			if caller.token != "" {
@@ -127,8 +128,8 @@ func TestAdminRoutes_EachWithEachRole(t *testing.T) {
 			mux.ServeHTTP(w, r)
 			want := http.StatusNoContent
 			switch {
-			case route.role == config.AdminOpen:
-			case caller.role <= config.AdminOpen:
+			case route.role == privilege.Open:
+			case caller.role <= privilege.Open:
 				want = http.StatusUnauthorized
 			case caller.role < route.role:
 				want = http.StatusForbidden
@@ -179,7 +180,7 @@ func TestAdminAccess_LocalRole(t *testing.T) {
 			r.Header.Set(test.header, "Bearer "+token)
 		}
 		got := 0
-		if p := a.check(r, config.AdminOperate); p != nil {
+		if p := a.check(r, privilege.Operate); p != nil {
 			got = p.Status
 		}
 		if got != test.want {
@@ -206,7 +207,7 @@ func TestAdminAccess_TokensAreReplaced(t *testing.T) {
 	if err := a.Load(cfg); err != nil {
 		t.Fatal(err)
 	}
-	if a.tokenOf(old).Role != config.AdminOperate || a.tokenOf(fresh).Role != config.AdminOperate || a.tokenOf(third).Role != config.AdminRead {
+	if a.tokenOf(old).Role != privilege.Operate || a.tokenOf(fresh).Role != privilege.Operate || a.tokenOf(third).Role != privilege.Read {
 		t.Error("not both tokens hold")
 	}
 	if token, err := cfg.BearerToken(); token != fresh || err != nil {
@@ -216,11 +217,11 @@ func TestAdminAccess_TokensAreReplaced(t *testing.T) {
 	if err := a.Load(cfg); !errors.Is(err, secret.ErrWeakSecret) || strings.Contains(err.Error(), fresh) {
 		t.Errorf("a weak token: %v", err)
 	}
-	if a.tokenOf(old).Role != config.AdminOperate {
+	if a.tokenOf(old).Role != privilege.Operate {
 		t.Error("a file that cannot be used took the tokens away")
 	}
 	write(fresh)
-	if err := a.Load(cfg); err != nil || a.tokenOf(old).Role != config.AdminOpen || a.tokenOf(fresh).Role != config.AdminOperate {
+	if err := a.Load(cfg); err != nil || a.tokenOf(old).Role != privilege.Open || a.tokenOf(fresh).Role != privilege.Operate {
 		t.Errorf("the old token lives: %v", err)
 	}
 }
@@ -238,12 +239,12 @@ func TestAdminAccess_RefusalsAreLogged(t *testing.T) {
 	r := httptest.NewRequest(http.MethodGet, "/v1/cluster?x=private", nil)
 	r.Header.Set("Authorization", "Bearer private")
 	for range 50 {
-		if a.check(r, config.AdminRead) == nil {
+		if a.check(r, privilege.Read) == nil {
 			t.Fatal("let in")
 		}
 	}
 	now = now.Add(refusedLogEvery)
-	a.check(r, config.AdminRead)
+	a.check(r, privilege.Read)
 	if text := log.String(); strings.Count(text, "\n") != 2 || !strings.Contains(text, `"refused_before":49`) || strings.Contains(text, "private") {
 		t.Errorf("log: %s", text)
 	}
@@ -300,7 +301,7 @@ func TestAdminRoutes_AreWhatTokensMayName(t *testing.T) {
 	for _, route := range (&Server{}).routes() {
 		patterns = append(patterns, route.pattern)
 	}
-	if got := config.AdminCalls(); !slices.Equal(got, patterns) {
+	if got := privilege.Calls(); !slices.Equal(got, patterns) {
 		t.Errorf("the configuration knows the calls\n%q\nand the listener serves\n%q", got, patterns)
 	}
 }

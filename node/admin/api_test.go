@@ -15,6 +15,7 @@ import (
 	"sluice/authapi/web"
 	"sluice/node/config"
 	"sluice/node/peer"
+	"sluice/node/privilege"
 	"sluice/node/secret"
 	"sluice/raftfsm/state"
 )
@@ -56,7 +57,7 @@ func TestAdminAccess_WhoMayCall(t *testing.T) {
 			want   int
 		}{{without, test.none}, {with, test.set}} {
 			got := 0
-			if p := c.access.check(r, config.AdminOperate); p != nil {
+			if p := c.access.check(r, privilege.Operate); p != nil {
 				got = p.Status
 				if strings.Contains(p.Detail, token[:10]) {
 					t.Errorf("%s: the token is in the answer", test.name)
@@ -77,7 +78,7 @@ func TestAdminChange_Bodies(t *testing.T) {
 	a := &Server{log: slog.New(slog.DiscardHandler), access: accessOf(t, config.AdminConfig{LocalRole: "operate"})}
 	mux := http.NewServeMux()
 	calls := make(chan input, 1)
-	a.serveRoutes(mux, append(a.routes(), adminRoute{"POST /v1/thing", config.AdminOperate, adminChange(a, func(_ context.Context, in input) (any, error) {
+	a.serveRoutes(mux, append(a.routes(), adminRoute{"POST /v1/thing", privilege.Operate, adminChange(a, func(_ context.Context, in input) (any, error) {
 		calls <- in
 		switch in.Node {
 		case "refused":
@@ -166,7 +167,7 @@ func TestAdminConfig_Token(t *testing.T) {
 	if got, err := cfg.Admin.BearerToken(); got != token || err != nil {
 		t.Errorf("from the file: %v, %v", got == token, err)
 	}
-	if a := accessOf(t, cfg.Admin); a.tokenOf(token).Role != config.AdminOperate || a.tokenOf(token+"\n").Role != config.AdminOpen || a.tokenOf("").Role != config.AdminOpen {
+	if a := accessOf(t, cfg.Admin); a.tokenOf(token).Role != privilege.Operate || a.tokenOf(token+"\n").Role != privilege.Open || a.tokenOf("").Role != privilege.Open {
 		t.Error("token of the file")
 	}
 	other := secret.New()
@@ -174,7 +175,7 @@ func TestAdminConfig_Token(t *testing.T) {
 	if err != nil || cfg.Admin.TokenFile != "" {
 		t.Errorf("the variable does not replace the file: %v", err)
 	}
-	if none := accessOf(t, config.AdminConfig{}); none.tokenOf("").Role != config.AdminOpen || none.tokenOf(token).Role != config.AdminOpen {
+	if none := accessOf(t, config.AdminConfig{}); none.tokenOf("").Role != privilege.Open || none.tokenOf(token).Role != privilege.Open {
 		t.Error("no token opens something")
 	}
 	for _, test := range []struct{ text, variable, want string }{

@@ -12,12 +12,12 @@ import (
 	"time"
 
 	"sluice/authapi/web"
-	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/gossip"
 	"sluice/node/logging"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/node/privilege"
 	"sluice/raftfsm/state"
 )
 
@@ -73,11 +73,11 @@ type KeyringChanged struct {
 // for the slowest node, and could be interrupted halfway.
 func (a *Server) keyringRoutes() []adminRoute {
 	return []adminRoute{
-		{"GET /v1/cluster/keyring", config.AdminRead, a.read(func(r *http.Request) (any, error) {
+		{"GET /v1/cluster/keyring", privilege.Read, a.read(func(r *http.Request) (any, error) {
 			a.catchUpToKeyring(r.Context())
 			return a.keyringStatus(a.askKeyrings(r.Context())), nil
 		})},
-		{"POST /v1/cluster/keyring/install", config.AdminOperate, adminChangeOf(a, func(r *http.Request, in KeyringInstall) (any, error) {
+		{"POST /v1/cluster/keyring/install", privilege.Operate, adminChangeOf(a, func(r *http.Request, in KeyringInstall) (any, error) {
 			key, err := gossip.NewKey(in.Key)
 			if err != nil {
 				return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", err.Error())
@@ -86,12 +86,12 @@ func (a *Server) keyringRoutes() []adminRoute {
 				return a.installGossipKey(ring, nodes, key)
 			})
 		})},
-		{"POST /v1/cluster/keyring/use", config.AdminOperate, adminChangeOf(a, func(r *http.Request, in KeyringChange) (any, error) {
+		{"POST /v1/cluster/keyring/use", privilege.Operate, adminChangeOf(a, func(r *http.Request, in KeyringChange) (any, error) {
 			return a.changeKeyring(r, membership.OperatorEvent("gossip_key.used", a.self, a.clock()), in.Key, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 				return useGossipKey(ring, nodes, in.Key)
 			})
 		})},
-		{"POST /v1/cluster/keyring/remove", config.AdminOperate, adminChangeOf(a, func(r *http.Request, in KeyringChange) (any, error) {
+		{"POST /v1/cluster/keyring/remove", privilege.Operate, adminChangeOf(a, func(r *http.Request, in KeyringChange) (any, error) {
 			return a.changeKeyring(r, membership.OperatorEvent("gossip_key.removed", a.self, a.clock()), in.Key, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 				return removeGossipKey(ring, nodes, in.Key)
 			})

@@ -12,11 +12,12 @@ import (
 	"time"
 
 	"sluice/node/config"
+	"sluice/node/netname"
 )
 
 // Listen opens the operators' listener, without TLS.
 func Listen(c config.AdminConfig) (net.Listener, error) {
-	path, ok := config.SocketPath(c.Listen)
+	path, ok := netname.SocketPath(c.Listen)
 	if !ok {
 		ln, err := net.Listen("tcp", c.Listen)
 		if err != nil {

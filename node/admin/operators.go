@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"sluice/authapi"
-	"sluice/node/config"
 	"sluice/node/logging"
+	"sluice/node/privilege"
 )
 
 type operatorKey struct{}
@@ -41,7 +41,7 @@ func (a *Access) operator(r *http.Request) authapi.Operator {
 		o.Name = token.Name
 	case r.TLS != nil && len(r.TLS.PeerCertificates) > 0:
 		o.Name = r.TLS.PeerCertificates[0].Subject.CommonName
-	case token.Role != config.AdminOpen:
+	case token.Role != privilege.Open:
 		o.Name = "token-" + hex.EncodeToString(token.Digest[:4])
 	case onSocket(r) && r.RemoteAddr != "@":
 		o.Name = r.RemoteAddr

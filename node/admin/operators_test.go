@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"sluice/node/config"
+	"sluice/node/privilege"
 	"sluice/node/secret"
 )
 
@@ -31,7 +32,7 @@ func TestOperators_HaveNames(t *testing.T) {
 		return path
 	}
 	ada, old, mailer, viewer, nameless := secret.New(), secret.New(), secret.New(), secret.New(), secret.New()
-	cfg := config.AdminConfig{LocalRole: "operate", Token: secret.Secret(nameless), Tokens: []config.AdminTokenConfig{
+	cfg := config.AdminConfig{LocalRole: "operate", Token: secret.Secret(nameless), Tokens: []privilege.Entry{
 		{Name: "ada", File: file("ada", ada, old)},
 		{Name: "mailer", File: file("mailer", mailer), Calls: []string{"POST /v1/users/{user}/password"}},
 		{Name: "viewer", File: file("viewer", viewer), Calls: []string{"read"}},
@@ -45,7 +46,7 @@ func TestOperators_HaveNames(t *testing.T) {
 	server := &Server{access: a}
 	handler := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { seen = r.Context() })
 	server.serveRoutes(mux, []adminRoute{
-		{"GET /v1/audit", config.AdminRead, handler}, {"POST /v1/users/{user}/password", config.AdminOperate, handler}, {"POST /v1/users/{user}/disable", config.AdminOperate, handler},
+		{"GET /v1/audit", privilege.Read, handler}, {"POST /v1/users/{user}/password", privilege.Operate, handler}, {"POST /v1/users/{user}/disable", privilege.Operate, handler},
 	})
 	certificate := &tls.ConnectionState{PeerCertificates: []*x509.Certificate{{Subject: pkix.Name{CommonName: "grace"}}}}
 	for _, c := range []struct {

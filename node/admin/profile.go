@@ -6,7 +6,7 @@ import (
 	"net/http/pprof"
 	"time"
 
-	"sluice/node/config"
+	"sluice/node/privilege"
 )
 
 // maxProfileTime bounds what a profile may take, its own seconds included.
@@ -31,10 +31,10 @@ func (a *Server) profile(serve http.HandlerFunc) http.Handler {
 // profiles are the routes of net/http/pprof, whose index shows the named ones too.
 func (a *Server) profiles() []adminRoute {
 	return []adminRoute{
-		{"GET /debug/pprof/", config.AdminOperate, a.profile(pprof.Index)},
-		{"GET /debug/pprof/cmdline", config.AdminOperate, a.profile(pprof.Cmdline)},
-		{"GET /debug/pprof/profile", config.AdminOperate, a.profile(pprof.Profile)},
-		{"GET /debug/pprof/symbol", config.AdminOperate, a.profile(pprof.Symbol)},
-		{"GET /debug/pprof/trace", config.AdminOperate, a.profile(pprof.Trace)},
+		{"GET /debug/pprof/", privilege.Operate, a.profile(pprof.Index)},
+		{"GET /debug/pprof/cmdline", privilege.Operate, a.profile(pprof.Cmdline)},
+		{"GET /debug/pprof/profile", privilege.Operate, a.profile(pprof.Profile)},
+		{"GET /debug/pprof/symbol", privilege.Operate, a.profile(pprof.Symbol)},
+		{"GET /debug/pprof/trace", privilege.Operate, a.profile(pprof.Trace)},
 	}
 }

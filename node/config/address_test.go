@@ -1,6 +1,10 @@
 package config
 
-import "testing"
+import (
+	"testing"
+
+	"sluice/node/netname"
+)
 
 func TestWithPort(t *testing.T) {
 	t.Parallel()
@@ -25,9 +29,9 @@ func TestWithPort(t *testing.T) {
 		{"0.0.0.0", "0.0.0.0:7101", false},
 		{"::", "[::]:7101", false},
 	} {
-		got := withPort(test.address, ":7101")
-		if got != test.want || (addressProblem(got, false) == "") != test.good {
-			t.Errorf("%q: got %q, want %q; problem %q", test.address, got, test.want, addressProblem(got, false))
+		got := netname.WithPort(test.address, ":7101")
+		if got != test.want || (netname.Problem(got, false) == "") != test.good {
+			t.Errorf("%q: got %q, want %q; problem %q", test.address, got, test.want, netname.Problem(got, false))
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/node/netname"
 	"sluice/node/secret"
 )
 
@@ -34,7 +35,7 @@ func TestConfig_AdminListener(t *testing.T) {
 		case test.want != "" && (err == nil || !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), token)):
 			t.Errorf("%s: got %v, want %s", strings.ReplaceAll(test.text, token, "…"), err, test.want)
 		}
-		if path, ok := SocketPath(cfg.Admin.Listen); err == nil && ok && !filepath.IsAbs(path) {
+		if path, ok := netname.SocketPath(cfg.Admin.Listen); err == nil && ok && !filepath.IsAbs(path) {
 			t.Errorf("%s: %s is not taken from the file's directory", test.text, path)
 		}
 		if err == nil {

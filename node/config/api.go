@@ -2,13 +2,13 @@ package config
 
 import (
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
 	"sluice/authapi"
 	"sluice/limiter"
+	"sluice/node/netname"
 )
 
 // APILive translates the settings that can change live for package authapi.
@@ -94,35 +94,14 @@ func (r RuleConfig) rule() (limiter.Rule, error) {
 	return rule, nil
 }
 
-// prefixes reads addresses and CIDR prefixes.
-func prefixes(texts []string) ([]netip.Prefix, error) {
-	var out []netip.Prefix
-	for _, text := range texts {
-		prefix, err := netip.ParsePrefix(text)
-		if err != nil {
-			addr, err := netip.ParseAddr(text)
-			if err != nil {
-				return nil, fmt.Errorf("trusted_proxies: %q is neither an address nor a prefix", text)
-			}
-			addr = addr.Unmap()
-			prefix = netip.PrefixFrom(addr, addr.BitLen())
-		}
-		if prefix.Addr().Is4In6() && prefix.Bits() >= 96 { // as addresses are compared
-			prefix = netip.PrefixFrom(prefix.Addr().Unmap(), prefix.Bits()-96)
-		}
-		out = append(out, prefix)
-	}
-	return out, nil
-}
-
 // API translates a valid configuration for package authapi. in is the same configuration with the live settings applied. The
 // caller adds the parts of the running node.
 func (c *Config) API(in *Config) (authapi.Config, error) {
-	proxies, err := prefixes(c.TrustedProxies)
+	proxies, err := netname.Prefixes(c.TrustedProxies)
 	if err != nil {
 		return authapi.Config{}, err
 	}
-	nat64, err := prefixes(c.NAT64Prefixes)
+	nat64, err := netname.Prefixes(c.NAT64Prefixes)
 	if err != nil {
 		return authapi.Config{}, err
 	}

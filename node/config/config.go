@@ -27,6 +27,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/issuers"
+	"sluice/node/privilege"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
@@ -161,7 +162,7 @@ type AdminConfig struct {
 	ReadTokenFile string        `toml:"read_token_file"`
 	ReadToken     secret.Secret `toml:"read_token"`
 	// Tokens are those of single operators and applications.
-	Tokens []AdminTokenConfig `toml:"tokens"`
+	Tokens []privilege.Entry `toml:"tokens"`
 }
 
 // GRPCConfig is the listener for proxies and services that ask over gRPC: Envoy's rate limits and authorization, and Gubernator's
@@ -450,9 +451,3 @@ const MaxVoters = 7
 
 // MaxServers bounds the members of a cluster, with or without a vote.
 const MaxServers = 27
-
-// srvPrefix begins an entry that names an SRV record. The entry is not a URL: it has no path, user or port.
-const srvPrefix = "srv:"
-
-// SRVName returns the SRV record in an entry, and reports whether the entry names one.
-func SRVName(entry string) (name string, ok bool) { return strings.CutPrefix(entry, srvPrefix) }

@@ -17,6 +17,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/limiter"
+	"sluice/node/netname"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
@@ -703,7 +704,7 @@ func FuzzLoadConfig(f *testing.F) {
 // TestPrefixes_Mapped: addresses are compared as IPv4 where they are that, so prefixes of them must be too.
 func TestPrefixes_Mapped(t *testing.T) {
 	t.Parallel()
-	got, err := prefixes([]string{"10.0.0.0/8", "::ffff:10.1.0.0/112", "::ffff:192.0.2.1", "2001:db8::/32", "::1"})
+	got, err := netname.Prefixes([]string{"10.0.0.0/8", "::ffff:10.1.0.0/112", "::ffff:192.0.2.1", "2001:db8::/32", "::1"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/grpcapi"
 	"sluice/node/issuers"
+	"sluice/node/privilege"
 	"sluice/node/tomlfile"
 )
 
@@ -43,7 +44,7 @@ func Default() Config {
 		CORS:   CORSConfig{Origins: []string{}, MaxAge: tomlfile.Duration(authapi.DefaultCORSMaxAge)},
 		Peer:   PeerConfig{Listen: ":7100"},
 		Gossip: GossipConfig{Listen: ":7101"},
-		Admin:  AdminConfig{Listen: "127.0.0.1:7102", SocketMode: "0600", LocalRole: "operate", Tokens: []AdminTokenConfig{}},
+		Admin:  AdminConfig{Listen: "127.0.0.1:7102", SocketMode: "0600", LocalRole: "operate", Tokens: []privilege.Entry{}},
 		GRPC:   GRPCConfig{MaxConns: grpcapi.DefaultMaxConns, MaxStreams: grpcapi.DefaultMaxStreams, ResponseHeaders: true},
 		Log:    LogConfig{Level: "info", Format: "json"},
 		Raft: RaftConfig{

@@ -7,6 +7,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/logging"
+	"sluice/node/netname"
 	"sluice/node/secret"
 )
 
@@ -18,7 +19,7 @@ func (c Config) openNotes() []string {
 	var notes []string
 	open := func(address string) bool {
 		host, _, err := net.SplitHostPort(address)
-		return err == nil && !loopback(host)
+		return err == nil && !netname.Loopback(host)
 	}
 	if g := c.GRPC; open(g.Listen) && g.Token == "" && g.TokenFile == "" && g.ClientCA == "" {
 		notes = append(notes, fmt.Sprintf("grpc.listen is %s, and whoever reaches it is believed: set grpc.token_file or grpc.client_ca, or keep it in a private network", g.Listen))

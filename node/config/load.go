@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"sluice/authapi"
+	"sluice/node/netname"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
@@ -162,15 +163,15 @@ func (c *Config) resolve(path string) error {
 		}
 	}
 	c.PublicURL = strings.TrimRight(c.PublicURL, "/")
-	c.Peer.Advertise = withPort(c.Peer.Advertise, c.Peer.Listen)
-	c.Gossip.Advertise = withPort(c.Gossip.Advertise, c.Gossip.Listen)
-	if c.Peer.Advertise == "" && !wildcard(c.Peer.Listen) {
+	c.Peer.Advertise = netname.WithPort(c.Peer.Advertise, c.Peer.Listen)
+	c.Gossip.Advertise = netname.WithPort(c.Gossip.Advertise, c.Gossip.Listen)
+	if c.Peer.Advertise == "" && !netname.Wildcard(c.Peer.Listen) {
 		c.Peer.Advertise = c.Peer.Listen
 	}
 	if c.Gossip.Advertise == "" {
 		c.Gossip.Advertise = c.Gossip.Listen
-		if wildcard(c.Gossip.Listen) {
-			c.Gossip.Advertise = sameHost(c.Peer.Advertise, c.Gossip.Listen)
+		if netname.Wildcard(c.Gossip.Listen) {
+			c.Gossip.Advertise = netname.SameHost(c.Peer.Advertise, c.Gossip.Listen)
 		}
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/textfile"
 	"sluice/node/logging"
+	"sluice/node/netname"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
@@ -167,7 +168,7 @@ func (v *validator) provider(p oauthProvider) {
 		if u.value == "" {
 			continue
 		}
-		if problem := cmp.Or(urlProblem(u.value, true), wordProblem(u.value)); problem != "" {
+		if problem := cmp.Or(netname.URLProblem(u.value, true), wordProblem(u.value)); problem != "" {
 			v.fail(p.key+"."+u.name, "%s", problem)
 		}
 	}
@@ -182,7 +183,7 @@ func (v *validator) provider(p oauthProvider) {
 		v.fail(p.key+".trust_email", "%v", authapi.ErrTrustEmail)
 	}
 	for i, issuer := range p.PreviousIssuers {
-		if problem := cmp.Or(urlProblem(issuer, true), wordProblem(issuer)); problem != "" && issuer != state.IssuerUnknown {
+		if problem := cmp.Or(netname.URLProblem(issuer, true), wordProblem(issuer)); problem != "" && issuer != state.IssuerUnknown {
 			v.fail(fmt.Sprintf("%s.previous_issuers[%d]", p.key, i), "%s", problem)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/node/logging"
+	"sluice/node/netname"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
@@ -96,7 +97,7 @@ func (v *validator) gateway(key string, r *RouteConfig) {
 		v.fail(key+".cors.origins", "is empty, so that the rest of cors means nothing")
 	}
 	for i, origin := range r.CORS.Origins {
-		if problem := originProblem(origin); problem != "" {
+		if problem := netname.OriginProblem(origin); problem != "" {
 			v.fail(fmt.Sprintf("%s.cors.origins[%d]", key, i), "%s", problem)
 		}
 	}
@@ -120,7 +121,7 @@ func (v *validator) upstreams(key string, r *RouteConfig) {
 	v.count(key+".upstreams", int64(len(r.Upstreams)), 0, maxRouteUpstreams)
 	secure := false
 	one := func(at, text string) {
-		problem := urlProblem(text, false)
+		problem := netname.URLProblem(text, false)
 		if u, err := url.Parse(text); err == nil {
 			secure = secure || u.Scheme == "https"
 			if p := strings.TrimSuffix(u.EscapedPath(), "/"); problem == "" && p != "" && (path.Clean(p) != p || strings.ContainsAny(p, "%;\\")) {
@@ -219,7 +220,7 @@ func (v *validator) route(i int) {
 			}
 		}
 	}
-	if r.Host != "" && !hostName.MatchString(r.Host) {
+	if r.Host != "" && !netname.IsHost(r.Host) {
 		v.fail(key+".host", "want a host name in lower case without a port, not %s", logging.Quote(r.Host))
 	}
 	for j, other := range v.c.Routes[:i] {

@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi/textfile"
 	"sluice/node/logging"
+	"sluice/node/netname"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
@@ -88,9 +89,9 @@ func (c *Config) eachPath(fn func(key string, path *string)) {
 		fn(p.key+".client_secret_file", &p.ClientSecretFile)
 		p.put() // what a map holds has no address
 	}
-	if socket, ok := SocketPath(c.Admin.Listen); ok && !strings.HasPrefix(socket, "@") {
+	if socket, ok := netname.SocketPath(c.Admin.Listen); ok && !strings.HasPrefix(socket, "@") {
 		fn("admin.listen", &socket)
-		c.Admin.Listen = socketPrefix + socket
+		c.Admin.Listen = netname.SocketPrefix + socket
 	}
 }
 

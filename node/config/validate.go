@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"net/url"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -15,6 +14,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/logging"
+	"sluice/node/netname"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
@@ -122,8 +122,6 @@ var (
 	resourceName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
 	actionName   = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,62}$`)
 	methodName   = regexp.MustCompile(`^[A-Z][A-Z-]{0,31}$`)
-	srvRecord    = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?\.?$`)
-	hostName     = regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$`)
 )
 
 func (v *validator) identity() {
@@ -137,13 +135,13 @@ func (v *validator) identity() {
 		v.fail("data_dir", "is missing")
 	}
 	if v.c.PublicURL != "" {
-		if problem := urlProblem(v.c.PublicURL, false); problem != "" {
+		if problem := netname.URLProblem(v.c.PublicURL, false); problem != "" {
 			v.fail("public_url", "%s", problem)
 		}
 	}
 	for i, text := range v.c.TrustedProxies {
 		key := fmt.Sprintf("trusted_proxies[%d]", i)
-		prefix, err := parsePrefix(text)
+		prefix, err := netname.ParsePrefix(text)
 		switch {
 		case err != nil:
 			v.fail(key, "want an address or a prefix, as in 10.0.0.0/8, not %s", logging.Quote(text))
@@ -159,14 +157,14 @@ func (v *validator) identity() {
 	}
 	for i, origin := range v.c.CORS.Origins {
 		key := fmt.Sprintf("cors.origins[%d]", i)
-		if problem := originProblem(origin); problem != "" {
+		if problem := netname.OriginProblem(origin); problem != "" {
 			v.fail(key, "%s", problem)
 		}
 	}
 	v.between("cors.max_age", v.c.CORS.MaxAge, 0, day)
 	v.oneOf("routes_default", v.c.RoutesDefault, "deny", "allow")
 	for i, host := range v.c.APIHosts {
-		if !hostName.MatchString(host) {
+		if !netname.IsHost(host) {
 			v.fail(fmt.Sprintf("api_hosts[%d]", i), "want a host name in lower case without a port, not %s", logging.Quote(host))
 		}
 	}
@@ -176,39 +174,6 @@ func (v *validator) identity() {
 	}
 	v.oneOf("log.level", v.c.Log.Level, "debug", "info", "warn", "error")
 	v.oneOf("log.format", v.c.Log.Format, "json", "text")
-}
-
-// originProblem says what is wrong with a web page's origin, "" if nothing is. Browsers spell one in one way only, and it is
-// compared whole.
-func originProblem(origin string) string {
-	if origin == "*" || origin == "null" {
-		return fmt.Sprintf("%s would let every web page act for its visitors: name the origins", logging.Quote(origin))
-	}
-	u, err := url.Parse(origin)
-	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
-		return fmt.Sprintf("want a scheme, a host and perhaps a port, as in https://app.example.com, not %s", logging.Quote(origin))
-	}
-	port := u.Port()
-	if u.Scheme == "https" && port == "443" || u.Scheme == "http" && port == "80" {
-		return fmt.Sprintf("want no port if it is the scheme's default, because browsers omit it, in %s", logging.Quote(origin))
-	}
-	if want := u.Scheme + "://" + strings.ToLower(u.Host); origin != want {
-		return fmt.Sprintf("want %s, as browsers spell it, not %s", logging.Quote(want), logging.Quote(origin))
-	}
-	return ""
-}
-
-// parsePrefix reads an address or a prefix; an address is the prefix that holds only it.
-func parsePrefix(text string) (netip.Prefix, error) {
-	if address, err := netip.ParseAddr(text); err == nil {
-		address = address.Unmap().WithZone("")
-		return netip.PrefixFrom(address, address.BitLen()), nil
-	}
-	prefix, err := netip.ParsePrefix(text)
-	if err != nil {
-		return netip.Prefix{}, fmt.Errorf("parse prefix: %w", err)
-	}
-	return prefix.Masked(), nil
 }
 
 // maxInitialMembers is as many voters as consensus carries well.
@@ -236,9 +201,9 @@ func (v *validator) members() {
 	}{{"initial_members", initial}, {"join", join}} {
 		for i, member := range list.members {
 			key := fmt.Sprintf("%s[%d]", list.key, i)
-			if problem := entryProblem(member); problem != "" {
+			if problem := netname.EntryProblem(member); problem != "" {
 				v.fail(key, "%s", problem)
-			} else if _, srv := SRVName(member); srv && list.key == "initial_members" && count == 0 {
+			} else if _, srv := netname.SRVName(member); srv && list.key == "initial_members" && count == 0 {
 				v.fail("initial_count", "is missing: how many nodes %s names is not known before they all run", logging.Quote(member))
 			} else if first := slices.Index(list.members, member); first < i {
 				v.fail(key, "%s is in the list twice", member)
@@ -251,18 +216,6 @@ func (v *validator) members() {
 	}
 }
 
-// entryProblem says what is wrong with an entry of initial_members or join, "" if nothing is.
-func entryProblem(entry string) string {
-	name, srv := SRVName(entry)
-	switch {
-	case !srv:
-		return addressProblem(entry, false)
-	case !srvRecord.MatchString(name):
-		return fmt.Sprintf("want the name of an SRV record, as in srv:_peer._tcp.sluice.example.com, not %s", logging.Quote(entry))
-	}
-	return ""
-}
-
 func (v *validator) listeners() {
 	c := v.c
 	type listener struct{ key, address string }
@@ -273,25 +226,25 @@ func (v *validator) listeners() {
 		if l.address == "" && slices.Contains(optional, l.key) {
 			continue
 		}
-		if _, isSocket := SocketPath(l.address); isSocket && l.key == "admin.listen" {
+		if _, isSocket := netname.SocketPath(l.address); isSocket && l.key == "admin.listen" {
 			continue // see admin
 		}
-		if problem := addressProblem(l.address, true); problem != "" {
+		if problem := netname.Problem(l.address, true); problem != "" {
 			v.fail(l.key, "%s", problem)
 			continue
 		}
 		for _, other := range listeners[:i] {
-			if collide(l.address, other.address) {
+			if netname.Collide(l.address, other.address) {
 				v.fail(l.key, "%s collides with %s, which is %s", l.address, v.also(other.key), other.address)
 			}
 		}
 	}
 	for _, a := range []struct{ key, advertise, listen string }{{"peer", c.Peer.Advertise, c.Peer.Listen}, {"gossip", c.Gossip.Advertise, c.Gossip.Listen}} {
 		switch {
-		case a.advertise == "" && wildcard(a.listen):
+		case a.advertise == "" && netname.Wildcard(a.listen):
 			v.fail(a.key+".advertise", "is missing: %s is %s, and the other nodes need an address to reach this one at", v.also(a.key+".listen"), a.listen)
 		case a.advertise != "" && a.advertise != a.listen:
-			if problem := addressProblem(a.advertise, false); problem != "" {
+			if problem := netname.Problem(a.advertise, false); problem != "" {
 				v.fail(a.key+".advertise", "%s", problem)
 			}
 		}
@@ -321,88 +274,6 @@ func (v *validator) certificate(listener, cert, key string) {
 			v.fail(certKey, "%v", err)
 		}
 	}
-}
-
-// addressProblem says what is wrong with a host:port, "" if nothing is. Only what is listened on may lack a host, name the
-// wildcard address or port 0, which lets the system choose.
-func addressProblem(address string, listen bool) string {
-	host, portText, err := net.SplitHostPort(address)
-	if err != nil {
-		return fmt.Sprintf("want host:port, not %s", logging.Quote(address))
-	}
-	port, err := strconv.ParseUint(portText, 10, 16)
-	if err != nil || port == 0 && !listen {
-		return fmt.Sprintf("want a port of 1 to 65535 in %s", logging.Quote(address))
-	}
-	ip, err := netip.ParseAddr(host)
-	switch {
-	case listen && (host == "" || host == "localhost" || err == nil):
-		return ""
-	case listen:
-		return fmt.Sprintf("want an IP address of this machine, or none for all of them, in %s", logging.Quote(address))
-	case err == nil && ip.IsUnspecified() || host == "":
-		return fmt.Sprintf("want an address that other nodes can reach, not %s", logging.Quote(address))
-	case err != nil && !hostName.MatchString(strings.ToLower(host)):
-		return fmt.Sprintf("want an IP address or a host name in %s", logging.Quote(address))
-	}
-	return ""
-}
-
-// withPort adds listen's port to an advertised host that has no port. An IPv6 address without brackets that ends with this port
-// was probably meant to include it. Such an address is returned unchanged, and validation refuses it.
-func withPort(address, listen string) string {
-	_, port, err := net.SplitHostPort(listen)
-	if err != nil || address == "" {
-		return address
-	}
-	if _, _, err := net.SplitHostPort(address); err == nil {
-		return address
-	}
-	host, bracketed := address, strings.HasPrefix(address, "[") && strings.HasSuffix(address, "]")
-	if bracketed {
-		host = address[1 : len(address)-1]
-	}
-	ip, err := netip.ParseAddr(host)
-	switch {
-	case err == nil && ip.Is6() && !bracketed && strings.HasSuffix(host, ":"+port):
-		return address
-	case err != nil && strings.ContainsAny(address, "[]:"):
-		return address
-	}
-	return net.JoinHostPort(host, port)
-}
-
-// wildcard reports whether address stands for every address of the machine.
-func wildcard(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil {
-		return false
-	}
-	ip, err := netip.ParseAddr(host)
-	return host == "" || err == nil && ip.IsUnspecified()
-}
-
-// sameHost is the host of one address with the port of another, "" if either is invalid.
-func sameHost(host, port string) string {
-	h, _, err := net.SplitHostPort(host)
-	if err != nil {
-		return ""
-	}
-	_, p, err := net.SplitHostPort(port)
-	if err != nil {
-		return ""
-	}
-	return net.JoinHostPort(h, p)
-}
-
-// collide reports whether two listeners would want the same port of the same address.
-func collide(a, b string) bool {
-	hostA, portA, errA := net.SplitHostPort(a)
-	hostB, portB, errB := net.SplitHostPort(b)
-	if errA != nil || errB != nil || portA != portB || portA == "0" {
-		return false
-	}
-	return hostA == hostB || wildcard(a) || wildcard(b)
 }
 
 func (v *validator) secrets() {
@@ -594,33 +465,6 @@ func (v *validator) auth() {
 	v.count("auth.argon2.parallelism", int64(a.Argon2.Parallelism), 1, 64)
 	v.count("auth.argon2.workers", int64(a.Argon2.Workers), 0, 1024)
 	v.count("auth.argon2.queue", int64(a.Argon2.Queue), 0, 1<<20)
-}
-
-// urlProblem says what is wrong with an http or https URL, "" if nothing is. With secure, http is for this machine alone: what
-// goes to a provider must not be read on its way.
-func urlProblem(text string, secure bool) string {
-	u, err := url.Parse(text)
-	switch {
-	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.Opaque != "":
-		return fmt.Sprintf("want an http or https URL, not %s", logging.Quote(text))
-	case u.User != nil:
-		return "must not hold a user name or password"
-	case u.Fragment != "" || u.RawQuery != "" && !secure:
-		return fmt.Sprintf("must have no query and no fragment: %s", logging.Quote(text))
-	case secure && u.Scheme == "http" && !loopback(u.Hostname()):
-		return fmt.Sprintf("want https, not %s", logging.Quote(text))
-	}
-	if port := u.Port(); port != "" {
-		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-			return fmt.Sprintf("want a port of 1 to 65535 in %s", logging.Quote(text))
-		}
-	}
-	return ""
-}
-
-func loopback(host string) bool {
-	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
 func (v *validator) scopes() {

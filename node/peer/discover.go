@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"sluice/node/config"
+	"sluice/node/netname"
 )
 
 const (
@@ -42,7 +42,7 @@ func (d Discovery) Expand(ctx context.Context, entry string) ([]Endpoint, error)
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	var out []Endpoint
-	if name, ok := config.SRVName(entry); ok {
+	if name, ok := netname.SRVName(entry); ok {
 		_, records, err := d.resolver.LookupSRV(ctx, "", "", name)
 		if err != nil {
 			return nil, fmt.Errorf("look up %s: %w", entry, err)
