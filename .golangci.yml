@@ -182,7 +182,7 @@ linters:
         room-authapi-issuer:
           list-mode: strict
           files: ["**/authapi/issuer/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/web$, github.com/go-jose/go-jose/v4, github.com/golang-jwt/jwt/v5]
+          allow: [$gostd, sluice/authapi/web$, filippo.io/bigmod, github.com/go-jose/go-jose/v4, github.com/golang-jwt/jwt/v5]
         room-authapi-oauth:
           list-mode: strict
           files: ["**/authapi/oauth/*.go", "!$test"]

@@ -67,7 +67,7 @@ func (f *inForce) verifyJWT(raw []byte, own string, now time.Time, ask bool) (*T
 	if err != nil {
 		return nil, refuse("the token's signature is not base64url without padding")
 	}
-	k, err := e.keys.signer(&signed{algorithm, keyID, string(raw[:last]), signature}, now, ask)
+	k, err := e.keys.signer(&signed{algorithm, keyID, raw[:last], signature}, now, ask)
 	if err != nil {
 		return nil, err
 	}

@@ -101,8 +101,8 @@ func (ks *keySet) retire(keepFile bool) {
 
 // signed is the part of a JWT that its signature is checked with.
 type signed struct {
-	algorithm, keyID, text string
-	signature              []byte
+	algorithm, keyID string
+	text, signature  []byte
 }
 
 // signer returns the key that made a signature. If ask is set, it may fetch the keys first.
@@ -131,7 +131,7 @@ func (ks *keySet) try(s *signed) (*key, error) {
 		}
 		named = named || s.keyID != "" && k.id != ""
 		if tries < maxTries && slices.Contains(k.algorithms, s.algorithm) {
-			if tries++; methods[s.algorithm].Verify(s.text, s.signature, k.public) == nil {
+			if tries++; k.verifies(s) {
 				return k, nil
 			}
 		}
