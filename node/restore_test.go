@@ -71,6 +71,8 @@ func sameKey(key node.Secret) nodetest.Option {
 	return nodetest.WithConfig(func(i int, cfg *node.Config) {
 		generous(i, cfg)
 		cfg.Secrets.Key = key
+		// In a restore all nodes open a second database at once. Under the race detector that stops the process for most of a second.
+		cfg.Raft.HeartbeatTimeout, cfg.Raft.ElectionTimeout = node.Duration(2*time.Second), node.Duration(2*time.Second)
 	})
 }
 
