@@ -53,6 +53,12 @@ func (c *Config) doorNotes() (notes []string) {
 	return notes
 }
 
+// DoorNotes returns what strangers can do after the change from c to next, if that is new.
+func (c *Config) DoorNotes(next *Config) []string {
+	known := c.doorNotes()
+	return slices.DeleteFunc(next.doorNotes(), func(note string) bool { return slices.Contains(known, note) })
+}
+
 // letsStrangersWrite reports whether a new account is enough to change something. A rule that admits anonymous requests is open on purpose.
 func (r RouteRuleConfig) letsStrangersWrite() bool {
 	writes := slices.ContainsFunc(r.Methods, func(method string) bool { return method != "GET" && method != "HEAD" && method != "OPTIONS" })

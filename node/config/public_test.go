@@ -27,5 +27,8 @@ func TestNotes_OpenDoor(t *testing.T) {
 		if got := strings.Join(cfg.Notes(), "\n"); !strings.Contains(got, tt.want) || strings.Contains(got, "docs/public.md") != (tt.want != "") {
 			t.Errorf("%s %s: got %q, want %q", tt.rule, tt.more, got, tt.want)
 		}
+		if got := strings.Join(new(Config).DoorNotes(&cfg), "\n"); !strings.Contains(got, tt.want) || len(cfg.DoorNotes(&cfg)) > 0 {
+			t.Errorf("%s %s: a change to it has the notes %q, want %q once", tt.rule, tt.more, got, tt.want)
+		}
 	}
 }

@@ -122,6 +122,7 @@ func (lv *Live) Plan(source, text string) (SettingsPlan, error) {
 		Changes: running.live.Config.LiveChanges(&next.Config),
 		Notes:   append(base.LiveNotes(fresh), running.live.Config.BucketNotes(&next.Config)...),
 	}
+	plan.Notes = append(plan.Notes, running.live.Config.DoorNotes(&next.Config)...)
 	return plan, nil
 }
 
