@@ -36,9 +36,12 @@ func TestExplain_AddsUp(t *testing.T) {
 			t.Errorf("before any request: %+v", e)
 		}
 		for i := range 10 {
-			if o, _ := takePatient(c.node(0), rule, "s", 1); o != Admitted {
-				t.Fatalf("request %d: outcome %d", i, o)
-			}
+			waitFor(t, fmt.Sprint("request ", i), func() error {
+				if o, _ := take(c.node(0), rule, "s", 1); o != Admitted {
+					return fmt.Errorf("outcome %d", o)
+				}
+				return nil
+			})
 		}
 		waitFor(t, "the news", func() error {
 			for i := range c.names {
@@ -88,14 +91,18 @@ func TestExplain_AddsUp(t *testing.T) {
 				c.node(i).SetState(c.state)
 			}
 			c.move(t, at)
-			passed := 0
-			for i := range c.names {
-				if o, _ := takePatient(c.node(i), rule, "s", 1); o == Admitted {
-					passed++
+			passes := func() error {
+				for i := range c.names {
+					if o, _ := takePatient(c.node(i), rule, "s", 1); o == Admitted {
+						return nil
+					}
 				}
+				return fmt.Errorf("algorithm %d: all nodes refuse", alg)
 			}
-			if (passed > 0) != (at == next) {
-				t.Errorf("algorithm %d, %d ms after what was said: %d passed", alg, at-next, passed)
+			if at == next {
+				waitFor(t, "a request at the time that was said", passes) // the clock stands still while shares are under way
+			} else if passes() == nil {
+				t.Errorf("algorithm %d: a request passed 1 ms early", alg)
 			}
 		}
 	}

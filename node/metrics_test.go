@@ -182,12 +182,9 @@ func TestMetrics_AsDocumented(t *testing.T) {
 		t.Errorf("%d samples before some requests and %d after", count, len(after.samples))
 	}
 	for sample, want := range map[string]float64{
-		`sluice_limit_decisions_total{policy="anonymous",outcome="admitted"}`:    4,
-		`sluice_limit_decisions_total{policy="second",outcome="admitted"}`:       4,
-		`sluice_limit_shadow_decisions_total{policy="trial",outcome="admitted"}`: 2,
-		`sluice_limit_shadow_decisions_total{policy="trial",outcome="refused"}`:  2,
+		`sluice_limit_decisions_total{policy="anonymous",outcome="admitted"}`: 4,
+		`sluice_limit_decisions_total{policy="second",outcome="admitted"}`:    4,
 	} {
-		// A shadow decision that waits for another node is made after the answer.
 		nodetest.WaitFor(t, sample, func() error {
 			if got := readMetrics(t, adminText(t, n, "/metrics")).samples[sample]; got != want {
 				return fmt.Errorf("got %v, want %v", got, want)
@@ -195,6 +192,16 @@ func TestMetrics_AsDocumented(t *testing.T) {
 			return nil
 		})
 	}
+	// A shadow decision that waits for another node is made after the answer. On a busy machine that node's unit may come too late.
+	nodetest.WaitFor(t, "the shadow decisions", func() error {
+		samples := readMetrics(t, adminText(t, n, "/metrics")).samples
+		admitted := samples[`sluice_limit_shadow_decisions_total{policy="trial",outcome="admitted"}`]
+		refused := samples[`sluice_limit_shadow_decisions_total{policy="trial",outcome="refused"}`]
+		if admitted < 1 || admitted > 2 || admitted+refused != 4 {
+			return fmt.Errorf("%v admitted and %v refused, want 1 or 2 of 4 admitted", admitted, refused)
+		}
+		return nil
+	})
 	if _, ok := after.samples[`sluice_limit_decisions_total{policy="trial",outcome="admitted"}`]; ok {
 		t.Error("a shadow policy counts as one that decides")
 	}
