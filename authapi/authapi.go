@@ -31,6 +31,8 @@
 //   - [conn]: connections, and who is at the other end
 //   - [password]: hashing passwords and refusing weak ones
 //   - [queue]: sharing bounded places among customers
+//   - [traffic]: counting requests by route and status
+//   - [sluice/authapi/router]: finding the route of a method and a path
 //   - [web]: problems, strict JSON, forms, ids, times and paths
 //
 // # Contents

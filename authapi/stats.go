@@ -32,10 +32,10 @@ func (s *Server) RefusedRequests(id string) []AuditEntry { return s.edge.Refused
 // LastRefused calls [edge.Edge.LastRefused].
 func (s *Server) LastRefused(bucket limiter.BucketID) string { return s.edge.LastRefused(bucket) }
 
-// Requests calls [edge.Edge.Requests].
+// Requests calls [sluice/authapi/traffic.Counters.Requests].
 func (s *Server) Requests() []RequestCount { return s.edge.Traffic().Requests() }
 
-// RequestDurations calls [edge.Edge.RequestDurations].
+// RequestDurations calls [sluice/authapi/traffic.Counters.RequestDurations].
 func (s *Server) RequestDurations() []RequestDurations { return s.edge.Traffic().RequestDurations() }
 
 // CredentialCache calls [edge.Edge.CredentialCache].

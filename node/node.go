@@ -43,6 +43,8 @@
 //   - [sluice/node/clustertime]: the cluster's time, even if this node's clock is wrong.
 //   - [config]: the configuration and its checks.
 //   - [issuers]: the settings of other issuers of tokens.
+//   - [privilege]: operators' roles and tokens.
+//   - [sluice/node/netname]: addresses, networks and URLs as operators write them.
 //   - [tomlfile]: reading TOML and the environment, with the place of each mistake.
 //   - [datadir]: what a node's directory remembers about it.
 //   - [secret]: secrets, the encryption of stored secrets, and certificates from files.
