@@ -26,6 +26,8 @@ func TestMain(m *testing.M) {
 		// Sleeps once, for part of its interval, before it looks whether it was stopped.
 		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).triggerFunc"),
 		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).pushPullTrigger"),
+		// Waits out one probe for another node, even after the shutdown.
+		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).handleIndirectPing.func2"),
 		// Raft never answers what it had committed and not applied when it stopped; the process is expected to end.
 		goleak.IgnoreAnyFunction("github.com/hashicorp/raft.(*deferError).Error"),
 		// One for the process, started by the library's init.

@@ -11,6 +11,8 @@ func TestMain(m *testing.M) {
 		// Sleeps once, for part of its interval, before it looks whether it was stopped.
 		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).triggerFunc"),
 		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).pushPullTrigger"),
+		// Waits out one probe for another node, even after the shutdown.
+		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).handleIndirectPing.func2"),
 		// One for the process, started by the library's init.
 		goleak.IgnoreAnyFunction("github.com/golang/glog.(*fileSink).flushDaemon"),
 	)
