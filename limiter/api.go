@@ -17,7 +17,7 @@ const (
 // Rule is a limit: at most Limit units in any window of Window seconds, in the sense of Algorithm.
 type Rule struct {
 	Limit     int64 // units, 0 (nothing passes) to 1e12
-	Window    int64 // seconds, 1 to 2,678,400 (31 days)
+	Window    int64 // seconds, 1 to 2,678,400 (31 days); with FixedWindow also a calendar.Window
 	Algorithm Algorithm
 	Burst     int64 // units that a full TokenBucket holds, 1 to 1e12; 0 for other algorithms
 }

@@ -220,5 +220,5 @@ func (in *listReader) entry() (e inherited, ok bool) {
 	e.cell, e.lost = b[53]&entryCell != 0, b[53]&entryLost != 0
 	rule := Rule{Limit: e.limit, Window: int64(e.span) / 1000, Algorithm: e.alg}
 	return e, in.err == nil && validRule(&rule) && b[53]&^(entryCell|entryLost) == 0 && b[54] == 0 && b[55] == 0 &&
-		e.used >= 0 && e.used <= maxWireUnit && e.net >= -maxWireUnit && e.net <= maxWireUnit && e.n > -(int64(1)<<60)/int64(e.span) && e.n < (int64(1)<<60)/int64(e.span)
+		e.used >= 0 && e.used <= maxWireUnit && e.net >= -maxWireUnit && e.net <= maxWireUnit && e.n > -(int64(1)<<60)/e.span.length() && e.n < (int64(1)<<60)/e.span.length()
 }

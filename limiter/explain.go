@@ -234,7 +234,7 @@ func (sh *shard) ruleInMemory(v *view, id *BucketID) (Rule, bool) {
 
 func (l *ledger) explainWindow(sh *shard, v *view, b *bucket, t instant, e *Explanation) {
 	n := b.span.at(t.ms)
-	e.Window, e.BeginMillis, e.EndMillis = n, b.span.begin(n), b.span.end(n)
+	e.Window, e.BeginMillis, e.EndMillis = n, b.span.end(n-1), b.span.end(n)
 	if r := v.governing(e.BeginMillis); r != nil {
 		e.RosterIndex = r.index
 	}

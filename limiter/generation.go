@@ -64,7 +64,7 @@ func (v *view) name(id BucketID, seconds, ms int64) BucketID {
 		return id
 	}
 	g, ok := v.gens.names[id]
-	if !ok || seconds < 1 || seconds > maxWindow {
+	if !ok || !validWindow(seconds) {
 		return id
 	}
 	if s := span(seconds * 1000); g.until != 0 && s.begin(s.at(ms)) >= g.until {

@@ -64,8 +64,8 @@ func (q *bequest) of(leaver string) *inheritance {
 
 // covers reports whether the leaver knew what it had done in a window.
 func (i *inheritance) covers(w span, n int64) bool {
-	return int64(w) >= recordedMillis && w.begin(n) > i.lostThrough && w.end(n)+int64(w)+i.slack > i.ended &&
-		(w.end(n)+int64(w) > i.until || i.entries.Load() != nil)
+	return int64(w) >= recordedMillis && w.begin(n) > i.lostThrough && w.end(n)+w.length()+i.slack > i.ended &&
+		(w.end(n)+w.length() > i.until || i.entries.Load() != nil)
 }
 
 // find looks for b's entry, or that of the overflow cell that stood for it.
@@ -415,7 +415,7 @@ func (l *ledger) partingEntries(shard int, own *inheritance, out []inherited) []
 func (i *inheritance) setEntries(list []inherited) {
 	slices.SortFunc(list, func(a, b inherited) int { return a.compare(&b.id, b.n) })
 	for k := range list {
-		i.until = max(i.until, list[k].span.end(list[k].n)+int64(list[k].span))
+		i.until = max(i.until, list[k].span.end(list[k].n)+list[k].span.length())
 	}
 	i.entries.Store(&list)
 }

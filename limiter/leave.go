@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"sluice/limiter/calendar"
 )
 
 const (
@@ -16,7 +18,7 @@ const (
 	maxStored = 16
 	// listKeepMillis is how long a list's file is kept by the leaver's clock: no window that it speaks of, nor the one
 	// after it, is open any more.
-	listKeepMillis = 2 * maxWindow * 1000
+	listKeepMillis = 2 * calendar.MaxSeconds * 1000
 	// entriesPerBucket is how many entries a list may have for each bucket that this node has room for.
 	entriesPerBucket = 4
 )

@@ -170,7 +170,7 @@ func validCharge(c *Charge) bool {
 }
 
 func validRule(r *Rule) bool {
-	if r.Limit < 0 || r.Limit > maxLimit || r.Window < 1 || r.Window > maxWindow {
+	if r.Limit < 0 || r.Limit > maxLimit || !validWindow(r.Window) || r.Window > maxWindow && r.Algorithm != FixedWindow {
 		return false
 	}
 	switch r.Algorithm {

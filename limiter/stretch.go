@@ -47,7 +47,7 @@ const (
 // touches reports whether the node may have acted in window n in this stretch. Asks are answered for windows within the skew
 // bound.
 func (s *stretch) touches(w span, n, skewMillis int64) bool {
-	return w.begin(n) <= s.to && w.end(n)+skewMillis >= s.from && int64(w) > s.least
+	return w.begin(n) <= s.to && w.end(n)+skewMillis >= s.from && w.end(n)-w.begin(n) > s.least
 }
 
 // times is what the ledger knows of its own clock, immutable. It is on the disk before anything is decided by it.
@@ -186,7 +186,7 @@ func (l *ledger) gone(b *bucket, n int64) bool { return l.goneBy(b.span, n) != n
 
 // goneBy returns the stretch because of which a window is gone, or nil.
 func (l *ledger) goneBy(w span, n int64) *stretch {
-	over := w.end(n) + int64(w) + l.slackMillis
+	over := w.end(n) + w.length() + l.slackMillis
 	list := l.times.Load().list
 	for i := range list {
 		if s := &list[i]; s.ended >= over && s.touches(w, n, l.skewMillis) {

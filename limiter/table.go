@@ -253,7 +253,7 @@ func (l *ledger) idle(sh *shard, b *bucket) bool {
 		return false
 	}
 	for i := range b.know {
-		if n := b.know[i].n; b.span.end(n)+int64(b.span) > sh.maxMillis && b.span.begin(n) <= sh.maxMillis+l.slackMillis {
+		if n := b.know[i].n; b.span.end(n)+b.span.length() > sh.maxMillis && b.span.begin(n) <= sh.maxMillis+l.slackMillis {
 			return false
 		}
 	}

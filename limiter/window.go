@@ -27,21 +27,6 @@ type instant struct {
 	mono int64
 }
 
-// span is a window length in milliseconds.
-type span int64
-
-// at is the number of the window that holds ms.
-func (w span) at(ms int64) int64 {
-	n := ms / int64(w)
-	if ms%int64(w) < 0 {
-		n--
-	}
-	return n
-}
-
-func (w span) begin(n int64) int64 { return n * int64(w) }
-func (w span) end(n int64) int64   { return (n + 1) * int64(w) }
-
 // inView is how many of the window's milliseconds of window n−1 a sliding window still sees at ms, computed in window n:
 // all before n begins, none after it ends.
 func (w span) inView(n, ms int64) int64 {

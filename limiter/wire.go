@@ -216,14 +216,14 @@ func (r *reader) name() (id BucketID) {
 
 func (r *reader) bucket() bucketName {
 	m := bucketName{id: r.name()}
-	m.rule.Window = r.units(maxWindow)
+	m.rule.Window = r.units(math.MaxInt32)
 	m.rule.Algorithm = Algorithm(r.byte())
 	if !validRule(&m.rule) {
 		r.fail()
 		return m
 	}
 	// Windows of times within what milliseconds can say, with room for the next ones.
-	m.n = r.signed((int64(1) << 60) / (m.rule.Window * 1000))
+	m.n = r.signed((int64(1) << 60) / span(m.rule.Window*1000).length())
 	return m
 }
 
