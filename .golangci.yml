@@ -159,7 +159,7 @@ linters:
         room-authapi-grpcapi:
           list-mode: strict
           files: ["**/authapi/grpcapi/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi$, sluice/authapi/gubernatorpb$, sluice/authapi/histogram$, sluice/limiter$,
+          allow: [$gostd, sluice/authapi$, sluice/authapi/gubernatorpb$, sluice/authapi/histogram$, sluice/limiter$, sluice/limiter/calendar$,
             github.com/envoyproxy/go-control-plane/envoy, go.opentelemetry.io/otel, golang.org/x/net,
             google.golang.org/genproto/googleapis/rpc, google.golang.org/grpc, google.golang.org/protobuf]
         room-authapi-gubernatorpb:
@@ -194,13 +194,13 @@ linters:
           files: ["**/authapi/operator/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/account$, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/credential$,
             sluice/authapi/issuer$, sluice/authapi/organization$, sluice/authapi/password$, sluice/authapi/policy$,
-            sluice/authapi/textfile$, sluice/authapi/web$, sluice/raftfsm/state$]
+            sluice/authapi/textfile$, sluice/authapi/web$, sluice/limiter/calendar$, sluice/raftfsm/state$]
         room-authapi-organization:
           list-mode: strict
           files: ["**/authapi/organization/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/edge$, sluice/authapi/idempotency$,
-            sluice/authapi/policy$, sluice/authapi/queue$, sluice/authapi/web$, sluice/raftfsm/state$,
-            github.com/valyala/fasthttp]
+            sluice/authapi/policy$, sluice/authapi/queue$, sluice/authapi/web$, sluice/limiter/calendar$,
+            sluice/raftfsm/state$, github.com/valyala/fasthttp]
         room-authapi-password:
           list-mode: strict
           files: ["**/authapi/password/*.go", "!$test"]
@@ -217,8 +217,8 @@ linters:
           list-mode: strict
           files: ["**/authapi/ratelimit/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/edge$, sluice/authapi/gubernatorpb$, sluice/authapi/policy$,
-            sluice/authapi/queue$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm/state$, github.com/valyala/fasthttp,
-            google.golang.org/protobuf]
+            sluice/authapi/queue$, sluice/authapi/web$, sluice/limiter$, sluice/limiter/calendar$, sluice/raftfsm/state$,
+            github.com/valyala/fasthttp, google.golang.org/protobuf]
         room-authapi-router:
           list-mode: strict
           files: ["**/authapi/router/*.go", "!$test"]
@@ -266,9 +266,9 @@ linters:
           list-mode: strict
           files: ["**/node/config/*.go", "!$test"]
           allow: [$gostd, sluice/authapi$, sluice/authapi/grpcapi$, sluice/authapi/issuer$, sluice/authapi/textfile$, sluice/authapi/web$,
-            sluice/limiter$, sluice/node/backup$, sluice/node/issuers$, sluice/node/logging$, sluice/node/netname$,
-            sluice/node/privilege$, sluice/node/secret$, sluice/node/tomlfile$, sluice/raftfsm/state$, filippo.io/age,
-            github.com/pelletier/go-toml/v2, golang.org/x/net]
+            sluice/limiter$, sluice/limiter/calendar$, sluice/node/backup$, sluice/node/issuers$, sluice/node/logging$,
+            sluice/node/netname$, sluice/node/privilege$, sluice/node/secret$, sluice/node/tomlfile$, sluice/raftfsm/state$,
+            filippo.io/age, github.com/pelletier/go-toml/v2, golang.org/x/net]
         room-node-consensus:
           list-mode: strict
           files: ["**/node/consensus/*.go", "!$test"]

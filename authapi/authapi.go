@@ -62,6 +62,7 @@ import (
 	"sluice/authapi/issuer"
 	"sluice/authapi/oauth"
 	"sluice/authapi/operator"
+	"sluice/authapi/organization"
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
@@ -380,6 +381,8 @@ type (
 	ImportError = operator.ImportError
 	// GeneratedName is [operator.GeneratedName].
 	GeneratedName = operator.GeneratedName
+	// KeyLimit is [organization.RateLimitBody].
+	KeyLimit = organization.RateLimitBody
 	// OperatorKey is [operator.Key].
 	OperatorKey = operator.Key
 	// RevokedKeys is [operator.RevokedKeys].

@@ -93,7 +93,7 @@ func TestKeyCeiling_LaterChanges(t *testing.T) {
 	e.want(e.verify("X-API-Key", key), 429, "rate_limit_exceeded") // another window is no fresh start
 
 	setLimit := func(limit, window int64) error {
-		_, err := e.srv.SetKeyLimit(t.Context(), authapi.Operator{}, id, limit, window, "")
+		_, err := e.srv.SetKeyLimit(t.Context(), authapi.Operator{}, id, authapi.KeyLimit{Limit: limit, WindowSeconds: window}, "")
 		return err
 	}
 	if setLimit(9, 0) == nil || setLimit(-1, 60) == nil {

@@ -50,7 +50,7 @@ func (w span) end(n int64) int64 {
 
 // Calendar returns the rule's calendar window, if it has one.
 func (r Rule) Calendar() (calendar.Window, bool) {
-	return calendar.Window(r.Window), calendar.Window(r.Window).Valid()
+	return calendar.Window(r.Window), r.Window > maxWindow && calendar.Window(r.Window).Valid()
 }
 
 // Seconds returns the length of the window that holds a Unix time.
@@ -61,4 +61,20 @@ func (r Rule) Seconds(unix int64) int64 {
 	}
 	n := c.At(unix)
 	return c.Begin(n+1) - c.Begin(n)
+}
+
+// Length returns the seconds by which to compare windows: Window itself, or those of a long calendar period.
+func (r Rule) Length() int64 {
+	if c, ok := r.Calendar(); ok {
+		return c.Seconds()
+	}
+	return r.Window
+}
+
+// End returns the Unix time at which the fixed window that holds a Unix time ends.
+func (r Rule) End(unix int64) int64 {
+	if c, ok := r.Calendar(); ok {
+		return c.Begin(c.At(unix) + 1)
+	}
+	return unix - unix%r.Window + r.Window
 }

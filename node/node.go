@@ -451,3 +451,11 @@ type (
 
 // OperatorHeader with the value 1 marks a call of the admin listener that comes over loopback without a token.
 const OperatorHeader = admin.OperatorHeader
+
+// The calendar windows, for RuleConfig.Window.
+const (
+	WindowDay   = tomlfile.Day
+	WindowWeek  = tomlfile.Week
+	WindowMonth = tomlfile.Month
+	WindowYear  = tomlfile.Year
+)

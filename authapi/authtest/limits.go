@@ -112,11 +112,11 @@ func (l *Limits) Reset() {
 	clear(l.used)
 }
 
-func (l *Limits) window(r limiter.Rule) int64 { return l.clock.Now().Unix() / r.Window }
+func (l *Limits) window(r limiter.Rule) int64 { return r.End(l.clock.Now().Unix()) }
 
 func (l *Limits) verdictLocked(c limiter.Charge) limiter.Verdict {
 	w := l.window(c.Rule)
-	v := limiter.Verdict{Outcome: limiter.Admitted, Limit: c.Rule.Limit, ResetAt: (w + 1) * c.Rule.Window}
+	v := limiter.Verdict{Outcome: limiter.Admitted, Limit: c.Rule.Limit, ResetAt: w}
 	if l.Undecided.Load() {
 		v.Outcome = limiter.Undecided
 		return v

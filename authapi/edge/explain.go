@@ -57,7 +57,7 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 	p, limit := cred.Principal, cred.Payer.Limit().Rule
 	report := CredentialReport{
 		Valid: true, Method: string(p.Method), User: p.UserID, Organization: p.OrganizationID, Role: cred.Role, KeyID: p.KeyID, TokenID: p.TokenID,
-		Scopes: strings.Fields(cred.Scopes), ExpiresAt: web.TimeOrNull(p.ExpiresAt), Limit: limit.Limit, WindowSeconds: limit.Window,
+		Scopes: strings.Fields(cred.Scopes), ExpiresAt: web.TimeOrNull(p.ExpiresAt), Limit: limit.Limit, WindowSeconds: limit.Seconds(e.clock().Unix()),
 	}
 	if t := p.Foreign; t != nil {
 		report.Issuer, report.User, report.Organization, report.TokenID = t.Issuer, t.Subject, t.Organization, t.ID

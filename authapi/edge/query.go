@@ -78,3 +78,6 @@ type page struct {
 func (c *Call) WritePage(data any, next string) error {
 	return c.WriteJSON(http.StatusOK, page{Data: data, NextCursor: c.cursors().Cursor(next)})
 }
+
+// Level returns the cluster's feature level.
+func (c *Call) Level() uint64 { return c.edge.state.Level() }

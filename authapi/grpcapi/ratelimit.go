@@ -16,6 +16,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/limiter"
+	"sluice/limiter/calendar"
 )
 
 // rateLimits is envoy.service.ratelimit.v3.RateLimitService.
@@ -81,25 +82,44 @@ func descriptorOf(from *commonv3.RateLimitDescriptor, hits int64) (authapi.Descr
 		d.Entries = append(d.Entries, authapi.DescriptorEntry{Key: e.GetKey(), Value: e.GetValue()})
 	}
 	if own := from.GetLimit(); own != nil {
-		seconds := unitSeconds[own.GetUnit()]
-		if seconds == 0 {
-			return d, fieldError("limit.unit must be SECOND, MINUTE, HOUR, DAY or MONTH")
-		}
-		if m := own.GetUnitMultiplier(); m != nil {
-			if m.GetValue() == 0 {
-				return d, fieldError("limit.unit_multiplier must be at least 1")
-			}
-			seconds *= int64(m.GetValue())
-		}
-		d.Limit = &limiter.Rule{Limit: int64(own.GetRequestsPerUnit()), Window: seconds, Algorithm: limiter.SlidingWindow}
+		rule, err := ruleOf(own)
+		d.Limit = &rule
+		return d, err
 	}
 	return d, nil
 }
 
-// unitSeconds are the units of limits that descriptors bring along; a month has 30 days. A year is longer than any window.
-var unitSeconds = map[typev3.RateLimitUnit]int64{
+// ruleOf translates the limit that a descriptor brings along.
+func ruleOf(own *commonv3.RateLimitDescriptor_RateLimitOverride) (limiter.Rule, error) {
+	rule := limiter.Rule{Limit: int64(own.GetRequestsPerUnit()), Window: unitWindows[own.GetUnit()], Algorithm: limiter.SlidingWindow}
+	if rule.Window == 0 {
+		return rule, fieldError("limit.unit must be SECOND, MINUTE, HOUR, DAY, MONTH or YEAR")
+	}
+	if _, ok := rule.Calendar(); ok {
+		rule.Algorithm = limiter.FixedWindow
+	}
+	switch m := own.GetUnitMultiplier(); {
+	case m == nil || m.GetValue() == 1:
+	case m.GetValue() == 0:
+		return rule, fieldError("limit.unit_multiplier must be at least 1")
+	case rule.Length()*int64(m.GetValue()) > calendar.Month.Seconds():
+		return rule, fieldError("limit.unit_multiplier must not make the window longer than 31 days")
+	default:
+		rule.Window *= int64(m.GetValue())
+	}
+	return rule, nil
+}
+
+// unitWindows are the windows of the units that descriptors bring along.
+var unitWindows = map[typev3.RateLimitUnit]int64{
 	typev3.RateLimitUnit_SECOND: 1, typev3.RateLimitUnit_MINUTE: 60, typev3.RateLimitUnit_HOUR: 3600, typev3.RateLimitUnit_DAY: 86400,
-	typev3.RateLimitUnit_MONTH: 30 * 86400,
+	typev3.RateLimitUnit_MONTH: int64(calendar.Month), typev3.RateLimitUnit_YEAR: int64(calendar.Year),
+}
+
+// periodUnits are Envoy's names of calendar periods.
+var periodUnits = map[string]ratelimitv3.RateLimitResponse_RateLimit_Unit{
+	"day": ratelimitv3.RateLimitResponse_RateLimit_DAY, "week": ratelimitv3.RateLimitResponse_RateLimit_WEEK,
+	"month": ratelimitv3.RateLimitResponse_RateLimit_MONTH, "year": ratelimitv3.RateLimitResponse_RateLimit_YEAR,
 }
 
 // statusOf returns what Envoy is told of a descriptor.
@@ -120,6 +140,10 @@ func statusOf(st *authapi.DescriptorStatus) *ratelimitv3.RateLimitResponse_Descr
 // limitOf converts a limit to Envoy's units, using the largest unit that divides the window.
 func limitOf(st *authapi.DescriptorStatus) *ratelimitv3.RateLimitResponse_RateLimit {
 	out := &ratelimitv3.RateLimitResponse_RateLimit{Name: st.Policy, RequestsPerUnit: clamp(st.Rule.Limit)}
+	if c, ok := st.Rule.Calendar(); ok {
+		out.Unit = periodUnits[c.Period()]
+		return out
+	}
 	for _, u := range []struct {
 		seconds int64
 		unit    ratelimitv3.RateLimitResponse_RateLimit_Unit

@@ -300,7 +300,7 @@ func TestShouldRateLimit_Malformed(t *testing.T) {
 		{"too many hits", "edge", []*commonv3.RateLimitDescriptor{huge}, "descriptors[0].hits_addend"},
 		{"hits given back", "edge", []*commonv3.RateLimitDescriptor{negative}, "descriptors[0].is_negative_hits"},
 		{"no unit", "edge", []*commonv3.RateLimitDescriptor{withLimit(typev3.RateLimitUnit_UNKNOWN, nil)}, "descriptors[0].limit.unit"},
-		{"a year", "edge", []*commonv3.RateLimitDescriptor{withLimit(typev3.RateLimitUnit_YEAR, nil)}, "descriptors[0].limit.unit"},
+		{"two months", "edge", []*commonv3.RateLimitDescriptor{withLimit(typev3.RateLimitUnit_MONTH, wrapperspb.UInt32(2))}, "descriptors[0].limit.unit"},
 		{"no multiplier", "edge", []*commonv3.RateLimitDescriptor{withLimit(typev3.RateLimitUnit_DAY, wrapperspb.UInt32(0))}, "unit_multiplier"},
 		{"too long", "edge", []*commonv3.RateLimitDescriptor{withLimit(typev3.RateLimitUnit_DAY, wrapperspb.UInt32(32))}, "descriptors[0].limit"},
 	} {

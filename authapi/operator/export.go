@@ -102,7 +102,7 @@ func WriteExport(w io.Writer, from Export) error {
 			RotatedAt: web.TimeOrNull(k.RotatedAt),
 		}
 		if k.RateLimit > 0 && k.RateWindow > 0 {
-			e.RateLimit = &organization.RateLimitBody{Limit: k.RateLimit, WindowSeconds: k.RateWindow}
+			e.RateLimit = organization.RateLimitOf(k.RateLimit, k.RateWindow)
 		}
 		return out.Encode(e)
 	})

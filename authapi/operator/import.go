@@ -302,10 +302,10 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 		}
 	}
 	if l.RateLimit != nil {
-		if fields := organization.CheckRateLimit(*l.RateLimit); len(fields) > 0 {
+		if fields := organization.CheckRateLimit(*l.RateLimit, s.state.Level()); len(fields) > 0 {
 			return row, fields[0].Field + ": " + fields[0].Detail
 		}
-		key.RateLimit, key.RateWindow = l.RateLimit.Limit, l.RateLimit.WindowSeconds
+		key.RateLimit, key.RateWindow = l.RateLimit.Limit, l.RateLimit.RateWindow()
 	}
 	owner := ""
 	switch {

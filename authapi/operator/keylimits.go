@@ -8,17 +8,18 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/organization"
 	"sluice/authapi/web"
+	"sluice/limiter/calendar"
 	"sluice/raftfsm/state"
 )
 
-// SetKeyLimit gives a key its own limit, which may be above its plan. If limit and windowSeconds are 0, the key returns to the plan's
+// SetKeyLimit gives a key its own limit, which may be above its plan. With a zero limit, the key returns to the plan's
 // limit. note goes into the audit log and may be "".
-func (s *Service) SetKeyLimit(ctx context.Context, by Operator, name string, limit, windowSeconds int64, note string) (Key, error) {
+func (s *Service) SetKeyLimit(ctx context.Context, by Operator, name string, limit organization.RateLimitBody, note string) (Key, error) {
 	if err := checkNote(note); err != nil {
 		return Key{}, err
 	}
-	if limit != 0 || windowSeconds != 0 {
-		if err := web.InvalidFields(organization.CheckRateLimit(organization.RateLimitBody{Limit: limit, WindowSeconds: windowSeconds})); err != nil {
+	if limit != (organization.RateLimitBody{}) {
+		if err := web.InvalidFields(organization.CheckRateLimit(limit, s.state.Level())); err != nil {
 			return Key{}, err
 		}
 	}
@@ -28,8 +29,11 @@ func (s *Service) SetKeyLimit(ctx context.Context, by Operator, name string, lim
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
-	detail := noted(note, "changed", "rate_limit", "limit", strconv.FormatInt(limit, 10), "window_seconds", strconv.FormatInt(windowSeconds, 10))
-	_, err = s.cluster.Propose(ctx, state.SetKeyLimit{KeyID: key.ID, RateLimit: limit, RateWindow: windowSeconds, Audit: []state.AuditEvent{
+	detail := noted(note, "changed", "rate_limit", "limit", strconv.FormatInt(limit.Limit, 10), "window_seconds", strconv.FormatInt(limit.WindowSeconds, 10))
+	if limit.Window != "" {
+		detail = append(detail, "window", calendar.Window(limit.RateWindow()).String())
+	}
+	_, err = s.cluster.Propose(ctx, state.SetKeyLimit{KeyID: key.ID, RateLimit: limit.Limit, RateWindow: limit.RateWindow(), Audit: []state.AuditEvent{
 		by.event(s.clock(), "api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, detail...),
 	}})
 	if err != nil {

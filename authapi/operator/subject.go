@@ -143,7 +143,7 @@ func (s *Service) ResetLimitsBy(ctx context.Context, by Operator, subject policy
 		var names []string
 		for _, b := range buckets {
 			cmd.Buckets = append(cmd.Buckets, state.ResetTarget{
-				Bucket: slices.Clone(b.Bucket[:]), Policy: b.Policy, Algorithm: uint8(b.Rule.Algorithm), Window: b.Rule.Window,
+				Bucket: slices.Clone(b.Bucket[:]), Policy: b.Policy, Algorithm: uint8(b.Rule.Algorithm), Window: b.Rule.Length(),
 			})
 			if !slices.Contains(names, b.Policy) {
 				names = append(names, b.Policy)

@@ -13,7 +13,6 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
-	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -25,12 +24,6 @@ const (
 	// maxKeyLife bounds expires_at.
 	maxKeyLife = 100 * 365 * 24 * time.Hour
 )
-
-// RateLimitBody is a key's own limit in JSON.
-type RateLimitBody struct {
-	Limit         int64 `json:"limit"`
-	WindowSeconds int64 `json:"window_seconds"`
-}
 
 // KeyBody is a key as its managers see it.
 type KeyBody struct {
@@ -64,7 +57,7 @@ func NewKeyBody(k *state.APIKey, usage *state.KeyUsage, now time.Time) *KeyBody 
 		b.Scopes = []string{}
 	}
 	if k.RateLimit > 0 && k.RateWindow > 0 {
-		b.RateLimit = &RateLimitBody{Limit: k.RateLimit, WindowSeconds: k.RateWindow}
+		b.RateLimit = RateLimitOf(k.RateLimit, k.RateWindow)
 	}
 	if k.PreviousUntil > now.UnixMilli() {
 		b.PreviousUntil = web.TimeOrNull(k.PreviousUntil)
@@ -166,8 +159,8 @@ func fillKey(c *edge.Call, key *state.APIKey, req createKeyRequest) error {
 		key.ExpiresAt = c.Principal.ExpiresAt // a key's key does not outlive it
 	}
 	if req.RateLimit != nil {
-		key.RateLimit, key.RateWindow = req.RateLimit.Limit, req.RateLimit.WindowSeconds
-		wrong = append(wrong, CheckRateLimit(*req.RateLimit)...)
+		key.RateLimit, key.RateWindow = req.RateLimit.Limit, req.RateLimit.RateWindow()
+		wrong = append(wrong, CheckRateLimit(*req.RateLimit, c.Level())...)
 	}
 	return web.InvalidFields(wrong)
 }
@@ -186,17 +179,6 @@ func checkExpiry(text string, now time.Time) (millis int64, wrong string) {
 		return 0, "must be within 100 years"
 	}
 	return millis, ""
-}
-
-// CheckRateLimit returns what is wrong with a key's own limit.
-func CheckRateLimit(r RateLimitBody) (wrong []web.FieldError) {
-	if r.Limit < 1 || r.Limit > policy.MaxLimit {
-		wrong = append(wrong, web.FieldError{Field: "rate_limit.limit", Detail: fmt.Sprintf("must be from 1 to %d", policy.MaxLimit)})
-	}
-	if r.WindowSeconds < 1 || r.WindowSeconds > policy.MaxWindow {
-		wrong = append(wrong, web.FieldError{Field: "rate_limit.window_seconds", Detail: fmt.Sprintf("must be from 1 to %d", policy.MaxWindow)})
-	}
-	return wrong
 }
 
 // mayGrant refuses a key that wants to give what it does not have itself: scopes, or a longer life. A user who manages
@@ -371,10 +353,10 @@ func keyUpdate(c *edge.Call, key *state.APIKey, req updateKeyRequest) (state.Upd
 		if !bytes.Equal(req.RateLimit, jsonNull) {
 			var limit RateLimitBody
 			if web.DecodeJSON(req.RateLimit, &limit) != nil {
-				add("rate_limit", "must be null or an object with limit and window_seconds")
+				add("rate_limit", "must be null or an object with limit and either window_seconds or window")
 			} else {
-				cmd.RateLimit, cmd.RateWindow = limit.Limit, limit.WindowSeconds
-				wrong = append(wrong, CheckRateLimit(limit)...)
+				cmd.RateLimit, cmd.RateWindow = limit.Limit, limit.RateWindow()
+				wrong = append(wrong, CheckRateLimit(limit, c.Level())...)
 			}
 		}
 	}

@@ -29,6 +29,9 @@ func (lv *Set) keyPolicy(k *state.APIKey, org *state.Organization) (p, ceiling *
 		return plan, nil, group
 	}
 	own := limiter.Rule{Limit: k.RateLimit, Window: k.RateWindow, Algorithm: lv.policies.apiKey.Rule.Algorithm}
+	if _, ok := own.Calendar(); ok {
+		own.Algorithm = limiter.FixedWindow
+	}
 	if own.Algorithm == limiter.TokenBucket {
 		own.Burst = own.Limit
 	}

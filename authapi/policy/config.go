@@ -149,15 +149,24 @@ const (
 	MaxWindow = int64(31 * 24 * 3600)
 )
 
+// CalendarLevel is the cluster's level from which every node counts calendar windows. CalendarTooEarly is the detail for a
+// field that asks for one below it.
+const (
+	CalendarLevel    = 3
+	CalendarTooEarly = "cannot be a calendar window until all nodes are upgraded and the cluster's level is 3"
+)
+
 // MaxCost bounds what one request may spend, in units.
 const MaxCost = int64(1e12)
 
 // CheckRule returns an error if the limiter cannot enforce r.
 func CheckRule(r limiter.Rule) error {
-	switch {
+	switch _, byCalendar := r.Calendar(); {
 	case r.Limit < 0 || r.Limit > MaxLimit:
 		return fmt.Errorf("limit %d is not between 0 and %d", r.Limit, MaxLimit)
-	case r.Window < 1 || r.Window > MaxWindow:
+	case byCalendar && r.Algorithm != limiter.FixedWindow:
+		return errors.New("a calendar window must be a fixed window")
+	case !byCalendar && (r.Window < 1 || r.Window > MaxWindow):
 		return fmt.Errorf("window %d s is not between 1 and %d", r.Window, MaxWindow)
 	}
 	switch r.Algorithm {

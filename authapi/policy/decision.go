@@ -219,7 +219,7 @@ func (d *Decision) tighter(i, j int) bool {
 // Tighter reports whether the headers should show pa rather than pb. A refusal comes first, and of two refusals the one with
 // the longer wait. Otherwise the smaller remaining fraction of the limit wins. The longer window breaks a tie.
 func Tighter(pa *Limit, a *limiter.Verdict, pb *Limit, b *limiter.Verdict) bool {
-	longer := pa.Rule.Window > pb.Rule.Window
+	longer := pa.Rule.Length() > pb.Rule.Length()
 	switch refusedA, refusedB := a.Outcome == limiter.Refused, b.Outcome == limiter.Refused; {
 	case refusedA != refusedB:
 		return refusedA
@@ -268,19 +268,12 @@ func (d *Decision) WriteHeaders(h *fasthttp.ResponseHeader, now int64, debugHead
 	h.SetCanonical(web.HeaderRemaining, b)
 	b = strconv.AppendInt(b[:0], reset, 10)
 	h.SetCanonical(web.HeaderReset, b)
-	h.SetCanonical(web.HeaderWindow, p.window)
-	if d.n == 1 {
-		h.SetCanonical(web.HeaderPolicy, p.Header)
-	} else {
-		b = append(b[:0], d.policies[0].Header...)
-		if d.capped() {
-			b = append(append(b, ", "...), d.policies[1].Header...)
-		}
-		if d.set != nil {
-			b = append(b, d.set.header...)
-		}
-		h.SetCanonical(web.HeaderPolicy, b)
+	h.SetCanonical(web.HeaderWindow, p.appendWindow(b[:0], now))
+	b = d.policies[0].AppendItem(b[:0], now)
+	for _, other := range d.policies[1:d.n] {
+		b = other.AppendItem(append(b, ", "...), now)
 	}
+	h.SetCanonical(web.HeaderPolicy, b)
 	b = b[:0]
 	for i := range d.n {
 		if i > 0 {
@@ -321,7 +314,7 @@ func (d *Decision) shown(i int, now int64) (remaining, reset, wait int64) {
 func (p *Limit) Shown(v *limiter.Verdict, now int64) (remaining, reset, wait int64) {
 	remaining, reset = min(max(v.Remaining, 0), p.most()), v.ResetAt
 	if v.Outcome == limiter.Undecided || reset <= 0 {
-		reset = now - now%p.Rule.Window + p.Rule.Window
+		reset = p.Rule.End(now)
 	}
 	wait = max(reset-now, 0)
 	if v.Outcome == limiter.Refused {

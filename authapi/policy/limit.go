@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/bits"
 	"slices"
 	"strconv"
 	"strings"
@@ -66,10 +67,10 @@ type Policy struct {
 type Limit struct {
 	Name   string
 	Rule   limiter.Rule
-	Header []byte // the item of RateLimit-Policy: "name";q=…;w=…
+	item   []byte // of RateLimit-Policy: "name";q=…;w=…; without the last value for a calendar window
 	head   []byte // the start of RateLimit: "name";r=
 	limit  []byte
-	window []byte
+	window []byte // nil for a calendar window, whose length changes
 
 	// index is the position in policies.names, and selects the metrics. Plans and keys' own limits share the index of their
 	// layer.
@@ -87,21 +88,39 @@ type Limit struct {
 func newPolicy(name string, index int, rule limiter.Rule) *Limit {
 	p := &Limit{Name: name, index: index, Space: name, Rule: rule}
 	p.limit = strconv.AppendInt(nil, rule.Limit, 10)
-	p.window = strconv.AppendInt(nil, rule.Window, 10)
-	p.Header = append(p.Header, '"')
-	p.Header = append(p.Header, name...)
-	p.Header = append(p.Header, `";q=`...)
-	p.Header = append(p.Header, p.limit...)
-	p.Header = append(p.Header, ";w="...)
-	p.Header = append(p.Header, p.window...)
+	if _, ok := rule.Calendar(); !ok {
+		p.window = strconv.AppendInt(nil, rule.Window, 10)
+	}
+	p.item = append(p.item, '"')
+	p.item = append(p.item, name...)
+	p.item = append(p.item, `";q=`...)
+	p.item = append(p.item, p.limit...)
+	p.item = append(p.item, ";w="...)
+	p.item = append(p.item, p.window...)
 	if rule.Algorithm == limiter.TokenBucket {
 		// Parameters that the draft does not know begin with their maker's name.
-		p.Header = strconv.AppendInt(append(p.Header, ";sluice-burst="...), rule.Burst, 10)
+		p.item = strconv.AppendInt(append(p.item, ";sluice-burst="...), rule.Burst, 10)
 	}
 	p.head = append(p.head, '"')
 	p.head = append(p.head, name...)
 	p.head = append(p.head, `";r=`...)
 	return p
+}
+
+// AppendItem appends the policy's item of RateLimit-Policy at a Unix time.
+func (p *Limit) AppendItem(b []byte, now int64) []byte {
+	if b = append(b, p.item...); p.window == nil {
+		return p.appendWindow(b, now)
+	}
+	return b
+}
+
+// appendWindow appends the length of the present window in seconds.
+func (p *Limit) appendWindow(b []byte, now int64) []byte {
+	if p.window == nil {
+		return strconv.AppendInt(b, p.Rule.Seconds(now), 10)
+	}
+	return append(b, p.window...)
 }
 
 // newConfigured prepares a configured policy.
@@ -193,7 +212,6 @@ func (p *Limit) bucket(limits Limits, s *subjectOf) limiter.BucketID {
 // policySet is what counts the requests of one layer, plan and route beside the layer's own policy.
 type policySet struct {
 	enforced, shadow []member
-	header           []byte // of the enforced ones, for RateLimit-Policy: `, "name";q=…;w=…` each
 }
 
 // member is a policy in a set.
@@ -358,8 +376,6 @@ func newPolicyGroup(all []*Limit, routes []*Matched, count func(*Limit, *Matched
 					continue
 				}
 				set.enforced = append(set.enforced, m)
-				set.header = append(set.header, ", "...)
-				set.header = append(set.header, p.Header...)
 			}
 		}
 		if len(of)+1 > MaxCharges && tooMany == nil {
@@ -422,8 +438,9 @@ func (p *Limit) most() int64 {
 
 // moreGenerous compares rules by what they let through in the long run.
 func moreGenerous(a, b limiter.Rule) bool {
-	// Limits reach 1e12 and windows 2,678,400: the products stay below 2^63.
-	return a.Limit*b.Window > b.Limit*a.Window
+	ah, al := bits.Mul64(uint64(a.Limit), uint64(b.Length()))
+	bh, bl := bits.Mul64(uint64(b.Limit), uint64(a.Length()))
+	return ah > bh || ah == bh && al > bl
 }
 
 // policyCheck counts the checks whose limit comes with them.

@@ -11,6 +11,7 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
+	"sluice/limiter/calendar"
 	"sluice/raftfsm/state"
 )
 
@@ -133,6 +134,9 @@ func (s *Service) decideChecks(c *edge.Call, lv *policy.Set, room *checkRoom, li
 			at = -1
 		}
 		fields = resolveCheck(lv, &list[i], &slots[i], at, fields)
+		if list[i].given&fieldPeriod != 0 && s.state.Level() < policy.CalendarLevel {
+			fields = append(fields, web.FieldError{Field: checkPath(at, fieldPeriod.name()), Detail: policy.CalendarTooEarly})
+		}
 	}
 	if err := web.InvalidFields(fields); err != nil {
 		return false, err
@@ -253,8 +257,10 @@ func (ch *check) rule(wrong func(checkField, string)) limiter.Rule {
 		wrong(fieldLimit, "must be 0 to 1000000000000")
 	}
 	switch {
+	case ch.given&(fieldPeriod|fieldTimeZone|fieldAnchorDay) != 0:
+		r.Window, r.Algorithm = ch.calendarWindow(wrong), limiter.FixedWindow
 	case ch.given&fieldWindow == 0:
-		wrong(fieldWindow, "is required unless a policy is given")
+		wrong(fieldWindow, "is required unless a policy or a calendar window is given")
 	case r.Window < 1 || r.Window > policy.MaxWindow:
 		wrong(fieldWindow, "must be 1 to 2678400")
 	}
@@ -262,6 +268,8 @@ func (ch *check) rule(wrong func(checkField, string)) limiter.Rule {
 		algorithm, known := checkAlgorithms[string(ch.algorithm)]
 		if r.Algorithm = algorithm; !known {
 			wrong(fieldAlgorithm, "must be sliding_window, fixed_window or token_bucket")
+		} else if ch.given&fieldPeriod != 0 && algorithm != limiter.FixedWindow {
+			wrong(fieldAlgorithm, "must be fixed_window for a calendar window")
 		}
 	}
 	switch {
@@ -277,6 +285,18 @@ func (ch *check) rule(wrong func(checkField, string)) limiter.Rule {
 		wrong(fieldBurst, "does not apply to this algorithm")
 	}
 	return r
+}
+
+// calendarWindow returns the calendar window that a check brings along; what is wrong with it goes to wrong.
+func (ch *check) calendarWindow(wrong func(checkField, string)) int64 {
+	w, err := calendar.New(string(ch.period), string(ch.timeZone), ch.anchorDay)
+	switch {
+	case ch.given&fieldWindow != 0:
+		wrong(fieldWindow, "must not be given with window, time_zone or anchor_day")
+	case err != nil:
+		wrong(checkNamed([]byte(err.Field), false), err.Problem)
+	}
+	return int64(w)
 }
 
 // decideEach decides each check by itself. allowed says that all may pass. On an error nothing stays spent.
@@ -383,7 +403,7 @@ func (s *checkSlot) append(b []byte, now int64) []byte {
 	v := &s.verdict
 	reset, retry := v.ResetAt, int64(0)
 	if reset <= 0 {
-		reset = now - now%s.rule.Window + s.rule.Window
+		reset = s.rule.End(now)
 	}
 	if v.Outcome == limiter.Refused {
 		retry = max(v.RetryAfter, 1)

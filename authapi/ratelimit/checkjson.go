@@ -11,6 +11,8 @@ import (
 // check is one limit that a caller asks about, as sent. Its slices point into the body or into the reader's buffer.
 type check struct {
 	key, policy, algorithm     []byte
+	period, timeZone           []byte
+	anchorDay                  int64
 	limit, window, burst, cost int64
 	given                      checkField // fields that are there and not null
 }
@@ -22,6 +24,9 @@ const (
 	fieldKey checkField = 1 << iota
 	fieldLimit
 	fieldWindow
+	fieldPeriod
+	fieldTimeZone
+	fieldAnchorDay
 	fieldAlgorithm
 	fieldBurst
 	fieldCost
@@ -39,6 +44,12 @@ func checkNamed(name []byte, outer bool) checkField {
 		return fieldLimit
 	case "window_seconds":
 		return fieldWindow
+	case "window":
+		return fieldPeriod
+	case "time_zone":
+		return fieldTimeZone
+	case "anchor_day":
+		return fieldAnchorDay
 	case "algorithm":
 		return fieldAlgorithm
 	case "burst":
@@ -68,6 +79,12 @@ func (f checkField) name() string {
 		return "limit"
 	case fieldWindow:
 		return "window_seconds"
+	case fieldPeriod:
+		return "window"
+	case fieldTimeZone:
+		return "time_zone"
+	case fieldAnchorDay:
+		return "anchor_day"
 	case fieldAlgorithm:
 		return "algorithm"
 	case fieldBurst:
@@ -227,6 +244,12 @@ func (r *checkReader) value(c *check, f checkField) *web.Problem {
 		return r.numberInto(&c.limit, f)
 	case fieldWindow:
 		return r.numberInto(&c.window, f)
+	case fieldPeriod:
+		return r.stringInto(&c.period, f)
+	case fieldTimeZone:
+		return r.stringInto(&c.timeZone, f)
+	case fieldAnchorDay:
+		return r.numberInto(&c.anchorDay, f)
 	case fieldBurst:
 		return r.numberInto(&c.burst, f)
 	case fieldCost:

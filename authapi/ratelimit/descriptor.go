@@ -80,7 +80,7 @@ func (s *Service) limitDescriptors(lv *policy.Set, domain string, list []Descrip
 	var subject []byte
 	for i := range list {
 		d, st := &list[i], &statuses[i]
-		p, matched := lv.Descriptor(domain, d.Entries, d.Limit)
+		p, matched := lv.Descriptor(domain, d.Entries, s.countable(d.Limit))
 		if !matched {
 			s.unmatched.entries.Add(1)
 		}
@@ -105,6 +105,15 @@ func (s *Service) limitDescriptors(lv *policy.Set, domain string, list []Descrip
 		st.ResetIn = max(st.ResetAt-now, 0)
 	}
 	return statuses, outcome, false
+}
+
+// countable returns a descriptor's own limit as all nodes can count it. Older nodes take a month for 30 sliding days, and know
+// no longer window.
+func (s *Service) countable(own *limiter.Rule) *limiter.Rule {
+	if own == nil || own.Window <= policy.MaxWindow || s.state.Level() >= policy.CalendarLevel {
+		return own
+	}
+	return &limiter.Rule{Limit: own.Limit, Window: min(own.Length(), 30*86400), Algorithm: limiter.SlidingWindow}
 }
 
 // unmatched counts the descriptors that match no rule. Without it, a misspelled name would go unnoticed.
@@ -254,7 +263,7 @@ func (s *Service) DescriptorHeaders(statuses []DescriptorStatus) []web.HeaderPai
 		if i > 0 {
 			policies, limits = append(policies, ", "...), append(limits, ", "...)
 		}
-		policies = append(policies, st.policy.Header...)
+		policies = st.policy.AppendItem(policies, now)
 		remaining, _, t := st.policy.Shown(&st.Verdict, now)
 		limits = st.policy.AppendState(limits, remaining, t)
 	}
@@ -262,7 +271,7 @@ func (s *Service) DescriptorHeaders(statuses []DescriptorStatus) []web.HeaderPai
 		{Name: string(web.HeaderLimit), Value: strconv.FormatInt(first.policy.Rule.Limit, 10)},
 		{Name: string(web.HeaderRemaining), Value: strconv.FormatInt(first.Remaining, 10)},
 		{Name: string(web.HeaderReset), Value: strconv.FormatInt(first.ResetAt, 10)},
-		{Name: string(web.HeaderWindow), Value: strconv.FormatInt(first.policy.Rule.Window, 10)},
+		{Name: string(web.HeaderWindow), Value: strconv.FormatInt(first.policy.Rule.Seconds(now), 10)},
 		{Name: string(web.HeaderPolicy), Value: string(policies)},
 		{Name: string(web.HeaderRateLimit), Value: string(limits)},
 	}

@@ -24,6 +24,7 @@ import (
 	"sluice/authapi/queue"
 	"sluice/authapi/web"
 	"sluice/limiter"
+	"sluice/limiter/calendar"
 	"sluice/raftfsm/state"
 )
 
@@ -136,6 +137,9 @@ func (s *Service) GetRateLimits(ctx context.Context, organization string, req *g
 		l.req, l.resp = r, &gubernatorpb.RateLimitResp{Limit: r.GetLimit()}
 		out.Responses[i] = l.resp
 		rule, detail := gubernatorRule(r)
+		if _, ok := rule.Calendar(); ok && s.state.Level() < policy.CalendarLevel {
+			detail = "field 'duration' " + policy.CalendarTooEarly
+		}
 		if detail != "" {
 			l.resp = nil
 			out.Responses[i] = &gubernatorpb.RateLimitResp{Error: detail}
@@ -232,7 +236,7 @@ func (s *Service) takeRateLimits(list []rateLimit) error {
 // gubernatorReset returns the end of the present window in Unix milliseconds; of a leaky bucket, when it will be full.
 func gubernatorReset(rule limiter.Rule, resetAt int64, now time.Time) int64 {
 	if resetAt <= 0 {
-		resetAt = now.Unix() - now.Unix()%rule.Window + rule.Window
+		resetAt = rule.End(now.Unix())
 	}
 	return resetAt * 1000
 }
@@ -298,7 +302,7 @@ func (s *Service) resetRateLimits(ctx context.Context, customer string, list []*
 }
 
 func (l *rateLimit) resetTarget() state.ResetTarget {
-	t := state.ResetTarget{Bucket: slices.Clone(l.bucket[:]), Policy: policy.NameGubernator, Algorithm: uint8(l.rule.Algorithm), Window: l.rule.Window}
+	t := state.ResetTarget{Bucket: slices.Clone(l.bucket[:]), Policy: policy.NameGubernator, Algorithm: uint8(l.rule.Algorithm), Window: l.rule.Length()}
 	if l.rule.Algorithm == limiter.TokenBucket && l.rule.Limit > 0 {
 		t.Fill = min(l.rule.Burst*l.rule.Window/l.rule.Limit+1, policy.MaxWindow) // at most 10^12 · 31 days: no overflow
 	}
@@ -360,8 +364,8 @@ func (b *resetBudget) take(customer string, now time.Time) bool {
 	return b.parts.Take(customer)
 }
 
-// gregorian maps the supported intervals of DURATION_IS_GREGORIAN to seconds.
-var gregorian = map[int64]int64{0: 60, 1: 3600, 2: 86400}
+// gregorian maps the intervals of DURATION_IS_GREGORIAN to windows.
+var gregorian = map[int64]int64{0: 60, 1: 3600, 2: 86400, 3: int64(calendar.Week), 4: int64(calendar.Month), 5: int64(calendar.Year)}
 
 // gubernatorRule returns the limit that a request brings along, or what is wrong with it.
 func gubernatorRule(r *gubernatorpb.RateLimitReq) (rule limiter.Rule, detail string) {
@@ -385,7 +389,13 @@ func gubernatorRule(r *gubernatorpb.RateLimitReq) (rule limiter.Rule, detail str
 	if has(r, gubernatorpb.Behavior_DURATION_IS_GREGORIAN) {
 		seconds := gregorian[millis]
 		if seconds == 0 {
-			return rule, "with DURATION_IS_GREGORIAN field 'duration' must be 0 (minutes), 1 (hours) or 2 (days, of UTC)"
+			return rule, "with DURATION_IS_GREGORIAN field 'duration' must be 0 (minutes), 1 (hours), 2 (days), 3 (weeks), 4 (months) or 5 (years)"
+		}
+		if calendar.Window(seconds).Valid() {
+			if r.GetAlgorithm() != gubernatorpb.Algorithm_TOKEN_BUCKET {
+				return rule, "with DURATION_IS_GREGORIAN field 'algorithm' must be TOKEN_BUCKET for weeks, months and years"
+			}
+			return limiter.Rule{Limit: r.GetLimit(), Window: seconds, Algorithm: limiter.FixedWindow}, ""
 		}
 		millis = seconds * 1000
 	}

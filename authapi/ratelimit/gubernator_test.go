@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi/gubernatorpb"
 	"sluice/limiter"
+	"sluice/limiter/calendar"
 )
 
 // What a request means as a limit of ours.
@@ -29,8 +30,8 @@ func TestGetRateLimits_Rules(t *testing.T) {
 		{"minutes", &gubernatorpb.RateLimitReq{Limit: 10, Duration: 0, Behavior: 4}, limiter.Rule{Limit: 10, Window: 60, Algorithm: limiter.FixedWindow}, ""},
 		{"hours", &gubernatorpb.RateLimitReq{Limit: 10, Duration: 1, Behavior: 4 | 2}, limiter.Rule{Limit: 10, Window: 3600, Algorithm: limiter.FixedWindow}, ""},
 		{"days, leaky", &gubernatorpb.RateLimitReq{Limit: 10, Duration: 2, Behavior: 4, Algorithm: 1}, limiter.Rule{Limit: 10, Window: 86400, Algorithm: limiter.TokenBucket, Burst: 10}, ""},
-		{"weeks", &gubernatorpb.RateLimitReq{Limit: 10, Duration: 3, Behavior: 4}, limiter.Rule{}, "DURATION_IS_GREGORIAN"},
-		{"months", &gubernatorpb.RateLimitReq{Limit: 10, Duration: 4, Behavior: 4}, limiter.Rule{}, "DURATION_IS_GREGORIAN"},
+		{"leaky weeks", &gubernatorpb.RateLimitReq{Limit: 10, Duration: 3, Behavior: 4, Algorithm: 1}, limiter.Rule{}, "DURATION_IS_GREGORIAN"},
+		{"months", &gubernatorpb.RateLimitReq{Limit: 10, Duration: 4, Behavior: 4}, limiter.Rule{Limit: 10, Window: int64(calendar.Month), Algorithm: limiter.FixedWindow}, ""},
 		{"no duration", &gubernatorpb.RateLimitReq{Limit: 10}, limiter.Rule{}, "'duration'"},
 		{"a negative one", &gubernatorpb.RateLimitReq{Limit: 10, Duration: -1000}, limiter.Rule{}, "'duration'"},
 		{"too long", &gubernatorpb.RateLimitReq{Limit: 10, Duration: 2_678_400_001}, limiter.Rule{}, "'duration'"},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"sluice/authapi"
@@ -11,24 +12,32 @@ import (
 )
 
 type keySetLimitCommand struct {
-	Key    string        `arg:"" help:"Id of the key (key_…). If you give the key itself, it is hashed locally and never sent. '-' reads the argument from standard input."`
-	Limit  int64         `placeholder:"N" help:"Requests per window."`
-	Window time.Duration `default:"1m" help:"Length of the window, in whole seconds."`
-	None   bool          `help:"Remove the key's own limit, so that the plan's applies."`
-	Note   string        `placeholder:"TEXT" help:"Reason, for the audit log."`
+	Key       string `arg:"" help:"Id of the key (key_…). If you give the key itself, it is hashed locally and never sent. '-' reads the argument from standard input."`
+	Limit     int64  `placeholder:"N" help:"Requests per window."`
+	Window    string `default:"1m" help:"Length of the window in whole seconds, or day, week, month or year."`
+	TimeZone  string `placeholder:"ZONE" help:"Time zone of a calendar window, such as Europe/Berlin. The default is UTC."`
+	AnchorDay int64  `placeholder:"N" help:"Day on which a month (1 to 31) or a week (1 for Monday to 7) begins."`
+	None      bool   `help:"Remove the key's own limit, so that the plan's applies."`
+	Note      string `placeholder:"TEXT" help:"Reason, for the audit log."`
 	adminFlags
 }
 
 // Run sets or removes the limit.
 func (c *keySetLimitCommand) Run(ctx context.Context, env environment) error {
 	body := node.KeyLimitRequest{None: c.None, Note: c.Note}
+	length, err := time.ParseDuration(c.Window)
 	switch {
 	case c.Limit < 0 || c.None == (c.Limit > 0):
 		return usagef("give a --limit of at least 1, or --none")
-	case c.Window < time.Second || c.Window%time.Second != 0:
-		return usagef("--window: want whole seconds, at least 1s, not %s", c.Window)
-	case !c.None:
-		body.RateLimit.Limit, body.RateLimit.WindowSeconds = c.Limit, int64(c.Window/time.Second)
+	case c.None:
+	case slices.Contains([]string{"day", "week", "month", "year"}, c.Window):
+		body.RateLimit = authapi.KeyLimit{Limit: c.Limit, Window: c.Window, TimeZone: c.TimeZone, AnchorDay: c.AnchorDay}
+	case c.TimeZone != "" || c.AnchorDay != 0:
+		return usagef("--time-zone and --anchor-day need a --window of day, week, month or year")
+	case err != nil || length < time.Second || length%time.Second != 0:
+		return usagef("--window: want whole seconds, at least 1s, or day, week, month or year, not %q", c.Window)
+	default:
+		body.RateLimit.Limit, body.RateLimit.WindowSeconds = c.Limit, int64(length/time.Second)
 	}
 	path, err := keyPath(env, c.Key, "/limit")
 	if err != nil {
@@ -44,7 +53,7 @@ func keyLimitText(k *authapi.OperatorKey) string {
 	if k.RateLimit == nil {
 		return "the plan's limit"
 	}
-	text := fmt.Sprintf("limit %d in %ds", k.RateLimit.Limit, k.RateLimit.WindowSeconds)
+	text := "limit " + k.RateLimit.String()
 	if k.AbovePlan {
 		text += " (above its plan)"
 	}

@@ -68,7 +68,7 @@ func (c *limitsResetCommand) Run(ctx context.Context, env environment) error {
 	return printAnswer(ctx, &c.adminFlags, env, req, func(w io.Writer, out node.LimitsReset) error {
 		writeSubject(w, out.Subject)
 		for _, b := range out.Reset {
-			fmt.Fprintf(w, "reset: %s, %s; bucket %s\n", policyName(b.Policy, b.Route), ruleText(b.Limit, b.WindowSeconds, b.Algorithm, b.Burst), b.Bucket)
+			fmt.Fprintf(w, "reset: %s, %s; bucket %s\n", policyName(b.Policy, b.Route), ruleText(b.Limit, b.WindowSeconds, b.Calendar, b.Algorithm, b.Burst), b.Bucket)
 		}
 		return nil
 	})
@@ -95,7 +95,10 @@ func policyName(policy, route string) string {
 	return policy
 }
 
-func ruleText(limit, seconds int64, algorithm string, burst int64) string {
+func ruleText(limit, seconds int64, calendar, algorithm string, burst int64) string {
+	if calendar != "" {
+		return fmt.Sprintf("%d a %s", limit, calendar)
+	}
 	text := fmt.Sprintf("%d in %v, %s", limit, time.Duration(seconds)*time.Second, algorithm)
 	if burst > 0 {
 		text += fmt.Sprintf(" of %d", burst)
@@ -121,7 +124,7 @@ func writeExplained(w io.Writer, e *node.LimitsExplained) error {
 }
 
 func writePolicy(w io.Writer, p *node.PolicyExplained, now time.Time) error {
-	fmt.Fprintf(w, "policy %s: %s", policyName(p.Policy, p.Route), ruleText(p.Limit, p.WindowSeconds, p.Algorithm, p.Burst))
+	fmt.Fprintf(w, "policy %s: %s", policyName(p.Policy, p.Route), ruleText(p.Limit, p.WindowSeconds, p.Calendar, p.Algorithm, p.Burst))
 	if p.Source != "" {
 		fmt.Fprintf(w, " (%s)", p.Source)
 	}

@@ -61,6 +61,7 @@ type PolicyExplained struct {
 	Generation    uint64 `json:"generation"`       // log index of its last reset that is remembered, 0 for none
 	Limit         int64  `json:"limit"`
 	WindowSeconds int64  `json:"window_seconds"`
+	Calendar      string `json:"calendar,omitempty"` // a calendar window in words; WindowSeconds is the length of the present one
 	Algorithm     string `json:"algorithm"`
 	Burst         int64  `json:"burst,omitempty"` // of a token bucket
 
@@ -179,8 +180,16 @@ type BucketReset struct {
 	Bucket        string `json:"bucket"`
 	Limit         int64  `json:"limit"`
 	WindowSeconds int64  `json:"window_seconds"`
+	Calendar      string `json:"calendar,omitempty"` // a calendar window in words; WindowSeconds is the length of the present one
 	Algorithm     string `json:"algorithm"`
 	Burst         int64  `json:"burst,omitempty"` // of a token bucket
+}
+
+func calendarText(r limiter.Rule) string {
+	if c, ok := r.Calendar(); ok {
+		return c.String()
+	}
+	return ""
 }
 
 // algorithmName is an algorithm as the configuration names it.
@@ -368,8 +377,8 @@ func (a *Server) askExplain(ctx context.Context, s *authapi.Subject) []explainAn
 func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, names map[string]string) PolicyExplained {
 	p := PolicyExplained{
 		Policy: b.Policy, Route: b.Route, Source: b.Source, Shadow: b.Shadow, Shared: b.Shared, Bucket: hex.EncodeToString(b.Bucket[:]),
-		Limit: b.Rule.Limit, WindowSeconds: b.Rule.Window, Algorithm: algorithmName(b.Rule.Algorithm), Burst: b.Rule.Burst, Complete: true,
-		Nodes: []NodeExplained{},
+		Limit: b.Rule.Limit, WindowSeconds: b.Rule.Length(), Algorithm: algorithmName(b.Rule.Algorithm), Burst: b.Rule.Burst, Complete: true,
+		Calendar: calendarText(b.Rule), Nodes: []NodeExplained{},
 	}
 	var parts []limiter.Explanation
 	for _, a := range answers {
@@ -398,6 +407,7 @@ func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, name
 	if len(parts) == 0 {
 		return p
 	}
+	p.WindowSeconds = b.Rule.Seconds(parts[0].BeginMillis / 1000)
 	p.WindowBegin, p.WindowEnd = *unixMillis(parts[0].BeginMillis), *unixMillis(parts[0].EndMillis)
 	sum := limiter.Sum(parts, 1)
 	p.Used, p.UsedBefore, p.Remaining = Units(sum.Used), Units(sum.UsedBefore), sum.Remaining
@@ -429,6 +439,9 @@ func explainNode(out *NodeExplained, e *limiter.Explanation) {
 		var begin *time.Time
 		if k.Window >= 0 { // otherwise the number is one that no window has, and too early for a time in JSON
 			begin = unixMillis(k.Window * e.Rule.Window * 1000)
+			if c, ok := e.Rule.Calendar(); ok {
+				begin = unixMillis(c.Begin(k.Window) * 1000)
+			}
 		}
 		out.Beliefs = append(out.Beliefs, BeliefExplained{
 			Peer: k.Peer, WindowBegin: begin, Share: Units(k.Base), Used: Units(k.Used),
@@ -467,7 +480,8 @@ func (a *Server) resetBuckets(ctx context.Context, q LimitsQuery) (LimitsReset, 
 	for _, b := range s.Buckets {
 		out.Reset = append(out.Reset, BucketReset{
 			Policy: b.Policy, Route: b.Route, Bucket: hex.EncodeToString(b.Bucket[:]),
-			Limit: b.Rule.Limit, WindowSeconds: b.Rule.Window, Algorithm: algorithmName(b.Rule.Algorithm), Burst: b.Rule.Burst,
+			Limit: b.Rule.Limit, WindowSeconds: b.Rule.Seconds(a.clock().Unix()), Calendar: calendarText(b.Rule),
+			Algorithm: algorithmName(b.Rule.Algorithm), Burst: b.Rule.Burst,
 		})
 	}
 	a.log.Info("limits reset", "component", "admin", "kind", s.Kind, "buckets", len(out.Reset))

@@ -81,6 +81,13 @@ func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 // rule maps a limit.
 func (r RuleConfig) rule() (limiter.Rule, error) {
 	rule := limiter.Rule{Limit: r.Limit, Window: int64(time.Duration(r.Window) / time.Second), Burst: r.Burst}
+	if r.Window.IsPeriod() {
+		w, err := r.calendar()
+		if err != nil {
+			return rule, err
+		}
+		rule.Window = int64(w)
+	}
 	switch r.Algorithm {
 	case "fixed_window":
 		rule.Algorithm = limiter.FixedWindow

@@ -270,8 +270,10 @@ type BackupConfig struct {
 type RuleConfig struct {
 	Limit     int64             `toml:"limit"`
 	Window    tomlfile.Duration `toml:"window"`
-	Algorithm string            `toml:"algorithm"` // "sliding_window", "fixed_window" or "token_bucket"
-	Burst     int64             `toml:"burst"`     // capacity, for token buckets only; 0: Limit
+	Algorithm string            `toml:"algorithm"`  // "sliding_window", "fixed_window" or "token_bucket"
+	Burst     int64             `toml:"burst"`      // capacity, for token buckets only; 0: Limit
+	TimeZone  string            `toml:"time_zone"`  // of a calendar window; "": UTC
+	AnchorDay int64             `toml:"anchor_day"` // on which a week or month begins; 0: the first
 }
 
 // PolicyConfig is one [[limits.policies]] entry: a limit on top of the layers' own.

@@ -225,6 +225,10 @@ func (c *Config) liveValues() []liveValue {
 	rule := func(key string, r RuleConfig) {
 		add(key+".limit", "%d", r.Limit)
 		add(key+".window", "%q", r.Window.String())
+		if r.Window.IsPeriod() {
+			add(key+".time_zone", "%q", r.TimeZone)
+			add(key+".anchor_day", "%d", r.AnchorDay)
+		}
 		add(key+".algorithm", "%q", r.Algorithm)
 		if r.Algorithm == "token_bucket" {
 			add(key+".burst", "%d", r.Burst)
@@ -388,13 +392,13 @@ func (c *Config) BucketNotes(next *Config) []string {
 	buckets := func(c *Config) map[string]identity {
 		out := map[string]identity{}
 		for _, p := range c.policies() {
-			out[p.key] = identity{p.rule.Window.String(), p.rule.Algorithm, ""}
+			out[p.key] = identity{p.rule.windowName(), p.rule.Algorithm, ""}
 		}
 		for i, p := range c.Limits.Policies {
 			delete(out, fmt.Sprintf("limits.policies[%d]", i))
 			by := slices.Clone(p.By)
 			slices.Sort(by)
-			out["limits.policies."+p.Name] = identity{p.Window.String(), p.Algorithm, strings.Join(by, " ")}
+			out["limits.policies."+p.Name] = identity{p.windowName(), p.Algorithm, strings.Join(by, " ")}
 		}
 		return out
 	}

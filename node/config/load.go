@@ -238,7 +238,7 @@ func (c *Config) fillEntries() {
 		if p.Algorithm == "" {
 			p.Algorithm = "sliding_window"
 		}
-		p.fillBurst()
+		c.fillRule(fmt.Sprintf("limits.policies[%d]", i), &p.RuleConfig)
 	}
 	for i := range c.Admin.Tokens {
 		if t := &c.Admin.Tokens[i]; t.Calls == nil {
@@ -250,8 +250,10 @@ func (c *Config) fillEntries() {
 			d.Entries = []DescriptorEntryConfig{}
 		}
 	}
-	for _, r := range []*RuleConfig{&c.Limits.Anonymous, &c.Limits.APIKey, &c.Limits.User, &c.Limits.Documents, &c.Limits.SignIn} {
-		r.fillBurst()
+	for name, r := range map[string]*RuleConfig{
+		"anonymous": &c.Limits.Anonymous, "api_key": &c.Limits.APIKey, "user": &c.Limits.User, "documents": &c.Limits.Documents, "sign_in": &c.Limits.SignIn,
+	} {
+		c.fillRule("limits."+name, r)
 	}
 	c.fillSignIn()
 	for name, p := range c.OAuth.Providers {
@@ -266,11 +268,12 @@ func (c *Config) fillEntries() {
 	for name, plan := range c.Plans {
 		if plan.Window == 0 && !c.origins.Named("plans."+name+".window") {
 			plan.Window = c.Limits.APIKey.Window
+			plan.TimeZone, plan.AnchorDay = cmp.Or(plan.TimeZone, c.Limits.APIKey.TimeZone), cmp.Or(plan.AnchorDay, c.Limits.APIKey.AnchorDay)
 		}
 		if plan.Algorithm == "" {
 			plan.Algorithm = c.Limits.APIKey.Algorithm
 		}
-		plan.fillBurst()
+		c.fillRule("plans."+name, &plan)
 		c.Plans[name] = plan
 	}
 }
@@ -283,7 +286,7 @@ func (c *Config) fillSignIn() {
 	}
 	l := &c.Limits
 	l.SignIn = Default().Limits.SignIn
-	if float64(l.Anonymous.Limit)*float64(l.SignIn.Window) > float64(l.SignIn.Limit)*float64(l.Anonymous.Window) {
+	if float64(l.Anonymous.Limit)*l.SignIn.seconds() > float64(l.SignIn.Limit)*l.Anonymous.seconds() {
 		l.SignIn = l.Anonymous
 	}
 }

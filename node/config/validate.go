@@ -384,6 +384,8 @@ const (
 func (v *validator) rule(key string, r RuleConfig) {
 	v.count(key+".limit", r.Limit, 0, maxLimit)
 	switch {
+	case r.Window.IsPeriod() || r.TimeZone != "" || r.AnchorDay != 0:
+		v.calendar(key, r)
 	case r.Window < tomlfile.Duration(time.Second) || r.Window > maxWindow:
 		v.fail(key+".window", "want 1s to %s, not %s", maxWindow, r.Window)
 	case r.Window%tomlfile.Duration(time.Second) != 0:

@@ -122,8 +122,8 @@ func (ms *Membership) Start(ctx context.Context, k *consensus.Raft, leaving func
 	o := &office{
 		self: ms.self, k: k, fsm: ms.fsm, cleaned: &ms.cleaned, barriers: ms.replica.Barriers(), gossip: ms.gossip, clocks: ms.clocks,
 		lease: time.Duration(ms.cfg.Limits.Lease), deadAfter: time.Duration(ms.cfg.Limits.DeadAfter),
-		maxSkew: time.Duration(ms.cfg.Limits.MaxClockSkew), keep: max(minRosterKeep, 2*longestWindow),
-		now: ms.clock, maintain: ms.maintain(k),
+		maxSkew: time.Duration(ms.cfg.Limits.MaxClockSkew),
+		now:     ms.clock, maintain: ms.maintain(k),
 		probation: &ms.probation, record: ms.Record, abdicate: func(ctx context.Context) error { return ms.HandOver(ctx, "", peer.SpaceLow) },
 		cleaner: cleaner{
 			after: time.Duration(ms.cfg.Membership.DeadServerCleanup), minVoters: ms.cfg.Membership.MinVoters,

@@ -22,8 +22,10 @@ import (
 const (
 	// horizonInterval is how often the leader raises the horizon. A short lease shortens the interval.
 	horizonInterval = time.Second
-	// minRosterKeep is how long a superseded roster is kept at least: 62 days, twice the longest window.
-	minRosterKeep = 62 * 24 * time.Hour
+	// rosterKeep is how long a superseded roster is kept: twice the longest window, which is a year. Below level 3 the longest
+	// is 31 days, and nothing else bounds the number of rosters.
+	rosterKeep    = 2 * 367 * 24 * time.Hour
+	oldRosterKeep = 62 * 24 * time.Hour
 	// abdicateInterval keeps a leader with a bad clock from doing nothing but handing over.
 	abdicateInterval = 10 * time.Second
 )
@@ -41,7 +43,6 @@ type office struct {
 	lease     time.Duration
 	deadAfter time.Duration
 	maxSkew   time.Duration
-	keep      time.Duration
 	now       func() time.Time
 	maintain  func(ctx context.Context) error
 	probation *probation
@@ -217,7 +218,7 @@ func (o *office) keepRoster(ctx context.Context, servers []datadir.Member) error
 		return nil
 	}
 	err := o.propose(ctx, state.SetRoster{
-		Nodes: next, PreviousIndex: previous.Index, KeepFrom: o.now().Add(-o.keep).UnixMilli(),
+		Nodes: next, PreviousIndex: previous.Index, KeepFrom: o.now().Add(-o.keep()).UnixMilli(),
 	})
 	var refusal *state.Refusal
 	if errors.As(err, &refusal) {
@@ -274,8 +275,13 @@ func (o *office) silence(id string) time.Duration {
 	return time.Since(lost)
 }
 
-// longestWindow is the longest window of any policy; a key's own window may be as long as the limiter allows.
-const longestWindow = 31 * 24 * time.Hour
+// keep returns how long a superseded roster is kept.
+func (o *office) keep() time.Duration {
+	if o.fsm.Level() < 3 {
+		return oldRosterKeep
+	}
+	return rosterKeep
+}
 
 // MaxRestoreTime is the longest that a restore may take. The leader raises the horizon by up to that much.
 const MaxRestoreTime = 8 * time.Minute

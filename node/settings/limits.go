@@ -87,8 +87,7 @@ func (l *Limits) Refund(charges []limiter.Charge) {
 func (l *Limits) undecided(c limiter.Charge) limiter.Verdict {
 	v := limiter.Verdict{Outcome: limiter.Undecided, Limit: c.Rule.Limit, RetryAfter: 1}
 	if c.Rule.Window > 0 {
-		now := l.now().Unix()
-		v.ResetAt = now - now%c.Rule.Window + c.Rule.Window
+		v.ResetAt = c.Rule.End(l.now().Unix())
 	}
 	return v
 }

@@ -160,11 +160,16 @@ func (s *Setter) setString(v reflect.Value, key, text string) {
 
 func (s *Setter) setDuration(v reflect.Value, key, text string) {
 	var d Duration
-	if err := d.UnmarshalText([]byte(text)); err != nil {
+	switch err := d.UnmarshalText([]byte(text)); {
+	case err == nil:
+		v.SetInt(int64(d))
+	case !strings.HasSuffix(key, ".window"):
 		s.Fail(key, "%v, not %s", err, logging.Quote(text))
-		return
+	case slices.Contains(periods, text):
+		v.SetInt(int64(Day) + int64(slices.Index(periods, text)))
+	default:
+		s.Fail(key, `%v, not %s; calendar windows are "day", "week", "month" and "year"`, err, logging.Quote(text))
 	}
-	v.SetInt(int64(d))
 }
 
 func (s *Setter) setInteger(v reflect.Value, key string, n int64) {

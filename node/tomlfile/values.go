@@ -3,6 +3,7 @@ package tomlfile
 import (
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"time"
 	"unicode"
@@ -15,11 +16,27 @@ type Texts []string
 // Duration is a time.Duration written as "1s" or "15m".
 type Duration time.Duration
 
+// The periods of the calendar. Only settings named "window" take them. They have no fixed length, so D is meaningless.
+const (
+	Day Duration = math.MinInt64 + iota
+	Week
+	Month
+	Year
+)
+
+var periods = []string{"day", "week", "month", "year"}
+
+// IsPeriod reports whether d is Day, Week, Month or Year.
+func (d Duration) IsPeriod() bool { return d <= Year }
+
 // D returns d as the standard library's type.
 func (d Duration) D() time.Duration { return time.Duration(d) }
 
 // String writes d without zero parts: "15m", not "15m0s".
 func (d Duration) String() string {
+	if d.IsPeriod() {
+		return periods[d-Day]
+	}
 	s := time.Duration(d).String()
 	if strings.HasSuffix(s, "m0s") {
 		s = s[:len(s)-2]

@@ -18,6 +18,8 @@ const (
 	manyResets = 2048
 	// maxWindow is the limiter's longest window in seconds, which stands in for one that is not known.
 	maxWindow = 2_678_400
+	// leapYear is the longest calendar window.
+	leapYear = 366 * 24 * 60 * 60
 	// resetSlack is for clocks: how much longer than its windows can count a reset is kept, in milliseconds.
 	resetSlack = 24 * 60 * 60 * 1000
 	// maxOwnedResets are customers' at most, and one customer's only as many as an ownedPart of what is free of these.
@@ -45,11 +47,15 @@ func resetBucket(b *Batch, c state.ResetBucket) state.Result {
 	if now > 0 {
 		at = min(at, now) // a clock in the future must not make a reset last for ever
 	}
+	longest := int64(maxWindow)
+	if b.level() >= 3 {
+		longest = leapYear
+	}
 	fresh := make(map[string]*state.Reset, len(c.Buckets))
 	for i := range c.Buckets {
 		t := &c.Buckets[i]
 		name := string(t.Bucket)
-		if len(name) != bucketSize || fresh[name] != nil || len(t.Policy) > maxName || t.Window < 0 || t.Window > maxWindow ||
+		if len(name) != bucketSize || fresh[name] != nil || len(t.Policy) > maxName || t.Window < 0 || t.Window > longest ||
 			t.Fill < 0 || t.Fill > maxWindow {
 			return refuse(state.CodeInvalid)
 		}

@@ -95,7 +95,7 @@ type APIKey struct {
 	Scopes         []string `cbor:"7,keyasint"`
 	Environment    string   `cbor:"8,keyasint"`  // "live" or "test"
 	RateLimit      int64    `cbor:"9,keyasint"`  // own limit; 0: the plan's or the layer's
-	RateWindow     int64    `cbor:"10,keyasint"` // seconds; 0 with RateLimit 0
+	RateWindow     int64    `cbor:"10,keyasint"` // seconds, or from level 3 on a calendar.Window; 0 with RateLimit 0
 	CreatedAt      int64    `cbor:"11,keyasint"`
 	ExpiresAt      int64    `cbor:"12,keyasint"` // 0: never
 	LastUsedAt     int64    `cbor:"13,keyasint"` // 0: never
