@@ -139,6 +139,10 @@ linters:
           list-mode: strict
           files: ["**/authapi/conn/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/web$, github.com/pires/go-proxyproto, github.com/valyala/fasthttp]
+        room-authapi-console:
+          list-mode: strict
+          files: ["**/authapi/console/*.go", "!$test"]
+          allow: [$gostd]
         room-authapi-credential:
           list-mode: strict
           files: ["**/authapi/credential/*.go", "!$test"]
@@ -147,9 +151,10 @@ linters:
         room-authapi-edge:
           list-mode: strict
           files: ["**/authapi/edge/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/credential$, sluice/authapi/issuer$,
-            sluice/authapi/policy$, sluice/authapi/router$, sluice/authapi/traffic$, sluice/authapi/web$, sluice/limiter$,
-            sluice/raftfsm/state$, github.com/valyala/fasthttp, go.opentelemetry.io/otel]
+          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/console$, sluice/authapi/credential$,
+            sluice/authapi/issuer$, sluice/authapi/policy$, sluice/authapi/refusal$, sluice/authapi/router$,
+            sluice/authapi/traffic$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm/state$,
+            github.com/valyala/fasthttp, go.opentelemetry.io/otel]
         room-authapi-gateway:
           list-mode: strict
           files: ["**/authapi/gateway/*.go", "!$test"]
@@ -219,6 +224,10 @@ linters:
           allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/edge$, sluice/authapi/gubernatorpb$, sluice/authapi/policy$,
             sluice/authapi/queue$, sluice/authapi/web$, sluice/limiter$, sluice/limiter/calendar$, sluice/raftfsm/state$,
             github.com/valyala/fasthttp, google.golang.org/protobuf]
+        room-authapi-refusal:
+          list-mode: strict
+          files: ["**/authapi/refusal/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/web$, sluice/limiter$]
         room-authapi-router:
           list-mode: strict
           files: ["**/authapi/router/*.go", "!$test"]
@@ -235,16 +244,24 @@ linters:
           list-mode: strict
           files: ["**/authapi/web/*.go", "!$test"]
           allow: [$gostd, sluice/raftfsm/state$, github.com/oklog/ulid/v2, github.com/valyala/fasthttp, golang.org/x/net, golang.org/x/text]
+        room-authapi-why:
+          list-mode: strict
+          files: ["**/authapi/why/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/account$, sluice/authapi/cluster$, sluice/authapi/edge$, sluice/authapi/operator$,
+            sluice/authapi/organization$, sluice/authapi/policy$, sluice/authapi/refusal$, sluice/authapi/web$,
+            sluice/raftfsm/state$]
         room-node:
           list-mode: strict
           files: ["**/node/*.go", "!$test"]
-          allow: [$gostd, sluice/node/, sluice/authapi$, sluice/authapi/grpcapi$, sluice/authapi/hashworker$, sluice/authapi/web$,
-            sluice/limiter$, sluice/raftfsm$, sluice/raftfsm/logstore$, sluice/raftfsm/state$, go.opentelemetry.io/otel]
+          allow: [$gostd, sluice/node/, sluice/authapi$, sluice/authapi/console$, sluice/authapi/grpcapi$, sluice/authapi/hashworker$,
+            sluice/authapi/web$, sluice/limiter$, sluice/raftfsm$, sluice/raftfsm/logstore$, sluice/raftfsm/state$,
+            go.opentelemetry.io/otel]
         room-node-admin:
           list-mode: strict
           files: ["**/node/admin/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi$, sluice/authapi/textfile$, sluice/authapi/web$, sluice/limiter$, sluice/node/archive$,
-            sluice/node/backup$, sluice/node/config$, sluice/node/consensus$, sluice/node/datadir$, sluice/node/departure$,
+          allow: [$gostd, sluice/authapi$, sluice/authapi/console$, sluice/authapi/refusal$, sluice/authapi/textfile$, sluice/authapi/web$,
+            sluice/authapi/why$, sluice/limiter$, sluice/node/archive$, sluice/node/backup$, sluice/node/config$,
+            sluice/node/consensus$, sluice/node/datadir$, sluice/node/departure$, sluice/node/door$, sluice/node/figures$,
             sluice/node/gate$, sluice/node/gossip$, sluice/node/logging$, sluice/node/membership$, sluice/node/netname$,
             sluice/node/peer$, sluice/node/privilege$, sluice/node/rotation$, sluice/node/settings$, sluice/raftfsm$,
             sluice/raftfsm/state$, filippo.io/age, golang.org/x/net, golang.org/x/sys]
@@ -286,6 +303,15 @@ linters:
           allow: [$gostd, sluice/authapi$, sluice/authapi/web$, sluice/limiter$, sluice/node/consensus$, sluice/node/datadir$,
             sluice/node/gate$, sluice/node/gossip$, sluice/node/membership$, sluice/node/peer$, sluice/raftfsm$,
             sluice/raftfsm/state$]
+        room-node-door:
+          list-mode: strict
+          files: ["**/node/door/*.go", "!$test"]
+          allow: [$gostd, sluice/node/datadir$, sluice/node/peer$]
+        room-node-figures:
+          list-mode: strict
+          files: ["**/node/figures/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/histogram$, sluice/authapi/web$, sluice/node/datadir$, sluice/node/logging$, sluice/node/peer$,
+            sluice/raftfsm/state$]
         room-node-gate:
           list-mode: strict
           files: ["**/node/gate/*.go", "!$test"]
@@ -314,11 +340,12 @@ linters:
         room-node-metrics:
           list-mode: strict
           files: ["**/node/metrics/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi$, sluice/authapi/grpcapi$, sluice/authapi/histogram$, sluice/limiter$, sluice/node/admin$,
-            sluice/node/archive$, sluice/node/clustertime$, sluice/node/config$, sluice/node/consensus$, sluice/node/gate$,
-            sluice/node/gossip$, sluice/node/membership$, sluice/node/peer$, sluice/node/rotation$, sluice/node/secret$,
-            sluice/node/settings$, sluice/node/tracing$, sluice/raftfsm$, sluice/raftfsm/state$, github.com/hashicorp/raft,
-            github.com/prometheus/client_golang, github.com/prometheus/common]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/console$, sluice/authapi/grpcapi$, sluice/authapi/histogram$, sluice/authapi/web$,
+            sluice/limiter$, sluice/node/admin$, sluice/node/archive$, sluice/node/clustertime$, sluice/node/config$,
+            sluice/node/consensus$, sluice/node/figures$, sluice/node/gate$, sluice/node/gossip$, sluice/node/membership$,
+            sluice/node/peer$, sluice/node/rotation$, sluice/node/secret$, sluice/node/settings$, sluice/node/tracing$,
+            sluice/raftfsm$, sluice/raftfsm/state$, github.com/hashicorp/raft, github.com/prometheus/client_golang,
+            github.com/prometheus/common]
         room-node-netname:
           list-mode: strict
           files: ["**/node/netname/*.go", "!$test"]

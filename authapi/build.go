@@ -14,6 +14,7 @@ import (
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/ratelimit"
+	"sluice/authapi/why"
 )
 
 // passwordFloor is the lowest cost of password hashes. It is zero, which means the safe default. Only tests lower it: they
@@ -43,6 +44,7 @@ func build(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s.edge.Mount(s.routeTable())
+	s.edge.MountConsole(s.handleConsole)
 	s.credentials.Issuers().Configure(cfg.Issuers)
 	s.use(lv)
 	s.http, s.gubernator = s.edge.NewServer(), s.limits.NewGubernatorServer()
@@ -73,7 +75,7 @@ func (s *Server) buildEdge() (err error) {
 	s.edge, err = edge.New(edge.Config{
 		State: cfg.State, Cluster: s.cluster, Incidents: s.incidents, Limits: cfg.Limits, Shadows: s.shadows,
 		Credentials: s.credentials, Gate: s.gate, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, Uses: s.uses,
-		Tracer: cfg.Tracer, Started: cfg.Started, NodeID: cfg.NodeID, Identity: cfg.Identity, APIHosts: cfg.APIHosts,
+		Tracer: cfg.Tracer, Started: cfg.Started, Console: cfg.Console, Identity: cfg.Identity, APIHosts: cfg.APIHosts,
 		RoutesDefaultAllow: cfg.RoutesDefaultAllow, ServeStale: cfg.Auth.ServeStale, DebugHeader: cfg.Limit.DebugHeader,
 		ReadTimeout: cfg.ReadTimeout, WriteTimeout: cfg.WriteTimeout, IdleTimeout: cfg.IdleTimeout, HandlerTimeout: handlerTimeout,
 		MaxConns: cfg.MaxConns, MaxHeader: cfg.MaxHeader,
@@ -117,4 +119,8 @@ func (s *Server) buildHandlers() {
 		SigningAlgorithm: cfg.Auth.SigningAlgorithm, SigningRotation: cfg.Auth.SigningRotation, TokenTTL: cfg.Auth.TokenTTL,
 		AuditRetention: cfg.Auth.AuditRetention,
 	})
+	s.why = &why.Service{State: cfg.State, Subjects: s.operations, Accounts: s.accounts, Organizations: s.organizations, Nodes: cfg.Nodes, Clock: cfg.Clock}
+	if cfg.Nodes == nil {
+		s.why.Nodes = why.Alone(s.edge.Refusals())
+	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"sluice/authapi/why"
 	"sluice/limiter"
 )
 
@@ -25,6 +26,8 @@ type Config struct {
 	Version    string       // shown by /api/v1/health
 	NodeID     string
 	Members    func() int // the cluster's size, for Gubernator's clients; nil: 1
+	// Nodes asks the cluster's members why requests were refused. nil: answers have only this server's refusals, and no counters.
+	Nodes why.Nodes
 	// MayReset reports whether a client may reset a bucket. The cluster can remember only a limited number of resets. nil:
 	// always.
 	MayReset func(limiter.BucketID) bool
@@ -53,6 +56,9 @@ type Config struct {
 	Issuers []Issuer
 	// IssuerDir is where their keys are kept across restarts. It is created when needed. "": nowhere.
 	IssuerDir string
+
+	// Console says where the console is served.
+	Console ConsoleConfig
 
 	CORS   CORSConfig
 	Auth   AuthConfig

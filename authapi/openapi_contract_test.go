@@ -107,6 +107,8 @@ func matchPattern(pattern, path string) (literal int, ok bool) {
 // the others would have to tell two answers apart.
 func otherAnswer(operation string, req *http.Request, body string, a answer) string {
 	switch {
+	case req.Header.Get("X-Session-Mode") == "console" && strings.Contains(a.body, `"csrf_token"`):
+		return "CookieSession"
 	case a.status != http.StatusOK:
 		return ""
 	case req.Header.Get("X-Session-Mode") == "cookie":

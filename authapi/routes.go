@@ -8,7 +8,7 @@ import (
 
 // routeTable is every route that Sluice itself answers.
 func (s *Server) routeTable() []edge.Route {
-	return slices.Concat(s.edgeRoutes(), s.limits.Routes(), s.accounts.Routes(), s.organizations.Routes(), s.providers.Routes())
+	return slices.Concat(s.edgeRoutes(), s.limits.Routes(), s.accounts.Routes(), s.why.Routes(), s.organizations.Routes(), s.providers.Routes())
 }
 
 // edgeRoutes returns the routes of the health checks, the OpenAPI document and the forward-auth check.

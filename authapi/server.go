@@ -26,6 +26,7 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
 	"sluice/authapi/ratelimit"
+	"sluice/authapi/why"
 )
 
 // Server answers the public HTTP API of one node. All methods are safe for concurrent use.
@@ -49,6 +50,7 @@ type Server struct {
 	organizations *organization.Service
 	accounts      *account.Service
 	providers     *oauth.Service
+	why           *why.Service
 
 	http, gubernator *fasthttp.Server
 	draining         atomic.Bool

@@ -26,11 +26,13 @@ func (s *Server) Connections() ConnectionCount { return s.gate.Connections() }
 // UntrustedDescriptions calls [conn.Gate.UntrustedDescriptions].
 func (s *Server) UntrustedDescriptions() []UntrustedCount { return s.gate.UntrustedDescriptions() }
 
-// RefusedRequests calls [edge.Edge.RefusedRequests].
-func (s *Server) RefusedRequests(id string) []AuditEntry { return s.edge.RefusedRequests(id) }
+// RefusedRequests calls [refusal.Memory.Entries].
+func (s *Server) RefusedRequests(id string) []AuditEntry {
+	return s.edge.Refusals().Entries(id, s.cfg.NodeID)
+}
 
-// LastRefused calls [edge.Edge.LastRefused].
-func (s *Server) LastRefused(bucket limiter.BucketID) string { return s.edge.LastRefused(bucket) }
+// LastRefused calls [refusal.Memory.Last].
+func (s *Server) LastRefused(bucket limiter.BucketID) string { return s.edge.Refusals().Last(bucket) }
 
 // Requests calls [sluice/authapi/traffic.Counters.Requests].
 func (s *Server) Requests() []RequestCount { return s.edge.Traffic().Requests() }

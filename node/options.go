@@ -14,6 +14,7 @@ type options struct {
 	logger   *slog.Logger
 	logLevel *slog.LevelVar // set by Reload; nil: it stays
 	version  string
+	echo     string           // see WithEchoUpstream
 	clock    func() time.Time // once the node is open, its clustertime.Clock
 	given    func() time.Time // the uncorrected clock, for the limiter; nil for the system's
 	fatal    func(error)

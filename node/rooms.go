@@ -13,6 +13,8 @@ import (
 	"sluice/node/archive"
 	"sluice/node/datadir"
 	"sluice/node/departure"
+	"sluice/node/door"
+	"sluice/node/figures"
 	"sluice/node/gossip"
 	"sluice/node/membership"
 	"sluice/node/metrics"
@@ -45,6 +47,14 @@ func (n *Node) makeRooms() {
 		Self: n.data.NodeID, Version: n.opts.version, Config: n.cfg, Log: n.log, Clock: n.opts.clock, Data: n.data, FSM: n.fsm,
 		Replica: n.replica, Membership: n.membership, API: n.publicAPI, ClusterID: n.clusterID, Ready: n.ready,
 	})
+	n.door = door.New(n.keys.Console, n.opts.clock, n.network.Client(), n.membership.Members)
+	n.figures = figures.New(n.opts.clock, n.network.Client(), n.membership)
+	n.inquiry = admin.NewInquiry(n.network, n.membership, n.settings, func() *authapi.Server {
+		if n.replica.Running() == nil { // peers may call before the API is made; Raft starts after it
+			return nil
+		}
+		return n.api
+	})
 	n.cluster = &apiCluster{replica: n.replica, membership: n.membership, settings: n.settings, clusterID: n.clusterID, health: n.Health, spawn: n.wg.Go}
 }
 
@@ -60,6 +70,9 @@ func (n *Node) peerCalls() *peer.Server {
 	n.membership.Register(s)
 	n.departure.Register(s)
 	n.settings.Register(s)
+	n.door.Register(s)
+	n.figures.Register(s)
+	n.inquiry.Register(s)
 	return s
 }
 
@@ -97,6 +110,7 @@ func (n *Node) openAdmin() error {
 		Keyring: n.keyring, Replica: n.replica, Membership: n.membership, Departure: n.departure, Rotation: n.rotation,
 		Settings: n.settings, Editor: editor, Archive: n.archive, Access: access, API: n.api, ClusterID: n.clusterID,
 		Health: n.Health, Draining: n.draining.Load, WriteMetrics: sources.Write,
+		Door: n.door, Figures: n.figures, Inquiry: n.inquiry, PublicURL: publicURL(&n.cfg, n.PeerAddress()),
 	})
 	sources.Admin = n.admin
 	n.wg.Go(func() { n.admin.Serve(n.opts.admin, secure) })
@@ -168,6 +182,7 @@ func (n *Node) metricSources() *metrics.Sources {
 		Archive: n.archive, API: n.api, Health: n.Health, Draining: n.draining.Load, GRPC: n.grpc, Tracing: n.tracing,
 		Certificates: n.certificates, GRPCCertificates: n.grpcCertificates, AdminCertificates: n.adminCertificates,
 		LastReload: n.reloads.now, FilesLimit: n.files.limit, FilesNeeded: n.files.needed,
+		ConsoleURL: consoleURL(&n.cfg, n.opts.admin, n.PeerAddress()),
 	}
 }
 
@@ -191,6 +206,7 @@ func (n *Node) apiConfig() (authapi.Config, error) {
 
 	c.Members = func() int { return len(n.membership.Members()) }
 	c.MayReset = n.mayReset
+	c.Nodes, c.Console.Echo = n.inquiry, n.opts.echo
 
 	c.ClockConfirmed = n.time.Confirmed
 	c.Started = n.ready

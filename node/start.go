@@ -22,6 +22,8 @@ import (
 	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/departure"
+	"sluice/node/door"
+	"sluice/node/figures"
 	"sluice/node/gossip"
 	"sluice/node/logging"
 	"sluice/node/membership"
@@ -82,6 +84,9 @@ type Node struct {
 	departure  *departure.Departure
 	rotation   *rotation.Rotation
 	archive    *archive.Archive
+	door       *door.Door
+	figures    *figures.Keeper
+	inquiry    *admin.Inquiry
 	cluster    *apiCluster
 	hashing    *hashworker.Process // nil: in this process
 	api        *authapi.Server
@@ -296,6 +301,8 @@ func (n *Node) listen() error {
 	if err := n.openAdmin(); err != nil {
 		return err
 	}
+	n.figures.Start(n.metricSources().Figures)
+	n.wg.Go(func() { n.figures.Run(n.ctx) })
 	if n.opts.http == nil {
 		if n.opts.http, err = net.Listen("tcp", n.cfg.HTTP.Listen); err != nil {
 			return fmt.Errorf("listen for clients: %w", err)

@@ -96,7 +96,7 @@ func (s *Service) Routes() []edge.Route {
 		{Method: "POST", Pattern: "/api/v1/auth/register", Handle: s.handleRegister},
 		{Method: "POST", Pattern: "/api/v1/auth/login", Handle: s.handleLogin, Layer: edge.LayerSignIn},
 		{Method: "POST", Pattern: "/api/v1/auth/refresh", Handle: s.handleRefresh, Layer: edge.LayerRenewal},
-		{Method: "POST", Pattern: "/api/v1/auth/logout", Handle: s.handleLogout, Auth: edge.AuthJWT},
+		{Method: "POST", Pattern: "/api/v1/auth/logout", Handle: s.handleLogout, Auth: edge.AuthJWT, ConsoleRead: true},
 		{Method: "POST", Pattern: "/api/v1/auth/logout-all", Handle: s.handleLogoutAll, Auth: edge.AuthJWT},
 		{Method: "GET", Pattern: "/api/v1/auth/me", Handle: s.handleMe, Auth: edge.AuthAny},
 		{Method: "DELETE", Pattern: "/api/v1/auth/me", Handle: s.handleDeleteMe, Auth: edge.AuthJWT},

@@ -77,6 +77,9 @@ func (s *Service) handleRegister(c *edge.Call) error {
 		return err
 	}
 	defer once.End()
+	if once.Active && c.FromConsole() { // a repeated answer would hold the tokens
+		return web.NewProblem(http.StatusBadRequest, "invalid_request", "a registration in the console takes no Idempotency-Key")
+	}
 	ctx, cancel := c.Context()
 	defer cancel()
 	// Refuse a taken name before the expensive hash. The state machine checks again.
@@ -116,6 +119,9 @@ func (s *Service) handleRegister(c *edge.Call) error {
 	})
 	if err != nil {
 		return err
+	}
+	if c.FromConsole() {
+		return s.writeCookies(c, http.StatusCreated, pair, session.ID)
 	}
 	return once.Answer(res, http.StatusCreated, answer)
 }

@@ -199,11 +199,15 @@ func (s *Service) WritePair(c *edge.Call, pair *TokensBody, sessionID string, co
 	if !cookies {
 		return c.WriteJSON(http.StatusOK, pair)
 	}
+	return s.writeCookies(c, http.StatusOK, pair, sessionID)
+}
+
+func (s *Service) writeCookies(c *edge.Call, status int, pair *TokensBody, sessionID string) error {
 	csrf, err := s.browsers.SetSession(c, sessionID, pair.Token, pair.RefreshToken, pair.expires, pair.refreshExpires)
 	if err != nil {
 		return err
 	}
-	return c.WriteJSON(http.StatusOK, cookieBody{ExpiresAt: pair.ExpiresAt, RefreshExpiresAt: pair.RefreshExpiresAt, CSRFToken: csrf})
+	return c.WriteJSON(status, cookieBody{ExpiresAt: pair.ExpiresAt, RefreshExpiresAt: pair.RefreshExpiresAt, CSRFToken: csrf})
 }
 
 // reauthenticationAge is how long a sign-in can stand in for a password. It is long enough to read a confirmation, and too

@@ -86,7 +86,7 @@ func tagMatches(lines [][]byte, etag string) bool {
 func (c *Call) fail(err error) {
 	c.proxied = false
 	if errors.Is(err, policy.ErrRefused) {
-		c.edge.remember(c, http.StatusTooManyRequests, "rate_limit_exceeded")
+		c.edge.remember(c, limitUsedUp)
 		c.HTTP.Response.Reset()
 		c.HTTP.Response.Header.SetNoDefaultContentType(true)
 		c.writeRefused()
@@ -103,7 +103,7 @@ func (c *Call) fail(err error) {
 		c.spareSignIns()
 	}
 	c.noteRefusal(p)
-	c.edge.remember(c, p.Status, p.Code)
+	c.edge.remember(c, p)
 	c.traceProblem(p)
 	if c.route != nil && c.route.OAuth {
 		c.oauthProblem(p)

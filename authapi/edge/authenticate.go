@@ -54,6 +54,10 @@ func (a *authenticator) authenticate(c *Call, cost int64) error {
 		return c.take()
 	}
 	c.Credential, c.Principal = cred, cred.Principal
+	if c.consoleRead() && c.byCookie && c.Principal.SessionID != "" {
+		c.decide().GatherConsole(c.Principal.UserID)
+		return c.take()
+	}
 	c.decide().GatherPayer(&cred.Payer, cost)
 	if err := c.take(); err != nil {
 		return err

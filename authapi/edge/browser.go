@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"sluice/authapi/console"
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
@@ -16,6 +17,7 @@ type Browsers struct {
 	credentials *credential.Store
 	cors        *web.CORS
 	cookies     *cookieNames
+	console     *cookieNames
 	origin      string // of PublicURL, "" without one
 	https       bool
 	providers   atomic.Bool
@@ -25,7 +27,8 @@ type Browsers struct {
 func NewBrowsers(credentials *credential.Store, publicURL string, pages web.CORSConfig, cookies bool) *Browsers {
 	https := strings.HasPrefix(strings.ToLower(publicURL), "https://")
 	return &Browsers{
-		credentials: credentials, cors: web.NewCORS(pages, cookies), cookies: newCookieNames(cookies, https), origin: originOf(publicURL), https: https,
+		credentials: credentials, cors: web.NewCORS(pages, cookies), origin: originOf(publicURL), https: https,
+		cookies: newCookieNames(cookieAccess, cookies, https), console: newCookieNames(console.CookiePrefix, true, https),
 	}
 }
 
@@ -102,10 +105,12 @@ var (
 // writeSecurity sets the security headers. Only Sluice's own answers get them, not those of upstreams.
 func (b *Browsers) writeSecurity(c *Call) {
 	h := &c.HTTP.Response.Header
-	h.SetCanonical(headerNosniff, valueNosniff)
-	h.SetCanonical(headerCSP, valueCSP)
-	h.SetCanonical(headerFrame, valueDeny)
-	h.SetCanonical(headerReferrer, valueNoReferrer)
+	if !c.page {
+		h.SetCanonical(headerNosniff, valueNosniff)
+		h.SetCanonical(headerCSP, valueCSP)
+		h.SetCanonical(headerFrame, valueDeny)
+		h.SetCanonical(headerReferrer, valueNoReferrer)
+	}
 	if b.https {
 		h.SetCanonical(headerHSTS, valueHSTS)
 	}

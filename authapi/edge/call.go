@@ -47,6 +47,8 @@ type Call struct {
 	decision *policy.Decision // reused with the call; if it is empty, there are no limit headers
 	// byCookie: the credential came in a cookie, which the browser sends by itself.
 	byCookie bool
+	// fromConsole: the console calls the API, and its cookies count. page: the answer is one of its files.
+	fromConsole, page bool
 	// inKeyHeader: the credential came in X-API-Key and is meant as a key.
 	inKeyHeader bool
 	// proxied: the answer is an upstream's.
@@ -106,7 +108,7 @@ func (c *Call) again() {
 	c.Principal, c.Credential, c.route, c.target, c.pages = credential.Anonymous, nil, nil, nil, nil
 	c.need = policy.Need{}
 	c.open, c.byCookie, c.closeAfter, c.left = false, false, false, 0
-	c.oauth = oauthClient{}
+	c.oauth, c.fromConsole = oauthClient{}, false
 }
 
 func (c *Call) release() {

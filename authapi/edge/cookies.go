@@ -23,9 +23,7 @@ const (
 	headerCSRF        = "X-CSRF-Token"
 	modeCookie        = "cookie"
 
-	cookieAccess  = "sluice"
-	cookieRefresh = "sluice-refresh"
-	cookieCSRF    = "sluice-csrf"
+	cookieAccess = "sluice"
 
 	// refreshPath keeps the refresh token from going along with every other request.
 	refreshPath = "/api/v1/auth"
@@ -38,20 +36,29 @@ type cookieNames struct {
 	secure                bool
 }
 
-func newCookieNames(enabled, https bool) *cookieNames {
+func newCookieNames(base string, enabled, https bool) *cookieNames {
 	switch {
 	case !enabled:
 		return nil
 	case https:
-		return &cookieNames{access: "__Host-" + cookieAccess, refresh: "__Secure-" + cookieRefresh, csrf: "__Host-" + cookieCSRF, secure: true}
+		return &cookieNames{access: "__Host-" + base, refresh: "__Secure-" + base + "-refresh", csrf: "__Host-" + base + "-csrf", secure: true}
 	}
-	return &cookieNames{access: cookieAccess, refresh: cookieRefresh, csrf: cookieCSRF}
+	return &cookieNames{access: base, refresh: base + "-refresh", csrf: base + "-csrf"}
+}
+
+// names returns the cookies that count for a request, nil for none. The console has its own, so that signing in to it neither
+// replaces an application's session nor opens a configured route.
+func (b *Browsers) names(c *Call) *cookieNames {
+	if c.fromConsole {
+		return b.console
+	}
+	return b.cookies
 }
 
 // sentCookie returns the access token in the request's cookie. It returns nil if there is none or the route accepts no cookie:
 // signing in must work even if the browser sends an old one.
 func (b *Browsers) sentCookie(c *Call) []byte {
-	n := b.cookies
+	n := b.names(c)
 	if n == nil || c.route == nil || c.route.Auth == AuthNone || c.route.Auth == AuthRule && !c.need.Cookies() {
 		return nil
 	}
@@ -73,7 +80,7 @@ func (b *Browsers) CheckCSRF(c *Call, sessionID string) error {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:
 		return nil
 	}
-	if origin := h.PeekBytes(web.HeaderOrigin); len(origin) > 0 && !b.ownOrigin(origin, h.Host()) {
+	if origin := h.PeekBytes(web.HeaderOrigin); len(origin) > 0 && !c.fromConsole && !b.ownOrigin(origin, h.Host()) {
 		return errCSRF()
 	}
 	return b.checkCSRFToken(h, sessionID)
@@ -109,6 +116,8 @@ func (b *Browsers) WantsCookies(c *Call) (bool, error) {
 	switch {
 	case len(mode) == 0:
 		return false, nil
+	case c.fromConsole:
+		return true, nil
 	case string(mode) != modeCookie:
 		return false, web.NewProblem(http.StatusBadRequest, "invalid_request", `X-Session-Mode must be "cookie" or left out`)
 	case b.cookies == nil:
@@ -119,12 +128,12 @@ func (b *Browsers) WantsCookies(c *Call) (bool, error) {
 
 // SentRefreshCookie returns the refresh token in the request's cookie, "" for none.
 func (b *Browsers) SentRefreshCookie(c *Call) string {
-	return string(c.HTTP.Request.Header.Cookie(b.cookies.refresh))
+	return string(c.HTTP.Request.Header.Cookie(b.names(c).refresh))
 }
 
 // DropCookies tells the browser to forget the session that a cookie authorised.
 func (b *Browsers) DropCookies(c *Call) {
-	if n := b.cookies; n != nil && c.byCookie {
+	if n := b.names(c); n != nil && c.byCookie {
 		b.setCookie(c, n.access, "", "/", 0, true)
 		b.setCookie(c, n.refresh, "", refreshPath, 0, true)
 		b.setCookie(c, n.csrf, "", "/", 0, false)
@@ -138,7 +147,7 @@ func (b *Browsers) setCookie(c *Call, name, value, path string, expires int64, h
 	k.SetValue(value)
 	k.SetPath(path)
 	k.SetHTTPOnly(httpOnly)
-	k.SetSecure(b.cookies.secure)
+	k.SetSecure(b.names(c).secure)
 	k.SetSameSite(fasthttp.CookieSameSiteStrictMode)
 	if left := time.UnixMilli(expires).Sub(c.Now); expires > 0 && left >= time.Second {
 		k.SetMaxAge(int(left / time.Second))
@@ -165,7 +174,7 @@ func (b *Browsers) SetSession(c *Call, sessionID, access, refresh string, expire
 	if err != nil {
 		return "", err
 	}
-	n, csrf := b.cookies, keys.CSRFToken(sessionID)
+	n, csrf := b.names(c), keys.CSRFToken(sessionID)
 	b.setCookie(c, n.access, access, "/", expires, true)
 	b.setCookie(c, n.refresh, refresh, refreshPath, refreshExpires, true)
 	// This one is for the page's scripts, and as long-lived as the session.

@@ -37,7 +37,6 @@
 package edge
 
 import (
-	"hash/maphash"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -48,6 +47,7 @@ import (
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
+	"sluice/authapi/refusal"
 	"sluice/authapi/router"
 	"sluice/authapi/traffic"
 )
@@ -68,7 +68,7 @@ type Config struct {
 	Uses    Uses
 	Tracer  trace.Tracer    // nil: requests are not traced
 	Started <-chan struct{} // closed when the node first becomes ready; nil: no waiting
-	NodeID  string
+	Console ConsoleConfig
 
 	Identity           IdentityHeaders // zero: the X-Auth headers
 	APIHosts           []string        // the only hosts that the API is served on; empty: all
@@ -100,7 +100,8 @@ type Edge struct {
 	routes   router.Tree[Route]
 	identity identityNames
 	requests *traffic.Counters
-	refused  refusedRequests
+	refused  *refusal.Memory
+	console  router.Tree[Route]
 }
 
 // New returns the Edge for cfg. It starts no goroutines.
@@ -109,9 +110,8 @@ func New(cfg Config) (*Edge, error) {
 		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, incidents: cfg.Incidents,
 		limits: cfg.Limits, shadows: cfg.Shadows, credentials: cfg.Credentials, gate: cfg.Gate,
 		browsers: cfg.Browsers, clock: cfg.Clock, log: cfg.Logger,
-		requests: traffic.New(),
+		requests: traffic.New(), refused: refusal.NewMemory(),
 	}
-	e.refused.seed = maphash.MakeSeed()
 	e.auth = authenticator{
 		credentials: cfg.Credentials, cluster: cfg.Cluster, browsers: cfg.Browsers, uses: cfg.Uses, requests: e.requests, serveStale: cfg.ServeStale,
 	}
@@ -135,6 +135,8 @@ func (e *Edge) Mount(routes []Route) {
 type routing struct {
 	live     *policy.Set
 	gateways map[*policy.Matched]gatewayRow
+	// servesPages: an upstream might serve a page on this listener.
+	servesPages bool
 }
 
 // gatewayRow is how a route with upstreams is served.
@@ -146,7 +148,7 @@ type gatewayRow struct {
 // Use puts a set into force, together with a proxy for each of its routes that has upstreams. Call it before the first request
 // and at each change; calls must not overlap. Requests that are admitted already finish with the previous set.
 func (e *Edge) Use(lv *policy.Set, proxies map[*policy.Matched]Proxy) {
-	next := &routing{live: lv, gateways: make(map[*policy.Matched]gatewayRow, len(proxies))}
+	next := &routing{live: lv, gateways: make(map[*policy.Matched]gatewayRow, len(proxies)), servesPages: e.cfg.Console.servesPages(lv)}
 	for r, proxy := range proxies {
 		next.gateways[r] = gatewayRow{&Route{Method: "ANY", Pattern: "route " + r.Name, Auth: AuthRule}, proxy}
 	}

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 
+	"sluice/authapi/console"
 	"sluice/authapi/credential"
 	"sluice/authapi/web"
 )
@@ -52,5 +53,6 @@ func (b *Browsers) WithoutCookies(header string) string {
 
 func (b *Browsers) ownCookie(name string) bool {
 	n := b.cookies
-	return n != nil && (name == n.access || name == n.refresh || name == n.csrf) || strings.HasPrefix(name, b.OAuthCookiePrefix())
+	return n != nil && (name == n.access || name == n.refresh || name == n.csrf) || strings.HasPrefix(name, b.OAuthCookiePrefix()) ||
+		console.IsCookie(name)
 }

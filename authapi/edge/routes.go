@@ -59,6 +59,8 @@ type Route struct {
 	Lean bool
 	// Foreign also admits tokens of other issuers that have Scope. Their Principal has no ids.
 	Foreign bool
+	// ConsoleRead counts a call of the console like a GET, so that it works when the user's limit is used up.
+	ConsoleRead bool
 	// stats count the route's requests; nil: they are counted elsewhere.
 	stats *traffic.Route
 }

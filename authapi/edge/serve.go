@@ -205,6 +205,11 @@ func (e *Edge) dispatch(c *Call) error {
 		return c.route.Handle(c)
 	case c.route.verify != 0:
 		return e.verify(c)
+	case !c.route.Lean && c.claimsConsole():
+		if bad := c.checkConsole(); bad != nil {
+			return c.reject(bad)
+		}
+		c.fromConsole = true
 	}
 	if err := e.auth.authenticate(c, 1); err != nil {
 		return err

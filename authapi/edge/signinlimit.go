@@ -3,6 +3,10 @@ package edge
 // gatherAnonymous names what a request without a good credential spends from. Sign-ins have their own policy, because an
 // office, a school or a mobile carrier is one address.
 func (a *authenticator) gatherAnonymous(c *Call, open bool, cost int64) {
+	if c.consoleRead() { // its cookie has expired, and it needs the 401 to renew it
+		c.decide().GatherDocument()
+		return
+	}
 	if c.route != nil {
 		switch c.route.Layer {
 		case LayerSignIn:
@@ -29,7 +33,7 @@ func (a *authenticator) renewedSession(c *Call) string {
 	if c.DecodeOptional(&req) != nil {
 		return ""
 	}
-	if req.RefreshToken == "" && a.browsers.cookies != nil {
+	if req.RefreshToken == "" && a.browsers.names(c) != nil {
 		req.RefreshToken = a.browsers.SentRefreshCookie(c)
 	}
 	token, ok := keys.Parse(req.RefreshToken)

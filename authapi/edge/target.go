@@ -6,6 +6,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/console"
 	"sluice/authapi/policy"
 	"sluice/authapi/router"
 	"sluice/authapi/web"
@@ -26,6 +27,12 @@ func (e *Edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, par
 			return end, n
 		}
 	}
+	if e.cfg.Console.isHost(uri.Host()) {
+		if string(plain) == "/" {
+			plain = []byte(console.Path)
+		}
+		return e.console.Find(plain, params), n
+	}
 	length := ctx.Request.Header.ContentLength() // -1 for a body in chunks
 	n = lv.Match(&policy.Question{
 		Method: ctx.Method(), Host: uri.Host(), Path: path, Query: uri.QueryString(), Told: told, Client: &ctx.Request.Header, Own: e, Names: policy.SentNames,
@@ -41,6 +48,8 @@ func (e *Edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, par
 		n.Bad = web.NewProblem(http.StatusBadRequest, "invalid_path", "the path is not in canonical form")
 	case n.Route == nil && string(plain) == healthPath:
 		end = e.routes.Find(plain, params)
+	case canonical && (n.Route == nil || n.Route.Upstreams == nil):
+		end = e.console.Find(plain, params)
 	}
 	return end, n
 }
@@ -48,14 +57,16 @@ func (e *Edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, par
 // endpoint finds Sluice's own endpoint of a path on a host, nil for none.
 func (e *Edge) endpoint(host, path []byte, params *[router.MaxParams][]byte) *endpoint {
 	end := e.routes.Find(path, params)
-	if end == nil || len(e.cfg.APIHosts) == 0 || everywhere(end) {
-		return end
-	}
-	host = policy.HostOnly(host)
-	if slices.ContainsFunc(e.cfg.APIHosts, func(name string) bool { return web.EqualFold(host, name) }) {
+	if end == nil || e.apiHost(host) || everywhere(end) {
 		return end
 	}
 	return nil
+}
+
+// apiHost reports whether the API is served on a host.
+func (e *Edge) apiHost(host []byte) bool {
+	return len(e.cfg.APIHosts) == 0 || e.cfg.Console.isHost(host) ||
+		slices.ContainsFunc(e.cfg.APIHosts, func(name string) bool { return web.EqualFold(policy.HostOnly(host), name) })
 }
 
 // everywhere reports whether an endpoint is there on every host. Balancers ask for health by address, and proxies send a check

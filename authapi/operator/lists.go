@@ -76,10 +76,11 @@ func (s *Service) ListUsers(query func(name string) string) (Page[User], error) 
 // ListOrganizations lists organizations, deleted ones too, the oldest first. query has search, limit and cursor.
 func (s *Service) ListOrganizations(query func(name string) string) (Page[Organization], error) {
 	return listForOperator(s, "organizations", "", query, s.state.Organizations, func(o *state.Organization) string { return o.ID },
-		func(o *state.Organization) []string { return []string{o.ID, o.Name} },
-		func(o *state.Organization) (Organization, error) {
-			return Organization{o.ID, o.Name, o.Personal, web.TextOrNull(o.Plan), web.FormatTime(o.CreatedAt), web.TimeOrNull(o.DeletedAt)}, nil
-		})
+		func(o *state.Organization) []string { return []string{o.ID, o.Name} }, showOrganization)
+}
+
+func showOrganization(o *state.Organization) (Organization, error) {
+	return Organization{o.ID, o.Name, o.Personal, web.TextOrNull(o.Plan), web.FormatTime(o.CreatedAt), web.TimeOrNull(o.DeletedAt)}, nil
 }
 
 // ListSessions lists the live sessions of a user, the oldest first.

@@ -28,6 +28,8 @@ const (
 	// OpManageKeys creates, lists, changes, rotates or revokes API keys.
 	OpManageKeys Operation = 7
 	opReadAudit  Operation = 8
+	// OpAskWhy finds out why requests were refused.
+	OpAskWhy Operation = 9
 )
 
 // Permission says who may do an operation: users by their role in the organization, and its keys by a scope.
@@ -55,6 +57,7 @@ var matrix = [...]Permission{
 	opLeave:                {"leave it", policy.RolesAll, ""},
 	OpManageKeys:           {"make, list, change, rotate and revoke API keys", policy.RolesAdmin, scopeManageKeys},
 	opReadAudit:            {"read the audit log", policy.RolesAdmin, scopeReadAudit},
+	OpAskWhy:               {"ask why requests were refused (members and viewers: only their own)", policy.RolesAll, ""},
 }
 
 // Access is an organization with the caller's role in it.
@@ -62,6 +65,9 @@ type Access struct {
 	org  *state.Organization
 	role string // "" for a key
 }
+
+// Administers reports whether the caller is an owner or an admin.
+func (a Access) Administers() bool { return slices.Contains(policy.RolesAdmin, a.role) }
 
 // Allow checks that the caller may do op in an organization. It returns a 404 if the caller does not belong to the
 // organization, whether it exists or not. It returns a 403 if the caller lacks the role or the scope, or if a key's token

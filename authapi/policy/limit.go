@@ -230,7 +230,7 @@ type policyGroup struct {
 
 // policies are those that the configuration names.
 type policies struct {
-	anonymous, apiKey, user, documents, signIn *Limit
+	anonymous, apiKey, user, documents, signIn, console *Limit
 	// check counts the checks that bring their limit along; checks are the policies that others name.
 	check  *Limit
 	checks map[string]*Limit
@@ -263,12 +263,13 @@ func newPolicies(cfg LimitConfig, m *matcher) (policies, error) {
 		descriptor: newPolicy(policyDescriptor, 5, limiter.Rule{}),
 		gubernator: newPolicy(NameGubernator, 6, limiter.Rule{}),
 		signIn:     newPolicy(policySignIn, 7, cfg.SignIn),
+		console:    newPolicy(policyConsole, 8, consoleRule),
 
 		exempt:    cfg.KeyCeiling,
 		keyPlans:  map[string]*Limit{},
 		userPlans: map[string]*Limit{},
 		names: []string{
-			policyAnonymous, policyAPIKey, policyUser, policyDocuments, policyCheck, policyDescriptor, NameGubernator, policySignIn,
+			policyAnonymous, policyAPIKey, policyUser, policyDocuments, policyCheck, policyDescriptor, NameGubernator, policySignIn, policyConsole,
 		},
 		keys:  map[string]*policyGroup{},
 		users: map[string]*policyGroup{},

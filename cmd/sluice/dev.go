@@ -101,8 +101,9 @@ func (c *devCommand) attend(ctx context.Context, cluster *devCluster, family *fa
 			return nil
 		case <-ready:
 			ready, isReady = nil, true
+			links := cluster.consoleGreeting(ctx, env) // first: a script may stop a node as soon as it reads the next line
 			fmt.Fprintf(env.stdout, "ready %s\n", strings.Join(cluster.urls(), " "))
-			fmt.Fprint(env.stderr, greeting(cluster.urls(), cluster.admins()))
+			fmt.Fprint(env.stderr, links, greeting(cluster.urls(), cluster.admins()))
 			say("everybody on this machine may do everything with these nodes: their operators' listeners take calls without a token")
 		case e := <-family.ended:
 			left--

@@ -42,6 +42,7 @@ func echo(w http.ResponseWriter, r *http.Request) {
 		headers[name] = strings.Join(values, ", ")
 	}
 	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("X-Content-Type-Options", "nosniff") // it shares its origin with the console
 	encoder := json.NewEncoder(w)
 	encoder.SetIndent("", "  ")
 	// A client that has gone away is the only reason to fail.

@@ -56,6 +56,7 @@ type commandLine struct {
 	Node       nodeCommand       `cmd:"" help:"Run one node in the foreground."`
 	Config     configCommand     `cmd:"" help:"Check or show a configuration."`
 	Cluster    clusterCommand    `cmd:"" help:"Manage a running cluster."`
+	Console    consoleCommand    `cmd:"" help:"Print a link that signs a browser in to the operators' console."`
 	Limits     limitsCommand     `cmd:"" help:"Explain or reset the counters of rate limits."`
 	Policy     policyCommand     `cmd:"" help:"Change limits, plans, policies, routes, scopes and redirect targets of a running cluster."`
 	User       userCommand       `cmd:"" help:"Manage users."`

@@ -51,7 +51,8 @@ func (c *nodeCommand) Run(ctx context.Context, env environment) error {
 
 	opened, ended := make(chan *node.Node, 1), make(chan error, 1)
 	go func() {
-		n, err := node.Open(ctx, cfg, node.WithLogger(log), node.WithLogLevel(level), node.WithVersion(version()), node.WithHashWorker(hashWorkerOf()))
+		n, err := node.Open(ctx, cfg, node.WithLogger(log), node.WithLogLevel(level), node.WithVersion(version()), node.WithHashWorker(hashWorkerOf()),
+			node.WithEchoUpstream(devEcho(&cfg, c.Config)))
 		switch {
 		case err == nil:
 			opened <- n

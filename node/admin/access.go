@@ -16,6 +16,7 @@ import (
 
 	"sluice/authapi/web"
 	"sluice/node/config"
+	"sluice/node/door"
 	"sluice/node/privilege"
 )
 
@@ -28,8 +29,9 @@ type Access struct {
 	local  privilege.Role // of callers on this machine without a token
 	tokens atomic.Pointer[[]privilege.Token]
 	log    *slog.Logger
+	door   *door.Door // nil: there are no sessions
 
-	refused [3]atomic.Uint64 // by refusal
+	refused [len(refusalNames)]atomic.Uint64 // by refusal
 
 	mu      sync.Mutex // guards what follows
 	said    time.Time  // when the last refusal was logged
@@ -44,10 +46,11 @@ const (
 	refusedWithout refusal = 0 // no token, and not from this machine
 	refusedToken   refusal = 1 // a wrong one
 	refusedRole    refusal = 2 // a role that may not make this call
+	refusedOrigin  refusal = 3 // a page that is not the console
 )
 
 // refusalNames are the values of the metric's label, by refusal.
-var refusalNames = [...]string{"no_token", "wrong_token", "role"}
+var refusalNames = [...]string{"no_token", "wrong_token", "role", "origin"}
 
 // refusedLogEvery bounds the lines about refused calls: whoever reaches the listener could otherwise fill the disk with them.
 const refusedLogEvery = time.Second
@@ -92,6 +95,10 @@ func (a *Access) tokenOf(presented string) (found privilege.Token) {
 // refused. Without a token, a local caller has admin.local_role. It must either use the Unix socket, whose file mode admitted it,
 // or send OperatorHeader over loopback. Proxies and browsers (DNS rebinding) do not count as local.
 func (a *Access) check(r *http.Request, need privilege.Role) *web.AdminProblem {
+	if a.wrongOrigin(r, need) {
+		a.count(r, refusedOrigin)
+		return web.NewAdminProblem(http.StatusForbidden, "csrf_failed", "only the console's own pages may make this call: Origin must name this listener")
+	}
 	if need == privilege.Open {
 		return nil
 	}
@@ -100,10 +107,15 @@ func (a *Access) check(r *http.Request, need privilege.Role) *web.AdminProblem {
 		why, p = refusedRole, web.NewAdminProblem(http.StatusForbidden, "forbidden", fmt.Sprintf("this call needs the role %s, and this caller has %s", need, role))
 	}
 	if p != nil {
-		a.refused[why].Add(1)
-		a.tell(r, refusalNames[why])
+		a.count(r, why)
 	}
 	return p
+}
+
+// count counts and logs a refused call.
+func (a *Access) count(r *http.Request, why refusal) {
+	a.refused[why].Add(1)
+	a.tell(r, refusalNames[why])
 }
 
 func (a *Access) caller(r *http.Request) (privilege.Role, *web.AdminProblem, refusal) {
@@ -118,6 +130,14 @@ func (a *Access) caller(r *http.Request) (privilege.Role, *web.AdminProblem, ref
 			}
 		}
 		return privilege.Open, web.NewAdminProblem(http.StatusUnauthorized, "invalid_credential", "this is not a token of the admin listener"), refusedToken
+	}
+	switch _, rights, ok := a.session(r); {
+	case ok && slices.Contains(rights.Calls, r.Pattern):
+		return privilege.Operate, nil, 0
+	case ok:
+		return rights.Role, nil, 0
+	case a.usesSession(r):
+		return privilege.Open, web.NewAdminProblem(http.StatusUnauthorized, "authentication_required", "there is no session, or it has ended: sign in"), refusedWithout
 	}
 	local := a.isLocal(r)
 	if local && a.local != privilege.Open {
@@ -138,7 +158,12 @@ func (a *Access) caller(r *http.Request) (privilege.Role, *web.AdminProblem, ref
 
 // isLocal reports whether the caller is on this machine and speaks for itself.
 func (a *Access) isLocal(r *http.Request) bool {
-	if r.Header.Get("Forwarded") != "" || r.Header.Get("X-Forwarded-For") != "" || r.Header.Get("Origin") != "" {
+	return r.Header.Get("Origin") == "" && onThisMachine(r)
+}
+
+// onThisMachine reports whether the call comes from this machine, and not through a proxy.
+func onThisMachine(r *http.Request) bool {
+	if r.Header.Get("Forwarded") != "" || r.Header.Get("X-Forwarded-For") != "" {
 		return false
 	}
 	if onSocket(r) {

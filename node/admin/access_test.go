@@ -35,6 +35,16 @@ var adminRoles = map[string]privilege.Role{
 	"GET /readyz":  privilege.Open,
 	"GET /metrics": privilege.Open,
 
+	"GET /console/":                                privilege.Open,
+	"GET /console/session":                         privilege.Open,
+	"POST /console/session":                        privilege.Open,
+	"DELETE /console/session":                      privilege.Open,
+	"POST /v1/console/links":                       privilege.Read,
+	"GET /v1/figures":                              privilege.Read,
+	"POST /v1/why":                                 privilege.Read,
+	"GET /v1/organizations/{organization}":         privilege.Read,
+	"GET /v1/organizations/{organization}/members": privilege.Read,
+
 	"/v1/":                                              privilege.Read,
 	"GET /v1/cluster":                                   privilege.Read,
 	"POST /v1/cluster/remove":                           privilege.Operate,
@@ -109,6 +119,11 @@ func TestAdminRoutes_EachWithEachRole(t *testing.T) {
 	}
 	mux := http.NewServeMux()
 	a.serveRoutes(mux, routes)
+	foreign, answer := httptest.NewRequest("POST", "/v1/restore", nil), httptest.NewRecorder()
+	foreign.Header = http.Header{"Authorization": {"Bearer " + operate}, "Origin": {"https://other.example"}}
+	if mux.ServeHTTP(answer, foreign); answer.Code != http.StatusForbidden {
+		t.Errorf("a change from another origin: %d", answer.Code)
+	}
 	for _, route := range routes {
 		method, path, ok := strings.Cut(route.pattern, " ")
 		if !ok {

@@ -1,4 +1,4 @@
-// Package admin serves the operators' listener: probes, metrics, the admin API and profiles.
+// Package admin serves the operators' listener: probes, metrics, the admin API, the console and profiles.
 //
 // Start with the table in routes.go, which lists every call with its required role. One wrapper checks the role, so no handler
 // can forget to. Most handlers only decode the call and pass it on, together with the operator's identity for the audit log. A
@@ -12,7 +12,7 @@
 //
 // By default, local callers need no token, so that commands on the node work without a token file. A browser or a proxy on the
 // same machine must not get that privilege. Therefore a local call must show no sign of either, and a change requires a content
-// type that an HTML form cannot send.
+// type that an HTML form cannot send. The console signs in with a token or a link, and then has a cookie (sessions.go).
 //
 // Refused calls are counted and logged, at most one line per second. They are not audited: with an entry in the replicated log
 // for each, a stranger could fill every node's disk.
@@ -43,6 +43,8 @@ import (
 	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/departure"
+	"sluice/node/door"
+	"sluice/node/figures"
 	"sluice/node/gate"
 	"sluice/node/gossip"
 	"sluice/node/logging"
@@ -92,6 +94,10 @@ type Parts struct {
 	Editor       *settings.Editor
 	Archive      *archive.Archive
 	Access       *Access
+	Door         *door.Door
+	Figures      *figures.Keeper
+	Inquiry      *Inquiry
+	PublicURL    string // where clients reach the API
 	API          *authapi.Server
 	ClusterID    func() string // returns "" before the node belongs to a cluster
 	Health       func() []authapi.HealthCheck
@@ -119,6 +125,9 @@ type Server struct {
 	editor       *settings.Editor
 	archive      *archive.Archive
 	access       *Access
+	figures      *figures.Keeper
+	inquiry      *Inquiry
+	publicURL    string
 	api          *authapi.Server
 	clusterID    func() string
 	health       func() []authapi.HealthCheck
@@ -135,8 +144,9 @@ func New(p Parts) *Server {
 		self: p.Self, cfg: p.Config, log: p.Log, clock: p.Clock, fsm: p.FSM, network: p.Network, gossip: p.Gossip,
 		keyring: p.Keyring, replica: p.Replica, membership: p.Membership, departure: p.Departure, rotation: p.Rotation,
 		settings: p.Settings, editor: p.Editor, archive: p.Archive, access: p.Access, api: p.API, clusterID: p.ClusterID,
-		health: p.Health, draining: p.Draining, writeMetrics: p.WriteMetrics,
+		health: p.Health, draining: p.Draining, writeMetrics: p.WriteMetrics, figures: p.Figures, inquiry: p.Inquiry, publicURL: p.PublicURL,
 	}
+	a.access.door = p.Door
 	a.importing = gate.NewSlots(maxImports)
 	mux := http.NewServeMux()
 	a.serveRoutes(mux, a.routes())

@@ -148,9 +148,14 @@ func adminChangeUpTo[T any](a *Server, most int64, fn func(r *http.Request, in T
 	})
 }
 
+// compact marks an answer that indentation would make several times larger.
+type compact struct{ value any }
+
 func (a *Server) answer(w http.ResponseWriter, r *http.Request, v any, err error) {
 	var text []byte
-	if err == nil {
+	if c, ok := v.(compact); ok && err == nil {
+		text, err = json.Marshal(c.value)
+	} else if err == nil {
 		text, err = json.MarshalIndent(v, "", "  ")
 	}
 	if err != nil {

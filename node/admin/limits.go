@@ -310,7 +310,7 @@ func (a *Server) explainLimits(ctx context.Context, q LimitsQuery) (LimitsExplai
 		return LimitsExplained{}, err
 	}
 	out := LimitsExplained{AnsweredBy: a.self, At: a.clock().UTC(), Subject: limitsSubject(s), Policies: []PolicyExplained{}}
-	answers, err := a.askBuckets(ctx, &s)
+	answers, err := a.inquiry.askBuckets(ctx, &s)
 	if err != nil {
 		return out, err
 	}
@@ -334,21 +334,18 @@ type explainAnswer struct {
 
 // askBuckets asks all members for the state of the subject's buckets. A bucket's name does not reveal its rule. If only the name
 // is known, askBuckets takes the rule from a node that has the bucket, and asks again.
-func (a *Server) askBuckets(ctx context.Context, s *authapi.Subject) ([]explainAnswer, error) {
+func (a *Inquiry) askBuckets(ctx context.Context, s *authapi.Subject) ([]explainAnswer, error) {
 	answers := a.askExplain(ctx, s)
 	if s.Kind != subjectBucket {
 		return answers, nil
 	}
-	for _, answer := range answers {
-		if answer.err == nil && answer.reply.Buckets[0] != nil {
-			s.Buckets[0].Rule = answer.reply.Buckets[0].Rule
-			return a.askExplain(ctx, s), nil
-		}
+	if learnRules(s.Buckets, answers) {
+		return a.askExplain(ctx, s), nil
 	}
 	return nil, web.NewAdminProblem(http.StatusNotFound, "not_found", "no node that answers has counters of this bucket")
 }
 
-func (a *Server) askExplain(ctx context.Context, s *authapi.Subject) []explainAnswer {
+func (a *Inquiry) askExplain(ctx context.Context, s *authapi.Subject) []explainAnswer {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
 	var req settings.ExplainRequest
@@ -463,7 +460,7 @@ func (a *Server) resetBuckets(ctx context.Context, q LimitsQuery) (LimitsReset, 
 	}
 	if s.Kind == subjectBucket {
 		// The reset needs the bucket's rule, which only a node with its counters knows.
-		if _, err := a.askBuckets(ctx, &s); err != nil {
+		if _, err := a.inquiry.askBuckets(ctx, &s); err != nil {
 			return LimitsReset{}, err
 		}
 	}

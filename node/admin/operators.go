@@ -34,18 +34,29 @@ func (a *Access) operator(r *http.Request) authapi.Operator {
 	if host, _, err := net.SplitHostPort(r.RemoteAddr); err == nil {
 		o.Address = host
 	}
+	o.Name = operatorName(r, a.sentToken(r))
+	if s, _, ok := a.session(r); ok && s.Name != "" {
+		o.Name = s.Name
+	}
+	return o
+}
+
+// sentToken returns the entry of the token in Authorization, or the zero value.
+func (a *Access) sentToken(r *http.Request) privilege.Token {
 	_, text, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	token := a.tokenOf(strings.TrimSpace(text))
+	return a.tokenOf(strings.TrimSpace(text))
+}
+
+func operatorName(r *http.Request, token privilege.Token) (name string) {
 	switch {
 	case token.Name != "":
-		o.Name = token.Name
+		name = token.Name
 	case r.TLS != nil && len(r.TLS.PeerCertificates) > 0:
-		o.Name = r.TLS.PeerCertificates[0].Subject.CommonName
+		name = r.TLS.PeerCertificates[0].Subject.CommonName
 	case token.Role != privilege.Open:
-		o.Name = "token-" + hex.EncodeToString(token.Digest[:4])
+		name = "token-" + hex.EncodeToString(token.Digest[:4])
 	case onSocket(r) && r.RemoteAddr != "@":
-		o.Name = r.RemoteAddr
+		name = r.RemoteAddr
 	}
-	o.Name = logging.Clip(strings.ToValidUTF8(o.Name, "?"), 64)
-	return o
+	return logging.Clip(strings.ToValidUTF8(name, "?"), 64)
 }

@@ -78,7 +78,7 @@ func (a *Server) routes() []adminRoute {
 		{"/v1/", privilege.Read, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			a.refuse(w, web.NewAdminProblem(http.StatusNotFound, "not_found", "there is no "+r.Method+" of this path"))
 		})},
-	}, a.keyringRoutes(), a.profiles())
+	}, a.keyringRoutes(), a.profiles(), consoleCalls{a}.routes())
 	for i := range list {
 		if list[i].role == privilege.Operate && !strings.HasPrefix(list[i].pattern, http.MethodGet+" ") {
 			list[i].handler = a.withMajority(list[i].handler)

@@ -157,6 +157,7 @@ func (c *Config) API(in *Config) (authapi.Config, error) {
 		Routes:             live.Routes,
 		Issuers:            live.Issuers,
 		RoutesDefaultAllow: c.RoutesDefault == "allow",
+		Console:            authapi.ConsoleConfig{Off: !c.Console.Public, Host: c.Console.Host},
 		APIHosts:           slices.Clone(c.APIHosts),
 		ScopeResources:     live.ScopeResources,
 

@@ -64,6 +64,7 @@ type Config struct {
 	GRPC   GRPCConfig   `toml:"grpc"`
 
 	Gubernator GubernatorConfig `toml:"gubernator"`
+	Console    ConsoleConfig    `toml:"console"`
 
 	Secrets    SecretsConfig         `toml:"secrets"`
 	Log        LogConfig             `toml:"log"`

@@ -339,6 +339,8 @@ func TestLoadConfig_Mistakes(t *testing.T) {
 		{"route over the API", "[[routes]]\npath = \"/api/v1/auth/verify\"\nupstream = \"http://a\"\nrules = [{ methods = [\"*\"] }]\n", 2, "belongs to the API itself"},
 		{"route over the API on its own host", "api_hosts = [\"a.example\"]\n[[routes]]\nhost = \"a.example\"\npath = \"/api/v1/organizations\"\nupstream = \"http://a\"\nrules = [{ methods = [\"*\"] }]\n", 4, "belongs to the API itself"},
 		{"route over checks of health", "api_hosts = [\"a.example\"]\n[[routes]]\nhost = \"b.example\"\npath = \"/readyz\"\nupstream = \"http://a\"\nrules = [{ methods = [\"*\"] }]\n", 4, "belongs to the API itself"},
+		{"host of the console", "[console]\nhost = \"https://c.example\"\n", 2, "console.host: want a host name in lower case without a port"},
+		{"route on the console's host", "[console]\nhost = \"c.example\"\n[[routes]]\nhost = \"c.example\"\npath = \"/a\"\nrules = [{ methods = [\"*\"] }]\n", 4, "the console needs a host name of its own"},
 		{"host of the API", "api_hosts = [\"a.example\", \"A.example:80\"]\n", 1, "api_hosts[1]: want a host name in lower case without a port"},
 		{"upstream", route + "upstream = \"ftp://a\"\nrules = [{ methods = [\"*\"] }]\n", 3, "routes[0].upstream: want an http or https URL"},
 		{"upstreams", route + "upstreams = [\"http://a\", \"a:80\"]\nrules = [{ methods = [\"*\"] }]\n", 3, "routes[0].upstreams[1]: want an http or https URL"},

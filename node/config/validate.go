@@ -31,6 +31,7 @@ func (c *Config) mistakes() []tomlfile.Mistake {
 	v := validator{c: c}
 	v.identity()
 	v.members()
+	v.console()
 	v.listeners()
 	v.admin()
 	v.grpc()

@@ -148,5 +148,7 @@ func Calls() []string {
 		"GET /debug/pprof/profile",
 		"GET /debug/pprof/symbol",
 		"GET /debug/pprof/trace",
+		"GET /console/", "GET /console/session", "POST /console/session", "DELETE /console/session", "POST /v1/console/links",
+		"GET /v1/figures", "POST /v1/why", "GET /v1/organizations/{organization}", "GET /v1/organizations/{organization}/members",
 	}
 }

@@ -168,6 +168,8 @@ type ClusterKeys struct {
 	CASeed [32]byte // Ed25519 seed of the certificate authority of peers
 	Gossip [32]byte // AES-256 key of memberlist
 	Proof  [32]byte // HMAC key that proves the secret if nodes use the operator's certificates
+	// Console is the HMAC key of the operators' sessions and links.
+	Console [32]byte
 }
 
 // DeriveClusterKeys separates the uses of the one secret by HKDF-SHA-256 (RFC 5869) with a label per use.
@@ -176,6 +178,7 @@ func DeriveClusterKeys(secret []byte) (ClusterKeys, error) {
 	for label, out := range map[string][]byte{
 		"sluice/v1 peer certificate authority": keys.CASeed[:],
 		"sluice/v1 peer proof":                 keys.Proof[:],
+		"sluice/v1 console":                    keys.Console[:],
 		LabelGossipKey:                         keys.Gossip[:],
 	} {
 		key, err := hkdf.Key(sha256.New, secret, nil, label, len(out))

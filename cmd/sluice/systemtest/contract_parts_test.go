@@ -154,6 +154,7 @@ func (w *walk) organizations(who people, at *place) {
 	w.do(call{op: "DELETE " + member, args: []string{at.id, owner.userID}, token: admin.token, code: "forbidden"}, 403)
 	w.do(call{op: "DELETE " + member, args: []string{at.id, who.stranger.userID}, token: who.stranger.token}, 204) // leaves
 	w.do(call{op: "GET " + one, args: []string{at.id}, token: who.stranger.token, code: "not_found"}, 404)
+	w.do(call{op: "POST " + one + "/why", args: []string{at.id}, token: owner.token, body: object{}, code: "invalid_input"}, 422)
 
 	const transfer = "POST " + one + "/transfer"
 	p := w.place(who)

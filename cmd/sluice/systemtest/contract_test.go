@@ -245,6 +245,7 @@ var organizationRows = []organizationRow{
 	{op: "DELETE /api/v1/organizations/{id}", roles: "o", good: 204, spends: true},
 	{op: "POST /api/v1/organizations/{id}/transfer", roles: "o", good: 200, spends: true,
 		body: func(p *place) any { return object{"user_id": p.extra.userID} }},
+	{op: "POST /api/v1/organizations/{id}/why", roles: "oamv", good: 200, body: func(*place) any { return object{"subject": "192.0.2.1"} }},
 	{op: "GET /api/v1/organizations/{id}/members", roles: "oamv", scope: "organizations:read", good: 200},
 	{op: "POST /api/v1/organizations/{id}/members", roles: "oa", scope: "organizations:manage", good: 409, // a member already
 		body: func(p *place) any { return object{"user_id": p.extra.userID, "role": "viewer"} }},

@@ -1,0 +1,55 @@
+package authapi
+
+import (
+	"context"
+	"net/http"
+
+	"sluice/authapi/console"
+	"sluice/authapi/edge"
+	"sluice/authapi/refusal"
+	"sluice/authapi/web"
+	"sluice/authapi/why"
+	"sluice/raftfsm/state"
+)
+
+// ConsoleConfig says where the public listener serves the console.
+type ConsoleConfig = edge.ConsoleConfig
+
+// consoleStart is what the console's page needs before its first call of the API.
+type consoleStart struct {
+	Door             string   `json:"door"`
+	SignedIn         bool     `json:"signed_in"` // the browser has a session's cookies; the session may have ended
+	CSRFToken        string   `json:"csrf_token"`
+	RegistrationOpen bool     `json:"registration_open"`
+	Invitations      bool     `json:"invitations"`
+	ScopeResources   []string `json:"scope_resources"`
+	PublicURL        string   `json:"public_url"`
+}
+
+func (s *Server) handleConsole(c *edge.Call) error {
+	if reason := c.NoConsole(); reason != "" {
+		return web.NewProblem(http.StatusNotFound, state.CodeNotFound, reason)
+	}
+	path, h := string(c.HTTP.Path()), &c.HTTP.Request.Header
+	if path == console.SessionPath {
+		csrf := s.browsers.ConsoleCSRF(c)
+		return c.WriteJSON(http.StatusOK, consoleStart{
+			Door: "users", SignedIn: csrf != "", CSRFToken: csrf, RegistrationOpen: !s.cfg.Auth.RegistrationClosed,
+			Invitations: s.cfg.Auth.Invitations, ScopeResources: c.Settings.ScopeResources(), PublicURL: s.cfg.PublicURL,
+		})
+	}
+	file, ok := console.Get(path, string(h.Peek("Accept-Encoding")), string(h.Peek("If-None-Match")))
+	if !ok {
+		return web.NotFound()
+	}
+	c.WriteFile(file)
+	return nil
+}
+
+// Why calls [why.Service.ForOperator].
+func (s *Server) Why(ctx context.Context, q why.Question, organizationID string) (why.Answer, error) {
+	return s.why.ForOperator(ctx, q, organizationID)
+}
+
+// Refusals returns this node's newest refusals that f selects.
+func (s *Server) Refusals(f refusal.Filter) []refusal.Refusal { return s.edge.Refusals().Find(f) }

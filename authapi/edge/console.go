@@ -1,0 +1,105 @@
+package edge
+
+import (
+	"net/http"
+
+	"sluice/authapi/console"
+	"sluice/authapi/policy"
+	"sluice/authapi/web"
+)
+
+// ConsoleConfig says where the public listener serves the console.
+//
+// A script that an upstream serves has the gateway's origin, and could use a session of that origin. So the console and its
+// sessions exist only on hosts without gateway routes.
+type ConsoleConfig struct {
+	Off bool
+	// Host is the console's host name in lower case. Configured routes do not apply to it. If it is empty, the console is served
+	// with the API while there is no gateway route.
+	Host string
+	// Echo is the URL of an upstream that never serves a page, so that its routes do not count. It is for `sluice dev`.
+	Echo string
+}
+
+// servesPages reports whether an upstream of lv might serve a page.
+func (c *ConsoleConfig) servesPages(lv *policy.Set) bool {
+	for _, r := range lv.Routes() {
+		for _, u := range r.Upstreams {
+			if u.URL != c.Echo {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// isHost reports whether a Host header names the console's own host.
+func (c *ConsoleConfig) isHost(host []byte) bool {
+	return c.Host != "" && web.EqualFold(policy.HostOnly(host), c.Host)
+}
+
+// MountConsole sets the handler of the console's pages. Unlike the API's paths, they give way to gateway routes.
+func (e *Edge) MountConsole(handle Handler) {
+	r := &Route{Method: "GET", Pattern: console.Path + "*", Handle: handle, Layer: LayerDocuments, Query: AnyQuery}
+	r.stats = e.requests.Route(r.Pattern, r.Method, groupOf(r))
+	e.console.Add(r.Method, r.Pattern, r)
+}
+
+// NoConsole returns the reason why the console is not served on the request's host, or "" if it is.
+func (c *Call) NoConsole() string {
+	cfg, host := &c.edge.cfg.Console, c.HTTP.Request.URI().Host()
+	switch {
+	case cfg.Off:
+		return "the console is turned off on this listener (console.public)"
+	case cfg.isHost(host):
+		return ""
+	case cfg.Host != "":
+		return "the console is served only on the host " + cfg.Host + " (console.host)"
+	case c.routing.servesPages:
+		return "this listener has gateway routes, whose scripts could act as a signed-in user: give the console a host name of its own with console.host"
+	case !c.edge.apiHost(host):
+		return "the console is served only on the hosts of the API (api_hosts)"
+	}
+	return ""
+}
+
+// FromConsole reports whether the console makes the call, so that sessions are kept in its cookies.
+func (c *Call) FromConsole() bool { return c.fromConsole }
+
+// claimsConsole reports whether the request says that the console made it.
+func (c *Call) claimsConsole() bool {
+	return string(c.HTTP.Request.Header.Peek(console.ModeHeader)) == console.Mode
+}
+
+// checkConsole returns a problem unless the console's own page can have made the request. cors.origins do not count.
+func (c *Call) checkConsole() *web.Problem {
+	if why := c.NoConsole(); why != "" {
+		return web.NewProblem(http.StatusBadRequest, "invalid_request", why)
+	}
+	h := &c.HTTP.Request.Header
+	if console.Foreign(string(h.Peek("Sec-Fetch-Site")), string(h.PeekBytes(web.HeaderOrigin)), string(h.Host())) {
+		return web.NewProblem(http.StatusBadRequest, "invalid_request", "only the console's own pages may use its sessions: Origin and Host differ")
+	}
+	return nil
+}
+
+// consoleRead reports whether the request spends from the limit for the console's reads. No check and no configured route does,
+// so that limit admits nothing that an application sells.
+func (c *Call) consoleRead() bool {
+	return c.fromConsole && c.route.Auth != AuthNone && (c.route.Method == http.MethodGet || c.route.ConsoleRead)
+}
+
+// ConsoleCSRF returns the CSRF token in the console's cookie, "" if the browser has no session.
+func (b *Browsers) ConsoleCSRF(c *Call) string {
+	return string(c.HTTP.Request.Header.Cookie(b.console.csrf))
+}
+
+// WriteFile answers with a file of the console, which brings its own security headers.
+func (c *Call) WriteFile(a console.Answer) {
+	c.page = true
+	c.HTTP.SetStatusCode(a.Status)
+	for name, value := range a.Header {
+		c.HTTP.Response.Header.Set(name, value)
+	}
+	c.HTTP.Response.SetBodyRaw(a.Body)
+}

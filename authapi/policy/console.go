@@ -1,0 +1,22 @@
+package policy
+
+import (
+	"slices"
+
+	"sluice/limiter"
+)
+
+// policyConsole counts the console's reads by user. The dot keeps it apart from the names of configured policies.
+const policyConsole = "console.reads"
+
+// consoleRule is enough for several open pages that each make a few calls every two seconds.
+var consoleRule = limiter.Rule{Limit: 600, Window: 60, Algorithm: limiter.SlidingWindow}
+
+// GatherConsole names a user's limit for the console's reads, and no other policy.
+func (d *Decision) GatherConsole(userID string) {
+	p := d.live.policies.console
+	d.add(p, d.limits.Bucket(p.Space, p.Rule, []byte(userID)), 1)
+}
+
+// ScopeResources returns the resources that scopes may name.
+func (lv *Set) ScopeResources() []string { return slices.Clone(lv.scopes) }

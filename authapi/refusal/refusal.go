@@ -1,0 +1,257 @@
+// Package refusal remembers the last requests that a node has refused.
+//
+// Start with [Memory.Add] and [Memory.Find]. The audit log has only some refusals, because an attacker decides how many there
+// are. This memory is bounded, and ends with the process.
+//
+// A refusal is kept in two places. The slot of its bucket or address holds that client's last four, so one client's flood does
+// not push out the refusals of the others. A ring holds the node's last two thousand or so, so that every request of a short
+// burst is found. Each slot and each part of the ring has its own lock. A slot is allocated once, at its first use.
+package refusal
+
+import (
+	"cmp"
+	"hash/maphash"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
+	"sluice/authapi/web"
+	"sluice/limiter"
+)
+
+const (
+	clientSlots, clientNotes = 4096, 4
+	recentParts, recentNotes = 16, 128
+	// maxDetail bounds what a note keeps alive of a problem's text, which may quote the request.
+	maxDetail = 256
+)
+
+// MaxFound is the most refusals that Find returns.
+const MaxFound = 20
+
+// Note is one refused request. It must refer to none of the request's memory.
+type Note struct {
+	ID              [web.RequestIDMax]byte
+	IDLen           int
+	At              int64 // Unix milliseconds
+	Status          int
+	Code, Detail    string
+	Policy          string           // that refused; "" if no limit did
+	Bucket          limiter.BucketID // of Policy
+	Address         netip.Addr
+	Principal       *credential.Principal
+	Failed          *web.Concern // the credential that was not accepted; nil if it is not known
+	Method, Pattern string       // of an endpoint; or "route" and the name of a configured route
+
+	serial uint64 // tells the two copies of one note from two similar notes
+}
+
+// ring holds the last notes that were added to it.
+type ring struct {
+	mu    sync.Mutex
+	next  int
+	notes []Note
+}
+
+// put adds n to the ring at a place, and makes a ring of this size if the place is empty.
+func put(place *atomic.Pointer[ring], size int, n *Note) {
+	r := place.Load()
+	if r == nil {
+		place.CompareAndSwap(nil, &ring{notes: make([]Note, size)})
+		r = place.Load()
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.notes[r.next] = *n
+	if r.next++; r.next == size {
+		r.next = 0
+	}
+}
+
+// each calls fn with every note, the oldest first. r may be nil.
+func (r *ring) each(fn func(n *Note)) {
+	if r == nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range r.notes {
+		if n := &r.notes[(r.next+i)%len(r.notes)]; n.IDLen > 0 {
+			fn(n)
+		}
+	}
+}
+
+// Memory holds a node's last refusals. It is safe for concurrent use.
+type Memory struct {
+	seed  maphash.Seed
+	rings [clientSlots + recentParts]atomic.Pointer[ring]
+}
+
+// NewMemory returns an empty Memory.
+func NewMemory() *Memory {
+	m := &Memory{seed: maphash.MakeSeed()}
+	for i := range recentParts {
+		m.rings[clientSlots+i].Store(&ring{notes: make([]Note, recentNotes)})
+	}
+	return m
+}
+
+func bucketSlot(b *limiter.BucketID) uint64 { return (uint64(b[0]) | uint64(b[1])<<8) % clientSlots }
+
+// Add remembers a copy of n. A request that several policies refuse is added once for each.
+func (m *Memory) Add(n *Note) {
+	if len(n.Detail) > maxDetail {
+		n.Detail = ""
+	}
+	n.serial = rand.Uint64()
+	slot := bucketSlot(&n.Bucket)
+	if n.Policy == "" {
+		var buf [16]byte
+		slot = maphash.Bytes(m.seed, web.AddressKey(n.Address, &buf)) % clientSlots
+	}
+	put(&m.rings[slot], clientNotes, n)
+	put(&m.rings[clientSlots+n.serial%recentParts], recentNotes, n)
+}
+
+// Last returns the id of the last remembered request that this bucket refused, or "".
+func (m *Memory) Last(bucket limiter.BucketID) string {
+	id, at := "", int64(-1)
+	m.rings[bucketSlot(&bucket)].Load().each(func(n *Note) {
+		if n.Bucket == bucket && n.At >= at {
+			id, at = string(n.ID[:n.IDLen]), n.At
+		}
+	})
+	return id
+}
+
+// Filter selects the refusals that match all its fields that are set. Keys are on the wire between versions: never reuse a number.
+type Filter struct {
+	Request      string `cbor:"1,keyasint,omitempty"`
+	Organization string `cbor:"2,keyasint,omitempty"`
+	Key          string `cbor:"3,keyasint,omitempty"`
+	User         string `cbor:"4,keyasint,omitempty"` // an id, or the subject of another issuer's token
+	Owner        string `cbor:"5,keyasint,omitempty"`
+	Address      string `cbor:"6,keyasint,omitempty"` // an address or a prefix
+}
+
+// sender returns whose credential the request had, even if it was not accepted.
+func (n *Note) sender() (organization, key, user string) {
+	switch p := n.Principal; {
+	case p.Foreign != nil:
+		return "", "", p.Foreign.Subject
+	case p.Method != credential.MethodAnonymous || n.Failed == nil:
+		return p.OrganizationID, p.KeyID, p.UserID
+	case n.Failed.Kind == cluster.KindKey:
+		return n.Failed.Organization, n.Failed.ID, ""
+	}
+	return n.Failed.Organization, "", ""
+}
+
+// newest returns the newest MaxFound notes that f selects, the newest first.
+func (m *Memory) newest(f Filter) []Note {
+	network, _ := netip.ParsePrefix(f.Address) // an invalid prefix contains nothing
+	if addr, err := netip.ParseAddr(f.Address); err == nil {
+		network = netip.PrefixFrom(addr, addr.BitLen())
+	}
+	fits := func(want, have string) bool { return want == "" || want == have }
+	list := make([]Note, 0, MaxFound+1)
+	for i := range m.rings {
+		m.rings[i].Load().each(func(n *Note) {
+			organization, key, user := n.sender()
+			switch {
+			case len(list) == MaxFound && n.At <= list[MaxFound-1].At:
+			case f.Request != "" && f.Request != string(n.ID[:n.IDLen]), f.Address != "" && !network.Contains(n.Address):
+			case !fits(f.Organization, organization), !fits(f.Key, key), !fits(f.User, user):
+			case !slices.ContainsFunc(list, func(have Note) bool { return have.serial == n.serial }):
+				at, _ := slices.BinarySearchFunc(list, n.At, func(have Note, at int64) int { return cmp.Compare(at, have.At) })
+				list = slices.Insert(list, at, *n)
+				list = list[:min(len(list), MaxFound)]
+			}
+		})
+	}
+	return list
+}
+
+// Refusal is a refused request as people see it. Its names are also on the wire between versions.
+type Refusal struct {
+	At             string `json:"at"`
+	Node           string `json:"node"` // its name; set by the node that collects the refusals
+	RequestID      string `json:"request_id"`
+	Status         int    `json:"status"`
+	Code           string `json:"code"`
+	Detail         string `json:"detail"`
+	Policy         string `json:"policy"`
+	Route          string `json:"route"`
+	Address        string `json:"address"`
+	KeyID          string `json:"key_id"`
+	UserID         string `json:"user_id"`
+	OrganizationID string `json:"organization_id"`
+
+	Millis int64            `json:"-" cbor:"millis"` // At in Unix milliseconds
+	Bucket limiter.BucketID `json:"-" cbor:"bucket"` // of Policy
+}
+
+// Find returns the newest refusals that f selects, the newest first.
+func (m *Memory) Find(f Filter) []Refusal {
+	list := []Refusal{}
+	for _, n := range m.newest(f) {
+		r := Refusal{
+			At: web.FormatTime(n.At), RequestID: string(n.ID[:n.IDLen]), Status: n.Status, Code: n.Code, Detail: strings.ToValidUTF8(n.Detail, "?"),
+			Policy: n.Policy, Route: n.route(), Millis: n.At, Bucket: n.Bucket,
+		}
+		r.OrganizationID, r.KeyID, r.UserID = n.sender()
+		if n.Address.IsValid() {
+			r.Address = n.Address.String()
+		}
+		list = append(list, r)
+	}
+	return list
+}
+
+func (n *Note) route() string { return strings.TrimSpace(n.Method + " " + n.Pattern) }
+
+// eventRefused is in no log: operators see it if they look for a request's id.
+const eventRefused = "request.refused"
+
+// Entries returns the refusals of one request in the form of audit events. node is this node's id.
+func (m *Memory) Entries(requestID, node string) []cluster.AuditEntry {
+	list := []cluster.AuditEntry{}
+	if requestID != "" {
+		for _, n := range m.newest(Filter{Request: requestID}) {
+			list = append(list, n.entry(node))
+		}
+	}
+	return list
+}
+
+func (n *Note) entry(node string) cluster.AuditEntry {
+	p := n.Principal
+	e := cluster.AuditEntry{
+		Event: eventRefused, Actor: cluster.Party{Type: cluster.KindAnonymous}, Result: cluster.ResultDenied,
+		Subject:        cluster.Party{Type: cluster.KindEndpoint, ID: web.TextOrNull(n.route())},
+		OrganizationID: web.TextOrNull(p.OrganizationID), RequestID: web.TextOrNull(string(n.ID[:n.IDLen])), At: web.FormatTime(n.At),
+		Detail: map[string]string{"status": strconv.Itoa(n.Status), "code": n.Code, "node": node},
+	}
+	if n.Address.IsValid() {
+		e.IP = web.TextOrNull(n.Address.String())
+	}
+	switch {
+	case p.Foreign != nil:
+		e.Actor, e.Detail["issuer"] = cluster.Party{Type: cluster.KindForeignUser, ID: web.TextOrNull(p.Foreign.Subject)}, p.Foreign.Issuer
+	case p.Method == credential.MethodJWT:
+		e.Actor = cluster.Party{Type: cluster.KindUser, ID: web.TextOrNull(p.UserID)}
+	case p.Method == credential.MethodAPIKey:
+		e.Actor = cluster.Party{Type: cluster.KindKey, ID: web.TextOrNull(p.KeyID)}
+	}
+	if n.Policy != "" {
+		e.Detail["policy"] = n.Policy
+	}
+	return e
+}

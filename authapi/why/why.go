@@ -1,0 +1,195 @@
+// Package why answers why requests were refused, on which node, and when the next one passes.
+//
+// Start with [Service.ForOperator] and [Service.Routes]. A question is one text. subject.go finds out what it names, and [Nodes]
+// collects that subject's counters and refusals from all members.
+//
+// A user sees only what belongs to the organization in the path, or to that user. Whatever belongs to others gets the same 404 as
+// what does not exist. The counters of an address or of another member are not shown, because they also count requests for other
+// organizations.
+package why
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"sluice/authapi/account"
+	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
+	"sluice/authapi/operator"
+	"sluice/authapi/organization"
+	"sluice/authapi/policy"
+	"sluice/authapi/refusal"
+)
+
+// Question names whose requests are meant. Exactly one of Subject and KeySHA256 is set.
+type Question struct {
+	Subject   string `json:"subject"`
+	KeySHA256 string `json:"key_sha256"`
+	Kind      string `json:"kind"` // "owner" or "request" if Subject could be read in another way; otherwise ""
+}
+
+// Answer is what the cluster knows about a subject's limits and refusals.
+type Answer struct {
+	At           time.Time         `json:"at"`
+	Subject      Subject           `json:"subject"`
+	RequestID    string            `json:"request_id"` // if it is set, Subject sent this request
+	Limits       []Limit           `json:"limits"`
+	Refusals     []refusal.Refusal `json:"refusals"`
+	MissingNodes []string          `json:"missing_nodes"` // names
+}
+
+// Subject is whom an Answer is about.
+type Subject struct {
+	Kind           string `json:"kind"`
+	ID             string `json:"id"`
+	Name           string `json:"name"`
+	OrganizationID string `json:"organization_id"`
+	Note           string `json:"note"`
+}
+
+// Limit is one bucket, all nodes together. The OpenAPI document describes the fields.
+type Limit struct {
+	Policy        string     `json:"policy"`
+	Route         string     `json:"route"`
+	Source        string     `json:"source"`
+	Shadow        bool       `json:"shadow"`
+	Shared        bool       `json:"shared"`
+	Limit         int64      `json:"limit"`
+	WindowSeconds int64      `json:"window_seconds"`
+	Window        string     `json:"window"`
+	Algorithm     string     `json:"algorithm"`
+	Burst         int64      `json:"burst"`
+	Used          float64    `json:"used"`
+	Remaining     int64      `json:"remaining"`
+	WindowEnd     time.Time  `json:"window_end"`
+	NextPass      *time.Time `json:"next_pass"`
+	Complete      bool       `json:"complete"`
+	Reason        string     `json:"reason"`
+	Nodes         []Share    `json:"nodes"`
+}
+
+// Share is one node's part of a Limit, in units.
+type Share struct {
+	Name     string  `json:"name"`
+	Answered bool    `json:"answered"`
+	Share    float64 `json:"share"`
+	Used     float64 `json:"used"`
+	Room     float64 `json:"room"`
+}
+
+// Nodes asks all members of the cluster.
+type Nodes interface {
+	// Limits returns the state of buckets. A bucket without a rule is left out unless a node has its counters.
+	Limits(ctx context.Context, buckets []policy.SubjectBucket) []Limit
+	// Refusals returns the newest refusals that f selects, and the names of the nodes that did not answer.
+	Refusals(ctx context.Context, f refusal.Filter) (found []refusal.Refusal, missing []string)
+}
+
+// Alone returns the Nodes of a server that is not part of a node. It has refusals, but cannot look into its limiter.
+func Alone(m *refusal.Memory) Nodes { return alone{m} }
+
+type alone struct{ memory *refusal.Memory }
+
+func (alone) Limits(context.Context, []policy.SubjectBucket) []Limit { return []Limit{} }
+
+func (a alone) Refusals(_ context.Context, f refusal.Filter) ([]refusal.Refusal, []string) {
+	return a.memory.Find(f), []string{}
+}
+
+// Service answers questions. All fields are required. It is safe for concurrent use.
+type Service struct {
+	State         cluster.State
+	Subjects      *operator.Service
+	Accounts      *account.Service
+	Organizations *organization.Service
+	Nodes         Nodes
+	Clock         cluster.Clock
+}
+
+// Routes returns the endpoint for users. It is a POST to keep a key's hash out of URLs.
+func (s *Service) Routes() []edge.Route {
+	return []edge.Route{{Method: "POST", Pattern: "/api/v1/organizations/{id}/why", Handle: s.handle, Auth: edge.AuthAny, ConsoleRead: true}}
+}
+
+// asker is who asks.
+type asker struct {
+	user         string // "" for an operator
+	organization string // "" for all; only an operator may leave it out
+	onlyOwn      bool   // the user may see no requests of others
+}
+
+func (a asker) operator() bool { return a.user == "" }
+
+// filter selects all refusals that the asker may see.
+func (a asker) filter() refusal.Filter {
+	if a.onlyOwn {
+		return refusal.Filter{User: a.user}
+	}
+	return refusal.Filter{Organization: a.organization}
+}
+
+func (s *Service) handle(c *edge.Call) error {
+	access, err := s.Organizations.Allow(c, organization.OpAskWhy, c.Param(0))
+	if err != nil {
+		return err
+	}
+	var q Question
+	if err := c.Decode(&q); err != nil {
+		return err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	answer, err := s.answer(ctx, asker{user: c.Principal.UserID, organization: c.Param(0), onlyOwn: !access.Administers()}, q)
+	if err != nil {
+		return err
+	}
+	return c.WriteJSON(http.StatusOK, answer)
+}
+
+// ForOperator answers a question about one organization, or about all if organizationID is "". Mistakes are a *web.Problem.
+func (s *Service) ForOperator(ctx context.Context, q Question, organizationID string) (Answer, error) {
+	return s.answer(ctx, asker{organization: organizationID}, q)
+}
+
+func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, error) {
+	t, err := s.named(by, &q)
+	if err != nil {
+		return Answer{}, err
+	}
+	out := Answer{Limits: []Limit{}}
+	if t != nil {
+		out.Refusals, out.MissingNodes = s.Nodes.Refusals(ctx, t.filter)
+	} else if t, err = s.remembered(ctx, by, q, &out); err != nil {
+		return Answer{}, err
+	}
+	if t.counters {
+		out.Limits = s.Nodes.Limits(ctx, t.buckets(by, out.Refusals))
+	}
+	out.At, out.Subject = s.Clock().UTC(), Subject{Kind: t.Kind, ID: t.ID, Name: t.name, OrganizationID: t.OrganizationID, Note: t.Note}
+	return out, nil
+}
+
+// buckets returns the buckets to show, first those that have refused. The subject alone does not name the bucket of a policy that
+// counts by several things, but a refusal does.
+func (t *target) buckets(by asker, refusals []refusal.Refusal) []policy.SubjectBucket {
+	var list []policy.SubjectBucket
+	add := func(b policy.SubjectBucket) {
+		if (by.operator() || !b.Shadow) && !slices.ContainsFunc(list, func(have policy.SubjectBucket) bool { return have.Bucket == b.Bucket }) {
+			list = append(list, b)
+		}
+	}
+	for _, r := range refusals {
+		switch i := slices.IndexFunc(t.Buckets, func(b policy.SubjectBucket) bool { return b.Bucket == r.Bucket }); {
+		case i >= 0:
+			add(t.Buckets[i])
+		case r.Policy != "" && (t.Kind == cluster.KindKey || t.Kind == cluster.KindUser):
+			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket})
+		}
+	}
+	for _, b := range t.Buckets {
+		add(b)
+	}
+	return list
+}

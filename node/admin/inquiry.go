@@ -1,0 +1,117 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"sluice/authapi"
+	refused "sluice/authapi/refusal"
+	"sluice/authapi/why"
+	"sluice/node/membership"
+	"sluice/node/peer"
+	"sluice/node/settings"
+	"sluice/raftfsm/state"
+)
+
+const (
+	pathRefusals     = "/v1/refusals"
+	maxRefusalsReply = 128 << 10
+)
+
+// Inquiry asks all members about buckets and refusals. It implements [why.Nodes], also for a node without an operators' listener.
+type Inquiry struct {
+	self       string
+	network    *peer.Network
+	membership *membership.Membership
+	settings   *settings.Live
+	api        func() *authapi.Server
+}
+
+// NewInquiry returns an Inquiry. api returns nil while the node starts.
+func NewInquiry(network *peer.Network, members *membership.Membership, live *settings.Live, api func() *authapi.Server) *Inquiry {
+	return &Inquiry{self: network.Self().ID, network: network, membership: members, settings: live, api: api}
+}
+
+// Register adds the call for refusals to the server for peers.
+func (a *Inquiry) Register(s *peer.Server) {
+	peer.Handle(s, pathRefusals, peer.MaxSmallBody, a.serveRefusals)
+}
+
+func (a *Inquiry) serveRefusals(_ context.Context, _ string, f refused.Filter) ([]refused.Refusal, error) {
+	api := a.api()
+	if api == nil {
+		return nil, state.ErrUnavailable
+	}
+	return api.Refusals(f), nil
+}
+
+// Refusals implements [why.Nodes].
+func (a *Inquiry) Refusals(ctx context.Context, f refused.Filter) (found []refused.Refusal, missing []string) {
+	found, missing = []refused.Refusal{}, []string{}
+	names := a.membership.NodeNames()
+	for _, reply := range peer.AskAll(ctx, a.network.Client(), a.membership.Members(), pathRefusals, f, maxRefusalsReply, a.serveRefusals) {
+		name := cmp.Or(names[reply.Node], reply.Node)
+		if reply.Err != nil {
+			missing = append(missing, name)
+			continue
+		}
+		for _, r := range reply.Value {
+			r.Node = name
+			found = append(found, r)
+		}
+	}
+	slices.Sort(missing)
+	slices.SortStableFunc(found, func(x, y refused.Refusal) int { return cmp.Compare(y.Millis, x.Millis) })
+	return found[:min(len(found), refused.MaxFound)], missing
+}
+
+// Limits implements [why.Nodes] for the first settings.MaxExplained buckets.
+func (a *Inquiry) Limits(ctx context.Context, buckets []authapi.SubjectBucket) []why.Limit {
+	s := authapi.Subject{Buckets: slices.Clone(buckets[:min(len(buckets), settings.MaxExplained)])}
+	answers := a.askExplain(ctx, &s)
+	if learnRules(s.Buckets, answers) {
+		answers = a.askExplain(ctx, &s)
+	}
+	list, names := []why.Limit{}, a.membership.NodeNames()
+	for i, b := range s.Buckets {
+		if b.Rule.Window != 0 {
+			list = append(list, summary(explainBucket(b, i, answers, names)))
+		}
+	}
+	return list
+}
+
+// learnRules gives each bucket without a rule that of a node which has its counters. It reports whether it has found any.
+func learnRules(buckets []authapi.SubjectBucket, answers []explainAnswer) (learned bool) {
+	for i := range buckets {
+		for _, answer := range answers {
+			if buckets[i].Rule.Window == 0 && answer.err == nil && answer.reply.Buckets[i] != nil {
+				buckets[i].Rule, learned = answer.reply.Buckets[i].Rule, true
+			}
+		}
+	}
+	return learned
+}
+
+// summary leaves out what users must not see, such as addresses of nodes and the request ids of a shared bucket.
+func summary(p PolicyExplained) why.Limit {
+	l := why.Limit{
+		Policy: p.Policy, Route: p.Route, Source: p.Source, Shadow: p.Shadow, Shared: p.Shared, Limit: p.Limit, WindowSeconds: p.WindowSeconds,
+		Algorithm: p.Algorithm, Burst: p.Burst, Used: p.Used.float(), Remaining: p.Remaining, WindowEnd: p.WindowEnd, NextPass: p.NextPass,
+		Complete: p.Complete, Window: p.Calendar,
+	}
+	if p.LastRefusal != nil {
+		l.Reason = p.LastRefusal.Detail
+	}
+	for _, n := range p.Nodes {
+		l.Nodes = append(l.Nodes, why.Share{
+			Name: cmp.Or(n.Name, n.Node), Answered: n.Answered, Share: (n.Share + n.Received - n.Given).float(), Used: n.Used.float(), Room: n.Room.float(),
+		})
+	}
+	slices.SortStableFunc(l.Nodes, func(x, y why.Share) int { return cmp.Compare(x.Name, y.Name) })
+	return l
+}
+
+// float returns the amount in units, at least 0.
+func (u Units) float() float64 { return float64(max(u, 0)) / 1000 }

@@ -1,0 +1,29 @@
+package config
+
+import (
+	"fmt"
+
+	"sluice/node/logging"
+	"sluice/node/netname"
+)
+
+// ConsoleConfig says where users get the console. Operators always get it on their own listener.
+type ConsoleConfig struct {
+	Public bool   `toml:"public"`
+	Host   string `toml:"host"`
+}
+
+func (v *validator) console() {
+	host := v.c.Console.Host
+	if host == "" {
+		return
+	}
+	if !netname.IsHost(host) {
+		v.fail("console.host", "want a host name in lower case without a port, not %s", logging.Quote(host))
+	}
+	for i, r := range v.c.Routes {
+		if r.Host == host {
+			v.fail(fmt.Sprintf("routes[%d].host", i), "is also %s: the console needs a host name of its own", v.also("console.host"))
+		}
+	}
+}

@@ -1,0 +1,52 @@
+package node
+
+import (
+	"cmp"
+	"net"
+	"strings"
+
+	"sluice/authapi/console"
+	"sluice/node/admin"
+	"sluice/node/config"
+)
+
+// ConsoleConfig says where users get the console.
+type ConsoleConfig = config.ConsoleConfig
+
+// ConsoleLink is the answer of POST /v1/console/links.
+type ConsoleLink = admin.ConsoleLink
+
+// WithEchoUpstream names the URL of an upstream that never serves a page. Its routes do not keep the console off the public
+// listener. It is for `sluice dev`.
+func WithEchoUpstream(url string) Option { return func(o *options) { o.echo = url } }
+
+// listenerURL returns the URL of a TCP listener. If it listens on all addresses, the host is that of peerAddress.
+func listenerURL(listen, peerAddress string, secure bool) string {
+	host, port, _ := net.SplitHostPort(listen)
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		host, _, _ = net.SplitHostPort(peerAddress)
+	}
+	if secure {
+		return "https://" + net.JoinHostPort(host, port)
+	}
+	return "http://" + net.JoinHostPort(host, port)
+}
+
+// publicURL returns where clients reach the API, for the examples that the console shows.
+func publicURL(cfg *Config, peerAddress string) string {
+	return cmp.Or(strings.TrimRight(cfg.PublicURL, "/"), listenerURL(cfg.HTTP.Listen, peerAddress, cfg.HTTP.TLSCert != ""))
+}
+
+// consoleURL returns where the pages of other nodes find the console of the operators' listener ln, or "". A loopback address
+// means the same to all nodes only if they run on one machine.
+func consoleURL(cfg *Config, ln net.Listener, peerAddress string) string {
+	if ln == nil {
+		return ""
+	}
+	peerHost, _, _ := net.SplitHostPort(peerAddress)
+	address, ok := ln.Addr().(*net.TCPAddr)
+	if !ok || address.IP.IsLoopback() && !net.ParseIP(peerHost).IsLoopback() {
+		return ""
+	}
+	return listenerURL(address.String(), peerAddress, cfg.Admin.TLSCert != "") + console.Path
+}

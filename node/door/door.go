@@ -1,0 +1,215 @@
+// Package door keeps the sessions of operators in the console, and the links that open one.
+//
+// Start with [Door.Begin] and [Door.Session]. Nothing here uses the replicated log, because operators need the console most when
+// the cluster has no majority.
+//
+// A session is a signed text, which every node can check. It carries no rights: it names the token that opened it, and the
+// listener looks that token up at each call. So removing a token ends its sessions. A sign-out is told to all nodes, and each
+// node asks the others about a session in use every 15 seconds, in case it was away. If all nodes that knew of a sign-out restart,
+// a copy of that cookie works again until it expires.
+//
+// A link exists only in the memory of the node that made it, which gives it out once. Links are signed too, so that a made-up one
+// causes no calls between nodes.
+package door
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"maps"
+	"strings"
+	"sync"
+	"time"
+
+	"sluice/node/datadir"
+	"sluice/node/peer"
+)
+
+// How long a session and a link are valid.
+const (
+	SessionLife = 12 * time.Hour
+	LinkLife    = 15 * time.Minute
+)
+
+const (
+	recheckAfter = 15 * time.Second
+	maxEntries   = 4096 // of each table
+	pathConsole  = "/v1/console"
+)
+
+// ErrFull means that too many links are open, or too many sign-outs are remembered.
+var ErrFull = errors.New("too many links or sessions of the console; try again later")
+
+// Grant says who has opened a session. Its names are in cookies and on the wire between versions.
+type Grant struct {
+	Token string `json:"token,omitempty"` // a Fingerprint; "" for a local caller without a token
+	Name  string `json:"name,omitempty"`  // for the audit log
+	Role  int    `json:"role"`            // the caller's at that time; the session never has a higher one
+}
+
+// Session is the content of a cookie.
+type Session struct {
+	Grant
+	ID      string `json:"id"`
+	Expires int64  `json:"expires"` // Unix seconds
+}
+
+// table holds values until they expire.
+type table[V any] map[string]entry[V]
+
+type entry[V any] struct {
+	value V
+	until time.Time
+}
+
+// put reports whether there was room.
+func (t table[V]) put(id string, value V, now time.Time, life time.Duration) bool {
+	if len(t) >= maxEntries {
+		maps.DeleteFunc(t, func(other string, e entry[V]) bool { return other == id || !now.Before(e.until) })
+	}
+	if len(t) >= maxEntries {
+		return false
+	}
+	t[id] = entry[V]{value, now.Add(life)}
+	return true
+}
+
+func (t table[V]) has(id string, now time.Time) bool { return now.Before(t[id].until) }
+
+// Door is one node's part. It is safe for concurrent use.
+type Door struct {
+	key     [32]byte
+	clock   func() time.Time
+	client  *peer.Client
+	members func() []datadir.Member
+
+	mu             sync.Mutex
+	links          table[Grant]
+	ended, checked table[struct{}] // sessions
+}
+
+// New returns a Door. key must be the same on all members.
+func New(key [32]byte, clock func() time.Time, client *peer.Client, members func() []datadir.Member) *Door {
+	return &Door{key: key, clock: clock, client: client, members: members, links: table[Grant]{}, ended: table[struct{}]{}, checked: table[struct{}]{}}
+}
+
+// Fingerprint returns a name for data that reveals nothing about it, and that differs between clusters.
+func (d *Door) Fingerprint(data []byte) string { return d.mac("fingerprint", string(data)) }
+
+func (d *Door) mac(purpose, text string) string {
+	h := hmac.New(sha256.New, d.key[:])
+	h.Write([]byte(purpose + "\x00" + text))
+	return base64.RawURLEncoding.EncodeToString(h.Sum(nil)[:18])
+}
+
+// sign appends a signature to a text without dots.
+func (d *Door) sign(purpose, text string) string { return text + "." + d.mac(purpose, text) }
+
+func (d *Door) verify(purpose, signed string) (text string, ok bool) {
+	text, _, _ = strings.Cut(signed, ".")
+	return text, hmac.Equal([]byte(signed), []byte(d.sign(purpose, text)))
+}
+
+// Begin returns a new session and the value of its cookie.
+func (d *Door) Begin(g Grant) (s Session, cookie string) {
+	s = Session{Grant: g, ID: rand.Text(), Expires: d.clock().Add(SessionLife).Unix()}
+	text, _ := json.Marshal(s) // strings and numbers
+	return s, d.sign("session", base64.RawURLEncoding.EncodeToString(text))
+}
+
+// Session returns the session of a cookie. ok is false if the cookie is not valid, has expired or was signed out.
+func (d *Door) Session(ctx context.Context, cookie string) (s Session, ok bool) {
+	encoded, ok := d.verify("session", cookie)
+	if !ok {
+		return Session{}, false
+	}
+	now := d.clock()
+	text, err := base64.RawURLEncoding.DecodeString(encoded)
+	if err != nil || json.Unmarshal(text, &s) != nil || now.Unix() >= s.Expires {
+		return Session{}, false
+	}
+	d.mu.Lock()
+	ended, checked := d.ended.has(s.ID, now), d.checked.has(s.ID, now)
+	d.mu.Unlock()
+	if ended || checked {
+		return s, !ended
+	}
+	for _, r := range d.askAll(ctx, request{Session: s.ID}) {
+		ended = ended || r.Value.Ended
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if ended {
+		d.ended.put(s.ID, struct{}{}, now, SessionLife)
+	} else {
+		d.checked.put(s.ID, struct{}{}, now, recheckAfter)
+	}
+	return s, !ended
+}
+
+// End signs a session out on all nodes that answer. The error is ErrFull.
+func (d *Door) End(ctx context.Context, s Session) error {
+	return d.askAll(ctx, request{Session: s.ID, End: true})[0].Err
+}
+
+// NewLink returns a code that Redeem takes once. The error is ErrFull.
+func (d *Door) NewLink(g Grant) (code string, expires time.Time, err error) {
+	id, now := rand.Text(), d.clock()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.links.put(id, g, now, LinkLife) {
+		return "", time.Time{}, ErrFull
+	}
+	return d.sign("link", id), now.Add(LinkLife), nil
+}
+
+// Redeem uses up a link that any member has made.
+func (d *Door) Redeem(ctx context.Context, code string) (Grant, bool) {
+	if id, ok := d.verify("link", code); ok {
+		for _, r := range d.askAll(ctx, request{Link: id}) {
+			if r.Err == nil && r.Value.Grant != nil {
+				return *r.Value.Grant, true
+			}
+		}
+	}
+	return Grant{}, false
+}
+
+// request takes a link, or asks about a session. Keys are on the wire between versions: never reuse a number.
+type request struct {
+	Link    string `cbor:"1,keyasint,omitempty"`
+	Session string `cbor:"2,keyasint,omitempty"`
+	End     bool   `cbor:"3,keyasint,omitempty"`
+}
+
+type reply struct {
+	Grant *Grant `cbor:"1,keyasint,omitempty"`
+	Ended bool   `cbor:"2,keyasint,omitempty"`
+}
+
+// askAll goes on if the client hangs up. Otherwise a client could make a node believe that no peer knows of a sign-out.
+func (d *Door) askAll(ctx context.Context, req request) []peer.Reply[reply] {
+	return peer.AskAll(context.WithoutCancel(ctx), d.client, d.members(), pathConsole, req, peer.MaxSmallBody, d.serve)
+}
+
+// Register adds the call of this package to the server for peers.
+func (d *Door) Register(s *peer.Server) { peer.Handle(s, pathConsole, peer.MaxSmallBody, d.serve) }
+
+func (d *Door) serve(_ context.Context, _ string, req request) (reply, error) {
+	now := d.clock()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.links.has(req.Link, now) {
+		g := d.links[req.Link].value
+		delete(d.links, req.Link)
+		return reply{Grant: &g}, nil
+	}
+	if req.End && !d.ended.put(req.Session, struct{}{}, now, SessionLife) {
+		return reply{}, ErrFull
+	}
+	return reply{Ended: d.ended.has(req.Session, now)}, nil
+}
