@@ -101,11 +101,16 @@ func (f checkField) name() string {
 	return ""
 }
 
-// checkReader reads the body of a check by the same rules as web.DecodeJSON reads others, without allocating for a valid body.
-type checkReader struct {
+// scanner reads the tokens of a JSON text.
+type scanner struct {
 	body []byte
 	at   int    // of the next byte
 	text []byte // room for strings with escapes
+}
+
+// checkReader reads the body of a check by the same rules as web.DecodeJSON reads others, without allocating for a valid body.
+type checkReader struct {
+	scanner
 	// list is where the elements of "checks" go, n how many came; index is that of the element at hand, -1 outside of them.
 	list   []check
 	n      int
@@ -163,7 +168,7 @@ func checkPath(i int, name string) string {
 	return "checks[" + strconv.Itoa(i) + "]." + name
 }
 
-func (r *checkReader) space() {
+func (r *scanner) space() {
 	for r.at < len(r.body) {
 		switch r.body[r.at] {
 		case ' ', '\t', '\r', '\n':
@@ -174,7 +179,7 @@ func (r *checkReader) space() {
 	}
 }
 
-func (r *checkReader) take(c byte) bool {
+func (r *scanner) take(c byte) bool {
 	if r.at < len(r.body) && r.body[r.at] == c {
 		r.at++
 		return true
@@ -182,7 +187,7 @@ func (r *checkReader) take(c byte) bool {
 	return false
 }
 
-func (r *checkReader) word(w string) bool {
+func (r *scanner) word(w string) bool {
 	if len(r.body)-r.at >= len(w) && string(r.body[r.at:r.at+len(w)]) == w {
 		r.at += len(w)
 		return true
@@ -317,7 +322,7 @@ func (r *checkReader) stringInto(to *[]byte, f checkField) *web.Problem {
 }
 
 // str reads a string. One without escapes is the body's own bytes.
-func (r *checkReader) str() (s []byte, ok bool) {
+func (r *scanner) str() (s []byte, ok bool) {
 	if !r.take('"') {
 		return nil, false
 	}
@@ -352,7 +357,7 @@ func (r *checkReader) str() (s []byte, ok bool) {
 }
 
 // escape reads an escape into r.text.
-func (r *checkReader) escape() bool {
+func (r *scanner) escape() bool {
 	if r.at+1 >= len(r.body) {
 		return false
 	}

@@ -60,37 +60,66 @@ func (s *Service) handleGubernator(c *edge.Call) error {
 // answerGubernator decides what a body asks.
 func (s *Service) answerGubernator(c *edge.Call, body []byte, organization string) error {
 	body = web.TrimBOM(body)
-	if _, bad := web.ReadJSON(body); bad != nil {
-		return bad
+	codec := gubernatorCodecs.Get().(*gubernatorCodec)
+	defer gubernatorCodecs.Put(codec)
+	req := &codec.req
+	if !codec.read(body) {
+		req = new(gubernatorpb.GetRateLimitsReq)
+		if err := unmarshalProto(body, req); err != nil {
+			return err
+		}
 	}
-	var req gubernatorpb.GetRateLimitsReq
-	// Gubernator's gateway drops what it does not know, too: a newer client may send more.
-	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(body, &req); err != nil {
-		return web.InvalidJSON(protoDetail(err))
+	// Only resets wait on the context, and its timer costs as much as a decision.
+	ctx := context.Background()
+	if slices.ContainsFunc(req.GetRequests(), func(r *gubernatorpb.RateLimitReq) bool { return has(r, gubernatorpb.Behavior_RESET_REMAINING) }) {
+		var cancel context.CancelFunc
+		ctx, cancel = c.Context()
+		defer cancel()
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	resp, err := s.GetRateLimits(ctx, organization, &req)
+	resp, err := s.GetRateLimits(ctx, organization, req)
 	if errors.Is(err, ErrGubernator) {
 		return web.Invalid("requests", "must have at most 1000 elements")
 	}
 	if err != nil {
 		return err
 	}
-	return writeProto(c, http.StatusOK, resp)
+	if !codec.write(resp) {
+		return writeProto(c, http.StatusOK, resp)
+	}
+	c.WriteBody(http.StatusOK, codec.out)
+	return nil
 }
 
-// writeProto answers with a message as Gubernator's gateway spells it: names as in the .proto file, every field there.
-func writeProto(c *edge.Call, status int, m proto.Message) error {
+// unmarshalProto reads any JSON body into m. Its error is the problem to answer with.
+func unmarshalProto(body []byte, m proto.Message) error {
+	if _, bad := web.ReadJSON(body); bad != nil {
+		return bad
+	}
+	// Gubernator's gateway drops what it does not know, too: a newer client may send more.
+	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(body, m); err != nil {
+		return web.InvalidJSON(protoDetail(err))
+	}
+	return nil
+}
+
+// marshalProto spells a message as Gubernator's gateway does: names as in the .proto file, every field there.
+func marshalProto(m proto.Message) ([]byte, error) {
 	out, err := protojson.MarshalOptions{UseProtoNames: true, EmitUnpopulated: true}.Marshal(m)
+	if err != nil {
+		return nil, err
+	}
+	var compact bytes.Buffer // protojson puts spaces here and there, so that clients do not rely on its bytes
+	err = json.Compact(&compact, out)
+	return compact.Bytes(), err
+}
+
+// writeProto answers with a message.
+func writeProto(c *edge.Call, status int, m proto.Message) error {
+	out, err := marshalProto(m)
 	if err != nil {
 		return fmt.Errorf("encode answer: %w", err)
 	}
-	var compact bytes.Buffer // protojson puts spaces here and there, so that clients do not rely on its bytes
-	if err := json.Compact(&compact, out); err != nil {
-		return fmt.Errorf("encode answer: %w", err)
-	}
-	c.WriteBody(status, compact.Bytes())
+	c.WriteBody(status, out)
 	return nil
 }
 
