@@ -138,7 +138,7 @@ linters:
         room-authapi-conn:
           list-mode: strict
           files: ["**/authapi/conn/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/web$, github.com/pires/go-proxyproto, github.com/valyala/fasthttp]
+          allow: [$gostd, sluice/authapi/quiet$, sluice/authapi/web$, github.com/pires/go-proxyproto, github.com/valyala/fasthttp]
         room-authapi-console:
           list-mode: strict
           files: ["**/authapi/console/*.go", "!$test"]
@@ -164,7 +164,7 @@ linters:
         room-authapi-grpcapi:
           list-mode: strict
           files: ["**/authapi/grpcapi/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi$, sluice/authapi/gubernatorpb$, sluice/authapi/histogram$, sluice/limiter$, sluice/limiter/calendar$,
+          allow: [$gostd, sluice/authapi/quiet$, sluice/authapi$, sluice/authapi/gubernatorpb$, sluice/authapi/histogram$, sluice/limiter$, sluice/limiter/calendar$,
             github.com/envoyproxy/go-control-plane/envoy, go.opentelemetry.io/otel, golang.org/x/net,
             google.golang.org/genproto/googleapis/rpc, google.golang.org/grpc, google.golang.org/protobuf]
         room-authapi-gubernatorpb:
@@ -218,6 +218,10 @@ linters:
           list-mode: strict
           files: ["**/authapi/queue/*.go", "!$test"]
           allow: [$gostd]
+        room-authapi-quiet:
+          list-mode: strict
+          files: ["**/authapi/quiet/*.go", "!$test"]
+          allow: [$gostd, golang.org/x/sys]
         room-authapi-ratelimit:
           list-mode: strict
           files: ["**/authapi/ratelimit/*.go", "!$test"]
@@ -278,7 +282,7 @@ linters:
         room-node-clustertime:
           list-mode: strict
           files: ["**/node/clustertime/*.go", "!$test"]
-          allow: [$gostd, golang.org/x/sys]
+          allow: [$gostd, sluice/authapi/quiet$, golang.org/x/sys]
         room-node-config:
           list-mode: strict
           files: ["**/node/config/*.go", "!$test"]
@@ -289,7 +293,7 @@ linters:
         room-node-consensus:
           list-mode: strict
           files: ["**/node/consensus/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi$, sluice/authapi/histogram$, sluice/node/backup$, sluice/node/clustertime$, sluice/node/config$,
+          allow: [$gostd, sluice/authapi/quiet$, sluice/authapi$, sluice/authapi/histogram$, sluice/node/backup$, sluice/node/clustertime$, sluice/node/config$,
             sluice/node/datadir$, sluice/node/gate$, sluice/node/logging$, sluice/node/peer$, sluice/node/tracing$,
             sluice/raftfsm$, sluice/raftfsm/logstore$, sluice/raftfsm/state$, github.com/hashicorp/go-hclog,
             github.com/hashicorp/raft]
@@ -319,7 +323,7 @@ linters:
         room-node-gossip:
           list-mode: strict
           files: ["**/node/gossip/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi$, sluice/limiter$, sluice/node/clustertime$, sluice/node/gate$, sluice/node/logging$,
+          allow: [$gostd, sluice/authapi/quiet$, sluice/authapi$, sluice/limiter$, sluice/node/clustertime$, sluice/node/gate$, sluice/node/logging$,
             sluice/node/peer$, sluice/node/secret$, sluice/raftfsm$, sluice/raftfsm/state$, github.com/hashicorp/memberlist,
             github.com/oklog/ulid/v2]
         room-node-issuers:
@@ -334,7 +338,7 @@ linters:
         room-node-membership:
           list-mode: strict
           files: ["**/node/membership/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi$, sluice/authapi/web$, sluice/node/clustertime$, sluice/node/config$, sluice/node/consensus$,
+          allow: [$gostd, sluice/authapi/quiet$, sluice/authapi$, sluice/authapi/web$, sluice/node/clustertime$, sluice/node/config$, sluice/node/consensus$,
             sluice/node/datadir$, sluice/node/gate$, sluice/node/gossip$, sluice/node/logging$, sluice/node/peer$,
             sluice/node/secret$, sluice/raftfsm$, sluice/raftfsm/state$, github.com/hashicorp/raft, github.com/oklog/ulid/v2]
         room-node-metrics:
@@ -353,7 +357,7 @@ linters:
         room-node-peer:
           list-mode: strict
           files: ["**/node/peer/*.go", "!$test"]
-          allow: [$gostd, sluice/node/clustertime$, sluice/node/config$, sluice/node/datadir$, sluice/node/gate$, sluice/node/logging$,
+          allow: [$gostd, sluice/authapi/quiet$, sluice/node/clustertime$, sluice/node/config$, sluice/node/datadir$, sluice/node/gate$, sluice/node/logging$,
             sluice/node/netname$, sluice/node/secret$, sluice/node/tracing$, sluice/raftfsm/state$,
             github.com/fxamacker/cbor/v2, github.com/hashicorp/raft, go.opentelemetry.io/otel]
         room-node-privilege:
@@ -445,7 +449,7 @@ linters:
         # Whatever is not listed here is held to it, so that a new file is.
         path: ^(authapi|bench|cmd|node)/
       - linters: [forbidigo]
-        path: ^(limiter/(limiter|wait|clock)|raftfsm/logstore/[a-z_]*)\.go$
+        path: ^(limiter/(limiter|pace|wait|clock)|raftfsm/logstore/[a-z_]*)\.go$
       - linters: [forbidigo]
         path: _test\.go
       # A test that stops on the first thing that is wrong needs no error of what it cleans up, and shows errors as text.

@@ -25,6 +25,7 @@ import (
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
+	"sluice/authapi/quiet"
 	"sluice/authapi/ratelimit"
 	"sluice/authapi/why"
 )
@@ -115,8 +116,6 @@ func (s *Server) Handler() fasthttp.RequestHandler { return s.http.Handler }
 // flushLoop calls flush at every interval. When ctx ends, it flushes all that is left.
 func flushLoop(ctx context.Context, every time.Duration, flush func(ctx context.Context, all bool)) {
 	const bound, last = 10 * time.Second, 2 * time.Second
-	tick := time.NewTicker(every)
-	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
@@ -124,7 +123,7 @@ func flushLoop(ctx context.Context, every time.Duration, flush func(ctx context.
 			defer cancel()
 			flush(final, true)
 			return
-		case <-tick.C:
+		case <-quiet.Next(every):
 			round, cancel := context.WithTimeout(ctx, bound)
 			flush(round, false)
 			cancel()

@@ -15,6 +15,8 @@ import (
 
 	"github.com/pires/go-proxyproto"
 	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/quiet"
 )
 
 // admission bounds the connections of a Gate. At the total bound it stops accepting. Beyond the bound for one address it closes
@@ -100,6 +102,7 @@ type conn struct {
 	// client is the address that the PROXY header names; nil for the peer's.
 	client atomic.Pointer[net.TCPAddr]
 
+	stream           io.ReadWriter // reads and writes Conn
 	reading, writing deadline
 	unasked          atomic.Int32 // see UnaskedBody
 }
@@ -109,7 +112,7 @@ const proxyHeaderRoom = 256
 
 // admit makes a connection of what was accepted, or says why it may not stay. It never waits for the peer.
 func (ad *admission) admit(raw net.Conn) (*conn, error) {
-	c := &conn{Conn: raw, ad: ad}
+	c := &conn{Conn: raw, stream: quiet.Conn(raw), ad: ad}
 	peer := peerAddr(raw.RemoteAddr())
 	if err := ad.count(c, peer); err != nil {
 		return nil, err
@@ -161,10 +164,10 @@ func (c *conn) Write(p []byte) (int, error) {
 	if c.refused.Load() {
 		return 0, net.ErrClosed
 	}
-	n, err := c.Conn.Write(p)
+	n, err := c.stream.Write(p)
 	for err != nil && c.writing.extended(err, c.Conn.SetWriteDeadline) {
 		var more int
-		more, err = c.Conn.Write(p[n:])
+		more, err = c.stream.Write(p[n:])
 		n += more
 	}
 	return n, err
@@ -176,9 +179,9 @@ func (c *conn) read(p []byte) (int, error) {
 		c.unasked.Store(bodyLeft)
 		return 0, fasthttp.ErrBodyTooLarge
 	}
-	n, err := c.Conn.Read(p)
+	n, err := c.stream.Read(p)
 	for err != nil && n == 0 && c.reading.extended(err, c.Conn.SetReadDeadline) {
-		n, err = c.Conn.Read(p)
+		n, err = c.stream.Read(p)
 	}
 	return n, err
 }
@@ -411,19 +414,20 @@ func (l plainListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &plainConn{Conn: raw}, nil
+	return &plainConn{Conn: quiet.Conn(raw), raw: raw}, nil
 }
 
 // plainConn is a connection of a plainListener.
 type plainConn struct {
 	net.Conn
+	raw    net.Conn // as accepted
 	linger atomic.Bool
 }
 
 // Close implements net.Conn.
 func (c *plainConn) Close() error {
 	if c.linger.Swap(false) {
-		drain(c.Conn)
+		drain(c.raw)
 	}
 	return c.Conn.Close()
 }

@@ -34,6 +34,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/gubernatorpb"
 	"sluice/authapi/histogram"
+	"sluice/authapi/quiet"
 )
 
 const (
@@ -55,7 +56,7 @@ const (
 	pingsEvery       = 5 * time.Second
 	idleTimeout      = 15 * time.Minute
 	// healthEvery is how often the health service looks whether the node is ready.
-	healthEvery = 200 * time.Millisecond
+	healthEvery = 250 * time.Millisecond
 )
 
 // Config is everything a Server needs.
@@ -158,8 +159,6 @@ func (s *Server) Shutdown(ctx context.Context) error {
 
 // watchHealth keeps the health service up to date.
 func (s *Server) watchHealth(served <-chan struct{}) {
-	ticker := time.NewTicker(healthEvery)
-	defer ticker.Stop()
 	shown := false
 	for {
 		if ready := s.api.Ready(); ready != shown {
@@ -169,7 +168,7 @@ func (s *Server) watchHealth(served <-chan struct{}) {
 		select {
 		case <-served:
 			return
-		case <-ticker.C:
+		case <-quiet.Next(healthEvery):
 		}
 	}
 }

@@ -20,6 +20,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"sluice/authapi/quiet"
 )
 
 const (
@@ -104,12 +106,10 @@ func (c *Clock) look() *timeBase {
 
 // Run compares the clocks four times a second until ctx ends.
 func (c *Clock) Run(ctx context.Context) {
-	ticker := time.NewTicker(timeLook)
-	defer ticker.Stop()
 	for {
 		c.look()
 		select {
-		case <-ticker.C:
+		case <-quiet.Next(timeLook):
 		case <-ctx.Done():
 			return
 		}

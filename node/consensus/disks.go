@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/quiet"
 	"sluice/node/config"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
@@ -20,7 +21,9 @@ import (
 
 const (
 	// spaceLook is the interval of the timer that checks free space.
-	spaceLook = 250 * time.Millisecond
+	spaceLook = time.Second
+	// stallLook is the longest interval of the timer that looks for stalled writes.
+	stallLook = 250 * time.Millisecond
 	// roomLook is the polling interval of a writer that waits for space.
 	roomLook = 100 * time.Millisecond
 	// handoverInterval is the time from one try to find a node with space to the next.
@@ -293,12 +296,10 @@ func essential(cmd state.Command) bool {
 
 // WatchSpace measures the volumes periodically until ctx ends.
 func (s *Disks) WatchSpace(ctx context.Context) {
-	tick := time.NewTicker(spaceLook)
-	defer tick.Stop()
 	for {
 		s.checkAll()
 		select {
-		case <-tick.C:
+		case <-quiet.Next(spaceLook):
 		case <-ctx.Done():
 			return
 		}
@@ -309,13 +310,12 @@ func (s *Disks) WatchSpace(ctx context.Context) {
 func (rp *Replica) WatchLeadership(ctx context.Context) {
 	s := rp.disks
 	bound := time.Duration(s.config.AppendTimeout)
-	tick := time.NewTicker(min(max(bound/8, 5*time.Millisecond), spaceLook))
-	defer tick.Stop()
+	every := min(max(bound/8, 5*time.Millisecond), stallLook)
 	var handing atomic.Bool
 	var next time.Time
 	for {
 		select {
-		case <-tick.C:
+		case <-quiet.Next(every):
 		case <-ctx.Done():
 			return
 		}

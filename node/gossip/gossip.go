@@ -47,6 +47,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/oklog/ulid/v2"
 
+	"sluice/authapi/quiet"
 	"sluice/node/clustertime"
 	"sluice/node/gate"
 	"sluice/node/logging"
@@ -298,7 +299,7 @@ func (g *Gossip) rejoin(members func() []peer.Addr) {
 			}
 		}
 		select {
-		case <-time.After(rejoinLook):
+		case <-quiet.Next(rejoinLook):
 		case <-g.ctx.Done():
 			return
 		}

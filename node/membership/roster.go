@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/quiet"
 	"sluice/node/clustertime"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
@@ -67,7 +68,7 @@ func (o *office) run(ctx context.Context) {
 		}
 		select {
 		case <-changed:
-		case <-time.After(horizonInterval):
+		case <-quiet.Next(horizonInterval):
 		case <-ctx.Done():
 			return
 		}
@@ -103,7 +104,7 @@ func (o *office) serve(ctx context.Context) error {
 			return err
 		}
 		select {
-		case <-time.After(interval):
+		case <-quiet.Next(interval):
 		case <-events:
 		case <-changed:
 		case <-ctx.Done():
@@ -131,7 +132,7 @@ func (o *office) keepUp(ctx context.Context) {
 			wait = 100 * time.Millisecond
 		}
 		select {
-		case <-time.After(wait):
+		case <-quiet.Next(wait):
 		case <-ctx.Done():
 			return
 		}

@@ -7,9 +7,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/authapi/quiet"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
-	"sluice/node/gate"
 	"sluice/node/gossip"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
@@ -77,7 +77,12 @@ func (ms *Membership) announced() bool {
 func (ms *Membership) rediscover(ctx context.Context) {
 	entries := slices.Concat(ms.cfg.InitialMembers, ms.cfg.Join)
 	var last, told time.Time
-	for gate.Pause(ctx, rediscoverLook) {
+	for {
+		select {
+		case <-quiet.Next(rediscoverLook):
+		case <-ctx.Done():
+			return
+		}
 		if time.Since(told) >= gossip.RejoinInterval {
 			ms.tellLost()
 			told = time.Now()
@@ -179,7 +184,7 @@ func (ms *Membership) watchRemoval(ctx context.Context, k *consensus.Raft, leavi
 		}
 		select {
 		case <-changed:
-		case <-time.After(time.Second): // Raft does not signal its shutdown
+		case <-quiet.Next(time.Second): // Raft does not signal its shutdown
 		case <-ctx.Done():
 			return
 		}

@@ -178,7 +178,8 @@ func newRPCClient(d *dialer) *http.Client {
 				SendPingTimeout: time.Second,
 				PingTimeout:     time.Second,
 			},
-			IdleConnTimeout: 2 * time.Minute,
+			// The pings of an unused connection wake both nodes every second, and soon cost more than a new handshake.
+			IdleConnTimeout: 10 * time.Second,
 			DialTLSContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 				if host, _, err := net.SplitHostPort(address); err == nil && strings.HasPrefix(host, secret.NodeIDPrefix) {
 					address = host

@@ -1,0 +1,15 @@
+// Package quiet wakes the process as seldom as it can: periodic work shares its wake-ups, and sockets cause no extra ones.
+//
+// Waking a sleeping Go process takes more processor time than most periodic work does. So loops wait for [Next] instead of
+// keeping a ticker each, and connections that carry many small messages are wrapped with [Conn]. docs/performance.md has the
+// figures.
+package quiet
+
+import "time"
+
+// Next returns a channel that receives once, when the clock next reaches a multiple of every. All loops whose intervals divide
+// each other therefore wake together. A step of the clock does not prolong the wait.
+func Next(every time.Duration) <-chan time.Time {
+	now := time.Now()
+	return time.After(now.Truncate(every).Add(every).Sub(now))
+}
