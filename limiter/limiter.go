@@ -44,7 +44,7 @@ const (
 	// restEach is how many buckets in full form each shard looks at in a gossip interval, to pack those left alone.
 	restEach = 16
 	// signOfLife is how long a node is quiet at most to another, so that asks lost on the way do not make it look dead for
-	// long; signOfLifeLarge the same if there are many.
+	// long; signOfLifeLarge the same if there are many. A resting node is quiet for up to restMost.
 	signOfLife      = 200 * time.Millisecond
 	signOfLifeLarge = time.Second
 )
@@ -91,6 +91,7 @@ type Limiter struct {
 	ledger  *ledger
 	waiters sync.Pool
 	log     *slog.Logger
+	pace    pace
 
 	markMu   sync.Mutex
 	markFile *markFile   // guarded by markMu once Open is done
@@ -123,7 +124,7 @@ func Open(cfg Config) (*Limiter, error) {
 	}
 	l := &Limiter{
 		cfg: cfg, clock: cfg.Clock, log: cfg.Logger, running: newRunningClock(),
-		kick: make(chan struct{}, 1), stop: make(chan struct{}),
+		kick: make(chan struct{}, 1), stop: make(chan struct{}), pace: pace{wake: make(chan struct{}, 1)},
 	}
 	l.waiters.New = func() any {
 		return &waitSlot{waiter: waiter{ch: make(chan struct{}, 1)}, timer: stoppedTimer()}
@@ -302,23 +303,6 @@ func (l *Limiter) keepMark() {
 	}
 }
 
-// keepGossip is the goroutine that sends counters and sweeps; Close ends it.
-func (l *Limiter) keepGossip() {
-	defer l.done.Done()
-	ticker := time.NewTicker(l.cfg.GossipInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-l.stop:
-			return
-		case <-ticker.C:
-		}
-		l.gossip()
-		l.tick()
-		l.sweep()
-	}
-}
-
 func (l *Limiter) gossip() {
 	t := l.instant()
 	if !l.ledger.times.Load().allows(t.ms) {
@@ -342,17 +326,19 @@ func (l *Limiter) tick() {
 	l.flush(&out)
 }
 
-// sweep looks at a few buckets of each shard, so that all are seen every minute or so and no lock is held long.
-func (l *Limiter) sweep() {
+// sweep looks at a few buckets of each shard, so that all are seen every minute or so and no lock is held long. It does
+// the work of so many gossip intervals, and reports whether anything waits to be sent to another node.
+func (l *Limiter) sweep(intervals int) (pending bool) {
 	now := l.instant()
 	var over uint64
 	for i := range l.ledger.shards {
 		sh := &l.ledger.shards[i]
 		sh.mu.Lock()
 		l.ledger.advance(sh, now.ms)
-		l.ledger.sweepShard(sh, 8+sh.live/1000)
+		l.ledger.sweepShard(sh, 8*sweepRounds+intervals*sh.live/1000)
 		l.ledger.sweepCells(sh)
-		l.ledger.rest(sh, now.mono, restEach)
+		l.ledger.rest(sh, now.mono, intervals*restEach)
+		pending = pending || sh.pending()
 		over += sh.stats.audit.over
 		sh.mu.Unlock()
 	}
@@ -362,6 +348,7 @@ func (l *Limiter) sweep() {
 		l.log.Error("more was admitted than a limit allows", "units", (over-l.overadmitted+grains-1)/grains)
 		l.overadmitted, l.overLogged = over, now.mono
 	}
+	return pending && len(l.ledger.audience()) > 0
 }
 
 // instant reads the clock, once: time.Now carries both readings. A clock of the caller's may not be monotonic at all.
@@ -401,6 +388,7 @@ func (l *Limiter) Take(charges []Charge, verdicts []Verdict) Outcome {
 		outcome = l.wait(charges, verdicts, slot)
 	}
 	l.waiters.Put(slot)
+	l.stir()
 	return outcome
 }
 
@@ -420,6 +408,7 @@ func (l *Limiter) TryTake(charges []Charge, verdicts []Verdict) (outcome Outcome
 	var out outbox
 	outcome, wouldWait = l.ledger.take(t, charges, verdicts, &probe, &out)
 	l.flush(&out)
+	l.stir()
 	return outcome, wouldWait
 }
 
@@ -451,6 +440,7 @@ func (l *Limiter) Peek(charge Charge) Verdict {
 // of its elements made after Take; a second Refund of the same elements does nothing.
 func (l *Limiter) Refund(charges []Charge) {
 	l.ledger.refund(charges)
+	l.stir()
 }
 
 // SetState passes the replicated state to the limiter. Call it after each change. A state that is older than a previous one is
@@ -460,6 +450,7 @@ func (l *Limiter) SetState(s State) {
 	l.ledger.setState(s)
 	if l.ledger.view.Load().newest() != before {
 		l.ledger.welcome(l.instant().mono)
+		l.stir()
 	}
 	if l.ledger.times.Load().heldBack(s.HorizonMillis) {
 		l.wakeMark()
@@ -474,6 +465,9 @@ func (l *Limiter) Receive(from string, packet []byte) {
 	var out outbox
 	l.ledger.receive(l.instant(), from, packet, &out)
 	l.flush(&out)
+	if !isSignOfLife(packet) {
+		l.stir()
+	}
 }
 
 // Close stops the limiter and releases its files; what it spent stays recorded. Every later Take is Undecided.

@@ -199,7 +199,7 @@ func TestLimiter_Flood(t *testing.T) {
 		c.move(t, at)
 	}
 	for range 2000 {
-		l.sweep()
+		l.sweep(1)
 	}
 	if s := l.Stats(); s.Buckets != 0 || s.OverflowCells != 0 || s.RecordsUsed != 0 {
 		t.Fatalf("long after: %d buckets, %d cells, %d records", s.Buckets, s.OverflowCells, s.RecordsUsed)

@@ -1,0 +1,66 @@
+package limiter
+
+import (
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// The time in these tests is synctest's: it passes only when all goroutines wait.
+
+func TestLimiter_RestsWhenIdle(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		synctest.Test(t, func(t *testing.T) {
+			var wakeUps, last atomic.Int64
+			c := openCluster(t, nodes, func(_ int, cfg *Config) {
+				clock := cfg.Clock
+				cfg.GossipInterval = DefaultGossipInterval
+				cfg.Clock = func() time.Time {
+					if now := time.Now().UnixNano(); last.Swap(now) != now {
+						wakeUps.Add(1)
+					}
+					return clock()
+				}
+			})
+			for _, algorithm := range []Algorithm{FixedWindow, SlidingWindow, TokenBucket} {
+				take(c.node(0), Rule{Limit: 90, Burst: 90, Window: 60, Algorithm: algorithm}, "s", 1)
+			}
+			time.Sleep(5 * time.Second)
+			wakeUps.Store(0)
+			time.Sleep(10 * time.Second)
+			if n := wakeUps.Load(); n > 25 {
+				t.Errorf("%d idle nodes woke up %d times in ten seconds", nodes, n)
+			}
+			for _, p := range c.node(0).Peers() {
+				if p.Unheard > restMost {
+					t.Errorf("%s was not heard for %v", p.Node, p.Unheard)
+				}
+			}
+		})
+	}
+}
+
+func TestLimiter_RestDelaysNoNews(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := openCluster(t, 3, func(_ int, cfg *Config) { cfg.GossipInterval = DefaultGossipInterval })
+		rule := Rule{Limit: 90, Window: 60, Algorithm: FixedWindow}
+		for i := range 20 {
+			charges := []Charge{{Bucket: c.node(0).Bucket("p", rule, []byte(strconv.Itoa(i))), Rule: rule, Cost: 1}}
+			asked, verdicts := charges[0], make([]Verdict, 1)
+			for step, change := range []func(){
+				func() { c.node(0).Take(charges, verdicts) },
+				func() { c.node(0).TryTake(charges, verdicts) },
+			} {
+				time.Sleep(time.Duration(i) * 73 * time.Millisecond) // before, at the start of and within a rest
+				change()
+				time.Sleep(DefaultGossipInterval)
+				synctest.Wait()
+				if here, there := c.node(0).Peek(asked).Remaining, c.node(1).Peek(asked).Remaining; here != there {
+					t.Fatalf("bucket %d, step %d: %d remain, but after an interval another node says %d", i, step, here, there)
+				}
+			}
+		}
+	})
+}
