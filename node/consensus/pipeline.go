@@ -13,13 +13,14 @@ import (
 const maxAppendBytes = 256 << 10
 
 // raftTransport wraps Raft's network transport. It bounds the size of appends, sends snapshots only to nodes with enough space,
-// and closes blocked pipelines.
+// closes blocked pipelines, and lets an idle leader rest.
 //
 // Raft stops reading a pipeline at the first unsuccessful answer, for example from a follower with a full disk. A sender that
 // is active at that moment would block forever, and the follower would get no more entries from this leader.
 type raftTransport struct {
 	*raft.NetworkTransport
-	patience time.Duration
+	patience time.Duration // the heartbeat time-out
+	lull     *lull
 	// room returns an error if a node has no room for a snapshot of so many bytes.
 	room func(id string, size int64) error
 }
@@ -38,7 +39,11 @@ func shorten(args *raft.AppendEntriesRequest) {
 // AppendEntries implements raft.Transport.
 func (t raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	shorten(args)
-	return t.NetworkTransport.AppendEntries(id, target, args, resp)
+	send := func() error { return t.NetworkTransport.AppendEntries(id, target, args, resp) }
+	if isHeartbeat(args) {
+		return t.lull.beat(id, t.patience/beatsPerTimeout, send)
+	}
+	return send()
 }
 
 // InstallSnapshot implements raft.Transport. It first asks whether the follower has space. Otherwise Raft would resend the
@@ -61,21 +66,27 @@ func (t raftTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Serve
 	if err != nil {
 		return nil, err
 	}
-	return raftPipeline{p, t.patience}, nil
+	return raftPipeline{p, t.patience, t.lull}, nil
 }
 
 type raftPipeline struct {
 	raft.AppendPipeline
 	patience time.Duration
+	lull     *lull
 }
 
-// AppendEntries implements raft.AppendPipeline. If it takes too long, it closes the pipeline, and Raft opens a new one.
+// AppendEntries implements raft.AppendPipeline. If sending takes too long, it closes the pipeline, and Raft opens a new one. If
+// the follower confirms that it knows everything, the call returns only when the lull ends.
 func (p raftPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	shorten(args)
 	timer := time.AfterFunc(p.patience, func() {
 		// This only closes a connection, so the error does not matter.
 		_ = p.Close()
 	})
-	defer timer.Stop()
-	return p.AppendPipeline.AppendEntries(args, resp)
+	future, err := p.AppendPipeline.AppendEntries(args, resp)
+	settled := err == nil && p.lull.settles(args) && future.Error() == nil && resp.Success
+	if open := timer.Stop(); open && settled {
+		p.lull.rest(args)
+	}
+	return future, err
 }

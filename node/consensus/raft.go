@@ -24,7 +24,7 @@ import (
 
 const (
 	// commitTimeout is how long an idle follower waits to learn of a commit. Raft randomizes it up to twice this value, and has
-	// no call to tell followers at once. A write through a follower waits this long. A shorter time costs CPU on idle clusters.
+	// no call to tell followers at once. A write through a follower waits this long. See lull for what an idle leader does.
 	commitTimeout = 10 * time.Millisecond
 	// raftTimeout bounds one exchange between Raft peers.
 	raftTimeout = 5 * time.Second
@@ -68,6 +68,7 @@ type Raft struct {
 	store *logstore.Store
 	log   *slog.Logger
 	times *raftTimes
+	lull  *lull
 	time  *clustertime.Clock
 
 	may func(ctx context.Context, k *Raft, envelope []byte) error
@@ -173,16 +174,16 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	k := &Raft{
 		self: cfg.self, fsm: cfg.fsm, store: store, log: cfg.log, may: cfg.may, times: newRaftTimes(), time: cfg.time,
 		notify: make(chan bool, 1), observed: make(chan raft.Observation, 256), stop: make(chan struct{}),
-		contactLost: make(map[string]time.Time),
-		retired:     cfg.standBack, cut: cfg.cut, end: cfg.end, handoverMost: c.ElectionTimeout + raftTimeout + handoverSlack,
+		contactLost: make(map[string]time.Time), lull: new(lull),
+		retired: cfg.standBack, cut: cfg.cut, end: cfg.end, handoverMost: c.ElectionTimeout + raftTimeout + handoverSlack,
 	}
 	var logs LogStore = store
 	if cfg.wrap != nil {
 		logs = cfg.wrap(logs)
 	}
-	watched := watchedLog{LogStore: logs, disks: cfg.disks, end: cfg.end}
+	watched := watchedLog{LogStore: logs, disks: cfg.disks, lull: k.lull, end: cfg.end}
 	c.NotifyCh = k.notify
-	trans := raftTransport{patience: c.HeartbeatTimeout, room: cfg.room, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+	trans := raftTransport{patience: c.HeartbeatTimeout, lull: k.lull, room: cfg.room, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider: idAddresses{},
 		Logger:                logging.NewHCLog(cfg.log, "raft-net"),
 		Stream:                cfg.stream,
@@ -246,6 +247,7 @@ func (k *Raft) watch() {
 		case <-k.stop:
 			return
 		}
+		k.lull.noteRole(k.raft.State() == raft.Leader)
 	}
 }
 

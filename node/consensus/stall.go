@@ -124,10 +124,11 @@ type LogStore interface {
 	raft.StableStore
 }
 
-// watchedLog reports the durations and failures of its writes to Disks.
+// watchedLog reports the durations and failures of its writes to Disks, and its new entries to the senders.
 type watchedLog struct {
 	LogStore
 	disks *Disks
+	lull  *lull
 	end   func(error) // ends the node
 }
 
@@ -160,7 +161,11 @@ func (l watchedLog) noted(err error) error {
 // StoreLogs implements raft.LogStore.
 func (l watchedLog) StoreLogs(logs []*raft.Log) error {
 	l.disks.installed.Store(nil)
-	return l.write(func() error { return l.LogStore.StoreLogs(logs) })
+	err := l.write(func() error { return l.LogStore.StoreLogs(logs) })
+	if err == nil && len(logs) > 0 {
+		l.lull.noteAppend(logs[len(logs)-1].Index)
+	}
+	return err
 }
 
 // DeleteRange implements raft.LogStore.

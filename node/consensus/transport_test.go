@@ -42,7 +42,7 @@ func TestRaftTransport_CallsFitTheirTime(t *testing.T) {
 			}
 		}
 	}()
-	leader := raftTransport{NetworkTransport: open(), patience: 10 * time.Second}
+	leader := raftTransport{NetworkTransport: open(), patience: 10 * time.Second, lull: new(lull)}
 	pipeline, err := leader.AppendEntriesPipeline("f", follower.LocalAddr())
 	if err != nil {
 		t.Fatal(err)

@@ -1,0 +1,88 @@
+package consensus
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"sluice/authapi/quiet"
+	"sluice/node/gate"
+)
+
+// maxLull bounds a sender's rest. A healthy leader appends an entry sooner.
+const maxLull = 2 * time.Second
+
+// lull lets the leader's senders rest while they have nothing to say. It is safe for concurrent use.
+//
+// Raft repeats its commit index to each follower every commitTimeout, even if the follower has confirmed it. A longer time-out
+// would delay every commit and every retry. So the time-out stays short, and the pipeline holds the sender back once the
+// follower knows everything. Heartbeats have their own goroutine and connection. To Raft a rest looks like a slow network, so
+// safety does not depend on it.
+type lull struct {
+	appended atomic.Uint64 // index of the last entry that was appended to the log
+	leads    atomic.Bool
+	changed  gate.Broadcast
+	beats    sync.Map // raft.ServerID to the channel that says when the next heartbeat is due
+}
+
+// noteAppend ends all rests: the log now ends at index.
+func (l *lull) noteAppend(index uint64) {
+	l.appended.Store(index)
+	l.changed.Signal()
+}
+
+// noteRole ends all rests if the role has changed, so that Raft can stop its senders.
+func (l *lull) noteRole(leads bool) {
+	if l.leads.Swap(leads) != leads {
+		l.beats.Clear()
+		l.changed.Signal()
+	}
+}
+
+// settles reports whether a call only says that the leader's whole log is committed.
+func (l *lull) settles(args *raft.AppendEntriesRequest) bool {
+	return len(args.Entries) == 0 && args.LeaderCommitIndex >= args.PrevLogEntry && args.PrevLogEntry == l.appended.Load() && l.leads.Load()
+}
+
+// rest returns when there may be more to say than the call that a follower has confirmed.
+func (l *lull) rest(confirmed *raft.AppendEntriesRequest) {
+	changed := l.changed.Wait()
+	if !l.settles(confirmed) {
+		return
+	}
+	timer := time.NewTimer(maxLull)
+	defer timer.Stop()
+	select {
+	case <-changed:
+	case <-timer.C:
+	}
+}
+
+// beatsPerTimeout is how many heartbeats an idle follower gets within the heartbeat time-out.
+const beatsPerTimeout = 4
+
+// isHeartbeat reports whether a call says nothing about the log.
+func isHeartbeat(args *raft.AppendEntriesRequest) bool {
+	return len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.LeaderCommitIndex == 0
+}
+
+// beat sends a heartbeat when the clock next reaches a multiple of every, counted from the previous heartbeat to that follower.
+// Raft picks a random moment for each follower, and each would wake the leader separately. A first heartbeat, a retry and a late
+// one are sent at once. A new entry or role also ends the wait.
+func (l *lull) beat(to raft.ServerID, every time.Duration, send func() error) error {
+	changed := l.changed.Wait()
+	if due, ok := l.beats.LoadAndDelete(to); ok && l.leads.Load() {
+		select {
+		case <-due.(<-chan time.Time):
+		case <-changed:
+		}
+	}
+	next := quiet.Next(every)
+	err := send()
+	if err == nil {
+		l.beats.Store(to, next)
+	}
+	return err
+}
