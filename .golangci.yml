@@ -263,12 +263,12 @@ linters:
         room-node-admin:
           list-mode: strict
           files: ["**/node/admin/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi$, sluice/authapi/console$, sluice/authapi/refusal$, sluice/authapi/textfile$, sluice/authapi/web$,
-            sluice/authapi/why$, sluice/limiter$, sluice/node/archive$, sluice/node/backup$, sluice/node/config$,
-            sluice/node/consensus$, sluice/node/datadir$, sluice/node/departure$, sluice/node/door$, sluice/node/figures$,
-            sluice/node/gate$, sluice/node/gossip$, sluice/node/logging$, sluice/node/membership$, sluice/node/netname$,
-            sluice/node/peer$, sluice/node/privilege$, sluice/node/rotation$, sluice/node/settings$, sluice/raftfsm$,
-            sluice/raftfsm/state$, filippo.io/age, golang.org/x/net, golang.org/x/sys]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/console$, sluice/authapi/credential$, sluice/authapi/refusal$,
+            sluice/authapi/textfile$, sluice/authapi/web$, sluice/authapi/why$, sluice/limiter$, sluice/node/archive$,
+            sluice/node/backup$, sluice/node/config$, sluice/node/consensus$, sluice/node/datadir$, sluice/node/departure$,
+            sluice/node/door$, sluice/node/figures$, sluice/node/gate$, sluice/node/gossip$, sluice/node/logging$,
+            sluice/node/membership$, sluice/node/netname$, sluice/node/peer$, sluice/node/privilege$, sluice/node/rotation$,
+            sluice/node/settings$, sluice/raftfsm$, sluice/raftfsm/state$, filippo.io/age, golang.org/x/net, golang.org/x/sys]
         room-node-archive:
           list-mode: strict
           files: ["**/node/archive/*.go", "!$test"]
@@ -286,10 +286,10 @@ linters:
         room-node-config:
           list-mode: strict
           files: ["**/node/config/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi$, sluice/authapi/grpcapi$, sluice/authapi/issuer$, sluice/authapi/textfile$, sluice/authapi/web$,
-            sluice/limiter$, sluice/limiter/calendar$, sluice/node/backup$, sluice/node/issuers$, sluice/node/logging$,
-            sluice/node/netname$, sluice/node/privilege$, sluice/node/secret$, sluice/node/tomlfile$, sluice/raftfsm/state$,
-            filippo.io/age, github.com/pelletier/go-toml/v2, golang.org/x/net]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/credential$, sluice/authapi/grpcapi$, sluice/authapi/issuer$,
+            sluice/authapi/textfile$, sluice/authapi/web$, sluice/limiter$, sluice/limiter/calendar$, sluice/node/backup$,
+            sluice/node/issuers$, sluice/node/logging$, sluice/node/netname$, sluice/node/privilege$, sluice/node/secret$,
+            sluice/node/tomlfile$, sluice/raftfsm/state$, filippo.io/age, github.com/pelletier/go-toml/v2, golang.org/x/net]
         room-node-consensus:
           list-mode: strict
           files: ["**/node/consensus/*.go", "!$test"]

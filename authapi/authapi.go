@@ -186,6 +186,7 @@ const (
 	MaxEntryText               = policy.MaxEntryText
 	ByAddress                  = policy.ByAddress
 	ByKey                      = policy.ByKey
+	ByOwner                    = policy.ByOwner
 	ByUser                     = policy.ByUser
 	ByOrganization             = policy.ByOrganization
 	ByRoute                    = policy.ByRoute
@@ -385,6 +386,8 @@ type (
 	KeyLimit = organization.RateLimitBody
 	// OperatorKey is [operator.Key].
 	OperatorKey = operator.Key
+	// OperatorKeyRequest describes a key that an operator creates.
+	OperatorKeyRequest = operator.KeyRequest
 	// RevokedKeys is [operator.RevokedKeys].
 	RevokedKeys = operator.RevokedKeys
 	// OperatorPage is [operator.Page].

@@ -66,7 +66,7 @@ func (s *Server) buildEdge() (err error) {
 		State: cfg.State, Limits: cfg.Limits, Sealer: cfg.Sealer, PublicURL: cfg.PublicURL, TokenTTL: cfg.Auth.TokenTTL,
 		ImportedKeyPrefixes: cfg.Auth.ImportedKeyPrefixes, NoCredentialCache: cfg.Auth.NoCredentialCache,
 		WithUsername: cfg.Identity.Username != "", WithEmail: cfg.Identity.Email != "",
-		IssuerDir: cfg.IssuerDir, Logger: cfg.Logger,
+		IssuerDir: cfg.IssuerDir, Logger: cfg.Logger, KeyPrefix: cfg.Auth.KeyPrefix, ForwardedMetadata: cfg.Auth.ForwardedMetadata,
 	})
 	if err != nil {
 		return err

@@ -95,6 +95,10 @@ type AuthConfig struct {
 	MaxSessions       int           // live sessions of a user; default 20
 	Argon2            Argon2Config
 	AuditRetention    time.Duration
+	// KeyPrefix is how new API keys begin; default "sk". Keys with other prefixes stay valid.
+	KeyPrefix string
+	// ForwardedMetadata names the pairs of a key's metadata that applications get in a header.
+	ForwardedMetadata []string
 	// ImportedKeyPrefixes are the prefixes of imported keys that are not in Sluice's own format.
 	ImportedKeyPrefixes []string
 	// Introspectors are the ids of organizations whose keys may introspect the credentials of every organization.

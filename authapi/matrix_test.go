@@ -83,7 +83,7 @@ func noBody(place) object { return nil }
 var matrixRows = map[string]matrixRow{
 	"GET /api/v1/organizations/{id}": {operation: "read the organization",
 		path: func(p place) string { return organizationsPath + p.org }, body: noBody, good: 200},
-	"PATCH /api/v1/organizations/{id}": {operation: "rename it",
+	"PATCH /api/v1/organizations/{id}": {operation: "change its name and metadata",
 		path: func(p place) string { return organizationsPath + p.org }, body: func(place) object { return object{"name": "new"} }, good: 200},
 	"DELETE /api/v1/organizations/{id}": {operation: "delete it",
 		path: func(p place) string { return organizationsPath + p.org }, body: noBody, good: 204},
@@ -311,7 +311,7 @@ func TestMatrix_NoMassAssignment(t *testing.T) {
 	try("POST", "/api/v1/auth/login", object{"username": m.stranger.name, "password": goodPassword})
 	try("POST", "/api/v1/auth/password", object{"current_password": goodPassword, "new_password": "another-good-one"})
 	try("POST", "/api/v1/auth/refresh", object{"refresh_token": m.stranger.refresh})
-	try("POST", "/api/v1/organizations", object{"name": "n"})
+	try("POST", "/api/v1/organizations", object{"name": "n", "owner_id": m.stranger.id})
 	try("DELETE", "/api/v1/auth/me", object{"password": goodPassword})
 	try("POST", "/api/v1/auth/exchange", object{"code": "x"})
 }

@@ -295,7 +295,7 @@ func TestSessions_KeysHaveNone(t *testing.T) {
 	p := e.register()
 	key := e.createKey(p.token, p.org, "*")["key"].(string)
 	for _, r := range [][2]string{{"POST", "/api/v1/auth/logout"}, {"POST", "/api/v1/auth/logout-all"}, {"GET", "/api/v1/auth/sessions"},
-		{"POST", "/api/v1/auth/password"}, {"DELETE", "/api/v1/auth/sessions/ses_x"}, {"POST", "/api/v1/organizations"}} {
+		{"POST", "/api/v1/auth/password"}, {"DELETE", "/api/v1/auth/sessions/ses_x"}} {
 		e.want(e.send(r[0], r[1], key, nil), 403, "forbidden")
 		e.want(e.send(r[0], r[1], "", nil), 401, "authentication_required")
 	}

@@ -50,7 +50,7 @@ var sections = []struct {
 	{"identities", record.Identity, "iIj", true},
 	{"organizations", record.Org, "o", true},
 	{"members", record.Member, "rR", true},
-	{"api_keys", record.APIKey, "khK", true},
+	{"api_keys", record.APIKey, "khKOM", true},
 	{"sessions", record.Session, "sSxBC", true},
 	{"signing_keys", record.SigningKey, "g", true},
 	{"secrets", record.Secrets, "c", true},
@@ -245,7 +245,12 @@ func (m *Moment) Users(fn func(*state.User) error) error {
 
 // Organizations calls fn for every organization, by id, deleted ones too, until it returns an error.
 func (m *Moment) Organizations(fn func(*state.Organization) error) error {
-	return record.Each(stored{m.txn}, record.Org, fn)
+	return record.Each(stored{m.txn}, record.Org, func(org *state.Organization) (err error) {
+		if org.Metadata, err = record.ReadMetadata(stored{m.txn}, org.ID); err != nil {
+			return err
+		}
+		return fn(org)
+	})
 }
 
 // Members calls fn for every membership, by organization, until it returns an error.
@@ -271,6 +276,12 @@ func (m *Moment) Keys(fn func(*state.APIKey) error) error {
 			known[key.CreatedBy] = makers
 		}
 		makers.Bind(key)
+		if key.HasMetadata {
+			var err error
+			if key.Metadata, err = record.ReadMetadata(stored{m.txn}, key.ID); err != nil {
+				return err
+			}
+		}
 		return fn(key)
 	})
 }

@@ -2,8 +2,10 @@ package account
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -75,6 +77,20 @@ type introspection struct {
 	Role           string `json:"role,omitempty"`
 	SessionID      string `json:"sid,omitempty"`
 	Environment    string `json:"environment,omitempty"`
+
+	// Of a key or its token. Only the caller knows the client's address, so it has to check the networks.
+	Owner           string          `json:"owner,omitempty"`
+	Metadata        json.RawMessage `json:"metadata,omitempty"`
+	AllowedNetworks []netip.Prefix  `json:"allowed_networks,omitempty"`
+}
+
+// withKeyFields adds the fields of the credential's key to in, which may be nil.
+func (s *Service) withKeyFields(in *introspection, cred *credential.Entry) (_ *introspection, err error) {
+	if in != nil {
+		in.Owner, in.AllowedNetworks = cred.Principal.Owner, cred.Networks()
+		in.Metadata, err = s.credentials.Metadata(cred)
+	}
+	return in, err
 }
 
 // inactive is the whole answer for a token that is not active or belongs to another organization.
@@ -146,7 +162,7 @@ func (s *Service) introspectKey(c *edge.Call, token, org string) (*introspection
 	if cred.ValidTo != credential.Never {
 		in.Expires = cred.ValidTo / 1000
 	}
-	return in, nil
+	return s.withKeyFields(in, cred)
 }
 
 func (s *Service) introspectAccess(c *edge.Call, token, org string) (*introspection, error) {
@@ -159,7 +175,7 @@ func (s *Service) introspectAccess(c *edge.Call, token, org string) (*introspect
 		return nil, err
 	}
 	if cl.Key != nil {
-		return s.introspectKeyToken(cred, &cl, org), nil
+		return s.withKeyFields(s.introspectKeyToken(cred, &cl, org), cred)
 	}
 	in, err := s.introspectUser(cl.UserID, cred.Principal.OrganizationID, org)
 	if err != nil || in == nil {

@@ -50,7 +50,7 @@ type State interface {
 	// unknown. An empty organizationID means the user's personal organization.
 	TokenAuth(sessionID, userID, organizationID string) (*state.TokenAuth, error)
 	// KeyByHash finds a key by the SHA-256 of its present or previous secret, revoked and expired ones too, without its
-	// last use.
+	// last use and its metadata.
 	KeyByHash(hash [32]byte) (*state.APIKey, error)
 	// Key returns a key by its id. Like all methods that return keys, it applies the revocation, expiry and scopes of the keys
 	// that created it (state.Lineage).
@@ -91,6 +91,12 @@ type State interface {
 	// Audit lists at most limit events, newest first, older than the event id `before` ("" for the newest). next is the
 	// `before` to go on with, "" if the list ends. A page may be shorter than limit, or empty, and yet have a next.
 	Audit(filter AuditFilter, before string, limit int) (events []state.AuditEvent, next string, err error)
+}
+
+// OwnerIndex is an optional part of a State. Without it, a list by owner reads all keys of the organization.
+type OwnerIndex interface {
+	// KeysOfOwner is State.Keys for the keys of one owner.
+	KeysOfOwner(organizationID, owner, after string, limit int) ([]state.APIKey, error)
 }
 
 // AuditFilter selects audit events; zero fields select all.

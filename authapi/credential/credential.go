@@ -1,7 +1,7 @@
 // Package credential makes, checks and caches tokens and API keys.
 //
 // Start with [New], [Store.Remembered] and [Store.Lookup]. [Tokens] issues and verifies access tokens. [Secrets] makes
-// refresh tokens and CSRF tokens. [NewKey] makes an API key.
+// refresh tokens and CSRF tokens. [Store.NewKey] makes an API key.
 //
 // A cache hit takes no lock and allocates nothing. An [Entry] is valid for one epoch of the state and one set of policies,
 // so a revocation takes effect as soon as this node has applied it.
@@ -21,6 +21,8 @@
 package credential
 
 import (
+	"cmp"
+	"fmt"
 	"log/slog"
 	"time"
 
@@ -37,6 +39,8 @@ type Config struct {
 
 	PublicURL               string        // the issuer of tokens; "": "sluice"
 	TokenTTL                time.Duration // of access tokens
+	KeyPrefix               string        // how new keys begin; "": DefaultKeyPrefix
+	ForwardedMetadata       []string      // names of the metadata that applications get; may be empty
 	ImportedKeyPrefixes     []string      // how imported keys of other forms begin; may be empty
 	NoCredentialCache       bool          // look up every credential every time
 	WithUsername, WithEmail bool          // look up these names of a token's user too
@@ -62,6 +66,9 @@ type Store struct {
 
 // New returns the Store for cfg. It starts no goroutines.
 func New(cfg Config) (*Store, error) {
+	if problem := KeyPrefixProblem(cmp.Or(cfg.KeyPrefix, DefaultKeyPrefix)); problem != "" {
+		return nil, fmt.Errorf("key prefix %q: %s", cfg.KeyPrefix, problem)
+	}
 	s := &Store{
 		cfg: cfg, state: cfg.State, limits: cfg.Limits, sealer: cfg.Sealer,
 		refresh: refreshKeyHolder{state: cfg.State, sealer: cfg.Sealer},
@@ -109,6 +116,7 @@ type Principal struct {
 	UserID         string   // JWT: the user; key: ""
 	SessionID      string   // JWT
 	KeyID          string   // key
+	Owner          string   // key: whose it is within the organization; "" for none
 	OrganizationID string   // key: its organization; JWT: the one chosen at sign-in, or the personal one
 	Scopes         []string // key: granted; JWT: nil (the role decides)
 	ExpiresAt      int64    // Unix milliseconds; 0: never

@@ -9,7 +9,9 @@ import "bytes"
 const importedKeyMin = 16
 
 // MeantAsKey reports whether a credential is meant as an API key rather than as a JWT, well-formed or not.
-func (s *Store) MeantAsKey(b []byte) bool { return looksLikeKey(b) || s.importedForm(b) }
+func (s *Store) MeantAsKey(b []byte) bool {
+	return looksLikeKey(b, s.cfg.KeyPrefix) || s.importedForm(b)
+}
 
 // WellFormedKey reports whether a credential can be an API key, without a look-up.
 func (s *Store) WellFormedKey(b []byte) bool {

@@ -5,20 +5,26 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"hash/crc32"
+	"regexp"
+	"strings"
 
 	"sluice/authapi/web"
 )
 
-// An API key is "sk_" + environment + "_" + 32 base62 characters of randomness (190 bits) + 6 base62 characters of the
+// An API key is a prefix + "_" + environment + "_" + 32 base62 characters of randomness (190 bits) + 6 base62 characters of the
 // CRC-32 (IEEE) of everything before them. The checksum is not secret: it lets a mistyped key fail without a look-up.
 const (
 	keyRandomLen   = 32
 	keyChecksumLen = 6
-	keyHeadLen     = len("sk_live_")
-	keyLen         = keyHeadLen + keyRandomLen + keyChecksumLen
-	// keyPrefixLen is how much of a key listings show: the head and four random characters.
-	keyPrefixLen = keyHeadLen + 4
-	base62       = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
+	keyBodyLen     = keyRandomLen + keyChecksumLen
+	keyLen         = len("sk_live_") + keyBodyLen // with the default prefix
+	keyShownLen    = 4                            // random characters that listings show
+	maxKeyPrefix   = 16
+	// keyPrefixLevel is the cluster's level from which every node knows keys with any prefix.
+	keyPrefixLevel = 3
+	// DefaultKeyPrefix begins the keys of a cluster that has not chosen a prefix.
+	DefaultKeyPrefix = "sk"
+	base62           = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 )
 
 // Environments of a key.
@@ -30,13 +36,45 @@ const (
 // NewKey makes a key for env ("live" or "test"): the secret to show once, the hash to store and the prefix to show in
 // listings.
 func NewKey(env string) (secret string, hash [32]byte, prefix string) {
-	b := make([]byte, 0, keyLen)
-	b = append(b, "sk_"...)
-	b = append(b, env...)
-	b = append(b, '_')
-	b = appendRandomBase62(b, keyRandomLen)
-	b = appendChecksum(b)
-	return string(b), sha256.Sum256(b), string(b[:keyPrefixLen])
+	return newKey(DefaultKeyPrefix, env)
+}
+
+// NewKey is like the function NewKey, with the configured prefix.
+func (s *Store) NewKey(env string) (secret string, hash [32]byte, prefix string) {
+	if s.cfg.KeyPrefix == "" || s.state.Level() < keyPrefixLevel {
+		return NewKey(env)
+	}
+	return newKey(s.cfg.KeyPrefix, env)
+}
+
+func newKey(prefix, env string) (secret string, hash [32]byte, shown string) {
+	head := prefix + "_" + env + "_"
+	b := appendChecksum(appendRandomBase62([]byte(head), keyRandomLen))
+	return string(b), sha256.Sum256(b), string(b[:len(head)+keyShownLen])
+}
+
+var keyPrefixForm = regexp.MustCompile(`^[a-z](_?[a-z0-9])+$`)
+
+// KeyPrefixProblem returns why new keys cannot begin with prefix, or "" if they can.
+func KeyPrefixProblem(prefix string) string {
+	if len(prefix) > maxKeyPrefix || !keyPrefixForm.MatchString(prefix) {
+		return `want 2 to 16 lower-case letters, digits and inner underscores, with a letter first, as in "acme"`
+	}
+	switch first, _, _ := strings.Cut(prefix, "_"); first {
+	case web.IDKey, web.IDUser, web.IDOrganization, strings.TrimSuffix(RefreshPrefix, "_"):
+		return "want a prefix that differs from those of ids and refresh tokens"
+	}
+	return ""
+}
+
+// KeyForm reports whether b has the form of a key that Sluice makes, with any prefix. It does not test the checksum.
+func KeyForm(b []byte) bool {
+	n := len(b) - keyBodyLen - len("_live_")
+	return n > 0 && n <= maxKeyPrefix && beginsWithEnvironment(b[n:])
+}
+
+func beginsWithEnvironment(b []byte) bool {
+	return bytes.HasPrefix(b, []byte("_live_")) || bytes.HasPrefix(b, []byte("_test_"))
 }
 
 // appendRandomBase62 appends n uniform base62 characters. Bytes from 248 on are thrown away: 248 = 4·62, so that no
@@ -70,27 +108,29 @@ func checksum(b []byte) (digits [keyChecksumLen]byte) {
 }
 
 // looksLikeKey reports whether a bearer token is meant as an API key rather than as a JWT, well-formed or not.
-func looksLikeKey(b []byte) bool {
-	return len(b) >= 3 && b[0] == 's' && b[1] == 'k' && b[2] == '_'
+// The checksum tells the keys of earlier prefixes, so no list of those is needed.
+func looksLikeKey(b []byte, prefix string) bool {
+	if n := len(prefix); n > 0 && len(b) > n && string(b[:n]) == prefix && beginsWithEnvironment(b[n:]) {
+		return true
+	}
+	return len(b) >= 3 && b[0] == 's' && b[1] == 'k' && b[2] == '_' || validAPIKey(b)
 }
 
 // validAPIKey checks form and checksum, without a look-up or an allocation.
 func validAPIKey(b []byte) bool {
-	if len(b) != keyLen {
+	if !KeyForm(b) {
 		return false
 	}
-	if head := string(b[:keyHeadLen]); head != "sk_live_" && head != "sk_test_" {
-		return false
-	}
-	for _, c := range b[keyHeadLen:] {
+	for _, c := range b[len(b)-keyBodyLen:] {
 		if !web.IsBase62(c) {
 			return false
 		}
 	}
-	return checksum(b[:keyLen-keyChecksumLen]) == [keyChecksumLen]byte(b[keyLen-keyChecksumLen:])
+	return checksum(b[:len(b)-keyChecksumLen]) == [keyChecksumLen]byte(b[len(b)-keyChecksumLen:])
 }
 
-// DamagedKey reports whether b has the length and prefix of a Sluice key, but a wrong character or checksum.
+// DamagedKey reports whether b has the length and default prefix of a Sluice key, but a wrong character or checksum. With
+// another prefix, such a text may be an imported key.
 func DamagedKey(b []byte) bool {
 	return len(b) == keyLen && (bytes.HasPrefix(b, []byte("sk_live_")) || bytes.HasPrefix(b, []byte("sk_test_"))) && !validAPIKey(b)
 }

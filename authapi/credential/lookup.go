@@ -25,7 +25,8 @@ type Entry struct {
 	Scopes    string     // joined by spaces, as X-Auth-Scopes shows them
 	Names     *UserNames // JWT: nil unless names are sent to applications
 	Payer     policy.Payer
-	madeFrom  *[32]byte // of a key's token: the SHA-256 of the key
+	fields    *keyFields // nil for most credentials
+	madeFrom  *[32]byte  // of a key's token: the SHA-256 of the key
 }
 
 // ErrUnknown means that the credential is well-formed, but this node's state does not have it.
@@ -111,11 +112,14 @@ func (s *Store) LookupKey(lv *policy.Set, hash [32]byte, nowMillis int64) (*Entr
 	switch {
 	case org == nil || org.DeletedAt != 0:
 		return nil, failedKey(k, "the API key has been revoked", cluster.WhyRevoked)
-	case auth.Disabled:
+	case auth.Disabled, k.DisabledBy != "":
 		return nil, failedKey(k, "the API key is disabled", cluster.WhyDisabled)
 	}
 	cred := keyCredential(k)
 	cred.ValidTo = validTo
+	if cred.fields, err = s.fieldsOf(k); err != nil {
+		return nil, err
+	}
 	cred.Payer = lv.KeyPayer(s.limits, cred.Principal.KeyID, k, org)
 	return cred, nil
 }
@@ -123,7 +127,7 @@ func (s *Store) LookupKey(lv *policy.Set, hash [32]byte, nowMillis int64) (*Entr
 // keyCredential builds the entry of a key. It copies its strings into one allocation, so that they do not keep the record in
 // memory.
 func keyCredential(k *state.APIKey) *Entry {
-	size := len(k.ID) + len(k.OrganizationID)
+	size := len(k.ID) + len(k.OrganizationID) + len(k.Owner)
 	for _, scope := range k.Scopes {
 		size += len(scope) + 1
 	}
@@ -131,6 +135,7 @@ func keyCredential(k *state.APIKey) *Entry {
 	text.Grow(size)
 	text.WriteString(k.ID)
 	text.WriteString(k.OrganizationID)
+	text.WriteString(k.Owner)
 	for i, scope := range k.Scopes {
 		if i > 0 {
 			text.WriteByte(' ')
@@ -147,6 +152,7 @@ func keyCredential(k *state.APIKey) *Entry {
 		principal  Principal
 	}{}
 	made.principal = Principal{Method: MethodAPIKey, KeyID: next(len(k.ID)), OrganizationID: next(len(k.OrganizationID)), ExpiresAt: k.ExpiresAt}
+	made.principal.Owner = next(len(k.Owner))
 	made.credential.Principal, made.credential.Scopes = &made.principal, rest
 	scopes := make([]string, len(k.Scopes))
 	for i, scope := range k.Scopes {

@@ -43,6 +43,14 @@ func (a *authenticator) authenticate(c *Call, cost int64) error {
 	if cred != nil && cred.Principal.Foreign != nil && c.ignoresForeign() {
 		err = errForeignHere()
 	}
+	if cred != nil {
+		if outside := cred.CheckNetwork(c.Client.Addr); outside != nil {
+			if err = outside; !c.ignores(err) {
+				c.peekAddress() // nothing is spent, and the key's limits stay hidden
+				return err
+			}
+		}
+	}
 	if err != nil {
 		if !c.ignores(err) {
 			return c.refuse(err)
@@ -53,6 +61,11 @@ func (a *authenticator) authenticate(c *Call, cost int64) error {
 		a.gatherAnonymous(c, c.target == nil || c.open, cost)
 		return c.take()
 	}
+	return a.admit(c, cred, cost)
+}
+
+// admit makes a valid credential the request's, and spends cost from its limits.
+func (a *authenticator) admit(c *Call, cred *credential.Entry, cost int64) error {
 	c.Credential, c.Principal = cred, cred.Principal
 	if c.consoleRead() && c.byCookie && c.Principal.SessionID != "" {
 		c.decide().GatherConsole(c.Principal.UserID)

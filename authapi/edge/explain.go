@@ -3,6 +3,7 @@ package edge
 import (
 	"errors"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -13,20 +14,22 @@ import (
 
 // CredentialReport says what a credential may do. If it is not valid, only Reason is set.
 type CredentialReport struct {
-	Valid         bool         `json:"valid"`
-	Reason        string       `json:"reason,omitempty"`
-	Method        string       `json:"method,omitempty"`
-	Issuer        string       `json:"issuer,omitempty"` // "" for this cluster
-	User          string       `json:"user,omitempty"`
-	Organization  string       `json:"organization,omitempty"`
-	Role          string       `json:"role,omitempty"`
-	KeyID         string       `json:"key_id,omitempty"`
-	TokenID       string       `json:"token_id,omitempty"`
-	Scopes        []string     `json:"scopes,omitempty"`
-	ExpiresAt     *string      `json:"expires_at,omitempty"`
-	Limit         int64        `json:"limit,omitempty"`
-	WindowSeconds int64        `json:"window_seconds,omitempty"`
-	Rules         []RuleReport `json:"rules,omitempty"`
+	Valid         bool           `json:"valid"`
+	Reason        string         `json:"reason,omitempty"`
+	Method        string         `json:"method,omitempty"`
+	Issuer        string         `json:"issuer,omitempty"` // "" for this cluster
+	User          string         `json:"user,omitempty"`
+	Organization  string         `json:"organization,omitempty"`
+	Role          string         `json:"role,omitempty"`
+	KeyID         string         `json:"key_id,omitempty"`
+	Owner         string         `json:"owner,omitempty"`
+	Networks      []netip.Prefix `json:"allowed_networks,omitempty"`
+	TokenID       string         `json:"token_id,omitempty"`
+	Scopes        []string       `json:"scopes,omitempty"`
+	ExpiresAt     *string        `json:"expires_at,omitempty"`
+	Limit         int64          `json:"limit,omitempty"`
+	WindowSeconds int64          `json:"window_seconds,omitempty"`
+	Rules         []RuleReport   `json:"rules,omitempty"`
 }
 
 // RuleReport is the result of checking a credential against one rule of a route.
@@ -58,6 +61,7 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 	report := CredentialReport{
 		Valid: true, Method: string(p.Method), User: p.UserID, Organization: p.OrganizationID, Role: cred.Role, KeyID: p.KeyID, TokenID: p.TokenID,
 		Scopes: strings.Fields(cred.Scopes), ExpiresAt: web.TimeOrNull(p.ExpiresAt), Limit: limit.Limit, WindowSeconds: limit.Seconds(e.clock().Unix()),
+		Owner: p.Owner, Networks: slices.Clone(cred.Networks()),
 	}
 	if t := p.Foreign; t != nil {
 		report.Issuer, report.User, report.Organization, report.TokenID = t.Issuer, t.Subject, t.Organization, t.ID

@@ -26,19 +26,24 @@ type IdentityHeaders struct {
 	Email    string // only an address that a provider has verified: anyone can register with another person's address
 	// Issuer carries the issuer of a foreign token, and is empty for all other callers. Every preset names it. "": not sent.
 	Issuer string
+	// Owner and Metadata describe a key. Every preset names them. "": not sent.
+	Owner, Metadata string
 }
 
 // identityPresets are names that applications may know already, by the name of the preset.
 var identityPresets = map[string]IdentityHeaders{
 	"x-auth": {
 		Method: "X-Auth-Method", User: "X-Auth-User", Organization: "X-Auth-Organization", Key: "X-Auth-Key", Scopes: "X-Auth-Scopes",
-		Issuer: "X-Auth-Issuer",
+		Issuer: "X-Auth-Issuer", Owner: "X-Auth-Owner", Metadata: "X-Auth-Metadata",
 	},
 	"x-auth-request": {
 		Method: "X-Auth-Request-Method", User: "X-Auth-Request-User", Organization: "X-Auth-Request-Groups", Key: "X-Auth-Request-Key",
-		Scopes: "X-Auth-Request-Scopes", Issuer: "X-Auth-Request-Issuer",
+		Scopes: "X-Auth-Request-Scopes", Issuer: "X-Auth-Request-Issuer", Owner: "X-Auth-Request-Owner", Metadata: "X-Auth-Request-Metadata",
 	},
-	"remote": {Method: "Remote-Method", User: "Remote-User", Organization: "Remote-Groups", Key: "Remote-Key", Scopes: "Remote-Scopes", Issuer: "Remote-Issuer"},
+	"remote": {
+		Method: "Remote-Method", User: "Remote-User", Organization: "Remote-Groups", Key: "Remote-Key", Scopes: "Remote-Scopes", Issuer: "Remote-Issuer",
+		Owner: "Remote-Owner", Metadata: "Remote-Metadata",
+	},
 }
 
 // IdentityPreset returns the names of a preset: "x-auth", "x-auth-request" (as in oauth2-proxy, with the organization as
@@ -69,14 +74,14 @@ func IdentityHeaderProblem(name string) string {
 
 // identityNames are IdentityHeaders, checked and as they are sent.
 type identityNames struct {
-	method, user, organization, key, scopes []byte
-	username, email, issuer                 []byte // nil: not sent
-	all                                     []string
+	method, user, organization, key, scopes  []byte
+	username, email, issuer, owner, metadata []byte // nil: not sent
+	all                                      []string
 }
 
 func newIdentityNames(h IdentityHeaders) (identityNames, error) {
 	standard := h
-	standard.Username, standard.Email, standard.Issuer = "", "", ""
+	standard.Username, standard.Email, standard.Issuer, standard.Owner, standard.Metadata = "", "", "", "", ""
 	if standard == (IdentityHeaders{}) {
 		standard = identityPresets["x-auth"]
 	}
@@ -89,7 +94,8 @@ func newIdentityNames(h IdentityHeaders) (identityNames, error) {
 	}{
 		{standard.Method, &n.method, false}, {standard.User, &n.user, false}, {standard.Organization, &n.organization, false},
 		{standard.Key, &n.key, false}, {standard.Scopes, &n.scopes, false}, {h.Username, &n.username, true}, {h.Email, &n.email, true},
-		{cmp.Or(h.Issuer, standard.Issuer), &n.issuer, true},
+		{cmp.Or(h.Issuer, standard.Issuer), &n.issuer, true}, {cmp.Or(h.Owner, standard.Owner), &n.owner, true},
+		{cmp.Or(h.Metadata, standard.Metadata), &n.metadata, true},
 	} {
 		if field.name == "" && field.optional {
 			continue
@@ -146,6 +152,14 @@ func (c *Call) setIdentity(h web.HeaderSetter) {
 		b = append(b, c.Credential.Scopes...)
 	}
 	h.SetCanonical(names.scopes, b)
+	if names.owner != nil {
+		b = append(b[:0], p.Owner...)
+		h.SetCanonical(names.owner, b)
+	}
+	if names.metadata != nil {
+		b = append(b[:0], c.Credential.ForwardedMetadata()...)
+		h.SetCanonical(names.metadata, b)
+	}
 	if names.username != nil || names.email != nil {
 		var u credential.UserNames
 		if c.Credential != nil && c.Credential.Names != nil {
@@ -170,7 +184,7 @@ var ownNames = map[string]bool{
 	"authorization": true, "x-api-key": true, "x-request-id": true, "forwarded": true, "x-real-ip": true,
 	"x-rewrite-url": true, "x-original-url": true, "x-original-method": true,
 	"remote-user": true, "remote-groups": true, "remote-name": true, "remote-email": true, "remote-method": true, "remote-key": true, "remote-scopes": true,
-	"remote-issuer": true,
+	"remote-issuer": true, "remote-owner": true, "remote-metadata": true,
 }
 
 var ownPrefixes = []string{"x-auth-", "x-forwarded-"}

@@ -87,6 +87,7 @@ type Pass struct {
 	// What the request said, to be judged again when the result may have changed.
 	handshake fasthttp.RequestHeader
 	from      conn.Client
+	owner     string // as the upstream was told
 	// How long the result holds.
 	live    uint64 // policy.Set.Seq
 	known   bool   // the client showed a credential; epoch and validTo belong to it
@@ -97,7 +98,7 @@ type Pass struct {
 
 // NewPass returns the pass of an admitted request.
 func NewPass(c *Call) *Pass {
-	p := &Pass{from: c.Client.Detached(), live: c.Settings.Seq()}
+	p := &Pass{from: c.Client.Detached(), owner: c.Principal.Owner, live: c.Settings.Seq()}
 	c.HTTP.Request.Header.CopyTo(&p.handshake)
 	if c.Credential != nil {
 		p.known, p.epoch, p.validTo = true, c.Credential.Epoch, c.Credential.ValidTo
@@ -151,6 +152,9 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 			case err != nil:
 				return true
 			}
+		}
+		if cred.CheckNetwork(c.Client.Addr) != nil || cred.Principal.Owner != p.owner {
+			return false
 		}
 		c.Principal, c.Credential = cred.Principal, cred
 		epoch, validTo = cred.Epoch, cred.ValidTo

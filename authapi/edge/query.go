@@ -19,8 +19,8 @@ func (c *Call) Query(name string) string { return string(c.HTTP.QueryArgs().Peek
 // maxQueryErrors bounds the mistakes that one answer lists.
 const maxQueryErrors = 20
 
-// idFilters are filters of lists that hold an id.
-var idFilters = []string{"organization_id", "created_by", "actor", "subject"}
+// idFilters are filters of lists that must not be empty.
+var idFilters = []string{"organization_id", "created_by", "actor", "subject", "owner", "prefix", "metadata", "enabled"}
 
 // checkQuery refuses query parameters that the route does not take, those that are there twice, and ids that are empty. A filter with
 // a typing error, or with a variable that a script did not set, would otherwise select everything.

@@ -29,12 +29,13 @@ type exportedUser struct {
 }
 
 type exportedOrganization struct {
-	Type      string  `json:"type"`
-	ID        string  `json:"id"`
-	Name      string  `json:"name"`
-	Personal  bool    `json:"personal"`
-	Plan      *string `json:"plan"`
-	CreatedAt string  `json:"created_at"`
+	Type      string         `json:"type"`
+	ID        string         `json:"id"`
+	Name      string         `json:"name"`
+	Personal  bool           `json:"personal"`
+	Plan      *string        `json:"plan"`
+	CreatedAt string         `json:"created_at"`
+	Metadata  state.Metadata `json:"metadata,omitempty"`
 }
 
 type exportedMember struct {
@@ -59,6 +60,7 @@ type exportedKey struct {
 	ExpiresAt      *string                     `json:"expires_at"`
 	RevokedAt      *string                     `json:"revoked_at"`
 	RotatedAt      *string                     `json:"rotated_at"`
+	organization.KeyFieldsBody
 }
 
 // WriteExport writes users, organizations, members and keys as NDJSON, in this order and each sorted by id. It writes no
@@ -82,7 +84,7 @@ func WriteExport(w io.Writer, from Export) error {
 		if o.DeletedAt != 0 {
 			return nil
 		}
-		e := exportedOrganization{Type: "organization", ID: o.ID, Name: o.Name, Personal: o.Personal, CreatedAt: web.FormatTime(o.CreatedAt)}
+		e := exportedOrganization{Type: "organization", ID: o.ID, Name: o.Name, Personal: o.Personal, CreatedAt: web.FormatTime(o.CreatedAt), Metadata: o.Metadata}
 		if o.Plan != "" {
 			e.Plan = &o.Plan
 		}
@@ -99,7 +101,7 @@ func WriteExport(w io.Writer, from Export) error {
 		e := exportedKey{
 			Type: "api_key", ID: k.ID, Name: k.Name, OrganizationID: k.OrganizationID, CreatedBy: k.CreatedBy, Prefix: k.Prefix, Scopes: k.Scopes,
 			Environment: k.Environment, CreatedAt: web.FormatTime(k.CreatedAt), ExpiresAt: web.TimeOrNull(k.ExpiresAt), RevokedAt: web.TimeOrNull(k.RevokedAt),
-			RotatedAt: web.TimeOrNull(k.RotatedAt),
+			RotatedAt: web.TimeOrNull(k.RotatedAt), KeyFieldsBody: organization.NewKeyFieldsBody(k),
 		}
 		if k.RateLimit > 0 && k.RateWindow > 0 {
 			e.RateLimit = organization.RateLimitOf(k.RateLimit, k.RateWindow)

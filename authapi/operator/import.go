@@ -81,6 +81,11 @@ type importLine struct {
 	ExpiresAt      string                      `json:"expires_at"`
 	RateLimit      *organization.RateLimitBody `json:"rate_limit"`
 
+	Metadata        json.RawMessage `json:"metadata"` // in a user's line: of the personal organization
+	Enabled         json.RawMessage `json:"enabled"`
+	DisabledBy      string          `json:"disabled_by"`
+	AllowedNetworks json.RawMessage `json:"allowed_networks"`
+
 	CreatedAt string `json:"created_at"`
 
 	// Fields that an export writes.
@@ -279,7 +284,7 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 	if wrong != "" {
 		return row, "name: " + wrong
 	}
-	if len(key.Prefix) > 32 {
+	if len(key.Prefix) > organization.MaxPrefix {
 		return row, "prefix: must have at most 32 characters"
 	}
 	if web.Printable(key.Prefix) != key.Prefix {
@@ -307,10 +312,13 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 		}
 		key.RateLimit, key.RateWindow = l.RateLimit.Limit, l.RateLimit.RateWindow()
 	}
+	if wrong = s.importKeyFields(l, &key); wrong != "" {
+		return row, wrong
+	}
 	owner := ""
 	switch {
-	case (l.Owner == "") == (l.OrganizationID == ""):
-		return row, "needs owner (a user name or address, for its personal organization) or organization_id, and not both"
+	case l.Owner == "" && l.OrganizationID == "":
+		return row, "needs owner (a user name or address, for its personal organization) or organization_id"
 	case strings.Contains(l.Owner, "@"):
 		if _, ok = web.NormalEmail(l.Owner); !ok {
 			return row, "owner: is not an e-mail address"
@@ -325,6 +333,28 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 	}
 	row.row = state.ImportRow{Key: &key, Owner: owner}
 	return row, ""
+}
+
+// importKeyFields copies organization.KeyFields from a line to a key, and returns the first mistake or "". Beside organization_id,
+// owner is the key's field and is removed from the line. Otherwise it names a user.
+func (s *Service) importKeyFields(l *importLine, key *state.APIKey) string {
+	fields := organization.KeyFields{Metadata: l.Metadata, Enabled: l.Enabled, AllowedNetworks: l.AllowedNetworks}
+	if wrong := fields.Fill(key); len(wrong) > 0 {
+		return wrong[0].Field + ": " + wrong[0].Detail
+	}
+	if l.OrganizationID != "" && l.Owner != "" {
+		if wrong := organization.CheckOwner(l.Owner); wrong != "" {
+			return "owner: " + wrong
+		}
+		key.Owner, l.Owner = l.Owner, ""
+	}
+	if key.DisabledBy != "" && l.DisabledBy == state.ByOperator {
+		key.DisabledBy = state.ByOperator
+	}
+	if organization.NeedLevelFor(key, s.state.Level()) != nil {
+		return "owner, metadata, enabled and allowed_networks cannot be imported until all nodes run this version"
+	}
+	return ""
 }
 
 // rowErrors says what the state machine's codes mean.

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 
 	"sluice/authapi/account"
+	"sluice/authapi/organization"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -22,8 +23,16 @@ type GeneratedName struct {
 
 // importUserRow makes a row of a user's line; detail says what is wrong with it.
 func (s *Service) importUserRow(l *importLine, created int64) (line importedRow, detail string) {
-	if l.Owner != "" || l.OrganizationID != "" || l.SHA256 != "" || l.Prefix != "" || l.Scopes != nil || l.Environment != "" || l.ExpiresAt != "" || l.RateLimit != nil || l.Name != "" {
+	if l.Owner != "" || l.OrganizationID != "" || l.SHA256 != "" || l.Prefix != "" || l.Scopes != nil || l.Environment != "" || l.ExpiresAt != "" || l.RateLimit != nil || l.Name != "" ||
+		l.Enabled != nil || l.DisabledBy != "" || l.AllowedNetworks != nil {
 		return line, "has fields of a key"
+	}
+	metadata, detail := organization.ReadMetadata(l.Metadata)
+	if detail != "" {
+		return line, "metadata: " + detail
+	}
+	if metadata != "" && organization.NeedLevel(s.state.Level()) != nil {
+		return line, "metadata: cannot be imported until all nodes run this version"
 	}
 	now := s.clock()
 	user := state.User{ID: l.ID, CreatedAt: created, PersonalOrg: l.PersonalOrg}
@@ -65,7 +74,7 @@ func (s *Service) importUserRow(l *importLine, created int64) (line importedRow,
 		}
 	}
 	line.row.User = &user
-	line.row.Organization = &state.Organization{ID: user.PersonalOrg, Name: user.Username, Personal: true, CreatedAt: created}
+	line.row.Organization = &state.Organization{ID: user.PersonalOrg, Name: user.Username, Personal: true, Metadata: metadata, CreatedAt: created}
 	return line, ""
 }
 

@@ -42,8 +42,8 @@ func (s *Service) operatorKey(k *state.APIKey) (Key, error) {
 	return Key{*organization.NewKeyBody(k, &usage[0], s.clock()), web.TimeOrNull(k.RevokedAt), above}, err
 }
 
-// ListKeys lists the keys that are not revoked themselves, by organization and age. query has search, limit and cursor, and
-// organization_id for those of one organization.
+// ListKeys lists the keys that are not revoked themselves, by organization and age. query has search, limit and cursor, the
+// filters of organization.ReadKeyFilter, and organization_id for those of one organization.
 func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 	of := query("organization_id")
 	if of != "" {
@@ -59,6 +59,17 @@ func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 	if above != "" && above != "true" {
 		return Page[Key]{}, web.Invalid("above_plan", "must be true, or left out")
 	}
+	filter, err := organization.ReadKeyFilter(s.settings.Live(), query)
+	if err != nil {
+		return Page[Key]{}, err
+	}
+	now := s.clock()
+	texts := func(k *state.APIKey) []string {
+		if !filter.Selects(k, now) {
+			return nil
+		}
+		return []string{k.ID, k.Name, k.Prefix, k.Owner}
+	}
 	key := func(k *state.APIKey) string { return k.OrganizationID + "\x00" + k.ID }
 	return listForOperator(s, "keys", of, query, func(after string, limit int) ([]state.APIKey, error) {
 		organization, id, _ := strings.Cut(after, "\x00")
@@ -66,10 +77,10 @@ func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 			return s.keysAbovePlan(of, organization, id, limit)
 		}
 		if of != "" {
-			return s.state.Keys(of, id, limit)
+			return filter.Candidates(s.state, of, id, limit)
 		}
 		return s.state.AllKeys(organization, id, limit)
-	}, key, func(k *state.APIKey) []string { return []string{k.ID, k.Name, k.Prefix} }, s.operatorKey)
+	}, key, texts, s.operatorKey)
 }
 
 // lookUpKey finds a key by its id, or by its SHA-256 in hexadecimal digits.
@@ -81,7 +92,9 @@ func (s *Service) lookUpKey(name string) (*state.APIKey, error) {
 	hash, err := hex.DecodeString(name)
 	switch {
 	case err == nil && len(hash) == 32:
-		key, err = s.state.KeyByHash([32]byte(hash))
+		if key, err = s.state.KeyByHash([32]byte(hash)); err == nil && key != nil {
+			key, err = s.state.Key(key.ID) // with its metadata
+		}
 	case web.PlainID(name):
 		key, err = s.state.Key(name)
 	default:

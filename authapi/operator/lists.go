@@ -7,6 +7,7 @@ import (
 
 	"sluice/authapi/account"
 	"sluice/authapi/cluster"
+	"sluice/authapi/organization"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -19,12 +20,13 @@ type Page[T any] struct {
 
 // Organization is an organization as operators see it. Times are RFC 3339 in UTC.
 type Organization struct {
-	ID        string  `json:"id"`
-	Name      string  `json:"name"`
-	Personal  bool    `json:"personal"`
-	Plan      *string `json:"plan"`
-	CreatedAt string  `json:"created_at"`
-	DeletedAt *string `json:"deleted_at"`
+	ID        string         `json:"id"`
+	Name      string         `json:"name"`
+	Personal  bool           `json:"personal"`
+	Plan      *string        `json:"plan"`
+	CreatedAt string         `json:"created_at"`
+	DeletedAt *string        `json:"deleted_at"`
+	Metadata  state.Metadata `json:"metadata"`
 }
 
 // Session is a live session of a user.
@@ -43,7 +45,7 @@ type Session struct {
 func listForOperator[E, T any](s *Service, list, of string, query func(name string) string, read func(after string, limit int) ([]E, error),
 	key func(e *E) string, texts func(e *E) []string, show func(e *E) (T, error),
 ) (page Page[T], err error) {
-	cursors := web.NewCursors(s.state.Level(), "operators' "+list, of, []string{"search"}, query)
+	cursors := web.NewCursors(s.state.Level(), "operators' "+list, of, append([]string{"search"}, organization.KeyFilterQuery...), query)
 	limit, after, err := cursors.Read(query)
 	if err != nil {
 		return page, err
@@ -80,7 +82,7 @@ func (s *Service) ListOrganizations(query func(name string) string) (Page[Organi
 }
 
 func showOrganization(o *state.Organization) (Organization, error) {
-	return Organization{o.ID, o.Name, o.Personal, web.TextOrNull(o.Plan), web.FormatTime(o.CreatedAt), web.TimeOrNull(o.DeletedAt)}, nil
+	return Organization{o.ID, o.Name, o.Personal, web.TextOrNull(o.Plan), web.FormatTime(o.CreatedAt), web.TimeOrNull(o.DeletedAt), o.Metadata}, nil
 }
 
 // ListSessions lists the live sessions of a user, the oldest first.

@@ -10,7 +10,8 @@ import (
 // maxSearched bounds the records that one call reads. Names have no index for their parts, so a search goes through the list.
 const maxSearched = 10_000
 
-// search returns up to limit entities after the key `after` that have text in one of their texts, in any case. "" matches all.
+// search returns up to limit entities after the key `after` that have text in one of their texts, in any case. "" matches all
+// entities that have texts.
 // next is the key after which to go on, or "" at the end of the list. A page may be empty and still have a next.
 func search[E any](text, after string, limit int, read func(after string, limit int) ([]E, error), key func(*E) string, texts func(*E) []string) (found []E, next string, err error) {
 	text = strings.ToLower(web.Trimmed(text))

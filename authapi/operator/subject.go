@@ -78,6 +78,8 @@ func (s *Service) keySubject(k *state.APIKey) (policy.Subject, error) {
 	switch now := s.clock().UnixMilli(); {
 	case k.RevokedAt != 0, org.DeletedAt != 0:
 		out.Note = "the key is revoked: its requests count for the address that they come from"
+	case k.DisabledBy != "":
+		out.Note = "the key is disabled: its requests count for the address that they come from"
 	case k.ExpiresAt != 0 && k.ExpiresAt <= now:
 		out.Note = "the key has expired: its requests count for the address that they come from"
 	}

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -43,6 +43,7 @@ type KeyBody struct {
 	UsageCount     int64          `json:"usage_count"`
 	RotatedAt      *string        `json:"rotated_at"`
 	PreviousUntil  *string        `json:"previous_key_valid_until"`
+	KeyFieldsBody
 }
 
 // NewKeyBody returns a key as the API shows it, without its secret.
@@ -51,7 +52,7 @@ func NewKeyBody(k *state.APIKey, usage *state.KeyUsage, now time.Time) *KeyBody 
 		ID: k.ID, Prefix: k.Prefix, Name: k.Name, OrganizationID: k.OrganizationID, Scopes: k.Scopes, Environment: k.Environment,
 		CreatedBy: k.CreatedBy, CreatedAt: web.FormatTime(k.CreatedAt), ExpiresAt: web.TimeOrNull(k.ExpiresAt),
 		LastUsedAt: web.TimeOrNull(usage.LastAt), LastUsedIP: web.TextOrNull(usage.LastIP), UsageCount: usage.Count,
-		RotatedAt: web.TimeOrNull(k.RotatedAt),
+		RotatedAt: web.TimeOrNull(k.RotatedAt), KeyFieldsBody: NewKeyFieldsBody(k),
 	}
 	if b.Scopes == nil {
 		b.Scopes = []string{}
@@ -65,7 +66,9 @@ func NewKeyBody(k *state.APIKey, usage *state.KeyUsage, now time.Time) *KeyBody 
 	return b
 }
 
-type createKeyRequest struct {
+// CreateKeyRequest is the body that creates a key.
+type CreateKeyRequest struct {
+	KeyFields
 	Name           string         `json:"name"`
 	OrganizationID string         `json:"organization_id"`
 	Scopes         []string       `json:"scopes"`
@@ -75,7 +78,7 @@ type createKeyRequest struct {
 }
 
 func (s *Service) handleCreateKey(c *edge.Call) error {
-	var req createKeyRequest
+	var req CreateKeyRequest
 	wrong := c.Decode(&req)
 	// Permission before the rest of the body: a stranger learns nothing from how it is checked.
 	var err error
@@ -90,19 +93,8 @@ func (s *Service) handleCreateKey(c *edge.Call) error {
 	if wrong != nil {
 		return wrong
 	}
-	key := state.APIKey{
-		ID: web.NewID(web.IDKey, c.Now), OrganizationID: req.OrganizationID, CreatedBy: c.Principal.UserID, Environment: credential.EnvLive, CreatedAt: c.Now.UnixMilli(),
-	}
-	if c.Principal.Method == credential.MethodAPIKey {
-		key.CreatedBy = c.Principal.KeyID
-	}
-	if err := fillKey(c, &key, req); err != nil {
-		return err
-	}
-	if err := mayGrant(c, key.Scopes, key.ExpiresAt); err != nil {
-		return err
-	}
-	if err := s.mayMakeKeys(c); err != nil {
+	key, err := s.newKey(c, req)
+	if err != nil {
 		return err
 	}
 	once, err := s.idempotency.Begin(c)
@@ -110,7 +102,7 @@ func (s *Service) handleCreateKey(c *edge.Call) error {
 		return err
 	}
 	defer once.End()
-	secret, hash, prefix := credential.NewKey(key.Environment)
+	secret, hash, prefix := s.credentials.NewKey(key.Environment)
 	key.Hash, key.Prefix = hash[:], prefix
 	answer := NewKeyBody(&key, &state.KeyUsage{}, c.Now)
 	answer.Key = secret
@@ -122,8 +114,7 @@ func (s *Service) handleCreateKey(c *edge.Call) error {
 	defer cancel()
 	res, err := s.cluster.Propose(ctx, state.CreateKey{
 		Key: key, Actor: Actor(c, OpManageKeys, key.Scopes...), Idempotency: record,
-		Audit: []state.AuditEvent{c.Event("api_key.created", key.OrganizationID, cluster.KindKey, key.ID,
-			"name", key.Name, "scopes", strings.Join(key.Scopes, " "))},
+		Audit: []state.AuditEvent{c.Event("api_key.created", key.OrganizationID, cluster.KindKey, key.ID, CreatedDetail(&key)...)},
 	})
 	if err != nil {
 		return err
@@ -131,9 +122,40 @@ func (s *Service) handleCreateKey(c *edge.Call) error {
 	return once.Answer(res, http.StatusCreated, answer)
 }
 
-// fillKey copies a request's fields into key. It returns all mistakes at once.
-func fillKey(c *edge.Call, key *state.APIKey, req createKeyRequest) error {
-	var wrong []web.FieldError
+// newKey returns the key that a request describes, without a secret, if the caller may make it. What the request leaves out, a key's
+// key inherits.
+func (s *Service) newKey(c *edge.Call, req CreateKeyRequest) (state.APIKey, error) {
+	bounds, err := s.bounds(c)
+	if err != nil {
+		return state.APIKey{}, err
+	}
+	key := state.APIKey{
+		ID: web.NewID(web.IDKey, c.Now), OrganizationID: req.OrganizationID, CreatedBy: c.Principal.UserID, Environment: credential.EnvLive, CreatedAt: c.Now.UnixMilli(),
+	}
+	if c.Principal.Method == credential.MethodAPIKey {
+		key.CreatedBy, key.ExpiresAt, key.Networks = c.Principal.KeyID, c.Principal.ExpiresAt, bounds.Networks
+	}
+	if bounds.Owner != "" {
+		key.Owner, key.Metadata = bounds.Owner, bounds.Metadata
+	}
+	if err := FillKey(c.Settings, c.Level(), c.Now, &key, req); err != nil {
+		return key, err
+	}
+	if err := mayGrant(c, key.Scopes, key.ExpiresAt); err != nil {
+		return key, err
+	}
+	if why := bounds.CheckSecret(&key); why != "" {
+		return key, errBeyond(why)
+	}
+	if err := s.mayMakeKeys(c); err != nil {
+		return key, err
+	}
+	return key, NeedLevelFor(&key, s.state.Level())
+}
+
+// FillKey copies a request's fields into key. It returns all mistakes at once.
+func FillKey(lv *policy.Set, level uint64, now time.Time, key *state.APIKey, req CreateKeyRequest) error {
+	wrong := req.Fill(key)
 	add := func(field, detail string) {
 		if detail != "" {
 			wrong = append(wrong, web.FieldError{Field: field, Detail: detail})
@@ -145,7 +167,7 @@ func fillKey(c *edge.Call, key *state.APIKey, req createKeyRequest) error {
 	if req.OrganizationID == "" {
 		add("organization_id", "is required")
 	}
-	key.Scopes, detail = c.Settings.CheckScopes(req.Scopes)
+	key.Scopes, detail = lv.CheckScopes(req.Scopes)
 	add("scopes", detail)
 	if req.Environment != nil {
 		if key.Environment = *req.Environment; key.Environment != credential.EnvLive && key.Environment != credential.EnvTest {
@@ -153,14 +175,12 @@ func fillKey(c *edge.Call, key *state.APIKey, req createKeyRequest) error {
 		}
 	}
 	if req.ExpiresAt != nil {
-		key.ExpiresAt, detail = checkExpiry(*req.ExpiresAt, c.Now)
+		key.ExpiresAt, detail = checkExpiry(*req.ExpiresAt, now)
 		add("expires_at", detail)
-	} else if c.Principal.Method == credential.MethodAPIKey {
-		key.ExpiresAt = c.Principal.ExpiresAt // a key's key does not outlive it
 	}
 	if req.RateLimit != nil {
 		key.RateLimit, key.RateWindow = req.RateLimit.Limit, req.RateLimit.RateWindow()
-		wrong = append(wrong, CheckRateLimit(*req.RateLimit, c.Level())...)
+		wrong = append(wrong, CheckRateLimit(*req.RateLimit, level)...)
 	}
 	return web.InvalidFields(wrong)
 }
@@ -238,7 +258,7 @@ func (s *Service) managedKey(c *edge.Call) (*state.APIKey, error) {
 		}
 		return nil, err
 	}
-	if key.RevokedAt != 0 {
+	if key.RevokedAt != 0 || !(state.KeyBounds{Owner: c.Principal.Owner}).Sees(key) {
 		return nil, web.NotFound()
 	}
 	return key, nil
@@ -255,6 +275,7 @@ func (s *Service) handleGetKey(c *edge.Call) error {
 
 // updateKeyRequest tells an absent field (empty) from null. null removes the key's expiry or its own limit.
 type updateKeyRequest struct {
+	KeyFields
 	Name      json.RawMessage `json:"name"`
 	Scopes    json.RawMessage `json:"scopes"`
 	ExpiresAt json.RawMessage `json:"expires_at"`
@@ -288,6 +309,12 @@ func (s *Service) handleUpdateKey(c *edge.Call) error {
 		expires = *cmd.ExpiresAt
 	}
 	if err := mayGrant(c, scopes, expires); err != nil {
+		return err
+	}
+	if err := s.withinBounds(c, func(b state.KeyBounds) string { return b.CheckUpdate(key, &cmd) }); err != nil {
+		return err
+	}
+	if err := NeedLevel(s.state.Level()); err != nil && req.Given() {
 		return err
 	}
 	cmd.Actor = Actor(c, OpManageKeys, scopes...)
@@ -360,10 +387,11 @@ func keyUpdate(c *edge.Call, key *state.APIKey, req updateKeyRequest) (state.Upd
 			}
 		}
 	}
+	req.read(&cmd, add)
 	if err := web.InvalidFields(wrong); err != nil || len(changed) == 0 {
 		return cmd, err
 	}
-	cmd.Audit = []state.AuditEvent{c.Event("api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, "changed", strings.Join(changed, " "))}
+	cmd.Audit = []state.AuditEvent{c.Event("api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, updatedDetail(&cmd, changed)...)}
 	return cmd, nil
 }
 
@@ -416,6 +444,17 @@ type rotateKeyResponse struct {
 	PreviousUntil *string `json:"previous_key_valid_until"`
 }
 
+// GraceEnd returns until when the previous secret works after a rotation, in Unix milliseconds; 0 for not at all.
+func GraceEnd(now time.Time, seconds int64) (int64, error) {
+	switch most := int64(maxGrace / time.Second); {
+	case seconds < 0 || seconds > most:
+		return 0, web.Invalid("grace_period_seconds", fmt.Sprintf("must be from 0 to %d", most))
+	case seconds == 0:
+		return 0, nil
+	}
+	return now.UnixMilli() + seconds*1000, nil
+}
+
 func (s *Service) handleRotateKey(c *edge.Call) error {
 	// The present secret is compared and swapped: this node must know it.
 	if err := s.cluster.CatchUp(); err != nil {
@@ -430,10 +469,14 @@ func (s *Service) handleRotateKey(c *edge.Call) error {
 		return err
 	}
 	grace := req.GracePeriodSeconds
-	if grace < 0 || grace > int64(maxGrace/time.Second) {
-		return web.Invalid("grace_period_seconds", fmt.Sprintf("must be from 0 to %d", int64(maxGrace/time.Second)))
+	previousUntil, err := GraceEnd(c.Now, grace)
+	if err != nil {
+		return err
 	}
 	// Whoever rotates a key gets its secret: a key may do so only to one that is no stronger than itself.
+	if err := s.withinBounds(c, func(b state.KeyBounds) string { return b.CheckSecret(key) }); err != nil {
+		return err
+	}
 	if err := mayGrant(c, key.Scopes, key.ExpiresAt); err != nil {
 		return err
 	}
@@ -443,11 +486,7 @@ func (s *Service) handleRotateKey(c *edge.Call) error {
 	}
 	defer once.End()
 	at := c.Now.UnixMilli()
-	previousUntil := int64(0)
-	if grace > 0 {
-		previousUntil = at + grace*1000
-	}
-	secret, hash, prefix := credential.NewKey(key.Environment)
+	secret, hash, prefix := s.credentials.NewKey(key.Environment)
 	answer := rotateKeyResponse{
 		ID: key.ID, Key: secret, Prefix: prefix, Name: key.Name, RotatedAt: web.FormatTime(at), PreviousUntil: web.TimeOrNull(previousUntil),
 	}

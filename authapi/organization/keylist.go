@@ -1,9 +1,9 @@
 package organization
 
 import (
+	"crypto/sha256"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"sluice/authapi/credential"
@@ -39,45 +39,7 @@ func (s *Service) writeKey(c *edge.Call, key *state.APIKey) error {
 	return c.WriteJSON(http.StatusOK, NewKeyBody(key, &usage[0], c.Now))
 }
 
-var keyListQuery = slices.Concat([]string{"organization_id", "environment", "name", "created_by", "scope", "expired"}, edge.PageQuery)
-
-// keyFilter selects keys of a list; zero fields select all.
-type keyFilter struct {
-	environment string
-	name        string // part of the name, in lower case
-	createdBy   string
-	scope       string // what the key may do, by whichever of its scopes
-	expired     *bool
-}
-
-// readKeyFilter reads the filters of a list, all mistakes at once.
-func readKeyFilter(c *edge.Call) (f keyFilter, err error) {
-	f = keyFilter{environment: c.Query("environment"), name: strings.ToLower(c.Query("name")), createdBy: c.Query("created_by"), scope: c.Query("scope")}
-	var wrong []web.FieldError
-	add := func(bad bool, field, detail string) {
-		if bad {
-			wrong = append(wrong, web.FieldError{Field: field, Detail: detail})
-		}
-	}
-	add(f.environment != "" && f.environment != credential.EnvLive && f.environment != credential.EnvTest, "environment", `must be "live" or "test"`)
-	add(len(f.name) > 4*web.NameMax, "name", "must have at most 100 characters")
-	add(f.createdBy != "" && !web.PlainID(f.createdBy), "created_by", "must be the id of a user or a key")
-	add(f.scope != "" && !c.Settings.ValidScope(f.scope), "scope", "must be a scope")
-	if expired := c.Query("expired"); expired != "" {
-		yes := expired == "true"
-		f.expired = &yes
-		add(!yes && expired != "false", "expired", "must be true or false")
-	}
-	return f, web.InvalidFields(wrong)
-}
-
-func (f *keyFilter) selects(k *state.APIKey, now time.Time) bool {
-	return (f.environment == "" || k.Environment == f.environment) &&
-		(f.name == "" || strings.Contains(strings.ToLower(k.Name), f.name)) &&
-		(f.createdBy == "" || k.CreatedBy == f.createdBy) &&
-		(f.scope == "" || state.ScopeAllows(k.Scopes, f.scope)) &&
-		(f.expired == nil || *f.expired == expiredAt(k, now))
-}
+var keyListQuery = slices.Concat([]string{"organization_id"}, KeyFilterQuery, edge.PageQuery)
 
 func expiredAt(k *state.APIKey, now time.Time) bool {
 	return k.ExpiresAt != 0 && k.ExpiresAt <= now.UnixMilli()
@@ -96,7 +58,7 @@ func (s *Service) handleListKeys(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	filter, err := readKeyFilter(c)
+	filter, err := s.callersFilter(c, org)
 	if err != nil {
 		return err
 	}
@@ -115,19 +77,41 @@ func (s *Service) handleListKeys(c *edge.Call) error {
 	return c.WritePage(list, next)
 }
 
+// callersFilter reads the filters of a list, and narrows them to the keys that the caller sees.
+func (s *Service) callersFilter(c *edge.Call, org string) (KeyFilter, error) {
+	f, err := ReadKeyFilter(c.Settings, c.Query)
+	if err != nil {
+		return f, err
+	}
+	if own := c.Principal.Owner; own != "" {
+		if f.owner != "" && f.owner != own {
+			return f, web.NotFound()
+		}
+		f.owner = own
+	}
+	if f.prefix == "" {
+		return f, nil
+	}
+	whole, err := s.state.KeyByHash(sha256.Sum256([]byte(f.prefix))) // an imported key may be short
+	if whole != nil && whole.OrganizationID == org {
+		return f, web.Invalid("prefix", "must be only the beginning of a key: a whole key must not stand in a URL")
+	}
+	return f, err
+}
+
 // selectKeys returns one page of keys and the cursor of the next page, or "" for the last page. See MaxKeysScanned.
-func (s *Service) selectKeys(c *edge.Call, org, after string, limit int, filter keyFilter) (keys []state.APIKey, next string, err error) {
+func (s *Service) selectKeys(c *edge.Call, org, after string, limit int, filter KeyFilter) (keys []state.APIKey, next string, err error) {
 	for looked := 0; ; {
 		page := KeyPage
-		if filter == (keyFilter{}) && looked == 0 {
+		if filter == (KeyFilter{}) && looked == 0 {
 			page = min(limit+1, KeyPage)
 		}
-		batch, err := s.state.Keys(org, after, page)
+		batch, err := filter.Candidates(s.state, org, after, page)
 		if err != nil {
 			return nil, "", err
 		}
 		for i := range batch {
-			if batch[i].RevokedAt == 0 && filter.selects(&batch[i], c.Now) {
+			if batch[i].RevokedAt == 0 && filter.Selects(&batch[i], c.Now) {
 				if len(keys) == limit {
 					return keys, keys[limit-1].ID, nil
 				}
@@ -167,9 +151,10 @@ func (s *Service) handleKeyStats(c *edge.Call) error {
 		return err
 	}
 	b := keyStatsBody{OrganizationID: org}
+	visible := KeyFilter{owner: c.Principal.Owner}
 	lastUsed, after := int64(0), ""
 	for looked := 0; looked < maxKeysCounted && !b.Complete; looked += KeyPage {
-		keys, err := s.state.Keys(org, after, KeyPage)
+		keys, err := visible.Candidates(s.state, org, after, KeyPage)
 		if err != nil {
 			return err
 		}
@@ -179,8 +164,8 @@ func (s *Service) handleKeyStats(c *edge.Call) error {
 		}
 		for i := range keys {
 			after = keys[i].ID
-			if keys[i].RevokedAt != 0 {
-				continue // it ended with the key that made it
+			if keys[i].RevokedAt != 0 || !visible.Selects(&keys[i], c.Now) {
+				continue // it ended with the key that made it, or has another owner
 			}
 			b.count(&keys[i], &usage[i], c.Now)
 			lastUsed = max(lastUsed, usage[i].LastAt)

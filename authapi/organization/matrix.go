@@ -49,7 +49,7 @@ const (
 // machine gets its roles and scopes through Actor.
 var matrix = [...]Permission{
 	opReadOrganization:     {"read the organization", policy.RolesAll, scopeReadOrganizations},
-	opRenameOrganization:   {"rename it", policy.RolesAdmin, scopeManageOrganizations},
+	opRenameOrganization:   {"change its name and metadata", policy.RolesAdmin, scopeManageOrganizations},
 	OpDeleteOrganization:   {"delete it", policy.RolesOwner, ""},
 	opTransferOrganization: {"transfer it", policy.RolesOwner, ""},
 	opReadMembers:          {"list and read members", policy.RolesAll, scopeReadOrganizations},
@@ -59,6 +59,9 @@ var matrix = [...]Permission{
 	opReadAudit:            {"read the audit log", policy.RolesAdmin, scopeReadAudit},
 	OpAskWhy:               {"ask why requests were refused (members and viewers: only their own)", policy.RolesAll, ""},
 }
+
+// ownersOperations are open to keys that have an owner. Their handlers show nothing of other owners.
+var ownersOperations = []Operation{opReadOrganization, OpManageKeys}
 
 // Access is an organization with the caller's role in it.
 type Access struct {
@@ -84,6 +87,8 @@ func (s *Service) Allow(c *edge.Call, op Operation, organizationID string) (Acce
 			return Access{}, web.NewProblem(http.StatusForbidden, "forbidden", "this needs a signed-in user; an API key cannot do it")
 		case !state.ScopeAllows(c.Principal.Scopes, p.Scope):
 			return Access{}, web.MissingScope(p.Scope)
+		case c.Principal.Owner != "" && !slices.Contains(ownersOperations, op):
+			return Access{}, errBeyond("a key with an owner acts only for that owner; this needs a key without one")
 		case (op == OpManageKeys || op == opManageMembers) && !c.Credential.IsKey() && !c.HTTP.IsGet() && !c.HTTP.IsHead():
 			return Access{}, errBeyond("a token cannot change keys or members; send the API key itself")
 		}
@@ -149,6 +154,8 @@ func mayGive(c *edge.Call, a Access, roles ...string) error {
 			return web.NewProblem(http.StatusForbidden, "forbidden", "only an owner can grant or remove the role owner")
 		case role == state.RoleAdmin && c.Principal.Method == credential.MethodAPIKey && !state.ScopeAllows(c.Principal.Scopes, "*"):
 			return web.MissingScope("*")
+		case role == state.RoleAdmin && c.Credential.Networks() != nil:
+			return errBeyond("a key with allowed_networks cannot manage admins, who can make keys for every network")
 		}
 	}
 	return nil

@@ -14,7 +14,8 @@
 // # API keys
 //
 // A key cannot grant scopes or a lifetime that it does not have. It cannot rotate a stronger key either, because rotating
-// reveals the secret, nor change a key with more scopes. It may revoke such a key.
+// reveals the secret, nor change a key with more scopes. It may revoke such a key. [state.KeyBounds] adds the rules for
+// owners and networks.
 //
 // A key that another key made ends with its maker and loses the scopes that its maker loses, because a thief's first step is to
 // make another key. So the revocation time, expiry and scopes of a key that is read may come from its makers. Keys also stop
@@ -79,11 +80,11 @@ func New(cfg Config) *Service {
 	}
 }
 
-// Routes returns the endpoints of this package. A key cannot create an organization, because it has no user who could own it.
+// Routes returns the endpoints of this package.
 func (s *Service) Routes() []edge.Route {
 	return []edge.Route{
-		{Method: "POST", Pattern: "/api/v1/organizations", Handle: s.handleCreateOrganization, Auth: edge.AuthJWT},
-		{Method: "GET", Pattern: "/api/v1/organizations", Handle: s.handleListOrganizations, Auth: edge.AuthAny, Scope: matrix[opReadOrganization].Scope, Query: edge.PageQuery},
+		{Method: "POST", Pattern: "/api/v1/organizations", Handle: s.handleCreateOrganization, Auth: edge.AuthAny},
+		{Method: "GET", Pattern: "/api/v1/organizations", Handle: s.handleListOrganizations, Auth: edge.AuthAny, Scope: matrix[opReadOrganization].Scope, Query: organizationListQuery},
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}", Handle: s.handleGetOrganization, Auth: edge.AuthAny},
 		{Method: "PATCH", Pattern: "/api/v1/organizations/{id}", Handle: s.handleUpdateOrganization, Auth: edge.AuthAny},
 		{Method: "DELETE", Pattern: "/api/v1/organizations/{id}", Handle: s.handleDeleteOrganization, Auth: edge.AuthAny},

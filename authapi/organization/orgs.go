@@ -2,6 +2,7 @@ package organization
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"net/http"
 
@@ -14,53 +15,93 @@ import (
 
 // Body is an organization as its members see it.
 type Body struct {
-	ID        string  `json:"id"`
-	Name      string  `json:"name"`
-	Personal  bool    `json:"personal"`
-	Plan      *string `json:"plan"`
-	Role      *string `json:"role"` // the caller's; null for a key
-	CreatedAt string  `json:"created_at"`
+	ID        string         `json:"id"`
+	Name      string         `json:"name"`
+	Personal  bool           `json:"personal"`
+	Plan      *string        `json:"plan"`
+	Role      *string        `json:"role"` // the caller's; null for a key
+	CreatedAt string         `json:"created_at"`
+	Metadata  state.Metadata `json:"metadata"`
 }
 
 // NewBody returns an organization as the API shows it to a caller with this role; "" for a key.
 func NewBody(o *state.Organization, role string) *Body {
 	return &Body{
 		ID: o.ID, Name: o.Name, Personal: o.Personal, Plan: web.TextOrNull(o.Plan), Role: web.TextOrNull(role), CreatedAt: web.FormatTime(o.CreatedAt),
+		Metadata: o.Metadata,
 	}
 }
 
 type createOrganizationRequest struct {
-	Name string `json:"name"`
+	Name     string          `json:"name"`
+	OwnerID  string          `json:"owner_id"`
+	Metadata json.RawMessage `json:"metadata"`
 }
 
-func (s *Service) handleCreateOrganization(c *edge.Call) error {
+var organizationListQuery = append([]string{"metadata"}, edge.PageQuery...)
+
+// newOrganization returns the command for a request, without its event. A key names a member of its own organization as the owner.
+func (s *Service) newOrganization(c *edge.Call) (cmd state.CreateOrg, err error) {
+	if err := s.allowOwn(c, opManageMembers); err != nil {
+		return cmd, err
+	}
 	var req createOrganizationRequest
 	if err := c.Decode(&req); err != nil {
-		return err
+		return cmd, err
+	}
+	cmd.OwnerID = cmp.Or(req.OwnerID, c.Principal.UserID)
+	switch {
+	case cmd.OwnerID == "":
+		return cmd, errBeyond("an API key cannot own an organization; name a member of the key's organization in owner_id")
+	case c.Principal.Method == credential.MethodAPIKey:
+		cmd.Actor = new(Actor(c, opManageMembers))
+	case cmd.OwnerID != c.Principal.UserID:
+		return cmd, web.Invalid("owner_id", "must be the signed-in user; transfer the organization afterwards")
+	}
+	if !web.PlainID(cmd.OwnerID) {
+		return cmd, web.NotFound()
 	}
 	name, wrong := web.CheckName(req.Name)
 	if wrong != "" {
-		return web.Invalid("name", wrong)
+		return cmd, web.Invalid("name", wrong)
+	}
+	metadata, wrong := ReadMetadata(req.Metadata)
+	if wrong != "" {
+		return cmd, web.Invalid("metadata", wrong)
+	}
+	cmd.Organization = state.Organization{
+		ID: web.NewID(web.IDOrganization, c.Now), Name: name, CreatedAt: c.Now.UnixMilli(), CreatedBy: cmd.OwnerID, Metadata: metadata,
+	}
+	if cmd.Actor != nil || metadata != "" {
+		err = NeedLevel(s.state.Level())
+	}
+	return cmd, err
+}
+
+func (s *Service) handleCreateOrganization(c *edge.Call) error {
+	cmd, err := s.newOrganization(c)
+	if err != nil {
+		return err
 	}
 	once, err := s.idempotency.Begin(c)
 	if err != nil {
 		return err
 	}
 	defer once.End()
-	org := state.Organization{
-		ID: web.NewID(web.IDOrganization, c.Now), Name: name, CreatedAt: c.Now.UnixMilli(), CreatedBy: c.Principal.UserID,
+	org := &cmd.Organization
+	answer := NewBody(org, state.RoleOwner)
+	cmd.Audit = []state.AuditEvent{c.Event("organization.created", org.ID, cluster.KindOrganization, org.ID, "name", org.Name)}
+	if cmd.Actor != nil { // the key's organization must be able to see what its keys did
+		answer.Role = nil
+		cmd.Audit = append(cmd.Audit,
+			c.Event("organization.created", c.Principal.OrganizationID, cluster.KindOrganization, org.ID, "name", org.Name, "owner_id", cmd.OwnerID))
 	}
-	answer := NewBody(&org, state.RoleOwner)
-	record, err := once.Record(http.StatusCreated, answer)
-	if err != nil {
+	if cmd.Idempotency, err = once.Record(http.StatusCreated, answer); err != nil {
 		return err
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	res, err := s.cluster.Propose(ctx, state.CreateOrg{
-		Organization: org, OwnerID: c.Principal.UserID, Idempotency: record,
-		Audit: []state.AuditEvent{c.Event("organization.created", org.ID, cluster.KindOrganization, org.ID, "name", name)},
-	})
+	res, err := s.cluster.Propose(ctx, cmd)
 	if err != nil {
 		return err
 	}
@@ -71,6 +112,10 @@ func (s *Service) handleListOrganizations(c *edge.Call) error {
 	limit, after, err := c.PageArgs()
 	if err != nil {
 		return err
+	}
+	filter := metadataFilter(c.Query("metadata"))
+	if wrong := filter.check(); wrong != "" {
+		return web.Invalid("metadata", wrong)
 	}
 	s.cluster.CatchUpToRead()
 	list, next := []*Body{}, ""
@@ -88,7 +133,7 @@ func (s *Service) handleListOrganizations(c *edge.Call) error {
 		if err != nil {
 			return err
 		}
-		if org == nil || org.DeletedAt != 0 {
+		if org == nil || org.DeletedAt != 0 || !filter.selects(org.Metadata) {
 			continue
 		}
 		if len(list) == limit {
@@ -111,8 +156,9 @@ func (s *Service) handleGetOrganization(c *edge.Call) error {
 
 // updateOrganizationRequest tells absent (empty) from null.
 type updateOrganizationRequest struct {
-	Name json.RawMessage `json:"name"`
-	Plan json.RawMessage `json:"plan"`
+	Name     json.RawMessage `json:"name"`
+	Metadata json.RawMessage `json:"metadata"`
+	Plan     json.RawMessage `json:"plan"`
 }
 
 func (s *Service) handleUpdateOrganization(c *edge.Call) error {
@@ -127,27 +173,36 @@ func (s *Service) handleUpdateOrganization(c *edge.Call) error {
 	if req.Plan != nil {
 		return web.NewProblem(http.StatusForbidden, "forbidden", "the plan is set by the operators of the cluster")
 	}
-	if req.Name == nil {
-		return c.WriteJSON(http.StatusOK, NewBody(a.org, a.role))
+	cmd := state.UpdateOrg{OrganizationID: a.org.ID, Actor: Actor(c, opRenameOrganization), At: c.Now.UnixMilli()}
+	var detail []string
+	if req.Name != nil {
+		wrong := "must be a string"
+		if json.Unmarshal(req.Name, &a.org.Name) == nil && !bytes.Equal(req.Name, jsonNull) {
+			a.org.Name, wrong = web.CheckName(a.org.Name)
+		}
+		if wrong != "" {
+			return web.Invalid("name", wrong)
+		}
+		cmd.Name, detail = &a.org.Name, []string{"name", a.org.Name}
 	}
-	var name string
-	wrong := "must be a string"
-	if json.Unmarshal(req.Name, &name) == nil && !bytes.Equal(req.Name, jsonNull) {
-		name, wrong = web.CheckName(name)
+	if req.Metadata != nil {
+		var wrong string
+		if a.org.Metadata, wrong = ReadMetadata(req.Metadata); wrong != "" {
+			return web.Invalid("metadata", wrong)
+		}
+		if err := NeedLevel(s.state.Level()); err != nil {
+			return err
+		}
+		cmd.Metadata, detail = &a.org.Metadata, append(detail, "metadata", "changed")
 	}
-	if wrong != "" {
-		return web.Invalid("name", wrong)
+	if detail != nil {
+		cmd.Audit = []state.AuditEvent{c.Event("organization.updated", a.org.ID, cluster.KindOrganization, a.org.ID, detail...)}
+		ctx, cancel := c.Context()
+		defer cancel()
+		if _, err := s.cluster.Propose(ctx, cmd); err != nil {
+			return err
+		}
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	_, err = s.cluster.Propose(ctx, state.UpdateOrg{
-		OrganizationID: a.org.ID, Actor: Actor(c, opRenameOrganization), Name: &name, At: c.Now.UnixMilli(),
-		Audit: []state.AuditEvent{c.Event("organization.updated", a.org.ID, cluster.KindOrganization, a.org.ID, "name", name)},
-	})
-	if err != nil {
-		return err
-	}
-	a.org.Name = name
 	return c.WriteJSON(http.StatusOK, NewBody(a.org, a.role))
 }
 

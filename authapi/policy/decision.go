@@ -74,7 +74,7 @@ func (d *Decision) counted() subjectOf {
 		s.route = d.route.Name
 	}
 	if p := d.payer; p != nil {
-		s.key, s.user, s.organization = p.key, p.user, p.organization
+		s.key, s.user, s.organization, s.owner = p.key, p.user, p.organization, p.owner
 	}
 	return s
 }

@@ -32,6 +32,8 @@ const (
 	ByUser         Dimension = "user"
 	ByOrganization Dimension = "organization"
 	ByRoute        Dimension = "route"
+	// ByOwner counts by the owner of an API key, within its organization. It does not count keys without an owner.
+	ByOwner Dimension = "owner"
 	// ByCheck counts by the key of a check (POST /api/v1/limits/check) that names the policy, within the caller's organization.
 	// It cannot be combined with other dimensions, and the policy counts no requests.
 	ByCheck Dimension = "check"
@@ -41,7 +43,7 @@ const (
 )
 
 // dimensions in the order in which a subject holds them.
-var dimensions = []Dimension{ByOrganization, ByKey, ByUser, ByRoute, ByAddress, ByCheck, ByDescriptor}
+var dimensions = []Dimension{ByOrganization, ByOwner, ByKey, ByUser, ByRoute, ByAddress, ByCheck, ByDescriptor}
 
 // PlanNone stands in Policy.Plans for organizations without a plan.
 const PlanNone = "none"
@@ -158,7 +160,7 @@ func (p *Limit) counts(layer, plan string, route *Matched) bool {
 		switch {
 		case d == ByCheck, d == ByDescriptor:
 			return false
-		case d == ByKey && layer != policyAPIKey, d == ByUser && layer != policyUser,
+		case (d == ByKey || d == ByOwner) && layer != policyAPIKey, d == ByUser && layer != policyUser,
 			d == ByOrganization && layer == policyAnonymous, d == ByRoute && route == nil:
 			return false
 		}
@@ -175,7 +177,7 @@ func (p *Limit) perRequest() bool {
 type subjectOf struct {
 	address                 []byte
 	key, user, organization string
-	route                   string
+	owner, route            string
 	buf                     []byte // the subject is built here
 }
 
@@ -197,6 +199,8 @@ func (p *Limit) bucket(limits Limits, s *subjectOf) limiter.BucketID {
 			b = append(b, s.user...)
 		case ByOrganization:
 			b = append(b, s.organization...)
+		case ByOwner:
+			b = append(append(append(b, s.organization...), 0), s.owner...)
 		case ByRoute:
 			b = append(b, s.route...)
 		}
@@ -226,6 +230,7 @@ type policyGroup struct {
 	plan   string       // "" for none
 	fixed  []*Limit     // those whose buckets the credential alone decides
 	routes []*policySet // by Matched.slot; the first is that of requests without a route
+	owned  *policyGroup // in a group for keys: the group of the keys that have an owner
 }
 
 // policies are those that the configuration names.
@@ -305,14 +310,21 @@ func newPolicies(cfg LimitConfig, m *matcher) (policies, error) {
 		g.plan = plan
 		return g
 	}
+	keys := func(plan string) *policyGroup {
+		g := group(policyAPIKey, plan, func(c *Limit) bool { return !slices.Contains(c.by, ByOwner) })
+		if g.owned = g; len(problems) == 0 { // otherwise the same problem would be reported twice
+			g.owned = group(policyAPIKey, plan, nil)
+		}
+		return g
+	}
 	p.open = group(policyAnonymous, "", nil)
 	p.failed = group(policyAnonymous, "", func(c *Limit) bool { return slices.Contains(c.by, ByAddress) })
-	p.keys[""], p.users[""] = group(policyAPIKey, "", nil), group(policyUser, "", nil)
+	p.keys[""], p.users[""] = keys(""), group(policyUser, "", nil)
 	for _, plan := range slices.Sorted(maps.Keys(cfg.Plans)) {
 		if plan == PlanNone {
 			problems = append(problems, fmt.Errorf("plan %s: the name stands for organizations without a plan", plan))
 		}
-		p.keys[plan], p.users[plan] = group(policyAPIKey, plan, nil), group(policyUser, plan, nil)
+		p.keys[plan], p.users[plan] = keys(plan), group(policyUser, plan, nil)
 	}
 	return p, errors.Join(problems...)
 }

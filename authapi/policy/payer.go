@@ -16,7 +16,7 @@ type Payer struct {
 	group   *policyGroup
 	buckets []limiter.BucketID
 	// The ids that requests are counted by.
-	key, user, organization string
+	key, user, organization, owner string
 }
 
 // PlanState is the part of the replicated state that decides a user's plan.
@@ -28,7 +28,7 @@ type PlanState interface {
 // KeyPayer returns the buckets of an API key. id is k.ID; the result keeps it, so pass a copy that does not hold the whole
 // record in memory.
 func (lv *Set) KeyPayer(limits Limits, id string, k *state.APIKey, org *state.Organization) Payer {
-	p := Payer{key: id, organization: k.OrganizationID}
+	p := Payer{key: id, organization: k.OrganizationID, owner: k.Owner}
 	p.policy, p.ceiling, p.group = lv.keyPolicy(k, org)
 	p.name(limits, id)
 	return p
@@ -50,7 +50,7 @@ func (p *Payer) name(limits Limits, subject string) {
 	if p.ceiling != nil {
 		p.ceilingBucket = limits.Bucket(p.ceiling.Space, p.ceiling.Rule, []byte(subject))
 	}
-	p.buckets = p.group.fixedBuckets(limits, subjectOf{key: p.key, user: p.user, organization: p.organization})
+	p.buckets = p.group.fixedBuckets(limits, subjectOf{key: p.key, user: p.user, organization: p.organization, owner: p.owner})
 }
 
 // Named reports whether the buckets have names. They have none while the limiter has not started, and then p must not be cached.

@@ -30,7 +30,7 @@ type SubjectBucket struct {
 	Route  string // set if the policy also counts by route
 	Source string // where the rule comes from: "plan gold", "the key's own limit"; "" for the configuration's
 	Shadow bool
-	Shared bool // others spend from the bucket too: it counts only by organization or route
+	Shared bool // others spend from the bucket too: it counts only by organization, owner or route
 }
 
 func layerBucket(limits Limits, p *Limit, source string, subject []byte) SubjectBucket {
@@ -116,7 +116,14 @@ func (lv *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *stat
 	if ceiling != nil {
 		out.Buckets = append(out.Buckets, layerBucket(limits, ceiling, planSource, []byte(k.ID)))
 	}
-	lv.countedBy(limits, &out, []*policyGroup{group}, subjectOf{key: k.ID, organization: k.OrganizationID}, ByKey, ByOrganization)
+	lv.countedBy(limits, &out, []*policyGroup{group}, subjectOf{key: k.ID, organization: k.OrganizationID, owner: k.Owner}, ByKey, ByOrganization, ByOwner)
+	return out.named()
+}
+
+// ExplainOwner returns out with the buckets that all keys of an owner share.
+func (lv *Set) ExplainOwner(limits Limits, out Subject, org *state.Organization, owner string) (Subject, error) {
+	_, group := lv.keyPlan(org)
+	lv.countedBy(limits, &out, []*policyGroup{group.owned}, subjectOf{organization: org.ID, owner: owner}, ByOwner, ByOrganization)
 	return out.named()
 }
 
@@ -157,7 +164,7 @@ func (lv *Set) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Subj
 	}
 	groups := []*policyGroup{lv.policies.open, lv.policies.failed}
 	for _, g := range lv.policies.keys {
-		groups = append(groups, g)
+		groups = append(groups, g.owned)
 	}
 	for _, g := range lv.policies.users {
 		groups = append(groups, g)

@@ -137,6 +137,9 @@ func ProblemOf(err error) (p *Problem, listed bool) {
 			return NewProblem(r.status, refusal.Code, r.detail), true
 		}
 	}
+	if errors.Is(err, state.ErrTooLarge) {
+		return NewProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the fields together are too large to be stored; shorten the longest"), true
+	}
 	for _, c := range conditions {
 		if errors.Is(err, c.err) {
 			p := NewProblem(c.status, c.code, c.detail)

@@ -22,6 +22,8 @@ var headers = [][2]string{
 	{"X-Auth-Organization", "org_01m8a2mscxd7wxswqskrn2ct45"},
 	{"X-Auth-Key", "key_01m8a2mscxd7wxswqskrn2ct45"},
 	{"X-Auth-Scopes", "events:read"},
+	{"X-Auth-Owner", ""},
+	{"X-Auth-Metadata", ""},
 	{"X-Auth-Issuer", ""},
 	{"X-Request-Id", "bkrnz98dwwxkryz7zxfaymrt"},
 	{"X-RateLimit-Limit", "1000000"},

@@ -10,6 +10,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"sluice/authapi/credential"
 	"sluice/node"
 )
 
@@ -31,7 +32,7 @@ func (t *limitsTarget) query(env environment) (node.LimitsQuery, error) {
 	if err != nil {
 		return node.LimitsQuery{}, err
 	}
-	if strings.HasPrefix(subject, "sk_") {
+	if strings.HasPrefix(subject, "sk_") || credential.KeyForm([]byte(subject)) {
 		hash := sha256.Sum256([]byte(subject))
 		return node.LimitsQuery{KeySHA256: hex.EncodeToString(hash[:]), Policy: t.Policy, Route: t.Route}, nil
 	}

@@ -88,7 +88,7 @@ func checkQuery(r *http.Request, known []string) *web.AdminProblem {
 			detail = name + " is not known"
 		case len(values) > 1:
 			detail = name + " occurs twice"
-		case values[0] == "" && (strings.HasSuffix(name, "_id") || name == "actor" || name == "subject"):
+		case values[0] == "" && (strings.HasSuffix(name, "_id") || slices.Contains([]string{"actor", "subject", "owner", "prefix", "metadata", "enabled"}, name)):
 			detail = name + " is empty: leave the parameter out to select all"
 		default:
 			continue

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/credential"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/node/consensus"
@@ -251,7 +252,7 @@ func (a *Server) subjectOf(q LimitsQuery) (authapi.Subject, error) {
 	switch {
 	case (q.Subject == "") == (q.KeySHA256 == ""):
 		return authapi.Subject{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "give either subject or key_sha256")
-	case strings.HasPrefix(q.Subject, "sk_"):
+	case strings.HasPrefix(q.Subject, "sk_"), credential.KeyForm([]byte(q.Subject)):
 		return authapi.Subject{}, errSecretSubject
 	case q.KeySHA256 != "":
 		hash, err := hex.DecodeString(q.KeySHA256)

@@ -141,6 +141,8 @@ func (c *Config) API(in *Config) (authapi.Config, error) {
 			Invitations:         c.Auth.Invitations,
 			CookieSessions:      c.Auth.CookieSessions,
 			AuditRetention:      time.Duration(c.Auth.AuditRetention),
+			KeyPrefix:           c.Auth.KeyPrefix,
+			ForwardedMetadata:   slices.Clone(c.Auth.ForwardedMetadata),
 			ImportedKeyPrefixes: slices.Clone(c.Auth.ImportedKeyPrefixes),
 			Introspectors:       slices.Clone(c.Auth.Introspectors),
 			NoCredentialCache:   !c.Auth.CredentialCache,

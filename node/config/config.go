@@ -95,6 +95,8 @@ type IdentityHeadersConfig struct {
 	Key          string `toml:"key"`
 	Scopes       string `toml:"scopes"`
 	Issuer       string `toml:"issuer"`
+	Owner        string `toml:"owner"`
+	Metadata     string `toml:"metadata"`
 	Username     string `toml:"username"` // "": not sent
 	Email        string `toml:"email"`    // "": not sent
 }
@@ -105,6 +107,16 @@ func (c IdentityHeadersConfig) names() authapi.IdentityHeaders {
 	h.Method, h.User = cmp.Or(c.Method, h.Method), cmp.Or(c.User, h.User)
 	h.Organization, h.Key, h.Scopes = cmp.Or(c.Organization, h.Organization), cmp.Or(c.Key, h.Key), cmp.Or(c.Scopes, h.Scopes)
 	h.Issuer, h.Username, h.Email = cmp.Or(c.Issuer, h.Issuer), c.Username, c.Email
+	// Files from before these two headers may use their default names for something else.
+	unlessTaken := func(name string) string {
+		for _, other := range []string{h.Method, h.User, h.Organization, h.Key, h.Scopes} {
+			if strings.EqualFold(name, other) {
+				return ""
+			}
+		}
+		return name
+	}
+	h.Owner, h.Metadata = cmp.Or(c.Owner, unlessTaken(h.Owner)), cmp.Or(c.Metadata, unlessTaken(h.Metadata))
 	return h
 }
 
@@ -320,6 +332,8 @@ type AuthConfig struct {
 	Invitations       bool              `toml:"invitations"`
 	CookieSessions    bool              `toml:"cookie_sessions"`
 	AuditRetention    tomlfile.Duration `toml:"audit_retention"`
+	KeyPrefix         string            `toml:"key_prefix"`
+	ForwardedMetadata []string          `toml:"forwarded_metadata"` // names in the metadata of keys
 	// ImportedKeyPrefixes are the prefixes of API keys that were imported by hash from other programs.
 	ImportedKeyPrefixes []string     `toml:"imported_key_prefixes"`
 	Introspectors       []string     `toml:"introspectors"`    // ids of organizations

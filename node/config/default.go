@@ -93,6 +93,8 @@ func Default() Config {
 			MaxSessions:         20,
 			Registration:        "open",
 			AuditRetention:      tomlfile.Duration(2160 * time.Hour),
+			KeyPrefix:           "sk",
+			ForwardedMetadata:   []string{},
 			ImportedKeyPrefixes: []string{},
 			Introspectors:       []string{},
 			Issuers:             []issuers.Entry{},

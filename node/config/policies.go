@@ -100,7 +100,7 @@ const maxPolicies = 64
 
 // What a policy may count by and which layers it may name, in the words of the configuration.
 var (
-	policyDimensions = []string{"address", "key", "user", "organization", "route", "check", "descriptor"}
+	policyDimensions = []string{"address", "key", "owner", "user", "organization", "route", "check", "descriptor"}
 	policyLayers     = []string{"anonymous", "api_key", "user"}
 	// policyNames are reserved for built-in policies. Names that begin with guardPrefix are reserved for sign-ins.
 	policyNames = []string{"anonymous", "api_key", "user", "documents", "check", "descriptor", "gubernator"}
@@ -209,7 +209,7 @@ func (v *validator) policyReach(key string, p PolicyConfig, routes bool) {
 		return
 	}
 	switch {
-	case by("key") && by("user"):
+	case (by("key") || by("owner")) && by("user"):
 		v.fail(key+".by", "counts nothing: no request has both a key and a user")
 	case by("route") && !routes:
 		v.fail(key+".by", "counts nothing: there are no [[routes]]")
@@ -217,7 +217,7 @@ func (v *validator) policyReach(key string, p PolicyConfig, routes bool) {
 	for i, layer := range p.Layers {
 		at, lacks := fmt.Sprintf("%s.layers[%d]", key, i), ""
 		switch {
-		case by("key") && layer != "api_key":
+		case (by("key") || by("owner")) && layer != "api_key":
 			lacks = "key"
 		case by("user") && layer != "user":
 			lacks = "user"

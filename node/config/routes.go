@@ -41,7 +41,7 @@ func (v *validator) identityHeaders() {
 	seen := make(map[string]string)
 	for _, name := range []struct{ key, value string }{
 		{"method", h.Method}, {"user", h.User}, {"organization", h.Organization}, {"key", h.Key}, {"scopes", h.Scopes}, {"username", h.Username}, {"email", h.Email},
-		{"issuer", h.Issuer},
+		{"issuer", h.Issuer}, {"owner", h.Owner}, {"metadata", h.Metadata},
 	} {
 		if name.value == "" {
 			continue // only those without a default can be

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/credential"
 	"sluice/node/logging"
 	"sluice/node/netname"
 	"sluice/node/secret"
@@ -446,6 +447,10 @@ func (v *validator) auth() {
 	}
 	v.between("auth.max_staleness", a.MaxStaleness, tomlfile.Duration(500*time.Millisecond), tomlfile.Duration(time.Hour))
 	v.organizations("auth.introspectors", a.Introspectors)
+	if problem := credential.KeyPrefixProblem(a.KeyPrefix); problem != "" && a.KeyPrefix != "" {
+		v.fail("auth.key_prefix", "%s, not %s", problem, logging.Quote(a.KeyPrefix))
+	}
+	v.words("auth.forwarded_metadata", a.ForwardedMetadata, a.ForwardedMetadata) // any name, but only once
 	for i, prefix := range a.ImportedKeyPrefixes {
 		key := fmt.Sprintf("auth.imported_key_prefixes[%d]", i)
 		switch {

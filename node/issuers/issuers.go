@@ -144,7 +144,7 @@ func wordsText(list []string) string {
 
 // CheckHeaders calls fail for each header that a claim cannot fill. key is the entry's place in the configuration.
 func (e *Entry) CheckHeaders(key string, h authapi.IdentityHeaders, fail func(key, format string, args ...any)) {
-	taken := []string{h.Method, h.User, h.Organization, h.Key, h.Scopes, h.Issuer}
+	taken := []string{h.Method, h.User, h.Organization, h.Key, h.Scopes, h.Issuer, h.Owner, h.Metadata}
 	check := func(key string, headers map[string]string) {
 		for _, name := range slices.Sorted(maps.Keys(headers)) {
 			switch problem := authapi.IdentityHeaderProblem(name); {

@@ -82,7 +82,7 @@ func Check(key, value []byte) error {
 		if len(key) < 9 {
 			err = errors.New("not an age")
 		}
-	case UserName, UserEmail, UserIdentity, UserMember, UserInvitation, KeyHash, OrgKey,
+	case UserName, UserEmail, UserIdentity, UserMember, UserInvitation, KeyHash, OrgKey, OwnerKey, Metadata,
 		UserSession, OrgAudit, Gone:
 	default:
 		err = errors.New("unknown kind")

@@ -40,6 +40,8 @@ const (
 	APIKey         Kind = 'k' // k<key> -> APIKey, LastUsedAt left 0
 	KeyHash        Kind = 'h' // h<hash> -> key; present and previous secret
 	OrgKey         Kind = 'K' // K<org> 0 <key>; keys that are not revoked
+	OwnerKey       Kind = 'O' // O<org> 0 <owner> 0 <key>; keys with an owner that are not revoked. From level 3 on
+	Metadata       Kind = 'M' // M<key or org> -> the text of a state.Metadata. From level 3 on
 	KeyUse         Kind = 't' // t<key> -> time of last use; from logs older than KeyUsage
 	KeyUsage       Kind = 'T' // T<key> -> KeyUsage
 	Session        Kind = 's' // s<session> -> Session
@@ -117,6 +119,9 @@ func (k Kind) Timed(at int64, rest string) []byte {
 func (k Kind) Numbered(index uint64) []byte {
 	return binary.BigEndian.AppendUint64(k.Prefix(), index)
 }
+
+// OwnerKeyOf returns the key that lists an API key among its owner's.
+func OwnerKeyOf(org, owner, id string) []byte { return OwnerKey.Pair(org, owner+"\x00"+id) }
 
 // OrgAuditKey returns the key that lists an event in its organization's audit log.
 func OrgAuditKey(org string, at int64, event string) []byte {

@@ -128,13 +128,28 @@ func (v *View) userBy(index []byte) (user *state.User, err error) {
 }
 
 // Organization finds an organization by id.
-func (v *View) Organization(id string) (*state.Organization, error) {
-	return one[state.Organization](v, Org.Key(id))
+func (v *View) Organization(id string) (org *state.Organization, err error) {
+	err = v.read(func(r Reading) error {
+		if org, err = find[state.Organization](r, Org.Key(id)); err == nil && org != nil {
+			org.Metadata, err = ReadMetadata(r, id)
+		}
+		return err
+	})
+	return org, err
 }
 
 // Organizations lists organizations, deleted ones too, by id, after the id `after` ("" for the first page).
 func (v *View) Organizations(after string, limit int) ([]state.Organization, error) {
-	return listAfter[state.Organization](v, Org, after, limit)
+	list, err := listAfter[state.Organization](v, Org, after, limit)
+	if err != nil {
+		return nil, err
+	}
+	return list, v.read(func(r Reading) (err error) {
+		for i := 0; i < len(list) && err == nil; i++ {
+			list[i].Metadata, err = ReadMetadata(r, list[i].ID)
+		}
+		return err
+	})
 }
 
 // Membership finds a user's membership of an organization.

@@ -39,8 +39,8 @@ func (v *View) KeyAuth(hash [32]byte) (auth *state.KeyAuth, err error) {
 	return auth, err
 }
 
-// KeyByHash finds a key by the SHA-256 of its present or previous secret, revoked and expired ones too. LastUsedAt is not
-// filled in: no caller needs it, and it would double the cost.
+// KeyByHash finds a key by the SHA-256 of its present or previous secret, revoked and expired ones too. LastUsedAt and Metadata
+// are not filled in, because that would double the cost.
 func (v *View) KeyByHash(hash [32]byte) (key *state.APIKey, err error) {
 	epoch := v.Epoch() // before the read: what is read is at least this new
 	err = v.read(func(r Reading) error {
@@ -84,7 +84,7 @@ func findHash(r Reading, hash *[32]byte, n int) (id string, ok bool, err error) 
 	return string(value), value != nil, err
 }
 
-// findKey loads a key with its last use.
+// findKey loads a key with its last use and its metadata.
 func findKey(r Reading, id string) (*state.APIKey, error) {
 	key, err := find[state.APIKey](r, APIKey.Key(id))
 	if err != nil || key == nil {
@@ -95,7 +95,16 @@ func findKey(r Reading, id string) (*state.APIKey, error) {
 		return nil, err
 	}
 	key.LastUsedAt = usage.LastAt
-	return key, nil
+	if key.HasMetadata {
+		key.Metadata, err = ReadMetadata(r, id)
+	}
+	return key, err
+}
+
+// ReadMetadata returns the metadata of a key or an organization.
+func ReadMetadata(r Reader, id string) (state.Metadata, error) {
+	text, err := r.Get(Metadata.Key(id))
+	return state.Metadata(text), err
 }
 
 // findUsage loads a key's usage; zero if it was never used.
@@ -146,12 +155,17 @@ func (v *View) Keys(organizationID, after string, limit int) ([]state.APIKey, er
 	return v.keysIn(OrgKey.Pair(organizationID, ""), OrgKey.Pair(organizationID, after), limit)
 }
 
+// KeysOfOwner is Keys for the keys of one owner.
+func (v *View) KeysOfOwner(organizationID, owner, after string, limit int) ([]state.APIKey, error) {
+	return v.keysIn(OwnerKeyOf(organizationID, owner, ""), OwnerKeyOf(organizationID, owner, after), limit)
+}
+
 // AllKeys is Keys for all organizations, by organization and then by id, after the key afterID of the organization afterOrganization.
 func (v *View) AllKeys(afterOrganization, afterID string, limit int) ([]state.APIKey, error) {
 	return v.keysIn(OrgKey.Prefix(), OrgKey.Pair(afterOrganization, afterID), limit)
 }
 
-// keysIn lists keys by a part of the index of organizations, after an entry of it.
+// keysIn lists keys by a part of an index, after an entry of it.
 func (v *View) keysIn(prefix, after []byte, limit int) (keys []state.APIKey, err error) {
 	if limit <= 0 {
 		return nil, nil

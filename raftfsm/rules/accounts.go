@@ -57,6 +57,10 @@ func PutUser(b *Batch, user *state.User) {
 
 // addOrg stores an organization with its owner.
 func addOrg(b *Batch, org state.Organization, owner string) {
+	if org.Metadata != "" {
+		putMetadata(b, org.ID, org.Metadata)
+		org.Metadata = ""
+	}
 	b.store(record.Org.Key(org.ID), org)
 	PutMembership(b, &state.Membership{
 		OrganizationID: org.ID,
@@ -70,8 +74,13 @@ func createOrg(b *Batch, c state.CreateOrg) state.Result {
 	if result, ok := replayed(b, c.Idempotency); ok {
 		return result
 	}
+	if c.Actor != nil {
+		if code := checkOrgMaker(b, *c.Actor, c.OwnerID); code != "" {
+			return refuse(code)
+		}
+	}
 	switch {
-	case !validID(c.Organization.ID) || !validName(c.Organization.Name):
+	case !validID(c.Organization.ID) || !validName(c.Organization.Name) || len(c.Organization.Metadata) > maxMetadata:
 		return refuse(state.CodeInvalid)
 	case activeUser(b, c.OwnerID) == nil:
 		return refuse(state.CodeNotFound)

@@ -62,7 +62,7 @@ func importUser(b *Batch, user *state.User, org *state.Organization) byte {
 
 func importKey(b *Batch, key state.APIKey, owner string) byte {
 	if !validID(key.ID) || len(key.Hash) != record.HashSize || len(key.PreviousHash) != 0 || !validName(key.Name) || len(key.Prefix) > maxName ||
-		!validScopes(key.Scopes) || key.RevokedAt != 0 || key.CreatedBy != "" || (key.OrganizationID == "") == (owner == "") {
+		!validScopes(key.Scopes) || !validKeyFields(&key) || key.RevokedAt != 0 || key.CreatedBy != "" || (key.OrganizationID == "") == (owner == "") {
 		return state.RowInvalid
 	}
 	if owner != "" {

@@ -14,14 +14,14 @@ func createKey(b *Batch, c state.CreateKey) state.Result {
 	}
 	key := c.Key
 	if !validID(key.ID) || !validID(key.OrganizationID) || len(key.Hash) != record.HashSize || len(key.PreviousHash) != 0 ||
-		len(key.Name) > maxName || !validScopes(key.Scopes) || key.RevokedAt != 0 {
+		len(key.Name) > maxName || !validScopes(key.Scopes) || !validKeyFields(&key) || key.RevokedAt != 0 {
 		return refuse(state.CodeInvalid)
 	}
 	if liveOrg(b, key.OrganizationID) == nil {
 		return refuse(state.CodeNotFound)
 	}
 	grants, ok := may(b, c.Actor, key.OrganizationID)
-	if !ok || !covers(grants, key.Scopes) {
+	if !ok || !covers(grants, key.Scopes) || boundsOf(b, c.Actor).CheckSecret(&key) != "" {
 		return refuse(state.CodeForbidden)
 	}
 	if b.has(record.APIKey.Key(key.ID)) || b.has(record.KeyHash.Key(string(key.Hash))) {
@@ -88,8 +88,12 @@ func addKeys(b *Batch, org *state.Organization, maker string, n int64) {
 	}
 }
 
-// PutKey stores an API key with the index entries for its present secret and its organization. It checks nothing.
+// PutKey stores an API key with its metadata and its index entries. It checks nothing.
 func PutKey(b *Batch, key *state.APIKey) {
+	if key.HasMetadata = key.Metadata != ""; key.HasMetadata {
+		putMetadata(b, key.ID, key.Metadata)
+	}
+	indexOwner(b, key)
 	saveKey(b, key)
 	b.put(record.KeyHash.Key(string(key.Hash)), []byte(key.ID))
 	b.put(record.OrgKey.Pair(key.OrganizationID, key.ID), nil)
@@ -98,7 +102,7 @@ func PutKey(b *Batch, key *state.APIKey) {
 // saveKey stores a key's record. The last use has a separate record: it changes every minute, the key hardly ever.
 func saveKey(b *Batch, key *state.APIKey) {
 	saved := *key
-	saved.LastUsedAt = 0
+	saved.LastUsedAt, saved.Metadata = 0, ""
 	b.store(record.APIKey.Key(key.ID), saved)
 }
 
@@ -129,6 +133,9 @@ func updateKey(b *Batch, c state.UpdateKey) state.Result {
 	}
 	if c.Name != nil && len(*c.Name) > maxName || c.Scopes != nil && !validScopes(*c.Scopes) {
 		return refuse(state.CodeInvalid)
+	}
+	if code := changeKeyFields(b, key, &c); code != "" {
+		return refuse(code)
 	}
 	if c.Name != nil {
 		key.Name = *c.Name
@@ -168,7 +175,7 @@ func rotateKey(b *Batch, c state.RotateKey) state.Result {
 	}
 	// Whoever rotates a key gets its secret: a key that rotated a stronger one would have more than it was given.
 	grants, ok := may(b, c.Actor, key.OrganizationID)
-	if !ok || !covers(grants, key.Scopes) {
+	if !ok || !covers(grants, key.Scopes) || boundsOf(b, c.Actor).CheckSecret(withMetadata(b, key)) != "" {
 		return refuse(state.CodeForbidden)
 	}
 	if !bytes.Equal(key.Hash, c.OldHash) || b.has(record.KeyHash.Key(string(c.NewHash))) {
@@ -202,7 +209,7 @@ func endKey(b *Batch, c state.RevokeKey, alone bool) state.Result {
 	if key == nil {
 		return refuse(state.CodeNotFound)
 	}
-	if _, ok := may(b, c.Actor, key.OrganizationID); !ok {
+	if _, ok := may(b, c.Actor, key.OrganizationID); !ok || !boundsOf(b, c.Actor).Sees(key) {
 		return refuse(state.CodeForbidden)
 	}
 	markRevoked(b, key, c.At, alone)
@@ -222,6 +229,7 @@ func markRevoked(b *Batch, key *state.APIKey, at int64, alone bool) {
 		}
 	}
 	key.RevokedAt = max(at, 1)
+	unindexOwner(b, key)
 	b.delete(record.OrgKey.Pair(key.OrganizationID, key.ID))
 }
 

@@ -17,7 +17,7 @@ func validRole(role string) bool {
 var everything = []string{"*"}
 
 // mayGive reports whether an actor with these grants (see may) can give and take each of the roles. Only owners can do so for
-// owners. For admins a key needs every scope, because an admin can make such a key.
+// owners. For admins a key needs every scope and every network, because an admin can make such a key.
 func mayGive(b *Batch, actor state.Actor, grants *[]string, org string, roles ...string) bool {
 	for _, role := range roles {
 		switch role {
@@ -26,7 +26,7 @@ func mayGive(b *Batch, actor state.Actor, grants *[]string, org string, roles ..
 				return false
 			}
 		case state.RoleAdmin:
-			if !covers(grants, everything) {
+			if !covers(grants, everything) || boundsOf(b, actor).Networks != "" {
 				return false
 			}
 		}
@@ -100,7 +100,7 @@ func dropMembership(b *Batch, org, user string) {
 }
 
 func updateOrg(b *Batch, c state.UpdateOrg) state.Result {
-	if c.Name == nil || !validName(*c.Name) {
+	if c.Name == nil && c.Metadata == nil || c.Name != nil && !validName(*c.Name) || c.Metadata != nil && len(*c.Metadata) > maxMetadata {
 		return refuse(state.CodeInvalid)
 	}
 	org := liveOrg(b, c.OrganizationID)
@@ -110,7 +110,12 @@ func updateOrg(b *Batch, c state.UpdateOrg) state.Result {
 	if _, ok := may(b, c.Actor, org.ID); !ok {
 		return refuse(state.CodeForbidden)
 	}
-	org.Name = *c.Name
+	if c.Name != nil {
+		org.Name = *c.Name
+	}
+	if c.Metadata != nil {
+		putMetadata(b, org.ID, *c.Metadata)
+	}
 	b.store(record.Org.Key(org.ID), org)
 	audit(b, c.Audit)
 	return state.Result{}
@@ -145,6 +150,7 @@ func deleteOrg(b *Batch, c state.DeleteOrg) state.Result {
 		dropMembership(b, org.ID, m.UserID)
 	}
 	org.DeletedAt = max(c.At, 1)
+	putMetadata(b, org.ID, "")
 	b.store(record.Org.Key(org.ID), org)
 	b.effects |= ChangedAccess
 	audit(b, c.Audit)

@@ -158,6 +158,8 @@ func liveOrg(b *Batch, id string) *state.Organization {
 func may(b *Batch, actor state.Actor, org string) (grants *[]string, ok bool) {
 	switch {
 	case liveOrg(b, org) == nil:
+	case actor.Operator:
+		return nil, true
 	case actor.UserID != "" && actor.KeyID == "":
 		if activeUser(b, actor.UserID) == nil {
 			return nil, false
@@ -178,7 +180,7 @@ func may(b *Batch, actor state.Actor, org string) (grants *[]string, ok bool) {
 		}
 		// A chain of makers that is too long disables nothing here: such keys are invalid in any case (View.KeyAuth), and
 		// entries older than that bound must apply as they did.
-		if len(actor.Scopes) == 0 || !state.ScopeCovers(key.Scopes, actor.Scopes) || makers.Disabled {
+		if len(actor.Scopes) == 0 || !state.ScopeCovers(key.Scopes, actor.Scopes) || makers.Disabled || key.DisabledBy != "" {
 			return nil, false
 		}
 		return &key.Scopes, true

@@ -69,6 +69,7 @@ func leaveAll(b *Batch, user *state.User, at int64) (count int, code string) {
 		switch {
 		case len(list) == 1:
 			org.DeletedAt = at
+			putMetadata(b, id, "")
 			if org.Personal {
 				org.Name = "" // it was the user's own
 			}

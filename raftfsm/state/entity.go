@@ -65,6 +65,8 @@ type Organization struct {
 	CreatedBy string `cbor:"7,keyasint"`
 	// Keys counts the unrevoked API keys that were made at level 3 or above.
 	Keys int64 `cbor:"8,keyasint,omitempty" level:"3"`
+	// Metadata is left out of the organization's record.
+	Metadata Metadata `cbor:"9,keyasint,omitempty" level:"3"`
 }
 
 // Roles of a member, strongest first.
@@ -114,12 +116,21 @@ type APIKey struct {
 	// RateCapped is true if the plan's limit applies besides RateLimit. It is false for a limit that an operator set, or that
 	// was set below level 3. The rules decide it; its value in a command is ignored.
 	RateCapped bool `cbor:"22,keyasint,omitempty" level:"3"`
+	// Owner is the organization's own name for the customer who holds the key; "" for none.
+	Owner string `cbor:"30,keyasint,omitempty" level:"3"`
+	// Metadata is left out of the key's record, which has HasMetadata instead. The rules decide HasMetadata.
+	Metadata    Metadata `cbor:"31,keyasint,omitempty" level:"3"`
+	HasMetadata bool     `cbor:"32,keyasint,omitempty" level:"3"`
+	// DisabledBy is ByOrganization or ByOperator while the key is switched off. After Lineage.Bind it may be the id of a disabled maker.
+	DisabledBy string `cbor:"33,keyasint,omitempty" level:"3"`
+	// Networks are where requests with the key may come from.
+	Networks Networks `cbor:"34,keyasint,omitempty" level:"3"`
 }
 
 // KeyAuth holds everything needed to authenticate an API key, read at one moment of the state.
 type KeyAuth struct {
-	Key          APIKey        // restricted by its makers (Lineage.Bind); LastUsedAt is not filled in
-	Organization *Organization // nil if there is no record of it; Name is not filled in
+	Key          APIKey        // restricted by its makers (Lineage.Bind); LastUsedAt and Metadata are not filled in
+	Organization *Organization // nil if there is no record of it; Name and Metadata are not filled in
 	// Disabled is true while the user from whom the key descends is disabled, or if the chain of makers is longer than
 	// MaxKeyChain. A deleted account disables nothing, because the key belongs to the organization.
 	Disabled bool

@@ -99,6 +99,16 @@ func (k *APIKey) read(r *flatReader, field uint64) {
 		k.Made = r.int()
 	case 22:
 		k.RateCapped = r.bool()
+	case 30:
+		k.Owner = r.string()
+	case 31:
+		k.Metadata = Metadata(r.string())
+	case 32:
+		k.HasMetadata = r.bool()
+	case 33:
+		k.DisabledBy = r.string()
+	case 34:
+		k.Networks = Networks(r.string())
 	default:
 		r.failed = true
 	}
@@ -182,6 +192,8 @@ func (o *Organization) read(r *flatReader, field uint64) {
 		o.CreatedBy = r.string()
 	case 8:
 		o.Keys = r.int()
+	case 9:
+		o.Metadata = Metadata(r.string())
 	default:
 		r.failed = true
 	}

@@ -24,6 +24,8 @@ type Lineage struct {
 	ExpiresAt int64 // the keys end at this time at the latest; 0: no such bound
 	Bounded   bool  // the keys have no other scopes than Scopes
 	Scopes    []string
+	// DisabledBy is the id of the nearest maker key that is switched off; "" for none.
+	DisabledBy string
 }
 
 // LineageOf follows the chain of makers, starting at the id of a user or a key. The functions user and key look up an id, and
@@ -58,9 +60,10 @@ func findMaker(id string, user func(id string) *User) *User {
 	return user(id)
 }
 
-// Bind applies the restrictions to a key's scopes, expiry and revocation.
+// Bind applies the restrictions to a key's scopes, expiry, revocation and switch.
 func (l *Lineage) Bind(k *APIKey) {
 	k.RevokedAt = cmp.Or(k.RevokedAt, l.RevokedAt)
+	k.DisabledBy = cmp.Or(k.DisabledBy, l.DisabledBy)
 	k.ExpiresAt = Sooner(k.ExpiresAt, l.end(k))
 	if l.Bounded && !ScopeCovers(l.Scopes, k.Scopes) {
 		k.Scopes = ScopesWithin(k.Scopes, l.scopes(k))
@@ -97,6 +100,9 @@ func (l Lineage) through(k *APIKey) Lineage {
 	}
 	if k.Binds&BindsLife != 0 {
 		next.RevokedAt = cmp.Or(l.RevokedAt, k.RevokedAt)
+	}
+	if k.DisabledBy != "" && k.RevokedAt == 0 { // a revoked maker could never be enabled again
+		next.DisabledBy = k.ID
 	}
 	return next
 }

@@ -301,6 +301,7 @@ func TestContract_Long(t *testing.T) {
 	w.noInvitations(who, at)
 	w.organizations(who, at)
 	w.keys(who, at)
+	w.keyFields(who, at)
 	w.tokens(who, at)
 	w.checks(who, at)
 	w.providers(who)
@@ -312,6 +313,7 @@ func TestContract_Long(t *testing.T) {
 	elsewhere := map[string][]int{"GET /api/v1/auth/{provider}/callback": {200, 302, 401, 403, 409}, "GET /readyz": {503},
 		"DELETE /api/v1/auth/identities/{provider}": {204, 409, 422}, "POST /api/v1/auth/password": {200}, "POST /api/v1/auth/exchange": {200, 403, 404},
 		"POST /api/v1/api-keys": {409}, "POST /api/v1/organizations": {409}, "DELETE /api/v1/api-keys/{id}": {409},
+		"PATCH /api/v1/api-keys/{id}": {409}, "PATCH /api/v1/organizations/{id}": {409}, // during an upgrade
 		// These need other settings (TestContract_Closed_Long).
 		"POST /api/v1/auth/register": {403}, opAccept: {200, 409}, opRefuse: {204}, opWithdraw: {204},
 	}

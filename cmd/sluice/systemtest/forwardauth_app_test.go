@@ -34,7 +34,7 @@ type seen struct {
 }
 
 // identityHeaders are those that only Sluice may set.
-var identityHeaders = []string{"X-Auth-Method", "X-Auth-User", "X-Auth-Organization", "X-Auth-Key", "X-Auth-Scopes", "X-Auth-Issuer"}
+var identityHeaders = []string{"X-Auth-Method", "X-Auth-User", "X-Auth-Organization", "X-Auth-Key", "X-Auth-Scopes", "X-Auth-Issuer", "X-Auth-Owner", "X-Auth-Metadata"}
 
 func startApp(t *testing.T) *app {
 	t.Helper()

@@ -65,6 +65,7 @@ func TestReadme_NginxSite_Long(t *testing.T) {
 	})
 	f := &front{protected: p, url: url, client: "127.0.9.1"}
 	spoofed := map[string]string{"X-Auth-Method": "spoofed", "X-Auth-User": "spoofed", "X-Auth-Organization": "spoofed", "X-Auth-Key": "spoofed", "X-Auth-Scopes": "spoofed", "X-Auth-Issuer": "spoofed",
+		"X-Auth-Owner": "spoofed", "X-Auth-Metadata": "spoofed", "X-Auth-Email": "spoofed", "X-Auth-Client": "spoofed", "X-Rewrite-Url": "spoofed",
 		"X-Original-URL": "http://x/", "X-Original-Method": "GET", "X-Forwarded-For": "192.0.2.1"}
 	roomInMinute(t, readyWithin/2)
 	for n := range 12 {

@@ -32,7 +32,7 @@ http:
           - X-Http-Method
           - X-Method-Override
         # The client's own are taken away first.
-        authResponseHeaders: ["X-Auth-Method", "X-Auth-User", "X-Auth-Organization", "X-Auth-Key", "X-Auth-Scopes", "X-Auth-Issuer", "X-Auth-Email", "X-Auth-Client"]
+        authResponseHeaders: ["X-Auth-Method", "X-Auth-User", "X-Auth-Organization", "X-Auth-Key", "X-Auth-Scopes", "X-Auth-Issuer", "X-Auth-Owner", "X-Auth-Metadata", "X-Auth-Email", "X-Auth-Client"]
         maxResponseBodySize: 65536
     # The application needs no credential. Behind forwardAuth, which does.
     no-credentials:

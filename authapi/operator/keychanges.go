@@ -1,0 +1,116 @@
+package operator
+
+import (
+	"context"
+	"strconv"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
+	"sluice/authapi/organization"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// KeyRequest describes a key that an operator creates.
+type KeyRequest struct {
+	organization.CreateKeyRequest
+	Note string `json:"note,omitempty"` // for the audit log, at most 500 bytes
+}
+
+var asOperator = state.Actor{Operator: true}
+
+// CreateKey creates a key in any organization. The result has the secret.
+func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (Key, error) {
+	now := s.clock()
+	key := state.APIKey{
+		ID: web.NewID(web.IDKey, now), OrganizationID: req.OrganizationID, CreatedBy: state.ByOperator, Environment: credential.EnvLive,
+		CreatedAt: now.UnixMilli(),
+	}
+	if err := organization.FillKey(s.settings.Live(), s.state.Level(), now, &key, req.CreateKeyRequest); err != nil {
+		return Key{}, err
+	}
+	if !web.PlainID(key.OrganizationID) {
+		return Key{}, errNoSuchOrganization()
+	}
+	secret, hash, prefix := s.credentials.NewKey(key.Environment)
+	key.Hash, key.Prefix = hash[:], prefix
+	err := s.proposeForKey(ctx, req.Note, errNoSuchOrganization(), state.CreateKey{Key: key, Actor: asOperator, Audit: []state.AuditEvent{
+		by.event(now, "api_key.created", key.OrganizationID, cluster.KindKey, key.ID, noted(req.Note, organization.CreatedDetail(&key)...)...),
+	}})
+	if err != nil {
+		return Key{}, err
+	}
+	return s.changedKey(key.ID, secret)
+}
+
+// SetKeyEnabled switches a key and its descendants off or on. The organization cannot enable a key that an operator has disabled.
+func (s *Service) SetKeyEnabled(ctx context.Context, by Operator, name string, enabled bool, note string) (Key, error) {
+	key, err := s.lookUpKey(name)
+	if err != nil {
+		return Key{}, operatorError(err)
+	}
+	detail := noted(note, "changed", "enabled", "enabled", strconv.FormatBool(enabled))
+	err = s.proposeForKey(ctx, note, errNoSuchKey(), state.UpdateKey{KeyID: key.ID, Actor: asOperator, Enabled: &enabled, Audit: []state.AuditEvent{
+		by.event(s.clock(), "api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, detail...),
+	}})
+	if err != nil {
+		return Key{}, err
+	}
+	return s.changedKey(key.ID, "")
+}
+
+// RotateKey gives a key a new secret, which the result has. The previous secret works for graceSeconds more.
+func (s *Service) RotateKey(ctx context.Context, by Operator, name string, graceSeconds int64, note string) (Key, error) {
+	key, err := s.lookUpKey(name)
+	if err != nil {
+		return Key{}, operatorError(err)
+	}
+	now := s.clock()
+	until, err := organization.GraceEnd(now, graceSeconds)
+	if err != nil {
+		return Key{}, err
+	}
+	secret, hash, prefix := s.credentials.NewKey(key.Environment)
+	detail := noted(note, "grace_period_seconds", strconv.FormatInt(graceSeconds, 10))
+	err = s.proposeForKey(ctx, note, errNoSuchKey(), state.RotateKey{
+		KeyID: key.ID, Actor: asOperator, OldHash: key.Hash, NewHash: hash[:], NewPrefix: prefix, At: now.UnixMilli(), PreviousUntil: until,
+		Audit: []state.AuditEvent{by.event(now, "api_key.rotated", key.OrganizationID, cluster.KindKey, key.ID, detail...)},
+	})
+	if err != nil {
+		return Key{}, err
+	}
+	return s.changedKey(key.ID, secret)
+}
+
+// proposeForKey proposes a command whose actor is an operator. It returns gone if the key or its organization has ended.
+func (s *Service) proposeForKey(ctx context.Context, note string, gone error, cmd state.Command) error {
+	if err := checkNote(note); err != nil {
+		return err
+	}
+	if err := organization.NeedLevel(s.state.Level()); err != nil {
+		return err
+	}
+	ctx, cancel := s.operatorContext(ctx)
+	defer cancel()
+	switch _, err := s.cluster.Propose(ctx, cmd); {
+	case cluster.RefusedWith(err, state.CodeNotFound), cluster.RefusedWith(err, state.CodeForbidden):
+		return gone
+	case err != nil:
+		return operatorError(err)
+	}
+	return nil
+}
+
+// changedKey reads a key that this node has just changed. It needs no leader, so an election cannot lose the secret.
+func (s *Service) changedKey(id, secret string) (Key, error) {
+	key, err := s.state.Key(id)
+	if err != nil {
+		return Key{}, err
+	}
+	if key == nil {
+		return Key{}, errNoSuchKey()
+	}
+	shown, err := s.operatorKey(key)
+	shown.Key = secret
+	return shown, err
+}

@@ -1,0 +1,81 @@
+package organization
+
+import (
+	"strings"
+	"time"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
+	"sluice/authapi/policy"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// KeyFilterQuery are the parameters that ReadKeyFilter reads.
+var KeyFilterQuery = []string{"environment", "name", "created_by", "scope", "expired", "owner", "prefix", "enabled", "metadata"}
+
+// MaxPrefix is the longest beginning of a key that is stored or searched for, in bytes. Every key that Sluice makes is longer.
+const MaxPrefix = 32
+
+// KeyFilter selects keys of a list; zero fields select all.
+type KeyFilter struct {
+	environment string
+	name        string // part of the name, in lower case
+	createdBy   string
+	scope       string // what the key may do, by whichever of its scopes
+	expired     *bool
+	enabled     *bool
+	owner       string
+	prefix      string // may be shorter or longer than the stored one
+	metadata    metadataFilter
+}
+
+// ReadKeyFilter reads the filters of a list, all mistakes at once.
+func ReadKeyFilter(lv *policy.Set, query func(name string) string) (f KeyFilter, err error) {
+	f = KeyFilter{environment: query("environment"), name: strings.ToLower(query("name")), createdBy: query("created_by"), scope: query("scope")}
+	var wrong []web.FieldError
+	add := func(bad bool, field, detail string) {
+		if bad {
+			wrong = append(wrong, web.FieldError{Field: field, Detail: detail})
+		}
+	}
+	add(f.environment != "" && f.environment != credential.EnvLive && f.environment != credential.EnvTest, "environment", `must be "live" or "test"`)
+	add(len(f.name) > 4*web.NameMax, "name", "must have at most 100 characters")
+	add(f.createdBy != "" && !web.PlainID(f.createdBy), "created_by", "must be the id of a user or a key")
+	add(f.scope != "" && !lv.ValidScope(f.scope), "scope", "must be a scope")
+	truth := func(name string) *bool {
+		text := query(name)
+		if text == "" {
+			return nil
+		}
+		add(text != "true" && text != "false", name, "must be true or false")
+		return new(text == "true")
+	}
+	f.expired, f.enabled = truth("expired"), truth("enabled")
+	f.owner, f.prefix, f.metadata = query("owner"), query("prefix"), metadataFilter(query("metadata"))
+	add(f.owner != "" && CheckOwner(f.owner) != "", "owner", CheckOwner(f.owner))
+	add(len(f.prefix) > MaxPrefix, "prefix", "must be only the beginning of a key, at most 32 characters: a whole key must not stand in a URL")
+	add(f.metadata.check() != "", "metadata", f.metadata.check())
+	return f, web.InvalidFields(wrong)
+}
+
+// Selects reports whether the key matches all filters.
+func (f *KeyFilter) Selects(k *state.APIKey, now time.Time) bool {
+	return (f.environment == "" || k.Environment == f.environment) &&
+		(f.name == "" || strings.Contains(strings.ToLower(k.Name), f.name)) &&
+		(f.createdBy == "" || k.CreatedBy == f.createdBy) &&
+		(f.scope == "" || state.ScopeAllows(k.Scopes, f.scope)) &&
+		(f.owner == "" || k.Owner == f.owner) &&
+		(strings.HasPrefix(k.Prefix, f.prefix) || k.Prefix != "" && strings.HasPrefix(f.prefix, k.Prefix)) &&
+		(f.enabled == nil || *f.enabled == (k.DisabledBy == "")) &&
+		f.metadata.selects(k.Metadata) &&
+		(f.expired == nil || *f.expired == expiredAt(k, now))
+}
+
+// Candidates is State.Keys. It leaves out other owners' keys if the state has an index for that.
+func (f *KeyFilter) Candidates(from cluster.State, org, after string, limit int) ([]state.APIKey, error) {
+	if index, ok := from.(cluster.OwnerIndex); ok && f.owner != "" {
+		return index.KeysOfOwner(org, f.owner, after, limit)
+	}
+	return from.Keys(org, after, limit)
+}

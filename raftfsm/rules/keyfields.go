@@ -1,0 +1,114 @@
+package rules
+
+import (
+	"strings"
+
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/state"
+)
+
+// Bounds in bytes.
+const (
+	maxOwner    = 800
+	maxNetworks = 2200
+	maxMetadata = 32 << 10
+)
+
+func validKeyFields(k *state.APIKey) bool {
+	return len(k.Owner) <= maxOwner && strings.IndexByte(k.Owner, 0) < 0 && len(k.Networks) <= maxNetworks && len(k.Metadata) <= maxMetadata &&
+		(k.DisabledBy == "" || k.DisabledBy == state.ByOrganization || k.DisabledBy == state.ByOperator)
+}
+
+// putMetadata stores the metadata of a key or an organization. It writes nothing if there neither is nor was any.
+func putMetadata(b *Batch, id string, m state.Metadata) {
+	if at := record.Metadata.Key(id); m != "" {
+		b.put(at, []byte(m))
+	} else if b.has(at) {
+		b.delete(at)
+	}
+}
+
+// withMetadata fills in the metadata of a loaded key, and returns the key.
+func withMetadata(b *Batch, key *state.APIKey) *state.APIKey {
+	if key.HasMetadata {
+		key.Metadata = state.Metadata(b.get(record.Metadata.Key(key.ID)))
+	}
+	return key
+}
+
+func boundsOf(b *Batch, actor state.Actor) state.KeyBounds {
+	if actor.KeyID != "" {
+		if key := liveKey(b, actor.KeyID); key != nil {
+			return withMetadata(b, key).Bounds()
+		}
+	}
+	return state.KeyBounds{}
+}
+
+func indexOwner(b *Batch, key *state.APIKey) {
+	if key.Owner != "" {
+		b.put(record.OwnerKeyOf(key.OrganizationID, key.Owner, key.ID), nil)
+	}
+}
+
+func unindexOwner(b *Batch, key *state.APIKey) {
+	if key.Owner != "" {
+		b.delete(record.OwnerKeyOf(key.OrganizationID, key.Owner, key.ID))
+	}
+}
+
+// changeKeyFields changes the owner, metadata, networks and switch of a key, which the caller saves. It returns the code of a
+// refusal, or "".
+func changeKeyFields(b *Batch, key *state.APIKey, c *state.UpdateKey) string {
+	if boundsOf(b, c.Actor).CheckUpdate(withMetadata(b, key), c) != "" {
+		return state.CodeForbidden
+	}
+	before := *key
+	if c.Owner != nil {
+		key.Owner = *c.Owner
+	}
+	if c.Metadata != nil {
+		key.Metadata, key.HasMetadata = *c.Metadata, *c.Metadata != ""
+	}
+	if c.Networks != nil {
+		key.Networks = *c.Networks
+	}
+	switch {
+	case c.Enabled == nil:
+	case *c.Enabled:
+		key.DisabledBy = ""
+	case c.Actor.Operator:
+		key.DisabledBy = state.ByOperator
+	case key.DisabledBy == "":
+		key.DisabledBy = state.ByOrganization
+	}
+	if !validKeyFields(key) {
+		return state.CodeInvalid
+	}
+	if key.Owner != before.Owner {
+		unindexOwner(b, &before)
+		indexOwner(b, key)
+	}
+	if key.Metadata != before.Metadata {
+		putMetadata(b, key.ID, key.Metadata)
+	}
+	if key.Bounds() != before.Bounds() || key.DisabledBy != before.DisabledBy {
+		b.effects |= ChangedAccess
+	}
+	return ""
+}
+
+// checkOrgMaker checks that a key may create an organization for a user. It returns the code of a refusal, or "".
+func checkOrgMaker(b *Batch, actor state.Actor, owner string) string {
+	key := liveKey(b, actor.KeyID)
+	if key == nil || key.Owner != "" {
+		return state.CodeForbidden
+	}
+	if _, ok := may(b, actor, key.OrganizationID); !ok {
+		return state.CodeForbidden
+	}
+	if membership(b, key.OrganizationID, owner) == nil {
+		return state.CodeNotFound
+	}
+	return ""
+}
