@@ -188,6 +188,11 @@ linters:
           list-mode: strict
           files: ["**/authapi/issuer/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/web$, filippo.io/bigmod, github.com/go-jose/go-jose/v4, github.com/golang-jwt/jwt/v5]
+        room-authapi-keycheck:
+          list-mode: strict
+          files: ["**/authapi/keycheck/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/edge$, sluice/authapi/issuer$,
+            sluice/authapi/policy$, sluice/authapi/web$, sluice/raftfsm/state$]
         room-authapi-oauth:
           list-mode: strict
           files: ["**/authapi/oauth/*.go", "!$test"]

@@ -97,6 +97,8 @@ type AuthConfig struct {
 	AuditRetention    time.Duration
 	// KeyPrefix is how new API keys begin; default "sk". Keys with other prefixes stay valid.
 	KeyPrefix string
+	// KeepLeakedKeys makes a report of a leaked key a warning. Otherwise the key is revoked.
+	KeepLeakedKeys bool
 	// ForwardedMetadata names the pairs of a key's metadata that applications get in a header.
 	ForwardedMetadata []string
 	// ImportedKeyPrefixes are the prefixes of imported keys that are not in Sluice's own format.

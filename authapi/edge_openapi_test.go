@@ -68,7 +68,8 @@ func TestOpenAPI_IsTheRouteTable(t *testing.T) {
 					schemes[name] = true
 				}
 			}
-			if takes := schemes["bearer"] && !schemes["nobody"] && !strings.HasPrefix(path, "/oauth2/") && !strings.HasPrefix(path, "/api/v1/limits/") && path != "/v1/GetRateLimits"; takes != schemes["session"] {
+			if takes := schemes["bearer"] && !schemes["nobody"] && !strings.HasPrefix(path, "/oauth2/") && !strings.HasPrefix(path, "/api/v1/limits/") &&
+				!strings.HasPrefix(path, keyVerifyPath) && path != "/v1/GetRateLimits"; takes != schemes["session"] {
 				t.Errorf("%s %s: security %v", method, path, op.Security)
 			}
 			var described []string

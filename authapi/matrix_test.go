@@ -289,6 +289,9 @@ func TestMatrix_NoMassAssignment(t *testing.T) {
 	try := func(method, path string, body object) {
 		t.Helper()
 		for _, name := range more {
+			if body[name] != nil {
+				continue // a field of this call
+			}
 			with := maps.Clone(body)
 			with[name] = "x"
 			before := m.cluster.Changes()

@@ -26,7 +26,7 @@ func TestQuery_UnknownParameters(t *testing.T) {
 		path := strings.Replace(r.Pattern, "{provider}", "google", 1)
 		path = regexp.MustCompile(`\{\w+\}`).ReplaceAllString(path, p.org)
 		credential := p.token
-		if strings.HasPrefix(r.Pattern, "/api/v1/limits/") {
+		if strings.HasPrefix(r.Pattern, "/api/v1/limits/") || strings.HasPrefix(r.Pattern, keyVerifyPath) {
 			credential = key
 		}
 		refused(r.Method, path+"?organisation_id=x", credential, "organisation_id", "is not known")

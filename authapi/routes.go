@@ -4,11 +4,16 @@ import (
 	"slices"
 
 	"sluice/authapi/edge"
+	"sluice/authapi/keycheck"
 )
 
 // routeTable is every route that Sluice itself answers.
 func (s *Server) routeTable() []edge.Route {
-	return slices.Concat(s.edgeRoutes(), s.limits.Routes(), s.accounts.Routes(), s.why.Routes(), s.organizations.Routes(), s.providers.Routes())
+	keys := &keycheck.Service{
+		State: s.cfg.State, Cluster: s.cluster, Credentials: s.credentials, Settings: s.edge, Logger: s.cfg.Logger,
+		Introspectors: s.cfg.Auth.Introspectors, KeepLeaked: s.cfg.Auth.KeepLeakedKeys,
+	}
+	return slices.Concat(s.edgeRoutes(), s.limits.Routes(), keys.Routes(), s.accounts.Routes(), s.why.Routes(), s.organizations.Routes(), s.providers.Routes())
 }
 
 // edgeRoutes returns the routes of the health checks, the OpenAPI document and the forward-auth check.

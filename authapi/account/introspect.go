@@ -104,7 +104,8 @@ func (s *Service) handleIntrospect(c *edge.Call) error {
 		return err
 	}
 	org := c.Principal.OrganizationID
-	if slices.Contains(s.cfg.Introspectors, org) {
+	owner := c.Principal.Owner
+	if owner == "" && slices.Contains(s.cfg.Introspectors, org) {
 		if in := s.introspectForeign(c, token); in != nil {
 			return c.WriteJSON(http.StatusOK, in)
 		}
@@ -120,7 +121,7 @@ func (s *Service) handleIntrospect(c *edge.Call) error {
 	}
 	var bad *web.Problem
 	switch {
-	case errors.Is(err, credential.ErrUnknown), errors.As(err, &bad), err == nil && in == nil:
+	case errors.Is(err, credential.ErrUnknown), errors.As(err, &bad), err == nil && (in == nil || owner != "" && in.Owner != owner):
 		c.WriteBody(http.StatusOK, inactive)
 		return nil
 	case err != nil:

@@ -142,6 +142,7 @@ func (c *Config) API(in *Config) (authapi.Config, error) {
 			CookieSessions:      c.Auth.CookieSessions,
 			AuditRetention:      time.Duration(c.Auth.AuditRetention),
 			KeyPrefix:           c.Auth.KeyPrefix,
+			KeepLeakedKeys:      c.Auth.OnLeakedKey == "warn",
 			ForwardedMetadata:   slices.Clone(c.Auth.ForwardedMetadata),
 			ImportedKeyPrefixes: slices.Clone(c.Auth.ImportedKeyPrefixes),
 			Introspectors:       slices.Clone(c.Auth.Introspectors),

@@ -333,6 +333,7 @@ type AuthConfig struct {
 	CookieSessions    bool              `toml:"cookie_sessions"`
 	AuditRetention    tomlfile.Duration `toml:"audit_retention"`
 	KeyPrefix         string            `toml:"key_prefix"`
+	OnLeakedKey       string            `toml:"on_leaked_key"`      // "revoke" or "warn"
 	ForwardedMetadata []string          `toml:"forwarded_metadata"` // names in the metadata of keys
 	// ImportedKeyPrefixes are the prefixes of API keys that were imported by hash from other programs.
 	ImportedKeyPrefixes []string     `toml:"imported_key_prefixes"`

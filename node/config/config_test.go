@@ -260,6 +260,7 @@ func TestLoadConfig_Mistakes(t *testing.T) {
 		{"key prefix", "[auth]\nkey_prefix = \"acme_\"\n", 2, "auth.key_prefix: want 2 to 16"},
 		{"key prefix of refresh tokens", "[auth]\nkey_prefix = \"rt\"\n", 2, "auth.key_prefix: want a prefix that differs"},
 		{"forwarded metadata", "[auth]\nforwarded_metadata = [\"a\", \"a\"]\n", 2, "auth.forwarded_metadata[1]: a is in the list twice"},
+		{"leaked key", "[auth]\non_leaked_key = \"ignore\"\n", 2, "auth.on_leaked_key: want"},
 		{"rule's plan", "[[routes]]\npath = \"/a\"\n[[routes.rules]]\nmethods = [\"*\"]\nplans = [\"pro\"]\n", 5, "routes[0].rules[0].plans[0]: want one of none"},
 		{"plans of anonymous", "[[routes]]\npath = \"/a\"\n[[routes.rules]]\nmethods = [\"*\"]\nplans = [\"none\"]\nanonymous = true\n", 5, "routes[0].rules[0].plans: has no effect"},
 		{"policy without a name", "[[limits.policies]]\nby = [\"key\"]\n", 1, "limits.policies[0].name: is missing"},
@@ -463,7 +464,7 @@ rules = [{ methods = ["*"] }]
 		t.Errorf("the list by environment: %v %+v", err, cfg.Limits.Policies)
 	}
 	_, err = Load(write(t, text), append(secretVariables(), `SLUICE_LIMITS__POLICIES=[{ name = "x", by = ["keyy"], limit = 3, window = "1h" }]`))
-	if err == nil || !strings.Contains(err.Error(), "SLUICE_LIMITS__POLICIES: limits.policies[0].by[0]: want one of address, key, user, organization, route, check, descriptor, not \"keyy\": did you mean key?") {
+	if err == nil || !strings.Contains(err.Error(), "SLUICE_LIMITS__POLICIES: limits.policies[0].by[0]: want one of address, key, owner, user, organization, route, check, descriptor, not \"keyy\": did you mean key?") {
 		t.Errorf("a mistake in the environment: %v", err)
 	}
 }

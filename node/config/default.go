@@ -94,6 +94,7 @@ func Default() Config {
 			Registration:        "open",
 			AuditRetention:      tomlfile.Duration(2160 * time.Hour),
 			KeyPrefix:           "sk",
+			OnLeakedKey:         "revoke",
 			ForwardedMetadata:   []string{},
 			ImportedKeyPrefixes: []string{},
 			Introspectors:       []string{},

@@ -451,6 +451,7 @@ func (v *validator) auth() {
 		v.fail("auth.key_prefix", "%s, not %s", problem, logging.Quote(a.KeyPrefix))
 	}
 	v.words("auth.forwarded_metadata", a.ForwardedMetadata, a.ForwardedMetadata) // any name, but only once
+	v.oneOf("auth.on_leaked_key", a.OnLeakedKey, "revoke", "warn")
 	for i, prefix := range a.ImportedKeyPrefixes {
 		key := fmt.Sprintf("auth.imported_key_prefixes[%d]", i)
 		switch {

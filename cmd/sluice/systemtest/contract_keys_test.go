@@ -8,4 +8,11 @@ func (w *walk) keyFields(who people, at *place) {
 	w.do(create, 201)
 	create.key = at.keys["events:read"]
 	w.do(create, 403)
+
+	check := object{"credential": at.keys["events:read"]}
+	for op, body := range map[string]object{"POST /api/v1/keys/verify": check, "POST /api/v1/keys/verify-many": {"checks": []object{check}}} {
+		w.do(call{op: op, key: at.keys["*"], body: body}, 200)
+		w.do(call{op: op, key: who.narrow, body: body}, 403)
+	}
+	w.do(call{op: "POST /api/v1/keys/leaks", body: object{"leaks": []object{{"token": knownToNobody}}}}, 204)
 }

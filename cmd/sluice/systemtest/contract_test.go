@@ -424,7 +424,8 @@ func (w *walk) everywhere(operations map[string]operation, who people, at *place
 		}
 		caller := func(k *call) {
 			switch {
-			case op == "POST /oauth2/introspect", op == "POST /oauth2/token", strings.HasPrefix(op, "POST /api/v1/limits/"), op == "POST /v1/GetRateLimits":
+			case op == "POST /oauth2/introspect", op == "POST /oauth2/token", strings.HasPrefix(op, "POST /api/v1/limits/"), op == "POST /v1/GetRateLimits",
+				strings.HasPrefix(op, "POST /api/v1/keys/verify"):
 				k.key = at.keys["*"]
 			case o.needsCredential():
 				k.token = owner

@@ -1,0 +1,43 @@
+// Package keycheck answers callers who hold somebody else's credential: services that verify it, and scanners that found it.
+//
+// A verification uses the cache and the limits of the forward-auth check ([edge.Call.OnBehalf]). A credential that the caller may
+// not know about gets the same answer as an unknown one, and spends nothing. A wrong credential does not spend from an address,
+// because one bad client would otherwise use up the limit of the service's address. The caller's own limit bounds these calls.
+//
+// A report of a leak needs no credential, because the secret itself is the proof. Its answer never says whether a key exists.
+package keycheck
+
+import (
+	"log/slog"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy"
+)
+
+const (
+	scopeVerify = "tokens:introspect"
+	maxChecks   = 100
+)
+
+// Service answers the requests of this package. Set its fields before the first request. It is safe for concurrent use.
+type Service struct {
+	State       cluster.State
+	Cluster     *cluster.Client
+	Credentials *credential.Store
+	Settings    policy.InForce
+	Logger      *slog.Logger
+
+	Introspectors []string // organizations that may verify every credential
+	KeepLeaked    bool     // a leaked key is reported but not revoked
+}
+
+// Routes returns the endpoints of this package.
+func (s *Service) Routes() []edge.Route {
+	return []edge.Route{
+		{Method: "POST", Pattern: "/api/v1/keys/verify", Handle: s.handleVerify, Auth: edge.AuthKey, Scope: scopeVerify, Lean: true},
+		{Method: "POST", Pattern: "/api/v1/keys/verify-many", Handle: s.handleVerifyMany, Auth: edge.AuthKey, Scope: scopeVerify, Lean: true},
+		{Method: "POST", Pattern: "/api/v1/keys/leaks", Handle: s.handleLeaks},
+	}
+}

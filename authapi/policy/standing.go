@@ -1,0 +1,40 @@
+package policy
+
+import (
+	"sluice/limiter"
+	"sluice/raftfsm/state"
+)
+
+// Standing holds what the X-RateLimit headers and Retry-After would say.
+type Standing struct {
+	Limit, Remaining int64
+	ResetAt          int64 // Unix seconds
+	RetryAfter       int64 // seconds; 0 unless the request is refused and a wait helps
+}
+
+// Standing returns the values of the tightest policy at a time in Unix seconds. It is zero if nothing was gathered.
+func (d *Decision) Standing(now int64) (s Standing) {
+	if d.n == 0 {
+		return s
+	}
+	i := d.tightest()
+	s.Limit = d.policies[i].Rule.Limit
+	s.Remaining, s.ResetAt, _ = d.shown(i, now)
+	if d.verdicts[i].Outcome == limiter.Refused {
+		s.RetryAfter = d.RetryAfter()
+	}
+	return s
+}
+
+// DryRun returns the error that Take would return as far as this node knows. It spends nothing.
+func (d *Decision) DryRun() error {
+	if d.Peek() {
+		return ErrRefused
+	}
+	for i := range d.n {
+		if d.verdicts[i].Outcome == limiter.Undecided {
+			return state.ErrUnavailable
+		}
+	}
+	return nil
+}
