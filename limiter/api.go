@@ -7,7 +7,8 @@ type Algorithm uint8
 const (
 	// FixedWindow admits at most Limit units in each window [n·W, (n+1)·W) of Unix time.
 	FixedWindow Algorithm = 1
-	// SlidingWindow also counts the part w of the previous window that is still in view: used(n) + w·used(n−1) ≤ Limit.
+	// SlidingWindow admits at most Limit units in any 16 consecutive sixteenths of the window. It never refuses a client that
+	// sends at most Limit units in any time of one window.
 	SlidingWindow Algorithm = 2
 	// TokenBucket holds Burst units when full and gains Limit units in Window seconds, evenly: at most
 	// Burst + Limit · t / Window units pass in any time t.
@@ -34,7 +35,7 @@ type Charge struct {
 
 	// id is the bucket's name as the decision found it: a reset gives it another one.
 	id BucketID
-	// charged is 1 + the window that Take charged, or which token bucket it was (tokens.birth); 0 for none. It tells Refund
+	// charged is 1 + the part that Take charged, or which token bucket it was (tokens.birth); 0 for none. It tells Refund
 	// where the units belong, however late it comes, and makes a second Refund of the same Charge harmless.
 	charged int64
 	// roomUntil is the value of tokens.filled up to which a token bucket has room for what a refund gives back.
@@ -56,10 +57,12 @@ const (
 
 // Verdict is one policy's part of a decision, and what the response's headers say.
 type Verdict struct {
-	Outcome    Outcome // of this policy alone
-	Limit      int64
-	Remaining  int64 // units left in the cluster as far as this node knows, at least 0; of a TokenBucket up to Burst
-	ResetAt    int64 // Unix seconds: the end of the present window, or when a TokenBucket will be full if nothing more is spent
+	Outcome   Outcome // of this policy alone
+	Limit     int64
+	Remaining int64 // units left in the cluster as far as this node knows, at least 0; of a TokenBucket up to Burst
+	// ResetAt is in Unix seconds. For a refusal, it is when a request of this cost may pass. Otherwise it is when the whole limit is
+	// free again, if nothing more is spent.
+	ResetAt    int64
 	RetryAfter int64 // whole seconds, at least 1, until a request of this cost may pass; 0 if it may pass now
 	Waited     bool  // the decision waited for a message
 }

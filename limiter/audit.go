@@ -1,12 +1,8 @@
 package limiter
 
 // The auditor is independent of the ledger's rules, so that a fault in them shows. It adds up what all nodes say they have
-// spent, and compares the sum with the limit:
-//
-//	used(n) + w · used(n−1) ≤ limit
-//
-// summed over this node and its peers, w as a clock further ahead than any that decided would have it (0 for fixed windows, and
-// for any window that has ended). Every node audits the buckets that it knows of, so the same excess may be found by several.
+// spent in a run of parts, and compares the sum with the limit.
+// Every node audits the buckets that it knows of, so the same excess may be found by several.
 //
 // What a node says of itself is old, and news is lost; so each term must be such that more news only raises it. Then the
 // sum is never above the true one, and what is over is over. Terms that could fall are marked *vague* by the node that
@@ -14,16 +10,14 @@ package limiter
 //
 //   - a request was refunded (used fell);
 //   - the limit changed while the window was open (used was spent under one that is not named any more);
-//   - used comes from a record or an overflow cell (it counts more than this node spent on this bucket);
-//   - the node's clock went back, into a window that it was in before, or is beyond the skew bound (w would be too great).
+//   - used comes from a record or an overflow cell (it counts more than this node spent on this bucket).
 //
 // A refunded unit may be given away and spent elsewhere while the news of the refund is lost. So units carry the mark: a
-// window that is given something out of a vague one is vague from then on (taint).
+// window that is given something out of a vague one is vague from then on.
 //
 // So there are no false alarms, but there are blind spots. The auditor believes what nodes say. It skips overflow cells and the
-// window of a restart, and sees only some of the windows that are shorter than one round of the sweep. Sliding windows of a few
-// seconds are in effect audited as fixed ones. A bucket has no single auditor, because that node might be the one that is cut
-// off.
+// window of a restart, and sees only some of the windows that are shorter than one round of the sweep. A bucket has no single
+// auditor, because that node might be the one that is cut off.
 
 // auditStats is what one shard's audits found.
 type auditStats struct {
@@ -47,52 +41,34 @@ const (
 	million = 1_000_000
 )
 
-// tally is what is known of two windows.
+// tally is what is known of a run.
 type tally struct {
-	used, prevUsed, limit int64
-	vague                 bool
-	late                  bool // a peer has moved on so far that what it used is not known any more
+	used, limit int64
+	vague       bool
+	late        bool // a peer has moved on so far that what it used is not known any more
 }
 
-// add adds what one node says of windows n and n−1.
-func (a *tally) add(b *bucket, used, prevUsed, limit int64, vague, prevVague bool) {
-	if b.alg != SlidingWindow {
-		prevUsed, prevVague = 0, false
+func (a *tally) add(used, limit int64, vague bool) {
+	if used != 0 || vague {
+		// Whatever a member claims, sums stay far from overflowing.
+		a.used, a.limit, a.vague = min(a.used+used, maxSum), max(a.limit, limit), a.vague || vague
 	}
-	if used == 0 && prevUsed == 0 && !vague && !prevVague {
-		return
-	}
-	// Whatever a member claims, sums stay far from overflowing.
-	a.used = min(a.used+used, maxSum)
-	a.prevUsed = min(a.prevUsed+prevUsed, maxSum)
-	a.limit = max(a.limit, limit)
-	a.vague = a.vague || vague || prevVague
 }
 
-// sum is what is known of windows n and n−1 of b.
+// sum is what is known of the run of b that ends with part n.
 func (b *bucket) sum(n int64) (a tally) {
-	var used, prevUsed int64
-	var vague, prevVague bool
-	if w := b.find(n); w != nil {
-		used, vague = w.used, w.vague
+	g := b.grid()
+	for i := range b.wins {
+		if w := &b.wins[i]; w.n >= g.first(n) && w.n <= n {
+			a.add(w.used, b.limit, w.vague)
+		}
 	}
-	if w := b.find(n - 1); w != nil {
-		prevUsed, prevVague = w.used, w.vague
-	}
-	a.add(b, used, prevUsed, b.limit, vague, prevVague)
 	for i := range b.know {
 		k := &b.know[i]
-		vague, prevVague := k.flags&flagVague != 0, k.flags&flagPrevVague != 0
-		switch k.n {
-		case n:
-			a.add(b, k.used, k.prevUsed, k.limit, vague, prevVague)
-		case n + 1:
-			a.add(b, k.prevUsed, 0, k.limit, prevVague, false)
-		case n - 1:
-			a.add(b, 0, k.used, k.limit, false, vague)
-		default:
-			a.late = a.late || k.n > n
+		for age := max(k.n-n, 0); age < min(k.n-n+g.parts, toldParts); age++ {
+			a.add(k.parts[age].used, k.limit, k.vague>>age&1 != 0)
 		}
+		a.late = a.late || k.n > n+g.parts
 	}
 	return a
 }
@@ -106,33 +82,27 @@ func (l *ledger) audit(sh *shard, b *bucket) {
 	if b.cell || b.alg != FixedWindow && b.alg != SlidingWindow || len(b.wins) == 0 && len(b.know) == 0 {
 		return
 	}
-	now := b.span.at(sh.maxMillis)
-	for n := now - 1; n <= now+1; n++ {
-		l.auditWindow(sh, b, n)
+	g, newest := b.grid(), int64(neverTold)
+	for i := range b.know {
+		newest = max(newest, b.know[i].n)
 	}
 	for i := range b.wins {
-		if w := &b.wins[i]; !w.audited && sh.maxMillis >= b.span.end(w.n)+l.settled(b.span) && !l.comesBack(b, w.n) {
+		w := &b.wins[i]
+		newest = max(newest, w.n)
+		// Stock is taken once in a window, at the last part that was used.
+		if w.audited || i+1 < len(b.wins) && g.aligned(b.wins[i+1].n) == g.aligned(w.n) {
+			continue
+		}
+		if sh.maxMillis >= g.end(w.n|(g.parts-1))+l.settled(b.span)/g.parts && !l.comesBack(b, w.n) {
 			w.audited = true
 			l.closeWindow(sh, b, w)
 		}
 	}
-}
-
-// auditWindow looks for an excess in window n, open or not.
-func (l *ledger) auditWindow(sh *shard, b *bucket, n int64) {
-	a := b.sum(n)
-	if a.vague || a.used == 0 || l.ahead(b, n, sh.maxMillis) {
-		return
+	for n := newest - 1; n <= newest; n++ {
+		if a := b.sum(n); !a.vague && a.used > a.limit*grains {
+			sh.noteOver(auditKey{b.id, n / g.parts}, a.used-a.limit*grains)
+		}
 	}
-	// A decision that counts here was made by a clock at most one skew ahead of what its node said afterwards (otherwise that
-	// was vague), which was at most one ahead of this node's (doubt); and units came on the way from clocks one ahead of that
-	// at most (taint).
-	weighed := mulFloor(a.prevUsed, b.span.inView(n, sh.maxMillis+3*l.skewMillis), int64(b.span))
-	over := a.used + weighed - a.limit*grains
-	if over <= 0 {
-		return
-	}
-	sh.noteOver(auditKey{b.id, n}, over)
 }
 
 // noteOver counts an excess, as far as it was not found before.
@@ -177,8 +147,11 @@ const refusedParts = 254
 // noteRefusal notes that c was refused in window n while left units were left in the cluster, as far as this node knows. Units
 // that are fewer than c asked for are not wasted.
 func (b *bucket) noteRefusal(n, left int64, c *Charge) {
-	w := b.find(n)
-	if w == nil || b.cell {
+	if len(b.wins) == 0 || b.cell {
+		return
+	}
+	w := &b.wins[len(b.wins)-1]
+	if w.n > n || w.n < b.grid().first(n) {
 		return
 	}
 	w.refused = 1
@@ -198,20 +171,4 @@ func (b *bucket) goBy(limit int64) {
 		}
 	}
 	b.limit = limit
-}
-
-// doubt marks what a node with a clock beyond the skew bound says.
-func (l *ledger) doubt(sh *shard, h header, c *counters) {
-	if h.clock > sh.maxMillis+l.skewMillis {
-		c.flags |= flagVague | flagPrevVague
-	}
-}
-
-// taint marks a window that was given something out of a vague one, or by a clock that is ahead of this node's: by so little
-// that all nodes one after another, each ahead of the next, stay within the skew bound.
-func (l *ledger) taint(sh *shard, b *bucket, w *window, h header, m *answerMessage) {
-	vague := m.counters.flags&flagVague != 0 || b.alg == SlidingWindow && m.counters.flags&flagPrevVague != 0
-	ahead := l.skewMillis / int64(max(l.rosterSize(l.view.Load(), b, w.n), 1))
-	// Units that were given under another limit may come in after the change, into a window that had none of them.
-	w.vague = w.vague || vague || h.clock > sh.maxMillis+ahead || m.counters.limit != b.limit
 }

@@ -41,12 +41,10 @@ func TestAudit_FindsOverAdmission_Long(t *testing.T) {
 		t.Skip("one goroutine for each; slow with the race detector")
 	}
 	for name, unsafely := range map[string]func(*ledger){
-		"signed charge":               chargeNotNegative.switchOff,
-		"growth not charged":          chargeGrowth.switchOff,
-		"one window only":             checkNextWindow.switchOff,
+		"growth used at once":         shareOfEachRun.switchOff,
+		"parts ahead not counted":     countPartsAhead.switchOff,
 		"cells added up":              mergeByMaximum.switchOff,
 		"newest roster, no horizon":   obeyHorizon.switchOff,
-		"charge of what was used":     chargeNet.switchOff,
 		"windows before the start":    rememberPastStarts.switchOff,
 		"answer before the debit":     debitFirst.switchOff,
 		"no record of what was spent": writeRecords.switchOff,
@@ -148,10 +146,9 @@ func TestAudit_LeavesOut(t *testing.T) {
 	t.Parallel()
 	rule := Rule{Limit: 9, Window: 60, Algorithm: FixedWindow}
 	for name, do := range map[string]func(s *sim){
-		"a refund":         func(s *sim) { s.refund(s.nodes[0]) },
-		"another limit":    func(s *sim) { s.buckets[0].rule.Limit = 20 },
-		"a restart":        func(s *sim) { s.nodes[0].up = false; s.start(s.nodes[0], startKeep) },
-		"a clock set back": func(s *sim) { s.nodes[0].offset = -5000 },
+		"a refund":      func(s *sim) { s.refund(s.nodes[0]) },
+		"another limit": func(s *sim) { s.buckets[0].rule.Limit = 20 },
+		"a restart":     func(s *sim) { s.nodes[0].up = false; s.start(s.nodes[0], startKeep) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -194,11 +191,11 @@ func TestAudit_RefundedUnitsAreMarked(t *testing.T) {
 	s.nodes[0].led.news(s.instant(s.nodes[0]), 1<<20, typeNews, func([]byte) {})
 	id := &s.buckets[0].id
 	b := s.nodes[1].led.shards[shardOf(id)].get(id)
-	b.know[0].used, b.know[0].net = 0, -1000 // it believes that there is something to ask for
+	b.know[0].parts[0].used, b.know[0].parts[0].net = 0, -1000 // it believes that there is something to ask for
 	s.attempt(s.nodes[1], s.one(0))
 	s.tick(30)
 	b = s.nodes[1].led.shards[shardOf(id)].get(id)
-	b.know[0].used, b.know[0].flags = 2*grains, 0 // as the last news said
+	b.know[0].parts[0].used, b.know[0].vague = 2*grains, 0 // as the last news said
 	if s.admitted != 3 {
 		t.Fatalf("%d admitted, want the refunded unit to move", s.admitted)
 	}
@@ -218,11 +215,14 @@ func TestAudit_AbsurdClaims(t *testing.T) {
 	s.attempt(s.nodes[0], s.one(0))
 	l := s.nodes[0].led
 	id := s.buckets[0].id
-	n := span(60_000).at(s.now)
+	n := rule.grid().at(s.now)
 	for _, from := range s.nodes[1:] {
 		h := header{kind: typeNews, sender: nodeHash(from.id), inc: 1, seq: 1 << 40, clock: s.now}
 		name := bucketName{id: id, rule: Rule{Window: 60, Algorithm: SlidingWindow}, n: n}
-		c := counters{limit: maxLimit, used: maxWireUnit, prevUsed: maxWireUnit}
+		c := counters{limit: maxLimit}
+		for age := range int64(toldParts) {
+			c.set(age, maxWireUnit, maxWireUnit)
+		}
 		var out outbox
 		l.receive(s.instant(s.nodes[0]), from.id, appendCounters(appendBucket(append(appendHeader(nil, h), 1), &name), &c), &out)
 	}

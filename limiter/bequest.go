@@ -27,6 +27,7 @@ const (
 
 	entryCell = 1
 	entryLost = 2
+	entryPart = 4 // the number is that of a part of a sliding window
 )
 
 // Bequest describes a leaver's list of spending to its heir and to the log.
@@ -112,6 +113,9 @@ func (o *listWriter) entries(list []inherited) {
 			}
 			if e.lost {
 				flags |= entryLost
+			}
+			if e.grid().parts > 1 {
+				flags |= entryPart
 			}
 			b = append(b, byte(e.alg), flags, 0, 0)
 		}
@@ -218,7 +222,8 @@ func (in *listReader) entry() (e inherited, ok bool) {
 	e.span = span(binary.LittleEndian.Uint32(b[48:])) * 1000
 	e.alg = Algorithm(b[52])
 	e.cell, e.lost = b[53]&entryCell != 0, b[53]&entryLost != 0
+	e.weighted = e.alg == SlidingWindow && b[53]&entryPart == 0
 	rule := Rule{Limit: e.limit, Window: int64(e.span) / 1000, Algorithm: e.alg}
-	return e, in.err == nil && validRule(&rule) && b[53]&^(entryCell|entryLost) == 0 && b[54] == 0 && b[55] == 0 &&
+	return e, in.err == nil && validRule(&rule) && b[53]&^(entryCell|entryLost|entryPart) == 0 && b[54] == 0 && b[55] == 0 &&
 		e.used >= 0 && e.used <= maxWireUnit && e.net >= -maxWireUnit && e.net <= maxWireUnit && e.n > -(int64(1)<<60)/e.span.length() && e.n < (int64(1)<<60)/e.span.length()
 }

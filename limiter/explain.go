@@ -32,7 +32,7 @@ const (
 	ReasonGone Reason = 19
 	// ReasonRoom means that the memory for counters is full, overflow cells included.
 	ReasonRoom Reason = 20
-	// ReasonOpenNext means that this node has acted in the next window, which begins beyond the horizon.
+	// ReasonOpenNext comes only from nodes of earlier versions: the next window begins beyond the horizon.
 	ReasonOpenNext Reason = 21
 	// ReasonClosed means that the limiter is closed.
 	ReasonClosed Reason = 22
@@ -40,7 +40,7 @@ const (
 	ReasonLeft Reason = 23
 )
 
-// Milli is a number of units in thousandths: sliding windows give back parts of units.
+// Milli is a number of units in thousandths: token buckets gain parts of units.
 type Milli int64
 
 // Explanation is what one node holds and believes of a bucket at one instant. All times are Unix milliseconds by the
@@ -60,10 +60,13 @@ type Explanation struct {
 	RosterIndex            uint64 // of the roster that governs the window
 	HorizonMillis          int64
 
-	// Base, Used, Given, Received, Charge and Room are the terms of the rule: Used + Given − Received + the part of Charge in
-	// view may reach Base. Room is what is left. All of them include what this node has inherited; Cells does not.
+	// Base, Used, Given, Received, Charge and Room are the terms of the rule: Used + Given − Received + Charge may reach Base.
+	// Charge is what is left of the loans of past parts. Room is what is left. All of them include what this node has inherited; Cells
+	// does not.
 	Base, Used, Given, Received, Charge, Room Milli
-	UsedBefore                                Milli // in the window before
+	UsedBefore                                Milli // in the fixed window before
+	// Free is what this node's share leaves in the present part of the window and in the following ones, if nothing more is spent.
+	Free []Milli
 	// Lost is true if Base is 0 because the node cannot prove what it did in the window.
 	Lost bool
 	// Undecided is why the node can decide nothing now, 0 if it can.
@@ -145,7 +148,7 @@ func (l *ledger) whyRefused(v *view, b *bucket, c *Charge, st *standing, t insta
 	case b.ask.queued >= maxWaiters:
 		return ReasonQueue
 	}
-	if r := v.governing(b.span.begin(b.span.at(t.ms))); r != nil {
+	if r := v.governing(b.grid().begin(b.grid().at(t.ms))); r != nil {
 		for pos, p := range r.peers {
 			if pos != r.self && l.peers.at(p).suspect(t.mono) {
 				return ReasonSilent
@@ -158,7 +161,7 @@ func (l *ledger) whyRefused(v *view, b *bucket, c *Charge, st *standing, t insta
 // whyUndecided returns why try could not decide. It repeats try's work: a node in that state has the time.
 func (l *ledger) whyUndecided(v *view, c *Charge, t instant) Reason {
 	if sh, b := l.at(c); b != nil {
-		if st := l.stand(sh, v, b, b.span.at(t.ms), c.Rule.Limit, t); st.undecided {
+		if st := l.stand(sh, v, b, b.grid().at(t.ms), c.Rule.Limit, t); st.undecided {
 			return st.undecidedBy
 		}
 	}
@@ -233,57 +236,63 @@ func (sh *shard) ruleInMemory(v *view, id *BucketID) (Rule, bool) {
 }
 
 func (l *ledger) explainWindow(sh *shard, v *view, b *bucket, t instant, e *Explanation) {
-	n := b.span.at(t.ms)
-	e.Window, e.BeginMillis, e.EndMillis = n, b.span.end(n-1), b.span.end(n)
-	if r := v.governing(e.BeginMillis); r != nil {
+	g, limit := b.grid(), e.Rule.Limit
+	n := g.at(t.ms)
+	e.Window, e.BeginMillis, e.EndMillis = b.span.at(t.ms), g.end(n-g.parts), g.end(n)
+	if r := v.governing(g.begin(n)); r != nil {
 		e.RosterIndex = r.index
 	}
-	if w := b.find(n); w != nil {
-		e.Used, e.Given, e.Received = Milli(w.used), Milli(w.given), Milli(w.received)
-		for _, c := range w.cells {
-			e.Cells = append(e.Cells, CellView{l.peers.at(c.peer).id, c.inc, c.out, Milli(c.value)})
+	var sum window
+	for i := range b.wins {
+		if w := &b.wins[i]; w.n >= g.first(n) && w.n <= n {
+			sum.given, sum.received = sum.given+w.given, sum.received+w.received
+			for _, c := range w.cells {
+				sum.raise(c, c.value)
+			}
 		}
 	}
-	limit := e.Rule.Limit
-	used, before := l.ownUsed(v, b, n)
-	e.UsedBefore = Milli(before)
-	// What it inherited it answers for.
-	inherited := l.estate(v, v.governing(e.BeginMillis), b, n, limit)
-	e.Used = Milli(used)
-	e.Given += Milli(max(inherited.net-inherited.used, 0))
-	e.Received += Milli(max(inherited.used-inherited.net, 0))
+	for _, c := range sum.cells {
+		e.Cells = append(e.Cells, CellView{l.peers.at(c.peer).id, c.inc, c.out, Milli(c.value)})
+	}
+	var c counters
+	l.ownCounts(&c, sh, v, b, n)
+	used, load, net := c.run(g, n)
+	for _, p := range c.parts[1:g.parts] {
+		e.Charge -= Milli(min(p.net, 0))
+	}
+	inherited := load + net - int64(e.Charge) - used - sum.net()
+	e.Used, e.Given, e.Received = Milli(used), Milli(sum.given+max(inherited, 0)), Milli(sum.received-min(inherited, 0))
+	if g.parts == 1 {
+		e.UsedBefore = Milli(c.parts[1].used)
+	}
 	st := l.stand(sh, v, b, n, limit, t)
-	e.Base, e.Charge, e.Room, e.Lost = Milli(st.base), Milli(st.charge), Milli(st.room), st.lost
+	e.Base, e.Room, e.Lost = Milli(st.base), Milli(st.room), st.lost
 	if sh.closed {
-		st = standing{undecided: true, undecidedBy: ReasonClosed}
+		st = undecided(ReasonClosed)
 	}
 	if st.undecided {
 		e.Undecided = st.undecidedBy
 		return
 	}
-	r := v.governing(e.BeginMillis)
-	if st.room >= grains || l.elsewhere(v, b, r, n, limit, t, grains-st.room) >= grains-st.room {
-		e.NextMillis = t.ms
-		return
+	f := l.ownForecast(sh, v, b, &st, n, limit)
+	for _, free := range f[:g.parts] {
+		e.Free = append(e.Free, Milli(free))
 	}
-	var sv survey
-	l.surveyBucket(v, b, &st, n, limit, &sv)
-	e.NextMillis = sv.retryMillis(b, n, grains, t.ms)
+	e.NextMillis = l.retryMillis(sh, v, b, &st, limit, grains, t.ms)
 }
 
 func (l *ledger) explainPeers(b *bucket, t instant, e *Explanation) {
-	if b.ask.inFlight || b.ask.queued > 0 {
-		e.Ask = &AskView{
-			// It may have been sent while this call waited for the lock.
-			Peer: l.peers.at(b.ask.peer).id, AgeMillis: max(t.mono-b.ask.sentMono, 0) / 1e6,
-			Waiting: b.ask.queued, Units: Milli(b.ask.waiting),
-		}
-	}
+	g := b.grid()
 	for i := range b.know {
 		k := &b.know[i]
 		p := l.peers.at(k.peer)
+		if k.askSeq != 0 {
+			// It may have been sent while this call waited for the lock.
+			e.Ask = &AskView{Peer: p.id, AgeMillis: max(t.mono-k.askSent, 0) / 1e6, Waiting: b.ask.queued, Units: Milli(b.ask.waiting)}
+		}
+		used, load, net := k.run(g, k.n)
 		e.Peers = append(e.Peers, PeerView{
-			Peer: p.id, Window: k.n, Base: Milli(k.base), Used: Milli(k.used), Net: Milli(k.net),
+			Peer: p.id, Window: k.n / g.parts, Base: Milli(k.base), Used: Milli(used), Net: Milli(load + net),
 			Owing: k.owing, Silent: p.suspect(t.mono), QuietMillis: max(k.quietTo-t.mono, 0) / 1e6,
 		})
 	}
@@ -304,47 +313,46 @@ type Total struct {
 	NextMillis int64
 }
 
-// Sum combines explanations that the nodes gave at about the same time. The result is exact if every node gave one. Windows
-// other than that of the first part are left out. cost is the cost of the next request.
+// Sum combines explanations that the nodes gave at about the same time. The result is exact if every node gave one. Fixed
+// windows other than that of the first part are left out. cost is the cost of the next request.
 func Sum(parts []Explanation, cost int64) (total Total) {
 	if len(parts) == 0 || !validRule(&parts[0].Rule) {
 		return total
 	}
 	first := &parts[0]
-	b := newBucket(first.Bucket, first.Rule)
-	now, limit := first.AtMillis, first.Rule.Limit
-	var sv survey
-	var room, spare int64
-	sv.coarse = coarse(limit, len(parts))
+	g, now := first.Rule.grid(), first.AtMillis
+	var f forecast
+	var room int64
+	decided := false
 	for i := range parts {
 		e := &parts[i]
-		if e.Window != first.Window {
+		if e.Window != first.Window && g.parts == 1 {
 			continue
 		}
 		total.Used, total.UsedBefore = total.Used+e.Used, total.UsedBefore+e.UsedBefore
 		if e.Undecided != 0 {
 			continue
 		}
-		o := outlook{used: int64(e.Used), prevUsed: int64(e.UsedBefore), base: int64(e.Base), net: int64(e.Used + e.Given - e.Received), charge: int64(e.Charge)}
-		sv.add(o)
+		decided = true
 		room += max(int64(e.Room), 0)
-		if first.Rule.Algorithm == SlidingWindow {
-			spare += sv.free(&o, b.span, first.Window, now)
-		} else {
-			spare += max(o.base-o.net, 0)
+		for k := range f {
+			if k < len(e.Free) {
+				f[k] += int64(e.Free[k])
+			} else {
+				f[k] += max(int64(e.Room), 0)
+			}
 		}
 	}
-	windows := first.Rule.Algorithm == FixedWindow || first.Rule.Algorithm == SlidingWindow
+	windows := first.Rule.Algorithm != TokenBucket
 	if total.Remaining = room / grains; windows {
-		sv.used, sv.prevUsed = int64(total.Used), int64(total.UsedBefore)
-		total.Remaining = sv.remaining(b, first.Window, limit, now)
+		total.Remaining = max(first.Rule.Limit*grains-int64(total.Used), 0) / grains
 	}
 	switch {
-	case sv.count == 0 || cost > first.Rule.most():
-	case windows && spare >= cost*grains, !windows && room >= cost*grains:
-		total.NextMillis = now
+	case !decided || cost > first.Rule.most():
 	case windows:
-		total.NextMillis = sv.retryMillis(b, first.Window, cost*grains, now)
+		total.NextMillis = f.when(g, g.at(now), cost*grains, now)
+	case room >= cost*grains:
+		total.NextMillis = now
 	default:
 		for i := range parts {
 			if at := parts[i].NextMillis; at != 0 && (total.NextMillis == 0 || at < total.NextMillis) {

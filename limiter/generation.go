@@ -11,21 +11,23 @@ import (
 // Limiter.Bucket.
 //
 // Forgetting a generation would be another reset. So old generations are handed back to the first name, from a horizon on
-// (raftfsm/rules/resets.go). In the first such window, a sliding window cannot see what was spent under the other name. It
-// charges the whole share, and an overflow cell does not decide. A token bucket starts empty.
+// (raftfsm/rules/resets.go). For one window, a sliding window then counts the parts of both names, and an overflow cell does
+// not decide. A token bucket starts empty.
 
 // generations are the names of the buckets that were reset, immutable.
 type generations struct {
 	list   []Reset
 	newest uint64
 	names  map[BucketID]generation
+	twins  map[BucketID]BucketID // the other name of each name of a handed-back bucket
 }
 
 type generation struct {
-	id     BucketID
-	number uint64
-	until  int64
-	ended  int64 // the last end of a generation, of this one or an earlier
+	id      BucketID
+	number  uint64
+	until   int64
+	ended   int64 // the last end of a generation, of this one or an earlier
+	earlier int64 // the last end of an earlier one
 }
 
 // newGenerations translates the resets of a State; nil for none. before is what was known so far: it is reused if nothing
@@ -37,10 +39,14 @@ func newGenerations(resets []Reset, before *generations) *generations {
 	if before != nil && slices.Equal(before.list, resets) {
 		return before
 	}
-	g := &generations{list: slices.Clone(resets), names: make(map[BucketID]generation, len(resets))}
+	g := &generations{list: slices.Clone(resets), names: make(map[BucketID]generation, len(resets)), twins: map[BucketID]BucketID{}}
 	for _, r := range resets {
 		g.newest = max(g.newest, r.Generation)
-		g.names[r.Bucket] = generation{id: generationID(r.Bucket, r.Generation), number: r.Generation, until: r.UntilMillis, ended: max(r.UntilMillis, r.EarlierMillis)}
+		id := generationID(r.Bucket, r.Generation)
+		g.names[r.Bucket] = generation{id: id, number: r.Generation, until: r.UntilMillis, ended: max(r.UntilMillis, r.EarlierMillis), earlier: r.EarlierMillis}
+		if r.UntilMillis != 0 {
+			g.twins[r.Bucket], g.twins[id] = id, r.Bucket
+		}
 	}
 	return g
 }
@@ -82,4 +88,43 @@ func (v *view) handedBack(id *BucketID, begin int64) bool {
 	}
 	g, ok := v.gens.names[*id]
 	return ok && begin < g.ended
+}
+
+// twin returns the other name of a sliding window that is handed back.
+func (v *view) twin(b *bucket) (id BucketID, ok bool) {
+	if v.gens != nil && b.alg == SlidingWindow {
+		id, ok = v.gens.twins[b.id]
+	}
+	return id, ok
+}
+
+// addTwin adds to the sheet around part n what b counted under its other name, while that name was in force.
+func (l *ledger) addTwin(s *sheet, sh *shard, v *view, b *bucket, n int64) {
+	id, ok := v.twin(b)
+	if !ok || l.off&chargeHandedBack != 0 {
+		return
+	}
+	gen, first := v.gens.names[b.id]
+	if !first {
+		gen = v.gens.names[id]
+	}
+	other := sheet{first: s.first}
+	l.addEstates(&other, v, &bucket{id: id, span: b.span, alg: b.alg}, n)
+	twin := sh.look(&id)
+	if twin == nil {
+		twin = sh.cells[overflowID(&id, b.span, b.alg)]
+	}
+	for i := range s.net {
+		k := s.first + int64(i)
+		if (b.grid().aligned(k) < gen.until) != first {
+			continue
+		}
+		if twin != nil && twin.find(k) != nil {
+			other.used[i] += twin.find(k).used
+			other.net[i] += twin.find(k).net()
+		}
+		s.used[i] += other.used[i]
+		s.net[i] += max(other.net[i], 0)
+		s.foreign = true
+	}
 }

@@ -131,12 +131,11 @@ func TestGenerationID_KeepsWhatOthersGoBy(t *testing.T) {
 	}
 }
 
-// Handed back, a fixed window begins as any other. A sliding one is charged the whole share for the window before, since
-// what was spent there stands under another name.
+// Handed back, a fixed window begins as any other. A sliding one still counts what was spent under the other name.
 func TestReset_HandedBack(t *testing.T) {
 	t.Parallel()
 	const w = 60_000
-	for alg, want := range map[Algorithm][2]int64{FixedWindow: {10, 10}, SlidingWindow: {0, 5}} {
+	for alg, want := range map[Algorithm][2]int64{FixedWindow: {10, 10}, SlidingWindow: {0, 10}} {
 		l := newLedger(ledgerConfig{self: "a", inc: 1, skewMillis: 1000, maxBuckets: 6400})
 		rule := Rule{Limit: 10, Window: 60, Algorithm: alg}
 		id := bucketID(&[16]byte{1}, "p", rule, []byte("s"))

@@ -14,9 +14,9 @@ import (
 func (l *ledger) onNews(t instant, from string, h header, r reader) bool {
 	count := int(r.byte())
 	check := r
+	var c counters
 	for range count {
-		check.bucket()
-		check.counters()
+		check.entry(&c, h.kind, t.ms)
 	}
 	if !check.done() {
 		return false
@@ -26,40 +26,25 @@ func (l *ledger) onNews(t instant, from string, h header, r reader) bool {
 		return true
 	}
 	for range count {
-		name := r.bucket()
-		c := r.counters()
-		c.n, c.inc, c.seq = name.n, h.inc, h.seq
-		l.hear(t, p, h, &name, c)
+		name := r.entry(&c, h.kind, t.ms)
+		l.hear(t, p, h, &name, &c)
 	}
 	return true
 }
 
-// hear merges one bucket's counters, if its window is near enough to matter.
-func (l *ledger) hear(t instant, from uint16, h header, name *bucketName, c counters) {
-	s := span(name.rule.Window * 1000)
-	if now := s.at(t.ms); name.n < now-1 || s.begin(name.n) > t.ms+l.skewMillis {
+// hear merges one bucket's counters, if their part is near enough to matter.
+func (l *ledger) hear(t instant, from uint16, h header, name *bucketName, c *counters) {
+	if g := name.rule.grid(); name.n < g.at(t.ms)-g.parts || g.begin(name.n) > t.ms+l.skewMillis {
 		return
 	}
 	sh := &l.shards[shardOf(&name.id)]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if sh.closed {
-		return
-	}
 	defer l.trim(sh, t.mono)
-	rule := name.rule
-	rule.Limit = c.limit
-	b := l.obtain(sh, &name.id, rule, true)
-	if b == nil || b.span != s || b.alg != rule.Algorithm {
-		return
+	if b := l.named(sh, name, c.limit, t); b != nil {
+		l.believe(b, from, h, c, t)
+		sh.stats.heard++
 	}
-	if b.limit == 0 {
-		b.limit = c.limit
-	}
-	l.advance(sh, t.ms)
-	l.doubt(sh, h, &c)
-	l.believe(b, from, c, t)
-	sh.stats.heard++
 }
 
 // news writes packets of a type with the counters that changed since they were last sent, buckets near their limit first:
@@ -129,8 +114,10 @@ func (l *ledger) packShard(sh *shard, v *view, t instant, kind int, p *newsPacke
 	told := 0
 	for ; told < len(list) && p.room(); told++ {
 		b := sh.slab[list[told]]
+		if !l.tell(sh, v, b, t, p) {
+			break
+		}
 		b.dirty = false
-		l.tell(sh, v, b, t, p)
 	}
 	list = append(list[:0], list[told:]...)
 	for i, index := range list {
@@ -143,9 +130,11 @@ func (l *ledger) packShard(sh *shard, v *view, t instant, kind int, p *newsPacke
 			sh.newsBlock[kind] = 0
 			continue
 		}
+		if !l.tell(sh, v, sh.open(at), t, p) {
+			break
+		}
 		sh.newsBlock[kind] = at + 1
 		sh.arena.unmark(at)
-		l.tell(sh, v, sh.open(at), t, p)
 	}
 	return len(list) > 0 || sh.arena.marked[kind] > 0
 }
@@ -154,23 +143,31 @@ func (p *newsPacket) room() bool { return len(p.buf)+maxEntry <= MaxPacket && p.
 
 // tell appends b's counters for the current window. It leaves out a window that ended long ago, unless a leaver's counters go
 // with it. It also leaves out a bucket without a request since the start: its limit is unknown, so its share would be wrong.
-func (l *ledger) tell(sh *shard, v *view, b *bucket, t instant, p *newsPacket) {
+// It reports false if the packet has no room for the counters.
+func (l *ledger) tell(sh *shard, v *view, b *bucket, t instant, p *newsPacket) bool {
 	if b.alg == TokenBucket {
 		l.tellLevel(b, t, p)
-		return
+		return true
 	}
-	n := b.span.at(t.ms)
-	if b.limit == 0 || b.find(n) == nil && (b.alg != SlidingWindow || b.find(n-1) == nil) && len(v.legacies) == 0 {
-		return
+	g := b.grid()
+	n := g.at(t.ms)
+	if b.limit == 0 || (len(b.wins) == 0 || b.wins[len(b.wins)-1].n < g.first(n)) && len(v.legacies) == 0 {
+		return true
 	}
 	if p.count == 0 {
 		l.begin(p, t)
 	}
+	var c counters
+	l.ownCounters(&c, sh, v, b, n, b.limit, t)
 	name := b.name(n)
-	c := l.ownCounters(sh, v, b, n, b.limit, t)
-	p.buf = appendCounters(appendBucket(p.buf, &name), &c)
+	buf := appendCounters(appendBucket(p.buf, &name), &c)
+	if len(buf) > MaxPacket {
+		return false
+	}
+	p.buf = buf
 	p.count++
 	p.buf[p.lead] = p.count
+	return true
 }
 
 // audience is whom news goes to: every node that holds shares by the newest rosters.

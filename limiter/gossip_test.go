@@ -51,7 +51,7 @@ func (c *tellers) gossip(i, budget int) {
 			r.header()
 			for range r.byte() {
 				c.order(r.bucket().id)
-				r.counters()
+				r.counters(&counters{}, 0)
 			}
 		}
 		c.hand(i, to, packet)
@@ -195,10 +195,10 @@ func TestGossip_NothingNeedless(t *testing.T) {
 			c.ledgers[0].fullPerShard = 0
 		}
 		spend(c, 100)
-		c.now.ms += 60_000
+		c.now.ms += 50_000
 		c.gossip(0, 1000) // less than all
 		if c.sent[0] == 0 {
-			t.Error("nothing is said of what was spent in the window before")
+			t.Error("nothing is said of what was spent in an earlier part")
 		}
 		c.now.ms += 60_000
 		c.sent[0] = 0

@@ -16,13 +16,14 @@ const (
 	guestHeard = int64(time.Second)
 )
 
-// guest reports whether this node has no place in the roster of window n and never held anything of b there, while living nodes are
+// guest reports whether this node has no place in a roster of the run up to part n and never held anything of b there, while living nodes are
 // believed to hold at least half of the limit and enough for c.
-func (l *ledger) guest(v *view, b *bucket, r *rosterView, s *standing, n int64, c *Charge, t instant) bool {
-	if r.self >= 0 || s.room < 0 {
+func (l *ledger) guest(sh *shard, v *view, b *bucket, r *rosterView, s *standing, n int64, c *Charge, t instant) bool {
+	g := b.grid()
+	if first := v.governing(g.begin(g.first(n))); r.self >= 0 && (first == nil || first.self >= 0) || s.room < 0 {
 		return false // it has a place in the roster, or an heir's
 	}
-	if w := b.find(n); w != nil && w.used+w.given+w.received != 0 {
+	if w := b.find(n); b.load(n) != 0 || w != nil && w.received != 0 {
 		return false
 	}
 	if !slices.ContainsFunc(r.peers, func(p uint16) bool {
@@ -30,7 +31,5 @@ func (l *ledger) guest(v *view, b *bucket, r *rosterView, s *standing, n int64, 
 	}) {
 		return false
 	}
-	var sv survey
-	l.surveyBucket(v, b, s, n, c.Rule.Limit, &sv)
-	return sv.remaining(b, n, c.Rule.Limit, t.ms) >= max(c.Cost, (c.Rule.Limit+1)/2)
+	return l.remaining(sh, v, b, n, c.Rule.Limit) >= max(c.Cost, (c.Rule.Limit+1)/2)
 }

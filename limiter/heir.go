@@ -17,8 +17,7 @@ import (
 // Lists are not merged: an heir that leaves in turn hands on the lists that it holds beside its own, because each covers other
 // windows. What came by way of several nodes counts only if each of their lists covers the window.
 //
-// A leaver with a fast clock may have acted beyond the heir's mark, so windows up to the leaver's mark count as open. The
-// heir's own mark is not raised: a leaver that is a month ahead would cost the heir a month of shares at its next reboot.
+// A sliding window is listed by parts. Its share counts only if the list covers every part of the runs in question.
 // Windows shorter than a minute are not listed, because they end before the list arrives.
 
 // inheritance is one list of what a leaver spent, as its heir keeps it. It does not change except for entries, which go when
@@ -42,6 +41,14 @@ type inherited struct {
 	alg       Algorithm
 	cell      bool // of an overflow cell: it stands for the buckets that have no entry
 	lost      bool // the leaver could not prove what it did
+	weighted  bool // n names a whole sliding window (weighted.go)
+}
+
+func (e *inherited) grid() grid {
+	if e.weighted {
+		return grid{e.span, 1}
+	}
+	return gridOf(e.span, e.alg)
 }
 
 func (e *inherited) compare(id *BucketID, n int64) int {
@@ -63,29 +70,23 @@ func (q *bequest) of(leaver string) *inheritance {
 }
 
 // covers reports whether the leaver knew what it had done in a window.
-func (i *inheritance) covers(w span, n int64) bool {
-	return int64(w) >= recordedMillis && w.begin(n) > i.lostThrough && w.end(n)+w.length()+i.slack > i.ended &&
+func (i *inheritance) covers(w grid, n int64) bool {
+	return w.length() >= recordedMillis && w.aligned(n) > i.lostThrough && w.end(n)+w.length()+i.slack > i.ended &&
 		(w.end(n)+w.length() > i.until || i.entries.Load() != nil)
 }
 
-// find looks for b's entry, or that of the overflow cell that stood for it.
-func (i *inheritance) find(b *bucket, n int64) *inherited {
+// of returns the entries of a bucket.
+func (i *inheritance) of(id BucketID) []inherited {
 	list := i.entries.Load()
-	if list == nil || len(*list) == 0 {
+	if list == nil {
 		return nil
 	}
-	at := func(id *BucketID) *inherited {
-		k, ok := slices.BinarySearchFunc(*list, n, func(e inherited, n int64) int { return e.compare(id, n) })
-		if !ok {
-			return nil
-		}
-		return &(*list)[k]
+	from, _ := slices.BinarySearchFunc(*list, 0, func(e inherited, _ int) int { return bytes.Compare(e.id[:], id[:]) })
+	to := from
+	for to < len(*list) && (*list)[to].id == id {
+		to++
 	}
-	if e := at(&b.id); e != nil {
-		return e
-	}
-	cell := overflowID(&b.id, b.span, b.alg)
-	return at(&cell)
+	return (*list)[from:to]
 }
 
 // legacy is a leave whose leaver's shares have come to this node, by way of others or not.
@@ -97,138 +98,71 @@ type legacy struct {
 	next int
 }
 
-// estate is what a legacy brings in one window, in grains.
-type estate struct{ base, net, used int64 }
-
-// inherit reports whether legacy k counts for b in window n, and what it spent there. Each node on the way must have known
-// what it had done in that window: one that lost its counters may have spent what it inherited.
-func (v *view) inherit(k int, b *bucket, n int64) (used, net int64, ok bool) {
-	for at := k; at >= 0; at = v.legacies[at].next {
-		g := &v.legacies[at]
-		if b.span.begin(n) > g.mark {
-			continue
-		}
-		if g.list == nil || !g.list.covers(b.span, n) {
-			return 0, 0, false
-		}
-		e := g.list.find(b, n)
-		if e != nil && e.lost {
-			return 0, 0, false
-		}
-		if e != nil && at == k {
-			used, net = e.used, e.net
+// each calls visit for b's entries in the runs that hold part n. If a part has none, that of b's overflow cell stands for it.
+func (g *legacy) each(b *bucket, n int64, visit func(part int64, e *inherited)) {
+	w := b.grid()
+	if g.list == nil || w.begin(w.first(n)) > g.mark {
+		return
+	}
+	var seen uint32
+	for _, id := range [...]BucketID{b.id, overflowID(&b.id, b.span, b.alg)} {
+		list := g.list.of(id)
+		for i := range list {
+			part := list[i].n
+			if list[i].weighted {
+				part = w.nearest(part, g.mark)
+			}
+			if at := part - w.first(n); at >= 0 && part <= w.last(n) && seen>>at&1 == 0 {
+				seen |= 1 << at
+				visit(part, &list[i])
+			}
 		}
 	}
-	return used, net, true
 }
 
-// bring is inherit, or what a safeguard that is switched off makes of it.
-func (l *ledger) bring(v *view, k int, b *bucket, n int64) (used, net int64, ok bool) {
-	used, net, ok = v.inherit(k, b, n)
-	if l.off&inheritCovered != 0 {
-		ok = true
-	}
-	return used, net, ok
-}
-
-// estate sums up what this node inherited in window n, which r governs.
-func (l *ledger) estate(v *view, r *rosterView, b *bucket, n, limit int64) (e estate) {
-	// A cell stands for many buckets, each with its own entries: it inherits nothing.
-	if r == nil || len(r.heritage) == 0 || b.cell {
-		return e
-	}
-	for _, h := range r.heritage {
-		if used, net, ok := l.bring(v, h.legacy, b, n); ok {
-			e.base += r.share(b.id.low(), h.slot, limit) * grains
-			e.net += net
-			e.used += used
+// inherits reports whether legacy k counts for b in part n. Each node on the way must have known what it had done in the runs that
+// hold the part: one that lost its counters may have spent what it inherited.
+func (l *ledger) inherits(v *view, k int, b *bucket, n int64) bool {
+	w := b.grid()
+	ok := !b.cell // a cell stands for many buckets, each with its own entries
+	for ; k >= 0 && ok && l.off&inheritCovered == 0; k = v.legacies[k].next {
+		if g := &v.legacies[k]; w.begin(w.first(n)) <= g.mark {
+			ok = g.list != nil && g.list.covers(w, w.first(n)) // and so the later parts
+			g.each(b, n, func(_ int64, e *inherited) { ok = ok && !e.lost })
 		}
 	}
-	return e
+	return ok
 }
 
-// passage is what inherited shares change in the charge of window n, which r governs, for n−1, which before governs.
-type passage struct {
-	net int64 // spent in n−1
-	// base here and in n−1 of the legacies that are known in n−1: what they grew by is computed together with this node's
-	// own share.
-	base, baseBefore int64
-	// unknown is the greater of both bases of those that count in n and are not known in n−1; all that of all that count.
-	unknown, all int64
-}
-
-func (l *ledger) passage(v *view, before, r *rosterView, b *bucket, n, limit int64) (p passage) {
-	if b.cell || (before == nil || len(before.heritage) == 0) && (r == nil || len(r.heritage) == 0) {
-		return p
-	}
-	low := b.id.low()
+// addEstates adds to the sheet around part n what the leavers whose shares count have spent.
+func (l *ledger) addEstates(s *sheet, v *view, b *bucket, n int64) {
 	for k := range v.legacies {
-		was, is := before.inherits(k), r.inherits(k)
-		if !was && !is {
-			continue
-		}
-		baseBefore, base := before.share(low, before.slot(k), limit)*grains, r.share(low, r.slot(k), limit)*grains
-		_, net, known := l.bring(v, k, b, n-1)
-		_, _, counts := l.bring(v, k, b, n)
-		if known && was {
-			p.net += net
-		}
-		if counts {
-			p.all += max(base, baseBefore)
-		}
-		switch {
-		case known && (counts || base == 0):
-			p.baseBefore += baseBefore
-			p.base += base
-		case counts:
-			p.unknown += max(base, baseBefore)
+		if l.inherits(v, k, b, n) {
+			v.legacies[k].each(b, n, func(part int64, e *inherited) {
+				if part > n && l.off&countPartsAhead != 0 {
+					return
+				}
+				s.used[part-s.first] += e.used
+				s.net[part-s.first] += ceilUnits(e.net) * grains
+				s.foreign = true
+			})
 		}
 	}
-	return p
 }
 
-// legacyActed reports whether a leaver whose share counts in a window that r governs may have spent or given in window n.
-func (l *ledger) legacyActed(v *view, r *rosterView, b *bucket, n int64) bool {
-	if r == nil || b.cell {
-		return false
-	}
-	for _, h := range r.heritage {
-		for at := h.legacy; at >= 0; at = v.legacies[at].next {
-			g := &v.legacies[at]
-			if b.span.begin(n) > g.mark {
-				continue
-			}
-			if g.list == nil || !g.list.covers(b.span, n) {
-				return true
-			}
-			if e := g.list.find(b, n); e != nil {
-				return true
-			}
+// inheritedShare is the sum of the leavers' shares under r that count in part n, in grains.
+func (l *ledger) inheritedShare(v *view, r *rosterView, b *bucket, n, limit int64) (sum int64) {
+	for i := 0; r != nil && i < len(r.heritage); i++ {
+		if h := r.heritage[i]; l.inherits(v, h.legacy, b, n) {
+			sum += r.share(b.id.low(), h.slot, limit) * grains
 		}
 	}
-	return false
+	return sum
 }
 
 // heritage is a legacy that matters in the windows of a roster, and its leaver's place there, -1 for one that only
 // others' shares came by way of.
 type heritage struct{ legacy, slot int }
-
-func (r *rosterView) inherits(legacy int) bool {
-	return r != nil && slices.ContainsFunc(r.heritage, func(h heritage) bool { return h.legacy == legacy })
-}
-
-// slot returns the place of a legacy's leaver, or -1 if it has no place.
-func (r *rosterView) slot(legacy int) int {
-	if r == nil {
-		return -1
-	}
-	for _, h := range r.heritage {
-		if h.legacy == legacy {
-			return h.slot
-		}
-	}
-	return -1
-}
 
 // bequeathed is the node that has a node's shares now, itself if it did not leave.
 func bequeathed(leaves []Leave, node string) string {
@@ -261,6 +195,9 @@ func (v *view) takeOver(leaves []Leave, peers *peerTable, self string, lists fun
 		v.legacies = append(v.legacies, legacy{leaver: p, mark: f.MarkMillis, next: -1})
 	}
 	for _, f := range leaves {
+		if p, ok := peers.find(f.Leaver); ok {
+			v.leavers = append(v.leavers, p)
+		}
 		k, mine := index[f.Leaver]
 		if !mine {
 			continue
@@ -321,7 +258,6 @@ func (r *rosterView) takeOver(v *view, leaves []Leave, peers *peerTable, self st
 			slot = pos
 		}
 		r.heritage = append(r.heritage, heritage{legacy: k, slot: slot})
-		r.heritageMark = max(r.heritageMark, v.legacies[k].mark)
 	}
 }
 
@@ -391,7 +327,7 @@ func (l *ledger) partingEntries(shard int, own *inheritance, out []inherited) []
 		}
 		for i := range b.wins {
 			w := &b.wins[i]
-			if !own.covers(b.span, w.n) || !w.lost && w.used == 0 && w.net() == 0 {
+			if !own.covers(b.grid(), w.n) || !w.lost && w.used == 0 && w.net() == 0 {
 				continue
 			}
 			out = append(out, inherited{id: b.id, n: w.n, used: w.used, net: w.net(), limit: b.limit, span: b.span, alg: b.alg, cell: b.cell, lost: w.lost})
@@ -415,7 +351,7 @@ func (l *ledger) partingEntries(shard int, own *inheritance, out []inherited) []
 func (i *inheritance) setEntries(list []inherited) {
 	slices.SortFunc(list, func(a, b inherited) int { return a.compare(&b.id, b.n) })
 	for k := range list {
-		i.until = max(i.until, list[k].span.end(list[k].n)+list[k].span.length())
+		i.until = max(i.until, list[k].grid().end(list[k].n)+list[k].span.length())
 	}
 	i.entries.Store(&list)
 }

@@ -77,8 +77,8 @@ func TestHeir_OfAllInTheNextWindow(t *testing.T) {
 			t.Errorf("node %d, %d used: %d more admitted as the next window begins, want %d", asking, used, got, want)
 		}
 		s.advance(window / 2)
-		if got, want := spend(), used/2; got != want {
-			t.Errorf("node %d, %d used: %d admitted when half of it is out, want %d", asking, used, got, want)
+		if got, want := spend(), used; got != want {
+			t.Errorf("node %d, %d used: %d admitted when it has slid out, want %d", asking, used, got, want)
 		}
 		if s.failure != "" {
 			t.Error(s.failure)

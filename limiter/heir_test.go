@@ -112,9 +112,10 @@ func TestHeir_LeaverAhead(t *testing.T) {
 		s.advance(60_000 - s.now%60_000 - 10_000)
 		leaver, heir := s.nodes[0], s.nodes[1]
 		if unsafe {
-			inheritMark.switchOff(heir.led)
+			countPartsAhead.switchOff(heir.led)
 		}
 		leaver.offset = 12_000
+		s.horizonAt(s.now + 60_000)
 		s.tick(1)
 		for range 10 {
 			s.attempt(leaver, s.one(0))

@@ -2,38 +2,71 @@ package limiter
 
 import "slices"
 
+// toldParts is how many parts a node tells of: one more than a run, for a receiver whose clock is still in the part before.
+const toldParts = slidingParts + 1
+
 // counters is what a node says of itself for one bucket: knowledge, never a right. It tells whom to ask, what Remaining is, and
 // when asking is pointless. All but the limit is in grains.
 type counters struct {
-	n        int64 // window
-	used     int64 // in n
-	prevUsed int64 // in n−1
-	base     int64
-	net      int64
-	charge   int64
-	// limit is what base was computed from.
+	n     int64 // the newest part
 	limit int64
+	base  int64 // base, wait and lost are those of its standing in part n
+	wait  uint8
+	lost  bool
+	// weighted means that the counts are estimates, from a node that has no parts (weighted.go).
+	weighted bool
+	vague    uint32 // a bit for each of the parts: see audit.go
+	ages     int    // parts[ages:] are zero
+	// parts[i] is part n−i.
+	parts [toldParts]struct{ used, net int64 }
+}
 
-	inc uint64
-	seq uint64 // of the packet it came in; a lower one is old news
-	// quietTo is the monotonic time before which the peer is not asked again for this bucket.
-	quietTo int64
-	// owing: an ask went out and no answer came, so units may have been debited there that never arrived.
-	owing  bool
-	denied uint8 // answers in a row that gave nothing
-	flags  uint8 // flagVague, flagPrevVague
+const allVague = 1<<toldParts - 1
+
+// set notes the counts of a part.
+func (c *counters) set(age, used, net int64) {
+	if used != 0 || net != 0 {
+		c.parts[age].used, c.parts[age].net, c.ages = used, net, max(c.ages, int(age)+1)
+	}
+}
+
+// run returns, for the run that ends with part n, what was used, the load of the parts before n, and the net of n.
+func (c *counters) run(g grid, n int64) (used, load, net int64) {
+	for age := max(c.n-n, 0); age < min(c.n-n+g.parts, int64(c.ages)); age++ {
+		p := &c.parts[age]
+		if used += p.used; c.n-age == n {
+			net = p.net
+		} else {
+			load += max(p.net, 0)
+		}
+	}
+	return used, load, net
+}
+
+// known is what a peer last said of a bucket, and how this node's asks to it stand.
+type known struct {
 	peer   uint16
+	denied uint8 // answers in a row that gave nothing, though the peer had something
+	owing  bool  // the last ask has had no answer
+	inc    uint64
+	seq    uint64 // of the packet that the counters came in; a lower one is old news
+	// The last ask: its sequence (0 once it is answered or given up), part, grains and monotonic time.
+	askSeq                    uint64
+	askPart, askWant, askSent int64
+	// quietTo is the monotonic time before which the peer is not asked again for askPart.
+	quietTo int64
+	counters
 }
 
 const (
 	denyNanos    = int64(25e6)
 	denyMaxNanos = int64(800e6)
-	maxAhead     = int64(60_000)
+	neverTold    = -1 << 40
 )
 
 // knowledge is what peer said; nil for nothing. know is in the order of peers, because in large clusters one decision looks at
 // all of them.
-func (b *bucket) knowledge(peer uint16) *counters {
+func (b *bucket) knowledge(peer uint16) *known {
 	if i := b.knowAt(peer); i < len(b.know) && b.know[i].peer == peer {
 		return &b.know[i]
 	}
@@ -53,307 +86,235 @@ func (b *bucket) knowAt(peer uint16) int {
 }
 
 // learn makes room for what is known of peer.
-func (b *bucket) learn(peer uint16) *counters {
+func (b *bucket) learn(peer uint16) *known {
 	if k := b.knowledge(peer); k != nil {
 		return k
 	}
 	i := b.knowAt(peer)
-	b.know = slices.Insert(b.know, i, counters{peer: peer, n: -1 << 40})
+	b.know = slices.Insert(b.know, i, known{peer: peer, counters: counters{n: neverTold}})
 	return &b.know[i]
 }
 
-// believe takes over what a peer says, if it is news. What was said of a window that is yet to come, while one of the two clocks was
-// ahead, gives way.
-func (l *ledger) believe(b *bucket, peer uint16, m counters, t instant) *counters {
-	k := b.learn(peer)
-	if m.n < k.n && m.inc == k.inc && m.seq > k.seq && b.span.begin(k.n) > t.ms+l.skewMillis {
-		*k = counters{n: m.n, inc: k.inc, seq: k.seq, quietTo: k.quietTo, owing: k.owing, flags: flagVague | flagPrevVague, peer: peer}
+// believe takes over what a peer says, if it is news. It may change m.
+func (l *ledger) believe(b *bucket, peer uint16, h header, m *counters, t instant) *known {
+	g, k := b.grid(), b.learn(peer)
+	if h.inc < k.inc || h.inc == k.inc && h.seq <= k.seq {
+		return k
 	}
-	k.merge(m)
-	return k
-}
-
-// merge takes over what a peer said, if it is news.
-func (k *counters) merge(m counters) {
-	if m.inc < k.inc || m.inc == k.inc && m.seq <= k.seq || m.n < k.n {
-		return
+	// What was said of a part that is yet to come, while one of the two clocks was ahead, gives way.
+	if m.n < k.n && g.begin(k.n) <= t.ms+l.skewMillis {
+		return k
 	}
-	if m.inc == k.inc && m.n == k.n {
-		if m.base-m.net > k.base-k.net || m.charge < k.charge {
-			k.denied, k.quietTo = 0, 0 // it got something to spare
-		}
-	} else {
-		k.denied, k.quietTo = 0, 0
-	}
-	if m.n == k.n {
-		m.flags |= k.flags
-	} else if m.n == k.n+1 && k.flags&flagVague != 0 {
-		m.flags |= flagPrevVague
-	}
-	if m.inc != k.inc && k.n >= m.n-1 {
-		m.flags |= flagVague | flagPrevVague // it does not go on from what the last one said
-	}
-	if m.n == k.n {
+	if shift := m.n - k.n; shift >= 0 && shift <= g.parts && !m.weighted && !k.weighted {
+		m.vague |= k.vague << shift & (2<<g.parts - 1)
 		// A restart may have forgotten what the cluster knows; what was admitted stays admitted.
-		m.used = max(m.used, k.used)
-		m.prevUsed = max(m.prevUsed, k.prevUsed)
-	} else if m.n == k.n+1 {
-		m.prevUsed = max(m.prevUsed, k.used)
+		for age := shift; age < min(int64(k.ages)+shift, g.parts+1); age++ {
+			if used := k.parts[age-shift].used; used > m.parts[age].used {
+				m.set(age, used, m.parts[age].net)
+				m.vague |= 1 << age
+			}
+		}
 	}
-	m.quietTo, m.owing, m.denied, m.peer = k.quietTo, k.owing, k.denied, k.peer
+	if h.inc != k.inc || m.n != k.n || m.base-m.parts[0].net > k.base-k.parts[0].net {
+		k.denied, k.quietTo = 0, 0 // it may have something to spare again
+	}
 	if m.limit == 0 {
 		m.limit = k.limit
 	}
-	*k = m
+	k.inc, k.seq, k.counters = h.inc, h.seq, *m
+	return k
 }
 
-// outlook is one node's part of a window as far as this node knows.
-type outlook struct {
-	used, prevUsed int64
-	base, net      int64
-	charge         int64
-}
-
-func (o *outlook) spare(s span, alg Algorithm, n, ms int64) int64 {
-	if alg != SlidingWindow {
-		return max(o.base-o.net, 0)
-	}
-	return max(o.base-o.net-s.weigh(max(o.charge, 0), n, ms), 0)
-}
-
-// outlookOf is what is believed of the peer at pos of r in window n. A peer that never spoke of the bucket has
-// spent nothing as far as anyone knows.
-func (l *ledger) outlookOf(v *view, b *bucket, r *rosterView, pos int, n, limit int64) outlook {
-	peer := r.peers[pos]
-	k := b.knowledge(peer)
-	low := b.id.low()
-	var o outlook
-	switch {
-	case k == nil || k.n < n-1:
-		o.base = r.holding(low, pos, limit) * grains
-		o.charge = max(0, l.growth(v, b, r, pos, n, limit))
-	case k.n == n:
-		base := k.base
-		if k.limit != limit && k.base == r.holding(low, pos, k.limit)*grains {
-			base = r.holding(low, pos, limit) * grains // the limit changed since; a base lost to a restart stays lost
+// ownCounts fills c, which must be zero, with this node's counts up to part n. They include what it has inherited.
+func (l *ledger) ownCounts(c *counters, sh *shard, v *view, b *bucket, n int64) {
+	g := b.grid()
+	c.n = n
+	for i := len(b.wins) - 1; i >= 0 && b.wins[i].n >= n-g.parts; i-- {
+		if w := &b.wins[i]; w.n <= n {
+			c.set(n-w.n, w.used, w.net())
+			c.vague |= uint32(btou(w.vague)) << (n - w.n)
 		}
-		o = outlook{used: k.used, prevUsed: k.prevUsed, base: base, net: k.net, charge: k.charge}
-	case k.n == n-1:
-		o.prevUsed = k.used
-		o.base = r.holding(low, pos, limit) * grains
-		o.charge = max(0, k.net+l.growth(v, b, r, pos, n, limit))
-	default: // its clock is in n+1 already: what it still holds of n it must tell when asked
-		o.used = k.prevUsed
 	}
-	if b.alg != SlidingWindow {
-		o.charge, o.prevUsed = 0, 0
+	if v.plain(b) {
+		return
+	}
+	var s sheet
+	if l.fill(&s, sh, v, b, n); s.foreign {
+		c.vague = allVague // other nodes may know the same units from the leaver too
+		clear(c.parts[:g.parts])
+		for i := range g.parts {
+			c.set(g.parts-1-i, s.used[i], s.net[i])
+		}
+	}
+}
+
+// ownCounters fills c, which must be zero, with what this node says of itself.
+func (l *ledger) ownCounters(c *counters, sh *shard, v *view, b *bucket, n, limit int64, t instant) {
+	s := l.stand(sh, v, b, n, limit, t)
+	l.ownCounts(c, sh, v, b, n)
+	c.limit, c.base, c.wait, c.lost = limit, s.base, uint8(s.wait), s.lost
+}
+
+// outlook is a node's share as far as this node knows, in grains: base for the next wait parts, and full from then on.
+type outlook struct {
+	base, full, wait int64
+	lost             bool
+}
+
+// outlookOf is what is believed of the share of the peer at pos of r in part n. k is what the peer said, or nil.
+func outlookOf(v *view, b *bucket, r *rosterView, pos int, k *known, n, limit int64) (o outlook) {
+	g, low := b.grid(), b.id.low()
+	o.full = r.holding(low, pos, limit) * grains
+	o.base = o.full
+	switch {
+	case k != nil && n < k.n+max(int64(k.wait), 1) && k.n < n+g.parts:
+		// If the limit has changed since, the share has too. One that was held back stays so.
+		if k.limit == limit || k.base != r.holding(low, pos, k.limit)*grains {
+			o.base, o.wait, o.lost = k.base, k.n+max(int64(k.wait), 1)-n, k.lost
+		}
+	case r.from > g.begin(g.first(n)):
+		before := v.governing(g.begin(g.first(n)))
+		o.base = min(o.full, before.holding(low, before.position(r.peers[pos]), limit)*grains)
+		o.wait = g.at(r.from-1) + g.parts - n
 	}
 	return o
 }
 
-// growth is what the share of the peer at pos of r, which governs n, grew by since n−1 through the roster; negative if it
-// shrank.
-func (l *ledger) growth(v *view, b *bucket, r *rosterView, pos int, n, limit int64) int64 {
-	if b.alg != SlidingWindow {
-		return 0
+// spare is the room in part n of a peer with this outlook.
+func (o *outlook) spare(g grid, k *known, n int64) int64 {
+	if k == nil {
+		return o.base
 	}
-	before := v.governing(b.span.begin(n - 1))
-	if before == r {
-		return 0
-	}
-	low := b.id.low()
-	return (r.holding(low, pos, limit) - before.holding(low, before.position(r.peers[pos]), limit)) * grains
+	_, load, net := k.run(g, n)
+	return max(min(max(o.base-load, 0), o.full)-net, 0)
+}
+
+// askable reports whether a peer may be asked for part n now.
+func (l *ledger) askable(peer uint16, k *known, n int64, t instant) bool {
+	return !l.peers.at(peer).suspect(t.mono) && (k == nil || t.mono >= k.quietTo || k.askPart != n)
 }
 
 // believed is how much the peer at pos can spare for this node now, or 0 if asking is pointless.
 func (l *ledger) believed(v *view, b *bucket, r *rosterView, pos int, n, limit int64, t instant) int64 {
-	peer := r.peers[pos]
-	p := l.peers.at(peer)
-	if r.left(pos) || p.suspect(t.mono) {
+	k := b.knowledge(r.peers[pos])
+	if pos == r.self || r.left(pos) || !l.askable(r.peers[pos], k, n, t) {
 		return 0
 	}
-	k := b.knowledge(peer)
-	if k != nil && t.mono < k.quietTo {
-		return 0
-	}
-	o := l.outlookOf(v, b, r, pos, n, limit)
-	// It will weigh by its own clock.
-	spare := o.spare(b.span, b.alg, n, t.ms+min(max(p.ahead.Load(), -maxAhead), maxAhead))
-	if spare == 0 && k != nil && k.owing && k.n >= n-1 {
-		return grains
-	}
-	if coarse(limit, r.size) {
-		return whole(spare)
-	}
-	return spare
+	o := outlookOf(v, b, r, pos, k, n, limit)
+	return o.spare(b.grid(), k, n)
 }
 
 // elsewhere is how much all peers together are believed to spare, counted up to enough.
-func (l *ledger) elsewhere(v *view, b *bucket, r *rosterView, n, limit int64, t instant, enough int64) int64 {
-	var sum int64
-	for pos := range r.peers {
-		if pos == r.self {
-			continue
-		}
-		if sum += l.believed(v, b, r, pos, n, limit, t); sum >= enough {
-			break
-		}
+func (l *ledger) elsewhere(v *view, b *bucket, r *rosterView, n, limit int64, t instant, enough int64) (sum int64) {
+	for pos := 0; pos < len(r.peers) && sum < enough; pos++ {
+		sum += l.believed(v, b, r, pos, n, limit, t)
 	}
 	return sum
 }
 
-// choose picks the peer with the most to spare; between equals, by the bucket's order, turned by the asker, so that not all
-// nodes ask the same one. The peer avoid, which just failed to answer, is taken only if no other has anything. The result is -1
-// if no peer has anything.
-func (l *ledger) choose(v *view, b *bucket, r *rosterView, n, limit int64, t instant, avoid int) int {
-	best, bestSpare, bestTie := -1, int64(0), uint64(0)
-	for pos := range r.peers {
-		if pos == r.self || pos == avoid {
+// choose picks the peer with the most to spare that owes no answer; between equals, by the bucket's order, turned by the asker,
+// so that not all nodes ask the same one. A peer that just failed to answer comes last. pos is -1 if no peer has anything.
+func (l *ledger) choose(v *view, b *bucket, r *rosterView, n, limit int64, t instant) (pos int, spare int64) {
+	var best int64
+	var bestTie uint64
+	pos = -1
+	for i, peer := range r.peers {
+		k := b.knowledge(peer)
+		if k != nil && k.askSeq != 0 {
 			continue
 		}
-		spare := l.believed(v, b, r, pos, n, limit, t)
-		tie := mix64(b.id.low() ^ r.hashes[pos] ^ l.selfHash)
-		if spare > bestSpare || spare > 0 && spare == bestSpare && tie < bestTie {
-			best, bestSpare, bestTie = pos, spare, tie
+		has := l.believed(v, b, r, i, n, limit, t)
+		score, tie := has, mix64(b.id.low()^r.hashes[i]^l.selfHash)
+		if k != nil && k.owing {
+			score = min(score, 1)
+		}
+		if score > best || score > 0 && score == best && tie < bestTie {
+			pos, spare, best, bestTie = i, has, score, tie
 		}
 	}
-	if best < 0 && avoid >= 0 && l.believed(v, b, r, avoid, n, limit, t) > 0 {
-		return avoid
-	}
-	return best
+	return pos, spare
 }
 
-// maxOutlooks is how many nodes' shares are weighed one by one for RetryAfter; further ones are taken together.
-const maxOutlooks = 32
-
-// survey sums up what the cluster is known to have used, and keeps the parts for retryMillis.
-type survey struct {
-	used, prevUsed int64
-	parts          [maxOutlooks]outlook
-	count          int
-	coarse         bool
-}
-
-func (s *survey) add(o outlook) {
-	s.used += o.used
-	s.prevUsed += o.prevUsed
-	if s.count < maxOutlooks {
-		s.parts[s.count] = o
-		s.count++
-		return
-	}
-	last := &s.parts[maxOutlooks-1]
-	last.base += o.base
-	last.net += o.net
-	last.charge += o.charge
-}
-
-// surveyBucket fills s for window n. Own counters are exact.
-func (l *ledger) surveyBucket(v *view, b *bucket, own *standing, n, limit int64, s *survey) {
-	s.used, s.prevUsed, s.count, s.coarse = 0, 0, 0, false
-	o := outlook{base: own.base, net: own.net, charge: own.charge}
-	o.used, o.prevUsed = l.ownUsed(v, b, n)
-	s.add(o)
-	r := v.governing(b.span.begin(n))
-	if r == nil {
-		return
-	}
-	s.coarse = coarse(limit, r.size)
-	for pos := range r.peers {
-		// An heir reports a leaver's use together with its own.
-		if pos != r.self && !r.left(pos) {
-			s.add(l.outlookOf(v, b, r, pos, n, limit))
+// usedInRun returns what this node, and what the whole cluster, is known to have used in the run that ends with part n.
+func (l *ledger) usedInRun(sh *shard, v *view, b *bucket, n int64) (own, all int64) {
+	g := b.grid()
+	var c counters
+	l.ownCounts(&c, sh, v, b, n)
+	own, _, _ = c.run(g, n)
+	all = own
+	for i := range b.know {
+		if k := &b.know[i]; !slices.Contains(v.leavers, k.peer) { // an heir reports a leaver's use together with its own
+			used, _, _ := k.run(g, n)
+			all = min(all+used, maxSum)
 		}
 	}
-	if b.alg == SlidingWindow {
-		// A node that left the roster may have used some of the window before.
-		before := v.governing(b.span.begin(n - 1))
-		for i := range b.know {
-			k := &b.know[i]
-			if pos := before.position(k.peer); pos >= 0 && before.left(pos) {
+	return own, all
+}
+
+// remaining is how many units the cluster has left in part n as far as this node knows.
+func (l *ledger) remaining(sh *shard, v *view, b *bucket, n, limit int64) int64 {
+	_, used := l.usedInRun(sh, v, b, n)
+	return max(limit*grains-used, 0) / grains
+}
+
+// forecast is how many grains are free in a part and in those after it, if nothing more is spent.
+type forecast [slidingParts]int64
+
+// add adds a node's share less its counts c, which may be nil. What is left of a loan counts as free, because it will go back.
+func (f *forecast) add(g grid, n int64, o outlook, c *counters) {
+	var held, left int64
+	for i := g.parts - 1; i >= 0; i-- {
+		if c != nil {
+			if age := c.n - g.first(n+i); age >= 0 && age < int64(c.ages) {
+				held += max(c.parts[age].net, 0)
+				left -= min(c.parts[age].net, 0)
+			}
+		}
+		base := o.full
+		if i < o.wait {
+			base = o.base
+		}
+		f[i] += min(max(base-held, 0), o.full) + left
+	}
+}
+
+// when returns the first time from ms on at which cost grains are free. Part n holds ms.
+func (f *forecast) when(g grid, n, cost, ms int64) int64 {
+	i := int64(0)
+	for i < g.parts && f[i] < cost {
+		i++
+	}
+	return max(g.end(n+i-1), ms)
+}
+
+// ownForecast is the forecast of this node's share from part n on.
+func (l *ledger) ownForecast(sh *shard, v *view, b *bucket, s *standing, n, limit int64) (f forecast) {
+	var c counters
+	l.ownCounts(&c, sh, v, b, n)
+	o := outlook{base: s.base, full: s.base, wait: s.wait}
+	if r := v.governing(b.grid().begin(n)); s.wait > 0 {
+		o.full = r.holding(b.id.low(), r.self, limit) * grains
+	}
+	f.add(b.grid(), n, o, &c)
+	return f
+}
+
+// retryMillis is the time at which cost grains would pass, if nothing else were spent.
+func (l *ledger) retryMillis(sh *shard, v *view, b *bucket, s *standing, limit, cost, ms int64) int64 {
+	g := b.grid()
+	n := g.at(ms)
+	f := l.ownForecast(sh, v, b, s, n, limit)
+	if r := v.governing(g.begin(n)); r != nil && !b.cell {
+		for pos, peer := range r.peers {
+			if pos == r.self || r.left(pos) {
 				continue
 			}
-			if r.position(k.peer) < 0 && k.n == n-1 {
-				s.prevUsed += k.used
-			}
-		}
-	}
-	for i := range b.know {
-		k := &b.know[i]
-		if r.position(k.peer) < 0 && k.n == n {
-			s.used += k.used
-			s.prevUsed += k.prevUsed
-		}
-	}
-}
-
-// remaining is how many units the cluster has left as far as this node knows.
-func (s *survey) remaining(b *bucket, n, limit, ms int64) int64 {
-	left := limit*grains - s.used
-	if b.alg == SlidingWindow {
-		left -= b.span.weigh(s.prevUsed, n, ms)
-	}
-	return max(left, 0) / grains
-}
-
-// retryMillis is the time at which cost grains would pass, if nothing else were spent: by the weights of the shares as they
-// stand, in this window and then in the next.
-func (s *survey) retryMillis(b *bucket, n, cost, ms int64) int64 {
-	end := b.span.end(n)
-	if b.alg != SlidingWindow {
-		return end
-	}
-	spare := func(at int64) int64 {
-		var sum int64
-		for i := range s.count {
-			sum += s.free(&s.parts[i], b.span, n, at)
-		}
-		return sum
-	}
-	// A closed form would need each share's own rounding; bisection takes some 30 steps and only refusals pay it.
-	if spare(end-1) >= cost {
-		lo, hi := ms, end-1
-		for lo < hi {
-			mid := lo + (hi-lo)/2
-			if spare(mid) >= cost {
-				hi = mid
+			if k := b.knowledge(peer); k != nil {
+				f.add(g, n, outlookOf(v, b, r, pos, k, n, limit), &k.counters)
 			} else {
-				lo = mid + 1
+				f.add(g, n, outlookOf(v, b, r, pos, nil, n, limit), nil)
 			}
 		}
-		return hi
 	}
-	next := func(at int64) int64 {
-		var sum int64
-		for i := range s.count {
-			p := &s.parts[i]
-			// What was lent comes back with the new window; what was spent weighs in it.
-			o := outlook{base: p.base, charge: max(p.net, 0)}
-			sum += s.free(&o, b.span, n+1, at)
-		}
-		return sum
-	}
-	last := b.span.end(n+1) - 1
-	if next(last) < cost {
-		return last + 1
-	}
-	lo, hi := end, last
-	for lo < hi {
-		mid := lo + (hi-lo)/2
-		if next(mid) >= cost {
-			hi = mid
-		} else {
-			lo = mid + 1
-		}
-	}
-	return hi
-}
-
-// free is what a part could spend or give away at the time at.
-func (s *survey) free(o *outlook, w span, n, at int64) int64 {
-	g := o.spare(w, SlidingWindow, n, at)
-	if s.coarse {
-		return whole(g)
-	}
-	return g
+	return f.when(g, n, cost, ms)
 }

@@ -20,7 +20,7 @@ const (
 	// after it, is open any more.
 	listKeepMillis = 2 * calendar.MaxSeconds * 1000
 	// entriesPerBucket is how many entries a list may have for each bucket that this node has room for.
-	entriesPerBucket = 4
+	entriesPerBucket = 2 * ringParts
 )
 
 // Leave begins this node's permanent departure, which cannot be undone. When it returns nil, the departure is on disk. The node

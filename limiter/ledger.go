@@ -76,6 +76,9 @@ type restoredWindow struct {
 	ceiling  int64
 	received int64
 	slot     int32
+	// A record of a part has one byte of a count in place of ceiling and received. It is never 0.
+	lane  lane
+	digit byte
 }
 
 func newLedger(c ledgerConfig) *ledger {
@@ -98,9 +101,13 @@ func newLedger(c ledgerConfig) *ledger {
 	for i := range l.shards {
 		l.shards[i].records = c.records
 	}
-	for _, r := range c.restored {
-		l.restore(r)
-		l.trim(&l.shards[shardOf(&r.id)], 0)
+	for _, parts := range [...]bool{true, false} { // a weighted window is added to the parts' records
+		for _, r := range c.restored {
+			if (r.digit != 0) == parts {
+				l.restore(r)
+				l.trim(&l.shards[shardOf(&r.id)], 0)
+			}
+		}
 	}
 	for _, r := range c.restored {
 		// What a bucket took over from its cell has no separate record until the bucket spends in the same window.
@@ -116,7 +123,10 @@ func newLedger(c ledgerConfig) *ledger {
 // restore puts back what a record proves. Records are fewer than MaxBuckets allows, or were when they were written.
 func (l *ledger) restore(r restoredWindow) {
 	sh := &l.shards[shardOf(&r.id)]
-	if l.goneBy(r.span, r.n) != nil {
+	g := grid{r.span, 1}
+	if r.digit != 0 {
+		g.parts = slidingParts
+	} else if l.goneBy(g, r.n) != nil {
 		if r.slot != noSlot {
 			l.records.release(r.slot, r.n)
 		}
@@ -128,13 +138,21 @@ func (l *ledger) restore(r restoredWindow) {
 			b = sh.addCell(r.id, r.span, r.alg)
 		}
 		// A cell stands for buckets that may have had their own counters, which found no room in the file.
-		r.lost = r.lost || r.span.begin(r.n) <= l.lostThrough
+		r.lost = r.lost || g.begin(r.n) <= l.lostThrough
 	} else if b = sh.get(&r.id); b == nil {
 		if b = sh.add(&r.id, r.span, r.alg); b == nil {
 			// There is no room for names made up to collide: what the record proves cannot be kept apart.
-			l.lostThrough = max(l.lostThrough, r.span.begin(r.n))
+			l.lostThrough = max(l.lostThrough, g.begin(r.n))
 			return
 		}
+	}
+	if r.digit != 0 {
+		l.restoreDigit(b, &r)
+		return
+	}
+	if r.alg == SlidingWindow {
+		l.restoreWeighted(b, &r)
+		return
 	}
 	if b.find(r.n) != nil { // the process died while it moved the record: this is a copy
 		if r.slot != noSlot {
@@ -143,7 +161,7 @@ func (l *ledger) restore(r restoredWindow) {
 		return
 	}
 	// The ceiling holds what was given too, and the limit that it was spent under is not recorded.
-	b.wins = append(b.wins, window{n: r.n, used: r.ceiling, received: r.received, slot: r.slot, lost: r.lost, vague: true})
+	*b.open(r.n) = window{n: r.n, used: r.ceiling, received: r.received, slot: r.slot, lost: r.lost, vague: true}
 }
 
 func (l *ledger) markMillis() int64 { return l.times.Load().mark }
@@ -277,8 +295,9 @@ func (l *ledger) try(v *view, c *Charge, t instant) Outcome {
 	if b.alg == TokenBucket {
 		return l.tryTokens(v, b, c, t)
 	}
-	n := b.span.at(t.ms)
-	if b.cell && l.off&noHandBackToCell == 0 && v.handedBack(&c.id, b.span.begin(n-1)) {
+	g := b.grid()
+	n := g.at(t.ms)
+	if b.cell && g.parts > 1 && l.off&noHandBackToCell == 0 && v.handedBack(&c.id, g.aligned(g.first(n))) {
 		return Undecided // the cell does not know what the bucket spent in the window before
 	}
 	b.goBy(c.Rule.Limit)
@@ -340,6 +359,10 @@ func (l *ledger) record(b *bucket, win *window) {
 	if l.records == nil || l.off&writeRecords != 0 || int64(b.span) < recordedMillis {
 		return
 	}
+	if b.alg == SlidingWindow {
+		l.records.writePart(b, win)
+		return
+	}
 	if win.slot == noSlot {
 		win.slot = l.records.claim(b, win)
 		return
@@ -353,7 +376,7 @@ func (sh *shard) touch(b *bucket, limit int64, win *window) {
 		return
 	}
 	kind := markCold
-	if len(win.cells) > 0 || b.ask.seq != 0 || win.used*8 >= limit*grains {
+	if len(win.cells) > 0 || b.load(win.n)*8 >= limit*grains {
 		kind = markHot
 	}
 	if b.dirty {
@@ -363,6 +386,14 @@ func (sh *shard) touch(b *bucket, limit int64, win *window) {
 		sh.unlist(b)
 	}
 	sh.list(b, kind)
+}
+
+// load is what this node has used and given in the run that ends with part n, and after it.
+func (b *bucket) load(n int64) (sum int64) {
+	for i := len(b.wins) - 1; i >= 0 && b.wins[i].n >= b.grid().first(n); i-- {
+		sum += b.wins[i].used + b.wins[i].given
+	}
+	return sum
 }
 
 // report fills all of the verdict except its outcome. It returns why the charge is not admitted, or 0 if it is. whole is the
@@ -387,34 +418,36 @@ func (l *ledger) report(v *view, c *Charge, verdict *Verdict, t instant, whole O
 	if c.Rule.Algorithm == TokenBucket {
 		return l.reportTokens(v, c, verdict, t, last)
 	}
-	s := span(c.Rule.Window * 1000)
-	n := s.at(t.ms)
-	verdict.ResetAt = s.end(n) / 1000
-	if verdict.Outcome == Undecided {
-		verdict.RetryAfter = 1
-		return l.whyUndecided(v, c, t)
-	}
+	g := c.Rule.grid()
+	n := g.at(t.ms)
+	at := g.end(g.last(n))
 	_, b := l.at(c)
-	if b == nil {
-		// It spent nothing, and made room for another charge of this very request: all that is known is the window.
-		verdict.RetryAfter = max((s.end(n)-t.ms+999)/1000, 1)
-		return 0
-	}
-	st := l.stand(sh, v, b, n, c.Rule.Limit, t)
-	var sv survey
-	l.surveyBucket(v, b, &st, n, c.Rule.Limit, &sv)
-	verdict.Remaining = sv.remaining(b, n, c.Rule.Limit, t.ms)
-	if verdict.Outcome == Refused {
+	switch {
+	case verdict.Outcome == Undecided:
+		verdict.ResetAt, verdict.RetryAfter = ceilDiv(at, 1000), 1
+		return l.whyUndecided(v, c, t)
+	case b == nil:
+	// It spent nothing, and made room for another charge of this very request: all that is known is the window.
+	case verdict.Outcome == Refused:
+		left := l.remaining(sh, v, b, n, c.Rule.Limit)
 		if whole != 0 {
-			b.noteRefusal(n, verdict.Remaining, c)
+			b.noteRefusal(n, left, c)
+		}
+		if last {
+			b.waitedInVain(t)
 		}
 		// Units that could not be fetched in time are not promised to this client.
-		verdict.Remaining = min(verdict.Remaining, c.Cost-1)
-		at := sv.retryMillis(b, n, c.Cost*grains, t.ms)
-		verdict.RetryAfter = max((at-t.ms+999)/1000, 1)
-		return l.whyRefused(v, b, c, &st, t, last)
+		verdict.Remaining = min(left, c.Cost-1)
+		st := l.stand(sh, v, b, n, c.Rule.Limit, t)
+		at = max(l.retryMillis(sh, v, b, &st, c.Rule.Limit, c.Cost*grains, t.ms), t.ms+1)
+		why = l.whyRefused(v, b, c, &st, t, last)
+	default:
+		verdict.Remaining = l.remaining(sh, v, b, n, c.Rule.Limit)
 	}
-	return 0
+	if verdict.ResetAt = ceilDiv(at, 1000); verdict.Outcome == Refused {
+		verdict.RetryAfter = ceilDiv(at-t.ms, 1000)
+	}
+	return why
 }
 
 // peek is take without the charge, the waiting and the asking. What peers are believed to have counts as there.

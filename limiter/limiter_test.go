@@ -239,16 +239,16 @@ func TestLimiter_SlidesAcrossNodes(t *testing.T) {
 			t.Fatalf("admitted right after the edge: %+v", v)
 		}
 	}
-	// A third of the window later a third has slid out. What has no whole unit on any node stays behind: at most one unit a node.
-	c.move(t, 28_333_335*60_000+20_000)
+	// One window after they were spent, all units are free again.
+	c.move(t, 28_333_336*60_000-1000)
 	n = 0
 	for i := range 120 {
 		if o, _ := take(c.node(i), rule, "s", 1); o == Admitted {
 			n++
 		}
 	}
-	if n > 10 || n < 8 {
-		t.Fatalf("%d admitted a third of the window later, want 8 to 10", n)
+	if n != 30 {
+		t.Fatalf("%d admitted a window later, want 30", n)
 	}
 }
 
@@ -334,15 +334,14 @@ func TestLimiter_Headers(t *testing.T) {
 	last := int64(10)
 	for i := range 10 {
 		o, v := takePatient(c.node(0), rule, "s", 1)
-		if o != Admitted || v.Remaining != last-1 || v.Limit != 10 || v.ResetAt != 28_333_335*60 || v.RetryAfter != 0 {
+		if o != Admitted || v.Remaining != last-1 || v.Limit != 10 || v.ResetAt != 28_333_335*60+8 || v.RetryAfter != 0 {
 			t.Fatalf("request %d: %v %+v", i, o, v)
 		}
 		last = v.Remaining
 	}
 	o, v := take(c.node(0), rule, "s", 1)
-	// All ten were spent at 10 s; they begin to slide out when the next window begins, in 50 s, and a whole unit of some
-	// node's is out some seconds later.
-	if o != Refused || v.Remaining != 0 || v.RetryAfter < 51 || v.RetryAfter > 75 {
+	// All ten were spent at 10 s, in the part that began at 7.5 s.
+	if o != Refused || v.Remaining != 0 || v.RetryAfter != 58 || v.ResetAt != 28_333_335*60+8 {
 		t.Fatalf("refused: %v %+v", o, v)
 	}
 	waitFor(t, "the others know", func() error {

@@ -71,17 +71,18 @@ func (f *filling) hear(buckets int) {
 		return
 	}
 	var out outbox
-	s := span(f.rule.Window * 1000)
+	s := f.rule.grid()
 	for seq, peer := range f.peers {
 		var packet []byte
 		count := byte(0)
 		for i := range buckets {
 			if count == 0 {
-				packet = append(appendHeader(packet[:0], header{typeNews, nodeHash(peer), 2, uint64(seq + i + 10_000_000), f.now.ms}), 0)
+				packet = append(appendHeader(packet[:0], header{typeNews, nodeHash(peer), 2, uint64(seq+i+10_000_000) + uint64(f.now.ms-testStart), f.now.ms}), 0)
 			}
 			name := bucketName{id: f.id(i), rule: Rule{Window: f.rule.Window, Algorithm: f.rule.Algorithm}, n: s.at(f.now.ms)}
 			used := grains * (1 + f.rng.Int64N(16))
-			c := counters{limit: f.rule.Limit, used: used, prevUsed: used, base: 33 * grains, net: used, charge: used}
+			c := counters{limit: f.rule.Limit, base: 33 * grains}
+			c.set(0, used, used)
 			packet = appendCounters(appendBucket(packet, &name), &c)
 			if count++; len(packet)+maxEntry > MaxPacket || i == buckets-1 {
 				packet[headerLen] = count
@@ -215,6 +216,35 @@ func TestMemory_PerBucket_Long(t *testing.T) { // not parallel: it measures the 
 	check("own counters")
 	f.hear(buckets)
 	check("and those of two peers")
+}
+
+// A bucket that three nodes spend from in every part still has one record.
+func TestMemory_PerBusyBucket_Long(t *testing.T) { // not parallel: it measures the heap
+	if raceEnabled || testing.Short() {
+		t.Skip("some seconds; the race detector takes memory of its own")
+	}
+	const buckets = 20_000
+	f := newFilling(t, buckets, 2)
+	f.rule.Limit = 900
+	for range slidingParts {
+		f.now.ms += 3750
+		f.now.mono += 3750e6
+		f.l.allow(f.now)
+		f.spend(t, buckets)
+		f.hear(buckets)
+	}
+	f.rest()
+	packed := 0
+	for i := range f.l.shards {
+		a := &f.l.shards[i].arena
+		for at := a.next(0); at != 0; at = a.next(at + 1) {
+			packed += len(a.bytes(at))
+		}
+	}
+	t.Logf("%d bytes for each packed bucket", packed/buckets)
+	if slots, _ := f.l.records.usage(); slots != buckets || packed > 88*buckets {
+		t.Errorf("%d buckets take %d records and %d bytes each, want one record and at most 88", buckets, slots, packed/buckets)
+	}
 }
 
 func BenchmarkMemory(b *testing.B) {

@@ -2,7 +2,6 @@ package limiter
 
 import (
 	"maps"
-	"math/big"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -12,6 +11,12 @@ import (
 // shared. It keeps every count it ever made.
 type model struct {
 	used map[modelKey]int64
+	sent []modelRequest
+}
+
+type modelRequest struct {
+	bucket   int
+	ms, cost int64
 }
 
 type modelKey struct {
@@ -19,38 +24,36 @@ type modelKey struct {
 	n      int64
 }
 
-// passes says whether cost more units may be used in window n of a bucket at ms:
-//
-//	used(n) + w · used(n−1) ≤ limit
-//
-// and, sliding, whether the same holds in window n+1, in which something may have been used by a clock that stepped back.
-func (m *model) passes(b int, rule Rule, n, ms, cost int64) bool {
-	w := rule.Window * 1000
-	used := m.used[modelKey{b, n}] + cost
-	if rule.Algorithm == FixedWindow {
-		return used <= rule.Limit
+func modelParts(rule Rule) int64 { return 1 + 15*int64(btoi(rule.Algorithm == SlidingWindow)) }
+
+func modelPart(rule Rule, ms int64) int64 { return ms * modelParts(rule) / (rule.Window * 1000) }
+
+// passes reports whether cost more units fit every run that holds part n. A clock that stepped back has used later parts.
+func (m *model) passes(b int, rule Rule, n, cost int64) bool {
+	left := m.left(b, rule, n)
+	for end := n + 1; end < n+modelParts(rule) && left >= cost; end++ {
+		left += m.used[modelKey{b, end - modelParts(rule)}] - m.used[modelKey{b, end}]
 	}
-	return fits(used, m.used[modelKey{b, n - 1}], (n+1)*w-ms, w, rule.Limit) &&
-		fits(m.used[modelKey{b, n + 1}], used, w, w, rule.Limit)
+	return left >= cost
 }
 
-func fits(used, before, view, w, limit int64) bool {
-	sum := new(big.Int).Mul(big.NewInt(used), big.NewInt(w))
-	sum.Add(sum, new(big.Int).Mul(big.NewInt(before), big.NewInt(view)))
-	return sum.Cmp(new(big.Int).Mul(big.NewInt(limit), big.NewInt(w))) <= 0
+// left is the limit less what the run up to part n holds.
+func (m *model) left(b int, rule Rule, n int64) int64 {
+	left := rule.Limit
+	for i := range modelParts(rule) {
+		left -= m.used[modelKey{b, n - i}]
+	}
+	return left
 }
 
-// remaining is ⌊limit − used(n) − w · used(n−1)⌋, at least 0.
-func (m *model) remaining(b int, rule Rule, n, ms int64) int64 {
-	w := rule.Window * 1000
-	left := new(big.Int).Mul(big.NewInt(rule.Limit-m.used[modelKey{b, n}]), big.NewInt(w))
-	if rule.Algorithm == SlidingWindow {
-		left.Sub(left, new(big.Int).Mul(big.NewInt(m.used[modelKey{b, n - 1}]), big.NewInt((n+1)*w-ms)))
+// keeps reports whether the bucket's client keeps its limit with cost more units at ms, the latest time so far. It knows no parts.
+func (m *model) keeps(b int, rule Rule, ms, cost int64) bool {
+	for _, s := range m.sent {
+		if s.bucket == b && s.ms > ms-rule.Window*1000 {
+			cost += s.cost
+		}
 	}
-	if left.Sign() <= 0 {
-		return 0
-	}
-	return left.Div(left, big.NewInt(w)).Int64()
+	return cost <= rule.Limit
 }
 
 // script reads choices from fuzzed bytes; when they end it reads zeros.
@@ -119,13 +122,13 @@ func checkModel(t *testing.T, data []byte) {
 				w := func(i int) int64 { return rules[r.on[i]].Window * 1000 }
 				kept := true // a window that is gone by now is nobody's business any more
 				for i := range r.on {
-					kept = kept && r.ms+2*w(i) > latest
+					kept = kept && r.ms+w(i) > latest
 				}
 				if kept {
 					l.refund(r.charges)
 					for i, b := range r.on {
 						if r.resets[b] == resets[b] { // else a reset has forgotten it
-							m.used[modelKey{b, r.ms / w(i)}] -= r.charges[i].Cost
+							m.used[modelKey{b, modelPart(rules[b], r.ms)}] -= r.charges[i].Cost
 						}
 					}
 				}
@@ -153,9 +156,9 @@ func checkModel(t *testing.T, data []byte) {
 		want := Admitted
 		wants := make([]Outcome, len(on))
 		for i, b := range on {
-			n := now / (rules[b].Window * 1000)
+			n := modelPart(rules[b], now)
 			wants[i] = Refused
-			if m.passes(b, rules[b], n, now, charges[i].Cost) {
+			if m.passes(b, rules[b], n, charges[i].Cost) {
 				wants[i] = Admitted
 				m.used[modelKey{b, n}] += charges[i].Cost
 			}
@@ -164,7 +167,7 @@ func checkModel(t *testing.T, data []byte) {
 		if want != Admitted {
 			for i, b := range on {
 				if wants[i] == Admitted {
-					m.used[modelKey{b, now / (rules[b].Window * 1000)}] -= charges[i].Cost
+					m.used[modelKey{b, modelPart(rules[b], now)}] -= charges[i].Cost
 				}
 			}
 		}
@@ -174,6 +177,12 @@ func checkModel(t *testing.T, data []byte) {
 			t.Fatalf("at %d: %+v: outcome %d (pending %v, %d packets), want %d", now, charges, got, pending, len(out.to), want)
 		}
 		for i, b := range on {
+			if now == latest && verdicts[i].Outcome != Admitted && m.keeps(b, rules[b], now, charges[i].Cost) {
+				t.Fatalf("I6: at %d: %+v is refused to a client that keeps its limit", now, charges[i])
+			}
+			if wants[i] == Admitted {
+				m.sent = append(m.sent, modelRequest{b, now, charges[i].Cost})
+			}
 			m.checkVerdict(t, b, rules[b], now, charges[i].Cost, wants[i], verdicts[i], len(on) == 1 && now == latest)
 		}
 		if got == Admitted {
@@ -184,22 +193,26 @@ func checkModel(t *testing.T, data []byte) {
 
 func (m *model) checkVerdict(t *testing.T, b int, rule Rule, now, cost int64, want Outcome, v Verdict, alone bool) {
 	t.Helper()
-	w := rule.Window * 1000
-	n := now / w
-	remaining := m.remaining(b, rule, n, now)
+	n := modelPart(rule, now)
+	remaining := max(m.left(b, rule, n), 0)
 	if want == Refused {
 		remaining = min(remaining, cost-1)
 	}
-	if v.Outcome != want || v.Remaining != remaining || v.Limit != rule.Limit || v.ResetAt != (n+1)*w/1000 || v.Waited {
+	if v.Outcome != want || v.Remaining != remaining || v.Limit != rule.Limit || v.RetryAfter > rule.Window || v.Waited {
 		t.Fatalf("at %d: %+v of %+v, want outcome %d and %d remaining", now, v, rule, want, remaining)
+	}
+	if free := n + modelParts(rule); want == Admitted && (modelPart(rule, v.ResetAt*1000) < free || modelPart(rule, v.ResetAt*1000-1000) >= free) {
+		t.Fatalf("at %d: %+v of %+v, want the reset at the first second of part %d", now, v, rule, free)
 	}
 	if !alone || want == Admitted || cost > rule.Limit {
 		return
 	}
 	// RetryAfter is the least number of whole seconds after which it passes, if nobody else takes any.
 	at := func(seconds int64) bool {
-		ms := now + seconds*1000
-		return m.passes(b, rule, ms/w, ms, cost)
+		return m.passes(b, rule, modelPart(rule, now+seconds*1000), cost)
+	}
+	if !m.passes(b, rule, modelPart(rule, v.ResetAt*1000), cost) || v.ResetAt > ceilDiv(now, 1000)+v.RetryAfter {
+		t.Fatalf("at %d: %+v of %+v: the reset is not when %d pass again", now, v, rule, cost)
 	}
 	if v.RetryAfter < 1 || !at(v.RetryAfter) || v.RetryAfter > 1 && at(v.RetryAfter-1) {
 		t.Fatalf("at %d: %d of %+v passes again after %d seconds, says the ledger; the model: %v then, %v a second before",

@@ -10,44 +10,30 @@ import "encoding/binary"
 // Integers are varints; grains are written as units if they are whole (the lowest bit tells).
 //
 //	bucket    algorithm | packedSlot (1 byte) · its slot (4), or its name (16) and window length in seconds · limit ·
-//	          number of windows | number of peers known<<4 (1), the latter repeated in full if 15 or more · windows · peers
-//	window    flags (1) · slot if it is another · window number, used, given, received as far as the flags want
-//	          them · what the auditor notes (1), and the refusal (1) if there was one · number of cells · cells
-//	cell      peer<<1 | out · incarnation · value
-//	peer      flags (1) · its number · window number, used, used in the window before, base, net, charge, limit,
-//	          incarnation, sequence, denials, as far as the flags want them
+//	          further slots of a sliding window, each + 1, then 0 · number of parts · of peers · parts · peers
+//	part      units used <<1, if it follows the part before and has nothing else to say; otherwise flags <<1 | 1 · its number less
+//	          that of the part before · used · slot, given, received, refusal, number of cells and cells as the flags want them
+//	cell      peer<<3 | kind<<1 | out · after (1) of a grant · incarnation · value
+//	peer      its number<<3 | flags · part number, limit, denials as the flags want them · incarnation · sequence · counts (wire.go)
 //
-// Among a million buckets, each takes 30 bytes of heap and 48 of the records file; the counters of two peers add 20
-// (TestMemory_PerBucket_Long). A token bucket takes 66 bytes, or 95 with two peers. A Go map of names alone would take about
-// 50. Once memory is warm, packing and unpacking allocate nothing.
+// TestMemory_PerBucket_Long measures the sizes. Once memory is warm, packing and unpacking allocate nothing.
 const (
 	packedAlg  = 0x07
 	packedSlot = 0x10 // the bucket's first record names it
 
-	winSlotNone  = 0
-	winSlotMain  = 1
-	winSlotOther = 2
-	winSlot      = 3
-	winExact     = 1 << 2 // the record says the counters exactly
-	winOdd       = 1 << 3 // then: of the record's two windows the odd one
-	winIsLost    = 1 << 3 // without winExact
-	winAudit     = 1 << 4
-	winGiven     = 1 << 5
-	winReceived  = 1 << 6
-	winCells     = 1 << 7
+	winSlotMain  = 1 << 0
+	winGiven     = 1 << 1
+	winReceived  = 1 << 2
+	winCells     = 1 << 3
+	winVague     = 1 << 4
+	winAudited   = 1 << 5
+	winRefused   = 1 << 6
+	winSlotOther = 1 << 7
+	winIsLost    = 1 << 8
 
-	knowOwing    = 1 << 0
-	knowSame     = 1 << 1 // of the window named before
-	knowNet      = 1 << 2 // the net is what was used
-	knowCharge   = 1 << 3 // the charge is what was used in the window before
-	knowLimit    = 1 << 4 // the limit is the bucket's
-	knowPrevUsed = 1 << 5 // used in the window before is not 0
-	knowDenied   = 1 << 6
-	knowFlags    = 1 << 7
-
-	auditVague   = 1 << 0
-	auditDone    = 1 << 1
-	auditRefused = 1 << 2
+	knowPart   = 1 << 0 // not the part named before
+	knowLimit  = 1 << 1 // not the bucket's limit
+	knowDenied = 1 << 2
 
 	// maxPacked bounds counts, so that every one has a bit to spare.
 	maxPacked = int64(1) << 60
@@ -57,7 +43,7 @@ const (
 
 // packable reports whether nothing hangs on b that its packed form does not keep.
 func (b *bucket) packable(mono int64) bool {
-	if b.ask.waiters != nil || b.ask.quietTo > mono || b.ask.inFlight && mono-b.ask.sentMono < forgetAsk {
+	if b.ask.waiters != nil || b.ask.quietTo > mono || b.ask.searchFrom > mono {
 		return false
 	}
 	if b.alg == TokenBucket {
@@ -65,7 +51,7 @@ func (b *bucket) packable(mono int64) bool {
 	}
 	for i := range b.know {
 		k := &b.know[i]
-		if k.quietTo > mono || !fits60(k.used, k.prevUsed, k.base, k.charge, k.limit) || k.net >= maxPacked || k.net <= -maxPacked {
+		if k.quietTo > mono || k.askSeq != 0 && mono-k.askSent < forgetAsk {
 			return false
 		}
 	}
@@ -93,23 +79,17 @@ func appendGrains(p []byte, g int64) []byte {
 	return binary.AppendUvarint(p, uint64(g)<<1|1)
 }
 
-func appendSigned(p []byte, g int64) []byte {
-	if g%grains == 0 {
-		return binary.AppendVarint(p, g/grains<<1)
-	}
-	return binary.AppendVarint(p, g<<1|1)
-}
-
 // appendPacked writes b, which must be packable.
 func (r *recordFile) appendPacked(p []byte, b *bucket) []byte {
 	if b.alg == TokenBucket {
 		return b.appendPackedTokens(p)
 	}
 	main := noSlot
-	for i := range b.wins {
-		if main = b.wins[i].slot; main != noSlot {
-			break
-		}
+	if len(b.slots) > 0 {
+		main = b.slots[0]
+	}
+	for i := 0; i < len(b.wins) && main == noSlot; i++ {
+		main = b.wins[i].slot
 	}
 	if main != noSlot {
 		p = binary.LittleEndian.AppendUint32(append(p, byte(b.alg)|packedSlot), uint32(main))
@@ -118,14 +98,17 @@ func (r *recordFile) appendPacked(p []byte, b *bucket) []byte {
 		p = binary.AppendUvarint(p, uint64(b.span)/1000)
 	}
 	p = binary.AppendUvarint(p, uint64(b.limit))
-	p = append(p, byte(len(b.wins)|min(len(b.know), 15)<<4))
-	if len(b.know) >= 15 {
-		p = binary.AppendUvarint(p, uint64(len(b.know)))
+	if len(b.slots) > 0 {
+		for _, slot := range b.slots[1:] {
+			p = binary.AppendUvarint(p, uint64(slot)+1)
+		}
+		p = append(p, 0)
 	}
+	p = binary.AppendUvarint(binary.AppendUvarint(p, uint64(len(b.wins))), uint64(len(b.know)))
 	n := int64(0)
 	for i := range b.wins {
 		w := &b.wins[i]
-		p = r.appendWindow(p, w, main, n)
+		p = appendWindow(p, w, main, n)
 		n = w.n
 	}
 	for i := range b.know {
@@ -136,41 +119,20 @@ func (r *recordFile) appendPacked(p []byte, b *bucket) []byte {
 	return p
 }
 
-func (r *recordFile) appendWindow(p []byte, w *window, main int32, before int64) []byte {
-	var flags byte
-	switch w.slot {
-	case noSlot:
-	case main:
-		flags = winSlotMain
-	default:
-		flags = winSlotOther
+func bit(set bool, flag uint64) uint64 { return uint64(btou(set)) * flag }
+
+func appendWindow(p []byte, w *window, main int32, before int64) []byte {
+	flags := bit(w.given != 0, winGiven) | bit(w.received != 0, winReceived) | bit(len(w.cells) > 0, winCells) |
+		bit(w.vague, winVague) | bit(w.audited, winAudited) | bit(w.refused != 0, winRefused) | bit(w.lost, winIsLost)
+	if w.slot != noSlot {
+		flags |= bit(w.slot == main, winSlotMain) | bit(w.slot != main, winSlotOther)
 	}
-	if w.slot != noSlot && r.proves(w) {
-		flags |= winExact | byte(w.n&1)*winOdd
-	} else {
-		if w.lost {
-			flags |= winIsLost
-		}
-		if w.received != 0 {
-			flags |= winReceived
-		}
+	if flags == 0 && w.n == before+1 && w.used%grains == 0 {
+		return appendGrains(p, w.used)
 	}
-	if w.given != 0 {
-		flags |= winGiven
-	}
-	if w.vague || w.audited || w.refused != 0 {
-		flags |= winAudit
-	}
-	if len(w.cells) > 0 {
-		flags |= winCells
-	}
-	p = append(p, flags)
-	if flags&winSlot == winSlotOther {
+	p = appendGrains(binary.AppendVarint(binary.AppendUvarint(p, flags<<1|1), w.n-before), w.used)
+	if flags&winSlotOther != 0 {
 		p = binary.AppendUvarint(p, uint64(w.slot))
-	}
-	if flags&winExact == 0 {
-		p = binary.AppendVarint(p, w.n-before)
-		p = appendGrains(p, w.used)
 	}
 	if flags&winGiven != 0 {
 		p = appendGrains(p, w.given)
@@ -178,20 +140,17 @@ func (r *recordFile) appendWindow(p []byte, w *window, main int32, before int64)
 	if flags&winReceived != 0 {
 		p = appendGrains(p, w.received)
 	}
-	if flags&winAudit != 0 {
-		p = append(p, btou(w.vague)*auditVague|btou(w.audited)*auditDone|btou(w.refused != 0)*auditRefused)
-		if w.refused != 0 {
-			p = append(p, w.refused)
-		}
+	if flags&winRefused != 0 {
+		p = append(p, w.refused)
 	}
 	if flags&winCells != 0 {
 		p = binary.AppendUvarint(p, uint64(len(w.cells)))
-		for i := range w.cells {
-			c := &w.cells[i]
-			p = binary.AppendUvarint(p, uint64(c.peer)<<1|uint64(btou(c.out)))
-			p = binary.AppendUvarint(p, c.inc)
-			p = binary.AppendUvarint(p, uint64(c.value))
+	}
+	for _, c := range w.cells {
+		if p = binary.AppendUvarint(p, uint64(c.peer)<<3|uint64(c.kind)<<1|bit(c.out, 1)); c.kind == cellGrant {
+			p = append(p, c.after)
 		}
+		p = appendGrains(binary.AppendUvarint(p, c.inc), c.value)
 	}
 	return p
 }
@@ -203,59 +162,18 @@ func btou(b bool) byte {
 	return 0
 }
 
-func appendKnown(p []byte, k *counters, limit, before int64) []byte {
-	var flags byte
-	if k.owing {
-		flags |= knowOwing
-	}
-	if k.n == before {
-		flags |= knowSame
-	}
-	if k.net == k.used {
-		flags |= knowNet
-	}
-	if k.charge == k.prevUsed {
-		flags |= knowCharge
-	}
-	if k.limit == limit {
-		flags |= knowLimit
-	}
-	if k.prevUsed != 0 {
-		flags |= knowPrevUsed
-	}
-	if k.denied != 0 {
-		flags |= knowDenied
-	}
-	if k.flags != 0 {
-		flags |= knowFlags
-	}
-	p = binary.AppendUvarint(append(p, flags), uint64(k.peer))
-	if flags&knowSame == 0 {
+func appendKnown(p []byte, k *known, limit, before int64) []byte {
+	p = binary.AppendUvarint(p, uint64(k.peer)<<3|bit(k.n != before, knowPart)|bit(k.limit != limit, knowLimit)|bit(k.denied != 0, knowDenied))
+	if k.n != before {
 		p = binary.AppendVarint(p, k.n-before)
 	}
-	p = appendGrains(p, k.used)
-	if flags&knowPrevUsed != 0 {
-		p = appendGrains(p, k.prevUsed)
-	}
-	p = appendGrains(p, k.base)
-	if flags&knowNet == 0 {
-		p = appendSigned(p, k.net)
-	}
-	if flags&knowCharge == 0 {
-		p = appendGrains(p, k.charge)
-	}
-	if flags&knowLimit == 0 {
+	if k.limit != limit {
 		p = binary.AppendUvarint(p, uint64(k.limit))
 	}
-	p = binary.AppendUvarint(p, k.inc)
-	p = binary.AppendUvarint(p, k.seq)
-	if flags&knowDenied != 0 {
-		p = append(p, k.denied)
+	if k.denied != 0 {
+		p = binary.AppendVarint(append(p, k.denied), k.askPart-k.n)
 	}
-	if flags&knowFlags != 0 {
-		p = append(p, k.flags)
-	}
-	return p
+	return appendCounts(binary.AppendUvarint(binary.AppendUvarint(p, k.inc), k.seq), &k.counters)
 }
 
 // unpacker reads what appendPacked wrote.
@@ -291,14 +209,6 @@ func (u *unpacker) grains() int64 {
 	return int64(v >> 1)
 }
 
-func (u *unpacker) signed() int64 {
-	v := u.varint()
-	if v&1 == 0 {
-		return (v >> 1) * grains
-	}
-	return v >> 1
-}
-
 // packedName is the name of the bucket packed in p.
 func (r *recordFile) packedName(p []byte) (id BucketID) {
 	if p[0]&packedSlot != 0 {
@@ -329,95 +239,78 @@ func (r *recordFile) unpack(p []byte, b *bucket) {
 		return
 	}
 	b.limit = int64(u.uvarint())
-	counts := u.byte()
-	know := int(counts >> 4)
-	if know == 15 {
-		know = int(u.uvarint())
+	for slot := main; slot != noSlot && b.alg == SlidingWindow; slot = int32(u.uvarint()) - 1 {
+		b.slots = append(b.slots, slot)
 	}
+	wins, know := u.uvarint(), u.uvarint()
 	n := int64(0)
-	for range counts & 15 {
+	for range wins {
 		b.wins = append(b.wins, window{})
 		w := &b.wins[len(b.wins)-1]
-		r.unpackWindow(&u, b, w, main, n)
+		unpackWindow(&u, b, w, main, n)
 		n = w.n
 	}
 	for range know {
-		b.know = append(b.know, counters{})
+		b.know = append(b.know, known{})
 		k := &b.know[len(b.know)-1]
 		unpackKnown(&u, k, b.limit, n)
 		n = k.n
 	}
 }
 
-func (r *recordFile) unpackWindow(u *unpacker, b *bucket, w *window, main int32, before int64) {
-	flags := u.byte()
-	w.slot = noSlot
-	switch flags & winSlot {
-	case winSlotMain:
-		w.slot = main
-	case winSlotOther:
-		w.slot = int32(u.uvarint())
+func unpackWindow(u *unpacker, b *bucket, w *window, main int32, before int64) {
+	head := u.uvarint()
+	if w.slot = noSlot; head&1 == 0 {
+		w.n, w.used = before+1, int64(head>>1)*grains
+		return
 	}
-	if flags&winExact != 0 {
-		r.read(w, int(flags&winOdd/winOdd)) // used is what was given, too
-	} else {
-		w.n = before + u.varint()
-		w.used = u.grains()
-		w.lost = flags&winIsLost != 0
+	flags := head >> 1
+	w.n, w.used = before+u.varint(), u.grains()
+	w.vague, w.audited, w.lost = flags&winVague != 0, flags&winAudited != 0, flags&winIsLost != 0
+	if flags&winSlotMain != 0 {
+		w.slot = main
+	} else if flags&winSlotOther != 0 {
+		w.slot = int32(u.uvarint())
 	}
 	if flags&winGiven != 0 {
 		w.given = u.grains()
-		if flags&winExact != 0 {
-			w.used -= w.given
-		}
 	}
 	if flags&winReceived != 0 {
 		w.received = u.grains()
 	}
-	if flags&winAudit != 0 {
-		a := u.byte()
-		w.vague, w.audited = a&auditVague != 0, a&auditDone != 0
-		if a&auditRefused != 0 {
-			w.refused = u.byte()
-		}
+	if flags&winRefused != 0 {
+		w.refused = u.byte()
 	}
 	if flags&winCells == 0 {
 		return
 	}
 	from := len(b.cells)
 	for range u.uvarint() {
-		peer := u.uvarint()
-		b.cells = append(b.cells, cell{peer: uint16(peer >> 1), out: peer&1 != 0, inc: u.uvarint(), value: int64(u.uvarint())})
+		ends := u.uvarint()
+		c := cell{peer: uint16(ends >> 3), kind: cellKind(ends >> 1 & 3), out: ends&1 != 0}
+		if c.kind == cellGrant {
+			c.after = u.byte()
+		}
+		c.inc, c.value = u.uvarint(), u.grains()
+		b.cells = append(b.cells, c)
 	}
 	w.cells = b.cells[from:len(b.cells):len(b.cells)]
 }
 
-func unpackKnown(u *unpacker, k *counters, limit, before int64) {
-	flags := u.byte()
-	k.owing = flags&knowOwing != 0
-	k.peer = uint16(u.uvarint())
-	if k.n = before; flags&knowSame == 0 {
+func unpackKnown(u *unpacker, k *known, limit, before int64) {
+	head := u.uvarint()
+	k.peer, k.n, k.limit = uint16(head>>3), before, limit
+	if head&knowPart != 0 {
 		k.n += u.varint()
 	}
-	k.used = u.grains()
-	if flags&knowPrevUsed != 0 {
-		k.prevUsed = u.grains()
-	}
-	k.base = u.grains()
-	if k.net = k.used; flags&knowNet == 0 {
-		k.net = u.signed()
-	}
-	if k.charge = k.prevUsed; flags&knowCharge == 0 {
-		k.charge = u.grains()
-	}
-	if k.limit = limit; flags&knowLimit == 0 {
+	if head&knowLimit != 0 {
 		k.limit = int64(u.uvarint())
 	}
+	if head&knowDenied != 0 {
+		k.denied, k.askPart = u.byte(), k.n+u.varint()
+	}
 	k.inc, k.seq = u.uvarint(), u.uvarint()
-	if flags&knowDenied != 0 {
-		k.denied = u.byte()
-	}
-	if flags&knowFlags != 0 {
-		k.flags = u.byte()
-	}
+	r := reader{b: u.p}
+	r.counts(&k.counters)
+	u.p = r.b
 }

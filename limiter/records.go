@@ -12,8 +12,8 @@ import (
 )
 
 // The records file: one page of header, then slots of 48 bytes, all in words of 64 bits in the machine's own order (the
-// file never leaves the machine: another boot makes it worthless). A slot holds two windows of one bucket, an even and an
-// odd one: mostly neighbours.
+// file never leaves the machine: another boot makes it worthless). A slot holds two fixed windows of one bucket, an even and
+// an odd one: mostly neighbours. Sliding windows have other slots (records_parts.go).
 //
 //	header  0 magic · 1 version · 2 number of slots · 3, 4 hash of the boot id · 5 hash of words 0–4 ·
 //	        6 lostThrough: windows that begin at or below it and have no record are lost · 7 number of slots ever used
@@ -125,13 +125,21 @@ func openRecords(words []uint64, boot string) (r *recordFile, restored []restore
 		}
 		shape := uint32(s[0] >> 32)
 		w := restoredWindow{slot: i, span: span(shape&(1<<shapeAlg-1)) * 1000, alg: Algorithm(shape >> shapeAlg & 15), cell: shape&shapeCell != 0}
+		parts := w.alg == algParts
+		if parts {
+			w.alg, w.lane = SlidingWindow, r.lane(i)
+		}
 		rule := Rule{Window: int64(w.span) / 1000, Algorithm: w.alg}
-		if uint32(s[0]) != slotCheck(shape, s[1], s[2]) || !validRule(&rule) {
+		if uint32(s[0]) != slotCheck(shape, s[1], s[2]) || !validRule(&rule) || w.lane>>3 > countBorrowed || w.lane&7 >= countBytes {
 			return nil, nil, 0, false
 		}
 		r.inUse++
 		putWords(&w.id, s[1], s[2])
-		for odd := range int64(2) {
+		had := len(restored)
+		if parts {
+			restored = r.appendDigits(restored, w)
+		}
+		for odd := int64(0); odd < 2 && !parts; odd++ {
 			c := s[4+odd]
 			if c&winPresent == 0 {
 				continue
@@ -143,10 +151,8 @@ func openRecords(words []uint64, boot string) (r *recordFile, restored []restore
 			}
 			restored = append(restored, w)
 		}
-		if s[4]|s[5] == 0 { // claimed, but the process died before anything was spent
-			r.set(r.at(i), 0)
-			r.giveBack(i)
-			r.inUse--
+		if len(restored) == had { // claimed, but the process died before anything was spent
+			r.vacate(i)
 		}
 	}
 	return r, restored, int64(words[wordLost]), true
@@ -262,7 +268,15 @@ func (r *recordFile) claim(b *bucket, win *window) int32 {
 	if slot == noSlot {
 		return noSlot
 	}
-	shape := uint32(b.span/1000) | uint32(b.alg)<<shapeAlg
+	content := [3]uint64{windowPair(0, win.n)}
+	content[1+odd] = count
+	r.name(slot, b, uint32(b.alg)<<shapeAlg, content)
+	return slot
+}
+
+// name fills a fresh slot and makes it b's.
+func (r *recordFile) name(slot int32, b *bucket, shape uint32, content [3]uint64) {
+	shape |= uint32(b.span / 1000)
 	if b.cell {
 		shape |= shapeCell
 	}
@@ -270,11 +284,10 @@ func (r *recordFile) claim(b *bucket, win *window) int32 {
 	at := r.at(slot)
 	r.set(at+1, id0)
 	r.set(at+2, id1)
-	r.set(at+3, windowPair(0, win.n))
-	r.set(at+4+odd, count)
-	r.set(at+5-odd, 0)
+	for i, w := range content {
+		r.set(at+3+i, w)
+	}
 	r.set(at, uint64(shape)<<32|uint64(slotCheck(shape, id0, id1)))
-	return slot
 }
 
 func windowPair(old uint64, n int64) uint64 {
@@ -300,20 +313,6 @@ func (r *recordFile) raise(win *window) {
 	}
 }
 
-// proves reports whether win's record says its counters exactly.
-func (r *recordFile) proves(win *window) bool {
-	return recordWord(win, 0) == r.slot(win.slot)[4+win.n&1] && unscale(scaleUp(win.used+win.given)) == win.used+win.given &&
-		unscale(scaleDown(win.received)) == win.received
-}
-
-// read takes win, all but its slot, from its record. What was given counts as used.
-func (r *recordFile) read(win *window, odd int) {
-	s := r.slot(win.slot)
-	c := s[4+odd]
-	win.n = int64(uint32(s[3] >> (32 * odd)))
-	win.used, win.received, win.lost = unscale(c>>winCeiling&winCount), unscale(c&winCount), c&winLost != 0
-}
-
 // span is the window length of the bucket that slot is of.
 func (r *recordFile) span(slot int32) span {
 	return span(r.slot(slot)[0]>>32&(1<<shapeAlg-1)) * 1000
@@ -323,10 +322,14 @@ func (r *recordFile) span(slot int32) span {
 func (r *recordFile) release(slot int32, n int64) {
 	at := r.at(slot)
 	r.set(at+4+int(n&1), 0)
-	if r.words[at+5-int(n&1)] != 0 {
-		return
+	if r.words[at+5-int(n&1)] == 0 {
+		r.vacate(slot)
 	}
-	r.set(at, 0)
+}
+
+// vacate frees a slot that holds nothing.
+func (r *recordFile) vacate(slot int32) {
+	r.set(r.at(slot), 0)
 	r.mu.Lock()
 	r.giveBack(slot)
 	r.inUse--
@@ -363,6 +366,10 @@ func (r *recordFile) takeOver(restored []restoredWindow) {
 		w := &restored[i]
 		if b == nil || b.id != w.id || b.cell != w.cell { // windows of one slot follow each other
 			b = &bucket{id: w.id, span: w.span, alg: w.alg, cell: w.cell}
+		}
+		if w.digit != 0 {
+			w.slot = r.putDigit(b, w.lane, w.n, w.digit)
+			continue
 		}
 		win := window{n: w.n, used: w.ceiling, received: w.received, lost: w.lost, slot: noSlot}
 		win.slot = r.claim(b, &win)

@@ -65,7 +65,7 @@ func checkMoments(t *testing.T, seed uint64) (stores int) {
 	truth := map[key]recordTruth{}
 	var buckets []*bucket
 	for i := range 4 {
-		buckets = append(buckets, &bucket{id: BucketID{1, byte(i), 15: byte(i)}, span: 60_000, alg: SlidingWindow})
+		buckets = append(buckets, &bucket{id: BucketID{1, byte(i), 15: byte(i)}, span: 60_000, alg: FixedWindow})
 	}
 	var doing string
 	r.stored = func() {
@@ -115,11 +115,7 @@ func checkMoments(t *testing.T, seed uint64) (stores int) {
 			continue
 		}
 		n := newest - rng.Int64N(3)
-		win := b.find(n)
-		if win == nil {
-			b.wins = append(b.wins, window{n: n, slot: noSlot})
-			win = &b.wins[len(b.wins)-1]
-		}
+		win := b.open(n)
 		switch rng.IntN(3) {
 		case 0:
 			win.used += rng.Int64N(1 << rng.IntN(50))
@@ -166,7 +162,7 @@ func TestRecords_NeighboursShareASlot(t *testing.T) {
 	t.Parallel()
 	l := newTestLedger("a", 1)
 	l.records = newRecords(make([]uint64, headerWords+64*slotWords), 64, "boot", 0)
-	rule := Rule{Limit: 30, Window: 60, Algorithm: SlidingWindow}
+	rule := Rule{Limit: 30, Window: 60, Algorithm: FixedWindow}
 	id := bucketID(&[16]byte{1}, "p", rule, []byte("s"))
 	slots := func(ms int64) int64 {
 		t.Helper()

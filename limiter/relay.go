@@ -48,6 +48,7 @@ func (l *ledger) gossip(t instant, budget int, send func(peer uint16, packet []b
 	if len(to) == 0 {
 		return // the news waits until another node joins
 	}
+	send = l.translating(t, send)
 	l.relay.turn++
 	l.askClocks(t, to, send)
 	v := l.view.Load()
@@ -103,6 +104,7 @@ func (l *ledger) signsOfLife(t instant, send func(peer uint16, packet []byte)) {
 	if len(to) > directMost {
 		quiet = int64(signOfLifeLarge)
 	}
+	send = l.translating(t, send)
 	var packet []byte
 	for _, p := range to {
 		if t.mono-l.peers.at(p).toldAt < quiet {
@@ -265,8 +267,7 @@ func (l *ledger) hearGroup(t instant, kind uint8, r *reader, v *view) (heard boo
 	}
 	r.group(func(g header, name *bucketName, c *counters) {
 		if peer, known := v.find(g.sender); known && g.sender != l.selfHash {
-			c.n, c.inc, c.seq = name.n, g.inc, g.seq
-			l.hear(t, peer, g, name, *c)
+			l.hear(t, peer, g, name, c)
 			heard = true
 		}
 	})

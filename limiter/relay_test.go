@@ -194,7 +194,8 @@ func TestRelay_MergesByOrigin(t *testing.T) {
 	var out outbox
 	say := func(origin string, inc, seq uint64, used int64, pass byte) {
 		t.Helper()
-		c := counters{limit: 100, used: used * grains, base: 33 * grains}
+		c := counters{limit: 100, base: 33 * grains}
+		c.set(0, used*grains, used*grains)
 		p := append(appendHeader(nil, header{typeRelay, nodeHash("b"), 1, 1, now.ms}), pass, 1)
 		p = append(appendGroup(p, header{typeNews, nodeHash(origin), inc, seq, now.ms}), 1)
 		before := l.refused.Load() + l.foreign.Load()

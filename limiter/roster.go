@@ -15,9 +15,8 @@ type rosterView struct {
 	hashes []uint64 // nodeHash of each
 	self   int      // this node's place, -1 if it holds no share
 	// holds are the places whose shares each of peers has now, its own first; nil if each has its own.
-	holds        [][]int
-	heritage     []heritage // this node's
-	heritageMark int64      // the greatest mark of their leavers
+	holds    [][]int
+	heritage []heritage // this node's
 }
 
 // view is the replicated state as the ledger sees it, immutable.
@@ -28,6 +27,7 @@ type view struct {
 	leave   uint64       // index of the newest leave
 	// legacies are the leaves whose shares this node has now, oldest first.
 	legacies []legacy
+	leavers  []uint16 // all nodes that have an heir
 }
 
 // governing returns the roster that governs a window beginning at begin, or nil.

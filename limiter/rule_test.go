@@ -2,43 +2,20 @@ package limiter
 
 import (
 	"fmt"
-	"math/big"
 	"math/rand/v2"
 	"testing"
 )
 
-func TestSpan_Windows(t *testing.T) {
-	t.Parallel()
-	w := span(60_000)
-	for _, c := range []struct{ ms, n, view int64 }{
-		{0, 0, 60_000}, {59_999, 0, 1}, {60_000, 1, 60_000}, {90_000, 1, 30_000}, {-1, -1, 1},
-	} {
-		if n := w.at(c.ms); n != c.n || w.inView(n, c.ms) != c.view {
-			t.Errorf("at %d: window %d, %d in view; want %d, %d", c.ms, n, w.inView(n, c.ms), c.n, c.view)
-		}
-	}
-	if w.inView(5, 0) != 60_000 || w.inView(5, 1_000_000) != 0 {
-		t.Error("before a window begins all is in view, after it ends nothing")
-	}
-}
-
-func TestSpan_WeighIsExact(t *testing.T) {
+// Parts follow each other without a gap, and any 16 of them last exactly one window.
+func TestGrid_Parts(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(3, 4))
 	for range 20_000 {
-		w := span((1 + rng.Int64N(maxWindow)) * 1000)
-		n := rng.Int64N(1000)
-		ms := w.begin(n) + rng.Int64N(int64(w))
-		charge := rng.Int64N(maxLimit + 1)
-		want := new(big.Int).Mul(big.NewInt(charge), big.NewInt(w.inView(n, ms)))
-		want.Add(want, big.NewInt(int64(w)-1)).Div(want, big.NewInt(int64(w)))
-		if got := w.weigh(charge, n, ms); got != want.Int64() {
-			t.Fatalf("weigh %d of %d/%d: got %d, want %v", charge, w.inView(n, ms), w, got, want)
-		}
-		units := rng.Int64N(maxLimit)
-		c := w.unweigh(units, n, ms)
-		if w.weigh(min(c, maxLimit), n, ms) > units || c < maxLimit && w.weigh(c+1, n, ms) <= units {
-			t.Fatalf("unweigh %d at %d of %d: got %d", units, w.inView(n, ms), w, c)
+		g := gridOf(span((1+rng.Int64N(maxWindow)>>rng.IntN(24))*1000), Algorithm(1+rng.IntN(2)))
+		ms := rng.Int64N(1<<42) - 1<<40
+		n := g.at(ms)
+		if g.begin(n) > ms || g.end(n) <= ms || g.at(g.begin(n)) != n || g.at(g.end(n)-1) != n || g.end(g.last(n))-g.begin(n) != g.length() {
+			t.Fatalf("%+v at %d: part %d from %d to %d", g, ms, n, g.begin(n), g.end(n))
 		}
 	}
 }
@@ -256,7 +233,7 @@ func TestNews_BudgetAndOrder(t *testing.T) {
 			r.header()
 			for range int(r.byte()) {
 				names = append(names, r.bucket().id)
-				r.counters()
+				r.counters(&counters{}, 0)
 			}
 			if !r.done() {
 				t.Fatal("packet does not decode")
@@ -295,13 +272,12 @@ func TestOutlook_LimitChangedSince(t *testing.T) {
 		for pos, peer := range r.peers {
 			for _, said := range []int64{0, 1, 2, 30} {
 				for _, lost := range []bool{false, true} {
-					k := counters{n: 7, limit: said, base: r.share(b.id.low(), pos, said) * grains, peer: peer}
+					k := known{counters: counters{n: 7, limit: said, base: r.share(b.id.low(), pos, said) * grains}, peer: peer}
 					want := r.share(b.id.low(), pos, 8) * grains
 					if lost && k.base > 0 {
 						k.base, want = 0, 0
 					}
-					b.know = []counters{k}
-					if got := l.outlookOf(v, b, r, pos, 7, 8).base; got != want {
+					if got := outlookOf(v, b, r, pos, &k, 7, 8).base; got != want {
 						t.Fatalf("node %d said base %d at limit %d: believed to hold %d at 8, want %d", pos, k.base, said, got, want)
 					}
 				}

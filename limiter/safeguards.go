@@ -4,15 +4,17 @@ package limiter
 //
 // Only tests switch one off, in ledger.off. TestLedger_SafeguardsMatter_Long does so for every bit and expects the simulator to
 // find an excess. That shows that the safeguard is needed, and that the simulator produces the fault that it is for.
-type safeguards uint32
+type safeguards uint64
 
 const (
-	chargeNotNegative   safeguards = 1 << iota // the charge is never negative
-	chargeGrowth                               // growth of the base is charged
-	chargeNet                                  // the charge is the net, not only what was used
-	chargeHandedBack                           // what a handed-back bucket spent under its other name is charged
-	chargeLostNext                             // a lost next window leaves no room for a greater charge
-	checkNextWindow                            // the rule must also hold in the next window
+	loanInItsPart       safeguards = 1 << iota // what is left of a loan makes no room in other parts
+	shareOfEachRun                             // each run is bounded by the roster of its first part
+	countPartsAhead                            // parts after the one that is spent in count too
+	lostForAWindow                             // a lost part takes the share from every run that holds it
+	debitReturns                               // what is returned is not spent
+	debitGrants                                // nor is what is granted
+	grantFromItsPart                           // a grant does not count in runs that were over when it was made
+	chargeHandedBack                           // what a handed-back bucket spent under its other name counts
 	rememberPastStarts                         // the node may have acted in windows from before its start
 	rememberStretches                          // the node remembers where its clock was before a jump
 	obeyHorizon                                // a roster governs only from its beginning up to the horizon
@@ -26,7 +28,6 @@ const (
 	leaverStops                                // a leaver stops spending and giving
 	inheritCovered                             // a leaver's share counts only in windows that its list covers
 	inheritWithCounters                        // an heir inherits nothing in a window whose counters it has lost
-	inheritMark                                // windows in which only the leaver may have acted count as open
 	restartEmpty                               // token buckets are empty after a restart
 	donorWaits                                 // a donor takes nothing back while the lease runs
 	lendOwnOnly                                // borrowed tokens are not lent on

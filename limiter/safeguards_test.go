@@ -4,12 +4,14 @@ import "testing"
 
 // without names the fault that each safeguard prevents.
 var without = map[safeguards]string{
-	chargeNotNegative:   "signed charge",
-	chargeGrowth:        "growth not charged",
-	chargeNet:           "charge of what was used",
+	loanInItsPart:       "loans used in later parts",
+	shareOfEachRun:      "growth used at once",
+	countPartsAhead:     "parts ahead not counted",
+	lostForAWindow:      "lost for one part only",
+	debitReturns:        "returned and spent",
+	debitGrants:         "granted and spent",
+	grantFromItsPart:    "grants for runs that are over",
 	chargeHandedBack:    "handed back, not charged",
-	chargeLostNext:      "lost in the next window",
-	checkNextWindow:     "one window only",
 	rememberPastStarts:  "windows before the start",
 	rememberStretches:   "one stretch of the clock",
 	obeyHorizon:         "newest roster, no horizon",
@@ -23,7 +25,6 @@ var without = map[safeguards]string{
 	leaverStops:         "a leaver that goes on",
 	inheritCovered:      "more than a list covers",
 	inheritWithCounters: "heir without counters",
-	inheritMark:         "mark of the leaver",
 	restartEmpty:        "tokens full at every start",
 	donorWaits:          "lent tokens taken back",
 	lendOwnOnly:         "borrowed tokens lent on",
@@ -35,6 +36,9 @@ var without = map[safeguards]string{
 
 // tokenSafeguards concern only token buckets, so they are tested with scenes.
 const tokenSafeguards = restartEmpty | donorWaits | lendOwnOnly | leaseOnce | leaseExpires | rostersOverlap | refundWithinRoom
+
+// partSafeguards concern only sliding windows, which have their own scenes.
+const partSafeguards = loanInItsPart | debitReturns | debitGrants | grantFromItsPart
 
 func (s safeguards) switchOff(l *ledger) { l.off |= s }
 
@@ -53,6 +57,8 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 			plan := randomSchedule
 			if s&tokenSafeguards != 0 {
 				plan = sceneSchedule
+			} else if s&partSafeguards != 0 {
+				plan = partSchedule
 			}
 			wantMissed(t, plan, func(o *simOptions) { o.unsafely = s.switchOff })
 		})

@@ -4,7 +4,8 @@ import "slices"
 
 // end checks what holds of a cluster at rest: all members run and hear each other, their clocks agree, all have applied
 // the whole log. In a window that begins after all that, one bucket is used in full (I2), Remaining is what
-// the cluster has left (I4), and then refusals ask nobody (I3). Long afterwards everything is forgotten (I5).
+// the cluster has left (I4), and then refusals ask nobody (I3). A client that keeps the limit is not refused (I6).
+// Long afterwards everything is forgotten (I5).
 func (s *sim) end() {
 	s.finishLeaves()
 	if len(s.members) == 0 {
@@ -23,6 +24,10 @@ func (s *sim) end() {
 		s.pourTokens(b, rule)
 	default:
 		s.pour(b, rule)
+		if rule.Limit <= 100 && s.failure == "" {
+			s.advance(2 * rule.Window * 1000)
+			s.keepLimit(b, keeper{bursts: 1 + s.rng.Int64N(rule.Limit), windows: 2, pick: loadPatterns["random"]})
+		}
 	}
 	if s.failure == "" {
 		s.forget()
@@ -49,7 +54,7 @@ func (s *sim) calmDown() {
 	for _, n := range s.nodes {
 		s.now = max(s.now, n.led.times.Load().most(), s.horizon)
 	}
-	s.horizonAt(s.now + 10*longest + 200_000)
+	s.horizonAt(s.now + 15*longest + 200_000)
 	for range 3 { // what the nodes notice of rosters they notice by and by
 		s.advance(5000)
 		for _, i := range s.members {
@@ -101,7 +106,12 @@ func (s *sim) pour(b int, rule Rule) {
 	stay := s.staying()
 	members := func(i int) *simNode { return s.nodes[stay[i%len(stay)]] }
 	key := s.key(members(0), b, begin)
-	used := func() int64 { return s.at(key).used }
+	used := func() (sum int64) {
+		for i := range rule.grid().parts {
+			sum += s.at(simKey{key.simName, key.n + i}).used
+		}
+		return sum
+	}
 	quiet := func() {
 		for range 2 { // in large clusters others pass it on, those that have left and still run among them
 			for _, i := range s.members {

@@ -93,7 +93,6 @@ func (s *sim) hand(p simPacket) {
 	}
 	if given != nil && *given != before {
 		k := simKey{s.names[m.id], m.n}
-		s.saw(k, s.clock(n))
 		s.logf("%s gives %d grains of %+v to n%d", n.id, *given-before, k, p.from)
 	}
 	s.transmit(n, &out)

@@ -309,8 +309,11 @@ func (g *planner) add(st step) {
 // randomSchedule makes the schedule of a seed.
 func randomSchedule(seed uint64) *schedule {
 	g := &planner{rng: rand.New(rand.NewPCG(seed, 5)), p: schedule{seed: seed}}
-	if g.rng.IntN(12) == 0 {
+	switch g.rng.IntN(12) {
+	case 0:
 		return g.scenes()
+	case 1:
+		return g.partScenes()
 	}
 	rounds := 40 + g.rng.IntN(140)
 	o := &g.p.opt

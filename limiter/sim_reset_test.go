@@ -77,15 +77,12 @@ func (s *sim) changeResets(b int, change func(Reset) (Reset, bool), more ...Rese
 	}
 }
 
-// before is the window before k: where a bucket was handed back at k's beginning, that of its last generation.
-func (s *sim) before(k simKey) simKey {
-	prev := simKey{k.simName, k.n - 1}
-	if k.generation != 0 {
-		return prev
-	}
-	w := span(s.buckets[k.bucket].rule.Window * 1000)
+// earlierPart is part n of k's bucket. If the bucket was handed back between the two, it is that of its last generation.
+func (s *sim) earlierPart(k simKey, n int64) simKey {
+	prev := simKey{k.simName, n}
+	g := s.buckets[k.bucket].rule.grid()
 	for _, h := range s.handed {
-		if h.bucket == k.bucket && w.begin(prev.n) < h.until && h.until <= w.begin(k.n) {
+		if k.generation == 0 && h.bucket == k.bucket && g.aligned(n) < h.until && h.until <= g.aligned(k.n) {
 			prev.simName = h.simName
 		}
 	}

@@ -47,7 +47,7 @@ func (g *planner) scenes() *schedule {
 func (g *planner) bout(b int) {
 	x, y := g.rng.IntN(g.total), g.rng.IntN(g.total)
 	rule := g.p.opt.buckets[b].rule
-	if full := mulCeil(rule.Burst, rule.Window*1000, rule.Limit); full < 20_000 {
+	if full := 1 + mulFloor(rule.Burst, rule.Window*1000, rule.Limit); full < 20_000 {
 		g.add(step{op: opAdvance, a: full + 1300}) // with all that was lent before
 	}
 	advance := func(from, to int64) { g.add(step{op: opAdvance, a: from + g.rng.Int64N(to-from+1)}) }
@@ -92,7 +92,7 @@ func (g *planner) bout(b int) {
 		g.add(step{op: opResume, node: x})
 	case k == 4 && g.rates.refunds > 0:
 		hoard(x, 5, 10, 20)
-		g.add(step{op: opAdvance, a: min(mulCeil(rule.Burst, rule.Window*1000, rule.Limit), 20_000)})
+		g.add(step{op: opAdvance, a: min(1+mulFloor(rule.Burst, rule.Window*1000, rule.Limit), 20_000)})
 		hoard(x, 5, 10, 20)
 		g.add(step{op: opRefund, node: x})
 	case k == 2 && g.rates.pauses > 0:

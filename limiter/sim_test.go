@@ -2,7 +2,6 @@ package limiter
 
 import (
 	"fmt"
-	"math/bits"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -13,11 +12,8 @@ import (
 // stores. Clocks jump, disks stall, and rosters and limits change. Each step has its own randomness, so sim_shrink_test.go can
 // leave steps out.
 //
-// I1 is the invariant that no limit is exceeded. It is checked at each admission, in 128 bits:
-//
-//	used(n) · W + v · used(n−1) ≤ limit · W
-//
-// v is the least that any deciding node still had in view, and limit is the highest in force. Token buckets are compared with
+// I1 is the invariant that no limit is exceeded. It is checked at each admission: no run of parts holds more than the highest
+// limit in force in it. I6 is in sim_fair_test.go. Token buckets are compared with
 // one exact bucket in true time; sim_scene_test.go stages their loans. Their rosters change only while clocks are within the
 // skew bound.
 //
@@ -55,6 +51,7 @@ type simRequest struct {
 	verdicts []Verdict
 	w        *waiter
 	since    int64
+	looked   int64 // when it was last tried
 	stale    int64 // milliseconds between the reading of the clock and the decision
 	windows  []simKey
 	spends   []*simSpend // an admission of a token bucket
@@ -96,7 +93,6 @@ type simSaid struct{ n, remaining, ms, limit int64 }
 type simTally struct {
 	used  int64
 	limit int64 // the highest in force
-	view  int64 // least milliseconds of the window before that a decision in this one saw
 }
 
 type sim struct {
@@ -325,25 +321,16 @@ func (s *sim) learn(n *simNode, count int) {
 func (s *sim) key(n *simNode, b int, ms int64) simKey {
 	rule := s.buckets[b].rule
 	name := n.led.view.Load().name(s.buckets[b].id, rule.Window, ms)
-	return simKey{s.names[name], span(rule.Window * 1000).at(ms)}
+	return simKey{s.names[name], rule.grid().at(ms)}
 }
 
 func (s *sim) at(k simKey) *simTally {
 	t := s.tally[k]
 	if t == nil {
-		t = &simTally{view: s.buckets[k.bucket].rule.Window * 1000}
+		t = &simTally{}
 		s.tally[k] = t
 	}
 	return t
-}
-
-// saw notes that a node decided in window n by its clock, which weighed n−1 in n, and n in n+1 where that was open.
-func (s *sim) saw(k simKey, clock int64) {
-	for range 2 {
-		t := s.at(k)
-		t.view = min(t.view, span(s.buckets[k.bucket].rule.Window*1000).inView(k.n, clock))
-		k.n++
-	}
 }
 
 // finish notes an end of a decision and checks the limit.
@@ -361,7 +348,6 @@ func (s *sim) finish(n *simNode, r *simRequest, outcome Outcome) {
 				continue
 			}
 			s.at(k).used += c.Cost
-			s.saw(k, s.clock(n)-r.stale)
 			s.logf("%s admits %d of %d, %+v", n.id, c.Cost, c.Rule.Limit, k)
 			if c.charged != k.n+1 || s.names[c.id] != k.simName {
 				s.fail("charge: an admitted charge is noted in %+v window %d, not %+v", s.names[c.id], c.charged-1, k)
@@ -372,10 +358,10 @@ func (s *sim) finish(n *simNode, r *simRequest, outcome Outcome) {
 				continue
 			}
 			s.check(k)
-			k.n++
-			s.check(k)
-			k.generation = 0
-			s.check(k)
+			if k.generation != 0 {
+				k.generation = 0
+				s.check(k)
+			}
 		}
 		if len(n.done) < 64 {
 			n.done = append(n.done, *r)
@@ -391,7 +377,7 @@ func (s *sim) finish(n *simNode, r *simRequest, outcome Outcome) {
 // checkVerdict holds what the headers say against what was decided.
 func (s *sim) checkVerdict(n *simNode, r *simRequest, i int, whole Outcome) {
 	c, v := &r.charges[i], &r.verdicts[i]
-	most, patience := c.Rule.Limit, 2*c.Rule.Window+1
+	most, patience := c.Rule.Limit, c.Rule.Window
 	if c.Rule.Algorithm == TokenBucket {
 		most, patience = c.Rule.Burst, c.Rule.Window*(c.Rule.Burst/max(c.Rule.Limit, 1)+2)
 	}
@@ -412,15 +398,15 @@ func (s *sim) checkVerdict(n *simNode, r *simRequest, i int, whole Outcome) {
 	if !s.opt.calm || v.Outcome != Admitted || c.Rule.Algorithm == TokenBucket {
 		return
 	}
-	// I4: inside a window Remaining rises only by what slid out for the clock furthest ahead, and a unit for rounding.
+	// I4: inside a part Remaining rises only by what slid out for the clock furthest ahead.
 	b := r.on[i]
-	sp := span(c.Rule.Window * 1000)
 	now := simSaid{r.windows[i].n, v.Remaining, s.clock(n) - r.stale, c.Rule.Limit}
 	if old, ok := n.said[b]; ok && old.n == now.n && old.limit == now.limit && now.ms >= old.ms {
 		most := old.remaining
 		if c.Rule.Algorithm == SlidingWindow {
-			prev := s.at(simKey{r.windows[i].simName, now.n - 1}).used
-			most += sp.weigh(prev, now.n, old.ms) - sp.weigh(prev, now.n, now.ms+2*s.opt.skew) + 1
+			for k := now.n + 2; k <= c.Rule.grid().at(now.ms+2*s.opt.skew); k++ {
+				most += s.at(simKey{r.windows[i].simName, k - toldParts}).used
+			}
 		}
 		if now.remaining > most {
 			s.fail("I4: Remaining of bucket %d at %s in window %d rose from %d to %d, at most %d slid out",
@@ -433,28 +419,23 @@ func (s *sim) checkVerdict(n *simNode, r *simRequest, i int, whole Outcome) {
 	n.said[b] = now
 }
 
-// check is I1, exactly: used(n) · W + view · used(n−1) ≤ limit · W.
+// check is I1 for the runs that hold part k.
 func (s *sim) check(k simKey) {
-	t := s.tally[k]
-	if t == nil || t.used <= 0 {
-		return
-	}
 	rule := s.buckets[k.bucket].rule
-	before := s.tally[s.before(k)]
-	if rule.Algorithm == FixedWindow || before == nil {
-		before = &simTally{}
-	}
-	limit := max(t.limit, before.limit)
-	w := uint64(rule.Window * 1000)
-	hi, lo := bits.Mul64(uint64(t.used), w)
-	h2, l2 := bits.Mul64(uint64(t.view), uint64(before.used))
-	var carry uint64
-	lo, carry = bits.Add64(lo, l2, 0)
-	hi += h2 + carry
-	mostHi, mostLo := bits.Mul64(uint64(limit), w)
-	if hi > mostHi || hi == mostHi && lo > mostLo {
-		s.fail("I1: %+v (%+v): used %d, before %d of which %d/%d in view, limit %d",
-			k, rule, t.used, before.used, t.view, w, limit)
+	g := rule.grid()
+	for end := k; end.n <= g.last(k.n); end.n++ {
+		if t := s.tally[end]; t == nil || t.used <= 0 {
+			continue // an earlier run holds as much
+		}
+		var used, limit int64
+		for n := g.first(end.n); n <= end.n; n++ {
+			if t := s.tally[s.earlierPart(end, n)]; t != nil {
+				used, limit = used+t.used, max(limit, t.limit)
+			}
+		}
+		if used > limit {
+			s.fail("I1: the run up to %+v (%+v): used %d, limit %d", end, rule, used, limit)
+		}
 	}
 }
 
@@ -481,12 +462,16 @@ func (s *sim) one(b int) *simRequest {
 
 func (s *sim) attempt(n *simNode, r *simRequest) Outcome {
 	w := r.w
+	r.looked = s.now
 	if s.now-r.since >= 20 {
 		w = nil
 	}
 	t := s.instant(n)
 	t.ms -= r.stale
 	t.mono -= r.stale * 1e6
+	if r.w != nil && r.w.waited {
+		t = r.w.arrival(t)
+	}
 	for i := range r.charges {
 		c := &r.charges[i]
 		r.windows[i] = s.key(n, r.on[i], t.ms)
@@ -517,7 +502,7 @@ func (s *sim) retry(n *simNode) {
 		if !n.up {
 			return
 		}
-		if r.w.woken || s.now-r.since >= 5 {
+		if r.w.woken || s.now-r.looked >= 5 || s.now-r.since >= 20 {
 			n.led.leave(r.w, r.charges)
 			r.stale = 0
 			s.attempt(n, r)

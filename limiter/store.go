@@ -52,6 +52,23 @@ func (sh *shard) get(id *BucketID) *bucket {
 	return b
 }
 
+// look is get for reading. It changes nothing in the shard: of a packed bucket it returns a copy.
+func (sh *shard) look(id *BucketID) *bucket {
+	if sh.closed {
+		return nil
+	}
+	e := sh.lookup(id)
+	if e == nil {
+		return nil
+	}
+	if *e&entryFull != 0 {
+		return sh.slab[*e&entryAt]
+	}
+	b := &bucket{}
+	sh.records.unpack(sh.arena.bytes(*e&entryAt), b)
+	return b
+}
+
 // add makes a bucket; nil if too many names have the same hash.
 func (sh *shard) add(id *BucketID, s span, alg Algorithm) *bucket {
 	b := sh.alloc()
@@ -85,9 +102,8 @@ func (sh *shard) alloc() *bucket {
 
 // recycle empties a bucket that nothing names any more. What it allocated is kept to reuse.
 func (sh *shard) recycle(b *bucket) {
-	i, know, cells := b.index, b.know[:0], b.cells[:0]
-	*b = bucket{index: i, know: know, cells: cells, spare: b.tokenMemory()}
-	b.wins = b.first[:0]
+	i := b.index
+	b.empty()
 	if len(sh.free) >= fullPerShard { // left over from a rush of asks
 		sh.slab[i] = nil
 	}
@@ -192,9 +208,8 @@ func (sh *shard) open(at block) *bucket {
 		b = &bucket{index: -1}
 		sh.lent = b
 	}
-	know, cells := b.know[:0], b.cells[:0]
-	*b = bucket{index: -1, live: true, know: know, cells: cells, spare: b.tokenMemory()}
-	b.wins = b.first[:0]
+	b.empty()
+	b.live = true
 	sh.records.unpack(sh.arena.bytes(at), b)
 	return b
 }

@@ -232,21 +232,28 @@ func TestPacked_RoundTrip(t *testing.T) {
 				w.cells = append(w.cells, cell{value: grain(), inc: rng.Uint64() >> rng.IntN(64), peer: uint16(rng.IntN(maxPeers)), out: rng.IntN(2) == 0})
 			}
 			w.vague, w.audited, w.refused = rng.IntN(3) == 0, rng.IntN(3) == 0, uint8(rng.IntN(2)*rng.IntN(256))
-			if rng.IntN(3) > 0 {
+			if rng.IntN(4) == 0 {
+				w.raise(cell{kind: cellGrant, after: uint8(1 + rng.IntN(15))}, grain())
+			}
+			if recorded := rng.IntN(3) > 0; recorded && b.alg == SlidingWindow {
+				r.writePart(b, &w)
+			} else if recorded {
 				w.slot = r.claim(b, &w)
 			}
 			if rng.IntN(4) == 0 {
 				w.used /= 2 // a refund
 			}
-			b.wins = append(b.wins, w)
+			*b.open(w.n) = w
 		}
 		for range rng.IntN(20) / (1 + rng.IntN(10)) {
-			k := counters{n: n - rng.Int64N(3), used: grain(), base: grain(), limit: rng.Int64N(1 << rng.IntN(40)), inc: rng.Uint64() >> rng.IntN(64),
-				seq: rng.Uint64() >> rng.IntN(64), owing: rng.IntN(3) == 0, peer: uint16(rng.IntN(maxPeers)), denied: uint8(rng.IntN(2) * rng.IntN(9)), flags: uint8(rng.IntN(4))}
-			k.net, k.charge = k.used, k.prevUsed
+			k := known{inc: rng.Uint64() >> rng.IntN(64), seq: rng.Uint64() >> rng.IntN(64), peer: uint16(rng.IntN(maxPeers))}
+			k.counters = counters{n: n - rng.Int64N(3), base: whole(grain() >> 5), limit: rng.Int64N(1 << rng.IntN(40))}
 			if rng.IntN(2) == 0 {
-				held := grain()
-				k.net, k.charge, k.prevUsed = grain()-held, grain(), grain()
+				k.denied, k.askPart, k.wait, k.lost, k.vague = uint8(1+rng.IntN(8)), n, uint8(rng.IntN(32)), rng.IntN(2) == 0, rng.Uint32N(allVague)
+			}
+			for range rng.IntN(5) {
+				used := whole(grain() >> 5)
+				k.set(rng.Int64N(toldParts), used, used-rng.Int64N(2)*whole(grain()>>5))
 			}
 			if rng.IntN(2) == 0 {
 				k.limit = b.limit
@@ -266,7 +273,8 @@ func TestPacked_RoundTrip(t *testing.T) {
 		}
 		got := &bucket{}
 		r.unpack(append(p, 0xee), got) // blocks are longer than what is in them
-		if got.id != b.id || got.span != b.span || got.alg != b.alg || got.limit != b.limit || len(got.wins) != len(b.wins) || len(got.know) != len(b.know) {
+		if got.id != b.id || got.span != b.span || got.alg != b.alg || got.limit != b.limit || len(got.wins) != len(b.wins) || len(got.know) != len(b.know) ||
+			!slices.Equal(got.slots, b.slots) {
 			t.Fatalf("step %d: got %+v, want %+v", step, got, b)
 		}
 		for i := range b.wins {
@@ -282,6 +290,8 @@ func TestPacked_RoundTrip(t *testing.T) {
 		for i := range b.wins {
 			if w := &b.wins[i]; w.slot != noSlot {
 				r.release(w.slot, w.n)
+			} else {
+				r.writePart(b, &window{n: w.n})
 			}
 		}
 	}
@@ -426,11 +436,12 @@ func TestPacked_KnowsEveryField(t *testing.T) {
 		of   any
 		want string
 	}{
-		{bucket{}, "id span alg cell live dirty recent index kind listAt limit wins first rank know cells ask tok spare"},
+		{bucket{}, "id span alg cell live dirty recent index kind listAt limit wins slots first rank know cells ask tok spare"},
 		{window{}, "n used given received cells slot lost vague audited refused"},
-		{cell{}, "value inc peer out"},
-		{counters{}, "n used prevUsed base net charge limit inc seq quietTo owing denied flags peer"},
-		{ask{}, "peer inFlight n seq sentMono quietTo waiting queued waiters"},
+		{cell{}, "value inc peer out kind after"},
+		{counters{}, "n limit base wait lost weighted vague ages parts"},
+		{known{}, "peer denied owing inc seq askSeq askPart askWant askSent quietTo counters"},
+		{ask{}, "quietTo waiting byPart queued waiters missed vain searchedAt searchFrom repeatFrom"},
 		{tokens{}, "content frac at limit burst spent spentAt spentLimit highest due room filled birth generation counted countFrom trade"},
 		{tokenTrade{}, "in out levels listed lost yieldTo"},
 		{lease{}, "units end inc seq peer"},

@@ -44,10 +44,10 @@ const (
 	bootUnknown = 1 // nothing is proven
 )
 
-// touches reports whether the node may have acted in window n in this stretch. Asks are answered for windows within the skew
-// bound.
-func (s *stretch) touches(w span, n, skewMillis int64) bool {
-	return w.begin(n) <= s.to && w.end(n)+skewMillis >= s.from && w.end(n)-w.begin(n) > s.least
+// touches reports whether the node may have acted in one of the parts first to last in this stretch. Asks are answered for parts
+// within the skew bound.
+func (s *stretch) touches(g grid, first, last, skewMillis int64) bool {
+	return g.begin(first) <= s.to && g.end(last)+skewMillis >= s.from && g.end(first)-g.begin(first)+int64(btou(first < last)) > s.least
 }
 
 // times is what the ledger knows of its own clock, immutable. It is on the disk before anything is decided by it.
@@ -182,14 +182,14 @@ func bounded(list []stretch, ms int64) []stretch {
 
 // gone reports whether a window ended so long ago that its counters may have been dropped: long after any clock within the skew
 // bound can reach it. Nothing is done in such a window any more: a loan that was spent and forgotten would count again.
-func (l *ledger) gone(b *bucket, n int64) bool { return l.goneBy(b.span, n) != nil }
+func (l *ledger) gone(b *bucket, n int64) bool { return l.goneBy(b.grid(), n) != nil }
 
 // goneBy returns the stretch because of which a window is gone, or nil.
-func (l *ledger) goneBy(w span, n int64) *stretch {
+func (l *ledger) goneBy(w grid, n int64) *stretch {
 	over := w.end(n) + w.length() + l.slackMillis
 	list := l.times.Load().list
 	for i := range list {
-		if s := &list[i]; s.ended >= over && s.touches(w, n, l.skewMillis) {
+		if s := &list[i]; s.ended >= over && s.touches(w, n, n, l.skewMillis) {
 			return s
 		}
 	}
@@ -199,44 +199,69 @@ func (l *ledger) goneBy(w span, n int64) *stretch {
 // acted reports whether this node may have acted in window n.
 func (l *ledger) acted(b *bucket, n int64) bool {
 	list := l.times.Load().list
-	return slices.ContainsFunc(list, func(s stretch) bool { return s.touches(b.span, n, l.skewMillis) })
+	return slices.ContainsFunc(list, func(s stretch) bool { return s.touches(b.grid(), n, n, l.skewMillis) })
 }
 
-// lostWindow reports whether a window of which nothing is in memory may nevertheless have been acted in: before the
-// last start without a record that would prove it, or so long ago that its counters were dropped.
-func (l *ledger) lostWindow(b *bucket, n int64) bool {
-	if l.off&rememberPastStarts != 0 {
-		return false
-	}
-	if l.gone(b, n) {
-		return true
-	}
+// expired reports whether the counts of part n may be dropped. A return or a grant may lie in a part that the clock was never in.
+// Such a part is kept until every part that it can have been written from is gone.
+func (l *ledger) expired(b *bucket, n int64) bool {
+	g, list := b.grid(), l.times.Load().list
+	over := g.end(g.last(n)) + g.length() + l.slackMillis
+	return l.gone(b, n) || g.parts > 1 && len(list) > 0 && list[0].ended >= over &&
+		!slices.ContainsFunc(list, func(s stretch) bool { return s.ended < over && s.touches(g, n, g.last(n), l.skewMillis) })
+}
+
+// lastLost returns the last of the parts first to last in which the node may have acted without having the counts: before the last
+// start and without records, or so long ago that they were dropped. It returns less than first if there is none.
+func (l *ledger) lastLost(g grid, first, last int64) int64 {
+	found := first - 1
 	list := l.times.Load().list
-	for i := range list {
+	over := g.end(first) + g.length() + l.slackMillis
+	for i := 0; i < len(list) && l.off&rememberPastStarts == 0; i++ {
 		s := &list[i]
-		if s.old && (int64(b.span) < recordedMillis || s.boot != l.boot || b.span.begin(n) <= l.lostThrough) && s.touches(b.span, n, l.skewMillis) {
-			return true
+		if !s.old && s.ended < over || !s.touches(g, first, last, l.skewMillis) {
+			continue
+		}
+		for n := first; n <= last; n++ {
+			unproven := s.old && (g.length() < recordedMillis || s.boot != l.boot || g.aligned(n) <= l.lostThrough)
+			if !unproven && s.ended < g.end(n)+g.length()+l.slackMillis {
+				break
+			}
+			if s.touches(g, n, n, l.skewMillis) {
+				found = max(found, n)
+			}
 		}
 	}
-	return false
+	return found
 }
 
-// ahead reports whether this node may have acted in window n by an earlier reading of its clock that is beyond ms.
-func (l *ledger) ahead(b *bucket, n, ms int64) bool {
-	h := l.times.Load()
-	for i := range h.list[min(len(h.list), 1):] {
-		if s := &h.list[1+i]; s.last > ms && s.touches(b.span, n, l.skewMillis) {
-			return true
-		}
+// lostWindow reports whether a fixed window of which nothing is in memory may nevertheless have been acted in.
+func (l *ledger) lostWindow(b *bucket, n int64) bool {
+	return b.alg != SlidingWindow && l.lastLost(b.grid(), n, n) == n
+}
+
+// lostFor returns for how many parts from n on this node has no share of b, because it cannot prove what it did.
+func (l *ledger) lostFor(v *view, b *bucket, n int64) int64 {
+	g := b.grid()
+	if g.parts == 1 {
+		w := b.find(n)
+		return int64(btou(w != nil && w.lost || w == nil && l.lostWindow(b, n)))
 	}
-	return false
+	first := g.first(n)
+	if v.gens != nil && g.aligned(first) < v.gens.names[b.id].earlier {
+		return g.parts // it was spent under a name that is not known any more
+	}
+	if l.off&lostForAWindow != 0 {
+		first = n
+	}
+	return l.lastLost(g, first, g.last(n)) + 1 - first
 }
 
 // comesBack reports whether the clock was in window n before it jumped, and may yet go on from there.
 func (l *ledger) comesBack(b *bucket, n int64) bool {
 	list := l.times.Load().list
 	return slices.ContainsFunc(list[min(len(list), 1):], func(s stretch) bool {
-		return s.ended < b.span.end(n) && s.touches(b.span, n, l.skewMillis)
+		return s.ended < b.grid().end(n) && s.touches(b.grid(), n, n, l.skewMillis)
 	})
 }
 
@@ -244,7 +269,7 @@ func (l *ledger) comesBack(b *bucket, n int64) bool {
 // minutes: then it has acted in windows that are yet to come, and does not know any more what it spent there.
 func (l *ledger) goneUntil(ms int64) (until int64) {
 	const minute = span(60_000)
-	for s := l.goneBy(minute, minute.at(ms)); s != nil; s = l.goneBy(minute, minute.at(until)) {
+	for s := l.goneBy(grid{minute, 1}, minute.at(ms)); s != nil; s = l.goneBy(grid{minute, 1}, minute.at(until)) {
 		last := min(minute.at(s.to), minute.at(s.ended-int64(minute)-l.slackMillis)-1)
 		until = max(minute.end(last), minute.end(minute.at(max(ms, until))))
 	}

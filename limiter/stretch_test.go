@@ -45,6 +45,15 @@ func (s *sim) ask(n *simNode, count int) (admitted, undecided int) {
 	return s.admitted - a, s.undecided - u
 }
 
+// usedAround is what was admitted in the runs that hold part k.
+func (s *sim) usedAround(k simKey) (used int64) {
+	g := s.buckets[k.bucket].rule.grid()
+	for n := g.first(k.n) - int64(btoi(g.parts > 1))*2; n <= g.last(k.n); n++ { // the requests took up to two parts
+		used += s.at(simKey{k.simName, n}).used
+	}
+	return used
+}
+
 // A clock that was wrong costs nothing once it is right: of windows that it left the rest can be used, and of later ones all.
 func TestStretch_UsableOnceTheClockIsRight_Long(t *testing.T) {
 	t.Parallel()
@@ -82,11 +91,7 @@ func TestStretch_UsableOnceTheClockIsRight_Long(t *testing.T) {
 								s.advance(1000 - s.now%1000)
 							}
 							_, undecided := s.ask(n, 40)
-							key := s.key(n, 0, s.now)
-							next, before := key, s.before(key)
-							next.n++
-							beside := alg == SlidingWindow && s.at(before).used+s.at(next).used > 0
-							if used := s.at(key).used; undecided > 0 || used != 10 && !beside {
+							if used := s.usedAround(s.key(n, 0, s.now)); undecided > 0 || used < 10 {
 								t.Errorf("%s: %d of 10 used in the present window, %d undecided", name, used, undecided)
 							}
 							if by == 8*hour && lasts == 500 && restart == "" {

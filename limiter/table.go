@@ -126,13 +126,14 @@ func (l *ledger) adopt(sh *shard, b *bucket) {
 	}
 	for i := range c.wins {
 		w := &c.wins[i]
-		if !w.touched() && !w.lost || b.find(w.n) != nil {
+		if !w.touched() && !w.lost || b.alg != SlidingWindow && b.find(w.n) != nil {
 			continue
 		}
 		// It needs no record before its first own unit: the cell's own brings it back. If it may have had one that found no
 		// room in the file, what it spent since it left the cell is not known.
-		lost := w.lost || l.lostWindow(b, w.n)
-		b.wins = append(b.wins, window{n: w.n, used: w.used, slot: noSlot, lost: lost, vague: true})
+		// A part's own record may have been cut short, so the greater count holds.
+		own := b.open(w.n)
+		own.used, own.lost, own.vague = max(own.used, w.used), w.lost || l.lostWindow(b, w.n), true
 	}
 }
 
@@ -172,19 +173,19 @@ func (sh *shard) addCell(cid BucketID, s span, alg Algorithm) *bucket {
 	return c
 }
 
-// window finds or makes the counters of window n; nil if the window is gone, or the bucket has too many open, which takes a
+// window finds or makes the counts of part n; nil if the part is gone, or the bucket has too many open, which takes a
 // clock that jumps about.
 func (l *ledger) window(b *bucket, n int64) *window {
 	if w := b.find(n); w != nil {
 		return w
 	}
 	l.dropWindows(b)
-	if len(b.wins) >= maxWindows || l.gone(b, n) {
+	if g := b.grid(); int64(len(b.wins)) >= maxWindows*g.parts+2*l.slackMillis*(g.parts-1)/g.length() || l.expired(b, n) {
 		return nil
 	}
-	lost := l.lostWindow(b, n)
-	b.wins = append(b.wins, window{n: n, slot: noSlot, lost: lost})
-	return &b.wins[len(b.wins)-1]
+	w := b.open(n)
+	w.lost = l.lostWindow(b, n)
+	return w
 }
 
 // dropWindows forgets windows that no clock within the skew bound can reach any more. What is forgotten counts as
@@ -193,7 +194,10 @@ func (l *ledger) dropWindows(b *bucket) {
 	keep := b.wins[:0]
 	for i := range b.wins {
 		w := b.wins[i]
-		if l.gone(b, w.n) {
+		if l.expired(b, w.n) {
+			if len(b.slots) > 0 {
+				l.records.writePart(b, &window{n: w.n})
+			}
 			if w.slot != noSlot {
 				l.records.release(w.slot, w.n)
 			}
@@ -253,7 +257,7 @@ func (l *ledger) idle(sh *shard, b *bucket) bool {
 		return false
 	}
 	for i := range b.know {
-		if n := b.know[i].n; b.span.end(n)+b.span.length() > sh.maxMillis && b.span.begin(n) <= sh.maxMillis+l.slackMillis {
+		if n := b.know[i].n; b.grid().end(n)+b.span.length() > sh.maxMillis && b.grid().begin(n) <= sh.maxMillis+l.slackMillis {
 			return false
 		}
 	}

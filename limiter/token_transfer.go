@@ -12,7 +12,7 @@ import "slices"
 
 const (
 	// maxAsks bounds the peers that are asked at once; the parts of a token may lie on many.
-	maxAsks   = 16
+	maxAsks   = 24
 	maxLeases = 1024
 	// denyTokensNanos is how long a peer that had nothing is left alone, doubled by each further time up to the second.
 	denyTokensNanos, denyTokensMaxNanos = int64(10e6), int64(80e6)
@@ -104,6 +104,23 @@ func expected(b *bucket, r *rosterView, pos int, k *level, rule *Rule, mono int6
 	return tk.content
 }
 
+// keeping reports whether b's client seems to keep its limit: this node has not refused it in the last second. Such a client gets the
+// benefit of the doubt. Once its request waits, the request goes on asking whatever the peers are believed to hold, because no node
+// knows where the pieces are while several gather them. For other clients, that would only make more refusals wait.
+func (l *ledger) keeping(b *bucket, t instant) bool {
+	note := l.shards[shardOf(&b.id)].refusalSlot(&b.id)
+	return note.id.low() != b.id.low() || t.ms-note.ms >= 1000
+}
+
+// hoped is expected, rounded up: news leaves out the grain that is accruing, and relayed news is late.
+func hoped(b *bucket, r *rosterView, pos int, k *level, rule *Rule, mono int64) int64 {
+	if len(r.peers) > directMost+1 && k != nil && mono-k.heard > int64(waitBound) {
+		mono += 2 * int64(DefaultGossipInterval)
+	}
+	has := expected(b, r, pos, k, rule, mono)
+	return min(has+int64(btou(has > 0)), r.portionOf(pos, rule.Burst))
+}
+
 // heldElsewhere is what all peers together are believed to hold.
 func (l *ledger) heldElsewhere(b *bucket, ps *phases, rule *Rule, mono int64) (sum int64) {
 	r := ps.roster()
@@ -156,22 +173,26 @@ type lender struct {
 	tie   uint64
 }
 
-// lenders lists those that are believed to spare most, at most maxAsks of them, and what all together spare. Asks that
-// run count as what they are for.
+// lenders lists those that are believed to spare most, at most maxAsks of them, and what all together spare. A peer whose
+// answer is awaited is not listed, but counts.
 func (l *ledger) lenders(b *bucket, r *rosterView, rule *Rule, t instant, best []lender) (_ []lender, sum int64) {
+	keeping, now := l.keeping(b, t), max(t.mono, b.tok.at)
 	for pos, peer := range r.peers {
 		if pos == r.self || r.left(pos) {
 			continue
 		}
 		k := b.tok.levelOf(peer)
+		spare := expected(b, r, pos, k, rule, now)
+		if keeping {
+			spare = hoped(b, r, pos, k, rule, now)
+		}
 		if k != nil && k.runs(t.mono) {
-			sum += k.askWant
+			sum += max(k.askWant, spare*int64(btou(keeping)))
 			continue
 		}
 		if k != nil && t.mono < k.quietTo || l.peers.at(peer).suspect(t.mono) {
 			continue
 		}
-		spare := expected(b, r, pos, k, rule, max(t.mono, b.tok.at))
 		if k != nil && k.askSeq != 0 && t.mono < k.askMono+leaseNanos/2 {
 			spare = max(spare, k.askWant) // the answer may have been lost: it is given again
 		}
@@ -238,7 +259,8 @@ func (l *ledger) borrow(sh *shard, v *view, b *bucket, rule *Rule, need int64, t
 		return
 	}
 	var buf [maxAsks]lender
-	best, _ := l.lenders(b, r, rule, t, buf[:0])
+	best, sum := l.lenders(b, r, rule, t, buf[:0])
+	search := sum < need
 	// Half of what a donor has may come along, as far as it finds room here.
 	more := max(b.tok.room, 0)
 	for i := range best {
@@ -248,6 +270,12 @@ func (l *ledger) borrow(sh *shard, v *view, b *bucket, rule *Rule, need int64, t
 			return
 		}
 		more = 0
+	}
+	for pos, peer := range r.peers {
+		k := tr.level(peer)
+		if search && k != nil && k.askSeq == 0 && t.mono-k.askSent >= pollNanos && !r.left(pos) && !l.peers.at(peer).suspect(t.mono) {
+			l.askTokens(sh, b, r, pos, rule, need, 0, t, out)
+		}
 	}
 }
 
@@ -324,7 +352,7 @@ func (l *ledger) onLeaseAsk(t instant, from uint16, h header, m *leaseAsk, out *
 			if named {
 				answer.lent = l.lend(sh, b, own, from, h, m)
 			}
-			if answer.lent > 0 && b.tok.content > 0 {
+			if b.tok.content > 0 && !l.keeps(b, h.sender) {
 				// It yields to the asker, who may need what others lent to this node: they must have it to lend it.
 				l.giveBack(sh, b, l.most(b, ps.at(b.tok.at), b.tok.limit, b.tok.burst), t, out)
 			}

@@ -2,12 +2,9 @@ package limiter
 
 import "math/bits"
 
-// A bucket has one ask under way at a time, for all that its waiting requests lack. The donor gives what is wanted or half of
-// what it can spare, whichever is more. An unanswered ask is repeated later, because the donor may have debited itself. Peers
-// that are silent (peers.go) or had nothing (know.go) are left alone for a growing time.
-//
-// In the simulator, limits from 3 to 1,000 are used in full except for one unit, and 0.002 to 0.1 % of the requests wait (3
-// nodes, 1 ms one way, 6,000 requests a second at random nodes, sliding windows).
+// A node asks for all that its waiting requests lack, at as many peers at once as that takes. It has one ask under way to each. The
+// donor gives what is wanted, and something extra for the requests to come, up to half of what it can spare. Peers that are silent
+// (peers.go) or keep what they have are left alone for a growing time.
 
 const (
 	// askAgainNanos is how long an answer is awaited before the ask is repeated, to another peer if there is one.
@@ -16,7 +13,10 @@ const (
 	// shares that does more harm than good. aheadNanos is the pause between two such asks.
 	aheadShare = 64
 	aheadNanos = int64(10e6)
-	maxCells   = 1024
+	// pollNanos is the least time between two asks to a peer that is believed to have nothing.
+	pollNanos = int64(1e6)
+	// maxRounds bounds how often answers make one request ask again. After that only its timer does.
+	maxRounds = 32
 	// maxWaiters bounds the requests that wait for one bucket; further ones are refused at once.
 	maxWaiters = 4096
 )
@@ -53,18 +53,22 @@ func (l *ledger) seek(v *view, charges []Charge, verdicts []Verdict, t instant, 
 	}
 	var on *bucket
 	var units int64
+	sent := len(out.to)
+	if !w.waited {
+		w.rounds = 0
+	}
 	for i := range charges {
 		c := &charges[i]
 		if verdicts[i].Outcome != Refused {
 			continue
 		}
 		sh, b := l.at(c)
-		if b.alg == TokenBucket {
+		switch {
+		case w.rounds >= maxRounds && w.woken:
+		case b.alg == TokenBucket:
 			l.borrow(sh, v, b, &c.Rule, asked(charges, i)*grains-b.tok.content+b.ask.waiting, t, out)
-		} else {
-			n := b.span.at(t.ms)
-			s := l.stand(sh, v, b, n, c.Rule.Limit, t)
-			l.send(sh, v, b, n, c.Rule.Limit, asked(charges, i)*grains-s.room+b.ask.waiting, t, out)
+		default:
+			l.fetch(sh, v, b, c.Rule.Limit, asked(charges, i)*grains, t, out)
 		}
 		if on == nil {
 			on, units = b, asked(charges, i)*grains
@@ -73,6 +77,8 @@ func (l *ledger) seek(v *view, charges []Charge, verdicts []Verdict, t instant, 
 	if on == nil {
 		return false
 	}
+	w.rounds += int(btou(len(out.to) > sent))
+	w.ms, w.part, w.keeps = t.ms, on.grid().at(t.ms), l.keeping(on, t)
 	on.addWaiter(w, units)
 	return true
 }
@@ -89,25 +95,26 @@ func (l *ledger) hopeful(v *view, charges []Charge, i int, t instant, w *waiter)
 		return false
 	}
 	if b.alg == TokenBucket {
-		return l.tokensElsewhere(v, b, &c.Rule, asked(charges, i)*grains, t)
+		return w != nil && w.waited && b.tok != nil && l.keeping(b, t) || l.tokensElsewhere(v, b, &c.Rule, asked(charges, i)*grains, t)
 	}
-	n := b.span.at(t.ms)
-	r := v.governing(b.span.begin(n))
-	if r == nil {
-		return false
-	}
-	s := l.stand(sh, v, b, n, c.Rule.Limit, t)
-	need := asked(charges, i)*grains - s.room + b.ask.waiting
+	n, limit := b.grid().at(t.ms), c.Rule.Limit
+	s := l.stand(sh, v, b, n, limit, t)
 	if s.undecided {
 		return false
 	}
-	if w != nil && l.guest(v, b, r, &s, n, c, t) {
+	r := v.governing(b.grid().begin(n))
+	if w != nil && l.guest(sh, v, b, r, &s, n, c, t) {
 		if !w.probe {
 			w.guest = true
 		}
 		return true
 	}
-	return l.elsewhere(v, b, r, n, c.Rule.Limit, t, need) >= need
+	all := asked(charges, i)*grains + b.ask.byPart[n&1]
+	own, used := l.usedInRun(sh, v, b, n)
+	if b.alg == SlidingWindow && own+all > limit*grains {
+		return false // others may have room if the limit was lowered
+	}
+	return l.elsewhere(v, b, r, n, limit, t, all-s.room) >= all-s.room || l.worthSearch(v, b, &s, n, limit, limit*grains-used, all, t)
 }
 
 // most is how many units may pass at once.
@@ -147,122 +154,118 @@ func (l *ledger) leave(w *waiter, charges []Charge) {
 	l.unlock(mask)
 }
 
-// send asks the most promising peer for want grains, unless an ask is under way that may still be answered.
-func (l *ledger) send(sh *shard, v *view, b *bucket, n, limit, want int64, t instant, out *outbox) {
-	r := v.governing(b.span.begin(n))
-	if r == nil || want < 1 {
-		return
-	}
-	avoid := -1
-	if b.ask.inFlight && b.ask.n == n {
-		age := t.mono - b.ask.sentMono
-		if age >= 0 && age < askAgainNanos {
-			return
+// fetch asks for what a request of cost grains and those that wait already lack.
+func (l *ledger) fetch(sh *shard, v *view, b *bucket, limit, cost int64, t instant, out *outbox) {
+	g := b.grid()
+	n := g.at(t.ms)
+	r := v.governing(g.begin(n))
+	m := askMessage{bucketName: b.name(n), limit: limit}
+	need := cost + b.ask.byPart[n&1] - l.stand(sh, v, b, n, limit, t).room - l.awaited(sh, b, n, t)
+	for need > 0 {
+		pos, spare := l.choose(v, b, r, n, limit, t)
+		if pos < 0 {
+			break
 		}
-		sh.stats.asksUnanswered++
-		l.peers.at(b.ask.peer).silent(t.mono)
-		avoid = r.position(b.ask.peer)
+		m.want, m.extra = min(need, spare), b.pace(n)
+		l.send(sh, v, b, r.peers[pos], &m, t, out)
+		need -= m.want
 	}
-	b.ask.inFlight = false
-	pos := l.choose(v, b, r, n, limit, t, avoid)
-	if pos < 0 {
+	m.want, m.extra, m.search = 0, 0, need > 0 && l.elsewhere(v, b, r, n, limit, t, need) < need
+	l.release(sh, v, b, n, limit, m.search, t, out)
+	if m.search {
+		m.want, b.ask.searchedAt = need, t.mono
+	} else if !b.ask.missed {
 		return
 	}
-	peer := r.peers[pos]
-	seq := l.seq.Add(1)
-	b.ask.peer, b.ask.inFlight, b.ask.n, b.ask.seq, b.ask.sentMono = peer, true, n, seq, t.mono
-	k := b.learn(peer)
-	k.owing = true
-	m := askMessage{
-		receiver:   r.hashes[pos],
-		bucketName: b.name(n),
-		limit:      limit,
-		want:       want,
-		counters:   l.ownCounters(sh, v, b, n, limit, t),
+	// What is known is out of date. An ask for nothing brings a peer's counters.
+	b.ask.missed = false
+	v.holders(g, n, func(of *rosterView, pos int) {
+		k := b.learn(of.peers[pos])
+		if k.askSeq == 0 && (k.askSent == 0 || t.mono-k.askSent >= pollNanos) && l.askable(k.peer, k, n, t) &&
+			(m.search || of == r && l.believed(v, b, r, pos, n, limit, t) > 0) {
+			l.send(sh, v, b, k.peer, &m, t, out)
+		}
+	})
+}
+
+// awaited returns what the asks under way should bring in part n. It gives up those that are too old.
+func (l *ledger) awaited(sh *shard, b *bucket, n int64, t instant) (sum int64) {
+	for i := range b.know {
+		k := &b.know[i]
+		switch age := t.mono - k.askSent; {
+		case k.askSeq == 0:
+		case age >= askAgainNanos || age <= -askAgainNanos:
+			k.askSeq = 0
+			sh.stats.asksUnanswered++
+			l.peers.at(k.peer).silent(t.mono)
+		case k.askPart == n:
+			sum += k.askWant
+		}
+	}
+	return sum
+}
+
+// pace is how many more grains part n is likely to take here. A loan in a fixed window never strands, so it may be large.
+func (b *bucket) pace(n int64) int64 {
+	if b.alg != SlidingWindow {
+		return b.limit * grains
+	}
+	var now, before int64
+	if w := b.find(n); w != nil {
+		now = w.used
+	}
+	if w := b.find(n - 1); w != nil {
+		before = w.used
+	}
+	return whole(max(before-now-grains, now/2))
+}
+
+// send completes an ask and sends it.
+func (l *ledger) send(sh *shard, v *view, b *bucket, peer uint16, m *askMessage, t instant, out *outbox) {
+	p, k := l.peers.at(peer), b.learn(peer)
+	if k.askPart != m.n {
+		k.denied, k.quietTo = 0, 0
+	}
+	k.askSeq, k.askPart, k.askWant, k.askSent, k.owing = l.seq.Add(1), m.n, m.want, t.mono, true
+	if m.search {
+		k.askWant = 0 // nothing is counted on
+	}
+	key := cell{peer: peer, inc: p.inc.Load()}
+	if p.weighted() {
+		key.kind = cellWindow
 	}
 	// The donor gives up to what is known here plus what is wanted, so a repeated or replayed ask gives nothing more.
-	if inc := l.peers.at(peer).inc.Load(); inc != 0 {
-		if w := b.find(n); w != nil {
-			if c := w.cell(peer, inc, false); c != nil {
-				m.knownInc, m.known = inc, c.value
-			}
-		}
-	}
+	m.receiver, m.kind, m.knownInc, m.known = p.hash, key.kind, key.inc, b.find(m.n).value(key)+b.beside(m.n, key)
+	m.counters = counters{}
+	l.ownCounters(&m.counters, sh, v, b, m.n, m.limit, t)
 	sh.stats.asks++
-	out.add(peer, func(buf []byte) []byte {
-		return appendAsk(buf, header{typeAsk, l.selfHash, l.inc, seq, t.ms}, &m)
-	})
+	out.add(peer, func(buf []byte) []byte { return appendAsk(buf, header{typeAsk, l.selfHash, l.inc, k.askSeq, t.ms}, m) })
 }
 
 // askAhead asks before a large share is gone, so that no request has to wait.
 func (l *ledger) askAhead(sh *shard, v *view, b *bucket, c *Charge, t instant, out *outbox) {
-	if b.cell || b.ask.inFlight && t.mono-b.ask.sentMono < askAgainNanos || t.mono < b.ask.quietTo || c.Rule.Limit < aheadShare {
+	n, limit := c.charged-1, c.Rule.Limit
+	if b.cell || t.mono < b.ask.quietTo || limit < aheadShare || b.ask.queued > 0 {
 		return
 	}
-	n := c.charged - 1
-	s := l.stand(sh, v, b, n, c.Rule.Limit, t)
-	if s.undecided || s.base < aheadShare*grains || s.room >= s.base/8 {
+	r := v.governing(b.grid().begin(n))
+	share := limit / int64(max(r.size, 1)) * grains
+	if share < aheadShare*grains || b.load(n) < share/2 {
+		return
+	}
+	want := min(whole(share/8), b.pace(n))
+	if s := l.stand(sh, v, b, n, limit, t); s.undecided || want == 0 || s.room >= want || l.awaited(sh, b, n, t) > 0 {
 		return
 	}
 	b.ask.quietTo = t.mono + aheadNanos
-	r := v.governing(b.span.begin(n))
-	want := whole(s.base / 8)
-	if l.elsewhere(v, b, r, n, c.Rule.Limit, t, want) < want {
-		return
+	l.release(sh, v, b, n, limit, false, t, out)
+	if pos, spare := l.choose(v, b, r, n, limit, t); spare >= 2*want {
+		l.send(sh, v, b, r.peers[pos], &askMessage{bucketName: b.name(n), limit: limit, want: want, extra: b.pace(n) - want}, t, out)
 	}
-	l.send(sh, v, b, n, c.Rule.Limit, want, t, out)
 }
 
 func (b *bucket) name(n int64) bucketName {
 	return bucketName{id: b.id, rule: Rule{Window: int64(b.span) / 1000, Algorithm: b.alg}, n: n}
-}
-
-// ownCounters is what this node says of itself.
-func (l *ledger) ownCounters(sh *shard, v *view, b *bucket, n, limit int64, t instant) counters {
-	s := l.stand(sh, v, b, n, limit, t)
-	c := counters{n: n, limit: limit, base: s.base, net: s.net, charge: s.charge}
-	e, before := l.estates(v, b, n)
-	c.used, c.prevUsed = e.used, before.used
-	// Other nodes may know the inherited use from the leaver too, and count it twice.
-	if e.used > 0 {
-		c.flags |= flagVague
-	}
-	if before.used > 0 {
-		c.flags |= flagPrevVague
-	}
-	// A clock that went back says less than this node has decided by.
-	back := sh.maxMillis > t.ms+l.skewMillis || l.ahead(b, n, t.ms+l.skewMillis)
-	if w := b.find(n); w != nil {
-		c.used += w.used
-		if w.vague || back {
-			c.flags |= flagVague
-		}
-	}
-	if w := b.find(n - 1); w != nil {
-		c.prevUsed += w.used
-		if w.vague || back {
-			c.flags |= flagPrevVague
-		}
-	}
-	return c
-}
-
-// estates is what this node inherited in window n and in the one before.
-func (l *ledger) estates(v *view, b *bucket, n int64) (in, before estate) {
-	return l.estate(v, v.governing(b.span.begin(n)), b, n, b.limit), l.estate(v, v.governing(b.span.begin(n-1)), b, n-1, b.limit)
-}
-
-// ownUsed is what this node and those whose shares it inherited used in window n and in the one before.
-func (l *ledger) ownUsed(v *view, b *bucket, n int64) (used, before int64) {
-	e, eBefore := l.estates(v, b, n)
-	used, before = e.used, eBefore.used
-	if w := b.find(n); w != nil {
-		used += w.used
-	}
-	if w := b.find(n - 1); w != nil {
-		before += w.used
-	}
-	return used, before
 }
 
 // receive processes one packet of the node named from.
@@ -296,6 +299,19 @@ func (l *ledger) receive(t instant, from string, packet []byte, out *outbox) {
 			l.onAnswer(t, p, h, &m)
 		}
 		return
+	case typeGifts:
+		m := r.gifts()
+		if !r.done() {
+			break
+		}
+		if p, ok := l.sender(t, from, h, m.receiver); ok {
+			l.onGifts(t, p, h, &m)
+		}
+		return
+	case typeWeightedAsk, typeWeightedAnswer, typeWeightedNews, typeWeightedRelay:
+		if l.receiveWeighted(t, from, h, r, out) {
+			return
+		}
 	case typeNews:
 		if l.onNews(t, from, h, r) {
 			return
@@ -321,13 +337,30 @@ func (l *ledger) sender(t instant, from string, h header, receiver uint64) (uint
 		return 0, false
 	}
 	l.peers.at(p).heard(h.inc, h.clock-t.ms, t.mono)
+	l.peers.at(p).spoke(h)
 	return p, true
+}
+
+// named finds or makes the bucket that a peer names; nil if there is no room for it.
+func (l *ledger) named(sh *shard, name *bucketName, limit int64, t instant) *bucket {
+	if sh.closed {
+		return nil
+	}
+	l.advance(sh, t.ms)
+	b := l.obtain(sh, &name.id, name.rule, true)
+	if b == nil || b.span != span(name.rule.Window*1000) || b.alg != name.rule.Algorithm {
+		return nil
+	}
+	if b.limit == 0 {
+		b.limit = limit
+	}
+	return b
 }
 
 // onAsk gives what it can spare, debiting itself before it answers. It always answers, so that the asker need not wait.
 func (l *ledger) onAsk(t instant, from uint16, h header, m *askMessage, out *outbox) {
 	answer := answerMessage{
-		receiver: h.sender, bucketName: m.bucketName, receiverInc: h.inc, askSeq: h.seq, flags: flagDenied,
+		receiver: h.sender, bucketName: m.bucketName, receiverInc: h.inc, askSeq: h.seq, flags: flagDenied, kind: m.kind,
 	}
 	answer.counters.n = m.n
 	sh := &l.shards[shardOf(&m.id)]
@@ -336,17 +369,16 @@ func (l *ledger) onAsk(t instant, from uint16, h header, m *askMessage, out *out
 		sh.mu.Unlock()
 		return
 	}
-	l.advance(sh, t.ms)
-	v := l.view.Load()
-	rule := m.rule
-	rule.Limit = m.limit
-	if b := l.obtain(sh, &m.id, rule, true); b != nil && b.span == span(rule.Window*1000) && b.alg == rule.Algorithm {
-		m.counters.n, m.counters.inc, m.counters.seq = m.n, h.inc, h.seq
-		l.doubt(sh, h, &m.counters)
-		l.believe(b, from, m.counters, t)
+	if b := l.named(sh, &m.bucketName, m.limit, t); b != nil {
+		v, g, n := l.view.Load(), b.grid(), m.n
+		l.believe(b, from, h, &m.counters, t)
 		b.goBy(m.limit)
-		l.give(sh, v, b, t, from, h, m, &answer)
-		answer.counters = l.ownCounters(sh, v, b, m.n, m.limit, t)
+		if t.ms >= g.begin(n)-l.skewMillis && t.ms <= g.end(n)+l.skewMillis {
+			l.give(sh, v, b, t, from, h, m, &answer)
+			l.release(sh, v, b, n, m.limit, m.search, t, out)
+			n = min(max(n, g.at(t.ms)), n+g.parts)
+		}
+		l.ownCounters(&answer.counters, sh, v, b, n, m.limit, t)
 	}
 	sh.stats.asksAnswered++
 	seq := l.seq.Add(1)
@@ -357,61 +389,46 @@ func (l *ledger) onAsk(t instant, from uint16, h header, m *askMessage, out *out
 	})
 }
 
-// give is the gift itself.
+// give is the loan itself. It lies in the asker's part.
 func (l *ledger) give(sh *shard, v *view, b *bucket, t instant, from uint16, h header, m *askMessage, answer *answerMessage) {
-	if t.ms < b.span.begin(m.n)-l.skewMillis || t.ms > b.span.end(m.n)+l.skewMillis {
-		return
-	}
 	s := l.stand(sh, v, b, m.n, m.limit, t)
 	if s.undecided {
 		return
 	}
-	win := l.window(b, m.n)
-	if win == nil {
-		return
-	}
-	c := win.cell(from, h.inc, true)
-	var have int64
-	if c != nil {
-		have = c.value
-	}
-	known := int64(0)
+	key := cell{peer: from, inc: h.inc, out: true, kind: m.kind}
+	answer.cell = b.find(m.n).value(key) + b.beside(m.n, key)
+	heard := int64(0)
 	if m.knownInc == l.inc {
-		known = min(m.known, have)
+		heard = min(m.known, answer.cell)
 	}
 	// What is on its way, or was lost on it, counts towards what is wanted.
-	need := m.want - (have - known)
-	if need > 0 && s.room > 0 && !l.keeps(b, h.sender) && (c != nil || len(win.cells) < maxCells) {
-		x := min(s.room, max(need, whole(s.room/2)))
-		if coarse(m.limit, l.rosterSize(v, b, m.n)) {
-			if x = min(whole(x+grains-1), whole(s.room)); x == 0 {
-				return
-			}
-		}
-		if c == nil {
-			win.cells = append(win.cells, cell{peer: from, inc: h.inc, out: true})
-			c = &win.cells[len(win.cells)-1]
-		}
-		win.given += x
-		if l.off&debitFirst == 0 {
-			l.record(b, win)
-		}
-		c.value += x
-		have = c.value
-		sh.stats.given += uint64(x)
-		sh.touch(b, m.limit, win)
+	need := ceilUnits(m.want-(answer.cell-heard)) * grains
+	if w := b.ask.waiters; w != nil && (s.room >= w.units || l.keeps(b, h.sender)) {
+		s.room -= b.ask.waiting
 	}
-	answer.cell = have
-	if need <= 0 || have-known > 0 {
+	if x := whole(min(s.room, max(need, min(need+m.extra, s.room/2)))); need > 0 && x > 0 {
+		if win := l.window(b, m.n); win != nil && l.debit(sh, b, win, key, x) != nil {
+			answer.cell += x
+		}
+	}
+	if need <= 0 || answer.cell > heard {
 		answer.flags &^= flagDenied
 	}
 }
 
-func (l *ledger) rosterSize(v *view, b *bucket, n int64) int {
-	if r := v.governing(b.span.begin(n)); r != nil {
-		return r.size
+// debit gives x grains of win away, and returns the cell that says so; nil if there is no room for one.
+func (l *ledger) debit(sh *shard, b *bucket, win *window, to cell, x int64) *cell {
+	c := win.raise(to, x)
+	if c == nil {
+		return nil
 	}
-	return 1
+	win.given += x
+	if l.off&debitFirst == 0 {
+		l.record(b, win)
+	}
+	sh.stats.given += uint64(x)
+	sh.touch(b, b.limit, win)
+	return c
 }
 
 // keeps reports whether this node holds on to a rest that its own waiting requests need more of: of two nodes that would
@@ -436,56 +453,54 @@ func (l *ledger) onAnswer(t instant, from uint16, h header, m *answerMessage) {
 	if sh.closed || b == nil || b.span != span(m.rule.Window*1000) || b.alg != m.rule.Algorithm {
 		return
 	}
-	if m.cell > 0 {
-		l.credit(sh, b, from, h, m)
+	k := b.learn(from)
+	x := gift{m.n, cell{peer: from, inc: h.inc, kind: m.kind, value: m.cell}}
+	if m.kind == cellWindow {
+		l.partOfLoan(b, &x, max(k.askWant, b.ask.waiting)*int64(btou(k.askSeq == m.askSeq)))
 	}
-	m.counters.n, m.counters.inc, m.counters.seq = m.n, h.inc, h.seq
-	l.doubt(sh, h, &m.counters)
-	k := l.believe(b, from, m.counters, t)
-	if b.ask.peer != from || b.ask.seq != m.askSeq {
+	got := l.credit(sh, b, x, m.counters.vague != 0 || m.counters.limit != b.limit)
+	l.believe(b, from, h, &m.counters, t)
+	if k.askSeq != m.askSeq {
 		return
 	}
-	b.ask.inFlight = false
-	k.owing = false
-	if m.flags&flagDenied != 0 {
+	k.askSeq, k.owing = 0, false
+	b.ask.missed = b.ask.missed || got < k.askWant
+	v := l.view.Load()
+	r := v.governing(b.grid().begin(m.n))
+	if pos := r.position(from); m.flags&flagDenied != 0 && pos >= 0 && l.believed(v, b, r, pos, m.n, b.limit, t) > 0 {
 		k.quietTo = t.mono + min(denyNanos<<k.denied, denyMaxNanos)
 		k.denied = min(k.denied+1, 8)
-	} else {
+	} else if got > 0 {
 		k.denied = 0
 	}
 	b.wake()
 }
 
-// credit merges the cell by maximum.
-func (l *ledger) credit(sh *shard, b *bucket, from uint16, h header, m *answerMessage) {
-	win := l.window(b, m.n)
-	if win == nil {
-		return
+// credit merges a cell by maximum, and returns what that brought. vague is true if the units come from vague counts, or were
+// given under another limit (audit.go).
+func (l *ledger) credit(sh *shard, b *bucket, x gift, vague bool) int64 {
+	more := x.value
+	if l.off&mergeByMaximum == 0 {
+		more -= b.find(x.n).value(x.cell)
 	}
-	c := win.cell(from, h.inc, false)
-	if c == nil {
-		if len(win.cells) >= maxCells {
-			return
-		}
-		win.cells = append(win.cells, cell{peer: from, inc: h.inc})
-		c = &win.cells[len(win.cells)-1]
+	// A part that the clock was never in is never gone: its cells could be dropped and then count again.
+	if more <= 0 || !l.acted(b, x.n+int64(x.after)) {
+		return 0
 	}
-	if l.off&mergeByMaximum != 0 {
-		c.value = 0
+	win := l.window(b, x.n)
+	if win == nil || win.raise(x.cell, more) == nil {
+		return 0
 	}
-	if m.cell <= c.value {
-		return
+	if x.kind != cellGrant {
+		win.received += more
 	}
-	x := m.cell - c.value
-	c.value = m.cell
-	win.received += x
-	l.taint(sh, b, win, h, m)
-	sh.stats.received += uint64(x)
-	if win.slot != noSlot {
+	win.vague = win.vague || vague
+	if win.slot != noSlot || b.alg == SlidingWindow {
 		l.record(b, win)
 	}
+	sh.stats.received += uint64(more)
 	sh.touch(b, b.limit, win)
-	if b.ask.peer != from || !b.ask.inFlight {
-		b.wake()
-	}
+	b.ask.vain, b.ask.searchFrom = 0, 0
+	b.wake()
+	return more
 }

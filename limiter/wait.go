@@ -66,9 +66,14 @@ func patience(late time.Duration) time.Duration {
 	return min(maxWait, waitBound-2*late)
 }
 
-// wait looks again whenever something came in, and every few milliseconds for what was lost, until the time is up.
+// wait looks again whenever something came in, and every few milliseconds for what was lost, until the time is up. A client
+// that keeps its limit gets a late answer rather than a wrong one: time in which this node had no processor does not count for it.
 func (l *Limiter) wait(charges []Charge, verdicts []Verdict, slot *waitSlot) Outcome {
 	usual := patience(l.lateness.now(l.instant().mono))
+	keeps := slot.keeps
+	if keeps {
+		usual = maxWait
+	}
 	if usual <= 0 && !slot.guest {
 		l.waitsSkipped.Add(1)
 		return l.decide(charges, verdicts, slot)
@@ -90,6 +95,9 @@ func (l *Limiter) wait(charges []Charge, verdicts []Verdict, slot *waitSlot) Out
 				slot.timer.Stop()
 			case <-slot.timer.C:
 				l.lateness.note(l.instant().mono, time.Since(began)-waited-next)
+			}
+			if late := time.Since(began) - waited - next; keeps && late > (waitBound-maxWait)/2 {
+				usual = min(usual+late, guestWait)
 			}
 		}
 		if left <= 0 {
@@ -120,7 +128,16 @@ func (l *Limiter) again(charges []Charge, verdicts []Verdict, slot *waitSlot, w 
 	default:
 	}
 	var out outbox
-	outcome, pending = l.ledger.take(l.instant(), charges, verdicts, w, &out)
+	outcome, pending = l.ledger.take(slot.arrival(l.instant()), charges, verdicts, w, &out)
 	l.flush(&out)
 	return outcome, pending
+}
+
+// arrival returns t with the wall clock's time at which the request arrived. Counted in a later part, the request would still be in
+// the way when its client comes back after one window. A guest may wait too long for that.
+func (w *waiter) arrival(t instant) instant {
+	if t.ms > w.ms && t.ms <= w.ms+2*waitBound.Milliseconds() {
+		t.ms = w.ms
+	}
+	return t
 }

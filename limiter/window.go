@@ -9,13 +9,8 @@ const (
 	maxCost   = maxLimit
 )
 
-// grains is what a unit is made of. The ledger counts in grains, so that nodes can put together the parts of a unit that slid
-// out on each: with whole units each would round up alone, and a limit of 3 on three nodes would get none of them back
-// before the window's end.
+// grains is what a unit is made of. Token buckets gain and lend grains; windows move whole units only.
 const grains = 1000
-
-// coarse reports whether grains of a limit over nodes are not worth moving: rounding costs less than half a per cent.
-func coarse(limit int64, nodes int) bool { return limit >= 128*int64(nodes) }
 
 // whole rounds grains down to whole units.
 func whole(g int64) int64 { return g - g%grains }
@@ -27,37 +22,61 @@ type instant struct {
 	mono int64
 }
 
-// inView is how many of the window's milliseconds of window n−1 a sliding window still sees at ms, computed in window n:
-// all before n begins, none after it ends.
-func (w span) inView(n, ms int64) int64 {
-	return min(max(w.end(n)-ms, 0), int64(w))
+// ceilUnits is the number of units in g grains, rounded up.
+func ceilUnits(g int64) int64 { return g/grains + int64(btou(g%grains > 0)) }
+
+// slidingParts is how many parts a sliding window has.
+const slidingParts = 16
+
+// grid divides time into numbered parts. A fixed window has one part.
+type grid struct {
+	span  span
+	parts int64
 }
 
-// weigh is ⌈w · charge⌉ with w the part of window n−1 still in view at ms.
-func (w span) weigh(charge, n, ms int64) int64 {
-	if charge < 0 { // only with a safeguard switched off
-		return -mulFloor(-charge, w.inView(n, ms), int64(w))
+func gridOf(s span, alg Algorithm) grid {
+	if alg == SlidingWindow {
+		return grid{s, slidingParts}
 	}
-	return mulCeil(charge, w.inView(n, ms), int64(w))
+	return grid{s, 1}
 }
 
-// unweigh is the greatest charge that weighs at most units, or -1 if every charge does.
-func (w span) unweigh(units, n, ms int64) int64 {
-	v := w.inView(n, ms)
-	if v == 0 {
-		return -1
+func (b *bucket) grid() grid { return gridOf(b.span, b.alg) }
+func (r *Rule) grid() grid   { return gridOf(span(r.Window*1000), r.Algorithm) }
+
+// length is that of a window, in milliseconds.
+func (g grid) length() int64 { return g.span.length() }
+
+// at is the number of the part that holds ms.
+func (g grid) at(ms int64) int64 { return g.span.at(ms * g.parts) }
+
+func (g grid) begin(n int64) int64 {
+	if g.parts == 1 {
+		return g.span.begin(n)
 	}
-	return mulFloor(units, int64(w), v)
+	return g.aligned(n) + (n&(slidingParts-1)*int64(g.span)+slidingParts-1)/slidingParts
 }
 
-// mulCeil is ⌈a·b/c⌉ and mulFloor ⌊a·b/c⌋, for a, b ≥ 0 and c > 0, if the quotient fits.
-func mulCeil(a, b, c int64) int64 {
-	hi, lo := bits.Mul64(uint64(a), uint64(b))
-	lo, carry := bits.Add64(lo, uint64(c-1), 0)
-	q, _ := bits.Div64(hi+carry, lo, uint64(c))
-	return int64(q)
+func (g grid) end(n int64) int64 {
+	if g.parts == 1 {
+		return g.span.end(n)
+	}
+	return g.begin(n + 1)
 }
 
+// aligned is the beginning of the fixed window that holds part n.
+func (g grid) aligned(n int64) int64 {
+	if g.parts == 1 {
+		return g.span.begin(n)
+	}
+	return n &^ (slidingParts - 1) / slidingParts * int64(g.span)
+}
+
+// first and last are the earliest and the latest part that share a run with part n.
+func (g grid) first(n int64) int64 { return n - g.parts + 1 }
+func (g grid) last(n int64) int64  { return n + g.parts - 1 }
+
+// mulFloor is ⌊a·b/c⌋, for a, b ≥ 0 and c > 0, if the quotient fits.
 func mulFloor(a, b, c int64) int64 {
 	hi, lo := bits.Mul64(uint64(a), uint64(b))
 	if hi >= uint64(c) {

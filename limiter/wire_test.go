@@ -54,11 +54,14 @@ func TestSip128_Parts(t *testing.T) {
 }
 
 func sampleName() bucketName {
-	return bucketName{id: BucketID{1, 2, 3, 15: 9}, rule: Rule{Window: 60, Algorithm: SlidingWindow}, n: 28_333_334}
+	return bucketName{id: BucketID{1, 2, 3, 15: 9}, rule: Rule{Window: 60, Algorithm: SlidingWindow}, n: 28_333_334 * slidingParts}
 }
 
 func sampleCounters() counters {
-	return counters{limit: 100, used: 33, prevUsed: 20, base: 34, net: -5, charge: 21, flags: flagPrevVague}
+	c := counters{n: sampleName().n, limit: 100, base: 34 * grains, wait: 3, vague: 2}
+	c.set(0, 33*grains, -5*grains)
+	c.set(2, 20*grains, 20*grains)
+	return c
 }
 
 func TestWire_RoundTrip(t *testing.T) {
@@ -91,16 +94,16 @@ func TestWire_Golden(t *testing.T) {
 	t.Parallel()
 	ask := askMessage{receiver: 77, bucketName: sampleName(), limit: 100, want: 12, knownInc: 4, known: 3, counters: sampleCounters()}
 	got := hex.EncodeToString(appendAsk(nil, header{typeAsk, 5, 2, 900, 258}, &ask))
-	want := "0101050000000000000002000000000000008403000000000000" + "0201000000000000" + "4d00000000000000" +
-		"01020300000000000000000000000009" + "3c" + "02" + "acd4821b" + "64" + "0c" + "04" + "03" + "64211422" + "09" + "15" + "02"
+	want := "010e050000000000000002000000000000008403000000000000" + "0201000000000000" + "4d00000000000000" +
+		"01020300000000000000000000000009" + "3c" + "02" + "c0c5aab003" + "64" + "0c" + "0000" + "04" + "03" + "640d220302052114014b"
 	if got != want {
 		t.Fatalf("ask:\n got %s\nwant %s", got, want)
 	}
 	name, c := sampleName(), sampleCounters()
 	relay := append(appendGroup(append(appendHeader(nil, header{typeRelay, 5, 2, 900, 258}), 1, 1), header{typeNews, 6, 3, 300, -129}), 1)
 	got = hex.EncodeToString(appendCounters(appendBucket(relay, &name), &c))
-	want = "0104050000000000000002000000000000008403000000000000" + "0201000000000000" + "01" + "01" + "0600000000000000" + "03" + "ac02" + "8102" +
-		"01" + "01020300000000000000000000000009" + "3c" + "02" + "acd4821b" + "64211422091502"
+	want = "0111050000000000000002000000000000008403000000000000" + "0201000000000000" + "01" + "01" + "0600000000000000" + "03" + "ac02" + "8102" +
+		"01" + "01020300000000000000000000000009" + "3c" + "02" + "c0c5aab003" + "640d220302052114014b"
 	if got != want {
 		t.Fatalf("relay:\n got %s\nwant %s", got, want)
 	}
@@ -155,6 +158,11 @@ func samplePackets() [][]byte {
 		appendClock(nil, header{typeClock, a, 1, 9, 0}, &clockMessage{receiver: b, mono: 1e9}),
 		appendClock(nil, header{typeClock, a, 1, 9, 0}, &clockMessage{receiver: b, receiverInc: 1, echo: 0, mono: 1e9}),
 	}
+	gifts := giftMessage{receiver: b, bucketName: name, limit: 100, gifts: []gift{{name.n, cell{inc: 1, value: 3000}}, {name.n, cell{after: 1, value: 1000}}}}
+	weightedNews := append(appendHeader(nil, header{typeWeightedNews, a, 1, 13, 0}), 1)
+	tokens = append(tokens, appendGifts(nil, header{typeGifts, a, 1, 10, 0}, &gifts),
+		appendWeightedAsk(nil, header{typeAsk, a, 1, 11, 0}, &ask), appendWeightedAnswer(nil, header{typeAnswer, a, 1, 12, 0}, &answer),
+		appendWeightedCounters(appendWeightedBucket(weightedNews, name), &name, &c))
 	return append(tokens, relay, appendAsk(nil, header{typeAsk, a, 1, 1, 0}, &ask), appendAnswer(nil, header{typeAnswer, a, 1, 2, 0}, &answer), news)
 }
 

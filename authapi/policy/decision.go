@@ -317,6 +317,9 @@ func (p *Limit) Shown(v *limiter.Verdict, now int64) (remaining, reset, wait int
 		reset = p.Rule.End(now)
 	}
 	wait = max(reset-now, 0)
+	if p.Rule.Algorithm == limiter.SlidingWindow && wait == p.Rule.Window+1 {
+		wait-- // reset is rounded up, and now down
+	}
 	if v.Outcome == limiter.Refused {
 		// The wait must not be longer than Retry-After.
 		remaining, wait = 0, max(v.RetryAfter, 1)

@@ -65,7 +65,7 @@ func TestCheck_IsNeverExceeded(t *testing.T) {
 	if failed != nil {
 		t.Fatal(failed)
 	}
-	// The end of a day changes nothing: what was used before it is still in view of the sliding window, all but whole.
+	// The end of a day changes nothing: what was used before it is still in view of the sliding window.
 	if passed > limit || passed < limit-1 {
 		t.Errorf("%d checks passed, want %d or %d", passed, limit-1, limit)
 	}

@@ -112,47 +112,30 @@ func attack(t *testing.T, c *cluster, r request, pick func(i, nodes int) int, li
 	}
 }
 
-// TestLimit_SlidesOut_Long spends a key's limit on one node just before a minute ends. What the other nodes may then admit is
-// only what has slid out of view since.
+// TestLimit_SlidesOut_Long spends a limit on one node. The other nodes admit nothing for 15 sixteenths of the window, and then all of it.
 func TestLimit_SlidesOut_Long(t *testing.T) {
 	c := sharedCluster(t)
 	t.Parallel() // what follows mostly waits
 	const limit = 100
-	end := time.Now().Truncate(time.Minute).Add(time.Minute)
-	if time.Until(end) < 8*time.Second {
-		end = end.Add(time.Minute)
-	}
-	<-time.After(time.Until(end.Add(-8 * time.Second)))
 	a := register(t, c.urls[0])
 	key := a.newKey(t, c.urls[0], 0, "triggers:read")
 	r := request{path: "/api/v1/triggers", key: key.secret, address: a.address}
-	before := &tally{statuses: make(map[int]int)}
-	for time.Until(end) > 2*time.Second && before.admitted() < limit {
-		before.add(send(c.urls[0], r))
-	}
-	if before.problem != nil {
-		t.Fatal(before.problem)
-	}
-	spent := before.admitted()
-	if spent < limit-1 || time.Until(end) <= 0 {
-		t.Fatalf("spent %d on one node with %v to go, want %d before the minute ends", spent, time.Until(end), limit)
-	}
-	<-time.After(time.Until(end) + 10*time.Millisecond)
-	after := &tally{statuses: make(map[int]int)}
-	deadline := end.Add(10 * time.Second)
-	for i := 0; time.Now().Before(deadline); i++ {
-		after.add(send(c.urls[1+i%2], r))
-		// What may have passed by now: the limit without what is still in view of the minute before.
-		allowed := limit - float64(spent)*(1-float64(time.Since(end))/float64(time.Minute))
-		if got := float64(after.admitted()); got > allowed {
-			t.Fatalf("%v after the minute's end the other nodes have admitted %v, and only %.2f have slid out", time.Since(end), got, allowed)
+	count := &tally{statuses: make(map[int]int)}
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	begun := time.Now()
+	for i := 0; count.admitted() < 2*limit; i++ {
+		<-tick.C
+		url := c.urls[0]
+		if count.admitted() >= limit {
+			url = c.urls[1+i%2]
 		}
-	}
-	t.Logf("spent %d, then %v in %v", spent, after.statuses, 10*time.Second)
-	if after.problem != nil {
-		t.Error(after.problem)
-	}
-	if got := after.admitted(); got < 8 {
-		t.Errorf("the other nodes admitted %d within 10 s of the minute's end, and 16 have slid out", got)
+		count.add(send(url, r))
+		switch took := time.Since(begun); {
+		case count.problem != nil:
+			t.Fatal(count.problem)
+		case count.admitted() > limit && took < time.Minute*15/16, took > 100*time.Second:
+			t.Fatalf("answers by status after %v: %v", took, count.statuses)
+		}
 	}
 }

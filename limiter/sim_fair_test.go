@@ -1,0 +1,169 @@
+package limiter
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+)
+
+// keeper is a client that sends its whole limit in every window, and never more in any time of one window.
+type keeper struct {
+	bursts  int64 // evenly spaced in a window
+	windows int64
+	slack   int64 // milliseconds by which it stretches each window
+	atOnce  bool  // a burst is one request
+	pick    func(s *sim, i int) int
+}
+
+// keepLimit is I6: no request of such a client is refused.
+func (s *sim) keepLimit(b int, c keeper) {
+	rule, stay := s.buckets[b].rule, s.staying()
+	begin, before, sent := s.now, s.refused+s.undecided, 0
+	for i := int64(0); i < c.bursts*c.windows && s.failure == ""; i++ {
+		units := (i+1)*rule.Limit/c.bursts - i*rule.Limit/c.bursts
+		cost := max(units*int64(btoi(c.atOnce)), 1)
+		for range units / cost {
+			s.attempt(s.nodes[stay[c.pick(s, sent)%len(stay)]], s.newRequest([]int{b}, func(int64) int64 { return cost }, false))
+			sent++
+		}
+		s.runUntil(begin + (i+1)*(rule.Window*1000+c.slack)/c.bursts)
+	}
+	s.runUntil(s.now + 30)
+	if refused := s.refused + s.undecided - before; refused > 0 {
+		s.fail("I6: %d of %d requests for %+v in %d bursts on %d nodes were refused", refused, sent, rule, c.bursts, len(stay))
+	}
+}
+
+// runUntil lets time pass with gossip, and skips the times in which nothing happens.
+func (s *sim) runUntil(to int64) {
+	for rounds := 0; s.now < to; {
+		switch {
+		case len(s.net) > 0 || slices.ContainsFunc(s.nodes, func(n *simNode) bool { return len(n.waiting) > 0 }):
+			s.advance(1)
+		case rounds < 2:
+			s.advance(min(50-s.now%50, to-s.now))
+		default:
+			s.advance(to - s.now)
+		}
+		if s.now%50 == 0 {
+			rounds++
+			for _, i := range s.members {
+				s.news(s.nodes[i])
+			}
+		}
+	}
+}
+
+// restingSim is a connected cluster with one bucket.
+func restingSim(seed uint64, nodes int, rule Rule) *sim {
+	s := newSim(seed, simOptions{nodes: nodes, slots: 64, delay: 1, full: int(seed % 2),
+		buckets: []simBucket{{bucketID(&[16]byte{}, "p", rule, fmt.Append(nil, seed)), rule}}})
+	s.horizonAt(s.now + 1000*rule.Window*1000)
+	s.advance(100)
+	return s
+}
+
+// fairSchedule runs a client that keeps its limit, drawn from a seed.
+func fairSchedule(seed uint64, alg Algorithm) string {
+	g := &planner{rng: rand.New(rand.NewPCG(seed, 8))}
+	rule := Rule{Limit: int64(g.pick(1, 1, 2, 3, 5, 10, 20, 100, 1000)), Window: int64(g.pick(1, 1, 10, 60, 3600, 86_400)), Algorithm: alg}
+	c := keeper{bursts: min(int64(g.pick(1, 1, 2, 7, 100)), rule.Limit), windows: 3, atOnce: g.rng.IntN(5) == 0}
+	if alg == TokenBucket {
+		rule.Burst = rule.Limit
+		c.slack = 25 // a bucket that is full gains nothing while a request waits for it
+	}
+	name := [...]string{"one node", "round robin", "random", "two nodes", "in turn", "hopping"}[g.rng.IntN(6)]
+	if c.pick = loadPatterns[name]; c.pick == nil {
+		c.pick = func(_ *sim, i int) int { return i / int(rule.Limit) }
+	}
+	s := restingSim(seed, g.pick(1, 2, 3, 3, 5, 10, 20), rule)
+	if s.keepLimit(0, c); s.failure == "" {
+		return ""
+	}
+	return fmt.Sprintf("client %d, %s: %s", seed, name, s.failure)
+}
+
+func TestLedger_NeverUnfair(t *testing.T) {
+	t.Parallel()
+	for _, alg := range []Algorithm{FixedWindow, SlidingWindow, TokenBucket} {
+		for seed := range uint64(*simSchedules / (40 + 160*btoi(raceEnabled))) {
+			if failure := fairSchedule(seed+*simFirst, alg); failure != "" {
+				t.Error(failure)
+			}
+		}
+	}
+}
+
+// While the shares move to other nodes, the whole limit stays available.
+func TestLedger_FairWhileRostersChange(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(60) {
+		rule := Rule{Limit: []int64{1, 2, 5, 30}[seed%4], Window: 3600, Algorithm: SlidingWindow}
+		s := newSim(seed, simOptions{nodes: 1 + int(seed%3), slots: 64, delay: 1,
+			buckets: []simBucket{{bucketID(&[16]byte{}, "p", rule, fmt.Append(nil, seed)), rule}}})
+		for range 2 {
+			s.horizonAt(s.horizon + s.rng.Int64N(3_600_000))
+			s.do(step{op: opJoin, node: len(s.nodes), seed: seed})
+		}
+		s.horizonAt(s.now + 36_000_000)
+		s.advance(s.rng.Int64N(3_600_000))
+		if s.keepLimit(0, keeper{bursts: 1 + s.rng.Int64N(rule.Limit), windows: 3, pick: loadPatterns["random"]}); s.failure != "" {
+			t.Errorf("seed %d: %s", seed, s.failure)
+		}
+	}
+}
+
+// A client that asks all the time gets all of a small limit.
+func TestLedger_SmallLimitsAreUsed(t *testing.T) {
+	t.Parallel()
+	for _, nodes := range []int{1, 3, 5} {
+		for limit := int64(1); limit <= 5; limit++ {
+			s := restingSim(uint64(limit), nodes, Rule{Limit: limit, Window: 1, Algorithm: SlidingWindow})
+			for range 1000 {
+				s.attempt(s.nodes[s.rng.IntN(nodes)], s.one(0))
+				s.runUntil(s.now + 10)
+			}
+			if int64(s.admitted) < 10*limit || s.failure != "" {
+				t.Errorf("%d nodes, %d a second: %d admitted in 10 s %s", nodes, limit, s.admitted, s.failure)
+			}
+		}
+	}
+}
+
+// partSchedule makes the scenes of a seed for a sliding window.
+func partSchedule(seed uint64) *schedule {
+	return (&planner{rng: rand.New(rand.NewPCG(seed, 7)), p: schedule{seed: seed}}).partScenes()
+}
+
+// partScenes keeps a sliding window near its limit, part after part, while rosters change and clocks step back by some parts.
+func (g *planner) partScenes() *schedule {
+	o, r := &g.p.opt, &g.rates
+	o.nodes = 1 + g.rng.IntN(3)
+	g.total = o.nodes
+	o.delay, o.slots, o.loss, o.repeat = 1, g.pick(4, 64, 64), g.pick(0, 0, 20), g.pick(0, 20)
+	r.crash, r.reboot, r.rosters, r.leaves, r.replays = g.pick(0, 0, 60), g.pick(0, 30), g.pick(0, 100), g.pick(0, 0, 40), g.pick(0, 100)
+	rule := Rule{Limit: int64(g.pick(2, 6, 12, 40, 3000)), Window: int64(g.pick(2, 10, 60, 60, 3600)), Algorithm: SlidingWindow}
+	o.buckets = []simBucket{{bucketID(&[16]byte{1}, "policy", rule, []byte{0}), rule}}
+	part := rule.Window * 1000 / slidingParts
+	for range 30 {
+		node := g.rng.IntN(g.total)
+		g.faults()
+		g.add(step{op: opAdvance, a: g.rng.Int64N(4 * part)})
+		g.add(step{op: opHorizon, a: 100})
+		for range g.pick(1, 1, 6) {
+			g.add(step{op: opAdvance, a: 2})
+			g.add(step{op: opHoard, node: node, a: int64(g.pick(1, 10, 10, 30))})
+		}
+		g.add(step{op: opAdvance, a: 2})
+		g.add(step{op: opAdvance, a: 2})
+		if g.rng.IntN(3) == 0 {
+			node = g.rng.IntN(g.total)
+			g.add(step{op: opClock, node: node, a: -g.rng.Int64N(4 * part)})
+			g.add(step{op: opAdvance, a: 1})
+			g.add(step{op: opDrain})
+			g.add(step{op: opClock, node: node})
+		}
+	}
+	return &g.p
+}
