@@ -270,6 +270,9 @@ func (a *Accuracy) measure(ctx context.Context, crew *crew, subject subject, pat
 	crew.begin(key)
 	began := time.Now()
 	for _, s := range pattern.plan(p) {
+		if err := pause(ctx, s.rest); err != nil {
+			return nil, err
+		}
 		if s.untilEnd {
 			s.duration = max(time.Until(end), 0)
 		}

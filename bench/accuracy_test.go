@@ -29,7 +29,7 @@ type fake struct {
 	mu      sync.Mutex
 	nodes   int
 	limits  map[string]int64
-	used    map[string]int64
+	used    map[string]*exact
 	drawn   map[string]time.Time // of token buckets: when they were, or would have been, empty
 	made    int
 	revoked int
@@ -39,7 +39,7 @@ type fake struct {
 
 func (f *fake) start(t *testing.T, nodes int) (targets []string) {
 	t.Helper()
-	f.nodes, f.limits, f.used, f.window = nodes, map[string]int64{}, map[string]int64{}, 1
+	f.nodes, f.limits, f.used, f.window = nodes, map[string]int64{}, map[string]*exact{}, 1
 	f.drawn = map[string]time.Time{}
 	for i := range nodes {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { f.serve(i, w, r) }))
@@ -107,25 +107,25 @@ func (f *fake) verify(node int, w http.ResponseWriter, key string) {
 		f.draw(node, w, key, limit)
 		return
 	}
-	now, length := time.Now().UnixMicro(), f.window*1e6
-	n := now / length
-	counter := func(n int64) string { return fmt.Sprint(key, node, n) }
-	before := f.used[counter(n-1)]
-	if f.fixed {
-		before = 0
+	e := f.used[fmt.Sprint(key, node)]
+	if e == nil {
+		e = &exact{limit: limit - f.stingy, length: f.window * 1e6, parts: 16, used: map[int64]int64{}}
+		f.used[fmt.Sprint(key, node)] = e
 	}
+	if f.fixed {
+		e.parts = 1
+	}
+	reset, admitted := e.take(time.Now().UnixMicro())
 	h := w.Header()
 	h.Set("X-RateLimit-Limit", fmt.Sprint(limit))
 	h.Set("X-RateLimit-Window", fmt.Sprint(f.window))
-	h.Set("X-RateLimit-Reset", fmt.Sprint((n+1+f.ahead)*f.window))
+	h.Set("X-RateLimit-Reset", fmt.Sprint(reset+f.ahead*f.window))
 	if !f.noDebug {
-		h.Set("X-RateLimit-Debug", fmt.Sprintf("waited=%d", f.used[counter(n)]%2))
+		h.Set("X-RateLimit-Debug", fmt.Sprintf("waited=%d", len(e.used)%2))
 	}
-	if (f.used[counter(n)]+1+f.stingy)*length+((n+1)*length-now)*before > limit*length {
+	if !admitted {
 		w.WriteHeader(http.StatusTooManyRequests)
-		return
 	}
-	f.used[counter(n)]++
 }
 
 // draw takes a token: its bucket holds what came in since it was empty.
@@ -184,8 +184,8 @@ func TestAccuracy_EveryPattern(t *testing.T) {
 		if r.Admitted == 0 || r.Failed != 0 || r.Problem != "" || r.Asked != r.Admitted+r.Refused+r.Undecided || r.WaitedPercent == nil {
 			t.Errorf("%s: %+v", r.Pattern, r)
 		}
-		if r.Pattern == "steady" && r.Refused != 0 {
-			t.Errorf("steady: %d refused, want none", r.Refused)
+		if r.Pattern == "batches" && r.Refused != 0 || r.Unfair != 0 {
+			t.Errorf("%s: %d refused, %d unfairly", r.Pattern, r.Refused, r.Unfair)
 		}
 	}
 	if f.made != len(report.Results) || f.revoked != f.made || !f.gone || len(report.Notes) != 0 {
@@ -219,7 +219,7 @@ func TestAccuracy_FindsFaults(t *testing.T) {
 		{name: "each node counts for itself, against an attacker who hops", fake: &fake{separate: true}, pattern: "hopping", over: true},
 		{name: "each node counts for itself, at the edge", fake: &fake{separate: true}, pattern: "edge", over: true},
 		{name: "fixed windows that should slide", fake: &fake{fixed: true}, pattern: "edge", over: true, hint: "is limits.api_key.algorithm fixed_window?"},
-		{name: "sliding windows that should be fixed", fake: new(fake), pattern: "edge", wasted: true, askFixed: true, hint: "is limits.api_key.algorithm sliding_window?"},
+		{name: "sliding windows that should be fixed", fake: new(fake), pattern: "edge", over: true, wasted: true, askFixed: true, hint: "is limits.api_key.algorithm sliding_window?"},
 		{name: "windows to come", fake: &fake{ahead: 2}, pattern: "sticky", over: true},
 		{name: "two units that nobody gets", fake: &fake{stingy: 2}, pattern: "sticky", wasted: true},
 	} {

@@ -26,7 +26,7 @@ type Sample struct {
 	Waited   bool  // the decision waited for a message; only if Debug is set
 	Debug    bool  // the node said whether it waited
 	Node     int   // which target
-	Reset    int64 // X-RateLimit-Reset: the end of the window that the node decided in, Unix seconds; 0: not said
+	Reset    int64 // X-RateLimit-Reset: Unix seconds; 0: not said
 	Sent     int64 // Unix microseconds, just before sending
 	Received int64 // Unix microseconds, just after the answer; at least Sent
 }
@@ -52,7 +52,7 @@ type Window struct {
 	End      int64 `json:"end"` // Unix seconds; it names the window
 	Asked    int   `json:"asked"`
 	Admitted int   `json:"admitted"`
-	// Over is by how many units the bound was exceeded at the worst moment; not whole for sliding windows.
+	// Over is by how many units the bound was exceeded at the worst moment; not whole for token buckets.
 	Over float64 `json:"over"`
 	// Judged says that a client wanted more than there was, long enough for Missing to count.
 	Judged bool `json:"judged"`
@@ -67,6 +67,8 @@ type Judgement struct {
 	Possible int64
 	// Misnamed are admissions counted in a window that cannot have been the present one, or in none.
 	Misnamed int
+	// Unfair are refusals although the client had sent no more than its limit in the time of one window.
+	Unfair int
 }
 
 // Over returns the worst excess of any window, in units; 0 if the limit held.
@@ -90,12 +92,11 @@ func (j Judgement) Missing() (units int64, ok bool) {
 
 const second = int64(time.Second / time.Microsecond)
 
-// Check judges all answers about one bucket: every answer in the window that its node named.
+// Check judges all answers about one bucket.
 //
-// A fixed window admits at most the limit. A sliding one holds used(n) + w·used(n−1) ≤ limit at each decision, w being the
-// part of window n−1 still in view. A decision happened between Sent and Received. Because w falls with time, Received gives the
-// smallest w, and thus a bound that no correct cluster can exceed. The k-th admission of a window, in the order of arrival, was
-// decided no later than it arrived, together with at least k−1 others.
+// A sliding window has 16 parts and a fixed window one. No run of so many consecutive parts admits more than the limit. An admission
+// lies in one of the parts between Sent and Received that fit its Reset. A run is charged only with the admissions that must lie in
+// it, so no correct cluster can exceed the bound.
 //
 // Unused limit counts as missing if the client asked for more than the limit in that window, kept asking for bounds.After, and
 // was refused to the end. The amount is what was available bounds.After before the end, minus what was admitted.
@@ -104,47 +105,94 @@ const second = int64(time.Second / time.Microsecond)
 //
 // Check neither changes nor keeps the samples. They may be in any order.
 func Check(rule Rule, bounds Bounds, samples []Sample) Judgement {
+	check := checkWindows
 	if rule.Burst > 0 {
-		return checkTokens(rule, bounds, samples)
+		check = checkTokens
 	}
-	var j Judgement
+	j := check(rule, bounds, samples)
+	j.Unfair = unfair(rule, bounds, samples)
+	return j
+}
+
+// unfair counts the refusals that at most the limit of requests can have preceded within a window, the refused one included.
+func unfair(rule Rule, bounds Bounds, samples []Sample) (count int) {
+	reach := rule.Window*second + 2*bounds.Skew.Microseconds()
+	if rule.Burst > 0 {
+		reach += (25 * time.Millisecond).Microseconds() // a part of the bucket gains nothing while it is lent
+	}
+	sent, received := make([]int64, len(samples)), make([]int64, len(samples))
+	for i := range samples {
+		sent[i], received[i] = samples[i].Sent, samples[i].Received
+	}
+	slices.Sort(sent)
+	slices.Sort(received)
+	for i := range samples {
+		if s := &samples[i]; s.Outcome == Refused {
+			begun, _ := slices.BinarySearch(sent, s.Received+1)
+			over, _ := slices.BinarySearch(received, s.Sent-reach+1)
+			if int64(begun-over) <= min(rule.Limit, cmpOr(rule.Burst, rule.Limit)) {
+				count++
+			}
+		}
+	}
+	return count
+}
+
+func (r Rule) parts() int64 {
+	if r.Sliding {
+		return 16
+	}
+	return 1
+}
+
+// part returns the number of the part that holds a time in Unix microseconds. Nodes read whole milliseconds.
+func (r Rule) part(micros int64) int64 { return micros / 1000 * r.parts() / (r.Window * 1000) }
+
+// partRange holds the earliest and the latest part in which a request can have been decided.
+type partRange struct{ first, last int64 }
+
+// place returns the parts of a sample. named is false if its Reset is not when one of them leaves the window.
+func (r Rule) place(s *Sample, skew int64) (in partRange, named bool) {
+	in = partRange{r.part(s.Sent - skew), r.part(s.Received + skew)}
+	told := partRange{max(in.first, r.part((s.Reset-1)*second)+1-r.parts()), min(in.last, r.part(s.Reset*second)-r.parts())}
+	if told.first > told.last || r.Sliding && s.Outcome == Refused {
+		return in, false
+	}
+	return told, true
+}
+
+func checkWindows(rule Rule, bounds Bounds, samples []Sample) (j Judgement) {
 	skew := bounds.Skew.Microseconds()
-	byWindow := make(map[int64]*tally)
+	byWindow, admitted := map[int64]*tally{}, map[partRange]int64{}
 	for i := range samples {
 		s := &samples[i]
 		if s.Outcome != Admitted && s.Outcome != Refused {
 			continue
 		}
-		if s.Reset <= 0 || s.Reset%rule.Window != 0 {
-			if s.Outcome == Admitted {
-				j.Misnamed++
-			}
-			continue
-		}
-		t := byWindow[s.Reset]
+		in, named := rule.place(s, skew)
+		n := min(max(rule.part(s.Received), in.first), in.last) / rule.parts()
+		t := byWindow[n]
 		if t == nil {
-			t = &tally{first: s.Sent}
-			byWindow[s.Reset] = t
+			t = &tally{Window: Window{End: (n + 1) * rule.Window}, first: s.Sent}
+			byWindow[n] = t
 		}
-		t.asked++
-		t.first = min(t.first, s.Sent)
-		t.last = max(t.last, s.Received)
+		t.Asked++
+		t.first, t.last = min(t.first, s.Sent), max(t.last, s.Received)
 		if s.Outcome == Refused {
-			t.refused = append(t.refused, s.Received)
+			t.refused = max(t.refused, s.Received)
 			continue
 		}
-		t.admitted = append(t.admitted, s.Received)
-		end := s.Reset * second
-		if end-rule.Window*second > s.Received+skew || end < s.Sent-skew {
+		t.Admitted++
+		admitted[in]++
+		if !slices.Contains(t.runs, in.last) {
+			t.runs = append(t.runs, in.last)
+		}
+		if !named {
 			j.Misnamed++
 		}
 	}
-	for end, t := range byWindow {
-		before := 0
-		if prev := byWindow[end-rule.Window]; prev != nil && rule.Sliding {
-			before = len(prev.admitted)
-		}
-		j.Windows = append(j.Windows, t.judge(rule, end, int64(before), skew, bounds.After.Microseconds()))
+	for _, t := range byWindow {
+		j.Windows = append(j.Windows, t.judge(rule, admitted, skew, bounds.After.Microseconds()))
 	}
 	slices.SortFunc(j.Windows, func(a, b Window) int { return cmp.Compare(a.End, b.End) })
 	return j
@@ -152,32 +200,39 @@ func Check(rule Rule, bounds Bounds, samples []Sample) Judgement {
 
 // tally is one window on the way. Times are Unix microseconds.
 type tally struct {
-	asked             int
-	first, last       int64
-	admitted, refused []int64 // when they arrived
+	Window
+	first, last int64
+	refused     int64   // when the last refusal arrived
+	runs        []int64 // the last parts of the runs that end with one of its admissions
 }
 
-func (t *tally) judge(rule Rule, end, before, skew, after int64) Window {
-	w := Window{End: end, Asked: t.asked, Admitted: len(t.admitted)}
-	length := rule.Window * second
-	// inView is how many microseconds of the window before are still seen at a time.
-	inView := func(at int64) int64 { return min(max(end*second-at, 0), length) }
-
-	slices.Sort(t.admitted)
-	worst := int64(0) // in units times length
-	for i, at := range t.admitted {
-		worst = max(worst, (int64(i+1)-rule.Limit)*length+inView(at+skew)*before)
+func (t *tally) judge(rule Rule, admitted map[partRange]int64, skew, after int64) Window {
+	w := t.Window
+	for _, end := range t.runs {
+		over := -rule.Limit
+		for in, count := range admitted {
+			if in.first > end-rule.parts() && in.last <= end {
+				over += count
+			}
+		}
+		w.Over = max(w.Over, float64(over))
 	}
-	w.Over = float64(worst) / float64(length)
 
 	// Nobody can have anything once the window is over, whatever an answer took to come.
-	then := min(t.last, end*second) - after
-	pressed := slices.ContainsFunc(t.refused, func(at int64) bool { return at > then })
-	w.Judged = t.first <= then && pressed && int64(t.asked) > rule.Limit
-	if w.Judged {
-		seen := inView(then-skew) * before
-		could := rule.Limit - (seen+length-1)/length
-		w.Missing = max(could-int64(len(t.admitted)), 0)
+	then := min(t.last, w.End*second) - after
+	if w.Judged = t.first <= then && t.refused > then && int64(w.Asked) > rule.Limit; !w.Judged {
+		return w
+	}
+	last := rule.part(w.End*second) - 1
+	first := last
+	if rule.Sliding {
+		first = rule.part(then-skew) - rule.parts() + 1
+	}
+	w.Missing = rule.Limit
+	for in, count := range admitted {
+		if in.last >= first && in.first <= last {
+			w.Missing = max(w.Missing-count, 0)
+		}
 	}
 	return w
 }

@@ -23,6 +23,12 @@ func at(outcome bench.Outcome, from int64, millis ...int64) []bench.Sample {
 	return out
 }
 
+// slid is at for admissions of a sliding window, at millis after origin.
+func slid(count int, millis int64) []bench.Sample {
+	t := origin*1e6 + millis*1e3
+	return slices.Repeat([]bench.Sample{{Outcome: bench.Admitted, Reset: origin + 10 + (millis/625*625+999)/1000, Sent: t, Received: t}}, count)
+}
+
 // times repeats a moment.
 func times(n int, millis int64) []int64 { return slices.Repeat([]int64{millis}, n) }
 
@@ -43,13 +49,12 @@ func TestCheck_Over(t *testing.T) {
 		{name: "refusals count nothing", rule: fixed, samples: [][]bench.Sample{at(bench.Admitted, 0, times(10, 100)...), at(bench.Refused, 0, times(5, 100)...),
 			at(bench.Undecided, 0, times(5, 100)...), at(bench.Failed, 0, times(5, 100)...)}},
 		{name: "fixed windows meet", rule: fixed, samples: [][]bench.Sample{at(bench.Admitted, 0, times(10, 9999)...), at(bench.Admitted, 10, times(10, 0)...)}},
-		{name: "sliding windows do not", rule: sliding, samples: [][]bench.Sample{at(bench.Admitted, 0, times(10, 9999)...), at(bench.Admitted, 10, times(10, 0)...)}, over: 10},
-		{name: "half of the window before has gone", rule: sliding, samples: [][]bench.Sample{at(bench.Admitted, 0, times(10, 1)...), at(bench.Admitted, 10, times(5, 5000)...)}},
-		{name: "half and one", rule: sliding, samples: [][]bench.Sample{at(bench.Admitted, 0, times(10, 1)...), at(bench.Admitted, 10, times(6, 5000)...)}, over: 1},
-		{name: "half a second too early", rule: sliding, samples: [][]bench.Sample{at(bench.Admitted, 0, times(10, 1)...), at(bench.Admitted, 10, times(5, 4500)...)}, over: 0.5},
-		{name: "half a second of skew", rule: sliding, skew: 500 * time.Millisecond, samples: [][]bench.Sample{at(bench.Admitted, 0, times(10, 1)...), at(bench.Admitted, 10, times(5, 4500)...)}},
-		{name: "only the worst moment counts", rule: sliding, samples: [][]bench.Sample{at(bench.Admitted, 0, times(10, 1)...), at(bench.Admitted, 10, 9000, 1000, 500)}, over: 1},
-		{name: "two windows before is out of view", rule: sliding, samples: [][]bench.Sample{at(bench.Admitted, 0, times(10, 1)...), at(bench.Admitted, 20, times(10, 0)...)}},
+		{name: "sliding windows do not", rule: sliding, samples: [][]bench.Sample{slid(10, 9999), slid(10, 10_000)}, over: 10},
+		{name: "16 parts later", rule: sliding, samples: [][]bench.Sample{slid(10, 5600), slid(10, 15_000)}},
+		{name: "15 parts later", rule: sliding, samples: [][]bench.Sample{slid(10, 5600), slid(1, 14_999)}, over: 1},
+		{name: "15 parts, but for the skew", rule: sliding, skew: time.Millisecond, samples: [][]bench.Sample{slid(10, 5600), slid(1, 14_999)}},
+		{name: "the reset tells despite the skew", rule: sliding, skew: time.Minute, samples: [][]bench.Sample{slid(10, 5600), slid(1, 13_000)}, over: 1},
+		{name: "only the worst run counts", rule: sliding, samples: [][]bench.Sample{slid(5, 0), slid(7, 5000), slid(4, 11_000)}, over: 2},
 		{name: "gossiped counters: each of three nodes admits all", rule: fixed, samples: [][]bench.Sample{at(bench.Admitted, 0, times(30, 3)...)}, over: 20},
 		{name: "no window named", rule: fixed, misnamed: 1, samples: [][]bench.Sample{{{Outcome: bench.Admitted, Sent: origin * 1e6, Received: origin * 1e6}}}},
 		{name: "no window begins there", rule: fixed, misnamed: 1, samples: [][]bench.Sample{{{Outcome: bench.Admitted, Reset: origin + 3, Sent: origin * 1e6, Received: origin * 1e6}}}},
@@ -93,10 +98,10 @@ func TestCheck_Missing(t *testing.T) {
 		{name: "not for long enough", rule: fixed, samples: [][]bench.Sample{asked(0, 8, 1000)}},
 		{name: "for less than the limit", rule: fixed, samples: [][]bench.Sample{at(bench.Admitted, 0, times(3, 100)...), at(bench.Refused, 0, 100, 2000)}},
 		{name: "no wish was left open in the end", rule: fixed, samples: [][]bench.Sample{at(bench.Refused, 0, times(5, 100)...), at(bench.Admitted, 0, 2000, 2000, 2000, 2000, 2000, 2000)}},
-		// At 2.0 s the client was refused for the last time. What came back until 1.0 s, a tenth, it could have had.
-		{name: "sliding: what came back", rule: sliding, samples: [][]bench.Sample{at(bench.Admitted, 0, times(10, 1)...), asked(10, 1, 2000)}, judged: true},
-		{name: "sliding: nothing of what came back", rule: sliding, samples: [][]bench.Sample{at(bench.Admitted, 0, times(10, 1)...), asked(10, 0, 2000)}, judged: true, missing: 1},
-		{name: "sliding: not quite back", rule: sliding, samples: [][]bench.Sample{at(bench.Admitted, 0, times(10, 1)...), asked(10, 0, 1950)}, judged: true},
+		// At 12 s the client was refused for the last time. What came back until 11 s it could have had.
+		{name: "sliding: what came back", rule: sliding, samples: [][]bench.Sample{slid(1, 700), slid(9, 5000), slid(1, 10_700), asked(10, 0, 2000)}, judged: true},
+		{name: "sliding: nothing of what came back", rule: sliding, samples: [][]bench.Sample{slid(1, 700), slid(9, 5000), asked(10, 0, 2000)}, judged: true, missing: 1},
+		{name: "sliding: not quite back", rule: sliding, samples: [][]bench.Sample{slid(1, 1300), slid(9, 5000), asked(10, 0, 2000)}, judged: true},
 		{name: "fixed: what came back", rule: fixed, samples: [][]bench.Sample{at(bench.Admitted, 0, times(10, 1)...), asked(10, 1, 2000)}, judged: true, missing: 9},
 	} {
 		j := bench.Check(test.rule, bench.Bounds{After: time.Second}, slices.Concat(test.samples...))
@@ -106,19 +111,36 @@ func TestCheck_Missing(t *testing.T) {
 	}
 }
 
-// exact is a limiter that admits just what a sliding window allows, in microseconds.
+func TestCheck_Unfair(t *testing.T) {
+	t.Parallel()
+	for _, rule := range []bench.Rule{{Limit: 10, Window: 10}, {Limit: 10, Window: 10, Sliding: true}, {Limit: 10, Window: 10, Burst: 10}} {
+		for _, c := range []struct {
+			admitted  int
+			refusedAt int64
+			unfair    int
+		}{{9, 200, 1}, {10, 200, 0}, {10, 10_099, 0}, {10, 10_130, 1}} {
+			if j := bench.Check(rule, bench.Bounds{}, append(slid(c.admitted, 100), at(bench.Refused, 0, c.refusedAt)...)); j.Unfair != c.unfair {
+				t.Errorf("%+v, %+v: %d unfair", rule, c, j.Unfair)
+			}
+		}
+	}
+}
+
+// exact is a limiter that admits just what a window of so many parts allows, in microseconds.
 type exact struct {
-	limit, length int64
-	used          map[int64]int64
+	limit, length, parts int64
+	used                 map[int64]int64
 }
 
 func (e *exact) take(now int64) (reset int64, admitted bool) {
-	n := now / e.length
-	if e.used[n]*e.length+((n+1)*e.length-now)*e.used[n-1]+e.length > e.limit*e.length {
-		return (n + 1) * e.length / 1e6, false
+	n, left := now/1000*1000*e.parts/e.length, e.limit
+	for i := range e.parts {
+		left -= e.used[n-i]
 	}
-	e.used[n]++
-	return (n + 1) * e.length / 1e6, true
+	if left > 0 {
+		e.used[n]++
+	}
+	return ((n+e.parts)*e.length/e.parts + 1e6 - 1) / 1e6, left > 0
 }
 
 // TestCheck_AgainstAnExactLimiter sends random requests with random delays both ways: what an exact limiter admits is never
@@ -130,7 +152,7 @@ func TestCheck_AgainstAnExactLimiter(t *testing.T) {
 		window := []int64{1, 2, 10}[random.IntN(3)]
 		rule := bench.Rule{Limit: 1 + random.Int64N(40), Window: window, Sliding: true}
 		delay := []int64{1, 1_000, 300_000}[random.IntN(3)]
-		model := &exact{limit: rule.Limit, length: window * 1e6, used: map[int64]int64{}}
+		model := &exact{limit: rule.Limit, length: window * 1e6, parts: 16, used: map[int64]int64{}}
 		var samples []bench.Sample
 		var last bench.Sample // admitted just before a refusal: the limit is full there
 		full := false
@@ -146,8 +168,8 @@ func TestCheck_AgainstAnExactLimiter(t *testing.T) {
 			}
 			samples = append(samples, s)
 		}
-		if j := bench.Check(rule, bench.Bounds{}, samples); j.Over() > 0 || j.Misnamed > 0 {
-			t.Errorf("seed %d: an exact limiter is %v over, %d misnamed", seed, j.Over(), j.Misnamed)
+		if j := bench.Check(rule, bench.Bounds{}, samples); j.Over() > 0 || j.Misnamed > 0 || j.Unfair > 0 {
+			t.Errorf("seed %d: an exact limiter is %v over, %d misnamed, %d unfair", seed, j.Over(), j.Misnamed, j.Unfair)
 		}
 		if delay > 1 || !full {
 			continue

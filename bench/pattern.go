@@ -25,6 +25,7 @@ type stage struct {
 	untilEnd bool
 	rate     float64 // a second; 0: as fast as the workers can
 	pick     picker
+	rest     time.Duration // before it begins
 }
 
 // picker makes, for one worker, what chooses the node of each request. refused is what became of the worker's last one.
@@ -61,6 +62,7 @@ func Patterns() []Pattern {
 		{Name: "hopping", Describe: "to the next node at each refusal", plan: burst(hopping)},
 		{Name: "sustained", Describe: "all nodes at full speed, over several windows", plan: sustained},
 		{Name: "steady", Describe: "node after node at 80 % of the limit, for two windows", plan: steady},
+		{Name: "batches", Describe: "the whole limit at once, and again a window later on the next node", plan: batches},
 	}
 }
 
@@ -101,6 +103,18 @@ func steady(p *planner) []stage {
 	window := time.Duration(p.rule.Window) * time.Second
 	rate := steadyShare * float64(p.rule.Limit) / window.Seconds()
 	return []stage{{duration: min(2*window, max(p.duration, 20*time.Second)), rate: rate, pick: roundRobin(p.nodes)}}
+}
+
+// batches keeps the limit. It has three batches, or fewer if they would take more than a minute.
+func batches(p *planner) (stages []stage) {
+	for i := range min(3, 1+60/int(p.rule.Window)) {
+		s := stage{requests: int(p.rule.Limit), pick: func(_ int, random *rand.Rand) func(bool) int { return pinned(p.nodes)(i, random) }}
+		if i > 0 {
+			s.rest = time.Duration(p.rule.Window)*time.Second + 30*time.Millisecond
+		}
+		stages = append(stages, s)
+	}
+	return stages
 }
 
 func sticky(int) picker {

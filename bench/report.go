@@ -54,6 +54,8 @@ type Result struct {
 	OverPercent float64 `json:"over_percent"`
 	// Misnamed are admissions counted in a window that cannot have been the present one.
 	Misnamed int `json:"misnamed"`
+	// Unfair are refusals of a client that kept its limit.
+	Unfair int `json:"unfair"`
 	// WastedPercent is the part of the limit that a persistent client did not get, in the worst window. For a token bucket it is
 	// relative to all that the client could have got.
 	WastedPercent *float64 `json:"wasted_percent"`
@@ -105,7 +107,7 @@ func (r *Report) add(result Result) {
 func newResult(pattern string, rule Rule, algorithm string, samples []Sample, j Judgement) *Result {
 	r := &Result{
 		Pattern: pattern, Limit: rule.Limit, Window: rule.Window, Burst: rule.Burst, Algorithm: algorithm, Asked: len(samples),
-		OverUnits: j.Over(), Misnamed: j.Misnamed, Windows: j.Windows,
+		OverUnits: j.Over(), Misnamed: j.Misnamed, Unfair: j.Unfair, Windows: j.Windows,
 		AdmittedLatency: latencyOf(samples, Admitted), RefusedLatency: latencyOf(samples, Refused),
 	}
 	r.OverPercent = 100 * r.OverUnits / float64(cmpOr(rule.Burst, rule.Limit))
@@ -198,6 +200,9 @@ func (r *Report) remarks() (lines []string) {
 		}
 		if s.Misnamed > 0 {
 			lines = append(lines, fmt.Sprintf("OVER-ADMITTED: %s: %s admissions counted in a window that cannot have been the present one", name, count(int64(s.Misnamed))))
+		}
+		if s.Unfair > 0 {
+			lines = append(lines, fmt.Sprintf("UNFAIR: %s: %s of a client that kept its limit", name, plural(s.Unfair, "refusal")))
 		}
 		if s.Hint != "" {
 			lines = append(lines, name+": "+s.Hint)

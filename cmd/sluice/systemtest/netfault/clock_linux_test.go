@@ -97,13 +97,34 @@ func buildShifted(t *testing.T) string {
 	return program
 }
 
-// clocks remembers how far ahead any node's clock has been.
-type clocks struct{ highest time.Duration }
+// clocks remembers the steps of the nodes' clocks.
+type clocks struct{ steps []clockStep }
+
+type clockStep struct {
+	node        int
+	offset      time.Duration
+	begun, done time.Time
+}
+
+// offsets returns the least and the greatest offset that the node's clock had while it may have worked on a request.
+func (k *clocks) offsets(a answer) (least, most time.Duration) {
+	for _, s := range k.steps {
+		switch {
+		case s.node != a.node || s.begun.After(a.got):
+		case s.done.Before(a.sent):
+			least, most = s.offset, s.offset
+		default:
+			least, most = min(least, s.offset), max(most, s.offset)
+		}
+	}
+	return least, most
+}
 
 // move steps a node's clock. The file is mapped by the node, so it is written in place.
 func (k *clocks) move(t *testing.T, c *cluster, node int, offset time.Duration) {
 	t.Helper()
-	k.highest = max(k.highest, offset)
+	begun := time.Now()
+	defer func() { k.steps = append(k.steps, clockStep{node, offset, begun, time.Now()}) }()
 	file, err := os.OpenFile(c.path(node, "clock"), os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -163,6 +184,6 @@ func TestMovedClock_Long(t *testing.T) {
 	writeEverywhere(t, a, healed)
 	completesAgain(t, healed)
 	s.stop()
-	report(t, s, bound{ahead: func(time.Time) time.Duration { return k.highest }})
+	report(t, s, bound{clocks: k})
 	c.audited(t, false)
 }

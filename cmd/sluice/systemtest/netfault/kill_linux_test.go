@@ -14,8 +14,7 @@ func TestKill_Long(t *testing.T) {
 	c := startCluster(t, sluice, "strict", false)
 	a := register(t, 1)
 	const limit, spent = 90, 30
-	// A window of a minute or more that has just begun, so that none has to be waited for.
-	window := freshWindow(time.Now().Unix())
+	const window = 600
 	b := &bucket{name: "key in a long window", key: a.newKey(t, 1, limit, window).secret, address: newAddress(), limit: limit, window: time.Duration(window) * time.Second}
 	counts := map[int]int{}
 	ask := func(s *spray, i int) answer {
@@ -24,13 +23,11 @@ func TestKill_Long(t *testing.T) {
 		return answer
 	}
 	s := startSpray(t, ordinaryBuckets(t, a)...)
-	var end int64
 	for i := range spent {
 		answer := ask(s, i)
-		if answer.status != http.StatusOK || end != 0 && answer.end != end {
+		if answer.status != http.StatusOK {
 			t.Fatalf("request %d before the kills: %+v", i, answer)
 		}
-		end = answer.end
 	}
 	begun := c.leader(t)
 	for i := range nodes {
@@ -43,17 +40,12 @@ func TestKill_Long(t *testing.T) {
 		t.Logf("node%d killed and ready again after %v", node, time.Since(killed).Round(time.Millisecond))
 	}
 	completesAgain(t, time.Now())
-	last := answer{}
 	for i := range 4 * limit {
-		last = ask(s, i)
-		if last.status == 0 {
+		if ask(s, i).status == 0 {
 			t.Fatal(errors.New("no answer after all kills"))
 		}
 	}
 	s.stop()
-	if last.end != end {
-		t.Fatalf("the window that ends at %d is over: the machine is too slow for this test", end)
-	}
 	t.Logf("limit %d in %d s, %d spent before the kills; answers by status in all: %v", limit, window, spent, counts)
 	const chunk = (limit/nodes + 7) / 8
 	if got := counts[http.StatusOK]; got > limit || got < limit-nodes*chunk {
@@ -61,17 +53,6 @@ func TestKill_Long(t *testing.T) {
 	}
 	report(t, s, bound{})
 	c.audited(t, false)
-}
-
-// freshWindow is a length in seconds, from 90 on, whose present window began a second or two ago at most.
-func freshWindow(now int64) int64 {
-	best := int64(90)
-	for w := best; w < 400; w++ {
-		if now%w < now%best {
-			best = w
-		}
-	}
-	return best
 }
 
 // TestAvailable_Long cuts a node of three off where limits.on_isolation is "available". It goes on admitting, and the excess is at
@@ -97,7 +78,8 @@ func TestAvailable_Long(t *testing.T) {
 	answers := report(t, s, bound{excess: func(b *bucket) int64 { return b.limit / nodes }})
 	// The others keep to the limit among themselves, and the node to its share.
 	var rest []answer
-	late, byWindow := 0, map[*bucket]map[int64]int{}
+	var alone []answer
+	late := 0
 	for _, a := range answers {
 		if a.node != node {
 			rest = append(rest, a)
@@ -106,19 +88,16 @@ func TestAvailable_Long(t *testing.T) {
 		if a.status != http.StatusOK || a.sent.Before(cutOff) || a.got.After(healed) {
 			continue
 		}
-		if time.Unix(a.end, 0).Add(-a.bucket.window).Before(cutOff) {
-			continue // it may have been lent something in this window
+		if a.sent.Sub(cutOff) < time.Second {
+			continue // it may have been lent something for this part of the window
 		}
 		if a.sent.Sub(cutOff) > 2*anonymousWindow {
 			late++
 		}
-		if byWindow[a.bucket] == nil {
-			byWindow[a.bucket] = map[int64]int{}
-		}
-		byWindow[a.bucket][a.end]++
-		if n := byWindow[a.bucket][a.end]; n > share {
-			t.Errorf("%s: node%d has admitted %d in one window while cut off, and its share is %d", a.bucket.name, node, n, share)
-		}
+		alone = append(alone, a)
+	}
+	if _, _, problems := verify(alone, bound{excess: func(b *bucket) int64 { return share - b.limit }}); len(problems) > 0 {
+		t.Errorf("node%d has admitted more than its share of %d while cut off: %q", node, share, problems)
 	}
 	if _, _, problems := verify(rest, bound{}); len(problems) > 0 {
 		t.Errorf("on the nodes that were not cut off: %q", problems)
