@@ -1,5 +1,5 @@
 // Package floor is the baseline server for measurements. It answers every request at once with the headers of an admitted
-// request, and does nothing else. No server on the same HTTP library can be faster. Start with [Server].
+// request, and does nothing else. It shows what the HTTP library alone costs. Start with [Server].
 package floor
 
 import (
