@@ -152,8 +152,8 @@ linters:
           list-mode: strict
           files: ["**/authapi/edge/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/console$, sluice/authapi/credential$,
-            sluice/authapi/issuer$, sluice/authapi/policy$, sluice/authapi/refusal$, sluice/authapi/router$,
-            sluice/authapi/traffic$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm/state$,
+            sluice/authapi/issuer$, sluice/authapi/meter$, sluice/authapi/policy$, sluice/authapi/refusal$,
+            sluice/authapi/router$, sluice/authapi/traffic$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm/state$,
             github.com/valyala/fasthttp, go.opentelemetry.io/otel]
         room-authapi-gateway:
           list-mode: strict
@@ -164,9 +164,9 @@ linters:
         room-authapi-grpcapi:
           list-mode: strict
           files: ["**/authapi/grpcapi/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/quiet$, sluice/authapi$, sluice/authapi/gubernatorpb$, sluice/authapi/histogram$, sluice/limiter$, sluice/limiter/calendar$,
-            github.com/envoyproxy/go-control-plane/envoy, go.opentelemetry.io/otel, golang.org/x/net,
-            google.golang.org/genproto/googleapis/rpc, google.golang.org/grpc, google.golang.org/protobuf]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/gubernatorpb$, sluice/authapi/histogram$, sluice/authapi/quiet$, sluice/limiter$,
+            sluice/limiter/calendar$, github.com/envoyproxy/go-control-plane/envoy, go.opentelemetry.io/otel,
+            golang.org/x/net, google.golang.org/genproto/googleapis/rpc, google.golang.org/grpc, google.golang.org/protobuf]
         room-authapi-gubernatorpb:
           list-mode: strict
           files: ["**/authapi/gubernatorpb/*.go", "!$test"]
@@ -193,6 +193,10 @@ linters:
           files: ["**/authapi/keycheck/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/edge$, sluice/authapi/issuer$,
             sluice/authapi/policy$, sluice/authapi/web$, sluice/raftfsm/state$]
+        room-authapi-meter:
+          list-mode: strict
+          files: ["**/authapi/meter/*.go", "!$test"]
+          allow: [$gostd, sluice/raftfsm/state$, golang.org/x/sys]
         room-authapi-oauth:
           list-mode: strict
           files: ["**/authapi/oauth/*.go", "!$test"]
@@ -249,6 +253,11 @@ linters:
           list-mode: strict
           files: ["**/authapi/traffic/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/histogram$]
+        room-authapi-usage:
+          list-mode: strict
+          files: ["**/authapi/usage/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/edge$, sluice/authapi/meter$, sluice/authapi/organization$,
+            sluice/authapi/policy$, sluice/authapi/queue$, sluice/authapi/quiet$, sluice/authapi/web$, sluice/raftfsm/state$]
         room-authapi-web:
           list-mode: strict
           files: ["**/authapi/web/*.go", "!$test"]
@@ -263,17 +272,18 @@ linters:
           list-mode: strict
           files: ["**/node/*.go", "!$test"]
           allow: [$gostd, sluice/node/, sluice/authapi$, sluice/authapi/console$, sluice/authapi/grpcapi$, sluice/authapi/hashworker$,
-            sluice/authapi/web$, sluice/limiter$, sluice/raftfsm$, sluice/raftfsm/logstore$, sluice/raftfsm/state$,
-            go.opentelemetry.io/otel]
+            sluice/authapi/meter$, sluice/authapi/usage$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm$,
+            sluice/raftfsm/logstore$, sluice/raftfsm/state$, go.opentelemetry.io/otel]
         room-node-admin:
           list-mode: strict
           files: ["**/node/admin/*.go", "!$test"]
           allow: [$gostd, sluice/authapi$, sluice/authapi/console$, sluice/authapi/credential$, sluice/authapi/refusal$,
-            sluice/authapi/textfile$, sluice/authapi/web$, sluice/authapi/why$, sluice/limiter$, sluice/node/archive$,
-            sluice/node/backup$, sluice/node/config$, sluice/node/consensus$, sluice/node/datadir$, sluice/node/departure$,
-            sluice/node/door$, sluice/node/figures$, sluice/node/gate$, sluice/node/gossip$, sluice/node/logging$,
-            sluice/node/membership$, sluice/node/netname$, sluice/node/peer$, sluice/node/privilege$, sluice/node/rotation$,
-            sluice/node/settings$, sluice/raftfsm$, sluice/raftfsm/state$, filippo.io/age, golang.org/x/net, golang.org/x/sys]
+            sluice/authapi/textfile$, sluice/authapi/usage$, sluice/authapi/web$, sluice/authapi/why$, sluice/limiter$,
+            sluice/node/archive$, sluice/node/backup$, sluice/node/config$, sluice/node/consensus$, sluice/node/datadir$,
+            sluice/node/departure$, sluice/node/door$, sluice/node/figures$, sluice/node/gate$, sluice/node/gossip$,
+            sluice/node/logging$, sluice/node/membership$, sluice/node/netname$, sluice/node/peer$, sluice/node/privilege$,
+            sluice/node/rotation$, sluice/node/settings$, sluice/raftfsm$, sluice/raftfsm/state$, filippo.io/age,
+            golang.org/x/net, golang.org/x/sys]
         room-node-archive:
           list-mode: strict
           files: ["**/node/archive/*.go", "!$test"]
@@ -292,16 +302,17 @@ linters:
           list-mode: strict
           files: ["**/node/config/*.go", "!$test"]
           allow: [$gostd, sluice/authapi$, sluice/authapi/credential$, sluice/authapi/grpcapi$, sluice/authapi/issuer$,
-            sluice/authapi/textfile$, sluice/authapi/web$, sluice/limiter$, sluice/limiter/calendar$, sluice/node/backup$,
-            sluice/node/issuers$, sluice/node/logging$, sluice/node/netname$, sluice/node/privilege$, sluice/node/secret$,
-            sluice/node/tomlfile$, sluice/raftfsm/state$, filippo.io/age, github.com/pelletier/go-toml/v2, golang.org/x/net]
+            sluice/authapi/textfile$, sluice/authapi/usage$, sluice/authapi/web$, sluice/limiter$, sluice/limiter/calendar$,
+            sluice/node/backup$, sluice/node/issuers$, sluice/node/logging$, sluice/node/netname$, sluice/node/privilege$,
+            sluice/node/secret$, sluice/node/tomlfile$, sluice/raftfsm/state$, filippo.io/age,
+            github.com/pelletier/go-toml/v2, golang.org/x/net]
         room-node-consensus:
           list-mode: strict
           files: ["**/node/consensus/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/quiet$, sluice/authapi$, sluice/authapi/histogram$, sluice/node/backup$, sluice/node/clustertime$, sluice/node/config$,
-            sluice/node/datadir$, sluice/node/gate$, sluice/node/logging$, sluice/node/peer$, sluice/node/tracing$,
-            sluice/raftfsm$, sluice/raftfsm/logstore$, sluice/raftfsm/state$, github.com/hashicorp/go-hclog,
-            github.com/hashicorp/raft]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/histogram$, sluice/authapi/quiet$, sluice/node/backup$, sluice/node/clustertime$,
+            sluice/node/config$, sluice/node/datadir$, sluice/node/gate$, sluice/node/logging$, sluice/node/peer$,
+            sluice/node/tracing$, sluice/raftfsm$, sluice/raftfsm/logstore$, sluice/raftfsm/state$,
+            github.com/hashicorp/go-hclog, github.com/hashicorp/raft]
         room-node-datadir:
           list-mode: strict
           files: ["**/node/datadir/*.go", "!$test"]
@@ -328,9 +339,9 @@ linters:
         room-node-gossip:
           list-mode: strict
           files: ["**/node/gossip/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/quiet$, sluice/authapi$, sluice/limiter$, sluice/node/clustertime$, sluice/node/gate$, sluice/node/logging$,
-            sluice/node/peer$, sluice/node/secret$, sluice/raftfsm$, sluice/raftfsm/state$, github.com/hashicorp/memberlist,
-            github.com/oklog/ulid/v2]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/quiet$, sluice/limiter$, sluice/node/clustertime$, sluice/node/gate$,
+            sluice/node/logging$, sluice/node/peer$, sluice/node/secret$, sluice/raftfsm$, sluice/raftfsm/state$,
+            github.com/hashicorp/memberlist, github.com/oklog/ulid/v2]
         room-node-issuers:
           list-mode: strict
           files: ["**/node/issuers/*.go", "!$test"]
@@ -343,18 +354,19 @@ linters:
         room-node-membership:
           list-mode: strict
           files: ["**/node/membership/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/quiet$, sluice/authapi$, sluice/authapi/web$, sluice/node/clustertime$, sluice/node/config$, sluice/node/consensus$,
-            sluice/node/datadir$, sluice/node/gate$, sluice/node/gossip$, sluice/node/logging$, sluice/node/peer$,
-            sluice/node/secret$, sluice/raftfsm$, sluice/raftfsm/state$, github.com/hashicorp/raft, github.com/oklog/ulid/v2]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/quiet$, sluice/authapi/web$, sluice/node/clustertime$, sluice/node/config$,
+            sluice/node/consensus$, sluice/node/datadir$, sluice/node/gate$, sluice/node/gossip$, sluice/node/logging$,
+            sluice/node/peer$, sluice/node/secret$, sluice/raftfsm$, sluice/raftfsm/state$, github.com/hashicorp/raft,
+            github.com/oklog/ulid/v2]
         room-node-metrics:
           list-mode: strict
           files: ["**/node/metrics/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi$, sluice/authapi/console$, sluice/authapi/grpcapi$, sluice/authapi/histogram$, sluice/authapi/web$,
-            sluice/limiter$, sluice/node/admin$, sluice/node/archive$, sluice/node/clustertime$, sluice/node/config$,
-            sluice/node/consensus$, sluice/node/figures$, sluice/node/gate$, sluice/node/gossip$, sluice/node/membership$,
-            sluice/node/peer$, sluice/node/rotation$, sluice/node/secret$, sluice/node/settings$, sluice/node/tracing$,
-            sluice/raftfsm$, sluice/raftfsm/state$, github.com/hashicorp/raft, github.com/prometheus/client_golang,
-            github.com/prometheus/common]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/console$, sluice/authapi/grpcapi$, sluice/authapi/histogram$, sluice/authapi/meter$,
+            sluice/authapi/web$, sluice/limiter$, sluice/node/admin$, sluice/node/archive$, sluice/node/clustertime$,
+            sluice/node/config$, sluice/node/consensus$, sluice/node/figures$, sluice/node/gate$, sluice/node/gossip$,
+            sluice/node/membership$, sluice/node/peer$, sluice/node/rotation$, sluice/node/secret$, sluice/node/settings$,
+            sluice/node/tracing$, sluice/raftfsm$, sluice/raftfsm/state$, github.com/hashicorp/raft,
+            github.com/prometheus/client_golang, github.com/prometheus/common]
         room-node-netname:
           list-mode: strict
           files: ["**/node/netname/*.go", "!$test"]
@@ -362,8 +374,8 @@ linters:
         room-node-peer:
           list-mode: strict
           files: ["**/node/peer/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/quiet$, sluice/node/clustertime$, sluice/node/config$, sluice/node/datadir$, sluice/node/gate$, sluice/node/logging$,
-            sluice/node/netname$, sluice/node/secret$, sluice/node/tracing$, sluice/raftfsm/state$,
+          allow: [$gostd, sluice/authapi/quiet$, sluice/node/clustertime$, sluice/node/config$, sluice/node/datadir$, sluice/node/gate$,
+            sluice/node/logging$, sluice/node/netname$, sluice/node/secret$, sluice/node/tracing$, sluice/raftfsm/state$,
             github.com/fxamacker/cbor/v2, github.com/hashicorp/raft, go.opentelemetry.io/otel]
         room-node-privilege:
           list-mode: strict

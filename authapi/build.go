@@ -14,6 +14,7 @@ import (
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/ratelimit"
+	"sluice/authapi/usage"
 	"sluice/authapi/why"
 )
 
@@ -78,7 +79,7 @@ func (s *Server) buildEdge() (err error) {
 		Tracer: cfg.Tracer, Started: cfg.Started, Console: cfg.Console, Identity: cfg.Identity, APIHosts: cfg.APIHosts,
 		RoutesDefaultAllow: cfg.RoutesDefaultAllow, ServeStale: cfg.Auth.ServeStale, DebugHeader: cfg.Limit.DebugHeader,
 		ReadTimeout: cfg.ReadTimeout, WriteTimeout: cfg.WriteTimeout, IdleTimeout: cfg.IdleTimeout, HandlerTimeout: handlerTimeout,
-		MaxConns: cfg.MaxConns, MaxHeader: cfg.MaxHeader,
+		MaxConns: cfg.MaxConns, MaxHeader: cfg.MaxHeader, Meter: cfg.Usage.Meter,
 	})
 	return err
 }
@@ -100,6 +101,10 @@ func (s *Server) buildHandlers() {
 	s.organizations = organization.New(organization.Config{
 		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Settings: s.edge, Idempotency: s.idempotency,
 		Exports: s.exports, Clock: cfg.Clock, Logger: cfg.Logger, WriteTimeout: cfg.WriteTimeout, Invitations: cfg.Auth.Invitations,
+	})
+	s.usage = usage.New(usage.Config{
+		Settings: cfg.Usage, State: cfg.State, Cluster: s.cluster, Leader: cfg.Cluster.Leader, Limits: cfg.Limits, InForce: s.edge,
+		Organizations: s.organizations, Clock: cfg.Clock, ClockConfirmed: cfg.ClockConfirmed, Logger: cfg.Logger, WriteTimeout: cfg.WriteTimeout,
 	})
 	s.accounts = account.New(account.Config{
 		Introspectors: cfg.Auth.Introspectors,

@@ -8,6 +8,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"sluice/authapi/usage"
 	"sluice/authapi/why"
 	"sluice/limiter"
 )
@@ -56,6 +57,8 @@ type Config struct {
 	Issuers []Issuer
 	// IssuerDir is where their keys are kept across restarts. It is created when needed. "": nowhere.
 	IssuerDir string
+	// Usage says where use over time is counted and kept. Zero: nowhere.
+	Usage usage.Settings
 
 	// Console says where the console is served.
 	Console ConsoleConfig

@@ -15,6 +15,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/authtest"
 	"sluice/authapi/credential"
+	"sluice/authapi/meter"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -41,6 +42,8 @@ func edgeConfig(change func(*authapi.Config)) (authapi.Config, *authtest.Cluster
 		State: cluster, Cluster: cluster, Limits: limits, Sealer: authtest.NewSealer(), Clock: clock.Now,
 		Version: "1.2.3", NodeID: "node-a", Limit: authapi.DefaultLimits(),
 	}
+	cfg.Usage.Table = cluster
+	cfg.Usage.Meter, _ = meter.Open("", start) // in memory, it cannot fail
 	if change != nil {
 		change(&cfg)
 	}

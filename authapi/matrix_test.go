@@ -131,6 +131,10 @@ var matrixRows = map[string]matrixRow{
 		path: func(p place) string { return organizationsPath + p.org + "/api-keys/stats" }, body: noBody, good: 200},
 	"GET /api/v1/audit-logs": {operation: "read the audit log",
 		path: func(p place) string { return "/api/v1/audit-logs?organization_id=" + p.org }, body: noBody, good: 200},
+	"GET /api/v1/organizations/{id}/usage": {operation: "read the usage",
+		path: func(p place) string { return organizationsPath + p.org + "/usage" }, body: noBody, good: 200},
+	"GET /api/v1/organizations/{id}/usage/top": {operation: "read the usage",
+		path: func(p place) string { return organizationsPath + p.org + "/usage/top" }, body: noBody, good: 200},
 	"DELETE /api/v1/auth/sessions/{id}": {
 		path: func(place) string { return "/api/v1/auth/sessions/ses_extra" }, body: noBody, good: 204},
 	"GET /api/v1/auth/{provider}":                  {exempt: "the name of a provider, for anybody"},

@@ -161,7 +161,11 @@ func (c *contract) check(t testing.TB, req *http.Request, body string, a answer)
 		// The validator reads one JSON value. Lines are what the elements of a page are.
 		list := strings.Join(strings.Split(strings.TrimSuffix(a.body, "\n"), "\n"), ",")
 		resp.Header.Set("Content-Type", "application/json")
-		resp.Body = io.NopCloser(strings.NewReader(`{"data":[` + list + `],"next_cursor":null}`))
+		rest := ""
+		if since := a.header.Get("X-Usage-Since"); since != "" {
+			rest = `,"since":"` + since + `","until":"` + a.header.Get("X-Usage-Until") + `","complete_until":null,"quotas":[]`
+		}
+		resp.Body = io.NopCloser(strings.NewReader(`{"data":[` + list + `],"next_cursor":null` + rest + `}`))
 	}
 	if ok, errs := c.validator.ValidateHttpResponse(r, resp); !ok {
 		for _, e := range errs {

@@ -122,7 +122,7 @@ func TestOpenAPI_EnumerationsHaveTypes(t *testing.T) {
 // has a field more than another has a schema of its own.
 func TestOpenAPI_AnswersAreWhole(t *testing.T) {
 	t.Parallel()
-	standards := []string{"Problem", "Health", "Metadata", "Introspection", "RateLimit"} // these leave out what does not apply
+	standards := []string{"Problem", "Health", "Metadata", "Introspection", "RateLimit", "UsageRow"} // these leave out what does not apply
 	eachObject("", openAPIDocument(), func(path string, o object) {
 		if o["operationId"] == nil {
 			return

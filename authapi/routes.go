@@ -13,7 +13,8 @@ func (s *Server) routeTable() []edge.Route {
 		State: s.cfg.State, Cluster: s.cluster, Credentials: s.credentials, Settings: s.edge, Logger: s.cfg.Logger,
 		Introspectors: s.cfg.Auth.Introspectors, KeepLeaked: s.cfg.Auth.KeepLeakedKeys,
 	}
-	return slices.Concat(s.edgeRoutes(), s.limits.Routes(), keys.Routes(), s.accounts.Routes(), s.why.Routes(), s.organizations.Routes(), s.providers.Routes())
+	return slices.Concat(s.edgeRoutes(), s.limits.Routes(), keys.Routes(), s.accounts.Routes(), s.why.Routes(), s.organizations.Routes(),
+		s.usage.Routes(), s.providers.Routes())
 }
 
 // edgeRoutes returns the routes of the health checks, the OpenAPI document and the forward-auth check.

@@ -27,6 +27,7 @@ import (
 	"sluice/authapi/queue"
 	"sluice/authapi/quiet"
 	"sluice/authapi/ratelimit"
+	"sluice/authapi/usage"
 	"sluice/authapi/why"
 )
 
@@ -49,6 +50,7 @@ type Server struct {
 	gateway       *gateway.Gateway
 	limits        *ratelimit.Service
 	organizations *organization.Service
+	usage         *usage.Service
 	accounts      *account.Service
 	providers     *oauth.Service
 	why           *why.Service
@@ -112,6 +114,9 @@ func (s *Server) Shutdown(ctx context.Context) error {
 
 // Handler returns the handler that Serve runs, for tests and for callers that bring their own server.
 func (s *Server) Handler() fasthttp.RequestHandler { return s.http.Handler }
+
+// Usage returns what keeps and reports use over time.
+func (s *Server) Usage() *usage.Service { return s.usage }
 
 // flushLoop calls flush at every interval. When ctx ends, it flushes all that is left.
 func flushLoop(ctx context.Context, every time.Duration, flush func(ctx context.Context, all bool)) {

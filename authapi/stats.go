@@ -5,7 +5,8 @@ import "sluice/limiter"
 // Queues returns the figures of the API's bounded queues.
 func (s *Server) Queues() []QueueCount {
 	requests, webSockets := s.gateway.Queues()
-	return []QueueCount{s.passwords.Queue(), s.cluster.Queue(), s.exports.Count(), s.shadows.Queue(), requests, webSockets}
+	reports, exports := s.usage.Queues()
+	return []QueueCount{s.passwords.Queue(), s.cluster.Queue(), s.exports.Count(), s.shadows.Queue(), requests, webSockets, reports, exports}
 }
 
 // Passwords returns the figures of password hashing: sign-ins, registrations and changes of passwords alike.

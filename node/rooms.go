@@ -38,7 +38,7 @@ func (n *Node) makeRooms() {
 	n.departure = departure.New(departure.Parts{
 		Self: n.data.NodeID, Log: n.log, Clock: n.opts.clock, Data: n.data, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
 		Replica: n.replica, Membership: n.membership, Heir: n.heir, Limiter: n.limits.Limiter, Draining: n.draining.Load,
-		StopServing: n.stopServing,
+		StopServing: nodeUsage{n}.stopForGood,
 	})
 	n.rotation = rotation.New(rotation.Parts{
 		Log: n.log, Sealer: n.sealer, Replica: n.replica, Membership: n.membership, API: n.publicAPI, Context: n.ctx,
@@ -69,6 +69,7 @@ func (n *Node) peerCalls() *peer.Server {
 	n.keyring.Register(s)
 	n.membership.Register(s)
 	n.departure.Register(s)
+	nodeUsage{n}.register(s)
 	n.settings.Register(s)
 	n.door.Register(s)
 	n.figures.Register(s)
@@ -181,7 +182,7 @@ func (n *Node) metricSources() *metrics.Sources {
 		Replica: n.replica, Membership: n.membership, Rotation: n.rotation, Limits: n.limits, Settings: n.settings,
 		Archive: n.archive, API: n.api, Health: n.Health, Draining: n.draining.Load, GRPC: n.grpc, Tracing: n.tracing,
 		Certificates: n.certificates, GRPCCertificates: n.grpcCertificates, AdminCertificates: n.adminCertificates,
-		LastReload: n.reloads.now, FilesLimit: n.files.limit, FilesNeeded: n.files.needed,
+		LastReload: n.reloads.now, FilesLimit: n.files.limit, FilesNeeded: n.files.needed, Meter: n.meter,
 		ConsoleURL: consoleURL(&n.cfg, n.opts.admin, n.PeerAddress()),
 	}
 }
@@ -203,6 +204,7 @@ func (n *Node) apiConfig() (authapi.Config, error) {
 	c.Tracer = n.tracer()
 	c.NodeID = n.data.NodeID
 	c.IssuerDir = filepath.Join(n.data.Path(), datadir.IssuerDir)
+	nodeUsage{n}.connect(&c.Usage)
 
 	c.Members = func() int { return len(n.membership.Members()) }
 	c.MayReset = n.mayReset

@@ -16,6 +16,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/grpcapi"
 	"sluice/authapi/hashworker"
+	"sluice/authapi/meter"
 	"sluice/node/admin"
 	"sluice/node/archive"
 	"sluice/node/clustertime"
@@ -75,6 +76,7 @@ type Node struct {
 	heir       *departure.Heir
 	disks      *consensus.Disks
 	fsm        *raftfsm.FSM
+	meter      *meter.Meter
 	tracing    *tracing.Tracing // nil if tracing is off
 	settings   *settings.Live
 	replica    *consensus.Replica
@@ -184,6 +186,7 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 		}
 	})
 	n.wg.Go(n.watchReady)
+	n.wg.Go(func() { n.api.Usage().Run(n.ctx) })
 	return n, nil
 }
 
@@ -250,6 +253,9 @@ func (n *Node) openStores() error {
 	}
 	if n.fsm, err = raftfsm.Open(c); err != nil {
 		return n.data.ExplainDamage(err)
+	}
+	if err := (nodeUsage{n}).open(); err != nil {
+		return err
 	}
 	if err := n.openTracing(); err != nil {
 		return err

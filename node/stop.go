@@ -28,6 +28,7 @@ func (n *Node) Run(ctx context.Context) error {
 func (n *Node) Drain(ctx context.Context) error {
 	n.drainOnce.Do(func() {
 		errs := []error{n.stopServing(ctx)}
+		nodeUsage{n}.sendLast(ctx, lastCountsStopping)
 		timeout, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
 		if err := n.membership.HandOver(timeout, "", peer.SpaceLow); err != nil {
@@ -128,6 +129,9 @@ func (n *Node) Close() error {
 		}
 		if l := n.limits.Limiter(); l != nil {
 			add("close limiter", l.Close())
+		}
+		if n.meter != nil {
+			add("close the journal of usage", n.meter.Close())
 		}
 		n.closeTracing()
 		if n.fsm != nil {

@@ -47,6 +47,7 @@ func (a *authenticator) authenticate(c *Call, cost int64) error {
 		if outside := cred.CheckNetwork(c.Client.Addr); outside != nil {
 			if err = outside; !c.ignores(err) {
 				c.peekAddress() // nothing is spent, and the key's limits stay hidden
+				c.noteFailedKey(outside)
 				return err
 			}
 		}
@@ -129,6 +130,7 @@ func (c *Call) refuse(err error) error {
 
 // reject charges the address for a bad request or credential. It returns p, or the 429 or 503 of the address's limit.
 func (c *Call) reject(p *web.Problem) error {
+	c.noteFailedKey(p)
 	c.decide().GatherAddress(false, 1)
 	if err := c.take(); err != nil {
 		return err

@@ -51,6 +51,8 @@ type Call struct {
 	fromConsole, page bool
 	// inKeyHeader: the credential came in X-API-Key and is meant as a key.
 	inKeyHeader bool
+	// failedKey is the key that was sent, if it is known but was not accepted.
+	failedKey *web.Concern
 	// proxied: the answer is an upstream's.
 	proxied bool
 	// pages are the route's own CORS rules, if it has any.
@@ -108,7 +110,7 @@ func (c *Call) again() {
 	c.Principal, c.Credential, c.route, c.target, c.pages = credential.Anonymous, nil, nil, nil, nil
 	c.need = policy.Need{}
 	c.open, c.byCookie, c.closeAfter, c.left = false, false, false, 0
-	c.oauth, c.fromConsole = oauthClient{}, false
+	c.oauth, c.fromConsole, c.failedKey = oauthClient{}, false, nil
 }
 
 func (c *Call) release() {

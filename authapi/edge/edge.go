@@ -46,6 +46,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
+	"sluice/authapi/meter"
 	"sluice/authapi/policy"
 	"sluice/authapi/refusal"
 	"sluice/authapi/router"
@@ -66,6 +67,7 @@ type Config struct {
 	Logger      *slog.Logger
 
 	Uses    Uses
+	Meter   *meter.Meter    // nil: usage is not counted
 	Tracer  trace.Tracer    // nil: requests are not traced
 	Started <-chan struct{} // closed when the node first becomes ready; nil: no waiting
 	Console ConsoleConfig

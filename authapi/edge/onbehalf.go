@@ -30,6 +30,9 @@ func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 	other.Settings, other.route, other.idBuf, other.idLen = q.Settings, c.route, c.idBuf, c.idLen
 	other.Client.Addr = cmp.Or(c.edge.gate.Untranslated(q.Client), c.Client.Addr)
 	err := other.check(q)
+	if !q.DryRun {
+		other.countCheck(err)
+	}
 	if p, refused := errors.AsType[*web.Problem](err); refused && !q.DryRun {
 		other.noteRefusal(p)
 	}

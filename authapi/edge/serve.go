@@ -121,6 +121,7 @@ func (c *Call) finish() {
 		conn.Linger(c.HTTP.Conn())
 	}
 	c.edge.count(c)
+	c.count(c.HTTP.Response.StatusCode())
 	c.endSpan()
 	c.release()
 }

@@ -63,7 +63,7 @@ func (s *Service) exportAudit(c *edge.Call, filter state.AuditFilter, before str
 		return state.ErrOverloaded
 	}
 	c.HTTP.SetBodyStream(&auditExport{
-		service: s, ctx: c.HTTP, filter: filter, before: before, credential: c.Credential, epoch: s.state.Epoch(),
+		service: s, ctx: c.HTTP, filter: filter, before: before, allowed: s.Watch(c, opReadAudit, filter.OrganizationID),
 	}, -1)
 	return nil
 }
@@ -71,15 +71,14 @@ func (s *Service) exportAudit(c *edge.Call, filter state.AuditFilter, before str
 // auditExport is an audit log on its way to a client: it reads a page when the one before has been sent. It outlives the
 // call.
 type auditExport struct {
-	service    *Service
-	ctx        *fasthttp.RequestCtx // of the connection, whose deadline moves on with each page
-	filter     state.AuditFilter
-	before     string
-	credential *credential.Entry
-	epoch      uint64
-	page       []byte
-	done       bool
-	closed     bool
+	service *Service
+	ctx     *fasthttp.RequestCtx // of the connection, whose deadline moves on with each page
+	filter  state.AuditFilter
+	before  string
+	allowed func() error
+	page    []byte
+	done    bool
+	closed  bool
 }
 
 // errExportEnded breaks the stream off, so that what the client has does not look whole.
@@ -106,12 +105,8 @@ func (x *auditExport) Read(p []byte) (int, error) {
 
 // next reads a page.
 func (x *auditExport) next() error {
-	// A credential that was revoked reads no further.
-	if epoch := x.service.state.Epoch(); epoch != x.epoch {
-		if err := x.service.stillReads(x.credential, x.filter.OrganizationID); err != nil {
-			return err
-		}
-		x.epoch = epoch
+	if err := x.allowed(); err != nil {
+		return err
 	}
 	events, next, err := x.service.state.Audit(x.filter, x.before, web.PageMax)
 	if err != nil {
@@ -137,12 +132,26 @@ func (x *auditExport) Close() error {
 	return nil
 }
 
-// stillReads returns errExportEnded if a credential may no longer read an organization's audit log.
-func (s *Service) stillReads(old *credential.Entry, org string) error {
+// Watch is for an export that outlives its call. The function that it returns fails once the caller may no longer do op.
+func (s *Service) Watch(c *edge.Call, op Operation, org string) func() error {
+	caller, checked := c.Credential, s.state.Epoch()
+	return func() error {
+		if epoch := s.state.Epoch(); epoch != checked {
+			if err := s.stillReads(caller, op, org); err != nil {
+				return err
+			}
+			checked = epoch
+		}
+		return nil
+	}
+}
+
+// stillReads returns errExportEnded if a credential may no longer do op in an organization.
+func (s *Service) stillReads(old *credential.Entry, op Operation, org string) error {
 	p := old.Principal
 	if p.Method == credential.MethodAPIKey {
 		now, err := s.credentials.LookupKey(s.settings.Live(), old.KeyHash(), s.clock().UnixMilli())
-		return orEnded(err == nil && state.ScopeAllows(now.Principal.Scopes, matrix[opReadAudit].Scope), err)
+		return orEnded(err == nil && now.Principal.Owner == "" && state.ScopeAllows(now.Principal.Scopes, matrix[op].Scope), err)
 	}
 	o, err := s.state.Organization(org)
 	if err != nil {
@@ -158,7 +167,7 @@ func (s *Service) stillReads(old *credential.Entry, org string) error {
 	}
 	user, err := s.state.User(p.UserID)
 	holds := o != nil && o.DeletedAt == 0 && session != nil && session.EndedAt == 0 && session.ExpiresAt > s.clock().UnixMilli() &&
-		user != nil && user.DeletedAt == 0 && user.DisabledAt == 0 && member != nil && slices.Contains(matrix[opReadAudit].Roles, member.Role)
+		user != nil && user.DeletedAt == 0 && user.DisabledAt == 0 && member != nil && slices.Contains(matrix[op].Roles, member.Role)
 	return orEnded(holds, err)
 }
 

@@ -38,8 +38,8 @@ const (
 // KeyUses collects the uses of API keys on this node. Noting a recently used key takes a shard's read lock and allocates
 // nothing.
 //
-// Counts are approximate: a crash loses the pending uses, and a write with an unknown outcome is added again. Exact counts
-// would need another protocol, for a number that is not meant for billing.
+// Counts are approximate: a crash loses the pending uses, and a write with an unknown outcome is added again. Package
+// meter has the exact counts.
 type KeyUses struct {
 	state   cluster.State
 	cluster *cluster.Client

@@ -30,6 +30,8 @@ const (
 	opReadAudit  Operation = 8
 	// OpAskWhy finds out why requests were refused.
 	OpAskWhy Operation = 9
+	// OpReadUsage reads the use of all keys and members over time.
+	OpReadUsage Operation = 10
 )
 
 // Permission says who may do an operation: users by their role in the organization, and its keys by a scope.
@@ -58,6 +60,7 @@ var matrix = [...]Permission{
 	OpManageKeys:           {"make, list, change, rotate and revoke API keys", policy.RolesAdmin, scopeManageKeys},
 	opReadAudit:            {"read the audit log", policy.RolesAdmin, scopeReadAudit},
 	OpAskWhy:               {"ask why requests were refused (members and viewers: only their own)", policy.RolesAll, ""},
+	OpReadUsage:            {"read the usage", policy.RolesAdmin, scopeReadOrganizations},
 }
 
 // ownersOperations are open to keys that have an owner. Their handlers show nothing of other owners.

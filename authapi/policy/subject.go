@@ -31,6 +31,7 @@ type SubjectBucket struct {
 	Source string // where the rule comes from: "plan gold", "the key's own limit"; "" for the configuration's
 	Shadow bool
 	Shared bool // others spend from the bucket too: it counts only by organization, owner or route
+	Common bool // other organizations spend from the bucket too
 }
 
 func layerBucket(limits Limits, p *Limit, source string, subject []byte) SubjectBucket {
@@ -85,7 +86,7 @@ func (lv *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, sub
 			subject.route = f.route
 			out.Buckets = append(out.Buckets, SubjectBucket{
 				Policy: f.p.Name, Rule: f.p.Rule, Bucket: f.p.bucket(limits, &subject), Route: f.route,
-				Shadow: f.p.Shadow, Shared: !slices.Contains(f.p.by, have[0]),
+				Shadow: f.p.Shadow, Common: f.p.common(), Shared: !slices.Contains(f.p.by, have[0]),
 			})
 		}
 	}

@@ -57,19 +57,26 @@ func (p Cursors) Read(query func(name string) string) (limit int, after string, 
 			return 0, "", Invalid("limit", "must be a number from 1 to 200")
 		}
 	}
-	q := query("cursor")
+	if after, err = p.After(query("cursor"), cursorMax); err != nil {
+		return 0, "", err
+	}
+	return limit, after, nil
+}
+
+// After returns the value of at most `most` bytes that the cursor q was made from, "" for no cursor.
+func (p Cursors) After(q string, most int) (string, error) {
 	if q == "" {
-		return limit, "", nil
+		return "", nil
 	}
 	b, err := base64.RawURLEncoding.Strict().DecodeString(q)
 	end := len(b)
 	if p.level >= cursorLevel {
 		end -= cursorSum
 	}
-	if err != nil || end < 1 || end > cursorMax || end < len(b) && subtle.ConstantTimeCompare(b[end:], p.sum(string(b[:end]))) != 1 {
-		return 0, "", Invalid("cursor", "is not a cursor that a list returned")
+	if err != nil || end < 1 || end > most || end < len(b) && subtle.ConstantTimeCompare(b[end:], p.sum(string(b[:end]))) != 1 {
+		return "", Invalid("cursor", "is not a cursor that a list returned")
 	}
-	return limit, string(b[:end]), nil
+	return string(b[:end]), nil
 }
 
 // Cursor returns the cursor of the page that begins after next, nil for "".

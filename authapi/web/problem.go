@@ -164,11 +164,18 @@ type Concern struct {
 	Organization string // "" if unknown
 	Kind, ID     string
 	Why          string
+	Owner        string // of a key, for its usage
 }
 
 // Concerning attaches a Concern to p and returns p. The client does not see it.
 func (p *Problem) Concerning(organization, kind, id, why string) *Problem {
-	p.concern = &Concern{organization, kind, id, why}
+	p.concern = &Concern{Organization: organization, Kind: kind, ID: id, Why: why}
+	return p
+}
+
+// OwnedBy names the owner of the key that p concerns, and returns p. Call Concerning first.
+func (p *Problem) OwnedBy(owner string) *Problem {
+	p.concern.Owner = owner
 	return p
 }
 

@@ -89,6 +89,8 @@ var adminRoles = map[string]privilege.Role{
 	"POST /v1/users/{user}/reset-code":                  privilege.Operate,
 	"POST /v1/organizations/{organization}/plan":        privilege.Operate,
 	"GET /v1/audit":                                     privilege.Read,
+	"GET /v1/usage":                                     privilege.Read,
+	"GET /v1/usage/top":                                 privilege.Read,
 	"GET /v1/secrets":                                   privilege.Read,
 	"POST /v1/secrets/rotate":                           privilege.Operate,
 	"GET /v1/contents":                                  privilege.Read,

@@ -45,6 +45,8 @@ func adminProblemOf(err error) (p *web.AdminProblem, listed bool) {
 			detail = strings.Join(fields, "; ")
 		}
 		return web.NewAdminProblem(public.Status, public.Code, detail), true
+	case errors.Is(err, state.ErrOverloaded):
+		return web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", "too many such calls are under way; try again"), true
 	case errors.As(err, &refused):
 		return web.NewAdminProblem(http.StatusConflict, "conflict", refused.Reason), true
 	case errors.As(err, &refusal) && refusal.Code != state.CodeInvalid:

@@ -65,6 +65,9 @@ func (a *Server) routes() []adminRoute {
 		{"POST /v1/keys/{key}/limit", privilege.Operate, adminChangeOf(a, a.setKeyLimit)},
 		{"GET /v1/audit", privilege.Read, a.read(a.auditLog, auditQuery...)},
 
+		{"GET /v1/usage", privilege.Read, http.HandlerFunc(usageCalls{a}.report)},
+		{"GET /v1/usage/top", privilege.Read, a.read(usageCalls{a}.top, usageTopQuery...)},
+
 		{"POST /v1/tokens/check", privilege.Read, adminChangeOf(a, tokenCalls{a}.checkToken)},
 		{"POST /v1/tokens/revoke", privilege.Operate, adminChangeOf(a, tokenCalls{a}.revokeToken)},
 		{"GET /v1/tokens/revoked", privilege.Read, a.read(tokenCalls{a}.listRevokedTokens, pageQuery...)},

@@ -71,6 +71,7 @@ type Config struct {
 	Raft       RaftConfig            `toml:"raft"`
 	Tracing    TracingConfig         `toml:"tracing"`
 	Storage    StorageConfig         `toml:"storage"`
+	Usage      UsageConfig           `toml:"usage"`
 	Backup     BackupConfig          `toml:"backup"`
 	Limits     LimitsConfig          `toml:"limits"`
 	Auth       AuthConfig            `toml:"auth"`

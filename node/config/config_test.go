@@ -233,6 +233,8 @@ func TestLoadConfig_Mistakes(t *testing.T) {
 		{"backups among the data", "data_dir = \"/d\"\n[backup]\ndir = \"/d/backups\"\n", 3, "backup.dir: is inside data_dir"},
 		{"backups all the time", "[backup]\ninterval = \"1s\"\n", 2, "backup.interval: want 1m to 8784h, not 1s"},
 		{"no backup kept", "[backup]\nkeep = 0\n", 2, "backup.keep: want 1 to 10000, not 0"},
+		{"usage kept for an hour", "[usage]\nretention = \"1h\"\n", 2, "usage.retention: want"},
+		{"no room for usage", "[usage]\nmax_bytes = 0\n", 2, "usage.max_bytes: want 1048576 to"},
 		{"no key for backups", "[backup]\nkey_file = \"/nowhere\"\n", 2, "backup.key_file: read backup key"},
 		{"keys that begin like Sluice's", "[auth]\nimported_key_prefixes = [\"acme_\", \"sk_live_\"]\n", 2, "auth.imported_key_prefixes[1]: \"sk_live_\" is how keys and tokens of Sluice begin"},
 		{"keys that begin anyhow", "[auth]\nimported_key_prefixes = [\"a\"]\n", 2, "auth.imported_key_prefixes[0]: want 3 to 32 letters"},

@@ -56,6 +56,7 @@ func Default() Config {
 			TrailingLogs:      16384,
 		},
 		Tracing: defaultTracing,
+		Usage:   defaultUsage,
 		Storage: StorageConfig{
 			LowFreeBytes: 1 << 30, LowFreePercent: 10,
 			CriticalFreeBytes: 256 << 20, CriticalFreePercent: 4,

@@ -40,6 +40,7 @@ func (c *Config) mistakes() []tomlfile.Mistake {
 	v.raft()
 	v.tracing()
 	v.storage()
+	v.usage()
 	v.backup()
 	v.membership()
 	v.limits()

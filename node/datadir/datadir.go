@@ -46,6 +46,7 @@ const (
 	RaftDir       = "raft"
 	LimiterDir    = "limiter"
 	IssuerDir     = "issuers" // public keys of other issuers
+	UsageDir      = "usage"   // counts that the cluster does not have yet
 )
 
 // identity is who this node is. It is made with the data directory and never changes; the incarnation rises whenever the

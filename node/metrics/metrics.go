@@ -22,6 +22,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/grpcapi"
+	"sluice/authapi/meter"
 	"sluice/limiter"
 	"sluice/node/admin"
 	"sluice/node/archive"
@@ -60,6 +61,7 @@ type Sources struct {
 	Settings          *settings.Live
 	Archive           *archive.Archive
 	API               *authapi.Server
+	Meter             *meter.Meter
 	Health            func() []authapi.HealthCheck
 	Draining          func() bool          // reports whether the node is going down
 	GRPC              *grpcapi.Server      // nil if that listener is off
@@ -156,7 +158,7 @@ func (o *samples) outcomes(policy string, admitted, refused, undecided uint64) {
 func (src *Sources) Write(w io.Writer) {
 	s := src.scrape()
 	var out samples
-	for _, m := range slices.Concat(metrics, membershipMetrics, storageMetrics, requestMetrics, issuerMetrics, traceMetrics, backupMetrics, transportMetrics, adminMetrics, reloadMetrics, secretsMetrics, diskMetrics, queueMetrics) {
+	for _, m := range slices.Concat(metrics, membershipMetrics, storageMetrics, requestMetrics, issuerMetrics, usageMetrics, traceMetrics, backupMetrics, transportMetrics, adminMetrics, reloadMetrics, secretsMetrics, diskMetrics, queueMetrics) {
 		fmt.Fprintf(&out.w, "# HELP %s %s\n# TYPE %s %s\n", m.name, m.help, m.name, m.kind)
 		out.name = m.name
 		m.read(s, &out)

@@ -132,6 +132,8 @@ func Calls() []string {
 		"POST /v1/keys/{key}/revoke",
 		"POST /v1/keys/{key}/limit",
 		"GET /v1/audit",
+		"GET /v1/usage",
+		"GET /v1/usage/top",
 		"POST /v1/tokens/check",
 		"POST /v1/tokens/revoke",
 		"GET /v1/tokens/revoked",

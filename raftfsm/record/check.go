@@ -60,6 +60,14 @@ func Check(key, value []byte) error {
 		err = state.Unmarshal(value, new(state.GossipKeyring))
 	case Issuers:
 		err = state.Unmarshal(value, new(state.ProviderIssuers))
+	case UsagePage:
+		if len(key) < 4 || !state.ValidUsage(value) {
+			err = errors.New("not a page of usage")
+		}
+	case UsageMark:
+		err = state.Unmarshal(value, new(state.UsageMark))
+	case UsageExtent:
+		err = state.Unmarshal(value, new(state.UsageExtent))
 	case Request:
 		if len(value) < 8 {
 			err = errors.New("too short")

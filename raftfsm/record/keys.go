@@ -69,6 +69,9 @@ const (
 	Gone           Kind = 'X' // X<node>; nodes that were removed and of which nothing else is kept
 	Horizon        Kind = 'H' // H -> time: the horizon, if it is later than the one in LimiterState
 	Issuers        Kind = 'j' // j -> ProviderIssuers
+	UsagePage      Kind = 'G' // G<bound> -> rows of one day up to the name <bound>; <day> 0xff for the last. From level 3 on
+	UsageMark      Kind = 'J' // J<run> -> UsageMark
+	UsageExtent    Kind = 'L' // L -> UsageExtent
 )
 
 // The keys of the records that exist only once. Callers must not change them.
@@ -83,6 +86,7 @@ var (
 
 	AtGossipKeyring = GossipKeyring.Prefix()
 	AtIssuers       = Issuers.Prefix()
+	AtUsageExtent   = UsageExtent.Prefix()
 )
 
 // Prefix returns what all keys of the kind begin with.

@@ -123,6 +123,10 @@ func dispatch(b *Batch, command state.Command) state.Result {
 		return revokeKeyAlone(b, c)
 	case state.DenyToken:
 		return denyToken(b, c)
+	case state.AddUsage:
+		return addUsage(b, c)
+	case state.PruneUsage:
+		return pruneUsage(b, c)
 	case state.UseOnce:
 		return useOnce(b, c)
 	case state.RegisterIdentity:

@@ -19,13 +19,13 @@ const (
 )
 
 // remembers reports whether the command's request id is kept. The ones left out change nothing when they happen twice,
-// and come every second.
+// and come often.
 func remembers(e state.Envelope) bool {
 	if e.RequestID == [16]byte{} {
 		return false
 	}
 	switch e.Command.CommandType() {
-	case state.TypeBarrier, state.TypeHorizon, state.TypeTouchKeys:
+	case state.TypeBarrier, state.TypeHorizon, state.TypeTouchKeys, state.TypeAddUsage, state.TypePruneUsage:
 		return false
 	}
 	return true

@@ -151,6 +151,9 @@ var decoders = map[uint16]func([]byte) (Command, error){
 
 	TypeDenyToken: decodeAs[DenyToken],
 
+	TypeAddUsage:   decodeAs[AddUsage],
+	TypePruneUsage: decodeAs[PruneUsage],
+
 	TypeRevokeKeyAlone: decodeAs[RevokeKeyAlone],
 	TypeSetKeyLimit:    decodeAs[SetKeyLimit],
 	TypeSecureAccount:  decodeAs[SecureAccount],

@@ -46,6 +46,7 @@ var samples = []state.Command{
 	&state.SetKeyLimit{},
 	&state.RecoverCluster{},
 	&state.DenyToken{},
+	&state.AddUsage{}, &state.PruneUsage{},
 	&state.RevokeKeyAlone{},
 	&state.SecureAccount{}, &state.EndExchanged{}, &state.RecordIssuers{},
 }
@@ -93,7 +94,7 @@ func fillAt(v reflect.Value, n *int64, level uint64) {
 		v.SetInt(1_700_000_000_000 + *n)
 	case reflect.Uint64:
 		v.SetUint(1<<63 + uint64(*n))
-	case reflect.Uint8:
+	case reflect.Uint8, reflect.Uint16:
 		v.SetUint(uint64(*n%251 + 1))
 	default:
 		panic("no rule for " + v.Kind().String())

@@ -79,6 +79,9 @@ const (
 
 	TypeDenyToken uint16 = 80
 
+	TypeAddUsage   uint16 = 125
+	TypePruneUsage uint16 = 126
+
 	TypeRevokeKeyAlone uint16 = 62
 	TypeSecureAccount  uint16 = 61
 	TypeEndExchanged   uint16 = 64

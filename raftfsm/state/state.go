@@ -34,6 +34,8 @@
 //   - API keys: [CreateKey], [UpdateKey], [RotateKey], [RevokeKey], [RevokeKeyAlone], [RevokeKeyBySecret], [RecordKeyUse],
 //     [KeyUses], [TouchKeys], [KeyUse], [SetKeyLimit].
 //   - Secrets: [InitCluster], [PutSigningKey], [RotateSecretsKey], [Reseal], [ResealedRecord], [PutGossipKeyring].
+//   - Usage: [AddUsage], [PruneUsage], [UsageMark], [UsageExtent]; its rows: [UsageWriter], [UsageReader], [ValidUsage],
+//     [UsageName], [UsageDay], [MaxUsageName], [UsageCells], [WholeDay], [UsageCounts], [UsageAdmitted].
 //   - The cluster: [PutNode], [PutSettings], [RaiseLevel], [RecoverCluster], [AppendAudit], [Prune], [Barrier].
 //   - The limiter: [Horizon], [SetRoster], [Leave], [ResetBucket], [ResetTarget].
 //

@@ -264,6 +264,8 @@ var organizationRows = []organizationRow{
 	{op: "GET /api/v1/api-keys/{id}", roles: "oa", scope: "api-keys:manage", good: 200},
 	{op: "DELETE /api/v1/api-keys/{id}", roles: "oa", scope: "api-keys:manage", good: 204, spends: true},
 	{op: "GET /api/v1/audit-logs", roles: "oa", scope: "audit-logs:read", good: 200, query: true},
+	{op: "GET /api/v1/organizations/{id}/usage", roles: "oa", scope: "organizations:read", good: 200},
+	{op: "GET /api/v1/organizations/{id}/usage/top", roles: "oa", scope: "organizations:read", good: 200},
 }
 
 // call is the row's request at a place.

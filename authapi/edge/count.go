@@ -1,0 +1,57 @@
+package edge
+
+import (
+	"cmp"
+	"errors"
+	"net/http"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/meter"
+	"sluice/authapi/policy"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// count adds a call that is answered with this status to the usage of its key or user. Other callers have no organization here.
+func (c *Call) count(status int) {
+	p, now := c.Principal, c.Now
+	who := meter.Who{Organization: p.OrganizationID, Owner: p.Owner, Subject: cmp.Or(p.KeyID, p.UserID)}
+	if k := c.failedKey; k != nil {
+		who = meter.Who{Organization: k.Organization, Owner: k.Owner, Subject: k.ID}
+	}
+	if who.Organization == "" || c.edge.cfg.Meter == nil || c.fromConsole && c.byCookie { // an open console would be among the busiest
+		return
+	}
+	outcome := state.UsageAdmitted
+	switch {
+	case c.proxied: // the status is the upstream's, which may have taken long
+		now = c.edge.clock()
+	case status == http.StatusTooManyRequests:
+		outcome = state.UsageRefused
+	case status >= http.StatusBadRequest:
+		outcome = state.UsageFailed
+	}
+	c.edge.cfg.Meter.Count(who, outcome, now)
+}
+
+// countCheck is count for a check that has no answer of its own, and has ended with err.
+func (c *Call) countCheck(err error) {
+	switch {
+	case err == nil:
+		c.count(http.StatusOK)
+	case errors.Is(err, policy.ErrMoved): // the check is repeated
+	case errors.Is(err, policy.ErrRefused):
+		c.count(http.StatusTooManyRequests)
+	default:
+		p, _ := web.ProblemOf(err)
+		c.noteFailedKey(p)
+		c.count(p.Status)
+	}
+}
+
+// noteFailedKey makes the call count for the key that p turns away, if p names one.
+func (c *Call) noteFailedKey(p *web.Problem) {
+	if k := p.Concern(); k != nil && k.Kind == cluster.KindKey {
+		c.failedKey = k
+	}
+}

@@ -1,0 +1,19 @@
+package policy
+
+import (
+	"slices"
+
+	"sluice/limiter"
+)
+
+// Left returns what the limit headers would show of the bucket, without spending. now and reset are Unix seconds.
+func (b *SubjectBucket) Left(limits Limits, now int64) (remaining, reset int64) {
+	verdict := limits.Peek(limiter.Charge{Bucket: b.Bucket, Rule: b.Rule, Cost: 1})
+	remaining, reset, _ = (&Limit{Rule: b.Rule}).Shown(&verdict, now)
+	return remaining, reset
+}
+
+// common reports whether a configured policy counts all organizations together.
+func (p *Limit) common() bool {
+	return !slices.ContainsFunc(p.by, func(d Dimension) bool { return d != ByRoute })
+}

@@ -1,0 +1,160 @@
+package usage
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"sluice/authapi/quiet"
+	"sluice/raftfsm/state"
+)
+
+const (
+	// A backlog is sent after sendSoonest, plus sendPerEntry for each entry, but after sendLatest at most. A batch rewrites every
+	// page that it touches, so with many active keys a rare, large batch is much cheaper.
+	sendSoonest  = 10 * time.Second
+	sendPerEntry = 5 * time.Millisecond
+	sendLatest   = 5 * time.Minute
+	sendBytes    = 64 << 20 // a journal of this size is sent at once
+
+	// For a report, a node sends up to askedEntries, and pauses between two such batches. So readers cannot flood the log.
+	askedEntries = 4096
+	askedPause   = 100 * time.Millisecond
+
+	// syncEvery and roundTimeout add up to less than the minute that a power cut may take.
+	syncEvery    = 20 * time.Second
+	roundTimeout = 30 * time.Second
+	pruneEvery   = time.Minute
+	hourlyDays   = 7 // days before today that keep their hours
+)
+
+// courier moves this node's counts into the replicated state.
+type courier struct {
+	cfg      *Config
+	complete atomic.Int64  // the cluster has all that this node counted before; Unix milliseconds, 0 if unknown
+	begun    atomic.Uint64 // attempts to send
+
+	turn    chan struct{} // holds an element while a goroutine sends; guards what follows
+	done    uint64        // the last attempt that succeeded
+	sent    time.Time     // when the last attempt with entries ended
+	emptied time.Time     // when the backlog was last empty
+}
+
+// send sends the backlog if due agrees. It does nothing if another goroutine has sent all that was counted before the call.
+func (c *courier) send(ctx context.Context, due func(entries int) bool) error {
+	before := c.begun.Load()
+	select {
+	case c.turn <- struct{}{}:
+		defer func() { <-c.turn }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if c.done > before {
+		return nil
+	}
+	now := c.cfg.Clock()
+	if backlog := c.cfg.Meter.Backlog(); backlog.Entries > 0 {
+		c.complete.Store(backlog.Oldest.UnixMilli())
+		if c.cfg.State.Level() < state.LevelOf(state.TypeAddUsage) || !due(backlog.Entries) {
+			return nil
+		}
+		attempt := c.begun.Add(1)
+		now = c.cfg.Clock()
+		err := c.cfg.Meter.Send(func(cmd state.Command) (state.Result, error) { return c.cfg.Cluster.Propose(ctx, cmd) })
+		c.sent = time.Now()
+		if err != nil {
+			return err
+		}
+		c.done = attempt
+	}
+	c.emptied = time.Now()
+	c.complete.Store(now.UnixMilli())
+	return nil
+}
+
+// onSchedule is the due of a node that is not asked.
+func (c *courier) onSchedule(entries int) bool {
+	wait := min(sendSoonest+time.Duration(entries)*sendPerEntry, sendLatest)
+	return c.cfg.Cluster.Fresh() && (time.Since(c.emptied) >= wait || c.cfg.Meter.Bytes() >= sendBytes)
+}
+
+// forReport is the due of a node that is asked for a report.
+func (c *courier) forReport(entries int) bool {
+	if entries > askedEntries {
+		return false
+	}
+	time.Sleep(askedPause - time.Since(c.sent))
+	return true
+}
+
+// Flush sends all that this node has counted. What it cannot send stays in the journal. It sends nothing while members of an
+// older version are in the cluster.
+func (s *Service) Flush(ctx context.Context) error {
+	return s.courier.send(ctx, func(int) bool { return true })
+}
+
+// Run sends and syncs this node's counts until ctx ends. On the leader it also removes old usage.
+func (s *Service) Run(ctx context.Context) {
+	m, log := s.cfg.Meter, s.cfg.Logger
+	synced, pruned, lost := time.Now(), time.Now(), uint64(0)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-quiet.Next(time.Second):
+		}
+		err := m.Reserve()
+		if time.Since(synced) >= syncEvery {
+			if m.Bytes() > 0 {
+				err = errors.Join(err, m.Sync())
+			}
+			if err != nil || m.Lost() > lost {
+				log.Error("usage cannot be written to the journal", "error", err, "requests_lost", m.Lost()-lost)
+			}
+			synced, lost = time.Now(), m.Lost()
+		}
+		round, cancel := context.WithTimeout(ctx, roundTimeout)
+		err = s.courier.send(round, s.courier.onSchedule)
+		if time.Since(pruned) >= pruneEvery && s.cfg.Leader() {
+			pruned, err = time.Now(), errors.Join(err, s.Prune(round))
+		}
+		cancel()
+		if err != nil {
+			log.Debug("usage not recorded yet", "error", err)
+		}
+	}
+}
+
+// Prune drops the days that are too old or too many, and sums up old hours. If nothing is due, it proposes nothing.
+func (s *Service) Prune(ctx context.Context) error {
+	for s.cfg.ClockConfirmed() {
+		extent, err := s.cfg.Table.UsageExtent()
+		if err != nil {
+			return err
+		}
+		oldest, err := s.cfg.Table.NextUsageDay(nil)
+		if err != nil || oldest < 0 {
+			return err
+		}
+		hourly, err := s.cfg.Table.NextUsageDay(extent.Folded)
+		if err != nil {
+			return err
+		}
+		now := s.cfg.Clock()
+		today := hourOf(now) / 24
+		drop, fold := max(hourOf(now.Add(-s.cfg.Retention))/24, int(extent.DaysFrom)), max(today-hourlyDays, 0)
+		switch {
+		case oldest < drop, hourly >= 0 && hourly < fold:
+		case extent.Bytes > s.cfg.MaxBytes && oldest < today:
+			drop = oldest + 1
+			s.cfg.Logger.Warn("a day of usage is dropped early; raise usage.max_bytes", "day", timeOf(oldest*24).Format(time.DateOnly))
+		default:
+			return nil
+		}
+		if result, err := s.cfg.Cluster.Propose(ctx, state.PruneUsage{DropBefore: uint16(drop), FoldBefore: uint16(fold)}); err != nil || result.Count == 0 {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,76 @@
+package usage
+
+import (
+	"context"
+	"time"
+
+	"sluice/raftfsm/state"
+)
+
+const (
+	// askTimeout is how long a report waits for a member. answerTimeout is how long that member tries to send its counts.
+	askTimeout    = 2 * time.Second
+	answerTimeout = 1500 * time.Millisecond
+)
+
+// Question is what a node asks the members. Keys are on the wire between versions: never reuse a number.
+type Question struct {
+	// Top asks for the busiest groups by these fields. If it is 0, the member is asked to send its counts.
+	Top          Fields `cbor:"1,keyasint"`
+	Organization string `cbor:"2,keyasint"` // "": all
+}
+
+// Answer is one member's answer to a Question.
+type Answer struct {
+	CompleteUntil int64   `cbor:"1,keyasint"` // Unix milliseconds; 0: unknown
+	Top           []Group `cbor:"2,keyasint"`
+}
+
+// Answer answers a question for this node.
+func (s *Service) Answer(ctx context.Context, q Question) Answer {
+	if q.Top != 0 {
+		return Answer{Top: s.topHere(q)}
+	}
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	if err := s.courier.send(ctx, s.courier.forReport); err != nil {
+		s.cfg.Logger.Debug("usage not recorded yet", "error", err)
+	}
+	return Answer{CompleteUntil: s.courier.complete.Load()}
+}
+
+// ask returns the answers of all members, nil for each that gave none.
+func (s *Service) ask(ctx context.Context, q Question) ([]*Answer, error) {
+	if s.cfg.Meter == nil {
+		return nil, state.ErrUnavailable
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	own := make(chan *Answer, 1)
+	go func() { own <- new(s.Answer(ctx, q)) }()
+	var answers []*Answer
+	if s.cfg.AskOthers != nil {
+		answers = s.cfg.AskOthers(ctx, q)
+	}
+	return append(answers, <-own), nil
+}
+
+// collect asks all members to send their counts. It returns up to when this node's state then has all requests, in Unix
+// milliseconds, or 0 if that is unknown.
+func (s *Service) collect(ctx context.Context) (until int64, err error) {
+	until = s.cfg.Clock().UnixMilli()
+	answers, err := s.ask(ctx, Question{})
+	if err != nil {
+		return 0, err
+	}
+	if s.cfg.Cluster.CatchUp() != nil {
+		until = 0
+	}
+	for _, a := range answers {
+		if a == nil {
+			return 0, nil
+		}
+		until = min(until, a.CompleteUntil)
+	}
+	return until, nil
+}

@@ -1,0 +1,125 @@
+package usage
+
+import (
+	"context"
+	"time"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/policy"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// Report is one page of usage.
+type Report struct {
+	Data       []Row   `json:"data"`
+	NextCursor *string `json:"next_cursor"`
+	// Since and Until are the range that the rows cover. It may differ from the one that was asked for.
+	Since string `json:"since"`
+	Until string `json:"until"`
+	// CompleteUntil is the time up to which all nodes' requests are in the rows. It is nil if a node did not answer.
+	CompleteUntil *string `json:"complete_until"`
+	Quotas        []Quota `json:"quotas"`
+}
+
+// Quota is what is left of one limit, as the answering node knows it.
+type Quota struct {
+	Policy    string  `json:"policy"`
+	Route     *string `json:"route"` // nil unless the policy counts each route separately
+	Limit     int64   `json:"limit"`
+	Remaining int64   `json:"remaining"`
+	ResetAt   string  `json:"reset_at"`
+}
+
+// Report answers a request with a page, or with an export that the caller must close. Errors: a *web.Problem for a wrong query or
+// an unknown id, state.ErrOverloaded, state.ErrUnavailable, and those of the store.
+func (s *Service) Report(ctx context.Context, r Request) (*Report, *Export, error) {
+	q, err := readQuery(r, s.cfg.Clock())
+	if err != nil {
+		return nil, nil, err
+	}
+	org, key, err := s.find(q.organization, q.key)
+	if err != nil {
+		return nil, nil, err
+	}
+	if org != nil {
+		q.organization = org.ID
+	}
+	complete, err := s.collect(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	extent, err := s.cfg.Table.UsageExtent()
+	if err != nil {
+		return nil, nil, err
+	}
+	q.fit(extent)
+	report := &Report{Since: timeOf(q.since).Format(time.RFC3339), Until: timeOf(q.until).Format(time.RFC3339), CompleteUntil: web.TimeOrNull(complete)}
+	if q.mediaType != "" {
+		export, err := s.newExport(q, report)
+		return nil, export, err
+	}
+	if !s.reports.Begin(q.organization) {
+		return nil, nil, state.ErrOverloaded
+	}
+	defer s.reports.End(q.organization)
+	groups, next, err := q.page(ctx, s.cfg.Table)
+	if err != nil {
+		return nil, nil, err
+	}
+	report.Data, report.NextCursor = q.by.rows(groups), q.cursors.Cursor(next)
+	report.Quotas, err = s.quotas(org, q.owner, key)
+	return report, nil, err
+}
+
+// find returns the organization and the key that a query names, nil for what it does not name. A key names its organization. A
+// key of another organization is not found.
+func (s *Service) find(organizationID, keyID string) (org *state.Organization, key *state.APIKey, err error) {
+	if keyID != "" {
+		if key, err = found(s, keyID, s.cfg.State.Key); err != nil {
+			return nil, nil, err
+		}
+		if organizationID != "" && organizationID != key.OrganizationID {
+			return nil, nil, web.NotFound()
+		}
+		organizationID = key.OrganizationID
+	}
+	if organizationID != "" {
+		org, err = found(s, organizationID, s.cfg.State.Organization)
+	}
+	return org, key, err
+}
+
+func found[T any](s *Service, id string, read func(string) (*T, error)) (*T, error) {
+	if !web.PlainID(id) {
+		return nil, web.NotFound()
+	}
+	entity, err := cluster.Found(s.cfg.Cluster, func() (*T, error) { return read(id) })
+	if entity == nil && err == nil {
+		return nil, web.NotFound()
+	}
+	return entity, err
+}
+
+// quotas returns what is left for a key, otherwise for an owner, otherwise for the organization.
+func (s *Service) quotas(org *state.Organization, owner string, key *state.APIKey) (quotas []Quota, err error) {
+	lv, limits := s.cfg.InForce.Live(), s.cfg.Limits
+	var subject policy.Subject
+	switch {
+	case key != nil:
+		subject, err = lv.ExplainKey(limits, subject, key, org)
+	case org != nil && owner != "":
+		subject, err = lv.ExplainOwner(limits, subject, org, owner)
+	case org != nil:
+		subject, err = lv.ExplainOrganization(limits, subject, org)
+	}
+	quotas = []Quota{}
+	for _, b := range subject.Buckets {
+		if b.Shadow || b.Common {
+			continue
+		}
+		remaining, reset := b.Left(limits, s.cfg.Clock().Unix())
+		quotas = append(quotas, Quota{Policy: b.Policy, Route: web.TextOrNull(b.Route), Limit: b.Rule.Limit, Remaining: remaining, ResetAt: web.FormatTime(reset * 1000)})
+	}
+	return quotas, err
+}

@@ -1,0 +1,88 @@
+package usage
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"sluice/authapi/meter"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+const (
+	defaultTop = 10
+	maxTop     = 100
+	// toldTop is the length of each member's lists. It is above maxTop, because the members' orders differ.
+	toldTop = 250
+)
+
+// Top lists who sends the most requests now, and who is refused most.
+type Top struct {
+	Since       string `json:"since"`    // the beginning of the previous minute
+	Complete    bool   `json:"complete"` // every member has answered
+	Busiest     []Row  `json:"busiest"`
+	MostRefused []Row  `json:"most_refused"`
+}
+
+// Top asks all members who is busy. Its errors are those of [Service.Report].
+func (s *Service) Top(ctx context.Context, r Request) (*Top, error) {
+	p := parser{Request: r}
+	by, limit := p.fields(bySender, byOwner|byKey|byUser), p.limit(maxTop, defaultTop)
+	if err := web.InvalidFields(p.wrong); err != nil {
+		return nil, err
+	}
+	if _, _, err := s.find(r.Organization, ""); err != nil {
+		return nil, err
+	}
+	top := &Top{Since: web.FormatTime(s.cfg.Clock().Truncate(time.Minute).Add(-time.Minute).UnixMilli())}
+	answers, err := s.ask(ctx, Question{Top: by, Organization: r.Organization})
+	if err != nil {
+		return nil, err
+	}
+	sums := newSums("", math.MaxInt)
+	for _, a := range answers {
+		for i := 0; a != nil && i < len(a.Top); i++ {
+			sums.add(a.Top[i].Name, a.Top[i].Counts)
+		}
+	}
+	groups, _ := sums.list()
+	top.Complete = !slices.Contains(answers, nil)
+	top.Busiest = by.rows(first(groups, limit, requests))
+	top.MostRefused = by.rows(first(groups, limit, refusals))
+	return top, nil
+}
+
+// topHere returns this node's busiest groups, and the most refused of the others.
+func (s *Service) topHere(q Question) []Group {
+	sums := newSums("", math.MaxInt)
+	var name []byte
+	s.cfg.Meter.Recent(s.cfg.Clock(), func(who meter.Who, counts state.UsageCounts) {
+		if q.Organization == "" || q.Organization == who.Organization {
+			name = q.Top.appendName(name[:0], []byte(who.Organization), []byte(who.Owner), []byte(who.Subject))
+			sums.add(name, counts)
+		}
+	})
+	groups, _ := sums.list()
+	busiest := first(groups, toldTop, requests)
+	return slices.Concat(busiest, first(groups[len(busiest):], toldTop, refusals))
+}
+
+func requests(g Group) uint64 {
+	return g.Counts[state.UsageAdmitted] + g.Counts[state.UsageRefused] + g.Counts[state.UsageFailed]
+}
+
+func refusals(g Group) uint64 { return g.Counts[state.UsageRefused] }
+
+// first sorts groups by a figure, the highest first. It returns up to limit of those whose figure is not 0.
+func first(groups []Group, limit int, figure func(Group) uint64) []Group {
+	slices.SortFunc(groups, func(a, b Group) int { return cmp.Or(cmp.Compare(figure(b), figure(a)), bytes.Compare(a.Name, b.Name)) })
+	n := 0
+	for n < min(limit, len(groups)) && figure(groups[n]) > 0 {
+		n++
+	}
+	return groups[:n]
+}

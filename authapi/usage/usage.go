@@ -1,0 +1,94 @@
+// Package usage keeps and reports how many requests each key, owner and organization has made over time.
+//
+// Start with [Service.Report] and [Service.Top]. Package meter counts on each node, courier.go moves the counts into the
+// replicated state, and reports read that state. So usage outlives any one node, and it is part of backups.
+//
+// # How new a report is
+//
+// Before a report, every node is asked to send what it has counted. A node with many unsent counts declines, because a batch costs
+// less per key the larger it is. The report says up to when it is complete.
+//
+// # Whose rows a caller sees
+//
+// A row's name begins with its day and organization, and a query of one organization reads only names with that beginning.
+// Filters and cursors can only take rows away.
+//
+// # Memory
+//
+// A report reads all rows of its range and keeps only the groups of one page (groups.go). An export repeats that for each page.
+package usage
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/meter"
+	"sluice/authapi/organization"
+	"sluice/authapi/policy"
+	"sluice/authapi/queue"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// Defaults of Settings.
+const (
+	DefaultRetention = 400 * 24 * time.Hour
+	DefaultMaxBytes  = 2 << 30
+)
+
+// Table is the usage in this node's copy of the replicated state. raftfsm.View implements it, and describes the methods.
+type Table interface {
+	UsageExtent() (state.UsageExtent, error)
+	NextUsageDay(after state.UsageName) (int, error)
+	EachUsage(prefix state.UsageName, visit func(state.UsageName, state.UsageCells)) error
+}
+
+// Settings connect usage to a node. With the zero value nothing is counted, and reports are unavailable.
+type Settings struct {
+	// Meter and Table are set together. The caller runs [Service.Run], and closes the meter.
+	Meter *meter.Meter
+	Table Table
+	// AskOthers calls [Service.Answer] on all other members. It returns nil for a member that does not answer. nil: there are none.
+	AskOthers func(context.Context, Question) []*Answer
+
+	Retention time.Duration // how long a day is kept after its end; 0: the default
+	MaxBytes  int64         // above this size the oldest days are dropped early; 0: the default
+}
+
+// Config is what New needs. All fields are required.
+type Config struct {
+	Settings
+	State          cluster.State
+	Cluster        *cluster.Client
+	Leader         func() bool
+	Limits         policy.Limits
+	InForce        policy.InForce
+	Organizations  *organization.Service
+	Clock          cluster.Clock
+	ClockConfirmed func() bool
+	Logger         *slog.Logger
+	WriteTimeout   time.Duration // for each piece of an export
+}
+
+// Service answers the questions about usage. It is safe for concurrent use.
+type Service struct {
+	cfg              Config
+	courier          courier
+	reports, exports *queue.Places // each holds a page of groups
+}
+
+// New returns the Service for cfg. It starts no goroutines.
+func New(cfg Config) *Service {
+	web.SetDefault(&cfg.Retention, DefaultRetention)
+	web.SetDefault(&cfg.MaxBytes, DefaultMaxBytes)
+	s := &Service{cfg: cfg, reports: queue.NewPlaces("usage_reports", 64, 0), exports: queue.NewPlaces("usage_exports", 16, 0)}
+	s.courier.cfg, s.courier.turn = &s.cfg, make(chan struct{}, 1)
+	return s
+}
+
+// Queues returns how many reports and exports are under way.
+func (s *Service) Queues() (reports, exports queue.Count) {
+	return s.reports.Count(), s.exports.Count()
+}

@@ -1,0 +1,43 @@
+package state
+
+// AddUsage adds requests that one process has counted to the cluster's usage.
+//
+// The process sends its batches in order, and the rows of a batch in the order of their names. The state remembers the last row
+// of each run ([UsageMark]) and skips rows up to it. So a batch can be sent again after a crash, cut in any way, and nothing
+// counts twice. Rows of days that were dropped are skipped too.
+//
+// The work of one entry is bounded. Result.Count is the number of leading rows that are done; the proposer sends the others again.
+// Refused with CodeInvalid if the rows are malformed.
+type AddUsage struct {
+	Run   string `cbor:"1,keyasint"` // names one life of a process; later ones sort later
+	Batch uint64 `cbor:"2,keyasint"`
+	Rows  []byte `cbor:"3,keyasint"` // as [UsageWriter] makes them
+}
+
+// PruneUsage removes some old usage. Days are counted from 1970-01-01 in UTC. Result.Count is the number of pages that it changed;
+// the proposer repeats the command until that is 0.
+type PruneUsage struct {
+	DropBefore uint16 `cbor:"1,keyasint"` // earlier days are removed
+	FoldBefore uint16 `cbor:"2,keyasint"` // earlier days keep their sums and lose their hours
+}
+
+// CommandType implements Command.
+func (AddUsage) CommandType() uint16 { return TypeAddUsage }
+
+// CommandType implements Command.
+func (PruneUsage) CommandType() uint16 { return TypePruneUsage }
+
+// UsageMark is the last row that was added for one run.
+type UsageMark struct {
+	Batch   uint64 `cbor:"1,keyasint"`
+	Name    []byte `cbor:"2,keyasint"`
+	LastDay uint16 `cbor:"3,keyasint"` // the latest day in any batch; once that day is dropped, the mark is not needed
+}
+
+// UsageExtent says how much usage the state holds.
+type UsageExtent struct {
+	Bytes     int64  `cbor:"1,keyasint"` // of all pages, with their keys
+	DaysFrom  uint16 `cbor:"2,keyasint"` // earlier days are dropped, wholly or in part
+	HoursFrom uint16 `cbor:"3,keyasint"` // earlier days have lost their hours, wholly or in part
+	Folded    []byte `cbor:"4,keyasint"` // the bound of the last page that has lost its hours
+}
