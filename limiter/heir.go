@@ -333,17 +333,7 @@ func (l *ledger) partingEntries(shard int, own *inheritance, out []inherited) []
 			out = append(out, inherited{id: b.id, n: w.n, used: w.used, net: w.net(), limit: b.limit, span: b.span, alg: b.alg, cell: b.cell, lost: w.lost})
 		}
 	}
-	for _, b := range sh.slab {
-		if b != nil && b.live {
-			add(b)
-		}
-	}
-	for at := sh.arena.next(0); at != 0; at = sh.arena.next(at + 1) {
-		add(sh.open(at))
-	}
-	for _, b := range sh.cells { // the order decides nothing: entries are sorted by their receiver
-		add(b)
-	}
+	sh.all(add) // the order decides nothing: entries are sorted by their receiver
 	return out
 }
 

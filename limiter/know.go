@@ -227,6 +227,8 @@ func (l *ledger) choose(v *view, b *bucket, r *rosterView, n, limit int64, t ins
 		score, tie := has, mix64(b.id.low()^r.hashes[i]^l.selfHash)
 		if k != nil && k.owing {
 			score = min(score, 1)
+		} else if l.peers.at(peer).weighted() {
+			score = min(score, 2) // it lends more than is wanted, and gets nothing back
 		}
 		if score > best || score > 0 && score == best && tie < bestTie {
 			pos, spare, best, bestTie = i, has, score, tie

@@ -76,9 +76,10 @@ type restoredWindow struct {
 	ceiling  int64
 	received int64
 	slot     int32
-	// A record of a part has one byte of a count in place of ceiling and received. It is never 0.
-	lane  lane
-	digit byte
+	// A record of parts has, in place of ceiling and received, one byte of a count for each part from n on.
+	parts  bool
+	lane   lane
+	digits [ringParts]byte
 }
 
 func newLedger(c ledgerConfig) *ledger {
@@ -103,7 +104,7 @@ func newLedger(c ledgerConfig) *ledger {
 	}
 	for _, parts := range [...]bool{true, false} { // a weighted window is added to the parts' records
 		for _, r := range c.restored {
-			if (r.digit != 0) == parts {
+			if r.parts == parts {
 				l.restore(r)
 				l.trim(&l.shards[shardOf(&r.id)], 0)
 			}
@@ -124,7 +125,7 @@ func newLedger(c ledgerConfig) *ledger {
 func (l *ledger) restore(r restoredWindow) {
 	sh := &l.shards[shardOf(&r.id)]
 	g := grid{r.span, 1}
-	if r.digit != 0 {
+	if r.parts {
 		g.parts = slidingParts
 	} else if l.goneBy(g, r.n) != nil {
 		if r.slot != noSlot {
@@ -142,12 +143,12 @@ func (l *ledger) restore(r restoredWindow) {
 	} else if b = sh.get(&r.id); b == nil {
 		if b = sh.add(&r.id, r.span, r.alg); b == nil {
 			// There is no room for names made up to collide: what the record proves cannot be kept apart.
-			l.lostThrough = max(l.lostThrough, g.begin(r.n))
+			l.lostThrough = max(l.lostThrough, g.begin(r.n+ringParts*int64(btou(r.parts))))
 			return
 		}
 	}
-	if r.digit != 0 {
-		l.restoreDigit(b, &r)
+	if r.parts {
+		l.restoreDigits(b, &r)
 		return
 	}
 	if r.alg == SlidingWindow {

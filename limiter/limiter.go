@@ -100,6 +100,8 @@ type Limiter struct {
 	left     atomic.Bool // Leave was called
 	listMu   sync.Mutex  // one list is stored or removed at a time
 
+	downgradable atomic.Bool // as in the last State
+
 	stop     chan struct{}
 	stopped  sync.Once
 	done     sync.WaitGroup
@@ -215,6 +217,9 @@ func (l *Limiter) load(lc *ledgerConfig) error {
 		return err
 	}
 	l.markFile = m
+	if err := takeBackRecords(l.cfg.Dir, m.inc); err != nil {
+		return errors.Join(fmt.Errorf("open records: %w", err), m.close())
+	}
 	if err := l.loadFiles(lc, fresh); err != nil {
 		return errors.Join(err, m.close())
 	}
@@ -446,6 +451,7 @@ func (l *Limiter) Refund(charges []Charge) {
 // SetState passes the replicated state to the limiter. Call it after each change. A state that is older than a previous one is
 // ignored.
 func (l *Limiter) SetState(s State) {
+	l.downgradable.Store(s.Downgradable)
 	before := l.ledger.view.Load().newest()
 	l.ledger.setState(s)
 	if l.ledger.view.Load().newest() != before {
@@ -482,6 +488,11 @@ func (l *Limiter) Close() error {
 }
 
 func (l *Limiter) release() error {
+	if l.markFile != nil && l.downgradable.Load() {
+		if err := l.ledger.leaveWholeWindows(l.cfg.Dir, l.cfg.BootID); err != nil {
+			l.log.Warn("no records for the previous version: it would have no share in the open windows", "error", err)
+		}
+	}
 	var errs []error
 	if l.ledger.records != nil {
 		errs = append(errs, l.ledger.records.unmap())

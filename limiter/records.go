@@ -125,8 +125,7 @@ func openRecords(words []uint64, boot string) (r *recordFile, restored []restore
 		}
 		shape := uint32(s[0] >> 32)
 		w := restoredWindow{slot: i, span: span(shape&(1<<shapeAlg-1)) * 1000, alg: Algorithm(shape >> shapeAlg & 15), cell: shape&shapeCell != 0}
-		parts := w.alg == algParts
-		if parts {
+		if w.parts = w.alg == algParts; w.parts {
 			w.alg, w.lane = SlidingWindow, r.lane(i)
 		}
 		rule := Rule{Window: int64(w.span) / 1000, Algorithm: w.alg}
@@ -136,10 +135,10 @@ func openRecords(words []uint64, boot string) (r *recordFile, restored []restore
 		r.inUse++
 		putWords(&w.id, s[1], s[2])
 		had := len(restored)
-		if parts {
+		if w.parts {
 			restored = r.appendDigits(restored, w)
 		}
-		for odd := int64(0); odd < 2 && !parts; odd++ {
+		for odd := int64(0); odd < 2 && !w.parts; odd++ {
 			c := s[4+odd]
 			if c&winPresent == 0 {
 				continue
@@ -367,8 +366,13 @@ func (r *recordFile) takeOver(restored []restoredWindow) {
 		if b == nil || b.id != w.id || b.cell != w.cell { // windows of one slot follow each other
 			b = &bucket{id: w.id, span: w.span, alg: w.alg, cell: w.cell}
 		}
-		if w.digit != 0 {
-			w.slot = r.putDigit(b, w.lane, w.n, w.digit)
+		if w.parts {
+			b.slots = nil // its digits stay together
+			for k, digit := range w.digits {
+				if digit != 0 {
+					w.slot = r.putDigit(b, w.lane, w.n+int64(k), digit)
+				}
+			}
 			continue
 		}
 		win := window{n: w.n, used: w.ceiling, received: w.received, lost: w.lost, slot: noSlot}

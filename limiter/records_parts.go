@@ -129,31 +129,37 @@ func (r *recordFile) turn(slot int32, n int64) bool {
 
 // appendDigits appends what the slot of w holds.
 func (r *recordFile) appendDigits(restored []restoredWindow, w restoredWindow) []restoredWindow {
-	first := r.firstPart(w.slot)
-	for w.n = first; w.n < first+ringParts; w.n++ {
-		if w.digit = r.digit(w.slot, w.n); w.digit != 0 {
-			restored = append(restored, w)
-		}
+	w.n = r.firstPart(w.slot)
+	for i := range w.digits {
+		w.digits[i] = r.digit(w.slot, w.n+int64(i))
 	}
-	return restored
+	if w.digits == [ringParts]byte{} {
+		return restored
+	}
+	return append(restored, w)
 }
 
-// restoreDigit adds a recorded byte to its part.
-func (l *ledger) restoreDigit(b *bucket, r *restoredWindow) {
-	if r.slot != noSlot && !slices.Contains(b.slots, r.slot) {
+// restoreDigits adds a slot's bytes to their parts.
+func (l *ledger) restoreDigits(b *bucket, r *restoredWindow) {
+	if r.slot != noSlot {
 		b.slots = append(b.slots, r.slot)
 	}
-	w := b.open(r.n)
-	w.vague = true // the limit that it was spent under is not recorded
-	x := int64(r.digit) << (r.lane & 7 * 8) * grains
-	switch r.lane >> 3 {
-	case countUsed:
-		w.used += x
-	case countLent:
-		w.given += x
-	case countBorrowed:
-		if b.grid().aligned(r.n) > l.lostThrough { // otherwise the loan may have been spent without a record
-			w.received += x
+	for i, digit := range r.digits {
+		if digit == 0 {
+			continue
+		}
+		w := b.open(r.n + int64(i))
+		w.vague = true // the limit that it was spent under is not recorded
+		x := int64(digit) << (r.lane & 7 * 8) * grains
+		switch r.lane >> 3 {
+		case countUsed:
+			w.used += x
+		case countLent:
+			w.given += x
+		case countBorrowed:
+			if b.grid().aligned(w.n) > l.lostThrough { // otherwise the loan may have been spent without a record
+				w.received += x
+			}
 		}
 	}
 }

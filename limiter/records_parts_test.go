@@ -19,7 +19,7 @@ func TestRecords_PartsAreSafeAtEveryMoment(t *testing.T) {
 		}
 		got := &bucket{span: b.span, alg: b.alg}
 		for i := range restored {
-			l.restoreDigit(got, &restored[i])
+			l.restoreDigits(got, &restored[i])
 		}
 		return got
 	}

@@ -8,6 +8,8 @@ const (
 	fullPerShard = 160
 	// trimTries bounds what one call looks at to find one to pack.
 	trimTries = 8
+	// warmSpares is how many unused structs of a shard keep their room for what peers say.
+	warmSpares = 64
 )
 
 // named reports whether e is the entry of id.
@@ -108,6 +110,9 @@ func (sh *shard) recycle(b *bucket) {
 		sh.slab[i] = nil
 	}
 	sh.free = append(sh.free, i)
+	if cold := len(sh.free) - 1 - warmSpares; cold >= 0 && sh.slab[sh.free[cold]] != nil {
+		sh.slab[sh.free[cold]].know = nil
+	}
 }
 
 // drop forgets a bucket.
@@ -212,6 +217,21 @@ func (sh *shard) open(at block) *bucket {
 	b.live = true
 	sh.records.unpack(sh.arena.bytes(at), b)
 	return b
+}
+
+// all visits the buckets of either form and the overflow cells, in no certain order.
+func (sh *shard) all(visit func(b *bucket)) {
+	for _, b := range sh.slab {
+		if b != nil && b.live {
+			visit(b)
+		}
+	}
+	for at := sh.arena.next(0); at != 0; at = sh.arena.next(at + 1) {
+		visit(sh.open(at))
+	}
+	for _, b := range sh.cells {
+		visit(b)
+	}
 }
 
 // loans is how many loans to others run.

@@ -75,6 +75,7 @@ func (l *ledger) restoreWeighted(b *bucket, r *restoredWindow) {
 	}
 	w := b.open(n)
 	w.used, w.vague = max(w.used, whole(r.ceiling-r.received+grains-1)), true
+	w.received = max(w.received, whole(r.received-r.ceiling))
 	l.record(b, w)
 	if r.slot != noSlot {
 		l.records.release(r.slot, r.n)

@@ -3,6 +3,8 @@ package limiter
 import (
 	"encoding/hex"
 	"math"
+	"os"
+	"path/filepath"
 	"testing"
 )
 
@@ -69,5 +71,36 @@ func TestWeighted_Loans(t *testing.T) {
 		if s.admitted != 30 || s.failure != "" {
 			t.Errorf("seed %d: %d of 30 admitted %s", seed, s.admitted, s.failure)
 		}
+	}
+}
+
+// While a node may go back, it leaves whole windows. Its own next start goes on with the parts.
+func TestWeighted_WayBack(t *testing.T) {
+	t.Parallel()
+	rule, dir := Rule{Limit: 10, Window: 60, Algorithm: SlidingWindow}, t.TempDir()
+	open := func(_ int, c *Config) { c.Dir, c.BootID, c.Incarnation = dir, "boot", 0 }
+	c := openCluster(t, 1, open)
+	_, first := take(c.node(0), rule, "s", 4)
+	c.move(t, testStart+20_000)
+	take(c.node(0), rule, "s", 3)
+	c.node(0).downgradable.Store(true)
+	c.kill(t, 0)
+	words, unmap, err := mapFile(filepath.Join(dir, recordsName), -1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, left, _, ok := openRecords(words, "boot")
+	if err := unmap(); err != nil || !ok || len(left) != 1 || left[0].parts || left[0].lost || left[0].n != testStart/60_000 || left[0].ceiling != 7*grains {
+		t.Fatalf("left %+v: %v", left, err)
+	}
+	stale := filepath.Join(dir, asidePrefix+"99")
+	if err := os.WriteFile(stale, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if o, v := take(c.open(t, 0, open), rule, "s", 7); o != Refused || v.Remaining != 3 || v.ResetAt != first.ResetAt {
+		t.Errorf("after the restart: %+v, want 3 left and more at %d", v, first.ResetAt)
+	}
+	if _, err := os.Stat(stale); err == nil {
+		t.Error("the file of another incarnation is still there")
 	}
 }

@@ -104,6 +104,7 @@ func (lv *Live) TellLimiter() {
 func (lv *Live) LimiterNow() limiter.State {
 	s := limiterState(lv.fsm.Limiter(), lv.fsm.Resets())
 	lv.Adopt()
+	s.Downgradable = lv.fsm.Level() < 3
 	return s
 }
 

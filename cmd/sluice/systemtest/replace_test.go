@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// longWindow is an hour, or more where the present hour is about to end.
+// longWindow is a window whose present sixteenth lasts ten more minutes.
 func longWindow() string {
 	for _, hours := range []int64{1, 2, 3, 5, 7} {
 		if w := hours * 3600; w-time.Now().Unix()%w > 600 {
-			return fmt.Sprintf("%dh", hours)
+			return fmt.Sprintf("%dh", 16*hours)
 		}
 	}
 	return "744h"
@@ -52,7 +52,7 @@ func passes(t *testing.T, url string, r request) bool {
 	return false
 }
 
-// TestReplace_ThreeNodes_Long spends 4 of 10 an hour and replaces all three nodes, one after another: exactly 6 more pass,
+// TestReplace_ThreeNodes_Long spends 4 of 10 and replaces all three nodes, one after another: exactly 6 more pass,
 // spread over the new ones.
 func TestReplace_ThreeNodes_Long(t *testing.T) {
 	c := startCluster(t, options{variables: []string{"SLUICE_LIMITS__ANONYMOUS__WINDOW=" + longWindow()}})
@@ -121,7 +121,7 @@ func TestReplace_ThreeNodes_Long(t *testing.T) {
 	}
 }
 
-// TestRestart_AllInTurn_Long spends 20 of 100 an hour, then kills each node and starts it again: never more than 100 pass, and
+// TestRestart_AllInTurn_Long spends 20 of 100, then kills each node and starts it again: never more than 100 pass, and
 // at least 60 of the 80 left.
 func TestRestart_AllInTurn_Long(t *testing.T) {
 	c := startCluster(t, options{variables: []string{"SLUICE_LIMITS__ANONYMOUS__WINDOW=" + longWindow(), "SLUICE_LIMITS__ANONYMOUS__LIMIT=100"}})
