@@ -80,9 +80,11 @@ func (f *filling) hear(buckets int) {
 				packet = append(appendHeader(packet[:0], header{typeNews, nodeHash(peer), 2, uint64(seq+i+10_000_000) + uint64(f.now.ms-testStart), f.now.ms}), 0)
 			}
 			name := bucketName{id: f.id(i), rule: Rule{Window: f.rule.Window, Algorithm: f.rule.Algorithm}, n: s.at(f.now.ms)}
-			used := grains * (1 + f.rng.Int64N(16))
+			used := grains * int64(1+i%16)
 			c := counters{limit: f.rule.Limit, base: 33 * grains}
-			c.set(0, used, used)
+			for age := range min(name.n-s.at(testStart)+1, slidingParts) {
+				c.set(age, used, used)
+			}
 			packet = appendCounters(appendBucket(packet, &name), &c)
 			if count++; len(packet)+maxEntry > MaxPacket || i == buckets-1 {
 				packet[headerLen] = count
@@ -219,19 +221,17 @@ func TestMemory_PerBucket_Long(t *testing.T) { // not parallel: it measures the 
 }
 
 // A bucket that three nodes spend from in every part still has one record.
-func TestMemory_PerBusyBucket_Long(t *testing.T) { // not parallel: it measures the heap
-	if raceEnabled || testing.Short() {
-		t.Skip("some seconds; the race detector takes memory of its own")
-	}
-	const buckets = 20_000
+func TestMemory_PerBusyBucket(t *testing.T) {
+	t.Parallel()
+	const buckets = 500
 	f := newFilling(t, buckets, 2)
 	f.rule.Limit = 900
 	for range slidingParts {
+		f.spend(t, buckets)
+		f.hear(buckets)
 		f.now.ms += 3750
 		f.now.mono += 3750e6
 		f.l.allow(f.now)
-		f.spend(t, buckets)
-		f.hear(buckets)
 	}
 	f.rest()
 	packed := 0

@@ -10,7 +10,8 @@ import "encoding/binary"
 // Integers are varints; grains are written as units if they are whole (the lowest bit tells).
 //
 //	bucket    algorithm | packedSlot (1 byte) · its slot (4), or its name (16) and window length in seconds · limit ·
-//	          further slots of a sliding window, each + 1, then 0 · number of parts · of peers · parts · peers
+//	          number of parts <<2 | number of peers; 3 in place of the latter if it follows, with the number of further slots
+//	          and these · parts · peers
 //	part      units used <<1, if it follows the part before and has nothing else to say; otherwise flags <<1 | 1 · its number less
 //	          that of the part before · used · slot, given, received, refusal, number of cells and cells as the flags want them
 //	cell      peer<<3 | kind<<1 | out · after (1) of a grant · incarnation · value
@@ -20,6 +21,7 @@ import "encoding/binary"
 const (
 	packedAlg  = 0x07
 	packedSlot = 0x10 // the bucket's first record names it
+	packedMore = 3
 
 	winSlotMain  = 1 << 0
 	winGiven     = 1 << 1
@@ -98,13 +100,16 @@ func (r *recordFile) appendPacked(p []byte, b *bucket) []byte {
 		p = binary.AppendUvarint(p, uint64(b.span)/1000)
 	}
 	p = binary.AppendUvarint(p, uint64(b.limit))
-	if len(b.slots) > 0 {
-		for _, slot := range b.slots[1:] {
-			p = binary.AppendUvarint(p, uint64(slot)+1)
+	if further := b.slots[min(len(b.slots), 1):]; len(further) == 0 && len(b.know) < packedMore {
+		p = binary.AppendUvarint(p, uint64(len(b.wins)<<2|len(b.know)))
+	} else {
+		for _, count := range [...]int{len(b.wins)<<2 | packedMore, len(b.know), len(further)} {
+			p = binary.AppendUvarint(p, uint64(count))
 		}
-		p = append(p, 0)
+		for _, slot := range further {
+			p = binary.AppendUvarint(p, uint64(slot))
+		}
 	}
-	p = binary.AppendUvarint(binary.AppendUvarint(p, uint64(len(b.wins))), uint64(len(b.know)))
 	n := int64(0)
 	for i := range b.wins {
 		w := &b.wins[i]
@@ -239,10 +244,17 @@ func (r *recordFile) unpack(p []byte, b *bucket) {
 		return
 	}
 	b.limit = int64(u.uvarint())
-	for slot := main; slot != noSlot && b.alg == SlidingWindow; slot = int32(u.uvarint()) - 1 {
-		b.slots = append(b.slots, slot)
+	if main != noSlot && b.alg == SlidingWindow {
+		b.slots = append(b.slots, main)
 	}
-	wins, know := u.uvarint(), u.uvarint()
+	counts := u.uvarint()
+	wins, know := counts>>2, counts&packedMore
+	if know == packedMore {
+		know = u.uvarint()
+		for range u.uvarint() {
+			b.slots = append(b.slots, int32(u.uvarint()))
+		}
+	}
 	n := int64(0)
 	for range wins {
 		b.wins = append(b.wins, window{})
