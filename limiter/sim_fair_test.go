@@ -31,7 +31,7 @@ func (s *sim) keepLimit(b int, c keeper) {
 	}
 	s.runUntil(s.now + 30)
 	if refused := s.refused + s.undecided - before; refused > 0 {
-		s.fail("I6: %d of %d requests for %+v in %d bursts on %d nodes were refused", refused, sent, rule, c.bursts, len(stay))
+		s.fail("I6: %d of %d requests for %+v in %d bursts on %d nodes were refused (%d after a wait)", refused, sent, rule, c.bursts, len(stay), s.refusedLate)
 	}
 }
 

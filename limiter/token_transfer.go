@@ -279,6 +279,21 @@ func (l *ledger) borrow(sh *shard, v *view, b *bucket, rule *Rule, need int64, t
 	}
 }
 
+// refresh asks the likely lenders for a grain each, to learn what they hold. It is for a request whose first asks did not do.
+func (l *ledger) refresh(sh *shard, b *bucket, rule *Rule, t instant, out *outbox) {
+	r := l.phases.Load().roster()
+	if r == nil {
+		return
+	}
+	var buf [maxAsks]lender
+	best, _ := l.lenders(b, r, rule, t, buf[:0])
+	for _, c := range best {
+		if k := b.tok.levelOf(r.peers[c.pos]); k == nil || t.mono-k.askSent > int64(waitBound) {
+			l.askTokens(sh, b, r, c.pos, rule, 1, 0, t, out)
+		}
+	}
+}
+
 func (l *ledger) askTokens(sh *shard, b *bucket, r *rosterView, pos int, rule *Rule, want, more int64, t instant, out *outbox) {
 	peer := r.peers[pos]
 	k := b.tok.dealings().learn(peer)

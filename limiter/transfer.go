@@ -67,6 +67,9 @@ func (l *ledger) seek(v *view, charges []Charge, verdicts []Verdict, t instant, 
 		case w.rounds >= maxRounds && w.woken:
 		case b.alg == TokenBucket:
 			l.borrow(sh, v, b, &c.Rule, asked(charges, i)*grains-b.tok.content+b.ask.waiting, t, out)
+			if w.rounds == 1 && w.keeps {
+				l.refresh(sh, b, &c.Rule, t, out)
+			}
 		default:
 			l.fetch(sh, v, b, c.Rule.Limit, asked(charges, i)*grains, t, out)
 		}
