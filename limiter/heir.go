@@ -419,9 +419,13 @@ func (l *ledger) announce(old, v *view) {
 			sh.mu.Unlock()
 		}
 	}
-	if !v.welcomes(old) {
-		return
+	if v.welcomes(old) {
+		l.retell()
 	}
+}
+
+// retell makes every bucket news.
+func (l *ledger) retell() {
 	for i := range l.shards {
 		sh := &l.shards[i]
 		sh.mu.Lock()

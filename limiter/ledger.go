@@ -42,6 +42,9 @@ type ledger struct {
 	heldUntil      int64
 	phases         atomic.Pointer[phases]
 	ticked, births atomic.Int64
+	tokens         *tokenFile // nil for none
+	counted        atomic.Pointer[[]*census]
+	leftCensus     atomic.Pointer[census] // of the nodes that left it to this one
 
 	shards [shardCount]shard
 
@@ -63,6 +66,7 @@ type ledgerConfig struct {
 	startMono   int64 // the monotonic clock at the start
 	records     *recordFile
 	restored    []restoredWindow
+	tokens      *tokenFile
 }
 
 // restoredWindow is what one record proves, in grains.
@@ -88,7 +92,7 @@ func newLedger(c ledgerConfig) *ledger {
 		skewMillis: c.skewMillis, slackMillis: 2*c.skewMillis + 1000,
 		maxPerShard: max(c.maxBuckets/shardCount, 8), fullPerShard: fullPerShard,
 		ranBefore: len(c.past) > 0, lostThrough: c.lostThrough, boot: c.boot, records: c.records,
-		peers: newPeerTable(),
+		peers: newPeerTable(), tokens: c.tokens,
 	}
 	before := &times{list: slices.Clone(c.past), mono: c.startMono}
 	for i := range before.list {

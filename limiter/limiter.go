@@ -14,6 +14,7 @@
 //   - The replicated state: [State], [Roster], [Reset], [Leave], [Limiter.SetState].
 //   - Packets: [Transport], [MaxPacket], [PacketNumber], [Limiter.Receive].
 //   - Leaving: [Limiter.Leave], [Limiter.Leaving], [Bequest], [Limiter.WriteBequest], [Limiter.StoreBequest].
+//   - Token buckets under a new roster: [Limiter.TakeCensus], [Limiter.Census], [Limiter.StoreCensus], [MaxCensus].
 //   - Explanations: [Limiter.Explain], [Explanation], [CellView], [AskView], [PeerView], [Refusal], [Reason], [Milli], [Sum],
 //     [Total].
 //   - Metrics: [Limiter.Stats], [Stats], [AuditStats], [WaitBounds], [Limiter.Peers], [PeerStats].
@@ -60,8 +61,8 @@ type Config struct {
 	// Dir holds the mark and the records of spending. It must exist; without these files, this is a first start. With "",
 	// nothing is stored: Incarnation 1 is then a first start, and a later incarnation has no share in open windows.
 	Dir string
-	// BootID changes with each boot of the machine. Records of another boot are not trusted. With "", it is read from the
-	// system.
+	// BootID changes with each boot of the machine. Records of another boot count only after Close. With "", it is read
+	// from the system.
 	BootID string
 	// Clock returns the time. The default is time.Now.
 	Clock func() time.Time
@@ -96,6 +97,7 @@ type Limiter struct {
 	markMu   sync.Mutex
 	markFile *markFile   // guarded by markMu once Open is done
 	markLag  atomic.Bool // the mark could not be raised in time
+	seal     seal
 	kick     chan struct{}
 	left     atomic.Bool // Leave was called
 	listMu   sync.Mutex  // one list is stored or removed at a time
@@ -142,11 +144,15 @@ func Open(cfg Config) (*Limiter, error) {
 		return nil, err
 	}
 	l.ledger = newLedger(lc)
+	if lc.tokens != nil && lc.tokens.continued {
+		// Until the loans of the previous process are over, every token bucket would look empty.
+		time.Sleep(time.Duration(l.ledger.heldUntil - l.instant().mono))
+	}
 	if l.markFile != nil && l.markFile.leaving {
 		l.ledger.depart()
 		l.left.Store(true)
 	}
-	if err := errors.Join(l.loadLists(), l.raiseMark()); err != nil {
+	if err := errors.Join(l.loadLists(), l.loadCensus(), l.raiseMark()); err != nil {
 		return nil, errors.Join(err, l.release())
 	}
 	l.done.Add(2)
@@ -237,9 +243,11 @@ func (l *Limiter) loadFiles(lc *ledgerConfig, fresh bool) error {
 	if lc.past = m.past; fresh && lc.inc > 1 {
 		lc.past = l.unknownPast()
 	}
-	lc.boot, _ = bootWords(l.cfg.BootID)
+	before := m.inc
+	l.seal = openSeal(l.cfg.Dir, l.cfg.BootID, before, lc.inc)
+	lc.boot, _ = bootWords(l.seal.Name)
 	var err error
-	lc.records, lc.restored, lc.lostThrough, err = loadRecords(l.cfg.Dir, l.cfg.MaxBuckets, l.cfg.BootID, unproven(lc.past, lc.boot))
+	lc.records, lc.restored, lc.lostThrough, err = loadRecords(l.cfg.Dir, l.cfg.MaxBuckets, l.seal.Name, unproven(lc.past, lc.boot))
 	if err != nil {
 		return err
 	}
@@ -256,8 +264,12 @@ func (l *Limiter) loadFiles(lc *ledgerConfig, fresh bool) error {
 	if err := m.write(lc.inc, &times{list: lc.past}); err != nil {
 		return errors.Join(err, lc.records.unmap())
 	}
-	if err := syncDir(l.cfg.Dir); err != nil {
-		return errors.Join(fmt.Errorf("sync directory: %w", err), lc.records.unmap())
+	if err := l.seal.write(l.cfg.Dir); err != nil { // this syncs the directory too
+		return errors.Join(fmt.Errorf("write seal: %w", err), lc.records.unmap())
+	}
+	start := tokenStart{instant: l.instant(), uptime: sinceBoot(), boot: lc.boot, before: before, inc: lc.inc, first: len(lc.past) == 0}
+	if lc.tokens, err = loadTokens(l.cfg.Dir, l.cfg.MaxBuckets, start); err != nil {
+		return errors.Join(err, lc.records.unmap())
 	}
 	return nil
 }
@@ -482,6 +494,9 @@ func (l *Limiter) Close() error {
 		close(l.stop)
 		l.done.Wait()
 		l.ledger.close()
+		if err := l.closeSeal(); err != nil {
+			l.log.Warn("records are not sealed: they will not outlive a reboot", "error", err)
+		}
 		l.closeErr = l.release()
 	})
 	return l.closeErr
@@ -495,7 +510,7 @@ func (l *Limiter) release() error {
 	}
 	var errs []error
 	if l.ledger.records != nil {
-		errs = append(errs, l.ledger.records.unmap())
+		errs = append(errs, l.ledger.records.unmap(), l.ledger.tokens.unmap())
 	}
 	if l.markFile != nil {
 		errs = append(errs, l.markFile.close())

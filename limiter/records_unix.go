@@ -58,3 +58,11 @@ func lockFile(f *os.File) error {
 	}
 	return nil
 }
+
+// syncMapped writes a mapped file to the disk.
+func syncMapped(words []uint64) error {
+	if _, _, errno := syscall.Syscall(syscall.SYS_MSYNC, uintptr(unsafe.Pointer(&words[0])), uintptr(8*len(words)), syscall.MS_SYNC); errno != 0 {
+		return errno
+	}
+	return nil
+}

@@ -119,8 +119,8 @@ func TestLimiter_RestartAllAtOnceIsUsable(t *testing.T) {
 	}
 }
 
-// After a reboot records prove nothing: the running window is lost, the next ones are whole.
-func TestLimiter_RebootLosesTheWindow(t *testing.T) {
+// After a power loss records prove nothing: the running window is lost, the next ones are whole.
+func TestLimiter_PowerLossLosesTheWindow(t *testing.T) {
 	t.Parallel()
 	dirs := inDirs(t, 1)
 	boot := "boot"
@@ -128,7 +128,9 @@ func TestLimiter_RebootLosesTheWindow(t *testing.T) {
 	c := openCluster(t, 1, open)
 	rule := Rule{Limit: 10, Window: 60, Algorithm: FixedWindow}
 	take(c.node(0), rule, "s", 1)
+	l := c.node(0)
 	c.kill(t, 0)
+	unseal(t, l)
 	boot = "another"
 	c.open(t, 0, open)
 	if n := drain(t, c, rule, "s"); n != 0 {

@@ -28,13 +28,19 @@ const (
 	leaverStops                                // a leaver stops spending and giving
 	inheritCovered                             // a leaver's share counts only in windows that its list covers
 	inheritWithCounters                        // an heir inherits nothing in a window whose counters it has lost
-	restartEmpty                               // token buckets are empty after a restart
+	restartEmpty                               // token buckets hold only what is proven after a restart
 	donorWaits                                 // a donor takes nothing back while the lease runs
 	lendOwnOnly                                // borrowed tokens are not lent on
 	leaseOnce                                  // a lease is taken once, however often the answer arrives
 	leaseExpires                               // a lease ends for its receiver
 	rostersOverlap                             // old and new roster both bind token buckets for a while
 	refundWithinRoom                           // a refund leaves out what would have overflowed meanwhile
+	recordSpentTokens                          // what a token bucket holds is recorded
+	recordLentTokens                           // also after a loan
+	recordCrowdedTokens                        // a bucket without room for its record counts as empty
+	replayRosters                              // a proof goes through all rosters since its beginning
+	censusOfSpending                           // a census fills only buckets that no node has touched
+	censusOfAll                                // a node that a census lacks may have spent everything
 
 	safeguardsEnd // the first unused bit
 )

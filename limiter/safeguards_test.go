@@ -32,6 +32,12 @@ var without = map[safeguards]string{
 	leaseExpires:        "leases without an end",
 	rostersOverlap:      "token rosters at once",
 	refundWithinRoom:    "refunds beyond the room",
+	recordSpentTokens:   "no record of tokens",
+	recordLentTokens:    "no record of lent tokens",
+	recordCrowdedTokens: "no room for a record",
+	replayRosters:       "proof by the newest roster",
+	censusOfSpending:    "census fills everything",
+	censusOfAll:         "census without the dead",
 }
 
 // tokenSafeguards concern only token buckets, so they are tested with scenes.
@@ -39,6 +45,9 @@ const tokenSafeguards = restartEmpty | donorWaits | lendOwnOnly | leaseOnce | le
 
 // partSafeguards concern only sliding windows, which have their own scenes.
 const partSafeguards = loanInItsPart | debitReturns | debitGrants | grantFromItsPart
+
+// slowSafeguards concern token buckets with records.
+const slowSafeguards = recordSpentTokens | recordLentTokens | recordCrowdedTokens | replayRosters | censusOfSpending | censusOfAll
 
 func (s safeguards) switchOff(l *ledger) { l.off |= s }
 
@@ -59,6 +68,8 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 				plan = sceneSchedule
 			} else if s&partSafeguards != 0 {
 				plan = partSchedule
+			} else if s&slowSafeguards != 0 {
+				plan = slowSchedule
 			}
 			wantMissed(t, plan, func(o *simOptions) { o.unsafely = s.switchOff })
 		})

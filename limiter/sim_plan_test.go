@@ -48,11 +48,12 @@ const (
 	opHoard               // node is asked for a per cent of bucket other's limit or burst at once
 	opDrain               // every node is asked for bucket other until it refuses
 	opGovern              // time moves to a milliseconds after the newest roster begins to govern
+	opCensus              // node takes a census
 )
 
 var opNames = [...]string{"advance", "edge", "take", "horizon", "leader", "join", "remove", "replace", "reorder", "learn", "late",
 	"limit", "crash", "start", "clock", "pause", "resume", "cut", "split", "heal", "net", "replay", "news", "sweep", "refund", "reset", "hand back",
-	"forget", "stall", "die", "depart", "bequeath", "leave", "lose lists", "hoard", "drain", "govern"}
+	"forget", "stall", "die", "depart", "bequeath", "leave", "lose lists", "hoard", "drain", "govern", "census"}
 
 const (
 	toAttacker = -1 // goes to another node at each refusal
@@ -245,6 +246,8 @@ func (s *sim) do(st step) {
 		if runs {
 			s.attempt(n, s.newRequest([]int{st.other}, func(most int64) int64 { return max(most*st.a/100, 1) }, false))
 		}
+	case opCensus:
+		s.census(n)
 	case opDrain:
 		s.drain(st.other)
 	case opGovern:
@@ -314,6 +317,9 @@ func randomSchedule(seed uint64) *schedule {
 		return g.scenes()
 	case 1:
 		return g.partScenes()
+	}
+	if seed%16 == 0 {
+		return g.slowScenes()
 	}
 	rounds := 40 + g.rng.IntN(140)
 	o := &g.p.opt

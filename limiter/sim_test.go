@@ -37,6 +37,8 @@ type simOptions struct {
 	dozing     bool // the nodes' monotonic clocks stand still while they pause
 	lateMark   bool // the persisted mark is where the clock is, not ahead of it
 	oneStretch bool // the time before the clock last jumped is not persisted
+	crowded    bool // the token files are full
+	noUptime   bool // the machines do not tell how long they have run
 	anyLeave   bool // the log takes a leave though its list knows nothing of what the leaver inherited since
 }
 
@@ -218,6 +220,7 @@ func (s *sim) start(n *simNode, how int) {
 	}
 	n.words = c.records.words
 	n.synced = slices.Clone(n.words)
+	c.tokens = s.tokenFile(n, how, c.boot)
 	n.led = newLedger(c)
 	n.dying, n.corpse = 0, nil
 	words := n.words

@@ -2,7 +2,8 @@ package limiter
 
 // A token bucket has no windows that would say which roster governs. Rosters follow each other on it by the wall
 // clock, and so that clocks within the skew bound cannot make two rosters hold at once: for a while after the one that
-// is to govern has begun, a node holds the smallest part that any roster of that while gives it. Growth starts empty.
+// is to govern has begun, a node holds the smallest part that any roster of that while gives it. Growth starts empty,
+// until a census proves more.
 //
 // A phase is a time in which this node holds its part under the same rosters. Phases are noted on the monotonic clock, when
 // they are noticed; so no step of the wall clock brings a token.
@@ -27,6 +28,7 @@ type phases struct {
 	// leave is the newest one known. What it brought counts from heirMono on: by then all is over that the leaver lent.
 	leave    uint64
 	heirMono int64
+	wall     int64 // Unix milliseconds when the monotonic clock was 0
 }
 
 const (
@@ -52,9 +54,11 @@ func (ps *phases) at(mono int64) *phase { return &ps.list[ps.index(mono)] }
 func (ps *phases) roster() *rosterView { return ps.newest }
 
 // startPhases is the history of a node that starts. One that ran before holds nothing until all that it may have lent is
-// over, and nothing tells what it had spent: it starts empty.
+// over, and then only what the token file proves.
 func (l *ledger) startPhases(mono int64) {
-	if l.ranBefore {
+	if f := l.tokens; f != nil && f.continued {
+		l.heldUntil = f.lent.Load() - f.ahead
+	} else if l.ranBefore {
 		l.heldUntil = mono + leaseNanos + graceNanos
 	}
 	l.phases.Store(&phases{list: []phase{{mono: mono}}, heirMono: forever, untilMono: forever})
@@ -102,7 +106,7 @@ func (l *ledger) nextPhase(p *phases, v *view, t instant) *phases {
 		newest++ // a clock that stepped back does not bring an old roster back
 	}
 	oldest := v.place(t.ms - l.pauseMillis())
-	q := &phases{list: p.list, view: v, from: t.ms - stepBack, until: forever}
+	q := &phases{list: p.list, view: v, from: t.ms - stepBack, until: forever, wall: t.ms - t.mono/1e6}
 	if newest+1 < len(v.rosters) {
 		q.until = v.rosters[newest+1].from
 	}

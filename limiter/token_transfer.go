@@ -412,6 +412,7 @@ func (l *ledger) lend(sh *shard, b *bucket, own int64, from uint16, h header, m 
 	}
 	tk.trade.out = append(tk.trade.out, lease{units: x, end: end, inc: h.inc, seq: m.ask, peer: from})
 	tk.spend(x) // and the cap with it: the room stays
+	l.recordLoan(b, end)
 	sh.stats.given += uint64(x)
 	sh.touchTokens(b)
 	return x
@@ -477,6 +478,7 @@ func (l *ledger) giveBack(sh *shard, b *bucket, own int64, t instant, out *outbo
 	}
 	tk.trade.in = tk.trade.in[:0]
 	tk.note(own)
+	l.recordTokens(b, &b.id)
 	sh.touchTokens(b)
 }
 
@@ -520,6 +522,7 @@ func (l *ledger) onLeaseOver(t instant, from uint16, h header, m *leaseOver) {
 	}
 	tk.note(l.most(b, l.phases.Load().at(tk.at), tk.limit, tk.burst) + tk.borrowed())
 	if back > 0 {
+		l.recordTokens(b, &b.id)
 		sh.touchTokens(b)
 		b.wake()
 	}

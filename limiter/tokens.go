@@ -189,6 +189,7 @@ func (l *ledger) reckon(b *bucket, ps *phases, rule *Rule, mono int64) (own int6
 		mono = max(mono, l.shards[shardOf(&b.id)].forgotMono)
 		l.fillUntouched(b, ps, mono)
 		l.adoptTokens(b, ps)
+		l.recall(b)
 		tk.countFrom = tk.at / levelNanos * levelNanos
 	}
 	tk := b.tok
@@ -264,6 +265,7 @@ func (tk *tokens) missing() { tk.spent, tk.spentAt, tk.spentLimit = true, tk.at,
 // of the rosters.
 func (l *ledger) run(b *bucket, ps *phases, now, limit, burst int64) {
 	tk := b.tok
+	from := tk.at
 	if tk.at < ps.list[0].mono {
 		// What held then is forgotten: it may have been nothing.
 		tk.content, tk.frac, tk.at = 0, 0, min(ps.list[0].mono, now)
@@ -298,6 +300,9 @@ func (l *ledger) run(b *bucket, ps *phases, now, limit, burst int64) {
 		}
 	}
 	tk.note(l.most(b, &ps.list[i], limit, burst) + tk.borrowed())
+	if l.provesMore(ps, from, now) {
+		l.lift(b, ps, limit, burst)
+	}
 }
 
 // nextEnd is the first end of a loan between at and to.
@@ -344,6 +349,9 @@ func (l *ledger) fillUntouched(b *bucket, ps *phases, mono int64) {
 	}
 	tk.room = own - tk.content
 	l.run(b, ps, max(mono, first.mono), tk.limit, tk.burst)
+	if !l.provesMore(ps, first.mono, tk.at) { // otherwise run has done it
+		l.lift(b, ps, tk.limit, tk.burst)
+	}
 }
 
 // overdue reports whether nothing was spent for long enough to refill the greatest recent burst. Less may have accrued in fact,
@@ -405,6 +413,7 @@ func (l *ledger) settleTokens(sh *shard, v *view, b *bucket, c *Charge, t instan
 			l.giveBack(sh, b, own, t, out)
 		}
 	}
+	l.recordTokens(b, &c.id)
 	l.borrowAhead(sh, v, b, c, t, out)
 }
 

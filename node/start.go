@@ -412,6 +412,7 @@ func (n *Node) startLimiter(ctx context.Context) error {
 			n.limits.Set(l)
 			// The state may have moved between the reading and the publishing: from here on followState sees to it.
 			n.settings.TellLimiter()
+			n.wg.Go(func() { n.departure.KeepCensus(ctx, l) })
 			if l.Leaving() {
 				n.draining.Store(true)
 				n.departure.Resume(ctx)

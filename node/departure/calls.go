@@ -76,4 +76,5 @@ func callBequest(ctx context.Context, c *peer.Client, target string, part beques
 func (d *Departure) Register(s *peer.Server) {
 	peer.HandlePost(s, pathLeave, d.serveLeave)
 	s.HandleRequest("POST "+pathBequest, d.receivePart)
+	d.registerCensus(s)
 }

@@ -315,6 +315,7 @@ func (d *Departure) bequeathTo(ctx context.Context, lim *limiter.Limiter, heir, 
 	if err := d.sendBequest(ctx, heir, q, f); err != nil {
 		return err
 	}
+	d.leaveCensus(ctx, lim, heir)
 	now := d.clock()
 	result, err := d.replica.Propose(ctx, consensus.NewRequestID(), state.Leave{
 		Leaver: d.self, Heir: heir, List: q.List[:], Mark: q.MarkMillis, Applied: q.Applied,
