@@ -54,6 +54,8 @@ type Explanation struct {
 	Known bool
 	// Shared is true if the counters belong to an overflow cell, which stands for many buckets.
 	Shared bool
+	// Idle is true if nodes that are gone hold a part of the limit.
+	Idle bool
 
 	Window                 int64 // its number: Unix time div length
 	BeginMillis, EndMillis int64
@@ -242,6 +244,7 @@ func (l *ledger) explainWindow(sh *shard, v *view, b *bucket, t instant, e *Expl
 	if r := v.governing(g.begin(n)); r != nil {
 		e.RosterIndex = r.index
 	}
+	v.holders(g, n, func(r *rosterView, pos int) { e.Idle = e.Idle || l.absent(v, r.peers[pos], t) })
 	var sum window
 	for i := range b.wins {
 		if w := &b.wins[i]; w.n >= g.first(n) && w.n <= n {
@@ -278,7 +281,7 @@ func (l *ledger) explainWindow(sh *shard, v *view, b *bucket, t instant, e *Expl
 	for _, free := range f[:g.parts] {
 		e.Free = append(e.Free, Milli(free))
 	}
-	e.NextMillis = l.retryMillis(sh, v, b, &st, limit, grains, t.ms)
+	e.NextMillis = l.retryMillis(sh, v, b, &st, limit, grains, t)
 }
 
 func (l *ledger) explainPeers(b *bucket, t instant, e *Explanation) {
@@ -323,7 +326,7 @@ func Sum(parts []Explanation, cost int64) (total Total) {
 	g, now := first.Rule.grid(), first.AtMillis
 	var f forecast
 	var room int64
-	decided := false
+	decided, idle := false, false
 	for i := range parts {
 		e := &parts[i]
 		if e.Window != first.Window && g.parts == 1 {
@@ -333,7 +336,7 @@ func Sum(parts []Explanation, cost int64) (total Total) {
 		if e.Undecided != 0 {
 			continue
 		}
-		decided = true
+		decided, idle = true, idle || e.Idle || e.Lost
 		room += max(int64(e.Room), 0)
 		for k := range f {
 			if k < len(e.Free) {
@@ -346,6 +349,9 @@ func Sum(parts []Explanation, cost int64) (total Total) {
 	windows := first.Rule.Algorithm != TokenBucket
 	if total.Remaining = room / grains; windows {
 		total.Remaining = max(first.Rule.Limit*grains-int64(total.Used), 0) / grains
+		if idle {
+			total.Remaining = min(total.Remaining, f[0]/grains)
+		}
 	}
 	switch {
 	case !decided || cost > first.Rule.most():

@@ -31,5 +31,11 @@ func (l *ledger) guest(sh *shard, v *view, b *bucket, r *rosterView, s *standing
 	}) {
 		return false
 	}
-	return l.remaining(sh, v, b, n, c.Rule.Limit) >= max(c.Cost, (c.Rule.Limit+1)/2)
+	left := l.remaining(sh, v, b, n, c.Rule.Limit)
+	for pos, peer := range r.peers {
+		if pos != r.self && l.absent(v, peer, t) {
+			left -= r.holding(b.id.low(), pos, c.Rule.Limit)
+		}
+	}
+	return left >= max(c.Cost, (c.Rule.Limit+1)/2)
 }

@@ -302,13 +302,13 @@ func (l *ledger) ownForecast(sh *shard, v *view, b *bucket, s *standing, n, limi
 }
 
 // retryMillis is the time at which cost grains would pass, if nothing else were spent.
-func (l *ledger) retryMillis(sh *shard, v *view, b *bucket, s *standing, limit, cost, ms int64) int64 {
+func (l *ledger) retryMillis(sh *shard, v *view, b *bucket, s *standing, limit, cost int64, t instant) int64 {
 	g := b.grid()
-	n := g.at(ms)
+	n := g.at(t.ms)
 	f := l.ownForecast(sh, v, b, s, n, limit)
 	if r := v.governing(g.begin(n)); r != nil && !b.cell {
 		for pos, peer := range r.peers {
-			if pos == r.self || r.left(pos) {
+			if pos == r.self || r.left(pos) || l.absent(v, peer, t) {
 				continue
 			}
 			if k := b.knowledge(peer); k != nil {
@@ -318,5 +318,5 @@ func (l *ledger) retryMillis(sh *shard, v *view, b *bucket, s *standing, limit, 
 			}
 		}
 	}
-	return f.when(g, n, cost, ms)
+	return f.when(g, n, cost, t.ms)
 }

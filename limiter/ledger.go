@@ -444,7 +444,7 @@ func (l *ledger) report(v *view, c *Charge, verdict *Verdict, t instant, whole O
 		// Units that could not be fetched in time are not promised to this client.
 		verdict.Remaining = min(left, c.Cost-1)
 		st := l.stand(sh, v, b, n, c.Rule.Limit, t)
-		at = max(l.retryMillis(sh, v, b, &st, c.Rule.Limit, c.Cost*grains, t.ms), t.ms+1)
+		at = max(l.retryMillis(sh, v, b, &st, c.Rule.Limit, c.Cost*grains, t), t.ms+1)
 		why = l.whyRefused(v, b, c, &st, t, last)
 	default:
 		verdict.Remaining = l.remaining(sh, v, b, n, c.Rule.Limit)

@@ -459,3 +459,6 @@ const (
 	WindowMonth = tomlfile.Month
 	WindowYear  = tomlfile.Year
 )
+
+// IdleShare is an element of ClusterStatus.IdleShares.
+type IdleShare = settings.IdleShare

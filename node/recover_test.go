@@ -64,7 +64,7 @@ func TestRecover_FromOneOfThree_Long(t *testing.T) {
 	if err != nil || said.Done || said.Node != id || said.Cluster != before || len(said.Members) != 3 || len(said.Lost) != 2 || slices.Contains(said.Lost, id) || said.Backup != "" {
 		t.Fatalf("what would be done: %+v, %v", said, err)
 	}
-	if until := time.Until(said.SharesFrom); until < 8*time.Minute || until > 9*time.Minute {
+	if until := time.Until(said.SharesFrom); until > time.Minute || said.SharesFrom.Before(said.NoSharesFrom) {
 		t.Errorf("shares from in %s on", until)
 	}
 	if _, err := node.Recover(survivor.Config, node.RecoverOptions{DeadSince: time.Now().Add(time.Hour), Logger: slog.New(slog.DiscardHandler)}); err == nil {
@@ -107,7 +107,8 @@ func TestRecover_FromOneOfThree_Long(t *testing.T) {
 	}
 	c.WaitReady()
 	s := roles(t, survivor, 3, 0)
-	if len(s.Nodes) != 3 || s.ClusterID != r.Becomes {
+	idle := slices.ContainsFunc(s.IdleShares, func(i node.IdleShare) bool { return i.Limits[0] == "limits.anonymous" && i.Percent == 66 })
+	if len(s.Nodes) != 3 || s.ClusterID != r.Becomes || !idle {
 		t.Errorf("status: %+v", s)
 	}
 	for _, i := range lost {

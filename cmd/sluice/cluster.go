@@ -100,6 +100,9 @@ func writeClusterStatus(w io.Writer, s node.ClusterStatus) error {
 			fmt.Fprintf(w, "! %s (%s): %s\n", n.ID, orDash(n.Name), p)
 		}
 	}
+	for _, idle := range s.IdleShares {
+		fmt.Fprintf(w, "! until %s, nodes that are gone hold %d %% of %s\n", idle.Until.Format(time.RFC3339), idle.Percent, strings.Join(idle.Limits, ", "))
+	}
 	for _, a := range s.Advice {
 		fmt.Fprintf(w, "> %s\n", a)
 	}

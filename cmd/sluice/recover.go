@@ -59,6 +59,13 @@ func writeRecovery(w io.Writer, r node.Recovery) error {
 		fmt.Fprintf(w, "  %s  %s  %s  %s\n", m.ID, role, m.Address, fate)
 	}
 	fmt.Fprintf(w, "windows that began before %s may have been spent in by the lost nodes: their shares stand idle until those end\n", r.SharesFrom.Format(time.RFC3339))
+	if len(r.Lost) > 0 && r.NoSharesFrom.Before(r.SharesFrom) {
+		fmt.Fprintf(w, "! windows that began since %s have no share on this node. Their clients get 429 for up to one window: until %s with a minute, %s with a day\n",
+			r.NoSharesFrom.Format(time.RFC3339), r.SharesFrom.Add(time.Minute).Format(time.RFC3339), r.SharesFrom.Add(24*time.Hour).Format(time.RFC3339))
+		if !r.Done {
+			fmt.Fprintln(w, "If you know when the last other node stopped, give it as --dead-since: the wait then counts from that time.")
+		}
+	}
 	lines := []string{
 		"What the others acknowledged and this node never got is gone, revocations among it. Nothing was changed.",
 		"Make sure that no other node of this cluster runs or will be started with its data, then repeat the command with --yes.",

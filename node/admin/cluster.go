@@ -12,6 +12,7 @@ import (
 	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/node/rotation"
+	"sluice/node/settings"
 )
 
 // ClusterStatus is the answer of GET /v1/cluster: the cluster as one node sees it. Fields may be added.
@@ -35,6 +36,8 @@ type ClusterStatus struct {
 	MayFail         int      `json:"may_fail"`
 	Problems        []string `json:"problems"` // of the cluster as a whole; see also NodeStatus.Problems
 	Advice          []string `json:"advice"`   // what to do, the most urgent first; includes precautions
+	// IdleShares end by themselves, so they are not among Problems.
+	IdleShares []settings.IdleShare `json:"idle_shares"`
 	// Secrets is how secrets at rest are sealed; its problems are among Problems.
 	Secrets *rotation.SecretsStatus `json:"secrets,omitempty"`
 }
@@ -84,7 +87,7 @@ func (a *Server) clusterStatus(ctx context.Context) (ClusterStatus, error) {
 	s := ClusterStatus{
 		Cluster: a.cfg.Cluster, ClusterID: a.clusterID(), AnsweredBy: a.self, Leader: a.replica.LeaderID(),
 		Nodes: []NodeStatus{}, Leaves: []LeaveEntry{}, Problems: []string{}, Advice: []string{}, Roster: RosterStatus{Nodes: []string{}},
-		Level: a.fsm.Level(), Certificates: a.cfg.Peer.TLSCert != "",
+		Level: a.fsm.Level(), Certificates: a.cfg.Peer.TLSCert != "", IdleShares: a.settings.IdleShares(a.clock()),
 	}
 	limits := a.fsm.Limiter()
 	if limits.Horizon != 0 {

@@ -169,3 +169,14 @@ func (c *Config) API(in *Config) (authapi.Config, error) {
 		MaxConns:    c.HTTP.MaxConns, MaxConnsPerIP: c.HTTP.MaxConnsPerIP, MaxHeader: c.HTTP.MaxHeader,
 	}, nil
 }
+
+// Rules returns the enforced limits of a valid configuration by their keys.
+func (c *Config) Rules() map[string]limiter.Rule {
+	rules := map[string]limiter.Rule{}
+	for _, p := range c.policies() {
+		if rule, err := p.rule.rule(); err == nil && !p.shadow {
+			rules[p.title] = rule
+		}
+	}
+	return rules
+}

@@ -16,7 +16,7 @@
 // recoveries, so an old node that hears it knows that it is superseded, and ends.
 //
 // The lost nodes may have committed a roster without this node, and shared out its part of the limits. So this node has no
-// share from its last known horizon to the furthest horizon that they can have reached. Only applied entries or the newest
+// share from its last known horizon to their death, plus twice the clocks' skew. Only applied entries or the newest
 // snapshot count as known. The cluster may have replaced the rest of the log, so rosters and departures in it are ignored. Its
 // other entries are applied.
 package recovery
@@ -73,8 +73,9 @@ type Recovery struct {
 	LastTerm      uint64            `json:"last_term"`
 	AppliedIndex  uint64            `json:"applied_index"`
 	SnapshotIndex uint64            `json:"snapshot_index"`
-	Members       []RecoveredMember `json:"members"` // before the recovery
-	Lost          []string          `json:"lost"`    // node ids
+	Members       []RecoveredMember `json:"members"`        // before the recovery
+	Lost          []string          `json:"lost"`           // node ids
+	NoSharesFrom  time.Time         `json:"no_shares_from"` // windows that begin from then until SharesFrom admit nothing
 	SharesFrom    time.Time         `json:"shares_from"`
 	Backup        string            `json:"backup"` // path of the copy; "" if nothing was done
 	Done          bool              `json:"done"`
@@ -135,10 +136,12 @@ func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 	if !begun {
 		plan = datadir.RecoveryPlan{
 			Version: 1, Previous: mark.ClusterID, ClusterID: peer.RecoveredClusterID(mark.ClusterID), Lost: report.Lost, At: now.UnixMilli(),
-			Until: o.DeadSince.Add(unheardHorizon(cfg)).UnixMilli(),
+			// A dead node acted in no window that began after its death, however far ahead its horizon was.
+			Until: o.DeadSince.Add(2 * cfg.Limits.MaxClockSkew.D()).UnixMilli(),
 		}
 	}
 	report.Lost, report.SharesFrom = plan.Lost, time.UnixMilli(max(plan.Until, s.fsm.Limiter().Horizon)).UTC()
+	report.NoSharesFrom = time.UnixMilli(s.fsm.Limiter().Horizon).UTC()
 	if begun {
 		report.Cluster, report.Becomes, report.Backup = plan.Previous, plan.ClusterID, plan.Backup
 	}
@@ -172,12 +175,6 @@ func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 	}
 	report.Done = true
 	return report, nil
-}
-
-// unheardHorizon returns how far a lost leader's horizon can have been ahead of its death: a lease or a restore, plus clock
-// skew.
-func unheardHorizon(cfg config.Config) time.Duration {
-	return max(membership.MaxRestoreTime, time.Duration(cfg.Limits.Lease)) + 2*time.Duration(cfg.Limits.MaxClockSkew)
 }
 
 func ownAddress(r Recovery) string {

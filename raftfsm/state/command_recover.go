@@ -14,7 +14,7 @@ type RecoverCluster struct {
 	ClusterID string       `cbor:"2,keyasint"` // and from now on
 	Node      string       `cbor:"3,keyasint"` // the one that is left
 	Lost      []string     `cbor:"4,keyasint"` // all others, voters or not
-	Until     int64        `cbor:"5,keyasint"` // Unix milliseconds: no horizon of the lost nodes is later
+	Until     int64        `cbor:"5,keyasint"` // Unix milliseconds: the lost nodes acted in no window that begins later
 	Committed uint64       `cbor:"6,keyasint"` // up to which entry this node knows that all is committed
 	Since     int64        `cbor:"7,keyasint"` // Unix milliseconds: the horizon as of that entry
 	Audit     []AuditEvent `cbor:"8,keyasint"`
