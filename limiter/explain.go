@@ -38,6 +38,8 @@ const (
 	ReasonClosed Reason = 22
 	// ReasonLeft means that the node is leaving the cluster permanently.
 	ReasonLeft Reason = 23
+	// ReasonPledge means that the node has used what it pledged, and the log has not taken a higher pledge.
+	ReasonPledge Reason = 24
 )
 
 // Milli is a number of units in thousandths: token buckets gain parts of units.
@@ -165,6 +167,9 @@ func (l *ledger) whyUndecided(v *view, c *Charge, t instant) Reason {
 	if sh, b := l.at(c); b != nil {
 		if st := l.stand(sh, v, b, b.grid().at(t.ms), c.Rule.Limit, t); st.undecided {
 			return st.undecidedBy
+		}
+		if l.pledges(b) {
+			return ReasonPledge
 		}
 	}
 	return ReasonRoom
@@ -381,6 +386,7 @@ var reasonTexts = map[Reason]string{
 	ReasonRoster:   "no_roster",
 	ReasonHorizon:  "beyond_horizon",
 	ReasonGone:     "window_gone",
+	ReasonPledge:   "pledge_pending",
 	ReasonRoom:     "no_room",
 	ReasonOpenNext: "next_window_open",
 	ReasonClosed:   "closed",

@@ -71,6 +71,9 @@ func (q *bequest) of(leaver string) *inheritance {
 
 // covers reports whether the leaver knew what it had done in a window.
 func (i *inheritance) covers(w grid, n int64) bool {
+	if i.ofPledges() && !w.span.pledged() {
+		return false
+	}
 	return w.length() >= recordedMillis && w.aligned(n) > i.lostThrough && w.end(n)+w.length()+i.slack > i.ended &&
 		(w.end(n)+w.length() > i.until || i.entries.Load() != nil)
 }
@@ -101,7 +104,7 @@ type legacy struct {
 // each calls visit for b's entries in the runs that hold part n. If a part has none, that of b's overflow cell stands for it.
 func (g *legacy) each(b *bucket, n int64, visit func(part int64, e *inherited)) {
 	w := b.grid()
-	if g.list == nil || w.begin(w.first(n)) > g.mark {
+	if g.list == nil || g.list.ofPledges() || w.begin(w.first(n)) > g.mark {
 		return
 	}
 	var seen uint32
@@ -137,7 +140,12 @@ func (l *ledger) inherits(v *view, k int, b *bucket, n int64) bool {
 // addEstates adds to the sheet around part n what the leavers whose shares count have spent.
 func (l *ledger) addEstates(s *sheet, v *view, b *bucket, n int64) {
 	for k := range v.legacies {
-		if l.inherits(v, k, b, n) {
+		if g := &v.legacies[k]; g.list.ofPledges() && b.span.pledged() {
+			// inheritedShare leaves the pledge out. It shows as used, so that Remaining does not promise it.
+			r := v.governing(b.span.begin(n))
+			s.used[0] += min(g.list.taken(b, n), r.share(b.id.low(), r.position(g.leaver), b.limit)*grains)
+			s.foreign = true
+		} else if l.inherits(v, k, b, n) {
 			v.legacies[k].each(b, n, func(part int64, e *inherited) {
 				if part > n && l.off&countPartsAhead != 0 {
 					return
@@ -154,7 +162,11 @@ func (l *ledger) addEstates(s *sheet, v *view, b *bucket, n int64) {
 func (l *ledger) inheritedShare(v *view, r *rosterView, b *bucket, n, limit int64) (sum int64) {
 	for i := 0; r != nil && i < len(r.heritage); i++ {
 		if h := r.heritage[i]; l.inherits(v, h.legacy, b, n) {
-			sum += r.share(b.id.low(), h.slot, limit) * grains
+			share := r.share(b.id.low(), h.slot, limit) * grains
+			if list := v.legacies[h.legacy].list; list.ofPledges() && l.off&inheritUnpledged == 0 {
+				share = max(share-list.taken(b, n), 0)
+			}
+			sum += share
 		}
 	}
 	return sum
@@ -404,7 +416,7 @@ func (l *ledger) announce(old, v *view) {
 			continue
 		}
 		for _, e := range *list.entries.Load() {
-			if e.cell {
+			if e.cell || list.ofPledges() { // pledges do not name their limits
 				continue
 			}
 			sh := &l.shards[shardOf(&e.id)]
@@ -419,7 +431,7 @@ func (l *ledger) announce(old, v *view) {
 			sh.mu.Unlock()
 		}
 	}
-	if v.welcomes(old) {
+	if n := len(v.legacies); v.welcomes(old) || n > len(old.legacies) && v.legacies[n-1].list.ofPledges() {
 		l.retell()
 	}
 }

@@ -47,6 +47,7 @@ type ledger struct {
 	leftCensus     atomic.Pointer[census] // of the nodes that left it to this one
 
 	shards [shardCount]shard
+	book   pledgeBook
 
 	listMu sync.Mutex
 	lists  map[[32]byte]*bequest // what leavers handed over
@@ -58,6 +59,7 @@ type ledgerConfig struct {
 	self        string
 	inc         uint64
 	available   bool
+	pledges     bool
 	skewMillis  int64
 	maxBuckets  int
 	past        []stretch // in which earlier processes acted
@@ -101,6 +103,7 @@ func newLedger(c ledgerConfig) *ledger {
 	l.times.Store(before)
 	l.view.Store(&view{})
 	l.peers.add(c.self)
+	l.book.on, l.book.ready = c.pledges, make(chan struct{}, 1)
 	l.startPhases(c.startMono)
 	l.relay.news.kind, l.relay.levels.kind = typeRelay, typeLevels
 	for i := range l.shards {
@@ -306,12 +309,18 @@ func (l *ledger) try(v *view, c *Charge, t instant) Outcome {
 		return Undecided // the cell does not know what the bucket spent in the window before
 	}
 	b.goBy(c.Rule.Limit)
+	l.redeem(sh, v, b, n, c.Rule.Limit, t)
 	s := l.stand(sh, v, b, n, c.Rule.Limit, t)
 	if s.undecided {
 		return Undecided
 	}
 	if c.Cost*grains > s.room {
 		return Refused
+	}
+	if l.pledges(b) {
+		if outcome := l.tryPledged(sh, b, n, c.Cost*grains, &s, t); outcome != Admitted {
+			return outcome
+		}
 	}
 	win := l.window(b, n)
 	if win == nil {

@@ -15,6 +15,7 @@
 //   - Packets: [Transport], [MaxPacket], [PacketNumber], [Limiter.Receive].
 //   - Leaving: [Limiter.Leave], [Limiter.Leaving], [Bequest], [Limiter.WriteBequest], [Limiter.StoreBequest].
 //   - Token buckets under a new roster: [Limiter.TakeCensus], [Limiter.Census], [Limiter.StoreCensus], [MaxCensus].
+//   - Pledges: [Pledge], [Limiter.ResumePledges], [Limiter.NextPledges], [Limiter.Pledged], [Limiter.MayInherit], [Limiter.StorePledges].
 //   - Explanations: [Limiter.Explain], [Explanation], [CellView], [AskView], [PeerView], [Refusal], [Reason], [Milli], [Sum],
 //     [Total].
 //   - Metrics: [Limiter.Stats], [Stats], [AuditStats], [WaitBounds], [Limiter.Peers], [PeerStats].
@@ -68,6 +69,9 @@ type Config struct {
 	Clock func() time.Time
 	// Transport sends packets to other nodes. It may be nil for a single node.
 	Transport Transport
+	// Pledges lets calendar weeks, months and years outlive this machine. The caller must then serve NextPledges. It must be
+	// the same on all nodes, at every start.
+	Pledges bool
 	// Isolation is Strict by default.
 	Isolation Isolation
 	// MaxClockSkew bounds how far the nodes' clocks are believed to differ. 0 means DefaultMaxClockSkew.
@@ -137,7 +141,7 @@ func Open(cfg Config) (*Limiter, error) {
 		l.clock = time.Now
 	}
 	lc := ledgerConfig{
-		self: cfg.NodeID, inc: cfg.Incarnation, available: cfg.Isolation == Available,
+		self: cfg.NodeID, inc: cfg.Incarnation, available: cfg.Isolation == Available, pledges: cfg.Pledges,
 		skewMillis: cfg.MaxClockSkew.Milliseconds(), maxBuckets: cfg.MaxBuckets, startMono: l.instant().mono,
 	}
 	if err := l.load(&lc); err != nil {

@@ -55,6 +55,10 @@ func (l *ledger) stand(sh *shard, v *view, b *bucket, n, limit int64, t instant)
 		if w := b.find(n); w != nil {
 			s.room = -w.net()
 		}
+		if taken, ok := l.redeemable(sh, v, b, n, limit); ok {
+			base := l.share(b, v.governing(g.begin(n)), limit) - taken
+			s = standing{base: base, room: s.room + base}
+		}
 		return s
 	}
 	r := v.governing(g.begin(n))

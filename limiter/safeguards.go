@@ -41,6 +41,10 @@ const (
 	replayRosters                              // a proof goes through all rosters since its beginning
 	censusOfSpending                           // a census fills only buckets that no node has touched
 	censusOfAll                                // a node that a census lacks may have spent everything
+	keepPledges                                // a node takes no more than it has pledged
+	pledgeGifts                                // gifts count towards the pledge
+	resumePledges                              // a lost window stays lost until the earlier pledges are known
+	inheritUnpledged                           // an heir gets only what a removed node has not pledged
 
 	safeguardsEnd // the first unused bit
 )

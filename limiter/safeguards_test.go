@@ -38,6 +38,10 @@ var without = map[safeguards]string{
 	replayRosters:       "proof by the newest roster",
 	censusOfSpending:    "census fills everything",
 	censusOfAll:         "census without the dead",
+	keepPledges:         "beyond the pledge",
+	pledgeGifts:         "gifts beyond the pledge",
+	resumePledges:       "earlier pledges unknown",
+	inheritUnpledged:    "pledges inherited",
 }
 
 // tokenSafeguards concern only token buckets, so they are tested with scenes.
@@ -70,6 +74,8 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 				plan = partSchedule
 			} else if s&slowSafeguards != 0 {
 				plan = slowSchedule
+			} else if s&(keepPledges|pledgeGifts|resumePledges|inheritUnpledged) != 0 {
+				plan = calendarSchedule
 			}
 			wantMissed(t, plan, func(o *simOptions) { o.unsafely = s.switchOff })
 		})
@@ -94,6 +100,10 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 			wantMissed(t, sceneSchedule, change)
 		})
 	}
+	t.Run("pledges after the removal", func(t *testing.T) {
+		t.Parallel()
+		wantMissed(t, calendarSchedule, func(o *simOptions) { o.unfenced = true })
+	})
 }
 
 func wantMissed(t *testing.T, plan func(uint64) *schedule, change func(*simOptions)) {

@@ -49,11 +49,12 @@ const (
 	opDrain               // every node is asked for bucket other until it refuses
 	opGovern              // time moves to a milliseconds after the newest roster begins to govern
 	opCensus              // node takes a census
+	opWriteOff            // other inherits what node, which is out of the roster, has not pledged
 )
 
 var opNames = [...]string{"advance", "edge", "take", "horizon", "leader", "join", "remove", "replace", "reorder", "learn", "late",
 	"limit", "crash", "start", "clock", "pause", "resume", "cut", "split", "heal", "net", "replay", "news", "sweep", "refund", "reset", "hand back",
-	"forget", "stall", "die", "depart", "bequeath", "leave", "lose lists", "hoard", "drain", "govern", "census"}
+	"forget", "stall", "die", "depart", "bequeath", "leave", "lose lists", "hoard", "drain", "govern", "census", "write off"}
 
 const (
 	toAttacker = -1 // goes to another node at each refusal
@@ -114,10 +115,10 @@ func (s *sim) do(st step) {
 	case opAdvance:
 		s.advance(st.a)
 	case opEdge:
-		w := s.buckets[st.other].rule.Window * 1000
-		to := s.now - s.now%w + w - st.a
+		w := span(s.buckets[st.other].rule.Window * 1000)
+		to := w.end(w.at(s.now)) - st.a
 		if to <= s.now {
-			to += w
+			to += w.length()
 		}
 		s.advance(to - s.now)
 	case opTake:
@@ -246,6 +247,8 @@ func (s *sim) do(st step) {
 		if runs {
 			s.attempt(n, s.newRequest([]int{st.other}, func(most int64) int64 { return max(most*st.a/100, 1) }, false))
 		}
+	case opWriteOff:
+		s.writeOff(n, s.nodes[st.other%len(s.nodes)])
 	case opCensus:
 		s.census(n)
 	case opDrain:
@@ -318,8 +321,11 @@ func randomSchedule(seed uint64) *schedule {
 	case 1:
 		return g.partScenes()
 	}
-	if seed%16 == 0 {
+	switch seed % 16 {
+	case 0:
 		return g.slowScenes()
+	case 8:
+		return g.calendars()
 	}
 	rounds := 40 + g.rng.IntN(140)
 	o := &g.p.opt
@@ -540,7 +546,7 @@ func (g *planner) offset() int64 {
 // jump lets a clock be wrong for a while, by up to months; the node may lead meanwhile, or start. Then time may come to where the clock was.
 func (g *planner) jump(node int) {
 	b := g.anyBucket()
-	w := g.p.opt.buckets[b].rule.Window * 1000
+	w := g.p.opt.buckets[b].rule.Length() * 1000
 	by := int64(g.pick(int(w/2), int(w), int(2*w), int(3*w), 60_000, 3_600_000, 8*3_600_000, 49*3_600_000, 40*86_400_000))
 	by += g.rng.Int64N(w/4 + 1)
 	back := g.rng.IntN(5) == 0 // it is behind

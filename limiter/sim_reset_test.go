@@ -45,7 +45,7 @@ func (s *sim) commitHandBack(b int) {
 
 // commitForget drops what was handed back so long ago that nothing from before counts, by any clock of the schedule.
 func (s *sim) commitForget(b int) {
-	w := s.buckets[b].rule.Window * 1000
+	w := s.buckets[b].rule.Length() * 1000
 	s.changeResets(b, func(r Reset) (Reset, bool) {
 		newest := s.log[len(s.log)-1].Resets
 		last := slices.MaxFunc(newest, func(x, y Reset) int { return int(x.Generation) - int(y.Generation) })

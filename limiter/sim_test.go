@@ -37,6 +37,8 @@ type simOptions struct {
 	dozing     bool // the nodes' monotonic clocks stand still while they pause
 	lateMark   bool // the persisted mark is where the clock is, not ahead of it
 	oneStretch bool // the time before the clock last jumped is not persisted
+	pledges    bool
+	unfenced   bool // the log takes pledges of a node that has an heir
 	crowded    bool // the token files are full
 	noUptime   bool // the machines do not tell how long they have run
 	anyLeave   bool // the log takes a leave though its list knows nothing of what the leaver inherited since
@@ -82,6 +84,7 @@ type simNode struct {
 	leaving bool     // persisted
 	left    bool     // a log entry says so
 	offers  []simOffer
+	pledges []Pledge            // in the log
 	lists   map[[32]byte][]byte // what leavers handed over, as stored
 	buffer  []simPacket
 	waiting []*simRequest
@@ -220,6 +223,7 @@ func (s *sim) start(n *simNode, how int) {
 	}
 	n.words = c.records.words
 	n.synced = slices.Clone(n.words)
+	c.pledges = s.opt.pledges
 	c.tokens = s.tokenFile(n, how, c.boot)
 	n.led = newLedger(c)
 	n.dying, n.corpse = 0, nil
@@ -380,7 +384,7 @@ func (s *sim) finish(n *simNode, r *simRequest, outcome Outcome) {
 // checkVerdict holds what the headers say against what was decided.
 func (s *sim) checkVerdict(n *simNode, r *simRequest, i int, whole Outcome) {
 	c, v := &r.charges[i], &r.verdicts[i]
-	most, patience := c.Rule.Limit, c.Rule.Window
+	most, patience := c.Rule.Limit, c.Rule.Seconds((s.clock(n)-r.stale)/1000)
 	if c.Rule.Algorithm == TokenBucket {
 		most, patience = c.Rule.Burst, c.Rule.Window*(c.Rule.Burst/max(c.Rule.Limit, 1)+2)
 	}
@@ -587,6 +591,7 @@ func (s *sim) advance(ms int64) {
 		if !n.late {
 			s.learn(n, len(s.log))
 		}
+		s.pledge(n)
 	}
 	s.deliver()
 	for _, n := range s.nodes {

@@ -38,6 +38,7 @@ type shard struct {
 	live      int
 	classes   [256]int32
 	cells     map[BucketID]*bucket
+	pledges   map[pledgeKey]pledge
 	// Where sweeping, packing and telling go on.
 	sweepAt, trimAt int
 	sweepBlock      block

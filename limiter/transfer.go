@@ -106,7 +106,7 @@ func (l *ledger) hopeful(v *view, charges []Charge, i int, t instant, w *waiter)
 		return false
 	}
 	r := v.governing(b.grid().begin(n))
-	if w != nil && l.guest(sh, v, b, r, &s, n, c, t) {
+	if w != nil && (l.guest(sh, v, b, r, &s, n, c, t) || l.pledges(b) && l.awaitsPledge(v, b, r, &s, n, limit, asked(charges, i)*grains+b.ask.byPart[n&1], t)) {
 		if !w.probe {
 			w.guest = true
 		}
@@ -394,6 +394,7 @@ func (l *ledger) onAsk(t instant, from uint16, h header, m *askMessage, out *out
 
 // give is the loan itself. It lies in the asker's part.
 func (l *ledger) give(sh *shard, v *view, b *bucket, t instant, from uint16, h header, m *askMessage, answer *answerMessage) {
+	l.redeem(sh, v, b, m.n, m.limit, t)
 	s := l.stand(sh, v, b, m.n, m.limit, t)
 	if s.undecided {
 		return
@@ -406,6 +407,10 @@ func (l *ledger) give(sh *shard, v *view, b *bucket, t instant, from uint16, h h
 	}
 	// What is on its way, or was lost on it, counts towards what is wanted.
 	need := ceilUnits(m.want-(answer.cell-heard)) * grains
+	if need > 0 && l.pledges(b) && l.off&pledgeGifts == 0 {
+		room, _ := l.pledgedRoom(sh, b, m.n, need, &s, t)
+		s.room = min(s.room, room)
+	}
 	if w := b.ask.waiters; w != nil && (s.room >= w.units || l.keeps(b, h.sender)) {
 		s.room -= b.ask.waiting
 	}

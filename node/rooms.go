@@ -236,6 +236,7 @@ func (n *Node) openLimiter(secrets *state.ClusterSecrets) (*limiter.Limiter, err
 		Clock:        n.opts.given,
 		Transport:    n.gossip,
 		Isolation:    limiter.Strict,
+		Pledges:      true,
 		MaxClockSkew: time.Duration(n.cfg.Limits.MaxClockSkew),
 		MaxBuckets:   n.cfg.Limits.MaxBuckets,
 		Logger:       n.log.With("component", "limiter"),

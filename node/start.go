@@ -412,7 +412,8 @@ func (n *Node) startLimiter(ctx context.Context) error {
 			n.limits.Set(l)
 			// The state may have moved between the reading and the publishing: from here on followState sees to it.
 			n.settings.TellLimiter()
-			n.wg.Go(func() { n.departure.KeepCensus(ctx, l) })
+			n.wg.Go(func() { n.departure.KeepShares(ctx, l) })
+			n.wg.Go(func() { n.departure.KeepPledges(ctx, l) })
 			if l.Leaving() {
 				n.draining.Store(true)
 				n.departure.Resume(ctx)

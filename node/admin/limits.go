@@ -222,6 +222,7 @@ var refusalTexts = map[limiter.Reason]string{
 	limiter.ReasonRoom:     "there is nowhere left to count",
 	limiter.ReasonOpenNext: "the node's clock was ahead: it acted in the next window already",
 	limiter.ReasonClosed:   "the node is being shut down",
+	limiter.ReasonPledge:   "the node has used what it pledged of a calendar window, and waits for the cluster's log",
 	limiter.ReasonLeft:     "the node is leaving the cluster permanently",
 }
 

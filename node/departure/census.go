@@ -20,11 +20,13 @@ const (
 	censusCalls = 8
 	// censusRest is the longest pause between attempts while a member does not answer.
 	censusRest = 16 * time.Second
+	// lostEvery is how often a node looks for removed nodes without an heir.
+	lostEvery = 2 * time.Second
 )
 
-// KeepCensus lets the limiter find out what other nodes have spent of token buckets, whenever nodes have come or gone. It
-// returns when ctx ends.
-func (d *Departure) KeepCensus(ctx context.Context, lim *limiter.Limiter) {
+// KeepShares gets back what nodes that come and go would cost: the content of token buckets, and the shares of lost nodes in
+// long windows. It returns when ctx ends.
+func (d *Departure) KeepShares(ctx context.Context, lim *limiter.Limiter) {
 	changed := make(chan struct{}, 1) // the horizon rises every second
 	defer d.fsm.Subscribe(func() {
 		select {
@@ -32,13 +34,20 @@ func (d *Departure) KeepCensus(ctx context.Context, lim *limiter.Limiter) {
 		default:
 		}
 	})()
-	var next time.Time
+	var next, nextLost time.Time
 	for rest := time.Second; ; {
 		if time.Now().After(next) && lim.TakeCensus(func(add func(string, []byte)) {
 			d.askCensus(ctx, add)
 			next, rest = time.Now().Add(rest), min(2*rest, censusRest)
 		}) {
 			rest = time.Second
+		}
+		if time.Now().After(nextLost) {
+			nextLost = time.Now().Add(lostEvery)
+			if err := d.inheritLost(ctx, lim); err != nil && ctx.Err() == nil {
+				d.log.Warn("a removed node's shares are not taken over", "error", err)
+				nextLost = time.Now().Add(censusRest)
+			}
 		}
 		select {
 		case <-changed:

@@ -52,6 +52,11 @@ func Check(key, value []byte) error {
 		err = state.Unmarshal(value, new(state.NodeInfo))
 	case Reset:
 		err = state.Unmarshal(value, new(state.Reset))
+	case Pledge:
+		var p state.Pledge
+		if err = state.Unmarshal(value, &p); err == nil && (len(key) < 9 || len(p.Bucket) != 16) {
+			err = errors.New("not a pledge")
+		}
 	case Settings:
 		err = state.Unmarshal(value, new(state.Settings))
 	case Level:

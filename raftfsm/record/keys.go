@@ -61,6 +61,7 @@ const (
 	Limiter        Kind = 'l' // l -> LimiterState
 	Node           Kind = 'N' // N<node> -> NodeInfo
 	Reset          Kind = 'Z' // Z<bucket> -> Reset
+	Pledge         Kind = 'P' // P<time><node> 0 <bucket><number> -> Pledge; time is its Until. From level 3 on
 	Once           Kind = 'w' // w<hash> -> OnceRecord
 	OnceEnd        Kind = 'W' // W<time><hash>; time is the record's ExpiresAt
 	Settings       Kind = 'p' // p<version> -> Settings

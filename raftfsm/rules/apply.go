@@ -83,6 +83,8 @@ func dispatch(b *Batch, command state.Command) state.Result {
 		return horizon(b, c)
 	case state.SetRoster:
 		return setRoster(b, c)
+	case state.RaisePledges:
+		return raisePledges(b, c)
 	case state.ResetBucket:
 		return resetBucket(b, c)
 	case state.Leave:

@@ -112,6 +112,7 @@ var decoders = map[uint16]func([]byte) (Command, error){
 	TypePutNode:        decodeAs[PutNode],
 	TypeBarrier:        decodeAs[Barrier],
 	TypeSetPassword:    decodeAs[SetPassword],
+	TypeRaisePledges:   decodeAs[RaisePledges],
 	TypeResetBucket:    decodeAs[ResetBucket],
 	TypeLeave:          decodeAs[Leave],
 

@@ -59,6 +59,7 @@ const (
 	TypeRecordKeyUse      uint16 = 39
 	TypeRevokeKeyBySecret uint16 = 40
 	TypeSetKeyLimit       uint16 = 90
+	TypeRaisePledges      uint16 = 105
 
 	TypeUseOnce          uint16 = 34
 	TypeRegisterIdentity uint16 = 35

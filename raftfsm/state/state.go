@@ -37,7 +37,7 @@
 //   - Usage: [AddUsage], [PruneUsage], [UsageMark], [UsageExtent]; its rows: [UsageWriter], [UsageReader], [ValidUsage],
 //     [UsageName], [UsageDay], [MaxUsageName], [UsageCells], [WholeDay], [UsageCounts], [UsageAdmitted].
 //   - The cluster: [PutNode], [PutSettings], [RaiseLevel], [RecoverCluster], [AppendAudit], [Prune], [Barrier].
-//   - The limiter: [Horizon], [SetRoster], [Leave], [ResetBucket], [ResetTarget].
+//   - The limiter: [Horizon], [SetRoster], [Leave], [ResetBucket], [ResetTarget], [RaisePledges], [Pledge], [MaxPledges].
 //
 // # Results and bytes
 //
