@@ -124,7 +124,7 @@ func TestCheck_CostAndDryRun(t *testing.T) {
 			t.Errorf("cost %d: %+v, want allowed %v and %d left", step.cost, got, step.allowed, step.left)
 		}
 	}
-	if got := e.checkOne(key, object{"key": "closed", "limit": 0, "window_seconds": 60}); got.allowed || got.wait < 1 {
+	if got := e.checkOne(key, object{"key": "closed", "limit": 0, "window_seconds": 60}); got.allowed || got.wait != 0 {
 		t.Errorf("limit 0: %+v", got)
 	}
 }
@@ -244,7 +244,6 @@ func TestCheck_Refuses(t *testing.T) {
 		{`{"key":"k","limit":-1,"window_seconds":0}`, 422, "limit window_seconds"},
 		{`{"key":"k","limit":1000000000001,"window_seconds":2678401}`, 422, "limit window_seconds"},
 		{`{"key":"k","limit":5,"window_seconds":1,"algorithm":"token_bucket","burst":0}`, 422, "burst"},
-		{`{"key":"k","limit":0,"window_seconds":1,"algorithm":"token_bucket"}`, 422, "limit"},
 		{`{"key":"k","limit":5,"window_seconds":1,"algorithm":"token_bucket","burst":9,"cost":10}`, 422, "cost"},
 		{`{"key":"k","limit":5,"window_seconds":1,"algorithm":"leaky","cost":6}`, 422, "algorithm"},
 		{`{"key":"k","limit":5,"window_seconds":1,"burst":7}`, 422, "burst"},

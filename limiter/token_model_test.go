@@ -207,6 +207,9 @@ func checkTokenVerdict(t *testing.T, m *tokenModel, rule Rule, at instant, cost 
 		retry = max(clampRefill(m.after(min(cost, rule.Burst)), 1e9), 1)
 	}
 	full := (at.ms + clampRefill(m.after(rule.Burst), 1e6) + 999) / 1000
+	if want == Refused {
+		full = (at.ms + max(clampRefill(m.after(min(cost, rule.Burst)), 1e6), 1) + 999) / 1000
+	}
 	if v.Outcome != want || v.Remaining != remaining || v.Limit != rule.Limit || v.ResetAt != full || v.RetryAfter != retry || v.Waited {
 		t.Fatalf("at %+v: %+v of %+v, want outcome %d, %d remaining, full at %d, retry after %d", at, v, rule, want, remaining, full, retry)
 	}

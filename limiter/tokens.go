@@ -478,7 +478,8 @@ func (l *ledger) reportTokens(v *view, c *Charge, verdict *Verdict, t instant, l
 	}
 	verdict.Remaining = min(verdict.Remaining, c.Cost-1)
 	// What costs more than the burst never passes: it may at least be told when the bucket is full.
-	verdict.RetryAfter = max(ceilDiv(after(min(c.Cost, c.Rule.Burst)), 1e9), 1)
+	wait := max(after(min(c.Cost, c.Rule.Burst)), 1)
+	verdict.RetryAfter, verdict.ResetAt = ceilDiv(wait, 1e9), ceilDiv(t.ms+ceilDiv(wait, 1e6), 1000)
 	return l.whyRefused(v, b, c, &standing{lost: own == 0 && t.mono < l.heldUntil}, t, last)
 }
 

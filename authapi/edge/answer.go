@@ -145,12 +145,17 @@ func (c *Call) writeRefused() {
 	c.writeErrorCode("rate_limit_exceeded")
 	wait := d.RetryAfter()
 	b := strconv.AppendInt(c.scratch[:0], wait, 10)
-	h.SetCanonical(web.HeaderRetryAfter, b)
+	if wait > 0 {
+		h.SetCanonical(web.HeaderRetryAfter, b)
+	}
 	b = append(b[:0], `{"type":"https://iana.org/assignments/http-problem-types#quota-exceeded","title":"Too Many Requests","status":429,`...)
-	b = append(b, `"detail":"the limit is used up; retry_after says when to come back","code":"rate_limit_exceeded","request_id":"`...)
+	b = d.AppendRefusal(append(b, `"detail":"`...))
+	b = append(b, `","code":"rate_limit_exceeded","request_id":"`...)
 	b = append(b, c.idBuf[:c.idLen]...)
-	b = append(b, `","retry_after":`...)
-	b = strconv.AppendInt(b, wait, 10)
+	b = append(b, '"')
+	if wait > 0 {
+		b = strconv.AppendInt(append(b, `,"retry_after":`...), wait, 10)
+	}
 	b = append(b, `,"violated-policies":[`...)
 	sep := `"`
 	for i := range d.Len() {

@@ -168,7 +168,8 @@ func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential
 		return nil, a.unknownKey(c, raw)
 	}
 	if errors.Is(err, credential.ErrUnknown) && !stale {
-		if c.peekAddress() {
+		// With a limit of 0 every address is exhausted, and a session that is new on another node must still work.
+		if c.peekAddress() && c.decision.RetryAfter() > 0 {
 			return nil, policy.ErrRefused
 		}
 		if err := a.cluster.CatchUp(); err != nil {

@@ -116,6 +116,9 @@ func (d *Decision) GatherPayer(p *Payer, cost int64) {
 // Otherwise only policies by address count it, so that it cannot use up a limit that others share.
 func (d *Decision) GatherAddress(open bool, cost int64) {
 	p := d.live.policies.anonymous
+	if !open && Never(p.Rule, cost) {
+		cost = 1 // or the client would always get a 429 in place of its 401
+	}
 	d.gather(p, d.addressBucket(p), d.anonymousGroup(open), cost)
 }
 
@@ -203,6 +206,9 @@ func (d *Decision) Refund() {
 
 // tightest returns the policy that the X-RateLimit headers show; see Tighter.
 func (d *Decision) tightest() int {
+	if i := d.never(); i >= 0 {
+		return i
+	}
 	best := 0
 	for i := 1; i < d.n; i++ {
 		if d.tighter(i, best) {
@@ -225,6 +231,8 @@ func Tighter(pa *Limit, a *limiter.Verdict, pb *Limit, b *limiter.Verdict) bool 
 		return refusedA
 	case refusedA && a.RetryAfter != b.RetryAfter:
 		return a.RetryAfter > b.RetryAfter
+	case (refusedA || a.Remaining <= 0 && b.Remaining <= 0) && a.ResetAt != b.ResetAt:
+		return a.ResetAt > b.ResetAt // the next request has to wait for both
 	case refusedA:
 		return longer
 	}
@@ -238,8 +246,11 @@ func Tighter(pa *Limit, a *limiter.Verdict, pb *Limit, b *limiter.Verdict) bool 
 }
 
 // RetryAfter returns the longest wait among the policies that refuse, in seconds, at least 1. An earlier retry would be
-// refused.
+// refused. It returns 0 if no wait helps.
 func (d *Decision) RetryAfter() int64 {
+	if d.never() >= 0 {
+		return 0
+	}
 	wait := int64(1)
 	for i := range d.n {
 		if v := &d.verdicts[i]; v.Outcome == limiter.Refused {
@@ -309,8 +320,8 @@ func (d *Decision) shown(i int, now int64) (remaining, reset, wait int64) {
 	return d.policies[i].Shown(&d.verdicts[i], now)
 }
 
-// Shown returns a verdict's values for the headers: the units left, the end of the window in Unix seconds, and the seconds
-// until more may be available. For a token bucket, reset is when the bucket will be full.
+// Shown returns a verdict's values for the headers: the units left, the reset in Unix seconds, and the seconds to wait. The
+// reset of a refusal is when the request passes. Otherwise it is when the whole limit is there again.
 func (p *Limit) Shown(v *limiter.Verdict, now int64) (remaining, reset, wait int64) {
 	remaining, reset = min(max(v.Remaining, 0), p.most()), v.ResetAt
 	if v.Outcome == limiter.Undecided || reset <= 0 {

@@ -22,12 +22,12 @@ const (
 )
 
 // DescriptorEntry is one key of a descriptor with its value. In a DescriptorRule, the value "" matches any value, and a
-// trailing star matches a prefix. Each matching value gets a separate bucket.
+// star matches any text, also none. Each matching value gets a separate bucket.
 type DescriptorEntry struct{ Key, Value string }
 
 // DescriptorRule says which policy counts the descriptors of a domain that have exactly these entries, in this order. Rules are
-// matched entry by entry: an exact value wins over the longest prefix, and a prefix over any value. There is no backtracking,
-// so a configuration selects the same rules as in Envoy's reference service.
+// matched entry by entry: an exact value wins over a pattern, and a pattern over any value. Of several patterns, the one with
+// the most text besides its stars wins, then the first. There is no backtracking, as in Envoy's reference service.
 type DescriptorRule struct {
 	Domain  string
 	Entries []DescriptorEntry
@@ -43,13 +43,28 @@ type domains map[string]*descriptorNode
 type descriptorNode struct {
 	rule     *descriptorLimit // of descriptors that end here; nil for none
 	exact    map[DescriptorEntry]*descriptorNode
-	prefixes []descriptorPrefix // the longest first
+	patterns []descriptorPattern // in the order in which they are tried
 	any      map[string]*descriptorNode
 }
 
-type descriptorPrefix struct {
-	key, prefix string
-	node        *descriptorNode
+// descriptorPattern is an entry whose value has stars.
+type descriptorPattern struct {
+	DescriptorEntry
+	parts []string // the texts around the stars, at least two
+	node  *descriptorNode
+}
+
+// literal returns the length of the value without its stars.
+func (p *descriptorPattern) literal() int { return len(p.Value) - len(p.parts) + 1 }
+
+// matches takes the first occurrence of each inner part. That leaves the most for the later ones, so it never has to go back.
+func (p *descriptorPattern) matches(value string) bool {
+	last := len(p.parts) - 1
+	value, ok := strings.CutPrefix(value, p.parts[0])
+	for i := 1; ok && i < last; i++ {
+		_, value, ok = strings.Cut(value, p.parts[i])
+	}
+	return ok && strings.HasSuffix(value, p.parts[last])
 }
 
 // descriptorLimit is a rule: its policy, nil for unlimited.
@@ -113,15 +128,15 @@ func (n *descriptorNode) child(e DescriptorEntry) *descriptorNode {
 		}
 		return n.any[e.Key]
 	}
-	if prefix, ok := strings.CutSuffix(e.Value, "*"); ok {
-		for _, p := range n.prefixes {
-			if p.key == e.Key && p.prefix == prefix {
+	if parts := strings.Split(e.Value, "*"); len(parts) > 1 {
+		for _, p := range n.patterns {
+			if p.DescriptorEntry == e {
 				return p.node
 			}
 		}
 		made := &descriptorNode{}
-		n.prefixes = append(n.prefixes, descriptorPrefix{e.Key, prefix, made})
-		slices.SortStableFunc(n.prefixes, func(a, b descriptorPrefix) int { return len(b.prefix) - len(a.prefix) })
+		n.patterns = append(n.patterns, descriptorPattern{e, parts, made})
+		slices.SortStableFunc(n.patterns, func(a, b descriptorPattern) int { return b.literal() - a.literal() })
 		return made
 	}
 	if n.exact == nil {
@@ -138,8 +153,8 @@ func (n *descriptorNode) next(e DescriptorEntry) *descriptorNode {
 	if found := n.exact[e]; found != nil {
 		return found
 	}
-	for i := range n.prefixes {
-		if p := &n.prefixes[i]; p.key == e.Key && strings.HasPrefix(e.Value, p.prefix) {
+	for i := range n.patterns {
+		if p := &n.patterns[i]; p.Key == e.Key && p.matches(e.Value) {
 			return p.node
 		}
 	}

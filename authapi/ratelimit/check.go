@@ -273,10 +273,8 @@ func (ch *check) rule(wrong func(checkField, string)) limiter.Rule {
 		}
 	}
 	switch {
-	case r.Algorithm == limiter.TokenBucket && ch.given&fieldBurst == 0 && r.Limit == 0:
-		wrong(fieldLimit, "must be at least 1 for a token bucket without a burst")
 	case r.Algorithm == limiter.TokenBucket && ch.given&fieldBurst == 0:
-		r.Burst = r.Limit
+		r.Burst = max(r.Limit, 1)
 	case r.Algorithm == limiter.TokenBucket && (ch.burst < 1 || ch.burst > policy.MaxLimit):
 		wrong(fieldBurst, "must be 1 to 1000000000000")
 	case r.Algorithm == limiter.TokenBucket:
@@ -405,7 +403,7 @@ func (s *checkSlot) append(b []byte, now int64) []byte {
 	if reset <= 0 {
 		reset = s.rule.End(now)
 	}
-	if v.Outcome == limiter.Refused {
+	if v.Outcome == limiter.Refused && s.rule.Limit > 0 { // no wait helps against a limit of 0
 		retry = max(v.RetryAfter, 1)
 	}
 	b = append(b, `{"allowed":`...)

@@ -30,7 +30,7 @@ type DescriptorStatus struct {
 	Shadow bool
 	// Verdict is that of the descriptor alone.
 	Verdict limiter.Verdict
-	// Remaining is the number of units left, as in the headers. ResetAt is the end of the window in Unix seconds, and ResetIn
+	// Remaining is the number of units left, as in the headers. ResetAt is the value of X-RateLimit-Reset, and ResetIn
 	// the seconds until then.
 	Remaining, ResetAt, ResetIn int64
 
@@ -225,12 +225,12 @@ func checkDescriptors(domain string, list []Descriptor) error {
 }
 
 // DescriptorHeaders returns the limit headers for statuses. The X-RateLimit headers show the tightest limit. RateLimit-Policy
-// and RateLimit list all enforced limits. Retry-After is set if a limit is exceeded.
+// and RateLimit list all enforced limits. Retry-After is set if a limit is exceeded and waiting helps.
 func (s *Service) DescriptorHeaders(statuses []DescriptorStatus) []web.HeaderPair {
 	// One item for each policy, the tightest: names are unique in the header, whichever descriptors a policy counts.
 	var shown []*DescriptorStatus
 	tightest := -1
-	wait := int64(0)
+	wait, never := int64(0), false
 	for i := range statuses {
 		st := &statuses[i]
 		if st.Policy == "" || st.Shadow {
@@ -238,6 +238,7 @@ func (s *Service) DescriptorHeaders(statuses []DescriptorStatus) []web.HeaderPai
 		}
 		if st.Verdict.Outcome == limiter.Refused {
 			wait = max(wait, st.Verdict.RetryAfter, 1)
+			never = never || policy.Never(st.Rule, st.cost)
 		}
 		at := slices.IndexFunc(shown, func(o *DescriptorStatus) bool { return o.Policy == st.Policy })
 		switch {
@@ -275,7 +276,7 @@ func (s *Service) DescriptorHeaders(statuses []DescriptorStatus) []web.HeaderPai
 		{Name: string(web.HeaderPolicy), Value: string(policies)},
 		{Name: string(web.HeaderRateLimit), Value: string(limits)},
 	}
-	if wait > 0 {
+	if wait > 0 && !never {
 		headers = append(headers, web.HeaderPair{Name: string(web.HeaderRetryAfter), Value: strconv.FormatInt(wait, 10)})
 	}
 	return headers

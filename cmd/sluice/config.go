@@ -17,6 +17,9 @@ func (c *configCheckCommand) Run(env environment) error {
 	if err != nil {
 		return err
 	}
+	if err := cfg.CheckCosts(); err != nil {
+		return err
+	}
 	fmt.Fprintf(env.stdout, "%s: ok\n", c.Config)
 	for _, note := range cfg.Notes() {
 		fmt.Fprintf(env.stdout, "note: %s\n", note)

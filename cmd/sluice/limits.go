@@ -151,7 +151,11 @@ func writePolicy(w io.Writer, p *node.PolicyExplained, now time.Time) error {
 			fmt.Fprint(w, ", as far as those know that answered")
 		}
 		fmt.Fprintln(w)
-		fmt.Fprintln(w, nextText(p.NextPass, now))
+		if p.Limit == 0 {
+			fmt.Fprintln(w, "the limit is 0: nothing ever passes")
+		} else {
+			fmt.Fprintln(w, nextText(p.NextPass, now))
+		}
 	}
 	label := nodeLabels(p.Nodes)
 	if r := p.LastRefusal; r != nil {

@@ -130,6 +130,7 @@ func (c Config) readSettings(source, text string, kept bool) (next Config, secti
 	}
 	if len(set.Mistakes()) == 0 {
 		v.build()
+		v.costs()
 	}
 	mistakes = set.Mistakes()
 	for _, m := range v.mistakes {

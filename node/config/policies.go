@@ -57,6 +57,7 @@ func (c Config) Notes() []string {
 	notes = append(notes, c.openNotes()...)
 	notes = append(notes, c.routeNotes()...)
 	notes = append(notes, c.doorNotes()...)
+	notes = append(notes, c.zeroNotes()...)
 	notes = append(notes, c.SecretFileNotes()...)
 	if c.Limits.OnIsolation != "available" {
 		return notes

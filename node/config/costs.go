@@ -1,0 +1,54 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+
+	"sluice/authapi"
+)
+
+// CheckCosts returns a *ConfigError if a route costs more than one of its limits can ever admit. It is not part of Validate,
+// because earlier releases started with such a configuration.
+func (c Config) CheckCosts() error {
+	v := validator{c: &c}
+	if v.costs(); len(v.mistakes) > 0 {
+		return &ConfigError{Mistakes: v.mistakes}
+	}
+	return nil
+}
+
+func (v *validator) costs() {
+	limits, err := v.c.apiLimits()
+	if err != nil || v.kept || len(v.mistakes) > 0 {
+		return
+	}
+	for _, u := range authapi.UnpayableCosts(limits, v.c.apiRoutes()) {
+		key, field, most := "limits."+u.Policy, ".limit", u.Limit.Limit
+		if u.Plan != "" {
+			key = "plans." + u.Plan
+		} else if i := slices.IndexFunc(v.c.Limits.Policies, func(p PolicyConfig) bool { return p.Name == u.Policy }); i >= 0 {
+			key = fmt.Sprintf("limits.policies[%d]", i)
+		}
+		if u.Limit.Burst > 0 {
+			field, most = ".burst", u.Limit.Burst
+		}
+		v.fail(fmt.Sprintf("routes[%d].rules[%d].cost", u.Route, u.Rule),
+			"is %d and %s is %d, so such a request never passes: change one of them, or keep those callers out of the rule",
+			v.c.Routes[u.Route].Rules[u.Rule].Cost, v.also(key+field), most)
+	}
+}
+
+// zeroNotes names the limits that refuse everything.
+func (c *Config) zeroNotes() (notes []string) {
+	for _, p := range c.policies() {
+		if p.rule.Limit != 0 || p.shadow {
+			continue
+		}
+		note := p.title + " has a limit of 0 and refuses all that it counts"
+		if p.key == "limits.anonymous" {
+			note += ", also registrations and new tokens that another issuer has to be asked about; sign-ins go on by limits.sign_in"
+		}
+		notes = append(notes, note)
+	}
+	return notes
+}

@@ -1,0 +1,45 @@
+package config
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestCosts_AboveALimit(t *testing.T) {
+	t.Parallel()
+	const route = "[[routes]]\nname = 'r'\npath = '/r'\n[[routes.rules]]\nmethods = ['*']\ncost = 50\n"
+	const policy = "[[limits.policies]]\nname = 'p'\nby = ['key']\nlimit = 20\nwindow = '1s'\n"
+	for more, want := range map[string]string{
+		"":                         "",
+		"anonymous = true":         "limits.anonymous.limit is 10",
+		"[limits.user]\nlimit = 5": "limits.user.limit",
+		"[limits.user]\nlimit = 0": "",
+		policy:                     "limits.policies[0].limit",
+		policy + "shadow = true":   "",
+
+		policy + "algorithm = 'token_bucket'\nburst = 50":          "",
+		"[limits.api_key]\nalgorithm = 'token_bucket'\nburst = 49": "limits.api_key.burst",
+		"[plans.free]\nlimit = 5\nwindow = '1m'":                   "plans.free.limit",
+		"plans = ['none']\n[plans.free]\nlimit = 5\nwindow = '1m'": "",
+	} {
+		kept, err := Default().WithKept(1, route+more)
+		if err != nil {
+			t.Fatalf("%q, stored by an earlier release: %v", more, err)
+		}
+		_, applied := Default().WithSettings("new.toml", route+more)
+		for _, err := range []error{applied, kept.Config.CheckCosts()} {
+			if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), "is 50 and "+want) {
+				t.Errorf("%q: %v, want %q", more, err, want)
+			}
+		}
+	}
+}
+
+func TestNotes_LimitOfZero(t *testing.T) {
+	t.Parallel()
+	c := Default()
+	c.Limits.Anonymous.Limit = 0
+	if notes := strings.Join(c.Notes(), "\n"); !strings.Contains(notes, "limits.anonymous has a limit of 0") {
+		t.Errorf("notes: %q", notes)
+	}
+}
