@@ -159,7 +159,7 @@ linters:
           list-mode: strict
           files: ["**/authapi/gateway/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/edge$, sluice/authapi/histogram$,
-            sluice/authapi/policy$, sluice/authapi/queue$, sluice/authapi/web$, sluice/raftfsm/state$,
+            sluice/authapi/policy$, sluice/authapi/price$, sluice/authapi/queue$, sluice/authapi/web$, sluice/raftfsm/state$,
             github.com/valyala/fasthttp, go.opentelemetry.io/otel, golang.org/x/sys]
         room-authapi-grpcapi:
           list-mode: strict
@@ -222,7 +222,12 @@ linters:
         room-authapi-policy:
           list-mode: strict
           files: ["**/authapi/policy/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/queue$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm/state$, github.com/valyala/fasthttp]
+          allow: [$gostd, sluice/authapi/price$, sluice/authapi/queue$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm/state$,
+            github.com/valyala/fasthttp]
+        room-authapi-price:
+          list-mode: strict
+          files: ["**/authapi/price/*.go", "!$test"]
+          allow: [$gostd, golang.org/x/net]
         room-authapi-queue:
           list-mode: strict
           files: ["**/authapi/queue/*.go", "!$test"]
@@ -466,7 +471,7 @@ linters:
         # Whatever is not listed here is held to it, so that a new file is.
         path: ^(authapi|bench|cmd|node)/
       - linters: [forbidigo]
-        path: ^(limiter/(limiter|pace|wait|clock)|raftfsm/logstore/[a-z_]*)\.go$
+        path: ^(limiter/(limiter|pace|wait|clock|debt_collect)|raftfsm/logstore/[a-z_]*)\.go$
       - linters: [forbidigo]
         path: _test\.go
       # A test that stops on the first thing that is wrong needs no error of what it cleans up, and shows errors as text.

@@ -1,6 +1,18 @@
 package authapi
 
-import "sluice/authapi/policy"
+import (
+	"sluice/authapi/policy"
+	"sluice/authapi/price"
+)
+
+// Spender is implemented by Limits that keep the debts of charges after the answer.
+type Spender = policy.Spender
+
+// CostSource says where an upstream's answer states what its request has cost.
+type CostSource = price.Source
+
+// UnpricedAnswers returns how often a successful answer did not state the cost that a policy expects, or broke off.
+func (s *Server) UnpricedAnswers() uint64 { return s.gateway.UnpricedAnswers() }
 
 // Unpayable is a rule of a route that costs more than one of its limits ever admits at once.
 type Unpayable = policy.Unpayable

@@ -1,12 +1,17 @@
 package authapi_test
 
 import (
+	"net/netip"
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/valyala/fasthttp"
+
 	"sluice/authapi"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 )
 
@@ -61,3 +66,48 @@ func TestReset_IsOfTheLaterOfTwoEmptyLimits(t *testing.T) {
 	e.clock.Advance(time.Unix(reset, 0).Sub(e.clock.Now()))
 	e.want(e.verify("X-API-Key", key), 200, "")
 }
+
+func TestReset_OfARefusalIsWhenItPasses(t *testing.T) {
+	t.Parallel()
+	for name, r := range everyAlgorithm(3, 10) {
+		synctest.Test(t, func(t *testing.T) {
+			time.Sleep(time.Until(start.Add(900 * time.Millisecond)))
+			cfg, _, _, _ := edgeConfig(func(c *authapi.Config) { c.Clock, c.Limits, c.Limit.Anonymous = time.Now, realLimits(t, nil), r })
+			lv, err := policy.Compile(cfg.Limit, nil, nil, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			ask := func() (reset time.Time, err error) {
+				var d policy.Decision
+				var h fasthttp.ResponseHeader
+				d.Begin(cfg.Limits, lv, nil, netip.IPv6Loopback())
+				d.GatherAddress(true, 1)
+				err = d.Take(fixedSet{lv}, nil)
+				d.WriteHeaders(&h, time.Now().Unix(), false)
+				var unix int64
+				for key, value := range h.All() {
+					if strings.EqualFold(string(key), "X-RateLimit-Reset") {
+						unix, _ = strconv.ParseInt(string(value), 10, 64)
+					}
+				}
+				return time.Unix(unix, 0), err
+			}
+			for range 12 {
+				reset, err := ask()
+				for err == nil {
+					reset, err = ask()
+				}
+				time.Sleep(time.Until(reset) - time.Second)
+				_, early := ask()
+				time.Sleep(time.Until(reset))
+				if _, err := ask(); early == nil || err != nil {
+					t.Fatalf("%s: %v a second before the reset and %v at it", name, early, err)
+				}
+			}
+		})
+	}
+}
+
+type fixedSet struct{ set *policy.Set }
+
+func (f fixedSet) Live() *policy.Set { return f.set }

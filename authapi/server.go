@@ -98,6 +98,7 @@ func (s *Server) Serve(ln net.Listener) error {
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.SetDraining()
 	err := errors.Join(s.gate.Stop(), s.gateway.CloseWebSockets(ctx), s.http.ShutdownWithContext(ctx), s.gubernator.ShutdownWithContext(ctx))
+	s.gateway.SettleBills()
 	s.stop()
 	s.workers.Wait()
 	s.providers.Close()

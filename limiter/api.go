@@ -65,6 +65,7 @@ type Verdict struct {
 	ResetAt    int64
 	RetryAfter int64 // whole seconds, at least 1, until a request of this cost may pass; 0 if it may pass now
 	Waited     bool  // the decision waited for a message
+	Debt       int64 // units by which the bucket is below zero; see Limiter.Spend
 }
 
 // Isolation says what a node does in windows that begin beyond its horizon.

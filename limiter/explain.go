@@ -21,6 +21,8 @@ const (
 	ReasonQueue Reason = 6
 	// ReasonSilent means that this node's share is used up, and some nodes that may have shares to spare do not answer.
 	ReasonSilent Reason = 7
+	// ReasonDebt means that charges after the answer have to be worked off first.
+	ReasonDebt Reason = 12
 
 	// ReasonMark means that the clock is beyond the time mark that is safely on disk.
 	ReasonMark Reason = 16
@@ -75,6 +77,9 @@ type Explanation struct {
 	Lost bool
 	// Undecided is why the node can decide nothing now, 0 if it can.
 	Undecided Reason
+
+	// Debt is the units that all nodes have yet to take for charges after the answer, as far as this node knows.
+	Debt int64
 
 	Cells []CellView
 	Ask   *AskView // under way
@@ -309,13 +314,21 @@ func (l *ledger) explainPeers(b *bucket, t instant, e *Explanation) {
 // Explain returns the state of a bucket on this node. It changes nothing. If the rule has no window, Explain takes the rule
 // that this node last used for the bucket. ok is false if that rule is unknown, or if the rule is invalid.
 func (l *Limiter) Explain(bucket BucketID, rule Rule) (e Explanation, ok bool) {
-	return l.ledger.explain(l.instant(), bucket, rule)
+	if rule.Window == 0 {
+		rule = l.debts.rule(bucket)
+	}
+	t := l.instant()
+	if e, ok = l.ledger.explain(t, bucket, rule); ok {
+		l.explainDebt(t, &e)
+	}
+	return e, ok
 }
 
 // Total is the state of a bucket in the whole cluster.
 type Total struct {
 	Used, UsedBefore Milli // in the window, and in the one before
 	Remaining        int64 // whole units
+	Debt             int64 // whole units by which the bucket is below zero
 	// NextMillis is when a request would pass at the earliest, in Unix milliseconds, if nothing else is spent. It is 0 if no
 	// request can ever pass, or if no node can decide.
 	NextMillis int64
@@ -324,6 +337,7 @@ type Total struct {
 // Sum combines explanations that the nodes gave at about the same time. The result is exact if every node gave one. Fixed
 // windows other than that of the first part are left out. cost is the cost of the next request.
 func Sum(parts []Explanation, cost int64) (total Total) {
+	defer total.deduct(parts)
 	if len(parts) == 0 || !validRule(&parts[0].Rule) {
 		return total
 	}
@@ -382,6 +396,7 @@ var reasonTexts = map[Reason]string{
 	ReasonOverflow: "overflow_cell",
 	ReasonQueue:    "too_many_waiting",
 	ReasonSilent:   "nodes_silent",
+	ReasonDebt:     "in_debt",
 	ReasonMark:     "clock_beyond_mark",
 	ReasonRoster:   "no_roster",
 	ReasonHorizon:  "beyond_horizon",

@@ -10,7 +10,8 @@
 //
 //   - Opening and closing: [Config], [DefaultMaxClockSkew], [Isolation], [Open], [Limiter], [Limiter.Close].
 //   - Limits: [Rule], [Algorithm], [BucketID], [Limiter.Bucket].
-//   - Decisions: [Charge], [Verdict], [Outcome], [Limiter.Take], [Limiter.TryTake], [Limiter.Peek], [Limiter.Refund].
+//   - Decisions: [Charge], [Verdict], [Outcome], [Limiter.Take], [Limiter.TryTake], [Limiter.Peek], [Limiter.Refund],
+//     [Limiter.Spend], [Limiter.Debts].
 //   - The replicated state: [State], [Roster], [Reset], [Leave], [Limiter.SetState].
 //   - Packets: [Transport], [MaxPacket], [PacketNumber], [Limiter.Receive].
 //   - Leaving: [Limiter.Leave], [Limiter.Leaving], [Bequest], [Limiter.WriteBequest], [Limiter.StoreBequest].
@@ -94,6 +95,7 @@ type Limiter struct {
 	clock   func() time.Time
 	running *runningClock
 	ledger  *ledger
+	debts   debts
 	waiters sync.Pool
 	log     *slog.Logger
 	pace    pace
@@ -156,12 +158,13 @@ func Open(cfg Config) (*Limiter, error) {
 		l.ledger.depart()
 		l.left.Store(true)
 	}
-	if err := errors.Join(l.loadLists(), l.loadCensus(), l.raiseMark()); err != nil {
+	if err := errors.Join(l.debts.open(&cfg), l.loadLists(), l.loadCensus(), l.raiseMark()); err != nil {
 		return nil, errors.Join(err, l.release())
 	}
 	l.done.Add(2)
 	go l.keepMark()
 	go l.keepGossip()
+	l.done.Go(l.keepDebts)
 	return l, nil
 }
 
@@ -393,6 +396,17 @@ func (l *Limiter) Bucket(policy string, rule Rule, subject []byte) BucketID {
 // Take waits only if other nodes are believed to hold enough for the request to pass, and for 12 ms at most. If this node has no share in
 // the window, the first request for a bucket may wait for half a second.
 func (l *Limiter) Take(charges []Charge, verdicts []Verdict) Outcome {
+	if l.debts.mayCover(charges, verdicts) {
+		if l.refusedForDebt(charges, verdicts) {
+			return Refused
+		}
+		defer l.deductDebts(charges, verdicts)
+	}
+	return l.take(charges, verdicts)
+}
+
+// take is Take without regard to debts.
+func (l *Limiter) take(charges []Charge, verdicts []Verdict) Outcome {
 	if len(charges) == 0 {
 		return Admitted
 	}
@@ -421,6 +435,12 @@ var probe = waiter{probe: true}
 func (l *Limiter) TryTake(charges []Charge, verdicts []Verdict) (outcome Outcome, wouldWait bool) {
 	if len(charges) == 0 {
 		return Admitted, false
+	}
+	if l.debts.mayCover(charges, verdicts) {
+		if l.refusedForDebt(charges, verdicts) {
+			return Refused, false
+		}
+		defer l.deductDebts(charges, verdicts)
 	}
 	t := l.instant()
 	if !l.ledger.times.Load().allows(t.ms) {
@@ -454,7 +474,8 @@ func (l *Limiter) flush(out *outbox) {
 // Peek returns Take's verdict for one charge, without charging or waiting. If Take would wait for shares, the outcome is
 // Admitted.
 func (l *Limiter) Peek(charge Charge) Verdict {
-	return l.ledger.peek(l.instant(), charge)
+	t := l.instant()
+	return l.peekOwing(t, charge, l.owed(t, &charge))
 }
 
 // Refund gives back what Take charged for a request that was then answered with 503. charges must be the same slice, or copies
@@ -484,6 +505,9 @@ func (l *Limiter) SetState(s State) {
 func (l *Limiter) Receive(from string, packet []byte) {
 	l.packetsIn.Add(1)
 	l.bytesIn.Add(uint64(len(packet)))
+	if l.receiveDebts(from, packet) {
+		return
+	}
 	var out outbox
 	l.ledger.receive(l.instant(), from, packet, &out)
 	l.flush(&out)
@@ -512,7 +536,7 @@ func (l *Limiter) release() error {
 			l.log.Warn("no records for the previous version: it would have no share in the open windows", "error", err)
 		}
 	}
-	var errs []error
+	errs := []error{l.debts.close()}
 	if l.ledger.records != nil {
 		errs = append(errs, l.ledger.records.unmap(), l.ledger.tokens.unmap())
 	}

@@ -27,6 +27,8 @@ type Stats struct {
 	TransferBytes                uint64
 	OverflowDecisions            uint64 // made in an overflow cell, because the room for buckets was used up
 	OverflowFull                 uint64 // decisions without even such a cell
+	DebtsEvicted                 uint64 // unpaid debts that found no room
+	Debts                        int    // known here, one for each bucket and node that owes
 	Buckets                      int
 	OverflowCells                int
 	RecordsUsed, Records         int   // slots of the records file
@@ -115,6 +117,7 @@ func (l *Limiter) Stats() Stats {
 		GossipPackets: l.gossipPackets.Load(), GossipBytes: l.gossipBytes.Load(),
 		TransferPackets: l.transferPackets.Load(), TransferBytes: l.transferBytes.Load(),
 		MarkMillis: led.markMillis(), MarkFailing: l.markLag.Load(), Incarnation: led.inc,
+		Debts: l.debts.count(), DebtsEvicted: l.debts.evicted.Load(),
 	}
 	for i := range s.WaitTimes {
 		s.WaitTimes[i] = l.waitTimes.counts[i].Load()

@@ -23,6 +23,9 @@ type Proxy interface {
 	Serve(c *Call) error
 }
 
+// DecisionOf returns the decision that admitted c, for a Proxy that charges after the answer. It ends with the call.
+func DecisionOf(c *Call) *policy.Decision { return c.decision }
+
 // RouteBodyTooLarge returns the 413 for a body that is longer than its gateway route allows.
 func RouteBodyTooLarge() *web.Problem {
 	return web.NewProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the body is longer than this route allows")

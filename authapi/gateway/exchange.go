@@ -47,6 +47,7 @@ type exchange struct {
 	conn    net.Conn
 	watch   *watched
 	body    *uploadReader // nil for none
+	billing *billing      // nil unless the answer states a cost
 	scheme  string        // that upstreams are told the client uses
 	up      *upstream     // of the present attempt; nil between attempts
 	// conns counts the connections of the current attempt. reused is true if the last one came from the idle pool.
@@ -62,7 +63,10 @@ type exchange struct {
 func (g *Gateway) newExchange(c *edge.Call, r *proxy) *exchange {
 	x := &exchange{gateway: g, route: r, conn: c.HTTP.Conn(), traced: c.Traced()}
 	x.ctx, x.cancel = context.WithCancelCause(context.Background())
-	x.watch = g.hangups.watch(x.conn, func() { x.cancel(errClientGone) })
+	if bills := edge.DecisionOf(c).Bills(); bills != nil {
+		x.billing = &billing{x: x, open: bills}
+	}
+	x.watch = g.hangups.watch(x.conn, func() { x.clientGone() })
 	return x
 }
 
@@ -71,6 +75,9 @@ func (x *exchange) end() {
 	x.once.Do(func() {
 		x.watch.stop()
 		x.cancel(errEnded)
+		if x.billing != nil {
+			x.billing.settle(false)
+		}
 		if x.body != nil {
 			x.body.stop()
 		}
@@ -389,8 +396,9 @@ type downloadReader struct {
 	left  int64 // of the answer's limit; negative for none
 	stall *time.Timer
 	// ctx gets its write deadline moved; nil if the answer is held back.
-	ctx *fasthttp.RequestCtx
-	err error
+	ctx  *fasthttp.RequestCtx
+	err  error
+	over bool // nothing more is to be read from the upstream
 }
 
 func (x *exchange) newDownload(ctx *fasthttp.RequestCtx, src io.ReadCloser) *downloadReader {
@@ -417,6 +425,7 @@ func (d *downloadReader) Read(p []byte) (int, error) {
 		}
 		d.left -= int64(n)
 	}
+	d.over = err != nil
 	if d.ctx != nil && (err == nil || errors.Is(err, io.EOF)) { // the end has to be written as well
 		if err := d.ctx.SetWriteDeadline(time.Now().Add(d.x.gateway.cfg.WriteTimeout)); err != nil {
 			d.err = err
@@ -444,6 +453,7 @@ func (x *exchange) broke(err error) {
 
 // Close gives the upstream's connection back where its body was read to the end, and closes it otherwise.
 func (d *downloadReader) Close() error {
+	d.readForCost()
 	d.stall.Stop()
 	d.x.end()
 	if err := d.src.Close(); err != nil {

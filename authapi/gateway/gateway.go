@@ -33,6 +33,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -68,6 +69,9 @@ type Gateway struct {
 	tunnels tunnels
 	// Requests that were refused because all upstreams were busy, or because the route had too many WebSockets.
 	upstreamsBusy, webSocketsBusy atomic.Uint64
+
+	billings sync.Map // the set of *billing whose answers are being read
+	unpriced atomic.Uint64
 }
 
 // New returns the Gateway for cfg. It starts no goroutines.

@@ -66,9 +66,17 @@ func (g *Gateway) proxy(c *edge.Call, r *proxy) error {
 			}
 		}()
 	}
+	if x.billing != nil {
+		for _, bill := range x.billing.open {
+			bill.Finder.Prepare(out.header)
+		}
+	}
 	resp, err := x.send(out)
 	if err != nil {
 		return g.upstreamError(c, x, err)
+	}
+	if x.billing != nil {
+		x.billing.answered(c, resp)
 	}
 	if resp.StatusCode == http.StatusSwitchingProtocols {
 		if err := g.switchProtocols(c, x, t, out, resp); err != nil {

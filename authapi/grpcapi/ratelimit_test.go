@@ -195,7 +195,10 @@ func TestShouldRateLimit_WhichRule(t *testing.T) {
 
 func TestShouldRateLimit_HitsAddend(t *testing.T) {
 	t.Parallel()
-	s := newService(t, edgeDomain)
+	s := newService(t, func(c *authapi.Config) {
+		edgeDomain(c)
+		c.Limit.Policies[1].Charge = "before"
+	})
 	search, address := descriptor("path", "/search"), descriptor("remote_address", "192.0.2.1")
 	address.HitsAddend = wrapperspb.UInt64(1)
 	resp := s.ask(4, search, address)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -22,9 +23,13 @@ var (
 )
 
 // Subject returns the subject that text names, with the buckets that count its requests. text is an id ("key_…", "usr_…",
-// "org_…"), an IP address, a user name or an e-mail address. Errors: ErrSubject, ErrNoSubject, state.ErrUnavailable and those
+// "org_…"), an IP address, a user name, an e-mail address, "check:ORGANIZATION:KEY" or "descriptor:DOMAIN:KEY=VALUE,…".
+// Errors: ErrSubject, ErrNoSubject, state.ErrUnavailable and those
 // of the store.
 func (s *Service) Subject(text string) (policy.Subject, error) {
+	if parts := strings.SplitN(text, ":", 3); len(parts) == 3 && (parts[0] == "check" || parts[0] == "descriptor") {
+		return s.callersSubject(parts[0], parts[1], parts[2])
+	}
 	switch kind, _, _ := strings.Cut(text, "_"); {
 	case !web.PlainID(text):
 	case kind == web.IDKey:
@@ -45,6 +50,31 @@ func (s *Service) Subject(text string) (policy.Subject, error) {
 		}
 	}
 	return subject, err
+}
+
+// callersSubject returns the subject of a check's key or a descriptor. Its ID leaves the key out, because resets are audited.
+func (s *Service) callersSubject(kind, owner, key string) (policy.Subject, error) {
+	out := policy.Subject{Kind: kind, ID: owner}
+	if kind == "check" {
+		out.Buckets = s.settings.Live().CheckBuckets(s.limits, owner, key)
+	} else {
+		var entries []policy.DescriptorEntry
+		for entry := range strings.SplitSeq(key, ",") {
+			name, value, ok := strings.Cut(entry, "=")
+			value, err := url.PathUnescape(value)
+			if !ok || err != nil {
+				return out, ErrSubject
+			}
+			entries = append(entries, policy.DescriptorEntry{Key: name, Value: value})
+		}
+		out.Buckets = s.settings.Live().DescriptorBuckets(s.limits, owner, entries)
+	}
+	if len(out.Buckets) == 0 {
+		out.Note = "a limit that the caller brings along is found only while it is in debt"
+	} else if out.Buckets[0].Bucket == [16]byte{} {
+		return out, state.ErrUnavailable // the limiter has not started
+	}
+	return out, nil
 }
 
 // SubjectByKey is like Subject for the API key whose secret has this SHA-256.

@@ -178,13 +178,17 @@ func (lv *Set) HasDomain(domain string) bool { return lv.policies.domains[domain
 // unlimited, p is nil and matched is true.
 func (lv *Set) Descriptor(domain string, entries []DescriptorEntry, own *limiter.Rule) (p *Limit, matched bool) {
 	tree := lv.policies.domains[domain]
-	switch {
-	case tree == nil:
+	if tree == nil {
 		return nil, false
-	case own != nil:
-		return newPolicy(policyDescriptor, lv.policies.descriptor.index, *own), true
 	}
 	found := tree.find(entries)
+	if own != nil {
+		p = newPolicy(policyDescriptor, lv.policies.descriptor.index, *own)
+		if found != nil && found.policy != nil {
+			p.Charge = found.policy.Charge
+		}
+		return p, true
+	}
 	if found == nil {
 		return nil, false
 	}

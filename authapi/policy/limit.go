@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"sluice/authapi/price"
 	"sluice/limiter"
 )
 
@@ -63,6 +64,10 @@ type Policy struct {
 	Routes []string    // names of configured routes; empty for all requests, also to the API itself
 	Plans  []string    // names of plans, or PlanNone; empty for all
 	Shadow bool        // evaluated, counted and logged, never enforced
+	// Cost makes the policy charge what the answers of its gateway routes state. The route's own cost is paid in advance.
+	Cost price.Source
+	// Charge says when Envoy sends the hits of a policy for descriptors: ChargeBefore, ChargeAfter, or "" if that is not known.
+	Charge string
 }
 
 // Limit is a rule under its name, with the parts of the headers that never change.
@@ -85,6 +90,8 @@ type Limit struct {
 	routes []string
 	plans  []string
 	Shadow bool
+	Charge string
+	finder *price.Finder // nil unless answers state the cost
 }
 
 func newPolicy(name string, index int, rule limiter.Rule) *Limit {
@@ -129,6 +136,8 @@ func (p *Limit) appendWindow(b []byte, now int64) []byte {
 func newConfigured(from Policy, index int) *Limit {
 	p := newPolicy(from.Name, index, from.Rule)
 	p.layers, p.routes, p.plans, p.Shadow = from.Layers, from.Routes, from.Plans, from.Shadow
+	p.Charge = from.Charge
+	p.finder, _ = price.Compile(from.Cost) // checkPolicy reports the error
 	// The dimensions are part of the identity, so a policy whose dimensions change gets fresh buckets.
 	p.Space = "policy/" + from.Name
 	for _, d := range dimensions {
@@ -438,7 +447,7 @@ func checkPolicy(p Policy, taken []string) error {
 	if slices.Contains(p.By, ByDescriptor) && (len(p.By) > 1 || len(p.Layers)+len(p.Routes)+len(p.Plans) > 0) {
 		return errors.New("it is for descriptors, which count by nothing else and select no requests")
 	}
-	return CheckRule(p.Rule)
+	return errors.Join(CheckRule(p.Rule), p.CheckCharge(nil))
 }
 
 // most is how many units can be left at most, and pass at once.

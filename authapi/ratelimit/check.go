@@ -45,6 +45,7 @@ type checkSlot struct {
 	bucket  limiter.BucketID
 	rule    limiter.Rule
 	cost    int64 // 0: only looked at
+	after   bool  // the cost has been incurred, and is not 0
 	verdict limiter.Verdict
 }
 
@@ -104,13 +105,18 @@ func (s *Service) decideBody(c *edge.Call, batch bool) error {
 	if err != nil {
 		return err
 	}
+	covered, err := s.spendChecks(lv, slots)
+	if err != nil {
+		room.giveBack(s.limits, allowed)
+		return err
+	}
 	now := c.Now.Unix()
 	out := room.out[:0]
 	if single {
 		out = slots[0].append(out, now)
 	} else {
 		out = append(out, `{"allowed":`...)
-		out = strconv.AppendBool(out, allowed)
+		out = strconv.AppendBool(out, allowed && covered)
 		out = append(out, `,"checks":[`...)
 		for i := range slots {
 			if i > 0 {
@@ -137,6 +143,9 @@ func (s *Service) decideChecks(c *edge.Call, lv *policy.Set, room *checkRoom, li
 		if list[i].given&fieldPeriod != 0 && s.state.Level() < policy.CalendarLevel {
 			fields = append(fields, web.FieldError{Field: checkPath(at, fieldPeriod.name()), Detail: policy.CalendarTooEarly})
 		}
+		if slots[i].after && room.reader.atomic {
+			fields = append(fields, web.FieldError{Field: checkPath(at, "charge"), Detail: `must not be "after" in an atomic batch, because such a charge is always spent`})
+		}
 	}
 	if err := web.InvalidFields(fields); err != nil {
 		return false, err
@@ -147,8 +156,7 @@ func (s *Service) decideChecks(c *edge.Call, lv *policy.Set, room *checkRoom, li
 	}
 	for i := range slots {
 		slot := &slots[i]
-		// No id has a NUL in it: no two pairs of organization and key meet in one subject.
-		room.subject = append(append(append(room.subject[:0], organization...), 0), list[i].key...)
+		room.subject = policy.AppendCheck(room.subject[:0], organization, list[i].key)
 		slot.bucket = s.limits.Bucket(slot.policy.Space, slot.rule, room.subject)
 	}
 	if room.reader.atomic {
@@ -222,10 +230,15 @@ func resolveCheck(lv *policy.Set, ch *check, slot *checkSlot, at int, fields []w
 	if ch.given&fieldCost != 0 {
 		slot.cost = ch.cost
 	}
+	after := string(ch.charge) == policy.ChargeAfter
+	if ch.given&fieldCharge != 0 && !after && string(ch.charge) != policy.ChargeBefore {
+		wrong(fieldCharge, "must be before or after")
+	}
+	slot.after = after && slot.cost > 0
 	switch most := ceiling(slot.rule); {
 	case slot.cost < 0 || slot.cost > policy.MaxCost:
 		wrong(fieldCost, "must be 0 to 1000000000000")
-	case len(fields) == before && most > 0 && slot.cost > most:
+	case len(fields) == before && most > 0 && slot.cost > most && !after:
 		// This cost can never pass, and a refusal would promise that waiting helps. A limit of 0 is meant to refuse everything.
 		wrong(fieldCost, "must not exceed the most that the limit can admit at once, which is "+strconv.FormatInt(most, 10))
 	}
@@ -303,6 +316,10 @@ func (s *Service) decideEach(lv *policy.Set, room *checkRoom, slots []checkSlot)
 	room.n = 0
 	for i := range slots {
 		slot := &slots[i]
+		if slot.after {
+			slot.verdict = limiter.Verdict{} // spendChecks fills it
+			continue
+		}
 		if slot.cost == 0 {
 			slot.peek(s.limits)
 			continue

@@ -14,6 +14,7 @@ type check struct {
 	period, timeZone           []byte
 	anchorDay                  int64
 	limit, window, burst, cost int64
+	charge                     []byte
 	given                      checkField // fields that are there and not null
 }
 
@@ -31,6 +32,7 @@ const (
 	fieldBurst
 	fieldCost
 	fieldPolicy
+	fieldCharge
 	fieldChecks // only in the outer object, like fieldAtomic
 	fieldAtomic
 )
@@ -58,6 +60,8 @@ func checkNamed(name []byte, outer bool) checkField {
 		return fieldCost
 	case "policy":
 		return fieldPolicy
+	case "charge":
+		return fieldCharge
 	}
 	if outer {
 		switch string(name) {
@@ -93,6 +97,8 @@ func (f checkField) name() string {
 		return "cost"
 	case fieldPolicy:
 		return "policy"
+	case fieldCharge:
+		return "charge"
 	case fieldChecks:
 		return "checks"
 	case fieldAtomic:
@@ -243,6 +249,8 @@ func (r *checkReader) value(c *check, f checkField) *web.Problem {
 		return r.stringInto(&c.key, f)
 	case fieldPolicy:
 		return r.stringInto(&c.policy, f)
+	case fieldCharge:
+		return r.stringInto(&c.charge, f)
 	case fieldAlgorithm:
 		return r.stringInto(&c.algorithm, f)
 	case fieldLimit:

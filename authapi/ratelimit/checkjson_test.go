@@ -26,6 +26,7 @@ type checkFields struct {
 	Burst     *int64  `json:"burst"`
 	Cost      *int64  `json:"cost"`
 	Policy    *string `json:"policy"`
+	Charge    *string `json:"charge"`
 }
 
 // readChecks reads the body of a check. many says that it was refused for its number of entries.
@@ -66,7 +67,7 @@ func (ch *check) fields() (f checkFields) {
 	return checkFields{
 		Key: text(fieldKey, ch.key), Limit: number(fieldLimit, ch.limit), Window: number(fieldWindow, ch.window),
 		Algorithm: text(fieldAlgorithm, ch.algorithm), Burst: number(fieldBurst, ch.burst), Cost: number(fieldCost, ch.cost),
-		Policy: text(fieldPolicy, ch.policy),
+		Policy: text(fieldPolicy, ch.policy), Charge: text(fieldCharge, ch.charge),
 	}
 }
 

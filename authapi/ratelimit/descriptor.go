@@ -47,7 +47,8 @@ func (d *DescriptorStatus) Over() bool {
 // ErrDescriptor is wrapped by the error that LimitDescriptors returns for an invalid request.
 var ErrDescriptor = errors.New("invalid descriptors")
 
-// LimitDescriptors spends from the limits of all descriptors. If one is over its limit, it spends nothing and over is true.
+// LimitDescriptors spends from the limits of all descriptors. If one is over its limit, over is true, and it spends only
+// hits that are charged after the response (docs/envoy.md).
 // Shadow policies are charged separately, after the others have let the request pass. A domain without rules limits nothing,
 // even if its descriptors carry limits.
 //
@@ -88,13 +89,14 @@ func (s *Service) limitDescriptors(lv *policy.Set, domain string, list []Descrip
 			continue // unmatched or unlimited
 		}
 		st.Policy, st.Rule, st.Shadow, st.cost = st.policy.Name, st.policy.Rule, st.policy.Shadow, d.Cost
-		subject = appendDescriptor(subject[:0], domain, d.Entries)
+		subject = policy.AppendDescriptor(subject[:0], domain, d.Entries)
 		st.bucket = s.limits.Bucket(st.policy.Space, st.Rule, subject)
 	}
 	outcome, moved = s.takeDescriptors(lv, statuses)
 	if moved || outcome == limiter.Undecided {
 		return statuses, outcome, moved
 	}
+	s.chargeLate(statuses, outcome)
 	now := s.clock().Unix()
 	for i := range statuses {
 		st := &statuses[i]
@@ -176,18 +178,6 @@ func (s *Service) takeShadowDescriptor(lv *policy.Set, st *DescriptorStatus, pas
 
 func (d *DescriptorStatus) charge(cost int64) limiter.Charge {
 	return limiter.Charge{Bucket: d.bucket, Rule: d.Rule, Cost: cost}
-}
-
-// appendDescriptor appends the subject of a descriptor's bucket: the domain and all entries, each text after its length. So one
-// policy can serve many rules.
-func appendDescriptor(b []byte, domain string, entries []policy.DescriptorEntry) []byte {
-	text := func(s string) { b = append(append(b, byte(len(s)>>8), byte(len(s))), s...) }
-	text(domain)
-	for _, e := range entries {
-		text(e.Key)
-		text(e.Value)
-	}
-	return b
 }
 
 // checkDescriptors returns what is wrong with a request.

@@ -20,7 +20,7 @@
 //
 // A call spends from all descriptors or from none, so a client that one limit stops does not use up another. Inline limits
 // count only in configured domains, so a misspelled domain does not seem to work. Negative hits are refused, because the
-// limiter refunds only charges that this node made.
+// limiter refunds only charges that this node made. Charges after the response count although they are refused (after.go).
 //
 // # Gubernator
 //
@@ -64,6 +64,7 @@ type Service struct {
 
 	resets    resetBudget
 	unmatched unmatched
+	looks     looks
 }
 
 // New returns the Service for cfg. It starts no goroutines.

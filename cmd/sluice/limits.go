@@ -21,7 +21,7 @@ type limitsCommand struct {
 
 // limitsTarget is whom a command is about.
 type limitsTarget struct {
-	Subject string `arg:"" help:"Id of a key, user or organization (key_…, usr_…, org_…), a user name or e-mail address, an IP address, or a bucket's name. If you give an API key itself, it is hashed locally and never sent. '-' reads the subject from standard input."`
+	Subject string `arg:"" help:"Id of a key, user or organization (key_…, usr_…, org_…), a user name or e-mail address, an IP address, check:ORGANIZATION:KEY, descriptor:DOMAIN:KEY=VALUE, or a bucket's name. If you give an API key itself, it is hashed locally and never sent. '-' reads the subject from standard input."`
 	Policy  string `placeholder:"NAME" help:"Only this policy."`
 	Route   string `placeholder:"NAME" help:"Only this route, for policies that count by route."`
 }
@@ -144,6 +144,9 @@ func writePolicy(w io.Writer, p *node.PolicyExplained, now time.Time) error {
 		fmt.Fprintln(w, "no node could tell anything")
 	} else {
 		fmt.Fprintf(w, "window %s to %s: %v used, %d left", clockText(p.WindowBegin, p.WindowSeconds), clockText(p.WindowEnd, p.WindowSeconds), p.Used, p.Remaining)
+		if p.Debt > 0 {
+			fmt.Fprintf(w, ", a debt of %d", p.Debt)
+		}
 		if p.UsedBefore != 0 {
 			fmt.Fprintf(w, " (%v used in the window before)", p.UsedBefore)
 		}
@@ -236,6 +239,8 @@ func nextText(next *time.Time, now time.Time) string {
 		return "no request passes: the limit is below one, or no node can decide"
 	case !next.After(now):
 		return "the next request passes now"
+	case next.Sub(now) >= 24*time.Hour:
+		return "the next request passes at " + next.Format(time.DateTime)
 	}
 	return fmt.Sprintf("the next request passes at %s, in %s", next.Format("15:04:05.000"), agoText(next.Sub(now)))
 }

@@ -44,7 +44,7 @@ type LimitsExplained struct {
 
 // LimitsSubject identifies the key, user, organization, address or bucket that a call is about.
 type LimitsSubject struct {
-	Kind           string   `json:"kind"` // "api_key", "user", "organization", "address" or "bucket"
+	Kind           string   `json:"kind"` // "api_key", "user", "organization", "address", "check", "descriptor" or "bucket"
 	ID             string   `json:"id"`
 	OrganizationID string   `json:"organization_id,omitempty"`
 	Note           string   `json:"note,omitempty"`
@@ -71,6 +71,7 @@ type PolicyExplained struct {
 	Used        Units     `json:"used"`
 	UsedBefore  Units     `json:"used_before"` // in the window before
 	Remaining   int64     `json:"remaining"`
+	Debt        int64     `json:"debt,omitempty"` // units below zero, from charges after the answer
 	// Complete is true if every member answered for the same window. Otherwise the sums lack some members' parts.
 	Complete bool `json:"complete"`
 	// NextPass is when a request of one unit would pass if nothing else is spent. It is null if that is never or unknown.
@@ -215,6 +216,7 @@ var refusalTexts = map[limiter.Reason]string{
 	limiter.ReasonLost:     "the node holds no share in this window: it cannot prove what it did before its last start",
 	limiter.ReasonOverflow: "there is no room for more counters, so the bucket is counted together with others",
 	limiter.ReasonQueue:    "too many requests wait for shares of this bucket already",
+	limiter.ReasonDebt:     "charges after the answer have to be worked off first",
 	limiter.ReasonMark:     "the node's clock is beyond the time that is safely on its disk",
 	limiter.ReasonRoster:   "the node does not know yet who holds shares",
 	limiter.ReasonHorizon:  "the node does not receive the cluster's log, and may not open a new window",
@@ -277,7 +279,8 @@ func (a *Server) resolve(q LimitsQuery, only func(authapi.SubjectBucket) bool) (
 	switch {
 	case errors.Is(err, authapi.ErrSubject):
 		return s, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input",
-			"subject is neither an id (key_…, usr_…, org_…), nor a user's name, nor an address, nor a bucket's name of 32 hexadecimal digits")
+			"subject is neither an id (key_…, usr_…, org_…), nor a user's name, nor an address, nor a bucket's name of 32 hexadecimal digits, "+
+				"nor check:ORGANIZATION:KEY, nor descriptor:DOMAIN:KEY=VALUE")
 	case errors.Is(err, authapi.ErrNoSubject):
 		return s, web.NewAdminProblem(http.StatusNotFound, "not_found", "there is no such key, user or organization")
 	case err != nil:
@@ -410,6 +413,7 @@ func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, name
 	p.WindowBegin, p.WindowEnd = *unixMillis(parts[0].BeginMillis), *unixMillis(parts[0].EndMillis)
 	sum := limiter.Sum(parts, 1)
 	p.Used, p.UsedBefore, p.Remaining = Units(sum.Used), Units(sum.UsedBefore), sum.Remaining
+	p.Debt = sum.Debt
 	if sum.NextMillis != 0 {
 		p.NextPass = unixMillis(sum.NextMillis)
 	}

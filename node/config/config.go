@@ -299,6 +299,12 @@ type PolicyConfig struct {
 	Plans  []string `toml:"plans"`  // names of [plans], or "none"; empty: all
 	RuleConfig
 	Shadow bool `toml:"shadow"` // evaluated, counted and logged, never enforced
+
+	// Where the answers of the routes state what a request has cost, and the cost of an answer that does not.
+	CostHeader  string   `toml:"cost_header"`
+	CostFields  []string `toml:"cost_fields"`
+	CostDefault int64    `toml:"cost_default"`
+	Charge      string   `toml:"charge"` // when Envoy sends a descriptor's hits: "before", "after", or "" if that is not known
 }
 
 // LimitsConfig holds the policies by layer and the ledger's settings.

@@ -43,3 +43,30 @@ func TestNotes_LimitOfZero(t *testing.T) {
 		t.Errorf("notes: %q", notes)
 	}
 }
+
+func TestCosts_FromTheAnswer(t *testing.T) {
+	t.Parallel()
+	const head = `routes = [
+{name = "llm", path = "/llm", upstream = "http://127.0.0.1:1", rules = [{methods = ["*"]}]},
+{name = "asked", path = "/asked", rules = [{methods = ["*"]}]}]
+[[limits.policies]]
+name = "p"
+by = ["key"]
+limit = 20
+window = "1s"
+`
+	for more, want := range map[string]string{
+		"routes = ['llm']\ncost_fields = ['a.b|c']":  "",
+		"routes = ['llm']\ncost_fields = ['$.a[0]']": "no indexes",
+		"routes = ['llm']\ncost_header = 'X Cost'":   "a header's name",
+		"routes = ['asked']\ncost_header = 'X'":      "has no upstream",
+		"cost_header = 'X'":                          "needs routes",
+		"cost_default = 5":                           "needs a header or fields",
+		"charge = 'after'":                           "only for descriptors",
+		"charge = 'later'":                           `not "later"`,
+	} {
+		if _, err := Default().WithSettings("new.toml", head+more); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v, want %q", more, err, want)
+		}
+	}
+}

@@ -258,6 +258,14 @@ func (c *Config) liveValues() []liveValue {
 		words(key+".routes", p.Routes)
 		words(key+".plans", p.Plans)
 		rule(key, p.RuleConfig)
+		if p.CostHeader != "" || len(p.CostFields) > 0 || p.CostDefault != 0 {
+			add(key+".cost_header", "%q", p.CostHeader)
+			words(key+".cost_fields", p.CostFields)
+			add(key+".cost_default", "%d", p.CostDefault)
+		}
+		if p.Charge != "" {
+			add(key+".charge", "%q", p.Charge)
+		}
 		if p.Shadow {
 			add(key+".shadow", "true")
 		}

@@ -235,6 +235,7 @@ func (c *Config) fillEntries() {
 				*list = []string{}
 			}
 		}
+		p.CostFields = append([]string(nil), p.CostFields...) // empty is nil
 		if p.Algorithm == "" {
 			p.Algorithm = "sliding_window"
 		}

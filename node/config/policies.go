@@ -126,8 +126,14 @@ func (v *validator) policies() {
 	if err != nil {
 		return // the invalid rule is reported separately
 	}
+	routes := v.c.apiRoutes()
+	for i, p := range limits.Policies {
+		if err := p.CheckCharge(routes); err != nil {
+			v.fail(fmt.Sprintf("limits.policies[%d]", i), "%v", err)
+		}
+	}
 	var tooMany *authapi.TooManyPoliciesError
-	if errors.As(authapi.CheckPolicies(limits, v.c.apiRoutes()), &tooMany) {
+	if errors.As(authapi.CheckPolicies(limits, routes), &tooMany) {
 		last := tooMany.Policies[authapi.MaxCharges-1] // the first that is one too many
 		i := slices.IndexFunc(all, func(p PolicyConfig) bool { return p.Name == last })
 		v.fail(fmt.Sprintf("limits.policies[%d]", i), "%v", tooMany)

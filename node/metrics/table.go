@@ -223,6 +223,11 @@ var metrics = []metric{
 	{"sluice_limit_overflow_cells", kindGauge, "Overflow cells, which several buckets share because there was no room for each.", ofLimiter(func(s *limiter.Stats) int { return s.OverflowCells })},
 	{"sluice_limit_overflow_decisions_total", kindCounter, "Decisions made in an overflow cell: stricter, never more generous.", ofLimiter(func(s *limiter.Stats) uint64 { return s.OverflowDecisions })},
 	{"sluice_limit_overflow_full_total", kindCounter, "Decisions that could not be made because the overflow cells were used up too.", ofLimiter(func(s *limiter.Stats) uint64 { return s.OverflowFull })},
+	{"sluice_limit_debts", kindGauge, "Debts from charges after the answer that this node knows, one for each bucket and node that owes.", ofLimiter(func(s *limiter.Stats) int { return s.Debts })},
+	{"sluice_limit_debts_evicted_total", kindCounter, "Unpaid debts that this node dropped for lack of room.", ofLimiter(func(s *limiter.Stats) uint64 { return s.DebtsEvicted })},
+	{"sluice_limit_unpriced_answers_total", kindCounter, "Successful answers of upstreams that broke off or did not state the cost that a policy expects.", func(s *scrape, out *samples) {
+		out.add("", "", float64(s.API.UnpricedAnswers()))
+	}},
 	{"sluice_limit_records_used", kindGauge, "Slots in use in the limiter's records file, which outlives the process.", ofLimiter(func(s *limiter.Stats) int { return s.RecordsUsed })},
 	{"sluice_limit_records_max", kindGauge, "Total slots in the limiter's records file.", ofLimiter(func(s *limiter.Stats) int { return s.Records })},
 	{"sluice_limit_mark_ahead_seconds", kindGauge, "How far the persisted mark is ahead of the clock; at 0 decisions stop.", func(s *scrape, out *samples) {

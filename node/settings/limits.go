@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -75,6 +76,24 @@ func (l *Limits) Peek(charge limiter.Charge) limiter.Verdict {
 	}
 	return lim.Peek(charge)
 }
+
+// Spend charges a cost that has been incurred; see [limiter.Limiter.Spend].
+func (l *Limits) Spend(charge limiter.Charge) limiter.Verdict {
+	if lim, ok := l.decidable([]limiter.Charge{charge}); ok {
+		return lim.Spend(charge)
+	}
+	return l.undecided(charge)
+}
+
+// Debts calls [limiter.Limiter.Debts].
+func (l *Limits) Debts() []limiter.Charge {
+	if lim := l.limiter.Load(); lim != nil {
+		return lim.Debts()
+	}
+	return nil
+}
+
+var _ authapi.Spender = (*Limits)(nil)
 
 // Refund implements authapi.Limits.
 func (l *Limits) Refund(charges []limiter.Charge) {

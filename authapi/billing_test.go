@@ -1,0 +1,152 @@
+package authapi_test
+
+import (
+	"bufio"
+	"compress/gzip"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"sluice/authapi"
+	"sluice/limiter"
+)
+
+// newBilled is a gateway whose route has 1,000 tokens a day and costs 5 in advance. spent returns what it has been charged.
+func newBilled(t *testing.T, shadow bool, upstream http.HandlerFunc) (e *edge, spent func() int64) {
+	up := httptest.NewServer(upstream)
+	t.Cleanup(up.Close)
+	r := window(1000, 86400)
+	e = newEdge(t, func(c *authapi.Config) {
+		l := realLimits(t, c.Clock)
+		c.Limits, c.Limit.Anonymous = l, rule(100)
+		c.Routes = []authapi.Route{{Name: "llm", PathPrefix: "/llm", Upstream: up.URL, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true, Cost: 5}}}}
+		c.Limit.Policies = []authapi.Policy{{
+			Name: "tokens", By: []authapi.Dimension{authapi.ByRoute}, Routes: []string{"llm"}, Rule: r, Shadow: shadow,
+			Cost: authapi.CostSource{Header: "x-cost", Fields: []string{"usage.tokens"}, Default: 77},
+		}}
+		spent = func() int64 {
+			v := l.Peek(limiter.Charge{Bucket: l.Bucket("policy/tokens/route", r, []byte("llm")), Rule: r, Cost: 1})
+			return r.Limit - v.Remaining + v.Debt
+		}
+	})
+	return e, spent
+}
+
+const usageOf40 = `{"usage":{"tokens":40}}`
+
+func TestBilling_FindsTheCost(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		want     int64
+		upstream http.HandlerFunc
+	}{
+		"header": {30, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("X-Cost", "30")
+			io.WriteString(w, usageOf40)
+		}},
+		"less":    {2, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Cost", "2") }},
+		"field":   {40, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, usageOf40) }},
+		"no cost": {77, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Cost", "NaN") }},
+		"failure": {5, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no", 500) }},
+		"trailer": {50, func(w http.ResponseWriter, _ *http.Request) {
+			w.(http.Flusher).Flush()
+			w.Header().Set(http.TrailerPrefix+"X-Cost", "50")
+		}},
+		"compressed events": {40, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", "text/event-stream")
+			w.Header().Set("Content-Encoding", r.Header.Get("Accept-Encoding")+r.Header.Get("Range"))
+			z := gzip.NewWriter(w)
+			io.WriteString(z, strings.Repeat("data: {}\n\n", 9999)+"data: "+usageOf40+"\n\ndata: [DONE]\n\n")
+			z.Close()
+		}},
+	} {
+		for _, shadow := range []bool{false, true} {
+			e, spent := newBilled(t, shadow, tt.upstream)
+			e.do("POST", "/llm", "{}", "Accept-Encoding", "br, gzip;q=0.5", "Range", "bytes=0-9")
+			if got := spent(); got != tt.want {
+				t.Errorf("%s, shadow %v: %d spent, want %d", name, shadow, got, tt.want)
+			}
+		}
+	}
+}
+
+func TestBilling_DebtRefuses(t *testing.T) {
+	t.Parallel()
+	e, _ := newBilled(t, false, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Cost", "3500") })
+	e.wantLeft(e.do("GET", "/llm", ""), 200, "anonymous=95 tokens=0")
+	if a := e.do("GET", "/llm", ""); a.status != 429 || a.problem(t).RetryAfter <= 2*86400 {
+		t.Errorf("%+v, want a wait of more than two days", a)
+	}
+}
+
+func TestBilling_ClientThatHangsUpPays(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		version string
+		broken  bool
+		want    int64
+	}{{"1.1", false, 40}, {"1.0", false, 40}, {"1.1", true, 77}} {
+		gone := make(chan struct{})
+		e, spent := newBilled(t, false, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "text/event-stream")
+			w.(http.Flusher).Flush()
+			<-gone
+			io.WriteString(w, strings.Repeat("data: {}\n\n", 50_000)+"data: "+usageOf40+"\n\n")
+			if w.(http.Flusher).Flush(); tt.broken {
+				panic(http.ErrAbortHandler)
+			}
+		})
+		conn, err := net.Dial("tcp", e.addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		fmt.Fprintf(conn, "GET /llm HTTP/%s\r\nHost: a\r\n\r\n", tt.version)
+		bufio.NewReader(conn).ReadString('\n')
+		conn.Close()
+		close(gone)
+		waitFor(t, func() error {
+			if got := spent(); got != tt.want {
+				return fmt.Errorf("%+v: %d spent", tt, got)
+			}
+			return nil
+		})
+	}
+}
+
+func TestCheck_ChargeAfter(t *testing.T) {
+	t.Parallel()
+	var l *limiter.Limiter
+	e, key := newChecks(t, func(c *authapi.Config) {
+		l = realLimits(t, c.Clock)
+		c.Limits = l
+	})
+	for name := range everyAlgorithm(100, 86400) {
+		ask := func(cost int, charge string) object {
+			return object{"key": "k", "limit": 100, "window_seconds": 86400, "algorithm": name, "cost": cost, "charge": charge}
+		}
+		e.want(e.send("POST", checkPath, key, ask(1, "later")), 422, "invalid_input")
+		e.want(e.send("POST", checksPath, key, object{"checks": []object{ask(1, "after")}, "atomic": true}), 422, "invalid_input")
+		if got := e.checkOne(key, ask(90, "after")); !got.allowed || got.left != 10 {
+			t.Errorf("%s, 90 of 100: %+v", name, got)
+		}
+		if got := e.check(key, object{"checks": []object{ask(260, "after"), ask(1, "before")}}); got["allowed"] != false {
+			t.Errorf("%s, 261 more: %v", name, got)
+		}
+		if got := e.check(key, ask(0, "before")); got["allowed"] != false || verdictOf(t, got).wait <= 2*86400 {
+			t.Errorf("%s, a look: %v, want a wait of more than two days", name, got)
+		}
+	}
+	s, err := e.srv.Subject("check:org_1:k")
+	if err != nil || len(s.Buckets) != 4 {
+		t.Fatalf("%+v, %v; want three buckets in debt and that of the named policy", s, err)
+	}
+	for _, b := range s.Buckets[:3] {
+		if got, _ := l.Explain(b.Bucket, b.Rule); got.Debt != 251 {
+			t.Errorf("%+v has a debt of %d, want 251", b.Rule, got.Debt)
+		}
+	}
+}

@@ -1,0 +1,134 @@
+package gateway
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	"sluice/authapi/edge"
+	"sluice/authapi/policy"
+	"sluice/authapi/price"
+)
+
+// maxDrain bounds how long an answer is read for its cost after the client has gone.
+const maxDrain = 10 * time.Minute
+
+// billing charges what one answer says that it has cost. A stream states its cost at its end. So the exchange goes on when the
+// client hangs up; otherwise a client that leaves before the last event would never pay.
+type billing struct {
+	x    *exchange
+	resp *http.Response
+	src  io.ReadCloser // the upstream's body
+
+	mu    sync.Mutex
+	open  []policy.Bill
+	body  *price.Body // nil before the answer and after settle
+	drain *time.Timer // runs once the client has gone
+}
+
+// clientGone ends the exchange: at once if no cost is awaited, otherwise after maxDrain. It reports whether one is awaited.
+func (x *exchange) clientGone() (awaited bool) {
+	if b := x.billing; b != nil {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if awaited = len(b.open) > 0; awaited && b.drain == nil {
+			b.drain = time.AfterFunc(maxDrain, func() { x.cancel(errClientGone) })
+		}
+	}
+	if !awaited {
+		x.cancel(errClientGone)
+	}
+	return awaited
+}
+
+// answered settles the bills whose cost is in the header, and puts b between resp and its body for the others.
+func (b *billing) answered(c *edge.Call, resp *http.Response) {
+	defer edge.DecisionOf(c).ShowBills()
+	var open []policy.Bill
+	var finders []*price.Finder
+	for _, bill := range b.open {
+		if cost, ok := bill.Finder.Stated(resp.Header); ok {
+			bill.Settle(cost)
+		} else {
+			open, finders = append(open, bill), append(finders, bill.Finder)
+		}
+	}
+	b.mu.Lock()
+	b.resp, b.src, b.open, b.body = resp, resp.Body, open, price.NewBody(resp.Header, finders)
+	b.mu.Unlock()
+	if len(open) == 0 || resp.Body == http.NoBody || resp.StatusCode == http.StatusSwitchingProtocols {
+		b.settle(true)
+		return
+	}
+	resp.Body = b
+	b.x.gateway.billings.Store(b, nil)
+}
+
+// Read implements io.Reader. The bills are settled before the client sees the end, so its next request finds them.
+func (b *billing) Read(p []byte) (int, error) {
+	n, err := b.src.Read(p)
+	b.mu.Lock()
+	if b.body != nil {
+		b.body.Scan(p[:n])
+	}
+	b.mu.Unlock()
+	if err != nil {
+		b.settle(errors.Is(err, io.EOF))
+	}
+	return n, err
+}
+
+// Close implements io.Closer.
+func (b *billing) Close() error { return b.src.Close() }
+
+// settle charges the open bills. complete means that the answer was read to its end. Later calls do nothing.
+func (b *billing) settle(complete bool) {
+	b.mu.Lock()
+	open, body := b.open, b.body
+	b.open, b.body = nil, nil
+	if b.drain != nil {
+		b.drain.Reset(0)
+	}
+	b.mu.Unlock()
+	if body == nil {
+		return
+	}
+	g := b.x.gateway
+	defer g.billings.Delete(b)
+	body.Close()
+	for _, bill := range open {
+		cost, stated := bill.Finder.Cost(body)
+		if complete {
+			if n, ok := bill.Finder.Stated(b.resp.Trailer); ok {
+				cost, stated = n, true
+			}
+		}
+		if !stated || !complete {
+			if cost = max(cost, bill.Paid()); b.resp.StatusCode < http.StatusMultipleChoices {
+				cost = max(cost, bill.Finder.Default())
+				g.unpriced.Add(1)
+			}
+		}
+		bill.Settle(cost)
+	}
+}
+
+// readForCost reads the rest of an answer that the client did not take, if its cost is still awaited.
+func (d *downloadReader) readForCost() {
+	if d.x.billing != nil && !d.over && d.x.clientGone() {
+		d.ctx, d.err = nil, nil
+		_, _ = io.Copy(io.Discard, d) // Read has logged the error
+	}
+}
+
+// SettleBills charges the answers that are still running as if they had broken off. Call it before the limiter closes.
+func (g *Gateway) SettleBills() {
+	for b := range g.billings.Range {
+		b.(*billing).settle(false)
+	}
+}
+
+// UnpricedAnswers returns how often a successful answer did not state the cost that a policy expects, or broke off.
+func (g *Gateway) UnpricedAnswers() uint64 { return g.unpriced.Load() }

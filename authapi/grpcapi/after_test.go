@@ -1,0 +1,84 @@
+package grpcapi_test
+
+import (
+	"testing"
+	"time"
+
+	commonv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
+	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"sluice/authapi"
+	"sluice/limiter"
+)
+
+// newBudget limits the descriptor "user" to 100 a day, by a real limiter.
+func newBudget(t *testing.T, change func(*authapi.Policy)) *service {
+	return newService(t, func(c *authapi.Config) {
+		l, err := limiter.Open(limiter.Config{NodeID: "a", Incarnation: 1, Clock: c.Clock})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { l.Close() })
+		l.SetState(limiter.State{HorizonMillis: start.Add(time.Hour).UnixMilli(), Rosters: []limiter.Roster{{Index: 1, Nodes: []string{"a"}}}})
+		p := descriptorPolicy("budget", 100, 86400)
+		change(&p)
+		c.Limits, c.Limit.Policies = l, []authapi.Policy{p}
+		c.Limit.Descriptors = []authapi.DescriptorRule{{Domain: "edge", Entries: entries("user", ""), Policy: "budget"}}
+	})
+}
+
+// balance returns what is left for a user, or the debt as a negative number.
+func (s *service) balance(user string) int64 {
+	s.t.Helper()
+	st, _, err := s.api.LimitDescriptors("edge", []authapi.Descriptor{{Entries: entries("user", user)}})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return st[0].Verdict.Remaining - st[0].Verdict.Debt
+}
+
+func TestShouldRateLimit_ChargesAfterTheResponse(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		change       func(*authapi.Policy)
+		looks        int
+		first, other int64
+	}{
+		"retries":      {func(*authapi.Policy) {}, 0, -20, 70},
+		"two streams":  {func(*authapi.Policy) {}, 2, -50, 40},
+		"sliding":      {func(p *authapi.Policy) { p.Rule.Algorithm = limiter.SlidingWindow }, 1, -20, 70},
+		"token bucket": {func(p *authapi.Policy) { p.Rule.Algorithm, p.Rule.Burst = limiter.TokenBucket, 100 }, 1, -20, 70},
+		"after":        {func(p *authapi.Policy) { p.Charge = "after" }, 0, -80, 10},
+		"before":       {func(p *authapi.Policy) { p.Charge = "before" }, 2, 10, 100},
+		"shadow":       {func(p *authapi.Policy) { p.Shadow = true }, 1, -20, 10},
+	} {
+		s := newBudget(t, tt.change)
+		s.ask(90, descriptor("user", "a"))
+		for range tt.looks {
+			s.balance("a")
+		}
+		for range 3 {
+			s.ask(30, descriptor("user", "a"), descriptor("user", "b"))
+		}
+		if a, b := s.balance("a"), s.balance("b"); a != tt.first || b != tt.other {
+			t.Errorf("%s: balances of %d and %d, want %d and %d", name, a, b, tt.first, tt.other)
+		}
+	}
+}
+
+func TestShouldRateLimit_ChargeFillsAnOwnLimit(t *testing.T) {
+	t.Parallel()
+	s := newBudget(t, func(*authapi.Policy) {})
+	d := descriptor("user", "a")
+	d.Limit = &commonv3.RateLimitDescriptor_RateLimitOverride{RequestsPerUnit: 100, Unit: typev3.RateLimitUnit_HOUR}
+	for i, hits := range []uint64{90, 0, 30, 0, 1} {
+		d.HitsAddend = wrapperspb.UInt64(hits)
+		if resp := s.ask(0, d); (resp.GetOverallCode() == over) != (i >= 2) {
+			t.Errorf("call %d with %d hits: %v", i, hits, resp)
+		}
+	}
+	if got, err := s.api.Subject("descriptor:edge:user=%61"); err != nil || len(got.Buckets) != 2 || got.Buckets[0].Rule.Window != 3600 {
+		t.Errorf("%+v, %v; want the bucket in debt and that of the rule", got, err)
+	}
+}

@@ -1,0 +1,61 @@
+package policy
+
+import (
+	"slices"
+
+	"sluice/limiter"
+)
+
+// AppendCheck appends the subject of a check's bucket. No id has a NUL in it, so no two pairs meet in one subject.
+func AppendCheck(b []byte, organization string, key []byte) []byte {
+	return append(append(append(b, organization...), 0), key...)
+}
+
+// AppendDescriptor appends the subject of a descriptor's bucket: the domain and all entries, each text after its length. So one
+// policy can serve many rules.
+func AppendDescriptor(b []byte, domain string, entries []DescriptorEntry) []byte {
+	text := func(s string) { b = append(append(b, byte(len(s)>>8), byte(len(s))), s...) }
+	text(domain)
+	for _, e := range entries {
+		text(e.Key)
+		text(e.Value)
+	}
+	return b
+}
+
+// CheckBuckets returns the buckets of a check's key: those of named policies, and those in debt.
+func (lv *Set) CheckBuckets(limits Limits, organization, key string) []SubjectBucket {
+	subject := AppendCheck(nil, organization, []byte(key))
+	list := inDebt(limits, lv.policies.check, subject)
+	for _, p := range lv.policies.configured {
+		if slices.Contains(p.by, ByCheck) {
+			list = append(list, layerBucket(limits, p, "", subject))
+		}
+	}
+	return list
+}
+
+// DescriptorBuckets returns the buckets of a descriptor: that of its rule, and those in debt.
+func (lv *Set) DescriptorBuckets(limits Limits, domain string, entries []DescriptorEntry) []SubjectBucket {
+	subject := AppendDescriptor(nil, domain, entries)
+	list := inDebt(limits, lv.policies.descriptor, subject)
+	if p, _ := lv.Descriptor(domain, entries, nil); p != nil {
+		list = append(list, layerBucket(limits, p, "", subject))
+		list[len(list)-1].Shadow = p.Shadow
+	}
+	return list
+}
+
+// inDebt finds a subject's buckets under p, whose callers bring their own rules. Only debts remember those rules.
+func inDebt(limits Limits, p *Limit, subject []byte) (list []SubjectBucket) {
+	var debts []limiter.Charge
+	if s, ok := limits.(Spender); ok {
+		debts = s.Debts()
+	}
+	for _, d := range debts {
+		if limits.Bucket(p.Space, d.Rule, subject) == d.Bucket {
+			list = append(list, SubjectBucket{Policy: p.Name, Rule: d.Rule, Bucket: d.Bucket, Source: "the caller's own limit"})
+		}
+	}
+	return list
+}

@@ -1,0 +1,97 @@
+package ratelimit
+
+import (
+	"encoding/binary"
+	"sync/atomic"
+
+	"sluice/authapi/policy"
+	"sluice/limiter"
+	"sluice/raftfsm/state"
+)
+
+// spendChecks charges the checks with "charge": "after". It comes last, because it cannot be undone. covered is false if one
+// of them leaves a debt.
+func (s *Service) spendChecks(lv *policy.Set, slots []checkSlot) (covered bool, err error) {
+	covered = true
+	for i := range slots {
+		slot := &slots[i]
+		if !slot.after {
+			continue
+		}
+		slot.verdict = policy.Spend(s.limits, limiter.Charge{Bucket: slot.bucket, Rule: slot.rule, Cost: slot.cost})
+		lv.Count(slot.policy, &slot.bucket, &slot.verdict, slot.verdict.Outcome)
+		if slot.verdict.Outcome == limiter.Undecided {
+			return false, state.ErrUnavailable
+		}
+		covered = covered && slot.verdict.Outcome == limiter.Admitted
+	}
+	return covered, nil
+}
+
+// looks counts, by bucket, the looks that have passed and whose charge has not come yet. A cell has 48 bits of the bucket's name
+// above the count. Buckets that meet in a cell replace each other.
+type looks [1 << 12]atomic.Uint64
+
+// add changes the bucket's count by 1 or -1, and reports whether that was possible.
+func (l *looks) add(bucket *limiter.BucketID, delta int) bool {
+	const most = 1<<16 - 1
+	name := binary.LittleEndian.Uint64(bucket[8:])
+	cell := &l[name%uint64(len(l))]
+	for {
+		old, n := cell.Load(), delta
+		if old&^most == name&^most {
+			n += int(old & most)
+		}
+		if n < 0 || n > most {
+			return false
+		}
+		if cell.CompareAndSwap(old, name&^most|uint64(n)) {
+			return true
+		}
+	}
+}
+
+// mayBeLate reports whether the descriptor's hits can be a charge after the response. A single hit is always a request.
+func (d *DescriptorStatus) mayBeLate() bool {
+	return d.Policy != "" && d.cost > 1 && d.policy.Charge != policy.ChargeBefore
+}
+
+// seemsLate reports whether a decided call is a charge after the response. Envoy's protocol does not say. If all refused hits
+// counted, a client that retries would dig itself into a debt without end. So they count if a look has announced them, or if
+// they are the ones that cross the limit.
+func (s *Service) seemsLate(statuses []DescriptorStatus, whole limiter.Outcome) (late bool) {
+	for i := range statuses {
+		switch st := &statuses[i]; {
+		case st.Policy == "" || st.Shadow:
+		case st.cost == 0 && whole == limiter.Admitted:
+			s.looks.add(&st.bucket, 1)
+		case st.mayBeLate():
+			late = s.looks.add(&st.bucket, -1) || st.Over() && st.Verdict.Remaining > 0 || late
+		}
+	}
+	return late
+}
+
+// chargeLate spends the hits of a decided call that count although they were not taken.
+func (s *Service) chargeLate(statuses []DescriptorStatus, whole limiter.Outcome) {
+	late := s.seemsLate(statuses, whole)
+	for i := range statuses {
+		st := &statuses[i]
+		refused := st.Verdict.Outcome == limiter.Refused
+		switch {
+		case !st.mayBeLate():
+			continue
+		case st.Shadow && refused && st.Verdict.Remaining == 0:
+			continue // if the policy were enforced, there would have been no response
+		case whole == limiter.Admitted && !refused, whole != limiter.Admitted && !late && st.policy.Charge != policy.ChargeAfter:
+			continue
+		}
+		st.Verdict = policy.Spend(s.limits, st.charge(st.cost))
+		if refused && !policy.Never(st.Rule, st.cost) {
+			st.Verdict = s.limits.Peek(st.charge(st.cost)) // for the time when the same hits pass
+		}
+		if refused {
+			st.Verdict.Outcome = limiter.Refused
+		}
+	}
+}
