@@ -32,7 +32,7 @@ func withDebtors(t *testing.T, seconds int64, test func(t *testing.T, c *debtors
 					c.dirs = [3]string{t.TempDir(), t.TempDir(), t.TempDir()}
 				}
 				c.testCluster = openCluster(t, 3, c.configure)
-				time.Sleep(1003 * time.Millisecond) // between two rounds of gossip
+				time.Sleep(time.Second) // so that the first charge meets a round of gossip
 				test(t, c)
 			})
 		})

@@ -579,7 +579,9 @@ func (l *ledger) returnLoans(sh *shard, v *view, t instant, out *outbox) {
 			continue
 		}
 		ps := l.entitled(v, t)
-		if ps == nil || b.ask.queued > 0 {
+		// The request that a new loan has woken is in no queue until it has run.
+		fresh := slices.ContainsFunc(b.tok.trade.in, func(in lease) bool { return t.mono < in.end-leaseNanos+int64(maxWait) })
+		if ps == nil || b.ask.queued > 0 || fresh {
 			keep = append(keep, index)
 			continue
 		}
