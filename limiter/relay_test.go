@@ -42,7 +42,7 @@ func (s *sim) unaware() (count int) {
 				count += btoi(n.up && s.unawareOfTokens(n, b))
 				continue
 			}
-			left := c.Rule.Limit - s.at(simKey{simName{bucket: b}, span(c.Rule.Window * 1000).at(s.clock(n))}).used
+			left := c.Rule.Limit - s.at(simKey{simName{bucket: b}, c.Rule.grid().at(s.clock(n))}).used
 			if n.up && n.led.peek(s.instant(n), c).Remaining != left {
 				count++
 			}

@@ -167,3 +167,21 @@ func (g *planner) partScenes() *schedule {
 	}
 	return &g.p
 }
+
+// All nodes are replaced, each in another part of the window: exactly the rest of the limit is left.
+func TestLedger_FairWhileNodesAreReplaced(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(12) {
+		rule := Rule{Limit: 10 + int64(seed), Window: 3600, Algorithm: SlidingWindow}
+		s := newSim(seed, simOptions{nodes: 3, slots: 64, delay: 1, buckets: []simBucket{{bucketID(&[16]byte{}, "p", rule, fmt.Append(nil, seed)), rule}}})
+		for i := range 3 {
+			s.spend(2)
+			s.replace(t, i, func(*simNode) *simNode { return s.nodes[3+int(seed)%(i+1)] })
+			s.horizonAt(s.now + 310_000)
+			s.advance(300_000)
+		}
+		if s.spend(40); s.admitted != 10+int(seed) || s.failure != "" {
+			t.Errorf("%d of %d admitted %s", s.admitted, 10+seed, s.failure)
+		}
+	}
+}
