@@ -1,0 +1,101 @@
+// What the console reads from the calls that the OpenAPI document does not describe. node/admin defines them.
+
+interface Session {
+  door: 'users' | 'operators';
+  signed_in: boolean;
+  csrf_token?: string;
+  registration_open?: boolean;
+  invitations?: boolean;
+  scope_resources?: string[];
+  public_url?: string;
+  name?: string;
+  role?: 'read' | 'operate';
+  cluster?: string;
+  node?: string;
+  plans?: string[];
+}
+
+interface ClusterNode {
+  id: string;
+  name: string;
+  peer_address: string;
+  version: string;
+  role: 'leader' | 'voter' | 'nonvoter';
+  alive: boolean;
+  lag: number | null;
+  settings_version: number | null;
+  problems: string[];
+}
+
+interface Cluster {
+  leader: string;
+  term: number;
+  nodes: ClusterNode[];
+  voters: number;
+  voters_answering: number;
+  may_fail: number;
+  problems: string[];
+  advice: string[];
+}
+
+type Series = Record<string, (number | null)[]>;
+
+interface NodeFigures {
+  id: string;
+  name: string;
+  answered: boolean;
+  console_url: string;
+  started_at: string | null;
+  disks: { volume: string; free_bytes: number; size_bytes: number; level: 'enough' | 'low' | 'critical' }[];
+  certificates: { listener: string; expires_at: string; failing: boolean }[];
+  backup: { newest_at: string | null; interval_seconds: number; failures: number } | null;
+}
+
+interface Figures {
+  answered_by: string;
+  step_seconds: number;
+  times: number[];
+  series: Series;
+  refused_by_policy: Series;
+  units_beyond_limits: number;
+  nodes: NodeFigures[];
+}
+
+type Person = Schemas['User'] & { disabled_at: string | null; deleted_at: string | null; organizations: { id: string; name: string; role: Role }[] };
+type OneTimePassword = { username: string; password: string; expires_at: string };
+type SettingsVersion = { version: number; applied_at: string | null; bytes: number; restores: number | null; address: string };
+type Settings = SettingsVersion & { text: string; problem?: string };
+type SettingsPlan = { version: number; same: boolean; changes: { key: string; from: string | null; to: string | null }[]; notes: string[] };
+
+interface OtherCalls {
+  'GET /console/session': Session;
+  'POST /console/session': Session;
+  'DELETE /console/session': Session;
+  'GET /v1/cluster': Cluster;
+  'POST /v1/cluster/{action}': unknown;
+  'GET /v1/figures': Figures;
+  'POST /v1/why': Explanation;
+  'POST /v1/limits/reset': unknown;
+  'GET /v1/usage': Usage;
+  'GET /v1/usage/top': Top;
+  'GET /v1/keys': Page<Key>;
+  'POST /v1/keys': Schemas['NewAPIKey'];
+  'GET /v1/keys/{id}': Key;
+  'POST /v1/keys/{id}/rotate': Schemas['RotatedKey'];
+  'POST /v1/keys/{id}/{action}': unknown;
+  'GET /v1/organizations': Page<Organization>;
+  'GET /v1/organizations/{id}': Organization;
+  'GET /v1/organizations/{id}/members': Page<Schemas['Member']>;
+  'POST /v1/organizations/{id}/plan': unknown;
+  'GET /v1/users': Page<Person>;
+  'POST /v1/users': OneTimePassword;
+  'GET /v1/users/{id}': Person;
+  'POST /v1/users/{id}/password': OneTimePassword;
+  'POST /v1/users/{id}/{action}': unknown;
+  'GET /v1/audit': Page<Schemas['AuditEvent']>;
+  'GET /v1/settings': Settings;
+  'PUT /v1/settings': SettingsPlan;
+  'GET /v1/settings/versions': { data: SettingsVersion[] };
+  'POST /v1/settings/check': SettingsPlan;
+  'POST /v1/settings/rollback': SettingsPlan;
+}

@@ -1,0 +1,54 @@
+// The types that the console's modules share.
+
+type View = import('preact').VNode<any> | string | number | boolean | null | undefined | View[];
+type Tone = 'good' | 'warn' | 'bad';
+type Query = Record<string, string | number | boolean | null | undefined>;
+type Values = Record<string, string>;
+type Place = { page: string; id: string; query: Values };
+type Failure = import('../../static/api.js').Failure;
+type Page<T> = { data: T[]; next_cursor: string | null };
+type Loaded<T> = { data?: T; error?: Failure };
+type List<T> = Loaded<T[]> & { next?: () => void; previous?: () => void };
+type Column<T> = false | [label: string, width: number, cell: (row: T) => View, look?: 'number' | 'wide'];
+type Field = { label: string; name: string; value?: string; hint?: string; options?: Values; rows?: number; [attribute: string]: unknown };
+
+/** A request that has not been sent yet. */
+interface Call<T> {
+  send(): Promise<T>;
+  file(): Promise<Blob>;
+  curl(): string;
+}
+
+interface Change<T> {
+  title: string;
+  /** The text of the button. */
+  action: string;
+  effect?: string;
+  body?: View;
+  danger?: boolean;
+  /** What the user has to type first. */
+  confirm?: string;
+  call(values: Values): Call<T>;
+  /** Without a command, the dialog shows the call as curl would make it. */
+  command?(values: Values): string | false;
+  /** A text closes the dialog and is announced. Anything else is shown in the dialog. */
+  done(answer: T): View | Promise<View>;
+}
+
+type Line = { name: string; color: string; values: (number | null)[] };
+
+interface Plot {
+  title: string;
+  unit: string;
+  /** In Unix seconds. */
+  times: number[];
+  lines: Line[];
+  bars?: boolean;
+  /** The vertical axis reaches at least this value. */
+  least: number;
+  ifEmpty: string;
+  controls?: View;
+  format(value: number): string;
+  tick(milliseconds: number): string;
+  when(milliseconds: number): string;
+}

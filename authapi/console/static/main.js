@@ -1,0 +1,119 @@
+// The frame around the pages: the sign-in, the menu, and the notice that the node is lost.
+
+import { render } from './lib/preact.js';
+import { useErrorBoundary, useLayoutEffect } from './lib/hooks.js';
+import { admin, api, isOperator, lostAt, session } from './api.js';
+import { announcement, closeDialog, openDialog } from './change.js';
+import { clock, sentence } from './format.js';
+import { go, href, live, place, reload, stale, useData } from './state.js';
+import { button, card, component, empty, failure, field, focusTitle, heading, html, link, loaded, note, row, useAction } from './view.js';
+import { account, loadAccount, loadSession, mayInspect, mayOperate, organizationID, roleIn, to } from './viewer.js';
+import { audit } from './pages/audit.js';
+import { key, keys } from './pages/keys.js';
+import { loadFigures, nodes, otherNodes } from './pages/nodes.js';
+import { organization, organizations } from './pages/organizations.js';
+import { overview } from './pages/overview.js';
+import { people, person } from './pages/people.js';
+import { settings } from './pages/settings.js';
+import { redeemLink, signIn } from './pages/signin.js';
+import { organizationOverview } from './pages/usage.js';
+import { why } from './pages/why.js';
+
+/** @returns {{path: string, name: string, all: (place: Place) => View, one?: (place: Place) => View, hidden?: boolean}[]} */
+const menu = () => [
+  { path: '', name: 'Overview', all: isOperator() ? overview : organizationOverview, hidden: !mayInspect() },
+  { path: 'why', name: 'Why?', all: why },
+  { path: 'keys', name: 'Keys', all: keys, one: key, hidden: !mayInspect() },
+  { path: 'organizations', name: 'Organizations', all: organizations, one: organization },
+  { path: 'people', name: 'People', all: people, one: person, hidden: !isOperator() },
+  { path: 'audit', name: 'Audit', all: audit, hidden: !mayInspect() },
+  { path: 'nodes', name: 'Nodes', all: nodes, hidden: !isOperator() },
+  { path: 'settings', name: 'Settings', all: settings, hidden: !isOperator() },
+].filter((entry) => !entry.hidden);
+
+/** @param {Place} at */
+const entryOf = (at) => menu().find((entry) => !at.page || entry.path === at.page);
+
+const brand = () => html`<div class="brand"><img src="icon.svg" alt="" width="24" height="24" />Sluice</div>`;
+
+const content = component((/** @type {Place} */ at) => {
+  const [crash] = useErrorBoundary((error) => console.error(error));
+  const entry = entryOf(at);
+  if (crash) return [heading('This page failed'), card('', empty(String(crash), 'Reload the page. The nodes may have been upgraded.'))];
+  if (!isOperator() && !roleIn()) return [heading('Not your organization'), card('', empty('You are not a member', 'Ask an owner to add you, or choose one of your organizations.'))];
+  if (!entry) return [heading('No such page'), card('', empty('There is no such page for your role', 'Choose a page from the menu.'))];
+  return ((at.id && entry.one) || entry.all)({ ...at });
+});
+
+const lostNotice = component((/** @type {{since: number}} */ { since }) => {
+  useData(() => admin('GET /console/session').send(), '', live);
+  const others = otherNodes.use();
+  return html`<div role="alert">${note([
+    html`<strong>No answer since ${clock(since)}.</strong> The page shows what it knew then, and keeps trying.`,
+    others.length > 0 && row('Other nodes:', others.map((node) => link(node.name, node.console_url + location.hash))),
+  ], 'warn')}</div>`;
+});
+
+const staleNotice = component(() => {
+  const [error] = stale.use();
+  return error && html`<div role="alert">${note(html`<strong>Not up to date.</strong> ${sentence(error.message)} The page keeps trying.`, 'warn')}</div>`;
+});
+
+async function signOut() {
+  await (isOperator() ? admin('DELETE /console/session') : api('post', '/api/v1/auth/logout', {})).send();
+  location.replace(location.pathname);
+}
+
+const frame = component(() => {
+  const at = place.use();
+  const me = account.use();
+  const since = lostAt.use();
+  const leaving = useAction();
+  const org = organizationID();
+  const state = useData(async () => void (await (isOperator() ? Promise.all([loadSession(), loadFigures()]) : loadAccount())));
+  useLayoutEffect(() => () => account.set(null), []);
+  useLayoutEffect(() => {
+    closeDialog();
+    scrollTo(0, 0);
+    (/** @type {HTMLElement | null} */ (document.querySelector('main [autofocus]')) ?? document.querySelector('h1'))?.focus();
+  }, [at.page, at.id]);
+  if (!isOperator() && !me) return door(loaded(state, () => null));
+  return html`<div class="frame">
+    <header class="side">
+      <button class="skip" onClick=${focusTitle}>Skip to the page</button>
+      ${brand()}
+      <nav aria-label="Pages">
+        ${menu().map(({ path, name }) => html`<a key=${path} href=${to(path)} aria-current=${path === entryOf(at)?.path ? 'page' : undefined}>${name}</a>`)}
+      </nav>
+      ${me && (me.organizations.length > 1 || !roleIn()) && field({
+        label: 'Organization', name: 'org', value: org,
+        options: { ...(!roleIn() && { [org]: 'Choose one' }), ...Object.fromEntries(me.organizations.map((o) => [o.id, o.name])) },
+        onChange: (/** @type {{target: HTMLSelectElement}} */ { target }) => go(href(mayInspect(target.value) ? at.page : '', { org: target.value })),
+      })}
+      <div class="who">
+        <small>${me ? me.user.username : `${session.get()?.name || 'Operator'}${mayOperate() ? '' : ' (read only)'} · ${session.get()?.cluster}`}</small>
+        ${button('Sign out', () => leaving.run(signOut))}
+      </div>
+    </header>
+    <main>
+      ${content({ ...at, key: `${at.page}/${at.id}/${me && org}` })}
+      <div class="floating">${failure(leaving.error)}${since ? lostNotice({ since }) : staleNotice({})}${announcement({})}</div>
+      ${openDialog({})}
+    </main>
+  </div>`;
+});
+
+/** @param {View} body */
+const door = (body) => html`<main class="door">${brand()}${body}</main>`;
+
+const start = component(() => door(loaded(useData(async () => void ((await redeemLink()) || (await loadSession()))), () => null)));
+
+const app = component(() => {
+  const now = session.use();
+  return !now ? start({}) : now.signed_in ? frame({}) : door(signIn(now));
+});
+
+// A link that is pasted into an open console does not load the page again.
+addEventListener('hashchange', async () => (await redeemLink()) && reload());
+document.body.replaceChildren();
+render(app({}), document.body);

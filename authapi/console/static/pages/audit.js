@@ -1,0 +1,73 @@
+// The audit log. Its filters are in the address.
+
+import { admin, api, everything, isOperator } from '../api.js';
+import { fromLocal, toLocal } from '../format.js';
+import { filters } from '../secret.js';
+import { useData, useList } from '../state.js';
+import { button, card, component, download, empty, failure, field, heading, html, pages, small, tag, time, useAction } from '../view.js';
+import { named, organizationID } from '../viewer.js';
+
+/** @type {Map<string, Promise<string | undefined>>} */
+const usernames = new Map();
+
+/** A user's name, or the id if the viewer cannot learn the name. */
+const user = component((/** @type {{id: string}} */ { id }) => {
+  const { data } = useData(async () => {
+    const call = isOperator()
+      ? admin('GET /v1/users/{id}', { path: { id } })
+      : api('get', '/api/v1/organizations/{id}/members/{user_id}', { path: { id: organizationID(), user_id: id } });
+    if (!usernames.has(id)) usernames.set(id, call.send().then((found) => found.username, () => undefined));
+    return usernames.get(id);
+  }, id);
+  return named(id, data ? html`<span title=${id}>${data}</span>` : undefined);
+});
+
+/** @param {Schemas['Party']} party */
+function party({ type, id }) {
+  if (id && type === 'user') return user({ id });
+  return id && /^[a-z]{3}_\w{26}$/.test(id) ? named(id) : `${type.replaceAll('_', ' ')} ${id ?? ''}`;
+}
+
+export const audit = component((/** @type {Place} */ { query }) => {
+  const { event, actor, subject, request_id, since, until } = query;
+  const result = /** @type {Schemas['AuditEvent']['result']} */ (query.result);
+  const filter = { organization_id: organizationID(), event, actor, subject, result, request_id, since, until };
+  /** @param {{cursor?: string, limit?: number, format?: 'ndjson'}} more */
+  function read(more) {
+    const input = { query: { ...filter, ...more } };
+    return isOperator() ? admin('GET /v1/audit', input) : api('get', '/api/v1/audit-logs', input);
+  }
+  async function exportAll() {
+    const parts = [];
+    if (isOperator()) {
+      for await (const page of everything((cursor) => read({ cursor, limit: 200 }))) parts.push(new Blob(page.map((e) => `${JSON.stringify(e)}\n`)));
+    } else {
+      parts.push(await read({ format: 'ndjson' }).file());
+    }
+    download('audit.ndjson', parts);
+  }
+  const { busy, error, run } = useAction();
+  return [
+    heading('Audit', button(busy ? 'Exporting…' : 'Export', () => run(exportAll))),
+    failure(error),
+    filters([
+      field({ label: 'Event', name: 'event', value: event, placeholder: 'such as api_key.*' }),
+      field({ label: 'Actor id', name: 'actor', value: actor }),
+      field({ label: 'Subject id', name: 'subject', value: subject }),
+      field({ label: 'Request id', name: 'request_id', value: request_id }),
+      isOperator() && field({ label: 'Organization id', name: 'org', value: query.org }),
+      field({ label: 'Result', name: 'result', value: result, options: { '': 'any', success: 'success', failure: 'failure', denied: 'denied' } }),
+      field({ label: 'From', name: 'since', type: 'datetime-local', value: toLocal(since) }),
+      field({ label: 'Until', name: 'until', type: 'datetime-local', value: toLocal(until) }),
+    ], (v) => ({ ...v, since: fromLocal(v.since), until: fromLocal(v.until) })),
+    card('', pages('Events', useList((cursor) => read({ cursor }).send(), filter), empty('No events', 'Every change and every failed sign-in appears here. Clear a filter to see more.'), [
+      ['Time', 4, (e) => time(e.at)],
+      ['Event', 7, (e) => [
+        e.event, ' ', e.result !== 'success' && tag(e.result, 'bad'),
+        small(Object.entries(e.detail).map(([name, value]) => `${name}: ${typeof value === 'string' ? value : JSON.stringify(value)}`).join(' · ')),
+      ], 'wide'],
+      ['Actor', 5, (e) => [party(e.actor), small(e.ip)], 'wide'],
+      ['Subject', 5, (e) => party(e.subject), 'wide'],
+    ])),
+  ];
+});

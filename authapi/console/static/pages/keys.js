@@ -1,0 +1,195 @@
+// The list of keys, one key, and the changes to it.
+
+import { admin, api, isOperator, publicURL, session } from '../api.js';
+import { change } from '../change.js';
+import { flag, fromLocal, moment, period, rate, shell, toLocal, words } from '../format.js';
+import { filters } from '../secret.js';
+import { go, useData, useList } from '../state.js';
+import { button, card, code, component, copyable, empty, facts, field, fields, heading, html, link, loaded, note, pages, row, tag, time } from '../view.js';
+import { mayManage, named, organizationID, to } from '../viewer.js';
+import { loadKey, usage } from './usage.js';
+
+/** @param {Key} k */
+function stateOf(k) {
+  if (k.revoked_at) return tag('revoked', 'bad');
+  if (k.expires_at && Date.parse(k.expires_at) < Date.now()) return tag('expired');
+  return k.enabled ? tag('on', 'good') : tag('off', 'warn');
+}
+
+/** Users' commands call the public API, after `sluice login`. @type {typeof shell} */
+const command = (action, ...rest) => shell('sluice', 'key', action, !isOperator() && flag('url', publicURL()), ...rest);
+
+export const keys = component((/** @type {Place} */ { query }) => {
+  const { name, prefix, owner, enabled } = query;
+  const org = organizationID();
+  const list = useList((cursor) => {
+    const filter = { organization_id: org, prefix, owner, enabled: enabled ? enabled === 'true' : undefined, cursor };
+    return (isOperator() ? admin('GET /v1/keys', { query: { ...filter, search: name } }) : api('get', '/api/v1/api-keys', { query: { ...filter, name } })).send();
+  }, query);
+  return [
+    heading('Keys', mayManage() && button('New key', () => create(org), { look: 'primary' })),
+    filters([
+      field({ label: 'Name', name: 'name', value: name }),
+      field({ label: 'Key begins with', name: 'prefix', value: prefix }),
+      field({ label: 'Owner', name: 'owner', value: owner }),
+      isOperator() && field({ label: 'Organization id', name: 'org', value: org }),
+      field({ label: 'Switched', name: 'enabled', value: enabled, options: { '': 'on or off', true: 'on', false: 'off' } }),
+    ]),
+    card('', pages('Keys', list, name || prefix || owner || enabled
+      ? empty('No key matches', 'Clear a filter. If you have the whole key, paste it on the page “Why?”.')
+      : empty('No keys yet', `A key lets a program call your API. ${mayManage() ? 'Choose “New key” to make the first one.' : 'An organization’s owners and admins can make one.'}`), [
+      ['Name', 5, (k) => named(k.id, k.name)],
+      ['Key', 3, (k) => code(`${k.prefix}…`)],
+      ['State', 2, stateOf],
+      ['Owner', 3, (k) => k.owner],
+      ['Own limit', 3, (k) => k.rate_limit && rate(k.rate_limit)],
+      ['Last used', 4, (k) => time(k.last_used_at)],
+    ])),
+  ];
+});
+
+export const key = component((/** @type {Place} */ { id }) => {
+  const state = useData(() => loadKey(id), id);
+  const k = state.data;
+  return [
+    heading(k?.name ?? 'Key', link('Why?', to('why', { subject: id }), 'button'), link('Audit', to('audit', { subject: id }), 'button'),
+      k && !k.revoked_at && mayManage(k.organization_id) && [
+        !isOperator() && button('Edit', () => edit(k)),
+        button('Rotate', () => rotate(k)),
+        (isOperator() || k.disabled_by !== 'operator') && button(k.enabled ? 'Switch off' : 'Switch on', () => toggle(k)),
+        button('Revoke', () => revoke(k), { look: 'bad' }),
+      ]),
+    loaded(state, (k) => [
+      card('', facts({
+        Key: row(code(`${k.prefix}…`), stateOf(k)),
+        Id: code(k.id),
+        Organization: isOperator() && named(k.organization_id),
+        Owner: k.owner && link(k.owner, to('keys', { org: k.organization_id, owner: k.owner })),
+        Scopes: k.scopes.join(', '),
+        Limit: k.rate_limit ? rate(k.rate_limit) : 'the organization’s',
+        'Allowed networks': k.allowed_networks.join(', ') || 'all',
+        Created: time(k.created_at),
+        Expires: time(k.expires_at),
+        'Last used': time(k.last_used_at),
+        'Last address': k.last_used_ip,
+        Rotated: k.rotated_at && time(k.rotated_at),
+        'Previous secret ends': k.previous_key_valid_until && time(k.previous_key_valid_until),
+        'Switched off by': k.disabled_by,
+        Metadata: pairs(k.metadata).join(', '),
+      })),
+      usage({ org: k.organization_id, keyID: id }),
+    ]),
+  ];
+});
+
+const pairs = (metadata = {}) => Object.entries(metadata).map(([name, value]) => `${name}=${value}`);
+
+/** A key as the values of its form. @param {Key} k @returns {Values} */
+const formOf = (k) => ({
+  name: k.name, scopes: k.scopes.join(' '), owner: k.owner ?? '', expires_at: toLocal(k.expires_at),
+  limit: String(k.rate_limit?.limit ?? ''), window: k.rate_limit?.window ?? String(k.rate_limit?.window_seconds ?? 60),
+  allowed_networks: k.allowed_networks.join(' '), metadata: pairs(k.metadata).join('\n'),
+});
+
+/** @param {string} window seconds, or the name of a calendar window */
+const windowOf = (window) => (+window ? { window_seconds: +window } : { window: /** @type {Schemas['RateLimit']['window']} */ (window) });
+
+/** @param {Values} v */
+const bodyOf = (v) => ({
+  name: v.name, scopes: words(v.scopes), owner: v.owner || null, expires_at: fromLocal(v.expires_at) ?? null,
+  rate_limit: v.limit ? { limit: +v.limit, ...windowOf(v.window) } : null,
+  allowed_networks: words(v.allowed_networks),
+  metadata: Object.fromEntries(v.metadata.split('\n').filter(Boolean).map((line) => line.split('=')).map(([name, ...value]) => [name, value.join('=')])),
+});
+
+/** @param {Values} v @param {View} [extra] */
+function form(v, extra) {
+  const input = (/** @type {Field} */ f) => field({ value: v[f.name], ...f });
+  const windows = Object.fromEntries(['1', '60', '3600', 'day', 'week', 'month', v.window].map((window) => [window, period(windowOf(window))]));
+  return [
+    fields(input({ label: 'Name', name: 'name', required: true }), input({ label: 'Owner', name: 'owner', placeholder: 'your customer’s id, if any' })),
+    input({ label: 'Scopes', name: 'scopes', required: true, hint: `Each is \`resource:action\`. Resources: ${session.get()?.scope_resources?.join(', ')}.` }),
+    fields(input({ label: 'Own limit', name: 'limit', type: 'number', min: 0, placeholder: 'the organization’s' }), input({ label: 'Per', name: 'window', options: windows })),
+    html`<details><summary>Expiry, networks and metadata</summary><div class="stack">
+      ${fields(input({ label: 'Expires', name: 'expires_at', type: 'datetime-local' }), extra)}
+      ${input({ label: 'Allowed networks', name: 'allowed_networks', hint: 'Such as `192.0.2.0/24`. Leave it empty to allow all.' })}
+      ${input({ label: 'Metadata', name: 'metadata', rows: 2, hint: 'One `name=value` on each line.' })}
+    </div></details>`,
+  ];
+}
+
+/** @param {{key: string, previous_key_valid_until: string | null}} made */
+const secretOnce = ({ key, previous_key_valid_until: until }) => [
+  note(`Copy the key now. It is not shown again.${until ? ` The previous one works until ${moment(until)}.` : ''}`, 'warn'),
+  copyable({ label: 'Key', text: key }),
+  copyable({ label: 'Try it', text: shell('curl', '-i', `${publicURL()}/api/v1/auth/me`, '-H', `X-API-Key: ${key}`) }),
+];
+
+/** @param {string} org */
+const create = (org) => change({
+  title: 'New key', action: 'Create key',
+  body: [
+    isOperator() && field({ label: 'Organization id', name: 'organization_id', value: org, required: true, hint: 'The page “Organizations” lists them.' }),
+    form({ scopes: `${session.get()?.scope_resources?.[0]}:read`, window: '60' }, field({ label: 'Environment', name: 'environment', options: { live: 'live', test: 'test' } })),
+  ],
+  call(v) {
+    const body = { ...bodyOf(v), organization_id: v.organization_id ?? org, environment: /** @type {Key['environment']} */ (v.environment) };
+    return isOperator() ? admin('POST /v1/keys', { body }) : api('post', '/api/v1/api-keys', { body });
+  },
+  command(v) {
+    const body = bodyOf(v);
+    return command('create', flag('organization', v.organization_id ?? org), ...body.scopes.map((scope) => flag('scope', scope)), flag('owner', v.owner),
+      flag('limit', v.limit), v.limit && flag('window', +v.window ? `${v.window}s` : v.window), flag('expires', body.expires_at),
+      v.environment === 'test' && flag('environment', 'test'), ...body.allowed_networks.map((network) => flag('network', network)),
+      ...pairs(body.metadata).map((pair) => flag('metadata', pair)), v.name.startsWith('-') && '--', v.name || 'NAME');
+  },
+  done: secretOnce,
+});
+
+/** Sends only the fields that were changed, because the form cannot hold every value exactly. @param {Key} k */
+const edit = (k) => change({
+  title: `Edit “${k.name}”`, action: 'Save', body: form(formOf(k)),
+  call(v) {
+    const before = new Map(Object.entries(bodyOf(formOf(k))));
+    /** @type {Partial<ReturnType<typeof bodyOf>>} */
+    const body = Object.fromEntries(Object.entries(bodyOf(v)).filter(([name, value]) => JSON.stringify(value) !== JSON.stringify(before.get(name))));
+    return api('patch', '/api/v1/api-keys/{id}', { path: { id: k.id }, body });
+  },
+  done: () => 'The key was saved.',
+});
+
+/** @param {Key} k */
+const rotate = ({ id, name }) => change({
+  title: `Rotate “${name}”`, action: 'Rotate', effect: 'The key gets a new secret. Its id, scopes and limit stay.',
+  body: field({ label: 'The previous secret ends', name: 'grace', value: '1', options: { 0: 'at once', 1: 'in an hour', 24: 'in a day', 168: 'in a week' } }),
+  call({ grace }) {
+    const input = { path: { id }, body: { grace_period_seconds: +grace * 3600 } };
+    return isOperator() ? admin('POST /v1/keys/{id}/rotate', input) : api('post', '/api/v1/api-keys/{id}/rotate', input);
+  },
+  command: ({ grace }) => command('rotate', id, flag('grace', `${grace}h`)),
+  done: secretOnce,
+});
+
+/** @param {Key} k */
+function toggle({ id, name, enabled }) {
+  const [action, word] = enabled ? ['disable', 'off'] : ['enable', 'on'];
+  change({
+    title: `Switch ${word} “${name}”`, action: `Switch ${word}`,
+    effect: enabled ? 'Every node refuses the key, and the keys that it made, until you switch it on again.' : 'The key works again on every node.',
+    call: () => (isOperator() ? admin('POST /v1/keys/{id}/{action}', { path: { id, action } }) : api('patch', '/api/v1/api-keys/{id}', { path: { id }, body: { enabled: !enabled } })),
+    command: () => command(action, id),
+    done: () => `The key is switched ${word}.`,
+  });
+}
+
+/** @param {Key} k */
+const revoke = ({ id, name }) => change({
+  title: `Revoke “${name}”`, action: 'Revoke', danger: true,
+  effect: 'The key stops working on every node, and so do the keys that it made. You cannot undo this.',
+  call: () => (isOperator() ? admin('POST /v1/keys/{id}/{action}', { path: { id, action: 'revoke' } }) : api('delete', '/api/v1/api-keys/{id}', { path: { id } })),
+  command: () => command('revoke', id),
+  done() {
+    go(to('keys'));
+    return 'The key was revoked.';
+  },
+});

@@ -1,0 +1,116 @@
+// The members of the cluster, and what is wrong with them.
+
+import { admin } from '../api.js';
+import { change } from '../change.js';
+import { bytes, count, day, sentence, shell } from '../format.js';
+import { live, shared, useData } from '../state.js';
+import { button, card, component, field, heading, html, loaded, note, prose, row, small, table, tag, time } from '../view.js';
+import { mayOperate } from '../viewer.js';
+
+/** Where to go on if this node is lost. */
+export const otherNodes = shared(/** @type {NodeFigures[]} */ ([]));
+
+/** @param {Query} query */
+export async function loadFigures(query = { series: 'nodes_ready' }) {
+  const figures = await admin('GET /v1/figures', { query }).send();
+  const { nodes, answered_by } = figures;
+  const known = nodes.map((node) => (node.console_url ? node : (otherNodes.get().find((old) => old.id === node.id) ?? node)));
+  otherNodes.set(known.filter((node) => node.id !== answered_by && /^https?:\/\//.test(node.console_url)).sort(byName));
+  return figures;
+}
+
+/** @param {{name: string}} a @param {{name: string}} b */
+export const byName = (a, b) => a.name.localeCompare(b.name, undefined, { numeric: true });
+
+export const useCluster = () => useData(async () => {
+  const cluster = await admin('GET /v1/cluster').send();
+  for (const node of cluster.nodes) node.name ||= node.id;
+  cluster.nodes.sort(byName);
+  return cluster;
+}, '', live);
+
+/** @param {Cluster} c */
+export const hasMajority = (c) => c.voters_answering > c.voters / 2;
+
+/** Of a node that is down, only the first problem counts: the others follow from it. @param {Cluster} c */
+const problemsOf = (c) => [
+  ...c.problems.map(sentence),
+  ...c.nodes.flatMap((node) => node.problems.slice(0, node.alive ? undefined : 1).map((text) => `${node.name}: ${text}.`)),
+].map((text) => text.replace(/nod_\w+/g, (id) => c.nodes.find((node) => node.id === id)?.name ?? id));
+
+/** @param {Cluster | undefined} c @returns {[state: string, detail: string, tone?: Tone]} */
+export function health(c) {
+  if (!c) return ['–', 'asking the nodes'];
+  const problems = problemsOf(c).length;
+  if (!hasMajority(c)) return ['No majority', 'see below what to do', 'bad'];
+  return problems ? ['Degraded', `${count(problems, 'problem')}, see below`, 'warn'] : ['Healthy', 'nothing is wrong', 'good'];
+}
+
+/** @param {NodeFigures['certificates'][0]} certificate */
+const isDue = ({ failing, expires_at }) => failing || Date.parse(expires_at) - Date.now() < 14 * 86400e3;
+
+/** What is wrong and what to do, or false if there is nothing to say. @param {Cluster} c @param {NodeFigures[]} figures */
+export function troubles(c, figures = []) {
+  const problems = problemsOf(c);
+  const advice = [
+    ...c.advice.map(sentence),
+    ...figures.flatMap((node) => (node.certificates ?? []).filter(isDue).map((due) => `${node.name}: renew its certificate (${due.listener}), which ends on ${day(due.expires_at)}.`)),
+  ];
+  const list = (/** @type {string[]} */ lines) => html`<ul>${lines.map((line) => html`<li>${prose(line)}</li>`)}</ul>`;
+  return problems.length + advice.length > 0 && [
+    advice.length > 0 && note([html`<h2>What to do</h2>`, list(advice)], hasMajority(c) ? 'warn' : 'bad'),
+    problems.length > 0 && card('What is wrong', list(problems)),
+  ];
+}
+
+/** @type {Column<ClusterNode>[]} */
+export const nodeColumns = [
+  ['Node', 4, (n) => [html`<strong title=${n.id}>${n.name}</strong>`, small(n.peer_address)]],
+  ['State', 3, (n) => (!n.alive ? tag('down', 'bad') : n.problems.length ? tag('degraded', 'warn') : tag('up', 'good'))],
+  ['Role', 3, (n) => (n.role === 'nonvoter' ? 'non-voter' : n.role)],
+  ['Lag', 3, (n) => (n.lag === null ? '–' : count(n.lag, 'entry', 'entries'))],
+];
+
+const actions = {
+  promote: { label: 'Promote', effect: 'The node gets a vote, and counts for the majority.', done: 'votes now' },
+  demote: { label: 'Demote', effect: 'The node loses its vote. It goes on serving requests.', done: 'no longer votes' },
+  remove: { label: 'Remove', effect: 'The node hands over its shares and leaves for good. It can return only with an empty data directory.', done: 'was removed' },
+};
+
+/** @param {ClusterNode} node @param {keyof typeof actions} action */
+function control({ id, name }, action) {
+  const { label, effect, done } = actions[action];
+  const danger = action === 'remove';
+  return button(label, () => change({
+    title: `${label} ${name}`, action: label, effect, danger, confirm: name,
+    body: field({ label: 'If this puts the majority at risk', name: 'force', options: { '': 'refuse it', yes: 'force it' } }),
+    call: ({ force }) => admin('POST /v1/cluster/{action}', { path: { action }, body: { node: id, force: Boolean(force) } }),
+    command: ({ force }) => shell('sluice', 'cluster', action, id, force && '--force'),
+    done: () => `${name} ${done}.`,
+  }), { of: name, look: danger ? 'bad' : undefined });
+}
+
+export const nodes = component(() => {
+  const cluster = useCluster();
+  const data = useData(loadFigures, '', live).data?.nodes;
+  /** @param {(figures: NodeFigures) => View} show */
+  const ofFigures = (show) => (/** @type {ClusterNode} */ { id }) => {
+    const figures = data?.find((node) => node.id === id);
+    return figures?.answered ? show(figures) : '–';
+  };
+  return [heading('Nodes'), loaded(cluster, (c) => [
+    card('', [table('Nodes', c.nodes, [
+      ...nodeColumns,
+      ['Version', 4, (n) => [n.version, small(`settings ${n.settings_version ?? '–'}`)]],
+      ['Free disk', 4, ofFigures(({ disks }) => disks.toSorted((a, b) => a.free_bytes - b.free_bytes).slice(0, 1).map((disk) => [
+        disk.level === 'enough' ? bytes(disk.free_bytes) : tag(`${disk.level}: ${bytes(disk.free_bytes)}`, 'bad'), small(`of ${bytes(disk.size_bytes)}`),
+      ]))],
+      ['Certificates end', 4, ofFigures(({ certificates }) => certificates.length
+        ? certificates.map((c) => small([`${c.listener}: `, time(c.expires_at, day), isDue(c) && tag(c.failing ? 'cannot reload' : 'renew', 'bad')]))
+        : small('none supplied'))],
+      ['Newest backup', 4, ofFigures(({ backup }) => (backup ? [time(backup.newest_at), backup.failures > 0 && tag(`${backup.failures} failed`, 'warn')] : small('no schedule')))],
+      mayOperate() && ['', 5, (n) => row(control(n, n.role === 'nonvoter' ? 'promote' : 'demote'), control(n, 'remove'))],
+    ]), small(prose('To add a node, run `sluice cluster add`. It prints the settings that the node needs.'))]),
+    troubles(c, data),
+  ])];
+});

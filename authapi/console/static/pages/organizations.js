@@ -1,0 +1,149 @@
+// Organizations, their members and their invitations. Users manage their own; operators see all, and set plans.
+
+import { admin, api, isOperator, session } from '../api.js';
+import { change } from '../change.js';
+import { day, shell } from '../format.js';
+import { filters } from '../secret.js';
+import { go, href, useData, useList } from '../state.js';
+import { button, card, code, component, empty, facts, field, fields, heading, link, loaded, pages, row, tag, time } from '../view.js';
+import { account, mayInspect, mayManage, mayOperate, named, roleIn } from '../viewer.js';
+import { usage } from './usage.js';
+
+export const organizations = component((/** @type {Place} */ { query: { search } }) => {
+  /** @type {List<Organization>} */
+  const list = useList((cursor) => (isOperator() ? admin('GET /v1/organizations', { query: { search, cursor } }) : api('get', '/api/v1/organizations', { query: { cursor } })).send(), search);
+  const create = () => change({
+    title: 'New organization', action: 'Create', effect: 'You will be its owner.', body: field({ label: 'Name', name: 'name', required: true }),
+    call: ({ name }) => api('post', '/api/v1/organizations', { body: { name } }),
+    done: () => 'The organization was created.',
+  });
+  return [
+    heading('Organizations', !isOperator() && button('New organization', create, { look: 'primary' })),
+    isOperator() && filters(field({ label: 'Part of a name or id', name: 'search', value: search })),
+    card('', pages('Organizations', list, search
+      ? empty('No organization matches', 'Try a shorter part of the name.')
+      : empty('No organizations yet', 'Every account comes with one. Create an account on the page “People”.'), [
+      ['Name', 5, (o) => [named(o.id, o.name), ' ', o.deleted_at ? tag('deleted', 'bad') : o.personal && tag('personal')]],
+      ['Id', 5, (o) => code(o.id), 'wide'],
+      !isOperator() && ['Your role', 2, (o) => o.role],
+      ['Plan', 2, (o) => o.plan ?? 'none'],
+      ['Created', 2, (o) => time(o.created_at, day)],
+    ])),
+    !isOperator() && invitations({ org: '' }),
+  ];
+});
+
+/** The open invitations of an organization, or else those to the user. */
+const invitations = component((/** @type {{org: string}} */ { org }) => {
+  const list = useList((cursor) => (org
+    ? api('get', '/api/v1/organizations/{id}/invitations', { path: { id: org }, query: { cursor } })
+    : api('get', '/api/v1/auth/me/invitations', { query: { cursor } })).send(), org);
+  /** @param {string} action @param {string} of @param {string} done @param {Call<unknown>} call */
+  const control = (action, of, done, call) =>
+    button(action, () => change({ title: `${action} the invitation: ${of}`, action, call: () => call, done: () => `The invitation was ${done}.` }), { of });
+  return Boolean(list.data?.length || list.previous) && card('Invitations', pages('Invitations', list, null, [
+    org ? ['User', 4, (i) => i.username] : ['Organization', 4, (i) => i.organization_name],
+    ['Role', 2, (i) => i.role],
+    ['Expires', 3, (i) => time(i.expires_at)],
+    ['', 3, ({ organization_id: id, organization_name: name, user_id, username }) => row(org
+      ? control('Withdraw', username, 'withdrawn', api('delete', '/api/v1/organizations/{id}/invitations/{user_id}', { path: { id, user_id } }))
+      : [
+        control('Accept', name, 'accepted', api('post', '/api/v1/auth/me/invitations/{id}/accept', { path: { id } })),
+        control('Decline', name, 'declined', api('delete', '/api/v1/auth/me/invitations/{id}', { path: { id } })),
+      ]), 'wide'],
+  ]));
+});
+
+export const organization = component((/** @type {Place} */ { id }) => {
+  const path = { id };
+  /** @type {Loaded<Organization>} */
+  const state = useData(() => (isOperator() ? admin('GET /v1/organizations/{id}', { path }) : api('get', '/api/v1/organizations/{id}', { path })).send(), id);
+  const members = useList((cursor) => {
+    const input = { path, query: { cursor } };
+    return (isOperator() ? admin('GET /v1/organizations/{id}/members', input) : api('get', '/api/v1/organizations/{id}/members', input)).send();
+  }, id);
+  const o = state.data;
+  const manages = !isOperator() && mayManage(id);
+  return [
+    heading(o?.name ?? 'Organization', mayInspect(id) && [link('Keys', href('keys', { org: id }), 'button'), link('Audit', href('audit', { org: id }), 'button')], o && !o.deleted_at && [
+      mayOperate() && button('Set plan', () => setPlan(o)),
+      manages && button('Rename', () => rename(o)),
+      roleIn(id) === 'owner' && !o.personal && button('Delete', () => remove(o), { look: 'bad' }),
+    ]),
+    loaded(state, (o) => [
+      card('', facts({ Id: code(id), Plan: o.plan ?? 'none', 'Your role': o.role, Created: time(o.created_at), Deleted: o.deleted_at && time(o.deleted_at) })),
+      isOperator() && usage({ org: id }),
+      card('Members', pages('Members', members, empty('No members', 'The audit log shows when they left.'), [
+        ['User', 4, (m) => named(m.user_id, m.username)],
+        ['Role', 2, (m) => m.role],
+        ['Since', 3, (m) => time(m.created_at, day)],
+        !isOperator() && ['', 3, (m) => memberControls(o, m), 'wide'],
+      ]), manages && button('Add member', () => addMember(o))),
+      manages && invitations({ org: id }),
+    ]),
+  ];
+});
+
+/** @param {Organization} o @param {Role} value */
+const roleField = (o, value) => field({
+  label: 'Role', name: 'role', value,
+  options: { viewer: 'viewer: reads', member: 'member: reads and writes', admin: 'admin: manages keys and members', ...(o.role === 'owner' && !o.personal && { owner: 'owner: everything' }) },
+});
+
+/** @param {Organization} o */
+const addMember = (o) => change({
+  title: 'Add a member', action: 'Add', effect: 'The person needs an account.',
+  body: fields(field({ label: 'User name', name: 'username', required: true }), roleField(o, 'member')),
+  call: ({ username, role }) => api('post', '/api/v1/organizations/{id}/members', { path: { id: o.id }, body: { username, role: /** @type {Role} */ (role) } }),
+  done: (m) => `${m.username} was ${session.get()?.invitations ? 'invited' : 'added'}.`,
+});
+
+/** @param {Organization} o @param {Schemas['Member']} member */
+function memberControls(o, { user_id, username, role }) {
+  if (o.personal && role === 'owner') return null;
+  const path = { id: o.id, user_id };
+  const self = user_id === account.get()?.user.id;
+  const may = mayManage(o.id) && (role !== 'owner' || o.role === 'owner');
+  const action = self ? 'Leave' : 'Remove';
+  return row(
+    may && button('Change role', () => change({
+      title: `Change the role of ${username}`, action: 'Save', body: roleField(o, role),
+      call: (v) => api('patch', '/api/v1/organizations/{id}/members/{user_id}', { path, body: { role: /** @type {Role} */ (v.role) } }),
+      done: () => 'The role was changed.',
+    }), { of: username }),
+    (may || self) && button(action, () => change({
+      title: self ? `Leave “${o.name}”` : `Remove ${username}`, action, danger: true, effect: `The keys that ${username} made stay valid.`,
+      call: () => api('delete', '/api/v1/organizations/{id}/members/{user_id}', { path }),
+      done() {
+        if (self) go(href('organizations'));
+        return `${username} is no longer a member.`;
+      },
+    }), { of: username, look: 'bad' }),
+  );
+}
+
+/** @param {Organization} o */
+const rename = ({ id, name }) => change({
+  title: `Rename “${name}”`, action: 'Rename', body: field({ label: 'Name', name: 'name', value: name, required: true }),
+  call: ({ name }) => api('patch', '/api/v1/organizations/{id}', { path: { id }, body: { name } }),
+  done: () => 'The organization was renamed.',
+});
+
+/** @param {Organization} o */
+const remove = ({ id, name }) => change({
+  title: `Delete “${name}”`, action: 'Delete', danger: true, confirm: name, effect: 'All its keys stop working. You cannot undo this.',
+  call: () => api('delete', '/api/v1/organizations/{id}', { path: { id } }),
+  done() {
+    go(href('organizations'));
+    return 'The organization was deleted.';
+  },
+});
+
+/** @param {Organization} o */
+const setPlan = ({ id, name, plan }) => change({
+  title: `Set the plan of “${name}”`, action: 'Set plan', effect: 'The plan sets the limit of the organization’s keys and members. Plans are defined in the settings.',
+  body: field({ label: 'Plan', name: 'plan', value: plan ?? '', options: { '': 'none', ...Object.fromEntries(session.get()?.plans?.map((p) => [p, p]) ?? []) } }),
+  call: ({ plan }) => admin('POST /v1/organizations/{id}/plan', { path: { id }, body: { plan } }),
+  command: ({ plan }) => shell('sluice', 'org', 'set-plan', id, plan || '--none'),
+  done: () => 'The plan was set.',
+});

@@ -1,0 +1,86 @@
+// The cluster at a glance, for operators.
+
+import { useMemo } from '../lib/hooks.js';
+import { lostAt } from '../api.js';
+import { count, dates, duration, moment, number, short } from '../format.js';
+import { plot } from '../plot.js';
+import { live, useData } from '../state.js';
+import { card, choice, component, failure, figures, heading, html, loaded, pick, table } from '../view.js';
+import { hasMajority, health, loadFigures, nodeColumns, troubles, useCluster } from './nodes.js';
+import { busiest } from './usage.js';
+
+const minute = dates({ timeStyle: 'short' });
+const ranges = {
+  '10m': { label: '10 min', ring: 'hour', seconds: 600, tick: minute },
+  hour: { label: 'Hour', ring: 'hour', seconds: 3600, tick: minute },
+  day: { label: 'Day', ring: 'week', seconds: 86400, tick: minute },
+  week: { label: 'Week', ring: 'week', seconds: 604800, tick: dates({ month: 'short', day: 'numeric' }) },
+};
+const outcomes = { requests_ok: 'Passed', requests_limited: 'Limited', requests_denied: 'Denied', requests_failed: 'Failed', requests_invalid: 'Invalid', grpc_calls: 'gRPC calls' };
+const latencies = { check_p99_seconds: 'Checks', gateway_p99_seconds: 'Gateway' };
+const colors = ['teal', 'amber', 'violet', 'red', 'grey', 'blue'];
+
+/**
+ * Returns a function that asks only for the newest steps, and adds them to those that it has. So a node that dies does not take its past along.
+ * @param {{ring: string, seconds: number}} range
+ */
+function follow({ ring, seconds }) {
+  /** @type {Figures | undefined} */
+  let known;
+  return async () => {
+    const query = { range: ring, since: known?.times.at(-2), series: Object.keys({ ...outcomes, ...latencies }).join() };
+    const fresh = await loadFigures(query);
+    const step = fresh.step_seconds;
+    const end = fresh.times.at(-1) ?? known?.times.at(-1) ?? 0;
+    const times = Array.from({ length: seconds / step }, (_, i) => end - seconds + (i + 1) * step);
+    /** @param {'series' | 'refused_by_policy'} group */
+    const join = (group) => Object.fromEntries(Object.keys({ ...known?.[group], ...fresh[group] }).map((name) => [name, times.map((t) => {
+      const from = known && !(t >= fresh.times[0]) ? known : fresh;
+      const i = (t - from.times[0]) / step;
+      return from[group][name]?.[i] ?? (group === 'refused_by_policy' && from.series.requests_ok?.[i] != null ? 0 : null);
+    })]));
+    return (known = { ...fresh, times, series: join('series'), refused_by_policy: join('refused_by_policy') });
+  };
+}
+
+/** The policies that refused most. The rest share a line. @param {Series} policies @returns {Line[]} */
+function refusals(policies) {
+  const sum = (/** @type {Line['values']} */ values) => values.reduce((/** @type {number} */ a, b) => a + (b ?? 0), 0);
+  const all = Object.entries(policies).filter(([, values]) => values.some(Boolean)).sort((a, b) => sum(b[1]) - sum(a[1]));
+  const rest = all.splice(5);
+  all.sort(([a], [b]) => a.localeCompare(b));
+  if (rest.length) all.push(['all others', rest[0][1].map((_, i) => sum(rest.map(([, values]) => values[i])))]);
+  return all.map(([name, values], i) => ({ name, values, color: colors[(i + 1) % colors.length] }));
+}
+
+export const overview = component((/** @type {Place} */ { query }) => {
+  const range = pick(ranges, query.range);
+  const cluster = useCluster();
+  const { data, error } = useData(useMemo(() => follow(range), [range]), range.label, live);
+  const c = cluster.data;
+  const [state, detail, tone] = lostAt.use() ? /** @type {const} */ (['Unknown', 'no answer', 'warn']) : health(c);
+  /** @param {Values} names */
+  const lines = (names) => Object.entries(names).map(([id, name], i) => ({ name, color: colors[i], values: data?.series[id] ?? [] }));
+  const axes = { times: data?.times ?? [], tick: range.tick, when: moment, format: short, least: 1, unit: 'per second' };
+  const leader = c && (c.nodes.find((n) => n.id === c.leader && n.alive)?.name ?? 'None');
+  return [
+    heading('Overview', choice('range', ranges, range)),
+    card('', figures([
+      ['Cluster', state, detail, tone],
+      ['Nodes', c && `${c.nodes.filter((n) => n.alive).length} of ${c.nodes.length}`, 'answer'],
+      ['Leader', leader, `term ${c?.term ?? '–'}`],
+      ['May fail', c && count(c.may_fail, 'voter'), c && !hasMajority(c) ? 'writes have stopped' : 'and writes go on'],
+      ['Units beyond limits', data && number(data.units_beyond_limits), 'since the nodes started', data?.units_beyond_limits ? 'bad' : undefined],
+    ])),
+    !data && failure(error),
+    html`<div class="columns live">
+      ${plot({ ...axes, title: 'Requests', lines: lines(outcomes), ifEmpty: 'Send a request to see it here.' })}
+      ${plot({ ...axes, title: 'Time, p99', unit: 'slowest node', lines: lines(latencies), format: duration, least: 0.0001, ifEmpty: 'No checks in this time.' })}
+      ${plot({ ...axes, title: 'Refusals by policy', lines: refusals(data?.refused_by_policy ?? {}), ifEmpty: 'No limit has refused anything.' })}
+    </div>`,
+    loaded(cluster, (c) => html`<div class="columns">
+      <div class="stack">${card('Nodes', table('Nodes', c.nodes, nodeColumns))}</div>
+      <div class="stack">${troubles(c, data?.nodes)}${hasMajority(c) && busiest({ org: '' })}</div>
+    </div>`),
+  ];
+});

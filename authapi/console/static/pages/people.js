@@ -1,0 +1,77 @@
+// All accounts, for operators.
+
+import { admin, publicURL } from '../api.js';
+import { change } from '../change.js';
+import { day, flag, moment, shell } from '../format.js';
+import { filters } from '../secret.js';
+import { href, useData, useList } from '../state.js';
+import { button, card, code, component, copyable, empty, facts, field, fields, heading, link, loaded, note, pages, table, tag, time } from '../view.js';
+import { mayOperate, named } from '../viewer.js';
+
+/** @param {Person} p */
+const stateOf = (p) => (p.deleted_at ? tag('deleted') : p.disabled_at ? tag('disabled', 'bad') : tag('active', 'good'));
+
+export const people = component((/** @type {Place} */ { query: { search } }) => [
+  heading('People', mayOperate() && button('New account', create, { look: 'primary' })),
+  filters(field({ label: 'Part of a name, e-mail address or id', name: 'search', value: search })),
+  card('', pages('People', useList((cursor) => admin('GET /v1/users', { query: { search, cursor } }).send(), search), search
+    ? empty('Nobody matches', 'Try a shorter part of the name.')
+    : empty('No accounts yet', `Create the first one, or let people sign up at \`${publicURL()}/console/\`.`), [
+    ['User', 4, (p) => named(p.id, p.username || undefined)],
+    ['E-mail', 5, (p) => p.email, 'wide'],
+    ['State', 2, stateOf],
+    ['Created', 2, (p) => time(p.created_at, day)],
+  ])),
+]);
+
+export const person = component((/** @type {Place} */ { id }) => {
+  const state = useData(() => admin('GET /v1/users/{id}', { path: { id } }).send(), id);
+  const p = state.data;
+  return [
+    heading(p?.username || 'Account', link('Why?', href('why', { subject: id }), 'button'), link('Audit', href('audit', { actor: id }), 'button'),
+      p && !p.deleted_at && mayOperate() && [
+        button('Reset password', () => resetPassword(p)),
+        p.disabled_at ? button('Enable', () => toggle(p)) : button('Disable', () => toggle(p), { look: 'bad' }),
+      ]),
+    loaded(state, (p) => [
+      card('', facts({ Id: code(p.id), 'E-mail': p.email, State: stateOf(p), Created: time(p.created_at) })),
+      p.organizations.length > 0 && card('Organizations', table('Organizations', p.organizations, [['Name', 1, (o) => named(o.id, o.name)], ['Role', 1, (o) => o.role]])),
+    ]),
+  ];
+});
+
+/** @param {OneTimePassword} made */
+const passwordOnce = ({ username, password, expires_at }) => [
+  note(`Give this password to ${username}. It works once, until ${moment(expires_at)}. It is not shown again.`, 'warn'),
+  copyable({ label: 'One-time password', text: password }),
+];
+
+const create = () => change({
+  title: 'New account', action: 'Create',
+  body: fields(field({ label: 'User name', name: 'username', required: true }), field({ label: 'E-mail', name: 'email', type: 'email', required: true })),
+  call: (body) => admin('POST /v1/users', { body }),
+  command: (v) => shell('sluice', 'user', 'create', v.username || 'NAME', v.email || 'E-MAIL'),
+  done: passwordOnce,
+});
+
+/** @param {Person} p */
+const resetPassword = ({ id, username }) => change({
+  title: `Reset the password of ${username}`, action: 'Reset password', danger: true, effect: 'The password and all sessions end. You get a one-time password to pass on.',
+  call: () => admin('POST /v1/users/{id}/password', { path: { id } }),
+  command: () => shell('sluice', 'user', 'set-password', id),
+  done: passwordOnce,
+});
+
+/** @param {Person} p */
+function toggle({ id, username, disabled_at }) {
+  const label = disabled_at ? 'Enable' : 'Disable';
+  const action = label.toLowerCase();
+  change({
+    title: `${label} ${username}`, action: label, danger: !disabled_at,
+    effect: disabled_at ? 'The user can sign in again, and the user’s keys work again.' : 'All sessions end. The user, and the keys that the user made, are refused.',
+    body: field({ label: 'Reason, for the audit log', name: 'note' }),
+    call: (body) => admin('POST /v1/users/{id}/{action}', { path: { id, action }, body }),
+    command: (v) => shell('sluice', 'user', action, id, flag('note', v.note)),
+    done: () => `${username} is ${action}d.`,
+  });
+}

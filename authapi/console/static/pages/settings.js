@@ -1,0 +1,94 @@
+// The settings that change live: edit, check, compare, apply and roll back.
+
+import { useState } from '../lib/hooks.js';
+import { admin } from '../api.js';
+import { change } from '../change.js';
+import { bytes, sentence } from '../format.js';
+import { live, shared, useData } from '../state.js';
+import { button, card, code, component, download, empty, failure, field, heading, html, loaded, note, prose, row, small, table, tag, time, useAction } from '../view.js';
+import { mayOperate } from '../viewer.js';
+
+/** The edited text, and the version that it started from. It survives a visit to another page. */
+const draft = shared(/** @type {{text: string, from: number} | null} */ (null));
+addEventListener('beforeunload', (event) => draft.get() && event.preventDefault());
+
+const example = '# Nothing is applied, so each node uses its own file.\n# Write what shall hold for all nodes, for example:\n\n[limits.anonymous]\nlimit = 20\n\n[plans.gold]\nlimit = 5000';
+
+/** @param {SettingsPlan} plan */
+const difference = ({ changes, notes }) => [
+  changes.length ? table('Changes', changes, [
+    ['Setting', 5, (c) => code(c.key)],
+    ['Now', 3, (c) => c.from !== null && html`<del class="bad">${code(c.from)}</del>`],
+    ['Afterwards', 3, (c) => c.to !== null && html`<ins class="good">${code(c.to)}</ins>`],
+  ]) : note('The settings are valid. No value changes.', 'good'),
+  notes.map((text) => note(prose(sentence(text)), 'warn')),
+];
+
+/** @param {SettingsPlan} plan */
+const inForce = ({ version }) => `Version ${version} is in force.`;
+
+/** @param {{text: string} | {version: number}} body */
+const check = (body) => admin('POST /v1/settings/check', { body }).send();
+
+/** @param {number} version */
+async function rollBack(version) {
+  const plan = await check({ version });
+  change({
+    title: `Roll back to version ${version}`, action: 'Roll back', body: difference(plan),
+    call: () => admin('POST /v1/settings/rollback', { body: { version, expected_version: plan.version } }),
+    command: () => `sluice policy rollback ${version}`,
+    done: inForce,
+  });
+}
+
+export const settings = component(() => {
+  const state = useData(() => Promise.all([admin('GET /v1/settings').send(), admin('GET /v1/settings/versions').send()]), '', 5 * live);
+  const edited = draft.use();
+  const [checked, setChecked] = useState(/** @type {{text: string, plan: SettingsPlan} | null} */ (null));
+  const { error, run } = useAction();
+  return [heading('Settings'), loaded(state, ([now, { data: versions }]) => {
+    const { text, from } = edited ?? { text: now.text, from: now.version };
+    /** @param {number} version */
+    const overtaken = (version) => version !== from && note(`Version ${version} was applied while you edited version ${from}. Your text would replace it.`, 'bad');
+    async function apply() {
+      const plan = await check({ text });
+      change({
+        title: 'Apply the settings', action: 'Apply', effect: 'They take effect on all nodes at once.', body: [overtaken(plan.version), difference(plan)],
+        call: () => admin('PUT /v1/settings', { body: { text, expected_version: plan.version } }),
+        command: () => 'sluice policy apply live.toml',
+        done(applied) {
+          draft.set(null);
+          return inForce(applied);
+        },
+      });
+    }
+    const plan = checked?.text === text && checked.plan.version === now.version && checked.plan;
+    return html`<div class="columns">
+      <div class="stack">${card(`Version ${from}${edited ? ', edited' : ''}`, [
+        field({
+          label: 'Limits, plans, policies and routes, as TOML', name: 'text', rows: 22, value: text, placeholder: example,
+          hint: 'A section replaces the whole section of each node’s own file.',
+          onInput: (/** @type {{target: HTMLTextAreaElement}} */ { target }) => draft.set(target.value === now.text ? null : { text: target.value, from }),
+        }),
+        row(
+          button('Check', () => run(async () => setChecked({ text, plan: await check({ text }) }))),
+          mayOperate() && button('Apply', () => run(apply), { look: 'primary' }),
+          button('Save as live.toml', () => download('live.toml', [text])),
+          edited && button('Discard', () => run(async () => draft.set(null))),
+        ),
+        overtaken(now.version),
+        now.problem && note(sentence(now.problem), 'bad'),
+      ])}</div>
+      <div class="stack">
+        ${card('Changes', html`<div class="stack" aria-live="polite">
+          ${failure(error) || (plan ? difference(plan) : empty('Not checked yet', 'Edit the text, and choose “Check” to see what would change.'))}
+        </div>`)}
+        ${card('History', table('Versions', [...versions.filter((v) => v.version), { version: 0, applied_at: null, bytes: 0, restores: null, address: '' }], [
+          ['Version', 2, (v) => [v.version, v.restores !== null && small(`restores ${v.restores}`)]],
+          ['Applied', 5, (v) => (v.version ? [time(v.applied_at), small(`${bytes(v.bytes)}${v.address && ` from ${v.address}`}`)] : 'each node’s own file'), 'wide'],
+          ['', 3, ({ version }) => row(version === now.version ? tag('in force', 'good') : mayOperate() && button('Roll back', () => run(() => rollBack(version)), { of: `version ${version}` }))],
+        ]))}
+      </div>
+    </div>`;
+  })];
+});
