@@ -7,12 +7,15 @@ Runs one node of each of two programs with the same KEYS keys. Both get the same
 both alike. The checks go through all keys in a scattered order. After CHECKS checks the load goes on until NEW has sent its journal
 once more, so that its processor time includes that work.
 """
-import hashlib, json, os, re, socket, subprocess, sys, tempfile, time, urllib.request
+import collections, hashlib, json, os, re, socket, subprocess, sys, tempfile, time, urllib.request
 from pathlib import Path
 
 keys, checks = int(sys.argv[3]), int(sys.argv[4])
 port = int(sys.argv[5]) if len(sys.argv) > 5 else 12000
 REQUEST = b"GET /api/v1/auth/verify HTTP/1.1\r\nHost: bench\r\nX-API-Key: %s\r\n\r\n"
+# The last two keep a node answering if a busy machine makes it lag behind its log.
+SETTINGS = {"SLUICE_LIMITS__API_KEY__LIMIT": "1000000000", "SLUICE_AUTH__ON_STALE": "serve", "SLUICE_LIMITS__ON_ISOLATION": "available"}
+statuses = collections.Counter()
 
 
 def secret(i):
@@ -23,7 +26,7 @@ class Node:
     def __init__(self, program, folder, port):
         self.program, self.folder, self.port = program, folder, port
         self.dev = subprocess.Popen([program, "dev", "--nodes", "1", "--port", str(port), "--dir", folder], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
-                                    env={**os.environ, "SLUICE_LIMITS__API_KEY__LIMIT": "1000000000"})
+                                    env={**os.environ, **SETTINGS})
         assert self.dev.stdout.readline().startswith(b"ready")
         self.proc = Path("/proc", (folder / "node1.pid").read_text().strip())
         self.admin = re.search(r'\[admin\].*?^listen = "(.*?)"', (folder / "node1.toml").read_text(), re.S | re.M)[1]
@@ -54,8 +57,7 @@ def load(nodes, first, turns):
                 connection.send(request)
         for pool in pools:
             for connection in pool:
-                answer = connection.recv(4096)
-                assert answer.startswith(b"HTTP/1.1 200"), answer
+                statuses[connection.recv(4096)[9:12].decode()] += 1
     return first + 200 * turns
 
 
@@ -68,10 +70,11 @@ def measure(nodes):
         nodes[0].get("/metrics")  # both pay for a scrape
         previous, journal = journal, new.metric("sluice_usage_journal_bytes")
         most = max(most, journal)
+        cpu = [n.cpu() - b for n, b in zip(nodes, before)]
+        print(f"{done} checks: {cpu[0]:.2f} s and {cpu[1]:.2f} s, {memory[-1]} MiB, journal {journal:.0f} bytes", file=sys.stderr)
         if done >= checks and (journal < previous or most < 1 << 20):
             break
-    cpu = [n.cpu() - b for n, b in zip(nodes, before)]
-    print(f"{done} checks of {keys} keys, {done / (time.time() - began):.0f} a second; processor time {cpu[1] / cpu[0] - 1:+.1%}")
+    print(f"{done} checks of {keys} keys, {done / (time.time() - began):.0f} a second; processor time {cpu[1] / cpu[0] - 1:+.1%}; answers {dict(statuses)}")
     for n, seconds, m in zip(nodes, cpu, zip(*memory)):
         print(f"{n.program}: {seconds / done * 1e6:.1f} µs a check; private memory {sum(m) // len(m)} MiB on average, {max(m)} at most; "
               f"state {n.disk('state')} MiB, Raft {n.disk('raft')} MiB, journal {n.disk('usage')} MiB")
@@ -91,7 +94,8 @@ with tempfile.TemporaryDirectory() as work:
     try:
         for i, program in enumerate(sys.argv[1:3]):
             nodes.append(Node(program, Path(work, str(i)), port + 50 * i))
-            subprocess.run([program, "import", "--config", nodes[i].folder / "node1.toml", rows], check=True, capture_output=True)
+        imports = [subprocess.Popen([n.program, "import", "--config", n.folder / "node1.toml", rows], stdout=subprocess.DEVNULL) for n in nodes]
+        assert not any([i.wait() for i in imports])
         time.sleep(keys / 50_000)  # for the database to tidy up after the import
         measure(nodes)
     finally:
