@@ -19,6 +19,8 @@ import (
 type consoleCommand struct {
 	URL string `name:"url" placeholder:"URL" help:"Where your browser reaches the admin listener, if that is through a tunnel or a proxy: http://localhost:7102."`
 	adminFlags
+
+	asLocal bool // send no token
 }
 
 // consoleLink is what `sluice console` prints as JSON.
@@ -53,6 +55,9 @@ func (c *consoleCommand) link(ctx context.Context, env environment) (consoleLink
 	if base == "" && strings.HasPrefix(client.name, "unix:") {
 		return consoleLink{}, usagef("a browser cannot open %s: forward a port to it (ssh -L), and name that port with --url", client.name)
 	}
+	if c.asLocal {
+		client.token = ""
+	}
 	var link node.ConsoleLink
 	err = client.post(ctx, "/v1/console/links", struct{}{}, &link)
 	return consoleLink{URL: cmp.Or(base, client.base) + link.Path, ExpiresAt: link.ExpiresAt}, err
@@ -60,7 +65,7 @@ func (c *consoleCommand) link(ctx context.Context, env environment) (consoleLink
 
 // consoleGreeting says where the console of a development cluster is.
 func (c *devCluster) consoleGreeting(ctx context.Context, env environment) string {
-	command := consoleCommand{adminFlags: adminFlags{Config: c.nodes[0].config}}
+	command := consoleCommand{adminFlags: adminFlags{Config: c.nodes[0].config}, asLocal: c.nodes[0].cfg.Admin.LocalRole == "operate"}
 	link, err := command.link(ctx, env)
 	if err != nil {
 		link.URL = "no link: " + err.Error()
