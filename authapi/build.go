@@ -124,7 +124,10 @@ func (s *Server) buildHandlers() {
 		SigningAlgorithm: cfg.Auth.SigningAlgorithm, SigningRotation: cfg.Auth.SigningRotation, TokenTTL: cfg.Auth.TokenTTL,
 		AuditRetention: cfg.Auth.AuditRetention,
 	})
-	s.why = &why.Service{State: cfg.State, Subjects: s.operations, Accounts: s.accounts, Organizations: s.organizations, Nodes: cfg.Nodes, Clock: cfg.Clock}
+	s.why = &why.Service{
+		State: cfg.State, Settings: s.edge, Limits: cfg.Limits, Subjects: s.operations, Accounts: s.accounts, Organizations: s.organizations,
+		Nodes: cfg.Nodes, Clock: cfg.Clock,
+	}
 	if cfg.Nodes == nil {
 		s.why.Nodes = why.Alone(s.edge.Refusals())
 	}

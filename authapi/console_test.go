@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"sluice/authapi"
+	"sluice/authapi/why"
 )
 
 // consoleOf signs p in to the console and returns a function that calls the API as its page does.
@@ -178,5 +179,41 @@ func TestWhy_ShowsOnlyWhatIsYours(t *testing.T) {
 	}
 	for _, q := range []object{{}, {"key_sha256": "abc"}, {"subject": "a", "kind": "b"}, {"subject": strings.Repeat("a", 255)}} {
 		e.want(ask(owner, owner.org, q), 422, "invalid_input")
+	}
+}
+
+func TestWhy_OwnersAndVerifiedKeys(t *testing.T) {
+	t.Parallel()
+	e := newAccounts(t, nil)
+	p, stranger := e.register(), e.register()
+	keyOf := func(p person, owner string) string {
+		a := e.send("POST", "/api/v1/api-keys", p.token, object{
+			"name": "k", "organization_id": p.org, "scopes": []string{"events:read"}, "owner": owner, "rate_limit": object{"limit": 1, "window_seconds": 60},
+		})
+		e.want(a, 201, "")
+		return a.object(t)["key"].(string)
+	}
+	const owner = "org_of_another_system"
+	key, service := keyOf(p, owner), e.createKey(p.token, p.org, "*")["key"].(string)
+	keyOf(p, "quiet")
+	keyOf(stranger, owner)
+	for _, check := range []object{{"credential": key, "scope": "events:write"}, {"credential": key}, {"credential": key, "dry_run": true}} {
+		e.want(e.send("POST", "/api/v1/keys/verify", service, check), 200, "")
+	}
+	for _, c := range []struct {
+		who      person
+		owner    string
+		refusals int
+	}{{p, owner, 2}, {p, "quiet", 0}, {stranger, owner, 0}} {
+		a := e.send("POST", organizationsPath+c.who.org+"/why", c.who.token, object{"subject": c.owner})
+		if !strings.Contains(a.body, `"kind":"owner"`) || strings.Count(a.body, `"status"`) != c.refusals {
+			t.Errorf("%s: %s, want %d refusals", c.owner, a.body, c.refusals)
+		}
+	}
+	e.want(e.send("POST", organizationsPath+stranger.org+"/why", stranger.token, object{"subject": "quiet"}), 404, "not_found")
+	for name, refusals := range map[string]int{owner: 2, "quiet": 0} {
+		if a, err := e.srv.Why(t.Context(), why.Question{Subject: name}, ""); err != nil || a.Subject.OrganizationID != p.org || len(a.Refusals) != refusals {
+			t.Errorf("an operator asks about %s: %+v, %v", name, a, err)
+		}
 	}
 }

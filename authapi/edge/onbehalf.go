@@ -35,6 +35,9 @@ func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 	}
 	if p, refused := errors.AsType[*web.Problem](err); refused && !q.DryRun {
 		other.noteRefusal(p)
+		c.edge.remember(other, p)
+	} else if errors.Is(err, policy.ErrRefused) && !q.DryRun {
+		c.edge.remember(other, limitUsedUp)
 	}
 	return other.decision.Standing(other.Now.Unix()), err
 }

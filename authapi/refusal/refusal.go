@@ -168,7 +168,7 @@ func (m *Memory) newest(f Filter) []Note {
 			switch {
 			case len(list) == MaxFound && n.At <= list[MaxFound-1].At:
 			case f.Request != "" && f.Request != string(n.ID[:n.IDLen]), f.Address != "" && !network.Contains(n.Address):
-			case !fits(f.Organization, organization), !fits(f.Key, key), !fits(f.User, user):
+			case !fits(f.Organization, organization), !fits(f.Key, key), !fits(f.User, user), !fits(f.Owner, n.Principal.Owner):
 			case !slices.ContainsFunc(list, func(have Note) bool { return have.serial == n.serial }):
 				at, _ := slices.BinarySearchFunc(list, n.At, func(have Note, at int64) int { return cmp.Compare(at, have.At) })
 				list = slices.Insert(list, at, *n)

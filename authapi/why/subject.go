@@ -51,10 +51,12 @@ func (s *Service) named(by asker, q *Question) (*target, error) {
 		}
 		subject, err := s.Subjects.SubjectByKey([sha256.Size]byte(hash))
 		return s.visible(by, subject, err)
+	case q.Kind == kindOwner:
+		return s.byOwner(by, q.Subject)
 	case q.Kind == kindRequest:
 		return nil, nil
 	}
-	for _, find := range []func(asker, string) (*target, error){s.byID, s.byUserName} {
+	for _, find := range []func(asker, string) (*target, error){s.byID, s.byOwner, s.byUserName} {
 		if t, err := find(by, q.Subject); t != nil || err != nil {
 			return t, err
 		}
@@ -129,31 +131,44 @@ func (s *Service) nameOf(kind, id string) (string, error) {
 	return "", nil
 }
 
-// remembered finds what only the nodes' refusals know: a request, or a user of another issuer. It puts the refusals into out.
+// remembered finds a subject with the help of the nodes' refusals: a request, an owner, or a user of another issuer. It puts the
+// refusals into out.
 func (s *Service) remembered(ctx context.Context, by asker, q Question, out *Answer) (*target, error) {
 	if q.KeySHA256 != "" {
 		return nil, notFound(by, "no key has this secret; it may be mistyped, or a rotation may have replaced it", nil)
 	}
-	if q.Kind == kindOwner {
-		return nil, notFound(by, "no key has this owner", nil)
+	finds := func(f refusal.Filter) bool {
+		out.Refusals, out.MissingNodes = s.Nodes.Refusals(ctx, f)
+		return len(out.Refusals) > 0
 	}
-	f := by.filter()
-	f.Request = q.Subject
-	if out.Refusals, out.MissingNodes = s.Nodes.Refusals(ctx, f); len(out.Refusals) > 0 {
+	request := by.filter()
+	if request.Request = q.Subject; q.Kind != kindOwner && finds(request) {
 		out.RequestID = q.Subject
-		r := out.Refusals[0]
-		if r.UserID != "" && r.OrganizationID == "" {
-			return foreignUser(r.UserID), nil
-		}
-		t, err := s.byID(by, cmp.Or(r.KeyID, r.UserID, r.Address))
-		return cmp.Or(t, &target{Subject: policy.Subject{Kind: kindRequest, ID: q.Subject}}), err
+		return s.sender(by, &out.Refusals[0])
 	}
-	if by.operator() && q.Kind == "" {
-		if out.Refusals, out.MissingNodes = s.Nodes.Refusals(ctx, refusal.Filter{User: q.Subject}); len(out.Refusals) > 0 {
-			return foreignUser(q.Subject), nil
+	if by.organization == "" && q.Kind == "" && finds(refusal.Filter{User: q.Subject}) {
+		return foreignUser(q.Subject), nil
+	}
+	if q.Kind != kindRequest {
+		t, err := s.searchOwner(ctx, by, q.Subject)
+		if err != nil {
+			return nil, err
+		}
+		if t != nil {
+			finds(t.filter)
+			return t, nil
 		}
 	}
-	return nil, notFound(by, "this names no key, user, owner, address or refused request; nodes remember only their last refusals, so try the key or the address", out.MissingNodes)
+	return nil, notFound(by, "no key, user, owner, address or refused request was found by this name; nodes remember only their last refusals, so try the key or the address", out.MissingNodes)
+}
+
+// sender returns who has sent a refused request, or the request itself if the asker may not see the sender.
+func (s *Service) sender(by asker, r *refusal.Refusal) (*target, error) {
+	if r.UserID != "" && r.OrganizationID == "" {
+		return foreignUser(r.UserID), nil
+	}
+	t, err := s.byID(by, cmp.Or(r.KeyID, r.UserID, r.Address))
+	return cmp.Or(t, &target{Subject: policy.Subject{Kind: kindRequest, ID: r.RequestID}}), err
 }
 
 func foreignUser(subject string) *target {

@@ -101,6 +101,8 @@ func (a alone) Refusals(_ context.Context, f refusal.Filter) ([]refusal.Refusal,
 // Service answers questions. All fields are required. It is safe for concurrent use.
 type Service struct {
 	State         cluster.State
+	Settings      policy.InForce
+	Limits        policy.Limits
 	Subjects      *operator.Service
 	Accounts      *account.Service
 	Organizations *organization.Service
@@ -184,6 +186,8 @@ func (t *target) buckets(by asker, refusals []refusal.Refusal) []policy.SubjectB
 		switch i := slices.IndexFunc(t.Buckets, func(b policy.SubjectBucket) bool { return b.Bucket == r.Bucket }); {
 		case i >= 0:
 			add(t.Buckets[i])
+		case r.Policy != "" && t.Kind == kindOwner:
+			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Source: "the key " + r.KeyID})
 		case r.Policy != "" && (t.Kind == cluster.KindKey || t.Kind == cluster.KindUser):
 			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket})
 		}

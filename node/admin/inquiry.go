@@ -106,7 +106,7 @@ func summary(p PolicyExplained) why.Limit {
 	}
 	for _, n := range p.Nodes {
 		l.Nodes = append(l.Nodes, why.Share{
-			Name: cmp.Or(n.Name, n.Node), Answered: n.Answered, Share: (n.Share + n.Received - n.Given).float(), Used: n.Used.float(), Room: n.Room.float(),
+			Name: cmp.Or(n.Name, n.Node), Answered: n.Answered, Share: (n.Share + n.Received - n.Given - n.Charge).float(), Used: n.Used.float(), Room: n.Room.float(),
 		})
 	}
 	slices.SortStableFunc(l.Nodes, func(x, y why.Share) int { return cmp.Compare(x.Name, y.Name) })
