@@ -27,7 +27,7 @@ type consoleStart struct {
 }
 
 func (s *Server) handleConsole(c *edge.Call) error {
-	if reason := c.NoConsole(); reason != "" {
+	if reason := edge.ConsoleOf(c).Absent(); reason != "" {
 		return web.NewProblem(http.StatusNotFound, state.CodeNotFound, reason)
 	}
 	path, h := string(c.HTTP.Path()), &c.HTTP.Request.Header
@@ -42,7 +42,7 @@ func (s *Server) handleConsole(c *edge.Call) error {
 	if !ok {
 		return web.NotFound()
 	}
-	c.WriteFile(file)
+	edge.ConsoleOf(c).WriteFile(file)
 	return nil
 }
 

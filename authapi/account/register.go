@@ -77,7 +77,7 @@ func (s *Service) handleRegister(c *edge.Call) error {
 		return err
 	}
 	defer once.End()
-	if once.Active && c.FromConsole() { // a repeated answer would hold the tokens
+	if once.Active && edge.ConsoleOf(c).Calls() { // a repeated answer would hold the tokens
 		return web.NewProblem(http.StatusBadRequest, "invalid_request", "a registration in the console takes no Idempotency-Key")
 	}
 	ctx, cancel := c.Context()
@@ -120,7 +120,7 @@ func (s *Service) handleRegister(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	if c.FromConsole() {
+	if edge.ConsoleOf(c).Calls() {
 		return s.writeCookies(c, http.StatusCreated, pair, session.ID)
 	}
 	return once.Answer(res, http.StatusCreated, answer)

@@ -68,7 +68,7 @@ func (a *authenticator) authenticate(c *Call, cost int64) error {
 // admit makes a valid credential the request's, and spends cost from its limits.
 func (a *authenticator) admit(c *Call, cred *credential.Entry, cost int64) error {
 	c.Credential, c.Principal = cred, cred.Principal
-	if c.consoleRead() && c.byCookie && c.Principal.SessionID != "" {
+	if ConsoleOf(c).reads() && c.byCookie && c.Principal.SessionID != "" {
 		c.decide().GatherConsole(c.Principal.UserID)
 		return c.take()
 	}

@@ -45,8 +45,14 @@ func (e *Edge) MountConsole(handle Handler) {
 	e.console.Add(r.Method, r.Pattern, r)
 }
 
-// NoConsole returns the reason why the console is not served on the request's host, or "" if it is.
-func (c *Call) NoConsole() string {
+// Console is a call as it concerns the console.
+type Console struct{ *Call }
+
+// ConsoleOf returns the console's view of c.
+func ConsoleOf(c *Call) Console { return Console{c} }
+
+// Absent returns the reason why the console is not served on the request's host, or "" if it is.
+func (c Console) Absent() string {
 	cfg, host := &c.edge.cfg.Console, c.HTTP.Request.URI().Host()
 	switch {
 	case cfg.Off:
@@ -63,17 +69,17 @@ func (c *Call) NoConsole() string {
 	return ""
 }
 
-// FromConsole reports whether the console makes the call, so that sessions are kept in its cookies.
-func (c *Call) FromConsole() bool { return c.fromConsole }
+// Calls reports whether the console makes the call, so that sessions are kept in its cookies.
+func (c Console) Calls() bool { return c.fromConsole }
 
-// claimsConsole reports whether the request says that the console made it.
-func (c *Call) claimsConsole() bool {
+// claimed reports whether the request says that the console made it.
+func (c Console) claimed() bool {
 	return string(c.HTTP.Request.Header.Peek(console.ModeHeader)) == console.Mode
 }
 
-// checkConsole returns a problem unless the console's own page can have made the request. cors.origins do not count.
-func (c *Call) checkConsole() *web.Problem {
-	if why := c.NoConsole(); why != "" {
+// vet returns a problem unless the console's own page can have made the request. cors.origins do not count.
+func (c Console) vet() *web.Problem {
+	if why := c.Absent(); why != "" {
 		return web.NewProblem(http.StatusBadRequest, "invalid_request", why)
 	}
 	h := &c.HTTP.Request.Header
@@ -83,9 +89,9 @@ func (c *Call) checkConsole() *web.Problem {
 	return nil
 }
 
-// consoleRead reports whether the request spends from the limit for the console's reads. No check and no configured route does,
+// reads reports whether the request spends from the limit for the console's reads. No check and no configured route does,
 // so that limit admits nothing that an application sells.
-func (c *Call) consoleRead() bool {
+func (c Console) reads() bool {
 	return c.fromConsole && c.route.Auth != AuthNone && (c.route.Method == http.MethodGet || c.route.ConsoleRead)
 }
 
@@ -95,7 +101,7 @@ func (b *Browsers) ConsoleCSRF(c *Call) string {
 }
 
 // WriteFile answers with a file of the console, which brings its own security headers.
-func (c *Call) WriteFile(a console.Answer) {
+func (c Console) WriteFile(a console.Answer) {
 	c.page = true
 	c.HTTP.SetStatusCode(a.Status)
 	for name, value := range a.Header {

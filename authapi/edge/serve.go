@@ -206,8 +206,8 @@ func (e *Edge) dispatch(c *Call) error {
 		return c.route.Handle(c)
 	case c.route.verify != 0:
 		return e.verify(c)
-	case !c.route.Lean && c.claimsConsole():
-		if bad := c.checkConsole(); bad != nil {
+	case !c.route.Lean && ConsoleOf(c).claimed():
+		if bad := ConsoleOf(c).vet(); bad != nil {
 			return c.reject(bad)
 		}
 		c.fromConsole = true

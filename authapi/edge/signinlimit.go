@@ -3,7 +3,7 @@ package edge
 // gatherAnonymous names what a request without a good credential spends from. Sign-ins have their own policy, because an
 // office, a school or a mobile carrier is one address.
 func (a *authenticator) gatherAnonymous(c *Call, open bool, cost int64) {
-	if c.consoleRead() { // its cookie has expired, and it needs the 401 to renew it
+	if ConsoleOf(c).reads() { // its cookie has expired, and it needs the 401 to renew it
 		c.decide().GatherDocument()
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -43,12 +44,13 @@ func (s *Service) ListMembers(organizationID string, query func(name string) str
 		return s.state.MembersOf(organizationID, after, limit)
 	}
 	return listForOperator(s, "members", organizationID, query, read, func(m *state.Membership) string { return m.UserID },
-		func(m *state.Membership) []string { return []string{m.UserID} }, s.showMember)
+		func(m *state.Membership) []string { return []string{m.UserID} },
+		func(m *state.Membership) (Member, error) { return showMember(s.state, m) })
 }
 
-func (s *Service) showMember(m *state.Membership) (Member, error) {
+func showMember(from cluster.State, m *state.Membership) (Member, error) {
 	out := Member{UserID: m.UserID, Role: m.Role, CreatedAt: web.FormatTime(m.CreatedAt)}
-	user, err := s.state.User(m.UserID)
+	user, err := from.User(m.UserID)
 	if user != nil {
 		out.Username, out.Email = user.Username, user.Email
 	}
