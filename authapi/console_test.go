@@ -211,7 +211,10 @@ func TestWhy_OwnersAndVerifiedKeys(t *testing.T) {
 		}
 	}
 	e.want(e.send("POST", organizationsPath+stranger.org+"/why", stranger.token, object{"subject": "quiet"}), 404, "not_found")
-	for name, refusals := range map[string]int{owner: 2, "quiet": 0} {
+	id := e.send("GET", "/api/v1/api-keys?organization_id="+p.org+"&owner="+owner, p.token, nil).object(t)["data"].([]any)[0].(object)["id"].(string)
+	e.want(e.send("DELETE", keysPath+id, p.token, nil), 204, "")
+	e.want(e.send("GET", "/api/v1/auth/me", key, nil), 401, "invalid_credential")
+	for name, refusals := range map[string]int{owner: 3, "quiet": 0} {
 		if a, err := e.srv.Why(t.Context(), why.Question{Subject: name}, ""); err != nil || a.Subject.OrganizationID != p.org || len(a.Refusals) != refusals {
 			t.Errorf("an operator asks about %s: %+v, %v", name, a, err)
 		}

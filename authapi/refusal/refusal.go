@@ -154,6 +154,14 @@ func (n *Note) sender() (organization, key, user string) {
 	return n.Failed.Organization, "", ""
 }
 
+// owner returns the owner of the request's key, even if the key was not accepted.
+func (n *Note) owner() string {
+	if n.Principal.Method == credential.MethodAnonymous && n.Failed != nil {
+		return n.Failed.Owner
+	}
+	return n.Principal.Owner
+}
+
 // newest returns the newest MaxFound notes that f selects, the newest first.
 func (m *Memory) newest(f Filter) []Note {
 	network, _ := netip.ParsePrefix(f.Address) // an invalid prefix contains nothing
@@ -168,7 +176,7 @@ func (m *Memory) newest(f Filter) []Note {
 			switch {
 			case len(list) == MaxFound && n.At <= list[MaxFound-1].At:
 			case f.Request != "" && f.Request != string(n.ID[:n.IDLen]), f.Address != "" && !network.Contains(n.Address):
-			case !fits(f.Organization, organization), !fits(f.Key, key), !fits(f.User, user), !fits(f.Owner, n.Principal.Owner):
+			case !fits(f.Organization, organization), !fits(f.Key, key), !fits(f.User, user), !fits(f.Owner, n.owner()):
 			case !slices.ContainsFunc(list, func(have Note) bool { return have.serial == n.serial }):
 				at, _ := slices.BinarySearchFunc(list, n.At, func(have Note, at int64) int { return cmp.Compare(at, have.At) })
 				list = slices.Insert(list, at, *n)
