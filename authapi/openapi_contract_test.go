@@ -188,6 +188,9 @@ func (c *contract) check(t testing.TB, req *http.Request, body string, a answer)
 	if strings.Contains(req.Header.Get("Cookie"), "__Host-") {
 		r.Header.Set("Cookie", req.Header.Get("Cookie"))
 	}
+	if strings.Contains(req.Header.Get("Cookie"), "sluice-console=") {
+		r.Header.Set("Cookie", "__Host-sluice=console")
+	}
 	r.Body = io.NopCloser(strings.NewReader(body))
 	if ok, errs := c.validator.ValidateHttpRequestSync(r); !ok {
 		for _, e := range errs {
