@@ -282,13 +282,13 @@ linters:
         room-node-admin:
           list-mode: strict
           files: ["**/node/admin/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi$, sluice/authapi/console$, sluice/authapi/credential$, sluice/authapi/refusal$,
-            sluice/authapi/textfile$, sluice/authapi/usage$, sluice/authapi/web$, sluice/authapi/why$, sluice/limiter$,
-            sluice/node/archive$, sluice/node/backup$, sluice/node/config$, sluice/node/consensus$, sluice/node/datadir$,
-            sluice/node/departure$, sluice/node/door$, sluice/node/figures$, sluice/node/gate$, sluice/node/gossip$,
-            sluice/node/logging$, sluice/node/membership$, sluice/node/netname$, sluice/node/peer$, sluice/node/privilege$,
-            sluice/node/rotation$, sluice/node/settings$, sluice/raftfsm$, sluice/raftfsm/state$, filippo.io/age,
-            golang.org/x/net, golang.org/x/sys]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/console$, sluice/authapi/credential$, sluice/authapi/keycheck$,
+            sluice/authapi/refusal$, sluice/authapi/textfile$, sluice/authapi/usage$, sluice/authapi/web$,
+            sluice/authapi/why$, sluice/limiter$, sluice/node/archive$, sluice/node/backup$, sluice/node/config$,
+            sluice/node/consensus$, sluice/node/datadir$, sluice/node/departure$, sluice/node/door$, sluice/node/figures$,
+            sluice/node/gate$, sluice/node/gossip$, sluice/node/logging$, sluice/node/membership$, sluice/node/netname$,
+            sluice/node/peer$, sluice/node/privilege$, sluice/node/rotation$, sluice/node/settings$, sluice/raftfsm$,
+            sluice/raftfsm/state$, filippo.io/age, golang.org/x/net, golang.org/x/sys]
         room-node-archive:
           list-mode: strict
           files: ["**/node/archive/*.go", "!$test"]

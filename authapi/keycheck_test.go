@@ -135,6 +135,7 @@ func TestMatrix_KeysOfOthersStayHidden(t *testing.T) {
 		if stats := ask("GET", "/api/v1/organizations/"+victim.org+"/api-keys/stats", nil, named...); who == sibling && !strings.Contains(stats, `"keys":1,`) {
 			t.Errorf("%s: %s", who, stats)
 		}
+		ask("GET", "/api/v1/organizations/"+victim.org+"/usage?owner=cus_1", nil, 403, 404)
 		ask("GET", pathOf(key), nil, 404)
 		ask("PATCH", pathOf(key), object{"enabled": false}, 404)
 		ask("POST", pathOf(key)+"/rotate", nil, 404)

@@ -4,16 +4,11 @@ import (
 	"slices"
 
 	"sluice/authapi/edge"
-	"sluice/authapi/keycheck"
 )
 
 // routeTable is every route that Sluice itself answers.
 func (s *Server) routeTable() []edge.Route {
-	keys := &keycheck.Service{
-		State: s.cfg.State, Cluster: s.cluster, Credentials: s.credentials, Settings: s.edge, Logger: s.cfg.Logger,
-		Introspectors: s.cfg.Auth.Introspectors, KeepLeaked: s.cfg.Auth.KeepLeakedKeys,
-	}
-	return slices.Concat(s.edgeRoutes(), s.limits.Routes(), keys.Routes(), s.accounts.Routes(), s.why.Routes(), s.organizations.Routes(),
+	return slices.Concat(s.edgeRoutes(), s.limits.Routes(), s.keyChecks().Routes(), s.accounts.Routes(), s.why.Routes(), s.organizations.Routes(),
 		s.usage.Routes(), s.providers.Routes())
 }
 

@@ -22,6 +22,11 @@ type Check struct {
 	DryRun     bool
 }
 
+// Detached returns a call without a request. It serves only for dry runs of OnBehalf.
+func (e *Edge) Detached() *Call {
+	return &Call{edge: e, Settings: e.Live(), Now: e.clock(), Principal: credential.Anonymous}
+}
+
 // OnBehalf takes a second request through the steps of the forward-auth check: network, limit, scopes. It returns the error that
 // the request would get. After policy.ErrMoved, look the credential up again.
 func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {

@@ -61,11 +61,13 @@ type check struct {
 	edge.Check
 	raw  []byte
 	hash [sha256.Size]byte
+	all  bool // the caller may know about every credential
 }
 
-func (r *Request) read(lv *policy.Set) (q check, wrong []web.FieldError) {
+func (r *Request) read(lv *policy.Set, all bool) (q check, wrong []web.FieldError) {
 	add := func(field, detail string) { wrong = append(wrong, web.FieldError{Field: field, Detail: detail}) }
 	q.Check = edge.Check{Settings: lv, Scopes: r.Scope, Cost: 1, DryRun: r.DryRun}
+	q.all = all
 	if r.Credential == nil {
 		add("credential", "is required: an API key or an access token")
 	} else {
@@ -94,7 +96,7 @@ func (s *Service) handleVerify(c *edge.Call) error {
 	if err := c.Decode(&req); err != nil {
 		return err
 	}
-	q, wrong := req.read(c.Settings)
+	q, wrong := req.read(c.Settings, s.seesAll(c))
 	if wrong != nil {
 		return web.InvalidFields(wrong)
 	}
@@ -106,6 +108,20 @@ func (s *Service) handleVerify(c *edge.Call) error {
 		return err
 	}
 	return c.WriteJSON(http.StatusOK, &answer)
+}
+
+// VerifyForOperator is a dry run for a credential of any organization. c comes from [edge.Edge.Detached].
+func (s *Service) VerifyForOperator(c *edge.Call, req Request) (Answer, error) {
+	if !req.DryRun {
+		return Answer{}, web.Invalid("dry_run", "must be true: an operator cannot spend from a limit")
+	}
+	q, wrong := req.read(c.Settings, true)
+	if wrong != nil {
+		return Answer{}, web.InvalidFields(wrong)
+	}
+	s.Cluster.CatchUpToRead()
+	s.lookUp(c, &q)
+	return s.decide(c, &q)
 }
 
 // handleVerifyMany looks unknown credentials up concurrently, because each may wait. Then it decides in order.
@@ -121,7 +137,7 @@ func (s *Service) handleVerifyMany(c *edge.Call) error {
 	var missed []int
 	for i := range checks {
 		var wrong []web.FieldError
-		if checks[i], wrong = req.Checks[i].read(c.Settings); wrong != nil {
+		if checks[i], wrong = req.Checks[i].read(c.Settings, s.seesAll(c)); wrong != nil {
 			return web.Invalid(fmt.Sprintf("checks[%d].%s", i, wrong[0].Field), wrong[0].Detail)
 		}
 		if !s.remembered(c, &checks[i]) {
@@ -164,7 +180,7 @@ func (s *Service) lookUp(c *edge.Call, q *check) {
 	}
 	cred, err := try()
 	switch {
-	case errors.Is(err, issuer.ErrMustAsk) && s.seesAll(c):
+	case errors.Is(err, issuer.ErrMustAsk) && q.all:
 		cred, err = store.AskIssuer(q.Settings, q.raw, q.hash, c.Now)
 	case errors.Is(err, credential.ErrUnknown) && store.PossibleKey(q.raw): // another node may just have made it
 		if err = s.Cluster.CatchUp(); err == nil {
@@ -183,7 +199,7 @@ func (s *Service) hidden(c *edge.Call, q *check) bool {
 	switch {
 	case errors.Is(q.Failure, credential.ErrUnknown), errors.Is(q.Failure, issuer.ErrMustAsk):
 		return true
-	case s.seesAll(c):
+	case q.all:
 		return false
 	case q.Credential != nil:
 		p := q.Credential.Principal

@@ -33,12 +33,15 @@ type adminFlags struct {
 	Timeout   time.Duration `placeholder:"DURATION" help:"Timeout for the whole command (100ms to 1h). The default depends on the command: 10s to 1h."`
 }
 
-// adminClient calls one node's admin API.
+// adminClient calls one node's admin API, or the public API.
 type adminClient struct {
 	http  *http.Client
 	base  string // without a slash at its end
 	name  string // of the listener, for people
 	token string
+
+	public bool
+	key    string // an API key, in place of token
 }
 
 // client finds out whom to call. The token, where one is needed, comes from the file, or from SLUICE_ADMIN__TOKEN.
@@ -192,6 +195,9 @@ func (c *adminClient) call(ctx context.Context, method, path string, body []byte
 		return err
 	}
 	defer answer.Close()
+	if out == nil {
+		return nil
+	}
 	return c.decode(answer, out)
 }
 
@@ -220,9 +226,12 @@ func (c *adminClient) send(ctx context.Context, method, path, kind string, body 
 	if kind != "" {
 		req.Header.Set("Content-Type", kind)
 	}
-	if c.token != "" {
+	switch {
+	case c.key != "":
+		req.Header.Set("X-API-Key", c.key)
+	case c.token != "":
 		req.Header.Set("Authorization", "Bearer "+c.token)
-	} else {
+	case !c.public:
 		req.Header.Set(node.OperatorHeader, "1")
 	}
 	resp, err := c.http.Do(req)
@@ -235,15 +244,15 @@ func (c *adminClient) send(ctx context.Context, method, path, kind string, body 
 			err = wrapped.Err // it names the address once more
 		}
 		var dial *net.OpError
-		if errors.As(err, &dial) && dial.Op == "dial" {
+		if errors.As(err, &dial) && dial.Op == "dial" && !c.public {
 			return nil, fmt.Errorf("call %s: %w: --config or --admin says whom to call", c.name, err)
 		}
-		if problem := certificateProblem(err); problem != "" {
+		if problem := certificateProblem(err); problem != "" && !c.public {
 			return nil, fmt.Errorf("call %s: %s", c.name, problem)
 		}
 		return nil, fmt.Errorf("call %s: %w", c.name, err)
 	}
-	if resp.StatusCode == http.StatusOK {
+	if resp.StatusCode/100 == 2 {
 		return resp.Body, nil
 	}
 	defer resp.Body.Close()
@@ -256,7 +265,7 @@ func (c *adminClient) send(ctx context.Context, method, path, kind string, body 
 		if bytes.Contains(text, []byte("HTTPS server")) { // as Go's server says it
 			return nil, fmt.Errorf("call %s: the listener speaks TLS: write https:// before its address", c.name)
 		}
-		return nil, fmt.Errorf("call %s: answered %s: not an admin listener?", c.name, resp.Status)
+		return nil, fmt.Errorf("call %s: answered %s: not %s?", c.name, resp.Status, c.either("Sluice's API", "an admin listener"))
 	}
 	if len(problem.Errors) > 0 {
 		wrong := new(node.ConfigError)

@@ -17,6 +17,7 @@ type completionCommand struct {
 type completions struct {
 	path  string // "cluster remove"; "" for the program itself
 	words []completionWord
+	keys  bool // the argument is the id or name of an API key
 }
 
 type completionWord struct {
@@ -26,7 +27,7 @@ type completionWord struct {
 
 // completionsOf walks all commands, so that a new one is completed without a word about it here.
 func completionsOf(node *kong.Node, path string) (list []completions) {
-	own := completions{path: path}
+	own := completions{path: path, keys: len(node.Positional) > 0 && node.Positional[0].Tag.Has("keys")}
 	for _, child := range node.Children {
 		if child.Hidden || child.Type != kong.CommandNode {
 			continue
@@ -65,11 +66,30 @@ func (c *completionCommand) Run(parser *kong.Kong, env environment) error {
 	return writeFish(env.stdout, list)
 }
 
+// bashKeys and fishKeys list the keys of the listener that the words so far name. The program prints only plain words. bashKeys
+// splits the line itself, because bash splits COMP_WORDS at colons.
+const (
+	bashKeys = `_sluice_keys() {
+    local word last='' flags=()
+    while read -r word; do
+        case "$last" in --url|--config|--admin|--admin-ca|--admin-cert|--admin-key) flags+=("$last" "$word") ;; esac
+        case "$word" in --url=*|--config=*|--admin*=*) flags+=("$word") ;; esac
+        last=$word
+    done < <(printf '%s\n' "$COMP_LINE" | tr -s ' ' '\n')
+    "${COMP_LINE%% *}" key names "${flags[@]}" 2>/dev/null
+}
+`
+	fishKeys = `function __sluice_keys
+    sluice key names (commandline -p | string match -ar -- '--(?:url|config|admin[a-z-]*)[ =]\S+' | string replace -- ' ' =) 2>/dev/null
+end
+`
+)
+
 // writeBash writes a function that finds the command among the words so far, and offers what may follow it; files where a
 // flag's value or an argument may be one.
 func writeBash(w io.Writer, list []completions) error {
 	var b strings.Builder
-	b.WriteString("# bash completion of sluice: source <(sluice completion bash)\n_sluice() {\n")
+	b.WriteString("# bash completion of sluice: source <(sluice completion bash)\n" + bashKeys + "_sluice() {\n")
 	b.WriteString("    local cur=${COMP_WORDS[COMP_CWORD]} prev=${COMP_WORDS[COMP_CWORD-1]} path='' word i\n")
 	b.WriteString("    for ((i = 1; i < COMP_CWORD; i++)); do\n        word=${COMP_WORDS[i]}\n        case \"$path $word\" in\n")
 	for _, c := range list[1:] {
@@ -92,6 +112,9 @@ func writeBash(w io.Writer, list []completions) error {
 		if len(valued) > 0 {
 			fmt.Fprintf(&b, "            case \"$prev\" in %s) COMPREPLY=($(compgen -f -- \"$cur\")); return ;; esac\n", strings.Join(valued, "|"))
 		}
+		if c.keys {
+			b.WriteString("            [[ $cur == -* ]] || words=$(_sluice_keys)\n")
+		}
 		b.WriteString("            ;;\n")
 	}
 	b.WriteString("    esac\n    COMPREPLY=($(compgen -W \"$words\" -- \"$cur\"))\n")
@@ -103,7 +126,7 @@ func writeBash(w io.Writer, list []completions) error {
 
 func writeFish(w io.Writer, list []completions) error {
 	var b strings.Builder
-	b.WriteString("# fish completion of sluice: sluice completion fish | source\n")
+	b.WriteString("# fish completion of sluice: sluice completion fish | source\n" + fishKeys)
 	b.WriteString("function __sluice_path\n    set -l path\n    for word in (commandline -opc)[2..-1]\n        switch \"$path $word\"\n")
 	for _, c := range list[1:] {
 		parent, name := "", c.path
@@ -117,6 +140,9 @@ func writeFish(w io.Writer, list []completions) error {
 		return "'" + strings.NewReplacer(`\`, `\\`, "'", `\'`).Replace(text) + "'"
 	}
 	for _, c := range list {
+		if c.keys {
+			fmt.Fprintf(&b, "complete -c sluice -n %s -f -a '(__sluice_keys)'\n", quote("__sluice_path "+quote(c.path)))
+		}
 		for _, word := range c.words {
 			condition := quote("__sluice_path " + quote(c.path))
 			if flag, ok := strings.CutPrefix(word.text, "--"); ok {

@@ -11,41 +11,56 @@ import (
 	"sluice/node"
 )
 
-type keySetLimitCommand struct {
-	Key       string `arg:"" help:"Id of the key (key_…). If you give the key itself, it is hashed locally and never sent. '-' reads the argument from standard input."`
+// keyLimitFlags describe a key's own limit.
+type keyLimitFlags struct {
 	Limit     int64  `placeholder:"N" help:"Requests per window."`
 	Window    string `default:"1m" help:"Length of the window in whole seconds, or day, week, month or year."`
 	TimeZone  string `placeholder:"ZONE" help:"Time zone of a calendar window, such as Europe/Berlin. The default is UTC."`
 	AnchorDay int64  `placeholder:"N" help:"Day on which a month (1 to 31) or a week (1 for Monday to 7) begins."`
-	None      bool   `help:"Remove the key's own limit, so that the plan's applies."`
-	Note      string `placeholder:"TEXT" help:"Reason, for the audit log."`
-	adminFlags
+}
+
+func (c *keyLimitFlags) rateLimit() (limit authapi.KeyLimit, err error) {
+	length, err := time.ParseDuration(c.Window)
+	switch {
+	case slices.Contains([]string{"day", "week", "month", "year"}, c.Window):
+		return authapi.KeyLimit{Limit: c.Limit, Window: c.Window, TimeZone: c.TimeZone, AnchorDay: c.AnchorDay}, nil
+	case c.TimeZone != "" || c.AnchorDay != 0:
+		return limit, usagef("--time-zone and --anchor-day need a --window of day, week, month or year")
+	case err != nil || length < time.Second || length%time.Second != 0:
+		return limit, usagef("--window: want whole seconds, at least 1s, or day, week, month or year, not %q", c.Window)
+	}
+	return authapi.KeyLimit{Limit: c.Limit, WindowSeconds: int64(length / time.Second)}, nil
+}
+
+type keySetLimitCommand struct {
+	keyChange
+	keyLimitFlags
+	None bool `help:"Remove the key's own limit, so that the plan's applies."`
 }
 
 // Run sets or removes the limit.
-func (c *keySetLimitCommand) Run(ctx context.Context, env environment) error {
-	body := node.KeyLimitRequest{None: c.None, Note: c.Note}
-	length, err := time.ParseDuration(c.Window)
-	switch {
-	case c.Limit < 0 || c.None == (c.Limit > 0):
+func (c *keySetLimitCommand) Run(ctx context.Context, env environment) (err error) {
+	if c.Limit < 0 || c.None == (c.Limit > 0) {
 		return usagef("give a --limit of at least 1, or --none")
-	case c.None:
-	case slices.Contains([]string{"day", "week", "month", "year"}, c.Window):
-		body.RateLimit = authapi.KeyLimit{Limit: c.Limit, Window: c.Window, TimeZone: c.TimeZone, AnchorDay: c.AnchorDay}
-	case c.TimeZone != "" || c.AnchorDay != 0:
-		return usagef("--time-zone and --anchor-day need a --window of day, week, month or year")
-	case err != nil || length < time.Second || length%time.Second != 0:
-		return usagef("--window: want whole seconds, at least 1s, or day, week, month or year, not %q", c.Window)
-	default:
-		body.RateLimit.Limit, body.RateLimit.WindowSeconds = c.Limit, int64(length/time.Second)
 	}
-	path, err := keyPath(env, c.Key, "/limit")
-	if err != nil {
-		return err
+	body := node.KeyLimitRequest{None: c.None, Note: c.Note}
+	if !c.None {
+		if body.RateLimit, err = c.rateLimit(); err != nil {
+			return err
+		}
 	}
-	return printAnswer(ctx, &c.adminFlags, env, postRequest(path, body, operatorPatience), func(w io.Writer, key authapi.OperatorKey) error {
-		_, err := fmt.Fprintf(w, "%s of %s: %s\n", key.ID, key.OrganizationID, keyLimitText(&key))
-		return err
+	return c.withKey(ctx, env, func(ctx context.Context, client keyClient, path string) error {
+		if client.public {
+			return usagef("set-limit is for operators: add --config or --admin")
+		}
+		var key shownKey
+		if err := client.post(ctx, path+"/limit", body, &key); err != nil {
+			return err
+		}
+		return c.print(env, &key, func(w io.Writer) error {
+			_, err := fmt.Fprintf(w, "%s of %s: %s\n", key.ID, key.OrganizationID, keyLimitText(&key.OperatorKey))
+			return err
+		})
 	})
 }
 

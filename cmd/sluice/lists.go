@@ -26,9 +26,6 @@ type listFlags struct {
 
 // printList reads a list page by page and prints each element: as line does, or as JSON, so that a long list can be read as it comes.
 func printList[T any](ctx context.Context, f *listFlags, env environment, path string, query url.Values, line func(w io.Writer, v *T) error) error {
-	if f.Limit < 1 || f.Limit > listMost {
-		return usagef("--limit: want 1 to %d, not %d", listMost, f.Limit)
-	}
 	client, ctx, cancel, err := f.begin(ctx, env, operatorPatience)
 	if err != nil {
 		return err
@@ -39,24 +36,33 @@ func printList[T any](ctx context.Context, f *listFlags, env environment, path s
 		encoder := json.NewEncoder(stdout)
 		line = func(_ io.Writer, v *T) error { return encoder.Encode(v) }
 	}
-	for left := f.Limit; left > 0; {
+	_, err = eachListed(ctx, client, path, query, f.Limit, func(v *T) error { return line(stdout, v) })
+	return err
+}
+
+// eachListed calls fn with up to limit elements of a list, and reports whether the list goes on.
+func eachListed[T any](ctx context.Context, client *adminClient, path string, query url.Values, limit int, fn func(v *T) error) (more bool, err error) {
+	if limit < 1 || limit > listMost {
+		return false, usagef("--limit: want 1 to %d, not %d", listMost, limit)
+	}
+	for left := limit; left > 0; {
 		query.Set("limit", fmt.Sprint(min(left, listPage)))
 		var page authapi.OperatorPage[T]
 		if err := client.get(ctx, path, query, &page); err != nil {
-			return err
+			return false, err
 		}
 		for i := range page.Data {
-			if err := line(stdout, &page.Data[i]); err != nil {
-				return err
+			if err := fn(&page.Data[i]); err != nil {
+				return false, err
 			}
 		}
 		left -= len(page.Data)
 		if page.NextCursor == nil {
-			return nil
+			return false, nil
 		}
 		query.Set("cursor", *page.NextCursor)
 	}
-	return nil
+	return true, nil
 }
 
 // searchQuery returns the query for the flag --search.

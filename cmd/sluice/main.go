@@ -61,7 +61,9 @@ type commandLine struct {
 	Policy     policyCommand     `cmd:"" help:"Change limits, plans, policies, routes, scopes and redirect targets of a running cluster."`
 	User       userCommand       `cmd:"" help:"Manage users."`
 	Org        orgCommand        `cmd:"" help:"Manage organizations."`
-	Key        keyCommand        `cmd:"" help:"List, show and revoke API keys."`
+	Key        keyCommand        `cmd:"" help:"Manage API keys, as a user or as an operator."`
+	Login      loginCommand      `cmd:"" help:"Sign in to the public API, for the key commands."`
+	Logout     logoutCommand     `cmd:"" help:"End the saved sign-in."`
 	Token      tokenCommand      `cmd:"" help:"Check and revoke access tokens, including those of other issuers."`
 	Session    sessionCommand    `cmd:"" help:"List and end sessions."`
 	Audit      auditCommand      `cmd:"" help:"Print the audit log of all organizations, including events without an organization."`

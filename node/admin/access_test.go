@@ -75,6 +75,7 @@ var adminRoles = map[string]privilege.Role{
 	"GET /v1/keys":                                      privilege.Read,
 	"GET /v1/keys/{key}":                                privilege.Read,
 	"POST /v1/keys":                                     privilege.Operate,
+	"POST /v1/keys/verify":                              privilege.Read,
 	"POST /v1/keys/{key}/enable":                        privilege.Operate,
 	"POST /v1/keys/{key}/disable":                       privilege.Operate,
 	"POST /v1/keys/{key}/rotate":                        privilege.Operate,

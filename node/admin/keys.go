@@ -4,9 +4,10 @@ import (
 	"net/http"
 
 	"sluice/authapi"
+	"sluice/authapi/keycheck"
 )
 
-// keyCalls are the calls that create, switch and rotate API keys.
+// keyCalls are the calls that create, switch, rotate and verify API keys.
 type keyCalls struct{ *Server }
 
 var keyListQuery = append([]string{"above_plan", "organization_id", "owner", "prefix", "enabled", "metadata"}, pageQuery...)
@@ -28,4 +29,8 @@ func (a keyCalls) setEnabled(enabled bool) func(r *http.Request, in NoteRequest)
 
 func (a keyCalls) rotate(r *http.Request, in rotateKeyRequest) (any, error) {
 	return a.api.RotateKey(r.Context(), operatorOf(r), r.PathValue("key"), in.GracePeriodSeconds, in.Note)
+}
+
+func (a keyCalls) verify(_ *http.Request, in keycheck.Request) (any, error) {
+	return a.api.VerifyKey(in)
 }

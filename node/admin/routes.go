@@ -58,6 +58,7 @@ func (a *Server) routes() []adminRoute {
 		{"GET /v1/keys", privilege.Read, a.read(a.listKeys, keyListQuery...)},
 		{"GET /v1/keys/{key}", privilege.Read, a.read(a.findKey)},
 		{"POST /v1/keys", privilege.Operate, adminChangeOf(a, keyCalls{a}.create)},
+		{"POST /v1/keys/verify", privilege.Read, adminChangeOf(a, keyCalls{a}.verify)},
 		{"POST /v1/keys/{key}/enable", privilege.Operate, adminChangeOf(a, keyCalls{a}.setEnabled(true))},
 		{"POST /v1/keys/{key}/disable", privilege.Operate, adminChangeOf(a, keyCalls{a}.setEnabled(false))},
 		{"POST /v1/keys/{key}/rotate", privilege.Operate, adminChangeOf(a, keyCalls{a}.rotate)},

@@ -126,6 +126,7 @@ func Calls() []string {
 		"GET /v1/keys",
 		"GET /v1/keys/{key}",
 		"POST /v1/keys",
+		"POST /v1/keys/verify",
 		"POST /v1/keys/{key}/enable",
 		"POST /v1/keys/{key}/disable",
 		"POST /v1/keys/{key}/rotate",

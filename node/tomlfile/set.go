@@ -190,7 +190,7 @@ func (s *Setter) SetVariable(name string, path []string, text string) {
 		s.mistakes = append(s.mistakes, Mistake{Source: name, Message: "unknown variable: did you mean " + strings.ToUpper(name) + "?"})
 		return
 	}
-	if s.descend(s.root, "", name, path, text) {
+	if s.descend(s.root, "", name, path, text) || name == "SLUICE_URL" || name == "SLUICE_API_KEY" { // these two are for `sluice key`
 		return
 	}
 	m := Mistake{Source: name, Message: "unknown variable" + Suggest(name, VariableNames(s.root.Type()))}

@@ -396,7 +396,7 @@ func (r *runbook) accounts() {
 	r.write("leaked", key.secret+"\n")
 	r.values["USER"], r.values["USERID"] = a.username, a.userID
 	out := r.do("sluice key show - --config FILE <leaked", 0, "made .* by "+a.userID)
-	r.values["KEYID"], r.values["ORGID"] = r.first(`^(key_\w+) `, out), r.first(` of (org_\w+),`, out)
+	r.values["KEYID"], r.values["ORGID"] = r.first(`^id +(key_\w+)`, out), r.first(`organization +(org_\w+)`, out)
 	r.do("sluice audit --actor KEYID --config FILE", 0, "")
 	r.do("sluice user show USER --config FILE", 0, "^"+a.userID)
 	r.do("sluice audit --actor USERID --since TIME --config FILE", 0, "user.registered")

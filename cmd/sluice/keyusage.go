@@ -1,0 +1,116 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+)
+
+type keyUsageCommand struct {
+	Key          *string  `arg:"" optional:"" keys:"" help:"Only this key, as for 'key show'."`
+	Organization *string  `placeholder:"ID" help:"The organization (default: that of your credential; for operators all)."`
+	Owner        *string  `placeholder:"TEXT" help:"Only this owner's keys."`
+	By           []string `default:"day" placeholder:"FIELD" help:"One row for each day (default), hour, key, owner or user; several with commas."`
+	Since        *string  `placeholder:"TIME" help:"A date in UTC, a time as in RFC 3339, or how long ago, as in 7d."`
+	Until        *string  `placeholder:"TIME" help:"The end, which is not included; written like --since."`
+	keyFlags
+}
+
+// usageAnswer is the API's report. The fields of its rows depend on the query.
+type usageAnswer struct {
+	Data          []map[string]json.RawMessage `json:"data"`
+	Quotas        []map[string]json.RawMessage `json:"quotas"`
+	Since         string                       `json:"since"`
+	Until         string                       `json:"until"`
+	CompleteUntil *string                      `json:"complete_until"`
+	NextCursor    *string                      `json:"next_cursor,omitempty"`
+}
+
+// Run prints all pages of the report as one.
+func (c *keyUsageCommand) Run(ctx context.Context, env environment) error {
+	query, err := filterQuery(filterFlag{"organization", "organization_id", c.Organization}, filterFlag{"owner", "owner", c.Owner},
+		filterFlag{"since", "since", c.Since}, filterFlag{"until", "until", c.Until}, filterFlag{"by", "by", new(strings.Join(c.By, ","))})
+	if err != nil {
+		return err
+	}
+	query.Set("format", "json")
+	for _, name := range []string{"since", "until"} {
+		if at, err := moment(name, query.Get(name), time.Now()); err == nil { // the node reads dates and reports mistakes
+			query.Set(name, at.UTC().Format(time.RFC3339))
+		}
+	}
+	return c.with(ctx, env, manyKeysPatience, func(ctx context.Context, client keyClient) error {
+		path, err := c.locate(ctx, env, client, query)
+		if err != nil {
+			return err
+		}
+		var all usageAnswer
+		if err := client.get(ctx, path, query, &all); err != nil {
+			return err
+		}
+		for all.NextCursor != nil {
+			query.Set("cursor", *all.NextCursor)
+			var page usageAnswer
+			if err := client.get(ctx, path, query, &page); err != nil {
+				return err
+			}
+			if all.Data, all.NextCursor = append(all.Data, page.Data...), page.NextCursor; page.CompleteUntil == nil {
+				all.CompleteUntil = nil
+			}
+		}
+		if all.CompleteUntil == nil {
+			fmt.Fprintln(env.stderr, "sluice: a node did not answer: its latest requests may be missing")
+		}
+		return c.print(env, all, func(w io.Writer) error {
+			if err := writeColumns(w, all.Data, slices.Concat(c.By, []string{"admitted", "refused", "failed"})); err != nil || len(all.Quotas) == 0 {
+				return err
+			}
+			fmt.Fprintln(w)
+			return writeColumns(w, all.Quotas, []string{"policy", "route", "limit", "remaining", "reset_at"})
+		})
+	})
+}
+
+// locate returns the path of the report, and adds the key to the query.
+func (c *keyUsageCommand) locate(ctx context.Context, env environment, client keyClient, query url.Values) (string, error) {
+	if c.Key != nil {
+		path, err := client.path(ctx, env, *c.Key)
+		if err != nil {
+			return "", err
+		}
+		var key shownKey
+		if key.ID = strings.TrimPrefix(path, client.root()+"/"); !strings.HasPrefix(key.ID, "key_") { // a hash
+			if err := client.get(ctx, path, nil, &key); err != nil {
+				return "", err
+			}
+		}
+		query.Set("key", key.ID)
+	}
+	if !client.public {
+		return "/v1/usage", nil
+	}
+	query.Del("organization_id")
+	org, err := client.organization(ctx, textOf(c.Organization))
+	return "/api/v1/organizations/" + url.PathEscape(org) + "/usage", err
+}
+
+// writeColumns writes some fields of JSON objects as a table.
+func writeColumns(w io.Writer, objects []map[string]json.RawMessage, fields []string) error {
+	rows := make([][]string, 1+len(objects))
+	for _, field := range fields {
+		rows[0] = append(rows[0], strings.ToUpper(field))
+		for i, o := range objects {
+			var text string
+			if json.Unmarshal(o[field], &text) != nil {
+				text = string(o[field])
+			}
+			rows[1+i] = append(rows[1+i], text)
+		}
+	}
+	return writeRows(w, rows)
+}
