@@ -27,14 +27,14 @@ func (e *Edge) Detached() *Call {
 	return &Call{edge: e, Settings: e.Live(), Now: e.clock(), Principal: credential.Anonymous}
 }
 
-// OnBehalf takes a second request through the steps of the forward-auth check: network, limit, scopes. It returns the error that
+// OnBehalf takes a request that c describes through the steps of the forward-auth check: network, limit, scopes. It returns the error that
 // the request would get. After policy.ErrMoved, look the credential up again.
-func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
+func OnBehalf(c *Call, q *Check) (policy.Standing, error) {
 	other := c.edge.acquireCall(c.HTTP)
 	defer other.release()
 	other.Settings, other.route, other.idBuf, other.idLen = q.Settings, c.route, c.idBuf, c.idLen
 	other.Client.Addr = cmp.Or(c.edge.gate.Untranslated(q.Client), c.Client.Addr)
-	err := other.check(q)
+	err := q.run(other)
 	if !q.DryRun {
 		other.countCheck(err)
 	}
@@ -47,7 +47,7 @@ func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 	return other.decision.Standing(other.Now.Unix()), err
 }
 
-func (c *Call) check(q *Check) (err error) {
+func (q *Check) run(c *Call) (err error) {
 	cred := q.Credential
 	if cred == nil {
 		return q.Failure

@@ -1,6 +1,6 @@
 // Package keycheck answers callers who hold somebody else's credential: services that verify it, and scanners that found it.
 //
-// A verification uses the cache and the limits of the forward-auth check ([edge.Call.OnBehalf]). A credential that the caller may
+// A verification uses the cache and the limits of the forward-auth check ([edge.OnBehalf]). A credential that the caller may
 // not know about gets the same answer as an unknown one, and spends nothing. A wrong credential does not spend from an address,
 // because one bad client would otherwise use up the limit of the service's address. The caller's own limit bounds these calls.
 //

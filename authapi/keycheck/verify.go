@@ -223,7 +223,7 @@ func (s *Service) decide(c *edge.Call, q *check) (Answer, error) {
 			return a, err
 		}
 	}
-	standing, err := c.OnBehalf(&q.Check)
+	standing, err := edge.OnBehalf(c, &q.Check)
 	switch bad, refused := errors.AsType[*web.Problem](err); {
 	case err == nil:
 		a.Valid, a.Code = true, "valid"

@@ -312,7 +312,7 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 		}
 		key.RateLimit, key.RateWindow = l.RateLimit.Limit, l.RateLimit.RateWindow()
 	}
-	if wrong = s.importKeyFields(l, &key); wrong != "" {
+	if wrong = l.fillKey(&key, s.state.Level()); wrong != "" {
 		return row, wrong
 	}
 	owner := ""
@@ -335,9 +335,9 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 	return row, ""
 }
 
-// importKeyFields copies organization.KeyFields from a line to a key, and returns the first mistake or "". Beside organization_id,
+// fillKey copies organization.KeyFields from a line to a key, and returns the first mistake or "". Beside organization_id,
 // owner is the key's field and is removed from the line. Otherwise it names a user.
-func (s *Service) importKeyFields(l *importLine, key *state.APIKey) string {
+func (l *importLine) fillKey(key *state.APIKey, level uint64) string {
 	fields := organization.KeyFields{Metadata: l.Metadata, Enabled: l.Enabled, AllowedNetworks: l.AllowedNetworks}
 	if wrong := fields.Fill(key); len(wrong) > 0 {
 		return wrong[0].Field + ": " + wrong[0].Detail
@@ -351,7 +351,7 @@ func (s *Service) importKeyFields(l *importLine, key *state.APIKey) string {
 	if key.DisabledBy != "" && l.DisabledBy == state.ByOperator {
 		key.DisabledBy = state.ByOperator
 	}
-	if organization.NeedLevelFor(key, s.state.Level()) != nil {
+	if organization.NeedLevelFor(key, level) != nil {
 		return "owner, metadata, enabled and allowed_networks cannot be imported until all nodes run this version"
 	}
 	return ""
