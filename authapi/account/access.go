@@ -39,8 +39,8 @@ type Cleanup struct {
 }
 
 const (
-	// keysAtOnce is how many keys one command revokes.
-	keysAtOnce = 100
+	// keysAtOnce is how many keys one command revokes. A record can have 24 KB, and all must fit into half a transaction.
+	keysAtOnce = 40
 	// maxStandingKeys bounds the keys of a StandingAccess.
 	maxStandingKeys = 200
 )
