@@ -162,6 +162,7 @@ func TestKeyFields_Switch(t *testing.T) {
 	operate(false)
 	wantFields(t, e.patchKey(p.token, f.key, object{"enabled": false}), object{"disabled_by": "operator"})
 	e.want(e.send("PATCH", pathOf(f.key), p.token, object{"enabled": true}), 403, "forbidden")
+	e.want(e.send("DELETE", pathOf(f.key)+"?keep_children=true", p.token, nil), 403, "forbidden")
 	e.wantKeys("disabled by an operator", 401, all...)
 	operate(true)
 	e.wantKeys("enabled by an operator", 200, all...)

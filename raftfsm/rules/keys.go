@@ -212,6 +212,9 @@ func endKey(b *Batch, c state.RevokeKey, alone bool) state.Result {
 	if _, ok := may(b, c.Actor, key.OrganizationID); !ok || !boundsOf(b, c.Actor).Sees(key) {
 		return refuse(state.CodeForbidden)
 	}
+	if alone && key.DisabledBy == state.ByOperator { // its descendants would work again
+		return refuse(state.CodeForbidden)
+	}
 	markRevoked(b, key, c.At, alone)
 	saveKey(b, key)
 	b.effects |= ChangedAccess
