@@ -1,0 +1,152 @@
+// A visitor who has a keyboard and no mouse, and what every page is held to.
+
+import assert from 'node:assert/strict';
+import { execSync } from 'node:child_process';
+import { join } from 'node:path';
+import axe from 'axe-core';
+import { chromium } from 'playwright-core';
+import { patience, until } from './cluster.js';
+
+const wide = { width: 1280, height: 800 };
+const narrow = { width: 360, height: 740 };
+
+export const launch = () => chromium.launch({
+  executablePath: process.env.CHROMIUM ?? execSync('command -v chromium', { encoding: 'utf8' }).trim(),
+  args: ['--disable-gpu', '--disable-quic'],
+});
+
+export class Visitor {
+  /** The address and body of every request. */
+  sent = [];
+  faults = [];
+
+  static async open(browser, url) {
+    const visitor = new Visitor();
+    const page = (visitor.page = await browser.newPage({ viewport: wide, locale: 'en-GB', timezoneId: 'Asia/Kolkata' }));
+    page.setDefaultTimeout(patience);
+    page.on('pageerror', (error) => visitor.faults.push(error.stack));
+    // A request to another origin, or an inline script, shows here as a violation of the content security policy.
+    page.on('console', (line) => line.type() === 'error' && !line.text().startsWith('Failed to load resource') && visitor.faults.push(line.text()));
+    page.on('request', (request) => visitor.sent.push(`${request.url()} ${request.postData() ?? ''}`));
+    await page.goto(url);
+    return visitor;
+  }
+
+  /** The open dialog, or else the page. */
+  get front() {
+    return this.page.locator('dialog[open], body:not(:has(dialog[open]))');
+  }
+
+  control(name) {
+    return this.front.getByRole('button', { name, exact: true }).or(this.front.getByRole('link', { name, exact: true })).first();
+  }
+
+  see(text) {
+    return this.front.getByText(text).first().waitFor();
+  }
+
+  row(table, ...texts) {
+    return texts.reduce((rows, hasText) => rows.filter({ hasText }), this.front.getByRole('table', { name: table }).locator('tbody tr')).first();
+  }
+
+  figure(name, value) {
+    return this.page.locator(`dt:text-is("${name}") + dd`).getByText(value, { exact: true }).first().waitFor();
+  }
+
+  copy(name) {
+    return this.front.getByRole('figure', { name, exact: true }).locator('pre').textContent();
+  }
+
+  press(name) {
+    return this.control(name).press('Enter');
+  }
+
+  async visit(name) {
+    const entry = this.page.getByRole('navigation').getByRole('link', { name });
+    const address = await entry.getAttribute('href');
+    await entry.press('Enter');
+    await this.page.waitForURL((url) => url.hash === address);
+    await entry.and(this.page.locator('[aria-current]')).waitFor();
+    await this.drawn();
+  }
+
+  drawn() {
+    return this.page.evaluate(() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done))));
+  }
+
+  async fill(values) {
+    for (const [label, value] of Object.entries(values)) {
+      const input = this.front.getByLabel(label, { exact: true });
+      await ((await input.evaluate((e) => e.tagName)) === 'SELECT' ? input.selectOption(value) : input.fill(value));
+    }
+  }
+
+  async begin(name, values = {}) {
+    await this.press(name);
+    await this.page.getByRole('figure', { name: 'The same in a shell' }).waitFor();
+    await this.fill(values);
+  }
+
+  /** Sends a form. After a 409 or a 503 it sends it again, as a person would: on a stalled machine a node can be silent at any time. */
+  async send(name) {
+    const changes = (answer) => answer.request().method() !== 'GET' && !/\/(why|refresh)$/.test(answer.url());
+    await until(`an answer to "${name}"`, async () => {
+      const [answer] = await Promise.all([this.page.waitForResponse(changes), this.press(name)]);
+      await this.page.locator('[aria-disabled=true]').waitFor({ state: 'detached' });
+      return ![409, 503].includes(answer.status());
+    });
+  }
+
+  async change(name, values = {}, action = name.split(':')[0]) {
+    await this.begin(name, values);
+    await this.send(action);
+    assert.deepEqual(await this.page.locator('dialog [role=alert]').allInnerTexts(), []);
+  }
+
+  async ask(text) {
+    await this.visit('Why?');
+    await this.see('Paste what you have');
+    await this.fill({ 'Key, address, user, owner or request id': text });
+    await this.press('Explain');
+  }
+
+  /** Holds the page to axe-core, to 360 pixels, to the Tab key, and to showing markup as text. */
+  async inspect(name) {
+    const { page } = this;
+    await page.waitForFunction(() => document.querySelector('h1') && !document.querySelector('[aria-busy]'));
+    if (!(await page.evaluate(() => 'axe' in window))) await page.evaluate(axe.source);
+    for (const [look, size, colorScheme] of [['narrow-dark', narrow, 'dark'], ['wide', wide, 'light']]) {
+      await page.setViewportSize(size);
+      await page.emulateMedia({ colorScheme });
+      await this.drawn();
+      if (process.env.SHOTS) await page.screenshot({ path: join(process.env.SHOTS, `${name}-${look}.png`), fullPage: true, caret: 'initial' });
+      await this.lasting(`${name}, ${look}`, () => page.evaluate(async () => [
+        ...(await axe.run({ preload: false, resultTypes: ['violations'] })).violations.map((v) => `${v.id}: ${v.nodes[0].html} ${v.nodes[0].failureSummary}`),
+        ...[...document.querySelectorAll('html, dialog, .card')].filter((e) => e.scrollWidth > e.clientWidth).map((e) => `too wide: ${e.innerText.slice(0, 60)}`),
+        ...[...document.querySelectorAll('marquee')].map(() => 'a name has become markup'),
+      ]));
+    }
+    await this.lasting(`${name}, out of the keyboard's reach`, () => this.unreachable());
+    assert.deepEqual(this.faults, [], name);
+  }
+
+  /** A live page may change in the middle of a check, so only what is found three times counts. */
+  async lasting(what, find) {
+    let found = await find();
+    for (let again = 0; found.length && again < 2; again++) found = await find();
+    assert.deepEqual(found, [], `${what}: ${found.join('\n')}`);
+  }
+
+  async unreachable() {
+    const left = await this.front.evaluateHandle((front) => {
+      const controls = new Set([...front.querySelectorAll('a, button, input, select, textarea, summary, .plot')].filter((e) => !e.disabled && e.checkVisibility()));
+      document.addEventListener('keyup', () => getComputedStyle(document.activeElement).outlineStyle !== 'none' && controls.delete(document.activeElement));
+      return controls;
+    });
+    const missing = () => left.evaluate((controls) => [...controls].filter((e) => e.isConnected).map((e) => e.outerHTML));
+    for (let rounds = 0; rounds < 40 && (await missing()).length; rounds++) {
+      for (let i = 0; i < 8; i++) await this.page.keyboard.press('Tab');
+    }
+    return missing();
+  }
+}

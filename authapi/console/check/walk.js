@@ -1,0 +1,320 @@
+// The first five minutes, in a browser. Each step builds on those before it.
+
+import assert from 'node:assert/strict';
+import { readFileSync, readdirSync, statSync } from 'node:fs';
+import { startBalancer, startCluster, until } from './cluster.js';
+import { Visitor, launch } from './visitor.js';
+
+const markup = `<marquee>"it's" & $HOME</marquee>`;
+const password = 'seven lamps by the tide';
+const browser = await launch();
+const cluster = await startCluster(3);
+const visitors = [];
+let ada, operator, key, refusedID;
+
+async function open(url) {
+  visitors.push(await Visitor.open(browser, url));
+  return visitors.at(-1);
+}
+
+async function use(secret, node = 0) {
+  const answer = await fetch(`${cluster.users[node]}/api/v1/triggers`, { headers: { 'X-API-Key': secret } });
+  await answer.arrayBuffer();
+  return answer;
+}
+
+const answers = (secret, status) => until(`a ${status}`, async () => (await use(secret)).status === status);
+
+async function takeSecret(visitor, name = 'Key') {
+  const secret = await visitor.copy(name);
+  await visitor.press('Done');
+  assert(!(await visitor.page.content()).includes(secret), 'the secret is still in the page');
+  return secret;
+}
+
+async function exported(visitor) {
+  const [file] = await Promise.all([visitor.page.waitForEvent('download'), visitor.press('Export')]);
+  return readFileSync(await file.path(), 'utf8').trim().split('\n').map((line) => JSON.parse(line).event);
+}
+
+const steps = {
+  async 'all files together are at most 120 KB'() {
+    let size = 0;
+    for (const file of readdirSync('../static', { recursive: true }).filter((name) => statSync(`../static/${name}`).isFile())) {
+      const answer = await fetch(`${cluster.operators[0]}/console/${file}`, { headers: { 'Accept-Encoding': 'gzip' } });
+      assert.equal(await answer.text(), readFileSync(`../static/${file}`, 'utf8'), `the program has another ${file}`);
+      size += parseInt(answer.headers.get('Content-Length'));
+    }
+    console.log(`     ${size} bytes, as they are sent`);
+    assert(size <= 120_000);
+  },
+
+  async 'an operator opens the link, and finds an empty cluster'() {
+    operator = await open(cluster.link);
+    await operator.figure('Cluster', 'Healthy');
+    await operator.figure('May fail', '1 voter');
+    assert.doesNotMatch(operator.page.url(), /link=/);
+    await operator.inspect('overview-empty');
+    for (const [page, text] of [['Keys', 'No keys yet'], ['Organizations', 'No organizations yet'], ['People', 'No accounts yet']]) {
+      await operator.visit(page);
+      await operator.see(text);
+    }
+  },
+
+  async 'a user signs up'() {
+    ada = await open(`${cluster.users[1]}/console/`);
+    await ada.press('Create an account');
+    await ada.fill({ 'User name': 'ada', 'E-mail': 'ada@example.com', Password: 'short' });
+    await ada.send('Sign up');
+    await ada.page.getByRole('alert').getByText('password').first().waitFor();
+    await ada.inspect('sign-up');
+    await ada.fill({ Password: password });
+    await ada.send('Sign up');
+    await ada.see('No key is in use');
+    await ada.inspect('user-overview-empty');
+    assert.equal(await ada.control('Nodes').count(), 0);
+  },
+
+  async 'makes a key, whose curl line works'() {
+    await ada.visit('Keys');
+    await ada.see('No keys yet');
+    await ada.begin('New key', { Name: markup, Owner: 'cus_1', Scopes: 'triggers:read', 'Own limit': '12', Per: 'hour' });
+    await ada.front.locator('summary').press('Enter');
+    await ada.fill({ Metadata: `note=${markup}` });
+    await ada.inspect('key-new');
+    await ada.send('Create key');
+    const curl = await ada.copy('Try it');
+    await until('the curl line', async () => (await cluster.shell(curl)).startsWith('HTTP/1.1 200'));
+    await ada.inspect('key-secret');
+    key = await takeSecret(ada);
+    await ada.row('Keys', markup, '12 per hour').waitFor();
+    await ada.inspect('keys');
+  },
+
+  async 'runs into its limit, and finds out why'() {
+    await ada.ask(key);
+    await ada.figure('Limit', '12');
+    await until('the end of the limit', async () => {
+      for (const node of [0, 1, 2]) await use(key, node);
+      return ada.page.getByText(/is used up. The next request passes in \d+/).isVisible();
+    });
+    refusedID = await until('a 429', () => use(key, 2).then((answer) => answer.status === 429 && answer.headers.get('X-Request-Id')));
+    await ada.figure('Left', '0');
+    await ada.row('Refusals', refusedID, 'node3', '429').waitFor();
+    await ada.row('Shares of api_key', 'node3').getByRole('img').waitFor();
+    const when = ada.row('Refusals', refusedID).locator('time');
+    assert((await when.textContent()).endsWith(new Date(await when.getAttribute('datetime')).toLocaleTimeString('en-GB', { timeZone: 'Asia/Kolkata' })));
+    await ada.inspect('why');
+    assert.match(ada.page.url(), /subject=key_/);
+    await ada.page.reload();
+    await ada.see(markup);
+  },
+
+  async 'a pasted secret is never sent'() {
+    const imported = 'A-key-from-another-system';
+    await ada.ask(imported);
+    await ada.see('It was not sent');
+    await ada.visit('Keys');
+    await ada.fill({ 'Key begins with': key });
+    await ada.press('Filter');
+    await ada.see('That looks like a secret');
+    await ada.ask(`X-API-Key: ${key.slice(0, -1)}`);
+    await ada.see('No key that you may see');
+    assert.deepEqual([...ada.sent, ada.page.url()].filter((text) => text.includes(key.slice(12, 30)) || text.includes(imported)), []);
+  },
+
+  async 'the operator finds it by owner, address and request id, and resets the limit'() {
+    await operator.visit('Overview');
+    await operator.page.locator('.legend').getByText('api_key').waitFor();
+    await operator.figure('Units beyond limits', '0');
+    for (const range of ['Week', 'Hour']) {
+      await operator.press(range);
+      await operator.page.locator('[aria-current]', { hasText: range }).waitFor();
+      await operator.page.locator('.legend').getByText('api_key').waitFor();
+    }
+    await operator.inspect('overview');
+    await operator.ask('ada');
+    await operator.see('Limit “user”');
+    for (const text of ['cus_1', '127.0.0.1', refusedID]) {
+      await operator.ask(text);
+      await operator.row('Refusals', refusedID).waitFor();
+    }
+    await operator.change('Reset: api_key');
+    await operator.page.getByText('“api_key” is used up').waitFor({ state: 'detached' });
+    await answers(key, 200);
+  },
+
+  async 'the user sees its use, edits, rotates, switches off and revokes it'() {
+    await ada.visit('Keys');
+    await ada.press(markup);
+    for (const span of ['Months', 'Days', 'Hours']) {
+      await ada.press(span);
+      await ada.see(new RegExp(`last \\d+ ${span}`, 'i'));
+      await ada.page.locator('.legend', { hasText: /Admitted[1-9]\d*Refused[1-9]/ }).waitFor();
+    }
+    await ada.inspect('key');
+    await ada.change('Edit', { 'Own limit': '90', Per: 'minute' }, 'Save');
+    await ada.see('90 per minute');
+    await ada.see(`note=${markup}`);
+    await ada.change('Rotate');
+    const next = await takeSecret(ada);
+    await answers(next, 200);
+    await answers(key, 200);
+    for (const [action, status] of [['Switch off', 401], ['Switch on', 200], ['Revoke', 401]]) {
+      await ada.change(action);
+      await answers(next, status);
+    }
+    await ada.see('No keys yet');
+  },
+
+  async 'the audit log has it'() {
+    for (const visitor of [ada, operator]) {
+      await visitor.visit('Audit');
+      await visitor.fill({ Event: 'api_key.*' });
+      await visitor.press('Filter');
+      await visitor.page.waitForURL(/event=api_key/);
+      await visitor.page.reload();
+      await visitor.row('Events', 'api_key.created', markup, 'ada').waitFor();
+      const events = await exported(visitor);
+      assert.deepEqual([events[0], events.at(-1)], ['api_key.revoked', 'api_key.created']);
+    }
+    await operator.inspect('audit');
+  },
+
+  async 'a session is renewed without a word'() {
+    const context = ada.page.context();
+    const access = (await context.cookies()).find((cookie) => cookie.value.startsWith('eyJ'));
+    await context.clearCookies({ name: access.name });
+    await ada.visit('Organizations');
+    await ada.row('Organizations', 'personal').waitFor();
+    assert(ada.sent.some((text) => text.includes('/auth/refresh')));
+  },
+
+  async 'a viewer joins, and sees only what viewers may do'() {
+    await operator.visit('People');
+    await operator.change('New account', { 'User name': 'bob', 'E-mail': 'bob@example.com' }, 'Create');
+    const once = await takeSecret(operator, 'One-time password');
+    await operator.inspect('people');
+    await ada.change('New organization', { Name: markup }, 'Create');
+    await ada.press(markup);
+    await ada.change('Add member', { 'User name': 'bob', Role: 'viewer' }, 'Add');
+    await ada.row('Members', 'bob', 'viewer').waitFor();
+    await ada.inspect('organization');
+
+    const bob = await open(ada.page.url());
+    await bob.fill({ 'User name or e-mail': 'bob', Password: once });
+    await bob.send('Sign in');
+    await bob.fill({ 'New password': password });
+    await bob.send('Sign in');
+    await bob.control('Leave: bob').waitFor();
+    assert.equal(await bob.control(/^(Keys|Audit|Add member|Rename|Delete|Remove|Change role)/).count(), 0);
+    await operator.press('bob');
+    await operator.row('Organizations', markup).waitFor();
+    await operator.inspect('person');
+    await operator.change('Disable');
+    await until('the end of the session', async () => {
+      await bob.page.reload();
+      return (await bob.page.locator('h1').textContent()) === 'Sign in';
+    });
+    await bob.page.close();
+    await ada.press('Sign out');
+    await ada.control('Sign in').waitFor();
+    await ada.page.close();
+  },
+
+  async 'the command that a dialog shows does the same'() {
+    await operator.press(markup);
+    await operator.row('Members', 'ada').waitFor();
+    await operator.page.getByRole('main').getByRole('link', { name: 'Keys' }).press('Enter');
+    await operator.begin('New key', { Name: markup, Owner: 'cus 2', 'Own limit': '7', Per: 'calendar month' });
+    const command = await operator.copy('The same in a shell');
+    await until('the command', () => cluster.shell(command));
+    await operator.send('Create key');
+    await takeSecret(operator);
+    const rows = operator.page.locator('tbody tr', { hasText: markup }).filter({ hasText: /cus 2.*7 per calendar month/ });
+    await rows.nth(1).waitFor();
+  },
+
+  async 'settings are checked, applied and rolled back'() {
+    const edit = (limit) => operator.fill({ 'Limits, plans, policies and routes, as TOML': `[limits.anonymous]\nlimit = ${limit}\n` });
+    const inForce = (limit) => until(`a limit of ${limit}`, async () =>
+      (await fetch(`${cluster.users[2]}/api/v1/auth/verify`, { method: 'HEAD' })).headers.get('X-RateLimit-Limit') === limit);
+    await operator.visit('Settings');
+    await edit(-20);
+    await operator.send('Check');
+    await operator.see('Line 2');
+    await edit(20);
+    await operator.send('Check');
+    await operator.row('Changes', 'limits.anonymous.limit', '1000', '20').waitFor();
+    await operator.inspect('settings');
+    await operator.change('Apply');
+    await inForce('20');
+    await operator.change('Roll back: version 0');
+    await inForce('1000');
+    await operator.row('Versions', 'restores 0', 'in force').waitFor();
+  },
+
+  async 'a node dies and comes back'() {
+    const reader = await open(`${await startBalancer(cluster.operators)}/console/#/nodes`);
+    await reader.fill({ 'Operator’s token': cluster.readToken });
+    await reader.send('Sign in');
+    await reader.row('Nodes', 'node1', 'up').waitFor();
+    assert.equal(await reader.control(/^(Remove|Demote)/).count(), 0);
+    await operator.visit('Overview');
+    await operator.figure('Nodes', '3 of 3');
+    await operator.figure('Units beyond limits', '0');
+    const plots = () => operator.page.locator('.live').evaluate((e) => [e.offsetTop, e.offsetHeight]);
+    const before = await plots();
+
+    cluster.kill(1);
+    await reader.row('Nodes', 'node1', 'down').waitFor();
+    await reader.page.close();
+    await operator.see('No answer since');
+    await operator.row('Nodes', 'node3').waitFor();
+    await operator.inspect('overview-lost');
+    await operator.press('node2');
+    await operator.figure('Nodes', '2 of 3');
+    await operator.see('start it again');
+
+    cluster.kill(3);
+    await operator.figure('Cluster', 'No majority');
+    await operator.see('sluice cluster recover');
+    assert.deepEqual(await plots(), before, 'the plots have moved');
+    await operator.inspect('overview-no-majority');
+    cluster.restart(1);
+    cluster.restart(3);
+    await operator.figure('Cluster', 'Healthy');
+  },
+
+  async 'a node is demoted, promoted and removed by typing its name'() {
+    await operator.visit('Nodes');
+    await operator.row('Nodes', 'node3', 'iB').waitFor();
+    await operator.inspect('nodes');
+    const node = operator.row('Nodes', 'node3');
+    for (const action of ['Demote', 'Promote', 'Remove']) {
+      await operator.begin(`${action}: node3`, { 'If this puts the majority at risk': 'force it', 'Type “node3” to confirm': 'node1' });
+      assert(await operator.control(action).isDisabled());
+      await operator.fill({ 'Type “node3” to confirm': 'node3' });
+      await operator.send(action);
+    }
+    await node.waitFor({ state: 'detached' });
+  },
+};
+
+try {
+  for (const [name, step] of Object.entries(steps)) {
+    const begun = Date.now();
+    await step();
+    assert.deepEqual(visitors.flatMap((visitor) => visitor.faults), []);
+    console.log(`ok   ${name} (${Math.round((Date.now() - begun) / 1000)} s)`);
+  }
+} catch (error) {
+  process.exitCode = 1;
+  console.error('FAIL', error);
+  for (const { page, faults } of visitors.filter((visitor) => !visitor.page.isClosed())) {
+    console.error(`\n--- ${page.url()}\n${await page.locator('body').innerText()}`, faults);
+  }
+} finally {
+  await browser.close();
+  await cluster.stop();
+}
