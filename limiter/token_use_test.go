@@ -59,7 +59,8 @@ func TestTokens_NothingWasted_Long(t *testing.T) {
 					}
 					// Two may be in pieces that are on their way. Where a node holds less than half a token of the burst, its part
 					// is full again before the pieces were put together.
-					least := (due - 2) * 99 / 100
+					// What accrued in the last moments is not wasted: nodes leave it to each other.
+					least := (due - 2 - rule.Limit*staleNanos/(rule.Window*1e9)) * 99 / 100
 					if rule.Burst < int64(nodes)/2 {
 						least = due * 2 / 3
 					}
