@@ -185,3 +185,22 @@ func TestLedger_FairWhileNodesAreReplaced(t *testing.T) {
 		}
 	}
 }
+
+// A node that was out of the roster for some parts gets its share back at once.
+func TestLedger_FairAfterAnAbsence(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(12) {
+		rule := Rule{Limit: 4 + 8*int64(seed), Window: 600, Algorithm: SlidingWindow}
+		s := newSim(seed, simOptions{nodes: 3, slots: 64, delay: 1, buckets: []simBucket{{bucketID(&[16]byte{}, "p", rule, fmt.Append(nil, seed)), rule}}})
+		s.spend(int(rule.Limit) / 3)
+		s.kill(s.nodes[1])
+		for _, change := range []op{opRemove, opJoin, opStart} {
+			s.do(step{op: change, node: 1})
+			s.horizonAt(s.now + 60_000)
+			s.advance(50_000)
+		}
+		if s.spend(int(rule.Limit) - s.admitted); s.refused+s.undecided > 0 || s.failure != "" {
+			t.Errorf("%d of %d admitted %s", s.admitted, rule.Limit, s.failure)
+		}
+	}
+}
