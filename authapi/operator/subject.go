@@ -28,7 +28,7 @@ var (
 // of the store.
 func (s *Service) Subject(text string) (policy.Subject, error) {
 	if parts := strings.SplitN(text, ":", 3); len(parts) == 3 && (parts[0] == "check" || parts[0] == "descriptor") {
-		return s.callersSubject(parts[0], parts[1], parts[2])
+		return callersSubject(s.settings.Live(), s.limits, parts[0], parts[1], parts[2])
 	}
 	switch kind, _, _ := strings.Cut(text, "_"); {
 	case !web.PlainID(text):
@@ -53,10 +53,10 @@ func (s *Service) Subject(text string) (policy.Subject, error) {
 }
 
 // callersSubject returns the subject of a check's key or a descriptor. Its ID leaves the key out, because resets are audited.
-func (s *Service) callersSubject(kind, owner, key string) (policy.Subject, error) {
+func callersSubject(lv *policy.Set, limits policy.Limits, kind, owner, key string) (policy.Subject, error) {
 	out := policy.Subject{Kind: kind, ID: owner}
 	if kind == "check" {
-		out.Buckets = s.settings.Live().CheckBuckets(s.limits, owner, key)
+		out.Buckets = lv.CheckBuckets(limits, owner, key)
 	} else {
 		var entries []policy.DescriptorEntry
 		for entry := range strings.SplitSeq(key, ",") {
@@ -67,7 +67,7 @@ func (s *Service) callersSubject(kind, owner, key string) (policy.Subject, error
 			}
 			entries = append(entries, policy.DescriptorEntry{Key: name, Value: value})
 		}
-		out.Buckets = s.settings.Live().DescriptorBuckets(s.limits, owner, entries)
+		out.Buckets = lv.DescriptorBuckets(limits, owner, entries)
 	}
 	if len(out.Buckets) == 0 {
 		out.Note = "a limit that the caller brings along is found only while it is in debt"
