@@ -21,6 +21,7 @@ type raftTransport struct {
 	*raft.NetworkTransport
 	patience time.Duration // the heartbeat time-out
 	lull     *lull
+	answered func(raft.ServerID) // is told of each heartbeat that got an answer
 	// room returns an error if a node has no room for a snapshot of so many bytes.
 	room func(id string, size int64) error
 }
@@ -40,10 +41,14 @@ func shorten(args *raft.AppendEntriesRequest) {
 func (t raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	shorten(args)
 	send := func() error { return t.NetworkTransport.AppendEntries(id, target, args, resp) }
-	if isHeartbeat(args) {
-		return t.lull.beat(id, t.patience/beatsPerTimeout, send)
+	if !isHeartbeat(args) {
+		return send()
 	}
-	return send()
+	err := t.lull.beat(id, t.patience/beatsPerTimeout, send)
+	if err == nil {
+		t.answered(id)
+	}
+	return err
 }
 
 // InstallSnapshot implements raft.Transport. It first asks whether the follower has space. Otherwise Raft would resend the

@@ -183,7 +183,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	}
 	watched := watchedLog{LogStore: logs, disks: cfg.disks, lull: k.lull, end: cfg.end}
 	c.NotifyCh = k.notify
-	trans := raftTransport{patience: c.HeartbeatTimeout, lull: k.lull, room: cfg.room, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+	trans := raftTransport{patience: c.HeartbeatTimeout, lull: k.lull, room: cfg.room, answered: k.noteAnswer, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider: idAddresses{},
 		Logger:                logging.NewHCLog(cfg.log, "raft-net"),
 		Stream:                cfg.stream,
@@ -238,9 +238,7 @@ func (k *Raft) watch() {
 				}
 				k.contactMu.Unlock()
 			case raft.ResumedHeartbeatObservation:
-				k.contactMu.Lock()
-				delete(k.contactLost, string(data.PeerID))
-				k.contactMu.Unlock()
+				k.noteAnswer(data.PeerID)
 			default:
 				k.noteLeader()
 			}
@@ -249,6 +247,14 @@ func (k *Raft) watch() {
 		}
 		k.lull.noteRole(k.raft.State() == raft.Leader)
 	}
+}
+
+// noteAnswer ends a peer's silence. Every answered heartbeat does so, because Raft's reports do not come in pairs: a sender of
+// an earlier term can report failures for some seconds, and then end. The next term's sender has no failure to take back.
+func (k *Raft) noteAnswer(peer raft.ServerID) {
+	k.contactMu.Lock()
+	defer k.contactMu.Unlock()
+	delete(k.contactLost, string(peer))
 }
 
 // neverAnswered is the time after an election in which a reported contact may not be real: Raft counts the start of replication

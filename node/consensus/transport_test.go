@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"testing"
 	"time"
@@ -12,18 +13,7 @@ import (
 // One call carries what gets there in time, and Raft goes on after the last entry in it.
 func TestRaftTransport_CallsFitTheirTime(t *testing.T) {
 	t.Parallel()
-	open := func() *raft.NetworkTransport {
-		trans, err := raft.NewTCPTransport("127.0.0.1:0", nil, 3, 10*time.Second, io.Discard)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			trans.CloseStreams() // Close leaves idle ones open
-			trans.Close()
-		})
-		return trans
-	}
-	follower := open()
+	follower := openTransport(t)
 	sizes := make(chan int, 16)
 	done := make(chan struct{})
 	t.Cleanup(func() { close(done) })
@@ -42,7 +32,7 @@ func TestRaftTransport_CallsFitTheirTime(t *testing.T) {
 			}
 		}
 	}()
-	leader := raftTransport{NetworkTransport: open(), patience: 10 * time.Second, lull: new(lull)}
+	leader := raftTransport{NetworkTransport: openTransport(t), patience: 10 * time.Second, lull: new(lull)}
 	pipeline, err := leader.AppendEntriesPipeline("f", follower.LocalAddr())
 	if err != nil {
 		t.Fatal(err)
@@ -71,6 +61,35 @@ func TestRaftTransport_CallsFitTheirTime(t *testing.T) {
 			if got := <-sizes; got != test.want*test.entry || len(args.Entries) != test.want {
 				t.Errorf("%s of entries of %d bytes: %d bytes arrive, %d entries are taken for sent, want %d", name, test.entry, got, len(args.Entries), test.want)
 			}
+		}
+	}
+}
+
+func openTransport(t *testing.T) *raft.NetworkTransport {
+	t.Helper()
+	trans, err := raft.NewTCPTransport("127.0.0.1:0", nil, 3, 10*time.Second, io.Discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		trans.CloseStreams() // Close leaves idle ones open
+		trans.Close()
+	})
+	return trans
+}
+
+// A silence that was reported in an earlier term ends with the first answer, although Raft reports nothing then.
+func TestRaftTransport_AnAnswerEndsASilence(t *testing.T) {
+	t.Parallel()
+	k := &Raft{contactLost: map[string]time.Time{"f": time.Now()}}
+	follower := openTransport(t)
+	leader := raftTransport{NetworkTransport: openTransport(t), patience: time.Second, lull: new(lull), answered: k.noteAnswer}
+	for _, failure := range []error{errors.New("shutting down"), nil} {
+		follower.SetHeartbeatHandler(func(rpc raft.RPC) { rpc.Respond(new(raft.AppendEntriesResponse), failure) })
+		beat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{Addr: []byte("leader")}, Term: 2}
+		err := leader.AppendEntries("f", follower.LocalAddr(), beat, new(raft.AppendEntriesResponse))
+		if _, silent := k.SilentSince("f"); silent != (failure != nil) {
+			t.Errorf("after a heartbeat with the error %v: silent is %t", err, silent)
 		}
 	}
 }
