@@ -1,6 +1,6 @@
 // Why a request was refused, on which node, and when the next one passes.
 
-import { useEffect, useState } from '../lib/hooks.js';
+import { useEffect, useRef, useState } from '../lib/hooks.js';
 import { Failure, admin, api, isOperator } from '../api.js';
 import { change } from '../change.js';
 import { clock, duration, flag, moment, number, period, sentence, shell } from '../format.js';
@@ -13,8 +13,8 @@ import { byName } from './nodes.js';
 /** @typedef {Explanation['limits'][0]} Limit */
 
 /** @param {{subject?: string, key_sha256?: string, kind?: 'owner' | 'request'}} body */
-const explain = (body) => (isOperator()
-  ? admin('POST /v1/why', { body: { ...body, organization_id: organizationID() || undefined } })
+const explain = (body, org = organizationID()) => (isOperator()
+  ? admin('POST /v1/why', { body: { ...body, organization_id: org || undefined } })
   : api('post', '/api/v1/organizations/{id}/why', { path: { id: organizationID() }, body })).send();
 
 const id = /^(key|usr|org)_\w{26}$/;
@@ -65,7 +65,7 @@ export const why = component((/** @type {Place} */ { query: { subject, kind } })
     </form>`,
     failure(error)
       || (doubtful && html`<div role="alert">${note(row('This is not a known key. It was not sent, because it could be a secret.', button('Look it up as a name or id', () => show(doubtful))))}</div>`)
-      || (subject ? answer({ subject, kind: kind === 'owner' || kind === 'request' ? kind : undefined })
+      || (subject ? answer({ key: `${organizationID()} ${subject}`, subject, kind: kind === 'owner' || kind === 'request' ? kind : undefined })
         : card('', empty('Paste what you have', 'Every answer has its request’s id in the header `X-Request-Id`. A key is hashed in this page and never sent.'))),
   ];
 });
@@ -74,8 +74,14 @@ export const why = component((/** @type {Place} */ { query: { subject, kind } })
 const passesAt = ({ next_pass }, e) => (!next_pass ? Infinity : Date.parse(next_pass) > Date.parse(e.at) ? Date.parse(next_pass) : 0);
 
 const answer = component((/** @type {{subject: string, kind?: 'owner' | 'request'}} */ question) => {
-  // The countdown goes by the node's clock, because the reader's may be wrong.
-  const state = useData(() => explain(question).then((e) => ({ e, skew: Date.parse(e.at) - Date.now() })), [question, organizationID()], live);
+  const org = useRef(organizationID());
+  const state = useData(async () => {
+    const e = await explain(question, org.current);
+    // The node searches for an owner's organization only once.
+    if (e.subject.kind === 'owner') org.current ||= e.subject.organization_id ?? '';
+    // The countdown goes by the node's clock, because the reader's may be wrong.
+    return { e, skew: Date.parse(e.at) - Date.now() };
+  }, question, live);
   const [, tick] = useState({});
   useEffect(() => {
     const timer = setInterval(() => tick({}), 1000);
