@@ -17,6 +17,8 @@ const (
 	pollNanos = int64(1e6)
 	// maxRounds bounds how often answers make one request ask again. After that only its timer does.
 	maxRounds = 32
+	// Beyond wakePeers, an answer that only brings counters wakes no request: each look goes through all peers.
+	wakePeers = 32
 	// maxWaiters bounds the requests that wait for one bucket; further ones are refused at once.
 	maxWaiters = 4096
 )
@@ -481,7 +483,9 @@ func (l *ledger) onAnswer(t instant, from uint16, h header, m *answerMessage) {
 	} else if got > 0 {
 		k.denied = 0
 	}
-	b.wake()
+	if k.askWant > 0 || len(b.know) <= wakePeers {
+		b.wake()
+	}
 }
 
 // credit merges a cell by maximum, and returns what that brought. vague is true if the units come from vague counts, or were
