@@ -34,7 +34,7 @@ func TestCalendar_Check(t *testing.T) {
 			t.Errorf("%v: got %v, want %s named", body, a.object(t), field)
 		}
 	}
-	e.cluster.SetLevel(2)
+	e.cluster.SetLevel(3)
 	e.want(e.send("POST", checkPath, key, object{"key": "k", "limit": 1, "window": "day"}), 422, "invalid_input")
 }
 
@@ -50,9 +50,9 @@ func TestCalendar_KeyLimit(t *testing.T) {
 	if got := e.send("PATCH", "/api/v1/api-keys/"+id, p.token, patch).object(t)["rate_limit"]; fmt.Sprint(got) != fmt.Sprint(limit) {
 		t.Fatalf("got %v, want %v", got, limit)
 	}
-	e.cluster.SetLevel(2)
-	e.want(e.send("PATCH", "/api/v1/api-keys/"+id, p.token, patch), 422, "invalid_input")
 	e.cluster.SetLevel(3)
+	e.want(e.send("PATCH", "/api/v1/api-keys/"+id, p.token, patch), 422, "invalid_input")
+	e.cluster.SetLevel(4)
 	for i, days := range []int{31, 29, 31, 30} {
 		e.clock.Advance(time.Date(2040, time.Month(1+i), 4, 15, 0, 0, 0, time.UTC).Sub(e.clock.Now()))
 		e.wantPass("a new month", key, 2)

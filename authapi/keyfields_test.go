@@ -322,7 +322,7 @@ func TestKeyFields_WhileUpgrading(t *testing.T) {
 	t.Parallel()
 	e := newAccounts(t, func(c *authapi.Config) { c.Auth.KeyPrefix = "acme" })
 	p := e.register()
-	e.cluster.SetLevel(2)
+	e.cluster.SetLevel(3)
 	old := e.keyWith(p.token, p.org, nil)
 	for _, f := range []object{{"owner": "a"}, {"metadata": object{"a": "b"}}, {"enabled": false}, {"allowed_networks": []string{"::1"}}} {
 		e.want(e.postKey(p.token, p.org, f), 409, "conflict")
@@ -339,7 +339,7 @@ func TestKeyFields_WhileUpgrading(t *testing.T) {
 		t.Error("an operator rotated a key")
 	}
 
-	e.cluster.SetLevel(3)
+	e.cluster.SetLevel(4)
 	key := e.keyWith(p.token, p.org, nil)
 	secret := secretOf(key)
 	if !strings.HasPrefix(secretOf(old), "sk_live_") || !strings.HasPrefix(secret, "acme_live_") || key["prefix"] != secret[:14] || !credential.KeyForm([]byte(secret)) {

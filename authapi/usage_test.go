@@ -220,12 +220,12 @@ func TestUsage_SaysWhatIsMissing(t *testing.T) {
 		t.Error("complete although a member does not answer")
 	}
 	u := newUsageTest(t, nil)
-	u.cluster.SetLevel(2)
+	u.cluster.SetLevel(3)
 	u.used("", "key_a", "2026-03-02T05")
 	if r := u.report(""); len(r.Data) != 0 || *r.CompleteUntil != "2026-03-02T05:00:00Z" {
 		t.Errorf("beside older members: %+v, complete until %s", r.Data, *r.CompleteUntil)
 	}
-	u.cluster.SetLevel(3)
+	u.cluster.SetLevel(4)
 	u.wantCSV("?until=2026-03-03", "2026-03-02,key_a,1,0,0")
 }
 
@@ -254,7 +254,7 @@ func TestUsage_ShowsNoOtherOrganization(t *testing.T) {
 			}
 		}
 	}
-	u.cluster.SetLevel(2) // so that the calls below do not wait to record each other
+	u.cluster.SetLevel(3) // so that the calls below do not wait to record each other
 	for _, caller := range []string{u.ada.token, own["key"].(string)} {
 		u.want(u.send("GET", organizationsPath+u.ada.org+"/usage?key="+foreign, caller, nil), 404, "not_found")
 		for _, call := range calls {

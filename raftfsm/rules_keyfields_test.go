@@ -11,7 +11,7 @@ func TestKeyFields_RulesAndSnapshot(t *testing.T) {
 	t.Parallel()
 	f := fresh(t)
 	f.register("ada")
-	f.must(state.RaiseLevel{Level: 3})
+	f.must(state.RaiseLevel{Level: 4})
 	f.key("key_a", "ada", "*")
 	f.key("key_b", "ada", "*")
 	metadata := state.NewMetadata(map[string]string{"plan": "pro"})

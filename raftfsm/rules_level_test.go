@@ -74,7 +74,7 @@ func TestSnapshot_OfANewerLevel(t *testing.T) {
 	}
 }
 
-// Versions of levels 1 and 2 are out there: what they know never changes. A new command is of the level of the release that brings it.
+// Versions of levels 1 to 3 are out there: what they know never changes. A new command is of the level of the release that brings it.
 func TestLevelOf(t *testing.T) {
 	t.Parallel()
 	first := []uint16{
@@ -82,6 +82,7 @@ func TestLevelOf(t *testing.T) {
 		39, 40, 41, 44, 45, 46,
 	}
 	second := []uint16{42, 47, 48, 49, 53}
+	third := []uint16{61, 62, 63, 64, 70, 71, 72, 80, 90}
 	for _, number := range append(state.CommandTypes(), 65535) {
 		want := state.Level
 		switch {
@@ -89,6 +90,8 @@ func TestLevelOf(t *testing.T) {
 			want = 1
 		case slices.Contains(second, number):
 			want = 2
+		case slices.Contains(third, number):
+			want = 3
 		}
 		if got := state.LevelOf(number); got != want {
 			t.Errorf("command %d is of level %d, want %d", number, got, want)

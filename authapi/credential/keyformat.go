@@ -21,7 +21,7 @@ const (
 	keyShownLen    = 4                            // random characters that listings show
 	maxKeyPrefix   = 16
 	// keyPrefixLevel is the cluster's level from which every node knows keys with any prefix.
-	keyPrefixLevel = 3
+	keyPrefixLevel = 4
 	// DefaultKeyPrefix begins the keys of a cluster that has not chosen a prefix.
 	DefaultKeyPrefix = "sk"
 	base62           = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"

@@ -28,7 +28,7 @@ const (
 	// maxMetadataJSON is in bytes. A command must have room for the metadata and for the stored answer that repeats it.
 	maxMetadataJSON = 27 << 10
 	// fieldsLevel is the cluster's level from which every node knows these fields.
-	fieldsLevel = 3
+	fieldsLevel = 4
 )
 
 // NeedLevel returns a 409 if some node of a cluster at this level may not know KeyFields, organizations' metadata or operators as

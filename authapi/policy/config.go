@@ -152,8 +152,8 @@ const (
 // CalendarLevel is the cluster's level from which every node counts calendar windows. CalendarTooEarly is the detail for a
 // field that asks for one below it.
 const (
-	CalendarLevel    = 3
-	CalendarTooEarly = "cannot be a calendar window until all nodes are upgraded and the cluster's level is 3"
+	CalendarLevel    = 4
+	CalendarTooEarly = "cannot be a calendar window until all nodes are upgraded and the cluster's level is 4"
 )
 
 // MaxCost bounds what one request may spend, in units.

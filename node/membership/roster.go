@@ -23,8 +23,8 @@ import (
 const (
 	// horizonInterval is how often the leader raises the horizon. A short lease shortens the interval.
 	horizonInterval = time.Second
-	// rosterKeep is how long a superseded roster is kept: twice the longest window, which is a year. Below level 3 the longest
-	// is 31 days, and nothing else bounds the number of rosters.
+	// rosterKeep is how long a superseded roster is kept: twice the longest window, which is a year. Below level 4 the longest
+	// is 31 days.
 	rosterKeep    = 2 * 367 * 24 * time.Hour
 	oldRosterKeep = 62 * 24 * time.Hour
 	// abdicateInterval keeps a leader with a bad clock from doing nothing but handing over.
@@ -278,7 +278,7 @@ func (o *office) silence(id string) time.Duration {
 
 // keep returns how long a superseded roster is kept.
 func (o *office) keep() time.Duration {
-	if o.fsm.Level() < 3 {
+	if o.fsm.Level() < 4 {
 		return oldRosterKeep
 	}
 	return rosterKeep

@@ -40,8 +40,8 @@ const (
 	APIKey         Kind = 'k' // k<key> -> APIKey, LastUsedAt left 0
 	KeyHash        Kind = 'h' // h<hash> -> key; present and previous secret
 	OrgKey         Kind = 'K' // K<org> 0 <key>; keys that are not revoked
-	OwnerKey       Kind = 'O' // O<org> 0 <owner> 0 <key>; keys with an owner that are not revoked. From level 3 on
-	Metadata       Kind = 'M' // M<key or org> -> the text of a state.Metadata. From level 3 on
+	OwnerKey       Kind = 'O' // O<org> 0 <owner> 0 <key>; keys with an owner that are not revoked. From level 4 on
+	Metadata       Kind = 'M' // M<key or org> -> the text of a state.Metadata. From level 4 on
 	KeyUse         Kind = 't' // t<key> -> time of last use; from logs older than KeyUsage
 	KeyUsage       Kind = 'T' // T<key> -> KeyUsage
 	Session        Kind = 's' // s<session> -> Session
@@ -61,7 +61,7 @@ const (
 	Limiter        Kind = 'l' // l -> LimiterState
 	Node           Kind = 'N' // N<node> -> NodeInfo
 	Reset          Kind = 'Z' // Z<bucket> -> Reset
-	Pledge         Kind = 'P' // P<time><node> 0 <bucket><number> -> Pledge; time is its Until. From level 3 on
+	Pledge         Kind = 'P' // P<time><node> 0 <bucket><number> -> Pledge; time is its Until. From level 4 on
 	Once           Kind = 'w' // w<hash> -> OnceRecord
 	OnceEnd        Kind = 'W' // W<time><hash>; time is the record's ExpiresAt
 	Settings       Kind = 'p' // p<version> -> Settings
@@ -70,7 +70,7 @@ const (
 	Gone           Kind = 'X' // X<node>; nodes that were removed and of which nothing else is kept
 	Horizon        Kind = 'H' // H -> time: the horizon, if it is later than the one in LimiterState
 	Issuers        Kind = 'j' // j -> ProviderIssuers
-	UsagePage      Kind = 'G' // G<bound> -> rows of one day up to the name <bound>; <day> 0xff for the last. From level 3 on
+	UsagePage      Kind = 'G' // G<bound> -> rows of one day up to the name <bound>; <day> 0xff for the last. From level 4 on
 	UsageMark      Kind = 'J' // J<run> -> UsageMark
 	UsageExtent    Kind = 'L' // L -> UsageExtent
 )

@@ -20,7 +20,7 @@ func TestRaisePledges(t *testing.T) {
 		refused string
 		want    []int64 // of node a
 	}{
-		{state.RaiseLevel{Level: 3}, "", nil},
+		{state.RaiseLevel{Level: 4}, "", nil},
 		{pledge("a", 5, 100), "", []int64{5}},
 		{pledge("a", 4, 100), "", []int64{5}},
 		{pledge("ab", 9, 100), "", []int64{5}},

@@ -48,7 +48,7 @@ func resetBucket(b *Batch, c state.ResetBucket) state.Result {
 		at = min(at, now) // a clock in the future must not make a reset last for ever
 	}
 	longest := int64(maxWindow)
-	if b.level() >= 3 {
+	if b.level() >= 4 {
 		longest = leapYear
 	}
 	fresh := make(map[string]*state.Reset, len(c.Buckets))

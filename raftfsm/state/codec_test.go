@@ -18,7 +18,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files that are missing; existing ones may be those of a release")
 
 const goldenDir = "../testdata/commands"
 
@@ -153,7 +153,7 @@ func golden(t *testing.T, sample state.Command, level uint64) {
 	if err != nil {
 		t.Fatalf("encode %T: %v", e.Command, err)
 	}
-	if *update {
+	if _, err := os.Stat(goldenFile(sample, level)); *update && err != nil {
 		if err := os.WriteFile(goldenFile(sample, level), got, 0o644); err != nil {
 			t.Fatal(err)
 		}

@@ -185,7 +185,7 @@ type CreateOrg struct {
 	Audit        []AuditEvent `cbor:"3,keyasint"`
 	Idempotency  *Idempotency `cbor:"4,keyasint"`
 	// Actor is set if a key asks. The owner must then be a member of the key's organization.
-	Actor *Actor `cbor:"5,keyasint,omitempty" level:"3"`
+	Actor *Actor `cbor:"5,keyasint,omitempty" level:"4"`
 }
 
 // Actor is the user or API key that asks for a change in an organization. The rules check its permission again when they apply
@@ -197,7 +197,7 @@ type Actor struct {
 	Roles  []string `cbor:"3,keyasint"` // a user needs one of them
 	Scopes []string `cbor:"4,keyasint"` // a key needs all of them
 	// Operator stands in place of all other fields. It may create, change and rotate the keys of any organization.
-	Operator bool `cbor:"5,keyasint,omitempty" level:"3"`
+	Operator bool `cbor:"5,keyasint,omitempty" level:"4"`
 }
 
 // CreateKey adds an API key. Refused with CodeForbidden (the actor lacks permission, or the key would grant more than the actor
@@ -221,10 +221,10 @@ type UpdateKey struct {
 	RateWindow   int64        `cbor:"8,keyasint"`
 	Audit        []AuditEvent `cbor:"9,keyasint"`
 
-	Owner    *string   `cbor:"20,keyasint,omitempty" level:"3"`
-	Metadata *Metadata `cbor:"21,keyasint,omitempty" level:"3"`
-	Enabled  *bool     `cbor:"22,keyasint,omitempty" level:"3"`
-	Networks *Networks `cbor:"23,keyasint,omitempty" level:"3"`
+	Owner    *string   `cbor:"20,keyasint,omitempty" level:"4"`
+	Metadata *Metadata `cbor:"21,keyasint,omitempty" level:"4"`
+	Enabled  *bool     `cbor:"22,keyasint,omitempty" level:"4"`
+	Networks *Networks `cbor:"23,keyasint,omitempty" level:"4"`
 }
 
 // RotateKey replaces the secret of a key by compare-and-set on OldHash; the old secret works until PreviousUntil (0: invalid at

@@ -30,7 +30,7 @@ type RevokeKeyBySecret struct {
 type SetKeyLimit struct {
 	KeyID      string       `cbor:"1,keyasint"`
 	RateLimit  int64        `cbor:"2,keyasint"` // 0 removes the key's own limit
-	RateWindow int64        `cbor:"3,keyasint"` // seconds, or from level 3 on a calendar.Window; 0 with RateLimit 0
+	RateWindow int64        `cbor:"3,keyasint"` // seconds, or from level 4 on a calendar.Window; 0 with RateLimit 0
 	Audit      []AuditEvent `cbor:"4,keyasint"`
 }
 

@@ -7,7 +7,7 @@ type UpdateOrg struct {
 	Name           *string      `cbor:"3,keyasint"`
 	At             int64        `cbor:"4,keyasint"`
 	Audit          []AuditEvent `cbor:"5,keyasint"`
-	Metadata       *Metadata    `cbor:"6,keyasint,omitempty" level:"3"`
+	Metadata       *Metadata    `cbor:"6,keyasint,omitempty" level:"4"`
 }
 
 // DeleteOrg deletes an organization. Its keys become invalid and its memberships are removed; its record stays. Refused with

@@ -66,7 +66,7 @@ type Organization struct {
 	// Keys counts the unrevoked API keys that were made at level 3 or above.
 	Keys int64 `cbor:"8,keyasint,omitempty" level:"3"`
 	// Metadata is left out of the organization's record.
-	Metadata Metadata `cbor:"9,keyasint,omitempty" level:"3"`
+	Metadata Metadata `cbor:"9,keyasint,omitempty" level:"4"`
 }
 
 // Roles of a member, strongest first.
@@ -97,7 +97,7 @@ type APIKey struct {
 	Scopes         []string `cbor:"7,keyasint"`
 	Environment    string   `cbor:"8,keyasint"`  // "live" or "test"
 	RateLimit      int64    `cbor:"9,keyasint"`  // own limit; 0: the plan's or the layer's
-	RateWindow     int64    `cbor:"10,keyasint"` // seconds, or from level 3 on a calendar.Window; 0 with RateLimit 0
+	RateWindow     int64    `cbor:"10,keyasint"` // seconds, or from level 4 on a calendar.Window; 0 with RateLimit 0
 	CreatedAt      int64    `cbor:"11,keyasint"`
 	ExpiresAt      int64    `cbor:"12,keyasint"` // 0: never
 	LastUsedAt     int64    `cbor:"13,keyasint"` // 0: never
@@ -117,14 +117,14 @@ type APIKey struct {
 	// was set below level 3. The rules decide it; its value in a command is ignored.
 	RateCapped bool `cbor:"22,keyasint,omitempty" level:"3"`
 	// Owner is the organization's own name for the customer who holds the key; "" for none.
-	Owner string `cbor:"30,keyasint,omitempty" level:"3"`
+	Owner string `cbor:"30,keyasint,omitempty" level:"4"`
 	// Metadata is left out of the key's record, which has HasMetadata instead. The rules decide HasMetadata.
-	Metadata    Metadata `cbor:"31,keyasint,omitempty" level:"3"`
-	HasMetadata bool     `cbor:"32,keyasint,omitempty" level:"3"`
+	Metadata    Metadata `cbor:"31,keyasint,omitempty" level:"4"`
+	HasMetadata bool     `cbor:"32,keyasint,omitempty" level:"4"`
 	// DisabledBy is ByOrganization or ByOperator while the key is switched off. After Lineage.Bind it may be the id of a disabled maker.
-	DisabledBy string `cbor:"33,keyasint,omitempty" level:"3"`
+	DisabledBy string `cbor:"33,keyasint,omitempty" level:"4"`
 	// Networks are where requests with the key may come from.
-	Networks Networks `cbor:"34,keyasint,omitempty" level:"3"`
+	Networks Networks `cbor:"34,keyasint,omitempty" level:"4"`
 }
 
 // KeyAuth holds everything needed to authenticate an API key, read at one moment of the state.

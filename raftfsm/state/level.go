@@ -6,7 +6,7 @@ package state
 // A cluster has a level too, as part of its state. The leader lets no command above that level into the log, and raises the
 // level only after every member has confirmed that it knows the new one. So an older version never finds an entry at which it
 // would have to stop. A database or snapshot of a higher level than Level is refused.
-const Level uint64 = 3
+const Level uint64 = 4
 
 // LevelOf returns the level of a command's number: the lowest at which versions know it. A number that is not listed has the newest level.
 func LevelOf(command uint16) uint64 {
@@ -15,6 +15,9 @@ func LevelOf(command uint16) uint64 {
 		return 1
 	case command == TypePutGossipKeyring || command == TypeRaiseLevel || command >= TypeRotateSecretsKey && command <= TypeRecoverCluster:
 		return 2
+	case command >= TypeSecureAccount && command <= TypeEndExchanged || command >= TypeInvite && command <= TypeEndInvitation ||
+		command == TypeDenyToken || command == TypeSetKeyLimit:
+		return 3
 	}
 	return Level
 }
