@@ -55,12 +55,12 @@ const keptRoom = 16 << 10
 var checkRooms = sync.Pool{New: func() any { return new(checkRoom) }}
 
 func (r *checkRoom) release() {
-	for _, b := range []*[]byte{&r.body, &r.out, &r.subject, &r.reader.text} {
+	for _, b := range []*[]byte{&r.body, &r.out, &r.subject, &r.reader.Text} {
 		if *b = (*b)[:0]; cap(*b) > keptRoom {
 			*b = nil
 		}
 	}
-	r.reader.body = nil
+	r.reader.Body = nil
 	clear(r.checks[:r.reader.n]) // they point into the body
 	r.outer = check{}
 	checkRooms.Put(r)

@@ -2,7 +2,6 @@ package ratelimit
 
 import (
 	"strconv"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"sluice/authapi/web"
@@ -107,16 +106,9 @@ func (f checkField) name() string {
 	return ""
 }
 
-// scanner reads the tokens of a JSON text.
-type scanner struct {
-	body []byte
-	at   int    // of the next byte
-	text []byte // room for strings with escapes
-}
-
 // checkReader reads the body of a check by the same rules as web.DecodeJSON reads others, without allocating for a valid body.
 type checkReader struct {
-	scanner
+	web.Scanner
 	// list is where the elements of "checks" go, n how many came; index is that of the element at hand, -1 outside of them.
 	list   []check
 	n      int
@@ -134,11 +126,11 @@ var errNotJSON = web.InvalidJSON("the body is not valid JSON")
 
 // read reads body: the outer object into outer, what "checks" holds into r.list. It returns nil if the body is well-formed.
 func (r *checkReader) read(body []byte, outer *check) *web.Problem {
-	r.body, r.at, r.n, r.index, r.atomic = web.TrimBOM(body), 0, 0, -1, false
+	r.Body, r.At, r.n, r.index, r.atomic = web.TrimBOM(body), 0, 0, -1, false
 	*outer = check{}
 	bad := r.whole(outer)
 	if bad != nil {
-		if _, mistake := web.ReadJSON(r.body); mistake != nil {
+		if _, mistake := web.ReadJSON(r.Body); mistake != nil {
 			return mistake
 		}
 	}
@@ -146,18 +138,18 @@ func (r *checkReader) read(body []byte, outer *check) *web.Problem {
 }
 
 func (r *checkReader) whole(outer *check) *web.Problem {
-	if !utf8.Valid(r.body) {
+	if !utf8.Valid(r.Body) {
 		return errNotJSON
 	}
-	r.space()
-	if r.at < len(r.body) && r.body[r.at] != '{' {
+	r.Space()
+	if r.At < len(r.Body) && r.Body[r.At] != '{' {
 		return web.ErrNoObject
 	}
 	if bad := r.object(outer); bad != nil {
 		return bad
 	}
-	r.space()
-	if r.at != len(r.body) {
+	r.Space()
+	if r.At != len(r.Body) {
 		return errNotJSON
 	}
 	return nil
@@ -174,47 +166,20 @@ func checkPath(i int, name string) string {
 	return "checks[" + strconv.Itoa(i) + "]." + name
 }
 
-func (r *scanner) space() {
-	for r.at < len(r.body) {
-		switch r.body[r.at] {
-		case ' ', '\t', '\r', '\n':
-			r.at++
-		default:
-			return
-		}
-	}
-}
-
-func (r *scanner) take(c byte) bool {
-	if r.at < len(r.body) && r.body[r.at] == c {
-		r.at++
-		return true
-	}
-	return false
-}
-
-func (r *scanner) word(w string) bool {
-	if len(r.body)-r.at >= len(w) && string(r.body[r.at:r.at+len(w)]) == w {
-		r.at += len(w)
-		return true
-	}
-	return false
-}
-
 // object reads an object's fields into c. The outer object may have "checks" and "atomic" besides.
 func (r *checkReader) object(c *check) *web.Problem {
-	if !r.take('{') {
+	if !r.Take('{') {
 		return errNotJSON
 	}
-	r.space()
-	if r.take('}') {
+	r.Space()
+	if r.Take('}') {
 		return nil
 	}
 	var seen checkField
 	for {
-		name, ok := r.str()
-		r.space()
-		if !ok || !r.take(':') {
+		name, ok := r.Quoted()
+		r.Space()
+		if !ok || !r.Take(':') {
 			return errNotJSON
 		}
 		f := checkNamed(name, r.index < 0)
@@ -225,21 +190,21 @@ func (r *checkReader) object(c *check) *web.Problem {
 			return web.InvalidJSONField(r.path(f.name()), "is given twice")
 		}
 		seen |= f
-		r.space()
-		if !r.word("null") { // null counts as absent
+		r.Space()
+		if !r.Word("null") { // null counts as absent
 			if bad := r.value(c, f); bad != nil {
 				return bad
 			}
 			c.given |= f
 		}
-		r.space()
+		r.Space()
 		switch {
-		case r.take('}'):
+		case r.Take('}'):
 			return nil
-		case !r.take(','):
+		case !r.Take(','):
 			return errNotJSON
 		}
-		r.space()
+		r.Space()
 	}
 }
 
@@ -269,9 +234,9 @@ func (r *checkReader) value(c *check, f checkField) *web.Problem {
 		return r.numberInto(&c.cost, f)
 	case fieldAtomic:
 		switch {
-		case r.word("true"):
+		case r.Word("true"):
 			r.atomic = true
-		case !r.word("false"):
+		case !r.Word("false"):
 			return web.InvalidJSONField(r.path(f.name()), "must be true or false")
 		}
 		return nil
@@ -281,12 +246,12 @@ func (r *checkReader) value(c *check, f checkField) *web.Problem {
 
 // elements reads "checks".
 func (r *checkReader) elements() *web.Problem {
-	if !r.take('[') {
+	if !r.Take('[') {
 		return web.InvalidJSONField("checks", "must be an array")
 	}
 	defer func() { r.index = -1 }()
-	r.space()
-	if r.take(']') {
+	r.Space()
+	if r.Take(']') {
 		return nil
 	}
 	for {
@@ -298,30 +263,30 @@ func (r *checkReader) elements() *web.Problem {
 		*c = check{}
 		r.n++
 		switch {
-		case r.word("null"):
-		case r.at < len(r.body) && r.body[r.at] != '{':
+		case r.Word("null"):
+		case r.At < len(r.Body) && r.Body[r.At] != '{':
 			return web.InvalidJSONField("checks["+strconv.Itoa(r.index)+"]", "must be an object")
 		default:
 			if bad := r.object(c); bad != nil {
 				return bad
 			}
 		}
-		r.space()
+		r.Space()
 		switch {
-		case r.take(']'):
+		case r.Take(']'):
 			return nil
-		case !r.take(','):
+		case !r.Take(','):
 			return errNotJSON
 		}
-		r.space()
+		r.Space()
 	}
 }
 
 func (r *checkReader) stringInto(to *[]byte, f checkField) *web.Problem {
-	if r.at < len(r.body) && r.body[r.at] != '"' {
+	if r.At < len(r.Body) && r.Body[r.At] != '"' {
 		return web.InvalidJSONField(r.path(f.name()), detailNotString)
 	}
-	s, ok := r.str()
+	s, ok := r.Quoted()
 	if !ok {
 		return errNotJSON
 	}
@@ -329,95 +294,19 @@ func (r *checkReader) stringInto(to *[]byte, f checkField) *web.Problem {
 	return nil
 }
 
-// str reads a string. One without escapes is the body's own bytes.
-func (r *scanner) str() (s []byte, ok bool) {
-	if !r.take('"') {
-		return nil, false
-	}
-	start, from := r.at, -1 // from is where the string begins in r.text, once it has to be there
-	for r.at < len(r.body) {
-		ch := r.body[r.at]
-		switch {
-		case ch == '"':
-			r.at++
-			if from < 0 {
-				return r.body[start : r.at-1], true
-			}
-			return r.text[from:], true
-		case ch < ' ':
-			return nil, false
-		case ch == '\\':
-			if from < 0 {
-				from = len(r.text)
-				r.text = append(r.text, r.body[start:r.at]...)
-			}
-			if !r.escape() {
-				return nil, false
-			}
-		default:
-			if from >= 0 {
-				r.text = append(r.text, ch)
-			}
-			r.at++
-		}
-	}
-	return nil, false
-}
-
-// escape reads an escape into r.text.
-func (r *scanner) escape() bool {
-	if r.at+1 >= len(r.body) {
-		return false
-	}
-	ch := r.body[r.at+1]
-	switch ch {
-	case '"', '\\', '/':
-	case 'b':
-		ch = '\b'
-	case 'f':
-		ch = '\f'
-	case 'n':
-		ch = '\n'
-	case 'r':
-		ch = '\r'
-	case 't':
-		ch = '\t'
-	case 'u':
-		char, ok := web.Hex4(r.body, r.at+2)
-		if !ok {
-			return false
-		}
-		r.at += 6
-		if utf16.IsSurrogate(char) {
-			low, ok := web.Hex4(r.body, r.at+2)
-			if char = utf16.DecodeRune(char, low); !ok || r.body[r.at] != '\\' || r.body[r.at+1] != 'u' || char == utf8.RuneError {
-				return false
-			}
-			r.at += 6
-		}
-		r.text = utf8.AppendRune(r.text, char)
-		return true
-	default:
-		return false
-	}
-	r.at += 2
-	r.text = append(r.text, ch)
-	return true
-}
-
 // numberInto reads a whole number that an int64 holds.
 func (r *checkReader) numberInto(to *int64, f checkField) *web.Problem {
-	if r.at >= len(r.body) || r.body[r.at] != '-' && !web.IsDigit(r.body[r.at]) {
+	if r.At >= len(r.Body) || r.Body[r.At] != '-' && !web.IsDigit(r.Body[r.At]) {
 		return web.InvalidJSONField(r.path(f.name()), detailNotNumber)
 	}
-	end, ok := web.ScanNumber(r.body, r.at)
+	end, ok := web.ScanNumber(r.Body, r.At)
 	if !ok {
 		return errNotJSON
 	}
-	n, ok := web.WholeNumber(r.body[r.at:end])
+	n, ok := web.WholeNumber(r.Body[r.At:end])
 	if !ok {
 		return web.InvalidJSONField(r.path(f.name()), detailNotNumber)
 	}
-	r.at, *to = end, n
+	r.At, *to = end, n
 	return nil
 }

@@ -13,7 +13,7 @@ import (
 // gubernatorCodec reads and writes the usual bodies of GetRateLimits without reflection. It gives up on anything else, such as
 // unknown fields or mistakes. protojson then takes over, so protojson alone defines what is valid and words the errors.
 type gubernatorCodec struct {
-	scanner
+	web.Scanner
 	req gubernatorpb.GetRateLimitsReq // its elements are used again by the next call
 	out []byte
 }
@@ -22,35 +22,11 @@ var gubernatorCodecs = sync.Pool{New: func() any { return new(gubernatorCodec) }
 
 // read reads body into g.req, and reports whether it could.
 func (g *gubernatorCodec) read(body []byte) bool {
-	g.scanner = scanner{body: body, text: g.text[:0]}
+	g.Scanner = web.Scanner{Body: body, Text: g.Text[:0]}
 	g.req.Requests = g.req.Requests[:0]
-	ok := utf8.Valid(body) && g.token('{') && g.word(`"requests"`) && g.token(':') && g.list('[', ']', g.request) && g.token('}') && g.at == len(body)
-	g.body = nil
+	ok := utf8.Valid(body) && g.Token('{') && g.Word(`"requests"`) && g.Token(':') && g.List('[', ']', g.request) && g.Token('}') && g.At == len(body)
+	g.Body = nil
 	return ok
-}
-
-// token reads c and the space around it.
-func (g *gubernatorCodec) token(c byte) bool {
-	g.space()
-	ok := g.take(c)
-	g.space()
-	return ok
-}
-
-// list reads an array or an object, and calls item for each element or member.
-func (g *gubernatorCodec) list(begin, end byte, item func() bool) bool {
-	if !g.token(begin) {
-		return false
-	}
-	if g.token(end) {
-		return true
-	}
-	for item() {
-		if !g.token(',') {
-			return g.token(end)
-		}
-	}
-	return false
 }
 
 func (g *gubernatorCodec) request() bool {
@@ -67,9 +43,9 @@ func (g *gubernatorCodec) request() bool {
 	}
 	g.req.Requests = list
 	seen := 0
-	return g.list('{', '}', func() bool {
-		name, ok := g.str()
-		if !ok || !g.token(':') {
+	return g.List('{', '}', func() bool {
+		name, ok := g.Quoted()
+		if !ok || !g.Token(':') {
 			return false
 		}
 		number, ok := g.field(list[n], name)
@@ -81,7 +57,7 @@ func (g *gubernatorCodec) request() bool {
 
 // field reads the value of a field of r, and returns the field's number.
 func (g *gubernatorCodec) field(r *gubernatorpb.RateLimitReq, name []byte) (number int, ok bool) {
-	null := g.word("null")
+	null := g.Word("null")
 	switch string(name) {
 	case "name":
 		return 1, null || g.stringInto(&r.Name)
@@ -100,7 +76,7 @@ func (g *gubernatorCodec) field(r *gubernatorpb.RateLimitReq, name []byte) (numb
 	case "burst":
 		return 8, null || g.numberInto(&r.Burst)
 	case "metadata":
-		return 9, null || g.list('{', '}', func() bool { return g.metadata(r) })
+		return 9, null || g.List('{', '}', func() bool { return g.metadata(r) })
 	case "created_at", "createdAt":
 		if !null {
 			r.CreatedAt = new(int64)
@@ -113,7 +89,7 @@ func (g *gubernatorCodec) field(r *gubernatorpb.RateLimitReq, name []byte) (numb
 // metadata reads one member of r's metadata.
 func (g *gubernatorCodec) metadata(r *gubernatorpb.RateLimitReq) bool {
 	var name, value string
-	ok := g.stringInto(&name) && g.token(':') && g.stringInto(&value)
+	ok := g.stringInto(&name) && g.Token(':') && g.stringInto(&value)
 	if _, twice := r.Metadata[name]; twice || !ok {
 		return false
 	}
@@ -125,7 +101,7 @@ func (g *gubernatorCodec) metadata(r *gubernatorpb.RateLimitReq) bool {
 }
 
 func (g *gubernatorCodec) stringInto(to *string) bool {
-	s, ok := g.str()
+	s, ok := g.Quoted()
 	*to = string(s)
 	return ok
 }
@@ -134,23 +110,23 @@ func (g *gubernatorCodec) stringInto(to *string) bool {
 // the caller finds no delimiter.
 func (g *gubernatorCodec) numberInto(to *int64) bool {
 	const maxDigits = 18
-	quoted, negative := g.take('"'), g.take('-')
-	start, n := g.at, int64(0)
-	if !g.take('0') {
-		for ; g.at < min(len(g.body), start+maxDigits) && web.IsDigit(g.body[g.at]); g.at++ {
-			n = 10*n + int64(g.body[g.at]-'0')
+	quoted, negative := g.Take('"'), g.Take('-')
+	start, n := g.At, int64(0)
+	if !g.Take('0') {
+		for ; g.At < min(len(g.Body), start+maxDigits) && web.IsDigit(g.Body[g.At]); g.At++ {
+			n = 10*n + int64(g.Body[g.At]-'0')
 		}
 	}
 	if *to = n; negative {
 		*to = -n
 	}
-	return g.at > start && (!quoted || g.take('"'))
+	return g.At > start && (!quoted || g.Take('"'))
 }
 
 // enumInto reads one of names, or a number without quotes.
 func (g *gubernatorCodec) enumInto(to *int32, names map[string]int32) bool {
-	if g.at < len(g.body) && g.body[g.at] == '"' {
-		name, ok := g.str()
+	if g.At < len(g.Body) && g.Body[g.At] == '"' {
+		name, ok := g.Quoted()
 		value, known := names[string(name)]
 		*to = value
 		return ok && known
