@@ -182,6 +182,30 @@ func TestCheck_AllocatesNothing(t *testing.T) {
 	}
 }
 
+func TestKeyVerify_AllocatesNothing(t *testing.T) {
+	cfg, cluster, _, _ := edgeConfig(nil)
+	cfg.Limit.APIKey, cfg.Limits = rule(1e12), realLimits(t, cfg.Clock)
+	srv, err := authapi.New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	key := (&edge{srv: srv, cluster: cluster}).key(func(k *state.APIKey) {
+		k.Owner, k.Networks, k.Metadata = "Müller", "192.0.2.0/24 0.0.0.0/0", state.NewMetadata(map[string]string{"plan": "pro"})
+	}, "*")
+	one := `{"credential":"` + key + `","scope":"events:read events:write","cost":2,"ip":"192.0.2.1"}`
+	for path, body := range map[string]string{keyVerifyPath: one, keyVerifyPath + "-many": `{"checks":[` + one + strings.Repeat(","+one, 9) + `]}`} {
+		h := newHot(t, srv.Handler(), "POST "+path+" HTTP/1.1\r\nHost: a\r\nX-API-Key: "+key+
+			"\r\nContent-Type: application/json\r\nContent-Length: "+strconv.Itoa(len(body))+"\r\n\r\n"+body)
+		wantNoAllocations(t, path, h)
+		if got := h.ctx.Response.Body(); !bytes.Contains(got, []byte(`"plan":"pro"`)) || bytes.Contains(got, []byte("false")) {
+			t.Errorf("%s: %s", path, got)
+		}
+	}
+	if err := srv.Shutdown(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestRefused_AllocatesNothing(t *testing.T) {
 	cfg, _, _, _ := edgeConfig(nil)
 	srv, err := authapi.New(cfg)

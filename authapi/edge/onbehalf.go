@@ -17,9 +17,10 @@ type Check struct {
 	Credential *credential.Entry // nil if the look-up failed
 	Failure    error             // why it failed
 	Client     netip.Addr        // zero if it is not known
-	Scopes     string            // separated by spaces; all are required
+	Scopes     string            // separated by spaces; all are required. The text is valid only during the call
 	Cost       int64
 	DryRun     bool
+	Trusted    bool // the service speaks for all organizations
 }
 
 // Detached returns a call without a request. It serves only for dry runs of OnBehalf.
@@ -64,7 +65,7 @@ func (q *Check) run(c *Call) (err error) {
 	}
 	for scope := range strings.FieldsSeq(q.Scopes) {
 		if err == nil && !c.has(scope) {
-			return web.MissingScope(scope)
+			return web.MissingScope(strings.Clone(scope))
 		}
 	}
 	return err

@@ -52,111 +52,119 @@ type RateLimit struct {
 	RetryAfter int64  `json:"retry_after"` // seconds
 }
 
-type many[T any] struct {
-	Checks []T `json:"checks"`
-}
-
-// check is a valid Request.
+// check is a Request on its way to an answer.
 type check struct {
+	sent
 	edge.Check
-	raw  []byte
 	hash [sha256.Size]byte
-	all  bool // the caller may know about every credential
 }
 
-func (r *Request) read(lv *policy.Set, all bool) (q check, wrong []web.FieldError) {
+// prepare fills q from what was sent, and returns the mistakes in that.
+func (q *check) prepare(lv *policy.Set, trusted bool) (wrong []web.FieldError) {
 	add := func(field, detail string) { wrong = append(wrong, web.FieldError{Field: field, Detail: detail}) }
-	q.Check = edge.Check{Settings: lv, Scopes: r.Scope, Cost: 1, DryRun: r.DryRun}
-	q.all = all
-	if r.Credential == nil {
+	q.Check = edge.Check{Settings: lv, Scopes: q.scope, Cost: q.cost, DryRun: q.dryRun, Trusted: trusted}
+	q.hash = sha256.Sum256(q.raw)
+	if q.raw == nil {
 		add("credential", "is required: an API key or an access token")
-	} else {
-		q.raw = []byte(*r.Credential)
-		q.hash = sha256.Sum256(q.raw)
 	}
-	if r.Scope != "" && !web.ScopeToken(strings.ReplaceAll(r.Scope, " ", "")) {
+	if q.scope != "" && !validScopes(q.scope) {
 		add("scope", "must be a scope, or several separated by spaces")
 	}
-	if r.Cost != nil {
-		if q.Cost = *r.Cost; q.Cost < 1 || q.Cost > policy.MaxCost {
-			add("cost", fmt.Sprintf("must be from 1 to %d; dry_run spends nothing", policy.MaxCost))
-		}
+	if q.cost < 1 || q.cost > policy.MaxCost {
+		add("cost", fmt.Sprintf("must be from 1 to %d; dry_run spends nothing", policy.MaxCost))
 	}
-	if r.IP != "" {
-		addr, err := netip.ParseAddr(r.IP)
+	if q.ip != "" {
+		addr, err := netip.ParseAddr(q.ip)
 		if q.Client = addr.Unmap().WithZone(""); err != nil {
 			add("ip", "must be an IP address without a port")
 		}
 	}
-	return q, wrong
+	return wrong
+}
+
+func validScopes(list string) bool {
+	for scope := range strings.SplitSeq(list, " ") {
+		if scope != "" && !web.ScopeToken(scope) {
+			return false
+		}
+	}
+	return strings.TrimSpace(list) != ""
 }
 
 func (s *Service) handleVerify(c *edge.Call) error {
-	var req Request
-	if err := c.Decode(&req); err != nil {
+	x := exchanges.Get().(*exchange)
+	defer x.release()
+	if err := x.read(c, false); err != nil {
 		return err
 	}
-	q, wrong := req.read(c.Settings, s.seesAll(c))
-	if wrong != nil {
+	q := &x.checks[0]
+	if wrong := q.prepare(c.Settings, s.seesAll(c)); wrong != nil {
 		return web.InvalidFields(wrong)
 	}
-	if !s.remembered(c, &q) {
-		s.lookUp(c, &q)
+	if !s.remembered(c, q) {
+		s.lookUp(c, q)
 	}
-	answer, err := s.decide(c, &q)
+	v, err := s.decide(c, q)
 	if err != nil {
 		return err
 	}
-	return c.WriteJSON(http.StatusOK, &answer)
+	x.out = v.append(x.out, q)
+	c.WriteBody(http.StatusOK, x.out)
+	return nil
 }
 
 // VerifyForOperator is a dry run for a credential of any organization. c comes from [edge.Edge.Detached].
-func (s *Service) VerifyForOperator(c *edge.Call, req Request) (Answer, error) {
+func (s *Service) VerifyForOperator(c *edge.Call, req Request) (a Answer, err error) {
 	if !req.DryRun {
-		return Answer{}, web.Invalid("dry_run", "must be true: an operator cannot spend from a limit")
+		return a, web.Invalid("dry_run", "must be true: an operator cannot spend from a limit")
 	}
-	q, wrong := req.read(c.Settings, true)
-	if wrong != nil {
-		return Answer{}, web.InvalidFields(wrong)
+	q := &check{sent: req.sent()}
+	if wrong := q.prepare(c.Settings, true); wrong != nil {
+		return a, web.InvalidFields(wrong)
 	}
 	s.Cluster.CatchUpToRead()
-	s.lookUp(c, &q)
-	return s.decide(c, &q)
+	s.lookUp(c, q)
+	v, err := s.decide(c, q)
+	if err == nil {
+		err = json.Unmarshal(v.append(nil, q), &a)
+	}
+	return a, err
 }
 
 // handleVerifyMany looks unknown credentials up concurrently, because each may wait. Then it decides in order.
 func (s *Service) handleVerifyMany(c *edge.Call) error {
-	var req many[Request]
-	if err := c.Decode(&req); err != nil {
+	x := exchanges.Get().(*exchange)
+	defer x.release()
+	if err := x.read(c, true); err != nil {
 		return err
 	}
-	if len(req.Checks) == 0 || len(req.Checks) > maxChecks {
-		return web.Invalid("checks", fmt.Sprintf("must have 1 to %d entries", maxChecks))
-	}
-	checks := make([]check, len(req.Checks))
 	var missed []int
-	for i := range checks {
-		var wrong []web.FieldError
-		if checks[i], wrong = req.Checks[i].read(c.Settings, s.seesAll(c)); wrong != nil {
+	for i := range x.checks {
+		if wrong := x.checks[i].prepare(c.Settings, s.seesAll(c)); wrong != nil {
 			return web.Invalid(fmt.Sprintf("checks[%d].%s", i, wrong[0].Field), wrong[0].Detail)
 		}
-		if !s.remembered(c, &checks[i]) {
+		if !s.remembered(c, &x.checks[i]) {
 			missed = append(missed, i)
 		}
 	}
-	cluster.Concurrently(missed, func(i int) { s.lookUp(c, &checks[i]) })
-	answers := make([]Answer, len(checks))
-	for i := range checks {
-		var err error
-		if answers[i], err = s.decide(c, &checks[i]); err != nil { // the others have spent, so the call as a whole must not fail
+	if missed != nil {
+		cluster.Concurrently(missed, func(i int) { s.lookUp(c, &x.checks[i]) })
+	}
+	before := `{"checks":[`
+	for i := range x.checks {
+		v, err := s.decide(c, &x.checks[i])
+		if err != nil { // the others have spent, so the call as a whole must not fail
 			p, listed := web.ProblemOf(err)
 			if !listed {
 				s.Logger.Error("verification failed", "error", err, c.LogIDs())
 			}
-			answers[i].Code, answers[i].Detail = p.Code, &p.Detail
+			v.code, v.detail = p.Code, p.Detail
 		}
+		x.out, before = v.append(append(x.out, before...), &x.checks[i]), ","
 	}
-	return c.WriteJSON(http.StatusOK, many[Answer]{answers})
+	x.out = append(x.out, "]}"...)
+	c.WriteBody(http.StatusOK, x.out)
+	return nil
 }
 
 func (s *Service) remembered(c *edge.Call, q *check) bool {
@@ -180,7 +188,7 @@ func (s *Service) lookUp(c *edge.Call, q *check) {
 	}
 	cred, err := try()
 	switch {
-	case errors.Is(err, issuer.ErrMustAsk) && q.all:
+	case errors.Is(err, issuer.ErrMustAsk) && q.Trusted:
 		cred, err = store.AskIssuer(q.Settings, q.raw, q.hash, c.Now)
 	case errors.Is(err, credential.ErrUnknown) && store.PossibleKey(q.raw): // another node may just have made it
 		if err = s.Cluster.CatchUp(); err == nil {
@@ -199,7 +207,7 @@ func (s *Service) hidden(c *edge.Call, q *check) bool {
 	switch {
 	case errors.Is(q.Failure, credential.ErrUnknown), errors.Is(q.Failure, issuer.ErrMustAsk):
 		return true
-	case q.all:
+	case q.Trusted:
 		return false
 	case q.Credential != nil:
 		p := q.Credential.Principal
@@ -208,58 +216,33 @@ func (s *Service) hidden(c *edge.Call, q *check) bool {
 	return refused && (caller.Owner != "" || bad.Concern() == nil || bad.Concern().Organization != caller.OrganizationID)
 }
 
-var noMetadata = json.RawMessage("{}")
-
-// decide answers a check that has been looked up. An error means that this node cannot decide, and that nothing was spent.
-func (s *Service) decide(c *edge.Call, q *check) (Answer, error) {
-	a := Answer{Metadata: noMetadata, Scopes: []string{}}
+// decide decides a check that has been looked up. An error means that this node cannot decide, and that nothing was spent.
+func (s *Service) decide(c *edge.Call, q *check) (v verdict, err error) {
 	if len(q.raw) == 0 {
 		q.Credential, q.Failure = nil, web.NoCredential()
 	} else if s.hidden(c, q) {
 		q.Credential, q.Failure = nil, credential.Invalid("the credential is not valid")
 	}
 	if q.Credential != nil {
-		if err := s.identify(&a, q); err != nil {
-			return a, err
+		if v.metadata, err = s.Credentials.Metadata(q.Credential); err != nil {
+			return v, err
 		}
 	}
 	standing, err := edge.OnBehalf(c, &q.Check)
 	switch bad, refused := errors.AsType[*web.Problem](err); {
 	case err == nil:
-		a.Valid, a.Code = true, "valid"
+		v.code = codeValid
 	case refused:
-		a.Code, a.Detail = bad.Code, &bad.Detail
+		v.code, v.detail = bad.Code, bad.Detail
 	case errors.Is(err, policy.ErrRefused):
-		a.Code, a.Detail = "rate_limit_exceeded", new("the limit has no room for this cost")
+		v.code, v.detail = "rate_limit_exceeded", "the limit has no room for this cost"
 	case errors.Is(err, policy.ErrMoved):
 		q.Settings = s.Settings.Live()
 		s.lookUp(c, q)
 		return s.decide(c, q)
 	default:
-		return a, err
+		return v, err
 	}
-	if standing != (policy.Standing{}) {
-		a.RateLimit = &RateLimit{standing.Limit, standing.Remaining, web.FormatTime(standing.ResetAt * 1000), standing.RetryAfter}
-	}
-	return a, nil
-}
-
-func (s *Service) identify(a *Answer, q *check) error {
-	p := q.Credential.Principal
-	a.Method, a.KeyID, a.UserID = new(string(p.Method)), web.TextOrNull(p.KeyID), web.TextOrNull(p.UserID)
-	a.OrganizationID, a.Owner, a.ExpiresAt = web.TextOrNull(p.OrganizationID), web.TextOrNull(p.Owner), web.TimeOrNull(p.ExpiresAt)
-	scopes := p.Scopes
-	if t := p.Foreign; t != nil { // organization_id always means one of this cluster's, as in introspection
-		a.Issuer, a.UserID, scopes = &t.Issuer, &t.Subject, t.Scopes
-	} else if p.Method == credential.MethodJWT {
-		scopes = q.Settings.ScopesOfRole(q.Credential.Role)
-	}
-	if scopes != nil {
-		a.Scopes = scopes
-	}
-	metadata, err := s.Credentials.Metadata(q.Credential)
-	if metadata != nil {
-		a.Metadata = metadata
-	}
-	return err
+	v.standing = standing
+	return v, nil
 }

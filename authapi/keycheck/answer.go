@@ -1,0 +1,92 @@
+package keycheck
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"sluice/authapi/credential"
+	"sluice/authapi/policy"
+)
+
+const codeValid = "valid"
+
+// verdict is what became of a check.
+type verdict struct {
+	code, detail string
+	metadata     []byte // JSON; nil for none
+	standing     policy.Standing
+}
+
+// append appends the JSON of the check's Answer.
+func (v *verdict) append(b []byte, q *check) []byte {
+	b = strconv.AppendBool(append(b, `{"valid":`...), v.code == codeValid)
+	b = appendText(append(b, `,"code":`...), v.code)
+	b = appendText(append(b, `,"detail":`...), v.detail)
+	b = v.appendIdentity(b, q)
+	if v.standing == (policy.Standing{}) {
+		return append(b, `,"rate_limit":null}`...)
+	}
+	b = strconv.AppendInt(append(b, `,"rate_limit":{"limit":`...), v.standing.Limit, 10)
+	b = strconv.AppendInt(append(b, `,"remaining":`...), v.standing.Remaining, 10)
+	b = appendTime(append(b, `,"reset_at":`...), v.standing.ResetAt*1000)
+	b = strconv.AppendInt(append(b, `,"retry_after":`...), v.standing.RetryAfter, 10)
+	return append(b, "}}"...)
+}
+
+func (v *verdict) appendIdentity(b []byte, q *check) []byte {
+	p := new(credential.Principal)
+	if q.Credential != nil {
+		p = q.Credential.Principal
+	}
+	issuer, user, scopes := "", p.UserID, p.Scopes
+	if t := p.Foreign; t != nil { // organization_id always means one of this cluster's, as in introspection
+		issuer, user, scopes = t.Issuer, t.Subject, t.Scopes
+	} else if p.Method == credential.MethodJWT {
+		scopes = q.Settings.ScopesOfRole(q.Credential.Role)
+	}
+	b = appendText(append(b, `,"method":`...), string(p.Method))
+	b = appendText(append(b, `,"issuer":`...), issuer)
+	b = appendText(append(b, `,"key_id":`...), p.KeyID)
+	b = appendText(append(b, `,"user_id":`...), user)
+	b = appendText(append(b, `,"organization_id":`...), p.OrganizationID)
+	b = appendText(append(b, `,"owner":`...), p.Owner)
+	if b = append(append(b, `,"metadata":`...), v.metadata...); v.metadata == nil {
+		b = append(b, "{}"...)
+	}
+	b = append(b, `,"scopes":[`...)
+	for i, scope := range scopes {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = appendText(b, scope)
+	}
+	if b = append(b, `],"expires_at":`...); p.ExpiresAt == 0 {
+		return append(b, "null"...)
+	}
+	return appendTime(b, p.ExpiresAt)
+}
+
+// appendText appends a JSON string, or null for "".
+func appendText(b []byte, text string) []byte {
+	if text == "" {
+		return append(b, "null"...)
+	}
+	b = append(b, '"')
+	for _, r := range text {
+		switch {
+		case r == '"' || r == '\\':
+			b = append(b, '\\', byte(r))
+		case r < ' ':
+			b = fmt.Appendf(b, `\u%04x`, r)
+		default:
+			b = utf8.AppendRune(b, r)
+		}
+	}
+	return append(b, '"')
+}
+
+func appendTime(b []byte, millis int64) []byte {
+	return append(time.UnixMilli(millis).UTC().AppendFormat(append(b, '"'), time.RFC3339), '"')
+}

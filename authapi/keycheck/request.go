@@ -1,0 +1,151 @@
+package keycheck
+
+import (
+	"fmt"
+	"sync"
+	"unicode/utf8"
+	"unsafe"
+
+	"sluice/authapi/edge"
+	"sluice/authapi/web"
+)
+
+// sent holds the fields of a Request. Its texts may point into the body, so whoever keeps one must copy it.
+type sent struct {
+	raw       []byte // the credential; nil if it is absent
+	scope, ip string
+	cost      int64
+	dryRun    bool
+}
+
+func (r *Request) sent() sent {
+	q := sent{scope: r.Scope, ip: r.IP, cost: 1, dryRun: r.DryRun}
+	if r.Credential != nil {
+		q.raw = []byte(*r.Credential)
+	}
+	if r.Cost != nil {
+		q.cost = *r.Cost
+	}
+	return q
+}
+
+// exchange is the memory of one call.
+type exchange struct {
+	web.Scanner
+	checks        []check
+	streamed, out []byte
+}
+
+var exchanges = sync.Pool{New: func() any { return new(exchange) }}
+
+func (x *exchange) release() {
+	clear(x.checks)
+	x.Body, x.checks, x.out = nil, x.checks[:0], x.out[:0]
+	if cap(x.out) <= web.MaxBody { // an answer with much metadata can have megabytes
+		exchanges.Put(x)
+	}
+}
+
+// read reads the body into x.checks, which then has at least one element.
+func (x *exchange) read(c *edge.Call, many bool) error {
+	body, err := c.ReadBody(x.streamed[:0])
+	if err != nil {
+		return err
+	}
+	if c.HTTP.Request.BodyStream() != nil {
+		x.streamed = body
+	}
+	if err := c.CheckBodyHeaders(); err != nil || x.scan(body, many) {
+		return err
+	}
+	return x.decode(body, many)
+}
+
+// decode reads any body. It alone defines what is valid, and words the errors.
+func (x *exchange) decode(body []byte, many bool) error {
+	var all struct {
+		Checks []Request `json:"checks"`
+	}
+	var into any = &all
+	if !many {
+		all.Checks = make([]Request, 1)
+		into = &all.Checks[0]
+	}
+	if err := web.DecodeJSON(body, into); err != nil {
+		return err
+	}
+	if len(all.Checks) == 0 || len(all.Checks) > maxChecks {
+		return web.Invalid("checks", fmt.Sprintf("must have 1 to %d entries", maxChecks))
+	}
+	x.checks = x.checks[:0]
+	for i := range all.Checks {
+		x.checks = append(x.checks, check{sent: all.Checks[i].sent()})
+	}
+	return nil
+}
+
+// scan reads a usual body without allocating, and reports whether it could.
+func (x *exchange) scan(body []byte, many bool) (ok bool) {
+	x.Scanner = web.Scanner{Body: body, Text: x.Text[:0]}
+	if many {
+		ok = x.Token('{') && x.Word(`"checks"`) && x.Token(':') && x.List('[', ']', x.scanCheck) && x.Token('}')
+	} else {
+		ok = x.scanCheck()
+	}
+	return ok && x.At == len(body) && len(x.checks) > 0 && utf8.Valid(body)
+}
+
+func (x *exchange) scanCheck() bool {
+	if len(x.checks) == maxChecks {
+		return false
+	}
+	x.checks = append(x.checks, check{sent: sent{cost: 1}})
+	seen := 0
+	return x.List('{', '}', func() bool {
+		name, ok := x.Quoted()
+		if !ok || !x.Token(':') {
+			return false
+		}
+		bit, ok := x.scanField(&x.checks[len(x.checks)-1].sent, name)
+		twice := seen&bit != 0
+		seen |= bit
+		return ok && !twice
+	})
+}
+
+// scanField reads the value of a field, and returns a bit that stands for the field.
+func (x *exchange) scanField(q *sent, name []byte) (bit int, ok bool) {
+	switch string(name) {
+	case "credential":
+		q.raw, ok = x.Quoted()
+		return 1, ok
+	case "scope":
+		return 2, x.Word("null") || x.scanText(&q.scope)
+	case "ip":
+		return 4, x.Word("null") || x.scanText(&q.ip)
+	case "cost":
+		return 8, x.Word("null") || x.scanNumber(&q.cost)
+	case "dry_run":
+		q.dryRun = x.Word("true")
+		return 16, q.dryRun || x.Word("false") || x.Word("null")
+	}
+	return 0, false
+}
+
+func (x *exchange) scanText(to *string) bool {
+	text, ok := x.Quoted()
+	*to = unsafe.String(unsafe.SliceData(text), len(text))
+	return ok
+}
+
+func (x *exchange) scanNumber(to *int64) bool {
+	if x.At == len(x.Body) || !web.IsDigit(x.Body[x.At]) {
+		return false
+	}
+	end, ok := web.ScanNumber(x.Body, x.At)
+	if ok {
+		*to, ok = web.WholeNumber(x.Body[x.At:end])
+		x.At = end
+	}
+	return ok
+}
