@@ -114,36 +114,35 @@ func TestAuditDocument_HasEveryEvent(t *testing.T) {
 	}
 }
 
-// TestRunbook_HasEveryAlert compares the headings of docs/runbook.md with the alerts, both ways: each alert links to its section.
+// TestRunbook_HasEveryAlert checks that each alert says what to do, and links to a heading of docs/runbook.md.
 func TestRunbook_HasEveryAlert(t *testing.T) {
 	t.Parallel()
-	names := func(file, after, pattern string) []string {
+	read := func(file string) string {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, part, _ := strings.Cut(string(text), after)
-		var found []string
-		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(part, -1) {
-			found = append(found, m[1])
+		return string(text)
+	}
+	var anchors []string
+	for _, m := range regexp.MustCompile(`(?m)^##+ (.+)$`).FindAllStringSubmatch(read("../../docs/runbook.md"), -1) {
+		anchors = append(anchors, strings.NewReplacer(" ", "-", "'", "", ",", "").Replace(strings.ToLower(m[1])))
+	}
+	const home = "https://docs.example.com/sluice/runbook.md"
+	advice := regexp.MustCompile(`action: ".+"\s+runbook_url: "` + regexp.QuoteMeta(home) + `#(.+)"`)
+	alerts := strings.Split(read("../../deploy/prometheus/alerts.yml"), "- alert: ")[1:]
+	if len(alerts) < 20 {
+		t.Errorf("%d alerts", len(alerts))
+	}
+	for _, alert := range alerts {
+		name, _, _ := strings.Cut(alert, "\n")
+		if m := advice.FindStringSubmatch(alert); m == nil {
+			t.Errorf("%s needs an action, followed by a runbook_url", name)
+		} else if !slices.Contains(anchors, m[1]) {
+			t.Errorf("%s links to #%s, which the runbook does not have", name, m[1])
 		}
-		slices.Sort(found)
-		return found
 	}
-	alerts := names("../../deploy/prometheus/alerts.yml", "", `(?m)^\s+- alert: (\w+)$`)
-	sections := names("../../docs/runbook.md", "\n## Alerts\n", `(?m)^### (.+)$`)
-	if len(alerts) < 20 || !slices.Equal(alerts, sections) {
-		t.Errorf("alerts %v; sections of the runbook %v", alerts, sections)
-	}
-	for i := range alerts {
-		alerts[i] = strings.ToLower(alerts[i])
-	}
-	slices.Sort(alerts)
-	const home = `https://docs\.example\.com/sluice/runbook\.md`
-	if links := names("../../deploy/prometheus/alerts.yml", "", `(?m)^\s+runbook_url: "`+home+`#(\w+)"$`); !slices.Equal(alerts, links) {
-		t.Errorf("alerts %v link to %v", alerts, links)
-	}
-	if links := names("../../deploy/grafana/sluice.json", "", `"url": "(`+home+`)"`); len(links) != 1 {
-		t.Errorf("the dashboard has %d links to the runbook", len(links))
+	if n := strings.Count(read("../../deploy/grafana/sluice.json"), `"url": "`+home+`"`); n != 1 {
+		t.Errorf("the dashboard has %d links to the runbook", n)
 	}
 }

@@ -1,7 +1,7 @@
 # Alert rules for a Sluice cluster, for Prometheus 2.x. docs/metrics.md explains the metrics; the admin listener of each node
-# (admin.listen) serves them at /metrics, and docs/runbook.md has a section for each alert. severity: "page" is for somebody now, "ticket" for somebody today.
+# (admin.listen) serves them at /metrics. The severity "page" means act now, and "ticket" means today. action says what to do.
 #
-# runbook_url links to that section. Put the address at which you read docs/ in the place of the example, here and in alerts_test.yml:
+# runbook_url links to the procedure in docs/runbook.md. Replace the example with the address at which you read docs/, here and in alerts_test.yml:
 #     sed -i 's|https://docs.example.com/sluice|https://YOURS|' deploy/prometheus/*.yml deploy/grafana/sluice.json
 #
 # Check after a change:
@@ -13,8 +13,6 @@ groups:
       # More was admitted than a limit allows. With limits.on_isolation = "strict" that must never be: it is a fault of the
       # program, or of a node that says what is not so (a member of the cluster is trusted). With "available" it is what
       # that setting allows while a node is cut off.
-      # First: look at /readyz?verbose of all nodes for what is degraded, and in the log for "more was admitted than a limit
-      # allows"; was there a partition (sluice_horizon_ahead_seconds below 0)? If not, keep the logs and report it.
       - alert: SluiceLimitExceeded
         expr: max by (job) (increase(sluice_limit_overadmitted_total[10m])) > 0
         labels:
@@ -22,13 +20,11 @@ groups:
         annotations:
           summary: "Units were admitted beyond a limit"
           description: "{{ $value | humanize }} units beyond limits in ten minutes, by the node that found most."
-          action: "Look for what is degraded on all nodes (/readyz?verbose); was there a partition? If not, keep the logs and report it."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicelimitexceeded"
+          action: "On every node, search the log for 'more was admitted than a limit allows'. If limits.on_isolation is available, end the partition (sluice_horizon_ahead_seconds below 0). Otherwise look for unknown members, keep the logs and report it."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#first-checks"
 
       # Clients were refused though the cluster had more than a tenth of their limit left: shares do not get to where the
       # traffic is. Only windows in which somebody was refused count.
-      # First: is a node down or cut off (its share is out of reach until the roster changes)? Are asks lost
-      # (sluice_limit_asks_unanswered_total), do nodes hear each other (sluice_gossip_peer_unheard_seconds), are clocks apart?
       - alert: SluiceLimitUnused
         expr: >
           sum by (job) (rate(sluice_limit_unused_windows_total[15m]))
@@ -39,12 +35,10 @@ groups:
         annotations:
           summary: "Clients are refused while part of their limit is left"
           description: "On average {{ $value | humanizePercentage }} of the limit was left when somebody was refused."
-          action: "Find the node that is down or cut off, or packets that are lost between nodes, or clocks that are apart."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicelimitunused"
+          action: "Look for a node that is down, lost packets (sluice_limit_asks_unanswered_total against sluice_limit_asks_sent_total), or a wrong clock."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#gossip-is-cut"
 
       # Requests wait for another node's share, and long. A request waits 20 ms at most, then it is refused.
-      # First: is a machine out of CPU (2 ms are for a machine at half its load), the network slow or lossy? Many small limits
-      # spread over many nodes wait more: see sluice_limit_decisions_waited_total by policy.
       - alert: SluiceLimitWaitsLong
         expr: histogram_quantile(0.99, sum by (job, le) (rate(sluice_limit_wait_seconds_bucket[10m]))) > 0.01
         for: 10m
@@ -53,12 +47,11 @@ groups:
         annotations:
           summary: "Requests wait long for shares of other nodes"
           description: "One in a hundred of those that wait takes {{ $value | humanizeDuration }} or more."
-          action: "Look for a machine out of CPU or a slow network between nodes."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicelimitwaitslong"
+          action: "Look for a busy processor or a slow network. Small limits on many nodes wait more: sluice_limit_decisions_waited_total names the policy, and sluice_limit_wait_timeouts_total counts the refusals."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
 
       # The node does not hear the log of the cluster any more: it opens no new window ("strict": clients get 503), or goes on by
       # its base shares ("available": limits may be exceeded by them).
-      # First: does the cluster have a leader (sluice_raft_has_leader), can this node reach it, are most of the members up?
       - alert: SluiceHorizonPassed
         expr: sluice_horizon_ahead_seconds < 0
         for: 5s
@@ -67,12 +60,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is cut off from the cluster's log"
           description: "The horizon is {{ $value | humanizeDuration }} ahead of its clock."
-          action: "See whether the cluster has a leader and whether this node reaches it."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicehorizonpassed"
+          action: "Check that the cluster has a leader (sluice_raft_has_leader), that this node reaches its peer port (sluice_raft_last_contact_seconds), and that this node's disk works."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
 
       # A clock is half a second off, which is half of what limits.max_clock_skew allows by default; beyond that the node is
       # unready and does not lead.
-      # First: is the time service (chrony, systemd-timesyncd) running there, and does it reach its servers?
       - alert: SluiceClockSkew
         expr: abs(sluice_clock_skew_seconds) > 0.5
         for: 1m
@@ -81,8 +73,8 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} is off"
           description: "It is {{ $value | humanizeDuration }} away from the median of the cluster's clocks."
-          action: "See to the time service (chrony, systemd-timesyncd) on that machine."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluiceclockskew"
+          action: "Repair that machine's time service: check its servers, UDP port 123, and a virtual machine's host. sluice_clock_peer_offset_seconds compares the nodes."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-clock-is-off"
 
       # A node takes no traffic. sluice_check_failing says which check fails, /readyz?verbose on its admin listener why.
       - alert: SluiceNodeNotReady
@@ -93,13 +85,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not ready"
           description: "Load balancers leave it out; /readyz?verbose says why."
-          action: "Read /readyz?verbose on its admin listener."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicenodenotready"
+          action: "Read the lines with [-] in /readyz?verbose (sluice_check_failing). A node that has just started resumes by itself. To see whether it is being stopped, search the log for 'draining'."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
 
       # A node is down, or its admin listener is out of reach. Its shares are out of reach too, until limits.dead_after has
       # passed and a new window begins.
-      # First: is the process running, what are its log's last lines? A node that was removed for good belongs out of
-      # Prometheus' targets.
       - alert: SluiceNodeDown
         expr: up{job=~".*sluice.*"} == 0
         for: 1m
@@ -108,13 +98,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped"
           description: "It is down, or its admin listener is out of reach."
-          action: "See whether the process runs and what its log says last; take a node that is gone for good out of the targets."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicenodedown"
+          action: "If sluice cluster status shows the node as healthy, check the network and certificate between Prometheus and its admin.listen. Otherwise start it. Take a removed node out of the targets."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-dies"
 
       # A disk that a node writes to is nearly full: the node gives up leading while another can. sluice_storage_level says which volume, 1
       # for low, 2 for critical. With all nodes like that new accounts, keys and sessions are refused.
-      # First: what else lies on the volume (backups, logs, cores)? How large is the database (sluice_state_database_bytes)? Make it larger
-      # rather than the marks smaller; nothing has to be restarted.
       - alert: SluiceDiskLow
         expr: sluice_storage_level >= 1
         for: 1m
@@ -123,8 +111,8 @@ groups:
         annotations:
           summary: "The {{ $labels.volume }} volume of {{ $labels.instance }} is nearly full"
           description: "The node does not lead where another can; at the critical mark it takes no entries at all."
-          action: "See what else lies on the volume (backups, logs, cores) and make space, or the volume larger; nothing has to be restarted."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicedisklow"
+          action: "Free space or enlarge the volume, rather than lowering the marks. No restart is needed."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
 
       # At this pace of the last six hours a volume comes to its low mark within a day.
       - alert: SluiceDiskFilling
@@ -138,14 +126,11 @@ groups:
         annotations:
           summary: "The {{ $labels.volume }} volume of {{ $labels.instance }} fills up"
           description: "In a day {{ $value | humanize1024 }}B would be left."
-          action: "See what grows (sluice_state_database_bytes, du), and make the volume larger before it is low."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicediskfilling"
+          action: "Find what grows (sluice_state_database_bytes, sluice_raft_log_bytes, other files), and enlarge the volume in time."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
 
       # A node takes no entries of the log: its disk is full, does not answer, or could not be written. It is out of the load balancer as well
       # (SluiceNodeNotReady), and one more node like that may cost the majority.
-      # First: /readyz?verbose says which it is. A full disk: make space, the node goes on by itself. One that does not answer
-      # (sluice_storage_pending_seconds grows): look at the kernel's log; the node follows again once it answers. One that could not be
-      # written: replace the disk, or start the node again where it was a passing failure.
       - alert: SluiceDiskStopsWrites
         expr: >
           max by (job, instance) (sluice_storage_level{volume!="limiter"}) >= 2
@@ -157,12 +142,11 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} stops its writes"
           description: "It is full, does not answer or has failed; the node stands back from leading."
-          action: "Read /readyz?verbose: make space on a full disk, look at the kernel log for one that does not answer, replace one that failed."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicediskstopswrites"
+          action: "Restart no other node. If the disk is full, free space. If sluice_storage_pending_seconds grows, read the kernel's log. If sluice_storage_failed is 1, restart this node, or replace it if the disk is broken."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
 
       # Writes of the Raft log took so long that the node stood back from leading, more than once: each time writes stood still for some
       # seconds.
-      # First: what else uses the disk (sluice_storage_append_seconds)? Is storage.append_timeout short for it?
       - alert: SluiceDiskStalls
         expr: increase(sluice_storage_stalls_total[1h]) > 2
         labels:
@@ -170,8 +154,8 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} stands still again and again"
           description: "{{ $value | humanize }} times in an hour."
-          action: "See what else uses the disk (sluice_storage_append_seconds), and whether storage.append_timeout is short for it."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicediskstalls"
+          action: "Search the log for 'this node stands back from leading'. Move other work off the disk. If it is healthy but slow (sluice_storage_append_seconds), raise storage.append_timeout."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
 
       # A queue is full and work is turned away. docs/resources.md says what that means for each.
       - alert: SluiceQueueFull
@@ -182,8 +166,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} turns work away: {{ $labels.queue }}"
           description: "{{ $value | humanize }} a second."
-          action: "docs/resources.md says what is turned away for each queue, and what to raise or to slow down."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicequeuefull"
+          action: "Compare sluice_queue_length with sluice_queue_max. docs/resources.md says what each queue holds, and what to check."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#requests-fail"
 
       # The node decides, but not as it should; the label says what. /readyz?verbose has it on a line with [!]. docs/metrics.md
       # lists what can be.
@@ -195,15 +179,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is degraded: {{ $labels.check }}"
           description: "It goes on; /readyz?verbose says what is wrong."
-          action: "Read the line with [!] of /readyz?verbose on its admin listener."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicedegraded"
+          action: "Read the lines with [!] in /readyz?verbose."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
 
       # Packets came that were made without the cluster's secret (strange), or with it and yet are not understood or not of the
       # node that they name: a node with another secret, versions that do not fit, an address that changed hands, somebody who
       # tries, or somebody who has the secret.
-      # First: which of the metrics is it? Do all nodes run the same version (sluice_build_info) with the same secret? Is
-      # an old node still running beside its successor? Strange ones alone: who else reaches the gossip port? If there is no
-      # innocent cause for the others, change the keys of gossip, and then the cluster's secret.
       - alert: SluiceGossipRefused
         expr: >
           rate(sluice_limit_refused_packets_total[5m]) + rate(sluice_limit_foreign_packets_total[5m])
@@ -215,12 +196,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses packets of other nodes"
           description: "{{ $value | humanize }} packets a second are not understood or not from whom they say."
-          action: "See which of the six metrics rises; compare versions and secrets of all nodes, and look for an old node that still runs."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicegossiprefused"
+          action: "Search the log for 'gossip' to find the sender, and compare with sluice_gossip_packets_received_total. Close the port to strangers, compare the nodes' versions and secrets, and look for an old node that still runs. If packets are replayed or you find no cause, replace the gossip key, then the cluster secret."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#gossip-is-cut"
 
       # A certificate ends within two weeks: clients, callers over gRPC, operators or the other nodes will refuse this node then.
-      # First: which one is it? What should have renewed it? Renewed files are taken up by themselves (docs/configuration.md, docs/transport.md).
-      # Where yours live for weeks only, lower the number.
       - alert: SluiceCertificateEnds
         expr: >
           (label_replace(sluice_http_certificate_expiry_timestamp_seconds > 0, "certificate", "http", "", "")
@@ -235,11 +214,10 @@ groups:
         annotations:
           summary: "A certificate of {{ $labels.instance }} ends soon: {{ $labels.certificate }}"
           description: "It is good for {{ $value | humanizeDuration }}."
-          action: "Renew the certificate that the label names, and replace its files; they are read again by themselves."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicecertificateends"
+          action: "Renew the certificate that the label names, and replace its files. If your certificates last only weeks, lower the number in this rule."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
 
       # Files of a certificate hold nothing that could be used: the one before is in use until it ends.
-      # First: the log says what is wrong with them.
       - alert: SluiceCertificateFailing
         expr: >
           sluice_http_certificate_failing == 1 or sluice_grpc_certificate_failing == 1 or sluice_admin_certificate_failing == 1
@@ -250,11 +228,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use a certificate that it was given"
           description: "The one before is in use."
-          action: "Read in its log what is wrong with the files of the certificate."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicecertificatefailing"
+          action: "Search the log for 'certificate not reloaded': the pair may not match, or a file is incomplete or unreadable. Replace the files, then search the log for 'certificate reloaded'. Do not restart."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
 
       # Nodes are not let in: another secret, cluster or authority, a certificate that has ended, an address that changed hands.
-      # First: the logs of both nodes say who, why and what to do (docs/transport.md). Where it is strangers: who else reaches the peer port?
       - alert: SluicePeerRefused
         expr: sum by (instance, job, reason) (rate(sluice_peer_connections_refused_total{reason!~"broken|timeout"}[5m])) > 0.05
         for: 5m
@@ -263,11 +240,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses connections of other nodes: {{ $labels.reason }}"
           description: "{{ $value | humanize }} a second."
-          action: "See by the label reason who is refused: another cluster, an old secret, or a certificate that has ended."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicepeerrefused"
+          action: "Search the log for 'peer connection refused'. On the other node (sluice_peer_dials_refused_total), search the log for 'peer not reached'. Follow the hint there. If the address is not a node's, close the peer port to it."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#first-checks"
 
       # The mark, ahead of which no decision may be made, cannot be written: some seconds later the node stops deciding.
-      # First: is the disk of data_dir full, read-only or stalled? The log has the error.
       - alert: SluiceMarkFailing
         expr: sluice_limit_mark_failing == 1 or sluice_limit_mark_ahead_seconds < 1
         for: 2s
@@ -276,12 +252,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write its mark"
           description: "Decisions stop when the clock reaches it."
-          action: "See whether the disk of data_dir is full, read-only or stalled."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicemarkfailing"
+          action: "Search the log for 'mark cannot be raised': the disk is full, read-only or stalled. sluice_limit_mark_ahead_seconds is the time left. The node resumes once it can write."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
 
       # The file that keeps what was spent over a restart is nearly full. What finds no slot counts in this process, and after a
       # restart of this node the share of such buckets is lost for the window (never exceeded).
-      # First: more clients than planned, or long windows? Raise limits.max_buckets (the file grows with it) at the next restart.
       - alert: SluiceRecordsFull
         expr: sluice_limit_records_used / sluice_limit_records_max > 0.9
         for: 5m
@@ -290,13 +265,11 @@ groups:
         annotations:
           summary: "The records file of {{ $labels.instance }} is nearly full"
           description: "{{ $value | humanizePercentage }} of its slots are in use."
-          action: "Raise limits.max_buckets at the next restart."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicerecordsfull"
+          action: "Raise limits.max_buckets, and restart the nodes one at a time."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-limit-refuses-wrongly"
 
       # There is no room for a counter of each client: newcomers of a policy share cells, and their limits come sooner. Somebody
       # may be flooding with addresses, or there are more clients than limits.max_buckets has room for.
-      # First: compare sluice_limit_buckets with sluice_limit_buckets_max (one policy's may fill a quarter), and look which
-      # policy decides how much.
       - alert: SluiceBucketsFull
         expr: rate(sluice_limit_overflow_decisions_total[5m]) > 0
         for: 5m
@@ -305,13 +278,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no room for more counters"
           description: "{{ $value | humanize }} decisions a second are made in shared cells: stricter than they should be."
-          action: "Find the policy with the most decisions: a flood, or limits.max_buckets is too small."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicebucketsfull"
+          action: "Find the busiest policy in sluice_limit_decisions_total; compare sluice_limit_buckets with sluice_limit_buckets_max, of which one policy may fill a quarter. Block a flood of addresses, or raise limits.max_buckets and restart the nodes one at a time."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-limit-refuses-wrongly"
 
       # The newest backup of a node that is to write one by itself is older than two intervals. What is done since then would be
       # lost with the machines.
-      # First: what does its log say ("backup failed")? Is the disk of backup.dir full or away, is backup.key_file readable, does the
-      # node know a leader? `sluice backup` makes one by hand.
       - alert: SluiceBackupOld
         expr: (sluice_backup_age_seconds > 2 * sluice_backup_interval_seconds) and (sluice_backup_interval_seconds > 0)
         for: 1m
@@ -320,11 +291,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no new backup"
           description: "The newest is {{ $value | humanizeDuration }} old."
-          action: "Look for \"backup failed\" in its log; make one by hand with sluice backup."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicebackupold"
+          action: "Search the log for 'backup failed' (sluice_backup_failures_total). Check backup.dir, backup.key_file and that there is a leader. The node retries within five minutes (sluice_backup_last_success_timestamp_seconds); meanwhile run sluice backup."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#backups-fail"
 
       # No node leads: nothing can be written anywhere, and within limits.lease no new window opens.
-      # First: are most of the voters up, and do they reach each other's peer ports? `sluice cluster status` on any node.
       - alert: SluiceNoLeader
         expr: >
           max by (job) (sluice_raft_is_leader) == 0
@@ -334,11 +304,10 @@ groups:
         annotations:
           summary: "The cluster has no leader"
           description: "No node of {{ $labels.job }} leads: nothing can be written."
-          action: "See whether most of the voters run and reach each other (sluice cluster status); after the loss of most of them for good, recover offline."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicenoleader"
+          action: "Run sluice cluster status, and start the voters that do not answer. If a majority answers, search the log for 'no leader', and check peer ports, disks and clocks. Recover only if most voters are gone for good."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#the-majority-is-lost"
 
       # The lead moves again and again: each time writes wait for an election.
-      # First: is a disk slow (sluice_raft_log_append_duration_seconds), a machine out of CPU, the network between nodes lossy?
       - alert: SluiceLeaderUnstable
         expr: >
           max by (job) (increase(sluice_raft_leader_changes_total[15m])) > 6
@@ -347,11 +316,10 @@ groups:
         annotations:
           summary: "The leader changes again and again"
           description: "{{ $value | humanize }} changes in 15 minutes."
-          action: "Look for a slow disk, a machine out of CPU or a lossy network among the voters."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluiceleaderunstable"
+          action: "Look for a slow disk, a busy processor or packet loss among the voters. Each election raises sluice_raft_term."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
 
       # The leader gets no answer from a member. The cluster goes on, with one less to lose.
-      # First: does that node run, and is its peer port reachable from the leader? If it is gone for good: `sluice cluster remove`, and a new node joins.
       - alert: SluiceMemberSilent
         expr: >
           max by (job, peer) (sluice_raft_peer_silent_seconds) > 30
@@ -361,12 +329,10 @@ groups:
         annotations:
           summary: "Member {{ $labels.peer }} does not answer the leader"
           description: "It has been silent for {{ $value | humanizeDuration }}."
-          action: "Start the node again; remove one that is gone for good (sluice cluster remove) and let another join."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicemembersilent"
+          action: "Start the node. If it runs, check the network from the leader to its peer.listen. If it is gone for good, replace it."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-dies"
 
       # One more voter lost, and nothing can be written.
-      # First: as for SluiceMemberSilent, and now. Stop, restart and upgrade nothing until the others are back. (Members without a vote that are silent
-      # count here as voters do.)
       - alert: SluiceQuorumAtRisk
         expr: >
           max by (job) (sluice_raft_voters) - count by (job) (sluice_raft_peer_silent_seconds > 10)
@@ -377,8 +343,8 @@ groups:
         annotations:
           summary: "The cluster cannot lose another voter"
           description: "{{ $value }} voters answer."
-          action: "Bring the silent members back, and restart nothing until then."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicequorumatrisk"
+          action: "Do not stop, restart or upgrade any node. Make a backup, and start or replace the silent members. Silent non-voters count in this alert too."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-dies"
 
       # Gossip sees fewer nodes than the cluster has: one is down, or its gossip port (UDP and TCP) is out of reach.
       - alert: SluiceMembersMissing
@@ -390,11 +356,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} misses members of the cluster"
           description: "It sees {{ $value }} by gossip, itself included."
-          action: "Start the node that is missing, or open its gossip port for UDP and TCP; remove one that is gone for good."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicemembersmissing"
+          action: "Start the missing node, or open its gossip port for UDP and TCP. If it is gone for good, remove it."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#gossip-is-cut"
 
       # A node is far behind what the cluster has committed: what is new there (a revoked key) it may not know yet.
-      # First: is its disk or CPU busy? Was it just restarted or joined? Then it catches up.
       - alert: SluiceReplicationLags
         expr: >
           max by (job) (sluice_raft_commit_index) - on (job) group_right () sluice_raft_applied_index > 10000
@@ -404,8 +369,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} lags behind"
           description: "It is {{ $value | humanize }} entries behind."
-          action: "See whether its disk or processor is busy; a node that has just joined catches up by itself."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicereplicationlags"
+          action: "If the lag falls, wait. Otherwise check its disk, its processor and its connection to the leader. It may not know recent revocations yet."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
 
       # A node could not confirm for a while that its state is up to date. After auth.max_staleness it refuses credentials (or serves on, with
       # auth.on_stale = "serve").
@@ -418,8 +383,8 @@ groups:
         annotations:
           summary: "The state of {{ $labels.instance }} may be old"
           description: "Its age is {{ $value | humanizeDuration }}; -1s: it was never confirmed."
-          action: "See whether the cluster has a leader and whether this node reaches it."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicestatestale"
+          action: "Check that the cluster has a leader (sluice_raft_has_leader), that this node reaches its peer port (sluice_raft_last_contact_seconds), and that this node's disk works."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
 
       # A node goes by older settings than the cluster's newest: they do not go with its own configuration. Its log says why.
       - alert: SluiceSettingsBehind
@@ -431,8 +396,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} goes by old settings"
           description: "The newest version is {{ $value }}."
-          action: "Read in its log why the settings do not go with its configuration; change either."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicesettingsbehind"
+          action: "Search the log for 'the newest settings do not go with this node'. Correct its configuration and restart it, or apply compatible settings, or roll them back."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
 
       # A node was told to read its configuration again and took over nothing of it. It goes on with the one before; with a mistake in
       # its files it does not start again.
@@ -445,8 +410,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not taken over its configuration"
           description: "It goes on with the one before, and may not start again."
-          action: "Run sluice config check on its machine, correct what it names, and reload. Do not restart the node before."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicereloadfailed"
+          action: "Run sluice config check, or search the log for 'configuration not reloaded'. Correct the mistake and reload. Do not restart the node until then."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
 
       # Nodes of one cluster run different versions for longer than an upgrade should take.
       - alert: SluiceVersionsDiffer
@@ -459,10 +424,9 @@ groups:
           summary: "The nodes run different versions"
           description: "{{ $value }} versions run side by side."
           action: "Finish the upgrade, or roll it back."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluiceversionsdiffer"
+          runbook_url: "https://docs.example.com/sluice/runbook.md#an-upgrade-has-gone-wrong"
 
       # Writing to the log takes long: every write of every client waits for the disks of a majority.
-      # First: is the disk shared with something that is busy, failing or throttled? Move data_dir to a disk of its own.
       - alert: SluiceLogSlow
         expr: >
           histogram_quantile(0.99, sum by (job, instance, le) (rate(sluice_raft_log_append_duration_seconds_bucket[10m]))) > 0.25
@@ -472,8 +436,8 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is slow"
           description: "One in a hundred writes to the log takes {{ $value | humanizeDuration }} or more."
-          action: "Find what else uses the disk of data_dir, or move data_dir to a disk of its own."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicelogslow"
+          action: "Check whether the disk is shared, throttled or failing (iostat -x 1, dmesg). Give data_dir its own disk."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
 
       # The log grows and no snapshot is taken: a restart reads all of it, and the disk fills. (raft.snapshot_threshold is 8192 by default; with
       # a far greater one raise the figure here.)
@@ -486,8 +450,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} takes no snapshots"
           description: "{{ $value | humanize }} entries came since the last one."
-          action: "Look for errors about snapshots in its log, and whether the disk of data_dir is full."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicenosnapshot"
+          action: "Search the log for 'snapshot'. A node takes no snapshot that would bring its disk below the critical mark."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
 
       # Writes of clients are refused (503) or end without a known outcome, and not only in the second of an election.
       - alert: SluiceWritesFailing
@@ -499,11 +463,10 @@ groups:
         annotations:
           summary: "Writes through {{ $labels.instance }} fail"
           description: "{{ $value | humanize }} a second are refused or of unknown outcome."
-          action: "See whether there is a leader, whether its disk is slow, and whether sluice_proposals_waiting is at its bound."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicewritesfailing"
+          action: "Check that there is a leader, and that disks have space. If sluice_proposals_waiting is at sluice_proposals_max, the leader's disk is too slow for the writes."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#requests-fail"
 
       # Sluice's own routes answer 500 or 503. (What a gateway's upstream answers is not counted here.)
-      # First: which route (sluice_http_requests_total), and what does the log say by "request failed"?
       - alert: SluiceErrors
         expr: >
           sum by (job, instance) (rate(sluice_http_requests_total{route=~"/.*|none",status=~"500|503"}[5m]))
@@ -514,11 +477,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} answers with errors"
           description: "{{ $value | humanizePercentage }} of the requests get 500 or 503."
-          action: "See which route it is (sluice_http_requests_total), look for \"request failed\" in the log, and read /readyz?verbose."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluiceerrors"
+          action: "Find the route in sluice_http_requests_total, search the log for 'request failed', and read /readyz?verbose."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#requests-fail"
 
       # Forward-auth checks are slow, and each request of every client waits for one.
-      # First: is the machine out of CPU (sign-ins hash passwords: auth.argon2.workers), do checks wait for shares (SluiceLimitWaitsLong)?
       - alert: SluiceVerifySlow
         expr: >
           histogram_quantile(0.99, sum by (job, instance, le) (rate(sluice_http_request_duration_seconds_bucket{group="verify"}[5m]))) > 0.05
@@ -528,12 +490,10 @@ groups:
         annotations:
           summary: "Checks at {{ $labels.instance }} are slow"
           description: "One in a hundred takes {{ $value | humanizeDuration }} or more."
-          action: "See whether the machine is out of CPU; sign-ins and waits for shares are the usual causes."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluiceverifyslow"
+          action: "Check the processor. If sluice_password_hashes_running stays at sluice_password_workers, lower auth.argon2.workers or add nodes. sluice_limit_decisions_waited_total shows waits for shares."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
 
       # The queue for hashing passwords is full: people who sign in get 503.
-      # First: is it an attack (many 401 of /api/v1/auth/login, refusals by sign_in_*), or a morning's rush? Then auth.argon2.workers and .queue are too small
-      # for it.
       - alert: SluicePasswordsRejected
         expr: >
           rate(sluice_password_rejections_total[5m]) > 0
@@ -543,11 +503,10 @@ groups:
         annotations:
           summary: "Sign-ins at {{ $labels.instance }} are refused"
           description: "{{ $value | humanize }} a second find the queue full."
-          action: "Tell an attack from a rush by the statuses of /api/v1/auth/login; for a rush raise auth.argon2.workers, or add nodes."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicepasswordsrejected"
+          action: "Compare sluice_password_queue_length with sluice_password_queue_max. Block an attack. For a rush, raise auth.argon2.workers or add nodes."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#too-many-sign-ins"
 
       # Connections are closed since their address has too many (http.max_connections_per_address).
-      # First: is the address a load balancer? Then it belongs into trusted_proxies. Else somebody floods.
       - alert: SluiceConnectionsRefused
         expr: >
           rate(sluice_http_connections_refused_total[5m]) > 1
@@ -557,8 +516,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses connections"
           description: "{{ $value | humanize }} a second are closed, since their address has too many."
-          action: "Put load balancers into trusted_proxies; keep a flood out before it reaches the node."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluiceconnectionsrefused"
+          action: "Put load balancers into trusted_proxies. Block a flood before it reaches the node."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-load-balancer-gets-errors"
 
       # Envoy asks about descriptors that no rule counts: they pass. A misspelt domain or entry looks like this.
       - alert: SluiceDescriptorsUnmatched
@@ -570,8 +529,8 @@ groups:
         annotations:
           summary: "Descriptors pass that no rule counts"
           description: "{{ $value | humanize }} a second, by their {{ $labels.reason }}."
-          action: "Compare the domain and descriptors in Envoy with limits.descriptors; give those that are not to be counted a rule with unlimited = true."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicedescriptorsunmatched"
+          action: "Compare Envoy's domain and descriptors with limits.descriptors. Give those that should not count a rule with unlimited = true."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#first-checks"
 
       # An upstream of a gateway route is left out after failures; the route's others take its requests.
       - alert: SluiceUpstreamDown
@@ -583,8 +542,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} leaves out {{ $labels.upstream }}"
           description: "An upstream of route {{ $labels.route }} failed and is tried again from time to time."
-          action: "See to the upstream, and to the way between it and this node."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluiceupstreamdown"
+          action: "Search the log for 'upstream ejected' (sluice_gateway_ejections_total). Check the upstream and the network to it."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#an-upstream-fails"
 
       # All upstreams of a gateway route are left out: clients get 502.
       - alert: SluiceRouteDown
@@ -596,8 +555,8 @@ groups:
         annotations:
           summary: "Route {{ $labels.route }} has no upstream at {{ $labels.instance }}"
           description: "All its upstreams failed."
-          action: "See to the upstreams of the route, and to the way between them and this node."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluiceroutedown"
+          action: "If all nodes report this, check the upstreams. Otherwise check the network from this node to them."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#an-upstream-fails"
 
       # Attempts at an upstream fail or time out, though not so many in a row that it is left out.
       - alert: SluiceUpstreamFailing
@@ -610,8 +569,8 @@ groups:
         annotations:
           summary: "{{ $labels.upstream }} fails"
           description: "{{ $value | humanizePercentage }} of the attempts for route {{ $labels.route }} fail or time out."
-          action: "See to the upstream: its log, its load, and the route's timeouts."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluiceupstreamfailing"
+          action: "Search the log for 'upstream failed'. Check the upstream's log and load, and the route's timeout."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#an-upstream-fails"
 
       # The public listener's certificate ends within two weeks.
       - alert: SluiceHTTPCertificateExpiring
@@ -623,8 +582,8 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} ends soon"
           description: "The public listener's ends in {{ $value | humanizeDuration }}."
-          action: "Renew it, and replace the files of http.tls_cert and http.tls_key; they are read again by themselves."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicehttpcertificateexpiring"
+          action: "Renew it, and replace the files of http.tls_cert and http.tls_key."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
 
       # The certificate of the listener for gRPC ends within two weeks.
       - alert: SluiceGRPCCertificateExpiring
@@ -636,8 +595,8 @@ groups:
         annotations:
           summary: "The certificate for gRPC of {{ $labels.instance }} ends soon"
           description: "It ends in {{ $value | humanizeDuration }}."
-          action: "Renew it, and replace the files of grpc.tls_cert and grpc.tls_key; they are read again by themselves."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicegrpccertificateexpiring"
+          action: "Renew it, and replace the files of grpc.tls_cert and grpc.tls_key."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
 
       # The files of a certificate hold no pair that can be loaded: an older one is served, until it ends.
       - alert: SluiceListenerCertificateFailing
@@ -649,8 +608,8 @@ groups:
         annotations:
           summary: "A new certificate of {{ $labels.instance }} cannot be loaded"
           description: "An older one is served."
-          action: "Read in its log what is wrong with the files of tls_cert and tls_key."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicelistenercertificatefailing"
+          action: "Search the log for 'certificate not reloaded': the pair may not match, or a file is incomplete or unreadable. Replace the files, then search the log for 'certificate reloaded'. Do not restart."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
 
       # The process has nearly as many files and connections open as it may.
       - alert: SluiceFileDescriptors
@@ -662,8 +621,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} runs out of file descriptors"
           description: "{{ $value | humanizePercentage }} are in use."
-          action: "Raise LimitNOFILE of the unit (ulimit -n), or lower http.max_connections; look for clients that leave connections open."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicefiledescriptors"
+          action: "Raise the unit's LimitNOFILE to sluice_files_needed, and restart. If clients leave connections open (sluice_http_connections), lower http.idle_timeout or http.max_connections."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#first-checks"
 
       # Spans are lost: the collector does not take them, or not fast enough. Requests do not wait for it.
       - alert: SluiceSpansDropped
@@ -675,8 +634,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} loses spans"
           description: "{{ $value | humanize }} a second ({{ $labels.reason }})."
-          action: "See whether the collector of tracing.endpoint answers; record fewer traces (tracing.sample_one_in) or raise tracing.queue."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicespansdropped"
+          action: "If sluice_trace_send_failures_total rises, search the log for 'spans could not be sent to the collector'. If sluice_trace_queue_length is high, raise tracing.sample_one_in or tracing.queue."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#first-checks"
 
       # The cluster seals under a key that this node does not hold: it does not start again.
       - alert: SluiceSecretsKeyMissing
@@ -687,8 +646,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not hold the key for secrets at rest"
           description: "The cluster seals under a key that is in none of its files: it goes on, and does not start again."
-          action: "Put the key that sluice secret status names into its secrets.previous_key_file, and reload it. Do not restart it before."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicesecretskeymissing"
+          action: "Run sluice secret status, or search the log for 'secrets are sealed under a key that this node does not hold'. Copy that key from another node into secrets.previous_key_file, and reload. Do not restart the node until then."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#the-key-for-secrets-at-rest"
 
       # Something is sealed under a key that the leader does not hold.
       - alert: SluiceSecretsUnopenable
@@ -699,8 +658,8 @@ groups:
         annotations:
           summary: "Secrets at rest cannot be opened"
           description: "{{ $value }} records are sealed under a key that the leader does not hold."
-          action: "Put the key that was taken away back into secrets.previous_key_file on every node, and reload them."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicesecretsunopenable"
+          action: "Put the removed key back into secrets.previous_key_file on every node, and reload. If it is lost, answers stored for retries expire within 24 hours, but a node that cannot decrypt signing or gossip keys does not start."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#the-key-for-secrets-at-rest"
 
       # There are several keys for secrets at rest, and the leader does not come to the point where one is enough. It takes a minute or two, and
       # longer with millions of records.
@@ -712,8 +671,8 @@ groups:
         annotations:
           summary: "Secrets at rest are still sealed under an old key"
           description: "There are {{ $value }} keys, and the leader has not found that one is enough."
-          action: "See by sluice secret status how far the leader is; look for records that it cannot open, and writes that fail."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicesecretsunsettled"
+          action: "If sluice_secrets_checked approaches sluice_secrets_records, wait. Otherwise run sluice secret status, and look for records that the leader cannot decrypt or writes that fail."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#the-key-for-secrets-at-rest"
 
       # A rotation of the key for secrets at rest was begun and not brought to its end.
       - alert: SluiceSecretsKeyLeft
@@ -724,5 +683,5 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} still holds an old key for secrets at rest"
           description: "It holds {{ $value }} keys."
-          action: "Make the rotation (sluice secret rotate), or take out the key that sluice secret status says is not needed any more."
-          runbook_url: "https://docs.example.com/sluice/runbook.md#sluicesecretskeyleft"
+          action: "Finish the rotation (sluice_secrets_key_rotated): sluice secret status says whether to rotate or to remove the old key. Keep that key for older backups."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#the-key-for-secrets-at-rest"

@@ -170,8 +170,8 @@ tests:
             exp_annotations:
               summary: "Units were admitted beyond a limit"
               description: "2 units beyond limits in ten minutes, by the node that found most."
-              action: "Look for what is degraded on all nodes (/readyz?verbose); was there a partition? If not, keep the logs and report it."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicelimitexceeded"
+              action: "On every node, search the log for 'more was admitted than a limit allows'. If limits.on_isolation is available, end the partition (sluice_horizon_ahead_seconds below 0). Otherwise look for unknown members, keep the logs and report it."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#first-checks"
       - eval_time: 30m
         alertname: SluiceLimitUnused
         exp_alerts:
@@ -179,8 +179,8 @@ tests:
             exp_annotations:
               summary: "Clients are refused while part of their limit is left"
               description: "On average 25% of the limit was left when somebody was refused."
-              action: "Find the node that is down or cut off, or packets that are lost between nodes, or clocks that are apart."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicelimitunused"
+              action: "Look for a node that is down, lost packets (sluice_limit_asks_unanswered_total against sluice_limit_asks_sent_total), or a wrong clock."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#gossip-is-cut"
       - eval_time: 30m
         alertname: SluiceLimitWaitsLong
         exp_alerts:
@@ -188,8 +188,8 @@ tests:
             exp_annotations:
               summary: "Requests wait long for shares of other nodes"
               description: "One in a hundred of those that wait takes 15ms or more."
-              action: "Look for a machine out of CPU or a slow network between nodes."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicelimitwaitslong"
+              action: "Look for a busy processor or a slow network. Small limits on many nodes wait more: sluice_limit_decisions_waited_total names the policy, and sluice_limit_wait_timeouts_total counts the refusals."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
       - eval_time: 30m
         alertname: SluiceHorizonPassed
         exp_alerts:
@@ -197,8 +197,8 @@ tests:
             exp_annotations:
               summary: "a is cut off from the cluster's log"
               description: "The horizon is -2s ahead of its clock."
-              action: "See whether the cluster has a leader and whether this node reaches it."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicehorizonpassed"
+              action: "Check that the cluster has a leader (sluice_raft_has_leader), that this node reaches its peer port (sluice_raft_last_contact_seconds), and that this node's disk works."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
       - eval_time: 30m
         alertname: SluiceClockSkew
         exp_alerts:
@@ -206,8 +206,8 @@ tests:
             exp_annotations:
               summary: "The clock of a is off"
               description: "It is 800ms away from the median of the cluster's clocks."
-              action: "See to the time service (chrony, systemd-timesyncd) on that machine."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluiceclockskew"
+              action: "Repair that machine's time service: check its servers, UDP port 123, and a virtual machine's host. sluice_clock_peer_offset_seconds compares the nodes."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-clock-is-off"
       - eval_time: 30m
         alertname: SluiceNodeNotReady
         exp_alerts:
@@ -215,8 +215,8 @@ tests:
             exp_annotations:
               summary: "a is not ready"
               description: "Load balancers leave it out; /readyz?verbose says why."
-              action: "Read /readyz?verbose on its admin listener."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicenodenotready"
+              action: "Read the lines with [-] in /readyz?verbose (sluice_check_failing). A node that has just started resumes by itself. To see whether it is being stopped, search the log for 'draining'."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
       - eval_time: 30m
         alertname: SluiceNodeDown
         exp_alerts:
@@ -224,8 +224,8 @@ tests:
             exp_annotations:
               summary: "b cannot be scraped"
               description: "It is down, or its admin listener is out of reach."
-              action: "See whether the process runs and what its log says last; take a node that is gone for good out of the targets."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicenodedown"
+              action: "If sluice cluster status shows the node as healthy, check the network and certificate between Prometheus and its admin.listen. Otherwise start it. Take a removed node out of the targets."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-dies"
       - eval_time: 30m
         alertname: SluiceDegraded
         exp_alerts:
@@ -233,8 +233,8 @@ tests:
             exp_annotations:
               summary: "a is degraded: gossip"
               description: "It goes on; /readyz?verbose says what is wrong."
-              action: "Read the line with [!] of /readyz?verbose on its admin listener."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicedegraded"
+              action: "Read the lines with [!] in /readyz?verbose."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
       - eval_time: 30m
         alertname: SluiceGossipRefused
         exp_alerts:
@@ -242,8 +242,8 @@ tests:
             exp_annotations:
               summary: "a refuses packets of other nodes"
               description: "1 packets a second are not understood or not from whom they say."
-              action: "See which of the six metrics rises; compare versions and secrets of all nodes, and look for an old node that still runs."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicegossiprefused"
+              action: "Search the log for 'gossip' to find the sender, and compare with sluice_gossip_packets_received_total. Close the port to strangers, compare the nodes' versions and secrets, and look for an old node that still runs. If packets are replayed or you find no cause, replace the gossip key, then the cluster secret."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#gossip-is-cut"
       - eval_time: 30m
         alertname: SluiceMarkFailing
         exp_alerts:
@@ -251,8 +251,8 @@ tests:
             exp_annotations:
               summary: "a cannot write its mark"
               description: "Decisions stop when the clock reaches it."
-              action: "See whether the disk of data_dir is full, read-only or stalled."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicemarkfailing"
+              action: "Search the log for 'mark cannot be raised': the disk is full, read-only or stalled. sluice_limit_mark_ahead_seconds is the time left. The node resumes once it can write."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
       - eval_time: 30m
         alertname: SluiceRecordsFull
         exp_alerts:
@@ -260,8 +260,8 @@ tests:
             exp_annotations:
               summary: "The records file of a is nearly full"
               description: "97.66% of its slots are in use."
-              action: "Raise limits.max_buckets at the next restart."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicerecordsfull"
+              action: "Raise limits.max_buckets, and restart the nodes one at a time."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-limit-refuses-wrongly"
       - eval_time: 30m
         alertname: SluiceBucketsFull
         exp_alerts:
@@ -269,8 +269,8 @@ tests:
             exp_annotations:
               summary: "a has no room for more counters"
               description: "1 decisions a second are made in shared cells: stricter than they should be."
-              action: "Find the policy with the most decisions: a flood, or limits.max_buckets is too small."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicebucketsfull"
+              action: "Find the busiest policy in sluice_limit_decisions_total; compare sluice_limit_buckets with sluice_limit_buckets_max, of which one policy may fill a quarter. Block a flood of addresses, or raise limits.max_buckets and restart the nodes one at a time."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-limit-refuses-wrongly"
       - eval_time: 30m
         alertname: SluiceBackupOld
         exp_alerts:
@@ -278,8 +278,8 @@ tests:
             exp_annotations:
               summary: "a has no new backup"
               description: "The newest is 2d 0h 16m 40s old."
-              action: "Look for \"backup failed\" in its log; make one by hand with sluice backup."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicebackupold"
+              action: "Search the log for 'backup failed' (sluice_backup_failures_total). Check backup.dir, backup.key_file and that there is a leader. The node retries within five minutes (sluice_backup_last_success_timestamp_seconds); meanwhile run sluice backup."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#backups-fail"
       - eval_time: 30m
         alertname: SluiceDiskLow
         exp_alerts:
@@ -287,8 +287,8 @@ tests:
             exp_annotations:
               summary: "The raft volume of a is nearly full"
               description: "The node does not lead where another can; at the critical mark it takes no entries at all."
-              action: "See what else lies on the volume (backups, logs, cores) and make space, or the volume larger; nothing has to be restarted."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicedisklow"
+              action: "Free space or enlarge the volume, rather than lowering the marks. No restart is needed."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
       - eval_time: 31m
         alertname: SluiceDiskFilling
         exp_alerts:
@@ -296,8 +296,8 @@ tests:
             exp_annotations:
               summary: "The state volume of b fills up"
               description: "In a day 55.31MiB would be left."
-              action: "See what grows (sluice_state_database_bytes, du), and make the volume larger before it is low."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicediskfilling"
+              action: "Find what grows (sluice_state_database_bytes, sluice_raft_log_bytes, other files), and enlarge the volume in time."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
       - eval_time: 30m
         alertname: SluiceDiskStopsWrites
         exp_alerts:
@@ -305,14 +305,14 @@ tests:
             exp_annotations:
               summary: "The disk of a stops its writes"
               description: "It is full, does not answer or has failed; the node stands back from leading."
-              action: "Read /readyz?verbose: make space on a full disk, look at the kernel log for one that does not answer, replace one that failed."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicediskstopswrites"
+              action: "Restart no other node. If the disk is full, free space. If sluice_storage_pending_seconds grows, read the kernel's log. If sluice_storage_failed is 1, restart this node, or replace it if the disk is broken."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
           - exp_labels: {instance: c, job: sluice, severity: page}
             exp_annotations:
               summary: "The disk of c stops its writes"
               description: "It is full, does not answer or has failed; the node stands back from leading."
-              action: "Read /readyz?verbose: make space on a full disk, look at the kernel log for one that does not answer, replace one that failed."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicediskstopswrites"
+              action: "Restart no other node. If the disk is full, free space. If sluice_storage_pending_seconds grows, read the kernel's log. If sluice_storage_failed is 1, restart this node, or replace it if the disk is broken."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
       - eval_time: 30m
         alertname: SluiceDiskStalls
         exp_alerts:
@@ -320,8 +320,8 @@ tests:
             exp_annotations:
               summary: "The disk of a stands still again and again"
               description: "30 times in an hour."
-              action: "See what else uses the disk (sluice_storage_append_seconds), and whether storage.append_timeout is short for it."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicediskstalls"
+              action: "Search the log for 'this node stands back from leading'. Move other work off the disk. If it is healthy but slow (sluice_storage_append_seconds), raise storage.append_timeout."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
       - eval_time: 30m
         alertname: SluiceQueueFull
         exp_alerts:
@@ -329,8 +329,8 @@ tests:
             exp_annotations:
               summary: "a turns work away: argon2"
               description: "1 a second."
-              action: "docs/resources.md says what is turned away for each queue, and what to raise or to slow down."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicequeuefull"
+              action: "Compare sluice_queue_length with sluice_queue_max. docs/resources.md says what each queue holds, and what to check."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#requests-fail"
   - name: a cluster that is well rings nothing else either
     interval: 1m
     input_series:
@@ -510,8 +510,8 @@ tests:
             exp_annotations:
               summary: "The cluster has no leader"
               description: "No node of sluice leads: nothing can be written."
-              action: "See whether most of the voters run and reach each other (sluice cluster status); after the loss of most of them for good, recover offline."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicenoleader"
+              action: "Run sluice cluster status, and start the voters that do not answer. If a majority answers, search the log for 'no leader', and check peer ports, disks and clocks. Recover only if most voters are gone for good."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#the-majority-is-lost"
       - eval_time: 30m
         alertname: SluiceLeaderUnstable
         exp_alerts:
@@ -519,8 +519,8 @@ tests:
             exp_annotations:
               summary: "The leader changes again and again"
               description: "30 changes in 15 minutes."
-              action: "Look for a slow disk, a machine out of CPU or a lossy network among the voters."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluiceleaderunstable"
+              action: "Look for a slow disk, a busy processor or packet loss among the voters. Each election raises sluice_raft_term."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
       - eval_time: 30m
         alertname: SluiceMemberSilent
         exp_alerts:
@@ -528,8 +528,8 @@ tests:
             exp_annotations:
               summary: "Member b does not answer the leader"
               description: "It has been silent for 30m 0s."
-              action: "Start the node again; remove one that is gone for good (sluice cluster remove) and let another join."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicemembersilent"
+              action: "Start the node. If it runs, check the network from the leader to its peer.listen. If it is gone for good, replace it."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-dies"
       - eval_time: 30m
         alertname: SluiceQuorumAtRisk
         exp_alerts:
@@ -537,8 +537,8 @@ tests:
             exp_annotations:
               summary: "The cluster cannot lose another voter"
               description: "2 voters answer."
-              action: "Bring the silent members back, and restart nothing until then."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicequorumatrisk"
+              action: "Do not stop, restart or upgrade any node. Make a backup, and start or replace the silent members. Silent non-voters count in this alert too."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-dies"
       - eval_time: 30m
         alertname: SluiceMembersMissing
         exp_alerts:
@@ -546,8 +546,8 @@ tests:
             exp_annotations:
               summary: "a misses members of the cluster"
               description: "It sees 2 by gossip, itself included."
-              action: "Start the node that is missing, or open its gossip port for UDP and TCP; remove one that is gone for good."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicemembersmissing"
+              action: "Start the missing node, or open its gossip port for UDP and TCP. If it is gone for good, remove it."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#gossip-is-cut"
       - eval_time: 30m
         alertname: SluiceReplicationLags
         exp_alerts:
@@ -555,8 +555,8 @@ tests:
             exp_annotations:
               summary: "b lags behind"
               description: "It is 20k entries behind."
-              action: "See whether its disk or processor is busy; a node that has just joined catches up by itself."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicereplicationlags"
+              action: "If the lag falls, wait. Otherwise check its disk, its processor and its connection to the leader. It may not know recent revocations yet."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
       - eval_time: 30m
         alertname: SluiceStateStale
         exp_alerts:
@@ -564,8 +564,8 @@ tests:
             exp_annotations:
               summary: "The state of a may be old"
               description: "Its age is 9s; -1s: it was never confirmed."
-              action: "See whether the cluster has a leader and whether this node reaches it."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicestatestale"
+              action: "Check that the cluster has a leader (sluice_raft_has_leader), that this node reaches its peer port (sluice_raft_last_contact_seconds), and that this node's disk works."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
       - eval_time: 30m
         alertname: SluiceSettingsBehind
         exp_alerts:
@@ -573,8 +573,8 @@ tests:
             exp_annotations:
               summary: "a goes by old settings"
               description: "The newest version is 4."
-              action: "Read in its log why the settings do not go with its configuration; change either."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicesettingsbehind"
+              action: "Search the log for 'the newest settings do not go with this node'. Correct its configuration and restart it, or apply compatible settings, or roll them back."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
       - eval_time: 30m
         alertname: SluiceReloadFailed
         exp_alerts:
@@ -582,8 +582,8 @@ tests:
             exp_annotations:
               summary: "a has not taken over its configuration"
               description: "It goes on with the one before, and may not start again."
-              action: "Run sluice config check on its machine, correct what it names, and reload. Do not restart the node before."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicereloadfailed"
+              action: "Run sluice config check, or search the log for 'configuration not reloaded'. Correct the mistake and reload. Do not restart the node until then."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-check-fails"
       - eval_time: 30m
         alertname: SluiceLogSlow
         exp_alerts:
@@ -591,8 +591,8 @@ tests:
             exp_annotations:
               summary: "The disk of a is slow"
               description: "One in a hundred writes to the log takes 475ms or more."
-              action: "Find what else uses the disk of data_dir, or move data_dir to a disk of its own."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicelogslow"
+              action: "Check whether the disk is shared, throttled or failing (iostat -x 1, dmesg). Give data_dir its own disk."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
       - eval_time: 40m
         alertname: SluiceNoSnapshot
         exp_alerts:
@@ -600,8 +600,8 @@ tests:
             exp_annotations:
               summary: "a takes no snapshots"
               description: "300k entries came since the last one."
-              action: "Look for errors about snapshots in its log, and whether the disk of data_dir is full."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicenosnapshot"
+              action: "Search the log for 'snapshot'. A node takes no snapshot that would bring its disk below the critical mark."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
       - eval_time: 30m
         alertname: SluiceWritesFailing
         exp_alerts:
@@ -609,8 +609,8 @@ tests:
             exp_annotations:
               summary: "Writes through a fail"
               description: "1 a second are refused or of unknown outcome."
-              action: "See whether there is a leader, whether its disk is slow, and whether sluice_proposals_waiting is at its bound."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicewritesfailing"
+              action: "Check that there is a leader, and that disks have space. If sluice_proposals_waiting is at sluice_proposals_max, the leader's disk is too slow for the writes."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#requests-fail"
       - eval_time: 30m
         alertname: SluiceErrors
         exp_alerts:
@@ -618,8 +618,8 @@ tests:
             exp_annotations:
               summary: "a answers with errors"
               description: "10% of the requests get 500 or 503."
-              action: "See which route it is (sluice_http_requests_total), look for \"request failed\" in the log, and read /readyz?verbose."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluiceerrors"
+              action: "Find the route in sluice_http_requests_total, search the log for 'request failed', and read /readyz?verbose."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#requests-fail"
       - eval_time: 30m
         alertname: SluiceVerifySlow
         exp_alerts:
@@ -627,8 +627,8 @@ tests:
             exp_annotations:
               summary: "Checks at a are slow"
               description: "One in a hundred takes 95ms or more."
-              action: "See whether the machine is out of CPU; sign-ins and waits for shares are the usual causes."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluiceverifyslow"
+              action: "Check the processor. If sluice_password_hashes_running stays at sluice_password_workers, lower auth.argon2.workers or add nodes. sluice_limit_decisions_waited_total shows waits for shares."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
       - eval_time: 30m
         alertname: SluicePasswordsRejected
         exp_alerts:
@@ -636,8 +636,8 @@ tests:
             exp_annotations:
               summary: "Sign-ins at a are refused"
               description: "1 a second find the queue full."
-              action: "Tell an attack from a rush by the statuses of /api/v1/auth/login; for a rush raise auth.argon2.workers, or add nodes."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicepasswordsrejected"
+              action: "Compare sluice_password_queue_length with sluice_password_queue_max. Block an attack. For a rush, raise auth.argon2.workers or add nodes."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#too-many-sign-ins"
       - eval_time: 30m
         alertname: SluiceConnectionsRefused
         exp_alerts:
@@ -645,8 +645,8 @@ tests:
             exp_annotations:
               summary: "a refuses connections"
               description: "2 a second are closed, since their address has too many."
-              action: "Put load balancers into trusted_proxies; keep a flood out before it reaches the node."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluiceconnectionsrefused"
+              action: "Put load balancers into trusted_proxies. Block a flood before it reaches the node."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-load-balancer-gets-errors"
       - eval_time: 30m
         alertname: SluiceDescriptorsUnmatched
         exp_alerts:
@@ -654,8 +654,8 @@ tests:
             exp_annotations:
               summary: "Descriptors pass that no rule counts"
               description: "1 a second, by their domain."
-              action: "Compare the domain and descriptors in Envoy with limits.descriptors; give those that are not to be counted a rule with unlimited = true."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicedescriptorsunmatched"
+              action: "Compare Envoy's domain and descriptors with limits.descriptors. Give those that should not count a rule with unlimited = true."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#first-checks"
       - eval_time: 30m
         alertname: SluiceUpstreamDown
         exp_alerts:
@@ -663,8 +663,8 @@ tests:
             exp_annotations:
               summary: "a leaves out http://u"
               description: "An upstream of route orders failed and is tried again from time to time."
-              action: "See to the upstream, and to the way between it and this node."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluiceupstreamdown"
+              action: "Search the log for 'upstream ejected' (sluice_gateway_ejections_total). Check the upstream and the network to it."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#an-upstream-fails"
       - eval_time: 30m
         alertname: SluiceRouteDown
         exp_alerts:
@@ -672,8 +672,8 @@ tests:
             exp_annotations:
               summary: "Route orders has no upstream at a"
               description: "All its upstreams failed."
-              action: "See to the upstreams of the route, and to the way between them and this node."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluiceroutedown"
+              action: "If all nodes report this, check the upstreams. Otherwise check the network from this node to them."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#an-upstream-fails"
       - eval_time: 30m
         alertname: SluiceUpstreamFailing
         exp_alerts:
@@ -681,8 +681,8 @@ tests:
             exp_annotations:
               summary: "http://u fails"
               description: "10% of the attempts for route orders fail or time out."
-              action: "See to the upstream: its log, its load, and the route's timeouts."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluiceupstreamfailing"
+              action: "Search the log for 'upstream failed'. Check the upstream's log and load, and the route's timeout."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#an-upstream-fails"
       - eval_time: 30m
         alertname: SluiceHTTPCertificateExpiring
         exp_alerts:
@@ -690,8 +690,8 @@ tests:
             exp_annotations:
               summary: "The certificate of a ends soon"
               description: "The public listener's ends in 1d 0h 0m 0s."
-              action: "Renew it, and replace the files of http.tls_cert and http.tls_key; they are read again by themselves."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicehttpcertificateexpiring"
+              action: "Renew it, and replace the files of http.tls_cert and http.tls_key."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
       - eval_time: 30m
         alertname: SluiceGRPCCertificateExpiring
         exp_alerts:
@@ -699,8 +699,8 @@ tests:
             exp_annotations:
               summary: "The certificate for gRPC of a ends soon"
               description: "It ends in 1d 0h 0m 0s."
-              action: "Renew it, and replace the files of grpc.tls_cert and grpc.tls_key; they are read again by themselves."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicegrpccertificateexpiring"
+              action: "Renew it, and replace the files of grpc.tls_cert and grpc.tls_key."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
       - eval_time: 30m
         alertname: SluiceListenerCertificateFailing
         exp_alerts:
@@ -708,8 +708,8 @@ tests:
             exp_annotations:
               summary: "A new certificate of a cannot be loaded"
               description: "An older one is served."
-              action: "Read in its log what is wrong with the files of tls_cert and tls_key."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicelistenercertificatefailing"
+              action: "Search the log for 'certificate not reloaded': the pair may not match, or a file is incomplete or unreadable. Replace the files, then search the log for 'certificate reloaded'. Do not restart."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
       - eval_time: 30m
         alertname: SluiceFileDescriptors
         exp_alerts:
@@ -717,8 +717,8 @@ tests:
             exp_annotations:
               summary: "a runs out of file descriptors"
               description: "90% are in use."
-              action: "Raise LimitNOFILE of the unit (ulimit -n), or lower http.max_connections; look for clients that leave connections open."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicefiledescriptors"
+              action: "Raise the unit's LimitNOFILE to sluice_files_needed, and restart. If clients leave connections open (sluice_http_connections), lower http.idle_timeout or http.max_connections."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#first-checks"
       - eval_time: 30m
         alertname: SluiceSpansDropped
         exp_alerts:
@@ -726,8 +726,8 @@ tests:
             exp_annotations:
               summary: "a loses spans"
               description: "1 a second (full)."
-              action: "See whether the collector of tracing.endpoint answers; record fewer traces (tracing.sample_one_in) or raise tracing.queue."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicespansdropped"
+              action: "If sluice_trace_send_failures_total rises, search the log for 'spans could not be sent to the collector'. If sluice_trace_queue_length is high, raise tracing.sample_one_in or tracing.queue."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#first-checks"
   - name: versions that differ for hours ring
     interval: 4m
     input_series:
@@ -745,7 +745,7 @@ tests:
               summary: "The nodes run different versions"
               description: "2 versions run side by side."
               action: "Finish the upgrade, or roll it back."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluiceversionsdiffer"
+              runbook_url: "https://docs.example.com/sluice/runbook.md#an-upgrade-has-gone-wrong"
   - name: keys for secrets at rest after a rotation that came to its end
     interval: 4m
     input_series:
@@ -789,8 +789,8 @@ tests:
             exp_annotations:
               summary: "b does not hold the key for secrets at rest"
               description: "The cluster seals under a key that is in none of its files: it goes on, and does not start again."
-              action: "Put the key that sluice secret status names into its secrets.previous_key_file, and reload it. Do not restart it before."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicesecretskeymissing"
+              action: "Run sluice secret status, or search the log for 'secrets are sealed under a key that this node does not hold'. Copy that key from another node into secrets.previous_key_file, and reload. Do not restart the node until then."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#the-key-for-secrets-at-rest"
       - eval_time: 30m
         alertname: SluiceSecretsUnopenable
         exp_alerts:
@@ -798,8 +798,8 @@ tests:
             exp_annotations:
               summary: "Secrets at rest cannot be opened"
               description: "3 records are sealed under a key that the leader does not hold."
-              action: "Put the key that was taken away back into secrets.previous_key_file on every node, and reload them."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicesecretsunopenable"
+              action: "Put the removed key back into secrets.previous_key_file on every node, and reload. If it is lost, answers stored for retries expire within 24 hours, but a node that cannot decrypt signing or gossip keys does not start."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#the-key-for-secrets-at-rest"
       - {eval_time: 50m, alertname: SluiceSecretsUnsettled, exp_alerts: []}
       - eval_time: 70m
         alertname: SluiceSecretsUnsettled
@@ -808,8 +808,8 @@ tests:
             exp_annotations:
               summary: "Secrets at rest are still sealed under an old key"
               description: "There are 2 keys, and the leader has not found that one is enough."
-              action: "See by sluice secret status how far the leader is; look for records that it cannot open, and writes that fail."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicesecretsunsettled"
+              action: "If sluice_secrets_checked approaches sluice_secrets_records, wait. Otherwise run sluice secret status, and look for records that the leader cannot decrypt or writes that fail."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#the-key-for-secrets-at-rest"
       - {eval_time: 71h, alertname: SluiceSecretsKeyLeft, exp_alerts: []}
       - eval_time: 73h
         alertname: SluiceSecretsKeyLeft
@@ -818,8 +818,8 @@ tests:
             exp_annotations:
               summary: "a still holds an old key for secrets at rest"
               description: "It holds 2 keys."
-              action: "Make the rotation (sluice secret rotate), or take out the key that sluice secret status says is not needed any more."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicesecretskeyleft"
+              action: "Finish the rotation (sluice_secrets_key_rotated): sluice secret status says whether to rotate or to remove the old key. Keep that key for older backups."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#the-key-for-secrets-at-rest"
   - name: a certificate of the operators' listener rings as the others do
     interval: 1m
     input_series:
@@ -837,8 +837,8 @@ tests:
             exp_annotations:
               summary: "A certificate of a ends soon: admin"
               description: "It is good for 23h 30m 0s."
-              action: "Renew the certificate that the label names, and replace its files; they are read again by themselves."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicecertificateends"
+              action: "Renew the certificate that the label names, and replace its files. If your certificates last only weeks, lower the number in this rule."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
       - eval_time: 30m
         alertname: SluiceCertificateFailing
         exp_alerts:
@@ -846,5 +846,5 @@ tests:
             exp_annotations:
               summary: "a cannot use a certificate that it was given"
               description: "The one before is in use."
-              action: "Read in its log what is wrong with the files of the certificate."
-              runbook_url: "https://docs.example.com/sluice/runbook.md#sluicecertificatefailing"
+              action: "Search the log for 'certificate not reloaded': the pair may not match, or a file is incomplete or unreadable. Replace the files, then search the log for 'certificate reloaded'. Do not restart."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"

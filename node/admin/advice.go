@@ -31,7 +31,7 @@ func (s *ClusterStatus) advise() {
 	case s.Voters == 0:
 		return // not formed: the problem says whom it waits for
 	case s.VotersAnswering < majority:
-		advice("start voters that do not answer until %d of %d do; if they are permanently lost, `sluice cluster recover` rebuilds the cluster from one remaining node (docs/membership.md)", majority, s.Voters)
+		advice("start voters that do not answer until %d of %d do; if they are permanently lost, `sluice cluster recover` rebuilds the cluster from one remaining node (docs/runbook.md)", majority, s.Voters)
 	case s.Leader == "" && !slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool { return n.says("storage") || n.says("clock") }): // these prevent leading
 		advice("a majority answers but there is no leader: an election takes a second or two; if it does not end, the voters cannot reach each other's peer addresses")
 	}

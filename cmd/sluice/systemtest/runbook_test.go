@@ -26,7 +26,6 @@ var notRunnable = map[string]string{
 	"chronyc":     "needs a time service",
 	"nc":          "may be missing, and needs another machine",
 	"tcpdump":     "needs root",
-	"iptables":    "needs root",
 }
 
 // runbookCommands are the lines of the blocks of commands in docs/runbook.md, each once.
@@ -133,33 +132,33 @@ func (r *runbook) until(line string, code int, want string) {
 
 const (
 	lookMetrics   = "curl -s http://ADMIN/metrics | grep "
+	lookMetric    = lookMetrics + "^METRIC"
 	lookReadiness = "curl -s 'http://ADMIN/readyz?verbose'"
 	lookErrors    = `curl -s http://ADMIN/metrics | grep -E '^sluice_http_requests_total.*status="50[03]"'` // for when there are some
 	lookStatus    = "sluice cluster status --config FILE"
 )
 
-// looks runs what only looks at a sound node: each metric that a line names has to be there.
+// looks runs what only looks at a sound node. Each metric that the runbook or an alert names must have a sample.
 func (r *runbook) looks() {
 	r.t.Helper()
-	metric := regexp.MustCompile(`\b(?:sluice|process)_[a-z0-9_]+`)
-	n := 0
+	r.do(lookReadiness, 0, `(?m)^\[\+\] leader: ok`)
 	for _, line := range r.page {
-		switch {
-		case line == lookErrors:
-		case line == lookReadiness:
-			r.do(line, 0, `(?m)^\[\+\] leader: ok`)
-		case strings.HasPrefix(line, lookMetrics):
-			n++
-			out := r.do(line, 0, "")
-			for _, name := range metric.FindAllString(line, -1) {
-				if !strings.Contains("\n"+out, "\n"+name) {
-					r.t.Errorf("%s: no %s in\n%s", line, name, out)
-				}
-			}
+		if strings.HasPrefix(line, lookMetrics) && line != lookErrors && line != lookMetric {
+			r.do(line, 0, "^sluice_")
 		}
 	}
-	if n < 20 {
-		r.t.Errorf("%d looks at metrics", n)
+	text := slices.Concat(read(r.t, alerts), read(r.t, filepath.Join("..", "..", "..", "docs", "runbook.md")))
+	names := regexp.MustCompile(`\b(?:sluice|process)_[a-z0-9_]+`).FindAllString(string(text), -1)
+	slices.Sort(names)
+	names = slices.Compact(names)
+	for _, name := range names {
+		r.values["METRIC"] = name
+		if out, _ := r.try(lookMetric); !strings.HasPrefix(out, name) {
+			r.t.Errorf("no sample of %s: %s", name, out)
+		}
+	}
+	if len(names) < 80 {
+		r.t.Errorf("%d looks at metrics", len(names))
 	}
 }
 
@@ -292,7 +291,7 @@ func TestRunbook_Long(t *testing.T) {
 	}
 }
 
-// TestRunbook_NotRun holds what TestRunbook_Long leaves out against the page: no program is excused that is not there, and what is looked
+// TestRunbook_NotRun holds what TestRunbook_Long leaves out against the page: no program is excused that is not there, and what an alert looks
 // for in a log is a text that a node may write.
 func TestRunbook_NotRun(t *testing.T) {
 	t.Parallel()
@@ -325,11 +324,11 @@ func TestRunbook_NotRun(t *testing.T) {
 	for _, line := range page {
 		program, _, _ := strings.Cut(line, " ")
 		used[program] = line
-		if m := regexp.MustCompile(`^journalctl -u .*\| grep -F '(.+)'$`).FindStringSubmatch(line); m != nil {
-			searched++
-			if !strings.Contains(sources.String(), m[1]) {
-				t.Errorf("no node writes what is looked for: %s", line)
-			}
+	}
+	for _, m := range regexp.MustCompile(`the log for '([^']+)'`).FindAllSubmatch(read(t, alerts), -1) {
+		searched++
+		if !strings.Contains(sources.String(), string(m[1])) {
+			t.Errorf("no node writes what an alert looks for: %s", m[1])
 		}
 	}
 	for _, program := range slices.Sorted(maps.Keys(notRunnable)) {
@@ -357,8 +356,7 @@ func (r *runbook) sound() {
 	r.do(`curl -s -o /dev/null -w '%{http_code}\n' http://PUBLIC/readyz`, 0, "^200\n$")
 	r.do("sluice config check --config FILE", 0, ": ok")
 	r.do(`sluice config show --config FILE | grep -E '^\[|tls_'`, 0, `(?s)\[http\].*tls_cert.*\[admin\].*tls_cert`)
-	r.do("sluice config show --config FILE | grep trusted_proxies", 0, "127")
-	r.do("sluice config show --config FILE | grep -E 'trusted_proxies|max_connections'", 0, "max_connections_per_address")
+	r.do("sluice config show --config FILE | grep -E 'trusted_proxies|max_connections'", 0, `(?s)trusted_proxies = [^\n]*127.*max_connections_per_address`)
 	r.do("sluice config show --config FILE | grep -E 'drain_(delay|timeout)'", 0, "(?s)drain_delay.*drain_timeout")
 	r.do("sluice version", 0, "^sluice ")
 	r.do(`sluice cluster status --config FILE --output json | grep '"level"'`, 0, `"level": \d`)
@@ -384,7 +382,8 @@ func (r *runbook) sound() {
 	r.do("sluice policy diff live.toml --config FILE", 0, "10 → 20")
 	r.do("sluice policy apply live.toml --yes --config FILE", 0, "version 1 is in force")
 	r.do("sluice policy history --config FILE", 0, `(?m)^1 `)
-	r.do("sluice policy rollback 0 --yes --config FILE", 0, "version 2 is in force")
+	r.values["VERSION"] = "0"
+	r.do("sluice policy rollback VERSION --yes --config FILE", 0, "version 2 is in force")
 	r.do("sluice cluster transfer-leader --config FILE", 0, "leads")
 }
 
@@ -423,6 +422,7 @@ func (r *runbook) backups() {
 	r.do("sluice backup before-restore.backup --config FILE", 0, "not encrypted")
 	r.do("sluice audit --event 'api_key.*' --since TIME --limit 100000 --config FILE >keys-since.txt", 0, "^$")
 	r.do("sluice audit --event 'user.*' --since TIME --limit 100000 --config FILE >users-since.txt", 0, "^$")
+	r.do("sluice token revoked --limit 100000 --config FILE >tokens.txt", 0, "")
 	for name, want := range map[string]string{"keys-since.txt": "api_key.revoked", "users-since.txt": "user.password_changed"} {
 		if text := read(r.t, filepath.Join(r.work, name)); !strings.Contains(string(text), want) {
 			r.t.Errorf("no %s in %s: %s", want, name, text)
