@@ -6,11 +6,10 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 )
 
 // TestCheck_IsNeverExceeded spreads the crowd's checks of one key over the nodes: never more than the limit, and all of it in the
@@ -71,67 +70,26 @@ func TestCheck_IsNeverExceeded(t *testing.T) {
 	}
 }
 
-var fenced = regexp.MustCompile("(?s)\n```(sh|go|python|js)\n(.*?)\n```\n")
-
-// TestCheck_Examples_Long runs what docs/check-api.md shows, and all of it counts in one bucket.
-func TestCheck_Examples_Long(t *testing.T) {
-	c := sharedCluster(t)
-	doc, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "check-api.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	programs := map[string]string{}
-	for _, m := range fenced.FindAllStringSubmatch(string(doc), -1) {
-		if programs[m[1]] != "" {
-			t.Fatalf("two examples for %s", m[1])
-		}
-		programs[m[1]] = m[2]
-	}
-	a := register(t, c.urls[0])
-	key := a.newKey(t, c.urls[0], 0, "limits:check")
-	dir := t.TempDir()
-	run := func(language, file string, command ...string) string {
-		t.Helper()
-		if programs[language] == "" {
-			t.Fatalf("no example for %s", language)
-		}
-		path := filepath.Join(dir, file)
-		if err := os.WriteFile(path, []byte(programs[language]+"\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		cmd := exec.Command(command[0], append(command[1:], path)...)
-		cmd.Env = append(os.Environ(), "SLUICE_URL="+c.urls[len(file)%len(c.urls)], "SLUICE_KEY="+key.secret, "GOFLAGS=")
+// TestCheck_PythonExample_Long runs the program of docs/check-api.md at all nodes in turn, until it has used up its limit.
+func TestCheck_PythonExample_Long(t *testing.T) {
+	python, c := needProgram(t, "python3"), sharedCluster(t)
+	program := readPage(t, "docs/check-api.md").blocks("python")[0].text
+	key := register(t, c.urls[0]).newKey(t, c.urls[0], 0, "limits:check")
+	turn, allowed := 0, 0
+	eventually(t, time.Minute, "five checks pass, and the next is refused", func() error {
+		turn++
+		cmd := exec.Command(python, "-c", program)
+		cmd.Env = append(os.Environ(), "NODE="+c.urls[turn%len(c.urls)], "KEY="+key.secret, "no_proxy=*")
 		out, err := cmd.CombinedOutput()
 		if err != nil {
-			t.Fatalf("%s: %v\n%s", language, err, out)
+			t.Fatalf("%v\n%s", err, out)
 		}
-		return strings.TrimSpace(string(out))
-	}
-	examples := []struct{ language, file, program, argument string }{
-		{"sh", "example.sh", "sh", ""},
-		{"go", "example.go", "go", "run"},
-		{"python", "example.py", "python3", ""},
-		{"js", "example.js", "node", ""},
-	}
-	needProgram(t, "curl") // which the first one calls
-	left := 5
-	for round := 0; left >= 0; round++ {
-		e := examples[round%len(examples)]
-		command := []string{needProgram(t, e.program)}
-		if e.argument != "" {
-			command = append(command, e.argument)
+		if string(out) == "allowed\n" {
+			allowed++
 		}
-		got := run(e.language, e.file, command...)
-		left--
-		want := fmt.Sprintf("allowed, %d left", left)
-		switch {
-		case e.language == "sh":
-			want = fmt.Sprintf(`"allowed":true,"limit":5,"remaining":%d,`, left)
-		case left < 0:
-			want = "refused, try again in "
+		if allowed != 5 || !strings.HasPrefix(string(out), "try again in ") {
+			return fmt.Errorf("%d have passed, and it printed %q", allowed, out)
 		}
-		if !strings.Contains(got, want) {
-			t.Errorf("%s printed %q, want %q", e.language, got, want)
-		}
-	}
+		return nil
+	})
 }

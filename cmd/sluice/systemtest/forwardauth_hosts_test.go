@@ -22,7 +22,7 @@ func TestForwardAuth_TwoHosts_Long(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	line := regexp.MustCompile(`proxy_set_header X-Original-URL [^;]+;`).FindString(string(page))
+	line := regexp.MustCompile(`proxy_set_header X-Original-URL \$[^;]+;`).FindString(string(page))
 	snippet := regexp.MustCompile("(?s)server-snippet: \\|\n(.*?)```").FindStringSubmatch(string(page))
 	if line == "" || snippet == nil {
 		t.Fatal("the page has no such lines")

@@ -37,7 +37,7 @@ func startShop(t *testing.T, c *cluster) string {
 	return strings.TrimSpace(strings.TrimPrefix(line, "listening on"))
 }
 
-// TestShop_BehindNginx_Long runs the example of docs/keys.md as it stands there, and then is the shop's customers.
+// TestShop_BehindNginx_Long runs the example in docs/shop as it stands there, and then is the shop's customers.
 func TestShop_BehindNginx_Long(t *testing.T) {
 	nginx := needProgram(t, "nginx")
 	read := func(path ...string) string {
@@ -47,10 +47,6 @@ func TestShop_BehindNginx_Long(t *testing.T) {
 		}
 		return strings.TrimSpace(string(text))
 	}
-	blocks := regexp.MustCompile("(?s)## A complete example.*?```toml\n(.*?)```.*?```sh\n(.*?)```").FindStringSubmatch(read("../../../docs/keys.md"))
-	if blocks == nil {
-		t.Fatal("docs/keys.md has no such example any more")
-	}
 	c := startCluster(t, options{})
 	front := runProxy(t, proxyConfig{example: "forward-auth/nginx.conf", nodes: c.urls, replace: []string{
 		"127.0.0.1:9000", startShop(t, c), "proxy_read_timeout 2s", "proxy_read_timeout 60s", // a repeated check would count again
@@ -59,14 +55,13 @@ func TestShop_BehindNginx_Long(t *testing.T) {
 		_, err := send(front, request{path: "/"})
 		return err
 	})
-	if err := os.WriteFile(filepath.Join(c.dir, "shop.toml"), []byte(blocks[1]), 0o600); err != nil {
-		t.Fatal(err)
-	}
 	began := time.Now().UTC().Add(-time.Minute)
 	sameMonth := func() bool { return began.Month() == time.Now().UTC().Add(time.Minute).Month() }
-	script := strings.NewReplacer("/tmp/shop", c.dir, "http://127.0.0.1:8080", c.urls[0], "http://127.0.0.1:8000", front, "sluice ", binary+" ").Replace(blocks[2])
+	script := strings.NewReplacer("/tmp/shop", c.dir, "http://127.0.0.1:8080", c.urls[0], "http://127.0.0.1:8000", front, "sluice ", binary+" ").
+		Replace(read(repository, "docs/shop/open.sh"))
 	shell := exec.Command("sh", "-ec", script)
-	shell.Env = append(cleanEnvironment(), "TOKEN=", "no_proxy=*")
+	shell.Dir = repository
+	shell.Env = append(cleanEnvironment(), "no_proxy=*")
 	out, err := shell.CombinedOutput()
 	if err != nil || !regexp.MustCompile(`(?s)Sunny for acme.*acme: this month.* of 100000 forecasts.*owner,admitted,refused,failed`).Match(out) {
 		t.Fatalf("the example's commands: %v\n%s", err, out)

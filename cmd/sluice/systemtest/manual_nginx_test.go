@@ -10,19 +10,19 @@ import (
 	"testing"
 )
 
-// readmeLines is how long the way of an nginx site behind Sluice may be.
-const readmeLines = 15
+// siteLines is how long the way of an nginx site behind Sluice may be.
+const siteLines = 15
 
-// TestReadme_NginxSite_Long moves a site behind Sluice with what the README says, and nothing else.
-func TestReadme_NginxSite_Long(t *testing.T) {
+// TestManual_NginxSite_Long moves a site behind Sluice with what docs/proxies.md says, and nothing else.
+func TestManual_NginxSite_Long(t *testing.T) {
 	program := needProgram(t, "nginx")
-	text, err := os.ReadFile(filepath.Join("..", "..", "..", "README.md"))
+	text, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "proxies.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := regexp.MustCompile("(?s)```diff\n(.*?)```\n\n```toml\n(.*?)```").FindStringSubmatch(string(text))
+	m := regexp.MustCompile("(?s)```diff\n(.*?)```\n.*?```toml\n(.*?)```").FindStringSubmatch(string(text))
 	if m == nil {
-		t.Fatal("the README has no such site any more")
+		t.Fatal("docs/proxies.md has no such site any more")
 	}
 	var site strings.Builder
 	settings := strings.Split(strings.TrimSpace(m[2]), "\n")
@@ -37,8 +37,8 @@ func TestReadme_NginxSite_Long(t *testing.T) {
 		}
 		site.WriteString(line[1:])
 	}
-	if lines > readmeLines {
-		t.Errorf("%d lines, want at most %d", lines, readmeLines)
+	if lines > siteLines {
+		t.Errorf("%d lines, want at most %d", lines, siteLines)
 	}
 	variables := []string{"SLUICE_TRUSTED_PROXIES=" + proxyAddress}
 	for _, setting := range settings {

@@ -1,0 +1,110 @@
+package systemtest
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// repository is the top of the checkout.
+const repository = "../../.."
+
+// claim says which file tests a page's blocks of one language. Blocks of console and toml need no claim.
+type claim struct {
+	page, language, file string
+	blocks               int // how many the file tests; 0 if it takes all that it finds
+}
+
+var claims = []claim{
+	{"README.md", "", ".ci/run", 1},
+	{"docs/check-api.md", "python", "cmd/sluice/systemtest/check_test.go", 1},
+	{"docs/envoy.md", "yaml", "authapi/grpcapi/docs_test.go", 4},
+	{"docs/proxies.md", "diff", "cmd/sluice/systemtest/manual_nginx_test.go", 1},
+	{"docs/proxies.md", "yaml", "cmd/sluice/systemtest/forwardauth_hosts_test.go", 1},
+	{"docs/runbook.md", "sh", "cmd/sluice/systemtest/runbook_test.go", 0},
+}
+
+// manualPage is a Markdown file, named by its path in the repository.
+type manualPage struct {
+	name   string
+	fences []fence
+}
+
+// fence is a block of code.
+type fence struct {
+	place, language, text string
+}
+
+func repositoryFile(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(repository, name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+func readPage(t *testing.T, name string) manualPage {
+	t.Helper()
+	page := manualPage{name: name}
+	var open *fence
+	var indent string
+	for i, line := range strings.Split(repositoryFile(t, name), "\n") {
+		before, language, found := strings.Cut(line, "```")
+		border := found && strings.TrimSpace(before) == ""
+		switch {
+		case border && open == nil:
+			open, indent = &fence{place: fmt.Sprintf("%s:%d", name, i+1), language: language}, before
+		case border:
+			page.fences, open = append(page.fences, *open), nil
+		case open != nil:
+			open.text += strings.TrimPrefix(line, indent) + "\n"
+		}
+	}
+	if open != nil {
+		t.Fatalf("%s: the block does not end", open.place)
+	}
+	return page
+}
+
+func readManual(t *testing.T) (pages []manualPage) {
+	t.Helper()
+	names, err := fs.Glob(os.DirFS(repository), "docs/*.md")
+	if err != nil || len(names) == 0 {
+		t.Fatalf("found no pages: %v", err)
+	}
+	for _, name := range append(names, "README.md") {
+		pages = append(pages, readPage(t, name))
+	}
+	return pages
+}
+
+// blocks returns the page's blocks of one language.
+func (p manualPage) blocks(language string) []fence {
+	return slices.DeleteFunc(slices.Clone(p.fences), func(f fence) bool { return f.language != language })
+}
+
+func TestManual_EveryExampleHasATest(t *testing.T) {
+	t.Parallel()
+	for _, page := range readManual(t) {
+		for _, f := range page.fences {
+			claimed := slices.ContainsFunc(claims, func(c claim) bool { return c.page == page.name && c.language == f.language })
+			if !claimed && f.language != "console" && f.language != "toml" {
+				t.Errorf("%s: no test runs this block: mark it as console or toml, or add its test to claims", f.place)
+			}
+		}
+	}
+	for _, c := range claims {
+		if n := len(readPage(t, c.page).blocks(c.language)); n == 0 || c.blocks != 0 && n != c.blocks {
+			t.Errorf("%+v: the page has %d such blocks", c, n)
+		}
+		if !strings.Contains(repositoryFile(t, c.file), path.Base(c.page)) {
+			t.Errorf("%s does not read %s", c.file, c.page)
+		}
+	}
+}
