@@ -1,0 +1,74 @@
+package systemtest
+
+import (
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pelletier/go-toml/v2"
+
+	"sluice/node"
+)
+
+// smallestNode is what every configuration needs, and examples leave out.
+const smallestNode = `
+initial_members = ["127.0.0.1:7100"]
+peer.listen = "127.0.0.1:7100"
+secrets = { cluster_file = "cluster.secret", key_file = "key.secret" }
+`
+
+// TestManual_Settings_Long gives each block of toml to `sluice config check`.
+func TestManual_Settings_Long(t *testing.T) {
+	for _, page := range readManual(t) {
+		for _, f := range page.blocks("toml") {
+			if out, err := checkExample(t, f.text); err != nil {
+				t.Errorf("%s: %v\n%s", f.place, err, out)
+			}
+		}
+	}
+	if out, err := checkExample(t, "peer.lisen = ':1'"); err == nil || !strings.Contains(string(out), "lisen") {
+		t.Errorf("a misspelled setting: got %v, %s", err, out)
+	}
+}
+
+func checkExample(t *testing.T, example string) ([]byte, error) {
+	t.Helper()
+	settings := map[string]any{}
+	for _, text := range []string{smallestNode, example} {
+		if err := toml.Unmarshal([]byte(text), &settings); err != nil {
+			return nil, err
+		}
+	}
+	dir := t.TempDir()
+	supplySecrets(t, dir, settings)
+	text, err := toml.Marshal(settings)
+	if err != nil {
+		return nil, err
+	}
+	name := filepath.Join(dir, "node.toml")
+	writeExample(t, name, string(text))
+	cmd := exec.Command(binary, "config", "check", "--config", name)
+	cmd.Env = cleanEnvironment()
+	return cmd.CombinedOutput()
+}
+
+// supplySecrets writes a secret into dir for each setting that names a file, and points the setting there.
+func supplySecrets(t *testing.T, dir string, settings any) {
+	t.Helper()
+	switch settings := settings.(type) {
+	case []any:
+		for _, element := range settings {
+			supplySecrets(t, dir, element)
+		}
+	case map[string]any:
+		for key, value := range settings {
+			if name, ok := value.(string); ok && strings.HasSuffix(key, "file") {
+				name = filepath.Join(dir, filepath.Base(name))
+				writeExample(t, name, node.NewSecret())
+				settings[key] = name
+			}
+			supplySecrets(t, dir, value)
+		}
+	}
+}
