@@ -112,6 +112,10 @@ linters:
               desc: bench sees the public HTTP API only
             - pkg: sluice/cmd
               desc: nobody imports cmd
+        client: # services import it, and get no dependency with it
+          list-mode: strict
+          files: ["**/deploy/clients/go/*.go"]
+          allow: [$gostd]
         no-old-packages:
           deny:
             - pkg: github.com/pkg/errors
@@ -469,7 +473,7 @@ linters:
       # The clock is forbidden to the replicated state machine and to the limiter's core, not to what is around them.
       - linters: [forbidigo]
         # Whatever is not listed here is held to it, so that a new file is.
-        path: ^(authapi|bench|cmd|node)/
+        path: ^(authapi|bench|cmd|deploy/clients|node)/
       - linters: [forbidigo]
         path: ^(limiter/(limiter|pace|wait|clock|debt_collect)|raftfsm/logstore/[a-z_]*)\.go$
       - linters: [forbidigo]

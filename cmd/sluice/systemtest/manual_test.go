@@ -23,6 +23,8 @@ type claim struct {
 var claims = []claim{
 	{"README.md", "", ".ci/run", 1},
 	{"docs/check-api.md", "python", "cmd/sluice/systemtest/check_test.go", 1},
+	{"docs/clients.md", "go", "deploy/clients/go/manual_test.go", 0},
+	{"docs/clients.md", "js", "deploy/clients/typescript/test/package.test.ts", 0},
 	{"docs/envoy.md", "yaml", "authapi/grpcapi/docs_test.go", 4},
 	{"docs/proxies.md", "diff", "cmd/sluice/systemtest/manual_nginx_test.go", 1},
 	{"docs/proxies.md", "yaml", "cmd/sluice/systemtest/forwardauth_hosts_test.go", 1},

@@ -1,0 +1,119 @@
+package sluice
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"time"
+)
+
+// maxAnswerBytes is above the size of a full page of keys with all their metadata.
+const maxAnswerBytes = 64 << 20
+
+// secretTimeout is the least time for an answer with a new secret. The node may wait for an election, and a client that gave up
+// meanwhile would never learn the secret.
+const secretTimeout = 10 * time.Second
+
+type request struct {
+	method, path   string
+	body           any
+	idempotencyKey string
+	atMostOnce     bool // repeat it only after a failure that certainly had no effect
+}
+
+// call sends a request and decodes its answer. With an error the answer is zero, so that it reads as a refusal.
+func call[Answer any](ctx context.Context, c *Client, r request) (Answer, error) {
+	var answer, zero Answer
+	data, err := c.send(ctx, r)
+	if err != nil {
+		return zero, err
+	}
+	if err := json.Unmarshal(data, &answer); err != nil {
+		return zero, fmt.Errorf("sluice: the answer is not from Sluice's API: %w", err)
+	}
+	return answer, nil
+}
+
+// send tries the nodes in turn, and returns the body of a successful answer.
+func (c *Client) send(ctx context.Context, r request) (data []byte, err error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	var body []byte
+	if r.body != nil {
+		if body, err = json.Marshal(r.body); err != nil {
+			return nil, fmt.Errorf("sluice: encode the request: %w", err)
+		}
+	}
+	failures := ErrUnavailable
+	first, n := c.current.Load(), int64(len(c.nodes))
+	for i := range max(n, 2) {
+		at := (first + i) % n
+		data, err = c.attempt(ctx, c.nodes[at], r, body)
+		var p *Problem
+		if err == nil || errors.As(err, &p) && p.final() {
+			return data, err
+		}
+		if errors.Is(ctx.Err(), context.Canceled) {
+			return nil, ctx.Err()
+		}
+		// The caller's deadline counts as the node's failure. Otherwise short deadlines would never leave a silent node.
+		c.current.CompareAndSwap(at, (at+1)%n)
+		failures = fmt.Errorf("%w; %s: %w", failures, c.nodes[at], err)
+		if ctx.Err() != nil || r.atMostOnce && !hadNoEffect(err) {
+			break
+		}
+	}
+	return nil, failures
+}
+
+// final reports whether the call is refused. If an earlier attempt is still in flight, its result is unknown.
+func (p *Problem) final() bool {
+	return p.Status < http.StatusInternalServerError && p.Code != "idempotency_key_in_use"
+}
+
+func hadNoEffect(err error) bool {
+	var p *Problem
+	var op *net.OpError
+	return errors.As(err, &p) && p.Status == http.StatusServiceUnavailable && p.Code != "" || errors.As(err, &op) && op.Op == "dial"
+}
+
+func (c *Client) attempt(ctx context.Context, node string, r request, body []byte) ([]byte, error) {
+	timeout := c.timeout
+	if r.idempotencyKey != "" {
+		timeout = max(timeout, secretTimeout)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, r.method, node+"/api/v1"+r.path, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("X-API-Key", c.key)
+	if body != nil {
+		req.Header.Set("Content-Type", "application/json")
+	}
+	if r.idempotencyKey != "" {
+		req.Header.Set("Idempotency-Key", r.idempotencyKey)
+	}
+	resp, err := c.http.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	data, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswerBytes))
+	if resp.StatusCode < http.StatusMultipleChoices {
+		return data, err
+	}
+	var p Problem
+	if json.Unmarshal(data, &p) != nil || p.Code == "" {
+		p = Problem{Title: http.StatusText(resp.StatusCode), Detail: "the answer is not from Sluice's API"}
+	}
+	p.Status = int64(resp.StatusCode)
+	return nil, &p
+}

@@ -1,0 +1,52 @@
+package sluice
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"unicode/utf8"
+)
+
+const maxCheckKeyBytes = 256
+
+// Verify says who holds an API key or access token, and spends from its limit. It needs the scope tokens:introspect.
+func (c *Client) Verify(ctx context.Context, check KeyCheck) (KeyVerdict, error) {
+	return call[KeyVerdict](ctx, c, request{method: http.MethodPost, path: "/keys/verify", body: check})
+}
+
+// VerifyMany is [Client.Verify] for up to 100 credentials. The verdicts have the same order.
+func (c *Client) VerifyMany(ctx context.Context, checks KeyChecks) (KeyVerdicts, error) {
+	return call[KeyVerdicts](ctx, c, request{method: http.MethodPost, path: "/keys/verify-many", body: checks})
+}
+
+// Check spends from a limit on a key of your choice. It needs the scope limits:check.
+func (c *Client) Check(ctx context.Context, check LimitCheck) (LimitAnswer, error) {
+	return call[LimitAnswer](ctx, c, request{method: http.MethodPost, path: "/limits/check", body: check, atMostOnce: check.chargesAfter()})
+}
+
+// CheckMany is [Client.Check] for up to 100 limits. The answers have the same order.
+func (c *Client) CheckMany(ctx context.Context, checks LimitChecks) (LimitAnswers, error) {
+	after := slices.ContainsFunc(checks.Checks, LimitCheck.chargesAfter)
+	return call[LimitAnswers](ctx, c, request{method: http.MethodPost, path: "/limits/check-many", body: checks, atMostOnce: after})
+}
+
+func (l LimitCheck) chargesAfter() bool { return l.Charge == "after" }
+
+// MarshalJSON keeps a Limit of 0, which refuses everything, unless the check names a policy. A Key that is too long or not
+// UTF-8 is replaced by its hash, because keys often come from requests.
+func (l LimitCheck) MarshalJSON() ([]byte, error) {
+	type fields LimitCheck
+	if len(l.Key) > maxCheckKeyBytes || !utf8.ValidString(l.Key) {
+		l.Key = fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(l.Key)))
+	}
+	if l.Policy != "" {
+		return json.Marshal(fields(l))
+	}
+	return json.Marshal(struct {
+		fields
+		Limit int64 `json:"limit"`
+	}{fields(l), l.Limit})
+}

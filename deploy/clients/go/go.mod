@@ -1,0 +1,3 @@
+module sluice/deploy/clients/go
+
+go 1.24

@@ -1,0 +1,114 @@
+package sluice
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+	"net/http"
+	"net/url"
+	"regexp"
+)
+
+// Change is a field of an update that can also be removed. The zero value leaves the field as it is.
+type Change[T any] struct {
+	value *T
+	given bool
+}
+
+// Set returns the change that gives a field this value.
+func Set[T any](value T) Change[T] { return Change[T]{value: &value, given: true} }
+
+// Remove returns the change that removes a field's value.
+func Remove[T any]() Change[T] { return Change[T]{given: true} }
+
+// IsZero reports whether the field stays as it is.
+func (c Change[T]) IsZero() bool { return !c.given }
+
+// MarshalJSON returns the value, or null for a removal.
+func (c Change[T]) MarshalJSON() ([]byte, error) { return json.Marshal(c.value) }
+
+// Only an id goes into a URL: other text could name another path, or be the key's secret.
+var (
+	keyID    = regexp.MustCompile(`^key_[0-9a-z]+$`)
+	errKeyID = errors.New("sluice: id must be the id of a key, which begins with key_")
+)
+
+// CreateKey makes an API key. Only this answer has its secret. Managing keys needs the scope api-keys:manage.
+func (c *Client) CreateKey(ctx context.Context, key KeyCreation) (NewAPIKey, error) {
+	return call[NewAPIKey](ctx, c, request{method: http.MethodPost, path: "/api-keys", body: key, idempotencyKey: rand.Text()})
+}
+
+// GetKey returns a key without its secret.
+func (c *Client) GetKey(ctx context.Context, id string) (APIKey, error) {
+	if !keyID.MatchString(id) {
+		return APIKey{}, errKeyID
+	}
+	return call[APIKey](ctx, c, request{method: http.MethodGet, path: "/api-keys/" + id})
+}
+
+// UpdateKey changes the fields that are set in update.
+func (c *Client) UpdateKey(ctx context.Context, id string, update KeyUpdate) (APIKey, error) {
+	if !keyID.MatchString(id) {
+		return APIKey{}, errKeyID
+	}
+	return call[APIKey](ctx, c, request{method: http.MethodPatch, path: "/api-keys/" + id, body: update})
+}
+
+// RotateKey gives a key a new secret. Without a grace period the previous secret ends at once.
+func (c *Client) RotateKey(ctx context.Context, id string, rotation KeyRotation) (RotatedKey, error) {
+	if !keyID.MatchString(id) {
+		return RotatedKey{}, errKeyID
+	}
+	return call[RotatedKey](ctx, c, request{method: http.MethodPost, path: "/api-keys/" + id + "/rotate", body: rotation, idempotencyKey: rand.Text()})
+}
+
+// RevokeKey ends a key and the keys that it made. If the key is gone already, the problem is not_found. That can also be the
+// result of an attempt whose answer was lost.
+func (c *Client) RevokeKey(ctx context.Context, id string) error {
+	if !keyID.MatchString(id) {
+		return errKeyID
+	}
+	_, err := c.send(ctx, request{method: http.MethodDelete, path: "/api-keys/" + id})
+	return err
+}
+
+// ListKeys yields all keys that match, and fetches them in pages of filter.Limit. An error ends the sequence.
+func (c *Client) ListKeys(ctx context.Context, filter KeyFilter) iter.Seq2[APIKey, error] {
+	return func(yield func(APIKey, error) bool) {
+		for next := filter; ; {
+			page, err := c.keyPage(ctx, next)
+			if err != nil {
+				yield(APIKey{}, err)
+				return
+			}
+			for _, key := range page.Data {
+				if !yield(key, nil) {
+					return
+				}
+			}
+			if next.Cursor = page.NextCursor; next.Cursor == "" {
+				return
+			}
+		}
+	}
+}
+
+// keyPage makes its query from the filter's JSON, so that a newly generated field needs no code here.
+func (c *Client) keyPage(ctx context.Context, filter KeyFilter) (APIKeyList, error) {
+	var fields map[string]any
+	data, err := json.Marshal(filter)
+	if err == nil {
+		err = json.Unmarshal(data, &fields)
+	}
+	if err != nil {
+		return APIKeyList{}, fmt.Errorf("sluice: encode the filter: %w", err)
+	}
+	query := url.Values{}
+	for name, value := range fields {
+		query.Set(name, fmt.Sprint(value))
+	}
+	return call[APIKeyList](ctx, c, request{method: http.MethodGet, path: "/api-keys?" + query.Encode()})
+}

@@ -1,0 +1,191 @@
+package sluice
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"net/http"
+	"net/netip"
+	"strconv"
+	"strings"
+)
+
+const (
+	codeLimited = "rate_limit_exceeded"
+
+	// maxCredentialBytes keeps a call below Sluice's 64 KiB even if every byte is escaped. A node may reset the connection of a
+	// larger call, and a request must not be able to make the cluster look unavailable.
+	maxCredentialBytes = 10_000
+)
+
+// AuthOptions configure [Client.Authenticate].
+type AuthOptions struct {
+	// Scope has the required scopes, separated by spaces.
+	Scope string
+	// Cost is what a request spends from the credential's limit. The default is 1.
+	Cost int64
+	// ClientIP returns the address for a key's allowed networks. The default is [RemoteIP]: set it behind a proxy.
+	ClientIP func(*http.Request) netip.Addr
+	// FailOpen lets ANY credential pass, without a [Caller], on [ErrUnavailable]. Other errors are always answered with 503.
+	FailOpen bool
+	// OnError is told why a request got no verdict. The default logs with log/slog.
+	OnError func(*http.Request, error)
+}
+
+// LimitOptions configure [Client.Limit].
+type LimitOptions struct {
+	// FailOpen lets requests pass uncounted on [ErrUnavailable]. Other errors are always answered with 503.
+	FailOpen bool
+	// OnError is told why a request got no verdict. The default logs with log/slog.
+	OnError func(*http.Request, error)
+}
+
+type callerKey struct{}
+
+// Caller returns the verdict by which [Client.Authenticate] admitted a request. Without one, Valid is false.
+func Caller(ctx context.Context) KeyVerdict {
+	verdict, _ := ctx.Value(callerKey{}).(KeyVerdict)
+	return verdict
+}
+
+// RemoteIP returns the address in r.RemoteAddr, or the zero address. It reads no header.
+func RemoteIP(r *http.Request) netip.Addr {
+	if peer, err := netip.ParseAddrPort(r.RemoteAddr); err == nil {
+		return peer.Addr()
+	}
+	addr, _ := netip.ParseAddr(r.RemoteAddr) // middleware for proxies leaves the port out
+	return addr
+}
+
+// Authenticate returns middleware that admits requests with a valid credential in X-API-Key or Authorization: Bearer, within the
+// credential's limit. It answers other requests with a problem (RFC 9457): 400, 401, 403, 429 or 503.
+func (c *Client) Authenticate(o AuthOptions) func(http.Handler) http.Handler {
+	if o.ClientIP == nil {
+		o.ClientIP = RemoteIP
+	}
+	return func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			credential, ok := readCredential(w, r)
+			if !ok {
+				return
+			}
+			check := KeyCheck{Credential: credential, Scope: o.Scope, Cost: o.Cost}
+			if ip := o.ClientIP(r); ip.IsValid() {
+				check.IP = ip.WithZone("").String()
+			}
+			verdict, err := c.Verify(r.Context(), check)
+			if err != nil {
+				if passUndecided(w, r, err, o.FailOpen, o.OnError) {
+					next.ServeHTTP(w, r)
+				}
+				return
+			}
+			if verdict.RateLimit != nil {
+				showLimit(w.Header(), *verdict.RateLimit, verdict.Code == codeLimited)
+			}
+			if !verdict.Valid {
+				refuse(w, verdict.Code, verdict.Detail)
+				return
+			}
+			next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, verdict)))
+		})
+	}
+}
+
+// Limit returns middleware that admits a request if its check is allowed. It answers other requests with 429 or 503.
+func (c *Client) Limit(check func(*http.Request) LimitCheck, o LimitOptions) func(http.Handler) http.Handler {
+	return func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			a, err := c.Check(r.Context(), check(r))
+			if err != nil {
+				if passUndecided(w, r, err, o.FailOpen, o.OnError) {
+					next.ServeHTTP(w, r)
+				}
+				return
+			}
+			showLimit(w.Header(), KeyStanding{Limit: a.Limit, Remaining: a.Remaining, ResetAt: a.ResetAt, RetryAfter: a.RetryAfter}, !a.Allowed)
+			if !a.Allowed {
+				refuse(w, codeLimited, "the limit has no room for this request")
+				return
+			}
+			next.ServeHTTP(w, r)
+		})
+	}
+}
+
+// readCredential returns the request's credential, or refuses the request.
+func readCredential(w http.ResponseWriter, r *http.Request) (string, bool) {
+	key, token := r.Header.Get("X-API-Key"), ""
+	if scheme, rest, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
+		token = strings.TrimSpace(rest)
+	}
+	switch credential := cmp.Or(key, token); {
+	case credential == "":
+		refuse(w, "authentication_required", "send a credential in X-API-Key or Authorization: Bearer")
+	case token != "" && token != credential:
+		refuse(w, "invalid_request", "X-API-Key and Authorization hold different credentials")
+	case len(credential) > maxCredentialBytes:
+		refuse(w, "invalid_credential", "the credential is too long")
+	default:
+		return credential, true
+	}
+	return "", false
+}
+
+// passUndecided reports whether a request without a verdict may pass, and otherwise refuses it. A refusal of the service's own
+// key never opens the door, because anybody can use up that key's limit.
+func passUndecided(w http.ResponseWriter, r *http.Request, err error, failOpen bool, onError func(*http.Request, error)) bool {
+	pass := failOpen && errors.Is(err, ErrUnavailable) && r.Context().Err() == nil // a client may have chosen the deadline
+	switch {
+	case errors.Is(err, context.Canceled): // the client has hung up
+	case onError != nil:
+		onError(r, err)
+	default:
+		slog.ErrorContext(r.Context(), "no verdict from Sluice", "error", err, "admitted", pass)
+	}
+	if !pass {
+		refuse(w, "cluster_unavailable", "the request cannot be checked now")
+	}
+	return pass
+}
+
+// showLimit sets the limit headers. Of several limits on one request, they show the one that refused, or the tightest.
+func showLimit(h http.Header, s KeyStanding, refused bool) {
+	if shown, err := strconv.ParseInt(h.Get("X-RateLimit-Remaining"), 10, 64); err == nil && shown < s.Remaining && !refused {
+		return
+	}
+	h.Set("X-RateLimit-Limit", strconv.FormatInt(s.Limit, 10))
+	h.Set("X-RateLimit-Remaining", strconv.FormatInt(s.Remaining, 10))
+	h.Set("X-RateLimit-Reset", strconv.FormatInt(s.ResetAt.Unix(), 10))
+	if s.RetryAfter > 0 {
+		h.Set("Retry-After", strconv.FormatInt(s.RetryAfter, 10))
+	}
+}
+
+func refuse(w http.ResponseWriter, code, detail string) {
+	h, status := w.Header(), http.StatusUnauthorized
+	switch code {
+	case "invalid_request":
+		status = http.StatusBadRequest
+	case "authentication_required":
+		h.Set("WWW-Authenticate", "Bearer")
+	case "insufficient_scope":
+		status = http.StatusForbidden
+		h.Set("WWW-Authenticate", `Bearer error="insufficient_scope"`)
+	case "forbidden", "network_not_allowed":
+		status = http.StatusForbidden
+	case codeLimited:
+		status = http.StatusTooManyRequests
+	case "cluster_unavailable", "overloaded", "issuer_unavailable":
+		status = http.StatusServiceUnavailable
+		h.Set("Retry-After", "1")
+	default:
+		h.Set("WWW-Authenticate", `Bearer error="invalid_token"`)
+	}
+	h.Set("Content-Type", "application/problem+json")
+	w.WriteHeader(status)
+	// An error says only that the client has gone.
+	_ = json.NewEncoder(w).Encode(map[string]any{"title": http.StatusText(status), "status": status, "code": code, "detail": detail})
+}

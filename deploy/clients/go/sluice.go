@@ -1,0 +1,96 @@
+// Package sluice is the client of a Sluice cluster: it verifies credentials, checks limits and manages API keys.
+//
+// Start with [New]. [Client.Authenticate] and [Client.Limit] are middleware for net/http.
+//
+// A refused credential or check is an answer, not an error: read Valid or Allowed. If Sluice refuses the call itself, the error
+// is a [*Problem]. If no node can decide, the error is [ErrUnavailable].
+//
+// A client stays with one node until that node fails, and then repeats the call at the next one. If an answer is lost, a
+// verification or check can therefore spend twice. A charge after the answer is not repeated then, and a key is never created
+// or rotated twice. Nothing is cached, so a revocation holds as soon as the node knows it.
+//
+// The types of requests and answers are generated. A field with its zero value is left out of a request, and null in an answer
+// becomes the zero value.
+package sluice
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// DefaultTimeout is the default of [Config.Timeout].
+const DefaultTimeout = 2 * time.Second
+
+// ErrUnavailable means that every attempt ended with a network error, a time-out or a status of 500 or above.
+// The call may have had its effect.
+var ErrUnavailable = errors.New("sluice: no node can decide")
+
+// Config configures a [Client].
+type Config struct {
+	// Nodes are the URLs of public listeners, in the order in which they are tried, or the URL of a load balancer.
+	Nodes []string
+	// Key is the service's own API key. Each call spends one unit of its limit.
+	Key string
+	// Timeout bounds one attempt. A call makes at most one attempt per node, or two if there is only one URL.
+	// An attempt to create or rotate a key gets at least ten seconds.
+	Timeout time.Duration
+	// Transport is optional. Set it for a private certificate authority or for tracing.
+	Transport http.RoundTripper
+}
+
+// Client calls a cluster. It is safe for concurrent use, and keeps connections open: make one and share it.
+type Client struct {
+	nodes   []string
+	key     string
+	timeout time.Duration
+	http    *http.Client
+	current atomic.Int64 // index of the node that is asked first
+}
+
+// New returns a client, or says what is wrong with cfg. It does not connect.
+func New(cfg Config) (*Client, error) {
+	c := &Client{key: strings.TrimSpace(cfg.Key), timeout: cmp.Or(cfg.Timeout, DefaultTimeout)}
+	switch {
+	case len(cfg.Nodes) == 0:
+		return nil, errors.New("sluice: Nodes needs at least one URL")
+	case c.key == "" || strings.ContainsFunc(c.key, func(r rune) bool { return r <= ' ' || r > '~' }):
+		return nil, errors.New("sluice: Key must be the service's API key")
+	case c.timeout < time.Millisecond:
+		return nil, errors.New("sluice: Timeout must be at least time.Millisecond")
+	}
+	for i, node := range cfg.Nodes {
+		u, err := url.Parse(strings.TrimSpace(node))
+		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || strings.ContainsAny(node, "?#") {
+			return nil, fmt.Errorf("sluice: Nodes[%d] must be a URL such as https://sluice.example.com, without user or query", i)
+		}
+		c.nodes = append(c.nodes, strings.TrimRight(u.String(), "/"))
+	}
+	if cfg.Transport == nil {
+		// The default transport keeps two idle connections, too few for a call per request. A node closes them after 75 s.
+		cfg.Transport = &http.Transport{Proxy: http.ProxyFromEnvironment, MaxIdleConnsPerHost: 256, IdleConnTimeout: time.Minute}
+	}
+	c.http = &http.Client{
+		Transport: cfg.Transport,
+		// A redirect would take the key and the customers' credentials elsewhere.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	return c, nil
+}
+
+// Error describes the problem for people. Programs decide by Code, which is empty if the answer came from a proxy.
+func (p *Problem) Error() string {
+	text := fmt.Sprintf("sluice: %d %s: %s", p.Status, cmp.Or(p.Code, p.Title), p.Detail)
+	for _, e := range p.Errors {
+		text += "; " + e.Field + " " + e.Detail
+	}
+	if p.Code == codeLimited {
+		text += " (this concerns the service's own key: if it is valid, raise its limit with `sluice key set-limit`)"
+	}
+	return text
+}

@@ -1,0 +1,59 @@
+// Writes the schemas that the clients use into a directory, as one OpenAPI document for each language's generator.
+
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+
+const source = join(import.meta.dirname, "../../authapi/openapi");
+const parts = readdirSync(source).map((name) => JSON.parse(readFileSync(join(source, name), "utf8")));
+const operations = parts.flatMap((part) => Object.values(part.paths ?? {})).flatMap(Object.values);
+const operation = (id) => operations.find((o) => o.operationId === id);
+const body = (id) => operation(id).requestBody.content["application/json"].schema;
+const mapValues = (object, f) => Object.fromEntries(Object.entries(object).map(([name, value]) => [name, f(value, name)]));
+
+// The document has no names for these.
+const filters = operation("listKeys").parameters.map((p) => [p.name, { ...p.schema, description: p.description }]);
+const unnamed = {
+  KeyCreation: body("createKey"),
+  KeyUpdate: body("updateKey"),
+  KeyRotation: body("rotateKey"),
+  KeyFilter: { type: "object", properties: Object.fromEntries(filters) },
+};
+const all = Object.assign({}, ...parts.map((part) => part.components?.schemas), unnamed);
+
+const roots = ["KeyChecks", "KeyVerdicts", "LimitChecks", "LimitAnswers", "NewAPIKey", "APIKeyList", "RotatedKey", "Problem"];
+const used = new Set([...roots, ...Object.keys(unnamed)]);
+for (const name of used) {
+  for (const [, other] of JSON.stringify(all[name]).matchAll(/#\/components\/schemas\/(\w+)/g)) used.add(other);
+}
+const schemas = Object.fromEntries([...used].sort().map((name) => [name, all[name]]));
+
+// In Go a zero value stands for null and for a field that is left out. For these fields, zero means something else.
+const pointers = /\.(enabled|expired)$|^LimitCheck\.cost$/;
+const goTypes = { string: "string", "date-time": "time.Time", array: "[]string", object: "map[string]string" };
+
+function goField(parent, name, { oneOf, enum: values, ...field }) {
+  const optional = !schemas[parent].required?.includes(name);
+  const types = (oneOf ?? [field]).flatMap((variant) => variant.type ?? "object");
+  const named = oneOf?.[0].$ref.split("/").at(-1);
+  field.type = types[0];
+  if (name === "error") field["x-go-name"] = "OAuthError"; // Error is a method of Problem
+  if (field.type === "integer") field.format = "int64";
+  if (values) field.description = `One of ${values.filter(Boolean).join(", ")}. ${field.description ?? ""}`.trim();
+  if (parent === "KeyUpdate" && types.includes("null")) {
+    field["x-go-type"] = `Change[${named ?? goTypes[field.format ?? field.type]}]`;
+  } else if (named) {
+    field["x-go-type"] = `*${named}`;
+  }
+  return { ...field, "x-omitempty": false, "x-omitzero": optional, "x-go-type-skip-optional-pointer": !pointers.test(`${parent}.${name}`) };
+}
+
+function write(file, schemas) {
+  const document = { openapi: "3.1.0", info: { title: "Sluice", version: "1" }, paths: {}, components: { schemas } };
+  writeFileSync(join(process.argv[2], file), JSON.stringify(document));
+}
+
+write("typescript.json", schemas);
+write("go.json", mapValues(schemas, (schema, parent) => ({
+  ...schema,
+  properties: mapValues(schema.properties, (field, name) => goField(parent, name, field)),
+})));

@@ -1,0 +1,104 @@
+// What the middleware does, apart from any framework.
+
+import { type IncomingHttpHeaders, STATUS_CODES } from "node:http";
+import { isIP } from "node:net";
+import type { Sluice } from "./client.js";
+import { UnavailableError } from "./errors.js";
+import type { KeyStanding, KeyVerdict, LimitCheck } from "./types.gen.js";
+
+export interface FailureOptions {
+  /**
+   * Lets requests pass unchecked while no node can decide. With `authenticate`, ANY credential then passes, and `request.sluice`
+   * stays undefined. Other errors are always answered with 503.
+   */
+  failOpen?: boolean;
+  /** Is told why a request got no verdict. The default is `console.error`. */
+  onError?: (error: unknown) => void;
+}
+
+export interface AuthOptions extends FailureOptions {
+  /** The required scopes, separated by spaces. */
+  scope?: string;
+  /** What a request spends from the credential's limit; 1 by default. */
+  cost?: number;
+}
+
+/** A request passes unless there is a refusal. */
+export interface Decision {
+  caller?: KeyVerdict;
+  standing?: KeyStanding | null;
+  refusal?: { title?: string; status: number; code: string; detail: string | null };
+}
+
+// This keeps a call below Sluice's 64 KiB even if every character is escaped. A node may reset the connection of a larger call,
+// and a request must not be able to make the cluster look unavailable.
+const maxCredentialLength = 10_000;
+
+const statuses: Record<string, number> = {
+  invalid_request: 400,
+  forbidden: 403,
+  insufficient_scope: 403,
+  network_not_allowed: 403,
+  rate_limit_exceeded: 429,
+  cluster_unavailable: 503,
+  issuer_unavailable: 503,
+  overloaded: 503,
+};
+
+function refuse(code: string, detail: string | null, standing?: KeyStanding | null): Decision {
+  const status = statuses[code] ?? 401;
+  return { standing, refusal: { title: STATUS_CODES[status], status, code, detail } };
+}
+
+/** A refusal of the service's own key never opens the door, because anybody can use up that key's limit. */
+export function withoutVerdict(error: unknown, { failOpen, onError = (e) => console.error(String(e)) }: FailureOptions): Decision {
+  onError(error);
+  return failOpen === true && error instanceof UnavailableError ? {} : refuse("cluster_unavailable", "the request cannot be checked now");
+}
+
+export async function byCredential(
+  sluice: Sluice,
+  { headers, ip = "" }: { headers: IncomingHttpHeaders; ip?: string },
+  options: AuthOptions,
+): Promise<Decision> {
+  const token = /^Bearer (.*)/i.exec(headers.authorization ?? "")?.[1].trim();
+  const credential = headers["x-api-key"]?.toString() || token;
+  if (!credential) return refuse("authentication_required", "send a credential in X-API-Key or Authorization: Bearer");
+  if (token && token !== credential) return refuse("invalid_request", "X-API-Key and Authorization hold different credentials");
+  if (credential.length > maxCredentialLength) return refuse("invalid_credential", "the credential is too long");
+  const [address] = ip.split("%"); // behind a proxy, ip is the text of a header
+  try {
+    const verdict = await sluice.verify({ credential, scope: options.scope, cost: options.cost, ip: isIP(address) ? address : undefined });
+    return verdict.valid ? { caller: verdict, standing: verdict.rate_limit } : refuse(verdict.code, verdict.detail, verdict.rate_limit);
+  } catch (error) {
+    return withoutVerdict(error, options);
+  }
+}
+
+export async function byLimit(sluice: Sluice, check: LimitCheck, options: FailureOptions): Promise<Decision> {
+  try {
+    const standing = await sluice.check(check);
+    return standing.allowed ? { standing } : refuse("rate_limit_exceeded", "the limit has no room for this request", standing);
+  } catch (error) {
+    return withoutVerdict(error, options);
+  }
+}
+
+/** Returns the headers to add. Of several limits on one request, they show the one that refused, or the tightest. */
+export function headersOf({ standing, refusal }: Decision, response: { getHeader(name: string): unknown }): Record<string, string> {
+  const headers: Record<string, string> = {};
+  const shown = Number(response.getHeader("X-RateLimit-Remaining") ?? Infinity);
+  if (standing && (standing.remaining <= shown || refusal?.status === 429)) {
+    headers["X-RateLimit-Limit"] = String(standing.limit);
+    headers["X-RateLimit-Remaining"] = String(standing.remaining);
+    headers["X-RateLimit-Reset"] = String(Math.ceil(Date.parse(standing.reset_at) / 1000));
+    if (standing.retry_after > 0) headers["Retry-After"] = String(standing.retry_after);
+  }
+  if (!refusal) return headers;
+  headers["Content-Type"] = "application/problem+json";
+  if (refusal.code === "authentication_required") headers["WWW-Authenticate"] = "Bearer";
+  else if (refusal.code === "insufficient_scope") headers["WWW-Authenticate"] = 'Bearer error="insufficient_scope"';
+  else if (refusal.status === 401) headers["WWW-Authenticate"] = 'Bearer error="invalid_token"';
+  else if (refusal.status === 503) headers["Retry-After"] = "1";
+  return headers;
+}

@@ -1,0 +1,30 @@
+import type { Problem } from "./types.gen.js";
+
+/** Sluice has refused the call itself: the service's key, its scopes or its limit, or the input. */
+export class SluiceError extends Error {
+  override readonly name = "SluiceError";
+  /** Stable: decide by this. It is empty if the answer came from a proxy. */
+  readonly code: string;
+  // The status stays in here. Express and Fastify would send an error's own status to the service's client.
+  readonly problem: Problem;
+
+  constructor(problem: Problem) {
+    let text = `sluice: ${problem.status} ${problem.code || problem.title}: ${problem.detail}`;
+    for (const { field, detail } of problem.errors ?? []) text += `; ${field} ${detail}`;
+    if (problem.code === "rate_limit_exceeded") {
+      text += " (this concerns the service's own key: if it is valid, raise its limit with `sluice key set-limit`)";
+    }
+    super(text);
+    this.code = problem.code;
+    this.problem = problem;
+  }
+}
+
+/** Every attempt ended with a network error, a time-out or a status of 500 or above. The call may have had its effect. */
+export class UnavailableError extends AggregateError {
+  override readonly name = "UnavailableError";
+
+  constructor(failures: Error[]) {
+    super(failures, `sluice: no node can decide; ${failures.map((failure) => failure.message).join("; ")}`);
+  }
+}

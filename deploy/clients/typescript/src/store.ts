@@ -1,0 +1,98 @@
+import type { Sluice } from "./client.js";
+import { type FailureOptions, withoutVerdict } from "./decide.js";
+import type { LimitCheck } from "./types.gen.js";
+
+export interface StoreOptions extends FailureOptions {
+  /** Stands before every key; `rl:` by default. Limiters with the same prefix and window share their counts. */
+  prefix?: string;
+  /** `sliding_window` by default. */
+  algorithm?: LimitCheck["algorithm"];
+}
+
+/** What the store reads of the options of express-rate-limit. */
+interface LimiterOptions {
+  windowMs: number;
+  limit: unknown;
+  skipFailedRequests?: boolean;
+  skipSuccessfulRequests?: boolean;
+}
+
+interface Hits {
+  totalHits: number;
+  resetTime: Date;
+}
+
+const maxWindowSeconds = 31 * 24 * 3600;
+
+/**
+ * A store for express-rate-limit. Sluice decides, and the store reports a count that makes the limiter agree. So the limit holds
+ * over all processes and nodes, and refused requests do not count.
+ *
+ * Sluice needs the limit before it counts, and gives no hits back. So a function as `limit`, `skipFailedRequests`,
+ * `skipSuccessfulRequests` and `resetKey` are errors. Prefer `failOpen` to `passOnStoreError`, which also admits everything once
+ * the service's own key has used up its limit.
+ */
+export class SluiceStore {
+  readonly localKeys = false;
+  readonly prefix: string;
+  readonly #sluice: Sluice;
+  readonly #options: StoreOptions;
+  #limiter?: LimiterOptions;
+
+  constructor(sluice: Sluice, options: StoreOptions = {}) {
+    this.prefix = options.prefix ?? "rl:";
+    this.#sluice = sluice;
+    this.#options = options;
+  }
+
+  init(limiter: LimiterOptions): void {
+    this.#limiter = limiter;
+    this.#checkOf("");
+  }
+
+  async increment(key: string): Promise<Hits> {
+    const check = this.#checkOf(key);
+    try {
+      const { allowed, limit, remaining, reset_at } = await this.#sluice.check(check);
+      return { totalHits: allowed ? Math.max(limit - remaining, 1) : check.limit + 1, resetTime: new Date(reset_at) };
+    } catch (error) {
+      const { refusal } = withoutVerdict(error, this.#options);
+      if (!refusal) return { totalHits: 1, resetTime: new Date(Date.now() + check.window_seconds * 1000) };
+      // Express answers with the status and headers of an error.
+      throw Object.assign(new Error(String(refusal.detail)), { status: refusal.status, headers: { "Retry-After": "1" } });
+    }
+  }
+
+  async get(key: string): Promise<Hits> {
+    const { limit, remaining, reset_at } = await this.#sluice.check({ ...this.#checkOf(key), cost: 0 });
+    return { totalHits: limit - remaining, resetTime: new Date(reset_at) };
+  }
+
+  async decrement(_key: string): Promise<void> {
+    throw new Error("SluiceStore: hits cannot be given back");
+  }
+
+  async resetKey(_key: string): Promise<void> {
+    throw new Error("SluiceStore: only an operator can reset a key, with `sluice limits reset`");
+  }
+
+  // express-rate-limit only logs an error of init. So every request checks the options, and none is limited by another rule.
+  #checkOf(key: string) {
+    if (!this.#limiter) throw new TypeError("SluiceStore: pass the store to rateLimit() first");
+    const { limit, windowMs, skipFailedRequests, skipSuccessfulRequests } = this.#limiter;
+    const seconds = windowMs / 1000;
+    if (typeof limit !== "number" || !Number.isInteger(limit) || limit < 0) {
+      throw new TypeError("SluiceStore: limit must be a whole number; if it depends on the request, use this package's middleware limit()");
+    }
+    if (!Number.isInteger(seconds) || seconds < 1 || seconds > maxWindowSeconds) {
+      throw new TypeError("SluiceStore: windowMs must be a multiple of 1000, from a second to 31 days");
+    }
+    if (skipFailedRequests || skipSuccessfulRequests) {
+      throw new TypeError(
+        "SluiceStore: skipFailedRequests and skipSuccessfulRequests are not supported; " +
+          'call check() with cost: 0 before the work, and with charge: "after" for requests that count',
+      );
+    }
+    return { key: this.prefix + key, limit, window_seconds: seconds, algorithm: this.#options.algorithm };
+  }
+}

@@ -1,0 +1,124 @@
+import { SluiceError, UnavailableError } from "./errors.js";
+
+export interface SluiceOptions {
+  /** The URLs of public listeners, in the order in which they are tried, or the URL of a load balancer. */
+  nodes: readonly string[];
+  /** The service's own API key. Each call spends one unit of its limit. */
+  key: string;
+  /**
+   * Bounds one attempt; 2000 by default. A call makes at most one attempt per node, or two if there is only one URL.
+   * An attempt to create or rotate a key gets at least ten seconds.
+   */
+  timeoutMs?: number;
+  /** Replaces the global fetch, for a private certificate authority or for tracing. */
+  fetch?: typeof fetch;
+}
+
+export interface CallOptions {
+  /** Ends the call, which then rejects with the signal's reason. */
+  signal?: AbortSignal;
+}
+
+interface Call extends CallOptions {
+  body?: unknown;
+  idempotencyKey?: string;
+  /** Repeat the call only after a failure that certainly had no effect. */
+  atMostOnce?: boolean;
+}
+
+// The least time for an answer with a new secret. The node may wait for an election, and a client that gave up meanwhile would
+// never learn the secret.
+const secretTimeoutMs = 10_000;
+
+/** Sends calls to one node until that node fails, and then to the next. */
+export class Transport {
+  readonly #nodes: string[];
+  readonly #key: string;
+  readonly #timeoutMs: number;
+  readonly #fetch?: typeof fetch;
+  #current = 0;
+
+  constructor({ nodes, key, timeoutMs = 2000, fetch }: SluiceOptions) {
+    if (!Array.isArray(nodes) || nodes.length === 0) throw new TypeError("sluice: nodes must be an array of at least one URL");
+    if (typeof key !== "string" || !/^[!-~]+$/.test(key.trim())) throw new TypeError("sluice: key must be the service's API key");
+    if (!Number.isInteger(timeoutMs) || timeoutMs < 1 || timeoutMs >= 2 ** 31) {
+      throw new TypeError("sluice: timeoutMs must be a whole number from 1 to 2147483647");
+    }
+    this.#nodes = nodes.map(baseURL);
+    this.#key = key.trim();
+    this.#timeoutMs = timeoutMs;
+    this.#fetch = fetch;
+  }
+
+  async send<Answer>(method: string, path: string, { body, idempotencyKey, atMostOnce, signal }: Call): Promise<Answer> {
+    signal?.throwIfAborted();
+    const headers: Record<string, string> = { "X-API-Key": this.#key };
+    if (body !== undefined) headers["Content-Type"] = "application/json";
+    if (idempotencyKey) headers["Idempotency-Key"] = idempotencyKey;
+    // A redirect would take the key and the customers' credentials elsewhere.
+    const request: RequestInit = { method, headers, body: JSON.stringify(body), redirect: "manual" };
+    const timeoutMs = Math.max(this.#timeoutMs, idempotencyKey ? secretTimeoutMs : 0);
+
+    const failures: Error[] = [];
+    const first = this.#current;
+    const count = this.#nodes.length;
+    for (let i = 0; i < Math.max(count, 2); i++) {
+      const at = (first + i) % count;
+      try {
+        return (await this.#attempt(`${this.#nodes[at]}/api/v1${path}`, request, timeoutMs, signal)) as Answer;
+      } catch (error) {
+        // If an earlier attempt is still in flight, the call is not refused: its result is unknown.
+        if (error instanceof SluiceError && error.problem.status < 500 && error.code !== "idempotency_key_in_use") throw error;
+        // The caller's time-out counts as the node's failure. Otherwise short time-outs would never leave a silent node.
+        const cancelled = signal?.aborted && signal.reason?.name !== "TimeoutError";
+        if (!cancelled && this.#current === at) this.#current = (at + 1) % count;
+        signal?.throwIfAborted();
+        const cause = (error instanceof Error && error.cause) || error; // fetch itself says only "fetch failed"
+        failures.push(new Error(`${this.#nodes[at]}: ${cause instanceof AggregateError ? cause.errors : cause}`, { cause }));
+        if (atMostOnce && !hadNoEffect(cause)) break;
+      }
+    }
+    throw new UnavailableError(failures);
+  }
+
+  async #attempt(url: string, request: RequestInit, timeoutMs: number, signal?: AbortSignal): Promise<unknown> {
+    const attempt = new AbortController();
+    const abort = () => attempt.abort(new Error(`no answer within ${timeoutMs} ms`));
+    const timer = setTimeout(abort, timeoutMs);
+    signal?.addEventListener("abort", abort);
+    try {
+      const response = await (this.#fetch ?? fetch)(url, { ...request, signal: attempt.signal });
+      const { ok, status, statusText: title } = response;
+      if (status === 204 && request.method === "DELETE") return undefined;
+      const answer = parseJSON(await response.text());
+      if (ok && answer) return answer;
+      const foreign = { type: "about:blank", title, code: "", detail: "the answer is not from Sluice's API", request_id: "" };
+      throw new SluiceError({ ...(answer?.code && answer.request_id ? answer : foreign), status });
+    } finally {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", abort);
+    }
+  }
+}
+
+function baseURL(node: string, index: number): string {
+  const url = URL.canParse(node) ? new URL(node) : undefined;
+  if (!url || !/^https?:$/.test(url.protocol) || url.href !== url.origin + url.pathname) {
+    throw new TypeError(`sluice: nodes[${index}] must be a URL such as https://sluice.example.com, without user or query`);
+  }
+  return url.href.replace(/\/+$/, "");
+}
+
+function parseJSON(text: string) {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
+function hadNoEffect(error: unknown): boolean {
+  if (error instanceof SluiceError) return error.problem.status === 503 && error.code !== "";
+  if (error instanceof AggregateError) return error.errors.every(hadNoEffect); // a name with several addresses
+  return error instanceof Error && "syscall" in error && (error.syscall === "connect" || error.syscall === "getaddrinfo");
+}
