@@ -113,12 +113,13 @@ type rankMemo struct {
 
 // ask is how a bucket's requests for shares stand. Times are monotonic.
 type ask struct {
-	quietTo int64    // no share is asked for ahead of need before it
-	waiting int64    // grains that requests wait for
-	byPart  [2]int64 // of these, in even and in odd parts
-	queued  int
-	waiters *waiter
-	missed  bool // an answer brought less than its sender was believed to have
+	quietTo   int64    // no share is asked for ahead of need before it
+	waiting   int64    // grains that requests wait for
+	byPart    [2]int64 // of these, in even and in odd parts
+	queued    int
+	overdueAt int64 // when a living peer's answer was last found overdue
+	waiters   *waiter
+	missed    bool // an answer brought less than its sender was believed to have
 	// Of searches (stranded.go): how many failed in a row, when the last one was, and when the next search and repetition may be.
 	vain                               uint8
 	searchedAt, searchFrom, repeatFrom int64
@@ -126,11 +127,11 @@ type ask struct {
 
 // waiter is a request that waits for shares. The shell wakes it over ch.
 type waiter struct {
+	patience
 	ch         chan struct{}
 	probe      bool // it only wants to know whether there would be something to wait for
 	woken      bool
 	waited     bool  // it was left with a bucket
-	keeps      bool  // its client seems to keep the limit
 	guest      bool  // this node has no share in the window: see guest.go
 	units      int64 // grains
 	part       int64
@@ -167,6 +168,19 @@ func (b *bucket) dropWaiter(w *waiter) {
 	b.ask.byPart[w.part&1] -= w.units
 	b.ask.queued--
 	w.on, w.next, w.prev = nil, nil, nil
+	select { // it may have been woken while its timer went off
+	case <-w.ch:
+	default:
+	}
+}
+
+// awaits reports whether a request waits in part n.
+func (b *bucket) awaits(n int64) bool {
+	w := b.ask.waiters
+	for w != nil && w.part != n {
+		w = w.next
+	}
+	return w != nil
 }
 
 // wake lets every waiter look again. They stay in the queue until they do, so that the first one asks for all.

@@ -93,7 +93,7 @@ func TestExplain_AddsUp(t *testing.T) {
 			c.move(t, at)
 			passes := func() error {
 				for i := range c.names {
-					if o, _ := takePatient(c.node(i), rule, "s", 1); o == Admitted {
+					if o, _ := take(c.node(i), rule, "s", 1); o == Admitted {
 						return nil
 					}
 				}

@@ -21,7 +21,7 @@ func TestReset_FullLimitOnEveryNode(t *testing.T) {
 			}
 			passed := 0
 			for i := range 30 {
-				if o, _ := takePatient(c.node(i%3), rule, "s", 1); o == Admitted {
+				if o, _ := take(c.node(i%3), rule, "s", 1); o == Admitted {
 					passed++
 				}
 			}
@@ -48,7 +48,7 @@ func TestReset_LateNode(t *testing.T) {
 	c.resetOn(c.node(0).Bucket("p", rule, []byte("s")), 5, 2)
 	passed := [3]int{}
 	for i := range 300 {
-		if o, _ := takePatient(c.node(i%3), rule, "s", 1); o == Admitted {
+		if o, _ := take(c.node(i%3), rule, "s", 1); o == Admitted {
 			passed[i%3]++
 		}
 	}
@@ -59,7 +59,7 @@ func TestReset_LateNode(t *testing.T) {
 	c.resetOn(c.node(0).Bucket("p", rule, []byte("s")), 5, 3)
 	more := 0
 	for i := range 90 {
-		if o, _ := takePatient(c.node(i%3), rule, "s", 1); o == Admitted {
+		if o, _ := take(c.node(i%3), rule, "s", 1); o == Admitted {
 			more++
 		}
 	}

@@ -6,15 +6,11 @@ import (
 )
 
 // A node that joins in the middle of a window has no share in that window. Its first request for a bucket needs units that other nodes
-// hold. If most of the limit is believed to be left, the client has not asked for too much. Then the request waits longer than others do:
-// for an answer from a busy machine, or for the heir of a node that leaves.
+// hold. If most of the limit is believed to be left, the client has not asked for too much. Then the request waits for up to longWait even
+// if peers answer promptly: the heir of a node that leaves may be about to get the units.
 
-const (
-	// guestWait is the longest time that such a request waits.
-	guestWait = 500 * time.Millisecond
-	// guestHeard is the longest silence, in nanoseconds, of the holder that was heard last. After it no answer is expected.
-	guestHeard = int64(time.Second)
-)
+// guestHeard is the longest silence, in nanoseconds, of the holder that was heard last. After it no answer is expected.
+const guestHeard = int64(time.Second)
 
 // guest reports whether this node has no place in a roster of the run up to part n and never held anything of b there, while living nodes are
 // believed to hold at least half of the limit and enough for c.

@@ -7,35 +7,32 @@ import (
 )
 
 // A node that joined in the midst of a window has nothing there. Its first request passes, though an answer takes longer than requests
-// wait for shares, and though this machine wakes them late: most of the limit is there.
+// wait for shares: most of the limit is there.
 func TestGuest_FirstRequestPasses(t *testing.T) {
 	t.Parallel()
-	for _, late := range []time.Duration{0, time.Minute} {
-		c := openCluster(t, 1, nil)
-		c.delay = 20 * time.Millisecond
-		c.names = append(c.names, "guest")
-		c.state = State{HorizonMillis: testStart + 7_200_000, Rosters: []Roster{
-			{Index: 1, Nodes: c.names[:1]}, {Index: 2, FromMillis: testStart + 7_200_000, Nodes: c.names},
-		}}
-		c.node(0).SetState(c.state)
-		guest := c.open(t, 1, nil)
-		guest.lateness.note(guest.instant().mono, late)
-		rule := Rule{Limit: 1000, Window: 3600, Algorithm: SlidingWindow}
-		if o, v := take(guest, rule, "s", 1); o != Admitted {
-			t.Errorf("woken %v late: the first request: %v %+v", late, o, v)
+	c := openCluster(t, 1, nil)
+	c.delay = 20 * time.Millisecond
+	c.names = append(c.names, "guest")
+	c.state = State{HorizonMillis: testStart + 7_200_000, Rosters: []Roster{
+		{Index: 1, Nodes: c.names[:1]}, {Index: 2, FromMillis: testStart + 7_200_000, Nodes: c.names},
+	}}
+	c.node(0).SetState(c.state)
+	guest := c.open(t, 1, nil)
+	rule := Rule{Limit: 1000, Window: 3600, Algorithm: SlidingWindow}
+	if o, v := take(guest, rule, "s", 1); o != Admitted {
+		t.Errorf("the first request: %v %+v", o, v)
+	}
+	// What is used up is refused as soon as that is known.
+	take(c.node(0), rule, "used", 1000)
+	waitFor(t, "the news", func() error {
+		if v := guest.Peek(Charge{Bucket: guest.Bucket("p", rule, []byte("used")), Rule: rule, Cost: 1}); v.Outcome == Admitted {
+			return errors.New("it counts on the others")
 		}
-		// What is used up is refused as soon as that is known.
-		take(c.node(0), rule, "used", 1000)
-		waitFor(t, "the news", func() error {
-			if v := guest.Peek(Charge{Bucket: guest.Bucket("p", rule, []byte("used")), Rule: rule, Cost: 1}); v.Outcome == Admitted {
-				return errors.New("it counts on the others")
-			}
-			return nil
-		})
-		waits := guest.Stats().Waits
-		if o, v := take(guest, rule, "used", 1); o != Refused || guest.Stats().Waits != waits {
-			t.Errorf("nothing is left: %v %+v", o, v)
-		}
+		return nil
+	})
+	waits := guest.Stats().Waits
+	if o, v := take(guest, rule, "used", 1); o != Refused || guest.Stats().Waits != waits {
+		t.Errorf("nothing is left: %v %+v", o, v)
 	}
 }
 

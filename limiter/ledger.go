@@ -216,7 +216,7 @@ func (l *ledger) unlock(mask uint64) {
 
 // take charges all or none and fills verdicts. If shares that others are believed to hold would let the request pass, and w is
 // not nil, it asks for them, leaves w with the first bucket that lacks some and returns pending: the caller takes again when w
-// is woken, or after a while, and at last with a nil w. w must be one that no other call uses.
+// is woken, or after a while, and at last, after leave, with a nil w. w must be one that no other call uses.
 func (l *ledger) take(t instant, charges []Charge, verdicts []Verdict, w *waiter, out *outbox) (outcome Outcome, pending bool) {
 	if len(charges) == 1 {
 		return l.takeLocked(t, charges, verdicts, w, out, 1<<shardOf(&charges[0].Bucket))
@@ -236,6 +236,9 @@ func (l *ledger) takeLocked(t instant, charges []Charge, verdicts []Verdict, w *
 		sh.mu.Lock()
 		l.advance(sh, t.ms)
 		closed = closed || sh.closed
+	}
+	if w != nil && w.on != nil { // only now, or what came for it could be given away first
+		w.on.dropWaiter(w)
 	}
 	if closed {
 		l.unlock(mask)
@@ -454,6 +457,9 @@ func (l *ledger) report(v *view, c *Charge, verdict *Verdict, t instant, whole O
 		verdict.Remaining = min(left, c.Cost-1)
 		st := l.stand(sh, v, b, n, c.Rule.Limit, t)
 		at = max(l.retryMillis(sh, v, b, &st, c.Rule.Limit, c.Cost*grains, t), t.ms+1)
+		if left >= c.Cost && b.ask.overdueAt != 0 && t.mono-b.ask.overdueAt < longWait {
+			at = t.ms + 1 // units on their way are in no node's counters
+		}
 		why = l.whyRefused(v, b, c, &st, t, last)
 	default:
 		verdict.Remaining = l.remaining(sh, v, b, n, c.Rule.Limit)

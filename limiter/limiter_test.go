@@ -119,18 +119,6 @@ func take(l *Limiter, rule Rule, subject string, cost int64) (Outcome, Verdict) 
 	return l.Take(c[:], v[:]), v[0]
 }
 
-// takePatient is take for shares that are there: on a machine too busy to answer within a wait, or to wait at all, it takes
-// again.
-func takePatient(l *Limiter, rule Rule, subject string, cost int64) (o Outcome, v Verdict) {
-	for range 100 {
-		skipped := l.waitsSkipped.Load()
-		if o, v = take(l, rule, subject, cost); o != Refused || !v.Waited && l.waitsSkipped.Load() == skipped {
-			break
-		}
-	}
-	return o, v
-}
-
 // storm sends requests at once, spread by pick, and then keeps asking until the limit is used, as long as
 // patience allows.
 func storm(t *testing.T, c *testCluster, rule Rule, requests int, patience time.Duration, pick func(i int) int) {
@@ -258,7 +246,7 @@ func TestLimiter_CostAboveAShare(t *testing.T) {
 	c := openCluster(t, 3, nil)
 	rule := Rule{Limit: 100, Window: 60, Algorithm: FixedWindow}
 	for i := range 2 {
-		if o, v := takePatient(c.node(0), rule, "s", 50); o != Admitted {
+		if o, v := take(c.node(0), rule, "s", 50); o != Admitted {
 			t.Fatalf("request %d of cost 50: %+v", i+1, v)
 		}
 	}
@@ -333,7 +321,7 @@ func TestLimiter_Headers(t *testing.T) {
 	rule := Rule{Limit: 10, Window: 60, Algorithm: SlidingWindow}
 	last := int64(10)
 	for i := range 10 {
-		o, v := takePatient(c.node(0), rule, "s", 1)
+		o, v := take(c.node(0), rule, "s", 1)
 		if o != Admitted || v.Remaining != last-1 || v.Limit != 10 || v.ResetAt != 28_333_335*60+8 || v.RetryAfter != 0 {
 			t.Fatalf("request %d: %v %+v", i, o, v)
 		}
@@ -380,7 +368,7 @@ func TestLimiter_RemainingNeverRises(t *testing.T) {
 	last := []int64{200, 200, 200}
 	for i := range 150 {
 		at := rand.IntN(3)
-		o, v := takePatient(c.node(at), rule, "s", 1)
+		o, v := take(c.node(at), rule, "s", 1)
 		if o != Admitted || v.Remaining >= last[at] || v.Remaining < 199-int64(i) {
 			t.Fatalf("request %d on node %d: %v %+v, after %d", i, at, o, v, last[at])
 		}
@@ -445,7 +433,7 @@ func TestStats_WaitsAndTransfers(t *testing.T) {
 	c := openCluster(t, 2, nil)
 	rule := Rule{Limit: 10, Window: 60, Algorithm: FixedWindow}
 	for range 10 {
-		if o, v := takePatient(c.node(0), rule, "s", 1); o != Admitted {
+		if o, v := take(c.node(0), rule, "s", 1); o != Admitted {
 			t.Fatalf("%v %+v", o, v)
 		}
 	}

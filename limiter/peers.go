@@ -22,6 +22,8 @@ type peer struct {
 	// time until which it is not asked, so that a dead node costs a few waits a second and not one for each request.
 	unanswered   atomic.Int32
 	suspectUntil atomic.Int64
+	// silence is for how long it has been asked since its last answer; silentAt is when that last grew.
+	silence, silentAt atomic.Int64
 	// ahead is by how many milliseconds its clock was ahead of ours when it was last heard, the way of the packet left
 	// out. It decides nothing but whom to ask and when.
 	ahead atomic.Int64
@@ -54,8 +56,11 @@ func (p *peer) heard(inc uint64, ahead, mono int64) {
 	}
 	for {
 		old := p.inc.Load()
-		if inc <= old || p.inc.CompareAndSwap(old, inc) {
+		if inc <= old {
 			break
+		}
+		if p.inc.CompareAndSwap(old, inc) {
+			p.answered()
 		}
 	}
 	if p.unanswered.Load() != 0 {
@@ -66,11 +71,19 @@ func (p *peer) heard(inc uint64, ahead, mono int64) {
 	}
 }
 
-// silent notes an ask that went without an answer.
-func (p *peer) silent(mono int64) {
+// answered notes that asks reach the peer. Other packets do not show that.
+func (p *peer) answered() { p.silence.Store(0) }
+
+// silent notes an ask that went without an answer. It reports whether the peer may merely be busy.
+func (p *peer) silent(mono int64) (busy bool) {
+	silence := p.silence.Add(min(max(mono-p.silentAt.Swap(mono), -longestPause), longestPause))
+	if silence < longWait && mono-max(p.heardAt.Load(), p.awaitedAt.Load()) < aliveNanos {
+		return true
+	}
 	if n := p.unanswered.Add(1); n >= suspectAfter {
 		p.suspectUntil.Store(mono + suspectNanos<<min(n-suspectAfter, 3))
 	}
+	return false
 }
 
 func (p *peer) suspect(mono int64) bool {

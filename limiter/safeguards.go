@@ -45,6 +45,7 @@ const (
 	pledgeGifts                                // gifts count towards the pledge
 	resumePledges                              // a lost window stays lost until the earlier pledges are known
 	inheritUnpledged                           // an heir gets only what a removed node has not pledged
+	awaitOverdue                               // a request waits for a busy peer; without it, clients that keep their limit are refused
 
 	safeguardsEnd // the first unused bit
 )

@@ -42,6 +42,7 @@ var without = map[safeguards]string{
 	pledgeGifts:         "gifts beyond the pledge",
 	resumePledges:       "earlier pledges unknown",
 	inheritUnpledged:    "pledges inherited",
+	awaitOverdue:        "no wait for busy peers",
 }
 
 // tokenSafeguards concern only token buckets, so they are tested with scenes.
@@ -66,6 +67,10 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 			t.Parallel()
 			if without[s] == "" {
 				t.Fatalf("safeguard %#x has no name", s)
+			}
+			if s == awaitOverdue {
+				wantFailure(t, "I6", func(seed uint64) string { return busySchedule(seed, SlidingWindow, s) })
+				return
 			}
 			plan := randomSchedule
 			if s&tokenSafeguards != 0 {
@@ -113,4 +118,15 @@ func wantMissed(t *testing.T, plan func(uint64) *schedule, change func(*simOptio
 		t.Fatalf("no schedule misses it: %s", failure)
 	}
 	t.Logf("schedule %d: %s", p.seed, failure)
+}
+
+// wantFailure expects that one of the first seeds breaks an invariant.
+func wantFailure(t *testing.T, invariant string, run func(seed uint64) string) {
+	t.Helper()
+	for seed := range uint64(1000) {
+		if kind(run(seed)) == invariant {
+			return
+		}
+	}
+	t.Fatalf("no schedule breaks %s", invariant)
 }

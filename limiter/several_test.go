@@ -131,7 +131,7 @@ func TestTryTake_NeitherWaitsNorAsks(t *testing.T) {
 	if v := l.Peek(charges[0]); v.Outcome != Admitted || v.Remaining != 4 {
 		t.Errorf("Peek beyond the share: %+v, want it to count on the others", v)
 	}
-	if o, v := takePatient(l, rule, "s", 4); o != Admitted {
+	if o, v := take(l, rule, "s", 4); o != Admitted {
 		t.Fatalf("Take beyond the share: %v %+v", o, v)
 	}
 	if o, wait := l.TryTake(charges, verdicts); o != Refused || wait || verdicts[0].RetryAfter < 1 {

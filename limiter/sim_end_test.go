@@ -45,7 +45,7 @@ func (s *sim) calmDown() {
 			s.start(n, startKeep)
 		}
 	}
-	s.tick(30) // what waits by an earlier rule gives up
+	s.endWaits() // of requests by an earlier rule
 	for i := range s.buckets {
 		s.earlier[i] = s.buckets[i].rule
 		s.inForce(i)
@@ -62,7 +62,7 @@ func (s *sim) calmDown() {
 		}
 	}
 	s.advance(2*longest + 10_000)
-	s.tick(30) // what waits gives up
+	s.tick(30)
 }
 
 // longest is how many milliseconds the longest window takes, or the token bucket that takes longest to fill by the rules that
@@ -86,6 +86,13 @@ func (s *sim) longest() (longest int64) {
 func (s *sim) tick(ms int) {
 	for range ms {
 		s.advance(1)
+	}
+}
+
+// endWaits lets time pass until no request waits.
+func (s *sim) endWaits() {
+	for s.tick(25); slices.ContainsFunc(s.nodes, func(n *simNode) bool { return !n.paused && len(n.waiting) > 0 }); {
+		s.advance(25)
 	}
 }
 

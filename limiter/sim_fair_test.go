@@ -23,13 +23,14 @@ func (s *sim) keepLimit(b int, c keeper) {
 	for i := int64(0); i < c.bursts*c.windows && s.failure == ""; i++ {
 		units := (i+1)*rule.Limit/c.bursts - i*rule.Limit/c.bursts
 		cost := max(units*int64(btoi(c.atOnce)), 1)
+		s.signsOfLife()
 		for range units / cost {
 			s.attempt(s.nodes[stay[c.pick(s, sent)%len(stay)]], s.newRequest([]int{b}, func(int64) int64 { return cost }, false))
 			sent++
 		}
 		s.runUntil(begin + (i+1)*(rule.Window*1000+c.slack)/c.bursts)
 	}
-	s.runUntil(s.now + 30)
+	s.runUntil(s.now + 600)
 	if refused := s.refused + s.undecided - before; refused > 0 {
 		s.fail("I6: %d of %d requests for %+v in %d bursts on %d nodes were refused (%d after a wait)", refused, sent, rule, c.bursts, len(stay), s.refusedLate)
 	}
@@ -55,6 +56,17 @@ func (s *sim) runUntil(to int64) {
 	}
 }
 
+// signsOfLife stands for those that runUntil skips.
+func (s *sim) signsOfLife() {
+	for _, n := range s.nodes {
+		for _, from := range s.nodes {
+			if n != from && n.up && from.up {
+				n.led.receive(s.instant(n), from.id, from.led.noNews(s.instant(from)), nil)
+			}
+		}
+	}
+}
+
 // restingSim is a connected cluster with one bucket.
 func restingSim(seed uint64, nodes int, rule Rule) *sim {
 	s := newSim(seed, simOptions{nodes: nodes, slots: 64, delay: 1, full: int(seed % 2),
@@ -66,29 +78,45 @@ func restingSim(seed uint64, nodes int, rule Rule) *sim {
 
 // fairSchedule runs a client that keeps its limit, drawn from a seed.
 func fairSchedule(seed uint64, alg Algorithm) string {
+	return keeperSchedule(seed, alg, 1, []int{1, 2, 3, 3, 5, 10, 20}, 0)
+}
+
+// busySchedule is fairSchedule on busy machines: a packet takes up to 30 ms.
+func busySchedule(seed uint64, alg Algorithm, off safeguards) string {
+	return keeperSchedule(seed, alg, 30, []int{2, 3, 3, 5}, off)
+}
+
+func keeperSchedule(seed uint64, alg Algorithm, delay int64, sizes []int, off safeguards) string {
 	g := &planner{rng: rand.New(rand.NewPCG(seed, 8))}
 	rule := Rule{Limit: int64(g.pick(1, 1, 2, 3, 5, 10, 20, 100, 1000)), Window: int64(g.pick(1, 1, 10, 60, 3600, 86_400)), Algorithm: alg}
 	c := keeper{bursts: min(int64(g.pick(1, 1, 2, 7, 100)), rule.Limit), windows: 3, atOnce: g.rng.IntN(5) == 0}
 	if alg == TokenBucket {
 		rule.Burst = rule.Limit
-		c.slack = 25 // a bucket that is full gains nothing while a request waits for it
+		c.slack = min(25*delay, longWait/1e6) // a bucket that is full gains nothing while a request waits for it
+	}
+	if alg == SlidingWindow && delay > 1 {
+		c.slack = 5 * delay // a later request may overtake one that waits, and take the units that are free first
 	}
 	name := [...]string{"one node", "round robin", "random", "two nodes", "in turn", "hopping"}[g.rng.IntN(6)]
 	if c.pick = loadPatterns[name]; c.pick == nil {
 		c.pick = func(_ *sim, i int) int { return i / int(rule.Limit) }
 	}
-	s := restingSim(seed, g.pick(1, 2, 3, 3, 5, 10, 20), rule)
+	s := restingSim(seed, g.pick(sizes...), rule)
+	s.delay = delay
+	for _, n := range s.nodes {
+		off.switchOff(n.led)
+	}
 	if s.keepLimit(0, c); s.failure == "" {
 		return ""
 	}
-	return fmt.Sprintf("client %d, %s: %s", seed, name, s.failure)
+	return fmt.Sprintf("%s; client %d, %s, delay %d", s.failure, seed, name, delay)
 }
 
 func TestLedger_NeverUnfair(t *testing.T) {
 	t.Parallel()
 	for _, alg := range []Algorithm{FixedWindow, SlidingWindow, TokenBucket} {
 		for seed := range uint64(*simSchedules / (40 + 160*btoi(raceEnabled))) {
-			if failure := fairSchedule(seed+*simFirst, alg); failure != "" {
+			if failure := fairSchedule(seed+*simFirst, alg) + busySchedule(seed+*simFirst, alg, 0); failure != "" {
 				t.Error(failure)
 			}
 		}

@@ -161,7 +161,7 @@ func (s *sim) do(st step) {
 		n.late = st.a == 1
 	case opLimit:
 		if s.buckets[st.other].rule.Algorithm == TokenBucket {
-			s.tick(25) // what waits is decided by the rule that it came under, and waits no longer
+			s.endWaits() // what waits is decided by the rule that it came under, and waits no longer
 		}
 		s.earlier[st.other] = s.buckets[st.other].rule
 		s.buckets[st.other].rule.Limit = st.a

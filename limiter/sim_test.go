@@ -470,14 +470,15 @@ func (s *sim) one(b int) *simRequest {
 func (s *sim) attempt(n *simNode, r *simRequest) Outcome {
 	w := r.w
 	r.looked = s.now
-	if s.now-r.since >= 20 {
+	if w != nil && w.waited && w.pause() == 0 {
+		n.led.leave(w, r.charges)
 		w = nil
 	}
 	t := s.instant(n)
 	t.ms -= r.stale
 	t.mono -= r.stale * 1e6
 	if r.w != nil && r.w.waited {
-		t = r.w.arrival(t)
+		t = n.led.arrival(r.w, r.charges, t)
 	}
 	for i := range r.charges {
 		c := &r.charges[i]
@@ -491,6 +492,9 @@ func (s *sim) attempt(n *simNode, r *simRequest) Outcome {
 		return 0
 	}
 	s.transmit(n, &out)
+	if pending && w.pause() == 0 {
+		return s.attempt(n, r)
+	}
 	if pending {
 		n.waiting = append(n.waiting, r)
 		return 0
@@ -509,8 +513,7 @@ func (s *sim) retry(n *simNode) {
 		if !n.up {
 			return
 		}
-		if r.w.woken || s.now-r.looked >= 5 || s.now-r.since >= 20 {
-			n.led.leave(r.w, r.charges)
+		if r.w.woken || (s.now-r.looked)*1e6 >= r.w.pause() {
 			r.stale = 0
 			s.attempt(n, r)
 		} else {

@@ -441,11 +441,11 @@ func TestPacked_KnowsEveryField(t *testing.T) {
 		{cell{}, "value inc peer out kind after"},
 		{counters{}, "n limit base wait lost weighted vague ages parts"},
 		{known{}, "peer denied owing inc seq askSeq askPart askWant askSent quietTo counters"},
-		{ask{}, "quietTo waiting byPart queued waiters missed vain searchedAt searchFrom repeatFrom"},
+		{ask{}, "quietTo waiting byPart queued overdueAt waiters missed vain searchedAt searchFrom repeatFrom"},
 		{tokens{}, "content frac at limit burst spent spentAt spentLimit highest due room filled birth generation counted countFrom trade"},
 		{tokenTrade{}, "in out levels listed lost yieldTo"},
 		{lease{}, "units end inc seq peer"},
-		{level{}, "content heard inc seq askSeq askMono askSent askWant askSilent servedInc servedSeq quietTo counted countFrom denied peer"},
+		{level{}, "content heard inc seq askSeq askMono askSent askWant askSilent replaced servedInc servedSeq quietTo counted countFrom denied peer"},
 	} {
 		var fields []string
 		kind := reflect.TypeOf(c.of)

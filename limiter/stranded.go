@@ -71,7 +71,7 @@ func (l *ledger) worthSearch(v *view, b *bucket, s *standing, n, limit, left, ne
 
 // waitedInVain pauses the searches for b.
 func (b *bucket) waitedInVain(t instant) {
-	if t.mono >= b.ask.searchFrom && t.mono < b.ask.searchedAt+int64(waitBound) && b.ask.searchedAt != 0 {
+	if t.mono >= b.ask.searchFrom && t.mono < b.ask.searchedAt+staleNanos && b.ask.searchedAt != 0 {
 		b.ask.searchFrom = t.mono + searchPause<<b.ask.vain
 		b.ask.vain = min(b.ask.vain+1, maxVainSearches)
 	}
@@ -98,7 +98,7 @@ func (l *ledger) release(sh *shard, v *view, b *bucket, n, limit int64, search b
 		l.fill(&s, sh, v, b, n)
 	}
 	for i, net := range s.net[:g.parts-1] {
-		if j := s.first + int64(i); net < 0 && (j < n-1 || b.ask.byPart[j&1] == 0) {
+		if j := s.first + int64(i); net < 0 && !b.awaits(j) {
 			l.returnRest(sh, b, j, whole(-net), search, t, out)
 		}
 	}

@@ -28,7 +28,8 @@ type level struct {
 	askSeq           uint64
 	askMono, askSent int64
 	askWant          int64
-	askSilent        bool // held against it already
+	askSilent        bool   // held against it already
+	replaced         uint64 // an unanswered ask that a later one has replaced; what it brings goes back
 	// The newest ask of its that was answered here: an older one is a replay.
 	servedInc, servedSeq uint64
 	quietTo              int64 // monotonic time before which it is not asked
@@ -114,7 +115,7 @@ func (l *ledger) keeping(b *bucket, t instant) bool {
 
 // hoped is expected, rounded up: news leaves out the grain that is accruing, and relayed news is late.
 func hoped(b *bucket, r *rosterView, pos int, k *level, rule *Rule, mono int64) int64 {
-	if len(r.peers) > directMost+1 && k != nil && mono-k.heard > int64(waitBound) {
+	if len(r.peers) > directMost+1 && k != nil && mono-k.heard > staleNanos {
 		mono += 2 * int64(DefaultGossipInterval)
 	}
 	has := expected(b, r, pos, k, rule, mono)
@@ -225,7 +226,8 @@ func (k *level) runs(mono int64) bool {
 }
 
 // tokensElsewhere reports whether the peers are believed to have what b lacks of units, and of what waits for it already.
-func (l *ledger) tokensElsewhere(v *view, b *bucket, rule *Rule, units int64, t instant) bool {
+// A request that has begun to gather does not yield: its own asks make the peers look poorer.
+func (l *ledger) tokensElsewhere(v *view, b *bucket, rule *Rule, units int64, begun bool, t instant) bool {
 	ps := l.entitled(v, t)
 	if ps == nil || ps.roster() == nil || b.tok == nil {
 		return false
@@ -233,7 +235,7 @@ func (l *ledger) tokensElsewhere(v *view, b *bucket, rule *Rule, units int64, t 
 	need := units + b.ask.waiting - b.tok.content
 	var room [maxAsks]lender
 	_, sum := l.lenders(b, ps.roster(), rule, t, room[:0])
-	return sum >= need && (need <= 0 || !b.tok.yields(rule, units, need, sum, b.span.nanos(), t.mono))
+	return sum >= need && (need <= 0 || begun || !b.tok.yields(rule, units, need, sum, b.span.nanos(), t.mono))
 }
 
 // borrow asks for what is lacking beyond what asks that run are for.
@@ -252,7 +254,7 @@ func (l *ledger) borrow(sh *shard, v *view, b *bucket, rule *Rule, need int64, t
 			k.askSeq = 0 // nothing that comes of it would count any more, and it says nothing of the peer now
 		case k.askSeq != 0 && !k.askSilent:
 			k.askSilent = true
-			l.peers.at(k.peer).silent(t.mono)
+			l.overdue(b, k.peer, t)
 		}
 	}
 	if need <= 0 || len(tr.in) >= maxLeases {
@@ -288,7 +290,7 @@ func (l *ledger) refresh(sh *shard, b *bucket, rule *Rule, t instant, out *outbo
 	var buf [maxAsks]lender
 	best, _ := l.lenders(b, r, rule, t, buf[:0])
 	for _, c := range best {
-		if k := b.tok.levelOf(r.peers[c.pos]); k == nil || t.mono-k.askSent > int64(waitBound) {
+		if k := b.tok.levelOf(r.peers[c.pos]); k == nil || t.mono-k.askSent > staleNanos {
 			l.askTokens(sh, b, r, c.pos, rule, 1, 0, t, out)
 		}
 	}
@@ -299,7 +301,7 @@ func (l *ledger) askTokens(sh *shard, b *bucket, r *rosterView, pos int, rule *R
 	k := b.tok.dealings().learn(peer)
 	now := max(t.mono, b.tok.at)
 	if k.askSeq == 0 || now >= k.askMono+leaseNanos/2 {
-		k.askSeq, k.askMono = l.seq.Add(1), now
+		k.replaced, k.askSeq, k.askMono = max(k.replaced, k.askSeq), l.seq.Add(1), now
 	}
 	k.askSent, k.askWant, k.askSilent = t.mono, want, false
 	sh.stats.asks++
@@ -420,6 +422,7 @@ func (l *ledger) lend(sh *shard, b *bucket, own int64, from uint16, h header, m 
 
 // onLeaseAnswer takes what a donor lent, once.
 func (l *ledger) onLeaseAnswer(t instant, from uint16, h header, m *leaseAnswer, out *outbox) {
+	l.peers.at(from).answered()
 	if m.receiverInc != l.inc {
 		return // lent to an incarnation that has ended
 	}
@@ -434,6 +437,10 @@ func (l *ledger) onLeaseAnswer(t instant, from uint16, h header, m *leaseAnswer,
 	tk := b.tok
 	k := tk.dealings().learn(from)
 	k.hear(m.content, h.inc, h.seq, tk.at)
+	if m.ask == k.replaced && m.lent > 0 {
+		l.over(&lease{seq: m.ask, peer: from}, m.lent, b, t, out)
+		return
+	}
 	if k.askSeq != m.ask && (l.off&leaseOnce == 0 || m.ask == 0) {
 		return
 	}
@@ -579,9 +586,7 @@ func (l *ledger) returnLoans(sh *shard, v *view, t instant, out *outbox) {
 			continue
 		}
 		ps := l.entitled(v, t)
-		// The request that a new loan has woken is in no queue until it has run.
-		fresh := slices.ContainsFunc(b.tok.trade.in, func(in lease) bool { return t.mono < in.end-leaseNanos+int64(maxWait) })
-		if ps == nil || b.ask.queued > 0 || fresh {
+		if ps == nil || b.ask.queued > 0 {
 			keep = append(keep, index)
 			continue
 		}

@@ -53,14 +53,14 @@ func TestTokens_NothingWasted_Long(t *testing.T) {
 					{Limit: 1000, Window: 60, Burst: 1000}, {Limit: 10, Window: 3600, Burst: 10},
 				} {
 					rule.Algorithm = TokenBucket
-					s, used, due := pourTokens(nodes, rule, 3000, pick)
+					// What accrued last is still in the bucket. At a high rate, the run must be long enough for that not to matter.
+					s, used, due := pourTokens(nodes, rule, 3000+2*rule.Limit/rule.Window, pick)
 					if s.failure != "" {
 						t.Error(s.failure)
 					}
 					// Two may be in pieces that are on their way. Where a node holds less than half a token of the burst, its part
 					// is full again before the pieces were put together.
-					// What accrued in the last moments is not wasted: nodes leave it to each other.
-					least := (due - 2 - rule.Limit*staleNanos/(rule.Window*1e9)) * 99 / 100
+					least := (due - 2) * 99 / 100
 					if rule.Burst < int64(nodes)/2 {
 						least = due * 2 / 3
 					}
@@ -91,6 +91,7 @@ func TestTokens_RefusalsHardlyWait(t *testing.T) {
 					if s.failure != "" {
 						t.Error(s.failure)
 					}
+					t.Logf("%d nodes, limit %d: %d refusals waited", nodes, rule.Limit, s.refusedLate)
 					if s.refusedLate*parts > s.refused || used < due-3 {
 						t.Errorf("%d nodes, %+v: %d of %d refusals waited, want 1 of %d at most; %d of %d used", nodes, rule, s.refusedLate, s.refused, parts, used, due)
 					}

@@ -54,7 +54,7 @@ func (l *ledger) seek(v *view, charges []Charge, verdicts []Verdict, t instant, 
 		return true
 	}
 	var on *bucket
-	var units int64
+	var units, overdueAt int64
 	sent := len(out.to)
 	if !w.waited {
 		w.rounds = 0
@@ -69,12 +69,13 @@ func (l *ledger) seek(v *view, charges []Charge, verdicts []Verdict, t instant, 
 		case w.rounds >= maxRounds && w.woken:
 		case b.alg == TokenBucket:
 			l.borrow(sh, v, b, &c.Rule, asked(charges, i)*grains-b.tok.content+b.ask.waiting, t, out)
-			if w.rounds == 1 && w.keeps {
+			if w.rounds == 1 && l.keeping(b, t) {
 				l.refresh(sh, b, &c.Rule, t, out)
 			}
 		default:
 			l.fetch(sh, v, b, c.Rule.Limit, asked(charges, i)*grains, t, out)
 		}
+		overdueAt = max(overdueAt, b.ask.overdueAt)
 		if on == nil {
 			on, units = b, asked(charges, i)*grains
 		}
@@ -83,7 +84,8 @@ func (l *ledger) seek(v *view, charges []Charge, verdicts []Verdict, t instant, 
 		return false
 	}
 	w.rounds += int(btou(len(out.to) > sent))
-	w.ms, w.part, w.keeps = t.ms, on.grid().at(t.ms), l.keeping(on, t)
+	w.ms, w.part = t.ms, on.grid().at(t.ms)
+	w.look(t.mono, overdueAt)
 	on.addWaiter(w, units)
 	return true
 }
@@ -100,7 +102,8 @@ func (l *ledger) hopeful(v *view, charges []Charge, i int, t instant, w *waiter)
 		return false
 	}
 	if b.alg == TokenBucket {
-		return w != nil && w.waited && b.tok != nil && l.keeping(b, t) || l.tokensElsewhere(v, b, &c.Rule, asked(charges, i)*grains, t)
+		begun := w != nil && w.waited
+		return begun && b.tok != nil && l.keeping(b, t) || l.tokensElsewhere(v, b, &c.Rule, asked(charges, i)*grains, begun, t)
 	}
 	n, limit := b.grid().at(t.ms), c.Rule.Limit
 	s := l.stand(sh, v, b, n, limit, t)
@@ -202,7 +205,7 @@ func (l *ledger) awaited(sh *shard, b *bucket, n int64, t instant) (sum int64) {
 		case age >= askAgainNanos || age <= -askAgainNanos:
 			k.askSeq = 0
 			sh.stats.asksUnanswered++
-			l.peers.at(k.peer).silent(t.mono)
+			l.overdue(b, k.peer, t)
 		case k.askPart == n:
 			sum += k.askWant
 		}
@@ -450,6 +453,7 @@ func (l *ledger) keeps(b *bucket, asker uint64) bool {
 
 // onAnswer processes what a donor gave.
 func (l *ledger) onAnswer(t instant, from uint16, h header, m *answerMessage) {
+	l.peers.at(from).answered()
 	if m.receiverInc != l.inc && l.off&matchIncarnation == 0 {
 		return // given to an incarnation that has ended
 	}
