@@ -473,7 +473,7 @@ linters:
       # The clock is forbidden to the replicated state machine and to the limiter's core, not to what is around them.
       - linters: [forbidigo]
         # Whatever is not listed here is held to it, so that a new file is.
-        path: ^(authapi|bench|cmd|deploy/clients|node)/
+        path: ^(authapi|bench|cmd|deploy/clients|docs|node)/
       - linters: [forbidigo]
         path: ^(limiter/(limiter|pace|wait|clock|debt_collect)|raftfsm/logstore/[a-z_]*)\.go$
       - linters: [forbidigo]
