@@ -303,6 +303,20 @@ func startFloor(ctx context.Context, p *plan, dir string) (*server, error) {
 	return startReady(ctx, &server{keys: madeUp(p.keys)}, program, nil, "bench", "floor", "--listen", "127.0.0.1:0")
 }
 
+// threeFloors starts the empty answer three times. It shows what three processes on one machine cost before they do any work.
+func threeFloors(ctx context.Context, p *plan, dir string) (*server, error) {
+	all := &server{keys: madeUp(p.keys)}
+	for range 3 {
+		one, err := startFloor(ctx, p, dir)
+		if err != nil {
+			all.stop()
+			return nil, err
+		}
+		all.processes, all.targets = append(all.processes, one.processes...), append(all.targets, one.targets...)
+	}
+	return all, nil
+}
+
 // startReady starts a program that prints where it serves. On an error all that s has is ended.
 func startReady(ctx context.Context, s *server, program string, variables []string, args ...string) (*server, error) {
 	started, err := startProcess(program, variables, args...)

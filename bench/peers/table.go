@@ -60,6 +60,8 @@ func (p *plan) rows() []row {
 		{Name: "verify, ES256 never seen", scenario: "verify-jwt", reference: startFloor, subject: unseen("ES256")},
 		{Name: "limits check, 1 node", Least: 0.7, scenario: "limits-check", reference: startFloor, subject: one},
 		{Name: "limits check, 3 nodes", Least: 0.7, scenario: "limits-check", reference: startFloor, subject: cluster(3)},
+		{Name: "limits check, 3 nodes to 3 floors", scenario: "limits-check", reference: threeFloors, subject: cluster(3)},
+		{Name: "limits check, 3 floors to 1", scenario: "limits-check", reference: startFloor, subject: threeFloors},
 		{Name: "limits check, 1 node to Redis", Least: 3, P99: 2.0 / 3, scenario: "limits-check", reference: startRedis, subject: one},
 		{Name: "refusals", Least: 0.75, scenario: "verify-key", limit: 1, window: 3600, reference: startFloor, subject: one},
 		{Name: "anonymous flood", Least: 0.6, scenario: "verify-anonymous", addresses: p.addresses, reference: startFloor, subject: one},
