@@ -38,7 +38,7 @@ groups:
           action: "Look for a node that is down, lost packets (sluice_limit_asks_unanswered_total against sluice_limit_asks_sent_total), or a wrong clock."
           runbook_url: "https://docs.example.com/sluice/runbook.md#gossip-is-cut"
 
-      # Requests wait for another node's share, and long. A request waits 20 ms at most, then it is refused.
+      # Requests wait for another node's share, and long. A request that waits in vain is refused.
       - alert: SluiceLimitWaitsLong
         expr: histogram_quantile(0.99, sum by (job, le) (rate(sluice_limit_wait_seconds_bucket[10m]))) > 0.01
         for: 10m
