@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"sluice/authapi/authtest/issuertest"
+	"sluice/docs/docstest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -50,7 +50,6 @@ var (
 	helpLine   = regexp.MustCompile(`^# HELP (sluice_\w+) \S.*$`)
 	sampleLine = regexp.MustCompile(`^(\w+)(?:\{(.*)\})? (\S+)$`)
 	labelPair  = regexp.MustCompile(`(\w+)="[^"\\]*"`)
-	docLine    = regexp.MustCompile("^\\| `(sluice_\\w+)` \\| (\\w+) \\| ([^|]*) \\| ([^|]+) \\|$")
 )
 
 // exposition is what /metrics answered: the sluice_ metrics' types, help texts, label names, and samples.
@@ -108,6 +107,43 @@ func readMetrics(t *testing.T, text string) exposition {
 	return e
 }
 
+// metricsList is the list of docs/metrics.md. It names no types, because a metric's name and labels must tell its type.
+func metricsList(t *testing.T, e exposition) string {
+	t.Helper()
+	type section struct{ title, subjects, list string }
+	sections := []section{
+		{title: "Health and configuration", subjects: "build ready check degraded config settings"},
+		{title: "Requests", subjects: "http grpc admin gateway"},
+		{title: "Credentials", subjects: "credential issuer password"},
+		{title: "Limits", subjects: "limit roster horizon clock usage"},
+		{title: "Consensus", subjects: "raft cluster proposal proposals"},
+		{title: "Between nodes", subjects: "gossip peer"},
+		{title: "Storage", subjects: "state storage backup secrets"},
+		{title: "Other"},
+	}
+	for _, name := range slices.Sorted(maps.Keys(e.types)) {
+		labels := strings.Split(e.labels[name], ", ")
+		want := "gauge"
+		if strings.HasSuffix(name, "_total") {
+			want = "counter"
+		} else if slices.Contains(labels, "le") {
+			want = "histogram"
+		}
+		if e.types[name] != want || e.helps[name] == "" {
+			t.Errorf("%s is a %s with the help %q, want a %s with a help", name, e.types[name], e.helps[name], want)
+		}
+		i := slices.IndexFunc(sections, func(s section) bool {
+			return s.subjects == "" || slices.Contains(strings.Fields(s.subjects), strings.Split(name, "_")[1])
+		})
+		sections[i].list += fmt.Sprintf("- `%s`: %s\n", strings.TrimSuffix(name+"{"+strings.Join(labels, ",")+"}", "{}"), e.helps[name])
+	}
+	var out strings.Builder
+	for _, s := range sections {
+		fmt.Fprintf(&out, "### %s\n\n%s\n", s.title, s.list)
+	}
+	return out.String()
+}
+
 // What a node of a cluster serves and docs/metrics.md lists is the same, to the word.
 func TestMetrics_AsDocumented(t *testing.T) {
 	t.Parallel()
@@ -150,28 +186,7 @@ func TestMetrics_AsDocumented(t *testing.T) {
 		}
 		return nil
 	})
-	doc, err := os.ReadFile("../docs/metrics.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	listed := map[string]bool{}
-	for line := range strings.Lines(string(doc)) {
-		m := docLine.FindStringSubmatch(strings.TrimSuffix(line, "\n"))
-		if m == nil {
-			continue
-		}
-		name := m[1]
-		listed[name] = true
-		if got.types[name] != m[2] || got.labels[name] != strings.TrimSpace(m[3]) || got.helps[name] != m[4] {
-			t.Errorf("%s is documented as a %s with labels %q: %s\nand served as a %q with labels %q: %s",
-				name, m[2], strings.TrimSpace(m[3]), m[4], got.types[name], got.labels[name], got.helps[name])
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(got.types)) {
-		if !listed[name] {
-			t.Errorf("docs/metrics.md does not list %s", name)
-		}
-	}
+	docstest.Check(t, "../docs/metrics.md", "metrics", metricsList(t, got))
 	// No label has as many values as there are clients: a request of a new address adds no sample.
 	count := len(got.samples)
 	for range 3 {

@@ -64,15 +64,25 @@ const anyQuery = "*"
 
 // read is a call that changes nothing and takes these query parameters. What fn returns is the answer's JSON.
 func (a *Server) read(fn func(r *http.Request) (any, error), query ...string) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return readCall{query, func(w http.ResponseWriter, r *http.Request) {
 		if p := checkQuery(r, query); p != nil {
 			a.refuse(w, p)
 			return
 		}
 		answer, err := fn(r)
 		a.answer(w, r, answer, err)
-	})
+	}}
 }
+
+// readCall and changeCall are handlers that tell what they take: query parameters, or a body of type T. The list of calls in
+// docs/commands.md is made from them.
+type (
+	readCall struct {
+		query []string
+		http.HandlerFunc
+	}
+	changeCall[T any] struct{ http.HandlerFunc }
+)
 
 // checkQuery refuses parameters that a call does not take, and those that are there twice. It returns nil if there is none.
 func checkQuery(r *http.Request, known []string) *web.AdminProblem {
@@ -114,7 +124,7 @@ func adminChangeOf[T any](a *Server, fn func(r *http.Request, in T) (any, error)
 
 // adminChangeUpTo is adminChangeOf for a body of up to most bytes, a multiple of 1 KiB.
 func adminChangeUpTo[T any](a *Server, most int64, fn func(r *http.Request, in T) (any, error)) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return changeCall[T]{func(w http.ResponseWriter, r *http.Request) {
 		kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 		if err != nil || kind != "application/json" {
 			a.refuse(w, web.NewAdminProblem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must be application/json"))
@@ -147,7 +157,7 @@ func adminChangeUpTo[T any](a *Server, most int64, fn func(r *http.Request, in T
 		defer cancel()
 		answer, err := fn(r.WithContext(ctx), in)
 		a.answer(w, r, answer, err)
-	})
+	}}
 }
 
 // compact marks an answer that indentation would make several times larger.

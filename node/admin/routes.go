@@ -17,10 +17,10 @@ type adminRoute struct {
 	handler http.Handler
 }
 
-// routes returns every call of the listener. A call requires the role operate if it changes something or reveals secrets: a
+// calls returns every call of the listener. A call requires the role operate if it changes something or reveals secrets: a
 // backup holds all hashes, an export all addresses, and a profile the memory.
-func (a *Server) routes() []adminRoute {
-	list := slices.Concat([]adminRoute{
+func calls(a *Server) []adminRoute {
+	return slices.Concat([]adminRoute{
 		{"GET /livez", privilege.Open, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "ok\n") })},
 		{"GET /readyz", privilege.Open, http.HandlerFunc(a.readyz)},
 		{"GET /metrics", privilege.Open, http.HandlerFunc(a.metrics)},
@@ -66,7 +66,7 @@ func (a *Server) routes() []adminRoute {
 		{"POST /v1/keys/{key}/limit", privilege.Operate, adminChangeOf(a, a.setKeyLimit)},
 		{"GET /v1/audit", privilege.Read, a.read(a.auditLog, auditQuery...)},
 
-		{"GET /v1/usage", privilege.Read, http.HandlerFunc(usageCalls{a}.report)},
+		{"GET /v1/usage", privilege.Read, readCall{usageQuery, usageCalls{a}.report}},
 		{"GET /v1/usage/top", privilege.Read, a.read(usageCalls{a}.top, usageTopQuery...)},
 
 		{"POST /v1/tokens/check", privilege.Read, adminChangeOf(a, tokenCalls{a}.checkToken)},
@@ -87,6 +87,11 @@ func (a *Server) routes() []adminRoute {
 			a.refuse(w, web.NewAdminProblem(http.StatusNotFound, "not_found", "there is no "+r.Method+" of this path"))
 		})},
 	}, a.keyringRoutes(), a.profiles(), consoleCalls{a}.routes())
+}
+
+// routes returns the calls as they are served: a change requires a majority.
+func (a *Server) routes() []adminRoute {
+	list := calls(a)
 	for i := range list {
 		if list[i].role == privilege.Operate && !strings.HasPrefix(list[i].pattern, http.MethodGet+" ") {
 			list[i].handler = a.withMajority(list[i].handler)

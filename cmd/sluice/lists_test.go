@@ -1,0 +1,143 @@
+package main
+
+import (
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/alecthomas/kong"
+
+	"sluice/docs/docstest"
+)
+
+// sources returns the text of the Go files at or below these paths of the repository, without tests and their helper packages.
+func sources(t *testing.T, paths ...string) string {
+	t.Helper()
+	var all strings.Builder
+	for _, root := range paths {
+		err := filepath.WalkDir(filepath.Join("..", "..", root), func(path string, d fs.DirEntry, err error) error {
+			switch {
+			case err != nil:
+				return err
+			case d.IsDir() && strings.HasSuffix(path, "test"):
+				return fs.SkipDir
+			case !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go"):
+				return nil
+			}
+			text, err := os.ReadFile(path)
+			all.Write(text)
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return all.String()
+}
+
+// errorCodes returns the codes in the sources. Each has the statuses that are written beside it, which may be none.
+func errorCodes(t *testing.T) map[string][]string {
+	t.Helper()
+	numbers := map[string]string{}
+	for status := 400; status < 600; status++ {
+		numbers[strings.ReplaceAll(http.StatusText(status), " ", "")] = strconv.Itoa(status)
+	}
+	text := sources(t, "authapi", "node", "raftfsm/state/result.go")
+	codes := map[string][]string{}
+	for _, pattern := range []string{`Unclear\("([a-z_]+)"`, `\n\tCode[A-Z]\w+\s*=\s*"([a-z_]+)"`} {
+		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
+			codes[m[1]] = nil
+		}
+	}
+	for _, m := range regexp.MustCompile(`roblem\(http\.Status(\w+),\s*"([a-z_]+)"`).FindAllStringSubmatch(text, -1) {
+		codes[m[2]] = append(codes[m[2]], numbers[m[1]])
+	}
+	delete(codes, "invalid_command") // between nodes, never a client's
+	delete(codes, "already_used")    // likewise
+	return codes
+}
+
+// The sources give the codes and their statuses. The explanations are written in the page.
+func TestErrors_AsDocumented(t *testing.T) {
+	t.Parallel()
+	const page = "../../docs/errors.md"
+	statusOf, textOf := map[string]string{}, map[string]string{}
+	for section := range strings.SplitSeq(docstest.List(t, page, "errors"), "\n## ") {
+		entries := strings.Split(section, "\n### ")
+		for _, entry := range entries[1:] {
+			code, text, _ := strings.Cut(entry, "\n")
+			statusOf[code], textOf[code] = strings.TrimSpace(entries[0]), strings.TrimSpace(text)
+		}
+	}
+	codes, sections := errorCodes(t), map[string]string{}
+	for _, code := range slices.Sorted(maps.Keys(codes)) {
+		status := statusOf[code]
+		if known := codes[code]; len(known) > 0 && !slices.Contains(known, status) {
+			status = known[0]
+		}
+		if status == "" || textOf[code] == "" {
+			t.Errorf("explain %s in docs/errors.md, under its status", code)
+		}
+		sections[status] += fmt.Sprintf("### %s\n%s\n\n", code, textOf[code])
+	}
+	var list strings.Builder
+	for _, status := range slices.Sorted(maps.Keys(sections)) {
+		fmt.Fprintf(&list, "## %s\n\n%s", status, sections[status])
+	}
+	docstest.Check(t, page, "errors", list.String())
+}
+
+// The sources give the events. If a name does not explain itself, the page has a note after it.
+func TestEvents_AsDocumented(t *testing.T) {
+	t.Parallel()
+	const page = "../../docs/audit.md"
+	notes := map[string]string{}
+	for entry := range strings.SplitSeq(docstest.List(t, page, "events"), "\n- `") {
+		name, note, _ := strings.Cut(entry, "`")
+		notes[name] = strings.TrimRight(note, "\n")
+	}
+	var lines []string
+	for folder, pattern := range map[string]string{
+		"authapi": `"((?:access|api_key|credential|identity|limit|member|invitation|oauth|organization|policy|secrets_key|session|signing_key|token|user)\.[a-z_]+)"`,
+		"node":    `peratorEvent\("([a-z_]+\.[a-z_]+)"`, // a node's settings are spelt like events
+	} {
+		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(sources(t, folder), -1) {
+			lines = append(lines, "- `"+m[1]+"`"+notes[m[1]])
+		}
+	}
+	slices.Sort(lines)
+	docstest.Check(t, page, "events", strings.Join(slices.Compact(lines), "\n"))
+}
+
+func commandTree(t *testing.T) *kong.Node {
+	t.Helper()
+	parser, err := kong.New(&commandLine{}, kong.Name("sluice"), benchVariables())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return parser.Model.Node
+}
+
+func TestCommands_AsDocumented(t *testing.T) {
+	t.Parallel()
+	var list strings.Builder
+	for _, command := range commandTree(t).Children {
+		if command.Hidden {
+			continue
+		}
+		var below []string
+		for _, leaf := range command.Leaves(true) {
+			below = append(below, "`"+strings.TrimPrefix(leaf.Path(), command.Name+" ")+"`")
+		}
+		fmt.Fprintf(&list, "- **`%s`**%s: %s\n", command.Name, strings.TrimSuffix(" ("+strings.Join(below, ", ")+")", " ()"), command.Help)
+	}
+	docstest.Check(t, "../../docs/commands.md", "commands", list.String())
+}
