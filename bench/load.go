@@ -15,7 +15,8 @@ import (
 // Load measures the throughput and latency of the targets. Except for Targets and Scenario, a field's zero value selects its
 // default.
 type Load struct {
-	// Targets are the nodes' base URLs, or a load balancer's; 1 to MaxTargets. Requests go to them in turn.
+	// Targets are the nodes' base URLs, or a load balancer's; 1 to MaxTargets. Requests go to them in turn:
+	// choosing whichever is free would spare a slow node.
 	Targets  []string
 	Trust    Trust  // which certificates to accept
 	Scenario string // a name of Scenarios, or Mixed

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# How Sluice grows, on this machine: the figures of docs/scale.md. Linux; a `sluice` in PATH or SLUICE=FILE.
+# How Sluice grows, on this machine: the figures of docs/performance.md. Linux; a `sluice` in PATH or SLUICE=FILE.
 #
 #     bench/scale.sh nodes 1 3 5 7               clusters of so many nodes: limits-check over 100,000 keys at a fixed rate
 #     bench/scale.sh keys 1000 10000 100000      so many API keys on one node: memory, disk, import, start

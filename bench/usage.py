@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What counting use costs: the figures of docs/keys.md. Linux.
+"""What counting use costs: the figures of docs/performance.md. Linux.
 
     bench/usage.py OLD NEW KEYS CHECKS [PORT]
 
