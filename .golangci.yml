@@ -289,7 +289,7 @@ linters:
           allow: [$gostd, sluice/authapi$, sluice/authapi/console$, sluice/authapi/credential$, sluice/authapi/keycheck$,
             sluice/authapi/refusal$, sluice/authapi/textfile$, sluice/authapi/usage$, sluice/authapi/web$,
             sluice/authapi/why$, sluice/limiter$, sluice/node/archive$, sluice/node/backup$, sluice/node/config$,
-            sluice/node/consensus$, sluice/node/datadir$, sluice/node/departure$, sluice/node/door$, sluice/node/figures$,
+            sluice/node/consensus$, sluice/node/datadir$, sluice/node/departure$, sluice/node/diagnosis$, sluice/node/door$, sluice/node/figures$,
             sluice/node/gate$, sluice/node/gossip$, sluice/node/logging$, sluice/node/membership$, sluice/node/netname$,
             sluice/node/peer$, sluice/node/privilege$, sluice/node/rotation$, sluice/node/settings$, sluice/raftfsm$,
             sluice/raftfsm/state$, filippo.io/age, golang.org/x/net, golang.org/x/sys]
@@ -332,6 +332,10 @@ linters:
           allow: [$gostd, sluice/authapi$, sluice/authapi/web$, sluice/limiter$, sluice/node/consensus$, sluice/node/datadir$,
             sluice/node/gate$, sluice/node/gossip$, sluice/node/membership$, sluice/node/peer$, sluice/raftfsm$,
             sluice/raftfsm/state$]
+        room-node-diagnosis:
+          list-mode: strict
+          files: ["**/node/diagnosis/*.go", "!$test"]
+          allow: [$gostd, sluice/node/datadir$, sluice/node/logging$, sluice/node/peer$]
         room-node-door:
           list-mode: strict
           files: ["**/node/door/*.go", "!$test"]

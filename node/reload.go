@@ -28,6 +28,13 @@ func (r *reloads) now() (taken time.Time, problem error) {
 	return r.taken, r.problem
 }
 
+// config returns the node's configuration with what reloads have changed.
+func (r *reloads) config() Config {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.running
+}
+
 // Reload reads the configuration again and applies what can change while the node runs: the log level (see WithLogLevel), the
 // sign-in providers, the operators' tokens and the keys for secrets at rest. It applies all of them or none. An error is logged,
 // and health and metrics show it until a reload succeeds.

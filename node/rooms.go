@@ -13,6 +13,7 @@ import (
 	"sluice/node/archive"
 	"sluice/node/datadir"
 	"sluice/node/departure"
+	"sluice/node/diagnosis"
 	"sluice/node/door"
 	"sluice/node/figures"
 	"sluice/node/gossip"
@@ -49,6 +50,7 @@ func (n *Node) makeRooms() {
 	})
 	n.door = door.New(n.keys.Console, n.opts.clock, n.network.Client(), n.membership.Members)
 	n.figures = figures.New(n.opts.clock, n.network.Client(), n.membership)
+	n.diagnosis = diagnosis.New(n.opts.clock, n.network.Client(), n.membership)
 	n.inquiry = admin.NewInquiry(n.network, n.membership, n.settings, func() *authapi.Server {
 		if n.replica.Running() == nil { // peers may call before the API is made; Raft starts after it
 			return nil
@@ -74,14 +76,17 @@ func (n *Node) peerCalls() *peer.Server {
 	n.door.Register(s)
 	n.figures.Register(s)
 	n.inquiry.Register(s)
+	n.diagnosis.Register(s)
 	return s
 }
 
-// openAdmin opens the operators' listener and serves on it, if it is configured.
+// openAdmin opens the operators' listener and serves on it, if it is configured. Its server is made in any case, because
+// other nodes ask for its status and metrics.
 func (n *Node) openAdmin() error {
 	c := n.cfg.Admin
-	if c.Listen == "" && n.opts.admin == nil {
-		return nil
+	listens := c.Listen != "" || n.opts.admin != nil
+	if !listens {
+		c = AdminConfig{}
 	}
 	log := n.log.With("component", "admin")
 	access, err := admin.NewAccess(c, log)
@@ -96,7 +101,7 @@ func (n *Node) openAdmin() error {
 		secure = n.adminCertificates.AdminTLS()
 		n.wg.Go(func() { secret.Watch(n.ctx, n.adminCertificates.Reload) })
 	}
-	if n.opts.admin == nil {
+	if listens && n.opts.admin == nil {
 		if n.opts.admin, err = admin.Listen(c); err != nil {
 			return err
 		}
@@ -106,14 +111,19 @@ func (n *Node) openAdmin() error {
 		Self: n.data.NodeID, Log: n.log, Network: n.network, Replica: n.replica, Membership: n.membership, Settings: n.settings,
 		API: n.publicAPI,
 	})
-	n.admin = admin.New(admin.Parts{
+	server := admin.New(admin.Parts{
 		Self: n.data.NodeID, Config: n.cfg, Log: n.log, Clock: n.opts.clock, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
 		Keyring: n.keyring, Replica: n.replica, Membership: n.membership, Departure: n.departure, Rotation: n.rotation,
 		Settings: n.settings, Editor: editor, Archive: n.archive, Access: access, API: n.api, ClusterID: n.clusterID,
 		Health: n.Health, Draining: n.draining.Load, WriteMetrics: sources.Write,
-		Door: n.door, Figures: n.figures, Inquiry: n.inquiry, PublicURL: publicURL(&n.cfg, n.PeerAddress()),
+		Door: n.door, Figures: n.figures, Inquiry: n.inquiry, Diagnosis: n.diagnosis, PublicURL: publicURL(&n.cfg, n.PeerAddress()),
 	})
-	sources.Admin = n.admin
+	sources.Admin = server
+	n.diagnosis.Start(debugSources(n, server))
+	if !listens {
+		return nil
+	}
+	n.admin = server
 	n.wg.Go(func() { n.admin.Serve(n.opts.admin, secure) })
 	log.Info("admin listener open", "address", n.opts.admin.Addr().String(), "tls", secure != nil, "client_certificates", c.ClientCA != "", "local_role", access.LocalRole().String())
 	return nil

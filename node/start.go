@@ -23,6 +23,7 @@ import (
 	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/departure"
+	"sluice/node/diagnosis"
 	"sluice/node/door"
 	"sluice/node/figures"
 	"sluice/node/gossip"
@@ -62,6 +63,7 @@ type Node struct {
 	cfg     Config
 	opts    options
 	log     *slog.Logger
+	recent  logging.Recent // the last lines of log
 	files   openFiles
 	process []byte // random, of this process
 
@@ -89,6 +91,7 @@ type Node struct {
 	door       *door.Door
 	figures    *figures.Keeper
 	inquiry    *admin.Inquiry
+	diagnosis  *diagnosis.Collector
 	cluster    *apiCluster
 	hashing    *hashworker.Process // nil: in this process
 	api        *authapi.Server
@@ -138,7 +141,8 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 	if o.logger == nil {
 		o.logger = NewLogger(cfg.Log, os.Stderr)
 	}
-	n := &Node{cfg: cfg, opts: o, log: o.logger, clocks: clustertime.NewPeers(o.clock), limits: settings.NewLimits(o.clock), ready: make(chan struct{})}
+	n := &Node{cfg: cfg, opts: o, clocks: clustertime.NewPeers(o.clock), limits: settings.NewLimits(o.clock), ready: make(chan struct{})}
+	n.log = n.recent.Tee(o.logger)
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	process := consensus.NewRequestID()
 	n.process = process[:]
@@ -215,7 +219,7 @@ func (n *Node) openStores() error {
 	if err := n.data.UnfinishedRecovery(); err != nil {
 		return err
 	}
-	n.log = nodeLogger(n.opts.logger, n.data.NodeID, n.cfg.Name)
+	n.log = nodeLogger(n.log, n.data.NodeID, n.cfg.Name)
 	for _, note := range n.cfg.SecretFileNotes() {
 		n.log.Warn("a secret is open to others", "component", "secrets", "problem", note)
 	}

@@ -57,6 +57,7 @@ type commandLine struct {
 	Config     configCommand     `cmd:"" help:"Check or show a configuration."`
 	Cluster    clusterCommand    `cmd:"" help:"Manage a running cluster."`
 	Console    consoleCommand    `cmd:"" help:"Print a link that signs a browser in to the operators' console."`
+	Debug      debugCommand      `cmd:"" help:"Collect status, logs, configuration, metrics and profiles of all nodes into one file, without secrets."`
 	Limits     limitsCommand     `cmd:"" help:"Explain or reset the counters of rate limits."`
 	Policy     policyCommand     `cmd:"" help:"Change limits, plans, policies, routes, scopes and redirect targets of a running cluster."`
 	User       userCommand       `cmd:"" help:"Manage users."`

@@ -191,8 +191,11 @@ func (a *Access) tell(r *http.Request, why string) {
 	untold := a.untold
 	a.said, a.untold = now, 0
 	a.mu.Unlock()
-	a.log.Warn("admin call refused", "reason", why, "method", r.Method, "path", r.URL.Path, "caller", r.RemoteAddr, "refused_before", untold)
+	a.log.Warn("admin call refused", "reason", why, "method", r.Method, "path", routePath(r), "caller", r.RemoteAddr, "refused_before", untold)
 }
+
+// routePath returns the path of the call's route, for the log. The request's own path may hold a key in place of its id.
+func routePath(r *http.Request) string { return r.Pattern[strings.IndexByte(r.Pattern, ' ')+1:] }
 
 // plainHost reports whether a Host header is an IP address or localhost. DNS rebinding cannot produce either.
 func plainHost(host string) bool {

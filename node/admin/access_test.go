@@ -95,6 +95,7 @@ var adminRoles = map[string]privilege.Role{
 	"GET /v1/secrets":                                   privilege.Read,
 	"POST /v1/secrets/rotate":                           privilege.Operate,
 	"GET /v1/contents":                                  privilege.Read,
+	"GET /v1/debug":                                     privilege.Operate,
 	"GET /v1/backup":                                    privilege.Operate,
 	"POST /v1/restore":                                  privilege.Operate,
 	"GET /v1/export":                                    privilege.Operate,

@@ -43,6 +43,7 @@ import (
 	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/departure"
+	"sluice/node/diagnosis"
 	"sluice/node/door"
 	"sluice/node/figures"
 	"sluice/node/gate"
@@ -97,6 +98,7 @@ type Parts struct {
 	Door         *door.Door
 	Figures      *figures.Keeper
 	Inquiry      *Inquiry
+	Diagnosis    *diagnosis.Collector
 	PublicURL    string // where clients reach the API
 	API          *authapi.Server
 	ClusterID    func() string // returns "" before the node belongs to a cluster
@@ -127,6 +129,7 @@ type Server struct {
 	access       *Access
 	figures      *figures.Keeper
 	inquiry      *Inquiry
+	diagnosis    *diagnosis.Collector
 	publicURL    string
 	api          *authapi.Server
 	clusterID    func() string
@@ -145,6 +148,7 @@ func New(p Parts) *Server {
 		keyring: p.Keyring, replica: p.Replica, membership: p.Membership, departure: p.Departure, rotation: p.Rotation,
 		settings: p.Settings, editor: p.Editor, archive: p.Archive, access: p.Access, api: p.API, clusterID: p.ClusterID,
 		health: p.Health, draining: p.Draining, writeMetrics: p.WriteMetrics, figures: p.Figures, inquiry: p.Inquiry, publicURL: p.PublicURL,
+		diagnosis: p.Diagnosis,
 	}
 	a.access.door = p.Door
 	a.importing = gate.NewSlots(maxImports)
@@ -162,14 +166,23 @@ func New(p Parts) *Server {
 	return a
 }
 
-// readyz lists every check, always: an operator asked.
 func (a *Server) readyz(w http.ResponseWriter, _ *http.Request) {
+	text, ready := readiness(a)
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	w.Header().Set("Cache-Control", "no-store")
+	if !ready {
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}
+	io.WriteString(w, text)
+}
+
+// readiness lists every check, always: an operator asked.
+func readiness(a *Server) (text string, ready bool) {
 	checks := a.health()
 	if check, ok := a.api.ProxyCheck(); ok {
 		checks = append(checks, check)
 	}
-	ready := !a.draining()
-	text := ""
+	ready = !a.draining()
 	for _, c := range checks {
 		mark, rest := "+", "ok"
 		switch {
@@ -187,14 +200,10 @@ func (a *Server) readyz(w http.ResponseWriter, _ *http.Request) {
 	if a.draining() {
 		text += "[-] draining: going down\n"
 	}
-	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	w.Header().Set("Cache-Control", "no-store")
 	if ready {
-		io.WriteString(w, text+"ready\n")
-		return
+		return text + "ready\n", true
 	}
-	w.WriteHeader(http.StatusServiceUnavailable)
-	io.WriteString(w, text+"not ready\n")
+	return text + "not ready\n", false
 }
 
 // MaxConns bounds the connections to the admin listener: operators, and whoever scrapes.

@@ -173,7 +173,7 @@ func (a *Server) answer(w http.ResponseWriter, r *http.Request, v any, err error
 	if err != nil {
 		p, listed := adminProblemOf(err)
 		if !listed {
-			a.log.Error("admin call failed", "component", "admin", "method", r.Method, "path", r.URL.Path, "error", err)
+			a.log.Error("admin call failed", "component", "admin", "method", r.Method, "path", routePath(r), "error", err)
 		}
 		a.refuse(w, p)
 		return

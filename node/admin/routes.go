@@ -77,6 +77,7 @@ func calls(a *Server) []adminRoute {
 		{"POST /v1/secrets/rotate", privilege.Operate, adminChangeOf(a, a.rotateSecrets)},
 
 		{"GET /v1/contents", privilege.Read, http.HandlerFunc(a.contents)},
+		{"GET /v1/debug", privilege.Operate, a.profile(debugCalls{a}.archive)},
 		{"GET /v1/backup", privilege.Operate, http.HandlerFunc(a.backup)},
 		{"POST /v1/restore", privilege.Operate, http.HandlerFunc(a.restore)},
 		{"GET /v1/export", privilege.Operate, http.HandlerFunc(a.export)},

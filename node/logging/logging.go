@@ -4,7 +4,7 @@
 // errors, such as an unreachable peer, are routine for a cluster. Repetitions within a minute go to the debug level.
 //
 // A stranger's packets can cause any number of lines, so [Throttle] limits how often a message appears. [Clip] and [Quote]
-// limit the length of untrusted text.
+// limit the length of untrusted text. [Recent] keeps the last lines for `sluice debug`.
 package logging
 
 import (

@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"sync"
+	"time"
 
 	"sluice/node/datadir"
 )
@@ -19,7 +20,14 @@ type Reply[A any] struct {
 func AskAll[Q, A any](ctx context.Context, c *Client, members []datadir.Member, path string, req Q, limit int64,
 	own func(ctx context.Context, caller string, req Q) (A, error),
 ) []Reply[A] {
-	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
+	return AskAllWithin(ctx, StatusTimeout, c, members, path, req, limit, own)
+}
+
+// AskAllWithin is AskAll for a call that takes longer.
+func AskAllWithin[Q, A any](ctx context.Context, patience time.Duration, c *Client, members []datadir.Member, path string, req Q, limit int64,
+	own func(ctx context.Context, caller string, req Q) (A, error),
+) []Reply[A] {
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	replies := []Reply[A]{{Node: c.self.ID}}
 	for _, m := range members {

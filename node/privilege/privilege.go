@@ -141,6 +141,7 @@ func Calls() []string {
 		"GET /v1/secrets",
 		"POST /v1/secrets/rotate",
 		"GET /v1/contents",
+		"GET /v1/debug",
 		"GET /v1/backup",
 		"POST /v1/restore",
 		"GET /v1/export",

@@ -1,0 +1,60 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"sluice/authapi/web"
+	"sluice/node/diagnosis"
+)
+
+// debugCalls serve `sluice debug`.
+type debugCalls struct{ server *Server }
+
+func (c debugCalls) archive(w http.ResponseWriter, r *http.Request) {
+	a := c.server
+	if p := checkQuery(r, []string{"cpu"}); p != nil {
+		a.refuse(w, p)
+		return
+	}
+	cpu, err := time.ParseDuration(cmp.Or(r.URL.Query().Get("cpu"), diagnosis.DefaultCPU.String()))
+	if err != nil || cpu < 0 || cpu > diagnosis.MaxCPU {
+		a.answer(w, r, nil, web.Invalid("cpu", fmt.Sprintf("must be a duration from 0s to %v", diagnosis.MaxCPU)))
+		return
+	}
+	// The audit log would need a majority.
+	a.log.Info("debug archive requested", "component", "admin", "operator", operatorOf(r).Name, "caller", r.RemoteAddr)
+	w.Header().Set("Content-Type", "application/zip")
+	if err := a.diagnosis.WriteArchive(r.Context(), w, cpu); err != nil {
+		a.log.Warn("debug archive not sent", "component", "admin", "error", err)
+	}
+}
+
+// Views returns the server's status, readiness and metrics as files of an archive. The server need not listen.
+func Views(a *Server) diagnosis.Sources {
+	return diagnosis.Sources{
+		"status.json": func(ctx context.Context, w io.Writer) error {
+			status, err := a.clusterStatus(ctx)
+			if err != nil {
+				return err
+			}
+			encoder := json.NewEncoder(w)
+			encoder.SetIndent("", "  ")
+			return encoder.Encode(status)
+		},
+		"readiness.txt": func(_ context.Context, w io.Writer) error {
+			text, _ := readiness(a)
+			_, err := io.WriteString(w, text)
+			return err
+		},
+		"metrics.txt": func(_ context.Context, w io.Writer) error {
+			a.writeMetrics(w)
+			return nil
+		},
+	}
+}
