@@ -85,7 +85,7 @@ func TestConsole_OperatorsSessions_Long(t *testing.T) {
 	p.want(401, b, status, "", "X-Forwarded-For", "192.0.2.1")
 	p.want(403, b, "POST /v1/console/links", "{}")
 
-	// One node is away, so there is no majority. It learns of the sign-out when it is back.
+	// One node is away, so there is no majority. It learns of the sign-out when it is back, although the other has restarted.
 	c.Stop(1)
 	copied := *p
 	p.want(200, a, "DELETE /console/session", "")
@@ -96,6 +96,8 @@ func TestConsole_OperatorsSessions_Long(t *testing.T) {
 		readers[i].want(200, a, status, "", "X-Forwarded-For", "192.0.2.1")
 		readers[i].want(403, a, "POST /v1/limits/reset", question)
 	}
+	c.Stop(0)
+	c.Start(0)
 	c.Start(1)
 	c.WaitReady()
 	nodetest.WaitFor(t, "the sign-out is known", func() error {

@@ -48,7 +48,9 @@ func (n *Node) makeRooms() {
 		Self: n.data.NodeID, Version: n.opts.version, Config: n.cfg, Log: n.log, Clock: n.opts.clock, Data: n.data, FSM: n.fsm,
 		Replica: n.replica, Membership: n.membership, API: n.publicAPI, ClusterID: n.clusterID, Ready: n.ready,
 	})
-	n.door = door.New(n.keys.Console, n.opts.clock, n.network.Client(), n.membership.Members)
+	n.door = door.New(door.Parts{
+		Key: n.keys.Console, Clock: n.opts.clock, Log: n.log.With("component", "admin"), Data: n.data, Client: n.network.Client(), Members: n.membership.Members,
+	})
 	n.figures = figures.New(n.opts.clock, n.network.Client(), n.membership)
 	n.diagnosis = diagnosis.New(n.opts.clock, n.network.Client(), n.membership)
 	n.inquiry = admin.NewInquiry(n.network, n.membership, n.settings, func() *authapi.Server {

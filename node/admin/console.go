@@ -112,10 +112,9 @@ func (c consoleCalls) signIn(w http.ResponseWriter, r *http.Request) {
 func (c consoleCalls) signOut(w http.ResponseWriter, r *http.Request) {
 	a := c.server
 	a.access.setCookie(w, r, "", -1)
-	if s, _, ok := a.access.session(r); ok {
-		if err := a.access.door.End(r.Context(), s); err != nil {
-			a.refuse(w, web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", err.Error()))
-			return
+	for _, cookie := range r.CookiesNamed(a.access.cookieName(r)) {
+		if s, ok := a.access.door.Session(r.Context(), cookie.Value); ok { // even without rights here, it may have some on other nodes
+			a.access.door.End(r.Context(), s)
 		}
 	}
 	a.answer(w, r, signedOut, nil)

@@ -10,6 +10,7 @@
 //     beside it is a lost log, and the node refuses to start.
 //   - left.json marks a node that has left. Open refuses such a directory.
 //   - recovery.json exists while a recovery is under way.
+//   - signouts.json lists the operators' sessions that have ended before their time.
 //
 // The node's id is random and is created with the directory. It never comes from the configuration or a certificate: a node
 // that lost its disk and returned under its old id could vote twice in one term.

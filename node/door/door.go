@@ -4,9 +4,8 @@
 // the cluster has no majority.
 //
 // A session is a signed text, which every node can check. It carries no rights: it names the token that opened it, and the
-// listener looks that token up at each call. So removing a token ends its sessions. A sign-out is told to all nodes, and each
-// node asks the others about a session in use every 15 seconds, in case it was away. If all nodes that knew of a sign-out restart,
-// a copy of that cookie works again until it expires.
+// listener looks that token up at each call. So removing a token ends its sessions. A sign-out is told to all nodes, which
+// keep it on disk. Each node asks the others about a session in use every 15 seconds, in case it was away.
 //
 // A link exists only in the memory of the node that made it, which gives it out once. Links are signed too, so that a made-up one
 // causes no calls between nodes.
@@ -20,7 +19,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
-	"maps"
+	"log/slog"
 	"strings"
 	"sync"
 	"time"
@@ -37,12 +36,12 @@ const (
 
 const (
 	recheckAfter = 15 * time.Second
-	maxEntries   = 4096 // of each table
+	maxPerToken  = 256 // entries of a table, and sign-outs
 	pathConsole  = "/v1/console"
 )
 
-// ErrFull means that too many links are open, or too many sign-outs are remembered.
-var ErrFull = errors.New("too many links or sessions of the console; try again later")
+// ErrFull means that a token has too many unused links.
+var ErrFull = errors.New("this token has too many unused links; try again later")
 
 // Grant says who has opened a session. Its names are in cookies and on the wire between versions.
 type Grant struct {
@@ -58,43 +57,65 @@ type Session struct {
 	Expires int64  `json:"expires"` // Unix seconds
 }
 
-// table holds values until they expire.
-type table[V any] map[string]entry[V]
+// table holds grants until they expire.
+type table map[string]entry
 
-type entry[V any] struct {
-	value V
+type entry struct {
+	Grant
 	until time.Time
 }
 
-// put reports whether there was room.
-func (t table[V]) put(id string, value V, now time.Time, life time.Duration) bool {
-	if len(t) >= maxEntries {
-		maps.DeleteFunc(t, func(other string, e entry[V]) bool { return other == id || !now.Before(e.until) })
+// put reports whether there was room. Each token has its own room, so that a reader cannot lock the operators out.
+func (t table) put(id string, g Grant, now time.Time, life time.Duration) bool {
+	own := 0
+	for other, e := range t {
+		if !now.Before(e.until) {
+			delete(t, other)
+		} else if e.Token == g.Token {
+			own++
+		}
 	}
-	if len(t) >= maxEntries {
-		return false
+	if own < maxPerToken {
+		t[id] = entry{g, now.Add(life)}
 	}
-	t[id] = entry[V]{value, now.Add(life)}
-	return true
+	return own < maxPerToken
 }
 
-func (t table[V]) has(id string, now time.Time) bool { return now.Before(t[id].until) }
+func (t table) has(id string, now time.Time) bool { return now.Before(t[id].until) }
+
+// Parts is what New needs. All fields are required.
+type Parts struct {
+	Key     [32]byte // the same on all members
+	Clock   func() time.Time
+	Log     *slog.Logger
+	Data    *datadir.Dir
+	Client  *peer.Client
+	Members func() []datadir.Member
+}
 
 // Door is one node's part. It is safe for concurrent use.
 type Door struct {
 	key     [32]byte
 	clock   func() time.Time
+	log     *slog.Logger
+	data    *datadir.Dir
 	client  *peer.Client
 	members func() []datadir.Member
+	doubted int64 // sessions that expire before this Unix time are refused
 
-	mu             sync.Mutex
-	links          table[Grant]
-	ended, checked table[struct{}] // sessions
+	saving sync.Mutex // saving -> mu
+
+	mu      sync.Mutex
+	links   table
+	checked table // sessions that the other nodes were asked about
+	ended   signOuts
 }
 
-// New returns a Door. key must be the same on all members.
-func New(key [32]byte, clock func() time.Time, client *peer.Client, members func() []datadir.Member) *Door {
-	return &Door{key: key, clock: clock, client: client, members: members, links: table[Grant]{}, ended: table[struct{}]{}, checked: table[struct{}]{}}
+// New returns a Door with the sign-outs of the data directory.
+func New(p Parts) *Door {
+	d := &Door{key: p.Key, clock: p.Clock, log: p.Log, data: p.Data, client: p.Client, members: p.Members, links: table{}, checked: table{}}
+	d.load()
+	return d
 }
 
 // Fingerprint returns a name for data that reveals nothing about it, and that differs between clusters.
@@ -129,32 +150,29 @@ func (d *Door) Session(ctx context.Context, cookie string) (s Session, ok bool) 
 	}
 	now := d.clock()
 	text, err := base64.RawURLEncoding.DecodeString(encoded)
-	if err != nil || json.Unmarshal(text, &s) != nil || now.Unix() >= s.Expires {
+	if err != nil || json.Unmarshal(text, &s) != nil || now.Unix() >= s.Expires || s.Expires < d.doubted {
 		return Session{}, false
 	}
 	d.mu.Lock()
-	ended, checked := d.ended.has(s.ID, now), d.checked.has(s.ID, now)
+	ended, checked := d.ended.has(s), d.checked.has(s.ID, now)
 	d.mu.Unlock()
 	if ended || checked {
 		return s, !ended
 	}
-	for _, r := range d.askAll(ctx, request{Session: s.ID}) {
-		ended = ended || r.Value.Ended
+	for _, r := range d.askAll(ctx, request{Session: &s}) {
+		if r.Value.Ended {
+			d.end(s)
+			return s, false
+		}
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if ended {
-		d.ended.put(s.ID, struct{}{}, now, SessionLife)
-	} else {
-		d.checked.put(s.ID, struct{}{}, now, recheckAfter)
-	}
-	return s, !ended
+	d.checked.put(s.ID, s.Grant, now, recheckAfter)
+	return s, !d.ended.has(s)
 }
 
-// End signs a session out on all nodes that answer. The error is ErrFull.
-func (d *Door) End(ctx context.Context, s Session) error {
-	return d.askAll(ctx, request{Session: s.ID, End: true})[0].Err
-}
+// End signs a session out on all nodes that answer.
+func (d *Door) End(ctx context.Context, s Session) { d.askAll(ctx, request{Session: &s, End: true}) }
 
 // NewLink returns a code that Redeem takes once. The error is ErrFull.
 func (d *Door) NewLink(g Grant) (code string, expires time.Time, err error) {
@@ -181,9 +199,9 @@ func (d *Door) Redeem(ctx context.Context, code string) (Grant, bool) {
 
 // request takes a link, or asks about a session. Keys are on the wire between versions: never reuse a number.
 type request struct {
-	Link    string `cbor:"1,keyasint,omitempty"`
-	Session string `cbor:"2,keyasint,omitempty"`
-	End     bool   `cbor:"3,keyasint,omitempty"`
+	Link    string   `cbor:"1,keyasint,omitempty"`
+	Session *Session `cbor:"2,keyasint,omitempty"`
+	End     bool     `cbor:"3,keyasint,omitempty"`
 }
 
 type reply struct {
@@ -200,16 +218,18 @@ func (d *Door) askAll(ctx context.Context, req request) []peer.Reply[reply] {
 func (d *Door) Register(s *peer.Server) { peer.Handle(s, pathConsole, peer.MaxSmallBody, d.serve) }
 
 func (d *Door) serve(_ context.Context, _ string, req request) (reply, error) {
-	now := d.clock()
+	if s := req.Session; s != nil {
+		if req.End {
+			d.end(*s)
+		}
+		return reply{Ended: d.signOuts().has(*s)}, nil
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.links.has(req.Link, now) {
-		g := d.links[req.Link].value
-		delete(d.links, req.Link)
-		return reply{Grant: &g}, nil
+	if !d.links.has(req.Link, d.clock()) {
+		return reply{}, nil
 	}
-	if req.End && !d.ended.put(req.Session, struct{}{}, now, SessionLife) {
-		return reply{}, ErrFull
-	}
-	return reply{Ended: d.ended.has(req.Session, now)}, nil
+	g := d.links[req.Link].Grant
+	delete(d.links, req.Link)
+	return reply{Grant: &g}, nil
 }

@@ -2,6 +2,10 @@ package door
 
 import (
 	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -11,15 +15,67 @@ import (
 	"sluice/node/peer"
 )
 
-func alone(key byte) (*Door, *time.Time) {
+func alone(t testing.TB, key byte) (*Door, *time.Time) {
 	now := time.Unix(1_800_000_000, 0)
-	return New([32]byte{key}, func() time.Time { return now }, new(peer.Client), func() []datadir.Member { return nil }), &now
+	data, err := datadir.Open(t.TempDir(), now)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = data.Close() })
+	return restarted(&Door{key: [32]byte{key}, clock: func() time.Time { return now }, data: data}), &now
+}
+
+func restarted(d *Door) *Door {
+	return New(Parts{Key: d.key, Clock: d.clock, Log: slog.New(slog.DiscardHandler), Data: d.data, Client: new(peer.Client), Members: func() []datadir.Member { return nil }})
+}
+
+func TestSignOut_OutlastsARestart(t *testing.T) {
+	t.Parallel()
+	d, now := alone(t, 1)
+	works := func(cookie string) bool {
+		_, ok := restarted(d).Session(t.Context(), cookie)
+		return ok
+	}
+	s, ended := d.Begin(Grant{})
+	_, other := d.Begin(Grant{})
+	if d.End(t.Context(), s); works(ended) || !works(other) {
+		t.Errorf("the ended session works: %v; the other one: %v", works(ended), works(other))
+	}
+	if err := os.WriteFile(filepath.Join(d.data.Path(), "signouts.json"), []byte("{"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	*now = now.Add(time.Second)
+	if _, fresh := d.Begin(Grant{}); works(ended) || !works(fresh) {
+		t.Errorf("with a damaged file, the ended session works: %v; a new one: %v", works(ended), works(fresh))
+	}
+}
+
+func TestSignOuts_BoundedAndNeverForgotten(t *testing.T) {
+	t.Parallel()
+	session := func(token string, i int64) Session {
+		return Session{Grant: Grant{Token: token}, ID: fmt.Sprint(i), Expires: 100 + i}
+	}
+	var all signOuts
+	for i := range int64(2 * maxPerToken) {
+		all = all.with(session("reader", i), 0)
+	}
+	for i := range int64(3 * maxPerToken) {
+		if all.has(session("reader", i)) != (i < 2*maxPerToken) || all.has(session("operator", i)) {
+			t.Fatalf("session %d is judged wrongly", i)
+		}
+	}
+	if n := len(all["reader"].Sessions); n > maxPerToken {
+		t.Errorf("%d sign-outs are kept", n)
+	}
+	if all = all.with(session("operator", 5000), 5000); len(all) != 1 {
+		t.Errorf("expired sign-outs are kept: %v", all)
+	}
 }
 
 func TestSession_OnlyHereAndInTime(t *testing.T) {
 	t.Parallel()
-	d, now := alone(1)
-	other, _ := alone(2)
+	d, now := alone(t, 1)
+	other, _ := alone(t, 2)
 	made, cookie := d.Begin(Grant{Name: "ada", Role: 1})
 	*now = now.Add(SessionLife - time.Second)
 	if got, ok := d.Session(t.Context(), cookie); !ok || got != made {
@@ -36,7 +92,7 @@ func TestSession_OnlyHereAndInTime(t *testing.T) {
 
 func TestLink_OnceInTimeAndBounded(t *testing.T) {
 	t.Parallel()
-	d, now := alone(1)
+	d, now := alone(t, 1)
 	code, _, _ := d.NewLink(Grant{})
 	var taken atomic.Int32
 	var wg sync.WaitGroup
@@ -50,11 +106,14 @@ func TestLink_OnceInTimeAndBounded(t *testing.T) {
 	if wg.Wait(); taken.Load() != 1 {
 		t.Errorf("a link worked %d times", taken.Load())
 	}
-	for range maxEntries {
+	for range maxPerToken {
 		code, _, _ = d.NewLink(Grant{})
 	}
 	if _, _, err := d.NewLink(Grant{}); code == "" || !errors.Is(err, ErrFull) {
 		t.Errorf("one link too many: %v", err)
+	}
+	if _, _, err := d.NewLink(Grant{Token: "another"}); err != nil {
+		t.Errorf("one token has taken the room of another: %v", err)
 	}
 	*now = now.Add(LinkLife)
 	if _, ok := d.Redeem(t.Context(), code); ok {
@@ -66,12 +125,12 @@ func TestLink_OnceInTimeAndBounded(t *testing.T) {
 }
 
 func FuzzSession(f *testing.F) {
-	other, _ := alone(2)
+	d, _ := alone(f, 1)
+	other, _ := alone(f, 2)
 	_, cookie := other.Begin(Grant{Role: 2})
 	f.Add(cookie)
 	f.Add(".")
 	f.Fuzz(func(t *testing.T, text string) {
-		d, _ := alone(1)
 		for _, cookie := range []string{text, d.sign("link", text)} {
 			if _, ok := d.Session(t.Context(), cookie); ok {
 				t.Errorf("%q is a session", cookie)
