@@ -51,12 +51,13 @@ local function hide_credential(http, lines)
   end
 end
 
--- Returns the cookies of Sluice's sessions, which are for the check, and the others, which are for the application.
+-- Returns the cookies of Sluice's sessions and console, which are for the check, and the others, which are for the application.
 local function split_cookies(lines)
   local own, others = {}, {}
   for pair in table.concat(lines, ";"):gmatch("[^;%s][^;]*") do
     local name = pair:match("^[^=]*"):gsub("^__Host%-", ""):gsub("^__Secure%-", "")
-    table.insert((name == "sluice" or name == "sluice-csrf" or name == "sluice-refresh") and own or others, pair)
+    local ours = name == "sluice" or name == "sluice-csrf" or name == "sluice-refresh" or name:find("^sluice%-console")
+    table.insert(ours and own or others, pair)
   end
   return table.concat(own, "; "), table.concat(others, "; ")
 end

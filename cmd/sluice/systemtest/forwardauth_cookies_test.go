@@ -21,6 +21,7 @@ func (f *front) cookies(t *testing.T) {
 	}
 	for sent, want := range map[string]string{
 		session: "", session + "; a=1": "a=1", "a=1; " + session: "a=1", "mysluice=1; " + session + "; b=2": "mysluice=1; b=2",
+		"sluice-console=1; sluice-console-csrf=2; a=1; " + session + "; b=2; __Host-sluice-console-operator-a_B=3; c=3; __Secure-sluice-console-refresh=4": "a=1; b=2; c=3",
 	} {
 		_, got := f.want(t, request{method: "GET", path: "/app", header: map[string]string{"Cookie": sent}}, http.StatusOK)
 		// The files for Traefik and Envoy do not remove single cookies.
