@@ -243,8 +243,8 @@ linters:
         room-authapi-ratelimit:
           list-mode: strict
           files: ["**/authapi/ratelimit/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/edge$, sluice/authapi/gubernatorpb$, sluice/authapi/policy$,
-            sluice/authapi/queue$, sluice/authapi/web$, sluice/limiter$, sluice/limiter/calendar$, sluice/raftfsm/state$,
+          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/edge$, sluice/authapi/gubernatorpb$, sluice/authapi/policy$,
+            sluice/authapi/queue$, sluice/authapi/refusal$, sluice/authapi/web$, sluice/limiter$, sluice/limiter/calendar$, sluice/raftfsm/state$,
             github.com/valyala/fasthttp, google.golang.org/protobuf]
         room-authapi-refusal:
           list-mode: strict

@@ -220,3 +220,36 @@ func TestWhy_OwnersAndVerifiedKeys(t *testing.T) {
 		}
 	}
 }
+
+func TestWhy_FindsRefusedChecks(t *testing.T) {
+	t.Parallel()
+	e := newAccounts(t, func(c *authapi.Config) {
+		c.Limit.Policies = []authapi.Policy{{Name: "envoy", By: []authapi.Dimension{authapi.ByDescriptor}, Rule: rule(0)}}
+		c.Limit.Descriptors = []authapi.DescriptorRule{{Domain: "shop", Entries: []authapi.DescriptorEntry{{Key: "client"}}, Policy: "envoy"}}
+	})
+	p, viewer, stranger := e.register(), e.register(), e.register()
+	e.join(viewer, p.org, "viewer")
+	key := e.createKey(p.token, p.org, "*")
+	found := func(who person, org, subject string) int {
+		return strings.Count(e.send("POST", organizationsPath+org+"/why", who.token, object{"subject": subject}).body, `"rate_limit_exceeded"`)
+	}
+	for _, subject := range []string{"customer 7", "192.0.2.7", stranger.name} {
+		check := e.send("POST", "/api/v1/limits/check-many", key["key"].(string), object{"checks": []object{
+			{"key": "passes", "limit": 9, "window_seconds": 60}, {"key": subject, "limit": 0, "window_seconds": 60},
+		}})
+		e.want(e.send("POST", "/v1/GetRateLimits", key["key"].(string), object{"requests": []object{
+			{"name": "n", "unique_key": subject, "hits": "2", "limit": "1", "duration": "60000"},
+		}}), 200, "")
+		if _, over, err := e.srv.LimitDescriptors("shop", []authapi.Descriptor{{Entries: []authapi.DescriptorEntry{{Key: "client", Value: subject}}, Cost: 1}}); !over {
+			t.Fatalf("the descriptor has passed: %v", err)
+		}
+		for text, want := range map[string]int{subject: 2, check.header.Get("X-Request-Id"): 1, "passes": 0, key["id"].(string): 0} {
+			if own, others := found(p, p.org, text), found(viewer, p.org, text)+found(stranger, stranger.org, text); own != want || others != 0 {
+				t.Errorf("%s: the owner finds %d refusals, want %d; others find %d", text, own, want, others)
+			}
+		}
+		if a, err := e.srv.Why(t.Context(), why.Question{Subject: subject}, ""); len(a.Refusals) != 3 {
+			t.Errorf("an operator asks about %s: %+v, %v", subject, a, err)
+		}
+	}
+}

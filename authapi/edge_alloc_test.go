@@ -159,7 +159,8 @@ func TestSeveral_AllocateNothingOverTheLimiter(t *testing.T) {
 func TestCheck_AllocatesNothing(t *testing.T) {
 	one := `{"key":"user:\u0037","limit":1000000000000,"window_seconds":60}`
 	batch := "[" + one + strings.Repeat(","+one, 9) + `,{"key":"k","policy":"named"},{"key":"k","policy":"named","cost":0}]`
-	for name, body := range map[string]string{"one": one, "batch": `{"checks":` + batch + `}`, "atomic": `{"atomic":true,"checks":` + batch + `}`} {
+	refused := `{"key":"k","limit":0,"window_seconds":60}`
+	for name, body := range map[string]string{"one": one, "refused": refused, "batch": `{"checks":` + batch + `}`, "atomic": `{"atomic":true,"checks":` + batch + `}`} {
 		cfg, cluster, _, _ := edgeConfig(func(c *authapi.Config) {
 			c.Limit.Policies = []authapi.Policy{{Name: "named", By: []authapi.Dimension{authapi.ByCheck}, Rule: rule(1e12)}}
 		})
@@ -173,7 +174,7 @@ func TestCheck_AllocatesNothing(t *testing.T) {
 		h := newHot(t, srv.Handler(), "POST /api/v1/limits/check HTTP/1.1\r\nHost: a\r\nX-API-Key: "+key+
 			"\r\nContent-Type: application/json\r\nContent-Length: "+strconv.Itoa(len(body))+"\r\n\r\n"+body)
 		wantNoAllocations(t, name, h)
-		if !bytes.Contains(h.ctx.Response.Body(), []byte(`"allowed":true`)) || bytes.Contains(h.ctx.Response.Body(), []byte("false")) {
+		if got, passes := h.ctx.Response.Body(), body != refused; bytes.Contains(got, []byte(`"allowed":true`)) != passes || bytes.Contains(got, []byte("false")) == passes {
 			t.Errorf("%s: %s", name, h.ctx.Response.Body())
 		}
 		if err := srv.Shutdown(t.Context()); err != nil {

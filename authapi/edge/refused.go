@@ -17,16 +17,8 @@ func (e *Edge) remember(c *Call, p *web.Problem) {
 	if status != http.StatusUnauthorized && status != http.StatusForbidden && status != http.StatusTooManyRequests && status < http.StatusInternalServerError {
 		return
 	}
-	note := refusal.Note{
-		ID: c.idBuf, IDLen: c.idLen, At: c.Now.UnixMilli(), Status: status, Code: p.Code, Detail: p.Detail, Address: c.Client.Addr,
-		Principal: c.Principal, Failed: p.Concern(),
-	}
-	switch {
-	case c.target != nil:
-		note.Method, note.Pattern = "route", c.target.Name
-	case c.route != nil:
-		note.Method, note.Pattern = c.route.Method, c.route.Pattern
-	}
+	note := NoteOf(c)
+	note.Status, note.Code, note.Detail, note.Failed = status, p.Code, p.Detail, p.Concern()
 	if status == http.StatusTooManyRequests {
 		for i := range c.decision.Len() {
 			if name, bucket, outcome := c.decision.At(i); outcome == limiter.Refused {
@@ -38,6 +30,18 @@ func (e *Edge) remember(c *Call, p *web.Problem) {
 	if note.Policy == "" {
 		e.refused.Add(&note)
 	}
+}
+
+// NoteOf returns a note that says who has made the call, when, and to which route.
+func NoteOf(c *Call) refusal.Note {
+	note := refusal.Note{ID: c.idBuf, IDLen: c.idLen, At: c.Now.UnixMilli(), Address: c.Client.Addr, Principal: c.Principal}
+	switch {
+	case c.target != nil:
+		note.Method, note.Pattern = "route", c.target.Name
+	case c.route != nil:
+		note.Method, note.Pattern = c.route.Method, c.route.Pattern
+	}
+	return note
 }
 
 // Refusals returns the memory of refused requests.

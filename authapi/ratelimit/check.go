@@ -110,6 +110,7 @@ func (s *Service) decideBody(c *edge.Call, batch bool) error {
 		room.giveBack(s.limits, allowed)
 		return err
 	}
+	s.rememberChecks(c, list, slots)
 	now := c.Now.Unix()
 	out := room.out[:0]
 	if single {

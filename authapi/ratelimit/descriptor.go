@@ -66,6 +66,7 @@ func (s *Service) LimitDescriptors(domain string, list []Descriptor) (statuses [
 		case outcome == limiter.Undecided:
 			return nil, false, state.ErrUnavailable
 		default:
+			s.rememberDescriptors(domain, list, statuses)
 			return statuses, outcome == limiter.Refused, nil
 		}
 	}

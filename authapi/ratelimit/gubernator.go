@@ -76,7 +76,7 @@ func (s *Service) answerGubernator(c *edge.Call, body []byte, organization strin
 		ctx, cancel = c.Context()
 		defer cancel()
 	}
-	resp, err := s.GetRateLimits(ctx, organization, req)
+	resp, err := s.getRateLimits(ctx, c, organization, req)
 	if errors.Is(err, ErrGubernator) {
 		return web.Invalid("requests", "must have at most 1000 elements")
 	}
@@ -152,6 +152,11 @@ type rateLimit struct {
 //
 // Errors: ErrGubernator and state.ErrUnavailable. After an error nothing is spent.
 func (s *Service) GetRateLimits(ctx context.Context, organization string, req *gubernatorpb.GetRateLimitsReq) (*gubernatorpb.GetRateLimitsResp, error) {
+	return s.getRateLimits(ctx, nil, organization, req)
+}
+
+// getRateLimits is GetRateLimits with the HTTP request, if there is one.
+func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, organization string, req *gubernatorpb.GetRateLimitsReq) (*gubernatorpb.GetRateLimitsResp, error) {
 	n := len(req.GetRequests())
 	if n > MaxGubernatorRequests {
 		return nil, ErrGubernator
@@ -185,6 +190,7 @@ func (s *Service) GetRateLimits(ctx context.Context, organization string, req *g
 	if err := s.takeRateLimits(list); err != nil {
 		return nil, err
 	}
+	s.rememberRateLimits(c, list)
 	s.resetRateLimits(ctx, cmp.Or(organization, noOrganization), resets)
 	return out, nil
 }

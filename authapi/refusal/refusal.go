@@ -6,6 +6,8 @@
 // A refusal is kept in two places. The slot of its bucket or address holds that client's last four, so one client's flood does
 // not push out the refusals of the others. A ring holds the node's last two thousand or so, so that every request of a short
 // burst is found. Each slot and each part of the ring has its own lock. A slot is allocated once, at its first use.
+//
+// Checks, whose callers choose the keys, have separate slots (checks.go).
 package refusal
 
 import (
@@ -28,6 +30,7 @@ import (
 const (
 	clientSlots, clientNotes = 4096, 4
 	recentParts, recentNotes = 16, 128
+	requestRings             = clientSlots + recentParts
 	// maxDetail bounds what a note keeps alive of a problem's text, which may quote the request.
 	maxDetail = 256
 )
@@ -49,7 +52,8 @@ type Note struct {
 	Failed          *web.Concern // the credential that was not accepted; nil if it is not known
 	Method, Pattern string       // of an endpoint; or "route" and the name of a configured route
 
-	serial uint64 // tells the two copies of one note from two similar notes
+	keys   [MaxKeys]Key // of a check
+	serial uint64       // tells the two copies of one note from two similar notes
 }
 
 // ring holds the last notes that were added to it.
@@ -82,7 +86,7 @@ func (r *ring) each(fn func(n *Note)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := range r.notes {
-		if n := &r.notes[(r.next+i)%len(r.notes)]; n.IDLen > 0 {
+		if n := &r.notes[(r.next+i)%len(r.notes)]; n.Status != 0 {
 			fn(n)
 		}
 	}
@@ -91,7 +95,7 @@ func (r *ring) each(fn func(n *Note)) {
 // Memory holds a node's last refusals. It is safe for concurrent use.
 type Memory struct {
 	seed  maphash.Seed
-	rings [clientSlots + recentParts]atomic.Pointer[ring]
+	rings [requestRings + checkSlots]atomic.Pointer[ring]
 }
 
 // NewMemory returns an empty Memory.
@@ -139,6 +143,8 @@ type Filter struct {
 	User         string `cbor:"4,keyasint,omitempty"` // an id, or the subject of another issuer's token
 	Owner        string `cbor:"5,keyasint,omitempty"`
 	Address      string `cbor:"6,keyasint,omitempty"` // an address or a prefix
+	// Checked is a key of a check. Checks are found only by this field or by Request.
+	Checked string `cbor:"7,keyasint,omitempty"`
 }
 
 // sender returns whose credential the request had, even if it was not accepted.
@@ -170,12 +176,19 @@ func (m *Memory) newest(f Filter) []Note {
 	}
 	fits := func(want, have string) bool { return want == "" || want == have }
 	list := make([]Note, 0, MaxFound+1)
-	for i := range m.rings {
-		m.rings[i].Load().each(func(n *Note) {
+	rings, checked := m.rings[:], m.KeyOf(f.Checked)
+	if f.Checked != "" {
+		rings = rings[requestRings:]
+	} else if f.Request == "" {
+		rings = rings[:requestRings]
+	}
+	for i := range rings {
+		rings[i].Load().each(func(n *Note) {
 			organization, key, user := n.sender()
 			switch {
 			case len(list) == MaxFound && n.At <= list[MaxFound-1].At:
 			case f.Request != "" && f.Request != string(n.ID[:n.IDLen]), f.Address != "" && !network.Contains(n.Address):
+			case f.Checked != "" && !slices.Contains(n.keys[:], checked):
 			case !fits(f.Organization, organization), !fits(f.Key, key), !fits(f.User, user), !fits(f.Owner, n.owner()):
 			case !slices.ContainsFunc(list, func(have Note) bool { return have.serial == n.serial }):
 				at, _ := slices.BinarySearchFunc(list, n.At, func(have Note, at int64) int { return cmp.Compare(at, have.At) })

@@ -44,3 +44,17 @@ func BenchmarkMemory_Add(b *testing.B) {
 		m.Add(n)
 	}
 }
+
+func TestMemory_ChecksPushOutNoRequests(t *testing.T) {
+	m := NewMemory()
+	m.Add(noteOf(1, 1))
+	check, key := noteOf(1, 2), []byte("customer")
+	if n := testing.AllocsPerRun(10_000, func() { m.AddCheck(check, [MaxKeys]Key{m.KeyOfBytes(key)}) }); n != 0 {
+		t.Errorf("%v allocations for a check", n)
+	}
+	for f, want := range map[Filter]int{{}: 1, {Request: "request1"}: 1, {Checked: "customer"}: clientNotes, {Checked: "other"}: 0} {
+		if found := m.Find(f); len(found) != want {
+			t.Errorf("%+v: %+v, want %d", f, found, want)
+		}
+	}
+}

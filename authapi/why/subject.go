@@ -20,6 +20,7 @@ import (
 )
 
 const (
+	kindCheck   = "check"
 	kindOwner   = "owner"
 	kindRequest = "request"
 	// maxSubject is the length of the longest e-mail address, in characters.
@@ -132,7 +133,7 @@ func (s *Service) nameOf(kind, id string) (string, error) {
 }
 
 // remembered finds a subject with the help of the nodes' refusals: a request, an owner, or a user of another issuer. It puts the
-// refusals into out.
+// refusals into out. It returns nil if there is no such subject.
 func (s *Service) remembered(ctx context.Context, by asker, q Question, out *Answer) (*target, error) {
 	if q.KeySHA256 != "" {
 		return nil, notFound(by, "no key has this secret; it may be mistyped, or a rotation may have replaced it", nil)
@@ -159,11 +160,14 @@ func (s *Service) remembered(ctx context.Context, by asker, q Question, out *Ans
 			return t, nil
 		}
 	}
-	return nil, notFound(by, "no key, user, owner, address or refused request was found by this name; nodes remember only their last refusals, so try the key or the address", out.MissingNodes)
+	return nil, nil
 }
 
 // sender returns who has sent a refused request, or the request itself if the asker may not see the sender.
 func (s *Service) sender(by asker, r *refusal.Refusal) (*target, error) {
+	if r.IsCheck() { // the sender's own limits have nothing to do with it
+		return &target{Subject: policy.Subject{Kind: kindRequest, ID: r.RequestID}}, nil
+	}
 	if r.UserID != "" && r.OrganizationID == "" {
 		return foreignUser(r.UserID), nil
 	}

@@ -5,10 +5,11 @@
 //
 // A user sees only what belongs to the organization in the path, or to that user. Whatever belongs to others gets the same 404 as
 // what does not exist. The counters of an address or of another member are not shown, because they also count requests for other
-// organizations.
+// organizations. A limit that all organizations share is shown only if it has refused the subject.
 package why
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -160,40 +161,67 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 	if err != nil {
 		return Answer{}, err
 	}
-	out := Answer{Limits: []Limit{}}
+	out := Answer{Limits: []Limit{}, MissingNodes: []string{}}
 	if t != nil {
 		out.Refusals, out.MissingNodes = s.Nodes.Refusals(ctx, t.filter)
 	} else if t, err = s.remembered(ctx, by, q, &out); err != nil {
 		return Answer{}, err
 	}
-	if t.counters {
-		out.Limits = s.Nodes.Limits(ctx, t.buckets(by, out.Refusals))
+	checks := s.checks(ctx, by, q)
+	if t == nil {
+		if len(checks) == 0 {
+			return Answer{}, notFound(by, "no key, user, owner, address, refused request or refused check was found by this name; nodes remember only their last refusals, so try the key or the address", out.MissingNodes)
+		}
+		t = &target{Subject: policy.Subject{Kind: kindCheck, ID: q.Subject}}
 	}
+	if out.RequestID == "" {
+		out.Refusals = append(out.Refusals, checks...)
+	}
+	slices.SortStableFunc(out.Refusals, func(a, b refusal.Refusal) int { return cmp.Compare(b.Millis, a.Millis) })
+	if buckets := t.buckets(by, out.Refusals); len(buckets) > 0 {
+		out.Limits = s.Nodes.Limits(ctx, buckets)
+	}
+	out.Refusals = out.Refusals[:min(len(out.Refusals), refusal.MaxFound)]
 	out.At, out.Subject = s.Clock().UTC(), Subject{Kind: t.Kind, ID: t.ID, Name: t.name, OrganizationID: t.OrganizationID, Note: t.Note}
 	return out, nil
 }
 
-// buckets returns the buckets to show, first those that have refused. The subject alone does not name the bucket of a policy that
-// counts by several things, but a refusal does.
+// checks returns the refused checks whose key is the question's text. That text may name something else too, such as an address.
+func (s *Service) checks(ctx context.Context, by asker, q Question) []refusal.Refusal {
+	if by.onlyOwn || q.Subject == "" || q.Kind == kindRequest {
+		return nil
+	}
+	found, _ := s.Nodes.Refusals(ctx, refusal.Filter{Organization: by.organization, Checked: q.Subject})
+	return found
+}
+
+// buckets returns the buckets that the asker may see, first those that have refused. The subject alone does not name the bucket of
+// a check, or of a policy that counts by several things, but a refusal does.
 func (t *target) buckets(by asker, refusals []refusal.Refusal) []policy.SubjectBucket {
 	var list []policy.SubjectBucket
 	add := func(b policy.SubjectBucket) {
-		if (by.operator() || !b.Shadow) && !slices.ContainsFunc(list, func(have policy.SubjectBucket) bool { return have.Bucket == b.Bucket }) {
+		if !slices.ContainsFunc(list, func(have policy.SubjectBucket) bool { return have.Bucket == b.Bucket }) {
 			list = append(list, b)
 		}
 	}
 	for _, r := range refusals {
 		switch i := slices.IndexFunc(t.Buckets, func(b policy.SubjectBucket) bool { return b.Bucket == r.Bucket }); {
+		case r.IsCheck():
+			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Source: "checked by " + cmp.Or(r.KeyID, "a proxy or service")})
+		case !t.counters || r.Policy == "":
 		case i >= 0:
 			add(t.Buckets[i])
-		case r.Policy != "" && t.Kind == kindOwner:
+		case !by.operator() && r.OrganizationID != by.organization: // the user may have left that organization
+		case t.Kind == kindOwner:
 			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Source: "the key " + r.KeyID})
-		case r.Policy != "" && (t.Kind == cluster.KindKey || t.Kind == cluster.KindUser):
+		case t.Kind == cluster.KindKey || t.Kind == cluster.KindUser:
 			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket})
 		}
 	}
 	for _, b := range t.Buckets {
-		add(b)
+		if t.counters && (by.operator() || !b.Shadow && !b.Common) {
+			add(b)
+		}
 	}
 	return list
 }

@@ -32,6 +32,17 @@ async function takeSecret(visitor, name = 'Key') {
   return secret;
 }
 
+/** A service's own limit runs out, and the operator finds it by the service's key for it. */
+async function refusedCheck(secret) {
+  const body = JSON.stringify({ key: 'cart:7', limit: 2, window_seconds: 86400 });
+  const call = { method: 'POST', headers: { 'X-API-Key': secret, 'Content-Type': 'application/json' }, body };
+  await until('a refused check', async () => (await (await fetch(`${cluster.users[1]}/api/v1/limits/check`, call)).json()).allowed === false);
+  await operator.ask('cart:7');
+  await operator.row('Refusals', 'node2', 'over the limit “check”').waitFor();
+  await operator.figure('Limit', '2');
+  await operator.inspect('why-check');
+}
+
 async function exported(visitor) {
   const [file] = await Promise.all([visitor.page.waitForEvent('download'), visitor.press('Export')]);
   return readFileSync(await file.path(), 'utf8').trim().split('\n').map((line) => JSON.parse(line).event);
@@ -78,7 +89,7 @@ const steps = {
   async 'makes a key, whose curl line works'() {
     await ada.visit('Keys');
     await ada.see('No keys yet');
-    await ada.begin('New key', { Name: markup, Owner: 'cus_1', Scopes: 'triggers:read', 'Own limit': '12', Per: 'hour' });
+    await ada.begin('New key', { Name: markup, Owner: 'cus_1', Scopes: 'triggers:read limits:check', 'Own limit': '12', Per: 'hour' });
     await ada.front.locator('summary').press('Enter');
     await ada.fill({ Metadata: `note=${markup}` });
     await ada.inspect('key-new');
@@ -160,6 +171,7 @@ const steps = {
     const next = await takeSecret(ada);
     await answers(next, 200);
     await answers(key, 200);
+    await refusedCheck(next);
     for (const [action, status] of [['Switch off', 401], ['Switch on', 200], ['Revoke', 401]]) {
       await ada.change(action);
       await answers(next, status);

@@ -66,7 +66,7 @@ export const why = component((/** @type {Place} */ { query: { subject, kind } })
     failure(error)
       || (doubtful && html`<div role="alert">${note(row('This is not a known key. It was not sent, because it could be a secret.', button('Look it up as a name or id', () => show(doubtful))))}</div>`)
       || (subject ? answer({ key: `${organizationID()} ${subject}`, subject, kind: kind === 'owner' || kind === 'request' ? kind : undefined })
-        : card('', empty('Paste what you have', 'Every answer has its request’s id in the header `X-Request-Id`. A key is hashed in this page and never sent.'))),
+        : card('', empty('Paste what you have', 'Every answer has its request’s id in the header `X-Request-Id`. An API key is hashed in this page and never sent. The key of a refused check works too.'))),
   ];
 });
 
@@ -96,8 +96,8 @@ const answer = component((/** @type {{subject: string, kind?: 'owner' | 'request
         ['Time', 4, (r) => time(r.at)],
         ['Node', 2, (r) => r.node],
         ['From', 3, (r) => [r.address, sender(r, e)]],
-        ['Answer', 8, (r) => [tag(String(r.status), r.status === 429 ? 'warn' : 'bad'), ' ', cause(r), r.route && html`<span class="soft"> at ${r.route}</span>`], 'wide'],
-        ['Request', 5, (r) => code(r.request_id), 'wide'],
+        ['Answer', 8, (r) => [tag(isCheck(r) ? 'check' : String(r.status), isCheck(r) || r.status === 429 ? 'warn' : 'bad'), ' ', cause(r), r.route && html`<span class="soft"> at ${r.route}</span>`], 'wide'],
+        ['Request', 5, (r) => r.request_id && code(r.request_id), 'wide'],
       ]) : empty('No node remembers a refusal', 'Each node keeps a client’s last refusals until it restarts. Repeat the request to see it here.')),
       e.missing_nodes.length > 0 && note(`No answer from ${e.missing_nodes.join(', ')}. What happened there is missing.`, 'warn'),
     ];
@@ -106,6 +106,9 @@ const answer = component((/** @type {{subject: string, kind?: 'owner' | 'request
 
 /** @param {Explanation['refusals'][0]} r */
 const cause = (r) => (r.policy ? `over the limit “${r.policy}”` : r.detail || r.code);
+
+/** Whether a service or a proxy has asked about a key of its own. @param {Explanation['refusals'][0]} r */
+const isCheck = (r) => r.status === 200;
 
 /** A link to the limits of whoever sent the request, unless the page shows them. @param {Explanation['refusals'][0]} r @param {Explanation} e */
 function sender({ key_id, user_id }, e) {
@@ -121,7 +124,7 @@ function verdict(e, wait) {
   /** @returns {[string, Tone?]} */
   function headline() {
     if (remark && (kind === 'api_key' || !worst)) return [sentence(remark), 'warn'];
-    if (last && (last.status !== 429 || !e.limits.some((l) => l.policy === last.policy)) && (e.request_id || !worst)) return [`${e.request_id ? 'Refused' : 'Last refused'} with ${last.status}: ${cause(last)}.`, 'warn'];
+    if (last && !e.limits.some((l) => l.policy === last.policy) && (e.request_id || !worst)) return [`${e.request_id ? 'Refused' : 'Last refused'} ${isCheck(last) ? 'in a check' : `with ${last.status}`}: ${cause(last)}.`, 'warn'];
     if (!worst) return e.limits.length ? ['Within its limits. The next request passes now.', 'good'] : ['There are no limits to show.'];
     if (passesAt(worst, e) < Infinity) return [`The limit “${worst.policy}” is used up. The next request passes ${wait(passesAt(worst, e))}.`, 'warn'];
     return [worst.limit ? `The limit “${worst.policy}” lets nothing pass now. The nodes cannot tell for how long.` : `The limit “${worst.policy}” is 0. Waiting does not help.`, 'bad'];
@@ -163,5 +166,5 @@ function limitCard(l, e, wait) {
     ]),
     small(l.reason ? `Last refusal: ${l.reason}.` : 'A node that has used its share borrows from the others.'),
   ], small(l.source), tag(l.algorithm.replace('_', ' ')), l.shared && tag('shared'), l.shadow && tag('not enforced'),
-  mayOperate() && e.subject.kind !== 'owner' && button('Reset', reset, { of: l.policy }));
+  mayOperate() && e.subject.kind !== 'owner' && !e.refusals.some((r) => isCheck(r) && r.policy === l.policy) && button('Reset', reset, { of: l.policy }));
 }

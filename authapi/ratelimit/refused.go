@@ -1,0 +1,58 @@
+package ratelimit
+
+import (
+	"sluice/authapi/credential"
+	"sluice/authapi/edge"
+	"sluice/authapi/gubernatorpb"
+	"sluice/authapi/policy"
+	"sluice/authapi/refusal"
+	"sluice/limiter"
+)
+
+// What is refused here is remembered, so that people can find out why.
+
+type refusedKeys = [refusal.MaxKeys]refusal.Key
+
+// noteOf begins the note of a refusal. c is nil for a call over gRPC, which has neither a request id nor a credential.
+func (s *Service) noteOf(c *edge.Call, name string, bucket limiter.BucketID) (n refusal.Note) {
+	if c != nil {
+		n = edge.NoteOf(c)
+	} else {
+		n.At, n.Principal = s.clock().UnixMilli(), credential.Anonymous
+	}
+	n.Policy, n.Bucket = name, bucket
+	return n
+}
+
+func (s *Service) rememberChecks(c *edge.Call, list []check, slots []checkSlot) {
+	for i := range slots {
+		if slot := &slots[i]; slot.verdict.Outcome == limiter.Refused && !slot.after {
+			m, n := s.edge.Refusals(), s.noteOf(c, slot.policy.Name, slot.bucket)
+			m.AddCheck(&n, refusedKeys{m.KeyOfBytes(list[i].key)})
+		}
+	}
+}
+
+func (s *Service) rememberRateLimits(c *edge.Call, list []rateLimit) {
+	for i := range list {
+		if l := &list[i]; l.resp.GetStatus() == gubernatorpb.Status_OVER_LIMIT {
+			m, n := s.edge.Refusals(), s.noteOf(c, policy.NameGubernator, l.bucket)
+			m.AddCheck(&n, refusedKeys{m.KeyOf(l.req.GetUniqueKey())})
+		}
+	}
+}
+
+// rememberDescriptors keeps the values of the last entries, which are the most specific.
+func (s *Service) rememberDescriptors(domain string, list []Descriptor, statuses []DescriptorStatus) {
+	for i := range statuses {
+		if st, entries := &statuses[i], list[i].Entries; st.Over() {
+			m, n := s.edge.Refusals(), s.noteOf(nil, st.Policy, st.bucket)
+			n.Method, n.Pattern = "domain", domain
+			var keys refusedKeys
+			for j, e := range entries[max(len(entries)-len(keys), 0):] {
+				keys[j] = m.KeyOf(e.Value)
+			}
+			m.AddCheck(&n, keys)
+		}
+	}
+}

@@ -1,0 +1,37 @@
+package why
+
+import (
+	"testing"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/policy"
+	"sluice/authapi/refusal"
+	"sluice/limiter"
+)
+
+func TestBuckets_NoCountersOfOtherOrganizations(t *testing.T) {
+	user := target{counters: true, Subject: policy.Subject{Kind: cluster.KindUser, Buckets: []policy.SubjectBucket{
+		{Policy: "own", Bucket: limiter.BucketID{1}},
+		{Policy: "common", Bucket: limiter.BucketID{2}, Common: true},
+		{Policy: "full", Bucket: limiter.BucketID{3}, Common: true},
+		{Policy: "shadow", Bucket: limiter.BucketID{4}, Shadow: true},
+	}}}
+	refusals := []refusal.Refusal{
+		{Policy: "full", Bucket: limiter.BucketID{3}, OrganizationID: "org_here"},
+		{Policy: "team", Bucket: limiter.BucketID{5}, OrganizationID: "org_here"},
+		{Policy: "former", Bucket: limiter.BucketID{6}, OrganizationID: "org_left"},
+	}
+	for by, want := range map[asker]string{{user: "usr_a", organization: "org_here"}: " full team own", {}: " full team former own common shadow"} {
+		got := ""
+		for _, b := range user.buckets(by, refusals) {
+			got += " " + b.Policy
+		}
+		if got != want {
+			t.Errorf("%+v sees%s, want%s", by, got, want)
+		}
+	}
+	user.counters = false
+	if got := user.buckets(asker{user: "usr_b", organization: "org_here"}, refusals); got != nil {
+		t.Errorf("another member sees %+v", got)
+	}
+}
