@@ -24,6 +24,7 @@ type consoleStart struct {
 	Invitations      bool     `json:"invitations"`
 	ScopeResources   []string `json:"scope_resources"`
 	PublicURL        string   `json:"public_url"`
+	Providers        []string `json:"providers,omitempty"` // if oauth.redirect_uris lists the console
 }
 
 func (s *Server) handleConsole(c *edge.Call) error {
@@ -32,10 +33,11 @@ func (s *Server) handleConsole(c *edge.Call) error {
 	}
 	path, h := string(c.HTTP.Path()), &c.HTTP.Request.Header
 	if path == console.SessionPath {
-		csrf := s.browsers.ConsoleCSRF(c)
+		csrf, page := s.browsers.ConsoleCSRF(c), string(c.HTTP.Host())+console.Path
 		return c.WriteJSON(http.StatusOK, consoleStart{
 			Door: "users", SignedIn: csrf != "", CSRFToken: csrf, RegistrationOpen: !s.cfg.Auth.RegistrationClosed,
 			Invitations: s.cfg.Auth.Invitations, ScopeResources: c.Settings.ScopeResources(), PublicURL: s.cfg.PublicURL,
+			Providers: s.providers.ProvidersFor("https://"+page, "http://"+page),
 		})
 	}
 	file, ok := console.Get(path, string(h.Peek("Accept-Encoding")), string(h.Peek("If-None-Match")))

@@ -50,12 +50,28 @@ func TestConsole_SessionsWithoutCookieSessions(t *testing.T) {
 	e.want(call("POST", "/api/v1/organizations", `{"name":"x"}`, "Origin", "https://sluice.example"), 201, "")
 	e.want(e.browse(j, "POST", "/api/v1/organizations", `{"name":"x"}`, "X-Session-Mode", "console"), 403, "csrf_failed")
 	e.want(call("GET", "/api/v1/auth/me", "", "Origin", page), 400, "invalid_request") // one of cors.origins
+	if a := call("GET", "/console/session", "", "Origin", page); a.object(t)["csrf_token"] != "" {
+		t.Errorf("another origin gets the CSRF token: %s", a.body)
+	}
 	e.want(e.browse(j, "GET", "/api/v1/auth/me", ""), 401, "authentication_required")
 	if a := call("GET", "/api/v1/auth/verify", ""); a.header.Get("X-Auth-Method") != "anonymous" {
 		t.Errorf("the forward-auth check took the console's cookie: %v", a.header)
 	}
 	if e.want(call("POST", "/api/v1/auth/logout", ""), 204, ""); len(j) != 0 {
 		t.Errorf("cookies after the sign-out: %v", j)
+	}
+}
+
+func TestConsole_SecureCookiesWithoutPublicURL(t *testing.T) {
+	t.Parallel()
+	e := newAccounts(t, func(c *authapi.Config) { c.PublicURL = "" })
+	j := jar{}
+	call := e.consoleOf(j, e.register(), "sluice.example")
+	for _, scheme := range []string{"http", "https"} {
+		e.want(call("POST", "/api/v1/auth/refresh", "", "Origin", scheme+"://sluice.example"), 200, "")
+		if c := j["sluice-console-refresh"]; c.Secure != (scheme == "https") {
+			t.Errorf("over %s: %v", scheme, c)
+		}
 	}
 }
 

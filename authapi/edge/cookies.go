@@ -147,7 +147,8 @@ func (b *Browsers) setCookie(c *Call, name, value, path string, expires int64, h
 	k.SetValue(value)
 	k.SetPath(path)
 	k.SetHTTPOnly(httpOnly)
-	k.SetSecure(b.names(c).secure)
+	// The console works without a public_url, so its page says whether it came over HTTPS.
+	k.SetSecure(b.names(c).secure || c.fromConsole && bytes.HasPrefix(c.HTTP.Request.Header.PeekBytes(web.HeaderOrigin), []byte("https://")))
 	k.SetSameSite(fasthttp.CookieSameSiteStrictMode)
 	if left := time.UnixMilli(expires).Sub(c.Now); expires > 0 && left >= time.Second {
 		k.SetMaxAge(int(left / time.Second))

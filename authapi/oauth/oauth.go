@@ -32,6 +32,8 @@ package oauth
 
 import (
 	"log/slog"
+	"maps"
+	"slices"
 	"sync/atomic"
 
 	"sluice/authapi/account"
@@ -95,6 +97,14 @@ type Redirects map[string]struct{}
 
 // SetRedirects replaces the URIs that sign-ins may return to, also for sign-ins that have begun.
 func (s *Service) SetRedirects(uris Redirects) { s.redirects.Store(&uris) }
+
+// ProvidersFor returns the sorted names of the providers, or none if sign-ins may return to none of these URIs.
+func (s *Service) ProvidersFor(uris ...string) []string {
+	if !slices.ContainsFunc(uris, s.mayReturnTo) {
+		return nil
+	}
+	return slices.Sorted(maps.Keys(s.clients.Load().providers))
+}
 
 // Close stops the discovery of providers and closes idle connections to them. It may be called more than once.
 func (s *Service) Close() { s.clients.Load().close() }

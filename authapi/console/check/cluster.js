@@ -3,7 +3,7 @@
 import { execFile, spawn } from 'node:child_process';
 import { randomBytes, randomInt } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { appendFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { createServer, request } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -32,6 +32,7 @@ export async function startCluster(size, attempts = 5) {
     SLUICE_ADMIN__TOKEN: randomBytes(32).toString('base64'),
     SLUICE_ADMIN__READ_TOKEN: readToken,
     SLUICE_LIMITS__ANONYMOUS__LIMIT: '1000', // all visitors have one address
+    SLUICE_AUTH__ON_STALE: 'serve', // a machine that stalls must not turn a read into a 503
   };
   const children = [];
   let said = '';
@@ -62,10 +63,21 @@ export async function startCluster(size, attempts = 5) {
     users,
     operators: users.map((_, i) => `http://${/^\[admin\][^]*?^listen = "(.*?)"/m.exec(readFileSync(file(i + 1, 'toml'), 'utf8'))[1]}`),
     link: await until('the link to the console', () => /(http\S+#link=\S+)\s/.exec(said)?.[1]),
+    dir,
     readToken,
     stop,
     kill: (n) => process.kill(pids[n - 1], 'SIGKILL'),
     restart: (n) => (pids[n - 1] = start('node', '--config', file(n, 'toml')).pid),
+    /** Ends all nodes, and starts the first one alone with more variables and more lines in its file. */
+    async reconfigure(variables, lines) {
+      await Promise.all([once(dev, 'exit'), dev.kill()]);
+      Object.assign(env, variables);
+      appendFileSync(file(1, 'toml'), lines);
+      said = '';
+      const node = start('node', '--config', file(1, 'toml'));
+      await until('the node', () => ended(node) || /msg\W+ready\b/.test(said));
+      if (ended(node)) throw new Error(said);
+    },
     /** Runs a line as the console shows it. The command sluice asks the first node. */
     async shell(line) {
       const script = `sluice() { "$SLUICE" "$@" --config "$CONFIG"; }\n${line}`;

@@ -12,7 +12,7 @@ const narrow = { width: 360, height: 740 };
 
 export const launch = () => chromium.launch({
   executablePath: process.env.CHROMIUM ?? execSync('command -v chromium', { encoding: 'utf8' }).trim(),
-  args: ['--disable-gpu', '--disable-quic'],
+  args: ['--disable-gpu', '--disable-quic', '--no-proxy-server'],
 });
 
 export class Visitor {
@@ -22,7 +22,8 @@ export class Visitor {
 
   static async open(browser, url) {
     const visitor = new Visitor();
-    const page = (visitor.page = await browser.newPage({ viewport: wide, locale: 'en-GB', timezoneId: 'Asia/Kolkata' }));
+    const context = await browser.newContext({ viewport: wide, locale: 'en-GB', timezoneId: 'Asia/Kolkata', ignoreHTTPSErrors: true });
+    const page = (visitor.page = await context.newPage());
     page.setDefaultTimeout(patience);
     page.on('pageerror', (error) => visitor.faults.push(error.stack));
     // A request to another origin, or an inline script, shows here as a violation of the content security policy.

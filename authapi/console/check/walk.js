@@ -2,15 +2,16 @@
 
 import assert from 'node:assert/strict';
 import { readFileSync, readdirSync, statSync } from 'node:fs';
-import { startBalancer, startCluster, until } from './cluster.js';
+import { patience, startBalancer, startCluster, until } from './cluster.js';
+import { makeSite } from './site.js';
 import { Visitor, launch } from './visitor.js';
 
 const markup = `<marquee>"it's" & $HOME</marquee>`;
 const password = 'seven lamps by the tide';
 const browser = await launch();
-const cluster = await startCluster(3);
+let cluster = await startCluster(3);
 const visitors = [];
-let ada, operator, key, refusedID;
+let ada, grace, operator, site, key, refusedID;
 
 async function open(url) {
   visitors.push(await Visitor.open(browser, url));
@@ -229,7 +230,7 @@ const steps = {
       return (await bob.page.locator('h1').textContent()) === 'Sign in';
     });
     await bob.page.close();
-    await ada.press('Sign out');
+    await ada.send('Sign out');
     await ada.control('Sign in').waitFor();
     await ada.page.close();
   },
@@ -310,6 +311,48 @@ const steps = {
       await operator.send(action);
     }
     await node.waitFor({ state: 'detached' });
+  },
+
+  async 'over HTTPS on a host of its own, a user comes in through a provider'() {
+    await operator.page.close();
+    await cluster.stop();
+    cluster = await startCluster(1);
+    site = await makeSite(cluster);
+    grace = await open(`${site.users}/console/?state=planted&code=planted`);
+    await grace.see('not begun in this tab');
+    await grace.page.goto(`${site.users}/#/keys`);
+    await grace.press('Continue with GitHub');
+    await grace.press('Deny');
+    await grace.see('denied at the provider');
+    await grace.inspect('sign-in-provider');
+    await grace.press('Continue with GitHub');
+    await grace.press('Allow');
+    await grace.see('No keys yet');
+    assert.equal(grace.page.url(), `${site.users}/console/#/keys`);
+    await grace.change('New key', { Name: 'first' }, 'Create key');
+    assert((await grace.copy('Try it')).includes(site.api));
+  },
+
+  async 'an application behind the gateway can neither see nor use the sessions'() {
+    const { page } = grace;
+    await page.goto(`${site.operators}/console/#/nodes`);
+    await grace.fill({ 'Operator’s token': cluster.readToken });
+    await grace.send('Sign in');
+    await grace.row('Nodes', 'node1', 'admin:').waitFor();
+    const cookies = (await page.context().cookies()).filter(({ name }) => name.includes('sluice-console'));
+    assert.deepEqual(cookies.map((c) => [c.name.startsWith('__'), c.secure, c.sameSite, c.httpOnly || c.name.endsWith('-csrf')]), Array(4).fill([true, true, 'Strict', true]));
+
+    // The application's page leads the browser to each address. It is of the same site, so the cookies go along.
+    for (const [url, status] of [[`${site.operators}/v1/cluster`, 403], [`${site.users}/api/v1/auth/me`, 401], [`${site.api}/console/`, 404], [`${site.users}/app`, 404]]) {
+      const app = await page.context().newPage();
+      app.setDefaultTimeout(patience);
+      await app.goto(`${site.api}/app`);
+      assert.equal(await app.locator('p').textContent(), 'Cookies: none');
+      await app.evaluate((href) => document.body.append(Object.assign(document.createElement('a'), { href, textContent: 'Go' })), url);
+      const [answer] = await Promise.all([app.waitForResponse(url), app.getByRole('link').press('Enter')]);
+      assert.equal(answer.status(), status, url);
+      await app.close();
+    }
   },
 };
 

@@ -66,11 +66,12 @@ export const sentence = (text) => text.replace(/^[a-z](?=[a-z]* )/, (c) => c.toU
 export const words = (text = '') => text.split(/[\s,]+/).filter(Boolean);
 
 /**
- * A line for a POSIX shell, without the empty parts. Each part stays one word, whatever it contains.
+ * A line for a POSIX shell, without the empty parts. Each part stays one word, whatever it contains. Control characters are
+ * replaced, because a terminal obeys them even between quotes.
  * @param {(string | false | null | undefined)[]} parts
  */
 export const shell = (...parts) =>
-  parts.flatMap((part) => (!part ? [] : /^[\w@%+=:,./-]+$/.test(part) ? part : `'${part.replaceAll("'", `'\\''`)}'`)).join(' ');
+  parts.flatMap((part) => (!part ? [] : /^[\w@%+=:,./-]+$/.test(part) ? part : `'${part.replaceAll("'", `'\\''`)}'`)).join(' ').replace(/\p{Cc}/gu, '\ufffd');
 
 /** @param {string} name @param {string | null | undefined} value */
 export const flag = (name, value) => value && `--${name}=${value}`;

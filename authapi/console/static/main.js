@@ -15,7 +15,7 @@ import { organization, organizations } from './pages/organizations.js';
 import { overview } from './pages/overview.js';
 import { people, person } from './pages/people.js';
 import { settings } from './pages/settings.js';
-import { redeemLink, signIn } from './pages/signin.js';
+import { arrive, redeemLink, signIn } from './pages/signin.js';
 import { organizationOverview } from './pages/usage.js';
 import { why } from './pages/why.js';
 
@@ -106,7 +106,7 @@ const frame = component(() => {
 /** @param {View} body */
 const door = (body) => html`<main class="door">${brand()}${body}</main>`;
 
-const start = component(() => door(loaded(useData(async () => void ((await redeemLink()) || (await loadSession()))), () => null)));
+const start = component(() => door(loaded(useData(arrive), () => null)));
 
 const app = component(() => {
   const now = session.use();

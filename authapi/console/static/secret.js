@@ -4,7 +4,7 @@ import { announce } from './change.js';
 import { go, here } from './state.js';
 import { html, submit } from './view.js';
 
-const credential = /[\w-]*_(?:live|test)_[A-Za-z0-9]{12,}|\b(?:eyJ|rt_|rc_)[\w.-]{20,}/;
+const credential = /[\w-]*_(?:live|test)_[A-Za-z0-9]{12,}|\b(?:eyJ|rt_|rc_|slsec_)[\w.-]{20,}/;
 
 /** The key or token in a text, which may be a whole header or command. @param {string} text */
 export const credentialIn = (text) => credential.exec(text)?.[0];

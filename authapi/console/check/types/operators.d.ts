@@ -5,6 +5,7 @@ interface Session {
   signed_in: boolean;
   csrf_token?: string;
   registration_open?: boolean;
+  providers?: string[];
   invitations?: boolean;
   scope_resources?: string[];
   public_url?: string;

@@ -1,7 +1,8 @@
-// Users sign in with a password, and operators with a token or a link.
+// Users sign in with a password or a provider, and operators with a token or a link.
 
 import { useState } from '../lib/hooks.js';
 import { admin, api, session } from '../api.js';
+import { comeBack, leaveFor, nameOf } from '../provider.js';
 import { shared } from '../state.js';
 import { button, component, failure, field, heading, html, prose, submit, useAction } from '../view.js';
 import { loadSession } from '../viewer.js';
@@ -22,7 +23,13 @@ export async function redeemLink() {
   }
 }
 
-export const signIn = component((/** @type {Session} */ { door, registration_open }) => {
+/** Finds out who is signed in, after using what the address has brought. */
+export async function arrive() {
+  await comeBack().catch(linkFailure.set);
+  if (!(await redeemLink())) await loadSession();
+}
+
+export const signIn = component((/** @type {Session} */ { door, registration_open, providers = [] }) => {
   const [mode, setMode] = useState(/** @type {'in' | 'up' | 'new password'} */ ('in'));
   const { busy, error, run } = useAction();
   const ofLink = linkFailure.use();
@@ -59,6 +66,7 @@ export const signIn = component((/** @type {Session} */ { door, registration_ope
     ]}
     ${failure(error ?? ofLink)}
     <button class="primary" aria-disabled=${busy}>${up ? 'Sign up' : 'Sign in'}</button>
+    ${providers.map((provider) => button(`Continue with ${nameOf(provider)}`, () => run(() => leaveFor(provider))))}
     ${registration_open && button(up ? 'I have an account' : 'Create an account', () => setMode(up ? 'in' : 'up'))}
   </form>`;
 });
