@@ -1,6 +1,6 @@
 // Use over time, and who is busiest now.
 
-import { useRef } from '../lib/hooks.js';
+import { useRef, useState } from '../lib/hooks.js';
 import { admin, api, isOperator } from '../api.js';
 import { dates, moment, number, short } from '../format.js';
 import { plot } from '../plot.js';
@@ -34,6 +34,7 @@ const outcomes = /** @type {const} */ ([['admitted', 'Admitted', 'teal'], ['refu
 /** The use of an organization, or of one of its keys. */
 export const usage = component((/** @type {{org: string, keyID?: string}} */ { org, keyID }) => {
   const span = pick(spans, place.use().query.span);
+  const [incomplete, setIncomplete] = useState(false);
   const { data, error } = useData(async () => {
     const now = new Date();
     const begins = Array.from({ length: span.steps }, (_, i) => span.begin(now, span.steps - 1 - i));
@@ -41,9 +42,10 @@ export const usage = component((/** @type {{org: string, keyID?: string}} */ { o
     const report = await (isOperator()
       ? admin('GET /v1/usage', { query: { ...query, organization_id: org } })
       : api('get', '/api/v1/organizations/{id}/usage', { path: { id: org }, query })).send();
+    setIncomplete(report.complete_until === null);
     const steps = begins.map((begin) => report.data.filter((row) => span.begin(new Date(row[span.by] ?? 0), 0) === begin));
     return { ...report, steps, times: begins.map((begin) => begin / 1000) };
-  }, [org, keyID, span.label], span.by === 'hour' ? 5 * live : 30 * live);
+  }, [org, keyID, span.label], span.by === 'hour' || incomplete ? 5 * live : 30 * live);
   return [
     !data && failure(error),
     plot({
