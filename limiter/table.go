@@ -192,9 +192,9 @@ func (l *ledger) window(b *bucket, n int64) *window {
 // dropWindows forgets windows that no clock within the skew bound can reach any more. What is forgotten counts as
 // lost from then on (lostWindow), so a clock that steps back further gains nothing.
 func (l *ledger) dropWindows(b *bucket) {
+	old := l.oldParts(b)
 	keep := b.wins[:0]
-	for i := range b.wins {
-		w := b.wins[i]
+	for _, w := range b.wins[:old] {
 		if l.expired(b, w.n) {
 			if len(b.slots) > 0 {
 				l.records.writePart(b, &window{n: w.n})
@@ -206,14 +206,27 @@ func (l *ledger) dropWindows(b *bucket) {
 		}
 		keep = append(keep, w)
 	}
-	if len(keep) == len(b.wins) {
+	if len(keep) == old {
 		return
 	}
+	keep = append(keep, b.wins[old:]...)
 	clear(b.wins[len(keep):])
 	b.wins = keep
 	if len(keep) > 1 && l.records != nil {
 		l.records.gather(b)
 	}
+}
+
+// oldParts is how many of b's first parts ended so long ago that they may have expired.
+func (l *ledger) oldParts(b *bucket) (count int) {
+	var ended int64
+	for _, s := range l.times.Load().list {
+		ended = max(ended, s.ended)
+	}
+	for g := b.grid(); count < len(b.wins) && g.end(b.wins[count].n)+g.length()+l.slackMillis <= ended; {
+		count++
+	}
+	return count
 }
 
 // sweepShard looks at up to n buckets of either form and frees those with nothing left to remember.
