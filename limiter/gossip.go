@@ -52,6 +52,10 @@ func (l *ledger) hear(t instant, from uint16, h header, name *bucketName, c *cou
 // packet, with no lock held, and must not keep it.
 func (l *ledger) news(t instant, budget int, kind uint8, emit func(packet []byte)) (bytes int) {
 	v := l.view.Load()
+	passes := markCold + 1
+	if l.relay.gathers {
+		passes = markHot + 1
+	}
 	p := newsPacket{kind: kind, buf: make([]byte, 0, MaxPacket)}
 	out := func() {
 		bytes += len(p.buf)
@@ -60,7 +64,7 @@ func (l *ledger) news(t instant, budget int, kind uint8, emit func(packet []byte
 	}
 	// Begin elsewhere each time, so that a budget that does not reach around starves no shard.
 	first := int(l.newsAt.Add(1))
-	for pass := range 2 {
+	for pass := range passes {
 		for i := range l.shards {
 			sh := &l.shards[(first+i)%shardCount]
 			for bytes < budget && l.packShard(sh, v, t, pass, &p) {

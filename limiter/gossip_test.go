@@ -238,3 +238,33 @@ func TestGossip_NothingNeedless(t *testing.T) {
 		}
 	}
 }
+
+// A busy node tells buckets far from their limit in every second round, and those near it in every round.
+func TestGossip_BusyNodeGathers(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		name    string
+		buckets int
+		cost    int64
+		want    [4]bool
+	}{
+		{"few", 3, 1, [4]bool{true, true, true, true}},
+		{"many", 200, 1, [4]bool{true, false, true, false}},
+		{"many near their limit", 200, 10, [4]bool{true, true, true, true}},
+	} {
+		c, rule := newTellers("a", "b"), Rule{Limit: 80, Window: 60, Algorithm: SlidingWindow}
+		var told [4]bool
+		for round := range told {
+			for i := range tc.buckets {
+				charges := []Charge{{Bucket: bucketID(&[16]byte{1}, "p", rule, []byte{byte(i)}), Rule: rule, Cost: tc.cost}}
+				c.ledgers[0].take(c.now, charges, make([]Verdict, 1), nil, &outbox{})
+			}
+			c.sent[0] = 0
+			c.gossip(0, 1<<20)
+			told[round] = c.sent[0] > 0
+		}
+		if told != tc.want {
+			t.Errorf("%s: rounds with news: got %v, want %v", tc.name, told, tc.want)
+		}
+	}
+}

@@ -27,6 +27,9 @@ type relay struct {
 	credit int // bytes that may still be sent to all together, and
 	own    int // of own news to each; both may be in debt by a packet
 	packet []byte
+	// gathers means that buckets far from their limit wait for the next round. A busy node tells them in every second round,
+	// which halves its packets. If the budget does not reach around, no round is left out.
+	gathers bool
 }
 
 // relayQueue holds groups of packets of a type, in the order in which they came.
@@ -61,9 +64,12 @@ func (l *ledger) gossip(t instant, budget int, send func(peer uint16, packet []b
 			}
 		}
 		l.relay.own -= l.newsOfTokens(t, l.relay.own/2, 0, tell)
-		l.relay.own -= l.news(t, l.relay.own, typeNews, tell)
+		told := l.news(t, l.relay.own, typeNews, tell)
+		l.relay.own -= told
+		l.relay.gathers = !l.relay.gathers && told > MaxPacket && l.relay.own > 0
 		return
 	}
+	l.relay.gathers = false // relays take a round already
 	r := &v.rosters[len(v.rosters)-1]
 	mates, relays := l.routes(r, to, t.mono)
 	// Of each byte of own news mates and relays get a copy from here, and all others one from the relays: as much as this
