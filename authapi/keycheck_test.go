@@ -183,3 +183,23 @@ func TestKeyLeaks(t *testing.T) {
 		wantFields(t, events[0]["detail"], object{"action": action, "url": "https://example.com/?k=[key]"})
 	}
 }
+
+func TestKeyVerify_SpendsNoStrangersAddress(t *testing.T) {
+	t.Parallel()
+	e := newAccounts(t, func(c *authapi.Config) {
+		c.Auth.Introspectors = []string{"org_1"}
+		c.Limit.Policies = []authapi.Policy{{Name: "address", By: []authapi.Dimension{authapi.ByAddress}, Rule: rule(100)}}
+	})
+	p := e.register()
+	const ip = "192.0.2.1"
+	spend := func(key string) {
+		for _, valid := range []bool{true, false} {
+			wantFields(t, e.verifyKey(key, object{"credential": key, "ip": ip, "cost": 99}), object{"valid": valid})
+		}
+		e.verifyKey(key, object{"credential": key, "ip": ip})
+	}
+	spend(secretOf(e.keyWith(p.token, p.org, nil)))
+	e.want(e.send("GET", "/api/v1/auth/verify", "", nil, forwarded, ip), 200, "")
+	spend(e.key(nil, "*")) // an introspector's word counts for all
+	e.want(e.send("GET", "/api/v1/auth/verify", "", nil, forwarded, ip), 429, "rate_limit_exceeded")
+}

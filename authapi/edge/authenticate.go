@@ -225,6 +225,7 @@ func (a *authenticator) unknownKey(c *Call, key []byte) *web.Problem {
 // decide begins the request's decision about limits, and drops an earlier one.
 func (c *Call) decide() *policy.Decision {
 	c.decision.Begin(c.edge.limits, c.Settings, c.target, c.Client.Addr)
+	c.decision.Claimed = c.claimedAddr
 	return c.decision
 }
 

@@ -52,7 +52,8 @@ type Call struct {
 	// inKeyHeader: the credential came in X-API-Key and is meant as a key.
 	inKeyHeader bool
 	// failedKey is the key that was sent, if it is known but was not accepted.
-	failedKey *web.Concern
+	failedKey   *web.Concern
+	claimedAddr bool // see policy.Decision.Claimed
 	// proxied: the answer is an upstream's.
 	proxied bool
 	// pages are the route's own CORS rules, if it has any.

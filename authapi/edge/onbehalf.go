@@ -35,6 +35,7 @@ func OnBehalf(c *Call, q *Check) (policy.Standing, error) {
 	defer other.release()
 	other.Settings, other.route, other.idBuf, other.idLen = q.Settings, c.route, c.idBuf, c.idLen
 	other.Client.Addr = cmp.Or(c.edge.gate.Untranslated(q.Client), c.Client.Addr)
+	other.claimedAddr = q.Client.IsValid() && !q.Trusted
 	err := q.run(other)
 	if !q.DryRun {
 		other.countCheck(err)

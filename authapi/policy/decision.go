@@ -16,6 +16,10 @@ import (
 // Decision holds the charges and verdicts of one request. The layer's policy comes first, then the enforced configured
 // policies, then the shadow policies that were charged.
 type Decision struct {
+	// Claimed means that the address is only the word of the payer's organization. A policy by address alone then has a separate
+	// bucket for it, or anybody could use up the limit of any address. Set it after Begin.
+	Claimed bool
+
 	limits Limits
 	live   *Set
 	route  *Matched // nil for none
@@ -37,7 +41,7 @@ type Decision struct {
 
 // Reset empties the decision, so that it keeps neither settings nor a credential alive.
 func (d *Decision) Reset() {
-	d.n, d.shadows, d.charged, d.set = 0, 0, false, nil
+	d.n, d.shadows, d.charged, d.set, d.Claimed = 0, 0, false, nil, false
 	d.limits, d.live, d.route, d.payer = nil, nil, nil, nil
 }
 
@@ -69,7 +73,7 @@ func (d *Decision) add(p *Limit, bucket limiter.BucketID, cost int64) {
 
 // counted returns what the request can be counted by.
 func (d *Decision) counted() subjectOf {
-	s := subjectOf{address: web.AddressKey(d.from, &d.address), buf: d.subject}
+	s := subjectOf{address: web.AddressKey(d.from, &d.address), claimed: d.Claimed, buf: d.subject}
 	if d.route != nil {
 		s.route = d.route.Name
 	}

@@ -185,6 +185,7 @@ func (p *Limit) perRequest() bool {
 // subjectOf is what a bucket's subject is made of.
 type subjectOf struct {
 	address                 []byte
+	claimed                 bool // as Decision.Claimed
 	key, user, organization string
 	owner, route            string
 	buf                     []byte // the subject is built here
@@ -201,6 +202,9 @@ func (p *Limit) bucket(limits Limits, s *subjectOf) limiter.BucketID {
 		from := len(b)
 		switch d {
 		case ByAddress:
+			if s.claimed && len(p.by) == 1 {
+				b = append(b, s.organization...)
+			}
 			b = append(b, s.address...)
 		case ByKey:
 			b = append(b, s.key...)
