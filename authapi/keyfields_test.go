@@ -265,6 +265,42 @@ func TestKeyFields_NoKeyWidensItself(t *testing.T) {
 	}
 }
 
+func TestKeyFields_OwnersKeepTheirTerms(t *testing.T) {
+	t.Parallel()
+	e := newAccounts(t, nil)
+	p := e.register()
+	limited := func(limit, seconds int) object {
+		return object{"owner": "a", "rate_limit": object{"limit": limit, "window_seconds": seconds}}
+	}
+	self := secretOf(e.keyWith(p.token, p.org, limited(50, 60)))
+	wantFields(t, e.keyWith(self, p.org, nil), limited(50, 60))
+	e.keyWith(self, p.org, limited(49, 60))
+	for _, better := range []object{limited(51, 60), limited(50, 1), {"owner": "a", "metadata": object{"plan": "trial"}}} {
+		e.want(e.postKey(self, p.org, better), 403, "forbidden")
+		better["expires_at"] = "2040-01-01T00:00:00Z"
+		trial := e.keyWith(p.token, p.org, better)
+		e.want(e.send("POST", pathOf(trial)+"/rotate", self, nil), 403, "forbidden")
+		e.want(e.send("PATCH", pathOf(trial), self, object{"expires_at": nil}), 403, "forbidden")
+		e.patchKey(self, trial, object{"expires_at": "2039-01-01T00:00:00Z"})
+	}
+}
+
+func TestKeyFields_NothingWidensBeyondTheNetworks(t *testing.T) {
+	t.Parallel()
+	e := newAccounts(t, nil)
+	p := e.register()
+	self := secretOf(e.keyWith(p.token, p.org, object{"allowed_networks": []string{"127.0.0.0/8"}}))
+	fields := object{
+		"owner": "a", "metadata": object{"a": "b"}, "enabled": false, "expires_at": "2040-01-01T00:00:00Z", "rate_limit": object{"limit": 1, "window_seconds": 1},
+	}
+	inside, outside := e.keyWith(self, p.org, fields), e.keyWith(p.token, p.org, fields)
+	for _, wider := range []object{{"owner": nil}, {"metadata": nil}, {"enabled": true}, {"expires_at": nil}, {"rate_limit": nil}} {
+		e.want(e.send("PATCH", pathOf(outside), self, wider), 403, "forbidden")
+		e.patchKey(self, inside, wider)
+	}
+	e.patchKey(self, outside, fields)
+}
+
 func TestKeyFields_Organizations(t *testing.T) {
 	t.Parallel()
 	const path = "/api/v1/organizations"

@@ -136,7 +136,7 @@ func (s *Service) newKey(c *edge.Call, req CreateKeyRequest) (state.APIKey, erro
 		key.CreatedBy, key.ExpiresAt, key.Networks = c.Principal.KeyID, c.Principal.ExpiresAt, bounds.Networks
 	}
 	if bounds.Owner != "" {
-		key.Owner, key.Metadata = bounds.Owner, bounds.Metadata
+		key.Owner, key.Metadata, key.RateLimit, key.RateWindow = bounds.Owner, bounds.Metadata, bounds.RateLimit, bounds.RateWindow
 	}
 	if err := FillKey(c.Settings, c.Level(), c.Now, &key, req); err != nil {
 		return key, err

@@ -47,10 +47,18 @@ type KeyBounds struct {
 	Owner    string
 	Metadata Metadata
 	Networks Networks
+	// RateLimit and RateWindow are the own limit of a key with an owner.
+	RateLimit, RateWindow int64
 }
 
 // Bounds returns the bounds of what k can do with keys.
-func (k *APIKey) Bounds() KeyBounds { return KeyBounds{k.Owner, k.Metadata, k.Networks} }
+func (k *APIKey) Bounds() KeyBounds {
+	b := KeyBounds{Owner: k.Owner, Metadata: k.Metadata, Networks: k.Networks}
+	if k.Owner != "" {
+		b.RateLimit, b.RateWindow = k.RateLimit, k.RateWindow
+	}
+	return b
+}
 
 // Sees reports whether the key exists for the caller. A key with an owner sees only that owner's keys.
 func (b KeyBounds) Sees(k *APIKey) bool { return b.Owner == "" || b.Owner == k.Owner }
@@ -64,6 +72,8 @@ func (b KeyBounds) CheckSecret(k *APIKey) string {
 		return "the key would have a different owner than the calling key"
 	case b.Owner != "" && k.Metadata != b.Metadata: // applications take metadata as the provider's word
 		return "the key would have different metadata than the calling key, which has an owner"
+	case b.RateLimit != 0 && (k.RateWindow != b.RateWindow || k.RateLimit > b.RateLimit):
+		return "the key's rate_limit must have the same window as that of the calling key, which has an owner, and no higher limit"
 	case !b.Networks.Covers(k.Networks):
 		return beyondNetworks
 	}
@@ -73,16 +83,21 @@ func (b KeyBounds) CheckSecret(k *APIKey) string {
 // CheckUpdate checks that the caller may change k by c. Repeating a value does not count as a change.
 func (b KeyBounds) CheckUpdate(k *APIKey, c *UpdateKey) string {
 	enables := c.Enabled != nil && *c.Enabled && k.DisabledBy != ""
+	// Any change of these can give a key more.
+	restates := c.Owner != nil && *c.Owner != k.Owner || c.Metadata != nil && *c.Metadata != k.Metadata ||
+		c.SetRateLimit && (c.RateLimit != k.RateLimit || c.RateWindow != k.RateWindow)
+	grows := c.Scopes != nil && !ScopeCovers(k.Scopes, *c.Scopes) || c.ExpiresAt != nil && Sooner(k.ExpiresAt, *c.ExpiresAt) != *c.ExpiresAt
 	switch {
 	case enables && k.DisabledBy == ByOperator && !c.Actor.Operator:
 		return "an operator has disabled this key, so only an operator can enable it"
 	case c.Networks != nil && *c.Networks != k.Networks && !b.Networks.Covers(*c.Networks),
-		c.Scopes != nil && !ScopeCovers(k.Scopes, *c.Scopes) && !b.Networks.Covers(k.Networks):
+		(enables || restates || grows) && !b.Networks.Covers(k.Networks):
 		return beyondNetworks
 	case b.Owner == "":
-	case !b.Sees(k), enables, c.Owner != nil && *c.Owner != k.Owner, c.Metadata != nil && *c.Metadata != k.Metadata,
-		c.SetRateLimit && (c.RateLimit != k.RateLimit || c.RateWindow != k.RateWindow):
+	case !b.Sees(k), enables, restates:
 		return "a key with an owner cannot enable keys or change their owner, metadata or rate_limit"
+	case grows: // such as an expired key of a better plan
+		return b.CheckSecret(k)
 	}
 	return ""
 }
