@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -134,10 +135,10 @@ func (x *auditExport) Close() error {
 
 // Watch is for an export that outlives its call. The function that it returns fails once the caller may no longer do op.
 func (s *Service) Watch(c *edge.Call, op Operation, org string) func() error {
-	caller, checked := c.Credential, s.state.Epoch()
+	caller, from, checked := c.Credential, c.Client.Addr, s.state.Epoch()
 	return func() error {
 		if epoch := s.state.Epoch(); epoch != checked {
-			if err := s.stillReads(caller, op, org); err != nil {
+			if err := s.stillReads(caller, from, op, org); err != nil {
 				return err
 			}
 			checked = epoch
@@ -147,11 +148,11 @@ func (s *Service) Watch(c *edge.Call, op Operation, org string) func() error {
 }
 
 // stillReads returns errExportEnded if a credential may no longer do op in an organization.
-func (s *Service) stillReads(old *credential.Entry, op Operation, org string) error {
+func (s *Service) stillReads(old *credential.Entry, from netip.Addr, op Operation, org string) error {
 	p := old.Principal
 	if p.Method == credential.MethodAPIKey {
 		now, err := s.credentials.LookupKey(s.settings.Live(), old.KeyHash(), s.clock().UnixMilli())
-		return orEnded(err == nil && now.Principal.Owner == "" && state.ScopeAllows(now.Principal.Scopes, matrix[op].Scope), err)
+		return orEnded(err == nil && now.Principal.Owner == "" && now.CheckNetwork(from) == nil && state.ScopeAllows(now.Principal.Scopes, matrix[op].Scope), err)
 	}
 	o, err := s.state.Organization(org)
 	if err != nil {
