@@ -4,7 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,6 +15,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/authtest/issuertest"
 	"sluice/authapi/meter"
 	"sluice/authapi/usage"
 	"sluice/authapi/web"
@@ -131,6 +135,36 @@ func TestUsage_OfOwnersAndVerifications(t *testing.T) {
 		u.send("GET", "/api/v1/auth/verify", key, nil)
 	}
 	u.wantCSV("?by=owner&key="+made["id"].(string), "acme,1,1,3", "elsewhere,0,0,2", "off,0,0,2")
+}
+
+func TestUsage_OfOtherIssuers(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Okta)
+	u := newUsageTest(t, func(cfg *authapi.Config) { trustIssuer(cfg, i) })
+	u.want(u.verifyBearer(i.Token(object{"sub": "grace"})), 200, "")
+	query := url.Values{"by": {"organization,user"}}
+	r, _, err := u.srv.Usage().Report(t.Context(), usage.Request{Query: query.Get, Has: query.Has})
+	if want := `[{"organization":"` + i.Name + `","user":"grace","admitted":1,"refused":0,"failed":0}]`; err != nil || !strings.Contains(encode(r), want) {
+		t.Errorf("operators see %s, %v", encode(r), err)
+	}
+	u.wantCSV("?by=user")
+}
+
+func TestUsage_ExportEndsWithTheRight(t *testing.T) {
+	t.Parallel()
+	u := newUsageTest(t, nil)
+	for _, change := range []object{{"name": "harmless"}, {"enabled": false}, {"owner": "a"}, {"allowed_networks": []string{"2001:db8::/32"}}} {
+		key := u.keyWith(u.ada.token, u.ada.org, nil)
+		h := newHot(t, u.srv.Handler(), "GET "+organizationsPath+u.ada.org+"/usage?format=csv HTTP/1.1\r\nHost: a\r\nX-API-Key: "+secretOf(key)+"\r\n\r\n")
+		conn, _ := net.Pipe() // an export sets deadlines
+		defer conn.Close()
+		h.ctx.Init2(conn, nil, false)
+		h.run()
+		u.patchKey(u.ada.token, key, change)
+		if err := h.ctx.Response.BodyWriteTo(io.Discard); (err == nil) != (change["name"] != nil) {
+			t.Errorf("after %v: %v", change, err)
+		}
+	}
 }
 
 func TestUsage_GroupsAndFormats(t *testing.T) {

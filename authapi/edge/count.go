@@ -12,12 +12,15 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// count adds a call that is answered with this status to the usage of its key or user. Other callers have no organization here.
+// count adds a call that is answered with this status to the usage of its key or user.
+// The user of another issuer counts under that issuer in place of an organization, so only operators see the row.
 func (c *Call) count(status int) {
 	p, now := c.Principal, c.Now
 	who := meter.Who{Organization: p.OrganizationID, Owner: p.Owner, Subject: cmp.Or(p.KeyID, p.UserID)}
 	if k := c.failedKey; k != nil {
 		who = meter.Who{Organization: k.Organization, Owner: k.Owner, Subject: k.ID}
+	} else if t := p.Foreign; t != nil {
+		who = meter.Who{Organization: t.Issuer, Owner: t.Organization, Subject: t.Subject}
 	}
 	if who.Organization == "" || c.edge.cfg.Meter == nil || c.fromConsole && c.byCookie { // an open console would be among the busiest
 		return
