@@ -53,7 +53,8 @@ type Meter struct {
 
 	sending sync.Mutex // guards what follows
 	open    batchID
-	closed  []batch // oldest first
+	closed  []batch    // oldest first
+	unsent  []sortable // what is left of closed[0] after a failed Send, sorted; otherwise nil
 }
 
 type shard struct {
@@ -149,6 +150,6 @@ func (m *Meter) Close() error {
 		s.stopped, s.batch = true, batch{}
 		s.mu.Unlock()
 	}
-	m.closed = nil
+	m.closed, m.unsent = nil, nil
 	return m.journal.close()
 }

@@ -109,6 +109,29 @@ func TestMeter_ExactThroughFailuresAndKills(t *testing.T) {
 	}
 }
 
+// A slow cluster takes only one command before each Send runs out of time.
+func TestMeter_GoesOnWhereItBrokeOff(t *testing.T) {
+	t.Parallel()
+	c, m := newCluster(t), reopen(t, nil)
+	const senders = 10_000
+	for i := range senders {
+		m.Count(sender(i), state.UsageAdmitted, noon)
+	}
+	sends := 0
+	for ; m.Bytes() > 0 && sends < 100; sends++ {
+		before := c.Index()
+		m.Send(func(cmd state.Command) (state.Result, error) {
+			if c.Index() > before {
+				return state.Result{}, state.ErrUnknown
+			}
+			return c.propose(cmd)
+		})
+	}
+	if sends < 2 || m.Bytes() > 0 || len(c.after(m)) != senders {
+		t.Errorf("%d bytes are left after %d sends, or rows are missing", m.Bytes(), sends)
+	}
+}
+
 // After a power cut, each sector is either the one that was synced or the latest.
 func TestMeter_PowerCutCountsNothingTwice(t *testing.T) {
 	t.Parallel()

@@ -41,7 +41,8 @@ func (m *Meter) Backlog() Backlog {
 type Propose func(state.Command) (state.Result, error)
 
 // Send adds all requests that were counted before the call to the cluster's state. After an error of propose, the counts stay for
-// the next call, whether the command was applied or not.
+// the next call, whether the command was applied or not. That call goes on with the failed command, so a batch may take longer
+// than any one call has.
 func (m *Meter) Send(propose Propose) error {
 	m.sending.Lock()
 	defer m.sending.Unlock()
@@ -65,9 +66,12 @@ func (m *Meter) Send(propose Propose) error {
 	return m.sendClosed(propose)
 }
 
-func (m *Meter) sendClosed(propose Propose) error {
+func (m *Meter) sendClosed(propose Propose) (err error) {
 	for len(m.closed) > 0 {
-		if err := m.journal.send(m.closed[0], propose); err != nil {
+		if m.unsent == nil {
+			m.unsent = m.journal.sorted(m.closed[0])
+		}
+		if m.unsent, err = m.journal.send(m.closed[0].id, m.unsent, propose); err != nil {
 			return err
 		}
 		m.journal.release(m.closed[0])
@@ -76,11 +80,16 @@ func (m *Meter) sendClosed(propose Propose) error {
 	return nil
 }
 
-// send proposes the rows of a closed batch.
-func (j *journal) send(b batch, propose Propose) error {
+// sorted returns the entries of a closed batch in the order of their rows.
+func (j *journal) sorted(b batch) []sortable {
 	list := make([]sortable, 0, b.entries)
 	j.eachEntry(b, func(at uint32, _ entry) { list = append(list, sortable{at: at}) })
 	j.sort(list, 0)
+	return list
+}
+
+// send proposes sorted entries of a batch. After an error it returns those that the cluster may not have.
+func (j *journal) send(id batchID, list []sortable, propose Propose) ([]sortable, error) {
 	var cells, cell, sum state.UsageCells
 	var ends []int // of the command's rows in list
 	for most := len(list); len(list) > 0; {
@@ -95,17 +104,17 @@ func (j *journal) send(b batch, propose Propose) error {
 			}
 			rows.Add(name, cells)
 		}
-		result, err := propose(state.AddUsage{Run: fmt.Sprintf("%010x%016x", b.id.started, b.id.random), Batch: b.id.number, Rows: rows.Rows})
+		result, err := propose(state.AddUsage{Run: fmt.Sprintf("%010x%016x", id.started, id.random), Batch: id.number, Rows: rows.Rows})
 		if err != nil {
-			return err
+			return list, err
 		}
 		if result.Count < 1 || result.Count > len(ends) {
-			return fmt.Errorf("the cluster took %d of %d rows", result.Count, len(ends))
+			return list, fmt.Errorf("the cluster took %d of %d rows", result.Count, len(ends))
 		}
 		// Rows that the state does not take are in the log for nothing, so the next command has only a few more than it took.
 		list, most = list[ends[result.Count-1]:], result.Count+result.Count/8+8
 	}
-	return nil
+	return nil, nil
 }
 
 // sortable is an entry with 8 bytes of its name.
