@@ -329,17 +329,33 @@ func TestKeyFields_Organizations(t *testing.T) {
 	e.want(e.send("POST", path, secretOf(key), body), 404, "not_found")
 }
 
+func (x clusterExport) Metadata(id string) (state.Metadata, error) {
+	org, err := x.c.Organization(id)
+	if org == nil {
+		return "", err
+	}
+	return org.Metadata, nil
+}
+
 func TestKeyFields_ExportAndImport(t *testing.T) {
 	t.Parallel()
 	e := newAccounts(t, nil)
 	p := e.register()
 	fields := object{"owner": "cus_1", "metadata": object{"plan": "pro"}, "allowed_networks": []string{"192.0.2.0/24"}, "enabled": false}
 	e.keyWith(p.token, p.org, fields)
+	e.want(e.send("PATCH", organizationsPath+p.org, p.token, object{"metadata": object{"crm": "7"}}), 200, "")
 	var out bytes.Buffer
 	if err := authapi.WriteExport(&out, clusterExport{c: e.cluster}); err != nil {
 		t.Fatal(err)
 	}
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
+	other := newAccounts(t, nil)
+	if _, err := other.srv.Import(t.Context(), &out, 1, false); err != nil {
+		t.Fatal(err)
+	}
+	if org, err := other.cluster.Organization(p.org); org == nil || encode(org.Metadata) != `{"crm":"7"}` {
+		t.Errorf("the imported organization: %+v, %v", org, err)
+	}
 	var line object
 	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &line); err != nil {
 		t.Fatal(err)

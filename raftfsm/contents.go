@@ -247,11 +247,16 @@ func (m *Moment) Users(fn func(*state.User) error) error {
 // Organizations calls fn for every organization, by id, deleted ones too, until it returns an error.
 func (m *Moment) Organizations(fn func(*state.Organization) error) error {
 	return record.Each(stored{m.txn}, record.Org, func(org *state.Organization) (err error) {
-		if org.Metadata, err = record.ReadMetadata(stored{m.txn}, org.ID); err != nil {
+		if org.Metadata, err = m.Metadata(org.ID); err != nil {
 			return err
 		}
 		return fn(org)
 	})
+}
+
+// Metadata returns the metadata of a key or an organization.
+func (m *Moment) Metadata(id string) (state.Metadata, error) {
+	return record.ReadMetadata(stored{m.txn}, id)
 }
 
 // Members calls fn for every membership, by organization, until it returns an error.
@@ -279,7 +284,7 @@ func (m *Moment) Keys(fn func(*state.APIKey) error) error {
 		makers.Bind(key)
 		if key.HasMetadata {
 			var err error
-			if key.Metadata, err = record.ReadMetadata(stored{m.txn}, key.ID); err != nil {
+			if key.Metadata, err = m.Metadata(key.ID); err != nil {
 				return err
 			}
 		}

@@ -17,6 +17,11 @@ type Export interface {
 	Keys(fn func(*state.APIKey) error) error
 }
 
+// metadataExport is an Export that can look up the metadata of an organization.
+type metadataExport interface {
+	Metadata(id string) (state.Metadata, error)
+}
+
 type exportedUser struct {
 	Type        string  `json:"type"`
 	ID          string  `json:"id"`
@@ -26,6 +31,8 @@ type exportedUser struct {
 	CreatedAt   string  `json:"created_at"`
 	DisabledAt  *string `json:"disabled_at"`
 	PersonalOrg string  `json:"personal_organization_id"`
+	// Metadata is that of the personal organization, which an import makes from this line.
+	Metadata state.Metadata `json:"metadata,omitempty"`
 }
 
 type exportedOrganization struct {
@@ -69,14 +76,20 @@ type exportedKey struct {
 func WriteExport(w io.Writer, from Export) error {
 	out := json.NewEncoder(w)
 	out.SetEscapeHTML(false)
-	if err := from.Users(func(u *state.User) error {
+	if err := from.Users(func(u *state.User) (err error) {
 		if u.DeletedAt != 0 {
 			return nil
 		}
-		return out.Encode(exportedUser{
+		e := exportedUser{
 			Type: "user", ID: u.ID, Username: u.Username, Email: u.Email, HasPassword: u.PasswordHash != "",
 			CreatedAt: web.FormatTime(u.CreatedAt), DisabledAt: web.TimeOrNull(u.DisabledAt), PersonalOrg: u.PersonalOrg,
-		})
+		}
+		if with, ok := from.(metadataExport); ok {
+			if e.Metadata, err = with.Metadata(u.PersonalOrg); err != nil {
+				return err
+			}
+		}
+		return out.Encode(e)
 	}); err != nil {
 		return err
 	}
