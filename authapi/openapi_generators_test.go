@@ -122,7 +122,12 @@ func TestOpenAPI_EnumerationsHaveTypes(t *testing.T) {
 // has a field more than another has a schema of its own.
 func TestOpenAPI_AnswersAreWhole(t *testing.T) {
 	t.Parallel()
-	standards := []string{"Problem", "Health", "Metadata", "Introspection", "RateLimit", "UsageRow"} // these leave out what does not apply
+	standards := []string{"Problem", "Health", "Metadata", "Introspection"} // these leave out what does not apply
+	// The caller has chosen which of these fields there are.
+	chosen := map[string][]string{
+		"RateLimit": {"window_seconds", "window", "time_zone", "anchor_day"},
+		"UsageRow":  {"day", "hour", "organization", "owner", "key", "user"},
+	}
 	eachObject("", openAPIDocument(), func(path string, o object) {
 		if o["operationId"] == nil {
 			return
@@ -132,7 +137,7 @@ func TestOpenAPI_AnswersAreWhole(t *testing.T) {
 			required, _ := o["required"].([]any)
 			schema, _, _ := strings.Cut(path, "/")
 			for name := range properties {
-				if !slices.Contains(required, any(name)) && !slices.Contains(standards, schema) {
+				if !slices.Contains(required, any(name)) && !slices.Contains(standards, schema) && !slices.Contains(chosen[schema], name) {
 					t.Errorf("%s: an answer may lack %s", path, name)
 				}
 			}
