@@ -110,7 +110,7 @@ func (c IdentityHeadersConfig) names() authapi.IdentityHeaders {
 	h.Issuer, h.Username, h.Email = cmp.Or(c.Issuer, h.Issuer), c.Username, c.Email
 	// Files from before these two headers may use their default names for something else.
 	unlessTaken := func(name string) string {
-		for _, other := range []string{h.Method, h.User, h.Organization, h.Key, h.Scopes} {
+		for _, other := range []string{h.Method, h.User, h.Organization, h.Key, h.Scopes, h.Issuer, h.Username, h.Email} {
 			if strings.EqualFold(name, other) {
 				return ""
 			}
