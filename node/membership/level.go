@@ -22,6 +22,15 @@ func LevelOf(said uint64) uint64 { return max(said, 1) }
 // on the leader, and raises the cluster's level if the command needs that.
 func (ms *Membership) MayCommit(ctx context.Context, k *consensus.Raft, envelope []byte) error {
 	level := state.LevelOf(state.TypeOf(envelope))
+	if state.TypeOf(envelope) == state.TypeRaiseLevel { // a member that does not know the new level would refuse what the others apply
+		e, err := state.Decode(envelope)
+		if err != nil {
+			return err
+		}
+		if raise, ok := e.Command.(state.RaiseLevel); ok {
+			level = max(level, raise.Level)
+		}
+	}
 	if level <= ms.fsm.Level() {
 		return nil
 	}
@@ -134,12 +143,12 @@ func (w *levelWatch) look(ctx context.Context) error {
 	return nil
 }
 
-// RaiseLevelAtFormation tries to give a new cluster this version's level, so that no later command has to ask all members
-// first.
+// RaiseLevelAtFormation tries to give a new cluster the level of its members, so that no later command has to ask them first. It
+// asks for the lowest level that makes the leader do so, because some members may be older than this one.
 func (ms *Membership) RaiseLevelAtFormation() {
 	ctx, cancel := context.WithTimeout(ms.ctx, 2*time.Second)
 	defer cancel()
-	if _, err := ms.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: state.Level}); err != nil {
+	if _, err := ms.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: state.LevelOf(state.TypeRaiseLevel)}); err != nil {
 		ms.log.Debug("cluster's level not raised yet", "error", err)
 	}
 }
