@@ -35,7 +35,7 @@ const (
 // actors.
 func NeedLevel(level uint64) error {
 	if level < fieldsLevel {
-		return web.NewProblem(http.StatusConflict, "conflict", "the cluster is being upgraded; try again when all nodes run this version")
+		return web.NewProblem(http.StatusConflict, "conflict", "the cluster is being upgraded; try again ten minutes after all nodes run this version")
 	}
 	return nil
 }

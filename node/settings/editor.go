@@ -84,6 +84,9 @@ func (e *Editor) Propose(ctx context.Context, by authapi.Operator, source, text 
 	if err != nil {
 		return out, err
 	}
+	if err := e.raiseLevel(ctx, source, text, len(unheard) == 0); err != nil {
+		return out, err
+	}
 	out.Notes = append(out.Notes, unheard...)
 	s := state.Settings{Version: expected + 1, Text: text}
 	if restores != nil {
@@ -100,6 +103,26 @@ func (e *Editor) Propose(ctx context.Context, by authapi.Operator, source, text 
 	e.settings.Adopt()
 	out.Version, out.Applied = s.Version, true
 	return out, nil
+}
+
+// raiseLevel raises the cluster's level if the settings need that. A member that is down, or goes back to its previous version,
+// could otherwise not read them. accepted means that every member has checked the text.
+func (e *Editor) raiseLevel(ctx context.Context, source, text string, accepted bool) error {
+	base := e.settings.settingsBase()
+	next, err := base.WithSettings(source, text)
+	if err != nil {
+		return err
+	}
+	level := next.Config.LimitsLevel()
+	switch {
+	case level <= max(e.settings.fsm.Level(), base.LimitsLevel()): // what this node's own file needs says nothing about the text
+		return nil
+	case !accepted:
+		return web.NewAdminProblem(http.StatusConflict, "conflict",
+			fmt.Sprintf("these settings require level %d; apply them when every member runs this version and answers", level))
+	}
+	_, err = e.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: level})
+	return err
 }
 
 // askSettings asks every other member to check settings before they are proposed. A member that does not answer only causes a

@@ -143,6 +143,16 @@ func TestUpgrade_DataOfReleases(t *testing.T) {
 				must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Child, address: newAddress()}, http.StatusOK)
 			}
 			register(t, c.urls[0])
+
+			monthly := filepath.Join(t.TempDir(), "monthly.toml")
+			if err := os.WriteFile(monthly, []byte("[plans.monthly]\nlimit = 9\nwindow = \"month\"\n"), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			before := c.status(t, 1).Level
+			c.operate(t, 1, "policy", "apply", monthly, "--yes")
+			if after := c.status(t, 1).Level; before >= 4 || after < 4 {
+				t.Errorf("a calendar window took the level from %d to %d, want it to rise to 4", before, after)
+			}
 		})
 	}
 }
