@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"golang.org/x/term"
@@ -66,10 +67,10 @@ func loginPath(env environment) string {
 	return filepath.Join(cmp.Or(dir, filepath.Join(home, ".config")), "sluice", "login.json")
 }
 
-// readLogin returns the zero value if no sign-in is saved.
+// readLogin returns the zero value if no sign-in is saved. After sudo, the home directory may be one that this user cannot read.
 func readLogin(env environment) (l savedLogin, err error) {
 	text, err := os.ReadFile(loginPath(env))
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR) {
 		return l, nil
 	}
 	if err == nil && json.Unmarshal(text, &l) != nil {
