@@ -131,8 +131,16 @@ func (k *shownKey) UnmarshalJSON(text []byte) error {
 // MarshalJSON implements json.Marshaler.
 func (k *shownKey) MarshalJSON() ([]byte, error) { return k.raw, nil }
 
-// maybeSecret matches texts that must not be sent in a URL as a key's name.
-var maybeSecret = regexp.MustCompile(`^sk_|[0-9A-Za-z]{16}|\S{32}`)
+// secretForm matches texts that are taken for a key, never for its name.
+var secretForm = regexp.MustCompile(`^sk_|[0-9A-Za-z]{32}`)
+
+// searchText returns what is sent in a URL to find a name. A long word may be an imported key, so only its beginning is sent.
+func searchText(name string) string {
+	if runes := []rune(name); len(runes) >= 16 && !strings.Contains(name, " ") {
+		return string(runes[:8])
+	}
+	return name
+}
 
 // path returns the place of the key that an argument names: by id, by name, or for operators by secret or SHA-256. A secret is
 // hashed here and never sent.
@@ -141,9 +149,9 @@ func (c keyClient) path(ctx context.Context, env environment, arg string) (strin
 	if err != nil {
 		return "", err
 	}
-	secret := arg == "-" || maybeSecret.MatchString(name)
+	secret := arg == "-" || secretForm.MatchString(name)
 	switch hash, err := hex.DecodeString(name); {
-	case strings.HasPrefix(name, "key_"), !c.public && err == nil && len(hash) == sha256.Size:
+	case strings.HasPrefix(name, "key_") && !secretForm.MatchString(name), !c.public && err == nil && len(hash) == sha256.Size:
 		return c.root() + "/" + url.PathEscape(name), nil
 	case c.public && secret:
 		return "", usagef("this may be a whole key: give its id, which `sluice key list --prefix` finds by its beginning")
@@ -157,7 +165,7 @@ func (c keyClient) path(ctx context.Context, env environment, arg string) (strin
 		}
 	}
 	id := ""
-	more, err := eachListed(ctx, c.adminClient, c.root(), url.Values{c.either("name", "search"): {name}}, listMost, func(k *shownKey) error {
+	more, err := eachListed(ctx, c.adminClient, c.root(), url.Values{c.either("name", "search"): {searchText(name)}}, listMost, func(k *shownKey) error {
 		switch {
 		case k.Name != name || k.RevokedAt != nil:
 		case id != "":

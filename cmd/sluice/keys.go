@@ -186,7 +186,7 @@ var shellWord = regexp.MustCompile(`^\w[\w.-]*$`)
 func (c *keyNamesCommand) Run(ctx context.Context, env environment) error {
 	return c.with(ctx, env, 5*time.Second, func(ctx context.Context, client keyClient) error {
 		_, err := eachListed(ctx, client.adminClient, client.root(), url.Values{}, 1000, func(k *shownKey) error {
-			if shellWord.MatchString(k.Name) && !maybeSecret.MatchString(k.Name) && !strings.HasPrefix(k.Name, "key_") {
+			if shellWord.MatchString(k.Name) && !secretForm.MatchString(k.Name) && !strings.HasPrefix(k.Name, "key_") {
 				fmt.Fprintln(env.stdout, k.Name)
 			}
 			if shellWord.MatchString(k.ID) {

@@ -168,7 +168,7 @@ func (s *shop) commands(t *testing.T) {
 		case "operator":
 			flags = []string{"--config", filepath.Join(s.cluster.dir, "node2.toml")}
 		}
-		name := "ex-" + as
+		name := "exampleOfALongName-" + as
 		secret := key(0, `^acme_live_\w{38}\n`, "create", name, "--scope", "triggers:read", "--organization", s.owner.organization, "--owner", as,
 			"--metadata", "note=a;b=c\nd", "--network", "127.0.0.0/8", "--expires", "30d", "--limit", "9000", "--window", "1h")
 		s.gets(t, secret, 200)
