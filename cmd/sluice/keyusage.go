@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -15,9 +16,10 @@ type keyUsageCommand struct {
 	Key          *string  `arg:"" optional:"" keys:"" help:"Only this key, as for 'key show'."`
 	Organization *string  `placeholder:"ID" help:"The organization (default: that of your credential; for operators all)."`
 	Owner        *string  `placeholder:"TEXT" help:"Only this owner's keys."`
-	By           []string `default:"day" placeholder:"FIELD" help:"One row for each day (default), hour, key, owner or user; several with commas."`
+	By           []string `placeholder:"FIELD" help:"One row for each day (default), hour, organization, key, owner or user; several with commas."`
 	Since        *string  `placeholder:"TIME" help:"A date in UTC, a time as in RFC 3339, or how long ago, as in 7d."`
 	Until        *string  `placeholder:"TIME" help:"The end, which is not included; written like --since."`
+	Top          bool     `help:"Show the busiest and the most refused of this minute and the previous one instead."`
 	keyFlags
 }
 
@@ -33,12 +35,19 @@ type usageAnswer struct {
 
 // Run prints all pages of the report as one.
 func (c *keyUsageCommand) Run(ctx context.Context, env environment) error {
+	switch {
+	case c.Top && cmp.Or(c.Key, c.Owner, c.Since, c.Until) != nil:
+		return usagef("--top takes no key, --owner, --since or --until")
+	case c.By == nil && c.Top:
+		c.By = []string{"organization", "owner", "key", "user"}
+	case c.By == nil:
+		c.By = []string{"day"}
+	}
 	query, err := filterQuery(filterFlag{"organization", "organization_id", c.Organization}, filterFlag{"owner", "owner", c.Owner},
 		filterFlag{"since", "since", c.Since}, filterFlag{"until", "until", c.Until}, filterFlag{"by", "by", new(strings.Join(c.By, ","))})
 	if err != nil {
 		return err
 	}
-	query.Set("format", "json")
 	for _, name := range []string{"since", "until"} {
 		if at, err := moment(name, query.Get(name), time.Now()); err == nil { // the node reads dates and reports mistakes
 			query.Set(name, at.UTC().Format(time.RFC3339))
@@ -49,6 +58,10 @@ func (c *keyUsageCommand) Run(ctx context.Context, env environment) error {
 		if err != nil {
 			return err
 		}
+		if c.Top {
+			return c.top(ctx, env, client, path+"/top", query)
+		}
+		query.Set("format", "json")
 		var all usageAnswer
 		if err := client.get(ctx, path, query, &all); err != nil {
 			return err
@@ -63,16 +76,47 @@ func (c *keyUsageCommand) Run(ctx context.Context, env environment) error {
 				all.CompleteUntil = nil
 			}
 		}
-		if all.CompleteUntil == nil {
-			fmt.Fprintln(env.stderr, "sluice: a node did not answer: its latest requests may be missing")
+		if until, err := time.Parse(time.RFC3339, textOf(all.CompleteUntil)); err != nil {
+			fmt.Fprintln(env.stderr, silentNode)
+		} else if *all.CompleteUntil < all.Until && time.Since(until) > time.Minute {
+			fmt.Fprintf(env.stderr, "sluice: requests after %s may be missing\n", *all.CompleteUntil)
 		}
 		return c.print(env, all, func(w io.Writer) error {
-			if err := writeColumns(w, all.Data, slices.Concat(c.By, []string{"admitted", "refused", "failed"})); err != nil || len(all.Quotas) == 0 {
+			if err := writeColumns(w, all.Data, c.columns()); err != nil || len(all.Quotas) == 0 {
 				return err
 			}
 			fmt.Fprintln(w)
 			return writeColumns(w, all.Quotas, []string{"policy", "route", "limit", "remaining", "reset_at"})
 		})
+	})
+}
+
+const silentNode = "sluice: a node did not answer: its latest requests may be missing"
+
+func (c *keyUsageCommand) columns() []string {
+	return slices.Concat(c.By, []string{"admitted", "refused", "failed"})
+}
+
+func (c *keyUsageCommand) top(ctx context.Context, env environment, client keyClient, path string, query url.Values) error {
+	var top struct {
+		Since       string                       `json:"since"`
+		Complete    bool                         `json:"complete"`
+		Busiest     []map[string]json.RawMessage `json:"busiest"`
+		MostRefused []map[string]json.RawMessage `json:"most_refused"`
+	}
+	if err := client.get(ctx, path, query, &top); err != nil {
+		return err
+	}
+	if !top.Complete {
+		fmt.Fprintln(env.stderr, silentNode)
+	}
+	return c.print(env, top, func(w io.Writer) error {
+		fmt.Fprintf(w, "busiest since %s\n", top.Since)
+		if err := writeColumns(w, top.Busiest, c.columns()); err != nil || len(top.MostRefused) == 0 {
+			return err
+		}
+		fmt.Fprintln(w, "\nmost refused")
+		return writeColumns(w, top.MostRefused, c.columns())
 	})
 }
 
