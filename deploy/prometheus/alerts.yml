@@ -685,3 +685,27 @@ groups:
           description: "It holds {{ $value }} keys."
           action: "Finish the rotation (sluice_secrets_key_rotated): sluice secret status says whether to rotate or to remove the old key. Keep that key for older backups."
           runbook_url: "https://docs.example.com/sluice/runbook.md#the-key-for-secrets-at-rest"
+
+      # Requests go on, so nothing else shows that invoices will be too low.
+      - alert: SluiceUsageLost
+        expr: increase(sluice_usage_lost_total[15m]) > 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.instance }} loses usage counts"
+          description: "Its journal or its disk is full."
+          action: "Free space in data_dir. If sluice_usage_journal_bytes is at 256 MiB, the node cannot write to the cluster: see sluice cluster status. Lost counts do not return."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
+
+      # A node sends at 64 MiB at the latest, and loses counts at 256 MiB.
+      - alert: SluiceUsageUnsent
+        expr: sluice_usage_journal_bytes > 128 * 1024 * 1024
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} cannot send its usage counts"
+          description: "Its journal is more than half full."
+          action: "Finish an upgrade that is under way, because usage needs level 4. Otherwise look for slow or failing writes. Keep the node's data_dir."
+          runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"

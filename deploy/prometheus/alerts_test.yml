@@ -848,3 +848,33 @@ tests:
               description: "The one before is in use."
               action: "Search the log for 'certificate not reloaded': the pair may not match, or a file is incomplete or unreadable. Replace the files, then search the log for 'certificate reloaded'. Do not restart."
               runbook_url: "https://docs.example.com/sluice/runbook.md#a-certificate-runs-out"
+  - name: usage that piles up or is lost rings, and an old loss does not
+    interval: 1m
+    input_series:
+      - series: 'sluice_usage_lost_total{job="sluice",instance="a"}'
+        values: '0+5x30'
+      - series: 'sluice_usage_lost_total{job="sluice",instance="b"}'
+        values: '7x30'
+      - series: 'sluice_usage_journal_bytes{job="sluice",instance="a"}'
+        values: '268435456x30'
+      - series: 'sluice_usage_journal_bytes{job="sluice",instance="b"}'
+        values: '67108864x30'
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: SluiceUsageLost
+        exp_alerts:
+          - exp_labels: {instance: a, job: sluice, severity: page}
+            exp_annotations:
+              summary: "a loses usage counts"
+              description: "Its journal or its disk is full."
+              action: "Free space in data_dir. If sluice_usage_journal_bytes is at 256 MiB, the node cannot write to the cluster: see sluice cluster status. Lost counts do not return."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
+      - eval_time: 30m
+        alertname: SluiceUsageUnsent
+        exp_alerts:
+          - exp_labels: {instance: a, job: sluice, severity: ticket}
+            exp_annotations:
+              summary: "a cannot send its usage counts"
+              description: "Its journal is more than half full."
+              action: "Finish an upgrade that is under way, because usage needs level 4. Otherwise look for slow or failing writes. Keep the node's data_dir."
+              runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
