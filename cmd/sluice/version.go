@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
 	"runtime/debug"
@@ -18,7 +19,11 @@ func (secretNewCommand) Run(env environment) error {
 type versionCommand struct{}
 
 func (versionCommand) Run(env environment) error {
-	_, err := fmt.Fprintf(env.stdout, "sluice %s %s %s/%s\n", version(), runtime.Version(), runtime.GOOS, runtime.GOARCH)
+	line := fmt.Sprintf("sluice %s %s %s/%s", version(), runtime.Version(), runtime.GOOS, runtime.GOARCH)
+	if date := cmp.Or(sourceDate, buildSetting("vcs.time")); date != "" {
+		line += " " + date
+	}
+	_, err := fmt.Fprintln(env.stdout, line)
 	return err
 }
 
@@ -33,25 +38,26 @@ func version() string {
 	return released
 }
 
+// sourceCommit and sourceDate are set by deploy/release. Other builds have what Go found in the checkout.
+var sourceCommit, sourceDate string
+
 // commit is that of the sources, with ".dirty" where they differ from it; "" if the build does not know it.
 func commit() string {
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return ""
+	revision := buildSetting("vcs.revision")
+	revision = revision[:min(len(revision), 12)]
+	if revision != "" && buildSetting("vcs.modified") == "true" {
+		revision += ".dirty"
 	}
-	var revision, dirty string
-	for _, s := range info.Settings {
-		switch s.Key {
-		case "vcs.revision":
-			revision = s.Value[:min(len(s.Value), 12)]
-		case "vcs.modified":
-			if s.Value == "true" {
-				dirty = ".dirty"
+	return cmp.Or(sourceCommit, revision)
+}
+
+func buildSetting(key string) string {
+	if info, ok := debug.ReadBuildInfo(); ok {
+		for _, s := range info.Settings {
+			if s.Key == key {
+				return s.Value
 			}
 		}
 	}
-	if revision == "" {
-		return ""
-	}
-	return revision + dirty
+	return ""
 }
