@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -17,7 +19,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// manifests are what deploy/kubernetes has, strictly decoded.
+// manifests are what the chart makes, strictly decoded.
 type manifests struct {
 	accounts map[string]core.ServiceAccount
 	configs  map[string]core.ConfigMap
@@ -43,11 +45,11 @@ func decode[T any](t *testing.T, text []byte, into map[string]T) {
 	into[head.Metadata.Name] = v
 }
 
-func readManifests(t *testing.T) manifests {
+func readManifests(t *testing.T, values ...string) manifests {
 	t.Helper()
-	text, err := os.ReadFile("../kubernetes/sluice.yaml")
+	text, err := exec.Command("helm", append([]string{"template", "any-name", "../helm", "--namespace", "sluice"}, values...)...).CombinedOutput()
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("helm template: %v\n%s", err, text)
 	}
 	m := manifests{map[string]core.ServiceAccount{}, map[string]core.ConfigMap{}, map[string]core.Service{}, map[string]apps.StatefulSet{},
 		map[string]policy.PodDisruptionBudget{}, map[string]networking.NetworkPolicy{}}
@@ -214,5 +216,43 @@ func TestKubernetes(t *testing.T) {
 	}
 	if pod.TerminationGracePeriodSeconds == nil || *pod.TerminationGracePeriodSeconds < 30 {
 		t.Error("a node has no time to drain")
+	}
+}
+
+// TestChart_Manual runs the manual's command, without a Kubernetes cluster.
+func TestChart_Manual(t *testing.T) {
+	page, err := os.ReadFile("../../docs/deploy.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := regexp.MustCompile("(?s)`helm install (.*?)`.*`helm install (--take-ownership.*?)`").FindStringSubmatch(string(page))
+	if m == nil {
+		t.Fatal("the page does not say how to install the chart and how to take over")
+	}
+	helm := exec.Command("helm", strings.Fields("template "+m[1]+" "+m[2])...)
+	helm.Dir = "../.."
+	if out, err := helm.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("REGISTRY/sluice:VERSION")) {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+func TestChart_Values(t *testing.T) {
+	m := readManifests(t, "--set", "replicas=5,storage.className=fast,onePerMachine=false,image.tag=v2,trustedProxies={10.1.0.0/16}",
+		"--set-json", `env=[{"name":"A","value":"1"}],volumes=[{"name":"b","emptyDir":{}}],volumeMounts=[{"name":"b","mountPath":"/b"}]`)
+	set := m.sets["sluice"].Spec
+	pod, claim := set.Template.Spec, set.VolumeClaimTemplates[0]
+	c := pod.Containers[0]
+	got := fmt.Sprintln(set.ServiceName, claim.Name, *set.Replicas, *claim.Spec.StorageClassName, pod.Affinity == nil, c.Image,
+		c.Env[len(c.Env)-1].Name, pod.Volumes[1].Name, c.VolumeMounts[2].MountPath)
+	if want := "sluice-peers data 5 fast true sluice:v2 A b /b\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if maps.Equal(set.Template.Annotations, readManifests(t).sets["sluice"].Spec.Template.Annotations) {
+		t.Error("a new configuration does not restart the pods")
+	}
+	for _, wrong := range []string{"replicas=2", "replica=3", "storage.class=fast"} {
+		if exec.Command("helm", "template", "../helm", "--set", wrong).Run() == nil {
+			t.Errorf("%s is accepted", wrong)
+		}
 	}
 }

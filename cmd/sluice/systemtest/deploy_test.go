@@ -96,8 +96,8 @@ func TestDeploy_DockerBuild_Long(t *testing.T) {
 	}
 }
 
-// TestDeploy_KubernetesConfiguration checks the node's file in the manifests, with the environment that a pod gives it.
-func TestDeploy_KubernetesConfiguration(t *testing.T) {
+// TestDeploy_KubernetesConfiguration_Long checks the node's file in the chart, with the environment that a pod gives it.
+func TestDeploy_KubernetesConfiguration_Long(t *testing.T) {
 	t.Parallel()
 	type object struct {
 		Kind string
@@ -118,9 +118,14 @@ func TestDeploy_KubernetesConfiguration(t *testing.T) {
 			}
 		}
 	}
+	manifests, err := exec.Command(needProgram(t, "helm"), "template", "../../../deploy/helm", "--namespace", "sluice",
+		"--set-json", `trustedProxies=["10.1.0.0/16"],config="routes_default = 'allow'\n[limits.user]\nlimit = 5"`).Output()
+	if err != nil {
+		t.Fatal(err)
+	}
 	var file string
 	var set object
-	for document := range strings.SplitSeq(readDeploy(t, "kubernetes/sluice.yaml"), "\n---\n") {
+	for document := range strings.SplitSeq(string(manifests), "\n---\n") {
 		var o object
 		if err := yaml.Unmarshal([]byte(document), &o); err != nil {
 			t.Fatal(err)

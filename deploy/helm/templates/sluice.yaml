@@ -1,60 +1,21 @@
-# Three nodes. The secrets come first, and are the same for all of them:
-#
-#     kubectl create namespace sluice
-#     kubectl -n sluice create secret generic sluice --from-literal=cluster="$(sluice secret new)" --from-literal=key="$(sluice secret new)"
-#     kubectl apply -f deploy/kubernetes/sluice.yaml
-#     kubectl -n sluice get pods -w
-#
-# Clients and proxies use the Service sluice, port 8080; put an Ingress or a load balancer in front. To use another namespace change it
-# everywhere, initial_members and join included. More nodes than three: docs/deploy.md.
+{{- /* The names are fixed, so that an upgrade finds its volumes. Use one namespace for each cluster. */}}
 ---
 apiVersion: v1
 kind: ServiceAccount
-metadata: { name: sluice, namespace: sluice, labels: { app.kubernetes.io/name: sluice } }
+metadata: { name: sluice, namespace: {{ quote .Release.Namespace }}, labels: { app.kubernetes.io/name: sluice } }
 automountServiceAccountToken: false # a node asks nothing of the Kubernetes API
 ---
 apiVersion: v1
 kind: ConfigMap
-metadata: { name: sluice, namespace: sluice, labels: { app.kubernetes.io/name: sluice } }
+metadata: { name: sluice, namespace: {{ quote .Release.Namespace }}, labels: { app.kubernetes.io/name: sluice } }
 data:
   # Name, addresses and secrets of each node come from its environment, below.
   node.toml: |
-    cluster = "sluice"
-    data_dir = "/var/lib/sluice"
-    public_url = ""
-
-    # The pods of the proxies in front, not of everybody: who is named here may say who a client is.
-    trusted_proxies = []
-
-    # By name, since addresses of pods change; looked up anew at each try. The first three pods form the cluster; any other one, and one that
-    # lost its volume, joins it by the name of all pods. So `kubectl -n sluice scale statefulset sluice --replicas 5` adds two nodes.
-    initial_members = [
-      "sluice-0.sluice-peers.sluice.svc.cluster.local:7100",
-      "sluice-1.sluice-peers.sluice.svc.cluster.local:7100",
-      "sluice-2.sluice-peers.sluice.svc.cluster.local:7100",
-    ]
-    join = ["sluice-peers.sluice.svc.cluster.local:7100"]
-
-    [http]
-    listen = ":8080"
-    # Endpoints and load balancers take a moment to hear that a pod is to be left alone.
-    drain_delay = "5s"
-    drain_timeout = "20s"
-
-    [peer]
-    listen = ":7100"
-
-    [gossip]
-    listen = ":7101"
-
-    [admin]
-    # Off the pod's loopback for Prometheus' sake; the admin API itself answers callers in the pod only. For tokens
-    # from elsewhere it needs a certificate as well (docs/admin.md).
-    listen = ":7102"
+    {{- include "sluice.config" . | nindent 4 }}
 ---
 apiVersion: v1
 kind: Service
-metadata: { name: sluice, namespace: sluice, labels: { app.kubernetes.io/name: sluice } }
+metadata: { name: sluice, namespace: {{ quote .Release.Namespace }}, labels: { app.kubernetes.io/name: sluice } }
 spec:
   selector: { app.kubernetes.io/name: sluice }
   ports:
@@ -63,7 +24,7 @@ spec:
 # Gives each pod a name of its own, ready or not: nodes have to find each other before they are.
 apiVersion: v1
 kind: Service
-metadata: { name: sluice-peers, namespace: sluice, labels: { app.kubernetes.io/name: sluice } }
+metadata: { name: sluice-peers, namespace: {{ quote .Release.Namespace }}, labels: { app.kubernetes.io/name: sluice } }
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -76,7 +37,7 @@ spec:
 # One node at a time: two of three are the majority.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata: { name: sluice, namespace: sluice, labels: { app.kubernetes.io/name: sluice } }
+metadata: { name: sluice, namespace: {{ quote .Release.Namespace }}, labels: { app.kubernetes.io/name: sluice } }
 spec:
   maxUnavailable: 1
   selector: { matchLabels: { app.kubernetes.io/name: sluice } }
@@ -84,7 +45,7 @@ spec:
 # Peers talk to peers; clients reach the public port, and only what is named here the admin listener.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
-metadata: { name: sluice, namespace: sluice, labels: { app.kubernetes.io/name: sluice } }
+metadata: { name: sluice, namespace: {{ quote .Release.Namespace }}, labels: { app.kubernetes.io/name: sluice } }
 spec:
   podSelector: { matchLabels: { app.kubernetes.io/name: sluice } }
   policyTypes: [Ingress]
@@ -92,15 +53,15 @@ spec:
     - ports: [{ port: 8080, protocol: TCP }]
     - from: [{ podSelector: { matchLabels: { app.kubernetes.io/name: sluice } } }]
       ports: [{ port: 7100, protocol: TCP }, { port: 7101, protocol: TCP }, { port: 7101, protocol: UDP }]
-    - from: [{ namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: monitoring } } }]
+    - from: [{ namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: {{ quote .Values.monitoringNamespace }} } } }]
       ports: [{ port: 7102, protocol: TCP }]
 ---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: { name: sluice, namespace: sluice, labels: { app.kubernetes.io/name: sluice } }
+metadata: { name: sluice, namespace: {{ quote .Release.Namespace }}, labels: { app.kubernetes.io/name: sluice } }
 spec:
   serviceName: sluice-peers
-  replicas: 3
+  replicas: {{ .Values.replicas }}
   # All at once: the first one would never be ready without the others.
   podManagementPolicy: Parallel
   updateStrategy: { type: RollingUpdate }
@@ -110,7 +71,7 @@ spec:
   template:
     metadata:
       labels: { app.kubernetes.io/name: sluice }
-      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "7102" }
+      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "7102", checksum/config: {{ include "sluice.config" . | sha256sum | quote }} }
     spec:
       serviceAccountName: sluice
       automountServiceAccountToken: false
@@ -123,11 +84,16 @@ spec:
         runAsGroup: 65532
         fsGroup: 65532
         seccompProfile: { type: RuntimeDefault }
+      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+      nodeSelector: {{ toJson .Values.nodeSelector }}
+      tolerations: {{ toJson .Values.tolerations }}
+      {{- if .Values.onePerMachine }}
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector: { matchLabels: { app.kubernetes.io/name: sluice } }
+      {{- end }}
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
@@ -135,7 +101,7 @@ spec:
           labelSelector: { matchLabels: { app.kubernetes.io/name: sluice } }
       containers:
         - name: sluice
-          image: sluice:latest # of deploy/Dockerfile, in your registry
+          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
           args: ["node", "--config", "/etc/sluice/node.toml"]
           env:
             - name: POD_NAME
@@ -145,12 +111,15 @@ spec:
             - name: POD_IP
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
             - { name: SLUICE_NAME, value: $(POD_NAME) }
-            - { name: SLUICE_PEER__ADVERTISE, value: "$(POD_NAME).sluice-peers.$(POD_NAMESPACE).svc.cluster.local:7100" }
+            - { name: SLUICE_PEER__ADVERTISE, value: "$(POD_NAME).sluice-peers.$(POD_NAMESPACE).svc.{{ .Values.clusterDomain }}:7100" }
             - { name: SLUICE_GOSSIP__ADVERTISE, value: $(POD_IP) } # of IPv4 or IPv6; the port is that of gossip.listen
             - name: SLUICE_SECRETS__CLUSTER
-              valueFrom: { secretKeyRef: { name: sluice, key: cluster } }
+              valueFrom: { secretKeyRef: { name: {{ quote .Values.secret }}, key: cluster } }
             - name: SLUICE_SECRETS__KEY
-              valueFrom: { secretKeyRef: { name: sluice, key: key } }
+              valueFrom: { secretKeyRef: { name: {{ quote .Values.secret }}, key: key } }
+            {{- range .Values.env }}
+            - {{ toJson . }}
+            {{- end }}
           ports:
             - { name: http, containerPort: 8080 }
             - { name: peer, containerPort: 7100 }
@@ -172,9 +141,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 1
-          resources:
-            requests: { cpu: 500m, memory: 512Mi }
-            limits: { memory: 2560Mi } # a restore of a million users takes 2 GiB for some minutes (docs/capacity.md)
+          resources: {{ toJson .Values.resources }}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -182,11 +149,20 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /var/lib/sluice }
             - { name: config, mountPath: /etc/sluice, readOnly: true }
+            {{- range .Values.volumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - name: config
           configMap: { name: sluice }
+        {{- range .Values.volumes }}
+        - {{ toJson . }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:
         accessModes: [ReadWriteOnce]
-        resources: { requests: { storage: 10Gi } }
+        resources: { requests: { storage: {{ quote .Values.storage.size }} } }
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}

@@ -1,0 +1,7 @@
+apiVersion: v2
+name: sluice
+description: API authentication and rate limits without a central store
+type: application
+# deploy/release sets both.
+version: 0.0.0
+appVersion: latest

@@ -1,0 +1,35 @@
+{{- define "sluice.config" -}}
+{{- $peers := printf "sluice-peers.%s.svc.%s" .Release.Namespace .Values.clusterDomain -}}
+cluster = "sluice"
+data_dir = "/var/lib/sluice"
+public_url = {{ toJson .Values.publicURL }}
+trusted_proxies = {{ toJson .Values.trustedProxies }}
+
+# By name, since addresses of pods change; looked up anew at each try. The first three pods form the cluster; any other one, and one that
+# lost its volume, joins it by the name of all pods.
+initial_members = [
+  "sluice-0.{{ $peers }}:7100",
+  "sluice-1.{{ $peers }}:7100",
+  "sluice-2.{{ $peers }}:7100",
+]
+join = ["{{ $peers }}:7100"]
+
+{{ .Values.config }}
+
+[http]
+listen = ":8080"
+# Endpoints and load balancers take a moment to hear that a pod is to be left alone.
+drain_delay = "5s"
+drain_timeout = "20s"
+
+[peer]
+listen = ":7100"
+
+[gossip]
+listen = ":7101"
+
+[admin]
+# Off the pod's loopback for Prometheus' sake; the admin API itself answers callers in the pod only. For tokens
+# from elsewhere it needs a certificate as well (docs/admin.md).
+listen = ":7102"
+{{- end }}

@@ -1,0 +1,41 @@
+image:
+  repository: sluice # in your registry
+  tag: "" # default: the chart's version of Sluice
+  pullSecrets: []
+
+# The first three pods form the cluster, and others join it. Before you lower the number, `sluice cluster remove` the last pods.
+replicas: 3
+
+# An existing Secret. The chart makes none, so that no upgrade can replace it:
+#     kubectl -n sluice create secret generic sluice --from-literal=cluster="$(sluice secret new)" --from-literal=key="$(sluice secret new)"
+secret: sluice
+
+publicURL: ""
+# The pods of the proxies in front, not the whole cluster: whoever is named here may say who a client is.
+trustedProxies: []
+
+# More of node.toml. Use env for the tables http, peer, gossip and admin, which the chart writes.
+config: ""
+# More variables, such as { name: SLUICE_LOG__LEVEL, value: debug }.
+env: []
+# For certificates, tokens and backups.
+volumes: []
+volumeMounts: []
+
+# Kubernetes does not let these two change later. Local disks are fine: each write is on a majority of them.
+storage:
+  size: 10Gi
+  className: ""
+
+resources:
+  requests: { cpu: 500m, memory: 512Mi }
+  limits: { memory: 2560Mi } # a restore of a million users takes 2 GiB for some minutes
+
+# false lets several nodes share a machine, for a trial.
+onePerMachine: true
+nodeSelector: {}
+tolerations: []
+
+# The only namespace that reaches the admin listener.
+monitoringNamespace: monitoring
+clusterDomain: cluster.local
