@@ -1,12 +1,6 @@
 // Shop is the example of docs/keys.md: a service that sells API access and shows each customer's use.
 //
-// It has no database and checks no key. It trusts the X-Auth headers, so only the proxy may be able to reach it. Run these commands in the
-// repository, each in its own terminal:
-//
-//	sluice dev --dir /tmp/shop
-//	go run ./docs/shop -keys /tmp/shop
-//	mkdir -p /tmp/sluice-nginx && nginx -p /tmp/sluice-nginx -c "$PWD/deploy/forward-auth/nginx.conf" -g "daemon off;"
-//	docs/shop/open.sh
+// It has no database and checks no key. It trusts the X-Auth headers, so only the proxy may be able to reach it.
 package main
 
 import (

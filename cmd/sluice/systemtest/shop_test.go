@@ -37,7 +37,7 @@ func startShop(t *testing.T, c *cluster) string {
 	return strings.TrimSpace(strings.TrimPrefix(line, "listening on"))
 }
 
-// TestShop_BehindNginx_Long runs the example in docs/shop as it stands there, and then is the shop's customers.
+// TestShop_BehindNginx_Long runs the example in docs/keys.md as it stands there, and then is the shop's customers.
 func TestShop_BehindNginx_Long(t *testing.T) {
 	nginx := needProgram(t, "nginx")
 	read := func(path ...string) string {
@@ -57,10 +57,11 @@ func TestShop_BehindNginx_Long(t *testing.T) {
 	})
 	began := time.Now().UTC().Add(-time.Minute)
 	sameMonth := func() bool { return began.Month() == time.Now().UTC().Add(time.Minute).Month() }
+	example := readPage(t, "docs/keys.md")
+	writeExample(t, filepath.Join(c.dir, "shop.toml"), example.blocks("toml")[0].text)
 	script := strings.NewReplacer("/tmp/shop", c.dir, "http://127.0.0.1:8080", c.urls[0], "http://127.0.0.1:8000", front, "sluice ", binary+" ").
-		Replace(read(repository, "docs/shop/open.sh"))
+		Replace(example.blocks("sh")[0].text)
 	shell := exec.Command("sh", "-ec", script)
-	shell.Dir = repository
 	shell.Env = append(cleanEnvironment(), "no_proxy=*")
 	out, err := shell.CombinedOutput()
 	if err != nil || !regexp.MustCompile(`(?s)Sunny for acme.*acme: this month.* of 100000 forecasts.*owner,admitted,refused,failed`).Match(out) {
