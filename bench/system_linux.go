@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// sleep keeps the thread. It ends within some 50 µs of the time, or earlier if a signal comes.
+// sleep keeps the thread. It ends within some 50 µs of the time, or earlier if a signal comes. The Go runtime's timers are up to a
+// millisecond late on an idle machine, which would be measured as latency.
 func sleep(d time.Duration) {
 	t := syscall.NsecToTimespec(int64(d))
 	_ = syscall.Nanosleep(&t, nil) // the caller looks at the clock

@@ -92,7 +92,7 @@ func openDB(dir string, logger *slog.Logger) (_ *badger.DB, err error) {
 	opts.MemTableSize = memtableSize // never less: a memtable that a larger setting left on the disk would not fit, and end the process
 	opts.NumMemtables = 2
 	opts.TableSizeMultiplier = 1 // a table in the making takes several times its size in memory, and some are at a time
-	opts.NumCompactors = 2
+	opts.NumCompactors = 2       // each wakes an idle node 20 times a second, and Badger has no setting for that
 	opts.NumGoroutines = 2
 	// Tables are mapped files, and all of them are in memory after an import or a snapshot: half the size is half the memory.
 	opts.Compression = options.Snappy
