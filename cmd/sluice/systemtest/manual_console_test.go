@@ -3,13 +3,15 @@ package systemtest
 import (
 	"cmp"
 	"context"
-	"net/http"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -82,15 +84,51 @@ func TestManual_Commands_Long(t *testing.T) {
 		needProgram(t, program)
 	}
 	for _, page := range readManual(t) {
-		if len(page.blocks("console")) > 0 {
-			t.Run(filepath.Base(page.name), func(t *testing.T) { followPage(t, page) })
+		if len(page.blocks("console")) == 0 {
+			continue
 		}
+		t.Run(filepath.Base(page.name), func(t *testing.T) {
+			// A node that waits a second for its leader answers 503, as promised. So a failed run is repeated if the machine stood still.
+			for attempt := 1; ; attempt++ {
+				c := startCluster(t, options{})
+				var err error
+				stall := longestStall(func() { err = followPage(t, c, page) })
+				if err == nil {
+					return
+				}
+				if stall < 500*time.Millisecond || attempt == 3 {
+					t.Fatal(err)
+				}
+				t.Logf("starting again, because the machine stood still for %v: %v", stall, err)
+				c.stop()
+			}
+		})
 	}
 }
 
-func followPage(t *testing.T, page manualPage) {
+// longestStall runs work, and returns the longest time for which this process did not run meanwhile.
+func longestStall(work func()) time.Duration {
+	var done atomic.Bool
+	defer done.Store(true) // work may end the test
+	result, last := make(chan time.Duration, 1), time.Now()
+	go func() {
+		var longest time.Duration
+		for tick := time.Tick(20 * time.Millisecond); !done.Load(); {
+			<-tick
+			now := time.Now()
+			longest, last = max(longest, now.Sub(last)), now
+		}
+		result <- longest
+	}()
+	work()
+	done.Store(true)
+	return <-result
+}
+
+// followPage runs the page's commands, and returns the first difference from what the page shows.
+func followPage(t *testing.T, c *cluster, page manualPage) error {
 	t.Helper()
-	c, home := startCluster(t, options{}), t.TempDir()
+	home := t.TempDir()
 	fileName := regexp.MustCompile(`^# ([\w-]+\.toml)\n`)
 	for _, f := range page.blocks("toml") {
 		if m := fileName.FindStringSubmatch(f.text); m != nil {
@@ -98,6 +136,9 @@ func followPage(t *testing.T, page manualPage) {
 		}
 	}
 	commands := page.commands(t)
+	if page.name != "README.md" && page.name != firstStepsPage {
+		commands = append(firstSteps(t), commands...)
+	}
 	var script strings.Builder
 	for _, s := range commands {
 		script.WriteString(c.localize(s.command) + `printf '\0%d\0' $?` + "\n")
@@ -107,12 +148,8 @@ func followPage(t *testing.T, page manualPage) {
 	shell := exec.CommandContext(ctx, "bash", "-c", script.String())
 	shell.Dir, shell.WaitDelay = home, stopWithin
 	shell.Env = []string{"HOME=" + home, "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH")}
-	if page.name == "README.md" || page.name == "docs/first-steps.md" {
-		// Their readers have nothing yet. A command that names no listener must fail, and not find a developer's node.
-		shell.Env = append(shell.Env, "SLUICE_ADMIN__LISTEN=unix:"+filepath.Join(home, "none"))
-	} else {
-		shell.Env = append(shell.Env, c.firstSteps(t)...)
-	}
+	// A command that was not pointed at the cluster must fail, and not find a developer's node.
+	shell.Env = append(shell.Env, "SLUICE_ADMIN__LISTEN=unix:"+filepath.Join(home, "none"))
 	out, err := shell.CombinedOutput()
 	results := strings.Split(string(out), "\x00")
 	if err != nil || len(results) != 2*len(commands)+1 {
@@ -122,9 +159,10 @@ func followPage(t *testing.T, page manualPage) {
 		output, code := results[2*i], results[2*i+1]
 		t.Logf("$ %s%s", s.command, output)
 		if s.output = c.localize(s.output); !s.agrees(code, output) {
-			t.Errorf("%s: the command above ended with %s, and the page shows:\n%s", s.place, code, s.output)
+			return fmt.Errorf("%s: the command above ended with %s, and the page shows:\n%s", s.place, code, s.output)
 		}
 	}
+	return nil
 }
 
 // localize replaces the manual's ports and paths with the cluster's. The default admin listener and node.toml are the first node's.
@@ -137,18 +175,13 @@ func (c *cluster) localize(text string) string {
 	return strings.NewReplacer("/etc/sluice/node.toml", c.dir+"/node1.toml", "/etc/sluice", c.dir, "/tmp/cluster", c.dir).Replace(text)
 }
 
-// firstSteps makes the account and the key that a reader has after docs/first-steps.md, and returns that page's variables.
-func (c *cluster) firstSteps(t *testing.T) []string {
+const firstStepsPage = "docs/first-steps.md"
+
+// firstSteps returns the commands with which a reader has set the variables that later pages use.
+func firstSteps(t *testing.T) []shownCommand {
 	t.Helper()
-	res := must(t, c.urls[0], request{method: "POST", path: "/api/v1/auth/register", body: map[string]any{
-		"username": "ada", "email": "ada@example.com", "password": "seven lamps by the tide",
-	}}, http.StatusCreated)
-	ada := account{token: res.field(t, "token"), organization: res.field(t, "organization", "id")}
-	key, admin := ada.newKey(t, c.urls[0], 0, "*"), c.localize("127.0.0.1:8110")
-	return []string{
-		"NODE=" + c.urls[0], "TOKEN=" + ada.token, "ORG=" + ada.organization, "KEY=" + key.secret, "ID=" + key.id,
-		"ADMIN=" + admin, "SLUICE_ADMIN__LISTEN=" + admin,
-	}
+	assignment := regexp.MustCompile(`^(export )?[A-Z_]+=`)
+	return slices.DeleteFunc(readPage(t, firstStepsPage).commands(t), func(s shownCommand) bool { return !assignment.MatchString(s.command) })
 }
 
 func writeExample(t *testing.T, name, text string) {
