@@ -1,6 +1,7 @@
 package limiter
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,8 +21,6 @@ const (
 	maxDebt = 100 * maxCost
 	// maxDebtWait bounds the wait that a verdict names, in milliseconds: some 31 years.
 	maxDebtWait = int64(1e12)
-	// maxDebtsPerShard bounds the search for a debt to evict, and the collector's round.
-	maxDebtsPerShard = 1024
 )
 
 // debtNote is what an origin says of its debt in a bucket.
@@ -53,6 +52,7 @@ type debtShard struct {
 	buckets map[BucketID][]*debt
 	slots   []*debt // nil for a free one
 	unsaved map[int]struct{}
+	classes [256]int32 // debts by policy
 }
 
 // debts holds all debts that a node knows.
@@ -108,6 +108,7 @@ func (sh *debtShard) put(d *debt) {
 	}
 	sh.slots[d.slot] = d
 	sh.buckets[d.bucket] = append(sh.buckets[d.bucket], d)
+	sh.classes[d.bucket.class()]++
 	sh.count.Add(1)
 }
 
@@ -119,34 +120,61 @@ func (sh *debtShard) remove(d *debt) {
 	} else {
 		delete(sh.buckets, d.bucket)
 	}
+	sh.classes[d.bucket.class()]--
 	sh.count.Add(-1)
 }
 
 func (sh *debtShard) changed(d *debt) { sh.unsaved[d.slot] = struct{}{} }
 
-// add makes an empty debt. If there is no room, it evicts a paid debt, or else the one that was not needed for the longest time.
-// A policy with a quarter of the room evicts its own, so that invented keys cannot end other policies' debts. A peer's note
-// never evicts a debt of self; add then returns nil.
-func (ds *debts) add(sh *debtShard, id BucketID, origin, self uint64, mono int64) *debt {
-	ofClass := 0
+func (ds *debts) classFull(sh *debtShard, id *BucketID) bool {
+	return int(sh.classes[id.class()]) >= ds.perShard/classShare
+}
+
+func (ds *debts) full(sh *debtShard, id *BucketID) bool {
+	return ds.classFull(sh, id) || int(sh.count.Load()) >= ds.perShard
+}
+
+// What is lost with a debt.
+const (
+	worthNothing = iota // it is paid
+	worthCopy           // its origin still collects it, and repeats the note
+	worthCharge
+)
+
+func (d *debt) worth(self uint64) int {
+	switch {
+	case d.units == 0:
+		return worthNothing
+	case d.origin != self:
+		return worthCopy
+	}
+	return worthCharge
+}
+
+// victim returns the debt of the least worth that was not needed for the longest time. A policy that has used its room gives up
+// one of its own, so that invented keys cannot end other policies' debts.
+func (ds *debts) victim(sh *debtShard, id *BucketID, self uint64) (victim *debt) {
+	classFull := ds.classFull(sh, id)
 	for _, d := range sh.slots {
-		if d != nil && d.bucket.class() == id.class() {
-			ofClass++
+		if d == nil || classFull && d.bucket.class() != id.class() {
+			continue
+		}
+		if victim == nil || cmp.Or(d.worth(self)-victim.worth(self), cmp.Compare(d.used, victim.used)) < 0 {
+			victim = d
 		}
 	}
-	if classFull := ofClass >= ds.perShard/4; classFull || int(sh.count.Load()) >= ds.perShard {
-		var victim *debt
-		for _, d := range sh.slots {
-			switch {
-			case d == nil, classFull && d.bucket.class() != id.class(), origin != self && d.origin == self:
-			case victim == nil, victim.units > 0 && (d.units == 0 || d.used < victim.used):
-				victim = d
-			}
-		}
-		if victim == nil || victim.units > 0 {
+	return victim
+}
+
+// add makes an empty debt. There is room for as many debts as buckets; beyond that it evicts one. To refuse instead would let
+// huge charges on invented keys shut a policy for years. A peer's note never evicts a debt of self; add then returns nil.
+func (ds *debts) add(sh *debtShard, id BucketID, origin, self uint64, mono int64) *debt {
+	if ds.full(sh, &id) {
+		victim := ds.victim(sh, &id, self)
+		if victim.units > 0 {
 			ds.evicted.Add(1)
 		}
-		if victim == nil {
+		if origin != self && victim.worth(self) == worthCharge {
 			return nil
 		}
 		sh.remove(victim)
@@ -184,11 +212,30 @@ func (sh *debtShard) owed(d *debt, generation uint64, ms int64) int64 {
 	return d.units - mulFloor(min(expired, all), d.units, all)
 }
 
+// postpone notes that d's origin takes the bucket's units until idle. So long, none expire for the debts of silent origins.
+// It must precede a change of d's units.
+func (l *collector) postpone(sh *debtShard, d *debt, idle, ms int64) {
+	list, v := sh.buckets[d.bucket], l.ledger.view.Load()
+	if len(list) == 1 || idle+collectMost < ms || l.ledger.off&expireUnused != 0 {
+		return
+	}
+	left := make([]int64, len(list))
+	for i, o := range list {
+		left[i] = sh.owed(o, v.generation(d.bucket), min(ms, v.horizon))
+	}
+	for i, o := range list {
+		if o != d && o.units > 0 && o.idle < min(idle, ms+collectMost) {
+			o.units, o.idle = left[i], max(idle, ms)
+			sh.changed(o)
+		}
+	}
+}
+
 // owing is all debts of a bucket: the sum of their units, and the latest of their idle times.
 type owing struct{ units, idle int64 }
 
 // owed returns the debts in c's bucket. They take over c's limit, which may have changed since they were made.
-func (l *Limiter) owed(t instant, c *Charge) (all owing) {
+func (l *collector) owed(t instant, c *Charge) (all owing) {
 	sh := l.debts.shard(&c.Bucket)
 	if sh.count.Load() == 0 || !validCharge(c) || c.Rule.Limit == 0 {
 		return all
@@ -208,7 +255,7 @@ func (l *Limiter) owed(t instant, c *Charge) (all owing) {
 }
 
 // peekOwing is the ledger's peek for a bucket that has to pay its debts first.
-func (l *Limiter) peekOwing(t instant, c Charge, all owing) Verdict {
+func (l *collector) peekOwing(t instant, c Charge, all owing) Verdict {
 	owed := all.units
 	if owed == 0 {
 		return l.ledger.peek(t, c)
@@ -248,8 +295,8 @@ func accrual(r *Rule, units int64) int64 {
 }
 
 // refusedForDebt reports whether a bucket cannot pay both its debts and its charges. If so, it fills all verdicts.
-func (l *Limiter) refusedForDebt(charges []Charge, verdicts []Verdict) (refused bool) {
-	t := l.instant()
+func (l *collector) refusedForDebt(charges []Charge, verdicts []Verdict) (refused bool) {
+	t := l.now()
 	for i := range charges {
 		c := charges[i]
 		verdicts[i] = Verdict{}
@@ -280,15 +327,15 @@ func (l *Limiter) refusedForDebt(charges []Charge, verdicts []Verdict) (refused 
 }
 
 // deductDebts takes the units that are held back for debts out of what the verdicts show as left.
-func (l *Limiter) deductDebts(charges []Charge, verdicts []Verdict) {
-	t := l.instant()
+func (l *collector) deductDebts(charges []Charge, verdicts []Verdict) {
+	t := l.now()
 	for i := range charges {
 		verdicts[i].Remaining = max(verdicts[i].Remaining-l.owed(t, &charges[i]).units, 0)
 	}
 }
 
 // explainDebt adds the bucket's debts to e.
-func (l *Limiter) explainDebt(t instant, e *Explanation) {
+func (l *collector) explainDebt(t instant, e *Explanation) {
 	c := Charge{Bucket: e.Bucket, Rule: e.Rule, Cost: 1}
 	owed := l.owed(t, &c)
 	if e.Debt = owed.units; e.Debt > 0 {
@@ -325,7 +372,7 @@ func (total *Total) deduct(parts []Explanation) {
 
 // Debts returns the buckets in debt that this node knows. Cost is the units that have yet to be taken.
 func (l *Limiter) Debts() (list []Charge) {
-	t, v := l.instant(), l.ledger.view.Load()
+	t, v := l.now(), l.ledger.view.Load()
 	for i := range l.debts.shards {
 		sh := &l.debts.shards[i]
 		sh.mu.Lock()

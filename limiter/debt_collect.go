@@ -13,6 +13,16 @@ const (
 	silentRounds = 3
 )
 
+// collector keeps a ledger's debts. The clock, the waiting and the network are given to it, so the simulator runs it too.
+type collector struct {
+	ledger  *ledger
+	debts   debts
+	stop    chan struct{}
+	now     func() instant
+	takeOne func(Charge) Verdict // without regard to debts; it may wait
+	send    func(peer uint16, packet []byte)
+}
+
 // Spend charges units that have been used already, such as the tokens of a language model's answer. The cost may exceed the
 // limit. What the bucket cannot pay now is a debt: all nodes refuse the bucket's requests until it is worked off or the bucket
 // is reset. A limit of 0 keeps no debt. Spend cannot be refunded. It may wait for shares, several times as long as Take.
@@ -30,9 +40,7 @@ func (l *Limiter) Spend(c Charge) Verdict {
 		v.Outcome = Refused
 		return v
 	}
-	if rest := c.Cost - l.pay(c.Bucket, c.Rule, c.Cost); rest > 0 {
-		l.owe(c.Bucket, c.Rule, rest)
-	}
+	l.spend(c)
 	c.Cost = 1
 	v := l.Peek(c)
 	if v.Outcome = Refused; v.Debt == 0 {
@@ -41,18 +49,24 @@ func (l *Limiter) Spend(c Charge) Verdict {
 	return v
 }
 
+func (l *collector) spend(c Charge) {
+	if rest := c.Cost - l.pay(c.Bucket, c.Rule, c.Cost); rest > 0 {
+		l.owe(c.Bucket, c.Rule, rest)
+	}
+}
+
 // pay takes as many of units from the ledger as it can get.
-func (l *Limiter) pay(id BucketID, rule Rule, units int64) (paid int64) {
-	var verdicts [1]Verdict
+func (l *collector) pay(id BucketID, rule Rule, units int64) (paid int64) {
 	step := rule.most()
 	for attempts := 0; attempts < payAttempts && min(step, units-paid) > 0; {
 		step = min(step, units-paid)
-		charges := [1]Charge{{Bucket: id, Rule: rule, Cost: step}}
-		if verdicts[0] = l.ledger.peek(l.instant(), charges[0]); verdicts[0].Outcome == Admitted {
+		c := Charge{Bucket: id, Rule: rule, Cost: step}
+		v := l.ledger.peek(l.now(), c)
+		if v.Outcome == Admitted {
 			attempts++
-			l.take(charges[:], verdicts[:])
+			v = l.takeOne(c)
 		}
-		switch v := &verdicts[0]; {
+		switch {
 		case v.Outcome == Undecided:
 			return paid
 		case v.Outcome == Admitted:
@@ -84,8 +98,8 @@ func (d *debt) schedule(v *Verdict, ms int64) {
 }
 
 // owe adds to this node's debt in a bucket. When it returns, the debt outlives the process and is on its way to the peers.
-func (l *Limiter) owe(id BucketID, rule Rule, units int64) {
-	t, self := l.instant(), l.ledger.selfHash
+func (l *collector) owe(id BucketID, rule Rule, units int64) {
+	t, self := l.now(), l.ledger.selfHash
 	v := l.ledger.peek(t, Charge{Bucket: id, Rule: rule, Cost: 1})
 	sh := l.debts.shard(&id)
 	sh.mu.Lock()
@@ -94,16 +108,20 @@ func (l *Limiter) owe(id BucketID, rule Rule, units int64) {
 	if d == nil {
 		d = l.debts.add(sh, id, self, self, t.mono)
 	}
-	d.units = min(sh.owed(d, generation, t.ms)+units, maxDebt)
-	d.rule, d.generation, d.told = rule, max(d.generation, generation), t.mono
+	units = min(sh.owed(d, generation, t.ms)+units, maxDebt)
+	d.rule, d.told = rule, t.mono
 	d.schedule(&v, t.ms)
+	l.postpone(sh, d, d.idle, t.ms)
+	d.units, d.generation = units, max(d.generation, generation)
 	sh.changed(d)
 	packets := l.packNotes(t, typeDebts, []debtNote{d.debtNote})
 	sh.mu.Unlock()
 	audience := l.ledger.audience()
 	l.tellPayment(t, id, rule, audience)
 	l.sendNotes(packets, audience...)
-	l.debts.save(int(shardOf(&id)))
+	if l.ledger.off&saveDebts == 0 {
+		l.debts.save(shardOf(&id))
+	}
 	l.debts.wakeCollector()
 }
 
@@ -137,16 +155,16 @@ func (l *Limiter) keepDebts() {
 
 // collect pays the debts that are due, and keeps the peers and the file up to date. It returns the milliseconds until it is
 // needed again.
-func (l *Limiter) collect() (sleep int64) {
+func (l *collector) collect() (sleep int64) {
 	audience := l.ledger.audience()
 	round := int64(time.Second) * int64(1+l.debts.count()*len(audience)/notesPerSecond)
-	next := l.instant().ms + collectMost
+	next := l.now().ms + collectMost
 	for i := range l.debts.shards {
 		sh := &l.debts.shards[i]
 		if sh.count.Load() == 0 {
 			continue
 		}
-		for _, d := range sh.dueAt(l.ledger.selfHash, l.instant().ms) {
+		for _, d := range sh.dueAt(l.ledger.selfHash, l.now().ms) {
 			select {
 			case <-l.stop:
 				return 0
@@ -157,7 +175,7 @@ func (l *Limiter) collect() (sleep int64) {
 		next = min(next, l.reviewDebts(sh, audience, round))
 		l.debts.save(i)
 	}
-	t := l.instant()
+	t := l.now()
 	l.debts.file.syncSometimes(t.mono)
 	return min(next-t.ms, collectMost)
 }
@@ -174,14 +192,14 @@ func (sh *debtShard) dueAt(self uint64, ms int64) (due []*debt) {
 }
 
 // collectOne pays what it can of d. A crash between the payment and the saving pays twice, which is the safe side.
-func (l *Limiter) collectOne(sh *debtShard, d *debt, audience []uint16) {
-	t := l.instant()
+func (l *collector) collectOne(sh *debtShard, d *debt, audience []uint16) {
+	t := l.now()
 	sh.mu.Lock()
 	before := d.debtNote
 	units := sh.owed(d, l.ledger.view.Load().generation(d.bucket), t.ms)
 	sh.mu.Unlock()
 	paid := l.pay(before.bucket, before.rule, units)
-	if t = l.instant(); paid > 0 {
+	if t = l.now(); paid > 0 {
 		l.tellPayment(t, before.bucket, before.rule, audience)
 	}
 	v := l.ledger.peek(t, Charge{Bucket: before.bucket, Rule: before.rule, Cost: 1})
@@ -193,10 +211,11 @@ func (l *Limiter) collectOne(sh *debtShard, d *debt, audience []uint16) {
 		d.due = t.ms + collectMost
 	default:
 		if d.units != before.units || d.idle != before.idle {
-			units = d.units // owe has added to it, and has written off what had expired
+			units = d.units // it has changed meanwhile, and what had expired is written off
 		}
-		d.units = max(units-paid, 0)
 		d.schedule(&v, t.ms)
+		l.postpone(sh, d, d.idle, t.ms)
+		d.units = max(units-paid, 0)
 		if d.units == before.units && max(d.idle-before.idle, before.idle-d.idle) < 1000 && before.idle > t.ms {
 			d.idle = before.idle // only the rounding differs, which is not worth a write
 		} else { // until the peers know, they count the paid units twice
@@ -210,8 +229,8 @@ func (l *Limiter) collectOne(sh *debtShard, d *debt, audience []uint16) {
 
 // reviewDebts drops the debts that have ended, repeats this node's notes once a round, and asks for notes that are overdue.
 // round is in nanoseconds. It returns when the next payment is due.
-func (l *Limiter) reviewDebts(sh *debtShard, audience []uint16, round int64) (due int64) {
-	t, v := l.instant(), l.ledger.view.Load()
+func (l *collector) reviewDebts(sh *debtShard, audience []uint16, round int64) (due int64) {
+	t, v := l.now(), l.ledger.view.Load()
 	due = t.ms + collectMost
 	var own []debtNote
 	overdue := map[uint64][]debtNote{}
@@ -222,7 +241,7 @@ func (l *Limiter) reviewDebts(sh *debtShard, audience []uint16, round int64) (du
 		case d.generation < v.generation(d.bucket), d.origin == l.ledger.selfHash && d.units == 0:
 			sh.remove(d)
 		case d.origin == l.ledger.selfHash:
-			if due = min(due, d.due); t.mono-d.told >= round {
+			if due = min(due, d.due); t.mono-d.told >= round && l.ledger.off&repeatNotes == 0 {
 				d.told, own = t.mono, append(own, d.debtNote)
 			}
 		case t.mono-d.told < silentRounds*round:

@@ -25,8 +25,14 @@ const (
 	debtSyncNanos = int64(1e9)
 )
 
+type slotFile interface {
+	io.WriterAt
+	io.Closer
+	Sync() error
+}
+
 type debtFile struct {
-	f                 *os.File
+	f                 slotFile
 	log               *slog.Logger
 	unsynced, failing atomic.Bool
 	syncedAt          int64 // monotonic; the collector's own
@@ -58,7 +64,7 @@ func decodeDebt(slot [debtSlotLen]byte) *debt {
 
 // open prepares ds, and reads the debts of earlier starts.
 func (ds *debts) open(cfg *Config) error {
-	ds.perShard, ds.wake = min(max(cfg.MaxBuckets/shardCount/2, 32), maxDebtsPerShard), make(chan struct{}, 1)
+	ds.perShard, ds.wake = max(cfg.MaxBuckets/shardCount, 32), make(chan struct{}, 1)
 	if cfg.Dir == "" {
 		return nil
 	}
@@ -67,10 +73,15 @@ func (ds *debts) open(cfg *Config) error {
 		return fmt.Errorf("open debts: %w", err)
 	}
 	ds.file = &debtFile{f: f, log: cfg.Logger}
-	data, err := io.ReadAll(io.LimitReader(f, maxDebtsPerShard*shardCount*debtSlotLen))
+	data, err := io.ReadAll(f)
 	if err != nil {
 		return fmt.Errorf("read debts: %w", err)
 	}
+	ds.load(data)
+	return syncDir(cfg.Dir)
+}
+
+func (ds *debts) load(data []byte) {
 	for i := range len(data) / debtSlotLen {
 		d, sh := decodeDebt([debtSlotLen]byte(data[i*debtSlotLen:])), &ds.shards[i%shardCount]
 		if d == nil || ds.shard(&d.bucket) != sh {
@@ -83,7 +94,6 @@ func (ds *debts) open(cfg *Config) error {
 		d.slot = i / shardCount
 		sh.put(d)
 	}
-	return syncDir(cfg.Dir)
 }
 
 // save writes the changed slots of a shard. Requests do not wait for it. After an error, the next call tries again.

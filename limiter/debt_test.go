@@ -212,11 +212,32 @@ func TestDebt_FloodStaysInItsPolicy(t *testing.T) {
 	for i := range 5000 {
 		l.Spend(Charge{Bucket: l.Bucket("flood", rule, fmt.Append(nil, i)), Rule: rule, Cost: maxCost})
 	}
-	if s := l.Stats(); s.Debts > 513 || s.DebtsEvicted == 0 {
+	if s := l.Stats(); s.Debts > l.cfg.MaxBuckets/classShare+1 || s.DebtsEvicted == 0 {
 		t.Errorf("%d debts and %d evicted", s.Debts, s.DebtsEvicted)
 	}
 	if n := testing.AllocsPerRun(10_000, func() { l.Take(charges, verdicts) }); n != 0 || verdicts[0].Debt != 4 {
 		t.Errorf("%+v with %v allocations, want a debt of 4 and none", verdicts[0], n)
+	}
+}
+
+// Every bucket that has room has room for a debt of this node, whatever its peers owe.
+func TestDebt_RoomForEveryBucket(t *testing.T) {
+	t.Parallel()
+	var ds debts
+	if err := ds.open(&Config{MaxBuckets: DefaultMaxBuckets}); err != nil {
+		t.Fatal(err)
+	}
+	const self, peer, buckets = 1, 2, DefaultMaxBuckets / shardCount / classShare
+	sh := &ds.shards[0]
+	name := func(i int64) BucketID { return BucketID{1: byte(i), 2: byte(i >> 8)} }
+	for i := range int64(buckets) {
+		ds.add(sh, name(i), peer, self, i).units = 1
+		ds.add(sh, name(i), self, self, i).units = 1
+	}
+	for i := range int64(buckets) {
+		if sh.find(name(i), self) == nil {
+			t.Fatalf("debt %d of %d is lost", i, buckets)
+		}
 	}
 }
 

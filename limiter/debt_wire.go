@@ -41,7 +41,7 @@ func (r *reader) note() debtNote {
 }
 
 // packNotes returns the packets for notes. Own notes are packed under their shard's lock, so that sequences follow the changes.
-func (l *Limiter) packNotes(t instant, kind uint8, notes []debtNote) (packets [][]byte) {
+func (l *collector) packNotes(t instant, kind uint8, notes []debtNote) (packets [][]byte) {
 	for some := range slices.Chunk(notes, (MaxPacket-headerLen)/maxNoteLen) {
 		b := appendHeader(nil, header{kind, l.ledger.selfHash, l.ledger.inc, l.ledger.seq.Add(1), t.ms})
 		for i := range some {
@@ -54,7 +54,7 @@ func (l *Limiter) packNotes(t instant, kind uint8, notes []debtNote) (packets []
 
 // tellPayment sends a bucket's counters ahead of the gossip. A peer that heard of the smaller debt first would take the paid
 // units for free ones.
-func (l *Limiter) tellPayment(t instant, id BucketID, rule Rule, to []uint16) {
+func (l *collector) tellPayment(t instant, id BucketID, rule Rule, to []uint16) {
 	led, p := l.ledger, newsPacket{kind: typeNews}
 	if rule.Algorithm == TokenBucket {
 		p.kind = typeLevels
@@ -74,18 +74,16 @@ func (l *Limiter) tellPayment(t instant, id BucketID, rule Rule, to []uint16) {
 	}
 }
 
-func (l *Limiter) sendNotes(packets [][]byte, to ...uint16) {
+func (l *collector) sendNotes(packets [][]byte, to ...uint16) {
 	for _, packet := range packets {
 		for _, p := range to {
-			l.gossipPackets.Add(1)
-			l.gossipBytes.Add(uint64(len(packet)))
-			l.cfg.Transport.Send(l.ledger.peers.at(p).id, packet)
+			l.send(p, packet)
 		}
 	}
 }
 
 // receiveDebts processes a packet of debts, and reports whether it was one. The ledger counts those that are malformed.
-func (l *Limiter) receiveDebts(from string, packet []byte) bool {
+func (l *collector) receiveDebts(from string, packet []byte) bool {
 	r := reader{b: packet}
 	h := r.header()
 	if h.kind != typeDebts && h.kind != typeDebtQuery || h.inc == 0 || len(packet) > MaxPacket {
@@ -98,7 +96,7 @@ func (l *Limiter) receiveDebts(from string, packet []byte) bool {
 	if r.bad || len(notes) == 0 {
 		return false
 	}
-	t := l.instant()
+	t := l.now()
 	p, ok := l.ledger.sender(t, from, h, l.ledger.selfHash)
 	for i := 0; ok && i < len(notes); i++ {
 		if h.kind == typeDebts {
@@ -110,17 +108,21 @@ func (l *Limiter) receiveDebts(from string, packet []byte) bool {
 	return true
 }
 
-func (l *Limiter) hearNote(t instant, h header, n debtNote) {
+func (l *collector) hearNote(t instant, h header, n debtNote) {
 	sh := l.debts.shard(&n.bucket)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	d := sh.find(n.bucket, h.sender)
-	if d == nil {
+	if d == nil && (n.units > 0 || !l.debts.full(sh, &n.bucket)) {
 		d = l.debts.add(sh, n.bucket, h.sender, l.ledger.selfHash, t.mono)
 		l.debts.wakeCollector()
 	}
-	if d == nil || h.inc < d.inc || h.inc == d.inc && h.seq <= d.seq {
+	if d == nil || (h.inc < d.inc || h.inc == d.inc && h.seq <= d.seq) && l.ledger.off&newestNote == 0 {
 		return
+	}
+	l.postpone(sh, d, n.idle, t.ms)
+	if n.idle < t.ms {
+		n.idle = max(n.idle, d.idle) // a late note does not undo postpone
 	}
 	if d.debtNote != n {
 		sh.changed(d)
@@ -128,7 +130,7 @@ func (l *Limiter) hearNote(t instant, h header, n debtNote) {
 	d.debtNote, d.inc, d.seq, d.told = n, h.inc, h.seq, t.mono
 }
 
-func (l *Limiter) answerQuery(t instant, n debtNote) [][]byte {
+func (l *collector) answerQuery(t instant, n debtNote) [][]byte {
 	sh := l.debts.shard(&n.bucket)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()

@@ -91,11 +91,11 @@ type Config struct {
 
 // Limiter decides for one node. All methods are safe for concurrent use.
 type Limiter struct {
+	collector // with the ledger
+
 	cfg     Config
 	clock   func() time.Time
 	running *runningClock
-	ledger  *ledger
-	debts   debts
 	waiters sync.Pool
 	log     *slog.Logger
 	pace    pace
@@ -110,7 +110,6 @@ type Limiter struct {
 
 	downgradable atomic.Bool // as in the last State
 
-	stop     chan struct{}
 	stopped  sync.Once
 	done     sync.WaitGroup
 	closeErr error
@@ -133,8 +132,9 @@ func Open(cfg Config) (*Limiter, error) {
 	}
 	l := &Limiter{
 		cfg: cfg, clock: cfg.Clock, log: cfg.Logger, running: newRunningClock(),
-		kick: make(chan struct{}, 1), stop: make(chan struct{}), pace: pace{wake: make(chan struct{}, 1)},
+		kick: make(chan struct{}, 1), pace: pace{wake: make(chan struct{}, 1)},
 	}
+	l.collector = collector{stop: make(chan struct{}), now: l.instant, takeOne: l.takeCharge, send: l.sendGossip}
 	l.waiters.New = func() any {
 		return &waitSlot{waiter: waiter{ch: make(chan struct{}, 1)}, timer: stoppedTimer()}
 	}
@@ -332,14 +332,17 @@ func (l *Limiter) gossip() {
 		l.wakeMark()
 	}
 	send := func(peer uint16, packet []byte) {
-		p := l.ledger.peers.at(peer)
-		p.toldAt = t.mono
-		l.gossipBytes.Add(uint64(len(packet)))
-		l.gossipPackets.Add(1)
-		l.cfg.Transport.Send(p.id, packet)
+		l.ledger.peers.at(peer).toldAt = t.mono
+		l.sendGossip(peer, packet)
 	}
 	l.ledger.gossip(t, int(int64(l.cfg.GossipBytes)*int64(l.cfg.GossipInterval)/int64(time.Second)), send)
 	l.ledger.signsOfLife(t, send)
+}
+
+func (l *Limiter) sendGossip(peer uint16, packet []byte) {
+	l.gossipBytes.Add(uint64(len(packet)))
+	l.gossipPackets.Add(1)
+	l.cfg.Transport.Send(l.ledger.peers.at(peer).id, packet)
 }
 
 // tick does what token buckets need.
@@ -424,6 +427,12 @@ func (l *Limiter) take(charges []Charge, verdicts []Verdict) Outcome {
 	l.waiters.Put(slot)
 	l.stir()
 	return outcome
+}
+
+func (l *Limiter) takeCharge(c Charge) Verdict {
+	var verdicts [1]Verdict
+	l.take([]Charge{c}, verdicts[:])
+	return verdicts[0]
 }
 
 // probe stands for a request that does not wait.

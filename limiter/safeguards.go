@@ -1,9 +1,9 @@
 package limiter
 
-// safeguards is a set of the precautions that keep a limit from being exceeded.
+// safeguards is a set of the precautions that keep a limit from being exceeded, and the ledger fair.
 //
 // Only tests switch one off, in ledger.off. TestLedger_SafeguardsMatter_Long does so for every bit and expects the simulator to
-// find an excess. That shows that the safeguard is needed, and that the simulator produces the fault that it is for.
+// find a violation. That shows that the safeguard is needed, and that the simulator produces the fault that it is for.
 type safeguards uint64
 
 const (
@@ -46,6 +46,10 @@ const (
 	resumePledges                              // a lost window stays lost until the earlier pledges are known
 	inheritUnpledged                           // an heir gets only what a removed node has not pledged
 	awaitOverdue                               // a request waits for a busy peer; without it, clients that keep their limit are refused
+	saveDebts                                  // a debt is written before Spend returns
+	repeatNotes                                // an origin repeats its debts
+	newestNote                                 // a late note does not replace a newer one
+	expireUnused                               // units that pay one debt do not expire for another
 
 	safeguardsEnd // the first unused bit
 )

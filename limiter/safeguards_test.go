@@ -43,6 +43,10 @@ var without = map[safeguards]string{
 	resumePledges:       "earlier pledges unknown",
 	inheritUnpledged:    "pledges inherited",
 	awaitOverdue:        "no wait for busy peers",
+	saveDebts:           "debts saved later",
+	repeatNotes:         "debts told once",
+	newestNote:          "notes in any order",
+	expireUnused:        "units pay two debts",
 }
 
 // tokenSafeguards concern only token buckets, so they are tested with scenes.
@@ -70,6 +74,10 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 			}
 			if s == awaitOverdue {
 				wantFailure(t, "I6", func(seed uint64) string { return busySchedule(seed, SlidingWindow, s) })
+				return
+			}
+			if s&(saveDebts|repeatNotes|newestNote|expireUnused) != 0 {
+				wantFailure(t, "debt", func(seed uint64) string { return debtSchedule(seed, s) })
 				return
 			}
 			plan := randomSchedule

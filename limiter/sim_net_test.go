@@ -77,6 +77,9 @@ func (s *sim) hand(p simPacket) {
 		n.buffer = append(n.buffer, p)
 		return
 	}
+	if n.debts != nil && n.debts.receiveDebts(s.nodes[p.from].id, p.data) {
+		return
+	}
 	var given *uint64
 	var before uint64
 	var m askMessage

@@ -65,6 +65,8 @@ type simNode struct {
 	index   int
 	id      string
 	led     *ledger
+	debts   *collector // nil in schedules without debts
+	disk    simDisk    // of debts
 	inc     uint64
 	boot    int
 	offset  int64 // of its clock
