@@ -33,10 +33,19 @@ func TestTokenBucket_OverThreeNodes(t *testing.T) {
 	var mu sync.Mutex
 	admitted, refused := 0, 0
 	var first, last time.Time // of all answers
+	least := func() float64 { return 0.99*(20+10*last.Sub(first).Seconds()) - 2 }
+	// What accrues while the machine stalls is still in the bucket. So the client asks on until it has caught up.
+	caughtUp := false
+	asking := func() bool {
+		mu.Lock()
+		defer mu.Unlock()
+		caughtUp = caughtUp || last.After(end) && float64(admitted) >= least()
+		return !caughtUp && time.Since(end) < time.Minute
+	}
 	var group sync.WaitGroup
 	for w := range workers {
 		group.Go(func() {
-			for i := w; time.Now().Before(end); i++ {
+			for i := w; asking(); i++ {
 				req, err := http.NewRequest(http.MethodGet, "http://"+c.Members[i%3].Node.HTTPAddr().String()+"/api/v1/auth/verify", nil)
 				if err != nil {
 					t.Error(err)
@@ -50,8 +59,8 @@ func TestTokenBucket_OverThreeNodes(t *testing.T) {
 				}
 				_, err = io.Copy(io.Discard, resp.Body)
 				resp.Body.Close()
-				now := time.Now()
 				mu.Lock()
+				now := time.Now()
 				switch {
 				case err != nil:
 					t.Error(err)
@@ -80,9 +89,8 @@ func TestTokenBucket_OverThreeNodes(t *testing.T) {
 	}
 	group.Wait()
 	most := 20 + 10*last.Sub(began).Seconds()
-	least := 0.99*(20+10*end.Sub(first).Seconds()) - 2
-	t.Logf("%d admitted, %d refused, at most %.1f, at least %.1f", admitted, refused, most, least)
-	if float64(admitted) > most || float64(admitted) < least {
-		t.Errorf("%d admitted, want %.1f to %.1f", admitted, least, most)
+	t.Logf("%d admitted, %d refused, at most %.1f, at least %.1f", admitted, refused, most, least())
+	if float64(admitted) > most || !caughtUp {
+		t.Errorf("%d admitted, want %.1f to %.1f", admitted, least(), most)
 	}
 }
