@@ -393,3 +393,18 @@ func TestShouldRateLimit_ChangesLive(t *testing.T) {
 		t.Errorf("a policy that is not there: %v", err)
 	}
 }
+
+func TestShouldRateLimit_UnitMonth(t *testing.T) {
+	t.Parallel()
+	s := newService(t, edgeDomain)
+	d := descriptor("remote_address", "192.0.2.1")
+	d.Limit = &commonv3.RateLimitDescriptor_RateLimitOverride{RequestsPerUnit: 2, Unit: typev3.RateLimitUnit_MONTH}
+	end := time.Date(start.UTC().Year(), start.UTC().Month()+1, 1, 0, 0, 0, 0, time.UTC)
+	for i := range 3 {
+		st := s.ask(0, d).GetStatuses()[0]
+		if (st.GetCode() == over) != (i == 2) || st.GetCurrentLimit().GetUnit() != ratelimitv3.RateLimitResponse_RateLimit_MONTH ||
+			st.GetDurationUntilReset().GetSeconds() != end.Unix()-start.Unix() {
+			t.Errorf("call %d of 2 in a month that ends at %s: %v", i+1, end, st)
+		}
+	}
+}
