@@ -198,7 +198,7 @@ var metrics = []metric{
 		out.add("_sum", "", s.stats.WaitTime.Seconds())
 		out.add("_count", "", float64(sum))
 	}},
-	{"sluice_limit_waits_skipped_total", kindCounter, "Requests decided without waiting, because the processor was too busy to wake them in time.", ofLimiter(func(s *limiter.Stats) uint64 { return s.WaitsSkipped })},
+	{"sluice_limit_waits_skipped_total", kindCounter, "Always 0: a busy node waits for shares too.", ofLimiter(func(s *limiter.Stats) uint64 { return s.WaitsSkipped })},
 	{"sluice_limit_wait_timeouts_total", kindCounter, "Requests whose wait for another node timed out.", ofLimiter(func(s *limiter.Stats) uint64 { return s.WaitTimeouts })},
 
 	{"sluice_limit_asks_sent_total", kindCounter, "Requests for shares (asks) sent to other nodes.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Asks })},
