@@ -42,7 +42,9 @@ func (l *ledger) hear(t instant, from uint16, h header, name *bucketName, c *cou
 	defer sh.mu.Unlock()
 	defer l.trim(sh, t.mono)
 	if b := l.named(sh, name, c.limit, t); b != nil {
-		l.believe(b, from, h, c, t)
+		if k := b.knowledge(from); c.limit != 0 || k == nil || k.limit == 0 { // without its limit, a node cannot name its share
+			l.believe(b, from, h, c, t)
+		}
 		sh.stats.heard++
 	}
 }
@@ -146,7 +148,7 @@ func (l *ledger) packShard(sh *shard, v *view, t instant, kind int, p *newsPacke
 func (p *newsPacket) room() bool { return len(p.buf)+maxEntry <= MaxPacket && p.count < maxEntries }
 
 // tell appends b's counters for the current window. It leaves out a window that ended long ago, unless a leaver's counters go
-// with it. It also leaves out a bucket without a request since the start: its limit is unknown, so its share would be wrong.
+// with it. A bucket without a request since the start has the limit 0.
 // It reports false if the packet has no room for the counters.
 func (l *ledger) tell(sh *shard, v *view, b *bucket, t instant, p *newsPacket) bool {
 	if b.alg == TokenBucket {
@@ -155,7 +157,7 @@ func (l *ledger) tell(sh *shard, v *view, b *bucket, t instant, p *newsPacket) b
 	}
 	g := b.grid()
 	n := g.at(t.ms)
-	if b.limit == 0 || (len(b.wins) == 0 || b.wins[len(b.wins)-1].n < g.first(n)) && len(v.legacies) == 0 {
+	if (len(b.wins) == 0 || b.wins[len(b.wins)-1].n < g.first(n)) && (len(v.legacies) == 0 || b.limit == 0) {
 		return true
 	}
 	if p.count == 0 {

@@ -28,14 +28,15 @@ type ledger struct {
 	boot        uint64      // names this boot of the machine
 	records     *recordFile // nil for none
 
-	times   atomic.Pointer[times] // by which clock readings it may act, and did
-	view    atomic.Pointer[view]
-	peers   *peerTable
-	seq     atomic.Uint64
-	newsAt  atomic.Uint32
-	relay   relay
-	refused atomic.Uint64 // packets not understood
-	foreign atomic.Uint64 // packets with a wrong sender or receiver
+	times     atomic.Pointer[times] // by which clock readings it may act, and did
+	view      atomic.Pointer[view]
+	peers     *peerTable
+	seq       atomic.Uint64
+	newsAt    atomic.Uint32
+	relay     relay
+	restarted atomic.Bool   // this node or a peer has forgotten what the other one told it
+	refused   atomic.Uint64 // packets not understood
+	foreign   atomic.Uint64 // packets with a wrong sender or receiver
 
 	// Of token buckets: until when this node holds nothing, on the monotonic clock; which rosters it used; when tick last ran;
 	// how many there ever were.
@@ -80,6 +81,7 @@ type restoredWindow struct {
 	lost     bool
 	n        int64
 	ceiling  int64
+	given    int64 // of the ceiling
 	received int64
 	slot     int32
 	// A record of parts has, in place of ceiling and received, one byte of a count for each part from n on.
@@ -168,8 +170,8 @@ func (l *ledger) restore(r restoredWindow) {
 		}
 		return
 	}
-	// The ceiling holds what was given too, and the limit that it was spent under is not recorded.
-	*b.open(r.n) = window{n: r.n, used: r.ceiling, received: r.received, slot: r.slot, lost: r.lost, vague: true}
+	// The limit that it was spent under is not recorded.
+	*b.open(r.n) = window{n: r.n, used: r.ceiling - r.given, given: r.given, received: r.received, slot: r.slot, lost: r.lost, vague: true}
 }
 
 func (l *ledger) markMillis() int64 { return l.times.Load().mark }

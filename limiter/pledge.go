@@ -24,8 +24,10 @@ const (
 	// unpledged grains are pledged in every bucket without a log entry. All versions must agree on it.
 	unpledged = 8 * grains
 	// A pledge reaches ahead by a pledgeSteps-th of the share. That doubles while pledges follow each other within pledgeHurry.
-	pledgeSteps = 100
+	pledgeSteps = 200
 	pledgeHurry = int64(100e6)
+	// A loan reaches ahead by a pledgedLoans-th of the limit.
+	pledgedLoans = 1000
 	// pledgePatience is how long requests wait for a pledge. Then they are undecided.
 	pledgePatience = int64(400e6)
 	dayMillis      = 86_400_000

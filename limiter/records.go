@@ -1,6 +1,7 @@
 package limiter
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"math/bits"
@@ -19,7 +20,9 @@ import (
 //	        6 lostThrough: windows that begin at or below it and have no record are lost · 7 number of slots ever used
 //	slot    0 shape (window length in seconds | algorithm<<22 | cell<<26) <<32 | hash of the shape and words 1, 2; 0 for an
 //	        empty slot · 1, 2 bucket · 3 odd window number<<32 | even window number · 4 even window · 5 odd window
-//	window  present<<63 | lost<<62 | ceiling on used + given <<31 | received; 0 for none
+//	window  present<<63 | lost<<62 | ceiling on used + given <<31 | received, or winLent | given; 0 for none
+//
+// Given and received are set off against each other, so one of them is 0. Given only says how much of the ceiling was not used here.
 //
 // A window is one word, so it changes as a whole: whatever moment the process dies at, the record is either the old one or the
 // new one. It is stored before the units it covers are answered for, or counted on. Ceilings are rounded up and what was
@@ -45,6 +48,10 @@ const (
 	winLost    = 1 << 62
 	winCeiling = 31
 	winCount   = 1<<31 - 1
+	// winLent is a power of two that no count has. Earlier versions take such a file for damaged, and trust nothing in it.
+	winLent = 31 << scaleBits
+	// lentBits is scaleBits for the units that follow winLent. Up to two million they are exact.
+	lentBits = scaleBits - 5
 
 	recordsName = "limits.records"
 	markName    = "limits.mark"
@@ -145,6 +152,9 @@ func openRecords(words []uint64, boot string) (r *recordFile, restored []restore
 			}
 			w.n = int64(uint32(s[3] >> (32 * odd)))
 			w.ceiling, w.received, w.lost = unscale(c>>winCeiling&winCount), unscale(c&winCount), c&winLost != 0
+			if w.given = 0; c&winLent == winLent {
+				w.given, w.received = min(unscaleLent(c), w.ceiling), 0
+			}
 			if w.n&1 != odd || w.ceiling > maxWireUnit || w.received > maxWireUnit {
 				return nil, nil, 0, false
 			}
@@ -181,6 +191,14 @@ func unscale(x uint64) int64 {
 	}
 	return int64(m << e)
 }
+
+func scaleLent(v int64) uint64 {
+	units := uint64(v / grains)
+	e := max(bits.Len64(units)-lentBits, 0)
+	return winLent | uint64(e)<<lentBits | units>>e
+}
+
+func unscaleLent(x uint64) int64 { return int64(x&(1<<lentBits-1)) << (x >> lentBits & 31) * grains }
 
 func slotCheck(shape uint32, id0, id1 uint64) uint32 {
 	return uint32(hashWords(uint64(shape), id0, id1)) | 1
@@ -252,7 +270,7 @@ func (r *recordFile) claim(b *bucket, win *window) int32 {
 		return noSlot
 	}
 	odd := int(win.n & 1)
-	count := recordWord(win, 0)
+	count := recordWord(win)
 	for i := range b.wins {
 		slot := b.wins[i].slot
 		if slot == noSlot || r.slot(slot)[4+odd] != 0 {
@@ -294,20 +312,23 @@ func windowPair(old uint64, n int64) uint64 {
 	return old&^(math.MaxUint32<<shift) | uint64(n)<<shift
 }
 
-// recordWord is win's record with a ceiling of at least least.
-func recordWord(win *window, least int64) uint64 {
-	w := winPresent | scaleUp(max(win.used+win.given, least))<<winCeiling | scaleDown(win.received)
+// recordWord is win's record.
+func recordWord(win *window) uint64 {
+	lent := win.given - win.received
+	w := winPresent | scaleUp(win.used+max(lent, 0))<<winCeiling | scaleDown(max(-lent, 0))
+	if lent >= grains {
+		w |= scaleLent(lent)
+	}
 	if win.lost {
 		w |= winLost
 	}
 	return w
 }
 
-// raise lifts the ceiling of win's record to at least what was spent and given, and sets what was received.
+// raise makes win's record say what win does.
 func (r *recordFile) raise(win *window) {
 	at := r.at(win.slot) + 4 + int(win.n&1)
-	old := r.words[at]
-	if w := recordWord(win, unscale(old>>winCeiling&winCount)); w != old {
+	if w := recordWord(win); w != r.words[at] {
 		r.set(at, w)
 	}
 }
@@ -375,7 +396,7 @@ func (r *recordFile) takeOver(restored []restoredWindow) {
 			}
 			continue
 		}
-		win := window{n: w.n, used: w.ceiling, received: w.received, lost: w.lost, slot: noSlot}
+		win := window{n: w.n, used: w.ceiling - w.given, given: w.given, received: w.received, lost: w.lost, slot: noSlot}
 		win.slot = r.claim(b, &win)
 		w.slot = win.slot
 		b.wins = append(b.wins, win)
@@ -422,6 +443,10 @@ func loadRecords(dir string, maxBuckets int, boot string, mark int64) (r *record
 	r = newRecords(words, slots, boot, lostThrough)
 	r.unmap = unmap
 	r.takeOver(restored)
+	// The seal of the previous process may still say that the records are on the disk.
+	if err := syncMapped(words); err != nil {
+		return nil, nil, 0, fmt.Errorf("make records: %w", errors.Join(err, unmap()))
+	}
 	if err := os.Rename(next, path); err != nil {
 		return nil, nil, 0, fmt.Errorf("make records: %w", err)
 	}

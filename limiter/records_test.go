@@ -90,8 +90,8 @@ func checkMoments(t *testing.T, seed uint64) (stores int) {
 			if !found && span(60_000).begin(k.n) <= lostThrough {
 				continue // lost: there is no base share in it
 			}
-			if w.ceiling < want.spent {
-				t.Fatalf("seed %d, store %d (%s): window %d proves %d of %d spent", seed, stores, doing, k.n, w.ceiling, want.spent)
+			if w.ceiling-w.received < want.spent-want.received {
+				t.Fatalf("seed %d, store %d (%s): window %d proves %+v, less than %+v", seed, stores, doing, k.n, w, want)
 			}
 		}
 	}

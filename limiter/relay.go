@@ -47,6 +47,9 @@ type relayQueue struct {
 // gossip sends news and passes on what others told, at most budget bytes in the long run if called once an interval. send
 // must not keep packet; no lock is held.
 func (l *ledger) gossip(t instant, budget int, send func(peer uint16, packet []byte)) {
+	if l.restarted.Swap(false) {
+		l.retell()
+	}
 	to := l.audience()
 	if len(to) == 0 {
 		return // the news waits until another node joins

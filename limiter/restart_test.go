@@ -290,3 +290,34 @@ func TestIncarnation_Rises(t *testing.T) {
 		c.open(t, 0, dirs)
 	}
 }
+
+// What a node has lent is not counted as used after its restart, beside the borrower's use. Every node learns what is left.
+func TestRestart_LoansAreNotUse(t *testing.T) {
+	t.Parallel()
+	for _, alg := range []Algorithm{FixedWindow, SlidingWindow} {
+		for _, how := range []int{startKeep, startResized} {
+			rule := Rule{Limit: 90, Window: 86_400, Algorithm: alg}
+			s := restingSim(1, 3, rule)
+			for range 60 {
+				s.waitOf()
+			}
+			var parts []Explanation
+			for _, n := range s.nodes {
+				s.kill(n)
+				s.start(n, how)
+				e, _ := n.led.explain(s.instant(n), s.buckets[0].id, rule)
+				parts = append(parts, e)
+			}
+			s.signsOfLife()
+			s.runUntil(s.now + 200)
+			for _, n := range s.nodes {
+				if v := n.led.peek(s.instant(n), s.one(0).charges[0]); v.Remaining != 30 || v.Outcome != Admitted {
+					t.Errorf("algorithm %d, start %d: %s says %+v, want 30 left", alg, how, n.id, v)
+				}
+			}
+			if sum := Sum(parts, 1); sum.Used != 60*grains || sum.Remaining != 30 {
+				t.Errorf("algorithm %d, start %d: %+v, want 60 used and 30 left", alg, how, sum)
+			}
+		}
+	}
+}

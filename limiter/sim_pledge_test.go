@@ -118,8 +118,8 @@ func TestPledges_AMonthOutlivesTheMachines(t *testing.T) {
 				s.advance(1)
 			}
 		}
-		for i := range 900 {
-			spend(s.nodes[i%3])
+		for i := range 1800 {
+			spend(s.nodes[max(i%3, 2*(i/900))]) // in the end node 2 lives on loans
 			s.advance(1000)
 		}
 		c.event(s)

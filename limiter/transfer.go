@@ -214,7 +214,11 @@ func (l *ledger) awaited(sh *shard, b *bucket, n int64, t instant) (sum int64) {
 }
 
 // pace is how many more grains part n is likely to take here. A loan in a fixed window never strands, so it may be large.
+// But what is left of it is lost with the borrower's counters, which matters in a window with pledges.
 func (b *bucket) pace(n int64) int64 {
+	if b.span.pledged() {
+		return b.limit / pledgedLoans * grains
+	}
 	if b.alg != SlidingWindow {
 		return b.limit * grains
 	}
@@ -343,6 +347,9 @@ func (l *ledger) sender(t instant, from string, h header, receiver uint64) (uint
 	if !ok || from == l.self || l.peers.at(p).hash != h.sender || receiver != l.selfHash {
 		l.foreign.Add(1)
 		return 0, false
+	}
+	if h.inc > l.peers.at(p).inc.Load() && (h.inc > 1 || l.ranBefore) {
+		l.restarted.Store(true)
 	}
 	l.peers.at(p).heard(h.inc, h.clock-t.ms, t.mono)
 	l.peers.at(p).spoke(h)

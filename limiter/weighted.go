@@ -186,6 +186,9 @@ func (l *ledger) translating(t instant, send func(peer uint16, packet []byte)) f
 			for ; left > 0 && len(old)+maxEntry <= MaxPacket; left-- {
 				var c counters
 				name := r.entry(&c, typeNews, t.ms)
+				if c.limit == 0 {
+					continue // the peer would believe that this node has no share
+				}
 				old = appendWeightedCounters(appendWeightedBucket(old, name), &name, &c)
 				old[headerLen]++
 			}
