@@ -205,7 +205,9 @@ func (l *ledger) awaited(sh *shard, b *bucket, n int64, t instant) (sum int64) {
 		case age >= askAgainNanos || age <= -askAgainNanos:
 			k.askSeq = 0
 			sh.stats.asksUnanswered++
-			l.overdue(b, k.peer, t)
+			if age < longWait { // an older ask says nothing of the peer now
+				l.overdue(b, k.peer, t)
+			}
 		case k.askPart == n:
 			sum += k.askWant
 		}
