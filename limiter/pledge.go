@@ -142,13 +142,13 @@ func (l *ledger) awaitsPledge(v *view, b *bucket, r *rosterView, s *standing, n,
 	return need <= 0
 }
 
-// redeemable returns the most grains that this node can have taken from a lost window, if that leaves some of its share.
+// redeemable returns the most grains that this node can have taken from a lost window, if its share covers them.
 func (l *ledger) redeemable(sh *shard, v *view, b *bucket, n, limit int64) (taken int64, ok bool) {
 	if known := l.book.resumed.Load(); !l.pledges(b) || b.cell || known == 0 && l.off&resumePledges == 0 || pledgedUntil(b.span, n) <= known {
 		return 0, false
 	}
 	taken = max(unpledged, sh.pledges[pledgeKey{b.id, b.span, n}].held, sh.pledges[pledgeKey{overflowID(&b.id, b.span, b.alg), b.span, n}].held)
-	return taken, taken < l.share(b, v.governing(b.span.begin(n)), limit)
+	return taken, taken <= l.share(b, v.governing(b.span.begin(n)), limit)
 }
 
 // redeem makes a lost window count again. It must precede a spend or gift.
