@@ -124,7 +124,9 @@ func (l *ledger) addTwin(s *sheet, sh *shard, v *view, b *bucket, n int64) {
 			other.net[i] += twin.find(k).net()
 		}
 		s.used[i] += other.used[i]
-		s.net[i] += max(other.net[i], 0)
+		if other.net[i] > 0 { // a loan under one name pays for nothing under the other
+			s.net[i] = max(s.net[i], 0) + other.net[i]
+		}
 		s.foreign = true
 	}
 }

@@ -170,3 +170,20 @@ func TestReset_HandedBack(t *testing.T) {
 		}
 	}
 }
+
+// A loan that a reset left unused does not make up for what the next generation spent.
+func TestGeneration_OldLoanPaysForNothing(t *testing.T) {
+	t.Parallel()
+	rule := Rule{Limit: 100, Window: 86_400, Algorithm: SlidingWindow}
+	s := newSim(1, simOptions{nodes: 2, slots: 64, buckets: []simBucket{{bucketID(&[16]byte{}, "p", rule, nil), rule}}})
+	s.attempt(s.nodes[0], s.newRequest([]int{0}, func(int64) int64 { return 90 }, false))
+	s.commitReset(0)
+	s.tick(5)
+	s.commitHandBack(0)
+	s.advance(rule.End(s.now/1000)*1000 - s.now)
+	s.horizonAt(s.now + 60_000)
+	s.tick(1)
+	if s.spend(40); s.admitted == 0 || s.failure != "" {
+		t.Errorf("%d admitted; %s", s.admitted, s.failure)
+	}
+}
