@@ -133,6 +133,32 @@ func TestPledges_AMonthOutlivesTheMachines(t *testing.T) {
 	}
 }
 
+// A lost node has spent the share that it had inherited. Its own heir does not spend it again.
+func TestPledges_OfALostHeir(t *testing.T) {
+	t.Parallel()
+	rule := Rule{Limit: 30, Window: int64(calendar.Month), Algorithm: FixedWindow}
+	s := newSim(1, simOptions{nodes: 3, slots: 8, pledges: true, buckets: []simBucket{{bucketID(&[16]byte{1}, "policy", rule, nil), rule}}})
+	s.depart(s.nodes[1])
+	s.bequeath(s.nodes[1], s.nodes[0], false)
+	s.commitLeave(s.nodes[1], 0)
+	s.advance(rule.End(s.now/1000)*1000 - s.now)
+	s.horizonAt(s.now + 60_000)
+	s.tick(1)
+	for range 20 {
+		s.waitOf()
+	}
+	s.kill(s.nodes[0])
+	s.do(step{op: opRemove, node: 0})
+	s.writeOff(s.nodes[0], s.nodes[2])
+	for range 30 {
+		s.tick(2)
+		s.attempt(s.nodes[2], s.one(0))
+	}
+	if s.admitted != 30 || s.failure != "" {
+		t.Errorf("%d of 30 admitted %s", s.admitted, s.failure)
+	}
+}
+
 func TestPledges_Scenes(t *testing.T) {
 	t.Parallel()
 	if p, failure, _ := runSchedules(*simSchedules/20, calendarSchedule, nil); p != nil {
