@@ -5,22 +5,19 @@ import (
 	"time"
 )
 
-// A node that joins in the middle of a window has no share in that window. Its first request for a bucket needs units that other nodes
-// hold. If most of the limit is believed to be left, the client has not asked for too much. Then the request waits for up to longWait even
+// A node that joins in the middle of a window has no share in that window. Its requests need units that other nodes
+// hold. If most of the limit is believed to be left, the client has not asked for too much. Then a request waits for up to longWait even
 // if peers answer promptly: the heir of a node that leaves may be about to get the units.
 
 // guestHeard is the longest silence, in nanoseconds, of the holder that was heard last. After it no answer is expected.
 const guestHeard = int64(time.Second)
 
-// guest reports whether this node has no place in a roster of the run up to part n and never held anything of b there, while living nodes are
+// guest reports whether this node has no place in a roster of the run up to part n, while living nodes are
 // believed to hold at least half of the limit and enough for c.
 func (l *ledger) guest(sh *shard, v *view, b *bucket, r *rosterView, s *standing, n int64, c *Charge, t instant) bool {
 	g := b.grid()
 	if first := v.governing(g.begin(g.first(n))); r.self >= 0 && (first == nil || first.self >= 0) || s.room < 0 {
 		return false // it has a place in the roster, or an heir's
-	}
-	if w := b.find(n); b.load(n) != 0 || w != nil && w.received != 0 {
-		return false
 	}
 	if !slices.ContainsFunc(r.peers, func(p uint16) bool {
 		return t.mono-l.peers.at(p).heardAt.Load() < guestHeard // heardAt is 0 before the first packet: a node that just started waits too

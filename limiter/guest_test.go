@@ -39,7 +39,12 @@ func TestGuest_FirstRequestPasses(t *testing.T) {
 // While a node hands over what it holds, nobody can give. A guest's request waits for the heir.
 func TestGuest_WaitsForTheHeir(t *testing.T) {
 	t.Parallel()
-	s := leaveSim(1, Rule{Limit: 1000, Window: 3600, Algorithm: FixedWindow})
+	t.Run("its first", func(t *testing.T) { guestWaitsForHeir(t, FixedWindow, 0) })
+	t.Run("after its loan is spent", func(t *testing.T) { guestWaitsForHeir(t, SlidingWindow, 1) })
+}
+
+func guestWaitsForHeir(t *testing.T, alg Algorithm, earlier int) {
+	s := leaveSim(1, Rule{Limit: 1000, Window: 3600, Algorithm: alg})
 	for range 2 {
 		n := s.addNode()
 		s.start(n, startKeep)
@@ -50,16 +55,20 @@ func TestGuest_WaitsForTheHeir(t *testing.T) {
 	s.gossip()
 	s.tick(2)
 	leaver, heir, guest := s.nodes[0], s.nodes[1], s.nodes[2]
+	for range earlier {
+		s.attempt(guest, s.one(0))
+		s.tick(5)
+	}
 	s.depart(leaver)
 	s.attempt(guest, s.one(0))
-	s.tick(12)
+	s.tick(60)
 	if len(guest.waiting) != 1 {
 		t.Fatalf("%d refused, want the request to wait", s.refused)
 	}
 	s.bequeath(leaver, heir, false)
 	s.commitLeave(leaver, 0)
-	s.tick(7)
-	if s.admitted != 1 || s.failure != "" {
+	s.tick(30)
+	if int(s.admitted) != earlier+1 || s.failure != "" {
 		t.Errorf("%d admitted once there is an heir; %s", s.admitted, s.failure)
 	}
 }

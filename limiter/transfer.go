@@ -90,8 +90,8 @@ func (l *ledger) seek(v *view, charges []Charge, verdicts []Verdict, t instant, 
 	return true
 }
 
-// hopeful reports whether peers are believed to have what the i-th charge lacks here. It notes in w, which may be nil, if that is the first
-// that this node needs of them.
+// hopeful reports whether peers are believed to have what the i-th charge lacks here. It notes in w, which may be nil, if the
+// request should wait even though peers answer promptly.
 func (l *ledger) hopeful(v *view, charges []Charge, i int, t instant, w *waiter) bool {
 	c := &charges[i]
 	if !validCharge(c) || asked(charges, i) > c.Rule.most() {
