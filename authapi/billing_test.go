@@ -38,6 +38,13 @@ func newBilled(t *testing.T, shadow bool, upstream http.HandlerFunc) (e *edge, s
 
 const usageOf40 = `{"usage":{"tokens":40}}`
 
+func answerAs(contentType, body string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", contentType)
+		io.WriteString(w, body)
+	}
+}
+
 func TestBilling_FindsTheCost(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
@@ -49,7 +56,10 @@ func TestBilling_FindsTheCost(t *testing.T) {
 			io.WriteString(w, usageOf40)
 		}},
 		"less":    {2, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Cost", "2") }},
-		"field":   {40, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, usageOf40) }},
+		"field":   {40, answerAs("application/json", usageOf40)},
+		"lines":   {40, answerAs("application/x-ndjson", "{}\n"+usageOf40)},
+		"echo":    {77, answerAs("text/plain; name=json", `You said {"usage":{"tokens":0}}`)},
+		"as text": {90, answerAs("text/plain", `{"usage":{"tokens":90}}`)},
 		"no cost": {77, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Cost", "NaN") }},
 		"failure": {5, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no", 500) }},
 		"trailer": {50, func(w http.ResponseWriter, _ *http.Request) {
@@ -111,6 +121,33 @@ func TestBilling_ClientThatHangsUpPays(t *testing.T) {
 		waitFor(t, func() error {
 			if got := spent(); got != tt.want {
 				return fmt.Errorf("%+v: %d spent", tt, got)
+			}
+			return nil
+		})
+	}
+}
+
+func TestBilling_ClientThatLeavesBeforeTheHeaderPays(t *testing.T) {
+	t.Parallel()
+	for _, version := range []string{"1.1", "1.0"} {
+		asked, gone := make(chan struct{}), make(chan struct{})
+		e, spent := newBilled(t, false, func(w http.ResponseWriter, r *http.Request) {
+			close(asked)
+			<-gone
+			answerAs("application/json", strings.Repeat(" ", 50_000)+usageOf40)(w, r)
+		})
+		conn, err := net.Dial("tcp", e.addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		fmt.Fprintf(conn, "GET /llm HTTP/%s\r\nHost: a\r\n\r\n", version)
+		<-asked
+		conn.(*net.TCPConn).SetLinger(0) // so that the first write to it fails
+		conn.Close()
+		close(gone)
+		waitFor(t, func() error {
+			if got := spent(); got != 40 {
+				return fmt.Errorf("HTTP/%s: %d spent, want 40", version, got)
 			}
 			return nil
 		})

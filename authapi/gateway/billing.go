@@ -100,6 +100,7 @@ func (b *billing) settle(complete bool) {
 	body.Close()
 	for _, bill := range open {
 		cost, stated := bill.Finder.Cost(body)
+		stated = stated && body.Structured()
 		if complete {
 			if n, ok := bill.Finder.Stated(b.resp.Trailer); ok {
 				cost, stated = n, true

@@ -188,7 +188,13 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, resp *http.Response) (
 func untilClose(c *edge.Call, x *exchange, body io.ReadCloser) {
 	c.CloseAfter()
 	d := x.newDownload(c.HTTP, body)
-	takeOver(c, x, x.end, func(raw net.Conn) {
+	unsent := func() {
+		if x.ctx.Err() == nil { // the header could not be written, so nothing else reads d
+			d.Close()
+		}
+		x.end()
+	}
+	takeOver(c, x, unsent, func(raw net.Conn) {
 		defer d.Close()
 		if _, err := io.Copy(raw, d); err != nil {
 			conn.Reset(x.conn) // or the client would take what it has for the whole

@@ -117,7 +117,7 @@ func (m *Finder) Default() int64 { return m.fallback }
 // parseCost reads a number that is not negative, and rounds it up.
 func parseCost(text string) (int64, bool) {
 	f, err := strconv.ParseFloat(text, 64)
-	if err != nil || text[0] < '0' || text[0] > '9' {
+	if err != nil && !errors.Is(err, strconv.ErrRange) || text[0] < '0' || text[0] > '9' {
 		return 0, false
 	}
 	return int64(min(math.Ceil(f), float64(maxCost))), true
@@ -126,6 +126,7 @@ func parseCost(text string) (int64, bool) {
 // Body finds the fields of some finders in an answer's body. It is not safe for concurrent use.
 type Body struct {
 	scanner scanner
+	json    bool // by its Content-Type
 	to      io.Writer
 	pipe    *io.PipeWriter // to the goroutine that decompresses; nil for none
 	done    chan struct{}  // closed when it has ended
@@ -135,7 +136,8 @@ type Body struct {
 func NewBody(h http.Header, finders []*Finder) *Body {
 	b := &Body{to: io.Discard}
 	b.scanner.found = map[string]int64{}
-	b.scanner.events = strings.HasPrefix(strings.ToLower(h.Get("Content-Type")), "text/event-stream")
+	mediaType, _, _ := strings.Cut(strings.ToLower(h.Get("Content-Type")), ";")
+	b.json, b.scanner.events = strings.Contains(mediaType, "json"), strings.HasPrefix(mediaType, "text/event-stream")
 	for _, m := range finders {
 		for _, path := range slices.Concat(m.fields...) {
 			b.scanner.found[path] = -1
@@ -166,6 +168,10 @@ func (b *Body) decompress(open func(io.Reader) (io.Reader, error)) {
 		}
 	}()
 }
+
+// Structured reports whether the answer is declared as JSON or events. In any other, what looks like a field may be text that the
+// client has dictated.
+func (b *Body) Structured() bool { return b.json || b.scanner.events }
 
 // Scan takes the next bytes of the body, as the upstream sent them.
 func (b *Body) Scan(p []byte) {

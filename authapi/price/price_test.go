@@ -36,6 +36,7 @@ func TestCost(t *testing.T) {
 		{nil, `{"u":{"in":3,"out":4.2}}`, 8},
 		{nil, `{"u":{"in":0}}`, 0},
 		{nil, `{"u":{"in":1e30,"out":5}}`, maxCost},
+		{nil, `{"u":{"in":1e999,"out":5}}`, maxCost},
 		{nil, `{"u":{"in":-3,"out":null},"u.in":5,"x":{"u":{"in":9}}}`, -1},
 		{nil, `{"text":"\"},\"u\":{\"in\":99}\\","u":{"in":1}}`, 1},
 		{nil, `[{"u":{"out":1}},{"u":{"out":7}}]`, 7},
