@@ -23,6 +23,7 @@ const maxLull = 2 * time.Second
 type lull struct {
 	appended atomic.Uint64 // index of the last entry that was appended to the log
 	leads    atomic.Bool
+	roused   atomic.Int32 // callers that wait for a sender
 	changed  gate.Broadcast
 	beats    sync.Map // raft.ServerID to the channel that says when the next heartbeat is due
 }
@@ -41,6 +42,14 @@ func (l *lull) noteRole(leads bool) {
 	}
 }
 
+// rouse ends all rests, and allows none until done is called. A hand-over needs it: Raft then waits for a sender, and appends no
+// entry that would wake it.
+func (l *lull) rouse() (done func()) {
+	l.roused.Add(1)
+	l.changed.Signal()
+	return func() { l.roused.Add(-1) }
+}
+
 // settles reports whether a call only says that the leader's whole log is committed.
 func (l *lull) settles(args *raft.AppendEntriesRequest) bool {
 	return len(args.Entries) == 0 && args.LeaderCommitIndex >= args.PrevLogEntry && args.PrevLogEntry == l.appended.Load() && l.leads.Load()
@@ -49,7 +58,7 @@ func (l *lull) settles(args *raft.AppendEntriesRequest) bool {
 // rest returns when there may be more to say than the call that a follower has confirmed.
 func (l *lull) rest(confirmed *raft.AppendEntriesRequest) {
 	changed := l.changed.Wait()
-	if !l.settles(confirmed) {
+	if !l.settles(confirmed) || l.roused.Load() > 0 {
 		return
 	}
 	timer := time.NewTimer(maxLull)

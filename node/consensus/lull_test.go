@@ -14,16 +14,19 @@ import (
 func TestRaftPipeline_RestsOnlyWhileAllIsSaid(t *testing.T) {
 	const soon = 30 * time.Millisecond
 	for name, tt := range map[string]struct {
-		previous, commit uint64
-		entries          []*raft.Log
-		refused          bool
-		broken           error
-		meanwhile        func(*lull)
-		want             time.Duration
+		previous, commit  uint64
+		entries           []*raft.Log
+		refused           bool
+		broken            error
+		before, meanwhile func(*lull)
+		want              time.Duration
 	}{
 		"all is said":            {previous: 7, commit: 7, want: maxLull},
 		"a new entry":            {previous: 7, commit: 7, meanwhile: func(l *lull) { l.noteAppend(8) }, want: soon},
 		"the leadership is lost": {previous: 7, commit: 7, meanwhile: func(l *lull) { l.noteRole(false) }, want: soon},
+		"a hand-over begins":     {previous: 7, commit: 7, meanwhile: func(l *lull) { l.rouse() }, want: soon},
+		"during a hand-over":     {previous: 7, commit: 7, before: func(l *lull) { l.rouse() }},
+		"after a hand-over":      {previous: 7, commit: 7, before: func(l *lull) { l.rouse()() }, want: maxLull},
 		"not committed yet":      {previous: 7, commit: 6},
 		"the follower is behind": {previous: 5, commit: 7},
 		"entries":                {previous: 6, commit: 7, entries: []*raft.Log{{Index: 7}}},
@@ -46,6 +49,9 @@ func TestRaftPipeline_RestsOnlyWhileAllIsSaid(t *testing.T) {
 			l := new(lull)
 			l.noteRole(true)
 			l.noteAppend(7)
+			if tt.before != nil {
+				tt.before(l)
+			}
 			if tt.meanwhile != nil {
 				time.AfterFunc(soon, func() { tt.meanwhile(l) })
 			}
