@@ -147,6 +147,10 @@ linters:
           list-mode: strict
           files: ["**/authapi/console/*.go", "!$test"]
           allow: [$gostd]
+        room-authapi-console-renew:
+          list-mode: strict
+          files: ["**/authapi/console/renew/*.go", "!$test"]
+          allow: [$gostd]
         room-authapi-credential:
           list-mode: strict
           files: ["**/authapi/credential/*.go", "!$test"]
@@ -222,7 +226,8 @@ linters:
         room-authapi-password:
           list-mode: strict
           files: ["**/authapi/password/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/histogram$, sluice/authapi/queue$, sluice/raftfsm/state$, golang.org/x/crypto, golang.org/x/text]
+          allow: [$gostd, sluice/authapi/histogram$, sluice/authapi/queue$, sluice/authapi/quiet$, sluice/raftfsm/state$, golang.org/x/crypto,
+            golang.org/x/text]
         room-authapi-policy:
           list-mode: strict
           files: ["**/authapi/policy/*.go", "!$test"]
@@ -243,9 +248,9 @@ linters:
         room-authapi-ratelimit:
           list-mode: strict
           files: ["**/authapi/ratelimit/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/edge$, sluice/authapi/gubernatorpb$, sluice/authapi/policy$,
-            sluice/authapi/queue$, sluice/authapi/refusal$, sluice/authapi/web$, sluice/limiter$, sluice/limiter/calendar$, sluice/raftfsm/state$,
-            github.com/valyala/fasthttp, google.golang.org/protobuf]
+          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/edge$, sluice/authapi/gubernatorpb$,
+            sluice/authapi/policy$, sluice/authapi/queue$, sluice/authapi/refusal$, sluice/authapi/web$, sluice/limiter$,
+            sluice/limiter/calendar$, sluice/raftfsm/state$, github.com/valyala/fasthttp, google.golang.org/protobuf]
         room-authapi-refusal:
           list-mode: strict
           files: ["**/authapi/refusal/*.go", "!$test"]
@@ -289,10 +294,10 @@ linters:
           allow: [$gostd, sluice/authapi$, sluice/authapi/console$, sluice/authapi/credential$, sluice/authapi/keycheck$,
             sluice/authapi/refusal$, sluice/authapi/textfile$, sluice/authapi/usage$, sluice/authapi/web$,
             sluice/authapi/why$, sluice/limiter$, sluice/node/archive$, sluice/node/backup$, sluice/node/config$,
-            sluice/node/consensus$, sluice/node/datadir$, sluice/node/departure$, sluice/node/diagnosis$, sluice/node/door$, sluice/node/figures$,
-            sluice/node/gate$, sluice/node/gossip$, sluice/node/logging$, sluice/node/membership$, sluice/node/netname$,
-            sluice/node/peer$, sluice/node/privilege$, sluice/node/rotation$, sluice/node/settings$, sluice/raftfsm$,
-            sluice/raftfsm/state$, filippo.io/age, golang.org/x/net, golang.org/x/sys]
+            sluice/node/consensus$, sluice/node/datadir$, sluice/node/departure$, sluice/node/diagnosis$, sluice/node/door$,
+            sluice/node/figures$, sluice/node/gate$, sluice/node/gossip$, sluice/node/logging$, sluice/node/membership$,
+            sluice/node/netname$, sluice/node/peer$, sluice/node/privilege$, sluice/node/rotation$, sluice/node/settings$,
+            sluice/raftfsm$, sluice/raftfsm/state$, filippo.io/age, golang.org/x/net, golang.org/x/sys]
         room-node-archive:
           list-mode: strict
           files: ["**/node/archive/*.go", "!$test"]

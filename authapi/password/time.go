@@ -7,6 +7,8 @@ import (
 	"runtime"
 	"strings"
 	"time"
+
+	"sluice/authapi/quiet"
 )
 
 // The time of a failed sign-in must not show whether the account exists or where its hash comes from. So every failure does as
@@ -120,9 +122,6 @@ const (
 // Survey scans all accounts for the most expensive hashes, until ctx ends. It scans at the start and again after failed checks,
 // because other nodes import and renew hashes too. Scanning takes at most a hundredth of the time.
 func (p *Hasher) Survey(ctx context.Context) {
-	const tick = time.Second
-	ticker := time.NewTicker(tick)
-	defer ticker.Stop()
 	for {
 		began := time.Now()
 		if err := p.surveyOnce(ctx); err != nil {
@@ -132,7 +131,7 @@ func (p *Hasher) Survey(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 				return
-			case <-ticker.C:
+			case <-quiet.Next(time.Second):
 			}
 			if time.Now().After(next) && p.failed.Swap(false) {
 				break
