@@ -76,7 +76,7 @@ func (s *Service) answerGubernator(c *edge.Call, body []byte, organization strin
 		ctx, cancel = c.Context()
 		defer cancel()
 	}
-	resp, err := s.getRateLimits(ctx, c, organization, req)
+	resp, err := s.getRateLimits(ctx, c, organization, req, &codec.batch)
 	if errors.Is(err, ErrGubernator) {
 		return web.Invalid("requests", "must have at most 1000 elements")
 	}
@@ -147,28 +147,49 @@ type rateLimit struct {
 	bucket limiter.BucketID
 }
 
+// rateLimitBatch is the memory of one call, with an element of each list for each request. Calls over HTTP use it again.
+type rateLimitBatch struct {
+	out       gubernatorpb.GetRateLimitsResp
+	responses []gubernatorpb.RateLimitResp
+	list      []rateLimit
+	charges   []limiter.Charge
+	verdicts  []limiter.Verdict
+	subject   []byte
+}
+
+func (b *rateLimitBatch) reset(n int) {
+	b.out.Responses, b.responses = zeros(b.out.Responses, n), zeros(b.responses, n)
+	b.list, b.charges, b.verdicts = zeros(b.list, n), zeros(b.charges, n), zeros(b.verdicts, n)
+}
+
+// zeros returns n zero values, in the memory of s if that is enough.
+func zeros[T any](s []T, n int) []T {
+	clear(s)
+	return slices.Grow(s[:0], n)[:n]
+}
+
 // GetRateLimits answers Gubernator's call. It decides each request separately, and an invalid request gets an error in its
 // response. organization separates the callers' buckets; it is "" for callers without a key.
 //
 // Errors: ErrGubernator and state.ErrUnavailable. After an error nothing is spent.
 func (s *Service) GetRateLimits(ctx context.Context, organization string, req *gubernatorpb.GetRateLimitsReq) (*gubernatorpb.GetRateLimitsResp, error) {
-	return s.getRateLimits(ctx, nil, organization, req)
+	return s.getRateLimits(ctx, nil, organization, req, new(rateLimitBatch))
 }
 
-// getRateLimits is GetRateLimits with the HTTP request, if there is one.
-func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, organization string, req *gubernatorpb.GetRateLimitsReq) (*gubernatorpb.GetRateLimitsResp, error) {
+// getRateLimits is GetRateLimits with the HTTP request, if there is one. The answer is part of b.
+func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, organization string, req *gubernatorpb.GetRateLimitsReq, b *rateLimitBatch) (*gubernatorpb.GetRateLimitsResp, error) {
 	n := len(req.GetRequests())
 	if n > MaxGubernatorRequests {
 		return nil, ErrGubernator
 	}
 	s.edge.AwaitStart()
-	out := &gubernatorpb.GetRateLimitsResp{Responses: make([]*gubernatorpb.RateLimitResp, n)}
-	list := make([]rateLimit, n)
-	var subject []byte
+	b.reset(n)
+	out, list := &b.out, b.list
 	var resets []*rateLimit
 	for i, r := range req.GetRequests() {
 		l := &list[i]
-		l.req, l.resp = r, &gubernatorpb.RateLimitResp{Limit: r.GetLimit()}
+		l.req, l.resp = r, &b.responses[i]
+		l.resp.Limit = r.GetLimit()
 		out.Responses[i] = l.resp
 		rule, detail := gubernatorRule(r)
 		if _, ok := rule.Calendar(); ok && s.state.Level() < policy.CalendarLevel {
@@ -180,14 +201,14 @@ func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, organization 
 			continue
 		}
 		l.rule = rule
-		subject = appendGubernator(subject[:0], organization, r.GetName(), r.GetUniqueKey())
-		l.bucket = s.limits.Bucket(policy.NameGubernator, rule, subject)
+		b.subject = appendGubernator(b.subject[:0], organization, r.GetName(), r.GetUniqueKey())
+		l.bucket = s.limits.Bucket(policy.NameGubernator, rule, b.subject)
 		if has(r, gubernatorpb.Behavior_RESET_REMAINING) {
 			resets = append(resets, l)
 		}
 	}
 	// A reset cannot be undone, so the step that can fail the call comes first.
-	if err := s.takeRateLimits(list); err != nil {
+	if err := s.takeRateLimits(b); err != nil {
 		return nil, err
 	}
 	s.rememberRateLimits(c, list)
@@ -206,8 +227,8 @@ func appendGubernator(b []byte, organization, name, key string) []byte {
 }
 
 // takeRateLimits decides all but resets. On an error nothing stays spent.
-func (s *Service) takeRateLimits(list []rateLimit) error {
-	charges, verdicts := make([]limiter.Charge, len(list)), make([]limiter.Verdict, len(list))
+func (s *Service) takeRateLimits(b *rateLimitBatch) error {
+	list, charges, verdicts := b.list, b.charges, b.verdicts
 	var waiting []int
 	for i := range list {
 		l := &list[i]
@@ -252,7 +273,9 @@ func (s *Service) takeRateLimits(list []rateLimit) error {
 			drains = append(drains, i)
 		}
 	}
-	cluster.Concurrently(drains, func(i int) { s.drain(charges[i], &verdicts[i]) })
+	if len(drains) > 0 { // the closure is allocated
+		cluster.Concurrently(drains, func(i int) { s.drain(charges[i], &verdicts[i]) })
+	}
 	now := s.clock()
 	for i := range list {
 		l, v := &list[i], &verdicts[i]

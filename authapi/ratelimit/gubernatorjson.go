@@ -14,8 +14,9 @@ import (
 // unknown fields or mistakes. protojson then takes over, so protojson alone defines what is valid and words the errors.
 type gubernatorCodec struct {
 	web.Scanner
-	req gubernatorpb.GetRateLimitsReq // its elements are used again by the next call
-	out []byte
+	req   gubernatorpb.GetRateLimitsReq // its elements are used again by the next call
+	out   []byte
+	batch rateLimitBatch
 }
 
 var gubernatorCodecs = sync.Pool{New: func() any { return new(gubernatorCodec) }}
