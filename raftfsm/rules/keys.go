@@ -272,12 +272,15 @@ func revokeKeyBySecret(b *Batch, c state.RevokeKeyBySecret) state.Result {
 func recordKeyUse(b *Batch, c state.RecordKeyUse) state.Result {
 	count := 0
 	for _, use := range c.Keys {
-		if !validID(use.KeyID) || !b.has(record.APIKey.Key(use.KeyID)) {
+		if !validID(use.KeyID) {
 			continue
 		}
 		at := record.KeyUsage.Key(use.KeyID)
 		usage := load[state.KeyUsage](b, at)
-		if usage == nil {
+		if usage == nil { // otherwise the key exists, because no rule deletes a key's record
+			if !b.has(record.APIKey.Key(use.KeyID)) {
+				continue
+			}
 			usage = &state.KeyUsage{LastAt: record.TimeOf(b.get(record.KeyUse.Key(use.KeyID)))}
 		}
 		if b.level() >= 3 {
