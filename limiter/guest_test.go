@@ -68,7 +68,7 @@ func guestWaitsForHeir(t *testing.T, alg Algorithm, earlier int) {
 	s.bequeath(leaver, heir, false)
 	s.commitLeave(leaver, 0)
 	s.tick(30)
-	if int(s.admitted) != earlier+1 || s.failure != "" {
+	if s.admitted != earlier+1 || s.failure != "" {
 		t.Errorf("%d admitted once there is an heir; %s", s.admitted, s.failure)
 	}
 }
