@@ -67,7 +67,9 @@ const (
 	// RejoinInterval is how often gossip tries to reach a lost member. If it sees no other node, it tries twice a second.
 	RejoinInterval = 10 * time.Second
 	rejoinLook     = 500 * time.Millisecond
-	leaveTimeout   = 800 * time.Millisecond
+	// gossipEvery is how often memberlist passes on news of members. Counters have their own pace.
+	gossipEvery  = 250 * time.Millisecond
+	leaveTimeout = 4 * gossipEvery // memberlist repeats the news four times
 )
 
 // Gossip is this node's memberlist. It tracks liveness, measures clock offsets and carries the limiter's packets.
@@ -187,6 +189,7 @@ func (g *Gossip) start(clusterID string, keys [][]byte, members func() []peer.Ad
 	c.Keyring = g.keyring
 	c.GossipVerifyIncoming, c.GossipVerifyOutgoing = true, true
 	c.EnableCompression = false
+	c.GossipInterval = gossipEvery
 	c.TCPTimeout = 3 * time.Second
 	// A dead member may return at another address. That is safe, because node ids are never reused.
 	c.DeadNodeReclaimTime = time.Second
@@ -195,6 +198,8 @@ func (g *Gossip) start(clusterID string, keys [][]byte, members func() []peer.Ad
 	}, "", 0)
 	c.Delegate, c.Events, c.Ping, c.Conflict = (*gossipDelegate)(g), (*gossipEvents)(g), (*gossipPing)(g), (*gossipConflict)(g)
 	g.transport.setLabel(clusterID)
+	// memberlist's tickers keep the phase of their start. So from here on they wake the process together with its other timers.
+	<-quiet.Next(gossipEvery)
 	g.drain()
 	<-g.drained // or it might take what the memberlist should get
 	list, err := memberlist.Create(c)
