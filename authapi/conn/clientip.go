@@ -24,7 +24,7 @@ type Client struct {
 // entry is trusted, the left-most is the client. If an entry on the way is not an address, the peer is the client.
 func (g *Gate) Client(ctx *fasthttp.RequestCtx) Client {
 	cl := g.Direct(ctx)
-	if !g.isTrusted(peerAddr(ctx.RemoteAddr())) {
+	if !g.isTrusted(remoteOf(ctx)) {
 		return cl
 	}
 	cl.Trusted = true
@@ -38,7 +38,7 @@ func (g *Gate) Client(ctx *fasthttp.RequestCtx) Client {
 
 // Direct returns the peer as the client, ignoring forwarding headers.
 func (g *Gate) Direct(ctx *fasthttp.RequestCtx) Client {
-	peer := g.Untranslated(peerAddr(ctx.RemoteAddr()))
+	peer := g.Untranslated(remoteOf(ctx))
 	return Client{peer: peer, Addr: peer}
 }
 
@@ -97,6 +97,14 @@ func (g *Gate) isTrusted(a netip.Addr) bool {
 		}
 	}
 	return false
+}
+
+// remoteOf returns the IP address of ctx.RemoteAddr. The connection's copy saves following five pointers.
+func remoteOf(ctx *fasthttp.RequestCtx) netip.Addr {
+	if c := acceptedOf(ctx.Conn()); c != nil && c.client.Load() == nil {
+		return c.peer
+	}
+	return peerAddr(ctx.RemoteAddr())
 }
 
 // peerAddr returns the IP address of a peer, or 0.0.0.0 if it has none, as on a Unix socket.

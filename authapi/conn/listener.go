@@ -86,6 +86,7 @@ func (ad *admission) count(c *conn, addr netip.Addr) error {
 type conn struct {
 	net.Conn
 	ad      *admission
+	peer    netip.Addr
 	counted netip.Addr // what it is counted under; zero for nothing
 	closed  bool
 
@@ -103,6 +104,7 @@ type conn struct {
 	client atomic.Pointer[net.TCPAddr]
 
 	stream           io.ReadWriter // reads and writes Conn
+	batch            quiet.Batch
 	reading, writing deadline
 	unasked          atomic.Int32 // see UnaskedBody
 }
@@ -112,8 +114,8 @@ const proxyHeaderRoom = 256
 
 // admit makes a connection of what was accepted, or says why it may not stay. It never waits for the peer.
 func (ad *admission) admit(raw net.Conn) (*conn, error) {
-	c := &conn{Conn: raw, stream: quiet.Conn(raw), ad: ad}
 	peer := peerAddr(raw.RemoteAddr())
+	c := &conn{Conn: raw, stream: quiet.Conn(raw), ad: ad, peer: peer}
 	if err := ad.count(c, peer); err != nil {
 		return nil, err
 	}
@@ -164,7 +166,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	if c.refused.Load() {
 		return 0, net.ErrClosed
 	}
-	n, err := c.stream.Write(p)
+	n, err := c.batch.Write(c.stream, p)
 	for err != nil && c.writing.extended(err, c.Conn.SetWriteDeadline) {
 		var more int
 		more, err = c.stream.Write(p[n:])
@@ -179,7 +181,7 @@ func (c *conn) read(p []byte) (int, error) {
 		c.unasked.Store(bodyLeft)
 		return 0, fasthttp.ErrBodyTooLarge
 	}
-	n, err := c.stream.Read(p)
+	n, err := c.batch.Read(c.stream, p)
 	for err != nil && n == 0 && c.reading.extended(err, c.Conn.SetReadDeadline) {
 		n, err = c.stream.Read(p)
 	}
@@ -422,7 +424,14 @@ type plainConn struct {
 	net.Conn
 	raw    net.Conn // as accepted
 	linger atomic.Bool
+	batch  quiet.Batch
 }
+
+// Read implements net.Conn.
+func (c *plainConn) Read(p []byte) (int, error) { return c.batch.Read(c.Conn, p) }
+
+// Write implements net.Conn.
+func (c *plainConn) Write(p []byte) (int, error) { return c.batch.Write(c.Conn, p) }
 
 // Close implements net.Conn.
 func (c *plainConn) Close() error {

@@ -1,8 +1,8 @@
 // Package quiet wakes the process as seldom as it can: periodic work shares its wake-ups, and sockets cause no extra ones.
 //
 // Waking a sleeping Go process takes more processor time than most periodic work does. So loops wait for [Next] instead of
-// keeping a ticker each, and connections that carry many small messages are wrapped with [Conn]. docs/performance.md has the
-// figures.
+// keeping a ticker each, and connections that carry many small messages are wrapped with [Conn]. Under load, [Batch] lets answers
+// share their wake-ups. docs/performance.md has the figures.
 package quiet
 
 import "time"

@@ -111,3 +111,40 @@ func TestConn_DoesNotAllocate(t *testing.T) {
 		t.Errorf("%v allocations for a write and a read", n)
 	}
 }
+
+func TestBatch_YieldsOnlyWhileItPays(t *testing.T) {
+	var b Batch
+	for _, phase := range []struct {
+		name           string
+		took           time.Duration
+		requests, want int
+	}{
+		{"a new connection", time.Millisecond, yieldPause - 1, 0},
+		{"a busy server", time.Millisecond, 100, 100},
+		{"the load ends", time.Microsecond, yieldTries + yieldPause - 1, yieldTries},
+		{"alone", time.Microsecond, 10 * yieldPause, 10},
+		{"busy again", time.Millisecond, 100, 100},
+		{"behind long work", 10 * time.Millisecond, 10 * yieldPause, 10},
+	} {
+		got := 0
+		for range phase.requests {
+			b.turn(func() time.Duration { got++; return phase.took })
+		}
+		if got != phase.want {
+			t.Errorf("%s: %d of %d requests yielded, want %d", phase.name, got, phase.requests, phase.want)
+		}
+	}
+}
+
+func TestBatch_CountsAStreamAsOneAnswer(t *testing.T) {
+	var b Batch
+	var wire bytes.Buffer
+	b.asked.Store(true)
+	for range 3 {
+		_, err := b.Write(&wire, []byte("part"))
+		must(t, err)
+	}
+	if n, err := b.Read(&wire, make([]byte, 20)); n != 12 || err != nil || b.answers.Load() != 1 {
+		t.Errorf("%d bytes in %d answers, error %v", n, b.answers.Load(), err)
+	}
+}
