@@ -94,8 +94,8 @@ var callPool = sync.Pool{New: func() any {
 
 var callsMade atomic.Uint32
 
-// acquireCall begins the call of a request. It reads the server's clock, never ctx.Time. fasthttp sets ctx.Time just before it
-// calls Handler, so in ExpectHandler and ErrorHandler it is zero or the time of the previous request.
+// acquireCall begins the call of a request. It reads the server's clock, never ctx.Time, which in ExpectHandler and
+// ErrorHandler may be the time of the previous request.
 func (e *Edge) acquireCall(ctx *fasthttp.RequestCtx) *Call {
 	c := callPool.Get().(*Call)
 	c.edge, c.HTTP, c.Now = e, ctx, e.clock()

@@ -67,6 +67,7 @@ func (e *Edge) baseServer() *fasthttp.Server {
 		NoDefaultServerHeader:        true,
 		NoDefaultContentType:         true,
 		SecureErrorLogMessage:        true,
+		LazyRequestTime:              true,
 		CloseOnShutdown:              true,
 		Logger:                       httpLogger{e.log},
 	}
