@@ -47,21 +47,21 @@ const (
 
 // handleGubernator decides for the caller's organization.
 func (s *Service) handleGubernator(c *edge.Call) error {
-	body, err := c.ReadBody(nil)
+	codec := gubernatorCodecs.Get().(*gubernatorCodec)
+	defer gubernatorCodecs.Put(codec)
+	body, err := c.ReadBody(codec.in[:0])
 	if err != nil {
 		return err
 	}
 	if err := c.CheckBodyHeaders(); err != nil {
 		return err
 	}
-	return s.answerGubernator(c, body, c.Principal.OrganizationID)
+	return s.answerGubernator(c, codec, body, c.Principal.OrganizationID)
 }
 
 // answerGubernator decides what a body asks.
-func (s *Service) answerGubernator(c *edge.Call, body []byte, organization string) error {
+func (s *Service) answerGubernator(c *edge.Call, codec *gubernatorCodec, body []byte, organization string) error {
 	body = web.TrimBOM(body)
-	codec := gubernatorCodecs.Get().(*gubernatorCodec)
-	defer gubernatorCodecs.Put(codec)
 	req := &codec.req
 	if !codec.read(body) {
 		req = new(gubernatorpb.GetRateLimitsReq)

@@ -46,5 +46,7 @@ func (s *Service) gubernatorCall(c *edge.Call) error {
 		}
 		return writeProto(c, status, health)
 	}
-	return s.answerGubernator(c, c.HTTP.Request.Body(), "")
+	codec := gubernatorCodecs.Get().(*gubernatorCodec)
+	defer gubernatorCodecs.Put(codec)
+	return s.answerGubernator(c, codec, c.HTTP.Request.Body(), "")
 }

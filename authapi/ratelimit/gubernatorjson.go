@@ -17,6 +17,7 @@ type gubernatorCodec struct {
 	req   gubernatorpb.GetRateLimitsReq // its elements are used again by the next call
 	out   []byte
 	batch rateLimitBatch
+	in    [4 << 10]byte // room for a usual body
 }
 
 var gubernatorCodecs = sync.Pool{New: func() any { return new(gubernatorCodec) }}
