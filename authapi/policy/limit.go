@@ -95,24 +95,30 @@ type Limit struct {
 }
 
 func newPolicy(name string, index int, rule limiter.Rule) *Limit {
-	p := &Limit{Name: name, index: index, Space: name, Rule: rule}
-	p.limit = strconv.AppendInt(nil, rule.Limit, 10)
+	// A key with its own limit has its own Limit, and each answer reads all its texts. So they lie together.
+	made := &struct {
+		room [64]byte
+		Limit
+	}{Limit: Limit{Name: name, index: index, Space: name, Rule: rule}}
+	p, b := &made.Limit, made.room[:0]
+	since := func(start int) []byte { return slices.Clip(b[start:]) }
+	b = append(append(append(b, '"'), name...), `";q=`...)
+	start := len(b)
+	b = strconv.AppendInt(b, rule.Limit, 10)
+	p.limit = since(start)
+	b = append(b, ";w="...)
 	if _, ok := rule.Calendar(); !ok {
-		p.window = strconv.AppendInt(nil, rule.Window, 10)
+		start = len(b)
+		b = strconv.AppendInt(b, rule.Window, 10)
+		p.window = since(start)
 	}
-	p.item = append(p.item, '"')
-	p.item = append(p.item, name...)
-	p.item = append(p.item, `";q=`...)
-	p.item = append(p.item, p.limit...)
-	p.item = append(p.item, ";w="...)
-	p.item = append(p.item, p.window...)
 	if rule.Algorithm == limiter.TokenBucket {
 		// Parameters that the draft does not know begin with their maker's name.
-		p.item = strconv.AppendInt(append(p.item, ";sluice-burst="...), rule.Burst, 10)
+		b = strconv.AppendInt(append(b, ";sluice-burst="...), rule.Burst, 10)
 	}
-	p.head = append(p.head, '"')
-	p.head = append(p.head, name...)
-	p.head = append(p.head, `";r=`...)
+	p.item = since(0)
+	b = append(append(append(b, '"'), name...), `";r=`...)
+	p.head = since(len(p.item))
 	return p
 }
 
