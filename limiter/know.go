@@ -240,9 +240,17 @@ func (l *ledger) choose(v *view, b *bucket, r *rosterView, n, limit int64, t ins
 // usedInRun returns what this node, and what the whole cluster, is known to have used in the run that ends with part n.
 func (l *ledger) usedInRun(sh *shard, v *view, b *bucket, n int64) (own, all int64) {
 	g := b.grid()
-	var c counters
-	l.ownCounts(&c, sh, v, b, n)
-	own, _, _ = c.run(g, n)
+	if v.plain(b) {
+		for i := len(b.wins) - 1; i >= 0 && b.wins[i].n >= g.first(n); i-- {
+			if b.wins[i].n <= n {
+				own += b.wins[i].used
+			}
+		}
+	} else {
+		var c counters
+		l.ownCounts(&c, sh, v, b, n)
+		own, _, _ = c.run(g, n)
+	}
 	all = own
 	for i := range b.know {
 		if k := &b.know[i]; !slices.Contains(v.leavers, k.peer) { // an heir reports a leaver's use together with its own

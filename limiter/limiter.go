@@ -45,7 +45,8 @@ const (
 	markLead  = 5 * time.Second
 	markEvery = 2 * time.Second
 	// restEach is how many buckets in full form each shard looks at in a gossip interval, to pack those left alone.
-	restEach = 16
+	// A turn through a full shard takes four seconds, so a client that calls every second or two is not unpacked each time.
+	restEach = 2
 	// signOfLife is how long a node is quiet at most to another, so that asks lost on the way do not make it look dead for
 	// long; signOfLifeLarge the same if there are many. A resting node is quiet for up to restMost.
 	signOfLife      = 200 * time.Millisecond

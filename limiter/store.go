@@ -29,19 +29,51 @@ func (sh *shard) hashAt(e entry) uint64 {
 	return id.hash()
 }
 
+// nearby remembers the buckets that were found last. The way through the index takes three more reads from memory, each of
+// which waits for the one before. An entry is only a hint: its struct may hold another bucket by now.
+type nearby struct {
+	tags    [16]byte // a byte of each name, so that other names need not read the bucket
+	buckets [16]*bucket
+	fetched int64 // keeps the compiler from dropping fetch
+}
+
+// fetch reads the scattered memory that a decision will need, so that the processor waits for all of it at once.
+func (b *bucket) fetch() int64 {
+	sum := int64(b.rank[0].rank) + b.ask.quietTo
+	for i := max(len(b.wins)-toldParts, 0); i < len(b.wins); i++ {
+		sum += b.wins[i].n
+	}
+	for i := range b.know[:min(len(b.know), 4)] {
+		k := &b.know[i]
+		sum += int64(k.peer) + k.parts[0].used + k.parts[toldParts/2].used + k.parts[toldParts-1].used
+	}
+	return sum
+}
+
 // get finds a bucket and unpacks it if need be; nil for none.
 func (sh *shard) get(id *BucketID) *bucket {
 	if sh.closed { // the records, which complete what is packed, are no longer mapped
 		return nil
 	}
+	at, tag := int(id[13])%len(sh.near.tags), id[12]
+	b := sh.near.buckets[at]
+	if b == nil || sh.near.tags[at] != tag || !b.live || b.id != *id {
+		if b = sh.getIndexed(id); b == nil {
+			return nil
+		}
+		sh.near.buckets[at], sh.near.tags[at] = b, tag
+	}
+	b.recent = true
+	return b
+}
+
+func (sh *shard) getIndexed(id *BucketID) *bucket {
 	e := sh.lookup(id)
 	if e == nil {
 		return nil
 	}
 	if *e&entryFull != 0 {
-		b := sh.slab[*e&entryAt]
-		b.recent = true
-		return b
+		return sh.slab[*e&entryAt]
 	}
 	at := *e & entryAt
 	b := sh.alloc()

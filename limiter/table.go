@@ -30,6 +30,9 @@ type shard struct {
 	// maxMillis is the greatest clock reading acted on here in the present stretch, whose number is stretch.
 	maxMillis int64
 	stretch   uint64
+	closed    bool // nothing may be decided or recorded any more
+	left      bool // this node leaves permanently: it spends and gives nothing any more
+	near      nearby
 	records   *recordFile
 	index     index
 	slab      []*bucket // in full form, at the places that free does not name
@@ -54,8 +57,6 @@ type shard struct {
 	stats      shardStats
 	refusals   [refusalSlots]refusalNote
 	over       map[auditKey]int64 // grains found over so far; nil as long as nothing was
-	closed     bool               // nothing may be decided or recorded any more
-	left       bool               // this node leaves permanently: it spends and gives nothing any more
 }
 
 type shardStats struct {
