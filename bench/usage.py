@@ -14,7 +14,8 @@ keys, checks = int(sys.argv[3]), int(sys.argv[4])
 port = int(sys.argv[5]) if len(sys.argv) > 5 else 12000
 REQUEST = b"GET /api/v1/auth/verify HTTP/1.1\r\nHost: bench\r\nX-API-Key: %s\r\n\r\n"
 # The last two keep a node answering if a busy machine makes it lag behind its log.
-SETTINGS = {"SLUICE_LIMITS__API_KEY__LIMIT": "1000000000", "SLUICE_AUTH__ON_STALE": "serve", "SLUICE_LIMITS__ON_ISOLATION": "available"}
+SETTINGS = {"SLUICE_AUTH__IMPORTED_KEY_PREFIXES": "bench-",  # earlier versions accept no other imported keys
+            "SLUICE_LIMITS__API_KEY__LIMIT": "1000000000", "SLUICE_AUTH__ON_STALE": "serve", "SLUICE_LIMITS__ON_ISOLATION": "available"}
 statuses = collections.Counter()
 
 
