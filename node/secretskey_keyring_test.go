@@ -93,14 +93,19 @@ func rotateKeyAtRest(t *testing.T, c *nodetest.Cluster, ahead *atomic.Int64, rec
 	}
 	reload(first)
 	exchange(t, "POST", adminURL(c.Members[0])+"/secrets/rotate", "", node.RotateSecrets{Force: true}, nil, 200)
+	resealed, byLeader := 0, map[string]int{} // a jump of the clock can depose a leader, and each counts only its own work
 	nodetest.WaitFor(t, "the leader to be through", func() error {
 		ahead.Add(int64(5 * time.Second))
 		var s node.SecretsStatus
 		exchange(t, "GET", adminURL(c.Members[0])+"/secrets", "", nil, &s, 200)
+		if p := s.Progress; p != nil && p.Resealed > byLeader[p.Leader] {
+			resealed += p.Resealed - byLeader[p.Leader]
+			byLeader[p.Leader] = p.Resealed
+		}
 		if s.Progress == nil || !s.Progress.Done {
 			return fmt.Errorf("%+v", s.Progress)
 		}
-		if s.Progress.Records < records || s.Progress.Resealed < records {
+		if s.Progress.Records < records || resealed < records {
 			t.Errorf("through with the refresh key, a signing key and the keys of gossip: %+v", s.Progress)
 		}
 		return nil
