@@ -66,7 +66,7 @@ func (f *FSM) applyTo(h *handle, entries []*raft.Log, answers []any) error {
 	maxSize, maxCount := int(db.MaxBatchSize()/2), int(db.MaxBatchCount()/2)
 	txn := db.NewTransaction(false)
 	defer func() { txn.Discard() }()
-	b := rules.NewBatch(stored{txn}, &f.requests)
+	b := rules.NewBatch(applying{stored{txn}, h}, &f.requests)
 	last := f.at // of the last entry that is finished
 	pending := false
 	flush := func() error {
@@ -108,13 +108,26 @@ func (f *FSM) applyTo(h *handle, entries []*raft.Log, answers []any) error {
 			}
 			txn.Discard()
 			txn = db.NewTransaction(false)
-			b.Restart(stored{txn})
+			b.Restart(applying{stored{txn}, h})
 		}
 		b.Keep()
 		last, pending = at, true
 		answers[i] = result
 	}
 	return flush()
+}
+
+// applying is the Reader of the rules. They ask for a record of KeyUse at each key's first use, and most databases have none.
+type applying struct {
+	stored
+	handle *handle
+}
+
+func (a applying) Get(key []byte) ([]byte, error) {
+	if len(key) > 0 && record.Kind(key[0]) == record.KeyUse && !a.handle.touched.Load() {
+		return nil, nil
+	}
+	return a.stored.Get(key)
 }
 
 // publish makes what was committed known, in the order that readers rely on: state (committed), epoch, applied index.
