@@ -27,7 +27,7 @@ const (
 	useCounts = 10 * time.Minute
 	// UseTick is the interval between calls of [KeyUses.Flush].
 	UseTick   = 500 * time.Millisecond
-	useForget = 10 * time.Minute // an unused key's entry is dropped
+	useForget = 2 * time.Minute // an unused key's entry is dropped; its last write no longer delays the next
 	useSweep  = time.Minute
 	useBatch  = 400 // keys in a proposal; some 110 bytes each
 	// useRound bounds the proposals of a tick. The rest wait for the next tick, even if that takes them past the minute.
