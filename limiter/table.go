@@ -44,6 +44,7 @@ type shard struct {
 	pledges   map[pledgeKey]pledge
 	// Where sweeping, packing and telling go on.
 	sweepAt, trimAt int
+	crowded         uint // newcomers since makeRoom last freed a bucket
 	sweepBlock      block
 	newsBlock       [markKinds]block
 	// news lists buckets in full form with news for the others, by markHot and the other kinds; the arena marks packed ones.
@@ -96,7 +97,7 @@ func (l *ledger) obtain(sh *shard, id *BucketID, rule Rule, remote bool) *bucket
 	classRoom := max(room/classShare, 1)
 	class := id.class()
 	if sh.live >= room || int(sh.classes[class]) >= classRoom {
-		l.sweepShard(sh, 4)
+		l.makeRoom(sh)
 		if sh.live >= room || int(sh.classes[class]) >= classRoom {
 			if remote {
 				return nil
@@ -113,6 +114,18 @@ func (l *ledger) obtain(sh *shard, id *BucketID, rule Rule, remote bool) *bucket
 	}
 	l.adopt(sh, b)
 	return b
+}
+
+// makeRoom sweeps a few buckets for a newcomer. While that frees none, only every eighth newcomer pays for another try.
+func (l *ledger) makeRoom(sh *shard) {
+	const every = 8
+	if sh.crowded++; sh.crowded > every && sh.crowded%every != 0 {
+		return
+	}
+	before := sh.live
+	if l.sweepShard(sh, 4); sh.live < before {
+		sh.crowded = 0
+	}
 }
 
 // adopt charges a bucket with all that its overflow cell has counted, its own units among them, in windows for which the bucket
