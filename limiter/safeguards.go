@@ -46,6 +46,7 @@ const (
 	resumePledges                              // a lost window stays lost until the earlier pledges are known
 	inheritUnpledged                           // an heir gets only what a removed node has not pledged
 	awaitOverdue                               // a request waits for a busy peer; without it, clients that keep their limit are refused
+	noteLateAnswers                            // an answer that arrives late also shows that a peer is busy
 	saveDebts                                  // a debt is written before Spend returns
 	repeatNotes                                // an origin repeats its debts
 	newestNote                                 // a late note does not replace a newer one

@@ -43,6 +43,7 @@ var without = map[safeguards]string{
 	resumePledges:       "earlier pledges unknown",
 	inheritUnpledged:    "pledges inherited",
 	awaitOverdue:        "no wait for busy peers",
+	noteLateAnswers:     "late answers seem prompt",
 	saveDebts:           "debts saved later",
 	repeatNotes:         "debts told once",
 	newestNote:          "notes in any order",
@@ -74,6 +75,12 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 			}
 			if s == awaitOverdue {
 				wantFailure(t, "I6", func(seed uint64) string { return busySchedule(seed, SlidingWindow, s) })
+				return
+			}
+			if s == noteLateAnswers {
+				for _, alg := range []Algorithm{SlidingWindow, TokenBucket} {
+					wantFailure(t, "I6", func(seed uint64) string { return raceSchedule(seed, alg, s) })
+				}
 				return
 			}
 			if s&(saveDebts|repeatNotes|newestNote|expireUnused) != 0 {

@@ -123,6 +123,30 @@ func TestLedger_NeverUnfair(t *testing.T) {
 	}
 }
 
+// raceSchedule sends bursts of a small limit to five nodes, which race for the last units. Some answers are prompt and some late.
+func raceSchedule(seed uint64, alg Algorithm, off safeguards) string {
+	rule := Rule{Limit: []int64{3, 5, 10, 20}[seed%4], Window: 60, Algorithm: alg}
+	rule.Burst = rule.Limit * int64(btoi(alg == TokenBucket))
+	s := restingSim(seed, 5, rule)
+	s.delay = []int64{8, 12, 30}[seed%3]
+	for _, n := range s.nodes {
+		off.switchOff(n.led)
+	}
+	s.keepLimit(0, keeper{bursts: 1, windows: 30, slack: longWait / 1e6, pick: loadPatterns["random"]})
+	return s.failure
+}
+
+func TestLedger_NeverUnfairInRaces(t *testing.T) {
+	t.Parallel()
+	for _, alg := range []Algorithm{FixedWindow, SlidingWindow, TokenBucket} {
+		for seed := range uint64(*simSchedules / (100 + 400*btoi(raceEnabled))) {
+			if failure := raceSchedule(seed+*simFirst, alg, 0); failure != "" {
+				t.Errorf("%s; client %d", failure, seed+*simFirst)
+			}
+		}
+	}
+}
+
 // While the shares move to other nodes, the whole limit stays available.
 func TestLedger_FairWhileRostersChange(t *testing.T) {
 	t.Parallel()

@@ -437,6 +437,9 @@ func (l *ledger) onLeaseAnswer(t instant, from uint16, h header, m *leaseAnswer,
 	tk := b.tok
 	k := tk.dealings().learn(from)
 	k.hear(m.content, h.inc, h.seq, tk.at)
+	if k.askSeq != m.ask || t.mono-k.askMono >= askAgainNanos {
+		l.answeredLate(b, t)
+	}
 	if m.ask == k.replaced && m.lent > 0 {
 		l.over(&lease{seq: m.ask, peer: from}, m.lent, b, t, out)
 		return

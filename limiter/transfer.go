@@ -483,6 +483,9 @@ func (l *ledger) onAnswer(t instant, from uint16, h header, m *answerMessage) {
 	}
 	got := l.credit(sh, b, x, m.counters.vague != 0 || m.counters.limit != b.limit)
 	l.believe(b, from, h, &m.counters, t)
+	if k.askSeq != m.askSeq || t.mono-k.askSent >= askAgainNanos {
+		l.answeredLate(b, t)
+	}
 	if k.askSeq != m.askSeq {
 		return
 	}

@@ -19,24 +19,25 @@ const (
 
 // patience is how a request's wait stands, in monotonic nanoseconds.
 type patience struct {
-	looked int64 // when the request was last tried
-	total  int64
-	prompt int64 // since an answer was last overdue
+	looked    int64 // when the request was last tried
+	total     int64
+	prompt    int64 // since an answer was last overdue
+	overdueAt int64 // as of the last look
 }
 
 // look notes that the request goes on waiting at mono. overdueAt is when an ask for its buckets was last found overdue.
 func (w *waiter) look(mono, overdueAt int64) {
 	if !w.waited {
-		w.patience = patience{looked: mono}
+		w.patience = patience{looked: mono, overdueAt: overdueAt}
 		return
 	}
 	passed := max(mono-w.looked, 0)
 	w.total += min(passed, longestPause)
 	w.prompt += min(passed, askAgainNanos)
-	if w.guest || overdueAt > w.looked || w.woken && passed > askAgainNanos {
+	if w.guest || overdueAt > w.overdueAt || w.woken && passed > askAgainNanos {
 		w.prompt = 0
 	}
-	w.looked = mono
+	w.looked, w.overdueAt = mono, overdueAt
 }
 
 // pause returns the nanoseconds until the next look, or 0 if the time is up. Pauses grow, because each look repeats the asks.
@@ -51,6 +52,14 @@ func (p *patience) pause() int64 {
 // overdue notes that a peer has not answered an ask for b in time.
 func (l *ledger) overdue(b *bucket, peer uint16, t instant) {
 	if l.peers.at(peer).silent(t.mono) && l.off&awaitOverdue == 0 {
+		b.ask.overdueAt = t.mono
+	}
+}
+
+// answeredLate notes that an answer for b was overdue when it arrived. A waiting request can miss that: it sees only the asks that
+// are open when it looks, and a repeated ask seems new.
+func (l *ledger) answeredLate(b *bucket, t instant) {
+	if b.ask.queued > 0 && l.off&(awaitOverdue|noteLateAnswers) == 0 {
 		b.ask.overdueAt = t.mono
 	}
 }

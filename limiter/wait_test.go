@@ -42,6 +42,16 @@ func TestWait_ForABusyPeer(t *testing.T) {
 	}
 }
 
+// These clients get a series of late answers, each of which arrives before the waiting request finds it overdue.
+func TestWait_AfterLateAnswers(t *testing.T) {
+	t.Parallel()
+	for _, client := range []uint64{52017, 56697, 64050} {
+		if failure := busySchedule(client, TokenBucket, 0); failure != "" {
+			t.Error(failure)
+		}
+	}
+}
+
 func TestWait_InVainCostsNoUnits(t *testing.T) {
 	t.Parallel()
 	for _, alg := range []Algorithm{FixedWindow, SlidingWindow, TokenBucket} {
