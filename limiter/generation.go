@@ -124,9 +124,10 @@ func (l *ledger) addTwin(s *sheet, sh *shard, v *view, b *bucket, n int64) {
 			other.net[i] += twin.find(k).net()
 		}
 		s.used[i] += other.used[i]
-		if other.net[i] > 0 { // a loan under one name pays for nothing under the other
-			s.net[i] = max(s.net[i], 0) + other.net[i]
+		if other.net[i] > 0 && l.off&loanUnderItsName == 0 {
+			s.net[i] = max(s.net[i], 0) // a loan under one name pays for nothing under the other
 		}
+		s.net[i] += max(other.net[i], 0)
 		s.foreign = true
 	}
 }

@@ -166,7 +166,7 @@ func (l *ledger) inheritedShare(v *view, r *rosterView, b *bucket, n, limit int6
 			if list := v.legacies[h.legacy].list; list.ofPledges() && l.off&inheritUnpledged == 0 {
 				share = max(share-list.taken(b, n), 0)
 			}
-			for k := v.legacies[h.legacy].next; k >= 0; k = v.legacies[k].next {
+			for k := v.legacies[h.legacy].next; k >= 0 && l.off&chargeLostHeir == 0; k = v.legacies[k].next {
 				// What a lost heir pledged beyond its own share, it may have taken from this one.
 				if g := &v.legacies[k]; g.list.ofPledges() && b.span.pledged() && b.span.begin(n) <= g.mark {
 					share -= max(g.list.taken(b, n)-r.share(b.id.low(), r.position(g.leaver), limit)*grains, 0)

@@ -102,6 +102,23 @@ func TestLedger_NeverOver(t *testing.T) {
 	}
 }
 
+// These schedules stage sequences of faults that random ones hardly ever produce.
+func TestLedger_NeverOverInScenes(t *testing.T) {
+	t.Parallel()
+	if *simSeed != 0 {
+		t.Skip("-seed names a random schedule")
+	}
+	for name, plan := range map[string]func(uint64) *schedule{"resets": resetSchedule, "heirs": heirSchedule} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if p, failure, _ := runSchedules(*simSchedules/10, plan, nil); p != nil {
+				p, failure = shrink(p, failure, 3000)
+				t.Fatalf("schedule %d: %s", p.seed, p.report(failure))
+			}
+		})
+	}
+}
+
 // clusterSizes are the numbers of nodes on which the use of limits is tried. The race detector, under which the larger ones take
 // minutes, has nothing to find in a simulator of one goroutine.
 func clusterSizes() []int {

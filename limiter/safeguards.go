@@ -15,6 +15,7 @@ const (
 	debitGrants                                // nor is what is granted
 	grantFromItsPart                           // a grant does not count in runs that were over when it was made
 	chargeHandedBack                           // what a handed-back bucket spent under its other name counts
+	loanUnderItsName                           // a loan from before a reset pays for nothing that was spent after it
 	rememberPastStarts                         // the node may have acted in windows from before its start
 	rememberStretches                          // the node remembers where its clock was before a jump
 	obeyHorizon                                // a roster governs only from its beginning up to the horizon
@@ -45,6 +46,7 @@ const (
 	pledgeGifts                                // gifts count towards the pledge
 	resumePledges                              // a lost window stays lost until the earlier pledges are known
 	inheritUnpledged                           // an heir gets only what a removed node has not pledged
+	chargeLostHeir                             // a lost heir's pledge also counts against the shares that it had inherited
 	awaitOverdue                               // a request waits for a busy peer; without it, clients that keep their limit are refused
 	noteLateAnswers                            // an answer that arrives late also shows that a peer is busy
 	saveDebts                                  // a debt is written before Spend returns

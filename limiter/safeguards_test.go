@@ -12,6 +12,7 @@ var without = map[safeguards]string{
 	debitGrants:         "granted and spent",
 	grantFromItsPart:    "grants for runs that are over",
 	chargeHandedBack:    "handed back, not charged",
+	loanUnderItsName:    "loans across a reset",
 	rememberPastStarts:  "windows before the start",
 	rememberStretches:   "one stretch of the clock",
 	obeyHorizon:         "newest roster, no horizon",
@@ -42,6 +43,7 @@ var without = map[safeguards]string{
 	pledgeGifts:         "gifts beyond the pledge",
 	resumePledges:       "earlier pledges unknown",
 	inheritUnpledged:    "pledges inherited",
+	chargeLostHeir:      "inherited twice",
 	awaitOverdue:        "no wait for busy peers",
 	noteLateAnswers:     "late answers seem prompt",
 	saveDebts:           "debts saved later",
@@ -96,6 +98,10 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 				plan = slowSchedule
 			} else if s&(keepPledges|pledgeGifts|resumePledges|inheritUnpledged) != 0 {
 				plan = calendarSchedule
+			} else if s == loanUnderItsName {
+				plan = resetSchedule
+			} else if s == chargeLostHeir {
+				plan = heirSchedule
 			}
 			wantMissed(t, plan, func(o *simOptions) { o.unsafely = s.switchOff })
 		})

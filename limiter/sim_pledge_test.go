@@ -89,6 +89,56 @@ func (g *planner) calendars() *schedule {
 	return &g.p
 }
 
+// heirSchedule passes a month's shares from heir to heir. Each one spends, and then leaves or is lost.
+func heirSchedule(seed uint64) *schedule {
+	g := &planner{rng: rand.New(rand.NewPCG(seed, 10)), p: schedule{seed: seed}}
+	nodes := 3 + g.rng.IntN(3)
+	g.total = nodes
+	g.rates = rates{crash: g.pick(0, 50), reboot: 70, late: g.pick(0, 30), replays: 20, refunds: g.pick(0, 200), horizons: 100}
+	rule := Rule{Limit: int64(g.pick(10, 60, 200)), Window: int64(calendar.Month), Algorithm: FixedWindow}
+	g.p.opt = simOptions{nodes: nodes, delay: 2, loss: g.pick(0, 10), slots: 64, full: g.pick(0, fullPerShard), pledges: true,
+		buckets: []simBucket{{bucketID(&[16]byte{1}, "policy", rule, nil), rule}}}
+	spend := func(node, requests int) {
+		for range requests {
+			g.faults()
+			g.add(step{op: opAdvance, a: 2})
+			g.add(step{op: opHoard, node: node, a: int64(g.pick(5, 10, 20))})
+			g.add(step{op: opAdvance, a: 2})
+		}
+	}
+	for node := range nodes - 1 {
+		spend(node, g.rng.IntN(7))
+		switch g.rng.IntN(3) {
+		case 0: // a loan stays unused
+			g.add(step{op: opHoard, node: node, a: int64(g.pick(40, 60))})
+			for range 8 {
+				g.add(step{op: opAdvance, a: 2})
+			}
+			g.add(step{op: opRefund, node: node})
+		case 1: // nothing stays unused
+			for range 30 {
+				g.add(step{op: opAdvance, a: 2})
+				g.add(step{op: opHoard, node: node, a: 3})
+			}
+		}
+		heir := g.pick(node+1, min(node+2, nodes-1))
+		if g.rng.IntN(2) == 0 {
+			g.add(step{op: opRemove, node: node})
+			g.add(step{op: opWriteOff, node: node, other: heir})
+		} else {
+			g.add(step{op: opDepart, node: node})
+			g.add(step{op: opBequeath, node: node, other: heir})
+			g.add(step{op: opLeave, node: node})
+		}
+		if g.rng.IntN(3) == 0 {
+			g.add(step{op: opEdge})
+		}
+	}
+	spend(nodes-1, 12)
+	g.add(step{op: opDrain})
+	return &g.p
+}
+
 func TestPledges_AMonthOutlivesTheMachines(t *testing.T) {
 	t.Parallel()
 	const limit = 30_000

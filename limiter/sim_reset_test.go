@@ -1,6 +1,9 @@
 package limiter
 
-import "slices"
+import (
+	"math/rand/v2"
+	"slices"
+)
 
 // simName is a bucket in one of its generations; 0 is the first, to which it may be handed back.
 type simName struct {
@@ -87,4 +90,34 @@ func (s *sim) earlierPart(k simKey, n int64) simKey {
 		}
 	}
 	return prev
+}
+
+// resetSchedule resets a sliding window while loans are under way, and hands it back while their parts still count.
+func resetSchedule(seed uint64) *schedule {
+	g := &planner{rng: rand.New(rand.NewPCG(seed, 9)), p: schedule{seed: seed}}
+	g.total = 2 + g.rng.IntN(3)
+	g.rates = rates{crash: g.pick(0, 100), reboot: 30, rosters: g.pick(0, 100), leaves: g.pick(0, 100), late: g.pick(0, 200), replays: 100}
+	rule := Rule{Limit: int64(g.pick(6, 40, 3000)), Window: int64(g.pick(10, 60, 86_400)), Algorithm: SlidingWindow}
+	g.p.opt = simOptions{nodes: g.total, delay: 2, loss: g.pick(0, 10), slots: 64, full: g.pick(0, fullPerShard),
+		buckets: []simBucket{{bucketID(&[16]byte{1}, "policy", rule, nil), rule}}}
+	drain := func() {
+		g.faults()
+		g.add(step{op: opHorizon, a: 100})
+		for range 3 {
+			g.add(step{op: opAdvance, a: 2})
+		}
+		g.add(step{op: opDrain})
+	}
+	for range 3 {
+		g.add(step{op: opHoard, node: g.rng.IntN(g.total), a: int64(g.pick(40, 60, 90))})
+		g.add(step{op: opReset})
+		drain()
+		g.add(step{op: opHandBack})
+		g.add(step{op: opEdge})
+		drain()
+		g.add(step{op: opAdvance, a: g.rng.Int64N(3000 * rule.Window)})
+		g.add(step{op: opHorizon, a: 100})
+		g.add(step{op: opAdvance, a: 1})
+	}
+	return &g.p
 }
