@@ -10,14 +10,15 @@ package limiter
 //
 //   - a request was refunded (used fell);
 //   - the limit changed while the window was open (used was spent under one that is not named any more);
-//   - used comes from a record or an overflow cell (it counts more than this node spent on this bucket).
+//   - used comes from a record or an overflow cell (it counts more than this node spent on this bucket);
+//   - the node is the heir of a node that left in the window (a leaver's list does not say what was vague).
 //
 // A refunded unit may be given away and spent elsewhere while the news of the refund is lost. So units carry the mark: a
 // window that is given something out of a vague one is vague from then on.
 //
 // So there are no false alarms, but there are blind spots. The auditor believes what nodes say. It skips overflow cells and the
-// window of a restart, and sees only some of the windows that are shorter than one round of the sweep. A bucket has no single
-// auditor, because that node might be the one that is cut off.
+// window of a restart or a leave, and sees only some of the windows that are shorter than one round of the sweep. A bucket has no
+// single auditor, because that node might be the one that is cut off.
 
 // auditStats is what one shard's audits found.
 type auditStats struct {
@@ -55,9 +56,15 @@ func (a *tally) add(used, limit int64, vague bool) {
 	}
 }
 
+// inheritedPart reports whether this node is or was the heir of a node that may have acted in part n or later.
+func (v *view) inheritedPart(g grid, n int64) bool {
+	return v.inheritedTo != 0 && g.begin(n) < v.inheritedTo
+}
+
 // sum is what is known of the run of b that ends with part n.
-func (b *bucket) sum(n int64) (a tally) {
+func (b *bucket) sum(v *view, n int64) (a tally) {
 	g := b.grid()
+	a.vague = v.inheritedPart(g, g.first(n))
 	for i := range b.wins {
 		if w := &b.wins[i]; w.n >= g.first(n) && w.n <= n {
 			a.add(w.used, b.limit, w.vague)
@@ -99,7 +106,7 @@ func (l *ledger) audit(sh *shard, b *bucket) {
 		}
 	}
 	for n := newest - 1; n <= newest; n++ {
-		if a := b.sum(n); !a.vague && a.used > a.limit*grains {
+		if a := b.sum(l.view.Load(), n); !a.vague && a.used > a.limit*grains {
 			sh.noteOver(auditKey{b.id, n / g.parts}, a.used-a.limit*grains)
 		}
 	}
@@ -127,7 +134,7 @@ func (l *ledger) settled(s span) int64 { return min(int64(s)/2, 2*l.skewMillis+1
 // closeWindow takes stock of a window of this node's that has ended.
 func (l *ledger) closeWindow(sh *shard, b *bucket, w *window) {
 	st := &sh.stats.audit
-	a := b.sum(w.n)
+	a := b.sum(l.view.Load(), w.n)
 	if a.vague || a.late || a.limit == 0 {
 		st.vague++
 		return

@@ -164,7 +164,7 @@ func TestAudit_LeavesOut(t *testing.T) {
 			if b == nil {
 				t.Fatal("no news has come")
 			}
-			a := b.sum(b.span.at(s.now))
+			a := b.sum(s.nodes[1].led.view.Load(), b.span.at(s.now))
 			if !a.vague || a.used == 0 {
 				t.Errorf("the other node sums up %+v", a)
 			}
@@ -204,6 +204,72 @@ func TestAudit_RefundedUnitsAreMarked(t *testing.T) {
 	}
 	if over := s.audit(s.nodes[1]); over != 0 {
 		t.Errorf("%d grains over", over)
+	}
+}
+
+// A node refunds a unit and leaves before it tells. The unit is spent again, and the leaver's last news still counts it.
+func TestAudit_RefundBeforeALeave(t *testing.T) {
+	t.Parallel()
+	for _, alg := range []Algorithm{FixedWindow, SlidingWindow} {
+		for _, way := range []string{"spent by the heir", "lent", "lent in a repeated cell"} {
+			s := auditSim(3, Rule{Limit: 3, Window: 60, Algorithm: alg})
+			leaver, heir, other := s.nodes[0], s.nodes[1], s.nodes[2]
+			s.drain(0)
+			s.gossip()
+			s.tick(5)
+			other.late = true // it does not learn of the leave
+			s.refund(leaver)
+			s.depart(leaver)
+			s.bequeath(leaver, heir, false)
+			s.commitLeave(leaver, 0)
+			s.kill(leaver)
+			s.advance(20_000)
+			if way != "spent by the heir" {
+				s.lendUnit(heir, other, way != "lent")
+			}
+			s.drain(0)
+			s.audited()
+			s.news(heir)
+			s.news(other)
+			s.tick(5)
+			if a := s.audited(); s.admitted != 4 || a.over != 0 {
+				t.Errorf("algorithm %d, %s: %d of 4 admitted, %d grains over", alg, way, s.admitted, a.over)
+			}
+			s.advance(120_000)
+			s.drain(0)
+			id := &s.buckets[0].id
+			b := heir.led.shards[shardOf(id)].get(id)
+			if a := b.sum(heir.led.view.Load(), b.grid().at(s.now)); a.vague || a.used == 0 {
+				t.Errorf("algorithm %d, %s: a later window is not audited: %+v", alg, way, a)
+			}
+		}
+	}
+}
+
+// An heir that has been written off holds no legacy any more, but it still audits what it has spent.
+func TestAudit_FormerHeir(t *testing.T) {
+	t.Parallel()
+	if s := heirSchedule(416).run(false); s.failure != "" {
+		t.Error(s.failure)
+	}
+}
+
+// lendUnit makes asker borrow a unit of the first bucket. If lost is set, the answer is lost and the donor repeats its cells.
+func (s *sim) lendUnit(donor, asker *simNode, lost bool) {
+	id, rule := &s.buckets[0].id, s.buckets[0].rule
+	l, n := asker.led, rule.grid().at(s.now)
+	sh := &l.shards[shardOf(id)]
+	peer, _ := l.peers.find(donor.id)
+	b := sh.get(id)
+	var ask, cells outbox
+	l.send(sh, l.view.Load(), b, peer, &askMessage{bucketName: b.name(n), limit: rule.Limit, want: grains}, s.instant(asker), &ask)
+	s.cut[[2]int{donor.index, asker.index}] = lost
+	s.transmit(asker, &ask)
+	s.tick(3)
+	if clear(s.cut); lost {
+		donor.led.repeat(donor.led.shards[shardOf(id)].get(id), n, s.instant(donor), &cells)
+		s.transmit(donor, &cells)
+		s.tick(3)
 	}
 }
 

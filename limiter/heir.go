@@ -201,7 +201,11 @@ func (v *view) takeOver(leaves []Leave, peers *peerTable, self string, lists fun
 	}
 	v.leave = leaves[len(leaves)-1].Index
 	index := map[string]int{} // leaver -> legacy
+	var mark int64
 	for _, f := range leaves {
+		if mark = max(mark, f.MarkMillis); f.Heir == self {
+			v.inheritedTo = mark + 1 // the shares of any earlier leaver may have come along
+		}
 		if _, twice := index[f.Leaver]; twice || bequeathed(leaves, f.Leaver) != self {
 			continue
 		}

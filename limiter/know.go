@@ -135,6 +135,9 @@ func (l *ledger) ownCounts(c *counters, sh *shard, v *view, b *bucket, n int64) 
 			c.vague |= uint32(btou(w.vague)) << (n - w.n)
 		}
 	}
+	for age := g.parts; age >= 0 && v.inheritedPart(g, n-age); age-- {
+		c.vague |= 1 << age
+	}
 	if v.plain(b) {
 		return
 	}

@@ -28,6 +28,8 @@ type view struct {
 	// legacies are the leaves whose shares this node has now, oldest first.
 	legacies []legacy
 	leavers  []uint16 // all nodes that have an heir
+	// inheritedTo is beyond the marks of the leavers whose shares this node holds or once held; 0 for none.
+	inheritedTo int64
 }
 
 // governing returns the roster that governs a window beginning at begin, or nil.

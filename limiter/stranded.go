@@ -225,7 +225,8 @@ func (l *ledger) repeat(b *bucket, n int64, t instant, out *outbox) {
 
 func (l *ledger) sendGifts(b *bucket, peer uint16, gifts []gift, t instant, out *outbox) {
 	m := giftMessage{receiver: l.peers.at(peer).hash, bucketName: b.name(gifts[0].n), limit: b.limit, gifts: gifts}
-	m.vague = slices.ContainsFunc(b.wins, func(w window) bool { return w.vague })
+	m.vague = slices.ContainsFunc(b.wins, func(w window) bool { return w.vague }) ||
+		l.view.Load().inheritedPart(b.grid(), b.grid().first(m.n))
 	out.add(peer, func(buf []byte) []byte {
 		return appendGifts(buf, header{typeGifts, l.selfHash, l.inc, l.seq.Add(1), t.ms}, &m)
 	})

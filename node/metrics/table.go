@@ -253,7 +253,7 @@ var metrics = []metric{
 		}
 	}},
 	{"sluice_limit_audited_windows_total", kindCounter, "Windows of buckets that the auditor summed up after their end.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Audit.Windows })},
-	{"sluice_limit_unaudited_windows_total", kindCounter, "Windows that the auditor skipped because of a restart, a refund or a changed limit, or because it saw them too late.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Audit.Skipped })},
+	{"sluice_limit_unaudited_windows_total", kindCounter, "Windows that the auditor skipped because of a restart, a refund, a changed limit or a leave, or because it saw them too late.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Audit.Skipped })},
 }
 
 // ofUpstreams reads what is counted by upstream.
