@@ -346,3 +346,15 @@ func TestRelay_SignsOfLife(t *testing.T) {
 		}
 	}
 }
+
+// A node returns loans of tokens in a cluster with relays. Two rounds later, Remaining is right on all nodes.
+func TestRelay_RemainingAfterReturnedLoans(t *testing.T) {
+	t.Parallel()
+	p := randomSchedule(24005)
+	if p.steps = nil; p.opt.nodes <= directMost+1 || !p.opt.ending {
+		t.Fatalf("the seed no longer makes a large cluster that comes to rest: %+v", p.opt)
+	}
+	if s := p.run(false); s.failure != "" {
+		t.Error(s.failure)
+	}
+}

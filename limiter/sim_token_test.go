@@ -171,7 +171,7 @@ func (s *sim) pourTokens(b int, rule Rule) {
 	stay := s.staying()
 	members := func(i int) *simNode { return s.nodes[stay[i%len(stay)]] }
 	quiet := func() {
-		for _, i := range stay {
+		for _, i := range s.members { // one that has left may still be a relay
 			s.news(s.nodes[i])
 		}
 		s.tick(4)
@@ -226,7 +226,10 @@ func (s *sim) pourTokens(b int, rule Rule) {
 			looked = true
 			s.tick(25)
 			quiet()
-			quiet() // of what came back meanwhile
+			quiet() // the first round returned unused loans, and now their donors tell
+			if len(members(0).led.audience()) > directMost {
+				quiet() // relays pass that on
+			}
 			// What all hold together is what each should name.
 			var left int64
 			said := make([]Verdict, len(stay))
