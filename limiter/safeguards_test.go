@@ -46,6 +46,7 @@ var without = map[safeguards]string{
 	chargeLostHeir:      "inherited twice",
 	awaitOverdue:        "no wait for busy peers",
 	noteLateAnswers:     "late answers seem prompt",
+	searchPastParts:     "spent units seem kept",
 	saveDebts:           "debts saved later",
 	repeatNotes:         "debts told once",
 	newestNote:          "notes in any order",
@@ -83,6 +84,10 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 				for _, alg := range []Algorithm{SlidingWindow, TokenBucket} {
 					wantFailure(t, "I6", func(seed uint64) string { return raceSchedule(seed, alg, s) })
 				}
+				return
+			}
+			if client, ok := slideClients[s]; ok {
+				wantFailure(t, "I6", func(seed uint64) string { return slideSchedule(client+seed, s) })
 				return
 			}
 			if s&(saveDebts|repeatNotes|newestNote|expireUnused) != 0 {

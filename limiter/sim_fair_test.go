@@ -256,3 +256,28 @@ func TestLedger_FairAfterAnAbsence(t *testing.T) {
 		}
 	}
 }
+
+// slideSchedule keeps a sliding window full whose parts are shorter than the time that a request waits.
+func slideSchedule(seed uint64, off safeguards) string {
+	s := restingSim(seed, 5, Rule{Limit: []int64{35, 100}[seed%2], Window: 1, Algorithm: SlidingWindow})
+	s.delay = 30
+	for _, n := range s.nodes {
+		off.switchOff(n.led)
+	}
+	s.keepLimit(0, keeper{bursts: 7, windows: 10, slack: 5 * s.delay, pick: loadPatterns["two nodes"]})
+	return s.failure
+}
+
+// slideClients are seeds of slideSchedule that fail without a safeguard. Such seeds are rare.
+var slideClients = map[safeguards]uint64{
+	searchPastParts: 21,
+}
+
+func TestLedger_FairWhilePartsPass(t *testing.T) {
+	t.Parallel()
+	for _, client := range slideClients {
+		if failure := slideSchedule(client, 0); failure != "" {
+			t.Errorf("%s; client %d", failure, client)
+		}
+	}
+}
