@@ -50,6 +50,7 @@ const (
 	awaitOverdue                               // a request waits for a busy peer; without it, clients that keep their limit are refused
 	noteLateAnswers                            // an answer that arrives late also shows that a peer is busy
 	searchPastParts                            // counters that lack a part of a waiting request's run do not end its search
+	newestDenial                               // a denial that newer counters have overtaken does not stop the asks to that peer
 	saveDebts                                  // a debt is written before Spend returns
 	repeatNotes                                // an origin repeats its debts
 	newestNote                                 // a late note does not replace a newer one

@@ -47,6 +47,7 @@ var without = map[safeguards]string{
 	awaitOverdue:        "no wait for busy peers",
 	noteLateAnswers:     "late answers seem prompt",
 	searchPastParts:     "spent units seem kept",
+	newestDenial:        "denials in any order",
 	saveDebts:           "debts saved later",
 	repeatNotes:         "debts told once",
 	newestNote:          "notes in any order",

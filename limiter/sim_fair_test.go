@@ -271,6 +271,7 @@ func slideSchedule(seed uint64, off safeguards) string {
 // slideClients are seeds of slideSchedule that fail without a safeguard. Such seeds are rare.
 var slideClients = map[safeguards]uint64{
 	searchPastParts: 21,
+	newestDenial:    236,
 }
 
 func TestLedger_FairWhilePartsPass(t *testing.T) {

@@ -493,7 +493,9 @@ func (l *ledger) onAnswer(t instant, from uint16, h header, m *answerMessage) {
 	b.ask.missed = b.ask.missed || got < k.askWant
 	v := l.view.Load()
 	r := v.governing(b.grid().begin(m.n))
-	if pos := r.position(from); m.flags&flagDenied != 0 && pos >= 0 && l.believed(v, b, r, pos, m.n, b.limit, t) > 0 {
+	// If newer counters have overtaken a denial, it does not show that the peer keeps what it has now.
+	denied := m.flags&flagDenied != 0 && (k.seq <= h.seq || l.off&newestDenial != 0)
+	if pos := r.position(from); denied && pos >= 0 && l.believed(v, b, r, pos, m.n, b.limit, t) > 0 {
 		k.quietTo = t.mono + min(denyNanos<<k.denied, denyMaxNanos)
 		k.denied = min(k.denied+1, 8)
 	} else if got > 0 {
