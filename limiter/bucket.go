@@ -135,7 +135,7 @@ type waiter struct {
 	guest      bool  // this node has no share in the window: see guest.go
 	units      int64 // grains
 	part       int64
-	ms         int64 // when the request arrived
+	ms         int64 // when the request arrived, or where moveOn put it
 	rounds     int   // how often it has caused asks
 	on         *bucket
 	next, prev *waiter
@@ -186,12 +186,16 @@ func (b *bucket) awaits(n int64) bool {
 // wake lets every waiter look again. They stay in the queue until they do, so that the first one asks for all.
 func (b *bucket) wake() {
 	for w := b.ask.waiters; w != nil; w = w.next {
-		if !w.woken {
-			w.woken = true
-			select {
-			case w.ch <- struct{}{}:
-			default:
-			}
+		w.wake()
+	}
+}
+
+func (w *waiter) wake() {
+	if !w.woken {
+		w.woken = true
+		select {
+		case w.ch <- struct{}{}:
+		default:
 		}
 	}
 }

@@ -396,8 +396,8 @@ func (l *Limiter) Bucket(policy string, rule Rule, subject []byte) BucketID {
 // Take charges every charge or none and fills verdicts, which must be as long as charges. It returns the worst outcome: Undecided over
 // Refused over Admitted. It notes in charges what Refund needs.
 //
-// Take waits only if other nodes are believed to hold enough for the request to pass: for 18 ms, or for up to half a second while
-// a living node's answer is overdue or this node has no share in the window.
+// Take waits only if other nodes are believed to hold enough for the request to pass: for 18 ms or nine round trips, or for up to
+// half a second while a living node's answer is overdue or this node has no share in the window.
 func (l *Limiter) Take(charges []Charge, verdicts []Verdict) Outcome {
 	if l.debts.mayCover(charges, verdicts) {
 		if l.refusedForDebt(charges, verdicts) {

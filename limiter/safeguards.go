@@ -49,8 +49,9 @@ const (
 	chargeLostHeir                             // a lost heir's pledge also counts against the shares that it had inherited
 	awaitOverdue                               // a request waits for a busy peer; without it, clients that keep their limit are refused
 	noteLateAnswers                            // an answer that arrives late also shows that a peer is busy
-	searchPastParts                            // counters that lack a part of a waiting request's run do not end its search
 	newestDenial                               // a denial that newer counters have overtaken does not stop the asks to that peer
+	awaitRoundTrips                            // the short wait lasts some round trips, however long they take
+	moveOvertaken                              // a request that finds nothing in a part that is over tries the next one
 	saveDebts                                  // a debt is written before Spend returns
 	repeatNotes                                // an origin repeats its debts
 	newestNote                                 // a late note does not replace a newer one

@@ -46,8 +46,9 @@ var without = map[safeguards]string{
 	chargeLostHeir:      "inherited twice",
 	awaitOverdue:        "no wait for busy peers",
 	noteLateAnswers:     "late answers seem prompt",
-	searchPastParts:     "spent units seem kept",
 	newestDenial:        "denials in any order",
+	awaitRoundTrips:     "short wait on any network",
+	moveOvertaken:       "bound to the part of arrival",
 	saveDebts:           "debts saved later",
 	repeatNotes:         "debts told once",
 	newestNote:          "notes in any order",
@@ -87,8 +88,22 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 				}
 				return
 			}
-			if client, ok := slideClients[s]; ok {
-				wantFailure(t, "I6", func(seed uint64) string { return slideSchedule(client+seed, s) })
+			if s == awaitRoundTrips {
+				wantFailure(t, "I6", func(seed uint64) string { return raceSchedule(gatherClients[0]+seed, TokenBucket, s) })
+				return
+			}
+			if s == moveOvertaken {
+				wantFailure(t, "I6", func(seed uint64) string { return slideSchedule(overtakenClient+seed, s) })
+				return
+			}
+			if s == newestDenial {
+				// A move hides the fault if the next part has begun, so both runs are without moves.
+				wantFailure(t, "I6", func(seed uint64) string {
+					if slideSchedule(deniedClient+seed, moveOvertaken) != "" {
+						return ""
+					}
+					return slideSchedule(deniedClient+seed, moveOvertaken|s)
+				})
 				return
 			}
 			if s&(saveDebts|repeatNotes|newestNote|expireUnused) != 0 {

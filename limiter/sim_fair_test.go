@@ -128,16 +128,24 @@ func raceSchedule(seed uint64, alg Algorithm, off safeguards) string {
 	rule := Rule{Limit: []int64{3, 5, 10, 20}[seed%4], Window: 60, Algorithm: alg}
 	rule.Burst = rule.Limit * int64(btoi(alg == TokenBucket))
 	s := restingSim(seed, 5, rule)
-	s.delay = []int64{8, 12, 30}[seed%3]
+	s.delay = []int64{2, 3, 4, 8, 12, 30, 3}[seed%7]
 	for _, n := range s.nodes {
 		off.switchOff(n.led)
 	}
-	s.keepLimit(0, keeper{bursts: 1, windows: 30, slack: longWait / 1e6, pick: loadPatterns["random"]})
+	s.keepLimit(0, keeper{bursts: 1, windows: 100, slack: longWait / 1e6, pick: loadPatterns["random"]})
 	return s.failure
 }
 
+// gatherClients are seeds of raceSchedule in which answers are prompt, but the last token takes longer than shortWait.
+var gatherClients = []uint64{56, 84, 148}
+
 func TestLedger_NeverUnfairInRaces(t *testing.T) {
 	t.Parallel()
+	for _, client := range gatherClients {
+		if failure := raceSchedule(client, TokenBucket, 0); failure != "" {
+			t.Errorf("%s; client %d", failure, client)
+		}
+	}
 	for _, alg := range []Algorithm{FixedWindow, SlidingWindow, TokenBucket} {
 		for seed := range uint64(*simSchedules / (100 + 400*btoi(raceEnabled))) {
 			if failure := raceSchedule(seed+*simFirst, alg, 0); failure != "" {
@@ -268,15 +276,16 @@ func slideSchedule(seed uint64, off safeguards) string {
 	return s.failure
 }
 
-// slideClients are seeds of slideSchedule that fail without a safeguard. Such seeds are rare.
-var slideClients = map[safeguards]uint64{
-	searchPastParts: 21,
-	newestDenial:    236,
-}
+// Seeds of slideSchedule with rare events.
+const (
+	outdatedClient  = 21  // the peers' counters no longer hold the first parts of a waiting request's run
+	deniedClient    = 236 // newer counters overtake a denial
+	overtakenClient = 377 // later requests take all units that are free in a waiting request's part
+)
 
 func TestLedger_FairWhilePartsPass(t *testing.T) {
 	t.Parallel()
-	for _, client := range slideClients {
+	for _, client := range []uint64{outdatedClient, deniedClient, overtakenClient} {
 		if failure := slideSchedule(client, 0); failure != "" {
 			t.Errorf("%s; client %d", failure, client)
 		}

@@ -53,7 +53,6 @@ func (l *ledger) worthSearch(v *view, b *bucket, s *standing, n, limit, left, ne
 		left -= now.holding(b.id.low(), now.self, limit) * grains
 	}
 	reachable := false
-	over := l.shards[shardOf(&b.id)].maxMillis >= g.end(n) && l.off&searchPastParts == 0
 	v.holders(g, n, func(r *rosterView, pos int) {
 		peer := r.peers[pos]
 		k := b.knowledge(peer)
@@ -61,10 +60,6 @@ func (l *ledger) worthSearch(v *view, b *bucket, s *standing, n, limit, left, ne
 		switch {
 		case o.lost:
 			left -= o.full
-		case over && k != nil && k.n > n+1:
-			// The request has waited so long that the peer no longer tells of the run's first parts. What the peer seems
-			// to hold back may be spent.
-			reachable = true
 		case !l.askable(peer, k, n, t) || r != now && t.mono-l.peers.at(peer).heardAt.Load() > aliveNanos:
 			left -= o.spare(g, k, n)
 		default:

@@ -439,6 +439,8 @@ func (l *ledger) onLeaseAnswer(t instant, from uint16, h header, m *leaseAnswer,
 	k.hear(m.content, h.inc, h.seq, tk.at)
 	if k.askSeq != m.ask || t.mono-k.askMono >= askAgainNanos {
 		l.answeredLate(b, t)
+	} else {
+		l.answeredAfter(b, t.mono-k.askMono, t)
 	}
 	if m.ask == k.replaced && m.lent > 0 {
 		l.over(&lease{seq: m.ask, peer: from}, m.lent, b, t, out)

@@ -48,7 +48,7 @@ func (l *ledger) seek(v *view, charges []Charge, verdicts []Verdict, t instant, 
 				verdicts[i].Outcome = Admitted
 			}
 		}
-		return false
+		return l.moveOn(charges, verdicts, t, w)
 	}
 	if w.probe {
 		return true
@@ -86,7 +86,9 @@ func (l *ledger) seek(v *view, charges []Charge, verdicts []Verdict, t instant, 
 	w.rounds += int(btou(len(out.to) > sent))
 	w.ms, w.part = t.ms, on.grid().at(t.ms)
 	w.look(t.mono, overdueAt)
-	on.addWaiter(w, units)
+	if !w.stuck() || !l.moveOn(charges, verdicts, t, w) {
+		on.addWaiter(w, units)
+	}
 	return true
 }
 
@@ -483,8 +485,11 @@ func (l *ledger) onAnswer(t instant, from uint16, h header, m *answerMessage) {
 	}
 	got := l.credit(sh, b, x, m.counters.vague != 0 || m.counters.limit != b.limit)
 	l.believe(b, from, h, &m.counters, t)
+	l.countTrip(b, m.n, m.askSeq)
 	if k.askSeq != m.askSeq || t.mono-k.askSent >= askAgainNanos {
 		l.answeredLate(b, t)
+	} else {
+		l.answeredAfter(b, t.mono-k.askSent, t)
 	}
 	if k.askSeq != m.askSeq {
 		return

@@ -10,9 +10,13 @@ import (
 // waits on: a late answer is better than a wrong one.
 
 const (
-	// shortWait is how long a request waits while no answer is overdue. longWait bounds the whole wait.
+	// shortWait is how long a request waits on a fast network. longWait bounds the whole wait.
 	shortWait = int64(18e6)
 	longWait  = int64(500e6)
+	// gatherTrips is how many round trips it may take to gather the last units while several nodes race for them.
+	gatherTrips = 9
+	// partTrips is how many round trips a long wait spends on one part. Moving sooner would abandon loans that are only slow.
+	partTrips = 5
 	// longestPause is the most time between two looks. What is beyond it was a stall of this node, and does not count.
 	longestPause = int64(50e6)
 )
@@ -21,8 +25,12 @@ const (
 type patience struct {
 	looked    int64 // when the request was last tried
 	total     int64
-	prompt    int64 // since an answer was last overdue
-	overdueAt int64 // as of the last look
+	prompt    int64  // since an answer was last overdue
+	overdueAt int64  // as of the last look
+	trip      int64  // the longest round trip of a prompt answer
+	trips     int    // round trips, one after the other, for the request's present part
+	tripFrom  uint64 // the answer to an ask with a higher sequence ends the next round trip
+	nowMillis int64  // the wall clock at this look; 0 at the first
 }
 
 // look notes that the request goes on waiting at mono. overdueAt is when an ask for its buckets was last found overdue.
@@ -40,9 +48,12 @@ func (w *waiter) look(mono, overdueAt int64) {
 	w.looked, w.overdueAt = mono, overdueAt
 }
 
+// short returns how long the request waits while no answer is overdue.
+func (p *patience) short() int64 { return max(shortWait, gatherTrips*p.trip) }
+
 // pause returns the nanoseconds until the next look, or 0 if the time is up. Pauses grow, because each look repeats the asks.
 func (p *patience) pause() int64 {
-	next := min(askAgainNanos, shortWait-p.prompt)
+	next := min(askAgainNanos, p.short()-p.prompt)
 	if p.prompt == 0 {
 		next = min(max(next, p.total/4), longestPause)
 	}
@@ -64,9 +75,62 @@ func (l *ledger) answeredLate(b *bucket, t instant) {
 	}
 }
 
-// arrival returns t with the wall clock's time at which the request arrived. Its loans are for that part. Counted in a later one, the
-// request would also be in the way when its client comes back after one window.
+// answeredAfter tells b's waiting requests how many nanoseconds a prompt answer took, if their client seems to keep its limit.
+func (l *ledger) answeredAfter(b *bucket, trip int64, t instant) {
+	if gatherTrips*trip <= shortWait || l.off&awaitRoundTrips != 0 || !l.keeping(b, t) {
+		return
+	}
+	if b.tok != nil && b.tok.content < b.ask.waiting/4 {
+		return // no progress: if the bucket is empty, a longer wait only costs packets
+	}
+	for w := b.ask.waiters; w != nil; w = w.next {
+		w.trip = max(w.trip, trip)
+	}
+}
+
+// countTrip counts the answer to an ask for part n as a round trip of the requests that wait in that part.
+func (l *ledger) countTrip(b *bucket, n int64, askSeq uint64) {
+	for w := b.ask.waiters; w != nil; w = w.next {
+		if w.part == n && askSeq > w.tripFrom {
+			w.trips, w.tripFrom = w.trips+1, l.seq.Load()
+		}
+	}
+}
+
+// stuck reports whether the request should give up its part. It has then used half of its wait, and answers have not helped.
+func (p *patience) stuck() bool {
+	return p.prompt >= p.short()/2 && p.trips > 0 || p.total >= longWait/2 && p.trips >= partTrips
+}
+
+// moveOn moves a waiting request to the next part of a sliding window, if that has begun. It reports whether it did.
+//
+// A unit must be free at one node in all runs that hold the request's part. Later requests may have taken those units, and left only
+// units that became free afterwards. Moving is the last resort and goes part by part, because the request then counts for longer.
+func (l *ledger) moveOn(charges []Charge, verdicts []Verdict, t instant, w *waiter) bool {
+	if !w.waited || w.pause() == 0 || l.off&moveOvertaken != 0 {
+		return false
+	}
+	for i := range charges {
+		c := &charges[i]
+		if verdicts[i].Outcome != Refused || c.Rule.Algorithm != SlidingWindow {
+			continue
+		}
+		g := c.Rule.grid()
+		next := g.at(t.ms) + 1
+		if _, b := l.at(c); b != nil && g.begin(next) <= w.nowMillis && l.keeping(b, t) {
+			w.ms, w.part, w.rounds, w.trips = g.begin(next), next, 0, 0
+			b.addWaiter(w, asked(charges, i)*grains)
+			w.wake()
+			return true
+		}
+	}
+	return false
+}
+
+// arrival returns t with the wall clock's time at which the request arrived, or to which moveOn moved it. Its loans are for that part.
+// Counted in a later one, the request would also be in the way when its client comes back after one window.
 func (l *ledger) arrival(w *waiter, charges []Charge, t instant) instant {
+	w.nowMillis = t.ms
 	most := min(l.skewMillis, 2*longWait/1e6) // donors serve no older part
 	if slices.ContainsFunc(charges, func(c Charge) bool { return c.Rule.Algorithm == TokenBucket }) {
 		most = longestPause / 1e6 // their rosters go by the clock
