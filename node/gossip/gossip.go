@@ -269,10 +269,28 @@ func (g *Gossip) refused(what, line string) {
 		"hint", "if a node of this cluster is at that address, compare its cluster, its secrets.cluster and `sluice cluster keyring list`; if none is, close the gossip port to it")
 }
 
+// announce tells every node that gossip sees that this one is back. The others hold a restarted node for dead, and send it no
+// shares. It learns and refutes that in its first exchange, but memberlist would spread the word only in its next rounds.
+func (g *Gossip) announce() {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	for id, node := range g.alive {
+		if id == g.self {
+			continue
+		}
+		g.wg.Go(func() {
+			if _, err := g.list.Join([]string{id + "/" + node.Address()}); err != nil {
+				g.log.Debug("member not reached by gossip", "peer", id, "error", err)
+			}
+		})
+	}
+}
+
 // rejoin looks up members that gossip does not see. memberlist forgets the dead, so that two halves of a cluster would
 // never find each other again by themselves.
 func (g *Gossip) rejoin(members func() []peer.Addr) {
 	tried := make(map[string]time.Time)
+	announce := sync.OnceFunc(g.announce)
 	for {
 		for _, m := range members() {
 			if m.ID == g.self {
@@ -297,6 +315,8 @@ func (g *Gossip) rejoin(members func() []peer.Addr) {
 			}
 			if err != nil {
 				g.log.Debug("member not reached by gossip", "peer", m.ID, "error", err)
+			} else {
+				announce()
 			}
 			tried[m.ID] = time.Now()
 			if g.ctx.Err() != nil {

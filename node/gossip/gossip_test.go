@@ -165,6 +165,36 @@ func TestGossip_PacketsAndStrangers(t *testing.T) {
 	}
 }
 
+func TestGossip_RestartedNodeIsSeenAtOnce(t *testing.T) {
+	t.Parallel()
+	a := gossiper(t, "clu_1", 1, func() []peer.Addr { return nil })
+	members := func() []peer.Addr { return []peer.Addr{{ID: a.self, Gossip: a.address}} }
+	b, c := gossiper(t, "clu_1", 1, members), gossiper(t, "clu_1", 1, members)
+	seen := func() bool { return a.IsAlive(c.self) && b.IsAlive(c.self) }
+	eventually(t, "the node is seen", seen)
+	var took []time.Duration
+	for range 5 { // a busy machine may spoil a try
+		_ = c.Leave() // the wait below shows whether the news arrived
+		c.Close()
+		eventually(t, "the node is gone", func() bool { return !a.IsAlive(c.self) && !b.IsAlive(c.self) })
+		again, err := Listen(c.self, c.address, "", peer.Discovery{}, nil, clustertime.NewPeers(time.Now), discard())
+		if err != nil {
+			t.Fatal(err)
+		}
+		c = again
+		t.Cleanup(func() { again.Close() })
+		if err := c.start("clu_1", [][]byte{testGossipKey(1)}, members, secret.ValidNodeID); err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		eventually(t, "the node is back", seen)
+		if took = append(took, time.Since(began)); time.Since(began) < gossipEvery/2 {
+			return
+		}
+	}
+	t.Errorf("seen after %v, want it before the first round of gossip", took)
+}
+
 // A listener that was never started has to close, whatever came in meanwhile.
 func TestGossip_CloseWithoutStart(t *testing.T) {
 	t.Parallel()
