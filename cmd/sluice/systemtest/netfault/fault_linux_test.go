@@ -208,6 +208,19 @@ func checkFresh(t *testing.T, answers []answer, good *bucket, node int, f fault,
 // suffer runs one fault under load and checks everything that is promised.
 func suffer(t *testing.T, c *cluster, a account, f fault) {
 	c.waitReady(t, 10*time.Second)
+	// After lost packets, a node can be ready although its probe hangs in a connection that has backed off.
+	eventually(t, writesWithin, "every node has confirmed its state lately", func() error {
+		for node := 1; node <= nodes; node++ {
+			age, err := metric(node, "sluice_state_age_seconds")
+			if err != nil {
+				return err
+			}
+			if age < 0 || age > 1.5 {
+				return fmt.Errorf("the state of node%d is %v s old", node, age)
+			}
+		}
+		return nil
+	})
 	leader := c.leader(t)
 	buckets := ordinaryBuckets(t, a)
 	newVictim := func() *revocation {
