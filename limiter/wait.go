@@ -2,6 +2,7 @@ package limiter
 
 import (
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
@@ -27,10 +28,11 @@ type patience struct {
 	total     int64
 	prompt    int64  // since an answer was last overdue
 	overdueAt int64  // as of the last look
-	trip      int64  // the longest round trip of a prompt answer
 	trips     int    // round trips, one after the other, for the request's present part
 	tripFrom  uint64 // the answer to an ask with a higher sequence ends the next round trip
 	nowMillis int64  // the wall clock at this look; 0 at the first
+	// trip is the longest round trip of a prompt answer. Answers raise it while the request reads it without the shard's lock.
+	trip atomic.Int64
 }
 
 // look notes that the request goes on waiting at mono. overdueAt is when an ask for its buckets was last found overdue.
@@ -49,7 +51,7 @@ func (w *waiter) look(mono, overdueAt int64) {
 }
 
 // short returns how long the request waits while no answer is overdue.
-func (p *patience) short() int64 { return max(shortWait, gatherTrips*p.trip) }
+func (p *patience) short() int64 { return max(shortWait, gatherTrips*p.trip.Load()) }
 
 // pause returns the nanoseconds until the next look, or 0 if the time is up. Pauses grow, because each look repeats the asks.
 func (p *patience) pause() int64 {
@@ -84,7 +86,7 @@ func (l *ledger) answeredAfter(b *bucket, trip int64, t instant) {
 		return // no progress: if the bucket is empty, a longer wait only costs packets
 	}
 	for w := b.ask.waiters; w != nil; w = w.next {
-		w.trip = max(w.trip, trip)
+		w.trip.Store(max(w.trip.Load(), trip))
 	}
 }
 
