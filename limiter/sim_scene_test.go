@@ -11,7 +11,8 @@ func (s *sim) drain(b int) {
 		for cost := s.buckets[b].rule.most(); cost > 0; cost /= 2 {
 			r := s.newRequest([]int{b}, func(int64) int64 { return cost }, false)
 			r.w = nil
-			for s.failure == "" && s.attempt(n, r) == Admitted {
+			// A loan from before the limit was lowered can hold billions of the new bursts.
+			for left := 1000; left > 0 && s.failure == "" && s.attempt(n, r) == Admitted; left-- {
 				r = s.newRequest([]int{b}, func(int64) int64 { return cost }, false)
 				r.w = nil
 			}
