@@ -79,19 +79,21 @@ func TestSecretsKey_KeyringIsSealedAnew_Long(t *testing.T) {
 func rotateKeyAtRest(t *testing.T, c *nodetest.Cluster, ahead *atomic.Int64, records int) {
 	t.Helper()
 	first, second := c.Members[0].Config.Secrets.Key, node.Secret(node.NewSecret())
-	reload := func(previous node.Secret) {
-		t.Helper()
+	reload := func(previous node.Secret) error {
 		for i, m := range c.Members {
 			m.Config.Secrets.Key, m.Config.Secrets.PreviousKey = second, previous
 			if m.Node == nil {
 				continue
 			}
 			if err := m.Node.ReloadSecretsKeys(m.Config); err != nil {
-				t.Fatalf("node %d: %v", i, err)
+				return fmt.Errorf("node %d: %w", i, err)
 			}
 		}
+		return nil
 	}
-	reload(first)
+	if err := reload(first); err != nil {
+		t.Fatal(err)
+	}
 	exchange(t, "POST", adminURL(c.Members[0])+"/secrets/rotate", "", node.RotateSecrets{Force: true}, nil, 200)
 	resealed, byLeader := 0, map[string]int{} // a jump of the clock can depose a leader, and each counts only its own work
 	nodetest.WaitFor(t, "the leader to be through", func() error {
@@ -108,9 +110,8 @@ func rotateKeyAtRest(t *testing.T, c *nodetest.Cluster, ahead *atomic.Int64, rec
 		if s.Progress.Records < records || resealed < records {
 			t.Errorf("through with the refresh key, a signing key and the keys of gossip: %+v", s.Progress)
 		}
-		return nil
+		return reload("") // a new leader has to look again first
 	})
-	reload("")
 }
 
 // A node that was down for a whole rotation finds everything on its disk sealed under a key that is nowhere any more. It starts all the same.
