@@ -40,6 +40,8 @@ type Charge struct {
 	charged int64
 	// roomUntil is the value of tokens.filled up to which a token bucket has room for what a refund gives back.
 	roomUntil int64
+	// spare is how many grains the rule left this node after the charge, in a bucket of windows.
+	spare int64
 }
 
 // Outcome is the result of a decision.

@@ -95,14 +95,16 @@ type bucket struct {
 	listAt int32    // its place there
 	limit  int64    // as last asked for here
 	wins   []window // in the order of time
-	slots  []int32  // the records of a sliding window
-	rank   [2]rankMemo
-	know   []known // what peers said of themselves
-	cells  []cell  // backing of windows' cells that came out of the packed form
-	ask    ask
-	tok    *tokens   // of a token bucket, which has no windows
-	spare  *tokens   // memory for the next one
-	first  [3]window // wins' first backing
+	// headroom lies next to the fields that are used with it. The packed form drops it.
+	headroom headroom
+	slots    []int32 // the records of a sliding window
+	rank     [2]rankMemo
+	know     []known // what peers said of themselves
+	cells    []cell  // backing of windows' cells that came out of the packed form
+	ask      ask
+	tok      *tokens   // of a token bucket, which has no windows
+	spare    *tokens   // memory for the next one
+	first    [3]window // wins' first backing
 }
 
 // rankMemo saves computing the rendezvous order for each request.

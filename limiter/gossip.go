@@ -41,9 +41,13 @@ func (l *ledger) hear(t instant, from uint16, h header, name *bucketName, c *cou
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	defer l.trim(sh, t.mono)
+	var held headroom
+	if b := sh.find(&name.id); b != nil {
+		held = b.headroom
+	}
 	if b := l.named(sh, name, c.limit, t); b != nil {
 		if k := b.knowledge(from); c.limit != 0 || k == nil || k.limit == 0 { // without its limit, a node cannot name its share
-			l.believe(b, from, h, c, t)
+			l.believeNews(b, held, from, h, c, t)
 		}
 		sh.stats.heard++
 	}

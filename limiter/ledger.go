@@ -20,6 +20,7 @@ type ledger struct {
 	skewMillis, slackMillis int64
 	maxPerShard             int
 	fullPerShard            int
+	noHeadroom              bool // only in tests: every decision evaluates the rule
 
 	// What the last start found: whether the node ran before, and that of windows which begin at or below lostThrough, or are
 	// too short for records, nothing is proven if an earlier process may have acted.
@@ -220,18 +221,17 @@ func (l *ledger) unlock(mask uint64) {
 // not nil, it asks for them, leaves w with the first bucket that lacks some and returns pending: the caller takes again when w
 // is woken, or after a while, and at last, after leave, with a nil w. w must be one that no other call uses.
 func (l *ledger) take(t instant, charges []Charge, verdicts []Verdict, w *waiter, out *outbox) (outcome Outcome, pending bool) {
-	if len(charges) == 1 {
-		return l.takeLocked(t, charges, verdicts, w, out, 1<<shardOf(&charges[0].Bucket))
-	}
 	var mask uint64
 	for i := range charges {
-		mask |= 1 << shardOf(&charges[i].Bucket)
+		id := &charges[i].Bucket
+		mask |= 1 << shardOf(id)
+		l.shards[shardOf(id)].near.hint(id).tag.Load() // only fetches the hint, together with the lock
 	}
 	return l.takeLocked(t, charges, verdicts, w, out, mask)
 }
 
 func (l *ledger) takeLocked(t instant, charges []Charge, verdicts []Verdict, w *waiter, out *outbox, mask uint64) (Outcome, bool) {
-	v := l.view.Load()
+	v, h := l.view.Load(), l.times.Load()
 	closed := false
 	for m := mask; m != 0; m &= m - 1 {
 		sh := &l.shards[bits.TrailingZeros64(m)]
@@ -250,15 +250,29 @@ func (l *ledger) takeLocked(t instant, charges []Charge, verdicts []Verdict, w *
 		}
 		return Undecided, false
 	}
-	outcome := Admitted
 	for i := range charges {
 		c := &charges[i]
-		c.charged = 0
-		c.id = v.name(c.Bucket, c.Rule.Window, t.ms)
-		verdicts[i].Outcome = l.try(v, c, t)
+		c.charged, c.id = 0, v.name(c.Bucket, c.Rule.Window, t.ms)
+	}
+	outcome, pending := Admitted, false
+	if !l.takeHeadroom(v, h, charges, verdicts, t) {
+		outcome, pending = l.decide(v, h, charges, verdicts, t, w, out)
+	}
+	for m := mask; m != 0; m &= m - 1 {
+		l.trim(&l.shards[bits.TrailingZeros64(m)], t.mono)
+	}
+	l.unlock(mask)
+	return outcome, pending
+}
+
+// decide is take by the rule. The caller holds the shards' locks.
+func (l *ledger) decide(v *view, h *times, charges []Charge, verdicts []Verdict, t instant, w *waiter, out *outbox) (Outcome, bool) {
+	outcome := Admitted
+	for i := range charges {
+		verdicts[i].Outcome = l.try(v, &charges[i], t)
 		outcome = max(outcome, verdicts[i].Outcome)
 	}
-	pending := false
+	pending, sent := false, len(out.to)
 	if outcome != Admitted {
 		for i := range charges {
 			l.undo(&charges[i])
@@ -287,10 +301,10 @@ func (l *ledger) takeLocked(t instant, charges []Charge, verdicts []Verdict, w *
 			}
 		}
 	}
-	for m := mask; m != 0; m &= m - 1 {
-		l.trim(&l.shards[bits.TrailingZeros64(m)], t.mono)
+	// A packet may have given away what try found.
+	for i := 0; i < len(charges) && outcome == Admitted && len(out.to) == sent; i++ {
+		l.leaveHeadroom(v, h, &charges[i], &verdicts[i], t)
 	}
-	l.unlock(mask)
 	return outcome, pending
 }
 
@@ -333,7 +347,7 @@ func (l *ledger) try(v *view, c *Charge, t instant) Outcome {
 		return Undecided
 	}
 	win.used += c.Cost * grains
-	c.charged = n + 1
+	c.charged, c.spare = n+1, s.room-c.Cost*grains
 	return Admitted
 }
 
@@ -395,17 +409,27 @@ func (sh *shard) touch(b *bucket, limit int64, win *window) {
 	if b.cell || b.dirty && b.kind == markHot {
 		return
 	}
-	kind := markCold
-	if len(win.cells) > 0 || b.load(win.n)*8 >= limit*grains {
-		kind = markHot
-	}
+	kind, _ := b.urgency(limit, win)
+	sh.touchAs(b, kind)
+}
+
+// touchAs lists b among the news of a kind, unless it is listed as urgently already.
+func (sh *shard) touchAs(b *bucket, kind int) {
 	if b.dirty {
-		if kind == markCold {
+		if kind == markCold || b.kind == markHot {
 			return
 		}
 		sh.unlist(b)
 	}
 	sh.list(b, kind)
+}
+
+// urgency returns the kind of b's news after a change in win. If that is markCold, cold is how many more grains it stays so.
+func (b *bucket) urgency(limit int64, win *window) (kind int, cold int64) {
+	if cold = limit*grains/8 - 1 - b.load(win.n); len(win.cells) > 0 || cold < 0 {
+		return markHot, 0
+	}
+	return markCold, cold
 }
 
 // load is what this node has used and given in the run that ends with part n, and after it.

@@ -26,6 +26,7 @@ const (
 	adoptOverflow                              // a bucket takes over the count of its overflow cell
 	noHandBackToCell                           // a handed-back bucket cannot begin in an overflow cell
 	packGifts                                  // the packed form keeps gifts and loans
+	voidHeadroom                               // headroom ends when other code gets the bucket
 	leaverStops                                // a leaver stops spending and giving
 	inheritCovered                             // a leaver's share counts only in windows that its list covers
 	inheritWithCounters                        // an heir inherits nothing in a window whose counters it has lost

@@ -23,6 +23,7 @@ var without = map[safeguards]string{
 	adoptOverflow:       "overflow not taken over",
 	noHandBackToCell:    "handed back to a cell",
 	packGifts:           "packed without its gifts",
+	voidHeadroom:        "headroom after a gift",
 	leaverStops:         "a leaver that goes on",
 	inheritCovered:      "more than a list covers",
 	inheritWithCounters: "heir without counters",
@@ -90,6 +91,13 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 			}
 			if s == awaitRoundTrips {
 				wantFailure(t, "I6", func(seed uint64) string { return raceSchedule(gatherClients[0]+seed, TokenBucket, s) })
+				return
+			}
+			if s == voidHeadroom {
+				wantFailure(t, "I1", func(seed uint64) string {
+					seen, _ := busyBuckets(seed, s.switchOff)
+					return seen[len(seen)-1]
+				})
 				return
 			}
 			if s == moveOvertaken {
@@ -167,6 +175,7 @@ func wantFailure(t *testing.T, invariant string, run func(seed uint64) string) {
 	t.Helper()
 	for seed := range uint64(1000) {
 		if kind(run(seed)) == invariant {
+			t.Logf("seed %d", seed)
 			return
 		}
 	}

@@ -1,5 +1,7 @@
 package limiter
 
+import "sync/atomic"
+
 // Where a shard keeps its buckets: those in use as structs in slab, the others packed in arena, all named by index. A
 // *bucket is good until its shard's lock is given back: then trim may pack it.
 
@@ -30,12 +32,20 @@ func (sh *shard) hashAt(e entry) uint64 {
 }
 
 // nearby remembers the buckets that were found last. The way through the index takes three more reads from memory, each of
-// which waits for the one before. An entry is only a hint: its struct may hold another bucket by now.
+// which waits for the one before.
 type nearby struct {
-	tags    [16]byte // a byte of each name, so that other names need not read the bucket
-	buckets [16]*bucket
-	fetched int64 // keeps the compiler from dropping fetch
+	fetched int64 // keeps the compiler from dropping reads that only fetch memory
+	hints   [64]hint
 }
+
+// hint is only a guess: its structs may hold another bucket or part by now.
+type hint struct {
+	tag    atomic.Uint64 // of the name, so that other names need not read the bucket
+	bucket *bucket
+	part   *window // in which the bucket last had headroom; it is fetched together with the bucket
+}
+
+func (n *nearby) hint(id *BucketID) *hint { return &n.hints[int(id[13])%len(n.hints)] }
 
 // fetch reads the scattered memory that a decision will need, so that the processor waits for all of it at once.
 func (b *bucket) fetch() int64 {
@@ -50,18 +60,31 @@ func (b *bucket) fetch() int64 {
 	return sum
 }
 
-// get finds a bucket and unpacks it if need be; nil for none.
+// get finds a bucket for a caller that may change it; nil for none.
 func (sh *shard) get(id *BucketID) *bucket {
+	b := sh.find(id)
+	if b != nil {
+		b.headroom.void = true
+	}
+	return b
+}
+
+// find finds a bucket and unpacks it if need be; nil for none. The caller must keep its headroom true.
+func (sh *shard) find(id *BucketID) *bucket {
 	if sh.closed { // the records, which complete what is packed, are no longer mapped
 		return nil
 	}
-	at, tag := int(id[13])%len(sh.near.tags), id[12]
-	b := sh.near.buckets[at]
-	if b == nil || sh.near.tags[at] != tag || !b.live || b.id != *id {
+	h := sh.near.hint(id)
+	b, tagged := h.bucket, h.tag.Load() == id.low()
+	if tagged && h.part != nil {
+		sh.near.fetched = h.part.used + b.headroom.room + b.headroom.from
+	}
+	if b == nil || !tagged || !b.live || b.id != *id {
 		if b = sh.getIndexed(id); b == nil {
 			return nil
 		}
-		sh.near.buckets[at], sh.near.tags[at] = b, tag
+		h.bucket, h.part = b, nil
+		h.tag.Store(id.low())
 	}
 	b.recent = true
 	return b

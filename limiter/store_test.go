@@ -436,7 +436,7 @@ func TestPacked_KnowsEveryField(t *testing.T) {
 		of   any
 		want string
 	}{
-		{bucket{}, "id span alg cell live dirty recent index kind listAt limit wins slots rank know cells ask tok spare first"},
+		{bucket{}, "id span alg cell live dirty recent index kind listAt limit wins headroom slots rank know cells ask tok spare first"},
 		{window{}, "n used given received cells slot lost vague audited refused"},
 		{cell{}, "value inc peer out kind after"},
 		{counters{}, "n limit base wait lost weighted vague ages parts"},

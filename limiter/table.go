@@ -30,13 +30,14 @@ type shard struct {
 	// maxMillis is the greatest clock reading acted on here in the present stretch, whose number is stretch.
 	maxMillis int64
 	stretch   uint64
-	closed    bool // nothing may be decided or recorded any more
-	left      bool // this node leaves permanently: it spends and gives nothing any more
+	closed    bool      // nothing may be decided or recorded any more
+	left      bool      // this node leaves permanently: it spends and gives nothing any more
+	slab      []*bucket // in full form, at the places that free does not name
+	free      []int32
+	stats     shardStats
 	near      nearby
 	records   *recordFile
 	index     index
-	slab      []*bucket // in full form, at the places that free does not name
-	free      []int32
 	arena     arena
 	live      int
 	classes   [256]int32
@@ -55,7 +56,6 @@ type shard struct {
 	forgotMono int64
 	buf        []byte  // for packing
 	lent       *bucket // for looking at packed ones
-	stats      shardStats
 	refusals   [refusalSlots]refusalNote
 	over       map[auditKey]int64 // grains found over so far; nil as long as nothing was
 }

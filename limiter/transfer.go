@@ -9,10 +9,10 @@ import "math/bits"
 const (
 	// askAgainNanos is how long an answer is awaited before the ask is repeated, to another peer if there is one.
 	askAgainNanos = int64(5e6)
-	// A share of at least aheadShare is asked for ahead of need once less than an eighth of it is left; with smaller
+	// A share of at least aheadShare is asked for ahead of need once less than 1/aheadDivisor of it is left; with smaller
 	// shares that does more harm than good. aheadNanos is the pause between two such asks.
-	aheadShare = 64
-	aheadNanos = int64(10e6)
+	aheadShare, aheadDivisor = 64, 8
+	aheadNanos               = int64(10e6)
 	// pollNanos is the least time between two asks to a peer that is believed to have nothing.
 	pollNanos = int64(1e6)
 	// maxRounds bounds how often answers make one request ask again. After that only its timer does.
@@ -265,11 +265,11 @@ func (l *ledger) askAhead(sh *shard, v *view, b *bucket, c *Charge, t instant, o
 		return
 	}
 	r := v.governing(b.grid().begin(n))
-	share := limit / int64(max(r.size, 1)) * grains
+	share := r.evenShare(limit)
 	if share < aheadShare*grains || b.load(n) < share/2 {
 		return
 	}
-	want := min(whole(share/8), b.pace(n))
+	want := min(whole(share/aheadDivisor), b.pace(n))
 	if s := l.stand(sh, v, b, n, limit, t); s.undecided || want == 0 || s.room >= want || l.awaited(sh, b, n, t) > 0 {
 		return
 	}
@@ -279,6 +279,9 @@ func (l *ledger) askAhead(sh *shard, v *view, b *bucket, c *Charge, t instant, o
 		l.send(sh, v, b, r.peers[pos], &askMessage{bucketName: b.name(n), limit: limit, want: want, extra: b.pace(n) - want}, t, out)
 	}
 }
+
+// evenShare is the least share that a node has of limit under r, in grains.
+func (r *rosterView) evenShare(limit int64) int64 { return limit / int64(max(r.size, 1)) * grains }
 
 func (b *bucket) name(n int64) bucketName {
 	return bucketName{id: b.id, rule: Rule{Window: int64(b.span) / 1000, Algorithm: b.alg}, n: n}
