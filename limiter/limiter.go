@@ -397,7 +397,7 @@ func (l *Limiter) Bucket(policy string, rule Rule, subject []byte) BucketID {
 // Refused over Admitted. It notes in charges what Refund needs.
 //
 // Take waits only if other nodes are believed to hold enough for the request to pass: for 18 ms or nine round trips, or for up to
-// half a second while a living node's answer is overdue or this node has no share in the window.
+// half a second while a living node's answer is overdue, tokens keep coming, or this node has no share in the window.
 func (l *Limiter) Take(charges []Charge, verdicts []Verdict) Outcome {
 	if l.debts.mayCover(charges, verdicts) {
 		if l.refusedForDebt(charges, verdicts) {

@@ -52,6 +52,7 @@ const (
 	noteLateAnswers                            // an answer that arrives late also shows that a peer is busy
 	newestDenial                               // a denial that newer counters have overtaken does not stop the asks to that peer
 	awaitRoundTrips                            // the short wait lasts some round trips, however long they take
+	awaitProgress                              // a request waits on while the pieces of its token keep coming
 	moveOvertaken                              // a request that finds nothing in a part that is over tries the next one
 	saveDebts                                  // a debt is written before Spend returns
 	repeatNotes                                // an origin repeats its debts

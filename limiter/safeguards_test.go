@@ -49,6 +49,7 @@ var without = map[safeguards]string{
 	noteLateAnswers:     "late answers seem prompt",
 	newestDenial:        "denials in any order",
 	awaitRoundTrips:     "short wait on any network",
+	awaitProgress:       "time is up while tokens come",
 	moveOvertaken:       "bound to the part of arrival",
 	saveDebts:           "debts saved later",
 	repeatNotes:         "debts told once",
@@ -91,6 +92,10 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 			}
 			if s == awaitRoundTrips {
 				wantFailure(t, "I6", func(seed uint64) string { return raceSchedule(gatherClients[0]+seed, TokenBucket, s) })
+				return
+			}
+			if s == awaitProgress {
+				wantFailure(t, "I6", func(seed uint64) string { return raceSchedule(yieldingClient+seed, TokenBucket, s) })
 				return
 			}
 			if s == voidHeadroom {

@@ -137,11 +137,14 @@ func raceSchedule(seed uint64, alg Algorithm, off safeguards) string {
 }
 
 // gatherClients are seeds of raceSchedule in which answers are prompt, but the last token takes longer than shortWait.
-var gatherClients = []uint64{56, 84, 148}
+var gatherClients = []uint64{476, 56, 84, 148}
+
+// yieldingClient is a seed of raceSchedule in which a node gathers most of a token three times, and yields it each time.
+const yieldingClient = 1344
 
 func TestLedger_NeverUnfairInRaces(t *testing.T) {
 	t.Parallel()
-	for _, client := range gatherClients {
+	for _, client := range append([]uint64{yieldingClient}, gatherClients...) {
 		if failure := raceSchedule(client, TokenBucket, 0); failure != "" {
 			t.Errorf("%s; client %d", failure, client)
 		}

@@ -461,6 +461,7 @@ func (l *ledger) onLeaseAnswer(t instant, from uint16, h header, m *leaseAnswer,
 		k.denied = 0
 		tk.trade.in = append(tk.trade.in, lease{units: m.lent, end: end, seq: m.ask, peer: from})
 		tk.content += m.lent
+		b.gather(m.lent)
 		if m.flags&flagBlurred != 0 {
 			tk.blur(min(tk.limit, m.rule.Limit), b.span.nanos())
 		}

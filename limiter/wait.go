@@ -8,7 +8,8 @@ import (
 
 // A request waits only for units that peers are believed to have. If they answer promptly and nothing comes of it, the belief was
 // wrong, and the request is refused soon. If a living peer's answer is overdue, a machine or the network is busy. The request then
-// waits on: a late answer is better than a wrong one.
+// waits on: a late answer is better than a wrong one. It also waits on while the pieces of a token keep coming, because a node that
+// yields them to other nodes has to gather several times.
 
 const (
 	// shortWait is how long a request waits on a fast network. longWait bounds the whole wait.
@@ -26,7 +27,8 @@ const (
 type patience struct {
 	looked    int64 // when the request was last tried
 	total     int64
-	prompt    int64  // since an answer was last overdue
+	prompt    int64  // since an answer was last overdue, or the short wait began again
+	gathered  int64  // the request's part of the tokens that were lent to this node since then, in grains
 	overdueAt int64  // as of the last look
 	trips     int    // round trips, one after the other, for the request's present part
 	tripFrom  uint64 // the answer to an ask with a higher sequence ends the next round trip
@@ -44,8 +46,8 @@ func (w *waiter) look(mono, overdueAt int64) {
 	passed := max(mono-w.looked, 0)
 	w.total += min(passed, longestPause)
 	w.prompt += min(passed, askAgainNanos)
-	if w.guest || overdueAt > w.overdueAt || w.woken && passed > askAgainNanos {
-		w.prompt = 0
+	if w.guest || overdueAt > w.overdueAt || w.woken && passed > askAgainNanos || w.prompt >= w.short() && 2*w.gathered >= w.units {
+		w.prompt, w.gathered = 0, 0
 	}
 	w.looked, w.overdueAt = mono, overdueAt
 }
@@ -87,6 +89,14 @@ func (l *ledger) answeredAfter(b *bucket, trip int64, t instant) {
 	}
 	for w := b.ask.waiters; w != nil; w = w.next {
 		w.trip.Store(max(w.trip.Load(), trip))
+	}
+}
+
+// gather tells b's waiting requests that grains of tokens were lent to this node. Half of its cost earns a request another short
+// wait. An empty bucket accrues less than that, unless another wait pays the request.
+func (b *bucket) gather(lent int64) {
+	for w := b.ask.waiters; w != nil; w = w.next {
+		w.gathered += lent / int64(b.ask.queued)
 	}
 }
 
