@@ -57,6 +57,7 @@ type debtShard struct {
 
 // debts holds all debts that a node knows.
 type debts struct {
+	used     atomic.Bool // there has been a debt; until then requests do not look at the shards
 	perShard int
 	file     *debtFile     // nil for none
 	wake     chan struct{} // of the collector
@@ -77,7 +78,7 @@ func (ds *debts) count() (n int) {
 func (ds *debts) mayCover(charges []Charge, verdicts []Verdict) (may bool) {
 	for i := range charges {
 		verdicts[i].Debt = 0
-		may = may || ds.shard(&charges[i].Bucket).count.Load() != 0 && ds.rule(charges[i].Bucket) != Rule{}
+		may = may || ds.used.Load() && ds.shard(&charges[i].Bucket).count.Load() != 0 && ds.rule(charges[i].Bucket) != Rule{}
 	}
 	return may
 }
@@ -99,7 +100,9 @@ func (sh *debtShard) find(id BucketID, origin uint64) *debt {
 	return nil
 }
 
-func (sh *debtShard) put(d *debt) {
+func (ds *debts) put(d *debt) {
+	ds.used.Store(true)
+	sh := ds.shard(&d.bucket)
 	if sh.buckets == nil {
 		sh.buckets, sh.unsaved = map[BucketID][]*debt{}, map[int]struct{}{}
 	}
@@ -183,7 +186,7 @@ func (ds *debts) add(sh *debtShard, id BucketID, origin, self uint64, mono int64
 	if d.slot < 0 {
 		d.slot = len(sh.slots)
 	}
-	sh.put(d)
+	ds.put(d)
 	return d
 }
 

@@ -92,7 +92,7 @@ func (ds *debts) load(data []byte) {
 			sh.remove(twin)
 		}
 		d.slot = i / shardCount
-		sh.put(d)
+		ds.put(d)
 	}
 }
 

@@ -256,9 +256,9 @@ func FuzzDebtNote(f *testing.F) {
 		if got := decodeDebt(encodeDebt(d)); got == nil || *got != *d {
 			t.Fatalf("%+v is read as %+v", d, got)
 		}
-		var sh debtShard
-		sh.put(d)
-		if owed := sh.owed(d, 0, testStart); owed < 0 || owed > d.units {
+		var ds debts
+		ds.put(d)
+		if owed := ds.shard(&d.bucket).owed(d, 0, testStart); owed < 0 || owed > d.units {
 			t.Fatalf("%d owed of %+v", owed, d)
 		}
 	})
