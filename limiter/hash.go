@@ -17,7 +17,7 @@ func sip128(key *[16]byte, parts ...[]byte) (lo, hi uint64) {
 		total += len(p)
 		for len(p) > 0 {
 			if fill == 0 && len(p) >= 8 {
-				s.word(binary.LittleEndian.Uint64(p))
+				s = s.word(binary.LittleEndian.Uint64(p))
 				p = p[8:]
 				continue
 			}
@@ -25,7 +25,7 @@ func sip128(key *[16]byte, parts ...[]byte) (lo, hi uint64) {
 			fill += n
 			p = p[n:]
 			if fill == 8 {
-				s.word(binary.LittleEndian.Uint64(block[:]))
+				s = s.word(binary.LittleEndian.Uint64(block[:]))
 				fill = 0
 			}
 		}
@@ -34,41 +34,33 @@ func sip128(key *[16]byte, parts ...[]byte) (lo, hi uint64) {
 		block[i] = 0
 	}
 	block[7] = byte(total)
-	s.word(binary.LittleEndian.Uint64(block[:]))
+	s = s.word(binary.LittleEndian.Uint64(block[:]))
 	s.v2 ^= 0xee
-	s.round()
-	s.round()
-	s.round()
-	s.round()
+	s = s.round().round().round().round()
 	lo = s.v0 ^ s.v1 ^ s.v2 ^ s.v3
 	s.v1 ^= 0xdd
-	s.round()
-	s.round()
-	s.round()
-	s.round()
+	s = s.round().round().round().round()
 	return lo, s.v0 ^ s.v1 ^ s.v2 ^ s.v3
 }
 
 type sipState struct{ v0, v1, v2, v3 uint64 }
 
-func (s *sipState) word(m uint64) {
+// word and round take and return the state by value, so that it stays in registers.
+func (s sipState) word(m uint64) sipState {
 	s.v3 ^= m
-	s.round()
-	s.round()
+	s = s.round().round()
 	s.v0 ^= m
+	return s
 }
 
-func (s *sipState) round() {
+func (s sipState) round() sipState {
 	s.v0 += s.v1
 	s.v1 = bits.RotateLeft64(s.v1, 13) ^ s.v0
-	s.v0 = bits.RotateLeft64(s.v0, 32)
 	s.v2 += s.v3
 	s.v3 = bits.RotateLeft64(s.v3, 16) ^ s.v2
-	s.v0 += s.v3
-	s.v3 = bits.RotateLeft64(s.v3, 21) ^ s.v0
+	s.v0 = bits.RotateLeft64(s.v0, 32) + s.v3
 	s.v2 += s.v1
-	s.v1 = bits.RotateLeft64(s.v1, 17) ^ s.v2
-	s.v2 = bits.RotateLeft64(s.v2, 32)
+	return sipState{s.v0, bits.RotateLeft64(s.v1, 17) ^ s.v2, bits.RotateLeft64(s.v2, 32), bits.RotateLeft64(s.v3, 21) ^ s.v0}
 }
 
 // mix64 is the finalizer of SplitMix64: every bit of x reaches every bit of the result.
