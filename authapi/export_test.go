@@ -68,7 +68,13 @@ func (s *Server) VerifyToken(raw []byte, now time.Time) (credential.Claims, erro
 	return s.credentials.Tokens().Verify(raw, now)
 }
 
-func (s *Server) NoteKeyUse(id string, from netip.Addr, now time.Time) { s.uses.Note(id, from, now) }
+// KeyUser returns a function that notes uses of a key as one entry of the credential cache does.
+func (s *Server) KeyUser(id string) func(from netip.Addr, now time.Time) {
+	key := &credential.Entry{Principal: &credential.Principal{KeyID: id}}
+	return func(from netip.Addr, now time.Time) { s.uses.Note(key, from, now) }
+}
+
+func (s *Server) NoteKeyUse(id string, from netip.Addr, now time.Time) { s.KeyUser(id)(from, now) }
 
 func (s *Server) FlushIncidents(ctx context.Context) { s.incidents.Flush(ctx, false) }
 

@@ -92,9 +92,34 @@ func TestKeyUse_AllocatesNothing(t *testing.T) {
 	e := newAccounts(t, nil)
 	now := e.clock.Now()
 	from := netip.MustParseAddr("2001:db8::1")
-	e.srv.NoteKeyUse("key_a", from, now)
-	if n := testing.AllocsPerRun(100, func() { e.srv.NoteKeyUse("key_a", from, now) }); n != 0 {
+	use := e.srv.KeyUser("key_a")
+	use(from, now)
+	if n := testing.AllocsPerRun(100, func() { use(from, now) }); n != 0 {
 		t.Errorf("%v allocations for a key seen lately", n)
+	}
+}
+
+// A cached credential outlives the node's memory of its key's uses. Old and new credentials must still share one write.
+func TestKeyUse_AfterAPause(t *testing.T) {
+	t.Parallel()
+	e := newAccounts(t, nil)
+	p := e.register()
+	id := e.createKey(p.token, p.org, "events:read")["id"].(string)
+	from, cached := netip.MustParseAddr("192.0.2.1"), e.srv.KeyUser(id)
+	cached(from, e.clock.Now())
+	for range 3 {
+		e.clock.Advance(3 * time.Minute)
+		e.srv.FlushKeyUses(t.Context())
+	}
+	written := e.recorded(func() {
+		now := e.clock.Now()
+		cached(from, now)
+		e.srv.NoteKeyUse(id, from, now)
+		e.clock.Advance(time.Minute)
+		e.srv.FlushKeyUses(t.Context())
+	})
+	if len(written) != 1 || written[0].Count != 2 || e.usage(id).Count != 3 {
+		t.Errorf("written: %+v; in all: %+v", written, e.usage(id))
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode"
 
@@ -14,7 +15,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Entry is what is known of one good credential: an entry of the cache. It is immutable.
+// Entry is what is known of one good credential: an entry of the cache. It is immutable, except for Uses.
 type Entry struct {
 	Hash      [32]byte // SHA-256 of the credential as sent
 	live      uint64   // policy.Set.Seq of the settings that it was looked up with
@@ -25,8 +26,9 @@ type Entry struct {
 	Scopes    string     // joined by spaces, as X-Auth-Scopes shows them
 	Names     *UserNames // JWT: nil unless names are sent to applications
 	Payer     policy.Payer
-	fields    *keyFields // nil for most credentials
-	madeFrom  *[32]byte  // of a key's token: the SHA-256 of the key
+	Uses      atomic.Value // of a key: where its uses are noted, so that a request need not search for that
+	fields    *keyFields   // nil for most credentials
+	madeFrom  *[32]byte    // of a key's token: the SHA-256 of the key
 }
 
 // ErrUnknown means that the credential is well-formed, but this node's state does not have it.

@@ -18,7 +18,7 @@ import (
 // Uses is told of every admitted request with an API key.
 type Uses interface {
 	// Note runs on the request's goroutine. It must not block, and must not allocate for a key that it knows.
-	Note(key string, from netip.Addr, now time.Time)
+	Note(key *credential.Entry, from netip.Addr, now time.Time)
 }
 
 // authenticator finds out who sends a request, and makes that caller pay for it.
@@ -77,7 +77,7 @@ func (a *authenticator) admit(c *Call, cred *credential.Entry, cost int64) error
 		return err
 	}
 	if cred.Principal.Method == credential.MethodAPIKey {
-		a.uses.Note(cred.Principal.KeyID, c.Client.Addr, c.Now)
+		a.uses.Note(cred, c.Client.Addr, c.Now)
 	}
 	return nil
 }

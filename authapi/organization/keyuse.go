@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/raftfsm/state"
 )
 
@@ -35,8 +36,7 @@ const (
 	useShards = 64
 )
 
-// KeyUses collects the uses of API keys on this node. Noting a recently used key takes a shard's read lock and allocates
-// nothing.
+// KeyUses collects the uses of API keys on this node. Noting a recently used key takes no lock and allocates nothing.
 //
 // Counts are approximate: a crash loses the pending uses, and a write with an unknown outcome is added again. Package
 // meter has the exact counts.
@@ -55,17 +55,18 @@ type KeyUses struct {
 }
 
 type useShard struct {
-	mu      sync.RWMutex
+	mu      sync.Mutex
 	keys    map[string]*keyUse
 	pending []*keyUse // with uses, and not in KeyUses.held yet
 }
 
 type keyUse struct {
-	id     string
-	last   atomic.Int64 // Unix milliseconds
-	first  atomic.Int64 // time of the first unwritten use
-	count  atomic.Int64 // uses that are not written
-	listed atomic.Bool  // in pending or held
+	id      string
+	last    atomic.Int64 // Unix milliseconds
+	first   atomic.Int64 // time of the first unwritten use
+	count   atomic.Int64 // uses that are not written
+	listed  atomic.Bool  // in pending or held
+	dropped atomic.Bool  // no longer among the shard's keys
 	// The address of the last use, or of one at the same moment. Both halves change under mu.
 	high, low atomic.Uint64
 	mu        sync.Mutex
@@ -85,20 +86,12 @@ func NewKeyUses(view cluster.State, c *cluster.Client, clock cluster.Clock, log 
 }
 
 // Note records that a key was used from an address.
-func (u *KeyUses) Note(id string, from netip.Addr, at time.Time) {
+func (u *KeyUses) Note(key *credential.Entry, from netip.Addr, at time.Time) {
 	now := at.UnixMilli()
-	shard := &u.shards[maphash.String(u.seed, id)%useShards]
-	shard.mu.RLock()
-	k := shard.keys[id]
-	shard.mu.RUnlock()
-	if k == nil {
-		shard.mu.Lock()
-		if k = shard.keys[id]; k == nil {
-			id = strings.Clone(id) // a part of the credential's text, which need not live as long
-			k = &keyUse{id: id, look: now + u.spread(id, 0)}
-			shard.keys[id] = k
-		}
-		shard.mu.Unlock()
+	k, _ := key.Uses.Load().(*keyUse)
+	if k == nil || k.dropped.Load() {
+		k = u.find(key.Principal.KeyID, now)
+		key.Uses.Store(k)
 	}
 	k.last.Store(now)
 	a := from.As16()
@@ -112,11 +105,28 @@ func (u *KeyUses) Note(id string, from netip.Addr, at time.Time) {
 	if k.count.Add(1) == 1 {
 		k.first.Store(now)
 		if k.listed.CompareAndSwap(false, true) {
+			shard := u.shard(k.id)
 			shard.mu.Lock()
 			shard.pending = append(shard.pending, k)
 			shard.mu.Unlock()
 		}
 	}
+}
+
+func (u *KeyUses) shard(id string) *useShard { return &u.shards[maphash.String(u.seed, id)%useShards] }
+
+// find returns a key's entry, which it makes if there is none.
+func (u *KeyUses) find(id string, now int64) *keyUse {
+	shard := u.shard(id)
+	shard.mu.Lock()
+	defer shard.mu.Unlock()
+	k := shard.keys[id]
+	if k == nil {
+		id = strings.Clone(id) // a part of the credential's text, which need not live as long
+		k = &keyUse{id: id, look: now + u.spread(id, 0)}
+		shard.keys[id] = k
+	}
+	return k
 }
 
 // address is that of the last use.
@@ -211,6 +221,7 @@ func (u *KeyUses) collect(now int64) {
 		if sweep {
 			for id, k := range shard.keys {
 				if !k.listed.Load() && now-k.last.Load() > useForget.Milliseconds() {
+					k.dropped.Store(true)
 					delete(shard.keys, id)
 				}
 			}
