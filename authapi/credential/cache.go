@@ -34,6 +34,7 @@ func (cc *credentialCache) get(hash *[32]byte, live, epoch uint64, nowMillis int
 	set := cc.set(hash)
 	for i := range set {
 		if e := set[i].Load(); e != nil && e.Hash == *hash {
+			e.fetch()
 			if e.live == live && e.Epoch == epoch && nowMillis < e.ValidTo && (e.Principal.Foreign == nil || !e.Principal.Foreign.Withdrawn()) {
 				return e
 			}
@@ -41,6 +42,20 @@ func (cc *credentialCache) get(hash *[32]byte, live, epoch uint64, nowMillis int
 		}
 	}
 	return nil
+}
+
+// fetch reads the scattered memory that a request will need, so that the processor waits for all of it at once.
+//
+//go:noinline
+func (e *Entry) fetch() (sum int) {
+	p := e.Principal
+	if e.Scopes != "" {
+		sum = int(e.Scopes[0]) + int(e.Scopes[len(e.Scopes)-1])
+	}
+	if len(p.Scopes) > 0 {
+		sum += len(p.Scopes[0])
+	}
+	return sum + e.Payer.Fetch() + len(p.Method) + len(p.KeyID) + len(p.TokenID)
 }
 
 // put stores e. It prefers the slot of the same credential, then an empty slot, then one with an outdated entry.

@@ -4,6 +4,7 @@ import (
 	"crypto/subtle"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -152,11 +153,12 @@ func keyCredential(k *state.APIKey) *Entry {
 	made := &struct { // in one allocation
 		credential Entry
 		principal  Principal
+		scopes     [2]string
 	}{}
 	made.principal = Principal{Method: MethodAPIKey, KeyID: next(len(k.ID)), OrganizationID: next(len(k.OrganizationID)), ExpiresAt: k.ExpiresAt}
 	made.principal.Owner = next(len(k.Owner))
 	made.credential.Principal, made.credential.Scopes = &made.principal, rest
-	scopes := make([]string, len(k.Scopes))
+	scopes := slices.Clip(append(made.scopes[:0], k.Scopes...))
 	for i, scope := range k.Scopes {
 		if i > 0 {
 			next(1)

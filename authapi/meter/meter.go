@@ -60,8 +60,9 @@ type Meter struct {
 type shard struct {
 	mu      sync.Mutex // guards what follows
 	stopped bool
-	batch   batch // the shard's part of the open batch
-	used    int   // bytes of its last page
+	fetched uint64 // keeps the compiler from dropping reads that only let the processor wait for several places at once
+	batch   batch  // the shard's part of the open batch
+	used    int    // bytes of its last page
 	// index holds 32 bits of an entry's hash and its offset; 0 is a free place.
 	index  [indexSets][indexWays]uint64
 	recent [recentSets]recentSet
@@ -89,7 +90,9 @@ func (m *Meter) Count(who Who, outcome int, now time.Time) {
 	seconds := min(max(now.Unix(), 0), lastSecond)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.recent[hash/shards%recentSets].count(&who, uint32(hash>>32), outcome, uint32(seconds/60))
+	recent := &s.recent[hash/shards%recentSets]
+	s.fetched = s.index[hash/shards%indexSets][0] + uint64(recent.minute+recent.places[0].counts[0][0])
+	recent.count(&who, uint32(hash>>32), outcome, uint32(seconds/60))
 	if s.stopped || !s.count(m.journal, &who, hash, outcome, seconds) {
 		m.lost.Add(1)
 	}

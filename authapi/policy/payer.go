@@ -56,6 +56,14 @@ func (p *Payer) name(limits Limits, subject string) {
 // Named reports whether the buckets have names. They have none while the limiter has not started, and then p must not be cached.
 func (p *Payer) Named() bool { return p.bucket != (limiter.BucketID{}) }
 
+// Fetch brings the payer's limit into the processor's cache. The result means nothing; it keeps the compiler from dropping the reads.
+func (p *Payer) Fetch() int {
+	if p.policy == nil {
+		return 0
+	}
+	return int(p.policy.Rule.Limit) + p.policy.index + int(p.policy.limit[0]) + len(p.buckets)
+}
+
 // userPolicy returns the limit of a user whose token is for the organization own, and the other policies that count the requests.
 //
 // Only own decides the other policies, and only its quotas pay. Anybody can make a user a member, and a user is an owner in the personal
