@@ -15,6 +15,7 @@ const MaxParams = 4
 
 // Tree holds routes of type R, one level for each segment of a path. The zero value is empty.
 type Tree[R any] struct {
+	plain   map[string]*Endpoint[R] // at the root: the patterns that have only literals, to find them in one step
 	literal map[string]*Tree[R]
 	param   *Tree[R]
 	rest    *Endpoint[R] // "*"
@@ -35,7 +36,7 @@ type methodRoute[R any] struct {
 
 // Add adds a route. It panics on a table that contradicts itself, which any test would find.
 func (n *Tree[R]) Add(method, pattern string, r *R) {
-	rest, params := pattern, 0
+	root, rest, params := n, pattern, 0
 	for rest != "" {
 		rest = rest[1:] // the slash
 		seg := rest
@@ -77,6 +78,12 @@ func (n *Tree[R]) Add(method, pattern string, r *R) {
 		n.end = new(Endpoint[R])
 	}
 	n.end.put(method, pattern, r)
+	if params == 0 {
+		if root.plain == nil {
+			root.plain = map[string]*Endpoint[R]{}
+		}
+		root.plain[pattern] = n.end
+	}
 }
 
 func (e *Endpoint[R]) put(method, pattern string, r *R) {
@@ -115,6 +122,9 @@ func (e *Endpoint[R]) Pick(method []byte) *R {
 
 // Find looks path up. params receives the values of the named segments, as parts of path.
 func (n *Tree[R]) Find(path []byte, params *[MaxParams][]byte) *Endpoint[R] {
+	if end := n.plain[string(path)]; end != nil {
+		return end
+	}
 	used := 0
 	for len(path) > 0 {
 		path = path[1:]
