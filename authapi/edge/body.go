@@ -107,7 +107,7 @@ func (c *Call) CheckBodyHeaders() error {
 	}
 	// A missing Content-Type is not a CSRF risk: a request that a cookie authorises needs a header that forms cannot set
 	// (CheckCSRF).
-	if t := h.ContentType(); len(t) > 0 && !isJSON(t) {
+	if t := h.ContentType(); len(t) > 0 && !bytes.Equal(t, web.TypeJSON) && !isJSON(t) {
 		return wrongContentType("application/json", t)
 	}
 	if enc := h.Peek("Content-Encoding"); len(enc) > 0 && !bytes.EqualFold(enc, []byte("identity")) {

@@ -142,10 +142,7 @@ func (x *exchange) scanNumber(to *int64) bool {
 	if x.At == len(x.Body) || !web.IsDigit(x.Body[x.At]) {
 		return false
 	}
-	end, ok := web.ScanNumber(x.Body, x.At)
-	if ok {
-		*to, ok = web.WholeNumber(x.Body[x.At:end])
-		x.At = end
-	}
-	return ok
+	n, whole, _ := x.Whole()
+	*to = n
+	return whole
 }

@@ -299,14 +299,13 @@ func (r *checkReader) numberInto(to *int64, f checkField) *web.Problem {
 	if r.At >= len(r.Body) || r.Body[r.At] != '-' && !web.IsDigit(r.Body[r.At]) {
 		return web.InvalidJSONField(r.path(f.name()), detailNotNumber)
 	}
-	end, ok := web.ScanNumber(r.Body, r.At)
-	if !ok {
+	n, whole, ok := r.Whole()
+	switch {
+	case !ok:
 		return errNotJSON
-	}
-	n, ok := web.WholeNumber(r.Body[r.At:end])
-	if !ok {
+	case !whole:
 		return web.InvalidJSONField(r.path(f.name()), detailNotNumber)
 	}
-	r.At, *to = end, n
+	*to = n
 	return nil
 }

@@ -90,7 +90,7 @@ func RawCount(raw []byte, name string) int {
 		} else {
 			raw = nil
 		}
-		if i := bytes.IndexByte(line, ':'); i >= 0 && EqualFold(line[:i], name) {
+		if len(line) > len(name) && line[len(name)] == ':' && EqualFold(line[:len(name)], name) {
 			n++
 		}
 	}

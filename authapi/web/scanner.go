@@ -43,6 +43,25 @@ func (r *Scanner) Word(w string) bool {
 	return false
 }
 
+// Whole reads a number. whole reports whether its value is an int64; see [WholeNumber].
+func (r *Scanner) Whole() (n int64, whole, ok bool) {
+	const safeDigits = 18
+	end := r.At
+	for ; end < len(r.Body) && end-r.At < safeDigits && IsDigit(r.Body[end]); end++ {
+		n = n*10 + int64(r.Body[end]-'0')
+	}
+	if end > r.At && r.Body[r.At] != '0' && end < len(r.Body) && (r.Body[end] == ',' || r.Body[end] == '}') {
+		r.At = end // the usual form, read in one pass
+		return n, true, true
+	}
+	if end, ok = ScanNumber(r.Body, r.At); !ok {
+		return 0, false, false
+	}
+	n, whole = WholeNumber(r.Body[r.At:end])
+	r.At = end
+	return n, whole, true
+}
+
 // Quoted reads a string. One without escapes is the body's own bytes.
 func (r *Scanner) Quoted() (s []byte, ok bool) {
 	if !r.Take('"') {
