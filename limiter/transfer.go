@@ -72,11 +72,11 @@ func (l *ledger) seek(v *view, charges []Charge, verdicts []Verdict, t instant, 
 			if w.rounds == 1 && l.keeping(b, t) {
 				l.refresh(sh, b, &c.Rule, t, out)
 			}
-			if !l.keeping(b, t) || l.off&awaitProgress != 0 {
-				w.gathered = 0 // only a client that keeps its limit waits on
-			}
 		default:
 			l.fetch(sh, v, b, c.Rule.Limit, asked(charges, i)*grains, t, out)
+		}
+		if b.alg == TokenBucket && (!l.keeping(b, t) || l.off&awaitProgress != 0) {
+			w.gathered = 0 // only a client that keeps its limit waits on
 		}
 		overdueAt = max(overdueAt, b.ask.overdueAt)
 		if on == nil {

@@ -28,7 +28,7 @@ type patience struct {
 	looked    int64 // when the request was last tried
 	total     int64
 	prompt    int64  // since an answer was last overdue, or the short wait began again
-	gathered  int64  // the request's part of the tokens that were lent to this node since then, in grains
+	gathered  int64  // the request's part of the grains lent to this node since prompt was last reset
 	overdueAt int64  // as of the last look
 	trips     int    // round trips, one after the other, for the request's present part
 	tripFrom  uint64 // the answer to an ask with a higher sequence ends the next round trip
@@ -92,8 +92,8 @@ func (l *ledger) answeredAfter(b *bucket, trip int64, t instant) {
 	}
 }
 
-// gather tells b's waiting requests that grains of tokens were lent to this node. Half of its cost earns a request another short
-// wait. An empty bucket accrues less than that, unless another wait pays the request.
+// gather tells b's waiting requests that grains of tokens were lent to this node. If a request has received half of its cost,
+// it gets another short wait. Grains that it yields and borrows again count again, so only longWait bounds a long race.
 func (b *bucket) gather(lent int64) {
 	for w := b.ask.waiters; w != nil; w = w.next {
 		w.gathered += lent / int64(b.ask.queued)
