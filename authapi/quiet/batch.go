@@ -14,7 +14,7 @@ const (
 	// A connection tries a yield every yieldPause requests. It goes on yielding until yieldTries in a row were too short, or one was
 	// too long.
 	yieldTries = 4
-	yieldPause = 32
+	yieldPause = 128
 	// batchCores is the most cores that batches are used on, because all yields share one lock of the scheduler.
 	batchCores = 8
 )
