@@ -154,8 +154,8 @@ linters:
         room-authapi-credential:
           list-mode: strict
           files: ["**/authapi/credential/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/issuer$, sluice/authapi/policy$, sluice/authapi/web$, sluice/raftfsm/state$,
-            github.com/golang-jwt/jwt/v5, github.com/oklog/ulid/v2, golang.org/x/crypto]
+          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/issuer$, sluice/authapi/policy$, sluice/authapi/web$, sluice/limiter/prefetch$,
+            sluice/raftfsm/state$, github.com/golang-jwt/jwt/v5, github.com/oklog/ulid/v2, golang.org/x/crypto]
         room-authapi-edge:
           list-mode: strict
           files: ["**/authapi/edge/*.go", "!$test"]
@@ -204,7 +204,7 @@ linters:
         room-authapi-meter:
           list-mode: strict
           files: ["**/authapi/meter/*.go", "!$test"]
-          allow: [$gostd, sluice/raftfsm/state$, golang.org/x/sys]
+          allow: [$gostd, sluice/limiter/prefetch$, sluice/raftfsm/state$, golang.org/x/sys]
         room-authapi-oauth:
           list-mode: strict
           files: ["**/authapi/oauth/*.go", "!$test"]
@@ -222,7 +222,7 @@ linters:
           files: ["**/authapi/organization/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/edge$, sluice/authapi/idempotency$,
             sluice/authapi/policy$, sluice/authapi/queue$, sluice/authapi/web$, sluice/limiter/calendar$,
-            sluice/raftfsm/state$, github.com/valyala/fasthttp]
+            sluice/limiter/prefetch$, sluice/raftfsm/state$, github.com/valyala/fasthttp]
         room-authapi-password:
           list-mode: strict
           files: ["**/authapi/password/*.go", "!$test"]
@@ -231,8 +231,8 @@ linters:
         room-authapi-policy:
           list-mode: strict
           files: ["**/authapi/policy/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/price$, sluice/authapi/queue$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm/state$,
-            github.com/valyala/fasthttp]
+          allow: [$gostd, sluice/authapi/price$, sluice/authapi/queue$, sluice/authapi/web$, sluice/limiter$, sluice/limiter/prefetch$,
+            sluice/raftfsm/state$, github.com/valyala/fasthttp]
         room-authapi-price:
           list-mode: strict
           files: ["**/authapi/price/*.go", "!$test"]

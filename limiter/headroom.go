@@ -6,8 +6,9 @@ import "slices"
 // for a busy bucket the result hardly ever changes. So an admission leaves its result with the bucket, and the next requests
 // only subtract from it.
 //
-// This changes no decision and no packet. Headroom ends with the part, with the replicated state, with the mark, and whenever
-// other code gets the bucket (shard.get). Only gossip brings it up to date instead.
+// This changes no decision and no packet. Headroom ends with its part, with a new view or new times, and whenever other code gets
+// the bucket (shard.get). Only gossip brings it up to date instead. Code that reaches a bucket through slab, all or look must not
+// change what the rule reads. A sweep only drops expired parts.
 
 // headroom is what the last admission found out about a bucket of windows. The zero value covers nothing.
 type headroom struct {
@@ -50,7 +51,7 @@ func (l *ledger) takeHeadroom(v *view, h *times, charges []Charge, verdicts []Ve
 		sh := &l.shards[shardOf(&c.id)]
 		b := sh.find(&c.id)
 		if b == nil || sh.left || b.headroom.void && l.off&voidHeadroom == 0 || !b.covers(v, h, c, t) {
-			return false // the rule decides, and voids what was subtracted here
+			return false // decide voids the headroom of the earlier charges, so their room needs no repair
 		}
 		b.headroom.room -= c.Cost
 	}
@@ -73,7 +74,8 @@ func (l *ledger) takeHeadroom(v *view, h *times, charges []Charge, verdicts []Ve
 	return true
 }
 
-// believeNews is believe for gossip, which moves no units. So headroom that held before, r, goes on with a lower Remaining.
+// believeNews is believe for gossip, which moves no units. r is b's headroom before the news. If r was valid, it stays
+// valid, and only its Remaining changes.
 func (l *ledger) believeNews(b *bucket, r headroom, peer uint16, h header, m *counters, t instant) {
 	if r.void || r.left == 0 || slices.Contains(r.view.leavers, peer) {
 		l.believe(b, peer, h, m, t)

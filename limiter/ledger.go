@@ -223,9 +223,7 @@ func (l *ledger) unlock(mask uint64) {
 func (l *ledger) take(t instant, charges []Charge, verdicts []Verdict, w *waiter, out *outbox) (outcome Outcome, pending bool) {
 	var mask uint64
 	for i := range charges {
-		id := &charges[i].Bucket
-		mask |= 1 << shardOf(id)
-		l.shards[shardOf(id)].near.hint(id).tag.Load() // only fetches the hint, together with the lock
+		mask |= 1 << shardOf(&charges[i].Bucket)
 	}
 	return l.takeLocked(t, charges, verdicts, w, out, mask)
 }
@@ -265,7 +263,7 @@ func (l *ledger) takeLocked(t instant, charges []Charge, verdicts []Verdict, w *
 	return outcome, pending
 }
 
-// decide is take by the rule. The caller holds the shards' locks.
+// decide evaluates the rule for all charges and fills verdicts. The caller holds the shards' locks.
 func (l *ledger) decide(v *view, h *times, charges []Charge, verdicts []Verdict, t instant, w *waiter, out *outbox) (Outcome, bool) {
 	outcome := Admitted
 	for i := range charges {
@@ -301,7 +299,7 @@ func (l *ledger) decide(v *view, h *times, charges []Charge, verdicts []Verdict,
 			}
 		}
 	}
-	// A packet may have given away what try found.
+	// If settle sent a packet, it may have given units away. Then what try found is out of date.
 	for i := 0; i < len(charges) && outcome == Admitted && len(out.to) == sent; i++ {
 		l.leaveHeadroom(v, h, &charges[i], &verdicts[i], t)
 	}
@@ -322,7 +320,7 @@ func (l *ledger) try(v *view, c *Charge, t instant) Outcome {
 	if b.alg == TokenBucket {
 		return l.tryTokens(v, b, c, t)
 	}
-	sh.near.fetched = b.fetch()
+	b.fetch()
 	g := b.grid()
 	n := g.at(t.ms)
 	if b.cell && g.parts > 1 && l.off&noHandBackToCell == 0 && v.handedBack(&c.id, g.aligned(g.first(n))) {
@@ -424,7 +422,8 @@ func (sh *shard) touchAs(b *bucket, kind int) {
 	sh.list(b, kind)
 }
 
-// urgency returns the kind of b's news after a change in win. If that is markCold, cold is how many more grains it stays so.
+// urgency returns the kind of b's news after a change in win. For markCold, cold is how many more grains can be spent before
+// the news becomes hot.
 func (b *bucket) urgency(limit int64, win *window) (kind int, cold int64) {
 	if cold = limit*grains/8 - 1 - b.load(win.n); len(win.cells) > 0 || cold < 0 {
 		return markHot, 0

@@ -413,6 +413,7 @@ func (l *Limiter) take(charges []Charge, verdicts []Verdict) Outcome {
 	if len(charges) == 0 {
 		return Admitted
 	}
+	l.ledger.fetchShards(charges)
 	t := l.instant()
 	if !l.ledger.times.Load().allows(t.ms) {
 		l.wakeMark()
@@ -451,6 +452,7 @@ func (l *Limiter) TryTake(charges []Charge, verdicts []Verdict) (outcome Outcome
 		}
 		defer l.deductDebts(charges, verdicts)
 	}
+	l.ledger.fetchShards(charges)
 	t := l.instant()
 	if !l.ledger.times.Load().allows(t.ms) {
 		l.wakeMark()

@@ -1,6 +1,6 @@
 package limiter
 
-import "sync/atomic"
+import "sluice/limiter/prefetch"
 
 // Where a shard keeps its buckets: those in use as structs in slab, the others packed in arena, all named by index. A
 // *bucket is good until its shard's lock is given back: then trim may pack it.
@@ -33,31 +33,50 @@ func (sh *shard) hashAt(e entry) uint64 {
 
 // nearby remembers the buckets that were found last. The way through the index takes three more reads from memory, each of
 // which waits for the one before.
-type nearby struct {
-	fetched int64 // keeps the compiler from dropping reads that only fetch memory
-	hints   [64]hint
-}
+type nearby [64]hint
 
 // hint is only a guess: its structs may hold another bucket or part by now.
 type hint struct {
-	tag    atomic.Uint64 // of the name, so that other names need not read the bucket
+	tag    uint64 // of the name, so that other names need not read the bucket
 	bucket *bucket
 	part   *window // in which the bucket last had headroom; it is fetched together with the bucket
 }
 
-func (n *nearby) hint(id *BucketID) *hint { return &n.hints[int(id[13])%len(n.hints)] }
+func (n *nearby) hint(id *BucketID) *hint { return &n[int(id[13])%len(n)] }
 
-// fetch reads the scattered memory that a decision will need, so that the processor waits for all of it at once.
-func (b *bucket) fetch() int64 {
-	sum := int64(b.rank[0].rank) + b.ask.quietTo
-	for i := max(len(b.wins)-toldParts, 0); i < len(b.wins); i++ {
-		sum += b.wins[i].n
+// fetchShards begins to load what a decision about the charges reads first. It takes no lock.
+func (l *ledger) fetchShards(charges []Charge) {
+	for i := range charges {
+		l.shards[shardOf(&charges[i].Bucket)].fetch(&charges[i].Bucket)
 	}
+}
+
+// fetch begins to load what is read to find a bucket. It needs no lock.
+func (sh *shard) fetch(id *BucketID) {
+	prefetch.Line(&sh.mu)
+	prefetch.Line(&sh.stats)
+	prefetch.Line(sh.near.hint(id))
+}
+
+// fetchParts begins to load b's newest parts.
+func (b *bucket) fetchParts() {
+	prefetch.Line(&b.rank)
+	for i := max(len(b.wins)-toldParts, 0); i < len(b.wins); i++ {
+		prefetch.Line(&b.wins[i])
+	}
+}
+
+// fetch begins to load the scattered memory that the rule will read.
+func (b *bucket) fetch() {
+	b.fetchParts()
+	prefetch.Line(&b.ask)
 	for i := range b.know[:min(len(b.know), 4)] {
 		k := &b.know[i]
-		sum += int64(k.peer) + k.parts[0].used + k.parts[toldParts/2].used + k.parts[toldParts-1].used
+		prefetch.Line(k)
+		for age := 0; age < toldParts; age += 4 {
+			prefetch.Line(&k.parts[age])
+		}
 	}
-	return sum
 }
 
 // get finds a bucket for a caller that may change it; nil for none.
@@ -69,22 +88,23 @@ func (sh *shard) get(id *BucketID) *bucket {
 	return b
 }
 
-// find finds a bucket and unpacks it if need be; nil for none. The caller must keep its headroom true.
+// find finds a bucket and unpacks it if need be; nil for none. A caller that changes the bucket must update or void its headroom.
 func (sh *shard) find(id *BucketID) *bucket {
 	if sh.closed { // the records, which complete what is packed, are no longer mapped
 		return nil
 	}
 	h := sh.near.hint(id)
-	b, tagged := h.bucket, h.tag.Load() == id.low()
+	b, tagged := h.bucket, h.tag == id.low()
 	if tagged && h.part != nil {
-		sh.near.fetched = h.part.used + b.headroom.room + b.headroom.from
+		prefetch.Line(h.part)
+		prefetch.Line(&b.wins)
+		prefetch.Line(&b.headroom.room)
 	}
 	if b == nil || !tagged || !b.live || b.id != *id {
 		if b = sh.getIndexed(id); b == nil {
 			return nil
 		}
-		h.bucket, h.part = b, nil
-		h.tag.Store(id.low())
+		*h = hint{tag: id.low(), bucket: b}
 	}
 	b.recent = true
 	return b

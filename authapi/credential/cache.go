@@ -3,6 +3,9 @@ package credential
 import (
 	"encoding/binary"
 	"sync/atomic"
+	"unsafe"
+
+	"sluice/limiter/prefetch"
 )
 
 // credentialCache remembers valid credentials in a fixed number of slots, without a lock. A reader loads pointers and a writer
@@ -14,7 +17,7 @@ type credentialCache struct {
 
 const (
 	cacheWays = 4
-	// cacheSets times cacheWays credentials are remembered; an entry is some 450 bytes, and 16 for each configured policy
+	// cacheSets times cacheWays credentials are remembered; an entry is some 500 bytes, and 16 for each configured policy
 	// whose bucket the credential alone decides.
 	cacheSets = 1 << 14
 )
@@ -33,7 +36,14 @@ func (cc *credentialCache) set(hash *[32]byte) *cacheSet {
 func (cc *credentialCache) get(hash *[32]byte, live, epoch uint64, nowMillis int64) *Entry {
 	set := cc.set(hash)
 	for i := range set {
-		if e := set[i].Load(); e != nil && e.Hash == *hash {
+		e := set[i].Load()
+		if e == nil {
+			continue
+		}
+		prefetch.Line(&e.Principal)
+		prefetch.Line(&e.Payer)
+		prefetch.Line(&e.Uses)
+		if e.Hash == *hash {
 			e.fetch()
 			if e.live == live && e.Epoch == epoch && nowMillis < e.ValidTo && (e.Principal.Foreign == nil || !e.Principal.Foreign.Withdrawn()) {
 				return e
@@ -44,18 +54,15 @@ func (cc *credentialCache) get(hash *[32]byte, live, epoch uint64, nowMillis int
 	return nil
 }
 
-// fetch reads the scattered memory that a request will need, so that the processor waits for all of it at once.
-//
-//go:noinline
-func (e *Entry) fetch() (sum int) {
-	p := e.Principal
-	if e.Scopes != "" {
-		sum = int(e.Scopes[0]) + int(e.Scopes[len(e.Scopes)-1])
-	}
-	if len(p.Scopes) > 0 {
-		sum += len(p.Scopes[0])
-	}
-	return sum + e.Payer.Fetch() + len(p.Method) + len(p.KeyID) + len(p.TokenID)
+// fetch begins to load the scattered memory that a request will need.
+func (e *Entry) fetch() {
+	prefetch.Line(&e.Principal.Method)
+	prefetch.Line(&e.Principal.OrganizationID)
+	prefetch.Line(&e.Principal.Foreign)
+	prefetch.Line(unsafe.StringData(e.Scopes))
+	e.Payer.Fetch()
+	prefetch.Line(unsafe.StringData(e.Principal.KeyID))
+	prefetch.Line(unsafe.SliceData(e.Principal.Scopes))
 }
 
 // put stores e. It prefers the slot of the same credential, then an empty slot, then one with an outdated entry.

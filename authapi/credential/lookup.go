@@ -27,7 +27,7 @@ type Entry struct {
 	Scopes    string     // joined by spaces, as X-Auth-Scopes shows them
 	Names     *UserNames // JWT: nil unless names are sent to applications
 	Payer     policy.Payer
-	Uses      atomic.Value // of a key: where its uses are noted, so that a request need not search for that
+	Uses      atomic.Value // the key's counter of uses; only package organization reads and writes it
 	fields    *keyFields   // nil for most credentials
 	madeFrom  *[32]byte    // of a key's token: the SHA-256 of the key
 }

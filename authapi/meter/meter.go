@@ -26,6 +26,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/limiter/prefetch"
 	"sluice/raftfsm/state"
 )
 
@@ -60,9 +61,8 @@ type Meter struct {
 type shard struct {
 	mu      sync.Mutex // guards what follows
 	stopped bool
-	fetched uint64 // keeps the compiler from dropping reads that only let the processor wait for several places at once
-	batch   batch  // the shard's part of the open batch
-	used    int    // bytes of its last page
+	batch   batch // the shard's part of the open batch
+	used    int   // bytes of its last page
 	// index holds 32 bits of an entry's hash and its offset; 0 is a free place.
 	index  [indexSets][indexWays]uint64
 	recent [recentSets]recentSet
@@ -90,12 +90,22 @@ func (m *Meter) Count(who Who, outcome int, now time.Time) {
 	seconds := min(max(now.Unix(), 0), lastSecond)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	recent := &s.recent[hash/shards%recentSets]
-	s.fetched = s.index[hash/shards%indexSets][0] + uint64(recent.minute+recent.places[0].counts[0][0])
-	recent.count(&who, uint32(hash>>32), outcome, uint32(seconds/60))
+	s.recent[hash/shards%recentSets].count(&who, uint32(hash>>32), outcome, uint32(seconds/60))
 	if s.stopped || !s.count(m.journal, &who, hash, outcome, seconds) {
 		m.lost.Add(1)
 	}
+}
+
+// Fetch begins to load what [Meter.Count] will read for a subject into the processor's cache.
+func (m *Meter) Fetch(subject string) {
+	hash := maphash.String(m.seed, subject)
+	s := &m.shards[hash%shards]
+	recent := &s.recent[hash/shards%recentSets]
+	prefetch.Line(s)
+	prefetch.Line(&s.index[hash/shards%indexSets])
+	prefetch.Line(recent)
+	prefetch.Line(&recent.places[0])
+	prefetch.Line(&recent.places[0].counts)
 }
 
 // lastSecond is the end of the last day that a row can name.

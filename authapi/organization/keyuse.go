@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/limiter/prefetch"
 	"sluice/raftfsm/state"
 )
 
@@ -36,7 +37,7 @@ const (
 	useShards = 64
 )
 
-// KeyUses collects the uses of API keys on this node. Noting a recently used key takes no lock and allocates nothing.
+// KeyUses collects the uses of API keys on this node. Noting a cached key usually takes no lock, and allocates nothing.
 //
 // Counts are approximate: a crash loses the pending uses, and a write with an unknown outcome is added again. Package
 // meter has the exact counts.
@@ -110,6 +111,14 @@ func (u *KeyUses) Note(key *credential.Entry, from netip.Addr, at time.Time) {
 			shard.pending = append(shard.pending, k)
 			shard.mu.Unlock()
 		}
+	}
+}
+
+// Fetch implements edge.Uses.
+func (u *KeyUses) Fetch(key *credential.Entry) {
+	if k, ok := key.Uses.Load().(*keyUse); ok {
+		prefetch.Line(k)
+		prefetch.Line(&k.low)
 	}
 }
 

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"sluice/limiter"
+	"sluice/limiter/prefetch"
 	"sluice/raftfsm/state"
 )
 
@@ -56,12 +57,14 @@ func (p *Payer) name(limits Limits, subject string) {
 // Named reports whether the buckets have names. They have none while the limiter has not started, and then p must not be cached.
 func (p *Payer) Named() bool { return p.bucket != (limiter.BucketID{}) }
 
-// Fetch brings the payer's limit into the processor's cache. The result means nothing; it keeps the compiler from dropping the reads.
-func (p *Payer) Fetch() int {
-	if p.policy == nil {
-		return 0
+// Fetch begins to load the payer's limit into the processor's cache.
+func (p *Payer) Fetch() {
+	if p.policy != nil {
+		prefetch.Line(&p.policy.Name)
+		prefetch.Line(&p.policy.Rule)
+		prefetch.Line(&p.policy.limit)
+		prefetch.Line(&p.policy.index)
 	}
-	return int(p.policy.Rule.Limit) + p.policy.index + int(p.policy.limit[0]) + len(p.buckets)
 }
 
 // userPolicy returns the limit of a user whose token is for the organization own, and the other policies that count the requests.

@@ -43,7 +43,8 @@ func (r *Scanner) Word(w string) bool {
 	return false
 }
 
-// Whole reads a number. whole reports whether its value is an int64; see [WholeNumber].
+// Whole reads a number. whole reports whether its value is an int64; see [WholeNumber]. ok is false if the text is not a
+// JSON number.
 func (r *Scanner) Whole() (n int64, whole, ok bool) {
 	const safeDigits = 18
 	end := r.At
