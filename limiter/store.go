@@ -10,7 +10,7 @@ const (
 	fullPerShard = 160
 	// trimTries bounds what one call looks at to find one to pack.
 	trimTries = 8
-	// warmSpares is how many unused structs of a shard keep their room for what peers say.
+	// warmSpares is how many unused structs a shard keeps. It keeps those that are reused first.
 	warmSpares = 64
 )
 
@@ -177,16 +177,13 @@ func (sh *shard) alloc() *bucket {
 	return b
 }
 
-// recycle empties a bucket that nothing names any more. What it allocated is kept to reuse.
+// recycle empties a bucket that nothing names any more. What it allocated is kept for the next buckets.
 func (sh *shard) recycle(b *bucket) {
 	i := b.index
 	b.empty()
-	if len(sh.free) >= fullPerShard { // left over from a rush of asks
-		sh.slab[i] = nil
-	}
 	sh.free = append(sh.free, i)
-	if cold := len(sh.free) - 1 - warmSpares; cold >= 0 && sh.slab[sh.free[cold]] != nil {
-		sh.slab[sh.free[cold]].know = nil
+	if cold := len(sh.free) - 1 - warmSpares; cold >= 0 {
+		sh.slab[sh.free[cold]] = nil
 	}
 }
 
