@@ -274,6 +274,7 @@ func BenchmarkMemory(b *testing.B) {
 					f := newFilling(b, buckets, peers)
 					for range windows {
 						f.now.ms += 60_000
+						f.l.allow(f.now)
 						f.spend(b, buckets)
 						f.hear(buckets)
 					}
