@@ -25,7 +25,8 @@ type lull struct {
 	leads    atomic.Bool
 	roused   atomic.Int32 // callers that wait for a sender
 	changed  gate.Broadcast
-	beats    sync.Map // raft.ServerID to the channel that says when the next heartbeat is due
+	role     gate.Broadcast // leads has changed
+	beats    sync.Map       // raft.ServerID to the channel that says when the next heartbeat is due
 }
 
 // noteAppend ends all rests: the log now ends at index.
@@ -38,6 +39,7 @@ func (l *lull) noteAppend(index uint64) {
 func (l *lull) noteRole(leads bool) {
 	if l.leads.Swap(leads) != leads {
 		l.beats.Clear()
+		l.role.Signal()
 		l.changed.Signal()
 	}
 }
@@ -79,9 +81,9 @@ func isHeartbeat(args *raft.AppendEntriesRequest) bool {
 
 // beat sends a heartbeat when the clock next reaches a multiple of every, counted from the previous heartbeat to that follower.
 // Raft picks a random moment for each follower, and each would wake the leader separately. A first heartbeat, a retry and a late
-// one are sent at once. A new entry or role also ends the wait.
+// one are sent at once. A new role also ends the wait.
 func (l *lull) beat(to raft.ServerID, every time.Duration, send func() error) error {
-	changed := l.changed.Wait()
+	changed := l.role.Wait()
 	if due, ok := l.beats.LoadAndDelete(to); ok && l.leads.Load() {
 		select {
 		case <-due.(<-chan time.Time):
@@ -94,4 +96,23 @@ func (l *lull) beat(to raft.ServerID, every time.Duration, send func() error) er
 		l.beats.Store(to, next)
 	}
 	return err
+}
+
+// prompt calls ask at each heartbeat's moment while this node leads, until stop is closed. ask makes Raft begin its next
+// heartbeats at once, and these then wait in beat. Otherwise Raft first sleeps for a random time, whose end wakes the process.
+func (l *lull) prompt(every time.Duration, ask func(), stop <-chan struct{}) {
+	for {
+		changed := l.role.Wait()
+		var due <-chan time.Time
+		if l.leads.Load() {
+			due = quiet.Next(every)
+		}
+		select {
+		case <-due:
+			ask()
+		case <-changed:
+		case <-stop:
+			return
+		}
+	}
 }

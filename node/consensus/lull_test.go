@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"io"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -88,4 +89,40 @@ func TestLull_HeartbeatsShareTheirMoments(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestLull_PromptsOnlyWhileItLeads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, began, stop := new(lull), time.Now(), make(chan struct{})
+		time.AfterFunc(1100*time.Millisecond, func() { l.noteRole(true) })
+		time.AfterFunc(1300*time.Millisecond, func() { l.noteAppend(8) })
+		time.AfterFunc(1800*time.Millisecond, func() { l.noteRole(false) })
+		time.AfterFunc(time.Minute, func() { close(stop) })
+		var asked []int64
+		l.prompt(250*time.Millisecond, func() { asked = append(asked, time.Since(began).Milliseconds()) }, stop)
+		if want := []int64{1250, 1500, 1750}; !slices.Equal(asked, want) {
+			t.Errorf("asked at %v ms, want %v", asked, want)
+		}
+	})
+}
+
+func TestLull_OnlyANewRoleHurriesAHeartbeat(t *testing.T) {
+	for want, event := range map[time.Duration]func(*lull){
+		250 * time.Millisecond: func(l *lull) { l.noteAppend(8) },
+		10 * time.Millisecond:  func(l *lull) { l.noteRole(false) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			l, began := new(lull), time.Now()
+			l.noteRole(true)
+			time.AfterFunc(10*time.Millisecond, func() { event(l) })
+			for range 2 {
+				if err := l.beat("follower", 250*time.Millisecond, func() error { return nil }); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if sent := time.Since(began); sent != want {
+				t.Errorf("the second heartbeat was sent after %v, want %v", sent, want)
+			}
+		})
+	}
 }
