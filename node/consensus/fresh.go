@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/quiet"
 	"sluice/node/gate"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
@@ -176,7 +177,7 @@ func (f *Freshness) Run(ctx context.Context) {
 			pause = 0 // it has taken its time already
 		}
 		select {
-		case <-time.After(pause):
+		case <-quiet.About(pause):
 		case <-ctx.Done():
 			return
 		}
@@ -200,7 +201,7 @@ type Barriers struct {
 	mu       sync.Mutex
 	waiting  []*barrierWaiter
 	rejected uint64
-	wake     chan struct{} // buffered 1: a waiter came
+	wake     chan struct{} // buffered 1: the waiters have changed
 }
 
 type barrierWaiter struct {
@@ -231,15 +232,20 @@ func (b *Barriers) ask(ctx context.Context, patience time.Duration) (uint64, err
 	}
 	b.waiting = append(b.waiting, w)
 	b.mu.Unlock()
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
+	b.stir()
 	select {
 	case a := <-w.done:
 		return a.index, a.err
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
+	}
+}
+
+// stir makes Run look at the waiters again.
+func (b *Barriers) stir() {
+	select {
+	case b.wake <- struct{}{}:
+	default:
 	}
 }
 
@@ -254,7 +260,9 @@ func (b *Barriers) take() []*barrierWaiter {
 
 // Commit proposes cmd and answers all current waiters with its index.
 func (b *Barriers) Commit(ctx context.Context, cmd state.Command) (state.Result, error) {
-	return b.commitFor(ctx, cmd, b.take())
+	served := b.take()
+	b.stir() // or the end of their patience would wake the process
+	return b.commitFor(ctx, cmd, served)
 }
 
 func (b *Barriers) commitFor(ctx context.Context, cmd state.Command, served []*barrierWaiter) (state.Result, error) {
