@@ -304,14 +304,12 @@ func (l *Limiter) raiseMark() error {
 // keepMark is the goroutine that raises the mark, and forgets what has ended; Close ends it.
 func (l *Limiter) keepMark() {
 	defer l.done.Done()
-	ticker := time.NewTicker(markEvery)
-	defer ticker.Stop()
 	failing := false
 	for {
 		select {
 		case <-l.stop:
 			return
-		case <-ticker.C:
+		case <-time.After(untilMultiple(markEvery)):
 		case <-l.kick: // the clock ran past the mark, or jumped
 		}
 		err := l.raiseMark()

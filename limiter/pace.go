@@ -62,8 +62,7 @@ func (l *Limiter) rest(every time.Duration) {
 	timer := stoppedTimer()
 	defer timer.Stop()
 	for !l.pace.stirred.Load() {
-		now := time.Now()
-		timer.Reset(now.Truncate(every).Add(every).Sub(now))
+		timer.Reset(untilMultiple(every))
 		select {
 		case <-l.stop:
 			return
@@ -76,6 +75,12 @@ func (l *Limiter) rest(every time.Duration) {
 			}
 		}
 	}
+}
+
+// untilMultiple is the time until the clock next reaches a multiple of every.
+func untilMultiple(every time.Duration) time.Duration {
+	now := time.Now()
+	return now.Truncate(every).Add(every).Sub(now)
 }
 
 // tidy sweeps for so many gossip intervals. It reports whether the next interval has work even if nothing stirs the limiter.
