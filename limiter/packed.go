@@ -15,7 +15,8 @@ import "encoding/binary"
 //	part      units used <<1, if it follows the part before and has nothing else to say; otherwise flags <<1 | 1 · its number less
 //	          that of the part before · used · slot, given, received, refusal, number of cells and cells as the flags want them
 //	cell      peer<<3 | kind<<1 | out · after (1) of a grant · incarnation · value
-//	peer      its number<<3 | flags · part number, limit, denials as the flags want them · incarnation · sequence · counts (wire.go)
+//	peer      its number<<4 | flags · part number, limit, denials as the flags want them · incarnation · sequence · counts (wire.go) ·
+//	          with knowDense, the units used, which the counts then leave out (packed_dense.go)
 //
 // TestMemory_PerBucket_Long measures the sizes. Once memory is warm, packing and unpacking allocate nothing.
 const (
@@ -36,6 +37,7 @@ const (
 	knowPart   = 1 << 0 // not the part named before
 	knowLimit  = 1 << 1 // not the bucket's limit
 	knowDenied = 1 << 2
+	knowDense  = 1 << 3
 
 	// maxPacked bounds counts, so that every one has a bit to spare.
 	maxPacked = int64(1) << 60
@@ -168,7 +170,9 @@ func btou(b bool) byte {
 }
 
 func appendKnown(p []byte, k *known, limit, before int64) []byte {
-	p = binary.AppendUvarint(p, uint64(k.peer)<<3|bit(k.n != before, knowPart)|bit(k.limit != limit, knowLimit)|bit(k.denied != 0, knowDenied))
+	width := k.denseWidth()
+	flags := bit(k.n != before, knowPart) | bit(k.limit != limit, knowLimit) | bit(k.denied != 0, knowDenied) | bit(width != 0, knowDense)
+	p = binary.AppendUvarint(p, uint64(k.peer)<<4|flags)
 	if k.n != before {
 		p = binary.AppendVarint(p, k.n-before)
 	}
@@ -178,7 +182,10 @@ func appendKnown(p []byte, k *known, limit, before int64) []byte {
 	if k.denied != 0 {
 		p = binary.AppendVarint(append(p, k.denied), k.askPart-k.n)
 	}
-	return appendCounts(binary.AppendUvarint(binary.AppendUvarint(p, k.inc), k.seq), &k.counters)
+	if p = binary.AppendUvarint(binary.AppendUvarint(p, k.inc), k.seq); width != 0 {
+		return appendDense(p, &k.counters, width)
+	}
+	return appendCounts(p, &k.counters)
 }
 
 // unpacker reads what appendPacked wrote.
@@ -311,7 +318,7 @@ func unpackWindow(u *unpacker, b *bucket, w *window, main int32, before int64) {
 
 func unpackKnown(u *unpacker, k *known, limit, before int64) {
 	head := u.uvarint()
-	k.peer, k.n, k.limit = uint16(head>>3), before, limit
+	k.peer, k.n, k.limit = uint16(head>>4), before, limit
 	if head&knowPart != 0 {
 		k.n += u.varint()
 	}
@@ -324,5 +331,7 @@ func unpackKnown(u *unpacker, k *known, limit, before int64) {
 	k.inc, k.seq = u.uvarint(), u.uvarint()
 	r := reader{b: u.p}
 	r.counts(&k.counters)
-	u.p = r.b
+	if u.p = r.b; head&knowDense != 0 {
+		u.dense(&k.counters)
+	}
 }
