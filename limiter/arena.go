@@ -149,6 +149,29 @@ func (a *arena) release(at block) {
 	}
 }
 
+// gather moves a block to a page that is at least as full, and returns its new name, or 0 if it stays. Otherwise a few blocks
+// would keep their pages after the others have grown or gone.
+func (a *arena) gather(at block) block {
+	n := uint16(at >> 8)
+	p := a.pages[n]
+	first := a.avail[p.class]
+	if !p.listed || first == n {
+		return 0
+	}
+	if a.pages[first].used < p.used {
+		a.unlist(n)
+		a.list(n) // it is filled next
+		return 0
+	}
+	to := a.alloc(int(blockSizes[p.class]))
+	copy(a.bytes(to), a.bytes(at))
+	if kind := a.unmark(at); kind >= 0 {
+		a.mark(to, kind)
+	}
+	a.release(at)
+	return to
+}
+
 func (a *arena) bytes(at block) []byte {
 	p := a.pages[at>>8]
 	size := int(blockSizes[p.class])

@@ -147,11 +147,19 @@ func heapBytes() uint64 {
 	return m.HeapAlloc
 }
 
-// footprint is what a live bucket takes, once everything is packed: on the heap, which was at before, with all that
+// sweep does what a node does in about a minute.
+func (f *filling) sweep() {
+	for i := range f.l.shards {
+		f.l.sweepShard(&f.l.shards[i], f.l.shards[i].live)
+	}
+}
+
+// footprint is what a live bucket takes, once everything is packed and swept: on the heap, which was at before, with all that
 // finds it, and of the mapped file.
 func (f *filling) footprint(tb testing.TB, before uint64, buckets int) (heap, mapped float64) {
 	tb.Helper()
 	f.rest()
+	f.sweep()
 	live, full := f.live()
 	if live != buckets || full != 0 {
 		tb.Fatalf("%d buckets live, %d of them not packed; want %d, 0", live, full, buckets)
@@ -242,8 +250,8 @@ func TestMemory_PerBusyBucket(t *testing.T) {
 		}
 	}
 	t.Logf("%d bytes for each packed bucket", packed/buckets)
-	if slots, _ := f.l.records.usage(); slots != buckets || packed > 88*buckets {
-		t.Errorf("%d buckets take %d records and %d bytes each, want one record and at most 88", buckets, slots, packed/buckets)
+	if slots, _ := f.l.records.usage(); slots != buckets || packed > 64*buckets {
+		t.Errorf("%d buckets take %d records and %d bytes each, want one record and at most 64", buckets, slots, packed/buckets)
 	}
 }
 

@@ -325,7 +325,7 @@ func (b *bucket) audited() (count int) {
 }
 
 // sweepPacked looks at up to n packed buckets, drops windows that are gone and forgets buckets with nothing left to
-// remember.
+// remember. It moves the others together.
 func (l *ledger) sweepPacked(sh *shard, n int) {
 	for ; n > 0; n-- {
 		at := sh.arena.next(sh.sweepBlock)
@@ -340,6 +340,9 @@ func (l *ledger) sweepPacked(sh *shard, n int) {
 		l.dropWindows(b)
 		idle := l.idle(sh, b)
 		if !idle && len(b.wins) == had && b.audited() == audited && b.loans() == lent {
+			if to := sh.arena.gather(at); to != 0 {
+				sh.index.change(b.id.hash(), at, to)
+			}
 			continue
 		}
 		// Its record may be another's from here on: nothing may read the old block.

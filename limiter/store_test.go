@@ -255,6 +255,12 @@ func TestPacked_RoundTrip(t *testing.T) {
 				used := whole(grain() >> 5)
 				k.set(rng.Int64N(toldParts), used, used-rng.Int64N(2)*whole(grain()>>5))
 			}
+			if most := int64(2) << rng.IntN(9); rng.IntN(3) == 0 { // a little in many parts
+				for age := range rng.Int64N(toldParts + 1) {
+					used := rng.Int64N(most) * grains
+					k.set(age, used, used+rng.Int64N(2)*(rng.Int64N(9)-4)*grains)
+				}
+			}
 			if rng.IntN(2) == 0 {
 				k.limit = b.limit
 			}
@@ -454,6 +460,43 @@ func TestPacked_KnowsEveryField(t *testing.T) {
 		}
 		if got := strings.Join(fields, " "); got != c.want {
 			t.Errorf("%s has the fields %q, its packed form knows of %q", kind, got, c.want)
+		}
+	}
+}
+
+// Buckets that outgrow their blocks leave pages with a few blocks behind. One sweep gives these back, and loses no bucket and no news.
+func TestSweep_MovesPackedBucketsTogether(t *testing.T) {
+	t.Parallel()
+	const buckets = 20_000
+	f := newFilling(t, buckets*shardCount, 0)
+	sh := &f.l.shards[0]
+	name := func(i int) *BucketID {
+		id := f.id(i)
+		return &id
+	}
+	for i := range buckets {
+		b := sh.add(name(i), 60_000, FixedWindow)
+		b.limit, b.learn(1).n = int64(i), b.grid().at(f.now.ms)
+		if i%20 == 0 {
+			sh.list(b, markCold)
+		}
+		f.l.pack(sh, b, 0)
+	}
+	for i := range buckets {
+		if i%10 != 0 {
+			sh.drop(sh.get(name(i)))
+		}
+	}
+	f.l.advance(sh, f.now.ms)
+	pages := func() int { return len(sh.arena.pages) - 1 - len(sh.arena.holes) }
+	before := pages()
+	f.l.sweepShard(sh, sh.live)
+	if pages() > before/8 {
+		t.Errorf("a tenth of the buckets takes %d of %d pages", pages(), before)
+	}
+	for i := 0; i < buckets; i += 10 {
+		if b := sh.get(name(i)); b == nil || b.limit != int64(i) || b.dirty != (i%20 == 0) {
+			t.Fatalf("bucket %d after the sweep: %+v", i, b)
 		}
 	}
 }
