@@ -55,11 +55,13 @@ type transfer struct {
 }
 
 // Read implements net.Conn.
-func (s *socket) Read(p []byte) (int, error) {
+func (s *socket) Read(p []byte) (int, error) { return s.read(&s.in, p) }
+
+func (s *socket) read(t *transfer, p []byte) (int, error) {
 	if len(p) == 0 {
 		return s.Conn.Read(p)
 	}
-	n, err := s.run(&s.in, p)
+	n, err := s.run(t, p)
 	if n == 0 && err == nil {
 		return 0, io.EOF
 	}
