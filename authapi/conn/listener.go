@@ -107,6 +107,7 @@ type conn struct {
 	batch            quiet.Batch
 	reading, writing deadline
 	unasked          atomic.Int32 // see UnaskedBody
+	between          between
 }
 
 // proxyHeaderRoom is enough for any header of version 1; version 2 is read in pieces.
@@ -181,9 +182,16 @@ func (c *conn) read(p []byte) (int, error) {
 		c.unasked.Store(bodyLeft)
 		return 0, fasthttp.ErrBodyTooLarge
 	}
-	n, err := c.batch.Read(c.stream, p)
+	from := io.Reader(c.stream)
+	if c.between.open {
+		from = c.between.sieve
+	}
+	n, err := c.batch.Read(from, p)
 	for err != nil && n == 0 && c.reading.extended(err, c.Conn.SetReadDeadline) {
-		n, err = c.stream.Read(p)
+		n, err = from.Read(p)
+	}
+	if c.between.over {
+		return 0, io.EOF
 	}
 	return n, err
 }
@@ -251,6 +259,9 @@ func (c *conn) RemoteAddr() net.Addr {
 
 // Close implements net.Conn.
 func (c *conn) Close() error {
+	if c.between.postponeClose() {
+		return nil
+	}
 	ad := c.ad
 	ad.mu.Lock()
 	first := !c.closed

@@ -104,6 +104,8 @@ type Edge struct {
 	requests *traffic.Counters
 	refused  *refusal.Memory
 	console  router.Tree[Route]
+
+	leanPaths []string // the patterns of the Lean routes
 }
 
 // New returns the Edge for cfg. It starts no goroutines.
@@ -130,6 +132,9 @@ func (e *Edge) Mount(routes []Route) {
 		r := &routes[i]
 		r.stats = e.requests.Route(r.Pattern, r.Method, groupOf(r))
 		e.routes.Add(r.Method, r.Pattern, r)
+		if r.Lean {
+			e.leanPaths = append(e.leanPaths, r.Pattern)
+		}
 	}
 }
 
