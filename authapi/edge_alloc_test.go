@@ -5,9 +5,11 @@ package authapi_test
 import (
 	"bytes"
 	"context"
+	"net"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"sluice/authapi"
 	"sluice/raftfsm/state"
@@ -154,6 +156,33 @@ func TestCheck_AllocatesNothing(t *testing.T) {
 		if err := srv.Shutdown(t.Context()); err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+// The tests above call the handler. This one includes the connection and the HTTP library.
+func TestCheck_AllocatesNothingOnAKeptConnection(t *testing.T) {
+	e := newEdge(t, func(c *authapi.Config) { c.Limit.APIKey, c.Limits = rule(1e12), realLimits(t, c.Clock) })
+	conn, err := net.Dial("tcp", e.addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if err := conn.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
+		t.Fatal(err)
+	}
+	body := `{"key":"k","limit":1000000000000,"window_seconds":60}`
+	request := []byte("POST /api/v1/limits/check HTTP/1.1\r\nHost: a\r\nX-API-Key: " + e.key(nil, "limits:check") +
+		"\r\nContent-Type: application/json\r\nContent-Length: " + strconv.Itoa(len(body)) + "\r\n\r\n" + body)
+	answer := make([]byte, 4096)
+	if n := testing.AllocsPerRun(1000, func() {
+		if _, err := conn.Write(request); err != nil {
+			t.Fatal(err)
+		}
+		if n, err := conn.Read(answer); err != nil || !bytes.Contains(answer[:n], []byte(`"allowed":true`)) {
+			t.Fatalf("%s; %v", answer[:n], err)
+		}
+	}); n != 0 {
+		t.Errorf("%v allocations a request, want none", n)
 	}
 }
 

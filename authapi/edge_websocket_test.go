@@ -416,3 +416,24 @@ func TestWebSocket_EarlyBytes(t *testing.T) {
 		t.Errorf("the upstream heard %q", got)
 	}
 }
+
+// On other hosts than the API's, the path of a check belongs to the gateway, also on a connection that was used before.
+func TestWebSocket_AtThePathOfACheck(t *testing.T) {
+	t.Parallel()
+	e, _ := newSocketRoute(t, func(c *authapi.Config, r *authapi.Route) { c.APIHosts, r.PathPrefix = []string{"auth.example"}, "/" })
+	e.http.Timeout = 0
+	// net/http keeps the connections of handshakes apart from all others.
+	e.want(e.do("GET", "/livez", "", "Connection", "Upgrade", "Upgrade", "websocket"), 200, "")
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	conn, _, err := websocket.Dial(ctx, "ws://"+e.addr+"/v1/GetRateLimits", &websocket.DialOptions{
+		HTTPClient: e.http, HTTPHeader: http.Header{"X-API-Key": {e.key(nil, "events:read")}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.CloseNow()
+	if err := echo(t, conn, "hello"); err != nil {
+		t.Error(err)
+	}
+}
