@@ -34,6 +34,7 @@
 //
 // Bodies arrive as streams. So the gateway can pass gigabytes, and other routes refuse more than 64 KiB without reading it.
 // Deadlines are contexts ([Call.Context]), because fasthttp's TimeoutHandler leaves the handler running.
+// Most checks are answered outside the library's loop (shortcut.go).
 package edge
 
 import (

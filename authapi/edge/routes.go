@@ -55,7 +55,8 @@ type Route struct {
 	verify dialect
 	// OAuth marks an OAuth endpoint. Its problems also have OAuth's `error` member.
 	OAuth bool
-	// Lean marks a handler that does not use RequestID, ClientIP or Param. That saves their allocations.
+	// Lean marks a handler that does not use RequestID, ClientIP or Param. That saves their allocations. It may run on a
+	// [conn.Shortcut], so it must not use the connection.
 	Lean bool
 	// Foreign also admits tokens of other issuers that have Scope. Their Principal has no ids.
 	Foreign bool

@@ -2,7 +2,7 @@
 //
 // Waking a sleeping Go process takes more processor time than most periodic work does. So loops wait for [Next] instead of
 // keeping a ticker each, and connections that carry many small messages are wrapped with [Conn]. Under load, [Batch] lets answers
-// share their wake-ups. docs/performance.md has the figures.
+// share their wake-ups, and [Sift] saves a system call. docs/performance.md has the figures.
 package quiet
 
 import "time"
