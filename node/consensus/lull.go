@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,6 +23,7 @@ const maxLull = 2 * time.Second
 // safety does not depend on it.
 type lull struct {
 	appended atomic.Uint64 // index of the last entry that was appended to the log
+	term     atomic.Uint64 // the newest in which this node has sent a call
 	leads    atomic.Bool
 	roused   atomic.Int32 // callers that wait for a sender
 	changed  gate.Broadcast
@@ -115,4 +117,19 @@ func (l *lull) prompt(every time.Duration, ask func(), stop <-chan struct{}) {
 			return
 		}
 	}
+}
+
+var errOldTerm = errors.New("the call is of an earlier term")
+
+// inTerm makes a call, and fails it if this node has begun to lead in a later term meanwhile. Raft would count the late refusal
+// against a question of prompt from the old term, and step down in the new one.
+func (l *lull) inTerm(term uint64, call func() error) error {
+	for newest := l.term.Load(); newest < term && !l.term.CompareAndSwap(newest, term); {
+		newest = l.term.Load()
+	}
+	err := call()
+	if err == nil && term < l.term.Load() {
+		return errOldTerm
+	}
+	return err
 }

@@ -40,7 +40,9 @@ func shorten(args *raft.AppendEntriesRequest) {
 // AppendEntries implements raft.Transport.
 func (t raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	shorten(args)
-	send := func() error { return t.NetworkTransport.AppendEntries(id, target, args, resp) }
+	send := func() error {
+		return t.lull.inTerm(args.Term, func() error { return t.NetworkTransport.AppendEntries(id, target, args, resp) })
+	}
 	if !isHeartbeat(args) {
 		return send()
 	}
@@ -57,7 +59,7 @@ func (t raftTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddre
 	if err := t.room(string(id), args.Size); err != nil {
 		return err
 	}
-	return t.NetworkTransport.InstallSnapshot(id, target, args, resp, data)
+	return t.lull.inTerm(args.Term, func() error { return t.NetworkTransport.InstallSnapshot(id, target, args, resp, data) })
 }
 
 var (
