@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"sluice/authapi/authtest/idp"
+	"sluice/cmd/sluice/sluicetest"
 )
 
 // refusalWalk walks what the operations answer when a limit is used up, and when the node cannot decide.
@@ -281,12 +282,16 @@ func (w *refusalWalk) cutOff(survivor int) {
 		}
 	}
 	w.t.Cleanup(resume) // also where the test ends early
+	// This answer needs the leader's confirmation, so the node's state is fresh when the others stop.
+	w.do(call{op: opMe, key: knownToNobody, code: "invalid_credential"}, 401)
+	paused := time.Now()
 	for node := range w.c.urls {
 		if node+1 != survivor {
-			w.c.signal(w.t, node+1, syscall.SIGSTOP)
+			if err := sluicetest.Pause(w.c.pid(w.t, node+1)); err != nil {
+				w.t.Fatal(err)
+			}
 		}
 	}
-	paused := time.Now()
 	write := request{method: "POST", path: "/api/v1/organizations", token: a.token, address: newAddress(), body: object{"name": "Once"},
 		header: map[string]string{"Idempotency-Key": unique("once")}}
 	written := make(chan response, 1)
@@ -299,7 +304,7 @@ func (w *refusalWalk) cutOff(survivor int) {
 	}()
 	// Unknown here, and nobody there to ask: that is no 401.
 	w.do(call{op: opMe, key: knownToNobody, code: "cluster_unavailable"}, 503)
-	// Less than auth.max_staleness: the last probe may be half a second old, and a slow machine be late itself.
+	// Well below auth.max_staleness, because a slow machine may be late.
 	reading, stop := context.WithDeadline(w.t.Context(), paused.Add(3*time.Second))
 	defer stop()
 	keepReading(reading, w.t, base, byKey)

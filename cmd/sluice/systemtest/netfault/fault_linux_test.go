@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"sluice/cmd/sluice/sluicetest"
 )
 
 // What is promised.
@@ -63,7 +65,9 @@ func pauseNode(pick func(leader int) int) (inject func(*testing.T, *cluster, int
 	var node int
 	return func(t *testing.T, c *cluster, leader int) []int {
 			node = pick(leader)
-			c.signal(t, node, syscall.SIGSTOP)
+			if err := sluicetest.Pause(c.running[node].cmd.Process.Pid); err != nil {
+				t.Fatal(err)
+			}
 			return []int{node}
 		}, func(t *testing.T, c *cluster) {
 			c.signal(t, node, syscall.SIGCONT)
