@@ -35,7 +35,10 @@ func registerAll(t *testing.T, n *node.Node, count int) {
 // start: Raft would refuse all that comes after the snapshot.
 func TestFollow_AfterLogOfItsOwn_Long(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(frequentSnapshots))
+	var logs [3]node.LogStore
+	c := nodetest.Start(t, 3, nodetest.WithConfig(frequentSnapshots), nodetest.WithOptions(func(i int) []node.Option {
+		return []node.Option{node.WithLogStore(func(log node.LogStore) node.LogStore { logs[i] = log; return log })}
+	}))
 	late := c.Followers()[0]
 	c.Stop(late)
 	log, err := logstore.Open(logstore.Config{Path: filepath.Join(c.Members[late].Dir, "raft", "log.db"), Logger: slog.New(slog.DiscardHandler)})
@@ -66,7 +69,19 @@ func TestFollow_AfterLogOfItsOwn_Long(t *testing.T) {
 	}
 	leader := c.Members[c.Leader()].Node
 	registerAll(t, leader, 100)
-	waitSnapshot(t, c, c.Leader())
+	// A snapshot's file is not enough: Raft drops the entries afterwards, and would send them until then.
+	recent := leader.AppliedIndex() - 50
+	nodetest.WaitFor(t, "the others to drop their old entries", func() error {
+		for i, log := range logs {
+			if i == late {
+				continue
+			}
+			if first, err := log.FirstIndex(); err != nil || first < recent {
+				return errors.Join(fmt.Errorf("the log of node %d begins at %d, before %d", i, first, recent), err)
+			}
+		}
+		return nil
+	})
 
 	if err := ended(t, c.Start(late)); err == nil || !strings.Contains(err.Error(), "has to start again to follow") {
 		t.Fatalf("the late node: %v", err)
