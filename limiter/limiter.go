@@ -305,13 +305,8 @@ func (l *Limiter) raiseMark() error {
 func (l *Limiter) keepMark() {
 	defer l.done.Done()
 	failing := false
-	for {
-		select {
-		case <-l.stop:
-			return
-		case <-time.After(untilMultiple(markEvery)):
-		case <-l.kick: // the clock ran past the mark, or jumped
-		}
+	// A kick means that the clock ran past the mark, or jumped.
+	repeat(markEvery, l.kick, l.stop, func() {
 		err := l.raiseMark()
 		if (err != nil) != failing {
 			failing = err != nil
@@ -322,7 +317,7 @@ func (l *Limiter) keepMark() {
 				l.log.Info("mark is raised again")
 			}
 		}
-	}
+	})
 }
 
 func (l *Limiter) gossip() {

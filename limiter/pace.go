@@ -83,6 +83,23 @@ func untilMultiple(every time.Duration) time.Duration {
 	return now.Truncate(every).Add(every).Sub(now)
 }
 
+// repeat calls work at each multiple of every and at each kick, until stop is closed. If work runs past a multiple, the next call
+// follows at once.
+func repeat(every time.Duration, kick, stop <-chan struct{}, work func()) {
+	due := time.NewTimer(untilMultiple(every))
+	defer due.Stop()
+	for {
+		select {
+		case <-stop:
+			return
+		case <-due.C:
+		case <-kick:
+		}
+		due.Reset(untilMultiple(every))
+		work()
+	}
+}
+
 // tidy sweeps for so many gossip intervals. It reports whether the next interval has work even if nothing stirs the limiter.
 func (l *Limiter) tidy(intervals int) (busy bool) {
 	return l.sweep(intervals) || !l.ledger.steady(l.instant())

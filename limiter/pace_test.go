@@ -1,6 +1,7 @@
 package limiter
 
 import (
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -61,6 +62,24 @@ func TestLimiter_RestDelaysNoNews(t *testing.T) {
 					t.Fatalf("bucket %d, step %d: %d remain, but after an interval another node says %d", i, step, here, there)
 				}
 			}
+		}
+	})
+}
+
+// The mark would lapse on a slow disk if the next write waited for another multiple.
+func TestRepeat_CatchesUpAfterSlowWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start, stop := time.Now(), make(chan struct{})
+		takes := []time.Duration{100, 4100, 100, 2100, 1500, 0}
+		var began []int64
+		repeat(2*time.Second, nil, stop, func() {
+			began = append(began, time.Since(start).Milliseconds())
+			if time.Sleep(takes[len(began)-1] * time.Millisecond); len(began) == len(takes) {
+				close(stop)
+			}
+		})
+		if want := []int64{2000, 4000, 8100, 10_000, 12_100, 14_000}; !slices.Equal(began, want) {
+			t.Errorf("work began after %v ms, want %v", began, want)
 		}
 	})
 }
