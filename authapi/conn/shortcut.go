@@ -22,7 +22,8 @@ import (
 // connections. It also saves a read, and the allocation of a body stream.
 //
 // It takes a GET or POST of HTTP/1.1 only if one read has brought all of it and nothing else. Anything else reaches the server
-// untouched, so only the server reports broken requests. TLS connections have no shortcut.
+// untouched, so only the server reports broken requests. TLS connections have no shortcut. Taken requests do not join a
+// [quiet.Batch].
 type Shortcut struct {
 	// Path reports whether a request for this path, as it was sent, may be taken. It runs before the request is parsed.
 	Path func(path []byte) bool
@@ -134,7 +135,8 @@ func (d *desk) read(piece []byte, maxBody int) bool {
 	if h.Read(d.in) != nil || !h.IsHTTP11() || !h.IsGet() && !h.IsPost() || h.ConnectionClose() || req.MayContinue() {
 		return false
 	}
-	const chunked = -1 // other negative lengths mean that there is no body
+	// fasthttp reports the length -1 for a chunked body, and -2 for a request without a length, which has no body.
+	const chunked = -1
 	length := h.ContentLength()
 	return length != chunked && max(length, 0) == d.in.Buffered()+d.piece.Len() && req.ContinueReadBody(d.in, maxBody, false) == nil
 }

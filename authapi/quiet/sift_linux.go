@@ -13,8 +13,8 @@ import (
 // sieve is Sift for a socket.
 //
 // Go's poller forgets earlier events when a read begins, so every read must try the socket first. A sieve stays within one
-// read, where no event is lost. It may therefore wait at once if the kernel says that nothing is left (TCP_INQ). A short piece
-// would not prove that: the end of the stream can arrive in the same event as the last bytes.
+// read, where no event is lost. If the kernel reports an empty socket (TCP_INQ), the sieve waits for the next event without
+// another try. A short piece does not prove that the socket is empty: the end of the stream can arrive with the last bytes.
 type sieve struct {
 	socket *socket
 	take   func([]byte) bool
