@@ -232,7 +232,8 @@ func suffer(t *testing.T, c *cluster, a account, f fault) {
 		return &revocation{key: key, bucket: &bucket{name: "victim", key: key.secret, limit: 1_000_000, window: time.Minute}}
 	}
 	during, after := newVictim(), newVictim()
-	s := startSpray(t, append(buckets, during.bucket, after.bucket)...)
+	good := newVictim().bucket // never revoked, so it is watched beyond the moment at which the last node gets ready
+	s := startSpray(t, append(buckets, during.bucket, after.bucket, good)...)
 
 	suspects := f.inject(t, c, leader)
 	faulty := time.Now()
@@ -275,7 +276,7 @@ func suffer(t *testing.T, c *cluster, a account, f fault) {
 	checkRevoked(t, answers, after, func(int) time.Duration { return holdsConnected }, paused)
 	for node := range hurt {
 		if f.alone || f.pause {
-			checkFresh(t, answers, after.bucket, node, f, faulty, healed)
+			checkFresh(t, answers, good, node, f, faulty, healed)
 		}
 	}
 	c.audited(t, false)
