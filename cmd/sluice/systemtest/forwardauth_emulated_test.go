@@ -54,6 +54,7 @@ func startBalancer(t *testing.T, nodes []string, path string, interval, timeout 
 	t.Helper()
 	b := &balancer{nodes: nodes, fit: make([]atomic.Bool, len(nodes)), http: &http.Transport{
 		MaxIdleConnsPerHost: 64, DialContext: (&net.Dialer{Timeout: 500 * time.Millisecond}).DialContext, ResponseHeaderTimeout: 2 * time.Second,
+		IdleConnTimeout: spareIdle,
 	}}
 	checker := &http.Client{Timeout: timeout}
 	check := func() {
