@@ -160,7 +160,7 @@ linters:
           list-mode: strict
           files: ["**/authapi/edge/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/console$, sluice/authapi/credential$,
-            sluice/authapi/issuer$, sluice/authapi/meter$, sluice/authapi/policy$, sluice/authapi/refusal$,
+            sluice/authapi/identity$, sluice/authapi/issuer$, sluice/authapi/meter$, sluice/authapi/policy$, sluice/authapi/refusal$,
             sluice/authapi/router$, sluice/authapi/traffic$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm/state$,
             github.com/valyala/fasthttp, go.opentelemetry.io/otel]
         room-authapi-gateway:
@@ -192,6 +192,10 @@ linters:
           files: ["**/authapi/idempotency/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/edge$, sluice/authapi/web$,
             sluice/raftfsm/state$, golang.org/x/crypto]
+        room-authapi-identity:
+          list-mode: strict
+          files: ["**/authapi/identity/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/web$]
         room-authapi-issuer:
           list-mode: strict
           files: ["**/authapi/issuer/*.go", "!$test"]

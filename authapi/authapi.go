@@ -25,6 +25,7 @@
 //   - [idempotency]: repeating a request without repeating its effect
 //   - [edge]: who asks, what it costs, and whether the request may continue
 //   - [credential]: how tokens and keys are made, checked and cached
+//   - [identity]: the names of the headers that tell applications who the caller is
 //   - [issuer]: checking the tokens of other issuers
 //   - [cluster]: the replicated state as handlers use it
 //   - [policy]: the routes and limits in force
@@ -59,6 +60,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/gateway"
+	"sluice/authapi/identity"
 	"sluice/authapi/issuer"
 	"sluice/authapi/oauth"
 	"sluice/authapi/operator"
@@ -264,8 +266,8 @@ type (
 	Description = edge.Description
 	// Answer is [edge.Answer].
 	Answer = edge.Answer
-	// IdentityHeaders is [edge.IdentityHeaders].
-	IdentityHeaders = edge.IdentityHeaders
+	// IdentityHeaders is [identity.Headers].
+	IdentityHeaders = identity.Headers
 	// RequestCount is [traffic.RequestCount].
 	RequestCount = traffic.RequestCount
 	// RequestDurations is [traffic.RequestDurations].
@@ -277,11 +279,11 @@ type (
 // DescribedHeader calls [edge.DescribedHeader].
 func DescribedHeader(name string) bool { return edge.DescribedHeader(name) }
 
-// IdentityPreset calls [edge.IdentityPreset].
-func IdentityPreset(name string) (IdentityHeaders, bool) { return edge.IdentityPreset(name) }
+// IdentityPreset calls [identity.Preset].
+func IdentityPreset(name string) (IdentityHeaders, bool) { return identity.Preset(name) }
 
-// IdentityHeaderProblem calls [edge.IdentityHeaderProblem].
-func IdentityHeaderProblem(name string) string { return edge.IdentityHeaderProblem(name) }
+// IdentityHeaderProblem calls [identity.NameProblem].
+func IdentityHeaderProblem(name string) string { return identity.NameProblem(name) }
 
 // WithoutCredential calls [edge.WithoutCredential].
 func WithoutCredential(protocols string) string { return edge.WithoutCredential(protocols) }

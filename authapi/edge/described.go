@@ -52,7 +52,7 @@ func DescribedHeader(name string) bool {
 
 // IdentityHeaderNames returns the names of the identity headers that a successful check sets.
 func (e *Edge) IdentityHeaderNames() []string {
-	names := slices.Clone(e.identity.all)
+	names := slices.Clone(e.identity.All)
 	for _, name := range e.credentials.Issuers().Headers() {
 		if !slices.Contains(names, name.Text) {
 			names = append(names, name.Text)

@@ -47,6 +47,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
+	"sluice/authapi/identity"
 	"sluice/authapi/meter"
 	"sluice/authapi/policy"
 	"sluice/authapi/refusal"
@@ -73,11 +74,11 @@ type Config struct {
 	Started <-chan struct{} // closed when the node first becomes ready; nil: no waiting
 	Console ConsoleConfig
 
-	Identity           IdentityHeaders // zero: the X-Auth headers
-	APIHosts           []string        // the only hosts that the API is served on; empty: all
-	RoutesDefaultAllow bool            // a described request that no route covers passes
-	ServeStale         bool            // accept credentials even if this node's state is old
-	DebugHeader        bool            // add X-RateLimit-Debug
+	Identity           identity.Headers // zero: the X-Auth headers
+	APIHosts           []string         // the only hosts that the API is served on; empty: all
+	RoutesDefaultAllow bool             // a described request that no route covers passes
+	ServeStale         bool             // accept credentials even if this node's state is old
+	DebugHeader        bool             // add X-RateLimit-Debug
 
 	ReadTimeout, WriteTimeout, IdleTimeout time.Duration
 	HandlerTimeout                         time.Duration // bounds all that one handler waits for
@@ -101,7 +102,7 @@ type Edge struct {
 	auth     authenticator
 	routing  atomic.Pointer[routing]
 	routes   router.Tree[Route]
-	identity identityNames
+	identity identity.Names
 	requests *traffic.Counters
 	refused  *refusal.Memory
 	console  router.Tree[Route]
@@ -121,7 +122,7 @@ func New(cfg Config) (*Edge, error) {
 		credentials: cfg.Credentials, cluster: cfg.Cluster, browsers: cfg.Browsers, uses: cfg.Uses, requests: e.requests, serveStale: cfg.ServeStale,
 	}
 	var err error
-	if e.identity, err = newIdentityNames(cfg.Identity); err != nil {
+	if e.identity, err = identity.NewNames(cfg.Identity); err != nil {
 		return nil, err
 	}
 	return e, nil

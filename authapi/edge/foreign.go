@@ -45,16 +45,16 @@ func (c *Call) permitForeign() error {
 // setIssuer sets the issuer's header and the headers for claims. All are always set, so that they replace a client's copies.
 func (c *Call) setIssuer(h web.HeaderSetter) {
 	t, names, b := c.Principal.Foreign, &c.edge.identity, c.scratch[:0]
-	if names.issuer != nil {
+	if names.Issuer != nil {
 		if t != nil {
 			b = append(b, t.Issuer...)
 		}
-		h.SetCanonical(names.issuer, b)
+		h.SetCanonical(names.Issuer, b)
 	}
 	for _, name := range c.edge.credentials.Issuers().Headers() {
 		// Of the identity headers, a claim may fill only those for the user's name and address.
-		shared := t != nil && (name.Text == string(names.username) || name.Text == string(names.email))
-		if !shared && slices.Contains(names.all, name.Text) {
+		shared := t != nil && (name.Text == string(names.Username) || name.Text == string(names.Email))
+		if !shared && slices.Contains(names.All, name.Text) {
 			continue
 		}
 		if b = b[:0]; t != nil {
