@@ -161,13 +161,13 @@ linters:
           files: ["**/authapi/edge/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/console$, sluice/authapi/credential$,
             sluice/authapi/identity$, sluice/authapi/issuer$, sluice/authapi/meter$, sluice/authapi/policy$, sluice/authapi/refusal$,
-            sluice/authapi/router$, sluice/authapi/traffic$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm/state$,
+            sluice/authapi/route$, sluice/authapi/router$, sluice/authapi/traffic$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm/state$,
             github.com/valyala/fasthttp, go.opentelemetry.io/otel]
         room-authapi-gateway:
           list-mode: strict
           files: ["**/authapi/gateway/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/edge$, sluice/authapi/histogram$,
-            sluice/authapi/policy$, sluice/authapi/price$, sluice/authapi/queue$, sluice/authapi/web$, sluice/raftfsm/state$,
+            sluice/authapi/policy$, sluice/authapi/price$, sluice/authapi/queue$, sluice/authapi/route$, sluice/authapi/web$, sluice/raftfsm/state$,
             github.com/valyala/fasthttp, go.opentelemetry.io/otel, golang.org/x/sys]
         room-authapi-grpcapi:
           list-mode: strict
@@ -235,8 +235,8 @@ linters:
         room-authapi-policy:
           list-mode: strict
           files: ["**/authapi/policy/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/price$, sluice/authapi/queue$, sluice/authapi/web$, sluice/limiter$, sluice/limiter/prefetch$,
-            sluice/raftfsm/state$, github.com/valyala/fasthttp]
+          allow: [$gostd, sluice/authapi/price$, sluice/authapi/queue$, sluice/authapi/route$, sluice/authapi/web$, sluice/limiter$,
+            sluice/limiter/prefetch$, sluice/raftfsm/state$, github.com/valyala/fasthttp]
         room-authapi-price:
           list-mode: strict
           files: ["**/authapi/price/*.go", "!$test"]
@@ -259,6 +259,10 @@ linters:
           list-mode: strict
           files: ["**/authapi/refusal/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/web$, sluice/limiter$]
+        room-authapi-route:
+          list-mode: strict
+          files: ["**/authapi/route/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/web$, github.com/valyala/fasthttp]
         room-authapi-router:
           list-mode: strict
           files: ["**/authapi/router/*.go", "!$test"]

@@ -69,6 +69,7 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
 	"sluice/authapi/ratelimit"
+	"sluice/authapi/route"
 	"sluice/authapi/traffic"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -142,14 +143,14 @@ type (
 	LimitConfig = policy.LimitConfig
 	// KeyCeiling is [policy.KeyCeiling].
 	KeyCeiling = policy.KeyCeiling
-	// Route is [policy.Route].
-	Route = policy.Route
-	// RouteCORS is [policy.RouteCORS].
-	RouteCORS = policy.RouteCORS
-	// RouteRule is [policy.RouteRule].
-	RouteRule = policy.RouteRule
-	// RouteError is [policy.RouteError].
-	RouteError = policy.RouteError
+	// Route is [route.Route].
+	Route = route.Route
+	// RouteCORS is [route.RouteCORS].
+	RouteCORS = route.RouteCORS
+	// RouteRule is [route.RouteRule].
+	RouteRule = route.RouteRule
+	// RouteError is [route.RouteError].
+	RouteError = route.RouteError
 	// DecisionCount is [policy.DecisionCount].
 	DecisionCount = policy.DecisionCount
 	// DescriptorEntry is [policy.DescriptorEntry].
@@ -174,15 +175,15 @@ type (
 
 // Constants of package [policy].
 const (
-	DefaultRouteTimeout        = policy.DefaultRouteTimeout
-	DefaultRouteMaxBody        = policy.DefaultRouteMaxBody
-	DefaultRouteConnectTimeout = policy.DefaultRouteConnectTimeout
-	DefaultRouteMaxFails       = policy.DefaultRouteMaxFails
-	DefaultRouteEjectTime      = policy.DefaultRouteEjectTime
-	DefaultRouteRetries        = policy.DefaultRouteRetries
-	DefaultRouteMaxRequests    = policy.DefaultRouteMaxRequests
-	DefaultRouteWebSocketIdle  = policy.DefaultRouteWebSocketIdle
-	DefaultRouteMaxWebSockets  = policy.DefaultRouteMaxWebSockets
+	DefaultRouteTimeout        = route.DefaultRouteTimeout
+	DefaultRouteMaxBody        = route.DefaultRouteMaxBody
+	DefaultRouteConnectTimeout = route.DefaultRouteConnectTimeout
+	DefaultRouteMaxFails       = route.DefaultRouteMaxFails
+	DefaultRouteEjectTime      = route.DefaultRouteEjectTime
+	DefaultRouteRetries        = route.DefaultRouteRetries
+	DefaultRouteMaxRequests    = route.DefaultRouteMaxRequests
+	DefaultRouteWebSocketIdle  = route.DefaultRouteWebSocketIdle
+	DefaultRouteMaxWebSockets  = route.DefaultRouteMaxWebSockets
 	MaxDescriptors             = policy.MaxDescriptors
 	MaxEntries                 = policy.MaxEntries
 	MaxEntryText               = policy.MaxEntryText
@@ -206,11 +207,11 @@ func CheckPolicies(limits LimitConfig, routes []Route) error {
 	return policy.CheckPolicies(limits, routes)
 }
 
-// RoutePathProblem calls [policy.RoutePathProblem].
-func RoutePathProblem(path string) string { return policy.RoutePathProblem(path) }
+// RoutePathProblem calls [route.RoutePathProblem].
+func RoutePathProblem(path string) string { return route.RoutePathProblem(path) }
 
-// RouteTemplateProblem calls [policy.RouteTemplateProblem].
-func RouteTemplateProblem(path string) string { return policy.RouteTemplateProblem(path) }
+// RouteTemplateProblem calls [route.RouteTemplateProblem].
+func RouteTemplateProblem(path string) string { return route.RouteTemplateProblem(path) }
 
 // The replicated state.
 type (

@@ -7,7 +7,7 @@ import (
 
 	"sluice/authapi/console"
 	"sluice/authapi/credential"
-	"sluice/authapi/policy"
+	"sluice/authapi/route"
 	"sluice/authapi/web"
 )
 
@@ -41,7 +41,7 @@ func (b *Browsers) SetProviders(configured bool) { b.providers.Store(configured)
 
 // preflight reports whether the request is a CORS preflight that Sluice answers: one for its own routes, or for a gateway route
 // with CORS settings. On other routes the upstream answers. The forward-auth check treats OPTIONS like any other method.
-func (b *Browsers) preflight(c *Call, end *endpoint, configured *policy.Matched) bool {
+func (b *Browsers) preflight(c *Call, end *endpoint, configured *route.Matched) bool {
 	switch {
 	case end == nil && configured != nil && configured.Upstreams != nil:
 		c.pages = configured.CORS

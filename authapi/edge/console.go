@@ -5,6 +5,7 @@ import (
 
 	"sluice/authapi/console"
 	"sluice/authapi/policy"
+	"sluice/authapi/route"
 	"sluice/authapi/web"
 )
 
@@ -35,7 +36,7 @@ func (c *ConsoleConfig) servesPages(lv *policy.Set) bool {
 
 // isHost reports whether a Host header names the console's own host.
 func (c *ConsoleConfig) isHost(host []byte) bool {
-	return c.Host != "" && web.EqualFold(policy.HostOnly(host), c.Host)
+	return c.Host != "" && web.EqualFold(route.HostOnly(host), c.Host)
 }
 
 // MountConsole sets the handler of the console's pages. Unlike the API's paths, they give way to gateway routes.

@@ -11,6 +11,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/policy"
+	"sluice/authapi/route"
 	"sluice/authapi/web"
 )
 
@@ -47,7 +48,7 @@ var describedHeaders = map[string]bool{
 
 // DescribedHeader reports whether the check reads a header, whose name is in lower case.
 func DescribedHeader(name string) bool {
-	return describedHeaders[name] || policy.OverridesMethod([]byte(name))
+	return describedHeaders[name] || route.OverridesMethod([]byte(name))
 }
 
 // IdentityHeaderNames returns the names of the identity headers that a successful check sets.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"sluice/authapi/credential"
-	"sluice/authapi/policy"
+	"sluice/authapi/route"
 	"sluice/authapi/web"
 )
 
@@ -69,10 +69,10 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 		report.Scopes = lv.ScopesOfRole(cred.Role)
 	}
 	c := &Call{edge: e, Settings: lv, Principal: p, Credential: cred}
-	for _, route := range lv.Routes() {
-		route.EachRule(func(methods []string, rule *policy.Rule) {
+	for _, matched := range lv.Routes() {
+		matched.EachRule(func(methods []string, rule *route.Rule) {
 			err := c.meets(rule)
-			r := RuleReport{Route: route.Name, Methods: slices.Clone(methods), Allowed: err == nil}
+			r := RuleReport{Route: matched.Name, Methods: slices.Clone(methods), Allowed: err == nil}
 			if errors.As(err, &bad) {
 				r.Reason = bad.Detail
 			}

@@ -5,6 +5,7 @@ import (
 
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
+	"sluice/authapi/route"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -31,12 +32,12 @@ func (c *Call) permit() error {
 
 // permitRule checks what a configured route's rule needs. A key needs all of the rule's scopes, a user the role that
 // gives them.
-func (c *Call) permitRule(r *policy.Rule) error {
+func (c *Call) permitRule(r *route.Rule) error {
 	if err := c.meets(r); err != nil || r.Other == nil {
 		return err
 	}
 	if c.meets(r.Other) != nil {
-		p := policy.AmbiguousPath(policy.SentNames)
+		p := route.AmbiguousPath(route.SentNames)
 		if c.route.verify == 0 {
 			return web.NewProblem(http.StatusBadRequest, p.Code, p.Detail)
 		}
@@ -46,7 +47,7 @@ func (c *Call) permitRule(r *policy.Rule) error {
 }
 
 // meets is permitRule for the rule of one reading of the path.
-func (c *Call) meets(r *policy.Rule) error {
+func (c *Call) meets(r *route.Rule) error {
 	if r.Never {
 		return web.MissingScope("*")
 	}
@@ -56,7 +57,7 @@ func (c *Call) meets(r *policy.Rule) error {
 		}
 		return web.NoCredential()
 	}
-	if payer := &c.Credential.Payer; !r.AdmitsPlan(payer) {
+	if payer := &c.Credential.Payer; !r.AdmitsPlan(payer.Plan()) {
 		return web.NewProblem(http.StatusForbidden, "forbidden",
 			"the plan of the credential's organization ("+payer.Plan()+") does not include this request; ask the provider of this API for one that does")
 	}

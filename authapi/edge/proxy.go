@@ -13,6 +13,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
+	"sluice/authapi/route"
 	"sluice/authapi/router"
 	"sluice/authapi/web"
 )
@@ -32,7 +33,7 @@ func RouteBodyTooLarge() *web.Problem {
 }
 
 // gateway serves a request to a route with upstreams: it charges the caller, checks the route's rule and calls the proxy.
-func (e *Edge) gateway(c *Call, r *policy.Matched) error {
+func (e *Edge) gateway(c *Call, r *route.Matched) error {
 	c.route, c.target, c.left, c.pages = c.routing.gateways[r].row, c.need.Counted, r.Left, r.CORS
 	if r.CORS != nil {
 		c.origin = bytes.Clone(c.HTTP.Request.Header.PeekBytes(web.HeaderOrigin)) // trailers may arrive while the answer is written
@@ -42,7 +43,7 @@ func (e *Edge) gateway(c *Call, r *policy.Matched) error {
 	if need != nil {
 		cost, c.open = need.Cost, need.Anonymous
 	}
-	if need == policy.PreflightRule {
+	if need == route.PreflightRule {
 		if err := c.takeDocument(); err != nil {
 			return err
 		}
@@ -68,7 +69,7 @@ func (e *Edge) gateway(c *Call, r *policy.Matched) error {
 }
 
 // gatewayRoute returns the gateway route of a request and its rule, or nil. It sets c.need.
-func (e *Edge) gatewayRoute(c *Call) (*policy.Matched, *policy.Rule) {
+func (e *Edge) gatewayRoute(c *Call) (*route.Matched, *route.Rule) {
 	var params [router.MaxParams][]byte
 	end, n := e.target(c.Settings, c.HTTP, e.gate.ForwardedHost(c.HTTP, &c.Client), &params)
 	if end != nil || n.Bad != nil || n.Route == nil || n.Route.Upstreams == nil {
@@ -113,7 +114,7 @@ func NewPass(c *Call) *Pass {
 // StillAdmits reports whether the request of p would still be admitted. It spends nothing, and looks only at what may have
 // changed. If this node cannot tell, the result is true. leads reports whether the route that now covers the path leads to the
 // same place, and whether that is final.
-func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next *policy.Matched, path []byte) (same, final bool)) bool {
+func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next *route.Matched, path []byte) (same, final bool)) bool {
 	routes := e.routing.Load()
 	lv := routes.live
 	if lv.Seq() == p.live && (!p.known || epoch == p.epoch && now.UnixMilli() < p.validTo) && (p.foreign == nil || !p.foreign.Withdrawn()) {
@@ -122,15 +123,15 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 	var ctx fasthttp.RequestCtx
 	p.handshake.CopyTo(&ctx.Request.Header)
 	c := &Call{edge: e, routing: routes, Settings: lv, HTTP: &ctx, Now: now, Client: p.from, Principal: credential.Anonymous}
-	route, rule := e.gatewayRoute(c)
-	if route == nil || rule == nil {
+	matched, rule := e.gatewayRoute(c)
+	if matched == nil || rule == nil {
 		return false
 	}
-	same, final := leads(route, ctx.Request.URI().PathOriginal())
+	same, final := leads(matched, ctx.Request.URI().PathOriginal())
 	if !same {
 		return false
 	}
-	c.route, c.target, c.left = routes.gateways[route].row, route, route.Left
+	c.route, c.target, c.left = routes.gateways[matched].row, matched, matched.Left
 	secret, refused := e.auth.sentCredential(c)
 	if refused != nil {
 		return false

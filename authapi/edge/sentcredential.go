@@ -9,7 +9,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
-	"sluice/authapi/policy"
+	"sluice/authapi/route"
 	"sluice/authapi/web"
 )
 
@@ -35,13 +35,13 @@ func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
 	h := &c.HTTP.Request.Header
 	c.inKeyHeader = false
 	var found []byte
-	if lines := h.PeekAll(headerXAPIKey); len(lines) > 0 && c.left&policy.InAPIKey == 0 {
+	if lines := h.PeekAll(headerXAPIKey); len(lines) > 0 && c.left&route.InAPIKey == 0 {
 		if len(lines) > 1 {
 			return nil, web.DuplicateHeader("X-API-Key")
 		}
 		found, c.inKeyHeader = web.TrimSpace(lines[0]), true
 	}
-	if lines := h.PeekAll(headerAuthorization); len(lines) > 0 && c.left&policy.InAuthorization == 0 {
+	if lines := h.PeekAll(headerAuthorization); len(lines) > 0 && c.left&route.InAuthorization == 0 {
 		if len(lines) > 1 {
 			return nil, web.DuplicateHeader("Authorization")
 		}

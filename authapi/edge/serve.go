@@ -13,6 +13,7 @@ import (
 
 	"sluice/authapi/conn"
 	"sluice/authapi/policy"
+	"sluice/authapi/route"
 	"sluice/authapi/web"
 )
 
@@ -159,7 +160,7 @@ func (e *Edge) dispatch(c *Call) error {
 	path := c.HTTP.Request.URI().PathOriginal()
 	var bad *web.Problem
 	var end *endpoint
-	var configured *policy.Matched
+	var configured *route.Matched
 	misread := web.Misreadable(&c.HTTP.Request)
 	switch rest, envoy := envoyRest(path); {
 	case misread != "":

@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi/console"
 	"sluice/authapi/policy"
+	"sluice/authapi/route"
 	"sluice/authapi/router"
 	"sluice/authapi/web"
 )
@@ -17,7 +18,7 @@ const healthPath = "/api/v1/health"
 
 // target finds what a request is for: an endpoint of the API, a configured route, or neither. told is the host that an upstream
 // gets in X-Forwarded-Host.
-func (e *Edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, params *[router.MaxParams][]byte) (end *endpoint, n policy.Need) {
+func (e *Edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, params *[router.MaxParams][]byte) (end *endpoint, n route.Need) {
 	uri := ctx.Request.URI()
 	path := uri.PathOriginal()
 	plain := web.PlainEscapes(path)
@@ -34,8 +35,8 @@ func (e *Edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, par
 		return e.console.Find(plain, params), n
 	}
 	length := ctx.Request.Header.ContentLength() // -1 for a body in chunks
-	n = lv.Match(&policy.Question{
-		Method: ctx.Method(), Host: uri.Host(), Path: path, Query: uri.QueryString(), Told: told, Client: &ctx.Request.Header, Own: e, Names: policy.SentNames,
+	n = lv.Match(&route.Question{
+		Method: ctx.Method(), Host: uri.Host(), Path: path, Query: uri.QueryString(), Told: told, Client: &ctx.Request.Header, Own: e, Names: route.SentNames,
 		HasBody: length > 0 || length == -1,
 	})
 	switch {
@@ -66,7 +67,7 @@ func (e *Edge) endpoint(host, path []byte, params *[router.MaxParams][]byte) *en
 // apiHost reports whether the API is served on a host.
 func (e *Edge) apiHost(host []byte) bool {
 	return len(e.cfg.APIHosts) == 0 || e.cfg.Console.isHost(host) ||
-		slices.ContainsFunc(e.cfg.APIHosts, func(name string) bool { return web.EqualFold(policy.HostOnly(host), name) })
+		slices.ContainsFunc(e.cfg.APIHosts, func(name string) bool { return web.EqualFold(route.HostOnly(host), name) })
 }
 
 // everywhere reports whether an endpoint is there on every host. Balancers ask for health by address, and proxies send a check

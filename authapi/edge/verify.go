@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
+	"sluice/authapi/route"
 	"sluice/authapi/web"
 )
 
@@ -51,17 +52,17 @@ type described struct {
 	given             bool
 	twice             string // a header that occurs more than once, "" for none
 	method, host, uri []byte
-	names             *policy.QuestionNames
+	names             *route.QuestionNames
 }
 
 var (
-	forwardedNames = &policy.QuestionNames{Method: "X-Forwarded-Method", Host: "X-Forwarded-Host", Path: "X-Forwarded-Uri"}
-	nginxNames     = &policy.QuestionNames{Method: "X-Original-Method", Host: "X-Original-URL", Path: "X-Original-URL"}
+	forwardedNames = &route.QuestionNames{Method: "X-Forwarded-Method", Host: "X-Forwarded-Host", Path: "X-Forwarded-Uri"}
+	nginxNames     = &route.QuestionNames{Method: "X-Original-Method", Host: "X-Original-URL", Path: "X-Original-URL"}
 )
 
 // describe reads the description in the route's dialect. Only trusted proxies can give one.
 func (c *Call) describe() (d described) {
-	d.names = policy.SentNames
+	d.names = route.SentNames
 	if c.route.verify == dialectDescribed {
 		d.given, d.method, d.host, d.uri = true, []byte(c.asked.Method), []byte(c.asked.Host), []byte(c.asked.Path)
 		return d
@@ -115,14 +116,14 @@ func (d *described) one(h *fasthttp.RequestHeader, name string) []byte {
 }
 
 // needOf finds what the described request needs.
-func (e *Edge) needOf(c *Call, d *described) policy.Need {
+func (e *Edge) needOf(c *Call, d *described) route.Need {
 	switch {
 	case d.twice != "":
-		return policy.Need{Bad: policy.Unclear("no_route", d.twice+" occurs more than once")}
+		return route.Need{Bad: route.Unclear("no_route", d.twice+" occurs more than once")}
 	case len(d.uri) == 0:
-		return policy.Need{Bad: policy.Unclear("no_route", d.names.Path+" names no path")}
+		return route.Need{Bad: route.Unclear("no_route", d.names.Path+" names no path")}
 	}
-	q := policy.Question{
+	q := route.Question{
 		Method: d.method, Host: d.host, Path: d.uri, Client: &c.HTTP.Request.Header, Open: e.cfg.RoutesDefaultAllow, Names: d.names,
 	}
 	if i := bytes.IndexByte(d.uri, '?'); i >= 0 {
@@ -138,12 +139,12 @@ func (e *Edge) needOf(c *Call, d *described) policy.Need {
 	return n
 }
 
-func errNoRoute() *web.Problem { return policy.Unclear("no_route", "no route covers this request") }
+func errNoRoute() *web.Problem { return route.Unclear("no_route", "no route covers this request") }
 
 // verify runs a forward-auth check.
 func (e *Edge) verify(c *Call) error {
 	d := c.describe()
-	var n policy.Need
+	var n route.Need
 	if d.given {
 		n = e.needOf(c, &d)
 		c.target = n.Counted
@@ -152,7 +153,7 @@ func (e *Edge) verify(c *Call) error {
 		}
 	}
 	c.need = n
-	if n.Rule == policy.PreflightRule {
+	if n.Rule == route.PreflightRule {
 		if err := c.takeDocument(); err != nil {
 			return err
 		}

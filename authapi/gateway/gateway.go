@@ -42,6 +42,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
+	"sluice/authapi/route"
 )
 
 // Config is what New needs. A field is required unless its comment says otherwise.
@@ -93,7 +94,7 @@ type State interface {
 
 // proxy is a configured route with its connections.
 type proxy struct {
-	*policy.Matched
+	*route.Matched
 	gateway    *Gateway
 	pool       *upstreams
 	webSockets *atomic.Int64 // open now, also those that earlier settings admitted
@@ -105,10 +106,10 @@ func (r *proxy) Serve(c *edge.Call) error { return r.gateway.proxy(c, r) }
 // Configure returns a proxy for each route of lv that has upstreams. A route whose upstreams have not changed keeps their
 // connections, health and counters. Call retire once the proxies are in force: it closes the idle connections that no route
 // needs any more. Calls must not overlap.
-func (g *Gateway) Configure(lv *policy.Set) (proxies map[*policy.Matched]edge.Proxy, retire func()) {
+func (g *Gateway) Configure(lv *policy.Set) (proxies map[*route.Matched]edge.Proxy, retire func()) {
 	last := *g.proxies.Load()
 	var next []*proxy
-	proxies = map[*policy.Matched]edge.Proxy{}
+	proxies = map[*route.Matched]edge.Proxy{}
 	for _, r := range lv.Routes() {
 		if r.Upstreams == nil {
 			continue

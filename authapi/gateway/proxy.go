@@ -13,7 +13,7 @@ import (
 
 	"sluice/authapi/conn"
 	"sluice/authapi/edge"
-	"sluice/authapi/policy"
+	"sluice/authapi/route"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -350,7 +350,7 @@ func (g *Gateway) outgoing(c *edge.Call, r *proxy) (*outgoing, error) {
 }
 
 // upstreamPath returns the request's path for upstreams, without their base path.
-func upstreamPath(r *policy.Matched, path []byte) []byte {
+func upstreamPath(r *route.Matched, path []byte) []byte {
 	if r.Settings.StripPrefix {
 		return r.Below(path)
 	}

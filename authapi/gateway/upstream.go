@@ -12,7 +12,7 @@ import (
 
 	"sluice/authapi/conn"
 	"sluice/authapi/histogram"
-	"sluice/authapi/policy"
+	"sluice/authapi/route"
 )
 
 const (
@@ -66,7 +66,7 @@ type upstreams struct {
 
 // upstream is one server of a route, with its counters and health.
 type upstream struct {
-	policy.Upstream
+	route.Upstream
 
 	counts  [outcomes]atomic.Uint64
 	ejected atomic.Uint64 // ejections so far
@@ -87,14 +87,14 @@ type health struct {
 func (h *health) inUse() bool { return h.until.IsZero() }
 
 // newUpstreams prepares the clients of one route.
-func newUpstreams(route *policy.Matched) *upstreams {
-	r := &route.Settings
+func newUpstreams(matched *route.Matched) *upstreams {
+	r := &matched.Settings
 	p := &upstreams{
 		maxFails: r.MaxFails, eject: r.EjectTime, retries: r.Retries, maxRequests: r.MaxRequests,
 		connect: r.ConnectTimeout, timeout: r.Timeout, authorities: r.UpstreamCA,
 		transport: newUpstreamTransport(r.ConnectTimeout, r.Timeout, r.MaxRequests, r.UpstreamCA),
 	}
-	for _, address := range route.Upstreams {
+	for _, address := range matched.Upstreams {
 		p.all = append(p.all, &upstream{Upstream: address, took: histogram.New(histogram.Bounds)})
 	}
 	return p

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"sluice/authapi/price"
+	"sluice/authapi/route"
 	"sluice/limiter"
 )
 
@@ -36,7 +37,7 @@ func Spend(limits Limits, c limiter.Charge) limiter.Verdict {
 }
 
 // CheckCharge returns what is wrong with the policy's Charge and Cost, given the routes.
-func (p *Policy) CheckCharge(routes []Route) error {
+func (p *Policy) CheckCharge(routes []route.Route) error {
 	m, err := price.Compile(p.Cost)
 	switch {
 	case err != nil:

@@ -1,11 +1,10 @@
 package policy
 
 import (
-	"crypto/x509"
 	"errors"
 	"fmt"
-	"time"
 
+	"sluice/authapi/route"
 	"sluice/authapi/web"
 	"sluice/limiter"
 )
@@ -38,111 +37,6 @@ func DefaultLimits() LimitConfig {
 	}
 }
 
-// Route is one [[routes]] entry.
-type Route struct {
-	Name       string
-	Host       string // "" for any
-	PathPrefix string // matches the path itself and everything below it; see RoutePathProblem
-	// CaseSensitive means that the application tells paths apart by case. Otherwise the route's rules apply to its path in any
-	// case.
-	CaseSensitive bool
-	Rules         []RouteRule
-	// Credentials lists the headers that may hold a credential for Sluice: "x-api-key" and "authorization"; empty for both. A
-	// header that is not listed belongs to the application and is passed on unchanged.
-	Credentials []string
-	// Cookies accepts the cookie of a session as a credential, with protection against CSRF.
-	Cookies bool
-	// Upstream and Upstreams are the URLs that requests go to in turn. A route without any serves only the forward-auth check.
-	// The fields below apply only to routes with upstreams, and zero means the default.
-	Upstream  string
-	Upstreams []string
-	// UpstreamCA verifies the certificates of https upstreams; nil: the system's roots.
-	UpstreamCA *x509.CertPool
-	// StripPrefix removes PathPrefix before the upstream sees the path.
-	StripPrefix bool
-	// PreserveHost sends upstreams the client's Host in place of their own.
-	PreserveHost bool
-	// ConnectTimeout bounds connecting, including the TLS handshake. Timeout runs from the end of the request to the answer's
-	// header. IdleTimeout bounds each silence of the upstream during a body (0: Timeout). The total time has no bound.
-	ConnectTimeout, Timeout, IdleTimeout time.Duration
-	MaxBodyBytes                         int64 // of a request's body
-	MaxAnswerBytes                       int64 // of an answer's body; 0: any
-	// MaxRequests is how many requests, WebSockets among them, may be at one upstream at once.
-	MaxRequests int
-	// Retries is how often a request may be sent again, if that is safe; negative for never.
-	Retries int
-	// MaxFails failures in a row eject an upstream for EjectTime. The time grows if the upstream fails again right away.
-	MaxFails  int
-	EjectTime time.Duration
-	// WebSocket lets handshakes through; MaxWebSockets may be open at once, each silent for WebSocketIdleTimeout at most.
-	WebSocket            bool
-	WebSocketIdleTimeout time.Duration
-	MaxWebSockets        int
-	// CORS lists the web pages that may call the route, and replaces the upstreams' CORS headers. nil: the upstreams handle
-	// CORS.
-	CORS *RouteCORS
-}
-
-// RouteCORS is CORSConfig for one route. Preflights are answered by Sluice; methods are those of the route's rules.
-type RouteCORS struct {
-	web.CORSConfig
-	Headers     []string // request headers that pages may set, besides those that the API itself takes
-	Expose      []string // answer headers that pages may read, besides those that Sluice sets
-	Credentials bool     // pages may send cookies
-}
-
-// RouteRule says what requests of some methods need. The first rule whose Methods include the request's applies; a
-// request that none covers is 405.
-type RouteRule struct {
-	Methods   []string // "*" for all
-	Scopes    []string // the caller needs all of them
-	Anonymous bool     // may pass without a credential
-	Cost      int64    // units; at least 1
-	// Plans are the plans of which the credential's organization needs one, as in Policy.Plans. Empty: any, or none.
-	Plans []string
-}
-
-// RouteError says why a Route is invalid.
-type RouteError struct {
-	Index int // in the list of routes
-	Name  string
-	Err   error
-}
-
-// Error returns the route's name and the reason.
-func (e *RouteError) Error() string { return fmt.Sprintf("route %s: %v", e.Name, e.Err) }
-
-// Unwrap returns Err.
-func (e *RouteError) Unwrap() error { return e.Err }
-
-// Defaults of a Route.
-const (
-	DefaultRouteTimeout = 30 * time.Second
-	DefaultRouteMaxBody = 1 << 20
-)
-
-// Defaults of a Route's upstreams.
-const (
-	DefaultRouteConnectTimeout = 5 * time.Second
-	DefaultRouteMaxFails       = 3
-	DefaultRouteEjectTime      = 10 * time.Second
-	DefaultRouteRetries        = 2
-	// DefaultRouteMaxRequests bounds the connections to one upstream, each of which takes some 16 KiB here.
-	DefaultRouteMaxRequests = 1024
-)
-
-// Defaults of a Route's WebSockets.
-const (
-	DefaultRouteWebSocketIdle = 5 * time.Minute
-	DefaultRouteMaxWebSockets = 1000
-)
-
-// maxUpstreams lets a set of upstreams fit into 64 bits.
-const maxUpstreams = 64
-
-// maxRetries bounds what one request may cost when all is broken.
-const maxRetries = 5
-
 // Bounds of limiter.Rule.
 const (
 	MaxLimit  = int64(1e12)
@@ -157,7 +51,7 @@ const (
 )
 
 // MaxCost bounds what one request may spend, in units.
-const MaxCost = int64(1e12)
+const MaxCost = route.MaxCost
 
 // CheckRule returns an error if the limiter cannot enforce r.
 func CheckRule(r limiter.Rule) error {

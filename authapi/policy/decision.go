@@ -9,6 +9,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/route"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/prefetch"
@@ -24,7 +25,7 @@ type Decision struct {
 
 	limits Limits
 	live   *Set
-	route  *Matched // nil for none
+	route  *route.Matched // nil for none
 	from   netip.Addr
 	payer  *Payer // nil without a good credential
 
@@ -49,7 +50,7 @@ func (d *Decision) Reset() {
 
 // Begin starts the decision about a request from this address. route is nil if no configured route covers the request. One of
 // the Gather methods comes next.
-func (d *Decision) Begin(limits Limits, lv *Set, route *Matched, from netip.Addr) {
+func (d *Decision) Begin(limits Limits, lv *Set, route *route.Matched, from netip.Addr) {
 	d.Reset()
 	d.limits, d.live, d.route, d.from = limits, lv, route, from
 }
@@ -91,7 +92,7 @@ func (d *Decision) gather(p *Limit, bucket limiter.BucketID, group *policyGroup,
 	if d.capped() {
 		d.add(d.payer.ceiling, d.payer.ceilingBucket, max(cost, 1))
 	}
-	set := group.routes[d.route.at()]
+	set := group.routes[d.route.Slot()]
 	if len(set.enforced) == 0 && len(set.shadow) == 0 {
 		return
 	}

@@ -26,14 +26,3 @@ func (p *Payer) Organization() string { return p.organization }
 
 // Limit returns the limit of the payer's layer, plan or key.
 func (p *Payer) Limit() *Limit { return p.policy }
-
-// EachRule calls visit with every rule of the route and its methods, in order.
-func (r *Matched) EachRule(visit func(methods []string, rule *Rule)) {
-	for i := range r.rules {
-		if rule := &r.rules[i]; rule.all {
-			visit([]string{"*"}, rule)
-		} else {
-			visit(rule.methods, rule)
-		}
-	}
-}

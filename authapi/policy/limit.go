@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"sluice/authapi/price"
+	"sluice/authapi/route"
 	"sluice/limiter"
 )
 
@@ -156,7 +157,7 @@ func newConfigured(from Policy, index int) *Limit {
 }
 
 // counts reports whether p counts the requests of a layer, plan ("" for none) and route (nil for none).
-func (p *Limit) counts(layer, plan string, route *Matched) bool {
+func (p *Limit) counts(layer, plan string, route *route.Matched) bool {
 	if len(p.layers) > 0 && !slices.Contains(p.layers, layer) {
 		return false
 	}
@@ -248,7 +249,7 @@ type member struct {
 type policyGroup struct {
 	plan   string       // "" for none
 	fixed  []*Limit     // those whose buckets the credential alone decides
-	routes []*policySet // by Matched.slot; the first is that of requests without a route
+	routes []*policySet // by route.Matched.Slot; the first is that of requests without a route
 	owned  *policyGroup // in a group for keys: the group of the keys that have an owner
 }
 
@@ -275,7 +276,7 @@ type policies struct {
 	keys, users  map[string]*policyGroup // by plan, "" for none
 }
 
-func newPolicies(cfg LimitConfig, m *matcher) (policies, error) {
+func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 	p := policies{
 		anonymous: newPolicy(policyAnonymous, 0, cfg.Anonymous),
 		apiKey:    newPolicy(policyAPIKey, 1, cfg.APIKey),
@@ -319,7 +320,7 @@ func newPolicies(cfg LimitConfig, m *matcher) (policies, error) {
 		problems = append(problems, err)
 	}
 	group := func(layer, plan string, only func(*Limit) bool) *policyGroup {
-		g, tooMany := newPolicyGroup(p.configured, m.routes, func(c *Limit, r *Matched) bool {
+		g, tooMany := newPolicyGroup(p.configured, m.Routes(), func(c *Limit, r *route.Matched) bool {
 			return c.counts(layer, plan, r) && (only == nil || only(c))
 		})
 		if tooMany != nil {
@@ -368,8 +369,8 @@ func (e *TooManyPoliciesError) Error() string {
 }
 
 // CheckPolicies returns the error that Compile would return for these limits and routes. It may wrap a *TooManyPoliciesError.
-func CheckPolicies(limits LimitConfig, routes []Route) error {
-	m, err := newMatcher(routes)
+func CheckPolicies(limits LimitConfig, routes []route.Route) error {
+	m, err := route.NewMatcher(routes)
 	if err != nil {
 		return err
 	}
@@ -378,11 +379,11 @@ func CheckPolicies(limits LimitConfig, routes []Route) error {
 }
 
 // newPolicyGroup builds each route's set from the policies that count selects.
-func newPolicyGroup(all []*Limit, routes []*Matched, count func(*Limit, *Matched) bool) (*policyGroup, *TooManyPoliciesError) {
+func newPolicyGroup(all []*Limit, routes []*route.Matched, count func(*Limit, *route.Matched) bool) (*policyGroup, *TooManyPoliciesError) {
 	g := &policyGroup{}
 	known := map[string]*policySet{} // most routes have the same
 	var tooMany *TooManyPoliciesError
-	for _, r := range append([]*Matched{nil}, routes...) {
+	for _, r := range append([]*route.Matched{nil}, routes...) {
 		var id strings.Builder
 		var of []*Limit
 		for _, p := range all {

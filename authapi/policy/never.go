@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 
+	"sluice/authapi/route"
 	"sluice/limiter"
 )
 
@@ -47,11 +48,11 @@ type Unpayable struct {
 }
 
 // UnpayableCosts returns each such pair of rule and limit. A limit of 0 is meant to refuse everything, and is left out.
-func UnpayableCosts(limits LimitConfig, routes []Route) (list []Unpayable) {
+func UnpayableCosts(limits LimitConfig, routes []route.Route) (list []Unpayable) {
 	plans := append([]string{""}, slices.Sorted(maps.Keys(limits.Plans))...)
-	for i, route := range routes {
-		at := &Matched{Name: cmp.Or(route.Name, route.PathPrefix)}
-		for j, rule := range route.Rules {
+	for i, entry := range routes {
+		at := &route.Matched{Name: cmp.Or(entry.Name, entry.PathPrefix)}
+		for j, rule := range entry.Rules {
 			if rule.Cost <= 1 {
 				continue
 			}
@@ -80,7 +81,7 @@ func UnpayableCosts(limits LimitConfig, routes []Route) (list []Unpayable) {
 					continue
 				}
 				caller(policyAPIKey, plan, limits.APIKey)
-				if len(route.Credentials) == 0 || route.Cookies || slices.Contains(route.Credentials, "authorization") {
+				if len(entry.Credentials) == 0 || entry.Cookies || slices.Contains(entry.Credentials, "authorization") {
 					caller(policyUser, plan, limits.User)
 				}
 			}

@@ -1,6 +1,8 @@
 package policy
 
 import (
+	"cmp"
+
 	"sluice/limiter"
 	"sluice/limiter/prefetch"
 	"sluice/raftfsm/state"
@@ -56,6 +58,9 @@ func (p *Payer) name(limits Limits, subject string) {
 
 // Named reports whether the buckets have names. They have none while the limiter has not started, and then p must not be cached.
 func (p *Payer) Named() bool { return p.bucket != (limiter.BucketID{}) }
+
+// Plan returns the plan of the credential's organization. It is PlanNone if there is no plan, or if the settings no longer have it.
+func (p *Payer) Plan() string { return cmp.Or(p.group.plan, PlanNone) }
 
 // Fetch begins to load the payer's limit into the processor's cache.
 func (p *Payer) Fetch() {

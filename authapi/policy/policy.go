@@ -7,9 +7,6 @@
 // A request spends from all policies that count it, or from none. A Decision is reused from request to request and
 // allocates nothing.
 //
-// Applications read the same path in different ways. So a request has to meet the rules of every route that some reading
-// of its path leads to (readings.go). Otherwise an unusual spelling would get past a rule.
-//
 // # Policies
 //
 // A request is counted by its layer's policy and by the configured policies that select it. Compile works out which those are:
@@ -31,6 +28,7 @@ import (
 	"maps"
 	"slices"
 
+	"sluice/authapi/route"
 	"sluice/limiter"
 )
 
@@ -56,7 +54,7 @@ type Limits interface {
 type Set struct {
 	seq       uint64 // see Seq
 	policies  policies
-	matcher   *matcher
+	matcher   *route.Matcher
 	decisions *decisions
 	shadows   *shadowSet
 	scopes    []string
@@ -68,8 +66,8 @@ type Set struct {
 
 // Compile returns the Set for these settings. The limits must have passed [FillLimits]. Counters of policies that last has too
 // continue; last is nil for the first set.
-func Compile(limits LimitConfig, routes []Route, scopes []string, last *Set) (*Set, error) {
-	m, err := newMatcher(routes)
+func Compile(limits LimitConfig, routes []route.Route, scopes []string, last *Set) (*Set, error) {
+	m, err := route.NewMatcher(routes)
 	if err != nil {
 		return nil, err
 	}
@@ -102,10 +100,10 @@ type InForce interface {
 func (lv *Set) Seq() uint64 { return lv.seq }
 
 // Routes returns the configured routes in the order in which they are tried. The caller must not change them.
-func (lv *Set) Routes() []*Matched { return lv.matcher.routes }
+func (lv *Set) Routes() []*route.Matched { return lv.matcher.Routes() }
 
 // Match returns the route of a request and the rule that the request has to meet.
-func (lv *Set) Match(q *Question) Need { return lv.matcher.need(q) }
+func (lv *Set) Match(q *route.Question) route.Need { return lv.matcher.Match(q) }
 
 // Plans returns the names of the plans, sorted.
 func (lv *Set) Plans() []string { return slices.Sorted(maps.Keys(lv.plans)) }

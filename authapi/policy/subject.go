@@ -52,7 +52,7 @@ func (lv *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, sub
 			for _, m := range slices.Concat(set.enforced, set.shadow) {
 				at := place{p: m.Limit}
 				if slices.Contains(m.by, ByRoute) {
-					at.route = lv.matcher.routes[slot-1].Name
+					at.route = lv.matcher.Routes()[slot-1].Name
 				}
 				if !seen[at] {
 					seen[at] = true

@@ -1,4 +1,4 @@
-package policy
+package route
 
 import (
 	"bytes"
@@ -266,7 +266,7 @@ type place struct {
 
 // locate finds the routes of a question's path. host is in the form of HostOnly, or anyHost. ok is false if the path cannot be
 // understood.
-func (m *matcher) locate(q *Question, host []byte) (p place, ok bool) {
+func (m *Matcher) locate(q *Question, host []byte) (p place, ok bool) {
 	path := q.Path
 	if ordinaryPath(path) {
 		p.route = m.first(host, path, path, 0, nil)
@@ -302,7 +302,7 @@ func (m *matcher) locate(q *Question, host []byte) (p place, ok bool) {
 }
 
 // add adds the routes of a reading.
-func (p *place) add(m *matcher, host, text, folded []byte) {
+func (p *place) add(m *Matcher, host, text, folded []byte) {
 	for how := range coverAll + 1 {
 		if c := m.first(host, text, folded, how, p.route); c != p.route && !slices.Contains(p.others, c) {
 			p.others = append(p.others, c)

@@ -1,4 +1,4 @@
-package policy
+package route
 
 import (
 	"bytes"
@@ -13,8 +13,8 @@ import (
 	"sluice/authapi/web"
 )
 
-// matcher finds what a request to a configured route needs. It is immutable.
-type matcher struct {
+// Matcher finds what a request to a configured route needs. It is immutable.
+type Matcher struct {
 	// routes are in the order of trying: those of a host before those of any, and longer prefixes first.
 	routes []*Matched
 	// byHost: there is a route for one host alone.
@@ -42,8 +42,8 @@ type Matched struct {
 	CORS      *web.CORS  // nil: the upstream answers for itself
 }
 
-// at is the slot of the route, 0 for no route.
-func (r *Matched) at() int {
+// Slot returns the position of the route in [Matcher.Routes], counted from 1. It returns 0 if r is nil.
+func (r *Matched) Slot() int {
 	if r == nil {
 		return 0
 	}
@@ -66,9 +66,9 @@ type Rule struct {
 	Other *Rule
 }
 
-// newMatcher checks and prepares routes.
-func newMatcher(routes []Route) (*matcher, error) {
-	m := &matcher{}
+// NewMatcher checks and prepares routes.
+func NewMatcher(routes []Route) (*Matcher, error) {
+	m := &Matcher{}
 	var problems []error
 	for i, r := range routes {
 		c, err := prepareRoute(r)
@@ -103,6 +103,9 @@ func newMatcher(routes []Route) (*matcher, error) {
 	}
 	return m, errors.Join(problems...)
 }
+
+// Routes returns the routes in the order in which they are tried. The caller must not change them.
+func (m *Matcher) Routes() []*Matched { return m.routes }
 
 func prepareRoute(r Route) (*Matched, error) {
 	c := &Matched{
@@ -240,7 +243,7 @@ const (
 
 // first returns the first route other than until that covers the reading text. It skips routes that are less specific than
 // until, and returns until if it finds nothing. folded is text with its case folded. host is in the form of HostOnly.
-func (m *matcher) first(host, text, folded []byte, how int, until *Matched) *Matched {
+func (m *Matcher) first(host, text, folded []byte, how int, until *Matched) *Matched {
 	for _, r := range m.routes {
 		if until != nil && until.before(r) {
 			break
@@ -398,4 +401,15 @@ func (set CredentialHeaders) Has(key []byte) bool {
 // SamePlace reports whether both routes have the same host and path.
 func (r *Matched) SamePlace(other *Matched) bool {
 	return r.host == other.host && r.prefix == other.prefix
+}
+
+// EachRule calls visit with every rule of the route and its methods, in order.
+func (r *Matched) EachRule(visit func(methods []string, rule *Rule)) {
+	for i := range r.rules {
+		if rule := &r.rules[i]; rule.all {
+			visit([]string{"*"}, rule)
+		} else {
+			visit(rule.methods, rule)
+		}
+	}
 }

@@ -1,4 +1,4 @@
-package policy
+package route
 
 import (
 	"fmt"
@@ -13,7 +13,7 @@ import (
 // plainPathWanted begins every message about a route's path.
 const plainPathWanted = `want a plain path as in "/api/v1/triggers"`
 
-// RoutePathProblem returns what is wrong with a route's path, and how to correct it. It returns "" for a valid path. Compile
+// RoutePathProblem returns what is wrong with a route's path, and how to correct it. It returns "" for a valid path. NewMatcher
 // accepts every such path.
 func RoutePathProblem(path string) string {
 	if path != "/" && strings.HasSuffix(path, "/") && prefixProblem(path) == "" {

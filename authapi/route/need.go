@@ -1,4 +1,4 @@
-package policy
+package route
 
 import (
 	"bytes"
@@ -71,8 +71,8 @@ func Unclear(code, detail string) *web.Problem {
 // anyHost stands for a host that is not known. A route for one host may be meant then.
 var anyHost = []byte("*")
 
-// need finds what a request has to meet.
-func (m *matcher) need(q *Question) (n Need) {
+// Match finds what a request has to meet.
+func (m *Matcher) Match(q *Question) (n Need) {
 	host := HostOnly(q.Host)
 	if m.byHost && !oneHost(q.Host) {
 		host = anyHost
@@ -136,7 +136,7 @@ func (m *matcher) need(q *Question) (n Need) {
 }
 
 // addTold adds the routes of the forwarded hosts, because the application may route by those. It reports whether every entry is a host.
-func (m *matcher) addTold(p *place, q *Question) bool {
+func (m *Matcher) addTold(p *place, q *Question) bool {
 	for name := range bytes.SplitSeq(q.Told, []byte{','}) {
 		if name = web.TrimSpace(name); !oneHost(name) {
 			return false
@@ -331,6 +331,20 @@ func (r *Rule) and(another *Rule) *Rule {
 	}
 	both.Text = strings.Join(both.Scopes, " ")
 	return both
+}
+
+// AdmitsPlan reports whether the plan of a credential meets the rule.
+func (r *Rule) AdmitsPlan(plan string) bool { return r.plans == nil || slices.Contains(r.plans, plan) }
+
+// commonPlans returns the plans that meet two rules. nil stands for every plan.
+func commonPlans(a, b []string) []string {
+	switch {
+	case a == nil:
+		return b
+	case b == nil:
+		return a
+	}
+	return slices.DeleteFunc(slices.Clone(a), func(plan string) bool { return !slices.Contains(b, plan) })
 }
 
 // oneHost reports whether b is exactly one host name or address, with a port or without one.
