@@ -37,7 +37,7 @@ func (a *apiCluster) Propose(ctx context.Context, requestID [16]byte, cmd state.
 	if _, ok := cmd.(state.InitCluster); ok && err == nil {
 		a.spawn(a.membership.RaiseLevelAtFormation)
 	}
-	if err == nil && membership.Narrows(cmd, result) {
+	if err == nil && state.Narrows(cmd, result) {
 		a.membership.Spread(ctx, result.Index)
 	}
 	return result, err

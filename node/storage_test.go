@@ -127,6 +127,13 @@ func TestStorage_LowDisk(t *testing.T) {
 	if _, err := low.Cluster().Propose(bounded(t), nodetest.RequestID(), state.EndSessions{UserID: "usr_through-the-low-one", At: time.Now().UnixMilli(), Reason: "logout"}); err != nil {
 		t.Fatalf("an ended session where all disks are nearly full: %v", err)
 	}
+	for _, cmd := range []state.Command{
+		state.RevokeKeyAlone{}, state.SetKeyLimit{}, state.DenyToken{}, state.SecureAccount{}, state.EndExchanged{}, state.UnlinkIdentity{},
+	} {
+		if result, err := low.Cluster().Propose(bounded(t), nodetest.RequestID(), cmd); err != nil || result.Index == 0 {
+			t.Errorf("%T where all disks are nearly full: %+v, %v; want it in the log", cmd, result, err)
+		}
+	}
 	for i := range c.Members {
 		if got := storageCheck(c.Members[i].Node); got.Err != nil {
 			t.Fatalf("node %d: %v", i, got.Err)

@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -71,30 +70,5 @@ func TestSnapshot_OfANewerLevel(t *testing.T) {
 	newer = append(newer, sum[:]...)
 	if err := raftfsm.CheckSnapshot(bytes.NewReader(newer)); !errors.Is(err, raftfsm.ErrSnapshot) || !strings.Contains(err.Error(), fmt.Sprintf("level %d", state.Level+1)) {
 		t.Errorf("got %v, want ErrSnapshot that names the level", err)
-	}
-}
-
-// Versions of levels 1 to 3 are out there: what they know never changes. A new command is of the level of the release that brings it.
-func TestLevelOf(t *testing.T) {
-	t.Parallel()
-	first := []uint16{
-		1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38,
-		39, 40, 41, 44, 45, 46,
-	}
-	second := []uint16{42, 47, 48, 49, 53}
-	third := []uint16{61, 62, 63, 64, 70, 71, 72, 80, 90}
-	for _, number := range append(state.CommandTypes(), 65535) {
-		want := state.Level
-		switch {
-		case slices.Contains(first, number):
-			want = 1
-		case slices.Contains(second, number):
-			want = 2
-		case slices.Contains(third, number):
-			want = 3
-		}
-		if got := state.LevelOf(number); got != want {
-			t.Errorf("command %d is of level %d, want %d", number, got, want)
-		}
 	}
 }

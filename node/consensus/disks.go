@@ -271,7 +271,7 @@ func (s *Disks) Fitness() peer.SpaceLevel {
 // admit returns an error if the leader is low on space and the command is not essential.
 func (s *Disks) admit(cmd state.Command) error {
 	reason := s.low()
-	if reason == "" || essential(cmd) {
+	if reason == "" || state.Essential(cmd) {
 		return nil
 	}
 	s.refusedWrites.Add(1)
@@ -279,19 +279,6 @@ func (s *Disks) admit(cmd state.Command) error {
 		return fmt.Errorf("%w: leadership is being handed over, for lack of disk space", state.ErrUnavailable)
 	}
 	return &peer.RefusedError{Reason: "no node that could lead has disk space left"}
-}
-
-// essential reports whether a command is accepted while the leader's disk is nearly full. Such commands are small. They end or
-// restrict a credential, keep the cluster running, or free space.
-func essential(cmd state.Command) bool {
-	switch cmd.(type) {
-	case state.EndSession, state.EndSessions, state.SetPassword, state.UpdateKey, state.RotateKey, state.RevokeKey, state.RevokeKeyBySecret,
-		state.SetUserDisabled, state.DeleteUser, state.DeleteOrg, state.RemoveMember, state.UpdateMember,
-		state.InitCluster, state.PutSigningKey, state.Prune, state.PruneUsage, state.Barrier, state.Horizon, state.SetRoster, state.PutNode, state.Leave,
-		state.RaiseLevel, state.PutGossipKeyring:
-		return true
-	}
-	return false
 }
 
 // WatchSpace measures the volumes periodically until ctx ends.

@@ -90,102 +90,12 @@ func Unmarshal(data []byte, v any) error {
 	return recordMode.Unmarshal(data, v)
 }
 
-// decoders has one entry for each command: it decodes the payload into a value of the command's type.
-var decoders = map[uint16]func([]byte) (Command, error){
-	TypeInitCluster:    decodeAs[InitCluster],
-	TypeRegisterUser:   decodeAs[RegisterUser],
-	TypeCreateSession:  decodeAs[CreateSession],
-	TypeRefreshSession: decodeAs[RefreshSession],
-	TypeEndSession:     decodeAs[EndSession],
-	TypeEndSessions:    decodeAs[EndSessions],
-	TypeCreateOrg:      decodeAs[CreateOrg],
-	TypeCreateKey:      decodeAs[CreateKey],
-	TypeUpdateKey:      decodeAs[UpdateKey],
-	TypeRotateKey:      decodeAs[RotateKey],
-	TypeRevokeKey:      decodeAs[RevokeKey],
-	TypeTouchKeys:      decodeAs[TouchKeys],
-	TypeAppendAudit:    decodeAs[AppendAudit],
-	TypePutSigningKey:  decodeAs[PutSigningKey],
-	TypePrune:          decodeAs[Prune],
-	TypeHorizon:        decodeAs[Horizon],
-	TypeSetRoster:      decodeAs[SetRoster],
-	TypePutNode:        decodeAs[PutNode],
-	TypeBarrier:        decodeAs[Barrier],
-	TypeSetPassword:    decodeAs[SetPassword],
-	TypeRaisePledges:   decodeAs[RaisePledges],
-	TypeResetBucket:    decodeAs[ResetBucket],
-	TypeLeave:          decodeAs[Leave],
-
-	TypeUpdateOrg:       decodeAs[UpdateOrg],
-	TypeDeleteOrg:       decodeAs[DeleteOrg],
-	TypeAddMember:       decodeAs[AddMember],
-	TypeUpdateMember:    decodeAs[UpdateMember],
-	TypeRemoveMember:    decodeAs[RemoveMember],
-	TypeTransferOrg:     decodeAs[TransferOrg],
-	TypeSetPlan:         decodeAs[SetPlan],
-	TypeDeleteUser:      decodeAs[DeleteUser],
-	TypeSetUserDisabled: decodeAs[SetUserDisabled],
-
-	TypeInvite:           decodeAs[Invite],
-	TypeAcceptInvitation: decodeAs[AcceptInvitation],
-	TypeEndInvitation:    decodeAs[EndInvitation],
-
-	TypeRecordKeyUse:      decodeAs[RecordKeyUse],
-	TypeRevokeKeyBySecret: decodeAs[RevokeKeyBySecret],
-
-	TypeUseOnce:          decodeAs[UseOnce],
-	TypeRegisterIdentity: decodeAs[RegisterIdentity],
-	TypeSignInByIdentity: decodeAs[SignInByIdentity],
-	TypeLinkIdentity:     decodeAs[LinkIdentity],
-	TypeUnlinkIdentity:   decodeAs[UnlinkIdentity],
-
-	TypePutSettings:      decodeAs[PutSettings],
-	TypeStartSession:     decodeAs[StartSession],
-	TypeImportAccounts:   decodeAs[ImportAccounts],
-	TypeReplacePassword:  decodeAs[ReplacePassword],
-	TypeRaiseLevel:       decodeAs[RaiseLevel],
-	TypePutGossipKeyring: decodeAs[PutGossipKeyring],
-
-	TypeRotateSecretsKey: decodeAs[RotateSecretsKey],
-	TypeReseal:           decodeAs[Reseal],
-	TypeRecoverCluster:   decodeAs[RecoverCluster],
-
-	TypeDenyToken: decodeAs[DenyToken],
-
-	TypeAddUsage:   decodeAs[AddUsage],
-	TypePruneUsage: decodeAs[PruneUsage],
-
-	TypeRevokeKeyAlone: decodeAs[RevokeKeyAlone],
-	TypeSetKeyLimit:    decodeAs[SetKeyLimit],
-	TypeSecureAccount:  decodeAs[SecureAccount],
-	TypeEndExchanged:   decodeAs[EndExchanged],
-	TypeRecordIssuers:  decodeAs[RecordIssuers],
-}
-
-func decodeAs[T Command](data []byte) (Command, error) {
-	var command T
-	if err := decMode.Unmarshal(data, &command); err != nil {
-		return nil, err
-	}
-	return command, nil
-}
-
 // TypeOf returns the type number of an encoded command, or 0 if the bytes are too short.
 func TypeOf(data []byte) uint16 {
 	if len(data) < headerSize {
 		return 0
 	}
 	return binary.BigEndian.Uint16(data[1:])
-}
-
-// CommandTypes lists the numbers of all commands that this version knows, in ascending order.
-func CommandTypes() []uint16 {
-	types := make([]uint16, 0, len(decoders))
-	for number := range decoders {
-		types = append(types, number)
-	}
-	slices.Sort(types)
-	return types
 }
 
 // Encode returns the bytes of a command for the log. Equal envelopes give equal bytes, and Decode accepts all of them.
@@ -196,7 +106,7 @@ func Encode(e Envelope) ([]byte, error) {
 		return nil, fmt.Errorf("encode command: %w: nil", ErrUnknownCommand)
 	}
 	number := e.Command.CommandType()
-	decode, known := decoders[number]
+	row, known := commands[number]
 	if !known {
 		return nil, fmt.Errorf("encode command: %w: type %d", ErrUnknownCommand, number)
 	}
@@ -208,7 +118,7 @@ func Encode(e Envelope) ([]byte, error) {
 		return nil, fmt.Errorf("encode command %d: %w: %d bytes, at most %d", number, ErrTooLarge, headerSize+len(payload), MaxCommandSize)
 	}
 	// Bytes in the log that do not decode stop every node, at each start again.
-	if _, err := decode(payload); err != nil {
+	if _, err := row.decode(payload); err != nil {
 		return nil, fmt.Errorf("encode command %d: %w: %w", number, ErrMalformed, err)
 	}
 	data := make([]byte, headerSize, headerSize+len(payload))
@@ -245,14 +155,14 @@ func Decode(data []byte) (Envelope, error) {
 		return Envelope{}, fmt.Errorf("decode command: %w: %d bytes", ErrMalformed, len(data))
 	}
 	number := binary.BigEndian.Uint16(data[1:])
-	decode, known := decoders[number]
+	row, known := commands[number]
 	if !known {
 		return Envelope{}, fmt.Errorf("decode command: %w: type %d", ErrUnknownCommand, number)
 	}
 	var e Envelope
 	copy(e.RequestID[:], data[3:])
 	e.ProposedAt = int64(binary.BigEndian.Uint64(data[19:]))
-	command, err := decode(data[headerSize:])
+	command, err := row.decode(data[headerSize:])
 	if err != nil {
 		return Envelope{}, fmt.Errorf("decode command %d: %w: %w", number, ErrMalformed, err)
 	}

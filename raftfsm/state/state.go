@@ -45,6 +45,6 @@
 //   - Changes without a result: [ErrUnavailable], [ErrUnknown], [ErrOverloaded].
 //   - The codec: [Envelope], [Encode], [Decode], [Stamp], [EncodeResult], [DecodeResult], [Marshal], [Unmarshal],
 //     [ErrUnknownCommand], [ErrMalformed], [ErrTooLarge].
-//   - Versions: [TypeOf], [CommandTypes], [Level], [LevelOf].
+//   - Versions and traits: [TypeOf], [CommandTypes], [Level], [LevelOf], [Narrows], [Essential].
 //   - Bounds: [MaxCommandSize], [MaxResultSize], [MaxSettingsText], [MaxGossipKeys], [MaxResealed].
 package state

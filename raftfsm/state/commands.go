@@ -1,0 +1,164 @@
+package state
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// commands has one row for each command: its type, the level that introduced it, and its traits. The row of a released command
+// keeps its level. A new command also needs a rule in package rules.
+var commands = table(
+	// Users
+	define[RegisterUser](1, 0),
+	define[SetPassword](1, narrows|essential),
+	define[ReplacePassword](1, 0),
+	define[SecureAccount](3, narrows|essential),
+	define[SetUserDisabled](1, narrows|essential),
+	define[DeleteUser](1, narrows|essential),
+	define[ImportAccounts](1, 0),
+
+	// Sessions and tokens
+	define[StartSession](1, 0),
+	define[CreateSession](1, 0),
+	define[RefreshSession](1, essential),
+	define[EndSession](1, narrows|essential),
+	define[EndSessions](1, narrows|essential),
+	define[DenyToken](3, narrows|essential),
+
+	// Providers
+	define[RegisterIdentity](1, 0),
+	define[SignInByIdentity](1, 0),
+	define[LinkIdentity](1, 0),
+	define[UnlinkIdentity](1, narrows|essential),
+	define[RecordIssuers](3, 0),
+	define[UseOnce](1, 0),
+	define[EndExchanged](3, essential),
+
+	// Organizations
+	define[CreateOrg](1, 0),
+	define[UpdateOrg](1, 0),
+	define[TransferOrg](1, narrows|essential),
+	define[DeleteOrg](1, narrows|essential),
+	define[SetPlan](1, narrows|essential),
+	define[AddMember](1, 0),
+	define[UpdateMember](1, narrows|essential),
+	define[RemoveMember](1, narrows|essential),
+	define[Invite](3, 0),
+	define[AcceptInvitation](3, 0),
+	define[EndInvitation](3, essential),
+
+	// API keys
+	define[CreateKey](1, 0),
+	define[UpdateKey](1, narrows|essential),
+	define[SetKeyLimit](3, narrows|essential),
+	define[RotateKey](1, narrows|essential),
+	define[RevokeKey](1, narrows|essential),
+	define[RevokeKeyAlone](3, narrows|essential),
+	define[RevokeKeyBySecret](1, narrows|essential),
+	define[RecordKeyUse](1, 0),
+	define[TouchKeys](1, 0),
+
+	// Secrets
+	define[InitCluster](1, essential),
+	define[PutSigningKey](1, essential),
+	define[RotateSecretsKey](2, 0),
+	define[Reseal](2, 0),
+	define[PutGossipKeyring](2, essential),
+
+	// Usage
+	define[AddUsage](4, 0),
+	define[PruneUsage](4, essential),
+
+	// The cluster
+	define[PutNode](1, essential),
+	define[PutSettings](1, narrows|essential),
+	define[RaiseLevel](2, essential),
+	define[RecoverCluster](2, 0),
+	define[AppendAudit](1, 0),
+	define[Prune](1, essential),
+	define[Barrier](1, essential),
+
+	// The limiter
+	define[Horizon](1, essential),
+	define[SetRoster](1, essential),
+	define[Leave](1, essential),
+	define[ResetBucket](1, narrows|essential),
+	define[RaisePledges](4, essential),
+)
+
+// traits say how nodes treat a command apart from its rule. They are not replicated, so a version may change them.
+type traits uint8
+
+const (
+	narrows   traits = 1 << iota // see Narrows
+	essential                    // see Essential
+)
+
+// definition is a row of commands.
+type definition struct {
+	number uint16
+	level  uint64
+	traits traits
+	decode func(payload []byte) (Command, error)
+}
+
+func define[T Command](level uint64, t traits) definition {
+	var zero T
+	return definition{number: zero.CommandType(), level: level, traits: t, decode: func(payload []byte) (Command, error) {
+		var command T
+		if err := decMode.Unmarshal(payload, &command); err != nil {
+			return nil, err
+		}
+		return command, nil
+	}}
+}
+
+func table(rows ...definition) map[uint16]definition {
+	byNumber := make(map[uint16]definition, len(rows))
+	for _, row := range rows {
+		if _, taken := byNumber[row.number]; taken {
+			panic(fmt.Sprintf("two commands have the number %d", row.number))
+		}
+		byNumber[row.number] = row
+	}
+	return byNumber
+}
+
+// CommandTypes lists the numbers of all commands that this version knows, in ascending order.
+func CommandTypes() []uint16 { return slices.Sorted(maps.Keys(commands)) }
+
+// LevelOf returns the lowest level whose versions know the command with this number. For an unknown number it returns Level.
+func LevelOf(command uint16) uint64 {
+	if row, known := commands[command]; known {
+		return row.level
+	}
+	return Level
+}
+
+// Essential reports whether the leader accepts a command while its disk is nearly full. Such commands are small. They end or
+// restrict a credential, keep the cluster running, or free space.
+func Essential(cmd Command) bool { return commands[cmd.CommandType()].traits&essential != 0 }
+
+// Narrows reports whether a command with this result may end or restrict a credential, resets a limit, or changes the settings.
+// The answer to such a command should wait until the other nodes have applied it.
+func Narrows(cmd Command, result Result) bool {
+	if result.Refused != "" || result.Replay != nil {
+		return false
+	}
+	if c, ok := cmd.(interface{ narrowed(Result) bool }); ok {
+		return c.narrowed(result)
+	}
+	return commands[cmd.CommandType()].traits&narrows != 0
+}
+
+// These commands narrow only in some cases. A sign-in does so if it ends the user's oldest sessions.
+
+func (StartSession) narrowed(r Result) bool     { return r.Count > 0 }
+func (CreateSession) narrowed(r Result) bool    { return r.Count > 0 }
+func (SignInByIdentity) narrowed(r Result) bool { return r.Count > 0 }
+func (EndExchanged) narrowed(r Result) bool     { return r.Count > 0 }
+func (RefreshSession) narrowed(r Result) bool   { return r.Outcome == OutcomeReused }
+
+// narrowed reports whether another user's tokens lose their e-mail address.
+func (c RegisterIdentity) narrowed(Result) bool { return c.TakeEmailFrom != "" }
