@@ -54,9 +54,9 @@ func TestEssential_IsWhateverEndsACredential(t *testing.T) {
 	t.Parallel()
 	ended := state.Result{Count: 1, Outcome: state.OutcomeReused}
 	for _, cmd := range samples {
-		switch cmd.(type) {
-		case state.StartSession, state.CreateSession, state.SignInByIdentity, state.RegisterIdentity,
-			state.RegisterUser, state.CreateKey, state.ImportAccounts, state.AddUsage:
+		switch cmd.CommandType() {
+		case state.TypeStartSession, state.TypeCreateSession, state.TypeSignInByIdentity, state.TypeRegisterIdentity,
+			state.TypeRegisterUser, state.TypeCreateKey, state.TypeImportAccounts, state.TypeAddUsage:
 			if state.Essential(cmd) {
 				t.Errorf("%T is essential, although it makes the state grow", cmd)
 			}
