@@ -135,6 +135,11 @@ linters:
           allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/edge$, sluice/authapi/idempotency$,
             sluice/authapi/organization$, sluice/authapi/password$, sluice/authapi/policy$, sluice/authapi/web$,
             sluice/raftfsm/state$, golang.org/x/text]
+        room-authapi-browser:
+          list-mode: strict
+          files: ["**/authapi/browser/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi/console$, sluice/authapi/credential$, sluice/authapi/route$, sluice/authapi/web$,
+            github.com/valyala/fasthttp]
         room-authapi-cluster:
           list-mode: strict
           files: ["**/authapi/cluster/*.go", "!$test"]
@@ -159,14 +164,14 @@ linters:
         room-authapi-edge:
           list-mode: strict
           files: ["**/authapi/edge/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/console$, sluice/authapi/credential$,
+          allow: [$gostd, sluice/authapi/browser$, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/console$, sluice/authapi/credential$,
             sluice/authapi/identity$, sluice/authapi/issuer$, sluice/authapi/meter$, sluice/authapi/policy$, sluice/authapi/refusal$,
             sluice/authapi/route$, sluice/authapi/router$, sluice/authapi/traffic$, sluice/authapi/web$, sluice/limiter$, sluice/raftfsm/state$,
             github.com/valyala/fasthttp, go.opentelemetry.io/otel]
         room-authapi-gateway:
           list-mode: strict
           files: ["**/authapi/gateway/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/edge$, sluice/authapi/histogram$,
+          allow: [$gostd, sluice/authapi/browser$, sluice/authapi/cluster$, sluice/authapi/conn$, sluice/authapi/edge$, sluice/authapi/histogram$,
             sluice/authapi/policy$, sluice/authapi/price$, sluice/authapi/queue$, sluice/authapi/route$, sluice/authapi/web$, sluice/raftfsm/state$,
             github.com/valyala/fasthttp, go.opentelemetry.io/otel, golang.org/x/sys]
         room-authapi-grpcapi:
@@ -212,7 +217,7 @@ linters:
         room-authapi-oauth:
           list-mode: strict
           files: ["**/authapi/oauth/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/account$, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/edge$,
+          allow: [$gostd, sluice/authapi/account$, sluice/authapi/browser$, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/edge$,
             sluice/authapi/password$, sluice/authapi/web$, sluice/raftfsm/state$, github.com/coreos/go-oidc/v3,
             github.com/valyala/fasthttp, golang.org/x/oauth2]
         room-authapi-operator:

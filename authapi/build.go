@@ -2,6 +2,7 @@ package authapi
 
 import (
 	"sluice/authapi/account"
+	"sluice/authapi/browser"
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
@@ -72,7 +73,7 @@ func (s *Server) buildEdge() (err error) {
 	if err != nil {
 		return err
 	}
-	s.browsers = edge.NewBrowsers(s.credentials, cfg.PublicURL, cfg.CORS, cfg.Auth.CookieSessions)
+	s.browsers = browser.New(s.credentials, cfg.PublicURL, cfg.CORS, cfg.Auth.CookieSessions)
 	s.edge, err = edge.New(edge.Config{
 		State: cfg.State, Cluster: s.cluster, Incidents: s.incidents, Limits: cfg.Limits, Shadows: s.shadows,
 		Credentials: s.credentials, Gate: s.gate, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, Uses: s.uses,
@@ -109,7 +110,7 @@ func (s *Server) buildHandlers() {
 	s.accounts = account.New(account.Config{
 		Introspectors: cfg.Auth.Introspectors,
 		State:         cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.credentials, Passwords: s.passwords,
-		Browsers: s.browsers, Idempotency: s.idempotency, Organizations: s.organizations, Logger: cfg.Logger, PublicURL: cfg.PublicURL,
+		Idempotency: s.idempotency, Organizations: s.organizations, Logger: cfg.Logger, PublicURL: cfg.PublicURL,
 		RefreshTTL: cfg.Auth.RefreshTTL, RefreshReuseGrace: cfg.Auth.RefreshReuseGrace, MaxSessions: cfg.Auth.MaxSessions,
 		RegistrationClosed: cfg.Auth.RegistrationClosed,
 	})

@@ -33,7 +33,7 @@ func (s *Server) handleConsole(c *edge.Call) error {
 	}
 	path, h := string(c.HTTP.Path()), &c.HTTP.Request.Header
 	if path == console.SessionPath {
-		csrf, page := s.browsers.ConsoleCSRF(c), string(c.HTTP.Host())+console.Path
+		csrf, page := edge.ConsoleOf(c).CSRF(), string(c.HTTP.Host())+console.Path
 		return c.WriteJSON(http.StatusOK, consoleStart{
 			Door: "users", SignedIn: csrf != "", CSRFToken: csrf, RegistrationOpen: !s.cfg.Auth.RegistrationClosed,
 			Invitations: s.cfg.Auth.Invitations, ScopeResources: c.Settings.ScopeResources(), PublicURL: s.cfg.PublicURL,

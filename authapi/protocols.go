@@ -15,7 +15,7 @@ func (s *Server) CheckDescribed(d *Description) Answer { return s.edge.CheckDesc
 // Disguised calls [edge.Edge.Disguised].
 func (s *Server) Disguised(name string) bool { return s.edge.Disguised(name) }
 
-// WithoutCookies calls [edge.Browsers.WithoutCookies].
+// WithoutCookies calls [browser.Rules.WithoutCookies].
 func (s *Server) WithoutCookies(header string) string { return s.browsers.WithoutCookies(header) }
 
 // LimitDescriptors calls [ratelimit.Service.LimitDescriptors].

@@ -13,6 +13,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/account"
+	"sluice/authapi/browser"
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
@@ -42,7 +43,7 @@ type Server struct {
 	cluster       *cluster.Client
 	incidents     *cluster.Incidents
 	credentials   *credential.Store
-	browsers      *edge.Browsers
+	browsers      *browser.Rules
 	uses          *organization.KeyUses
 	exports       *queue.Places
 	edge          *edge.Edge

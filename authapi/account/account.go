@@ -53,7 +53,6 @@ type Config struct {
 	Limits        policy.Limits
 	Credentials   *credential.Store
 	Passwords     *password.Hasher
-	Browsers      *edge.Browsers
 	Idempotency   *idempotency.Keeper
 	Organizations *organization.Service
 	Logger        *slog.Logger
@@ -75,7 +74,6 @@ type Service struct {
 	limits        policy.Limits
 	credentials   *credential.Store
 	passwords     *password.Hasher
-	browsers      *edge.Browsers
 	idempotency   *idempotency.Keeper
 	organizations *organization.Service
 	log           *slog.Logger
@@ -85,7 +83,7 @@ type Service struct {
 func New(cfg Config) *Service {
 	return &Service{
 		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, limits: cfg.Limits,
-		credentials: cfg.Credentials, passwords: cfg.Passwords, browsers: cfg.Browsers, idempotency: cfg.Idempotency,
+		credentials: cfg.Credentials, passwords: cfg.Passwords, idempotency: cfg.Idempotency,
 		organizations: cfg.Organizations, log: cfg.Logger,
 	}
 }

@@ -47,7 +47,7 @@ func (s *Service) handleDeleteMe(c *edge.Call) error {
 		}
 		rest = rest[n:]
 	}
-	s.browsers.DropCookies(c)
+	edge.BrowserOf(c).DropCookies()
 	return c.NoContent()
 }
 

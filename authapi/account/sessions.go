@@ -46,7 +46,7 @@ const graceLevel = 3
 // that was spent longer ago than the grace period ends its session.
 func (s *Service) handleRefresh(c *edge.Call) error {
 	var req edge.RefreshRequest
-	cookies, err := s.browsers.WantsCookies(c)
+	cookies, err := edge.BrowserOf(c).WantsCookies()
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (s *Service) handleRefresh(c *edge.Call) error {
 	}
 	fromCookie := cookies && req.RefreshToken == ""
 	if fromCookie {
-		if req.RefreshToken = s.browsers.SentRefreshCookie(c); req.RefreshToken == "" {
+		if req.RefreshToken = edge.BrowserOf(c).RefreshCookie(); req.RefreshToken == "" {
 			return errRefreshToken()
 		}
 	}
@@ -76,7 +76,7 @@ func (s *Service) handleRefresh(c *edge.Call) error {
 		return errRefreshToken().Because(cluster.WhyRefreshInvalid)
 	}
 	if fromCookie {
-		if err := s.browsers.CheckCSRF(c, presented.SessionID()); err != nil {
+		if err := edge.BrowserOf(c).CheckCSRF(presented.SessionID()); err != nil {
 			return err
 		}
 	}
@@ -175,7 +175,7 @@ func Replaced(c *edge.Call, user *state.User) []state.AuditEvent {
 }
 
 func (s *Service) handleLogout(c *edge.Call) error {
-	s.browsers.DropCookies(c)
+	edge.BrowserOf(c).DropCookies()
 	return s.endSession(c, c.Principal.SessionID, endLogout)
 }
 
@@ -197,7 +197,7 @@ func (s *Service) endSession(c *edge.Call, sessionID, reason string) error {
 }
 
 func (s *Service) handleLogoutAll(c *edge.Call) error {
-	s.browsers.DropCookies(c)
+	edge.BrowserOf(c).DropCookies()
 	ctx, cancel := c.Context()
 	defer cancel()
 	events, err := s.signedOut(c, cluster.KindUser, c.Principal.UserID, endLogoutAll)
@@ -257,7 +257,7 @@ func (s *Service) handleEndSession(c *edge.Call) error {
 		return web.NotFound()
 	}
 	if id == c.Principal.SessionID {
-		s.browsers.DropCookies(c)
+		edge.BrowserOf(c).DropCookies()
 	}
 	err := s.endSession(c, id, EndRevoked)
 	if cluster.RefusedWith(err, state.CodeNotFound) {

@@ -40,7 +40,7 @@ func (r *loginRequest) name() (string, []web.FieldError) {
 
 func (s *Service) handleLogin(c *edge.Call) error {
 	var req loginRequest
-	cookies, err := s.browsers.WantsCookies(c)
+	cookies, err := edge.BrowserOf(c).WantsCookies()
 	if err != nil {
 		return err
 	}
@@ -203,7 +203,7 @@ func (s *Service) WritePair(c *edge.Call, pair *TokensBody, sessionID string, co
 }
 
 func (s *Service) writeCookies(c *edge.Call, status int, pair *TokensBody, sessionID string) error {
-	csrf, err := s.browsers.SetSession(c, sessionID, pair.Token, pair.RefreshToken, pair.expires, pair.refreshExpires)
+	csrf, err := edge.BrowserOf(c).SetSession(sessionID, pair.Token, pair.RefreshToken, pair.expires, pair.refreshExpires)
 	if err != nil {
 		return err
 	}

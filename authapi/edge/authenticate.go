@@ -28,7 +28,6 @@ type Uses interface {
 type authenticator struct {
 	credentials *credential.Store
 	cluster     *cluster.Client
-	browsers    *Browsers
 	uses        Uses
 	requests    *traffic.Counters
 	serveStale  bool

@@ -96,12 +96,12 @@ func (c Console) reads() bool {
 	return c.fromConsole && c.route.Auth != AuthNone && (c.route.Method == http.MethodGet || c.route.ConsoleRead)
 }
 
-// ConsoleCSRF returns the CSRF token in the console's cookie, "" if the browser has no session or another page asks.
-func (b *Browsers) ConsoleCSRF(c *Call) string {
-	if ConsoleOf(c).vet() != nil {
+// CSRF returns the CSRF token in the console's cookie, "" if the browser has no session or another page asks.
+func (c Console) CSRF() string {
+	if c.vet() != nil {
 		return ""
 	}
-	return string(c.HTTP.Request.Header.Cookie(b.console.csrf))
+	return BrowserOf(c.Call).ConsoleCSRFCookie()
 }
 
 // WriteFile answers with a file of the console, which brings its own security headers.

@@ -1,8 +1,8 @@
 // Package edge is what every request goes through: who asks, what it costs, and whether it may continue.
 //
 // Start with dispatch in serve.go. Other packages give their endpoints to [Edge.Mount] as [Route] values, and their
-// handlers get a [Call]. The gateway is a [Proxy]. The forward-auth check is in verify.go, and [Browsers] has CORS and
-// cookies.
+// handlers get a [Call]. The gateway is a [Proxy]. The forward-auth check is in verify.go, and the package browser has
+// CORS and cookies.
 //
 // Every answer carries a request id, even after a panic. The check of a cached credential allocates nothing. Calls are
 // reused, so a handler must keep neither the Call nor bytes of the request.
@@ -44,6 +44,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"sluice/authapi/browser"
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
@@ -65,7 +66,7 @@ type Config struct {
 	Shadows     *policy.Shadows
 	Credentials *credential.Store
 	Gate        *conn.Gate
-	Browsers    *Browsers
+	Browsers    *browser.Rules
 	Clock       cluster.Clock
 	Logger      *slog.Logger
 
@@ -96,7 +97,7 @@ type Edge struct {
 	shadows     *policy.Shadows
 	credentials *credential.Store
 	gate        *conn.Gate
-	browsers    *Browsers
+	browsers    *browser.Rules
 	clock       cluster.Clock
 	log         *slog.Logger
 
@@ -120,7 +121,7 @@ func New(cfg Config) (*Edge, error) {
 		requests: traffic.New(), refused: refusal.NewMemory(),
 	}
 	e.auth = authenticator{
-		credentials: cfg.Credentials, cluster: cfg.Cluster, browsers: cfg.Browsers, uses: cfg.Uses, requests: e.requests, serveStale: cfg.ServeStale,
+		credentials: cfg.Credentials, cluster: cfg.Cluster, uses: cfg.Uses, requests: e.requests, serveStale: cfg.ServeStale,
 	}
 	var err error
 	if e.identity, err = identity.NewNames(cfg.Identity); err != nil {

@@ -53,7 +53,7 @@ func (e *Edge) gateway(c *Call, r *route.Matched) error {
 	if need == nil || string(c.HTTP.Method()) == http.MethodConnect {
 		return web.MethodNotAllowed(r.Allow())
 	}
-	if err := e.browsers.guardRoute(c, c.HTTP.Request.Header.Host()); err != nil {
+	if err := guardRoute(c, c.HTTP.Request.Header.Host()); err != nil {
 		return err
 	}
 	if err := c.permitRule(need); err != nil {
@@ -164,7 +164,7 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 		epoch, validTo = cred.Epoch, cred.ValidTo
 	}
 	var foreign *web.Problem
-	if c.permitRule(rule) != nil || errors.As(e.browsers.guardRoute(c, ctx.Request.Header.Host()), &foreign) {
+	if c.permitRule(rule) != nil || errors.As(guardRoute(c, ctx.Request.Header.Host()), &foreign) {
 		return false
 	}
 	p.known, p.epoch, p.validTo = secret != nil, epoch, validTo

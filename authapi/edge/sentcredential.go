@@ -79,10 +79,10 @@ func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
 	switch {
 	case c.inKeyHeader && len(found) == 0:
 		return nil, credential.Invalid("X-API-Key does not hold an API key").Because(cluster.WhyMalformed)
-	case c.inKeyHeader && looksLikeToken(found) && bytes.Equal(found, a.browsers.sentCookie(c)):
+	case c.inKeyHeader && looksLikeToken(found) && bytes.Equal(found, sentCookie(c)):
 		c.inKeyHeader = false
 	case found == nil:
-		found = a.browsers.sentCookie(c)
+		found = sentCookie(c)
 		c.byCookie = found != nil
 	}
 	return found, nil

@@ -106,12 +106,7 @@ func (c *Call) finish() {
 	}
 	c.HTTP.Response.Header.SetCanonical(web.HeaderRequestID, c.idBuf[:c.idLen])
 	c.decision.WriteHeaders(&c.HTTP.Response.Header, c.Now.Unix(), c.edge.cfg.DebugHeader)
-	if !c.proxied {
-		c.edge.browsers.writeSecurity(c)
-	}
-	if !c.proxied || c.pages != nil {
-		c.edge.browsers.writeCORS(c)
-	}
+	c.edge.writeForBrowsers(c)
 	n := c.HTTP.Request.Header.ContentLength()
 	if n > 0 && conn.LeavesBody(c.HTTP.Conn()) {
 		c.closeAfter = true
@@ -185,8 +180,8 @@ func (e *Edge) dispatch(c *Call) error {
 	switch {
 	case bad != nil:
 		return c.reject(bad)
-	case e.browsers.preflight(c, end, configured):
-		return e.browsers.answerPreflight(c)
+	case e.preflight(c, end, configured):
+		return e.answerPreflight(c)
 	case configured != nil && configured.Upstreams != nil:
 		return e.gateway(c, configured)
 	case c.route == nil:
@@ -219,7 +214,7 @@ func (e *Edge) dispatch(c *Call) error {
 		return err
 	}
 	if c.byCookie {
-		if err := e.browsers.CheckCSRF(c, c.Principal.SessionID); err != nil {
+		if err := BrowserOf(c).CheckCSRF(c.Principal.SessionID); err != nil {
 			return err
 		}
 	}

@@ -33,8 +33,8 @@ func (a *authenticator) renewedSession(c *Call) string {
 	if c.DecodeOptional(&req) != nil {
 		return ""
 	}
-	if req.RefreshToken == "" && a.browsers.names(c) != nil {
-		req.RefreshToken = a.browsers.SentRefreshCookie(c)
+	if req.RefreshToken == "" {
+		req.RefreshToken = BrowserOf(c).RefreshCookie()
 	}
 	token, ok := keys.Parse(req.RefreshToken)
 	if !ok {

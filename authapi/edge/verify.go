@@ -179,7 +179,7 @@ func (e *Edge) verify(c *Call) error {
 	if n.Bad != nil {
 		return n.Bad
 	}
-	if err := e.browsers.guardRoute(c, d.host); err != nil {
+	if err := guardRoute(c, d.host); err != nil {
 		return err
 	}
 	if refuseAnonymous && c.Principal.Method == credential.MethodAnonymous {

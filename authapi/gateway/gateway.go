@@ -39,6 +39,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"sluice/authapi/browser"
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
@@ -48,7 +49,7 @@ import (
 // Config is what New needs. A field is required unless its comment says otherwise.
 type Config struct {
 	Edge     *edge.Edge
-	Browsers *edge.Browsers
+	Browsers *browser.Rules
 	Clock    cluster.Clock
 	Logger   *slog.Logger
 
@@ -61,7 +62,7 @@ type Config struct {
 type Gateway struct {
 	cfg      Config
 	edge     *edge.Edge
-	browsers *edge.Browsers
+	browsers *browser.Rules
 	clock    cluster.Clock
 	log      *slog.Logger
 

@@ -37,6 +37,7 @@ import (
 	"sync/atomic"
 
 	"sluice/authapi/account"
+	"sluice/authapi/browser"
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
@@ -47,7 +48,7 @@ type Config struct {
 	State       cluster.State
 	Cluster     *cluster.Client
 	Credentials *credential.Store
-	Browsers    *edge.Browsers
+	Browsers    *browser.Rules
 	Accounts    *account.Service
 	Clock       cluster.Clock
 	Logger      *slog.Logger
@@ -63,7 +64,7 @@ type Service struct {
 	state       cluster.State
 	cluster     *cluster.Client
 	credentials *credential.Store
-	browsers    *edge.Browsers
+	browsers    *browser.Rules
 	accounts    *account.Service
 	clock       cluster.Clock
 	log         *slog.Logger

@@ -1,4 +1,4 @@
-package edge
+package browser
 
 import (
 	"bytes"
@@ -29,7 +29,7 @@ const (
 	refreshPath = "/api/v1/auth"
 )
 
-// cookieNames are the cookies' names; nil in Browsers if cookie sessions are off. With https the prefixes make browsers
+// cookieNames are the cookies' names; nil in Rules if cookie sessions are off. With https the prefixes make browsers
 // refuse a cookie that another host of the domain tries to plant (RFC 6265bis, section 4.1.3).
 type cookieNames struct {
 	access, refresh, csrf string
@@ -48,22 +48,19 @@ func newCookieNames(base string, enabled, https bool) *cookieNames {
 
 // names returns the cookies that count for a request, nil for none. The console has its own, so that signing in to it neither
 // replaces an application's session nor opens a configured route.
-func (b *Browsers) names(c *Call) *cookieNames {
-	if c.fromConsole {
-		return b.console
+func (r Request) names() *cookieNames {
+	if r.FromConsole {
+		return r.Rules.console
 	}
-	return b.cookies
+	return r.Rules.cookies
 }
 
-// sentCookie returns the access token in the request's cookie. It returns nil if there is none or the route accepts no cookie:
-// signing in must work even if the browser sends an old one.
-func (b *Browsers) sentCookie(c *Call) []byte {
-	n := b.names(c)
-	if n == nil || c.route == nil || c.route.Auth == AuthNone || c.route.Auth == AuthRule && !c.need.Cookies() {
-		return nil
-	}
-	if token := c.HTTP.Request.Header.Cookie(n.access); len(token) > 0 {
-		return token
+// AccessCookie returns the access token in the request's cookie, nil for none.
+func (r Request) AccessCookie() []byte {
+	if n := r.names(); n != nil {
+		if token := r.HTTP.Request.Header.Cookie(n.access); len(token) > 0 {
+			return token
+		}
 	}
 	return nil
 }
@@ -74,19 +71,19 @@ func errCSRF() *web.Problem {
 
 // CheckCSRF returns a 403 unless the request proves that an allowed page made it for this session. Reads need no proof, because
 // another site cannot see their answers.
-func (b *Browsers) CheckCSRF(c *Call, sessionID string) error {
-	h := &c.HTTP.Request.Header
+func (r Request) CheckCSRF(sessionID string) error {
+	h := &r.HTTP.Request.Header
 	switch string(h.Method()) {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:
 		return nil
 	}
-	if origin := h.PeekBytes(web.HeaderOrigin); len(origin) > 0 && !c.fromConsole && !b.ownOrigin(origin, h.Host()) {
+	if origin := h.PeekBytes(web.HeaderOrigin); len(origin) > 0 && !r.FromConsole && !r.Rules.ownOrigin(origin, h.Host()) {
 		return errCSRF()
 	}
-	return b.checkCSRFToken(h, sessionID)
+	return r.Rules.checkCSRFToken(h, sessionID)
 }
 
-func (b *Browsers) checkCSRFToken(h *fasthttp.RequestHeader, sessionID string) error {
+func (b *Rules) checkCSRFToken(h *fasthttp.RequestHeader, sessionID string) error {
 	keys, err := b.credentials.Secrets()
 	if err != nil {
 		return err
@@ -98,7 +95,7 @@ func (b *Browsers) checkCSRFToken(h *fasthttp.RequestHeader, sessionID string) e
 }
 
 // ownOrigin reports whether a page of origin may act for the browser's user.
-func (b *Browsers) ownOrigin(origin, host []byte) bool {
+func (b *Rules) ownOrigin(origin, host []byte) bool {
 	if b.cors != nil && b.cors.Allows(origin) {
 		return true
 	}
@@ -111,57 +108,65 @@ func (b *Browsers) ownOrigin(origin, host []byte) bool {
 }
 
 // WantsCookies reports whether the request asks for cookies instead of tokens.
-func (b *Browsers) WantsCookies(c *Call) (bool, error) {
-	mode := c.HTTP.Request.Header.Peek(headerSessionMode)
+func (r Request) WantsCookies() (bool, error) {
+	mode := r.HTTP.Request.Header.Peek(headerSessionMode)
 	switch {
 	case len(mode) == 0:
 		return false, nil
-	case c.fromConsole:
+	case r.FromConsole:
 		return true, nil
 	case string(mode) != modeCookie:
 		return false, web.NewProblem(http.StatusBadRequest, "invalid_request", `X-Session-Mode must be "cookie" or left out`)
-	case b.cookies == nil:
+	case r.Rules.cookies == nil:
 		return false, web.NewProblem(http.StatusBadRequest, "invalid_request", "cookie sessions are turned off here")
 	}
 	return true, nil
 }
 
-// SentRefreshCookie returns the refresh token in the request's cookie, "" for none.
-func (b *Browsers) SentRefreshCookie(c *Call) string {
-	return string(c.HTTP.Request.Header.Cookie(b.names(c).refresh))
+// RefreshCookie returns the refresh token in the request's cookie, "" for none.
+func (r Request) RefreshCookie() string {
+	if n := r.names(); n != nil {
+		return string(r.HTTP.Request.Header.Cookie(n.refresh))
+	}
+	return ""
+}
+
+// ConsoleCSRFCookie returns the CSRF token in the console's cookie, "" for none.
+func (r Request) ConsoleCSRFCookie() string {
+	return string(r.HTTP.Request.Header.Cookie(r.Rules.console.csrf))
 }
 
 // DropCookies tells the browser to forget the session that a cookie authorised.
-func (b *Browsers) DropCookies(c *Call) {
-	if n := b.names(c); n != nil && c.byCookie {
-		b.setCookie(c, n.access, "", "/", 0, true)
-		b.setCookie(c, n.refresh, "", refreshPath, 0, true)
-		b.setCookie(c, n.csrf, "", "/", 0, false)
+func (r Request) DropCookies() {
+	if n := r.names(); n != nil && r.ByCookie {
+		r.setCookie(n.access, "", "/", 0, true)
+		r.setCookie(n.refresh, "", refreshPath, 0, true)
+		r.setCookie(n.csrf, "", "/", 0, false)
 	}
 }
 
 // setCookie sets a cookie until expires, in Unix milliseconds; 0 removes it.
-func (b *Browsers) setCookie(c *Call, name, value, path string, expires int64, httpOnly bool) {
+func (r Request) setCookie(name, value, path string, expires int64, httpOnly bool) {
 	var k fasthttp.Cookie
 	k.SetKey(name)
 	k.SetValue(value)
 	k.SetPath(path)
 	k.SetHTTPOnly(httpOnly)
 	// The console works without a public_url, so its page says whether it came over HTTPS.
-	k.SetSecure(b.names(c).secure || c.fromConsole && bytes.HasPrefix(c.HTTP.Request.Header.PeekBytes(web.HeaderOrigin), []byte("https://")))
+	k.SetSecure(r.names().secure || r.FromConsole && bytes.HasPrefix(r.HTTP.Request.Header.PeekBytes(web.HeaderOrigin), []byte("https://")))
 	k.SetSameSite(fasthttp.CookieSameSiteStrictMode)
-	if left := time.UnixMilli(expires).Sub(c.Now); expires > 0 && left >= time.Second {
+	if left := time.UnixMilli(expires).Sub(r.Now); expires > 0 && left >= time.Second {
 		k.SetMaxAge(int(left / time.Second))
 	} else {
 		k.SetExpire(fasthttp.CookieExpireDelete)
 	}
-	c.HTTP.Response.Header.SetCookie(&k)
+	r.HTTP.Response.Header.SetCookie(&k)
 }
 
 const cookieOAuth = "sluice-oauth-"
 
 // OAuthCookiePrefix returns how the names of the cookies of unfinished sign-ins begin.
-func (b *Browsers) OAuthCookiePrefix() string {
+func (b *Rules) OAuthCookiePrefix() string {
 	if b.https {
 		return "__Host-" + cookieOAuth
 	}
@@ -170,15 +175,15 @@ func (b *Browsers) OAuthCookiePrefix() string {
 
 // SetSession puts a session's tokens into cookies and returns its CSRF token. The times are Unix milliseconds. Cookie sessions
 // must be on.
-func (b *Browsers) SetSession(c *Call, sessionID, access, refresh string, expires, refreshExpires int64) (csrf string, err error) {
-	keys, err := b.credentials.Secrets()
+func (r Request) SetSession(sessionID, access, refresh string, expires, refreshExpires int64) (csrf string, err error) {
+	keys, err := r.Rules.credentials.Secrets()
 	if err != nil {
 		return "", err
 	}
-	n, csrf := b.names(c), keys.CSRFToken(sessionID)
-	b.setCookie(c, n.access, access, "/", expires, true)
-	b.setCookie(c, n.refresh, refresh, refreshPath, refreshExpires, true)
+	n, csrf := r.names(), keys.CSRFToken(sessionID)
+	r.setCookie(n.access, access, "/", expires, true)
+	r.setCookie(n.refresh, refresh, refreshPath, refreshExpires, true)
 	// This one is for the page's scripts, and as long-lived as the session.
-	b.setCookie(c, n.csrf, csrf, "/", refreshExpires, false)
+	r.setCookie(n.csrf, csrf, "/", refreshExpires, false)
 	return csrf, nil
 }

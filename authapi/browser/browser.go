@@ -1,0 +1,120 @@
+// Package browser holds what only web pages need: CORS, security headers, session cookies and their protection against CSRF.
+//
+// [Rules] are the same for all requests, and a [Request] applies them to one. The package edge decides which requests they apply to.
+package browser
+
+import (
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/console"
+	"sluice/authapi/credential"
+	"sluice/authapi/web"
+)
+
+// Rules say which pages may call the API and what its cookies are named. They are safe for concurrent use.
+type Rules struct {
+	credentials *credential.Store
+	cors        *web.CORS
+	cookies     *cookieNames
+	console     *cookieNames
+	origin      string // of PublicURL, "" without one
+	https       bool
+	providers   atomic.Bool
+}
+
+// New returns the rules for an API at publicURL, which may be empty. cookies turns cookie sessions on.
+func New(credentials *credential.Store, publicURL string, pages web.CORSConfig, cookies bool) *Rules {
+	https := strings.HasPrefix(strings.ToLower(publicURL), "https://")
+	return &Rules{
+		credentials: credentials, cors: web.NewCORS(pages, cookies), origin: originOf(publicURL), https: https,
+		cookies: newCookieNames(cookieAccess, cookies, https), console: newCookieNames(console.CookiePrefix, true, https),
+	}
+}
+
+// Request is one request under the Rules. It is valid until the request's handler returns.
+type Request struct {
+	Rules *Rules
+	HTTP  *fasthttp.RequestCtx
+	Now   time.Time
+	// FromConsole says that the console makes the request, so that its cookies count.
+	FromConsole bool
+	// ByCookie says that the credential came in a cookie, which the browser sends by itself.
+	ByCookie bool
+}
+
+// HTTPS reports whether clients reach the API over TLS.
+func (b *Rules) HTTPS() bool { return b.https }
+
+// SetProviders records whether any sign-in provider is configured. If so, pages may send cookies, because linking an identity
+// needs one.
+func (b *Rules) SetProviders(configured bool) { b.providers.Store(configured) }
+
+// CORS returns the CORS rules that apply to a request, nil for none. own are those of its gateway route, which may be nil.
+func (b *Rules) CORS(own *web.CORS) *web.CORS {
+	if own != nil {
+		return own
+	}
+	return b.cors
+}
+
+// WriteCORS lets an allowed origin read the answer. That includes errors, so that the page can show the reason. own is as for
+// [Rules.CORS]. If origin is nil, the request's header is read.
+func (b *Rules) WriteCORS(ctx *fasthttp.RequestCtx, own *web.CORS, origin []byte) {
+	x := b.CORS(own)
+	if x == nil {
+		return
+	}
+	if origin == nil {
+		origin = ctx.Request.Header.PeekBytes(web.HeaderOrigin)
+	}
+	x.WriteAnswer(&ctx.Response.Header, origin, own == nil && b.providers.Load())
+}
+
+// Headers that keep a browser from doing more with an answer than reading it. The API serves nothing that should be
+// shown, framed, sniffed or run.
+var (
+	headerNosniff   = []byte("X-Content-Type-Options")
+	headerCSP       = []byte("Content-Security-Policy")
+	headerFrame     = []byte("X-Frame-Options")
+	headerReferrer  = []byte("Referrer-Policy")
+	headerHSTS      = []byte("Strict-Transport-Security")
+	valueNosniff    = []byte("nosniff")
+	valueCSP        = []byte("default-src 'none'; frame-ancestors 'none'")
+	valueDeny       = []byte("DENY")
+	valueNoReferrer = []byte("no-referrer")
+	valueHSTS       = []byte("max-age=31536000")
+)
+
+// WriteSecurity sets the security headers of one of Sluice's own answers. A page of the console brings most of them itself.
+func (b *Rules) WriteSecurity(h *fasthttp.ResponseHeader, page bool) {
+	if !page {
+		h.SetCanonical(headerNosniff, valueNosniff)
+		h.SetCanonical(headerCSP, valueCSP)
+		h.SetCanonical(headerFrame, valueDeny)
+		h.SetCanonical(headerReferrer, valueNoReferrer)
+	}
+	if b.https {
+		h.SetCanonical(headerHSTS, valueHSTS)
+	}
+}
+
+// originOf returns the origin of a URL as browsers spell it, or "" if the URL has no scheme.
+func originOf(url string) string {
+	scheme, rest, ok := strings.Cut(url, "://")
+	if !ok {
+		return ""
+	}
+	host, _, _ := strings.Cut(rest, "/")
+	scheme, host = strings.ToLower(scheme), strings.ToLower(host)
+	switch scheme {
+	case "https":
+		host = strings.TrimSuffix(host, ":443")
+	case "http":
+		host = strings.TrimSuffix(host, ":80")
+	}
+	return scheme + "://" + host
+}
