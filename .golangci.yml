@@ -331,7 +331,7 @@ linters:
           allow: [$gostd, sluice/authapi$, sluice/authapi/credential$, sluice/authapi/grpcapi$, sluice/authapi/issuer$,
             sluice/authapi/textfile$, sluice/authapi/usage$, sluice/authapi/web$, sluice/limiter$, sluice/limiter/calendar$,
             sluice/node/backup$, sluice/node/issuers$, sluice/node/logging$, sluice/node/netname$, sluice/node/privilege$,
-            sluice/node/secret$, sluice/node/tomlfile$, sluice/raftfsm/state$, filippo.io/age,
+            sluice/node/routes$, sluice/node/secret$, sluice/node/tomlfile$, sluice/raftfsm/state$, filippo.io/age,
             github.com/pelletier/go-toml/v2, golang.org/x/net]
         room-node-consensus:
           list-mode: strict
@@ -422,6 +422,11 @@ linters:
           files: ["**/node/rotation/*.go", "!$test"]
           allow: [$gostd, sluice/authapi$, sluice/authapi/web$, sluice/node/config$, sluice/node/consensus$, sluice/node/datadir$,
             sluice/node/membership$, sluice/node/peer$, sluice/node/secret$]
+        room-node-routes:
+          list-mode: strict
+          files: ["**/node/routes/*.go", "!$test"]
+          allow: [$gostd, sluice/authapi$, sluice/authapi/web$, sluice/node/logging$, sluice/node/netname$, sluice/node/secret$,
+            sluice/node/tomlfile$]
         room-node-secret:
           list-mode: strict
           files: ["**/node/secret/*.go", "!$test"]

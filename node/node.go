@@ -72,6 +72,7 @@ import (
 	"sluice/node/privilege"
 	"sluice/node/recovery"
 	"sluice/node/rotation"
+	"sluice/node/routes"
 	"sluice/node/secret"
 	"sluice/node/settings"
 	"sluice/node/tomlfile"
@@ -206,13 +207,13 @@ type (
 	// ScopesConfig is the catalogue of resources that scopes may name.
 	ScopesConfig = config.ScopesConfig
 	// RouteConfig is one [[routes]] entry.
-	RouteConfig = config.RouteConfig
+	RouteConfig = routes.Entry
 	// IssuerConfig is one [[auth.issuers]] entry.
 	IssuerConfig = issuers.Entry
 	// RouteCORSConfig lists the web pages that may call a gateway route. Without origins, the upstreams handle CORS themselves.
-	RouteCORSConfig = config.RouteCORSConfig
+	RouteCORSConfig = routes.CORS
 	// RouteRuleConfig says what requests of some methods need.
-	RouteRuleConfig = config.RouteRuleConfig
+	RouteRuleConfig = routes.Rule
 	// AdminTokenConfig is one [[admin.tokens]] entry: the token of one operator, or of an application.
 	AdminTokenConfig = privilege.Entry
 	// SettingChange is one setting that differs between two configurations.

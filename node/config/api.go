@@ -9,6 +9,7 @@ import (
 	"sluice/authapi"
 	"sluice/limiter"
 	"sluice/node/netname"
+	"sluice/node/routes"
 )
 
 // APILive translates the settings that can change live for package authapi.
@@ -17,7 +18,7 @@ func (c *Config) APILive() (authapi.LiveConfig, error) {
 	if err != nil {
 		return authapi.LiveConfig{}, err
 	}
-	routes, err := c.trustedRoutes()
+	list, err := routes.Load(c.Routes)
 	if err != nil {
 		return authapi.LiveConfig{}, err
 	}
@@ -26,7 +27,7 @@ func (c *Config) APILive() (authapi.LiveConfig, error) {
 		return authapi.LiveConfig{}, err
 	}
 	return authapi.LiveConfig{
-		Limit: limit, Routes: routes, ScopeResources: slices.Clone(c.Scopes.Resources), RedirectURIs: slices.Clone(c.OAuth.RedirectURIs),
+		Limit: limit, Routes: list, ScopeResources: slices.Clone(c.Scopes.Resources), RedirectURIs: slices.Clone(c.OAuth.RedirectURIs),
 		Issuers: issuers,
 	}, nil
 }

@@ -28,6 +28,7 @@ import (
 	"sluice/authapi"
 	"sluice/node/issuers"
 	"sluice/node/privilege"
+	"sluice/node/routes"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
@@ -78,7 +79,7 @@ type Config struct {
 	OAuth      OAuthConfig           `toml:"oauth"`
 	Plans      map[string]RuleConfig `toml:"plans"`
 	Scopes     ScopesConfig          `toml:"scopes"`
-	Routes     []RouteConfig         `toml:"routes"`
+	Routes     []routes.Entry        `toml:"routes"`
 	Membership MembershipConfig      `toml:"membership"`
 	// IdentityHeaders names the headers that identify the caller to applications.
 	IdentityHeaders IdentityHeadersConfig `toml:"identity_headers"`
@@ -392,60 +393,6 @@ type NamedProviderConfig struct {
 // ScopesConfig is the catalogue of resources that scopes may name.
 type ScopesConfig struct {
 	Resources []string `toml:"resources"`
-}
-
-// RouteConfig is one [[routes]] entry. The fields after Upstreams apply only to routes with upstreams.
-type RouteConfig struct {
-	Name string `toml:"name"`
-	Host string `toml:"host"`
-	Path string `toml:"path"` // prefix, by whole segments
-	// CaseSensitive says that the application tells paths apart by their case.
-	CaseSensitive bool `toml:"case_sensitive"`
-
-	Rules []RouteRuleConfig `toml:"rules"`
-	// Credentials are the headers in which Sluice looks for a credential, "x-api-key" and "authorization"; empty: both.
-	Credentials []string `toml:"credentials"`
-	Cookies     bool     `toml:"cookies"` // a session's cookie is a credential too
-	Upstream    string   `toml:"upstream"`
-	Upstreams   []string `toml:"upstreams"` // several in place of one, in turn
-
-	UpstreamCAFile string            `toml:"upstream_ca_file"` // PEM; "": the system's
-	StripPrefix    bool              `toml:"strip_prefix"`
-	PreserveHost   bool              `toml:"preserve_host"` // the client's Host goes to upstreams
-	ConnectTimeout tomlfile.Duration `toml:"connect_timeout"`
-	Timeout        tomlfile.Duration `toml:"timeout"`      // until the answer's header
-	IdleTimeout    tomlfile.Duration `toml:"idle_timeout"` // 0: timeout
-	MaxBodyBytes   int64             `toml:"max_body_bytes"`
-	MaxAnswerBytes int64             `toml:"max_answer_bytes"` // 0: any
-	MaxRequests    int               `toml:"max_requests"`     // at once, to each upstream
-	Retries        int               `toml:"retries"`
-	MaxFails       int               `toml:"max_fails"` // in a row, until an upstream is left out
-	EjectTime      tomlfile.Duration `toml:"eject_time"`
-	WebSocket      bool              `toml:"websocket"`
-	WebSocketIdle  tomlfile.Duration `toml:"websocket_idle_timeout"`
-	MaxWebSockets  int               `toml:"max_websockets"`
-	CORS           RouteCORSConfig   `toml:"cors"`
-}
-
-// RouteCORSConfig lists the web pages that may call a gateway route. Without origins, the upstreams handle CORS themselves.
-type RouteCORSConfig struct {
-	Origins     []string          `toml:"origins"`
-	Headers     []string          `toml:"headers"` // of requests, besides those that the API takes
-	Expose      []string          `toml:"expose"`  // of answers, besides those that Sluice sets
-	Credentials bool              `toml:"credentials"`
-	MaxAge      tomlfile.Duration `toml:"max_age"`
-}
-
-// gateway reports whether requests go on to upstreams.
-func (r *RouteConfig) gateway() bool { return r.Upstream != "" || len(r.Upstreams) > 0 }
-
-// RouteRuleConfig says what requests of some methods need.
-type RouteRuleConfig struct {
-	Methods   []string `toml:"methods"`
-	Scopes    []string `toml:"scopes"`
-	Plans     []string `toml:"plans"` // names of [plans], or "none"; empty: all
-	Anonymous bool     `toml:"anonymous"`
-	Cost      int64    `toml:"cost"`
 }
 
 // SlogLevel returns the configured level, or info if it is unknown.

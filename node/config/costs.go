@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"sluice/authapi"
+	"sluice/node/routes"
 )
 
 // CheckCosts returns a *ConfigError if a route costs more than one of its limits can ever admit. It is not part of Validate,
@@ -22,7 +23,7 @@ func (v *validator) costs() {
 	if err != nil || v.kept || len(v.mistakes) > 0 {
 		return
 	}
-	for _, u := range authapi.UnpayableCosts(limits, v.c.apiRoutes()) {
+	for _, u := range authapi.UnpayableCosts(limits, routes.API(v.c.Routes)) {
 		key, field, most := "limits."+u.Policy, ".limit", u.Limit.Limit
 		if u.Plan != "" {
 			key = "plans." + u.Plan

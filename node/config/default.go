@@ -7,6 +7,7 @@ import (
 	"sluice/authapi/grpcapi"
 	"sluice/node/issuers"
 	"sluice/node/privilege"
+	"sluice/node/routes"
 	"sluice/node/tomlfile"
 )
 
@@ -113,20 +114,6 @@ func Default() Config {
 		Scopes: ScopesConfig{
 			Resources: []string{"triggers", "events", "organizations", "api-keys", "audit-logs", "limits", "tokens"},
 		},
-		Routes: []RouteConfig{},
+		Routes: []routes.Entry{},
 	}
 }
-
-// Defaults of the entries of lists, which Default cannot show.
-const (
-	defaultRouteConnectTimeout = tomlfile.Duration(authapi.DefaultRouteConnectTimeout)
-	defaultRouteTimeout        = tomlfile.Duration(authapi.DefaultRouteTimeout)
-	defaultRouteMaxBodyBytes   = authapi.DefaultRouteMaxBody
-	defaultRouteMaxRequests    = authapi.DefaultRouteMaxRequests
-	defaultRouteRetries        = authapi.DefaultRouteRetries
-	defaultRouteMaxFails       = authapi.DefaultRouteMaxFails
-	defaultRouteEjectTime      = tomlfile.Duration(authapi.DefaultRouteEjectTime)
-	defaultRouteWebSocketIdle  = tomlfile.Duration(authapi.DefaultRouteWebSocketIdle)
-	defaultRouteMaxWebSockets  = authapi.DefaultRouteMaxWebSockets
-	defaultRuleCost            = 1
-)

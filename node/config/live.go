@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/node/routes"
 	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
 )
@@ -125,9 +126,7 @@ func (c Config) readSettings(source, text string, kept bool) (next Config, secti
 	v.redirects()
 	v.scopes()
 	v.issuers(c.Auth.Issuers)
-	for i := range next.Routes {
-		v.route(i)
-	}
+	v.routes()
 	if len(set.Mistakes()) == 0 {
 		v.build()
 		v.costs()
@@ -279,63 +278,7 @@ func (c *Config) liveValues() []liveValue {
 		add(key+".policy", "%q", d.Policy)
 		add(key+".unlimited", "%v", d.Unlimited)
 	}
-	named := map[string]int{}
-	for _, r := range c.Routes {
-		name := cmp.Or(r.Name, r.Path)
-		if named[name]++; named[name] > 1 {
-			name += fmt.Sprintf("#%d", named[name])
-		}
-		key := "routes." + name
-		add(key+".path", "%q", r.Path)
-		if r.CaseSensitive {
-			add(key+".case_sensitive", "true")
-		}
-		for _, part := range []struct{ name, value string }{{"host", r.Host}, {"upstream", r.Upstream}, {"upstream_ca_file", r.UpstreamCAFile}} {
-			if part.value != "" {
-				add(key+"."+part.name, "%q", part.value)
-			}
-		}
-		words(key+".credentials", r.Credentials)
-		if r.Cookies {
-			add(key+".cookies", "true")
-		}
-		if r.PreserveHost {
-			add(key+".preserve_host", "true")
-		}
-		words(key+".upstreams", r.Upstreams)
-		if r.gateway() {
-			add(key+".strip_prefix", "%v", r.StripPrefix)
-			add(key+".timeout", "%q", r.Timeout.String())
-			add(key+".max_body_bytes", "%d", r.MaxBodyBytes)
-			add(key+".max_answer_bytes", "%d", r.MaxAnswerBytes)
-			add(key+".connect_timeout", "%q", r.ConnectTimeout.String())
-			add(key+".idle_timeout", "%q", r.IdleTimeout.String())
-			add(key+".max_requests", "%d", r.MaxRequests)
-			add(key+".retries", "%d", r.Retries)
-			add(key+".max_fails", "%d", r.MaxFails)
-			add(key+".eject_time", "%q", r.EjectTime.String())
-		}
-		if r.WebSocket {
-			add(key+".websocket", "true")
-			add(key+".websocket_idle_timeout", "%q", r.WebSocketIdle.String())
-			add(key+".max_websockets", "%d", r.MaxWebSockets)
-		}
-		if len(r.CORS.Origins) > 0 {
-			words(key+".cors.origins", r.CORS.Origins)
-			words(key+".cors.headers", r.CORS.Headers)
-			words(key+".cors.expose", r.CORS.Expose)
-			add(key+".cors.credentials", "%v", r.CORS.Credentials)
-			add(key+".cors.max_age", "%q", r.CORS.MaxAge.String())
-		}
-		for i, rr := range r.Rules {
-			at := fmt.Sprintf("%s.rules[%d]", key, i)
-			add(at+".methods", "%s", wordsText(rr.Methods))
-			words(at+".scopes", rr.Scopes)
-			words(at+".plans", rr.Plans)
-			add(at+".anonymous", "%v", rr.Anonymous)
-			add(at+".cost", "%d", rr.Cost)
-		}
-	}
+	routes.Values(c.Routes, add, words)
 	add("scopes.resources", "%s", wordsText(c.Scopes.Resources))
 	add("oauth.redirect_uris", "%s", wordsText(c.OAuth.RedirectURIs))
 	return append(list, c.issuerValues()...)

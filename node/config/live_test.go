@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/authapi"
+	"sluice/node/routes"
 	"sluice/raftfsm/state"
 )
 
@@ -74,7 +76,7 @@ rules = [{ methods = ["*"], anonymous = true }]
 	if c.Limits.User.Limit != 70 || len(c.Limits.Policies) != 0 || len(c.Plans) != 1 || c.Plans["silver"].Window != c.Limits.APIKey.Window {
 		t.Errorf("user %+v, policies %+v, plans %+v", c.Limits.User, c.Limits.Policies, c.Plans)
 	}
-	if len(c.Routes) != 1 || c.Routes[0].Name != "x" || c.Routes[0].Timeout != defaultRouteTimeout || c.Routes[0].Rules[0].Cost != 1 {
+	if len(c.Routes) != 1 || c.Routes[0].Name != "x" || c.Routes[0].Timeout.D() != authapi.DefaultRouteTimeout || c.Routes[0].Rules[0].Cost != 1 {
 		t.Errorf("routes %+v", c.Routes)
 	}
 	if got := fmt.Sprintf("%+v", base.liveValues()); got != was {
@@ -224,8 +226,8 @@ func TestLiveChanges_ShowEveryField(t *testing.T) {
 	t.Parallel()
 	made := func() *Config {
 		c := Default()
-		c.Routes = []RouteConfig{{
-			Path: "/a", Upstreams: []string{"http://a"}, WebSocket: true, Rules: []RouteRuleConfig{{}}, CORS: RouteCORSConfig{Origins: []string{"*"}},
+		c.Routes = []routes.Entry{{
+			Path: "/a", Upstreams: []string{"http://a"}, WebSocket: true, Rules: []routes.Rule{{}}, CORS: routes.CORS{Origins: []string{"*"}},
 		}}
 		c.Limits.Descriptors = []DescriptorConfig{{Entries: []DescriptorEntryConfig{{}}}}
 		return &c

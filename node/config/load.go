@@ -13,6 +13,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/netname"
+	"sluice/node/routes"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
@@ -177,56 +178,11 @@ func (c *Config) resolve(path string) error {
 	return nil
 }
 
-// fill gives a field that is zero its default.
-func fill[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
-	}
-}
-
 // fillEntries gives the entries of lists their defaults.
 func (c *Config) fillEntries() {
 	c.fillIssuers()
 	for i := range c.Routes {
-		r := &c.Routes[i]
-		fill(&r.ConnectTimeout, defaultRouteConnectTimeout)
-		fill(&r.Timeout, defaultRouteTimeout)
-		fill(&r.IdleTimeout, r.Timeout)
-		fill(&r.MaxBodyBytes, defaultRouteMaxBodyBytes)
-		fill(&r.MaxRequests, defaultRouteMaxRequests)
-		fill(&r.MaxFails, defaultRouteMaxFails)
-		fill(&r.EjectTime, defaultRouteEjectTime)
-		fill(&r.WebSocketIdle, defaultRouteWebSocketIdle)
-		fill(&r.MaxWebSockets, defaultRouteMaxWebSockets)
-		fill(&r.CORS.MaxAge, tomlfile.Duration(authapi.DefaultCORSMaxAge))
-		fill(&r.Name, strings.Trim(r.Path, "/"))
-		if r.Retries == 0 && !c.origins.Named(fmt.Sprintf("routes[%d].retries", i)) {
-			r.Retries = defaultRouteRetries
-		}
-		for _, list := range []*[]string{&r.Credentials, &r.Upstreams, &r.CORS.Origins, &r.CORS.Headers, &r.CORS.Expose} {
-			if *list == nil {
-				*list = []string{}
-			}
-		}
-		if r.Rules == nil {
-			r.Rules = []RouteRuleConfig{}
-		}
-		for j := range r.Rules {
-			rule := &r.Rules[j]
-			if rule.Cost == 0 && !c.origins.Named(fmt.Sprintf("routes[%d].rules[%d].cost", i, j)) {
-				rule.Cost = defaultRuleCost
-			}
-			if rule.Scopes == nil {
-				rule.Scopes = []string{}
-			}
-			if rule.Plans == nil {
-				rule.Plans = []string{}
-			}
-			if rule.Methods == nil {
-				rule.Methods = []string{}
-			}
-		}
+		c.Routes[i].Fill(routes.Key(i), c.origins)
 	}
 	for i := range c.Limits.Policies {
 		p := &c.Limits.Policies[i]

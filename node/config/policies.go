@@ -11,6 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/logging"
+	"sluice/node/routes"
 	"sluice/node/tomlfile"
 )
 
@@ -55,7 +56,7 @@ func (c Config) Notes() []string {
 	}
 	notes = append(notes, c.providerNotes()...)
 	notes = append(notes, c.openNotes()...)
-	notes = append(notes, c.routeNotes()...)
+	notes = append(notes, routes.Notes(c.Routes, c.APIHosts)...)
 	notes = append(notes, c.doorNotes()...)
 	notes = append(notes, c.zeroNotes()...)
 	notes = append(notes, c.SecretFileNotes()...)
@@ -126,14 +127,14 @@ func (v *validator) policies() {
 	if err != nil {
 		return // the invalid rule is reported separately
 	}
-	routes := v.c.apiRoutes()
+	list := routes.API(v.c.Routes)
 	for i, p := range limits.Policies {
-		if err := p.CheckCharge(routes); err != nil {
+		if err := p.CheckCharge(list); err != nil {
 			v.fail(fmt.Sprintf("limits.policies[%d]", i), "%v", err)
 		}
 	}
 	var tooMany *authapi.TooManyPoliciesError
-	if errors.As(authapi.CheckPolicies(limits, routes), &tooMany) {
+	if errors.As(authapi.CheckPolicies(limits, list), &tooMany) {
 		last := tooMany.Policies[authapi.MaxCharges-1] // the first that is one too many
 		i := slices.IndexFunc(all, func(p PolicyConfig) bool { return p.Name == last })
 		v.fail(fmt.Sprintf("limits.policies[%d]", i), "%v", tooMany)

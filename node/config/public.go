@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi"
 	"sluice/node/logging"
+	"sluice/node/routes"
 )
 
 // KeyCeilingConfig names the keys whose own limit may be above their plan.
@@ -38,7 +38,7 @@ func (c *Config) doorNotes() (notes []string) {
 	}
 	var open []string
 	for i, r := range c.Routes {
-		if slices.ContainsFunc(r.Rules, RouteRuleConfig.letsStrangersWrite) {
+		if slices.ContainsFunc(r.Rules, routes.Rule.LetsStrangersWrite) {
 			open = append(open, fmt.Sprintf("routes[%d] (%s%s)", i, r.Host, r.Path))
 		}
 	}
@@ -57,10 +57,4 @@ func (c *Config) doorNotes() (notes []string) {
 func (c *Config) DoorNotes(next *Config) []string {
 	known := c.doorNotes()
 	return slices.DeleteFunc(next.doorNotes(), func(note string) bool { return slices.Contains(known, note) })
-}
-
-// letsStrangersWrite reports whether a new account is enough to change something. A rule that admits anonymous requests is open on purpose.
-func (r RouteRuleConfig) letsStrangersWrite() bool {
-	writes := slices.ContainsFunc(r.Methods, func(method string) bool { return method != "GET" && method != "HEAD" && method != "OPTIONS" })
-	return writes && !r.Anonymous && (len(r.Plans) == 0 || slices.Contains(r.Plans, authapi.PlanNone))
 }

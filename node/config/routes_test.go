@@ -15,6 +15,7 @@ import (
 	"unicode"
 
 	"sluice/authapi"
+	"sluice/node/routes"
 	"sluice/node/tomlfile"
 )
 
@@ -60,7 +61,7 @@ rules = [{ methods = ["*"], anonymous = true }]
 	if err != nil {
 		t.Fatal(err)
 	}
-	routes, err := cfg.trustedRoutes()
+	routes, err := routes.Load(cfg.Routes)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,9 +144,9 @@ func TestRoutes_Paths(t *testing.T) {
 		".*":                     `write "/"`,
 	} {
 		c := Default()
-		c.Routes = []RouteConfig{{Path: path, Rules: []RouteRuleConfig{{Methods: []string{"*"}, Cost: 1}}}}
+		c.Routes = []routes.Entry{{Path: path, Rules: []routes.Rule{{Methods: []string{"*"}, Cost: 1}}}}
 		v := validator{c: &c}
-		v.route(0)
+		v.routes()
 		var got string
 		for _, m := range v.mistakes {
 			if m.Key == "routes[0].path" {
@@ -167,15 +168,15 @@ func TestRoutes_PathsThatPassAreTaken(t *testing.T) {
 		t.Helper()
 		for _, path := range []string{"/" + text, "/a" + text, "/a" + text + "b", "/a/" + text + "/b", text} {
 			c := Default()
-			c.Routes = []RouteConfig{{Path: path, Rules: []RouteRuleConfig{{Methods: []string{"*"}, Cost: 1}}}}
+			c.Routes = []routes.Entry{{Path: path, Rules: []routes.Rule{{Methods: []string{"*"}, Cost: 1}}}}
 			for _, kept := range []bool{false, true} {
 				v := validator{c: &c, kept: kept}
-				v.route(0)
+				v.routes()
 				if slices.ContainsFunc(v.mistakes, func(m tomlfile.Mistake) bool { return m.Key == "routes[0].path" }) {
 					continue
 				}
 				passed++
-				if err := authapi.CheckPolicies(limits, c.apiRoutes()); err != nil {
+				if err := authapi.CheckPolicies(limits, routes.API(c.Routes)); err != nil {
 					t.Errorf("the check takes %q, and the API does not: %v", path, err)
 				}
 			}
@@ -223,7 +224,7 @@ func TestRoutes_Notes(t *testing.T) {
 			t.Errorf("%s: %v", test.name, err)
 			continue
 		}
-		notes := cfg.routeNotes()
+		notes := routes.Notes(cfg.Routes, cfg.APIHosts)
 		if len(notes) != len(test.want) {
 			t.Errorf("%s: %q, want %d", test.name, notes, len(test.want))
 			continue

@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/node/logging"
 	"sluice/node/netname"
+	"sluice/node/routes"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
@@ -49,9 +51,7 @@ func (c *Config) mistakes() []tomlfile.Mistake {
 	v.scopes()
 	v.identityHeaders()
 	v.issuers(c.Auth.Issuers)
-	for i := range c.Routes {
-		v.route(i)
-	}
+	v.routes()
 	v.build()
 	return v.mistakes
 }
@@ -123,8 +123,6 @@ var (
 	keyPrefix    = regexp.MustCompile(`^[A-Za-z0-9._-]{3,32}$`)
 	planName     = regexp.MustCompile(`^[a-z0-9][a-z0-9_-]{0,62}$`)
 	resourceName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
-	actionName   = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,62}$`)
-	methodName   = regexp.MustCompile(`^[A-Z][A-Z-]{0,31}$`)
 )
 
 func (v *validator) identity() {
@@ -490,6 +488,16 @@ func (v *validator) scopes() {
 			v.fail(key, "%s is in the list twice", resource)
 		}
 	}
+}
+
+func (v *validator) routes() {
+	c := v.c
+	checker := routes.Checker{
+		Routes: c.Routes, Origins: c.origins, Kept: v.kept, APIHosts: c.APIHosts, CookieSessions: c.Auth.CookieSessions,
+		HasIssuers: len(c.Auth.Issuers) > 0, Resources: c.Scopes.Resources, Plans: slices.Sorted(maps.Keys(c.Plans)),
+		Fail: v.fail, Also: v.also, OneOf: v.oneOf, Between: v.between, Count: v.count, Words: v.words,
+	}
+	checker.Check()
 }
 
 // ValidName reports whether a node or a cluster may have this name.

@@ -1,4 +1,4 @@
-package config
+package routes
 
 import (
 	"fmt"
@@ -6,30 +6,42 @@ import (
 	"strings"
 )
 
+// ownPaths belong to the API itself, which comes before the routes: a gateway route there would never be reached.
+var ownPaths = []string{
+	"/api/v1/auth", "/api/v1/organizations", "/api/v1/api-keys", "/api/v1/audit-logs", "/api/v1/limits", "/api/v1/health",
+	"/oauth2", "/.well-known/jwks.json", "/.well-known/oauth-authorization-server", "/livez", "/readyz", "/openapi.json", "/console", "/v1/GetRateLimits",
+}
+
+// below reports whether p is prefix or in it, by whole segments.
+func below(p, prefix string) bool {
+	rest, ok := strings.CutPrefix(p, prefix)
+	return ok && (rest == "" || rest[0] == '/' || strings.HasSuffix(prefix, "/"))
+}
+
 // everywherePaths are answered on every host: balancers ask for health by address, and a check comes with the host that it is about.
 var everywherePaths = []string{"/livez", "/readyz", "/api/v1/auth/verify"}
 
 // ownHost reports whether the API itself would answer every request for one of its paths on host. "" means any host.
-func (c *Config) ownHost(host, path string) bool {
-	return len(c.APIHosts) == 0 || slices.Contains(c.APIHosts, host) ||
+func ownHost(apiHosts []string, host, path string) bool {
+	return len(apiHosts) == 0 || slices.Contains(apiHosts, host) ||
 		slices.ContainsFunc(everywherePaths, func(own string) bool { return below(path, own) })
 }
 
-// routeNotes says what in valid routes may surprise.
-func (c *Config) routeNotes() []string {
+// Notes says what in valid routes may surprise.
+func Notes(list []Entry, apiHosts []string) []string {
 	var notes []string
 	byHost := false
-	for i, r := range c.Routes {
+	for i, r := range list {
 		if r.Host != "" && !byHost {
 			byHost = true
 			notes = append(notes, fmt.Sprintf("routes[%d].host: rules differ by host, so a proxy that asks Sluice has to name the host that it uses itself, as nginx does "+
 				"with $host and not with $http_host: docs/proxies.md", i))
 		}
-		if hidden := c.hiddenPaths(&r); len(hidden) > 0 {
+		if hidden := r.hiddenPaths(apiHosts); len(hidden) > 0 {
 			notes = append(notes, fmt.Sprintf("routes[%d].path is %s, and Sluice itself answers below %s: if the upstream has such paths, "+
 				"name the hosts of Sluice's API in api_hosts", i, r.Path, strings.Join(hidden, ", ")))
 		}
-		for j, other := range c.Routes[:i] {
+		for j, other := range list[:i] {
 			if other.Host == r.Host && other.Path != r.Path && strings.EqualFold(other.Path, r.Path) && !other.CaseSensitive && !r.CaseSensitive {
 				notes = append(notes, fmt.Sprintf("routes[%d].path and routes[%d].path differ in case alone, so requests have to meet the rules of both: "+
 					"if the application tells them apart, set case_sensitive in both", j, i))
@@ -40,8 +52,8 @@ func (c *Config) routeNotes() []string {
 }
 
 // hiddenPaths are those of the API that a route covers and that its upstream never gets.
-func (c *Config) hiddenPaths(r *RouteConfig) []string {
-	if !r.gateway() || len(c.APIHosts) > 0 && !slices.Contains(c.APIHosts, r.Host) {
+func (r *Entry) hiddenPaths(apiHosts []string) []string {
+	if !r.gateway() || len(apiHosts) > 0 && !slices.Contains(apiHosts, r.Host) {
 		return nil
 	}
 	var hidden []string

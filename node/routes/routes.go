@@ -1,0 +1,254 @@
+// Package routes holds the [[routes]] entries as operators write them, checks them, and translates them for package authapi.
+//
+// Start with [Entry]. [Entry.Fill] adds the defaults, [Checker.Check] finds the mistakes, and [Load] translates the entries.
+// [Values] lists the settings for comparing two versions, and [Notes] lists what is valid but may surprise.
+//
+// The package does not match requests against routes.
+package routes
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"sluice/authapi"
+	"sluice/node/secret"
+	"sluice/node/tomlfile"
+)
+
+// Entry is one [[routes]] entry. The fields after Upstreams apply only to routes with upstreams.
+type Entry struct {
+	Name string `toml:"name"`
+	Host string `toml:"host"`
+	Path string `toml:"path"` // prefix, by whole segments
+	// CaseSensitive says that the application tells paths apart by their case.
+	CaseSensitive bool `toml:"case_sensitive"`
+
+	Rules []Rule `toml:"rules"`
+	// Credentials are the headers in which Sluice looks for a credential, "x-api-key" and "authorization"; empty: both.
+	Credentials []string `toml:"credentials"`
+	Cookies     bool     `toml:"cookies"` // a session's cookie is a credential too
+	Upstream    string   `toml:"upstream"`
+	Upstreams   []string `toml:"upstreams"` // several in place of one, in turn
+
+	UpstreamCAFile string            `toml:"upstream_ca_file"` // PEM; "": the system's
+	StripPrefix    bool              `toml:"strip_prefix"`
+	PreserveHost   bool              `toml:"preserve_host"` // the client's Host goes to upstreams
+	ConnectTimeout tomlfile.Duration `toml:"connect_timeout"`
+	Timeout        tomlfile.Duration `toml:"timeout"`      // until the answer's header
+	IdleTimeout    tomlfile.Duration `toml:"idle_timeout"` // 0: timeout
+	MaxBodyBytes   int64             `toml:"max_body_bytes"`
+	MaxAnswerBytes int64             `toml:"max_answer_bytes"` // 0: any
+	MaxRequests    int               `toml:"max_requests"`     // at once, to each upstream
+	Retries        int               `toml:"retries"`
+	MaxFails       int               `toml:"max_fails"` // in a row, until an upstream is left out
+	EjectTime      tomlfile.Duration `toml:"eject_time"`
+	WebSocket      bool              `toml:"websocket"`
+	WebSocketIdle  tomlfile.Duration `toml:"websocket_idle_timeout"`
+	MaxWebSockets  int               `toml:"max_websockets"`
+	CORS           CORS              `toml:"cors"`
+}
+
+// CORS lists the web pages that may call a gateway route. Without origins, the upstreams handle CORS themselves.
+type CORS struct {
+	Origins     []string          `toml:"origins"`
+	Headers     []string          `toml:"headers"` // of requests, besides those that the API takes
+	Expose      []string          `toml:"expose"`  // of answers, besides those that Sluice sets
+	Credentials bool              `toml:"credentials"`
+	MaxAge      tomlfile.Duration `toml:"max_age"`
+}
+
+// gateway reports whether requests go on to upstreams.
+func (r *Entry) gateway() bool { return r.Upstream != "" || len(r.Upstreams) > 0 }
+
+// Rule says what requests of some methods need.
+type Rule struct {
+	Methods   []string `toml:"methods"`
+	Scopes    []string `toml:"scopes"`
+	Plans     []string `toml:"plans"` // names of [plans], or "none"; empty: all
+	Anonymous bool     `toml:"anonymous"`
+	Cost      int64    `toml:"cost"`
+}
+
+// LetsStrangersWrite reports whether a new account is enough to change something. A rule that admits anonymous requests is open on purpose.
+func (r Rule) LetsStrangersWrite() bool {
+	writes := slices.ContainsFunc(r.Methods, func(method string) bool { return method != "GET" && method != "HEAD" && method != "OPTIONS" })
+	return writes && !r.Anonymous && (len(r.Plans) == 0 || slices.Contains(r.Plans, authapi.PlanNone))
+}
+
+// Defaults of an entry.
+const (
+	defaultConnectTimeout = tomlfile.Duration(authapi.DefaultRouteConnectTimeout)
+	defaultTimeout        = tomlfile.Duration(authapi.DefaultRouteTimeout)
+	defaultMaxBodyBytes   = authapi.DefaultRouteMaxBody
+	defaultMaxRequests    = authapi.DefaultRouteMaxRequests
+	defaultRetries        = authapi.DefaultRouteRetries
+	defaultMaxFails       = authapi.DefaultRouteMaxFails
+	defaultEjectTime      = tomlfile.Duration(authapi.DefaultRouteEjectTime)
+	defaultWebSocketIdle  = tomlfile.Duration(authapi.DefaultRouteWebSocketIdle)
+	defaultMaxWebSockets  = authapi.DefaultRouteMaxWebSockets
+	defaultCost           = 1
+)
+
+// Key returns the key of the route with index i in a configuration.
+func Key(i int) string { return fmt.Sprintf("routes[%d]", i) }
+
+// fill gives a field that is zero its default.
+func fill[T comparable](field *T, value T) {
+	var zero T
+	if *field == zero {
+		*field = value
+	}
+}
+
+// Fill gives the settings that the entry omits their defaults. key is the entry's place in the configuration.
+func (r *Entry) Fill(key string, origins *tomlfile.Origins) {
+	fill(&r.ConnectTimeout, defaultConnectTimeout)
+	fill(&r.Timeout, defaultTimeout)
+	fill(&r.IdleTimeout, r.Timeout)
+	fill(&r.MaxBodyBytes, defaultMaxBodyBytes)
+	fill(&r.MaxRequests, defaultMaxRequests)
+	fill(&r.MaxFails, defaultMaxFails)
+	fill(&r.EjectTime, defaultEjectTime)
+	fill(&r.WebSocketIdle, defaultWebSocketIdle)
+	fill(&r.MaxWebSockets, defaultMaxWebSockets)
+	fill(&r.CORS.MaxAge, tomlfile.Duration(authapi.DefaultCORSMaxAge))
+	fill(&r.Name, strings.Trim(r.Path, "/"))
+	if r.Retries == 0 && !origins.Named(key+".retries") {
+		r.Retries = defaultRetries
+	}
+	for _, list := range []*[]string{&r.Credentials, &r.Upstreams, &r.CORS.Origins, &r.CORS.Headers, &r.CORS.Expose} {
+		if *list == nil {
+			*list = []string{}
+		}
+	}
+	if r.Rules == nil {
+		r.Rules = []Rule{}
+	}
+	for j := range r.Rules {
+		rule := &r.Rules[j]
+		if rule.Cost == 0 && !origins.Named(fmt.Sprintf("%s.rules[%d].cost", key, j)) {
+			rule.Cost = defaultCost
+		}
+		if rule.Scopes == nil {
+			rule.Scopes = []string{}
+		}
+		if rule.Plans == nil {
+			rule.Plans = []string{}
+		}
+		if rule.Methods == nil {
+			rule.Methods = []string{}
+		}
+	}
+}
+
+// API translates the routes for package authapi without reading their files.
+func API(list []Entry) []authapi.Route {
+	routes := make([]authapi.Route, 0, len(list))
+	for _, r := range list {
+		route := authapi.Route{
+			Name: r.Name, Host: r.Host, PathPrefix: r.Path, CaseSensitive: r.CaseSensitive, Upstream: r.Upstream, Upstreams: slices.Clone(r.Upstreams), StripPrefix: r.StripPrefix,
+			Credentials: slices.Clone(r.Credentials), Cookies: r.Cookies, PreserveHost: r.PreserveHost,
+			ConnectTimeout: time.Duration(r.ConnectTimeout), Timeout: time.Duration(r.Timeout), IdleTimeout: time.Duration(r.IdleTimeout),
+			MaxBodyBytes: r.MaxBodyBytes, MaxAnswerBytes: r.MaxAnswerBytes, MaxRequests: r.MaxRequests, Retries: r.Retries,
+			MaxFails: r.MaxFails, EjectTime: time.Duration(r.EjectTime),
+			WebSocket: r.WebSocket, WebSocketIdleTimeout: time.Duration(r.WebSocketIdle), MaxWebSockets: r.MaxWebSockets,
+		}
+		if r.Retries == 0 {
+			route.Retries = -1
+		}
+		if len(r.CORS.Origins) > 0 {
+			route.CORS = &authapi.RouteCORS{
+				CORSConfig: authapi.CORSConfig{Origins: slices.Clone(r.CORS.Origins), MaxAge: time.Duration(r.CORS.MaxAge)},
+				Headers:    slices.Clone(r.CORS.Headers), Expose: slices.Clone(r.CORS.Expose), Credentials: r.CORS.Credentials,
+			}
+		}
+		for _, rule := range r.Rules {
+			route.Rules = append(route.Rules, authapi.RouteRule{
+				Methods: slices.Clone(rule.Methods), Scopes: slices.Clone(rule.Scopes), Anonymous: rule.Anonymous, Cost: rule.Cost,
+				Plans: append([]string(nil), rule.Plans...),
+			})
+		}
+		routes = append(routes, route)
+	}
+	return routes
+}
+
+// Load is API with the authorities that their files name.
+func Load(list []Entry) ([]authapi.Route, error) {
+	routes := API(list)
+	for i, r := range list {
+		if r.UpstreamCAFile == "" {
+			continue
+		}
+		pool, err := secret.LoadPool(r.UpstreamCAFile)
+		if err != nil {
+			return nil, fmt.Errorf("routes[%d].upstream_ca_file: %w", i, err)
+		}
+		routes[i].UpstreamCA = pool
+	}
+	return routes, nil
+}
+
+// Values passes each setting of the routes, with its key, to add. It passes lists to words.
+func Values(list []Entry, add func(key, format string, args ...any), words func(key string, list []string)) {
+	named := map[string]int{}
+	for _, r := range list {
+		name := cmp.Or(r.Name, r.Path)
+		if named[name]++; named[name] > 1 {
+			name += fmt.Sprintf("#%d", named[name])
+		}
+		key := "routes." + name
+		add(key+".path", "%q", r.Path)
+		if r.CaseSensitive {
+			add(key+".case_sensitive", "true")
+		}
+		for _, part := range []struct{ name, value string }{{"host", r.Host}, {"upstream", r.Upstream}, {"upstream_ca_file", r.UpstreamCAFile}} {
+			if part.value != "" {
+				add(key+"."+part.name, "%q", part.value)
+			}
+		}
+		words(key+".credentials", r.Credentials)
+		if r.Cookies {
+			add(key+".cookies", "true")
+		}
+		if r.PreserveHost {
+			add(key+".preserve_host", "true")
+		}
+		words(key+".upstreams", r.Upstreams)
+		if r.gateway() {
+			add(key+".strip_prefix", "%v", r.StripPrefix)
+			add(key+".timeout", "%q", r.Timeout.String())
+			add(key+".max_body_bytes", "%d", r.MaxBodyBytes)
+			add(key+".max_answer_bytes", "%d", r.MaxAnswerBytes)
+			add(key+".connect_timeout", "%q", r.ConnectTimeout.String())
+			add(key+".idle_timeout", "%q", r.IdleTimeout.String())
+			add(key+".max_requests", "%d", r.MaxRequests)
+			add(key+".retries", "%d", r.Retries)
+			add(key+".max_fails", "%d", r.MaxFails)
+			add(key+".eject_time", "%q", r.EjectTime.String())
+		}
+		if r.WebSocket {
+			add(key+".websocket", "true")
+			add(key+".websocket_idle_timeout", "%q", r.WebSocketIdle.String())
+			add(key+".max_websockets", "%d", r.MaxWebSockets)
+		}
+		if len(r.CORS.Origins) > 0 {
+			words(key+".cors.origins", r.CORS.Origins)
+			words(key+".cors.headers", r.CORS.Headers)
+			words(key+".cors.expose", r.CORS.Expose)
+			add(key+".cors.credentials", "%v", r.CORS.Credentials)
+			add(key+".cors.max_age", "%q", r.CORS.MaxAge.String())
+		}
+		for i, rr := range r.Rules {
+			at := fmt.Sprintf("%s.rules[%d]", key, i)
+			words(at+".methods", rr.Methods)
+			words(at+".scopes", rr.Scopes)
+			words(at+".plans", rr.Plans)
+			add(at+".anonymous", "%v", rr.Anonymous)
+			add(at+".cost", "%d", rr.Cost)
+		}
+	}
+}
