@@ -6,6 +6,18 @@ import (
 	"sluice/authapi"
 )
 
+// Level returns the cluster's level from which every member can read the document. Only the sections that the document sets count:
+// other members never see this node's own configuration.
+func (s *LiveSettings) Level() uint64 {
+	c, defaults := s.Config, Default()
+	for _, section := range liveSections {
+		if !slices.Contains(s.Sections, section.key) {
+			section.reset(&c, &defaults)
+		}
+	}
+	return c.LimitsLevel()
+}
+
 // LimitsLevel returns the cluster's level from which every member can count the configured limits.
 func (c *Config) LimitsLevel() uint64 {
 	calendar := func(p namedPolicy) bool { return p.rule.Window.IsPeriod() }

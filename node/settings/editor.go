@@ -108,14 +108,13 @@ func (e *Editor) Propose(ctx context.Context, by authapi.Operator, source, text 
 // raiseLevel raises the cluster's level if the settings need that. A member that is down, or goes back to its previous version,
 // could otherwise not read them. accepted means that every member has checked the text.
 func (e *Editor) raiseLevel(ctx context.Context, source, text string, accepted bool) error {
-	base := e.settings.settingsBase()
-	next, err := base.WithSettings(source, text)
+	next, err := e.settings.settingsBase().WithSettings(source, text)
 	if err != nil {
 		return err
 	}
-	level := next.Config.LimitsLevel()
+	level := next.Level()
 	switch {
-	case level <= max(e.settings.fsm.Level(), base.LimitsLevel()): // what this node's own file needs says nothing about the text
+	case level <= max(e.settings.fsm.Level(), 1):
 		return nil
 	case !accepted:
 		return web.NewAdminProblem(http.StatusConflict, "conflict",
