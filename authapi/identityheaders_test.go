@@ -88,7 +88,7 @@ func TestIdentityHeaders_NamesOfUsers(t *testing.T) {
 			}
 		}
 	}
-	if names := e.srv.IdentityHeaderNames(); len(names) != 10 {
+	if names := e.srv.IdentityHeaderNames(); len(names) != 11 {
 		t.Errorf("the names are %q", names)
 	}
 	want("usr_1", "ann", "", "Authorization", "Bearer "+token)

@@ -117,6 +117,7 @@ type Principal struct {
 	SessionID      string   // JWT
 	KeyID          string   // key
 	Owner          string   // key: whose it is within the organization; "" for none
+	Environment    string   // key: EnvLive or EnvTest
 	OrganizationID string   // key: its organization; JWT: the one chosen at sign-in, or the personal one
 	Scopes         []string // key: granted; JWT: nil (the role decides)
 	ExpiresAt      int64    // Unix milliseconds; 0: never

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"sluice/authapi/web"
+	"sluice/raftfsm/state"
 )
 
 // An API key is a prefix + "_" + environment + "_" + 32 base62 characters of randomness (190 bits) + 6 base62 characters of the
@@ -29,8 +30,8 @@ const (
 
 // Environments of a key.
 const (
-	EnvLive = "live"
-	EnvTest = "test"
+	EnvLive = state.EnvLive
+	EnvTest = state.EnvTest
 )
 
 // NewKey makes a key for env ("live" or "test"): the secret to show once, the hash to store and the prefix to show in

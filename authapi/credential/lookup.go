@@ -156,7 +156,7 @@ func keyCredential(k *state.APIKey) *Entry {
 		scopes     [2]string
 	}{}
 	made.principal = Principal{Method: MethodAPIKey, KeyID: next(len(k.ID)), OrganizationID: next(len(k.OrganizationID)), ExpiresAt: k.ExpiresAt}
-	made.principal.Owner = next(len(k.Owner))
+	made.principal.Owner, made.principal.Environment = next(len(k.Owner)), k.Env()
 	made.credential.Principal, made.credential.Scopes = &made.principal, rest
 	scopes := slices.Clip(append(made.scopes[:0], k.Scopes...))
 	for i, scope := range k.Scopes {

@@ -48,6 +48,10 @@ func (c *Call) setIdentity(h web.HeaderSetter) {
 		b = append(b[:0], c.Credential.ForwardedMetadata()...)
 		h.SetCanonical(names.Metadata, b)
 	}
+	if names.Environment != nil {
+		b = append(b[:0], p.Environment...)
+		h.SetCanonical(names.Environment, b)
+	}
 	if names.Username != nil || names.Email != nil {
 		var u credential.UserNames
 		if c.Credential != nil && c.Credential.Names != nil {

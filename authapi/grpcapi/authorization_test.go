@@ -96,7 +96,7 @@ func TestCheck_IdentityIsOursAlone(t *testing.T) {
 	key := s.key("events:read", "events:write")
 	spoofed := map[string]string{
 		"x-auth-method": "jwt", "x-auth-user": "root", "x-auth-organization": "org_root", "x-auth-key": "key_root", "x-auth-scopes": "*",
-		"x-api-key": key, "accept": "*/*",
+		"x-auth-environment": "test", "x-api-key": key, "accept": "*/*",
 	}
 	resp := s.authorize(asked{method: "POST", host: "x.example", path: "/events/7?q=1", headers: spoofed})
 	if resp.GetStatus().GetCode() != int32(codes.OK) || resp.GetOkResponse() == nil {
@@ -105,6 +105,7 @@ func TestCheck_IdentityIsOursAlone(t *testing.T) {
 	got := apply(spoofed, resp.GetOkResponse())
 	for name, want := range map[string]string{
 		"x-auth-method": "api_key", "x-auth-user": "", "x-auth-organization": "org_1", "x-auth-scopes": "events:read events:write", "accept": "*/*",
+		"x-auth-environment": "live",
 	} {
 		if got[name] != want {
 			t.Errorf("%s = %q, want %q", name, got[name], want)
@@ -121,7 +122,7 @@ func TestCheck_IdentityIsOursAlone(t *testing.T) {
 	delete(spoofed, "x-api-key")
 	resp = s.authorize(asked{method: "GET", host: "x.example", path: "/events", headers: spoofed})
 	got = apply(spoofed, resp.GetOkResponse())
-	for name, want := range map[string]string{"x-auth-method": "anonymous", "x-auth-user": "", "x-auth-organization": "", "x-auth-key": "", "x-auth-scopes": ""} {
+	for name, want := range map[string]string{"x-auth-method": "anonymous", "x-auth-user": "", "x-auth-organization": "", "x-auth-key": "", "x-auth-scopes": "", "x-auth-environment": ""} {
 		if got[name] != want {
 			t.Errorf("anonymous: %s = %q, want %q", name, got[name], want)
 		}

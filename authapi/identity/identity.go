@@ -32,23 +32,24 @@ type Headers struct {
 	Email    string // only an address that a provider has verified: anyone can register with another person's address
 	// Issuer carries the issuer of a foreign token, and is empty for all other callers. Every preset names it. "": not sent.
 	Issuer string
-	// Owner and Metadata describe a key. Every preset names them. "": not sent.
-	Owner, Metadata string
+	// Owner, Metadata and Environment describe a key. Every preset names them. "": not sent.
+	Owner, Metadata, Environment string
 }
 
 // presets are names that applications may know already, by the name of the preset.
 var presets = map[string]Headers{
 	"x-auth": {
 		Method: "X-Auth-Method", User: "X-Auth-User", Organization: "X-Auth-Organization", Key: "X-Auth-Key", Scopes: "X-Auth-Scopes",
-		Issuer: "X-Auth-Issuer", Owner: "X-Auth-Owner", Metadata: "X-Auth-Metadata",
+		Issuer: "X-Auth-Issuer", Owner: "X-Auth-Owner", Metadata: "X-Auth-Metadata", Environment: "X-Auth-Environment",
 	},
 	"x-auth-request": {
 		Method: "X-Auth-Request-Method", User: "X-Auth-Request-User", Organization: "X-Auth-Request-Groups", Key: "X-Auth-Request-Key",
 		Scopes: "X-Auth-Request-Scopes", Issuer: "X-Auth-Request-Issuer", Owner: "X-Auth-Request-Owner", Metadata: "X-Auth-Request-Metadata",
+		Environment: "X-Auth-Request-Environment",
 	},
 	"remote": {
 		Method: "Remote-Method", User: "Remote-User", Organization: "Remote-Groups", Key: "Remote-Key", Scopes: "Remote-Scopes", Issuer: "Remote-Issuer",
-		Owner: "Remote-Owner", Metadata: "Remote-Metadata",
+		Owner: "Remote-Owner", Metadata: "Remote-Metadata", Environment: "Remote-Environment",
 	},
 }
 
@@ -80,15 +81,14 @@ func NameProblem(name string) string {
 
 // Names are Headers, checked and as they are sent.
 type Names struct {
-	Method, User, Organization, Key, Scopes  []byte
-	Username, Email, Issuer, Owner, Metadata []byte // nil: not sent
-	All                                      []string
+	Method, User, Organization, Key, Scopes               []byte
+	Username, Email, Issuer, Owner, Metadata, Environment []byte // nil: not sent
+	All                                                   []string
 }
 
 // NewNames checks h and returns its names. The error lists all mistakes.
 func NewNames(h Headers) (Names, error) {
-	standard := h
-	standard.Username, standard.Email, standard.Issuer, standard.Owner, standard.Metadata = "", "", "", "", ""
+	standard := Headers{Method: h.Method, User: h.User, Organization: h.Organization, Key: h.Key, Scopes: h.Scopes}
 	if standard == (Headers{}) {
 		standard = presets["x-auth"]
 	}
@@ -102,7 +102,7 @@ func NewNames(h Headers) (Names, error) {
 		{standard.Method, &n.Method, false}, {standard.User, &n.User, false}, {standard.Organization, &n.Organization, false},
 		{standard.Key, &n.Key, false}, {standard.Scopes, &n.Scopes, false}, {h.Username, &n.Username, true}, {h.Email, &n.Email, true},
 		{cmp.Or(h.Issuer, standard.Issuer), &n.Issuer, true}, {cmp.Or(h.Owner, standard.Owner), &n.Owner, true},
-		{cmp.Or(h.Metadata, standard.Metadata), &n.Metadata, true},
+		{cmp.Or(h.Metadata, standard.Metadata), &n.Metadata, true}, {cmp.Or(h.Environment, standard.Environment), &n.Environment, true},
 	} {
 		if field.name == "" && field.optional {
 			continue
@@ -136,7 +136,7 @@ var ownNames = map[string]bool{
 	"authorization": true, "x-api-key": true, "x-request-id": true, "forwarded": true, "x-real-ip": true,
 	"x-rewrite-url": true, "x-original-url": true, "x-original-method": true,
 	"remote-user": true, "remote-groups": true, "remote-name": true, "remote-email": true, "remote-method": true, "remote-key": true, "remote-scopes": true,
-	"remote-issuer": true, "remote-owner": true, "remote-metadata": true,
+	"remote-issuer": true, "remote-owner": true, "remote-metadata": true, "remote-environment": true,
 }
 
 var ownPrefixes = []string{"x-auth-", "x-forwarded-"}

@@ -24,6 +24,7 @@ var headers = [][2]string{
 	{"X-Auth-Scopes", "events:read"},
 	{"X-Auth-Owner", ""},
 	{"X-Auth-Metadata", ""},
+	{"X-Auth-Environment", "test"},
 	{"X-Auth-Issuer", ""},
 	{"X-Request-Id", "bkrnz98dwwxkryz7zxfaymrt"},
 	{"X-RateLimit-Limit", "1000000"},

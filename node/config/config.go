@@ -99,6 +99,7 @@ type IdentityHeadersConfig struct {
 	Issuer       string `toml:"issuer"`
 	Owner        string `toml:"owner"`
 	Metadata     string `toml:"metadata"`
+	Environment  string `toml:"environment"`
 	Username     string `toml:"username"` // "": not sent
 	Email        string `toml:"email"`    // "": not sent
 }
@@ -109,9 +110,9 @@ func (c IdentityHeadersConfig) names() authapi.IdentityHeaders {
 	h.Method, h.User = cmp.Or(c.Method, h.Method), cmp.Or(c.User, h.User)
 	h.Organization, h.Key, h.Scopes = cmp.Or(c.Organization, h.Organization), cmp.Or(c.Key, h.Key), cmp.Or(c.Scopes, h.Scopes)
 	h.Issuer, h.Username, h.Email = cmp.Or(c.Issuer, h.Issuer), c.Username, c.Email
-	// Files from before these two headers may use their default names for something else.
+	// Files from before these three headers may use their default names for something else.
 	unlessTaken := func(name string) string {
-		for _, other := range []string{h.Method, h.User, h.Organization, h.Key, h.Scopes, h.Issuer, h.Username, h.Email} {
+		for _, other := range []string{h.Method, h.User, h.Organization, h.Key, h.Scopes, h.Issuer, h.Username, h.Email, c.Owner, c.Metadata} {
 			if strings.EqualFold(name, other) {
 				return ""
 			}
@@ -119,6 +120,7 @@ func (c IdentityHeadersConfig) names() authapi.IdentityHeaders {
 		return name
 	}
 	h.Owner, h.Metadata = cmp.Or(c.Owner, unlessTaken(h.Owner)), cmp.Or(c.Metadata, unlessTaken(h.Metadata))
+	h.Environment = cmp.Or(c.Environment, unlessTaken(h.Environment))
 	return h
 }
 

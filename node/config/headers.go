@@ -18,7 +18,7 @@ func (v *validator) identityHeaders() {
 	seen := make(map[string]string)
 	for _, name := range []struct{ key, value string }{
 		{"method", h.Method}, {"user", h.User}, {"organization", h.Organization}, {"key", h.Key}, {"scopes", h.Scopes}, {"username", h.Username}, {"email", h.Email},
-		{"issuer", h.Issuer}, {"owner", h.Owner}, {"metadata", h.Metadata},
+		{"issuer", h.Issuer}, {"owner", h.Owner}, {"metadata", h.Metadata}, {"environment", h.Environment},
 	} {
 		if name.value == "" {
 			continue // only those without a default can be
