@@ -10,6 +10,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/identity"
 	"sluice/authapi/policy"
 	"sluice/authapi/route"
 	"sluice/authapi/web"
@@ -38,6 +39,15 @@ type Answer struct {
 	Status  int // as the forward-auth check over HTTP: 200, or 400, 401, 403, 429, 503
 	Headers []web.HeaderPair
 	Body    []byte
+
+	left route.CredentialHeaders // what the request's route leaves to its application
+}
+
+// Withheld reports whether the proxy must remove a header from the request that a admits. Such a header holds a credential, or
+// says what only this node may say. The headers that the proxy itself maintains stay. Safe for concurrent use.
+func (e *Edge) Withheld(a *Answer, name string) bool {
+	key := []byte(name)
+	return e.Claims(key) && (identity.Respelled(name) || !identity.SetByProxies(key) && !a.left.Has(key))
 }
 
 // describedHeaders are those that the check reads, in lower case, besides those that override the method.
@@ -91,8 +101,8 @@ func (e *Edge) CheckDescribed(d *Description) Answer {
 	if d.Cost > 1 {
 		args.Set("cost", strconv.FormatInt(d.Cost, 10))
 	}
-	e.handleDescribed(&ctx, d)
-	a := Answer{Status: ctx.Response.StatusCode(), Body: append([]byte(nil), ctx.Response.Body()...)}
+	left := e.handleDescribed(&ctx, d)
+	a := Answer{Status: ctx.Response.StatusCode(), Body: append([]byte(nil), ctx.Response.Body()...), left: left}
 	for name, value := range ctx.Response.Header.All() {
 		if string(name) != fasthttp.HeaderContentLength {
 			a.Headers = append(a.Headers, web.HeaderPair{Name: string(name), Value: string(value)})
@@ -101,8 +111,8 @@ func (e *Edge) CheckDescribed(d *Description) Answer {
 	return a
 }
 
-// handleDescribed is handle for a described request.
-func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) {
+// handleDescribed is handle for a described request. It returns the headers that the route leaves to its application.
+func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) route.CredentialHeaders {
 	e.AwaitStart()
 	c := e.acquireCall(ctx)
 	defer c.finish()
@@ -120,6 +130,7 @@ func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) {
 	if err != nil {
 		c.fail(err)
 	}
+	return c.left
 }
 
 func (e *Edge) verifyDescribed(c *Call) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -39,7 +40,7 @@ func (a *authorization) Check(_ context.Context, req *authv3.CheckRequest) (*aut
 	answer := a.server.api.CheckDescribed(d)
 	switch {
 	case answer.Status == http.StatusOK:
-		resp := allowed(answer, a.server.api.IdentityHeaderNames(), a.disguised(req.GetAttributes().GetRequest().GetHttp()))
+		resp := allowed(answer, a.server.api.IdentityHeaderNames(), a.withheld(&answer, req.GetAttributes().GetRequest().GetHttp()))
 		hideCredentials(resp.GetOkResponse(), d, "sec-websocket-protocol", ", ", authapi.WithoutCredential)
 		hideCredentials(resp.GetOkResponse(), d, "cookie", "; ", a.server.api.WithoutCookies)
 		return resp, nil
@@ -97,15 +98,15 @@ func descriptionOf(from *authv3.AttributeContext) (*authapi.Description, error) 
 	return d, nil
 }
 
-// disguised lists a request's headers that an application may take for one that only Sluice or the proxy sets.
-func (a *authorization) disguised(r *authv3.AttributeContext_HttpRequest) (names []string) {
+// withheld lists the headers of an admitted request that must not reach the application as the client sent them.
+func (a *authorization) withheld(answer *authapi.Answer, r *authv3.AttributeContext_HttpRequest) (names []string) {
 	for name := range r.GetHeaders() {
-		if a.server.api.Disguised(name) {
+		if a.server.api.Withheld(answer, name) {
 			names = append(names, name)
 		}
 	}
 	for _, h := range r.GetHeaderMap().GetHeaders() {
-		if a.server.api.Disguised(h.GetKey()) {
+		if a.server.api.Withheld(answer, h.GetKey()) {
 			names = append(names, h.GetKey())
 		}
 	}
@@ -131,9 +132,12 @@ func hideCredentials(ok *authv3.OkHttpResponse, d *authapi.Description, name, se
 }
 
 // allowed builds the answer that lets a request pass. It sets the identity headers in names, and removes the client's copies
-// and the disguised headers.
-func allowed(answer authapi.Answer, names, disguised []string) *authv3.CheckResponse {
-	ok := &authv3.OkHttpResponse{HeadersToRemove: disguised}
+// and the withheld headers.
+func allowed(answer authapi.Answer, names, withheld []string) *authv3.CheckResponse {
+	// Envoy removes headers after it has set them, so the identity headers are left to the loop below.
+	ok := &authv3.OkHttpResponse{HeadersToRemove: slices.DeleteFunc(withheld, func(sent string) bool {
+		return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, sent) })
+	})}
 	identity := map[string]string{}
 	for _, name := range names {
 		identity[name] = ""

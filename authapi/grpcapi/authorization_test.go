@@ -191,6 +191,38 @@ func TestCheck_OtherSpellings(t *testing.T) {
 	}
 }
 
+func TestCheck_ReservedHeadersAreRemoved(t *testing.T) {
+	t.Parallel()
+	s := newService(t, func(c *authapi.Config) {
+		routed(c)
+		rules := []authapi.RouteRule{{Methods: []string{"GET"}}}
+		c.Routes = append(c.Routes,
+			authapi.Route{Name: "basic", PathPrefix: "/basic", Credentials: []string{"x-api-key"}, Rules: rules},
+			authapi.Route{Name: "keyed", PathPrefix: "/keyed", Credentials: []string{"authorization"}, Rules: rules})
+	})
+	key := s.key("events:read")
+	for path, left := range map[string]string{"/events": "", "/basic": "authorization", "/keyed": "x-api-key"} {
+		for _, raw := range []bool{false, true} {
+			sent := map[string]string{"x-api-key": key, "authorization": "Bearer " + key}
+			for _, name := range []string{"x-original-url", "x-rewrite-url", "x-original-method", "x-real-ip", "forwarded", "remote-user", "x-auth-email"} {
+				sent[name] = "/admin"
+			}
+			kept := []string{"accept", "x-forwarded-proto", "x-forwarded-client-cert", "x-request-id", left}
+			for _, name := range kept {
+				if name != "" {
+					sent[name] = "kept"
+				}
+			}
+			got := apply(sent, s.authorize(asked{method: "GET", host: "x.example", path: path, headers: sent, raw: raw}).GetOkResponse())
+			for name := range sent {
+				if _, has := got[name]; has != slices.Contains(kept, name) {
+					t.Errorf("%s, raw headers %v: the application gets %s: %v", path, raw, name, has)
+				}
+			}
+		}
+	}
+}
+
 // overHTTP is what the check in Envoy's HTTP dialect says of the same request.
 func (s *service) overHTTP(a asked) (status int, headers map[string][]string, body string) {
 	var ctx fasthttp.RequestCtx

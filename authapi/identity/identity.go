@@ -158,6 +158,11 @@ func Reserved(key []byte) bool {
 	return ownNames[string(buf[:len(key)])]
 }
 
+// SetByProxies reports whether a reserved header is one that a proxy writes for its application: X-Forwarded-* and X-Request-Id.
+func SetByProxies(key []byte) bool {
+	return web.HasNamePrefix(key, "x-forwarded-") || web.EqualFold(key, "x-request-id")
+}
+
 // Respelled reports whether a header's name has other punctuation in place of a dash, as X.Auth.User has.
 func Respelled(name string) bool {
 	for i := range len(name) {
