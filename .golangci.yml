@@ -133,7 +133,7 @@ linters:
           list-mode: strict
           files: ["**/authapi/account/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/edge$, sluice/authapi/idempotency$,
-            sluice/authapi/organization$, sluice/authapi/password$, sluice/authapi/policy$, sluice/authapi/web$,
+            sluice/authapi/issuer$, sluice/authapi/organization$, sluice/authapi/password$, sluice/authapi/policy$, sluice/authapi/web$,
             sluice/raftfsm/state$, golang.org/x/text]
         room-authapi-browser:
           list-mode: strict

@@ -2,93 +2,191 @@ package authapi_test
 
 import (
 	"crypto/sha256"
+	"encoding/base64"
 	"encoding/hex"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
 	"strings"
 	"testing"
 
 	"sluice/authapi"
+	"sluice/authapi/authtest/issuertest"
 	"sluice/raftfsm/state"
 )
 
-// TestImportedKey_OfAnyForm: a text in X-API-Key is a key. In Authorization its beginning has to tell.
-func TestImportedKey_OfAnyForm(t *testing.T) {
-	t.Parallel()
-	e := newAccounts(t, func(cfg *authapi.Config) { cfg.Auth.ImportedKeyPrefixes = []string{"acme_"} })
-	p := e.register()
-	for i, c := range []struct {
-		key  string
-		told bool // from a token
-	}{
-		{"3f2b8c1e-0000-4000-8000-000000000001", false},
-		{"0123456789abcdef0123456789abcdef", false},
-		{"c2VjcmV0LWtleS1pbi1iYXNlNjQtKy8=", false},
-		{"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", false},
-		{"eyJhbGciOiJIUzI1NiJ9.eyJyb2xlIjoiYW5vbiJ9.c2lnbmF0dXJl" + strings.Repeat("x", 700), false},
-		{"16-bytes-of-text", false},
-		{"8-bytes!", false},
-		{"sk_live_4eC39HqLyjWDarjtT1zdp7dc", true},
-		{"acme_0123456789abcdef0123456789abcdef", true},
-	} {
-		hash := sha256.Sum256([]byte(c.key))
-		key := state.APIKey{ID: "key_" + string(rune('a'+i)), OrganizationID: p.org, Name: "k", Hash: hash[:], Scopes: []string{"*"}, Environment: "live", CreatedAt: 1}
-		get := func(header, value string) answer { return e.do("GET", "/api/v1/auth/me", "", header, value) }
-		e.want(get("X-API-Key", c.key), 401, "invalid_credential")
-		e.cluster.PutKey(key)
-		bearer := map[bool]int{true: 200, false: 401}[c.told]
-		for range 2 { // the second time it is remembered
-			if a := get("Authorization", "Bearer "+c.key); a.status != bearer {
-				t.Errorf("%s as a bearer token: %d %s", c.key, a.status, a.body)
-			}
-			if a := get("X-API-Key", c.key); a.status != 200 {
-				t.Errorf("%s: %d %s", c.key, a.status, a.body)
-			}
-		}
-		key.ExpiresAt = e.clock.Now().UnixMilli()
-		e.cluster.PutKey(key)
-		if a := get("X-API-Key", c.key); a.status != 401 || a.problem(t).Detail != "the API key has expired" {
-			t.Errorf("%s, expired: %d %s", c.key, a.status, a.body)
-		}
-		key.ExpiresAt, key.RevokedAt = 0, 1
-		e.cluster.PutKey(key)
-		if a := get("X-API-Key", c.key); a.status != 401 || a.problem(t).Detail != "the API key has been revoked" {
-			t.Errorf("%s, revoked: %d %s", c.key, a.status, a.body)
-		}
-	}
-	// A token is not a key, whether it is remembered or not.
-	e.want(e.do("GET", "/api/v1/auth/me", "", "Authorization", "Bearer "+p.token), 200, "")
-	e.want(e.do("GET", "/api/v1/auth/me", "", "X-API-Key", p.token), 401, "invalid_credential")
+// keyForms are secrets of imported keys. The last three characters are replaced to make several keys of one form.
+var keyForms = map[string]string{
+	"UUID":                     "3f2b8c1e-0000-4000-8000-000000000001",
+	"base64":                   "c2VjcmV0LWtleS1pbi1iYXNlNjQtKy8+/AAA",
+	"three parts":              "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",
+	"JWT":                      "eyJhbGciOiJIUzI1NiJ9.eyJyb2xlIjoiYW5vbiJ9.c2lnbmF0dXJl" + strings.Repeat("x", 700),
+	"JWT with an issuer":       "eyJhbGciOiJIUzI1NiJ9.eyJpc3MiOiJzdXBhYmFzZSJ9.c2lnbmF0dXJl",
+	"short":                    "8-bytes!",
+	"like a refresh token":     "rt_0123456789abcdef0123456789abcdef",
+	"listed prefix":            "old_0123456789abcdef0123456789abcdef",
+	"short with listed prefix": "old_123",
+	"sk_":                      "sk_live_" + strings.Repeat("a", 24),
+	"wrong checksum":           "sk_live_" + strings.Repeat("a", 38),
+	"wrong checksum, test":     "sk_test_" + strings.Repeat("a", 38),
+	"the cluster's prefix":     "acme_live_" + strings.Repeat("a", 38),
 }
 
-// TestImportedKey_Introspected: other services ask about a key that has the form of another program, and end it.
-func TestImportedKey_Introspected(t *testing.T) {
+// keyPaths are the ways to present a key. Each reports whether the key was accepted.
+func keyPaths(e *edge, caller string) map[string]func(key string) bool {
+	passes := func(a answer) bool {
+		if a.status != 200 && a.status != 401 {
+			e.t.Errorf("got %d %s, want 200 or 401", a.status, a.body)
+		}
+		return a.status == 200
+	}
+	token := func(id, secret string) bool {
+		pair := base64.StdEncoding.EncodeToString([]byte(id + ":" + secret))
+		return passes(e.form("/oauth2/token", "", clientGrant, "Authorization", "Basic "+pair))
+	}
+	paths := map[string]func(string) bool{
+		"token, key as the secret": func(key string) bool { return token("my-app", key) },
+		"token, key as the user":   func(key string) bool { return token(key, "") },
+		"token, form": func(key string) bool {
+			return passes(e.form("/oauth2/token", "", clientGrant+"&client_id=app&client_secret="+url.QueryEscape(key)))
+		},
+		"keys/verify":   func(key string) bool { return e.verifyKey(caller, object{"credential": key})["valid"] == true },
+		"introspection": func(key string) bool { return e.introspect(caller, key).object(e.t)["active"] == true },
+		"operator": func(key string) bool {
+			report, err := e.srv.CheckCredential(key)
+			if err != nil {
+				e.t.Error(err)
+			}
+			return report.Valid
+		},
+	}
+	for _, path := range []string{"/api/v1/auth/verify", "/api/v1/auth/me", "/app"} {
+		paths[path+", X-API-Key"] = func(key string) bool { return passes(e.do("GET", path, "", "X-API-Key", key)) }
+		paths[path+", Authorization"] = func(key string) bool { return passes(e.do("GET", path, "", "Authorization", "Bearer "+key)) }
+	}
+	return paths
+}
+
+func importedKey(org, secret string) state.APIKey {
+	hash := sha256.Sum256([]byte(secret))
+	return state.APIKey{ID: fmt.Sprintf("key_%x", hash[:13]), OrganizationID: org, Name: "k", Hash: hash[:], Scopes: []string{"*"}, Environment: "live", CreatedAt: 1}
+}
+
+func TestImportedKey_AllPathsAgree(t *testing.T) {
+	t.Parallel()
+	app := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	t.Cleanup(app.Close)
+	issuer := issuertest.Start(t, issuertest.Okta) // it is asked about every text that is not a key or a JWT
+	for _, setup := range []string{"cache", "no cache", "issuer"} {
+		e := newAccounts(t, func(cfg *authapi.Config) {
+			cfg.Auth.KeyPrefix, cfg.Auth.ImportedKeyPrefixes, cfg.Auth.NoCredentialCache = "acme", []string{"old_"}, setup == "no cache"
+			cfg.Routes = []authapi.Route{{PathPrefix: "/app", Upstream: app.URL, Rules: []authapi.RouteRule{{Methods: []string{"*"}}}}}
+			if setup == "issuer" {
+				trustIssuer(cfg, issuer)
+			}
+		})
+		p := e.register()
+		paths := keyPaths(e, secretOf(e.createKey(p.token, p.org, "tokens:introspect")))
+		names := slices.Sorted(maps.Keys(paths))
+		for form, text := range keyForms {
+			// Each path is the first to see one key, so it meets a cold cache and warms it for the others.
+			for i, first := range names {
+				key := fmt.Sprintf("%s%03d", text[:len(text)-3], i)
+				want := func(when string, accepted bool, names ...string) {
+					t.Helper()
+					for _, name := range names {
+						if paths[name](key) != accepted {
+							t.Errorf("%s, %s, %s: %s accepts the key: %v", setup, form, when, name, !accepted)
+						}
+					}
+				}
+				want("before the import", false, first)
+				line := object{"type": "api_key", "name": "k", "owner": p.name, "sha256": hex.EncodeToString(importedKey("", key).Hash), "scopes": []string{"*"}}
+				if report, err := e.srv.Import(t.Context(), strings.NewReader(encode(line)), 1, false); err != nil || report.Keys != 1 {
+					t.Fatalf("import: %+v, %v", report, err)
+				}
+				asked := issuer.Introspections.Load()
+				want("cold", true, first)
+				if i >= 2 {
+					continue
+				}
+				want("warm", true, names...)
+				if subject, err := e.srv.Subject(key); err != nil || subject.OrganizationID != p.org {
+					t.Errorf("%s, %s: subject %+v, %v", setup, form, subject, err)
+				}
+				if i == 0 {
+					e.want(e.revoke("", key), 200, "")
+					want("revoked", false, names...)
+				} else {
+					e.want(e.send("POST", leaksPath, "", []object{{"token": key}}), 204, "")
+					want("leaked", false, names...)
+				}
+				if issuer.Introspections.Load() != asked {
+					t.Errorf("%s: the key was sent to the issuer", form)
+				}
+			}
+		}
+		// A token is not a key, whether it is remembered or not.
+		e.want(e.do("GET", "/api/v1/auth/me", "", "Authorization", "Bearer "+p.token), 200, "")
+		e.want(e.do("GET", "/api/v1/auth/me", "", "X-API-Key", p.token), 401, "invalid_credential")
+	}
+}
+
+// A node that is behind the import catches up: to end a key of any form, and to accept one that does not look mistyped.
+func TestImportedKey_OnANodeThatIsBehind(t *testing.T) {
+	t.Parallel()
+	e := newAccounts(t, func(cfg *authapi.Config) { cfg.Auth.ImportedKeyPrefixes = []string{"sk_test_"} })
+	p := e.register()
+	paths := keyPaths(e, secretOf(e.createKey(p.token, p.org, "tokens:introspect")))
+	count := 0
+	coming := func(form string) string {
+		count++
+		key := fmt.Sprintf("%s%03d", keyForms[form][:len(keyForms[form])-3], count)
+		e.cluster.OnCatchUp = func() { e.cluster.OnCatchUp = nil; e.cluster.PutKey(importedKey(p.org, key)) }
+		return key
+	}
+	for _, form := range []string{"UUID", "three parts", "like a refresh token", "wrong checksum, test"} {
+		for _, name := range []string{"/api/v1/auth/verify, X-API-Key", "/api/v1/auth/verify, Authorization", "token, form", "keys/verify", "introspection"} {
+			if !paths[name](coming(form)) {
+				t.Errorf("%s: %s refuses the key", form, name)
+			}
+		}
+	}
+	for form := range keyForms {
+		revoked := coming(form)
+		e.want(e.revoke("", revoked), 200, "")
+		leaked := coming(form)
+		e.want(e.send("POST", leaksPath, "", []object{{"token": leaked}}), 204, "")
+		for _, key := range []string{revoked, leaked} {
+			if a := e.do("GET", "/api/v1/auth/me", "", "X-API-Key", key); a.status != 401 || a.problem(t).Detail != "the API key has been revoked" {
+				t.Errorf("%s: %d %s", form, a.status, a.body)
+			}
+		}
+	}
+}
+
+func TestMadeUpKeys_CatchUpOnlyWithinTheAddressLimit(t *testing.T) {
+	t.Parallel()
+	e := newEdge(t, nil)
+	for range 3 {
+		for _, text := range keyForms {
+			e.do("GET", "/api/v1/auth/verify", "", "X-API-Key", text)
+			e.verifyBearer(text)
+		}
+	}
+	if got := e.cluster.CatchUps(); got > 10 {
+		t.Errorf("%d catch-ups, want at most the 10 of the address's limit", got)
+	}
+}
+
+func TestImport_RefusesTheHashOfNothing(t *testing.T) {
 	t.Parallel()
 	e := newAccounts(t, nil)
-	p := e.register()
-	caller := e.createKey(p.token, p.org, "tokens:introspect")["key"].(string)
-	const key = "3f2b8c1e-0000-4000-8000-000000000001"
-	hash := sha256.Sum256([]byte(key))
-	e.cluster.PutKey(state.APIKey{ID: "key_a", OrganizationID: p.org, Name: "k", Hash: hash[:], Scopes: []string{"*"}, Environment: "live", CreatedAt: 1})
-	if a := e.introspect(caller, key); a.object(t)["client_id"] != "key_a" {
-		t.Errorf("introspection: %s", a.body)
-	}
-	e.want(e.do("POST", "/oauth2/revoke", "token="+key, "Content-Type", "application/x-www-form-urlencoded"), 200, "")
-	e.want(e.do("GET", "/api/v1/auth/me", "", "X-API-Key", key), 401, "invalid_credential")
-}
-
-// TestImport_KeysWithoutPrefix are told of: Authorization does not take them.
-func TestImport_KeysWithoutPrefix(t *testing.T) {
-	t.Parallel()
-	e := newAccounts(t, func(cfg *authapi.Config) { cfg.Auth.ImportedKeyPrefixes = []string{"acme_"} })
-	p := e.register()
-	var lines strings.Builder
-	for i, prefix := range []string{"acme_012", "3f2b8c1e", "", "sk_live_x"} {
-		hash := sha256.Sum256([]byte{byte(i)})
-		lines.WriteString(encode(object{"type": "api_key", "name": "k", "owner": p.name, "sha256": hex.EncodeToString(hash[:]), "scopes": []string{"*"}, "prefix": prefix}) + "\n")
-	}
-	nothing := sha256.Sum256(nil)
-	lines.WriteString(encode(object{"type": "api_key", "name": "k", "owner": p.name, "sha256": hex.EncodeToString(nothing[:]), "scopes": []string{"*"}}))
-	report, err := e.srv.Import(t.Context(), strings.NewReader(lines.String()), 1, true)
-	if err != nil || report.Keys != 4 || report.HeaderKeys != 2 || report.Failed != 1 {
+	line := object{"type": "api_key", "name": "k", "owner": e.register().name, "sha256": hex.EncodeToString(importedKey("", "").Hash), "scopes": []string{"*"}}
+	if report, err := e.srv.Import(t.Context(), strings.NewReader(encode(line)), 1, true); err != nil || report.Failed != 1 {
 		t.Errorf("%+v, %v", report, err)
 	}
 }

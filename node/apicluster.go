@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 
 	"sluice/authapi"
 	"sluice/limiter"
@@ -37,10 +38,17 @@ func (a *apiCluster) Propose(ctx context.Context, requestID [16]byte, cmd state.
 	if _, ok := cmd.(state.InitCluster); ok && err == nil {
 		a.spawn(a.membership.RaiseLevelAtFormation)
 	}
-	if err == nil && state.Narrows(cmd, result) {
+	if err == nil && (state.Narrows(cmd, result) || importsKeys(cmd)) {
 		a.membership.Spread(ctx, result.Index)
 	}
 	return result, err
+}
+
+// importsKeys reports whether a command imports API keys. A node does not catch up for a text that looks like a mistyped key,
+// so it must have such keys before the import is acknowledged.
+func importsKeys(cmd state.Command) bool {
+	c, _ := cmd.(state.ImportAccounts)
+	return slices.ContainsFunc(c.Rows, func(row state.ImportRow) bool { return row.Key != nil })
 }
 
 // CatchUp implements authapi.Cluster.

@@ -26,8 +26,8 @@ const (
 	tokenKey     = "api_key"
 )
 
-// sentToken returns the token of an introspection or revocation request. It ignores the hint, even an unknown one, because a
-// token's format shows its kind (RFC 7009, section 2.1).
+// sentToken returns the token of an introspection or revocation request. It ignores the hint, even an unknown one, because the
+// token itself shows its kind (RFC 7009, section 2.1).
 func sentToken(c *edge.Call) (string, error) {
 	if err := c.CheckClient(); err != nil {
 		return "", err
@@ -43,19 +43,6 @@ func sentToken(c *edge.Call) (string, error) {
 		return "", p
 	}
 	return token, nil
-}
-
-// kindOfToken returns a token's kind by its format. Text in an unknown format may be an imported key.
-func (s *Service) kindOfToken(token string) string {
-	switch {
-	case s.credentials.MeantAsKey([]byte(token)):
-		return tokenKey
-	case strings.HasPrefix(token, credential.RefreshPrefix):
-		return tokenRefresh
-	case credential.TokenForm([]byte(token)):
-		return tokenAccess
-	}
-	return tokenKey
 }
 
 // introspection is the answer of RFC 7662, section 2.2, for a token that is active. Times are in Unix seconds.
@@ -103,14 +90,7 @@ func (s *Service) handleIntrospect(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	org := c.Principal.OrganizationID
-	owner := c.Principal.Owner
-	if owner == "" && slices.Contains(s.cfg.Introspectors, org) {
-		if in := s.introspectForeign(c, token); in != nil {
-			return c.WriteJSON(http.StatusOK, in)
-		}
-		org = anyOrganization
-	}
+	org, owner := s.introspectedBy(c.Principal), c.Principal.Owner
 	in, err := s.introspect(c, token, org)
 	if errors.Is(err, credential.ErrUnknown) {
 		// Another node may have made it an instant ago.
@@ -127,27 +107,41 @@ func (s *Service) handleIntrospect(c *edge.Call) error {
 	case err != nil:
 		return err
 	}
-	in.Active, in.Issuer = true, s.credentials.Tokens().Issuer()
+	in.Active, in.Issuer = true, cmp.Or(in.Issuer, s.credentials.Tokens().Issuer())
 	return c.WriteJSON(http.StatusOK, in)
+}
+
+// introspectedBy returns the organization whose credentials a key may ask about, or anyOrganization.
+func (s *Service) introspectedBy(caller *credential.Principal) string {
+	if caller.Owner == "" && slices.Contains(s.cfg.Introspectors, caller.OrganizationID) {
+		return anyOrganization
+	}
+	return caller.OrganizationID
 }
 
 // introspect looks a token up in this node's state, without catching up. It returns nil if the token is not the organization's.
 // A spent refresh token is inactive even within its grace period. Errors are those of the credential store.
 func (s *Service) introspect(c *edge.Call, token, org string) (*introspection, error) {
-	switch s.kindOfToken(token) {
-	case tokenKey:
-		return s.introspectKey(c, token, org)
-	case tokenRefresh:
-		return s.introspectRefresh(c, token, org)
+	hash := hashOf(token)
+	id, err := s.credentials.Identify([]byte(token), hash, c.Now)
+	switch {
+	case err != nil:
+		return nil, err
+	case id.Kind == credential.KindKey:
+		return s.introspectKey(c, hash, org)
+	case id.Kind == credential.KindRefresh:
+		return s.introspectRefresh(c, id.Refresh, org)
+	case id.Kind == credential.KindAccess:
+		return s.introspectAccess(c, token, org)
+	case id.Kind == credential.KindUnknown:
+		return nil, id.Failure
+	case org == anyOrganization:
+		return s.introspectForeign(c, token)
 	}
-	return s.introspectAccess(c, token, org)
+	return nil, nil
 }
 
-func (s *Service) introspectKey(c *edge.Call, token, org string) (*introspection, error) {
-	if !s.credentials.PossibleKey([]byte(token)) {
-		return nil, nil
-	}
-	hash := hashOf(token)
+func (s *Service) introspectKey(c *edge.Call, hash [32]byte, org string) (*introspection, error) {
 	cred, err := s.credentials.LookupKey(c.Settings, hash, c.Now.UnixMilli())
 	if err != nil || org != anyOrganization && cred.Principal.OrganizationID != org {
 		return nil, err
@@ -167,7 +161,7 @@ func (s *Service) introspectKey(c *edge.Call, token, org string) (*introspection
 }
 
 func (s *Service) introspectAccess(c *edge.Call, token, org string) (*introspection, error) {
-	cred, err := s.credentials.LookupToken(c.Settings, []byte(token), c.Now)
+	cred, err := s.credentials.Examine(c.Settings, []byte(token), c.Now)
 	if err != nil {
 		return nil, err
 	}
@@ -188,15 +182,7 @@ func (s *Service) introspectAccess(c *edge.Call, token, org string) (*introspect
 	return in, nil
 }
 
-func (s *Service) introspectRefresh(c *edge.Call, token, org string) (*introspection, error) {
-	keys, err := s.credentials.Secrets()
-	if err != nil {
-		return nil, err
-	}
-	presented, ok := keys.Parse(token)
-	if !ok {
-		return nil, nil
-	}
+func (s *Service) introspectRefresh(c *edge.Call, presented credential.RefreshToken, org string) (*introspection, error) {
 	session, err := s.state.Session(presented.SessionID())
 	if err != nil {
 		return nil, err
@@ -240,13 +226,13 @@ func (s *Service) introspectUser(userID, own, org string) (*introspection, error
 
 // introspectForeign describes a valid token of another issuer, and returns nil for anything else. It names no organization, because
 // organization_id always means one of this cluster's.
-func (s *Service) introspectForeign(c *edge.Call, token string) *introspection {
+func (s *Service) introspectForeign(c *edge.Call, token string) (*introspection, error) {
 	cred, err := s.credentials.Examine(c.Settings, []byte(token), c.Now)
 	if err != nil || cred.Principal.Foreign == nil {
-		return nil
+		return nil, err
 	}
 	t := cred.Principal.Foreign
 	return &introspection{
 		Active: true, TokenType: "Bearer", Issuer: t.Issuer, Subject: t.Subject, Audience: t.Audience, ID: t.ID, Scope: t.ScopeText, Expires: t.ExpiresAt / 1000,
-	}
+	}, nil
 }

@@ -9,6 +9,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/issuer"
 	"sluice/authapi/organization"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -22,23 +23,27 @@ func hashOf(token string) [sha256.Size]byte { return sha256.Sum256([]byte(token)
 // After a rotation, the previous secret ends only itself: an old secret found in a repository must not disable the key in use.
 //
 // No credential is needed, because whoever holds a token could do worse with it. If the request has a credential, it must own
-// the token, so that a confused client finds out. An unknown or dead token gets a 200. A JWT of another type, such as an ID
-// token, gets a 400, because the client can revoke it at its provider.
+// the token, so that a confused client finds out. An unknown or dead token gets a 200. A token of another issuer, or a JWT of
+// another type such as an ID token, gets a 400, because the client can revoke it at its provider.
 func (s *Service) handleRevokeToken(c *edge.Call) error {
 	token, err := sentToken(c)
 	if err != nil {
 		return err
 	}
-	if _, err := s.credentials.Issuers().Verify([]byte(token), hashOf(token), c.Now); err == nil {
-		return web.NewProblem(http.StatusBadRequest, "unsupported_token_type", "the token comes from another issuer; only an operator can revoke it here")
+	// A 200 promises that the token is dead, and any text may be a key that was just imported.
+	if err := s.cluster.CatchUp(); err != nil {
+		return err
 	}
-	switch s.kindOfToken(token) {
-	case tokenKey:
-		err = s.revokeKey(c, token)
-	case tokenRefresh:
-		err = s.revokeRefresh(c, token)
-	default:
+	id, err := s.credentials.Identify([]byte(token), hashOf(token), c.Now)
+	switch id.Kind {
+	case credential.KindKey:
+		err = s.revokeKey(c, hashOf(token))
+	case credential.KindRefresh: // a token of any generation ends the session, even a spent one
+		err = s.revokeSession(c, id.Refresh.SessionID(), "", tokenRefresh)
+	case credential.KindAccess:
 		err = s.revokeAccess(c, token)
+	case credential.KindForeign:
+		err = s.refuseForeign(c, token)
 	}
 	if err != nil {
 		return err
@@ -53,34 +58,32 @@ func errNotOwner() *web.Problem {
 	return web.NewProblem(http.StatusForbidden, "forbidden", "the token does not belong to the caller")
 }
 
-func (s *Service) revokeRefresh(c *edge.Call, token string) error {
-	keys, err := s.credentials.Secrets()
-	if err != nil {
-		return err
+func errForeignType() *web.Problem {
+	return web.NewProblem(http.StatusBadRequest, "unsupported_token_type", "this server cannot revoke signed tokens of that type")
+}
+
+// refuseForeign returns a 400 for a token of another issuer, unless the token is certainly invalid. It asks the issuer if
+// necessary, so that all nodes give the same answer. The caller's limit bounds these questions.
+func (s *Service) refuseForeign(c *edge.Call, token string) error {
+	_, err := s.credentials.Issuers().Ask([]byte(token), hashOf(token), c.Now)
+	switch _, invalid := errors.AsType[*issuer.Refusal](err); {
+	case !invalid:
+		return web.NewProblem(http.StatusBadRequest, "unsupported_token_type", "the token comes from another issuer; only an operator can revoke it here")
+	case credential.ForeignType(token):
+		return errForeignType()
 	}
-	presented, ok := keys.Parse(token)
-	if !ok {
-		return nil
-	}
-	// A token of any generation ends the session, even a spent one.
-	return s.revokeSession(c, presented.SessionID(), "", tokenRefresh)
+	return nil
 }
 
 func (s *Service) revokeAccess(c *edge.Call, token string) error {
 	cl, err := s.credentials.Tokens().Verify([]byte(token), c.Now)
-	if errors.Is(err, credential.ErrUnknownKey) {
-		if err := s.cluster.CatchUp(); err != nil {
-			return err
-		}
-		cl, err = s.credentials.Tokens().Verify([]byte(token), c.Now)
-	}
 	switch {
 	case err == nil && cl.Key != nil:
 		return web.NewProblem(http.StatusBadRequest, "unsupported_token_type", "this token ends with its API key; rotate or revoke the key")
 	case err == nil:
 		return s.revokeSession(c, cl.SessionID, cl.UserID, tokenAccess)
 	case errors.Is(err, credential.ErrTokenInvalid) && credential.ForeignType(token):
-		return web.NewProblem(http.StatusBadRequest, "unsupported_token_type", "this server cannot revoke signed tokens of that type")
+		return errForeignType()
 	case errors.Is(err, credential.ErrTokenInvalid), errors.Is(err, credential.ErrTokenExpired), errors.Is(err, credential.ErrUnknownKey):
 		return nil
 	}
@@ -89,15 +92,15 @@ func (s *Service) revokeAccess(c *edge.Call, token string) error {
 
 // revokeSession ends a session. Unless userID is empty, the session must belong to that user.
 func (s *Service) revokeSession(c *edge.Call, id, userID, kind string) error {
-	session, err := cluster.Found(s.cluster, func() (*state.Session, error) { return s.state.Session(id) })
+	session, err := s.state.Session(id)
 	if err != nil {
 		return err
 	}
 	if session == nil || session.EndedAt != 0 || session.ExpiresAt <= c.Now.UnixMilli() || userID != "" && session.UserID != userID {
 		return nil
 	}
-	if c.Principal.Method != credential.MethodAnonymous && c.Principal.UserID != session.UserID {
-		return errNotOwner()
+	if err := s.mayEnd(c, session); err != nil {
+		return err
 	}
 	user, err := s.state.User(session.UserID)
 	if err != nil || user == nil {
@@ -118,15 +121,28 @@ func (s *Service) revokeSession(c *edge.Call, id, userID, kind string) error {
 	return err
 }
 
-// revokeKey ends an API key by its secret, or the secret alone if a rotation has replaced it.
-func (s *Service) revokeKey(c *edge.Call, token string) error {
-	if !s.credentials.PossibleKey([]byte(token)) {
+// mayEnd checks a credential that came beside a session's token: one of the same user, or the key of a backend that may
+// introspect the user's tokens.
+func (s *Service) mayEnd(c *edge.Call, session *state.Session) error {
+	caller := c.Principal
+	if caller.Method == credential.MethodAnonymous || caller.UserID == session.UserID {
 		return nil
 	}
-	hash := hashOf(token)
+	if caller.Method != credential.MethodAPIKey || caller.Owner != "" || !state.ScopeAllows(caller.Scopes, scopeIntrospect) {
+		return errNotOwner()
+	}
+	member, err := s.introspectUser(session.UserID, "", s.introspectedBy(caller))
+	if err == nil && member == nil {
+		return errNotOwner()
+	}
+	return err
+}
+
+// revokeKey ends an API key by the hash of its secret, or the secret alone if a rotation has replaced it.
+func (s *Service) revokeKey(c *edge.Call, hash [32]byte) error {
 	// A concurrent rotation may turn the current secret into the previous one, so retry once.
 	for attempt := 0; ; attempt++ {
-		key, err := cluster.Found(s.cluster, func() (*state.APIKey, error) { return s.state.KeyByHash(hash) })
+		key, err := s.state.KeyByHash(hash)
 		if err != nil {
 			return err
 		}

@@ -1,7 +1,7 @@
 // Package credential makes, checks and caches tokens and API keys.
 //
-// Start with [New], [Store.Remembered] and [Store.Lookup]. [Tokens] issues and verifies access tokens. [Secrets] makes
-// refresh tokens and CSRF tokens. [Store.NewKey] makes an API key.
+// Start with [New], [Store.Remembered] and [Store.Lookup]. [Store.Identify] alone says what a credential is. [Tokens] issues
+// and verifies access tokens. [Secrets] makes refresh tokens and CSRF tokens. [Store.NewKey] makes an API key.
 //
 // A cache hit takes no lock and allocates nothing. An [Entry] is valid for one epoch of the state and one set of policies,
 // so a revocation takes effect as soon as this node has applied it.

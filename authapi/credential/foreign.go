@@ -1,7 +1,6 @@
 package credential
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"errors"
 	"net/http"
@@ -17,23 +16,6 @@ import (
 // Issuers returns the other issuers whose tokens are accepted.
 func (s *Store) Issuers() *issuer.Registry { return s.issuers }
 
-// lookupBearer is Lookup for a credential that is not meant as an API key.
-func (s *Store) lookupBearer(lv *policy.Set, raw []byte, hash [32]byte, now time.Time) (*Entry, error) {
-	if !s.ownToken(raw) {
-		if t, err := s.issuers.Verify(raw, hash, now); !errors.Is(err, issuer.ErrNotForeign) {
-			return s.foreignEntry(lv, t, err, now)
-		}
-	}
-	return s.LookupToken(lv, raw, now)
-}
-
-// ownToken reports whether a text begins like a token of this cluster. Such a text is never sent to another issuer.
-func (s *Store) ownToken(raw []byte) bool {
-	header, _, _ := bytes.Cut(raw, []byte("."))
-	ring, err := s.tokens.current()
-	return err == nil && ring.byHeader[string(header)] != nil || bytes.HasPrefix(raw, []byte(RefreshPrefix))
-}
-
 // AskIssuer continues a Lookup that returned issuer.ErrMustAsk. It may wait for 1.5 s. Errors: a *web.Problem, or the store's.
 func (s *Store) AskIssuer(lv *policy.Set, raw []byte, hash [32]byte, now time.Time) (*Entry, error) {
 	t, err := s.issuers.Ask(raw, hash, now)
@@ -46,13 +28,10 @@ func (s *Store) AskIssuer(lv *policy.Set, raw []byte, hash [32]byte, now time.Ti
 	return cred, nil
 }
 
-// Examine is Lookup for callers that may wait for an issuer. It tells keys from tokens by their form.
+// Examine is Lookup for callers that may wait for an issuer.
 func (s *Store) Examine(lv *policy.Set, raw []byte, now time.Time) (*Entry, error) {
 	hash := sha256.Sum256(raw)
-	cred, err := s.Lookup(lv, raw, hash, true, now) // an imported key can have any form
-	if errors.Is(err, ErrUnknown) && !s.MeantAsKey(raw) {
-		cred, err = s.Lookup(lv, raw, hash, false, now)
-	}
+	cred, err := s.Lookup(lv, raw, hash, false, now)
 	if errors.Is(err, issuer.ErrMustAsk) {
 		return s.AskIssuer(lv, raw, hash, now)
 	}
@@ -112,7 +91,7 @@ func foreignProblem(err error) error {
 	case refused:
 		return described(refusal.Detail).Because(cluster.WhyInvalid)
 	case errors.Is(err, issuer.ErrNotForeign): // its issuer has just been removed
-		return Invalid("the token is not valid").Because(cluster.WhyInvalid)
+		return invalidToken()
 	case errors.Is(err, issuer.ErrUnavailable):
 		// Not a 503: proxies would try each node in turn and eject them all, so one issuer's outage would stop all traffic.
 		p := web.NewProblem(http.StatusUnauthorized, "issuer_unavailable", "the token cannot be checked now, because its issuer gives no usable answer")

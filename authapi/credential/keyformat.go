@@ -13,13 +13,12 @@ import (
 )
 
 // An API key is a prefix + "_" + environment + "_" + 32 base62 characters of randomness (190 bits) + 6 base62 characters of the
-// CRC-32 (IEEE) of everything before them. The checksum is not secret: it lets a mistyped key fail without a look-up.
+// CRC-32 (IEEE) of everything before them. The checksum is not secret: it lets a mistyped key fail without a question to the leader.
 const (
 	keyRandomLen   = 32
 	keyChecksumLen = 6
 	keyBodyLen     = keyRandomLen + keyChecksumLen
-	keyLen         = len("sk_live_") + keyBodyLen // with the default prefix
-	keyShownLen    = 4                            // random characters that listings show
+	keyShownLen    = 4 // random characters that listings show
 	maxKeyPrefix   = 16
 	// keyPrefixLevel is the cluster's level from which every node knows keys with any prefix.
 	keyPrefixLevel = 4
@@ -108,7 +107,7 @@ func checksum(b []byte) (digits [keyChecksumLen]byte) {
 	return digits
 }
 
-// looksLikeKey reports whether a bearer token is meant as an API key rather than as a JWT, well-formed or not.
+// looksLikeKey reports whether b begins like a key that Sluice makes, well-formed or not.
 // The checksum tells the keys of earlier prefixes, so no list of those is needed.
 func looksLikeKey(b []byte, prefix string) bool {
 	if n := len(prefix); n > 0 && len(b) > n && string(b[:n]) == prefix && beginsWithEnvironment(b[n:]) {
@@ -128,10 +127,4 @@ func validAPIKey(b []byte) bool {
 		}
 	}
 	return checksum(b[:len(b)-keyChecksumLen]) == [keyChecksumLen]byte(b[len(b)-keyChecksumLen:])
-}
-
-// DamagedKey reports whether b has the length and default prefix of a Sluice key, but a wrong character or checksum. With
-// another prefix, such a text may be an imported key.
-func DamagedKey(b []byte) bool {
-	return len(b) == keyLen && (bytes.HasPrefix(b, []byte("sk_live_")) || bytes.HasPrefix(b, []byte("sk_test_"))) && !validAPIKey(b)
 }

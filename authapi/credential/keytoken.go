@@ -78,7 +78,7 @@ func (s *Store) IssueForKey(key *Entry, scope string, now time.Time) (token stri
 	return token, expires - issued, err
 }
 
-// lookupKeyToken is LookupToken for the verified claims of a key's token.
+// lookupKeyToken is lookupToken for the verified claims of a key's token.
 func (s *Store) lookupKeyToken(lv *policy.Set, cl *Claims, now time.Time) (*Entry, error) {
 	secrets, err := s.Secrets()
 	if err != nil {

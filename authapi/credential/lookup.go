@@ -32,7 +32,7 @@ type Entry struct {
 	madeFrom  *[32]byte    // of a key's token: the SHA-256 of the key
 }
 
-// ErrUnknown means that the credential is well-formed, but this node's state does not have it.
+// ErrUnknown means that this node's state does not have the credential. Another node may just have made it.
 var ErrUnknown = errors.New("unknown credential")
 
 // Invalid returns the 401 for an invalid credential.
@@ -60,18 +60,28 @@ func (s *Store) Remembered(hash *[32]byte, live uint64, now time.Time) *Entry {
 	return s.cache.get(hash, live, s.state.Epoch(), now.UnixMilli())
 }
 
-// Lookup checks a credential against this node's state, without catching up. key says that it is meant as an API key. Errors:
-// ErrUnknown; a *web.Problem if the credential is invalid; the state's.
+// Lookup checks a credential against this node's state, without catching up. keyOnly says that it came where only an API key
+// belongs. Errors: ErrUnknown; a *web.Problem if the credential is invalid; the state's.
 //
 // It never waits. After issuer.ErrMustAsk, continue with AskIssuer or Renew.
-func (s *Store) Lookup(lv *policy.Set, raw []byte, hash [32]byte, key bool, now time.Time) (*Entry, error) {
+func (s *Store) Lookup(lv *policy.Set, raw []byte, hash [32]byte, keyOnly bool, now time.Time) (*Entry, error) {
 	epoch := s.state.Epoch()
 	var cred *Entry
-	var err error
-	if key {
-		cred, err = s.LookupKey(lv, hash, now.UnixMilli())
-	} else {
-		cred, err = s.lookupBearer(lv, raw, hash, now)
+	id, err := s.Identify(raw, hash, now)
+	switch {
+	case err != nil:
+	case id.Kind == KindKey:
+		cred, err = s.keyEntry(lv, id.Key, hash, now.UnixMilli())
+	case keyOnly:
+		err = s.unknownKey(raw)
+	case id.Kind == KindAccess:
+		cred, err = s.lookupToken(lv, raw, now)
+	case id.Kind == KindForeign:
+		cred, err = s.foreignEntry(lv, id.Foreign, id.Failure, now)
+	case id.Kind == KindRefresh:
+		err = invalidToken()
+	default:
+		err = id.Failure
 	}
 	if err != nil {
 		return nil, err
@@ -93,6 +103,11 @@ func (s *Store) LookupKey(lv *policy.Set, hash [32]byte, nowMillis int64) (*Entr
 	if auth == nil {
 		return nil, ErrUnknown
 	}
+	return s.keyEntry(lv, auth, hash, nowMillis)
+}
+
+// keyEntry is LookupKey for a key that has been read.
+func (s *Store) keyEntry(lv *policy.Set, auth *state.KeyAuth, hash [32]byte, nowMillis int64) (_ *Entry, err error) {
 	k, org := &auth.Key, auth.Organization
 	validTo := Never
 	switch {
@@ -169,9 +184,9 @@ func keyCredential(k *state.APIKey) *Entry {
 	return &made.credential
 }
 
-// LookupToken verifies an access token and reads its session from the state. Errors: ErrUnknown; a *web.Problem if the token is
+// lookupToken verifies an access token and reads its session from the state. Errors: ErrUnknown; a *web.Problem if the token is
 // invalid or has ended; the state's.
-func (s *Store) LookupToken(lv *policy.Set, raw []byte, now time.Time) (*Entry, error) {
+func (s *Store) lookupToken(lv *policy.Set, raw []byte, now time.Time) (*Entry, error) {
 	cl, err := s.tokens.Verify(raw, now)
 	switch {
 	case err == nil:
@@ -180,7 +195,7 @@ func (s *Store) LookupToken(lv *policy.Set, raw []byte, now time.Time) (*Entry, 
 	case errors.Is(err, ErrTokenExpired):
 		return nil, Invalid("the token has expired").Because(cluster.WhyExpired)
 	case errors.Is(err, ErrTokenInvalid):
-		return nil, Invalid("the token is not valid").Because(cluster.WhyInvalid)
+		return nil, invalidToken()
 	default:
 		return nil, err
 	}

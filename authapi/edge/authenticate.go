@@ -109,8 +109,8 @@ func (a *authenticator) findCredential(c *Call) (*credential.Entry, error) {
 	}
 	hash := sha256.Sum256(raw)
 	cred := a.credentials.Remembered(&hash, c.Settings.Seq(), c.Now)
-	if cred != nil && a.meantAsKey(c, raw) != cred.IsKey() {
-		cred = nil // a token where a key belongs, or the other way round
+	if cred != nil && c.inKeyPlace() && !cred.IsKey() {
+		cred = nil
 	}
 	if cred == nil {
 		a.requests.Miss(c.stripe)
@@ -159,20 +159,8 @@ func (c *Call) takeDocument() error {
 // resolve looks a credential up in the state. Before catching up, it only peeks at the address's limit. That keeps made-up keys
 // from causing probes, and a burst with a key that another node has just created costs the address nothing.
 func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential.Entry, error) {
-	key := a.meantAsKey(c, raw)
-	if key && credential.DamagedKey(raw) {
-		return nil, a.unknownKey(c, raw)
-	}
 	stale := !a.serveStale && !a.cluster.Fresh()
-	cred, err := a.credentials.Lookup(c.Settings, raw, hash, key, c.Now)
-	if errors.Is(err, issuer.ErrMustAsk) && !stale {
-		if cred, err = a.askIssuer(c, raw, hash, err); errors.Is(err, policy.ErrRefused) {
-			return nil, err
-		}
-	}
-	if key && errors.Is(err, credential.ErrUnknown) && !a.mayBeNew(c, raw) {
-		return nil, a.unknownKey(c, raw)
-	}
+	cred, err := a.credentials.Lookup(c.Settings, raw, hash, c.inKeyPlace(), c.Now)
 	if errors.Is(err, credential.ErrUnknown) && !stale {
 		// With a limit of 0 every address is exhausted, and a session that is new on another node must still work.
 		if c.peekAddress() && c.decision.RetryAfter() > 0 {
@@ -181,7 +169,12 @@ func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential
 		if err := a.cluster.CatchUp(); err != nil {
 			return nil, err
 		}
-		cred, err = a.credentials.Lookup(c.Settings, raw, hash, key, c.Now)
+		cred, err = a.credentials.Lookup(c.Settings, raw, hash, c.inKeyPlace(), c.Now)
+	}
+	if errors.Is(err, issuer.ErrMustAsk) && !stale {
+		if cred, err = a.askIssuer(c, raw, hash, err); errors.Is(err, policy.ErrRefused) {
+			return nil, err
+		}
 	}
 	var bad *web.Problem
 	switch {
@@ -191,10 +184,7 @@ func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential
 		c.peekAddress()
 		return nil, state.ErrUnavailable
 	case errors.Is(err, credential.ErrUnknown):
-		if key {
-			return nil, a.unknownKey(c, raw)
-		}
-		return nil, credential.Invalid("the token is not valid").Because(cluster.WhyUnknown)
+		return nil, credential.StillUnknown(err)
 	case err != nil:
 		c.peekAddress()
 		return nil, err
@@ -205,28 +195,6 @@ func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential
 
 // inKeyPlace reports whether the credential came where only a key belongs: in X-API-Key, or as the secret of a key's id.
 func (c *Call) inKeyPlace() bool { return c.inKeyHeader || c.oauth.meant }
-
-// meantAsKey reports whether the request's credential is meant as an API key, by its place or its prefix.
-func (a *authenticator) meantAsKey(c *Call, raw []byte) bool {
-	return c.inKeyPlace() || a.credentials.MeantAsKey(raw)
-}
-
-// mayBeNew reports whether a key that this node does not know can be one that another node has just made or imported. Anything
-// else is looked up here alone: made-up texts must not make the node ask the others.
-func (a *authenticator) mayBeNew(c *Call, key []byte) bool {
-	return a.credentials.WellFormedKey(key) || c.inKeyPlace() && a.credentials.PossibleKey(key)
-}
-
-// unknownKey is the 401 for a key that no account has.
-func (a *authenticator) unknownKey(c *Call, key []byte) *web.Problem {
-	switch mayBeNew := a.mayBeNew(c, key); {
-	case !mayBeNew && a.credentials.MeantAsKey(key):
-		return credential.Invalid("the API key is mistyped").Because(cluster.WhyMistyped)
-	case !mayBeNew && c.inKeyHeader:
-		return credential.Invalid("X-API-Key does not hold an API key").Because(cluster.WhyMalformed)
-	}
-	return credential.Invalid("the API key is not valid").Because(cluster.WhyUnknown)
-}
 
 // decide begins the request's decision about limits, and drops an earlier one.
 func (c *Call) decide() *policy.Decision {

@@ -10,8 +10,8 @@
 // # The order of checks
 //
 //  1. Framing and path. A request that another server could read differently gets a 400.
-//  2. Credential. It decides whose limit counts, so it comes before the limit and has to be cheap: the cache, then a checksum
-//     or a signature, then one look-up.
+//  2. Credential. It decides whose limit counts, so it comes before the limit and has to be cheap: the cache, then the index
+//     of keys in memory, then a signature and one look-up.
 //  3. Limit, before anything expensive. If it came after the permission, refused requests would be free and unlimited.
 //  4. Permission, then body. A refused caller learns nothing from a body that was never parsed. Only a body that may hold the
 //     credential is read earlier.

@@ -145,7 +145,7 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 		cred := e.credentials.Remembered(&hash, lv.Seq(), now)
 		if cred == nil {
 			var err error
-			cred, err = e.credentials.Lookup(lv, secret, hash, e.auth.meantAsKey(c, secret), now)
+			cred, err = e.credentials.Lookup(lv, secret, hash, c.inKeyPlace(), now)
 			if errors.Is(err, issuer.ErrMustAsk) {
 				cred, err = e.credentials.Renew(lv, p.foreign, secret, hash, now)
 			}

@@ -59,13 +59,13 @@ func (s *Service) handleLeaks(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	leaks = slices.DeleteFunc(leaks, func(l leak) bool { return !s.Credentials.PossibleKey([]byte(l.Token)) })
-	if len(leaks) == 0 {
-		return c.NoContent()
-	}
 	if err := s.Cluster.CatchUp(); err != nil {
 		return err
 	}
+	leaks = slices.DeleteFunc(leaks, func(l leak) bool {
+		id, err := s.Credentials.Identify([]byte(l.Token), sha256.Sum256([]byte(l.Token)), c.Now)
+		return err == nil && id.Key == nil
+	})
 	var secrets []string // a key may have been found in a URL
 	for _, l := range leaks {
 		secrets = append(secrets, l.Token, "[key]")

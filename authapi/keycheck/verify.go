@@ -179,21 +179,14 @@ func (s *Service) seesAll(c *edge.Call) bool {
 // lookUp sets the credential of a check, or its failure. It changes nothing in c.
 func (s *Service) lookUp(c *edge.Call, q *check) {
 	store := s.Credentials
-	try := func() (*credential.Entry, error) {
-		cred, err := store.Lookup(q.Settings, q.raw, q.hash, true, c.Now) // an imported key can have any form
-		if errors.Is(err, credential.ErrUnknown) && !store.MeantAsKey(q.raw) && len(q.raw) > 0 {
-			return store.Lookup(q.Settings, q.raw, q.hash, false, c.Now)
-		}
-		return cred, err
-	}
-	cred, err := try()
-	switch {
-	case errors.Is(err, issuer.ErrMustAsk) && q.Trusted:
-		cred, err = store.AskIssuer(q.Settings, q.raw, q.hash, c.Now)
-	case errors.Is(err, credential.ErrUnknown) && store.PossibleKey(q.raw): // another node may just have made it
+	cred, err := store.Lookup(q.Settings, q.raw, q.hash, false, c.Now)
+	if errors.Is(err, credential.ErrUnknown) { // another node may just have made it
 		if err = s.Cluster.CatchUp(); err == nil {
-			cred, err = try()
+			cred, err = store.Lookup(q.Settings, q.raw, q.hash, false, c.Now)
 		}
+	}
+	if errors.Is(err, issuer.ErrMustAsk) && q.Trusted {
+		cred, err = store.AskIssuer(q.Settings, q.raw, q.hash, c.Now)
 	}
 	if q.Credential, q.Failure = cred, err; err == nil {
 		store.Remember(cred)

@@ -39,8 +39,7 @@ type ImportReport struct {
 	Lines int `json:"lines"`
 	Users int `json:"users"`    // that were added
 	Keys  int `json:"api_keys"` // that were added
-	// HeaderKeys counts the added or existing keys that work only in X-API-Key, because they match none of
-	// auth.imported_key_prefixes.
+	// HeaderKeys is always 0: an imported key works in every header.
 	HeaderKeys int `json:"api_keys_without_prefix"`
 	Exist      int `json:"exist"`  // that were there already
 	Failed     int `json:"failed"` // lines that were refused
@@ -105,8 +104,6 @@ type importedRow struct {
 	line int
 	row  state.ImportRow
 	size int
-	// headerKey: a key that cannot be told from a token by how it begins.
-	headerKey bool
 	// leftOut marks a valid line that is skipped. unhashed marks that the reason is a missing key hash.
 	leftOut, unhashed bool
 	// given is the name that the line has for its user, or for its key's owner. made: the user got another one. tries counts those.
@@ -202,7 +199,6 @@ func (s *Service) readImport(r io.Reader, firstLine int, each func(line imported
 			if !long {
 				line, detail = s.importRow(text)
 				line.line = number
-				line.headerKey = line.row.Key != nil && !s.credentials.MeantAsKey([]byte(line.row.Key.Prefix))
 			}
 			if detail == "" && !line.leftOut {
 				encoded, wrong := state.Marshal(line.row)
@@ -369,9 +365,6 @@ var rowErrors = map[byte]ImportError{
 }
 
 func (r *ImportReport) count(item *importedRow, code byte) {
-	if item.headerKey && (code == state.RowDone || code == state.RowExists) {
-		r.HeaderKeys++
-	}
 	switch {
 	case code == state.RowExists:
 		r.Exist++

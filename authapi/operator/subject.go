@@ -2,6 +2,7 @@ package operator
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -10,6 +11,7 @@ import (
 	"strings"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -23,9 +25,8 @@ var (
 )
 
 // Subject returns the subject that text names, with the buckets that count its requests. text is an id ("key_…", "usr_…",
-// "org_…"), an IP address, a user name, an e-mail address, "check:ORGANIZATION:KEY" or "descriptor:DOMAIN:KEY=VALUE,…".
-// Errors: ErrSubject, ErrNoSubject, state.ErrUnavailable and those
-// of the store.
+// "org_…"), an IP address, a user name, an e-mail address, an API key, "check:ORGANIZATION:KEY" or
+// "descriptor:DOMAIN:KEY=VALUE,…". Errors: ErrSubject, ErrNoSubject, state.ErrUnavailable and those of the store.
 func (s *Service) Subject(text string) (policy.Subject, error) {
 	if parts := strings.SplitN(text, ":", 3); len(parts) == 3 && (parts[0] == "check" || parts[0] == "descriptor") {
 		return callersSubject(s.settings.Live(), s.limits, parts[0], parts[1], parts[2])
@@ -47,6 +48,10 @@ func (s *Service) Subject(text string) (policy.Subject, error) {
 	if errors.Is(err, ErrSubject) {
 		if user, err := s.lookUpUser(text); err == nil {
 			return s.userSubject(user.ID)
+		}
+		// The command line cannot tell an imported key by its form, so it sends the key itself.
+		if id, err := s.credentials.Identify([]byte(text), sha256.Sum256([]byte(text)), s.clock()); err == nil && id.Kind == credential.KindKey {
+			return s.keySubject(&id.Key.Key)
 		}
 	}
 	return subject, err

@@ -135,9 +135,6 @@ func writeImport(w io.Writer, r authapi.ImportReport, dryRun bool, took time.Dur
 	if r.Unhashed > 0 {
 		fmt.Fprintf(w, "%d keys were left out: an export has no hashes of keys; add \"sha256\" to their lines to import them\n", r.Unhashed)
 	}
-	if r.HeaderKeys > 0 {
-		fmt.Fprintf(w, "%d of the keys work in X-API-Key only: their prefix begins with none of auth.imported_key_prefixes, so Authorization does not tell them from tokens\n", r.HeaderKeys)
-	}
 	return err
 }
 
@@ -158,7 +155,6 @@ func sendLines(ctx context.Context, client *adminClient, lines *bufio.Reader, dr
 		total.Lines += report.Lines
 		total.Users += report.Users
 		total.Keys += report.Keys
-		total.HeaderKeys += report.HeaderKeys
 		total.LeftOut += report.LeftOut
 		total.Unhashed += report.Unhashed
 		total.Names = append(total.Names, report.Names...)

@@ -86,7 +86,7 @@ func TestImport_TellsOfNamesAndKeys(t *testing.T) {
 	t.Parallel()
 	address := adminOf(t, func(w http.ResponseWriter, r *http.Request) {
 		first := r.URL.Query().Get("first_line")
-		report := authapi.ImportReport{Lines: 1, LeftOut: 2, Unhashed: 3, HeaderKeys: 4, Names: []authapi.GeneratedName{{Line: 1, Username: "ada-" + first, Email: "ada@example.com"}}}
+		report := authapi.ImportReport{Lines: 1, LeftOut: 2, Unhashed: 3, Names: []authapi.GeneratedName{{Line: 1, Username: "ada-" + first, Email: "ada@example.com"}}}
 		if err := json.NewEncoder(w).Encode(report); err != nil {
 			t.Error(err)
 		}
@@ -98,7 +98,7 @@ func TestImport_TellsOfNamesAndKeys(t *testing.T) {
 	stdout, stderr, code := program(t, nil, "import", path, "--admin", address)
 	for _, want := range []string{
 		"line 1: ada@example.com has the user name ada-1\n", fmt.Sprintf("line 1: ada@example.com has the user name ada-%d\n", importLines+1),
-		"\n4 lines of an export were left out", "\n6 keys were left out: an export has no hashes of keys", "\n8 of the keys work in X-API-Key only",
+		"\n4 lines of an export were left out", "\n6 keys were left out: an export has no hashes of keys",
 	} {
 		if !strings.Contains(stdout, want) {
 			t.Errorf("%q is missing", want)

@@ -235,7 +235,7 @@ func TestLoadConfig_Mistakes(t *testing.T) {
 		{"usage kept for an hour", "[usage]\nretention = \"1h\"\n", 2, "usage.retention: want"},
 		{"no room for usage", "[usage]\nmax_bytes = 0\n", 2, "usage.max_bytes: want 1048576 to"},
 		{"no key for backups", "[backup]\nkey_file = \"/nowhere\"\n", 2, "backup.key_file: read backup key"},
-		{"keys that begin like Sluice's", "[auth]\nimported_key_prefixes = [\"acme_\", \"sk_live_\"]\n", 2, "auth.imported_key_prefixes[1]: \"sk_live_\" is how keys and tokens of Sluice begin"},
+		{"keys that begin like tokens", "[auth]\nimported_key_prefixes = [\"sk_live_\", \"eyJ\"]\n", 2, "auth.imported_key_prefixes[1]: \"eyJ\" is how the tokens of Sluice begin"},
 		{"keys that begin anyhow", "[auth]\nimported_key_prefixes = [\"a\"]\n", 2, "auth.imported_key_prefixes[0]: want 3 to 32 letters"},
 		{"any page", "[cors]\norigins = [\"*\"]\n", 2, "cors.origins[0]: \"*\" would let every web page act"},
 		{"an origin with a path", "[cors]\norigins = [\"https://a.example/\"]\n", 2, "cors.origins[0]: want \"https://a.example\""},

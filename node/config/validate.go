@@ -456,8 +456,8 @@ func (v *validator) auth() {
 		switch {
 		case !keyPrefix.MatchString(prefix):
 			v.fail(key, "want 3 to 32 letters, digits, dots, dashes and underscores, not %s", logging.Quote(prefix))
-		case strings.HasPrefix(prefix, "sk_") || strings.HasPrefix(prefix, "eyJ") || strings.HasPrefix(prefix, "rt_"):
-			v.fail(key, "%s is how keys and tokens of Sluice begin, which are told by their form", logging.Quote(prefix))
+		case strings.HasPrefix(prefix, "eyJ") || strings.HasPrefix(prefix, "rt_"):
+			v.fail(key, "%s is how the tokens of Sluice begin; keys with this prefix work without an entry", logging.Quote(prefix))
 		}
 	}
 	v.oneOf("auth.on_stale", a.OnStale, "refuse", "serve")
