@@ -44,3 +44,34 @@ func TestKeyFields_RulesAndSnapshot(t *testing.T) {
 		t.Error("authentication reads the metadata")
 	}
 }
+
+// Entries from before level 5 must replay as they were applied.
+func TestKeyFields_TestKeyChangesOnlyTestKeys(t *testing.T) {
+	t.Parallel()
+	for level, want := range map[uint64]string{4: "", 5: state.CodeForbidden} {
+		f := fresh(t)
+		f.register("ada")
+		f.must(state.RaiseLevel{Level: level})
+		in := func(environment, id string) state.APIKey {
+			key := newKey(id, "org_ada", f.now, "*")
+			key.Environment = environment
+			return key
+		}
+		f.must(state.CreateKey{Key: in("live", "key_live"), Actor: owner("ada")})
+		f.must(state.CreateKey{Key: in("test", "key_test"), Actor: owner("ada")})
+		test := keyActor("key_test")
+		f.must(state.CreateKey{Key: in("test", "key_child"), Actor: test})
+		for _, cmd := range []state.Command{
+			state.CreateKey{Key: in("live", "key_new"), Actor: test},
+			state.UpdateKey{KeyID: "key_live", Actor: test, Name: new("n")},
+			state.RotateKey{KeyID: "key_live", Actor: test, OldHash: hash("secret key_live"), NewHash: hash("new")},
+			state.RevokeKey{KeyID: "key_live", Actor: test, At: f.now},
+		} {
+			if want == "" {
+				f.must(cmd)
+			} else {
+				f.refused(want, cmd)
+			}
+		}
+	}
+}

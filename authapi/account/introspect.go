@@ -74,7 +74,7 @@ type introspection struct {
 // withKeyFields adds the fields of the credential's key to in, which may be nil.
 func (s *Service) withKeyFields(in *introspection, cred *credential.Entry) (_ *introspection, err error) {
 	if in != nil {
-		in.Owner, in.AllowedNetworks = cred.Principal.Owner, cred.Networks()
+		in.Owner, in.Environment, in.AllowedNetworks = cred.Principal.Owner, cred.Principal.Environment, cred.Networks()
 		in.Metadata, err = s.credentials.Metadata(cred)
 	}
 	return in, err
@@ -101,7 +101,8 @@ func (s *Service) handleIntrospect(c *edge.Call) error {
 	}
 	var bad *web.Problem
 	switch {
-	case errors.Is(err, credential.ErrUnknown), errors.As(err, &bad), err == nil && (in == nil || owner != "" && in.Owner != owner):
+	case errors.Is(err, credential.ErrUnknown), errors.As(err, &bad), err == nil && (in == nil || owner != "" && in.Owner != owner),
+		err == nil && c.Principal.IsTest() && in.Environment == credential.EnvLive:
 		c.WriteBody(http.StatusOK, inactive)
 		return nil
 	case err != nil:
@@ -152,7 +153,7 @@ func (s *Service) introspectKey(c *edge.Call, hash [32]byte, org string) (*intro
 	}
 	in := &introspection{
 		Scope: strings.Join(cred.Principal.Scopes, " "), ClientID: key.ID, TokenType: tokenKey, Subject: key.ID, ID: key.ID,
-		Issued: key.CreatedAt / 1000, Environment: key.Environment, OrganizationID: key.OrganizationID,
+		Issued: key.CreatedAt / 1000, OrganizationID: key.OrganizationID,
 	}
 	if cred.ValidTo != credential.Never {
 		in.Expires = cred.ValidTo / 1000

@@ -173,14 +173,14 @@ func (s *Service) revokeKey(c *edge.Call, hash [32]byte) error {
 	}
 }
 
-// mayRevoke checks a credential that came beside an API key: the key itself, or one that may manage the organization's keys.
+// mayRevoke checks a credential that came beside an API key: the key itself, or one that may manage that key.
 func (s *Service) mayRevoke(c *edge.Call, key *state.APIKey) error {
 	if c.Principal.Method == credential.MethodAnonymous || c.Principal.KeyID == key.ID {
 		return nil
 	}
 	_, err := s.organizations.Allow(c, organization.OpManageKeys, key.OrganizationID)
 	var refused *web.Problem
-	if errors.As(err, &refused) {
+	if errors.As(err, &refused) || err == nil && !c.Principal.Sees(key.Owner, key.Environment) {
 		return errNotOwner()
 	}
 	return err

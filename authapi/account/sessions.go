@@ -377,6 +377,7 @@ type authBody struct {
 	Scopes         []string          `json:"scopes"`
 	OrganizationID *string           `json:"organization_id"`
 	KeyID          *string           `json:"key_id"`
+	Environment    *string           `json:"environment"`
 	ExpiresAt      *string           `json:"expires_at"`
 }
 
@@ -384,6 +385,7 @@ func (s *Service) handleMe(c *edge.Call) error {
 	p := c.Principal
 	me := meResponse{Auth: authBody{
 		Method: p.Method, Scopes: p.Scopes, OrganizationID: web.TextOrNull(p.OrganizationID), KeyID: web.TextOrNull(p.KeyID), ExpiresAt: web.TimeOrNull(p.ExpiresAt),
+		Environment: web.TextOrNull(p.Environment),
 	}}
 	if me.Auth.Scopes == nil {
 		me.Auth.Scopes = []string{}

@@ -29,6 +29,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
+	"sluice/raftfsm/state"
 )
 
 // Config is what New needs. A field is required unless its comment says otherwise.
@@ -124,6 +125,14 @@ type Principal struct {
 	TokenID        string   // jti of a user's or a key's token
 	// Foreign is set for a token of another issuer. Then all ids above are empty, so that no handler can take it for an account.
 	Foreign *issuer.Token
+}
+
+// IsTest reports whether the credential is a test key, or a token that was made from one.
+func (p *Principal) IsTest() bool { return p.Environment == EnvTest }
+
+// Sees reports whether a key with this owner and environment exists for p, if it is in p's organization.
+func (p *Principal) Sees(owner, environment string) bool {
+	return state.KeyBounds{Owner: p.Owner, TestOnly: p.IsTest()}.Sees(&state.APIKey{Owner: owner, Environment: environment})
 }
 
 // Anonymous is the principal of every request without a credential.

@@ -74,7 +74,7 @@ func (e *Entry) CheckNetwork(client netip.Addr) *web.Problem {
 		detail = "the API key is not allowed from " + client.String()
 	}
 	return web.NewProblem(http.StatusForbidden, "network_not_allowed", detail).
-		Concerning(e.Principal.OrganizationID, cluster.KindKey, e.Principal.KeyID, cluster.WhyNetwork).OwnedBy(e.Principal.Owner)
+		Concerning(e.Principal.OrganizationID, cluster.KindKey, e.Principal.KeyID, cluster.WhyNetwork).OfKey(e.Principal.Owner, e.Principal.Environment)
 }
 
 // ForwardedMetadata returns the pairs of Config.ForwardedMetadata in the form of a URL's query. e may be nil.

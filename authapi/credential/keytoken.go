@@ -70,7 +70,8 @@ func (s *Store) IssueForKey(key *Entry, scope string, now time.Time) (token stri
 	}
 	token, err = signer.asymmetric().token(&accessClaims{
 		Issuer: t.issuer, Subject: p.KeyID, Audience: jwt.ClaimStrings{t.issuer}, Expires: &expires, Issued: &issued,
-		ID: web.NewID(web.IDToken, now), OrganizationID: p.OrganizationID, ClientID: p.KeyID, Scope: scope, KeyTag: secrets.keyTag(key.Hash[:]),
+		ID: web.NewID(web.IDToken, now), OrganizationID: p.OrganizationID, ClientID: p.KeyID, Scope: scope,
+		Environment: p.Environment, KeyTag: secrets.keyTag(key.Hash[:]),
 	})
 	if len(token) > maxTokenLen {
 		return "", 0, ErrTooManyScopes

@@ -44,7 +44,7 @@ func Invalid(detail string) *web.Problem {
 
 // failedKey is Invalid for a key that is known; why is for the audit log of its organization.
 func failedKey(k *state.APIKey, detail, why string) *web.Problem {
-	return Invalid(detail).Concerning(k.OrganizationID, cluster.KindKey, k.ID, why).OwnedBy(k.Owner)
+	return Invalid(detail).Concerning(k.OrganizationID, cluster.KindKey, k.ID, why).OfKey(k.Owner, k.Env())
 }
 
 // failedSession is Invalid for a genuine token of a session that has ended.

@@ -67,9 +67,10 @@ type accessClaims struct {
 	ID             string           `json:"jti"`
 	SessionID      string           `json:"sid,omitempty"`
 	OrganizationID string           `json:"org,omitempty"`
-	ClientID       string           `json:"client_id,omitempty"` // missing in tokens of older versions
-	Scope          string           `json:"scope,omitempty"`     // of a key's token
-	KeyTag         string           `json:"key_tag,omitempty"`   // of a key's token
+	ClientID       string           `json:"client_id,omitempty"`   // missing in tokens of older versions
+	Scope          string           `json:"scope,omitempty"`       // of a key's token
+	Environment    string           `json:"environment,omitempty"` // of a key's token, for services that verify it themselves
+	KeyTag         string           `json:"key_tag,omitempty"`     // of a key's token
 }
 
 // These methods implement jwt.Claims.

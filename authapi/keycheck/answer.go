@@ -52,6 +52,7 @@ func (v *verdict) appendIdentity(b []byte, q *check) []byte {
 	b = appendText(append(b, `,"user_id":`...), user)
 	b = appendText(append(b, `,"organization_id":`...), p.OrganizationID)
 	b = appendText(append(b, `,"owner":`...), p.Owner)
+	b = appendText(append(b, `,"environment":`...), p.Environment)
 	if b = append(append(b, `,"metadata":`...), v.metadata...); v.metadata == nil {
 		b = append(b, "{}"...)
 	}

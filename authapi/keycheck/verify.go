@@ -38,6 +38,7 @@ type Answer struct {
 	UserID         *string         `json:"user_id"`
 	OrganizationID *string         `json:"organization_id"`
 	Owner          *string         `json:"owner"`
+	Environment    *string         `json:"environment"`
 	Metadata       json.RawMessage `json:"metadata"`
 	Scopes         []string        `json:"scopes"`
 	ExpiresAt      *string         `json:"expires_at"`
@@ -193,12 +194,25 @@ func (s *Service) lookUp(c *edge.Call, q *check) {
 	}
 }
 
+// environment returns the environment of the key that was looked up, even if it is not valid, or "" for any other credential.
+func (q *check) environment() string {
+	if q.Credential != nil {
+		return q.Credential.Principal.Environment
+	}
+	if bad, ok := errors.AsType[*web.Problem](q.Failure); ok && bad.Concern() != nil {
+		return bad.Concern().Environment
+	}
+	return ""
+}
+
 // hidden reports whether the result of a look-up must look like that of an unknown credential.
 func (s *Service) hidden(c *edge.Call, q *check) bool {
 	caller := c.Principal
 	bad, refused := errors.AsType[*web.Problem](q.Failure)
 	switch {
 	case errors.Is(q.Failure, credential.ErrUnknown), errors.Is(q.Failure, issuer.ErrMustAsk):
+		return true
+	case caller.IsTest() && q.environment() == credential.EnvLive:
 		return true
 	case q.Trusted:
 		return false

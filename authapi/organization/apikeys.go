@@ -134,6 +134,7 @@ func (s *Service) newKey(c *edge.Call, req CreateKeyRequest) (state.APIKey, erro
 	}
 	if c.Principal.Method == credential.MethodAPIKey {
 		key.CreatedBy, key.ExpiresAt, key.Networks = c.Principal.KeyID, c.Principal.ExpiresAt, bounds.Networks
+		key.Environment = c.Principal.Environment
 	}
 	if bounds.Owner != "" {
 		key.Owner, key.Metadata, key.RateLimit, key.RateWindow = bounds.Owner, bounds.Metadata, bounds.RateLimit, bounds.RateWindow
@@ -258,7 +259,7 @@ func (s *Service) managedKey(c *edge.Call) (*state.APIKey, error) {
 		}
 		return nil, err
 	}
-	if key.RevokedAt != 0 || !(state.KeyBounds{Owner: c.Principal.Owner}).Sees(key) {
+	if key.RevokedAt != 0 || !c.Principal.Sees(key.Owner, key.Environment) {
 		return nil, web.NotFound()
 	}
 	return key, nil

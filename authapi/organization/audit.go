@@ -35,12 +35,13 @@ func (s *Service) handleAuditLog(c *edge.Call) error {
 	if err := web.InvalidFields(wrong); err != nil {
 		return err
 	}
+	log := &auditLog{state: s.state, filter: filter, testOnly: c.Principal.IsTest()}
 	if export, err := wantsNDJSON(c); err != nil {
 		return err
 	} else if export {
-		return s.exportAudit(c, filter, before)
+		return s.exportAudit(c, log, before)
 	}
-	events, next, err := s.state.Audit(filter, before, limit)
+	events, next, err := log.page(before, limit)
 	if err != nil {
 		return err
 	}
@@ -49,6 +50,54 @@ func (s *Service) handleAuditLog(c *edge.Call) error {
 		list = append(list, cluster.NewAuditEntry(&events[i]))
 	}
 	return c.WritePage(list, next)
+}
+
+// auditLog is the part of an organization's audit log that one request reads.
+type auditLog struct {
+	state        cluster.State
+	filter       state.AuditFilter
+	testOnly     bool // the caller is a test key
+	environments state.Environments
+}
+
+// maxAuditReads bounds the reads for one page of a test key. The page then ends early, with a cursor.
+const maxAuditReads = 25
+
+// page is State.Audit for the events that the caller sees.
+func (l *auditLog) page(before string, limit int) (events []state.AuditEvent, next string, err error) {
+	if !l.testOnly {
+		return l.state.Audit(l.filter, before, limit)
+	}
+	for range maxAuditReads {
+		var batch []state.AuditEvent
+		if batch, before, err = l.state.Audit(l.filter, before, web.PageMax); err != nil {
+			return nil, "", err
+		}
+		for i := range batch {
+			switch test, err := l.aboutTestKey(&batch[i]); {
+			case err != nil:
+				return nil, "", err
+			case test && len(events) == limit:
+				return events, events[limit-1].ID, nil
+			case test:
+				events = append(events, batch[i])
+			}
+		}
+		if before == "" || len(batch) < web.PageMax { // a short batch means that the state has searched long enough
+			break
+		}
+	}
+	return events, before, nil
+}
+
+// aboutTestKey reports whether an event's subject is a test key. If the subject is not a key, the actor decides.
+func (l *auditLog) aboutTestKey(e *state.AuditEvent) (bool, error) {
+	id := e.ActorID
+	if e.SubjectType == cluster.KindKey {
+		id = e.SubjectID
+	}
+	env, err := l.environments.Of([]byte(id), l.state.Key)
+	return env == state.EnvTest, err
 }
 
 // ReadAuditFilter reads the filters of a query and says what is wrong with them.

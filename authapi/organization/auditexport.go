@@ -51,7 +51,7 @@ func acceptsNDJSON(accept string) bool {
 }
 
 // exportAudit answers with all events from `before` on, a line each, as far as the filter goes.
-func (s *Service) exportAudit(c *edge.Call, filter state.AuditFilter, before string) error {
+func (s *Service) exportAudit(c *edge.Call, log *auditLog, before string) error {
 	h := &c.HTTP.Response.Header
 	h.SetContentType(typeNDJSON)
 	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
@@ -60,11 +60,11 @@ func (s *Service) exportAudit(c *edge.Call, filter state.AuditFilter, before str
 		c.HTTP.Response.SkipBody = true
 		return nil
 	}
-	if !s.exports.Begin(filter.OrganizationID) {
+	if !s.exports.Begin(log.filter.OrganizationID) {
 		return state.ErrOverloaded
 	}
 	c.HTTP.SetBodyStream(&auditExport{
-		service: s, ctx: c.HTTP, filter: filter, before: before, allowed: s.Watch(c, opReadAudit, filter.OrganizationID),
+		service: s, ctx: c.HTTP, log: log, before: before, allowed: s.Watch(c, opReadAudit, log.filter.OrganizationID),
 	}, -1)
 	return nil
 }
@@ -74,7 +74,7 @@ func (s *Service) exportAudit(c *edge.Call, filter state.AuditFilter, before str
 type auditExport struct {
 	service *Service
 	ctx     *fasthttp.RequestCtx // of the connection, whose deadline moves on with each page
-	filter  state.AuditFilter
+	log     *auditLog
 	before  string
 	allowed func() error
 	page    []byte
@@ -109,7 +109,7 @@ func (x *auditExport) next() error {
 	if err := x.allowed(); err != nil {
 		return err
 	}
-	events, next, err := x.service.state.Audit(x.filter, x.before, web.PageMax)
+	events, next, err := x.log.page(x.before, web.PageMax)
 	if err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func (x *auditExport) next() error {
 func (x *auditExport) Close() error {
 	if !x.closed {
 		x.closed = true
-		x.service.exports.End(x.filter.OrganizationID)
+		x.service.exports.End(x.log.filter.OrganizationID)
 	}
 	return nil
 }

@@ -104,7 +104,7 @@ func setGiven[T ~string](to, given *T) {
 
 // NeedLevelFor is NeedLevel for a new key. A key that uses none of KeyFields can be made at any level.
 func NeedLevelFor(key *state.APIKey, level uint64) error {
-	if key.Bounds() == (state.KeyBounds{}) && key.DisabledBy == "" {
+	if key.Owner == "" && key.Metadata == "" && key.Networks == "" && key.DisabledBy == "" {
 		return nil
 	}
 	return NeedLevel(level)

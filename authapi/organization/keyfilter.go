@@ -59,6 +59,18 @@ func ReadKeyFilter(lv *policy.Set, query func(name string) string) (f KeyFilter,
 	return f, web.InvalidFields(wrong)
 }
 
+// VisibleEnvironment narrows a filter by environment ("" for all) to what the caller sees. A test key that asks for live keys gets
+// a 404.
+func VisibleEnvironment(testOnly bool, asked string) (string, error) {
+	switch {
+	case !testOnly:
+		return asked, nil
+	case asked == credential.EnvLive:
+		return "", web.NotFound()
+	}
+	return credential.EnvTest, nil
+}
+
 // Selects reports whether the key matches all filters.
 func (f *KeyFilter) Selects(k *state.APIKey, now time.Time) bool {
 	return (f.environment == "" || k.Environment == f.environment) &&

@@ -89,6 +89,9 @@ func (s *Service) callersFilter(c *edge.Call, org string) (KeyFilter, error) {
 		}
 		f.owner = own
 	}
+	if f.environment, err = VisibleEnvironment(c.Principal.IsTest(), f.environment); err != nil {
+		return f, err
+	}
 	if f.prefix == "" {
 		return f, nil
 	}
@@ -152,6 +155,9 @@ func (s *Service) handleKeyStats(c *edge.Call) error {
 	}
 	b := keyStatsBody{OrganizationID: org}
 	visible := KeyFilter{owner: c.Principal.Owner}
+	if c.Principal.IsTest() {
+		visible.environment = credential.EnvTest
+	}
 	lastUsed, after := int64(0), ""
 	for looked := 0; looked < maxKeysCounted && !b.Complete; looked += KeyPage {
 		keys, err := visible.Candidates(s.state, org, after, KeyPage)
@@ -165,7 +171,7 @@ func (s *Service) handleKeyStats(c *edge.Call) error {
 		for i := range keys {
 			after = keys[i].ID
 			if keys[i].RevokedAt != 0 || !visible.Selects(&keys[i], c.Now) {
-				continue // it ended with the key that made it, or has another owner
+				continue // it ended with the key that made it, or the caller does not see it
 			}
 			b.count(&keys[i], &usage[i], c.Now)
 			lastUsed = max(lastUsed, usage[i].LastAt)

@@ -66,6 +66,10 @@ var matrix = [...]Permission{
 // ownersOperations are open to keys that have an owner. Their handlers show nothing of other owners.
 var ownersOperations = []Operation{opReadOrganization, OpManageKeys}
 
+// testOperations are open to test keys. Their handlers show nothing of live keys. The organization and its members exist only once,
+// so a change of them is a live change. An admin could also make live keys.
+var testOperations = []Operation{opReadOrganization, opReadMembers, OpManageKeys, opReadAudit, OpReadUsage}
+
 // Access is an organization with the caller's role in it.
 type Access struct {
 	org  *state.Organization
@@ -92,6 +96,8 @@ func (s *Service) Allow(c *edge.Call, op Operation, organizationID string) (Acce
 			return Access{}, web.MissingScope(p.Scope)
 		case c.Principal.Owner != "" && !slices.Contains(ownersOperations, op):
 			return Access{}, errBeyond("a key with an owner acts only for that owner; this needs a key without one")
+		case c.Principal.IsTest() && !slices.Contains(testOperations, op):
+			return Access{}, errBeyond("a test key cannot change organizations or members; this needs a live key")
 		case (op == OpManageKeys || op == opManageMembers) && !c.Credential.IsKey() && !c.HTTP.IsGet() && !c.HTTP.IsHead():
 			return Access{}, errBeyond("a token cannot change keys or members; send the API key itself")
 		}

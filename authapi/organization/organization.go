@@ -15,7 +15,7 @@
 //
 // A key cannot grant scopes or a lifetime that it does not have. It cannot rotate a stronger key either, because rotating
 // reveals the secret, nor change a key with more scopes. It may revoke such a key. [state.KeyBounds] adds the rules for
-// owners and networks.
+// owners, networks and test keys.
 //
 // A key that another key made ends with its maker and loses the scopes that its maker loses, because a thief's first step is to
 // make another key. So the revocation time, expiry and scopes of a key that is read may come from its makers. Keys also stop

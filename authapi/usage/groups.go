@@ -14,17 +14,20 @@ import (
 // Group is the sum of the requests that agree in the fields of a query.
 type Group struct {
 	// Name is the first hour (4 bytes, big endian), organization, 0, owner, 0, and the key or user. Fields that the query does not
-	// name are zero or empty.
+	// name are zero or empty. If the query names the environment, its index in groupEnvironments follows as one byte.
 	Name   []byte            `cbor:"1,keyasint"`
 	Counts state.UsageCounts `cbor:"2,keyasint"`
 }
 
-const maxGroupName = state.MaxUsageName + 2
+const maxGroupName = state.MaxUsageName + 3
+
+// groupEnvironments are the environments of groups. The indexes are on the wire between nodes.
+var groupEnvironments = []string{"", state.EnvLive, state.EnvTest}
 
 func isKey(subject []byte) bool { return bytes.HasPrefix(subject, []byte(web.IDKey+"_")) }
 
 // appendName appends the name of a sender's group, with hour 0.
-func (f Fields) appendName(name, organization, owner, subject []byte) []byte {
+func (f Fields) appendName(name, organization, owner, subject []byte, environment string) []byte {
 	name = append(name, 0, 0, 0, 0)
 	if f&byOrganization != 0 {
 		name = append(name, organization...)
@@ -36,6 +39,9 @@ func (f Fields) appendName(name, organization, owner, subject []byte) []byte {
 	name = append(name, 0)
 	if f&byKey != 0 && isKey(subject) || f&byUser != 0 && !isKey(subject) {
 		name = append(name, subject...)
+	}
+	if f&byEnvironment != 0 {
+		name = append(name, byte(slices.Index(groupEnvironments, environment)))
 	}
 	return name
 }
@@ -131,15 +137,15 @@ func (q *query) addDay(table Table, day int, sums *sums) error {
 	}
 	var name []byte
 	key := []byte("\x00" + q.key)
-	return table.EachUsage(prefix, func(row state.UsageName, cells state.UsageCells) {
-		if q.key != "" && !bytes.HasSuffix(row, key) {
+	return table.EachUsageIn(prefix, q.environments, func(row state.UsageName, cells state.UsageCells, environment string) {
+		if q.key != "" && !bytes.HasSuffix(row, key) || q.environment != "" && environment != q.environment {
 			return
 		}
 		organization, owner, subject := row.Parts()
 		if q.owner != "" && string(owner) != q.owner {
 			return
 		}
-		name = q.by.appendName(name[:0], organization, owner, subject)
+		name = q.by.appendName(name[:0], organization, owner, subject, environment)
 		var total state.UsageCounts
 		for len(cells) > 0 {
 			hour, counts := cells.Next()

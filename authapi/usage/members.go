@@ -17,7 +17,8 @@ const (
 type Question struct {
 	// Top asks for the busiest groups by these fields. If it is 0, the member is asked to send its counts.
 	Top          Fields `cbor:"1,keyasint"`
-	Organization string `cbor:"2,keyasint"` // "": all
+	Organization string `cbor:"2,keyasint"`           // "": all
+	Environment  string `cbor:"3,keyasint,omitempty"` // "": all; from state.EnvironmentLevel on
 }
 
 // Answer is one member's answer to a Question.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/organization"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -21,13 +22,14 @@ const (
 	byOwner        Fields = 8
 	byKey          Fields = 16
 	byUser         Fields = 32
+	byEnvironment  Fields = 64
 
 	byTime   = byDay | byHour
-	bySender = byOrganization | byOwner | byKey | byUser
+	bySender = byOrganization | byOwner | byKey | byUser | byEnvironment
 )
 
 // fieldNames are the names of the bits of Fields, in the order in which rows are sorted.
-var fieldNames = [...]string{"day", "hour", "organization", "owner", "key", "user"}
+var fieldNames = [...]string{"day", "hour", "organization", "owner", "key", "user", "environment"}
 
 func (f Fields) names() (names []string) {
 	for i, name := range fieldNames {
@@ -40,8 +42,8 @@ func (f Fields) names() (names []string) {
 
 // The query parameters of a report and of the busiest.
 var (
-	ReportQuery = []string{"since", "until", "by", "key", "owner", "limit", "cursor", "format"}
-	TopQuery    = []string{"by", "limit"}
+	ReportQuery = []string{"since", "until", "by", "key", "owner", "environment", "limit", "cursor", "format"}
+	TopQuery    = []string{"by", "environment", "limit"}
 )
 
 // The media types of exports.
@@ -63,11 +65,14 @@ type Request struct {
 	Query        func(name string) string
 	Has          func(name string) bool // reports whether the query has a parameter, even an empty one
 	Accept       string                 // the header
+	TestOnly     bool                   // the caller is a test key
 }
 
 // query is a Request that has been read. Times are hours since 1970.
 type query struct {
 	organization, owner, key string
+	environment              string
+	environments             *state.Environments // nil unless rows are selected or grouped by environment
 	since, until             int
 	by                       Fields
 	limit                    int
@@ -108,11 +113,25 @@ func readQuery(r Request, now time.Time) (q query, err error) {
 	if q.key != "" && !strings.HasPrefix(q.key, web.IDKey+"_") {
 		p.fail("key", "must be the id of a key, which begins with key_; never put the key itself into a URL")
 	}
-	if err := web.InvalidFields(p.wrong); err != nil {
+	if q.environment, err = p.finish(); err != nil {
 		return q, err
+	}
+	if q.environment != "" || q.by&byEnvironment != 0 {
+		q.environments = new(state.Environments)
 	}
 	q.after, err = q.cursors.After(r.Query("cursor"), maxGroupName)
 	return q, err
+}
+
+// finish reads the filter by environment, and narrows it to what the caller sees. Its error has all mistakes of the query.
+func (p *parser) finish() (environment string, err error) {
+	if environment = p.filter("environment"); environment != "" && environment != state.EnvLive && environment != state.EnvTest {
+		p.fail("environment", `must be "live" or "test"`)
+	}
+	if err := web.InvalidFields(p.wrong); err != nil {
+		return "", err
+	}
+	return organization.VisibleEnvironment(p.TestOnly, environment)
 }
 
 // filter refuses an empty value: with a variable that is not set, one customer would see the use of all.

@@ -42,6 +42,9 @@ func (s *Service) Report(ctx context.Context, r Request) (*Report, *Export, erro
 	if err != nil {
 		return nil, nil, err
 	}
+	if key != nil && r.TestOnly && key.Env() != state.EnvTest {
+		return nil, nil, web.NotFound()
+	}
 	if org != nil {
 		q.organization = org.ID
 	}

@@ -19,7 +19,10 @@ func (s *Service) Routes() []edge.Route {
 // allowed returns the request of a caller who may read the usage of the organization in the path.
 func (s *Service) allowed(c *edge.Call) (Request, error) {
 	_, err := s.cfg.Organizations.Allow(c, organization.OpReadUsage, c.Param(0))
-	return Request{Organization: c.Param(0), Query: c.Query, Has: c.HTTP.QueryArgs().Has, Accept: string(c.HTTP.Request.Header.Peek("Accept"))}, err
+	return Request{
+		Organization: c.Param(0), Query: c.Query, Has: c.HTTP.QueryArgs().Has, Accept: string(c.HTTP.Request.Header.Peek("Accept")),
+		TestOnly: c.Principal.IsTest(),
+	}, err
 }
 
 func (s *Service) handleReport(c *edge.Call) error {

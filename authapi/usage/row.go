@@ -21,6 +21,7 @@ type Row struct {
 	Owner        string `json:"owner"`
 	Key          string `json:"key"`
 	User         string `json:"user"`
+	Environment  string `json:"environment"`
 	Admitted     uint64 `json:"admitted"`
 	Refused      uint64 `json:"refused"`
 	Failed       uint64 `json:"failed"`
@@ -39,6 +40,9 @@ func (f Fields) rows(groups []Group) []Row {
 func (f Fields) row(g Group) Row {
 	r := Row{by: f, Admitted: g.Counts[state.UsageAdmitted], Refused: g.Counts[state.UsageRefused], Failed: g.Counts[state.UsageFailed]}
 	organization, rest, _ := bytes.Cut(g.Name[min(4, len(g.Name)):], []byte{0})
+	if last := len(rest) - 1; f&byEnvironment != 0 && last >= 0 && int(rest[last]) < len(groupEnvironments) {
+		r.Environment, rest = groupEnvironments[rest[last]], rest[:last]
+	}
 	end := bytes.LastIndexByte(rest, 0)
 	if end < 0 {
 		return r // only a peer can send such a name
@@ -61,7 +65,7 @@ func (f Fields) row(g Group) Row {
 
 // texts returns the values for fieldNames.
 func (r Row) texts() [len(fieldNames)]string {
-	return [...]string{r.Day, r.Hour, r.Organization, r.Owner, r.Key, r.User}
+	return [...]string{r.Day, r.Hour, r.Organization, r.Owner, r.Key, r.User, r.Environment}
 }
 
 // MarshalJSON implements json.Marshaler.

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"net/http"
 	"slices"
 	"time"
 
@@ -32,14 +33,20 @@ type Top struct {
 func (s *Service) Top(ctx context.Context, r Request) (*Top, error) {
 	p := parser{Request: r}
 	by, limit := p.fields(bySender, byOwner|byKey|byUser), p.limit(maxTop, defaultTop)
-	if err := web.InvalidFields(p.wrong); err != nil {
+	environment, err := p.finish()
+	if err != nil {
 		return nil, err
+	}
+	// An older member would ignore the environment, and show live keys to a test key.
+	if (environment != "" || by&byEnvironment != 0) && s.cfg.State.Level() < state.EnvironmentLevel {
+		return nil, web.NewProblem(http.StatusConflict, "conflict",
+			"the busiest cannot be listed by environment or for a test key until all nodes are upgraded and the cluster's level is 5")
 	}
 	if _, _, err := s.find(r.Organization, ""); err != nil {
 		return nil, err
 	}
 	top := &Top{Since: web.FormatTime(s.cfg.Clock().Truncate(time.Minute).Add(-time.Minute).UnixMilli())}
-	answers, err := s.ask(ctx, Question{Top: by, Organization: r.Organization})
+	answers, err := s.ask(ctx, Question{Top: by, Organization: r.Organization, Environment: environment})
 	if err != nil {
 		return nil, err
 	}
@@ -60,9 +67,17 @@ func (s *Service) Top(ctx context.Context, r Request) (*Top, error) {
 func (s *Service) topHere(q Question) []Group {
 	sums := newSums("", math.MaxInt)
 	var name []byte
+	var known state.Environments
 	s.cfg.Meter.Recent(s.cfg.Clock(), func(who meter.Who, counts state.UsageCounts) {
-		if q.Organization == "" || q.Organization == who.Organization {
-			name = q.Top.appendName(name[:0], []byte(who.Organization), []byte(who.Owner), []byte(who.Subject))
+		if q.Organization != "" && q.Organization != who.Organization {
+			return
+		}
+		environment := ""
+		if q.Environment != "" || q.Top&byEnvironment != 0 {
+			environment, _ = known.Of([]byte(who.Subject), s.cfg.State.Key) // a key that cannot be read matches no filter
+		}
+		if q.Environment == "" || q.Environment == environment {
+			name = q.Top.appendName(name[:0], []byte(who.Organization), []byte(who.Owner), []byte(who.Subject), environment)
 			sums.add(name, counts)
 		}
 	})

@@ -11,7 +11,8 @@
 // # Whose rows a caller sees
 //
 // A row's name begins with its day and organization, and a query of one organization reads only names with that beginning.
-// Filters and cursors can only take rows away.
+// Filters and cursors can only take rows away. A test key always has the filter for test keys. Rows do not store the environment:
+// it is read from the key.
 //
 // # Memory
 //
@@ -42,7 +43,7 @@ const (
 type Table interface {
 	UsageExtent() (state.UsageExtent, error)
 	NextUsageDay(after state.UsageName) (int, error)
-	EachUsage(prefix state.UsageName, visit func(state.UsageName, state.UsageCells)) error
+	EachUsageIn(prefix state.UsageName, known *state.Environments, visit func(state.UsageName, state.UsageCells, string)) error
 }
 
 // Settings connect usage to a node. With the zero value nothing is counted, and reports are unavailable.

@@ -165,6 +165,7 @@ type Concern struct {
 	Kind, ID     string
 	Why          string
 	Owner        string // of a key, for its usage
+	Environment  string // of a key
 }
 
 // Concerning attaches a Concern to p and returns p. The client does not see it.
@@ -173,9 +174,9 @@ func (p *Problem) Concerning(organization, kind, id, why string) *Problem {
 	return p
 }
 
-// OwnedBy names the owner of the key that p concerns, and returns p. Call Concerning first.
-func (p *Problem) OwnedBy(owner string) *Problem {
-	p.concern.Owner = owner
+// OfKey names the owner and the environment of the key that p concerns, and returns p. Call Concerning first.
+func (p *Problem) OfKey(owner, environment string) *Problem {
+	p.concern.Owner, p.concern.Environment = owner, environment
 	return p
 }
 

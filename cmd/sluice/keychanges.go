@@ -19,7 +19,7 @@ type keyCreateCommand struct {
 	Owner        *string           `placeholder:"TEXT" help:"Your id of the customer who gets the key."`
 	Metadata     map[string]string `mapsep:"none" placeholder:"NAME=VALUE" help:"A pair of metadata; repeat for several."`
 	Network      []string          `sep:"none" placeholder:"CIDR" help:"Allow only this address or network; repeat for several."`
-	Environment  string            `enum:"live,test" default:"live" help:"live or test."`
+	Environment  *string           `enum:"live,test" help:"live or test (default: that of the calling key, otherwise live)."`
 	Expires      *string           `placeholder:"TIME" help:"A time as in RFC 3339, or a lifetime such as 12h or 30d."`
 	Note         string            `placeholder:"TEXT" help:"Reason, for the audit log (operators)."`
 	keyLimitFlags

@@ -16,7 +16,8 @@ type keyUsageCommand struct {
 	Key          *string  `arg:"" optional:"" keys:"" help:"Only this key, as for 'key show'."`
 	Organization *string  `placeholder:"ID" help:"The organization (default: that of your credential; for operators all)."`
 	Owner        *string  `placeholder:"TEXT" help:"Only this owner's keys."`
-	By           []string `placeholder:"FIELD" help:"One row for each day (default), hour, organization, key, owner or user; several with commas."`
+	Environment  *string  `enum:"live,test" help:"Only live keys, or only test keys."`
+	By           []string `placeholder:"FIELD" help:"One row for each day (default), hour, organization, key, owner, user or environment; several with commas."`
 	Since        *string  `placeholder:"TIME" help:"A date in UTC, a time as in RFC 3339, or how long ago, as in 7d."`
 	Until        *string  `placeholder:"TIME" help:"The end, which is not included; written like --since."`
 	Top          bool     `help:"Show the busiest and the most refused of this minute and the previous one instead."`
@@ -44,6 +45,7 @@ func (c *keyUsageCommand) Run(ctx context.Context, env environment) error {
 		c.By = []string{"day"}
 	}
 	query, err := filterQuery(filterFlag{"organization", "organization_id", c.Organization}, filterFlag{"owner", "owner", c.Owner},
+		filterFlag{"environment", "environment", c.Environment},
 		filterFlag{"since", "since", c.Since}, filterFlag{"until", "until", c.Until}, filterFlag{"by", "by", new(strings.Join(c.By, ","))})
 	if err != nil {
 		return err

@@ -43,7 +43,7 @@ func writeVerdict(w io.Writer, a *keycheck.Answer) error {
 	rows := [][]string{{"result", a.Code}}
 	for _, row := range [][]string{
 		{"key", textOf(a.KeyID)}, {"issuer", textOf(a.Issuer)}, {"user", textOf(a.UserID)}, {"organization", textOf(a.OrganizationID)},
-		{"owner", textOf(a.Owner)}, {"scopes", strings.Join(a.Scopes, " ")}, {"expires", textOf(a.ExpiresAt)},
+		{"owner", textOf(a.Owner)}, {"environment", textOf(a.Environment)}, {"scopes", strings.Join(a.Scopes, " ")}, {"expires", textOf(a.ExpiresAt)},
 	} {
 		if row[1] != "" {
 			rows = append(rows, row)

@@ -39,7 +39,9 @@ func withMetadata(b *Batch, key *state.APIKey) *state.APIKey {
 func boundsOf(b *Batch, actor state.Actor) state.KeyBounds {
 	if actor.KeyID != "" {
 		if key := liveKey(b, actor.KeyID); key != nil {
-			return withMetadata(b, key).Bounds()
+			bounds := withMetadata(b, key).Bounds()
+			bounds.TestOnly = bounds.TestOnly && b.level() >= state.EnvironmentLevel // below it, only handlers check this
+			return bounds
 		}
 	}
 	return state.KeyBounds{}

@@ -47,27 +47,37 @@ type KeyBounds struct {
 	Owner    string
 	Metadata Metadata
 	Networks Networks
+	TestOnly bool // the caller is a test key
 	// RateLimit and RateWindow are the own limit of a key with an owner.
 	RateLimit, RateWindow int64
 }
 
 // Bounds returns the bounds of what k can do with keys.
 func (k *APIKey) Bounds() KeyBounds {
-	b := KeyBounds{Owner: k.Owner, Metadata: k.Metadata, Networks: k.Networks}
+	b := KeyBounds{Owner: k.Owner, Metadata: k.Metadata, Networks: k.Networks, TestOnly: k.Environment == EnvTest}
 	if k.Owner != "" {
 		b.RateLimit, b.RateWindow = k.RateLimit, k.RateWindow
 	}
 	return b
 }
 
-// Sees reports whether the key exists for the caller. A key with an owner sees only that owner's keys.
-func (b KeyBounds) Sees(k *APIKey) bool { return b.Owner == "" || b.Owner == k.Owner }
+// Sees reports whether the key exists for the caller. A key with an owner sees only that owner's keys, and a test key
+// only test keys.
+func (b KeyBounds) Sees(k *APIKey) bool {
+	return (b.Owner == "" || b.Owner == k.Owner) && !b.barsLive(k)
+}
+
+func (b KeyBounds) barsLive(k *APIKey) bool { return b.TestOnly && k.Environment != EnvTest }
+
+const beyondEnvironment = "a test key can make and change only test keys"
 
 const beyondNetworks = "the key would work from networks that the calling key does not work from"
 
 // CheckSecret checks that the caller may learn a secret of k, by creating or rotating it.
 func (b KeyBounds) CheckSecret(k *APIKey) string {
 	switch {
+	case b.barsLive(k):
+		return beyondEnvironment
 	case !b.Sees(k):
 		return "the key would have a different owner than the calling key"
 	case b.Owner != "" && k.Metadata != b.Metadata: // applications take metadata as the provider's word
@@ -88,6 +98,8 @@ func (b KeyBounds) CheckUpdate(k *APIKey, c *UpdateKey) string {
 		c.SetRateLimit && (c.RateLimit != k.RateLimit || c.RateWindow != k.RateWindow)
 	grows := c.Scopes != nil && !ScopeCovers(k.Scopes, *c.Scopes) || c.ExpiresAt != nil && Sooner(k.ExpiresAt, *c.ExpiresAt) != *c.ExpiresAt
 	switch {
+	case b.barsLive(k):
+		return beyondEnvironment
 	case enables && k.DisabledBy == ByOperator && !c.Actor.Operator:
 		return "an operator has disabled this key, so only an operator can enable it"
 	case c.Networks != nil && *c.Networks != k.Networks && !b.Networks.Covers(*c.Networks),
