@@ -124,9 +124,10 @@ func TestConsole_OwnHost(t *testing.T) {
 
 func TestConsole_ReadsHaveTheirOwnLimit(t *testing.T) {
 	t.Parallel()
-	e := newAccounts(t, func(c *authapi.Config) { c.Limit.User, c.Limit.Anonymous, c.Limit.APIKey = rule(1), rule(1), rule(0) })
+	e := newAccounts(t, func(c *authapi.Config) { c.Limit.User, c.Limit.Anonymous, c.Limit.APIKey = rule(1), rule(1), rule(1) })
 	p, j := e.register(), jar{}
-	key := e.createKey(p.token, p.org, "*")["key"].(string) // now all three limits are used up
+	key := e.createKey(p.token, p.org, "*")["key"].(string)
+	e.want(e.send("GET", "/api/v1/auth/me", key, nil), 200, "") // now all three limits are used up
 	e.want(e.do("GET", "/api/v1/auth/me", "", "X-Session-Mode", "console"), 401, "authentication_required")
 	call := e.consoleOf(j, p, "sluice.example")
 	for name, a := range map[string]answer{
@@ -161,7 +162,7 @@ func TestWhy_ShowsOnlyWhatIsYours(t *testing.T) {
 	ask := func(p person, org string, q object) answer {
 		return e.send("POST", organizationsPath+org+"/why", p.token, q)
 	}
-	limited := e.send("GET", "/api/v1/auth/me", secret, nil).header.Get("X-Request-Id")
+	limited := e.send("GET", "/api/v1/auth/verify", secret, nil).header.Get("X-Request-Id")
 	hash := object{"key_sha256": fmt.Sprintf("%x", sha256.Sum256([]byte(secret)))}
 	for _, q := range []object{hash, {"subject": id}, {"subject": " " + limited + "\n"}, {"subject": owner.org}, {"subject": "127.0.0.1"}} {
 		if a := ask(owner, owner.org, q); a.status != 200 || !strings.Contains(a.body, limited) || !strings.Contains(a.body, id) {

@@ -47,13 +47,14 @@ type RouteRow struct {
 	Credential      bool // nobody gets in without one
 	AnyQuery        bool
 	Query           []string
+	Layer           edge.Layer
 }
 
 // RouteRows lists the route table.
 func (s *Server) RouteRows() []RouteRow {
 	var rows []RouteRow
 	for _, r := range s.routeTable() {
-		rows = append(rows, RouteRow{r.Method, r.Pattern, r.Auth != edge.AuthNone && r.Auth != edge.AuthRule, slices.Equal(r.Query, edge.AnyQuery), r.Query})
+		rows = append(rows, RouteRow{r.Method, r.Pattern, r.Auth != edge.AuthNone && r.Auth != edge.AuthRule, slices.Equal(r.Query, edge.AnyQuery), r.Query, r.Layer})
 	}
 	return rows
 }

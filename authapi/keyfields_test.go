@@ -231,9 +231,17 @@ func TestKeyFields_OwnersShareALimit(t *testing.T) {
 		})
 		p, q := e.register(), e.register()
 		key := func(p person, owner any) object { return e.keyWith(p.token, p.org, object{"owner": owner}) }
-		e.wantKeys("within the limit", 200, key(p, "a"), key(p, "a"))
-		e.wantKeys("a third key", 429, key(p, "a"))
-		e.wantKeys("others", 200, key(p, "b"), key(q, "a"), key(p, nil), key(p, nil), key(p, nil))
+		want := func(status int, keys ...object) {
+			t.Helper()
+			for i, k := range keys {
+				if got := e.verifyBearer(secretOf(k)).status; got != status {
+					t.Errorf("by %v, key %d: got %d, want %d", by, i, got, status)
+				}
+			}
+		}
+		want(200, key(p, "a"), key(p, "a"))
+		want(429, key(p, "a"))
+		want(200, key(p, "b"), key(q, "a"), key(p, nil), key(p, nil), key(p, nil))
 	}
 }
 

@@ -216,22 +216,22 @@ func TestPolicies_UndecidedGivesAllBack(t *testing.T) {
 	t.Parallel()
 	e := newEdge(t, func(c *authapi.Config) {
 		c.Limit.Policies = []authapi.Policy{
-			{Name: "day", By: []authapi.Dimension{authapi.ByUser}, Rule: window(5, 86_400)},
-			{Name: "trial", By: []authapi.Dimension{authapi.ByUser}, Rule: window(5, 60), Shadow: true},
+			{Name: "hour", By: []authapi.Dimension{authapi.ByAddress}, Rule: window(5, 3600)},
+			{Name: "trial", By: []authapi.Dimension{authapi.ByAddress}, Rule: window(5, 60), Shadow: true},
 		}
 	})
 	bearer := "Bearer " + signedIn(t, e.srv, e.cluster)
 	e.cluster.SetUnavailable(authapi.ErrUnavailable)
 	a := e.do("POST", "/api/v1/auth/logout", "", "Authorization", bearer)
-	e.wantLeft(a, 503, "user=100 day=5")
+	e.wantLeft(a, 503, "user=100 hour=5")
 	if got := e.limits.Refunded(); got != 3 {
 		t.Errorf("%d units given back, want one of each policy", got)
 	}
 	e.cluster.SetUnavailable(nil)
-	e.wantLeft(e.verify("Authorization", bearer), 200, "user=99 day=4")
+	e.wantLeft(e.verify("Authorization", bearer), 200, "user=99 hour=4")
 	e.limits.Undecided.Store(true)
 	a = e.verify("Authorization", bearer)
-	e.wantLeft(a, 503, "user=0 day=0")
+	e.wantLeft(a, 503, "user=0 hour=0")
 }
 
 func TestShadow_IsCountedAndNeverEnforced(t *testing.T) {
@@ -316,7 +316,7 @@ func TestPolicies_Gateway(t *testing.T) {
 	e.wantLeft(e.do("POST", "/api/v1/events", "x", "X-API-Key", key), 200, "api_key=994 each=0 day=94")
 	e.wantLeft(e.do("GET", "/api/v1/events", "", "X-API-Key", key), 429, "api_key=994 each=0 day=94")
 	e.wantLeft(e.do("POST", "/api/v1/events", "x"), 401, "anonymous=994")
-	e.wantLeft(e.do("GET", "/api/v1/auth/me", "", "X-API-Key", key), 200, "api_key=993 day=93")
+	e.wantLeft(e.do("GET", "/api/v1/health", "", "X-API-Key", key), 200, "api_key=993 day=93")
 }
 
 func TestNew_RefusesPolicies(t *testing.T) {

@@ -91,20 +91,20 @@ func New(cfg Config) *Service {
 // Routes returns the endpoints of this package. Those of RFC 7662 and RFC 7009 ignore unknown parameters (RFC 6749, section 3.2).
 func (s *Service) Routes() []edge.Route {
 	return []edge.Route{
-		{Method: "POST", Pattern: "/api/v1/auth/register", Handle: s.handleRegister},
+		{Method: "POST", Pattern: "/api/v1/auth/register", Handle: s.handleRegister, Layer: edge.LayerManaging},
 		{Method: "POST", Pattern: "/api/v1/auth/login", Handle: s.handleLogin, Layer: edge.LayerSignIn},
 		{Method: "POST", Pattern: "/api/v1/auth/refresh", Handle: s.handleRefresh, Layer: edge.LayerRenewal},
-		{Method: "POST", Pattern: "/api/v1/auth/logout", Handle: s.handleLogout, Auth: edge.AuthJWT, ConsoleRead: true},
-		{Method: "POST", Pattern: "/api/v1/auth/logout-all", Handle: s.handleLogoutAll, Auth: edge.AuthJWT},
-		{Method: "GET", Pattern: "/api/v1/auth/me", Handle: s.handleMe, Auth: edge.AuthAny},
-		{Method: "DELETE", Pattern: "/api/v1/auth/me", Handle: s.handleDeleteMe, Auth: edge.AuthJWT},
-		{Method: "POST", Pattern: "/api/v1/auth/password", Handle: s.handlePassword, Auth: edge.AuthJWT},
-		{Method: "GET", Pattern: "/api/v1/auth/sessions", Handle: s.handleListSessions, Auth: edge.AuthJWT, Query: edge.PageQuery},
-		{Method: "DELETE", Pattern: "/api/v1/auth/sessions/{id}", Handle: s.handleEndSession, Auth: edge.AuthJWT},
+		{Method: "POST", Pattern: "/api/v1/auth/logout", Handle: s.handleLogout, Layer: edge.LayerManaging, Auth: edge.AuthJWT, ConsoleRead: true},
+		{Method: "POST", Pattern: "/api/v1/auth/logout-all", Handle: s.handleLogoutAll, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
+		{Method: "GET", Pattern: "/api/v1/auth/me", Handle: s.handleMe, Layer: edge.LayerManaging, Auth: edge.AuthAny},
+		{Method: "DELETE", Pattern: "/api/v1/auth/me", Handle: s.handleDeleteMe, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
+		{Method: "POST", Pattern: "/api/v1/auth/password", Handle: s.handlePassword, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
+		{Method: "GET", Pattern: "/api/v1/auth/sessions", Handle: s.handleListSessions, Layer: edge.LayerManaging, Auth: edge.AuthJWT, Query: edge.PageQuery},
+		{Method: "DELETE", Pattern: "/api/v1/auth/sessions/{id}", Handle: s.handleEndSession, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
 		{Method: "GET", Pattern: "/.well-known/jwks.json", Handle: s.handleJWKS, Layer: edge.LayerDocuments},
 		{Method: "GET", Pattern: "/.well-known/oauth-authorization-server", Handle: s.handleMetadata, Layer: edge.LayerDocuments},
-		{Method: "POST", Pattern: "/oauth2/token", Handle: s.handleToken, Auth: edge.AuthKey, Query: edge.AnyQuery, OAuth: true},
-		{Method: "POST", Pattern: "/oauth2/introspect", Handle: s.handleIntrospect, Auth: edge.AuthKey, Scope: scopeIntrospect, Query: edge.AnyQuery, OAuth: true},
-		{Method: "POST", Pattern: "/oauth2/revoke", Handle: s.handleRevokeToken, Query: edge.AnyQuery, OAuth: true},
+		{Method: "POST", Pattern: "/oauth2/token", Handle: s.handleToken, Layer: edge.LayerManaging, Auth: edge.AuthKey, Query: edge.AnyQuery, OAuth: true},
+		{Method: "POST", Pattern: "/oauth2/introspect", Handle: s.handleIntrospect, Layer: edge.LayerService, Auth: edge.AuthKey, Scope: scopeIntrospect, Query: edge.AnyQuery, OAuth: true},
+		{Method: "POST", Pattern: "/oauth2/revoke", Handle: s.handleRevokeToken, Layer: edge.LayerManaging, Query: edge.AnyQuery, OAuth: true},
 	}
 }

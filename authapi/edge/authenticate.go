@@ -78,7 +78,7 @@ func (a *authenticator) admit(c *Call, cred *credential.Entry, cost int64) error
 		c.decide().GatherConsole(c.Principal.UserID)
 		return c.take()
 	}
-	c.decide().GatherPayer(&cred.Payer, cost)
+	c.gatherCaller(cred, cost)
 	if err := c.take(); err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (a *authenticator) findCredential(c *Call) (*credential.Entry, error) {
 	}
 	a.requests.Hit(c.stripe)
 	if !a.serveStale && !a.cluster.Fresh() {
-		c.decide().GatherPayer(&cred.Payer, 1)
+		c.gatherCaller(cred, 1)
 		c.decision.Peek()
 		return nil, state.ErrUnavailable
 	}

@@ -55,6 +55,7 @@ type Call struct {
 	// failedKey is the key that was sent, if it is known but was not accepted.
 	failedKey   *web.Concern
 	claimedAddr bool // see policy.Decision.Claimed
+	onBehalf    bool // the request is one that a service describes; route is that of the service's call
 	// proxied: the answer is an upstream's.
 	proxied bool
 	// pages are the route's own CORS rules, if it has any.

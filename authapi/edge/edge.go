@@ -161,7 +161,7 @@ type gatewayRow struct {
 func (e *Edge) Use(lv *policy.Set, proxies map[*route.Matched]Proxy) {
 	next := &routing{live: lv, gateways: make(map[*route.Matched]gatewayRow, len(proxies)), servesPages: e.cfg.Console.servesPages(lv)}
 	for r, proxy := range proxies {
-		next.gateways[r] = gatewayRow{&Route{Method: "ANY", Pattern: "route " + r.Name, Auth: AuthRule}, proxy}
+		next.gateways[r] = gatewayRow{&Route{Method: "ANY", Pattern: "route " + r.Name, Auth: AuthRule, Layer: LayerAll}, proxy}
 	}
 	names := map[string]bool{}
 	for c, g := range next.gateways {

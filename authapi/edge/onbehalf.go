@@ -3,6 +3,7 @@ package edge
 import (
 	"cmp"
 	"errors"
+	"net/http"
 	"net/netip"
 	"strings"
 
@@ -28,15 +29,38 @@ func (e *Edge) Detached() *Call {
 	return &Call{edge: e, Settings: e.Live(), Now: e.clock(), Principal: credential.Anonymous}
 }
 
+// described returns the call of the request that q describes. The caller must release it.
+func (q *Check) described(service *Call) *Call {
+	c := service.edge.acquireCall(service.HTTP)
+	c.Settings, c.route, c.idBuf, c.idLen = q.Settings, service.route, service.idBuf, service.idLen
+	c.Client.Addr = cmp.Or(c.edge.gate.Untranslated(q.Client), service.Client.Addr)
+	c.onBehalf, c.claimedAddr = true, q.Client.IsValid() && !q.Trusted
+	return c
+}
+
+// gatherFailure names what the check spends from if its credential is invalid. A dry run spends nothing of its client's.
+func (q *Check) gatherFailure(c *Call, service *credential.Entry) {
+	c.decide().GatherFailure(&service.Payer, q.Client.IsValid() && !q.DryRun)
+}
+
+// MayFail reports whether the limits for failures have room for the check. If they have none, an unknown credential is not worth
+// asking other nodes about. It changes nothing in c.
+func MayFail(c *Call, q *Check) bool {
+	if c.Credential == nil {
+		return true // an operator asks
+	}
+	other := q.described(c)
+	defer other.release()
+	q.gatherFailure(other, c.Credential)
+	return !other.decision.Peek()
+}
+
 // OnBehalf takes a request that c describes through the steps of the forward-auth check: network, limit, scopes. It returns the error that
 // the request would get. After policy.ErrMoved, look the credential up again.
 func OnBehalf(c *Call, q *Check) (policy.Standing, error) {
-	other := c.edge.acquireCall(c.HTTP)
+	other := q.described(c)
 	defer other.release()
-	other.Settings, other.route, other.idBuf, other.idLen = q.Settings, c.route, c.idBuf, c.idLen
-	other.Client.Addr = cmp.Or(c.edge.gate.Untranslated(q.Client), c.Client.Addr)
-	other.claimedAddr = q.Client.IsValid() && !q.Trusted
-	err := q.run(other)
+	err := q.run(other, c.Credential)
 	if !q.DryRun {
 		other.countCheck(err)
 	}
@@ -49,10 +73,27 @@ func OnBehalf(c *Call, q *Check) (policy.Standing, error) {
 	return other.decision.Standing(other.Now.Unix()), err
 }
 
-func (q *Check) run(c *Call) (err error) {
+// reject charges a failed check to the limits for failures. It returns the failure, or policy.ErrRefused if they are used up.
+func (q *Check) reject(c *Call, service *credential.Entry) error {
+	bad, refused := errors.AsType[*web.Problem](q.Failure)
+	if !refused || bad.Status != http.StatusUnauthorized || service == nil {
+		return q.Failure
+	}
+	c.noteFailedKey(bad)
+	q.gatherFailure(c, service)
+	// If the limiter cannot decide, the credential is still invalid. A 503 would let it through a service that fails open.
+	if err := c.take(); errors.Is(err, policy.ErrRefused) || errors.Is(err, policy.ErrMoved) {
+		return err
+	}
+	c.decision.Reset() // an invalid credential has no limit to show
+	return bad
+}
+
+// run decides the check in c. service is the caller's credential, nil for an operator.
+func (q *Check) run(c *Call, service *credential.Entry) (err error) {
 	cred := q.Credential
 	if cred == nil {
-		return q.Failure
+		return q.reject(c, service)
 	}
 	if outside := cred.CheckNetwork(c.edge.gate.Untranslated(q.Client)); outside != nil {
 		return outside

@@ -21,17 +21,23 @@ const (
 	AuthRule Auth = 4
 )
 
-// Layer is which limit a route's requests spend from.
+// Layer is which limits a route's requests spend from. Every route has to name one. Without a valid credential, a request
+// spends from the anonymous limit and its policies, unless its layer says otherwise.
 type Layer uint8
 
 const (
-	// layerCaller is the limit of the caller's address, key or user.
-	layerCaller Layer = 0 //nolint:unused // rows leave it out
+	// LayerAll is every limit that selects the request. It is for what can be sold.
+	LayerAll Layer = 5
+	// LayerManaging is for calls about keys, tokens, sessions, accounts, organizations and usage. They work while every quota
+	// is used up; see [policy.Decision.GatherManaging].
+	LayerManaging Layer = 6
+	// LayerService is the caller's own limit alone. It is for calls about somebody else's credential, which pays the policies.
+	LayerService Layer = 7
 	// LayerDocuments is the limit for public documents. It counts by address and ignores credentials.
 	LayerDocuments Layer = 1
 	// LayerNone means no limit and no limit headers.
 	LayerNone Layer = 2
-	// LayerSignIn is for sign-ins. Without a valid credential, the address spends from the policy for sign-ins.
+	// LayerSignIn is LayerManaging for sign-ins. Without a valid credential, the address spends from the policy for sign-ins.
 	LayerSignIn Layer = 3
 	// LayerRenewal is like LayerSignIn, but counts by the refresh token's session. With an invalid token the request counts as
 	// anonymous.

@@ -32,9 +32,9 @@ const (
 // VerifyRoutes returns the routes of the forward-auth check.
 func VerifyRoutes() []Route {
 	return []Route{
-		{Method: "ANY", Pattern: verifyPath, Handle: handleVerify, Query: AnyQuery, Auth: AuthRule, verify: dialectForwarded},
-		{Method: "ANY", Pattern: verifyNginxPath, Handle: handleVerify, Query: AnyQuery, Auth: AuthRule, verify: dialectNginx},
-		{Method: "ANY", Pattern: verifyEnvoyPath + "/*", Handle: handleVerify, Query: AnyQuery, Auth: AuthRule, verify: dialectEnvoy},
+		{Method: "ANY", Pattern: verifyPath, Handle: handleVerify, Layer: LayerAll, Query: AnyQuery, Auth: AuthRule, verify: dialectForwarded},
+		{Method: "ANY", Pattern: verifyNginxPath, Handle: handleVerify, Layer: LayerAll, Query: AnyQuery, Auth: AuthRule, verify: dialectNginx},
+		{Method: "ANY", Pattern: verifyEnvoyPath + "/*", Handle: handleVerify, Layer: LayerAll, Query: AnyQuery, Auth: AuthRule, verify: dialectEnvoy},
 	}
 }
 

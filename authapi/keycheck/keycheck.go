@@ -1,8 +1,11 @@
 // Package keycheck answers callers who hold somebody else's credential: services that verify it, and scanners that found it.
 //
 // A verification uses the cache and the limits of the forward-auth check ([edge.OnBehalf]). A credential that the caller may
-// not know about gets the same answer as an unknown one, and spends nothing. A wrong credential does not spend from an address,
-// because one bad client would otherwise use up the limit of the service's address. The caller's own limit bounds these calls.
+// not know about gets the same answer as an unknown one, and its holder spends nothing.
+//
+// The service pays only for calls that find a valid credential. Otherwise a stranger, or a customer over its limit, could use up
+// the service's limit and so shut out all other customers. A wrong credential spends from the address that the service names,
+// never from the service's own address.
 //
 // A report of a leak needs no credential, because the secret itself is the proof. Its answer never says whether a key exists.
 package keycheck
@@ -36,8 +39,8 @@ type Service struct {
 // Routes returns the endpoints of this package.
 func (s *Service) Routes() []edge.Route {
 	return []edge.Route{
-		{Method: "POST", Pattern: "/api/v1/keys/verify", Handle: s.handleVerify, Auth: edge.AuthKey, Scope: scopeVerify, Lean: true},
-		{Method: "POST", Pattern: "/api/v1/keys/verify-many", Handle: s.handleVerifyMany, Auth: edge.AuthKey, Scope: scopeVerify, Lean: true},
-		{Method: "POST", Pattern: "/api/v1/keys/leaks", Handle: s.handleLeaks},
+		{Method: "POST", Pattern: "/api/v1/keys/verify", Handle: s.handleVerify, Layer: edge.LayerService, Auth: edge.AuthKey, Scope: scopeVerify, Lean: true},
+		{Method: "POST", Pattern: "/api/v1/keys/verify-many", Handle: s.handleVerifyMany, Layer: edge.LayerService, Auth: edge.AuthKey, Scope: scopeVerify, Lean: true},
+		{Method: "POST", Pattern: "/api/v1/keys/leaks", Handle: s.handleLeaks, Layer: edge.LayerManaging},
 	}
 }

@@ -109,6 +109,9 @@ func (s *Service) handleVerify(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
+	if v.code != codeValid {
+		c.Refund()
+	}
 	x.out = v.append(x.out, q)
 	c.WriteBody(http.StatusOK, x.out)
 	return nil
@@ -151,7 +154,7 @@ func (s *Service) handleVerifyMany(c *edge.Call) error {
 	if missed != nil {
 		cluster.Concurrently(missed, func(i int) { s.lookUp(c, &x.checks[i]) })
 	}
-	before := `{"checks":[`
+	before, anyValid := `{"checks":[`, false
 	for i := range x.checks {
 		v, err := s.decide(c, &x.checks[i])
 		if err != nil { // the others have spent, so the call as a whole must not fail
@@ -162,6 +165,10 @@ func (s *Service) handleVerifyMany(c *edge.Call) error {
 			v.code, v.detail = p.Code, p.Detail
 		}
 		x.out, before = v.append(append(x.out, before...), &x.checks[i]), ","
+		anyValid = anyValid || v.code == codeValid
+	}
+	if !anyValid {
+		c.Refund()
 	}
 	x.out = append(x.out, "]}"...)
 	c.WriteBody(http.StatusOK, x.out)
@@ -181,7 +188,7 @@ func (s *Service) seesAll(c *edge.Call) bool {
 func (s *Service) lookUp(c *edge.Call, q *check) {
 	store := s.Credentials
 	cred, err := store.Lookup(q.Settings, q.raw, q.hash, false, c.Now)
-	if errors.Is(err, credential.ErrUnknown) { // another node may just have made it
+	if errors.Is(err, credential.ErrUnknown) && edge.MayFail(c, &q.Check) { // another node may just have made it
 		if err = s.Cluster.CatchUp(); err == nil {
 			cred, err = store.Lookup(q.Settings, q.raw, q.hash, false, c.Now)
 		}
@@ -241,6 +248,8 @@ func (s *Service) decide(c *edge.Call, q *check) (v verdict, err error) {
 		v.code = codeValid
 	case refused:
 		v.code, v.detail = bad.Code, bad.Detail
+	case errors.Is(err, policy.ErrRefused) && q.Credential == nil:
+		v.code, v.detail = "rate_limit_exceeded", "too many requests had an invalid credential"
 	case errors.Is(err, policy.ErrRefused):
 		v.code, v.detail = "rate_limit_exceeded", "the limit has no room for this cost"
 	case errors.Is(err, policy.ErrMoved):

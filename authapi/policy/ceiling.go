@@ -66,7 +66,7 @@ func (lv *Set) AbovePlan(k *state.APIKey, org *state.Organization) bool {
 }
 
 // capped reports whether the second policy of the decision is the ceiling of the first.
-func (d *Decision) capped() bool { return d.payer != nil && d.payer.ceiling != nil }
+func (d *Decision) capped() bool { return d.n > 1 && d.policies[1].index == d.policies[0].index }
 
 // count adds the verdicts to the metrics. A key's own limit and its ceiling have one label, so only one of them is counted.
 func (d *Decision) count(whole limiter.Outcome) {

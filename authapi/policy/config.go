@@ -27,13 +27,16 @@ type LimitConfig struct {
 	DebugHeader bool
 }
 
+// defaultPerMinute is the default limit of keys, users and sign-ins.
+const defaultPerMinute = 100
+
 // DefaultLimits returns the default limits of the layers. SignIn is zero, because its default depends on Anonymous.
 func DefaultLimits() LimitConfig {
 	return LimitConfig{
-		Anonymous: limiter.Rule{Limit: 10, Window: 60, Algorithm: limiter.SlidingWindow},
-		APIKey:    limiter.Rule{Limit: 100, Window: 60, Algorithm: limiter.SlidingWindow},
-		User:      limiter.Rule{Limit: 100, Window: 60, Algorithm: limiter.SlidingWindow},
-		Documents: limiter.Rule{Limit: 600, Window: 60, Algorithm: limiter.SlidingWindow},
+		Anonymous: perMinute(10),
+		APIKey:    perMinute(defaultPerMinute),
+		User:      perMinute(defaultPerMinute),
+		Documents: perMinute(600),
 	}
 }
 
@@ -82,7 +85,7 @@ func CheckRule(r limiter.Rule) error {
 func FillLimits(c *LimitConfig) error {
 	var problems []error
 	limits := DefaultLimits()
-	limits.SignIn = limiter.Rule{Limit: 100, Window: 60, Algorithm: limiter.SlidingWindow}
+	limits.SignIn = perMinute(defaultPerMinute)
 	if moreGenerous(c.Anonymous, limits.SignIn) {
 		limits.SignIn = c.Anonymous // a program that raises only Anonymous means sign-ins too
 	}

@@ -35,7 +35,8 @@ type Decision struct {
 	charges  [MaxCharges + 1]limiter.Charge
 	verdicts [MaxCharges + 1]limiter.Verdict
 	charged  bool
-	set      *policySet // nil: the layer's policy is alone
+	set      *policySet  // nil: the layer's policy is alone
+	made     packedLimit // a limit that exists only for this request
 	// Buffers for a bucket's subject. Local variables would escape to the heap.
 	subject []byte
 	address [16]byte
@@ -86,13 +87,14 @@ func (d *Decision) counted() subjectOf {
 	return s
 }
 
-// gather names what the request is to spend from: p's bucket and those of the policies that group has for its route.
-func (d *Decision) gather(p *Limit, bucket limiter.BucketID, group *policyGroup, cost int64) {
-	d.add(p, bucket, max(cost, 1))
-	if d.capped() {
-		d.add(d.payer.ceiling, d.payer.ceilingBucket, max(cost, 1))
-	}
-	set := group.routes[d.route.Slot()]
+// bucket names the bucket of an id under p, which is a layer's.
+func (d *Decision) bucket(p *Limit, id string) limiter.BucketID {
+	d.subject = append(d.subject[:0], id...)
+	return d.limits.Bucket(p.Space, p.Rule, d.subject)
+}
+
+// gatherSet adds the configured policies of a set.
+func (d *Decision) gatherSet(set *policySet, cost int64) {
 	if len(set.enforced) == 0 && len(set.shadow) == 0 {
 		return
 	}
@@ -113,10 +115,19 @@ func (m *member) bucketOf(limits Limits, p *Payer, s *subjectOf) limiter.BucketI
 	return m.bucket(limits, s)
 }
 
-// GatherPayer names what a request with a good credential spends from.
-func (d *Decision) GatherPayer(p *Payer, cost int64) {
+// GatherOwn names the limit of a credential's layer, plan or key with its ceiling, and no configured policy.
+func (d *Decision) GatherOwn(p *Payer, cost int64) {
 	d.payer = p
-	d.gather(p.policy, p.bucket, p.group, cost)
+	d.add(p.policy, p.bucket, max(cost, 1))
+	if p.ceiling != nil {
+		d.add(p.ceiling, p.ceilingBucket, max(cost, 1))
+	}
+}
+
+// GatherPayer names every limit that selects a request with a good credential.
+func (d *Decision) GatherPayer(p *Payer, cost int64) {
+	d.GatherOwn(p, cost)
+	d.gatherSet(p.group.routes[d.route.Slot()], cost)
 }
 
 // GatherAddress names what a request without a good credential spends from. open means that the request may pass without one.
@@ -126,17 +137,12 @@ func (d *Decision) GatherAddress(open bool, cost int64) {
 	if !open && Never(p.Rule, cost) {
 		cost = 1 // or the client would always get a 429 in place of its 401
 	}
-	d.gather(p, d.addressBucket(p), d.anonymousGroup(open), cost)
+	d.gatherAddress(p, open, cost)
 }
 
-// GatherSignIn is GatherAddress with the policy for sign-ins. It counts by session, or by address if session is empty.
-func (d *Decision) GatherSignIn(session string, open bool, cost int64) {
-	p := d.live.policies.signIn
-	subject := web.AddressKey(d.from, &d.address)
-	if session != "" {
-		subject = []byte(session)
-	}
-	d.gather(p, d.limits.Bucket(p.Space, p.Rule, subject), d.anonymousGroup(open), cost)
+// GatherSignIn is GatherAddress with the policy for sign-ins.
+func (d *Decision) GatherSignIn(open bool, cost int64) {
+	d.gatherAddress(d.live.policies.signIn, open, cost)
 }
 
 // GatherDocument names the address's limit for documents, and no other policy.
@@ -151,11 +157,14 @@ func (d *Decision) GatherUnreadable() {
 	d.add(p, d.addressBucket(p), 1)
 }
 
-func (d *Decision) anonymousGroup(open bool) *policyGroup {
+// gatherAddress names the address's bucket under p, and the configured policies of anonymous requests.
+func (d *Decision) gatherAddress(p *Limit, open bool, cost int64) {
+	group := d.live.policies.failed
 	if open {
-		return d.live.policies.open
+		group = d.live.policies.open
 	}
-	return d.live.policies.failed
+	d.add(p, d.addressBucket(p), max(cost, 1))
+	d.gatherSet(group.routes[d.route.Slot()], cost)
 }
 
 // addressBucket is the bucket of the client's address under p, which is a layer's.

@@ -62,7 +62,7 @@ type Policy struct {
 	Rule   limiter.Rule
 	By     []Dimension // at least one; together they are the bucket's subject
 	Layers []string    // "anonymous", "api_key", "user"; empty for all
-	Routes []string    // names of configured routes; empty for all requests, also to the API itself
+	Routes []string    // names of configured routes; empty for all requests, except for most calls that manage (managing.go)
 	Plans  []string    // names of plans, or PlanNone; empty for all
 	Shadow bool        // evaluated, counted and logged, never enforced
 	// Cost makes the policy charge what the answers of its gateway routes state. The route's own cost is paid in advance.
@@ -95,13 +95,21 @@ type Limit struct {
 	finder *price.Finder // nil unless answers state the cost
 }
 
+// packedLimit is a Limit with room for its texts. A key with its own limit has its own Limit, and each answer reads all its
+// texts. So they lie together.
+type packedLimit struct {
+	room [64]byte
+	Limit
+}
+
 func newPolicy(name string, index int, rule limiter.Rule) *Limit {
-	// A key with its own limit has its own Limit, and each answer reads all its texts. So they lie together.
-	made := &struct {
-		room [64]byte
-		Limit
-	}{Limit: Limit{Name: name, index: index, Space: name, Rule: rule}}
-	p, b := &made.Limit, made.room[:0]
+	return new(packedLimit).set(name, index, rule)
+}
+
+// set overwrites the limit and returns it. It allocates only if the texts do not fit.
+func (l *packedLimit) set(name string, index int, rule limiter.Rule) *Limit {
+	l.Limit = Limit{Name: name, index: index, Space: name, Rule: rule}
+	p, b := &l.Limit, l.room[:0]
 	since := func(start int) []byte { return slices.Clip(b[start:]) }
 	b = append(append(append(b, '"'), name...), `";q=`...)
 	start := len(b)
@@ -250,12 +258,16 @@ type policyGroup struct {
 	plan   string       // "" for none
 	fixed  []*Limit     // those whose buckets the credential alone decides
 	routes []*policySet // by route.Matched.Slot; the first is that of requests without a route
-	owned  *policyGroup // in a group for keys: the group of the keys that have an owner
+	// managing is the part of routes[0] that counts managing calls.
+	managing *policySet
+	owned    *policyGroup // in a group for keys: the group of the keys that have an owner
 }
 
 // policies are those that the configuration names.
 type policies struct {
 	anonymous, apiKey, user, documents, signIn, console *Limit
+	// failedAddress counts the failed checks of a service by its client's address.
+	failedAddress *Limit
 	// check counts the checks that bring their limit along; checks are the policies that others name.
 	check  *Limit
 	checks map[string]*Limit
@@ -299,6 +311,7 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		keys:  map[string]*policyGroup{},
 		users: map[string]*policyGroup{},
 	}
+	p.failedAddress = newFailedAddress(p.anonymous)
 	for name, rule := range cfg.Plans {
 		p.keyPlans[name] = newPolicy(policyAPIKey, p.apiKey.index, rule)
 		p.userPlans[name] = newPolicy(policyUser, p.user.index, rule)
@@ -422,6 +435,7 @@ func newPolicyGroup(all []*Limit, routes []*route.Matched, count func(*Limit, *r
 		}
 		g.routes = append(g.routes, set)
 	}
+	g.managing = g.routes[0].managing()
 	return g, tooMany
 }
 

@@ -19,6 +19,8 @@
 // A request without the right to pass counts only in policies by address. Otherwise a stranger could use up a limit that the
 // callers of a route share.
 //
+// Calls that manage keys, sessions and accounts spend from no quota (managing.go).
+//
 // Shadow policies are charged after the enforced ones have admitted the request. Each is charged alone, to show what it would
 // add. They never make a request wait ([Shadows]).
 package policy

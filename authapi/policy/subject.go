@@ -32,6 +32,8 @@ type SubjectBucket struct {
 	Shadow bool
 	Shared bool // others spend from the bucket too: it counts only by organization, owner or route
 	Common bool // other organizations spend from the bucket too
+	// Managing means that only calls that manage keys, sessions and accounts spend from the bucket.
+	Managing bool
 }
 
 func layerBucket(limits Limits, p *Limit, source string, subject []byte) SubjectBucket {
@@ -118,6 +120,7 @@ func (lv *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *stat
 		out.Buckets = append(out.Buckets, layerBucket(limits, ceiling, planSource, []byte(k.ID)))
 	}
 	lv.countedBy(limits, &out, []*policyGroup{group}, subjectOf{key: k.ID, organization: k.OrganizationID, owner: k.Owner}, ByKey, ByOrganization, ByOwner)
+	out.Buckets = appendStandIn(out.Buckets, limits, p, ceiling, k.ID)
 	return out.named()
 }
 
@@ -142,6 +145,7 @@ func (lv *Set) ExplainUser(limits Limits, out Subject, plans PlanState, user *st
 	}
 	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(user.ID))}
 	lv.countedBy(limits, &out, []*policyGroup{group}, subjectOf{user: user.ID, organization: user.PersonalOrg}, ByUser, ByOrganization)
+	out.Buckets = appendStandIn(out.Buckets, limits, p, nil, user.ID)
 	return out.named()
 }
 

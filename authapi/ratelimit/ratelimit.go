@@ -79,8 +79,8 @@ func New(cfg Config) *Service {
 // Routes returns the endpoints of this package.
 func (s *Service) Routes() []edge.Route {
 	return []edge.Route{
-		{Method: "POST", Pattern: "/api/v1/limits/check", Handle: s.handleCheck, Auth: edge.AuthKey, Scope: scopeCheck, Lean: true, Foreign: true},
-		{Method: "POST", Pattern: "/api/v1/limits/check-many", Handle: s.handleChecks, Auth: edge.AuthKey, Scope: scopeCheck, Lean: true, Foreign: true},
-		{Method: "POST", Pattern: gubernatorPath, Handle: s.handleGubernator, Auth: edge.AuthKey, Scope: scopeCheck, Query: edge.AnyQuery, Lean: true},
+		{Method: "POST", Pattern: "/api/v1/limits/check", Handle: s.handleCheck, Layer: edge.LayerAll, Auth: edge.AuthKey, Scope: scopeCheck, Lean: true, Foreign: true},
+		{Method: "POST", Pattern: "/api/v1/limits/check-many", Handle: s.handleChecks, Layer: edge.LayerAll, Auth: edge.AuthKey, Scope: scopeCheck, Lean: true, Foreign: true},
+		{Method: "POST", Pattern: gubernatorPath, Handle: s.handleGubernator, Layer: edge.LayerAll, Auth: edge.AuthKey, Scope: scopeCheck, Query: edge.AnyQuery, Lean: true},
 	}
 }

@@ -118,7 +118,7 @@ func (s *Service) quotas(org *state.Organization, owner string, key *state.APIKe
 	}
 	quotas = []Quota{}
 	for _, b := range subject.Buckets {
-		if b.Shadow || b.Common {
+		if b.Shadow || b.Common || b.Managing {
 			continue
 		}
 		remaining, reset := b.Left(limits, s.cfg.Clock().Unix())

@@ -11,8 +11,8 @@ import (
 // Routes returns the endpoints of this package.
 func (s *Service) Routes() []edge.Route {
 	return []edge.Route{
-		{Method: "GET", Pattern: "/api/v1/organizations/{id}/usage", Handle: s.handleReport, Auth: edge.AuthAny, Query: ReportQuery},
-		{Method: "GET", Pattern: "/api/v1/organizations/{id}/usage/top", Handle: s.handleTop, Auth: edge.AuthAny, Query: TopQuery},
+		{Method: "GET", Pattern: "/api/v1/organizations/{id}/usage", Handle: s.handleReport, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: ReportQuery},
+		{Method: "GET", Pattern: "/api/v1/organizations/{id}/usage/top", Handle: s.handleTop, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: TopQuery},
 	}
 }
 

@@ -113,7 +113,7 @@ type Service struct {
 
 // Routes returns the endpoint for users. It is a POST to keep a key's hash out of URLs.
 func (s *Service) Routes() []edge.Route {
-	return []edge.Route{{Method: "POST", Pattern: "/api/v1/organizations/{id}/why", Handle: s.handle, Auth: edge.AuthAny, ConsoleRead: true}}
+	return []edge.Route{{Method: "POST", Pattern: "/api/v1/organizations/{id}/why", Handle: s.handle, Layer: edge.LayerManaging, Auth: edge.AuthAny, ConsoleRead: true}}
 }
 
 // asker is who asks.

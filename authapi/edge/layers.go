@@ -1,5 +1,23 @@
 package edge
 
+import "sluice/authapi/credential"
+
+// gatherCaller names what a request with a valid credential spends from.
+func (c *Call) gatherCaller(cred *credential.Entry, cost int64) {
+	layer := LayerAll
+	if c.route != nil && !c.onBehalf {
+		layer = c.route.Layer
+	}
+	switch d := c.decide(); layer {
+	case LayerManaging, LayerSignIn, LayerRenewal:
+		d.GatherManaging(&cred.Payer)
+	case LayerService:
+		d.GatherOwn(&cred.Payer, cost)
+	default:
+		d.GatherPayer(&cred.Payer, cost)
+	}
+}
+
 // gatherAnonymous names what a request without a good credential spends from. Sign-ins have their own policy, because an
 // office, a school or a mobile carrier is one address.
 func (a *authenticator) gatherAnonymous(c *Call, open bool, cost int64) {
@@ -10,11 +28,11 @@ func (a *authenticator) gatherAnonymous(c *Call, open bool, cost int64) {
 	if c.route != nil {
 		switch c.route.Layer {
 		case LayerSignIn:
-			c.decide().GatherSignIn("", open, cost)
+			c.decide().GatherSignIn(open, cost)
 			return
 		case LayerRenewal:
 			if session := a.renewedSession(c); session != "" {
-				c.decide().GatherSignIn(session, open, cost)
+				c.decide().GatherRenewal(session)
 				return
 			}
 		}

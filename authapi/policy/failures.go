@@ -1,0 +1,47 @@
+package policy
+
+import (
+	"cmp"
+
+	"sluice/authapi/web"
+	"sluice/limiter"
+)
+
+// A service that verifies its clients' credentials does not pay for those that fail, or a stranger could use up its limit. The
+// client's address pays, as at the gateway. But the service chooses the addresses, so it also has a limit for failures. That
+// bounds the buckets that it can create, and how often it makes the node catch up. No valid credential spends from it.
+
+// nameFailures is the limit for the failed checks of one service.
+const nameFailures = policyAPIKey + ".failures"
+
+// failuresPerCall is how many checks may fail for each call that the service's own limit admits: a full batch.
+const failuresPerCall = 100
+
+// newFailedAddress returns the limit for the failed checks of one address. An operator who admits no anonymous requests still
+// wants a wrong key to be called wrong, so a limit of 0 is replaced by the default.
+func newFailedAddress(anonymous *Limit) *Limit {
+	if anonymous.Rule.Limit > 0 {
+		return anonymous
+	}
+	p := newPolicy(policyAnonymous, anonymous.index, DefaultLimits().Anonymous)
+	p.Space = policyAnonymous + ".failures"
+	return p
+}
+
+// GatherFailure names what a failed check of a service spends from. byAddress means that the service has named its client.
+func (d *Decision) GatherFailure(service *Payer, byAddress bool) {
+	own := cmp.Or(service.ceiling, service.policy)
+	calls := max(own.Rule.Limit*60/own.Rule.Length(), defaultPerMinute)
+	made := d.made.set(nameFailures, own.index, perMinute(min(calls*failuresPerCall, MaxLimit)))
+	d.add(made, d.bucket(made, service.key), 1)
+	if !byAddress || d.limits.Peek(d.charges[0]).Outcome == limiter.Refused {
+		return
+	}
+	d.subject = d.subject[:0]
+	if d.Claimed {
+		d.subject = append(d.subject, service.organization...)
+	}
+	d.subject = append(d.subject, web.AddressKey(d.from, &d.address)...)
+	p := d.live.policies.failedAddress
+	d.add(p, d.limits.Bucket(p.Space, p.Rule, d.subject), 1)
+}

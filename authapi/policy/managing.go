@@ -1,0 +1,99 @@
+package policy
+
+import (
+	"cmp"
+	"slices"
+
+	"sluice/limiter"
+)
+
+// A thief can use up whatever was sold, and the owner must then still be able to revoke the key. So calls that manage keys,
+// sessions and accounts spend only from limits that recover soon and that no other caller can use up from elsewhere.
+
+// longestRate is the longest window, in seconds, of a limit that managing calls spend from.
+const longestRate = 3600
+
+// isRate reports whether a limit that is used up admits requests again within an hour.
+func isRate(r limiter.Rule) bool { return r.Limit > 0 && r.Length() <= longestRate }
+
+// perMinute returns a sliding window of one minute.
+func perMinute(limit int64) limiter.Rule {
+	return limiter.Rule{Limit: limit, Window: 60, Algorithm: limiter.SlidingWindow}
+}
+
+// countsManaging reports whether a configured policy that selects a managing call also counts it.
+func (p *Limit) countsManaging() bool { return isRate(p.Rule) && slices.Contains(p.by, ByAddress) }
+
+// managing returns the part of a set that counts managing calls.
+func (s *policySet) managing() *policySet {
+	other := func(m member) bool { return !m.countsManaging() }
+	return &policySet{slices.DeleteFunc(slices.Clone(s.enforced), other), slices.DeleteFunc(slices.Clone(s.shadow), other)}
+}
+
+// standIn returns the name and the rule of the limit that managing calls spend from in place of p and its ceiling, as far as
+// those are not rates. The name is "" if there is nothing to replace. ceiling may be nil.
+//
+// The dot keeps the names apart from those of configured policies. They are also the namespaces of the buckets, so a node of
+// an earlier release sees only one more bucket, and never two rules for the same one.
+func standIn(p, ceiling *Limit) (name string, rule limiter.Rule) {
+	limit := int64(-1)
+	for _, l := range [...]*Limit{p, ceiling} {
+		if l != nil && !isRate(l.Rule) && (limit < 0 || l.Rule.Limit < limit) {
+			limit = l.Rule.Limit
+		}
+	}
+	switch {
+	case limit < 0:
+		return "", rule
+	case p.Name == policyUser:
+		name = policyUser + ".managing"
+	case p.Name == policySignIn:
+		name = policySignIn + ".managing"
+	default:
+		name = policyAPIKey + ".managing"
+	}
+	return name, perMinute(max(limit, defaultPerMinute))
+}
+
+// GatherManaging names what a managing call with a good credential spends from: the caller's own limit, and short policies by
+// address. A limit of 0 or of more than an hour is replaced by the same number a minute, and at least by the layer's default.
+func (d *Decision) GatherManaging(p *Payer) {
+	d.payer = p
+	if isRate(p.policy.Rule) {
+		d.add(p.policy, p.bucket, 1)
+	}
+	if p.ceiling != nil && isRate(p.ceiling.Rule) {
+		d.add(p.ceiling, p.ceilingBucket, 1)
+	}
+	d.addStandIn(p.policy, p.ceiling, cmp.Or(p.key, p.user))
+	d.gatherSet(p.group.managing, 1)
+}
+
+// GatherRenewal is GatherManaging for the holder of a session's refresh token. The policy for sign-ins counts it by session.
+func (d *Decision) GatherRenewal(session string) {
+	p := d.live.policies.signIn
+	if isRate(p.Rule) {
+		d.add(p, d.bucket(p, session), 1)
+	}
+	d.addStandIn(p, nil, session)
+	d.gatherSet(d.live.policies.open.managing, 1)
+}
+
+// addStandIn adds the limit of standIn, if there is one. It is made for each request, so that no cached credential has to hold it.
+func (d *Decision) addStandIn(p, ceiling *Limit, subject string) {
+	if name, rule := standIn(p, ceiling); name != "" {
+		made := d.made.set(name, p.index, rule)
+		d.add(made, d.bucket(made, subject), 1)
+	}
+}
+
+// appendStandIn appends the bucket of standIn, if there is one.
+func appendStandIn(list []SubjectBucket, limits Limits, p, ceiling *Limit, subject string) []SubjectBucket {
+	name, rule := standIn(p, ceiling)
+	if name == "" {
+		return list
+	}
+	b := layerBucket(limits, newPolicy(name, p.index, rule), "for calls that manage keys, sessions and accounts", []byte(subject))
+	b.Managing = true
+	return append(list, b)
+}
