@@ -73,7 +73,7 @@ func descriptorOf(from *commonv3.RateLimitDescriptor, hits int64) (authapi.Descr
 		return d, fieldError("is_negative_hits must not be set: refunds are not supported")
 	}
 	if own := from.GetHitsAddend(); own != nil {
-		d.Cost = int64(min(own.GetValue(), math.MaxInt64)) // LimitDescriptors enforces a smaller maximum
+		d.Cost = int64(min(own.GetValue(), uint64(authapi.MaxCost))) // it may come from a client's header, and must not fail the call
 	}
 	for i, e := range from.GetEntries() {
 		if i > authapi.MaxEntries {

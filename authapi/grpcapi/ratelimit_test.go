@@ -11,6 +11,7 @@ import (
 	ratelimitv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"sluice/authapi"
@@ -267,6 +268,32 @@ func TestShouldRateLimit_OwnLimit(t *testing.T) {
 	}
 }
 
+// A client writes the values of descriptors. If one could fail the call, Envoy would by default let the client pass every limit.
+func TestShouldRateLimit_DecidesWhateverAClientSends(t *testing.T) {
+	t.Parallel()
+	s := newService(t, edgeDomain)
+	ask := func(value string) *ratelimitv3.RateLimitResponse {
+		t.Helper()
+		// Go's encoder refuses text that is not UTF-8, unless it lies in a field that the encoder takes for unknown.
+		d := descriptor("remote_address", "")
+		d.Entries[0].ProtoReflect().SetUnknown(protowire.AppendString(protowire.AppendTag(nil, 2, protowire.BytesType), value))
+		return s.ask(0, d, descriptor("unmatched", strings.Repeat("p", 1100)))
+	}
+	long, longer := strings.Repeat("x", 1100), strings.Repeat("x", 70_000)
+	for _, value := range []string{long + "a", long + "b", longer + "a", longer + "b", "M\xfcller", "M\xf6ller"} {
+		for i := range 4 {
+			if got := ask(value).GetOverallCode(); (got == over) != (i == 3) {
+				t.Errorf("request %d with %d bytes that end in %q: %v, want three to pass", i+1, len(value), value[len(value)-6:], got)
+			}
+		}
+	}
+	huge := descriptor("path", "/search")
+	huge.HitsAddend = wrapperspb.UInt64(math.MaxUint64)
+	if got := s.ask(0, huge).GetOverallCode(); got != over {
+		t.Errorf("the greatest hits_addend: %v", got)
+	}
+}
+
 func TestShouldRateLimit_Malformed(t *testing.T) {
 	t.Parallel()
 	s := newService(t, edgeDomain)
@@ -284,8 +311,8 @@ func TestShouldRateLimit_Malformed(t *testing.T) {
 		d.Limit = &commonv3.RateLimitDescriptor_RateLimitOverride{RequestsPerUnit: 1, Unit: unit, UnitMultiplier: multiplier}
 		return d
 	}
-	huge, negative := descriptor("path", "/search"), descriptor("path", "/search")
-	huge.HitsAddend, negative.IsNegativeHits = wrapperspb.UInt64(math.MaxUint64), true
+	negative := descriptor("path", "/search")
+	negative.IsNegativeHits = true
 	for _, tt := range []struct {
 		name   string
 		domain string
@@ -299,8 +326,7 @@ func TestShouldRateLimit_Malformed(t *testing.T) {
 		{"no entries", "edge", []*commonv3.RateLimitDescriptor{descriptor("a", "b"), {}}, "descriptors[1].entries"},
 		{"too many entries", "edge", []*commonv3.RateLimitDescriptor{descriptor(deep...)}, "descriptors[0].entries"},
 		{"no key", "edge", []*commonv3.RateLimitDescriptor{descriptor("a", "b", "", "x")}, "descriptors[0].entries[1].key"},
-		{"long value", "edge", []*commonv3.RateLimitDescriptor{descriptor("a", long)}, "descriptors[0].entries[0].value"},
-		{"too many hits", "edge", []*commonv3.RateLimitDescriptor{huge}, "descriptors[0].hits_addend"},
+		{"long key", "edge", []*commonv3.RateLimitDescriptor{descriptor(long, "b")}, "descriptors[0].entries[0].key"},
 		{"hits given back", "edge", []*commonv3.RateLimitDescriptor{negative}, "descriptors[0].is_negative_hits"},
 		{"no unit", "edge", []*commonv3.RateLimitDescriptor{withLimit(typev3.RateLimitUnit_UNKNOWN, nil)}, "descriptors[0].limit.unit"},
 		{"two months", "edge", []*commonv3.RateLimitDescriptor{withLimit(typev3.RateLimitUnit_MONTH, wrapperspb.UInt32(2))}, "descriptors[0].limit.unit"},

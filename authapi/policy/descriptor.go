@@ -17,7 +17,8 @@ const (
 	MaxDescriptors = 100
 	// MaxEntries bounds the entries of a descriptor.
 	MaxEntries = 32
-	// MaxEntryText bounds a domain, and an entry's key and value, in bytes.
+	// MaxEntryText bounds a domain, an entry's key, and the value of a rule's entry, in bytes. Clients write the values of a
+	// request's entries, so those have no bound.
 	MaxEntryText = 1024
 )
 

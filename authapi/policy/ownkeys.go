@@ -1,6 +1,8 @@
 package policy
 
 import (
+	"encoding/binary"
+	"math"
 	"slices"
 
 	"sluice/limiter"
@@ -14,13 +16,21 @@ func AppendCheck(b []byte, organization string, key []byte) []byte {
 // AppendDescriptor appends the subject of a descriptor's bucket: the domain and all entries, each text after its length. So one
 // policy can serve many rules.
 func AppendDescriptor(b []byte, domain string, entries []DescriptorEntry) []byte {
-	text := func(s string) { b = append(append(b, byte(len(s)>>8), byte(len(s))), s...) }
-	text(domain)
+	b = AppendText(b, domain)
 	for _, e := range entries {
-		text(e.Key)
-		text(e.Value)
+		b = AppendText(AppendText(b, e.Key), e.Value)
 	}
 	return b
+}
+
+// AppendText appends a text after its length, so that no two lists of texts give the same subject. The length takes two bytes.
+// From 65,535 on, these are 0xffff and four more follow. A bucket's name is a hash of its subject, so a long text takes no more memory.
+func AppendText(b []byte, text string) []byte {
+	b = binary.BigEndian.AppendUint16(b, uint16(min(len(text), math.MaxUint16)))
+	if len(text) >= math.MaxUint16 {
+		b = binary.BigEndian.AppendUint32(b, uint32(len(text)))
+	}
+	return append(b, text...)
 }
 
 // CheckBuckets returns the buckets of a check's key: those of named policies, and those in debt.

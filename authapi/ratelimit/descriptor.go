@@ -196,11 +196,8 @@ func checkDescriptors(domain string, list []Descriptor) error {
 			return fail(at+".entries", "must have 1 to 32 elements")
 		}
 		for j, e := range d.Entries {
-			switch at := at + ".entries[" + strconv.Itoa(j) + "]"; {
-			case e.Key == "" || len(e.Key) > policy.MaxEntryText:
-				return fail(at+".key", "must have 1 to 1024 bytes")
-			case len(e.Value) > policy.MaxEntryText:
-				return fail(at+".value", "must have up to 1024 bytes")
+			if e.Key == "" || len(e.Key) > policy.MaxEntryText {
+				return fail(at+".entries["+strconv.Itoa(j)+"].key", "must have 1 to 1024 bytes")
 			}
 		}
 		if d.Cost < 0 || d.Cost > policy.MaxCost {

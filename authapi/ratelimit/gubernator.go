@@ -35,8 +35,6 @@ const (
 	gubernatorUnhealthy = "unhealthy"
 	// MaxGubernatorRequests bounds a call, as Gubernator itself does.
 	MaxGubernatorRequests = 1000
-	// maxGubernatorName bounds a name and a unique key, in bytes.
-	maxGubernatorName = 1024
 	// resetsEach is how many buckets a node resets in a second for one customer, and resetsAll for all: each reset is an entry
 	// of the log.
 	resetsEach = 10
@@ -222,8 +220,7 @@ func has(r *gubernatorpb.RateLimitReq, flag gubernatorpb.Behavior) bool {
 
 // appendGubernator writes a bucket's subject: no two names and keys meet in one. An organization's id has no NUL in it.
 func appendGubernator(b []byte, organization, name, key string) []byte {
-	b = append(append(b, organization...), 0, byte(len(name)>>8), byte(len(name)))
-	return append(append(b, name...), key...)
+	return append(policy.AppendText(append(append(b, organization...), 0), name), key...)
 }
 
 // takeRateLimits decides all but resets. On an error nothing stays spent.
@@ -434,8 +431,6 @@ func gubernatorRule(r *gubernatorpb.RateLimitReq) (rule limiter.Rule, detail str
 		return rule, "field 'unique_key' cannot be empty"
 	case r.GetName() == "":
 		return rule, "field 'name' cannot be empty"
-	case len(r.GetUniqueKey()) > maxGubernatorName || len(r.GetName()) > maxGubernatorName:
-		return rule, "fields 'name' and 'unique_key' have at most 1024 bytes"
 	case r.GetHits() < 0 || r.GetHits() > policy.MaxCost:
 		return rule, "field 'hits' must be 0 to 1000000000000: nothing can be given back"
 	case r.GetLimit() < 0 || r.GetLimit() > policy.MaxLimit:
