@@ -466,11 +466,12 @@ groups:
           action: "Check that there is a leader, and that disks have space. If sluice_proposals_waiting is at sluice_proposals_max, the leader's disk is too slow for the writes."
           runbook_url: "https://docs.example.com/sluice/runbook.md#requests-fail"
 
-      # Sluice's own routes answer 500 or 503. (What a gateway's upstream answers is not counted here.)
+      # Sluice's own routes answer 500 or 503. (What a gateway's upstream answers is not counted here.) Health checks are left out:
+      # SluiceNodeNotReady covers their 503s, and their 200s would hide the clients' errors.
       - alert: SluiceErrors
         expr: >
-          sum by (job, instance) (rate(sluice_http_requests_total{route=~"/.*|none",status=~"500|503"}[5m]))
-          / sum by (job, instance) (rate(sluice_http_requests_total{route=~"/.*|none"}[5m])) > 0.02
+          sum by (job, instance) (rate(sluice_http_requests_total{route=~"/.*|none",route!~"/livez|/readyz|/api/v1/health|/v1/HealthCheck",status=~"500|503"}[5m]))
+          / sum by (job, instance) (rate(sluice_http_requests_total{route=~"/.*|none",route!~"/livez|/readyz|/api/v1/health|/v1/HealthCheck"}[5m])) > 0.02
         for: 5m
         labels:
           severity: page

@@ -878,3 +878,25 @@ tests:
               description: "Its journal is more than half full."
               action: "Finish an upgrade that is under way, because usage needs level 4. Otherwise look for slow or failing writes. Keep the node's data_dir."
               runbook_url: "https://docs.example.com/sluice/runbook.md#a-node-is-slow"
+
+  - name: the 503s of health checks are not errors, and their 200s hide none
+    interval: 1m
+    input_series:
+      - series: 'sluice_http_requests_total{job="sluice",instance="unready",route="/readyz",status="503"}'
+        values: '0+120x20'
+      - series: 'sluice_http_requests_total{job="sluice",instance="unready",route="/api/v1/health",status="503"}'
+        values: '0+120x20'
+      - series: 'sluice_http_requests_total{job="sluice",instance="unready",route="/api/v1/auth/verify",status="200"}'
+        values: '0+60x20'
+      - series: 'sluice_http_requests_total{job="sluice",instance="failing",route="/readyz",status="200"}'
+        values: '0+600x20'
+      - series: 'sluice_http_requests_total{job="sluice",instance="failing",route="/livez",status="200"}'
+        values: '0+600x20'
+      - series: 'sluice_http_requests_total{job="sluice",instance="failing",route="/api/v1/auth/verify",status="500"}'
+        values: '0+6x20'
+    promql_expr_test:
+      - expr: sum by (instance) (ALERTS{alertname="SluiceErrors",alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - labels: '{instance="failing"}'
+            value: 1
