@@ -183,8 +183,8 @@ func TestKubernetes(t *testing.T) {
 	}
 
 	for what, probe := range map[string]*core.Probe{"/livez": c.LivenessProbe, "/livez ": c.StartupProbe, "/readyz": c.ReadinessProbe} {
-		if probe == nil || probe.HTTPGet == nil || probe.HTTPGet.Path != strings.TrimSpace(what) || ports[probe.HTTPGet.Port.StrVal].ContainerPort != 8080 {
-			t.Errorf("no probe of %s on the public port", what)
+		if probe == nil || probe.HTTPGet == nil || probe.HTTPGet.Path != strings.TrimSpace(what) || ports[probe.HTTPGet.Port.StrVal].ContainerPort != 7102 {
+			t.Errorf("no probe of %s on the admin port", what)
 		}
 	}
 	mounts := make(map[string]string)
@@ -250,9 +250,64 @@ func TestChart_Values(t *testing.T) {
 	if maps.Equal(set.Template.Annotations, readManifests(t).sets["sluice"].Spec.Template.Annotations) {
 		t.Error("a new configuration does not restart the pods")
 	}
-	for _, wrong := range []string{"replicas=2", "replica=3", "storage.class=fast"} {
+	for _, wrong := range []string{"replicas=2", "replica=3", "storage.class=fast", "env[0].nam=A", "grpc.from[0].app=envoy"} {
 		if exec.Command("helm", "template", "../helm", "--set", wrong).Run() == nil {
 			t.Errorf("%s is accepted", wrong)
+		}
+	}
+}
+
+// The kubelet has no client certificate and does not speak the PROXY protocol.
+func TestChart_ProbesFitTheListeners(t *testing.T) {
+	for variables, want := range map[string]string{
+		"HTTP__TLS_CERT":                                  "admin HTTP",
+		"HTTP__PROXY_PROTOCOL":                            "admin HTTP",
+		"HTTP__TLS_CERT ADMIN__TLS_CERT":                  "admin HTTPS",
+		"ADMIN__TLS_CERT ADMIN__CLIENT_CA":                "http HTTP",
+		"ADMIN__LISTEN":                                   "http HTTP",
+		"HTTP__TLS_CERT ADMIN__TLS_CERT ADMIN__CLIENT_CA": "http HTTPS",
+	} {
+		var values []string
+		for i, name := range strings.Fields(variables) {
+			values = append(values, "--set", fmt.Sprintf("env[%d].name=SLUICE_%s,env[%[1]d].value=true", i, name))
+		}
+		c := readManifests(t, values...).sets["sluice"].Spec.Template.Spec.Containers[0]
+		for _, probe := range []*core.Probe{c.StartupProbe, c.LivenessProbe, c.ReadinessProbe} {
+			if got := fmt.Sprint(probe.HTTPGet.Port.StrVal, " ", probe.HTTPGet.Scheme); got != want {
+				t.Errorf("with %s a probe goes to %q, want %q", variables, got, want)
+			}
+		}
+	}
+}
+
+func TestChart_OpensListenersToChosenPods(t *testing.T) {
+	const from = `[{"podSelector":{"matchLabels":{"app":"envoy"}}}]`
+	for _, tt := range []struct{ values, want string }{
+		{`replicas=3`, ""},
+		{`grpc.from=` + from, "listens SLUICE_GRPC__LISTEN=:7103, has 7103, serves 7103, admits envoy to 7103, "},
+		{`gubernator.from=` + from, "listens SLUICE_GUBERNATOR__LISTEN=:7104, has 7104, serves 7104, admits envoy to 7104, "},
+		{`config="[grpc]\nlisten = ':1051'"`, "has 1051, serves 1051, "},
+		{`config="grpc.listen = ':1051'",grpc.from=` + from, "has 1051, serves 1051, admits envoy to 1051, "},
+		{`env=[{"name":"SLUICE_GRPC__LISTEN","value":":81"}],grpc.from=` + from, "listens SLUICE_GRPC__LISTEN=:81, has 81, serves 81, admits envoy to 81, "},
+	} {
+		m, got := readManifests(t, "--set-json", tt.values), ""
+		c := m.sets["sluice"].Spec.Template.Spec.Containers[0]
+		for _, e := range c.Env {
+			if strings.HasSuffix(e.Name, "__LISTEN") {
+				got += fmt.Sprintf("listens %s=%s, ", e.Name, e.Value)
+			}
+		}
+		for _, p := range c.Ports[5:] {
+			got += fmt.Sprintf("has %d, ", p.ContainerPort)
+		}
+		for _, p := range m.services["sluice-internal"].Spec.Ports {
+			got += fmt.Sprintf("serves %d, ", p.Port)
+		}
+		for _, rule := range m.policies["sluice"].Spec.Ingress[3:] {
+			got += fmt.Sprintf("admits %s to %s, ", rule.From[0].PodSelector.MatchLabels["app"], rule.Ports[0].Port)
+		}
+		if got != tt.want {
+			t.Errorf("%s: got %q, want %q", tt.values, got, tt.want)
 		}
 	}
 }

@@ -10,6 +10,7 @@ replicas: 3
 #     kubectl -n sluice create secret generic sluice --from-literal=cluster="$(sluice secret new)" --from-literal=key="$(sluice secret new)"
 secret: sluice
 
+# The address at which clients reach the cluster, such as https://auth.example.com. OAuth discovery and sign-in providers need it.
 publicURL: ""
 # The pods of the proxies in front, not the whole cluster: whoever is named here may say who a client is.
 trustedProxies: []
@@ -21,6 +22,13 @@ env: []
 # For certificates, tokens and backups.
 volumes: []
 volumeMounts: []
+
+# The pods that may call the listeners for Envoy and for Gubernator's clients, as in the "from" of a NetworkPolicy:
+#     from: [{ podSelector: { matchLabels: { app: envoy } } }]
+# Naming any turns the listener on, at port 7103 or 7104 of the Service sluice-internal, unless config or env names another port.
+# These listeners trust their callers.
+grpc: { from: [] }
+gubernator: { from: [] }
 
 # Kubernetes does not let these two change later. Local disks are fine: each write is on a majority of them.
 storage:

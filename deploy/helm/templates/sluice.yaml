@@ -1,4 +1,6 @@
 {{- /* The names are fixed, so that an upgrade finds its volumes. Use one namespace for each cluster. */}}
+{{- $listeners := include "sluice.listeners" . | fromJsonArray }}
+{{- $tls := get (include "sluice.variables" . | fromJson) "SLUICE_HTTP__TLS_CERT" }}
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -19,7 +21,22 @@ metadata: { name: sluice, namespace: {{ quote .Release.Namespace }}, labels: { a
 spec:
   selector: { app.kubernetes.io/name: sluice }
   ports:
-    - { name: http, port: 8080, targetPort: http, appProtocol: http }
+    - { name: http, port: 8080, targetPort: http, appProtocol: {{ empty $tls | ternary "http" "https" }} }
+{{- with $listeners }}
+---
+# Resolves to all ready nodes, so that Envoy and gRPC clients can spread their calls. These listeners trust their callers, so they are
+# not part of the Service sluice, which is often exposed.
+apiVersion: v1
+kind: Service
+metadata: { name: sluice-internal, namespace: {{ quote $.Release.Namespace }}, labels: { app.kubernetes.io/name: sluice } }
+spec:
+  clusterIP: None
+  selector: { app.kubernetes.io/name: sluice }
+  ports:
+    {{- range . }}
+    - { name: {{ .name }}, port: {{ .port }}, targetPort: {{ .name }} }
+    {{- end }}
+{{- end }}
 ---
 # Gives each pod a name of its own, ready or not: nodes have to find each other before they are.
 apiVersion: v1
@@ -55,6 +72,12 @@ spec:
       ports: [{ port: 7100, protocol: TCP }, { port: 7101, protocol: TCP }, { port: 7101, protocol: UDP }]
     - from: [{ namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: {{ quote .Values.monitoringNamespace }} } } }]
       ports: [{ port: 7102, protocol: TCP }]
+    {{- range $listeners }}
+    {{- if .from }}
+    - from: {{ toJson .from }}
+      ports: [{ port: {{ .port }}, protocol: TCP }]
+    {{- end }}
+    {{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -117,8 +140,17 @@ spec:
               valueFrom: { secretKeyRef: { name: {{ quote .Values.secret }}, key: cluster } }
             - name: SLUICE_SECRETS__KEY
               valueFrom: { secretKeyRef: { name: {{ quote .Values.secret }}, key: key } }
+            {{- range $listeners }}
+            {{- if .variable }}
+            - { name: {{ .variable }}, value: ":{{ .port }}" }
+            {{- end }}
+            {{- end }}
             {{- range .Values.env }}
+            {{- if or (kindIs "string" .value) (kindIs "invalid" .value) }}
             - {{ toJson . }}
+            {{- else }}{{/* Kubernetes takes only text. */}}
+            - { name: {{ quote .name }}, value: {{ toJson .value | quote }} }
+            {{- end }}
             {{- end }}
           ports:
             - { name: http, containerPort: 8080 }
@@ -126,18 +158,21 @@ spec:
             - { name: gossip, containerPort: 7101 }
             - { name: gossip-udp, containerPort: 7101, protocol: UDP }
             - { name: admin, containerPort: 7102 }
+            {{- range $listeners }}
+            - { name: {{ .name }}, containerPort: {{ .port }} }
+            {{- end }}
           # A node that waits for the others, or is catching up, is alive and not ready.
           startupProbe:
-            httpGet: { path: /livez, port: http }
+            httpGet: { path: /livez, {{ include "sluice.probe" . }} }
             periodSeconds: 2
             failureThreshold: 60
           livenessProbe:
-            httpGet: { path: /livez, port: http }
+            httpGet: { path: /livez, {{ include "sluice.probe" . }} }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, port: http }
+            httpGet: { path: /readyz, {{ include "sluice.probe" . }} }
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 1
