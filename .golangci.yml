@@ -177,8 +177,8 @@ linters:
         room-authapi-grpcapi:
           list-mode: strict
           files: ["**/authapi/grpcapi/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi$, sluice/authapi/gubernatorpb$, sluice/authapi/histogram$, sluice/authapi/quiet$, sluice/limiter$,
-            sluice/limiter/calendar$, github.com/envoyproxy/go-control-plane/envoy, go.opentelemetry.io/otel,
+          allow: [$gostd, sluice/authapi$, sluice/authapi/gubernatorpb$, sluice/authapi/histogram$, sluice/authapi/policy$, sluice/authapi/quiet$,
+            sluice/limiter$, sluice/limiter/calendar$, github.com/envoyproxy/go-control-plane/envoy, go.opentelemetry.io/otel,
             golang.org/x/net, google.golang.org/genproto/googleapis/rpc, google.golang.org/grpc, google.golang.org/protobuf]
         room-authapi-gubernatorpb:
           list-mode: strict

@@ -122,7 +122,7 @@ func TestGetRateLimits_Malformed(t *testing.T) {
 		}
 	}
 	r := e.rateLimits(key, `{"requests":[`+good+`,{"unique_key":"k"},{"name":"n"},{"name":"`+strings.Repeat("n", 1500)+`","unique_key":"`+strings.Repeat("x", 1500)+`"},`+good+`]}`).Responses
-	for i, want := range []string{"", "'name' cannot be empty", "'unique_key' cannot be empty", "'duration'", ""} {
+	for i, want := range []string{"", "'namespace' cannot be empty", "'unique_key' cannot be empty", "'duration'", ""} {
 		if want == "" && r[i].Error != "" || !strings.Contains(r[i].Error, want) {
 			t.Errorf("response %d: error %q, want %q", i, r[i].Error, want)
 		}

@@ -68,7 +68,12 @@ type Verdict struct {
 	RetryAfter int64 // whole seconds, at least 1, until a request of this cost may pass; 0 if it may pass now
 	Waited     bool  // the decision waited for a message
 	Debt       int64 // units by which the bucket is below zero; see Limiter.Spend
+	// ResetAtMillis is ResetAt before it was rounded up, in Unix milliseconds.
+	ResetAtMillis int64
 }
+
+// resetAt sets both forms of the reset to a time in Unix milliseconds.
+func (v *Verdict) resetAt(ms int64) { v.ResetAt, v.ResetAtMillis = ceilDiv(ms, 1000), ms }
 
 // Isolation says what a node does in windows that begin beyond its horizon.
 type Isolation uint8

@@ -288,7 +288,8 @@ func (l *collector) peekOwing(t instant, c Charge, all owing) Verdict {
 	case TokenBucket:
 		wait = max(accrual(&c.Rule, need-held), wait+accrual(&c.Rule, need-most))
 	}
-	v.Outcome, v.RetryAfter, v.ResetAt = Refused, max(ceilDiv(wait, 1000), 1), ceilDiv(t.ms+wait, 1000)
+	v.Outcome, v.RetryAfter = Refused, max(ceilDiv(wait, 1000), 1)
+	v.resetAt(t.ms + wait)
 	return v
 }
 

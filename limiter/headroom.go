@@ -18,7 +18,7 @@ type headroom struct {
 	part     int64
 	room     int64 // units that can be spent before the node must ask ahead, or tell its peers sooner
 	left     int64 // Verdict.Remaining
-	resetAt  int64 // Verdict.ResetAt
+	resetAt  int64 // Verdict.ResetAtMillis
 	kind     uint8 // of the bucket's news
 	void     bool  // the bucket may have changed since
 }
@@ -39,7 +39,7 @@ func (l *ledger) leaveHeadroom(v *view, h *times, c *Charge, verdict *Verdict, t
 	}
 	b.headroom = headroom{
 		view: v, times: h, from: t.ms, to: min(g.end(n), h.mark+1), part: n,
-		room: room / grains, left: verdict.Remaining, resetAt: verdict.ResetAt, kind: uint8(kind),
+		room: room / grains, left: verdict.Remaining, resetAt: verdict.ResetAtMillis, kind: uint8(kind),
 	}
 }
 
@@ -66,7 +66,8 @@ func (l *ledger) takeHeadroom(v *view, h *times, charges []Charge, verdicts []Ve
 		sh.touchAs(b, int(r.kind))
 		sh.stats.admitted++
 		c.charged, r.left = r.part+1, max(r.left-c.Cost, 0)
-		verdicts[i] = Verdict{Outcome: Admitted, Limit: c.Rule.Limit, Remaining: r.left, ResetAt: r.resetAt}
+		verdicts[i] = Verdict{Outcome: Admitted, Limit: c.Rule.Limit, Remaining: r.left}
+		verdicts[i].resetAt(r.resetAt)
 	}
 	for i := range len(charges) - 1 { // a later charge may have named the same bucket
 		verdicts[i].Remaining = l.shards[shardOf(&charges[i].id)].find(&charges[i].id).headroom.left

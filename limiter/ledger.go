@@ -455,7 +455,8 @@ func (l *ledger) report(v *view, c *Charge, verdict *Verdict, t instant, whole O
 		sh.stats.undecided++
 	}
 	if !validCharge(c) {
-		verdict.ResetAt, verdict.RetryAfter = t.ms/1000+1, 1
+		verdict.resetAt(t.ms + 1)
+		verdict.RetryAfter = 1
 		return 0
 	}
 	if c.Rule.Algorithm == TokenBucket {
@@ -467,7 +468,8 @@ func (l *ledger) report(v *view, c *Charge, verdict *Verdict, t instant, whole O
 	_, b := l.at(c)
 	switch {
 	case verdict.Outcome == Undecided:
-		verdict.ResetAt, verdict.RetryAfter = ceilDiv(at, 1000), 1
+		verdict.resetAt(at)
+		verdict.RetryAfter = 1
 		return l.whyUndecided(v, c, t)
 	case b == nil:
 	// It spent nothing, and made room for another charge of this very request: all that is known is the window.
@@ -490,7 +492,7 @@ func (l *ledger) report(v *view, c *Charge, verdict *Verdict, t instant, whole O
 	default:
 		verdict.Remaining = l.remaining(sh, v, b, n, c.Rule.Limit)
 	}
-	if verdict.ResetAt = ceilDiv(at, 1000); verdict.Outcome == Refused {
+	if verdict.resetAt(at); verdict.Outcome == Refused {
 		verdict.RetryAfter = ceilDiv(at-t.ms, 1000)
 	}
 	return why

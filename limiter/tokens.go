@@ -450,7 +450,7 @@ func (l *ledger) refundTokens(b *bucket, c *Charge) bool {
 
 // reportTokens is report for a token bucket, without the statistics.
 func (l *ledger) reportTokens(v *view, c *Charge, verdict *Verdict, t instant, last bool) (why Reason) {
-	verdict.ResetAt = ceilDiv(t.ms, 1000) + c.Rule.Window
+	verdict.resetAt(t.ms + c.Rule.Window*1000)
 	if verdict.Outcome == Undecided {
 		verdict.RetryAfter = 1
 		return l.whyNoTokens(&l.shards[shardOf(&c.Bucket)], v, t)
@@ -472,14 +472,15 @@ func (l *ledger) reportTokens(v *view, c *Charge, verdict *Verdict, t instant, l
 	after := func(units int64) int64 {
 		return nanosUntil(units*grains-held, b.tok.frac, c.Rule.Limit*grains, b.span.nanos())
 	}
-	verdict.ResetAt = ceilDiv(t.ms+ceilDiv(after(c.Rule.Burst), 1e6), 1000)
+	verdict.resetAt(t.ms + ceilDiv(after(c.Rule.Burst), 1e6))
 	if verdict.Outcome != Refused {
 		return 0
 	}
 	verdict.Remaining = min(verdict.Remaining, c.Cost-1)
 	// What costs more than the burst never passes: it may at least be told when the bucket is full.
 	wait := max(after(min(c.Cost, c.Rule.Burst)), 1)
-	verdict.RetryAfter, verdict.ResetAt = ceilDiv(wait, 1e9), ceilDiv(t.ms+ceilDiv(wait, 1e6), 1000)
+	verdict.RetryAfter = ceilDiv(wait, 1e9)
+	verdict.resetAt(t.ms + ceilDiv(wait, 1e6))
 	return l.whyRefused(v, b, c, &standing{lost: own == 0 && t.mono < l.heldUntil}, t, last)
 }
 

@@ -3,7 +3,6 @@ package grpcapi
 import (
 	"context"
 	"math"
-	"time"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	commonv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
@@ -15,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"sluice/authapi"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
 )
@@ -73,7 +73,7 @@ func descriptorOf(from *commonv3.RateLimitDescriptor, hits int64) (authapi.Descr
 		return d, fieldError("is_negative_hits must not be set: refunds are not supported")
 	}
 	if own := from.GetHitsAddend(); own != nil {
-		d.Cost = int64(min(own.GetValue(), uint64(authapi.MaxCost))) // it may come from a client's header, and must not fail the call
+		d.Cost = int64(min(own.GetValue(), uint64(policy.MaxCost))) // it may come from a client's header, and must not fail the call
 	}
 	for i, e := range from.GetEntries() {
 		if i > authapi.MaxEntries {
@@ -133,7 +133,7 @@ func statusOf(st *authapi.DescriptorStatus) *ratelimitv3.RateLimitResponse_Descr
 	}
 	out.CurrentLimit = limitOf(st)
 	out.LimitRemaining = clamp(st.Remaining)
-	out.DurationUntilReset = durationpb.New(time.Duration(st.ResetIn) * time.Second)
+	out.DurationUntilReset = durationpb.New(st.UntilReset)
 	return out
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"sync/atomic"
+	"time"
 
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
@@ -33,6 +34,8 @@ type DescriptorStatus struct {
 	// Remaining is the number of units left, as in the headers. ResetAt is the value of X-RateLimit-Reset, and ResetIn
 	// the seconds until then.
 	Remaining, ResetAt, ResetIn int64
+	// UntilReset is ResetIn without the rounding to whole seconds.
+	UntilReset time.Duration
 
 	policy *policy.Limit
 	bucket limiter.BucketID
@@ -98,14 +101,15 @@ func (s *Service) limitDescriptors(lv *policy.Set, domain string, list []Descrip
 		return statuses, outcome, moved
 	}
 	s.chargeLate(statuses, outcome)
-	now := s.clock().Unix()
+	now := s.clock()
 	for i := range statuses {
 		st := &statuses[i]
 		if st.Policy == "" {
 			continue
 		}
-		st.Remaining, st.ResetAt, _ = st.policy.Shown(&st.Verdict, now)
-		st.ResetIn = max(st.ResetAt-now, 0)
+		st.Remaining, st.ResetAt, _ = st.policy.Shown(&st.Verdict, now.Unix())
+		st.ResetIn = max(st.ResetAt-now.Unix(), 0)
+		st.UntilReset = max(time.UnixMilli(resetMillis(st.Rule, &st.Verdict, now)).Sub(now), 0)
 	}
 	return statuses, outcome, false
 }

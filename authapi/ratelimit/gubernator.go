@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -283,17 +282,9 @@ func (s *Service) takeRateLimits(b *rateLimitBatch) error {
 			l.resp.Status = gubernatorpb.Status_OVER_LIMIT
 		}
 		l.resp.Remaining = min(max(v.Remaining, 0), ceiling(l.rule))
-		l.resp.ResetTime = gubernatorReset(l.rule, v.ResetAt, now)
+		l.resp.ResetTime = resetMillis(l.rule, v, now)
 	}
 	return nil
-}
-
-// gubernatorReset returns the end of the present window in Unix milliseconds; of a leaky bucket, when it will be full.
-func gubernatorReset(rule limiter.Rule, resetAt int64, now time.Time) int64 {
-	if resetAt <= 0 {
-		resetAt = rule.End(now.Unix())
-	}
-	return resetAt * 1000
 }
 
 // drain spends what is left of a bucket that refused, as far as this node knows and can reach it.
@@ -330,7 +321,7 @@ func (s *Service) resetRateLimits(ctx context.Context, customer string, list []*
 				continue
 			}
 			l.resp.Remaining = ceiling(l.rule)
-			l.resp.ResetTime = gubernatorReset(l.rule, 0, now)
+			l.resp.ResetTime = l.rule.End(now.Unix()) * 1000
 		}
 		targets, of = nil, nil
 	}
@@ -430,14 +421,16 @@ func gubernatorRule(r *gubernatorpb.RateLimitReq) (rule limiter.Rule, detail str
 	case r.GetUniqueKey() == "":
 		return rule, "field 'unique_key' cannot be empty"
 	case r.GetName() == "":
-		return rule, "field 'name' cannot be empty"
+		return rule, "field 'namespace' cannot be empty" // Gubernator's words, which its clients know
 	case r.GetHits() < 0 || r.GetHits() > policy.MaxCost:
 		return rule, "field 'hits' must be 0 to 1000000000000: nothing can be given back"
-	case r.GetLimit() < 0 || r.GetLimit() > policy.MaxLimit:
-		return rule, "field 'limit' must be 0 to 1000000000000"
-	case r.GetBurst() < 0 || r.GetBurst() > policy.MaxLimit:
-		return rule, "field 'burst' must be 0 to 1000000000000"
+	case r.GetLimit() < 0:
+		return rule, "field 'limit' must not be negative"
+	case r.GetBurst() < 0:
+		return rule, "field 'burst' must not be negative"
 	}
+	// Clients send the greatest integer to mean no limit.
+	limit, burst := min(r.GetLimit(), policy.MaxLimit), min(r.GetBurst(), policy.MaxLimit)
 	millis := r.GetDuration()
 	if has(r, gubernatorpb.Behavior_DURATION_IS_GREGORIAN) {
 		seconds := gregorian[millis]
@@ -448,7 +441,7 @@ func gubernatorRule(r *gubernatorpb.RateLimitReq) (rule limiter.Rule, detail str
 			if r.GetAlgorithm() != gubernatorpb.Algorithm_TOKEN_BUCKET {
 				return rule, "with DURATION_IS_GREGORIAN field 'algorithm' must be TOKEN_BUCKET for weeks, months and years"
 			}
-			return limiter.Rule{Limit: r.GetLimit(), Window: seconds, Algorithm: limiter.FixedWindow}, ""
+			return limiter.Rule{Limit: limit, Window: seconds, Algorithm: limiter.FixedWindow}, ""
 		}
 		millis = seconds * 1000
 	}
@@ -459,36 +452,29 @@ func gubernatorRule(r *gubernatorpb.RateLimitReq) (rule limiter.Rule, detail str
 	switch r.GetAlgorithm() {
 	case gubernatorpb.Algorithm_TOKEN_BUCKET:
 		if whole {
-			return limiter.Rule{Limit: r.GetLimit(), Window: millis / 1000, Algorithm: limiter.FixedWindow}, ""
+			return limiter.Rule{Limit: limit, Window: millis / 1000, Algorithm: limiter.FixedWindow}, ""
 		}
 		// Windows here are whole seconds, so use a token bucket. With limit L and duration D, it admits at most L + L·t/D in
 		// any time t. Gubernator's windows admit up to L·(⌊t/D⌋ + 2), which is never less.
-		return evenRule(r.GetLimit(), millis, r.GetLimit())
+		return evenRule(limit, millis, limit), ""
 	case gubernatorpb.Algorithm_LEAKY_BUCKET:
-		burst := r.GetBurst()
-		if burst == 0 {
-			burst = r.GetLimit()
-		}
-		return evenRule(r.GetLimit(), millis, burst)
+		return evenRule(limit, millis, cmp.Or(burst, limit)), ""
 	}
 	return rule, "field 'algorithm' must be TOKEN_BUCKET or LEAKY_BUCKET"
 }
 
 // evenRule returns a token bucket that gains limit units in millis milliseconds. If the exact rate needs too long a window,
 // millis is rounded up to a whole second. That happens only above 2,678 seconds.
-func evenRule(limit, millis, burst int64) (rule limiter.Rule, detail string) {
+func evenRule(limit, millis, burst int64) limiter.Rule {
 	if limit == 0 {
-		return limiter.Rule{Window: (millis + 999) / 1000, Algorithm: limiter.FixedWindow}, "" // nothing ever passes
+		return limiter.Rule{Window: (millis + 999) / 1000, Algorithm: limiter.FixedWindow} // nothing ever passes
 	}
 	shared := gcd(millis, 1000)
 	if millis/shared > policy.MaxWindow {
 		millis = (millis + 999) / 1000 * 1000
 		shared = 1000
 	}
-	if limit > math.MaxInt64/1000 || limit*(1000/shared) > policy.MaxLimit {
-		return rule, "field 'limit' is too high for a 'duration' that is not a multiple of a second"
-	}
-	return limiter.Rule{Limit: limit * (1000 / shared), Window: millis / shared, Algorithm: limiter.TokenBucket, Burst: burst}, ""
+	return limiter.Rule{Limit: min(limit*(1000/shared), policy.MaxLimit), Window: millis / shared, Algorithm: limiter.TokenBucket, Burst: burst}
 }
 
 func gcd(a, b int64) int64 {

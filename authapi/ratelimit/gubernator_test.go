@@ -1,6 +1,7 @@
 package ratelimit
 
 import (
+	"math"
 	"strings"
 	"testing"
 
@@ -36,8 +37,8 @@ func TestGetRateLimits_Rules(t *testing.T) {
 		{"a negative one", &gubernatorpb.RateLimitReq{Limit: 10, Duration: -1000}, limiter.Rule{}, "'duration'"},
 		{"too long", &gubernatorpb.RateLimitReq{Limit: 10, Duration: 2_678_400_001}, limiter.Rule{}, "'duration'"},
 		{"a negative limit", &gubernatorpb.RateLimitReq{Limit: -1, Duration: 1000}, limiter.Rule{}, "'limit'"},
-		{"too high", &gubernatorpb.RateLimitReq{Limit: 1e12 + 1, Duration: 1000}, limiter.Rule{}, "'limit'"},
-		{"too high for milliseconds", &gubernatorpb.RateLimitReq{Limit: 1e12, Duration: 1001}, limiter.Rule{}, "'limit'"},
+		{"no limit", &gubernatorpb.RateLimitReq{Limit: math.MaxInt64, Duration: 1000}, limiter.Rule{Limit: 1e12, Window: 1, Algorithm: limiter.FixedWindow}, ""},
+		{"no limit in milliseconds", &gubernatorpb.RateLimitReq{Limit: math.MaxInt64, Duration: 100}, limiter.Rule{Limit: 1e12, Window: 1, Algorithm: limiter.TokenBucket, Burst: 1e12}, ""},
 		{"a negative burst", &gubernatorpb.RateLimitReq{Limit: 1, Duration: 1000, Algorithm: 1, Burst: -1}, limiter.Rule{}, "'burst'"},
 		{"hits given back", &gubernatorpb.RateLimitReq{Limit: 1, Duration: 1000, Hits: -1}, limiter.Rule{}, "'hits'"},
 		{"another algorithm", &gubernatorpb.RateLimitReq{Limit: 1, Duration: 1000, Algorithm: 2}, limiter.Rule{}, "'algorithm'"},
