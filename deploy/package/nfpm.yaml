@@ -24,10 +24,17 @@ contents:
   - { src: completions/sluice.fish, dst: /usr/share/fish/vendor_completions.d/sluice.fish }
   - { src: completions/sluice.zsh, dst: /usr/share/zsh/vendor-completions/_sluice, packager: deb }
   - { src: completions/sluice.zsh, dst: /usr/share/zsh/site-functions/_sluice, packager: rpm }
+  - { src: examples, dst: /usr/share/sluice/examples, type: tree }
+  # The manual links to these.
+  - { src: ../../sluice/examples, dst: /usr/share/doc/sluice/examples, type: symlink }
+  - { src: ../../sluice/cluster.example.toml, dst: /usr/share/doc/sluice/cluster.example.toml, type: symlink }
+  - { src: README.md, dst: /usr/share/doc/sluice/README.md }
+  - { src: SECURITY.md, dst: /usr/share/doc/sluice/SECURITY.md }
   - { src: CHANGELOG.md, dst: /usr/share/doc/sluice/CHANGELOG.md }
   - { src: docs, dst: /usr/share/doc/sluice/docs, type: tree }
   - { src: THIRD_PARTY, dst: /usr/share/doc/sluice/THIRD_PARTY }
   - { src: LICENSE, dst: /usr/share/doc/sluice/LICENSE, packager: rpm, type: license }
+  - { src: copyright, dst: /usr/share/doc/sluice/LICENSE, packager: deb, type: symlink }
   - { src: copyright, dst: /usr/share/doc/sluice/copyright, packager: deb }
   - { src: changelog.gz, dst: /usr/share/doc/sluice/changelog.gz, packager: deb }
   - { src: lintian-overrides, dst: /usr/share/lintian/overrides/sluice, packager: deb }
