@@ -204,7 +204,8 @@ linters:
         room-authapi-issuer:
           list-mode: strict
           files: ["**/authapi/issuer/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/web$, filippo.io/bigmod, github.com/go-jose/go-jose/v4, github.com/golang-jwt/jwt/v5]
+          allow: [$gostd, sluice/authapi/textfile$, sluice/authapi/web$, filippo.io/bigmod, github.com/go-jose/go-jose/v4,
+            github.com/golang-jwt/jwt/v5]
         room-authapi-keycheck:
           list-mode: strict
           files: ["**/authapi/keycheck/*.go", "!$test"]
@@ -218,7 +219,7 @@ linters:
           list-mode: strict
           files: ["**/authapi/oauth/*.go", "!$test"]
           allow: [$gostd, sluice/authapi/account$, sluice/authapi/browser$, sluice/authapi/cluster$, sluice/authapi/credential$, sluice/authapi/edge$,
-            sluice/authapi/password$, sluice/authapi/web$, sluice/raftfsm/state$, github.com/coreos/go-oidc/v3,
+            sluice/authapi/issuer$, sluice/authapi/password$, sluice/authapi/web$, sluice/raftfsm/state$, github.com/coreos/go-oidc/v3,
             github.com/valyala/fasthttp, golang.org/x/oauth2]
         room-authapi-operator:
           list-mode: strict

@@ -57,10 +57,15 @@ func (f *inForce) introspectorOf(raw []byte) (found *introspector) {
 			found, longest = e.opaque, len(prefix)
 		}
 	}
-	if found == nil || isJWT(raw) || bytes.ContainsFunc(raw, func(r rune) bool { return r <= ' ' || r > '~' }) {
+	if found == nil || isJWT(raw) || !visible(raw) {
 		return nil
 	}
 	return found
+}
+
+// visible reports whether text has only visible ASCII characters.
+func visible(text []byte) bool {
+	return !bytes.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' })
 }
 
 func (in *introspector) verify(raw []byte, hash [32]byte, now time.Time, ask bool) (*Token, error) {
@@ -214,9 +219,24 @@ func (in *introspector) read(claims object, hash [32]byte, now time.Time) (*Toke
 	if name, _ := claims.get("iss").text(); name != in.entry.Issuer && !claims.get("iss").absent() {
 		return nil, refuse("the token's issuer is %.200q; expected %q", name, in.entry.Issuer)
 	}
-	// RFC 7662 requires neither of the two. The first member of a name counts, so these only fill gaps.
-	claims = append(claims, member{"sub", claims.get("client_id")}, member{"aud", claims.get("client_id")})
-	t, err := in.entry.token(claims, now)
+	e, kind := in.entry, claims.get("token_type")
+	if !kind.absent() && !kind.among("bearer", "access_token") {
+		return nil, refuse("the token is not an access token for bearers: its token_type is %.40s", kind)
+	}
+	// RFC 7662 requires neither sub nor aud. username names the person. client_id names the application, and never its user.
+	if claims.get("sub").absent() {
+		claims = claims.with("sub", claims.get("username"))
+	}
+	byClient := e.Claims.Audience == "client_id"
+	if client := claims.get("client_id"); claims.get("aud").absent() && e.Claims.Audience == "aud" && e.audienceIn(client) != "" {
+		claims, byClient = claims.with("aud", client), true
+	}
+	// An issuer may call a refresh token active too, and that has the same client_id.
+	typed := !kind.absent() || claims.get("token_use").among("access", "access_token") || e.Introspection.AssumeAccessToken
+	if byClient && !typed {
+		return nil, refuse("the token has no audience but its client_id, and no token_type, so it may be a refresh token")
+	}
+	t, err := e.token(claims, typed, now)
 	if err != nil {
 		return nil, err
 	}

@@ -44,6 +44,7 @@ var (
 type Refusal struct {
 	Detail  string
 	Expired bool
+	Unasked bool // the issuer's keys were fetched too recently to ask again, so the token may be valid
 }
 
 func (r *Refusal) Error() string { return r.Detail }
@@ -146,7 +147,7 @@ func (r *Registry) entryLocked(s Settings, old *entry) *entry {
 		return old
 	}
 	e := &entry{Settings: s}
-	if old != nil && old.JWKSURL == s.JWKSURL && old.RefreshInterval == s.RefreshInterval && old.CA.Equal(s.CA) {
+	if old != nil && old.JWKSURL == s.JWKSURL && old.JWKSTokenFile == s.JWKSTokenFile && old.RefreshInterval == s.RefreshInterval && old.CA.Equal(s.CA) {
 		e.keys = old.keys
 	} else {
 		ctx, stop := context.WithCancel(r.ctx)
@@ -271,8 +272,8 @@ func newClient(s *Settings) *http.Client {
 			IdleConnTimeout: time.Minute, MaxResponseHeaderBytes: 64 << 10,
 		},
 		CheckRedirect: func(next *http.Request, via []*http.Request) error {
-			// A POST carries a token, which must reach only the configured URL.
-			if via[0].Method != http.MethodGet || len(via) > 3 || !mayLead(via[0].URL.String(), next.URL.String()) {
+			// Secrets must reach only the configured URL.
+			if via[0].Header.Get("Authorization") != "" || len(via) > 3 || !mayLead(via[0].URL.String(), next.URL.String()) {
 				return http.ErrUseLastResponse
 			}
 			return nil

@@ -146,6 +146,44 @@ func TestClaims(t *testing.T) {
 	}
 }
 
+// Twenty times the scopes take about twenty times as long. Comparing each with all others would take 400 times as long.
+func TestScopes_CostIsLinear(t *testing.T) {
+	t.Parallel()
+	fastest := func(n int) time.Duration {
+		scopes, best := make([]string, n), time.Hour
+		for k := range scopes {
+			scopes[k] = fmt.Sprintf("s%05d", k)
+		}
+		claims := object{{"scope", value(`"` + strings.Join(append(scopes, scopes[0]), " ") + `"`)}}
+		for range 20 {
+			token, began := Token{entry: &entry{Settings: Settings{}.withDefaults()}}, time.Now()
+			token.readScopes(claims)
+			if best = min(best, time.Since(began)); len(token.Scopes) != n {
+				t.Fatalf("%d scopes, want %d", len(token.Scopes), n)
+			}
+		}
+		return best
+	}
+	if few, many := fastest(200), fastest(4000); many > 120*few {
+		t.Errorf("200 scopes take %v, and 4000 take %v", few, many)
+	}
+}
+
+func TestClaims_BoundsAreNamed(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Okta)
+	many, deep := m{}, m{}
+	for n := range maxMembers {
+		many[fmt.Sprint(n)] = n
+	}
+	for range maxDepth + 1 {
+		deep = m{"a": deep}
+	}
+	f := open(t, "", settingsOf(i))
+	f.refused(i.Token(many), "at most 256 members")
+	f.refused(i.Token(deep), "32 levels")
+}
+
 func TestKeys_RotationOutageRestart(t *testing.T) {
 	t.Parallel()
 	i, dir := issuertest.Start(t, issuertest.Keycloak), t.TempDir()
@@ -238,7 +276,7 @@ func TestIntrospection(t *testing.T) {
 	} {
 		f.refused(i.Opaque(change), why)
 	}
-	f.valid(i.Opaque(m{"sub": nil, "aud": nil, "iss": nil, "client_id": "other"}))
+	f.valid(i.Opaque(m{"iss": nil}))
 	f.valid(lasting)
 	f.valid(endless)
 	i.Withdraw(token)
@@ -299,10 +337,12 @@ func FuzzReadObject(f *testing.F) {
 	f.Add(`{"iss":"i","aud":["a"],"sub":"\\\"\u00e9","exp":4e9,"o":{"p":[1, {"q":null}]}, "scp" : [ ]}`)
 	f.Add(`{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}`)
 	s := Settings{Issuer: "i", Audience: []string{"a"}, Claims: Claims{Organization: "o", Plan: "o.p"}, Headers: map[string]string{"X-P": "o.p"}}
+	s.Require = map[string][]string{"o": {"*"}}
 	e := &entry{Settings: s.withDefaults(), keys: newKeySet(&s, New(Config{}).cfg, nil)}
 	issuers := &inForce{entries: []*entry{e}}
 	f.Fuzz(func(t *testing.T, text string) {
-		readKeys([]byte(text))
+		keys, _ := ReadKeys([]byte(text))
+		keys.Verify(text)
 		part := strictBase64.EncodeToString([]byte(text))
 		for _, raw := range []string{text, part + "." + part + "."} {
 			isJWT([]byte(raw))
@@ -311,7 +351,7 @@ func FuzzReadObject(f *testing.F) {
 			}
 		}
 		got, ok := readObject(nil, text)
-		e.token(got, time.Unix(1, 0))
+		e.token(got, false, time.Unix(1, 0))
 		var want map[string]json.RawMessage
 		if !ok || json.Unmarshal([]byte(text), &want) != nil {
 			return

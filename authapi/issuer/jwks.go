@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	maxKeys    = 256
 	minRSABits = 2048 // RFC 7518, section 3.3
 	maxRSABits = 8192
+	maxTries   = 4 // signature checks for one token, if several keys fit
 )
 
 // key is one public key of an issuer.
@@ -30,8 +30,9 @@ type key struct {
 	gone       atomic.Bool // the issuer no longer publishes it
 }
 
-func (k *key) same(other *key) bool {
-	return k.id == other.id && k.material == other.material && slices.Equal(k.algorithms, other.algorithms)
+// identity is equal for keys that verify the same tokens.
+func (k *key) identity() [3]string {
+	return [3]string{k.id, k.material, strings.Join(k.algorithms, " ")}
 }
 
 func (k *key) verifies(s *signed) bool {
@@ -41,22 +42,66 @@ func (k *key) verifies(s *signed) bool {
 	return methods[s.algorithm].Verify(string(s.text), s.signature, k.public) == nil
 }
 
-// readKeys returns the signature keys of a JWKS (RFC 7517). It skips other keys, as section 5 requires.
-func readKeys(document []byte) ([]*key, error) {
-	var set struct{ Keys []json.RawMessage }
+// Keys holds the signature keys of one JWKS (RFC 7517). It is safe for concurrent use.
+type Keys []*key
+
+// ReadKeys returns the signature keys of a JWKS. It skips other keys, as section 5 requires. A set without a usable key is not an
+// error: its issuer has withdrawn all keys.
+func ReadKeys(document []byte) (Keys, error) {
+	var set struct{ Keys json.RawMessage }
 	if err := json.Unmarshal(document, &set); err != nil {
 		return nil, fmt.Errorf("decode key set: %w", err)
 	}
-	var keys []*key
-	for _, raw := range set.Keys {
-		if k := readKey(raw); k != nil && len(keys) < maxKeys {
+	var list []json.RawMessage // null is a list without keys: issuers in Go write that
+	if json.Unmarshal(set.Keys, &list) != nil {
+		return nil, errors.New(`the key set has no list named "keys"`)
+	}
+	var keys Keys
+	for _, raw := range list {
+		if k := readKey(raw); k != nil {
 			keys = append(keys, k)
 		}
 	}
-	if len(keys) == 0 {
-		return nil, errors.New("the key set has no usable signature key")
-	}
 	return keys, nil
+}
+
+// Verify checks only the signature of a JWT. It returns the algorithm and the undecoded claims. The error is ErrMustAsk if the token
+// names no key of the set, and otherwise a *Refusal.
+func (keys Keys) Verify(token string) (algorithm string, claims []byte, err error) {
+	s, err := readSigned([]byte(token), Algorithms())
+	if err != nil {
+		return "", nil, err
+	}
+	if _, err := keys.try(&s); err != nil {
+		return "", nil, err
+	}
+	if claims, err = strictBase64.DecodeString(strings.Split(token, ".")[1]); err != nil {
+		return "", nil, refuse("the token's claims are not base64url without padding")
+	}
+	return s.algorithm, claims, nil
+}
+
+// try returns the key that made a signature.
+func (keys Keys) try(s *signed) (*key, error) {
+	named, tries := false, 0
+	for _, k := range keys {
+		if s.keyID != "" && k.id != "" && k.id != s.keyID {
+			continue
+		}
+		named = named || s.keyID != "" && k.id != ""
+		if tries < maxTries && HasAlgorithm(k.algorithms, s.algorithm) {
+			if tries++; k.verifies(s) {
+				return k, nil
+			}
+		}
+	}
+	switch {
+	case !named:
+		return nil, ErrMustAsk
+	case tries == 0:
+		return nil, refuse("the token's key %.100q is not a key for %s", s.keyID, s.algorithm)
+	}
+	return nil, refuse("the token's signature is not valid")
 }
 
 // readKey returns nil for a key that must not verify tokens.
@@ -94,7 +139,7 @@ func readKey(raw []byte) *key {
 			k.algorithms = []string{"EdDSA"}
 		}
 	}
-	if k.algorithms = slices.DeleteFunc(k.algorithms, func(name string) bool { return in.Alg != "" && name != in.Alg }); len(k.algorithms) == 0 {
+	if k.algorithms = slices.DeleteFunc(k.algorithms, func(name string) bool { return in.Alg != "" && methods[name] != methods[in.Alg] }); len(k.algorithms) == 0 {
 		return nil
 	}
 	return k

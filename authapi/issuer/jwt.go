@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -17,7 +18,16 @@ var methods = map[string]jwt.SigningMethod{
 	"RS256": jwt.SigningMethodRS256, "RS384": jwt.SigningMethodRS384, "RS512": jwt.SigningMethodRS512,
 	"PS256": jwt.SigningMethodPS256, "PS384": jwt.SigningMethodPS384, "PS512": jwt.SigningMethodPS512,
 	"ES256": jwt.SigningMethodES256, "ES384": jwt.SigningMethodES384, "ES512": jwt.SigningMethodES512,
-	"EdDSA": jwt.SigningMethodEdDSA,
+	"EdDSA": jwt.SigningMethodEdDSA, "Ed25519": jwt.SigningMethodEdDSA,
+}
+
+// Algorithms returns the names of the accepted algorithms, sorted.
+func Algorithms() []string { return slices.Sorted(maps.Keys(methods)) }
+
+// HasAlgorithm reports whether names has an accepted algorithm under any of its names. RFC 9864 renames EdDSA to Ed25519.
+func HasAlgorithm(names []string, algorithm string) bool {
+	method := methods[algorithm]
+	return method != nil && slices.ContainsFunc(names, func(name string) bool { return methods[name] == method })
 }
 
 var strictBase64 = base64.RawURLEncoding.Strict()
@@ -52,6 +62,9 @@ func (f *inForce) verifyJWT(raw []byte, own string, now time.Time, ask bool) (*T
 	}
 	claims, ok := readPart(make(object, 0, 32), raw[first+1:last])
 	name, named := claims.get("iss").text()
+	if !ok && len(f.entries) > 0 && isJWT(raw) {
+		return nil, refuse("the token's claims must be a JSON object with at most %d members and %d levels, and without a repeated name", maxMembers, maxDepth)
+	}
 	if !ok || !named || name == own {
 		return nil, ErrNotForeign
 	}
@@ -59,22 +72,21 @@ func (f *inForce) verifyJWT(raw []byte, own string, now time.Time, ask bool) (*T
 	if e == nil {
 		return nil, f.notConfigured(name)
 	}
-	algorithm, keyID, err := e.readHeader(raw[:first])
+	s, err := readSigned(raw, e.Algorithms)
 	if err != nil {
 		return nil, err
 	}
-	signature, err := strictBase64.AppendDecode(nil, raw[last+1:])
-	if err != nil {
-		return nil, refuse("the token's signature is not base64url without padding")
+	if !s.typ.absent() && !s.typ.among("jwt", accessType, "application/"+accessType, "application/jwt", "jose") {
+		return nil, refuse("the token is not an access token: its typ is %.40s", s.typ)
 	}
-	k, err := e.keys.signer(&signed{algorithm, keyID, raw[:last], signature}, now, ask)
+	k, err := e.keys.signer(&s, now, ask)
 	if err != nil {
 		return nil, err
 	}
 	if claims.get("exp").absent() {
 		return nil, refuse("the token has no exp claim")
 	}
-	t, err := e.token(claims, now)
+	t, err := e.token(claims, s.typ.among(accessType, "application/"+accessType), now)
 	if err != nil {
 		return nil, err
 	}
@@ -95,21 +107,35 @@ func (f *inForce) notConfigured(name string) error {
 	return refuse("the token's issuer %.200q is not configured", name)
 }
 
-func (e *entry) readHeader(part []byte) (algorithm, keyID string, err error) {
-	header, ok := readPart(make(object, 0, 8), part)
-	algorithm, _ = header.get("alg").text()
+// signed is the part of a JWT that its signature is checked with.
+type signed struct {
+	algorithm, keyID string
+	typ              value
+	text, signature  []byte
+}
+
+// readSigned reads the header and the signature of a JWT, which must use one of the algorithms.
+func readSigned(raw []byte, algorithms []string) (s signed, err error) {
+	if bytes.Count(raw, []byte(".")) != 2 {
+		return s, refuse("the token does not have three parts")
+	}
+	last := bytes.LastIndexByte(raw, '.')
+	header, ok := readPart(make(object, 0, 8), raw[:bytes.IndexByte(raw, '.')])
 	keyID, named := header.get("kid").text()
-	switch typ := header.get("typ"); {
+	s = signed{keyID: keyID, typ: header.get("typ"), text: raw[:last]}
+	s.algorithm, _ = header.get("alg").text()
+	s.signature, err = strictBase64.AppendDecode(nil, raw[last+1:])
+	switch {
 	case !ok, !named && !header.get("kid").absent():
 		err = refuse("the token's header is malformed")
-	case !slices.Contains(e.Algorithms, algorithm):
-		err = refuse("the token's algorithm %.20q is not accepted; expected one of %s", algorithm, strings.Join(e.Algorithms, ", "))
+	case !HasAlgorithm(algorithms, s.algorithm):
+		err = refuse("the token's algorithm %.20q is not accepted; expected one of %s", s.algorithm, strings.Join(algorithms, ", "))
 	case header.get("crit") != "", header.get("b64") != "", header.get("zip") != "":
 		err = refuse("the token's header requires an extension that is not supported")
-	case !typ.absent() && !typ.among("jwt", "at+jwt", "application/at+jwt", "application/jwt", "jose"):
-		err = refuse("the token is not an access token: its typ is %.40s", typ)
+	case err != nil:
+		err = refuse("the token's signature is not base64url without padding")
 	}
-	return algorithm, keyID, err
+	return s, err
 }
 
 // among reports whether v is one of these strings, in any case.

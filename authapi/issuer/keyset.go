@@ -14,11 +14,12 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"sluice/authapi/textfile"
 )
 
 const (
@@ -30,21 +31,21 @@ const (
 	retryMost  = 30 * time.Second
 	maxAnswer  = 1 << 20 // bytes
 	maxWaiting = 1024    // requests that wait for one issuer
-	maxTries   = 4       // signature checks for one token, if several keys fit
 )
 
 // keySet keeps the keys of one issuer current. Only run fetches.
 type keySet struct {
-	issuer   string
-	discover bool
-	url      string // of the JWKS; owned by run
-	interval time.Duration
-	file     string // "": the keys are not saved
-	client   *http.Client
-	log      *slog.Logger
-	stop     context.CancelFunc
+	issuer    string
+	discover  bool
+	url       string // of the JWKS; owned by run
+	tokenFile string // "": the JWKS is public
+	interval  time.Duration
+	file      string // "": the keys are not saved
+	client    *http.Client
+	log       *slog.Logger
+	stop      context.CancelFunc
 
-	keys                    atomic.Pointer[[]*key]
+	keys                    atomic.Pointer[Keys]
 	fetchedAt               atomic.Int64
 	waiting                 atomic.Int64
 	fetches, introspections outcomes
@@ -77,10 +78,10 @@ func (o *outcomes) note(log *slog.Logger, request string, err error) {
 
 func newKeySet(s *Settings, cfg Config, stop context.CancelFunc) *keySet {
 	ks := &keySet{
-		issuer: s.Issuer, discover: s.JWKSURL == "", url: s.JWKSURL, interval: s.RefreshInterval, client: newClient(s),
+		issuer: s.Issuer, discover: s.JWKSURL == "", url: s.JWKSURL, tokenFile: s.JWKSTokenFile, interval: s.RefreshInterval, client: newClient(s),
 		log: cfg.Logger.With("issuer", s.Issuer), stop: stop, wake: make(chan struct{}, 1),
 	}
-	ks.keys.Store(new([]*key))
+	ks.keys.Store(new(Keys))
 	ks.beginLocked()
 	if cfg.Dir != "" {
 		ks.file = filepath.Join(cfg.Dir, fmt.Sprintf("%x.json", sha256.Sum256([]byte(s.Issuer+"\n"+s.JWKSURL))))
@@ -99,54 +100,30 @@ func (ks *keySet) retire(keepFile bool) {
 	}
 }
 
-// signed is the part of a JWT that its signature is checked with.
-type signed struct {
-	algorithm, keyID string
-	text, signature  []byte
-}
-
 // signer returns the key that made a signature. If ask is set, it may fetch the keys first.
 func (ks *keySet) signer(s *signed, now time.Time, ask bool) (*key, error) {
-	k, err := ks.try(s)
+	k, err := ks.keys.Load().try(s)
 	if !ask || !errors.Is(err, ErrMustAsk) {
 		return k, err
 	}
-	answered := ks.demand(now)
-	switch k, err = ks.try(s); {
+	asked, answered := ks.demand(now)
+	switch k, err = ks.keys.Load().try(s); {
 	case !errors.Is(err, ErrMustAsk):
 		return k, err
 	case !answered:
 		return nil, ErrUnavailable
-	case s.keyID == "":
-		return nil, refuse("the token names no key (kid), and its signature fits no key of its issuer")
 	}
-	return nil, refuse("the token's key %.100q is not among the signature keys of its issuer", s.keyID)
+	refusal := refuse("the token's key %.100q is not among the signature keys of its issuer", s.keyID)
+	if s.keyID == "" {
+		refusal = refuse("the token names no key (kid), and its signature fits no key of its issuer")
+	}
+	refusal.Unasked = !asked
+	return nil, refusal
 }
 
-func (ks *keySet) try(s *signed) (*key, error) {
-	named, tries := false, 0
-	for _, k := range *ks.keys.Load() {
-		if s.keyID != "" && k.id != "" && k.id != s.keyID {
-			continue
-		}
-		named = named || s.keyID != "" && k.id != ""
-		if tries < maxTries && slices.Contains(k.algorithms, s.algorithm) {
-			if tries++; k.verifies(s) {
-				return k, nil
-			}
-		}
-	}
-	switch {
-	case !named:
-		return nil, ErrMustAsk
-	case tries == 0:
-		return nil, refuse("the token's key %.100q is not a key for %s", s.keyID, s.algorithm)
-	}
-	return nil, refuse("the token's signature is not valid")
-}
-
-// demand joins the current fetch, or starts one if the pause is over. It reports whether the latest fetch succeeded.
-func (ks *keySet) demand(now time.Time) bool {
+// demand joins the current fetch, or starts one if the pause is over. It reports whether it did either, and whether the latest fetch
+// succeeded.
+func (ks *keySet) demand(now time.Time) (asked, answered bool) {
 	ks.mu.Lock()
 	if ks.fetching == nil && now.Sub(ks.demanded).Abs() >= demandPause {
 		ks.demanded = now
@@ -155,7 +132,7 @@ func (ks *keySet) demand(now time.Time) bool {
 	}
 	done, left := ks.fetching, patience-time.Since(ks.began)
 	ks.mu.Unlock()
-	return (done == nil || ks.await(done, left)) && !ks.fetches.failing.Load()
+	return done != nil, (done == nil || ks.await(done, left)) && !ks.fetches.failing.Load()
 }
 
 // await reports whether done was closed in time. It does not wait if too many requests wait for this issuer already.
@@ -275,7 +252,27 @@ func (ks *keySet) get(ctx context.Context, from string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	if ks.tokenFile != "" { // Check has made sure that there is no discovery
+		token, err := ReadToken(ks.tokenFile)
+		if err != nil {
+			return nil, err
+		}
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
 	return ks.send(req)
+}
+
+// ReadToken returns the bearer token in a file. Its errors do not show the file's contents.
+func ReadToken(file string) (string, error) {
+	data, err := textfile.ReadFile(file)
+	if err != nil {
+		return "", err
+	}
+	token := bytes.TrimSpace(data)
+	if len(token) == 0 || len(token) > MaxToken || !visible(token) {
+		return "", fmt.Errorf("%s: want one token of up to 32 KiB, without spaces", file)
+	}
+	return string(token), nil
 }
 
 // statusError is a status other than 200.
@@ -306,19 +303,26 @@ func (ks *keySet) send(req *http.Request) ([]byte, error) {
 
 // use puts the keys of a JWKS into force. Cached tokens of the keys that remain stay valid.
 func (ks *keySet) use(document []byte, fetched time.Time) error {
-	next, err := readKeys(document)
+	next, err := ReadKeys(document)
 	if err != nil {
 		return err
 	}
 	last := *ks.keys.Load()
+	if len(next) == 0 && (len(last) > 0 || ks.fetchedAt.Load() == 0) {
+		ks.log.Warn("issuer publishes no usable signature key, so none of its JWTs is valid")
+	}
+	known, kept := map[[3]string]*key{}, map[*key]bool{}
+	for _, k := range last {
+		known[k.identity()] = k
+	}
 	for i, k := range next {
-		if at := slices.IndexFunc(last, k.same); at >= 0 {
-			next[i] = last[at]
+		if old := known[k.identity()]; old != nil {
+			next[i], kept[old] = old, true
 		}
 	}
 	ks.keys.Store(&next)
 	for _, k := range last {
-		k.gone.Store(!slices.Contains(next, k))
+		k.gone.Store(!kept[k])
 	}
 	ks.fetchedAt.Store(fetched.Unix())
 	return nil

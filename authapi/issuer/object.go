@@ -2,6 +2,7 @@ package issuer
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -128,6 +129,11 @@ func (o object) get(name string) value {
 		}
 	}
 	return ""
+}
+
+// with returns the object with a member set to v. It may change o.
+func (o object) with(name string, v value) object {
+	return append(slices.DeleteFunc(o, func(m member) bool { return m.name == name }), member{name, v})
 }
 
 // find returns the member with exactly this name, or otherwise follows the dots. Names on the way may contain dots themselves.

@@ -30,17 +30,23 @@ type Settings struct {
 	Issuer          string         // exactly as in iss
 	Audience        []string       // a token must be meant for one of these
 	JWKSURL         string         // "": by discovery
+	JWKSTokenFile   string         // holds a bearer token for JWKSURL, and is read for each fetch; "": none
 	Algorithms      []string       // empty: all that are supported
 	CA              *x509.CertPool // nil: the system's
 	RefreshInterval time.Duration  // between two fetches of the keys
 	Claims          Claims
 	Headers         map[string]string // header name to claim
 	Introspection   Introspection
+	// Require has the values of which each named claim must have one. A "*" at the end makes a value a prefix. Numbers and truth
+	// values are compared as they are written. The value "at+jwt" of "typ" is about the header.
+	Require map[string][]string
 }
 
 // Claims names the claims to read. If no claim has exactly that name, dots lead into nested objects.
 type Claims struct {
 	User         string   // "": sub
+	Machine      string   // names the caller if the token names no person; "": such a token is refused
+	Audience     string   // "": aud
 	Organization string   // "": none
 	Scopes       []string // empty: scope, scp and permissions
 	Plan         string   // "": none
@@ -51,17 +57,22 @@ type Introspection struct {
 	URL, ClientID, ClientSecret string
 	Prefix                      string        // only tokens that begin with it are sent
 	CacheTime                   time.Duration // how long an answer is used
+	AssumeAccessToken           bool          // the issuer calls only access tokens active, so token_type is not required
 }
 
 func (s Settings) withDefaults() Settings {
 	s.Audience, s.Algorithms, s.Claims.Scopes = slices.Clone(s.Audience), slices.Clone(s.Algorithms), slices.Clone(s.Claims.Scopes)
 	if len(s.Algorithms) == 0 {
-		s.Algorithms = slices.Sorted(maps.Keys(methods))
+		s.Algorithms = Algorithms()
 	}
 	if len(s.Claims.Scopes) == 0 {
 		s.Claims.Scopes = []string{"scope", "scp", "permissions"}
 	}
-	s.Claims.User = cmp.Or(s.Claims.User, "sub")
+	s.Claims.User, s.Claims.Audience = cmp.Or(s.Claims.User, "sub"), cmp.Or(s.Claims.Audience, "aud")
+	s.Require = maps.Clone(s.Require)
+	for name, values := range s.Require {
+		s.Require[name] = slices.Clone(values)
+	}
 	s.RefreshInterval = cmp.Or(s.RefreshInterval, DefaultRefreshInterval)
 	s.Introspection.CacheTime = cmp.Or(s.Introspection.CacheTime, DefaultCacheTime)
 	headers := make(map[string]string, len(s.Headers))
@@ -114,9 +125,17 @@ func Check(list []Settings) (mistakes []Mistake) {
 		if s.JWKSURL != "" && !secureURL(s.JWKSURL) {
 			fail("jwks_url", wantURL)
 		}
+		if s.JWKSTokenFile != "" && s.JWKSURL == "" {
+			fail("jwks_token_file", "needs jwks_url, so that the token is sent to no other address")
+		}
+		for _, name := range slices.Sorted(maps.Keys(s.Require)) {
+			if values := s.Require[name]; name == "" || len(values) == 0 || slices.Contains(values, "") {
+				fail("require", `want a claim's name with at least one value, and no empty one, not %q = %q; "*" accepts any value`, name, values)
+			}
+		}
 		for _, name := range s.Algorithms {
 			if methods[name] == nil {
-				fail("algorithms", "want some of %s, not %q", strings.Join(slices.Sorted(maps.Keys(methods)), ", "), name)
+				fail("algorithms", "want some of %s, not %q", strings.Join(Algorithms(), ", "), name)
 			}
 		}
 		if d := s.RefreshInterval; d != 0 && (d < time.Second || d > 24*time.Hour) {
@@ -127,7 +146,7 @@ func Check(list []Settings) (mistakes []Mistake) {
 		}
 		in := s.Introspection
 		switch {
-		case in.URL == "" && in.ClientID == "" && in.ClientSecret == "" && in.Prefix == "":
+		case in.URL == "" && in.ClientID == "" && in.ClientSecret == "" && in.Prefix == "" && !in.AssumeAccessToken:
 		case !secureURL(in.URL):
 			fail("introspection.url", wantURL)
 		case in.ClientID == "":

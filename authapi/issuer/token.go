@@ -57,9 +57,10 @@ func (t *Token) Header(name string) string {
 }
 
 // token checks claims that are known to come from the issuer. The result shares no memory with them, because tokens can be long.
-func (e *entry) token(claims object, now time.Time) (*Token, error) {
+// typed means that the issuer has declared the token to be an access token.
+func (e *entry) token(claims object, typed bool, now time.Time) (*Token, error) {
 	t := &Token{Issuer: e.Issuer, entry: e}
-	if err := t.readPurpose(claims); err != nil {
+	if err := t.readPurpose(claims, typed); err != nil {
 		return nil, err
 	}
 	if err := t.readTimes(claims, now); err != nil {
@@ -78,30 +79,6 @@ func (e *entry) token(claims object, now time.Time) (*Token, error) {
 		t.headers = append(t.headers, web.HeaderPair{Name: name, Value: headerValue(claims.find(claim))})
 	}
 	return t, nil
-}
-
-// readPurpose checks that the token is a bearer access token for this API.
-func (t *Token) readPurpose(claims object) error {
-	expected, audience := t.entry.Audience, claims.get("aud")
-	for item := range audience.items {
-		if name, ok := item.text(); ok && slices.Contains(expected, name) {
-			t.Audience = expected[slices.Index(expected, name)]
-		}
-	}
-	switch {
-	case audience.absent():
-		return refuse("the token has no audience; expected one of %q", expected)
-	case t.Audience == "":
-		return refuse("the token's audience is %.200s; expected one of %q", audience, expected)
-	case !claims.get("cnf").absent():
-		return refuse("the token is bound to a key of its client (cnf); only bearer tokens are accepted")
-	}
-	for _, name := range [...]string{"typ", "token_use", "token_type"} {
-		if kind := claims.get(name); kind.among("id", "id_token", "refresh", "refresh_token", "offline", "logout") {
-			return refuse("the token is not an access token: its %s is %s", name, kind)
-		}
-	}
-	return nil
 }
 
 func (t *Token) readTimes(claims object, now time.Time) error {
@@ -132,19 +109,23 @@ func expired(at int64) *Refusal {
 
 func (t *Token) readNames(claims object) error {
 	names := &t.entry.Claims
-	user := claims.find(names.User)
+	userClaim := names.User
+	if names.isMachine(claims) {
+		userClaim = names.Machine
+	}
+	user := claims.find(userClaim)
 	subject, ok := user.scalar()
 	organization := onlyName(claims.find(names.Organization))
 	switch {
 	case user.absent():
-		return refuse("the token has no %s claim, which names the user", names.User)
+		return refuse("the token has no %s claim, which names the user (claims.user), and does not name a machine (claims.machine)", names.User)
 	case !ok || !PlainName(subject) || user == "true" || user == "false":
-		return refuse("the token's %s claim must be a text of 1 to %d bytes without control characters or space around it", names.User, MaxName)
+		return refuse("the token's %s claim must be a text of 1 to %d bytes without control characters or space around it", userClaim, MaxName)
 	case organization != "" && !PlainName(organization):
 		return refuse("the token's %s claim must have at most %d bytes, without control characters or space around it", names.Organization, MaxName)
 	// Applications that ignore the issuer's header would take such a token for one of this cluster's accounts.
 	case len(subject) == ownIDLen && ownID(strings.ToLower(subject)):
-		return refuse("the token's %s claim has the form of this server's own ids", names.User)
+		return refuse("the token's %s claim has the form of this server's own ids", userClaim)
 	case len(organization) == ownIDLen && ownID(strings.ToLower(organization)):
 		return refuse("the token's %s claim has the form of this server's own ids", names.Organization)
 	}
@@ -153,6 +134,12 @@ func (t *Token) readNames(claims object) error {
 		t.ID = strings.Clone(id)
 	}
 	return nil
+}
+
+// isMachine reports whether the claims name a machine and no person. Otherwise all users of one client would become one user.
+func (c *Claims) isMachine(claims object) bool {
+	machine, subject := claims.find(c.Machine), claims.get("sub")
+	return !machine.absent() && claims.find(c.User).absent() && claims.get("username").absent() && (subject.absent() || subject == machine)
 }
 
 // onlyName returns a text, or the only name in a list or an object, as Keycloak writes organizations. Several names yield "".
@@ -201,18 +188,23 @@ func printable(text string) bool {
 
 // readScopes splits a text at its spaces. An element of a list is never split: the group "not admin" must not grant "admin".
 func (t *Token) readScopes(claims object) {
-	scopes := make([]string, 0, 32)
+	scopes, seen := make([]string, 0, 32), map[string]bool{}
+	add := func(scope string) {
+		if web.ScopeToken(scope) && !seen[scope] {
+			scopes, seen[scope] = append(scopes, scope), true
+		}
+	}
 	for _, name := range t.entry.Claims.Scopes {
 		claim := claims.find(name)
 		if text, ok := claim.text(); ok {
 			for scope := range strings.SplitSeq(text, " ") {
-				scopes = withScope(scopes, scope)
+				add(scope)
 			}
 			continue
 		}
 		for item := range claim.items {
 			scope, _ := item.text()
-			scopes = withScope(scopes, scope)
+			add(scope)
 		}
 	}
 	if len(scopes) == 0 {
@@ -222,13 +214,6 @@ func (t *Token) readScopes(claims object) {
 		t.ScopeText = strings.Clone(t.ScopeText)
 	}
 	t.Scopes = strings.Split(t.ScopeText, " ")
-}
-
-func withScope(scopes []string, scope string) []string {
-	if !web.ScopeToken(scope) || slices.Contains(scopes, scope) {
-		return scopes
-	}
-	return append(scopes, scope)
 }
 
 // headerValue joins the elements of a list with commas. It leaves out what a header cannot carry, and elements that would be read as two.

@@ -35,12 +35,9 @@ func (c *Config) apiIssuers() (list []issuer.Settings, err error) {
 func (v *validator) issuers(own []issuers.Entry) {
 	var list []issuer.Settings
 	for i, e := range v.c.Auth.Issuers {
-		key, in := issuerKey(i), e.Introspection
-		paired := slices.ContainsFunc(own, func(o issuers.Entry) bool {
-			return o.Introspection.URL == in.URL && o.Introspection.ClientSecretFile == in.ClientSecretFile
-		})
-		if in.ClientSecretFile != "" && !paired {
-			v.fail(key+".introspection.client_secret_file", "does not change live: each node's configuration needs an issuer with this url and this file, by its absolute path")
+		key := issuerKey(i)
+		if field := e.UnpairedFile(own); field != "" {
+			v.fail(key+"."+field, "does not change live: each node's configuration needs an issuer with this url and this file, by its absolute path")
 		} else if _, field, err := e.Load(); err != nil {
 			v.fail(key+"."+field, "%v", err)
 		}
@@ -66,4 +63,15 @@ func (c *Config) issuerValues() (list []liveValue) {
 		}
 	}
 	return list
+}
+
+// issuersLevel returns the cluster's level from which every member can read auth.issuers.
+func (c *Config) issuersLevel() (level uint64) {
+	for i := range c.Auth.Issuers {
+		level = max(level, c.Auth.Issuers[i].Level(func(key string) bool {
+			_, written := c.origins.Exactly(issuerKey(i) + "." + key)
+			return written
+		}))
+	}
+	return level
 }

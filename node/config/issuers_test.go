@@ -16,6 +16,11 @@ func TestIssuers_Mistakes(t *testing.T) {
 	const entry = head + "issuer = 'https://a.example/'\naudience = 'api'\n"
 	base, file := Default(), write(t, "a secret of a client\n")
 	base.Auth.Issuers = []issuers.Entry{{Introspection: issuers.Introspection{URL: "https://a.example/i", ClientSecretFile: file}}}
+	token := write(t, "token\n")
+	base.Auth.Issuers[0].JWKSURL, base.Auth.Issuers[0].JWKSTokenFile = "https://a.example/k", token
+	guarded := func(url, file string) string {
+		return entry + fmt.Sprintf("jwks_url = %q\njwks_token_file = %q", url, file)
+	}
 	opaque := func(url, file string) string {
 		return fmt.Sprintf("introspection = { url = %q, client_id = 'c', client_secret_file = %q }\n", url, file)
 	}
@@ -34,6 +39,15 @@ func TestIssuers_Mistakes(t *testing.T) {
 		entry + "refresh_interval = '1ms'":   "refresh_interval: want 1s",
 		entry + "ca_file = '" + file + "'":   "ca_file",
 		entry + "headers = { Host = 'a' }":   "begins with X-",
+
+		entry + "require = { a = [] }":        "require: want a claim's name with at least one value",
+		entry + "require = { a = '' }":        "no empty one",
+		entry + "require = { a.b = 'c' }":     "put a name with dots in quotes",
+		entry + "require = { a = 1.5 }":       "want a text",
+		guarded("https://a.example/k", token): "",
+		guarded("https://b.example/k", token): "jwks_token_file: does not change live",
+		guarded("https://a.example/k", file):  "jwks_token_file: does not change live",
+		guarded("", token):                    "needs jwks_url",
 
 		entry + "claims.headers = { x-auth-user = 'a' }":              "in use already",
 		entry + opaque("https://a.example/i", ""):                     "client_secret_file: is missing",
@@ -54,6 +68,7 @@ func TestIssuers_ExamplesOfThePage(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := strings.ReplaceAll(string(page), "/etc/sluice/introspection.secret", write(t, "a secret of a client\n"))
+	text = strings.ReplaceAll(text, "/var/run/secrets/kubernetes.io/serviceaccount/token", write(t, "token\n"))
 	for _, block := range regexp.MustCompile("(?s)```toml\n(.*?)```").FindAllStringSubmatch(text, -1) {
 		cfg, mistakes, err := readConfig(write(t, block[1]), nil)
 		if err != nil || len(mistakes) > 0 {
@@ -101,6 +116,43 @@ func TestIssuers_RemoveTheLastOneLive(t *testing.T) {
 		}
 		if list, err := live.Config.apiIssuers(); err != nil || len(list) != want {
 			t.Errorf("%q: %d issuers, %v; want %d", text, len(list), err, want)
+		}
+	}
+}
+
+func TestIssuers_NewSettingsNeedLevel5AndAreShown(t *testing.T) {
+	t.Parallel()
+	const entry = "[[auth.issuers]]\nissuer = 'https://a.example/'\naudience = 'api'\n"
+	before, err := Default().WithSettings("before", entry+"algorithms = ['EdDSA']\nclaims.user = 'sub'")
+	if err != nil || before.Level() != 1 {
+		t.Fatalf("level %d, %v; want 1", before.Level(), err)
+	}
+	for more, shown := range map[string]string{
+		"require = { 'a.b' = ['c*', 7], d = false }": `require.a.b = ["c*", "7"]`,
+		"[auth.issuers.require]\nd = false":          `require.d = ["false"]`,
+		"claims = { audience = 'azp' }":              `claims.audience = "azp"`,
+		"claims.machine = 'client_id'":               `claims.machine = "client_id"`,
+		"algorithms = ['Ed25519']":                   `["Ed25519"]`,
+		"require = {}":                               "",
+		"jwks_token_file = ''":                       "",
+		"introspection.assume_access_token = false":  "",
+	} {
+		live, err := Default().WithSettings("settings", entry+more)
+		if err != nil || live.Level() != 5 {
+			t.Fatalf("%s: level %d, %v; want 5", more, live.Level(), err)
+		}
+		var changes strings.Builder
+		for _, change := range before.Config.LiveChanges(&live.Config) {
+			changes.WriteString(change.Text())
+		}
+		if !strings.Contains(changes.String(), shown) {
+			t.Errorf("%s: the changes are %s, want %s", more, &changes, shown)
+		}
+		// With such an entry in the node's own file, only the text counts.
+		for text, want := range map[string]uint64{"": 1, entry: 1, entry + more: 5} {
+			if next, err := live.Config.WithSettings("next", text); err != nil || next.Level() != want {
+				t.Errorf("%q over %s: level %d, %v; want %d", text, more, next.Level(), err, want)
+			}
 		}
 	}
 }

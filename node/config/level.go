@@ -15,7 +15,7 @@ func (s *LiveSettings) Level() uint64 {
 			section.reset(&c, &defaults)
 		}
 	}
-	return c.LimitsLevel()
+	return max(c.LimitsLevel(), c.issuersLevel())
 }
 
 // LimitsLevel returns the cluster's level from which every member can count the configured limits.

@@ -36,6 +36,7 @@ func (c *Config) SecretFileNotes() []string {
 	}
 	for i, e := range c.Auth.Issuers {
 		files[issuerKey(i)+".introspection.client_secret_file"] = e.Introspection.ClientSecretFile
+		files[issuerKey(i)+".jwks_token_file"] = e.JWKSTokenFile
 	}
 	for key, value := range values {
 		if p, ok := c.origins.At(key); ok && value != "" && !p.Environment {

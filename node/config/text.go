@@ -77,6 +77,7 @@ func (c *Config) eachPath(fn func(key string, path *string)) {
 	}
 	for i := range c.Auth.Issuers {
 		fn(issuerKey(i)+".ca_file", &c.Auth.Issuers[i].CAFile)
+		fn(issuerKey(i)+".jwks_token_file", &c.Auth.Issuers[i].JWKSTokenFile)
 		fn(issuerKey(i)+".introspection.client_secret_file", &c.Auth.Issuers[i].Introspection.ClientSecretFile)
 	}
 	for i := range c.Admin.Tokens {

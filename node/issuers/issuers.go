@@ -28,20 +28,24 @@ import (
 
 // Entry is one [[auth.issuers]] entry. Empty fields have the defaults of [issuer.Settings].
 type Entry struct {
-	Issuer          string            `toml:"issuer"`
-	Audience        tomlfile.Texts    `toml:"audience"`
-	JWKSURL         string            `toml:"jwks_url"`
-	Algorithms      []string          `toml:"algorithms"`
-	CAFile          string            `toml:"ca_file"`
-	RefreshInterval tomlfile.Duration `toml:"refresh_interval"`
-	Headers         map[string]string `toml:"headers"`
-	Claims          Claims            `toml:"claims"`
-	Introspection   Introspection     `toml:"introspection"`
+	Issuer          string                      `toml:"issuer"`
+	Audience        tomlfile.Texts              `toml:"audience"`
+	JWKSURL         string                      `toml:"jwks_url"`
+	JWKSTokenFile   string                      `toml:"jwks_token_file"`
+	Algorithms      []string                    `toml:"algorithms"`
+	CAFile          string                      `toml:"ca_file"`
+	RefreshInterval tomlfile.Duration           `toml:"refresh_interval"`
+	Headers         map[string]string           `toml:"headers"`
+	Require         map[string]tomlfile.Scalars `toml:"require"`
+	Claims          Claims                      `toml:"claims"`
+	Introspection   Introspection               `toml:"introspection"`
 }
 
 // Claims names the claims that are read.
 type Claims struct {
 	User         string         `toml:"user"`
+	Machine      string         `toml:"machine"`
+	Audience     string         `toml:"audience"`
 	Organization string         `toml:"organization"`
 	Scopes       tomlfile.Texts `toml:"scopes"`
 	Plan         string         `toml:"plan"`
@@ -51,11 +55,12 @@ type Claims struct {
 
 // Introspection says where an issuer's opaque tokens are checked. The secret is always in a file, because live settings are not secret.
 type Introspection struct {
-	URL              string            `toml:"url"`
-	ClientID         string            `toml:"client_id"`
-	ClientSecretFile string            `toml:"client_secret_file"`
-	Prefix           string            `toml:"prefix"`
-	CacheTime        tomlfile.Duration `toml:"cache_time"`
+	URL               string            `toml:"url"`
+	ClientID          string            `toml:"client_id"`
+	ClientSecretFile  string            `toml:"client_secret_file"`
+	Prefix            string            `toml:"prefix"`
+	CacheTime         tomlfile.Duration `toml:"cache_time"`
+	AssumeAccessToken bool              `toml:"assume_access_token"`
 }
 
 // Fill gives empty settings their defaults.
@@ -76,10 +81,20 @@ func (e *Entry) Settings() issuer.Settings {
 	in, headers := e.Introspection, map[string]string{}
 	maps.Copy(headers, e.Headers)
 	maps.Copy(headers, e.Claims.Headers)
+	require := map[string][]string{}
+	for name, values := range e.Require {
+		require[name] = values
+	}
 	return issuer.Settings{
-		Issuer: e.Issuer, Audience: e.Audience, JWKSURL: e.JWKSURL, Algorithms: e.Algorithms, RefreshInterval: e.RefreshInterval.D(), Headers: headers,
-		Claims:        issuer.Claims{User: e.Claims.User, Organization: e.Claims.Organization, Scopes: e.Claims.Scopes, Plan: e.Claims.Plan},
-		Introspection: issuer.Introspection{URL: in.URL, ClientID: in.ClientID, Prefix: in.Prefix, CacheTime: in.CacheTime.D()},
+		Issuer: e.Issuer, Audience: e.Audience, JWKSURL: e.JWKSURL, JWKSTokenFile: e.JWKSTokenFile, Algorithms: e.Algorithms,
+		RefreshInterval: e.RefreshInterval.D(), Headers: headers, Require: require,
+		Claims: issuer.Claims{
+			User: e.Claims.User, Machine: e.Claims.Machine, Audience: e.Claims.Audience,
+			Organization: e.Claims.Organization, Scopes: e.Claims.Scopes, Plan: e.Claims.Plan,
+		},
+		Introspection: issuer.Introspection{
+			URL: in.URL, ClientID: in.ClientID, Prefix: in.Prefix, CacheTime: in.CacheTime.D(), AssumeAccessToken: in.AssumeAccessToken,
+		},
 	}
 }
 
@@ -88,6 +103,11 @@ func (e *Entry) Load() (s issuer.Settings, field string, err error) {
 	if s = e.Settings(); e.CAFile != "" {
 		if s.CA, err = secret.LoadPool(e.CAFile); err != nil {
 			return s, "ca_file", err
+		}
+	}
+	if e.JWKSTokenFile != "" {
+		if _, err = issuer.ReadToken(e.JWKSTokenFile); err != nil {
+			return s, "jwks_token_file", err
 		}
 	}
 	s.Introspection.ClientSecret, err = e.Introspection.secret()
@@ -117,13 +137,20 @@ func (e *Entry) Values() map[string]string {
 	in := e.Introspection
 	values := map[string]string{"audience": wordsText(e.Audience), "algorithms": wordsText(e.Algorithms), "claims.scopes": wordsText(e.Claims.Scopes)}
 	texts := map[string]string{
-		"jwks_url": e.JWKSURL, "ca_file": e.CAFile, "refresh_interval": e.RefreshInterval.String(),
+		"jwks_url": e.JWKSURL, "jwks_token_file": e.JWKSTokenFile, "ca_file": e.CAFile, "refresh_interval": e.RefreshInterval.String(),
 		"claims.user": e.Claims.User, "claims.organization": e.Claims.Organization, "claims.plan": e.Claims.Plan,
+		"claims.machine": e.Claims.Machine, "claims.audience": e.Claims.Audience,
 		"introspection.url": in.URL, "introspection.client_id": in.ClientID, "introspection.client_secret_file": in.ClientSecretFile,
 		"introspection.prefix": in.Prefix,
 	}
 	if in.URL != "" {
 		texts["introspection.cache_time"] = in.CacheTime.String()
+	}
+	if in.AssumeAccessToken {
+		values["introspection.assume_access_token"] = "true"
+	}
+	for name, required := range e.Require {
+		values["require."+name] = wordsText(required)
 	}
 	for name, claim := range e.Settings().Headers {
 		texts["headers."+name] = claim
@@ -160,4 +187,29 @@ func (e *Entry) CheckHeaders(key string, h authapi.IdentityHeaders, fail func(ke
 	}
 	check(key+".headers", e.Headers)
 	check(key+".claims.headers", e.Claims.Headers)
+}
+
+// UnpairedFile names a setting whose secret file no entry of own sends to the same URL. It returns "" if there is none.
+func (e *Entry) UnpairedFile(own []Entry) string {
+	sameKeys := func(o Entry) bool { return o.JWKSURL == e.JWKSURL && o.JWKSTokenFile == e.JWKSTokenFile }
+	sameClient := func(o Entry) bool {
+		return o.Introspection.URL == e.Introspection.URL && o.Introspection.ClientSecretFile == e.Introspection.ClientSecretFile
+	}
+	switch {
+	case e.JWKSTokenFile != "" && !slices.ContainsFunc(own, sameKeys):
+		return "jwks_token_file"
+	case e.Introspection.ClientSecretFile != "" && !slices.ContainsFunc(own, sameClient):
+		return "introspection.client_secret_file"
+	}
+	return ""
+}
+
+// Level returns the cluster's level from which every member can read the entry. written reports whether the entry has a key, such as
+// "claims.user". An older node refuses a key that it does not know, even with an empty value.
+func (e *Entry) Level(written func(key string) bool) uint64 {
+	newer := []string{"require", "jwks_token_file", "claims.audience", "claims.machine", "introspection.assume_access_token"}
+	if slices.ContainsFunc(newer, written) || slices.Contains(e.Algorithms, "Ed25519") {
+		return 5
+	}
+	return 1
 }

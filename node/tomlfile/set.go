@@ -72,6 +72,12 @@ func (s *Setter) set(v reflect.Value, key string, value any) {
 		if text, ok := value.(string); ok {
 			value = []any{text}
 		}
+	case reflect.TypeFor[Scalars]():
+		if _, nested := value.(map[string]any); nested {
+			s.Fail(key, "want a value or a list, not a table: put a name with dots in quotes")
+			return
+		}
+		value = scalarTexts(value)
 	case secretType:
 		text, ok := value.(string)
 		if !ok {
@@ -139,6 +145,22 @@ func (s *Setter) set(v reflect.Value, key string, value any) {
 	default:
 		panic("config: no rule for " + v.Type().String()) // a new kind of field, which every test would meet
 	}
+}
+
+// scalarTexts returns a value or a list as a list, in which whole numbers and truth values are texts.
+func scalarTexts(value any) []any {
+	list, ok := value.([]any)
+	if !ok {
+		list = []any{value}
+	}
+	list = slices.Clone(list)
+	for i, element := range list {
+		switch element.(type) {
+		case bool, int64:
+			list[i] = fmt.Sprint(element)
+		}
+	}
+	return list
 }
 
 // inQuotes is a hint for a number or a truth value that is written as a text.

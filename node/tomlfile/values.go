@@ -13,6 +13,9 @@ import (
 // Texts is a list of texts. A single text may be written without brackets.
 type Texts []string
 
+// Scalars is Texts that also takes whole numbers and truth values, as texts.
+type Scalars []string
+
 // Duration is a time.Duration written as "1s" or "15m".
 type Duration time.Duration
 
