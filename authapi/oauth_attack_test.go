@@ -450,6 +450,12 @@ func TestOAuth_KeysRotate(t *testing.T) {
 	if n := x.idp.Requests("/keys"); n != 2 {
 		t.Errorf("the keys were fetched %d times, want 2", n)
 	}
+	x.idp.Fail(idp.Faults{})
+	x.clock.Advance(5 * time.Minute)
+	x.want(x.signIn(b, "google", ""), 200, "")
+	if n := x.idp.Requests("/keys"); n != 3 {
+		t.Errorf("the keys were fetched %d times, want 3: a withdrawn key would stay valid", n)
+	}
 }
 
 // TestOAuth_DiscoveryComesLater shows that no redirect waits for a provider that cannot be reached.

@@ -51,18 +51,6 @@ func (b *flexBool) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// watchedKeys remembers why a signature could not be checked: the verifier's own error is text only.
-type watchedKeys struct {
-	oidc.KeySet
-	err error
-}
-
-func (w *watchedKeys) VerifySignature(ctx context.Context, token string) ([]byte, error) {
-	payload, err := w.KeySet.VerifySignature(ctx, token)
-	w.err = err
-	return payload, err
-}
-
 func errIssuer() *web.Problem {
 	return web.NewProblem(http.StatusBadRequest, "issuer_mismatch", "the answer comes from a different issuer")
 }
@@ -78,7 +66,7 @@ func (p *provider) oidcPerson(ctx context.Context, e *endpoints, token *oauth2.T
 	if raw == "" || len(raw) > maxIDToken {
 		return nil, failedAt("id_token_missing", nil)
 	}
-	keys := &watchedKeys{KeySet: e.keys}
+	keys := &signatureCheck{source: e.keys}
 	verifier := oidc.NewVerifier(p.Issuer, keys, &oidc.Config{
 		ClientID: p.ClientID, SupportedSigningAlgs: e.algorithms, Now: p.clock,
 		SkipIssuerCheck: true, // checked below, to give a specific error
@@ -101,7 +89,7 @@ func (p *provider) oidcPerson(ctx context.Context, e *endpoints, token *oauth2.T
 		return nil, failedAt("id_token", errors.New("the subject is empty or too long"))
 	case id.IssuedAt.After(p.clock().Add(maxClaimAhead)):
 		return nil, failedAt("id_token", errors.New("the token is from the future"))
-	case id.AccessTokenHash != "" && id.VerifyAccessToken(token.AccessToken) != nil:
+	case id.AccessTokenHash != "" && id.AccessTokenHash != accessTokenHash(keys.algorithm, token.AccessToken):
 		return nil, failedAt("id_token", errors.New("the access token is another one's"))
 	}
 	who := &person{subject: id.Subject, name: claims.PreferredUsername, email: claims.Email, verified: claims.verified(), trusted: p.TrustEmail}

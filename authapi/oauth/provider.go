@@ -1,7 +1,6 @@
 package oauth
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -14,7 +13,6 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -22,14 +20,13 @@ import (
 	"golang.org/x/oauth2"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/issuer"
 	"sluice/authapi/web"
 )
 
 const (
 	// maxProviderBody bounds what a provider may answer, in bytes.
 	maxProviderBody = 1 << 20
-	// keysEvery is how often a provider's key set is fetched at most, whatever its tokens name.
-	keysEvery = 10 * time.Second
 	// Discovery repeats every discoverEvery. After failures the pause doubles from discoverFirst to discoverMost.
 	discoverEvery = time.Hour
 	discoverFirst = time.Second
@@ -52,15 +49,10 @@ type endpoints struct {
 	oauth2.Endpoint
 	userInfo   string
 	jwks       string
-	keys       oidc.KeySet
+	keys       *keySource
 	algorithms []string // of ID tokens
 	// sendsIssuer: every answer of the provider names its issuer (RFC 9207), so one that does not is not the provider's.
 	sendsIssuer bool
-}
-
-// signatures are the algorithms of ID tokens that are accepted: asymmetric, so that no secret of ours can make one.
-var signatures = []string{
-	oidc.RS256, oidc.RS384, oidc.RS512, oidc.ES256, oidc.ES384, oidc.ES512, oidc.PS256, oidc.PS384, oidc.PS512, oidc.EdDSA,
 }
 
 // newProviderTransport returns the transport for providers: TLS 1.2 or newer, with bounded waits and headers.
@@ -95,7 +87,7 @@ func (p *provider) open(transport http.RoundTripper, timeout time.Duration) {
 	}
 	e := &endpoints{
 		Endpoint: oauth2.Endpoint{AuthURL: p.AuthURL, TokenURL: p.TokenURL, AuthStyle: p.authStyle(nil)},
-		userInfo: p.UserInfoURL, jwks: p.JWKSURL, algorithms: signatures,
+		userInfo: p.UserInfoURL, jwks: p.JWKSURL, algorithms: issuer.Algorithms(),
 	}
 	if p.Issuer == googleIssuer {
 		e.algorithms = []string{oidc.RS256}
@@ -119,9 +111,8 @@ func (p *provider) authStyle(methods []string) oauth2.AuthStyle {
 	return oauth2.AuthStyleInHeader // the specification's default
 }
 
-func (p *provider) keySet(jwks string) oidc.KeySet {
-	source := &keySource{next: p.transport, clock: p.clock}
-	return oidc.NewRemoteKeySet(oidc.ClientContext(context.Background(), providerClient(source, p.timeout)), jwks)
+func (p *provider) keySet(jwks string) *keySource {
+	return &keySource{url: jwks, client: p.client, clock: p.clock, turn: make(chan struct{}, 1)}
 }
 
 // endpoints returns the provider's endpoints. Until discovery has succeeded, it returns a 503 without waiting.
@@ -177,8 +168,8 @@ func (p *provider) discoverOnce(ctx context.Context) error {
 		Endpoint: oauth2.Endpoint{AuthURL: endpoint.AuthURL, TokenURL: endpoint.TokenURL, AuthStyle: p.authStyle(more.AuthMethods)},
 		userInfo: document.UserInfoEndpoint(), jwks: more.Keys, sendsIssuer: more.SendsIssuer,
 	}
-	for _, a := range more.Algorithms {
-		if slices.Contains(signatures, a) {
+	for _, a := range issuer.Algorithms() { // all are asymmetric, so that no secret of ours can make an ID token
+		if issuer.HasAlgorithm(more.Algorithms, a) {
 			e.algorithms = append(e.algorithms, a)
 		}
 	}
@@ -217,12 +208,12 @@ func (p *provider) discoverOnce(ctx context.Context) error {
 }
 
 // checkEndpoint accepts https. It accepts http only for a loopback host, and only if the configured issuer uses http too.
-func checkEndpoint(endpoint, issuer string) error {
+func checkEndpoint(endpoint, issuerURL string) error {
 	u, err := url.Parse(endpoint)
 	if err != nil || u.Host == "" || u.User != nil || u.Fragment != "" {
 		return errors.New("is no URL of an endpoint")
 	}
-	own, err := url.Parse(issuer)
+	own, err := url.Parse(issuerURL)
 	if u.Scheme != "https" && (u.Scheme != "http" || err != nil || own.Scheme != "http" || !isLoopback(u.Hostname())) {
 		return errors.New("is not https")
 	}
@@ -413,41 +404,4 @@ func (b *boundedBody) Read(p []byte) (int, error) {
 		return 0, errLongAnswer
 	}
 	return n, err
-}
-
-// keySource caches a key set for keysEvery. The verifier fetches the set for every token with an unknown key, and each such
-// token must not cause a request to the provider.
-type keySource struct {
-	next  http.RoundTripper
-	clock cluster.Clock
-
-	mu   sync.Mutex
-	at   time.Time
-	last *http.Response // without its body
-	body []byte
-}
-
-func (k *keySource) RoundTrip(req *http.Request) (*http.Response, error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.last != nil && k.clock().Sub(k.at) < keysEvery {
-		return k.answer(), nil
-	}
-	res, err := k.next.RoundTrip(req)
-	if err != nil || res.StatusCode != http.StatusOK {
-		return res, err
-	}
-	defer res.Body.Close()
-	body, err := io.ReadAll(res.Body)
-	if err != nil {
-		return nil, fmt.Errorf("read key set: %w", err)
-	}
-	k.at, k.last, k.body = k.clock(), res, body
-	return k.answer(), nil
-}
-
-func (k *keySource) answer() *http.Response {
-	res := *k.last
-	res.Body = io.NopCloser(bytes.NewReader(k.body))
-	return &res
 }
