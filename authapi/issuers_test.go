@@ -149,13 +149,82 @@ func TestIssuers_WhatIsIntrospected(t *testing.T) {
 		t.Errorf("%d of this cluster's credentials were sent to the issuer", n)
 	}
 	e.want(e.verifyBearer(known), 200, "")
-	for n := range 30 {
+	for n := range 50 {
 		e.verifyBearer(fmt.Sprint("made-up-", n))
 	}
 	e.clock.Advance(time.Second)
 	e.want(e.verifyBearer(known), 200, "")
-	if n := i.Introspections.Load(); n != 2+7 {
-		t.Errorf("%d requests, want 2 for the known token and the 7 that the address had left", n)
+	if n := i.Introspections.Load(); n != 2+30 {
+		t.Errorf("%d requests, want 2 for the known token and the address's allowance of 30", n)
+	}
+	a := e.verifyBearer(i.Opaque(nil))
+	if e.want(a, 429, "rate_limit_exceeded"); a.header.Get("Retry-After") == "" || !strings.Contains(a.body, "issuer.invalid_tokens") {
+		t.Errorf("the refusal does not say why and for how long: %v %s", a.header, a.body)
+	}
+}
+
+func TestIssuers_ValidTokensNeedNoAnonymousLimit(t *testing.T) {
+	t.Parallel()
+	for _, limit := range []int64{0, 10} {
+		i := issuertest.Start(t, issuertest.Okta)
+		e := newEdge(t, func(c *authapi.Config) {
+			trustIssuer(c, i)
+			c.Limit.Anonymous, c.Limit.User = rule(limit), rule(1000)
+		})
+		for range limit {
+			e.want(e.do("GET", "/api/v1/auth/verify", ""), 200, "")
+		}
+		for range 50 {
+			e.want(e.verifyBearer(i.Opaque(nil)), 200, "")
+		}
+		e.want(e.verifyBearer(i.Token(nil)), 200, "")
+		rotated := i.Sign("RS256", i.Key, issuertest.M{"kid": "second"}, i.JSON(i.Claims(nil)))
+		for range 50 { // only one causes a fetch, so the others spend nothing
+			e.want(e.verifyBearer(rotated), 429, "")
+		}
+		i.Publish("second", i.Key, nil)
+		e.clock.Advance(5 * time.Second)
+		e.want(e.verifyBearer(rotated), 200, "")
+	}
+}
+
+func TestIssuers_ServicesHaveAnAllowanceToo(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Okta)
+	e := newEdge(t, func(c *authapi.Config) {
+		trustIssuer(c, i)
+		c.Auth.Introspectors, c.Limit.APIKey = []string{"org_1"}, rule(10000)
+	})
+	service := e.key(nil, "*")
+	for n := range 50 {
+		e.verifyKey(service, object{"credential": fmt.Sprint("made-up-", n), "ip": "192.0.2.1"})
+	}
+	if n := i.Introspections.Load(); n != 30 {
+		t.Errorf("%d requests to the issuer, want 30", n)
+	}
+	for _, tt := range []struct {
+		check object
+		code  string
+	}{{object{"ip": "192.0.2.1"}, "rate_limit_exceeded"}, {object{"ip": "192.0.2.2"}, "valid"}, {object{}, "valid"}} {
+		tt.check["credential"] = i.Opaque(nil)
+		if got := e.verifyKey(service, tt.check); got["code"] != tt.code {
+			t.Errorf("%v: got %v, want %s", tt.check, got, tt.code)
+		}
+	}
+	introspect := func(token string) answer {
+		return e.do("POST", "/oauth2/introspect", "token="+url.QueryEscape(token), "X-API-Key", service, "Content-Type", "application/x-www-form-urlencoded")
+	}
+	for n := range 600 {
+		e.want(introspect(fmt.Sprint("unknown-", n)), 200, "")
+	}
+	e.want(introspect(i.Opaque(nil)), 429, "rate_limit_exceeded")
+	e.want(e.verifyBearer(i.Opaque(nil)), 200, "")
+	before := i.Introspections.Load()
+	for n := range 40 {
+		e.do("POST", "/oauth2/revoke", fmt.Sprint("token=gone-", n), "X-API-Key", service, "Content-Type", "application/x-www-form-urlencoded")
+	}
+	if n := i.Introspections.Load() - before; n != 30 {
+		t.Errorf("revocations caused %d requests to the issuer, want 30", n)
 	}
 }
 
@@ -291,7 +360,7 @@ func TestIssuers_OwnCredentialsLackTheirScopes(t *testing.T) {
 			}
 		}
 		want(200, i.Token(issuertest.M{"scp": scope + " events:read"}))
-		want(status, own...)
+		want(status, append(own, i.Token(issuertest.M{"scp": "*"}))...)
 		for range 2 { // with the issuer, then without
 			if err := e.srv.SetLive(live); err != nil {
 				t.Fatal(err)

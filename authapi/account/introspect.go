@@ -101,7 +101,9 @@ func (s *Service) handleIntrospect(c *edge.Call) error {
 	}
 	var bad *web.Problem
 	switch {
-	case errors.Is(err, credential.ErrUnknown), errors.As(err, &bad), err == nil && (in == nil || owner != "" && in.Owner != owner),
+	case errors.As(err, &bad) && bad.Status == http.StatusTooManyRequests: // its issuer was not asked, so the token may be valid
+		return bad
+	case errors.Is(err, credential.ErrUnknown), bad != nil, err == nil && (in == nil || owner != "" && in.Owner != owner),
 		err == nil && c.Principal.IsTest() && in.Environment == credential.EnvLive:
 		c.WriteBody(http.StatusOK, inactive)
 		return nil
@@ -162,7 +164,7 @@ func (s *Service) introspectKey(c *edge.Call, hash [32]byte, org string) (*intro
 }
 
 func (s *Service) introspectAccess(c *edge.Call, token, org string) (*introspection, error) {
-	cred, err := s.credentials.Examine(c.Settings, []byte(token), c.Now)
+	cred, err := s.credentials.Examine(c.Settings, []byte(token), edge.Asker(c, netip.Addr{}), c.Now)
 	if err != nil {
 		return nil, err
 	}
@@ -228,7 +230,7 @@ func (s *Service) introspectUser(userID, own, org string) (*introspection, error
 // introspectForeign describes a valid token of another issuer, and returns nil for anything else. It names no organization, because
 // organization_id always means one of this cluster's.
 func (s *Service) introspectForeign(c *edge.Call, token string) (*introspection, error) {
-	cred, err := s.credentials.Examine(c.Settings, []byte(token), c.Now)
+	cred, err := s.credentials.Examine(c.Settings, []byte(token), edge.Asker(c, netip.Addr{}), c.Now)
 	if err != nil || cred.Principal.Foreign == nil {
 		return nil, err
 	}

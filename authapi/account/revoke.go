@@ -11,6 +11,7 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/issuer"
 	"sluice/authapi/organization"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -63,9 +64,12 @@ func errForeignType() *web.Problem {
 }
 
 // refuseForeign returns a 400 for a token of another issuer, unless the token is certainly invalid. It asks the issuer if
-// necessary, so that all nodes give the same answer. The caller's limit bounds these questions.
+// necessary, so that all nodes give the same answer.
 func (s *Service) refuseForeign(c *edge.Call, token string) error {
-	_, err := s.credentials.Issuers().Ask([]byte(token), hashOf(token), c.Now)
+	_, err := s.credentials.ForeignToken(c.Settings, []byte(token), hashOf(token), policy.Asker{Addr: c.Client.Addr}, c.Now)
+	if refused, ok := errors.AsType[*web.Problem](err); ok {
+		return refused
+	}
 	switch _, invalid := errors.AsType[*issuer.Refusal](err); {
 	case !invalid:
 		return web.NewProblem(http.StatusBadRequest, "unsupported_token_type", "the token comes from another issuer; only an operator can revoke it here")

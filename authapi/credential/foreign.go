@@ -16,9 +16,24 @@ import (
 // Issuers returns the other issuers whose tokens are accepted.
 func (s *Store) Issuers() *issuer.Registry { return s.issuers }
 
-// AskIssuer continues a Lookup that returned issuer.ErrMustAsk. It may wait for 1.5 s. Errors: a *web.Problem, or the store's.
-func (s *Store) AskIssuer(lv *policy.Set, raw []byte, hash [32]byte, now time.Time) (*Entry, error) {
+// ForeignToken is issuer.Registry.Ask within the asker's allowance, from which invalid tokens spend. If the allowance is used up,
+// the issuer is asked only about tokens that were valid before. Errors: those of Ask, or a 429 as a *web.Problem.
+func (s *Store) ForeignToken(lv *policy.Set, raw []byte, hash [32]byte, by policy.Asker, now time.Time) (*issuer.Token, error) {
+	if refused := lv.MayAskIssuer(s.limits, by); refused != nil {
+		if _, err := s.issuers.Verify(raw, hash, now); errors.Is(err, issuer.ErrMustAsk) && !errors.Is(err, issuer.ErrMustRenew) {
+			return nil, refused
+		}
+	}
 	t, err := s.issuers.Ask(raw, hash, now)
+	if refusal, invalid := errors.AsType[*issuer.Refusal](err); invalid && !refusal.Unasked {
+		lv.CountInvalidToken(s.limits, by)
+	}
+	return t, err
+}
+
+// AskIssuer continues a Lookup that returned issuer.ErrMustAsk. It may wait for 1.5 s. Errors: a *web.Problem, or the store's.
+func (s *Store) AskIssuer(lv *policy.Set, raw []byte, hash [32]byte, by policy.Asker, now time.Time) (*Entry, error) {
+	t, err := s.ForeignToken(lv, raw, hash, by, now)
 	epoch := s.state.Epoch()
 	cred, err := s.foreignEntry(lv, t, err, now)
 	if err != nil {
@@ -29,11 +44,11 @@ func (s *Store) AskIssuer(lv *policy.Set, raw []byte, hash [32]byte, now time.Ti
 }
 
 // Examine is Lookup for callers that may wait for an issuer.
-func (s *Store) Examine(lv *policy.Set, raw []byte, now time.Time) (*Entry, error) {
+func (s *Store) Examine(lv *policy.Set, raw []byte, by policy.Asker, now time.Time) (*Entry, error) {
 	hash := sha256.Sum256(raw)
 	cred, err := s.Lookup(lv, raw, hash, false, now)
 	if errors.Is(err, issuer.ErrMustAsk) {
-		return s.AskIssuer(lv, raw, hash, now)
+		return s.AskIssuer(lv, raw, hash, by, now)
 	}
 	return cred, err
 }

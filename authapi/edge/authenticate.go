@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"errors"
+	"net/http"
 	"net/netip"
 	"time"
 
@@ -128,7 +129,9 @@ func (a *authenticator) findCredential(c *Call) (*credential.Entry, error) {
 // refuse is the answer for a request whose credential findCredential did not accept.
 func (c *Call) refuse(err error) error {
 	var bad *web.Problem
-	if errors.As(err, &bad) {
+	if errors.As(err, &bad) && bad.Status == http.StatusTooManyRequests { // its issuer was not asked, so the token may be valid
+		c.peekAddress()
+	} else if bad != nil {
 		return c.reject(bad)
 	}
 	return err
@@ -172,9 +175,7 @@ func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential
 		cred, err = a.credentials.Lookup(c.Settings, raw, hash, c.inKeyPlace(), c.Now)
 	}
 	if errors.Is(err, issuer.ErrMustAsk) && !stale {
-		if cred, err = a.askIssuer(c, raw, hash, err); errors.Is(err, policy.ErrRefused) {
-			return nil, err
-		}
+		cred, err = a.askIssuer(c, raw, hash)
 	}
 	var bad *web.Problem
 	switch {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"sluice/authapi/credential"
+	"sluice/authapi/policy"
 	"sluice/authapi/route"
 	"sluice/authapi/web"
 )
@@ -47,7 +48,7 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 	}
 	e.cluster.CatchUpToRead()
 	lv := e.Live()
-	cred, err := e.credentials.Examine(lv, []byte(text), e.clock())
+	cred, err := e.credentials.Examine(lv, []byte(text), policy.Asker{}, e.clock())
 	var bad *web.Problem
 	switch {
 	case errors.Is(err, credential.ErrUnknown):

@@ -1,26 +1,30 @@
 package edge
 
 import (
-	"errors"
 	"net/http"
+	"net/netip"
 	"slices"
 
 	"sluice/authapi/credential"
-	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
 
-// askIssuer continues a look-up that ended with why, an issuer.ErrMustAsk. An exhausted address cannot cause requests to an issuer,
-// except for a token that was valid before.
-func (a *authenticator) askIssuer(c *Call, raw []byte, hash [32]byte, why error) (*credential.Entry, error) {
-	switch {
-	case c.ignoresForeign():
+// askIssuer continues a look-up that ended with issuer.ErrMustAsk.
+func (a *authenticator) askIssuer(c *Call, raw []byte, hash [32]byte) (*credential.Entry, error) {
+	if c.ignoresForeign() {
 		return nil, errForeignHere()
-	case !errors.Is(why, issuer.ErrMustRenew) && c.peekAddress():
-		return nil, policy.ErrRefused
 	}
-	return a.credentials.AskIssuer(c.Settings, raw, hash, c.Now)
+	return a.credentials.AskIssuer(c.Settings, raw, hash, policy.Asker{Addr: c.Client.Addr}, c.Now)
+}
+
+// Asker returns whose allowance a question to an issuer concerns, if a service asks about its client's token. client is zero if the
+// service does not name it.
+func Asker(c *Call, client netip.Addr) policy.Asker {
+	if client.IsValid() {
+		return policy.Asker{Addr: c.edge.gate.Untranslated(client)}
+	}
+	return policy.Asker{Addr: c.Client.Addr, Service: true}
 }
 
 // ignoresForeign reports whether a token of another issuer does not count as a credential of this request. The session cookie holds

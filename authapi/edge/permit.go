@@ -73,7 +73,7 @@ func (c *Call) meets(r *route.Rule) error {
 // token speaks for.
 func (c *Call) has(scope string) bool {
 	if t := c.Principal.Foreign; t != nil {
-		return state.ScopeAllows(t.Scopes, scope)
+		return c.Settings.ForeignAllows(t.Scopes, scope)
 	}
 	if c.Settings.ForeignScope(scope) { // anybody who registers has "*"
 		return false

@@ -194,7 +194,7 @@ func (s *Service) lookUp(c *edge.Call, q *check) {
 		}
 	}
 	if errors.Is(err, issuer.ErrMustAsk) && q.Trusted {
-		cred, err = store.AskIssuer(q.Settings, q.raw, q.hash, c.Now)
+		cred, err = store.AskIssuer(q.Settings, q.raw, q.hash, edge.Asker(c, q.Client), c.Now)
 	}
 	if q.Credential, q.Failure = cred, err; err == nil {
 		store.Remember(cred)

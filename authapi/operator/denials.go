@@ -12,6 +12,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/issuer"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -123,7 +124,7 @@ func (s *Service) holderOf(token string, now time.Time) (*credential.Principal, 
 		return nil, err
 	}
 	raw := []byte(token)
-	cred, err := s.credentials.Examine(s.settings.Live(), raw, now)
+	cred, err := s.credentials.Examine(s.settings.Live(), raw, policy.Asker{}, now)
 	var bad *web.Problem
 	switch {
 	case err == nil:

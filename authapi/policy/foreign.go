@@ -1,5 +1,7 @@
 package policy
 
+import "sluice/raftfsm/state"
+
 // ForeignPayer returns the buckets of a subject of another issuer. Its plan is the most generous of plans that is configured.
 // A subject without an organization counts as an organization by itself.
 //
@@ -19,6 +21,17 @@ func (lv *Set) ForeignPayer(limits Limits, issuer, subject, organization string,
 	p.group = lv.policies.users[plan]
 	p.name(limits, p.user)
 	return p
+}
+
+// ForeignAllows reports whether the scopes of another issuer's token give a scope. As for a key, "*" stands only for the scopes of the
+// configured resources: the issuer may not mean it as a wildcard at all.
+func (lv *Set) ForeignAllows(granted []string, need string) bool {
+	for i, scope := range granted {
+		if state.ScopeAllows(granted[i:i+1], need) && (scope != "*" || !lv.ForeignScope(need)) {
+			return true
+		}
+	}
+	return false
 }
 
 // Organization returns the name under which policies count the payer's organization. It contains no zero byte.

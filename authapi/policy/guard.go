@@ -24,13 +24,16 @@ var guardRules = []struct {
 
 const guardCharges = 3
 
-// guardNames returns the policies' names followed by the guard's, in the order of the counters.
+// quotaExceeded is the problem type of a 429.
+const quotaExceeded = "https://iana.org/assignments/http-problem-types#quota-exceeded"
+
+// guardNames returns the policies' names followed by the guard's and policyQuestions, in the order of the counters.
 func guardNames(policies []string) []string {
 	names := slices.Clone(policies)
 	for _, r := range guardRules {
 		names = append(names, r.policy)
 	}
-	return names
+	return append(names, policyQuestions)
 }
 
 // Attempt is one sign-in that the guard let through.
@@ -67,7 +70,7 @@ func (lv *Set) GuardSignIn(limits Limits, from netip.Addr, subject string) (*Att
 		return nil, state.ErrUnavailable
 	}
 	p := web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded", "too many attempts to sign in; retry_after says when to retry")
-	p.Type = "https://iana.org/assignments/http-problem-types#quota-exceeded"
+	p.Type = quotaExceeded
 	p.Violated = []string{"sign_in"}
 	p.RetryAfter = 1
 	for _, v := range verdicts {

@@ -47,7 +47,7 @@ func (c *Config) zeroNotes() (notes []string) {
 		}
 		note := p.title + " has a limit of 0 and refuses all that it counts"
 		if p.key == "limits.anonymous" {
-			note += ", also registrations and new tokens that another issuer has to be asked about; sign-ins go on by limits.sign_in"
+			note += ", also registrations; sign-ins go on by limits.sign_in"
 		}
 		notes = append(notes, note)
 	}

@@ -1,0 +1,65 @@
+package policy
+
+import (
+	"net/http"
+	"net/netip"
+
+	"sluice/authapi/web"
+	"sluice/limiter"
+)
+
+// policyQuestions counts the tokens that an issuer was asked about and that were invalid. No configured policy can have this name.
+const policyQuestions = "issuer.invalid_tokens"
+
+// The least allowances for invalid tokens. A service passes on the tokens of many clients, so its allowance is larger.
+var (
+	clientQuestions  = limiter.Rule{Limit: 30, Window: 60, Algorithm: limiter.SlidingWindow}
+	serviceQuestions = limiter.Rule{Limit: 600, Window: 60, Algorithm: limiter.SlidingWindow}
+)
+
+// Asker is who makes this node ask another issuer about a token. The zero value is an operator, who has no limit.
+type Asker struct {
+	Addr    netip.Addr
+	Service bool // Addr belongs to a service that does not say which of its clients sent the token
+}
+
+// questionCharge returns one unit of an asker's allowance. The allowance is at least as generous as the anonymous limit.
+func (lv *Set) questionCharge(limits Limits, by Asker) limiter.Charge {
+	rule, space := clientQuestions, policyQuestions
+	if by.Service {
+		rule, space = serviceQuestions, policyQuestions+".service"
+	}
+	if anonymous := lv.policies.anonymous.Rule; moreGenerous(anonymous, rule) {
+		rule = anonymous
+	}
+	var buf [16]byte
+	return limiter.Charge{Bucket: limits.Bucket(space, rule, web.AddressKey(by.Addr, &buf)), Rule: rule, Cost: 1}
+}
+
+// MayAskIssuer returns a 429 if the asker has used up its allowance for invalid tokens. It spends nothing, so any number of valid
+// tokens can arrive at once.
+func (lv *Set) MayAskIssuer(limits Limits, by Asker) error {
+	if !by.Addr.IsValid() {
+		return nil
+	}
+	charge := lv.questionCharge(limits, by)
+	v := limits.Peek(charge)
+	if v.Outcome != limiter.Refused {
+		return nil
+	}
+	lv.decisions.note(len(lv.policies.names)+guardCharges, &charge.Bucket, &v, v.Outcome)
+	p := web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded",
+		"this address has sent too many invalid tokens, so the issuer is not asked about new ones; retry_after says when to retry")
+	p.Type, p.Violated, p.RetryAfter = quotaExceeded, []string{policyQuestions}, max(v.RetryAfter, 1)
+	return p
+}
+
+// CountInvalidToken spends one unit of the asker's allowance, if one is left.
+func (lv *Set) CountInvalidToken(limits Limits, by Asker) {
+	if !by.Addr.IsValid() {
+		return
+	}
+	charges, verdicts := []limiter.Charge{lv.questionCharge(limits, by)}, make([]limiter.Verdict, 1)
+	outcome := limits.Take(charges, verdicts)
+	lv.decisions.note(len(lv.policies.names)+guardCharges, &charges[0].Bucket, &verdicts[0], outcome)
+}
