@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	codeLimited = "rate_limit_exceeded"
+	codeLimited  = "rate_limit_exceeded"
+	codeInternal = "internal_error"
 
 	// maxCredentialBytes keeps a call below Sluice's 64 KiB even if every byte is escaped. A node may reset the connection of a
 	// larger call, and a request must not be able to make the cluster look unavailable.
@@ -26,9 +27,10 @@ type AuthOptions struct {
 	Scope string
 	// Cost is what a request spends from the credential's limit. The default is 1.
 	Cost int64
-	// ClientIP returns the address for a key's allowed networks. The default is [RemoteIP]: set it behind a proxy.
+	// ClientIP returns the address for a key's allowed networks, and for counting invalid credentials. The default is
+	// [RemoteIP]: set it behind a proxy.
 	ClientIP func(*http.Request) netip.Addr
-	// FailOpen lets ANY credential pass, without a [Caller], on [ErrUnavailable]. Other errors are always answered with 503.
+	// FailOpen lets ANY credential pass, without a [Caller], on [ErrUnavailable]. No other error lets a request pass.
 	FailOpen bool
 	// OnError is told why a request got no verdict. The default logs with log/slog.
 	OnError func(*http.Request, error)
@@ -36,7 +38,7 @@ type AuthOptions struct {
 
 // LimitOptions configure [Client.Limit].
 type LimitOptions struct {
-	// FailOpen lets requests pass uncounted on [ErrUnavailable]. Other errors are always answered with 503.
+	// FailOpen lets requests pass uncounted on [ErrUnavailable]. No other error lets a request pass.
 	FailOpen bool
 	// OnError is told why a request got no verdict. The default logs with log/slog.
 	OnError func(*http.Request, error)
@@ -94,11 +96,17 @@ func (c *Client) Authenticate(o AuthOptions) func(http.Handler) http.Handler {
 	}
 }
 
-// Limit returns middleware that admits a request if its check is allowed. It answers other requests with 429 or 503.
+// Limit returns middleware that admits a request if its check is allowed. It answers other requests with 429 or 503. A request that costs
+// more than the limit gets a 429 without Retry-After. An invalid check is the application's mistake, and gets a 500.
 func (c *Client) Limit(check func(*http.Request) LimitCheck, o LimitOptions) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			a, err := c.Check(r.Context(), check(r))
+			asked := check(r)
+			a, err := c.Check(r.Context(), asked)
+			if costsTooMuch(asked, err) {
+				refuse(w, codeLimited, "the request costs more than the limit admits, so waiting does not help")
+				return
+			}
 			if err != nil {
 				if passUndecided(w, r, err, o.FailOpen, o.OnError) {
 					next.ServeHTTP(w, r)
@@ -113,6 +121,12 @@ func (c *Client) Limit(check func(*http.Request) LimitCheck, o LimitOptions) fun
 			next.ServeHTTP(w, r)
 		})
 	}
+}
+
+// costsTooMuch reports whether Sluice has rejected a check only because its cost can never pass.
+func costsTooMuch(check LimitCheck, err error) bool {
+	var p *Problem
+	return check.Cost != nil && *check.Cost > 0 && errors.As(err, &p) && len(p.Errors) == 1 && p.Errors[0].Field == "cost"
 }
 
 // readCredential returns the request's credential, or refuses the request.
@@ -135,7 +149,7 @@ func readCredential(w http.ResponseWriter, r *http.Request) (string, bool) {
 }
 
 // passUndecided reports whether a request without a verdict may pass, and otherwise refuses it. A refusal of the service's own
-// key never opens the door, because anybody can use up that key's limit.
+// key never opens the door, because clients can use up that key's limit.
 func passUndecided(w http.ResponseWriter, r *http.Request, err error, failOpen bool, onError func(*http.Request, error)) bool {
 	pass := failOpen && errors.Is(err, ErrUnavailable) && r.Context().Err() == nil // a client may have chosen the deadline
 	switch {
@@ -145,7 +159,12 @@ func passUndecided(w http.ResponseWriter, r *http.Request, err error, failOpen b
 	default:
 		slog.ErrorContext(r.Context(), "no verdict from Sluice", "error", err, "admitted", pass)
 	}
-	if !pass {
+	var p *Problem
+	switch {
+	case pass:
+	case errors.As(err, &p) && p.Code == "invalid_input": // a retry would send the same check
+		refuse(w, codeInternal, "the request cannot be checked")
+	default:
 		refuse(w, "cluster_unavailable", "the request cannot be checked now")
 	}
 	return pass
@@ -178,6 +197,8 @@ func refuse(w http.ResponseWriter, code, detail string) {
 		status = http.StatusForbidden
 	case codeLimited:
 		status = http.StatusTooManyRequests
+	case codeInternal:
+		status = http.StatusInternalServerError
 	case "cluster_unavailable", "overloaded", "issuer_unavailable":
 		status = http.StatusServiceUnavailable
 		h.Set("Retry-After", "1")

@@ -110,3 +110,38 @@ func TestMiddleware_WithoutVerdict(t *testing.T) {
 		}
 	}
 }
+
+func TestLimit_WaitingDoesNotHelp(t *testing.T) {
+	const limited, invalid = "429 rate_limit_exceeded", "500 internal_error"
+	units := func(n int64) *int64 { return &n }
+	for i, tc := range []struct {
+		check LimitCheck
+		want  string
+	}{
+		{LimitCheck{Limit: 20, Cost: units(25)}, limited},
+		{LimitCheck{Limit: 20, Cost: units(1 << 60)}, limited},
+		{LimitCheck{Limit: 20, Cost: units(6), Algorithm: "token_bucket", Burst: 5}, limited},
+		{LimitCheck{Limit: 0}, limited},
+		{LimitCheck{Limit: 20, Cost: units(-1)}, invalid},
+		{LimitCheck{Limit: -1, Cost: units(25)}, invalid},
+	} {
+		tc.check.Key, tc.check.WindowSeconds = t.Name(), 3600
+		told := make(chan error, 1)
+		options := LimitOptions{FailOpen: true, OnError: func(_ *http.Request, err error) { told <- err }}
+		got, h := get(serve(t, clientOf(dev.nodes...).Limit(func(*http.Request) LimitCheck { return tc.check }, options)(showCaller).ServeHTTP))
+		equal(t, fmt.Sprint("case ", i), list{got, h.Get("Retry-After"), len(told) > 0}, list{tc.want, "", tc.want == invalid})
+	}
+}
+
+func TestAuthenticate_RefusalsLeaveRoomForOthers(t *testing.T) {
+	perHour := func(n int64) *RateLimit { return &RateLimit{Limit: n, WindowSeconds: 3600} }
+	service := newKey(t, KeyCreation{Scopes: []string{"*"}, RateLimit: perHour(2)}).Key
+	small := newKey(t, KeyCreation{RateLimit: perHour(1)}).Key
+	url := serve(t, must(New(Config{Nodes: dev.nodes, Key: service, Timeout: patience})).Authenticate(AuthOptions{})(showCaller).ServeHTTP)
+	for i, step := range [][2]string{
+		{"junk", "401"}, {"junk", "401"}, {"junk", "401"}, {small, "200"}, {small, "429"}, {small, "429"}, {dev.key, "200"},
+	} {
+		got, _ := get(url, "X-API-Key", step[0])
+		equal(t, fmt.Sprint("request ", i), got[:3], step[1])
+	}
+}

@@ -35,7 +35,7 @@ var ErrUnavailable = errors.New("sluice: no node can decide")
 type Config struct {
 	// Nodes are the URLs of public listeners, in the order in which they are tried, or the URL of a load balancer.
 	Nodes []string
-	// Key is the service's own API key. Each call spends one unit of its limit.
+	// Key is the service's own API key. Each call spends one unit of its limit, except a verification that is refused.
 	Key string
 	// Timeout bounds one attempt. A call makes at most one attempt per node, or two if there is only one URL.
 	// An attempt to create or rotate a key gets at least ten seconds.

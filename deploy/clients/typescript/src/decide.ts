@@ -3,13 +3,13 @@
 import { type IncomingHttpHeaders, STATUS_CODES } from "node:http";
 import { isIP } from "node:net";
 import type { Sluice } from "./client.js";
-import { UnavailableError } from "./errors.js";
+import { SluiceError, UnavailableError } from "./errors.js";
 import type { KeyStanding, KeyVerdict, LimitCheck } from "./types.gen.js";
 
 export interface FailureOptions {
   /**
    * Lets requests pass unchecked while no node can decide. With `authenticate`, ANY credential then passes, and `request.sluice`
-   * stays undefined. Other errors are always answered with 503.
+   * stays undefined. No other error lets a request pass.
    */
   failOpen?: boolean;
   /** Is told why a request got no verdict. The default is `console.error`. */
@@ -34,26 +34,46 @@ export interface Decision {
 // and a request must not be able to make the cluster look unavailable.
 const maxCredentialLength = 10_000;
 
+/** The highest limit and the highest cost that Sluice takes. */
+export const maxUnits = 1e12;
+
 const statuses: Record<string, number> = {
   invalid_request: 400,
   forbidden: 403,
   insufficient_scope: 403,
   network_not_allowed: 403,
   rate_limit_exceeded: 429,
+  internal_error: 500,
   cluster_unavailable: 503,
   issuer_unavailable: 503,
   overloaded: 503,
 };
+
+const invalidCheck = ["invalid_input", "invalid_json"];
 
 function refuse(code: string, detail: string | null, standing?: KeyStanding | null): Decision {
   const status = statuses[code] ?? 401;
   return { standing, refusal: { title: STATUS_CODES[status], status, code, detail } };
 }
 
-/** A refusal of the service's own key never opens the door, because anybody can use up that key's limit. */
+/** A refusal of the service's own key never opens the door, because clients can use up that key's limit. */
 export function withoutVerdict(error: unknown, { failOpen, onError = (e) => console.error(String(e)) }: FailureOptions): Decision {
   onError(error);
+  // A retry would send the same check.
+  if (error instanceof SluiceError && invalidCheck.includes(error.code)) return refuse("internal_error", "the request cannot be checked");
   return failOpen === true && error instanceof UnavailableError ? {} : refuse("cluster_unavailable", "the request cannot be checked now");
+}
+
+/** Metadata, headers and environment variables hold numbers as texts. Other values stay as they are. */
+export function asNumber<T>(value: T): T | number {
+  return typeof value === "string" && /^\s*(\d+|Infinity)\s*$/.test(value) ? Number(value) : value;
+}
+
+/** Behind a proxy, ip is the text of a header, and may have brackets, a zone or a port. */
+function addressOf(ip: string): string | undefined {
+  const bare = /^\[(.*)\](?::\d+)?$/.exec(ip) ?? /^([^:]*):\d+$/.exec(ip);
+  const [address] = (bare?.[1] ?? ip).split("%");
+  return isIP(address) ? address : undefined;
 }
 
 export async function byCredential(
@@ -66,9 +86,8 @@ export async function byCredential(
   if (!credential) return refuse("authentication_required", "send a credential in X-API-Key or Authorization: Bearer");
   if (token && token !== credential) return refuse("invalid_request", "X-API-Key and Authorization hold different credentials");
   if (credential.length > maxCredentialLength) return refuse("invalid_credential", "the credential is too long");
-  const [address] = ip.split("%"); // behind a proxy, ip is the text of a header
   try {
-    const verdict = await sluice.verify({ credential, scope: options.scope, cost: options.cost, ip: isIP(address) ? address : undefined });
+    const verdict = await sluice.verify({ credential, scope: options.scope, cost: options.cost, ip: addressOf(ip) });
     return verdict.valid ? { caller: verdict, standing: verdict.rate_limit } : refuse(verdict.code, verdict.detail, verdict.rate_limit);
   } catch (error) {
     return withoutVerdict(error, options);
@@ -76,11 +95,19 @@ export async function byCredential(
 }
 
 export async function byLimit(sluice: Sluice, check: LimitCheck, options: FailureOptions): Promise<Decision> {
+  const limit = asNumber(check.limit);
+  const cost = asNumber(check.cost) ?? 1;
+  const tooCostly = () => refuse("rate_limit_exceeded", "the request costs more than the limit admits, so waiting does not help");
+  // JSON turns Infinity and NaN into null, which would cost 1.
+  if (typeof cost === "number" && cost > maxUnits) return tooCostly();
+  if (Number.isNaN(cost)) throw new TypeError("sluice: the cost of a check is NaN");
   try {
-    const standing = await sluice.check(check);
+    const standing = await sluice.check({ ...check, limit, cost });
     return standing.allowed ? { standing } : refuse("rate_limit_exceeded", "the limit has no room for this request", standing);
   } catch (error) {
-    return withoutVerdict(error, options);
+    const wrong = error instanceof SluiceError ? error.problem.errors : undefined;
+    const onlyCost = wrong?.length === 1 && wrong[0].field === "cost";
+    return onlyCost && Number.isInteger(cost) && cost > 0 ? tooCostly() : withoutVerdict(error, options);
   }
 }
 

@@ -20,7 +20,10 @@ export function authenticate(sluice: Sluice, options: AuthOptions = {}): Request
   return middleware((request) => byCredential(sluice, request, options));
 }
 
-/** Admits a request if its check is allowed. Others get 429 or 503. */
+/**
+ * Admits a request if its check is allowed. Others get 429 or 503. A request that costs more than the limit gets a 429 without
+ * `Retry-After`. An invalid check is the application's mistake, and gets a 500.
+ */
 export function limit(
   sluice: Sluice,
   check: (request: Request) => LimitCheck | Promise<LimitCheck>,

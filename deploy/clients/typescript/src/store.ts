@@ -1,5 +1,5 @@
 import type { Sluice } from "./client.js";
-import { type FailureOptions, withoutVerdict } from "./decide.js";
+import { asNumber, type FailureOptions, maxUnits, withoutVerdict } from "./decide.js";
 import type { LimitCheck } from "./types.gen.js";
 
 export interface StoreOptions extends FailureOptions {
@@ -23,6 +23,11 @@ interface Hits {
 }
 
 const maxWindowSeconds = 31 * 24 * 3600;
+
+/** The answer if Sluice does not count: the limit is as good as infinite, or the store fails open. */
+function uncounted(totalHits: number, check: { window_seconds: number }): Hits {
+  return { totalHits, resetTime: new Date(Date.now() + check.window_seconds * 1000) };
+}
 
 /**
  * A store for express-rate-limit. Sluice decides, and the store reports a count that makes the limiter agree. So the limit holds
@@ -52,19 +57,23 @@ export class SluiceStore {
 
   async increment(key: string): Promise<Hits> {
     const check = this.#checkOf(key);
+    if (check.limit > maxUnits) return uncounted(1, check);
     try {
       const { allowed, limit, remaining, reset_at } = await this.#sluice.check(check);
       return { totalHits: allowed ? Math.max(limit - remaining, 1) : check.limit + 1, resetTime: new Date(reset_at) };
     } catch (error) {
       const { refusal } = withoutVerdict(error, this.#options);
-      if (!refusal) return { totalHits: 1, resetTime: new Date(Date.now() + check.window_seconds * 1000) };
+      if (!refusal) return uncounted(1, check);
       // Express answers with the status and headers of an error.
-      throw Object.assign(new Error(String(refusal.detail)), { status: refusal.status, headers: { "Retry-After": "1" } });
+      const headers = refusal.status === 503 ? { "Retry-After": "1" } : {};
+      throw Object.assign(new Error(String(refusal.detail)), { status: refusal.status, headers });
     }
   }
 
   async get(key: string): Promise<Hits> {
-    const { limit, remaining, reset_at } = await this.#sluice.check({ ...this.#checkOf(key), cost: 0 });
+    const check = this.#checkOf(key);
+    if (check.limit > maxUnits) return uncounted(0, check);
+    const { limit, remaining, reset_at } = await this.#sluice.check({ ...check, cost: 0 });
     return { totalHits: limit - remaining, resetTime: new Date(reset_at) };
   }
 
@@ -79,9 +88,10 @@ export class SluiceStore {
   // express-rate-limit only logs an error of init. So every request checks the options, and none is limited by another rule.
   #checkOf(key: string) {
     if (!this.#limiter) throw new TypeError("SluiceStore: pass the store to rateLimit() first");
-    const { limit, windowMs, skipFailedRequests, skipSuccessfulRequests } = this.#limiter;
+    const { windowMs, skipFailedRequests, skipSuccessfulRequests } = this.#limiter;
+    const limit = asNumber(this.#limiter.limit);
     const seconds = windowMs / 1000;
-    if (typeof limit !== "number" || !Number.isInteger(limit) || limit < 0) {
+    if (typeof limit !== "number" || !(Number.isInteger(limit) || limit === Infinity) || limit < 0) {
       throw new TypeError("SluiceStore: limit must be a whole number; if it depends on the request, use this package's middleware limit()");
     }
     if (!Number.isInteger(seconds) || seconds < 1 || seconds > maxWindowSeconds) {

@@ -81,6 +81,7 @@ interface Middleware<Guard> {
 function testFramework<Guard>(name: string, { authenticate, limit }: Middleware<Guard>, app: (t: TestContext, ...guards: Guard[]) => Promise<string>) {
   test(`${name}: authenticate`, async (t) => {
     const { key } = await newKey({ allowed_networks: ["127.0.0.1"] });
+    const { key: far } = await newKey({ allowed_networks: ["192.0.2.1", "2001:db8::1"] });
     const { key: small } = await newKey({ rate_limit: { limit: 3, window_seconds: 3600 } });
     const cases: [AuthOptions, Record<string, string>, string, string?][] = [
       [{ scope: "events:read" }, { "X-API-Key": key }, "200 by:api_key", "X-RateLimit-Reset"],
@@ -93,6 +94,11 @@ function testFramework<Guard>(name: string, { authenticate, limit }: Middleware<
       [{ scope: "events:write" }, { "X-API-Key": key }, "403 insufficient_scope", "WWW-Authenticate"],
       [{}, { "X-API-Key": key, "X-Forwarded-For": "192.0.2.1" }, "403 network_not_allowed"],
       [{}, { "X-API-Key": key, "X-Forwarded-For": "unknown" }, "403 network_not_allowed"],
+      [{}, { "X-API-Key": far, "X-Forwarded-For": "192.0.2.1:5000" }, "200 by:api_key"],
+      [{}, { "X-API-Key": far, "X-Forwarded-For": "[2001:db8::1]:5000" }, "200 by:api_key"],
+      [{}, { "X-API-Key": far, "X-Forwarded-For": "[2001:db8::1]" }, "200 by:api_key"],
+      [{}, { "X-API-Key": far, "X-Forwarded-For": "2001:db8::1" }, "200 by:api_key"],
+      [{}, { "X-API-Key": far, "X-Forwarded-For": "2001:db8::1:5000" }, "403 network_not_allowed"],
       [{ cost: 2 }, { "X-API-Key": small }, "200 by:api_key"],
       [{ cost: 2 }, { "X-API-Key": small }, "429 rate_limit_exceeded", "Retry-After"],
     ];
@@ -107,6 +113,36 @@ function testFramework<Guard>(name: string, { authenticate, limit }: Middleware<
     const check = newCheck(2);
     const url = await app(t, limit(sluice, () => check), authenticate(sluice));
     await expectTwoPass([url, url, url]);
+  });
+
+  test(`${name}: refusals leave room for others`, async (t) => {
+    const perHour = (limit: number) => ({ limit, window_seconds: 3600 });
+    const service = clientOf(dev.nodes, (await newKey({ scopes: ["*"], rate_limit: perHour(2) })).key);
+    const { key: small } = await newKey({ rate_limit: perHour(1) });
+    const url = await app(t, authenticate(service));
+    const statuses = [];
+    for (const key of ["junk", "junk", "junk", small, small, small, dev.key]) statuses.push((await get(url, { "X-API-Key": key })).status);
+    assert.deepEqual(statuses, [401, 401, 401, 200, 429, 429, 200]);
+  });
+
+  test(`${name}: no Retry-After if waiting does not help`, async (t) => {
+    for (const [fields, want] of [
+      [{ cost: 25 }, 429],
+      [{ cost: Infinity }, 429],
+      [{ cost: 6, algorithm: "token_bucket", burst: 5 }, 429],
+      [{ limit: 0 }, 429],
+      [{ limit: "20", cost: "25" }, 429],
+      [{ limit: "20", cost: "20" }, 200],
+      [{ cost: -1 }, 500],
+      [{ cost: 2.5 }, 500],
+      [{ cost: NaN }, 500],
+      [{ limit: "many" }, 500],
+      [{ limit: undefined }, 500],
+    ] as const) {
+      const check = { ...newCheck(20), ...fields } as LimitCheck;
+      const { status, headers } = await get(await app(t, limit(sluice, () => check, { failOpen: true, onError() {} })));
+      assert.deepEqual([status, headers.get("Retry-After")], [want, null], inspect(fields));
+    }
   });
 
   test(`${name}: without a verdict`, async (t) => {
@@ -140,6 +176,14 @@ test("store: of concurrent requests exactly the limit passes", async (t) => {
     const url = await expressApp(t, limiter({ limit, validate: { limit: false } }));
     const statuses = await Promise.all(Array.from({ length: 30 }, async () => (await fetch(url, { method: "HEAD" })).status));
     assert.deepEqual(statuses.sort(), Array(30).fill(429).fill(200, 0, limit));
+  }
+});
+
+test("store: the limit may be a text, or infinite", async (t) => {
+  const url = await expressApp(t, limiter({ limit: "2" as unknown as number }));
+  await expectTwoPass([url, url, url]);
+  for (const limit of [Infinity, Number.MAX_SAFE_INTEGER]) {
+    assert.equal((await get(await expressApp(t, limiter({ limit })))).status, 200);
   }
 });
 
