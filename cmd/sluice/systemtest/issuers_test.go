@@ -115,6 +115,7 @@ func (c *issuersCluster) command(stdin string, code int, says string, args ...st
 	}
 }
 
+// TestIssuers_Long uses fake issuers for what oidc-provider cannot show: the claims of other products, forged tokens and outages.
 func TestIssuers_Long(t *testing.T) {
 	t.Parallel()
 	auth0, keycloak := issuertest.Start(t, issuertest.Auth0), issuertest.Start(t, issuertest.Keycloak)
@@ -140,7 +141,7 @@ routes = [{ path = "/events", upstream = %q, rules = [{ methods = ["POST"], scop
 `, upstream.URL)
 	entries := map[*issuertest.Issuer]string{
 		auth0:    `claims = { organization = "org_id", plan = "https://example.com/plan" }`,
-		keycloak: `claims = { organization = "organization", plan = "realm_access.roles" }` + "\nrefresh_interval = '1s'",
+		keycloak: `claims = { organization = "organization", plan = "realm_access.roles" }`,
 		entra:    `claims = { user = "oid", organization = "tid", scopes = ["scp", "roles"], plan = "roles" }`,
 		okta: `claims = { organization = "org", scopes = "scp", plan = "plan" }` +
 			fmt.Sprintf("\nintrospection = { url = %q, client_id = %q, client_secret_file = %q }", in.URL, in.ClientID, in.ClientSecretFile),
@@ -168,13 +169,6 @@ routes = [{ path = "/events", upstream = %q, rules = [{ methods = ["POST"], scop
 		}
 	}
 
-	old, next := keycloak.Token(nil), issuertest.RSA(t, 2048)
-	c.await("the old key works", old, 200, keycloak)
-	keycloak.Publish("next", next, nil)
-	keycloak.Withdraw("first")
-	c.await("the new key works", keycloak.Sign("RS256", next, issuertest.M{"kid": "next"}, keycloak.JSON(keycloak.Claims(nil))), 200, keycloak)
-	c.await("the old key is gone", old, 401, nil)
-
 	c.command(long, 0, "token AT.", "token", "revoke", "-")
 	c.command("", 2, "--issuer", "token", "revoke", "--subject", "alice")
 	c.command("", 0, "until it is undone", "token", "revoke", "--issuer", entra.Name, "--subject", "alice")
@@ -191,7 +185,7 @@ routes = [{ path = "/events", upstream = %q, rules = [{ methods = ["POST"], scop
 	c.await("the subject is still revoked", entra.Token(nil), 401, nil)
 	c.command("", 0, "no longer revoked", "token", "revoke", "--issuer", entra.Name, "--subject", "alice", "--undo")
 	began := time.Now()
-	status, _ := c.ask(c.Members[0].Node, "/events", entra.Sign("RS256", next, issuertest.M{"kid": "next"}, entra.JSON(entra.Claims(nil))))
+	status, _ := c.ask(c.Members[0].Node, "/events", entra.Sign("RS256", okta.Key, issuertest.M{"kid": "next"}, entra.JSON(entra.Claims(nil))))
 	if took := time.Since(began); status != 401 || took > 8*time.Second {
 		t.Errorf("a new key of an issuer that hangs: %d after %v", status, took)
 	}

@@ -1,0 +1,224 @@
+package systemtest
+
+import (
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/oauth2"
+)
+
+// What testdata/oauth/provider.js knows.
+const (
+	oidcSecret   = "a+secret/of:the%client"
+	oidcRedirect = "https://app.example/back"
+)
+
+var oidcAlgorithms = []string{"RS256", "PS256", "ES256", "EdDSA", "Ed25519"}
+
+// oidcProvider is a running oidc-provider, and a cluster that trusts it.
+type oidcProvider struct {
+	t      *testing.T
+	issuer string
+	c      *cluster
+}
+
+func startOIDCProvider(t *testing.T, publicURL string) *oidcProvider {
+	t.Helper()
+	var said lockedBuffer
+	cmd := installOAuthPrograms(t)("provider.js", publicURL)
+	cmd.Stdout, cmd.Stderr = &said, &said
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if cmd.Wait(); t.Failed() { // the end of the test has killed it
+			t.Logf("the provider said:\n%s", said.String())
+		}
+	})
+	p, line := &oidcProvider{t: t}, regexp.MustCompile(`(?m)^issuer (\S+)\n`)
+	eventually(t, time.Minute, "the provider listens", func() error {
+		found := line.FindStringSubmatch(said.String())
+		if found == nil {
+			return fmt.Errorf("it said %q", said.String())
+		}
+		p.issuer = found[1]
+		return nil
+	})
+	return p
+}
+
+// post calls the provider as the client "web".
+func (p *oidcProvider) post(path string, form url.Values) response {
+	p.t.Helper()
+	return must(p.t, p.issuer, request{method: "POST", path: path, raw: form.Encode(), header: map[string]string{
+		"Content-Type":  "application/x-www-form-urlencoded",
+		"Authorization": "Basic " + base64.StdEncoding.EncodeToString([]byte("web:"+url.QueryEscape(oidcSecret))),
+	}}, 200)
+}
+
+// browse follows an authorization URL with a new browser. It returns the first redirect that leaves the provider.
+func (p *oidcProvider) browse(address string) *url.URL {
+	p.t.Helper()
+	jar, _ := cookiejar.New(nil) // never fails
+	browser := &http.Client{Jar: jar, Timeout: readyWithin, CheckRedirect: func(next *http.Request, _ []*http.Request) error {
+		if "http://"+next.URL.Host != p.issuer {
+			return http.ErrUseLastResponse
+		}
+		return nil
+	}}
+	res, err := browser.Get(address)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	defer res.Body.Close()
+	back, err := res.Location()
+	if err != nil || back.Query().Get("code") == "" {
+		p.t.Fatalf("the provider answered %s with %s and %v", address, res.Status, back)
+	}
+	return back
+}
+
+// tokens signs ada in at the client "web", and returns the token endpoint's answer. resource may be "".
+func (p *oidcProvider) tokens(resource string) response {
+	p.t.Helper()
+	verifier := oauth2.GenerateVerifier()
+	back := p.browse(p.issuer + "/auth?" + url.Values{
+		"client_id": {"web"}, "response_type": {"code"}, "redirect_uri": {oidcRedirect}, "scope": {"openid events:read"}, "resource": {resource},
+		"code_challenge": {oauth2.S256ChallengeFromVerifier(verifier)}, "code_challenge_method": {"S256"},
+	}.Encode())
+	return p.post("/token", url.Values{
+		"grant_type": {"authorization_code"}, "code": {back.Query().Get("code")}, "redirect_uri": {oidcRedirect}, "code_verifier": {verifier},
+	})
+}
+
+func (p *oidcProvider) accessToken(resource string) string {
+	p.t.Helper()
+	return p.tokens(resource).field(p.t, "access_token")
+}
+
+// check returns an error unless every node answers with status. A 200 must name the user want, and a 401 must contain want.
+func (p *oidcProvider) check(token string, status int, want string) error {
+	for _, base := range p.c.urls {
+		res, err := send(base, request{path: "/api/v1/auth/verify", token: token, address: newAddress()})
+		switch {
+		case err != nil:
+			return err
+		case res.status != status, status == 401 && !strings.Contains(string(res.body), want),
+			status == 200 && (res.header.Get("X-Auth-User") != want || res.header.Get("X-Auth-Issuer") != p.issuer):
+			return fmt.Errorf("%s: got %v for the user %q, want %d and %q", base, res, res.header.Get("X-Auth-User"), status, want)
+		}
+	}
+	return nil
+}
+
+func (p *oidcProvider) want(what, token string, status int, want string) {
+	p.t.Helper()
+	if err := p.check(token, status, want); err != nil {
+		p.t.Errorf("%s: %v", what, err)
+	}
+}
+
+func (p *oidcProvider) await(what, token string, status int, want string) {
+	p.t.Helper()
+	eventually(p.t, 2*readyWithin, what, func() error { return p.check(token, status, want) })
+}
+
+// signIn begins a sign-in at one node, finishes it at the next, and uses its token at the third.
+func (p *oidcProvider) signIn(provider string, first int) {
+	p.t.Helper()
+	node := func(n int) string { return p.c.urls[(first+n)%len(p.c.urls)] }
+	for _, base := range p.c.urls {
+		eventually(p.t, readyWithin, "the provider is discovered", func() error {
+			if res, err := send(base, request{path: "/api/v1/auth/" + provider, address: newAddress()}); err != nil || res.status != 302 {
+				return fmt.Errorf("%v, %w", res, err)
+			}
+			return nil
+		})
+	}
+	begun := must(p.t, node(0), request{path: "/api/v1/auth/" + provider, address: newAddress()}, 302)
+	cookie, _, _ := strings.Cut(begun.header.Get("Set-Cookie"), ";")
+	callback := request{path: p.browse(begun.header.Get("Location")).RequestURI(), address: newAddress(), header: map[string]string{"Cookie": cookie}}
+	token := must(p.t, node(1), callback, 200).field(p.t, "token")
+	if me := must(p.t, node(2), request{path: "/api/v1/auth/me", token: token}, 200); me.field(p.t, "user", "email") != "ada-"+provider+"@example.com" {
+		p.t.Errorf("%s: signed in as %v", provider, me)
+	}
+	must(p.t, node(2), callback, 400) // what one node has spent is spent at all
+}
+
+// TestOIDCProvider_Long runs a certified OpenID provider against three nodes.
+func TestOIDCProvider_Long(t *testing.T) {
+	t.Parallel()
+	const publicURL = "http://sluice.example"
+	p, secretFile := startOIDCProvider(t, publicURL), filepath.Join(t.TempDir(), "secret")
+	if err := os.WriteFile(secretFile, []byte(oidcSecret), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	entry := func(more string) string {
+		return fmt.Sprintf(`[{ issuer = %q, refresh_interval = "1s", %s, introspection = { url = %q, client_id = "sluice", client_secret_file = %q, cache_time = "1s" } }]`,
+			p.issuer, more, p.issuer+"/token/introspection", secretFile)
+	}
+	var providers []string
+	for _, alg := range oidcAlgorithms {
+		providers = append(providers, fmt.Sprintf("%s = { client_id = %q, client_secret = %q, issuer = %q }", strings.ToLower(alg), alg, oidcSecret, p.issuer))
+	}
+	p.c = startCluster(t, options{variables: []string{
+		"SLUICE_PUBLIC_URL=" + publicURL, "SLUICE_OAUTH__PROVIDERS={ " + strings.Join(providers, ", ") + " }",
+		"SLUICE_AUTH__ISSUERS=" + entry(`audience = "api"`), "SLUICE_LIMITS__USER__LIMIT=100000",
+	}})
+	apply := func(more string) {
+		t.Helper()
+		file := filepath.Join(t.TempDir(), "settings.toml")
+		if err := os.WriteFile(file, []byte("auth.issuers = "+entry(more)), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		p.c.operate(t, 1, "policy", "apply", file, "--yes")
+	}
+
+	for n, alg := range oidcAlgorithms {
+		p.want("a JWT with "+alg, p.accessToken("urn:api:"+alg), 200, "ada")
+		p.signIn(strings.ToLower(alg), n)
+	}
+	p.want("a JWT for another API", p.accessToken("urn:other:ES256"), 401, "audience is")
+	p.want("an opaque token for another API", p.accessToken("urn:other:opaque"), 401, "audience is")
+	aimed, plain := p.tokens("urn:api:opaque"), p.tokens("")
+	p.want("an opaque token", aimed.field(t, "access_token"), 200, "ada")
+	must(t, p.c.urls[0], request{path: "/api/v1/auth/verify?scope=events:read", token: aimed.field(t, "access_token")}, 200)
+	must(t, p.c.urls[0], request{path: "/api/v1/auth/verify?scope=events:write", token: aimed.field(t, "access_token")}, 403)
+	p.want("its refresh token", aimed.field(t, "refresh_token"), 401, "no audience")
+	p.want("its ID token", aimed.field(t, "id_token"), 401, "audience is")
+	p.want("an opaque token without an audience", plain.field(t, "access_token"), 401, "no audience")
+	machine := p.post("/token", url.Values{"grant_type": {"client_credentials"}, "resource": {"urn:api:opaque"}, "scope": {"events:read"}}).field(t, "access_token")
+	p.want("a machine's opaque token", machine, 401, "claims.machine")
+
+	apply(`audience = "web", claims = { audience = "client_id", machine = "client_id" }`)
+	p.await("the client is the audience", plain.field(t, "access_token"), 200, "ada")
+	p.want("the refresh token of that client", plain.field(t, "refresh_token"), 401, "may be a refresh token")
+	p.want("the ID token of that client", plain.field(t, "id_token"), 401, "no audience")
+	p.want("a machine", machine, 200, "web")
+	p.post("/token/revocation", url.Values{"token": {plain.field(t, "access_token")}})
+	p.await("a revoked token ends", plain.field(t, "access_token"), 401, "not active")
+
+	apply(`audience = ["api", "web"], require = { typ = "at+jwt", sub = "ad*" }`)
+	p.await("an ID token is not declared as an access token", plain.field(t, "id_token"), 401, "typ must be at+jwt")
+	p.want("another subject", p.post("/token", url.Values{"grant_type": {"client_credentials"}, "resource": {"urn:api:ES256"}}).field(t, "access_token"), 401, "sub claim")
+
+	old := p.accessToken("urn:api:Ed25519")
+	p.post("/test/keys?publish=second,first", nil)
+	renewed := p.accessToken("urn:api:Ed25519")
+	p.await("a new key works", renewed, 200, "ada")
+	p.want("the previous key", old, 200, "ada")
+	p.post("/test/keys?publish=second", nil)
+	p.await("a withdrawn key ends", old, 401, "not among")
+	p.want("the remaining key", renewed, 200, "ada")
+	p.post("/test/keys?publish=", nil)
+	p.await("the last key ends", renewed, 401, "not among")
+}

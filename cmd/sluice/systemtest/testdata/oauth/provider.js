@@ -1,0 +1,88 @@
+// Runs oidc-provider on a port of loopback, and prints its issuer. The only argument is the public URL of the Sluice cluster.
+//
+// The user "ada" signs in and agrees at once. POST /test/keys?publish=a,b publishes the keys of these generations, and the first
+// one signs. Without a generation, only a key for encryption is left.
+import { generateKeyPairSync } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+
+import Provider from 'oidc-provider';
+
+const algorithms = ['RS256', 'PS256', 'ES256', 'EdDSA', 'Ed25519'];
+const secret = 'a+secret/of:the%client';
+
+function newKey(algorithm) {
+  const [type, options] = { RS: ['rsa', { modulusLength: 2048 }], PS: ['rsa', { modulusLength: 2048 }], ES: ['ec', { namedCurve: 'P-256' }], Ed: ['ed25519'] }[algorithm.slice(0, 2)];
+  return generateKeyPairSync(type, options).privateKey.export({ format: 'jwk' });
+}
+
+const generations = {};
+const keysOf = (name) => (generations[name] ??= algorithms.map((alg) => ({ ...newKey(alg), alg, use: 'sig', kid: `${name}-${alg}` })));
+const encryptionKey = { ...newKey('ES256'), use: 'enc', kid: 'encryption' };
+
+function newProvider(issuer, published) {
+  const provider = new Provider(issuer, {
+    jwks: { keys: [...published.flatMap(keysOf), encryptionKey] },
+    enabledJWA: { idTokenSigningAlgValues: algorithms },
+    clients: [
+      { client_id: 'web', client_secret: secret, redirect_uris: ['https://app.example/back'], grant_types: ['authorization_code', 'refresh_token', 'client_credentials'] },
+      { client_id: 'sluice', client_secret: secret, response_types: [], grant_types: [] },
+      ...algorithms.map((alg) => ({
+        client_id: alg, client_secret: secret, id_token_signed_response_alg: alg,
+        redirect_uris: [`${process.argv[2]}/api/v1/auth/${alg.toLowerCase()}/callback`],
+      })),
+    ],
+    claims: { openid: ['sub'], email: ['email', 'email_verified'], profile: ['preferred_username'] },
+    findAccount: (ctx, sub) => ({
+      accountId: sub,
+      claims: () => ({ sub, email: `${sub}-${ctx.oidc.client.clientId}@example.com`.toLowerCase(), email_verified: true }),
+    }),
+    issueRefreshToken: (ctx, client) => client.grantTypeAllowed('refresh_token'),
+    features: {
+      devInteractions: { enabled: false },
+      clientCredentials: { enabled: true },
+      encryption: { enabled: true },
+      introspection: { enabled: true, allowedPolicy: (ctx, client) => client.clientId === 'sluice' },
+      revocation: { enabled: true },
+      resourceIndicators: {
+        enabled: true,
+        useGrantedResource: () => true,
+        // A resource is urn:AUDIENCE:FORMAT. The format is an algorithm, or "opaque".
+        getResourceServerInfo(ctx, resource) {
+          const [, audience, alg] = resource.split(':');
+          const format = alg === 'opaque' ? { accessTokenFormat: 'opaque' } : { accessTokenFormat: 'jwt', jwt: { sign: { alg, kid: `${published[0]}-${alg}` } } };
+          return { audience, scope: 'events:read', ...format };
+        },
+      },
+    },
+  });
+  provider.on('server_error', (ctx, error) => console.error(error));
+  return provider;
+}
+
+async function agree(provider, request, response) {
+  const { params } = await provider.interactionDetails(request, response);
+  const grant = new provider.Grant({ accountId: 'ada', clientId: params.client_id });
+  grant.addOIDCScope('openid email profile');
+  if (params.resource) {
+    grant.addResourceScope(params.resource, 'events:read');
+  }
+  await provider.interactionFinished(request, response, { login: { accountId: 'ada' }, consent: { grantId: await grant.save() } });
+}
+
+const server = createServer().listen(0, '127.0.0.1');
+await once(server, 'listening');
+const issuer = `http://127.0.0.1:${server.address().port}`;
+let provider = newProvider(issuer, ['first']);
+server.on('request', async (request, response) => {
+  const url = new URL(request.url, issuer);
+  if (url.pathname === '/test/keys') {
+    provider = newProvider(issuer, url.searchParams.get('publish').split(',').filter(Boolean));
+    response.end('{}');
+  } else if (url.pathname.startsWith('/interaction/')) {
+    await agree(provider, request, response);
+  } else {
+    await provider.callback()(request, response);
+  }
+});
+console.log(`issuer ${issuer}`);
