@@ -3,6 +3,7 @@ package authapi
 import (
 	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	"sluice/authapi/edge"
@@ -33,8 +34,13 @@ func handleLivez(c *edge.Call) error {
 	return nil
 }
 
+// handleReadyz answers load balancers. If the leader fails, all other nodes are without one at the same moment, and still decide.
+// A balancer that acts on one failed check would have no node left, so it asks with ?noleader.
 func (s *Server) handleReadyz(c *edge.Call) error {
 	list, ready := s.checks()
+	if c.HTTP.QueryArgs().Has("noleader") {
+		ready = !slices.ContainsFunc(list, func(check HealthCheck) bool { return check.Err != nil && !check.Electing })
+	}
 	status, text := http.StatusOK, ""
 	if !ready {
 		status = http.StatusServiceUnavailable
@@ -109,14 +115,17 @@ func (s *Server) Ready() bool {
 // errDraining is the reason of /readyz while the node is being shut down.
 var errDraining = errors.New("shutting down")
 
-// ProxyCheck returns the health check that warns of forwarding headers from untrusted addresses. ok is false if no such header
-// came in the last ten minutes. Safe for concurrent use.
+// ProxyCheck returns the health check that warns of a proxy that seems to be missing in the trusted ones. ok is false if there was
+// no sign of one in the last ten minutes. Safe for concurrent use.
 func (s *Server) ProxyCheck() (check HealthCheck, ok bool) {
-	if !s.gate.SawUntrusted() {
+	check.Name = "trusted_proxies"
+	switch {
+	case s.gate.SawUntrusted():
+		check.Degraded = "an address that is not in trusted_proxies sends headers like X-Forwarded-For, which are ignored; the log names it"
+	case s.gate.SawLoopback():
+		check.Degraded = "a trusted proxy names a loopback address as the client, so its clients may share one address; the log names it"
+	default:
 		return HealthCheck{}, false
 	}
-	return HealthCheck{
-		Name:     "trusted_proxies",
-		Degraded: "an address that is not in trusted_proxies sends headers like X-Forwarded-For, which are ignored; the log names it",
-	}, true
+	return check, true
 }

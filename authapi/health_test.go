@@ -1,6 +1,7 @@
 package authapi_test
 
 import (
+	"errors"
 	"net/http"
 	"strings"
 	"testing"
@@ -46,4 +47,27 @@ func TestHealth_ByOptions(t *testing.T) {
 	if a := covered.do("OPTIONS", "/readyz", ""); a.status != 200 || !strings.HasPrefix(a.body, "ready") {
 		t.Errorf("/readyz beside a route for all: %d %s", a.status, a.body)
 	}
+}
+
+// With ?noleader an election alone does not make a node unready.
+func TestHealth_NoLeader(t *testing.T) {
+	t.Parallel()
+	e := newEdge(t, nil)
+	electing := authapi.HealthCheck{Name: "leader", Err: errors.New("no leader known"), Electing: true}
+	for name, tt := range map[string]struct {
+		checks []authapi.HealthCheck
+		status int
+	}{
+		"an election":         {[]authapi.HealthCheck{electing}, 200},
+		"too long without":    {[]authapi.HealthCheck{{Name: "leader", Err: electing.Err}}, 503},
+		"another check fails": {[]authapi.HealthCheck{electing, {Name: "clock", Err: errors.New("off")}}, 503},
+	} {
+		e.cluster.SetHealth(tt.checks...)
+		if plain, got := e.do("GET", "/readyz", "").status, e.do("GET", "/readyz?noleader", "").status; plain != 503 || got != tt.status {
+			t.Errorf("%s: %d, and %d with ?noleader; want 503 and %d", name, plain, got, tt.status)
+		}
+	}
+	e.cluster.SetHealth(electing)
+	e.srv.SetDraining()
+	e.want(e.do("GET", "/readyz?noleader", ""), 503, "")
 }

@@ -19,6 +19,9 @@ const (
 	peerUnheard = 2 * time.Second
 	// nearlyFull is the percentage from which a table is reported as full. The rest lasts for the next few seconds.
 	nearlyFull = 90
+	// balancerNotice is how long before its state is too old a node without a leader fails /readyz?noleader. The shipped load
+	// balancers ask that often.
+	balancerNotice = 500 * time.Millisecond
 )
 
 // Health returns the checks of /readyz, always in the same order. The node is ready if every Err is nil.
@@ -47,6 +50,8 @@ func (n *Node) checkLeader() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "leader", Detail: n.replica.LeaderID()}
 	if c.Detail == "" {
 		c.Err = errors.New("no leader known")
+		age, known := n.replica.Freshness().Age(time.Now())
+		c.Electing = known && age+balancerNotice <= time.Duration(n.cfg.Auth.MaxStaleness)
 	}
 	return c
 }

@@ -126,6 +126,8 @@ type HealthCheck struct {
 	Detail string
 	// Degraded describes a problem that does not make the node unready; "" for none.
 	Degraded string
+	// Electing means that Err is only a missing leader, and that the state is still fresh enough for the node to decide.
+	Electing bool
 }
 
 // Clock returns the current time. It is time.Now except in tests.

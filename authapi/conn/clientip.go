@@ -65,6 +65,9 @@ func (g *Gate) follow(cl *Client, lines [][]byte) {
 			}
 			cl.Addr, cl.hop = g.Untranslated(addr), entry
 			if !g.isTrusted(addr) {
+				if addr.IsLoopback() {
+					g.noteLoopback(cl, i > 0 || start > 0)
+				}
 				return
 			}
 		}

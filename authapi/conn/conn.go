@@ -48,6 +48,7 @@ type Gate struct {
 	nat64     []netip.Prefix // see Untranslated
 	malformed malformed
 	strangers strangers
+	loopback  warning // see noteLoopback
 }
 
 // New returns the Gate for cfg. It starts no goroutines.

@@ -16,8 +16,27 @@ import (
 // proxy that is missing in TrustedProxies, no route's rules apply to its checks, and all its clients count as one: operators
 // have to see that. Clients can send such headers too, in any number, so the log has at most one line in strangerLogEvery.
 type strangers struct {
-	counts         [len(strangerSources)]atomic.Uint64
+	counts [len(strangerSources)]atomic.Uint64
+	warning
+}
+
+// warning is a sign of a wrong setting that can come with every request.
+type warning struct {
 	seen, reported atomic.Int64 // Unix nanoseconds of the last one, and of the last that was logged; 0: none
+}
+
+// note records the sign, and reports whether it is time to log it.
+func (w *warning) note(now time.Time) bool {
+	at := now.UnixNano()
+	w.seen.Store(at)
+	last := w.reported.Load()
+	return (last == 0 || time.Duration(at-last).Abs() >= strangerLogEvery) && w.reported.CompareAndSwap(last, at)
+}
+
+// recent reports whether the sign was seen within strangerShown.
+func (w *warning) recent(now time.Time) bool {
+	seen := w.seen.Load()
+	return seen != 0 && time.Duration(now.UnixNano()-seen).Abs() <= strangerShown
 }
 
 // strangerSources are the kinds of descriptions, by number.
@@ -107,11 +126,8 @@ func (g *Gate) noteProxyHeader(from net.Addr) {
 
 // stranger counts a description that is ignored, and logs it if none was logged for a while.
 func (g *Gate) stranger(source int, from netip.Addr, header []byte, setting string, now time.Time) {
-	at := now.UnixNano()
 	g.strangers.counts[source].Add(1)
-	g.strangers.seen.Store(at)
-	last := g.strangers.reported.Load()
-	if last != 0 && time.Duration(at-last).Abs() < strangerLogEvery || !g.strangers.reported.CompareAndSwap(last, at) {
+	if !g.strangers.note(now) {
 		return
 	}
 	g.log.Warn("headers that describe a client are ignored, because their sender is not a trusted proxy",
@@ -119,7 +135,18 @@ func (g *Gate) stranger(source int, from netip.Addr, header []byte, setting stri
 }
 
 // SawUntrusted reports whether an address that is not a trusted proxy has described a client in the last ten minutes.
-func (g *Gate) SawUntrusted() bool {
-	seen := g.strangers.seen.Load()
-	return seen != 0 && time.Duration(g.clock().UnixNano()-seen).Abs() <= strangerShown
+func (g *Gate) SawUntrusted() bool { return g.strangers.recent(g.clock()) }
+
+// noteLoopback is called if a trusted proxy names an untrusted loopback address as the client. That is probably a hop inside the
+// proxy's machine, which then stands for all clients. A proxy on this machine may have local clients, so it counts only if the
+// address is the machine's usual one and the list goes on to its left.
+func (g *Gate) noteLoopback(cl *Client, listGoesOn bool) {
+	usual := cl.Addr == netip.IPv6Loopback() || cl.Addr == netip.AddrFrom4([4]byte{127, 0, 0, 1})
+	if (!cl.peer.IsLoopback() || usual && listGoesOn) && g.loopback.note(g.clock()) {
+		g.log.Warn("a trusted proxy names a loopback address as the client; if that is a hop inside the proxy, all its clients share this address",
+			"address", cl.peer.String(), "client", cl.Addr.String(), "setting", "trusted_proxies")
+	}
 }
+
+// SawLoopback reports whether a trusted proxy has named a loopback address as a client in the last ten minutes.
+func (g *Gate) SawLoopback() bool { return g.loopback.recent(g.clock()) }

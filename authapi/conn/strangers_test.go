@@ -1,0 +1,49 @@
+package conn
+
+import (
+	"bytes"
+	"log/slog"
+	"net"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/valyala/fasthttp"
+)
+
+// A hop inside a proxy that stands for all its clients is logged once, and shown for ten minutes.
+func TestClient_WarnsOfLoopback(t *testing.T) {
+	for _, tt := range []struct {
+		peer, list string
+		warns      bool
+	}{
+		{"10.0.0.5", "192.0.2.1, 127.0.0.1", true},
+		{"10.0.0.5", "127.0.0.2", true},
+		{"::1", "127.0.0.5, 127.0.0.1", true},
+		{"::1", "127.0.0.1", false},            // a local client of a local proxy
+		{"::1", "192.0.2.1, 127.0.0.5", false}, // such a client with a forged header
+		{"10.0.0.5", "127.0.0.1, 192.0.2.1", false},
+		{"10.0.0.5", "192.0.2.1, ::1", false}, // the hop is trusted
+		{"192.0.2.1", "192.0.2.2, 127.0.0.1", false},
+	} {
+		var log bytes.Buffer
+		now := time.Unix(1_800_000_000, 0)
+		g := New(Config{
+			Clock: func() time.Time { return now }, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+			TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.5/32"), netip.MustParsePrefix("::1/128")},
+		})
+		var req fasthttp.Request
+		req.Header.Set("X-Forwarded-For", tt.list)
+		var ctx fasthttp.RequestCtx
+		ctx.Init(&req, &net.TCPAddr{IP: net.ParseIP(tt.peer)}, nil)
+		g.Client(&ctx)
+		g.Client(&ctx)
+		if lines := strings.Count(log.String(), "address="+tt.peer); g.SawLoopback() != tt.warns || lines != map[bool]int{true: 1}[tt.warns] {
+			t.Errorf("%q from %s: shown %v, log %q; want one warning: %v", tt.list, tt.peer, g.SawLoopback(), log.String(), tt.warns)
+		}
+		if now = now.Add(time.Hour); g.SawLoopback() {
+			t.Errorf("%q from %s: still shown after an hour", tt.list, tt.peer)
+		}
+	}
+}
