@@ -541,3 +541,33 @@ func TestGateway_ClientGoesAway(t *testing.T) {
 		}
 	}
 }
+
+// Only a node that cannot decide sends nginx to another node, and only if nginx has offered that.
+func TestGateway_RetryOffer(t *testing.T) {
+	t.Parallel()
+	for _, trusted := range []bool{true, false} {
+		e := newGateway(t, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("X-Accel-Redirect", r.URL.Query().Get("to"))
+			w.WriteHeader(503)
+			io.WriteString(w, "busy"+r.Header.Get("X-Forwarded-Retry"))
+		}, func(c *authapi.Config, _ *authapi.Route) {
+			if trusted {
+				trustLoopback(c)
+			}
+		})
+		key := e.key(nil, "events:read")
+		for to, want := range map[string]string{"@sluice_retry": "", "/files/1": "/files/1"} {
+			a := e.do("GET", "/api/v1/events?to="+to, "", "X-API-Key", key, "X-Forwarded-Retry", "1")
+			if a.status != 503 || a.body != "busy" || a.header.Get("X-Accel-Redirect") != want {
+				t.Errorf("an upstream's 503 with a redirect to %s: %d %v %q, want the redirect %q", to, a.status, a.header, a.body, want)
+			}
+		}
+		e.cluster.Stale.Store(true)
+		e.want(e.do("GET", "/api/v1/events", "", "X-API-Key", key), 503, "cluster_unavailable")
+		a := e.do("GET", "/api/v1/events", "", "X-API-Key", key, "X-Forwarded-Retry", "1")
+		got := a.header.Get("X-Accel-Redirect") == "@sluice_retry" && a.header.Get("Cache-Control")+a.header.Get("Content-Type") == ""
+		if a.status != 503 || got != trusted {
+			t.Errorf("a stale node that trusts the proxy (%v) answers %d %v", trusted, a.status, a.header)
+		}
+	}
+}

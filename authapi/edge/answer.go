@@ -13,6 +13,7 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
 
 // WriteJSON answers with v as JSON.
@@ -110,7 +111,18 @@ func (c *Call) fail(err error) {
 	}
 	c.HTTP.Response.Reset()
 	c.HTTP.Response.Header.SetNoDefaultContentType(true)
+	if errors.Is(err, state.ErrUnavailable) && c.Client.Trusted && len(c.HTTP.Request.Header.PeekBytes(web.HeaderRetryOffer)) > 0 {
+		c.askForRetry()
+		return
+	}
 	c.WriteProblem(p)
+}
+
+// askForRetry makes nginx send the request to another node. nginx cannot tell this node's 503 from an upstream's by the status. The
+// answer has no problem, because nginx would copy its Content-Type and Cache-Control into the next one.
+func (c *Call) askForRetry() {
+	c.HTTP.SetStatusCode(http.StatusServiceUnavailable)
+	c.HTTP.Response.Header.Set(web.HeaderAccelRedirect, web.RetryLocation)
 }
 
 // WriteProblem answers with p and sets its request id. Unlike an error that a handler returns, it is neither audited nor refunded.

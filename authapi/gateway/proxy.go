@@ -248,7 +248,9 @@ func copyAnswerHeader(c *edge.Call, x *exchange, resp *http.Response) {
 			continue
 		}
 		for _, value := range values {
-			h.AddBytesK(name, x.readdress(key, value))
+			if key != web.HeaderAccelRedirect || value != web.RetryLocation {
+				h.AddBytesK(name, x.readdress(key, value))
+			}
 		}
 	}
 	if resp.ProtoAtLeast(1, 1) {

@@ -32,3 +32,13 @@ const (
 	ChallengeNone    = `Bearer realm="sluice"`
 	ChallengeInvalid = `Bearer realm="sluice", error="invalid_token"`
 )
+
+// HeaderRetryOffer is the request header by which nginx offers to ask another node if this one cannot decide (deploy/nginx.conf). Like
+// all X-Forwarded-* headers, it does not reach upstreams.
+var HeaderRetryOffer = []byte("X-Forwarded-Retry")
+
+// A node takes the offer by answering with this header and value. The gateway drops them from an upstream's answer.
+const (
+	HeaderAccelRedirect = "X-Accel-Redirect"
+	RetryLocation       = "@sluice_retry"
+)
