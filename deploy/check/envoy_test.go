@@ -3,6 +3,7 @@ package check_test
 import (
 	"os"
 	"testing"
+	"time"
 
 	bootstrap "github.com/envoyproxy/go-control-plane/envoy/config/bootstrap/v3"
 	extauthz "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ext_authz/v3"
@@ -48,7 +49,7 @@ func TestEnvoy(t *testing.T) {
 	clusters := make(map[string]bool)
 	for _, c := range b.GetStaticResources().GetClusters() {
 		clusters[c.GetName()] = true
-		if c.GetName() == "sluice" && (len(c.GetLoadAssignment().GetEndpoints()[0].GetLbEndpoints()) != 3 || c.GetHealthChecks()[0].GetHttpHealthCheck().GetPath() != "/readyz") {
+		if c.GetName() == "sluice" && (len(c.GetLoadAssignment().GetEndpoints()[0].GetLbEndpoints()) != 3 || c.GetHealthChecks()[0].GetHttpHealthCheck().GetPath() != "/readyz?noleader") {
 			t.Error("the cluster sluice is not three nodes that /readyz is asked of")
 		}
 	}
@@ -58,5 +59,17 @@ func TestEnvoy(t *testing.T) {
 	}
 	if auth.GetFailureModeAllow() || service.GetPathPrefix() != "/api/v1/auth/verify/envoy" || service.GetServerUri().GetTimeout().AsDuration() <= 0 {
 		t.Error("the filter lets requests pass that were not checked, or asks elsewhere")
+	}
+	var try time.Duration
+	for _, h := range service.GetAuthorizationRequest().GetHeadersToAdd() {
+		if h.GetKey() == "x-envoy-upstream-rq-per-try-timeout-ms" {
+			if try, err = time.ParseDuration(h.GetValue() + "ms"); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+	all, pause := service.GetServerUri().GetTimeout().AsDuration(), service.GetRetryPolicy().GetRetryBackOff().GetBaseInterval().AsDuration()
+	if try <= 0 || pause <= 0 || try+pause >= 3*time.Second || all < 2*try {
+		t.Errorf("one try may take %v, the pause after it %v, and all tries %v: want another node to answer within 3 s", try, pause, all)
 	}
 }

@@ -32,9 +32,10 @@ static_resources:
                         - remove: x-real-ip
                         - remove: x-original-url
                         - remove: x-rewrite-url
-                        # The check's answer replaces these two only if Sluice is configured to send them.
-                        - remove: x-auth-email
-                        - remove: x-auth-client
+                        - remove: x-original-method
+                        - remove: forwarded
+                        # X-Auth-User, X-Auth-Environment and the others come from the check's answer alone.
+                        - remove_on_match: { key_matcher: { safe_regex: { regex: "x-auth-.*" } } }
                 route_config:
                   name: clients
                   # The application needs no credential. Done behind the filters, so that the check has them.
@@ -73,10 +74,14 @@ static_resources:
                           - { exact: x-method-override, ignore_case: true }
                       http_service:
                         path_prefix: /api/v1/auth/verify/envoy
-                        server_uri: { uri: "http://sluice", cluster: sluice, timeout: 2s } # 200 ms if left out
-                        retry_policy: # another node answers where one is dead or draining
+                        server_uri: { uri: "http://sluice", cluster: sluice, timeout: 5s } # for all tries; 200 ms if left out
+                        retry_policy: # another node answers where one is dead, stuck or cannot decide
                           retry_on: connect-failure,reset,gateway-error
-                          num_retries: 2
+                          num_retries: 7 # Envoy may choose the same node again, until the health check has found it
+                          retry_back_off: { base_interval: 0.025s, max_interval: 2s }
+                        # The time for one try. This retry_policy has no field for it, and would take max_interval.
+                        authorization_request:
+                          headers_to_add: [{ key: x-envoy-upstream-rq-per-try-timeout-ms, value: "2000" }]
                         authorization_response:
                           # Take the place of the client's own.
                           allowed_upstream_headers:
@@ -111,7 +116,7 @@ static_resources:
           interval: 0.5s
           unhealthy_threshold: 1
           healthy_threshold: 1
-          http_health_check: { path: /readyz }
+          http_health_check: { path: "/readyz?noleader" } # stays 200 while the nodes elect a leader
       load_assignment:
         cluster_name: sluice
         endpoints:

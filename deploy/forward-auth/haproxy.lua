@@ -11,7 +11,10 @@ local decisive = {
   "x-http-method-override", "x-http-method", "x-method-override",
 }
 
-local identity = { "x-auth-method", "x-auth-user", "x-auth-organization", "x-auth-key", "x-auth-scopes", "x-auth-issuer", "x-auth-owner", "x-auth-metadata" }
+local identity = {
+  "x-auth-method", "x-auth-user", "x-auth-organization", "x-auth-key", "x-auth-scopes", "x-auth-issuer", "x-auth-owner", "x-auth-metadata",
+  "x-auth-environment",
+}
 
 -- What the client gets of an answer, and the variables in which haproxy.cfg finds it where the request passes.
 local limits = {

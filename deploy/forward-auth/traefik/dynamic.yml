@@ -1,9 +1,13 @@
 http:
   routers:
-    app:
+    check:
       entryPoints: ["web"]
       rule: "PathPrefix(`/`)"
       middlewares: ["sluice", "no-credentials"]
+    # Only a request that Sluice has identified goes on, whatever answered the check. Others get a 404.
+    app:
+      parentRefs: ["check"]
+      rule: "HeaderRegexp(`X-Auth-Method`, `^(anonymous|api_key|jwt)$`)"
       service: app
     sluice:
       entryPoints: ["sluice"]
@@ -31,8 +35,10 @@ http:
           - X-Http-Method-Override
           - X-Http-Method
           - X-Method-Override
-        # The client's own are taken away first.
-        authResponseHeaders: ["X-Auth-Method", "X-Auth-User", "X-Auth-Organization", "X-Auth-Key", "X-Auth-Scopes", "X-Auth-Issuer", "X-Auth-Owner", "X-Auth-Metadata", "X-Auth-Email", "X-Auth-Client"]
+        # Traefik removes the client's headers that match, and then copies those of the check's answer: X-Auth-Method, X-Auth-User,
+        # X-Auth-Environment and the others. Applications may take X_Auth_User or X.Auth.User for X-Auth-User, so the second
+        # half removes every name that has more than letters, digits and hyphens.
+        authResponseHeadersRegex: "^X-Auth-|[^A-Za-z0-9-]"
         maxResponseBodySize: 65536
     # The application needs no credential. Behind forwardAuth, which does.
     no-credentials:
@@ -40,13 +46,20 @@ http:
         customRequestHeaders:
           Authorization: ""
           X-Api-Key: ""
+          Forwarded: ""
+          X-Original-Method: ""
           X-Original-Url: "" # some frameworks take these two for the path
           X-Rewrite-Url: ""
           # Traefik cannot remove single cookies. If the application has none itself, hide Sluice's with:
           # Cookie: ""
+    # For checks only, so a 503 is a node's own. On the router app it would repeat what the application answers with 503.
     another-node:
       retry:
-        attempts: 3
+        status: ["502-504"]
+        # Traefik may choose the same node again. These attempts last until the health check has found it.
+        attempts: 8
+        initialInterval: 60ms
+        timeout: 3s
 
   services:
     app:
@@ -60,6 +73,17 @@ http:
           - url: "http://127.0.0.1:8081"
           - url: "http://127.0.0.1:8082"
         healthCheck:
-          path: /readyz
+          path: /readyz?noleader # stays 200 while the nodes elect a leader
           interval: 500ms
           timeout: 1s
+        serversTransport: sluice
+        # Keep this. If Traefik flushes an answer that retry discards, it sends a 200, and forwardAuth takes that for permission.
+        responseForwarding:
+          flushInterval: 1h
+
+  serversTransports:
+    sluice:
+      forwardingTimeouts:
+        dialTimeout: 500ms
+        responseHeaderTimeout: 2s # longer than the health check takes to find a node that hangs
+        idleConnTimeout: 50s # shorter than the nodes' http.idle_timeout

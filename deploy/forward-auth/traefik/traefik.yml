@@ -2,14 +2,15 @@
 # `sluice dev`, whose route /api/v1/triggers it protects, and of an application on port 9000. For a real cluster change the addresses, and
 # name Traefik's own in each node's trusted_proxies.
 #
-#     (cd deploy/forward-auth/traefik && traefik --configFile=traefik.yml)       # Traefik 3.7.12 or later
+#     (cd deploy/forward-auth/traefik && traefik --configFile=traefik.yml)       # Traefik 3.7.1 or later
+
+global:
+  checkNewVersion: false
+  sendAnonymousUsage: false
 
 entryPoints:
   web:
     address: "127.0.0.1:8000"
-    http:
-      # Some applications take X_Auth_User for X-Auth-User, which forwardAuth overwrites alone.
-      aliasHeadersStrategy: delete
     # Behind another load balancer: its addresses, and trustForwardHeader in dynamic.yml. It has to drop X-Forwarded-Uri and
     # X-Forwarded-Method of clients, as the other configurations here do; with proxyProtocol in this place nothing of the kind is needed.
     # forwardedHeaders:
@@ -20,6 +21,8 @@ entryPoints:
     address: "127.0.0.1:8001"
     forwardedHeaders:
       trustedIPs: ["127.0.0.1/32"]
+      # Otherwise Traefik appends 127.0.0.1 here, and the nodes take that for the address of every client.
+      notAppendXForwardedFor: true
 
 providers:
   file:
