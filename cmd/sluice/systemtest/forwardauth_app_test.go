@@ -31,10 +31,11 @@ type seen struct {
 	method, host, uri string
 	header            http.Header
 	body              int64
+	times             int // how often it arrived
 }
 
 // identityHeaders are those that only Sluice may set.
-var identityHeaders = []string{"X-Auth-Method", "X-Auth-User", "X-Auth-Organization", "X-Auth-Key", "X-Auth-Scopes", "X-Auth-Issuer", "X-Auth-Owner", "X-Auth-Metadata"}
+var identityHeaders = []string{"X-Auth-Method", "X-Auth-User", "X-Auth-Organization", "X-Auth-Key", "X-Auth-Scopes", "X-Auth-Issuer", "X-Auth-Owner", "X-Auth-Metadata", "X-Auth-Environment"}
 
 func startApp(t *testing.T) *app {
 	t.Helper()
@@ -61,10 +62,10 @@ func (a *app) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if many {
 		a.reached[kind]++
 	} else {
-		a.got[id] = seen{r.Method, r.Host, r.RequestURI, r.Header.Clone(), n}
+		a.got[id] = seen{r.Method, r.Host, r.RequestURI, r.Header.Clone(), n, a.got[id].times + 1}
 	}
 	if problem := misuse(r); problem != "" && len(a.wrong) < 20 {
-		a.wrong = append(a.wrong, fmt.Sprintf("%s %s %s: %s", id, r.Method, r.RequestURI, problem))
+		a.wrong = append(a.wrong, fmt.Sprintf("%s %s %s from %s: %s", id, r.Method, r.RequestURI, r.Header.Get("X-Forwarded-For"), problem))
 	}
 	a.mu.Unlock()
 	status := http.StatusOK

@@ -25,7 +25,7 @@ func (f *front) cookies(t *testing.T) {
 	} {
 		_, got := f.want(t, request{method: "GET", path: "/app", header: map[string]string{"Cookie": sent}}, http.StatusOK)
 		// The files for Traefik and Envoy do not remove single cookies.
-		if cookies := strings.TrimRight(got.header.Get("Cookie"), "; "); f.kind.program != "" && cookies != want {
+		if cookies := strings.TrimRight(got.header.Get("Cookie"), "; "); f.kind.name != "Traefik" && f.kind.name != "Envoy" && cookies != want {
 			t.Errorf("the application got the cookies %q, want %q", cookies, want)
 		}
 	}

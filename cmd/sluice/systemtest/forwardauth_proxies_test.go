@@ -73,6 +73,24 @@ func startAuthCaddy(t *testing.T, p *protected, hop bool) string {
 	}))
 }
 
+func startAuthTraefik(t *testing.T, p *protected, hop bool) string {
+	t.Helper()
+	program := needProgram(t, "traefik")
+	c := p.authConfig("traefik/traefik.yml")
+	c.beside = []string{"forward-auth/traefik/dynamic.yml"}
+	c.ports = []string{"127.0.0.1:8001"}
+	c.replace = append(c.replace, "# - Cookie", "- Cookie") // as for routes with cookies
+	if hop {
+		c.replace = append(c.replace, "# forwardedHeaders:", "forwardedHeaders:", `#   trustedIPs: ["10.0.0.5"]`, `  trustedIPs: ["`+proxyAddress+`"]`,
+			"trustForwardHeader: false", "trustForwardHeader: true")
+	}
+	return p.started(t, "Traefik", runProxy(t, c, func(dir, config string) *exec.Cmd {
+		cmd := exec.Command(program, "--configFile="+config)
+		cmd.Dir = dir
+		return cmd
+	}))
+}
+
 // startEdge is a load balancer in front of another proxy, at proxyAddress: it adds who connected to it to X-Forwarded-For, and takes away
 // what clients claim of their requests.
 func startEdge(t *testing.T, behind string) string {

@@ -73,17 +73,20 @@ type proxyKind struct {
 	program string // that has to be installed; "" for none
 	// silent: it has no way to give clients the headers of a check that passed.
 	silent bool
+	// gateway: it does not ask Sluice, but balances requests that the gateway passes on.
+	gateway bool
 }
 
 var proxyKinds = []proxyKind{
 	{name: "nginx", start: startAuthNginx, program: "nginx"},
 	{name: "HAProxy", start: startAuthHAProxy, program: "haproxy"},
 	{name: "Caddy", start: startAuthCaddy, program: "caddy", silent: true},
-	{name: "Traefik", start: startAuthTraefik, silent: true},
+	{name: "Traefik", start: startAuthTraefik, program: "traefik", silent: true},
 	{name: "Envoy", start: startAuthEnvoy},
 }
 
 // TestForwardAuth_Long puts each kind of proxy between clients and an application, with the configuration in deploy/forward-auth.
+// TestProxyFiles_Long has the trials that all shipped files share.
 func TestForwardAuth_Long(t *testing.T) {
 	p := startProtected(t)
 	for i, kind := range proxyKinds {
@@ -93,10 +96,12 @@ func TestForwardAuth_Long(t *testing.T) {
 			t.Run("limits", f.limits)
 			t.Run("cookies", f.cookies)
 			t.Run("spoofing", f.spoofing)
-			t.Run("addresses", f.addresses)
+			t.Run("behind a balancer", f.behindBalancer)
 			t.Run("dodges", f.dodges)
 			if kind.program != "" { // a stand-in has another's HTTP
 				t.Run("smuggling", f.smuggling)
+			} else {
+				t.Run("forged identity", f.forgedIdentity)
 			}
 			t.Run("ten thousand", f.tenThousand)
 			for _, problem := range p.app.complaints() {
@@ -104,7 +109,6 @@ func TestForwardAuth_Long(t *testing.T) {
 			}
 		})
 	}
-	t.Run("lost nodes", func(t *testing.T) { lostNodes(t, p) })
 }
 
 // front is a proxy under test.
@@ -314,28 +318,17 @@ func (f *front) limits(t *testing.T) {
 	}
 }
 
-// spoofing: nothing that a client says of itself or of its request counts.
+// spoofing: nothing that a client says of its request counts.
 func (f *front) spoofing(t *testing.T) {
-	identities := map[string]string{}
-	for _, name := range identityHeaders {
-		identities[name] = "spoofed"
-		identities[strings.ToLower(name)] = "spoofed"
-		identities[strings.ReplaceAll(name, "-", "_")] = "spoofed"
-	}
-	_, s := f.want(t, request{method: "GET", path: "/open", header: identities}, 200)
-	if s.header.Get("X-Auth-Method") != "anonymous" {
-		t.Errorf("X-Auth-Method is %q", s.header.Get("X-Auth-Method"))
-	}
-	f.want(t, request{method: "GET", path: "/app", key: f.reader.secret, header: identities}, 200)
-	f.want(t, request{method: "GET", path: "/app", header: identities}, 401)
-	for _, c := range "!#$%&'*+.^_`|~" { // all that a name can have besides letters, digits and hyphens
+	for _, c := range nameCharacters {
 		others := map[string]string{}
-		for _, name := range append([]string{"X-Api-Key", "X-Forwarded-Host", "X-Forwarded-For", "X-Real-Ip"}, identityHeaders...) {
+		for _, name := range []string{"X-Api-Key", "X-Forwarded-Host", "X-Forwarded-For", "X-Real-Ip"} {
 			others[strings.ReplaceAll(name, "-", string(c))] = "spoofed"
 			others[strings.Replace(name, "-", string(c), 1)] = "spoofed"
 		}
 		f.want(t, request{method: "GET", path: "/open", header: others}, 200)
 	}
+	f.want(t, request{method: "GET", path: "/open", header: map[string]string{"Forwarded": "for=spoofed", "X-Original-Method": "spoofed"}}, 200)
 	f.want(t, request{method: "GET", path: "/open", header: map[string]string{"X-Original-Url": "/spoofed", "X-Rewrite-Url": "/spoofed", "X-Real-Ip": "spoofed"}}, 200)
 	// Cookies are for the application alone.
 	if _, s := f.want(t, request{method: "GET", path: "/open", header: map[string]string{"Cookie": "a=b"}}, 200); s.header.Get("Cookie") != "a=b" {
@@ -391,26 +384,10 @@ func mapWith(m map[string]string, key, value string) map[string]string {
 	return out
 }
 
-// addresses: a client is who connects to the first proxy of one's own, whatever it claims.
-func (f *front) addresses(t *testing.T) {
-	prefix, _, _ := strings.Cut(f.client[len("127.0.1."):], ".")
-	hop := &front{protected: f.protected, kind: f.kind, url: startEdge(t, f.kind.start(t, f.protected, true))}
-	for i, way := range []*front{f, hop} {
-		one, other := fmt.Sprintf("127.0.%d.%s", 2+i, prefix), fmt.Sprintf("127.0.%d.%s", 4+i, prefix)
-		claim := func(n int) map[string]string {
-			name := []string{"X-Forwarded-For", "x-forwarded-for", "Forwarded", "X-Real-Ip", "X-Forwarded-For"}[n%5]
-			return map[string]string{name: []string{"192.0.2.7", "192.0.2.7, 127.0.0.1", `for="192.0.2.8"`, "192.0.2.9", "unknown, 192.0.2.10:80, [2001:db8::1]"}[n%5]}
-		}
-		for n := range 6 {
-			res, _, _ := way.get(t, one, request{method: "GET", path: "/tight", header: claim(n)})
-			if want := map[bool]int{true: 200, false: 429}[n < 3]; res.status != want {
-				t.Errorf("hops: %d. Request %d of one address: %v, want %d", i+1, n+1, res, want)
-			}
-		}
-		if res, _, _ := way.get(t, other, request{method: "GET", path: "/tight"}); res.status != 200 {
-			t.Errorf("hops: %d. Another address, with a limit of its own: %v", i+1, res)
-		}
-	}
+// behindBalancer: a client is who connects to the first proxy of one's own.
+func (f *front) behindBalancer(t *testing.T) {
+	hop := &front{protected: f.protected, kind: f.kind, url: startEdge(t, f.kind.start(t, f.protected, true)), client: f.client}
+	hop.addresses(t)
 }
 
 // spellings are other ways to write paths below /app, and ways out of /open.

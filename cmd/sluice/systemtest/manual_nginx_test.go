@@ -13,9 +13,9 @@ import (
 // siteLines is how long the way of an nginx site behind Sluice may be.
 const siteLines = 15
 
-// TestManual_NginxSite_Long moves a site behind Sluice with what docs/proxies.md says, and nothing else.
-func TestManual_NginxSite_Long(t *testing.T) {
-	program := needProgram(t, "nginx")
+// manualSite returns the nginx site of docs/proxies.md, and the nodes' settings that go with it.
+func manualSite(t *testing.T) (string, []string) {
+	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "proxies.md"))
 	if err != nil {
 		t.Fatal(err)
@@ -40,6 +40,31 @@ func TestManual_NginxSite_Long(t *testing.T) {
 	if lines > siteLines {
 		t.Errorf("%d lines, want at most %d", lines, siteLines)
 	}
+	return site.String(), settings
+}
+
+// startSite runs nginx with a site, and returns its URL.
+func startSite(t *testing.T, p *protected, site string) string {
+	t.Helper()
+	dir := t.TempDir()
+	// What a distribution's nginx.conf has around it.
+	around := "events {}\npid " + dir + "/pid;\nhttp {\n access_log off; client_body_temp_path " + dir + "; proxy_temp_path " + dir + "; fastcgi_temp_path " + dir +
+		"; uwsgi_temp_path " + dir + "; scgi_temp_path " + dir + ";\n" + site + "}\n"
+	url := runProxy(t, proxyConfig{text: around, example: "nginx.conf", nodes: p.cluster.urls, replace: []string{"127.0.0.1:9000", p.app.address}}, nginxCommand(needProgram(t, "nginx")))
+	eventually(t, readyWithin, "nginx listens", func() error {
+		conn, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
+		if err == nil {
+			err = conn.Close()
+		}
+		return err
+	})
+	return url
+}
+
+// TestManual_NginxSite_Long moves a site behind Sluice with what docs/proxies.md says, and nothing else.
+func TestManual_NginxSite_Long(t *testing.T) {
+	needProgram(t, "nginx")
+	site, settings := manualSite(t)
 	variables := []string{"SLUICE_TRUSTED_PROXIES=" + proxyAddress}
 	for _, setting := range settings {
 		setting, _, _ = strings.Cut(setting, " #")
@@ -51,18 +76,7 @@ func TestManual_NginxSite_Long(t *testing.T) {
 	}
 	c := startCluster(t, options{variables: variables})
 	p := &protected{cluster: c, app: startApp(t), owner: register(t, c.urls[0])}
-	dir := t.TempDir()
-	// What a distribution's nginx.conf has around it.
-	around := "events {}\npid " + dir + "/pid;\nhttp {\n access_log off; client_body_temp_path " + dir + "; proxy_temp_path " + dir + "; fastcgi_temp_path " + dir +
-		"; uwsgi_temp_path " + dir + "; scgi_temp_path " + dir + ";\n" + site.String() + "}\n"
-	url := runProxy(t, proxyConfig{text: around, example: "nginx.conf", nodes: c.urls, replace: []string{"127.0.0.1:9000", p.app.address}}, nginxCommand(program))
-	eventually(t, readyWithin, "nginx listens", func() error {
-		conn, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
-		if err == nil {
-			err = conn.Close()
-		}
-		return err
-	})
+	url := startSite(t, p, site)
 	f := &front{protected: p, url: url, client: "127.0.9.1"}
 	spoofed := map[string]string{"X-Auth-Method": "spoofed", "X-Auth-User": "spoofed", "X-Auth-Organization": "spoofed", "X-Auth-Key": "spoofed", "X-Auth-Scopes": "spoofed", "X-Auth-Issuer": "spoofed",
 		"X-Auth-Owner": "spoofed", "X-Auth-Metadata": "spoofed", "X-Auth-Email": "spoofed", "X-Auth-Client": "spoofed", "X-Rewrite-Url": "spoofed",
@@ -113,11 +127,5 @@ func TestManual_NginxSite_Long(t *testing.T) {
 	}
 	if res, _, reached := f.get(t, "127.0.9.2", request{method: "GET", path: "/open/%2e%2e/x", key: key.secret}); res.status != 403 || reached {
 		t.Errorf("a path that is not canonical: %v", res)
-	}
-	c.kill(t, 3)
-	for range 9 {
-		if res, _, _ := f.get(t, "127.0.9.2", request{method: "GET", path: "/open", token: p.owner.token}); res.status != 200 {
-			t.Errorf("with a dead node: %v", res)
-		}
 	}
 }

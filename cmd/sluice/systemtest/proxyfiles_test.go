@@ -1,0 +1,211 @@
+package systemtest
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// proxyFiles are all shipped configurations that a real program runs.
+func proxyFiles() []proxyKind {
+	files := slices.DeleteFunc(slices.Clone(proxyKinds), func(k proxyKind) bool { return k.program == "" })
+	return append(files,
+		proxyKind{name: "the manual's site", program: "nginx", start: func(t *testing.T, p *protected, _ bool) string {
+			site, _ := manualSite(t)
+			// That site leaves credentials to the application, and this application wants none.
+			return startSite(t, p, strings.Replace(site, "auth_request /_sluice;", `auth_request /_sluice; proxy_set_header X-API-Key "";`, 1))
+		}},
+		proxyKind{name: "gateway nginx", program: "nginx", gateway: true, start: func(t *testing.T, p *protected, _ bool) string {
+			return startProxy(t, p.cluster, "nginx.conf", nginxCommand(needProgram(t, "nginx")))
+		}},
+		proxyKind{name: "gateway HAProxy", program: "haproxy", gateway: true, start: func(t *testing.T, p *protected, _ bool) string {
+			program := needProgram(t, "haproxy")
+			return startProxy(t, p.cluster, "haproxy.cfg", func(_, config string) *exec.Cmd { return exec.Command(program, "-db", "-f", config) })
+		}})
+}
+
+// trials is one cluster and one application, with every shipped file in front of them.
+type trials struct {
+	*protected
+	test    *testing.T // owns the nodes, which outlive the subtest that starts them
+	fronts  []*front
+	cutOff  string        // URL of a node of another cluster, which has lost its peers
+	arrived chan struct{} // gets a value for each request to the upstream of /full
+	release func()        // lets that upstream answer
+}
+
+// TestProxyFiles_Long is the table of trials for every shipped proxy file. All files go through each failure of a node at once.
+func TestProxyFiles_Long(t *testing.T) {
+	tr := startTrials(t)
+	for _, f := range tr.fronts {
+		t.Run(f.kind.name, func(t *testing.T) {
+			t.Run("two addresses", f.addresses)
+			t.Run("forged identity", f.forgedIdentity)
+			t.Run("the application answers 503", f.busyApplication)
+		})
+	}
+	t.Run("a route is full", tr.fullRoute)
+	for _, url := range tr.cluster.urls {
+		if res := must(t, url, request{path: "/readyz?verbose"}, http.StatusOK); strings.Contains(string(res.body), "trusted_proxies") {
+			t.Errorf("%s warns of the proxies: %v", url, res)
+		}
+	}
+	for _, fault := range nodeFaults {
+		t.Run(fault.name, func(t *testing.T) { tr.undergo(t, fault) })
+	}
+	for _, problem := range tr.app.complaints() {
+		t.Errorf("the application got what it never may: %s", problem)
+	}
+}
+
+func startTrials(t *testing.T) *trials {
+	t.Helper()
+	files := proxyFiles()
+	for _, kind := range files {
+		needProgram(t, kind.program)
+	}
+	released := make(chan struct{})
+	tr := &trials{protected: &protected{app: startApp(t)}, test: t, arrived: make(chan struct{}, 100), release: sync.OnceFunc(func() { close(released) })}
+	full := serve(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		tr.arrived <- struct{}{}
+		<-released
+	}))
+	t.Cleanup(tr.release)
+	// With upstreams, the routes serve both the checks and the gateway.
+	variables := append(slices.Clone(protectedRoutes), fmt.Sprintf(`SLUICE_ROUTES=[
+	  { name = "open", path = "/open", upstreams = [%[1]q], rules = [{ methods = ["*"], anonymous = true }] },
+	  { name = "tight", path = "/tight", upstreams = [%[1]q], rules = [{ methods = ["*"], anonymous = true }] },
+	  { name = "app", path = "/app", upstreams = [%[1]q], rules = [{ methods = ["*"], scopes = ["triggers:read"] }] },
+	  { name = "full", path = "/full", upstreams = [%[2]q], max_requests = 1, rules = [{ methods = ["*"], anonymous = true }] },
+	]`, "http://"+tr.app.address, full.URL))
+
+	other := startCluster(t, options{variables: variables})
+	other.kill(t, 2)
+	other.kill(t, 3)
+	tr.cutOff = other.urls[0]
+
+	// The nodes listen on ::1, so proxies connect from there, and no other address is trusted. A proxy's hop over 127.0.0.1 then shows,
+	// as it does if the nodes are on other machines.
+	c := startCluster(t, options{variables: append(variables, "SLUICE_TRUSTED_PROXIES=::1")})
+	c.stop()
+	for i, url := range c.urls {
+		c.urls[i] = strings.Replace(url, "127.0.0.1", "[::1]", 1)
+		path := filepath.Join(c.dir, fmt.Sprintf("node%d.toml", i+1))
+		text := strings.Replace(string(read(t, path)), "[http]\nlisten = \"127.0.0.1", "[http]\nlisten = \"[::1]", 1)
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		c.startNode(t, i+1)
+	}
+	for i := range c.urls {
+		c.waitReadyz(t, i+1, 3*readyWithin)
+	}
+	tr.cluster, tr.owner = c, register(t, c.urls[0])
+	tr.writer = tr.owner.newKey(t, c.urls[0], 0, "triggers:*")
+	for i, kind := range files {
+		tr.fronts = append(tr.fronts, &front{protected: tr.protected, kind: kind, url: kind.start(t, tr.protected, false), client: fmt.Sprintf("127.0.1.%d", 10+i)})
+	}
+	return tr
+}
+
+// addresses: each client has its own address, whatever it claims.
+func (f *front) addresses(t *testing.T) {
+	one, other := strings.Replace(f.client, "127.0.1.", "127.0.2.", 1), strings.Replace(f.client, "127.0.1.", "127.0.3.", 1)
+	for n, claim := range []map[string]string{
+		{"X-Forwarded-For": "192.0.2.7"}, {"x-forwarded-for": "192.0.2.7, 127.0.0.1, ::1"}, {"Forwarded": `for="192.0.2.8"`}, {"X-Real-Ip": "192.0.2.9"},
+		{"X-Forwarded-For": "unknown, 192.0.2.10:80, [2001:db8::1]"}, {"X-Forwarded-For": other},
+	} {
+		res, _, _ := f.get(t, one, request{method: "GET", path: "/tight", header: claim})
+		if want := map[bool]int{true: 200, false: 429}[n < 3]; res.status != want {
+			t.Errorf("request %d of one address: %v, want %d", n+1, res, want)
+		}
+	}
+	if res, _, _ := f.get(t, other, request{method: "GET", path: "/tight"}); res.status != 200 {
+		t.Errorf("another address, with a limit of its own: %v", res)
+	}
+	bound := must(t, f.cluster.urls[0], request{method: "POST", path: "/api/v1/api-keys", token: f.owner.token, body: map[string]any{
+		"name": unique("key"), "organization_id": f.owner.organization, "scopes": []string{"triggers:read"},
+		"allowed_networks": []string{one + "/32", "127.0.0.1/32", "::1/128"},
+	}}, http.StatusCreated).field(t, "key")
+	for from, want := range map[string]int{one: 200, other: 403} {
+		if res, _, _ := f.get(t, from, request{method: "GET", path: "/app", key: bound, header: map[string]string{"X-Forwarded-For": one}}); res.status != want {
+			t.Errorf("a key for %s and for the proxy's addresses, from %s: %v, want %d", one, from, res, want)
+		}
+	}
+}
+
+// nameCharacters are all that a header's name can have besides letters, digits and hyphens.
+const nameCharacters = "!#$%&'*+.^_`|~"
+
+// forgedIdentity: the application gets Sluice's identity headers, and none of a client's in any spelling.
+func (f *front) forgedIdentity(t *testing.T) {
+	for _, c := range "-" + nameCharacters {
+		forged := map[string]string{}
+		for _, name := range identityHeaders {
+			forged[strings.ReplaceAll(name, "-", string(c))] = "spoofed"
+			forged[strings.ToLower(strings.Replace(name, "-", string(c), 1))] = "spoofed"
+		}
+		f.want(t, request{method: "GET", path: "/app", header: forged}, 401)
+		for key, want := range map[string]string{"": "anonymous  ", f.writer.secret: "api_key " + f.writer.id + " live"} {
+			_, s := f.want(t, request{method: "GET", path: "/open", key: key, header: forged}, 200)
+			got := s.header.Get("X-Auth-Method") + " " + s.header.Get("X-Auth-Key") + " " + s.header.Get("X-Auth-Environment")
+			if got != want || strings.Contains(fmt.Sprint(s.header), "spoofed") {
+				t.Fatalf("the application got %v, want the method, key and environment %q and nothing forged", s.header, want)
+			}
+		}
+	}
+}
+
+// busyApplication: an application's 503 reaches its client. The request arrives once, is charged once, and harms no other customer.
+func (f *front) busyApplication(t *testing.T) {
+	requests := []request{
+		{method: "GET"}, {method: "GET"}, {method: "PUT", raw: "a body"}, {method: "POST", raw: "a body"},
+		{method: "GET", header: map[string]string{"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Key": "dGhlIHNhbXBsZSBub25jZQ=="}},
+	}
+	key := f.limitedKey(t, len(requests))
+	for _, r := range requests {
+		r.path, r.key = "/open/status/503", key.secret
+		res, s := f.want(t, r, http.StatusServiceUnavailable)
+		if s.times != 1 || !strings.HasPrefix(string(res.body), "the application: ") {
+			t.Errorf("%s %v reached the application %d times, and the client got %v", r.method, r.header, s.times, res)
+		}
+		f.want(t, request{method: "GET", path: "/app", key: f.writer.secret}, 200)
+	}
+	f.want(t, request{method: "GET", path: "/open", key: key.secret}, http.StatusTooManyRequests)
+}
+
+// fullRoute: the gateway's own 503 for one route reaches its client, and the other routes go on.
+func (tr *trials) fullRoute(t *testing.T) {
+	var held sync.WaitGroup
+	defer held.Wait()
+	defer tr.release()
+	for _, url := range tr.cluster.urls {
+		held.Go(func() {
+			if res, err := send(url, request{path: "/full"}); err != nil || res.status != 200 {
+				t.Errorf("the request that fills the route: %v, %v", res, err)
+			}
+		})
+	}
+	eventually(t, readyWithin, "the route is full on every node", func() error {
+		if n := len(tr.arrived); n < len(tr.cluster.urls) {
+			return fmt.Errorf("%d requests have arrived", n)
+		}
+		return nil
+	})
+	for _, f := range tr.fronts {
+		if !f.kind.gateway {
+			continue
+		}
+		for range 2 * len(tr.cluster.urls) {
+			res, _ := f.want(t, request{method: "GET", path: "/full"}, http.StatusServiceUnavailable)
+			f.problem(t, res, "overloaded")
+			f.want(t, request{method: "GET", path: "/app", key: f.writer.secret}, 200)
+		}
+	}
+}
