@@ -169,8 +169,6 @@ func TestKeyLeaks(t *testing.T) {
 		rotated := e.send("POST", pathOf(old)+"/rotate", p.token, object{"grace_period_seconds": 600}).object(t)
 		unknown, _ := newKey()
 		leaks := []object{{"token": unknown}, {"token": "x"}, {"token": old["key"]}, {"token": f.key["key"], "url": "https://example.com/?k=" + secretOf(f.key)}}
-		e.want(e.send("POST", leaksPath, "", object{"leaks": []object{leaks[3], {}}}), 422, "invalid_input")
-		e.wantKeys("after a wrong report", 200, f.key)
 		for range 2 {
 			e.want(e.send("POST", leaksPath, "", object{"leaks": leaks}), 204, "")
 		}

@@ -41,16 +41,21 @@ func (c *Call) ReadBody(room []byte) ([]byte, error) {
 	b, err := readUpTo(stream, room, web.MaxBody)
 	if err != nil {
 		c.closeAfter = true // the start of the next request is unknown
-		var netErr net.Error
-		if errors.As(err, &netErr) && netErr.Timeout() {
-			return nil, errRequestTimeout
-		}
-		return nil, web.NewProblem(http.StatusBadRequest, "invalid_body", "the body ended early or is not framed correctly")
+		return nil, brokenBody(err)
 	}
 	if len(b) > web.MaxBody {
 		return nil, errBodyTooLarge
 	}
 	return b, nil
+}
+
+// brokenBody returns the problem for a failed read of a body.
+func brokenBody(err error) *web.Problem {
+	var netErr net.Error
+	if errors.As(err, &netErr) && netErr.Timeout() {
+		return errRequestTimeout
+	}
+	return web.NewProblem(http.StatusBadRequest, "invalid_body", "the body ended early or is not framed correctly")
 }
 
 // readUpTo appends r to b, until r ends or b is one byte longer than most.

@@ -25,6 +25,10 @@ func (e *Edge) expect(ctx *fasthttp.RequestCtx) int {
 		var params [router.MaxParams][]byte
 		if end, n := e.target(e.Live(), ctx, nil, &params); end == nil && n.Bad == nil && n.Route != nil && n.Route.Upstreams != nil {
 			return e.admit(ctx)
+		} else if end != nil {
+			if r := end.Pick(ctx.Method()); r != nil && r.Layer == LayerReports {
+				return http.StatusContinue
+			}
 		}
 	}
 	if ctx.Request.Header.ContentLength() <= web.MaxBody {

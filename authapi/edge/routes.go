@@ -42,6 +42,9 @@ const (
 	// LayerRenewal is like LayerSignIn, but counts by the refresh token's session. With an invalid token the request counts as
 	// anonymous.
 	LayerRenewal Layer = 4
+	// LayerReports is for requests that nothing may refuse unread. Credentials and the query are ignored. The handler calls
+	// [OpenReport], which spends from the limit for documents.
+	LayerReports Layer = 8
 )
 
 // Route is one row of the API: what a method on a path does and needs.

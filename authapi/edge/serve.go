@@ -202,6 +202,9 @@ func (e *Edge) dispatch(c *Call) error {
 			return err
 		}
 		return c.route.Handle(c)
+	case c.route.Layer == LayerReports:
+		c.RequestID, c.ClientIP = string(c.idBuf[:c.idLen]), c.Client.Addr.String()
+		return c.route.Handle(c)
 	case c.route.verify != 0:
 		return e.verify(c)
 	case !c.route.Lean && ConsoleOf(c).claimed():

@@ -8,6 +8,7 @@
 // never from the service's own address.
 //
 // A report of a leak needs no credential, because the secret itself is the proof. Its answer never says whether a key exists.
+// A scanner may not send a refused report again, so the keys in it are handled before any error is answered.
 package keycheck
 
 import (
@@ -41,6 +42,6 @@ func (s *Service) Routes() []edge.Route {
 	return []edge.Route{
 		{Method: "POST", Pattern: "/api/v1/keys/verify", Handle: s.handleVerify, Layer: edge.LayerService, Auth: edge.AuthKey, Scope: scopeVerify, Lean: true},
 		{Method: "POST", Pattern: "/api/v1/keys/verify-many", Handle: s.handleVerifyMany, Layer: edge.LayerService, Auth: edge.AuthKey, Scope: scopeVerify, Lean: true},
-		{Method: "POST", Pattern: "/api/v1/keys/leaks", Handle: s.handleLeaks, Layer: edge.LayerManaging},
+		{Method: "POST", Pattern: "/api/v1/keys/leaks", Handle: s.handleLeaks, Layer: edge.LayerReports, Query: edge.AnyQuery},
 	}
 }

@@ -1,12 +1,11 @@
 package keycheck
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/subtle"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -19,71 +18,70 @@ import (
 // warnEvery bounds the events about one secret that is kept, so that repeated reports cannot fill the audit log.
 const warnEvery = time.Hour
 
-// leak has the fields of a match in GitHub's secret scanning.
-type leak struct {
-	Token  string `json:"token"`
-	Type   string `json:"type"` // the scanner's name for the pattern; not used
-	URL    string `json:"url"`
-	Source string `json:"source"`
-}
-
-// readLeaks reads {"leaks": […]}, or the bare array that GitHub sends.
-func readLeaks(c *edge.Call) ([]leak, error) {
-	body, err := c.Body()
-	if err != nil {
-		return nil, err
-	}
-	if err := c.CheckBodyHeaders(); err != nil {
-		return nil, err
-	}
-	if body = bytes.TrimSpace(web.TrimBOM(body)); bytes.HasPrefix(body, []byte("[")) {
-		body = slices.Concat([]byte(`{"leaks":`), body, []byte("}"))
-	}
-	var req struct {
-		Leaks []leak `json:"leaks"`
-	}
-	if err := web.DecodeJSON(body, &req); err != nil {
-		return nil, err
-	}
-	if len(req.Leaks) == 0 || len(req.Leaks) > maxChecks {
-		return nil, web.Invalid("leaks", fmt.Sprintf("must have 1 to %d entries", maxChecks))
-	}
-	if i := slices.IndexFunc(req.Leaks, func(l leak) bool { return l.Token == "" }); i >= 0 {
-		return nil, web.Invalid(fmt.Sprintf("leaks[%d].token", i), "is required: the key that was found")
-	}
-	return req.Leaks, nil
-}
+// leaksPerUnit is how many entries of a report one unit of the limit pays for. It bounds the look-ups for tiny entries.
+const leaksPerUnit = 500
 
 func (s *Service) handleLeaks(c *edge.Call) error {
-	leaks, err := readLeaks(c)
-	if err != nil {
+	body := edge.OpenReport(c)
+	var behind error
+	if body.Refused() == nil {
+		behind = s.Cluster.CatchUp()
+	}
+	leaks, unread := s.knownLeaks(body)
+	if err := s.reportAll(c, leaks); err != nil {
 		return err
 	}
-	if err := s.Cluster.CatchUp(); err != nil {
+	if unread != nil { // the headers may explain it
+		unread = cmp.Or(c.CheckBodyHeaders(), unread)
+	}
+	if err := cmp.Or(body.Refused(), behind, unread); err != nil {
 		return err
 	}
-	leaks = slices.DeleteFunc(leaks, func(l leak) bool {
-		id, err := s.Credentials.Identify([]byte(l.Token), sha256.Sum256([]byte(l.Token)), c.Now)
-		return err == nil && id.Key == nil
+	return c.NoContent()
+}
+
+// knownLeaks returns the entries of a report that are API keys, each key once. With an error it returns those that it has found.
+// As in credential.Store.Identify, the hash alone makes a text a key. Tokens are left unchecked, because signatures are expensive.
+func (s *Service) knownLeaks(body *edge.Report) (leaks []leak, err error) {
+	entries, known := 0, map[[sha256.Size]byte]bool{}
+	err = readLeaks(body, func(l leak) error {
+		if err := body.Need(entries/leaksPerUnit + 1); err != nil {
+			return err
+		}
+		entries++
+		hash := sha256.Sum256([]byte(l.Token))
+		if known[hash] {
+			return nil
+		}
+		key, err := s.State.KeyByHash(hash)
+		if key != nil {
+			known[hash], leaks = true, append(leaks, l)
+		}
+		return err
 	})
+	return leaks, err
+}
+
+// reportAll acts on leaks. Each has its own time-out, so that a long report is handled to its end.
+func (s *Service) reportAll(c *edge.Call, leaks []leak) error {
 	var secrets []string // a key may have been found in a URL
 	for _, l := range leaks {
 		secrets = append(secrets, l.Token, "[key]")
 	}
 	hide := strings.NewReplacer(secrets...)
-	ctx, cancel := c.Context()
-	defer cancel()
 	for _, l := range leaks {
 		l.URL, l.Source = web.Printable(hide.Replace(l.URL)), web.Printable(hide.Replace(l.Source))
+		ctx, cancel := c.Context()
 		err := s.report(ctx, c, l)
 		if cluster.RefusedWith(err, state.CodeConflict) { // a rotation came first
 			err = s.report(ctx, c, l)
 		}
+		cancel()
 		if err != nil && !cluster.RefusedWith(err, state.CodeNotFound) && !cluster.RefusedWith(err, state.CodeAlreadyUsed) {
 			return err
 		}
 	}
-	return c.NoContent()
+	return nil
 }
 
 // report acts on one leak. The secret from before a rotation ends only itself.
@@ -111,6 +109,9 @@ func (s *Service) report(ctx context.Context, c *edge.Call, l leak) error {
 	if s.KeepLeaked {
 		end := c.Now.Truncate(warnEvery).Add(warnEvery).UnixMilli()
 		once := sha256.Sum256(fmt.Appendf(nil, "leak %d %x", end, hash))
+		if warned, err := s.State.Once(once[:]); warned != nil || err != nil { // no limit stops repeated reports, so they must not write
+			return err
+		}
 		cmd = state.UseOnce{Once: state.Once{Kind: "leak", Hash: once[:], ExpiresAt: end}, Audit: events}
 	} else {
 		if !previous {

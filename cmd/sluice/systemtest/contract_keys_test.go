@@ -1,5 +1,9 @@
 package systemtest
 
+import "strings"
+
+const opLeaks = "POST /api/v1/keys/leaks"
+
 // keyFields walks the calls of a backend that sells access.
 func (w *walk) keyFields(who people, at *place) {
 	create := call{op: "POST /api/v1/organizations", key: at.keys["organizations:manage"], body: object{"name": "Acme", "owner_id": who.stranger.userID}}
@@ -14,5 +18,9 @@ func (w *walk) keyFields(who people, at *place) {
 		w.do(call{op: op, key: at.keys["*"], body: body}, 200)
 		w.do(call{op: op, key: who.narrow, body: body}, 403)
 	}
-	w.do(call{op: "POST /api/v1/keys/leaks", body: object{"leaks": []object{{"token": knownToNobody}}}}, 204)
+	w.do(call{op: opLeaks, body: object{"leaks": []object{{"token": knownToNobody}}}}, 204)
+	w.do(call{op: opLeaks, raw: `{`, code: "invalid_json"}, 400)
+	w.do(call{op: opLeaks, raw: `{"a":"` + strings.Repeat("x", 1<<20) + `"}`, code: "body_too_large"}, 413)
+	w.do(call{op: opLeaks, raw: "token=x", header: map[string]string{"Content-Type": "text/plain"}, code: "unsupported_media_type"}, 415)
+	w.do(call{op: opLeaks, raw: `[{}]`, code: "invalid_input"}, 422)
 }

@@ -411,7 +411,7 @@ func (w *walk) everywhere(operations map[string]operation, who people, at *place
 	owner := who.byRole["owner"].token
 	for _, op := range slices.Sorted(maps.Keys(operations)) {
 		o := operations[op]
-		if o.Responses["429"] == nil {
+		if o.Responses["429"] == nil || op == opLeaks { // a report of leaks is read leniently
 			continue
 		}
 		k := o.call(op, at.id, at.extra.userID, at.key)

@@ -1,0 +1,90 @@
+package authapi_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"sluice/authapi"
+	"sluice/raftfsm/state"
+)
+
+// madeUpLeaks returns n entries of a report, each followed by a comma.
+func madeUpLeaks(n int) string {
+	return strings.Repeat(`{"token":"sk_live_`+strings.Repeat("a", 38)+`","type":"acme","url":"https://example.com/a/b/blob/main/.env","source":"content"},`, n)
+}
+
+func TestLeakReport_NoRefusalLosesALeak(t *testing.T) {
+	t.Parallel()
+	e := newAccounts(t, nil)
+	p := e.register()
+	for _, c := range []struct {
+		name, query, body string // KEY stands for the key
+		headers           []string
+		status            int
+	}{
+		{name: "101 entries", body: "[" + madeUpLeaks(100) + `{"token":"KEY"}]`, status: 204},
+		{name: "20,000 entries", body: `{"leaks":[` + madeUpLeaks(20_000) + `{"token":"KEY"}]}`, status: 204},
+		{name: "waits for 100 Continue", body: "[" + madeUpLeaks(1000) + `{"token":"KEY"}]`, headers: []string{"Expect", "100-continue"}, status: 204},
+		{name: "unknown fields", body: `{"scan":{"leaks":1},"leaks":[{"line":7,"token":"KEY","commit":{"id":[1]}}],"more":true}`, status: 204},
+		{name: "other types", body: `[{"url":null,"source":{"kind":"commit"},"type":3,"token":"KEY"}]`, status: 204},
+		{name: "a long URL", body: `[{"token":"KEY","url":"` + strings.Repeat("x", 100<<10) + `"}]`, status: 204},
+		{name: "a byte-order mark", body: "\ufeff" + `[{"token":"KEY"}]`, status: 204},
+		{name: "a query", query: "?from=scanner", body: `[{"token":"KEY"}]`, status: 204},
+		{name: "another content type", body: `[{"token":"KEY"}]`, headers: []string{"Content-Type", "text/plain"}, status: 204},
+		{name: "a wrong credential", body: `[{"token":"KEY"}]`, headers: []string{"X-API-Key", "wrong"}, status: 204},
+		{name: "entries without a token", body: `[{},null,7,{"token":1},{"token":"KEY"}]`, status: 422},
+		{name: "cut off", body: `[{"token":"KEY"},{"tok`, status: 400},
+		{name: "a huge entry", body: `[{"token":"KEY"},{"url":"` + strings.Repeat("x", 1<<20+8<<10) + `"}]`, status: 413},
+	} {
+		key := e.keyWith(p.token, p.org, nil)
+		if a := e.do("POST", leaksPath+c.query, strings.Replace(c.body, "KEY", secretOf(key), 1), c.headers...); a.status != c.status {
+			t.Errorf("%s: %d %s, want %d", c.name, a.status, a.body, c.status)
+		}
+		e.wantKeys(c.name, 401, key)
+	}
+}
+
+func TestLeakReport_IgnoresTheAnonymousLimit(t *testing.T) {
+	t.Parallel()
+	e := newEdge(t, func(c *authapi.Config) { c.Limit.Anonymous = rule(0) })
+	for range 20 {
+		e.want(e.send("POST", leaksPath, "", []object{{"token": "x"}}), 204, "")
+	}
+}
+
+func TestLeakReport_WorkIsBounded(t *testing.T) {
+	t.Parallel()
+	for name, filler := range map[string]string{"bytes": madeUpLeaks(2000), "entries": strings.Repeat(`{"token":"x"},`, 2000)} {
+		e := newAccounts(t, func(c *authapi.Config) { c.Limit.Documents = rule(3) })
+		p := e.register()
+		first, last := e.keyWith(p.token, p.org, nil), e.keyWith(p.token, p.org, nil)
+		body := fmt.Sprintf(`[{"token":%q},%s{"token":%q}]`, secretOf(first), filler, secretOf(last))
+		e.want(e.do("POST", leaksPath, body), 429, "rate_limit_exceeded")
+		e.wantKeys(name+", within the limit", 401, first)
+		e.wantKeys(name+", beyond the limit", 200, last)
+
+		// A short report is still handled, from what the node knows.
+		before := e.cluster.CatchUps()
+		e.want(e.send("POST", leaksPath, "", []object{{"token": secretOf(last)}}), 429, "rate_limit_exceeded")
+		if got := e.cluster.CatchUps() - before; got != 0 {
+			t.Errorf("%s: %d catch-ups for an exhausted address", name, got)
+		}
+		e.wantKeys(name+", reported by an exhausted address", 401, last)
+	}
+}
+
+func TestLeakReport_RepeatedWarningsWriteNothing(t *testing.T) {
+	t.Parallel()
+	e := newAccounts(t, func(c *authapi.Config) { c.Auth.KeepLeakedKeys = true })
+	p := e.register()
+	report := []object{{"token": secretOf(e.keyWith(p.token, p.org, nil))}}
+	e.want(e.send("POST", leaksPath, "", report), 204, "")
+	e.cluster.SetOnPropose(func(cmd state.Command) (bool, error) {
+		if _, once := cmd.(state.UseOnce); once {
+			t.Error("the second report was proposed")
+		}
+		return true, nil
+	})
+	e.want(e.send("POST", leaksPath, "", report), 204, "")
+}
