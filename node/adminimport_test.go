@@ -111,6 +111,18 @@ func TestAdminImport_PeopleMoveHere_Long(t *testing.T) {
 		exchange(t, "GET", publicURL(m)+"/api/v1/auth/me", oldKey, nil, nil, 401)
 		exchange(t, "GET", publicURL(m)+"/api/v1/auth/me", "acme_short", nil, nil, 401)
 	}
+	// No node catches up for a key that looks mistyped, so the import must have reached all of them.
+	for i, m := range c.Members {
+		key := "sk_live_" + strings.Repeat("a", 37) + string(rune('0'+i))
+		sendLines(t, m, "", `{"type":"api_key","name":"k","owner":"anna","sha256":"`+hexHash(key)+`","scopes":["*"]}`, 200)
+		for _, other := range c.Members {
+			exchange(t, "GET", publicURL(other)+"/api/v1/auth/me", key, nil, nil, 200)
+		}
+	}
+	long := strings.Repeat(strings.Repeat(" ", 1023)+"\n", 17<<10) + `{"type":"user","username":"last","email":"last@example.com"}`
+	if dry := sendLines(t, c.Members[0], "?dry_run=true", long, 200); dry.Users != 1 {
+		t.Errorf("a dry run of 17 MiB: %+v", dry)
+	}
 	hashOf := func(m *nodetest.Member) string {
 		user, err := m.Node.State().UserByName("anna")
 		if err != nil || user == nil {
@@ -150,7 +162,7 @@ func TestAdminImport_PeopleMoveHere_Long(t *testing.T) {
 		}
 		kinds[l.Type]++
 	}
-	if want := map[string]int{"user": 3, "organization": 3, "member": 3, "api_key": 1}; fmt.Sprint(kinds) != fmt.Sprint(want) {
+	if want := map[string]int{"user": 3, "organization": 3, "member": 3, "api_key": 4}; fmt.Sprint(kinds) != fmt.Sprint(want) {
 		t.Errorf("exported %v, want %v", kinds, want)
 	}
 	for _, secret := range []string{string(crypted), "argon2id", hexHash(old)} {

@@ -104,6 +104,8 @@ type importedRow struct {
 	line int
 	row  state.ImportRow
 	size int
+	// givesID marks a line that has its own id, or that of a personal organization.
+	givesID bool
 	// leftOut marks a valid line that is skipped. unhashed marks that the reason is a missing key hash.
 	leftOut, unhashed bool
 	// given is the name that the line has for its user, or for its key's owner. made: the user got another one. tries counts those.
@@ -119,29 +121,11 @@ type importedRow struct {
 // been applied before an error. It is safe to send all lines again.
 func (s *Service) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {
 	report := ImportReport{Errors: []ImportError{}, Names: []GeneratedName{}}
-	if !dryRun {
-		err := s.applyImport(ctx, r, firstLine, &report)
-		report.sort()
-		return report, err
-	}
-	var users, keys []importedRow
-	err := s.readImport(r, firstLine, func(line importedRow, wrong string) error {
-		switch {
-		case !report.read(&line, wrong):
-		case line.row.Key != nil:
-			keys = append(keys, line)
-		default:
-			users = append(users, line)
-		}
-		return nil
-	})
-	try := dryImport{s: s, report: &report, coming: map[string]string{}, shared: map[string]bool{}}
-	for _, rows := range [][]importedRow{users, keys} {
-		for i := range rows {
-			if err == nil {
-				err = try.row(&rows[i])
-			}
-		}
+	var err error
+	if dryRun {
+		err = s.tryImport(r, firstLine, &report)
+	} else {
+		err = s.applyImport(ctx, r, firstLine, &report)
 	}
 	report.sort()
 	return report, err
@@ -234,11 +218,10 @@ func (s *Service) importRow(text []byte) (row importedRow, detail string) {
 		return importedRow{leftOut: true}, ""
 	}
 	now := s.clock()
-	var ok bool
 	created := now.UnixMilli()
 	if l.CreatedAt != "" {
-		if created, ok = web.ParseTime(l.CreatedAt); !ok || created <= 0 {
-			return row, "created_at: " + timeWanted
+		if created, detail = importTime(l.CreatedAt); detail != "" {
+			return row, "created_at: " + detail
 		}
 	}
 	if l.ID != "" && !ownID(l.ID, map[bool]string{true: web.IDUser, false: web.IDKey}[l.Type == "user"]) {
@@ -298,8 +281,8 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 	}
 	var ok bool
 	if l.ExpiresAt != "" {
-		if key.ExpiresAt, ok = web.ParseTime(l.ExpiresAt); !ok || key.ExpiresAt <= 0 {
-			return row, "expires_at: " + timeWanted
+		if key.ExpiresAt, wrong = importTime(l.ExpiresAt); wrong != "" {
+			return row, "expires_at: " + wrong
 		}
 	}
 	if l.RateLimit != nil {
@@ -327,7 +310,7 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 	case len(l.OrganizationID) > 64 || strings.IndexByte(l.OrganizationID, 0) >= 0:
 		return row, "organization_id: is not an organization's id"
 	}
-	row.row = state.ImportRow{Key: &key, Owner: owner}
+	row.row, row.givesID = state.ImportRow{Key: &key, Owner: owner}, l.ID != ""
 	return row, ""
 }
 

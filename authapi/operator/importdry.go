@@ -2,95 +2,177 @@ package operator
 
 import (
 	"bytes"
+	"io"
 
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
-// dryImport predicts what an import would do, from the current state and the users in the same call.
+// ImportPiece is how many lines the command line sends in one call of an import. A key finds its owner only in the same piece or
+// an earlier one.
+const ImportPiece = 20_000
+
+// dryImport predicts what an import would do, from the current state and from what its earlier lines would add.
 type dryImport struct {
 	s      *Service
 	report *ImportReport
-	coming map[string]string // names and addresses of users who would be added, each with the other
-	shared map[string]bool   // as importRun has it
+	shared map[string]bool // as importRun has it
+
+	users, keys []importedRow // of the current piece
+
+	// What would be added.
+	coming   map[string]string   // names and addresses of users, each with the other
+	personal map[string]string   // the personal organization of each of those names
+	hashes   map[[32]byte]string // the organization of each key
+	ids      map[string]bool     // only those that the lines give: a generated id cannot be taken
 }
 
-func (d *dryImport) row(line *importedRow) error {
-	for {
-		code, err := d.try(line)
-		again := false
-		if err == nil {
-			noteShared(d.shared, line, code)
-			code, again, err = d.s.settleUser(line, code, d.coming)
+// tryImport is Import with dryRun. It holds the rows of one piece at a time.
+func (s *Service) tryImport(r io.Reader, firstLine int, report *ImportReport) error {
+	d := dryImport{
+		s: s, report: report, shared: map[string]bool{},
+		coming: map[string]string{}, personal: map[string]string{}, hashes: map[[32]byte]string{}, ids: map[string]bool{},
+	}
+	piece := 0
+	err := s.readImport(r, firstLine, func(line importedRow, wrong string) error {
+		if next := (line.line - firstLine) / ImportPiece; next != piece {
+			piece = next
+			if err := d.flush(); err != nil {
+				return err
+			}
 		}
+		switch {
+		case !report.read(&line, wrong):
+		case line.row.Key != nil:
+			d.keys = append(d.keys, line)
+		default:
+			d.users = append(d.users, line)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return d.flush()
+}
+
+// flush counts the rows of a piece in the order of a real import: users, then those who get another name, then keys.
+func (d *dryImport) flush() error {
+	for len(d.users) > 0 {
+		users, codes := d.users, make([]byte, len(d.users))
+		d.users = nil
+		for i := range users {
+			var err error
+			if codes[i], err = d.addUser(&users[i]); err != nil {
+				return err
+			}
+		}
+		for i := range users {
+			noteShared(d.shared, &users[i], codes[i])
+			switch code, again, err := d.s.settleUser(&users[i], codes[i], d.coming); {
+			case err != nil:
+				return err
+			case again:
+				d.users = append(d.users, users[i])
+			default:
+				d.report.count(&users[i], code)
+			}
+		}
+	}
+	for i := range d.keys {
+		code, err := d.addKey(&d.keys[i])
 		if err != nil {
 			return err
 		}
-		if again {
-			continue
-		}
-		if user := line.row.User; user != nil && code == state.RowDone {
-			d.coming[user.Username], d.coming[user.Email] = user.Email, user.Username
-		}
-		d.report.count(line, code)
-		return nil
+		d.report.count(&d.keys[i], code)
 	}
+	d.keys = d.keys[:0]
+	return nil
 }
 
-// try returns what the state machine would say.
-func (d *dryImport) try(line *importedRow) (byte, error) {
-	row, s := &line.row, d.s
-	if user := row.User; user != nil {
-		if email := d.coming[user.Username]; email != "" {
-			return map[bool]byte{true: state.RowExists, false: state.RowUsernameTaken}[email == user.Email], nil
-		}
-		old, err := s.state.UserByName(user.Username)
-		switch {
-		case err != nil:
-			return 0, err
-		case old != nil && old.Email == user.Email:
-			return state.RowExists, nil
-		case old != nil:
-			return state.RowUsernameTaken, nil
-		}
-		if was, err := s.state.WasUsername(user.Username); err != nil || was {
-			return state.RowUsernameTaken, err
-		}
-		if old, err = s.state.UserByEmail(user.Email); err != nil || old != nil {
-			return state.RowEmailTaken, err
-		}
-		return state.RowDone, nil
+// addUser returns what the state machine would say, and notes a user who would be added.
+func (d *dryImport) addUser(line *importedRow) (byte, error) {
+	user, s := line.row.User, d.s
+	if email := d.coming[user.Username]; email != "" {
+		return map[bool]byte{true: state.RowExists, false: state.RowUsernameTaken}[email == user.Email], nil
 	}
-	key, org := row.Key, row.Key.OrganizationID
-	if org == "" {
-		if d.shared[row.Owner] {
-			return rowSharedOwner, nil
-		}
-		owner, err := s.ownerOf(line)
-		email, _ := web.NormalEmail(line.given)
-		switch {
-		case err != nil:
-			return 0, err
-		case owner != nil:
-			org = owner.PersonalOrg
-		case d.coming[row.Owner] != "" || d.coming[email] != "":
-			return state.RowDone, nil
-		default:
-			return state.RowNoOwner, nil
-		}
-	}
-	found, err := s.state.Organization(org)
-	if err != nil || found == nil || found.DeletedAt != 0 {
-		return state.RowNoOwner, err
-	}
-	auth, err := s.state.KeyAuth([32]byte(key.Hash))
+	old, err := s.state.UserByName(user.Username)
 	switch {
 	case err != nil:
 		return 0, err
-	case auth == nil:
-		return state.RowDone, nil
-	case auth.Key.OrganizationID == org && auth.Key.RevokedAt == 0 && bytes.Equal(auth.Key.Hash, key.Hash):
+	case old != nil && old.Email == user.Email:
 		return state.RowExists, nil
+	case old != nil:
+		return state.RowUsernameTaken, nil
 	}
-	return state.RowKeyTaken, nil
+	if was, err := s.state.WasUsername(user.Username); err != nil || was {
+		return state.RowUsernameTaken, err
+	}
+	if old, err = s.state.UserByEmail(user.Email); err != nil || old != nil || d.coming[user.Email] != "" {
+		return state.RowEmailTaken, err
+	}
+	if line.givesID {
+		if old, err = s.state.User(user.ID); err != nil || old != nil || d.ids[user.ID] {
+			return state.RowConflict, err
+		}
+		if org, err := s.state.Organization(user.PersonalOrg); err != nil || org != nil || d.ids[user.PersonalOrg] {
+			return state.RowConflict, err
+		}
+		d.ids[user.ID], d.ids[user.PersonalOrg] = true, true
+	}
+	d.coming[user.Username], d.coming[user.Email], d.personal[user.Username] = user.Email, user.Username, user.PersonalOrg
+	return state.RowDone, nil
+}
+
+// addKey returns what the state machine would say, and notes a key that would be added.
+func (d *dryImport) addKey(line *importedRow) (byte, error) {
+	key, hash := line.row.Key, [32]byte(line.row.Key.Hash)
+	if key.OrganizationID == "" && d.shared[line.row.Owner] {
+		return rowSharedOwner, nil
+	}
+	org, err := d.organizationOf(line)
+	if err != nil || org == "" {
+		return state.RowNoOwner, err
+	}
+	old, err := d.s.state.KeyByHash(hash)
+	switch {
+	case err != nil:
+		return 0, err
+	case d.hashes[hash] == org, old != nil && old.OrganizationID == org && old.RevokedAt == 0 && bytes.Equal(old.Hash, key.Hash):
+		return state.RowExists, nil
+	case d.hashes[hash] != "", old != nil:
+		return state.RowKeyTaken, nil
+	}
+	if line.givesID {
+		if old, err = d.s.state.Key(key.ID); err != nil || old != nil || d.ids[key.ID] {
+			return state.RowConflict, err
+		}
+		d.ids[key.ID] = true
+	}
+	d.hashes[hash] = org
+	return state.RowDone, nil
+}
+
+// organizationOf returns the organization that would get a key, or "" if there is none.
+func (d *dryImport) organizationOf(line *importedRow) (string, error) {
+	if id := line.row.Key.OrganizationID; id != "" {
+		if d.ids[id] && ownID(id, web.IDOrganization) {
+			return id, nil
+		}
+		org, err := d.s.state.Organization(id)
+		if err != nil || org == nil || org.DeletedAt != 0 {
+			return "", err
+		}
+		return id, nil
+	}
+	switch owner, err := d.s.ownerOf(line); {
+	case err != nil:
+		return "", err
+	case owner != nil && owner.DeletedAt == 0:
+		return owner.PersonalOrg, nil
+	}
+	if email, ok := web.NormalEmail(line.given); ok {
+		return d.personal[d.coming[email]], nil
+	}
+	return d.personal[line.row.Owner], nil
 }

@@ -2,11 +2,12 @@ package operator
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"reflect"
+	"regexp"
 	"strings"
 	"unicode/utf8"
 
@@ -51,6 +52,26 @@ func ImportProblem(head []byte) string {
 
 const timeWanted = `want a time as in "2020-01-02T03:04:05Z"`
 
+// dumpedTime matches RFC 3339 and the variants that databases write. Its groups are the date, the time of day, the whole zone,
+// and the hours and minutes of an offset.
+var dumpedTime = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[Tt ](\d\d?:\d\d:\d\d(?:[.,]\d+)?) ?([Zz]|UTC|GMT|([+-]\d\d)(?::?(\d\d))?(?: [A-Z]{3,5})?)?$`)
+
+// importTime reads a time into Unix milliseconds, or returns what is wrong with it.
+func importTime(text string) (millis int64, wrong string) {
+	m := dumpedTime.FindStringSubmatch(text)
+	switch {
+	case m == nil:
+		return 0, timeWanted
+	case m[3] == "":
+		return 0, timeWanted + `; this one has no time zone: add "Z" if it is in UTC`
+	}
+	millis, ok := web.ParseTime(m[1] + "T" + m[2] + cmp.Or(m[4], "+00") + ":" + cmp.Or(m[5], "00"))
+	if !ok || millis <= 0 {
+		return 0, timeWanted
+	}
+	return millis, ""
+}
+
 // decodeLine reads the JSON object of a line into v, a pointer to a struct. It returns what is wrong with the line, "" for nothing.
 func decodeLine(text []byte, v any) string {
 	text, err := textfile.Decode(text)
@@ -76,8 +97,10 @@ func decodeLine(text []byte, v any) string {
 			at = min(max(int(syntax.Offset)-1, 0), len(text))
 		}
 		return syntaxProblem(text, at)
+	case errors.As(err, &kind) && strings.HasSuffix(kind.Field, "_at"):
+		return kind.Field + ": " + timeWanted
 	case errors.As(err, &kind):
-		return kind.Field + ": " + fieldWanted(kind.Field, kind.Type)
+		return kind.Field + ": " + web.WrongType(text, kind)
 	case err != nil:
 		return strings.TrimPrefix(err.Error(), "json: ")
 	}
@@ -90,13 +113,6 @@ func decodeLine(text []byte, v any) string {
 		return "there are two objects: each needs a separate line"
 	}
 	return "there is something after the object"
-}
-
-func fieldWanted(field string, t reflect.Type) string {
-	if strings.HasSuffix(field, "_at") {
-		return timeWanted
-	}
-	return "must be " + web.JSONTypeName(t)
 }
 
 // syntaxProblem returns why the text of an object is not valid JSON at an offset.

@@ -43,7 +43,7 @@ func TestDecodeLine(t *testing.T) {
 		{`{"name":"a\b\c"}`, "a backslash"}, {"{\"name\":\"a\tb\"}", "U+0009"},
 		{`user`, "want a JSON object, as in {"}, {`5`, "want a JSON object"}, {`["user"]`, "want a JSON object"}, {`"user"`, "want a JSON object"},
 		{`{"created_at":1577934245}`, `created_at: want a time as in "2020-01-02T03:04:05Z"`},
-		{`{"username":7}`, "username: must be a string"}, {`{"scopes":"*"}`, "scopes: must be an array"}, {`{"rate_limit":{"limit":"1"}}`, "rate_limit.limit: must be a whole number"},
+		{`{"username":7}`, "username: must be a string"}, {`{"scopes":"*"}`, "scopes: must be an array"}, {`{"rate_limit":{"limit":"1"}}`, "rate_limit.limit: must be a whole number in range: take the quotes out"},
 		{`{"rate_limit":{"limit":1000.0,"window_seconds":6e1}}`, ""}, {`{"rate_limit":{"limit":1000.5}}`, "rate_limit.limit: must be a whole number"},
 		{"{\"username\":\"M\xfcller\"}", "not UTF-8"}, {"{\"username\":\"a\x00\"}", "NUL"},
 	} {
@@ -55,6 +55,21 @@ func TestDecodeLine(t *testing.T) {
 			if strings.Contains(got, word) {
 				t.Errorf("%s: a parser's words: %s", test.line, got)
 			}
+		}
+	}
+}
+
+func TestImportTime(t *testing.T) {
+	const at = 1709528767000 // 2024-03-04T05:06:07Z
+	for text, want := range map[string]int64{
+		"2024-03-04T05:06:07Z": at, "2024-03-04 05:06:07Z": at, "2024-03-04t05:06:07z": at, "2024-03-04T05:06:07+0000": at,
+		"2024-03-04 05:06:07+00": at, "2024-03-04 05:06:07.123456+00": at + 123, "2024-03-04 05:06:07 UTC": at,
+		"2024-03-04 10:36:07.5000000 +05:30": at + 500, "2024-03-03 21:06:07-08": at, "2024-03-04 06:06:07 +0100 CET": at,
+		"2024-03-04 05:06:07": 0, "2024-03-04T05:06:07.123": 0, "2024-03-04": 0, "2024-03-04 05:06:07 CET": 0, "2024-02-30 05:06:07Z": 0,
+		"2024-03-04 05:06:07+0": 0, "1970-01-01 00:00:00Z": 0,
+	} {
+		if got, wrong := importTime(text); got != want || (wrong == "") != (want != 0) {
+			t.Errorf("%q: %d, %q; want %d", text, got, wrong, want)
 		}
 	}
 }

@@ -69,11 +69,11 @@ func (s *Service) importUserRow(l *importLine, created int64) (line importedRow,
 		s.passwords.Learn(user.PasswordHash)
 	}
 	if l.DisabledAt != "" {
-		if user.DisabledAt, ok = web.ParseTime(l.DisabledAt); !ok || user.DisabledAt <= 0 {
-			return line, "disabled_at: " + timeWanted
+		if user.DisabledAt, detail = importTime(l.DisabledAt); detail != "" {
+			return line, "disabled_at: " + detail
 		}
 	}
-	line.row.User = &user
+	line.row.User, line.givesID = &user, l.ID != "" || l.PersonalOrg != ""
 	line.row.Organization = &state.Organization{ID: user.PersonalOrg, Name: user.Username, Personal: true, Metadata: metadata, CreatedAt: created}
 	return line, ""
 }

@@ -380,7 +380,9 @@ func keyUpdate(c *edge.Call, key *state.APIKey, req updateKeyRequest) (state.Upd
 		add("rate_limit", "")
 		if !bytes.Equal(req.RateLimit, jsonNull) {
 			var limit RateLimitBody
-			if web.DecodeJSON(req.RateLimit, &limit) != nil {
+			if bad, _ := errors.AsType[*web.Problem](web.DecodeJSON(req.RateLimit, &limit)); bad != nil && len(bad.Errors) > 0 {
+				add("rate_limit", bad.Errors[0].Field+" "+bad.Errors[0].Detail)
+			} else if bad != nil {
 				add("rate_limit", "must be null or an object with limit and either window_seconds or window")
 			} else {
 				cmd.RateLimit, cmd.RateWindow = limit.Limit, limit.RateWindow()

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"net/netip"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -68,7 +69,7 @@ func (f *KeyFields) read(cmd *state.UpdateKey, note func(field, detail string)) 
 	if f.Enabled != nil {
 		detail := ""
 		if json.Unmarshal(f.Enabled, &cmd.Enabled) != nil || cmd.Enabled == nil {
-			detail = "must be true or false"
+			detail = "must be true or false" + web.QuotesHint(f.Enabled, reflect.Bool)
 		}
 		note("enabled", detail)
 	}

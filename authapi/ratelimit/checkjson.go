@@ -1,6 +1,7 @@
 package ratelimit
 
 import (
+	"reflect"
 	"strconv"
 	"unicode/utf8"
 
@@ -237,7 +238,7 @@ func (r *checkReader) value(c *check, f checkField) *web.Problem {
 		case r.Word("true"):
 			r.atomic = true
 		case !r.Word("false"):
-			return web.InvalidJSONField(r.path(f.name()), "must be true or false")
+			return web.InvalidJSONField(r.path(f.name()), "must be true or false"+web.QuotesHint(r.Body[min(r.At, len(r.Body)):], reflect.Bool))
 		}
 		return nil
 	}
@@ -297,7 +298,7 @@ func (r *checkReader) stringInto(to *[]byte, f checkField) *web.Problem {
 // numberInto reads a whole number that an int64 holds.
 func (r *checkReader) numberInto(to *int64, f checkField) *web.Problem {
 	if r.At >= len(r.Body) || r.Body[r.At] != '-' && !web.IsDigit(r.Body[r.At]) {
-		return web.InvalidJSONField(r.path(f.name()), detailNotNumber)
+		return web.InvalidJSONField(r.path(f.name()), detailNotNumber+web.QuotesHint(r.Body[min(r.At, len(r.Body)):], reflect.Int64))
 	}
 	n, whole, ok := r.Whole()
 	switch {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"reflect"
+	"strconv"
 	"strings"
 )
 
@@ -51,14 +52,37 @@ func DecodeJSON(b []byte, v any) error {
 	case err == nil:
 		return nil
 	case errors.As(err, &wrong) && wrong.Field != "":
-		return InvalidJSONField(wrong.Field, "must be "+JSONTypeName(wrong.Type))
+		return InvalidJSONField(wrong.Field, WrongType(b, wrong))
 	default:
 		return InvalidJSON("the body does not have the expected shape")
 	}
 }
 
-// JSONTypeName describes the JSON values that a Go type accepts, for error messages.
-func JSONTypeName(t reflect.Type) string {
+// WrongType says what the field must be that encoding/json has refused in text.
+func WrongType(text []byte, wrong *json.UnmarshalTypeError) string {
+	detail := "must be " + jsonTypeName(wrong.Type)
+	if wrong.Value != "string" || wrong.Offset < 1 || wrong.Offset > int64(len(text)) {
+		return detail
+	}
+	value := text[max(bytes.LastIndexByte(text[:wrong.Offset-1], '"'), 0):] // the offset is the end of the value
+	return detail + QuotesHint(value, wrong.Type.Kind())
+}
+
+// QuotesHint returns advice to append to an error, if text begins with a number or a boolean in quotes and the field wants a
+// value of that kind. Otherwise it returns "".
+func QuotesHint(text []byte, want reflect.Kind) string {
+	rest, quoted := bytes.CutPrefix(text, []byte(`"`))
+	inner, _, closed := bytes.Cut(rest, []byte(`"`))
+	_, notWhole := strconv.ParseInt(string(inner), 10, 64)
+	boolean := string(inner) == "true" || string(inner) == "false"
+	if quoted && closed && (want == reflect.Bool && boolean || want >= reflect.Int && want <= reflect.Uint64 && notWhole == nil) {
+		return ": take the quotes out"
+	}
+	return ""
+}
+
+// jsonTypeName describes the JSON values that a Go type accepts, for error messages.
+func jsonTypeName(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.String:
 		return "a string"

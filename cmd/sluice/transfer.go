@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/operator"
 )
 
 // transferPatience is how long an import or export may take unless --timeout says otherwise.
@@ -23,7 +24,7 @@ const transferPatience = time.Hour
 const (
 	// importChunk is how many bytes of lines go into one call at most, importLines how many lines.
 	importChunk = 8 << 20
-	importLines = 20_000
+	importLines = operator.ImportPiece
 	// importShown is how many mistakes are printed.
 	importShown = 1000
 )
@@ -99,10 +100,15 @@ func (c *importCommand) Run(ctx context.Context, env environment) error {
 		return usagef("%s: %s", c.File, problem)
 	}
 	p := newProgress(env, "import", size, byteCount)
-	total, err := sendLines(ctx, client, lines, c.DryRun, p)
+	var total authapi.ImportReport
+	if c.DryRun { // in one call, because the node remembers nothing of an earlier one
+		err = client.upload(ctx, "/v1/import?dry_run=true", "application/x-ndjson", io.TeeReader(lines, p), &total)
+	} else if total, err = sendLines(ctx, client, lines, p); err != nil {
+		err = fmt.Errorf("after %d lines: %w: the same file can be imported again, and goes on where this ended", total.Lines, err)
+	}
 	p.end()
 	if err != nil {
-		return fmt.Errorf("import: after %d lines: %w: the same file can be imported again, and goes on where this ended", total.Lines, err)
+		return fmt.Errorf("import: %w", err)
 	}
 	if err := c.print(env, total, func(w io.Writer) error { return writeImport(w, total, c.DryRun, time.Since(p.began)) }); err != nil {
 		return err
@@ -139,7 +145,7 @@ func writeImport(w io.Writer, r authapi.ImportReport, dryRun bool, took time.Dur
 }
 
 // sendLines adds up what the calls say.
-func sendLines(ctx context.Context, client *adminClient, lines *bufio.Reader, dryRun bool, p *progress) (total authapi.ImportReport, err error) {
+func sendLines(ctx context.Context, client *adminClient, lines *bufio.Reader, p *progress) (total authapi.ImportReport, err error) {
 	total.Errors, total.Names = []authapi.ImportError{}, []authapi.GeneratedName{}
 	var chunk bytes.Buffer
 	first, count := 1, 0
@@ -147,7 +153,7 @@ func sendLines(ctx context.Context, client *adminClient, lines *bufio.Reader, dr
 		if count == 0 {
 			return nil
 		}
-		query := url.Values{"first_line": {strconv.Itoa(first)}, "dry_run": {strconv.FormatBool(dryRun)}}
+		query := url.Values{"first_line": {strconv.Itoa(first)}}
 		var report authapi.ImportReport
 		if err := client.upload(ctx, "/v1/import?"+query.Encode(), "application/x-ndjson", bytes.NewReader(chunk.Bytes()), &report); err != nil {
 			return err

@@ -21,7 +21,7 @@ func TestImport_SendsInPieces(t *testing.T) {
 	lines := 0
 	address := adminOf(t, func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
-		if err != nil || r.Header.Get("Content-Type") != "application/x-ndjson" || r.URL.Query().Get("dry_run") != "true" {
+		if err != nil || r.Header.Get("Content-Type") != "application/x-ndjson" || r.URL.Query().Has("dry_run") {
 			t.Errorf("called %s %s: %v", r.Method, r.URL, err)
 		}
 		mu.Lock()
@@ -38,13 +38,34 @@ func TestImport_SendsInPieces(t *testing.T) {
 	if err := os.WriteFile(path, []byte(strings.Repeat("line\n", importLines+1)+"line"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	stdout, stderr, code := program(t, nil, "import", path, "--dry-run", "--admin", address)
-	want := fmt.Sprintf("line %d: email_taken: d\nline %d: email_taken: d\n%d lines: %d users and 0 keys would be added, 0 exist, 2 not taken;", importLines, importLines+2, importLines+2, importLines)
+	stdout, stderr, code := program(t, nil, "import", path, "--admin", address)
+	want := fmt.Sprintf("line %d: email_taken: d\nline %d: email_taken: d\n%d lines: %d users and 0 keys added, 0 exist, 2 not taken;", importLines, importLines+2, importLines+2, importLines)
 	if code != exitFailed || !strings.HasPrefix(stdout, want) || !strings.Contains(stderr, fmt.Sprintf("2 of %d lines were not taken", importLines+2)) {
 		t.Errorf("code %d, %s%s", code, stdout, stderr)
 	}
 	if got := strings.Join(firsts, " "); got != fmt.Sprintf("1 %d", importLines+1) {
 		t.Errorf("first lines %s", got)
+	}
+}
+
+func TestImport_DryRunIsOneCall(t *testing.T) {
+	t.Parallel()
+	text := strings.Repeat("line\n", importLines+1)
+	address := adminOf(t, func(w http.ResponseWriter, r *http.Request) {
+		if body, err := io.ReadAll(r.Body); err != nil || string(body) != text || r.URL.Query().Get("dry_run") != "true" {
+			t.Errorf("called %s with %d bytes: %v", r.URL, len(body), err)
+		}
+		if err := json.NewEncoder(w).Encode(authapi.ImportReport{Lines: 7, Users: 7}); err != nil {
+			t.Error(err)
+		}
+	})
+	path := filepath.Join(t.TempDir(), "in")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	stdout, stderr, code := program(t, nil, "import", path, "--dry-run", "--admin", address)
+	if code != exitDone || !strings.HasPrefix(stdout, "7 lines: 7 users and 0 keys would be added") {
+		t.Errorf("code %d, %s%s", code, stdout, stderr)
 	}
 }
 

@@ -16,8 +16,13 @@ import (
 	"sluice/raftfsm"
 )
 
-// maxImportBody bounds the lines of one call; a long import is many calls.
-const maxImportBody = 16 << 20
+const (
+	// maxImportBody bounds the lines of one call; a long import is many calls.
+	maxImportBody = 16 << 20
+	// maxDryRunBody bounds a dry run, which is one call so that it finds the conflicts between all lines. The node holds the
+	// names, addresses and hashes of the lines in memory.
+	maxDryRunBody = 512 << 20
+)
 
 // maxImports bounds the calls at a time, each of which holds its lines.
 const maxImports = 8
@@ -76,7 +81,11 @@ func (a *Server) importLines(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	control := http.NewResponseController(w)
-	body := &patientReader{r: http.MaxBytesReader(w, r.Body, maxImportBody), control: control}
+	most := int64(maxImportBody)
+	if dry {
+		most = maxDryRunBody
+	}
+	body := &patientReader{r: http.MaxBytesReader(w, r.Body, most), control: control}
 	ctx, cancel := context.WithTimeout(r.Context(), adminChangeTimeout)
 	defer cancel()
 	if dry {
@@ -88,7 +97,7 @@ func (a *Server) importLines(w http.ResponseWriter, r *http.Request) {
 	}
 	var tooLarge *http.MaxBytesError
 	if errors.As(err, &tooLarge) {
-		err = web.NewAdminProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the lines of one call are more than 16 MiB")
+		err = web.NewAdminProblem(http.StatusRequestEntityTooLarge, "body_too_large", fmt.Sprintf("the lines of one call are more than %d MiB", most>>20))
 	}
 	if report.Users+report.Keys > 0 && !dry {
 		event := membership.OperatorEvent("accounts.imported", a.self, a.clock(),

@@ -192,7 +192,7 @@ func (w *refusalWalk) addressUsedUp() {
 	for _, op := range w.limited() {
 		for tries := 0; tries < 6 && len(w.refused[op][429]) < 2; tries++ {
 			switch {
-			case slices.Contains(documents, op):
+			case slices.Contains(documents, op), op == opLeaks:
 				w.usedUp(w.call(op), call{op: documents[0], from: from}, "documents")
 			case slices.Contains(signIns, op):
 				w.usedUp(w.call(op), call{op: opBegin, args: []string{"google"}, from: from}, "sign_in")
