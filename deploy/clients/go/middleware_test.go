@@ -60,6 +60,13 @@ func TestAuthenticate(t *testing.T) {
 	}
 }
 
+func TestAuthenticate_TellsTheEnvironment(t *testing.T) {
+	show := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, Caller(r.Context()).Environment) })
+	url := serve(t, clientOf(dev.nodes...).Authenticate(AuthOptions{})(show).ServeHTTP)
+	got, _ := get(url, "X-API-Key", newKey(t, KeyCreation{Environment: "test"}).Key)
+	equal(t, "answer", got, "200 test")
+}
+
 func TestLimit_ShowsTheTightest(t *testing.T) {
 	c, check := clientOf(dev.nodes...), newCheck(2)
 	limit := c.Limit(func(*http.Request) LimitCheck { return check }, LimitOptions{})

@@ -84,7 +84,7 @@ type KeyCreation struct {
 	// Enabled While it is false, the key, its tokens and the keys that it made get a 401.
 	Enabled *bool `json:"enabled,omitzero"`
 
-	// Environment One of live, test. `live` unless given.
+	// Environment One of live, test. Default: the calling key's environment, or `live` for a user. A test key can make only test keys.
 	Environment string    `json:"environment,omitzero"`
 	ExpiresAt   time.Time `json:"expires_at,omitzero"`
 
@@ -180,8 +180,11 @@ type KeyVerdict struct {
 	Code string `json:"code"`
 
 	// Detail The reason, for people.
-	Detail    string    `json:"detail"`
-	ExpiresAt time.Time `json:"expires_at"`
+	Detail string `json:"detail"`
+
+	// Environment One of live, test. Set for an API key and for a token made from one.
+	Environment string    `json:"environment"`
+	ExpiresAt   time.Time `json:"expires_at"`
 
 	// Issuer Set for a token of another issuer. `user_id` is then its subject.
 	Issuer   string            `json:"issuer"`

@@ -71,7 +71,7 @@ export interface components {
             organization_id: string;
             scopes: string[];
             /**
-             * @description `live` unless given.
+             * @description Default: the calling key's environment, or `live` for a user. A test key can make only test keys.
              * @enum {string}
              */
             environment?: "live" | "test";
@@ -162,6 +162,11 @@ export interface components {
             user_id: string | null;
             organization_id: string | null;
             owner: string | null;
+            /**
+             * @description Set for an API key and for a token made from one.
+             * @enum {string|null}
+             */
+            environment: "live" | "test" | null;
             metadata: {
                 [key: string]: string;
             };
