@@ -268,7 +268,7 @@ linters:
         room-authapi-route:
           list-mode: strict
           files: ["**/authapi/route/*.go", "!$test"]
-          allow: [$gostd, sluice/authapi/web$, github.com/valyala/fasthttp]
+          allow: [$gostd, sluice/authapi/web$, sluice/raftfsm/state$, github.com/valyala/fasthttp]
         room-authapi-router:
           list-mode: strict
           files: ["**/authapi/router/*.go", "!$test"]

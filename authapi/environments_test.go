@@ -245,3 +245,59 @@ func TestEnvironment_Usage(t *testing.T) {
 	e.wantCSV(past+"by=key", testID+",2,0,0")
 	e.want(e.get("/top"), 409, "conflict")
 }
+
+func TestEnvironment_Policies(t *testing.T) {
+	t.Parallel()
+	e := newUsageTest(t, func(c *authapi.Config) {
+		byOwner := []authapi.Dimension{authapi.ByOwner}
+		c.Limit.Policies = []authapi.Policy{
+			{Name: "both", By: byOwner, Rule: rule(50)},
+			{Name: "sold", By: byOwner, Rule: rule(3), Environments: []string{"live"}},
+			{Name: "trial", By: byOwner, Rule: rule(2), Environments: []string{"test"}},
+			{Name: "team", By: []authapi.Dimension{authapi.ByOrganization}, Rule: rule(900), Environments: []string{"live"}},
+		}
+	})
+	owned := object{"owner": "cus_1"}
+	live, test := e.keyIn(e.ada, "live", owned, "events:read"), e.keyIn(e.ada, "test", owned, "events:read")
+	for _, key := range []struct {
+		secret string
+		passes int
+	}{{secretOf(test), 2}, {secretOf(live), 3}} {
+		for range key.passes {
+			e.want(e.verifyBearer(key.secret), 200, "")
+		}
+		e.want(e.verifyBearer(key.secret), 429, "rate_limit_exceeded")
+	}
+	if got := e.verifyBearer(e.ada.token).header.Get("RateLimit-Policy"); !strings.Contains(got, "team") {
+		t.Errorf("a user's request is not live: %s", got)
+	}
+	for query, want := range map[string]string{"": "both sold trial team", "&environment=live": "both sold team", "&environment=test": "both trial"} {
+		quotas := e.report("?owner=cus_1" + query).Quotas
+		var got []string
+		for _, q := range quotas {
+			got = append(got, q.Policy)
+		}
+		if strings.Join(got, " ") != want || quotas[0].Remaining != 45 {
+			t.Errorf("%q: the quotas are %+v, want %s, and 45 left of the first", query, quotas, want)
+		}
+	}
+}
+
+func TestEnvironment_Rules(t *testing.T) {
+	t.Parallel()
+	e := newTwoEnvironments(t, func(c *authapi.Config) {
+		for path, environments := range map[string][]string{"/": nil, "/pay": {"live"}, "/sandbox": {"test"}} {
+			c.Routes = append(c.Routes, authapi.Route{PathPrefix: path, Rules: []authapi.RouteRule{{Methods: []string{"*"}, Environments: environments}}})
+		}
+	})
+	callers := []string{secretOf(e.live), e.ada.token, secretOf(e.test), e.keyToken(e.test, "")}
+	for path, want := range map[string][]int{
+		"/other": {200, 200, 200, 200}, "/pay": {200, 200, 403, 403}, "/PAY": {200, 200, 403, 403}, "/sandbox": {403, 403, 200, 200},
+	} {
+		for i, caller := range callers {
+			if a := e.send("GET", "/api/v1/auth/verify/envoy"+path, caller, nil); a.status != want[i] {
+				t.Errorf("%s, caller %d: %d %s, want %d", path, i, a.status, a.body, want[i])
+			}
+		}
+	}
+}

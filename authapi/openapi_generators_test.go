@@ -126,7 +126,7 @@ func TestOpenAPI_AnswersAreWhole(t *testing.T) {
 	// The caller has chosen which of these fields there are.
 	chosen := map[string][]string{
 		"RateLimit": {"window_seconds", "window", "time_zone", "anchor_day"},
-		"UsageRow":  {"day", "hour", "organization", "owner", "key", "user"},
+		"UsageRow":  {"day", "hour", "organization", "owner", "key", "user", "environment"},
 	}
 	eachObject("", openAPIDocument(), func(path string, o object) {
 		if o["operationId"] == nil {

@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"net/http"
 
 	"sluice/authapi/credential"
@@ -60,6 +61,13 @@ func (c *Call) meets(r *route.Rule) error {
 	if payer := &c.Credential.Payer; !r.AdmitsPlan(payer.Plan()) {
 		return web.NewProblem(http.StatusForbidden, "forbidden",
 			"the plan of the credential's organization ("+payer.Plan()+") does not include this request; ask the provider of this API for one that does")
+	}
+	switch {
+	case r.AdmitsEnvironment(cmp.Or(c.Principal.Environment, credential.EnvLive)):
+	case c.Principal.IsTest():
+		return web.NewProblem(http.StatusForbidden, "forbidden", "a test key cannot make this request; use a live key")
+	default:
+		return web.NewProblem(http.StatusForbidden, "forbidden", "only a test key can make this request")
 	}
 	for _, scope := range r.Scopes {
 		if !c.has(scope) {

@@ -25,6 +25,9 @@ const nameCeiling = policyAPIKey + ".ceiling"
 // customer could get a fresh limit by changing the window.
 func (lv *Set) keyPolicy(k *state.APIKey, org *state.Organization) (p, ceiling *Limit, group *policyGroup) {
 	plan, group := lv.keyPlan(org)
+	if k.Environment == state.EnvTest {
+		group = group.test
+	}
 	if k.Owner != "" {
 		group = group.owned
 	}

@@ -12,6 +12,7 @@ import (
 	"sluice/authapi/price"
 	"sluice/authapi/route"
 	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
 
 // Names of the layers' policies. They are part of every bucket's identity and what RateLimit-Policy shows. The first
@@ -64,7 +65,9 @@ type Policy struct {
 	Layers []string    // "anonymous", "api_key", "user"; empty for all
 	Routes []string    // names of configured routes; empty for all requests, except for most calls that manage (managing.go)
 	Plans  []string    // names of plans, or PlanNone; empty for all
-	Shadow bool        // evaluated, counted and logged, never enforced
+	// Environments are "live" and "test"; empty for both. A request without a test key is live.
+	Environments []string
+	Shadow       bool // evaluated, counted and logged, never enforced
 	// Cost makes the policy charge what the answers of its gateway routes state. The route's own cost is paid in advance.
 	Cost price.Source
 	// Charge says when Envoy sends the hits of a policy for descriptors: ChargeBefore, ChargeAfter, or "" if that is not known.
@@ -86,13 +89,14 @@ type Limit struct {
 	// Space is the namespace of the policy's buckets. For a layer's policy it is the name.
 	Space string
 	// Only configured policies have the fields below.
-	by     []Dimension // in the order of dimensions
-	layers []string
-	routes []string
-	plans  []string
-	Shadow bool
-	Charge string
-	finder *price.Finder // nil unless answers state the cost
+	by           []Dimension // in the order of dimensions
+	layers       []string
+	routes       []string
+	plans        []string
+	environments []string
+	Shadow       bool
+	Charge       string
+	finder       *price.Finder // nil unless answers state the cost
 }
 
 // packedLimit is a Limit with room for its texts. A key with its own limit has its own Limit, and each answer reads all its
@@ -151,7 +155,7 @@ func (p *Limit) appendWindow(b []byte, now int64) []byte {
 func newConfigured(from Policy, index int) *Limit {
 	p := newPolicy(from.Name, index, from.Rule)
 	p.layers, p.routes, p.plans, p.Shadow = from.Layers, from.Routes, from.Plans, from.Shadow
-	p.Charge = from.Charge
+	p.environments, p.Charge = from.Environments, from.Charge
 	p.finder, _ = price.Compile(from.Cost) // checkPolicy reports the error
 	// The dimensions are part of the identity, so a policy whose dimensions change gets fresh buckets.
 	p.Space = "policy/" + from.Name
@@ -164,9 +168,9 @@ func newConfigured(from Policy, index int) *Limit {
 	return p
 }
 
-// counts reports whether p counts the requests of a layer, plan ("" for none) and route (nil for none).
-func (p *Limit) counts(layer, plan string, route *route.Matched) bool {
-	if len(p.layers) > 0 && !slices.Contains(p.layers, layer) {
+// counts reports whether p counts the requests of a layer, environment, plan ("" for none) and route (nil for none).
+func (p *Limit) counts(layer, environment, plan string, route *route.Matched) bool {
+	if len(p.layers) > 0 && !slices.Contains(p.layers, layer) || len(p.environments) > 0 && !slices.Contains(p.environments, environment) {
 		return false
 	}
 	if len(p.routes) > 0 && (route == nil || !slices.Contains(p.routes, route.Name)) {
@@ -261,6 +265,7 @@ type policyGroup struct {
 	// managing is the part of routes[0] that counts managing calls.
 	managing *policySet
 	owned    *policyGroup // in a group for keys: the group of the keys that have an owner
+	test     *policyGroup // in a plan's group for keys: the group of its test keys
 }
 
 // policies are those that the configuration names.
@@ -332,9 +337,9 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 	if p.domains, err = newDomains(cfg.Descriptors, p.configured); err != nil {
 		problems = append(problems, err)
 	}
-	group := func(layer, plan string, only func(*Limit) bool) *policyGroup {
+	group := func(layer, environment, plan string, only func(*Limit) bool) *policyGroup {
 		g, tooMany := newPolicyGroup(p.configured, m.Routes(), func(c *Limit, r *route.Matched) bool {
-			return c.counts(layer, plan, r) && (only == nil || only(c))
+			return c.counts(layer, environment, plan, r) && (only == nil || only(c))
 		})
 		if tooMany != nil {
 			tooMany.Layer, tooMany.Plan = layer, plan
@@ -343,21 +348,28 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		g.plan = plan
 		return g
 	}
-	keys := func(plan string) *policyGroup {
-		g := group(policyAPIKey, plan, func(c *Limit) bool { return !slices.Contains(c.by, ByOwner) })
+	keysIn := func(environment, plan string) *policyGroup {
+		g := group(policyAPIKey, environment, plan, func(c *Limit) bool { return !slices.Contains(c.by, ByOwner) })
 		if g.owned = g; len(problems) == 0 { // otherwise the same problem would be reported twice
-			g.owned = group(policyAPIKey, plan, nil)
+			g.owned = group(policyAPIKey, environment, plan, nil)
 		}
 		return g
 	}
-	p.open = group(policyAnonymous, "", nil)
-	p.failed = group(policyAnonymous, "", func(c *Limit) bool { return slices.Contains(c.by, ByAddress) })
-	p.keys[""], p.users[""] = keys(""), group(policyUser, "", nil)
+	keys := func(plan string) *policyGroup {
+		g := keysIn(state.EnvLive, plan)
+		if g.test = g; len(problems) == 0 {
+			g.test = keysIn(state.EnvTest, plan)
+		}
+		return g
+	}
+	p.open = group(policyAnonymous, state.EnvLive, "", nil)
+	p.failed = group(policyAnonymous, state.EnvLive, "", func(c *Limit) bool { return slices.Contains(c.by, ByAddress) })
+	p.keys[""], p.users[""] = keys(""), group(policyUser, state.EnvLive, "", nil)
 	for _, plan := range slices.Sorted(maps.Keys(cfg.Plans)) {
 		if plan == PlanNone {
 			problems = append(problems, fmt.Errorf("plan %s: the name stands for organizations without a plan", plan))
 		}
-		p.keys[plan], p.users[plan] = keys(plan), group(policyUser, plan, nil)
+		p.keys[plan], p.users[plan] = keys(plan), group(policyUser, state.EnvLive, plan, nil)
 	}
 	return p, errors.Join(problems...)
 }
@@ -466,13 +478,13 @@ func checkPolicy(p Policy, taken []string) error {
 			return fmt.Errorf("it counts by %q, which is not a property of a request", d)
 		}
 	}
-	if slices.Contains(p.By, ByCheck) && (len(p.By) > 1 || len(p.Layers)+len(p.Routes)+len(p.Plans) > 0 || p.Shadow) {
+	if slices.Contains(p.By, ByCheck) && (len(p.By) > 1 || len(p.Layers)+len(p.Routes)+len(p.Plans)+len(p.Environments) > 0 || p.Shadow) {
 		return errors.New("it is for checks, which count by nothing else, select no requests and are always enforced")
 	}
-	if slices.Contains(p.By, ByDescriptor) && (len(p.By) > 1 || len(p.Layers)+len(p.Routes)+len(p.Plans) > 0) {
+	if slices.Contains(p.By, ByDescriptor) && (len(p.By) > 1 || len(p.Layers)+len(p.Routes)+len(p.Plans)+len(p.Environments) > 0) {
 		return errors.New("it is for descriptors, which count by nothing else and select no requests")
 	}
-	return errors.Join(CheckRule(p.Rule), p.CheckCharge(nil))
+	return errors.Join(CheckRule(p.Rule), route.CheckEnvironments(p.Environments), p.CheckCharge(nil))
 }
 
 // most is how many units can be left at most, and pass at once.

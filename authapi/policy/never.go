@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi/route"
 	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
 
 // Never reports whether r refuses this cost however long the client waits. Such a refusal names no time to come back.
@@ -61,28 +62,32 @@ func UnpayableCosts(limits LimitConfig, routes []route.Route) (list []Unpayable)
 					list = append(list, u)
 				}
 			}
-			caller := func(layer, plan string, r limiter.Rule) {
+			caller := func(layer, environment, plan string, r limiter.Rule) {
+				if len(rule.Environments) > 0 && !slices.Contains(rule.Environments, environment) {
+					return
+				}
 				if plan == "" {
 					check(layer, "", r)
 				} else {
 					check("", plan, limits.Plans[plan])
 				}
 				for _, p := range limits.Policies {
-					if !p.Shadow && Never(p.Rule, rule.Cost) && newConfigured(p, 0).counts(layer, plan, at) {
+					if !p.Shadow && Never(p.Rule, rule.Cost) && newConfigured(p, 0).counts(layer, environment, plan, at) {
 						check(p.Name, "", p.Rule)
 					}
 				}
 			}
 			if rule.Anonymous {
-				caller(policyAnonymous, "", limits.Anonymous)
+				caller(policyAnonymous, state.EnvLive, "", limits.Anonymous)
 			}
 			for _, plan := range plans {
 				if len(rule.Plans) > 0 && !slices.Contains(rule.Plans, cmp.Or(plan, PlanNone)) {
 					continue
 				}
-				caller(policyAPIKey, plan, limits.APIKey)
+				caller(policyAPIKey, state.EnvLive, plan, limits.APIKey)
+				caller(policyAPIKey, state.EnvTest, plan, limits.APIKey)
 				if len(entry.Credentials) == 0 || entry.Cookies || slices.Contains(entry.Credentials, "authorization") {
-					caller(policyUser, plan, limits.User)
+					caller(policyUser, state.EnvLive, plan, limits.User)
 				}
 			}
 		}

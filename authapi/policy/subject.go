@@ -16,8 +16,10 @@ type Subject struct {
 	ID   string // an address in its usual form, with /64 for IPv6
 	// OrganizationID is the one that the subject belongs to, "" for none.
 	OrganizationID string
-	Note           string // why its requests may count elsewhere, "" if they do not
-	Buckets        []SubjectBucket
+	// Environment narrows an owner or an organization to its keys of one environment; "" for all its requests.
+	Environment string
+	Note        string // why its requests may count elsewhere, "" if they do not
+	Buckets     []SubjectBucket
 	// Others are the policies that also count by another dimension, so that the subject alone does not identify a bucket.
 	Others []string
 }
@@ -124,10 +126,25 @@ func (lv *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *stat
 	return out.named()
 }
 
+// keyGroups returns the groups of an organization's keys without an owner, in one environment or in both ("").
+func (lv *Set) keyGroups(org *state.Organization, environment string) []*policyGroup {
+	_, live := lv.keyPlan(org)
+	switch environment {
+	case state.EnvLive:
+		return []*policyGroup{live}
+	case state.EnvTest:
+		return []*policyGroup{live.test}
+	}
+	return []*policyGroup{live, live.test}
+}
+
 // ExplainOwner returns out with the buckets that all keys of an owner share.
 func (lv *Set) ExplainOwner(limits Limits, out Subject, org *state.Organization, owner string) (Subject, error) {
-	_, group := lv.keyPlan(org)
-	lv.countedBy(limits, &out, []*policyGroup{group.owned}, subjectOf{organization: org.ID, owner: owner}, ByOwner, ByOrganization)
+	groups := lv.keyGroups(org, out.Environment)
+	for i, g := range groups {
+		groups[i] = g.owned
+	}
+	lv.countedBy(limits, &out, groups, subjectOf{organization: org.ID, owner: owner}, ByOwner, ByOrganization)
 	return out.named()
 }
 
@@ -151,12 +168,10 @@ func (lv *Set) ExplainUser(limits Limits, out Subject, plans PlanState, user *st
 
 // ExplainOrganization returns out with the buckets that count the requests of an organization.
 func (lv *Set) ExplainOrganization(limits Limits, out Subject, org *state.Organization) (Subject, error) {
-	plan := org.Plan
-	if lv.policies.keyPlans[plan] == nil {
-		plan = ""
+	groups := lv.keyGroups(org, out.Environment)
+	if out.Environment == "" { // a member's requests count for the token's organization, with the users' policies of its plan
+		groups = append(groups, lv.policies.users[groups[0].plan])
 	}
-	// A member's requests count for the token's organization, with the users' policies of its plan.
-	groups := []*policyGroup{lv.policies.keys[plan], lv.policies.users[plan]}
 	lv.countedBy(limits, &out, groups, subjectOf{organization: org.ID}, ByOrganization)
 	return out.named()
 }
@@ -169,7 +184,7 @@ func (lv *Set) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Subj
 	}
 	groups := []*policyGroup{lv.policies.open, lv.policies.failed}
 	for _, g := range lv.policies.keys {
-		groups = append(groups, g.owned)
+		groups = append(groups, g.owned, g.test.owned)
 	}
 	for _, g := range lv.policies.users {
 		groups = append(groups, g)

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"sluice/authapi/web"
+	"sluice/raftfsm/state"
 )
 
 // Matcher finds what a request to a configured route needs. It is immutable.
@@ -62,8 +63,20 @@ type Rule struct {
 	cookies   bool // a session's cookie is a credential
 	// plans are those that may pass, sorted. nil admits every plan; an empty list admits no plan.
 	plans []string
+	// environments are those that may pass, like plans.
+	environments []string
 	// Other is a rule that the request must also meet, because of another reading of its path; nil for none.
 	Other *Rule
+}
+
+// CheckEnvironments returns an error if a rule's or a policy's list has anything but "live" and "test".
+func CheckEnvironments(list []string) error {
+	for _, name := range list {
+		if name != state.EnvLive && name != state.EnvTest {
+			return fmt.Errorf(`environments: want "live" or "test", not %q`, name)
+		}
+	}
+	return nil
 }
 
 // NewMatcher checks and prepares routes.
@@ -140,6 +153,12 @@ func prepareRoute(r Route) (*Matched, error) {
 		}
 		if p.plans = slices.Sorted(slices.Values(rr.Plans)); p.plans != nil && p.Anonymous {
 			return nil, errors.New("a rule with plans cannot admit anonymous requests")
+		}
+		if err := CheckEnvironments(rr.Environments); err != nil {
+			return nil, err
+		}
+		if p.environments = slices.Sorted(slices.Values(rr.Environments)); p.Anonymous && !p.AdmitsEnvironment(state.EnvLive) {
+			return nil, errors.New("a rule for test keys alone cannot admit anonymous requests")
 		}
 		if len(rr.Methods) == 0 {
 			return nil, errors.New("a rule names no methods")

@@ -305,7 +305,8 @@ func (r *Matched) anyRule() *Rule {
 	first := &r.rules[0]
 	for i := range r.rules {
 		p := &r.rules[i]
-		if p.Text != first.Text || p.Anonymous != first.Anonymous || p.Cost != first.Cost || !slices.Equal(p.plans, first.plans) {
+		if p.Text != first.Text || p.Anonymous != first.Anonymous || p.Cost != first.Cost || !slices.Equal(p.plans, first.plans) ||
+			!slices.Equal(p.environments, first.environments) {
 			return nil
 		}
 		if p.all {
@@ -322,7 +323,7 @@ func (r *Rule) and(another *Rule) *Rule {
 	}
 	both := &Rule{Anonymous: r.Anonymous && another.Anonymous, Never: r.Never || another.Never, Cost: max(r.Cost, another.Cost)}
 	both.cookies = r.cookies && another.cookies
-	both.plans = commonPlans(r.plans, another.plans)
+	both.plans, both.environments = common(r.plans, another.plans), common(r.environments, another.environments)
 	both.Scopes = slices.Clone(r.Scopes)
 	for _, scope := range another.Scopes {
 		if !slices.Contains(both.Scopes, scope) {
@@ -336,8 +337,13 @@ func (r *Rule) and(another *Rule) *Rule {
 // AdmitsPlan reports whether the plan of a credential meets the rule.
 func (r *Rule) AdmitsPlan(plan string) bool { return r.plans == nil || slices.Contains(r.plans, plan) }
 
-// commonPlans returns the plans that meet two rules. nil stands for every plan.
-func commonPlans(a, b []string) []string {
+// AdmitsEnvironment reports whether a request of an environment, "live" or "test", meets the rule.
+func (r *Rule) AdmitsEnvironment(environment string) bool {
+	return r.environments == nil || slices.Contains(r.environments, environment)
+}
+
+// common returns the plans or environments that meet two rules. nil stands for all.
+func common(a, b []string) []string {
 	switch {
 	case a == nil:
 		return b

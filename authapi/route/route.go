@@ -77,6 +77,8 @@ type RouteRule struct {
 	Cost      int64    // units; at least 1
 	// Plans are the plans of which the credential's organization needs one, or "none" for no plan. Empty: any, or none.
 	Plans []string
+	// Environments are those of which the request needs one: "live" or "test". A request without a test key is live. Empty: both.
+	Environments []string
 }
 
 // RouteError says why a Route is invalid.

@@ -71,7 +71,7 @@ func (s *Service) Report(ctx context.Context, r Request) (*Report, *Export, erro
 		return nil, nil, err
 	}
 	report.Data, report.NextCursor = q.by.rows(groups), q.cursors.Cursor(next)
-	report.Quotas, err = s.quotas(org, q.owner, key)
+	report.Quotas, err = s.quotas(org, q.owner, q.environment, key)
 	return report, nil, err
 }
 
@@ -105,9 +105,9 @@ func found[T any](s *Service, id string, read func(string) (*T, error)) (*T, err
 }
 
 // quotas returns what is left for a key, otherwise for an owner, otherwise for the organization.
-func (s *Service) quotas(org *state.Organization, owner string, key *state.APIKey) (quotas []Quota, err error) {
+func (s *Service) quotas(org *state.Organization, owner, environment string, key *state.APIKey) (quotas []Quota, err error) {
 	lv, limits := s.cfg.InForce.Live(), s.cfg.Limits
-	var subject policy.Subject
+	subject := policy.Subject{Environment: environment}
 	switch {
 	case key != nil:
 		subject, err = lv.ExplainKey(limits, subject, key, org)

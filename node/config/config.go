@@ -295,11 +295,12 @@ type RuleConfig struct {
 
 // PolicyConfig is one [[limits.policies]] entry: a limit on top of the layers' own.
 type PolicyConfig struct {
-	Name   string   `toml:"name"`
-	By     []string `toml:"by"`     // "address", "key", "user", "organization", "route"; "check" or "descriptor" alone
-	Layers []string `toml:"layers"` // "anonymous", "api_key", "user"; empty: all
-	Routes []string `toml:"routes"` // names of [[routes]]; empty: all requests
-	Plans  []string `toml:"plans"`  // names of [plans], or "none"; empty: all
+	Name         string   `toml:"name"`
+	By           []string `toml:"by"`           // "address", "key", "user", "organization", "route"; "check" or "descriptor" alone
+	Layers       []string `toml:"layers"`       // "anonymous", "api_key", "user"; empty: all
+	Routes       []string `toml:"routes"`       // names of [[routes]]; empty: all requests
+	Plans        []string `toml:"plans"`        // names of [plans], or "none"; empty: all
+	Environments []string `toml:"environments"` // "live", "test"; empty: both
 	RuleConfig
 	Shadow bool `toml:"shadow"` // evaluated, counted and logged, never enforced
 

@@ -1,9 +1,11 @@
 package config
 
 import (
+	"fmt"
 	"slices"
 
 	"sluice/authapi"
+	"sluice/raftfsm/state"
 )
 
 // Level returns the cluster's level from which every member can read the document. Only the sections that the document sets count:
@@ -24,8 +26,30 @@ func (c *Config) LimitsLevel() uint64 {
 	newer := func(p PolicyConfig) bool {
 		return slices.Contains(p.By, string(authapi.ByOwner)) || p.Charge != "" || p.CostHeader != "" || len(p.CostFields) > 0
 	}
+	if c.selectsEnvironments() {
+		return state.EnvironmentLevel
+	}
 	if slices.ContainsFunc(c.policies(), calendar) || slices.ContainsFunc(c.Limits.Policies, newer) {
 		return 4
 	}
 	return 1
+}
+
+// selectsEnvironments reports whether a policy or a route's rule has the setting environments. An empty list counts too, because
+// older members do not know the name.
+func (c *Config) selectsEnvironments() bool {
+	named := func(key string) bool { return c.origins != nil && c.origins.Named(key+".environments") }
+	for i, p := range c.Limits.Policies {
+		if len(p.Environments) > 0 || named(fmt.Sprintf("limits.policies[%d]", i)) {
+			return true
+		}
+	}
+	for i := range c.Routes {
+		for j, rule := range c.Routes[i].Rules {
+			if len(rule.Environments) > 0 || named(fmt.Sprintf("routes[%d].rules[%d]", i, j)) {
+				return true
+			}
+		}
+	}
+	return false
 }

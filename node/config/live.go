@@ -256,6 +256,7 @@ func (c *Config) liveValues() []liveValue {
 		words(key+".layers", p.Layers)
 		words(key+".routes", p.Routes)
 		words(key+".plans", p.Plans)
+		words(key+".environments", p.Environments)
 		rule(key, p.RuleConfig)
 		if p.CostHeader != "" || len(p.CostFields) > 0 || p.CostDefault != 0 {
 			add(key+".cost_header", "%q", p.CostHeader)

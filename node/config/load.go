@@ -191,7 +191,7 @@ func (c *Config) fillEntries() {
 				*list = []string{}
 			}
 		}
-		p.CostFields = append([]string(nil), p.CostFields...) // empty is nil
+		p.CostFields, p.Environments = append([]string(nil), p.CostFields...), append([]string(nil), p.Environments...) // empty is nil
 		if p.Algorithm == "" {
 			p.Algorithm = "sliding_window"
 		}

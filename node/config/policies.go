@@ -167,6 +167,7 @@ func (v *validator) policy(i int) {
 	v.words(key+".by", p.By, policyDimensions)
 	v.words(key+".layers", p.Layers, policyLayers)
 	v.words(key+".plans", p.Plans, append(slices.Sorted(maps.Keys(v.c.Plans)), authapi.PlanNone))
+	v.words(key+".environments", p.Environments, []string{"live", "test"})
 	var routes []string
 	for _, r := range v.c.Routes {
 		routes = append(routes, cmp.Or(r.Name, r.Path)) // as authapi names it
@@ -209,14 +210,17 @@ func (v *validator) policyReach(key string, p PolicyConfig, routes bool) {
 		for _, list := range []struct {
 			name string
 			set  bool
-		}{{"layers", len(p.Layers) > 0}, {"routes", len(p.Routes) > 0}, {"plans", len(p.Plans) > 0}} {
+		}{{"layers", len(p.Layers) > 0}, {"routes", len(p.Routes) > 0}, {"plans", len(p.Plans) > 0}, {"environments", len(p.Environments) > 0}} {
 			if list.set {
 				v.fail(key+"."+list.name, "means nothing to a policy for %s, which counts no requests", what)
 			}
 		}
 		return
 	}
+	testOnly := slices.Equal(p.Environments, []string{"test"})
 	switch {
+	case testOnly && by("user"):
+		v.fail(key+".by", "counts nothing: no request has both a test key and a user")
 	case (by("key") || by("owner")) && by("user"):
 		v.fail(key+".by", "counts nothing: no request has both a key and a user")
 	case by("route") && !routes:
@@ -225,7 +229,7 @@ func (v *validator) policyReach(key string, p PolicyConfig, routes bool) {
 	for i, layer := range p.Layers {
 		at, lacks := fmt.Sprintf("%s.layers[%d]", key, i), ""
 		switch {
-		case (by("key") || by("owner")) && layer != "api_key":
+		case (by("key") || by("owner") || testOnly) && layer != "api_key":
 			lacks = "key"
 		case by("user") && layer != "user":
 			lacks = "user"

@@ -230,5 +230,9 @@ func (v *Checker) routeRule(key string, rule Rule, taken map[string]string) {
 	if rule.Anonymous && len(rule.Plans) > 0 {
 		v.Fail(key+".plans", "has no effect while %s is true, because callers can leave out their credential: remove one of the two", v.Also(key+".anonymous"))
 	}
+	v.Words(key+".environments", rule.Environments, []string{"live", "test"})
+	if rule.Anonymous && slices.Equal(rule.Environments, []string{"test"}) {
+		v.Fail(key+".environments", "admits only test keys, but %s admits requests without a key: remove one of the two", v.Also(key+".anonymous"))
+	}
 	v.Count(key+".cost", rule.Cost, 1, maxCost)
 }

@@ -65,11 +65,12 @@ func (r *Entry) gateway() bool { return r.Upstream != "" || len(r.Upstreams) > 0
 
 // Rule says what requests of some methods need.
 type Rule struct {
-	Methods   []string `toml:"methods"`
-	Scopes    []string `toml:"scopes"`
-	Plans     []string `toml:"plans"` // names of [plans], or "none"; empty: all
-	Anonymous bool     `toml:"anonymous"`
-	Cost      int64    `toml:"cost"`
+	Methods      []string `toml:"methods"`
+	Scopes       []string `toml:"scopes"`
+	Plans        []string `toml:"plans"`        // names of [plans], or "none"; empty: all
+	Environments []string `toml:"environments"` // "live", "test"; empty: both
+	Anonymous    bool     `toml:"anonymous"`
+	Cost         int64    `toml:"cost"`
 }
 
 // LetsStrangersWrite reports whether a new account is enough to change something. A rule that admits anonymous requests is open on purpose.
@@ -135,6 +136,7 @@ func (r *Entry) Fill(key string, origins *tomlfile.Origins) {
 		if rule.Scopes == nil {
 			rule.Scopes = []string{}
 		}
+		rule.Environments = append([]string(nil), rule.Environments...) // empty is nil
 		if rule.Plans == nil {
 			rule.Plans = []string{}
 		}
@@ -168,7 +170,7 @@ func API(list []Entry) []authapi.Route {
 		for _, rule := range r.Rules {
 			route.Rules = append(route.Rules, authapi.RouteRule{
 				Methods: slices.Clone(rule.Methods), Scopes: slices.Clone(rule.Scopes), Anonymous: rule.Anonymous, Cost: rule.Cost,
-				Plans: append([]string(nil), rule.Plans...),
+				Plans: append([]string(nil), rule.Plans...), Environments: append([]string(nil), rule.Environments...),
 			})
 		}
 		routes = append(routes, route)
@@ -247,6 +249,7 @@ func Values(list []Entry, add func(key, format string, args ...any), words func(
 			words(at+".methods", rr.Methods)
 			words(at+".scopes", rr.Scopes)
 			words(at+".plans", rr.Plans)
+			words(at+".environments", rr.Environments)
 			add(at+".anonymous", "%v", rr.Anonymous)
 			add(at+".cost", "%d", rr.Cost)
 		}
