@@ -284,7 +284,7 @@ func (m *Moment) Keys(fn func(*state.APIKey) error) error {
 		makers.Bind(key)
 		if key.HasMetadata {
 			var err error
-			if key.Metadata, err = m.Metadata(key.ID); err != nil {
+			if key.Metadata, err = m.Metadata(key.MetadataID()); err != nil {
 				return err
 			}
 		}

@@ -84,7 +84,7 @@ func findHash(r Reading, hash *[32]byte, n int) (id string, ok bool, err error) 
 	return string(value), value != nil, err
 }
 
-// findKey loads a key with its last use and its metadata.
+// findKey loads a key with its last use.
 func findKey(r Reading, id string) (*state.APIKey, error) {
 	key, err := find[state.APIKey](r, APIKey.Key(id))
 	if err != nil || key == nil {
@@ -95,10 +95,16 @@ func findKey(r Reading, id string) (*state.APIKey, error) {
 		return nil, err
 	}
 	key.LastUsedAt = usage.LastAt
-	if key.HasMetadata {
-		key.Metadata, err = ReadMetadata(r, id)
+	return key, nil
+}
+
+// complete restricts a key by its makers, and fills in the metadata that applies to it. epoch is from before the key was read.
+func (v *View) complete(r Reading, epoch uint64, key *state.APIKey) error {
+	err := v.facts.bind(r, epoch, key)
+	if err == nil && key.HasMetadata {
+		key.Metadata, err = ReadMetadata(r, key.MetadataID())
 	}
-	return key, err
+	return err
 }
 
 // ReadMetadata returns the metadata of a key or an organization.
@@ -144,7 +150,7 @@ func (v *View) Key(id string) (key *state.APIKey, err error) {
 		if key, err = findKey(r, id); err != nil || key == nil {
 			return err
 		}
-		return v.facts.bind(r, epoch, key)
+		return v.complete(r, epoch, key)
 	})
 	return key, err
 }
@@ -179,7 +185,7 @@ func (v *View) keysIn(prefix, after []byte, limit int) (keys []state.APIKey, err
 				return false, err
 			}
 			if key != nil && key.RevokedAt == 0 {
-				if err := v.facts.bind(r, epoch, key); err != nil {
+				if err := v.complete(r, epoch, key); err != nil {
 					return false, err
 				}
 				keys = append(keys, *key)

@@ -34,7 +34,8 @@ func secureAccount(b *Batch, c state.SecureAccount) state.Result {
 			left = append(left, id)
 			continue
 		}
-		markRevoked(b, key, c.At, false)
+		c.Audit = withDescendants(b, c.Audit, key)
+		markRevoked(b, key, c.At, state.BindsLife)
 		saveKey(b, key)
 		b.effects |= ChangedAccess
 		count++

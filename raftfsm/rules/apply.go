@@ -121,6 +121,8 @@ func dispatch(b *Batch, command state.Command) state.Result {
 		return recordKeyUse(b, c)
 	case state.RevokeKeyBySecret:
 		return revokeKeyBySecret(b, c)
+	case state.RevokeKeyAndSuspend:
+		return revokeKeyAndSuspend(b, c)
 	case state.RevokeKeyAlone:
 		return revokeKeyAlone(b, c)
 	case state.DenyToken:

@@ -97,7 +97,7 @@ func importKey(b *Batch, key state.APIKey, owner string) byte {
 	if b.has(record.APIKey.Key(key.ID)) {
 		return state.RowConflict
 	}
-	capLimit(b, &key)
+	decideFields(b, &key)
 	PutKey(b, &key)
 	return state.RowDone
 }

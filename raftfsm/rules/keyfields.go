@@ -28,18 +28,23 @@ func putMetadata(b *Batch, id string, m state.Metadata) {
 	}
 }
 
-// withMetadata fills in the metadata of a loaded key, and returns the key.
-func withMetadata(b *Batch, key *state.APIKey) *state.APIKey {
-	if key.HasMetadata {
-		key.Metadata = state.Metadata(b.get(record.Metadata.Key(key.ID)))
+// withTerms returns a copy of a loaded key with its Makers, and with the limit and the metadata that apply to it.
+func withTerms(b *Batch, loaded *state.APIKey) *state.APIKey {
+	key := *loaded
+	if key.Owner != "" && b.level() >= state.KeyFamilyLevel {
+		makers := lineageOf(b, &key)
+		makers.BindTerms(&key)
 	}
-	return key
+	if key.HasMetadata {
+		key.Metadata = state.Metadata(b.get(record.Metadata.Key(key.MetadataID())))
+	}
+	return &key
 }
 
 func boundsOf(b *Batch, actor state.Actor) state.KeyBounds {
 	if actor.KeyID != "" {
 		if key := liveKey(b, actor.KeyID); key != nil {
-			bounds := withMetadata(b, key).Bounds()
+			bounds := withTerms(b, key).Bounds()
 			bounds.TestOnly = bounds.TestOnly && b.level() >= state.EnvironmentLevel // below it, only handlers check this
 			return bounds
 		}
@@ -59,10 +64,10 @@ func unindexOwner(b *Batch, key *state.APIKey) {
 	}
 }
 
-// changeKeyFields changes the owner, metadata, networks and switch of a key, which the caller saves. It returns the code of a
-// refusal, or "".
+// changeKeyFields changes the owner, metadata, networks and switch of a key from withTerms, which the caller saves. It returns the
+// code of a refusal, or "".
 func changeKeyFields(b *Batch, key *state.APIKey, c *state.UpdateKey) string {
-	if boundsOf(b, c.Actor).CheckUpdate(withMetadata(b, key), c) != "" {
+	if boundsOf(b, c.Actor).CheckUpdate(key, c) != "" {
 		return state.CodeForbidden
 	}
 	before := *key
@@ -71,6 +76,9 @@ func changeKeyFields(b *Batch, key *state.APIKey, c *state.UpdateKey) string {
 	}
 	if c.Metadata != nil {
 		key.Metadata, key.HasMetadata = *c.Metadata, *c.Metadata != ""
+	}
+	if key.Metadata != before.Metadata {
+		key.Inherits &^= state.InheritsMetadata
 	}
 	if c.Networks != nil {
 		key.Networks = *c.Networks
@@ -87,11 +95,23 @@ func changeKeyFields(b *Batch, key *state.APIKey, c *state.UpdateKey) string {
 	if !validKeyFields(key) {
 		return state.CodeInvalid
 	}
+	if before.Suspended() {
+		switch {
+		case c.Enabled != nil && *c.Enabled:
+			if !countKeys(b, key, 1+key.Made) {
+				return state.CodeKeyLimit
+			}
+			key.Restore()
+			b.effects |= ChangedAccess
+		case key.Owner == "": // that would revoke it
+			return state.CodeConflict
+		}
+	}
 	if key.Owner != before.Owner {
 		unindexOwner(b, &before)
 		indexOwner(b, key)
 	}
-	if key.Metadata != before.Metadata {
+	if key.Metadata != before.Metadata || before.Inherits&state.InheritsMetadata != 0 { // the copy may be out of date
 		putMetadata(b, key.ID, key.Metadata)
 	}
 	if key.Bounds() != before.Bounds() || key.DisabledBy != before.DisabledBy {

@@ -1,20 +1,17 @@
 package rules
 
-import "sluice/raftfsm/state"
+import (
+	"slices"
 
-// capLimit puts a key's own limit under the ceiling of its plan, from level 3 on.
-func capLimit(b *Batch, key *state.APIKey) {
+	"sluice/raftfsm/state"
+)
+
+// decideFields sets those fields of a new key that the rules decide. From level 3 on, the key's own limit is under the ceiling of its
+// plan.
+func decideFields(b *Batch, key *state.APIKey) {
 	key.RateCapped = key.RateLimit > 0 && b.level() >= 3
-}
-
-// changeLimit is a customer's change of a key's own limit. An uncapped limit stays uncapped if it is repeated or lowered:
-// forms send all fields again when one changes.
-func changeLimit(b *Batch, key *state.APIKey, limit, window int64) {
-	within := limit <= key.RateLimit && window == key.RateWindow
-	key.RateLimit, key.RateWindow = limit, window
-	if !within {
-		capLimit(b, key)
-	}
+	key.Inherits, key.RestoredFrom = 0, ""
+	key.RotatesItself = b.level() >= state.KeyFamilyLevel && slices.Contains(key.Scopes, state.ScopeRotateSelf)
 }
 
 func setKeyLimit(b *Batch, c state.SetKeyLimit) state.Result {
@@ -26,6 +23,9 @@ func setKeyLimit(b *Batch, c state.SetKeyLimit) state.Result {
 		return refuse(state.CodeNotFound)
 	}
 	key.RateLimit, key.RateWindow, key.RateCapped = c.RateLimit, c.RateWindow, false
+	if key.Inherits &^= state.InheritsLimit; c.RateLimit > 0 {
+		key.Inherits &^= state.SharesLimit
+	}
 	saveKey(b, key)
 	b.effects |= ChangedAccess
 	audit(b, c.Audit)

@@ -3,6 +3,8 @@ package rules
 import (
 	"bytes"
 	"math"
+	"slices"
+	"strconv"
 
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
@@ -30,15 +32,21 @@ func createKey(b *Batch, c state.CreateKey) state.Result {
 	if key.LastUsedAt != 0 {
 		b.put(record.KeyUse.Key(key.ID), record.AppendTime(nil, key.LastUsedAt))
 	}
-	if b.level() >= 3 && !countKey(b, &key) {
+	if b.level() >= 3 && !countKeys(b, &key, 1) {
 		return refuse(state.CodeKeyLimit)
 	}
+	decideFields(b, &key)
 	if c.Actor.KeyID != "" && b.level() >= 3 {
 		// The maker may have got an earlier end since the change was proposed.
 		maker, _ := boundKey(b, c.Actor.KeyID)
 		key.ExpiresAt = state.Sooner(key.ExpiresAt, maker.ExpiresAt)
+		if b.level() >= state.KeyFamilyLevel {
+			key.Inherit(maker)
+			if key.Inherits != 0 && maker.Made == 1 { // from now on the maker's limit is shared
+				b.effects |= ChangedAccess
+			}
+		}
 	}
-	capLimit(b, &key)
 	PutKey(b, &key)
 	audit(b, c.Audit)
 	rememberAnswer(b, c.Idempotency)
@@ -48,20 +56,21 @@ func createKey(b *Batch, c state.CreateKey) state.Result {
 // maxOrgKeys is how many keys an organization can have that have not ended, beside those that were imported or are from before level 3.
 const maxOrgKeys = 1_000_000
 
-// countKey counts a new key in, with its organization and with the keys that it goes back to, and reports whether there is room for it.
-func countKey(b *Batch, key *state.APIKey) bool {
+// countKeys counts a new or restored key in, with its organization and with the keys that it goes back to. n includes the key's
+// descendants. It reports whether there is room for them.
+func countKeys(b *Batch, key *state.APIKey, n int64) bool {
 	org := liveOrg(b, key.OrganizationID)
-	if org.Keys >= maxOrgKeys {
+	if org.Keys+n > maxOrgKeys {
 		return false
 	}
-	addKeys(b, org, key.CreatedBy, 1)
+	addKeys(b, org, key.CreatedBy, n)
 	return true
 }
 
 // uncountKey counts a key out that is about to end, and all that go back to it, unless they live on.
 func uncountKey(b *Batch, key *state.APIKey, alone bool) {
 	org := load[state.Organization](b, record.Org.Key(key.OrganizationID))
-	if org == nil || endedWithMaker(b, key) {
+	if org == nil || endedWithMaker(b, key) || suspended(b, key) {
 		return
 	}
 	n := int64(1)
@@ -74,19 +83,27 @@ func uncountKey(b *Batch, key *state.APIKey, alone bool) {
 
 // addKeys adds n to the counts of an organization and of a chain of makers. With these counts, a revocation frees the places of
 // all descendants without reading them. Otherwise the finder of a leaked key could use up the quota permanently.
+//
+// A suspended key and its descendants have no places, so the counts above it do not change.
 func addKeys(b *Batch, org *state.Organization, maker string, n int64) {
-	org.Keys = max(org.Keys+n, 0)
-	b.store(record.Org.Key(org.ID), org)
 	for range state.MaxKeyChain {
 		k := load[state.APIKey](b, record.APIKey.Key(maker))
 		if maker == "" || k == nil {
-			return
+			break
 		}
 		k.Made = max(k.Made+n, 0)
 		saveKey(b, k)
+		if suspended(b, k) {
+			return
+		}
 		maker = k.CreatedBy
 	}
+	org.Keys = max(org.Keys+n, 0)
+	b.store(record.Org.Key(org.ID), org)
 }
+
+// suspended reports whether a loaded key is disabled because one of its makers was revoked.
+func suspended(b *Batch, key *state.APIKey) bool { return withTerms(b, key).Suspended() }
 
 // PutKey stores an API key with its metadata and its index entries. It checks nothing.
 func PutKey(b *Batch, key *state.APIKey) {
@@ -134,11 +151,16 @@ func updateKey(b *Batch, c state.UpdateKey) state.Result {
 	if c.Name != nil && len(*c.Name) > maxName || c.Scopes != nil && !validScopes(*c.Scopes) {
 		return refuse(state.CodeInvalid)
 	}
+	key = withTerms(b, key)
 	if code := changeKeyFields(b, key, &c); code != "" {
 		return refuse(code)
 	}
 	if c.Name != nil {
 		key.Name = *c.Name
+	}
+	if c.Scopes != nil && b.level() >= state.KeyFamilyLevel {
+		// A program that repeats the scopes of an older key must not give it a new right.
+		key.RotatesItself = slices.Contains(*c.Scopes, state.ScopeRotateSelf) && (key.RotatesItself || !slices.Contains(key.Scopes, state.ScopeRotateSelf))
 	}
 	if b.level() >= 3 {
 		maker, _ := boundKey(b, key.CreatedBy)
@@ -152,7 +174,7 @@ func updateKey(b *Batch, c state.UpdateKey) state.Result {
 		}
 	}
 	if c.SetRateLimit {
-		changeLimit(b, key, c.RateLimit, c.RateWindow)
+		key.ChangeLimit(c.RateLimit, c.RateWindow, b.level() >= 3)
 	}
 	if c.Scopes != nil || c.ExpiresAt != nil || c.SetRateLimit {
 		b.effects |= ChangedAccess
@@ -175,7 +197,8 @@ func rotateKey(b *Batch, c state.RotateKey) state.Result {
 	}
 	// Whoever rotates a key gets its secret: a key that rotated a stronger one would have more than it was given.
 	grants, ok := may(b, c.Actor, key.OrganizationID)
-	if !ok || !covers(grants, key.Scopes) || boundsOf(b, c.Actor).CheckSecret(withMetadata(b, key)) != "" {
+	itself := c.Actor.KeyID == key.ID && b.level() >= state.KeyFamilyLevel
+	if !ok || !itself && (!covers(grants, key.Scopes) || boundsOf(b, c.Actor).CheckSecret(withTerms(b, key)) != "") {
 		return refuse(state.CodeForbidden)
 	}
 	if !bytes.Equal(key.Hash, c.OldHash) || b.has(record.KeyHash.Key(string(c.NewHash))) {
@@ -194,17 +217,21 @@ func rotateKey(b *Batch, c state.RotateKey) state.Result {
 	return state.Result{}
 }
 
-func revokeKey(b *Batch, c state.RevokeKey) state.Result { return endKey(b, c, false) }
+func revokeKey(b *Batch, c state.RevokeKey) state.Result { return endKey(b, c, state.BindsLife) }
+
+func revokeKeyAndSuspend(b *Batch, c state.RevokeKeyAndSuspend) state.Result {
+	return endKey(b, state.RevokeKey(c), state.BindsSuspension)
+}
 
 func revokeKeyAlone(b *Batch, c state.RevokeKeyAlone) state.Result {
 	if c.Actor.KeyID != "" {
 		return refuse(state.CodeForbidden)
 	}
-	return endKey(b, state.RevokeKey(c), true)
+	return endKey(b, state.RevokeKey(c), 0)
 }
 
-// endKey revokes a key; alone is set if the keys that it made live on.
-func endKey(b *Batch, c state.RevokeKey, alone bool) state.Result {
+// endKey revokes a key. binds is as in markRevoked.
+func endKey(b *Batch, c state.RevokeKey, binds uint64) state.Result {
 	key := liveKey(b, c.KeyID)
 	if key == nil {
 		return refuse(state.CodeNotFound)
@@ -212,24 +239,37 @@ func endKey(b *Batch, c state.RevokeKey, alone bool) state.Result {
 	if _, ok := may(b, c.Actor, key.OrganizationID); !ok || !boundsOf(b, c.Actor).Sees(key) {
 		return refuse(state.CodeForbidden)
 	}
-	if alone && key.DisabledBy == state.ByOperator { // its descendants would work again
+	if binds == 0 && key.DisabledBy == state.ByOperator { // its descendants would work again
 		return refuse(state.CodeForbidden)
 	}
-	markRevoked(b, key, c.At, alone)
+	events := withDescendants(b, c.Audit, key)
+	markRevoked(b, key, c.At, binds)
 	saveKey(b, key)
 	b.effects |= ChangedAccess
-	audit(b, c.Audit)
+	audit(b, events)
 	return state.Result{}
 }
 
-// markRevoked ends a key, which the caller saves. The record and both hashes stay: that the key is dead is something to be found, not
-// something missing.
-func markRevoked(b *Batch, key *state.APIKey, at int64, alone bool) {
-	if b.level() >= 3 {
-		uncountKey(b, key, alone)
-		if !alone {
-			key.Binds |= state.BindsLife
+// withDescendants adds the number of a key's descendants to the event of its revocation, as the detail "keys", from level 5 on.
+func withDescendants(b *Batch, events []state.AuditEvent, key *state.APIKey) []state.AuditEvent {
+	if key.Made == 0 || b.level() < state.KeyFamilyLevel {
+		return events
+	}
+	events = slices.Clone(events)
+	for i := range events {
+		if e := &events[i]; e.Event == "api_key.revoked" && e.SubjectID == key.ID {
+			e.Detail = append(slices.Clip(e.Detail), state.Pair{Name: "keys", Value: strconv.FormatInt(key.Made, 10)})
 		}
+	}
+	return events
+}
+
+// markRevoked ends a key, which the caller saves. The record and both hashes stay: that the key is dead is something to be found, not
+// something missing. binds says what becomes of the descendants: state.BindsLife, state.BindsSuspension, or 0 if they live on.
+func markRevoked(b *Batch, key *state.APIKey, at int64, binds uint64) {
+	if b.level() >= 3 {
+		uncountKey(b, key, binds == 0)
+		key.Binds |= binds
 	}
 	key.RevokedAt = max(at, 1)
 	unindexOwner(b, key)
@@ -257,14 +297,18 @@ func revokeKeyBySecret(b *Batch, c state.RevokeKeyBySecret) state.Result {
 	case present == c.Previous:
 		return refuse(state.CodeConflict)
 	}
-	if c.Previous {
+	events := withDescendants(b, c.Audit, key)
+	switch {
+	case c.Previous:
 		key.PreviousUntil = 0
-	} else {
-		markRevoked(b, key, c.At, false)
+	case b.level() >= state.KeyFamilyLevel: // anybody may have sent the secret, so the loss must be one that can be undone
+		markRevoked(b, key, c.At, state.BindsSuspension)
+	default:
+		markRevoked(b, key, c.At, state.BindsLife)
 	}
 	saveKey(b, key)
 	b.effects |= ChangedAccess
-	audit(b, c.Audit)
+	audit(b, events)
 	return state.Result{Count: 1}
 }
 

@@ -194,11 +194,15 @@ func boundKey(b *Batch, id string) (*state.APIKey, state.Lineage) {
 	if key == nil {
 		return nil, state.Lineage{}
 	}
-	makers := state.LineageOf(key.CreatedBy,
-		func(id string) *state.User { return load[state.User](b, record.User.Key(id)) },
-		func(id string) *state.APIKey { return load[state.APIKey](b, record.APIKey.Key(id)) })
+	makers := lineageOf(b, key)
 	makers.Bind(key)
 	return key, makers
+}
+
+func lineageOf(b *Batch, key *state.APIKey) state.Lineage {
+	return state.LineageOf(key.CreatedBy,
+		func(id string) *state.User { return load[state.User](b, record.User.Key(id)) },
+		func(id string) *state.APIKey { return load[state.APIKey](b, record.APIKey.Key(id)) })
 }
 
 // covers reports whether an actor with these grants (see may) can give scopes away.

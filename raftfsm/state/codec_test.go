@@ -47,7 +47,7 @@ var samples = []state.Command{
 	&state.RecoverCluster{},
 	&state.DenyToken{},
 	&state.AddUsage{}, &state.PruneUsage{},
-	&state.RevokeKeyAlone{},
+	&state.RevokeKeyAlone{}, &state.RevokeKeyAndSuspend{},
 	&state.SecureAccount{}, &state.EndExchanged{}, &state.RecordIssuers{},
 }
 
@@ -73,7 +73,7 @@ func fillAt(v reflect.Value, n *int64, level uint64) {
 		fillAt(v.Elem(), n, level)
 	case reflect.Struct:
 		for i := range v.NumField() {
-			if levelOf(v.Type().Field(i)) <= level {
+			if field := v.Type().Field(i); levelOf(field) <= level && field.Tag.Get("cbor") != "-" {
 				fillAt(v.Field(i), n, level)
 			}
 		}

@@ -61,6 +61,8 @@ const (
 	TypeSetKeyLimit       uint16 = 90
 	TypeRaisePledges      uint16 = 105
 
+	TypeRevokeKeyAndSuspend uint16 = 140
+
 	TypeUseOnce          uint16 = 34
 	TypeRegisterIdentity uint16 = 35
 	TypeSignInByIdentity uint16 = 36

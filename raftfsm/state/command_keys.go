@@ -18,6 +18,8 @@ type KeyUses struct {
 // RevokeKeyBySecret lets the holder of a secret revoke it. The present secret revokes the key. With Previous, only the grace
 // period of the previous secret ends. Result.Count is 1. Refused with CodeNotFound (the secret is unknown or already invalid)
 // or CodeConflict (Previous does not match, because a rotation came first).
+//
+// The key's descendants end as with RevokeKey, and from level 5 on as with RevokeKeyAndSuspend.
 type RevokeKeyBySecret struct {
 	Hash     []byte       `cbor:"1,keyasint"` // SHA-256 of the secret
 	At       int64        `cbor:"2,keyasint"`
@@ -25,8 +27,19 @@ type RevokeKeyBySecret struct {
 	Audit    []AuditEvent `cbor:"4,keyasint"`
 }
 
-// SetKeyLimit is an operator's change of a key's own limit. The plan does not cap this limit. Refused with CodeNotFound (gone
-// or revoked) or CodeInvalid.
+// RevokeKeyAndSuspend is like RevokeKey, but it only disables the descendants that have an owner. UpdateKey can enable them again.
+type RevokeKeyAndSuspend struct {
+	KeyID string       `cbor:"1,keyasint"`
+	Actor Actor        `cbor:"2,keyasint"`
+	At    int64        `cbor:"3,keyasint"`
+	Audit []AuditEvent `cbor:"4,keyasint"`
+}
+
+// CommandType implements Command.
+func (RevokeKeyAndSuspend) CommandType() uint16 { return TypeRevokeKeyAndSuspend }
+
+// SetKeyLimit is an operator's change of a key's own limit. Neither the plan nor the key's maker caps this limit.
+// Refused with CodeNotFound (gone or revoked) or CodeInvalid.
 type SetKeyLimit struct {
 	KeyID      string       `cbor:"1,keyasint"`
 	RateLimit  int64        `cbor:"2,keyasint"` // 0 removes the key's own limit

@@ -55,6 +55,7 @@ var commands = table(
 	define[RotateKey](1, narrows|essential),
 	define[RevokeKey](1, narrows|essential),
 	define[RevokeKeyAlone](3, narrows|essential),
+	define[RevokeKeyAndSuspend](5, narrows|essential),
 	define[RevokeKeyBySecret](1, narrows|essential),
 	define[RecordKeyUse](1, 0),
 	define[TouchKeys](1, 0),

@@ -95,7 +95,9 @@ func (s *source) set(v reflect.Value) {
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			s.set(v.Field(i))
+			if v.Type().Field(i).Tag.Get("cbor") != "-" {
+				s.set(v.Field(i))
+			}
 		}
 	case reflect.Slice:
 		size := s.size()

@@ -105,7 +105,7 @@ type APIKey struct {
 	RotatedAt      int64    `cbor:"15,keyasint"`
 	PreviousHash   []byte   `cbor:"16,keyasint"` // the key before the last rotation
 	PreviousUntil  int64    `cbor:"17,keyasint"` // that one works until then; 0: it does not work
-	// Binds holds the restrictions on this key's descendants: BindsScopes, BindsEnd and BindsLife.
+	// Binds holds the restrictions on this key's descendants: BindsScopes, BindsEnd, BindsLife and BindsSuspension.
 	Binds uint64 `cbor:"18,keyasint,omitempty" level:"3"`
 	// OwnScopes and OwnEnd are what a user gave this key beyond its maker. OwnScopes lists scopes that the maker lacks,
 	// separated by spaces. OwnEnd is the maker's expiry that this key may outlive, or 0.
@@ -121,10 +121,20 @@ type APIKey struct {
 	// Metadata is left out of the key's record, which has HasMetadata instead. The rules decide HasMetadata.
 	Metadata    Metadata `cbor:"31,keyasint,omitempty" level:"4"`
 	HasMetadata bool     `cbor:"32,keyasint,omitempty" level:"4"`
-	// DisabledBy is ByOrganization or ByOperator while the key is switched off. After Lineage.Bind it may be the id of a disabled maker.
+	// DisabledBy is ByOrganization or ByOperator while the key is switched off. After Lineage.Bind it may be the id of a maker
+	// that is disabled, or whose revocation has suspended the key.
 	DisabledBy string `cbor:"33,keyasint,omitempty" level:"4"`
 	// Networks are where requests with the key may come from.
 	Networks Networks `cbor:"34,keyasint,omitempty" level:"4"`
+	// Inherits says how the key follows a maker with an owner: SharesLimit, InheritsLimit and InheritsMetadata. The rules decide it,
+	// and the next two fields.
+	Inherits uint64 `cbor:"40,keyasint,omitempty" level:"5"`
+	// RestoredFrom lists the ids of the revoked makers that suspended this key before it was enabled, separated by spaces.
+	RestoredFrom string `cbor:"41,keyasint,omitempty" level:"5"`
+	// RotatesItself is true if the key got ScopeRotateSelf at level 5 or above. Before, that name was the application's own.
+	RotatesItself bool `cbor:"42,keyasint,omitempty" level:"5"`
+	// Makers is set by Lineage.Bind, unless the makers restrict and pass on nothing. It is shared, and is never stored.
+	Makers *Lineage `cbor:"-"`
 }
 
 // KeyAuth holds everything needed to authenticate an API key, read at one moment of the state.

@@ -109,6 +109,12 @@ func (k *APIKey) read(r *flatReader, field uint64) {
 		k.DisabledBy = r.string()
 	case 34:
 		k.Networks = Networks(r.string())
+	case 40:
+		k.Inherits = r.head(flatUint)
+	case 41:
+		k.RestoredFrom = r.string()
+	case 42:
+		k.RotatesItself = r.bool()
 	default:
 		r.failed = true
 	}

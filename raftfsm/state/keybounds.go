@@ -92,7 +92,7 @@ func (b KeyBounds) CheckSecret(k *APIKey) string {
 
 // CheckUpdate checks that the caller may change k by c. Repeating a value does not count as a change.
 func (b KeyBounds) CheckUpdate(k *APIKey, c *UpdateKey) string {
-	enables := c.Enabled != nil && *c.Enabled && k.DisabledBy != ""
+	enables := c.Enabled != nil && *c.Enabled && (k.DisabledBy != "" || k.Suspended())
 	// Any change of these can give a key more.
 	restates := c.Owner != nil && *c.Owner != k.Owner || c.Metadata != nil && *c.Metadata != k.Metadata ||
 		c.SetRateLimit && (c.RateLimit != k.RateLimit || c.RateWindow != k.RateWindow)
@@ -100,8 +100,8 @@ func (b KeyBounds) CheckUpdate(k *APIKey, c *UpdateKey) string {
 	switch {
 	case b.barsLive(k):
 		return beyondEnvironment
-	case enables && k.DisabledBy == ByOperator && !c.Actor.Operator:
-		return "an operator has disabled this key, so only an operator can enable it"
+	case enables && k.lockedByOperator() && !c.Actor.Operator:
+		return "an operator has disabled this key or its maker, so only an operator can enable it"
 	case c.Networks != nil && *c.Networks != k.Networks && !b.Networks.Covers(*c.Networks),
 		(enables || restates || grows) && !b.Networks.Covers(k.Networks):
 		return beyondNetworks

@@ -11,6 +11,9 @@ const (
 	BindsScopes uint64 = 1 // the key lost a scope: descendants have only scopes that it has
 	BindsEnd    uint64 = 2 // the key got an earlier expiry: descendants expire with it
 	BindsLife   uint64 = 4 // the key was revoked together with its descendants
+	// BindsSuspension means that the key was revoked together with its descendants, but those with an owner are only disabled. It
+	// exists from level 5 on.
+	BindsSuspension uint64 = 8
 )
 
 // Lineage holds the restrictions that a maker, and the maker's own makers, put on its keys. The zero value restricts nothing.
@@ -26,6 +29,9 @@ type Lineage struct {
 	Scopes    []string
 	// DisabledBy is the id of the nearest maker key that is switched off; "" for none.
 	DisabledBy string
+
+	suspensions []suspension // the nearest last
+	terms       *terms       // nil unless the direct maker has an owner
 }
 
 // LineageOf follows the chain of makers, starting at the id of a user or a key. The functions user and key look up an id, and
@@ -60,9 +66,18 @@ func findMaker(id string, user func(id string) *User) *User {
 	return user(id)
 }
 
-// Bind applies the restrictions to a key's scopes, expiry, revocation and switch.
+// Bind applies the restrictions to a key's scopes, expiry, revocation, switch and limit. The key may keep l, which must not change
+// afterwards.
 func (l *Lineage) Bind(k *APIKey) {
+	l.BindTerms(k)
 	k.RevokedAt = cmp.Or(k.RevokedAt, l.RevokedAt)
+	if open := l.suspensionsOf(k); len(open) > 0 {
+		if nearest := open[len(open)-1]; k.Owner == "" {
+			k.RevokedAt = cmp.Or(k.RevokedAt, nearest.at)
+		} else {
+			k.DisabledBy = cmp.Or(k.DisabledBy, nearest.keyID)
+		}
+	}
 	k.DisabledBy = cmp.Or(k.DisabledBy, l.DisabledBy)
 	k.ExpiresAt = Sooner(k.ExpiresAt, l.end(k))
 	if l.Bounded && !ScopeCovers(l.Scopes, k.Scopes) {
@@ -101,8 +116,17 @@ func (l Lineage) through(k *APIKey) Lineage {
 	if k.Binds&BindsLife != 0 {
 		next.RevokedAt = cmp.Or(l.RevokedAt, k.RevokedAt)
 	}
-	if k.DisabledBy != "" && k.RevokedAt == 0 { // a revoked maker could never be enabled again
-		next.DisabledBy = k.ID
+	next.terms, next.suspensions = bound.terms(), l.suspensionsOf(k)
+	switch suspended, locked := len(next.suspensions) > 0, k.DisabledBy == ByOperator; {
+	case k.Binds&BindsSuspension != 0:
+		next.suspensions = append(next.suspensions, suspension{k.ID, k.RevokedAt, locked})
+	case k.RevokedAt != 0: // a revoked maker could never be enabled again
+	case suspended && k.Owner == "": // nor could this one, but an operator's decision must outlast it
+		if locked {
+			next.suspensions = append(next.suspensions, suspension{k.ID, bound.RevokedAt, true})
+		}
+	case suspended, k.DisabledBy != "":
+		next.suspensions, next.DisabledBy = nil, k.ID
 	}
 	return next
 }

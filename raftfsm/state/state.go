@@ -31,7 +31,8 @@
 //   - Tokens of other issuers: [DenyToken], [Denial].
 //   - Organizations: [CreateOrg], [UpdateOrg], [TransferOrg], [DeleteOrg], [SetPlan], [AddMember], [UpdateMember],
 //     [RemoveMember].
-//   - API keys: [CreateKey], [UpdateKey], [RotateKey], [RevokeKey], [RevokeKeyAlone], [RevokeKeyBySecret], [RecordKeyUse],
+//   - API keys: [CreateKey], [UpdateKey], [RotateKey], [RevokeKey], [RevokeKeyAlone], [RevokeKeyAndSuspend],
+//     [RevokeKeyBySecret], [RecordKeyUse],
 //     [KeyUses], [TouchKeys], [KeyUse], [SetKeyLimit].
 //   - Secrets: [InitCluster], [PutSigningKey], [RotateSecretsKey], [Reseal], [ResealedRecord], [PutGossipKeyring].
 //   - Usage: [AddUsage], [PruneUsage], [UsageMark], [UsageExtent]; its rows: [UsageWriter], [UsageReader], [ValidUsage],

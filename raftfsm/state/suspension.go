@@ -1,0 +1,43 @@
+package state
+
+import (
+	"slices"
+	"strings"
+)
+
+// suspension is the revocation of a maker with BindsSuspension. It revokes the descendants that have no owner. It only suspends the first
+// key with an owner in each chain: that key counts as disabled, with its own descendants, until somebody enables it.
+type suspension struct {
+	keyID      string
+	at         int64
+	byOperator bool // an operator had disabled the maker, so only an operator can enable the suspended keys
+}
+
+// suspensionsOf returns the suspensions from which k has not been restored, the nearest last. l may be nil.
+func (l *Lineage) suspensionsOf(k *APIKey) []suspension {
+	if l == nil {
+		return nil
+	}
+	if k.RestoredFrom == "" {
+		return slices.Clip(l.suspensions)
+	}
+	restored := strings.Fields(k.RestoredFrom)
+	return slices.DeleteFunc(slices.Clone(l.suspensions), func(s suspension) bool { return slices.Contains(restored, s.keyID) })
+}
+
+// Suspended reports whether k is disabled because one of its makers was revoked. k has been through Lineage.BindTerms.
+func (k *APIKey) Suspended() bool {
+	return k.RevokedAt == 0 && k.Owner != "" && len(k.Makers.suspensionsOf(k)) > 0
+}
+
+// Restore ends the suspension of k. A later revocation of another maker suspends it again.
+func (k *APIKey) Restore() {
+	for _, s := range k.Makers.suspensionsOf(k) {
+		k.RestoredFrom = strings.TrimSpace(k.RestoredFrom + " " + s.keyID)
+	}
+}
+
+// lockedByOperator reports whether only an operator can enable k.
+func (k *APIKey) lockedByOperator() bool {
+	return k.DisabledBy == ByOperator || slices.ContainsFunc(k.Makers.suspensionsOf(k), func(s suspension) bool { return s.byOperator })
+}
