@@ -107,8 +107,12 @@ func TestKeyCeiling_LaterChanges(t *testing.T) {
 	e.wantPass("made by a raised key", child, 3)
 	e.patchLimit(p, id, 8, 60)
 	e.wantPass("lowered by the customer", key, 8)
-	e.patchLimit(p, id, 8, 1)
-	e.wantPass("raised by the customer", key, 3)
+	for _, more := range []object{perWindow(8, 1), perWindow(9, 60)} {
+		e.want(e.send("PATCH", "/api/v1/api-keys/"+id, p.token, object{"rate_limit": more}), 403, "forbidden")
+	}
+	e.wantPass("after the customer asked for more", key, 8)
+	e.patchLimit(p, id, 100, 86_400)
+	e.wantPass("with another window", key, 3)
 }
 
 func TestKeyCeiling_Imported(t *testing.T) {
@@ -152,6 +156,6 @@ func TestKeyCeiling_OldKeysKeepTheirLimit(t *testing.T) {
 	if want := []string{id, daily}; !slices.Equal(listed, want) {
 		t.Errorf("above the plan: %v, want %v", listed, want)
 	}
-	e.patchLimit(p, id, 10, 60)
-	e.wantPass("raised by the customer", key, 3)
+	e.want(e.send("PATCH", "/api/v1/api-keys/"+id, p.token, object{"rate_limit": perWindow(10, 60)}), 403, "forbidden")
+	e.wantPass("after the customer asked for more", key, 9)
 }

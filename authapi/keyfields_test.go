@@ -148,7 +148,8 @@ func TestKeyFields_Switch(t *testing.T) {
 	e.wantKeys("disabled", 401, all...)
 	wantFields(t, e.verifyBearer(secretOf(f.key)).object(t), object{"detail": "the API key is disabled"})
 	wantFields(t, e.events(p.token, "?event=api_key.updated")[0]["detail"], object{"enabled": "false"})
-	wantFields(t, e.patchKey(p.token, f.child, object{"enabled": true}), object{"enabled": false, "disabled_by": f.key["id"]})
+	e.want(e.send("PATCH", pathOf(f.child), p.token, object{"enabled": true}), 409, "conflict")
+	wantFields(t, e.send("GET", pathOf(f.child), p.token, nil).object(t), object{"enabled": false, "disabled_by": f.key["id"]})
 	all[0] = e.send("POST", pathOf(f.key)+"/rotate", p.token, nil).object(t)
 	e.wantKeys("rotated", 401, all...)
 	e.patchKey(p.token, f.key, object{"enabled": true})
@@ -252,7 +253,7 @@ func TestKeyFields_NoKeyWidensItself(t *testing.T) {
 	fields := object{"owner": "a", "metadata": object{"plan": "free"}, "allowed_networks": []string{"127.0.0.0/8"}}
 	key := e.keyWith(p.token, p.org, fields)
 	self := secretOf(key)
-	child := e.keyWith(self, p.org, object{"owner": nil, "allowed_networks": []string{}, "enabled": false})
+	child := e.keyWith(self, p.org, object{"owner": nil, "enabled": false})
 	wantFields(t, child, fields)
 	e.patchKey(self, key, fields) // a form repeats what it does not change
 	for _, wider := range []object{{"owner": "b"}, {"metadata": object{"plan": "pro"}}, {"allowed_networks": []string{"0.0.0.0/0"}}} {

@@ -125,6 +125,8 @@ func TestOpenAPI_AnswersAreWhole(t *testing.T) {
 	standards := []string{"Problem", "Health", "Metadata", "Introspection"} // these leave out what does not apply
 	// The caller has chosen which of these fields there are.
 	chosen := map[string][]string{
+		"EffectiveLimit": {"window_seconds", "window", "time_zone", "anchor_day"},
+
 		"RateLimit": {"window_seconds", "window", "time_zone", "anchor_day"},
 		"UsageRow":  {"day", "hour", "organization", "owner", "key", "user", "environment"},
 	}

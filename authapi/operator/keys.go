@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -38,8 +39,13 @@ func (s *Service) operatorKey(k *state.APIKey) (Key, error) {
 	if err != nil {
 		return Key{}, err
 	}
+	org, err := s.state.Organization(k.OrganizationID)
+	if err != nil {
+		return Key{}, err
+	}
 	above, err := s.abovePlan(k)
-	return Key{*organization.NewKeyBody(k, &usage[0], s.clock()), web.TimeOrNull(k.RevokedAt), above}, err
+	body := organization.NewKeyBody(s.settings.Live(), k, cmp.Or(org, &state.Organization{}), &usage[0], s.clock())
+	return Key{*body, web.TimeOrNull(k.RevokedAt), above}, err
 }
 
 // ListKeys lists the keys that are not revoked themselves, by organization and age. query has search, limit and cursor, the
@@ -115,7 +121,8 @@ func (s *Service) FindKey(name string) (Key, error) {
 	return s.operatorKey(key)
 }
 
-// RevokeKey revokes a key, and with it all keys that descend from it. note goes into the audit log and may be "".
+// RevokeKey revokes a key and stops all keys that descend from it, as state.RevokeKeyBySecret says.
+// note goes into the audit log and may be "".
 func (s *Service) RevokeKey(ctx context.Context, by Operator, name, note string) (Key, error) {
 	if err := checkNote(note); err != nil {
 		return Key{}, err

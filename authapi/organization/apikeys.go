@@ -44,15 +44,17 @@ type KeyBody struct {
 	RotatedAt      *string        `json:"rotated_at"`
 	PreviousUntil  *string        `json:"previous_key_valid_until"`
 	KeyFieldsBody
+	// EffectiveLimits are the limits in force, the tightest in the long run first. Nodes of earlier releases do not send them.
+	EffectiveLimits []EffectiveLimit `json:"effective_limits"`
 }
 
-// NewKeyBody returns a key as the API shows it, without its secret.
-func NewKeyBody(k *state.APIKey, usage *state.KeyUsage, now time.Time) *KeyBody {
+// NewKeyBody returns a key of org as the API shows it, without its secret.
+func NewKeyBody(lv *policy.Set, k *state.APIKey, org *state.Organization, usage *state.KeyUsage, now time.Time) *KeyBody {
 	b := &KeyBody{
 		ID: k.ID, Prefix: k.Prefix, Name: k.Name, OrganizationID: k.OrganizationID, Scopes: k.Scopes, Environment: k.Environment,
 		CreatedBy: k.CreatedBy, CreatedAt: web.FormatTime(k.CreatedAt), ExpiresAt: web.TimeOrNull(k.ExpiresAt),
 		LastUsedAt: web.TimeOrNull(usage.LastAt), LastUsedIP: web.TextOrNull(usage.LastIP), UsageCount: usage.Count,
-		RotatedAt: web.TimeOrNull(k.RotatedAt), KeyFieldsBody: NewKeyFieldsBody(k),
+		RotatedAt: web.TimeOrNull(k.RotatedAt), KeyFieldsBody: NewKeyFieldsBody(k), EffectiveLimits: EffectiveLimits(lv, k, org),
 	}
 	if b.Scopes == nil {
 		b.Scopes = []string{}
@@ -104,7 +106,10 @@ func (s *Service) handleCreateKey(c *edge.Call) error {
 	defer once.End()
 	secret, hash, prefix := s.credentials.NewKey(key.Environment)
 	key.Hash, key.Prefix = hash[:], prefix
-	answer := NewKeyBody(&key, &state.KeyUsage{}, c.Now)
+	answer, err := s.newKeyBody(c, key)
+	if err != nil {
+		return err
+	}
 	answer.Key = secret
 	record, err := once.Record(http.StatusCreated, answer)
 	if err != nil {
@@ -120,6 +125,26 @@ func (s *Service) handleCreateKey(c *edge.Call) error {
 		return err
 	}
 	return once.Answer(res, http.StatusCreated, answer)
+}
+
+// newKeyBody returns a key that is about to be created as it will be shown. The answer is needed beforehand, because the command stores it.
+func (s *Service) newKeyBody(c *edge.Call, key state.APIKey) (*KeyBody, error) {
+	level := s.state.Level()
+	key.RateCapped = level >= 3
+	if c.Principal.Owner != "" && level >= state.KeyFamilyLevel {
+		maker, err := s.state.Key(c.Principal.KeyID)
+		if err != nil {
+			return nil, err
+		}
+		if maker != nil { // the rules refuse an actor that is gone
+			key.Inherit(maker)
+		}
+	}
+	org, err := s.keysOrganization(&key)
+	if err != nil {
+		return nil, err
+	}
+	return NewKeyBody(c.Settings, &key, org, &state.KeyUsage{}, c.Now), nil
 }
 
 // newKey returns the key that a request describes, without a secret, if the caller may make it. What the request leaves out, a key's
@@ -140,6 +165,9 @@ func (s *Service) newKey(c *edge.Call, req CreateKeyRequest) (state.APIKey, erro
 		key.Owner, key.Metadata, key.RateLimit, key.RateWindow = bounds.Owner, bounds.Metadata, bounds.RateLimit, bounds.RateWindow
 	}
 	if err := FillKey(c.Settings, c.Level(), c.Now, &key, req); err != nil {
+		return key, err
+	}
+	if err := refuseInherited(c, &key); err != nil {
 		return key, err
 	}
 	if err := mayGrant(c, key.Scopes, key.ExpiresAt); err != nil {
@@ -242,10 +270,19 @@ func errBeyond(detail string) *web.Problem {
 
 // managedKey returns the key named in the path, if the caller may manage it.
 func (s *Service) managedKey(c *edge.Call) (*state.APIKey, error) {
-	if !web.PlainID(c.Param(0)) {
+	key, err := s.visibleKey(c, c.Param(0))
+	if err == nil && key.RevokedAt != 0 {
 		return nil, web.NotFound()
 	}
-	key, err := cluster.Found(s.cluster, func() (*state.APIKey, error) { return s.state.Key(c.Param(0)) })
+	return key, err
+}
+
+// visibleKey is managedKey for any id. It also returns a revoked key.
+func (s *Service) visibleKey(c *edge.Call, id string) (*state.APIKey, error) {
+	if !web.PlainID(id) {
+		return nil, web.NotFound()
+	}
+	key, err := cluster.Found(s.cluster, func() (*state.APIKey, error) { return s.state.Key(id) })
 	if err != nil {
 		return nil, err
 	}
@@ -259,7 +296,7 @@ func (s *Service) managedKey(c *edge.Call) (*state.APIKey, error) {
 		}
 		return nil, err
 	}
-	if key.RevokedAt != 0 || !c.Principal.Sees(key.Owner, key.Environment) {
+	if !c.Principal.Sees(key.Owner, key.Environment) {
 		return nil, web.NotFound()
 	}
 	return key, nil
@@ -301,24 +338,12 @@ func (s *Service) handleUpdateKey(c *edge.Call) error {
 	if cmd.Audit == nil { // nothing to change
 		return s.writeKey(c, key)
 	}
-	// What the key will be able to do, and what it can do now: a key may not take over one that is stronger.
-	scopes, expires := key.Scopes, key.ExpiresAt
-	if cmd.Scopes != nil {
-		scopes = append(slices.Clone(*cmd.Scopes), key.Scopes...)
-	}
-	if cmd.ExpiresAt != nil {
-		expires = *cmd.ExpiresAt
-	}
-	if err := mayGrant(c, scopes, expires); err != nil {
-		return err
-	}
-	if err := s.withinBounds(c, func(b state.KeyBounds) string { return b.CheckUpdate(key, &cmd) }); err != nil {
+	if err := s.permitUpdate(c, key, &cmd); err != nil {
 		return err
 	}
 	if err := NeedLevel(s.state.Level()); err != nil && req.Given() {
 		return err
 	}
-	cmd.Actor = Actor(c, OpManageKeys, scopes...)
 	ctx, cancel := c.Context()
 	defer cancel()
 	if _, err := s.cluster.Propose(ctx, cmd); err != nil {
@@ -331,6 +356,29 @@ func (s *Service) handleUpdateKey(c *edge.Call) error {
 		return web.NotFound()
 	}
 	return s.writeKey(c, key)
+}
+
+// permitUpdate checks that the caller may change key by cmd, and that the change would have its effect. It sets the command's actor.
+func (s *Service) permitUpdate(c *edge.Call, key *state.APIKey, cmd *state.UpdateKey) error {
+	// What the key will be able to do, and what it can do now: a key may not take over one that is stronger.
+	scopes, expires := key.Scopes, key.ExpiresAt
+	if cmd.Scopes != nil {
+		scopes = append(slices.Clone(*cmd.Scopes), key.Scopes...)
+	}
+	if cmd.ExpiresAt != nil {
+		expires = *cmd.ExpiresAt
+	}
+	if err := mayGrant(c, scopes, expires); err != nil {
+		return err
+	}
+	if err := s.withinBounds(c, func(b state.KeyBounds) string { return b.CheckUpdate(key, cmd) }); err != nil {
+		return err
+	}
+	if err := s.mayExtend(c, key, expires); err != nil {
+		return err
+	}
+	cmd.Actor = Actor(c, OpManageKeys, scopes...)
+	return s.checkEffect(c, key, cmd)
 }
 
 // keyUpdate returns the command for a request, without its actor, or all mistakes at once. If the request changes nothing, the
@@ -398,8 +446,9 @@ func keyUpdate(c *edge.Call, key *state.APIKey, req updateKeyRequest) (state.Upd
 	return cmd, nil
 }
 
-// handleDeleteKey revokes a key and all keys that descend from it. A user may ask to keep the descendants. A key may not,
-// because a thief would keep the keys made with it.
+// handleDeleteKey revokes a key and stops all keys that descend from it. If the key has no owner, it may be a backend's, and its
+// customers' keys are only disabled unless the caller asks otherwise. A user may ask to keep the descendants. A key may not, because a
+// thief would keep the keys made with it.
 func (s *Service) handleDeleteKey(c *edge.Call) error {
 	key, err := s.managedKey(c)
 	if err != nil {
@@ -411,20 +460,20 @@ func (s *Service) handleDeleteKey(c *edge.Call) error {
 	}
 	revoke := state.RevokeKey{KeyID: key.ID, Actor: Actor(c, OpManageKeys), At: c.Now.UnixMilli()}
 	event := c.Event("api_key.revoked", key.OrganizationID, cluster.KindKey, key.ID, "name", key.Name)
-	var cmd state.Command
-	if keep == "true" {
-		if c.Principal.Method != credential.MethodJWT {
-			return web.NewProblem(http.StatusForbidden, "forbidden", "only a signed-in user can keep the keys that a revoked key made")
-		}
-		if s.state.Level() < 3 {
-			return web.NewProblem(http.StatusConflict, "conflict", "the cluster is being upgraded; try again when all nodes run this version")
-		}
+	if keep != "" {
 		event.Detail = append(event.Detail, state.Pair{Name: "keep_children", Value: keep})
-		revoke.Audit = []state.AuditEvent{event}
+	}
+	revoke.Audit = []state.AuditEvent{event}
+	var cmd state.Command = revoke
+	switch {
+	case keep == "true" && c.Principal.Method != credential.MethodJWT:
+		return errBeyond("only a signed-in user can keep the keys that a revoked key made")
+	case keep == "true" && s.state.Level() < 3:
+		return conflict("the cluster is being upgraded; try again when all nodes run this version")
+	case keep == "true":
 		cmd = state.RevokeKeyAlone(revoke)
-	} else {
-		revoke.Audit = []state.AuditEvent{event}
-		cmd = revoke
+	case keep == "" && key.Owner == "" && s.state.Level() >= state.KeyFamilyLevel:
+		cmd = state.RevokeKeyAndSuspend(revoke)
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
@@ -458,12 +507,44 @@ func GraceEnd(now time.Time, seconds int64) (int64, error) {
 	return now.UnixMilli() + seconds*1000, nil
 }
 
+// rotatesItself reports whether the caller is the key in the path, and relies on state.ScopeRotateSelf.
+func rotatesItself(c *edge.Call) bool {
+	p := c.Principal
+	return p.Method == credential.MethodAPIKey && p.KeyID == c.Param(0) && c.Credential.IsKey() &&
+		!state.ScopeAllows(p.Scopes, scopeManageKeys) && state.ScopeAllows(p.Scopes, state.ScopeRotateSelf)
+}
+
+// keyToRotate returns the key named in the path, if the caller may rotate it. The command has the key, the actor and the secret to replace.
+func (s *Service) keyToRotate(c *edge.Call) (key *state.APIKey, cmd state.RotateKey, err error) {
+	if rotatesItself(c) {
+		if key, err = s.state.Key(c.Principal.KeyID); err != nil {
+			return nil, cmd, err
+		}
+		if key == nil || !key.RotatesItself {
+			return nil, cmd, errBeyond("the key got the scope " + state.ScopeRotateSelf + " before the cluster's upgrade was complete; " +
+				"a manager must remove the scope and add it again")
+		}
+		// A previous secret must not replace the present one, or it could undo the rotation that answered its leak.
+		sent := c.Credential.KeyHash()
+		return key, state.RotateKey{KeyID: key.ID, Actor: state.Actor{KeyID: key.ID, Scopes: []string{state.ScopeRotateSelf}}, OldHash: sent[:]}, nil
+	}
+	if key, err = s.managedKey(c); err != nil {
+		return nil, cmd, err
+	}
+	// Whoever rotates a key gets its secret: a key may do so only to one that is no stronger than itself.
+	if err := s.withinBounds(c, func(b state.KeyBounds) string { return b.CheckSecret(key) }); err != nil {
+		return nil, cmd, err
+	}
+	cmd = state.RotateKey{KeyID: key.ID, Actor: Actor(c, OpManageKeys, key.Scopes...), OldHash: key.Hash}
+	return key, cmd, mayGrant(c, key.Scopes, key.ExpiresAt)
+}
+
 func (s *Service) handleRotateKey(c *edge.Call) error {
 	// The present secret is compared and swapped: this node must know it.
 	if err := s.cluster.CatchUp(); err != nil {
 		return err
 	}
-	key, err := s.managedKey(c)
+	key, cmd, err := s.keyToRotate(c)
 	if err != nil {
 		return err
 	}
@@ -474,13 +555,6 @@ func (s *Service) handleRotateKey(c *edge.Call) error {
 	grace := req.GracePeriodSeconds
 	previousUntil, err := GraceEnd(c.Now, grace)
 	if err != nil {
-		return err
-	}
-	// Whoever rotates a key gets its secret: a key may do so only to one that is no stronger than itself.
-	if err := s.withinBounds(c, func(b state.KeyBounds) string { return b.CheckSecret(key) }); err != nil {
-		return err
-	}
-	if err := mayGrant(c, key.Scopes, key.ExpiresAt); err != nil {
 		return err
 	}
 	once, err := s.idempotency.Begin(c)
@@ -499,11 +573,12 @@ func (s *Service) handleRotateKey(c *edge.Call) error {
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	res, err := s.cluster.Propose(ctx, state.RotateKey{
-		KeyID: key.ID, Actor: Actor(c, OpManageKeys, key.Scopes...), OldHash: key.Hash, NewHash: hash[:], NewPrefix: prefix,
-		At: at, PreviousUntil: previousUntil, Idempotency: record,
-		Audit: []state.AuditEvent{c.Event("api_key.rotated", key.OrganizationID, cluster.KindKey, key.ID, "grace_period_seconds", fmt.Sprint(grace))},
-	})
+	cmd.NewHash, cmd.NewPrefix, cmd.At, cmd.PreviousUntil, cmd.Idempotency = hash[:], prefix, at, previousUntil, record
+	cmd.Audit = []state.AuditEvent{c.Event("api_key.rotated", key.OrganizationID, cluster.KindKey, key.ID, "grace_period_seconds", fmt.Sprint(grace))}
+	res, err := s.cluster.Propose(ctx, cmd)
+	if cluster.RefusedWith(err, state.CodeConflict) && rotatesItself(c) {
+		return errBeyond("this secret has been replaced; only the present secret can rotate the key")
+	}
 	if err != nil {
 		return err
 	}

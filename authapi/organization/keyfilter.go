@@ -12,7 +12,7 @@ import (
 )
 
 // KeyFilterQuery are the parameters that ReadKeyFilter reads.
-var KeyFilterQuery = []string{"environment", "name", "created_by", "scope", "expired", "owner", "prefix", "enabled", "metadata"}
+var KeyFilterQuery = []string{"environment", "name", "created_by", "scope", "expired", "owner", "prefix", "enabled", "disabled_by", "metadata"}
 
 // MaxPrefix is the longest beginning of a key that is stored or searched for, in bytes. Every key that Sluice makes is longer.
 const MaxPrefix = 32
@@ -28,6 +28,9 @@ type KeyFilter struct {
 	owner       string
 	prefix      string // may be shorter or longer than the stored one
 	metadata    metadataFilter
+	disabledBy  string
+	// secretBefore selects keys that were created and last rotated before this time, in Unix milliseconds. No parameter sets it.
+	secretBefore int64
 }
 
 // ReadKeyFilter reads the filters of a list, all mistakes at once.
@@ -51,7 +54,8 @@ func ReadKeyFilter(lv *policy.Set, query func(name string) string) (f KeyFilter,
 		add(text != "true" && text != "false", name, "must be true or false")
 		return new(text == "true")
 	}
-	f.expired, f.enabled = truth("expired"), truth("enabled")
+	f.expired, f.enabled, f.disabledBy = truth("expired"), truth("enabled"), query("disabled_by")
+	add(f.disabledBy != "" && !web.PlainID(f.disabledBy), "disabled_by", `must be "organization", "operator" or the id of a key`)
 	f.owner, f.prefix, f.metadata = query("owner"), query("prefix"), metadataFilter(query("metadata"))
 	add(f.owner != "" && CheckOwner(f.owner) != "", "owner", CheckOwner(f.owner))
 	add(len(f.prefix) > MaxPrefix, "prefix", "must be only the beginning of a key, at most 32 characters: a whole key must not stand in a URL")
@@ -80,6 +84,8 @@ func (f *KeyFilter) Selects(k *state.APIKey, now time.Time) bool {
 		(f.owner == "" || k.Owner == f.owner) &&
 		(strings.HasPrefix(k.Prefix, f.prefix) || k.Prefix != "" && strings.HasPrefix(f.prefix, k.Prefix)) &&
 		(f.enabled == nil || *f.enabled == (k.DisabledBy == "")) &&
+		(f.disabledBy == "" || k.DisabledBy == f.disabledBy) &&
+		(f.secretBefore == 0 || max(k.CreatedAt, k.RotatedAt) < f.secretBefore) &&
 		f.metadata.selects(k.Metadata) &&
 		(f.expired == nil || *f.expired == expiredAt(k, now))
 }

@@ -36,7 +36,20 @@ func (s *Service) writeKey(c *edge.Call, key *state.APIKey) error {
 	if err != nil {
 		return err
 	}
-	return c.WriteJSON(http.StatusOK, NewKeyBody(key, &usage[0], c.Now))
+	org, err := s.keysOrganization(key)
+	if err != nil {
+		return err
+	}
+	return c.WriteJSON(http.StatusOK, NewKeyBody(c.Settings, key, org, &usage[0], c.Now))
+}
+
+// keysOrganization returns the organization of a key. If the error is nil, the organization is not.
+func (s *Service) keysOrganization(key *state.APIKey) (*state.Organization, error) {
+	org, err := s.state.Organization(key.OrganizationID)
+	if err == nil && org == nil {
+		err = web.NotFound()
+	}
+	return org, err
 }
 
 var keyListQuery = slices.Concat([]string{"organization_id"}, KeyFilterQuery, edge.PageQuery)
@@ -66,13 +79,24 @@ func (s *Service) handleListKeys(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
+	return s.writeKeys(c, keys, next)
+}
+
+// writeKeys answers with a page of one organization's keys.
+func (s *Service) writeKeys(c *edge.Call, keys []state.APIKey, next string) error {
 	usage, err := s.usageOf(keys)
 	if err != nil {
 		return err
 	}
+	var org *state.Organization
+	if len(keys) > 0 {
+		if org, err = s.keysOrganization(&keys[0]); err != nil {
+			return err
+		}
+	}
 	list := make([]*KeyBody, 0, len(keys))
 	for i := range keys {
-		list = append(list, NewKeyBody(&keys[i], &usage[i], c.Now))
+		list = append(list, NewKeyBody(c.Settings, &keys[i], org, &usage[i], c.Now))
 	}
 	return c.WritePage(list, next)
 }

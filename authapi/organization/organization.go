@@ -22,6 +22,10 @@
 // working while the user they descend from is disabled. Who rotated a key does not matter; otherwise revoking the key of a
 // nightly rotation job would revoke all keys.
 //
+// Keys with an owner are only suspended when their maker is revoked, because anybody can cause that with a leak report. keyrestore.go
+// enables them again. A key that a key with an owner made follows its maker's limit and metadata ([state.APIKey.Inherit]). keyeffect.go
+// refuses changes that all this would leave without effect.
+//
 // [KeyUses] counts the uses of keys in memory and writes them in batches. Without it, every request would be a write to the
 // replicated log.
 //
@@ -101,6 +105,7 @@ func (s *Service) Routes() []edge.Route {
 		{Method: "DELETE", Pattern: "/api/v1/auth/me/invitations/{id}", Handle: s.handleRefuseInvitation, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
 		{Method: "POST", Pattern: "/api/v1/api-keys", Handle: s.handleCreateKey, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "GET", Pattern: "/api/v1/api-keys", Handle: s.handleListKeys, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: keyListQuery},
+		{Method: "POST", Pattern: "/api/v1/api-keys/restore", Handle: s.handleRestoreKeys, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: edge.PageQuery},
 		{Method: "GET", Pattern: "/api/v1/api-keys/{id}", Handle: s.handleGetKey, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "PATCH", Pattern: "/api/v1/api-keys/{id}", Handle: s.handleUpdateKey, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "DELETE", Pattern: "/api/v1/api-keys/{id}", Handle: s.handleDeleteKey, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: []string{"keep_children"}},

@@ -20,6 +20,7 @@ type KeyCeiling struct {
 const nameCeiling = policyAPIKey + ".ceiling"
 
 // keyPolicy returns the limit of a key, the ceiling if that needs a second bucket, and the other policies that count the key's requests.
+// If the key spends from its maker's limit, it returns the maker's limit and ceiling.
 //
 // A capped key always spends from the plan's bucket, however low its own limit is. A new window means a new bucket, so otherwise a
 // customer could get a fresh limit by changing the window.
@@ -31,19 +32,12 @@ func (lv *Set) keyPolicy(k *state.APIKey, org *state.Organization) (p, ceiling *
 	if k.Owner != "" {
 		group = group.owned
 	}
-	if k.RateLimit <= 0 || k.RateWindow <= 0 {
+	first, _ := k.Limits()
+	own, ok := lv.ownRule(first)
+	switch {
+	case !ok:
 		return plan, nil, group
-	}
-	own := limiter.Rule{Limit: k.RateLimit, Window: k.RateWindow, Algorithm: lv.policies.apiKey.Rule.Algorithm}
-	if _, ok := own.Calendar(); ok {
-		own.Algorithm = limiter.FixedWindow
-	}
-	if own.Algorithm == limiter.TokenBucket {
-		own.Burst = own.Limit
-	}
-	switch exempt := &lv.policies.exempt; {
-	case !k.RateCapped, slices.Contains(exempt.ExemptOrganizations, k.OrganizationID),
-		group.plan == "" && slices.Contains(exempt.ExemptEnvironments, k.Environment):
+	case !lv.underCeiling(first, k.OrganizationID, group):
 	case own.Window == plan.Rule.Window && own.Algorithm == plan.Rule.Algorithm: // both name the same bucket
 		own.Limit, own.Burst = min(own.Limit, plan.Rule.Limit), min(own.Burst, plan.Rule.Burst)
 		if own == plan.Rule {
@@ -54,6 +48,65 @@ func (lv *Set) keyPolicy(k *state.APIKey, org *state.Organization) (p, ceiling *
 		ceiling.Space = plan.Space
 	}
 	return newPolicy(policyAPIKey, plan.index, own), ceiling, group
+}
+
+// ownRule returns the rule of a key's own limit. ok is false if the key has none.
+func (lv *Set) ownRule(l state.KeyLimit) (own limiter.Rule, ok bool) {
+	own = limiter.Rule{Limit: l.RateLimit, Window: l.RateWindow, Algorithm: lv.policies.apiKey.Rule.Algorithm}
+	if _, ok := own.Calendar(); ok {
+		own.Algorithm = limiter.FixedWindow
+	}
+	if own.Algorithm == limiter.TokenBucket {
+		own.Burst = own.Limit
+	}
+	return own, l.RateLimit > 0 && l.RateWindow > 0
+}
+
+// underCeiling reports whether the plan's limit applies besides a key's own.
+func (lv *Set) underCeiling(l state.KeyLimit, organizationID string, group *policyGroup) bool {
+	exempt := &lv.policies.exempt
+	return l.RateCapped && !slices.Contains(exempt.ExemptOrganizations, organizationID) &&
+		(group.plan != "" || !slices.Contains(exempt.ExemptEnvironments, l.Environment))
+}
+
+// LimitInForce is a limit that a key's requests have to pass.
+type LimitInForce struct {
+	Rule  limiter.Rule
+	KeyID string // the key whose bucket counts the requests
+	Own   bool   // the rule is that key's own limit, and not the plan's or the layer's
+	Plan  string // the plan whose rule it is, or ""
+}
+
+// LimitsInForce returns the limits of a key, its makers and its plan, the tightest in the long run first. It leaves out a limit that
+// cannot be reached because of another one.
+func (lv *Set) LimitsInForce(k *state.APIKey, org *state.Organization) (inForce []LimitInForce) {
+	plan, group := lv.keyPlan(org)
+	first, narrower := k.Limits()
+	var all []LimitInForce
+	for _, l := range append([]state.KeyLimit{first}, narrower...) {
+		if own, ok := lv.ownRule(l); ok {
+			all = append(all, LimitInForce{Rule: own, KeyID: l.KeyID, Own: true})
+		}
+	}
+	if _, ok := lv.ownRule(first); !ok || lv.underCeiling(first, k.OrganizationID, group) {
+		all = append(all, LimitInForce{Rule: plan.Rule, KeyID: first.KeyID, Plan: group.plan})
+	}
+	slices.SortStableFunc(all, func(a, b LimitInForce) int {
+		switch {
+		case moreGenerous(a.Rule, b.Rule):
+			return 1
+		case moreGenerous(b.Rule, a.Rule):
+			return -1
+		}
+		return 0
+	})
+	most := func(r limiter.Rule) int64 { return (&Limit{Rule: r}).most() }
+	for _, l := range all {
+		if !slices.ContainsFunc(inForce, func(t LimitInForce) bool { return most(t.Rule) <= most(l.Rule) && t.Rule.Length() >= l.Rule.Length() }) {
+			inForce = append(inForce, l)
+		}
+	}
+	return inForce
 }
 
 // keyPlan returns the limit of an organization's plan, or the layer's limit without a plan, and the other policies of its keys.
@@ -68,19 +121,17 @@ func (lv *Set) AbovePlan(k *state.APIKey, org *state.Organization) bool {
 	return ceiling == nil && (moreGenerous(p.Rule, plan.Rule) || p.most() > plan.most())
 }
 
-// capped reports whether the second policy of the decision is the ceiling of the first.
-func (d *Decision) capped() bool { return d.n > 1 && d.policies[1].index == d.policies[0].index }
-
-// count adds the verdicts to the metrics. A key's own limit and its ceiling have one label, so only one of them is counted.
+// count adds the verdicts to the metrics. The limits of a key, its ceiling and its makers come first and have one label, so only one of
+// them is counted.
 func (d *Decision) count(whole limiter.Outcome) {
-	skip := -1
-	if d.capped() {
-		if skip = 0; d.verdicts[0].Outcome == whole {
-			skip = 1
+	shown, end := 0, 1
+	for ; end < d.n && d.policies[end].index == d.policies[0].index; end++ {
+		if d.verdicts[shown].Outcome != whole {
+			shown = end
 		}
 	}
 	for i := range d.n {
-		if i != skip {
+		if i == shown || i >= end {
 			d.live.decisions.note(d.policies[i].index, &d.charges[i].Bucket, &d.verdicts[i], whole)
 		}
 	}

@@ -16,6 +16,9 @@ import (
 	"sluice/raftfsm/state"
 )
 
+// mostCharges is MaxCharges with room for a key's ceiling, and for a narrower limit of each further key in its chain of makers.
+const mostCharges = MaxCharges + state.MaxKeyChain
+
 // Decision holds the charges and verdicts of one request. The layer's policy comes first, then the enforced configured
 // policies, then the shadow policies that were charged.
 type Decision struct {
@@ -31,9 +34,9 @@ type Decision struct {
 
 	n        int // enforced
 	shadows  int
-	policies [MaxCharges + 1]*Limit // one more for a key's ceiling
-	charges  [MaxCharges + 1]limiter.Charge
-	verdicts [MaxCharges + 1]limiter.Verdict
+	policies [mostCharges]*Limit
+	charges  [mostCharges]limiter.Charge
+	verdicts [mostCharges]limiter.Verdict
 	charged  bool
 	set      *policySet  // nil: the layer's policy is alone
 	made     packedLimit // a limit that exists only for this request
@@ -115,12 +118,17 @@ func (m *member) bucketOf(limits Limits, p *Payer, s *subjectOf) limiter.BucketI
 	return m.bucket(limits, s)
 }
 
-// GatherOwn names the limit of a credential's layer, plan or key with its ceiling, and no configured policy.
+// GatherOwn names the limit of a credential's layer, plan or key with its ceiling and its makers' limits, and no configured policy.
 func (d *Decision) GatherOwn(p *Payer, cost int64) {
 	d.payer = p
 	d.add(p.policy, p.bucket, max(cost, 1))
 	if p.ceiling != nil {
 		d.add(p.ceiling, p.ceilingBucket, max(cost, 1))
+	}
+	if p.family != nil {
+		for _, l := range p.family.narrower {
+			d.add(l.Limit, l.bucket, max(cost, 1))
+		}
 	}
 }
 

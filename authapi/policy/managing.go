@@ -31,14 +31,15 @@ func (s *policySet) managing() *policySet {
 }
 
 // standIn returns the name and the rule of the limit that managing calls spend from in place of p and its ceiling, as far as
-// those are not rates. The name is "" if there is nothing to replace. ceiling may be nil.
+// those are not rates. The name is "" if there is nothing to replace. ceiling may be nil. If other keys spend from the same
+// buckets, shared is true and rates are replaced too: a thief with one of those keys could keep them empty.
 //
 // The dot keeps the names apart from those of configured policies. They are also the namespaces of the buckets, so a node of
 // an earlier release sees only one more bucket, and never two rules for the same one.
-func standIn(p, ceiling *Limit) (name string, rule limiter.Rule) {
+func standIn(p, ceiling *Limit, shared bool) (name string, rule limiter.Rule) {
 	limit := int64(-1)
 	for _, l := range [...]*Limit{p, ceiling} {
-		if l != nil && !isRate(l.Rule) && (limit < 0 || l.Rule.Limit < limit) {
+		if l != nil && (shared || !isRate(l.Rule)) && (limit < 0 || l.Rule.Limit < limit) {
 			limit = l.Rule.Limit
 		}
 	}
@@ -59,13 +60,17 @@ func standIn(p, ceiling *Limit) (name string, rule limiter.Rule) {
 // address. A limit of 0 or of more than an hour is replaced by the same number a minute, and at least by the layer's default.
 func (d *Decision) GatherManaging(p *Payer) {
 	d.payer = p
-	if isRate(p.policy.Rule) {
+	subject, shared := cmp.Or(p.key, p.user), p.family != nil
+	if shared {
+		subject = p.family.self
+	}
+	if !shared && isRate(p.policy.Rule) {
 		d.add(p.policy, p.bucket, 1)
 	}
-	if p.ceiling != nil && isRate(p.ceiling.Rule) {
+	if !shared && p.ceiling != nil && isRate(p.ceiling.Rule) {
 		d.add(p.ceiling, p.ceilingBucket, 1)
 	}
-	d.addStandIn(p.policy, p.ceiling, cmp.Or(p.key, p.user))
+	d.addStandIn(p.policy, p.ceiling, shared, subject)
 	d.gatherSet(p.group.managing, 1)
 }
 
@@ -75,21 +80,21 @@ func (d *Decision) GatherRenewal(session string) {
 	if isRate(p.Rule) {
 		d.add(p, d.bucket(p, session), 1)
 	}
-	d.addStandIn(p, nil, session)
+	d.addStandIn(p, nil, false, session)
 	d.gatherSet(d.live.policies.open.managing, 1)
 }
 
 // addStandIn adds the limit of standIn, if there is one. It is made for each request, so that no cached credential has to hold it.
-func (d *Decision) addStandIn(p, ceiling *Limit, subject string) {
-	if name, rule := standIn(p, ceiling); name != "" {
+func (d *Decision) addStandIn(p, ceiling *Limit, shared bool, subject string) {
+	if name, rule := standIn(p, ceiling, shared); name != "" {
 		made := d.made.set(name, p.index, rule)
 		d.add(made, d.bucket(made, subject), 1)
 	}
 }
 
 // appendStandIn appends the bucket of standIn, if there is one.
-func appendStandIn(list []SubjectBucket, limits Limits, p, ceiling *Limit, subject string) []SubjectBucket {
-	name, rule := standIn(p, ceiling)
+func appendStandIn(list []SubjectBucket, limits Limits, p, ceiling *Limit, shared bool, subject string) []SubjectBucket {
+	name, rule := standIn(p, ceiling, shared)
 	if name == "" {
 		return list
 	}

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"cmp"
+	"strings"
 
 	"sluice/limiter"
 	"sluice/limiter/prefetch"
@@ -15,6 +16,7 @@ type Payer struct {
 	// ceiling is the plan's limit if it counts a key in a separate bucket, besides the key's own limit. Otherwise it is nil.
 	ceiling       *Limit
 	ceilingBucket limiter.BucketID
+	family        *family // nil unless several keys spend from the limit
 	// The configured policies of the layer and plan, and their buckets by policyGroup.fixed.
 	group   *policyGroup
 	buckets []limiter.BucketID
@@ -33,7 +35,11 @@ type PlanState interface {
 func (lv *Set) KeyPayer(limits Limits, id string, k *state.APIKey, org *state.Organization) Payer {
 	p := Payer{key: id, organization: k.OrganizationID, owner: k.Owner}
 	p.policy, p.ceiling, p.group = lv.keyPolicy(k, org)
-	p.name(limits, id)
+	if p.family = lv.newFamily(limits, id, k); p.family != nil {
+		first, _ := k.Limits()
+		p.key = strings.Clone(first.KeyID)
+	}
+	p.name(limits, p.key)
 	return p
 }
 

@@ -113,16 +113,29 @@ func (lv *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *stat
 	if group.plan != "" {
 		planSource = "plan " + group.plan
 	}
-	source := "the key's own limit"
+	first, _ := k.Limits()
+	sourceOf := func(keyID string) string {
+		if keyID == k.ID {
+			return "the key's own limit"
+		}
+		return "the limit of its maker " + keyID
+	}
+	source := sourceOf(first.KeyID)
 	if plan, _ := lv.keyPlan(org); p == plan {
 		source = planSource
 	}
-	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(k.ID))}
+	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(first.KeyID))}
 	if ceiling != nil {
-		out.Buckets = append(out.Buckets, layerBucket(limits, ceiling, planSource, []byte(k.ID)))
+		out.Buckets = append(out.Buckets, layerBucket(limits, ceiling, planSource, []byte(first.KeyID)))
 	}
-	lv.countedBy(limits, &out, []*policyGroup{group}, subjectOf{key: k.ID, organization: k.OrganizationID, owner: k.Owner}, ByKey, ByOrganization, ByOwner)
-	out.Buckets = appendStandIn(out.Buckets, limits, p, ceiling, k.ID)
+	f := lv.newFamily(limits, k.ID, k)
+	if f != nil {
+		for _, l := range f.narrower {
+			out.Buckets = append(out.Buckets, layerBucket(limits, l.Limit, sourceOf(l.keyID), []byte(l.keyID)))
+		}
+	}
+	lv.countedBy(limits, &out, []*policyGroup{group}, subjectOf{key: first.KeyID, organization: k.OrganizationID, owner: k.Owner}, ByKey, ByOrganization, ByOwner)
+	out.Buckets = appendStandIn(out.Buckets, limits, p, ceiling, f != nil, k.ID)
 	return out.named()
 }
 
@@ -162,7 +175,7 @@ func (lv *Set) ExplainUser(limits Limits, out Subject, plans PlanState, user *st
 	}
 	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(user.ID))}
 	lv.countedBy(limits, &out, []*policyGroup{group}, subjectOf{user: user.ID, organization: user.PersonalOrg}, ByUser, ByOrganization)
-	out.Buckets = appendStandIn(out.Buckets, limits, p, nil, user.ID)
+	out.Buckets = appendStandIn(out.Buckets, limits, p, nil, false, user.ID)
 	return out.named()
 }
 

@@ -10,7 +10,7 @@ import (
 // keyCalls are the calls that create, switch, rotate and verify API keys.
 type keyCalls struct{ *Server }
 
-var keyListQuery = append([]string{"above_plan", "organization_id", "owner", "prefix", "enabled", "metadata"}, pageQuery...)
+var keyListQuery = append([]string{"above_plan", "organization_id", "owner", "prefix", "enabled", "disabled_by", "metadata"}, pageQuery...)
 
 type rotateKeyRequest struct {
 	GracePeriodSeconds int64 `json:"grace_period_seconds"`

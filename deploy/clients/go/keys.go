@@ -65,7 +65,7 @@ func (c *Client) RotateKey(ctx context.Context, id string, rotation KeyRotation)
 	return call[RotatedKey](ctx, c, request{method: http.MethodPost, path: "/api-keys/" + id + "/rotate", body: rotation, idempotencyKey: rand.Text()})
 }
 
-// RevokeKey ends a key and the keys that it made. If the key is gone already, the problem is not_found. That can also be the
+// RevokeKey ends a key and stops the keys that it made. If the key is gone already, the problem is not_found. That can also be the
 // result of an attempt whose answer was lost.
 func (c *Client) RevokeKey(ctx context.Context, id string) error {
 	if !keyID.MatchString(id) {

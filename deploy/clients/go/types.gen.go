@@ -13,8 +13,11 @@ type APIKey struct {
 	CreatedAt       time.Time `json:"created_at"`
 	CreatedBy       string    `json:"created_by"`
 
-	// DisabledBy `organization`, `operator`, or the id of the disabled key that this one descends from.
+	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from.
 	DisabledBy string `json:"disabled_by"`
+
+	// EffectiveLimits The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these.
+	EffectiveLimits []EffectiveLimit `json:"effective_limits"`
 
 	// Enabled While it is false, the key, its tokens and the keys that it made get a 401.
 	Enabled bool `json:"enabled"`
@@ -51,6 +54,29 @@ type APIKey struct {
 type APIKeyList struct {
 	Data       []APIKey `json:"data"`
 	NextCursor string   `json:"next_cursor"`
+}
+
+// EffectiveLimit A limit that the key's requests have to pass, with either window_seconds or window.
+type EffectiveLimit struct {
+	// AnchorDay The day on which a month (1 to 31) or a week (1 for Monday to 7) begins. The default is the first.
+	AnchorDay int64 `json:"anchor_day,omitzero"`
+	Limit     int64 `json:"limit"`
+
+	// Plan The plan's name, if source is `plan`.
+	Plan string `json:"plan"`
+
+	// SharedWith The id of the maker whose requests spend from the same limit.
+	SharedWith string `json:"shared_with"`
+
+	// Source Whose limit it is: `key` (its own), `maker` (that of a key that it descends from), `plan`, or `default` in an organization without a plan.
+	Source string `json:"source"`
+
+	// TimeZone The IANA time zone of window, such as Europe/Berlin. The default is UTC.
+	TimeZone string `json:"time_zone,omitzero"`
+
+	// Window A fixed window by the calendar, in place of window_seconds: day, week, month or year.
+	Window        string `json:"window,omitzero"`
+	WindowSeconds int64  `json:"window_seconds,omitzero"`
 }
 
 // KeyCheck defines model for KeyCheck.
@@ -106,6 +132,9 @@ type KeyFilter struct {
 
 	// Cursor `next_cursor` of the page before.
 	Cursor string `json:"cursor,omitzero"`
+
+	// DisabledBy Only keys with this `disabled_by`.
+	DisabledBy string `json:"disabled_by,omitzero"`
 
 	// Enabled Only enabled keys, or only disabled ones.
 	Enabled *bool `json:"enabled,omitzero"`
@@ -277,8 +306,11 @@ type NewAPIKey struct {
 	CreatedAt       time.Time `json:"created_at"`
 	CreatedBy       string    `json:"created_by"`
 
-	// DisabledBy `organization`, `operator`, or the id of the disabled key that this one descends from.
+	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from.
 	DisabledBy string `json:"disabled_by"`
+
+	// EffectiveLimits The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these.
+	EffectiveLimits []EffectiveLimit `json:"effective_limits"`
 
 	// Enabled While it is false, the key, its tokens and the keys that it made get a 401.
 	Enabled bool `json:"enabled"`

@@ -62,7 +62,7 @@ export class Sluice {
   }
 
   /**
-   * Ends a key and the keys that it made. If the key is gone already, the error's code is `not_found`. That can also be the
+   * Ends a key and stops the keys that it made. If the key is gone already, the error's code is `not_found`. That can also be the
    * result of an attempt whose answer was lost.
    */
   async revokeKey(id: string, options?: CallOptions): Promise<void> {

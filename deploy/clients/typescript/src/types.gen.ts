@@ -44,12 +44,31 @@ export interface components {
             enabled: boolean;
             /** @description Addresses or CIDR networks from which the key works. Empty: all. */
             allowed_networks: string[];
-            /** @description `organization`, `operator`, or the id of the disabled key that this one descends from. */
+            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. */
             disabled_by: string | null;
+            /** @description The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these. */
+            effective_limits: components["schemas"]["EffectiveLimit"][];
         };
         APIKeyList: {
             data: components["schemas"]["APIKey"][];
             next_cursor: string | null;
+        };
+        /** @description A limit that the key's requests have to pass, with either window_seconds or window. */
+        EffectiveLimit: {
+            limit: number;
+            /** @description A fixed window by the calendar, in place of window_seconds: day, week, month or year. */
+            window?: string;
+            /** @description The IANA time zone of window, such as Europe/Berlin. The default is UTC. */
+            time_zone?: string;
+            /** @description The day on which a month (1 to 31) or a week (1 for Monday to 7) begins. The default is the first. */
+            anchor_day?: number;
+            window_seconds?: number;
+            /** @description Whose limit it is: `key` (its own), `maker` (that of a key that it descends from), `plan`, or `default` in an organization without a plan. */
+            source: string;
+            /** @description The plan's name, if source is `plan`. */
+            plan: string | null;
+            /** @description The id of the maker whose requests spend from the same limit. */
+            shared_with: string | null;
         };
         KeyCheck: {
             /** @description An API key or an access token. */
@@ -107,6 +126,8 @@ export interface components {
             prefix?: string;
             /** @description Only enabled keys, or only disabled ones. */
             enabled?: boolean;
+            /** @description Only keys with this `disabled_by`. */
+            disabled_by?: string;
             /** @description One pair, as `name:value`. */
             metadata?: string;
             /** @default 50 */
@@ -268,8 +289,10 @@ export interface components {
             enabled: boolean;
             /** @description Addresses or CIDR networks from which the key works. Empty: all. */
             allowed_networks: string[];
-            /** @description `organization`, `operator`, or the id of the disabled key that this one descends from. */
+            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. */
             disabled_by: string | null;
+            /** @description The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these. */
+            effective_limits: components["schemas"]["EffectiveLimit"][];
         };
         /** @description RFC 9457. */
         Problem: {
@@ -320,6 +343,7 @@ export interface components {
 }
 export type APIKey = components['schemas']['APIKey'];
 export type APIKeyList = components['schemas']['APIKeyList'];
+export type EffectiveLimit = components['schemas']['EffectiveLimit'];
 export type KeyCheck = components['schemas']['KeyCheck'];
 export type KeyChecks = components['schemas']['KeyChecks'];
 export type KeyCreation = components['schemas']['KeyCreation'];

@@ -1,0 +1,143 @@
+package organization
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"sluice/authapi/credential"
+	"sluice/authapi/edge"
+	"sluice/authapi/policy"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// A change of a key does what was asked, or is refused. There is one exception: a limit above the plan's is stored, because the plan
+// may change. So every answer shows the limits in force.
+
+// Sources of a limit in force.
+const (
+	SourceKey     = "key"     // the key's own limit
+	SourceMaker   = "maker"   // the limit of a key that this one descends from; both spend from it
+	SourcePlan    = "plan"    // the plan of the key's organization
+	SourceDefault = "default" // the limit of keys in organizations without a plan
+)
+
+// EffectiveLimit is a limit that a key's requests have to pass.
+type EffectiveLimit struct {
+	RateLimitBody
+	Source string  `json:"source"`
+	Plan   *string `json:"plan"` // nil unless Source is SourcePlan
+	// SharedWith is the id of the maker whose requests spend from the same limit, or nil.
+	SharedWith *string `json:"shared_with"`
+}
+
+// EffectiveLimits returns the limits in force for a key of org, the tightest in the long run first.
+func EffectiveLimits(lv *policy.Set, k *state.APIKey, org *state.Organization) []EffectiveLimit {
+	var list []EffectiveLimit
+	for _, l := range lv.LimitsInForce(k, org) {
+		shown := EffectiveLimit{RateLimitBody: *RateLimitOf(l.Rule.Limit, l.Rule.Window), Source: SourceKey, Plan: web.TextOrNull(l.Plan)}
+		if l.KeyID != k.ID {
+			shown.Source, shown.SharedWith = SourceMaker, &l.KeyID
+		}
+		switch {
+		case l.Plan != "":
+			shown.Source = SourcePlan
+		case !l.Own:
+			shown.Source = SourceDefault
+		}
+		list = append(list, shown)
+	}
+	return list
+}
+
+// refuseInherited returns a 403 if the request asks for no expiry, networks, metadata or limit, and the new key inherits one from the
+// calling key.
+//
+// For owner, metadata and allowed_networks, null is the same as leaving the field out: released versions of `sluice key create` send it
+// for each flag that is not given.
+func refuseInherited(c *edge.Call, key *state.APIKey) error {
+	if c.Principal.Method != credential.MethodAPIKey {
+		return nil
+	}
+	body, err := c.Body()
+	if err != nil {
+		return err
+	}
+	var asked struct {
+		ExpiresAt json.RawMessage   `json:"expires_at"`
+		RateLimit json.RawMessage   `json:"rate_limit"`
+		Metadata  map[string]string `json:"metadata"`
+		Networks  []string          `json:"allowed_networks"`
+	}
+	if err := json.Unmarshal(web.TrimBOM(body), &asked); err != nil {
+		return err // the body has been decoded before
+	}
+	var field string
+	switch {
+	case string(asked.ExpiresAt) == string(jsonNull) && key.ExpiresAt != 0:
+		field = "expires_at"
+	case string(asked.RateLimit) == string(jsonNull) && key.RateLimit != 0:
+		field = "rate_limit"
+	case asked.Metadata != nil && len(asked.Metadata) == 0 && key.Metadata != "":
+		field = "metadata"
+	case asked.Networks != nil && len(asked.Networks) == 0 && key.Networks != "":
+		field = "allowed_networks"
+	default:
+		return nil
+	}
+	return errBeyond(fmt.Sprintf("the calling key has %s, so it cannot make a key without; leave the field out to pass the value on", field))
+}
+
+// checkEffect refuses an update that the rules would store, but that would not have the effect that it asks for. cmd has its actor.
+func (s *Service) checkEffect(c *edge.Call, key *state.APIKey, cmd *state.UpdateKey) error {
+	enables := cmd.Enabled != nil && *cmd.Enabled
+	if key.Suspended() && !enables && cmd.Owner != nil && *cmd.Owner == "" {
+		return conflict("without an owner the key would be revoked, as its maker is; enable the key first")
+	}
+	if makers := key.Makers; makers != nil {
+		if enables && makers.DisabledBy != "" {
+			return conflict(fmt.Sprintf("the key descends from %s, which is disabled; enable that key first", makers.DisabledBy))
+		}
+		if cmd.Actor.KeyID != "" { // a user may give a key more than its makers have
+			after := *key
+			after.Change(cmd.Scopes, cmd.ExpiresAt, false, nil)
+			makers.Bind(&after)
+			if cmd.ExpiresAt != nil && after.ExpiresAt != *cmd.ExpiresAt || cmd.Scopes != nil && !state.ScopeCovers(after.Scopes, *cmd.Scopes) {
+				return errBeyond("the key would outlive the key that made it, or have scopes that its maker has lost; only a signed-in user can allow that")
+			}
+		}
+	}
+	if !cmd.SetRateLimit || cmd.RateLimit == 0 {
+		return nil
+	}
+	org, err := s.keysOrganization(key)
+	if err != nil {
+		return err
+	}
+	after := *key
+	after.ChangeLimit(cmd.RateLimit, cmd.RateWindow, s.state.Level() >= 3)
+	if !key.RateCapped && after.RateCapped && c.Settings.AbovePlan(key, org) {
+		if first := EffectiveLimits(c.Settings, &after, org)[0]; first.Source == SourcePlan || first.Source == SourceDefault {
+			return errBeyond(fmt.Sprintf("only an operator can raise this limit: the key has %v, and after this change it would get %v; "+
+				"to give up the raised limit, set rate_limit to null", RateLimitOf(key.RateLimit, key.RateWindow), first.RateLimitBody))
+		}
+	}
+	return nil
+}
+
+// mayExtend refuses a key with an owner that extends the life of a key with another limit, such as an expired trial key. The owner would
+// gain that limit.
+func (s *Service) mayExtend(c *edge.Call, key *state.APIKey, expiresAt int64) error {
+	if c.Principal.Owner == "" || state.Sooner(key.ExpiresAt, expiresAt) == expiresAt || key.CreatedBy == c.Principal.KeyID {
+		return nil
+	}
+	caller, err := s.state.Key(c.Principal.KeyID)
+	if err != nil || caller == nil { // the rules refuse an actor that is gone
+		return err
+	}
+	own, _ := caller.Limits()
+	if other, _ := key.Limits(); other.KeyID != own.KeyID {
+		return errBeyond("a key with an owner can extend only the keys that spend from the same limit")
+	}
+	return nil
+}

@@ -1,0 +1,118 @@
+package organization
+
+import (
+	"net/http"
+	"sync"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// restoresAtOnce is how many keys are enabled at the same time.
+const restoresAtOnce = 32
+
+type restoreKeysRequest struct {
+	KeyID  string `json:"key_id"`
+	Before string `json:"before"`
+}
+
+// handleRestoreKeys enables one page of the keys that were disabled by the revocation of their maker, and lists them.
+//
+// The caller must name a time before the leak. A thief knows the secrets of the keys that were made or rotated with the leaked key, so
+// keys with a newer secret stay disabled.
+func (s *Service) handleRestoreKeys(c *edge.Call) error {
+	if err := s.cluster.CatchUp(); err != nil {
+		return err
+	}
+	maker, filter, err := s.readRestore(c)
+	if err != nil {
+		return err
+	}
+	limit, after, err := c.PageArgs()
+	if err != nil {
+		return err
+	}
+	keys, next, err := s.selectKeys(c, maker.OrganizationID, after, limit, filter)
+	if err != nil {
+		return err
+	}
+	cmds := make([]state.UpdateKey, len(keys))
+	for i := range keys {
+		cmds[i] = state.UpdateKey{KeyID: keys[i].ID, Enabled: new(true), Audit: []state.AuditEvent{
+			c.Event("api_key.updated", maker.OrganizationID, cluster.KindKey, keys[i].ID, "changed", "enabled", "enabled", "true", "restored_from", maker.ID),
+		}}
+		if err := s.permitUpdate(c, &keys[i], &cmds[i]); err != nil {
+			return err
+		}
+	}
+	if err := s.proposeUpdates(c, cmds); err != nil {
+		return err
+	}
+	restored := keys[:0]
+	for i := range cmds {
+		key, err := s.state.Key(cmds[i].KeyID)
+		if err != nil {
+			return err
+		}
+		if key != nil && key.RevokedAt == 0 {
+			restored = append(restored, *key)
+		}
+	}
+	return s.writeKeys(c, restored, next)
+}
+
+// readRestore returns the revoked key that the body names, and the filter of the keys to enable.
+func (s *Service) readRestore(c *edge.Call) (maker *state.APIKey, filter KeyFilter, err error) {
+	if err := s.allowOwn(c, OpManageKeys); err != nil {
+		return nil, filter, err
+	}
+	var req restoreKeysRequest
+	if err := c.Decode(&req); err != nil {
+		return nil, filter, err
+	}
+	if req.KeyID == "" {
+		return nil, filter, web.Invalid("key_id", "is required: the id of the revoked key, which the disabled keys show as disabled_by")
+	}
+	if maker, err = s.visibleKey(c, req.KeyID); err != nil {
+		return nil, filter, err
+	}
+	before, ok := web.ParseTime(req.Before)
+	switch {
+	case !ok || before <= 0:
+		return nil, filter, web.Invalid("before", "must be a time before the key leaked, like 2030-01-02T15:04:05Z; keys with a newer secret stay disabled")
+	case maker.RevokedAt == 0:
+		return nil, filter, conflict("this key is not revoked; if it is disabled, enable it, and the keys that it made work again")
+	case maker.Binds&state.BindsSuspension == 0:
+		return nil, filter, conflict("the revocation of this key disabled no keys; give the id that the disabled keys show as disabled_by")
+	}
+	filter, err = s.callersFilter(c, maker.OrganizationID)
+	filter.disabledBy, filter.secretBefore = maker.ID, before
+	return maker, filter, err
+}
+
+// proposeUpdates proposes commands side by side. It skips keys that were revoked meanwhile. After an error, some commands may be done.
+func (s *Service) proposeUpdates(c *edge.Call, cmds []state.UpdateKey) error {
+	ctx, cancel := c.Context()
+	defer cancel()
+	for len(cmds) > 0 {
+		failures := make([]error, min(restoresAtOnce, len(cmds)))
+		var wg sync.WaitGroup
+		for i := range failures {
+			wg.Go(func() { _, failures[i] = s.cluster.Propose(ctx, cmds[i]) })
+		}
+		wg.Wait()
+		for _, err := range failures {
+			if err != nil && !cluster.RefusedWith(err, state.CodeNotFound) {
+				return err
+			}
+		}
+		cmds = cmds[len(failures):]
+	}
+	return nil
+}
+
+func conflict(detail string) *web.Problem {
+	return web.NewProblem(http.StatusConflict, "conflict", detail)
+}
