@@ -165,6 +165,21 @@ const steps = {
       await ada.page.locator('.legend', { hasText: /Admitted[1-9]\d*Refused[1-9]/ }).waitFor();
     }
     await ada.inspect('key');
+    await ada.change('Edit', { 'Own limit': '5000', Per: 'minute' }, 'Save');
+    await ada.see('Only an operator can raise it');
+    await ada.inspect('key-capped');
+    await ada.press('Done');
+    await ada.see(/5,000 per minute, capped at [\d,]+ per minute by default/);
+    await ada.visit('Keys');
+    await ada.row('Keys', markup, 'capped at').waitFor();
+    await ada.inspect('keys-capped');
+    await operator.visit('Keys');
+    await operator.press(markup);
+    await operator.begin('Set limit', { 'Own limit': '6000' });
+    await operator.inspect('key-set-limit');
+    await operator.send('Set limit');
+    await operator.see('The limit is now 6,000 per minute.');
+    await ada.press(markup);
     await ada.change('Edit', { 'Own limit': '90', Per: 'minute' }, 'Save');
     await ada.see('90 per minute');
     await ada.see(`note=${markup}`);

@@ -83,6 +83,7 @@ interface OtherCalls {
   'POST /v1/keys': Schemas['NewAPIKey'];
   'GET /v1/keys/{id}': Key;
   'POST /v1/keys/{id}/rotate': Schemas['RotatedKey'];
+  'POST /v1/keys/{id}/limit': Key;
   'POST /v1/keys/{id}/{action}': unknown;
   'GET /v1/organizations': Page<Organization>;
   'GET /v1/organizations/{id}': Organization;

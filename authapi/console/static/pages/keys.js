@@ -16,6 +16,25 @@ function stateOf(k) {
   return k.enabled ? tag('on', 'good') : tag('off', 'warn');
 }
 
+/** @param {Schemas['EffectiveLimit']} limit */
+const withSource = (limit) => rate(limit) + (limit.plan ? ` by the plan ${limit.plan}` : limit.source === 'default' ? ' by default' : '')
+  + (limit.shared_with ? ` (shared with ${limit.shared_with})` : '');
+
+/** @typedef {Pick<Key, 'rate_limit' | 'effective_limits'>} Limited */
+
+/** Whether another limit lets fewer requests pass than the key's own. @param {Limited} k */
+const isCapped = ({ rate_limit: own, effective_limits: [first] = [] }) => Boolean(own && first && rate(own) !== rate(first));
+
+/** The limits in force, after the key's own limit if another one caps it. @param {Limited} k */
+function limitOf(k) {
+  const own = k.rate_limit && rate(k.rate_limit);
+  const inForce = (k.effective_limits ?? []).filter((limit, i) => i === 0 || rate(limit) !== own).map(withSource).join(', and ');
+  return isCapped(k) ? `${own}, capped at ${inForce}` : inForce || own;
+}
+
+/** @param {Limited} k */
+const capWarning = (k) => isCapped(k) && note(`The limit is ${limitOf(k)}. ${isOperator() ? '“Set limit” on the key’s page raises it.' : 'Only an operator can raise it.'}`, 'warn');
+
 /** Users' commands call the public API, after `sluice login`. @type {typeof shell} */
 const command = (action, ...rest) => shell('sluice', 'key', action, !isOperator() && flag('url', publicURL()), ...rest);
 
@@ -42,7 +61,7 @@ export const keys = component((/** @type {Place} */ { query }) => {
       ['Key', 3, (k) => code(`${k.prefix}…`)],
       ['State', 2, stateOf],
       ['Owner', 3, (k) => k.owner],
-      ['Own limit', 3, (k) => k.rate_limit && rate(k.rate_limit)],
+      ['Limit', 5, limitOf],
       ['Last used', 4, (k) => time(k.last_used_at)],
     ])),
   ];
@@ -54,7 +73,7 @@ export const key = component((/** @type {Place} */ { id }) => {
   return [
     heading(k?.name ?? 'Key', link('Why?', to('why', { subject: id }), 'button'), link('Audit', to('audit', { subject: id }), 'button'),
       k && !k.revoked_at && mayManage(k.organization_id) && [
-        !isOperator() && button('Edit', () => edit(k)),
+        isOperator() ? button('Set limit', () => setLimit(k)) : button('Edit', () => edit(k)),
         button('Rotate', () => rotate(k)),
         (isOperator() || k.disabled_by !== 'operator') && button(k.enabled ? 'Switch off' : 'Switch on', () => toggle(k)),
         button('Revoke', () => revoke(k), { look: 'bad' }),
@@ -66,7 +85,7 @@ export const key = component((/** @type {Place} */ { id }) => {
         Organization: isOperator() && named(k.organization_id),
         Owner: k.owner && link(k.owner, to('keys', { org: k.organization_id, owner: k.owner })),
         Scopes: k.scopes.join(', '),
-        Limit: k.rate_limit ? rate(k.rate_limit) : 'the organization’s',
+        Limit: limitOf(k),
         'Allowed networks': k.allowed_networks.join(', ') || 'all',
         Created: time(k.created_at),
         Expires: time(k.expires_at),
@@ -94,22 +113,35 @@ const formOf = (k) => ({
 /** @param {string} window seconds, or the name of a calendar window */
 const windowOf = (window) => (+window ? { window_seconds: +window } : { window: /** @type {Schemas['RateLimit']['window']} */ (window) });
 
-/** @param {Values} v */
-const bodyOf = (v) => ({
+/** @param {Values} v @param {Key} [k] the key that the form changes */
+const bodyOf = (v, k) => ({
   name: v.name, scopes: words(v.scopes), owner: v.owner || null, expires_at: fromLocal(v.expires_at) ?? null,
-  rate_limit: v.limit ? { limit: +v.limit, ...windowOf(v.window) } : null,
+  rate_limit: limitBody(v, k),
   allowed_networks: words(v.allowed_networks),
   metadata: Object.fromEntries(v.metadata.split('\n').filter(Boolean).map((line) => line.split('=')).map(([name, ...value]) => [name, value.join('=')])),
 });
 
+/** @param {Values} v */
+const limitFields = (v) => fields(
+  field({ label: 'Own limit', name: 'limit', value: v.limit, type: 'number', min: 1, placeholder: 'none' }),
+  field({
+    label: 'Per', name: 'window', value: v.window,
+    options: Object.fromEntries(['1', '60', '3600', 'day', 'week', 'month', v.window].map((window) => [window, period(windowOf(window))])),
+  }));
+
+/** @param {string} window seconds, or the name of a calendar window */
+const windowFlag = (window) => flag('window', +window ? `${window}s` : window);
+
+/** The form has no fields for a calendar window's time zone and first day, so they stay while the window does. @param {Values} v @param {Key} [k] */
+const limitBody = (v, k) => (v.limit ? { ...(k?.rate_limit?.window === v.window && k.rate_limit), limit: +v.limit, ...windowOf(v.window) } : null);
+
 /** @param {Values} v @param {View} [extra] */
 function form(v, extra) {
   const input = (/** @type {Field} */ f) => field({ value: v[f.name], ...f });
-  const windows = Object.fromEntries(['1', '60', '3600', 'day', 'week', 'month', v.window].map((window) => [window, period(windowOf(window))]));
   return [
     fields(input({ label: 'Name', name: 'name', required: true }), input({ label: 'Owner', name: 'owner', placeholder: 'your customer’s id, if any' })),
     input({ label: 'Scopes', name: 'scopes', required: true, hint: `Each is \`resource:action\`. Resources: ${session.get()?.scope_resources?.join(', ')}.` }),
-    fields(input({ label: 'Own limit', name: 'limit', type: 'number', min: 0, placeholder: 'the organization’s' }), input({ label: 'Per', name: 'window', options: windows })),
+    limitFields(v),
     html`<details><summary>Expiry, networks and metadata</summary><div class="stack">
       ${fields(input({ label: 'Expires', name: 'expires_at', type: 'datetime-local' }), extra)}
       ${input({ label: 'Allowed networks', name: 'allowed_networks', hint: 'Such as `192.0.2.0/24`. Leave it empty to allow all.' })}
@@ -139,23 +171,38 @@ const create = (org) => change({
   command(v) {
     const body = bodyOf(v);
     return command('create', flag('organization', v.organization_id ?? org), ...body.scopes.map((scope) => flag('scope', scope)), flag('owner', v.owner),
-      flag('limit', v.limit), v.limit && flag('window', +v.window ? `${v.window}s` : v.window), flag('expires', body.expires_at),
+      flag('limit', v.limit), v.limit && windowFlag(v.window), flag('expires', body.expires_at),
       v.environment === 'test' && flag('environment', 'test'), ...body.allowed_networks.map((network) => flag('network', network)),
       ...pairs(body.metadata).map((pair) => flag('metadata', pair)), v.name.startsWith('-') && '--', v.name || 'NAME');
   },
-  done: secretOnce,
+  done: (made) => [capWarning(made), secretOnce(made)],
 });
 
 /** Sends only the fields that were changed, because the form cannot hold every value exactly. @param {Key} k */
 const edit = (k) => change({
-  title: `Edit “${k.name}”`, action: 'Save', body: form(formOf(k)),
+  title: `Edit “${k.name}”`, action: 'Save', effect: `Its limit is ${limitOf(k)}.`, body: form(formOf(k)),
   call(v) {
-    const before = new Map(Object.entries(bodyOf(formOf(k))));
+    const before = new Map(Object.entries(bodyOf(formOf(k), k)));
     /** @type {Partial<ReturnType<typeof bodyOf>>} */
-    const body = Object.fromEntries(Object.entries(bodyOf(v)).filter(([name, value]) => JSON.stringify(value) !== JSON.stringify(before.get(name))));
+    const body = Object.fromEntries(Object.entries(bodyOf(v, k)).filter(([name, value]) => JSON.stringify(value) !== JSON.stringify(before.get(name))));
     return api('patch', '/api/v1/api-keys/{id}', { path: { id: k.id }, body });
   },
-  done: () => 'The key was saved.',
+  done: (saved) => (isCapped(saved) ? [html`<p>The key was saved.</p>`, capWarning(saved)] : 'The key was saved.'),
+});
+
+/** @param {Key} k */
+const setLimit = (k) => change({
+  title: `Set the limit of “${k.name}”`, action: 'Set limit',
+  effect: `Its limit is ${limitOf(k)}. The limit that you set applies even if it is above the plan. Leave it empty to remove the key’s own limit.`,
+  body: limitFields(formOf(k)),
+  call: (v) => admin('POST /v1/keys/{id}/limit', { path: { id: k.id }, body: v.limit ? { rate_limit: limitBody(v, k) } : { none: true } }),
+  command(v) {
+    const limit = limitBody(v, k);
+    return limit
+      ? command('set-limit', k.id, flag('limit', v.limit), windowFlag(v.window), flag('time-zone', limit.time_zone), flag('anchor-day', limit.anchor_day?.toString()))
+      : command('set-limit', k.id, '--none');
+  },
+  done: (saved) => `The limit is now ${limitOf(saved)}.`,
 });
 
 /** @param {Key} k */
@@ -183,9 +230,10 @@ function toggle({ id, name, enabled }) {
 }
 
 /** @param {Key} k */
-const revoke = ({ id, name }) => change({
+const revoke = ({ id, name, owner }) => change({
   title: `Revoke “${name}”`, action: 'Revoke', danger: true,
-  effect: 'The key stops working on every node, and so do the keys that it made. You cannot undo this.',
+  effect: 'The key stops working on every node, and so do the keys that it made. You cannot undo this.'
+    + (owner ? '' : ' Keys that it made for owners are only switched off, so they can be switched on again.'),
   call: () => (isOperator() ? admin('POST /v1/keys/{id}/{action}', { path: { id, action: 'revoke' } }) : api('delete', '/api/v1/api-keys/{id}', { path: { id } })),
   command: () => command('revoke', id),
   done() {
