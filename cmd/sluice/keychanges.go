@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -51,6 +52,9 @@ func (c *keyCreateCommand) Run(ctx context.Context, env environment) (err error)
 		var key shownKey
 		if err := client.change(ctx, http.MethodPost, client.root(), body, c.Note, &key); err != nil {
 			return err
+		}
+		if key.RateLimit != nil && c.Output != "json" {
+			fmt.Fprintf(escaping(env.stderr), "%s: %s\n", key.ID, keyLimitText(&key.OperatorKey))
 		}
 		return c.printSecret(env, &key)
 	})
@@ -192,6 +196,44 @@ func (c *keyRevokeCommand) revokeAll(ctx context.Context, env environment) error
 		}
 		return c.print(env, done, func(w io.Writer) error {
 			_, err := fmt.Fprintf(w, "%s: %d keys revoked\n", done.OrganizationID, done.Revoked)
+			return err
+		})
+	})
+}
+
+type keyRestoreCommand struct {
+	Key    string `arg:"" help:"Id of the revoked key (key_…)."`
+	Before string `required:"" placeholder:"TIME" help:"A time before the key leaked, as in RFC 3339, or an age such as 12h or 30d. Keys that were made or rotated since then stay disabled."`
+	keyFlags
+}
+
+// Run enables the keys, page by page. If it fails, it can be run again.
+func (c *keyRestoreCommand) Run(ctx context.Context, env environment) error {
+	before, err := moment("--before", c.Before, time.Now().UTC())
+	if err != nil {
+		return err
+	}
+	if !strings.HasPrefix(c.Key, "key_") || secretForm.MatchString(c.Key) {
+		return usagef("give the id of the revoked key, which `sluice key list --disabled` shows after \"disabled by\"")
+	}
+	return c.with(ctx, env, manyKeysPatience, func(ctx context.Context, client keyClient) error {
+		if !client.public {
+			return usagef("restore is for the organization: run `sluice login` first; operators enable single keys with `sluice key enable`")
+		}
+		body := map[string]any{"key_id": c.Key, "before": before.UTC().Format(time.RFC3339Nano)}
+		restored := 0
+		for query := (url.Values{"limit": {"200"}}); ; {
+			var page authapi.OperatorPage[struct{}]
+			if err := client.change(ctx, http.MethodPost, client.root()+"/restore?"+query.Encode(), body, "", &page); err != nil {
+				return fmt.Errorf("after %d keys: %w", restored, err)
+			}
+			if restored += len(page.Data); page.NextCursor == nil {
+				break
+			}
+			query.Set("cursor", *page.NextCursor)
+		}
+		return c.print(env, map[string]int{"restored": restored}, func(w io.Writer) error {
+			_, err := fmt.Fprintf(w, "%s: %d keys enabled\n", c.Key, restored)
 			return err
 		})
 	})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"sluice/authapi"
@@ -64,11 +65,34 @@ func (c *keySetLimitCommand) Run(ctx context.Context, env environment) (err erro
 	})
 }
 
+// keyLimitText describes the limits in force, and the key's own limit if another one caps it.
 func keyLimitText(k *authapi.OperatorKey) string {
-	if k.RateLimit == nil {
-		return "the plan's limit"
+	var parts []string
+	for i, l := range k.EffectiveLimits {
+		text := l.String()
+		switch l.Source {
+		case "plan":
+			text += " by the plan " + textOf(l.Plan)
+		case "default":
+			text += " by default"
+		}
+		if l.SharedWith != nil {
+			text += " (shared with " + *l.SharedWith + ")"
+		}
+		switch own := k.RateLimit; {
+		case i == 0 && own != nil && *own != l.RateLimitBody:
+			parts = append(parts, own.String()+", capped at "+text)
+		case i == 0 || own == nil || *own != l.RateLimitBody:
+			parts = append(parts, text)
+		}
 	}
-	text := "limit " + k.RateLimit.String()
+	if parts == nil { // the node is of an earlier release
+		if k.RateLimit == nil {
+			return "the plan's limit"
+		}
+		parts = []string{k.RateLimit.String()}
+	}
+	text := "limit " + strings.Join(parts, ", and ")
 	if k.AbovePlan {
 		text += " (above its plan)"
 	}

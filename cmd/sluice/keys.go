@@ -20,7 +20,8 @@ type keyCommand struct {
 	Enable  keyEnableCommand  `cmd:"" help:"Switch an API key on again."`
 	Disable keyDisableCommand `cmd:"" help:"Switch an API key off, with the keys it created."`
 	Rotate  keyRotateCommand  `cmd:"" help:"Give an API key a new secret and print it."`
-	Revoke  keyRevokeCommand  `cmd:"" help:"Revoke an API key and the keys it created, or all keys of an organization."`
+	Revoke  keyRevokeCommand  `cmd:"" help:"Revoke an API key and stop the keys it created, or revoke all keys of an organization."`
+	Restore keyRestoreCommand `cmd:"" help:"Enable the customers' keys that were disabled when their maker was revoked."`
 	Verify  keyVerifyCommand  `cmd:"" help:"Check a key or a token. Exits with 1 if it is refused."`
 	Usage   keyUsageCommand   `cmd:"" help:"Show the requests of a key, an owner or an organization over time."`
 
@@ -103,16 +104,12 @@ func (c *keyListCommand) Run(ctx context.Context, env environment) error {
 			query.Set("above_plan", "true")
 		}
 		stdout := escaping(env.stdout)
-		rows := [][]string{{"ID", "PREFIX", "ORGANIZATION", "OWNER", "STATE", "LAST USED", "NAME"}}
+		rows := [][]string{{"ID", "PREFIX", "ORGANIZATION", "OWNER", "STATE", "RATE", "LAST USED", "NAME"}}
 		more, err := eachListed(ctx, client.adminClient, client.root(), query, c.Limit, func(k *shownKey) error {
 			if c.Output == "json" {
 				return json.NewEncoder(stdout).Encode(k)
 			}
-			state := k.state()
-			if k.AbovePlan {
-				state += ", " + keyLimitText(&k.OperatorKey)
-			}
-			rows = append(rows, []string{k.ID, k.Prefix, k.OrganizationID, textOf(k.Owner), state, textOf(k.LastUsedAt), k.Name})
+			rows = append(rows, []string{k.ID, k.Prefix, k.OrganizationID, textOf(k.Owner), k.state(), keyLimitText(&k.OperatorKey), textOf(k.LastUsedAt), k.Name})
 			return nil
 		})
 		if err == nil && c.Output != "json" {

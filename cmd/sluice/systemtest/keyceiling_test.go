@@ -32,6 +32,9 @@ func TestKeyCeiling_Long(t *testing.T) {
 		}
 	}
 	want("1000", false)
+	if out := c.operate(t, 1, "key", "list"); !strings.Contains(out, "limit 1000000 in 60s, capped at 1000 in 60s by default") {
+		t.Errorf("the list does not show the limit in force: %q", out)
+	}
 	c.operate(t, 2, "key", "set-limit", id, "--limit", "5000")
 	want("5000", true)
 	c.operate(t, 1, "key", "set-limit", id, "--none")
