@@ -120,7 +120,7 @@ func Check(list []Settings) (mistakes []Mistake) {
 			fail("issuer", "%q is configured twice: use one entry with a list of audiences", s.Issuer)
 		}
 		if len(s.Audience) == 0 || slices.Contains(s.Audience, "") {
-			fail("audience", "is missing or empty: name your API as in the aud claim, so that tokens for other applications do not pass")
+			fail("audience", "is missing or empty: name your API as in the aud claim; if the issuer serves others too, also set require")
 		}
 		if s.JWKSURL != "" && !secureURL(s.JWKSURL) {
 			fail("jwks_url", wantURL)

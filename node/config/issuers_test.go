@@ -156,3 +156,16 @@ func TestIssuers_NewSettingsNeedLevel5AndAreShown(t *testing.T) {
 		}
 	}
 }
+
+func TestIssuers_NoteAboutASharedOne(t *testing.T) {
+	t.Parallel()
+	const entry = "[[auth.issuers]]\naudience = 'api'\nissuer = 'https://token.actions.githubusercontent.com'\n"
+	base := Default()
+	base.Auth.Registration = "closed"
+	for text, want := range map[string]int{entry: 1, entry + "require.repository_owner = 'acme'": 0} {
+		live, err := base.WithSettings("settings", text)
+		if notes := base.DoorNotes(&live.Config); err != nil || len(notes) != want {
+			t.Errorf("%s\ngot %q, %v; want %d notes", text, notes, err, want)
+		}
+	}
+}

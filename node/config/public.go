@@ -27,10 +27,16 @@ func (v *validator) organizations(key string, ids []string) {
 	}
 }
 
-// doorNotes returns what strangers can do by registering.
+// doorNotes returns what strangers can do by registering, or with a token of a shared issuer.
 func (c *Config) doorNotes() (notes []string) {
+	for _, e := range c.Auth.Issuers {
+		if e.AdmitsStrangers() {
+			notes = append(notes, fmt.Sprintf("the issuer %s gives tokens with your audience to others too: "+
+				"name a claim that only your callers have in the entry's require (docs/issuers.md)", logging.Quote(e.Issuer)))
+		}
+	}
 	if c.Auth.Registration != "open" {
-		return nil
+		return notes
 	}
 	if len(c.Auth.Issuers) > 0 {
 		notes = append(notes, `auth.registration is "open" beside auth.issuers, so anybody who registers passes rules without an account at an issuer: `+

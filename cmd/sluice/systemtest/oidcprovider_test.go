@@ -2,6 +2,7 @@ package systemtest
 
 import (
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/cookiejar"
@@ -198,6 +199,21 @@ func TestOIDCProvider_Long(t *testing.T) {
 	p.want("an opaque token without an audience", plain.field(t, "access_token"), 401, "no audience")
 	machine := p.post("/token", url.Values{"grant_type": {"client_credentials"}, "resource": {"urn:api:opaque"}, "scope": {"events:read"}}).field(t, "access_token")
 	p.want("a machine's opaque token", machine, 401, "claims.machine")
+
+	// Made-up tokens use up their address's allowance on all nodes, and no other address's.
+	stranger, unseen := newAddress(), p.accessToken("urn:api:opaque")
+	for _, base := range p.c.urls {
+		eventually(t, readyWithin, "made-up tokens are not sent to the issuer", func() error {
+			for range 10 {
+				res, err := send(base, request{path: "/api/v1/auth/verify", token: unique("made-up-"), address: stranger})
+				if err != nil || strings.Contains(string(res.body), "issuer.invalid_tokens") {
+					return err
+				}
+			}
+			return errors.New("the allowance is not used up")
+		})
+	}
+	p.want("a new token from another address", unseen, 200, "ada")
 
 	apply(`audience = "web", claims = { audience = "client_id", machine = "client_id" }`)
 	p.await("the client is the audience", plain.field(t, "access_token"), 200, "ada")
