@@ -134,6 +134,24 @@ func TestManaging_WorksWhenTheQuotaIsUsedUp(t *testing.T) {
 	}
 }
 
+func TestManaging_AnAddressWithoutQuotaCanRenewAndRevoke(t *testing.T) {
+	t.Parallel()
+	e := newAccounts(t, func(c *authapi.Config) { c.Limit.Policies = []authapi.Policy{policyBy("sold", daily(1), "address")} })
+	p := e.register()
+	e.want(e.send("POST", "/api/v1/auth/register", "", object{}), 429, "rate_limit_exceeded")
+
+	fresh, record := newKey("*") // another node has just made it
+	record.OrganizationID = p.org
+	e.cluster.OnCatchUp = func() { e.cluster.PutKey(record) }
+	e.want(e.send("GET", "/api/v1/auth/me", fresh, nil), 200, "")
+
+	e.want(e.form("/oauth2/revoke", "", "token="+fresh), 200, "")
+	e.clock.Advance(2 * time.Hour)
+	if a := e.send("GET", keyListPath, p.token, nil); a.status != 401 {
+		t.Errorf("an expired token gets %d, want the 401 that makes a client renew it", a.status)
+	}
+}
+
 func TestManaging_HasAShortLimit(t *testing.T) {
 	t.Parallel()
 	e := newAccounts(t, func(c *authapi.Config) {

@@ -140,7 +140,7 @@ func (c *Call) refuse(err error) error {
 // reject charges the address for a bad request or credential. It returns p, or the 429 or 503 of the address's limit.
 func (c *Call) reject(p *web.Problem) error {
 	c.noteFailedKey(p)
-	c.decide().GatherAddress(false, 1)
+	c.gatherAddress(false, 1)
 	if err := c.take(); err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func (c *Call) reject(p *web.Problem) error {
 
 // peekAddress puts the address's policies into the limit headers without spending. It reports whether one of them is used up.
 func (c *Call) peekAddress() (refused bool) {
-	c.decide().GatherAddress(false, 1)
+	c.gatherAddress(false, 1)
 	return c.decision.Peek()
 }
 

@@ -9,7 +9,7 @@ func (c *Call) gatherCaller(cred *credential.Entry, cost int64) {
 		layer = c.route.Layer
 	}
 	switch d := c.decide(); layer {
-	case LayerManaging, LayerSignIn, LayerRenewal:
+	case LayerManaging, LayerRegistration, LayerSignIn, LayerRenewal:
 		d.GatherManaging(&cred.Payer)
 	case LayerService:
 		d.GatherOwn(&cred.Payer, cost)
@@ -37,7 +37,16 @@ func (a *authenticator) gatherAnonymous(c *Call, open bool, cost int64) {
 			}
 		}
 	}
-	c.decide().GatherAddress(open, cost)
+	c.gatherAddress(open, cost)
+}
+
+// gatherAddress names the anonymous limit and the policies that count the request with it.
+func (c *Call) gatherAddress(open bool, cost int64) {
+	if c.route != nil && c.route.Layer == LayerManaging {
+		c.decide().GatherManagingAddress()
+	} else {
+		c.decide().GatherAddress(open, cost)
+	}
 }
 
 // renewedSession returns the session that the refresh token of the request belongs to, "" if this cluster did not make the

@@ -29,15 +29,17 @@ const (
 	// LayerAll is every limit that selects the request. It is for what can be sold.
 	LayerAll Layer = 5
 	// LayerManaging is for calls about keys, tokens, sessions, accounts, organizations and usage. They work while every quota
-	// is used up; see [policy.Decision.GatherManaging].
+	// is used up; see [policy.Decision.GatherManaging]. Without a valid credential, only short policies count them too.
 	LayerManaging Layer = 6
+	// LayerRegistration is LayerManaging for a call that creates something without a credential. Every policy may count that.
+	LayerRegistration Layer = 9
 	// LayerService is the caller's own limit alone. It is for calls about somebody else's credential, which pays the policies.
 	LayerService Layer = 7
 	// LayerDocuments is the limit for public documents. It counts by address and ignores credentials.
 	LayerDocuments Layer = 1
 	// LayerNone means no limit and no limit headers.
 	LayerNone Layer = 2
-	// LayerSignIn is LayerManaging for sign-ins. Without a valid credential, the address spends from the policy for sign-ins.
+	// LayerSignIn is LayerRegistration for sign-ins. Without a valid credential, the address spends from the policy for sign-ins.
 	LayerSignIn Layer = 3
 	// LayerRenewal is like LayerSignIn, but counts by the refresh token's session. With an invalid token the request counts as
 	// anonymous.

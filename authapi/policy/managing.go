@@ -84,6 +84,15 @@ func (d *Decision) GatherRenewal(session string) {
 	d.gatherSet(d.live.policies.open.managing, 1)
 }
 
+// GatherManagingAddress names what a managing call without a good credential spends from: the anonymous limit, and short policies
+// by address. The caller may be an owner whose token has expired and who needs the 401 to renew it, or whose token this node
+// does not know yet, or who revokes a token by sending only that.
+func (d *Decision) GatherManagingAddress() {
+	p := d.live.policies.anonymous
+	d.add(p, d.addressBucket(p), 1)
+	d.gatherSet(d.live.policies.failed.managing, 1)
+}
+
 // addStandIn adds the limit of standIn, if there is one. It is made for each request, so that no cached credential has to hold it.
 func (d *Decision) addStandIn(p, ceiling *Limit, shared bool, subject string) {
 	if name, rule := standIn(p, ceiling, shared); name != "" {
