@@ -119,8 +119,8 @@ func TestAdminImport_PeopleMoveHere_Long(t *testing.T) {
 			exchange(t, "GET", publicURL(other)+"/api/v1/auth/me", key, nil, nil, 200)
 		}
 	}
-	long := strings.Repeat(strings.Repeat(" ", 1023)+"\n", 17<<10) + `{"type":"user","username":"last","email":"last@example.com"}`
-	if dry := sendLines(t, c.Members[0], "?dry_run=true", long, 200); dry.Users != 1 {
+	padded := strings.Repeat(strings.Repeat(" ", 1023)+"\n", 17<<10) + `{"type":"user","username":"last","email":"last@example.com"}`
+	if dry := sendLines(t, c.Members[0], "?dry_run=true", padded, 200); dry.Users != 1 {
 		t.Errorf("a dry run of 17 MiB: %+v", dry)
 	}
 	hashOf := func(m *nodetest.Member) string {
