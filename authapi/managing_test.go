@@ -41,7 +41,7 @@ func TestRoutes_SpendWhatTheirLayerSays(t *testing.T) {
 	others := map[string]string{
 		"/api/v1/auth/verify": all, "/api/v1/limits/": all, "/v1/GetRateLimits": all, "/api/v1/health": all,
 		"/api/v1/keys/verify": service, "/oauth2/introspect": service,
-		"/.well-known/": "documents", "/openapi.json": "documents", "/livez": "", "/readyz": "",
+		"/.well-known/": "documents", "/openapi.json": "documents", "/api/v1/keys/leaks": "documents", "/livez": "", "/readyz": "",
 	}
 	key, parameter := e.key(nil, "events:read"), regexp.MustCompile(`\{\w+\}|\*`)
 	for _, r := range e.srv.RouteRows() {
