@@ -67,7 +67,7 @@ func (n *Node) publicAPI() *authapi.Server { return n.api }
 
 // peerCalls returns the server with the calls that each room answers for peers.
 func (n *Node) peerCalls() *peer.Server {
-	s := n.network.NewServer(n.replica.LeaderID, n.tracer())
+	s := n.network.NewServer(n.replica.LeaderID, n.membership.Admit, n.tracer())
 	s.HandleHello(n.hello)
 	n.replica.Register(s)
 	n.keyring.Register(s)

@@ -41,7 +41,7 @@ func (n nodeUsage) connect(s *usage.Settings) {
 }
 
 func (n nodeUsage) register(s *peer.Server) {
-	peer.Handle(s, pathUsage, maxUsageQuestion, func(ctx context.Context, _ string, q usage.Question) (usage.Answer, error) {
+	peer.Handle(s, pathUsage, peer.Members, maxUsageQuestion, func(ctx context.Context, _ string, q usage.Question) (usage.Answer, error) {
 		if n.limits.Limiter() == nil { // peers are served before the API exists
 			return usage.Answer{}, state.ErrUnavailable
 		}

@@ -35,7 +35,7 @@ func NewInquiry(network *peer.Network, members *membership.Membership, live *set
 
 // Register adds the call for refusals to the server for peers.
 func (a *Inquiry) Register(s *peer.Server) {
-	peer.Handle(s, pathRefusals, peer.MaxSmallBody, a.serveRefusals)
+	peer.Handle(s, pathRefusals, peer.Members, peer.MaxSmallBody, a.serveRefusals)
 }
 
 func (a *Inquiry) serveRefusals(_ context.Context, _ string, f refused.Filter) ([]refused.Refusal, error) {

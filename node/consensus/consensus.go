@@ -205,24 +205,18 @@ func (rp *Replica) OnFreshState(ctx context.Context, check func() error) error {
 	return check()
 }
 
-func (rp *Replica) serveForward(ctx context.Context, caller string, envelope []byte) (state.Result, error) {
+func (rp *Replica) serveForward(ctx context.Context, _ string, envelope []byte) (state.Result, error) {
 	k := rp.Running()
 	if k == nil || !k.Leads() {
 		return state.Result{}, peer.ErrNotLeader
 	}
-	if err := k.CheckMember(caller); err != nil {
-		return state.Result{}, err
-	}
 	return rp.proposer.serve(ctx, envelope)
 }
 
-func (rp *Replica) serveBarrier(ctx context.Context, caller string, patience time.Duration) (uint64, error) {
+func (rp *Replica) serveBarrier(ctx context.Context, _ string, patience time.Duration) (uint64, error) {
 	k := rp.Running()
 	if k == nil || !k.Leads() {
 		return 0, peer.ErrNotLeader
-	}
-	if err := k.CheckMember(caller); err != nil {
-		return 0, err
 	}
 	return rp.barriers.ask(ctx, min(patience, 2*probePatience))
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/node/datadir"
-	"sluice/node/peer"
 )
 
 // AddVoter gives a node a vote, as the leader, and returns the index of that entry. The error is Raft's or the context's.
@@ -47,19 +46,4 @@ func (k *Raft) Servers() (servers []datadir.Member, err error) {
 		servers = append(servers, datadir.Member{ID: string(s.ID), Address: string(s.Address), Voter: s.Suffrage == raft.Voter})
 	}
 	return servers, nil
-}
-
-// CheckMember returns a *peer.RefusedError if the caller is not in this node's configuration. Only the leader's configuration
-// is certain to be the newest.
-func (k *Raft) CheckMember(caller string) error {
-	servers, err := k.Servers()
-	if err != nil {
-		return err
-	}
-	for _, s := range servers {
-		if s.ID == caller {
-			return nil
-		}
-	}
-	return &peer.RefusedError{Reason: "not a member of the cluster"}
 }

@@ -74,7 +74,7 @@ func callBequest(ctx context.Context, c *peer.Client, target string, part beques
 
 // Register adds the calls of this package to the server for peers.
 func (d *Departure) Register(s *peer.Server) {
-	peer.HandlePost(s, pathLeave, d.serveLeave)
-	s.HandleRequest("POST "+pathBequest, d.receivePart)
+	peer.HandlePost(s, pathLeave, peer.Members, d.serveLeave)
+	s.HandleRequest("POST "+pathBequest, peer.Members, d.receivePart)
 	d.registerCensus(s)
 }

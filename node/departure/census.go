@@ -90,13 +90,13 @@ func (d *Departure) leaveCensus(ctx context.Context, lim *limiter.Limiter, heir 
 }
 
 func (d *Departure) registerCensus(s *peer.Server) {
-	peer.Handle(s, pathCensus, peer.MaxSmallBody, func(context.Context, string, struct{}) ([]byte, error) {
+	peer.Handle(s, pathCensus, peer.Members, peer.MaxSmallBody, func(context.Context, string, struct{}) ([]byte, error) {
 		if lim := d.limiter(); lim != nil {
 			return lim.Census(), nil
 		}
 		return nil, state.ErrUnavailable
 	})
-	peer.Handle(s, pathLastCensus, maxCensusBody, func(_ context.Context, caller string, b []byte) (struct{}, error) {
+	peer.Handle(s, pathLastCensus, peer.Members, maxCensusBody, func(_ context.Context, caller string, b []byte) (struct{}, error) {
 		if lim := d.limiter(); lim != nil {
 			return struct{}{}, lim.StoreCensus(caller, b)
 		}

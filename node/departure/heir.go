@@ -92,12 +92,8 @@ func (h *Heir) take(leaver string, part bequestPart) (bequestReply, error) {
 }
 
 func (d *Departure) serveBequest(_ context.Context, caller string, part bequestPart) (bequestReply, error) {
-	k := d.replica.Running()
-	if k == nil || d.limiter() == nil {
+	if d.limiter() == nil {
 		return bequestReply{}, state.ErrUnavailable
-	}
-	if err := k.CheckMember(caller); err != nil {
-		return bequestReply{}, err
 	}
 	if d.draining() {
 		return bequestReply{}, &peer.RefusedError{Reason: "this node goes down itself"}

@@ -71,7 +71,7 @@ func (c *Collector) Start(s Sources) { c.sources.Store(&s) }
 
 // Register adds the call of this package to the server for peers.
 func (c *Collector) Register(s *peer.Server) {
-	peer.Handle(s, pathDiagnosis, peer.MaxSmallBody, c.serve)
+	peer.Handle(s, pathDiagnosis, peer.Members, peer.MaxSmallBody, c.serve)
 }
 
 // request and file are on the wire between versions: never reuse a number.

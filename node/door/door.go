@@ -215,7 +215,9 @@ func (d *Door) askAll(ctx context.Context, req request) []peer.Reply[reply] {
 }
 
 // Register adds the call of this package to the server for peers.
-func (d *Door) Register(s *peer.Server) { peer.Handle(s, pathConsole, peer.MaxSmallBody, d.serve) }
+func (d *Door) Register(s *peer.Server) {
+	peer.Handle(s, pathConsole, peer.Members, peer.MaxSmallBody, d.serve)
+}
 
 func (d *Door) serve(_ context.Context, _ string, req request) (reply, error) {
 	if s := req.Session; s != nil {

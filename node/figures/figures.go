@@ -157,7 +157,9 @@ type column struct {
 }
 
 // Register adds the call of this package to the server for peers.
-func (k *Keeper) Register(s *peer.Server) { peer.Handle(s, pathFigures, peer.MaxSmallBody, k.serve) }
+func (k *Keeper) Register(s *peer.Server) {
+	peer.Handle(s, pathFigures, peer.Members, peer.MaxSmallBody, k.serve)
+}
 
 func (k *Keeper) serve(_ context.Context, _ string, req request) (reply, error) {
 	k.mu.Lock()

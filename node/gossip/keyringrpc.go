@@ -43,5 +43,5 @@ func CallKeyring(ctx context.Context, c *peer.Client, target string) (KeyringRep
 
 // Register adds the calls of this package to the server for peers.
 func (kr *Keyring) Register(s *peer.Server) {
-	s.HandleRequest("GET "+pathKeyring, func(http.ResponseWriter, *http.Request, string) (any, error) { return kr.Report(), nil })
+	s.HandleRequest("GET "+pathKeyring, peer.Members, func(http.ResponseWriter, *http.Request, string) (any, error) { return kr.Report(), nil })
 }

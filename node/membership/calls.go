@@ -2,9 +2,13 @@ package membership
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"time"
 
 	"sluice/node/datadir"
 	"sluice/node/peer"
+	"sluice/raftfsm/state"
 )
 
 const pathJoin = "/v1/join"
@@ -55,8 +59,45 @@ func callJoin(ctx context.Context, c *peer.Client, target string, req joinReques
 
 // Register adds the calls of this package to the server for peers.
 func (ms *Membership) Register(s *peer.Server) {
-	peer.Handle(s, pathJoin, peer.MaxSmallBody, ms.serveJoin)
-	peer.HandlePost(s, pathRemove, ms.serveRemove)
-	peer.HandlePost(s, pathTransfer, ms.serveTransfer)
-	peer.HandlePost(s, pathVote, ms.serveVote)
+	peer.Handle(s, pathJoin, peer.Anybody, peer.MaxSmallBody, ms.serveJoin)
+	peer.HandlePost(s, pathRemove, peer.Anybody, ms.serveRemove) // a removed node may retry its own removal; serveRemove refuses the rest
+	peer.HandlePost(s, pathTransfer, peer.MembersAtLeader, ms.serveTransfer)
+	peer.HandlePost(s, pathVote, peer.MembersAtLeader, ms.serveVote)
+}
+
+// admitTimeout bounds how long a node waits for the newest configuration before it refuses an unknown caller.
+const admitTimeout = 500 * time.Millisecond
+
+// Admit is the [peer.AdmitFunc] of a node.
+func (ms *Membership) Admit(ctx context.Context, who peer.Callers, caller string) error {
+	k := ms.replica.Running()
+	leads := k != nil && k.Leads()
+	switch {
+	case who == peer.MembersAtLeader && !leads:
+		return peer.ErrNotLeader
+	case ms.isMember(caller):
+		return nil
+	case !leads: // the caller may have joined a moment ago
+		ctx, cancel := context.WithTimeout(ctx, admitTimeout)
+		defer cancel()
+		err := ms.replica.Freshness().CatchUp(ctx)
+		if ms.isMember(caller) {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("%w: the caller is not a known member, and the leader does not answer", state.ErrUnavailable)
+		}
+	}
+	return errNotMember
+}
+
+var errNotMember = &peer.RefusedError{Reason: "not a member of the cluster"}
+
+// isMember reports whether this node's configuration has the node. A joining node uses the list that the leader sent.
+func (ms *Membership) isMember(id string) bool {
+	members := ms.Members()
+	if len(members) == 0 {
+		return ms.network.Book().IsServer(id)
+	}
+	return slices.ContainsFunc(members, func(m datadir.Member) bool { return m.ID == id })
 }

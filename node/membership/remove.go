@@ -131,8 +131,8 @@ func (ms *Membership) serveRemove(ctx context.Context, caller string, req Remove
 	if at < 0 {
 		return nil // it is gone, perhaps by an earlier try
 	}
-	if err := k.CheckMember(caller); err != nil {
-		return err
+	if !ms.isMember(caller) {
+		return errNotMember
 	}
 	if err := ms.mayRemove(ctx, servers, servers[at], req.Force); err != nil || req.Check {
 		return err
@@ -193,13 +193,10 @@ func (ms *Membership) mayRemove(ctx context.Context, servers []datadir.Member, t
 }
 
 // serveTransfer hands the leadership over, as the leader.
-func (ms *Membership) serveTransfer(ctx context.Context, caller string, req transferRequest) error {
+func (ms *Membership) serveTransfer(ctx context.Context, _ string, req transferRequest) error {
 	k := ms.replica.Running()
 	if k == nil || !k.Leads() {
 		return peer.ErrNotLeader
-	}
-	if err := k.CheckMember(caller); err != nil {
-		return err
 	}
 	if req.NodeID == ms.self {
 		return nil

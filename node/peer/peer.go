@@ -13,9 +13,9 @@
 // anything else is read. Certificates and the secret are kept in different places, so one leak is not enough. If an authority
 // is removed, its connections are closed, because a Raft connection can live for months.
 //
-// An authenticated peer is trusted: Raft does not tolerate malicious members. The leader checks membership for forwarded
-// commands and barriers. Raft's connections are not checked, because a follower with an old configuration would refuse the
-// leader that brings the new one.
+// An authenticated peer is trusted: Raft does not tolerate malicious members. Each call names the [Callers] that may make
+// it, so a node that was removed cannot act by mistake. Raft's connections are not checked, because a follower with an old
+// configuration would refuse the leader that brings the new one.
 //
 // # Connections
 //
@@ -114,9 +114,9 @@ func (w *Network) Advertise(peer, gossip string) {
 func (w *Network) Self() Addr { return w.client.self }
 
 // NewServer returns a server without calls. leaderID gives the hint for callers that need the leader. tracer may be nil.
-func (w *Network) NewServer(leaderID func() string, tracer trace.Tracer) *Server {
+func (w *Network) NewServer(leaderID func() string, admit AdmitFunc, tracer trace.Tracer) *Server {
 	return &Server{
-		mux: http.NewServeMux(), creds: w.creds, slots: w.calls, tracer: tracer,
+		mux: http.NewServeMux(), creds: w.creds, slots: w.calls, admit: admit, tracer: tracer,
 		clusterID: w.client.clusterID, leaderID: leaderID, heard: w.book.Hear, otherCluster: w.client.otherCluster,
 	}
 }

@@ -258,13 +258,13 @@ type fakeService struct {
 // server serves the calls of f, with apply for forwarded commands.
 func (f *fakeService) server(creds Credentials, apply ForwardFunc) *http.Server {
 	s := &Server{
-		mux: http.NewServeMux(), creds: creds, slots: gate.NewSlots(maxServedCalls),
+		mux: http.NewServeMux(), creds: creds, slots: gate.NewSlots(maxServedCalls), admit: func(context.Context, Callers, string) error { return nil },
 		clusterID: f.clusterID, leaderID: f.leaderID, heard: f.heard, otherCluster: f.otherCluster,
 	}
 	s.HandleHello(f.hello)
 	s.HandleBarrier(f.serveBarrier)
 	s.HandleForward(apply)
-	HandlePost(s, "/v1/refuse", func(_ context.Context, _, reason string) error { return &RefusedError{Reason: reason} })
+	HandlePost(s, "/v1/refuse", Members, func(_ context.Context, _, reason string) error { return &RefusedError{Reason: reason} })
 	return s.httpServer(discard())
 }
 

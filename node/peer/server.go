@@ -71,14 +71,31 @@ var rpcDecoding = func() cbor.DecMode {
 	return mode
 }()
 
+// Callers says which authenticated peers may make a call. A node that was removed still has the cluster secret, so
+// authentication does not prove membership.
+type Callers int
+
+const (
+	// Members admits the nodes of this node's Raft configuration.
+	Members Callers = iota
+	// MembersAtLeader admits the nodes of the leader's configuration. Any other node answers ErrNotLeader.
+	MembersAtLeader
+	// Anybody admits every peer. It is for calls that a node makes before it joins or after its removal.
+	Anybody
+)
+
+// AdmitFunc returns an error if caller is not among who. It is not called for [Anybody].
+type AdmitFunc = func(ctx context.Context, who Callers, caller string) error
+
 // Server serves the calls of authenticated peers. Each package registers its own calls before the network serves.
 //
-// Handlers are called concurrently, with the caller's node id. If a handler returns ErrNotLeader, state.ErrUnavailable or a
-// *RefusedError, the caller learns that nothing happened. Any other error is an unknown outcome.
+// Each call names its [Callers]. Handlers are called concurrently, with the caller's node id. If a handler returns ErrNotLeader,
+// state.ErrUnavailable or a *RefusedError, the caller learns that nothing happened. Any other error is an unknown outcome.
 type Server struct {
 	mux    *http.ServeMux
 	creds  Credentials
 	slots  *gate.Slots
+	admit  AdmitFunc
 	tracer trace.Tracer // nil: calls are not traced
 
 	clusterID, leaderID func() string
@@ -142,9 +159,22 @@ func (s *Server) caller(r *http.Request) string {
 	return id
 }
 
+// handle registers a call that only who may make.
+func (s *Server) handle(pattern string, who Callers, serve http.HandlerFunc) {
+	s.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+		if who != Anybody {
+			if err := s.admit(r.Context(), who, s.caller(r)); err != nil {
+				s.fail(w, err)
+				return
+			}
+		}
+		serve(w, r)
+	})
+}
+
 // HandleHello registers the handler for [Client.Hello].
 func (s *Server) HandleHello(fn func(caller string) Hello) {
-	s.HandleRequest("GET "+pathHello, func(_ http.ResponseWriter, _ *http.Request, caller string) (any, error) { return fn(caller), nil })
+	s.HandleRequest("GET "+pathHello, Anybody, func(_ http.ResponseWriter, _ *http.Request, caller string) (any, error) { return fn(caller), nil })
 }
 
 // ForwardFunc applies a command that a peer has forwarded.
@@ -152,8 +182,8 @@ type ForwardFunc = func(ctx context.Context, caller string, envelope []byte) (st
 
 // HandleForward registers the handler for forwarded commands, both single ones and batches.
 func (s *Server) HandleForward(apply ForwardFunc) {
-	s.mux.HandleFunc("POST "+pathForward, func(w http.ResponseWriter, r *http.Request) { s.forward(w, r, apply) })
-	s.mux.HandleFunc("POST "+pathForwards, func(w http.ResponseWriter, r *http.Request) { s.forwards(w, r, apply) })
+	s.handle("POST "+pathForward, MembersAtLeader, func(w http.ResponseWriter, r *http.Request) { s.forward(w, r, apply) })
+	s.handle("POST "+pathForwards, MembersAtLeader, func(w http.ResponseWriter, r *http.Request) { s.forwards(w, r, apply) })
 }
 
 func (s *Server) forward(w http.ResponseWriter, r *http.Request, apply ForwardFunc) {
@@ -178,7 +208,7 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, apply ForwardFu
 
 // HandleBarrier registers the handler for [Client.Barrier]. fn commits an entry and returns its index.
 func (s *Server) HandleBarrier(fn func(ctx context.Context, caller string, patience time.Duration) (uint64, error)) {
-	s.HandleRequest("POST "+pathBarrier, func(_ http.ResponseWriter, r *http.Request, caller string) (any, error) {
+	s.HandleRequest("POST "+pathBarrier, MembersAtLeader, func(_ http.ResponseWriter, r *http.Request, caller string) (any, error) {
 		ms, err := strconv.ParseUint(r.Header.Get(headerPatience), 10, 16)
 		if err != nil {
 			return nil, &RefusedError{Reason: "malformed patience"}
@@ -187,9 +217,10 @@ func (s *Server) HandleBarrier(fn func(ctx context.Context, caller string, patie
 	})
 }
 
-// HandleApplied registers the handler for [Client.Applied]. fn waits until this node has applied the entry.
+// HandleApplied registers the handler for [Client.Applied]. fn waits until this node has applied the entry. Anybody may
+// call: the answer tells no more than a hello, and a node that is behind may not know a new member yet.
 func (s *Server) HandleApplied(fn func(ctx context.Context, index uint64) error) {
-	s.HandleRequest("GET "+pathApplied, func(_ http.ResponseWriter, r *http.Request, _ string) (any, error) {
+	s.HandleRequest("GET "+pathApplied, Anybody, func(_ http.ResponseWriter, r *http.Request, _ string) (any, error) {
 		index, err := strconv.ParseUint(r.Header.Get(headerIndex), 10, 64)
 		if err != nil {
 			return nil, &RefusedError{Reason: "malformed index"}
@@ -199,8 +230,8 @@ func (s *Server) HandleApplied(fn func(ctx context.Context, index uint64) error)
 }
 
 // Handle registers a POST with a CBOR request of at most limit bytes and a CBOR answer. [Call] is its client.
-func Handle[Q, A any](s *Server, path string, limit int64, fn func(ctx context.Context, caller string, req Q) (A, error)) {
-	s.HandleRequest("POST "+path, func(w http.ResponseWriter, r *http.Request, caller string) (any, error) {
+func Handle[Q, A any](s *Server, path string, who Callers, limit int64, fn func(ctx context.Context, caller string, req Q) (A, error)) {
+	s.HandleRequest("POST "+path, who, func(w http.ResponseWriter, r *http.Request, caller string) (any, error) {
 		var req Q
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 		if err == nil {
@@ -214,16 +245,16 @@ func Handle[Q, A any](s *Server, path string, limit int64, fn func(ctx context.C
 }
 
 // HandlePost is Handle for a small request with an empty answer.
-func HandlePost[Q any](s *Server, path string, fn func(ctx context.Context, caller string, req Q) error) {
-	Handle(s, path, MaxSmallBody, func(ctx context.Context, caller string, req Q) (struct{}, error) {
+func HandlePost[Q any](s *Server, path string, who Callers, fn func(ctx context.Context, caller string, req Q) error) {
+	Handle(s, path, who, MaxSmallBody, func(ctx context.Context, caller string, req Q) (struct{}, error) {
 		return struct{}{}, fn(ctx, caller, req)
 	})
 }
 
 // HandleRequest registers a call that reads its request itself. What fn returns is the answer, sent as CBOR. fn gets w for
 // [http.MaxBytesReader] and does not write to it.
-func (s *Server) HandleRequest(pattern string, fn func(w http.ResponseWriter, r *http.Request, caller string) (any, error)) {
-	s.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+func (s *Server) HandleRequest(pattern string, who Callers, fn func(w http.ResponseWriter, r *http.Request, caller string) (any, error)) {
+	s.handle(pattern, who, func(w http.ResponseWriter, r *http.Request) {
 		reply, err := fn(w, r, s.caller(r))
 		if err != nil {
 			s.fail(w, err)

@@ -67,8 +67,8 @@ func (lv *Live) serveApplied(ctx context.Context, index uint64) error {
 // Register adds the calls of this package to the server for peers.
 func (lv *Live) Register(s *peer.Server) {
 	s.HandleApplied(lv.serveApplied)
-	peer.Handle(s, pathSettings, maxSettingsRequest, lv.serveSettings)
-	peer.Handle(s, pathExplain, maxExplainRequest, func(_ context.Context, _ string, req ExplainRequest) (ExplainReply, error) {
+	peer.Handle(s, pathSettings, peer.Members, maxSettingsRequest, lv.serveSettings)
+	peer.Handle(s, pathExplain, peer.Members, maxExplainRequest, func(_ context.Context, _ string, req ExplainRequest) (ExplainReply, error) {
 		return lv.Explain(req)
 	})
 }

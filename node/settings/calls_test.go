@@ -25,11 +25,11 @@ func TestCalls_OverTheWire(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := network.NewServer(none, nil)
-	peer.Handle(server, pathSettings, maxSettingsRequest, func(_ context.Context, _ string, req settingsRequest) (settingsReply, error) {
+	server := network.NewServer(none, nil, nil)
+	peer.Handle(server, pathSettings, peer.Anybody, maxSettingsRequest, func(_ context.Context, _ string, req settingsRequest) (settingsReply, error) {
 		return settingsReply{Mistakes: []string{req.Source + ": " + req.Text}}, nil
 	})
-	peer.Handle(server, pathExplain, maxExplainRequest, func(_ context.Context, _ string, req ExplainRequest) (ExplainReply, error) {
+	peer.Handle(server, pathExplain, peer.Anybody, maxExplainRequest, func(_ context.Context, _ string, req ExplainRequest) (ExplainReply, error) {
 		return ExplainReply{Buckets: []*limiter.Explanation{{Used: 1500, Cells: []limiter.CellView{{Peer: "b", Given: true}}}, nil}[:len(req.Buckets)]}, nil
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
