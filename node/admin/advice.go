@@ -1,12 +1,26 @@
 package admin
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"sluice/node/membership"
+	"sluice/node/peer"
 )
+
+// observed is what the answering node has learned about a member.
+type observed struct {
+	membership.Report
+	gossiped bool // this node's gossip sees the member
+}
+
+// survey is a status with the observations behind it, by node id.
+type survey struct {
+	*ClusterStatus
+	seen map[string]observed
+}
 
 // remedies holds the advice for each health check. The other checks recover by themselves or fail only as a consequence.
 var remedies = []struct{ check, do string }{
@@ -14,52 +28,188 @@ var remedies = []struct{ check, do string }{
 	{"clock", "repair its time service; the node resumes automatically"},
 	{"settings", "correct its configuration and restart it, or apply compatible settings (`sluice policy apply`)"},
 	{"configuration", "correct its configuration and reload it; do not restart it until then"},
+	{"draining", "it is shutting down; unless it is being removed, start it again once it has stopped"},
 }
 
-// says reports whether the node lists a problem for this check.
-func (n *NodeStatus) says(check string) bool {
-	return slices.ContainsFunc(n.Problems, func(p string) bool { return strings.HasPrefix(p, check+": ") })
+// says reports whether the node lists a problem for this check. All releases write problems as "check: text".
+func (n *NodeStatus) says(check string) bool { return n.mentions(check, "") }
+
+// mentions reports whether the node's problem for this check contains text.
+func (n *NodeStatus) mentions(check, text string) bool {
+	return slices.ContainsFunc(n.Problems, func(p string) bool { return strings.HasPrefix(p, check+": ") && strings.Contains(p, text) })
+}
+
+func (n *NodeStatus) behind() bool { return n.Lag != nil && *n.Lag > membership.MaxLag }
+
+// title names the node in advice.
+func (n *NodeStatus) title() string {
+	if n.Name == "" {
+		return n.ID
+	}
+	return n.Name + " (" + n.ID + ")"
+}
+
+// works reports whether a node takes the leader's entries now, and will go on doing so.
+func (v survey) works(n *NodeStatus) bool {
+	hello := v.seen[n.ID].Reply
+	return n.Alive && v.Leader != "" && hello.LeaderID == v.Leader && hello.TakesEntries() && !n.behind() && !n.says("fresh") && !n.says("draining")
+}
+
+// misses reports whether from gets no answer at the peer address of to.
+func (v survey) misses(from, to *NodeStatus) bool {
+	if from.ID == v.AnsweredBy {
+		return !to.Alive
+	}
+	reached, tried := v.seen[from.ID].Links.Reached[to.ID]
+	return tried && !reached
+}
+
+// countSpare sets VotersWorking and MayFail. Of two voters that do not reach each other, only one counts for MayFail: they
+// could not elect a leader together.
+func (v survey) countSpare() {
+	var connected []*NodeStatus
+	v.VotersWorking = 0
+	for i := range v.Nodes {
+		n := &v.Nodes[i]
+		if n.Role == "nonvoter" || !v.works(n) {
+			continue
+		}
+		v.VotersWorking++
+		if !slices.ContainsFunc(connected, func(o *NodeStatus) bool { return v.misses(n, o) || v.misses(o, n) }) {
+			connected = append(connected, n)
+		}
+	}
+	v.MayFail = max(0, len(connected)-(v.Voters/2+1))
+}
+
+// replaced reports whether another node runs, or has asked to join, at the address of a silent member.
+func (v survey) replaced(n *NodeStatus) bool {
+	return errors.Is(v.seen[n.ID].Err, peer.ErrOtherNode) ||
+		slices.ContainsFunc(v.Nodes, func(o NodeStatus) bool { return slices.Contains(v.seen[o.ID].Links.Replaced, n.ID) })
+}
+
+// reachedByOthers reports whether a node has just answered another member.
+func (v survey) reachedByOthers(n *NodeStatus) bool {
+	return slices.ContainsFunc(v.Nodes, func(o NodeStatus) bool { return v.seen[o.ID].Links.Reached[n.ID] })
+}
+
+// heard reports whether the answering node receives a node's gossip. Gossip sees a dead node for some seconds longer than the
+// limiter hears it, so both must agree.
+func (v survey) heard(n *NodeStatus) bool {
+	return v.seen[n.ID].gossiped && !slices.ContainsFunc(v.Nodes, func(o NodeStatus) bool { return o.ID == v.AnsweredBy && o.mentions("gossip", n.ID) })
+}
+
+// lostLeader reports whether n is not in touch with leader for a reason that only the network explains. This also finds the
+// cut links of non-voters and of earlier releases, which report none.
+func (v survey) lostLeader(n, leader *NodeStatus) bool {
+	hello := v.seen[n.ID].Reply
+	return n.Alive && leader.Alive && v.seen[leader.ID].Reply.LeaderID == leader.ID &&
+		hello.LeaderID == "" && hello.TakesEntries() && !n.says("cluster") && !n.says("draining")
+}
+
+func (v survey) add(format string, args ...any) {
+	v.Advice = append(v.Advice, fmt.Sprintf(format, args...))
 }
 
 // advise says what to do about what a status shows, a line each, the most urgent first.
-func (s *ClusterStatus) advise() {
-	s.Advice = []string{}
-	advice := func(format string, args ...any) { s.Advice = append(s.Advice, fmt.Sprintf(format, args...)) }
-	majority := s.Voters/2 + 1
-	s.MayFail = max(0, s.VotersAnswering-majority)
-	switch {
-	case s.Voters == 0:
+func (v survey) advise() {
+	v.Advice = []string{}
+	if v.Voters == 0 {
 		return // not formed: the problem says whom it waits for
-	case s.VotersAnswering < majority:
-		advice("start voters that do not answer until %d of %d do; if they are permanently lost, `sluice cluster recover` rebuilds the cluster from one remaining node (docs/runbook.md)", majority, s.Voters)
-	case s.Leader == "" && !slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool { return n.says("storage") || n.says("clock") }): // these prevent leading
-		advice("a majority answers but there is no leader: an election takes a second or two; if it does not end, the voters cannot reach each other's peer addresses")
 	}
-	for _, n := range s.Nodes {
-		who := n.ID
-		if n.Name != "" {
-			who = n.Name + " (" + n.ID + ")"
+	majority, running := v.Voters/2+1, v.VotersAnswering
+	for _, n := range v.Nodes {
+		if n.Role != "nonvoter" && !n.Alive && (v.reachedByOthers(&n) || v.heard(&n)) {
+			running++
 		}
-		switch {
-		case !n.Alive && s.VotersAnswering >= majority:
-			advice("%s: start it again; if it is gone for good, let a new node join and `sluice cluster remove %s`", who, n.ID)
-		case n.Lag != nil && *n.Lag > membership.MaxLag:
-			advice("%s: it should catch up; if its lag does not fall, check its disk, its load and its connection to the leader", who)
+	}
+	leads := func(n NodeStatus) bool { return v.seen[n.ID].Reply.LeaderID != "" }
+	switch {
+	case running < majority:
+		v.add("start voters that do not answer until %d of %d do; if they are permanently lost, `sluice cluster recover` rebuilds the cluster from one remaining node (docs/runbook.md)", majority, v.Voters)
+	case v.Leader != "" || v.VotersAnswering < majority || slices.ContainsFunc(v.Nodes, leads):
+	case !slices.ContainsFunc(v.Nodes, func(n NodeStatus) bool { return n.says("storage") || n.says("clock") }): // these prevent leading
+		v.add("a majority answers but there is no leader: an election takes a second or two; if it does not end, the voters cannot reach each other's peer addresses")
+	}
+	for i := range v.Nodes {
+		if n := &v.Nodes[i]; n.Alive {
+			v.adviseAnswering(n)
+		} else {
+			v.adviseSilent(n, running >= majority)
 		}
-		for _, r := range remedies {
-			if n.says(r.check) {
-				advice("%s: %s", who, r.do)
-			}
+	}
+	for i := range v.Nodes {
+		for j := range i {
+			v.adviseLink(&v.Nodes[j], &v.Nodes[i])
 		}
-		if n.Alive && n.GossipTried != "" {
-			advice("%s: let all nodes reach %s by UDP and TCP; if that is not its address, set gossip.advertise in its configuration and restart it", who, n.GossipTried)
-		}
+	}
+	if len(v.Advice) == 0 && slices.ContainsFunc(v.Nodes, func(n NodeStatus) bool { return len(n.Problems) > 0 }) {
+		v.add(`after a start or an election, such problems end within seconds; if they stay, see "A check fails" in docs/runbook.md`)
 	}
 	switch {
-	case s.VotersAnswering < majority:
-	case s.Voters == 2:
-		advice("two voters cannot survive the loss of either: let a third node join")
-	case s.Voters > 2 && s.Voters%2 == 0:
-		advice("%d voters tolerate no more failures than %d would: add or promote one more, or demote one", s.Voters, s.Voters-1)
+	case v.VotersAnswering < majority:
+	case v.Voters == 2:
+		v.add("two voters cannot survive the loss of either: let a third node join")
+	case v.Voters > 2 && v.Voters%2 == 0:
+		v.add("%d voters tolerate no more failures than %d would: add or promote one more, or demote one", v.Voters, v.Voters-1)
+	}
+}
+
+func (v survey) adviseAnswering(n *NodeStatus) {
+	if hello := v.seen[n.ID].Reply; n.behind() && hello.TakesEntries() {
+		v.add("%s: it should catch up; if its lag does not fall, check its disk, its load and its connection to the leader", n.title())
+	}
+	for _, r := range remedies {
+		if n.says(r.check) {
+			v.add("%s: %s", n.title(), r.do)
+		}
+	}
+	if n.GossipTried != "" {
+		v.add("%s: let all nodes reach %s by UDP and TCP; if that is not its address, set gossip.advertise in its configuration and restart it", n.title(), n.GossipTried)
+	}
+}
+
+// adviseSilent handles a member that has not answered. Without a majority, nothing can be removed.
+func (v survey) adviseSilent(n *NodeStatus, majority bool) {
+	switch hint := peer.TrustHint(v.seen[n.ID].Err); {
+	case hint != "":
+		v.add("%s: the connection to %s is not trusted: %s", n.title(), n.PeerAddress, hint)
+	case v.reachedByOthers(n): // adviseLink names both ends
+	case v.replaced(n):
+		if majority {
+			v.add("%s: a node with a new data directory has its address, %s; first run `sluice cluster remove %s`, then start that node again", n.title(), n.PeerAddress, n.ID)
+		}
+	case v.heard(n):
+		v.add("%s: gossip still hears it, so it probably runs; let all nodes reach its peer address, %s, by TCP", n.title(), n.PeerAddress)
+	case majority:
+		v.add("%s: start it again; if it or its data is gone for good, first run `sluice cluster remove %s`, then let a new node join%s", n.title(), n.ID, v.returned(n))
+	}
+}
+
+// returned says which shares the removal of a dead node gives back, or returns "".
+func (v survey) returned(n *NodeStatus) string {
+	var limits []string
+	for _, idle := range v.IdleShares {
+		if idle.Returns && !n.InRoster {
+			limits = append(limits, idle.Limits...)
+		}
+	}
+	if len(limits) == 0 {
+		return ""
+	}
+	return ". Its return or its removal gives back what it has not used of its share of " + strings.Join(limits, ", ")
+}
+
+// adviseLink names both ends of a cut link.
+func (v survey) adviseLink(a, b *NodeStatus) {
+	runs := func(n *NodeStatus) bool { return n.Alive || v.reachedByOthers(n) }
+	if !runs(a) || !runs(b) {
+		return
+	}
+	if v.misses(a, b) || v.misses(b, a) || v.lostLeader(a, b) || v.lostLeader(b, a) {
+		v.add("%s and %s: let them reach each other's peer addresses, %s and %s, by TCP", a.title(), b.title(), a.PeerAddress, b.PeerAddress)
+	}
+	if a.mentions("gossip", b.ID) || b.mentions("gossip", a.ID) {
+		v.add("%s and %s: let them reach each other's gossip addresses, %s and %s, by UDP and TCP", a.title(), b.title(), a.GossipAddress, b.GossipAddress)
 	}
 }

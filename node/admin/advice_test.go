@@ -1,48 +1,117 @@
 package admin
 
 import (
+	"context"
+	"errors"
 	"strings"
 	"testing"
+
+	"sluice/node/peer"
+	"sluice/node/settings"
 )
+
+// soundSurvey returns what a sees of voters a, b, … that follow a and have no problem. They report no links, as in an earlier release.
+func soundSurvey(voters int) survey {
+	v := survey{&ClusterStatus{Voters: voters, VotersAnswering: voters, Leader: "a", AnsweredBy: "a"}, map[string]observed{}}
+	for i := range voters {
+		id := string(rune('a' + i))
+		v.Nodes = append(v.Nodes, NodeStatus{ID: id, Role: "voter", Alive: true, InRoster: true, PeerAddress: id + ":7100", GossipAddress: id + ":7101"})
+		v.observe(id, func(o *observed) { o.Reply.LeaderID, o.gossiped = "a", true })
+	}
+	return v
+}
+
+func (v survey) node(id string) *NodeStatus { return &v.Nodes[id[0]-'a'] }
+
+func (v survey) observe(id string, change func(*observed)) {
+	o := v.seen[id]
+	change(&o)
+	v.seen[id] = o
+}
+
+func (v survey) say(id, problem string) { v.node(id).Problems = append(v.node(id).Problems, problem) }
+
+func (v survey) silence(id string, err error, gossiped bool) {
+	v.node(id).Alive = false
+	v.VotersAnswering--
+	v.observe(id, func(o *observed) { *o = observed{gossiped: gossiped}; o.Err = err })
+}
 
 func TestClusterStatus_Advice(t *testing.T) {
 	t.Parallel()
-	lag := uint64(9999)
-	node := func(id string, alive bool) NodeStatus {
-		return NodeStatus{ID: id, Name: "name-" + id, Role: "voter", Alive: alive}
+	dead := errors.New("connection refused")
+	leaderless := func(v survey, ids ...string) {
+		for _, id := range ids {
+			v.observe(id, func(o *observed) { o.Reply.LeaderID = "" })
+			v.say(id, "leader: no leader known")
+			if id == v.AnsweredBy {
+				v.Leader = ""
+			}
+		}
+	}
+	full := func(v survey, id string) {
+		v.observe(id, func(o *observed) { o.Reply.Storage = peer.SpaceCritical })
+		v.say(id, "storage: not ready for writes")
+	}
+	reaches := func(v survey, from, to string, reached bool) {
+		v.observe(from, func(o *observed) { o.Links.Reached = map[string]bool{to: reached} })
 	}
 	for _, test := range []struct {
 		name    string
-		status  ClusterStatus
+		voters  int
+		trouble func(v survey)
 		mayFail int
 		want    []string // parts of the lines
 	}{
-		{"not formed", ClusterStatus{}, 0, nil},
-		{"one", ClusterStatus{Voters: 1, VotersAnswering: 1, Leader: "a"}, 0, nil},
-		{"two", ClusterStatus{Voters: 2, VotersAnswering: 2, Leader: "a"}, 0, []string{"two voters"}},
-		{"three", ClusterStatus{Voters: 3, VotersAnswering: 3, Leader: "a"}, 1, nil},
-		{"four", ClusterStatus{Voters: 4, VotersAnswering: 4, Leader: "a"}, 1, []string{"no more failures than 3 would"}},
-		{"one of three is down", ClusterStatus{Voters: 3, VotersAnswering: 2, Leader: "a", Nodes: []NodeStatus{node("a", true), node("b", true), node("c", false)}}, 0,
-			[]string{"name-c (c): start it again; if it is gone for good, let a new node join and `sluice cluster remove c`"}},
-		{"two of three are down", ClusterStatus{Voters: 3, VotersAnswering: 1, Nodes: []NodeStatus{node("a", true), node("b", false), node("c", false)}}, 0,
+		{"not formed", 0, func(survey) {}, 0, nil},
+		{"one", 1, func(survey) {}, 0, nil},
+		{"two", 2, func(survey) {}, 0, []string{"two voters"}},
+		{"three", 3, func(survey) {}, 1, nil},
+		{"four", 4, func(survey) {}, 1, []string{"no more failures than 3 would"}},
+		{"five", 5, func(survey) {}, 2, nil},
+		{"one of three is down", 3, func(v survey) { v.silence("c", dead, false) }, 0,
+			[]string{"c: start it again; if it or its data is gone for good, first run `sluice cluster remove c`, then let a new node join"}},
+		{"down, and gossip has not given it up", 3, func(v survey) { v.silence("c", dead, true); v.say("a", "gossip: nothing heard from c for 3s") }, 0,
+			[]string{"c: start it again"}},
+		{"down with a share of the month", 3, func(v survey) {
+			v.silence("c", dead, false)
+			v.node("c").InRoster = false
+			v.IdleShares = []settings.IdleShare{{Limits: []string{"limits.user"}}, {Limits: []string{"plans.pro"}, Returns: true}}
+		}, 0, []string{"its removal gives back what it has not used of its share of plans.pro"}},
+		{"two of three are down", 3, func(v survey) { v.silence("b", dead, false); v.silence("c", dead, false); leaderless(v, "a") }, 0,
 			[]string{"until 2 of 3 do; if they are permanently lost, `sluice cluster recover`"}},
-		{"no leader", ClusterStatus{Voters: 3, VotersAnswering: 3}, 1, []string{"there is no leader"}},
-		{"no leader since disks are full", ClusterStatus{Voters: 1, VotersAnswering: 1, Nodes: []NodeStatus{{ID: "a", Alive: true, Problems: []string{"storage: not ready for writes: full", "leader: no leader known"}}}}, 0,
-			[]string{"a: check its disk"}},
-		{"a wrong file", ClusterStatus{Voters: 1, VotersAnswering: 1, Leader: "a", Nodes: []NodeStatus{{ID: "a", Alive: true, Problems: []string{"configuration: the node does not start"}}}}, 0,
-			[]string{"a: correct its configuration and reload it; do not restart"}},
-		{"not seen", ClusterStatus{Voters: 3, VotersAnswering: 3, Leader: "a", Nodes: []NodeStatus{{ID: "b", Alive: true, GossipTried: "192.0.2.1:7101"}}}, 1,
+		{"the asked node is cut off but for gossip", 3, func(v survey) { v.silence("b", dead, true); v.silence("c", dead, true); leaderless(v, "a") }, 0,
+			[]string{"b: gossip still hears it", "c: gossip still hears it"}},
+		{"only the peer port is cut", 3, func(v survey) { v.silence("c", context.DeadlineExceeded, true) }, 0, []string{"reach its peer address, c:7100"}},
+		{"another node answers", 3, func(v survey) { v.silence("c", peer.ErrOtherNode, true) }, 0, []string{"first run `sluice cluster remove c`, then start that node"}},
+		{"another cluster answers", 3, func(v survey) { v.silence("c", peer.ErrOtherCluster, false) }, 0, []string{"c: the connection to c:7100 is not trusted"}},
+		{"only the asked node misses it", 3, func(v survey) { v.silence("c", dead, true); reaches(v, "b", "c", true) }, 0, []string{"a and c: let them reach each other's peer"}},
+		{"followers are cut apart", 3, func(v survey) { reaches(v, "c", "b", false) }, 0, []string{"b and c: let them reach each other's peer addresses, b:7100 and c:7100"}},
+		{"cut from the leader", 3, func(v survey) { v.AnsweredBy = "b"; leaderless(v, "c") }, 0, []string{"a and c: let them reach each other's peer"}},
+		{"gossip is cut between two", 3, func(v survey) { v.say("b", "gossip: c") }, 1, []string{"b and c: let them reach each other's gossip addresses, b:7101 and c:7101"}},
+		{"no leader", 3, func(v survey) { leaderless(v, "a", "b", "c") }, 0, []string{"there is no leader"}},
+		{"no leader since disks are full", 1, func(v survey) { leaderless(v, "a"); full(v, "a") }, 0, []string{"a: check its disk"}},
+		{"a full disk", 3, func(v survey) { full(v, "c") }, 0, []string{"c: check its disk"}},
+		{"a full disk among five", 5, func(v survey) { full(v, "c") }, 1, []string{"c: check its disk"}},
+		{"a low disk", 3, func(v survey) { v.observe("c", func(o *observed) { o.Reply.Storage = peer.SpaceLow }) }, 1, nil},
+		{"draining", 3, func(v survey) { v.say("c", "draining: going down") }, 0, []string{"c: it is shutting down"}},
+		{"stale", 3, func(v survey) { v.say("c", "fresh: state may be older than 5s") }, 0, []string{"A check fails"}},
+		{"a wrong file", 1, func(v survey) { v.say("a", "configuration: the node does not start") }, 0, []string{"a: correct its configuration and reload it; do not restart"}},
+		{"not seen", 3, func(v survey) { v.node("b").GossipTried = "192.0.2.1:7101" }, 1,
 			[]string{"b: let all nodes reach 192.0.2.1:7101 by UDP and TCP; if that is not its address, set gossip.advertise"}},
-		{"behind", ClusterStatus{Voters: 3, VotersAnswering: 3, Leader: "a", Nodes: []NodeStatus{{ID: "b", Alive: true, Lag: &lag}}}, 1, []string{"b: it should catch up"}},
+		{"behind", 3, func(v survey) { v.node("b").Lag = new(uint64(9999)) }, 0, []string{"b: it should catch up"}},
 	} {
-		test.status.advise()
-		if test.status.MayFail != test.mayFail || len(test.status.Advice) != len(test.want) {
-			t.Errorf("%s: %d may fail, advice %q", test.name, test.status.MayFail, test.status.Advice)
+		v := soundSurvey(test.voters)
+		test.trouble(v)
+		v.countSpare()
+		v.advise()
+		if v.MayFail != test.mayFail || len(v.Advice) != len(test.want) {
+			t.Errorf("%s: %d may fail, advice %q; want %d, %q", test.name, v.MayFail, v.Advice, test.mayFail, test.want)
 			continue
 		}
 		for i, want := range test.want {
-			if !strings.Contains(test.status.Advice[i], want) {
-				t.Errorf("%s: advice %q, want %q", test.name, test.status.Advice[i], want)
+			if !strings.Contains(v.Advice[i], want) {
+				t.Errorf("%s: advice %q, want %q", test.name, v.Advice[i], want)
 			}
 		}
 	}

@@ -30,9 +30,11 @@ type ClusterStatus struct {
 	Level       uint64       `json:"level"`  // what all members' versions can read (state.Level)
 	// Certificates is true if the nodes use certificates that the operator supplied (peer.tls_cert).
 	Certificates bool `json:"certificates"`
-	// Voters counts all voters, and VotersAnswering those that just answered. The majority survives MayFail more failures.
+	// Voters counts all voters, and VotersAnswering those that just answered. VotersWorking counts those that also take the
+	// leader's entries and are not shutting down. Writes go on after MayFail more failures, whichever voters fail.
 	Voters          int      `json:"voters"`
 	VotersAnswering int      `json:"voters_answering"`
+	VotersWorking   int      `json:"voters_working"`
 	MayFail         int      `json:"may_fail"`
 	Problems        []string `json:"problems"` // of the cluster as a whole; see also NodeStatus.Problems
 	Advice          []string `json:"advice"`   // what to do, the most urgent first; includes precautions
@@ -121,9 +123,12 @@ func (a *Server) clusterStatus(ctx context.Context) (ClusterStatus, error) {
 	for _, l := range limits.Leaves {
 		s.Leaves = append(s.Leaves, LeaveEntry{Node: l.Leaver, Name: names[l.Leaver], Heir: l.Heir, HeirName: names[l.Heir], LeftAt: *unixMillis(l.Mark)})
 	}
-	hellos := a.membership.AskMembers(ctx, members)
+	reports := a.membership.Survey(ctx, members)
+	hellos, seen := make([]membership.MemberHello, len(members)), map[string]observed{}
 	newest := s.CommitIndex
-	for _, h := range hellos {
+	for i, h := range reports {
+		hellos[i] = h.MemberHello
+		seen[members[i].ID] = observed{Report: h, gossiped: a.gossip.IsAlive(members[i].ID)}
 		if h.Err == nil {
 			newest = max(newest, h.Reply.Applied)
 		}
@@ -162,6 +167,11 @@ func (a *Server) clusterStatus(ctx context.Context) (ClusterStatus, error) {
 			for _, text := range h.Reply.Problems[:min(len(h.Reply.Problems), peer.MaxHelloProblems)] {
 				problem("%s", text)
 			}
+			for j, other := range members {
+				if reached, tried := reports[i].Links.Reached[other.ID]; tried && !reached && hellos[j].Err == nil {
+					problem("gets no answer from %s at %s", other.ID, hellos[j].Reply.Peer)
+				}
+			}
 			if s.Leader != "" && h.Reply.LeaderID != "" && h.Reply.LeaderID != s.Leader {
 				problem("believes that %s is the leader", h.Reply.LeaderID)
 			}
@@ -188,10 +198,12 @@ func (a *Server) clusterStatus(ctx context.Context) (ClusterStatus, error) {
 	s.Secrets = &secrets
 	s.Problems = append(s.Problems, secrets.Problems...)
 	s.Voters, s.VotersAnswering = voters, alive
-	s.advise()
 	if voters > 0 && alive < voters/2+1 {
 		s.Problems = append(s.Problems, fmt.Sprintf("%d of %d voters answer: no majority", alive, voters))
 	}
+	v := survey{&s, seen}
+	v.countSpare()
+	v.advise()
 	return s, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"time"
 
 	"sluice/authapi"
 	"sluice/node/config"
@@ -222,6 +223,7 @@ func (ms *Membership) serveJoin(ctx context.Context, caller string, req joinRequ
 		if s.ID == caller {
 			known, votes = true, s.Voter
 		} else if where, err := ms.network.Book().Peer(s.ID); err == nil && where == req.Address || err != nil && s.Address == req.Address {
+			ms.claimed.Store(s.ID, time.Now())
 			return joinReply{}, &peer.RefusedError{Reason: fmt.Sprintf("%s is the address of the member %s; if that one is gone for good, remove it first", req.Address, s.ID)}
 		}
 	}

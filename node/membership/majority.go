@@ -7,11 +7,10 @@ import (
 
 	"sluice/authapi/web"
 	"sluice/node/datadir"
-	"sluice/node/peer"
 )
 
-// NeedMajority returns a problem if too few voters answer to commit a change. It returns as soon as a majority has answered,
-// and after peer.StatusTimeout at the latest.
+// NeedMajority returns a problem if too few voters answer and take entries to commit a change. It returns as soon as it has
+// found a majority, and after peer.StatusTimeout at the latest. A missing leader does not count, because an election is short.
 func (ms *Membership) NeedMajority(ctx context.Context) *web.AdminProblem {
 	var voters []datadir.Member
 	for _, m := range ms.Members() {
@@ -19,30 +18,30 @@ func (ms *Membership) NeedMajority(ctx context.Context) *web.AdminProblem {
 			voters = append(voters, m)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answers := make(chan bool, len(voters))
+	answers := make(chan MemberHello, len(voters))
 	for _, m := range voters {
-		if m.ID == ms.self {
-			answers <- true
-			continue
-		}
-		go func() {
-			_, err := ms.network.Client().Hello(ctx, m.ID)
-			answers <- err == nil
-		}()
+		go func() { answers <- ms.AskMembers(ctx, []datadir.Member{m})[0] }()
 	}
-	alive, majority := 0, len(voters)/2+1
+	alive, taking, majority := 0, 0, len(voters)/2+1
 	for range voters {
-		if <-answers {
+		if h := <-answers; h.Err == nil {
 			alive++
+			if h.Reply.TakesEntries() {
+				taking++
+			}
 		}
-		if alive == majority {
+		if taking == majority {
 			return nil
 		}
 	}
 	if len(voters) == 0 {
 		return nil // not formed yet: whatever is asked for waits for that
+	}
+	if alive >= majority {
+		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable",
+			fmt.Sprintf("the disks of %d of %d voters are full or do not answer: nothing can be changed. `sluice cluster status` names them", alive-taking, len(voters)))
 	}
 	verb := "answer"
 	if alive == 1 {

@@ -102,6 +102,7 @@ type Membership struct {
 	joiner    *joiner
 	probation probation
 	cleaned   atomic.Int64 // dead members that this node removed as the leader
+	claimed   sync.Map     // by a member's id, the time.Time when another node last asked to join at its address
 	levels    sync.Mutex   // held while the cluster's level is raised, and while a node is taken in
 }
 

@@ -179,14 +179,14 @@ func (ms *Membership) mayRemove(ctx context.Context, servers []datadir.Member, t
 	alive := 0
 	var down []string
 	for i, h := range ms.AskMembers(ctx, rest) {
-		if h.Err == nil {
+		if h.Err == nil && h.Reply.TakesEntries() {
 			alive++
 		} else {
 			down = append(down, rest[i].ID)
 		}
 	}
 	if need := len(rest)/2 + 1; alive < need {
-		return &peer.RefusedError{Reason: fmt.Sprintf("%d voters would be left and %d of them answer (not %s), but %d are required: the cluster would lose its majority",
+		return &peer.RefusedError{Reason: fmt.Sprintf("%d voters would be left and %d of them answer and take entries (not %s), but %d are required: the cluster would lose its majority",
 			len(rest), alive, strings.Join(down, ", "), need)}
 	}
 	return nil

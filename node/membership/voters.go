@@ -152,6 +152,8 @@ func (ms *Membership) mayPromote(ctx context.Context, k *consensus.Raft, servers
 	switch last := k.LastIndex(); {
 	case hello.Err != nil:
 		return &peer.RefusedError{Reason: fmt.Sprintf("it does not answer (%v), and would count for the majority", peer.RootCause(hello.Err))}
+	case !hello.Reply.TakesEntries():
+		return &peer.RefusedError{Reason: "its disk is full or does not answer, and it would count for the majority"}
 	case hello.Reply.Applied+MaxLag < last:
 		return &peer.RefusedError{Reason: fmt.Sprintf("it is %d entries behind; the maximum is %d", last-hello.Reply.Applied, MaxLag)}
 	case force:

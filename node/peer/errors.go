@@ -14,8 +14,8 @@ var (
 	errOtherSecret = errors.New("the peer does not hold this cluster's secret")
 	// ErrOtherCluster means that the peer belongs to a cluster with a different name or id.
 	ErrOtherCluster = errors.New("the peer belongs to another cluster")
-	// errOtherNode: a different node than the expected one answers at the address.
-	errOtherNode = errors.New("another node answers at the address")
+	// ErrOtherNode means that a different node than the expected one answers at the address.
+	ErrOtherNode = errors.New("another node answers at the address")
 	// errOtherAuthority: no trusted authority has signed the peer's certificate.
 	errOtherAuthority = errors.New("the peer's certificate is of an authority that this node does not trust")
 	// errCertificateEnded: the peer's certificate has expired or is not valid yet.
@@ -67,7 +67,7 @@ func (e *NotYetError) Is(target error) bool { return target == state.ErrUnavaila
 
 // RootCause returns the innermost meaningful error, for a message of one line.
 func RootCause(err error) error {
-	for _, plain := range []error{errOtherSecret, errOtherAuthority, errCertificateEnded, ErrOtherCluster, errOtherNode, context.DeadlineExceeded} {
+	for _, plain := range []error{errOtherSecret, errOtherAuthority, errCertificateEnded, ErrOtherCluster, ErrOtherNode, context.DeadlineExceeded} {
 		if errors.Is(err, plain) {
 			return plain
 		}

@@ -49,6 +49,9 @@ type Hello struct {
 	Caller string `cbor:"62,keyasint,omitempty"`
 }
 
+// TakesEntries reports whether the node's disks can store new entries of the log.
+func (h *Hello) TakesEntries() bool { return h.Storage < SpaceCritical }
+
 // Sealing is the part of a hello about secrets at rest.
 type Sealing struct {
 	Keys  [][]byte `cbor:"1,keyasint"` // fingerprints, the configured one first
@@ -89,7 +92,7 @@ func (c *Client) Hello(ctx context.Context, target string) (Hello, error) {
 		return reply, errors.New("call peer: malformed node id")
 	}
 	if from != "" && from != reply.NodeID {
-		return reply, fmt.Errorf("%w: it says that it is %s, by the certificate of %s", errOtherNode, reply.NodeID, from)
+		return reply, fmt.Errorf("%w: it says that it is %s, by the certificate of %s", ErrOtherNode, reply.NodeID, from)
 	}
 	if c.clocks != nil && reply.Now != 0 {
 		c.clocks.Observe(reply.NodeID, time.Unix(0, reply.Now), took)

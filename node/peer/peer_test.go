@@ -72,7 +72,7 @@ func TestPeerTLS_WhoIsLetIn(t *testing.T) {
 	}{
 		{"same cluster, by address", credentials(t, "secret", "blue", time.Now), address, nil},
 		{"same cluster, by id", credentials(t, "secret", "blue", time.Now), server.self.NodeID, nil},
-		{"another node was meant", credentials(t, "secret", "blue", time.Now), newNodeID(), errOtherNode},
+		{"another node was meant", credentials(t, "secret", "blue", time.Now), newNodeID(), ErrOtherNode},
 		{"another secret", credentials(t, "other", "blue", time.Now), address, errOtherSecret},
 		{"another cluster", credentials(t, "secret", "green", time.Now), address, ErrOtherCluster},
 	} {

@@ -24,7 +24,7 @@ var refusalKinds = []struct {
 	hint   string
 }{
 	{"cluster", is(ErrOtherCluster), "one of the two has another cluster in its configuration, or the address is of another cluster's node"},
-	{"node", is(errOtherNode), "the address is another node's now: if the one that was meant is gone for good, `sluice cluster remove` it"},
+	{"node", is(ErrOtherNode), "the address is another node's now: if the one that was meant is gone for good, `sluice cluster remove` it"},
 	{"secret", is(errOtherSecret), "give both the same secrets.cluster; if one has peer.tls_cert and the other none, see peer.tls_ca and peer.tls_accept_secret"},
 	{"authority", is(errOtherAuthority), "peer.tls_ca has to hold the authority of every node's certificate, on every node, also while one replaces another"},
 	{"expired", is(errCertificateEnded), "make that node a new certificate (`sluice cert new node`), or set its clock or this one's right"},
@@ -38,6 +38,21 @@ var refusalKinds = []struct {
 		return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) || isNetTimeout(err)
 	}, "the other end did not finish its handshake: a scanner, a health check, a stalled node or a lossy network"},
 	{"broken", func(error) bool { return true }, "the connection ended in the middle of the handshake: a health check, a node that went down, or a network that cuts it"},
+}
+
+// TrustHint returns what an operator should do if err means that two nodes do not trust each other. Otherwise it returns "".
+func TrustHint(err error) string {
+	for _, kind := range refusalKinds {
+		if !kind.is(err) {
+			continue
+		}
+		switch kind.reason {
+		case "cluster", "secret", "authority", "expired", "certificate", "refused":
+			return kind.hint
+		}
+		break
+	}
+	return ""
 }
 
 func is(target error) func(error) bool {

@@ -89,7 +89,7 @@ func (p *peerTLS) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage, wantNod
 		return fmt.Errorf("%w: it is of %q, this one of %q", ErrOtherCluster, id.Cluster, p.self.Cluster)
 	}
 	if wantNode != "" && id.NodeID != wantNode {
-		return fmt.Errorf("%w: %s instead of %s", errOtherNode, id.NodeID, wantNode)
+		return fmt.Errorf("%w: %s instead of %s", ErrOtherNode, id.NodeID, wantNode)
 	}
 	return nil
 }

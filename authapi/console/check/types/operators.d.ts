@@ -34,6 +34,7 @@ interface Cluster {
   nodes: ClusterNode[];
   voters: number;
   voters_answering: number;
+  voters_working: number;
   may_fail: number;
   problems: string[];
   advice: string[];

@@ -69,7 +69,7 @@ export const overview = component((/** @type {Place} */ { query }) => {
       ['Cluster', state, detail, tone],
       ['Nodes', c && `${c.nodes.filter((n) => n.alive).length} of ${c.nodes.length}`, 'answer'],
       ['Leader', leader, `term ${c?.term ?? '–'}`],
-      ['May fail', c && count(c.may_fail, 'voter'), c && !hasMajority(c) ? 'writes have stopped' : 'and writes go on'],
+      ['May fail', c && count(c.may_fail, 'voter'), c && c.voters_working <= c.voters / 2 ? 'writes have stopped' : 'and writes go on'],
       ['Units beyond limits', data && number(data.units_beyond_limits), 'since the nodes started', data?.units_beyond_limits ? 'bad' : undefined],
     ])),
     !data && failure(error),
