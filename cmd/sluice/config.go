@@ -17,6 +17,9 @@ func (c *configCheckCommand) Run(env environment) error {
 	if err != nil {
 		return err
 	}
+	if err := cfg.CheckPlans(); err != nil {
+		return err
+	}
 	if err := cfg.CheckCosts(); err != nil {
 		return err
 	}

@@ -83,22 +83,22 @@ func (a *Server) checkSettings(r *http.Request, in SettingsCheck) (any, error) {
 		}
 		return a.settings.Plan(config.SettingsName(s.Version), s.Text)
 	}
-	source, err := settings.SourceName(in.Source)
+	source, text, err := a.document(in.Source, *in.Text)
 	if err != nil {
 		return nil, err
 	}
-	return a.settings.Plan(source, unmarked(*in.Text))
+	return a.settings.Plan(source, text)
 }
 
 func (a *Server) putSettings(r *http.Request, in SettingsPut) (any, error) {
 	if in.Text == nil || in.ExpectedVersion == nil {
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "text and expected_version are required")
 	}
-	source, err := settings.SourceName(in.Source)
+	source, text, err := a.document(in.Source, *in.Text)
 	if err != nil {
 		return nil, err
 	}
-	return a.editor.Propose(r.Context(), operatorOf(r), source, unmarked(*in.Text), *in.ExpectedVersion, nil)
+	return a.editor.Propose(r.Context(), operatorOf(r), source, text, *in.ExpectedVersion, nil)
 }
 
 func (a *Server) rollBackSettings(r *http.Request, in SettingsRollback) (any, error) {
@@ -113,5 +113,12 @@ func (a *Server) rollBackSettings(r *http.Request, in SettingsRollback) (any, er
 	return a.editor.Propose(r.Context(), operatorOf(r), config.SettingsName(s.Version), s.Text, *in.ExpectedVersion, &s.Version)
 }
 
-// unmarked leaves out a byte-order mark: every node that applies the text has to read it, also one of an earlier version.
-func unmarked(text string) string { return strings.TrimPrefix(text, textfile.Mark) }
+// document returns the name and the text of a document that an operator has sent. It removes a byte-order mark, because nodes
+// of earlier releases have to read the text too.
+func (a *Server) document(name, sent string) (source, text string, err error) {
+	if source, err = settings.SourceName(name); err != nil {
+		return "", "", err
+	}
+	text = strings.TrimPrefix(sent, textfile.Mark)
+	return source, text, a.settings.RefuseEmpty(source, text)
+}

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"sluice/authapi"
@@ -16,6 +17,24 @@ func (c Config) CheckCosts() error {
 		return &ConfigError{Mistakes: v.mistakes}
 	}
 	return nil
+}
+
+// CheckPlans returns a *ConfigError if a plan has no limit. It is not part of Validate: earlier releases started with such a plan
+// and gave it a limit of 0, and all nodes must agree on a limit.
+func (c Config) CheckPlans() error {
+	v := validator{c: &c}
+	if v.planLimits(); len(v.mistakes) > 0 {
+		return &ConfigError{Mistakes: v.mistakes}
+	}
+	return nil
+}
+
+func (v *validator) planLimits() {
+	for _, name := range slices.Sorted(maps.Keys(v.c.Plans)) {
+		if key := "plans." + name + ".limit"; v.c.Plans[name].Limit == 0 && v.c.origins.Omitted(key) {
+			v.fail(key, "is missing: write how many requests the plan allows in a window, or 0 to refuse all its requests")
+		}
+	}
 }
 
 func (v *validator) costs() {

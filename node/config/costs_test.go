@@ -70,3 +70,47 @@ window = "1s"
 		}
 	}
 }
+
+// A plan without a limit is refused wherever it is new. What an earlier release accepted still loads, with the same limit.
+func TestPlanWithoutLimit(t *testing.T) {
+	t.Parallel()
+	const missing = "plans.pro.limit: is missing"
+	for _, test := range []struct {
+		file, variable string
+		wrong          bool
+	}{
+		{file: "[plans.pro]\n", wrong: true},
+		{file: "[plans.pro]\nwindow = \"1m\"\n", wrong: true},
+		{file: "[plans]\npro = {}\n", wrong: true},
+		{file: "[plans.pro]\nlimit = 0\n"},
+		{file: "[plans]\npro = { limit = 0 }\n"},
+		{variable: `SLUICE_PLANS={pro={window="1m"}}`, wrong: true},
+		{variable: "SLUICE_PLANS__PRO__WINDOW=1m", wrong: true},
+		{file: "[plans.pro]\nlimit = 5\n", variable: "SLUICE_PLANS={pro={}}", wrong: true},
+		{variable: "SLUICE_PLANS={pro={limit=0}}"},
+		{variable: "SLUICE_PLANS__PRO={limit=0}"},
+		{file: "[plans.pro]\n", variable: "SLUICE_PLANS__PRO__LIMIT=0"},
+	} {
+		cfg, err := Load(write(t, minimal+test.file), append(secretVariables(), test.variable))
+		if err != nil || cfg.Plans["pro"].Limit != 0 {
+			t.Fatalf("%+v: got %+v, %v; want it to load with a limit of 0", test, cfg.Plans, err)
+		}
+		errs := []error{cfg.CheckPlans()}
+		if _, err := cfg.WithSettings("s.toml", "[limits.user]\nlimit = 1\n"); err != nil {
+			t.Errorf("%+v: other settings are refused: %v", test, err)
+		}
+		if test.variable == "" {
+			base := liveBase(t, "[plans.pro]\nlimit = 600\n")
+			_, err := base.WithSettings("s.toml", test.file)
+			errs = append(errs, err)
+			if kept, err := base.WithKept(1, test.file); err != nil || kept.Config.Plans["pro"].Limit != 0 {
+				t.Errorf("%+v: as a stored version: got %+v, %v; want a limit of 0", test, kept.Config.Plans, err)
+			}
+		}
+		for _, err := range errs {
+			if (err != nil) != test.wrong || err != nil && !strings.Contains(err.Error(), missing) {
+				t.Errorf("%+v: got %v", test, err)
+			}
+		}
+	}
+}

@@ -123,6 +123,9 @@ func (c Config) readSettings(source, text string, kept bool) (next Config, secti
 	}
 	v := validator{c: &next, kept: kept}
 	v.limits()
+	if !kept && slices.Contains(sections, "plans") {
+		v.planLimits()
+	}
 	v.redirects()
 	v.scopes()
 	v.issuers(c.Auth.Issuers)

@@ -143,7 +143,6 @@ func (v *validator) policies() {
 
 func (v *validator) policy(i int) {
 	p, key := v.c.Limits.Policies[i], fmt.Sprintf("limits.policies[%d]", i)
-	named := func(name string) bool { return v.c.origins == nil || v.c.origins.Named(key+"."+name) }
 	switch {
 	case p.Name == "":
 		v.fail(key+".name", "is missing")
@@ -158,7 +157,7 @@ func (v *validator) policy(i int) {
 			break
 		}
 	}
-	if p.Limit == 0 && !named("limit") {
+	if p.Limit == 0 && v.c.origins.Omitted(key+".limit") {
 		v.fail(key+".limit", "is missing")
 	}
 	if len(p.By) == 0 {

@@ -137,6 +137,9 @@ func (r *runningSettings) isOf(kept []state.Settings) bool {
 
 func (lv *Live) logSettings(s *runningSettings) {
 	log := lv.log.With("component", "settings")
+	if err := s.live.Config.CheckPlans(); err != nil {
+		log.Warn("a plan has no limit and refuses all its requests", "error", err)
+	}
 	switch {
 	case s.problem != nil:
 		log.Error("the newest settings do not go with this node's configuration", "newest", s.newest.Version, "running", s.version, "error", s.problem)

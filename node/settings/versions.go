@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -122,8 +123,69 @@ func (lv *Live) Plan(source, text string) (SettingsPlan, error) {
 		Changes: running.live.Config.LiveChanges(&next.Config),
 		Notes:   append(base.LiveNotes(fresh), running.live.Config.BucketNotes(&next.Config)...),
 	}
-	plan.Notes = append(plan.Notes, running.live.Config.DoorNotes(&next.Config)...)
-	return plan, nil
+	// A note is left out only if it is about the node's own configuration and holds already.
+	own, current := base.Notes(), running.live.Config.Notes()
+	plan.Notes = append(plan.Notes, slices.DeleteFunc(next.Config.Notes(), func(note string) bool {
+		return slices.Contains(own, note) && slices.Contains(current, note)
+	})...)
+	lost, err := lv.lostPlanNotes(running.live.Config.Plans, next.Config.Plans)
+	plan.Notes = append(plan.Notes, lost...)
+	return plan, err
+}
+
+// RefuseEmpty returns an error if a valid document sets nothing. Such a file is usually left by a command that failed, and
+// applying it would remove all live settings.
+func (lv *Live) RefuseEmpty(source, text string) error {
+	if next, err := lv.settingsBase().WithSettings(source, text); err == nil && len(next.Sections) == 0 {
+		return web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input",
+			source+" has no settings; to remove all live settings and use each node's own configuration, run `sluice policy rollback 0`")
+	}
+	return nil
+}
+
+const (
+	// countTimeout bounds the count of organizations, so that settings can be applied in a cluster of any size.
+	countTimeout = time.Second
+	countPage    = 1000
+)
+
+// lostPlanNotes says how many organizations have a plan that is in before and not in after.
+func (lv *Live) lostPlanNotes(before, after map[string]config.RuleConfig) (notes []string, err error) {
+	counts := map[string]int{}
+	for name := range before {
+		if _, stays := after[name]; !stays {
+			counts[name] = 0
+		}
+	}
+	partial := ""
+	for last, began := "", time.Now(); len(counts) > 0; {
+		page, err := lv.fsm.View().Organizations(last, countPage)
+		if err != nil {
+			return nil, fmt.Errorf("count organizations: %w", err)
+		}
+		for _, org := range page {
+			if _, removed := counts[org.Plan]; removed && org.DeletedAt == 0 {
+				counts[org.Plan]++
+			}
+			last = org.ID
+		}
+		if len(page) < countPage {
+			break
+		}
+		if time.Since(began) > countTimeout {
+			partial = "at least "
+			break
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(counts)) {
+		switch n := counts[name]; {
+		case n == 1:
+			notes = append(notes, fmt.Sprintf("plans.%s is removed: %s1 organization loses its plan and gets the default limits", name, partial))
+		case n > 1 || partial != "":
+			notes = append(notes, fmt.Sprintf("plans.%s is removed: %s%d organizations lose their plan and get the default limits", name, partial, n))
+		}
+	}
+	return notes, nil
 }
 
 // settingsProblem tells every mistake with its place.

@@ -53,6 +53,7 @@ func (s *Setter) setTable(v reflect.Value, key string, table map[string]any) {
 			s.Fail(Join(key, name), "unknown key%s", cmp.Or(belongs(s.root.Type(), key, name), Suggest(name, FieldNames(v.Type()))))
 			continue
 		}
+		s.origins.given[Join(key, name)] = true
 		s.set(field, Join(key, name), table[name])
 	}
 }

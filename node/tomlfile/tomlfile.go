@@ -64,17 +64,20 @@ func (p Place) String() string {
 type Origins struct {
 	file   string
 	places map[string]Place
+	given  map[string]bool // the keys inside tables, which have no place if one variable sets the whole table
 }
 
 // NewOrigins returns empty origins. Mistakes of keys that nothing sets are attributed to file.
-func NewOrigins(file string) *Origins { return &Origins{file: file, places: make(map[string]Place)} }
+func NewOrigins(file string) *Origins {
+	return &Origins{file: file, places: make(map[string]Place), given: make(map[string]bool)}
+}
 
 // Clone returns a copy that can be changed. The copy of nil is empty.
 func (o *Origins) Clone() *Origins {
 	if o == nil {
 		return NewOrigins("")
 	}
-	return &Origins{file: o.file, places: maps.Clone(o.places)}
+	return &Origins{file: o.file, places: maps.Clone(o.places), given: maps.Clone(o.given)}
 }
 
 // Add notes the places of a document's keys. source names the document.
@@ -132,6 +135,10 @@ func (o *Origins) Named(key string) bool {
 	return ok
 }
 
+// Omitted reports whether the loaded settings have no value for key. Unlike Named, it also looks into a variable's table. With nil
+// origins, nothing counts as omitted.
+func (o *Origins) Omitted(key string) bool { return o != nil && !o.Named(key) && !o.given[key] }
+
 // Exactly returns the place where key, or something inside it, was set. Unlike At, it ignores enclosing tables.
 func (o *Origins) Exactly(key string) (Place, bool) {
 	if o == nil {
@@ -155,11 +162,12 @@ func (o *Origins) Exactly(key string) (Place, bool) {
 
 // Forget drops the places of key and of everything in it.
 func (o *Origins) Forget(key string) {
-	for known := range o.places {
-		if rest, ok := strings.CutPrefix(known, key); ok && (rest == "" || rest[0] == '.' || rest[0] == '[') {
-			delete(o.places, known)
-		}
+	within := func(known string) bool {
+		rest, ok := strings.CutPrefix(known, key)
+		return ok && (rest == "" || rest[0] == '.' || rest[0] == '[')
 	}
+	maps.DeleteFunc(o.places, func(known string, _ Place) bool { return within(known) })
+	maps.DeleteFunc(o.given, func(known string, _ bool) bool { return within(known) })
 }
 
 // Join returns the dotted key of an entry in the table prefix, which is "" for the top level.
