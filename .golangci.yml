@@ -330,6 +330,7 @@ linters:
           list-mode: strict
           files: ["**/node/config/*.go", "!$test"]
           allow: [$gostd, sluice/authapi$, sluice/authapi/credential$, sluice/authapi/grpcapi$, sluice/authapi/issuer$,
+            sluice/authapi/policy$,
             sluice/authapi/textfile$, sluice/authapi/usage$, sluice/authapi/web$, sluice/limiter$, sluice/limiter/calendar$,
             sluice/node/backup$, sluice/node/issuers$, sluice/node/logging$, sluice/node/netname$, sluice/node/privilege$,
             sluice/node/routes$, sluice/node/secret$, sluice/node/tomlfile$, sluice/raftfsm/state$, filippo.io/age,

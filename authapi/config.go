@@ -73,7 +73,7 @@ type Config struct {
 	// APIHosts are the only hosts that the API is served on, in lower case; empty for all. Health checks and forward-auth
 	// checks are served on every host.
 	APIHosts []string
-	// ScopeResources are the resources that scopes may name.
+	// ScopeResources are the resources that scopes may name, besides Sluice's own.
 	ScopeResources []string
 
 	// TLS is the TLS configuration of Serve; nil for plain HTTP. Its NextProtos must be empty or name only HTTP/1.1.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sluice/authapi/credential"
+	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
 
@@ -32,7 +33,7 @@ const (
 
 // DefaultScopeResources returns the resources that scopes may name unless the configuration says otherwise.
 func DefaultScopeResources() []string {
-	return []string{"triggers", "events", "organizations", "api-keys", "audit-logs", "limits", "tokens"}
+	return policy.DefaultResources()
 }
 
 // withDefaults fills what is zero and checks the rest. RefreshReuseGrace and SigningRotation stay as they are: zero

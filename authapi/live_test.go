@@ -181,6 +181,9 @@ func TestSetLive_ScopesAndRedirects(t *testing.T) {
 	x.setLive(func(c *authapi.LiveConfig) { c.ScopeResources = []string{"invoices"} })
 	x.want(key("invoices:read"), 201, "")
 	x.want(key("events:read"), 422, "invalid_input")
+	for _, own := range []string{"organizations:read", "api-keys:manage", "audit-logs:read", "limits:check", "tokens:introspect"} {
+		x.want(key(own), 201, "")
+	}
 }
 
 // Connections to an upstream that a route still leads to are kept, and those to others closed.

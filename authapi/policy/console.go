@@ -1,10 +1,6 @@
 package policy
 
-import (
-	"slices"
-
-	"sluice/limiter"
-)
+import "sluice/limiter"
 
 // policyConsole counts the console's reads by user. The dot keeps it apart from the names of configured policies.
 const policyConsole = "console.reads"
@@ -17,6 +13,3 @@ func (d *Decision) GatherConsole(userID string) {
 	p := d.live.policies.console
 	d.add(p, d.limits.Bucket(p.Space, p.Rule, []byte(userID)), 1)
 }
-
-// ScopeResources returns the resources that scopes may name.
-func (lv *Set) ScopeResources() []string { return slices.Clone(lv.scopes) }

@@ -59,7 +59,7 @@ type Set struct {
 	matcher   *route.Matcher
 	decisions *decisions
 	shadows   *shadowSet
-	scopes    []string
+	resources resources
 	// plans are the plans' rules by name.
 	plans map[string]limiter.Rule
 	// issuers: the tokens of other issuers are accepted.
@@ -77,7 +77,7 @@ func Compile(limits LimitConfig, routes []route.Route, scopes []string, last *Se
 	if err != nil {
 		return nil, err
 	}
-	lv := &Set{policies: p, matcher: m, scopes: slices.Clone(scopes), plans: limits.Plans}
+	lv := &Set{policies: p, matcher: m, resources: newResources(scopes, routes), plans: limits.Plans}
 	var counted *decisions
 	var shadowed *shadowSet
 	if last != nil {

@@ -23,8 +23,12 @@ func (lv *Set) CheckScopes(scopes []string) (clean []string, wrong string) {
 			if len(scope) > maxScopeLen {
 				return nil, "has a scope that is too long"
 			}
-			return nil, fmt.Sprintf("%q is not a scope: it must be <resource>:<action>, <resource>:* or *, with a resource of %s",
-				scope, strings.Join(lv.scopes, ", "))
+			offered := strings.Join(lv.resources.offered, ", ")
+			if resource, action, _ := strings.Cut(scope, ":"); validAction(action) && validResource(resource) {
+				return nil, fmt.Sprintf("%q is not a scope: add %s to scopes.resources in the cluster's settings, or use one of the resources %s",
+					scope, resource, offered)
+			}
+			return nil, fmt.Sprintf("%q is not a scope: it must be <resource>:<action>, <resource>:* or *, with a resource of %s", scope, offered)
 		}
 		if !slices.Contains(clean, scope) {
 			clean = append(clean, scope)
@@ -39,9 +43,20 @@ func (lv *Set) ValidScope(scope string) bool {
 		return true
 	}
 	resource, action, ok := strings.Cut(scope, ":")
-	if !ok || len(scope) > maxScopeLen || !slices.Contains(lv.scopes, resource) {
-		return false
-	}
+	return ok && len(scope) <= maxScopeLen && slices.Contains(lv.resources.all, resource) && validAction(action)
+}
+
+func resourceOf(scope string) string {
+	resource, _, _ := strings.Cut(scope, ":")
+	return resource
+}
+
+// validResource reports whether the configuration could list this name.
+func validResource(name string) bool {
+	return name != "*" && validAction(name) && !strings.Contains(name, "_")
+}
+
+func validAction(action string) bool {
 	if action == "*" {
 		return true
 	}
@@ -119,10 +134,11 @@ func RoleAllows(role, scope string) bool {
 // ScopesOfRole returns the scopes that RoleAllows grants to a role.
 func (lv *Set) ScopesOfRole(role string) []string {
 	var scopes []string
-	for _, resource := range lv.scopes {
+	for _, resource := range lv.resources.all {
 		switch every := resource + ":*"; {
 		case RoleAllows(role, "*"):
 			return []string{"*"}
+		case lv.ForeignScope(every):
 		case RoleAllows(role, every):
 			scopes = append(scopes, every)
 		case RoleAllows(role, resource+":read"):
@@ -135,11 +151,13 @@ func (lv *Set) ScopesOfRole(role string) []string {
 // SetIssuers says whether other issuers are configured. Call it only before the Set is in use.
 func (lv *Set) SetIssuers(configured bool) { lv.issuers = configured }
 
-// ForeignScope reports whether only another issuer can grant a scope. It allocates nothing.
+// ForeignScope reports whether only another issuer can grant a scope that a route or a check asks for. It allocates nothing.
+// Sluice's own resources count only if they are listed: a rule may mean an issuer's "tokens:read", and anybody who registers would
+// otherwise meet it.
 func (lv *Set) ForeignScope(scope string) bool {
 	if !lv.issuers || scope == "*" {
 		return false
 	}
 	resource, _, ok := strings.Cut(scope, ":")
-	return !ok || !slices.Contains(lv.scopes, resource)
+	return !ok || !slices.Contains(lv.resources.listed, resource)
 }

@@ -73,7 +73,7 @@ func (c consoleCalls) signedIn(s door.Session, role privilege.Role) consoleStart
 	a, in := c.server, c.server.settings.InForce()
 	return consoleStart{signedOut.Door, true, &consoleOperator{
 		Name: s.Name, Role: role.String(), ExpiresAt: time.Unix(s.Expires, 0).UTC(), Cluster: a.cfg.Cluster, Node: a.cfg.Name,
-		ScopeResources: in.Scopes.Resources, Plans: append([]string{}, slices.Sorted(maps.Keys(in.Plans))...), PublicURL: a.publicURL,
+		ScopeResources: in.OfferedResources(), Plans: append([]string{}, slices.Sorted(maps.Keys(in.Plans))...), PublicURL: a.publicURL,
 	}}
 }
 

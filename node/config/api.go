@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/node/netname"
 	"sluice/node/routes"
@@ -26,10 +27,19 @@ func (c *Config) APILive() (authapi.LiveConfig, error) {
 	if err != nil {
 		return authapi.LiveConfig{}, err
 	}
+	resources := slices.Clone(c.Scopes.Resources)
+	if len(resources) == 0 { // package authapi would use its default
+		resources = policy.WithBuiltInResources(nil)
+	}
 	return authapi.LiveConfig{
-		Limit: limit, Routes: list, ScopeResources: slices.Clone(c.Scopes.Resources), RedirectURIs: slices.Clone(c.OAuth.RedirectURIs),
+		Limit: limit, Routes: list, ScopeResources: resources, RedirectURIs: slices.Clone(c.OAuth.RedirectURIs),
 		Issuers: issuers,
 	}, nil
+}
+
+// OfferedResources returns the resources to suggest for a new key, the application's first.
+func (c *Config) OfferedResources() []string {
+	return policy.OfferedResources(c.Scopes.Resources, routes.API(c.Routes))
 }
 
 // apiLimits maps the policies.

@@ -393,7 +393,7 @@ type NamedProviderConfig struct {
 	TrustEmail bool `toml:"trust_email"` // its addresses count as verified, whatever it says
 }
 
-// ScopesConfig is the catalogue of resources that scopes may name.
+// ScopesConfig lists the application's resources. Scopes may name these and Sluice's own.
 type ScopesConfig struct {
 	Resources []string `toml:"resources"`
 }

@@ -112,7 +112,7 @@ func Default() Config {
 		},
 		Plans: map[string]RuleConfig{},
 		Scopes: ScopesConfig{
-			Resources: []string{"triggers", "events", "organizations", "api-keys", "audit-logs", "limits", "tokens"},
+			Resources: authapi.DefaultScopeResources(),
 		},
 		Routes: []routes.Entry{},
 	}

@@ -273,3 +273,20 @@ func TestRaiseSignIn_LargeLimits(t *testing.T) {
 		}
 	}
 }
+
+func TestScopes_RulesMayNameOwnResources(t *testing.T) {
+	t.Parallel()
+	const route = "[[routes]]\npath = \"/a\"\nrules = [{ methods = [\"GET\"], scopes = [\"tokens:introspect\"] }]\n"
+	for _, list := range []string{`["orders"]`, "[]"} {
+		text := "[scopes]\nresources = " + list + "\n" + route
+		applied, err := Default().WithSettings("s.toml", text)
+		if err != nil {
+			t.Fatalf("%s: %v", list, err)
+		}
+		for _, cfg := range []Config{applied.Config, liveBase(t, text)} {
+			if live, err := cfg.APILive(); err != nil || len(live.ScopeResources) == 0 || strings.Contains(fmt.Sprint(live.ScopeResources, cfg.OfferedResources()), "triggers") {
+				t.Errorf("%s: got %q, %v; want resources without the demo's", list, live.ScopeResources, err)
+			}
+		}
+	}
+}

@@ -15,6 +15,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/credential"
+	"sluice/authapi/policy"
 	"sluice/node/logging"
 	"sluice/node/netname"
 	"sluice/node/routes"
@@ -477,9 +478,6 @@ func (v *validator) auth() {
 
 func (v *validator) scopes() {
 	resources := v.c.Scopes.Resources
-	if len(resources) == 0 {
-		v.fail("scopes.resources", "is empty: no key could be made")
-	}
 	for i, resource := range resources {
 		key := fmt.Sprintf("scopes.resources[%d]", i)
 		if !resourceName.MatchString(resource) {
@@ -494,7 +492,7 @@ func (v *validator) routes() {
 	c := v.c
 	checker := routes.Checker{
 		Routes: c.Routes, Origins: c.origins, Kept: v.kept, APIHosts: c.APIHosts, CookieSessions: c.Auth.CookieSessions,
-		HasIssuers: len(c.Auth.Issuers) > 0, Resources: c.Scopes.Resources, Plans: slices.Sorted(maps.Keys(c.Plans)),
+		HasIssuers: len(c.Auth.Issuers) > 0, Resources: policy.WithBuiltInResources(c.Scopes.Resources), Plans: slices.Sorted(maps.Keys(c.Plans)),
 		Fail: v.fail, Also: v.also, OneOf: v.oneOf, Between: v.between, Count: v.count, Words: v.words,
 	}
 	checker.Check()

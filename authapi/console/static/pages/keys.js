@@ -162,7 +162,7 @@ const create = (org) => change({
   title: 'New key', action: 'Create key',
   body: [
     isOperator() && field({ label: 'Organization id', name: 'organization_id', value: org, required: true, hint: 'The page “Organizations” lists them.' }),
-    form({ scopes: `${session.get()?.scope_resources?.[0]}:read`, window: '60' }, field({ label: 'Environment', name: 'environment', options: { live: 'live', test: 'test' } })),
+    form({ scopes: firstScope(), window: '60' }, field({ label: 'Environment', name: 'environment', options: { live: 'live', test: 'test' } })),
   ],
   call(v) {
     const body = { ...bodyOf(v), organization_id: v.organization_id ?? org, environment: /** @type {Key['environment']} */ (v.environment) };
@@ -241,3 +241,9 @@ const revoke = ({ id, name, owner }) => change({
     return 'The key was revoked.';
   },
 });
+
+/** Suggests a scope of the application. Sluice's own resources come last, and begin with "organizations". */
+function firstScope() {
+  const first = session.get()?.scope_resources?.[0];
+  return first && first !== 'organizations' ? `${first}:read` : '';
+}

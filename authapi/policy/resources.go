@@ -1,0 +1,55 @@
+package policy
+
+import (
+	"slices"
+
+	"sluice/authapi/route"
+)
+
+var (
+	// builtInResources are those of Sluice's own API. They exist whatever the configuration lists.
+	builtInResources = []string{"organizations", "api-keys", "audit-logs", "limits", "tokens"}
+	// demoResources are those of the development cluster's routes.
+	demoResources = []string{"triggers", "events"}
+)
+
+// DefaultResources returns the resources of a configuration that lists none.
+func DefaultResources() []string { return slices.Concat(demoResources, builtInResources) }
+
+// WithBuiltInResources returns the application's resources in listed, followed by Sluice's own.
+func WithBuiltInResources(listed []string) []string {
+	application := slices.DeleteFunc(slices.Clone(listed), func(r string) bool { return slices.Contains(builtInResources, r) })
+	return append(application, builtInResources...)
+}
+
+// OfferedResources returns the resources to suggest to people. The default list has the demo's resources, because
+// configurations rely on that. They are suggested only if a route names them.
+func OfferedResources(listed []string, routes []route.Route) []string {
+	all := WithBuiltInResources(listed)
+	if !slices.Equal(listed, DefaultResources()) {
+		return all
+	}
+	named := map[string]bool{}
+	for _, r := range routes {
+		for _, rule := range r.Rules {
+			for _, scope := range rule.Scopes {
+				named[resourceOf(scope)] = true
+			}
+		}
+	}
+	return slices.DeleteFunc(all, func(r string) bool { return slices.Contains(demoResources, r) && !named[r] })
+}
+
+// resources is what scopes may name.
+type resources struct {
+	listed  []string // by the configuration
+	all     []string // listed, and Sluice's own
+	offered []string
+}
+
+func newResources(listed []string, routes []route.Route) resources {
+	return resources{listed: slices.Clone(listed), all: WithBuiltInResources(listed), offered: OfferedResources(listed, routes)}
+}
+
+// ScopeResources returns the resources to suggest for a new key, the application's first.
+func (lv *Set) ScopeResources() []string { return slices.Clone(lv.resources.offered) }

@@ -1,0 +1,54 @@
+package policy
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"sluice/authapi/route"
+	"sluice/raftfsm/state"
+)
+
+func TestResources_OwnOnesAlwaysExist(t *testing.T) {
+	t.Parallel()
+	lv := &Set{resources: newResources([]string{"orders"}, nil)}
+	if _, wrong := lv.CheckScopes([]string{"orders:read", "tokens:introspect", "limits:check", "api-keys:manage", "audit-logs:*", "organizations:read"}); wrong != "" {
+		t.Errorf("own scopes are refused: %s", wrong)
+	}
+	for scope, want := range map[string]string{
+		"invoices:read": "add invoices to scopes.resources",
+		"triggers:*":    "add triggers to scopes.resources",
+		"orders:Read":   "it must be <resource>:<action>",
+		"Orders:read":   "it must be <resource>:<action>",
+		"*:read":        "it must be <resource>:<action>",
+		"orders":        "it must be <resource>:<action>",
+	} {
+		if _, wrong := lv.CheckScopes([]string{scope}); !strings.Contains(wrong, want) {
+			t.Errorf("%s: got %q, want %q", scope, wrong, want)
+		}
+	}
+	// A rule that names an issuer's "tokens:read" stays closed to Sluice's own credentials.
+	lv.SetIssuers(true)
+	if scopes := lv.ScopesOfRole(state.RoleViewer); !lv.ForeignScope("tokens:read") || !slices.Equal(scopes, []string{"orders:read"}) {
+		t.Errorf("beside an issuer: tokens:read is foreign: %t, a viewer has %q", lv.ForeignScope("tokens:read"), scopes)
+	}
+}
+
+func TestResources_TheDemoIsOfferedOnlyIfUsed(t *testing.T) {
+	t.Parallel()
+	events := []route.Route{{Rules: []route.RouteRule{{Scopes: []string{"events:write"}}}}}
+	for _, test := range []struct {
+		listed []string
+		routes []route.Route
+		want   []string // before Sluice's own
+	}{
+		{DefaultResources(), nil, nil},
+		{DefaultResources(), events, []string{"events"}},
+		{[]string{"tokens", "triggers"}, nil, []string{"triggers"}},
+	} {
+		lv := &Set{resources: newResources(test.listed, test.routes)}
+		if got := lv.ScopeResources(); !slices.Equal(got, slices.Concat(test.want, builtInResources)) || !lv.ValidScope("triggers:read") {
+			t.Errorf("%q: offers %q, want %q first; triggers:read is valid: %t", test.listed, got, test.want, lv.ValidScope("triggers:read"))
+		}
+	}
+}
