@@ -437,7 +437,7 @@ linters:
           list-mode: strict
           files: ["**/node/settings/*.go", "!$test"]
           allow: [$gostd, sluice/authapi$, sluice/authapi/web$, sluice/limiter$, sluice/limiter/calendar$,
-            sluice/node/config$, sluice/node/consensus$,
+            sluice/node/config$, sluice/node/consensus$, sluice/node/gate$,
             sluice/node/logging$, sluice/node/membership$, sluice/node/peer$, sluice/raftfsm$, sluice/raftfsm/state$]
         room-node-tomlfile:
           list-mode: strict

@@ -83,6 +83,9 @@ func TestAdvice_LostDisk_Long(t *testing.T) {
 	asked, lost := c.Members[followers[0]], c.Members[followers[1]]
 	spend(t, c, "203.0.113.4", 3, 0, 1, 2)
 	c.Stop(followers[1])
+	if s, err := clusterStatus(asked); err != nil || !strings.Contains(strings.Join(s.Advice, "\n"), "start it again") {
+		t.Errorf("right after the stop: got %q, %v; want the advice to start it again", s.Advice, err)
+	}
 	advised(t, asked, 0, "start it again", "its removal gives back", "limits.anonymous")
 
 	if err := os.RemoveAll(lost.Dir); err != nil {

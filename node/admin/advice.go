@@ -13,7 +13,7 @@ import (
 // observed is what the answering node has learned about a member.
 type observed struct {
 	membership.Report
-	gossiped bool // this node's gossip sees the member
+	heard bool // the member does not answer, but its gossip still arrives
 }
 
 // survey is a status with the observations behind it, by node id.
@@ -93,12 +93,6 @@ func (v survey) reachedByOthers(n *NodeStatus) bool {
 	return slices.ContainsFunc(v.Nodes, func(o NodeStatus) bool { return v.seen[o.ID].Links.Reached[n.ID] })
 }
 
-// heard reports whether the answering node receives a node's gossip. Gossip sees a dead node for some seconds longer than the
-// limiter hears it, so both must agree.
-func (v survey) heard(n *NodeStatus) bool {
-	return v.seen[n.ID].gossiped && !slices.ContainsFunc(v.Nodes, func(o NodeStatus) bool { return o.ID == v.AnsweredBy && o.mentions("gossip", n.ID) })
-}
-
 // lostLeader reports whether n is not in touch with leader for a reason that only the network explains. This also finds the
 // cut links of non-voters and of earlier releases, which report none.
 func (v survey) lostLeader(n, leader *NodeStatus) bool {
@@ -119,7 +113,7 @@ func (v survey) advise() {
 	}
 	majority, running := v.Voters/2+1, v.VotersAnswering
 	for _, n := range v.Nodes {
-		if n.Role != "nonvoter" && !n.Alive && (v.reachedByOthers(&n) || v.heard(&n)) {
+		if n.Role != "nonvoter" && !n.Alive && (v.reachedByOthers(&n) || v.seen[n.ID].heard) {
 			running++
 		}
 	}
@@ -179,8 +173,8 @@ func (v survey) adviseSilent(n *NodeStatus, majority bool) {
 		if majority {
 			v.add("%s: a node with a new data directory has its address, %s; first run `sluice cluster remove %s`, then start that node again", n.title(), n.PeerAddress, n.ID)
 		}
-	case v.heard(n):
-		v.add("%s: gossip still hears it, so it probably runs; let all nodes reach its peer address, %s, by TCP", n.title(), n.PeerAddress)
+	case v.seen[n.ID].heard:
+		v.add("%s: gossip still hears it, so it runs; let all nodes reach its peer address, %s, by TCP", n.title(), n.PeerAddress)
 	case majority:
 		v.add("%s: start it again; if it or its data is gone for good, first run `sluice cluster remove %s`, then let a new node join%s", n.title(), n.ID, v.returned(n))
 	}

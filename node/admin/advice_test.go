@@ -16,7 +16,7 @@ func soundSurvey(voters int) survey {
 	for i := range voters {
 		id := string(rune('a' + i))
 		v.Nodes = append(v.Nodes, NodeStatus{ID: id, Role: "voter", Alive: true, InRoster: true, PeerAddress: id + ":7100", GossipAddress: id + ":7101"})
-		v.observe(id, func(o *observed) { o.Reply.LeaderID, o.gossiped = "a", true })
+		v.observe(id, func(o *observed) { o.Reply.LeaderID = "a" })
 	}
 	return v
 }
@@ -31,10 +31,10 @@ func (v survey) observe(id string, change func(*observed)) {
 
 func (v survey) say(id, problem string) { v.node(id).Problems = append(v.node(id).Problems, problem) }
 
-func (v survey) silence(id string, err error, gossiped bool) {
+func (v survey) silence(id string, err error, heard bool) {
 	v.node(id).Alive = false
 	v.VotersAnswering--
-	v.observe(id, func(o *observed) { *o = observed{gossiped: gossiped}; o.Err = err })
+	v.observe(id, func(o *observed) { *o = observed{heard: heard}; o.Err = err })
 }
 
 func TestClusterStatus_Advice(t *testing.T) {
@@ -71,8 +71,6 @@ func TestClusterStatus_Advice(t *testing.T) {
 		{"five", 5, func(survey) {}, 2, nil},
 		{"one of three is down", 3, func(v survey) { v.silence("c", dead, false) }, 0,
 			[]string{"c: start it again; if it or its data is gone for good, first run `sluice cluster remove c`, then let a new node join"}},
-		{"down, and gossip has not given it up", 3, func(v survey) { v.silence("c", dead, true); v.say("a", "gossip: nothing heard from c for 3s") }, 0,
-			[]string{"c: start it again"}},
 		{"down with a share of the month", 3, func(v survey) {
 			v.silence("c", dead, false)
 			v.node("c").InRoster = false

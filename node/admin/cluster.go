@@ -123,12 +123,13 @@ func (a *Server) clusterStatus(ctx context.Context) (ClusterStatus, error) {
 	for _, l := range limits.Leaves {
 		s.Leaves = append(s.Leaves, LeaveEntry{Node: l.Leaver, Name: names[l.Leaver], Heir: l.Heir, HeirName: names[l.Heir], LeftAt: *unixMillis(l.Mark)})
 	}
+	began := time.Now()
 	reports := a.membership.Survey(ctx, members)
 	hellos, seen := make([]membership.MemberHello, len(members)), map[string]observed{}
 	newest := s.CommitIndex
 	for i, h := range reports {
 		hellos[i] = h.MemberHello
-		seen[members[i].ID] = observed{Report: h, gossiped: a.gossip.IsAlive(members[i].ID)}
+		seen[members[i].ID] = observed{Report: h, heard: h.Err != nil && a.settings.HeardSince(ctx, members[i].ID, began)}
 		if h.Err == nil {
 			newest = max(newest, h.Reply.Applied)
 		}
