@@ -164,6 +164,9 @@ func TestKeyFields_Switch(t *testing.T) {
 	wantFields(t, e.patchKey(p.token, f.key, object{"enabled": false}), object{"disabled_by": "operator"})
 	e.want(e.send("PATCH", pathOf(f.key), p.token, object{"enabled": true}), 403, "forbidden")
 	e.want(e.send("DELETE", pathOf(f.key)+"?keep_children=true", p.token, nil), 403, "forbidden")
+	if _, err := e.srv.SetKeyEnabled(t.Context(), authapi.Operator{}, f.child["id"].(string), true, ""); err == nil {
+		t.Error("an operator was told that a key is enabled, although its maker is not")
+	}
 	e.wantKeys("disabled by an operator", 401, all...)
 	operate(true)
 	e.wantKeys("enabled by an operator", 200, all...)

@@ -49,6 +49,9 @@ func (s *Service) SetKeyEnabled(ctx context.Context, by Operator, name string, e
 	if err != nil {
 		return Key{}, operatorError(err)
 	}
+	if err := organization.CheckEnable(key); enabled && key.RevokedAt == 0 && err != nil {
+		return Key{}, err
+	}
 	detail := noted(note, "changed", "enabled", "enabled", strconv.FormatBool(enabled))
 	err = proposeForKey(ctx, s, note, errNoSuchKey(), state.UpdateKey{KeyID: key.ID, Actor: asOperator, Enabled: &enabled, Audit: []state.AuditEvent{
 		by.event(s.clock(), "api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, detail...),

@@ -88,23 +88,29 @@ func refuseInherited(c *edge.Call, key *state.APIKey) error {
 	return errBeyond(fmt.Sprintf("the calling key has %s, so it cannot make a key without; leave the field out to pass the value on", field))
 }
 
+// CheckEnable returns a 409 if enabling the key would not make it work, because one of its makers is disabled.
+func CheckEnable(key *state.APIKey) error {
+	if key.Makers == nil || key.Makers.DisabledBy == "" {
+		return nil
+	}
+	return conflict(fmt.Sprintf("the key descends from %s, which is disabled; enable that key first", key.Makers.DisabledBy))
+}
+
 // checkEffect refuses an update that the rules would store, but that would not have the effect that it asks for. cmd has its actor.
 func (s *Service) checkEffect(c *edge.Call, key *state.APIKey, cmd *state.UpdateKey) error {
 	enables := cmd.Enabled != nil && *cmd.Enabled
 	if key.Suspended() && !enables && cmd.Owner != nil && *cmd.Owner == "" {
 		return conflict("without an owner the key would be revoked, as its maker is; enable the key first")
 	}
-	if makers := key.Makers; makers != nil {
-		if enables && makers.DisabledBy != "" {
-			return conflict(fmt.Sprintf("the key descends from %s, which is disabled; enable that key first", makers.DisabledBy))
-		}
-		if cmd.Actor.KeyID != "" { // a user may give a key more than its makers have
-			after := *key
-			after.Change(cmd.Scopes, cmd.ExpiresAt, false, nil)
-			makers.Bind(&after)
-			if cmd.ExpiresAt != nil && after.ExpiresAt != *cmd.ExpiresAt || cmd.Scopes != nil && !state.ScopeCovers(after.Scopes, *cmd.Scopes) {
-				return errBeyond("the key would outlive the key that made it, or have scopes that its maker has lost; only a signed-in user can allow that")
-			}
+	if err := CheckEnable(key); enables && err != nil {
+		return err
+	}
+	if makers := key.Makers; makers != nil && cmd.Actor.KeyID != "" { // a user may give a key more than its makers have
+		after := *key
+		after.Change(cmd.Scopes, cmd.ExpiresAt, false, nil)
+		makers.Bind(&after)
+		if cmd.ExpiresAt != nil && after.ExpiresAt != *cmd.ExpiresAt || cmd.Scopes != nil && !state.ScopeCovers(after.Scopes, *cmd.Scopes) {
+			return errBeyond("the key would outlive the key that made it, or have scopes that its maker has lost; only a signed-in user can allow that")
 		}
 	}
 	if !cmd.SetRateLimit || cmd.RateLimit == 0 {

@@ -46,7 +46,7 @@ func TestAccountCommands_CallTheAdminAPI(t *testing.T) {
 		{[]string{"user", "show", ""}, "", "", exitUsage, "", "is not a user"},
 		{[]string{"user", "list"}, "GET /v1/users?limit=100 ", `{"data":[` + user + `],"next_cursor":null}`, exitDone, "usr_1 ada <ada@example.com>, made", ""},
 		{[]string{"org", "list", "--limit", "300"}, "GET /v1/organizations?limit=200 ", `{"data":[{"id":"org_1","name":"Team","personal":true,"created_at":"then"}]}`, exitDone, "org_1 made then, plan -, personal: Team\n", ""},
-		{[]string{"key", "list", "--organization", "org_1"}, "GET /v1/keys?limit=100&organization_id=org_1 ", `{"data":[` + key + `]}`, exitDone, "key_1  sk_live_ab  org_1         -      enabled  -          ci\n", ""},
+		{[]string{"key", "list", "--organization", "org_1"}, "GET /v1/keys?limit=100&organization_id=org_1 ", `{"data":[` + key + `]}`, exitDone, "key_1  sk_live_ab  org_1         -      enabled  the plan's limit  -          ci\n", ""},
 		{[]string{"key", "show", "key_1"}, "GET /v1/keys/key_1 ", key, exitDone, "scopes        events:read", ""},
 		{[]string{"key", "show", "sk_live_secret"}, "GET /v1/keys/" + hashed + " ", key, exitDone, "key_1", ""},
 		{[]string{"key", "show", hashed}, "GET /v1/keys/" + hashed + " ", key, exitDone, "key_1", ""},
