@@ -19,8 +19,6 @@ import (
 
 const (
 	scopeManageKeys = "api-keys:manage"
-	// maxGrace is how long a replaced secret may go on working: a week.
-	maxGrace = 7 * 24 * time.Hour
 	// maxKeyLife bounds expires_at.
 	maxKeyLife = 100 * 365 * 24 * time.Hour
 )
@@ -481,106 +479,4 @@ func (s *Service) handleDeleteKey(c *edge.Call) error {
 		return err
 	}
 	return c.NoContent()
-}
-
-type rotateKeyRequest struct {
-	GracePeriodSeconds int64 `json:"grace_period_seconds"`
-}
-
-type rotateKeyResponse struct {
-	ID            string  `json:"id"`
-	Key           string  `json:"key"`
-	Prefix        string  `json:"prefix"`
-	Name          string  `json:"name"`
-	RotatedAt     string  `json:"rotated_at"`
-	PreviousUntil *string `json:"previous_key_valid_until"`
-}
-
-// GraceEnd returns until when the previous secret works after a rotation, in Unix milliseconds; 0 for not at all.
-func GraceEnd(now time.Time, seconds int64) (int64, error) {
-	switch most := int64(maxGrace / time.Second); {
-	case seconds < 0 || seconds > most:
-		return 0, web.Invalid("grace_period_seconds", fmt.Sprintf("must be from 0 to %d", most))
-	case seconds == 0:
-		return 0, nil
-	}
-	return now.UnixMilli() + seconds*1000, nil
-}
-
-// rotatesItself reports whether the caller is the key in the path, and relies on state.ScopeRotateSelf.
-func rotatesItself(c *edge.Call) bool {
-	p := c.Principal
-	return p.Method == credential.MethodAPIKey && p.KeyID == c.Param(0) && c.Credential.IsKey() &&
-		!state.ScopeAllows(p.Scopes, scopeManageKeys) && state.ScopeAllows(p.Scopes, state.ScopeRotateSelf)
-}
-
-// keyToRotate returns the key named in the path, if the caller may rotate it. The command has the key, the actor and the secret to replace.
-func (s *Service) keyToRotate(c *edge.Call) (key *state.APIKey, cmd state.RotateKey, err error) {
-	if rotatesItself(c) {
-		if key, err = s.state.Key(c.Principal.KeyID); err != nil {
-			return nil, cmd, err
-		}
-		if key == nil || !key.RotatesItself {
-			return nil, cmd, errBeyond("the key got the scope " + state.ScopeRotateSelf + " before the cluster's upgrade was complete; " +
-				"a manager must remove the scope and add it again")
-		}
-		// A previous secret must not replace the present one, or it could undo the rotation that answered its leak.
-		sent := c.Credential.KeyHash()
-		return key, state.RotateKey{KeyID: key.ID, Actor: state.Actor{KeyID: key.ID, Scopes: []string{state.ScopeRotateSelf}}, OldHash: sent[:]}, nil
-	}
-	if key, err = s.managedKey(c); err != nil {
-		return nil, cmd, err
-	}
-	// Whoever rotates a key gets its secret: a key may do so only to one that is no stronger than itself.
-	if err := s.withinBounds(c, func(b state.KeyBounds) string { return b.CheckSecret(key) }); err != nil {
-		return nil, cmd, err
-	}
-	cmd = state.RotateKey{KeyID: key.ID, Actor: Actor(c, OpManageKeys, key.Scopes...), OldHash: key.Hash}
-	return key, cmd, mayGrant(c, key.Scopes, key.ExpiresAt)
-}
-
-func (s *Service) handleRotateKey(c *edge.Call) error {
-	// The present secret is compared and swapped: this node must know it.
-	if err := s.cluster.CatchUp(); err != nil {
-		return err
-	}
-	key, cmd, err := s.keyToRotate(c)
-	if err != nil {
-		return err
-	}
-	var req rotateKeyRequest
-	if err := c.DecodeOptional(&req); err != nil {
-		return err
-	}
-	grace := req.GracePeriodSeconds
-	previousUntil, err := GraceEnd(c.Now, grace)
-	if err != nil {
-		return err
-	}
-	once, err := s.idempotency.Begin(c)
-	if err != nil {
-		return err
-	}
-	defer once.End()
-	at := c.Now.UnixMilli()
-	secret, hash, prefix := s.credentials.NewKey(key.Environment)
-	answer := rotateKeyResponse{
-		ID: key.ID, Key: secret, Prefix: prefix, Name: key.Name, RotatedAt: web.FormatTime(at), PreviousUntil: web.TimeOrNull(previousUntil),
-	}
-	record, err := once.Record(http.StatusOK, answer)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	cmd.NewHash, cmd.NewPrefix, cmd.At, cmd.PreviousUntil, cmd.Idempotency = hash[:], prefix, at, previousUntil, record
-	cmd.Audit = []state.AuditEvent{c.Event("api_key.rotated", key.OrganizationID, cluster.KindKey, key.ID, "grace_period_seconds", fmt.Sprint(grace))}
-	res, err := s.cluster.Propose(ctx, cmd)
-	if cluster.RefusedWith(err, state.CodeConflict) && rotatesItself(c) {
-		return errBeyond("this secret has been replaced; only the present secret can rotate the key")
-	}
-	if err != nil {
-		return err
-	}
-	return once.Answer(res, http.StatusOK, answer)
 }
