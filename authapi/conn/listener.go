@@ -96,8 +96,7 @@ type conn struct {
 	identified bool
 	greeted    bool // the first bytes have been looked at
 	failed     error
-	// linger makes Close read what the client still sends. Otherwise the system would reset the connection and lose the answer.
-	linger atomic.Bool
+	ending     ending
 	// refused makes writes fail, so that the peer gets no answer to Read's error.
 	refused atomic.Bool
 	// client is the address that the PROXY header names; nil for the peer's.
@@ -266,48 +265,22 @@ func (c *conn) Close() error {
 	ad.mu.Lock()
 	first := !c.closed
 	c.closed = true
-	if a := c.counted; first && a.IsValid() {
+	ad.mu.Unlock()
+	if !first {
+		return c.Conn.Close()
+	}
+	c.ending.drain(c.Conn) // the connection still counts, so one address cannot fill all slots with refused uploads
+	ad.mu.Lock()
+	if a := c.counted; a.IsValid() {
 		if ad.counts[a]--; ad.counts[a] <= 0 {
 			delete(ad.counts, a)
 		}
 	}
 	ad.mu.Unlock()
-	if first && c.linger.Load() {
-		drain(c.Conn)
-	}
 	err := c.Conn.Close()
-	if first {
-		ad.open.Add(-1)
-		<-ad.slots
-	}
+	ad.open.Add(-1)
+	<-ad.slots
 	return err
-}
-
-const (
-	// lingerTime and lingerBytes bound what is taken of a client that was refused in the middle of what it sent.
-	lingerTime  = time.Second
-	lingerBytes = 2 << 20
-	// LingerBody is the length from which fasthttp closes the connection instead of discarding an unread body.
-	LingerBody = 256 << 10
-)
-
-// drain closes the sending side and discards input for a while. Otherwise a proxy sees a reset instead of a 413 or 431 and
-// marks the node as failed. One client with long headers could then take all nodes out of the proxy's rotation.
-func drain(raw net.Conn) {
-	tcp, ok := raw.(*net.TCPConn)
-	if !ok || tcp.CloseWrite() != nil || tcp.SetReadDeadline(time.Now().Add(lingerTime)) != nil {
-		return
-	}
-	_, _ = io.CopyN(io.Discard, tcp, lingerBytes) // however it ends
-}
-
-// Linger makes a connection read and discard what the client still sends before it closes.
-func Linger(raw net.Conn) {
-	if own := acceptedOf(raw); own != nil {
-		own.linger.Store(true)
-	} else if plain, ok := raw.(*plainConn); ok {
-		plain.linger.Store(true)
-	}
 }
 
 // Reset makes a connection end with a TCP reset.
@@ -316,7 +289,7 @@ func Reset(raw net.Conn) {
 	if own == nil {
 		return
 	}
-	own.linger.Store(false)
+	own.ending.linger.Store(0)
 	if tcp, ok := own.Conn.(*net.TCPConn); ok {
 		_ = tcp.SetLinger(0) // fails only if the connection is closed already
 	}
@@ -418,7 +391,7 @@ func (l *admittedListener) Accept() (net.Conn, error) {
 // Close implements net.Listener. It may be called more than once.
 func (l *admittedListener) Close() error { return l.close() }
 
-// plainListener accepts connections that support Linger and nothing else.
+// plainListener accepts connections that support Linger, Unused and nothing else.
 type plainListener struct{ net.Listener }
 
 // Accept implements net.Listener.
@@ -434,7 +407,7 @@ func (l plainListener) Accept() (net.Conn, error) {
 type plainConn struct {
 	net.Conn
 	raw    net.Conn // as accepted
-	linger atomic.Bool
+	ending ending
 	batch  quiet.Batch
 }
 
@@ -446,11 +419,9 @@ func (c *plainConn) Write(p []byte) (int, error) { return c.batch.Write(c.Conn, 
 
 // Close implements net.Conn.
 func (c *plainConn) Close() error {
-	if c.linger.Swap(false) {
-		drain(c.raw)
-	}
+	c.ending.drain(c.raw)
 	return c.Conn.Close()
 }
 
-// WithLinger returns ln with connections that [Linger] works on. It bounds nothing.
+// WithLinger returns ln with connections that [Linger] and [Unused] work on. It bounds nothing.
 func WithLinger(ln net.Listener) net.Listener { return plainListener{ln} }

@@ -45,6 +45,7 @@ func (s *Shortcut) Attach(server *fasthttp.Server) {
 
 // noteState opens the shortcut between two requests. If the server reads then, it has no bytes left and has sent all answers.
 func (s *Shortcut) noteState(raw net.Conn, state fasthttp.ConnState) {
+	NoteState(raw, state)
 	c, ok := raw.(*conn)
 	if !ok {
 		return

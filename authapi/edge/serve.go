@@ -20,7 +20,7 @@ import (
 // NewServer returns the server of the public API. Serve it on a listener of the gate.
 func (e *Edge) NewServer() *fasthttp.Server {
 	server := e.baseServer()
-	server.Handler, server.ErrorHandler = e.handle, e.handleBroken
+	server.Handler, server.ErrorHandler = e.handle, ifUsed(e.handleBroken)
 	server.ExpectHandler, server.HeaderReceived = e.expect, headerReceived
 	server.MaxRequestBodySize, server.StreamRequestBody = web.MaxBody, true
 	server.Concurrency = 2 * e.cfg.MaxConns // never reached: the gate is the bound
@@ -43,7 +43,7 @@ func (e *Edge) NewOpenServer(handle Handler, maxBytes int, tooLarge string) *fas
 	server := e.baseServer()
 	server.MaxRequestBodySize, server.Concurrency = maxBytes, e.cfg.MaxConns
 	server.Handler = func(ctx *fasthttp.RequestCtx) { run(ctx, handle) }
-	server.ErrorHandler = func(ctx *fasthttp.RequestCtx, err error) {
+	server.ErrorHandler = ifUsed(func(ctx *fasthttp.RequestCtx, err error) {
 		run(ctx, func(c *Call) error {
 			c.closeAfter = true
 			p := e.brokenProblem(err)
@@ -52,8 +52,20 @@ func (e *Edge) NewOpenServer(handle Handler, maxBytes int, tooLarge string) *fas
 			}
 			return p
 		})
-	}
+	})
 	return server
+}
+
+// ifUsed returns an ErrorHandler that closes a connection silently if no request has begun on it. A client that has connected
+// ahead would read a 408 as the answer to its first request. It retries after a closed connection, but not after an answer.
+func ifUsed(answer func(*fasthttp.RequestCtx, error)) func(*fasthttp.RequestCtx, error) {
+	return func(ctx *fasthttp.RequestCtx, err error) {
+		if conn.Unused(ctx.Conn()) {
+			ctx.Conn().Close() // fasthttp writes a response in any case
+			return
+		}
+		answer(ctx, err)
+	}
 }
 
 // baseServer returns a server with the settings that all listeners share.
@@ -71,6 +83,7 @@ func (e *Edge) baseServer() *fasthttp.Server {
 		SecureErrorLogMessage:        true,
 		LazyRequestTime:              true,
 		CloseOnShutdown:              true,
+		ConnState:                    conn.NoteState,
 		Logger:                       httpLogger{e.log},
 	}
 }
@@ -116,7 +129,11 @@ func (c *Call) finish() {
 	}
 	// After a timeout the node does not wait for the client again.
 	if (c.closeAfter || n > conn.LingerBody || n == -1) && c.HTTP.Response.StatusCode() != http.StatusRequestTimeout {
-		conn.Linger(c.HTTP.Conn())
+		accepted := int64(web.MaxBody)
+		if r := c.need.Route; r != nil && r.Upstreams != nil {
+			accepted = r.Settings.MaxBodyBytes
+		}
+		conn.Linger(c.HTTP.Conn(), int64(n), accepted)
 	}
 	c.edge.count(c)
 	c.count(c.HTTP.Response.StatusCode())

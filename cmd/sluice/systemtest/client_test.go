@@ -15,17 +15,13 @@ import (
 	"time"
 )
 
-// spareIdle is below the default http.read_timeout. A burst leaves connections in a client's pool that were never used. The node
-// ends such a connection with a 408 after that time-out, and a request sent at that moment would get the 408 as its answer.
-const spareIdle = 2 * time.Second
-
 // plainClient keeps enough connections for the tests that ask hundreds of things at once.
 var plainClient = &http.Client{
 	Timeout: 15 * time.Second,
 	Transport: &http.Transport{
 		MaxIdleConns:        2000,
 		MaxIdleConnsPerHost: 600,
-		IdleConnTimeout:     spareIdle,
+		IdleConnTimeout:     30 * time.Second,
 		DialContext:         (&net.Dialer{Timeout: 5 * time.Second}).DialContext,
 	},
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },

@@ -22,7 +22,7 @@ var client = &http.Client{
 	Transport: &http.Transport{
 		MaxIdleConns:        2000,
 		MaxIdleConnsPerHost: 200,
-		IdleConnTimeout:     10 * time.Second, // below the nodes' read_timeout, which ends an unused connection with a 408
+		IdleConnTimeout:     20 * time.Second,
 		DialContext:         (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
 	},
 }

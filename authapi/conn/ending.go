@@ -1,0 +1,91 @@
+package conn
+
+import (
+	"io"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"github.com/valyala/fasthttp"
+)
+
+const (
+	// LingerBody is the length from which fasthttp closes the connection instead of discarding an unread body.
+	LingerBody = 256 << 10
+	// lingerExtra is how many bytes a refused client may send beyond the longest body that would have been accepted.
+	lingerExtra = 64 << 20
+	// lingerLeast is how many bytes are discarded if the declared body is too long to wait for. A client that reads while it sends
+	// finds its answer meanwhile.
+	lingerLeast = 2 << 20
+	// A refused client must send each lingerPiece bytes within lingerPause, and everything within lingerTime.
+	lingerPiece = 32 << 10
+	lingerPause = 2 * time.Second
+	lingerTime  = 30 * time.Second
+)
+
+// ending is what decides how a connection ends.
+type ending struct {
+	used   atomic.Bool  // the first byte of a request has come
+	linger atomic.Int64 // how many bytes Close discards at most
+}
+
+// endingOf returns nil for a connection of another listener.
+func endingOf(raw net.Conn) *ending {
+	if own := acceptedOf(raw); own != nil {
+		return &own.ending
+	}
+	if plain, ok := raw.(*plainConn); ok {
+		return &plain.ending
+	}
+	return nil
+}
+
+// NoteState must be the ConnState of a server that calls [Linger] or [Unused]. [Shortcut.Attach] includes it.
+func NoteState(raw net.Conn, state fasthttp.ConnState) {
+	switch e := endingOf(raw); {
+	case e == nil:
+	case state == fasthttp.StateActive && !e.used.Load():
+		e.used.Store(true)
+	case state == fasthttp.StateIdle && e.linger.Load() != 0:
+		e.linger.Store(0) // the body was read to its end
+	}
+}
+
+// Unused reports whether no byte of a request has come yet. A TLS handshake and a PROXY header do not count.
+func Unused(raw net.Conn) bool {
+	e := endingOf(raw)
+	return e != nil && !e.used.Load()
+}
+
+// Linger makes a connection read and discard what the client still sends before it closes. declared is the length of the
+// request's body, or less than 1 if that is unknown. accepted is the length of the longest body that its route takes.
+func Linger(raw net.Conn, declared, accepted int64) {
+	e := endingOf(raw)
+	if e == nil {
+		return
+	}
+	most := min(accepted, 1<<60) + lingerExtra
+	if declared > most {
+		most = lingerLeast
+	}
+	e.linger.Store(most)
+}
+
+// drain closes the sending side and discards input, if Linger was called. Otherwise the system would reset the connection. A
+// client that sends before it reads would take that for a network failure and send again. A proxy would mark the node as failed,
+// so one client could take all nodes out of its rotation.
+func (e *ending) drain(raw net.Conn) {
+	left := e.linger.Swap(0)
+	tcp, ok := raw.(*net.TCPConn)
+	if left == 0 || !ok || tcp.CloseWrite() != nil {
+		return
+	}
+	for began := time.Now(); left > 0; left -= lingerPiece {
+		if tcp.SetReadDeadline(time.Now().Add(min(lingerPause, lingerTime-time.Since(began)))) != nil {
+			return
+		}
+		if _, err := io.CopyN(io.Discard, tcp, lingerPiece); err != nil {
+			return
+		}
+	}
+}
