@@ -118,8 +118,12 @@ func (a answer) problem(t *testing.T) (p struct {
 	Errors     []authapi.FieldError
 }) {
 	t.Helper()
-	if ct := a.header.Get("Content-Type"); ct != "application/problem+json" {
-		t.Errorf("Content-Type = %q, want a problem; body %q", ct, a.body)
+	want := "application/problem+json"
+	if strings.Contains(a.body, `"error_description":`) {
+		want = "application/json"
+	}
+	if ct := a.header.Get("Content-Type"); ct != want {
+		t.Errorf("Content-Type = %q, want %s; body %q", ct, want, a.body)
 	}
 	if err := json.Unmarshal([]byte(a.body), &p); err != nil {
 		t.Fatalf("decode problem %q: %v", a.body, err)

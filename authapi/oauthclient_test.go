@@ -3,8 +3,11 @@ package authapi_test
 import (
 	"encoding/base64"
 	"net/url"
+	"regexp"
 	"strings"
 	"testing"
+
+	"sluice/authapi"
 )
 
 func basic(id, secret string) string {
@@ -72,4 +75,63 @@ func TestOAuthClient(t *testing.T) {
 	}
 	// Elsewhere Basic is no credential.
 	e.want(e.do("GET", "/api/v1/auth/me", "", "Authorization", basic(id, key)), 401, "invalid_credential")
+}
+
+const formType = "application/x-www-form-urlencoded"
+
+func TestOAuthErrors_AreAsLibrariesReadThem(t *testing.T) {
+	t.Parallel()
+	e := newAccounts(t, func(c *authapi.Config) { c.Limit.APIKey = rule(6) })
+	p := e.register()
+	made := e.createKey(p.token, p.org, "events:read")
+	client := basic(made["id"].(string), made["key"].(string))
+	inForm := clientGrant + "&client_id=app&client_secret=" + made["key"].(string)
+	for _, c := range []struct {
+		method, path, authorization, kind, body string
+		status                                  int
+		oauth                                   string
+	}{
+		{"POST", "token", client, formType, clientGrant + "&scope=events:write", 400, "invalid_scope"},
+		{"POST", "token", client, formType, clientGrant + "&scope=%22caf%C3%A9%5C", 400, "invalid_scope"},
+		{"POST", "token", client, formType, "grant_type=password", 400, "unsupported_grant_type"},
+		{"POST", "introspect", client, formType, "token=x", 403, "insufficient_scope"},
+		{"POST", "revoke", client, formType, "", 400, "invalid_request"},
+		{"POST", "token", client, "text/plain", clientGrant, 415, "invalid_request"},
+		{"POST", "token", client, formType, clientGrant, 429, "temporarily_unavailable"},
+		{"POST", "token", basic("app", "wrong"), formType, clientGrant, 401, "invalid_client"},
+		{"POST", "token", "", "", "", 401, "invalid_client"},
+		{"GET", "token", client, "", "", 405, "invalid_request"},
+		{"PUT", "revoke", "Bearer wrong", "", "", 405, "invalid_request"},
+		{"GET", "authorize", "", "", "", 404, "invalid_request"},
+		// The secret is right, and the body around it is wrong.
+		{"POST", "token", "", "text/plain", inForm, 415, "invalid_request"},
+		{"POST", "token", "", formType, inForm + "&scope=a&scope=b", 400, "invalid_request"},
+		{"POST", "introspect", "", formType, inForm + "&token=%zz", 400, "invalid_request"},
+	} {
+		headers := []string{"Content-Type", c.kind}
+		if c.authorization != "" {
+			headers = append(headers, "Authorization", c.authorization)
+		}
+		a := e.do(c.method, "/oauth2/"+c.path, c.body, headers...)
+		got := a.object(t)
+		text, _ := got["error_description"].(string)
+		if a.status != c.status || a.header.Get("Content-Type") != "application/json" || got["error"] != c.oauth || got["code"] == nil ||
+			!regexp.MustCompile(`^[ !#-\[\]-~]+$`).MatchString(text) {
+			t.Errorf("%s %s %q: %d %s %s, want %d %s", c.method, c.path, c.body, a.status, a.header.Get("Content-Type"), a.body, c.status, c.oauth)
+		}
+	}
+}
+
+func TestOAuthForms_TakeAnyCharsetAndSeveralResources(t *testing.T) {
+	t.Parallel()
+	e := newAccounts(t, nil)
+	p := e.register()
+	key := e.createKey(p.token, p.org, "tokens:introspect")["key"].(string)
+	body := clientGrant + "&token=x&resource=https://a.example&resource=https://b.example&audience=a&audience=b"
+	for _, path := range []string{"/oauth2/token", "/oauth2/introspect", "/oauth2/revoke"} {
+		for _, parameters := range []string{"; charset=ISO-8859-1", ";charset=US-ASCII", "; charset=utf8", `; charset="UTF-8"; v=1`, ";"} {
+			e.want(e.do("POST", path, body, "Content-Type", formType+parameters, "Authorization", basic("app", key)), 200, "")
+			e.want(e.do("POST", path, body+"&client_id=app&client_secret="+key, "Content-Type", formType+parameters), 200, "")
+		}
+	}
 }

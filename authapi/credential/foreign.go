@@ -4,7 +4,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"net/http"
-	"strings"
 	"time"
 
 	"sluice/authapi/cluster"
@@ -121,15 +120,7 @@ const maxDescription = 400
 
 // described is Invalid with the detail in WWW-Authenticate too (RFC 6750, section 3), because nginx drops the body.
 func described(detail string) *web.Problem {
-	text := strings.Map(func(r rune) rune {
-		switch {
-		case r == '"':
-			return '\''
-		case r < ' ' || r > '~' || r == '\\':
-			return '?'
-		}
-		return r
-	}, detail)
+	text := web.OAuthText(detail)
 	p := Invalid(detail)
 	p.Challenge += `, error_description="` + text[:min(len(text), maxDescription)] + `"`
 	return p

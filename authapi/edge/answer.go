@@ -106,7 +106,7 @@ func (c *Call) fail(err error) {
 	c.noteRefusal(p)
 	c.edge.remember(c, p)
 	c.traceProblem(p)
-	if c.route != nil && c.route.OAuth {
+	if speaksOAuth(c) {
 		c.oauthProblem(p)
 	}
 	c.HTTP.Response.Reset()
@@ -125,12 +125,20 @@ func (c *Call) askForRetry() {
 	c.HTTP.Response.Header.Set(web.HeaderAccelRedirect, web.RetryLocation)
 }
 
+// problemType returns the media type of c's errors. OAuth libraries read only application/json (RFC 6749, section 5.2).
+func problemType(c *Call) []byte {
+	if speaksOAuth(c) {
+		return web.TypeJSON
+	}
+	return web.TypeProblem
+}
+
 // WriteProblem answers with p and sets its request id. Unlike an error that a handler returns, it is neither audited nor refunded.
 func (c *Call) WriteProblem(p *web.Problem) {
 	p.RequestID = string(c.idBuf[:c.idLen])
 	h := &c.HTTP.Response.Header
 	c.HTTP.SetStatusCode(p.Status)
-	h.SetContentTypeBytes(web.TypeProblem)
+	h.SetContentTypeBytes(problemType(c))
 	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 	switch {
 	case p.Challenge != "":
@@ -152,7 +160,7 @@ func (c *Call) WriteProblem(p *web.Problem) {
 func (c *Call) writeRefused() {
 	d, h := c.decision, &c.HTTP.Response.Header
 	c.HTTP.SetStatusCode(http.StatusTooManyRequests)
-	h.SetContentTypeBytes(web.TypeProblem)
+	h.SetContentTypeBytes(problemType(c))
 	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 	c.writeErrorCode("rate_limit_exceeded")
 	wait := d.RetryAfter()
@@ -179,8 +187,9 @@ func (c *Call) writeRefused() {
 		}
 	}
 	b = append(b, ']')
-	if c.route != nil && c.route.OAuth {
-		b = append(b, `,"error":"`+oauthUnavailable+`"`...)
+	if speaksOAuth(c) {
+		b = d.AppendRefusal(append(b, `,"error":"`+oauthUnavailable+`","error_description":"`...))
+		b = append(b, '"')
 	}
 	b = append(b, '}')
 	c.HTTP.Response.SetBody(b)

@@ -95,7 +95,10 @@ func (c *Call) ignores(err error) bool {
 		var bad *web.Problem
 		return errors.As(err, &bad)
 	}
-	return c.route != nil && c.route.Auth == AuthNone && !c.oauth.meant
+	if c.route == nil {
+		return speaksOAuth(c) // the 405 or 404 is what helps, however the client authenticates
+	}
+	return c.route.Auth == AuthNone && !c.oauth.meant
 }
 
 // findCredential returns the request's credential, nil if there is none. The error is a *web.Problem if the credential is

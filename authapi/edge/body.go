@@ -158,13 +158,11 @@ func isJSON(contentType []byte) bool {
 	return isUTF8Parameter(rest)
 }
 
-// isForm accepts application/x-www-form-urlencoded, with charset=utf-8 or without.
+// isForm accepts application/x-www-form-urlencoded. The type has no parameters, so a charset means nothing: a form is UTF-8
+// (RFC 6749, appendix B).
 func isForm(contentType []byte) bool {
-	media, rest, _ := strings.Cut(string(contentType), ";")
-	if !strings.EqualFold(strings.TrimSpace(media), "application/x-www-form-urlencoded") {
-		return false
-	}
-	return isUTF8Parameter(rest)
+	media, _, _ := strings.Cut(string(contentType), ";")
+	return strings.EqualFold(strings.TrimSpace(media), "application/x-www-form-urlencoded")
 }
 
 // isUTF8Parameter accepts no parameter of a media type, or charset=utf-8.

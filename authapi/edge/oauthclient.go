@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"bytes"
 	"encoding/base64"
 	"net/http"
 	"net/url"
@@ -24,6 +25,14 @@ const (
 	challengeBasic  = `Basic realm="sluice"`
 	challengeClient = web.ChallengeNone + ", " + challengeBasic
 )
+
+// speaksOAuth reports whether the request is for an endpoint of OAuth, even with a wrong method or a mistyped last segment.
+func speaksOAuth(c *Call) bool {
+	if c.route != nil {
+		return c.route.OAuth
+	}
+	return bytes.HasPrefix(c.HTTP.Request.URI().PathOriginal(), []byte("/oauth2/"))
+}
 
 // basicCredential finds a client's secret in the value of an Authorization header.
 func (a *authenticator) basicCredential(c *Call, value []byte) (secret []byte, ok bool) {
@@ -49,17 +58,17 @@ func unescaped(text string) string {
 	return text
 }
 
-// formCredential returns the client's secret from the form, or nil. The handler reports mistakes in the form.
-func (a *authenticator) formCredential(c *Call) []byte {
-	b, err := c.Body()
-	if err != nil || !isForm(c.HTTP.Request.Header.ContentType()) {
-		return nil
+// formCredential returns the client's secret from the form, or nil. If the request has no other credential (alone), a body that
+// is no valid form is a problem: the secret may be in it, and a 401 would send the user looking for a wrong key.
+func (a *authenticator) formCredential(c *Call, alone bool) (secret []byte, bad *web.Problem) {
+	form, err := c.DecodeForm()
+	if err == nil {
+		return a.clientSecret(c, form["client_id"], form["client_secret"]), nil
 	}
-	form, err := web.ParseForm(b)
-	if err != nil {
-		return nil
+	if b, unread := c.Body(); alone && (len(b) > 0 || unread != nil) {
+		bad, _ = web.ProblemOf(err)
 	}
-	return a.clientSecret(c, form["client_id"], form["client_secret"])
+	return nil, bad
 }
 
 // clientSecret returns the secret of a client, nil for a client that has only an id. A key may stand in the place of the id, as
@@ -85,7 +94,7 @@ func (c *Call) CheckClient() error {
 	return nil
 }
 
-// oauthProblem adds the challenge and the error code that OAuth clients expect.
+// oauthProblem adds the challenge, the error code and the description that OAuth clients expect.
 func (c *Call) oauthProblem(p *web.Problem) {
 	switch {
 	case p.Status != http.StatusUnauthorized:
@@ -94,7 +103,7 @@ func (c *Call) oauthProblem(p *web.Problem) {
 	case p.Challenge == "":
 		p.Challenge = challengeClient
 	}
-	p.OAuth = oauthError(p)
+	p.OAuth, p.OAuthDescription = oauthError(p), web.OAuthText(p.Detail)
 }
 
 const oauthUnavailable = "temporarily_unavailable"

@@ -64,7 +64,7 @@ type Route struct {
 	Query []string
 	// verify marks the forward-auth checks, whose cost and needs come from the request that they describe.
 	verify dialect
-	// OAuth marks an OAuth endpoint. Its problems also have OAuth's `error` member.
+	// OAuth marks an OAuth endpoint. Its problems are application/json, and also have `error` and `error_description`.
 	OAuth bool
 	// Lean marks a handler that does not use RequestID, ClientIP or Param. That saves their allocations. It may run on a
 	// [conn.Shortcut], so it must not use the connection.

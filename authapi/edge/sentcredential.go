@@ -66,7 +66,7 @@ func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
 	case c.target != nil || c.route != nil && c.route.verify != 0:
 		other, bad = offeredCredential(h)
 	case c.route != nil && c.route.OAuth:
-		other = a.formCredential(c)
+		other, bad = a.formCredential(c, found == nil)
 	}
 	switch {
 	case bad != nil:

@@ -17,7 +17,8 @@ func InvalidForm(detail string) *Problem {
 }
 
 // ParseForm parses an application/x-www-form-urlencoded body. As in RFC 6749, section 3.2, a parameter may occur only once, and
-// one without a value is left out.
+// one without a value is left out. resource (RFC 8707) and audience (RFC 8693) may be repeated. Sluice reads neither, so they
+// are left out too.
 func ParseForm(b []byte) (map[string]string, error) {
 	if bytes.Count(b, []byte{'&'}) >= maxFormFields {
 		return nil, InvalidForm("the form has too many parameters")
@@ -36,6 +37,8 @@ func ParseForm(b []byte) (map[string]string, error) {
 			return nil, InvalidForm("the form is not encoded correctly")
 		case !utf8.ValidString(name) || !utf8.ValidString(value):
 			return nil, InvalidForm("the form is not valid UTF-8")
+		case name == "resource" || name == "audience":
+			continue
 		case seen[name]:
 			return nil, InvalidForm("the form has a parameter twice")
 		}
@@ -45,4 +48,17 @@ func ParseForm(b []byte) (map[string]string, error) {
 		}
 	}
 	return form, nil
+}
+
+// OAuthText returns text with only the characters that an error_description may have (RFC 6749, section 5.2).
+func OAuthText(text string) string {
+	return strings.Map(func(r rune) rune {
+		switch {
+		case r == '"':
+			return '\''
+		case r < ' ' || r > '~' || r == '\\':
+			return '?'
+		}
+		return r
+	}, text)
 }

@@ -32,6 +32,8 @@ func FuzzParseForm(f *testing.F) {
 		if err != nil {
 			t.Fatalf("%q was taken, and is no form: %v", b, err)
 		}
+		delete(want, "resource")
+		delete(want, "audience")
 		for name, values := range want {
 			if len(values) != 1 || values[0] != form[name] {
 				t.Fatalf("%q: %s = %q, want %q", b, name, form[name], values)

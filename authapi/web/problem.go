@@ -26,6 +26,8 @@ type Problem struct {
 
 	// OAuth is the error code of RFC 6749, section 5.2, for the endpoints whose clients look for it.
 	OAuth string `json:"error,omitempty"`
+	// OAuthDescription is Detail for those clients.
+	OAuthDescription string `json:"error_description,omitempty"`
 
 	// Challenge is the WWW-Authenticate of a 401 or 403; "" for none.
 	Challenge string `json:"-"`

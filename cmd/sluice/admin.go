@@ -261,7 +261,9 @@ func (c *adminClient) send(ctx context.Context, method, path, kind string, body 
 		return nil, fmt.Errorf("call %s: %w", c.name, err)
 	}
 	problem := new(node.AdminProblem)
-	if !strings.HasPrefix(resp.Header.Get("Content-Type"), "application/problem+json") || json.Unmarshal(text, problem) != nil {
+	media, _, _ := strings.Cut(resp.Header.Get("Content-Type"), ";")
+	// The problems of /oauth2 are application/json. So are the errors of other servers, which have no status and code.
+	if json.Unmarshal(text, problem) != nil || media != "application/problem+json" && (media != "application/json" || problem.Status != resp.StatusCode || problem.Code == "") {
 		if bytes.Contains(text, []byte("HTTPS server")) { // as Go's server says it
 			return nil, fmt.Errorf("call %s: the listener speaks TLS: write https:// before its address", c.name)
 		}

@@ -174,3 +174,21 @@ func TestCluster_RemoveTransferAdd(t *testing.T) {
 		}
 	}
 }
+
+func TestSend_ReadsOAuthErrors(t *testing.T) {
+	t.Parallel()
+	for body, want := range map[string]string{
+		`{"status":503,"code":"cluster_unavailable","detail":"no leader","error":"temporarily_unavailable"}`: "cluster_unavailable: no leader",
+		`{"message":"down"}`: "not Sluice's API?",
+	} {
+		address := adminOf(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			w.WriteHeader(http.StatusServiceUnavailable)
+			fmt.Fprint(w, body)
+		})
+		client := &adminClient{base: "http://" + strings.TrimPrefix(address, "http://"), http: http.DefaultClient, public: true}
+		if _, err := client.send(t.Context(), http.MethodPost, "/oauth2/revoke", "", nil); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %s", body, err, want)
+		}
+	}
+}

@@ -95,7 +95,11 @@ func (w *walk) checkAnswer(k call, res response) {
 		return
 	}
 	var p map[string]any
-	if err := json.Unmarshal(res.body, &p); err != nil || res.header.Get("Content-Type") != "application/problem+json" {
+	kind := "application/problem+json"
+	if strings.Contains(k.op, " /oauth2/") {
+		kind = "application/json"
+	}
+	if err := json.Unmarshal(res.body, &p); err != nil || res.header.Get("Content-Type") != kind {
 		w.t.Errorf("%s: %v is no problem", k.op, res)
 		return
 	}
