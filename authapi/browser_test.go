@@ -333,3 +333,14 @@ func TestCookieSession_PlainHTTPAndOff(t *testing.T) {
 	e.want(e.browse(jar{}, "POST", "/api/v1/auth/login", encode(object{"username": q.name, "password": goodPassword}), "X-Session-Mode", "cookie"), 400, "invalid_request")
 	e.want(e.browse(jar{}, "GET", "/api/v1/auth/me", "", "Cookie", "sluice="+q.token), 401, "authentication_required")
 }
+
+func TestCookieSession_AtAnotherNodeOfADevelopmentCluster(t *testing.T) {
+	t.Parallel()
+	for publicURL, want := range map[string]int{"http://127.0.0.1:1": 201, "http://api.example.com": 403} {
+		e := newBrowser(t, func(cfg *authapi.Config) { cfg.PublicURL, cfg.CORS.Origins = publicURL, nil })
+		j, login := jar{}, encode(object{"username": e.register().name, "password": goodPassword})
+		csrf := e.browse(j, "POST", "/api/v1/auth/login", login, "X-Session-Mode", "cookie").object(t)["csrf_token"].(string)
+		e.want(e.browse(j, "POST", "/api/v1/organizations", encode(object{"name": "x"}), "X-CSRF-Token", csrf, "Origin", "http://"+e.addr), want, "")
+		e.want(e.browse(j, "POST", "/api/v1/organizations", encode(object{"name": "y"}), "X-CSRF-Token", csrf, "Origin", "http://127.0.0.1:2"), 403, "csrf_failed")
+	}
+}

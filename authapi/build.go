@@ -77,7 +77,7 @@ func (s *Server) buildEdge() (err error) {
 	s.edge, err = edge.New(edge.Config{
 		State: cfg.State, Cluster: s.cluster, Incidents: s.incidents, Limits: cfg.Limits, Shadows: s.shadows,
 		Credentials: s.credentials, Gate: s.gate, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, Uses: s.uses,
-		Tracer: cfg.Tracer, Started: cfg.Started, Console: cfg.Console, Identity: cfg.Identity, APIHosts: cfg.APIHosts,
+		Tracer: cfg.Tracer, Started: cfg.Started, Console: cfg.Console, Identity: cfg.Identity, APIHosts: cfg.APIHosts, PublicURL: cfg.PublicURL,
 		RoutesDefaultAllow: cfg.RoutesDefaultAllow, ServeStale: cfg.Auth.ServeStale, DebugHeader: cfg.Limit.DebugHeader,
 		ReadTimeout: cfg.ReadTimeout, WriteTimeout: cfg.WriteTimeout, IdleTimeout: cfg.IdleTimeout, HandlerTimeout: handlerTimeout,
 		MaxConns: cfg.MaxConns, MaxHeader: cfg.MaxHeader, Meter: cfg.Usage.Meter,

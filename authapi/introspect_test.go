@@ -450,9 +450,10 @@ func TestRevoke_ACredentialMustOwnTheToken(t *testing.T) {
 
 func TestDocuments_AreCached(t *testing.T) {
 	t.Parallel()
-	e := newAccounts(t, func(cfg *authapi.Config) { cfg.Auth.SigningAlgorithm = "EdDSA" })
+	e := newAccounts(t, func(cfg *authapi.Config) { cfg.Auth.SigningAlgorithm, cfg.PublicURL = "EdDSA", "http://api.example" })
 	for path, age := range map[string]string{
 		"/.well-known/jwks.json": "public, max-age=60", "/.well-known/oauth-authorization-server": "public, max-age=60", "/openapi.json": "public, max-age=300",
+		"/.well-known/openid-configuration": "public, max-age=60",
 	} {
 		a := e.do("GET", path, "")
 		e.want(a, 200, "")
@@ -482,7 +483,7 @@ func TestDocuments_AreCached(t *testing.T) {
 	if n := e.do("GET", "/.well-known/jwks.json", "", "If-None-Match", tag); n.status != 200 {
 		t.Errorf("after a rotation: %d", n.status)
 	}
-	m := e.do("GET", "/.well-known/oauth-authorization-server", "", "Host", "api.example").object(t)
+	m := e.do("GET", "/.well-known/oauth-authorization-server", "", "Host", "forged.example").object(t)
 	if m["introspection_endpoint"] != "http://api.example/oauth2/introspect" || m["revocation_endpoint"] != "http://api.example/oauth2/revoke" ||
 		encode(m["introspection_endpoint_auth_methods_supported"]) != `["client_secret_basic","client_secret_post","Bearer"]` || encode(m["revocation_endpoint_auth_methods_supported"]) != `["none","client_secret_basic","client_secret_post"]` {
 		t.Errorf("metadata %s", encode(m))

@@ -60,7 +60,7 @@ func TestMaintain_WithAWrongClock(t *testing.T) {
 func TestMaintain_NewDefaultAlgorithm(t *testing.T) {
 	t.Parallel()
 	var sealer authapi.Sealer
-	e := newAccounts(t, func(cfg *authapi.Config) { sealer = cfg.Sealer })
+	e := newAccounts(t, func(cfg *authapi.Config) { sealer, cfg.PublicURL = cfg.Sealer, publicURL })
 	e.cluster.SetLevel(2)
 	hs, err := credential.GenerateSigningKey(sealer, "HS256", e.clock.Now(), e.clock.Now())
 	if err != nil {

@@ -122,7 +122,7 @@ func TestOpenAPI_EnumerationsHaveTypes(t *testing.T) {
 // has a field more than another has a schema of its own.
 func TestOpenAPI_AnswersAreWhole(t *testing.T) {
 	t.Parallel()
-	standards := []string{"Problem", "Health", "Metadata", "Introspection"} // these leave out what does not apply
+	standards := []string{"Problem", "Health", "Metadata", "ResourceMetadata", "Introspection"} // these leave out what does not apply
 	// The caller has chosen which of these fields there are.
 	chosen := map[string][]string{
 		"EffectiveLimit": {"window_seconds", "window", "time_zone", "anchor_day"},

@@ -57,7 +57,7 @@ type Config struct {
 	Organizations *organization.Service
 	Logger        *slog.Logger
 
-	PublicURL         string        // the base URL that clients see; if empty, taken from each request
+	PublicURL         string        // the base URL that clients see; if empty, there is no OAuth metadata
 	Introspectors     []string      // organizations that may introspect the credentials of all others; may be empty
 	RefreshTTL        time.Duration // lifetime of a refresh token
 	RefreshReuseGrace time.Duration // how long a spent refresh token may come again; 0: not at all
@@ -103,6 +103,7 @@ func (s *Service) Routes() []edge.Route {
 		{Method: "DELETE", Pattern: "/api/v1/auth/sessions/{id}", Handle: s.handleEndSession, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
 		{Method: "GET", Pattern: "/.well-known/jwks.json", Handle: s.handleJWKS, Layer: edge.LayerDocuments},
 		{Method: "GET", Pattern: "/.well-known/oauth-authorization-server", Handle: s.handleMetadata, Layer: edge.LayerDocuments},
+		{Method: "GET", Pattern: "/.well-known/openid-configuration", Handle: s.handleOpenIDMetadata, Layer: edge.LayerDocuments, Yields: true},
 		{Method: "POST", Pattern: "/oauth2/token", Handle: s.handleToken, Layer: edge.LayerManaging, Auth: edge.AuthKey, Query: edge.AnyQuery, OAuth: true},
 		{Method: "POST", Pattern: "/oauth2/introspect", Handle: s.handleIntrospect, Layer: edge.LayerService, Auth: edge.AuthKey, Scope: scopeIntrospect, Query: edge.AnyQuery, OAuth: true},
 		{Method: "POST", Pattern: "/oauth2/revoke", Handle: s.handleRevokeToken, Layer: edge.LayerManaging, Query: edge.AnyQuery, OAuth: true},

@@ -2,8 +2,14 @@ package account
 
 import (
 	"encoding/json"
+	"net/http"
+	"slices"
+	"time"
 
+	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
 )
 
 // documentMaxAge is how long clients may keep a document. A new signing key is published longer than that before it signs.
@@ -33,28 +39,59 @@ type metadata struct {
 	// Introspection needs an API key. Revocation needs only the token itself.
 	IntrospectionAuth []string `json:"introspection_endpoint_auth_methods_supported"`
 	RevocationAuth    []string `json:"revocation_endpoint_auth_methods_supported"`
+	// Only OpenID Connect Discovery has these.
+	SubjectTypes []string `json:"subject_types_supported,omitempty"`
+	IDTokenAlgs  []string `json:"id_token_signing_alg_values_supported,omitempty"`
 }
 
-// handleMetadata describes the issuer. Without a configured public URL, links are made from the request's host. A forged host
-// misleads only its sender.
+// handleMetadata serves the metadata of RFC 8414.
 func (s *Service) handleMetadata(c *edge.Call) error {
-	algorithms, err := s.credentials.Tokens().Algorithms(c.Now)
+	m, err := s.metadata(c.Now)
 	if err != nil {
 		return err
 	}
-	base := s.cfg.PublicURL
-	if base == "" {
-		uri := c.HTTP.Request.URI()
-		base = string(uri.Scheme()) + "://" + string(uri.Host())
+	return writeDocument(c, m)
+}
+
+// handleOpenIDMetadata serves the metadata where OpenID libraries look for the keys. Sluice issues no ID tokens, but these
+// libraries verify every token with the algorithms that are listed for ID tokens, and otherwise assume RS256.
+func (s *Service) handleOpenIDMetadata(c *edge.Call) error {
+	m, err := s.metadata(c.Now)
+	if err != nil {
+		return err
 	}
-	return writeDocument(c, metadata{
-		Issuer: s.credentials.Tokens().Issuer(), JWKSURI: base + "/.well-known/jwks.json",
+	m.SubjectTypes = []string{"public"}
+	for _, alg := range m.SigningAlgs {
+		if alg == credential.AlgHS256 {
+			alg = credential.AlgES256 // of the key that the JWKS lists for it
+		}
+		if !slices.Contains(m.IDTokenAlgs, alg) {
+			m.IDTokenAlgs = append(m.IDTokenAlgs, alg)
+		}
+	}
+	return writeDocument(c, m)
+}
+
+// metadata describes the issuer. Without a public URL it returns a 404: the issuer must be the URL that clients use (RFC 8414,
+// section 3.3), and a guess could make them send their keys in the clear.
+func (s *Service) metadata(now time.Time) (metadata, error) {
+	if s.cfg.PublicURL == "" {
+		return metadata{}, web.NewProblem(http.StatusNotFound, state.CodeNotFound,
+			"there is no OAuth metadata, because public_url is not set; set it on every node to the URL that clients use")
+	}
+	algorithms, err := s.credentials.Tokens().Algorithms(now)
+	if err != nil {
+		return metadata{}, err
+	}
+	base := s.credentials.Tokens().Issuer()
+	return metadata{
+		Issuer: base, JWKSURI: base + "/.well-known/jwks.json",
 		ResponseTypes: []string{}, GrantTypes: []string{grantClient}, SigningAlgs: algorithms,
 		Documentation: base + "/openapi.json",
 		Introspection: base + "/oauth2/introspect", IntrospectionAuth: []string{"client_secret_basic", "client_secret_post", "Bearer"},
 		Token: base + "/oauth2/token", TokenAuth: []string{"client_secret_basic", "client_secret_post"},
 		Revocation: base + "/oauth2/revoke", RevocationAuth: []string{"none", "client_secret_basic", "client_secret_post"},
-	})
+	}, nil
 }
 
 // writeDocument answers with a public document.

@@ -99,12 +99,13 @@ func (b *Rules) ownOrigin(origin, host []byte) bool {
 	if b.cors != nil && b.cors.Allows(origin) {
 		return true
 	}
-	if b.origin != "" {
-		return string(origin) == b.origin
+	if b.origin != "" && string(origin) == b.origin {
+		return true
 	}
-	// Without a public_url the request's Host is the only name to compare with.
 	_, name, ok := bytes.Cut(origin, []byte("://"))
-	return ok && bytes.EqualFold(name, host)
+	// Without a public_url the request's Host is the only name to compare with. A development cluster has a public_url on
+	// loopback, and is also called at its other nodes and through proxies.
+	return ok && bytes.EqualFold(name, host) && (b.origin == "" || web.OnLoopback(b.origin))
 }
 
 // WantsCookies reports whether the request asks for cookies instead of tokens.

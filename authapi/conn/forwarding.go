@@ -10,9 +10,9 @@ import (
 func (g *Gate) SetForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, cl *Client) {
 	in := &ctx.Request.Header
 	var list []byte
-	proto := schemeHTTP
-	if ctx.IsTLS() {
-		proto = schemeHTTPS
+	proto := g.ForwardedScheme(ctx, cl)
+	if proto == nil {
+		proto = schemeHTTP
 	}
 	switch {
 	case cl.Trusted && g.cfg.Forwarded:
@@ -20,24 +20,32 @@ func (g *Gate) SetForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, cl *Cl
 		if cl.Addr != cl.peer {
 			list = append(cl.Addr.AppendTo(list), ", "...)
 		}
-		hop, _ := parseHop(cl.hop)
-		if scheme := clientScheme(hop.proto); scheme != nil {
-			proto = scheme
-		}
 	case cl.Trusted:
 		for _, line := range in.PeekAll("X-Forwarded-For") {
 			if line = web.TrimSpace(line); len(line) > 0 {
 				list = append(append(list, line...), ", "...)
 			}
 		}
-		if scheme := clientScheme(in.PeekAll("X-Forwarded-Proto")...); scheme != nil {
-			proto = scheme
-		}
 	}
 	list = cl.peer.AppendTo(list)
 	h.SetCanonical(headerForwardedFor, list)
 	h.SetCanonical(headerForwardedProto, proto)
 	h.SetCanonical(headerForwardedHost, g.ForwardedHost(ctx, cl))
+}
+
+// ForwardedScheme returns the scheme that a trusted proxy names, otherwise https for a connection with TLS, otherwise nil.
+func (g *Gate) ForwardedScheme(ctx *fasthttp.RequestCtx, cl *Client) (scheme []byte) {
+	switch {
+	case cl.Trusted && g.cfg.Forwarded:
+		hop, _ := parseHop(cl.hop)
+		scheme = clientScheme(hop.proto)
+	case cl.Trusted:
+		scheme = clientScheme(ctx.Request.Header.PeekAll("X-Forwarded-Proto")...)
+	}
+	if scheme == nil && ctx.IsTLS() {
+		return schemeHTTPS
+	}
+	return scheme
 }
 
 // ForwardedHost returns the host that the client asked for: the one that a trusted proxy names, otherwise Host.

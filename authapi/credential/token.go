@@ -221,18 +221,14 @@ func (t *Tokens) verifyOther(key *signingKey, token string, now time.Time) (Clai
 		jwt.WithValidMethods([]string{key.record.Algorithm}),
 		jwt.WithStrictDecoding(),
 		jwt.WithExpirationRequired(),
-		jwt.WithIssuer(t.issuer),
-		jwt.WithAudience(t.issuer),
 		jwt.WithTimeFunc(func() time.Time { return now }),
 	).ParseWithClaims(token, &ac, func(*jwt.Token) (any, error) { return key.verify, nil })
-	if err != nil {
-		// The library checks claims after the signature only.
-		if errors.Is(err, jwt.ErrTokenExpired) && !errors.Is(err, jwt.ErrTokenInvalidIssuer) && !errors.Is(err, jwt.ErrTokenInvalidAudience) {
-			return Claims{}, ErrTokenExpired
-		}
+	switch {
+	case !web.SameButLoopbackPort(t.issuer, ac.Issuer) || len(ac.Audience) != 1 || ac.Audience[0] != ac.Issuer:
 		return Claims{}, ErrTokenInvalid
-	}
-	if ac.Issued == nil || len(ac.Audience) != 1 {
+	case errors.Is(err, jwt.ErrTokenExpired): // the library checks claims after the signature only
+		return Claims{}, ErrTokenExpired
+	case err != nil || ac.Issued == nil:
 		return Claims{}, ErrTokenInvalid
 	}
 	cl := Claims{UserID: ac.Subject, SessionID: ac.SessionID, OrganizationID: ac.OrganizationID, TokenID: ac.ID}

@@ -109,6 +109,7 @@ func (c *Call) fail(err error) {
 	if speaksOAuth(c) {
 		c.oauthProblem(p)
 	}
+	c.edge.nameResourceMetadata(c, p)
 	c.HTTP.Response.Reset()
 	c.HTTP.Response.Header.SetNoDefaultContentType(true)
 	if errors.Is(err, state.ErrUnavailable) && c.Client.Trusted && len(c.HTTP.Request.Header.PeekBytes(web.HeaderRetryOffer)) > 0 {

@@ -41,9 +41,9 @@ func (c *ConsoleConfig) isHost(host []byte) bool {
 
 // MountConsole sets the handler of the console's pages. Unlike the API's paths, they give way to gateway routes.
 func (e *Edge) MountConsole(handle Handler) {
-	r := &Route{Method: "GET", Pattern: console.Path + "*", Handle: handle, Layer: LayerDocuments, Query: AnyQuery}
+	r := &Route{Method: "GET", Pattern: console.Path + "*", Handle: handle, Layer: LayerDocuments, Query: AnyQuery, Yields: true, AnyHost: true}
 	r.stats = e.requests.Route(r.Pattern, r.Method, groupOf(r))
-	e.console.Add(r.Method, r.Pattern, r)
+	e.yielding.Add(r.Method, r.Pattern, r)
 }
 
 // Console is a call as it concerns the console.

@@ -20,6 +20,7 @@ import (
 type Description struct {
 	Method, Host string
 	Path         string // as sent, with its query
+	Scheme       string // "http" or "https"; "" if unknown
 	// Source is the proxy's peer, or the zero address if that is unknown. If Source is a trusted proxy, the headers name the
 	// client.
 	Source netip.Addr

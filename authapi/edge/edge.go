@@ -77,6 +77,7 @@ type Config struct {
 	Console ConsoleConfig
 
 	Identity           identity.Headers // zero: the X-Auth headers
+	PublicURL          string           // "": none is configured
 	APIHosts           []string         // the only hosts that the API is served on; empty: all
 	RoutesDefaultAllow bool             // a described request that no route covers passes
 	ServeStale         bool             // accept credentials even if this node's state is old
@@ -107,7 +108,7 @@ type Edge struct {
 	identity identity.Names
 	requests *traffic.Counters
 	refused  *refusal.Memory
-	console  router.Tree[Route]
+	yielding router.Tree[Route] // the routes with Yields
 
 	leanPaths []string // the patterns of the Lean routes
 }
@@ -135,7 +136,11 @@ func (e *Edge) Mount(routes []Route) {
 	for i := range routes {
 		r := &routes[i]
 		r.stats = e.requests.Route(r.Pattern, r.Method, groupOf(r))
-		e.routes.Add(r.Method, r.Pattern, r)
+		if r.Yields {
+			e.yielding.Add(r.Method, r.Pattern, r)
+		} else {
+			e.routes.Add(r.Method, r.Pattern, r)
+		}
 		if r.Lean {
 			e.leanPaths = append(e.leanPaths, r.Pattern)
 		}

@@ -73,6 +73,10 @@ type Route struct {
 	Foreign bool
 	// ConsoleRead counts a call of the console like a GET, so that it works when the user's limit is used up.
 	ConsoleRead bool
+	// Yields lets a gateway route that covers the path go first, so that a new endpoint takes no path from an application.
+	Yields bool
+	// AnyHost serves the route also on hosts that are not among Config.APIHosts.
+	AnyHost bool
 	// stats count the route's requests; nil: they are counted elsewhere.
 	stats *traffic.Route
 }

@@ -24,7 +24,7 @@ func (e *Edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, par
 	plain := web.PlainEscapes(path)
 	canonical := web.CanonicalPath(plain)
 	if canonical {
-		if end = e.endpoint(uri.Host(), plain, params); end != nil {
+		if end = e.endpoint(&e.routes, uri.Host(), plain, params); end != nil {
 			return end, n
 		}
 	}
@@ -32,7 +32,7 @@ func (e *Edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, par
 		if string(plain) == "/" {
 			plain = []byte(console.Path)
 		}
-		return e.console.Find(plain, params), n
+		return e.yielding.Find(plain, params), n
 	}
 	length := ctx.Request.Header.ContentLength() // -1 for a body in chunks
 	n = lv.Match(&route.Question{
@@ -50,14 +50,14 @@ func (e *Edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, par
 	case n.Route == nil && string(plain) == healthPath:
 		end = e.routes.Find(plain, params)
 	case canonical && (n.Route == nil || n.Route.Upstreams == nil):
-		end = e.console.Find(plain, params)
+		end = e.endpoint(&e.yielding, uri.Host(), plain, params)
 	}
 	return end, n
 }
 
 // endpoint finds Sluice's own endpoint of a path on a host, nil for none.
-func (e *Edge) endpoint(host, path []byte, params *[router.MaxParams][]byte) *endpoint {
-	end := e.routes.Find(path, params)
+func (e *Edge) endpoint(among *router.Tree[Route], host, path []byte, params *[router.MaxParams][]byte) *endpoint {
+	end := among.Find(path, params)
 	if end == nil || e.apiHost(host) || everywhere(end) {
 		return end
 	}
@@ -77,7 +77,7 @@ func everywhere(e *endpoint) bool {
 		return e.Any.verify != 0
 	}
 	r := e.Pick([]byte(http.MethodGet))
-	return r != nil && r.Layer == LayerNone
+	return r != nil && (r.Layer == LayerNone || r.AnyHost)
 }
 
 // ping returns the health check that answers OPTIONS for a path, which is how some balancers ask: HAProxy's "option httpchk" sends
@@ -97,5 +97,5 @@ func (e *Edge) ping(path []byte) *Route {
 
 // Owns reports whether the API has an endpoint at this host and path.
 func (e *Edge) Owns(host, path []byte) bool {
-	return e.endpoint(host, path, new([router.MaxParams][]byte)) != nil
+	return e.endpoint(&e.routes, host, path, new([router.MaxParams][]byte)) != nil
 }

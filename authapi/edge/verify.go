@@ -52,6 +52,7 @@ type described struct {
 	given             bool
 	twice             string // a header that occurs more than once, "" for none
 	method, host, uri []byte
+	scheme            []byte // empty if the dialect has no place for it
 	names             *route.QuestionNames
 }
 
@@ -65,6 +66,7 @@ func (c *Call) describe() (d described) {
 	d.names = route.SentNames
 	if c.route.verify == dialectDescribed {
 		d.given, d.method, d.host, d.uri = true, []byte(c.asked.Method), []byte(c.asked.Host), []byte(c.asked.Path)
+		d.scheme = []byte(c.asked.Scheme)
 		return d
 	}
 	if !c.Client.Trusted {
@@ -86,7 +88,7 @@ func (c *Call) describe() (d described) {
 		d.uri = d.one(h, "X-Original-Url")
 		d.given = d.given || len(d.method) > 0 || len(d.uri) > 0
 		if i := bytes.Index(d.uri, []byte("://")); i > 0 && d.uri[0] != '/' {
-			d.host = d.uri[i+3:]
+			d.scheme, d.host = d.uri[:i], d.uri[i+3:]
 			d.uri = nil
 			if j := bytes.IndexByte(d.host, '/'); j >= 0 {
 				d.host, d.uri = d.host[:j], d.host[j:]

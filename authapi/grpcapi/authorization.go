@@ -57,7 +57,7 @@ func descriptionOf(from *authv3.AttributeContext) (*authapi.Description, error) 
 	if r == nil {
 		return nil, status.Error(codes.InvalidArgument, "attributes.request.http is missing: only HTTP requests can be checked")
 	}
-	d := &authapi.Description{Method: r.GetMethod(), Host: r.GetHost(), Path: r.GetPath()}
+	d := &authapi.Description{Method: r.GetMethod(), Host: r.GetHost(), Path: r.GetPath(), Scheme: r.GetScheme()}
 	if addr, err := netip.ParseAddr(from.GetSource().GetAddress().GetSocketAddress().GetAddress()); err == nil {
 		d.Source = addr.Unmap().WithZone("")
 	}

@@ -24,6 +24,7 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -192,6 +193,16 @@ func (f *inForce) find(issuer string) *entry {
 
 // Has reports whether an issuer is configured.
 func (r *Registry) Has(issuer string) bool { return r.now.Load().find(issuer) != nil }
+
+// URLs returns the configured issuers whose names are URLs, in the order of the settings.
+func (r *Registry) URLs() (urls []string) {
+	for _, e := range r.now.Load().entries {
+		if strings.HasPrefix(e.Issuer, "https://") || strings.HasPrefix(e.Issuer, "http://") {
+			urls = append(urls, e.Issuer)
+		}
+	}
+	return urls
+}
 
 // Headers returns the headers that any issuer fills from claims. It allocates nothing. The caller must not change the result.
 func (r *Registry) Headers() []HeaderName { return r.now.Load().headers }

@@ -43,6 +43,18 @@ type Matched struct {
 	CORS      *web.CORS  // nil: the upstream answers for itself
 }
 
+// Host returns the only host that the route applies to, in lower case, or "" if it applies to all.
+func (r *Matched) Host() string { return r.host }
+
+// Scopes returns the scopes that any rule of the route needs, sorted.
+func (r *Matched) Scopes() (scopes []string) {
+	for i := range r.rules {
+		scopes = append(scopes, r.rules[i].Scopes...)
+	}
+	slices.Sort(scopes)
+	return slices.Compact(scopes)
+}
+
 // Slot returns the position of the route in [Matcher.Routes], counted from 1. It returns 0 if r is nil.
 func (r *Matched) Slot() int {
 	if r == nil {

@@ -146,7 +146,7 @@ func (c *devCluster) create(nodes, port int) error {
 	}
 	for i := nodes; i >= 1; i-- {
 		text := strings.NewReplacer(
-			"{i}", strconv.Itoa(i), "{n}", strconv.Itoa(nodes), "{members}", strings.Join(members, ", "), "{http}", address(port+i-1),
+			"{i}", strconv.Itoa(i), "{n}", strconv.Itoa(nodes), "{members}", strings.Join(members, ", "), "{http}", address(port+i-1), "{first}", address(port),
 			"{peer}", address(port+peersFrom+i-1), "{gossip}", address(port+gossipFrom+i-1), "{admin}", address(port+adminFrom+i-1), "{echo}", c.echo,
 		).Replace(nodeTemplate)
 		if err := c.write(filepath.Base(nodeFile(c.dir, i)), text); err != nil {
@@ -179,6 +179,8 @@ const nodeTemplate = `# Node {i} of {n} of a cluster made by "sluice dev". "slui
 name = "node{i}"
 cluster = "dev"
 data_dir = "node{i}"
+# The issuer of tokens, and the URL for OAuth discovery. A cluster has only one, so it is that of node 1.
+public_url = "http://{first}"
 trusted_proxies = ["127.0.0.0/8", "::1"]
 initial_members = [{members}]
 
@@ -272,14 +274,31 @@ func (c *devCluster) move(port int) (before []string, err error) {
 // writeMove makes a move lasting. A file that cannot be written leaves all of them as they were.
 func (c *devCluster) writeMove(before []string) error {
 	for i, n := range c.nodes {
-		err := node.SetListen(n.config, n.cfg.HTTP.Listen)
+		err := moveNode(n.config, n.cfg.HTTP.Listen, before[0], c.nodes[0].cfg.HTTP.Listen)
 		if err == nil {
 			continue
 		}
 		for j := range i {
-			err = errors.Join(err, node.SetListen(c.nodes[j].config, before[j]))
+			err = errors.Join(err, moveNode(c.nodes[j].config, before[j], c.nodes[0].cfg.HTTP.Listen, before[0]))
 		}
 		return err
+	}
+	return nil
+}
+
+// moveNode makes the node of a file listen at another address. If its public_url is still the address that node 1 had (from), it
+// becomes node 1's new one (to).
+func moveNode(path, listen, from, to string) error {
+	if err := node.SetListen(path, listen); err != nil {
+		return err
+	}
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return fmt.Errorf("read configuration: %w", err)
+	}
+	const line = "public_url = \"http://%s\""
+	if text := strings.Replace(string(data), fmt.Sprintf(line, from), fmt.Sprintf(line, to), 1); text != string(data) {
+		return replaceFile(path, text)
 	}
 	return nil
 }

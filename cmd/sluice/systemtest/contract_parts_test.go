@@ -425,7 +425,13 @@ func (w *walk) providers(who people) {
 }
 
 func (w *walk) documents() {
-	for _, op := range []string{"GET /.well-known/jwks.json", "GET /.well-known/oauth-authorization-server", "GET /openapi.json"} {
+	for _, op := range documents {
+		if strings.HasPrefix(op, opResource) { // which is never cached
+			for range w.c.urls {
+				w.has(w.do(call{op: op, args: []string{"api/v1/events"}}, 200), "resource", "authorization_servers")
+			}
+			continue
+		}
 		res := w.do(call{op: op}, 200)
 		w.do(call{op: op, header: map[string]string{"If-None-Match": res.header.Get("ETag")}}, 304) // of another node's answer
 		w.do(call{op: op}, 200)

@@ -47,12 +47,14 @@ const (
 	opRegister = "POST /api/v1/auth/register"
 	opLogin    = "POST /api/v1/auth/login"
 	opPassword = "POST /api/v1/auth/password"
+	opResource = "GET /.well-known/oauth-protected-resource"
 )
 
 // documents and signIns have policies by address of their own.
 var (
-	documents = []string{"GET /.well-known/jwks.json", "GET /.well-known/oauth-authorization-server", "GET /openapi.json"}
-	signIns   = []string{opLogin, opBegin, opCallback, opExchange}
+	documents = []string{"GET /.well-known/jwks.json", "GET /.well-known/oauth-authorization-server", "GET /.well-known/openid-configuration", "GET /openapi.json",
+		opResource, opResource + "/{path}"}
+	signIns = []string{opLogin, opBegin, opCallback, opExchange}
 )
 
 // TestContract_Refusals_Long uses limits up at one node and finds them used up at the next one, for every operation, and then

@@ -320,6 +320,8 @@ func TestContract_Long(t *testing.T) {
 		"DELETE /api/v1/auth/identities/{provider}": {204, 409, 422}, "POST /api/v1/auth/password": {200}, "POST /api/v1/auth/exchange": {200, 403, 404},
 		"POST /api/v1/api-keys": {409}, "POST /api/v1/organizations": {409}, "DELETE /api/v1/api-keys/{id}": {409},
 		"PATCH /api/v1/api-keys/{id}": {409}, "PATCH /api/v1/organizations/{id}": {409}, // during an upgrade
+		// Only without public_url (TestDiscovery_NeedsPublicURL in authapi).
+		"GET /.well-known/oauth-authorization-server": {404}, "GET /.well-known/openid-configuration": {404}, opResource: {404}, opResource + "/{path}": {404},
 		// These need other settings (TestContract_Closed_Long).
 		"POST /api/v1/auth/register": {403}, opAccept: {200, 409}, opRefuse: {204}, opWithdraw: {204},
 	}

@@ -95,6 +95,12 @@ func TestDev_Life(t *testing.T) {
 		t.Log("the same port by chance: all else holds with it too")
 	}
 	must(t, moved.urls[2], request{path: "/api/v1/triggers", key: key.secret, address: a.address}, http.StatusOK)
+	for _, url := range moved.urls {
+		must(t, url, request{path: "/api/v1/auth/me", token: a.token}, http.StatusOK)
+		if got := must(t, url, request{path: "/.well-known/openid-configuration"}, http.StatusOK).field(t, "issuer"); got != moved.urls[0] {
+			t.Errorf("%s names the issuer %s, want %s", url, got, moved.urls[0])
+		}
+	}
 	must(t, moved.urls[0], request{method: "POST", path: "/api/v1/auth/login", address: newAddress(), body: map[string]any{"username": a.username, "password": a.password}}, http.StatusOK)
 
 	// The nodes do not outlive a dev that could not say goodbye.

@@ -1,0 +1,122 @@
+package edge
+
+import (
+	"bytes"
+	"cmp"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/route"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// A protected resource's metadata (RFC 9728) tells a client where to get a token. The document of https://host/path is at
+// https://host/.well-known/oauth-protected-resource/path, and a client uses it only if its `resource` is the URL that the client
+// called. So the document and the challenge that names it depend on the request's host, and no cache may keep either.
+
+const (
+	resourcePath = "/.well-known/oauth-protected-resource"
+	// maxResourcePart bounds the host and the path in a challenge, in bytes. Proxies have little room for headers.
+	maxResourcePart = 512
+)
+
+// ResourceRoutes returns the routes of the protected resources' metadata.
+func ResourceRoutes() []Route {
+	return []Route{
+		{Method: "GET", Pattern: resourcePath, Handle: handleResource, Query: AnyQuery, Layer: LayerDocuments, Yields: true, AnyHost: true},
+		{Method: "GET", Pattern: resourcePath + "/*", Handle: handleResource, Query: AnyQuery, Layer: LayerDocuments, Yields: true, AnyHost: true},
+	}
+}
+
+type resourceMetadata struct {
+	Resource string   `json:"resource"`
+	Servers  []string `json:"authorization_servers"`
+	Scopes   []string `json:"scopes_supported,omitempty"`
+	Methods  []string `json:"bearer_methods_supported"`
+}
+
+// handleResource lists the configured issuers. Sluice lists itself only if there are none, because clients take the first entry
+// and expect to sign a user in there.
+func handleResource(c *Call) error {
+	e := c.edge
+	servers := e.credentials.Issuers().URLs()
+	if len(servers) == 0 && e.cfg.PublicURL != "" {
+		servers = []string{e.credentials.Tokens().Issuer()}
+	}
+	if len(servers) == 0 {
+		return web.NewProblem(http.StatusNotFound, state.CodeNotFound, "there is no authorization server to name; set auth.issuers or public_url")
+	}
+	scheme, host := e.calledOrigin(c, &described{})
+	if host == "" {
+		return web.NewProblem(http.StatusNotFound, state.CodeNotFound, "the request does not name exactly one host, and public_url is not set")
+	}
+	path, _ := cutPath(c.HTTP.Request.URI().PathOriginal(), resourcePath)
+	doc := resourceMetadata{Resource: scheme + "://" + host + string(path), Servers: servers, Methods: []string{"header"}}
+	if r := routeOfGet(c, host, cmp.Or(string(path), "/")); r != nil {
+		doc.Scopes = r.Scopes()
+	}
+	c.HTTP.Response.Header.SetCanonical(web.HeaderAllowOrigin, []byte("*"))
+	return c.WriteJSON(http.StatusOK, doc)
+}
+
+// nameResourceMetadata adds resource_metadata to the challenge of a 401, if a token of a configured issuer could pass.
+func (e *Edge) nameResourceMetadata(c *Call, p *web.Problem) {
+	if p.Status != http.StatusUnauthorized || c.route == nil || c.route.Auth != AuthRule && !c.route.Foreign ||
+		len(e.credentials.Issuers().URLs()) == 0 {
+		return
+	}
+	d := described{uri: c.HTTP.Request.URI().PathOriginal()}
+	if c.route.verify != 0 {
+		d = c.describe()
+	}
+	scheme, host := e.calledOrigin(c, &d)
+	if host == "" {
+		return
+	}
+	path, _, _ := bytes.Cut(d.uri, []byte("?"))
+	if string(path) == "/" || len(path) > maxResourcePart || !web.CanonicalPath(web.PlainEscapes(path)) || bytes.ContainsAny(path, `"<>`) {
+		path = nil // the document of the whole host
+	}
+	document := resourcePath + string(path)
+	if r := routeOfGet(c, host, document); r != nil && r.Upstreams != nil {
+		return // the path is an application's, which may have no document there
+	}
+	p.Challenge = cmp.Or(p.Challenge, web.ChallengeNone) + `, resource_metadata="` + scheme + "://" + host + document + `"`
+}
+
+// routeOfGet returns the configured route that covers a GET of this host and path, or nil.
+func routeOfGet(c *Call, host, path string) *route.Matched {
+	return c.Settings.Match(&route.Question{
+		Method: []byte(http.MethodGet), Host: []byte(host), Path: []byte(path), Client: new(fasthttp.RequestHeader), Names: route.SentNames,
+	}).Route
+}
+
+// calledOrigin returns the scheme and the host, with its port, that the client called. d is the description of a check, if one is
+// given. A host counts only if a trusted proxy names it or the settings know it. Otherwise the result is that of the public URL.
+// Without a public URL every well-formed host counts, and host is "" for the others.
+func (e *Edge) calledOrigin(c *Call, d *described) (scheme, host string) {
+	sent := d.host
+	if !d.given {
+		sent = e.gate.ForwardedHost(c.HTTP, &c.Client)
+	}
+	ownScheme, ownHost, _ := strings.Cut(strings.TrimSuffix(strings.ToLower(e.cfg.PublicURL), "/"), "://")
+	host = strings.ToLower(string(sent))
+	name, ownName := string(route.HostOnly([]byte(host))), string(route.HostOnly([]byte(ownHost)))
+	believed := d.given || c.Client.Trusted || ownHost == "" || name == ownName || slices.Contains(e.cfg.APIHosts, name) ||
+		slices.ContainsFunc(c.Settings.Routes(), func(r *route.Matched) bool { return r.Host() == name })
+	// Some proxies drop the port, so the public URL's name alone means the public URL.
+	if name == "" || len(host) > maxResourcePart || !web.PlainHost(sent) || !believed || host == ownHost || host == ownName {
+		return ownScheme, ownHost
+	}
+	if scheme = strings.ToLower(string(d.scheme)); scheme != "http" && scheme != "https" {
+		scheme = cmp.Or(string(e.gate.ForwardedScheme(c.HTTP, &c.Client)), ownScheme, "http")
+	}
+	if scheme == "https" {
+		return scheme, strings.TrimSuffix(host, ":443")
+	}
+	return scheme, strings.TrimSuffix(host, ":80")
+}
