@@ -54,8 +54,10 @@ func TestEnvoy(t *testing.T) {
 		}
 	}
 	service := auth.GetHttpService()
-	if !clusters[service.GetServerUri().GetCluster()] || !clusters[m.GetRouteConfig().GetVirtualHosts()[0].GetRoutes()[0].GetRoute().GetCluster()] {
-		t.Error("a cluster that is named is not there")
+	for _, route := range m.GetRouteConfig().GetVirtualHosts()[0].GetRoutes() {
+		if !clusters[service.GetServerUri().GetCluster()] || !clusters[route.GetRoute().GetCluster()] {
+			t.Error("a cluster that is named is not there")
+		}
 	}
 	if auth.GetFailureModeAllow() || service.GetPathPrefix() != "/api/v1/auth/verify/envoy" || service.GetServerUri().GetTimeout().AsDuration() <= 0 {
 		t.Error("the filter lets requests pass that were not checked, or asks elsewhere")

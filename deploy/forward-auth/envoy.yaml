@@ -45,6 +45,13 @@ static_resources:
                     - name: app
                       domains: ["*"]
                       routes:
+                        # Where OAuth and MCP clients learn where to sign in. Remove this if the application serves these documents itself.
+                        - match: { prefix: /.well-known/oauth-protected-resource }
+                          route: { cluster: sluice, timeout: 2s }
+                          typed_per_filter_config:
+                            envoy.filters.http.ext_authz:
+                              "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
+                              disabled: true
                         - match: { prefix: / }
                           route: { cluster: app, timeout: 35s }
                 http_filters:
@@ -60,6 +67,7 @@ static_resources:
                           - { exact: x-api-key, ignore_case: true }
                           - { exact: sec-websocket-protocol, ignore_case: true }
                           - { exact: x-forwarded-for, ignore_case: true }
+                          - { exact: x-forwarded-proto, ignore_case: true }
                           - { exact: x-request-id, ignore_case: true }
                           # For routes with cookies = true. The check then gets all cookies: raise http.max_header_bytes if pages have many.
                           # - { exact: cookie, ignore_case: true }

@@ -10,13 +10,17 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"sluice/authapi/authtest/issuertest"
 )
+
+const manualsSite = "the manual's site"
 
 // proxyFiles are all shipped configurations that a real program runs.
 func proxyFiles() []proxyKind {
 	files := slices.DeleteFunc(slices.Clone(proxyKinds), func(k proxyKind) bool { return k.program == "" })
 	return append(files,
-		proxyKind{name: "the manual's site", program: "nginx", start: func(t *testing.T, p *protected, _ bool) string {
+		proxyKind{name: manualsSite, program: "nginx", start: func(t *testing.T, p *protected, _ bool) string {
 			site, _ := manualSite(t)
 			// That site leaves credentials to the application, and this application wants none.
 			return startSite(t, p, strings.Replace(site, "auth_request /_sluice;", `auth_request /_sluice; proxy_set_header X-API-Key "";`, 1))
@@ -48,6 +52,9 @@ func TestProxyFiles_Long(t *testing.T) {
 			t.Run("two addresses", f.addresses)
 			t.Run("forged identity", f.forgedIdentity)
 			t.Run("the application answers 503", f.busyApplication)
+			if f.kind.name != manualsSite { // which shows only what every site needs
+				t.Run("metadata", f.resourceMetadata)
+			}
 		})
 	}
 	t.Run("a route is full", tr.fullRoute)
@@ -84,6 +91,7 @@ func startTrials(t *testing.T) *trials {
 	  { name = "app", path = "/app", upstreams = [%[1]q], rules = [{ methods = ["*"], scopes = ["triggers:read"] }] },
 	  { name = "full", path = "/full", upstreams = [%[2]q], max_requests = 1, rules = [{ methods = ["*"], anonymous = true }] },
 	]`, "http://"+tr.app.address, full.URL))
+	variables = append(variables, fmt.Sprintf(`SLUICE_AUTH__ISSUERS=[{ issuer = %q, audience = "api" }]`, issuertest.Start(t, issuertest.Okta).Name))
 
 	other := startCluster(t, options{variables: variables})
 	other.kill(t, 2)
@@ -136,6 +144,24 @@ func (f *front) addresses(t *testing.T) {
 	for from, want := range map[string]int{one: 200, other: 403} {
 		if res, _, _ := f.get(t, from, request{method: "GET", path: "/app", key: bound, header: map[string]string{"X-Forwarded-For": one}}); res.status != want {
 			t.Errorf("a key for %s and for the proxy's addresses, from %s: %v, want %d", one, from, res, want)
+		}
+	}
+}
+
+// resourceMetadata: a 401 names a document on the proxy's own address, and that document is about the URL that the client called.
+func (f *front) resourceMetadata(t *testing.T) {
+	const document = "/.well-known/oauth-protected-resource/app/mcp"
+	res, _ := f.want(t, request{method: "POST", path: "/app/mcp?a=b"}, 401)
+	if got, want := res.header.Get("WWW-Authenticate"), `Bearer realm="sluice", resource_metadata="`+f.url+document+`"`; got != want {
+		t.Errorf("the challenge is %s, want %s", got, want)
+	}
+	res, _, reached := f.get(t, f.client, request{method: "GET", path: document})
+	if reached || res.status != 200 || res.field(t, "resource") != f.url+"/app/mcp" {
+		t.Errorf("the document is %v, and whether the application was asked is %v", res, reached)
+	}
+	for _, path := range []string{document + "/../../../../app", document + "%2f..%2f..%2f..%2f..%2fapp"} {
+		if res, _, reached := f.get(t, f.client, request{method: "GET", path: path}); reached {
+			t.Errorf("%s reached the application without a credential: %v", path, res)
 		}
 	}
 }

@@ -9,6 +9,12 @@ http:
       parentRefs: ["check"]
       rule: "HeaderRegexp(`X-Auth-Method`, `^(anonymous|api_key|jwt)$`)"
       service: app
+    # Where OAuth and MCP clients learn where to sign in. Remove this if the application serves these documents itself.
+    metadata:
+      entryPoints: ["web"]
+      rule: "PathPrefix(`/.well-known/oauth-protected-resource`)"
+      middlewares: ["another-node"]
+      service: sluice
     sluice:
       entryPoints: ["sluice"]
       rule: "PathPrefix(`/api/v1/auth/verify`)"
@@ -52,7 +58,7 @@ http:
           X-Rewrite-Url: ""
           # Traefik cannot remove single cookies. If the application has none itself, hide Sluice's with:
           # Cookie: ""
-    # For checks only, so a 503 is a node's own. On the router app it would repeat what the application answers with 503.
+    # For checks and metadata only, so a 503 is a node's own. On the router app it would repeat what the application answers with 503.
     another-node:
       retry:
         status: ["502-504"]
