@@ -16,16 +16,22 @@ import (
 	"testing"
 )
 
-// promisedCommit is the release whose exported Go names have to stay usable.
-const promisedCommit = "9294a04"
+// promisedCommits are the releases whose exported Go names have to stay usable.
+var promisedCommits = []string{"9294a04", "6fac684"}
 
 var promisedPackages = []string{"sluice/authapi", "sluice/bench", "sluice/limiter", "sluice/node", "sluice/raftfsm", "sluice/raftfsm/state"}
 
 // TestUpgrade_ExportedNames_Long writes a program that uses every exported name of the release with the type that it had there, and compiles
 // it against this tree. apidiff cannot do this job: it reports each type that is defined behind an alias as changed.
 func TestUpgrade_ExportedNames_Long(t *testing.T) {
+	for _, commit := range promisedCommits {
+		t.Run(commit, func(t *testing.T) { compileAgainst(t, commit) })
+	}
+}
+
+func compileAgainst(t *testing.T, commit string) {
 	program := &exportsProgram{imports: make(map[string]string)}
-	for _, pkg := range loadPackages(t, sourcesOf(t, promisedCommit), promisedPackages) {
+	for _, pkg := range loadPackages(t, sourcesOf(t, commit), promisedPackages) {
 		for _, name := range pkg.Scope().Names() {
 			if object := pkg.Scope().Lookup(name); object.Exported() {
 				program.use(object)
@@ -40,7 +46,7 @@ func TestUpgrade_ExportedNames_Long(t *testing.T) {
 		t.Fatal(err)
 	}
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-gcflags=-e", path).CombinedOutput(); err != nil {
-		t.Fatalf("a program that was written against %s does not compile: %v\n%s", promisedCommit, err, out)
+		t.Fatalf("a program that was written against %s does not compile: %v\n%s", commit, err, out)
 	}
 	t.Logf("%d uses of exported names compile", len(program.lines))
 }

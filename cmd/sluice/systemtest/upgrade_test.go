@@ -24,14 +24,17 @@ import (
 
 const releases = "testdata/releases"
 
-// previousBinary is the program of the version before this one, built from the repository's history.
+// previousCommit is the release before this one.
+func previousCommit(t *testing.T) string {
+	t.Helper()
+	return strings.TrimSpace(string(read(t, filepath.Join(releases, "previous"))))
+}
+
+// previousBinary is the program of the release before this one, built from the repository's history.
 func previousBinary(t *testing.T) string {
 	t.Helper()
-	commit, err := os.ReadFile(filepath.Join(releases, "previous"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := sourcesOf(t, strings.TrimSpace(string(commit)))
+	commit := previousCommit(t)
+	dir := sourcesOf(t, commit)
 	path := filepath.Join(dir, "sluice-before")
 	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-o", path, "./cmd/sluice")
 	build.Dir = dir
@@ -54,7 +57,8 @@ func sourcesOf(t *testing.T, commit string) string {
 		}
 		t.Skipf("no history to build %s from: %v", commit, err)
 	}
-	archive := exec.CommandContext(t.Context(), "git", "archive", commit, "--", "go.mod", "go.sum", "cmd", "node", "raftfsm", "limiter", "authapi", "bench")
+	archive := exec.CommandContext(t.Context(), "git", "archive", commit, "--", "go.mod", "go.sum", "cmd", "node", "raftfsm", "limiter", "authapi", "bench",
+		"cluster.example.toml")
 	archive.Dir = strings.TrimSpace(string(root))
 	sources, err := archive.Output()
 	if err != nil {
@@ -121,6 +125,8 @@ func TestUpgrade_DataOfReleases(t *testing.T) {
 				Live    string `json:"live_key"`
 				Revoked string `json:"revoked_key"`
 				Child   string `json:"child_key"` // made by the revoked one; "": none
+
+				Others []string `json:"other_keys"`
 			}
 			text, err := os.ReadFile(strings.TrimSuffix(path, ".tar.gz") + ".json")
 			if err != nil {
@@ -142,19 +148,50 @@ func TestUpgrade_DataOfReleases(t *testing.T) {
 			if keys.Child != "" { // it was good then, and stays so
 				must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Child, address: newAddress()}, http.StatusOK)
 			}
+			othersWork := func() {
+				t.Helper()
+				for _, key := range keys.Others {
+					must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: key, address: newAddress()}, http.StatusOK)
+				}
+			}
+			othersWork()
 			register(t, c.urls[0])
 
-			monthly := filepath.Join(t.TempDir(), "monthly.toml")
-			if err := os.WriteFile(monthly, []byte("[plans.monthly]\nlimit = 9\nwindow = \"month\"\n"), 0o600); err != nil {
-				t.Fatal(err)
-			}
 			before := c.status(t, 1).Level
-			c.operate(t, 1, "policy", "apply", monthly, "--yes")
-			if after := c.status(t, 1).Level; before >= 4 || after < 4 {
-				t.Errorf("a calendar window took the level from %d to %d, want it to rise to 4", before, after)
+			c.operate(t, 1, "policy", "apply", newestSettings(t), "--yes")
+			if after := c.status(t, 1).Level; before >= 5 || after != 5 {
+				t.Errorf("new settings took the level from %d to %d, want it to rise to 5", before, after)
 			}
+			othersWork()
+			if len(keys.Others) == 0 {
+				return // these archives have no backup and no export
+			}
+			c.operate(t, 1, "import", filepath.Join(c.dir, "export.ndjson"), "--dry-run")
+			c.operate(t, 1, "key", "revoke", keys.Live)
+			must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Live, address: newAddress()}, http.StatusUnauthorized)
+			c.operate(t, 1, "restore", filepath.Join(c.dir, "state.backup"), "--force", "--yes-replace", c.status(t, 1).ClusterID)
+			c.waitReadyz(t, 1, readyWithin)
+			must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Live, address: newAddress()}, http.StatusOK)
+			othersWork()
 		})
 	}
+}
+
+// newestSettings returns a file of live settings that need the newest level.
+func newestSettings(t *testing.T) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "newest.toml")
+	const text = `[[limits.policies]]
+name = 'sold'
+by = ['owner']
+environments = ['live']
+limit = 9000
+window = 'month'
+`
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
 }
 
 // startElsewhere starts the one node of a directory that was made with ports which others may have by now.
@@ -181,6 +218,27 @@ func (c *cluster) startElsewhere(t *testing.T) {
 	c.startNode(t, 1)
 }
 
+// TestUpgrade_ExampleConfiguration_Long checks the previous release's example, which spells out every setting with its default.
+func TestUpgrade_ExampleConfiguration_Long(t *testing.T) {
+	t.Parallel()
+	dir := sourcesOf(t, previousCommit(t))
+	for _, name := range []string{"cluster.secret", "key.secret"} {
+		secret, err := exec.CommandContext(t.Context(), binary, "secret", "new").Output()
+		if err == nil {
+			err = os.WriteFile(filepath.Join(dir, name), secret, 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	check := exec.CommandContext(t.Context(), binary, "config", "check", "--config", filepath.Join(dir, "cluster.example.toml"))
+	check.Env = append(cleanEnvironment(), "SLUICE_SECRETS__CLUSTER_FILE=cluster.secret", "SLUICE_SECRETS__KEY_FILE=key.secret")
+	check.Dir = dir
+	if out, err := check.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
 // TestUpgrade_Rolling_Long replaces the program of three nodes under load, one after another, from the version before to this one, and
 // the first one back in between.
 func TestUpgrade_Rolling_Long(t *testing.T) {
@@ -203,6 +261,7 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 			everywhere(t, c, request{path: "/api/v1/triggers", key: fresh.secret, address: a.address}, http.StatusOK)
 			must(t, url, request{method: "DELETE", path: "/api/v1/api-keys/" + fresh.id, token: a.token, address: a.address}, http.StatusNoContent)
 			everywhere(t, c, request{path: "/api/v1/triggers", key: fresh.secret, address: newAddress()}, http.StatusUnauthorized)
+			leakChain(t, c, url, a)
 		}
 		if passes(t, c.urls[len(made)%3], spent) {
 			admitted++
@@ -229,8 +288,11 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 	check("before")
 	roll(1, binary)
 	check("node1 is new")
-	if status := c.status(t, 1); status.Level != 2 {
-		t.Errorf("the cluster is of level %d while two nodes know only 2", status.Level)
+	if _, stderr, err := c.command(t, 1, "policy", "apply", newestSettings(t), "--yes"); err == nil || !strings.Contains(stderr, "level 5") {
+		t.Errorf("settings that two nodes cannot read: %v, %s; want a refusal that names the level", err, stderr)
+	}
+	if status := c.status(t, 1); status.Level != 4 {
+		t.Errorf("the cluster is of level %d while two nodes know only 4", status.Level)
 	}
 	roll(1, before)
 	check("node1 is back")
@@ -239,6 +301,8 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 	check("two are new")
 	roll(3, binary)
 	check("all are new")
+	c.operate(t, 2, "policy", "apply", newestSettings(t), "--yes")
+	check("the level has risen")
 	for _, id := range made {
 		must(t, c.urls[len(id)%3], request{path: "/api/v1/organizations/" + id, token: a.token, address: a.address}, http.StatusOK)
 	}
@@ -249,6 +313,23 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 	}
 	if admitted != 10 {
 		t.Errorf("%d passed over the whole upgrade, want 10", admitted)
+	}
+}
+
+// leakChain makes a backend's key, a customer's key with it, and another with that one. It then reports the first as leaked. The
+// commands for this differ by level, and an older node would stop at one that it does not know.
+func leakChain(t *testing.T, c *cluster, url string, a account) {
+	t.Helper()
+	chain := []string{a.newKey(t, url, 0, "*").secret}
+	for range 2 {
+		chain = append(chain, must(t, url, request{method: "POST", path: "/api/v1/api-keys", key: chain[len(chain)-1], address: a.address, body: map[string]any{
+			"name": unique("key"), "organization_id": a.organization, "owner": "cus_1", "scopes": []string{"triggers:read", "api-keys:manage"},
+		}}, http.StatusCreated).field(t, "key"))
+	}
+	everywhere(t, c, request{path: "/api/v1/triggers", key: chain[2], address: a.address}, http.StatusOK)
+	must(t, url, request{method: "POST", path: "/api/v1/keys/leaks", address: newAddress(), body: []map[string]string{{"token": chain[0]}}}, http.StatusNoContent)
+	for _, key := range chain {
+		everywhere(t, c, request{path: "/api/v1/triggers", key: key, address: newAddress()}, http.StatusUnauthorized)
 	}
 }
 
@@ -282,8 +363,9 @@ func (c *cluster) end(t *testing.T, node int) {
 
 // status is `sluice cluster status` of a node, as far as tests go by it.
 type clusterStatus struct {
-	Level uint64
-	Nodes []struct {
+	ClusterID string `json:"cluster_id"`
+	Level     uint64
+	Nodes     []struct {
 		ID, Name string
 		Level    *uint64
 	}
