@@ -89,10 +89,10 @@ func matchPattern(pattern, path string) (literal int, ok bool) {
 	want, got := strings.Split(pattern, "/"), strings.Split(path, "/")
 	for i, segment := range want {
 		switch {
-		case segment == "{path}":
-			return literal, true
 		case i >= len(got):
 			return 0, false
+		case segment == "{path}":
+			return literal, true
 		case strings.HasPrefix(segment, "{") && got[i] != "":
 		case segment == got[i]:
 			literal++
