@@ -354,7 +354,10 @@ type Problem struct {
 
 	// OAuthError OAuth's own code (RFC 6749, section 5.2), at the /oauth2 endpoints only.
 	OAuthError string `json:"error,omitzero"`
-	Errors     []struct {
+
+	// ErrorDescription `detail` in ASCII, at the /oauth2 endpoints only.
+	ErrorDescription string `json:"error_description,omitzero"`
+	Errors           []struct {
 		Detail string `json:"detail"`
 		Field  string `json:"field"`
 	} `json:"errors,omitzero"`

@@ -312,6 +312,8 @@ export interface components {
             "violated-policies"?: string[];
             /** @description OAuth's own code (RFC 6749, section 5.2), at the /oauth2 endpoints only. */
             error?: string;
+            /** @description `detail` in ASCII, at the /oauth2 endpoints only. */
+            error_description?: string;
         };
         /** @description The key's own limit, with either window_seconds or window. Requests also have to pass the limit of the organization's plan, or the default for keys, unless an operator has raised the key. */
         RateLimit: {
