@@ -38,12 +38,20 @@ func hotRequests(tb testing.TB, change func(*authapi.Config)) map[string]*hot {
 	e := &edge{srv: srv, cluster: cluster}
 	key := e.key(nil, "events:read", "triggers:read")
 	capped := e.key(func(k *state.APIKey) { k.RateLimit, k.RateWindow, k.RateCapped = 1e12, 30, true })
+	var maker string
+	e.key(func(k *state.APIKey) {
+		maker, k.Owner, k.RateLimit, k.RateWindow, k.RateCapped = k.ID, "a", 1e12, 30, true
+	})
+	sharing := e.key(func(k *state.APIKey) {
+		k.CreatedBy, k.Owner, k.Inherits, k.RateLimit, k.RateWindow = maker, "a", state.SharesLimit, 1e11, 30
+	})
 	described := "X-Forwarded-Method: GET\r\nX-Forwarded-Uri: /api/v1/events?x=1\r\nX-Forwarded-Host: api.example\r\nX-Forwarded-For: 2001:db8::1, 127.0.0.1\r\n"
 	handler := srv.Handler()
 	return map[string]*hot{
 		"anonymous":        newHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n\r\n"),
 		"key":              newHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: "+key+"\r\n\r\n"),
 		"capped key":       newHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: "+capped+"\r\n\r\n"),
+		"sharing key":      newHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: "+sharing+"\r\n\r\n"),
 		"described":        newHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+key+"\r\n"+described+"\r\n"),
 		"described by one": newHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n"+described+"\r\n"),
 		"jwt":              newHot(tb, handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+signedIn(tb, srv, cluster)+"\r\n\r\n"),
