@@ -1,6 +1,9 @@
 package systemtest
 
-import "strings"
+import (
+	"strings"
+	"time"
+)
 
 const opLeaks = "POST /api/v1/keys/leaks"
 
@@ -23,4 +26,22 @@ func (w *walk) keyFields(who people, at *place) {
 	w.do(call{op: opLeaks, raw: `{"a":"` + strings.Repeat("x", 1<<20) + `"}`, code: "body_too_large"}, 413)
 	w.do(call{op: opLeaks, raw: "token=x", header: map[string]string{"Content-Type": "text/plain"}, code: "unsupported_media_type"}, 415)
 	w.do(call{op: opLeaks, raw: `[{}]`, code: "invalid_input"}, 422)
+}
+
+// restoreKeys walks the way back after a backend's key has leaked.
+func (w *walk) restoreKeys(who people, at *place) {
+	const op = "POST /api/v1/api-keys/restore"
+	owner := who.byRole["owner"].token
+	backend := w.do(call{op: "POST /api/v1/api-keys", token: owner, body: object{"name": "backend", "organization_id": at.id, "scopes": []string{"*"}}}, 201)
+	customer := w.do(call{op: "POST /api/v1/api-keys", key: backend.field(w.t, "key"), body: object{
+		"name": "customer", "organization_id": at.id, "owner": "cus_1", "scopes": []string{"events:read"},
+	}}, 201).field(w.t, "key")
+	body := object{"key_id": backend.field(w.t, "id"), "before": time.Now().Add(time.Second).Format(time.RFC3339Nano)}
+	w.do(call{op: op, token: owner, body: body, code: "conflict"}, 409)
+	w.do(call{op: opLeaks, body: []object{{"token": backend.field(w.t, "key")}}}, 204)
+	w.do(call{op: "GET /api/v1/auth/me", key: customer}, 401)
+	w.do(call{op: op, token: who.stranger.token, body: body, code: "not_found"}, 404)
+	w.do(call{op: op, key: who.narrow, body: body}, 403)
+	w.do(call{op: op, token: owner, body: body}, 200)
+	w.do(call{op: "GET /api/v1/auth/me", key: customer}, 200)
 }

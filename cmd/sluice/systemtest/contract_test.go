@@ -308,6 +308,7 @@ func TestContract_Long(t *testing.T) {
 	w.organizations(who, at)
 	w.keys(who, at)
 	w.keyFields(who, at)
+	w.restoreKeys(who, at)
 	w.tokens(who, at)
 	w.checks(who, at)
 	w.providers(who)
@@ -319,7 +320,7 @@ func TestContract_Long(t *testing.T) {
 	elsewhere := map[string][]int{"GET /api/v1/auth/{provider}/callback": {200, 302, 401, 403, 409}, "GET /readyz": {503},
 		"DELETE /api/v1/auth/identities/{provider}": {204, 409, 422}, "POST /api/v1/auth/password": {200}, "POST /api/v1/auth/exchange": {200, 403, 404},
 		"POST /api/v1/api-keys": {409}, "POST /api/v1/organizations": {409}, "DELETE /api/v1/api-keys/{id}": {409},
-		"PATCH /api/v1/api-keys/{id}": {409}, "PATCH /api/v1/organizations/{id}": {409}, // during an upgrade
+		"PATCH /api/v1/api-keys/{id}": {409}, "PATCH /api/v1/organizations/{id}": {409}, "GET /api/v1/organizations/{id}/usage/top": {409}, // during an upgrade
 		// Only without public_url (TestDiscovery_NeedsPublicURL in authapi).
 		"GET /.well-known/oauth-authorization-server": {404}, "GET /.well-known/openid-configuration": {404}, opResource: {404}, opResource + "/{path}": {404},
 		// These need other settings (TestContract_Closed_Long).
