@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"regexp"
 	"strings"
@@ -160,6 +161,30 @@ func TestIssuers_WhatIsIntrospected(t *testing.T) {
 	a := e.verifyBearer(i.Opaque(nil))
 	if e.want(a, 429, "rate_limit_exceeded"); a.header.Get("Retry-After") == "" || !strings.Contains(a.body, "issuer.invalid_tokens") {
 		t.Errorf("the refusal does not say why and for how long: %v %s", a.header, a.body)
+	}
+}
+
+// Some issuers answer a malformed token with an error, and not with active: false.
+func TestIssuers_DeclinedQuestionsSpendTheAllowance(t *testing.T) {
+	t.Parallel()
+	for status, want := range map[int]int64{400: 30, 401: 30, 429: 50, 503: 50} {
+		var asked atomic.Int64
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			asked.Add(1)
+			w.WriteHeader(status)
+		}))
+		t.Cleanup(server.Close)
+		i := issuertest.Start(t, issuertest.Okta)
+		e := newEdge(t, func(c *authapi.Config) {
+			trustIssuer(c, i)
+			c.Issuers[0].Introspection.URL = server.URL
+		})
+		for n := range 50 {
+			e.verifyBearer(fmt.Sprint("made-up-", n))
+		}
+		if got := asked.Load(); got != want {
+			t.Errorf("an issuer that answers %d got %d requests, want %d", status, got, want)
+		}
 	}
 }
 

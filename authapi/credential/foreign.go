@@ -24,7 +24,7 @@ func (s *Store) ForeignToken(lv *policy.Set, raw []byte, hash [32]byte, by polic
 		}
 	}
 	t, err := s.issuers.Ask(raw, hash, now)
-	if refusal, invalid := errors.AsType[*issuer.Refusal](err); invalid && !refusal.Unasked {
+	if refusal, invalid := errors.AsType[*issuer.Refusal](err); invalid && !refusal.Unasked || errors.Is(err, issuer.ErrDeclined) {
 		lv.CountInvalidToken(s.limits, by)
 	}
 	return t, err

@@ -130,6 +130,8 @@ func (in *introspector) answer(ctx context.Context, q *question, text string, ha
 		q.err = ErrUnavailable
 		delete(in.active, hash)
 		putBounded(in.refused, hash, refusedUntil{q.err, now.Add(refusalTime)}, maxRefused) // open connections find it there
+	case err != nil && !outage(err):
+		q.err = ErrDeclined
 	case err != nil:
 		q.token, q.err = in.prolongLocked(hash, now)
 	case q.err != nil:
@@ -227,14 +229,14 @@ func (in *introspector) read(claims object, hash [32]byte, now time.Time) (*Toke
 	if claims.get("sub").absent() {
 		claims = claims.with("sub", claims.get("username"))
 	}
-	byClient := e.Claims.Audience == "client_id"
+	byClient := e.Claims.Audience == "client_id" || e.Claims.Audience == "azp"
 	if client := claims.get("client_id"); claims.get("aud").absent() && e.Claims.Audience == "aud" && e.audienceIn(client) != "" {
 		claims, byClient = claims.with("aud", client), true
 	}
 	// An issuer may call a refresh token active too, and that has the same client_id.
 	typed := !kind.absent() || claims.get("token_use").among("access", "access_token") || e.Introspection.AssumeAccessToken
 	if byClient && !typed {
-		return nil, refuse("the token has no audience but its client_id, and no token_type, so it may be a refresh token")
+		return nil, refuse("the token has no audience but its client_id, and no token_type, so it may be a refresh token (introspection.assume_access_token)")
 	}
 	t, err := e.token(claims, typed, now)
 	if err != nil {

@@ -39,6 +39,8 @@ var (
 	ErrMustRenew = fmt.Errorf("%w again", ErrMustAsk)
 	// ErrUnavailable means that the issuer gave no usable answer in time. A retry is safe.
 	ErrUnavailable = errors.New("the token's issuer does not answer")
+	// ErrDeclined is ErrUnavailable for a new opaque token whose issuer is up, but has answered with an error such as a 400.
+	ErrDeclined = fmt.Errorf("%w about this token", ErrUnavailable)
 )
 
 // Refusal says why a token is not valid. Its text is meant for the client.

@@ -126,6 +126,7 @@ func TestIntrospection_WhoAndWhat(t *testing.T) {
 		{nil, m{"aud": nil, "client_id": "other"}, "", "no token_type"},
 		{byClient, m{"client_id": "other", "token_type": "Bearer"}, "alice", ""},
 		{byClient, m{"client_id": "other"}, "", "no token_type"},
+		{func(s *Settings) { s.Claims.Audience = "azp" }, m{"azp": "other"}, "", "no token_type"},
 		{func(s *Settings) { s.Introspection.AssumeAccessToken = true }, m{"aud": nil, "client_id": "other"}, "alice", ""},
 	} {
 		s := settingsOf(i)
