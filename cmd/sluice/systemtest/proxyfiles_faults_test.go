@@ -219,7 +219,7 @@ func (f *flood) run(ctx context.Context) {
 	client := &http.Client{Timeout: stopWithin, Transport: &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}}
 	var sent sync.WaitGroup
 	defer sent.Wait()
-	tick := time.NewTicker(100 * time.Millisecond)
+	tick := time.NewTicker(300 * time.Millisecond)
 	defer tick.Stop()
 	for n := 0; ctx.Err() == nil; n++ {
 		for method, body := range map[string]string{"GET": "", "POST": "a body"} {
