@@ -265,11 +265,16 @@ func TestChart_ProbesFitTheListeners(t *testing.T) {
 		"HTTP__TLS_CERT ADMIN__TLS_CERT":                  "admin HTTPS",
 		"ADMIN__TLS_CERT ADMIN__CLIENT_CA":                "http HTTP",
 		"ADMIN__LISTEN":                                   "http HTTP",
+		"ADMIN__LISTEN=":                                  "http HTTP",
 		"HTTP__TLS_CERT ADMIN__TLS_CERT ADMIN__CLIENT_CA": "http HTTPS",
 	} {
 		var values []string
 		for i, name := range strings.Fields(variables) {
-			values = append(values, "--set", fmt.Sprintf("env[%d].name=SLUICE_%s,env[%[1]d].value=true", i, name))
+			name, value, given := strings.Cut(name, "=")
+			if !given {
+				value = "true"
+			}
+			values = append(values, "--set", fmt.Sprintf("env[%d].name=SLUICE_%s,env[%[1]d].value=%[3]s", i, name, value))
 		}
 		c := readManifests(t, values...).sets["sluice"].Spec.Template.Spec.Containers[0]
 		for _, probe := range []*core.Probe{c.StartupProbe, c.LivenessProbe, c.ReadinessProbe} {

@@ -9,11 +9,11 @@
 
 {{- /*
 sluice.probe is the port and scheme of the probes. The admin listener answers them whatever the table http says. The kubelet has
-no client certificate, so the public listener answers if the admin listener demands one or listens elsewhere.
+no client certificate, so the public listener answers if the admin listener demands one, listens elsewhere or is off.
 */}}
 {{- define "sluice.probe" -}}
 {{- $env := include "sluice.variables" . | fromJson }}
-{{- if or $env.SLUICE_ADMIN__CLIENT_CA $env.SLUICE_ADMIN__LISTEN -}}
+{{- if or $env.SLUICE_ADMIN__CLIENT_CA (hasKey $env "SLUICE_ADMIN__LISTEN") -}}
 port: http, scheme: {{ empty $env.SLUICE_HTTP__TLS_CERT | ternary "HTTP" "HTTPS" }}
 {{- else -}}
 port: admin, scheme: {{ empty $env.SLUICE_ADMIN__TLS_CERT | ternary "HTTP" "HTTPS" }}
