@@ -138,6 +138,33 @@ func TestRestoreKeys_EachLeakDisablesAgain(t *testing.T) {
 	e.wantCounted(p.org, 1)
 }
 
+// Enabling a key enables its descendants, and the thief may have rotated one of those.
+func TestRestoreKeys_LeavesAStolenDescendantDisabled(t *testing.T) {
+	t.Parallel()
+	e := newAccounts(t, nil)
+	p := e.register()
+	backend := e.keyWith(p.token, p.org, nil)
+	customersGrandchild := func(owner string) object {
+		key := e.keyWith(secretOf(backend), p.org, object{"owner": owner})
+		return e.keyWith(secretOf(e.keyWith(secretOf(key), p.org, nil)), p.org, nil)
+	}
+	rotate := func(key object) object {
+		a := e.send("POST", pathOf(key)+"/rotate", secretOf(backend), nil)
+		e.want(a, 200, "")
+		return a.object(t)
+	}
+	safe, stolen := rotate(customersGrandchild("a")), customersGrandchild("b")
+	e.clock.Advance(time.Second)
+	leaked := e.clock.Now()
+	e.patchKey(secretOf(backend), stolen, object{"owner": nil})
+	stolen = rotate(stolen)
+
+	e.reportLeak(backend)
+	e.restoreKeys(p.token, backend, leaked)
+	e.wantKeys("rotated before the leak", 200, safe)
+	e.wantKeys("rotated by the thief", 401, stolen)
+}
+
 func TestRestoreKeys_Refusals(t *testing.T) {
 	t.Parallel()
 	e := newAccounts(t, nil)

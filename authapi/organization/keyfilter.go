@@ -29,7 +29,8 @@ type KeyFilter struct {
 	prefix      string // may be shorter or longer than the stored one
 	metadata    metadataFilter
 	disabledBy  string
-	// secretBefore selects keys that were created and last rotated before this time, in Unix milliseconds. No parameter sets it.
+	// secretBefore selects keys that were created and last rotated before this time, in Unix milliseconds. No descendant may
+	// have been rotated since. No parameter sets it.
 	secretBefore int64
 }
 
@@ -85,7 +86,7 @@ func (f *KeyFilter) Selects(k *state.APIKey, now time.Time) bool {
 		(strings.HasPrefix(k.Prefix, f.prefix) || k.Prefix != "" && strings.HasPrefix(f.prefix, k.Prefix)) &&
 		(f.enabled == nil || *f.enabled == (k.DisabledBy == "")) &&
 		(f.disabledBy == "" || k.DisabledBy == f.disabledBy) &&
-		(f.secretBefore == 0 || max(k.CreatedAt, k.RotatedAt) < f.secretBefore) &&
+		(f.secretBefore == 0 || max(k.CreatedAt, k.RotatedAt, k.DescendantRotatedAt) < f.secretBefore) &&
 		f.metadata.selects(k.Metadata) &&
 		(f.expired == nil || *f.expired == expiredAt(k, now))
 }

@@ -21,7 +21,7 @@ type restoreKeysRequest struct {
 // handleRestoreKeys enables one page of the keys that were disabled by the revocation of their maker, and lists them.
 //
 // The caller must name a time before the leak. A thief knows the secrets of the keys that were made or rotated with the leaked key, so
-// keys with a newer secret stay disabled.
+// keys with a newer secret stay disabled, and so do the keys that they descend from.
 func (s *Service) handleRestoreKeys(c *edge.Call) error {
 	if err := s.cluster.CatchUp(); err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 // plan.
 func decideFields(b *Batch, key *state.APIKey) {
 	key.RateCapped = key.RateLimit > 0 && b.level() >= 3
-	key.Inherits, key.RestoredFrom = 0, ""
+	key.Inherits, key.RestoredFrom, key.DescendantRotatedAt = 0, "", 0
 	key.RotatesItself = b.level() >= state.KeyFamilyLevel && slices.Contains(key.Scopes, state.ScopeRotateSelf)
 }
 

@@ -210,11 +210,28 @@ func rotateKey(b *Batch, c state.RotateKey) state.Result {
 	key.PreviousHash, key.PreviousUntil = key.Hash, c.PreviousUntil
 	key.Hash, key.Prefix, key.RotatedAt = c.NewHash, c.NewPrefix, c.At
 	saveKey(b, key)
+	if b.level() >= state.KeyFamilyLevel {
+		noteRotation(b, key.CreatedBy, c.At)
+	}
 	b.put(record.KeyHash.Key(string(key.Hash)), []byte(key.ID))
 	b.effects |= ChangedAccess
 	audit(b, c.Audit)
 	rememberAnswer(b, c.Idempotency)
 	return state.Result{}
+}
+
+// noteRotation tells a chain of makers that one of their descendants has a new secret. Enabling a suspended key enables its
+// descendants too, so whoever restores keys after a leak must know whether the thief may have such a secret.
+func noteRotation(b *Batch, maker string, at int64) {
+	for range state.MaxKeyChain {
+		k := load[state.APIKey](b, record.APIKey.Key(maker))
+		if maker == "" || k == nil {
+			return
+		}
+		k.DescendantRotatedAt = max(k.DescendantRotatedAt, at)
+		saveKey(b, k)
+		maker = k.CreatedBy
+	}
 }
 
 func revokeKey(b *Batch, c state.RevokeKey) state.Result { return endKey(b, c, state.BindsLife) }

@@ -127,12 +127,14 @@ type APIKey struct {
 	// Networks are where requests with the key may come from.
 	Networks Networks `cbor:"34,keyasint,omitempty" level:"4"`
 	// Inherits says how the key follows a maker with an owner: SharesLimit, InheritsLimit and InheritsMetadata. The rules decide it,
-	// and the next two fields.
+	// and the next three fields.
 	Inherits uint64 `cbor:"40,keyasint,omitempty" level:"5"`
 	// RestoredFrom lists the ids of the revoked makers that suspended this key before it was enabled, separated by spaces.
 	RestoredFrom string `cbor:"41,keyasint,omitempty" level:"5"`
 	// RotatesItself is true if the key got ScopeRotateSelf at level 5 or above. Before, that name was the application's own.
 	RotatesItself bool `cbor:"42,keyasint,omitempty" level:"5"`
+	// DescendantRotatedAt is when a key that descends from this one was last rotated; 0 for never.
+	DescendantRotatedAt int64 `cbor:"43,keyasint,omitempty" level:"5"`
 	// Makers is set by Lineage.Bind, unless the makers restrict and pass on nothing. It is shared, and is never stored.
 	Makers *Lineage `cbor:"-"`
 }

@@ -115,6 +115,8 @@ func (k *APIKey) read(r *flatReader, field uint64) {
 		k.RestoredFrom = r.string()
 	case 42:
 		k.RotatesItself = r.bool()
+	case 43:
+		k.DescendantRotatedAt = r.int()
 	default:
 		r.failed = true
 	}
