@@ -77,6 +77,19 @@ func TestCustomersKeys_NarrowerLimitsAreSharedToo(t *testing.T) {
 	e.wantPassTogether("the first key", 10, chain[0])
 }
 
+func TestCustomersKeys_ManageAtTheirFullRate(t *testing.T) {
+	t.Parallel()
+	e := newAccounts(t, func(c *authapi.Config) { c.Limit.APIKey.Limit, c.Limit.APIKey.Window = 200, 1 })
+	p := e.register()
+	key := e.keyWith(p.token, p.org, object{"owner": "a"})
+	for _, k := range []object{key, e.keyWith(secretOf(key), p.org, nil)} {
+		h := e.send("GET", pathOf(k), secretOf(k), nil).header
+		if got := h.Get("X-RateLimit-Limit") + " in " + h.Get("X-RateLimit-Window"); got != "12000 in 60" {
+			t.Errorf("a key with 200 a second manages with %s", got)
+		}
+	}
+}
+
 func TestCustomersKeys_FollowTheirMaker(t *testing.T) {
 	t.Parallel()
 	e := newAccounts(t, func(c *authapi.Config) { c.Auth.ForwardedMetadata = []string{"plan"} })

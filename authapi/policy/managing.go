@@ -39,8 +39,12 @@ func (s *policySet) managing() *policySet {
 func standIn(p, ceiling *Limit, shared bool) (name string, rule limiter.Rule) {
 	limit := int64(-1)
 	for _, l := range [...]*Limit{p, ceiling} {
-		if l != nil && (shared || !isRate(l.Rule)) && (limit < 0 || l.Rule.Limit < limit) {
-			limit = l.Rule.Limit
+		if l == nil || !shared && isRate(l.Rule) {
+			continue
+		}
+		// A window of less than a minute keeps its rate.
+		if n := min(max(l.Rule.Limit, l.Rule.Limit*60/l.Rule.Length()), MaxLimit); limit < 0 || n < limit {
+			limit = n
 		}
 	}
 	switch {
