@@ -85,7 +85,7 @@ func (e *edge) register() person {
 		id: o["user"].(object)["id"].(string), name: name, email: name + "@example.com", org: o["organization"].(object)["id"].(string),
 		token: o["token"].(string), refresh: o["refresh_token"].(string),
 	}
-	cl, err := e.srv.VerifyToken([]byte(p.token), e.clock.Now())
+	cl, err := e.srv.VerifyToken([]byte(p.token), e.now())
 	if err != nil {
 		e.t.Fatalf("verify the token of a registration: %v", err)
 	}

@@ -94,7 +94,8 @@ func TestAccounts_ReferenceFlow(t *testing.T) {
 	e.want(e.do("GET", "/api/v1/auth/me", "", "X-API-Key", last), 401, "invalid_credential")
 	e.want(e.send("DELETE", keyPath, token, nil), 404, "not_found")
 
-	got := names(e.events(token, "?organization_id="+orgID))
+	// Failures are written in the background, so they may or may not be there yet.
+	got := slices.DeleteFunc(names(e.events(token, "?organization_id="+orgID)), func(name string) bool { return name == "credential.failed" })
 	want := []string{"api_key.revoked", "api_key.rotated", "api_key.rotated", "api_key.created", "session.created", "session.created",
 		"session.ended", "session.created", "organization.created", "user.registered"}
 	if !slices.Equal(got, want) {

@@ -27,6 +27,7 @@ type edge struct {
 	cluster *authtest.Cluster
 	limits  *authtest.Limits
 	clock   *authtest.Clock
+	now     func() time.Time // the server's clock, which is the real one after newEdgeNow
 	addr    string
 	http    *http.Client
 }
@@ -70,7 +71,9 @@ func newEdgeNow(t *testing.T, change func(*authapi.Config)) *edge {
 func newEdge(t *testing.T, change func(*authapi.Config)) *edge {
 	t.Helper()
 	cfg, cluster, limits, clock := edgeConfig(change)
+	now := clock.Now
 	if cfg.Clock == nil {
+		now = time.Now
 		clock.Advance(time.Now().Truncate(time.Minute).Add(7 * time.Second).Sub(clock.Now()))
 	}
 	srv, err := authapi.New(cfg)
@@ -95,7 +98,7 @@ func newEdge(t *testing.T, change func(*authapi.Config)) *edge {
 			t.Errorf("Serve: %v", err)
 		}
 	})
-	return &edge{t: t, srv: srv, cluster: cluster, limits: limits, clock: clock, addr: ln.Addr().String(),
+	return &edge{t: t, srv: srv, cluster: cluster, limits: limits, clock: clock, now: now, addr: ln.Addr().String(),
 		http: &http.Client{Transport: transport, Timeout: 20 * time.Second,
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
 }
