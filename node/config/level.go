@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"sluice/authapi"
 	"sluice/raftfsm/state"
@@ -17,7 +18,28 @@ func (s *LiveSettings) Level() uint64 {
 			section.reset(&c, &defaults)
 		}
 	}
-	return max(c.LimitsLevel(), c.issuersLevel())
+	return max(c.LimitsLevel(), c.issuersLevel(), s.Config.scopesLevel(s.Sections))
+}
+
+// scopesLevel returns the level that these sections need because of Sluice's own resources. Older members know only the listed ones.
+func (c *Config) scopesLevel(sections []string) uint64 {
+	const ownResourcesLevel = 5
+	if slices.Contains(sections, "scopes.resources") && len(c.Scopes.Resources) == 0 {
+		return ownResourcesLevel
+	}
+	if len(c.Auth.Issuers) > 0 || !slices.Contains(sections, "routes") && !slices.Contains(sections, "scopes.resources") {
+		return 1
+	}
+	for i := range c.Routes {
+		for _, rule := range c.Routes[i].Rules {
+			for _, scope := range rule.Scopes {
+				if resource, _, ok := strings.Cut(scope, ":"); ok && !slices.Contains(c.Scopes.Resources, resource) {
+					return ownResourcesLevel
+				}
+			}
+		}
+	}
+	return 1
 }
 
 // LimitsLevel returns the cluster's level from which every member can count the configured limits.

@@ -5,11 +5,15 @@ import "testing"
 func TestLiveSettings_LevelIsThatOfTheText(t *testing.T) {
 	t.Parallel()
 	const calendar = "limits.user = { limit = 5, window = 'day' }\n"
+	const rule = "[[routes]]\nname = 'a'\npath = '/a'\nrules = [{ methods = ['GET'], scopes = ['limits:check'] }]\n"
 	own, err := Default().WithSettings("own", calendar)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for text, want := range map[string]uint64{"": 1, "limits.api_key.limit = 5": 1, calendar: 4} {
+	for text, want := range map[string]uint64{
+		"": 1, "limits.api_key.limit = 5": 1, calendar: 4,
+		"scopes.resources = []": 5, "scopes.resources = ['orders']\n" + rule: 5, "scopes.resources = ['limits']\n" + rule: 1, rule: 1,
+	} {
 		if live, err := own.Config.WithSettings("settings", text); err != nil || live.Level() != want {
 			t.Errorf("%q: level %d, %v; want %d", text, live.Level(), err, want)
 		}
