@@ -204,7 +204,10 @@ func TestCheck_ReservedHeadersAreRemoved(t *testing.T) {
 	for path, left := range map[string]string{"/events": "", "/basic": "authorization", "/keyed": "x-api-key"} {
 		for _, raw := range []bool{false, true} {
 			sent := map[string]string{"x-api-key": key, "authorization": "Bearer " + key}
-			for _, name := range []string{"x-original-url", "x-rewrite-url", "x-original-method", "x-real-ip", "forwarded", "remote-user", "x-auth-email"} {
+			for _, name := range []string{
+				"x-original-url", "x-rewrite-url", "x-original-method", "x-real-ip", "forwarded", "remote-user", "x-auth-email",
+				"x-forwarded-uri", "x-forwarded-user",
+			} {
 				sent[name] = "/admin"
 			}
 			kept := []string{"accept", "x-forwarded-proto", "x-forwarded-client-cert", "x-request-id", left}

@@ -158,10 +158,13 @@ func Reserved(key []byte) bool {
 	return ownNames[string(buf[:len(key)])]
 }
 
-// SetByProxies reports whether a reserved header is one that a proxy writes for its application: X-Forwarded-* and X-Request-Id.
+// SetByProxies reports whether a reserved header is one that a proxy writes for its application. A proxy passes on other headers
+// that begin with X-Forwarded-, such as X-Forwarded-Uri and X-Forwarded-User, as the client sent them.
 func SetByProxies(key []byte) bool {
-	return web.HasNamePrefix(key, "x-forwarded-") || web.EqualFold(key, "x-request-id")
+	return slices.ContainsFunc(proxyNames, func(name string) bool { return web.EqualFold(key, name) })
 }
+
+var proxyNames = []string{"x-forwarded-for", "x-forwarded-host", "x-forwarded-port", "x-forwarded-proto", "x-forwarded-client-cert", "x-request-id"}
 
 // Respelled reports whether a header's name has other punctuation in place of a dash, as X.Auth.User has.
 func Respelled(name string) bool {
