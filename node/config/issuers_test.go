@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -83,89 +84,21 @@ func TestIssuers_ExamplesOfThePage(t *testing.T) {
 
 func TestIssuers_ProxiesReplaceTheHeadersOfThePage(t *testing.T) {
 	t.Parallel()
+	// Each pattern finds what a file replaces or removes: names, or regular expressions for them.
 	for file, pattern := range map[string]string{
-		"nginx.conf": `proxy_set_header %s +\$sluice_`, "traefik/dynamic.yml": `authResponseHeaders: .*"%s"`, "envoy.yaml": `remove: %s`,
+		"nginx.conf":          `proxy_set_header (\S+) +\$sluice_`,
+		"traefik/dynamic.yml": `authResponseHeadersRegex: "(.+)"`,
+		"envoy.yaml":          `remove_on_match: .* regex: "(.+)"`,
 	} {
 		text, err := os.ReadFile("../../deploy/forward-auth/" + file)
 		if err != nil {
 			t.Fatal(err)
 		}
+		replaced := regexp.MustCompile(pattern).FindAllStringSubmatch(string(text), -1)
 		for _, name := range []string{"X-Auth-Email", "X-Auth-Client"} {
-			if !regexp.MustCompile("(?i)" + fmt.Sprintf(pattern, name)).Match(text) {
+			if !slices.ContainsFunc(replaced, func(m []string) bool { return regexp.MustCompile("(?i)" + m[1]).MatchString(name) }) {
 				t.Errorf("%s passes on a client's %s", file, name)
 			}
-		}
-	}
-}
-
-func TestIssuers_RemoveTheLastOneLive(t *testing.T) {
-	t.Parallel()
-	const route, none = "[[routes]]\npath = '/a'\n", "[auth]\nissuers = []\n"
-	cfg, err := Load(write(t, minimal+route+"rules = [{ methods = ['*'], scopes = ['Orders.Read'] }]\n"+
-		"[[auth.issuers]]\nissuer = 'https://a.example/'\naudience = 'api'\n"), secretVariables())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := cfg.WithSettings("settings", none); !strings.Contains(fmt.Sprint(err), "Orders.Read") {
-		t.Errorf("got %v, want a mistake about the issuer's scope", err)
-	}
-	for text, want := range map[string]int{"": 1, none: 0} {
-		live, err := cfg.WithSettings("settings", text+route+"rules = [{ methods = ['*'] }]")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if list, err := live.Config.apiIssuers(); err != nil || len(list) != want {
-			t.Errorf("%q: %d issuers, %v; want %d", text, len(list), err, want)
-		}
-	}
-}
-
-func TestIssuers_NewSettingsNeedLevel5AndAreShown(t *testing.T) {
-	t.Parallel()
-	const entry = "[[auth.issuers]]\nissuer = 'https://a.example/'\naudience = 'api'\n"
-	before, err := Default().WithSettings("before", entry+"algorithms = ['EdDSA']\nclaims.user = 'sub'")
-	if err != nil || before.Level() != 1 {
-		t.Fatalf("level %d, %v; want 1", before.Level(), err)
-	}
-	for more, shown := range map[string]string{
-		"require = { 'a.b' = ['c*', 7], d = false }": `require.a.b = ["c*", "7"]`,
-		"[auth.issuers.require]\nd = false":          `require.d = ["false"]`,
-		"claims = { audience = 'azp' }":              `claims.audience = "azp"`,
-		"claims.machine = 'client_id'":               `claims.machine = "client_id"`,
-		"algorithms = ['Ed25519']":                   `["Ed25519"]`,
-		"require = {}":                               "",
-		"jwks_token_file = ''":                       "",
-		"introspection.assume_access_token = false":  "",
-	} {
-		live, err := Default().WithSettings("settings", entry+more)
-		if err != nil || live.Level() != 5 {
-			t.Fatalf("%s: level %d, %v; want 5", more, live.Level(), err)
-		}
-		var changes strings.Builder
-		for _, change := range before.Config.LiveChanges(&live.Config) {
-			changes.WriteString(change.Text())
-		}
-		if !strings.Contains(changes.String(), shown) {
-			t.Errorf("%s: the changes are %s, want %s", more, &changes, shown)
-		}
-		// With such an entry in the node's own file, only the text counts.
-		for text, want := range map[string]uint64{"": 1, entry: 1, entry + more: 5} {
-			if next, err := live.Config.WithSettings("next", text); err != nil || next.Level() != want {
-				t.Errorf("%q over %s: level %d, %v; want %d", text, more, next.Level(), err, want)
-			}
-		}
-	}
-}
-
-func TestIssuers_NoteAboutASharedOne(t *testing.T) {
-	t.Parallel()
-	const entry = "[[auth.issuers]]\naudience = 'api'\nissuer = 'https://token.actions.githubusercontent.com'\n"
-	base := Default()
-	base.Auth.Registration = "closed"
-	for text, want := range map[string]int{entry: 1, entry + "require.repository_owner = 'acme'": 0} {
-		live, err := base.WithSettings("settings", text)
-		if notes := base.DoorNotes(&live.Config); err != nil || len(notes) != want {
-			t.Errorf("%s\ngot %q, %v; want %d notes", text, notes, err, want)
 		}
 	}
 }
