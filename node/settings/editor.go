@@ -148,8 +148,11 @@ func (e *Editor) askSettings(ctx context.Context, source, text string) (notes []
 		case errs[i] != nil:
 			notes = append(notes, fmt.Sprintf("%s was not asked (%v): if these settings conflict with its configuration, it keeps its current settings and is not ready", who, peer.RootCause(errs[i])))
 		case len(replies[i].Mistakes) > 0:
-			p := web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", who+" cannot take these settings: "+strings.Join(replies[i].Mistakes, "; "))
-			return nil, p
+			detail := who + " cannot take these settings: " + strings.Join(replies[i].Mistakes, "; ")
+			if next, err := e.settings.settingsBase().WithSettings(source, text); err == nil && next.Level() > max(e.settings.fsm.Level(), 1) {
+				detail += fmt.Sprintf("; they require level %d, so upgrade every member first", next.Level())
+			}
+			return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", detail)
 		}
 	}
 	return notes, nil
