@@ -116,7 +116,12 @@ func (p *exportsProgram) use(object types.Object) {
 	case *types.Func:
 		p.assign(object.Type(), name)
 	case *types.TypeName:
-		p.useType(object.Type(), name)
+		typ := object.Type()
+		if generic, ok := typ.(interface{ TypeParams() *types.TypeParamList }); ok && generic.TypeParams().Len() == 1 {
+			typ, _ = types.Instantiate(nil, typ, []types.Type{types.Typ[types.Int]}, false) // without validation it cannot fail
+			name += "[int]"
+		}
+		p.useType(typ, name)
 	}
 }
 

@@ -232,7 +232,8 @@ func TestUpgrade_ExampleConfiguration_Long(t *testing.T) {
 		}
 	}
 	check := exec.CommandContext(t.Context(), binary, "config", "check", "--config", filepath.Join(dir, "cluster.example.toml"))
-	check.Env = append(cleanEnvironment(), "SLUICE_SECRETS__CLUSTER_FILE=cluster.secret", "SLUICE_SECRETS__KEY_FILE=key.secret")
+	check.Env = append(cleanEnvironment(), "SLUICE_SECRETS__CLUSTER_FILE=cluster.secret", "SLUICE_SECRETS__KEY_FILE=key.secret",
+		`SLUICE_INITIAL_MEMBERS=["127.0.0.1:7100"]`, "SLUICE_PEER__ADVERTISE=127.0.0.1:7100", "SLUICE_GOSSIP__ADVERTISE=127.0.0.1:7101")
 	check.Dir = dir
 	if out, err := check.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
