@@ -64,7 +64,7 @@ func (r *Report) Read(p []byte) (int, error) {
 	n, err := r.body.Read(p[:min(len(p), web.MaxBody-r.read%web.MaxBody)])
 	r.read += n
 	switch {
-	case err == io.EOF:
+	case errors.Is(err, io.EOF):
 		r.call.closeAfter = false
 	case err != nil:
 		err = brokenBody(err)

@@ -61,7 +61,7 @@ func (e *Edge) NewOpenServer(handle Handler, maxBytes int, tooLarge string) *fas
 func ifUsed(answer func(*fasthttp.RequestCtx, error)) func(*fasthttp.RequestCtx, error) {
 	return func(ctx *fasthttp.RequestCtx, err error) {
 		if conn.Unused(ctx.Conn()) {
-			ctx.Conn().Close() // fasthttp writes a response in any case
+			_ = ctx.Conn().Close() // fasthttp writes a response in any case
 			return
 		}
 		answer(ctx, err)

@@ -154,7 +154,7 @@ func TestScopes_CostIsLinear(t *testing.T) {
 		for k := range scopes {
 			scopes[k] = fmt.Sprintf("s%05d", k)
 		}
-		claims := object{{"scope", value(`"` + strings.Join(append(scopes, scopes[0]), " ") + `"`)}}
+		claims := object{{"scope", value(`"` + strings.Join(scopes, " ") + " " + scopes[0] + `"`)}}
 		for range 20 {
 			token, began := Token{entry: &entry{Settings: Settings{}.withDefaults()}}, time.Now()
 			token.readScopes(claims)
