@@ -218,13 +218,15 @@ func TestAdvice_CutGossip_Long(t *testing.T) {
 			}
 		})
 	}
+	dropping.Store(true)
 	for i := range c.Members {
 		c.Start(i)
 	}
 	c.WaitReady()
-	cured(t, c)
-	dropping.Store(true)
-	advised(t, c.Members[2], 1, "each other's gossip addresses", c.Members[0].Node.GossipAddress(), c.Members[1].Node.GossipAddress())
-	dropping.Store(false)
-	cured(t, c)
+	for range 2 { // the link is cut from the start, and then after it has worked
+		dropping.Store(true)
+		advised(t, c.Members[2], 1, "each other's gossip addresses", c.Members[0].Node.GossipAddress(), c.Members[1].Node.GossipAddress())
+		dropping.Store(false)
+		cured(t, c)
+	}
 }

@@ -17,6 +17,8 @@ import (
 const (
 	// peerUnheard is how long a peer's limiter may be silent. It sends a packet every 200 ms, or every second in large clusters.
 	peerUnheard = 2 * time.Second
+	// joinerUnheard is that time for a peer whose limiter was never heard. It allows a node that joins to catch up.
+	joinerUnheard = 20 * time.Second
 	// nearlyFull is the percentage from which a table is reported as full. The rest lasts for the next few seconds.
 	nearlyFull = 90
 	// balancerNotice is how long before its state is too old a node without a leader fails /readyz?noleader. The shipped load
@@ -178,7 +180,8 @@ func (n *Node) checkGossip() authapi.HealthCheck {
 		// A node that was removed stays in rosters that govern windows still open.
 		member := slices.ContainsFunc(members, func(m datadir.Member) bool { return m.ID == p.Node })
 		// A node that joins is in the roster before its limiter runs, which is when it has the whole log and votes. Gossip sees it already.
-		joins := p.Incarnation == 0 && n.gossip.IsAlive(p.Node)
+		// A link that has been cut from the start looks the same, because other members vouch for the peer.
+		joins := p.Incarnation == 0 && n.gossip.IsAlive(p.Node) && p.Unheard <= joinerUnheard
 		if member && !joins && p.Unheard > peerUnheard {
 			silent = append(silent, fmt.Sprintf("%s for %s", p.Node, p.Unheard.Round(time.Second)))
 		}
