@@ -183,6 +183,13 @@ func (c *contract) check(t testing.TB, req *http.Request, body string, a answer)
 	if strings.HasPrefix(pattern, "/oauth2/") && strings.Contains(body, "client_") {
 		r.Header.Set("X-API-Key", "in the form")
 	}
+	// The document says in words that a leak report may be the bare array, and may have another media type.
+	if pattern == "/api/v1/keys/leaks" {
+		r.Header.Set("Content-Type", "application/json")
+		if strings.HasPrefix(body, "[") {
+			body = `{"leaks":` + body + "}"
+		}
+	}
 	// The document can name a cookie one way only.
 	r.Header.Set("Cookie", strings.Replace(r.Header.Get("Cookie"), "sluice=", "__Host-sluice=", 1))
 	if strings.Contains(req.Header.Get("Cookie"), "__Host-") {
