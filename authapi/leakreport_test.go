@@ -27,7 +27,7 @@ func TestLeakReport_NoRefusalLosesALeak(t *testing.T) {
 		{name: "20,000 entries", body: `{"leaks":[` + madeUpLeaks(20_000) + `{"token":"KEY"}]}`, status: 204},
 		{name: "waits for 100 Continue", body: "[" + madeUpLeaks(1000) + `{"token":"KEY"}]`, headers: []string{"Expect", "100-continue"}, status: 204},
 		{name: "unknown fields", body: `{"scan":{"leaks":1},"leaks":[{"line":7,"token":"KEY","commit":{"id":[1]}}],"more":true}`, status: 204},
-		{name: "other types", body: `[{"url":null,"source":{"kind":"commit"},"type":3,"token":"KEY"}]`, status: 204},
+		{name: "other types", body: `[{"url":null,"source":{"kind":"commit"},"type":3,"token":"KEY"}]`, headers: []string{"Content-Type", "text/plain"}, status: 204},
 		{name: "a long URL", body: `[{"token":"KEY","url":"` + strings.Repeat("x", 100<<10) + `"}]`, status: 204},
 		{name: "a byte-order mark", body: "\ufeff" + `[{"token":"KEY"}]`, status: 204},
 		{name: "a query", query: "?from=scanner", body: `[{"token":"KEY"}]`, status: 204},

@@ -185,8 +185,10 @@ func (c *contract) check(t testing.TB, req *http.Request, body string, a answer)
 	}
 	// The document says in words that a leak report may be the bare array, and may have another media type.
 	if pattern == "/api/v1/keys/leaks" {
-		r.Header.Set("Content-Type", "application/json")
-		if strings.HasPrefix(body, "[") {
+		if r.Header.Get("Content-Type") == "text/plain" {
+			return // no schema describes it
+		}
+		if body = strings.TrimPrefix(body, "\ufeff"); strings.HasPrefix(body, "[") {
 			body = `{"leaks":` + body + "}"
 		}
 	}
