@@ -1,6 +1,7 @@
 package systemtest
 
 import (
+	"cmp"
 	"fmt"
 	"go/importer"
 	"go/token"
@@ -30,7 +31,7 @@ func TestUpgrade_ExportedNames_Long(t *testing.T) {
 }
 
 func compileAgainst(t *testing.T, commit string) {
-	program := &exportsProgram{imports: make(map[string]string)}
+	program := &exportsProgram{imports: make(map[string]string), aliases: make(map[string]string)}
 	for _, pkg := range loadPackages(t, sourcesOf(t, commit), promisedPackages) {
 		for _, name := range pkg.Scope().Names() {
 			if object := pkg.Scope().Lookup(name); object.Exported() {
@@ -80,11 +81,13 @@ func loadPackages(t *testing.T, dir string, paths []string) (packages []*types.P
 // exportsProgram is the text of a package that has one declaration for each use of a name.
 type exportsProgram struct {
 	imports map[string]string // paths, by their names in the program
+	aliases map[string]string // the promised names of types that other packages define
 	lines   []string
 }
 
 var (
 	notInNames     = regexp.MustCompile(`\W`)
+	qualifiedName  = regexp.MustCompile(`\bp_\w+\.\w+`)
 	unexportedType = regexp.MustCompile(`\w\.[a-z]`)
 )
 
@@ -117,6 +120,9 @@ func (p *exportsProgram) use(object types.Object) {
 		p.assign(object.Type(), name)
 	case *types.TypeName:
 		typ := object.Type()
+		if named, ok := types.Unalias(typ).(*types.Named); ok && named.TypeArgs() == nil && !slices.Contains(promisedPackages, named.Obj().Pkg().Path()) {
+			p.aliases[types.TypeString(named, p.qualify)] = name
+		}
 		if generic, ok := typ.(interface{ TypeParams() *types.TypeParamList }); ok && generic.TypeParams().Len() == 1 {
 			typ, _ = types.Instantiate(nil, typ, []types.Type{types.Typ[types.Int]}, false) // without validation it cannot fail
 			name += "[int]"
@@ -150,7 +156,8 @@ func (p *exportsProgram) useType(typ types.Type, name string) {
 }
 
 func (p *exportsProgram) String() string {
-	body := strings.Join(p.lines, "\n")
+	// A type may move between packages that are not promised, so the program knows it by its alias.
+	body := qualifiedName.ReplaceAllStringFunc(strings.Join(p.lines, "\n"), func(name string) string { return cmp.Or(p.aliases[name], name) })
 	var head strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(p.imports)) {
 		if strings.Contains(body, name+".") {
