@@ -2,8 +2,10 @@ package authapi_test
 
 import (
 	"fmt"
+	"io"
 	"strings"
 	"testing"
+	"time"
 
 	"sluice/authapi"
 	"sluice/raftfsm/state"
@@ -87,4 +89,38 @@ func TestLeakReport_RepeatedWarningsWriteNothing(t *testing.T) {
 		return true, nil
 	})
 	e.want(e.send("POST", leaksPath, "", report), 204, "")
+}
+
+// The report takes longer than the read timeout, but each of its parts takes a fifth of it.
+func TestLeakReport_OnASlowLine_Long(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it takes seconds of real time")
+	}
+	t.Parallel()
+	const timeout = 2 * time.Second
+	e := newAccounts(t, func(c *authapi.Config) { c.ReadTimeout = timeout })
+	p := e.register()
+	key := e.keyWith(p.token, p.org, nil)
+	body, line := io.Pipe()
+	defer body.Close()
+	go func() {
+		defer line.Close()
+		pace := time.NewTicker(timeout / 5)
+		defer pace.Stop()
+		io.WriteString(line, "[")
+		for range 8 {
+			io.WriteString(line, madeUpLeaks(600))
+			<-pace.C
+		}
+		io.WriteString(line, `{"token":"`+secretOf(key)+`"}]`)
+	}()
+	resp, err := e.http.Post("http://"+e.addr+leaksPath, "application/json", body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp.Body.Close()
+	if resp.StatusCode != 204 {
+		t.Errorf("status %d, want 204", resp.StatusCode)
+	}
+	e.wantKeys("after the report", 401, key)
 }

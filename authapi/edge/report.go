@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"time"
 
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
@@ -52,6 +53,8 @@ func (r *Report) Need(units int) error {
 			return r.refused
 		}
 		r.units++
+		// Each unit has the time of a whole request. Otherwise a long report on a slow line would lose its end.
+		_ = r.call.HTTP.SetReadDeadline(time.Now().Add(r.call.edge.cfg.ReadTimeout))
 	}
 	return nil
 }
