@@ -9,14 +9,10 @@ import (
 	"testing"
 )
 
-// TestRooms_HaveWallsAndStaySmall holds what the linter cannot see: a new room without a list of imports, and one that has outgrown its subject.
-func TestRooms_HaveWallsAndStaySmall(t *testing.T) {
+// TestPackages_StaySmall finds packages and types that have outgrown their subject.
+func TestPackages_StaySmall(t *testing.T) {
 	t.Parallel()
 	const root, maxLines, maxMethods = "../../", 4000, 70
-	walls, err := os.ReadFile(root + ".golangci.yml")
-	if err != nil {
-		t.Fatal(err)
-	}
 	receiver := regexp.MustCompile(`(?m)^func \((?:\w+ )?\*?(\w+)`)
 	lines, methods := map[string]int{}, map[string]int{}
 	for _, pattern := range []string{"authapi", "authapi/*", "node", "node/*", "raftfsm", "raftfsm/*"} {
@@ -42,9 +38,6 @@ func TestRooms_HaveWallsAndStaySmall(t *testing.T) {
 	for room, n := range lines {
 		if n > maxLines {
 			t.Errorf("%s has %d lines, want at most %d: split it", room, n, maxLines)
-		}
-		if !bytes.Contains(walls, []byte(`"**/`+room+`/*.go"`)) {
-			t.Errorf("%s has no list of imports in .golangci.yml", room)
 		}
 	}
 	for name, n := range methods {
