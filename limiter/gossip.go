@@ -16,8 +16,7 @@ func (l *ledger) onNews(t instant, from string, h header, r reader) bool {
 	check := r
 	var c counters
 	for range count {
-		name := check.entry(&c, h.kind, t.ms)
-		l.shards[shardOf(&name.id)].fetch(&name.id)
+		check.entry(&c, h.kind, t.ms)
 	}
 	if !check.done() {
 		return false
@@ -125,7 +124,6 @@ func (l *ledger) packShard(sh *shard, v *view, t instant, kind int, p *newsPacke
 	told := 0
 	for ; told < len(list) && p.room(); told++ {
 		b := sh.slab[list[told]]
-		b.fetchParts()
 		if !l.tell(sh, v, b, t, p) {
 			break
 		}

@@ -25,14 +25,13 @@ type headroom struct {
 
 // leaveHeadroom notes the result of an admitted charge in its bucket. v and h are what the decision began with.
 func (l *ledger) leaveHeadroom(v *view, h *times, c *Charge, verdict *Verdict, t instant) {
-	sh, b := l.at(c)
+	_, b := l.at(c)
 	if b.alg == TokenBucket || b.cell || l.pledges(b) || !v.plain(b) || l.noHeadroom {
 		return
 	}
 	g, n := b.grid(), c.charged-1
 	room := c.spare - v.governing(g.begin(n)).evenShare(b.limit)/aheadDivisor
 	win := b.find(n)
-	sh.near.hint(&b.id).part = win
 	kind, cold := b.urgency(b.limit, win)
 	if kind == markCold {
 		room = min(room, cold)

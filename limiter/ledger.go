@@ -320,7 +320,6 @@ func (l *ledger) try(v *view, c *Charge, t instant) Outcome {
 	if b.alg == TokenBucket {
 		return l.tryTokens(v, b, c, t)
 	}
-	b.fetch()
 	g := b.grid()
 	n := g.at(t.ms)
 	if b.cell && g.parts > 1 && l.off&noHandBackToCell == 0 && v.handedBack(&c.id, g.aligned(g.first(n))) {

@@ -406,7 +406,6 @@ func (l *Limiter) take(charges []Charge, verdicts []Verdict) Outcome {
 	if len(charges) == 0 {
 		return Admitted
 	}
-	l.ledger.fetchShards(charges)
 	t := l.instant()
 	if !l.ledger.times.Load().allows(t.ms) {
 		l.wakeMark()
@@ -445,7 +444,6 @@ func (l *Limiter) TryTake(charges []Charge, verdicts []Verdict) (outcome Outcome
 		}
 		defer l.deductDebts(charges, verdicts)
 	}
-	l.ledger.fetchShards(charges)
 	t := l.instant()
 	if !l.ledger.times.Load().allows(t.ms) {
 		l.wakeMark()

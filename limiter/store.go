@@ -1,7 +1,5 @@
 package limiter
 
-import "sluice/limiter/prefetch"
-
 // Where a shard keeps its buckets: those in use as structs in slab, the others packed in arena, all named by index. A
 // *bucket is good until its shard's lock is given back: then trim may pack it.
 
@@ -35,49 +33,13 @@ func (sh *shard) hashAt(e entry) uint64 {
 // which waits for the one before.
 type nearby [64]hint
 
-// hint is only a guess: its structs may hold another bucket or part by now.
+// hint is only a guess: its struct may hold another bucket by now.
 type hint struct {
 	tag    uint64 // of the name, so that other names need not read the bucket
 	bucket *bucket
-	part   *window // in which the bucket last had headroom; it is fetched together with the bucket
 }
 
 func (n *nearby) hint(id *BucketID) *hint { return &n[int(id[13])%len(n)] }
-
-// fetchShards begins to load what a decision about the charges reads first. It takes no lock.
-func (l *ledger) fetchShards(charges []Charge) {
-	for i := range charges {
-		l.shards[shardOf(&charges[i].Bucket)].fetch(&charges[i].Bucket)
-	}
-}
-
-// fetch begins to load what is read to find a bucket. It needs no lock.
-func (sh *shard) fetch(id *BucketID) {
-	prefetch.Line(&sh.mu)
-	prefetch.Line(&sh.stats)
-	prefetch.Line(sh.near.hint(id))
-}
-
-// fetchParts begins to load b's newest parts.
-func (b *bucket) fetchParts() {
-	prefetch.Line(&b.rank)
-	for i := max(len(b.wins)-toldParts, 0); i < len(b.wins); i++ {
-		prefetch.Line(&b.wins[i])
-	}
-}
-
-// fetch begins to load the scattered memory that the rule will read.
-func (b *bucket) fetch() {
-	b.fetchParts()
-	prefetch.Line(&b.ask)
-	for i := range b.know[:min(len(b.know), 4)] {
-		k := &b.know[i]
-		prefetch.Line(k)
-		for age := 0; age < toldParts; age += 4 {
-			prefetch.Line(&k.parts[age])
-		}
-	}
-}
 
 // get finds a bucket for a caller that may change it; nil for none.
 func (sh *shard) get(id *BucketID) *bucket {
@@ -94,13 +56,8 @@ func (sh *shard) find(id *BucketID) *bucket {
 		return nil
 	}
 	h := sh.near.hint(id)
-	b, tagged := h.bucket, h.tag == id.low()
-	if tagged && h.part != nil {
-		prefetch.Line(h.part)
-		prefetch.Line(&b.wins)
-		prefetch.Line(&b.headroom.room)
-	}
-	if b == nil || !tagged || !b.live || b.id != *id {
+	b := h.bucket
+	if b == nil || h.tag != id.low() || !b.live || b.id != *id {
 		if b = sh.getIndexed(id); b == nil {
 			return nil
 		}

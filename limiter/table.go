@@ -258,7 +258,6 @@ func (l *ledger) sweepShard(sh *shard, n int) {
 		if b == nil || !b.live {
 			continue
 		}
-		b.fetch()
 		l.audit(sh, b)
 		l.dropWindows(b)
 		if l.idle(sh, b) {

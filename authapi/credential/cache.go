@@ -3,9 +3,6 @@ package credential
 import (
 	"encoding/binary"
 	"sync/atomic"
-	"unsafe"
-
-	"sluice/limiter/prefetch"
 )
 
 // credentialCache remembers valid credentials in a fixed number of slots, without a lock. A reader loads pointers and a writer
@@ -37,14 +34,7 @@ func (cc *credentialCache) get(hash *[32]byte, live, epoch uint64, nowMillis int
 	set := cc.set(hash)
 	for i := range set {
 		e := set[i].Load()
-		if e == nil {
-			continue
-		}
-		prefetch.Line(&e.Principal)
-		prefetch.Line(&e.Payer)
-		prefetch.Line(&e.Uses)
-		if e.Hash == *hash {
-			e.fetch()
+		if e != nil && e.Hash == *hash {
 			if e.live == live && e.Epoch == epoch && nowMillis < e.ValidTo && (e.Principal.Foreign == nil || !e.Principal.Foreign.Withdrawn()) {
 				return e
 			}
@@ -52,17 +42,6 @@ func (cc *credentialCache) get(hash *[32]byte, live, epoch uint64, nowMillis int
 		}
 	}
 	return nil
-}
-
-// fetch begins to load the scattered memory that a request will need.
-func (e *Entry) fetch() {
-	prefetch.Line(&e.Principal.Method)
-	prefetch.Line(&e.Principal.OrganizationID)
-	prefetch.Line(&e.Principal.Foreign)
-	prefetch.Line(unsafe.StringData(e.Scopes))
-	e.Payer.Fetch()
-	prefetch.Line(unsafe.StringData(e.Principal.KeyID))
-	prefetch.Line(unsafe.SliceData(e.Principal.Scopes))
 }
 
 // put stores e. It prefers the slot of the same credential, then an empty slot, then one with an outdated entry.

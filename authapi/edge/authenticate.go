@@ -1,7 +1,6 @@
 package edge
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"errors"
 	"net/http"
@@ -21,8 +20,6 @@ import (
 type Uses interface {
 	// Note runs on the request's goroutine. It must not block, and must not allocate for a key that it knows.
 	Note(key *credential.Entry, from netip.Addr, now time.Time)
-	// Fetch begins to load what Note will read into the processor's cache.
-	Fetch(key *credential.Entry)
 }
 
 // authenticator finds out who sends a request, and makes that caller pay for it.
@@ -71,10 +68,6 @@ func (a *authenticator) authenticate(c *Call, cost int64) error {
 // admit makes a valid credential the request's, and spends cost from its limits.
 func (a *authenticator) admit(c *Call, cred *credential.Entry, cost int64) error {
 	c.Credential, c.Principal = cred, cred.Principal
-	a.uses.Fetch(cred)
-	if m := c.edge.cfg.Meter; m != nil {
-		m.Fetch(cmp.Or(c.Principal.KeyID, c.Principal.UserID))
-	}
 	if ConsoleOf(c).reads() && c.byCookie && c.Principal.SessionID != "" {
 		c.decide().GatherConsole(c.Principal.UserID)
 		return c.take()

@@ -26,7 +26,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/limiter/prefetch"
 	"sluice/raftfsm/state"
 )
 
@@ -94,18 +93,6 @@ func (m *Meter) Count(who Who, outcome int, now time.Time) {
 	if s.stopped || !s.count(m.journal, &who, hash, outcome, seconds) {
 		m.lost.Add(1)
 	}
-}
-
-// Fetch begins to load what [Meter.Count] will read for a subject into the processor's cache.
-func (m *Meter) Fetch(subject string) {
-	hash := maphash.String(m.seed, subject)
-	s := &m.shards[hash%shards]
-	recent := &s.recent[hash/shards%recentSets]
-	prefetch.Line(s)
-	prefetch.Line(&s.index[hash/shards%indexSets])
-	prefetch.Line(recent)
-	prefetch.Line(&recent.places[0])
-	prefetch.Line(&recent.places[0].counts)
 }
 
 // lastSecond is the end of the last day that a row can name.

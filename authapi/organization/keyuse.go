@@ -14,7 +14,6 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
-	"sluice/limiter/prefetch"
 	"sluice/raftfsm/state"
 )
 
@@ -111,14 +110,6 @@ func (u *KeyUses) Note(key *credential.Entry, from netip.Addr, at time.Time) {
 			shard.pending = append(shard.pending, k)
 			shard.mu.Unlock()
 		}
-	}
-}
-
-// Fetch implements edge.Uses.
-func (u *KeyUses) Fetch(key *credential.Entry) {
-	if k, ok := key.Uses.Load().(*keyUse); ok {
-		prefetch.Line(k)
-		prefetch.Line(&k.low)
 	}
 }
 

@@ -5,14 +5,12 @@ import (
 	"math/bits"
 	"net/netip"
 	"strconv"
-	"unsafe"
 
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/route"
 	"sluice/authapi/web"
 	"sluice/limiter"
-	"sluice/limiter/prefetch"
 	"sluice/raftfsm/state"
 )
 
@@ -183,9 +181,6 @@ func (d *Decision) addressBucket(p *Limit) limiter.BucketID {
 // Take spends from all buckets that were gathered, or from none. Errors: ErrRefused; ErrMoved if other settings have come into force;
 // state.ErrUnavailable if the limiter cannot decide.
 func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
-	if d.n > 0 {
-		prefetch.Line(unsafe.SliceData(d.policies[0].item)) // the headers' texts
-	}
 	outcome := d.limits.Take(d.charges[:d.n], d.verdicts[:d.n])
 	// The node tells the limiter of a horizon only after all earlier settings are in force. So if the limiter has opened a
 	// window in which the old limits apply nowhere any more, the change is visible here.

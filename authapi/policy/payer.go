@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"sluice/limiter"
-	"sluice/limiter/prefetch"
 	"sluice/raftfsm/state"
 )
 
@@ -67,16 +66,6 @@ func (p *Payer) Named() bool { return p.bucket != (limiter.BucketID{}) }
 
 // Plan returns the plan of the credential's organization. It is PlanNone if there is no plan, or if the settings no longer have it.
 func (p *Payer) Plan() string { return cmp.Or(p.group.plan, PlanNone) }
-
-// Fetch begins to load the payer's limit into the processor's cache.
-func (p *Payer) Fetch() {
-	if p.policy != nil {
-		prefetch.Line(&p.policy.Name)
-		prefetch.Line(&p.policy.Rule)
-		prefetch.Line(&p.policy.limit)
-		prefetch.Line(&p.policy.index)
-	}
-}
 
 // userPolicy returns the limit of a user whose token is for the organization own, and the other policies that count the requests.
 //
