@@ -118,7 +118,9 @@ type Leave struct {
 // State is the part of the replicated state that the ledger uses. Horizon, rosters and leaves must be read at one log index,
 // resets at that one or a later one.
 type State struct {
-	// Downgradable is true while a node may go back to a version that weighs sliding windows. Close then leaves records for it.
+	// Downgradable has no effect.
+	//
+	// Deprecated: Every version that a node can go back to reads the same records.
 	Downgradable bool
 	// HorizonMillis is the newest horizon applied here, in Unix milliseconds: a node has a base share only in windows
 	// that begin before it.

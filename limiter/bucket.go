@@ -17,9 +17,8 @@ type cell struct {
 type cellKind uint8
 
 const (
-	cellLoan   cellKind = 0 // or a return
-	cellGrant  cellKind = 1 // see stranded.go
-	cellWindow cellKind = 2 // see weighted.go
+	cellLoan  cellKind = 0 // or a return
+	cellGrant cellKind = 1 // see stranded.go
 
 	maxCells = 1024 // in one part
 )

@@ -16,7 +16,7 @@ func (l *ledger) onNews(t instant, from string, h header, r reader) bool {
 	check := r
 	var c counters
 	for range count {
-		check.entry(&c, h.kind, t.ms)
+		check.entry(&c)
 	}
 	if !check.done() {
 		return false
@@ -26,7 +26,7 @@ func (l *ledger) onNews(t instant, from string, h header, r reader) bool {
 		return true
 	}
 	for range count {
-		name := r.entry(&c, h.kind, t.ms)
+		name := r.entry(&c)
 		l.hear(t, p, h, &name, &c)
 	}
 	return true

@@ -41,7 +41,7 @@ type inherited struct {
 	alg       Algorithm
 	cell      bool // of an overflow cell: it stands for the buckets that have no entry
 	lost      bool // the leaver could not prove what it did
-	weighted  bool // n names a whole sliding window (weighted.go)
+	weighted  bool // n names a whole sliding window (lists written below level 4)
 }
 
 func (e *inherited) grid() grid {

@@ -13,10 +13,8 @@ type counters struct {
 	base  int64 // base, wait and lost are those of its standing in part n
 	wait  uint8
 	lost  bool
-	// weighted means that the counts are estimates, from a node that has no parts (weighted.go).
-	weighted bool
-	vague    uint32 // a bit for each of the parts: see audit.go
-	ages     int    // parts[ages:] are zero
+	vague uint32 // a bit for each of the parts: see audit.go
+	ages  int    // parts[ages:] are zero
 	// parts[i] is part n−i.
 	parts [toldParts]struct{ used, net int64 }
 }
@@ -105,7 +103,7 @@ func (l *ledger) believe(b *bucket, peer uint16, h header, m *counters, t instan
 	if m.n < k.n && g.begin(k.n) <= t.ms+l.skewMillis {
 		return k
 	}
-	if shift := m.n - k.n; shift >= 0 && shift <= g.parts && !m.weighted && !k.weighted {
+	if shift := m.n - k.n; shift >= 0 && shift <= g.parts {
 		m.vague |= k.vague << shift & (2<<g.parts - 1)
 		// A restart may have forgotten what the cluster knows; what was admitted stays admitted.
 		for age := shift; age < min(int64(k.ages)+shift, g.parts+1); age++ {
@@ -230,8 +228,6 @@ func (l *ledger) choose(v *view, b *bucket, r *rosterView, n, limit int64, t ins
 		score, tie := has, mix64(b.id.low()^r.hashes[i]^l.selfHash)
 		if k != nil && k.owing {
 			score = min(score, 1)
-		} else if l.peers.at(peer).weighted() {
-			score = min(score, 2) // it lends more than is wanted, and gets nothing back
 		}
 		if score > best || score > 0 && score == best && tie < bestTie {
 			pos, spare, best, bestTie = i, has, score, tie

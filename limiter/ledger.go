@@ -580,3 +580,21 @@ func (l *ledger) setState(s State) {
 		}
 	}
 }
+
+// restoreWeighted restores a record that a node below level 4 wrote for a whole sliding window. Its units count as spent in the
+// last part in which the node can have acted.
+func (l *ledger) restoreWeighted(b *bucket, r *restoredWindow) {
+	g := b.grid()
+	n := g.nearest(r.n, l.times.Load().reach())
+	if r.lost {
+		l.lostThrough = max(l.lostThrough, g.begin(n))
+		l.records.losing(g.begin(n))
+	}
+	w := b.open(n)
+	w.used, w.vague = max(w.used, whole(r.ceiling-r.received+grains-1)), true
+	w.received = max(w.received, whole(r.received-r.ceiling))
+	l.record(b, w)
+	if r.slot != noSlot {
+		l.records.release(r.slot, r.n)
+	}
+}

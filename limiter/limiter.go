@@ -109,8 +109,6 @@ type Limiter struct {
 	left     atomic.Bool // Leave was called
 	listMu   sync.Mutex  // one list is stored or removed at a time
 
-	downgradable atomic.Bool // as in the last State
-
 	stopped  sync.Once
 	done     sync.WaitGroup
 	closeErr error
@@ -490,7 +488,6 @@ func (l *Limiter) Refund(charges []Charge) {
 // SetState passes the replicated state to the limiter. Call it after each change. A state that is older than a previous one is
 // ignored.
 func (l *Limiter) SetState(s State) {
-	l.downgradable.Store(s.Downgradable)
 	before := l.ledger.view.Load().newest()
 	l.ledger.setState(s)
 	if l.ledger.view.Load().newest() != before {
@@ -533,11 +530,6 @@ func (l *Limiter) Close() error {
 }
 
 func (l *Limiter) release() error {
-	if l.markFile != nil && l.downgradable.Load() {
-		if err := l.ledger.leaveWholeWindows(l.cfg.Dir, l.cfg.BootID); err != nil {
-			l.log.Warn("no records for the previous version: it would have no share in the open windows", "error", err)
-		}
-	}
 	errs := []error{l.debts.close()}
 	if l.ledger.records != nil {
 		errs = append(errs, l.ledger.records.unmap(), l.ledger.tokens.unmap())

@@ -14,10 +14,6 @@ type peer struct {
 	hash uint64
 	// inc is the newest incarnation heard of.
 	inc atomic.Uint64
-	// weightedInc and partsInc are the newest incarnations that sent a packet of either version (weighted.go). helloFrom is the
-	// gossip goroutine's own.
-	weightedInc, partsInc atomic.Uint64
-	helloFrom             int64
 	// unanswered counts asks that went without an answer since the peer was last heard; suspectUntil is the monotonic
 	// time until which it is not asked, so that a dead node costs a few waits a second and not one for each request.
 	unanswered   atomic.Int32

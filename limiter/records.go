@@ -7,6 +7,7 @@ import (
 	"math/bits"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"unsafe"
@@ -451,4 +452,22 @@ func loadRecords(dir string, maxBuckets int, boot string, mark int64) (r *record
 		return nil, nil, 0, fmt.Errorf("make records: %w", err)
 	}
 	return r, restored, lostThrough, nil
+}
+
+// asidePrefix begins the name of a records file that was set aside. While its cluster was below level 4, a node of that level
+// did so at Close, and left records in the older format in its place. The name ends with the incarnation, so the file counts only
+// if no other process has run since.
+const asidePrefix = recordsName + "-"
+
+// takeBackRecords restores the records that incarnation inc set aside, and removes those of earlier incarnations.
+func takeBackRecords(dir string, inc uint64) error {
+	files, err := os.ReadDir(dir)
+	for _, f := range files {
+		if path := filepath.Join(dir, f.Name()); f.Name() == fmt.Sprint(asidePrefix, inc) {
+			err = errors.Join(err, os.Rename(path, filepath.Join(dir, recordsName)))
+		} else if strings.HasPrefix(f.Name(), asidePrefix) {
+			err = errors.Join(err, removeFile(path))
+		}
+	}
+	return err
 }

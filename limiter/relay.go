@@ -54,7 +54,6 @@ func (l *ledger) gossip(t instant, budget int, send func(peer uint16, packet []b
 	if len(to) == 0 {
 		return // the news waits until another node joins
 	}
-	send = l.translating(t, send)
 	l.relay.turn++
 	l.askClocks(t, to, send)
 	v := l.view.Load()
@@ -113,7 +112,6 @@ func (l *ledger) signsOfLife(t instant, send func(peer uint16, packet []byte)) {
 	if len(to) > directMost {
 		quiet = int64(signOfLifeLarge)
 	}
-	send = l.translating(t, send)
 	var packet []byte
 	for _, p := range to {
 		if t.mono-l.peers.at(p).toldAt < quiet {

@@ -445,7 +445,7 @@ func TestPacked_KnowsEveryField(t *testing.T) {
 		{bucket{}, "id span alg cell live dirty recent index kind listAt limit wins headroom slots rank know cells ask tok spare first"},
 		{window{}, "n used given received cells slot lost vague audited refused"},
 		{cell{}, "value inc peer out kind after"},
-		{counters{}, "n limit base wait lost weighted vague ages parts"},
+		{counters{}, "n limit base wait lost vague ages parts"},
 		{known{}, "peer denied owing inc seq askSeq askPart askWant askSent quietTo counters"},
 		{ask{}, "quietTo waiting byPart queued overdueAt waiters missed vain searchedAt searchFrom repeatFrom"},
 		{tokens{}, "content frac at limit burst spent spentAt spentLimit highest due room filled birth generation counted countFrom trade"},

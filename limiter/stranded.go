@@ -191,7 +191,7 @@ func (l *ledger) grant(sh *shard, v *view, b *bucket, c, n, limit int64, t insta
 
 // hand debits x grains and sends them unasked. It reports whether it could.
 func (l *ledger) hand(sh *shard, b *bucket, w *window, to cell, x int64, t instant, out *outbox) bool {
-	if p := l.peers.at(to.peer); p.weighted() || p.suspect(t.mono) {
+	if l.peers.at(to.peer).suspect(t.mono) {
 		return false
 	}
 	c := l.debit(sh, b, w, to, x)
@@ -207,7 +207,7 @@ func (l *ledger) repeat(b *bucket, n int64, t instant, out *outbox) {
 	for i := range b.wins {
 		w := &b.wins[i]
 		for _, c := range w.cells {
-			if c.out && c.kind != cellWindow && w.n >= b.grid().first(n) && w.n <= n {
+			if c.out && w.n >= b.grid().first(n) && w.n <= n {
 				all = append(all, gift{w.n, c})
 			}
 		}

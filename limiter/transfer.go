@@ -250,11 +250,8 @@ func (l *ledger) send(sh *shard, v *view, b *bucket, peer uint16, m *askMessage,
 		k.askWant = 0 // nothing is counted on
 	}
 	key := cell{peer: peer, inc: p.inc.Load()}
-	if p.weighted() {
-		key.kind = cellWindow
-	}
 	// The donor gives up to what is known here plus what is wanted, so a repeated or replayed ask gives nothing more.
-	m.receiver, m.kind, m.knownInc, m.known = p.hash, key.kind, key.inc, b.find(m.n).value(key)+b.beside(m.n, key)
+	m.receiver, m.knownInc, m.known = p.hash, key.inc, b.find(m.n).value(key)
 	m.counters = counters{}
 	l.ownCounters(&m.counters, sh, v, b, m.n, m.limit, t)
 	sh.stats.asks++
@@ -330,10 +327,6 @@ func (l *ledger) receive(t instant, from string, packet []byte, out *outbox) {
 			l.onGifts(t, p, h, &m)
 		}
 		return
-	case typeWeightedAsk, typeWeightedAnswer, typeWeightedNews, typeWeightedRelay:
-		if l.receiveWeighted(t, from, h, r, out) {
-			return
-		}
 	case typeNews:
 		if l.onNews(t, from, h, r) {
 			return
@@ -362,7 +355,6 @@ func (l *ledger) sender(t instant, from string, h header, receiver uint64) (uint
 		l.restarted.Store(true)
 	}
 	l.peers.at(p).heard(h.inc, h.clock-t.ms, t.mono)
-	l.peers.at(p).spoke(h)
 	return p, true
 }
 
@@ -385,7 +377,7 @@ func (l *ledger) named(sh *shard, name *bucketName, limit int64, t instant) *buc
 // onAsk gives what it can spare, debiting itself before it answers. It always answers, so that the asker need not wait.
 func (l *ledger) onAsk(t instant, from uint16, h header, m *askMessage, out *outbox) {
 	answer := answerMessage{
-		receiver: h.sender, bucketName: m.bucketName, receiverInc: h.inc, askSeq: h.seq, flags: flagDenied, kind: m.kind,
+		receiver: h.sender, bucketName: m.bucketName, receiverInc: h.inc, askSeq: h.seq, flags: flagDenied,
 	}
 	answer.counters.n = m.n
 	sh := &l.shards[shardOf(&m.id)]
@@ -421,8 +413,8 @@ func (l *ledger) give(sh *shard, v *view, b *bucket, t instant, from uint16, h h
 	if s.undecided {
 		return
 	}
-	key := cell{peer: from, inc: h.inc, out: true, kind: m.kind}
-	answer.cell = b.find(m.n).value(key) + b.beside(m.n, key)
+	key := cell{peer: from, inc: h.inc, out: true}
+	answer.cell = b.find(m.n).value(key)
 	heard := int64(0)
 	if m.knownInc == l.inc {
 		heard = min(m.known, answer.cell)
@@ -485,10 +477,7 @@ func (l *ledger) onAnswer(t instant, from uint16, h header, m *answerMessage) {
 		return
 	}
 	k := b.learn(from)
-	x := gift{m.n, cell{peer: from, inc: h.inc, kind: m.kind, value: m.cell}}
-	if m.kind == cellWindow {
-		l.partOfLoan(b, &x, max(k.askWant, b.ask.waiting)*int64(btou(k.askSeq == m.askSeq)))
-	}
+	x := gift{m.n, cell{peer: from, inc: h.inc, value: m.cell}}
 	got := l.credit(sh, b, x, m.counters.vague != 0 || m.counters.limit != b.limit)
 	l.believe(b, from, h, &m.counters, t)
 	l.countTrip(b, m.n, m.askSeq)

@@ -85,3 +85,6 @@ func mulFloor(a, b, c int64) int64 {
 	q, _ := bits.Div64(hi, lo, uint64(c))
 	return int64(min(q, 1<<63-1))
 }
+
+// nearest is the part of window n that is nearest to ms.
+func (g grid) nearest(n, ms int64) int64 { return min(max(g.at(ms), n*g.parts), g.last(n*g.parts)) }

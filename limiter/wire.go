@@ -33,6 +33,7 @@ import (
 const (
 	wireVersion = 1
 
+	// Types 1 to 4 were those of nodes below level 4. Never reuse them.
 	typeAsk    = 14
 	typeAnswer = 15
 	typeNews   = 16
@@ -43,13 +44,12 @@ const (
 	flagDenied = 1
 
 	// Flags of counts.
-	countsWait     = 1 << 0
-	countsLost     = 1 << 1
-	countsVague    = 1 << 2
-	countsLoans    = 1 << 3
-	countsWeighted = 1 << 4
-	countsNewest   = 1 << 5 // only the newest part is in use
-	countsFlags    = 1<<6 - 1
+	countsWait   = 1 << 0
+	countsLost   = 1 << 1
+	countsVague  = 1 << 2
+	countsLoans  = 1 << 3
+	countsNewest = 1 << 5 // only the newest part is in use; bit 4 is not reused
+	countsFlags  = 1<<6 - 1
 
 	maxCount = 4 * maxLimit
 	maxGifts = 32
@@ -84,7 +84,6 @@ type askMessage struct {
 	want     int64
 	extra    int64 // welcome beyond want
 	search   bool
-	kind     cellKind
 	knownInc uint64
 	known    int64
 	counters counters
@@ -97,7 +96,6 @@ type answerMessage struct {
 	askSeq      uint64
 	flags       uint8
 	cell        int64
-	kind        cellKind
 	counters    counters
 }
 
@@ -149,7 +147,7 @@ func appendCounts(b []byte, c *counters) []byte {
 		loans |= uint64(btou(p.net != p.used)) << age
 	}
 	b = append(b, btou(c.wait != 0)*countsWait|btou(c.lost)*countsLost|btou(c.vague != 0)*countsVague|
-		btou(loans != 0)*countsLoans|btou(c.weighted)*countsWeighted|btou(inUse == 1)*countsNewest)
+		btou(loans != 0)*countsLoans|btou(inUse == 1)*countsNewest)
 	b = binary.AppendUvarint(b, uint64(min(c.base/grains, maxCount)))
 	if c.wait != 0 {
 		b = append(b, c.wait)
@@ -184,9 +182,6 @@ func appendGifts(b []byte, h header, m *giftMessage) []byte {
 }
 
 func appendAsk(b []byte, h header, m *askMessage) []byte {
-	if m.kind == cellWindow {
-		return appendWeightedAsk(b, h, m)
-	}
 	b = appendHeader(b, h)
 	b = binary.LittleEndian.AppendUint64(b, m.receiver)
 	b = appendBucket(b, &m.bucketName)
@@ -199,9 +194,6 @@ func appendAsk(b []byte, h header, m *askMessage) []byte {
 }
 
 func appendAnswer(b []byte, h header, m *answerMessage) []byte {
-	if m.kind == cellWindow {
-		return appendWeightedAnswer(b, h, m)
-	}
 	b = appendHeader(b, h)
 	b = binary.LittleEndian.AppendUint64(b, m.receiver)
 	b = appendBucket(b, &m.bucketName)
@@ -310,7 +302,7 @@ func (r *reader) counters(c *counters, n int64) {
 
 func (r *reader) counts(c *counters) {
 	flags := r.units(countsFlags)
-	c.base, c.lost, c.weighted = r.units(maxCount)*grains, flags&countsLost != 0, flags&countsWeighted != 0
+	c.base, c.lost = r.units(maxCount)*grains, flags&countsLost != 0
 	if flags&countsWait != 0 {
 		c.wait = uint8(r.units(2 * slidingParts))
 	}
@@ -334,13 +326,8 @@ func (r *reader) counts(c *counters) {
 	}
 }
 
-// entry reads one bucket and its counters from a packet of that kind, at the time ms.
-func (r *reader) entry(c *counters, kind uint8, ms int64) (m bucketName) {
-	if kind == typeWeightedNews {
-		m = r.weightedBucket(ms)
-		r.weightedCounters(c, &m, ms)
-		return m
-	}
+// entry reads one bucket and its counters.
+func (r *reader) entry(c *counters) (m bucketName) {
 	m, *c = r.bucket(), counters{}
 	r.counters(c, m.n)
 	return m
@@ -392,7 +379,7 @@ func (r *reader) group(visit func(g header, name *bucketName, c *counters)) {
 	}
 	var c counters
 	for range r.byte() {
-		name := r.entry(&c, typeNews, 0)
+		name := r.entry(&c)
 		if r.bad {
 			break
 		}

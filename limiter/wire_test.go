@@ -159,10 +159,7 @@ func samplePackets() [][]byte {
 		appendClock(nil, header{typeClock, a, 1, 9, 0}, &clockMessage{receiver: b, receiverInc: 1, echo: 0, mono: 1e9}),
 	}
 	gifts := giftMessage{receiver: b, bucketName: name, limit: 100, gifts: []gift{{name.n, cell{inc: 1, value: 3000}}, {name.n, cell{after: 1, value: 1000}}}}
-	weightedNews := append(appendHeader(nil, header{typeWeightedNews, a, 1, 13, 0}), 1)
-	tokens = append(tokens, appendGifts(nil, header{typeGifts, a, 1, 10, 0}, &gifts),
-		appendWeightedAsk(nil, header{typeAsk, a, 1, 11, 0}, &ask), appendWeightedAnswer(nil, header{typeAnswer, a, 1, 12, 0}, &answer),
-		appendWeightedCounters(appendWeightedBucket(weightedNews, name), &name, &c))
+	tokens = append(tokens, appendGifts(nil, header{typeGifts, a, 1, 10, 0}, &gifts))
 	return append(tokens, relay, appendAsk(nil, header{typeAsk, a, 1, 1, 0}, &ask), appendAnswer(nil, header{typeAnswer, a, 1, 2, 0}, &answer), news)
 }
 

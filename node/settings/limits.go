@@ -123,7 +123,6 @@ func (lv *Live) TellLimiter() {
 func (lv *Live) LimiterNow() limiter.State {
 	s := limiterState(lv.fsm.Limiter(), lv.fsm.Resets())
 	lv.Adopt()
-	s.Downgradable = lv.fsm.Level() < 4
 	return s
 }
 
