@@ -7,7 +7,7 @@
 #     bench/scale.sh growth 1 3 5                what a request costs in clusters of so many nodes, for `sluice bench capacity`
 #
 # RATE=2000 SECONDS_LONG=10 are those of `nodes`. Clusters are in a temporary directory (TMPDIR) and are removed. `growth` loads
-# each cluster to 70 % of what a closed loop reaches, takes off what idle nodes use, and prints bench/baseline/growth.json.
+# each cluster to 70 % of what a closed loop reaches, takes off what idle nodes use, and prints bench/internal/capacity/growth.json.
 # Each figure is the median of ROUNDS=3 loads of SECONDS_LONG. SCENARIOS names some of the scenarios.
 set -euo pipefail
 

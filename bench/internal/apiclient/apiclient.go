@@ -1,0 +1,203 @@
+// Package apiclient calls the public JSON API to prepare a measurement and to clean up after it. The measured requests do not
+// pass through this package. Start with [New] and [Client.Do].
+//
+// A call that a rate limit refuses waits and is sent again with the same idempotency key. Errors contain no credentials.
+package apiclient
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Pause waits for d or the end of ctx.
+func Pause(ctx context.Context, d time.Duration) error {
+	if d <= 0 {
+		return ctx.Err()
+	}
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-t.C:
+		return nil
+	}
+}
+
+// VerifyPath is the route that the measurements call: it decides on a request and does nothing else.
+const VerifyPath = "/api/v1/auth/verify"
+
+// Client calls the JSON API of one node or load balancer. It is safe for concurrent use.
+type Client struct {
+	base         string
+	client       *http.Client
+	ForwardedFor string // sent as X-Forwarded-For, unless it is ""
+	tell         func(doing string)
+	// turn is held by the call that waits for a limit. All wait for the same one: together they would be refused again.
+	turn chan struct{}
+}
+
+// New returns a client for the base URL. It calls tell before a long wait for a rate limit.
+func New(base string, trust Trust, timeout time.Duration, tell func(doing string)) *Client {
+	return &Client{base: base, tell: tell, turn: make(chan struct{}, 1), client: &http.Client{
+		Timeout: max(timeout, 15*time.Second), Transport: &http.Transport{
+			MaxIdleConnsPerHost: IdleConnections, Proxy: http.ProxyFromEnvironment, TLSClientConfig: TLSConfig(trust, ""),
+		},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}}
+}
+
+// Close closes the idle connections.
+func (c *Client) Close() { c.client.CloseIdleConnections() }
+
+// IdleConnections is how many connections a Client keeps open. More calls at once would each open a new one.
+const IdleConnections = 16
+
+// maxBody is how many bytes of an answer are read.
+const maxBody = 1 << 20
+
+// Bounds of patience with a cluster that answers 503 or 429. A limit lets more through some time: only ctx ends the waiting for it.
+const (
+	apiTries   = 6
+	apiMaxWait = time.Hour
+	tellFrom   = 2 * time.Second // shorter waits are not worth a word
+)
+
+// Do sends one request and decodes the answer into out (nil: not). A 429 or 503 is tried again when the answer says, with
+// the same idempotency key. Errors hold nothing secret.
+func (c *Client) Do(ctx context.Context, method, path, token string, body, out any) error {
+	var encoded []byte
+	if body != nil {
+		var err error
+		if encoded, err = json.Marshal(body); err != nil {
+			return fmt.Errorf("encode: %w", err)
+		}
+	}
+	once, waiting := rand.Text(), false
+	defer func() {
+		if waiting {
+			<-c.turn
+		}
+	}()
+	for try := 1; ; try++ {
+		status, header, answer, err := c.send(ctx, method, path, token, once, encoded)
+		if err != nil {
+			return err
+		}
+		after := retryAfter(header)
+		if status == http.StatusTooManyRequests && !waiting {
+			select {
+			case c.turn <- struct{}{}:
+				waiting = true
+			case <-ctx.Done():
+				return context.Cause(ctx)
+			}
+		}
+		if again := status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable && try < apiTries; again && after <= apiMaxWait {
+			if status == http.StatusTooManyRequests && after >= tellFrom {
+				c.tell(fmt.Sprintf("waiting %.0f s: %s", after.Seconds(), limitText(header)))
+			}
+			if err := Pause(ctx, after); err != nil {
+				return err
+			}
+			continue
+		}
+		if status < 200 || status > 299 {
+			return statusError(method, path, status, answer)
+		}
+		if out == nil {
+			return nil
+		}
+		if err := json.Unmarshal(answer, out); err != nil {
+			return fmt.Errorf("decode the answer to %s %s: %w", method, path, err)
+		}
+		return nil
+	}
+}
+
+func (c *Client) send(ctx context.Context, method, path, token, once string, body []byte) (status int, header http.Header, answer []byte, err error) {
+	req, err := http.NewRequestWithContext(ctx, method, c.base+path, bytes.NewReader(body))
+	if err != nil {
+		return 0, nil, nil, fmt.Errorf("make a request: %w", err)
+	}
+	if body != nil {
+		req.Header.Set("Content-Type", "application/json")
+	}
+	if method == http.MethodPost {
+		req.Header.Set("Idempotency-Key", once)
+	}
+	if token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
+	if c.ForwardedFor != "" {
+		req.Header.Set("X-Forwarded-For", c.ForwardedFor)
+	}
+	resp, err := c.client.Do(req)
+	if err != nil {
+		return 0, nil, nil, &UnreachableError{Explain(err, c.base)}
+	}
+	defer resp.Body.Close()
+	if answer, err = io.ReadAll(io.LimitReader(resp.Body, maxBody)); err != nil {
+		return 0, nil, nil, fmt.Errorf("read the answer to %s %s: %w", method, path, err)
+	}
+	return resp.StatusCode, resp.Header, answer, nil
+}
+
+// retryAfter is when an answer says to come back, a second at least.
+func retryAfter(h http.Header) time.Duration {
+	seconds, err := strconv.Atoi(h.Get("Retry-After"))
+	if err != nil {
+		seconds = 1
+	}
+	return time.Duration(max(seconds, 1)) * time.Second
+}
+
+// limitText names the limit that refused a request, with its setting if it is one of the three that every cluster has.
+func limitText(h http.Header) string {
+	_, rest, _ := strings.Cut(h.Get("RateLimit-Policy"), `"`)
+	name, _, _ := strings.Cut(rest, `"`)
+	switch name {
+	case "":
+		name = "a limit"
+	case "anonymous", "api_key", "user":
+		name = "limits." + name
+	default:
+		name = "the limit " + strconv.Quote(name)
+	}
+	every := h.Get("X-RateLimit-Window") + " s"
+	if every == "60 s" {
+		every = "minute"
+	}
+	return fmt.Sprintf("%s lets %s requests a %s through", name, h.Get("X-RateLimit-Limit"), every)
+}
+
+// UnreachableError is a request that got no answer.
+type UnreachableError struct{ err error }
+
+func (e *UnreachableError) Error() string { return "send: " + e.err.Error() }
+
+func (e *UnreachableError) Unwrap() error { return e.err }
+
+func statusError(method, path string, status int, answer []byte) error {
+	var p struct {
+		Code, Detail string
+		Errors       []struct{ Field, Detail string }
+	}
+	if json.Unmarshal(answer, &p) != nil || p.Code == "" {
+		return fmt.Errorf("%s %s: status %d", method, path, status)
+	}
+	err := fmt.Errorf("%s %s: %d %s: %s", method, path, status, p.Code, p.Detail)
+	for _, e := range p.Errors {
+		err = errors.Join(err, fmt.Errorf("%s: %s", e.Field, e.Detail))
+	}
+	return err
+}

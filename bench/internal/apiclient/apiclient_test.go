@@ -1,0 +1,50 @@
+package apiclient
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// TestClient_WaitsForLimits has a cluster with default limits that lets one request in a second through. All callers are refused at
+// first, and none of them gives up.
+func TestClient_WaitsForLimits(t *testing.T) {
+	t.Parallel()
+	var mu sync.Mutex
+	next, refused := time.Now().Add(time.Second), atomic.Int64{}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		mu.Lock()
+		defer mu.Unlock()
+		if now := time.Now(); now.Before(next) {
+			refused.Add(1)
+			h := w.Header()
+			h.Set("Retry-After", "1")
+			h.Set("RateLimit-Policy", `"anonymous";q=10;w=60`)
+			w.WriteHeader(http.StatusTooManyRequests)
+			return
+		}
+		next = time.Now().Add(100 * time.Millisecond)
+	}))
+	defer server.Close()
+	a := New(server.URL, Trust{}, time.Second, func(string) {})
+	defer a.Close()
+	var group sync.WaitGroup
+	for range 3 {
+		group.Go(func() {
+			if err := a.Do(t.Context(), http.MethodGet, "/", "", nil, nil); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	group.Wait()
+	if n := refused.Load(); n > 6 {
+		t.Errorf("%d refusals: they all wait for the same moment", n)
+	}
+	h := http.Header{"Ratelimit-Policy": {`"anonymous";q=10;w=60`}, "X-Ratelimit-Limit": {"10"}, "X-Ratelimit-Window": {"60"}}
+	if got := limitText(h); got != "limits.anonymous lets 10 requests a minute through" {
+		t.Errorf("got %q", got)
+	}
+}

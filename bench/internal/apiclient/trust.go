@@ -1,0 +1,45 @@
+package apiclient
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// Trust says which certificates of the targets are accepted. The zero value trusts the system's authorities.
+type Trust struct {
+	Roots    *x509.CertPool // the trusted authorities; nil: the system's
+	Insecure bool           // accept any certificate
+}
+
+// TLSConfig returns the configuration for connections to server. If server is "", the dialer fills in the name.
+func TLSConfig(t Trust, server string) *tls.Config {
+	return &tls.Config{ServerName: server, MinVersion: tls.VersionTLS12, RootCAs: t.Roots, InsecureSkipVerify: t.Insecure}
+}
+
+// ErrSecurePort is for plain HTTP to a port that wants TLS.
+var ErrSecurePort = errors.New("this port speaks TLS: use https://")
+
+// Explain returns err, or ErrSecurePort if plain requests to base ended without an answer because the port speaks TLS.
+func Explain(err error, base string) error {
+	address, plain := strings.CutPrefix(base, "http://")
+	if !plain || !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) {
+		return err
+	}
+	if _, _, err := net.SplitHostPort(address); err != nil {
+		address = net.JoinHostPort(address, "80")
+	}
+	// Only whether there is a handshake counts, not whose certificate it shows.
+	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: 2 * time.Second}, Config: &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS12}}
+	conn, failed := dialer.Dial("tcp", address)
+	if failed != nil {
+		return err
+	}
+	conn.Close()
+	return ErrSecurePort
+}

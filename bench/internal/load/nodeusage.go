@@ -1,0 +1,102 @@
+package load
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"sync"
+	"time"
+)
+
+// Operator asks one node's admin listener. Only that listener reports the node's processor time.
+type Operator struct {
+	Name string // of the listener, for people
+	Get  func(ctx context.Context, path string) ([]byte, error)
+}
+
+// NodeUsage is how busy a node was during a step.
+type NodeUsage struct {
+	Name  string  `json:"name"`
+	Busy  float64 `json:"busy"`  // cores, on average
+	Cores float64 `json:"cores"` // that it may use
+}
+
+// reading is what a node had used at a moment.
+type reading struct {
+	at         time.Time
+	cpu, cores float64 // seconds, and how many; cores are 0 if the node did not answer
+}
+
+// operatorPatience bounds a question to an admin listener.
+const operatorPatience = 5 * time.Second
+
+// usage asks all nodes whose operators' listeners are known, at once.
+func (l *Load) usage(ctx context.Context) []reading {
+	readings := make([]reading, len(l.Operators))
+	ctx, cancel := context.WithTimeout(ctx, operatorPatience)
+	defer cancel()
+	var group sync.WaitGroup
+	for i, o := range l.Operators {
+		group.Go(func() {
+			text, err := o.Get(ctx, "/metrics")
+			if err != nil {
+				return // a node without an answer is left out
+			}
+			// Passwords are hashed in another process, which keeps a core busy for as long as a hash takes.
+			cpu := metric(text, "process_cpu_seconds_total") + metric(text, "sluice_password_hash_duration_seconds_sum")
+			readings[i] = reading{time.Now(), cpu, metric(text, "go_sched_gomaxprocs_threads")}
+		})
+	}
+	group.Wait()
+	return readings
+}
+
+// metric is the value of a metric without labels in Prometheus' text format; 0 if there is none.
+func metric(text []byte, name string) float64 {
+	for line := range bytes.Lines(text) {
+		if rest, ok := bytes.CutPrefix(line, []byte(name+" ")); ok {
+			v, err := strconv.ParseFloat(string(bytes.TrimSpace(rest)), 64)
+			if err != nil {
+				return 0
+			}
+			return v
+		}
+	}
+	return 0
+}
+
+// usageBetween leaves out nodes that did not answer twice, or were started again between.
+func (l *Load) usageBetween(before, after []reading) []NodeUsage {
+	var used []NodeUsage
+	for i, b := range before {
+		a := after[i]
+		if took := a.at.Sub(b.at).Seconds(); b.cores > 0 && a.cores > 0 && took > 0 && a.cpu >= b.cpu {
+			used = append(used, NodeUsage{Name: l.Operators[i].Name, Busy: min((a.cpu-b.cpu)/took, a.cores), Cores: a.cores})
+		}
+	}
+	return used
+}
+
+// members asks the first operator's listener that answers how many nodes the cluster has.
+func (l *Load) members(ctx context.Context) (nodes int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, operatorPatience)
+	defer cancel()
+	for _, o := range l.Operators {
+		var text []byte
+		if text, err = o.Get(ctx, "/v1/cluster"); err != nil {
+			err = fmt.Errorf("ask %s for the cluster: %w", o.Name, err)
+			continue
+		}
+		var status struct {
+			Nodes []struct{ Alive bool }
+		}
+		if err = json.Unmarshal(text, &status); err != nil {
+			err = fmt.Errorf("read what %s says of the cluster: %w", o.Name, err)
+			continue
+		}
+		return len(status.Nodes), nil
+	}
+	return 0, err
+}
