@@ -8,18 +8,19 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"
 )
 
-// numbered makes keys or sessions in batches as Raft hands them over.
-func (f *fixture) numbered(n int, make func(i int) state.Command) {
-	f.t.Helper()
+// addNumberedKeys makes keys or sessions in batches as Raft hands them over.
+func addNumberedKeys(f *fsmtest.Fixture, n int, make func(i int) state.Command) {
+	f.T.Helper()
 	var logs []*raft.Log
 	for i := range n {
-		f.index++
-		logs = append(logs, logOf(f.t, f.index, state.Envelope{ProposedAt: f.now, Command: make(i)}))
+		f.Index++
+		logs = append(logs, fsmtest.LogOf(f.T, f.Index, state.Envelope{ProposedAt: f.Now, Command: make(i)}))
 		if len(logs) == 64 || i == n-1 {
-			f.fsm.ApplyBatch(logs)
+			f.FSM.ApplyBatch(logs)
 			logs = logs[:0]
 		}
 	}
@@ -31,19 +32,19 @@ func numberedHash(i int) [32]byte {
 
 func BenchmarkKeyByHash(b *testing.B) {
 	const size = 20_000
-	f := fresh(b)
-	f.register("ada")
-	f.numbered(size, func(i int) state.Command {
+	f := fsmtest.Fresh(b)
+	f.Register("ada")
+	addNumberedKeys(f, size, func(i int) state.Command {
 		sum := numberedHash(i)
-		key := newKey(fmt.Sprintf("key_%08d", i), "org_ada", f.now, "events:*")
+		key := fsmtest.NewKey(fmt.Sprintf("key_%08d", i), "org_ada", f.Now, "events:*")
 		key.Hash, key.CreatedBy = sum[:], "usr_ada"
-		return state.CreateKey{Key: key, Actor: owner("ada")}
+		return state.CreateKey{Key: key, Actor: fsmtest.Owner("ada")}
 	})
 	b.Run(fmt.Sprintf("auth/keys=%d", size), func(b *testing.B) {
 		b.ReportAllocs()
 		i := 0
 		for b.Loop() {
-			if auth, err := f.view.KeyAuth(numberedHash(i % size)); err != nil || auth == nil || auth.Disabled {
+			if auth, err := f.View.KeyAuth(numberedHash(i % size)); err != nil || auth == nil || auth.Disabled {
 				b.Fatal(auth, err)
 			}
 			i += 7919
@@ -53,7 +54,7 @@ func BenchmarkKeyByHash(b *testing.B) {
 		b.ReportAllocs()
 		i := 0
 		for b.Loop() {
-			if key, err := f.view.KeyByHash(numberedHash(i % size)); err != nil || key == nil {
+			if key, err := f.View.KeyByHash(numberedHash(i % size)); err != nil || key == nil {
 				b.Fatal(key, err)
 			}
 			i += 7919
@@ -63,7 +64,7 @@ func BenchmarkKeyByHash(b *testing.B) {
 		b.ReportAllocs()
 		i := size
 		for b.Loop() {
-			if key, err := f.view.KeyByHash(numberedHash(i)); err != nil || key != nil {
+			if key, err := f.View.KeyByHash(numberedHash(i)); err != nil || key != nil {
 				b.Fatal(key, err)
 			}
 			i++
@@ -73,17 +74,17 @@ func BenchmarkKeyByHash(b *testing.B) {
 
 func BenchmarkSession(b *testing.B) {
 	const size = 20_000
-	f := fresh(b)
+	f := fsmtest.Fresh(b)
 	for u := range 20 {
-		f.register(fmt.Sprint("u", u))
+		f.Register(fmt.Sprint("u", u))
 	}
-	f.numbered(size, func(i int) state.Command {
-		return state.CreateSession{Session: session(fmt.Sprintf("ses_%08d", i), fmt.Sprint("usr_u", i*20/size), f.now)}
+	addNumberedKeys(f, size, func(i int) state.Command {
+		return state.CreateSession{Session: fsmtest.Session(fmt.Sprintf("ses_%08d", i), fmt.Sprint("usr_u", i*20/size), f.Now)}
 	})
 	b.ReportAllocs()
 	i := 0
 	for b.Loop() {
-		if s, err := f.view.Session(fmt.Sprintf("ses_%08d", i%size)); err != nil || s == nil {
+		if s, err := f.View.Session(fmt.Sprintf("ses_%08d", i%size)); err != nil || s == nil {
 			b.Fatal(s, err)
 		}
 		i += 7919
@@ -93,23 +94,23 @@ func BenchmarkSession(b *testing.B) {
 func BenchmarkApplyBatch(b *testing.B) {
 	for _, size := range []int{1, 16, 64} {
 		b.Run(fmt.Sprintf("entries=%d", size), func(b *testing.B) {
-			f := fresh(b)
-			f.register("ada")
+			f := fsmtest.Fresh(b)
+			f.Register("ada")
 			b.ReportAllocs()
 			n := 0
 			for b.Loop() {
 				logs := make([]*raft.Log, size)
 				for i := range logs {
 					n++
-					f.index++
+					f.Index++
 					sum := numberedHash(n)
-					key := newKey(fmt.Sprintf("key_%08d", n), "org_ada", f.now, "events:*")
+					key := fsmtest.NewKey(fmt.Sprintf("key_%08d", n), "org_ada", f.Now, "events:*")
 					key.Hash = sum[:]
-					logs[i] = logOf(b, f.index, state.Envelope{RequestID: [16]byte(sum[:16]), ProposedAt: f.now, Command: state.CreateKey{
-						Key: key, Actor: owner("ada"), Audit: []state.AuditEvent{event(fmt.Sprintf("%08d", n), "org_ada", "api_key.created", f.now)},
+					logs[i] = fsmtest.LogOf(b, f.Index, state.Envelope{RequestID: [16]byte(sum[:16]), ProposedAt: f.Now, Command: state.CreateKey{
+						Key: key, Actor: fsmtest.Owner("ada"), Audit: []state.AuditEvent{fsmtest.Event(fmt.Sprintf("%08d", n), "org_ada", "api_key.created", f.Now)},
 					}})
 				}
-				for _, answer := range f.fsm.ApplyBatch(logs) {
+				for _, answer := range f.FSM.ApplyBatch(logs) {
 					if r, ok := answer.(state.Result); !ok || r.Refused != "" {
 						b.Fatal(answer)
 					}

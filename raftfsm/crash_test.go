@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/raftfsm"
+	"sluice/raftfsm/fsmtest"
 )
 
 // The child of TestKill: it applies the random log and says on its output how far it is, until it is killed.
@@ -35,11 +36,12 @@ const crashSeed, crashSize = 77, 20_000
 // panicker is what randomLog needs of a test.
 type panicker struct{ testing.TB }
 
-func (panicker) Helper()                           {}
+func (panicker) Helper() {}
+
 func (panicker) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 
 func child(dir string) error {
-	f, err := raftfsm.Open(raftfsm.Config{Dir: dir, Logger: quiet()})
+	f, err := raftfsm.Open(raftfsm.Config{Dir: dir, Logger: fsmtest.Quiet()})
 	if err != nil {
 		return err
 	}
@@ -61,7 +63,7 @@ func child(dir string) error {
 
 // A killed process loses nothing that it applied, and the index that it finds says exactly what is in the state.
 func TestKill_IndexAndStateStayTogether(t *testing.T) {
-	t.Parallel()
+	// Not parallel: until the child runs, it shares the open files of this process, and so the locks of other tests' databases.
 	if testing.Short() {
 		t.Skip("starts and kills processes")
 	}
@@ -70,7 +72,7 @@ func TestKill_IndexAndStateStayTogether(t *testing.T) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	dir := t.TempDir()
 	logs := randomLog(t, crashSeed, crashSize)
-	reference := fresh(t)
+	reference := fsmtest.Fresh(t)
 	for round := range 6 {
 		cmd := exec.Command(os.Args[0])
 		cmd.Env = append(os.Environ(), "RAFTFSM_TEST_CHILD="+dir)
@@ -91,8 +93,8 @@ func TestKill_IndexAndStateStayTogether(t *testing.T) {
 			if err != nil {
 				t.Fatalf("child says %q", lines.Text())
 			}
-			if word == "open" && index < reference.fsm.AppliedIndex() {
-				t.Fatalf("round %d: opened at %d, had %d", round, index, reference.fsm.AppliedIndex())
+			if word == "open" && index < reference.FSM.AppliedIndex() {
+				t.Fatalf("round %d: opened at %d, had %d", round, index, reference.FSM.AppliedIndex())
 			}
 			if acked = index; n == after {
 				if err := cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
@@ -103,7 +105,7 @@ func TestKill_IndexAndStateStayTogether(t *testing.T) {
 		// It ends by the kill, or with the log where it was faster; nothing else is to be learned from how.
 		_ = cmd.Wait()
 
-		f, err := raftfsm.Open(raftfsm.Config{Dir: dir, Logger: quiet()})
+		f, err := raftfsm.Open(raftfsm.Config{Dir: dir, Logger: fsmtest.Quiet()})
 		if err != nil {
 			t.Fatalf("round %d: %v", round, err)
 		}
@@ -111,8 +113,8 @@ func TestKill_IndexAndStateStayTogether(t *testing.T) {
 		if index < acked {
 			t.Fatalf("round %d: applied %d, but %d is in the state", round, acked, index)
 		}
-		applyAll(t, reference.fsm, logs[reference.fsm.AppliedIndex():index], func() int { return 64 })
-		if digest(t, f) != digest(t, reference.fsm) {
+		applyAll(t, reference.FSM, logs[reference.FSM.AppliedIndex():index], func() int { return 64 })
+		if fsmtest.Digest(t, f) != fsmtest.Digest(t, reference.FSM) {
 			t.Fatalf("round %d: the state at %d is not what %d entries make", round, index, index)
 		}
 		f.Abandon()
@@ -124,7 +126,7 @@ func TestWithRaft_SnapshotAndRestart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	logs, snapshots := raft.NewInmemStore(), raft.NewInmemSnapshotStore()
-	start := func(f *fixture, bootstrap bool) *raft.Raft {
+	start := func(f *fsmtest.Fixture, bootstrap bool) *raft.Raft {
 		t.Helper()
 		address, transport := raft.NewInmemTransport("")
 		config := raft.DefaultConfig()
@@ -140,7 +142,7 @@ func TestWithRaft_SnapshotAndRestart(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		r, err := raft.NewRaft(config, f.fsm, logs, logs, snapshots, transport)
+		r, err := raft.NewRaft(config, f.FSM, logs, logs, snapshots, transport)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -157,7 +159,7 @@ func TestWithRaft_SnapshotAndRestart(t *testing.T) {
 			}
 		}
 	}
-	f := open(t, dir)
+	f := fsmtest.Open(t, dir)
 	r := start(f, true)
 	leads(r)
 	var entries [][]byte
@@ -185,19 +187,19 @@ func TestWithRaft_SnapshotAndRestart(t *testing.T) {
 	for _, data := range entries[100:] {
 		apply(data)
 	}
-	want := digest(t, f.fsm)
-	index := f.fsm.AppliedIndex()
+	want := fsmtest.Digest(t, f.FSM)
+	index := f.FSM.AppliedIndex()
 	if err := r.Shutdown().Error(); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.fsm.Close(); err != nil {
+	if err := f.FSM.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if first, _ := logs.FirstIndex(); first < 50 {
 		t.Errorf("the log still begins at %d", first)
 	}
 
-	again := open(t, dir)
+	again := fsmtest.Open(t, dir)
 	list, err := snapshots.List()
 	if err != nil || len(list) == 0 {
 		t.Fatal(err)
@@ -207,16 +209,16 @@ func TestWithRaft_SnapshotAndRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	header, err := raftfsm.ReadSnapshotHeader(source)
-	if err != nil || header.Index > again.fsm.AppliedIndex() {
-		t.Errorf("snapshot at %d, state at %d, %v", header.Index, again.fsm.AppliedIndex(), err)
+	if err != nil || header.Index > again.FSM.AppliedIndex() {
+		t.Errorf("snapshot at %d, state at %d, %v", header.Index, again.FSM.AppliedIndex(), err)
 	}
 	r = start(again, false)
 	leads(r)
 	if err := r.Barrier(0).Error(); err != nil {
 		t.Fatal(err)
 	}
-	if again.fsm.AppliedIndex() != index || digest(t, again.fsm) != want {
-		t.Errorf("after the restart: index %d, want %d, same state %v", again.fsm.AppliedIndex(), index, digest(t, again.fsm) == want)
+	if again.FSM.AppliedIndex() != index || fsmtest.Digest(t, again.FSM) != want {
+		t.Errorf("after the restart: index %d, want %d, same state %v", again.FSM.AppliedIndex(), index, fsmtest.Digest(t, again.FSM) == want)
 	}
 	if err := r.Shutdown().Error(); err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"sluice/raftfsm"
+	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"
 )
 
@@ -124,25 +125,25 @@ func TestHashIndex_Ids(t *testing.T) {
 func TestKeyByHash_IndexedOrNot(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "state")
-	f := open(t, dir)
-	f.fsm.AwaitIndex(t)
-	f.register("ada")
+	f := fsmtest.Open(t, dir)
+	f.FSM.AwaitIndex(t)
+	f.Register("ada")
 	const keys, rotated = 50, 7
 	id := func(i int) string { return fmt.Sprintf("key_%02d%024d", i, 0) }
 	for i := range keys {
-		f.key(id(i), "ada", "*")
+		f.CreateKey(id(i), "ada", "*")
 	}
-	f.key("key_of_another_form", "ada", "*")
+	f.CreateKey("key_of_another_form", "ada", "*")
 	secrets := []string{"secret " + id(rotated), "secret two", "secret three"}
 	for i, secret := range secrets[1:] {
-		f.must(state.RotateKey{KeyID: id(rotated), OldHash: hash(secrets[i]), NewHash: hash(secret), PreviousUntil: f.now + 1000, At: f.now, Actor: owner("ada")})
+		f.Must(state.RotateKey{KeyID: id(rotated), OldHash: fsmtest.Hash(secrets[i]), NewHash: fsmtest.Hash(secret), PreviousUntil: f.Now + 1000, At: f.Now, Actor: fsmtest.Owner("ada")})
 	}
-	want := func(f *fixture, what string) {
+	want := func(f *fsmtest.Fixture, what string) {
 		t.Helper()
 		opens := func(secret, want string) {
 			t.Helper()
 			got := ""
-			if key := get[*state.APIKey](t)(f.view.KeyByHash(hash32(secret))); key != nil {
+			if key := fsmtest.Get[*state.APIKey](t)(f.View.KeyByHash(fsmtest.Hash32(secret))); key != nil {
 				got = key.ID
 			}
 			if got != want {
@@ -161,29 +162,29 @@ func TestKeyByHash_IndexedOrNot(t *testing.T) {
 		opens("secret of nobody", "")
 	}
 	want(f, "indexed as they came")
-	f.fsm.Unindex()
+	f.FSM.Unindex()
 	want(f, "not indexed")
-	snapshot := takeSnapshot(t, f.fsm)
-	if err := f.fsm.Close(); err != nil {
+	snapshot := fsmtest.TakeSnapshot(t, f.FSM)
+	if err := f.FSM.Close(); err != nil {
 		t.Fatal(err)
 	}
-	f = open(t, dir)
-	f.fsm.AwaitIndex(t)
+	f = fsmtest.Open(t, dir)
+	f.FSM.AwaitIndex(t)
 	want(f, "opened again")
-	f.must(state.RevokeKey{KeyID: id(1), At: f.now, Actor: owner("ada")})
-	if err := f.fsm.Restore(reader(snapshot)); err != nil {
+	f.Must(state.RevokeKey{KeyID: id(1), At: f.Now, Actor: fsmtest.Owner("ada")})
+	if err := f.FSM.Restore(fsmtest.Reader(snapshot)); err != nil {
 		t.Fatal(err)
 	}
-	f.fsm.AwaitIndex(t)
+	f.FSM.AwaitIndex(t)
 	want(f, "restored")
 }
 
 // Readers beside a writer: what was acknowledged is seen by every read that begins afterwards, whichever transaction it gets.
 func TestView_SeesWhatWasAcknowledged(t *testing.T) {
 	t.Parallel()
-	f := fresh(t)
-	f.register("ada")
-	f.key("key_1", "ada", "*")
+	f := fsmtest.Fresh(t)
+	f.Register("ada")
+	f.CreateKey("key_1", "ada", "*")
 	var done atomic.Int64 // the newest change that was acknowledged
 	var stop atomic.Bool
 	var readers sync.WaitGroup
@@ -191,7 +192,7 @@ func TestView_SeesWhatWasAcknowledged(t *testing.T) {
 		readers.Go(func() {
 			for !stop.Load() {
 				least := done.Load()
-				auth, err := f.view.KeyAuth(hash32("secret key_1"))
+				auth, err := f.View.KeyAuth(fsmtest.Hash32("secret key_1"))
 				if err != nil || auth == nil {
 					t.Errorf("read: %+v, %v", auth, err)
 					return
@@ -204,7 +205,7 @@ func TestView_SeesWhatWasAcknowledged(t *testing.T) {
 		})
 	}
 	for i := int64(1); i <= 300; i++ {
-		f.must(state.UpdateKey{KeyID: "key_1", ExpiresAt: &i, Actor: owner("ada")})
+		f.Must(state.UpdateKey{KeyID: "key_1", ExpiresAt: &i, Actor: fsmtest.Owner("ada")})
 		done.Store(i)
 	}
 	stop.Store(true)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/recordtest"
 	"sluice/raftfsm/state"
@@ -17,21 +18,21 @@ func TestView_AgreesWithPlainReadsInMemory(t *testing.T) {
 	t.Parallel()
 	for level := uint64(1); level <= state.Level; level++ {
 		logs := randomLog(t, level, 1000)
-		logs[0] = logOf(t, 1, state.Envelope{Command: state.RaiseLevel{Level: level}})
-		f, memory := fresh(t), recordtest.New()
-		f.fsm.AwaitIndex(t)
+		logs[0] = fsmtest.LogOf(t, 1, state.Envelope{Command: state.RaiseLevel{Level: level}})
+		f, memory := fsmtest.Fresh(t), recordtest.New()
+		f.FSM.AwaitIndex(t)
 		for batch := range slices.Chunk(logs, 10) {
-			for i, got := range f.fsm.ApplyBatch(batch) {
+			for i, got := range f.FSM.ApplyBatch(batch) {
 				if entry := batch[i]; entry.Type == raft.LogCommand {
 					if want, err := memory.Apply(entry.Index, entry.Data); err != nil || !reflect.DeepEqual(got, want) {
 						t.Fatalf("level %d, entry %d: %+v in Badger, %+v in memory (%v)", level, entry.Index, got, want, err)
 					}
 				}
 			}
-			got := readAll(t, f.view)
+			got := readAll(t, f.View)
 			for name, want := range readAll(t, record.NewView(memory)) {
 				if !reflect.DeepEqual(got[name], want) {
-					t.Fatalf("level %d, entry %d, %s: %+v in Badger, %+v in memory", level, f.fsm.AppliedIndex(), name, got[name], want)
+					t.Fatalf("level %d, entry %d, %s: %+v in Badger, %+v in memory", level, f.FSM.AppliedIndex(), name, got[name], want)
 				}
 			}
 		}
@@ -41,16 +42,16 @@ func TestView_AgreesWithPlainReadsInMemory(t *testing.T) {
 // readAll asks a view about the names that randomLog uses.
 func readAll(t *testing.T, v *record.View) map[string]any {
 	t.Helper()
-	must := get[any](t)
+	must := fsmtest.Get[any](t)
 	all := map[string]any{"Level": v.Level(), "Users": must(v.Users("usr_a", 3)), "AllKeys": must(v.AllKeys("", "", 100))}
 	for letter := 'a'; letter <= 'z'; letter++ {
 		x := string(letter)
-		auth, err := v.KeyAuth(hash32("secret " + x))
+		auth, err := v.KeyAuth(fsmtest.Hash32("secret " + x))
 		if auth != nil && auth.Organization != nil {
 			auth.Organization.Keys = 0 // changes without raising the epoch
 		}
 		all["KeyAuth "+x] = must(auth, err)
-		all["KeyByHash "+x] = must(v.KeyByHash(hash32("secret " + x)))
+		all["KeyByHash "+x] = must(v.KeyByHash(fsmtest.Hash32("secret " + x)))
 		all["TokenAuth "+x] = must(v.TokenAuth("ses_"+x, "usr_"+x, ""))
 		all["TokenAuth in org_a "+x] = must(v.TokenAuth("ses_"+x, "usr_"+x, "org_a"))
 		all["SessionsOf "+x] = must(v.SessionsOf("usr_" + x))

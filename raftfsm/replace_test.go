@@ -3,16 +3,18 @@ package raftfsm_test
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 
 	"sluice/raftfsm"
+	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"
 )
 
-func moment(t testing.TB, f *fixture) *raftfsm.Moment {
+func moment(t testing.TB, f *fsmtest.Fixture) *raftfsm.Moment {
 	t.Helper()
-	m, err := f.fsm.Moment()
+	m, err := f.FSM.Moment()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -20,9 +22,9 @@ func moment(t testing.TB, f *fixture) *raftfsm.Moment {
 	return m
 }
 
-func contents(t testing.TB, f *fixture) raftfsm.Contents {
+func contents(t testing.TB, f *fsmtest.Fixture) raftfsm.Contents {
 	t.Helper()
-	m, err := f.fsm.Moment()
+	m, err := f.FSM.Moment()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +37,7 @@ func contents(t testing.TB, f *fixture) raftfsm.Contents {
 }
 
 // replaced is what WriteReplaced makes of backup for f's cluster.
-func replaced(t testing.TB, f *fixture, backup []byte, how raftfsm.Replacement) []byte {
+func replaced(t testing.TB, f *fsmtest.Fixture, backup []byte, how raftfsm.Replacement) []byte {
 	t.Helper()
 	var out bytes.Buffer
 	if err := moment(t, f).WriteReplaced(&out, bytes.NewReader(backup), how); err != nil {
@@ -46,8 +48,8 @@ func replaced(t testing.TB, f *fixture, backup []byte, how raftfsm.Replacement) 
 
 func TestContents_OfStateAndSnapshot(t *testing.T) {
 	t.Parallel()
-	f := goldenState(t)
-	snapshot := takeSnapshot(t, f.fsm)
+	f := fsmtest.GoldenState(t)
+	snapshot := fsmtest.TakeSnapshot(t, f.FSM)
 	of, err := raftfsm.InspectSnapshot(bytes.NewReader(snapshot))
 	if err != nil {
 		t.Fatal(err)
@@ -64,13 +66,13 @@ func TestContents_OfStateAndSnapshot(t *testing.T) {
 		t.Errorf("counted %v", counts)
 	}
 	// What a cluster does by itself leaves the hash alone, what people do changes it.
-	f.must(state.Horizon{Until: f.now + 100_000})
-	f.must(state.RecordKeyUse{Keys: []state.KeyUses{{KeyID: "key_1", At: f.now, Count: 3}}})
-	f.must(state.PutNode{Node: state.NodeInfo{ID: "node_b"}})
+	f.Must(state.Horizon{Until: f.Now + 100_000})
+	f.Must(state.RecordKeyUse{Keys: []state.KeyUses{{KeyID: "key_1", At: f.Now, Count: 3}}})
+	f.Must(state.PutNode{Node: state.NodeInfo{ID: "node_b"}})
 	if now := contents(t, f); now.Hash != here.Hash {
 		t.Error("the hash changed by itself")
 	}
-	f.must(state.RevokeKey{KeyID: "key_1", Actor: owner("ada"), At: f.now})
+	f.Must(state.RevokeKey{KeyID: "key_1", Actor: fsmtest.Owner("ada"), At: f.Now})
 	if now := contents(t, f); now.Hash == here.Hash {
 		t.Error("the hash does not see a revocation")
 	}
@@ -79,93 +81,93 @@ func TestContents_OfStateAndSnapshot(t *testing.T) {
 // A backup of one cluster goes into another one, which keeps what is its own.
 func TestWriteReplaced_KeepsTheClustersOwn(t *testing.T) {
 	t.Parallel()
-	source := goldenState(t)
-	once := source.now + 100_000
-	source.must(state.UseOnce{Once: state.Once{Kind: "k", Hash: hash("used there"), ExpiresAt: once}})
-	backup := takeSnapshot(t, source.fsm)
+	source := fsmtest.GoldenState(t)
+	once := source.Now + 100_000
+	source.Must(state.UseOnce{Once: state.Once{Kind: "k", Hash: fsmtest.Hash("used there"), ExpiresAt: once}})
+	backup := fsmtest.TakeSnapshot(t, source.FSM)
 	want := contents(t, source)
 
-	target := fresh(t)
-	target.must(initCluster("cluster_other"))
-	target.register("zoe")
-	target.must(state.Horizon{Until: target.now + 900_000})
-	target.must(state.SetRoster{Nodes: []string{"node_x"}})
-	target.must(state.ResetBucket{Buckets: []state.ResetTarget{{Bucket: bytes.Repeat([]byte{7}, 16)}}, At: target.now})
-	target.must(state.PutNode{Node: state.NodeInfo{ID: "node_x", JoinedAt: target.now}})
-	target.must(state.UseOnce{Once: state.Once{Kind: "k", Hash: hash("used here"), ExpiresAt: once}})
-	own, limits, resets, index := get[*state.ClusterSecrets](t)(target.view.ClusterSecrets()), target.fsm.Limiter(), slices.Clone(target.fsm.Resets()), target.fsm.AppliedIndex()
+	target := fsmtest.Fresh(t)
+	target.Must(fsmtest.InitCluster("cluster_other"))
+	target.Register("zoe")
+	target.Must(state.Horizon{Until: target.Now + 900_000})
+	target.Must(state.SetRoster{Nodes: []string{"node_x"}})
+	target.Must(state.ResetBucket{Buckets: []state.ResetTarget{{Bucket: bytes.Repeat([]byte{7}, 16)}}, At: target.Now})
+	target.Must(state.PutNode{Node: state.NodeInfo{ID: "node_x", JoinedAt: target.Now}})
+	target.Must(state.UseOnce{Once: state.Once{Kind: "k", Hash: fsmtest.Hash("used here"), ExpiresAt: once}})
+	own, limits, resets, index := fsmtest.Get[*state.ClusterSecrets](t)(target.View.ClusterSecrets()), target.FSM.Limiter(), slices.Clone(target.FSM.Resets()), target.FSM.AppliedIndex()
 
 	merged := replaced(t, target, backup, raftfsm.Replacement{})
 	if err := raftfsm.CheckSnapshot(bytes.NewReader(merged)); err != nil {
 		t.Fatal(err)
 	}
-	if err := target.fsm.Restore(reader(merged)); err != nil {
+	if err := target.FSM.Restore(fsmtest.Reader(merged)); err != nil {
 		t.Fatal(err)
 	}
 	if got := contents(t, target); got.Hash != want.Hash {
 		t.Errorf("content hash %x, want %x", got.Hash, want.Hash)
 	}
-	if got := target.fsm.AppliedIndex(); got != index {
+	if got := target.FSM.AppliedIndex(); got != index {
 		t.Errorf("applied index %d, want %d", got, index)
 	}
-	now := target.fsm.Limiter()
-	if now.Horizon != limits.Horizon || len(now.Rosters) != 1 || now.Rosters[0].Nodes[0] != "node_x" || len(target.fsm.Resets()) != 1 || target.fsm.Resets()[0].Generation != resets[0].Generation {
-		t.Errorf("limits changed: %+v, %+v", now, target.fsm.Resets())
+	now := target.FSM.Limiter()
+	if now.Horizon != limits.Horizon || len(now.Rosters) != 1 || now.Rosters[0].Nodes[0] != "node_x" || len(target.FSM.Resets()) != 1 || target.FSM.Resets()[0].Generation != resets[0].Generation {
+		t.Errorf("limits changed: %+v, %+v", now, target.FSM.Resets())
 	}
-	secrets := get[*state.ClusterSecrets](t)(target.view.ClusterSecrets())
+	secrets := fsmtest.Get[*state.ClusterSecrets](t)(target.View.ClusterSecrets())
 	if secrets.ClusterID != "cluster_other" || !bytes.Equal(secrets.BucketKey, own.BucketKey) {
 		t.Errorf("secrets of the cluster: %+v", secrets)
 	}
-	if u := get[*state.User](t)(target.view.UserByName("zoe")); u != nil {
+	if u := fsmtest.Get[*state.User](t)(target.View.UserByName("zoe")); u != nil {
 		t.Error("a user of before is there")
 	}
-	if u := get[*state.User](t)(target.view.UserByName("ada")); u == nil {
+	if u := fsmtest.Get[*state.User](t)(target.View.UserByName("ada")); u == nil {
 		t.Error("the backup's user is not there")
 	}
-	nodes := get[[]state.NodeInfo](t)(target.fsm.Nodes())
+	nodes := fsmtest.Get[[]state.NodeInfo](t)(target.FSM.Nodes())
 	if len(nodes) != 1 || nodes[0].ID != "node_x" {
 		t.Errorf("nodes: %+v", nodes)
 	}
 	// What was used up in either stays so.
 	for _, what := range []string{"used here", "used there"} {
-		if r := target.do(state.UseOnce{Once: state.Once{Kind: "k", Hash: hash(what), ExpiresAt: once}}); r.Refused != state.CodeAlreadyUsed {
+		if r := target.Do(state.UseOnce{Once: state.Once{Kind: "k", Hash: fsmtest.Hash(what), ExpiresAt: once}}); r.Refused != state.CodeAlreadyUsed {
 			t.Errorf("%s: %+v", what, r)
 		}
 	}
 	// The log goes on.
-	target.register("bob")
+	target.Register("bob")
 }
 
 func TestWriteReplaced_EndsSessions(t *testing.T) {
 	t.Parallel()
-	f := goldenState(t)
-	backup := takeSnapshot(t, f.fsm)
-	if len(get[[]state.Session](t)(f.view.SessionsOf("usr_ada"))) == 0 {
+	f := fsmtest.GoldenState(t)
+	backup := fsmtest.TakeSnapshot(t, f.FSM)
+	if len(fsmtest.Get[[]state.Session](t)(f.View.SessionsOf("usr_ada"))) == 0 {
 		t.Fatal("no session to end")
 	}
-	merged := replaced(t, f, backup, raftfsm.Replacement{EndSessionsAt: f.now})
-	if err := f.fsm.Restore(reader(merged)); err != nil {
+	merged := replaced(t, f, backup, raftfsm.Replacement{EndSessionsAt: f.Now})
+	if err := f.FSM.Restore(fsmtest.Reader(merged)); err != nil {
 		t.Fatal(err)
 	}
-	if live := get[[]state.Session](t)(f.view.SessionsOf("usr_ada")); len(live) != 0 {
+	if live := fsmtest.Get[[]state.Session](t)(f.View.SessionsOf("usr_ada")); len(live) != 0 {
 		t.Errorf("sessions live: %+v", live)
 	}
-	s := get[*state.Session](t)(f.view.Session("ses_2"))
-	if s == nil || s.EndedAt != f.now || s.EndReason != "restored" {
+	s := fsmtest.Get[*state.Session](t)(f.View.Session("ses_2"))
+	if s == nil || s.EndedAt != f.Now || s.EndReason != "restored" {
 		t.Errorf("session %+v", s)
 	}
 	// They are pruned when they would have expired.
-	f.now = s.ExpiresAt + 1
-	f.must(state.Prune{SessionsBefore: f.now, Max: 10})
-	if s := get[*state.Session](t)(f.view.Session("ses_2")); s != nil {
+	f.Now = s.ExpiresAt + 1
+	f.Must(state.Prune{SessionsBefore: f.Now, Max: 10})
+	if s := fsmtest.Get[*state.Session](t)(f.View.Session("ses_2")); s != nil {
 		t.Errorf("not pruned: %+v", s)
 	}
 }
 
 func TestWriteReplaced_RefusesDamage(t *testing.T) {
 	t.Parallel()
-	f := goldenState(t)
-	backup := takeSnapshot(t, f.fsm)
+	f := fsmtest.GoldenState(t)
+	backup := fsmtest.TakeSnapshot(t, f.FSM)
 	m := moment(t, f)
 	for i := range backup {
 		damaged := bytes.Clone(backup)
@@ -175,9 +177,9 @@ func TestWriteReplaced_RefusesDamage(t *testing.T) {
 			t.Fatalf("byte %d flipped: taken", i)
 		}
 	}
-	empty := fresh(t)
+	empty := fsmtest.Fresh(t)
 	var out bytes.Buffer
-	if err := m.WriteReplaced(&out, bytes.NewReader(takeSnapshot(t, empty.fsm)), raftfsm.Replacement{}); !errors.Is(err, raftfsm.ErrSnapshot) {
+	if err := m.WriteReplaced(&out, bytes.NewReader(fsmtest.TakeSnapshot(t, empty.FSM)), raftfsm.Replacement{}); !errors.Is(err, raftfsm.ErrSnapshot) {
 		t.Errorf("a snapshot of no cluster: %v", err)
 	}
 	if !moment(t, empty).Empty() || m.Empty() {
@@ -195,19 +197,40 @@ func TestWriteReplaced_KnowsEveryKind(t *testing.T) {
 
 func TestWriteReplaced_DropsResetCodes(t *testing.T) {
 	t.Parallel()
-	source, target := goldenState(t), goldenState(t)
-	codes := map[string][]*fixture{"there": {source}, "here": {target}, "both": {source, target}}
+	source, target := fsmtest.GoldenState(t), fsmtest.GoldenState(t)
+	codes := map[string][]*fsmtest.Fixture{"there": {source}, "here": {target}, "both": {source, target}}
 	for code, sides := range codes {
 		for _, f := range sides {
-			f.must(state.UseOnce{Once: state.Once{Kind: state.OnceResetCode, Hash: hash(code), ExpiresAt: f.now + 100_000}})
+			f.Must(state.UseOnce{Once: state.Once{Kind: state.OnceResetCode, Hash: fsmtest.Hash(code), ExpiresAt: f.Now + 100_000}})
 		}
 	}
-	if err := target.fsm.Restore(reader(replaced(t, target, takeSnapshot(t, source.fsm), raftfsm.Replacement{}))); err != nil {
+	if err := target.FSM.Restore(fsmtest.Reader(replaced(t, target, fsmtest.TakeSnapshot(t, source.FSM), raftfsm.Replacement{}))); err != nil {
 		t.Fatal(err)
 	}
 	for code := range codes {
-		if once, err := target.view.Once(hash(code)); once != nil || err != nil {
+		if once, err := target.View.Once(fsmtest.Hash(code)); once != nil || err != nil {
 			t.Errorf("code %q: %+v, %v", code, once, err)
+		}
+	}
+}
+
+// A backup brings neither a keyring nor the lack of one to a cluster that runs.
+func TestWriteReplaced_KeepsTheKeyring(t *testing.T) {
+	t.Parallel()
+	plain, rotated := fsmtest.GoldenState(t), fsmtest.GoldenState(t)
+	rotated.Must(fsmtest.GossipKeyring(1, "b", "a", "b"))
+	for _, tt := range []struct {
+		name            string
+		cluster, backup *fsmtest.Fixture
+	}{{"of before a rotation", rotated, plain}, {"of another rotation", plain, rotated}} {
+		want := fmt.Sprint(tt.cluster.FSM.GossipKeyring())
+		snapshot := replaced(t, tt.cluster, fsmtest.TakeSnapshot(t, tt.backup.FSM), raftfsm.Replacement{})
+		other := fsmtest.Fresh(t)
+		if err := other.FSM.Restore(fsmtest.Reader(snapshot)); err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(other.FSM.GossipKeyring()); got != want {
+			t.Errorf("a backup %s: %s, want %s", tt.name, got, want)
 		}
 	}
 }

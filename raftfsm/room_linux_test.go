@@ -4,13 +4,15 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"sluice/raftfsm/fsmtest"
 )
 
 // The logs of memtables have their blocks on the disk before they are needed.
 func TestOpen_ReservesMemtables(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "state")
-	open(t, dir)
+	fsmtest.Open(t, dir)
 	logs, err := filepath.Glob(filepath.Join(dir, "db-*", "*.mem"))
 	if err != nil || len(logs) == 0 {
 		t.Fatalf("no memtable: %v", err)

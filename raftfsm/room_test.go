@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/raftfsm"
+	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"
 )
 
@@ -27,7 +28,7 @@ func TestApply_WaitsForRoom(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "state")
 	asked, answers := make(chan struct{}, 8), make(chan bool)
-	fsm, err := raftfsm.Open(raftfsm.Config{Dir: dir, Logger: quiet(), Fatal: func(err error) { t.Errorf("fatal: %v", err) }, Room: func() bool {
+	fsm, err := raftfsm.Open(raftfsm.Config{Dir: dir, Logger: fsmtest.Quiet(), Fatal: func(err error) { t.Errorf("fatal: %v", err) }, Room: func() bool {
 		asked <- struct{}{}
 		return <-answers
 	}})
@@ -67,8 +68,8 @@ func TestApply_WaitsForRoom(t *testing.T) {
 
 func TestCollectValueLog(t *testing.T) {
 	t.Parallel()
-	f := fresh(t)
-	if rewritten, err := f.fsm.CollectValueLog(); err != nil || rewritten {
+	f := fsmtest.Fresh(t)
+	if rewritten, err := f.FSM.CollectValueLog(); err != nil || rewritten {
 		t.Fatalf("an empty value log: rewritten %v, %v", rewritten, err)
 	}
 }

@@ -13,33 +13,16 @@ import (
 	"testing"
 
 	"sluice/raftfsm"
+	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
 
-// goldenState fills a state with one of everything that a snapshot can hold, from commands with golden bytes.
-func goldenState(t testing.TB) *fixture {
-	t.Helper()
-	f := fresh(t)
-	f.must(initCluster("cluster_golden"))
-	f.register("ada")
-	f.must(state.CreateSession{Session: session("ses_2", "usr_ada", f.now), MaxSessions: 1})
-	f.must(state.CreateKey{Key: newKey("key_1", "org_ada", f.now, "events:*"), Actor: owner("ada"), Idempotency: idempotency("one", "body", f.now)})
-	f.must(state.RotateKey{KeyID: "key_1", Actor: owner("ada"), OldHash: hash("secret key_1"), NewHash: hash("two"), At: f.now, PreviousUntil: f.now + 5})
-	f.must(state.TouchKeys{Keys: []state.KeyUse{{KeyID: "key_1", At: f.now}}})
-	f.key("key_2", "ada", "*")
-	f.must(state.RevokeKey{KeyID: "key_2", Actor: owner("ada"), At: f.now})
-	f.must(state.Horizon{Until: f.now + 5000})
-	f.must(state.SetRoster{Nodes: []string{"node_a", "node_b"}})
-	f.must(state.PutNode{Node: state.NodeInfo{ID: "node_a", PeerAddress: "127.0.0.1:1", JoinedAt: f.now}})
-	return f
-}
-
 // golden takes a snapshot, holds it against the file in testdata, and gives the file's bytes; -update writes it first.
-func golden(t *testing.T, f *fixture, name string) []byte {
+func golden(t *testing.T, f *fsmtest.Fixture, name string) []byte {
 	t.Helper()
-	got := takeSnapshot(t, f.fsm)
+	got := fsmtest.TakeSnapshot(t, f.FSM)
 	path := filepath.Join("testdata", "snapshots", name)
 	if *update {
 		if err := os.WriteFile(path, got, 0o644); err != nil {
@@ -59,20 +42,20 @@ func golden(t *testing.T, f *fixture, name string) []byte {
 // Snapshots are on disks and cross between versions: their bytes must not change, and the old ones must read.
 func TestSnapshot_GoldenBytes(t *testing.T) {
 	t.Parallel()
-	f := goldenState(t)
+	f := fsmtest.GoldenState(t)
 	want := golden(t, f, "v1.snap")
-	other := fresh(t)
-	if err := other.fsm.Restore(reader(want)); err != nil {
+	other := fsmtest.Fresh(t)
+	if err := other.FSM.Restore(fsmtest.Reader(want)); err != nil {
 		t.Fatalf("restore golden snapshot: %v", err)
 	}
-	if digest(t, other.fsm) != digest(t, f.fsm) {
+	if fsmtest.Digest(t, other.FSM) != fsmtest.Digest(t, f.FSM) {
 		t.Error("the golden snapshot restores to another state")
 	}
 	header, err := raftfsm.ReadSnapshotHeader(bytes.NewReader(want))
-	if err != nil || header.Index != f.fsm.AppliedIndex() || header.ClusterID != "cluster_golden" || header.Term == 0 {
+	if err != nil || header.Index != f.FSM.AppliedIndex() || header.ClusterID != "cluster_golden" || header.Term == 0 {
 		t.Errorf("header %+v, %v", header, err)
 	}
-	if l := other.fsm.Limiter(); len(l.Rosters) != 1 || l.Horizon == 0 {
+	if l := other.FSM.Limiter(); len(l.Rosters) != 1 || l.Horizon == 0 {
 		t.Errorf("limiter after restore: %+v", l)
 	}
 }
@@ -80,20 +63,20 @@ func TestSnapshot_GoldenBytes(t *testing.T) {
 // A snapshot is of the moment of Snapshot, whatever is applied while it is written.
 func TestSnapshot_IsOneMoment(t *testing.T) {
 	t.Parallel()
-	f := goldenState(t)
-	want := takeSnapshot(t, f.fsm)
-	s, err := f.fsm.Snapshot()
+	f := fsmtest.GoldenState(t)
+	want := fsmtest.TakeSnapshot(t, f.FSM)
+	s, err := f.FSM.Snapshot()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Release()
-	f.register("bob")
-	f.must(state.RevokeKey{KeyID: "key_1", Actor: owner("ada"), At: f.now})
+	f.Register("bob")
+	f.Must(state.RevokeKey{KeyID: "key_1", Actor: fsmtest.Owner("ada"), At: f.Now})
 	// The database is replaced as well, and the snapshot still has its own.
-	if err := f.fsm.Restore(reader(want)); err != nil {
+	if err := f.FSM.Restore(fsmtest.Reader(want)); err != nil {
 		t.Fatal(err)
 	}
-	var late sink
+	var late fsmtest.Sink
 	if err := s.Persist(&late); err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +86,7 @@ func TestSnapshot_IsOneMoment(t *testing.T) {
 }
 
 type brokenSink struct {
-	sink
+	fsmtest.Sink
 	left int
 }
 
@@ -116,25 +99,25 @@ func (s *brokenSink) Write(p []byte) (int, error) {
 
 func TestSnapshot_PersistFailureCancels(t *testing.T) {
 	t.Parallel()
-	f := goldenState(t)
-	s, err := f.fsm.Snapshot()
+	f := fsmtest.GoldenState(t)
+	s, err := f.FSM.Snapshot()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Release()
 	broken := &brokenSink{left: 100}
-	if err := s.Persist(broken); err == nil || !broken.cancelled || broken.closed {
-		t.Errorf("persist: %v, cancelled %v, closed %v", err, broken.cancelled, broken.closed)
+	if err := s.Persist(broken); err == nil || !broken.Cancelled || broken.Closed {
+		t.Errorf("persist: %v, cancelled %v, closed %v", err, broken.Cancelled, broken.Closed)
 	}
 }
 
 // Whatever is wrong with a snapshot, the restore ends the process, and the old state is there after the next start.
 func TestRestore_BadSnapshotLeavesTheOldState(t *testing.T) {
 	t.Parallel()
-	good := takeSnapshot(t, goldenState(t).fsm)
-	other := fresh(t)
-	other.must(initCluster("cluster_other"))
-	foreign := takeSnapshot(t, other.fsm)
+	good := fsmtest.TakeSnapshot(t, fsmtest.GoldenState(t).FSM)
+	other := fsmtest.Fresh(t)
+	other.Must(fsmtest.InitCluster("cluster_other"))
+	foreign := fsmtest.TakeSnapshot(t, other.FSM)
 	bad := map[string][]byte{
 		"foreign":  foreign,
 		"trailing": append(bytes.Clone(good), 'x'),
@@ -148,22 +131,22 @@ func TestRestore_BadSnapshotLeavesTheOldState(t *testing.T) {
 	}
 	for name, data := range bad {
 		dir := filepath.Join(t.TempDir(), "state")
-		f := open(t, dir)
-		f.must(initCluster("cluster_golden"))
-		f.register("eve")
-		before := digest(t, f.fsm)
-		if err := f.fsm.Restore(reader(data)); err == nil {
+		f := fsmtest.Open(t, dir)
+		f.Must(fsmtest.InitCluster("cluster_golden"))
+		f.Register("eve")
+		before := fsmtest.Digest(t, f.FSM)
+		if err := f.FSM.Restore(fsmtest.Reader(data)); err == nil {
 			t.Fatalf("%s: restored", name)
 		}
-		if f.fatal() == nil {
+		if f.Fatal() == nil {
 			t.Errorf("%s: the process goes on", name)
 		}
-		if digest(t, f.fsm) != before {
+		if fsmtest.Digest(t, f.FSM) != before {
 			t.Errorf("%s: the state changed", name)
 		}
-		f.fsm.Close()
-		again := open(t, dir)
-		if digest(t, again.fsm) != before {
+		f.FSM.Close()
+		again := fsmtest.Open(t, dir)
+		if fsmtest.Digest(t, again.FSM) != before {
 			t.Errorf("%s: the state changed by the next start", name)
 		}
 	}
@@ -171,12 +154,12 @@ func TestRestore_BadSnapshotLeavesTheOldState(t *testing.T) {
 
 func TestRestore_ClusterFromConfig(t *testing.T) {
 	t.Parallel()
-	data := takeSnapshot(t, goldenState(t).fsm)
-	f := open(t, t.TempDir(), func(c raftfsm.Config) raftfsm.Config {
+	data := fsmtest.TakeSnapshot(t, fsmtest.GoldenState(t).FSM)
+	f := fsmtest.Open(t, t.TempDir(), func(c raftfsm.Config) raftfsm.Config {
 		c.ClusterID = "cluster_mine"
 		return c
 	})
-	if err := f.fsm.Restore(reader(data)); !errors.Is(err, raftfsm.ErrSnapshot) {
+	if err := f.FSM.Restore(fsmtest.Reader(data)); !errors.Is(err, raftfsm.ErrSnapshot) {
 		t.Errorf("got %v, want ErrSnapshot", err)
 	}
 }
@@ -184,13 +167,13 @@ func TestRestore_ClusterFromConfig(t *testing.T) {
 // A crash between any two steps leaves the old state or the new one, complete, and nothing else.
 func TestRestore_CrashAtEveryStep(t *testing.T) {
 	t.Parallel()
-	source := goldenState(t)
-	snapshot := takeSnapshot(t, source.fsm)
-	renewed := digest(t, source.fsm)
+	source := fsmtest.GoldenState(t)
+	snapshot := fsmtest.TakeSnapshot(t, source.FSM)
+	renewed := fsmtest.Digest(t, source.FSM)
 	crash := errors.New("crash")
 	for i, step := range raftfsm.Steps {
 		dir := filepath.Join(t.TempDir(), "state")
-		f := open(t, dir, func(c raftfsm.Config) raftfsm.Config {
+		f := fsmtest.Open(t, dir, func(c raftfsm.Config) raftfsm.Config {
 			return raftfsm.WithStep(c, func(at string) error {
 				if at == step {
 					return crash
@@ -198,21 +181,21 @@ func TestRestore_CrashAtEveryStep(t *testing.T) {
 				return nil
 			})
 		})
-		f.register("eve")
-		old := digest(t, f.fsm)
-		if err := f.fsm.Restore(reader(snapshot)); !errors.Is(err, crash) {
+		f.Register("eve")
+		old := fsmtest.Digest(t, f.FSM)
+		if err := f.FSM.Restore(fsmtest.Reader(snapshot)); !errors.Is(err, crash) {
 			t.Fatalf("%s: %v", step, err)
 		}
-		if !errors.Is(f.fatal(), crash) {
-			t.Errorf("%s: fatal %v", step, f.fatal())
+		if !errors.Is(f.Fatal(), crash) {
+			t.Errorf("%s: fatal %v", step, f.Fatal())
 		}
-		f.fsm.Close()
-		again := open(t, dir)
+		f.FSM.Close()
+		again := fsmtest.Open(t, dir)
 		want := old
 		if i == len(raftfsm.Steps)-1 {
 			want = renewed
 		}
-		if digest(t, again.fsm) != want {
+		if fsmtest.Digest(t, again.FSM) != want {
 			t.Errorf("%s: neither the old nor the new state", step)
 		}
 		directories, err := filepath.Glob(filepath.Join(dir, "db-*"))
@@ -220,7 +203,7 @@ func TestRestore_CrashAtEveryStep(t *testing.T) {
 			t.Errorf("%s: left behind %v, %v", step, directories, err)
 		}
 		// And the restore succeeds when it is tried again.
-		if err := again.fsm.Restore(reader(snapshot)); err != nil {
+		if err := again.FSM.Restore(fsmtest.Reader(snapshot)); err != nil {
 			t.Errorf("%s: second try: %v", step, err)
 		}
 	}
@@ -230,14 +213,14 @@ func TestRestore_CrashAtEveryStep(t *testing.T) {
 func TestRestore_ReadersNeverSeeHalf(t *testing.T) {
 	t.Parallel()
 	with := func(secret string) []byte {
-		f := fresh(t)
-		f.register("ada")
-		f.must(state.CreateKey{Key: state.APIKey{ID: "key_1", OrganizationID: "org_ada", Name: secret, Hash: hash(secret)}, Actor: owner("ada")})
-		return takeSnapshot(t, f.fsm)
+		f := fsmtest.Fresh(t)
+		f.Register("ada")
+		f.Must(state.CreateKey{Key: state.APIKey{ID: "key_1", OrganizationID: "org_ada", Name: secret, Hash: fsmtest.Hash(secret)}, Actor: fsmtest.Owner("ada")})
+		return fsmtest.TakeSnapshot(t, f.FSM)
 	}
 	snapshots := [][]byte{with("one"), with("two")}
-	f := fresh(t)
-	if err := f.fsm.Restore(reader(snapshots[0])); err != nil {
+	f := fsmtest.Fresh(t)
+	if err := f.FSM.Restore(fsmtest.Reader(snapshots[0])); err != nil {
 		t.Fatal(err)
 	}
 	stop := make(chan struct{})
@@ -250,12 +233,12 @@ func TestRestore_ReadersNeverSeeHalf(t *testing.T) {
 					return
 				default:
 				}
-				key, err := f.view.Key("key_1")
-				if err != nil || key == nil || !bytes.Equal(key.Hash, hash(key.Name)) {
+				key, err := f.View.Key("key_1")
+				if err != nil || key == nil || !bytes.Equal(key.Hash, fsmtest.Hash(key.Name)) {
 					t.Errorf("read %+v, %v", key, err)
 					return
 				}
-				keys, err := f.view.Keys("org_ada", "", 5)
+				keys, err := f.View.Keys("org_ada", "", 5)
 				if err != nil || len(keys) != 1 {
 					t.Errorf("listed %+v, %v", keys, err)
 					return
@@ -264,15 +247,15 @@ func TestRestore_ReadersNeverSeeHalf(t *testing.T) {
 		})
 	}
 	for i := range 12 {
-		before := f.fsm.Epoch()
-		if err := f.fsm.Restore(reader(snapshots[(i+1)%2])); err != nil {
+		before := f.FSM.Epoch()
+		if err := f.FSM.Restore(fsmtest.Reader(snapshots[(i+1)%2])); err != nil {
 			t.Fatal(err)
 		}
-		if f.fsm.Epoch() == before {
+		if f.FSM.Epoch() == before {
 			t.Error("a restore left the epoch")
 		}
 		want := []string{"two", "one"}[i%2]
-		if key := get[*state.APIKey](t)(f.view.Key("key_1")); key.Name != want {
+		if key := fsmtest.Get[*state.APIKey](t)(f.View.Key("key_1")); key.Name != want {
 			t.Errorf("after the restore: %q, want %q", key.Name, want)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"sluice/raftfsm"
+	"sluice/raftfsm/fsmtest"
 )
 
 // fileOf finds the only file of a state with an ending that holds something.
@@ -51,7 +52,7 @@ func opensDamaged(t *testing.T, dir, ending string, at int64) {
 	if !zero(t, path, at) {
 		return
 	}
-	f, err := raftfsm.Open(raftfsm.Config{Dir: damaged, Logger: quiet()})
+	f, err := raftfsm.Open(raftfsm.Config{Dir: damaged, Logger: fsmtest.Quiet()})
 	if err == nil {
 		f.Close()
 	}
@@ -65,9 +66,9 @@ func opensDamaged(t *testing.T, dir, ending string, at int64) {
 func TestOpen_Damaged(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "state")
-	f := open(t, dir)
+	f := fsmtest.Open(t, dir)
 	for i := range 400 {
-		f.register(fmt.Sprintf("user%d", i))
+		f.Register(fmt.Sprintf("user%d", i))
 	}
 	// As a killed process leaves it: all is in the log of a memtable.
 	killed := filepath.Join(t.TempDir(), "state")
@@ -77,7 +78,7 @@ func TestOpen_Damaged(t *testing.T) {
 	for _, at := range []int64{0, 4096, 64 << 10} {
 		opensDamaged(t, killed, ".mem", at)
 	}
-	if err := f.fsm.Close(); err != nil {
+	if err := f.FSM.Close(); err != nil {
 		t.Fatal(err)
 	}
 	info, err := os.Stat(fileOf(t, dir, ".sst"))
@@ -99,7 +100,7 @@ func TestOpen_Damaged(t *testing.T) {
 		if err := os.Remove(path); err != nil {
 			t.Fatal(err)
 		}
-		f, err := raftfsm.Open(raftfsm.Config{Dir: without, Logger: quiet()})
+		f, err := raftfsm.Open(raftfsm.Config{Dir: without, Logger: fsmtest.Quiet()})
 		if err == nil {
 			f.Close()
 		}
@@ -109,20 +110,20 @@ func TestOpen_Damaged(t *testing.T) {
 	}
 
 	// Damage while it is open is found before anything is made of it.
-	f = open(t, dir)
+	f = fsmtest.Open(t, dir)
 	if !zero(t, fileOf(t, dir, ".sst"), 8192) {
 		t.Fatal("nothing damaged")
 	}
-	snapshot, err := f.fsm.Snapshot()
+	snapshot, err := f.FSM.Snapshot()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer snapshot.Release()
-	var s sink
-	if err := snapshot.Persist(&s); !errors.Is(err, raftfsm.ErrDamaged) || !s.cancelled || s.Len() > 0 {
+	var s fsmtest.Sink
+	if err := snapshot.Persist(&s); !errors.Is(err, raftfsm.ErrDamaged) || !s.Cancelled || s.Len() > 0 {
 		t.Errorf("a snapshot of a damaged state: %v, %d bytes", err, s.Len())
 	}
-	if err := f.fatal(); !errors.Is(err, raftfsm.ErrDamaged) {
+	if err := f.Fatal(); !errors.Is(err, raftfsm.ErrDamaged) {
 		t.Errorf("the process goes on: %v", err)
 	}
 }

@@ -1,27 +1,28 @@
-package raftfsm_test
+package record_test
 
 import (
 	"testing"
 
+	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"
 )
 
 // What KeyAuth remembers of organizations and makers is never older than the state.
 func TestKeyAuth_RemembersNothingOld(t *testing.T) {
 	t.Parallel()
-	f := fresh(t)
-	f.register("ada")
-	key := newKey("key_1", "org_ada", f.now, "*")
+	f := fsmtest.Fresh(t)
+	f.Register("ada")
+	key := fsmtest.NewKey("key_1", "org_ada", f.Now, "*")
 	key.CreatedBy = "usr_ada"
-	f.must(state.CreateKey{Key: key, Actor: owner("ada")})
-	child := newKey("key_2", "org_ada", f.now, "*")
+	f.Must(state.CreateKey{Key: key, Actor: fsmtest.Owner("ada")})
+	child := fsmtest.NewKey("key_2", "org_ada", f.Now, "*")
 	child.CreatedBy = "key_1"
-	f.must(state.CreateKey{Key: child, Actor: keyActor("key_1")})
+	f.Must(state.CreateKey{Key: child, Actor: fsmtest.KeyActor("key_1")})
 	want := func(what, plan string, disabled, deleted bool) {
 		t.Helper()
 		for _, id := range []string{"key_1", "key_2"} {
 			for range 2 { // read, and remembered
-				auth := get[*state.KeyAuth](t)(f.view.KeyAuth(hash32("secret " + id)))
+				auth := fsmtest.Get[*state.KeyAuth](t)(f.View.KeyAuth(fsmtest.Hash32("secret " + id)))
 				if auth == nil || auth.Organization == nil || auth.Organization.Plan != plan || auth.Disabled != disabled || (auth.Organization.DeletedAt != 0) != deleted {
 					t.Fatalf("%s, %s: %+v, organization %+v", what, id, auth, auth.Organization)
 				}
@@ -30,16 +31,16 @@ func TestKeyAuth_RemembersNothingOld(t *testing.T) {
 		}
 	}
 	want("at first", "", false, false)
-	before := takeSnapshot(t, f.fsm)
-	f.must(state.SetPlan{OrganizationID: "org_ada", Plan: "gold", At: f.now})
+	before := fsmtest.TakeSnapshot(t, f.FSM)
+	f.Must(state.SetPlan{OrganizationID: "org_ada", Plan: "gold", At: f.Now})
 	want("with a plan", "gold", false, false)
-	f.must(state.SetUserDisabled{UserID: "usr_ada", Disabled: true, At: f.now, Reason: "disabled"})
+	f.Must(state.SetUserDisabled{UserID: "usr_ada", Disabled: true, At: f.Now, Reason: "disabled"})
 	want("disabled", "gold", true, false)
-	f.must(state.SetUserDisabled{UserID: "usr_ada", At: f.now})
+	f.Must(state.SetUserDisabled{UserID: "usr_ada", At: f.Now})
 	want("enabled", "gold", false, false)
-	f.must(state.DeleteUser{UserID: "usr_ada", PasswordHash: "hash of ada", At: f.now})
+	f.Must(state.DeleteUser{UserID: "usr_ada", PasswordHash: "hash of ada", At: f.Now})
 	want("without the account", "gold", false, true)
-	if err := f.fsm.Restore(reader(before)); err != nil {
+	if err := f.FSM.Restore(fsmtest.Reader(before)); err != nil {
 		t.Fatal(err)
 	}
 	want("restored", "", false, false)
@@ -48,13 +49,13 @@ func TestKeyAuth_RemembersNothingOld(t *testing.T) {
 // What TokenAuth remembers of users and roles is never older than the state.
 func TestTokenAuth_RemembersNothingOld(t *testing.T) {
 	t.Parallel()
-	f := fresh(t)
-	f.register("ada")
-	f.register("bob")
+	f := fsmtest.Fresh(t)
+	f.Register("ada")
+	f.Register("bob")
 	want := func(what, org, role string, active bool) {
 		t.Helper()
 		for range 2 { // read, and remembered
-			auth := get[*state.TokenAuth](t)(f.view.TokenAuth("ses_bob", "usr_bob", org))
+			auth := fsmtest.Get[*state.TokenAuth](t)(f.View.TokenAuth("ses_bob", "usr_bob", org))
 			if org == "" {
 				org = "org_bob"
 			}
@@ -65,26 +66,26 @@ func TestTokenAuth_RemembersNothingOld(t *testing.T) {
 	}
 	want("at first", "", state.RoleOwner, true)
 	want("no member", "org_ada", "", true)
-	before := takeSnapshot(t, f.fsm)
-	f.must(state.AddMember{Membership: state.Membership{OrganizationID: "org_ada", UserID: "usr_bob", Role: state.RoleMember, CreatedAt: f.now}, Actor: owner("ada")})
+	before := fsmtest.TakeSnapshot(t, f.FSM)
+	f.Must(state.AddMember{Membership: state.Membership{OrganizationID: "org_ada", UserID: "usr_bob", Role: state.RoleMember, CreatedAt: f.Now}, Actor: fsmtest.Owner("ada")})
 	want("a member", "org_ada", state.RoleMember, true)
 	want("at home", "org_bob", state.RoleOwner, true)
-	f.must(state.UpdateMember{OrganizationID: "org_ada", UserID: "usr_bob", Role: state.RoleAdmin, Actor: owner("ada")})
+	f.Must(state.UpdateMember{OrganizationID: "org_ada", UserID: "usr_bob", Role: state.RoleAdmin, Actor: fsmtest.Owner("ada")})
 	want("an admin", "org_ada", state.RoleAdmin, true)
-	f.must(state.SetUserDisabled{UserID: "usr_bob", Disabled: true, At: f.now, Reason: "disabled"})
+	f.Must(state.SetUserDisabled{UserID: "usr_bob", Disabled: true, At: f.Now, Reason: "disabled"})
 	want("disabled", "org_ada", state.RoleAdmin, false)
-	f.must(state.SetUserDisabled{UserID: "usr_bob", At: f.now})
+	f.Must(state.SetUserDisabled{UserID: "usr_bob", At: f.Now})
 	want("enabled", "org_ada", state.RoleAdmin, true)
-	f.must(state.RemoveMember{OrganizationID: "org_ada", UserID: "usr_bob", Actor: owner("ada")})
+	f.Must(state.RemoveMember{OrganizationID: "org_ada", UserID: "usr_bob", Actor: fsmtest.Owner("ada")})
 	want("removed", "org_ada", "", true)
-	f.must(state.DeleteUser{UserID: "usr_bob", PasswordHash: "hash of bob", At: f.now})
+	f.Must(state.DeleteUser{UserID: "usr_bob", PasswordHash: "hash of bob", At: f.Now})
 	want("without the account", "", "", false)
-	if err := f.fsm.Restore(reader(before)); err != nil {
+	if err := f.FSM.Restore(fsmtest.Reader(before)); err != nil {
 		t.Fatal(err)
 	}
 	want("restored", "", state.RoleOwner, true)
 	for _, unknown := range [][2]string{{"ses_none", "usr_bob"}, {"ses_bob", "usr_none"}} {
-		if auth := get[*state.TokenAuth](t)(f.view.TokenAuth(unknown[0], unknown[1], "")); auth != nil && (auth.UserActive || auth.Role != "") {
+		if auth := fsmtest.Get[*state.TokenAuth](t)(f.View.TokenAuth(unknown[0], unknown[1], "")); auth != nil && (auth.UserActive || auth.Role != "") {
 			t.Errorf("%v: %+v", unknown, auth)
 		}
 	}

@@ -1,33 +1,34 @@
-package raftfsm_test
+package rules_test
 
 import (
 	"reflect"
 	"testing"
 
+	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"
 )
 
 func TestRecoverCluster(t *testing.T) {
 	t.Parallel()
-	f := fresh(t)
+	f := fsmtest.Fresh(t)
 	recovery := state.RecoverCluster{
 		Previous: "one", ClusterID: "two", Node: "nod_a", Lost: []string{"nod_c", "nod_b"}, Until: 9000,
 		Audit: []state.AuditEvent{{ID: "evt_1", Event: "cluster.recovered", ActorType: "operator", Result: "success", At: 1}},
 	}
-	f.refused(state.CodeConflict, recovery) // no cluster yet
-	f.must(initCluster("one"))
+	f.Refused(state.CodeConflict, recovery) // no cluster yet
+	f.Must(fsmtest.InitCluster("one"))
 	for _, id := range []string{"nod_a", "nod_b", "nod_c"} {
-		f.must(state.PutNode{Node: state.NodeInfo{ID: id, Name: id, JoinedAt: 5}})
+		f.Must(state.PutNode{Node: state.NodeInfo{ID: id, Name: id, JoinedAt: 5}})
 	}
-	f.must(state.SetRoster{Nodes: []string{"nod_a", "nod_b", "nod_c"}})
-	f.must(state.Horizon{Until: 5000})
-	before := f.fsm.Limiter()
-	recovery.Committed, recovery.Since = f.fsm.AppliedIndex(), before.Horizon
+	f.Must(state.SetRoster{Nodes: []string{"nod_a", "nod_b", "nod_c"}})
+	f.Must(state.Horizon{Until: 5000})
+	before := f.FSM.Limiter()
+	recovery.Committed, recovery.Since = f.FSM.AppliedIndex(), before.Horizon
 	// What comes behind may have been committed otherwise by the lost nodes.
-	f.must(state.Horizon{Until: 6000})
-	f.must(state.SetRoster{Nodes: []string{"nod_a", "nod_b"}, PreviousIndex: before.Rosters[0].Index})
-	f.must(state.Leave{Leaver: "nod_c", Heir: "nod_a", List: hash("list"), Mark: 1})
-	f.must(state.Horizon{Until: 7000})
+	f.Must(state.Horizon{Until: 6000})
+	f.Must(state.SetRoster{Nodes: []string{"nod_a", "nod_b"}, PreviousIndex: before.Rosters[0].Index})
+	f.Must(state.Leave{Leaver: "nod_c", Heir: "nod_a", List: fsmtest.Hash("list"), Mark: 1})
+	f.Must(state.Horizon{Until: 7000})
 
 	for name, change := range map[string]func(*state.RecoverCluster){
 		"the same id":        func(c *state.RecoverCluster) { c.ClusterID = "one" },
@@ -40,46 +41,46 @@ func TestRecoverCluster(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := recovery
 			change(&c)
-			f.refused(state.CodeInvalid, c)
+			f.Refused(state.CodeInvalid, c)
 		})
 	}
 	other := recovery
 	other.Previous = "three"
-	f.refused(state.CodeConflict, other)
+	f.Refused(state.CodeConflict, other)
 
 	var index uint64
-	f.raises(true, func() { index = f.must(recovery).Index })
-	if secrets := get[*state.ClusterSecrets](t)(f.view.ClusterSecrets()); secrets.ClusterID != "two" || len(secrets.BucketKey) != 16 {
+	f.Raises(true, func() { index = f.Must(recovery).Index })
+	if secrets := fsmtest.Get[*state.ClusterSecrets](t)(f.View.ClusterSecrets()); secrets.ClusterID != "two" || len(secrets.BucketKey) != 16 {
 		t.Errorf("secrets: %+v", secrets)
 	}
 	want := state.LimiterState{Horizon: 9000, Rosters: append(before.Rosters, state.Roster{Index: index, From: 5000, Nodes: []string{"nod_b", "nod_c"}})}
-	if got := f.fsm.Limiter(); !reflect.DeepEqual(got, want) {
+	if got := f.FSM.Limiter(); !reflect.DeepEqual(got, want) {
 		t.Errorf("shares: %+v, want %+v", got, want)
 	}
-	if level := f.fsm.Level(); level != state.LevelOf(state.TypeRecoverCluster) {
+	if level := f.FSM.Level(); level != state.LevelOf(state.TypeRecoverCluster) {
 		t.Errorf("level %d", level)
 	}
 	// The next roster is what the node that is left makes of it: from the horizon on, and no earlier.
-	f.must(state.SetRoster{Nodes: []string{"nod_a"}, PreviousIndex: index})
-	rosters := f.fsm.Limiter().Rosters
+	f.Must(state.SetRoster{Nodes: []string{"nod_a"}, PreviousIndex: index})
+	rosters := f.FSM.Limiter().Rosters
 	if last := rosters[len(rosters)-1]; last.From != 9000 {
 		t.Errorf("the roster after it: %+v", last)
 	}
-	nodes := get[[]state.NodeInfo](t)(f.fsm.Nodes())
+	nodes := fsmtest.Get[[]state.NodeInfo](t)(f.FSM.Nodes())
 	for _, n := range nodes {
 		if (n.RemovedAt != 0) != (n.ID != "nod_a") {
 			t.Errorf("%s removed at %d", n.ID, n.RemovedAt)
 		}
 	}
-	if events, _ := f.audit(state.AuditFilter{Event: "cluster.recovered"}, "", 10); len(events) != 1 {
+	if events, _ := f.Audit(state.AuditFilter{Event: "cluster.recovered"}, "", 10); len(events) != 1 {
 		t.Errorf("audit: %v", events)
 	}
 	// Once is enough: a recovery that was cut off is done again.
-	f.refused(state.CodeConflict, recovery)
+	f.Refused(state.CodeConflict, recovery)
 	// A horizon that is further away stays.
 	again := state.RecoverCluster{Previous: "two", ClusterID: "three", Node: "nod_a", Until: 1}
-	f.must(again)
-	if got := f.fsm.Limiter(); got.Horizon != 9000 || len(got.Rosters) != len(rosters) {
+	f.Must(again)
+	if got := f.FSM.Limiter(); got.Horizon != 9000 || len(got.Rosters) != len(rosters) {
 		t.Errorf("shares after a recovery of one node: %+v", got)
 	}
 }
