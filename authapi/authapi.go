@@ -85,6 +85,9 @@ var (
 	ErrOverloaded = state.ErrOverloaded
 )
 
+// ErrSecretsKey is [state.ErrSecretsKey].
+var ErrSecretsKey = state.ErrSecretsKey
+
 // Problems and headers.
 type (
 	// CORSConfig is [web.CORSConfig].
@@ -408,9 +411,8 @@ const ImportHead = operator.ImportHead
 
 // Errors of package [operator].
 var (
-	ErrSecretsKey = operator.ErrSecretsKey
-	ErrSubject    = operator.ErrSubject
-	ErrNoSubject  = operator.ErrNoSubject
+	ErrSubject   = operator.ErrSubject
+	ErrNoSubject = operator.ErrNoSubject
 )
 
 // WriteExport calls [operator.WriteExport].
@@ -419,5 +421,5 @@ func WriteExport(w io.Writer, from Export) error { return operator.WriteExport(w
 // ImportProblem calls [operator.ImportProblem].
 func ImportProblem(head []byte) string { return operator.ImportProblem(head) }
 
-// GossipKeyPurpose calls [operator.GossipKeyPurpose].
-func GossipKeyPurpose(id string) string { return operator.GossipKeyPurpose(id) }
+// GossipKeyPurpose calls [state.GossipKeyPurpose].
+func GossipKeyPurpose(id string) string { return state.GossipKeyPurpose(id) }

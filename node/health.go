@@ -32,7 +32,7 @@ const (
 // problems, such as a silent peer or a full table, are reported as Degraded.
 func (n *Node) Health() []authapi.HealthCheck {
 	list := []authapi.HealthCheck{
-		n.checkCluster(), n.disks.Health(), n.checkLeader(), n.checkFresh(), n.checkHorizon(), n.checkRoster(), n.checkLimiter(), n.checkClock(), n.checkGossip(), n.settings.Health(), n.checkConfiguration(),
+		n.checkCluster(), n.checkStorage(), n.checkLeader(), n.checkFresh(), n.checkHorizon(), n.checkRoster(), n.checkLimiter(), n.checkClock(), n.checkGossip(), n.settings.Health(), n.checkConfiguration(),
 	}
 	return list
 }
@@ -45,6 +45,12 @@ func (n *Node) checkCluster() authapi.HealthCheck {
 			c.Err = fmt.Errorf("waiting for %s", w)
 		}
 	}
+	return c
+}
+
+func (n *Node) checkStorage() authapi.HealthCheck {
+	c := authapi.HealthCheck{Name: "storage"}
+	c.Degraded, c.Err = n.disks.Health()
 	return c
 }
 

@@ -224,7 +224,7 @@ func (n *Node) openStores() error {
 		n.log.Warn("a secret is open to others", "component", "secrets", "problem", note)
 	}
 	n.network, err = peer.New(peer.Config{
-		Self: PeerIdentity{NodeID: n.data.NodeID, Cluster: n.cfg.Cluster}, Keys: n.keys, Peer: n.cfg.Peer, Clocks: n.clocks,
+		Self: PeerIdentity{NodeID: n.data.NodeID, Cluster: n.cfg.Cluster}, Keys: n.keys, Settings: n.cfg.Peer, Clocks: n.clocks,
 		Resolver: n.opts.resolver, ClusterID: n.clusterID, OtherCluster: n.otherCluster, Log: n.log.With("component", "peer"),
 	})
 	if err != nil {
@@ -273,7 +273,10 @@ func (n *Node) openStores() error {
 // listen opens all listeners and serves on them.
 func (n *Node) listen() error {
 	var err error
-	n.gossip, err = gossip.Listen(n.data.NodeID, n.cfg.Gossip.Listen, n.cfg.Gossip.Advertise, n.network.Discovery(), n.network.Client().ConnectedTo, n.clocks, n.log)
+	n.gossip, err = gossip.Listen(gossip.Config{
+		Self: n.data.NodeID, Settings: n.cfg.Gossip, Discovery: n.network.Discovery(), Connected: n.network.Client().ConnectedTo,
+		Clocks: n.clocks, Log: n.log,
+	})
 	if err != nil {
 		return err
 	}

@@ -102,10 +102,10 @@ func (s *Service) CheckSecrets() error {
 	return s.opensAllKeys(secrets)
 }
 
-// OpensSecrets returns ErrSecretsKey unless one of this node's keys decrypts secrets, which may come from a backup.
+// OpensSecrets returns state.ErrSecretsKey unless one of this node's keys decrypts secrets, which may come from a backup.
 func (s *Service) OpensSecrets(secrets *state.ClusterSecrets) error {
 	if text, err := s.sealer.Open(checkPurpose, secrets.SealedCheck); err != nil || string(text) != checkText {
-		return ErrSecretsKey
+		return state.ErrSecretsKey
 	}
 	return nil
 }
@@ -220,10 +220,6 @@ func (s *Service) pruneState(ctx context.Context, now time.Time) (more bool, err
 	res, err := s.cluster.Propose(ctx, cmd)
 	return res.Count >= pruneMax, err
 }
-
-// ErrSecretsKey means that this node's key for secrets at rest is not the one that the cluster's secrets are encrypted under.
-// Retrying does not help: the node needs the cluster's key.
-var ErrSecretsKey = errors.New("the key for secrets at rest is not the cluster's")
 
 // errSigningKeys: a rotation was asked for while too many keys still verify.
 // It may be tried again when their last tokens have ended.

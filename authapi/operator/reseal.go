@@ -80,7 +80,7 @@ func (s *Service) Resealing() (r Resealing, ok bool) {
 }
 
 // UseSecretsKey makes this node encrypt under the key of the cluster's secrets. Call it whenever they may have changed. It
-// returns ErrSecretsKey if this node does not hold that key.
+// returns state.ErrSecretsKey if this node does not hold that key.
 func (s *Service) UseSecretsKey() error {
 	secrets, err := s.state.ClusterSecrets()
 	if err != nil {
@@ -90,7 +90,7 @@ func (s *Service) UseSecretsKey() error {
 		return nil
 	}
 	if err := s.sealer.Use(checkPurpose, secrets.SealedCheck); err != nil {
-		return ErrSecretsKey
+		return state.ErrSecretsKey
 	}
 	return nil
 }
@@ -204,7 +204,7 @@ func (s *Service) resealKeys(ctx context.Context, secrets *state.ClusterSecrets)
 	}
 	if keyring != nil {
 		for _, key := range keyring.Keys {
-			b.add(state.SealedGossipKey, []byte(key.ID), GossipKeyPurpose(key.ID), key.Sealed)
+			b.add(state.SealedGossipKey, []byte(key.ID), state.GossipKeyPurpose(key.ID), key.Sealed)
 		}
 	}
 	return b.send(ctx)
@@ -227,9 +227,6 @@ func (s *Service) resealAnswers(ctx context.Context) (more bool, err error) {
 	}
 	return len(page) == resealPage, b.send(ctx)
 }
-
-// GossipKeyPurpose returns the purpose under which the gossip key with this id is sealed.
-func GossipKeyPurpose(id string) string { return "gossip-key:" + id }
 
 // resealBatch collects what one command re-encrypts.
 type resealBatch struct {
@@ -303,7 +300,7 @@ func (s *Service) opensAllKeys(secrets *state.ClusterSecrets) error {
 	}
 	if keyring != nil {
 		for _, key := range keyring.Keys {
-			if _, err := s.sealer.Open(GossipKeyPurpose(key.ID), key.Sealed); err != nil {
+			if _, err := s.sealer.Open(state.GossipKeyPurpose(key.ID), key.Sealed); err != nil {
 				problems = append(problems, fmt.Errorf("the key of gossip %s is sealed under another one", key.ID))
 			}
 		}
@@ -311,5 +308,5 @@ func (s *Service) opensAllKeys(secrets *state.ClusterSecrets) error {
 	if len(problems) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: %w", ErrSecretsKey, errors.Join(problems...))
+	return fmt.Errorf("%w: %w", state.ErrSecretsKey, errors.Join(problems...))
 }

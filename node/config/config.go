@@ -26,7 +26,10 @@ import (
 	"strings"
 
 	"sluice/authapi"
+	"sluice/node/consensus"
+	"sluice/node/gossip"
 	"sluice/node/issuers"
+	"sluice/node/peer"
 	"sluice/node/privilege"
 	"sluice/node/routes"
 	"sluice/node/secret"
@@ -146,22 +149,17 @@ type CORSConfig struct {
 	MaxAge  tomlfile.Duration `toml:"max_age"`
 }
 
-// PeerConfig is the listener for Raft and forwarded writes, mutual TLS.
-type PeerConfig struct {
-	Listen    string `toml:"listen"`
-	Advertise string `toml:"advertise"` // "": Listen; must be reachable from the other nodes
-	TLSCert   string `toml:"tls_cert"`  // PEM, with the chain; "" with TLSKey: a certificate derived from the cluster secret
-	TLSKey    string `toml:"tls_key"`   // PEM
-	TLSCA     string `toml:"tls_ca"`    // PEM; the authorities whose certificates are accepted
-	// TLSAcceptSecret also accepts certificates that are derived from the cluster secret, while nodes change over.
-	TLSAcceptSecret bool `toml:"tls_accept_secret"`
-}
-
-// GossipConfig is memberlist's listener, UDP and TCP, encrypted.
-type GossipConfig struct {
-	Listen    string `toml:"listen"`
-	Advertise string `toml:"advertise"`
-}
+// These sections are declared, with their defaults, by the packages that use them.
+type (
+	// PeerConfig is the section [peer].
+	PeerConfig = peer.Settings
+	// GossipConfig is the section [gossip].
+	GossipConfig = gossip.Settings
+	// RaftConfig is the section [raft].
+	RaftConfig = consensus.RaftSettings
+	// StorageConfig is the section [storage].
+	StorageConfig = consensus.StorageSettings
+)
 
 // AdminConfig is the operators' listener: /metrics, /livez, /readyz, and the admin API.
 type AdminConfig struct {
@@ -244,27 +242,6 @@ type SecretsConfig struct {
 type LogConfig struct {
 	Level  string `toml:"level"`  // debug, info, warn, error
 	Format string `toml:"format"` // json, text
-}
-
-// RaftConfig tunes consensus.
-type RaftConfig struct {
-	HeartbeatTimeout  tomlfile.Duration `toml:"heartbeat_timeout"`
-	ElectionTimeout   tomlfile.Duration `toml:"election_timeout"`
-	SnapshotThreshold uint64            `toml:"snapshot_threshold"`
-	SnapshotInterval  tomlfile.Duration `toml:"snapshot_interval"`
-	TrailingLogs      uint64            `toml:"trailing_logs"`
-}
-
-// StorageConfig says when a disk is too full, and when it takes too long.
-type StorageConfig struct {
-	// A volume is low, or critical, if its free space is below both the bytes and the percentage. A percentage of 0 is ignored. 0
-	// bytes turns the mark off.
-	LowFreeBytes        int64 `toml:"low_free_bytes"`
-	LowFreePercent      int   `toml:"low_free_percent"`
-	CriticalFreeBytes   int64 `toml:"critical_free_bytes"`
-	CriticalFreePercent int   `toml:"critical_free_percent"`
-	// AppendTimeout is how long one write of the Raft log may take until this node gives up leading.
-	AppendTimeout tomlfile.Duration `toml:"append_timeout"`
 }
 
 // MembershipConfig says who votes, and when the leader removes a member by itself.
@@ -405,20 +382,6 @@ func (c LogConfig) SlogLevel() slog.Level {
 		return slog.LevelInfo
 	}
 	return level
-}
-
-// Marks returns the free bytes below which a volume of this size is low and critical.
-func (c *StorageConfig) Marks(size int64) (low, critical int64) {
-	return spaceMark(c.LowFreeBytes, c.LowFreePercent, size), spaceMark(c.CriticalFreeBytes, c.CriticalFreePercent, size)
-}
-
-// spaceMark returns the smaller of bytes and a percentage of the volume, so that one default suits small and large volumes. A
-// percentage of 0 is ignored.
-func spaceMark(bytes int64, percent int, size int64) int64 {
-	if percent == 0 {
-		return bytes
-	}
-	return min(bytes, size/100*int64(percent))
 }
 
 // MaxVoters bounds the voters of the Raft configuration, which rides in every one of its entries and snapshots.

@@ -5,7 +5,10 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/grpcapi"
+	"sluice/node/consensus"
+	"sluice/node/gossip"
 	"sluice/node/issuers"
+	"sluice/node/peer"
 	"sluice/node/privilege"
 	"sluice/node/routes"
 	"sluice/node/tomlfile"
@@ -44,25 +47,15 @@ func Default() Config {
 		},
 		Console: ConsoleConfig{Public: true},
 		CORS:    CORSConfig{Origins: []string{}, MaxAge: tomlfile.Duration(authapi.DefaultCORSMaxAge)},
-		Peer:    PeerConfig{Listen: ":7100"},
-		Gossip:  GossipConfig{Listen: ":7101"},
+		Peer:    peer.DefaultSettings(),
+		Gossip:  gossip.DefaultSettings(),
 		Admin:   AdminConfig{Listen: "127.0.0.1:7102", SocketMode: "0600", LocalRole: "operate", Tokens: []privilege.Entry{}},
 		GRPC:    GRPCConfig{MaxConns: grpcapi.DefaultMaxConns, MaxStreams: grpcapi.DefaultMaxStreams, ResponseHeaders: true},
 		Log:     LogConfig{Level: "info", Format: "json"},
-		Raft: RaftConfig{
-			HeartbeatTimeout:  tomlfile.Duration(time.Second),
-			ElectionTimeout:   tomlfile.Duration(time.Second),
-			SnapshotThreshold: 8192,
-			SnapshotInterval:  tomlfile.Duration(2 * time.Minute),
-			TrailingLogs:      16384,
-		},
+		Raft:    consensus.DefaultRaftSettings(),
 		Tracing: defaultTracing,
 		Usage:   defaultUsage,
-		Storage: StorageConfig{
-			LowFreeBytes: 1 << 30, LowFreePercent: 10,
-			CriticalFreeBytes: 256 << 20, CriticalFreePercent: 4,
-			AppendTimeout: tomlfile.Duration(2 * time.Second),
-		},
+		Storage: consensus.DefaultStorageSettings(),
 		Membership: MembershipConfig{
 			Voter: true, MinVoters: 3, StabilizationTime: tomlfile.Duration(10 * time.Second),
 			// Longer than a weekend: a machine that comes back after all finds its place.

@@ -120,17 +120,16 @@ func (v *validator) count(key string, value, least, most int64) {
 const day = tomlfile.Duration(24 * time.Hour)
 
 var (
-	nodeName     = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 	keyPrefix    = regexp.MustCompile(`^[A-Za-z0-9._-]{3,32}$`)
 	planName     = regexp.MustCompile(`^[a-z0-9][a-z0-9_-]{0,62}$`)
 	resourceName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
 )
 
 func (v *validator) identity() {
-	if v.c.Name != "" && !ValidName(v.c.Name) {
+	if v.c.Name != "" && !secret.ValidName(v.c.Name) {
 		v.fail("name", "want up to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(v.c.Name))
 	}
-	if !ValidName(v.c.Cluster) {
+	if !secret.ValidName(v.c.Cluster) {
 		v.fail("cluster", "want 1 to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(v.c.Cluster))
 	}
 	if v.c.DataDir == "" {
@@ -497,6 +496,3 @@ func (v *validator) routes() {
 	}
 	checker.Check()
 }
-
-// ValidName reports whether a node or a cluster may have this name.
-func ValidName(name string) bool { return nodeName.MatchString(name) }

@@ -44,9 +44,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi"
 	"sluice/node/clustertime"
-	"sluice/node/config"
 	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/node/peer"
@@ -113,7 +111,7 @@ func New(p Parts) *Replica {
 type StartConfig struct {
 	ClusterID string
 	Dir       string // of the log and the snapshots
-	Raft      config.RaftConfig
+	Raft      RaftSettings
 	Bootstrap *datadir.Formation // the agreed members, used if the log is empty; may be nil
 	Member    bool               // this node has been a member before: an empty log is a lost one
 
@@ -194,7 +192,7 @@ func (rp *Replica) UpToDate(ctx context.Context) error {
 // on disk may predate a rotation and need a key that has since been removed.
 func (rp *Replica) OnFreshState(ctx context.Context, check func() error) error {
 	err := check()
-	if !errors.Is(err, authapi.ErrSecretsKey) {
+	if !errors.Is(err, state.ErrSecretsKey) {
 		return err
 	}
 	for rp.freshness.CatchUp(ctx) != nil {

@@ -12,9 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi"
 	"sluice/authapi/quiet"
-	"sluice/node/config"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
@@ -61,7 +59,7 @@ type volume struct {
 
 // Disks watches the node's volumes for lack of space, stalls and failures. It is safe for concurrent use.
 type Disks struct {
-	config  config.StorageConfig
+	config  StorageSettings
 	look    func(path string) (DiskSpace, error)
 	log     *slog.Logger
 	volumes []*volume
@@ -84,7 +82,7 @@ type Disks struct {
 }
 
 // NewDisks returns a watcher for a node's three directories. look reads the space of a path, as [ReadDiskSpace] does.
-func NewDisks(config config.StorageConfig, look func(string) (DiskSpace, error), raftPath, statePath, limiterPath string, log *slog.Logger) *Disks {
+func NewDisks(config StorageSettings, look func(string) (DiskSpace, error), raftPath, statePath, limiterPath string, log *slog.Logger) *Disks {
 	s := &Disks{
 		config: config, look: look, log: log, stop: make(chan struct{}),
 		raft: &volume{name: "raft", path: raftPath}, state: &volume{name: "state", path: statePath},
@@ -97,7 +95,7 @@ func NewDisks(config config.StorageConfig, look func(string) (DiskSpace, error),
 func (s *Disks) Close() { s.stopOnce.Do(func() { close(s.stop) }) }
 
 // nextLevel returns a volume's level, given its previous level and its space.
-func nextLevel(c *config.StorageConfig, before peer.SpaceLevel, space DiskSpace) peer.SpaceLevel {
+func nextLevel(c *StorageSettings, before peer.SpaceLevel, space DiskSpace) peer.SpaceLevel {
 	low, critical := c.Marks(space.Size)
 	few, none := int64(fewInodes), int64(noInodes)
 	below := func(level peer.SpaceLevel, mark, inodes int64) bool {
@@ -400,15 +398,12 @@ func (s *Disks) Enough() error {
 	return nil
 }
 
-// Health returns the "storage" check of /readyz.
-func (s *Disks) Health() authapi.HealthCheck {
-	c := authapi.HealthCheck{Name: "storage"}
+// Health returns an error if the disks make this node unfit for traffic. Otherwise degraded describes a shortage of space, or is "".
+func (s *Disks) Health() (degraded string, err error) {
 	if reason := s.retired(); reason != "" {
-		c.Err = errors.New(reason)
-		return c
+		return "", errors.New(reason)
 	}
-	c.Degraded = cmp.Or(s.low(), s.told())
-	return c
+	return cmp.Or(s.low(), s.told()), nil
 }
 
 // spaceText formats the free space for people.

@@ -13,7 +13,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/node/clustertime"
-	"sluice/node/config"
 	"sluice/node/datadir"
 	"sluice/node/gate"
 	"sluice/node/logging"
@@ -42,7 +41,7 @@ const (
 type consensusConfig struct {
 	self      string
 	dir       string
-	raft      config.RaftConfig
+	raft      RaftSettings
 	stream    raft.StreamLayer
 	fsm       *raftfsm.FSM
 	log       *slog.Logger

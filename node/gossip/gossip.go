@@ -82,7 +82,7 @@ type Gossip struct {
 	clocks    *clustertime.Peers
 	discovery peer.Discovery
 	events    gate.Broadcast                                           // a node came or went
-	connected func(ctx context.Context, id string) (netip.Addr, error) // see Listen; may be nil
+	connected func(ctx context.Context, id string) (netip.Addr, error) // see Config; may be nil
 
 	receive atomic.Pointer[func(from string, packet []byte)]
 	inbox   chan []byte
@@ -108,10 +108,20 @@ type Gossip struct {
 	once    logging.Throttle
 }
 
+// Config is what Listen needs.
+type Config struct {
+	Self      string // this node's id
+	Settings  Settings
+	Discovery peer.Discovery
+	// Connected returns the address that this node's other connections to a member lead to. It may be nil.
+	Connected func(ctx context.Context, id string) (netip.Addr, error)
+	Clocks    *clustertime.Peers
+	Log       *slog.Logger
+}
+
 // Listen binds the UDP and TCP port, so that the address is known before the cluster is.
-// connected tells which address this node's other connections to a member lead to. It may be nil.
-func Listen(self, listen, advertise string, names peer.Discovery, connected func(ctx context.Context, id string) (netip.Addr, error), clocks *clustertime.Peers, logger *slog.Logger) (*Gossip, error) {
-	host, portText, err := net.SplitHostPort(listen)
+func Listen(c Config) (*Gossip, error) {
+	host, portText, err := net.SplitHostPort(c.Settings.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("gossip.listen: %w", err)
 	}
@@ -122,23 +132,23 @@ func Listen(self, listen, advertise string, names peer.Discovery, connected func
 	if host == "" {
 		host = "0.0.0.0"
 	}
-	ip, err := names.IP(host)
+	ip, err := c.Discovery.IP(host)
 	if err != nil {
 		return nil, fmt.Errorf("gossip.listen: %w", err)
 	}
-	logger = logger.With("component", "gossip")
 	transport, err := openGossipTransport(ip, int(port))
 	if err != nil {
-		return nil, fmt.Errorf("listen for gossip on %s: %w", listen, err)
+		return nil, fmt.Errorf("listen for gossip on %s: %w", c.Settings.Listen, err)
 	}
-	address, err := peer.Advertised(advertise, &net.TCPAddr{IP: ip, Port: transport.port()}, "gossip")
+	address, err := peer.Advertised(c.Settings.Advertise, &net.TCPAddr{IP: ip, Port: transport.port()}, "gossip")
 	if err != nil {
 		return nil, errors.Join(err, transport.Shutdown())
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	drainCtx, drain := context.WithCancel(ctx)
 	g := &Gossip{
-		self: self, log: logger, transport: transport, address: address, clocks: clocks, discovery: names, connected: connected,
+		self: c.Self, log: c.Log.With("component", "gossip"), transport: transport, address: address,
+		clocks: c.Clocks, discovery: c.Discovery, connected: c.Connected,
 		inbox: make(chan []byte, packetQueue), alive: make(map[string]*memberlist.Node), lost: make(map[string]time.Time), tried: make(map[string]string),
 		ctx: ctx, stop: stop, drain: drain, drained: make(chan struct{}),
 	}

@@ -66,7 +66,7 @@ func testGossipKey(b byte) []byte { return append(bytes.Repeat([]byte{0}, 31), b
 // member of a gossip on loopback.
 func gossiper(t *testing.T, clusterID string, key byte, members func() []peer.Addr) *Gossip {
 	t.Helper()
-	g, err := Listen(newNodeID(), "127.0.0.1:0", "", peer.Discovery{}, nil, clustertime.NewPeers(time.Now), discard())
+	g, err := Listen(Config{Self: newNodeID(), Settings: Settings{Listen: "127.0.0.1:0"}, Clocks: clustertime.NewPeers(time.Now), Log: discard()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -177,7 +177,7 @@ func TestGossip_RestartedNodeIsSeenAtOnce(t *testing.T) {
 		_ = c.Leave() // the wait below shows whether the news arrived
 		c.Close()
 		eventually(t, "the node is gone", func() bool { return !a.IsAlive(c.self) && !b.IsAlive(c.self) })
-		again, err := Listen(c.self, c.address, "", peer.Discovery{}, nil, clustertime.NewPeers(time.Now), discard())
+		again, err := Listen(Config{Self: c.self, Settings: Settings{Listen: c.address}, Clocks: clustertime.NewPeers(time.Now), Log: discard()})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -12,7 +12,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"sluice/authapi"
 	"sluice/node/peer"
 	"sluice/node/secret"
 	"sluice/raftfsm"
@@ -109,9 +108,9 @@ func (kr *Keyring) openKeyring(stored state.GossipKeyring) (*runningKeyring, err
 	}
 	r := &runningKeyring{version: stored.Version, primary: stored.Primary, newest: stored}
 	for _, k := range stored.Keys {
-		key, err := kr.sealer.Open(authapi.GossipKeyPurpose(k.ID), k.Sealed)
+		key, err := kr.sealer.Open(state.GossipKeyPurpose(k.ID), k.Sealed)
 		if err != nil {
-			return nil, fmt.Errorf("%w: the key of gossip %s: %w", authapi.ErrSecretsKey, k.ID, err)
+			return nil, fmt.Errorf("%w: the key of gossip %s: %w", state.ErrSecretsKey, k.ID, err)
 		}
 		if len(key) != 32 || gossipKeyID(key) != k.ID {
 			return nil, fmt.Errorf("the key of gossip %s is garbled", k.ID)
@@ -224,7 +223,7 @@ func (kr *Keyring) Stored() (state.GossipKeyring, error) {
 		return stored, nil
 	}
 	id := kr.DerivedID()
-	sealed, err := kr.sealer.Seal(authapi.GossipKeyPurpose(id), kr.derived)
+	sealed, err := kr.sealer.Seal(state.GossipKeyPurpose(id), kr.derived)
 	if err != nil {
 		return stored, fmt.Errorf("seal key of gossip: %w", err)
 	}
@@ -236,7 +235,7 @@ func (kr *Keyring) DerivedID() string { return gossipKeyID(kr.derived) }
 
 // Seal encrypts a key for the replicated state.
 func (kr *Keyring) Seal(k Key) ([]byte, error) {
-	return kr.sealer.Seal(authapi.GossipKeyPurpose(k.id), k.key)
+	return kr.sealer.Seal(state.GossipKeyPurpose(k.id), k.key)
 }
 
 // Version returns the version of the keyring in use. It is 0 for the derived key, and before gossip runs.

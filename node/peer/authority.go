@@ -13,7 +13,6 @@ import (
 	"net/url"
 	"time"
 
-	"sluice/node/config"
 	"sluice/node/logging"
 	"sluice/node/secret"
 )
@@ -27,7 +26,7 @@ type Pair struct {
 // NewAuthority creates an Ed25519 authority for the certificates of a cluster's nodes. It expires at now plus life, and is
 // backdated by a day for slow clocks. It cannot sign other authorities.
 func NewAuthority(cluster string, life time.Duration, now time.Time) (Pair, error) {
-	if !config.ValidName(cluster) {
+	if !secret.ValidName(cluster) {
 		return Pair{}, fmt.Errorf("cluster: want 1 to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(cluster))
 	}
 	serial, err := newSerial()
@@ -55,7 +54,7 @@ var ErrAuthority = errors.New("not an authority's certificate and key")
 // NewCertificate creates a node's certificate and key. The authority may come from [NewAuthority] or from another tool. The
 // certificate expires no later than the authority.
 func NewCertificate(authority Pair, id secret.PeerIdentity, life time.Duration, now time.Time) (Pair, error) {
-	if !config.ValidName(id.Cluster) {
+	if !secret.ValidName(id.Cluster) {
 		return Pair{}, fmt.Errorf("cluster: want 1 to 63 letters, digits, dots, dashes and underscores, not %s", logging.Quote(id.Cluster))
 	}
 	if !secret.ValidNodeID(id.NodeID) {

@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/node/config"
 	"sluice/node/secret"
 )
 
@@ -20,7 +19,7 @@ import (
 // invalid or belong to another node, the previous credentials stay in use.
 type fileCredentials struct {
 	peerTLS
-	config  config.PeerConfig
+	config  Settings
 	derived *derivedCredentials
 	log     *slog.Logger
 	// changed is called after the authorities have changed, to verify the open connections again.
@@ -45,7 +44,7 @@ type peerFiles struct {
 
 // newFileCredentials reads the files for the first time. derived supplies the certificate if peer.tls_cert is not set. Its
 // authority is trusted in that case and with peer.tls_accept_secret, so that nodes can switch over one at a time.
-func newFileCredentials(config config.PeerConfig, derived *derivedCredentials, proof [32]byte, log *slog.Logger) (*fileCredentials, error) {
+func newFileCredentials(config Settings, derived *derivedCredentials, proof [32]byte, log *slog.Logger) (*fileCredentials, error) {
 	f := &fileCredentials{config: config, derived: derived, log: log, changed: func() {}}
 	f.peerTLS = peerTLS{self: derived.self, now: derived.now, certificate: f.own, ownDerived: config.TLSCert == "", trusts: f.roots, proof: proof}
 	files, held, err := f.load()

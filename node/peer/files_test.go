@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"sluice/node/config"
 	"sluice/node/secret"
 )
 
@@ -33,13 +32,13 @@ func newPeerAuthority(t *testing.T) *peerAuthority {
 }
 
 // issue writes a node's certificate and the bundle of authorities into dir.
-func (a *peerAuthority) issue(dir string, id secret.PeerIdentity, now time.Time, bundle ...*peerAuthority) config.PeerConfig {
+func (a *peerAuthority) issue(dir string, id secret.PeerIdentity, now time.Time, bundle ...*peerAuthority) Settings {
 	a.t.Helper()
 	pair, err := NewCertificate(a.pair, id, 24*time.Hour, now)
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	c := config.PeerConfig{TLSCert: filepath.Join(dir, "peer.crt"), TLSKey: filepath.Join(dir, "peer.key"), TLSCA: filepath.Join(dir, "ca.crt")}
+	c := Settings{TLSCert: filepath.Join(dir, "peer.crt"), TLSKey: filepath.Join(dir, "peer.key"), TLSCA: filepath.Join(dir, "ca.crt")}
 	writePEM(a.t, c.TLSCert, pair.Certificate)
 	writePEM(a.t, c.TLSKey, pair.Key)
 	bundleInto(a.t, c.TLSCA, append(bundle, a)...)
@@ -66,7 +65,7 @@ func writePEM(t *testing.T, path string, text []byte) {
 }
 
 // withFiles are credentials of a node from files.
-func withFiles(t *testing.T, clusterSecret, cluster string, config config.PeerConfig, id string) *fileCredentials {
+func withFiles(t *testing.T, clusterSecret, cluster string, config Settings, id string) *fileCredentials {
 	t.Helper()
 	f, err := tryFiles(clusterSecret, cluster, config, id)
 	if err != nil {
@@ -75,7 +74,7 @@ func withFiles(t *testing.T, clusterSecret, cluster string, config config.PeerCo
 	return f
 }
 
-func tryFiles(clusterSecret, cluster string, config config.PeerConfig, id string) (*fileCredentials, error) {
+func tryFiles(clusterSecret, cluster string, config Settings, id string) (*fileCredentials, error) {
 	keys, err := secret.DeriveClusterKeys([]byte(clusterSecret))
 	if err != nil {
 		return nil, err
@@ -213,10 +212,10 @@ func TestPeerFiles_ChangeOver(t *testing.T) {
 	stages := []func(t *testing.T) Credentials{
 		func(t *testing.T) Credentials { return credentials(t, "secret", "blue", time.Now) },
 	}
-	for _, change := range []func(*config.PeerConfig){
-		func(c *config.PeerConfig) { c.TLSCert, c.TLSKey = "", "" },
-		func(c *config.PeerConfig) { c.TLSAcceptSecret = true },
-		func(*config.PeerConfig) {},
+	for _, change := range []func(*Settings){
+		func(c *Settings) { c.TLSCert, c.TLSKey = "", "" },
+		func(c *Settings) { c.TLSAcceptSecret = true },
+		func(*Settings) {},
 	} {
 		stages = append(stages, func(t *testing.T) Credentials {
 			id := newNodeID()
@@ -252,7 +251,7 @@ func TestPeerFiles_Reload(t *testing.T) {
 	old, next := newPeerAuthority(t), newPeerAuthority(t)
 	type member struct {
 		creds  *fileCredentials
-		config config.PeerConfig
+		config Settings
 		dir    string
 		id     secret.PeerIdentity
 	}
@@ -353,22 +352,22 @@ func TestPeerFiles_Refused(t *testing.T) {
 	a, other := newPeerAuthority(t), newPeerAuthority(t)
 	id := newNodeID()
 	for name, tt := range map[string]struct {
-		config func(dir string) config.PeerConfig
+		config func(dir string) Settings
 		want   string
 	}{
-		"another node's": {func(dir string) config.PeerConfig {
+		"another node's": {func(dir string) Settings {
 			return a.issue(dir, secret.PeerIdentity{NodeID: newNodeID(), Cluster: "blue"}, time.Now())
 		}, "this node is " + id},
-		"another cluster's": {func(dir string) config.PeerConfig {
+		"another cluster's": {func(dir string) Settings {
 			return a.issue(dir, secret.PeerIdentity{NodeID: id, Cluster: "green"}, time.Now())
 		}, `of cluster "green"`},
-		"an authority's": {func(dir string) config.PeerConfig {
+		"an authority's": {func(dir string) Settings {
 			c := a.issue(dir, secret.PeerIdentity{NodeID: id, Cluster: "blue"}, time.Now())
 			writePEM(t, c.TLSCert, a.pair.Certificate)
 			writePEM(t, c.TLSKey, a.pair.Key)
 			return c
 		}, "names no node"},
-		"of another authority": {func(dir string) config.PeerConfig {
+		"of another authority": {func(dir string) Settings {
 			c := a.issue(dir, secret.PeerIdentity{NodeID: id, Cluster: "blue"}, time.Now())
 			bundleInto(t, c.TLSCA, other)
 			return c

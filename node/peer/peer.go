@@ -43,7 +43,6 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"sluice/node/clustertime"
-	"sluice/node/config"
 	"sluice/node/gate"
 	"sluice/node/secret"
 )
@@ -52,7 +51,7 @@ import (
 type Config struct {
 	Self         secret.PeerIdentity
 	Keys         secret.ClusterKeys
-	Peer         config.PeerConfig
+	Settings     Settings
 	Clocks       *clustertime.Peers
 	Resolver     *net.Resolver
 	ClusterID    func() string                // returns "" before the node belongs to a cluster
@@ -82,8 +81,8 @@ func New(c Config) (*Network, error) {
 		return nil, err
 	}
 	w := &Network{log: c.Log, creds: derived, discovery: Discovery{resolver: c.Resolver}, book: newAddressBook(), calls: gate.NewSlots(maxServedCalls)}
-	if c.Peer.TLSCA != "" {
-		if w.files, err = newFileCredentials(c.Peer, derived, c.Keys.Proof, c.Log); err != nil {
+	if c.Settings.TLSCA != "" {
+		if w.files, err = newFileCredentials(c.Settings, derived, c.Keys.Proof, c.Log); err != nil {
 			return nil, err
 		}
 		w.creds = w.files

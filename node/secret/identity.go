@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"regexp"
 	"strings"
 
 	"github.com/oklog/ulid/v2"
@@ -23,6 +24,11 @@ func ValidNodeID(s string) bool {
 	_, err := ulid.ParseStrict(strings.ToUpper(text))
 	return err == nil
 }
+
+var namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+
+// ValidName reports whether a node or a cluster may have this name.
+func ValidName(name string) bool { return namePattern.MatchString(name) }
 
 // PeerIdentity is what a peer's certificate says.
 type PeerIdentity struct {

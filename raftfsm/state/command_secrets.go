@@ -23,6 +23,9 @@ const (
 	SealedGossipKey  uint8 = 4 // GossipKey.Sealed in the keyring; the key's id
 )
 
+// GossipKeyPurpose returns the purpose under which the gossip key with this id is sealed.
+func GossipKeyPurpose(id string) string { return "gossip-key:" + id }
+
 // Reseal replaces encrypted values with the same values under another key. It skips a record that is gone or does not match
 // OldHash, so a repetition is harmless. Result.Count is the number of replaced values. If any record is malformed, the whole
 // command is refused with CodeInvalid.

@@ -11,3 +11,7 @@ var (
 	// ErrOverloaded means that a bounded queue, such as that of password hashing, is full. Nothing happened.
 	ErrOverloaded = errors.New("overloaded")
 )
+
+// ErrSecretsKey means that this node's key for secrets at rest is not the one that the cluster's secrets are encrypted under.
+// Retrying does not help: the node needs the cluster's key.
+var ErrSecretsKey = errors.New("the key for secrets at rest is not the cluster's")
