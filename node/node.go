@@ -45,7 +45,7 @@
 //   - [issuers]: the settings of other issuers of tokens.
 //   - [privilege]: operators' roles and tokens.
 //   - [sluice/node/netname]: addresses, networks and URLs as operators write them.
-//   - [tomlfile]: reading TOML and the environment, with the place of each mistake.
+//   - [tomlfile]: reading TOML and the environment, with the place of each problem.
 //   - [datadir]: what a node's directory remembers about it.
 //   - [secret]: secrets, the encryption of stored secrets, and certificates from files.
 //   - [sluice/node/logging]: the log lines of libraries, without floods.
@@ -139,7 +139,7 @@ func NodeID(dataDirectory string, now time.Time) (string, error) {
 // Types of package [tomlfile].
 type (
 	// Mistake is one thing that is wrong with a configuration.
-	Mistake = tomlfile.Mistake
+	Mistake = tomlfile.Problem
 	// Duration is a time.Duration written as "1s" or "15m".
 	Duration = tomlfile.Duration
 )

@@ -3,9 +3,9 @@
 // Start with [Config] and [Load]. Load begins with [Default], applies the file and then the environment, and validates the
 // result. [Config.API] translates it for package authapi. cluster.example.toml documents every setting.
 //
-// Validation reports all mistakes at once, each with its line or its environment variable. No message quotes a secret. Validation
+// Validation reports all problems at once, each with its line or its environment variable. No message quotes a secret. Validation
 // also reads the files that the configuration names and builds the API's limits and routes, so that `sluice config check` finds
-// these mistakes before a restart does. [Config.Notes] lists what is valid but risky.
+// these problems before a restart does. [Config.Notes] lists what is valid but risky.
 //
 // # Live settings
 //

@@ -48,9 +48,9 @@ func exampleText(t *testing.T, all bool) string {
 
 func TestExample_IsTheDefault(t *testing.T) {
 	t.Parallel()
-	got, mistakes, err := readConfig(examplePath, nil)
-	if err != nil || len(mistakes) > 0 {
-		t.Fatalf("read the example: %v, %v", err, mistakes)
+	got, problems, err := readConfig(examplePath, nil)
+	if err != nil || len(problems) > 0 {
+		t.Fatalf("read the example: %v, %v", err, problems)
 	}
 	got.origins = nil
 	want := Default()
@@ -72,9 +72,9 @@ func TestExample_DecodesStrictlyWithEverySetting(t *testing.T) {
 		t.Fatal(err)
 	}
 	path := write(t, text)
-	cfg, mistakes, err := readConfig(path, nil)
-	if err != nil || len(mistakes) > 0 {
-		t.Fatalf("read: %v, %v", err, mistakes)
+	cfg, problems, err := readConfig(path, nil)
+	if err != nil || len(problems) > 0 {
+		t.Fatalf("read: %v, %v", err, problems)
 	}
 	var missing []string
 	var walk func(typ reflect.Type, key string)
@@ -190,9 +190,9 @@ func TestLoadConfig_PathsAreRelativeToTheFile(t *testing.T) {
 	}
 }
 
-// TestLoadConfig_Mistakes pins what each mistake is called and where it is said to be. Lines count from the end of
+// TestLoadConfig_Problems pins what each problem is called and where it is said to be. Lines count from the end of
 // minimal.
-func TestLoadConfig_Mistakes(t *testing.T) {
+func TestLoadConfig_Problems(t *testing.T) {
 	t.Parallel()
 	offset := strings.Count(minimal, "\n")
 	route := "[[routes]]\npath = \"/a\"\n"
@@ -394,7 +394,7 @@ func TestLoadConfig_Mistakes(t *testing.T) {
 	}
 }
 
-func TestLoadConfig_TellsEveryMistake(t *testing.T) {
+func TestLoadConfig_TellsEveryProblem(t *testing.T) {
 	t.Parallel()
 	_, err := Load(write(t, `nam = "x"
 trusted_proxies = ["x", "y"]
@@ -452,9 +452,9 @@ func TestSecret_IsNeverShown(t *testing.T) {
 	if strings.Contains(out.String(), secret) || strings.Contains(out.String(), fmt.Sprintf("%x", secret)) {
 		t.Errorf("the secret is in:\n%s", out.String())
 	}
-	cfg, mistakes, err := readConfig(write(t, "secrets.key = 12345678901\n"), nil)
-	if err != nil || len(mistakes) != 1 || strings.Contains(mistakes[0].String(), "12345") {
-		t.Errorf("a secret without quotes: %v %v %v", cfg.Secrets, mistakes, err)
+	cfg, problems, err := readConfig(write(t, "secrets.key = 12345678901\n"), nil)
+	if err != nil || len(problems) != 1 || strings.Contains(problems[0].String(), "12345") {
+		t.Errorf("a secret without quotes: %v %v %v", cfg.Secrets, problems, err)
 	}
 }
 
@@ -568,9 +568,9 @@ func FuzzLoadConfig(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte, value string) {
 		cfg := Default()
 		cfg.origins = tomlfile.NewOrigins("f")
-		mistakes, _ := cfg.decode("f", data)
+		problems, _ := cfg.decode("f", data)
 		if len(data) > 0 {
-			mistakes = append(mistakes, cfg.override([]string{names[len(data)%len(names)] + "=" + value})...)
+			problems = append(problems, cfg.override([]string{names[len(data)%len(names)] + "=" + value})...)
 		}
 		cfg.fillEntries()
 		cfg.Secrets = SecretsConfig{} // no files of the fuzzer's choice
@@ -578,11 +578,11 @@ func FuzzLoadConfig(f *testing.F) {
 			p.ClientSecretFile = ""
 			p.put()
 		}
-		mistakes = append(mistakes, cfg.mistakes()...)
+		problems = append(problems, cfg.problems()...)
 		lines := bytes.Count(data, []byte("\n")) + 1
-		for _, m := range mistakes {
+		for _, m := range problems {
 			if m.Line < 0 || m.Line > lines || m.Line > 0 && m.Column < 1 {
-				t.Fatalf("mistake at no place of the text: %v", m)
+				t.Fatalf("problem at no place of the text: %v", m)
 			}
 		}
 		if err := cfg.Show(new(bytes.Buffer)); err != nil {

@@ -13,8 +13,8 @@ import (
 // because earlier releases started with such a configuration.
 func (c Config) CheckCosts() error {
 	v := validator{c: &c}
-	if v.costs(); len(v.mistakes) > 0 {
-		return &ConfigError{Mistakes: v.mistakes}
+	if v.costs(); len(v.problems) > 0 {
+		return &ConfigError{Mistakes: v.problems}
 	}
 	return nil
 }
@@ -23,8 +23,8 @@ func (c Config) CheckCosts() error {
 // and gave it a limit of 0, and all nodes must agree on a limit.
 func (c Config) CheckPlans() error {
 	v := validator{c: &c}
-	if v.planLimits(); len(v.mistakes) > 0 {
-		return &ConfigError{Mistakes: v.mistakes}
+	if v.planLimits(); len(v.problems) > 0 {
+		return &ConfigError{Mistakes: v.problems}
 	}
 	return nil
 }
@@ -39,22 +39,22 @@ func (v *validator) planLimits() {
 
 func (v *validator) costs() {
 	limits, err := v.c.apiLimits()
-	if err != nil || v.kept || len(v.mistakes) > 0 {
+	if err != nil || v.kept || len(v.problems) > 0 {
 		return
 	}
 	for _, u := range authapi.UnpayableCosts(limits, routes.API(v.c.Routes)) {
-		key, field, most := "limits."+u.Policy, ".limit", u.Limit.Limit
+		key, field, capacity := "limits."+u.Policy, ".limit", u.Limit.Limit
 		if u.Plan != "" {
 			key = "plans." + u.Plan
 		} else if i := slices.IndexFunc(v.c.Limits.Policies, func(p PolicyConfig) bool { return p.Name == u.Policy }); i >= 0 {
 			key = fmt.Sprintf("limits.policies[%d]", i)
 		}
 		if u.Limit.Burst > 0 {
-			field, most = ".burst", u.Limit.Burst
+			field, capacity = ".burst", u.Limit.Burst
 		}
 		v.fail(fmt.Sprintf("routes[%d].rules[%d].cost", u.Route, u.Rule),
 			"is %d and %s is %d, so such a request never passes: change one of them, or keep those callers out of the rule",
-			v.c.Routes[u.Route].Rules[u.Rule].Cost, v.also(key+field), most)
+			v.c.Routes[u.Route].Rules[u.Rule].Cost, v.also(key+field), capacity)
 	}
 }
 

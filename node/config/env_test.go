@@ -90,7 +90,7 @@ func TestLoadConfig_EnvironmentReachesEverySetting(t *testing.T) {
 	}
 }
 
-func TestLoadConfig_EnvironmentMistakes(t *testing.T) {
+func TestLoadConfig_EnvironmentProblems(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct{ entry, want string }{
 		{"SLUICE_LIMITS__ANONYMOUS__LIMT=1", "SLUICE_LIMITS__ANONYMOUS__LIMT: unknown variable: did you mean SLUICE_LIMITS__ANONYMOUS__LIMIT?"},

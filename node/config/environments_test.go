@@ -12,7 +12,7 @@ func TestEnvironments(t *testing.T) {
 		policy = "[[limits.policies]]\nname = 'a'\nlimit = 1\nwindow = '1s'\n"
 		rule   = "[[routes]]\npath = '/a'\n[[routes.rules]]\nmethods = ['*']\n"
 	)
-	for text, mistake := range map[string]string{
+	for text, problem := range map[string]string{
 		policy + "by = ['owner']\nenvironments = ['live']":                           "",
 		policy + "by = ['owner']\nenvironments = []":                                 "",
 		rule + "environments = ['live']\nanonymous = true":                           "",
@@ -25,10 +25,10 @@ func TestEnvironments(t *testing.T) {
 		rule + "environments = ['test']\nanonymous = true":                           "routes[0].rules[0].environments: admits only test keys",
 	} {
 		switch live, err := Default().WithSettings("settings", text); {
-		case mistake == "" && (err != nil || live.Level() != 5):
+		case problem == "" && (err != nil || live.Level() != 5):
 			t.Errorf("%q: level %d, %v; want level 5", text, live.Level(), err)
-		case mistake != "" && (err == nil || !strings.Contains(err.Error(), mistake)):
-			t.Errorf("%q: %v, want %s", text, err, mistake)
+		case problem != "" && (err == nil || !strings.Contains(err.Error(), problem)):
+			t.Errorf("%q: %v, want %s", text, err, problem)
 		}
 	}
 

@@ -65,7 +65,7 @@ unlimited = true
 	}
 }
 
-func TestLoadConfig_GRPCMistakes(t *testing.T) {
+func TestLoadConfig_GRPCProblems(t *testing.T) {
 	t.Parallel()
 	policy := "[[limits.policies]]\nname = \"d\"\nby = [\"descriptor\"]\nlimit = 1\nwindow = \"1m\"\n"
 	for _, tt := range []struct{ name, text, want string }{

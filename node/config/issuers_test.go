@@ -11,7 +11,7 @@ import (
 	"sluice/node/issuers"
 )
 
-func TestIssuers_Mistakes(t *testing.T) {
+func TestIssuers_Problems(t *testing.T) {
 	t.Parallel()
 	const head = "[[auth.issuers]]\n"
 	const entry = head + "issuer = 'https://a.example/'\naudience = 'api'\n"
@@ -71,9 +71,9 @@ func TestIssuers_ExamplesOfThePage(t *testing.T) {
 	text := strings.ReplaceAll(string(page), "/etc/sluice/introspection.secret", write(t, "a secret of a client\n"))
 	text = strings.ReplaceAll(text, "/var/run/secrets/kubernetes.io/serviceaccount/token", write(t, "token\n"))
 	for _, block := range regexp.MustCompile("(?s)```toml\n(.*?)```").FindAllStringSubmatch(text, -1) {
-		cfg, mistakes, err := readConfig(write(t, block[1]), nil)
-		if err != nil || len(mistakes) > 0 {
-			t.Fatal(block[1], err, mistakes)
+		cfg, problems, err := readConfig(write(t, block[1]), nil)
+		if err != nil || len(problems) > 0 {
+			t.Fatal(block[1], err, problems)
 		}
 		empty := Default()
 		if live, err := cfg.WithSettings("page", block[1]); err != nil || len(empty.LiveChanges(&live.Config)) == 0 {

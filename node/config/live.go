@@ -53,7 +53,7 @@ type LiveSettings struct {
 }
 
 // WithSettings returns a copy of c in which the TOML document text replaces the sections that it sets. source names the document
-// in mistakes. The error is a *ConfigError. It lists the document's mistakes first, then the parts of c that conflict with the
+// in problems. The error is a *ConfigError. It lists the document's problems first, then the parts of c that conflict with the
 // document.
 func (c Config) WithSettings(source, text string) (LiveSettings, error) {
 	return c.overlay(source, text, false)
@@ -65,13 +65,13 @@ func (c Config) WithKept(version uint64, text string) (LiveSettings, error) {
 }
 
 func (c Config) overlay(source, text string, kept bool) (LiveSettings, error) {
-	next, sections, mistakes := c.readSettings(source, text, kept)
-	if len(mistakes) > 0 {
-		slices.SortStableFunc(mistakes, func(a, b tomlfile.Mistake) int {
+	next, sections, problems := c.readSettings(source, text, kept)
+	if len(problems) > 0 {
+		slices.SortStableFunc(problems, func(a, b tomlfile.Problem) int {
 			// Those of the document first.
 			return cmp.Or(compareBool(a.Source != source, b.Source != source), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column))
 		})
-		return LiveSettings{}, &ConfigError{Mistakes: mistakes}
+		return LiveSettings{}, &ConfigError{Mistakes: problems}
 	}
 	return LiveSettings{Config: next, Sections: sections}, nil
 }
@@ -86,18 +86,18 @@ func compareBool(a, b bool) int {
 	return 1
 }
 
-func (c Config) readSettings(source, text string, kept bool) (next Config, sections []string, mistakes []tomlfile.Mistake) {
+func (c Config) readSettings(source, text string, kept bool) (next Config, sections []string, problems []tomlfile.Problem) {
 	if len(text) > state.MaxSettingsText {
-		return c, nil, []tomlfile.Mistake{{Source: source, Message: fmt.Sprintf("the settings are longer than %d KiB", state.MaxSettingsText>>10)}}
+		return c, nil, []tomlfile.Problem{{Source: source, Message: fmt.Sprintf("the settings are longer than %d KiB", state.MaxSettingsText>>10)}}
 	}
-	document, plain, mistake := tomlfile.Parse(source, []byte(text))
-	if mistake != nil {
-		return c, nil, []tomlfile.Mistake{*mistake}
+	document, plain, problem := tomlfile.Parse(source, []byte(text))
+	if problem != nil {
+		return c, nil, []tomlfile.Problem{*problem}
 	}
 	if at := bytes.Index(plain, []byte("\ufffd")); at >= 0 && !kept {
 		// It comes as JSON, whose readers put this character in the place of what is not UTF-8.
 		line := 1 + bytes.Count(plain[:at], []byte("\n"))
-		return c, nil, []tomlfile.Mistake{{Source: source, Line: line, Column: at - tomlfile.LineStart(plain, line) + 1, Message: "U+FFFD stands in the place of a character that was lost: send the text as UTF-8"}}
+		return c, nil, []tomlfile.Problem{{Source: source, Line: line, Column: at - tomlfile.LineStart(plain, line) + 1, Message: "U+FFFD stands in the place of a character that was lost: send the text as UTF-8"}}
 	}
 	next = c.forSettings()
 	places := tomlfile.Locate(plain)
@@ -117,8 +117,8 @@ func (c Config) readSettings(source, text string, kept bool) (next Config, secti
 	next.fillEntries()
 
 	// A value that could not be read has left its default behind, which says nothing about the document.
-	unreadable := make(map[string]bool, len(set.Mistakes()))
-	for _, m := range set.Mistakes() {
+	unreadable := make(map[string]bool, len(set.Problems()))
+	for _, m := range set.Problems() {
 		unreadable[m.Key] = true
 	}
 	v := validator{c: &next, kept: kept}
@@ -130,17 +130,17 @@ func (c Config) readSettings(source, text string, kept bool) (next Config, secti
 	v.scopes()
 	v.issuers(c.Auth.Issuers)
 	v.routes()
-	if len(set.Mistakes()) == 0 {
+	if len(set.Problems()) == 0 {
 		v.build()
 		v.costs()
 	}
-	mistakes = set.Mistakes()
-	for _, m := range v.mistakes {
+	problems = set.Problems()
+	for _, m := range v.problems {
 		if !unreadable[m.Key] {
-			mistakes = append(mistakes, m)
+			problems = append(problems, m)
 		}
 	}
-	return next, sections, mistakes
+	return next, sections, problems
 }
 
 // forSettings returns a copy to which settings can be applied without changing c.
@@ -170,7 +170,7 @@ func has(document map[string]any, key string) bool {
 	return ok
 }
 
-// onlyLive removes every key that cannot change live from the document, and records a mistake for each.
+// onlyLive removes every key that cannot change live from the document, and records a problem for each.
 func (c *Config) onlyLive(s *tomlfile.Setter, document map[string]any) {
 	known := tomlfile.FieldNames(reflect.TypeFor[Config]())
 	for _, name := range slices.Sorted(maps.Keys(document)) {
@@ -379,5 +379,5 @@ func (c SettingChange) Text() string {
 	return "~ " + c.Key + " = " + *c.From + " → " + *c.To
 }
 
-// SettingsName returns the name of a stored version of the settings, for use in mistakes.
+// SettingsName returns the name of a stored version of the settings, for use in problems.
 func SettingsName(version uint64) string { return fmt.Sprintf("settings version %d", version) }

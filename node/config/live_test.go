@@ -92,7 +92,7 @@ rules = [{ methods = ["*"], anonymous = true }]
 	}
 }
 
-func TestWithSettings_Mistakes(t *testing.T) {
+func TestWithSettings_Problems(t *testing.T) {
 	t.Parallel()
 	base := liveBase(t, liveFile)
 	for _, test := range []struct{ text, want string }{
@@ -130,10 +130,10 @@ func TestWithSettings_Mistakes(t *testing.T) {
 	// What the file has and the settings leave to it can be what does not go: that is told with the file's place.
 	_, err := base.WithSettings("s.toml", "[plans.silver]\nlimit = 1\n[scopes]\nresources = [\"things\"]")
 	if err == nil || strings.Count(err.Error(), "\n") != 1 || strings.Contains(err.Error(), "s.toml") ||
-		!strings.Contains(err.Error(), base.origins.Mistake("", "").Source) || !strings.Contains(err.Error(), "limits.policies[0].plans[0]") || !strings.Contains(err.Error(), "routes[0].rules[0].scopes[0]") {
+		!strings.Contains(err.Error(), base.origins.Problem("", "").Source) || !strings.Contains(err.Error(), "limits.policies[0].plans[0]") || !strings.Contains(err.Error(), "routes[0].rules[0].scopes[0]") {
 		t.Errorf("got %v", err)
 	}
-	// Several mistakes are all told, in their order.
+	// Several problems are all told, in their order.
 	_, err = base.WithSettings("s.toml", "http = 1\n[limits.user]\nlimit = -1\nwindow = \"1ms\"")
 	if err == nil || strings.Count(err.Error(), "\n") != 2 || !strings.HasPrefix(err.Error(), "s.toml:1:1: http") {
 		t.Errorf("got %v", err)
@@ -204,7 +204,7 @@ func FuzzWithSettings(f *testing.F) {
 		if err != nil {
 			var wrong *ConfigError
 			if !errors.As(err, &wrong) || len(wrong.Mistakes) == 0 {
-				t.Fatalf("%v is no list of mistakes", err)
+				t.Fatalf("%v is no list of problems", err)
 			}
 			return
 		}

@@ -21,12 +21,12 @@ import (
 // maxConfigBytes bounds a configuration file; the largest sensible one is a hundred times smaller.
 const maxConfigBytes = 4 << 20
 
-// ConfigError lists every mistake in a configuration, in the order of the file.
+// ConfigError lists every problem in a configuration, in the order of the file.
 type ConfigError struct {
-	Mistakes []tomlfile.Mistake
+	Mistakes []tomlfile.Problem
 }
 
-// Error is one line per mistake.
+// Error is one line per problem.
 func (e *ConfigError) Error() string {
 	lines := make([]string, len(e.Mistakes))
 	for i, m := range e.Mistakes {
@@ -39,10 +39,10 @@ func (e *ConfigError) Error() string {
 // reads no file. Relative paths in the file are taken from the file's directory, those from the environment from the
 // working directory; the Config has them absolute.
 //
-// A mistake in the configuration is a *ConfigError with every mistake that can be told; any other error means that the
+// A problem in the configuration is a *ConfigError with every problem that can be told; any other error means that the
 // file could not be read.
 func Load(path string, environ []string) (Config, error) {
-	cfg, mistakes, err := readConfig(path, environ)
+	cfg, problems, err := readConfig(path, environ)
 	if err != nil {
 		return Config{}, err
 	}
@@ -50,20 +50,20 @@ func Load(path string, environ []string) (Config, error) {
 		return Config{}, err
 	}
 	// A value that could not be read has left its default behind, which says nothing about the file.
-	unreadable := make(map[string]bool, len(mistakes))
-	for _, m := range mistakes {
+	unreadable := make(map[string]bool, len(problems))
+	for _, m := range problems {
 		unreadable[m.Key] = true
 	}
-	for _, m := range cfg.mistakes() {
+	for _, m := range cfg.problems() {
 		if !unreadable[m.Key] {
-			mistakes = append(mistakes, m)
+			problems = append(problems, m)
 		}
 	}
-	if len(mistakes) > 0 {
-		slices.SortStableFunc(mistakes, func(a, b tomlfile.Mistake) int {
+	if len(problems) > 0 {
+		slices.SortStableFunc(problems, func(a, b tomlfile.Problem) int {
 			return cmp.Or(cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column), cmp.Compare(a.Source, b.Source))
 		})
-		return Config{}, &ConfigError{Mistakes: mistakes}
+		return Config{}, &ConfigError{Mistakes: problems}
 	}
 	return cfg, nil
 }
@@ -71,12 +71,12 @@ func Load(path string, environ []string) (Config, error) {
 // LoadUnchecked is Load for commands that only need to find the node. It checks only the names and types of settings. It does not
 // read secrets, which may be available to the node alone.
 func LoadUnchecked(path string, environ []string) (Config, error) {
-	cfg, mistakes, err := readConfig(path, environ)
+	cfg, problems, err := readConfig(path, environ)
 	if err != nil {
 		return Config{}, err
 	}
-	if mistakes = withoutServiceLinks(mistakes); len(mistakes) > 0 {
-		return Config{}, &ConfigError{Mistakes: mistakes}
+	if problems = withoutServiceLinks(problems); len(problems) > 0 {
+		return Config{}, &ConfigError{Mistakes: problems}
 	}
 	return cfg, cfg.resolve(path)
 }
@@ -89,48 +89,48 @@ func LoadIdentity(path string, environ []string) (cluster, dataDirectory string,
 		return "", "", err
 	}
 	if cfg.DataDir == "" {
-		return "", "", &ConfigError{Mistakes: []tomlfile.Mistake{cfg.origins.Mistake("data_dir", "is missing")}}
+		return "", "", &ConfigError{Mistakes: []tomlfile.Problem{cfg.origins.Problem("data_dir", "is missing")}}
 	}
 	return cfg.Cluster, cfg.DataDir, nil
 }
 
 // readConfig is Load without the check of what the values mean.
-func readConfig(path string, environ []string) (Config, []tomlfile.Mistake, error) {
+func readConfig(path string, environ []string) (Config, []tomlfile.Problem, error) {
 	cfg := Default()
 	cfg.origins = tomlfile.NewOrigins(path)
-	var mistakes []tomlfile.Mistake
+	var problems []tomlfile.Problem
 	if path != "" {
 		data, err := os.ReadFile(path)
 		if err != nil {
 			return Config{}, nil, fmt.Errorf("read configuration: %w", err)
 		}
 		var readable bool
-		if mistakes, readable = cfg.decode(path, data); !readable {
-			// The file could not be parsed, so further checks would report false mistakes.
-			return Config{}, nil, &ConfigError{Mistakes: mistakes}
+		if problems, readable = cfg.decode(path, data); !readable {
+			// The file could not be parsed, so further checks would report false problems.
+			return Config{}, nil, &ConfigError{Mistakes: problems}
 		}
 	}
-	mistakes = append(mistakes, cfg.override(environ)...)
-	mistakes = append(mistakes, cfg.pathMistakes()...)
+	problems = append(problems, cfg.override(environ)...)
+	problems = append(problems, cfg.pathProblems()...)
 	cfg.fillEntries()
-	return cfg, mistakes, nil
+	return cfg, problems, nil
 }
 
 // decode applies the TOML document in data. readable is false if the document cannot be parsed.
-func (c *Config) decode(path string, data []byte) (mistakes []tomlfile.Mistake, readable bool) {
+func (c *Config) decode(path string, data []byte) (problems []tomlfile.Problem, readable bool) {
 	if len(data) > maxConfigBytes {
-		return []tomlfile.Mistake{{Source: path, Message: fmt.Sprintf("the file is larger than %d MiB", maxConfigBytes>>20)}}, false
+		return []tomlfile.Problem{{Source: path, Message: fmt.Sprintf("the file is larger than %d MiB", maxConfigBytes>>20)}}, false
 	}
 	// The first pass takes the text apart, with TOML's rules about repeated keys and tables; the second finds the place
-	// of every key; then reflection sets the values and can tell every mistake instead of the first.
-	document, text, mistake := tomlfile.Parse(path, data)
-	if mistake != nil {
-		return []tomlfile.Mistake{*mistake}, false
+	// of every key; then reflection sets the values and can tell every problem instead of the first.
+	document, text, problem := tomlfile.Parse(path, data)
+	if problem != nil {
+		return []tomlfile.Problem{*problem}, false
 	}
 	c.origins.Add(path, tomlfile.Locate(text))
 	s := tomlfile.NewSetter(c, c.origins, false)
 	s.SetDocument(document)
-	return s.Mistakes(), true
+	return s.Problems(), true
 }
 
 // resolve makes the paths absolute and derives the addresses that follow from others.
@@ -139,7 +139,7 @@ func (c *Config) resolve(path string) error {
 	if err != nil {
 		return fmt.Errorf("find the configuration's directory: %w", err)
 	}
-	var problem error
+	var failed error
 	c.eachPath(func(key string, path *string) {
 		if *path == "" || filepath.IsAbs(*path) {
 			return
@@ -150,13 +150,13 @@ func (c *Config) resolve(path string) error {
 		}
 		absolute, err := filepath.Abs(*path)
 		if err != nil {
-			problem = fmt.Errorf("resolve %s: %w", key, err)
+			failed = fmt.Errorf("resolve %s: %w", key, err)
 			return
 		}
 		*path = absolute
 	})
-	if problem != nil {
-		return problem
+	if failed != nil {
+		return failed
 	}
 	if c.Name == "" {
 		if c.Name, err = os.Hostname(); err != nil {
@@ -264,7 +264,7 @@ func (r *RuleConfig) fillBurst() {
 }
 
 // override applies the environment's settings, outer ones first so that an inner one can correct a part of an outer.
-func (c *Config) override(environ []string) []tomlfile.Mistake {
+func (c *Config) override(environ []string) []tomlfile.Problem {
 	type variable struct {
 		name, value string
 		path        []string
@@ -317,17 +317,17 @@ func (c *Config) override(environ []string) []tomlfile.Mistake {
 			*pair.clearValue = ""
 		}
 	}
-	return s.Mistakes()
+	return s.Problems()
 }
 
 // DefaultsWith returns the default configuration with the environment's overrides. The result is incomplete and not validated.
 func DefaultsWith(environ []string) (Config, error) {
-	cfg, mistakes, err := readConfig("", environ)
+	cfg, problems, err := readConfig("", environ)
 	if err != nil {
 		return Config{}, err
 	}
-	if mistakes = withoutServiceLinks(mistakes); len(mistakes) > 0 {
-		return Config{}, &ConfigError{Mistakes: mistakes}
+	if problems = withoutServiceLinks(problems); len(problems) > 0 {
+		return Config{}, &ConfigError{Mistakes: problems}
 	}
 	return cfg, nil
 }
@@ -338,19 +338,19 @@ func SetListen(path, address string) error {
 	if err != nil {
 		return fmt.Errorf("read configuration: %w", err)
 	}
-	_, data, mistake := tomlfile.Parse(path, data)
-	if mistake != nil {
-		return &ConfigError{Mistakes: []tomlfile.Mistake{*mistake}}
+	_, data, problem := tomlfile.Parse(path, data)
+	if problem != nil {
+		return &ConfigError{Mistakes: []tomlfile.Problem{*problem}}
 	}
 	p, ok := tomlfile.Locate(data)["http.listen"]
 	if !ok {
-		return &ConfigError{Mistakes: []tomlfile.Mistake{{Source: path, Key: "http.listen", Message: "is missing"}}}
+		return &ConfigError{Mistakes: []tomlfile.Problem{{Source: path, Key: "http.listen", Message: "is missing"}}}
 	}
 	lines := bytes.SplitAfter(data, []byte("\n"))
 	old := lines[p.Line-1]
 	key, _, _ := bytes.Cut(old, []byte("="))
 	if name := strings.TrimSpace(string(key)); name != "listen" && name != "http.listen" {
-		return &ConfigError{Mistakes: []tomlfile.Mistake{{Source: path, Line: p.Line, Column: p.Column, Key: "http.listen", Message: "is not on a separate line: change it by hand to " + address}}}
+		return &ConfigError{Mistakes: []tomlfile.Problem{{Source: path, Line: p.Line, Column: p.Column, Key: "http.listen", Message: "is not on a separate line: change it by hand to " + address}}}
 	}
 	changed := fmt.Sprintf("%s= %q\n", key, address)
 	if changed == string(old) {

@@ -115,12 +115,12 @@ func (v *validator) policies() {
 		v.fail("limits.policies", "has %d entries and may have %d", len(all), maxPolicies)
 		return
 	}
-	before := len(v.mistakes)
+	before := len(v.problems)
 	for i := range all {
 		v.policy(i)
 	}
 	v.descriptors()
-	if len(v.mistakes) > before {
+	if len(v.problems) > before {
 		return
 	}
 	limits, err := v.c.apiLimits()

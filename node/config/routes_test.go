@@ -148,7 +148,7 @@ func TestRoutes_Paths(t *testing.T) {
 		v := validator{c: &c}
 		v.routes()
 		var got string
-		for _, m := range v.mistakes {
+		for _, m := range v.problems {
 			if m.Key == "routes[0].path" {
 				got += m.Message
 			}
@@ -172,7 +172,7 @@ func TestRoutes_PathsThatPassAreTaken(t *testing.T) {
 			for _, kept := range []bool{false, true} {
 				v := validator{c: &c, kept: kept}
 				v.routes()
-				if slices.ContainsFunc(v.mistakes, func(m tomlfile.Mistake) bool { return m.Key == "routes[0].path" }) {
+				if slices.ContainsFunc(v.problems, func(m tomlfile.Problem) bool { return m.Key == "routes[0].path" }) {
 					continue
 				}
 				passed++

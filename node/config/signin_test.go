@@ -54,7 +54,7 @@ func TestLoadConfig_SignInTexts(t *testing.T) {
 		_, err := Load(write(t, text+"\n"+minimal), secretVariables())
 		var wrong *ConfigError
 		if !errors.As(err, &wrong) || len(wrong.Mistakes) != 1 || wrong.Mistakes[0].Line != 1 {
-			t.Errorf("%s: got %v, want one mistake in line 1", text, err)
+			t.Errorf("%s: got %v, want one problem in line 1", text, err)
 		}
 	}
 	// What is in force already stays so.

@@ -46,12 +46,12 @@ func pathProblem(path string) string {
 	return ""
 }
 
-// pathMistakes checks every setting that is a path.
-func (c *Config) pathMistakes() []tomlfile.Mistake {
-	var list []tomlfile.Mistake
+// pathProblems checks every setting that is a path.
+func (c *Config) pathProblems() []tomlfile.Problem {
+	var list []tomlfile.Problem
 	c.eachPath(func(key string, path *string) {
 		if problem := pathProblem(*path); problem != "" {
-			list = append(list, c.origins.Mistake(key, "%s (it is %s)", problem, logging.Quote(*path)))
+			list = append(list, c.origins.Problem(key, "%s (it is %s)", problem, logging.Quote(*path)))
 		}
 	})
 	return list
@@ -96,7 +96,7 @@ func (c *Config) eachPath(fn func(key string, path *string)) {
 	}
 }
 
-// withoutServiceLinks drops mistakes about variables that Kubernetes sets. They matter to a node, but not to other commands.
-func withoutServiceLinks(mistakes []tomlfile.Mistake) []tomlfile.Mistake {
-	return slices.DeleteFunc(mistakes, func(m tomlfile.Mistake) bool { return m.Key == "" && tomlfile.ServiceLink.MatchString(m.Source) })
+// withoutServiceLinks drops problems about variables that Kubernetes sets. They matter to a node, but not to other commands.
+func withoutServiceLinks(problems []tomlfile.Problem) []tomlfile.Problem {
+	return slices.DeleteFunc(problems, func(m tomlfile.Problem) bool { return m.Key == "" && tomlfile.ServiceLink.MatchString(m.Source) })
 }

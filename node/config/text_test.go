@@ -10,7 +10,7 @@ import (
 	"sluice/node/tomlfile"
 )
 
-// A configuration is read however an editor saves it, and a mistake in it is told in the words of whoever wrote it.
+// A configuration is read however an editor saves it, and a problem in it is told in the words of whoever wrote it.
 func TestLoadConfig_Texts(t *testing.T) {
 	t.Parallel()
 	for name, text := range map[string]string{

@@ -23,15 +23,15 @@ import (
 	"sluice/node/tomlfile"
 )
 
-// Validate returns a *ConfigError with every mistake, or nil. It reads the secrets, keys and certificates that c names.
+// Validate returns a *ConfigError with every problem, or nil. It reads the secrets, keys and certificates that c names.
 func (c Config) Validate() error {
-	if m := c.mistakes(); len(m) > 0 {
+	if m := c.problems(); len(m) > 0 {
 		return &ConfigError{Mistakes: m}
 	}
 	return nil
 }
 
-func (c *Config) mistakes() []tomlfile.Mistake {
+func (c *Config) problems() []tomlfile.Problem {
 	v := validator{c: c}
 	v.identity()
 	v.members()
@@ -54,13 +54,13 @@ func (c *Config) mistakes() []tomlfile.Mistake {
 	v.issuers(c.Auth.Issuers)
 	v.routes()
 	v.build()
-	return v.mistakes
+	return v.problems
 }
 
 // build lets the API build its limits and routes, if nothing is wrong so far: whatever it refuses would stop the node's start, or keep
 // live settings from coming into force.
 func (v *validator) build() {
-	if len(v.mistakes) > 0 {
+	if len(v.problems) > 0 {
 		return
 	}
 	live, err := v.c.APILive()
@@ -78,13 +78,13 @@ func (v *validator) build() {
 
 type validator struct {
 	c        *Config
-	mistakes []tomlfile.Mistake
+	problems []tomlfile.Problem
 	// kept is set for settings that are already in force. Checks that earlier releases did not have are then skipped.
 	kept bool
 }
 
 func (v *validator) fail(key, format string, args ...any) {
-	v.mistakes = append(v.mistakes, v.c.origins.Mistake(key, format, args...))
+	v.problems = append(v.problems, v.c.origins.Problem(key, format, args...))
 }
 
 // also names the other half of a conflict, with its place if it has one.
@@ -105,15 +105,15 @@ func (v *validator) oneOf(key, value string, allowed ...string) {
 	}
 }
 
-func (v *validator) between(key string, value, least, most tomlfile.Duration) {
-	if value < least || value > most {
-		v.fail(key, "want %s to %s, not %s", least, most, value)
+func (v *validator) between(key string, value, minimum, maximum tomlfile.Duration) {
+	if value < minimum || value > maximum {
+		v.fail(key, "want %s to %s, not %s", minimum, maximum, value)
 	}
 }
 
-func (v *validator) count(key string, value, least, most int64) {
-	if value < least || value > most {
-		v.fail(key, "want %d to %d, not %d", least, most, value)
+func (v *validator) count(key string, value, minimum, maximum int64) {
+	if value < minimum || value > maximum {
+		v.fail(key, "want %d to %d, not %d", minimum, maximum, value)
 	}
 }
 

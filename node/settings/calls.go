@@ -13,19 +13,19 @@ import (
 const (
 	maxSettingsRequest = state.MaxSettingsText + 4<<10
 	maxSettingsAnswer  = 64 << 10
-	// maxToldMistakes bounds what a node says about settings that do not fit its configuration.
-	maxToldMistakes = 20
+	// maxReportedProblems bounds what a node says about settings that do not fit its configuration.
+	maxReportedProblems = 20
 )
 
 // settingsRequest asks whether settings fit a node's configuration. Keys are on the wire between versions: never reuse a number.
 type settingsRequest struct {
-	Source string `cbor:"1,keyasint"` // the document's name in mistakes
+	Source string `cbor:"1,keyasint"` // the document's name in problems
 	Text   string `cbor:"2,keyasint"`
 }
 
 // settingsReply lists the conflicts with the node's configuration, one per line.
 type settingsReply struct {
-	Mistakes []string `cbor:"1,keyasint"`
+	Problems []string `cbor:"1,keyasint"`
 }
 
 // serveSettings tells a peer whether settings fit this node's configuration.
@@ -36,8 +36,8 @@ func (lv *Live) serveSettings(_ context.Context, _ string, req settingsRequest) 
 		return settingsReply{}, err
 	}
 	var reply settingsReply
-	for _, m := range wrong.Mistakes[:min(len(wrong.Mistakes), maxToldMistakes)] {
-		reply.Mistakes = append(reply.Mistakes, logging.Clip(m.String(), 500))
+	for _, m := range wrong.Mistakes[:min(len(wrong.Mistakes), maxReportedProblems)] {
+		reply.Problems = append(reply.Problems, logging.Clip(m.String(), 500))
 	}
 	return reply, nil
 }

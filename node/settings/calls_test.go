@@ -27,7 +27,7 @@ func TestCalls_OverTheWire(t *testing.T) {
 	}
 	server := network.NewServer(none, nil, nil)
 	peer.Handle(server, pathSettings, peer.Anybody, maxSettingsRequest, func(_ context.Context, _ string, req settingsRequest) (settingsReply, error) {
-		return settingsReply{Mistakes: []string{req.Source + ": " + req.Text}}, nil
+		return settingsReply{Problems: []string{req.Source + ": " + req.Text}}, nil
 	})
 	peer.Handle(server, pathExplain, peer.Anybody, maxExplainRequest, func(_ context.Context, _ string, req ExplainRequest) (ExplainReply, error) {
 		return ExplainReply{Buckets: []*limiter.Explanation{{Used: 1500, Cells: []limiter.CellView{{Peer: "b", Given: true}}}, nil}[:len(req.Buckets)]}, nil
@@ -44,7 +44,7 @@ func TestCalls_OverTheWire(t *testing.T) {
 	if reply, err := CallExplain(ctx, rpc, address, two); err != nil || reply.Buckets[1] != nil || reply.Buckets[0].Used != 1500 || !reply.Buckets[0].Cells[0].Given {
 		t.Errorf("explain: %+v, %v", reply, err)
 	}
-	if reply, err := callCheck(ctx, rpc, address, settingsRequest{Source: "s", Text: "bad"}); err != nil || len(reply.Mistakes) != 1 || reply.Mistakes[0] != "s: bad" {
+	if reply, err := callCheck(ctx, rpc, address, settingsRequest{Source: "s", Text: "bad"}); err != nil || len(reply.Problems) != 1 || reply.Problems[0] != "s: bad" {
 		t.Errorf("settings: %+v, %v", reply, err)
 	}
 }

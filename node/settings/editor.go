@@ -147,8 +147,8 @@ func (e *Editor) askSettings(ctx context.Context, source, text string) (notes []
 			return nil, web.NewAdminProblem(http.StatusConflict, "conflict", who+" runs a version that cannot change settings live, and would stop: upgrade it first")
 		case errs[i] != nil:
 			notes = append(notes, fmt.Sprintf("%s was not asked (%v): if these settings conflict with its configuration, it keeps its current settings and is not ready", who, peer.RootCause(errs[i])))
-		case len(replies[i].Mistakes) > 0:
-			detail := who + " cannot take these settings: " + strings.Join(replies[i].Mistakes, "; ")
+		case len(replies[i].Problems) > 0:
+			detail := who + " cannot take these settings: " + strings.Join(replies[i].Problems, "; ")
 			if next, err := e.settings.settingsBase().WithSettings(source, text); err == nil && next.Level() > max(e.settings.fsm.Level(), 1) {
 				detail += fmt.Sprintf("; they require level %d, so upgrade every member first", next.Level())
 			}

@@ -179,15 +179,15 @@ func (lv *Live) Health() authapi.HealthCheck {
 	lv.Adopt() // or a probe in between would find the node unfit
 	switch s := lv.now.Load(); {
 	case s.problem != nil:
-		c.Err = fmt.Errorf("version %d runs, because version %d conflicts with this node's configuration: %w", s.version, s.newest.Version, firstMistake(s.problem))
+		c.Err = fmt.Errorf("version %d runs, because version %d conflicts with this node's configuration: %w", s.version, s.newest.Version, firstProblem(s.problem))
 	case s.version > 0:
 		c.Detail = fmt.Sprintf("version %d", s.version)
 	}
 	return c
 }
 
-// firstMistake is the first line of what is wrong with settings.
-func firstMistake(err error) error {
+// firstProblem is the first line of what is wrong with settings.
+func firstProblem(err error) error {
 	var wrong *config.ConfigError
 	if errors.As(err, &wrong) && len(wrong.Mistakes) > 1 {
 		return fmt.Errorf("%s, and %d more", wrong.Mistakes[0], len(wrong.Mistakes)-1)

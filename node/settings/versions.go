@@ -188,7 +188,7 @@ func (lv *Live) lostPlanNotes(before, after map[string]config.RuleConfig) (notes
 	return notes, nil
 }
 
-// settingsProblem tells every mistake with its place.
+// settingsProblem tells every problem with its place.
 func settingsProblem(err error) error {
 	var wrong *config.ConfigError
 	if !errors.As(err, &wrong) {

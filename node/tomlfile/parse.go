@@ -13,18 +13,18 @@ import (
 )
 
 // Parse decodes a TOML document. It also returns the text without a byte-order mark, to which all places refer. source names the
-// document in the mistake, which is nil on success.
-func Parse(source string, data []byte) (document map[string]any, text []byte, mistake *Mistake) {
+// document in the problem, which is nil on success.
+func Parse(source string, data []byte) (document map[string]any, text []byte, problem *Problem) {
 	text, err := textfile.Decode(data)
 	if err != nil {
-		m := textMistake(source, err)
+		m := encodingProblem(source, err)
 		return nil, nil, &m
 	}
 	err = toml.Unmarshal(text, &document)
 	if err == nil {
 		return document, text, nil
 	}
-	m := Mistake{Source: source}
+	m := Problem{Source: source}
 	at := len(text)
 	var wrong *toml.DecodeError
 	if errors.As(err, &wrong) {
@@ -36,9 +36,9 @@ func Parse(source string, data []byte) (document map[string]any, text []byte, mi
 	return nil, nil, &m
 }
 
-// textMistake is what textfile says of a text.
-func textMistake(source string, err error) Mistake {
-	m := Mistake{Source: source, Message: err.Error()}
+// encodingProblem converts an error of package textfile.
+func encodingProblem(source string, err error) Problem {
+	m := Problem{Source: source, Message: err.Error()}
 	var wrong *textfile.Error
 	if errors.As(err, &wrong) {
 		m.Line, m.Column, m.Message = wrong.Line, wrong.Column, wrong.Problem
@@ -55,7 +55,7 @@ func LineStart(text []byte, line int) int {
 	return at
 }
 
-// tomlProblems maps the parser's messages to explanations of common mistakes. The first match wins.
+// tomlProblems maps the parser's messages to explanations of common problems. The first match wins.
 var tomlProblems = []struct{ said, problem string }{
 	{"cannot have new lines", "the text has no quote at its end"},
 	{"unterminated", "the text has no quote at its end"},
@@ -75,7 +75,7 @@ var tomlProblems = []struct{ said, problem string }{
 	{"expected value", "the value is missing"},
 }
 
-// tomlTwice matches what the parser says of a key that a document has twice. The mistake has the key already.
+// tomlTwice matches what the parser says of a key that a document has twice. The problem has the key already.
 var tomlTwice = regexp.MustCompile(`^(key|table) .* (is already defined|already exists|should be)`)
 
 // tomlNumber matches a value that was meant as a number.
@@ -134,10 +134,10 @@ func isWord(c byte) bool {
 	return c >= '0' && c <= '9' || c|0x20 >= 'a' && c|0x20 <= 'z' || c == '_'
 }
 
-// oddCharacter names the first character among the first most bytes that looks like another one or like nothing, "" if there is none.
-func oddCharacter(text []byte, most int) string {
+// oddCharacter names the first character within maxBytes that is invisible or looks like another one. It returns "" if there is none.
+func oddCharacter(text []byte, maxBytes int) string {
 	for i, r := range string(text) {
-		if i >= most {
+		if i >= maxBytes {
 			break
 		}
 		if name := textfile.Lookalike(r); name != "" {

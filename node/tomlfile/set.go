@@ -21,7 +21,7 @@ type Setter struct {
 	root     reflect.Value // the struct
 	origins  *Origins
 	kept     bool // the values are in force already: texts are taken as they are
-	mistakes []Mistake
+	problems []Problem
 }
 
 // NewSetter returns a setter for the struct that target points to. If kept is set, texts are not checked for odd characters.
@@ -29,8 +29,8 @@ func NewSetter(target any, origins *Origins, kept bool) *Setter {
 	return &Setter{root: reflect.ValueOf(target).Elem(), origins: origins, kept: kept}
 }
 
-// Mistakes returns what did not fit so far.
-func (s *Setter) Mistakes() []Mistake { return s.mistakes }
+// Problems returns what did not fit so far.
+func (s *Setter) Problems() []Problem { return s.problems }
 
 // SetDocument writes all values of a parsed document.
 func (s *Setter) SetDocument(document map[string]any) { s.setTable(s.root, "", document) }
@@ -40,9 +40,9 @@ var (
 	secretType   = reflect.TypeFor[secret.Secret]()
 )
 
-// Fail notes a mistake at the place where key was set.
+// Fail notes a problem at the place where key was set.
 func (s *Setter) Fail(key, format string, args ...any) {
-	s.mistakes = append(s.mistakes, s.origins.Mistake(key, format, args...))
+	s.problems = append(s.problems, s.origins.Problem(key, format, args...))
 }
 
 // setTable sets the fields of a struct.
@@ -210,17 +210,17 @@ func (s *Setter) setInteger(v reflect.Value, key string, n int64) {
 // SetVariable writes an environment variable's text to the setting at path.
 func (s *Setter) SetVariable(name string, path []string, text string) {
 	if name != strings.ToUpper(name) {
-		s.mistakes = append(s.mistakes, Mistake{Source: name, Message: "unknown variable: did you mean " + strings.ToUpper(name) + "?"})
+		s.problems = append(s.problems, Problem{Source: name, Message: "unknown variable: did you mean " + strings.ToUpper(name) + "?"})
 		return
 	}
 	if s.descend(s.root, "", name, path, text) || name == "SLUICE_URL" || name == "SLUICE_API_KEY" { // these two are for `sluice key`
 		return
 	}
-	m := Mistake{Source: name, Message: "unknown variable" + Suggest(name, VariableNames(s.root.Type()))}
+	m := Problem{Source: name, Message: "unknown variable" + Suggest(name, VariableNames(s.root.Type()))}
 	if ServiceLink.MatchString(name) {
 		m.Message = "Kubernetes sets this variable for a Service whose name begins with sluice: put `enableServiceLinks: false` into the pod's specification"
 	}
-	s.mistakes = append(s.mistakes, m)
+	s.problems = append(s.problems, m)
 }
 
 // descend reports whether path exists.
@@ -320,7 +320,7 @@ func setIndex(v reflect.Value, name string, element reflect.Value) {
 	v.SetMapIndex(reflect.ValueOf(name), element)
 }
 
-// belongs returns a hint if key is a setting of an enclosing table, otherwise "". The mistake is common, because TOML assigns
+// belongs returns a hint if key is a setting of an enclosing table, otherwise "". The problem is common, because TOML assigns
 // each line to the last table header above it.
 func belongs(root reflect.Type, table, key string) string {
 	t, around := root, "" // the table that is looked at

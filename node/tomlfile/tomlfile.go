@@ -3,8 +3,8 @@
 // [Parse] reads the text, [Locate] finds the line of each key, and a [Setter] writes the values. [Origins] keeps the places, so
 // that later checks can point to them too.
 //
-// An ordinary TOML decoder stops at the first mistake. Here only a syntax error does: the Setter reports every unknown key and
-// every value of the wrong type as a [Mistake] with its place. A syntax error quotes at most one character, because the line may
+// An ordinary TOML decoder stops at the first problem. Here only a syntax error does: the Setter reports every unknown key and
+// every value of the wrong type as a [Problem] with its place. A syntax error quotes at most one character, because the line may
 // hold a secret.
 //
 // The package is separate from package config because it knows no setting. It works by reflection on the struct's toml tags.
@@ -19,17 +19,17 @@ import (
 	"strings"
 )
 
-// Mistake is one thing that is wrong with a configuration.
-type Mistake struct {
+// Problem is one thing that is wrong with a configuration.
+type Problem struct {
 	Source  string // the file, or the environment variable; "" if neither sets the key
 	Line    int    // from 1, within the file; 0 if unknown
 	Column  int    // from 1, in bytes; 0 if unknown
-	Key     string // as in "limits.anonymous.window" or "routes[0].upstream"; "" for a mistake of the text as a whole
+	Key     string // as in "limits.anonymous.window" or "routes[0].upstream"; "" for a problem of the text as a whole
 	Message string // never quotes a secret
 }
 
 // String is "FILE:LINE:COLUMN: key: message", without the parts that are not known.
-func (m Mistake) String() string {
+func (m Problem) String() string {
 	var b strings.Builder
 	if m.Source != "" {
 		b.WriteString(m.Source)
@@ -67,7 +67,7 @@ type Origins struct {
 	given  map[string]bool // the keys inside tables, which have no place if one variable sets the whole table
 }
 
-// NewOrigins returns empty origins. Mistakes of keys that nothing sets are attributed to file.
+// NewOrigins returns empty origins. Problems of keys that nothing sets are attributed to file.
 func NewOrigins(file string) *Origins {
 	return &Origins{file: file, places: make(map[string]Place), given: make(map[string]bool)}
 }
@@ -118,9 +118,9 @@ func (o *Origins) At(key string) (Place, bool) {
 	return Place{}, false
 }
 
-// Mistake makes the Mistake for key, at the place where key was set.
-func (o *Origins) Mistake(key, format string, args ...any) Mistake {
-	m := Mistake{Key: key, Message: fmt.Sprintf(format, args...)}
+// Problem makes the Problem for key, at the place where key was set.
+func (o *Origins) Problem(key, format string, args ...any) Problem {
+	m := Problem{Key: key, Message: fmt.Sprintf(format, args...)}
 	if p, ok := o.At(key); ok {
 		m.Source, m.Line, m.Column = p.Source, p.Line, p.Column
 	} else if o != nil {
