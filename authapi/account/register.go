@@ -80,8 +80,6 @@ func (s *Service) handleRegister(c *edge.Call) error {
 	if once.Active && edge.ConsoleOf(c).Calls() { // a repeated answer would hold the tokens
 		return web.NewProblem(http.StatusBadRequest, "invalid_request", "a registration in the console takes no Idempotency-Key")
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
 	// Refuse a taken name before the expensive hash. The state machine checks again.
 	if !once.Active {
 		if err := s.checkTaken(username, email); err != nil {
@@ -91,7 +89,7 @@ func (s *Service) handleRegister(c *edge.Call) error {
 	if err := s.CheckLegacyEmail(email); err != nil {
 		return err
 	}
-	hash, err := s.passwords.Hash(ctx, req.Password)
+	hash, err := s.hash(c, req.Password)
 	if err != nil {
 		return err
 	}
@@ -109,6 +107,8 @@ func (s *Service) handleRegister(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
+	ctx, cancel := c.Context()
+	defer cancel()
 	res, err := s.cluster.Propose(ctx, state.RegisterUser{
 		User: user, Organization: org, Session: session, Idempotency: record,
 		Audit: cluster.InOrder(

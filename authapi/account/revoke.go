@@ -32,7 +32,7 @@ func (s *Service) handleRevokeToken(c *edge.Call) error {
 		return err
 	}
 	// A 200 promises that the token is dead, and any text may be a key that was just imported.
-	if err := s.cluster.CatchUp(); err != nil {
+	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return err
 	}
 	id, err := s.credentials.Identify([]byte(token), hashOf(token), c.Now)

@@ -1,7 +1,6 @@
 package account
 
 import (
-	"context"
 	"net/http"
 
 	"sluice/authapi/cluster"
@@ -287,7 +286,7 @@ func (s *Service) handlePassword(c *edge.Call) error {
 		return err
 	}
 	// Another node may have changed the password an instant ago.
-	if err := s.cluster.CatchUp(); err != nil {
+	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return err
 	}
 	user, err := s.state.User(c.Principal.UserID)
@@ -313,20 +312,20 @@ func (s *Service) handlePassword(c *edge.Call) error {
 	if err := web.InvalidFields(wrong); err != nil {
 		return err
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	if _, err := s.confirm(ctx, c, user.ID, user, current, req.CurrentPassword); err != nil {
+	if _, err := s.confirm(c, user.ID, user, current, req.CurrentPassword); err != nil {
 		return err
 	}
-	return s.setPassword(ctx, c, user, req)
+	return s.setPassword(c, user, req)
 }
 
 // setPassword replaces the password by compare-and-set, which also ends the user's other sessions.
-func (s *Service) setPassword(ctx context.Context, c *edge.Call, user *state.User, req passwordRequest) error {
-	hash, err := s.passwords.Hash(ctx, req.NewPassword)
+func (s *Service) setPassword(c *edge.Call, user *state.User, req passwordRequest) error {
+	hash, err := s.hash(c, req.NewPassword)
 	if err != nil {
 		return err
 	}
+	ctx, cancel := c.Context()
+	defer cancel()
 	stays, err := s.ChangePassword(ctx, PasswordChange{
 		User: user, Cleanup: req.cleanup(), roles: organization.Permissions()[organization.OpManageKeys].Roles, Event: c.Event,
 		Set: state.SetPassword{
@@ -362,9 +361,7 @@ func (s *Service) firstPassword(c *edge.Call, user *state.User, req passwordRequ
 	if err := s.Reauthenticate(c, user, ""); err != nil {
 		return err
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	return s.setPassword(ctx, c, user, req)
+	return s.setPassword(c, user, req)
 }
 
 type meResponse struct {

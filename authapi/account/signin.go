@@ -1,7 +1,6 @@
 package account
 
 import (
-	"context"
 	"net/http"
 	"time"
 
@@ -56,16 +55,14 @@ func (s *Service) handleLogin(c *edge.Call) error {
 	}
 	// An account just created on another node must work here, and an unknown name must not take longer than a known one. So
 	// every sign-in catches up. It needs the leader in any case.
-	if err := s.cluster.CatchUp(); err != nil {
+	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return err
 	}
 	user, err := s.signInUser(name)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	once, found, err := s.prove(ctx, c, name, user, req.Password)
+	once, found, err := s.prove(c, name, user, req.Password)
 	if err != nil {
 		return err
 	}
@@ -74,13 +71,15 @@ func (s *Service) handleLogin(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	hash, err := s.replaceOneTime(ctx, c, user, once, req)
+	hash, err := s.replaceOneTime(c, user, once, req)
 	if err != nil {
 		return err
 	}
 	if once == "" {
-		hash = s.renewHash(ctx, user, hash, req.Password, found)
+		hash = s.renewHash(c, user, hash, req.Password, found)
 	}
+	ctx, cancel := c.Context()
+	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: Replaced(c, user), ByPassword: &state.CreateSession{
 		Session: session, MaxSessions: s.cfg.MaxSessions, PasswordHash: hash,
 		Audit: Created(c, user, &session),
@@ -97,7 +96,7 @@ func (s *Service) handleLogin(c *edge.Call) error {
 }
 
 // prove checks the secret of a sign-in. If the secret must be replaced, once is its kind as the audit log names it.
-func (s *Service) prove(ctx context.Context, c *edge.Call, name string, user *state.User, secret string) (once string, found password.Match, err error) {
+func (s *Service) prove(c *edge.Call, name string, user *state.User, secret string) (once string, found password.Match, err error) {
 	// The limits on guesses do not stop a valid code: its user has often just used them up. A wrong code counts as a wrong password.
 	if valid, err := s.isResetCode(user, secret, c.Now); valid || err != nil {
 		return resetKind, password.NoMatch, err
@@ -110,7 +109,7 @@ func (s *Service) prove(ctx context.Context, c *edge.Call, name string, user *st
 		once = "one_time"
 	}
 	// Guesses count by the name as typed. Counting by account would reveal that a name and an address belong together.
-	found, err = s.confirm(ctx, c, guardedName(name), user, hash, secret)
+	found, err = s.confirm(c, guardedName(name), user, hash, secret)
 	return once, found, err
 }
 
@@ -126,7 +125,7 @@ func signInFailed(c *edge.Call, user *state.User) {
 
 // replaceOneTime replaces a correct one-time password with the request's new password and returns the new hash. For an ordinary
 // password it returns the stored hash.
-func (s *Service) replaceOneTime(ctx context.Context, c *edge.Call, user *state.User, once string, req loginRequest) (string, error) {
+func (s *Service) replaceOneTime(c *edge.Call, user *state.User, once string, req loginRequest) (string, error) {
 	switch {
 	case once == "" && req.NewPassword == "":
 		return user.PasswordHash, nil
@@ -141,7 +140,7 @@ func (s *Service) replaceOneTime(ctx context.Context, c *edge.Call, user *state.
 	if password.Normalize(req.NewPassword) == password.Normalize(req.Password) {
 		return "", web.Invalid("new_password", "must not be the one-time password")
 	}
-	hash, err := s.passwords.Hash(ctx, req.NewPassword)
+	hash, err := s.hash(c, req.NewPassword)
 	if err != nil {
 		return "", err
 	}
@@ -149,6 +148,8 @@ func (s *Service) replaceOneTime(ctx context.Context, c *edge.Call, user *state.
 		UserID: user.ID, OldHash: user.PasswordHash, NewHash: hash, At: c.Now.UnixMilli(),
 		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event("user.password_changed", user.PersonalOrg, cluster.KindUser, user.ID, "replaced", once))},
 	}
+	ctx, cancel := c.Context()
+	defer cancel()
 	if once == resetKind {
 		err = s.resetPassword(ctx, c, user, set)
 	} else {
@@ -164,21 +165,23 @@ func (s *Service) replaceOneTime(ctx context.Context, c *edge.Call, user *state.
 
 // renewHash replaces an outdated hash by compare-and-set, without ending sessions, and returns the account's hash afterwards.
 // If that fails, the sign-in continues with the old hash.
-func (s *Service) renewHash(ctx context.Context, user *state.User, hash, secret string, found password.Match) string {
+func (s *Service) renewHash(c *edge.Call, user *state.User, hash, secret string, found password.Match) string {
 	if !s.passwords.Outdated(hash, found) {
 		return hash
 	}
-	renewed, err := s.passwords.Hash(ctx, secret)
+	renewed, err := s.hash(c, secret)
 	if err != nil {
 		return hash
 	}
+	ctx, cancel := c.Context()
+	defer cancel()
 	if _, err := s.cluster.Propose(ctx, state.ReplacePassword{UserID: user.ID, OldHash: hash, NewHash: renewed}); err != nil {
 		// The change may have been applied despite the error, or another sign-in may have renewed the hash first.
 		if now, err := s.state.User(user.ID); err == nil && now != nil && now.PasswordHash != hash {
 			if now.PasswordHash == renewed {
 				return renewed
 			}
-			if ok, err := s.passwords.Check(ctx, now.PasswordHash, secret); err == nil && ok != password.NoMatch && now.PasswordHash != "" {
+			if ok, err := s.check(c, now.PasswordHash, secret); err == nil && ok != password.NoMatch && now.PasswordHash != "" {
 				return now.PasswordHash
 			}
 		}
@@ -217,7 +220,7 @@ const reauthenticationAge = 10 * time.Minute
 // OwnAccount returns the account of the signed-in user. It catches up first, because another node may have just changed the
 // password.
 func (s *Service) OwnAccount(c *edge.Call) (*state.User, error) {
-	if err := s.cluster.CatchUp(); err != nil {
+	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return nil, err
 	}
 	user, err := s.state.User(c.Principal.UserID)
@@ -248,25 +251,39 @@ func (s *Service) Reauthenticate(c *edge.Call, user *state.User, secret string) 
 	if secret == "" {
 		return web.Invalid("password", "is required")
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	_, err := s.confirm(ctx, c, user.ID, user, hash, secret)
+	_, err := s.confirm(c, user.ID, user, hash, secret)
 	return err
 }
 
 // confirm checks a password against hash, within the limits on guesses for the name guarded. Only a wrong password counts as a
 // guess; it is audited and returned as a 401. For an unknown account user is nil and hash is empty, and the check takes as long
 // as any other that fails.
-func (s *Service) confirm(ctx context.Context, c *edge.Call, guarded string, user *state.User, hash, secret string) (password.Match, error) {
+func (s *Service) confirm(c *edge.Call, guarded string, user *state.User, hash, secret string) (password.Match, error) {
 	attempt, err := c.Settings.GuardSignIn(s.limits, c.Client.Addr, guarded)
 	if err != nil {
 		return password.NoMatch, err
 	}
-	found, err := s.passwords.Check(ctx, hash, secret)
+	found, err := s.check(c, hash, secret)
 	if err == nil && found == password.NoMatch {
 		signInFailed(c, user)
 		return found, errInvalidCredentials()
 	}
 	attempt.Refund()
 	return found, err
+}
+
+// hash returns the hash of a new password. Hashes run at a low priority, and take seconds on a busy machine. So the wait for a
+// worker has its own deadline, and callers start the deadline of their change afterwards. With one deadline for both, a node
+// would compute the hash and then refuse the request for lack of time.
+func (s *Service) hash(c *edge.Call, secret string) (string, error) {
+	ctx, cancel := c.Context()
+	defer cancel()
+	return s.passwords.Hash(ctx, secret)
+}
+
+// check compares a password with a hash. It has its own deadline, for the same reason as [Service.hash].
+func (s *Service) check(c *edge.Call, hash, secret string) (password.Match, error) {
+	ctx, cancel := c.Context()
+	defer cancel()
+	return s.passwords.Check(ctx, hash, secret)
 }

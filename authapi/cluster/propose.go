@@ -82,19 +82,27 @@ func Found[T any](c *Client, read func() (*T, error)) (*T, error) {
 const (
 	// catchUpTimeout bounds how long a request with an unknown credential waits for this node to catch up.
 	catchUpTimeout = time.Second
+	// catchUpToWriteTimeout is longer than a failover, so that a change survives the loss of the leader.
+	catchUpToWriteTimeout = 5 * time.Second
 	// maxCatchUps bounds how many requests wait at once. They share one probe, but each takes memory.
 	maxCatchUps = 2048
 )
 
-// CatchUp brings this node's state up to what was acknowledged before the call.
-func (c *Client) CatchUp() error {
+// CatchUp brings this node's state up to what was acknowledged before the call. It gives up after a second, so that a proxy
+// can still ask another node.
+func (c *Client) CatchUp() error { return c.catchUp(catchUpTimeout) }
+
+// CatchUpToWrite is CatchUp for a request that goes on to make a change. It waits through an election, as the change would.
+func (c *Client) CatchUpToWrite() error { return c.catchUp(catchUpToWriteTimeout) }
+
+func (c *Client) catchUp(timeout time.Duration) error {
 	if c.catchUps.Add(1) > maxCatchUps {
 		c.catchUps.Add(-1)
 		c.catchUpsRejected.Add(1)
 		return state.ErrOverloaded
 	}
 	defer c.catchUps.Add(-1)
-	ctx, cancel := context.WithTimeout(context.Background(), catchUpTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	err := c.cluster.CatchUp(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {

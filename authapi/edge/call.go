@@ -81,7 +81,7 @@ type Call struct {
 // mistakes, and any other error for failures of the node.
 type Handler func(c *Call) error
 
-// Context returns the context that bounds everything that a handler waits for.
+// Context returns a context that bounds what a handler waits for. Its deadline counts from now.
 func (c *Call) Context() (context.Context, context.CancelFunc) {
 	parent := c.traced
 	if parent == nil {

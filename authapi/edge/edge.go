@@ -84,7 +84,7 @@ type Config struct {
 	DebugHeader        bool             // add X-RateLimit-Debug
 
 	ReadTimeout, WriteTimeout, IdleTimeout time.Duration
-	HandlerTimeout                         time.Duration // bounds all that one handler waits for
+	HandlerTimeout                         time.Duration // the deadline of Call.Context
 	MaxConns, MaxHeader                    int
 }
 

@@ -101,7 +101,7 @@ func (s *Service) operatorContext(ctx context.Context) (context.Context, context
 // lookUpUser finds a user by id, user name or e-mail address. The id comes first, because a user name can look like an id.
 func (s *Service) lookUpUser(name string) (*state.User, error) {
 	// Catch up, so that changes just made through another node are seen.
-	if err := s.cluster.CatchUp(); err != nil {
+	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return nil, err
 	}
 	if id := web.Trimmed(name); web.PlainID(id) {
@@ -180,6 +180,16 @@ func (s *Service) SetUserDisabled(ctx context.Context, by Operator, name string,
 	return s.operatorUser(user)
 }
 
+// newOneTime returns a one-time password and its hash. It has its own deadline, so that a slow hash takes no time from the
+// change that follows.
+func (s *Service) newOneTime(ctx context.Context) (secret, hash string, err error) {
+	ctx, cancel := s.operatorContext(ctx)
+	defer cancel()
+	secret = password.NewOneTime()
+	hash, err = s.passwords.Hash(ctx, secret)
+	return secret, hash, err
+}
+
 // SetOneTimePassword is ResetPassword without a cleanup.
 func (s *Service) SetOneTimePassword(ctx context.Context, by Operator, name string) (OneTimePassword, error) {
 	return s.ResetPassword(ctx, by, name, account.Cleanup{})
@@ -195,13 +205,12 @@ func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, c
 	if user.DisabledAt != 0 {
 		return OneTimePassword{}, web.NewProblem(http.StatusConflict, "conflict", "the user is disabled; enable the user first")
 	}
-	ctx, cancel := s.operatorContext(ctx)
-	defer cancel()
-	secret := password.NewOneTime()
-	hash, err := s.passwords.Hash(ctx, secret)
+	secret, hash, err := s.newOneTime(ctx)
 	if err != nil {
 		return OneTimePassword{}, operatorError(err)
 	}
+	ctx, cancel := s.operatorContext(ctx)
+	defer cancel()
 	now := s.clock()
 	until := now.Add(password.OneTimeLife).UnixMilli()
 	event := func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
@@ -228,7 +237,7 @@ func (s *Service) SetPlan(ctx context.Context, by Operator, organizationID, plan
 	if !web.PlainID(organizationID) {
 		return PlanChange{}, web.NotFound()
 	}
-	if err := s.cluster.CatchUp(); err != nil {
+	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return PlanChange{}, operatorError(err)
 	}
 	org, err := s.state.Organization(organizationID)
@@ -292,7 +301,7 @@ func (s *Service) PutSettings(ctx context.Context, by Operator, settings state.S
 // the old one verify until they end. A key that does not sign yet can be replaced too. It is refused if too many keys verify
 // already.
 func (s *Service) RotateSigningKey(ctx context.Context, by Operator) (RotatedKey, error) {
-	if err := s.cluster.CatchUp(); err != nil {
+	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return RotatedKey{}, operatorError(err)
 	}
 	s.upkeep.mu.Lock()

@@ -30,13 +30,12 @@ func (s *Service) CreateUser(ctx context.Context, by Operator, username, email s
 	if err := s.accounts.CheckLegacyEmail(email); err != nil {
 		return CreatedUser{}, operatorError(err)
 	}
-	ctx, cancel := s.operatorContext(ctx)
-	defer cancel()
-	secret := password.NewOneTime()
-	hash, err := s.passwords.Hash(ctx, secret)
+	secret, hash, err := s.newOneTime(ctx)
 	if err != nil {
 		return CreatedUser{}, operatorError(err)
 	}
+	ctx, cancel := s.operatorContext(ctx)
+	defer cancel()
 	now := s.clock()
 	at, until := now.UnixMilli(), now.Add(password.OneTimeLife).UnixMilli()
 	user, org := web.NewID(web.IDUser, now), web.NewID(web.IDOrganization, now)

@@ -120,7 +120,7 @@ func (s *Service) checkRevocation(r *TokenRevocation) error {
 
 // holderOf returns whom a valid token speaks for.
 func (s *Service) holderOf(token string, now time.Time) (*credential.Principal, error) {
-	if err := s.cluster.CatchUp(); err != nil {
+	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return nil, err
 	}
 	raw := []byte(token)

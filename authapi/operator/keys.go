@@ -91,7 +91,7 @@ func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 
 // lookUpKey finds a key by its id, or by its SHA-256 in hexadecimal digits.
 func (s *Service) lookUpKey(name string) (*state.APIKey, error) {
-	if err := s.cluster.CatchUp(); err != nil {
+	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return nil, err
 	}
 	var key *state.APIKey
@@ -171,7 +171,7 @@ func (s *Service) RevokeKeys(ctx context.Context, by Operator, organizationID, n
 	if err := checkNote(note); err != nil {
 		return done, err
 	}
-	if err := s.cluster.CatchUp(); err != nil {
+	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return done, operatorError(err)
 	}
 	org, err := s.state.Organization(organizationID)

@@ -107,7 +107,7 @@ func (s *Service) EndSession(ctx context.Context, by Operator, id, note string) 
 	if err := checkNote(note); err != nil {
 		return err
 	}
-	if err := s.cluster.CatchUp(); err != nil {
+	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return operatorError(err)
 	}
 	session, err := s.state.Session(id)

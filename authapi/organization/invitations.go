@@ -104,7 +104,7 @@ func (s *Service) invitation(c *edge.Call, organizationID, userID string) (*stat
 		return nil, web.NotFound()
 	}
 	// Another node may just have made or replaced it.
-	if err := s.cluster.CatchUp(); err != nil {
+	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return nil, err
 	}
 	i, err := s.state.Invitation(organizationID, userID)

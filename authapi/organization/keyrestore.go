@@ -23,7 +23,7 @@ type restoreKeysRequest struct {
 // The caller must name a time before the leak. A thief knows the secrets of the keys that were made or rotated with the leaked key, so
 // keys with a newer secret stay disabled, and so do the keys that they descend from.
 func (s *Service) handleRestoreKeys(c *edge.Call) error {
-	if err := s.cluster.CatchUp(); err != nil {
+	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return err
 	}
 	maker, filter, err := s.readRestore(c)

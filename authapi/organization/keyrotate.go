@@ -73,7 +73,7 @@ func (s *Service) keyToRotate(c *edge.Call) (key *state.APIKey, cmd state.Rotate
 
 func (s *Service) handleRotateKey(c *edge.Call) error {
 	// The present secret is compared and swapped: this node must know it.
-	if err := s.cluster.CatchUp(); err != nil {
+	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return err
 	}
 	key, cmd, err := s.keyToRotate(c)
