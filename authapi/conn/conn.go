@@ -6,8 +6,6 @@
 // X-Forwarded-For, Forwarded or the PROXY protocol. Their lists are read from the right, because a client can write
 // anything to the left.
 //
-// Between two requests of the server, a [Shortcut] answers the simplest ones itself.
-//
 // A connection that is closed with unread bytes sends a TCP reset, which can destroy the answer before the client has read
 // it. [Linger] prevents that.
 //

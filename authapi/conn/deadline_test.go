@@ -48,7 +48,7 @@ func TestConn_LaterDeadlinesAreNoted(t *testing.T) {
 	now := time.Now()
 	first, second, last := now.Add(time.Minute), now.Add(2*time.Minute), now.Add(3*time.Minute)
 	inner := &scriptedConn{reads: []error{nil, os.ErrDeadlineExceeded, os.ErrDeadlineExceeded, nil}}
-	c := &conn{Conn: inner, stream: inner}
+	c := &conn{Conn: inner}
 	for _, at := range []time.Time{first, last, second, last} {
 		if err := c.SetReadDeadline(at); err != nil {
 			t.Fatal(err)
@@ -83,7 +83,7 @@ func TestConn_LaterDeadlinesAreNoted(t *testing.T) {
 func TestConn_PassedDeadlineEndsARead(t *testing.T) {
 	t.Parallel()
 	inner := &scriptedConn{reads: []error{os.ErrDeadlineExceeded, os.ErrDeadlineExceeded, os.ErrDeadlineExceeded, io.EOF}}
-	c := &conn{Conn: inner, stream: inner}
+	c := &conn{Conn: inner}
 	// As a handler does that wakes one which reads.
 	if err := errors.Join(c.SetReadDeadline(time.Now().Add(time.Minute)), c.SetReadDeadline(time.Unix(1, 0))); err != nil {
 		t.Fatal(err)
@@ -106,7 +106,7 @@ func TestConn_PassedDeadlineEndsARead(t *testing.T) {
 func TestConn_WriteGoesOnWhereItStopped(t *testing.T) {
 	t.Parallel()
 	inner := &scriptedConn{writes: []error{os.ErrDeadlineExceeded, os.ErrDeadlineExceeded, nil, os.ErrDeadlineExceeded}, taken: 3}
-	c := &conn{Conn: inner, stream: inner}
+	c := &conn{Conn: inner}
 	if err := errors.Join(c.SetWriteDeadline(time.Now().Add(time.Minute)), c.SetWriteDeadline(time.Now().Add(time.Hour))); err != nil {
 		t.Fatal(err)
 	}

@@ -40,7 +40,7 @@ func endingOf(raw net.Conn) *ending {
 	return nil
 }
 
-// NoteState must be the ConnState of a server that calls [Linger] or [Unused]. [Shortcut.Attach] includes it.
+// NoteState must be the ConnState of a server that calls [Linger] or [Unused].
 func NoteState(raw net.Conn, state fasthttp.ConnState) {
 	switch e := endingOf(raw); {
 	case e == nil:

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/netip"
 	"sync"
@@ -15,8 +14,6 @@ import (
 
 	"github.com/pires/go-proxyproto"
 	"github.com/valyala/fasthttp"
-
-	"sluice/authapi/quiet"
 )
 
 // admission bounds the connections of a Gate. At the total bound it stops accepting. Beyond the bound for one address it closes
@@ -102,11 +99,8 @@ type conn struct {
 	// client is the address that the PROXY header names; nil for the peer's.
 	client atomic.Pointer[net.TCPAddr]
 
-	stream           io.ReadWriter // reads and writes Conn
-	batch            quiet.Batch
 	reading, writing deadline
 	unasked          atomic.Int32 // see UnaskedBody
-	between          between
 }
 
 // proxyHeaderRoom is enough for any header of version 1; version 2 is read in pieces.
@@ -115,7 +109,7 @@ const proxyHeaderRoom = 256
 // admit makes a connection of what was accepted, or says why it may not stay. It never waits for the peer.
 func (ad *admission) admit(raw net.Conn) (*conn, error) {
 	peer := peerAddr(raw.RemoteAddr())
-	c := &conn{Conn: raw, stream: quiet.Conn(raw), ad: ad, peer: peer}
+	c := &conn{Conn: raw, ad: ad, peer: peer}
 	if err := ad.count(c, peer); err != nil {
 		return nil, err
 	}
@@ -166,10 +160,10 @@ func (c *conn) Write(p []byte) (int, error) {
 	if c.refused.Load() {
 		return 0, net.ErrClosed
 	}
-	n, err := c.batch.Write(c.stream, p)
+	n, err := c.Conn.Write(p)
 	for err != nil && c.writing.extended(err, c.Conn.SetWriteDeadline) {
 		var more int
-		more, err = c.stream.Write(p[n:])
+		more, err = c.Conn.Write(p[n:])
 		n += more
 	}
 	return n, err
@@ -181,16 +175,9 @@ func (c *conn) read(p []byte) (int, error) {
 		c.unasked.Store(bodyLeft)
 		return 0, fasthttp.ErrBodyTooLarge
 	}
-	from := io.Reader(c.stream)
-	if c.between.open {
-		from = c.between.sieve
-	}
-	n, err := c.batch.Read(from, p)
+	n, err := c.Conn.Read(p)
 	for err != nil && n == 0 && c.reading.extended(err, c.Conn.SetReadDeadline) {
-		n, err = from.Read(p)
-	}
-	if c.between.over {
-		return 0, io.EOF
+		n, err = c.Conn.Read(p)
 	}
 	return n, err
 }
@@ -258,9 +245,6 @@ func (c *conn) RemoteAddr() net.Addr {
 
 // Close implements net.Conn.
 func (c *conn) Close() error {
-	if c.between.postponeClose() {
-		return nil
-	}
 	ad := c.ad
 	ad.mu.Lock()
 	first := !c.closed
@@ -400,26 +384,18 @@ func (l plainListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &plainConn{Conn: quiet.Conn(raw), raw: raw}, nil
+	return &plainConn{Conn: raw}, nil
 }
 
 // plainConn is a connection of a plainListener.
 type plainConn struct {
 	net.Conn
-	raw    net.Conn // as accepted
 	ending ending
-	batch  quiet.Batch
 }
-
-// Read implements net.Conn.
-func (c *plainConn) Read(p []byte) (int, error) { return c.batch.Read(c.Conn, p) }
-
-// Write implements net.Conn.
-func (c *plainConn) Write(p []byte) (int, error) { return c.batch.Write(c.Conn, p) }
 
 // Close implements net.Conn.
 func (c *plainConn) Close() error {
-	c.ending.drain(c.raw)
+	c.ending.drain(c.Conn)
 	return c.Conn.Close()
 }
 

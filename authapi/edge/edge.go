@@ -34,7 +34,6 @@
 //
 // Bodies arrive as streams. So the gateway can pass gigabytes, and other routes refuse more than 64 KiB without reading it.
 // Deadlines are contexts ([Call.Context]), because fasthttp's TimeoutHandler leaves the handler running.
-// Most checks are answered outside the library's loop (shortcut.go).
 package edge
 
 import (
@@ -109,8 +108,6 @@ type Edge struct {
 	requests *traffic.Counters
 	refused  *refusal.Memory
 	yielding router.Tree[Route] // the routes with Yields
-
-	leanPaths []string // the patterns of the Lean routes
 }
 
 // New returns the Edge for cfg. It starts no goroutines.
@@ -140,9 +137,6 @@ func (e *Edge) Mount(routes []Route) {
 			e.yielding.Add(r.Method, r.Pattern, r)
 		} else {
 			e.routes.Add(r.Method, r.Pattern, r)
-		}
-		if r.Lean {
-			e.leanPaths = append(e.leanPaths, r.Pattern)
 		}
 	}
 }

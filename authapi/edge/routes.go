@@ -66,8 +66,7 @@ type Route struct {
 	verify dialect
 	// OAuth marks an OAuth endpoint. Its problems are application/json, and also have `error` and `error_description`.
 	OAuth bool
-	// Lean marks a handler that does not use RequestID, ClientIP or Param. That saves their allocations. It may run on a
-	// [conn.Shortcut], so it must not use the connection.
+	// Lean marks a handler that does not use RequestID, ClientIP or Param. That saves their allocations.
 	Lean bool
 	// Foreign also admits tokens of other issuers that have Scope. Their Principal has no ids.
 	Foreign bool

@@ -24,7 +24,6 @@ func (e *Edge) NewServer() *fasthttp.Server {
 	server.ExpectHandler, server.HeaderReceived = e.expect, headerReceived
 	server.MaxRequestBodySize, server.StreamRequestBody = web.MaxBody, true
 	server.Concurrency = 2 * e.cfg.MaxConns // never reached: the gate is the bound
-	e.shortcut().Attach(server)
 	return server
 }
 

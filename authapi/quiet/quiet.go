@@ -1,8 +1,7 @@
-// Package quiet wakes the process as seldom as it can: periodic work shares its wake-ups, and sockets cause no extra ones.
+// Package quiet lets periodic work share its wake-ups.
 //
-// Waking a sleeping Go process takes more processor time than most periodic work does. So loops wait for [Next] instead of
-// keeping a ticker each, and connections that carry many small messages are wrapped with [Conn]. Under load, [Batch] lets answers
-// share their wake-ups, and [Sift] saves a system call. docs/performance.md has the figures.
+// Waking a sleeping Go process takes more processor time than most periodic work does. Loops therefore wait for [Next] instead
+// of keeping a ticker each. A wait never lasts longer than the given duration, even if the system clock is set meanwhile.
 package quiet
 
 import "time"

@@ -13,7 +13,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/authapi/quiet"
 	"sluice/node/secret"
 )
 
@@ -121,7 +120,7 @@ func (p *peerListener) accept() {
 			}
 			continue
 		}
-		counted := &countedConn{Conn: quiet.Conn(conn), owner: p}
+		counted := &countedConn{Conn: conn, owner: p}
 		p.mu.Lock()
 		if p.closed {
 			p.mu.Unlock()
@@ -406,7 +405,7 @@ func (d *dialer) dial(ctx context.Context, target, proto string) (*tls.Conn, err
 	if err != nil {
 		return nil, fmt.Errorf("dial peer: %w", err)
 	}
-	raw, err := d.track(quiet.Conn(tcp), proto, target)
+	raw, err := d.track(tcp, proto, target)
 	if err != nil {
 		return nil, fmt.Errorf("dial peer: %w", err)
 	}
