@@ -26,8 +26,8 @@ import (
 	"sluice/authapi/password"
 	"sluice/authapi/policy"
 	"sluice/authapi/queue"
-	"sluice/authapi/quiet"
 	"sluice/authapi/ratelimit"
+	"sluice/authapi/tick"
 	"sluice/authapi/usage"
 	"sluice/authapi/why"
 )
@@ -130,7 +130,7 @@ func flushLoop(ctx context.Context, every time.Duration, flush func(ctx context.
 			defer cancel()
 			flush(final, true)
 			return
-		case <-quiet.Next(every):
+		case <-tick.Next(every):
 			round, cancel := context.WithTimeout(ctx, bound)
 			flush(round, false)
 			cancel()

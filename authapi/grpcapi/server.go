@@ -35,7 +35,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/gubernatorpb"
 	"sluice/authapi/histogram"
-	"sluice/authapi/quiet"
+	"sluice/authapi/tick"
 )
 
 const (
@@ -170,7 +170,7 @@ func (s *Server) watchHealth(served <-chan struct{}) {
 		select {
 		case <-served:
 			return
-		case <-quiet.Next(healthEvery):
+		case <-tick.Next(healthEvery):
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi/quiet"
+	"sluice/authapi/tick"
 )
 
 // The time of a failed sign-in must not show whether the account exists or where its hash comes from. So every failure does as
@@ -131,7 +131,7 @@ func (p *Hasher) Survey(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 				return
-			case <-quiet.Next(time.Second):
+			case <-tick.Next(time.Second):
 			}
 			if time.Now().After(next) && p.failed.Swap(false) {
 				break

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/quiet"
+	"sluice/authapi/tick"
 	"sluice/raftfsm/state"
 )
 
@@ -102,7 +102,7 @@ func (s *Service) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-quiet.Next(time.Second):
+		case <-tick.Next(time.Second):
 		}
 		err := m.Reserve()
 		if time.Since(synced) >= syncEvery {

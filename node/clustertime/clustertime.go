@@ -21,7 +21,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/quiet"
+	"sluice/authapi/tick"
 )
 
 const (
@@ -109,7 +109,7 @@ func (c *Clock) Run(ctx context.Context) {
 	for {
 		c.look()
 		select {
-		case <-quiet.Next(timeLook):
+		case <-tick.Next(timeLook):
 		case <-ctx.Done():
 			return
 		}

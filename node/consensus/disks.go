@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/quiet"
+	"sluice/authapi/tick"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
@@ -284,7 +284,7 @@ func (s *Disks) WatchSpace(ctx context.Context) {
 	for {
 		s.checkAll()
 		select {
-		case <-quiet.Next(spaceLook):
+		case <-tick.Next(spaceLook):
 		case <-ctx.Done():
 			return
 		}
@@ -300,7 +300,7 @@ func (rp *Replica) WatchLeadership(ctx context.Context) {
 	var next time.Time
 	for {
 		select {
-		case <-quiet.Next(every):
+		case <-tick.Next(every):
 		case <-ctx.Done():
 			return
 		}
@@ -355,11 +355,11 @@ func (rp *Replica) handOverForSpace(ctx context.Context, k *Raft) {
 
 // CollectValueLog garbage-collects Badger's value log once an hour, until ctx ends.
 func (rp *Replica) CollectValueLog(ctx context.Context) {
-	tick := time.NewTicker(collectInterval)
-	defer tick.Stop()
+	ticker := time.NewTicker(collectInterval)
+	defer ticker.Stop()
 	for {
 		select {
-		case <-tick.C:
+		case <-ticker.C:
 			rp.collectOnce()
 		case <-ctx.Done():
 			return

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/quiet"
+	"sluice/authapi/tick"
 	"sluice/node/gate"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
@@ -177,7 +177,7 @@ func (f *Freshness) Run(ctx context.Context) {
 			pause = 0 // it has taken its time already
 		}
 		select {
-		case <-quiet.About(pause):
+		case <-tick.About(pause):
 		case <-ctx.Done():
 			return
 		}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/authapi/quiet"
+	"sluice/authapi/tick"
 	"sluice/node/gate"
 )
 
@@ -92,7 +92,7 @@ func (l *lull) beat(to raft.ServerID, every time.Duration, send func() error) er
 		case <-changed:
 		}
 	}
-	next := quiet.Next(every)
+	next := tick.Next(every)
 	err := send()
 	if err == nil {
 		l.beats.Store(to, next)
@@ -107,7 +107,7 @@ func (l *lull) prompt(every time.Duration, ask func(), stop <-chan struct{}) {
 		changed := l.role.Wait()
 		var due <-chan time.Time
 		if l.leads.Load() {
-			due = quiet.Next(every)
+			due = tick.Next(every)
 		}
 		select {
 		case <-due:

@@ -47,7 +47,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/oklog/ulid/v2"
 
-	"sluice/authapi/quiet"
+	"sluice/authapi/tick"
 	"sluice/node/clustertime"
 	"sluice/node/gate"
 	"sluice/node/logging"
@@ -209,7 +209,7 @@ func (g *Gossip) start(clusterID string, keys [][]byte, members func() []peer.Ad
 	c.Delegate, c.Events, c.Ping, c.Conflict = (*gossipDelegate)(g), (*gossipEvents)(g), (*gossipPing)(g), (*gossipConflict)(g)
 	g.transport.setLabel(clusterID)
 	// memberlist's tickers keep the phase of their start. So from here on they wake the process together with its other timers.
-	<-quiet.Next(gossipEvery)
+	<-tick.Next(gossipEvery)
 	g.drain()
 	<-g.drained // or it might take what the memberlist should get
 	list, err := memberlist.Create(c)
@@ -334,7 +334,7 @@ func (g *Gossip) rejoin(members func() []peer.Addr) {
 			}
 		}
 		select {
-		case <-quiet.Next(rejoinLook):
+		case <-tick.Next(rejoinLook):
 		case <-g.ctx.Done():
 			return
 		}

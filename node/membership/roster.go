@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/quiet"
+	"sluice/authapi/tick"
 	"sluice/node/clustertime"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
@@ -68,7 +68,7 @@ func (o *office) run(ctx context.Context) {
 		}
 		select {
 		case <-changed:
-		case <-quiet.Next(horizonInterval):
+		case <-tick.Next(horizonInterval):
 		case <-ctx.Done():
 			return
 		}
@@ -104,7 +104,7 @@ func (o *office) serve(ctx context.Context) error {
 			return err
 		}
 		select {
-		case <-quiet.Next(interval):
+		case <-tick.Next(interval):
 		case <-events:
 		case <-changed:
 		case <-ctx.Done():
@@ -132,7 +132,7 @@ func (o *office) keepUp(ctx context.Context) {
 			wait = 100 * time.Millisecond
 		}
 		select {
-		case <-quiet.Next(wait):
+		case <-tick.Next(wait):
 		case <-ctx.Done():
 			return
 		}

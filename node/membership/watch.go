@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/authapi/quiet"
+	"sluice/authapi/tick"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/gossip"
@@ -79,7 +79,7 @@ func (ms *Membership) rediscover(ctx context.Context) {
 	var last, told time.Time
 	for {
 		select {
-		case <-quiet.Next(rediscoverLook):
+		case <-tick.Next(rediscoverLook):
 		case <-ctx.Done():
 			return
 		}
@@ -184,7 +184,7 @@ func (ms *Membership) watchRemoval(ctx context.Context, k *consensus.Raft, leavi
 		}
 		select {
 		case <-changed:
-		case <-quiet.Next(time.Second): // Raft does not signal its shutdown
+		case <-tick.Next(time.Second): // Raft does not signal its shutdown
 		case <-ctx.Done():
 			return
 		}

@@ -1,8 +1,8 @@
-// Package quiet lets periodic work share its wake-ups.
+// Package tick lets periodic work share its wake-ups.
 //
 // Waking a sleeping Go process takes more processor time than most periodic work does. Loops therefore wait for [Next] instead
 // of keeping a ticker each. A wait never lasts longer than the given duration, even if the system clock is set meanwhile.
-package quiet
+package tick
 
 import "time"
 
