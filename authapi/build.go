@@ -56,7 +56,7 @@ func build(cfg Config) (*Server, error) {
 // buildEdge makes what every request goes through.
 func (s *Server) buildEdge() (err error) {
 	cfg := &s.cfg
-	s.gate = conn.New(conn.Config{
+	s.acceptor = conn.New(conn.Config{
 		Clock: cfg.Clock, Logger: cfg.Logger, TrustedProxies: cfg.TrustedProxies, Forwarded: cfg.Forwarded, NAT64: cfg.NAT64,
 		ProxyProtocol: cfg.ProxyProtocol, MaxConns: cfg.MaxConns, MaxConnsPerIP: cfg.MaxConnsPerIP,
 	})
@@ -76,7 +76,7 @@ func (s *Server) buildEdge() (err error) {
 	s.browsers = browser.New(s.credentials, cfg.PublicURL, cfg.CORS, cfg.Auth.CookieSessions)
 	s.edge, err = edge.New(edge.Config{
 		State: cfg.State, Cluster: s.cluster, Incidents: s.incidents, Limits: cfg.Limits, Shadows: s.shadows,
-		Credentials: s.credentials, Gate: s.gate, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, Uses: s.uses,
+		Credentials: s.credentials, Acceptor: s.acceptor, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, Uses: s.uses,
 		Tracer: cfg.Tracer, Started: cfg.Started, Console: cfg.Console, Identity: cfg.Identity, APIHosts: cfg.APIHosts, PublicURL: cfg.PublicURL,
 		RoutesDefaultAllow: cfg.RoutesDefaultAllow, ServeStale: cfg.Auth.ServeStale, DebugHeader: cfg.Limit.DebugHeader,
 		ReadTimeout: cfg.ReadTimeout, WriteTimeout: cfg.WriteTimeout, IdleTimeout: cfg.IdleTimeout, HandlerTimeout: handlerTimeout,
@@ -120,7 +120,7 @@ func (s *Server) buildHandlers() {
 	})
 	s.operations = operator.New(operator.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.edge, Sealer: cfg.Sealer, Credentials: s.credentials,
-		Passwords: s.passwords, Accounts: s.accounts, Gate: s.gate, Clock: cfg.Clock, NodeID: cfg.NodeID,
+		Passwords: s.passwords, Accounts: s.accounts, Acceptor: s.acceptor, Clock: cfg.Clock, NodeID: cfg.NodeID,
 		ClockConfirmed: cfg.ClockConfirmed, RecordIssuers: s.providers.RecordIssuers, HandlerTimeout: handlerTimeout,
 		SigningAlgorithm: cfg.Auth.SigningAlgorithm, SigningRotation: cfg.Auth.SigningRotation, TokenTTL: cfg.Auth.TokenTTL,
 		AuditRetention: cfg.Auth.AuditRetention,

@@ -116,7 +116,7 @@ func (s *Server) ClientAddress(peer netip.Addr, lines ...[]byte) netip.Addr {
 	for _, line := range lines {
 		ctx.Request.Header.AddBytesV(name, line)
 	}
-	return s.gate.Client(&ctx).Addr
+	return s.acceptor.Client(&ctx).Addr
 }
 
 // HeldWorker is a HashWorker that leaves all hashing to the server, but lets HoldHashSlots keep workers busy.

@@ -120,9 +120,9 @@ var errDraining = errors.New("shutting down")
 func (s *Server) ProxyCheck() (check HealthCheck, ok bool) {
 	check.Name = "trusted_proxies"
 	switch {
-	case s.gate.SawUntrusted():
+	case s.acceptor.SawUntrusted():
 		check.Degraded = "an address that is not in trusted_proxies sends headers like X-Forwarded-For, which are ignored; the log names it"
-	case s.gate.SawLoopback():
+	case s.acceptor.SawLoopback():
 		check.Degraded = "a trusted proxy names a loopback address as the client, so its clients may share one address; the log names it"
 	default:
 		return HealthCheck{}, false

@@ -38,7 +38,7 @@ type Server struct {
 	cfg Config
 
 	passwords     *password.Hasher
-	gate          *conn.Gate
+	acceptor      *conn.Acceptor
 	shadows       *policy.Shadows
 	cluster       *cluster.Client
 	incidents     *cluster.Incidents
@@ -84,7 +84,7 @@ func New(cfg Config) (*Server, error) {
 // Serve answers requests from ln until Shutdown, and then returns nil. If Shutdown was called before, Serve returns nil at
 // once.
 func (s *Server) Serve(ln net.Listener) error {
-	ln = s.gate.Listen(ln)
+	ln = s.acceptor.Listen(ln)
 	if s.cfg.TLS != nil {
 		ln = tls.NewListener(ln, s.cfg.TLS) // the handshake runs in the connection's first read, within the read timeout
 	}
@@ -98,7 +98,7 @@ func (s *Server) Serve(ln net.Listener) error {
 // workers. It is safe to call more than once.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.SetDraining()
-	err := errors.Join(s.gate.Stop(), s.gateway.CloseWebSockets(ctx), s.http.ShutdownWithContext(ctx), s.gubernator.ShutdownWithContext(ctx))
+	err := errors.Join(s.acceptor.Stop(), s.gateway.CloseWebSockets(ctx), s.http.ShutdownWithContext(ctx), s.gubernator.ShutdownWithContext(ctx))
 	s.gateway.SettleBills()
 	s.stop()
 	s.workers.Wait()

@@ -18,14 +18,14 @@ func (s *Server) Decisions() []DecisionCount { return s.edge.Live().Decisions() 
 // ShadowCounts returns what each shadow policy would have decided on this node.
 func (s *Server) ShadowCounts() []ShadowCount { return s.edge.Live().ShadowCounts() }
 
-// MalformedAddresses calls [conn.Gate.MalformedAddresses].
-func (s *Server) MalformedAddresses() []MalformedCount { return s.gate.MalformedAddresses() }
+// MalformedAddresses calls [conn.Acceptor.MalformedAddresses].
+func (s *Server) MalformedAddresses() []MalformedCount { return s.acceptor.MalformedAddresses() }
 
-// Connections calls [conn.Gate.Connections].
-func (s *Server) Connections() ConnectionCount { return s.gate.Connections() }
+// Connections calls [conn.Acceptor.Connections].
+func (s *Server) Connections() ConnectionCount { return s.acceptor.Connections() }
 
-// UntrustedDescriptions calls [conn.Gate.UntrustedDescriptions].
-func (s *Server) UntrustedDescriptions() []UntrustedCount { return s.gate.UntrustedDescriptions() }
+// UntrustedDescriptions calls [conn.Acceptor.UntrustedDescriptions].
+func (s *Server) UntrustedDescriptions() []UntrustedCount { return s.acceptor.UntrustedDescriptions() }
 
 // RefusedRequests calls [refusal.Memory.Entries].
 func (s *Server) RefusedRequests(id string) []AuditEntry {

@@ -22,33 +22,33 @@ type Client struct {
 // Client returns the client of a request. That is the peer, unless the peer is a trusted proxy. Then it is the right-most
 // untrusted entry of X-Forwarded-For, or of Forwarded if that is configured. All lines of the header form one list. If every
 // entry is trusted, the left-most is the client. If an entry on the way is not an address, the peer is the client.
-func (g *Gate) Client(ctx *fasthttp.RequestCtx) Client {
-	cl := g.Direct(ctx)
-	if !g.isTrusted(remoteOf(ctx)) {
+func (ac *Acceptor) Client(ctx *fasthttp.RequestCtx) Client {
+	cl := ac.Direct(ctx)
+	if !ac.isTrusted(remoteOf(ctx)) {
 		return cl
 	}
 	cl.Trusted = true
-	if g.cfg.Forwarded {
-		g.follow(&cl, ctx.Request.Header.PeekAll("Forwarded"))
+	if ac.cfg.Forwarded {
+		ac.follow(&cl, ctx.Request.Header.PeekAll("Forwarded"))
 	} else {
-		g.follow(&cl, ctx.Request.Header.PeekAll("X-Forwarded-For"))
+		ac.follow(&cl, ctx.Request.Header.PeekAll("X-Forwarded-For"))
 	}
 	return cl
 }
 
 // Direct returns the peer as the client, ignoring forwarding headers.
-func (g *Gate) Direct(ctx *fasthttp.RequestCtx) Client {
-	peer := g.Untranslated(remoteOf(ctx))
+func (ac *Acceptor) Direct(ctx *fasthttp.RequestCtx) Client {
+	peer := ac.Untranslated(remoteOf(ctx))
 	return Client{peer: peer, Addr: peer}
 }
 
 // follow goes along the lines of the list from the right, as far as they come from trusted proxies.
-func (g *Gate) follow(cl *Client, lines [][]byte) {
+func (ac *Acceptor) follow(cl *Client, lines [][]byte) {
 	for i := len(lines) - 1; i >= 0; i-- {
 		line := lines[i]
 		for end := len(line); end >= 0; {
 			var start int
-			if g.cfg.Forwarded {
+			if ac.cfg.Forwarded {
 				start = lastElement(line[:end])
 			} else {
 				start = bytes.LastIndexByte(line[:end], ',') + 1
@@ -58,15 +58,15 @@ func (g *Gate) follow(cl *Client, lines [][]byte) {
 			if len(entry) == 0 {
 				continue
 			}
-			addr, ok := g.forwardedAddr(entry)
+			addr, ok := ac.forwardedAddr(entry)
 			if !ok {
 				cl.Addr, cl.hop = cl.peer, nil
 				return
 			}
-			cl.Addr, cl.hop = g.Untranslated(addr), entry
-			if !g.isTrusted(addr) {
+			cl.Addr, cl.hop = ac.Untranslated(addr), entry
+			if !ac.isTrusted(addr) {
 				if addr.IsLoopback() {
-					g.noteLoopback(cl, i > 0 || start > 0)
+					ac.noteLoopback(cl, i > 0 || start > 0)
 				}
 				return
 			}
@@ -75,11 +75,11 @@ func (g *Gate) follow(cl *Client, lines [][]byte) {
 }
 
 // forwardedAddr reads an entry of the list, and counts one that is not an address.
-func (g *Gate) forwardedAddr(entry []byte) (netip.Addr, bool) {
-	if !g.cfg.Forwarded {
+func (ac *Acceptor) forwardedAddr(entry []byte) (netip.Addr, bool) {
+	if !ac.cfg.Forwarded {
 		addr, ok := parseForwarded(entry)
 		if !ok {
-			g.malformed.forwardedFor.Add(1)
+			ac.malformed.forwardedFor.Add(1)
 		}
 		return addr, ok
 	}
@@ -89,13 +89,13 @@ func (g *Gate) forwardedAddr(entry []byte) (netip.Addr, bool) {
 			return addr, true
 		}
 	}
-	g.malformed.forwarded.Add(1)
+	ac.malformed.forwarded.Add(1)
 	return netip.Addr{}, false
 }
 
-func (g *Gate) isTrusted(a netip.Addr) bool {
-	for i := range g.cfg.TrustedProxies {
-		if g.cfg.TrustedProxies[i].Contains(a) {
+func (ac *Acceptor) isTrusted(a netip.Addr) bool {
+	for i := range ac.cfg.TrustedProxies {
+		if ac.cfg.TrustedProxies[i].Contains(a) {
 			return true
 		}
 	}

@@ -11,9 +11,9 @@ import (
 var loopback = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 
 // addressBehind returns the client that the header lines of a trusted peer name.
-func addressBehind(g *Gate, peer netip.Addr, lines ...[]byte) netip.Addr {
+func addressBehind(ac *Acceptor, peer netip.Addr, lines ...[]byte) netip.Addr {
 	cl := Client{peer: peer, Addr: peer, Trusted: true}
-	g.follow(&cl, lines)
+	ac.follow(&cl, lines)
 	return cl.Addr
 }
 
@@ -39,7 +39,7 @@ func FuzzForwardedList(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
-	g := New(Config{TrustedProxies: loopback})
+	ac := New(Config{TrustedProxies: loopback})
 	peer := netip.MustParseAddr("127.0.0.9")
 	trusted := netip.MustParsePrefix("127.0.0.0/8")
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -59,7 +59,7 @@ func FuzzForwardedList(f *testing.F) {
 				break
 			}
 		}
-		if got := addressBehind(g, peer, bytes.Split(b, []byte("\n"))...); got != want {
+		if got := addressBehind(ac, peer, bytes.Split(b, []byte("\n"))...); got != want {
 			t.Fatalf("%q comes from %v, want %v", b, got, want)
 		}
 	})
@@ -72,20 +72,20 @@ func FuzzForwarded(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
-	g := New(Config{TrustedProxies: loopback, Forwarded: true})
+	ac := New(Config{TrustedProxies: loopback, Forwarded: true})
 	peer := netip.MustParseAddr("127.0.0.9")
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if a := addressBehind(g, peer, b); !a.IsValid() || a.Is4In6() || a.Zone() != "" {
+		if a := addressBehind(ac, peer, b); !a.IsValid() || a.Is4In6() || a.Zone() != "" {
 			t.Fatalf("%q comes from %v", b, a)
 		}
 		for own, want := range map[string]string{
 			`for=203.0.113.7`: "203.0.113.7", `for="[2001:db8::7]:443";host="a\"b,c"`: "2001:db8::7", `for=203.0.113.7, for="[::ffff:127.0.0.2]"`: "203.0.113.7",
 		} {
 			line := append(append([]byte{}, b...), ", "+own...)
-			if got := addressBehind(g, peer, line); got != netip.MustParseAddr(want) {
+			if got := addressBehind(ac, peer, line); got != netip.MustParseAddr(want) {
 				t.Fatalf("%q comes from %v, want %s", line, got, want)
 			}
-			if got := addressBehind(g, peer, b, []byte(own)); got != netip.MustParseAddr(want) {
+			if got := addressBehind(ac, peer, b, []byte(own)); got != netip.MustParseAddr(want) {
 				t.Fatalf("%q before %q: comes from %v, want %s", b, own, got, want)
 			}
 		}

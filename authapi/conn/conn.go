@@ -1,6 +1,6 @@
 // Package conn admits connections and finds out who is at the other end.
 //
-// Start with [New], [Gate.Listen] and [Gate.Client].
+// Start with [New], [Acceptor.Listen] and [Acceptor.Client].
 //
 // The number of connections is bounded, in all and for each address. Only trusted proxies may name a client, by
 // X-Forwarded-For, Forwarded or the PROXY protocol. Their lists are read from the right, because a client can write
@@ -36,8 +36,8 @@ type Config struct {
 	MaxConns, MaxConnsPerIP int
 }
 
-// Gate admits connections and finds out which client is behind each request. It is safe for concurrent use.
-type Gate struct {
+// Acceptor admits connections and finds out which client is behind each request. It is safe for concurrent use.
+type Acceptor struct {
 	cfg   Config
 	clock func() time.Time
 	log   *slog.Logger
@@ -49,18 +49,18 @@ type Gate struct {
 	loopback  warning // see noteLoopback
 }
 
-// New returns the Gate for cfg. It starts no goroutines.
-func New(cfg Config) *Gate {
-	g := &Gate{
+// New returns the Acceptor for cfg. It starts no goroutines.
+func New(cfg Config) *Acceptor {
+	ac := &Acceptor{
 		cfg: cfg, clock: cfg.Clock, log: cfg.Logger,
 		nat64: nat64Prefixes(cfg.NAT64),
 	}
-	g.admission = newAdmission(g)
-	return g
+	ac.admission = newAdmission(ac)
+	return ac
 }
 
 // Listen returns ln with the bounds on connections applied. After Stop the result is closed already.
-func (g *Gate) Listen(ln net.Listener) net.Listener { return g.admission.listen(ln) }
+func (ac *Acceptor) Listen(ln net.Listener) net.Listener { return ac.admission.listen(ln) }
 
 // Stop closes all listeners. Open connections stay open.
-func (g *Gate) Stop() error { return g.admission.stop() }
+func (ac *Acceptor) Stop() error { return ac.admission.stop() }

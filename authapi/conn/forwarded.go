@@ -20,11 +20,11 @@ type MalformedCount struct {
 }
 
 // MalformedAddresses returns one count for each source. Safe for concurrent use.
-func (g *Gate) MalformedAddresses() []MalformedCount {
+func (ac *Acceptor) MalformedAddresses() []MalformedCount {
 	return []MalformedCount{
-		{"x-forwarded-for", g.malformed.forwardedFor.Load()},
-		{"forwarded", g.malformed.forwarded.Load()},
-		{"proxy_protocol", g.malformed.proxyProtocol.Load()},
+		{"x-forwarded-for", ac.malformed.forwardedFor.Load()},
+		{"forwarded", ac.malformed.forwarded.Load()},
+		{"proxy_protocol", ac.malformed.proxyProtocol.Load()},
 	}
 }
 

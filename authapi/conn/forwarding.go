@@ -7,15 +7,15 @@ import (
 )
 
 // SetForwarded sets X-Forwarded-For, -Proto and -Host for an upstream. Incoming values are kept only from a trusted proxy.
-func (g *Gate) SetForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, cl *Client) {
+func (ac *Acceptor) SetForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, cl *Client) {
 	in := &ctx.Request.Header
 	var list []byte
-	proto := g.ForwardedScheme(ctx, cl)
+	proto := ac.ForwardedScheme(ctx, cl)
 	if proto == nil {
 		proto = schemeHTTP
 	}
 	switch {
-	case cl.Trusted && g.cfg.Forwarded:
+	case cl.Trusted && ac.cfg.Forwarded:
 		// Proxies that write Forwarded may leave a client's own X-Forwarded-* alone.
 		if cl.Addr != cl.peer {
 			list = append(cl.Addr.AppendTo(list), ", "...)
@@ -30,13 +30,13 @@ func (g *Gate) SetForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, cl *Cl
 	list = cl.peer.AppendTo(list)
 	h.SetCanonical(headerForwardedFor, list)
 	h.SetCanonical(headerForwardedProto, proto)
-	h.SetCanonical(headerForwardedHost, g.ForwardedHost(ctx, cl))
+	h.SetCanonical(headerForwardedHost, ac.ForwardedHost(ctx, cl))
 }
 
 // ForwardedScheme returns the scheme that a trusted proxy names, otherwise https for a connection with TLS, otherwise nil.
-func (g *Gate) ForwardedScheme(ctx *fasthttp.RequestCtx, cl *Client) (scheme []byte) {
+func (ac *Acceptor) ForwardedScheme(ctx *fasthttp.RequestCtx, cl *Client) (scheme []byte) {
 	switch {
-	case cl.Trusted && g.cfg.Forwarded:
+	case cl.Trusted && ac.cfg.Forwarded:
 		hop, _ := parseHop(cl.hop)
 		scheme = clientScheme(hop.proto)
 	case cl.Trusted:
@@ -49,10 +49,10 @@ func (g *Gate) ForwardedScheme(ctx *fasthttp.RequestCtx, cl *Client) (scheme []b
 }
 
 // ForwardedHost returns the host that the client asked for: the one that a trusted proxy names, otherwise Host.
-func (g *Gate) ForwardedHost(ctx *fasthttp.RequestCtx, cl *Client) []byte {
+func (ac *Acceptor) ForwardedHost(ctx *fasthttp.RequestCtx, cl *Client) []byte {
 	h := &ctx.Request.Header
 	switch {
-	case cl.Trusted && g.cfg.Forwarded:
+	case cl.Trusted && ac.cfg.Forwarded:
 		if hop, _ := parseHop(cl.hop); len(hop.host) > 0 {
 			return hop.host
 		}

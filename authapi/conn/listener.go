@@ -16,12 +16,12 @@ import (
 	"github.com/valyala/fasthttp"
 )
 
-// admission bounds the connections of a Gate. At the total bound it stops accepting. Beyond the bound for one address it closes
+// admission bounds the connections of an Acceptor. At the total bound it stops accepting. Beyond the bound for one address it closes
 // new connections, except those of trusted proxies. fasthttp's own bounds are not used, because their answers lack our headers.
 type admission struct {
-	gate  *Gate
-	perIP int
-	slots chan struct{} // one element for each open connection
+	acceptor *Acceptor
+	perIP    int
+	slots    chan struct{} // one element for each open connection
 
 	open    atomic.Int64
 	refused atomic.Uint64 // connections closed because their address had too many
@@ -32,8 +32,8 @@ type admission struct {
 	stopped   bool
 }
 
-func newAdmission(s *Gate) *admission {
-	return &admission{gate: s, perIP: s.cfg.MaxConnsPerIP, slots: make(chan struct{}, s.cfg.MaxConns), counts: map[netip.Addr]int{}}
+func newAdmission(ac *Acceptor) *admission {
+	return &admission{acceptor: ac, perIP: ac.cfg.MaxConnsPerIP, slots: make(chan struct{}, ac.cfg.MaxConns), counts: map[netip.Addr]int{}}
 }
 
 // ConnectionCount counts the connections to the public listener.
@@ -43,8 +43,8 @@ type ConnectionCount struct {
 }
 
 // Connections returns the counts of all listeners. Safe for concurrent use.
-func (g *Gate) Connections() ConnectionCount {
-	return ConnectionCount{Open: g.admission.open.Load(), Refused: g.admission.refused.Load()}
+func (ac *Acceptor) Connections() ConnectionCount {
+	return ConnectionCount{Open: ac.admission.open.Load(), Refused: ac.admission.refused.Load()}
 }
 
 // source is what connections of an address are counted by: IPv6 by /64.
@@ -61,10 +61,10 @@ var errTooManyConns = errors.New("too many connections of one address")
 
 // count adds a connection to those of addr, or says that it has too many.
 func (ad *admission) count(c *conn, addr netip.Addr) error {
-	if ad.gate.isTrusted(addr) {
+	if ad.acceptor.isTrusted(addr) {
 		return nil
 	}
-	a := source(ad.gate.Untranslated(addr))
+	a := source(ad.acceptor.Untranslated(addr))
 	ad.mu.Lock()
 	defer ad.mu.Unlock()
 	if ad.counts[a] >= ad.perIP {
@@ -113,7 +113,7 @@ func (ad *admission) admit(raw net.Conn) (*conn, error) {
 	if err := ad.count(c, peer); err != nil {
 		return nil, err
 	}
-	if ad.gate.cfg.ProxyProtocol && ad.gate.isTrusted(peer) {
+	if ad.acceptor.cfg.ProxyProtocol && ad.acceptor.isTrusted(peer) {
 		c.behind = bufio.NewReaderSize(peerReader{c}, proxyHeaderRoom)
 	}
 	if tcp, ok := raw.(*net.TCPConn); ok {
@@ -134,7 +134,7 @@ func (c *conn) Read(p []byte) (int, error) {
 		if !c.greeted && n > 0 {
 			c.greeted = true
 			if isProxyHeader(p[:n]) {
-				c.ad.gate.noteProxyHeader(c.Conn.RemoteAddr())
+				c.ad.acceptor.noteProxyHeader(c.Conn.RemoteAddr())
 			}
 		}
 		return n, err
@@ -217,7 +217,7 @@ func (c *conn) identify() error {
 	if err != nil {
 		var netErr net.Error
 		if !errors.As(err, &netErr) || !netErr.Timeout() {
-			c.ad.gate.malformed.proxyProtocol.Add(1)
+			c.ad.acceptor.malformed.proxyProtocol.Add(1)
 		}
 		return fmt.Errorf("PROXY header: %w", err)
 	}
@@ -227,7 +227,7 @@ func (c *conn) identify() error {
 	addr, ok := h.SourceAddr.(*net.TCPAddr)
 	if !ok {
 		if h.TransportProtocol != proxyproto.UNSPEC {
-			c.ad.gate.malformed.proxyProtocol.Add(1)
+			c.ad.acceptor.malformed.proxyProtocol.Add(1)
 		}
 		return nil
 	}
@@ -363,7 +363,7 @@ func (l *admittedListener) Accept() (net.Conn, error) {
 		if !errors.Is(err, syscall.EMFILE) && !errors.Is(err, syscall.ENFILE) && !errors.Is(err, syscall.ECONNABORTED) && !errors.Is(err, syscall.ENOBUFS) {
 			return nil, err
 		}
-		l.ad.gate.log.Warn("cannot accept a connection now", "error", err)
+		l.ad.acceptor.log.Warn("cannot accept a connection now", "error", err)
 		select {
 		case <-time.After(acceptPause):
 		case <-l.done:

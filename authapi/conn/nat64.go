@@ -12,11 +12,11 @@ var wellKnownNAT64 = netip.MustParsePrefix("64:ff9b::/96")
 // Untranslated returns the IPv4 address that a NAT64 translator embedded in a, otherwise a itself. IPv6 addresses count by /64,
 // so all clients of a translator would otherwise count as one. Trust must be decided before this call, or a sender in the
 // translator's prefix could pose as any proxy.
-func (g *Gate) Untranslated(a netip.Addr) netip.Addr {
+func (ac *Acceptor) Untranslated(a netip.Addr) netip.Addr {
 	if !a.Is6() {
 		return a
 	}
-	for _, p := range g.nat64 {
+	for _, p := range ac.nat64 {
 		if p.Contains(a) {
 			return embeddedIPv4(a, p.Bits())
 		}

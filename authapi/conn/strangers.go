@@ -63,20 +63,20 @@ type UntrustedCount struct {
 }
 
 // UntrustedDescriptions returns one count for each source. Safe for concurrent use.
-func (g *Gate) UntrustedDescriptions() []UntrustedCount {
+func (ac *Acceptor) UntrustedDescriptions() []UntrustedCount {
 	out := make([]UntrustedCount, len(strangerSources))
 	for i, name := range strangerSources {
-		out[i] = UntrustedCount{name, g.strangers.counts[i].Load()}
+		out[i] = UntrustedCount{name, ac.strangers.counts[i].Load()}
 	}
 	return out
 }
 
 // NoteUntrusted counts the first forwarding header, if any, in a request from an untrusted peer.
-func (g *Gate) NoteUntrusted(ctx *fasthttp.RequestCtx, now time.Time) {
+func (ac *Acceptor) NoteUntrusted(ctx *fasthttp.RequestCtx, now time.Time) {
 	for raw := ctx.Request.Header.RawHeaders(); len(raw) > 0; {
 		if source, ok := sourceOf(raw); ok {
 			name, _, _ := bytes.Cut(raw, []byte{':'})
-			g.stranger(source, peerAddr(ctx.RemoteAddr()), name, "trusted_proxies", now)
+			ac.stranger(source, peerAddr(ctx.RemoteAddr()), name, "trusted_proxies", now)
 			return
 		}
 		end := bytes.IndexByte(raw, '\n')
@@ -116,37 +116,37 @@ func isProxyHeader(first []byte) bool {
 }
 
 // noteProxyHeader counts an unexpected PROXY header.
-func (g *Gate) noteProxyHeader(from net.Addr) {
+func (ac *Acceptor) noteProxyHeader(from net.Addr) {
 	peer, setting := peerAddr(from), "trusted_proxies"
-	if g.isTrusted(peer) {
+	if ac.isTrusted(peer) {
 		setting = "http.proxy_protocol"
 	}
-	g.stranger(sourceProxyProtocol, peer, []byte("PROXY protocol"), setting, g.clock())
+	ac.stranger(sourceProxyProtocol, peer, []byte("PROXY protocol"), setting, ac.clock())
 }
 
 // stranger counts a description that is ignored, and logs it if none was logged for a while.
-func (g *Gate) stranger(source int, from netip.Addr, header []byte, setting string, now time.Time) {
-	g.strangers.counts[source].Add(1)
-	if !g.strangers.note(now) {
+func (ac *Acceptor) stranger(source int, from netip.Addr, header []byte, setting string, now time.Time) {
+	ac.strangers.counts[source].Add(1)
+	if !ac.strangers.note(now) {
 		return
 	}
-	g.log.Warn("headers that describe a client are ignored, because their sender is not a trusted proxy",
+	ac.log.Warn("headers that describe a client are ignored, because their sender is not a trusted proxy",
 		"address", from.String(), "header", string(header), "setting", setting)
 }
 
 // SawUntrusted reports whether an address that is not a trusted proxy has described a client in the last ten minutes.
-func (g *Gate) SawUntrusted() bool { return g.strangers.recent(g.clock()) }
+func (ac *Acceptor) SawUntrusted() bool { return ac.strangers.recent(ac.clock()) }
 
 // noteLoopback is called if a trusted proxy names an untrusted loopback address as the client. That is probably a hop inside the
 // proxy's machine, which then stands for all clients. A proxy on this machine may have local clients, so it counts only if the
 // address is the machine's usual one and the list goes on to its left.
-func (g *Gate) noteLoopback(cl *Client, listGoesOn bool) {
+func (ac *Acceptor) noteLoopback(cl *Client, listGoesOn bool) {
 	usual := cl.Addr == netip.IPv6Loopback() || cl.Addr == netip.AddrFrom4([4]byte{127, 0, 0, 1})
-	if (!cl.peer.IsLoopback() || usual && listGoesOn) && g.loopback.note(g.clock()) {
-		g.log.Warn("a trusted proxy names a loopback address as the client; if that is a hop inside the proxy, all its clients share this address",
+	if (!cl.peer.IsLoopback() || usual && listGoesOn) && ac.loopback.note(ac.clock()) {
+		ac.log.Warn("a trusted proxy names a loopback address as the client; if that is a hop inside the proxy, all its clients share this address",
 			"address", cl.peer.String(), "client", cl.Addr.String(), "setting", "trusted_proxies")
 	}
 }
 
 // SawLoopback reports whether a trusted proxy has named a loopback address as a client in the last ten minutes.
-func (g *Gate) SawLoopback() bool { return g.loopback.recent(g.clock()) }
+func (ac *Acceptor) SawLoopback() bool { return ac.loopback.recent(ac.clock()) }

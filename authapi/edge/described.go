@@ -121,7 +121,7 @@ func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) route.C
 	if id := d.RequestID; id != "" && len(id) <= web.RequestIDMax && web.IsToken([]byte(id)) {
 		c.idLen = copy(c.idBuf[:], id)
 	}
-	c.Client = e.gate.Client(ctx)
+	c.Client = e.acceptor.Client(ctx)
 	c.asked = d
 	err := e.verifyDescribed(c)
 	for errors.Is(err, policy.ErrMoved) {

@@ -64,7 +64,7 @@ type Config struct {
 	Limits      policy.Limits
 	Shadows     *policy.Shadows
 	Credentials *credential.Store
-	Gate        *conn.Gate
+	Acceptor    *conn.Acceptor
 	Browsers    *browser.Rules
 	Clock       cluster.Clock
 	Logger      *slog.Logger
@@ -96,7 +96,7 @@ type Edge struct {
 	limits      policy.Limits
 	shadows     *policy.Shadows
 	credentials *credential.Store
-	gate        *conn.Gate
+	acceptor    *conn.Acceptor
 	browsers    *browser.Rules
 	clock       cluster.Clock
 	log         *slog.Logger
@@ -114,7 +114,7 @@ type Edge struct {
 func New(cfg Config) (*Edge, error) {
 	e := &Edge{
 		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, incidents: cfg.Incidents,
-		limits: cfg.Limits, shadows: cfg.Shadows, credentials: cfg.Credentials, gate: cfg.Gate,
+		limits: cfg.Limits, shadows: cfg.Shadows, credentials: cfg.Credentials, acceptor: cfg.Acceptor,
 		browsers: cfg.Browsers, clock: cfg.Clock, log: cfg.Logger,
 		requests: traffic.New(), refused: refusal.NewMemory(),
 	}

@@ -22,7 +22,7 @@ func (a *authenticator) askIssuer(c *Call, raw []byte, hash [32]byte) (*credenti
 // service does not name it.
 func Asker(c *Call, client netip.Addr) policy.Asker {
 	if client.IsValid() {
-		return policy.Asker{Addr: c.edge.gate.Untranslated(client)}
+		return policy.Asker{Addr: c.edge.acceptor.Untranslated(client)}
 	}
 	return policy.Asker{Addr: c.Client.Addr, Service: true}
 }

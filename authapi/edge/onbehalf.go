@@ -33,7 +33,7 @@ func (e *Edge) Detached() *Call {
 func (q *Check) described(service *Call) *Call {
 	c := service.edge.acquireCall(service.HTTP)
 	c.Settings, c.route, c.idBuf, c.idLen = q.Settings, service.route, service.idBuf, service.idLen
-	c.Client.Addr = cmp.Or(c.edge.gate.Untranslated(q.Client), service.Client.Addr)
+	c.Client.Addr = cmp.Or(c.edge.acceptor.Untranslated(q.Client), service.Client.Addr)
 	c.onBehalf, c.claimedAddr = true, q.Client.IsValid() && !q.Trusted
 	return c
 }
@@ -95,7 +95,7 @@ func (q *Check) run(c *Call, service *credential.Entry) (err error) {
 	if cred == nil {
 		return q.reject(c, service)
 	}
-	if outside := cred.CheckNetwork(c.edge.gate.Untranslated(q.Client)); outside != nil {
+	if outside := cred.CheckNetwork(c.edge.acceptor.Untranslated(q.Client)); outside != nil {
 		return outside
 	}
 	if q.DryRun {

@@ -71,7 +71,7 @@ func (e *Edge) gateway(c *Call, r *route.Matched) error {
 // gatewayRoute returns the gateway route of a request and its rule, or nil. It sets c.need.
 func (e *Edge) gatewayRoute(c *Call) (*route.Matched, *route.Rule) {
 	var params [router.MaxParams][]byte
-	end, n := e.target(c.Settings, c.HTTP, e.gate.ForwardedHost(c.HTTP, &c.Client), &params)
+	end, n := e.target(c.Settings, c.HTTP, e.acceptor.ForwardedHost(c.HTTP, &c.Client), &params)
 	if end != nil || n.Bad != nil || n.Route == nil || n.Route.Upstreams == nil {
 		return nil, nil
 	}
@@ -83,7 +83,7 @@ func (e *Edge) gatewayRoute(c *Call) (*route.Matched, *route.Rule) {
 func (e *Edge) Introduce(c *Call, h web.HeaderSetter) {
 	c.setIdentity(h)
 	h.SetCanonical(web.HeaderRequestID, c.idBuf[:c.idLen])
-	e.gate.SetForwarded(h, c.HTTP, &c.Client)
+	e.acceptor.SetForwarded(h, c.HTTP, &c.Client)
 }
 
 // Pass remembers why a request was admitted, for a connection that outlives the request. It is not safe for concurrent use.

@@ -101,7 +101,7 @@ func routeOfGet(c *Call, host, path string) *route.Matched {
 func (e *Edge) calledOrigin(c *Call, d *described) (scheme, host string) {
 	sent := d.host
 	if !d.given {
-		sent = e.gate.ForwardedHost(c.HTTP, &c.Client)
+		sent = e.acceptor.ForwardedHost(c.HTTP, &c.Client)
 	}
 	ownScheme, ownHost, _ := strings.Cut(strings.TrimSuffix(strings.ToLower(e.cfg.PublicURL), "/"), "://")
 	host = strings.ToLower(string(sent))
@@ -113,7 +113,7 @@ func (e *Edge) calledOrigin(c *Call, d *described) (scheme, host string) {
 		return ownScheme, ownHost
 	}
 	if scheme = strings.ToLower(string(d.scheme)); scheme != "http" && scheme != "https" {
-		scheme = cmp.Or(string(e.gate.ForwardedScheme(c.HTTP, &c.Client)), ownScheme, "http")
+		scheme = cmp.Or(string(e.acceptor.ForwardedScheme(c.HTTP, &c.Client)), ownScheme, "http")
 	}
 	if scheme == "https" {
 		return scheme, strings.TrimSuffix(host, ":443")

@@ -17,13 +17,13 @@ import (
 	"sluice/authapi/web"
 )
 
-// NewServer returns the server of the public API. Serve it on a listener of the gate.
+// NewServer returns the server of the public API. Serve it on a listener of the acceptor.
 func (e *Edge) NewServer() *fasthttp.Server {
 	server := e.baseServer()
 	server.Handler, server.ErrorHandler = e.handle, ifUsed(e.handleBroken)
 	server.ExpectHandler, server.HeaderReceived = e.expect, headerReceived
 	server.MaxRequestBodySize, server.StreamRequestBody = web.MaxBody, true
-	server.Concurrency = 2 * e.cfg.MaxConns // never reached: the gate is the bound
+	server.Concurrency = 2 * e.cfg.MaxConns // never reached: the acceptor is the bound
 	return server
 }
 
@@ -34,7 +34,7 @@ func (e *Edge) NewOpenServer(handle Handler, maxBytes int, tooLarge string) *fas
 		c := e.acquireCall(ctx)
 		defer c.finish()
 		c.newRequestID()
-		c.Client = e.gate.Direct(ctx)
+		c.Client = e.acceptor.Direct(ctx)
 		if err := handle(c); err != nil {
 			c.fail(err)
 		}
@@ -151,9 +151,9 @@ func (c *Call) Pattern() string {
 // serve runs one request. If the settings change before the request is admitted, it starts again.
 func (e *Edge) serve(c *Call) error {
 	c.newRequestID() // first, so that even a panic has one
-	c.Client = e.gate.Client(c.HTTP)
+	c.Client = e.acceptor.Client(c.HTTP)
 	if !c.Client.Trusted {
-		e.gate.NoteUntrusted(c.HTTP, c.Now)
+		e.acceptor.NoteUntrusted(c.HTTP, c.Now)
 	}
 	c.takeRequestID()
 	e.beginSpan(c)
@@ -181,7 +181,7 @@ func (e *Edge) dispatch(c *Call) error {
 		// What follows is a description, which is checked as such.
 		end = e.routes.Find(path[:len(path)-len(rest)], &c.raw)
 	default:
-		end, c.need = e.target(c.Settings, c.HTTP, e.gate.ForwardedHost(c.HTTP, &c.Client), &c.raw)
+		end, c.need = e.target(c.Settings, c.HTTP, e.acceptor.ForwardedHost(c.HTTP, &c.Client), &c.raw)
 		configured, bad = c.need.Route, c.need.Bad
 	}
 	if end != nil {
@@ -282,7 +282,7 @@ func (e *Edge) handleBroken(ctx *fasthttp.RequestCtx, err error) {
 	defer c.finish()
 	c.closeAfter = true // as fasthttp does
 	c.newRequestID()
-	c.Client = e.gate.Direct(ctx)
+	c.Client = e.acceptor.Direct(ctx)
 	c.decide().GatherUnreadable()
 	c.decision.Peek()
 	c.fail(e.brokenProblem(err))

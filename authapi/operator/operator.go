@@ -44,7 +44,7 @@ type Config struct {
 	Credentials *credential.Store
 	Passwords   *password.Hasher
 	Accounts    *account.Service
-	Gate        *conn.Gate
+	Acceptor    *conn.Acceptor
 	Clock       cluster.Clock
 
 	NodeID         string
@@ -69,7 +69,7 @@ type Service struct {
 	credentials *credential.Store
 	passwords   *password.Hasher
 	accounts    *account.Service
-	gate        *conn.Gate
+	acceptor    *conn.Acceptor
 	clock       cluster.Clock
 
 	upkeep    upkeep
@@ -81,6 +81,6 @@ func New(cfg Config) *Service {
 	return &Service{
 		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, limits: cfg.Limits,
 		settings: cfg.Settings, sealer: cfg.Sealer, credentials: cfg.Credentials, passwords: cfg.Passwords,
-		accounts: cfg.Accounts, gate: cfg.Gate, clock: cfg.Clock,
+		accounts: cfg.Accounts, acceptor: cfg.Acceptor, clock: cfg.Clock,
 	}
 }

@@ -157,7 +157,7 @@ func (s *Service) addressSubject(text string) (policy.Subject, error) {
 	if addr.Zone() != "" {
 		return policy.Subject{}, ErrSubject
 	}
-	addr = s.gate.Untranslated(addr.Unmap())
+	addr = s.acceptor.Untranslated(addr.Unmap())
 	out := policy.Subject{Kind: "address", ID: addr.String()}
 	if addr.Is6() {
 		out.ID = netip.PrefixFrom(addr, 64).Masked().String()
