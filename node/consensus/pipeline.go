@@ -37,17 +37,16 @@ func shorten(args *raft.AppendEntriesRequest) {
 	}
 }
 
+// isHeartbeat reports whether a call says nothing about the log.
+func isHeartbeat(args *raft.AppendEntriesRequest) bool {
+	return len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.LeaderCommitIndex == 0
+}
+
 // AppendEntries implements raft.Transport.
 func (t raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	shorten(args)
-	send := func() error {
-		return t.lull.inTerm(args.Term, func() error { return t.NetworkTransport.AppendEntries(id, target, args, resp) })
-	}
-	if !isHeartbeat(args) {
-		return send()
-	}
-	err := t.lull.beat(id, t.patience/beatsPerTimeout, send)
-	if err == nil {
+	err := t.NetworkTransport.AppendEntries(id, target, args, resp)
+	if err == nil && isHeartbeat(args) {
 		t.answered(id)
 	}
 	return err
@@ -59,7 +58,7 @@ func (t raftTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddre
 	if err := t.room(string(id), args.Size); err != nil {
 		return err
 	}
-	return t.lull.inTerm(args.Term, func() error { return t.NetworkTransport.InstallSnapshot(id, target, args, resp, data) })
+	return t.NetworkTransport.InstallSnapshot(id, target, args, resp, data)
 }
 
 var (

@@ -218,8 +218,6 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	})
 	k.raft.RegisterObserver(k.observer)
 	k.wg.Go(k.watch)
-	// Only the heartbeats of VerifyLeader are wanted. Its result proves nothing (see Freshness).
-	k.wg.Go(func() { k.lull.prompt(c.HeartbeatTimeout/beatsPerTimeout, func() { k.raft.VerifyLeader() }, k.stop) })
 	return k, nil
 }
 

@@ -93,28 +93,3 @@ func TestRaftTransport_AnAnswerEndsASilence(t *testing.T) {
 		}
 	}
 }
-
-// Raft must not see the refusal of a call from an earlier term: it would step down in the present one.
-func TestRaftTransport_FailsCallsThatOutliveTheirTerm(t *testing.T) {
-	t.Parallel()
-	follower := openTransport(t)
-	leader := raftTransport{NetworkTransport: openTransport(t), patience: time.Second, lull: new(lull), answered: func(raft.ServerID) {}}
-	beat := func(term uint64) error {
-		args := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{Addr: []byte("leader")}, Term: term}
-		return leader.AppendEntries("f", follower.LocalAddr(), args, new(raft.AppendEntriesResponse))
-	}
-	newer := make(chan error, 1)
-	follower.SetHeartbeatHandler(func(rpc raft.RPC) {
-		term := rpc.Command.(*raft.AppendEntriesRequest).Term
-		if term == 2 {
-			newer <- beat(3) // the leader is elected again while its heartbeat is under way
-		}
-		rpc.Respond(&raft.AppendEntriesResponse{Term: 3, Success: term == 3}, nil)
-	})
-	if err := beat(2); !errors.Is(err, errOldTerm) {
-		t.Fatalf("the old heartbeat ended with %v", err)
-	}
-	if err := <-newer; err != nil {
-		t.Errorf("the new heartbeat ended with %v", err)
-	}
-}
