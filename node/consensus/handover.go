@@ -60,7 +60,7 @@ func (h *handovers) note(err error, now time.Time) time.Duration {
 // TransferTo hands the leadership to a voter that has just answered. After a failure it cuts the connections to that voter,
 // because Raft accepts no entry while it still waits for the answer.
 func (k *Raft) TransferTo(ctx context.Context, id, address string) error {
-	done := k.lull.rouse()
+	done := k.pacer.keepAwake()
 	defer done()
 	err := k.await(ctx, k.raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(address)))
 	if err == nil {

@@ -20,7 +20,7 @@ const maxAppendBytes = 256 << 10
 type raftTransport struct {
 	*raft.NetworkTransport
 	patience time.Duration // the heartbeat time-out
-	lull     *lull
+	pacer    *idlePacer
 	answered func(raft.ServerID) // is told of each heartbeat that got an answer
 	// room returns an error if a node has no room for a snapshot of so many bytes.
 	room func(id string, size int64) error
@@ -72,17 +72,17 @@ func (t raftTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Serve
 	if err != nil {
 		return nil, err
 	}
-	return raftPipeline{p, t.patience, t.lull}, nil
+	return raftPipeline{p, t.patience, t.pacer}, nil
 }
 
 type raftPipeline struct {
 	raft.AppendPipeline
 	patience time.Duration
-	lull     *lull
+	pacer    *idlePacer
 }
 
 // AppendEntries implements raft.AppendPipeline. If sending takes too long, it closes the pipeline, and Raft opens a new one. If
-// the follower confirms that it knows everything, the call returns only when the lull ends.
+// the follower confirms that it knows everything, the call returns only when the sender's rest ends.
 func (p raftPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	shorten(args)
 	timer := time.AfterFunc(p.patience, func() {
@@ -90,9 +90,9 @@ func (p raftPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.
 		_ = p.Close()
 	})
 	future, err := p.AppendPipeline.AppendEntries(args, resp)
-	settled := err == nil && p.lull.settles(args) && future.Error() == nil && resp.Success
+	settled := err == nil && p.pacer.settles(args) && future.Error() == nil && resp.Success
 	if open := timer.Stop(); open && settled {
-		p.lull.rest(args)
+		p.pacer.rest(args)
 	}
 	return future, err
 }

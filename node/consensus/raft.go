@@ -23,7 +23,7 @@ import (
 
 const (
 	// commitTimeout is how long an idle follower waits to learn of a commit. Raft randomizes it up to twice this value, and has
-	// no call to tell followers at once. A write through a follower waits this long. See lull for what an idle leader does.
+	// no call to tell followers at once. A write through a follower waits this long. See idlePacer for what an idle leader does.
 	commitTimeout = 10 * time.Millisecond
 	// raftTimeout bounds one exchange between Raft peers.
 	raftTimeout = 5 * time.Second
@@ -67,7 +67,7 @@ type Raft struct {
 	store *logstore.Store
 	log   *slog.Logger
 	times *raftTimes
-	lull  *lull
+	pacer *idlePacer
 	time  *clustertime.Clock
 
 	may func(ctx context.Context, k *Raft, envelope []byte) error
@@ -173,16 +173,16 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	k := &Raft{
 		self: cfg.self, fsm: cfg.fsm, store: store, log: cfg.log, may: cfg.may, times: newRaftTimes(), time: cfg.time,
 		notify: make(chan bool, 1), observed: make(chan raft.Observation, 256), stop: make(chan struct{}),
-		contactLost: make(map[string]time.Time), lull: new(lull),
+		contactLost: make(map[string]time.Time), pacer: new(idlePacer),
 		retired: cfg.standBack, cut: cfg.cut, end: cfg.end, handoverMost: c.ElectionTimeout + raftTimeout + handoverSlack,
 	}
 	var logs LogStore = store
 	if cfg.wrap != nil {
 		logs = cfg.wrap(logs)
 	}
-	watched := watchedLog{LogStore: logs, disks: cfg.disks, lull: k.lull, end: cfg.end}
+	watched := watchedLog{LogStore: logs, disks: cfg.disks, pacer: k.pacer, end: cfg.end}
 	c.NotifyCh = k.notify
-	trans := raftTransport{patience: c.HeartbeatTimeout, lull: k.lull, room: cfg.room, answered: k.noteAnswer, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+	trans := raftTransport{patience: c.HeartbeatTimeout, pacer: k.pacer, room: cfg.room, answered: k.noteAnswer, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider: idAddresses{},
 		Logger:                logging.NewHCLog(cfg.log, "raft-net"),
 		Stream:                cfg.stream,
@@ -244,7 +244,7 @@ func (k *Raft) watch() {
 		case <-k.stop:
 			return
 		}
-		k.lull.noteRole(k.raft.State() == raft.Leader)
+		k.pacer.noteRole(k.raft.State() == raft.Leader)
 	}
 }
 

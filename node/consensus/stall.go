@@ -128,7 +128,7 @@ type LogStore interface {
 type watchedLog struct {
 	LogStore
 	disks *Disks
-	lull  *lull
+	pacer *idlePacer
 	end   func(error) // ends the node
 }
 
@@ -163,7 +163,7 @@ func (l watchedLog) StoreLogs(logs []*raft.Log) error {
 	l.disks.installed.Store(nil)
 	err := l.write(func() error { return l.LogStore.StoreLogs(logs) })
 	if err == nil && len(logs) > 0 {
-		l.lull.noteAppend(logs[len(logs)-1].Index)
+		l.pacer.noteAppend(logs[len(logs)-1].Index)
 	}
 	return err
 }

@@ -18,15 +18,15 @@ func TestRaftPipeline_RestsOnlyWhileAllIsSaid(t *testing.T) {
 		entries           []*raft.Log
 		refused           bool
 		broken            error
-		before, meanwhile func(*lull)
+		before, meanwhile func(*idlePacer)
 		want              time.Duration
 	}{
-		"all is said":            {previous: 7, commit: 7, want: maxLull},
-		"a new entry":            {previous: 7, commit: 7, meanwhile: func(l *lull) { l.noteAppend(8) }, want: soon},
-		"the leadership is lost": {previous: 7, commit: 7, meanwhile: func(l *lull) { l.noteRole(false) }, want: soon},
-		"a hand-over begins":     {previous: 7, commit: 7, meanwhile: func(l *lull) { l.rouse() }, want: soon},
-		"during a hand-over":     {previous: 7, commit: 7, before: func(l *lull) { l.rouse() }},
-		"after a hand-over":      {previous: 7, commit: 7, before: func(l *lull) { l.rouse()() }, want: maxLull},
+		"all is said":            {previous: 7, commit: 7, want: maxRest},
+		"a new entry":            {previous: 7, commit: 7, meanwhile: func(p *idlePacer) { p.noteAppend(8) }, want: soon},
+		"the leadership is lost": {previous: 7, commit: 7, meanwhile: func(p *idlePacer) { p.noteRole(false) }, want: soon},
+		"a hand-over begins":     {previous: 7, commit: 7, meanwhile: func(p *idlePacer) { p.keepAwake() }, want: soon},
+		"during a hand-over":     {previous: 7, commit: 7, before: func(p *idlePacer) { p.keepAwake() }},
+		"after a hand-over":      {previous: 7, commit: 7, before: func(p *idlePacer) { p.keepAwake()() }, want: maxRest},
 		"not committed yet":      {previous: 7, commit: 6},
 		"the follower is behind": {previous: 5, commit: 7},
 		"entries":                {previous: 6, commit: 7, entries: []*raft.Log{{Index: 7}}},
@@ -46,18 +46,18 @@ func TestRaftPipeline_RestsOnlyWhileAllIsSaid(t *testing.T) {
 				rpc := <-follower.Consumer()
 				rpc.Respond(&raft.AppendEntriesResponse{Success: !tt.refused}, tt.broken)
 			}()
-			l := new(lull)
-			l.noteRole(true)
-			l.noteAppend(7)
+			p := new(idlePacer)
+			p.noteRole(true)
+			p.noteAppend(7)
 			if tt.before != nil {
-				tt.before(l)
+				tt.before(p)
 			}
 			if tt.meanwhile != nil {
-				time.AfterFunc(soon, func() { tt.meanwhile(l) })
+				time.AfterFunc(soon, func() { tt.meanwhile(p) })
 			}
 			began := time.Now()
 			args := &raft.AppendEntriesRequest{PrevLogEntry: tt.previous, LeaderCommitIndex: tt.commit, Entries: tt.entries}
-			_, err = raftPipeline{inner, time.Second, l}.AppendEntries(args, new(raft.AppendEntriesResponse))
+			_, err = raftPipeline{inner, time.Second, p}.AppendEntries(args, new(raft.AppendEntriesResponse))
 			if rested := time.Since(began); err != nil || rested != tt.want {
 				t.Errorf("%s: rested for %v, want %v; error %v", name, rested, tt.want, err)
 			}
