@@ -162,7 +162,7 @@ linters:
         # Whatever is not listed here is held to it, so that a new file is.
         path: ^(authapi|bench|cmd|deploy/clients|docs|node)/
       - linters: [forbidigo]
-        path: ^(limiter/(limiter|pace|wait|clock|debt_collect)|raftfsm/(compactors|logstore/[a-z_]*))\.go$
+        path: ^(limiter/(limiter|pace|wait|clock|debt_collect)|raftfsm/logstore/[a-z_]*)\.go$
       - linters: [forbidigo]
         path: _test\.go
       # A test that stops on the first thing that is wrong needs no error of what it cleans up, and shows errors as text.

@@ -249,7 +249,6 @@ func (f *FSM) adopt(h *handle) error {
 	f.keyring.Store(keyring)
 	f.nodes.Store(&nodes)
 	f.limiter.Store(limiter)
-	h.pacing.Go(func() { paceCompactors(h.db, h.idle) })
 	if old := f.current.Swap(h); old != nil {
 		f.retire(old)
 	}

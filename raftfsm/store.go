@@ -32,8 +32,6 @@ type handle struct {
 	refs atomic.Int64
 	idle chan struct{} // closed when refs has come to 0
 
-	pacing sync.WaitGroup // paceCompactors, which ends at idle
-
 	readers readers
 	keys    *hashIndex  // follows the commits
 	plans   *planIndex  // likewise
@@ -49,7 +47,6 @@ func newHandle(db *badger.DB, dir string) *handle {
 // close waits for the last user, then closes the database.
 func (h *handle) close() error {
 	<-h.idle
-	h.pacing.Wait()
 	h.readers.clear()
 	return h.db.Close()
 }
@@ -95,7 +92,7 @@ func openDB(dir string, logger *slog.Logger) (_ *badger.DB, err error) {
 	opts.MemTableSize = memtableSize // never less: a memtable that a larger setting left on the disk would not fit, and end the process
 	opts.NumMemtables = 2
 	opts.TableSizeMultiplier = 1 // a table in the making takes several times its size in memory, and some are at a time
-	opts.NumCompactors = 2       // the fewest that Badger takes; see compactors.go
+	opts.NumCompactors = 2       // the fewest that Badger takes; each wakes an idle node 20 times a second
 	opts.NumGoroutines = 2
 	// Tables are mapped files, and all of them are in memory after an import or a snapshot: half the size is half the memory.
 	opts.Compression = options.Snappy
