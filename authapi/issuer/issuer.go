@@ -9,7 +9,7 @@
 //
 // Each issuer has its own connections, goroutine and bounds, so a slow issuer delays only its own new tokens. Keys are
 // kept on disk, and stay valid until the issuer publishes a set without them. The JWKS clients of libraries do neither,
-// so go-jose only decodes keys here, and golang-jwt checks signatures (but see rs256.go). object.go reads the claims, because
+// so go-jose only decodes keys here, and golang-jwt checks signatures. object.go reads the claims, because
 // encoding/json accepts repeated names and would add a large part of the signature's cost.
 //
 // The package knows nothing of revocations, limits or routes. Package credential adds those.

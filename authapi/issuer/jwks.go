@@ -26,7 +26,6 @@ type key struct {
 	material   string // the public parameters, for comparing keys
 	algorithms []string
 	public     any
-	rs256      *rs256Key   // nil: the library checks RS256, too
 	gone       atomic.Bool // the issuer no longer publishes it
 }
 
@@ -36,9 +35,6 @@ func (k *key) identity() [3]string {
 }
 
 func (k *key) verifies(s *signed) bool {
-	if k.rs256 != nil && s.algorithm == "RS256" {
-		return k.rs256.verifies(s.text, s.signature)
-	}
 	return methods[s.algorithm].Verify(string(s.text), s.signature, k.public) == nil
 }
 
@@ -130,7 +126,6 @@ func readKey(raw []byte) *key {
 	case *rsa.PublicKey:
 		if bits := public.N.BitLen(); bits >= minRSABits && bits <= maxRSABits {
 			k.algorithms = []string{"RS256", "RS384", "RS512", "PS256", "PS384", "PS512"}
-			k.rs256 = prepareRS256(public)
 		}
 	case *ecdsa.PublicKey:
 		k.algorithms = map[string][]string{"P-256": {"ES256"}, "P-384": {"ES384"}, "P-521": {"ES512"}}[in.Crv]
