@@ -117,6 +117,23 @@ func TestWrongTokens(t *testing.T) {
 	}
 }
 
+// A valid signature does not excuse claims that are not JSON, even in a member that is never used.
+func TestSignedText_MustBeJSON(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Okta)
+	f := open(t, "", settingsOf(i))
+	claims := func(members string) string {
+		return i.Sign("RS256", i.Key, nil, "{"+members+","+i.JSON(i.Claims(m{"exp": nil}))[1:])
+	}
+	f.valid(claims(` "exp" : 4e9 , "x" : [ { "y" : -0.5E+1 } , [ ] , "\u00e9\ud83d\ude00" , null ] `))
+	for _, exp := range []string{"+4e9", "04e9", "4.e9", ".4e10", "4e", "4e9e1", "-"} {
+		f.refused(claims(`"exp":`+exp), "must be a JSON object")
+	}
+	for _, unused := range []string{"+1", "[1,]", `{"y":1,}`, `{"y":01}`, `"\x"`, `"\u12"`, "\"\n\"", "\"\xff\"", "nul"} {
+		f.refused(claims(`"exp":4e9,"x":`+unused), "must be a JSON object")
+	}
+}
+
 func TestOwnIDsInAnyCase(t *testing.T) {
 	t.Parallel()
 	i := issuertest.Start(t, issuertest.Okta)
@@ -335,6 +352,7 @@ func TestIntrospection_IsBounded(t *testing.T) {
 // FuzzReadObject compares with encoding/json, and gives the text to everything that reads an issuer's or a client's bytes.
 func FuzzReadObject(f *testing.F) {
 	f.Add(`{"iss":"i","aud":["a"],"sub":"\\\"\u00e9","exp":4e9,"o":{"p":[1, {"q":null}]}, "scp" : [ ]}`)
+	f.Add(`{"exp":+2e9}`)
 	f.Add(`{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}`)
 	s := Settings{Issuer: "i", Audience: []string{"a"}, Claims: Claims{Organization: "o", Plan: "o.p"}, Headers: map[string]string{"X-P": "o.p"}}
 	s.Require = map[string][]string{"o": {"*"}}
@@ -353,8 +371,11 @@ func FuzzReadObject(f *testing.F) {
 		got, ok := readObject(nil, text)
 		e.token(got, false, time.Unix(1, 0))
 		var want map[string]json.RawMessage
-		if !ok || json.Unmarshal([]byte(text), &want) != nil {
+		if !ok {
 			return
+		}
+		if err := json.Unmarshal([]byte(text), &want); err != nil {
+			t.Fatalf("%q was read, but is not JSON: %v", text, err)
 		}
 		for name, v := range want {
 			if len(got) != len(want) || string(got.get(name)) != string(v) {

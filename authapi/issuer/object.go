@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"sluice/authapi/web"
 )
 
 const (
@@ -23,103 +25,68 @@ type member struct {
 // object is the members of a JSON object. Values are decoded only on demand.
 type object []member
 
-// readObject appends the members of a JSON object to o. It reports false for other texts, and if a name is repeated.
+// readObject appends the members of a JSON object to o. It reports false if text is not a JSON object in UTF-8 (RFC 8259), and
+// if the object repeats a name.
 func readObject(o object, text string) (object, bool) {
-	rest, ok := strings.CutPrefix(skipSpace(text), "{")
-	rest = skipSpace(rest)
-	for more := ok && !strings.HasPrefix(rest, "}"); more; rest, more = strings.CutPrefix(rest, ",") {
-		var key, v value
-		key, v, rest = cutMember(rest, 1)
-		name, ok := key.text()
-		if !ok || v == "" || len(o) == maxMembers || o.get(name) != "" {
-			return nil, false
+	r := newReader(text)
+	ok := utf8.ValidString(text) && r.List('{', '}', func() bool {
+		name, ok := r.name()
+		if !ok || len(o) == maxMembers || o.get(name) != "" {
+			return false
 		}
+		v := r.value(1)
 		o = append(o, member{name, v})
+		return v != ""
+	})
+	if !ok || r.At != len(text) {
+		return nil, false
 	}
-	return o, ok && strings.HasPrefix(rest, "}") && skipSpace(rest[1:]) == ""
+	return o, true
 }
 
-func skipSpace(s string) string {
-	for s != "" && s[0] <= ' ' && (s[0] == ' ' || s[0] == '\n' || s[0] == '\r' || s[0] == '\t') {
-		s = s[1:]
-	}
-	return s
+// reader splits a JSON text into values. The values are substrings of the text.
+type reader struct {
+	web.Scanner
+	text string // the same bytes as Body
 }
 
-// cutMember splits off `"name": value`. v is "" if s does not begin with that.
-func cutMember(s string, depth int) (name, v value, rest string) {
-	name, rest = cutValue(s, depth)
-	if name == "" || name[0] != '"' || rest == "" || rest[0] != ':' {
-		return "", "", ""
+func newReader(text string) reader { return reader{web.Scanner{Body: []byte(text)}, text} }
+
+// name reads a member's name and the colon after it.
+func (r *reader) name() (string, bool) {
+	start := r.At
+	if _, ok := r.Quoted(); !ok {
+		return "", false
 	}
-	v, rest = cutValue(rest[1:], depth)
-	return name, v, rest
+	name, ok := value(r.text[start:r.At]).text()
+	return name, ok && r.Token(':')
 }
 
-// cutValue splits off one value and the space around it. v is "" if there is none. The contents of strings and numbers are checked
-// when they are decoded.
-func cutValue(s string, depth int) (v value, rest string) {
-	if s = skipSpace(s); s == "" || depth > maxDepth {
-		return "", ""
+// value reads one value that lies inside depth objects or arrays. It returns "" if the value is malformed or nested too deeply.
+func (r *reader) value(depth int) value {
+	if r.At == len(r.Body) || depth > maxDepth {
+		return ""
 	}
-	n := 0
-	switch s[0] {
+	start, ok := r.At, false
+	switch r.Body[start] {
 	case '"':
-		n = stringLen(s)
+		_, ok = r.Quoted()
 	case '{':
-		n = containerLen(s, "}", depth)
+		ok = r.List('{', '}', func() bool {
+			_, named := r.Quoted()
+			return named && r.Token(':') && r.value(depth+1) != ""
+		})
 	case '[':
-		n = containerLen(s, "]", depth)
+		ok = r.List('[', ']', func() bool { return r.value(depth+1) != "" })
 	case 't', 'f', 'n':
-		for _, word := range [...]string{"true", "false", "null"} {
-			if strings.HasPrefix(s, word) {
-				n = len(word)
-			}
-		}
+		ok = r.Word("true") || r.Word("false") || r.Word("null")
 	default:
-		for n < len(s) && (s[n] >= '0' && s[n] <= '9' || strings.IndexByte("+-.eE", s[n]) >= 0) {
-			n++
-		}
+		r.At, ok = web.ScanNumber(r.Body, start)
 	}
-	return value(s[:n]), skipSpace(s[n:])
-}
-
-// stringLen returns the length of the string that s begins with, including its quotes, or 0 if it does not end.
-func stringLen(s string) int {
-	for n := 1; ; {
-		i := strings.IndexByte(s[n:], '"')
-		if i < 0 {
-			return 0
-		}
-		n += i + 1
-		backslashes := 0
-		for s[n-2-backslashes] == '\\' {
-			backslashes++
-		}
-		if backslashes%2 == 0 {
-			return n
-		}
+	if !ok {
+		return ""
 	}
-}
-
-// containerLen returns the length of the object or array that s begins with, or 0 if it is malformed.
-func containerLen(s, end string, depth int) int {
-	rest := skipSpace(s[1:])
-	for more := !strings.HasPrefix(rest, end); more; rest, more = strings.CutPrefix(rest, ",") {
-		var v value
-		if s[0] == '{' {
-			_, v, rest = cutMember(rest, depth+1)
-		} else {
-			v, rest = cutValue(rest, depth+1)
-		}
-		if v == "" {
-			return 0
-		}
-	}
-	if !strings.HasPrefix(rest, end) {
-		return 0
-	}
-	return len(s) - len(rest) + 1
+	return value(strings.TrimRight(r.text[start:r.At], " \t\r\n")) // List also reads the space after a bracket
 }
 
 func (o object) get(name string) value {
@@ -162,7 +129,7 @@ func (v value) text() (string, bool) {
 		return "", false
 	}
 	if s := string(v[1 : len(v)-1]); strings.IndexByte(s, '\\') < 0 {
-		return s, utf8.ValidString(s)
+		return s, true
 	}
 	var s string
 	err := json.Unmarshal([]byte(v), &s)
@@ -186,10 +153,9 @@ func (v value) items(yield func(value) bool) {
 		yield(v)
 		return
 	}
-	for rest := string(v); len(rest) > 1; { // begins with the bracket or a comma
-		var item value
-		if item, rest = cutValue(rest[1:], 0); item == "" || !yield(item) {
-			return
-		}
-	}
+	r := newReader(string(v))
+	r.List('[', ']', func() bool {
+		item := r.value(1)
+		return item != "" && yield(item)
+	})
 }
