@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"net"
 	"net/netip"
-	"unsafe"
 
 	"github.com/valyala/fasthttp"
 
@@ -121,7 +120,7 @@ func peerAddr(addr net.Addr) netip.Addr {
 }
 
 // parseForwarded reads one X-Forwarded-For entry: an address, in brackets or with a port as some proxies write it.
-// Zones and anything longer than an address are refused before the parser would allocate for them.
+// It refuses an address with a zone.
 func parseForwarded(b []byte) (netip.Addr, bool) {
 	const longest = len("[ffff:ffff:ffff:ffff:ffff:ffff:255.255.255.255]:65535")
 	if len(b) > longest {
@@ -146,19 +145,8 @@ func parseForwarded(b []byte) (netip.Addr, bool) {
 		}
 		host = b[:colon]
 	}
-	if len(host) == 0 {
-		return netip.Addr{}, false
-	}
-	for _, c := range host {
-		if !(c >= '0' && c <= '9' || c >= 'a' && c <= 'f' || c >= 'A' && c <= 'F' || c == '.' || c == ':') {
-			return netip.Addr{}, false
-		}
-	}
-	a, err := netip.ParseAddr(unsafe.String(&host[0], len(host))) // keeps nothing of its argument without a zone
-	if err != nil {
-		return netip.Addr{}, false
-	}
-	return a.Unmap(), true
+	a, ok := web.ParseAddr(host)
+	return a.Unmap(), ok
 }
 
 // lastColon finds the last colon and counts them all.

@@ -18,7 +18,7 @@ type Check struct {
 	Credential *credential.Entry // nil if the look-up failed
 	Failure    error             // why it failed
 	Client     netip.Addr        // zero if it is not known
-	Scopes     string            // separated by spaces; all are required. The text is valid only during the call
+	Scopes     string            // separated by spaces; all are required
 	Cost       int64
 	DryRun     bool
 	Trusted    bool // the service speaks for all organizations
@@ -107,7 +107,7 @@ func (q *Check) run(c *Call, service *credential.Entry) (err error) {
 	}
 	for scope := range strings.FieldsSeq(q.Scopes) {
 		if err == nil && !c.has(scope) {
-			return web.MissingScope(strings.Clone(scope))
+			return web.MissingScope(scope)
 		}
 	}
 	return err

@@ -14,6 +14,7 @@ func FuzzScan(f *testing.F) {
 	for _, body := range []string{
 		` {"credential":"a\u00e4\n", "scope":"a b","ip":"::1","cost":2.0,"dry_run":true} `, `{"credential":"","cost":null,"dry_run":false}`, `{}`,
 		`{"cost":1,"cost":2}`, `{"cost":01}`, `{"cost":1e30}`, `{"ip":"\ud800"}`, "{\"ip\":\"\xff\"}", `{"Scope":"a"}`, `{"ip":null,}`, `{}{}`, ``,
+		`{"ip":"fe80::1%eth0"}`, `{"ip":""}`, `{"ip":"1.2.3.4:80"}`,
 	} {
 		f.Add([]byte(body), false)
 		f.Add([]byte(`{"checks":[`+body+`]}`), true)

@@ -2,24 +2,37 @@ package keycheck
 
 import (
 	"fmt"
+	"net/netip"
 	"sync"
 	"unicode/utf8"
-	"unsafe"
+	"unique"
 
 	"sluice/authapi/edge"
 	"sluice/authapi/web"
 )
 
-// sent holds the fields of a Request. Its texts may point into the body, so whoever keeps one must copy it.
+// sent holds the fields of a Request.
 type sent struct {
-	raw       []byte // the credential; nil if it is absent
-	scope, ip string
-	cost      int64
-	dryRun    bool
+	raw    []byte // the credential; nil if it is absent. It may point into the body, so whoever keeps it must copy it
+	scope  string
+	ip     netip.Addr // zero if it is absent or malformed
+	badIP  bool       // the ip is malformed
+	cost   int64
+	dryRun bool
+}
+
+// setIP parses the field ip. An empty text counts as absent, and a zone is dropped.
+func (q *sent) setIP(text []byte) {
+	addr, ok := web.ParseAddr(text)
+	if !ok && len(text) > 0 {
+		q.badIP = addr.UnmarshalText(text) != nil // it may have a zone
+	}
+	q.ip = addr.Unmap().WithZone("")
 }
 
 func (r *Request) sent() sent {
-	q := sent{scope: r.Scope, ip: r.IP, cost: 1, dryRun: r.DryRun}
+	q := sent{scope: r.Scope, cost: 1, dryRun: r.DryRun}
+	q.setIP([]byte(r.IP))
 	if r.Credential != nil {
 		q.raw = []byte(*r.Credential)
 	}
@@ -120,9 +133,9 @@ func (x *exchange) scanField(q *sent, name []byte) (bit int, ok bool) {
 		q.raw, ok = x.Quoted()
 		return 1, ok
 	case "scope":
-		return 2, x.Word("null") || x.scanText(&q.scope)
+		return 2, x.Word("null") || x.scanScope(q)
 	case "ip":
-		return 4, x.Word("null") || x.scanText(&q.ip)
+		return 4, x.Word("null") || x.scanIP(q)
 	case "cost":
 		return 8, x.Word("null") || x.scanNumber(&q.cost)
 	case "dry_run":
@@ -132,9 +145,16 @@ func (x *exchange) scanField(q *sent, name []byte) (bit int, ok bool) {
 	return 0, false
 }
 
-func (x *exchange) scanText(to *string) bool {
+// scanScope interns the scope. A service asks for the same few scopes again and again, so that saves a copy for each request.
+func (x *exchange) scanScope(q *sent) bool {
 	text, ok := x.Quoted()
-	*to = unsafe.String(unsafe.SliceData(text), len(text))
+	q.scope = unique.Make(string(text)).Value()
+	return ok
+}
+
+func (x *exchange) scanIP(q *sent) bool {
+	text, ok := x.Quoted()
+	q.setIP(text)
 	return ok
 }
 

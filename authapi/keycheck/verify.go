@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -63,7 +62,7 @@ type check struct {
 // prepare fills q from what was sent, and returns the mistakes in that.
 func (q *check) prepare(lv *policy.Set, trusted bool) (wrong []web.FieldError) {
 	add := func(field, detail string) { wrong = append(wrong, web.FieldError{Field: field, Detail: detail}) }
-	q.Check = edge.Check{Settings: lv, Scopes: q.scope, Cost: q.cost, DryRun: q.dryRun, Trusted: trusted}
+	q.Check = edge.Check{Settings: lv, Client: q.ip, Scopes: q.scope, Cost: q.cost, DryRun: q.dryRun, Trusted: trusted}
 	q.hash = sha256.Sum256(q.raw)
 	if q.raw == nil {
 		add("credential", "is required: an API key or an access token")
@@ -74,11 +73,8 @@ func (q *check) prepare(lv *policy.Set, trusted bool) (wrong []web.FieldError) {
 	if q.cost < 1 || q.cost > policy.MaxCost {
 		add("cost", fmt.Sprintf("must be from 1 to %d; dry_run spends nothing", policy.MaxCost))
 	}
-	if q.ip != "" {
-		addr, err := netip.ParseAddr(q.ip)
-		if q.Client = addr.Unmap().WithZone(""); err != nil {
-			add("ip", "must be an IP address without a port")
-		}
+	if q.badIP {
+		add("ip", "must be an IP address without a port")
 	}
 	return wrong
 }
