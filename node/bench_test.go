@@ -42,7 +42,7 @@ func BenchmarkPropose(b *testing.B) {
 // BenchmarkImport sends lines of users and keys to a follower of three nodes, all on this machine, 20,000 a call as
 // `sluice import` does.
 func BenchmarkImport(b *testing.B) {
-	c := nodetest.Start(b, 3, nodetest.WithConfig(generous))
+	c := nodetest.Start(b, 3, nodetest.WithConfig(nodetest.Generous))
 	m := c.Members[c.Followers()[0]]
 	const hash = "$argon2id$v=19$m=19456,t=2,p=1$c2FsdHNhbHRzYWx0c2FsdA$MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE"
 	const perCall = 20_000
@@ -56,7 +56,7 @@ func BenchmarkImport(b *testing.B) {
 			fmt.Fprintf(&lines, `{"type":"api_key","name":"k","owner":"user%d","sha256":"%064x","scopes":["events:read"]}`+"\n", n, n)
 		}
 		b.StartTimer()
-		resp, err := operator.Post(adminURL(m)+"/import", "application/x-ndjson", strings.NewReader(lines.String()))
+		resp, err := nodetest.Operator.Post(nodetest.AdminURL(m)+"/import", "application/x-ndjson", strings.NewReader(lines.String()))
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -18,14 +18,14 @@ import (
 // A node that was removed still has the cluster secret. It can greet the members, but it can make none of their other calls.
 func TestPeerCalls_RefuseARemovedNode(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 3, nodetest.WithConfig(withAdmin))
+	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Admin))
 	leader, followers := c.Members[c.Leader()], c.Followers()
 	follower, removed := c.Members[followers[0]], c.Members[followers[1]].Node.ID()
 	c.Stop(followers[1])
-	if err := adminPost(leader, "/v1/cluster/remove", node.RemoveNode{Node: removed}, new(node.RemovedNode)); err != nil {
+	if err := nodetest.AdminPost(leader, "/v1/cluster/remove", node.RemoveNode{Node: removed}, new(node.RemovedNode)); err != nil {
 		t.Fatal(err)
 	}
-	caughtUp(t, follower.Node, leader.Node)
+	nodetest.WaitCaughtUp(t, follower.Node, leader.Node)
 
 	material, err := secret.Read("secrets.cluster", leader.Config.Secrets.Cluster, "")
 	if err != nil {
@@ -48,7 +48,7 @@ func TestPeerCalls_RefuseARemovedNode(t *testing.T) {
 		for _, call := range calls {
 			method, path, _ := strings.Cut(call, " ")
 			nodetest.WaitFor(t, m.Config.Name+" to answer "+call, func() error {
-				_, err := network.Client().Do(bounded(t), m.Node.PeerAddress(), method, path, []byte{0xa0}, peer.MaxHelloBytes) // an empty map
+				_, err := network.Client().Do(nodetest.Context(t), m.Node.PeerAddress(), method, path, []byte{0xa0}, peer.MaxHelloBytes) // an empty map
 				var refused *peer.RefusedError
 				if err == nil || errors.Is(err, peer.ErrNoSuchCall) || errors.As(err, &refused) && refused.Reason != "not a member of the cluster" {
 					t.Fatalf("%s at %s: got %v, want a refusal because the caller is not a member", call, m.Config.Name, err)
@@ -61,7 +61,7 @@ func TestPeerCalls_RefuseARemovedNode(t *testing.T) {
 		}
 	}
 	for _, m := range []*nodetest.Member{leader, follower} {
-		if _, err := network.Client().Hello(bounded(t), m.Node.PeerAddress()); err != nil {
+		if _, err := network.Client().Hello(nodetest.Context(t), m.Node.PeerAddress()); err != nil {
 			t.Errorf("hello at %s: %v", m.Config.Name, err)
 		}
 		refuses(m, "POST /v1/leave", "POST /v1/console", "POST /v1/refusals", "POST /v1/bequest", "POST /v1/census", "POST /v1/figures",
@@ -69,7 +69,7 @@ func TestPeerCalls_RefuseARemovedNode(t *testing.T) {
 	}
 	refuses(c.Members[c.Leader()], "POST /v1/forward", "POST /v1/forwards", "POST /v1/barrier", "POST /v1/transfer", "POST /v1/vote")
 	other := c.Members[c.Followers()[0]].Node.PeerAddress()
-	if _, err := network.Client().Do(bounded(t), other, http.MethodPost, "/v1/vote", nil, peer.MaxSmallBody); !errors.Is(err, peer.ErrNotLeader) {
+	if _, err := network.Client().Do(nodetest.Context(t), other, http.MethodPost, "/v1/vote", nil, peer.MaxSmallBody); !errors.Is(err, peer.ErrNotLeader) {
 		t.Errorf("a call for the leader at a follower: got %v, want %v", err, peer.ErrNotLeader)
 	}
 }

@@ -98,7 +98,7 @@ func TestTLS_ServesAndReloads_Long(t *testing.T) {
 	dir := t.TempDir()
 	certFile, keyFile := a.issue(dir, 100)
 	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
-		withAdmin(i, cfg)
+		nodetest.Admin(i, cfg)
 		cfg.HTTP.TLSCert, cfg.HTTP.TLSKey = certFile, keyFile
 	}))
 	n := c.Members[0].Node
@@ -183,7 +183,7 @@ func TestTLS_ServesAndReloads_Long(t *testing.T) {
 	a.write(keyFile, wrong)
 	failing := func(want float64) func() error {
 		return func() error {
-			if got := readMetrics(t, adminText(t, n, "/metrics")).samples["sluice_http_certificate_failing{}"]; got != want {
+			if got := nodetest.ReadMetrics(t, nodetest.AdminText(t, n, "/metrics")).Samples["sluice_http_certificate_failing{}"]; got != want {
 				return fmt.Errorf("sluice_http_certificate_failing is %v, want %v", got, want)
 			}
 			return nil
@@ -209,7 +209,7 @@ func TestTLS_ServesAndReloads_Long(t *testing.T) {
 		}
 		return failing(0)()
 	})
-	ends := readMetrics(t, adminText(t, n, "/metrics")).samples["sluice_http_certificate_expiry_timestamp_seconds{}"]
+	ends := nodetest.ReadMetrics(t, nodetest.AdminText(t, n, "/metrics")).Samples["sluice_http_certificate_expiry_timestamp_seconds{}"]
 	state, err := shake(nil)
 	if err != nil || ends != float64(state.PeerCertificates[0].NotAfter.Unix()) {
 		t.Errorf("the metric says that it ends at %v, and it ends at %v (%v)", ends, state.PeerCertificates[0].NotAfter.Unix(), err)

@@ -13,8 +13,8 @@ import (
 func TestClock_SetWrongWhileItServes(t *testing.T) {
 	t.Parallel()
 	clocks := make([]nodetest.Clock, 3)
-	c := nodetest.Start(t, 3, nodetest.WithConfig(generous), nodetest.WithClock(func(i int) func() time.Time { return clocks[i].Now }))
-	p := signUp(t, c.Members[0], "anna")
+	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Generous), nodetest.WithClock(func(i int) func() time.Time { return clocks[i].Now }))
+	p := nodetest.SignUp(t, c.Members[0], "anna")
 	sessions := func(when string) {
 		t.Helper()
 		for i, m := range c.Members {
@@ -29,11 +29,11 @@ func TestClock_SetWrongWhileItServes(t *testing.T) {
 		clocks[i].Set(100 * 24 * time.Hour)
 		// Any change: it goes through the node whose clock is wrong, and bears its time.
 		var problem struct{ Status int }
-		exchange(t, "POST", adminURL(c.Members[i])+"/users/usr_none/disable", "", struct{}{}, &problem, 404)
+		nodetest.Exchange(t, "POST", nodetest.AdminURL(c.Members[i])+"/users/usr_none/disable", "", struct{}{}, &problem, 404)
 		sessions(fmt.Sprintf("node %d is 100 days ahead", i))
 		clocks[i].Set(0)
 		nodetest.WaitFor(t, "limits to be decided again", func() error {
-			if status, _, text := tell(t, "GET", publicURL(c.Members[(i+1)%3])+"/api/v1/health", "", nil); status != 200 {
+			if status, _, text := nodetest.Send(t, "GET", nodetest.PublicURL(c.Members[(i+1)%3])+"/api/v1/health", "", nil); status != 200 {
 				return fmt.Errorf("%d %s", status, text)
 			}
 			return nil

@@ -17,7 +17,7 @@ func TestGossip_OwnNameLeadsElsewhere_Long(t *testing.T) {
 	for range 3 {
 		own = append(own, nodetest.NewDNS(t))
 	}
-	c := nodetest.New(t, 3, nodetest.WithConfig(generous), nodetest.WithOptions(func(i int) []node.Option {
+	c := nodetest.New(t, 3, nodetest.WithConfig(nodetest.Generous), nodetest.WithOptions(func(i int) []node.Option {
 		return []node.Option{node.WithResolver(own[i].Resolver())}
 	}))
 	var members []string
@@ -53,13 +53,13 @@ func TestGossip_OwnNameLeadsElsewhere_Long(t *testing.T) {
 		nodetest.WaitFor(t, "all nodes to hear each other", func() error {
 			for i, m := range c.Members {
 				var s node.ClusterStatus
-				exchange(t, "GET", adminURL(m)+"/cluster", "", nil, &s, 200)
+				nodetest.Exchange(t, "GET", nodetest.AdminURL(m)+"/cluster", "", nil, &s, 200)
 				for _, n := range s.Nodes {
 					if len(n.Problems) > 0 {
 						return fmt.Errorf("node %d says of %s: %q", i, n.Name, n.Problems)
 					}
 				}
-				if metric(t, m.Node, "sluice_gossip_packets_received_total{}") == 0 {
+				if nodetest.Metric(t, m.Node, "sluice_gossip_packets_received_total{}") == 0 {
 					return fmt.Errorf("node %d hears nobody", i)
 				}
 			}

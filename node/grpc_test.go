@@ -346,7 +346,7 @@ func TestGRPC_TLSAndToken(t *testing.T) {
 	token := node.NewSecret()
 	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		withGRPC(i, cfg)
-		withAdmin(i, cfg)
+		nodetest.Admin(i, cfg)
 		cfg.GRPC.TLSCert, cfg.GRPC.TLSKey, cfg.GRPC.Token = cert, key, node.Secret(token)
 	}))
 	n := c.Members[0].Node
@@ -368,7 +368,7 @@ func TestGRPC_TLSAndToken(t *testing.T) {
 	if err := call(grpc.WithTransportCredentials(secure), grpc.WithPerRPCCredentials(bearerToken(token))); err != nil {
 		t.Errorf("with both: %v", err)
 	}
-	text := adminText(t, n, "/metrics")
+	text := nodetest.AdminText(t, n, "/metrics")
 	for _, want := range []string{
 		`sluice_grpc_calls_total{method="pb.gubernator.V1/HealthCheck",code="OK"} 1`,
 		`sluice_grpc_calls_total{method="pb.gubernator.V1/HealthCheck",code="Unauthenticated"} 1`,
@@ -389,6 +389,7 @@ type bearerToken string
 func (b bearerToken) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
 	return map[string]string{"authorization": "Bearer " + string(b)}, nil
 }
+
 func (bearerToken) RequireTransportSecurity() bool { return true }
 
 // A node that ends in the middle of it takes no more than its share along: the others answer, and never let more through.

@@ -13,8 +13,8 @@ import (
 // What a crash left of files in the making goes before a node looks for free space: it may be what fills the disk.
 func TestOpen_RemovesUnfinished(t *testing.T) {
 	t.Parallel()
-	free := roomy(1)
-	c := nodetest.Start(t, 1, nodetest.WithOptions(free.options))
+	free := nodetest.NewSpaces(1)
+	c := nodetest.Start(t, 1, nodetest.WithOptions(free.Options))
 	c.Stop(0)
 	dir := c.Members[0].Dir
 	left := []string{
@@ -27,7 +27,7 @@ func TestOpen_RemovesUnfinished(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	free[0].Store(gib / 8)
+	free[0].Store(nodetest.GiB / 8)
 	if _, err := c.Open(0); !errors.Is(err, node.ErrNoSpace) {
 		t.Fatalf("a start on a full disk: %v", err)
 	}
@@ -36,7 +36,7 @@ func TestOpen_RemovesUnfinished(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	free[0].Store(50 * gib)
+	free[0].Store(50 * nodetest.GiB)
 	c.Start(0)
 	c.WaitReady()
 }

@@ -46,18 +46,22 @@ func numberedKey(i int) string {
 type admitAll struct{}
 
 func (admitAll) Bucket(string, limiter.Rule, []byte) limiter.BucketID { return limiter.BucketID{1} }
+
 func (admitAll) Take(_ []limiter.Charge, verdicts []limiter.Verdict) limiter.Outcome {
 	for i := range verdicts {
 		verdicts[i] = limiter.Verdict{Outcome: limiter.Admitted, Limit: 100, Remaining: 99}
 	}
 	return limiter.Admitted
 }
+
 func (a admitAll) TryTake(c []limiter.Charge, v []limiter.Verdict) (limiter.Outcome, bool) {
 	return a.Take(c, v), false
 }
+
 func (admitAll) Peek(limiter.Charge) limiter.Verdict {
 	return limiter.Verdict{Outcome: limiter.Admitted}
 }
+
 func (admitAll) Refund([]limiter.Charge) {}
 
 // keyState is a state on a disk with n keys of 1,000 organizations.
@@ -134,8 +138,11 @@ func keyState(b *testing.B, n int) *raftfsm.FSM {
 type indexedHandler struct{ indexed chan struct{} }
 
 func (h indexedHandler) Enabled(context.Context, slog.Level) bool { return true }
-func (h indexedHandler) WithAttrs([]slog.Attr) slog.Handler       { return h }
-func (h indexedHandler) WithGroup(string) slog.Handler            { return h }
+
+func (h indexedHandler) WithAttrs([]slog.Attr) slog.Handler { return h }
+
+func (h indexedHandler) WithGroup(string) slog.Handler { return h }
+
 func (h indexedHandler) Handle(_ context.Context, r slog.Record) error {
 	if r.Message == "hashes of keys indexed" {
 		close(h.indexed)

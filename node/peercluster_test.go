@@ -63,7 +63,7 @@ func newAuthorityOf(t *testing.T, cluster string) node.PeerPair {
 func TestPeerCertificates_RotateUnderLoad_Long(t *testing.T) {
 	t.Parallel()
 	old, next := newAuthorityOf(t, "test"), newAuthorityOf(t, "test")
-	c := nodetest.New(t, 3, nodetest.WithConfig(withAdmin))
+	c := nodetest.New(t, 3, nodetest.WithConfig(nodetest.Admin))
 	var issue []func(node.PeerPair, ...node.PeerPair)
 	for i, m := range c.Members {
 		issue = append(issue, peerFilesOf(t, m, old))
@@ -71,7 +71,7 @@ func TestPeerCertificates_RotateUnderLoad_Long(t *testing.T) {
 	}
 	c.WaitReady()
 	for i, m := range c.Members {
-		ends := metric(t, m.Node, "sluice_peer_certificate_expiry_timestamp_seconds{}")
+		ends := nodetest.Metric(t, m.Node, "sluice_peer_certificate_expiry_timestamp_seconds{}")
 		if left := time.Until(time.Unix(int64(ends), 0)); left < 50*time.Minute || left > time.Hour {
 			t.Errorf("node %d: the metric says that %s are left", i, left)
 		}
@@ -103,7 +103,7 @@ func TestPeerCertificates_RotateUnderLoad_Long(t *testing.T) {
 			if err := m.Node.ReloadCertificate(); err != nil {
 				t.Errorf("%s: node %d: %v", what, i, err)
 			}
-			if v := metric(t, m.Node, "sluice_peer_certificate_failing{}"); v != 0 {
+			if v := nodetest.Metric(t, m.Node, "sluice_peer_certificate_failing{}"); v != 0 {
 				t.Errorf("%s: node %d is failing", what, i)
 			}
 		}
@@ -145,7 +145,7 @@ func TestPeerCertificates_RotateUnderLoad_Long(t *testing.T) {
 		}
 		return nil
 	})
-	if s, err := clusterStatus(c.Members[0]); err != nil || len(s.Nodes) != 3 {
+	if s, err := nodetest.ClusterStatus(c.Members[0]); err != nil || len(s.Nodes) != 3 {
 		t.Errorf("%d members, %v", len(s.Nodes), err)
 	}
 	c.Stop(stranger)

@@ -15,7 +15,7 @@ import (
 // A reload takes over everything or nothing, and whoever asks the node is told when one has failed.
 func TestReload_AllOrNothing(t *testing.T) {
 	t.Parallel()
-	c := nodetest.New(t, 1, nodetest.WithConfig(generous))
+	c := nodetest.New(t, 1, nodetest.WithConfig(nodetest.Generous))
 	m := c.Members[0]
 	first, second := node.Secret(node.NewSecret()), node.Secret(node.NewSecret())
 	m.Config.Admin.Token = first
@@ -23,14 +23,14 @@ func TestReload_AllOrNothing(t *testing.T) {
 	c.WaitReady()
 	status := func(token node.Secret) int {
 		t.Helper()
-		code, _, _ := tell(t, "GET", adminURL(m)+"/cluster", string(token), nil)
+		code, _, _ := nodetest.Send(t, "GET", nodetest.AdminURL(m)+"/cluster", string(token), nil)
 		return code
 	}
 	state := func(successful float64, degraded string) {
 		t.Helper()
 		checks := m.Node.Health()
 		i := slices.IndexFunc(checks, func(check authapi.HealthCheck) bool { return check.Name == "configuration" })
-		if got := metric(t, m.Node, "sluice_config_last_reload_successful{}"); got != successful || i < 0 || !strings.Contains(checks[i].Degraded, degraded) || (checks[i].Degraded == "") != (degraded == "") {
+		if got := nodetest.Metric(t, m.Node, "sluice_config_last_reload_successful{}"); got != successful || i < 0 || !strings.Contains(checks[i].Degraded, degraded) || (checks[i].Degraded == "") != (degraded == "") {
 			t.Errorf("successful: %v, want %v; checks %+v, want %q", got, successful, checks, degraded)
 		}
 	}

@@ -13,7 +13,7 @@ func TestDrain_OfClosedNode(t *testing.T) {
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Drain(bounded(t)); err != nil {
+	if err := n.Drain(nodetest.Context(t)); err != nil {
 		t.Error(err)
 	}
 }

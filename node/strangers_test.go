@@ -22,8 +22,8 @@ import (
 var strangersBytes = flag.Int64("strangers.bytes", 32<<20, "how many random bytes TestStrangers_RandomBytes_Long sends to each port between nodes")
 
 // sumOf adds up the samples of a metric.
-func sumOf(e exposition, name string) (sum float64) {
-	for sample, value := range e.samples {
+func sumOf(e nodetest.Metrics, name string) (sum float64) {
+	for sample, value := range e.Samples {
 		if strings.HasPrefix(sample, name+"{") {
 			sum += value
 		}
@@ -36,11 +36,11 @@ func sumOf(e exposition, name string) (sum float64) {
 func TestStrangers_RandomBytes_Long(t *testing.T) {
 	const limit = 60
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
-		monthly(i, cfg)
+		nodetest.Monthly(i, cfg)
 		cfg.Limits.Anonymous.Limit = limit
 	}))
 	victim := c.Members[c.Followers()[0]].Node
-	status, err := clusterStatus(c.Members[0])
+	status, err := nodetest.ClusterStatus(c.Members[0])
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func TestStrangers_RandomBytes_Long(t *testing.T) {
 				t.Errorf("a write in the middle of it: %v", err)
 			}
 		}
-		resp, err := http.DefaultClient.Do(verify(t, c.Members[i%3], "203.0.113.4"))
+		resp, err := http.DefaultClient.Do(nodetest.VerifyRequest(t, c.Members[i%3], "203.0.113.4"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -151,19 +151,19 @@ func TestStrangers_RandomBytes_Long(t *testing.T) {
 	watching.Wait()
 	// What was refused for shares that were on their way comes back to who asks again.
 	nodetest.WaitFor(t, "the rest of the limit", func() error {
-		admitted += spend(t, c, "203.0.113.4", 1, 0, 1, 2)
+		admitted += nodetest.Spend(t, c, "203.0.113.4", 1, 0, 1, 2)
 		if admitted < limit {
 			return fmt.Errorf("%d of %d passed", admitted, limit)
 		}
 		return nil
 	})
-	if extra := spend(t, c, "203.0.113.4", 3, 0, 1, 2); admitted+extra > limit {
+	if extra := nodetest.Spend(t, c, "203.0.113.4", 3, 0, 1, 2); admitted+extra > limit {
 		t.Errorf("%d of %d passed", admitted+extra, limit)
 	}
 
-	var metrics exposition
+	var metrics nodetest.Metrics
 	nodetest.WaitFor(t, "what was sent to be counted", func() error {
-		metrics = readMetrics(t, adminText(t, victim, "/metrics"))
+		metrics = nodetest.ReadMetrics(t, nodetest.AdminText(t, victim, "/metrics"))
 		for _, name := range []string{"sluice_peer_connections_refused_total", "sluice_gossip_streams_strange_total", "sluice_gossip_packets_strange_total"} {
 			if sumOf(metrics, name) < 1 {
 				return fmt.Errorf("%s is %v", name, sumOf(metrics, name))
@@ -184,7 +184,7 @@ func TestStrangers_RandomBytes_Long(t *testing.T) {
 			t.Errorf("%s is %v: something got through", name, n)
 		}
 	}
-	after, err := clusterStatus(c.Members[0])
+	after, err := nodetest.ClusterStatus(c.Members[0])
 	if err != nil || len(after.Nodes) != 3 || len(after.Problems) > 0 || after.Term != status.Term || after.Leader != status.Leader {
 		t.Errorf("before %+v\nafter %+v, %v", status, after, err)
 	}
@@ -193,7 +193,7 @@ func TestStrangers_RandomBytes_Long(t *testing.T) {
 	}
 	nodetest.WaitFor(t, "gossip among all", func() error {
 		for i, m := range c.Members {
-			if n := metric(t, m.Node, "sluice_gossip_members{}"); n != 3 {
+			if n := nodetest.Metric(t, m.Node, "sluice_gossip_members{}"); n != 3 {
 				return fmt.Errorf("node %d sees %v", i, n)
 			}
 		}
@@ -204,7 +204,7 @@ func TestStrangers_RandomBytes_Long(t *testing.T) {
 // A node with another secret, or of a cluster of another name, is told so, is no member, and changes nothing.
 func TestStrangers_NodesOfOthers(t *testing.T) {
 	t.Parallel()
-	c := nodetest.Start(t, 1, nodetest.WithConfig(withAdmin))
+	c := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Admin))
 	here := c.Members[0].Node
 	before := here.AppliedIndex()
 	for _, tt := range []struct {
@@ -219,11 +219,11 @@ func TestStrangers_NodesOfOthers(t *testing.T) {
 		tt.change(&c.Members[i].Config)
 		stranger := c.Start(i)
 		nodetest.WaitFor(t, "both to tell of "+tt.what, func() error {
-			told, counted := false, metric(t, here, `sluice_peer_connections_refused_total{reason="refused"}`)
+			told, counted := false, nodetest.Metric(t, here, `sluice_peer_connections_refused_total{reason="refused"}`)
 			for line := range strings.Lines(c.Log()) {
 				told = told || strings.Contains(line, fmt.Sprintf("member=%d ", i)) && strings.Contains(line, "peer not reached") && strings.Contains(line, "reason="+tt.reason) && strings.Contains(line, "hint=")
 			}
-			if !told || counted < 1 || metric(t, stranger, fmt.Sprintf("sluice_peer_dials_refused_total{reason=%q}", tt.reason)) < 1 {
+			if !told || counted < 1 || nodetest.Metric(t, stranger, fmt.Sprintf("sluice_peer_dials_refused_total{reason=%q}", tt.reason)) < 1 {
 				return fmt.Errorf("told there: %t, counted here: %v", told, counted)
 			}
 			return nil
@@ -236,7 +236,7 @@ func TestStrangers_NodesOfOthers(t *testing.T) {
 	if !strings.Contains(c.Log(), `msg="peer connection refused" member=0`) {
 		t.Error("the node's own log does not tell of the strangers")
 	}
-	if s, err := clusterStatus(c.Members[0]); err != nil || len(s.Nodes) != 1 || s.Nodes[0].ID != here.ID() {
+	if s, err := nodetest.ClusterStatus(c.Members[0]); err != nil || len(s.Nodes) != 1 || s.Nodes[0].ID != here.ID() {
 		t.Errorf("%+v, %v", s, err)
 	}
 	if here.AppliedIndex() < before {

@@ -37,7 +37,7 @@ func TestTracing_OverNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
-		withAdmin(i, cfg)
+		nodetest.Admin(i, cfg)
 		cfg.TrustedProxies = []string{"127.0.0.0/8"}
 		cfg.Tracing.Endpoint, cfg.Tracing.HeadersFile, cfg.Tracing.SampleOneIn = collector.URL, headers, 0
 		cfg.Routes = []node.RouteConfig{{
@@ -138,7 +138,7 @@ func TestTracing_OverNodes(t *testing.T) {
 	if from[0].Get("X-Team") != "the-collectors-key" {
 		t.Error("the collector's header is missing")
 	}
-	if got := readMetrics(t, adminText(t, follower, "/metrics")).samples["sluice_trace_spans_sent_total{}"]; got < 5 {
+	if got := nodetest.ReadMetrics(t, nodetest.AdminText(t, follower, "/metrics")).Samples["sluice_trace_spans_sent_total{}"]; got < 5 {
 		t.Errorf("%v spans counted as sent", got)
 	}
 }

@@ -21,3 +21,12 @@ func (c *Clock) Now() time.Time {
 	*(*uint64)(unsafe.Pointer(&now)) += uint64(c.ahead.Load()) << 30
 	return now
 }
+
+// Clocks returns n clocks, and the option that gives them to the members of a cluster.
+func Clocks(n int) ([]*Clock, Option) {
+	list := make([]*Clock, n)
+	for i := range list {
+		list[i] = new(Clock)
+	}
+	return list, WithClock(func(i int) func() time.Time { return list[i].Now })
+}

@@ -18,6 +18,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -388,4 +389,22 @@ func WaitFor(t testing.TB, what string, check func() error) {
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
+}
+
+// WriteFiles writes each text to its path.
+func WriteFiles(t *testing.T, files map[string][]byte) {
+	t.Helper()
+	for path, text := range files {
+		if err := os.WriteFile(path, text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// Context returns a context that ends after Timeout, or with the test.
+func Context(t *testing.T) context.Context {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), Timeout)
+	t.Cleanup(cancel)
+	return ctx
 }

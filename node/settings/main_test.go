@@ -1,14 +1,9 @@
-package settings
+package settings_test
 
 import (
 	"testing"
 
-	"go.uber.org/goleak"
+	"sluice/node/nodetest"
 )
 
-func TestMain(m *testing.M) {
-	goleak.VerifyTestMain(m,
-		// One for the process, started by the library's init.
-		goleak.IgnoreAnyFunction("github.com/golang/glog.(*fileSink).flushDaemon"),
-	)
-}
+func TestMain(m *testing.M) { nodetest.Main(m) }

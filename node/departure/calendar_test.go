@@ -1,0 +1,94 @@
+package departure_test
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"sluice/node"
+	"sluice/node/nodetest"
+)
+
+// One node loses its counters, and another is lost for good. Each costs a client one step of its month.
+func TestCalendar_OutlivesTheMachines_Long(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+		nodetest.Monthly(i, cfg)
+		cfg.Limits.Lease = node.Duration(4 * time.Second)
+		farAway := int64((time.Now().Day()+14)%28 + 1)
+		cfg.Limits.Anonymous = node.RuleConfig{Limit: 300, Window: node.WindowMonth, AnchorDay: farAway, Algorithm: "fixed_window"}
+	}))
+	admitted := 0
+	spendTo := func(m *nodetest.Member, want int) {
+		nodetest.WaitFor(t, "the quota", func() error {
+			for ; admitted < want; admitted++ {
+				if status := nodetest.Verify(t, m, "203.0.113.1"); status != http.StatusOK {
+					return fmt.Errorf("%d after %d of %d", status, admitted, want)
+				}
+			}
+			return nil
+		})
+	}
+	for _, m := range c.Members {
+		spendTo(m, admitted+9) // one more than needs no pledge; the pledge is 13
+	}
+	c.Stop(1)
+	if err := os.Remove(filepath.Join(c.Members[1].Dir, "limiter", "limits.records")); err != nil {
+		t.Fatal(err)
+	}
+	c.Start(1)
+	c.WaitReady()
+	lost := c.Members[2].Node.ID()
+	c.Stop(2)
+	nodetest.WaitFor(t, "the removal", func() error {
+		err := nodetest.AdminPost(c.Members[0], "/v1/cluster/remove", node.RemoveNode{Node: lost, Force: true}, new(node.RemovedNode))
+		if nodetest.Refused(err, "not_found", "") {
+			return nil
+		}
+		return err
+	})
+	const want = 300 - 2*(13-9)
+	spendTo(c.Members[0], want)
+	for _, m := range slices.Repeat(c.Members[:2], 5) {
+		if nodetest.Verify(t, m, "203.0.113.1") == http.StatusOK {
+			t.Fatalf("more than %d pass", want)
+		}
+	}
+}
+
+// A token bucket of one a day needs every node's part. Unused ones are full after a node was replaced, and a used one is not.
+func TestTokenBucket_FullAfterAReplacement_Long(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+		nodetest.Monthly(i, cfg)
+		cfg.Limits.Lease = node.Duration(4 * time.Second)
+		cfg.Limits.Anonymous = node.RuleConfig{Limit: 1, Window: node.Duration(24 * time.Hour), Algorithm: "token_bucket", Burst: 1}
+	}))
+	clients := 0
+	newClientPasses := func() (client string) {
+		nodetest.WaitFor(t, "a full bucket", func() error {
+			clients++
+			if client = fmt.Sprintf("198.18.%d.%d", clients>>8, clients&255); nodetest.Verify(t, c.Members[0], client) != http.StatusOK {
+				return errors.New("a new client is refused")
+			}
+			return nil
+		})
+		return client
+	}
+	used := newClientPasses()
+	c.Start(c.Add())
+	c.WaitReady()
+	if err := nodetest.AdminPost(c.Members[0], "/v1/cluster/remove", node.RemoveNode{Node: c.Members[2].Node.ID()}, new(node.RemovedNode)); err != nil {
+		t.Fatal(err)
+	}
+	waitEnded(t, c.Members[2])
+	newClientPasses()
+	if nodetest.Verify(t, c.Members[0], used) == http.StatusOK {
+		t.Error("a second request passes within a day")
+	}
+}

@@ -1,0 +1,46 @@
+package nodetest
+
+import (
+	"time"
+
+	"sluice/node"
+)
+
+// Generous turns the admin listener on, and sets limits that no test reaches. It adds the plan "gold".
+func Generous(_ int, cfg *node.Config) {
+	cfg.Admin.Listen = "127.0.0.1:0"
+	cfg.Limits.Anonymous.Limit, cfg.Limits.User.Limit, cfg.Limits.APIKey.Limit = 1e6, 1e6, 1e6
+	cfg.Plans = map[string]node.RuleConfig{"gold": {Limit: 5000, Window: node.Duration(time.Minute), Algorithm: "sliding_window"}}
+}
+
+// Admin turns the admin listener on.
+func Admin(_ int, cfg *node.Config) { cfg.Admin.Listen = "127.0.0.1:0" }
+
+// Monthly turns the admin listener on, and gives anonymous clients 10 requests in a window of 31 days.
+func Monthly(i int, cfg *node.Config) {
+	Admin(i, cfg)
+	cfg.TrustedProxies = []string{"127.0.0.0/8"}
+	cfg.Limits.Anonymous = node.RuleConfig{Limit: 10, Window: node.Duration(744 * time.Hour), Algorithm: "fixed_window"}
+}
+
+// FrequentSnapshots makes Raft drop its log soon, so that older entries can only come from a snapshot.
+func FrequentSnapshots(_ int, cfg *node.Config) {
+	cfg.Raft.SnapshotThreshold = 16
+	cfg.Raft.TrailingLogs = 32
+	cfg.Raft.SnapshotInterval = node.Duration(time.Second)
+}
+
+// WithSecretsKey is Generous with this key for secrets at rest, so that several clusters can share one.
+func WithSecretsKey(key node.Secret) Option {
+	return WithConfig(func(i int, cfg *node.Config) {
+		Generous(i, cfg)
+		cfg.Secrets.Key = key
+		// In a restore all nodes open a second database at once. Under the race detector that stops the process for most of a second.
+		cfg.Raft.HeartbeatTimeout, cfg.Raft.ElectionTimeout = node.Duration(2*time.Second), node.Duration(2*time.Second)
+	})
+}
+
+const appendTimeout = 300 * time.Millisecond
+
+// ShortAppends makes a node notice soon that its disk is blocked.
+func ShortAppends(_ int, cfg *node.Config) { cfg.Storage.AppendTimeout = node.Duration(appendTimeout) }
