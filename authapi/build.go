@@ -7,6 +7,7 @@ import (
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/explain"
 	"sluice/authapi/gateway"
 	"sluice/authapi/idempotency"
 	"sluice/authapi/oauth"
@@ -16,7 +17,6 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/ratelimit"
 	"sluice/authapi/usage"
-	"sluice/authapi/why"
 )
 
 // passwordFloor is the lowest cost of password hashes. It is zero, which means the safe default. Only tests lower it: they
@@ -125,11 +125,11 @@ func (s *Server) buildHandlers() {
 		SigningAlgorithm: cfg.Auth.SigningAlgorithm, SigningRotation: cfg.Auth.SigningRotation, TokenTTL: cfg.Auth.TokenTTL,
 		AuditRetention: cfg.Auth.AuditRetention,
 	})
-	s.why = &why.Service{
+	s.explain = &explain.Service{
 		State: cfg.State, Settings: s.edge, Limits: cfg.Limits, Subjects: s.operations, Accounts: s.accounts, Organizations: s.organizations,
 		Nodes: cfg.Nodes, Clock: cfg.Clock,
 	}
 	if cfg.Nodes == nil {
-		s.why.Nodes = why.Alone(s.edge.Refusals())
+		s.explain.Nodes = explain.Alone(s.edge.Refusals())
 	}
 }

@@ -8,8 +8,8 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"sluice/authapi/explain"
 	"sluice/authapi/usage"
-	"sluice/authapi/why"
 	"sluice/limiter"
 )
 
@@ -28,7 +28,7 @@ type Config struct {
 	NodeID     string
 	Members    func() int // the cluster's size, for Gubernator's clients; nil: 1
 	// Nodes asks the cluster's members why requests were refused. nil: answers have only this server's refusals, and no counters.
-	Nodes why.Nodes
+	Nodes explain.Nodes
 	// MayReset reports whether a client may reset a bucket. The cluster can remember only a limited number of resets. nil:
 	// always.
 	MayReset func(limiter.BucketID) bool

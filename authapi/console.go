@@ -6,9 +6,9 @@ import (
 
 	"sluice/authapi/console"
 	"sluice/authapi/edge"
+	"sluice/authapi/explain"
 	"sluice/authapi/refusal"
 	"sluice/authapi/web"
-	"sluice/authapi/why"
 	"sluice/raftfsm/state"
 )
 
@@ -48,9 +48,9 @@ func (s *Server) handleConsole(c *edge.Call) error {
 	return nil
 }
 
-// Why calls [why.Service.ForOperator].
-func (s *Server) Why(ctx context.Context, q why.Question, organizationID string) (why.Answer, error) {
-	return s.why.ForOperator(ctx, q, organizationID)
+// Why calls [explain.Service.ForOperator].
+func (s *Server) Why(ctx context.Context, q explain.Question, organizationID string) (explain.Answer, error) {
+	return s.explain.ForOperator(ctx, q, organizationID)
 }
 
 // Refusals returns this node's newest refusals that f selects.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"sluice/authapi"
-	"sluice/authapi/why"
+	"sluice/authapi/explain"
 )
 
 // consoleOf signs p in to the console and returns a function that calls the API as its page does.
@@ -232,7 +232,7 @@ func TestWhy_OwnersAndVerifiedKeys(t *testing.T) {
 	e.want(e.send("DELETE", keysPath+id, p.token, nil), 204, "")
 	e.want(e.send("GET", "/api/v1/auth/me", key, nil), 401, "invalid_credential")
 	for name, refusals := range map[string]int{owner: 3, "quiet": 0} {
-		if a, err := e.srv.Why(t.Context(), why.Question{Subject: name}, ""); err != nil || a.Subject.OrganizationID != p.org || len(a.Refusals) != refusals {
+		if a, err := e.srv.Why(t.Context(), explain.Question{Subject: name}, ""); err != nil || a.Subject.OrganizationID != p.org || len(a.Refusals) != refusals {
 			t.Errorf("an operator asks about %s: %+v, %v", name, a, err)
 		}
 	}
@@ -265,7 +265,7 @@ func TestWhy_FindsRefusedChecks(t *testing.T) {
 				t.Errorf("%s: the owner finds %d refusals, want %d; others find %d", text, own, want, others)
 			}
 		}
-		if a, err := e.srv.Why(t.Context(), why.Question{Subject: subject}, ""); len(a.Refusals) != 3 {
+		if a, err := e.srv.Why(t.Context(), explain.Question{Subject: subject}, ""); len(a.Refusals) != 3 {
 			t.Errorf("an operator asks about %s: %+v, %v", subject, a, err)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 
 // routeTable is every route that Sluice itself answers.
 func (s *Server) routeTable() []edge.Route {
-	return slices.Concat(s.edgeRoutes(), edge.ResourceRoutes(), s.limits.Routes(), s.keyChecks().Routes(), s.accounts.Routes(), s.why.Routes(), s.organizations.Routes(),
+	return slices.Concat(s.edgeRoutes(), edge.ResourceRoutes(), s.limits.Routes(), s.keyChecks().Routes(), s.accounts.Routes(), s.explain.Routes(), s.organizations.Routes(),
 		s.usage.Routes(), s.providers.Routes())
 }
 

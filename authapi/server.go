@@ -18,6 +18,7 @@ import (
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/explain"
 	"sluice/authapi/gateway"
 	"sluice/authapi/idempotency"
 	"sluice/authapi/oauth"
@@ -29,7 +30,6 @@ import (
 	"sluice/authapi/ratelimit"
 	"sluice/authapi/tick"
 	"sluice/authapi/usage"
-	"sluice/authapi/why"
 )
 
 // Server answers the public HTTP API of one node. All methods are safe for concurrent use.
@@ -54,7 +54,7 @@ type Server struct {
 	usage         *usage.Service
 	accounts      *account.Service
 	providers     *oauth.Service
-	why           *why.Service
+	explain       *explain.Service
 
 	http, gubernator *fasthttp.Server
 	draining         atomic.Bool

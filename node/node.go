@@ -31,7 +31,7 @@
 //
 //   - [sluice/node/metrics]: the figures for Prometheus.
 //   - [admin]: the operators' listener and its API.
-//   - [archive]: taking, scheduling and restoring backups.
+//   - [backup]: taking, scheduling and restoring backups.
 //   - [settings]: putting the settings of the replicated log into force.
 //   - [rotation]: replacing the key that encrypts stored secrets.
 //   - [recovery]: a new cluster from one node, after the majority was lost.
@@ -49,8 +49,8 @@
 //   - [datadir]: what a node's directory remembers about it.
 //   - [secret]: secrets, the encryption of stored secrets, and certificates from files.
 //   - [sluice/node/logging]: the log lines of libraries, without floods.
-//   - [sluice/node/gate]: waiting for a free place or for a signal.
-//   - [sluice/node/backup]: the format of a backup file.
+//   - [sluice/node/wait]: waiting for a free place or for a signal.
+//   - [sluice/node/backupfile]: the format of a backup file.
 //   - [sluice/node/tracing]: sending traces.
 package node
 
@@ -61,7 +61,7 @@ import (
 
 	"sluice/authapi/web"
 	"sluice/node/admin"
-	"sluice/node/archive"
+	"sluice/node/backup"
 	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
@@ -370,12 +370,12 @@ type (
 	SettingsApplied = settings.SettingsApplied
 )
 
-// Types of package [archive].
+// Types of package [backup].
 type (
 	// RestoreOptions say what a restore may replace.
-	RestoreOptions = archive.RestoreOptions
+	RestoreOptions = backup.RestoreOptions
 	// Restored is the answer of POST /v1/restore.
-	Restored = archive.Restored
+	Restored = backup.Restored
 )
 
 // Types of package [admin].

@@ -10,13 +10,13 @@ import (
 	"sluice/authapi"
 	"sluice/limiter"
 	"sluice/node/admin"
-	"sluice/node/archive"
+	"sluice/node/backup"
+	"sluice/node/consolesession"
 	"sluice/node/datadir"
 	"sluice/node/departure"
 	"sluice/node/diagnosis"
-	"sluice/node/door"
-	"sluice/node/figures"
 	"sluice/node/gossip"
+	"sluice/node/history"
 	"sluice/node/membership"
 	"sluice/node/metrics"
 	"sluice/node/peer"
@@ -44,14 +44,14 @@ func (n *Node) makeRooms() {
 	n.rotation = rotation.New(rotation.Parts{
 		Log: n.log, Sealer: n.sealer, Replica: n.replica, Membership: n.membership, API: n.publicAPI, Context: n.ctx,
 	})
-	n.archive = archive.New(archive.Parts{
+	n.backups = backup.New(backup.Parts{
 		Self: n.data.NodeID, Version: n.opts.version, Config: n.cfg, Log: n.log, Clock: n.opts.clock, Data: n.data, FSM: n.fsm,
 		Replica: n.replica, Membership: n.membership, API: n.publicAPI, ClusterID: n.clusterID, Ready: n.ready,
 	})
-	n.door = door.New(door.Parts{
+	n.sessions = consolesession.New(consolesession.Parts{
 		Key: n.keys.Console, Clock: n.opts.clock, Log: n.log.With("component", "admin"), Data: n.data, Client: n.network.Client(), Members: n.membership.Members,
 	})
-	n.figures = figures.New(n.opts.clock, n.network.Client(), n.membership)
+	n.history = history.New(n.opts.clock, n.network.Client(), n.membership)
 	n.diagnosis = diagnosis.New(n.opts.clock, n.network.Client(), n.membership)
 	n.inquiry = admin.NewInquiry(n.network, n.membership, n.settings, func() *authapi.Server {
 		if n.replica.Running() == nil { // peers may call before the API is made; Raft starts after it
@@ -75,8 +75,8 @@ func (n *Node) peerCalls() *peer.Server {
 	n.departure.Register(s)
 	nodeUsage{n}.register(s)
 	n.settings.Register(s)
-	n.door.Register(s)
-	n.figures.Register(s)
+	n.sessions.Register(s)
+	n.history.Register(s)
 	n.inquiry.Register(s)
 	n.diagnosis.Register(s)
 	return s
@@ -116,9 +116,9 @@ func (n *Node) openAdmin() error {
 	server := admin.New(admin.Parts{
 		Self: n.data.NodeID, Config: n.cfg, Log: n.log, Clock: n.opts.clock, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
 		Keyring: n.keyring, Replica: n.replica, Membership: n.membership, Departure: n.departure, Rotation: n.rotation,
-		Settings: n.settings, Editor: editor, Archive: n.archive, Access: access, API: n.api, ClusterID: n.clusterID,
+		Settings: n.settings, Editor: editor, Backups: n.backups, Access: access, API: n.api, ClusterID: n.clusterID,
 		Health: n.Health, Draining: n.draining.Load, WriteMetrics: sources.Write,
-		Door: n.door, Figures: n.figures, Inquiry: n.inquiry, Diagnosis: n.diagnosis, PublicURL: publicURL(&n.cfg, n.PeerAddress()),
+		Sessions: n.sessions, History: n.history, Inquiry: n.inquiry, Diagnosis: n.diagnosis, PublicURL: publicURL(&n.cfg, n.PeerAddress()),
 	})
 	sources.Admin = server
 	n.diagnosis.Start(debugSources(n, server))
@@ -192,7 +192,7 @@ func (n *Node) metricSources() *metrics.Sources {
 		Self: n.data.NodeID, Version: n.opts.version, Config: n.cfg, Log: n.log, Clock: n.opts.clock, Clocks: n.clocks,
 		Sealer: n.sealer, FSM: n.fsm, Disks: n.disks, Network: n.network, Gossip: n.gossip, Keyring: n.keyring,
 		Replica: n.replica, Membership: n.membership, Rotation: n.rotation, Limits: n.limits, Settings: n.settings,
-		Archive: n.archive, API: n.api, Health: n.Health, Draining: n.draining.Load, GRPC: n.grpc, Tracing: n.tracing,
+		Backups: n.backups, API: n.api, Health: n.Health, Draining: n.draining.Load, GRPC: n.grpc, Tracing: n.tracing,
 		Certificates: n.certificates, GRPCCertificates: n.grpcCertificates, AdminCertificates: n.adminCertificates,
 		LastReload: n.reloads.now, FilesLimit: n.files.limit, FilesNeeded: n.files.needed, Meter: n.meter,
 		ConsoleURL: consoleURL(&n.cfg, n.opts.admin, n.PeerAddress()),

@@ -18,15 +18,15 @@ import (
 	"sluice/authapi/hashworker"
 	"sluice/authapi/meter"
 	"sluice/node/admin"
-	"sluice/node/archive"
+	"sluice/node/backup"
 	"sluice/node/clustertime"
 	"sluice/node/consensus"
+	"sluice/node/consolesession"
 	"sluice/node/datadir"
 	"sluice/node/departure"
 	"sluice/node/diagnosis"
-	"sluice/node/door"
-	"sluice/node/figures"
 	"sluice/node/gossip"
+	"sluice/node/history"
 	"sluice/node/logging"
 	"sluice/node/membership"
 	"sluice/node/peer"
@@ -87,9 +87,9 @@ type Node struct {
 	membership *membership.Membership
 	departure  *departure.Departure
 	rotation   *rotation.Rotation
-	archive    *archive.Archive
-	door       *door.Door
-	figures    *figures.Keeper
+	backups    *backup.Service
+	sessions   *consolesession.Store
+	history    *history.Recorder
 	inquiry    *admin.Inquiry
 	diagnosis  *diagnosis.Collector
 	cluster    *apiCluster
@@ -314,8 +314,8 @@ func (n *Node) listen() error {
 	if err := n.openAdmin(); err != nil {
 		return err
 	}
-	n.figures.Start(n.metricSources().Figures)
-	n.wg.Go(func() { n.figures.Run(n.ctx) })
+	n.history.Start(n.metricSources().Figures)
+	n.wg.Go(func() { n.history.Run(n.ctx) })
 	if n.opts.http == nil {
 		if n.opts.http, err = net.Listen("tcp", n.cfg.HTTP.Listen); err != nil {
 			return fmt.Errorf("listen for clients: %w", err)
@@ -367,7 +367,7 @@ func (n *Node) form(ctx context.Context) error {
 	n.membership.Start(ctx, k, n.departure.Begun)
 	n.wg.Go(func() { n.endAfterLeaving(ctx) })
 	if n.cfg.Backup.Dir != "" {
-		n.wg.Go(func() { n.archive.Run(ctx) })
+		n.wg.Go(func() { n.backups.Run(ctx) })
 	}
 	if err := n.membership.FinishJoin(ctx, k, found); err != nil {
 		return err

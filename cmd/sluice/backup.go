@@ -14,7 +14,7 @@ import (
 
 	"filippo.io/age"
 
-	"sluice/node/backup"
+	"sluice/node/backupfile"
 )
 
 // backupPatience is how long a backup or a restore may take unless --timeout says otherwise.
@@ -54,7 +54,7 @@ func (c *backupMakeCommand) Run(ctx context.Context, env environment) (err error
 	}
 	query := url.Values{}
 	for _, file := range c.KeyFile {
-		key, err := backup.ReadKeyFile(file)
+		key, err := backupfile.ReadKeyFile(file)
 		if err != nil {
 			return usagef("--key-file: %v", err)
 		}
@@ -105,15 +105,15 @@ func (c *backupMakeCommand) Run(ctx context.Context, env environment) (err error
 }
 
 // saveBackup copies a backup and checks it on the way, as far as that goes without a key.
-func saveBackup(stdout io.Writer, path string, from io.Reader) (backup.Header, error) {
+func saveBackup(stdout io.Writer, path string, from io.Reader) (backupfile.Header, error) {
 	if path == "-" {
 		return copyBackup(stdout, from)
 	}
 	file, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*.tmp") // 0600
 	if err != nil {
-		return backup.Header{}, err
+		return backupfile.Header{}, err
 	}
-	header, err := copyBackup(&backup.Paced{File: file}, from) // it may be on a node's disk
+	header, err := copyBackup(&backupfile.Paced{File: file}, from) // it may be on a node's disk
 	if err == nil {
 		err = file.Sync()
 	}
@@ -136,15 +136,15 @@ func syncDir(path string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-func copyBackup(to io.Writer, from io.Reader) (backup.Header, error) {
+func copyBackup(to io.Writer, from io.Reader) (backupfile.Header, error) {
 	reader, writer := io.Pipe()
 	type found struct {
-		header backup.Header
+		header backupfile.Header
 		err    error
 	}
 	checked := make(chan found, 1)
 	go func() {
-		header, err := backup.Check(reader)
+		header, err := backupfile.Check(reader)
 		reader.CloseWithError(err)
 		checked <- found{header, err}
 	}()
@@ -157,7 +157,7 @@ func copyBackup(to io.Writer, from io.Reader) (backup.Header, error) {
 	return result.header, err
 }
 
-func describe(h backup.Header) string {
+func describe(h backupfile.Header) string {
 	encrypted := "not encrypted"
 	if h.Encrypted() {
 		encrypted = "encrypted"
@@ -174,9 +174,9 @@ type backupVerifyCommand struct {
 
 // verified is what verify prints.
 type verified struct {
-	Header backup.Header `json:"header"`
+	Header backupfile.Header `json:"header"`
 	// Contents is null if the backup is encrypted and no key was given.
-	Contents *backup.Summary `json:"contents"`
+	Contents *backupfile.Summary `json:"contents"`
 }
 
 // Run reads the backup to its end.
@@ -191,14 +191,14 @@ func (c *backupVerifyCommand) Run(env environment) error {
 	}
 	defer from.Close()
 	p := newProgress(env, "verify", size, byteCount)
-	header, contents, err := backup.Inspect(io.TeeReader(from, p), identities)
+	header, contents, err := backupfile.Inspect(io.TeeReader(from, p), identities)
 	p.end()
 	if err != nil {
 		return fmt.Errorf("%s: %w", c.File, err)
 	}
 	out := verified{Header: header}
 	if contents.Sections != nil {
-		summary := backup.Summarize(contents)
+		summary := backupfile.Summarize(contents)
 		out.Contents = &summary
 	}
 	flags := adminFlags{Output: c.Output}
@@ -215,7 +215,7 @@ func (c *backupVerifyCommand) Run(env environment) error {
 // identitiesOf reads keys to decrypt with.
 func identitiesOf(files []string) (identities []age.Identity, err error) {
 	for _, file := range files {
-		key, err := backup.ReadKeyFile(file)
+		key, err := backupfile.ReadKeyFile(file)
 		if err != nil {
 			return nil, usagef("--key-file: %v", err)
 		}
@@ -246,7 +246,7 @@ func openInput(env environment, path string) (io.ReadCloser, int64, error) {
 	return file, size, nil
 }
 
-func writeSummary(w io.Writer, s backup.Summary) error {
+func writeSummary(w io.Writer, s backupfile.Summary) error {
 	fmt.Fprintf(w, "cluster %s, index %d, %s\ncontent hash %s\n", s.ClusterID, s.Index, s.At.Format(time.RFC3339), s.ContentHash)
 	table := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(table, "SECTION\tRECORDS\tIN HASH\tSHA-256")
@@ -260,7 +260,7 @@ type backupKeyCommand struct{}
 
 // Run prints the text of a key file.
 func (c *backupKeyCommand) Run(env environment) error {
-	text, _, err := backup.NewKey()
+	text, _, err := backupfile.NewKey()
 	if err != nil {
 		return err
 	}

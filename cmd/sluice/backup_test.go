@@ -12,29 +12,29 @@ import (
 	"testing"
 	"time"
 
-	"sluice/node/backup"
+	"sluice/node/backupfile"
 )
 
 // goldenBackup is a backup of a state with one user.
-func goldenBackup(t *testing.T, change func(*backup.Header), keyFiles ...string) []byte {
+func goldenBackup(t *testing.T, change func(*backupfile.Header), keyFiles ...string) []byte {
 	t.Helper()
 	snapshot, err := os.ReadFile("../../raftfsm/testdata/snapshots/v1.snap")
 	if err != nil {
 		t.Fatal(err)
 	}
 	index, term := binary.BigEndian.Uint64(snapshot[10:]), binary.BigEndian.Uint64(snapshot[18:])
-	h := backup.Header{Cluster: "c", ClusterID: "cluster_golden", NodeID: "nod_a", Index: index, Term: term, CreatedAt: time.Unix(1_700_000_000, 0).UTC(), Version: "1"}
+	h := backupfile.Header{Cluster: "c", ClusterID: "cluster_golden", NodeID: "nod_a", Index: index, Term: term, CreatedAt: time.Unix(1_700_000_000, 0).UTC(), Version: "1"}
 	if change != nil {
 		change(&h)
 	}
-	var key backup.Key
+	var key backupfile.Key
 	for _, file := range keyFiles {
-		if key, err = backup.ReadKeyFile(file); err != nil {
+		if key, err = backupfile.ReadKeyFile(file); err != nil {
 			t.Fatal(err)
 		}
 	}
 	var out bytes.Buffer
-	if err := backup.Write(&out, h, key.Recipients, func(w io.Writer) error { _, err := w.Write(snapshot); return err }); err != nil {
+	if err := backupfile.Write(&out, h, key.Recipients, func(w io.Writer) error { _, err := w.Write(snapshot); return err }); err != nil {
 		t.Fatal(err)
 	}
 	return out.Bytes()
@@ -175,7 +175,7 @@ func TestRestore_ChecksThenSends(t *testing.T) {
 		t.Errorf("asked %s", got.query)
 	}
 	// What went out is the same backup, for anybody to read.
-	h, contents, err := backup.Inspect(bytes.NewReader(got.body), nil)
+	h, contents, err := backupfile.Inspect(bytes.NewReader(got.body), nil)
 	if err != nil || h.Encrypted() || h.NodeID != "nod_a" || contents.Secrets == nil {
 		t.Errorf("sent %+v, %v", h, err)
 	}

@@ -12,7 +12,7 @@ import (
 	"filippo.io/age"
 
 	"sluice/node"
-	"sluice/node/backup"
+	"sluice/node/backupfile"
 )
 
 type restoreCommand struct {
@@ -56,10 +56,10 @@ func (c *restoreCommand) Run(ctx context.Context, env environment) error {
 		size = info.Size()
 	}
 	p := newProgress(env, "check", size, byteCount)
-	header, contents, err := backup.Inspect(io.TeeReader(file, p), identities)
+	header, contents, err := backupfile.Inspect(io.TeeReader(file, p), identities)
 	p.end()
 	if err == nil && contents.Sections == nil {
-		err = backup.ErrKeyNeeded
+		err = backupfile.ErrKeyNeeded
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w: nothing was changed", path, err)
@@ -88,14 +88,14 @@ func (c *restoreCommand) Run(ctx context.Context, env environment) error {
 
 // sendBackup decrypts on the way: a backup's secret key stays on this machine.
 func sendBackup(ctx context.Context, client *adminClient, path string, from io.Reader, identities []age.Identity) (restored node.Restored, err error) {
-	b, err := backup.Open(from, identities)
+	b, err := backupfile.Open(from, identities)
 	if err != nil {
 		return restored, err
 	}
 	reader, writer := io.Pipe()
 	written := make(chan error, 1)
 	go func() {
-		err := backup.Write(writer, b.Header, nil, func(w io.Writer) error {
+		err := backupfile.Write(writer, b.Header, nil, func(w io.Writer) error {
 			_, err := io.Copy(w, b)
 			return errors.Join(err, b.Finish())
 		})

@@ -16,7 +16,7 @@ import (
 
 	"sluice/authapi/web"
 	"sluice/node/config"
-	"sluice/node/door"
+	"sluice/node/consolesession"
 	"sluice/node/privilege"
 )
 
@@ -26,10 +26,10 @@ const OperatorHeader = "Sluice-Operator"
 
 // Access decides who may call the admin listener. It is safe for concurrent use, and its tokens can be replaced.
 type Access struct {
-	local  privilege.Role // of callers on this machine without a token
-	tokens atomic.Pointer[[]privilege.Token]
-	log    *slog.Logger
-	door   *door.Door // nil: there are no sessions
+	local    privilege.Role // of callers on this machine without a token
+	tokens   atomic.Pointer[[]privilege.Token]
+	log      *slog.Logger
+	sessions *consolesession.Store // nil: there are no sessions
 
 	refused [len(refusalNames)]atomic.Uint64 // by refusal
 

@@ -39,20 +39,20 @@ import (
 	"golang.org/x/net/netutil"
 
 	"sluice/authapi"
-	"sluice/node/archive"
+	"sluice/node/backup"
 	"sluice/node/config"
 	"sluice/node/consensus"
+	"sluice/node/consolesession"
 	"sluice/node/departure"
 	"sluice/node/diagnosis"
-	"sluice/node/door"
-	"sluice/node/figures"
-	"sluice/node/gate"
 	"sluice/node/gossip"
+	"sluice/node/history"
 	"sluice/node/logging"
 	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/node/rotation"
 	"sluice/node/settings"
+	"sluice/node/wait"
 	"sluice/raftfsm"
 )
 
@@ -75,7 +75,7 @@ func (a *Server) Shutdown(ctx context.Context) error { return a.http.Shutdown(ct
 func (a *Server) Close() error { return a.http.Close() }
 
 // Imports returns how many imports are under way.
-func (a *Server) Imports() gate.Count { return a.importing.Count("imports") }
+func (a *Server) Imports() wait.Count { return a.importing.Count("imports") }
 
 // Parts is what New needs. All fields are required.
 type Parts struct {
@@ -93,10 +93,10 @@ type Parts struct {
 	Rotation     *rotation.Rotation
 	Settings     *settings.Live
 	Editor       *settings.Editor
-	Archive      *archive.Archive
+	Backups      *backup.Service
 	Access       *Access
-	Door         *door.Door
-	Figures      *figures.Keeper
+	Sessions     *consolesession.Store
+	History      *history.Recorder
 	Inquiry      *Inquiry
 	Diagnosis    *diagnosis.Collector
 	PublicURL    string // where clients reach the API
@@ -125,9 +125,9 @@ type Server struct {
 	rotation     *rotation.Rotation
 	settings     *settings.Live
 	editor       *settings.Editor
-	archive      *archive.Archive
+	backups      *backup.Service
 	access       *Access
-	figures      *figures.Keeper
+	history      *history.Recorder
 	inquiry      *Inquiry
 	diagnosis    *diagnosis.Collector
 	publicURL    string
@@ -138,7 +138,7 @@ type Server struct {
 	writeMetrics func(io.Writer)
 
 	http      *http.Server
-	importing *gate.Slots // accounts, by operators
+	importing *wait.Slots // accounts, by operators
 }
 
 // New returns a server that does not listen yet.
@@ -146,12 +146,12 @@ func New(p Parts) *Server {
 	a := &Server{
 		self: p.Self, cfg: p.Config, log: p.Log, clock: p.Clock, fsm: p.FSM, network: p.Network, gossip: p.Gossip,
 		keyring: p.Keyring, replica: p.Replica, membership: p.Membership, departure: p.Departure, rotation: p.Rotation,
-		settings: p.Settings, editor: p.Editor, archive: p.Archive, access: p.Access, api: p.API, clusterID: p.ClusterID,
-		health: p.Health, draining: p.Draining, writeMetrics: p.WriteMetrics, figures: p.Figures, inquiry: p.Inquiry, publicURL: p.PublicURL,
+		settings: p.Settings, editor: p.Editor, backups: p.Backups, access: p.Access, api: p.API, clusterID: p.ClusterID,
+		health: p.Health, draining: p.Draining, writeMetrics: p.WriteMetrics, history: p.History, inquiry: p.Inquiry, publicURL: p.PublicURL,
 		diagnosis: p.Diagnosis,
 	}
-	a.access.door = p.Door
-	a.importing = gate.NewSlots(maxImports)
+	a.access.sessions = p.Sessions
+	a.importing = wait.NewSlots(maxImports)
 	mux := http.NewServeMux()
 	a.serveRoutes(mux, a.routes())
 	a.http = &http.Server{

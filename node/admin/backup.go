@@ -11,8 +11,8 @@ import (
 	"filippo.io/age"
 
 	"sluice/authapi/web"
-	"sluice/node/archive"
 	"sluice/node/backup"
+	"sluice/node/backupfile"
 	"sluice/node/peer"
 )
 
@@ -27,7 +27,7 @@ func (a *Server) contents(w http.ResponseWriter, r *http.Request) {
 		a.answer(w, r, nil, err)
 		return
 	}
-	contents, err := a.archive.Contents(r.Context())
+	contents, err := a.backups.Contents(r.Context())
 	a.answer(w, r, contents, err)
 }
 
@@ -39,7 +39,7 @@ func (a *Server) backup(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			return err
 		}
-		done, err := a.archive.BeginBackup()
+		done, err := a.backups.BeginBackup()
 		if err != nil {
 			return err
 		}
@@ -54,7 +54,7 @@ func (a *Server) backup(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		out := &patientWriter{w: w, control: http.NewResponseController(w), ctx: r.Context(), begun: &begun}
-		header, err := a.archive.WriteBackup(out, recipients)
+		header, err := a.backups.WriteBackup(out, recipients)
 		if err == nil {
 			a.log.Info("backup streamed", "component", "backup", "index", header.Index, "bytes", out.bytes, "encrypted", len(recipients) > 0)
 		}
@@ -78,7 +78,7 @@ func (a *Server) backupOptions(r *http.Request) (recipients []age.Recipient, sta
 		switch name {
 		case "recipient":
 			for _, value := range values {
-				list, err := backup.ParseRecipients(value)
+				list, err := backupfile.ParseRecipients(value)
 				if err != nil {
 					return nil, false, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "recipient: "+err.Error())
 				}
@@ -144,14 +144,14 @@ func (a *Server) restore(w http.ResponseWriter, r *http.Request) {
 		a.answer(w, r, nil, err)
 		return
 	}
-	restored, err := a.archive.Restore(r.Context(), operatorOf(r), options, body, func() error {
+	restored, err := a.backups.Restore(r.Context(), operatorOf(r), options, body, func() error {
 		// Raft may take its time from here on; the answer itself is small.
 		return errors.Join(control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Now().Add(adminChangeTimeout)))
 	})
 	a.answer(w, r, restored, err)
 }
 
-func restoreOptions(r *http.Request) (o archive.RestoreOptions, err error) {
+func restoreOptions(r *http.Request) (o backup.RestoreOptions, err error) {
 	for name, values := range r.URL.Query() {
 		switch {
 		case len(values) != 1:

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"sluice/authapi/console"
+	"sluice/authapi/explain"
 	"sluice/authapi/web"
-	"sluice/authapi/why"
-	"sluice/node/door"
-	"sluice/node/figures"
+	"sluice/node/consolesession"
+	"sluice/node/history"
 	"sluice/node/privilege"
 )
 
@@ -28,7 +28,7 @@ func (c consoleCalls) routes() []adminRoute {
 		{"POST /console/session", privilege.Open, http.HandlerFunc(c.signIn)},
 		{"DELETE /console/session", privilege.Open, http.HandlerFunc(c.signOut)},
 		{"POST /v1/console/links", privilege.Read, adminChangeOf(a, c.newLink)},
-		{"GET /v1/figures", privilege.Read, a.read(c.figures, figures.Query...)},
+		{"GET /v1/figures", privilege.Read, a.read(c.figures, history.Query...)},
 		{"POST /v1/why", privilege.Read, adminChange(a, c.why)},
 		{"GET /v1/organizations/{organization}", privilege.Read, a.read(c.organization)},
 		{"GET /v1/organizations/{organization}/members", privilege.Read, a.read(c.members, "limit", "cursor")},
@@ -69,7 +69,7 @@ type consoleOperator struct {
 
 var signedOut = consoleStart{Door: "operators"}
 
-func (c consoleCalls) signedIn(s door.Session, role privilege.Role) consoleStart {
+func (c consoleCalls) signedIn(s consolesession.Session, role privilege.Role) consoleStart {
 	a, in := c.server, c.server.settings.InForce()
 	return consoleStart{signedOut.Door, true, &consoleOperator{
 		Name: s.Name, Role: role.String(), ExpiresAt: time.Unix(s.Expires, 0).UTC(), Cluster: a.cfg.Cluster, Node: a.cfg.Name,
@@ -101,9 +101,9 @@ func (c consoleCalls) signIn(w http.ResponseWriter, r *http.Request) {
 			a.access.count(r, refusedToken)
 			return nil, web.NewAdminProblem(http.StatusUnauthorized, "invalid_credential", wrong)
 		}
-		s, cookie := a.access.door.Begin(grant)
+		s, cookie := a.access.sessions.Begin(grant)
 		role := a.access.rights(r, grant).Role
-		a.access.setCookie(w, r, cookie, int(door.SessionLife.Seconds()))
+		a.access.setCookie(w, r, cookie, int(consolesession.SessionLife.Seconds()))
 		a.log.Info("operator signed in to the console", "component", "admin", "operator", s.Name, "role", role.String(), "caller", r.RemoteAddr)
 		return c.signedIn(s, role), nil
 	}).ServeHTTP(w, r)
@@ -113,8 +113,8 @@ func (c consoleCalls) signOut(w http.ResponseWriter, r *http.Request) {
 	a := c.server
 	a.access.setCookie(w, r, "", -1)
 	for _, cookie := range r.CookiesNamed(a.access.cookieName(r)) {
-		if s, ok := a.access.door.Session(r.Context(), cookie.Value); ok { // even without rights here, it may have some on other nodes
-			a.access.door.End(r.Context(), s)
+		if s, ok := a.access.sessions.Session(r.Context(), cookie.Value); ok { // even without rights here, it may have some on other nodes
+			a.access.sessions.End(r.Context(), s)
 		}
 	}
 	a.answer(w, r, signedOut, nil)
@@ -132,7 +132,7 @@ func (c consoleCalls) newLink(r *http.Request, _ struct{}) (any, error) {
 	if access.usesSession(r) { // or a session could renew itself for ever
 		return nil, web.NewAdminProblem(http.StatusForbidden, "forbidden", "a session of the console cannot make links: run `sluice console`")
 	}
-	code, expires, err := access.door.NewLink(access.grant(r, access.sentToken(r)))
+	code, expires, err := access.sessions.NewLink(access.grant(r, access.sentToken(r)))
 	if err != nil {
 		return nil, web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", err.Error())
 	}
@@ -140,13 +140,13 @@ func (c consoleCalls) newLink(r *http.Request, _ struct{}) (any, error) {
 }
 
 func (c consoleCalls) figures(r *http.Request) (any, error) {
-	report, err := c.server.figures.Cluster(r.Context(), r.URL.Query())
+	report, err := c.server.history.Cluster(r.Context(), r.URL.Query())
 	return compact{report}, err
 }
 
 // whyRequest is the body of POST /v1/why.
 type whyRequest struct {
-	why.Question
+	explain.Question
 	OrganizationID string `json:"organization_id"`
 }
 

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/authapi/why"
+	"sluice/authapi/explain"
 	"sluice/node"
-	"sluice/node/figures"
+	"sluice/node/history"
 	"sluice/node/nodetest"
 )
 
@@ -129,11 +129,11 @@ func TestConsole_AnyNodeAnswersForAll_Long(t *testing.T) {
 	const address = "192.0.2.78"
 	nodetest.WaitFor(t, "the refusal is explained", func() error {
 		nodetest.Verify(t, refusing, address)
-		var byAddress, a why.Answer
-		if p := nodetest.AdminCall(t, asked, "/v1/why", why.Question{Subject: address}, &byAddress); len(byAddress.Refusals) == 0 {
+		var byAddress, a explain.Answer
+		if p := nodetest.AdminCall(t, asked, "/v1/why", explain.Question{Subject: address}, &byAddress); len(byAddress.Refusals) == 0 {
 			return fmt.Errorf("no refusals: %+v", p)
 		}
-		nodetest.AdminCall(t, asked, "/v1/why", why.Question{Subject: byAddress.Refusals[0].RequestID}, &a)
+		nodetest.AdminCall(t, asked, "/v1/why", explain.Question{Subject: byAddress.Refusals[0].RequestID}, &a)
 		if a.Subject.ID != address || len(a.Refusals) != 1 || a.Refusals[0].Node != refusing.Config.Name || len(a.Limits) == 0 {
 			return fmt.Errorf("got %+v", a)
 		}
@@ -143,9 +143,9 @@ func TestConsole_AnyNodeAnswersForAll_Long(t *testing.T) {
 		return nil
 	})
 	nodetest.WaitFor(t, "the refusal is in the figures", func() error {
-		var r figures.Report
+		var r history.Report
 		nodetest.AdminCall(t, asked, "/v1/figures", nil, &r)
-		some := func(v figures.Values) bool { return slices.ContainsFunc(v, func(x float64) bool { return x > 0 }) }
+		some := func(v history.Values) bool { return slices.ContainsFunc(v, func(x float64) bool { return x > 0 }) }
 		if !some(r.RefusedByPolicy["anonymous"]) || !some(r.Series["requests_limited"]) || !some(r.Series["check_p99_seconds"]) ||
 			!slices.Contains(r.Series["nodes_ready"], 3) || len(r.Nodes[2].Disks) == 0 || r.Nodes[1].ConsoleURL != "http://"+c.Members[1].Node.AdminAddr().String()+"/console/" {
 			return fmt.Errorf("got %+v", r)
@@ -153,9 +153,9 @@ func TestConsole_AnyNodeAnswersForAll_Long(t *testing.T) {
 		return nil
 	})
 	c.Stop(2)
-	var a why.Answer
-	var r figures.Report
-	nodetest.AdminCall(t, asked, "/v1/why", why.Question{Subject: address}, &a)
+	var a explain.Answer
+	var r history.Report
+	nodetest.AdminCall(t, asked, "/v1/why", explain.Question{Subject: address}, &a)
 	nodetest.AdminCall(t, asked, "/v1/figures?range=week", nil, &r)
 	if !slices.Contains(a.MissingNodes, refusing.Config.Name) || a.Limits[0].Complete || r.Nodes[2].Answered || r.Nodes[2].Error == "" {
 		t.Errorf("without a node: %+v, %+v", a, r.Nodes)

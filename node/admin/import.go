@@ -33,7 +33,7 @@ var _ authapi.Export = (*raftfsm.Moment)(nil)
 func (a *Server) export(w http.ResponseWriter, r *http.Request) {
 	begun := false
 	err := func() error {
-		done, err := a.archive.BeginBackup()
+		done, err := a.backups.BeginBackup()
 		if err != nil {
 			return err
 		}

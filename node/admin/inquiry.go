@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"sluice/authapi"
+	"sluice/authapi/explain"
 	refused "sluice/authapi/refusal"
-	"sluice/authapi/why"
 	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/node/settings"
@@ -19,7 +19,7 @@ const (
 	maxRefusalsReply = 128 << 10
 )
 
-// Inquiry asks all members about buckets and refusals. It implements [why.Nodes], also for a node without an operators' listener.
+// Inquiry asks all members about buckets and refusals. It implements [explain.Nodes], also for a node without an operators' listener.
 type Inquiry struct {
 	self       string
 	network    *peer.Network
@@ -46,7 +46,7 @@ func (a *Inquiry) serveRefusals(_ context.Context, _ string, f refused.Filter) (
 	return api.Refusals(f), nil
 }
 
-// Refusals implements [why.Nodes].
+// Refusals implements [explain.Nodes].
 func (a *Inquiry) Refusals(ctx context.Context, f refused.Filter) (found []refused.Refusal, missing []string) {
 	found, missing = []refused.Refusal{}, []string{}
 	names := a.membership.NodeNames()
@@ -66,14 +66,14 @@ func (a *Inquiry) Refusals(ctx context.Context, f refused.Filter) (found []refus
 	return found[:min(len(found), refused.MaxFound)], missing
 }
 
-// Limits implements [why.Nodes] for the first settings.MaxExplained buckets.
-func (a *Inquiry) Limits(ctx context.Context, buckets []authapi.SubjectBucket) []why.Limit {
+// Limits implements [explain.Nodes] for the first settings.MaxExplained buckets.
+func (a *Inquiry) Limits(ctx context.Context, buckets []authapi.SubjectBucket) []explain.Limit {
 	s := authapi.Subject{Buckets: slices.Clone(buckets[:min(len(buckets), settings.MaxExplained)])}
 	answers := a.askExplain(ctx, &s)
 	if learnRules(s.Buckets, answers) {
 		answers = a.askExplain(ctx, &s)
 	}
-	list, names := []why.Limit{}, a.membership.NodeNames()
+	list, names := []explain.Limit{}, a.membership.NodeNames()
 	for i, b := range s.Buckets {
 		if b.Rule.Window != 0 {
 			list = append(list, summary(explainBucket(b, i, answers, names)))
@@ -95,8 +95,8 @@ func learnRules(buckets []authapi.SubjectBucket, answers []explainAnswer) (learn
 }
 
 // summary leaves out what users must not see, such as addresses of nodes and the request ids of a shared bucket.
-func summary(p PolicyExplained) why.Limit {
-	l := why.Limit{
+func summary(p PolicyExplained) explain.Limit {
+	l := explain.Limit{
 		Policy: p.Policy, Route: p.Route, Source: p.Source, Shadow: p.Shadow, Shared: p.Shared, Limit: p.Limit, WindowSeconds: p.WindowSeconds,
 		Algorithm: p.Algorithm, Burst: p.Burst, Used: p.Used.float(), Remaining: p.Remaining, WindowEnd: p.WindowEnd, NextPass: p.NextPass,
 		Complete: p.Complete, Window: p.Calendar,
@@ -105,11 +105,11 @@ func summary(p PolicyExplained) why.Limit {
 		l.Reason = p.LastRefusal.Detail
 	}
 	for _, n := range p.Nodes {
-		l.Nodes = append(l.Nodes, why.Share{
+		l.Nodes = append(l.Nodes, explain.Share{
 			Name: cmp.Or(n.Name, n.Node), Answered: n.Answered, Share: (n.Share + n.Received - n.Given - n.Charge).float(), Used: n.Used.float(), Room: n.Room.float(),
 		})
 	}
-	slices.SortStableFunc(l.Nodes, func(x, y why.Share) int { return cmp.Compare(x.Name, y.Name) })
+	slices.SortStableFunc(l.Nodes, func(x, y explain.Share) int { return cmp.Compare(x.Name, y.Name) })
 	return l
 }
 

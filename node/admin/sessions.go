@@ -5,15 +5,15 @@ import (
 	"strings"
 
 	"sluice/authapi/console"
-	"sluice/node/door"
+	"sluice/node/consolesession"
 	"sluice/node/privilege"
 )
 
-// How the console's sessions get their rights. Package door keeps the sessions themselves.
+// How the console's sessions get their rights. Package consolesession keeps the sessions themselves.
 
 // cookieName differs between clusters, because the ports of one host share their cookies.
 func (a *Access) cookieName(r *http.Request) string {
-	name := console.CookiePrefix + "-operator-" + a.door.Fingerprint(nil)[:6]
+	name := console.CookiePrefix + "-operator-" + a.sessions.Fingerprint(nil)[:6]
 	if r.TLS != nil {
 		return "__Host-" + name
 	}
@@ -30,17 +30,17 @@ func (a *Access) setCookie(w http.ResponseWriter, r *http.Request, value string,
 
 // usesSession reports whether the call relies on a session of the console, valid or not.
 func (a *Access) usesSession(r *http.Request) bool {
-	return a.door != nil && r.Header.Get("Authorization") == "" &&
+	return a.sessions != nil && r.Header.Get("Authorization") == "" &&
 		(r.Header.Get(console.ModeHeader) == console.Mode || len(r.CookiesNamed(a.cookieName(r))) > 0)
 }
 
 // session returns the call's session and what it may do on this node now.
-func (a *Access) session(r *http.Request) (s door.Session, rights privilege.Token, ok bool) {
+func (a *Access) session(r *http.Request) (s consolesession.Session, rights privilege.Token, ok bool) {
 	if !a.usesSession(r) {
 		return s, rights, false
 	}
 	for _, cookie := range r.CookiesNamed(a.cookieName(r)) {
-		if s, ok = a.door.Session(r.Context(), cookie.Value); ok {
+		if s, ok = a.sessions.Session(r.Context(), cookie.Value); ok {
 			rights = a.rights(r, s.Grant)
 			return s, rights, rights.Role != privilege.Open
 		}
@@ -49,20 +49,20 @@ func (a *Access) session(r *http.Request) (s door.Session, rights privilege.Toke
 }
 
 // grant describes the caller with this token, or a local caller if the token is the zero value.
-func (a *Access) grant(r *http.Request, token privilege.Token) door.Grant {
+func (a *Access) grant(r *http.Request, token privilege.Token) consolesession.Grant {
 	if token.Digest == (privilege.Token{}).Digest {
-		return door.Grant{Name: operatorName(r, token), Role: int(a.local)}
+		return consolesession.Grant{Name: operatorName(r, token), Role: int(a.local)}
 	}
-	return door.Grant{Token: a.door.Fingerprint(token.Digest[:]), Name: operatorName(r, token), Role: int(token.Role)}
+	return consolesession.Grant{Token: a.sessions.Fingerprint(token.Digest[:]), Name: operatorName(r, token), Role: int(token.Role)}
 }
 
 // rights returns what the maker of a grant could do with this call: a session never has more.
-func (a *Access) rights(r *http.Request, g door.Grant) (found privilege.Token) {
+func (a *Access) rights(r *http.Request, g consolesession.Grant) (found privilege.Token) {
 	if g.Token == "" && onThisMachine(r) {
 		found.Role = a.local
 	}
 	for _, t := range *a.tokens.Load() {
-		if t.Role > found.Role && a.door.Fingerprint(t.Digest[:]) == g.Token {
+		if t.Role > found.Role && a.sessions.Fingerprint(t.Digest[:]) == g.Token {
 			found = t
 		}
 	}
@@ -71,7 +71,7 @@ func (a *Access) rights(r *http.Request, g door.Grant) (found privilege.Token) {
 }
 
 // admit returns the grant of a token, or of a link if token is "". wrong says why there is none.
-func (a *Access) admit(r *http.Request, token, link string) (g door.Grant, wrong string) {
+func (a *Access) admit(r *http.Request, token, link string) (g consolesession.Grant, wrong string) {
 	if token != "" {
 		t := a.tokenOf(token)
 		if t.Role == privilege.Open {
@@ -79,7 +79,7 @@ func (a *Access) admit(r *http.Request, token, link string) (g door.Grant, wrong
 		}
 		return a.grant(r, t), ""
 	}
-	g, ok := a.door.Redeem(r.Context(), link)
+	g, ok := a.sessions.Redeem(r.Context(), link)
 	switch {
 	case !ok:
 		return g, "this link has been used or has expired: `sluice console` makes a new one"

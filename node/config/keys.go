@@ -8,7 +8,7 @@ import (
 
 	"filippo.io/age"
 
-	"sluice/node/backup"
+	"sluice/node/backupfile"
 	"sluice/node/secret"
 )
 
@@ -72,7 +72,7 @@ func (c BackupConfig) Recipients() ([]age.Recipient, error) {
 	if c.KeyFile == "" {
 		return nil, nil
 	}
-	key, err := backup.ReadKeyFile(c.KeyFile)
+	key, err := backupfile.ReadKeyFile(c.KeyFile)
 	return key.Recipients, err
 }
 

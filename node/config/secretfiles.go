@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/node/backup"
+	"sluice/node/backupfile"
 	"sluice/node/secret"
 )
 
@@ -21,7 +21,7 @@ func (c *Config) SecretFileNotes() []string {
 		"http.tls_key": c.HTTP.TLSKey, "admin.tls_key": c.Admin.TLSKey, "grpc.tls_key": c.GRPC.TLSKey, "peer.tls_key": c.Peer.TLSKey,
 		"tracing.headers_file": c.Tracing.HeadersFile,
 	}
-	if key, err := backup.ReadKeyFile(c.Backup.KeyFile); err == nil && len(key.Identities) > 0 {
+	if key, err := backupfile.ReadKeyFile(c.Backup.KeyFile); err == nil && len(key.Identities) > 0 {
 		files["backup.key_file"] = c.Backup.KeyFile
 	}
 	for i, token := range c.Admin.Tokens {

@@ -46,8 +46,8 @@ import (
 
 	"sluice/node/clustertime"
 	"sluice/node/datadir"
-	"sluice/node/gate"
 	"sluice/node/peer"
+	"sluice/node/wait"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -196,7 +196,7 @@ func (rp *Replica) OnFreshState(ctx context.Context, check func() error) error {
 		return err
 	}
 	for rp.freshness.CatchUp(ctx) != nil {
-		if !gate.Pause(ctx, MaxRetryPause) {
+		if !wait.Pause(ctx, MaxRetryPause) {
 			return err
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"sluice/authapi/tick"
-	"sluice/node/gate"
 	"sluice/node/peer"
+	"sluice/node/wait"
 	"sluice/raftfsm/state"
 )
 
@@ -52,9 +52,9 @@ type flight struct {
 	err  error
 }
 
-func newFreshness(confirm func(context.Context, time.Duration) (uint64, error), wait func(context.Context, uint64) error, max time.Duration) *Freshness {
+func newFreshness(confirm func(context.Context, time.Duration) (uint64, error), await func(context.Context, uint64) error, max time.Duration) *Freshness {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &Freshness{confirm: confirm, wait: wait, max: max, ctx: ctx, cancel: cancel}
+	return &Freshness{confirm: confirm, wait: await, max: max, ctx: ctx, cancel: cancel}
 }
 
 // Age returns how old the state may be. ok is false before the first proof. It takes the greater of the monotonic and the wall
@@ -140,7 +140,7 @@ func (f *Freshness) fly() {
 func (f *Freshness) probe(ctx context.Context, patience time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	wait := retryFirst
+	pause := retryFirst
 	for {
 		t0 := time.Now()
 		index, err := f.ask(ctx, patience)
@@ -152,10 +152,10 @@ func (f *Freshness) probe(ctx context.Context, patience time.Duration) error {
 			}
 		}
 		f.lastErr.Store(&err)
-		timer := time.NewTimer(wait)
+		timer := time.NewTimer(pause)
 		select {
 		case <-timer.C:
-			wait = min(2*wait, MaxRetryPause)
+			pause = min(2*pause, MaxRetryPause)
 		case <-ctx.Done():
 			timer.Stop()
 			return fmt.Errorf("%w: freshness not confirmed: %w", state.ErrUnavailable, err)
@@ -285,8 +285,8 @@ func (b *Barriers) Run(ctx context.Context) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
-		wait, any := b.soonest()
-		if any && wait <= 0 {
+		left, any := b.soonest()
+		if any && left <= 0 {
 			select {
 			case slots <- struct{}{}:
 			case <-ctx.Done():
@@ -302,9 +302,9 @@ func (b *Barriers) Run(ctx context.Context) {
 			continue
 		}
 		if !any {
-			wait = time.Hour
+			left = time.Hour
 		}
-		timer.Reset(wait)
+		timer.Reset(left)
 		select {
 		case <-timer.C:
 		case <-b.wake:
@@ -315,19 +315,19 @@ func (b *Barriers) Run(ctx context.Context) {
 }
 
 // soonest is how long until the first waiter's patience ends.
-func (b *Barriers) soonest() (wait time.Duration, any bool) {
+func (b *Barriers) soonest() (left time.Duration, any bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i, w := range b.waiting {
-		if d := time.Until(w.by); i == 0 || d < wait {
-			wait = d
+		if d := time.Until(w.by); i == 0 || d < left {
+			left = d
 		}
 	}
-	return wait, len(b.waiting) > 0
+	return left, len(b.waiting) > 0
 }
 
-func (b *Barriers) count() gate.Count {
+func (b *Barriers) count() wait.Count {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return gate.Count{Name: "barriers", Length: int64(len(b.waiting)), Max: maxBarrierWaiters, Rejected: b.rejected}
+	return wait.Count{Name: "barriers", Length: int64(len(b.waiting)), Max: maxBarrierWaiters, Rejected: b.rejected}
 }

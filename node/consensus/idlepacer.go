@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"sluice/node/gate"
+	"sluice/node/wait"
 )
 
 // maxRest bounds a sender's rest. A healthy leader appends an entry sooner.
@@ -23,7 +23,7 @@ type idlePacer struct {
 	appended  atomic.Uint64 // index of the last entry that was appended to the log
 	leads     atomic.Bool
 	keptAwake atomic.Int32 // callers that wait for a sender
-	changed   gate.Broadcast
+	changed   wait.Broadcast
 }
 
 // noteAppend records that the log now ends at index, and wakes the resting senders.

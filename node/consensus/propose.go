@@ -12,9 +12,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/authapi/histogram"
-	"sluice/node/gate"
 	"sluice/node/peer"
 	"sluice/node/tracing"
+	"sluice/node/wait"
 	"sluice/raftfsm/state"
 )
 
@@ -45,14 +45,14 @@ type proposer struct {
 	standby func() string
 	admit   func(state.Command) error
 	// own are the proposals of this node's clients that wait, foreign those that were forwarded to it.
-	own, foreign *gate.Slots
+	own, foreign *wait.Slots
 }
 
 func newProposer(self string, consensus func() *Raft, forwarder *peer.Forwarder, now func() time.Time) *proposer {
 	return &proposer{
 		self: self, consensus: consensus, forwarder: forwarder, now: now,
 		standby: func() string { return "" }, admit: func(state.Command) error { return nil },
-		own: gate.NewSlots(maxProposals), foreign: gate.NewSlots(maxProposals), took: histogram.New(histogram.SlowBounds),
+		own: wait.NewSlots(maxProposals), foreign: wait.NewSlots(maxProposals), took: histogram.New(histogram.SlowBounds),
 	}
 }
 
@@ -116,10 +116,10 @@ func (p *proposer) try(ctx context.Context, requestID [16]byte, cmd state.Comman
 // so the command takes effect once.
 func (p *proposer) untilDone(ctx context.Context, cmd state.Command, envelope []byte) (state.Result, error) {
 	unknown := false
-	wait := retryFirst
+	pause := retryFirst
 	for began := time.Now(); ; {
 		k := p.consensus()
-		if k == nil && time.Since(began) < startPatience && gate.Pause(ctx, retryFirst) {
+		if k == nil && time.Since(began) < startPatience && wait.Pause(ctx, retryFirst) {
 			continue // Raft does not run yet
 		}
 		if k == nil || k.raft.State() == raft.Shutdown {
@@ -141,11 +141,11 @@ func (p *proposer) untilDone(ctx context.Context, cmd state.Command, envelope []
 		if ctx.Err() != nil {
 			return state.Result{}, p.ended(unknown, err)
 		}
-		timer := time.NewTimer(wait)
+		timer := time.NewTimer(pause)
 		select {
 		case <-changed:
 		case <-timer.C:
-			wait = min(2*wait, MaxRetryPause)
+			pause = min(2*pause, MaxRetryPause)
 		case <-ctx.Done():
 			timer.Stop()
 			return state.Result{}, p.ended(unknown, err)

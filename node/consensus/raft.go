@@ -14,8 +14,8 @@ import (
 
 	"sluice/node/clustertime"
 	"sluice/node/datadir"
-	"sluice/node/gate"
 	"sluice/node/logging"
+	"sluice/node/wait"
 	"sluice/raftfsm"
 	"sluice/raftfsm/logstore"
 	"sluice/raftfsm/state"
@@ -79,7 +79,7 @@ type Raft struct {
 	handovers    handovers
 	handoverMost time.Duration // how long Raft can take to end a hand-over
 	once         logging.Throttle
-	leadership   gate.Broadcast // leader or state changed; re-read, never count
+	leadership   wait.Broadcast // leader or state changed; re-read, never count
 	leaderMoves  atomic.Int64
 	lastLeader   atomic.Pointer[string]
 	notify       chan bool

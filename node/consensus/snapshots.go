@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"sluice/node/backup"
+	"sluice/node/backupfile"
 )
 
 // snapshotStore wraps Raft's file store and syncs a snapshot in steps, so that a sync of the log never waits for a whole
@@ -41,13 +41,13 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 		return nil, errors.Join(fmt.Errorf("open snapshot: %w", err), sink.Cancel())
 	}
 	syncing := &syncedSink{SnapshotSink: sink, file: file, path: path}
-	return &pacedSink{syncing, backup.Paced{File: syncing}}, nil
+	return &pacedSink{syncing, backupfile.Paced{File: syncing}}, nil
 }
 
 // pacedSink is a snapshot in the making that is synced as it grows.
 type pacedSink struct {
 	*syncedSink
-	pace backup.Paced
+	pace backupfile.Paced
 }
 
 // Write implements io.Writer.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"sluice/authapi/histogram"
-	"sluice/node/gate"
 	"sluice/node/peer"
+	"sluice/node/wait"
 )
 
 // ProposalStats are the figures of this node's writes.
@@ -16,9 +16,9 @@ type ProposalStats struct {
 	Unavailable uint64
 	Unknown     uint64
 	Took        histogram.Reading
-	Own         gate.Count // writes of this node's clients
-	Forwarded   gate.Count // writes that peers have forwarded
-	Barriers    gate.Count
+	Own         wait.Count // writes of this node's clients
+	Forwarded   wait.Count // writes that peers have forwarded
+	Barriers    wait.Count
 }
 
 // Stats returns the current figures.

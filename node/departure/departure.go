@@ -40,10 +40,10 @@ import (
 	"sluice/limiter"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
-	"sluice/node/gate"
 	"sluice/node/gossip"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/node/wait"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -222,7 +222,7 @@ func (d *Departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRe
 			break
 		}
 		d.log.Error("leaving cannot be written down", "error", err)
-		if !gate.Pause(ctx, time.Second) {
+		if !wait.Pause(ctx, time.Second) {
 			return "", context.Cause(ctx)
 		}
 	}
@@ -262,7 +262,7 @@ func (d *Departure) bequeath(ctx context.Context, lim *limiter.Limiter, by strin
 				break
 			}
 		}
-		if !gate.Pause(ctx, leavePause) {
+		if !wait.Pause(ctx, leavePause) {
 			if heir := d.membership.HeirOf(d.self); heir != "" {
 				return heir, nil
 			}
@@ -364,7 +364,7 @@ func (d *Departure) sendBequest(ctx context.Context, heir string, q limiter.Bequ
 		if failures > 5 {
 			return fmt.Errorf("hand over: no progress at byte %d of %d: %w", offset, q.Bytes, errors.Join(err, ctx.Err()))
 		}
-		if failures > 0 && !gate.Pause(ctx, leavePause) {
+		if failures > 0 && !wait.Pause(ctx, leavePause) {
 			return fmt.Errorf("hand over: %w", context.Cause(ctx))
 		}
 	}
@@ -393,7 +393,7 @@ func (d *Departure) removeSelf(ctx context.Context, req leaveRequest) error {
 			return context.Cause(ctx)
 		}
 		d.log.Info("not removed from the configuration yet", "error", err)
-		if !gate.Pause(ctx, leavePause) {
+		if !wait.Pause(ctx, leavePause) {
 			return context.Cause(ctx)
 		}
 	}

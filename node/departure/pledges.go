@@ -8,8 +8,8 @@ import (
 
 	"sluice/limiter"
 	"sluice/node/consensus"
-	"sluice/node/gate"
 	"sluice/node/membership"
+	"sluice/node/wait"
 	"sluice/raftfsm/state"
 )
 
@@ -29,11 +29,11 @@ func (d *Departure) KeepPledges(ctx context.Context, lim *limiter.Limiter) {
 				break
 			}
 		}
-		if !gate.Pause(ctx, pledgeRetry) {
+		if !wait.Pause(ctx, pledgeRetry) {
 			return
 		}
 	}
-	for gate.Pause(ctx, pledgePause) {
+	for wait.Pause(ctx, pledgePause) {
 		list := lim.NextPledges(ctx, state.MaxPledges)
 		if list == nil {
 			return
@@ -47,7 +47,7 @@ func (d *Departure) KeepPledges(ctx context.Context, lim *limiter.Limiter) {
 			if err == nil {
 				break
 			}
-			if !gate.Pause(ctx, pledgeRetry) {
+			if !wait.Pause(ctx, pledgeRetry) {
 				return
 			}
 			if first {

@@ -10,9 +10,9 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/web"
 	"sluice/node/datadir"
-	"sluice/node/gate"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/node/wait"
 	"sluice/raftfsm/state"
 )
 
@@ -88,7 +88,7 @@ func (d *Departure) haveLeave(ctx context.Context, by authapi.Operator, id strin
 		if silent > 50 {
 			return &peer.RefusedError{Reason: "the node stopped answering while it was leaving; --force removes it without a handover"}
 		}
-		if !gate.Pause(ctx, membership.RemovePoll) {
+		if !wait.Pause(ctx, membership.RemovePoll) {
 			return fmt.Errorf("%w: %w", state.ErrUnknown, context.Cause(ctx))
 		}
 	}

@@ -49,10 +49,10 @@ import (
 
 	"sluice/authapi/tick"
 	"sluice/node/clustertime"
-	"sluice/node/gate"
 	"sluice/node/logging"
 	"sluice/node/peer"
 	"sluice/node/secret"
+	"sluice/node/wait"
 )
 
 const (
@@ -81,7 +81,7 @@ type Gossip struct {
 	address   string              // advertised
 	clocks    *clustertime.Peers
 	discovery peer.Discovery
-	events    gate.Broadcast                                           // a node came or went
+	events    wait.Broadcast                                           // a node came or went
 	connected func(ctx context.Context, id string) (netip.Addr, error) // see Config; may be nil
 
 	receive atomic.Pointer[func(from string, packet []byte)]

@@ -1,12 +1,12 @@
 package gossip
 
-import "sluice/node/gate"
+import "sluice/node/wait"
 
 // Stats are the figures of a node's gossip.
 type Stats struct {
 	Members        int        // nodes that are seen, including this one
 	HealthScore    int        // memberlist's; 0 is healthy
-	Inbox          gate.Count // packets that wait for the limiter
+	Inbox          wait.Count // packets that wait for the limiter
 	Sent           int64
 	Received       int64
 	Malformed      int64
@@ -22,7 +22,7 @@ func (g *Gossip) Stats() Stats {
 	return Stats{
 		Members:        g.seen(),
 		HealthScore:    g.healthScore(),
-		Inbox:          gate.Count{Name: "gossip", Length: int64(len(g.inbox)), Max: int64(cap(g.inbox)), Rejected: uint64(g.dropped.Load())},
+		Inbox:          wait.Count{Name: "gossip", Length: int64(len(g.inbox)), Max: int64(cap(g.inbox)), Rejected: uint64(g.dropped.Load())},
 		Sent:           g.sent.Load(),
 		Received:       g.received.Load(),
 		Malformed:      g.badPackets.Load(),

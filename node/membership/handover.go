@@ -11,8 +11,8 @@ import (
 
 	"sluice/node/consensus"
 	"sluice/node/datadir"
-	"sluice/node/gate"
 	"sluice/node/peer"
+	"sluice/node/wait"
 	"sluice/raftfsm/state"
 )
 
@@ -40,7 +40,7 @@ func (ms *Membership) HandOver(ctx context.Context, to string, worst peer.SpaceL
 		default:
 			ms.log.Info("leadership not handed over", "to", next.ID, "error", err)
 		}
-		if !gate.Pause(ctx, RemovePoll) {
+		if !wait.Pause(ctx, RemovePoll) {
 			return fmt.Errorf("%w: hand over: %w", state.ErrUnavailable, err)
 		}
 	}

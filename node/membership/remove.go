@@ -16,9 +16,9 @@ import (
 	"sluice/authapi/web"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
-	"sluice/node/gate"
 	"sluice/node/logging"
 	"sluice/node/peer"
+	"sluice/node/wait"
 	"sluice/raftfsm/state"
 )
 
@@ -97,7 +97,7 @@ func (ms *Membership) atLeader(ctx context.Context, fn func(ctx context.Context,
 				break
 			}
 		}
-		if ctx.Err() == nil && (hint != "" || gate.Pause(ctx, RemovePoll)) {
+		if ctx.Err() == nil && (hint != "" || wait.Pause(ctx, RemovePoll)) {
 			continue
 		}
 		if last == nil {
@@ -284,7 +284,7 @@ func (ms *Membership) TransferLeader(ctx context.Context, by authapi.Operator, i
 			ms.Record(ctx, OperatorEvent("cluster.leader_transferred", leader, ms.clock(), "from", old, "asked_by", ms.AskedBy(by)))
 			return TransferredLeader{Leader: leader}, nil
 		}
-		if !gate.Pause(ctx, RemovePoll) {
+		if !wait.Pause(ctx, RemovePoll) {
 			return TransferredLeader{}, fmt.Errorf("%w: no other leader seen yet", state.ErrUnknown)
 		}
 	}

@@ -11,12 +11,12 @@ import (
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/node/consensus"
-	"sluice/node/figures"
+	"sluice/node/history"
 	"sluice/node/peer"
 )
 
 // Figures reads the few values whose history the node keeps itself. It costs a small part of a scrape.
-func (src *Sources) Figures() figures.Reading {
+func (src *Sources) Figures() history.Reading {
 	var limits limiter.Stats
 	if l := src.Limits.Limiter(); l != nil {
 		limits = l.Stats()
@@ -24,7 +24,7 @@ func (src *Sources) Figures() figures.Reading {
 	disks := src.Disks.Stats()
 	tables, values := src.FSM.Size()
 	health := scrape{Sources: src, checks: src.Health()}
-	r := figures.Reading{
+	r := history.Reading{
 		Counters: map[string]float64{
 			"requests_ok": 0, "requests_limited": 0, "requests_denied": 0, "requests_invalid": 0, "requests_failed": 0, "grpc_calls": 0,
 			"decisions_admitted": float64(limits.Admitted), "decisions_refused": float64(limits.Refused),
@@ -73,7 +73,7 @@ func outcomeOf(status string) string {
 	return "requests_failed"
 }
 
-func (src *Sources) quantiles(disks consensus.DiskStats) map[string]figures.Quantile {
+func (src *Sources) quantiles(disks consensus.DiskStats) map[string]history.Quantile {
 	groups := map[string]histogram.Reading{}
 	for _, d := range src.API.RequestDurations() {
 		groups[d.Group] = d.Reading
@@ -90,14 +90,14 @@ func (src *Sources) quantiles(disks consensus.DiskStats) map[string]figures.Quan
 			add(d.Reading)
 		}
 	}
-	return map[string]figures.Quantile{
+	return map[string]history.Quantile{
 		"check_p50_seconds": {Q: 0.5, Of: checks}, "check_p99_seconds": {Q: 0.99, Of: checks},
 		"gateway_p99_seconds": {Q: 0.99, Of: groups["gateway"]}, "api_p99_seconds": {Q: 0.99, Of: groups["api"]},
 		"sign_in_p99_seconds": {Q: 0.99, Of: groups["sign_in"]}, "disk_p99_seconds": {Q: 0.99, Of: disks.Appends},
 	}
 }
 
-func readProcess(r *figures.Reading) {
+func readProcess(r *history.Reading) {
 	s := []runtimemetrics.Sample{
 		{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/sched/goroutines:goroutines"},
 	}
@@ -111,14 +111,14 @@ func readProcess(r *figures.Reading) {
 
 var spaceNames = map[peer.SpaceLevel]string{peer.SpaceEnough: "enough", peer.SpaceLow: "low", peer.SpaceCritical: "critical"}
 
-func (src *Sources) facts(disks consensus.DiskStats) figures.Facts {
-	f := figures.Facts{ConsoleURL: src.ConsoleURL, Disks: []figures.Disk{}, Certificates: []figures.Certificate{}}
+func (src *Sources) facts(disks consensus.DiskStats) history.Facts {
+	f := history.Facts{ConsoleURL: src.ConsoleURL, Disks: []history.Disk{}, Certificates: []history.Certificate{}}
 	for _, v := range disks.Volumes {
-		f.Disks = append(f.Disks, figures.Disk{Volume: v.Name, FreeBytes: v.Space.Free, SizeBytes: v.Space.Size, Level: spaceNames[v.Level]})
+		f.Disks = append(f.Disks, history.Disk{Volume: v.Name, FreeBytes: v.Space.Free, SizeBytes: v.Space.Size, Level: spaceNames[v.Level]})
 	}
 	certificate := func(listener string, expiry float64, failing bool) {
 		if expiry != 0 {
-			f.Certificates = append(f.Certificates, figures.Certificate{Listener: listener, ExpiresAt: web.FormatTime(int64(expiry) * 1000), Failing: failing})
+			f.Certificates = append(f.Certificates, history.Certificate{Listener: listener, ExpiresAt: web.FormatTime(int64(expiry) * 1000), Failing: failing})
 		}
 	}
 	network := src.Network.Stats()
@@ -128,8 +128,8 @@ func (src *Sources) facts(disks consensus.DiskStats) figures.Facts {
 	certificate("peer", network.CertificateExpiry, network.CertificateFailing)
 	certificate("peer authority", network.AuthorityExpiry, false)
 	if c := src.Config.Backup; c.Dir != "" {
-		made := src.Archive.Stats()
-		f.Backup = &figures.Backup{NewestAt: web.TimeOrNull(made.LastMillis), IntervalSeconds: time.Duration(c.Interval).Seconds(), Failures: made.Failures}
+		made := src.Backups.Stats()
+		f.Backup = &history.Backup{NewestAt: web.TimeOrNull(made.LastMillis), IntervalSeconds: time.Duration(c.Interval).Seconds(), Failures: made.Failures}
 	}
 	return f
 }

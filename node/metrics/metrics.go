@@ -25,7 +25,7 @@ import (
 	"sluice/authapi/meter"
 	"sluice/limiter"
 	"sluice/node/admin"
-	"sluice/node/archive"
+	"sluice/node/backup"
 	"sluice/node/clustertime"
 	"sluice/node/config"
 	"sluice/node/consensus"
@@ -59,7 +59,7 @@ type Sources struct {
 	Rotation          *rotation.Rotation
 	Limits            *settings.Limits
 	Settings          *settings.Live
-	Archive           *archive.Archive
+	Backups           *backup.Service
 	API               *authapi.Server
 	Meter             *meter.Meter
 	Health            func() []authapi.HealthCheck
@@ -95,7 +95,7 @@ type scrape struct {
 	proposals consensus.ProposalStats
 	durations consensus.RaftDurations
 	disks     consensus.DiskStats
-	backups   archive.Stats
+	backups   backup.Stats
 	traces    tracing.Stats // zero if nothing is traced
 }
 
@@ -104,7 +104,7 @@ func (src *Sources) scrape() *scrape {
 		Sources: src, now: src.Clock(), checks: src.Health(), raft: src.Replica.Running(), shares: src.FSM.Limiter(), limit: src.Limits.Limiter(),
 		cache: src.API.CredentialCache(), passwords: src.API.Passwords(), storage: src.FSM.Storage(),
 		network: src.Network.Stats(), gossip: src.Gossip.Stats(), proposals: src.Replica.Stats(), durations: src.Replica.Durations(),
-		disks: src.Disks.Stats(), backups: src.Archive.Stats(),
+		disks: src.Disks.Stats(), backups: src.Backups.Stats(),
 	}
 	if src.Tracing != nil {
 		s.traces = src.Tracing.Stats()

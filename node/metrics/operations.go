@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/node/gate"
 	"sluice/node/peer"
+	"sluice/node/wait"
 )
 
 var membershipMetrics = []metric{
@@ -111,7 +111,7 @@ func ofResealing(read func(*peer.Sealing) int) func(*scrape, *samples) {
 // queues lists this node's queues with their bounds. docs/resources.md describes what happens when each is full.
 func (s *scrape) queues() []authapi.QueueCount {
 	var list []authapi.QueueCount
-	for _, q := range []gate.Count{
+	for _, q := range []wait.Count{
 		s.proposals.Own, s.proposals.Forwarded, s.network.Calls, s.backups.Readers, s.Admin.Imports(), s.proposals.Barriers, s.gossip.Inbox,
 	} {
 		list = append(list, authapi.QueueCount(q))

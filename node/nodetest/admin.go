@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"sluice/node"
-	"sluice/node/backup"
+	"sluice/node/backupfile"
 )
 
 // TakeBackup returns a backup that a member made.
@@ -190,7 +190,7 @@ func ContentHash(t *testing.T, m *Member) string {
 		}
 		return err
 	})
-	var s backup.Summary
+	var s backupfile.Summary
 	Exchange(t, "GET", AdminURL(m)+"/contents", "", nil, &s, 200)
 	return s.ContentHash
 }

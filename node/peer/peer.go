@@ -43,8 +43,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"sluice/node/clustertime"
-	"sluice/node/gate"
 	"sluice/node/secret"
+	"sluice/node/wait"
 )
 
 // Config is what New needs.
@@ -68,7 +68,7 @@ type Network struct {
 	book      *AddressBook
 	dialer    *dialer
 	client    *Client
-	calls     *gate.Slots // that are being served
+	calls     *wait.Slots // that are being served
 
 	listener *peerListener // nil until the network serves
 	server   *http.Server  // likewise
@@ -80,7 +80,7 @@ func New(c Config) (*Network, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &Network{log: c.Log, creds: derived, discovery: Discovery{resolver: c.Resolver}, book: newAddressBook(), calls: gate.NewSlots(maxServedCalls)}
+	w := &Network{log: c.Log, creds: derived, discovery: Discovery{resolver: c.Resolver}, book: newAddressBook(), calls: wait.NewSlots(maxServedCalls)}
 	if c.Settings.TLSCA != "" {
 		if w.files, err = newFileCredentials(c.Settings, derived, c.Keys.Proof, c.Log); err != nil {
 			return nil, err
@@ -162,7 +162,7 @@ func (w *Network) ReloadCertificate() error {
 
 // Stats are the figures of a Network.
 type Stats struct {
-	Calls                              gate.Count
+	Calls                              wait.Count
 	RefusedAccepts, RefusedDials       []RefusalCount
 	CertificateExpiry, AuthorityExpiry float64 // Unix seconds; 0 without a certificate file
 	CertificateFailing                 bool    // the files hold something that could not be used

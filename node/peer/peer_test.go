@@ -14,8 +14,8 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"sluice/node/gate"
 	"sluice/node/secret"
+	"sluice/node/wait"
 	"sluice/raftfsm/state"
 )
 
@@ -258,7 +258,7 @@ type fakeService struct {
 // server serves the calls of f, with apply for forwarded commands.
 func (f *fakeService) server(creds Credentials, apply ForwardFunc) *http.Server {
 	s := &Server{
-		mux: http.NewServeMux(), creds: creds, slots: gate.NewSlots(maxServedCalls), admit: func(context.Context, Callers, string) error { return nil },
+		mux: http.NewServeMux(), creds: creds, slots: wait.NewSlots(maxServedCalls), admit: func(context.Context, Callers, string) error { return nil },
 		clusterID: f.clusterID, leaderID: f.leaderID, heard: f.heard, otherCluster: f.otherCluster,
 	}
 	s.HandleHello(f.hello)

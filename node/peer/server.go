@@ -12,8 +12,8 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"go.opentelemetry.io/otel/trace"
 
-	"sluice/node/gate"
 	"sluice/node/logging"
+	"sluice/node/wait"
 	"sluice/raftfsm/state"
 )
 
@@ -94,7 +94,7 @@ type AdmitFunc = func(ctx context.Context, who Callers, caller string) error
 type Server struct {
 	mux    *http.ServeMux
 	creds  Credentials
-	slots  *gate.Slots
+	slots  *wait.Slots
 	admit  AdmitFunc
 	tracer trace.Tracer // nil: calls are not traced
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"sluice/limiter"
-	"sluice/node/gate"
+	"sluice/node/wait"
 )
 
 const (
@@ -26,7 +26,7 @@ func (lv *Live) HeardSince(ctx context.Context, id string, since time.Time) bool
 			return false
 		case peers[i].Unheard < elapsed:
 			return true
-		case !gate.Pause(ctx, heardPoll):
+		case !wait.Pause(ctx, heardPoll):
 			return false
 		}
 	}

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"sluice/node"
-	"sluice/node/backup"
+	"sluice/node/backupfile"
 )
 
 // unpackDebug returns the files of an archive, with the profiles decompressed.
@@ -75,7 +75,7 @@ func TestDebug_AllNodesAndNoSecrets_Long(t *testing.T) {
 	// The issuer and the collector of traces fail, so that the nodes have something to log.
 	failing := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	t.Cleanup(failing.Close)
-	backupKey, _, err := backup.NewKey()
+	backupKey, _, err := backupfile.NewKey()
 	if err != nil {
 		t.Fatal(err)
 	}

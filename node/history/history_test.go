@@ -1,4 +1,4 @@
-package figures
+package history
 
 import (
 	"encoding/json"
@@ -14,7 +14,7 @@ import (
 
 // steady is a cluster of one node that gets three requests a second.
 type steady struct {
-	*Keeper
+	*Recorder
 	now      time.Time
 	requests float64
 	policies int // each refuses every request
@@ -26,7 +26,7 @@ func (*steady) NodeNames() map[string]string { return nil }
 
 func newSteady() *steady {
 	s := &steady{now: time.Unix(1_800_000_000, 0), took: histogram.New([]time.Duration{time.Second, 2 * time.Second})}
-	s.Keeper = New(func() time.Time { return s.now }, new(peer.Client), s)
+	s.Recorder = New(func() time.Time { return s.now }, new(peer.Client), s)
 	s.Start(func() Reading {
 		r := Reading{Counters: map[string]float64{"n": s.requests}, Refused: map[string]float64{}, Quantiles: map[string]Quantile{"p": {0.99, s.took.Read()}}}
 		for i := range s.policies {
@@ -58,7 +58,7 @@ func wantJSON(t *testing.T, v any, want string) {
 	}
 }
 
-func TestKeeper_RatesQuantilesAndSums(t *testing.T) {
+func TestRecorder_RatesQuantilesAndSums(t *testing.T) {
 	t.Parallel()
 	s := newSteady()
 	s.took.Observe(0, 1500*time.Millisecond)
@@ -73,7 +73,7 @@ func TestKeeper_RatesQuantilesAndSums(t *testing.T) {
 	wantJSON(t, r.Series, `{"n":[3,6,6,3],"p":[1.99,1.99,0.99,0.99]}`)
 }
 
-func TestKeeper_BoundedOverJumpsOfTheClock(t *testing.T) {
+func TestRecorder_BoundedOverJumpsOfTheClock(t *testing.T) {
 	t.Parallel()
 	s := newSteady()
 	s.policies = maxPolicies + 5

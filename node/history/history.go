@@ -1,12 +1,12 @@
-// Package figures keeps a short history of a node's own figures, so that the console needs no Prometheus.
+// Package history keeps a short history of a node's own figures, so that the console needs no Prometheus.
 //
-// Start with [Keeper.Run] and [Keeper.Cluster]. Every ten seconds the node takes a [Reading] of counters that it keeps anyway, so
+// Start with [Recorder.Run] and [Recorder.Cluster]. Every ten seconds the node takes a [Reading] of counters that it keeps anyway, so
 // requests pay nothing. Two rings of fixed size hold the last hour and the last week. They are in memory: a node's history ends
 // with its process.
 //
 // Steps begin at multiples of their length on the cluster's clock, so the steps of all nodes line up. The node that is asked adds
 // them together. Percentiles cannot be added, so it shows those of the slowest node.
-package figures
+package history
 
 import (
 	"context"
@@ -74,8 +74,8 @@ type Members interface {
 	NodeNames() map[string]string
 }
 
-// Keeper holds one node's history. It is safe for concurrent use.
-type Keeper struct {
+// Recorder holds one node's history. It is safe for concurrent use.
+type Recorder struct {
 	clock   func() time.Time
 	client  *peer.Client
 	members Members
@@ -86,49 +86,49 @@ type Keeper struct {
 	hour, week *ring
 }
 
-// New returns a Keeper without a history.
-func New(clock func() time.Time, client *peer.Client, members Members) *Keeper {
-	return &Keeper{clock: clock, client: client, members: members, hour: newRing(10, 360), week: newRing(300, 2016)}
+// New returns a Recorder without a history.
+func New(clock func() time.Time, client *peer.Client, members Members) *Recorder {
+	return &Recorder{clock: clock, client: client, members: members, hour: newRing(10, 360), week: newRing(300, 2016)}
 }
 
 // Start takes the first reading. Call it once, before Run.
-func (k *Keeper) Start(read func() Reading) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.read, k.started = read, k.clock()
-	k.sample()
+func (rec *Recorder) Start(read func() Reading) {
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
+	rec.read, rec.started = read, rec.clock()
+	rec.sample()
 }
 
 // Run takes a reading at the end of every step, until ctx ends.
-func (k *Keeper) Run(ctx context.Context) {
-	step := time.Duration(k.hour.step) * time.Second
+func (rec *Recorder) Run(ctx context.Context) {
+	step := time.Duration(rec.hour.step) * time.Second
 	for {
-		now := k.clock()
+		now := rec.clock()
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(now.Truncate(step).Add(step + 10*time.Millisecond).Sub(now)):
 		}
-		k.mu.Lock()
-		k.sample()
-		k.mu.Unlock()
+		rec.mu.Lock()
+		rec.sample()
+		rec.mu.Unlock()
 	}
 }
 
 // sample brings both rings up to date. The caller holds mu.
-func (k *Keeper) sample() Facts {
-	r, now := k.read(), k.clock()
-	k.hour.record(now, &r)
-	k.week.record(now, &r)
-	r.Facts.StartedAt = k.started.UTC().Format(time.RFC3339)
+func (rec *Recorder) sample() Facts {
+	r, now := rec.read(), rec.clock()
+	rec.hour.record(now, &r)
+	rec.week.record(now, &r)
+	r.Facts.StartedAt = rec.started.UTC().Format(time.RFC3339)
 	return r.Facts
 }
 
-func (k *Keeper) ring(week bool) *ring {
+func (rec *Recorder) ring(week bool) *ring {
 	if week {
-		return k.week
+		return rec.week
 	}
-	return k.hour
+	return rec.hour
 }
 
 const (
@@ -157,20 +157,20 @@ type column struct {
 }
 
 // Register adds the call of this package to the server for peers.
-func (k *Keeper) Register(s *peer.Server) {
-	peer.Handle(s, pathFigures, peer.Members, peer.MaxSmallBody, k.serve)
+func (rec *Recorder) Register(s *peer.Server) {
+	peer.Handle(s, pathFigures, peer.Members, peer.MaxSmallBody, rec.serve)
 }
 
-func (k *Keeper) serve(_ context.Context, _ string, req request) (reply, error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	r := k.ring(req.Week)
+func (rec *Recorder) serve(_ context.Context, _ string, req request) (reply, error) {
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
+	r := rec.ring(req.Week)
 	switch {
-	case k.read == nil:
+	case rec.read == nil:
 		return reply{}, state.ErrUnavailable
 	case req.Count < 0 || req.Count > r.size:
 		return reply{}, &peer.RefusedError{Reason: "too many steps"}
 	}
-	facts := k.sample()
+	facts := rec.sample()
 	return reply{Facts: facts, Columns: r.columns(req)}, nil
 }

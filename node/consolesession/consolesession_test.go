@@ -1,4 +1,4 @@
-package door
+package consolesession
 
 import (
 	"errors"
@@ -15,17 +15,17 @@ import (
 	"sluice/node/peer"
 )
 
-func alone(t testing.TB, key byte) (*Door, *time.Time) {
+func alone(t testing.TB, key byte) (*Store, *time.Time) {
 	now := time.Unix(1_800_000_000, 0)
 	data, err := datadir.Open(t.TempDir(), now)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = data.Close() })
-	return restarted(&Door{key: [32]byte{key}, clock: func() time.Time { return now }, data: data}), &now
+	return restarted(&Store{key: [32]byte{key}, clock: func() time.Time { return now }, data: data}), &now
 }
 
-func restarted(d *Door) *Door {
+func restarted(d *Store) *Store {
 	return New(Parts{Key: d.key, Clock: d.clock, Log: slog.New(slog.DiscardHandler), Data: d.data, Client: new(peer.Client), Members: func() []datadir.Member { return nil }})
 }
 

@@ -1,4 +1,4 @@
-package why
+package explain
 
 import (
 	"cmp"

@@ -1,6 +1,6 @@
-// Package door keeps the sessions of operators in the console, and the links that open one.
+// Package consolesession keeps the sessions of operators in the console, and the links that open one.
 //
-// Start with [Door.Begin] and [Door.Session]. Nothing here uses the replicated log, because operators need the console most when
+// Start with [Store.Begin] and [Store.Session]. Nothing here uses the replicated log, because operators need the console most when
 // the cluster has no majority.
 //
 // A session is a signed text, which every node can check. It carries no rights: it names the token that opened it, and the
@@ -9,7 +9,7 @@
 //
 // A link exists only in the memory of the node that made it, which gives it out once. Links are signed too, so that a made-up one
 // causes no calls between nodes.
-package door
+package consolesession
 
 import (
 	"context"
@@ -93,8 +93,9 @@ type Parts struct {
 	Members func() []datadir.Member
 }
 
-// Door is one node's part. It is safe for concurrent use.
-type Door struct {
+// Store signs and checks sessions, and holds the links and sign-outs that this node knows.
+// It is safe for concurrent use.
+type Store struct {
 	key     [32]byte
 	clock   func() time.Time
 	log     *slog.Logger
@@ -111,84 +112,84 @@ type Door struct {
 	ended   signOuts
 }
 
-// New returns a Door with the sign-outs of the data directory.
-func New(p Parts) *Door {
-	d := &Door{key: p.Key, clock: p.Clock, log: p.Log, data: p.Data, client: p.Client, members: p.Members, links: table{}, checked: table{}}
-	d.load()
-	return d
+// New returns a Store with the sign-outs of the data directory.
+func New(p Parts) *Store {
+	st := &Store{key: p.Key, clock: p.Clock, log: p.Log, data: p.Data, client: p.Client, members: p.Members, links: table{}, checked: table{}}
+	st.load()
+	return st
 }
 
 // Fingerprint returns a name for data that reveals nothing about it, and that differs between clusters.
-func (d *Door) Fingerprint(data []byte) string { return d.mac("fingerprint", string(data)) }
+func (st *Store) Fingerprint(data []byte) string { return st.mac("fingerprint", string(data)) }
 
-func (d *Door) mac(purpose, text string) string {
-	h := hmac.New(sha256.New, d.key[:])
+func (st *Store) mac(purpose, text string) string {
+	h := hmac.New(sha256.New, st.key[:])
 	h.Write([]byte(purpose + "\x00" + text))
 	return base64.RawURLEncoding.EncodeToString(h.Sum(nil)[:18])
 }
 
 // sign appends a signature to a text without dots.
-func (d *Door) sign(purpose, text string) string { return text + "." + d.mac(purpose, text) }
+func (st *Store) sign(purpose, text string) string { return text + "." + st.mac(purpose, text) }
 
-func (d *Door) verify(purpose, signed string) (text string, ok bool) {
+func (st *Store) verify(purpose, signed string) (text string, ok bool) {
 	text, _, _ = strings.Cut(signed, ".")
-	return text, hmac.Equal([]byte(signed), []byte(d.sign(purpose, text)))
+	return text, hmac.Equal([]byte(signed), []byte(st.sign(purpose, text)))
 }
 
 // Begin returns a new session and the value of its cookie.
-func (d *Door) Begin(g Grant) (s Session, cookie string) {
-	s = Session{Grant: g, ID: rand.Text(), Expires: d.clock().Add(SessionLife).Unix()}
+func (st *Store) Begin(g Grant) (s Session, cookie string) {
+	s = Session{Grant: g, ID: rand.Text(), Expires: st.clock().Add(SessionLife).Unix()}
 	text, _ := json.Marshal(s) // strings and numbers
-	return s, d.sign("session", base64.RawURLEncoding.EncodeToString(text))
+	return s, st.sign("session", base64.RawURLEncoding.EncodeToString(text))
 }
 
 // Session returns the session of a cookie. ok is false if the cookie is not valid, has expired or was signed out.
-func (d *Door) Session(ctx context.Context, cookie string) (s Session, ok bool) {
-	encoded, ok := d.verify("session", cookie)
+func (st *Store) Session(ctx context.Context, cookie string) (s Session, ok bool) {
+	encoded, ok := st.verify("session", cookie)
 	if !ok {
 		return Session{}, false
 	}
-	now := d.clock()
+	now := st.clock()
 	text, err := base64.RawURLEncoding.DecodeString(encoded)
-	if err != nil || json.Unmarshal(text, &s) != nil || now.Unix() >= s.Expires || s.Expires < d.doubted {
+	if err != nil || json.Unmarshal(text, &s) != nil || now.Unix() >= s.Expires || s.Expires < st.doubted {
 		return Session{}, false
 	}
-	d.mu.Lock()
-	ended, checked := d.ended.has(s), d.checked.has(s.ID, now)
-	d.mu.Unlock()
+	st.mu.Lock()
+	ended, checked := st.ended.has(s), st.checked.has(s.ID, now)
+	st.mu.Unlock()
 	if ended || checked {
 		return s, !ended
 	}
-	for _, r := range d.askAll(ctx, request{Session: &s}) {
+	for _, r := range st.askAll(ctx, request{Session: &s}) {
 		if r.Value.Ended {
-			d.end(s)
+			st.end(s)
 			return s, false
 		}
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.checked.put(s.ID, s.Grant, now, recheckAfter)
-	return s, !d.ended.has(s)
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.checked.put(s.ID, s.Grant, now, recheckAfter)
+	return s, !st.ended.has(s)
 }
 
 // End signs a session out on all nodes that answer.
-func (d *Door) End(ctx context.Context, s Session) { d.askAll(ctx, request{Session: &s, End: true}) }
+func (st *Store) End(ctx context.Context, s Session) { st.askAll(ctx, request{Session: &s, End: true}) }
 
 // NewLink returns a code that Redeem takes once. The error is ErrFull.
-func (d *Door) NewLink(g Grant) (code string, expires time.Time, err error) {
-	id, now := rand.Text(), d.clock()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if !d.links.put(id, g, now, LinkLife) {
+func (st *Store) NewLink(g Grant) (code string, expires time.Time, err error) {
+	id, now := rand.Text(), st.clock()
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if !st.links.put(id, g, now, LinkLife) {
 		return "", time.Time{}, ErrFull
 	}
-	return d.sign("link", id), now.Add(LinkLife), nil
+	return st.sign("link", id), now.Add(LinkLife), nil
 }
 
 // Redeem uses up a link that any member has made.
-func (d *Door) Redeem(ctx context.Context, code string) (Grant, bool) {
-	if id, ok := d.verify("link", code); ok {
-		for _, r := range d.askAll(ctx, request{Link: id}) {
+func (st *Store) Redeem(ctx context.Context, code string) (Grant, bool) {
+	if id, ok := st.verify("link", code); ok {
+		for _, r := range st.askAll(ctx, request{Link: id}) {
 			if r.Err == nil && r.Value.Grant != nil {
 				return *r.Value.Grant, true
 			}
@@ -210,28 +211,28 @@ type reply struct {
 }
 
 // askAll goes on if the client hangs up. Otherwise a client could make a node believe that no peer knows of a sign-out.
-func (d *Door) askAll(ctx context.Context, req request) []peer.Reply[reply] {
-	return peer.AskAll(context.WithoutCancel(ctx), d.client, d.members(), pathConsole, req, peer.MaxSmallBody, d.serve)
+func (st *Store) askAll(ctx context.Context, req request) []peer.Reply[reply] {
+	return peer.AskAll(context.WithoutCancel(ctx), st.client, st.members(), pathConsole, req, peer.MaxSmallBody, st.serve)
 }
 
 // Register adds the call of this package to the server for peers.
-func (d *Door) Register(s *peer.Server) {
-	peer.Handle(s, pathConsole, peer.Members, peer.MaxSmallBody, d.serve)
+func (st *Store) Register(s *peer.Server) {
+	peer.Handle(s, pathConsole, peer.Members, peer.MaxSmallBody, st.serve)
 }
 
-func (d *Door) serve(_ context.Context, _ string, req request) (reply, error) {
+func (st *Store) serve(_ context.Context, _ string, req request) (reply, error) {
 	if s := req.Session; s != nil {
 		if req.End {
-			d.end(*s)
+			st.end(*s)
 		}
-		return reply{Ended: d.signOuts().has(*s)}, nil
+		return reply{Ended: st.signOuts().has(*s)}, nil
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if !d.links.has(req.Link, d.clock()) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if !st.links.has(req.Link, st.clock()) {
 		return reply{}, nil
 	}
-	g := d.links[req.Link].Grant
-	delete(d.links, req.Link)
+	g := st.links[req.Link].Grant
+	delete(st.links, req.Link)
 	return reply{Grant: &g}, nil
 }

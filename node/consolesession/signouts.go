@@ -1,4 +1,4 @@
-package door
+package consolesession
 
 import (
 	"maps"
@@ -39,30 +39,30 @@ func (all signOuts) with(s Session, now int64) signOuts {
 }
 
 // load reads the sign-outs. If that fails, any earlier session may have ended, so this node accepts none of them.
-func (d *Door) load() {
-	all, err := d.data.SignOuts()
+func (st *Store) load() {
+	all, err := st.data.SignOuts()
 	if err != nil {
-		d.log.Warn("sign-outs of the console cannot be read; operators must sign in again", "error", err)
-		d.doubted = d.clock().Add(SessionLife).Unix()
+		st.log.Warn("sign-outs of the console cannot be read; operators must sign in again", "error", err)
+		st.doubted = st.clock().Add(SessionLife).Unix()
 	}
-	d.ended = all
+	st.ended = all
 }
 
 // end signs a session out on this node. That holds at once, even if the disk hangs or fails.
-func (d *Door) end(s Session) {
-	d.mu.Lock()
-	d.ended = d.ended.with(s, d.clock().Unix())
-	d.mu.Unlock()
+func (st *Store) end(s Session) {
+	st.mu.Lock()
+	st.ended = st.ended.with(s, st.clock().Unix())
+	st.mu.Unlock()
 
-	d.saving.Lock()
-	defer d.saving.Unlock()
-	if err := d.data.SetSignOuts(d.signOuts()); err != nil {
-		d.log.Warn("a sign-out of the console is not saved", "error", err)
+	st.saving.Lock()
+	defer st.saving.Unlock()
+	if err := st.data.SetSignOuts(st.signOuts()); err != nil {
+		st.log.Warn("a sign-out of the console is not saved", "error", err)
 	}
 }
 
-func (d *Door) signOuts() signOuts {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.ended
+func (st *Store) signOuts() signOuts {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return st.ended
 }

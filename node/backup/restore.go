@@ -1,4 +1,4 @@
-package archive
+package backup
 
 import (
 	"bufio"
@@ -14,7 +14,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/web"
-	"sluice/node/backup"
+	"sluice/node/backupfile"
 	"sluice/node/datadir"
 	"sluice/node/logging"
 	"sluice/node/membership"
@@ -51,14 +51,14 @@ type RestoreOptions struct {
 
 // Restored is the answer of POST /v1/restore.
 type Restored struct {
-	Cluster string         `json:"cluster_id"`
-	From    backup.Header  `json:"from"`
-	Holds   backup.Summary `json:"contents"` // of the backup
+	Cluster string             `json:"cluster_id"`
+	From    backupfile.Header  `json:"from"`
+	Holds   backupfile.Summary `json:"contents"` // of the backup
 }
 
 // receiveBackup keeps an uploaded backup's snapshot on the disk, checked whole.
-func (a *Archive) receiveBackup(r io.Reader) (file *os.File, header backup.Header, contents raftfsm.Contents, err error) {
-	dir, err := a.data.Sub(datadir.RestoreDir)
+func (sv *Service) receiveBackup(r io.Reader) (file *os.File, header backupfile.Header, contents raftfsm.Contents, err error) {
+	dir, err := sv.data.Sub(datadir.RestoreDir)
 	if err != nil {
 		return nil, header, contents, err
 	}
@@ -77,7 +77,7 @@ func (a *Archive) receiveBackup(r io.Reader) (file *os.File, header backup.Heade
 	if _, err = file.Seek(0, io.SeekStart); err != nil {
 		return
 	}
-	header, contents, err = backup.Inspect(file, nil)
+	header, contents, err = backupfile.Inspect(file, nil)
 	return
 }
 
@@ -93,7 +93,7 @@ func restoreWithin(size int64) time.Duration {
 }
 
 // restore installs a checked backup in the cluster. level is the level of its state. This node must be the leader.
-func (a *Archive) restore(ctx context.Context, file *os.File, level uint64, how raftfsm.Replacement) error {
+func (sv *Service) restore(ctx context.Context, file *os.File, level uint64, how raftfsm.Replacement) error {
 	info, err := file.Stat()
 	if err != nil {
 		return err
@@ -101,32 +101,32 @@ func (a *Archive) restore(ctx context.Context, file *os.File, level uint64, how 
 	within := restoreWithin(info.Size())
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	k := a.replica.Running()
+	k := sv.replica.Running()
 	if k == nil || !k.Leads() {
 		return peer.ErrNotLeader
 	}
-	if _, err := k.ProposeHere(ctx, a.clock(), state.Horizon{Until: a.clock().Add(within).UnixMilli(), Leader: a.self}); err != nil {
+	if _, err := k.ProposeHere(ctx, sv.clock(), state.Horizon{Until: sv.clock().Add(within).UnixMilli(), Leader: sv.self}); err != nil {
 		return fmt.Errorf("raise horizon: %w", err)
 	}
-	if level > a.fsm.Level() {
+	if level > sv.fsm.Level() {
 		// The backup may hold what members of an older version cannot read.
-		if err := a.membership.RaiseLevel(ctx, k, level); err != nil {
+		if err := sv.membership.RaiseLevel(ctx, k, level); err != nil {
 			return err
 		}
 	}
-	return k.ReplaceState(ctx, func() (*os.File, error) { return a.mergeBackup(file, how) }, dropFile)
+	return k.ReplaceState(ctx, func() (*os.File, error) { return sv.mergeBackup(file, how) }, dropFile)
 }
 
 // mergeBackup writes what the nodes are to restore, with the fence up.
-func (a *Archive) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.File, err error) {
+func (sv *Service) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.File, err error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
-	from, err := backup.Open(file, nil)
+	from, err := backupfile.Open(file, nil)
 	if err != nil {
 		return nil, err
 	}
-	m, err := a.fsm.Moment()
+	m, err := sv.fsm.Moment()
 	if err != nil {
 		return nil, err
 	}
@@ -155,8 +155,8 @@ func (a *Archive) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.Fil
 }
 
 // mayReplace refuses to overwrite accounts unless the operator named this cluster.
-func (a *Archive) mayReplace(o RestoreOptions) error {
-	m, err := a.fsm.Moment()
+func (sv *Service) mayReplace(o RestoreOptions) error {
+	m, err := sv.fsm.Moment()
 	if err != nil {
 		return err
 	}
@@ -179,16 +179,16 @@ const restoreTimeout = 9 * time.Minute
 
 // Restore reads an unencrypted backup from body, checks it and brings it into the cluster. This node becomes the leader for
 // that. received is called once all of body was read.
-func (a *Archive) Restore(ctx context.Context, by authapi.Operator, options RestoreOptions, body io.Reader, received func() error) (*Restored, error) {
+func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options RestoreOptions, body io.Reader, received func() error) (*Restored, error) {
 	// Before the transfer, and again after it.
-	if err := a.mayReplace(options); err != nil {
+	if err := sv.mayReplace(options); err != nil {
 		return nil, err
 	}
-	if !a.restoring.TryLock() {
+	if !sv.restoring.TryLock() {
 		return nil, web.NewAdminProblem(http.StatusConflict, "conflict", "another backup is being restored")
 	}
-	defer a.restoring.Unlock()
-	file, header, contents, err := a.receiveBackup(body)
+	defer sv.restoring.Unlock()
+	file, header, contents, err := sv.receiveBackup(body)
 	if err != nil {
 		return nil, backupProblem(err)
 	}
@@ -202,39 +202,39 @@ func (a *Archive) Restore(ctx context.Context, by authapi.Operator, options Rest
 		}
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup", "the backup was taken before its cluster had formed")
 	}
-	if err := a.api().OpensSecrets(contents.Secrets); err != nil {
+	if err := sv.api().OpensSecrets(contents.Secrets); err != nil {
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup",
 			"its secrets are sealed under a key that this node does not hold: put the secrets.key of the backup's cluster into secrets.previous_key_file on every node, reload them, and restore again")
 	}
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
-	if err := a.replica.UpToDate(ctx); err != nil {
+	if err := sv.replica.UpToDate(ctx); err != nil {
 		return nil, err
 	}
-	if err := a.mayReplace(options); err != nil {
+	if err := sv.mayReplace(options); err != nil {
 		return nil, err
 	}
-	if a.replica.LeaderID() != a.self {
+	if sv.replica.LeaderID() != sv.self {
 		// The leader merges the backup, and the file is on this node.
-		if _, err := a.membership.TransferLeader(ctx, by, membership.TransferLeader{Node: a.self}); err != nil {
+		if _, err := sv.membership.TransferLeader(ctx, by, membership.TransferLeader{Node: sv.self}); err != nil {
 			return nil, err
 		}
 	}
 	how := raftfsm.Replacement{}
 	if options.RevokeSessions {
-		how.EndSessionsAt = a.clock().UnixMilli()
+		how.EndSessionsAt = sv.clock().UnixMilli()
 	}
-	a.log.Warn("restoring a backup", "component", "backup", "of", header.ClusterID, "index", header.Index, "made", header.CreatedAt)
-	if err := a.restore(ctx, file, contents.Level, how); err != nil {
-		a.log.Error("backup not restored", "component", "backup", "error", err)
+	sv.log.Warn("restoring a backup", "component", "backup", "of", header.ClusterID, "index", header.Index, "made", header.CreatedAt)
+	if err := sv.restore(ctx, file, contents.Level, how); err != nil {
+		sv.log.Error("backup not restored", "component", "backup", "error", err)
 		return nil, err
 	}
-	a.log.Warn("backup restored", "component", "backup", "of", header.ClusterID, "index", header.Index)
-	event := membership.OperatorEvent("cluster.restored", a.self, a.clock(), "from", header.ClusterID, "index", strconv.FormatUint(header.Index, 10),
+	sv.log.Warn("backup restored", "component", "backup", "of", header.ClusterID, "index", header.Index)
+	event := membership.OperatorEvent("cluster.restored", sv.self, sv.clock(), "from", header.ClusterID, "index", strconv.FormatUint(header.Index, 10),
 		"made_at", header.CreatedAt.Format(time.RFC3339), "sessions_ended", strconv.FormatBool(options.RevokeSessions))
 	event.ActorID, event.IP = by.Name, by.Address
-	a.membership.Record(ctx, event)
-	return &Restored{Cluster: a.clusterID(), From: header, Holds: backup.Summarize(contents)}, nil
+	sv.membership.Record(ctx, event)
+	return &Restored{Cluster: sv.clusterID(), From: header, Holds: backupfile.Summarize(contents)}, nil
 }
 
 // backupProblem says what is wrong with an uploaded backup.
@@ -243,7 +243,7 @@ func backupProblem(err error) error {
 	switch {
 	case errors.As(err, &tooLarge):
 		return web.NewAdminProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the backup is too large")
-	case errors.Is(err, backup.ErrDamaged), errors.Is(err, backup.ErrVersion):
+	case errors.Is(err, backupfile.ErrDamaged), errors.Is(err, backupfile.ErrVersion):
 		return web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup", err.Error())
 	}
 	return err

@@ -1,4 +1,4 @@
-package figures
+package history
 
 import (
 	"encoding/binary"

@@ -1,4 +1,4 @@
-package backup_test
+package backupfile_test
 
 import (
 	"bytes"
@@ -13,7 +13,7 @@ import (
 
 	"filippo.io/age"
 
-	"sluice/node/backup"
+	"sluice/node/backupfile"
 	"sluice/raftfsm"
 )
 
@@ -27,13 +27,13 @@ func snapshot(t testing.TB) []byte {
 	return data
 }
 
-func header(t testing.TB) backup.Header {
+func header(t testing.TB) backupfile.Header {
 	t.Helper()
 	h, err := raftfsm.ReadSnapshotHeader(bytes.NewReader(snapshot(t)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return backup.Header{
+	return backupfile.Header{
 		Cluster: "test", ClusterID: h.ClusterID, NodeID: "nod_1", Index: h.Index, Term: h.Term,
 		CreatedAt: time.Unix(1_700_000_000, 0).UTC(), Version: "1.2.3",
 	}
@@ -42,7 +42,7 @@ func header(t testing.TB) backup.Header {
 func write(t testing.TB, recipients []age.Recipient) []byte {
 	t.Helper()
 	var out bytes.Buffer
-	err := backup.Write(&out, header(t), recipients, func(w io.Writer) error {
+	err := backupfile.Write(&out, header(t), recipients, func(w io.Writer) error {
 		_, err := w.Write(snapshot(t))
 		return err
 	})
@@ -52,9 +52,9 @@ func write(t testing.TB, recipients []age.Recipient) []byte {
 	return out.Bytes()
 }
 
-func newKey(t testing.TB) (secret, public backup.Key) {
+func newKey(t testing.TB) (secret, public backupfile.Key) {
 	t.Helper()
-	text, line, err := backup.NewKey()
+	text, line, err := backupfile.NewKey()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,10 +64,10 @@ func newKey(t testing.TB) (secret, public backup.Key) {
 			t.Fatal(err)
 		}
 	}
-	if secret, err = backup.ReadKeyFile(filepath.Join(dir, "secret")); err != nil {
+	if secret, err = backupfile.ReadKeyFile(filepath.Join(dir, "secret")); err != nil {
 		t.Fatal(err)
 	}
-	if public, err = backup.ReadKeyFile(filepath.Join(dir, "public")); err != nil {
+	if public, err = backupfile.ReadKeyFile(filepath.Join(dir, "public")); err != nil {
 		t.Fatal(err)
 	}
 	if len(secret.Identities) != 1 || len(secret.Recipients) != 1 || len(public.Identities) != 0 || len(public.Recipients) != 1 {
@@ -88,7 +88,7 @@ func TestBackup_ReadsWhatWasWritten(t *testing.T) {
 		if leaks := bytes.Contains(data, []byte("ada@example.org")); leaks != (test.recipients == nil) {
 			t.Errorf("%s: readable without the key: %v", test.name, leaks)
 		}
-		b, err := backup.Open(bytes.NewReader(data), test.identities)
+		b, err := backupfile.Open(bytes.NewReader(data), test.identities)
 		if err != nil {
 			t.Fatalf("%s: %v", test.name, err)
 		}
@@ -101,7 +101,7 @@ func TestBackup_ReadsWhatWasWritten(t *testing.T) {
 		if b.Header != want || b.Header.Encrypted() != (test.recipients != nil) {
 			t.Errorf("%s: header %+v", test.name, b.Header)
 		}
-		_, contents, err := backup.Inspect(bytes.NewReader(data), test.identities)
+		_, contents, err := backupfile.Inspect(bytes.NewReader(data), test.identities)
 		if err != nil || contents.Secrets == nil || contents.Sections[0].Records != 1 {
 			t.Errorf("%s: %+v, %v", test.name, contents, err)
 		}
@@ -117,24 +117,24 @@ func TestBackup_RefusesDamage(t *testing.T) {
 		for i := range data {
 			damaged := bytes.Clone(data)
 			damaged[i] ^= 1
-			_, _, err := backup.Inspect(bytes.NewReader(damaged), secret.Identities)
-			if !errors.Is(err, backup.ErrDamaged) && !errors.Is(err, backup.ErrVersion) && !errors.Is(err, backup.ErrKey) {
+			_, _, err := backupfile.Inspect(bytes.NewReader(damaged), secret.Identities)
+			if !errors.Is(err, backupfile.ErrDamaged) && !errors.Is(err, backupfile.ErrVersion) && !errors.Is(err, backupfile.ErrKey) {
 				t.Fatalf("%s, byte %d of %d flipped: %v", name, i, len(data), err)
 			}
 			if recipients == nil {
 				continue
 			}
 			// Without the key as well.
-			if _, _, err := backup.Inspect(bytes.NewReader(damaged), nil); err == nil {
+			if _, _, err := backupfile.Inspect(bytes.NewReader(damaged), nil); err == nil {
 				t.Fatalf("%s, byte %d of %d flipped: taken without the key", name, i, len(data))
 			}
 		}
 		for length := range data {
-			if _, _, err := backup.Inspect(bytes.NewReader(data[:length]), secret.Identities); !errors.Is(err, backup.ErrDamaged) {
+			if _, _, err := backupfile.Inspect(bytes.NewReader(data[:length]), secret.Identities); !errors.Is(err, backupfile.ErrDamaged) {
 				t.Fatalf("%s, %d of %d bytes: %v", name, length, len(data), err)
 			}
 		}
-		if _, _, err := backup.Inspect(bytes.NewReader(append(bytes.Clone(data), 0)), secret.Identities); !errors.Is(err, backup.ErrDamaged) {
+		if _, _, err := backupfile.Inspect(bytes.NewReader(append(bytes.Clone(data), 0)), secret.Identities); !errors.Is(err, backupfile.ErrDamaged) {
 			t.Errorf("%s, a byte more: %v", name, err)
 		}
 	}
@@ -145,20 +145,20 @@ func TestBackup_Keys(t *testing.T) {
 	secret, _ := newKey(t)
 	other, _ := newKey(t)
 	data := write(t, secret.Recipients)
-	if _, err := backup.Open(bytes.NewReader(data), nil); !errors.Is(err, backup.ErrKeyNeeded) {
+	if _, err := backupfile.Open(bytes.NewReader(data), nil); !errors.Is(err, backupfile.ErrKeyNeeded) {
 		t.Errorf("without a key: %v", err)
 	}
-	if _, err := backup.Open(bytes.NewReader(data), other.Identities); !errors.Is(err, backup.ErrKey) {
+	if _, err := backupfile.Open(bytes.NewReader(data), other.Identities); !errors.Is(err, backupfile.ErrKey) {
 		t.Errorf("another key: %v", err)
 	}
-	h, contents, err := backup.Inspect(bytes.NewReader(data), nil)
+	h, contents, err := backupfile.Inspect(bytes.NewReader(data), nil)
 	if err != nil || h.ClusterID != "cluster_golden" || contents.Sections != nil {
 		t.Errorf("without a key: %+v, %+v, %v", h, contents, err)
 	}
 	// Another format version, however the rest looks.
 	foreign := bytes.Clone(data)
 	foreign[9]++
-	if _, _, err := backup.Inspect(bytes.NewReader(foreign), secret.Identities); !errors.Is(err, backup.ErrVersion) {
+	if _, _, err := backupfile.Inspect(bytes.NewReader(foreign), secret.Identities); !errors.Is(err, backupfile.ErrVersion) {
 		t.Errorf("another version: %v", err)
 	}
 }
@@ -176,19 +176,19 @@ func TestReadKeyFile_Mistakes(t *testing.T) {
 		if err := os.WriteFile(path, []byte(test.text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, err := backup.ReadKeyFile(path)
+		_, err := backupfile.ReadKeyFile(path)
 		if err == nil || !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), "QQQQQQ") || strings.Contains(err.Error(), "abcdef") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := backup.ReadKeyFile(filepath.Join(dir, "absent")); !errors.Is(err, os.ErrNotExist) {
+	if _, err := backupfile.ReadKeyFile(filepath.Join(dir, "absent")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("no file: %v", err)
 	}
 }
 
 func FuzzInspect(f *testing.F) {
 	f.Add(write(f, nil))
-	text, _, err := backup.NewKey()
+	text, _, err := backupfile.NewKey()
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -196,18 +196,18 @@ func FuzzInspect(f *testing.F) {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		f.Fatal(err)
 	}
-	key, err := backup.ReadKeyFile(path)
+	key, err := backupfile.ReadKeyFile(path)
 	if err != nil {
 		f.Fatal(err)
 	}
 	f.Add(write(f, key.Recipients))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		h, _, err := backup.Inspect(bytes.NewReader(data), key.Identities)
+		h, _, err := backupfile.Inspect(bytes.NewReader(data), key.Identities)
 		if err != nil {
 			return
 		}
 		// What is taken must restore.
-		b, err := backup.Open(bytes.NewReader(data), key.Identities)
+		b, err := backupfile.Open(bytes.NewReader(data), key.Identities)
 		if err != nil {
 			t.Fatal(err)
 		}

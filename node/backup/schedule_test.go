@@ -1,4 +1,4 @@
-package archive_test
+package backup_test
 
 import (
 	"fmt"
@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"sluice/node"
-	"sluice/node/backup"
+	"sluice/node/backupfile"
 	"sluice/node/nodetest"
 )
 
@@ -61,7 +61,7 @@ func TestBackupSchedule(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	if h, _, err := backup.Inspect(file, key.Identities); err != nil || !h.Encrypted() || h.NodeID != id {
+	if h, _, err := backupfile.Inspect(file, key.Identities); err != nil || !h.Encrypted() || h.NodeID != id {
 		t.Errorf("%+v, %v", h, err)
 	}
 	if info, err := file.Stat(); err != nil || info.Mode().Perm() != 0o600 {

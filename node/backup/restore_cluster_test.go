@@ -1,4 +1,4 @@
-package archive_test
+package backup_test
 
 import (
 	"bytes"
@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"sluice/node"
-	"sluice/node/backup"
+	"sluice/node/backupfile"
 	"sluice/node/nodetest"
 )
 
@@ -84,7 +84,7 @@ func TestRestore_IntoTheSameCluster(t *testing.T) {
 	}))
 	anna := nodetest.SignUp(t, c.Members[0], "anna")
 	first := nodetest.TakeBackup(t, c.Members[1], "")
-	h, _, err := backup.Inspect(bytes.NewReader(first), nil)
+	h, _, err := backupfile.Inspect(bytes.NewReader(first), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,7 +157,7 @@ func TestRestore_WhileWriting_Long(t *testing.T) {
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Generous))
 	nodetest.SignUp(t, c.Members[0], "anna")
 	data := nodetest.TakeBackup(t, c.Members[0], "")
-	h, _, err := backup.Inspect(bytes.NewReader(data), nil)
+	h, _, err := backupfile.Inspect(bytes.NewReader(data), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package figures
+package history
 
 import (
 	"cmp"
@@ -59,17 +59,17 @@ func (v Values) MarshalJSON() ([]byte, error) {
 var Query = []string{"range", "since", "series", "node"}
 
 // Cluster asks all members and puts their figures together. A mistake in the query is a *web.Problem.
-func (k *Keeper) Cluster(ctx context.Context, query url.Values) (Report, error) {
-	req, err := k.requestOf(query)
+func (rec *Recorder) Cluster(ctx context.Context, query url.Values) (Report, error) {
+	req, err := rec.requestOf(query)
 	if err != nil {
 		return Report{}, err
 	}
-	names, only := k.members.NodeNames(), query.Get("node")
+	names, only := rec.members.NodeNames(), query.Get("node")
 	if _, known := names[only]; only != "" && !known {
 		return Report{}, web.Invalid("node", "must be the id of a member")
 	}
-	replies := peer.AskAll(ctx, k.client, k.members.Members(), pathFigures, req, maxReply, k.serve)
-	out := Report{AnsweredBy: replies[0].Node, StepSeconds: k.ring(req.Week).step, Series: map[string]Values{}, RefusedByPolicy: map[string]Values{}}
+	replies := peer.AskAll(ctx, rec.client, rec.members.Members(), pathFigures, req, maxReply, rec.serve)
+	out := Report{AnsweredBy: replies[0].Node, StepSeconds: rec.ring(req.Week).step, Series: map[string]Values{}, RefusedByPolicy: map[string]Values{}}
 	for i := range req.Count {
 		out.Times = append(out.Times, (req.First+i)*out.StepSeconds)
 	}
@@ -93,7 +93,7 @@ func (k *Keeper) Cluster(ctx context.Context, query url.Values) (Report, error) 
 	return out, nil
 }
 
-func (k *Keeper) requestOf(query url.Values) (request, error) {
+func (rec *Recorder) requestOf(query url.Values) (request, error) {
 	span, series := cmp.Or(query.Get("range"), "hour"), query.Get("series")
 	since, err := strconv.ParseInt(cmp.Or(query.Get("since"), "0"), 10, 64)
 	switch {
@@ -105,9 +105,9 @@ func (k *Keeper) requestOf(query url.Values) (request, error) {
 		return request{}, web.Invalid("series", "must be names of series, separated by commas")
 	}
 	req := request{Week: span == "week", Series: strings.FieldsFunc(series, func(r rune) bool { return r == ',' })}
-	r := k.ring(req.Week)
+	r := rec.ring(req.Week)
 	// A step is shown once every node has a rate for it. That takes a second, and the clocks differ a little.
-	last := (k.clock().Unix() - 2) / r.step
+	last := (rec.clock().Unix() - 2) / r.step
 	req.First = min(max(since/r.step, last-r.size+1), last)
 	req.Count = last - req.First + 1
 	return req, nil

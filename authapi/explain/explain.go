@@ -1,4 +1,4 @@
-// Package why answers why requests were refused, on which node, and when the next one passes.
+// Package explain answers why requests were refused, on which node, and when the next one passes.
 //
 // Start with [Service.ForOperator] and [Service.Routes]. A question is one text. subject.go finds out what it names, and [Nodes]
 // collects that subject's counters and refusals from all members.
@@ -6,7 +6,7 @@
 // A user sees only what belongs to the organization in the path, or to that user. Whatever belongs to others gets the same 404 as
 // what does not exist. The counters of an address or of another member are not shown, because they also count requests for other
 // organizations. A limit that all organizations share is shown only if it has refused the subject.
-package why
+package explain
 
 import (
 	"cmp"

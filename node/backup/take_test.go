@@ -1,4 +1,4 @@
-package archive_test
+package backup_test
 
 import (
 	"bytes"
@@ -10,14 +10,14 @@ import (
 	"testing"
 
 	"sluice/node"
-	"sluice/node/backup"
+	"sluice/node/backupfile"
 	"sluice/node/nodetest"
 )
 
 // keyFile writes a new backup key.
-func keyFile(t *testing.T) (path string, key backup.Key) {
+func keyFile(t *testing.T) (path string, key backupfile.Key) {
 	t.Helper()
-	text, _, err := backup.NewKey()
+	text, _, err := backupfile.NewKey()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,7 +25,7 @@ func keyFile(t *testing.T) (path string, key backup.Key) {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if key, err = backup.ReadKeyFile(path); err != nil {
+	if key, err = backupfile.ReadKeyFile(path); err != nil {
 		t.Fatal(err)
 	}
 	return path, key
@@ -45,26 +45,26 @@ func TestAdminBackup_FromAnyNode_Long(t *testing.T) {
 	nodetest.WaitFor(t, "the same from every node, with nothing written meanwhile", func() error {
 		var first string
 		for i, m := range c.Members {
-			var summary backup.Summary
+			var summary backupfile.Summary
 			nodetest.Exchange(t, "GET", nodetest.AdminURL(m)+"/contents", "", nil, &summary, 200)
-			h, contents, err := backup.Inspect(bytes.NewReader(nodetest.TakeBackup(t, m, "")), configured.Identities)
+			h, contents, err := backupfile.Inspect(bytes.NewReader(nodetest.TakeBackup(t, m, "")), configured.Identities)
 			if err != nil || h.Encrypted() != (i == 2) || h.NodeID != m.Node.ID() || h.Version != "test" || h.Cluster != "test" || h.CreatedAt.IsZero() {
 				t.Fatalf("node %d: %+v, %v", i, h, err)
 			}
 			if i == 0 {
 				first = summary.ContentHash
 			}
-			if got := backup.Summarize(contents); got.ContentHash != summary.ContentHash || got.ContentHash != first || got.Sections[0].Records != 1 {
+			if got := backupfile.Summarize(contents); got.ContentHash != summary.ContentHash || got.ContentHash != first || got.Sections[0].Records != 1 {
 				return fmt.Errorf("node %d: the backup holds %+v, the node %+v, the first one %s", i, got, summary, first)
 			}
 		}
 		return nil
 	})
 	query := "?recipient=" + url.QueryEscape(asked.Recipients[0].(interface{ String() string }).String())
-	if _, _, err := backup.Inspect(bytes.NewReader(nodetest.TakeBackup(t, c.Members[2], query)), asked.Identities); err != nil {
+	if _, _, err := backupfile.Inspect(bytes.NewReader(nodetest.TakeBackup(t, c.Members[2], query)), asked.Identities); err != nil {
 		t.Errorf("for another key: %v", err)
 	}
-	if h, _, err := backup.Inspect(bytes.NewReader(nodetest.TakeBackup(t, c.Members[2], "?unencrypted=true")), nil); err != nil || h.Encrypted() {
+	if h, _, err := backupfile.Inspect(bytes.NewReader(nodetest.TakeBackup(t, c.Members[2], "?unencrypted=true")), nil); err != nil || h.Encrypted() {
 		t.Errorf("unencrypted: %+v, %v", h, err)
 	}
 	for _, query := range []string{"?recipient=age1x", "?stale=1", "?stale=", "?other=true", "?unencrypted=true&recipient=" + url.QueryEscape("age1x")} {
@@ -79,7 +79,7 @@ func TestAdminBackup_FromAnyNode_Long(t *testing.T) {
 	if problem.Code != "cluster_unavailable" {
 		t.Errorf("problem %+v", problem)
 	}
-	if _, contents, err := backup.Inspect(bytes.NewReader(nodetest.TakeBackup(t, c.Members[2], "?stale=true")), configured.Identities); err != nil || contents.Sections[0].Records != 1 {
+	if _, contents, err := backupfile.Inspect(bytes.NewReader(nodetest.TakeBackup(t, c.Members[2], "?stale=true")), configured.Identities); err != nil || contents.Sections[0].Records != 1 {
 		t.Errorf("stale: %+v, %v", contents, err)
 	}
 }

@@ -1,11 +1,11 @@
-package backup_test
+package backupfile_test
 
 import (
 	"bytes"
 	"errors"
 	"testing"
 
-	"sluice/node/backup"
+	"sluice/node/backupfile"
 )
 
 // syncedBuffer counts what was written since the last sync.
@@ -29,7 +29,7 @@ func (b *syncedBuffer) Sync() error {
 func TestPaced(t *testing.T) {
 	t.Parallel()
 	file := new(syncedBuffer)
-	paced := &backup.Paced{File: file}
+	paced := &backupfile.Paced{File: file}
 	piece := bytes.Repeat([]byte("abc"), 10_000)
 	for range 1000 {
 		if n, err := paced.Write(piece); n != len(piece) || err != nil {

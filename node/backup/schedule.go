@@ -1,4 +1,4 @@
-package archive
+package backup
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/node/backup"
+	"sluice/node/backupfile"
 	"sluice/node/config"
 	"sluice/node/datadir"
 )
@@ -32,7 +32,7 @@ const (
 
 // backupSchedule writes backups of this node's state into a directory. It runs on leaders and followers alike.
 type backupSchedule struct {
-	archive *Archive
+	service *Service
 	config  config.BackupConfig
 
 	began    time.Time                 // when the schedule was created
@@ -46,11 +46,11 @@ type backupSchedule struct {
 // run writes a backup whenever one is due, until ctx ends.
 func (s *backupSchedule) run(ctx context.Context) {
 	select {
-	case <-s.archive.ready: // before that it would only fail
+	case <-s.service.ready: // before that it would only fail
 	case <-ctx.Done():
 		return
 	}
-	log := s.archive.log.With("component", "backup", "dir", s.config.Dir)
+	log := s.service.log.With("component", "backup", "dir", s.config.Dir)
 	if err := s.lookAround(); err != nil {
 		log.Warn("directory of backups not read", "error", err)
 	}
@@ -83,7 +83,7 @@ func (s *backupSchedule) run(ctx context.Context) {
 
 // due returns the time until the next backup.
 func (s *backupSchedule) due() time.Duration {
-	now, last := s.archive.clock(), s.last.Load()
+	now, last := s.service.clock(), s.last.Load()
 	if last == 0 || last > now.UnixMilli() { // the clock was set back: its time means nothing
 		return 0
 	}
@@ -106,7 +106,7 @@ func (s *backupSchedule) age(now time.Time) time.Duration {
 
 // own returns the prefix of this node's backup files. Other nodes and clusters may share the directory.
 func (s *backupSchedule) own() string {
-	return backupPrefix + s.archive.clusterID() + "-" + s.archive.self + "-"
+	return backupPrefix + s.service.clusterID() + "-" + s.service.self + "-"
 }
 
 // list is this node's backups, oldest first, and the times in their names.
@@ -141,7 +141,7 @@ func (s *backupSchedule) lookAround() error {
 	if err != nil {
 		return err
 	}
-	now := s.archive.clock()
+	now := s.service.clock()
 	for _, at := range times {
 		if !at.After(now) {
 			s.last.Store(at.UnixMilli())
@@ -160,19 +160,19 @@ func (s *backupSchedule) write(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	done, err := s.archive.BeginBackup()
+	done, err := s.service.BeginBackup()
 	if err != nil {
 		return err
 	}
 	defer done()
 	// A stale backup that looks new would be noticed only when it is needed.
-	if err := s.archive.replica.UpToDate(ctx); err != nil {
+	if err := s.service.replica.UpToDate(ctx); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(s.config.Dir, 0o700); err != nil {
 		return err
 	}
-	began, written := time.Now(), s.archive.clock()
+	began, written := time.Now(), s.service.clock()
 	now := written.UTC().Truncate(time.Second)
 	path := filepath.Join(s.config.Dir, s.own()+now.Format(backupTimeLayout)+backupSuffix)
 	file, err := os.OpenFile(path+backupTemporary, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
@@ -180,7 +180,7 @@ func (s *backupSchedule) write(ctx context.Context) error {
 		return err
 	}
 	out := &boundedWriter{file: file, ctx: ctx}
-	_, err = s.archive.WriteBackup(&backup.Paced{File: out}, recipients)
+	_, err = s.service.WriteBackup(&backupfile.Paced{File: out}, recipients)
 	err = errors.Join(err, file.Sync(), file.Close())
 	if err == nil {
 		err = os.Rename(file.Name(), path)
@@ -232,5 +232,5 @@ func (b *boundedWriter) Write(data []byte) (int, error) {
 	return n, err
 }
 
-// Sync implements backup.Paced's file.
+// Sync implements backupfile.Paced's file.
 func (b *boundedWriter) Sync() error { return b.file.Sync() }
