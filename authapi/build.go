@@ -29,11 +29,11 @@ func build(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	lv, err := policy.Compile(cfg.Limit, cfg.Routes, cfg.ScopeResources, nil)
+	set, err := policy.Compile(cfg.Limit, cfg.Routes, cfg.ScopeResources, nil)
 	if err != nil {
 		return nil, err
 	}
-	lv.SetIssuers(len(cfg.Issuers) > 0)
+	set.SetIssuers(len(cfg.Issuers) > 0)
 	if err := checkIssuers(cfg.Issuers, cfg.Routes); err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func build(cfg Config) (*Server, error) {
 	s.edge.Mount(s.routeTable())
 	s.edge.MountConsole(s.handleConsole)
 	s.credentials.Issuers().Configure(cfg.Issuers)
-	s.use(lv)
+	s.use(set)
 	s.http, s.gubernator = s.edge.NewServer(), s.limits.NewGubernatorServer()
 	return s, nil
 }

@@ -73,10 +73,10 @@ func (c Config) withDefaults() (Config, error) {
 	web.SetDefault(&c.Auth.Argon2.MemoryKiB, 19456)
 	web.SetDefault(&c.Auth.Argon2.Iterations, 2)
 	web.SetDefault(&c.Auth.Argon2.Parallelism, 1)
-	lv := c.Live()
-	if err := lv.fill(); err != nil {
+	set := c.Live()
+	if err := set.fill(); err != nil {
 		problems = append(problems, err)
 	}
-	c.Limit, c.ScopeResources = lv.Limit, lv.ScopeResources
+	c.Limit, c.ScopeResources = set.Limit, set.ScopeResources
 	return c, errors.Join(problems...)
 }

@@ -67,12 +67,12 @@ func buildLive(cfg LiveConfig, last *policy.Set) (*policy.Set, oauth.Redirects, 
 	if err != nil {
 		return nil, nil, err
 	}
-	lv, err := policy.Compile(cfg.Limit, cfg.Routes, cfg.ScopeResources, last)
+	set, err := policy.Compile(cfg.Limit, cfg.Routes, cfg.ScopeResources, last)
 	if err != nil {
 		return nil, nil, err
 	}
-	lv.SetIssuers(len(cfg.Issuers) > 0)
-	return lv, redirects, nil
+	set.SetIssuers(len(cfg.Issuers) > 0)
+	return set, redirects, nil
 }
 
 // fill sets the defaults of empty fields and checks the limits.

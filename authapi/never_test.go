@@ -73,16 +73,16 @@ func TestReset_OfARefusalIsWhenItPasses(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			time.Sleep(time.Until(start.Add(900 * time.Millisecond)))
 			cfg, _, _, _ := edgeConfig(func(c *authapi.Config) { c.Clock, c.Limits, c.Limit.Anonymous = time.Now, realLimits(t, nil), r })
-			lv, err := policy.Compile(cfg.Limit, nil, nil, nil)
+			set, err := policy.Compile(cfg.Limit, nil, nil, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
 			ask := func() (reset time.Time, err error) {
 				var d policy.Decision
 				var h fasthttp.ResponseHeader
-				d.Begin(cfg.Limits, lv, nil, netip.IPv6Loopback())
+				d.Begin(cfg.Limits, set, nil, netip.IPv6Loopback())
 				d.GatherAddress(true, 1)
-				err = d.Take(fixedSet{lv}, nil)
+				err = d.Take(fixedSet{set}, nil)
 				d.WriteHeaders(&h, time.Now().Unix(), false)
 				var unix int64
 				for key, value := range h.All() {

@@ -45,9 +45,9 @@ type Server struct {
 	credentials   *credential.Store
 	browsers      *browser.Rules
 	uses          *organization.KeyUses
-	exports       *queue.Places
+	exports       *queue.Semaphore
 	edge          *edge.Edge
-	idempotency   *idempotency.Keeper
+	idempotency   *idempotency.Store
 	gateway       *gateway.Gateway
 	limits        *ratelimit.Service
 	organizations *organization.Service

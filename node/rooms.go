@@ -28,27 +28,27 @@ import (
 
 // makeRooms makes the rooms that need the node's addresses. It starts nothing.
 func (n *Node) makeRooms() {
-	n.keyring = gossip.NewKeyring(gossip.KeyringParts{
+	n.keyring = gossip.NewKeyring(gossip.KeyringConfig{
 		Derived: n.keys.Gossip[:], Log: n.log, Sealer: n.sealer, FSM: n.fsm, Gossip: n.gossip,
 	})
-	n.membership = membership.New(membership.Parts{
-		Self: n.data.NodeID, Version: n.opts.version, Process: n.process, Config: n.cfg, Log: n.log, Clock: n.opts.clock,
+	n.membership = membership.New(membership.Config{
+		Self: n.data.NodeID, Version: n.opts.version, Process: n.process, Node: n.cfg, Log: n.log, Clock: n.opts.clock,
 		Clocks: n.clocks, Data: n.data, Sealer: n.sealer, FSM: n.fsm, Network: n.network, Gossip: n.gossip, Replica: n.replica,
 		API: n.publicAPI, ClusterID: n.clusterID, Hello: n.hello, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,
 	})
-	n.departure = departure.New(departure.Parts{
+	n.departure = departure.New(departure.Config{
 		Self: n.data.NodeID, Log: n.log, Clock: n.opts.clock, Data: n.data, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
 		Replica: n.replica, Membership: n.membership, Heir: n.heir, Limiter: n.limits.Limiter, Draining: n.draining.Load,
 		StopServing: nodeUsage{n}.stopForGood,
 	})
-	n.rotation = rotation.New(rotation.Parts{
+	n.rotation = rotation.New(rotation.Config{
 		Log: n.log, Sealer: n.sealer, Replica: n.replica, Membership: n.membership, API: n.publicAPI, Context: n.ctx,
 	})
-	n.backups = backup.New(backup.Parts{
-		Self: n.data.NodeID, Version: n.opts.version, Config: n.cfg, Log: n.log, Clock: n.opts.clock, Data: n.data, FSM: n.fsm,
+	n.backups = backup.New(backup.Config{
+		Self: n.data.NodeID, Version: n.opts.version, Node: n.cfg, Log: n.log, Clock: n.opts.clock, Data: n.data, FSM: n.fsm,
 		Replica: n.replica, Membership: n.membership, API: n.publicAPI, ClusterID: n.clusterID, Ready: n.ready,
 	})
-	n.sessions = consolesession.New(consolesession.Parts{
+	n.sessions = consolesession.New(consolesession.Config{
 		Key: n.keys.Console, Clock: n.opts.clock, Log: n.log.With("component", "admin"), Data: n.data, Client: n.network.Client(), Members: n.membership.Members,
 	})
 	n.history = history.New(n.opts.clock, n.network.Client(), n.membership)
@@ -109,12 +109,12 @@ func (n *Node) openAdmin() error {
 		}
 	}
 	sources := n.metricSources()
-	editor := settings.NewEditor(settings.EditorParts{
+	editor := settings.NewEditor(settings.EditorConfig{
 		Self: n.data.NodeID, Log: n.log, Network: n.network, Replica: n.replica, Membership: n.membership, Settings: n.settings,
 		API: n.publicAPI,
 	})
-	server := admin.New(admin.Parts{
-		Self: n.data.NodeID, Config: n.cfg, Log: n.log, Clock: n.opts.clock, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
+	server := admin.New(admin.Config{
+		Self: n.data.NodeID, Node: n.cfg, Log: n.log, Clock: n.opts.clock, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
 		Keyring: n.keyring, Replica: n.replica, Membership: n.membership, Departure: n.departure, Rotation: n.rotation,
 		Settings: n.settings, Editor: editor, Backups: n.backups, Access: access, API: n.api, ClusterID: n.clusterID,
 		Health: n.Health, Draining: n.draining.Load, WriteMetrics: sources.Write,

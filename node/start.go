@@ -171,7 +171,7 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 	n.wg.Go(func() { n.disks.WatchSpace(n.ctx) })
 	n.clocks.SetLog(n.fsm.Time)
 	n.wg.Go(func() { n.time.Run(n.ctx) })
-	n.replica = consensus.New(consensus.Parts{
+	n.replica = consensus.New(consensus.Config{
 		Self: n.data.NodeID, MaxStaleness: time.Duration(n.cfg.Auth.MaxStaleness), Log: n.log, Time: n.time, FSM: n.fsm,
 		Disks: n.disks, Network: n.network, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,
 		Abdicate: func(ctx context.Context) error { return n.membership.HandOver(ctx, "", peer.SpaceEnough) },
@@ -264,8 +264,8 @@ func (n *Node) openStores() error {
 	if err := n.openTracing(); err != nil {
 		return err
 	}
-	n.settings = settings.New(settings.Parts{
-		Config: n.cfg, Log: n.log, FSM: n.fsm, Limits: n.limits, API: n.publicAPI,
+	n.settings = settings.New(settings.Config{
+		Node: n.cfg, Log: n.log, FSM: n.fsm, Limits: n.limits, API: n.publicAPI,
 	})
 	return nil
 }

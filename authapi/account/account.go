@@ -53,7 +53,7 @@ type Config struct {
 	Limits        policy.Limits
 	Credentials   *credential.Store
 	Passwords     *password.Hasher
-	Idempotency   *idempotency.Keeper
+	Idempotency   *idempotency.Store
 	Organizations *organization.Service
 	Logger        *slog.Logger
 
@@ -74,7 +74,7 @@ type Service struct {
 	limits        policy.Limits
 	credentials   *credential.Store
 	passwords     *password.Hasher
-	idempotency   *idempotency.Keeper
+	idempotency   *idempotency.Store
 	organizations *organization.Service
 	log           *slog.Logger
 }

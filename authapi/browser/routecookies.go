@@ -15,7 +15,7 @@ import (
 //
 // Unlike CheckCSRF it checks the Origin of safe methods too. A WebSocket handshake is a GET, and a proxy may hide from the check that it is
 // a handshake. And an upstream's CORS headers may let any page read the answer.
-func (r Request) GuardRoute(need *route.Need, sessionID string, host []byte) error {
+func (r Request) GuardRoute(need *route.Requirement, sessionID string, host []byte) error {
 	if sessionID == "" {
 		return credential.Invalid("the cookie does not hold a session; send other credentials in a header")
 	}

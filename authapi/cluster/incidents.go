@@ -92,7 +92,7 @@ func (id *incidentID) class() int {
 	return 0
 }
 
-// part returns the customer in queue.Parts: the organization if there is one, otherwise the source.
+// part returns the customer in queue.FairShare: the organization if there is one, otherwise the source.
 func (id *incidentID) part() string {
 	if id.organization != "" {
 		return id.organization
@@ -120,14 +120,14 @@ type Incidents struct {
 
 	mu     sync.Mutex // one flush at a time; guards what follows
 	minute int64      // when the present one ends, Unix milliseconds
-	events [2][incidentKinds]queue.Parts
+	events [2][incidentKinds]queue.FairShare
 	unsent []state.AuditEvent
 }
 
 type incidentShard struct {
 	mu      sync.Mutex
 	pending [2][incidentKinds]map[incidentID]*incident // without an organization, with one
-	held    [2][incidentKinds]queue.Parts              // how many these are
+	held    [2][incidentKinds]queue.FairShare          // how many these are
 	beyond  [incidentKinds]map[string]int64            // incidents over the bounds, by organization
 }
 
@@ -141,12 +141,12 @@ func NewIncidents(c *Client, clock Clock, log *slog.Logger) *Incidents {
 			}
 		}
 		for kind := range incidentKinds {
-			in.shards[i].held[0][kind], in.shards[i].held[1][kind] = queue.NewParts(incidentsHeldUnknown, 0), queue.NewParts(incidentsHeldKnown, 0)
+			in.shards[i].held[0][kind], in.shards[i].held[1][kind] = queue.NewFairShare(incidentsHeldUnknown, 0), queue.NewFairShare(incidentsHeldKnown, 0)
 			in.shards[i].beyond[kind] = map[string]int64{}
 		}
 	}
 	for kind := range incidentKinds {
-		in.events[0][kind], in.events[1][kind] = queue.NewParts(incidentsUnknown, 0), queue.NewParts(incidentsKnown, 0)
+		in.events[0][kind], in.events[1][kind] = queue.NewFairShare(incidentsUnknown, 0), queue.NewFairShare(incidentsKnown, 0)
 	}
 	return in
 }

@@ -17,37 +17,37 @@ func (s *Store) Issuers() *issuer.Registry { return s.issuers }
 
 // ForeignToken is issuer.Registry.Ask within the asker's allowance, from which invalid tokens spend. If the allowance is used up,
 // the issuer is asked only about tokens that were valid before. Errors: those of Ask, or a 429 as a *web.Problem.
-func (s *Store) ForeignToken(lv *policy.Set, raw []byte, hash [32]byte, by policy.Asker, now time.Time) (*issuer.Token, error) {
-	if refused := lv.MayAskIssuer(s.limits, by); refused != nil {
+func (s *Store) ForeignToken(set *policy.Set, raw []byte, hash [32]byte, by policy.Asker, now time.Time) (*issuer.Token, error) {
+	if refused := set.MayAskIssuer(s.limits, by); refused != nil {
 		if _, err := s.issuers.Verify(raw, hash, now); errors.Is(err, issuer.ErrMustAsk) && !errors.Is(err, issuer.ErrMustRenew) {
 			return nil, refused
 		}
 	}
 	t, err := s.issuers.Ask(raw, hash, now)
 	if refusal, invalid := errors.AsType[*issuer.Refusal](err); invalid && !refusal.Unasked || errors.Is(err, issuer.ErrDeclined) {
-		lv.CountInvalidToken(s.limits, by)
+		set.CountInvalidToken(s.limits, by)
 	}
 	return t, err
 }
 
 // AskIssuer continues a Lookup that returned issuer.ErrMustAsk. It may wait for 1.5 s. Errors: a *web.Problem, or the store's.
-func (s *Store) AskIssuer(lv *policy.Set, raw []byte, hash [32]byte, by policy.Asker, now time.Time) (*Entry, error) {
-	t, err := s.ForeignToken(lv, raw, hash, by, now)
+func (s *Store) AskIssuer(set *policy.Set, raw []byte, hash [32]byte, by policy.Asker, now time.Time) (*Entry, error) {
+	t, err := s.ForeignToken(set, raw, hash, by, now)
 	epoch := s.state.Epoch()
-	cred, err := s.foreignEntry(lv, t, err, now)
+	cred, err := s.foreignEntry(set, t, err, now)
 	if err != nil {
 		return nil, err
 	}
-	cred.Hash, cred.live, cred.Epoch = hash, lv.Seq(), epoch
+	cred.Hash, cred.live, cred.Epoch = hash, set.Seq(), epoch
 	return cred, nil
 }
 
 // Examine is Lookup for callers that may wait for an issuer.
-func (s *Store) Examine(lv *policy.Set, raw []byte, by policy.Asker, now time.Time) (*Entry, error) {
+func (s *Store) Examine(set *policy.Set, raw []byte, by policy.Asker, now time.Time) (*Entry, error) {
 	hash := sha256.Sum256(raw)
-	cred, err := s.Lookup(lv, raw, hash, false, now)
+	cred, err := s.Lookup(set, raw, hash, false, now)
 	if errors.Is(err, issuer.ErrMustAsk) {
-		return s.AskIssuer(lv, raw, hash, by, now)
+		return s.AskIssuer(set, raw, hash, by, now)
 	}
 	return cred, err
 }
@@ -57,7 +57,7 @@ const renewalGrace = 15 * time.Second
 
 // Renew continues a Lookup that returned issuer.ErrMustAsk for an open connection, without waiting. last is what the token said before.
 // The result judges the token by last, and is not valid beyond now. Errors are as Lookup's.
-func (s *Store) Renew(lv *policy.Set, last *issuer.Token, raw []byte, hash [32]byte, now time.Time) (*Entry, error) {
+func (s *Store) Renew(set *policy.Set, last *issuer.Token, raw []byte, hash [32]byte, now time.Time) (*Entry, error) {
 	if last == nil || !last.Opaque() || last.ExpiresAt != 0 && last.ExpiresAt <= now.UnixMilli() {
 		return nil, ErrUnknown
 	}
@@ -66,7 +66,7 @@ func (s *Store) Renew(lv *policy.Set, last *issuer.Token, raw []byte, hash [32]b
 	if last.ExpiresAt == 0 && now.UnixMilli() >= validTo+renewalGrace.Milliseconds() {
 		return nil, ErrUnknown
 	}
-	cred, err := s.foreignEntry(lv, last, nil, now)
+	cred, err := s.foreignEntry(set, last, nil, now)
 	if err == nil {
 		cred.ValidTo = now.UnixMilli()
 	}
@@ -74,7 +74,7 @@ func (s *Store) Renew(lv *policy.Set, last *issuer.Token, raw []byte, hash [32]b
 }
 
 // foreignEntry adds the cluster's denials and limits to the result of a check by package issuer.
-func (s *Store) foreignEntry(lv *policy.Set, t *issuer.Token, failure error, now time.Time) (*Entry, error) {
+func (s *Store) foreignEntry(set *policy.Set, t *issuer.Token, failure error, now time.Time) (*Entry, error) {
 	if failure != nil {
 		return nil, foreignProblem(failure)
 	}
@@ -93,7 +93,7 @@ func (s *Store) foreignEntry(lv *policy.Set, t *issuer.Token, failure error, now
 	made.principal = Principal{Method: MethodJWT, ExpiresAt: t.ExpiresAt, Foreign: t}
 	cred := &made.credential
 	cred.Principal, cred.ValidTo, cred.Scopes = &made.principal, t.ValidTo, t.ScopeText
-	cred.Payer = lv.ForeignPayer(s.limits, t.Issuer, t.Subject, t.Organization, t.Plans)
+	cred.Payer = set.ForeignPayer(s.limits, t.Issuer, t.Subject, t.Organization, t.Plans)
 	return cred, nil
 }
 

@@ -80,7 +80,7 @@ func (s *Store) IssueForKey(key *Entry, scope string, now time.Time) (token stri
 }
 
 // lookupKeyToken is lookupToken for the verified claims of a key's token.
-func (s *Store) lookupKeyToken(lv *policy.Set, cl *Claims, now time.Time) (*Entry, error) {
+func (s *Store) lookupKeyToken(set *policy.Set, cl *Claims, now time.Time) (*Entry, error) {
 	secrets, err := s.Secrets()
 	if err != nil {
 		return nil, err
@@ -97,7 +97,7 @@ func (s *Store) lookupKeyToken(lv *policy.Set, cl *Claims, now time.Time) (*Entr
 			continue
 		}
 		hash := [sha256.Size]byte(stored)
-		cred, err := s.LookupKey(lv, hash, now.UnixMilli())
+		cred, err := s.LookupKey(set, hash, now.UnixMilli())
 		if err != nil {
 			return nil, err
 		}

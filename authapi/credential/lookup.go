@@ -64,20 +64,20 @@ func (s *Store) Remembered(hash *[32]byte, live uint64, now time.Time) *Entry {
 // belongs. Errors: ErrUnknown; a *web.Problem if the credential is invalid; the state's.
 //
 // It never waits. After issuer.ErrMustAsk, continue with AskIssuer or Renew.
-func (s *Store) Lookup(lv *policy.Set, raw []byte, hash [32]byte, keyOnly bool, now time.Time) (*Entry, error) {
+func (s *Store) Lookup(set *policy.Set, raw []byte, hash [32]byte, keyOnly bool, now time.Time) (*Entry, error) {
 	epoch := s.state.Epoch()
 	var cred *Entry
 	id, err := s.Identify(raw, hash, now)
 	switch {
 	case err != nil:
 	case id.Kind == KindKey:
-		cred, err = s.keyEntry(lv, id.Key, hash, now.UnixMilli())
+		cred, err = s.keyEntry(set, id.Key, hash, now.UnixMilli())
 	case keyOnly:
 		err = s.unknownKey(raw)
 	case id.Kind == KindAccess:
-		cred, err = s.lookupToken(lv, raw, now)
+		cred, err = s.lookupToken(set, raw, now)
 	case id.Kind == KindForeign:
-		cred, err = s.foreignEntry(lv, id.Foreign, id.Failure, now)
+		cred, err = s.foreignEntry(set, id.Foreign, id.Failure, now)
 	case id.Kind == KindRefresh:
 		err = invalidToken()
 	default:
@@ -86,7 +86,7 @@ func (s *Store) Lookup(lv *policy.Set, raw []byte, hash [32]byte, keyOnly bool, 
 	if err != nil {
 		return nil, err
 	}
-	cred.Hash, cred.live, cred.Epoch = hash, lv.Seq(), epoch
+	cred.Hash, cred.live, cred.Epoch = hash, set.Seq(), epoch
 	return cred, nil
 }
 
@@ -95,7 +95,7 @@ const Never = int64(1<<63 - 1)
 
 // LookupKey reads the API key with this hash from the state, without the cache. Errors: ErrUnknown; a *web.Problem if the key
 // has ended; the state's.
-func (s *Store) LookupKey(lv *policy.Set, hash [32]byte, nowMillis int64) (*Entry, error) {
+func (s *Store) LookupKey(set *policy.Set, hash [32]byte, nowMillis int64) (*Entry, error) {
 	auth, err := s.state.KeyAuth(hash)
 	if err != nil {
 		return nil, err
@@ -103,11 +103,11 @@ func (s *Store) LookupKey(lv *policy.Set, hash [32]byte, nowMillis int64) (*Entr
 	if auth == nil {
 		return nil, ErrUnknown
 	}
-	return s.keyEntry(lv, auth, hash, nowMillis)
+	return s.keyEntry(set, auth, hash, nowMillis)
 }
 
 // keyEntry is LookupKey for a key that has been read.
-func (s *Store) keyEntry(lv *policy.Set, auth *state.KeyAuth, hash [32]byte, nowMillis int64) (_ *Entry, err error) {
+func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, nowMillis int64) (_ *Entry, err error) {
 	k, org := &auth.Key, auth.Organization
 	validTo := Never
 	switch {
@@ -138,7 +138,7 @@ func (s *Store) keyEntry(lv *policy.Set, auth *state.KeyAuth, hash [32]byte, now
 	if cred.fields, err = s.fieldsOf(k); err != nil {
 		return nil, err
 	}
-	cred.Payer = lv.KeyPayer(s.limits, cred.Principal.KeyID, k, org)
+	cred.Payer = set.KeyPayer(s.limits, cred.Principal.KeyID, k, org)
 	return cred, nil
 }
 
@@ -186,7 +186,7 @@ func keyCredential(k *state.APIKey) *Entry {
 
 // lookupToken verifies an access token and reads its session from the state. Errors: ErrUnknown; a *web.Problem if the token is
 // invalid or has ended; the state's.
-func (s *Store) lookupToken(lv *policy.Set, raw []byte, now time.Time) (*Entry, error) {
+func (s *Store) lookupToken(set *policy.Set, raw []byte, now time.Time) (*Entry, error) {
 	cl, err := s.tokens.Verify(raw, now)
 	switch {
 	case err == nil:
@@ -200,7 +200,7 @@ func (s *Store) lookupToken(lv *policy.Set, raw []byte, now time.Time) (*Entry, 
 		return nil, err
 	}
 	if cl.Key != nil {
-		return s.lookupKeyToken(lv, &cl, now)
+		return s.lookupKeyToken(set, &cl, now)
 	}
 	auth, err := s.state.TokenAuth(cl.SessionID, cl.UserID, cl.OrganizationID)
 	if err != nil {
@@ -224,7 +224,7 @@ func (s *Store) lookupToken(lv *policy.Set, raw []byte, now time.Time) (*Entry, 
 	if cred.Names, err = s.namesOf(cl.UserID); err != nil {
 		return nil, err
 	}
-	if cred.Payer, err = s.sessionPayer(lv, &cl, auth); err != nil {
+	if cred.Payer, err = s.sessionPayer(set, &cl, auth); err != nil {
 		return nil, err
 	}
 	return cred, nil

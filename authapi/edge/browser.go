@@ -15,7 +15,7 @@ func BrowserOf(c *Call) browser.Request {
 
 // preflight reports whether the request is a CORS preflight that Sluice answers: one for its own routes, or for a gateway route
 // with CORS settings. On other routes the upstream answers. The forward-auth check treats OPTIONS like any other method.
-func (e *Edge) preflight(c *Call, end *endpoint, configured *route.Matched) bool {
+func (e *Edge) preflight(c *Call, end *endpoint, configured *route.CompiledRoute) bool {
 	switch {
 	case end == nil && configured != nil && configured.Upstreams != nil:
 		c.pages = configured.CORS

@@ -38,12 +38,12 @@ type Call struct {
 	idLen int
 	// target is the configured route that the request, or the one that a check describes, belongs to; nil for none. open
 	// says that it lets requests without a credential pass.
-	target *route.Matched
+	target *route.CompiledRoute
 	open   bool
 	// left are the credential headers that the route leaves to its application.
 	left route.CredentialHeaders
 	// need is what a request to a gateway route, or the one that a check describes, has to meet.
-	need     route.Need
+	need     route.Requirement
 	asked    *Description     // set only in a check that did not come over HTTP
 	decision *policy.Decision // reused with the call; if it is empty, there are no limit headers
 	// byCookie: the credential came in a cookie, which the browser sends by itself.
@@ -111,7 +111,7 @@ func (c *Call) again() {
 	c.decision.Reset()
 	c.use(c.edge.routing.Load())
 	c.Principal, c.Credential, c.route, c.target, c.pages = credential.Anonymous, nil, nil, nil, nil
-	c.need = route.Need{}
+	c.need = route.Requirement{}
 	c.open, c.byCookie, c.closeAfter, c.left = false, false, false, 0
 	c.oauth, c.fromConsole, c.failedKey = oauthClient{}, false, nil
 }

@@ -22,9 +22,9 @@ type ConsoleConfig struct {
 	Echo string
 }
 
-// servesPages reports whether an upstream of lv might serve a page.
-func (c *ConsoleConfig) servesPages(lv *policy.Set) bool {
-	for _, r := range lv.Routes() {
+// servesPages reports whether an upstream of set might serve a page.
+func (c *ConsoleConfig) servesPages(set *policy.Set) bool {
+	for _, r := range set.Routes() {
 		for _, u := range r.Upstreams {
 			if u.URL != c.Echo {
 				return true

@@ -144,7 +144,7 @@ func (e *Edge) Mount(routes []Route) {
 // routing is a set of settings together with the proxies of its routes. It is immutable.
 type routing struct {
 	live     *policy.Set
-	gateways map[*route.Matched]gatewayRow
+	gateways map[*route.CompiledRoute]gatewayRow
 	// servesPages: an upstream might serve a page on this listener.
 	servesPages bool
 }
@@ -157,8 +157,8 @@ type gatewayRow struct {
 
 // Use puts a set into force, together with a proxy for each of its routes that has upstreams. Call it before the first request
 // and at each change; calls must not overlap. Requests that are admitted already finish with the previous set.
-func (e *Edge) Use(lv *policy.Set, proxies map[*route.Matched]Proxy) {
-	next := &routing{live: lv, gateways: make(map[*route.Matched]gatewayRow, len(proxies)), servesPages: e.cfg.Console.servesPages(lv)}
+func (e *Edge) Use(set *policy.Set, proxies map[*route.CompiledRoute]Proxy) {
+	next := &routing{live: set, gateways: make(map[*route.CompiledRoute]gatewayRow, len(proxies)), servesPages: e.cfg.Console.servesPages(set)}
 	for r, proxy := range proxies {
 		next.gateways[r] = gatewayRow{&Route{Method: "ANY", Pattern: "route " + r.Name, Auth: AuthRule, Layer: LayerAll}, proxy}
 	}

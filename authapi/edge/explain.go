@@ -47,8 +47,8 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 		return CredentialReport{}, web.Invalid("credential", "is required: an API key or an access token")
 	}
 	e.cluster.CatchUpToRead()
-	lv := e.Live()
-	cred, err := e.credentials.Examine(lv, []byte(text), policy.Asker{}, e.clock())
+	set := e.Live()
+	cred, err := e.credentials.Examine(set, []byte(text), policy.Asker{}, e.clock())
 	var bad *web.Problem
 	switch {
 	case errors.Is(err, credential.ErrUnknown):
@@ -67,10 +67,10 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 	if t := p.Foreign; t != nil {
 		report.Issuer, report.User, report.Organization, report.TokenID = t.Issuer, t.Subject, t.Organization, t.ID
 	} else if cred.Role != "" {
-		report.Scopes = lv.ScopesOfRole(cred.Role)
+		report.Scopes = set.ScopesOfRole(cred.Role)
 	}
-	c := &Call{edge: e, Settings: lv, Principal: p, Credential: cred}
-	for _, matched := range lv.Routes() {
+	c := &Call{edge: e, Settings: set, Principal: p, Credential: cred}
+	for _, matched := range set.Routes() {
 		matched.EachRule(func(methods []string, rule *route.Rule) {
 			err := c.meets(rule)
 			r := RuleReport{Route: matched.Name, Methods: slices.Clone(methods), Allowed: err == nil}

@@ -33,7 +33,7 @@ func RouteBodyTooLarge() *web.Problem {
 }
 
 // gateway serves a request to a route with upstreams: it charges the caller, checks the route's rule and calls the proxy.
-func (e *Edge) gateway(c *Call, r *route.Matched) error {
+func (e *Edge) gateway(c *Call, r *route.CompiledRoute) error {
 	c.route, c.target, c.left, c.pages = c.routing.gateways[r].row, c.need.Counted, r.Left, r.CORS
 	if r.CORS != nil {
 		c.origin = bytes.Clone(c.HTTP.Request.Header.PeekBytes(web.HeaderOrigin)) // trailers may arrive while the answer is written
@@ -69,7 +69,7 @@ func (e *Edge) gateway(c *Call, r *route.Matched) error {
 }
 
 // gatewayRoute returns the gateway route of a request and its rule, or nil. It sets c.need.
-func (e *Edge) gatewayRoute(c *Call) (*route.Matched, *route.Rule) {
+func (e *Edge) gatewayRoute(c *Call) (*route.CompiledRoute, *route.Rule) {
 	var params [router.MaxParams][]byte
 	end, n := e.target(c.Settings, c.HTTP, e.acceptor.ForwardedHost(c.HTTP, &c.Client), &params)
 	if end != nil || n.Bad != nil || n.Route == nil || n.Route.Upstreams == nil {
@@ -114,15 +114,15 @@ func NewPass(c *Call) *Pass {
 // StillAdmits reports whether the request of p would still be admitted. It spends nothing, and looks only at what may have
 // changed. If this node cannot tell, the result is true. leads reports whether the route that now covers the path leads to the
 // same place, and whether that is final.
-func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next *route.Matched, path []byte) (same, final bool)) bool {
+func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next *route.CompiledRoute, path []byte) (same, final bool)) bool {
 	routes := e.routing.Load()
-	lv := routes.live
-	if lv.Seq() == p.live && (!p.known || epoch == p.epoch && now.UnixMilli() < p.validTo) && (p.foreign == nil || !p.foreign.Withdrawn()) {
+	set := routes.live
+	if set.Seq() == p.live && (!p.known || epoch == p.epoch && now.UnixMilli() < p.validTo) && (p.foreign == nil || !p.foreign.Withdrawn()) {
 		return true
 	}
 	var ctx fasthttp.RequestCtx
 	p.handshake.CopyTo(&ctx.Request.Header)
-	c := &Call{edge: e, routing: routes, Settings: lv, HTTP: &ctx, Now: now, Client: p.from, Principal: credential.Anonymous}
+	c := &Call{edge: e, routing: routes, Settings: set, HTTP: &ctx, Now: now, Client: p.from, Principal: credential.Anonymous}
 	matched, rule := e.gatewayRoute(c)
 	if matched == nil || rule == nil {
 		return false
@@ -142,12 +142,12 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 	var validTo int64
 	if secret != nil {
 		hash := sha256.Sum256(secret)
-		cred := e.credentials.Remembered(&hash, lv.Seq(), now)
+		cred := e.credentials.Remembered(&hash, set.Seq(), now)
 		if cred == nil {
 			var err error
-			cred, err = e.credentials.Lookup(lv, secret, hash, c.inKeyPlace(), now)
+			cred, err = e.credentials.Lookup(set, secret, hash, c.inKeyPlace(), now)
 			if errors.Is(err, issuer.ErrMustAsk) {
-				cred, err = e.credentials.Renew(lv, p.foreign, secret, hash, now)
+				cred, err = e.credentials.Renew(set, p.foreign, secret, hash, now)
 			}
 			var bad *web.Problem
 			switch {
@@ -170,7 +170,7 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 	p.known, p.epoch, p.validTo = secret != nil, epoch, validTo
 	p.foreign = c.Principal.Foreign
 	if final {
-		p.live = lv.Seq()
+		p.live = set.Seq()
 	}
 	return true
 }

@@ -89,8 +89,8 @@ func (e *Edge) nameResourceMetadata(c *Call, p *web.Problem) {
 }
 
 // routeOfGet returns the configured route that covers a GET of this host and path, or nil.
-func routeOfGet(c *Call, host, path string) *route.Matched {
-	return c.Settings.Match(&route.Question{
+func routeOfGet(c *Call, host, path string) *route.CompiledRoute {
+	return c.Settings.Match(&route.Request{
 		Method: []byte(http.MethodGet), Host: []byte(host), Path: []byte(path), Client: new(fasthttp.RequestHeader), Names: route.SentNames,
 	}).Route
 }
@@ -107,7 +107,7 @@ func (e *Edge) calledOrigin(c *Call, d *described) (scheme, host string) {
 	host = strings.ToLower(string(sent))
 	name, ownName := string(route.HostOnly([]byte(host))), string(route.HostOnly([]byte(ownHost)))
 	believed := d.given || c.Client.Trusted || ownHost == "" || name == ownName || slices.Contains(e.cfg.APIHosts, name) ||
-		slices.ContainsFunc(c.Settings.Routes(), func(r *route.Matched) bool { return r.Host() == name })
+		slices.ContainsFunc(c.Settings.Routes(), func(r *route.CompiledRoute) bool { return r.Host() == name })
 	// Some proxies drop the port, so the public URL's name alone means the public URL.
 	if name == "" || len(host) > maxResourcePart || !web.PlainHost(sent) || !believed || host == ownHost || host == ownName {
 		return ownScheme, ownHost

@@ -171,7 +171,7 @@ func (e *Edge) dispatch(c *Call) error {
 	path := c.HTTP.Request.URI().PathOriginal()
 	var bad *web.Problem
 	var end *endpoint
-	var configured *route.Matched
+	var configured *route.CompiledRoute
 	misread := web.Misreadable(&c.HTTP.Request)
 	switch rest, envoy := envoyRest(path); {
 	case misread != "":

@@ -18,7 +18,7 @@ const healthPath = "/api/v1/health"
 
 // target finds what a request is for: an endpoint of the API, a configured route, or neither. told is the host that an upstream
 // gets in X-Forwarded-Host.
-func (e *Edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, params *[router.MaxParams][]byte) (end *endpoint, n route.Need) {
+func (e *Edge) target(set *policy.Set, ctx *fasthttp.RequestCtx, told []byte, params *[router.MaxParams][]byte) (end *endpoint, n route.Requirement) {
 	uri := ctx.Request.URI()
 	path := uri.PathOriginal()
 	plain := web.PlainEscapes(path)
@@ -35,7 +35,7 @@ func (e *Edge) target(lv *policy.Set, ctx *fasthttp.RequestCtx, told []byte, par
 		return e.yielding.Find(plain, params), n
 	}
 	length := ctx.Request.Header.ContentLength() // -1 for a body in chunks
-	n = lv.Match(&route.Question{
+	n = set.Match(&route.Request{
 		Method: ctx.Method(), Host: uri.Host(), Path: path, Query: uri.QueryString(), Told: told, Client: &ctx.Request.Header, Own: e, Names: route.SentNames,
 		HasBody: length > 0 || length == -1,
 	})

@@ -53,12 +53,12 @@ type described struct {
 	twice             string // a header that occurs more than once, "" for none
 	method, host, uri []byte
 	scheme            []byte // empty if the dialect has no place for it
-	names             *route.QuestionNames
+	names             *route.RequestNames
 }
 
 var (
-	forwardedNames = &route.QuestionNames{Method: "X-Forwarded-Method", Host: "X-Forwarded-Host", Path: "X-Forwarded-Uri"}
-	nginxNames     = &route.QuestionNames{Method: "X-Original-Method", Host: "X-Original-URL", Path: "X-Original-URL"}
+	forwardedNames = &route.RequestNames{Method: "X-Forwarded-Method", Host: "X-Forwarded-Host", Path: "X-Forwarded-Uri"}
+	nginxNames     = &route.RequestNames{Method: "X-Original-Method", Host: "X-Original-URL", Path: "X-Original-URL"}
 )
 
 // describe reads the description in the route's dialect. Only trusted proxies can give one.
@@ -118,14 +118,14 @@ func (d *described) one(h *fasthttp.RequestHeader, name string) []byte {
 }
 
 // needOf finds what the described request needs.
-func (e *Edge) needOf(c *Call, d *described) route.Need {
+func (e *Edge) needOf(c *Call, d *described) route.Requirement {
 	switch {
 	case d.twice != "":
-		return route.Need{Bad: route.Unclear("no_route", d.twice+" occurs more than once")}
+		return route.Requirement{Bad: route.Unclear("no_route", d.twice+" occurs more than once")}
 	case len(d.uri) == 0:
-		return route.Need{Bad: route.Unclear("no_route", d.names.Path+" names no path")}
+		return route.Requirement{Bad: route.Unclear("no_route", d.names.Path+" names no path")}
 	}
-	q := route.Question{
+	q := route.Request{
 		Method: d.method, Host: d.host, Path: d.uri, Client: &c.HTTP.Request.Header, Open: e.cfg.RoutesDefaultAllow, Names: d.names,
 	}
 	if i := bytes.IndexByte(d.uri, '?'); i >= 0 {
@@ -146,7 +146,7 @@ func errNoRoute() *web.Problem { return route.Unclear("no_route", "no route cove
 // verify runs a forward-auth check.
 func (e *Edge) verify(c *Call) error {
 	d := c.describe()
-	var n route.Need
+	var n route.Requirement
 	if d.given {
 		n = e.needOf(c, &d)
 		c.target = n.Counted

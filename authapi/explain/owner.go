@@ -17,8 +17,8 @@ func (s *Service) byOwner(by asker, owner string) (*target, error) {
 	if by.organization == "" || by.onlyOwn {
 		return nil, nil
 	}
-	lv := s.Settings.Live()
-	filter, wrong := organization.ReadKeyFilter(lv, func(name string) string { return map[string]string{"owner": owner}[name] })
+	set := s.Settings.Live()
+	filter, wrong := organization.ReadKeyFilter(set, func(name string) string { return map[string]string{"owner": owner}[name] })
 	if wrong != nil { // no owner can have this name
 		return nil, nil
 	}

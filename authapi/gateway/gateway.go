@@ -95,7 +95,7 @@ type State interface {
 
 // proxy is a configured route with its connections.
 type proxy struct {
-	*route.Matched
+	*route.CompiledRoute
 	gateway    *Gateway
 	pool       *upstreams
 	webSockets *atomic.Int64 // open now, also those that earlier settings admitted
@@ -104,18 +104,18 @@ type proxy struct {
 // Serve passes an admitted request on to an upstream.
 func (r *proxy) Serve(c *edge.Call) error { return r.gateway.proxy(c, r) }
 
-// Configure returns a proxy for each route of lv that has upstreams. A route whose upstreams have not changed keeps their
+// Configure returns a proxy for each route of set that has upstreams. A route whose upstreams have not changed keeps their
 // connections, health and counters. Call retire once the proxies are in force: it closes the idle connections that no route
 // needs any more. Calls must not overlap.
-func (g *Gateway) Configure(lv *policy.Set) (proxies map[*route.Matched]edge.Proxy, retire func()) {
+func (g *Gateway) Configure(set *policy.Set) (proxies map[*route.CompiledRoute]edge.Proxy, retire func()) {
 	last := *g.proxies.Load()
 	var next []*proxy
-	proxies = map[*route.Matched]edge.Proxy{}
-	for _, r := range lv.Routes() {
+	proxies = map[*route.CompiledRoute]edge.Proxy{}
+	for _, r := range set.Routes() {
 		if r.Upstreams == nil {
 			continue
 		}
-		p := &proxy{Matched: r, gateway: g, pool: newUpstreams(r), webSockets: new(atomic.Int64)}
+		p := &proxy{CompiledRoute: r, gateway: g, pool: newUpstreams(r), webSockets: new(atomic.Int64)}
 		if i := slices.IndexFunc(last, func(old *proxy) bool { return old.SamePlace(r) }); i >= 0 {
 			p.webSockets = last[i].webSockets
 			if last[i].pool.same(p.pool) {

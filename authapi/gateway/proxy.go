@@ -305,7 +305,7 @@ func (g *Gateway) outgoing(c *edge.Call, r *proxy) (*outgoing, error) {
 	in := &c.HTTP.Request
 	h := make(upstreamHeader, in.Header.Len()+12)
 	out := &outgoing{
-		method: string(in.Header.Method()), path: string(upstreamPath(r.Matched, in.URI().PathOriginal())), query: string(in.URI().QueryString()), header: http.Header(h),
+		method: string(in.Header.Method()), path: string(upstreamPath(r.CompiledRoute, in.URI().PathOriginal())), query: string(in.URI().QueryString()), header: http.Header(h),
 	}
 	if r.Settings.PreserveHost {
 		out.host = string(in.Header.Host())
@@ -352,7 +352,7 @@ func (g *Gateway) outgoing(c *edge.Call, r *proxy) (*outgoing, error) {
 }
 
 // upstreamPath returns the request's path for upstreams, without their base path.
-func upstreamPath(r *route.Matched, path []byte) []byte {
+func upstreamPath(r *route.CompiledRoute, path []byte) []byte {
 	if r.Settings.StripPrefix {
 		return r.Below(path)
 	}

@@ -87,7 +87,7 @@ type health struct {
 func (h *health) inUse() bool { return h.until.IsZero() }
 
 // newUpstreams prepares the clients of one route.
-func newUpstreams(matched *route.Matched) *upstreams {
+func newUpstreams(matched *route.CompiledRoute) *upstreams {
 	r := &matched.Settings
 	p := &upstreams{
 		maxFails: r.MaxFails, eject: r.EjectTime, retries: r.Retries, maxRequests: r.MaxRequests,

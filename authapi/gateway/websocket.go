@@ -264,7 +264,7 @@ func (t *tunnel) silent() bool {
 // entitled reports whether the same handshake would open the tunnel still, and to the same place. Only what may have changed is
 // asked again. If this node cannot tell, the tunnel stays, as a request under way does.
 func (t *tunnel) entitled(now time.Time, epoch uint64) bool {
-	return t.in.edge.StillAdmits(t.admitted, now, epoch, func(next *route.Matched, path []byte) (same, final bool) {
+	return t.in.edge.StillAdmits(t.admitted, now, epoch, func(next *route.CompiledRoute, path []byte) (same, final bool) {
 		t.mu.Lock()
 		up := t.up
 		t.mu.Unlock()
@@ -274,8 +274,8 @@ func (t *tunnel) entitled(now time.Time, epoch uint64) bool {
 }
 
 // leadsAs reports whether next would send a request for path to up in the same way as r. A nil up matches any upstream.
-func (r *proxy) leadsAs(next *route.Matched, path []byte, up *upstream) bool {
-	return next.Settings.PreserveHost == r.Settings.PreserveHost && bytes.Equal(upstreamPath(next, path), upstreamPath(r.Matched, path)) &&
+func (r *proxy) leadsAs(next *route.CompiledRoute, path []byte, up *upstream) bool {
+	return next.Settings.PreserveHost == r.Settings.PreserveHost && bytes.Equal(upstreamPath(next, path), upstreamPath(r.CompiledRoute, path)) &&
 		(up == nil || slices.ContainsFunc(next.Upstreams, func(u route.Upstream) bool { return u.URL == up.URL }))
 }
 

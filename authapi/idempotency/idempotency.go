@@ -1,6 +1,6 @@
 // Package idempotency lets a client repeat a request without repeating its effect, by the header Idempotency-Key.
 //
-// A handler calls [Keeper.Begin] and defers [Once.End]. It puts the result of [Once.Record] into its command, and
+// A handler calls [Store.Begin] and defers [Once.End]. It puts the result of [Once.Record] into its command, and
 // replies with [Once.Answer].
 //
 // The answer is stored by the same command as the change, so every node can replay it, and there is never a change
@@ -34,18 +34,18 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Keeper knows which requests with an Idempotency-Key are in flight on this node, and encrypts their answers. It is safe for
+// Store knows which requests with an Idempotency-Key are in flight on this node, and encrypts their answers. It is safe for
 // concurrent use.
-type Keeper struct {
+type Store struct {
 	state       cluster.State
 	sealer      credential.Sealer
 	credentials *credential.Store
 	inFlight    inFlight
 }
 
-// New returns a Keeper. All handlers of a node must share one.
-func New(view cluster.State, sealer credential.Sealer, credentials *credential.Store) *Keeper {
-	return &Keeper{state: view, sealer: sealer, credentials: credentials, inFlight: inFlight{scopes: map[[32]byte]struct{}{}}}
+// New returns a Store. All handlers of a node must share one.
+func New(view cluster.State, sealer credential.Sealer, credentials *credential.Store) *Store {
+	return &Store{state: view, sealer: sealer, credentials: credentials, inFlight: inFlight{scopes: map[[32]byte]struct{}{}}}
 }
 
 // headerIdempotencyKey makes a POST safe to repeat (draft-ietf-httpapi-idempotency-key-header).
@@ -84,7 +84,7 @@ func (f *inFlight) end(scope [32]byte) {
 
 // Once is an idempotent request. The zero value is one that carried no key.
 type Once struct {
-	keeper      *Keeper
+	store       *Store
 	call        *edge.Call
 	scope       [32]byte
 	fingerprint []byte
@@ -96,8 +96,8 @@ type Once struct {
 
 // Begin reads the request's Idempotency-Key and claims it on this node. The caller must call End. Scope and fingerprint are
 // keyed hashes: a body may hold a password, which could be guessed from a plain hash in a stolen backup.
-func (k *Keeper) Begin(c *edge.Call) (Once, error) {
-	o := Once{keeper: k, call: c}
+func (s *Store) Begin(c *edge.Call) (Once, error) {
+	o := Once{store: s, call: c}
 	lines := c.HTTP.Request.Header.PeekAll(headerIdempotencyKey)
 	if len(lines) == 0 {
 		return o, nil
@@ -109,7 +109,7 @@ func (k *Keeper) Begin(c *edge.Call) (Once, error) {
 	if !ok {
 		return o, errIdempotencyKey
 	}
-	keys, err := k.credentials.Secrets()
+	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return o, err
 	}
@@ -120,7 +120,7 @@ func (k *Keeper) Begin(c *edge.Call) (Once, error) {
 	copy(o.scope[:], keys.Fingerprint([]byte("scope\x00"), []byte(caller(c)), []byte{0}, []byte(key)))
 	o.fingerprint = keys.Fingerprint([]byte("request\x00"), c.HTTP.Method(), []byte{0}, c.HTTP.Request.URI().PathOriginal(), []byte{0}, body)
 	o.answerKey = keys.Fingerprint([]byte("answer\x00"), o.scope[:], []byte(key))
-	if !k.inFlight.begin(o.scope) {
+	if !s.inFlight.begin(o.scope) {
 		return o, errIdempotencyInFlight
 	}
 	o.Active = true
@@ -142,7 +142,7 @@ func caller(c *edge.Call) string {
 // End lets the next request with the same Idempotency-Key begin. Defer it.
 func (o *Once) End() {
 	if o.Active {
-		o.keeper.inFlight.end(o.scope)
+		o.store.inFlight.end(o.scope)
 	}
 }
 
@@ -156,12 +156,12 @@ func (o *Once) Record(status int, answer any) (*state.Idempotency, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.keeper.state.Level() >= answerLevel {
+	if o.store.state.Level() >= answerLevel {
 		if body, err = o.seal(body); err != nil {
 			return nil, err
 		}
 	}
-	sealed, err := o.keeper.sealer.Seal(o.purpose(), body)
+	sealed, err := o.store.sealer.Seal(o.purpose(), body)
 	if err != nil {
 		return nil, err
 	}
@@ -177,7 +177,7 @@ func (o *Once) Answer(res state.Result, status int, answer any) error {
 	if res.Replay == nil {
 		return o.call.WriteJSON(status, answer)
 	}
-	body, err := o.keeper.sealer.Open(o.purpose(), res.Replay.SealedBody)
+	body, err := o.store.sealer.Open(o.purpose(), res.Replay.SealedBody)
 	if err == nil && len(body) > 0 && body[0] == answerSealed {
 		body, err = o.open(body)
 	}

@@ -60,9 +60,9 @@ type check struct {
 }
 
 // prepare fills q from what was sent, and returns the mistakes in that.
-func (q *check) prepare(lv *policy.Set, trusted bool) (wrong []web.FieldError) {
+func (q *check) prepare(set *policy.Set, trusted bool) (wrong []web.FieldError) {
 	add := func(field, detail string) { wrong = append(wrong, web.FieldError{Field: field, Detail: detail}) }
-	q.Check = edge.Check{Settings: lv, Client: q.ip, Scopes: q.scope, Cost: q.cost, DryRun: q.dryRun, Trusted: trusted}
+	q.Check = edge.Check{Settings: set, Client: q.ip, Scopes: q.scope, Cost: q.cost, DryRun: q.dryRun, Trusted: trusted}
 	q.hash = sha256.Sum256(q.raw)
 	if q.raw == nil {
 		add("credential", "is required: an API key or an access token")

@@ -58,10 +58,10 @@ func (s *Service) Subject(text string) (policy.Subject, error) {
 }
 
 // callersSubject returns the subject of a check's key or a descriptor. Its ID leaves the key out, because resets are audited.
-func callersSubject(lv *policy.Set, limits policy.Limits, kind, owner, key string) (policy.Subject, error) {
+func callersSubject(set *policy.Set, limits policy.Limits, kind, owner, key string) (policy.Subject, error) {
 	out := policy.Subject{Kind: kind, ID: owner}
 	if kind == "check" {
-		out.Buckets = lv.CheckBuckets(limits, owner, key)
+		out.Buckets = set.CheckBuckets(limits, owner, key)
 	} else {
 		var entries []policy.DescriptorEntry
 		for entry := range strings.SplitSeq(key, ",") {
@@ -72,7 +72,7 @@ func callersSubject(lv *policy.Set, limits policy.Limits, kind, owner, key strin
 			}
 			entries = append(entries, policy.DescriptorEntry{Key: name, Value: value})
 		}
-		out.Buckets = lv.DescriptorBuckets(limits, owner, entries)
+		out.Buckets = set.DescriptorBuckets(limits, owner, entries)
 	}
 	if len(out.Buckets) == 0 {
 		out.Note = "a limit that the caller brings along is found only while it is in debt"

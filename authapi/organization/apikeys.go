@@ -47,12 +47,12 @@ type KeyBody struct {
 }
 
 // NewKeyBody returns a key of org as the API shows it, without its secret.
-func NewKeyBody(lv *policy.Set, k *state.APIKey, org *state.Organization, usage *state.KeyUsage, now time.Time) *KeyBody {
+func NewKeyBody(set *policy.Set, k *state.APIKey, org *state.Organization, usage *state.KeyUsage, now time.Time) *KeyBody {
 	b := &KeyBody{
 		ID: k.ID, Prefix: k.Prefix, Name: k.Name, OrganizationID: k.OrganizationID, Scopes: k.Scopes, Environment: k.Environment,
 		CreatedBy: k.CreatedBy, CreatedAt: web.FormatTime(k.CreatedAt), ExpiresAt: web.TimeOrNull(k.ExpiresAt),
 		LastUsedAt: web.TimeOrNull(usage.LastAt), LastUsedIP: web.TextOrNull(usage.LastIP), UsageCount: usage.Count,
-		RotatedAt: web.TimeOrNull(k.RotatedAt), KeyFieldsBody: NewKeyFieldsBody(k), EffectiveLimits: EffectiveLimits(lv, k, org),
+		RotatedAt: web.TimeOrNull(k.RotatedAt), KeyFieldsBody: NewKeyFieldsBody(k), EffectiveLimits: EffectiveLimits(set, k, org),
 	}
 	if b.Scopes == nil {
 		b.Scopes = []string{}
@@ -181,7 +181,7 @@ func (s *Service) newKey(c *edge.Call, req CreateKeyRequest) (state.APIKey, erro
 }
 
 // FillKey copies a request's fields into key. It returns all mistakes at once.
-func FillKey(lv *policy.Set, level uint64, now time.Time, key *state.APIKey, req CreateKeyRequest) error {
+func FillKey(set *policy.Set, level uint64, now time.Time, key *state.APIKey, req CreateKeyRequest) error {
 	wrong := req.Fill(key)
 	add := func(field, detail string) {
 		if detail != "" {
@@ -194,7 +194,7 @@ func FillKey(lv *policy.Set, level uint64, now time.Time, key *state.APIKey, req
 	if req.OrganizationID == "" {
 		add("organization_id", "is required")
 	}
-	key.Scopes, detail = lv.CheckScopes(req.Scopes)
+	key.Scopes, detail = set.CheckScopes(req.Scopes)
 	add("scopes", detail)
 	if req.Environment != nil {
 		if key.Environment = *req.Environment; key.Environment != credential.EnvLive && key.Environment != credential.EnvTest {

@@ -182,4 +182,6 @@ func orEnded(holds bool, err error) error {
 }
 
 // NewExports returns the slots that bound concurrent audit exports. Organizations share them.
-func NewExports() *queue.Places { return queue.NewPlaces("audit_exports", maxExports, maxExportsOf) }
+func NewExports() *queue.Semaphore {
+	return queue.NewSemaphore("audit_exports", maxExports, maxExportsOf)
+}

@@ -32,9 +32,9 @@ type EffectiveLimit struct {
 }
 
 // EffectiveLimits returns the limits in force for a key of org, the tightest in the long run first.
-func EffectiveLimits(lv *policy.Set, k *state.APIKey, org *state.Organization) []EffectiveLimit {
+func EffectiveLimits(set *policy.Set, k *state.APIKey, org *state.Organization) []EffectiveLimit {
 	var list []EffectiveLimit
-	for _, l := range lv.LimitsInForce(k, org) {
+	for _, l := range set.LimitsInForce(k, org) {
 		shown := EffectiveLimit{RateLimitBody: *RateLimitOf(l.Rule.Limit, l.Rule.Window), Source: SourceKey, Plan: web.TextOrNull(l.Plan)}
 		if l.KeyID != k.ID {
 			shown.Source, shown.SharedWith = SourceMaker, &l.KeyID

@@ -35,7 +35,7 @@ type KeyFilter struct {
 }
 
 // ReadKeyFilter reads the filters of a list, all mistakes at once.
-func ReadKeyFilter(lv *policy.Set, query func(name string) string) (f KeyFilter, err error) {
+func ReadKeyFilter(set *policy.Set, query func(name string) string) (f KeyFilter, err error) {
 	f = KeyFilter{environment: query("environment"), name: strings.ToLower(query("name")), createdBy: query("created_by"), scope: query("scope")}
 	var wrong []web.FieldError
 	add := func(bad bool, field, detail string) {
@@ -46,7 +46,7 @@ func ReadKeyFilter(lv *policy.Set, query func(name string) string) (f KeyFilter,
 	add(f.environment != "" && f.environment != credential.EnvLive && f.environment != credential.EnvTest, "environment", `must be "live" or "test"`)
 	add(len(f.name) > 4*web.NameMax, "name", "must have at most 100 characters")
 	add(f.createdBy != "" && !web.PlainID(f.createdBy), "created_by", "must be the id of a user or a key")
-	add(f.scope != "" && !lv.ValidScope(f.scope), "scope", "must be a scope")
+	add(f.scope != "" && !set.ValidScope(f.scope), "scope", "must be a scope")
 	truth := func(name string) *bool {
 		text := query(name)
 		if text == "" {

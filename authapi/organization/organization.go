@@ -53,8 +53,8 @@ type Config struct {
 	Cluster     *cluster.Client
 	Credentials *credential.Store
 	Settings    policy.InForce
-	Idempotency *idempotency.Keeper
-	Exports     *queue.Places
+	Idempotency *idempotency.Store
+	Exports     *queue.Semaphore
 	Clock       cluster.Clock
 	Logger      *slog.Logger
 
@@ -69,8 +69,8 @@ type Service struct {
 	cluster     *cluster.Client
 	credentials *credential.Store
 	settings    policy.InForce
-	idempotency *idempotency.Keeper
-	exports     *queue.Places
+	idempotency *idempotency.Store
+	exports     *queue.Semaphore
 	clock       cluster.Clock
 	log         *slog.Logger
 }

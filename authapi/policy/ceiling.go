@@ -24,8 +24,8 @@ const nameCeiling = policyAPIKey + ".ceiling"
 //
 // A capped key always spends from the plan's bucket, however low its own limit is. A new window means a new bucket, so otherwise a
 // customer could get a fresh limit by changing the window.
-func (lv *Set) keyPolicy(k *state.APIKey, org *state.Organization) (p, ceiling *Limit, group *policyGroup) {
-	plan, group := lv.keyPlan(org)
+func (set *Set) keyPolicy(k *state.APIKey, org *state.Organization) (p, ceiling *Limit, group *policyGroup) {
+	plan, group := set.keyPlan(org)
 	if k.Environment == state.EnvTest {
 		group = group.test
 	}
@@ -33,11 +33,11 @@ func (lv *Set) keyPolicy(k *state.APIKey, org *state.Organization) (p, ceiling *
 		group = group.owned
 	}
 	first, _ := k.Limits()
-	own, ok := lv.ownRule(first)
+	own, ok := set.ownRule(first)
 	switch {
 	case !ok:
 		return plan, nil, group
-	case !lv.underCeiling(first, k.OrganizationID, group):
+	case !set.underCeiling(first, k.OrganizationID, group):
 	case own.Window == plan.Rule.Window && own.Algorithm == plan.Rule.Algorithm: // both name the same bucket
 		own.Limit, own.Burst = min(own.Limit, plan.Rule.Limit), min(own.Burst, plan.Rule.Burst)
 		if own == plan.Rule {
@@ -51,8 +51,8 @@ func (lv *Set) keyPolicy(k *state.APIKey, org *state.Organization) (p, ceiling *
 }
 
 // ownRule returns the rule of a key's own limit. ok is false if the key has none.
-func (lv *Set) ownRule(l state.KeyLimit) (own limiter.Rule, ok bool) {
-	own = limiter.Rule{Limit: l.RateLimit, Window: l.RateWindow, Algorithm: lv.policies.apiKey.Rule.Algorithm}
+func (set *Set) ownRule(l state.KeyLimit) (own limiter.Rule, ok bool) {
+	own = limiter.Rule{Limit: l.RateLimit, Window: l.RateWindow, Algorithm: set.policies.apiKey.Rule.Algorithm}
 	if _, ok := own.Calendar(); ok {
 		own.Algorithm = limiter.FixedWindow
 	}
@@ -63,8 +63,8 @@ func (lv *Set) ownRule(l state.KeyLimit) (own limiter.Rule, ok bool) {
 }
 
 // underCeiling reports whether the plan's limit applies besides a key's own.
-func (lv *Set) underCeiling(l state.KeyLimit, organizationID string, group *policyGroup) bool {
-	exempt := &lv.policies.exempt
+func (set *Set) underCeiling(l state.KeyLimit, organizationID string, group *policyGroup) bool {
+	exempt := &set.policies.exempt
 	return l.RateCapped && !slices.Contains(exempt.ExemptOrganizations, organizationID) &&
 		(group.plan != "" || !slices.Contains(exempt.ExemptEnvironments, l.Environment))
 }
@@ -79,16 +79,16 @@ type LimitInForce struct {
 
 // LimitsInForce returns the limits of a key, its makers and its plan, the tightest in the long run first. It leaves out a limit that
 // cannot be reached because of another one.
-func (lv *Set) LimitsInForce(k *state.APIKey, org *state.Organization) (inForce []LimitInForce) {
-	plan, group := lv.keyPlan(org)
+func (set *Set) LimitsInForce(k *state.APIKey, org *state.Organization) (inForce []LimitInForce) {
+	plan, group := set.keyPlan(org)
 	first, narrower := k.Limits()
 	var all []LimitInForce
 	for _, l := range append([]state.KeyLimit{first}, narrower...) {
-		if own, ok := lv.ownRule(l); ok {
+		if own, ok := set.ownRule(l); ok {
 			all = append(all, LimitInForce{Rule: own, KeyID: l.KeyID, Own: true})
 		}
 	}
-	if _, ok := lv.ownRule(first); !ok || lv.underCeiling(first, k.OrganizationID, group) {
+	if _, ok := set.ownRule(first); !ok || set.underCeiling(first, k.OrganizationID, group) {
 		all = append(all, LimitInForce{Rule: plan.Rule, KeyID: first.KeyID, Plan: group.plan})
 	}
 	slices.SortStableFunc(all, func(a, b LimitInForce) int {
@@ -110,14 +110,14 @@ func (lv *Set) LimitsInForce(k *state.APIKey, org *state.Organization) (inForce 
 }
 
 // keyPlan returns the limit of an organization's plan, or the layer's limit without a plan, and the other policies of its keys.
-func (lv *Set) keyPlan(org *state.Organization) (*Limit, *policyGroup) {
-	return cmp.Or(lv.policies.keyPlans[org.Plan], lv.policies.apiKey), cmp.Or(lv.policies.keys[org.Plan], lv.policies.keys[""])
+func (set *Set) keyPlan(org *state.Organization) (*Limit, *policyGroup) {
+	return cmp.Or(set.policies.keyPlans[org.Plan], set.policies.apiKey), cmp.Or(set.policies.keys[org.Plan], set.policies.keys[""])
 }
 
 // AbovePlan reports whether a key may send more than its plan allows, in the long run or at once.
-func (lv *Set) AbovePlan(k *state.APIKey, org *state.Organization) bool {
-	plan, _ := lv.keyPlan(org)
-	p, ceiling, _ := lv.keyPolicy(k, org)
+func (set *Set) AbovePlan(k *state.APIKey, org *state.Organization) bool {
+	plan, _ := set.keyPlan(org)
+	p, ceiling, _ := set.keyPolicy(k, org)
 	return ceiling == nil && (moreGenerous(p.Rule, plan.Rule) || p.most() > plan.most())
 }
 

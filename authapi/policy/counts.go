@@ -69,11 +69,11 @@ func (d *decisions) note(index int, bucket *limiter.BucketID, v *limiter.Verdict
 
 // Decisions returns the counts of all enforced policies, in a stable order. They include the sign-in guard, as sign_in_*. Safe
 // for concurrent use.
-func (lv *Set) Decisions() []DecisionCount {
-	d := lv.decisions
+func (set *Set) Decisions() []DecisionCount {
+	d := set.decisions
 	out := make([]DecisionCount, 0, len(d.names))
 	for i, name := range d.names {
-		if slices.ContainsFunc(lv.shadows.policies, func(p *Limit) bool { return p.index == i }) {
+		if slices.ContainsFunc(set.shadows.policies, func(p *Limit) bool { return p.index == i }) {
 			continue
 		}
 		n := DecisionCount{Policy: name}

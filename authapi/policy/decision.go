@@ -26,7 +26,7 @@ type Decision struct {
 
 	limits Limits
 	live   *Set
-	route  *route.Matched // nil for none
+	route  *route.CompiledRoute // nil for none
 	from   netip.Addr
 	payer  *Payer // nil without a good credential
 
@@ -52,9 +52,9 @@ func (d *Decision) Reset() {
 
 // Begin starts the decision about a request from this address. route is nil if no configured route covers the request. One of
 // the Gather methods comes next.
-func (d *Decision) Begin(limits Limits, lv *Set, route *route.Matched, from netip.Addr) {
+func (d *Decision) Begin(limits Limits, set *Set, route *route.CompiledRoute, from netip.Addr) {
 	d.Reset()
-	d.limits, d.live, d.route, d.from = limits, lv, route, from
+	d.limits, d.live, d.route, d.from = limits, set, route, from
 }
 
 // Len returns the number of enforced policies that count the request.

@@ -173,18 +173,18 @@ func (n *descriptorNode) find(entries []DescriptorEntry) *descriptorLimit {
 }
 
 // HasDomain reports whether any descriptor rule is for this domain.
-func (lv *Set) HasDomain(domain string) bool { return lv.policies.domains[domain] != nil }
+func (set *Set) HasDomain(domain string) bool { return set.policies.domains[domain] != nil }
 
 // Descriptor returns the policy of a descriptor. own is the rule that the descriptor brings, nil for none. If the descriptor is
 // unlimited, p is nil and matched is true.
-func (lv *Set) Descriptor(domain string, entries []DescriptorEntry, own *limiter.Rule) (p *Limit, matched bool) {
-	tree := lv.policies.domains[domain]
+func (set *Set) Descriptor(domain string, entries []DescriptorEntry, own *limiter.Rule) (p *Limit, matched bool) {
+	tree := set.policies.domains[domain]
 	if tree == nil {
 		return nil, false
 	}
 	found := tree.find(entries)
 	if own != nil {
-		p = newPolicy(policyDescriptor, lv.policies.descriptor.index, *own)
+		p = newPolicy(policyDescriptor, set.policies.descriptor.index, *own)
 		if found != nil && found.policy != nil {
 			p.Charge = found.policy.Charge
 		}

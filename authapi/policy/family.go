@@ -24,7 +24,7 @@ type narrowerLimit struct {
 }
 
 // newFamily returns the family of a key with this id, or nil if no other key spends from its limit.
-func (lv *Set) newFamily(limits Limits, id string, k *state.APIKey) *family {
+func (set *Set) newFamily(limits Limits, id string, k *state.APIKey) *family {
 	if !k.SharesItsLimit() {
 		return nil
 	}
@@ -35,8 +35,8 @@ func (lv *Set) newFamily(limits Limits, id string, k *state.APIKey) *family {
 		if i > 0 {
 			name += strconv.Itoa(i + 1)
 		}
-		rule, _ := lv.ownRule(l)
-		p := newPolicy(name, lv.policies.apiKey.index, rule)
+		rule, _ := set.ownRule(l)
+		p := newPolicy(name, set.policies.apiKey.index, rule)
 		p.Space = policyAPIKey
 		f.narrower = append(f.narrower, narrowerLimit{p, l.KeyID, limits.Bucket(p.Space, rule, []byte(l.KeyID))})
 	}

@@ -6,28 +6,28 @@ import "sluice/raftfsm/state"
 // A subject without an organization counts as an organization by itself.
 //
 // The names contain the issuer and a control character. So they differ from all ids of this cluster and from the names of other issuers.
-func (lv *Set) ForeignPayer(limits Limits, issuer, subject, organization string, plans []string) (p Payer) {
+func (set *Set) ForeignPayer(limits Limits, issuer, subject, organization string, plans []string) (p Payer) {
 	p.user = issuer + "\x01" + subject
 	if p.organization = p.user; organization != "" {
 		p.organization = issuer + "\x02" + organization
 	}
-	p.policy = lv.policies.user
+	p.policy = set.policies.user
 	plan := ""
 	for _, name := range plans {
-		if limit := lv.policies.userPlans[name]; limit != nil && (plan == "" || moreGenerous(limit.Rule, p.policy.Rule)) {
+		if limit := set.policies.userPlans[name]; limit != nil && (plan == "" || moreGenerous(limit.Rule, p.policy.Rule)) {
 			p.policy, plan = limit, name
 		}
 	}
-	p.group = lv.policies.users[plan]
+	p.group = set.policies.users[plan]
 	p.name(limits, p.user)
 	return p
 }
 
 // ForeignAllows reports whether the scopes of another issuer's token give a scope. As for a key, "*" stands only for the scopes of the
 // configured resources: the issuer may not mean it as a wildcard at all.
-func (lv *Set) ForeignAllows(granted []string, need string) bool {
+func (set *Set) ForeignAllows(granted []string, need string) bool {
 	for i, scope := range granted {
-		if state.ScopeAllows(granted[i:i+1], need) && (scope != "*" || !lv.ForeignScope(need)) {
+		if state.ScopeAllows(granted[i:i+1], need) && (scope != "*" || !set.ForeignScope(need)) {
 			return true
 		}
 	}

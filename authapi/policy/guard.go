@@ -46,7 +46,7 @@ type Attempt struct {
 func (a *Attempt) Refund() { a.limits.Refund(a.charges[:]) }
 
 // GuardSignIn charges one attempt, or returns a 429. subject is the name that was tried, or a signed-in user's id.
-func (lv *Set) GuardSignIn(limits Limits, from netip.Addr, subject string) (*Attempt, error) {
+func (set *Set) GuardSignIn(limits Limits, from netip.Addr, subject string) (*Attempt, error) {
 	var buf [16]byte
 	address := web.AddressKey(from, &buf)
 	both := append(append([]byte{byte(len(address))}, address...), subject...)
@@ -61,7 +61,7 @@ func (lv *Set) GuardSignIn(limits Limits, from netip.Addr, subject string) (*Att
 	var verdicts [guardCharges]limiter.Verdict
 	outcome := limits.Take(a.charges[:], verdicts[:])
 	for i := range a.charges {
-		lv.decisions.note(len(lv.policies.names)+i, &a.charges[i].Bucket, &verdicts[i], outcome)
+		set.decisions.note(len(set.policies.names)+i, &a.charges[i].Bucket, &verdicts[i], outcome)
 	}
 	switch outcome {
 	case limiter.Admitted:

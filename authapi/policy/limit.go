@@ -169,7 +169,7 @@ func newConfigured(from Policy, index int) *Limit {
 }
 
 // counts reports whether p counts the requests of a layer, environment, plan ("" for none) and route (nil for none).
-func (p *Limit) counts(layer, environment, plan string, route *route.Matched) bool {
+func (p *Limit) counts(layer, environment, plan string, route *route.CompiledRoute) bool {
 	if len(p.layers) > 0 && !slices.Contains(p.layers, layer) || len(p.environments) > 0 && !slices.Contains(p.environments, environment) {
 		return false
 	}
@@ -261,7 +261,7 @@ type member struct {
 type policyGroup struct {
 	plan   string       // "" for none
 	fixed  []*Limit     // those whose buckets the credential alone decides
-	routes []*policySet // by route.Matched.Slot; the first is that of requests without a route
+	routes []*policySet // by route.CompiledRoute.Slot; the first is that of requests without a route
 	// managing is the part of routes[0] that counts managing calls.
 	managing *policySet
 	owned    *policyGroup // in a group for keys: the group of the keys that have an owner
@@ -338,7 +338,7 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		problems = append(problems, err)
 	}
 	group := func(layer, environment, plan string, only func(*Limit) bool) *policyGroup {
-		g, tooMany := newPolicyGroup(p.configured, m.Routes(), func(c *Limit, r *route.Matched) bool {
+		g, tooMany := newPolicyGroup(p.configured, m.Routes(), func(c *Limit, r *route.CompiledRoute) bool {
 			return c.counts(layer, environment, plan, r) && (only == nil || only(c))
 		})
 		if tooMany != nil {
@@ -404,11 +404,11 @@ func CheckPolicies(limits LimitConfig, routes []route.Route) error {
 }
 
 // newPolicyGroup builds each route's set from the policies that count selects.
-func newPolicyGroup(all []*Limit, routes []*route.Matched, count func(*Limit, *route.Matched) bool) (*policyGroup, *TooManyPoliciesError) {
+func newPolicyGroup(all []*Limit, routes []*route.CompiledRoute, count func(*Limit, *route.CompiledRoute) bool) (*policyGroup, *TooManyPoliciesError) {
 	g := &policyGroup{}
 	known := map[string]*policySet{} // most routes have the same
 	var tooMany *TooManyPoliciesError
-	for _, r := range append([]*route.Matched{nil}, routes...) {
+	for _, r := range append([]*route.CompiledRoute{nil}, routes...) {
 		var id strings.Builder
 		var of []*Limit
 		for _, p := range all {

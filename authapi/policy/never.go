@@ -52,7 +52,7 @@ type Unpayable struct {
 func UnpayableCosts(limits LimitConfig, routes []route.Route) (list []Unpayable) {
 	plans := append([]string{""}, slices.Sorted(maps.Keys(limits.Plans))...)
 	for i, entry := range routes {
-		at := &route.Matched{Name: cmp.Or(entry.Name, entry.PathPrefix)}
+		at := &route.CompiledRoute{Name: cmp.Or(entry.Name, entry.PathPrefix)}
 		for j, rule := range entry.Rules {
 			if rule.Cost <= 1 {
 				continue

@@ -34,10 +34,10 @@ func AppendText(b []byte, text string) []byte {
 }
 
 // CheckBuckets returns the buckets of a check's key: those of named policies, and those in debt.
-func (lv *Set) CheckBuckets(limits Limits, organization, key string) []SubjectBucket {
+func (set *Set) CheckBuckets(limits Limits, organization, key string) []SubjectBucket {
 	subject := AppendCheck(nil, organization, []byte(key))
-	list := inDebt(limits, lv.policies.check, subject)
-	for _, p := range lv.policies.configured {
+	list := inDebt(limits, set.policies.check, subject)
+	for _, p := range set.policies.configured {
 		if slices.Contains(p.by, ByCheck) {
 			list = append(list, layerBucket(limits, p, "", subject))
 		}
@@ -46,10 +46,10 @@ func (lv *Set) CheckBuckets(limits Limits, organization, key string) []SubjectBu
 }
 
 // DescriptorBuckets returns the buckets of a descriptor: that of its rule, and those in debt.
-func (lv *Set) DescriptorBuckets(limits Limits, domain string, entries []DescriptorEntry) []SubjectBucket {
+func (set *Set) DescriptorBuckets(limits Limits, domain string, entries []DescriptorEntry) []SubjectBucket {
 	subject := AppendDescriptor(nil, domain, entries)
-	list := inDebt(limits, lv.policies.descriptor, subject)
-	if p, _ := lv.Descriptor(domain, entries, nil); p != nil {
+	list := inDebt(limits, set.policies.descriptor, subject)
+	if p, _ := set.Descriptor(domain, entries, nil); p != nil {
 		list = append(list, layerBucket(limits, p, "", subject))
 		list[len(list)-1].Shadow = p.Shadow
 	}

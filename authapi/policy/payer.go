@@ -31,10 +31,10 @@ type PlanState interface {
 
 // KeyPayer returns the buckets of an API key. id is k.ID; the result keeps it, so pass a copy that does not hold the whole
 // record in memory.
-func (lv *Set) KeyPayer(limits Limits, id string, k *state.APIKey, org *state.Organization) Payer {
+func (set *Set) KeyPayer(limits Limits, id string, k *state.APIKey, org *state.Organization) Payer {
 	p := Payer{key: id, organization: k.OrganizationID, owner: k.Owner}
-	p.policy, p.ceiling, p.group = lv.keyPolicy(k, org)
-	if p.family = lv.newFamily(limits, id, k); p.family != nil {
+	p.policy, p.ceiling, p.group = set.keyPolicy(k, org)
+	if p.family = set.newFamily(limits, id, k); p.family != nil {
 		first, _ := k.Limits()
 		p.key = strings.Clone(first.KeyID)
 	}
@@ -43,9 +43,9 @@ func (lv *Set) KeyPayer(limits Limits, id string, k *state.APIKey, org *state.Or
 }
 
 // UserPayer returns the buckets of a user whose token is for the organization own.
-func (lv *Set) UserPayer(limits Limits, plans PlanState, userID, own string) (p Payer, err error) {
+func (set *Set) UserPayer(limits Limits, plans PlanState, userID, own string) (p Payer, err error) {
 	p.user, p.organization = userID, own
-	if p.policy, p.group, err = lv.userPolicy(plans, userID, own); err != nil {
+	if p.policy, p.group, err = set.userPolicy(plans, userID, own); err != nil {
 		return Payer{}, err
 	}
 	p.name(limits, userID)
@@ -71,9 +71,9 @@ func (p *Payer) Plan() string { return cmp.Or(p.group.plan, PlanNone) }
 //
 // Only own decides the other policies, and only its quotas pay. Anybody can make a user a member, and a user is an owner in the personal
 // organization. So another organization's plan may raise the limit, but it must not lower it, pay for the requests or open a route.
-func (lv *Set) userPolicy(plans PlanState, userID, own string) (*Limit, *policyGroup, error) {
-	base, group := lv.policies.user, lv.policies.users[""]
-	if len(lv.policies.userPlans) == 0 {
+func (set *Set) userPolicy(plans PlanState, userID, own string) (*Limit, *policyGroup, error) {
+	base, group := set.policies.user, set.policies.users[""]
+	if len(set.policies.userPlans) == 0 {
 		return base, group, nil // without reading the memberships, however many there are
 	}
 	planned, err := plans.PlannedOrganizations(userID)
@@ -81,14 +81,14 @@ func (lv *Set) userPolicy(plans PlanState, userID, own string) (*Limit, *policyG
 		return nil, nil, err
 	}
 	for i := range planned {
-		if p := lv.policies.userPlans[planned[i].Plan]; p != nil && planned[i].ID == own {
-			base, group = p, lv.policies.users[planned[i].Plan]
+		if p := set.policies.userPlans[planned[i].Plan]; p != nil && planned[i].ID == own {
+			base, group = p, set.policies.users[planned[i].Plan]
 		}
 	}
 	best := base
 	for i := range planned {
 		// A higher rate is not enough: 2 a second would refuse a client that sends its 100 a minute at once.
-		if p := lv.policies.userPlans[planned[i].Plan]; p != nil && moreGenerous(p.Rule, best.Rule) && p.most() >= base.most() {
+		if p := set.policies.userPlans[planned[i].Plan]; p != nil && moreGenerous(p.Rule, best.Rule) && p.most() >= base.most() {
 			best = p
 		}
 	}

@@ -77,16 +77,16 @@ func Compile(limits LimitConfig, routes []route.Route, scopes []string, last *Se
 	if err != nil {
 		return nil, err
 	}
-	lv := &Set{policies: p, matcher: m, resources: newResources(scopes, routes), plans: limits.Plans}
+	set := &Set{policies: p, matcher: m, resources: newResources(scopes, routes), plans: limits.Plans}
 	var counted *decisions
 	var shadowed *shadowSet
 	if last != nil {
 		counted, shadowed = last.decisions, last.shadows
-		lv.seq = last.seq + 1
+		set.seq = last.seq + 1
 	}
-	lv.decisions = newDecisions(guardNames(p.names), counted)
-	lv.shadows = newShadowSet(&lv.policies, shadowed)
-	return lv, nil
+	set.decisions = newDecisions(guardNames(p.names), counted)
+	set.shadows = newShadowSet(&set.policies, shadowed)
+	return set, nil
 }
 
 // ErrMoved means that the settings changed while a request was being admitted. The request was refunded and must start again.
@@ -99,27 +99,27 @@ type InForce interface {
 }
 
 // Seq returns the number of the set. Each set has a higher one than the set that it was compiled after.
-func (lv *Set) Seq() uint64 { return lv.seq }
+func (set *Set) Seq() uint64 { return set.seq }
 
 // Routes returns the configured routes in the order in which they are tried. The caller must not change them.
-func (lv *Set) Routes() []*route.Matched { return lv.matcher.Routes() }
+func (set *Set) Routes() []*route.CompiledRoute { return set.matcher.Routes() }
 
 // Match returns the route of a request and the rule that the request has to meet.
-func (lv *Set) Match(q *route.Question) route.Need { return lv.matcher.Match(q) }
+func (set *Set) Match(q *route.Request) route.Requirement { return set.matcher.Match(q) }
 
 // Plans returns the names of the plans, sorted.
-func (lv *Set) Plans() []string { return slices.Sorted(maps.Keys(lv.plans)) }
+func (set *Set) Plans() []string { return slices.Sorted(maps.Keys(set.plans)) }
 
 // NamedCheck returns the policy for checks that has this name, or nil.
-func (lv *Set) NamedCheck(name []byte) *Limit { return lv.policies.checks[string(name)] }
+func (set *Set) NamedCheck(name []byte) *Limit { return set.policies.checks[string(name)] }
 
 // Check returns the policy that counts checks which bring their own rule.
-func (lv *Set) Check() *Limit { return lv.policies.check }
+func (set *Set) Check() *Limit { return set.policies.check }
 
 // Gubernator returns the policy that counts the requests of Gubernator's API.
-func (lv *Set) Gubernator() *Limit { return lv.policies.gubernator }
+func (set *Set) Gubernator() *Limit { return set.policies.gubernator }
 
 // Count adds a verdict of p to the metrics. whole is the outcome of all charges that were decided together with it.
-func (lv *Set) Count(p *Limit, bucket *limiter.BucketID, v *limiter.Verdict, whole limiter.Outcome) {
-	lv.decisions.note(p.index, bucket, v, whole)
+func (set *Set) Count(p *Limit, bucket *limiter.BucketID, v *limiter.Verdict, whole limiter.Outcome) {
+	set.decisions.note(p.index, bucket, v, whole)
 }

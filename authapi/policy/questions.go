@@ -24,12 +24,12 @@ type Asker struct {
 }
 
 // questionCharge returns one unit of an asker's allowance. The allowance is at least as generous as the anonymous limit.
-func (lv *Set) questionCharge(limits Limits, by Asker) limiter.Charge {
+func (set *Set) questionCharge(limits Limits, by Asker) limiter.Charge {
 	rule, space := clientQuestions, policyQuestions
 	if by.Service {
 		rule, space = serviceQuestions, policyQuestions+".service"
 	}
-	if anonymous := lv.policies.anonymous.Rule; moreGenerous(anonymous, rule) {
+	if anonymous := set.policies.anonymous.Rule; moreGenerous(anonymous, rule) {
 		rule = anonymous
 	}
 	var buf [16]byte
@@ -38,16 +38,16 @@ func (lv *Set) questionCharge(limits Limits, by Asker) limiter.Charge {
 
 // MayAskIssuer returns a 429 if the asker has used up its allowance for invalid tokens. It spends nothing, so any number of valid
 // tokens can arrive at once.
-func (lv *Set) MayAskIssuer(limits Limits, by Asker) error {
+func (set *Set) MayAskIssuer(limits Limits, by Asker) error {
 	if !by.Addr.IsValid() {
 		return nil
 	}
-	charge := lv.questionCharge(limits, by)
+	charge := set.questionCharge(limits, by)
 	v := limits.Peek(charge)
 	if v.Outcome != limiter.Refused {
 		return nil
 	}
-	lv.decisions.note(len(lv.policies.names)+guardCharges, &charge.Bucket, &v, v.Outcome)
+	set.decisions.note(len(set.policies.names)+guardCharges, &charge.Bucket, &v, v.Outcome)
 	p := web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded",
 		"this address has sent too many invalid tokens, so the issuer is not asked about new ones; retry_after says when to retry")
 	p.Type, p.Violated, p.RetryAfter = quotaExceeded, []string{policyQuestions}, max(v.RetryAfter, 1)
@@ -55,11 +55,11 @@ func (lv *Set) MayAskIssuer(limits Limits, by Asker) error {
 }
 
 // CountInvalidToken spends one unit of the asker's allowance, if one is left.
-func (lv *Set) CountInvalidToken(limits Limits, by Asker) {
+func (set *Set) CountInvalidToken(limits Limits, by Asker) {
 	if !by.Addr.IsValid() {
 		return
 	}
-	charges, verdicts := []limiter.Charge{lv.questionCharge(limits, by)}, make([]limiter.Verdict, 1)
+	charges, verdicts := []limiter.Charge{set.questionCharge(limits, by)}, make([]limiter.Verdict, 1)
 	outcome := limits.Take(charges, verdicts)
-	lv.decisions.note(len(lv.policies.names)+guardCharges, &charges[0].Bucket, &verdicts[0], outcome)
+	set.decisions.note(len(set.policies.names)+guardCharges, &charges[0].Bucket, &verdicts[0], outcome)
 }

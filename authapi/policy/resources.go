@@ -52,4 +52,4 @@ func newResources(listed []string, routes []route.Route) resources {
 }
 
 // ScopeResources returns the resources to suggest for a new key, the application's first.
-func (lv *Set) ScopeResources() []string { return slices.Clone(lv.resources.offered) }
+func (set *Set) ScopeResources() []string { return slices.Clone(set.resources.offered) }

@@ -11,8 +11,8 @@ import (
 
 func TestResources_OwnOnesAlwaysExist(t *testing.T) {
 	t.Parallel()
-	lv := &Set{resources: newResources([]string{"orders"}, nil)}
-	if _, wrong := lv.CheckScopes([]string{"orders:read", "tokens:introspect", "limits:check", "api-keys:manage", "audit-logs:*", "organizations:read"}); wrong != "" {
+	set := &Set{resources: newResources([]string{"orders"}, nil)}
+	if _, wrong := set.CheckScopes([]string{"orders:read", "tokens:introspect", "limits:check", "api-keys:manage", "audit-logs:*", "organizations:read"}); wrong != "" {
 		t.Errorf("own scopes are refused: %s", wrong)
 	}
 	for scope, want := range map[string]string{
@@ -23,14 +23,14 @@ func TestResources_OwnOnesAlwaysExist(t *testing.T) {
 		"*:read":        "it must be <resource>:<action>",
 		"orders":        "it must be <resource>:<action>",
 	} {
-		if _, wrong := lv.CheckScopes([]string{scope}); !strings.Contains(wrong, want) {
+		if _, wrong := set.CheckScopes([]string{scope}); !strings.Contains(wrong, want) {
 			t.Errorf("%s: got %q, want %q", scope, wrong, want)
 		}
 	}
 	// A rule that names an issuer's "tokens:read" stays closed to Sluice's own credentials.
-	lv.SetIssuers(true)
-	if scopes := lv.ScopesOfRole(state.RoleViewer); !lv.ForeignScope("tokens:read") || !slices.Equal(scopes, []string{"orders:read"}) {
-		t.Errorf("beside an issuer: tokens:read is foreign: %t, a viewer has %q", lv.ForeignScope("tokens:read"), scopes)
+	set.SetIssuers(true)
+	if scopes := set.ScopesOfRole(state.RoleViewer); !set.ForeignScope("tokens:read") || !slices.Equal(scopes, []string{"orders:read"}) {
+		t.Errorf("beside an issuer: tokens:read is foreign: %t, a viewer has %q", set.ForeignScope("tokens:read"), scopes)
 	}
 }
 
@@ -46,9 +46,9 @@ func TestResources_TheDemoIsOfferedOnlyIfUsed(t *testing.T) {
 		{DefaultResources(), events, []string{"events"}},
 		{[]string{"tokens", "triggers"}, nil, []string{"triggers"}},
 	} {
-		lv := &Set{resources: newResources(test.listed, test.routes)}
-		if got := lv.ScopeResources(); !slices.Equal(got, slices.Concat(test.want, builtInResources)) || !lv.ValidScope("triggers:read") {
-			t.Errorf("%q: offers %q, want %q first; triggers:read is valid: %t", test.listed, got, test.want, lv.ValidScope("triggers:read"))
+		set := &Set{resources: newResources(test.listed, test.routes)}
+		if got := set.ScopeResources(); !slices.Equal(got, slices.Concat(test.want, builtInResources)) || !set.ValidScope("triggers:read") {
+			t.Errorf("%q: offers %q, want %q first; triggers:read is valid: %t", test.listed, got, test.want, set.ValidScope("triggers:read"))
 		}
 	}
 }

@@ -14,16 +14,16 @@ const maxScopes = 100
 const maxScopeLen = 100
 
 // CheckScopes checks scopes against the catalogue and drops repetitions.
-func (lv *Set) CheckScopes(scopes []string) (clean []string, wrong string) {
+func (set *Set) CheckScopes(scopes []string) (clean []string, wrong string) {
 	if len(scopes) == 0 || len(scopes) > maxScopes {
 		return nil, "must have 1 to 100 scopes"
 	}
 	for _, scope := range scopes {
-		if !lv.ValidScope(scope) {
+		if !set.ValidScope(scope) {
 			if len(scope) > maxScopeLen {
 				return nil, "has a scope that is too long"
 			}
-			offered := strings.Join(lv.resources.offered, ", ")
+			offered := strings.Join(set.resources.offered, ", ")
 			if resource, action, _ := strings.Cut(scope, ":"); validAction(action) && validResource(resource) {
 				return nil, fmt.Sprintf("%q is not a scope: add %s to scopes.resources in the cluster's settings, or use one of the resources %s",
 					scope, resource, offered)
@@ -38,12 +38,12 @@ func (lv *Set) CheckScopes(scopes []string) (clean []string, wrong string) {
 }
 
 // ValidScope reports whether a key may be given this scope.
-func (lv *Set) ValidScope(scope string) bool {
+func (set *Set) ValidScope(scope string) bool {
 	if scope == "*" {
 		return true
 	}
 	resource, action, ok := strings.Cut(scope, ":")
-	return ok && len(scope) <= maxScopeLen && slices.Contains(lv.resources.all, resource) && validAction(action)
+	return ok && len(scope) <= maxScopeLen && slices.Contains(set.resources.all, resource) && validAction(action)
 }
 
 func resourceOf(scope string) string {
@@ -132,13 +132,13 @@ func RoleAllows(role, scope string) bool {
 }
 
 // ScopesOfRole returns the scopes that RoleAllows grants to a role.
-func (lv *Set) ScopesOfRole(role string) []string {
+func (set *Set) ScopesOfRole(role string) []string {
 	var scopes []string
-	for _, resource := range lv.resources.all {
+	for _, resource := range set.resources.all {
 		switch every := resource + ":*"; {
 		case RoleAllows(role, "*"):
 			return []string{"*"}
-		case lv.ForeignScope(every):
+		case set.ForeignScope(every):
 		case RoleAllows(role, every):
 			scopes = append(scopes, every)
 		case RoleAllows(role, resource+":read"):
@@ -149,15 +149,15 @@ func (lv *Set) ScopesOfRole(role string) []string {
 }
 
 // SetIssuers says whether other issuers are configured. Call it only before the Set is in use.
-func (lv *Set) SetIssuers(configured bool) { lv.issuers = configured }
+func (set *Set) SetIssuers(configured bool) { set.issuers = configured }
 
 // ForeignScope reports whether only another issuer can grant a scope that a route or a check asks for. It allocates nothing.
 // Sluice's own resources count only if they are listed: a rule may mean an issuer's "tokens:read", and anybody who registers would
 // otherwise meet it.
-func (lv *Set) ForeignScope(scope string) bool {
-	if !lv.issuers || scope == "*" {
+func (set *Set) ForeignScope(scope string) bool {
+	if !set.issuers || scope == "*" {
 		return false
 	}
 	resource, _, ok := strings.Cut(scope, ":")
-	return !ok || !slices.Contains(lv.resources.listed, resource)
+	return !ok || !slices.Contains(set.resources.listed, resource)
 }

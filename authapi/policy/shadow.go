@@ -67,28 +67,28 @@ func NewShadows(limits Limits, log *slog.Logger) *Shadows {
 
 // newShadowSet continues the counters that last has under the same name. last may be nil.
 func newShadowSet(p *policies, last *shadowSet) *shadowSet {
-	set := &shadowSet{counters: make([]*shadowCounter, len(p.names))}
+	shadows := &shadowSet{counters: make([]*shadowCounter, len(p.names))}
 	for _, c := range p.configured {
 		if !c.Shadow {
 			continue
 		}
-		set.policies = append(set.policies, c)
-		set.counters[c.index] = new(shadowCounter)
+		shadows.policies = append(shadows.policies, c)
+		shadows.counters[c.index] = new(shadowCounter)
 		if last == nil {
 			continue
 		}
 		if i := slices.IndexFunc(last.policies, func(old *Limit) bool { return old.Name == c.Name }); i >= 0 {
-			set.counters[c.index] = last.counters[last.policies[i].index]
+			shadows.counters[c.index] = last.counters[last.policies[i].index]
 		}
 	}
-	return set
+	return shadows
 }
 
-// Start makes lv the set that is reported on, and starts the workers if lv is the first set with a shadow policy.
-func (s *Shadows) Start(lv *Set) {
-	set := lv.shadows
-	s.now.Store(set)
-	if len(set.policies) == 0 {
+// Start makes set the set that is reported on, and starts the workers if set is the first set with a shadow policy.
+func (s *Shadows) Start(set *Set) {
+	shadows := set.shadows
+	s.now.Store(shadows)
+	if len(shadows.policies) == 0 {
 		return
 	}
 	s.started.Do(func() {
@@ -178,9 +178,9 @@ func (s *Shadows) reportAll() {
 // Report logs how often each shadow policy would have refused after the previous report. It writes at most one line for each
 // policy, and names no client.
 func (s *Shadows) Report() {
-	set := s.now.Load()
-	for _, p := range set.policies {
-		n := set.counters[p.index]
+	shadows := s.now.Load()
+	for _, p := range shadows.policies {
+		n := shadows.counters[p.index]
 		if refused := n.refused.Load(); refused != n.logged {
 			s.log.Info("shadow policy would have refused", "policy", p.Name, "requests", refused-n.logged, "admitted_in_all", n.admitted.Load(), "refused_in_all", refused)
 			n.logged = refused
@@ -190,11 +190,11 @@ func (s *Shadows) Report() {
 
 // ShadowCounts returns what each shadow policy would have done, in the order of the configuration. Safe for concurrent
 // use.
-func (lv *Set) ShadowCounts() []ShadowCount {
-	set := lv.shadows
-	out := make([]ShadowCount, 0, len(set.policies))
-	for _, p := range set.policies {
-		n := set.counters[p.index]
+func (set *Set) ShadowCounts() []ShadowCount {
+	shadows := set.shadows
+	out := make([]ShadowCount, 0, len(shadows.policies))
+	for _, p := range shadows.policies {
+		n := shadows.counters[p.index]
 		out = append(out, ShadowCount{p.Name, n.admitted.Load(), n.refused.Load(), n.undecided.Load()})
 	}
 	return out
@@ -202,9 +202,9 @@ func (lv *Set) ShadowCounts() []ShadowCount {
 
 // Take spends one charge from the shadow policy p. If that needs another node, it queues the charge and returns the verdict of
 // Peek.
-func (s *Shadows) Take(lv *Set, p *Limit, charge limiter.Charge) limiter.Verdict {
+func (s *Shadows) Take(set *Set, p *Limit, charge limiter.Charge) limiter.Verdict {
 	charges, verdicts := [1]limiter.Charge{charge}, [1]limiter.Verdict{}
-	counter := lv.shadows.counters[p.index]
+	counter := set.shadows.counters[p.index]
 	outcome, wait := s.limits.TryTake(charges[:], verdicts[:])
 	if wait {
 		s.later(counter, charge)

@@ -44,7 +44,7 @@ func layerBucket(limits Limits, p *Limit, source string, subject []byte) Subject
 
 // countedBy adds the buckets that the configured policies of groups count the subject in. have are the dimensions that it has,
 // the first of which is its own.
-func (lv *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, subject subjectOf, have ...Dimension) {
+func (set *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, subject subjectOf, have ...Dimension) {
 	type place struct {
 		p     *Limit
 		route string
@@ -52,11 +52,11 @@ func (lv *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, sub
 	seen := map[place]bool{}
 	var found []place
 	for _, g := range groups {
-		for slot, set := range g.routes {
-			for _, m := range slices.Concat(set.enforced, set.shadow) {
+		for slot, policies := range g.routes {
+			for _, m := range slices.Concat(policies.enforced, policies.shadow) {
 				at := place{p: m.Limit}
 				if slices.Contains(m.by, ByRoute) {
-					at.route = lv.matcher.Routes()[slot-1].Name
+					at.route = set.matcher.Routes()[slot-1].Name
 				}
 				if !seen[at] {
 					seen[at] = true
@@ -107,8 +107,8 @@ func (s Subject) named() (Subject, error) {
 }
 
 // ExplainKey returns out with the buckets that count the requests of an API key.
-func (lv *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *state.Organization) (Subject, error) {
-	p, ceiling, group := lv.keyPolicy(k, org)
+func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *state.Organization) (Subject, error) {
+	p, ceiling, group := set.keyPolicy(k, org)
 	planSource := ""
 	if group.plan != "" {
 		planSource = "plan " + group.plan
@@ -121,27 +121,27 @@ func (lv *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, org *stat
 		return "the limit of its maker " + keyID
 	}
 	source := sourceOf(first.KeyID)
-	if plan, _ := lv.keyPlan(org); p == plan {
+	if plan, _ := set.keyPlan(org); p == plan {
 		source = planSource
 	}
 	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(first.KeyID))}
 	if ceiling != nil {
 		out.Buckets = append(out.Buckets, layerBucket(limits, ceiling, planSource, []byte(first.KeyID)))
 	}
-	f := lv.newFamily(limits, k.ID, k)
+	f := set.newFamily(limits, k.ID, k)
 	if f != nil {
 		for _, l := range f.narrower {
 			out.Buckets = append(out.Buckets, layerBucket(limits, l.Limit, sourceOf(l.keyID), []byte(l.keyID)))
 		}
 	}
-	lv.countedBy(limits, &out, []*policyGroup{group}, subjectOf{key: first.KeyID, organization: k.OrganizationID, owner: k.Owner}, ByKey, ByOrganization, ByOwner)
+	set.countedBy(limits, &out, []*policyGroup{group}, subjectOf{key: first.KeyID, organization: k.OrganizationID, owner: k.Owner}, ByKey, ByOrganization, ByOwner)
 	out.Buckets = appendStandIn(out.Buckets, limits, p, ceiling, f != nil, k.ID)
 	return out.named()
 }
 
 // keyGroups returns the groups of an organization's keys without an owner, in one environment or in both ("").
-func (lv *Set) keyGroups(org *state.Organization, environment string) []*policyGroup {
-	_, live := lv.keyPlan(org)
+func (set *Set) keyGroups(org *state.Organization, environment string) []*policyGroup {
+	_, live := set.keyPlan(org)
 	switch environment {
 	case state.EnvLive:
 		return []*policyGroup{live}
@@ -152,56 +152,56 @@ func (lv *Set) keyGroups(org *state.Organization, environment string) []*policyG
 }
 
 // ExplainOwner returns out with the buckets that all keys of an owner share.
-func (lv *Set) ExplainOwner(limits Limits, out Subject, org *state.Organization, owner string) (Subject, error) {
-	groups := lv.keyGroups(org, out.Environment)
+func (set *Set) ExplainOwner(limits Limits, out Subject, org *state.Organization, owner string) (Subject, error) {
+	groups := set.keyGroups(org, out.Environment)
 	for i, g := range groups {
 		groups[i] = g.owned
 	}
-	lv.countedBy(limits, &out, groups, subjectOf{organization: org.ID, owner: owner}, ByOwner, ByOrganization)
+	set.countedBy(limits, &out, groups, subjectOf{organization: org.ID, owner: owner}, ByOwner, ByOrganization)
 	return out.named()
 }
 
 // ExplainUser returns out with the buckets that count the requests of a user.
-func (lv *Set) ExplainUser(limits Limits, out Subject, plans PlanState, user *state.User) (Subject, error) {
-	p, group, err := lv.userPolicy(plans, user.ID, user.PersonalOrg)
+func (set *Set) ExplainUser(limits Limits, out Subject, plans PlanState, user *state.User) (Subject, error) {
+	p, group, err := set.userPolicy(plans, user.ID, user.PersonalOrg)
 	if err != nil {
 		return Subject{}, err
 	}
 	source := ""
-	for name, plan := range lv.policies.userPlans {
+	for name, plan := range set.policies.userPlans {
 		if plan == p {
 			source = "plan " + name
 		}
 	}
 	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(user.ID))}
-	lv.countedBy(limits, &out, []*policyGroup{group}, subjectOf{user: user.ID, organization: user.PersonalOrg}, ByUser, ByOrganization)
+	set.countedBy(limits, &out, []*policyGroup{group}, subjectOf{user: user.ID, organization: user.PersonalOrg}, ByUser, ByOrganization)
 	out.Buckets = appendStandIn(out.Buckets, limits, p, nil, false, user.ID)
 	return out.named()
 }
 
 // ExplainOrganization returns out with the buckets that count the requests of an organization.
-func (lv *Set) ExplainOrganization(limits Limits, out Subject, org *state.Organization) (Subject, error) {
-	groups := lv.keyGroups(org, out.Environment)
+func (set *Set) ExplainOrganization(limits Limits, out Subject, org *state.Organization) (Subject, error) {
+	groups := set.keyGroups(org, out.Environment)
 	if out.Environment == "" { // a member's requests count for the token's organization, with the users' policies of its plan
-		groups = append(groups, lv.policies.users[groups[0].plan])
+		groups = append(groups, set.policies.users[groups[0].plan])
 	}
-	lv.countedBy(limits, &out, groups, subjectOf{organization: org.ID}, ByOrganization)
+	set.countedBy(limits, &out, groups, subjectOf{organization: org.ID}, ByOrganization)
 	return out.named()
 }
 
 // ExplainAddress returns out with the buckets that count the requests of an address.
-func (lv *Set) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Subject, error) {
+func (set *Set) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Subject, error) {
 	subject := web.AddressKey(addr, new([16]byte))
-	for _, p := range []*Limit{lv.policies.anonymous, lv.policies.documents, lv.policies.signIn} {
+	for _, p := range []*Limit{set.policies.anonymous, set.policies.documents, set.policies.signIn} {
 		out.Buckets = append(out.Buckets, layerBucket(limits, p, "", subject))
 	}
-	groups := []*policyGroup{lv.policies.open, lv.policies.failed}
-	for _, g := range lv.policies.keys {
+	groups := []*policyGroup{set.policies.open, set.policies.failed}
+	for _, g := range set.policies.keys {
 		groups = append(groups, g.owned, g.test.owned)
 	}
-	for _, g := range lv.policies.users {
+	for _, g := range set.policies.users {
 		groups = append(groups, g)
 	}
-	lv.countedBy(limits, &out, groups, subjectOf{address: subject}, ByAddress)
+	set.countedBy(limits, &out, groups, subjectOf{address: subject}, ByAddress)
 	return out.named()
 }

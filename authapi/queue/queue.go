@@ -1,6 +1,6 @@
 // Package queue shares a bounded number of places among customers, and describes how full a queue is.
 //
-// Start with [Parts], which has the rule and no lock. [Places] adds a lock and counts refusals. Every bounded queue of the
+// Start with [FairShare], which has the rule and no lock. [Semaphore] adds a lock and counts refusals. Every bounded queue of the
 // API reports a [Count].
 //
 // A customer without a place gets one as long as any is free. A customer that has places gets more only while it holds a

@@ -11,7 +11,7 @@ import (
 
 // spendChecks charges the checks with "charge": "after". It comes last, because it cannot be undone. covered is false if one
 // of them leaves a debt.
-func (s *Service) spendChecks(lv *policy.Set, slots []checkSlot) (covered bool, err error) {
+func (s *Service) spendChecks(set *policy.Set, slots []checkSlot) (covered bool, err error) {
 	covered = true
 	for i := range slots {
 		slot := &slots[i]
@@ -19,7 +19,7 @@ func (s *Service) spendChecks(lv *policy.Set, slots []checkSlot) (covered bool, 
 			continue
 		}
 		slot.verdict = policy.Spend(s.limits, limiter.Charge{Bucket: slot.bucket, Rule: slot.rule, Cost: slot.cost})
-		lv.Count(slot.policy, &slot.bucket, &slot.verdict, slot.verdict.Outcome)
+		set.Count(slot.policy, &slot.bucket, &slot.verdict, slot.verdict.Outcome)
 		if slot.verdict.Outcome == limiter.Undecided {
 			return false, state.ErrUnavailable
 		}

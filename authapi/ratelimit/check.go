@@ -95,17 +95,17 @@ func (s *Service) decideBody(c *edge.Call, batch bool) error {
 		return err
 	}
 	slots := room.slots[:len(list)]
-	lv := c.Settings
-	allowed, err := s.decideChecks(c, lv, room, list, slots, single)
-	for err == nil && s.edge.Live() != lv { // as policy.Decision.Take
+	set := c.Settings
+	allowed, err := s.decideChecks(c, set, room, list, slots, single)
+	for err == nil && s.edge.Live() != set { // as policy.Decision.Take
 		room.giveBack(s.limits, allowed)
-		lv = s.edge.Live()
-		allowed, err = s.decideChecks(c, lv, room, list, slots, single)
+		set = s.edge.Live()
+		allowed, err = s.decideChecks(c, set, room, list, slots, single)
 	}
 	if err != nil {
 		return err
 	}
-	covered, err := s.spendChecks(lv, slots)
+	covered, err := s.spendChecks(set, slots)
 	if err != nil {
 		room.giveBack(s.limits, allowed)
 		return err
@@ -132,15 +132,15 @@ func (s *Service) decideBody(c *edge.Call, batch bool) error {
 	return nil
 }
 
-// decideChecks decides all checks by what is live in lv, together or each by itself. On an error nothing stays spent.
-func (s *Service) decideChecks(c *edge.Call, lv *policy.Set, room *checkRoom, list []check, slots []checkSlot, single bool) (allowed bool, err error) {
+// decideChecks decides all checks by what is live in set, together or each by itself. On an error nothing stays spent.
+func (s *Service) decideChecks(c *edge.Call, set *policy.Set, room *checkRoom, list []check, slots []checkSlot, single bool) (allowed bool, err error) {
 	var fields []web.FieldError
 	for i := range list {
 		at := i
 		if single {
 			at = -1
 		}
-		fields = resolveCheck(lv, &list[i], &slots[i], at, fields)
+		fields = resolveCheck(set, &list[i], &slots[i], at, fields)
 		if list[i].given&fieldPeriod != 0 && s.state.Level() < policy.CalendarLevel {
 			fields = append(fields, web.FieldError{Field: checkPath(at, fieldPeriod.name()), Detail: policy.CalendarTooEarly})
 		}
@@ -161,9 +161,9 @@ func (s *Service) decideChecks(c *edge.Call, lv *policy.Set, room *checkRoom, li
 		slot.bucket = s.limits.Bucket(slot.policy.Space, slot.rule, room.subject)
 	}
 	if room.reader.atomic {
-		return s.decideTogether(lv, room, slots)
+		return s.decideTogether(set, room, slots)
 	}
-	return s.decideEach(lv, room, slots)
+	return s.decideEach(set, room, slots)
 }
 
 // giveBack gives back what the checks that were just decided have spent.
@@ -200,7 +200,7 @@ func (r *checkRoom) asked(batch bool) (list []check, single bool, err error) {
 }
 
 // resolveCheck finds a check's limit, and adds what is wrong with it to fields. at is its index in the batch, or -1.
-func resolveCheck(lv *policy.Set, ch *check, slot *checkSlot, at int, fields []web.FieldError) []web.FieldError {
+func resolveCheck(set *policy.Set, ch *check, slot *checkSlot, at int, fields []web.FieldError) []web.FieldError {
 	wrong := func(f checkField, detail string) {
 		fields = append(fields, web.FieldError{Field: checkPath(at, f.name()), Detail: detail})
 	}
@@ -212,7 +212,7 @@ func resolveCheck(lv *policy.Set, ch *check, slot *checkSlot, at int, fields []w
 	}
 	before := len(fields)
 	if ch.given&fieldPolicy != 0 {
-		slot.policy = lv.NamedCheck(ch.policy)
+		slot.policy = set.NamedCheck(ch.policy)
 		if slot.policy == nil {
 			wrong(fieldPolicy, "is not the name of a policy for checks")
 		} else {
@@ -224,7 +224,7 @@ func resolveCheck(lv *policy.Set, ch *check, slot *checkSlot, at int, fields []w
 			}
 		}
 	} else {
-		slot.policy = lv.Check()
+		slot.policy = set.Check()
 		slot.rule = ch.rule(wrong)
 	}
 	slot.cost = 1
@@ -312,7 +312,7 @@ func (ch *check) calendarWindow(wrong func(checkField, string)) int64 {
 }
 
 // decideEach decides each check by itself. allowed says that all may pass. On an error nothing stays spent.
-func (s *Service) decideEach(lv *policy.Set, room *checkRoom, slots []checkSlot) (allowed bool, err error) {
+func (s *Service) decideEach(set *policy.Set, room *checkRoom, slots []checkSlot) (allowed bool, err error) {
 	var waiting []int // in charges; only what needs another node allocates
 	room.n = 0
 	for i := range slots {
@@ -340,7 +340,7 @@ func (s *Service) decideEach(lv *policy.Set, room *checkRoom, slots []checkSlot)
 	for at := range room.n {
 		slot, v := &slots[room.places[at]], &room.verdicts[at]
 		slot.verdict = *v
-		lv.Count(slot.policy, &slot.bucket, v, v.Outcome)
+		set.Count(slot.policy, &slot.bucket, v, v.Outcome)
 		outcome = max(outcome, v.Outcome)
 	}
 	for i := range slots {
@@ -367,7 +367,7 @@ func (s *Service) takeWaiting(charges []limiter.Charge, verdicts []limiter.Verdi
 
 // decideTogether lets all checks pass, or spends from none. Each verdict says what its check alone would get. Checks that
 // only look come first: they must let one unit pass.
-func (s *Service) decideTogether(lv *policy.Set, room *checkRoom, slots []checkSlot) (allowed bool, err error) {
+func (s *Service) decideTogether(set *policy.Set, room *checkRoom, slots []checkSlot) (allowed bool, err error) {
 	room.n = 0
 	whole := limiter.Admitted
 	for i := range slots {
@@ -384,7 +384,7 @@ func (s *Service) decideTogether(lv *policy.Set, room *checkRoom, slots []checkS
 		for at := range charges {
 			slot := &slots[room.places[at]]
 			slot.verdict = verdicts[at]
-			lv.Count(slot.policy, &slot.bucket, &slot.verdict, whole)
+			set.Count(slot.policy, &slot.bucket, &slot.verdict, whole)
 		}
 	} else {
 		for at := range charges {

@@ -62,8 +62,8 @@ func (s *Service) LimitDescriptors(domain string, list []Descriptor) (statuses [
 	}
 	s.edge.AwaitStart()
 	for {
-		lv := s.edge.Live()
-		statuses, outcome, moved := s.limitDescriptors(lv, domain, list)
+		set := s.edge.Live()
+		statuses, outcome, moved := s.limitDescriptors(set, domain, list)
 		switch {
 		case moved:
 		case outcome == limiter.Undecided:
@@ -75,17 +75,17 @@ func (s *Service) LimitDescriptors(domain string, list []Descriptor) (statuses [
 	}
 }
 
-// limitDescriptors is LimitDescriptors under the settings lv. If they were replaced meanwhile, it refunds and moved is true.
-func (s *Service) limitDescriptors(lv *policy.Set, domain string, list []Descriptor) (statuses []DescriptorStatus, outcome limiter.Outcome, moved bool) {
+// limitDescriptors is LimitDescriptors under the settings set. If they were replaced meanwhile, it refunds and moved is true.
+func (s *Service) limitDescriptors(set *policy.Set, domain string, list []Descriptor) (statuses []DescriptorStatus, outcome limiter.Outcome, moved bool) {
 	statuses = make([]DescriptorStatus, len(list))
-	if !lv.HasDomain(domain) {
+	if !set.HasDomain(domain) {
 		s.unmatched.domain.Add(uint64(len(list)))
 		return statuses, limiter.Admitted, false
 	}
 	var subject []byte
 	for i := range list {
 		d, st := &list[i], &statuses[i]
-		p, matched := lv.Descriptor(domain, d.Entries, s.countable(d.Limit))
+		p, matched := set.Descriptor(domain, d.Entries, s.countable(d.Limit))
 		if !matched {
 			s.unmatched.entries.Add(1)
 		}
@@ -96,7 +96,7 @@ func (s *Service) limitDescriptors(lv *policy.Set, domain string, list []Descrip
 		subject = policy.AppendDescriptor(subject[:0], domain, d.Entries)
 		st.bucket = s.limits.Bucket(st.policy.Space, st.Rule, subject)
 	}
-	outcome, moved = s.takeDescriptors(lv, statuses)
+	outcome, moved = s.takeDescriptors(set, statuses)
 	if moved || outcome == limiter.Undecided {
 		return statuses, outcome, moved
 	}
@@ -133,7 +133,7 @@ func (s *Service) UnmatchedDescriptors() (domain, entries uint64) {
 }
 
 // takeDescriptors decides all that are enforced together, and then those that are not.
-func (s *Service) takeDescriptors(lv *policy.Set, statuses []DescriptorStatus) (whole limiter.Outcome, moved bool) {
+func (s *Service) takeDescriptors(set *policy.Set, statuses []DescriptorStatus) (whole limiter.Outcome, moved bool) {
 	whole = limiter.Admitted
 	var charges []limiter.Charge
 	var of []*DescriptorStatus
@@ -150,13 +150,13 @@ func (s *Service) takeDescriptors(lv *policy.Set, statuses []DescriptorStatus) (
 	if whole == limiter.Admitted && len(charges) > 0 {
 		verdicts := make([]limiter.Verdict, len(charges))
 		whole = s.limits.Take(charges, verdicts)
-		if whole == limiter.Admitted && s.edge.Live() != lv { // as for requests: see policy.Decision.Take
+		if whole == limiter.Admitted && s.edge.Live() != set { // as for requests: see policy.Decision.Take
 			s.limits.Refund(charges)
 			return whole, true
 		}
 		for i, st := range of {
 			st.Verdict = verdicts[i]
-			lv.Count(st.policy, &st.bucket, &st.Verdict, whole)
+			set.Count(st.policy, &st.bucket, &st.Verdict, whole)
 		}
 	} else {
 		for i, st := range of {
@@ -166,19 +166,19 @@ func (s *Service) takeDescriptors(lv *policy.Set, statuses []DescriptorStatus) (
 	}
 	for i := range statuses {
 		if st := &statuses[i]; st.Policy != "" && st.Shadow {
-			s.takeShadowDescriptor(lv, st, whole == limiter.Admitted)
+			s.takeShadowDescriptor(set, st, whole == limiter.Admitted)
 		}
 	}
 	return whole, false
 }
 
 // takeShadowDescriptor spends from a shadow policy if the request passes; otherwise it only looks.
-func (s *Service) takeShadowDescriptor(lv *policy.Set, st *DescriptorStatus, passes bool) {
+func (s *Service) takeShadowDescriptor(set *policy.Set, st *DescriptorStatus, passes bool) {
 	if !passes || st.cost == 0 {
 		st.Verdict = s.limits.Peek(st.charge(max(st.cost, 1)))
 		return
 	}
-	st.Verdict = s.shadows.Take(lv, st.policy, st.charge(st.cost))
+	st.Verdict = s.shadows.Take(set, st.policy, st.charge(st.cost))
 }
 
 func (d *DescriptorStatus) charge(cost int64) limiter.Charge {

@@ -244,14 +244,14 @@ func (s *Service) takeRateLimits(b *rateLimitBatch) error {
 		}
 	}
 	s.takeWaiting(charges, verdicts, waiting)
-	lv := s.edge.Live()
+	set := s.edge.Live()
 	undecided := false
 	for i := range list {
 		if charges[i].Cost == 0 {
 			continue
 		}
 		if list[i].req.GetHits() > 0 {
-			lv.Count(lv.Gubernator(), &list[i].bucket, &verdicts[i], verdicts[i].Outcome)
+			set.Count(set.Gubernator(), &list[i].bucket, &verdicts[i], verdicts[i].Outcome)
 		}
 		undecided = undecided || verdicts[i].Outcome == limiter.Undecided
 	}
@@ -397,7 +397,7 @@ func (s *Service) resetBuckets(ctx context.Context, customer string, now time.Ti
 type resetBudget struct {
 	mu     sync.Mutex
 	second int64
-	parts  queue.Parts
+	share  queue.FairShare
 }
 
 func (b *resetBudget) take(customer string, now time.Time) bool {
@@ -405,9 +405,9 @@ func (b *resetBudget) take(customer string, now time.Time) bool {
 	defer b.mu.Unlock()
 	if second := now.Unix(); second != b.second {
 		b.second = second
-		b.parts.Clear()
+		b.share.Clear()
 	}
-	return b.parts.Take(customer)
+	return b.share.Take(customer)
 }
 
 // gregorian maps the intervals of DURATION_IS_GREGORIAN to windows.

@@ -75,7 +75,7 @@ func New(cfg Config) *Service {
 	return &Service{
 		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, limits: cfg.Limits,
 		shadows: cfg.Shadows, edge: cfg.Edge, clock: cfg.Clock,
-		resets: resetBudget{parts: queue.NewParts(resetsAll, resetsEach)},
+		resets: resetBudget{share: queue.NewFairShare(resetsAll, resetsEach)},
 	}
 }
 

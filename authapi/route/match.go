@@ -17,15 +17,15 @@ import (
 // Matcher finds what a request to a configured route needs. It is immutable.
 type Matcher struct {
 	// routes are in the order of trying: those of a host before those of any, and longer prefixes first.
-	routes []*Matched
+	routes []*CompiledRoute
 	// byHost: there is a route for one host alone.
 	byHost bool
 	// longest is the length of the longest prefix.
 	longest int
 }
 
-// Matched is a Route, checked and prepared.
-type Matched struct {
+// CompiledRoute is a Route, checked and prepared.
+type CompiledRoute struct {
 	Name   string
 	host   string // lower case; "" for any
 	prefix string // decoded, without a trailing slash; "" for "/"
@@ -44,10 +44,10 @@ type Matched struct {
 }
 
 // Host returns the only host that the route applies to, in lower case, or "" if it applies to all.
-func (r *Matched) Host() string { return r.host }
+func (r *CompiledRoute) Host() string { return r.host }
 
 // Scopes returns the scopes that any rule of the route needs, sorted.
-func (r *Matched) Scopes() (scopes []string) {
+func (r *CompiledRoute) Scopes() (scopes []string) {
 	for i := range r.rules {
 		scopes = append(scopes, r.rules[i].Scopes...)
 	}
@@ -56,7 +56,7 @@ func (r *Matched) Scopes() (scopes []string) {
 }
 
 // Slot returns the position of the route in [Matcher.Routes], counted from 1. It returns 0 if r is nil.
-func (r *Matched) Slot() int {
+func (r *CompiledRoute) Slot() int {
 	if r == nil {
 		return 0
 	}
@@ -107,7 +107,7 @@ func NewMatcher(routes []Route) (*Matcher, error) {
 		}
 		m.routes = append(m.routes, c)
 	}
-	slices.SortStableFunc(m.routes, func(a, b *Matched) int {
+	slices.SortStableFunc(m.routes, func(a, b *CompiledRoute) int {
 		switch {
 		case a.before(b):
 			return -1
@@ -130,10 +130,10 @@ func NewMatcher(routes []Route) (*Matcher, error) {
 }
 
 // Routes returns the routes in the order in which they are tried. The caller must not change them.
-func (m *Matcher) Routes() []*Matched { return m.routes }
+func (m *Matcher) Routes() []*CompiledRoute { return m.routes }
 
-func prepareRoute(r Route) (*Matched, error) {
-	c := &Matched{
+func prepareRoute(r Route) (*CompiledRoute, error) {
+	c := &CompiledRoute{
 		Name: cmp.Or(r.Name, r.PathPrefix), host: strings.ToLower(r.Host), caseSensitive: r.CaseSensitive,
 	}
 	if problem := prefixProblem(r.PathPrefix); problem != "" {
@@ -198,7 +198,7 @@ func prepareRoute(r Route) (*Matched, error) {
 }
 
 // prepareGateway checks and prepares what only a route with upstreams has.
-func (r *Matched) prepareGateway(from Route) error {
+func (r *CompiledRoute) prepareGateway(from Route) error {
 	web.SetDefault(&from.ConnectTimeout, DefaultRouteConnectTimeout)
 	web.SetDefault(&from.Timeout, DefaultRouteTimeout)
 	web.SetDefault(&from.IdleTimeout, from.Timeout)
@@ -274,7 +274,7 @@ const (
 
 // first returns the first route other than until that covers the reading text. It skips routes that are less specific than
 // until, and returns until if it finds nothing. folded is text with its case folded. host is in the form of HostOnly.
-func (m *Matcher) first(host, text, folded []byte, how int, until *Matched) *Matched {
+func (m *Matcher) first(host, text, folded []byte, how int, until *CompiledRoute) *CompiledRoute {
 	for _, r := range m.routes {
 		if until != nil && until.before(r) {
 			break
@@ -294,7 +294,7 @@ func (m *Matcher) first(host, text, folded []byte, how int, until *Matched) *Mat
 }
 
 // before reports whether r is more specific than other.
-func (r *Matched) before(other *Matched) bool {
+func (r *CompiledRoute) before(other *CompiledRoute) bool {
 	if (r.host == "") != (other.host == "") {
 		return r.host != ""
 	}
@@ -302,12 +302,12 @@ func (r *Matched) before(other *Matched) bool {
 }
 
 // serves reports whether the route is for a host.
-func (r *Matched) serves(host []byte) bool {
+func (r *CompiledRoute) serves(host []byte) bool {
 	return r.host == "" || web.EqualFold(host, r.host) || string(host) == string(anyHost)
 }
 
 // covers reports whether a path is the route's or below it.
-func (r *Matched) covers(text, folded []byte, how int) bool {
+func (r *CompiledRoute) covers(text, folded []byte, how int) bool {
 	prefix := r.prefix
 	if how&coverFolded != 0 {
 		text, prefix = folded, r.folded
@@ -328,7 +328,7 @@ func (r *Matched) covers(text, folded []byte, how int) bool {
 }
 
 // Below returns path without the route's prefix. It counts segments, so escapes in the prefix do not matter.
-func (r *Matched) Below(path []byte) []byte {
+func (r *CompiledRoute) Below(path []byte) []byte {
 	for range strings.Count(r.prefix, "/") {
 		if i := bytes.IndexByte(path[1:], '/'); i >= 0 {
 			path = path[i+1:]
@@ -340,7 +340,7 @@ func (r *Matched) Below(path []byte) []byte {
 }
 
 // rule finds what a method needs, nil if no rule covers it. HEAD is GET unless a rule names it.
-func (r *Matched) rule(method []byte) *Rule {
+func (r *CompiledRoute) rule(method []byte) *Rule {
 	head := string(method) == http.MethodHead
 	for i := range r.rules {
 		p := &r.rules[i]
@@ -357,7 +357,7 @@ func (r *Matched) rule(method []byte) *Rule {
 }
 
 // Allow lists the methods that the rules name, for a 405.
-func (r *Matched) Allow() string {
+func (r *CompiledRoute) Allow() string {
 	var names []string
 	for _, p := range r.rules {
 		for _, name := range p.methods {
@@ -386,7 +386,7 @@ func HostOnly(host []byte) []byte {
 }
 
 // newRouteCORS is for the pages of one route. Without origins none may call it, whatever the upstream says.
-func newRouteCORS(cfg RouteCORS, r *Matched) *web.CORS {
+func newRouteCORS(cfg RouteCORS, r *CompiledRoute) *web.CORS {
 	methods := r.Allow()
 	if slices.ContainsFunc(r.rules, func(p Rule) bool { return p.all }) {
 		methods = ""
@@ -430,12 +430,12 @@ func (set CredentialHeaders) Has(key []byte) bool {
 }
 
 // SamePlace reports whether both routes have the same host and path.
-func (r *Matched) SamePlace(other *Matched) bool {
+func (r *CompiledRoute) SamePlace(other *CompiledRoute) bool {
 	return r.host == other.host && r.prefix == other.prefix
 }
 
 // EachRule calls visit with every rule of the route and its methods, in order.
-func (r *Matched) EachRule(visit func(methods []string, rule *Rule)) {
+func (r *CompiledRoute) EachRule(visit func(methods []string, rule *Rule)) {
 	for i := range r.rules {
 		if rule := &r.rules[i]; rule.all {
 			visit([]string{"*"}, rule)

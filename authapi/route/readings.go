@@ -254,10 +254,10 @@ func appendFolded(dst, b []byte) []byte {
 
 // place is what a path belongs to.
 type place struct {
-	route *Matched // of the path as it came; nil for none
+	route *CompiledRoute // of the path as it came; nil for none
 	// others are the routes of other readings. Routes that are less specific than route are left out: an operator who gave
 	// "/app.js" its own route meant that route to apply.
-	others []*Matched
+	others []*CompiledRoute
 	// byHost reports that one of them is for one host alone.
 	byHost bool
 	// own reports that a reading is a path of Sluice's own API.
@@ -266,7 +266,7 @@ type place struct {
 
 // locate finds the routes of a question's path. host is in the form of HostOnly, or anyHost. ok is false if the path cannot be
 // understood.
-func (m *Matcher) locate(q *Question, host []byte) (p place, ok bool) {
+func (m *Matcher) locate(q *Request, host []byte) (p place, ok bool) {
 	path := q.Path
 	if ordinaryPath(path) {
 		p.route = m.first(host, path, path, 0, nil)

@@ -34,10 +34,10 @@ func (s *Service) Answer(ctx context.Context, q Question) Answer {
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	if err := s.courier.send(ctx, s.courier.forReport); err != nil {
+	if err := s.uploader.send(ctx, s.uploader.forReport); err != nil {
 		s.cfg.Logger.Debug("usage not recorded yet", "error", err)
 	}
-	return Answer{CompleteUntil: s.courier.complete.Load()}
+	return Answer{CompleteUntil: s.uploader.complete.Load()}
 }
 
 // ask returns the answers of all members, nil for each that gave none.

@@ -106,15 +106,15 @@ func found[T any](s *Service, id string, read func(string) (*T, error)) (*T, err
 
 // quotas returns what is left for a key, otherwise for an owner, otherwise for the organization.
 func (s *Service) quotas(org *state.Organization, owner, environment string, key *state.APIKey) (quotas []Quota, err error) {
-	lv, limits := s.cfg.InForce.Live(), s.cfg.Limits
+	set, limits := s.cfg.InForce.Live(), s.cfg.Limits
 	subject := policy.Subject{Environment: environment}
 	switch {
 	case key != nil:
-		subject, err = lv.ExplainKey(limits, subject, key, org)
+		subject, err = set.ExplainKey(limits, subject, key, org)
 	case org != nil && owner != "":
-		subject, err = lv.ExplainOwner(limits, subject, org, owner)
+		subject, err = set.ExplainOwner(limits, subject, org, owner)
 	case org != nil:
-		subject, err = lv.ExplainOrganization(limits, subject, org)
+		subject, err = set.ExplainOrganization(limits, subject, org)
 	}
 	quotas = []Quota{}
 	for _, b := range subject.Buckets {

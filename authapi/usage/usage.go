@@ -1,6 +1,6 @@
 // Package usage keeps and reports how many requests each key, owner and organization has made over time.
 //
-// Start with [Service.Report] and [Service.Top]. Package meter counts on each node, courier.go moves the counts into the
+// Start with [Service.Report] and [Service.Top]. Package meter counts on each node, uploader.go moves the counts into the
 // replicated state, and reports read that state. So usage outlives any one node, and it is part of backups.
 //
 // # How new a report is
@@ -76,16 +76,16 @@ type Config struct {
 // Service answers the questions about usage. It is safe for concurrent use.
 type Service struct {
 	cfg              Config
-	courier          courier
-	reports, exports *queue.Places // each holds a page of groups
+	uploader         uploader
+	reports, exports *queue.Semaphore // each holds a page of groups
 }
 
 // New returns the Service for cfg. It starts no goroutines.
 func New(cfg Config) *Service {
 	web.SetDefault(&cfg.Retention, DefaultRetention)
 	web.SetDefault(&cfg.MaxBytes, DefaultMaxBytes)
-	s := &Service{cfg: cfg, reports: queue.NewPlaces("usage_reports", 64, 0), exports: queue.NewPlaces("usage_exports", 16, 0)}
-	s.courier.cfg, s.courier.turn = &s.cfg, make(chan struct{}, 1)
+	s := &Service{cfg: cfg, reports: queue.NewSemaphore("usage_reports", 64, 0), exports: queue.NewSemaphore("usage_exports", 16, 0)}
+	s.uploader.cfg, s.uploader.turn = &s.cfg, make(chan struct{}, 1)
 	return s
 }
 

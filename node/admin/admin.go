@@ -77,10 +77,10 @@ func (a *Server) Close() error { return a.http.Close() }
 // Imports returns how many imports are under way.
 func (a *Server) Imports() wait.Count { return a.importing.Count("imports") }
 
-// Parts is what New needs. All fields are required.
-type Parts struct {
-	Self         string // this node's id
-	Config       config.Config
+// Config is what New needs. All fields are required.
+type Config struct {
+	Self         string        // this node's id
+	Node         config.Config // the configuration that the node was started with
 	Log          *slog.Logger
 	Clock        func() time.Time // the cluster's time
 	FSM          *raftfsm.FSM
@@ -142,15 +142,15 @@ type Server struct {
 }
 
 // New returns a server that does not listen yet.
-func New(p Parts) *Server {
+func New(c Config) *Server {
 	a := &Server{
-		self: p.Self, cfg: p.Config, log: p.Log, clock: p.Clock, fsm: p.FSM, network: p.Network, gossip: p.Gossip,
-		keyring: p.Keyring, replica: p.Replica, membership: p.Membership, departure: p.Departure, rotation: p.Rotation,
-		settings: p.Settings, editor: p.Editor, backups: p.Backups, access: p.Access, api: p.API, clusterID: p.ClusterID,
-		health: p.Health, draining: p.Draining, writeMetrics: p.WriteMetrics, history: p.History, inquiry: p.Inquiry, publicURL: p.PublicURL,
-		diagnosis: p.Diagnosis,
+		self: c.Self, cfg: c.Node, log: c.Log, clock: c.Clock, fsm: c.FSM, network: c.Network, gossip: c.Gossip,
+		keyring: c.Keyring, replica: c.Replica, membership: c.Membership, departure: c.Departure, rotation: c.Rotation,
+		settings: c.Settings, editor: c.Editor, backups: c.Backups, access: c.Access, api: c.API, clusterID: c.ClusterID,
+		health: c.Health, draining: c.Draining, writeMetrics: c.WriteMetrics, history: c.History, inquiry: c.Inquiry, publicURL: c.PublicURL,
+		diagnosis: c.Diagnosis,
 	}
-	a.access.sessions = p.Sessions
+	a.access.sessions = c.Sessions
 	a.importing = wait.NewSlots(maxImports)
 	mux := http.NewServeMux()
 	a.serveRoutes(mux, a.routes())

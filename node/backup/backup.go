@@ -41,11 +41,11 @@ import (
 	"sluice/raftfsm"
 )
 
-// Parts is what New needs. All fields are required.
-type Parts struct {
-	Self       string // this node's id
-	Version    string // of the program
-	Config     config.Config
+// Config is what New needs. All fields are required.
+type Config struct {
+	Self       string        // this node's id
+	Version    string        // of the program
+	Node       config.Config // the configuration that the node was started with
 	Log        *slog.Logger
 	Clock      func() time.Time // the cluster's time
 	Data       *datadir.Dir
@@ -78,13 +78,13 @@ type Service struct {
 }
 
 // New returns the backup service of a node. It starts nothing.
-func New(p Parts) *Service {
+func New(c Config) *Service {
 	sv := &Service{
-		self: p.Self, version: p.Version, cfg: p.Config, log: p.Log, clock: p.Clock, data: p.Data, fsm: p.FSM, replica: p.Replica,
-		membership: p.Membership, api: p.API, clusterID: p.ClusterID, ready: p.Ready,
+		self: c.Self, version: c.Version, cfg: c.Node, log: c.Log, clock: c.Clock, data: c.Data, fsm: c.FSM, replica: c.Replica,
+		membership: c.Membership, api: c.API, clusterID: c.ClusterID, ready: c.Ready,
 	}
 	sv.backingUp = wait.NewSlots(maxBackups)
-	sv.schedule = &backupSchedule{service: sv, config: p.Config.Backup, began: p.Clock()}
+	sv.schedule = &backupSchedule{service: sv, config: c.Node.Backup, began: c.Clock()}
 	return sv
 }
 

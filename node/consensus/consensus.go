@@ -52,8 +52,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Parts is what New needs. All fields are required.
-type Parts struct {
+// Config is what New needs. All fields are required.
+type Config struct {
 	Self         string        // this node's id
 	MaxStaleness time.Duration // how old a fresh state may be
 	Log          *slog.Logger
@@ -89,20 +89,20 @@ type Replica struct {
 }
 
 // New returns a replica whose Raft does not run yet.
-func New(p Parts) *Replica {
+func New(c Config) *Replica {
 	rp := &Replica{
-		self: p.Self, log: p.Log, time: p.Time, fsm: p.FSM, disks: p.Disks, network: p.Network, ctx: p.Context, spawn: p.Spawn,
-		fail: p.Fail, abdicate: p.Abdicate,
+		self: c.Self, log: c.Log, time: c.Time, fsm: c.FSM, disks: c.Disks, network: c.Network, ctx: c.Context, spawn: c.Spawn,
+		fail: c.Fail, abdicate: c.Abdicate,
 	}
-	rp.proposer = newProposer(p.Self, rp.Running, peer.NewForwarder(p.Context, p.Network.Client()), p.Time.Now)
-	rp.proposer.standby, rp.proposer.admit = p.Disks.retired, p.Disks.admit
-	rp.freshness = newFreshness(rp.confirm, p.FSM.WaitApplied, p.MaxStaleness)
+	rp.proposer = newProposer(c.Self, rp.Running, peer.NewForwarder(c.Context, c.Network.Client()), c.Time.Now)
+	rp.proposer.standby, rp.proposer.admit = c.Disks.retired, c.Disks.admit
+	rp.freshness = newFreshness(rp.confirm, c.FSM.WaitApplied, c.MaxStaleness)
 	rp.barriers = newBarriers(func(ctx context.Context, cmd state.Command) (state.Result, error) {
 		k := rp.Running()
 		if k == nil {
 			return state.Result{}, peer.ErrNotLeader
 		}
-		return k.ProposeHere(ctx, p.Time.Now(), cmd)
+		return k.ProposeHere(ctx, c.Time.Now(), cmd)
 	})
 	return rp
 }

@@ -83,8 +83,8 @@ func (t table) put(id string, g Grant, now time.Time, life time.Duration) bool {
 
 func (t table) has(id string, now time.Time) bool { return now.Before(t[id].until) }
 
-// Parts is what New needs. All fields are required.
-type Parts struct {
+// Config is what New needs. All fields are required.
+type Config struct {
 	Key     [32]byte // the same on all members
 	Clock   func() time.Time
 	Log     *slog.Logger
@@ -113,8 +113,8 @@ type Store struct {
 }
 
 // New returns a Store with the sign-outs of the data directory.
-func New(p Parts) *Store {
-	st := &Store{key: p.Key, clock: p.Clock, log: p.Log, data: p.Data, client: p.Client, members: p.Members, links: table{}, checked: table{}}
+func New(c Config) *Store {
+	st := &Store{key: c.Key, clock: c.Clock, log: c.Log, data: c.Data, client: c.Client, members: c.Members, links: table{}, checked: table{}}
 	st.load()
 	return st
 }

@@ -26,7 +26,7 @@ func alone(t testing.TB, key byte) (*Store, *time.Time) {
 }
 
 func restarted(d *Store) *Store {
-	return New(Parts{Key: d.key, Clock: d.clock, Log: slog.New(slog.DiscardHandler), Data: d.data, Client: new(peer.Client), Members: func() []datadir.Member { return nil }})
+	return New(Config{Key: d.key, Clock: d.clock, Log: slog.New(slog.DiscardHandler), Data: d.data, Client: new(peer.Client), Members: func() []datadir.Member { return nil }})
 }
 
 func TestSignOut_OutlastsARestart(t *testing.T) {

@@ -48,8 +48,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Parts is what New needs. All fields are required.
-type Parts struct {
+// Config is what New needs. All fields are required.
+type Config struct {
 	Self        string // this node's id
 	Log         *slog.Logger
 	Clock       func() time.Time // the cluster's time
@@ -85,10 +85,10 @@ type Departure struct {
 }
 
 // New returns the departure of a node that is not leaving. It starts nothing.
-func New(p Parts) *Departure {
+func New(c Config) *Departure {
 	d := &Departure{
-		self: p.Self, log: p.Log, clock: p.Clock, data: p.Data, fsm: p.FSM, network: p.Network, gossip: p.Gossip, replica: p.Replica,
-		membership: p.Membership, heir: p.Heir, limiter: p.Limiter, draining: p.Draining, stopServing: p.StopServing,
+		self: c.Self, log: c.Log, clock: c.Clock, data: c.Data, fsm: c.FSM, network: c.Network, gossip: c.Gossip, replica: c.Replica,
+		membership: c.Membership, heir: c.Heir, limiter: c.Limiter, draining: c.Draining, stopServing: c.StopServing,
 	}
 	d.leaving.start = make(chan leaveRequest, 1)
 	return d

@@ -55,8 +55,8 @@ func (r *runningKeyring) material() [][]byte {
 	return keys
 }
 
-// KeyringParts is what NewKeyring needs. All fields are required.
-type KeyringParts struct {
+// KeyringConfig is what NewKeyring needs. All fields are required.
+type KeyringConfig struct {
 	Derived []byte // the key derived from the cluster secret
 	Log     *slog.Logger
 	Sealer  *secret.Sealer
@@ -79,9 +79,9 @@ type Keyring struct {
 }
 
 // NewKeyring returns the keyring of a gossip that has not started.
-func NewKeyring(p KeyringParts) *Keyring {
+func NewKeyring(c KeyringConfig) *Keyring {
 	return &Keyring{
-		derived: p.Derived, log: p.Log, sealer: p.Sealer, fsm: p.FSM, gossip: p.Gossip,
+		derived: c.Derived, log: c.Log, sealer: c.Sealer, fsm: c.FSM, gossip: c.Gossip,
 	}
 }
 

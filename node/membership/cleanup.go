@@ -48,20 +48,20 @@ func (c *cleaner) next(self string, servers []datadir.Member) (target datadir.Me
 }
 
 // cleanUp removes at most one dead member. The next round continues, or retries after a failure.
-func (o *office) cleanUp(ctx context.Context, servers []datadir.Member) {
-	target, silent, ok := o.cleaner.next(o.self, servers)
+func (ll *leaderLoop) cleanUp(ctx context.Context, servers []datadir.Member) {
+	target, silent, ok := ll.cleaner.next(ll.self, servers)
 	if !ok {
 		return
 	}
-	if err := o.k.RemoveServer(ctx, target.ID); err != nil {
-		if ctx.Err() == nil && o.once.Allow("clean up", 10*time.Second) {
-			o.log.Warn("dead node not removed", "dead", target.ID, "error", err)
+	if err := ll.k.RemoveServer(ctx, target.ID); err != nil {
+		if ctx.Err() == nil && ll.once.Allow("clean up", 10*time.Second) {
+			ll.log.Warn("dead node not removed", "dead", target.ID, "error", err)
 		}
 		return
 	}
-	o.cleaned.Add(1)
-	o.log.Warn("dead node removed", "removed", target.ID, "voter", target.Voter, "silent", silent.Round(time.Second).String(), "after", o.cleaner.after.String())
-	o.record(ctx, OperatorEvent("cluster.node_removed", target.ID, o.now(), "how", "dead", "silent", silent.Round(time.Second).String()))
+	ll.cleaned.Add(1)
+	ll.log.Warn("dead node removed", "removed", target.ID, "voter", target.Voter, "silent", silent.Round(time.Second).String(), "after", ll.cleaner.after.String())
+	ll.record(ctx, OperatorEvent("cluster.node_removed", target.ID, ll.now(), "how", "dead", "silent", silent.Round(time.Second).String()))
 }
 
 // deadFor returns how long a member has been lost, or 0 if gossip or Raft hears it. The duration is gossip's, because Raft's

@@ -53,12 +53,12 @@ import (
 	"sluice/raftfsm"
 )
 
-// Parts is what New needs. All fields are required.
-type Parts struct {
-	Self      string // this node's id
-	Version   string // of the program
-	Process   []byte // random bytes that tell this process from another with the same id
-	Config    config.Config
+// Config is what New needs. All fields are required.
+type Config struct {
+	Self      string        // this node's id
+	Version   string        // of the program
+	Process   []byte        // random bytes that tell this process from another with the same id
+	Node      config.Config // the configuration that the node was started with
 	Log       *slog.Logger
 	Clock     func() time.Time // the cluster's time
 	Clocks    *clustertime.Peers
@@ -107,20 +107,20 @@ type Membership struct {
 }
 
 // New returns the membership of a node whose network advertises its addresses. It starts nothing.
-func New(p Parts) *Membership {
+func New(c Config) *Membership {
 	ms := &Membership{
-		self: p.Self, version: p.Version, process: p.Process, cfg: p.Config, log: p.Log, clock: p.Clock, clocks: p.Clocks,
-		data: p.Data, sealer: p.Sealer, fsm: p.FSM, network: p.Network, gossip: p.Gossip, replica: p.Replica, api: p.API,
-		clusterID: p.ClusterID, hello: p.Hello, ctx: p.Context, spawn: p.Spawn, fail: p.Fail,
+		self: c.Self, version: c.Version, process: c.Process, cfg: c.Node, log: c.Log, clock: c.Clock, clocks: c.Clocks,
+		data: c.Data, sealer: c.Sealer, fsm: c.FSM, network: c.Network, gossip: c.Gossip, replica: c.Replica, api: c.API,
+		clusterID: c.ClusterID, hello: c.Hello, ctx: c.Context, spawn: c.Spawn, fail: c.Fail,
 	}
-	ms.newFormer(p.Log.With("component", "peer"))
+	ms.newFormer(c.Log.With("component", "peer"))
 	return ms
 }
 
 // Start starts the loops that run beside Raft and gossip until ctx ends: the leader's work, the announcement of this node, the
 // search for lost members, and the watch for this node's removal. leaving reports whether the node leaves of its own accord.
 func (ms *Membership) Start(ctx context.Context, k *consensus.Raft, leaving func() bool) {
-	o := &office{
+	loop := &leaderLoop{
 		self: ms.self, k: k, fsm: ms.fsm, cleaned: &ms.cleaned, barriers: ms.replica.Barriers(), gossip: ms.gossip, clocks: ms.clocks,
 		lease: time.Duration(ms.cfg.Limits.Lease), deadAfter: time.Duration(ms.cfg.Limits.DeadAfter),
 		maxSkew: time.Duration(ms.cfg.Limits.MaxClockSkew),
@@ -132,7 +132,7 @@ func (ms *Membership) Start(ctx context.Context, k *consensus.Raft, leaving func
 		},
 		log: ms.log.With("component", "leader"),
 	}
-	ms.spawn(func() { o.run(ctx) })
+	ms.spawn(func() { loop.run(ctx) })
 	ms.spawn(func() { ms.announce(ctx) })
 	ms.spawn(func() { ms.rediscover(ctx) })
 	ms.spawn(func() { ms.watchRemoval(ctx, k, leaving) })

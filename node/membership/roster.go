@@ -31,9 +31,9 @@ const (
 	abdicateInterval = 10 * time.Second
 )
 
-// office is what a leader does beside committing entries: it raises the horizon, keeps the roster and runs the API's
+// leaderLoop is what a leader does besides committing entries: it raises the horizon, keeps the roster and runs the API's
 // maintenance. One loop at a time; a barrier comes first, so that it acts on everything its predecessors committed.
-type office struct {
+type leaderLoop struct {
 	self      string
 	k         *consensus.Raft
 	fsm       *raftfsm.FSM
@@ -56,14 +56,14 @@ type office struct {
 	once      logging.Throttle
 }
 
-// run serves one term of office after another until ctx ends.
-func (o *office) run(ctx context.Context) {
+// run serves one term as leader after another until ctx ends.
+func (ll *leaderLoop) run(ctx context.Context) {
 	for {
-		changed := o.k.LeaderChanged()
-		if o.k.Leads() {
-			err := o.serve(ctx)
+		changed := ll.k.LeaderChanged()
+		if ll.k.Leads() {
+			err := ll.serve(ctx)
 			if ctx.Err() == nil && err != nil {
-				o.log.Info("leader's work interrupted", "error", err)
+				ll.log.Info("leader's work interrupted", "error", err)
 			}
 		}
 		select {
@@ -76,11 +76,11 @@ func (o *office) run(ctx context.Context) {
 }
 
 // serve does the leader's work until the leadership or ctx ends, or a round fails.
-func (o *office) serve(ctx context.Context) error {
+func (ll *leaderLoop) serve(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if err := o.timed(ctx, func(ctx context.Context) error {
-		_, err := o.barriers.Commit(ctx, state.Barrier{})
+	if err := ll.timed(ctx, func(ctx context.Context) error {
+		_, err := ll.barriers.Commit(ctx, state.Barrier{})
 		return err
 	}); err != nil {
 		return fmt.Errorf("first barrier: %w", err)
@@ -88,19 +88,19 @@ func (o *office) serve(ctx context.Context) error {
 	maintained := make(chan struct{})
 	go func() {
 		defer close(maintained)
-		o.keepUp(ctx)
+		ll.keepUp(ctx)
 	}()
 	defer func() {
 		cancel()
 		<-maintained
 	}()
-	interval := min(horizonInterval, o.lease/6)
+	interval := min(horizonInterval, ll.lease/6)
 	for {
-		events, changed := o.gossip.Changed(), o.k.LeaderChanged()
-		if !o.k.Leads() {
+		events, changed := ll.gossip.Changed(), ll.k.LeaderChanged()
+		if !ll.k.Leads() {
 			return nil
 		}
-		if err := o.timed(ctx, func(ctx context.Context) error { return o.round(ctx) }); err != nil {
+		if err := ll.timed(ctx, func(ctx context.Context) error { return ll.round(ctx) }); err != nil {
 			return err
 		}
 		select {
@@ -113,7 +113,7 @@ func (o *office) serve(ctx context.Context) error {
 	}
 }
 
-func (o *office) timed(ctx context.Context, fn func(context.Context) error) error {
+func (ll *leaderLoop) timed(ctx context.Context, fn func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, peer.AttemptTimeout)
 	defer cancel()
 	return fn(ctx)
@@ -121,11 +121,11 @@ func (o *office) timed(ctx context.Context, fn func(context.Context) error) erro
 
 // keepUp runs the API's maintenance about once a second. It runs in a separate goroutine, so that pruning cannot delay the
 // horizon.
-func (o *office) keepUp(ctx context.Context) {
+func (ll *leaderLoop) keepUp(ctx context.Context) {
 	for {
-		err := o.timed(ctx, o.maintain)
-		if err != nil && ctx.Err() == nil && o.once.Allow("maintain", 10*time.Second) {
-			o.log.Warn("maintenance failed", "error", err)
+		err := ll.timed(ctx, ll.maintain)
+		if err != nil && ctx.Err() == nil && ll.once.Allow("maintain", 10*time.Second) {
+			ll.log.Warn("maintenance failed", "error", err)
 		}
 		wait := time.Second
 		if err != nil {
@@ -140,41 +140,41 @@ func (o *office) keepUp(ctx context.Context) {
 }
 
 // round does what is due now.
-func (o *office) round(ctx context.Context) error {
-	if skew, peers := o.clocks.Skew(); peers > 0 && skew.Abs() > o.maxSkew {
+func (ll *leaderLoop) round(ctx context.Context) error {
+	if skew, peers := ll.clocks.Skew(); peers > 0 && skew.Abs() > ll.maxSkew {
 		// The horizon never falls: one leader with a clock in the future would freeze the roster for as long.
-		if time.Since(o.abdicated) >= abdicateInterval {
-			o.abdicated = time.Now()
-			o.log.Warn("this node's clock is off: giving up leadership", "skew", skew.String(), "max", o.maxSkew.String())
-			return o.abdicate(ctx)
+		if time.Since(ll.abdicated) >= abdicateInterval {
+			ll.abdicated = time.Now()
+			ll.log.Warn("this node's clock is off: giving up leadership", "skew", skew.String(), "max", ll.maxSkew.String())
+			return ll.abdicate(ctx)
 		}
 		return nil
 	}
-	servers, err := o.k.Servers()
+	servers, err := ll.k.Servers()
 	if err != nil {
 		return err
 	}
-	o.probation.look(time.Now(), servers, func(id string) bool {
-		_, silent := o.k.SilentSince(id)
+	ll.probation.look(time.Now(), servers, func(id string) bool {
+		_, silent := ll.k.SilentSince(id)
 		return !silent
 	})
-	if err := o.keepNodes(ctx, servers); err != nil {
+	if err := ll.keepNodes(ctx, servers); err != nil {
 		return err
 	}
-	if err := o.keepRoster(ctx, servers); err != nil {
+	if err := ll.keepRoster(ctx, servers); err != nil {
 		return err
 	}
-	until := o.now().Add(o.lease).UnixMilli()
-	if _, err := o.barriers.Commit(ctx, state.Horizon{Until: until, Leader: o.self}); err != nil {
+	until := ll.now().Add(ll.lease).UnixMilli()
+	if _, err := ll.barriers.Commit(ctx, state.Horizon{Until: until, Leader: ll.self}); err != nil {
 		return err
 	}
-	o.cleanUp(ctx, servers)
+	ll.cleanUp(ctx, servers)
 	return nil
 }
 
 // propose applies one of the leader's own commands.
-func (o *office) propose(ctx context.Context, cmd state.Command) error {
-	result, err := o.k.ProposeHere(ctx, o.now(), cmd)
+func (ll *leaderLoop) propose(ctx context.Context, cmd state.Command) error {
+	result, err := ll.k.ProposeHere(ctx, ll.now(), cmd)
 	if err != nil {
 		return err
 	}
@@ -185,8 +185,8 @@ func (o *office) propose(ctx context.Context, cmd state.Command) error {
 }
 
 // keepNodes marks nodes that the configuration no longer has.
-func (o *office) keepNodes(ctx context.Context, servers []datadir.Member) error {
-	infos, err := o.fsm.Nodes()
+func (ll *leaderLoop) keepNodes(ctx context.Context, servers []datadir.Member) error {
+	infos, err := ll.fsm.Nodes()
 	if err != nil {
 		return fmt.Errorf("read nodes: %w", err)
 	}
@@ -194,8 +194,8 @@ func (o *office) keepNodes(ctx context.Context, servers []datadir.Member) error 
 		if info.RemovedAt != 0 || slices.ContainsFunc(servers, func(m datadir.Member) bool { return m.ID == info.ID }) {
 			continue
 		}
-		info.RemovedAt = o.now().UnixMilli()
-		if err := o.propose(ctx, state.PutNode{Node: info}); err != nil {
+		info.RemovedAt = ll.now().UnixMilli()
+		if err := ll.propose(ctx, state.PutNode{Node: info}); err != nil {
 			return fmt.Errorf("mark removed node: %w", err)
 		}
 	}
@@ -204,13 +204,13 @@ func (o *office) keepNodes(ctx context.Context, servers []datadir.Member) error 
 
 // keepRoster commits a new roster if the set of nodes that should hold shares has changed. The first roster lists all members,
 // seen or not. It is committed before the first horizon, so it governs the first window on every node.
-func (o *office) keepRoster(ctx context.Context, servers []datadir.Member) error {
+func (ll *leaderLoop) keepRoster(ctx context.Context, servers []datadir.Member) error {
 	var previous state.Roster
-	limits := o.fsm.Limiter()
+	limits := ll.fsm.Limiter()
 	if l := len(limits.Rosters); l > 0 {
 		previous = limits.Rosters[l-1]
 	}
-	next := o.wanted(servers, previous)
+	next := ll.wanted(servers, previous)
 	// A node that left for good has an heir.
 	next = slices.DeleteFunc(next, func(id string) bool {
 		return slices.ContainsFunc(limits.Leaves, func(l state.LeaveInfo) bool { return l.Leaver == id })
@@ -218,8 +218,8 @@ func (o *office) keepRoster(ctx context.Context, servers []datadir.Member) error
 	if len(next) == 0 || slices.Equal(next, previous.Nodes) {
 		return nil
 	}
-	err := o.propose(ctx, state.SetRoster{
-		Nodes: next, PreviousIndex: previous.Index, KeepFrom: o.now().Add(-o.keep()).UnixMilli(),
+	err := ll.propose(ctx, state.SetRoster{
+		Nodes: next, PreviousIndex: previous.Index, KeepFrom: ll.now().Add(-ll.keep()).UnixMilli(),
 	})
 	var refusal *state.Refusal
 	if errors.As(err, &refusal) {
@@ -228,7 +228,7 @@ func (o *office) keepRoster(ctx context.Context, servers []datadir.Member) error
 	if err != nil {
 		return fmt.Errorf("set roster: %w", err)
 	}
-	o.log.Info("roster changed", "nodes", next, "before", previous.Nodes)
+	ll.log.Info("roster changed", "nodes", next, "before", previous.Nodes)
 	return nil
 }
 
@@ -237,23 +237,23 @@ const minSilence = 2 * time.Second
 
 // patience returns how long a node may be silent before it leaves the roster. Windows that begin deadAfter after its death must
 // be shared without it. A new roster governs only from the horizon on, which is one lease ahead.
-func (o *office) patience() time.Duration {
-	return max(o.deadAfter-o.lease-horizonInterval, minSilence)
+func (ll *leaderLoop) patience() time.Duration {
+	return max(ll.deadAfter-ll.lease-horizonInterval, minSilence)
 }
 
 // wanted returns the sorted ids of the nodes that should hold shares. A node in the roster stays until both gossip and Raft
 // have lost it for too long. Another member enters when both hear it.
-func (o *office) wanted(servers []datadir.Member, previous state.Roster) []string {
+func (ll *leaderLoop) wanted(servers []datadir.Member, previous state.Roster) []string {
 	var next []string
 	for _, m := range servers {
 		switch {
-		case previous.Index == 0, m.ID == o.self:
+		case previous.Index == 0, m.ID == ll.self:
 		case slices.Contains(previous.Nodes, m.ID):
-			if o.silence(m.ID) >= o.patience() {
+			if ll.silence(m.ID) >= ll.patience() {
 				continue
 			}
 		default:
-			if _, lost := o.k.SilentSince(m.ID); lost || !o.gossip.IsAlive(m.ID) {
+			if _, lost := ll.k.SilentSince(m.ID); lost || !ll.gossip.IsAlive(m.ID) {
 				continue
 			}
 		}
@@ -265,20 +265,20 @@ func (o *office) wanted(servers []datadir.Member, previous state.Roster) []strin
 
 // silence returns how long a node has been silent, or 0 if gossip or Raft hears it. It counts from Raft's last contact, because
 // gossip needs some seconds to declare a node dead.
-func (o *office) silence(id string) time.Duration {
-	lost, silent := o.k.SilentSince(id)
+func (ll *leaderLoop) silence(id string) time.Duration {
+	lost, silent := ll.k.SilentSince(id)
 	if !silent {
 		return 0
 	}
-	if o.gossip.IsAlive(id) {
+	if ll.gossip.IsAlive(id) {
 		return 0
 	}
 	return time.Since(lost)
 }
 
 // keep returns how long a superseded roster is kept.
-func (o *office) keep() time.Duration {
-	if o.fsm.Level() < 4 {
+func (ll *leaderLoop) keep() time.Duration {
+	if ll.fsm.Level() < 4 {
 		return oldRosterKeep
 	}
 	return rosterKeep

@@ -36,8 +36,8 @@ import (
 	"sluice/node/secret"
 )
 
-// Parts is what New needs. All fields are required.
-type Parts struct {
+// Config is what New needs. All fields are required.
+type Config struct {
 	Log        *slog.Logger
 	Sealer     *secret.Sealer
 	Replica    *consensus.Replica
@@ -59,10 +59,10 @@ type Rotation struct {
 	secretsKeys  sync.Mutex  // held while the keys for secrets at rest are exchanged or rotated
 }
 
-// New returns the rotation of the keys that p.Sealer holds.
-func New(p Parts) *Rotation {
+// New returns the rotation of the keys that c.Sealer holds.
+func New(c Config) *Rotation {
 	return &Rotation{
-		log: p.Log, sealer: p.Sealer, replica: p.Replica, membership: p.Membership, api: p.API, ctx: p.Context,
+		log: c.Log, sealer: c.Sealer, replica: c.Replica, membership: c.Membership, api: c.API, ctx: c.Context,
 	}
 }
 

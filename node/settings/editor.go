@@ -18,8 +18,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// EditorParts is what NewEditor needs. All fields are required.
-type EditorParts struct {
+// EditorConfig is what NewEditor needs. All fields are required.
+type EditorConfig struct {
 	Self       string // this node's id
 	Log        *slog.Logger
 	Network    *peer.Network
@@ -41,9 +41,9 @@ type Editor struct {
 }
 
 // NewEditor returns an editor that works through this node.
-func NewEditor(p EditorParts) *Editor {
+func NewEditor(c EditorConfig) *Editor {
 	return &Editor{
-		self: p.Self, log: p.Log, network: p.Network, replica: p.Replica, membership: p.Membership, settings: p.Settings, api: p.API,
+		self: c.Self, log: c.Log, network: c.Network, replica: c.Replica, membership: c.Membership, settings: c.Settings, api: c.API,
 	}
 }
 

@@ -54,9 +54,9 @@ type runningSettings struct {
 	problem error
 }
 
-// Parts is what New needs. All fields are required.
-type Parts struct {
-	Config config.Config
+// Config is what New needs. All fields are required.
+type Config struct {
+	Node   config.Config // the configuration that the node was started with
 	Log    *slog.Logger
 	FSM    *raftfsm.FSM
 	Limits *Limits
@@ -76,12 +76,12 @@ type Live struct {
 }
 
 // New returns a Live that starts with the newest stored settings that fit the configuration.
-func New(p Parts) *Live {
+func New(c Config) *Live {
 	lv := &Live{
-		log: p.Log, fsm: p.FSM, limits: p.Limits, api: p.API,
+		log: c.Log, fsm: c.FSM, limits: c.Limits, api: c.API,
 	}
-	lv.base = p.Config
-	next := chooseSettings(p.Config, p.FSM.Settings(), nil)
+	lv.base = c.Node
+	next := chooseSettings(c.Node, c.FSM.Settings(), nil)
 	lv.now.Store(next)
 	lv.logSettings(next)
 	return lv

@@ -29,8 +29,8 @@ const (
 	hourlyDays   = 7 // days before today that keep their hours
 )
 
-// courier moves this node's counts into the replicated state.
-type courier struct {
+// uploader moves this node's counts into the replicated state.
+type uploader struct {
 	cfg      *Config
 	complete atomic.Int64  // the cluster has all that this node counted before; Unix milliseconds, 0 if unknown
 	begun    atomic.Uint64 // attempts to send
@@ -42,56 +42,56 @@ type courier struct {
 }
 
 // send sends the backlog if due agrees. It does nothing if another goroutine has sent all that was counted before the call.
-func (c *courier) send(ctx context.Context, due func(entries int) bool) error {
-	before := c.begun.Load()
+func (u *uploader) send(ctx context.Context, due func(entries int) bool) error {
+	before := u.begun.Load()
 	select {
-	case c.turn <- struct{}{}:
-		defer func() { <-c.turn }()
+	case u.turn <- struct{}{}:
+		defer func() { <-u.turn }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if c.done > before {
+	if u.done > before {
 		return nil
 	}
-	now := c.cfg.Clock()
-	if backlog := c.cfg.Meter.Backlog(); backlog.Entries > 0 {
-		c.complete.Store(backlog.Oldest.UnixMilli())
-		if c.cfg.State.Level() < state.LevelOf(state.TypeAddUsage) || !due(backlog.Entries) {
+	now := u.cfg.Clock()
+	if backlog := u.cfg.Meter.Backlog(); backlog.Entries > 0 {
+		u.complete.Store(backlog.Oldest.UnixMilli())
+		if u.cfg.State.Level() < state.LevelOf(state.TypeAddUsage) || !due(backlog.Entries) {
 			return nil
 		}
-		attempt := c.begun.Add(1)
-		now = c.cfg.Clock()
-		err := c.cfg.Meter.Send(func(cmd state.Command) (state.Result, error) { return c.cfg.Cluster.Propose(ctx, cmd) })
-		c.sent = time.Now()
+		attempt := u.begun.Add(1)
+		now = u.cfg.Clock()
+		err := u.cfg.Meter.Send(func(cmd state.Command) (state.Result, error) { return u.cfg.Cluster.Propose(ctx, cmd) })
+		u.sent = time.Now()
 		if err != nil {
 			return err
 		}
-		c.done = attempt
+		u.done = attempt
 	}
-	c.emptied = time.Now()
-	c.complete.Store(now.UnixMilli())
+	u.emptied = time.Now()
+	u.complete.Store(now.UnixMilli())
 	return nil
 }
 
 // onSchedule is the due of a node that is not asked.
-func (c *courier) onSchedule(entries int) bool {
+func (u *uploader) onSchedule(entries int) bool {
 	wait := min(sendSoonest+time.Duration(entries)*sendPerEntry, sendLatest)
-	return c.cfg.Cluster.Fresh() && (time.Since(c.emptied) >= wait || c.cfg.Meter.Bytes() >= sendBytes)
+	return u.cfg.Cluster.Fresh() && (time.Since(u.emptied) >= wait || u.cfg.Meter.Bytes() >= sendBytes)
 }
 
 // forReport is the due of a node that is asked for a report.
-func (c *courier) forReport(entries int) bool {
+func (u *uploader) forReport(entries int) bool {
 	if entries > askedEntries {
 		return false
 	}
-	time.Sleep(askedPause - time.Since(c.sent))
+	time.Sleep(askedPause - time.Since(u.sent))
 	return true
 }
 
 // Flush sends all that this node has counted. What it cannot send stays in the journal. It sends nothing while members of an
 // older version are in the cluster.
 func (s *Service) Flush(ctx context.Context) error {
-	return s.courier.send(ctx, func(int) bool { return true })
+	return s.uploader.send(ctx, func(int) bool { return true })
 }
 
 // Run sends and syncs this node's counts until ctx ends. On the leader it also removes old usage.
@@ -115,7 +115,7 @@ func (s *Service) Run(ctx context.Context) {
 			synced, lost = time.Now(), m.Lost()
 		}
 		round, cancel := context.WithTimeout(ctx, roundTimeout)
-		err = s.courier.send(round, s.courier.onSchedule)
+		err = s.uploader.send(round, s.uploader.onSchedule)
 		if time.Since(pruned) >= pruneEvery && s.cfg.Leader() {
 			pruned, err = time.Now(), errors.Join(err, s.Prune(round))
 		}

@@ -6,9 +6,9 @@ import (
 )
 
 // Customers that take whatever they get leave a place for the next one.
-func TestParts(t *testing.T) {
+func TestFairShare(t *testing.T) {
 	t.Parallel()
-	p := NewParts(256, 0)
+	p := NewFairShare(256, 0)
 	greedy := func(customer string) (n int) {
 		for p.Take(customer) {
 			n++
@@ -27,14 +27,14 @@ func TestParts(t *testing.T) {
 	if !p.Take("last") {
 		t.Error("no place after one came back")
 	}
-	few := NewParts(1, 0)
+	few := NewFairShare(1, 0)
 	if !few.Take("a") || few.Take("b") {
 		t.Error("of one place not exactly one was taken")
 	}
 	if few.GiveBack("a"); !few.Take("b") {
 		t.Error("the one place did not come back")
 	}
-	bounded := NewParts(1000, 2)
+	bounded := NewFairShare(1000, 2)
 	if first, second, third := bounded.Take("a"), bounded.Take("a"), bounded.Take("a"); !first || !second || third {
 		t.Error("a customer has not exactly the most that it may have")
 	}

@@ -11,8 +11,8 @@ import (
 	"sluice/authapi/web"
 )
 
-// Question is a request whose rules are looked up, as it came. Its bytes are the request's.
-type Question struct {
+// Request is a request whose rules are looked up, as it came. Its bytes are the request's.
+type Request struct {
 	Method, Host, Path, Query []byte
 	// Told is the forwarded host that the application gets besides Host, or a list of hosts; nil for none.
 	Told []byte
@@ -26,21 +26,21 @@ type Question struct {
 	// paths.
 	Own OwnPaths
 	// Names are the names of the request's parts in error messages.
-	Names *QuestionNames
+	Names *RequestNames
 }
 
-// QuestionNames says where the parts of a Question came from, for error messages.
-type QuestionNames struct{ Method, Host, Path string }
+// RequestNames says where the parts of a Request came from, for error messages.
+type RequestNames struct{ Method, Host, Path string }
 
 // SentNames names the parts of a request that came to this node itself.
-var SentNames = &QuestionNames{"the method", "Host", "the path"}
+var SentNames = &RequestNames{"the method", "Host", "the path"}
 
-// Need is what a request has to meet in every form in which an application may understand it.
-type Need struct {
-	Route *Matched // of the request as it came; nil for none
+// Requirement is what a request has to meet in every form in which an application may understand it.
+type Requirement struct {
+	Route *CompiledRoute // of the request as it came; nil for none
 	// Counted is the route whose policies count the request. It is the most specific route of any reading, so that another
 	// spelling cannot get around a limit.
-	Counted *Matched
+	Counted *CompiledRoute
 	Rule    *Rule // nil: none covers it
 	// Bad is why the request cannot be understood, nil if it can. Its status is that of a check.
 	Bad *web.Problem
@@ -49,7 +49,7 @@ type Need struct {
 }
 
 // Cookies reports whether a session's cookie is a credential for the request. Every route that its path may lead to has to allow that.
-func (n *Need) Cookies() bool {
+func (n *Requirement) Cookies() bool {
 	return n.Rule != nil && n.Rule.cookies && (n.Rule.Other == nil || n.Rule.Other.cookies)
 }
 
@@ -72,7 +72,7 @@ func Unclear(code, detail string) *web.Problem {
 var anyHost = []byte("*")
 
 // Match finds what a request has to meet.
-func (m *Matcher) Match(q *Question) (n Need) {
+func (m *Matcher) Match(q *Request) (n Requirement) {
 	host := HostOnly(q.Host)
 	if m.byHost && !oneHost(q.Host) {
 		host = anyHost
@@ -136,7 +136,7 @@ func (m *Matcher) Match(q *Question) (n Need) {
 }
 
 // addTold adds the routes of the forwarded hosts, because the application may route by those. It reports whether every entry is a host.
-func (m *Matcher) addTold(p *place, q *Question) bool {
+func (m *Matcher) addTold(p *place, q *Request) bool {
 	for name := range bytes.SplitSeq(q.Told, []byte{','}) {
 		if name = web.TrimSpace(name); !oneHost(name) {
 			return false
@@ -152,13 +152,13 @@ func (m *Matcher) addTold(p *place, q *Question) bool {
 }
 
 // AmbiguousPath returns the 403 for a path that applications may read as that of another route.
-func AmbiguousPath(names *QuestionNames) *web.Problem {
+func AmbiguousPath(names *RequestNames) *web.Problem {
 	return Unclear("invalid_path", names.Path+" can be read as that of another resource, whose rules may differ")
 }
 
 // methods returns the method overrides in the request's headers and query. bad says what is wrong with a method, "" for
 // nothing.
-func (q *Question) methods() (overrides []string, bad string) {
+func (q *Request) methods() (overrides []string, bad string) {
 	if len(q.Method) > 0 && !plainMethod(q.Method) {
 		return nil, q.Names.Method + " is not written in capitals: methods are case-sensitive, and some applications ignore that"
 	}
@@ -269,7 +269,7 @@ func plainMethod(b []byte) bool {
 }
 
 // ruleOf is what a route asks of the request, nil if a method that it may have is in no rule.
-func (q *Question) ruleOf(r *Matched, overrides []string) *Rule {
+func (q *Request) ruleOf(r *CompiledRoute, overrides []string) *Rule {
 	if len(q.Method) == 0 {
 		return r.anyRule()
 	}
@@ -290,18 +290,18 @@ func (q *Question) ruleOf(r *Matched, overrides []string) *Rule {
 }
 
 // preflight reports whether the request is a browser's question whether a page may send another one.
-func (q *Question) preflight() bool {
+func (q *Request) preflight() bool {
 	return string(q.Method) == http.MethodOptions && !q.HasBody &&
 		len(q.Client.PeekBytes(web.HeaderOrigin)) > 0 && len(q.Client.PeekBytes(web.HeaderRequestMethod)) > 0
 }
 
 // names reports whether a rule of the route names a method.
-func (r *Matched) names(method string) bool {
+func (r *CompiledRoute) names(method string) bool {
 	return slices.ContainsFunc(r.rules, func(p Rule) bool { return slices.Contains(p.methods, method) })
 }
 
 // anyRule is what each method needs, nil if that differs or a method is in no rule.
-func (r *Matched) anyRule() *Rule {
+func (r *CompiledRoute) anyRule() *Rule {
 	first := &r.rules[0]
 	for i := range r.rules {
 		p := &r.rules[i]
