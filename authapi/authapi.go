@@ -11,7 +11,7 @@
 //
 // The package knows neither Raft nor gossip, and opens no listeners: it serves those that it is given.
 //
-// # Rooms
+// # Packages
 //
 // This package only puts the API together (build.go). The packages below it do the work, and their package comments explain the
 // design. Each of them imports only packages that come later in this list.

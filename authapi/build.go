@@ -23,7 +23,7 @@ import (
 // would take minutes otherwise.
 var passwordFloor Argon2Config
 
-// build makes the rooms, each after those that it needs, and puts the first settings into force.
+// build makes the components, each after those that it needs, and puts the first settings into force.
 func build(cfg Config) (*Server, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -85,7 +85,7 @@ func (s *Server) buildEdge() (err error) {
 	return err
 }
 
-// buildHandlers makes the rooms that answer requests and commands.
+// buildHandlers makes the components that answer requests and commands.
 func (s *Server) buildHandlers() {
 	cfg := &s.cfg
 	s.passwords = password.New(password.Config{Argon2: cfg.Auth.Argon2, Floor: passwordFloor, Worker: cfg.HashWorker, State: cfg.State, Logger: cfg.Logger})

@@ -2,7 +2,7 @@
 // replicates the state through Raft, gossips the limiter's packets and serves the public API.
 //
 // Start with [Open], which returns a running [Node], and [Node.Run], which waits until it ends. [LoadConfig] reads the
-// configuration for Open. The top of start.go explains the order of start and stop. Each room's package comment explains its
+// configuration for Open. The top of start.go explains the order of start and stop. The comment of each package explains its
 // design.
 //
 // Guarantees. Two processes never share a data directory. A cluster is formed once, by all initial members together, never by a
@@ -24,7 +24,7 @@
 //   - The cluster: [Node.ID], [Node.LeaderID], [Node.Cluster], [Node.State], [Node.AppliedIndex], [Node.Rosters], [Node.Resets],
 //     [Node.SettingsVersion].
 //
-// # The rooms
+// # Packages
 //
 // Everything else lies in the packages below this one. Each imports only those that follow it in this list. The rest of this file
 // gives programs the names that they need from there.
@@ -292,7 +292,7 @@ type (
 var (
 	// ErrLogLost means that the data directory says that this node has joined a cluster, and its log is gone.
 	ErrLogLost = consensus.ErrLogLost
-	// ErrNoSpace means that the data directory's disk has less free space than the critical mark of [StorageConfig].
+	// ErrNoSpace means that the data directory's disk has less free space than the critical threshold of [StorageConfig].
 	ErrNoSpace = consensus.ErrNoSpace
 )
 

@@ -67,7 +67,7 @@ type Node struct {
 	files   openFiles
 	process []byte // random, of this process
 
-	// The rooms. They are set while Open runs and never change afterwards.
+	// The components. They are set while Open runs and never change afterwards.
 	clocks     *clustertime.Peers
 	time       *clustertime.Clock
 	limits     *settings.Limits
@@ -290,7 +290,7 @@ func (n *Node) listen() error {
 		return err
 	}
 	n.network.Advertise(address, n.gossip.Address())
-	n.makeRooms()
+	n.build()
 	n.network.Serve(n.ctx, n.opts.peer, n.peerCalls(), n.wg.Go)
 
 	apiConfig, err := n.apiConfig()

@@ -65,8 +65,8 @@ func (n nodeUsage) askOthers(ctx context.Context, q usage.Question) []*usage.Ans
 }
 
 // sendLast sends the counts of a node that has stopped serving.
-func (n nodeUsage) sendLast(ctx context.Context, patience time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+func (n nodeUsage) sendLast(ctx context.Context, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err := n.api.Usage().Flush(ctx)
 	for errors.Is(err, state.ErrUnavailable) && ctx.Err() == nil {

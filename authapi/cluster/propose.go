@@ -13,8 +13,8 @@ import (
 
 // Pauses between retries of a change whose outcome is unknown.
 const (
-	retryFirst = 25 * time.Millisecond
-	retryMost  = 400 * time.Millisecond
+	retryFirst    = 25 * time.Millisecond
+	maxRetryPause = 400 * time.Millisecond
 )
 
 // Propose makes a change happen once. A change whose outcome is unknown is tried again under its request id until it is
@@ -23,7 +23,7 @@ func (c *Client) Propose(ctx context.Context, cmd state.Command) (state.Result, 
 	var id [16]byte
 	rand.Read(id[:])
 	res, err := c.cluster.Propose(ctx, id, cmd)
-	for pause := retryFirst; unknown(err); pause = min(2*pause, retryMost) {
+	for pause := retryFirst; unknown(err); pause = min(2*pause, maxRetryPause) {
 		select {
 		case <-ctx.Done():
 			return res, state.ErrUnknown

@@ -14,9 +14,9 @@ const (
 	LingerBody = 256 << 10
 	// lingerExtra is how many bytes a refused client may send beyond the longest body that would have been accepted.
 	lingerExtra = 64 << 20
-	// lingerLeast is how many bytes are discarded if the declared body is too long to wait for. A client that reads while it sends
+	// minLinger is how many bytes are discarded if the declared body is too long to wait for. A client that reads while it sends
 	// finds its answer meanwhile.
-	lingerLeast = 2 << 20
+	minLinger = 2 << 20
 	// A refused client must send each lingerPiece bytes within lingerPause, and everything within lingerTime.
 	lingerPiece = 32 << 10
 	lingerPause = 2 * time.Second
@@ -66,7 +66,7 @@ func Linger(raw net.Conn, declared, accepted int64) {
 	}
 	most := min(accepted, 1<<60) + lingerExtra
 	if declared > most {
-		most = lingerLeast
+		most = minLinger
 	}
 	e.linger.Store(most)
 }

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// startPatience is how long a request waits for a node that was just started. An election takes about as long.
-const startPatience = 2 * time.Second
+// startTimeout is how long a request waits for a node that was just started. An election takes about as long.
+const startTimeout = 2 * time.Second
 
 // hasStarted reports whether the node has ever been ready. It does not block.
 func (e *Edge) hasStarted() bool {
@@ -26,7 +26,7 @@ func (e *Edge) AwaitStart() {
 	if e.hasStarted() {
 		return
 	}
-	timer := time.NewTimer(startPatience)
+	timer := time.NewTimer(startTimeout)
 	defer timer.Stop()
 	select {
 	case <-e.cfg.Started:

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// patience bounds a job: the most expensive hash that is accepted takes some seconds, at a low priority perhaps ten times
+	// jobTimeout bounds a job: the most expensive hash that is accepted takes some seconds, at a low priority perhaps ten times
 	// that.
-	patience = time.Minute
+	jobTimeout = time.Minute
 	// restartPause is the least time between two starts, so that a process that ends at once is not started for each sign-in.
 	restartPause = time.Second
 )
@@ -106,7 +106,7 @@ func (p *Process) do(j *job) ([]byte, error) {
 		r.leave(id)
 		return nil, fmt.Errorf("%w: %w", ErrGone, err)
 	}
-	timer := time.NewTimer(patience)
+	timer := time.NewTimer(jobTimeout)
 	defer timer.Stop()
 	select {
 	case result := <-answer:
@@ -122,7 +122,7 @@ func (p *Process) do(j *job) ([]byte, error) {
 		// The worker hangs or is starved. Kill it, so that other jobs do not wait as long.
 		r.leave(id)
 		_ = r.cmd.Process.Kill() // fails only if the worker has ended
-		return nil, fmt.Errorf("%w: no answer within %v", ErrGone, patience)
+		return nil, fmt.Errorf("%w: no answer within %v", ErrGone, jobTimeout)
 	}
 }
 

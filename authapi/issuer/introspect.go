@@ -75,7 +75,7 @@ func (in *introspector) verify(raw []byte, hash [32]byte, now time.Time, ask boo
 		return in.knownLocked(hash, now)
 	}
 	q := in.begin(raw, hash, now)
-	if q.done != nil && !in.entry.keys.await(q.done, patience) { // the question goes on, so a retry may find the answer
+	if q.done != nil && !in.entry.keys.await(q.done, waitTimeout) { // the question goes on, so a retry may find the answer
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		return in.prolongLocked(hash, now)

@@ -59,8 +59,8 @@ func refuse(format string, args ...any) *Refusal {
 const (
 	// MaxToken is the length of the longest token, in bytes.
 	MaxToken = 32 << 10
-	// patience is how long a request waits for an issuer. Proxies give up on a node after two seconds.
-	patience = 1500 * time.Millisecond
+	// waitTimeout is how long a request waits for an issuer. Proxies give up on a node after two seconds.
+	waitTimeout = 1500 * time.Millisecond
 	// verifiedSlots is how many checked signatures are remembered.
 	verifiedSlots = 1 << 16
 )

@@ -26,11 +26,11 @@ const (
 	fetchTimeout = 10 * time.Second
 	// demandPause is the shortest time between two fetches that tokens cause. Anybody can make up key ids.
 	demandPause = 5 * time.Second
-	// The pause after a failed fetch doubles from retryFirst to retryMost.
-	retryFirst = time.Second
-	retryMost  = 30 * time.Second
-	maxAnswer  = 1 << 20 // bytes
-	maxWaiting = 1024    // requests that wait for one issuer
+	// The pause after a failed fetch doubles from retryFirst to maxRetryPause.
+	retryFirst    = time.Second
+	maxRetryPause = 30 * time.Second
+	maxAnswer     = 1 << 20 // bytes
+	maxWaiting    = 1024    // requests that wait for one issuer
 )
 
 // keySet keeps the keys of one issuer current. Only run fetches.
@@ -130,7 +130,7 @@ func (ks *keySet) demand(now time.Time) (asked, answered bool) {
 		ks.beginLocked()
 		ks.wake <- struct{}{} // has room: run empties it before each fetch
 	}
-	done, left := ks.fetching, patience-time.Since(ks.began)
+	done, left := ks.fetching, waitTimeout-time.Since(ks.began)
 	ks.mu.Unlock()
 	return done != nil, (done == nil || ks.await(done, left)) && !ks.fetches.failing.Load()
 }
@@ -175,7 +175,7 @@ func (ks *keySet) run(ctx context.Context) {
 
 		pause := ks.interval
 		if err != nil {
-			pause, retry = min(retry, pause), min(2*retry, retryMost)
+			pause, retry = min(retry, pause), min(2*retry, maxRetryPause)
 		} else {
 			retry = retryFirst
 		}

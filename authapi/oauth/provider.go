@@ -27,10 +27,10 @@ import (
 const (
 	// maxProviderBody bounds what a provider may answer, in bytes.
 	maxProviderBody = 1 << 20
-	// Discovery repeats every discoverEvery. After failures the pause doubles from discoverFirst to discoverMost.
-	discoverEvery = time.Hour
-	discoverFirst = time.Second
-	discoverMost  = time.Minute
+	// Discovery repeats every discoverEvery. After failures the pause doubles from discoverFirst to maxDiscoverPause.
+	discoverEvery    = time.Hour
+	discoverFirst    = time.Second
+	maxDiscoverPause = time.Minute
 )
 
 // provider is one provider as this node knows it.
@@ -132,7 +132,7 @@ func (p *provider) discover(ctx context.Context) {
 		wait := discoverEvery
 		if err := p.discoverOnce(ctx); err != nil && ctx.Err() == nil {
 			p.log.Warn("discovery of a provider failed", "issuer", p.Issuer, "error", err, "known", p.found.Load() != nil)
-			wait, pause = pause, min(2*pause, discoverMost)
+			wait, pause = pause, min(2*pause, maxDiscoverPause)
 		} else {
 			pause = discoverFirst
 		}

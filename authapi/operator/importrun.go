@@ -35,8 +35,8 @@ type importRun struct {
 	shared map[string]bool
 }
 
-// importPatience is how long a command of an import waits for the cluster.
-const importPatience = time.Minute
+// importTimeout is how long a command of an import waits for the cluster.
+const importTimeout = time.Minute
 
 // applyImport is Import without dryRun.
 func (s *Service) applyImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport) error {
@@ -124,7 +124,7 @@ func (r *importRun) send() {
 			cmd.Rows[i] = batch[i].row
 		}
 		// The report must include everything that was added, even if the caller has gone.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), importPatience)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), importTimeout)
 		defer cancel()
 		result, err := r.s.cluster.Propose(ctx, cmd)
 		if err == nil && len(result.Rows) != len(batch) {

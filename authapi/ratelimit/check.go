@@ -23,8 +23,8 @@ const (
 	maxCheckKey = 256
 )
 
-// checkRoom is the reusable memory for deciding a batch.
-type checkRoom struct {
+// checkBuffers is the reusable memory for deciding a batch.
+type checkBuffers struct {
 	reader  checkReader
 	body    []byte
 	out     []byte
@@ -49,12 +49,12 @@ type checkSlot struct {
 	verdict limiter.Verdict
 }
 
-// keptRoom is the largest buffer that a pooled checkRoom keeps, in bytes.
+// keptRoom is the largest buffer that a pooled checkBuffers keeps, in bytes.
 const keptRoom = 16 << 10
 
-var checkRooms = sync.Pool{New: func() any { return new(checkRoom) }}
+var checkBufferPool = sync.Pool{New: func() any { return new(checkBuffers) }}
 
-func (r *checkRoom) release() {
+func (r *checkBuffers) release() {
 	for _, b := range []*[]byte{&r.body, &r.out, &r.subject, &r.reader.Text} {
 		if *b = (*b)[:0]; cap(*b) > keptRoom {
 			*b = nil
@@ -63,7 +63,7 @@ func (r *checkRoom) release() {
 	r.reader.Body = nil
 	clear(r.checks[:r.reader.n]) // they point into the body
 	r.outer = check{}
-	checkRooms.Put(r)
+	checkBufferPool.Put(r)
 }
 
 // handleCheck decides one check. For older clients it also accepts a batch.
@@ -74,45 +74,45 @@ func (s *Service) handleChecks(c *edge.Call) error { return s.decideBody(c, true
 
 // decideBody decides what the body asks for; batch refuses a single check.
 func (s *Service) decideBody(c *edge.Call, batch bool) error {
-	room := checkRooms.Get().(*checkRoom)
-	defer room.release()
-	body, err := c.ReadBody(room.body[:0])
+	buf := checkBufferPool.Get().(*checkBuffers)
+	defer buf.release()
+	body, err := c.ReadBody(buf.body[:0])
 	if err != nil {
 		return err
 	}
 	if c.HTTP.Request.BodyStream() != nil {
-		room.body = body // which may have grown
+		buf.body = body // which may have grown
 	}
 	if err := c.CheckBodyHeaders(); err != nil {
 		return err
 	}
-	room.reader.list = room.checks[:]
-	if bad := room.reader.read(body, &room.outer); bad != nil {
+	buf.reader.list = buf.checks[:]
+	if bad := buf.reader.read(body, &buf.outer); bad != nil {
 		return bad
 	}
-	list, single, err := room.asked(batch)
+	list, single, err := buf.asked(batch)
 	if err != nil {
 		return err
 	}
-	slots := room.slots[:len(list)]
+	slots := buf.slots[:len(list)]
 	set := c.Settings
-	allowed, err := s.decideChecks(c, set, room, list, slots, single)
+	allowed, err := s.decideChecks(c, set, buf, list, slots, single)
 	for err == nil && s.edge.Live() != set { // as policy.Decision.Take
-		room.giveBack(s.limits, allowed)
+		buf.giveBack(s.limits, allowed)
 		set = s.edge.Live()
-		allowed, err = s.decideChecks(c, set, room, list, slots, single)
+		allowed, err = s.decideChecks(c, set, buf, list, slots, single)
 	}
 	if err != nil {
 		return err
 	}
 	covered, err := s.spendChecks(set, slots)
 	if err != nil {
-		room.giveBack(s.limits, allowed)
+		buf.giveBack(s.limits, allowed)
 		return err
 	}
 	s.rememberChecks(c, list, slots)
 	now := c.Now.Unix()
-	out := room.out[:0]
+	out := buf.out[:0]
 	if single {
 		out = slots[0].append(out, now)
 	} else {
@@ -127,13 +127,13 @@ func (s *Service) decideBody(c *edge.Call, batch bool) error {
 		}
 		out = append(out, "]}"...)
 	}
-	room.out = out
+	buf.out = out
 	c.WriteBody(http.StatusOK, out)
 	return nil
 }
 
 // decideChecks decides all checks by what is live in set, together or each by itself. On an error nothing stays spent.
-func (s *Service) decideChecks(c *edge.Call, set *policy.Set, room *checkRoom, list []check, slots []checkSlot, single bool) (allowed bool, err error) {
+func (s *Service) decideChecks(c *edge.Call, set *policy.Set, buf *checkBuffers, list []check, slots []checkSlot, single bool) (allowed bool, err error) {
 	var fields []web.FieldError
 	for i := range list {
 		at := i
@@ -144,7 +144,7 @@ func (s *Service) decideChecks(c *edge.Call, set *policy.Set, room *checkRoom, l
 		if list[i].given&fieldPeriod != 0 && s.state.Level() < policy.CalendarLevel {
 			fields = append(fields, web.FieldError{Field: checkPath(at, fieldPeriod.name()), Detail: policy.CalendarTooEarly})
 		}
-		if slots[i].after && room.reader.atomic {
+		if slots[i].after && buf.reader.atomic {
 			fields = append(fields, web.FieldError{Field: checkPath(at, "charge"), Detail: `must not be "after" in an atomic batch, because such a charge is always spent`})
 		}
 	}
@@ -157,17 +157,17 @@ func (s *Service) decideChecks(c *edge.Call, set *policy.Set, room *checkRoom, l
 	}
 	for i := range slots {
 		slot := &slots[i]
-		room.subject = policy.AppendCheck(room.subject[:0], organization, list[i].key)
-		slot.bucket = s.limits.Bucket(slot.policy.Space, slot.rule, room.subject)
+		buf.subject = policy.AppendCheck(buf.subject[:0], organization, list[i].key)
+		slot.bucket = s.limits.Bucket(slot.policy.Space, slot.rule, buf.subject)
 	}
-	if room.reader.atomic {
-		return s.decideTogether(set, room, slots)
+	if buf.reader.atomic {
+		return s.decideTogether(set, buf, slots)
 	}
-	return s.decideEach(set, room, slots)
+	return s.decideEach(set, buf, slots)
 }
 
 // giveBack gives back what the checks that were just decided have spent.
-func (r *checkRoom) giveBack(limits policy.Limits, allowed bool) {
+func (r *checkBuffers) giveBack(limits policy.Limits, allowed bool) {
 	for at := range r.n {
 		// An atomic batch has spent everything or nothing, whatever the single verdicts say.
 		if r.reader.atomic && allowed || !r.reader.atomic && r.verdicts[at].Outcome == limiter.Admitted {
@@ -177,7 +177,7 @@ func (r *checkRoom) giveBack(limits policy.Limits, allowed bool) {
 }
 
 // asked returns the checks of a request: the elements of "checks", or the object itself unless batch is true.
-func (r *checkRoom) asked(batch bool) (list []check, single bool, err error) {
+func (r *checkBuffers) asked(batch bool) (list []check, single bool, err error) {
 	given := r.outer.given
 	if given&fieldChecks == 0 {
 		if batch {
@@ -312,9 +312,9 @@ func (ch *check) calendarWindow(wrong func(checkField, string)) int64 {
 }
 
 // decideEach decides each check by itself. allowed says that all may pass. On an error nothing stays spent.
-func (s *Service) decideEach(set *policy.Set, room *checkRoom, slots []checkSlot) (allowed bool, err error) {
+func (s *Service) decideEach(set *policy.Set, buf *checkBuffers, slots []checkSlot) (allowed bool, err error) {
 	var waiting []int // in charges; only what needs another node allocates
-	room.n = 0
+	buf.n = 0
 	for i := range slots {
 		slot := &slots[i]
 		if slot.after {
@@ -325,20 +325,20 @@ func (s *Service) decideEach(set *policy.Set, room *checkRoom, slots []checkSlot
 			slot.peek(s.limits)
 			continue
 		}
-		at := room.charge(i, slot)
-		outcome, wait := s.limits.TryTake(room.charges[at:at+1], room.verdicts[at:at+1])
+		at := buf.charge(i, slot)
+		outcome, wait := s.limits.TryTake(buf.charges[at:at+1], buf.verdicts[at:at+1])
 		if wait {
 			waiting = append(waiting, at)
 		} else {
-			room.verdicts[at].Outcome = outcome
+			buf.verdicts[at].Outcome = outcome
 		}
 	}
 	if len(waiting) > 0 {
-		s.takeWaiting(room.charges[:], room.verdicts[:], waiting)
+		s.takeWaiting(buf.charges[:], buf.verdicts[:], waiting)
 	}
 	outcome := limiter.Admitted
-	for at := range room.n {
-		slot, v := &slots[room.places[at]], &room.verdicts[at]
+	for at := range buf.n {
+		slot, v := &slots[buf.places[at]], &buf.verdicts[at]
 		slot.verdict = *v
 		set.Count(slot.policy, &slot.bucket, v, v.Outcome)
 		outcome = max(outcome, v.Outcome)
@@ -347,9 +347,9 @@ func (s *Service) decideEach(set *policy.Set, room *checkRoom, slots []checkSlot
 		outcome = max(outcome, slots[i].verdict.Outcome)
 	}
 	if outcome == limiter.Undecided {
-		for at := range room.n {
-			if room.verdicts[at].Outcome == limiter.Admitted {
-				s.limits.Refund(room.charges[at : at+1])
+		for at := range buf.n {
+			if buf.verdicts[at].Outcome == limiter.Admitted {
+				s.limits.Refund(buf.charges[at : at+1])
 			}
 		}
 		return false, state.ErrUnavailable
@@ -367,28 +367,28 @@ func (s *Service) takeWaiting(charges []limiter.Charge, verdicts []limiter.Verdi
 
 // decideTogether lets all checks pass, or spends from none. Each verdict says what its check alone would get. Checks that
 // only look come first: they must let one unit pass.
-func (s *Service) decideTogether(set *policy.Set, room *checkRoom, slots []checkSlot) (allowed bool, err error) {
-	room.n = 0
+func (s *Service) decideTogether(set *policy.Set, buf *checkBuffers, slots []checkSlot) (allowed bool, err error) {
+	buf.n = 0
 	whole := limiter.Admitted
 	for i := range slots {
 		if slot := &slots[i]; slot.cost == 0 {
 			slot.peek(s.limits)
 			whole = max(whole, slot.verdict.Outcome)
 		} else {
-			room.charge(i, slot)
+			buf.charge(i, slot)
 		}
 	}
-	charges, verdicts := room.charges[:room.n], room.verdicts[:room.n]
-	if whole == limiter.Admitted && room.n > 0 {
+	charges, verdicts := buf.charges[:buf.n], buf.verdicts[:buf.n]
+	if whole == limiter.Admitted && buf.n > 0 {
 		whole = s.limits.Take(charges, verdicts)
 		for at := range charges {
-			slot := &slots[room.places[at]]
+			slot := &slots[buf.places[at]]
 			slot.verdict = verdicts[at]
 			set.Count(slot.policy, &slot.bucket, &slot.verdict, whole)
 		}
 	} else {
 		for at := range charges {
-			slot := &slots[room.places[at]]
+			slot := &slots[buf.places[at]]
 			slot.verdict = s.limits.Peek(charges[at])
 			whole = max(whole, slot.verdict.Outcome)
 		}
@@ -400,7 +400,7 @@ func (s *Service) decideTogether(set *policy.Set, room *checkRoom, slots []check
 }
 
 // charge adds the charge of the i-th check and returns its index.
-func (r *checkRoom) charge(i int, slot *checkSlot) int {
+func (r *checkBuffers) charge(i int, slot *checkSlot) int {
 	at := r.n
 	r.n++
 	r.places[at] = i

@@ -110,11 +110,11 @@ groups:
           severity: ticket
         annotations:
           summary: "The {{ $labels.volume }} volume of {{ $labels.instance }} is nearly full"
-          description: "The node does not lead where another can; at the critical mark it takes no entries at all."
-          action: "Free space or enlarge the volume, rather than lowering the marks. No restart is needed."
+          description: "The node does not lead where another can; at the critical threshold it takes no entries at all."
+          action: "Free space or enlarge the volume, rather than lowering the thresholds. No restart is needed."
           runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
 
-      # At this pace of the last six hours a volume comes to its low mark within a day.
+      # At this pace of the last six hours a volume comes to its low threshold within a day.
       - alert: SluiceDiskFilling
         expr: >
           predict_linear(sluice_storage_free_bytes[6h], 86400)
@@ -450,7 +450,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} takes no snapshots"
           description: "{{ $value | humanize }} entries came since the last one."
-          action: "Search the log for 'snapshot'. A node takes no snapshot that would bring its disk below the critical mark."
+          action: "Search the log for 'snapshot'. A node takes no snapshot that would bring its disk below the critical threshold."
           runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
 
       # Writes of clients are refused (503) or end without a known outcome, and not only in the second of an election.

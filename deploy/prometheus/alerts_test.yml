@@ -286,8 +286,8 @@ tests:
           - exp_labels: {instance: a, job: sluice, volume: raft, severity: ticket}
             exp_annotations:
               summary: "The raft volume of a is nearly full"
-              description: "The node does not lead where another can; at the critical mark it takes no entries at all."
-              action: "Free space or enlarge the volume, rather than lowering the marks. No restart is needed."
+              description: "The node does not lead where another can; at the critical threshold it takes no entries at all."
+              action: "Free space or enlarge the volume, rather than lowering the thresholds. No restart is needed."
               runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
       - eval_time: 31m
         alertname: SluiceDiskFilling
@@ -600,7 +600,7 @@ tests:
             exp_annotations:
               summary: "a takes no snapshots"
               description: "300k entries came since the last one."
-              action: "Search the log for 'snapshot'. A node takes no snapshot that would bring its disk below the critical mark."
+              action: "Search the log for 'snapshot'. A node takes no snapshot that would bring its disk below the critical threshold."
               runbook_url: "https://docs.example.com/sluice/runbook.md#a-disk-is-full"
       - eval_time: 30m
         alertname: SluiceWritesFailing

@@ -153,7 +153,7 @@ func (a *Server) keyringStatus(nodes []memberKeyring) KeyringStatus {
 }
 
 // changeKeyring calls decide to edit the stored keyring and proposes the result. It returns once every running node uses the new
-// keyring, or after keyringPatience. decide gets the keyrings that the members really use, which may lag behind the log. It
+// keyring, or after keyringTimeout. decide gets the keyrings that the members really use, which may lag behind the log. It
 // returns false if there is nothing to do.
 func (a *Server) changeKeyring(r *http.Request, event state.AuditEvent, id string, decide func(*state.GossipKeyring, []memberKeyring) (changed bool, err error)) (KeyringChanged, error) {
 	ctx := r.Context()
@@ -194,7 +194,7 @@ func (a *Server) changeKeyring(r *http.Request, event state.AuditEvent, id strin
 	}
 	a.keyring.Adopt()
 	out.Changed = true
-	waiting, stop := context.WithTimeout(ctx, keyringPatience)
+	waiting, stop := context.WithTimeout(ctx, keyringTimeout)
 	defer stop()
 	for {
 		nodes = a.askKeyrings(ctx)
@@ -292,8 +292,8 @@ func noGossipKey(id string) *web.AdminProblem {
 	return web.NewAdminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("there is no key %q: they are named by their fingerprints, as `sluice cluster keyring list` shows", logging.Clip(id, 40)))
 }
 
-// keyringPatience is how long a change waits until every running node uses it.
-const keyringPatience = 5 * time.Second
+// keyringTimeout is how long a change waits until every running node uses it.
+const keyringTimeout = 5 * time.Second
 
 // memberKeyring is what a member said of its keyring, or why it did not.
 type memberKeyring struct {

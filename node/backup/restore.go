@@ -35,10 +35,10 @@ import (
 // a crash or an error leaves the accounts unchanged. Every node stores the snapshot before using it. If the leader dies halfway,
 // the cluster has either all of the backup or none of it.
 const (
-	// restoreLeast and membership.MaxRestoreTime bound how far ahead the horizon is put, and with it how long a restore may take from there
+	// minRestoreTime and membership.MaxRestoreTime bound how far ahead the horizon is put, and with it how long a restore may take from there
 	// on: a second more for each restoreRate bytes of the backup. The call itself has restoreTimeout.
-	restoreLeast = 2 * time.Minute
-	restoreRate  = 4 << 20
+	minRestoreTime = 2 * time.Minute
+	restoreRate    = 4 << 20
 )
 
 // RestoreOptions say what a restore may replace.
@@ -89,7 +89,7 @@ func dropFile(file *os.File) {
 
 // restoreWithin is how long the restore of a backup of so many bytes may take.
 func restoreWithin(size int64) time.Duration {
-	return restoreLeast + time.Duration(min(size/restoreRate, int64((membership.MaxRestoreTime-restoreLeast)/time.Second)))*time.Second
+	return minRestoreTime + time.Duration(min(size/restoreRate, int64((membership.MaxRestoreTime-minRestoreTime)/time.Second)))*time.Second
 }
 
 // restore installs a checked backup in the cluster. level is the level of its state. This node must be the leader.

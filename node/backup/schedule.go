@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// backupRetryLeast and backupRetryMost bound the time to the next try after a failure, a tenth of the interval.
-	backupRetryLeast = 10 * time.Second
-	backupRetryMost  = 5 * time.Minute
+	// minRetryPause and maxRetryPause bound the time to the next try after a failure, a tenth of the interval.
+	minRetryPause = 10 * time.Second
+	maxRetryPause = 5 * time.Minute
 	// backupLook is how often the schedule checks the wall clock, which may jump while a timer runs.
 	backupLook = time.Minute
 
@@ -64,7 +64,7 @@ func (s *backupSchedule) run(ctx context.Context) {
 			case err != nil:
 				s.failures.Add(1)
 				log.Error("backup failed", "error", err)
-				wait = min(max(time.Duration(s.config.Interval)/10, backupRetryLeast), backupRetryMost)
+				wait = min(max(time.Duration(s.config.Interval)/10, minRetryPause), maxRetryPause)
 			default:
 				log.Info("backup written", "bytes", s.size.Load(), "took", time.Duration(s.took.Load()).Round(time.Millisecond).String())
 				if err := s.prune(); err != nil {

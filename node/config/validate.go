@@ -334,7 +334,7 @@ func (v *validator) storage() {
 	v.count("storage.critical_free_bytes", s.CriticalFreeBytes, 0, 1<<50)
 	v.count("storage.low_free_percent", int64(s.LowFreePercent), 0, 90)
 	v.count("storage.critical_free_percent", int64(s.CriticalFreePercent), 0, 90)
-	// Zero bytes turns a mark off.
+	// Zero bytes turns a threshold off.
 	if s.CriticalFreeBytes > 0 && s.LowFreeBytes > 0 && s.CriticalFreeBytes > s.LowFreeBytes {
 		v.fail("storage.critical_free_bytes", "%d is more than %s, which is %d: the node would stop before it hands over",
 			s.CriticalFreeBytes, v.also("storage.low_free_bytes"), s.LowFreeBytes)

@@ -153,13 +153,13 @@ func (rp *Replica) Propose(ctx context.Context, requestID [16]byte, cmd state.Co
 }
 
 // confirm asks the leader, wherever it is, for an entry that proves freshness.
-func (rp *Replica) confirm(ctx context.Context, patience time.Duration) (uint64, error) {
+func (rp *Replica) confirm(ctx context.Context, maxDelay time.Duration) (uint64, error) {
 	k := rp.Running()
 	if k == nil {
 		return 0, peer.ErrNotLeader
 	}
 	if k.Leads() {
-		return rp.barriers.ask(ctx, patience)
+		return rp.barriers.ask(ctx, maxDelay)
 	}
 	leader := k.Leader()
 	if leader == "" || leader == rp.self {
@@ -167,7 +167,7 @@ func (rp *Replica) confirm(ctx context.Context, patience time.Duration) (uint64,
 	}
 	ctx, release := k.under(ctx, leader)
 	defer release()
-	return rp.network.Client().Barrier(ctx, leader, patience)
+	return rp.network.Client().Barrier(ctx, leader, maxDelay)
 }
 
 // roomAt returns an error if a member reports too little space for a snapshot of size bytes. A silent member is left to Raft.
@@ -211,12 +211,12 @@ func (rp *Replica) serveForward(ctx context.Context, _ string, envelope []byte) 
 	return rp.proposer.serve(ctx, envelope)
 }
 
-func (rp *Replica) serveBarrier(ctx context.Context, _ string, patience time.Duration) (uint64, error) {
+func (rp *Replica) serveBarrier(ctx context.Context, _ string, maxDelay time.Duration) (uint64, error) {
 	k := rp.Running()
 	if k == nil || !k.Leads() {
 		return 0, peer.ErrNotLeader
 	}
-	return rp.barriers.ask(ctx, min(patience, 2*probePatience))
+	return rp.barriers.ask(ctx, min(maxDelay, 2*maxProbeDelay))
 }
 
 // LeaderID returns the id of the leader that this node knows, or "".

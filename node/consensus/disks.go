@@ -96,14 +96,14 @@ func (s *Disks) Close() { s.stopOnce.Do(func() { close(s.stop) }) }
 
 // nextLevel returns a volume's level, given its previous level and its space.
 func nextLevel(c *StorageSettings, before peer.SpaceLevel, space DiskSpace) peer.SpaceLevel {
-	low, critical := c.Marks(space.Size)
+	low, critical := c.Thresholds(space.Size)
 	few, none := int64(fewInodes), int64(noInodes)
-	below := func(level peer.SpaceLevel, mark, inodes int64) bool {
-		if before >= level { // until it is clearly over the mark again
-			mark += mark / spaceReturn
+	below := func(level peer.SpaceLevel, threshold, inodes int64) bool {
+		if before >= level { // until it is clearly over the threshold again
+			threshold += threshold / spaceReturn
 			inodes += inodes / spaceReturn
 		}
-		return space.Free < mark || space.Inodes >= 0 && space.Inodes < inodes
+		return space.Free < threshold || space.Inodes >= 0 && space.Inodes < inodes
 	}
 	switch {
 	case critical > 0 && below(peer.SpaceCritical, critical, none):
@@ -131,7 +131,7 @@ func (s *Disks) check(v *volume) peer.SpaceLevel {
 	if v.level == before {
 		return v.level
 	}
-	low, critical := s.config.Marks(space.Size)
+	low, critical := s.config.Thresholds(space.Size)
 	args := []any{"volume", v.name, "free_bytes", space.Free, "size_bytes", space.Size, "low_mark_bytes", low, "critical_mark_bytes", critical}
 	switch {
 	case v.level == peer.SpaceEnough:
@@ -198,7 +198,7 @@ func (s *Disks) WaitForSpace() bool {
 func (s *Disks) snapshotRoom(size int64) error {
 	s.check(s.raft)
 	level, space := s.raft.now()
-	_, critical := s.config.Marks(space.Size)
+	_, critical := s.config.Thresholds(space.Size)
 	if level == peer.SpaceCritical || critical > 0 && space.Free-size < critical {
 		return fmt.Errorf("no room for a snapshot: %s free on the volume of raft, %s to write", byteText(space.Free), byteText(size))
 	}
@@ -211,7 +211,7 @@ func (s *Disks) LargestSnapshot() int64 {
 	room := int64(math.MaxInt64)
 	for _, v := range []*volume{s.raft, s.state} {
 		_, space := v.now()
-		_, critical := s.config.Marks(space.Size)
+		_, critical := s.config.Thresholds(space.Size)
 		room = min(room, space.Free-critical)
 	}
 	return max(room, 1)
@@ -224,7 +224,7 @@ func (s *Disks) retired() string {
 	}
 	if v, level := s.worst(); level == peer.SpaceCritical {
 		_, space := v.now()
-		_, critical := s.config.Marks(space.Size)
+		_, critical := s.config.Thresholds(space.Size)
 		return fmt.Sprintf("not ready for writes: %s free on the volume of %s, less than storage.critical_free_bytes and _percent (%s): this node takes no entries", spaceText(space), v.name, byteText(critical))
 	}
 	if stall := s.stall.Load(); stall != nil {
@@ -240,7 +240,7 @@ func (s *Disks) low() string {
 		return ""
 	}
 	_, space := v.now()
-	low, _ := s.config.Marks(space.Size)
+	low, _ := s.config.Thresholds(space.Size)
 	return fmt.Sprintf("not ready for writes: %s free on the volume of %s, less than storage.low_free_bytes and _percent (%s): this node does not lead if another can", spaceText(space), v.name, byteText(low))
 }
 
@@ -386,7 +386,7 @@ func (s *Disks) Enough() error {
 	s.checkAll()
 	for _, v := range s.volumes {
 		level, space := v.now()
-		low, critical := s.config.Marks(space.Size)
+		low, critical := s.config.Thresholds(space.Size)
 		if level == peer.SpaceCritical && !v.told {
 			return fmt.Errorf("%w: %s free in %s, and the mark of storage.critical_free_bytes and _percent is %s", ErrNoSpace, spaceText(space), v.path, byteText(critical))
 		}

@@ -104,7 +104,7 @@ func TestFollow_NoSnapshotWithoutRoom(t *testing.T) {
 	registerAll(t, c.Members[0].Node, 100)
 	nodetest.WaitSnapshot(t, c, 0)
 	joining := c.Add()
-	free[joining].Store(nodetest.GiB/4 + 1000) // just above the critical mark
+	free[joining].Store(nodetest.GiB/4 + 1000) // just above the critical threshold
 	c.Start(joining)
 	nodetest.WaitFor(t, "the leader to hear of it", func() error {
 		if !strings.Contains(c.Log(), "no room for a snapshot") {

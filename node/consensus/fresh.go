@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	// probePause is the pause between two background probes. probePatience is how long such a probe may wait at the leader for
+	// probePause is the pause between two background probes. maxProbeDelay is how long such a probe may wait at the leader for
 	// an entry that is proposed anyway: the horizon, once a second. So all nodes share that entry, and no state is much older
 	// than a second.
 	probePause    = 750 * time.Millisecond
-	probePatience = 300 * time.Millisecond
+	maxProbeDelay = 300 * time.Millisecond
 	// probeTimeout bounds one probe, askTimeout one question to a leader that may be gone.
 	probeTimeout = 3 * time.Second
 	askTimeout   = 1200 * time.Millisecond
@@ -29,8 +29,8 @@ const (
 // an entry that this node has applied. Every write acknowledged anywhere before t0 is then applied here too. It is safe for
 // concurrent use.
 type Freshness struct {
-	// confirm asks the leader for the index of a new entry. The leader may wait up to patience before it proposes one.
-	confirm func(ctx context.Context, patience time.Duration) (index uint64, err error)
+	// confirm asks the leader for the index of a new entry. The leader may wait up to maxDelay before it proposes one.
+	confirm func(ctx context.Context, maxDelay time.Duration) (index uint64, err error)
 	wait    func(ctx context.Context, index uint64) error
 	max     time.Duration
 
@@ -137,13 +137,13 @@ func (f *Freshness) fly() {
 }
 
 // probe proves freshness once, trying again while there is no leader and time is left.
-func (f *Freshness) probe(ctx context.Context, patience time.Duration) error {
+func (f *Freshness) probe(ctx context.Context, maxDelay time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	pause := retryFirst
 	for {
 		t0 := time.Now()
-		index, err := f.ask(ctx, patience)
+		index, err := f.ask(ctx, maxDelay)
 		if err == nil {
 			if err = f.wait(ctx, index); err == nil {
 				f.lastErr.Store(nil)
@@ -163,17 +163,17 @@ func (f *Freshness) probe(ctx context.Context, patience time.Duration) error {
 	}
 }
 
-func (f *Freshness) ask(ctx context.Context, patience time.Duration) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout+patience)
+func (f *Freshness) ask(ctx context.Context, maxDelay time.Duration) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout+maxDelay)
 	defer cancel()
-	return f.confirm(ctx, patience)
+	return f.confirm(ctx, maxDelay)
 }
 
 // Run probes about once a second until ctx ends.
 func (f *Freshness) Run(ctx context.Context) {
 	for {
 		pause := probePause
-		if f.probe(ctx, probePatience) != nil {
+		if f.probe(ctx, maxProbeDelay) != nil {
 			pause = 0 // it has taken its time already
 		}
 		select {
@@ -205,7 +205,7 @@ type Barriers struct {
 }
 
 type barrierWaiter struct {
-	by   time.Time // when its patience ends
+	by   time.Time // its deadline
 	done chan barrierAnswer
 }
 
@@ -221,9 +221,9 @@ func newBarriers(propose func(ctx context.Context, cmd state.Command) (state.Res
 	return &Barriers{propose: propose, wake: make(chan struct{}, 1)}
 }
 
-// ask returns the index of an entry proposed after the call. If no other entry comes within patience, Run proposes a barrier.
-func (b *Barriers) ask(ctx context.Context, patience time.Duration) (uint64, error) {
-	w := &barrierWaiter{by: time.Now().Add(patience), done: make(chan barrierAnswer, 1)}
+// ask returns the index of an entry proposed after the call. If no other entry comes within maxDelay, Run proposes a barrier.
+func (b *Barriers) ask(ctx context.Context, maxDelay time.Duration) (uint64, error) {
+	w := &barrierWaiter{by: time.Now().Add(maxDelay), done: make(chan barrierAnswer, 1)}
 	b.mu.Lock()
 	if len(b.waiting) >= maxBarrierWaiters {
 		b.rejected++
@@ -261,7 +261,7 @@ func (b *Barriers) take() []*barrierWaiter {
 // Commit proposes cmd and answers all current waiters with its index.
 func (b *Barriers) Commit(ctx context.Context, cmd state.Command) (state.Result, error) {
 	served := b.take()
-	b.stir() // or the end of their patience would wake the process
+	b.stir() // or their deadline would wake the process
 	return b.commitFor(ctx, cmd, served)
 }
 
@@ -276,7 +276,7 @@ func (b *Barriers) commitFor(ctx context.Context, cmd state.Command, served []*b
 	return result, err
 }
 
-// Run proposes a barrier whenever a waiter's patience ends, until ctx ends. Two barriers may be in flight, so that a new waiter
+// Run proposes a barrier whenever a waiter's deadline passes, until ctx ends. Two barriers may be in flight, so that a new waiter
 // need not wait for the previous commit.
 func (b *Barriers) Run(ctx context.Context) {
 	slots := make(chan struct{}, 2)
@@ -314,7 +314,7 @@ func (b *Barriers) Run(ctx context.Context) {
 	}
 }
 
-// soonest is how long until the first waiter's patience ends.
+// soonest returns the time until the first waiter's deadline.
 func (b *Barriers) soonest() (left time.Duration, any bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -145,20 +145,20 @@ func TestBarriers_OneEntryForAllWhoWait(t *testing.T) {
 		if got := entries.Load(); got != 1 {
 			t.Errorf("%d entries, want 1", got)
 		}
-		// Nobody else proposes: when the patience ends, a barrier comes.
+		// Nobody else proposes: at the deadline, a barrier comes.
 		began := time.Now()
 		if _, err := b.ask(ctx, 300*time.Millisecond); err != nil {
 			t.Fatal(err)
 		}
 		if took := time.Since(began); took < 300*time.Millisecond || took > 310*time.Millisecond {
-			t.Errorf("answered after %s, want its patience of 300ms", took)
+			t.Errorf("answered after %s, want its delay of 300ms", took)
 		}
 		began = time.Now()
 		if _, err := b.ask(ctx, 0); err != nil {
 			t.Fatal(err)
 		}
 		if took := time.Since(began); took > 5*time.Millisecond {
-			t.Errorf("without patience answered after %s", took)
+			t.Errorf("without a delay answered after %s", took)
 		}
 		cancel()
 		<-done

@@ -75,7 +75,7 @@ func (k *Raft) TransferTo(ctx context.Context, id, address string) error {
 
 // noteHandover ends the node if a hand-over has blocked entries for longer than it can take. Only a restart unblocks Raft.
 func (k *Raft) noteHandover(err error) {
-	if refusing := k.handovers.note(err, time.Now()); refusing > k.handoverMost {
+	if refusing := k.handovers.note(err, time.Now()); refusing > k.maxHandover {
 		k.end(fmt.Errorf("%w: for %s", errHandoverStuck, refusing.Round(time.Second)))
 	}
 }

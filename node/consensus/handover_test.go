@@ -12,7 +12,7 @@ import (
 func TestConsensus_EndsStuckHandover(t *testing.T) {
 	t.Parallel()
 	var ended error
-	k := &Raft{handoverMost: 50 * time.Millisecond, end: func(err error) { ended = err }}
+	k := &Raft{maxHandover: 50 * time.Millisecond, end: func(err error) { ended = err }}
 	busy := func() { k.noteHandover(raft.ErrLeadershipTransferInProgress) }
 	busy()
 	k.handovers.since.Add(-int64(time.Second)) // as if a second had passed

@@ -19,7 +19,7 @@ const maxAppendBytes = 256 << 10
 // is active at that moment would block forever, and the follower would get no more entries from this leader.
 type raftTransport struct {
 	*raft.NetworkTransport
-	patience time.Duration // the heartbeat time-out
+	timeout  time.Duration // the heartbeat time-out
 	pacer    *idlePacer
 	answered func(raft.ServerID) // is told of each heartbeat that got an answer
 	// room returns an error if a node has no room for a snapshot of so many bytes.
@@ -72,20 +72,20 @@ func (t raftTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Serve
 	if err != nil {
 		return nil, err
 	}
-	return raftPipeline{p, t.patience, t.pacer}, nil
+	return raftPipeline{p, t.timeout, t.pacer}, nil
 }
 
 type raftPipeline struct {
 	raft.AppendPipeline
-	patience time.Duration
-	pacer    *idlePacer
+	timeout time.Duration
+	pacer   *idlePacer
 }
 
 // AppendEntries implements raft.AppendPipeline. If sending takes too long, it closes the pipeline, and Raft opens a new one. If
 // the follower confirms that it knows everything, the call returns only when the sender's rest ends.
 func (p raftPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	shorten(args)
-	timer := time.AfterFunc(p.patience, func() {
+	timer := time.AfterFunc(p.timeout, func() {
 		// This only closes a connection, so the error does not matter.
 		_ = p.Close()
 	})

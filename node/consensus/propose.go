@@ -23,9 +23,9 @@ const (
 	ProposeTimeout = 10 * time.Second
 	// maxProposals bounds the pending proposals. This node's own and forwarded ones are counted separately.
 	maxProposals = 512
-	// startPatience is how long a proposal waits for Raft to run.
-	startPatience = 2 * time.Second
-	retryFirst    = 10 * time.Millisecond
+	// startTimeout is how long a proposal waits for Raft to run.
+	startTimeout = 2 * time.Second
+	retryFirst   = 10 * time.Millisecond
 	// MaxRetryPause is the longest pause between two attempts.
 	MaxRetryPause = 200 * time.Millisecond
 )
@@ -119,7 +119,7 @@ func (p *proposer) untilDone(ctx context.Context, cmd state.Command, envelope []
 	pause := retryFirst
 	for began := time.Now(); ; {
 		k := p.consensus()
-		if k == nil && time.Since(began) < startPatience && wait.Pause(ctx, retryFirst) {
+		if k == nil && time.Since(began) < startTimeout && wait.Pause(ctx, retryFirst) {
 			continue // Raft does not run yet
 		}
 		if k == nil || k.raft.State() == raft.Shutdown {

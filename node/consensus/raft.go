@@ -77,7 +77,7 @@ type Raft struct {
 	cut          func(peer string)
 	end          func(error)
 	handovers    handovers
-	handoverMost time.Duration // how long Raft can take to end a hand-over
+	maxHandover  time.Duration // how long Raft can take to end a hand-over
 	once         logging.Throttle
 	leadership   wait.Broadcast // leader or state changed; re-read, never count
 	leaderMoves  atomic.Int64
@@ -174,7 +174,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 		self: cfg.self, fsm: cfg.fsm, store: store, log: cfg.log, may: cfg.may, times: newRaftTimes(), time: cfg.time,
 		notify: make(chan bool, 1), observed: make(chan raft.Observation, 256), stop: make(chan struct{}),
 		contactLost: make(map[string]time.Time), pacer: new(idlePacer),
-		retired: cfg.standBack, cut: cfg.cut, end: cfg.end, handoverMost: c.ElectionTimeout + raftTimeout + handoverSlack,
+		retired: cfg.standBack, cut: cfg.cut, end: cfg.end, maxHandover: c.ElectionTimeout + raftTimeout + handoverSlack,
 	}
 	var logs LogStore = store
 	if cfg.wrap != nil {
@@ -182,7 +182,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	}
 	watched := watchedLog{LogStore: logs, disks: cfg.disks, pacer: k.pacer, end: cfg.end}
 	c.NotifyCh = k.notify
-	trans := raftTransport{patience: c.HeartbeatTimeout, pacer: k.pacer, room: cfg.room, answered: k.noteAnswer, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+	trans := raftTransport{timeout: c.HeartbeatTimeout, pacer: k.pacer, room: cfg.room, answered: k.noteAnswer, NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider: idAddresses{},
 		Logger:                logging.NewHCLog(cfg.log, "raft-net"),
 		Stream:                cfg.stream,

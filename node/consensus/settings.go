@@ -47,10 +47,13 @@ func DefaultStorageSettings() StorageSettings {
 	}
 }
 
-// Marks returns the thresholds of a volume of this size: the free bytes below which it is low, and below which it is critical.
-func (c *StorageSettings) Marks(size int64) (low, critical int64) {
+// Thresholds returns the free bytes below which a volume of this size is low, and below which it is critical.
+func (c *StorageSettings) Thresholds(size int64) (low, critical int64) {
 	return threshold(c.LowFreeBytes, c.LowFreePercent, size), threshold(c.CriticalFreeBytes, c.CriticalFreePercent, size)
 }
+
+// Marks is the former name of [StorageSettings.Thresholds].
+func (c *StorageSettings) Marks(size int64) (low, critical int64) { return c.Thresholds(size) }
 
 // threshold returns the smaller of bytes and a percentage of the volume, so that one default suits small and large volumes. A
 // percentage of 0 is ignored.

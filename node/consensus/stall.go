@@ -15,9 +15,9 @@ import (
 	"sluice/raftfsm/logstore"
 )
 
-// applyPatience is the time-out for applying a batch, as a multiple of the time-out for an append. Badger delays writes while
+// applyTimeoutFactor is the time-out for applying a batch, as a multiple of the time-out for an append. Badger delays writes while
 // it flushes tables, on every node alike.
-const applyPatience = 5
+const applyTimeoutFactor = 5
 
 // operations tracks the running writes of one kind and the durations of finished ones. Safe for concurrent use.
 type operations struct {
@@ -88,7 +88,7 @@ func (o *operations) stalled(now time.Time, bound time.Duration) time.Duration {
 // noteStalls looks for operations that have taken too long. One goroutine calls it.
 func (s *Disks) noteStalls(now time.Time) {
 	bound := time.Duration(s.config.AppendTimeout)
-	appending, applying := s.appends.stalled(now, bound), s.applies.stalled(now, applyPatience*bound)
+	appending, applying := s.appends.stalled(now, bound), s.applies.stalled(now, applyTimeoutFactor*bound)
 	if _, level := s.worst(); level == peer.SpaceCritical {
 		applying = 0 // waiting for space is reported separately
 	}

@@ -110,7 +110,7 @@ func (s *Disks) Stats() DiskStats {
 	var volumes []VolumeStats
 	for _, v := range s.volumes {
 		level, space := v.now()
-		low, critical := s.config.Marks(space.Size)
+		low, critical := s.config.Thresholds(space.Size)
 		volumes = append(volumes, VolumeStats{Name: v.name, Space: space, Level: level, Low: low, Critical: critical})
 	}
 	now := time.Now()

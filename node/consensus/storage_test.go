@@ -69,7 +69,7 @@ func TestStorage_LowDisk(t *testing.T) {
 		if got := nodetest.StorageCheck(c.Members[i].Node); got.Err != nil {
 			t.Fatalf("node %d: %v", i, got.Err)
 		}
-		free[i].Store(nodetest.GiB + nodetest.GiB/16) // above the mark, but not clearly so
+		free[i].Store(nodetest.GiB + nodetest.GiB/16) // above the threshold, but not clearly so
 	}
 	nodetest.WaitFor(t, "the space to be seen", func() error {
 		if got := nodetest.StorageCheck(low); !strings.Contains(got.Degraded, "1088 MiB") {
@@ -130,7 +130,7 @@ func TestStorage_CriticalDisk(t *testing.T) {
 	nodetest.Knows(t, c.Members[second].Node, "after")
 }
 
-// A snapshot that would bring the volume below the critical mark is not written; it is once there is space.
+// A snapshot that would bring the volume below the critical threshold is not written; it is once there is space.
 func TestStorage_NoSnapshotWithoutSpace_Long(t *testing.T) {
 	t.Parallel()
 	free := nodetest.NewSpaces(1)
@@ -144,7 +144,7 @@ func TestStorage_NoSnapshotWithoutSpace_Long(t *testing.T) {
 	for i := range more {
 		nodetest.MustRegister(t, n, fmt.Sprintf("late%d", i))
 	}
-	free[0].Store(nodetest.GiB / 4) // the critical mark: nothing is refused yet but what takes more of it
+	free[0].Store(nodetest.GiB / 4) // the critical threshold: nothing is refused yet but what takes more of it
 	nodetest.WaitFor(t, "a snapshot to be refused", func() error {
 		if !strings.Contains(c.Log(), "no room for a snapshot") {
 			return errors.New("none was")
@@ -152,7 +152,7 @@ func TestStorage_NoSnapshotWithoutSpace_Long(t *testing.T) {
 		return nil
 	})
 	if got := nodetest.StorageCheck(n); got.Err != nil {
-		t.Fatalf("at the critical mark: %v", got.Err)
+		t.Fatalf("at the critical threshold: %v", got.Err)
 	}
 	free[0].Store(50 * nodetest.GiB)
 	nodetest.WaitSnapshot(t, c, 0)

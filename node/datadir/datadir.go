@@ -153,7 +153,7 @@ func Open(path string, now time.Time) (_ *Dir, err error) {
 			lock.Close()
 		}
 	}()
-	if err := lockWithin(lock, lockPatience); err != nil {
+	if err := lockWithin(lock, lockTimeout); err != nil {
 		if errors.Is(err, syscall.EWOULDBLOCK) {
 			return nil, fmt.Errorf("%w: %s", ErrDataDirInUse, path)
 		}
@@ -207,11 +207,11 @@ func (d *Dir) NextIncarnation() (uint64, error) {
 	return next.Incarnation, nil
 }
 
-// lockPatience is how long Open waits for the lock. A killed process holds it until the kernel has finished cleaning up.
-const lockPatience = 2 * time.Second
+// lockTimeout is how long Open waits for the lock. A killed process holds it until the kernel has finished cleaning up.
+const lockTimeout = 2 * time.Second
 
-func lockWithin(f *os.File, patience time.Duration) error {
-	for deadline := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
+func lockWithin(f *os.File, timeout time.Duration) error {
+	for deadline := time.Now().Add(timeout); ; time.Sleep(10 * time.Millisecond) {
 		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 		if !errors.Is(err, syscall.EWOULDBLOCK) || time.Now().After(deadline) {
 			return err

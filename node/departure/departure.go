@@ -95,8 +95,8 @@ func New(c Config) *Departure {
 }
 
 const (
-	// heirPatience is how long the node searches for an heir before it leaves without one.
-	heirPatience = 30 * time.Second
+	// heirTimeout is how long the node searches for an heir before it leaves without one.
+	heirTimeout = 30 * time.Second
 	// leavePause is the pause before a retry.
 	leavePause = 200 * time.Millisecond
 )
@@ -246,7 +246,7 @@ func (d *Departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRe
 
 // bequeath finds an heir, hands it what this node spent and commits that.
 func (d *Departure) bequeath(ctx context.Context, lim *limiter.Limiter, by string) (heir string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, heirPatience)
+	ctx, cancel := context.WithTimeout(ctx, heirTimeout)
 	defer cancel()
 	var last error
 	for {

@@ -16,8 +16,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// removePatience is how long an operator's call waits for a node to leave cleanly.
-const removePatience = 2 * time.Minute
+// removeTimeout is how long an operator's call waits for a node to leave cleanly.
+const removeTimeout = 2 * time.Minute
 
 // RemoveNode is the body of POST /v1/cluster/remove.
 type RemoveNode struct {
@@ -65,7 +65,7 @@ func (d *Departure) RemoveNode(ctx context.Context, by authapi.Operator, in Remo
 // haveLeave tells a node to leave and waits until it has.
 func (d *Departure) haveLeave(ctx context.Context, by authapi.Operator, id string, force bool) error {
 	req := leaveRequest{By: d.membership.AskedBy(by), Force: force}
-	ctx, cancel := context.WithTimeoutCause(ctx, removePatience, fmt.Errorf("the node has not left after %s; it keeps trying", removePatience))
+	ctx, cancel := context.WithTimeoutCause(ctx, removeTimeout, fmt.Errorf("the node has not left after %s; it keeps trying", removeTimeout))
 	defer cancel()
 	if id == d.self {
 		if err := d.startLeaving(ctx, req); err != nil {

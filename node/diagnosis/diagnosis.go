@@ -34,8 +34,8 @@ const (
 const (
 	pathDiagnosis = "/v1/diagnosis"
 	maxReply      = 32 << 20
-	// patience is how long a node waits for its files. It ends before the peer's call does.
-	patience = peer.ServerTimeout - 2*time.Second
+	// collectTimeout is how long a node waits for its files. It ends before the peer's call does.
+	collectTimeout = peer.ServerTimeout - 2*time.Second
 	// profileSuffix marks the files that are not text.
 	profileSuffix = ".pprof"
 )
@@ -112,7 +112,7 @@ func profileCPU(ctx context.Context, w io.Writer, d time.Duration) error {
 
 // collect returns a file for each source, sorted by name. It leaves a source that is stuck behind.
 func (s Sources) collect(ctx context.Context) []file {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, collectTimeout)
 	defer cancel()
 	names, finished := slices.Sorted(maps.Keys(s)), make(chan file, len(s))
 	files := make([]file, len(names))

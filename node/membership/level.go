@@ -77,18 +77,18 @@ func (ms *Membership) RaiseLevel(ctx context.Context, k *consensus.Raft, level u
 	return nil
 }
 
-// levelPatience is how long all members have to support a newer level before the leader raises it by itself. Until then each
+// levelDelay is how long all members have to support a newer level before the leader raises it by itself. Until then each
 // node can be downgraded.
-const levelPatience = 10 * time.Minute
+const levelDelay = 10 * time.Minute
 
 // maintain returns what the leader does once a second for the API and for the cluster's level.
 func (ms *Membership) maintain(k *consensus.Raft) func(context.Context) error {
 	watch := levelWatch{
-		patience: levelPatience,
-		now:      time.Now,
-		level:    ms.fsm.Level,
-		common:   func(ctx context.Context) uint64 { return ms.commonLevel(ctx, k) },
-		raise:    func(ctx context.Context, level uint64) error { return ms.RaiseLevel(ctx, k, level) },
+		delay:  levelDelay,
+		now:    time.Now,
+		level:  ms.fsm.Level,
+		common: func(ctx context.Context) uint64 { return ms.commonLevel(ctx, k) },
+		raise:  func(ctx context.Context, level uint64) error { return ms.RaiseLevel(ctx, k, level) },
 	}
 	return func(ctx context.Context) error {
 		return errors.Join(ms.api().Maintain(ctx), watch.look(ctx))
@@ -114,11 +114,11 @@ func (ms *Membership) commonLevel(ctx context.Context, k *consensus.Raft) uint64
 // levelWatch raises the cluster's level once all members have supported a newer one for a while. That level's corrected rules
 // then take effect even if no command needs it.
 type levelWatch struct {
-	patience time.Duration
-	now      func() time.Time // monotonic
-	level    func() uint64
-	common   func(context.Context) uint64
-	raise    func(context.Context, uint64) error
+	delay  time.Duration
+	now    func() time.Time // monotonic
+	level  func() uint64
+	common func(context.Context) uint64
+	raise  func(context.Context, uint64) error
 
 	asked time.Time // when common was asked last
 	since time.Time // since when it is above level; zero if it is not
@@ -127,7 +127,7 @@ type levelWatch struct {
 // look is called again and again while this node leads.
 func (w *levelWatch) look(ctx context.Context) error {
 	now := w.now()
-	if w.level() >= state.Level || now.Sub(w.asked) < w.patience/10 {
+	if w.level() >= state.Level || now.Sub(w.asked) < w.delay/10 {
 		return nil
 	}
 	w.asked = now
@@ -137,7 +137,7 @@ func (w *levelWatch) look(ctx context.Context) error {
 		w.since = time.Time{}
 	case w.since.IsZero():
 		w.since = now
-	case now.Sub(w.since) >= w.patience:
+	case now.Sub(w.since) >= w.delay:
 		return w.raise(ctx, common)
 	}
 	return nil

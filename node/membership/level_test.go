@@ -14,7 +14,7 @@ func TestLevelWatch(t *testing.T) {
 	begin := time.Now()
 	now, level, common, raised := begin, state.Level-1, state.Level-1, time.Time{}
 	w := levelWatch{
-		patience: levelPatience, now: func() time.Time { return now }, level: func() uint64 { return level },
+		delay: levelDelay, now: func() time.Time { return now }, level: func() uint64 { return level },
 		common: func(context.Context) uint64 { return common },
 		raise: func(_ context.Context, to uint64) error {
 			level, raised = to, now
@@ -30,16 +30,16 @@ func TestLevelWatch(t *testing.T) {
 	}
 	pass(time.Hour) // one member is of the version before
 	common = state.Level
-	pass(levelPatience / 2)
+	pass(levelDelay / 2)
 	common = 0 // one went back, or does not answer
-	pass(levelPatience / 5)
+	pass(levelDelay / 5)
 	common = state.Level
 	if level == state.Level {
 		t.Fatal("raised though not every member knew it for long enough")
 	}
 	again := now
-	pass(2 * levelPatience)
-	if after := raised.Sub(again); level != state.Level || after < levelPatience || after > levelPatience*13/10 {
-		t.Errorf("of level %d, raised after %v, want it soon after %v", level, after, levelPatience)
+	pass(2 * levelDelay)
+	if after := raised.Sub(again); level != state.Level || after < levelDelay || after > levelDelay*13/10 {
+		t.Errorf("of level %d, raised after %v, want it soon after %v", level, after, levelDelay)
 	}
 }

@@ -25,8 +25,8 @@ import (
 const (
 	// RemovePoll is the polling interval while a change of the members or the leader is under way.
 	RemovePoll = 100 * time.Millisecond
-	// finishPatience bounds the last steps of an operator's action, which continue if the caller disconnects.
-	finishPatience = 30 * time.Second
+	// finishTimeout bounds the last steps of an operator's action, which continue if the caller disconnects.
+	finishTimeout = 30 * time.Second
 )
 
 // OperatorEvent returns the audit event for an operator's action on a node. It belongs to no organization. more holds pairs of
@@ -50,7 +50,7 @@ func OperatorEvent(event, nodeID string, now time.Time, more ...string) state.Au
 // finishing returns a context with the values of ctx but without its cancellation. An action that has begun must be finished
 // and audited even if its caller has gone.
 func finishing(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(context.WithoutCancel(ctx), finishPatience)
+	return context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
 }
 
 // Record appends events to the audit log. It only logs a failure, because the actions have already happened.

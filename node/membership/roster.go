@@ -235,9 +235,9 @@ func (ll *leaderLoop) keepRoster(ctx context.Context, servers []datadir.Member) 
 // minSilence is how long a node is silent at least before it leaves the roster, whatever dead_after says.
 const minSilence = 2 * time.Second
 
-// patience returns how long a node may be silent before it leaves the roster. Windows that begin deadAfter after its death must
+// silenceTimeout returns how long a node may be silent before it leaves the roster. Windows that begin deadAfter after its death must
 // be shared without it. A new roster governs only from the horizon on, which is one lease ahead.
-func (ll *leaderLoop) patience() time.Duration {
+func (ll *leaderLoop) silenceTimeout() time.Duration {
 	return max(ll.deadAfter-ll.lease-horizonInterval, minSilence)
 }
 
@@ -249,7 +249,7 @@ func (ll *leaderLoop) wanted(servers []datadir.Member, previous state.Roster) []
 		switch {
 		case previous.Index == 0, m.ID == ll.self:
 		case slices.Contains(previous.Nodes, m.ID):
-			if ll.silence(m.ID) >= ll.patience() {
+			if ll.silence(m.ID) >= ll.silenceTimeout() {
 				continue
 			}
 		default:

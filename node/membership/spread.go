@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// spreadPatience bounds the wait in Spread. A member that takes longer is cut off or stalled, and auth.max_staleness limits how
+// spreadTimeout bounds the wait in Spread. A member that takes longer is cut off or stalled, and auth.max_staleness limits how
 // long it acts on its old state.
-const spreadPatience = 150 * time.Millisecond
+const spreadTimeout = 150 * time.Millisecond
 
 // Spread waits until every other member has applied the entry at index, for 150 ms at most. It costs one call to each member.
 // Followers learn of a commit only with the leader's next message. Without this wait, a credential would still work on them
 // after its revocation was acknowledged.
 func (ms *Membership) Spread(ctx context.Context, index uint64) {
-	ctx, cancel := context.WithTimeout(ctx, spreadPatience)
+	ctx, cancel := context.WithTimeout(ctx, spreadTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, m := range ms.Members() {

@@ -24,10 +24,10 @@ func AskAll[Q, A any](ctx context.Context, c *Client, members []datadir.Member, 
 }
 
 // AskAllWithin is AskAll for a call that takes longer.
-func AskAllWithin[Q, A any](ctx context.Context, patience time.Duration, c *Client, members []datadir.Member, path string, req Q, limit int64,
+func AskAllWithin[Q, A any](ctx context.Context, timeout time.Duration, c *Client, members []datadir.Member, path string, req Q, limit int64,
 	own func(ctx context.Context, caller string, req Q) (A, error),
 ) []Reply[A] {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	replies := []Reply[A]{{Node: c.self.ID}}
 	for _, m := range members {

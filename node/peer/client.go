@@ -151,8 +151,8 @@ func (c *Client) forward(ctx context.Context, target string, envelope []byte) (s
 }
 
 // Barrier asks the leader for an entry that is proposed after the call, and returns its index.
-func (c *Client) Barrier(ctx context.Context, target string, patience time.Duration) (uint64, error) {
-	return Decode[uint64](c.Do(ctx, target, http.MethodPost, pathBarrier, nil, 16, headerPatience, strconv.FormatInt(patience.Milliseconds(), 10)))
+func (c *Client) Barrier(ctx context.Context, target string, maxDelay time.Duration) (uint64, error) {
+	return Decode[uint64](c.Do(ctx, target, http.MethodPost, pathBarrier, nil, 16, headerMaxDelay, strconv.FormatInt(maxDelay.Milliseconds(), 10)))
 }
 
 // Applied returns once the peer has applied the entry at index.

@@ -30,7 +30,7 @@ const (
 	headerOutcome   = "Sluice-Outcome"
 	headerLeader    = "Sluice-Leader"
 	headerClusterID = "Sluice-Cluster"
-	headerPatience  = "Sluice-Patience-Ms"
+	headerMaxDelay  = "Sluice-Patience-Ms"
 	headerIndex     = "Sluice-Index"
 	headerPeer      = "Sluice-Peer-Address" // where the caller is to be reached
 	headerGossip    = "Sluice-Gossip-Address"
@@ -207,9 +207,9 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, apply ForwardFu
 }
 
 // HandleBarrier registers the handler for [Client.Barrier]. fn commits an entry and returns its index.
-func (s *Server) HandleBarrier(fn func(ctx context.Context, caller string, patience time.Duration) (uint64, error)) {
+func (s *Server) HandleBarrier(fn func(ctx context.Context, caller string, maxDelay time.Duration) (uint64, error)) {
 	s.HandleRequest("POST "+pathBarrier, MembersAtLeader, func(_ http.ResponseWriter, r *http.Request, caller string) (any, error) {
-		ms, err := strconv.ParseUint(r.Header.Get(headerPatience), 10, 16)
+		ms, err := strconv.ParseUint(r.Header.Get(headerMaxDelay), 10, 16)
 		if err != nil {
 			return nil, &RefusedError{Reason: "malformed patience"}
 		}

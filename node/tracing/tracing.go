@@ -33,8 +33,8 @@ import (
 )
 
 const (
-	// batchMost is how many spans are sent at once, batchWait how long the first of them waits for others.
-	batchMost = 512
+	// maxBatch is how many spans are sent at once, batchWait how long the first of them waits for others.
+	maxBatch  = 512
 	batchWait = time.Second
 	// complainEvery is how often the log tells of a collector that does not answer.
 	complainEvery = time.Minute
@@ -188,7 +188,7 @@ func (q *queue) Shutdown(ctx context.Context) error {
 // run sends batches until Shutdown, and then what is left.
 func (q *queue) run() {
 	defer close(q.stopped)
-	batch := make([]sdktrace.ReadOnlySpan, 0, batchMost)
+	batch := make([]sdktrace.ReadOnlySpan, 0, maxBatch)
 	for {
 		batch = batch[:0]
 		select {
@@ -210,7 +210,7 @@ func (q *queue) run() {
 func (q *queue) fill(batch []sdktrace.ReadOnlySpan) []sdktrace.ReadOnlySpan {
 	timer := time.NewTimer(batchWait)
 	defer timer.Stop()
-	for len(batch) < batchMost {
+	for len(batch) < maxBatch {
 		select {
 		case s := <-q.spans:
 			batch = append(batch, s)

@@ -26,8 +26,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// makeRooms makes the rooms that need the node's addresses. It starts nothing.
-func (n *Node) makeRooms() {
+// build makes the components that need the node's addresses. It starts nothing.
+func (n *Node) build() {
 	n.keyring = gossip.NewKeyring(gossip.KeyringConfig{
 		Derived: n.keys.Gossip[:], Log: n.log, Sealer: n.sealer, FSM: n.fsm, Gossip: n.gossip,
 	})
@@ -62,10 +62,10 @@ func (n *Node) makeRooms() {
 	n.cluster = &apiCluster{replica: n.replica, membership: n.membership, settings: n.settings, clusterID: n.clusterID, health: n.Health, spawn: n.wg.Go}
 }
 
-// publicAPI is how the rooms reach the API's server. That server is made after them, because it needs them.
+// publicAPI is how the components reach the API's server. That server is made after them, because it needs them.
 func (n *Node) publicAPI() *authapi.Server { return n.api }
 
-// peerCalls returns the server with the calls that each room answers for peers.
+// peerCalls returns the server with the calls that each component answers for peers.
 func (n *Node) peerCalls() *peer.Server {
 	s := n.network.NewServer(n.replica.LeaderID, n.membership.Admit, n.tracer())
 	s.HandleHello(n.hello)
