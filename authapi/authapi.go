@@ -25,11 +25,12 @@
 //   - [idempotency]: repeating a request without repeating its effect
 //   - [edge]: who asks, what it costs, and whether the request may continue
 //   - [credential]: how tokens and keys are made, checked and cached
-//   - [identity]: the names of the headers that tell applications who the caller is
 //   - [issuer]: checking the tokens of other issuers
 //   - [cluster]: the replicated state as handlers use it
 //   - [policy]: the routes and limits in force
 //   - [conn]: connections, and who is at the other end
+//   - [sluice/authapi/apiconfig]: the settings that do not change live, in sections that the packages take whole
+//   - [identity]: the names of the headers that tell applications who the caller is
 //   - [password]: hashing passwords and refusing weak ones
 //   - [queue]: sharing bounded places among customers
 //   - [traffic]: counting requests by route and status
@@ -38,8 +39,7 @@
 //
 // # Contents
 //
-// [Config], [AuthConfig], [LiveConfig], their defaults and [Server] are defined here. All other names are in this
-// file and lead to the package that defines them.
+// [Config], [LiveConfig] and [Server] are defined here. All other names lead to the package that defines them.
 //
 // Server also has the methods of [operator.Service]:
 //

@@ -1,6 +1,8 @@
 package authapi
 
 import (
+	"time"
+
 	"sluice/authapi/account"
 	"sluice/authapi/browser"
 	"sluice/authapi/cluster"
@@ -22,6 +24,9 @@ import (
 // passwordFloor is the lowest cost of password hashes. It is zero, which means the safe default. Only tests lower it: they
 // would take minutes otherwise.
 var passwordFloor Argon2Config
+
+// handlerTimeout is longer than a failover, so that a write outlives the loss of the leader.
+const handlerTimeout = 8 * time.Second
 
 // build makes the components, each after those that it needs, and puts the first settings into force.
 func build(cfg Config) (*Server, error) {
@@ -55,43 +60,38 @@ func build(cfg Config) (*Server, error) {
 
 // buildEdge makes what every request goes through.
 func (s *Server) buildEdge() (err error) {
-	cfg := &s.cfg
+	cfg, listener := &s.cfg, s.cfg.listener()
 	s.acceptor = conn.New(conn.Config{
-		Clock: cfg.Clock, Logger: cfg.Logger, TrustedProxies: cfg.TrustedProxies, Forwarded: cfg.Forwarded, NAT64: cfg.NAT64,
-		ProxyProtocol: cfg.ProxyProtocol, MaxConns: cfg.MaxConns, MaxConnsPerIP: cfg.MaxConnsPerIP,
+		Clock: cfg.Clock, Logger: cfg.Logger, HTTP: listener,
 	})
 	s.shadows = policy.NewShadows(cfg.Limits, cfg.Logger)
 	s.cluster = cluster.New(cfg.Cluster, cfg.Logger)
 	s.incidents = cluster.NewIncidents(s.cluster, cfg.Clock, cfg.Logger)
 	s.uses = organization.NewKeyUses(cfg.State, s.cluster, cfg.Clock, cfg.Logger)
 	s.credentials, err = credential.New(credential.Config{
-		State: cfg.State, Limits: cfg.Limits, Sealer: cfg.Sealer, PublicURL: cfg.PublicURL, TokenTTL: cfg.Auth.TokenTTL,
-		ImportedKeyPrefixes: cfg.Auth.ImportedKeyPrefixes, NoCredentialCache: cfg.Auth.NoCredentialCache,
-		WithUsername: cfg.Identity.Username != "", WithEmail: cfg.Identity.Email != "",
-		IssuerDir: cfg.IssuerDir, Logger: cfg.Logger, KeyPrefix: cfg.Auth.KeyPrefix, ForwardedMetadata: cfg.Auth.ForwardedMetadata,
+		State: cfg.State, Limits: cfg.Limits, Sealer: cfg.Sealer, IssuerDir: cfg.IssuerDir, Logger: cfg.Logger,
+		Auth: cfg.Auth, HTTP: listener,
 	})
 	if err != nil {
 		return err
 	}
-	s.browsers = browser.New(s.credentials, cfg.PublicURL, cfg.CORS, cfg.Auth.CookieSessions)
+	s.browsers = browser.New(s.credentials, cfg.Auth, listener)
 	s.edge, err = edge.New(edge.Config{
 		State: cfg.State, Cluster: s.cluster, Incidents: s.incidents, Limits: cfg.Limits, Shadows: s.shadows,
 		Credentials: s.credentials, Acceptor: s.acceptor, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, Uses: s.uses,
-		Tracer: cfg.Tracer, Started: cfg.Started, Console: cfg.Console, Identity: cfg.Identity, APIHosts: cfg.APIHosts, PublicURL: cfg.PublicURL,
-		RoutesDefaultAllow: cfg.RoutesDefaultAllow, ServeStale: cfg.Auth.ServeStale, DebugHeader: cfg.Limit.DebugHeader,
-		ReadTimeout: cfg.ReadTimeout, WriteTimeout: cfg.WriteTimeout, IdleTimeout: cfg.IdleTimeout, HandlerTimeout: handlerTimeout,
-		MaxConns: cfg.MaxConns, MaxHeader: cfg.MaxHeader, Meter: cfg.Usage.Meter,
+		Tracer: cfg.Tracer, Started: cfg.Started, Console: cfg.Console, HandlerTimeout: handlerTimeout,
+		Meter: cfg.Usage.Meter, Auth: cfg.Auth, HTTP: listener,
 	})
 	return err
 }
 
 // buildHandlers makes the components that answer requests and commands.
 func (s *Server) buildHandlers() {
-	cfg := &s.cfg
+	cfg, listener := &s.cfg, s.cfg.listener()
 	s.passwords = password.New(password.Config{Argon2: cfg.Auth.Argon2, Floor: passwordFloor, Worker: cfg.HashWorker, State: cfg.State, Logger: cfg.Logger})
 	s.gateway = gateway.New(gateway.Config{
 		Edge: s.edge, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, State: cfg.State, Tracer: cfg.Tracer,
-		ReadTimeout: cfg.ReadTimeout, WriteTimeout: cfg.WriteTimeout,
+		HTTP: listener,
 	})
 	s.limits = ratelimit.New(ratelimit.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Shadows: s.shadows, Edge: s.edge, Clock: cfg.Clock,
@@ -101,29 +101,26 @@ func (s *Server) buildHandlers() {
 	s.exports = organization.NewExports()
 	s.organizations = organization.New(organization.Config{
 		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Settings: s.edge, Idempotency: s.idempotency,
-		Exports: s.exports, Clock: cfg.Clock, Logger: cfg.Logger, WriteTimeout: cfg.WriteTimeout, Invitations: cfg.Auth.Invitations,
+		Exports: s.exports, Clock: cfg.Clock, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
 	})
 	s.usage = usage.New(usage.Config{
-		Settings: cfg.Usage, State: cfg.State, Cluster: s.cluster, Leader: cfg.Cluster.Leader, Limits: cfg.Limits, InForce: s.edge,
-		Organizations: s.organizations, Clock: cfg.Clock, ClockConfirmed: cfg.ClockConfirmed, Logger: cfg.Logger, WriteTimeout: cfg.WriteTimeout,
+		Settings: cfg.Usage, State: cfg.State, Cluster: s.cluster, Leader: cfg.Cluster.Leader, Limits: cfg.Limits,
+		InForce: s.edge, Organizations: s.organizations, Clock: cfg.Clock, ClockConfirmed: cfg.ClockConfirmed,
+		Logger: cfg.Logger, HTTP: listener,
 	})
 	s.accounts = account.New(account.Config{
-		Introspectors: cfg.Auth.Introspectors,
-		State:         cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.credentials, Passwords: s.passwords,
-		Idempotency: s.idempotency, Organizations: s.organizations, Logger: cfg.Logger, PublicURL: cfg.PublicURL,
-		RefreshTTL: cfg.Auth.RefreshTTL, RefreshReuseGrace: cfg.Auth.RefreshReuseGrace, MaxSessions: cfg.Auth.MaxSessions,
-		RegistrationClosed: cfg.Auth.RegistrationClosed,
+		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.credentials, Passwords: s.passwords,
+		Idempotency: s.idempotency, Organizations: s.organizations, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
 	})
 	s.providers = oauth.New(oauth.Config{
-		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Browsers: s.browsers, Accounts: s.accounts, Clock: cfg.Clock,
-		Logger: cfg.Logger, PublicURL: cfg.PublicURL, MaxSessions: cfg.Auth.MaxSessions,
+		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Browsers: s.browsers, Accounts: s.accounts,
+		Clock: cfg.Clock, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
 	})
 	s.operations = operator.New(operator.Config{
-		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.edge, Sealer: cfg.Sealer, Credentials: s.credentials,
-		Passwords: s.passwords, Accounts: s.accounts, Acceptor: s.acceptor, Clock: cfg.Clock, NodeID: cfg.NodeID,
-		ClockConfirmed: cfg.ClockConfirmed, RecordIssuers: s.providers.RecordIssuers, HandlerTimeout: handlerTimeout,
-		SigningAlgorithm: cfg.Auth.SigningAlgorithm, SigningRotation: cfg.Auth.SigningRotation, TokenTTL: cfg.Auth.TokenTTL,
-		AuditRetention: cfg.Auth.AuditRetention,
+		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.edge, Sealer: cfg.Sealer,
+		Credentials: s.credentials, Passwords: s.passwords, Accounts: s.accounts, Acceptor: s.acceptor, Clock: cfg.Clock,
+		NodeID: cfg.NodeID, ClockConfirmed: cfg.ClockConfirmed, RecordIssuers: s.providers.RecordIssuers,
+		HandlerTimeout: handlerTimeout, Auth: cfg.Auth,
 	})
 	s.explain = &explain.Service{
 		State: cfg.State, Settings: s.edge, Limits: cfg.Limits, Subjects: s.operations, Accounts: s.accounts, Organizations: s.organizations,

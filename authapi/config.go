@@ -2,13 +2,17 @@ package authapi
 
 import (
 	"crypto/tls"
+	"errors"
+	"fmt"
 	"log/slog"
 	"net/netip"
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
+	"sluice/authapi/apiconfig"
 	"sluice/authapi/explain"
+	"sluice/authapi/policy"
 	"sluice/authapi/usage"
 	"sluice/limiter"
 )
@@ -86,32 +90,67 @@ type Config struct {
 	MaxHeader int
 }
 
-// AuthConfig configures tokens, sessions and password hashing.
-type AuthConfig struct {
-	TokenTTL          time.Duration // of access tokens, at most MaxTokenTTL; default 1h
-	RefreshTTL        time.Duration // of refresh tokens; default 30 days
-	RefreshReuseGrace time.Duration // default 10s; 0 turns it off
-	ServeStale        bool          // auth.on_stale = "serve"
-	SigningAlgorithm  string        // "ES256" (default), "EdDSA", "HS256"
-	SigningRotation   time.Duration // how often the signing key is replaced; 0: only by command
-	CookieSessions    bool          // sign-in may answer with cookies, for pages
-	MaxSessions       int           // live sessions of a user; default 20
-	Argon2            Argon2Config
-	AuditRetention    time.Duration
-	// KeyPrefix is how new API keys begin; default "sk". Keys with other prefixes stay valid.
-	KeyPrefix string
-	// KeepLeakedKeys makes a report of a leaked key a warning. Otherwise the key is revoked.
-	KeepLeakedKeys bool
-	// ForwardedMetadata names the pairs of a key's metadata that applications get in a header.
-	ForwardedMetadata []string
-	// ImportedKeyPrefixes are the prefixes of imported keys that are not in Sluice's own format.
-	ImportedKeyPrefixes []string
-	// Introspectors are the ids of organizations whose keys may introspect the credentials of every organization.
-	Introspectors []string
-	// NoCredentialCache makes every request look its credential up in the state. It is meant for measurements.
-	NoCredentialCache bool
-	// RegistrationClosed leaves the making of accounts to operators.
-	RegistrationClosed bool
-	// Invitations makes a membership begin only when the user accepts it.
-	Invitations bool
+// AuthConfig configures tokens, sessions, API keys and password hashing. [apiconfig.Auth] documents its fields.
+type AuthConfig = apiconfig.Auth
+
+// Defaults of Config's fields. Package [apiconfig] declares these and all others.
+const (
+	DefaultReadTimeout   = apiconfig.DefaultReadTimeout
+	DefaultWriteTimeout  = apiconfig.DefaultWriteTimeout
+	DefaultIdleTimeout   = apiconfig.DefaultIdleTimeout
+	DefaultMaxHeader     = apiconfig.DefaultMaxHeader
+	DefaultMaxConns      = apiconfig.DefaultMaxConns
+	DefaultMaxConnsPerIP = apiconfig.DefaultMaxConnsPerIP
+
+	DefaultTokenTTL          = apiconfig.DefaultTokenTTL
+	DefaultRefreshTTL        = apiconfig.DefaultRefreshTTL
+	DefaultRefreshReuseGrace = apiconfig.DefaultRefreshReuseGrace
+	DefaultMaxSessions       = apiconfig.DefaultMaxSessions
+)
+
+// DefaultScopeResources returns the resources that scopes may name unless the configuration says otherwise.
+func DefaultScopeResources() []string {
+	return policy.DefaultResources()
+}
+
+// listener returns the settings of the public listener as one section, with their defaults.
+func (c Config) listener() apiconfig.HTTP {
+	return apiconfig.HTTP{
+		PublicURL: c.PublicURL, APIHosts: c.APIHosts, RoutesDefaultAllow: c.RoutesDefaultAllow, DebugHeader: c.Limit.DebugHeader,
+		Identity: c.Identity, CORS: c.CORS,
+		TrustedProxies: c.TrustedProxies, Forwarded: c.Forwarded, NAT64: c.NAT64, ProxyProtocol: c.ProxyProtocol,
+		ReadTimeout: c.ReadTimeout, WriteTimeout: c.WriteTimeout, IdleTimeout: c.IdleTimeout,
+		MaxConns: c.MaxConns, MaxConnsPerIP: c.MaxConnsPerIP, MaxHeader: c.MaxHeader,
+	}.WithDefaults()
+}
+
+// withDefaults fills in the defaults and checks the dependencies and limits. The defaults of the listener come from Config.listener.
+func (c Config) withDefaults() (Config, error) {
+	var problems []error
+	for _, dep := range []struct {
+		name string
+		set  bool
+	}{
+		{"State", c.State != nil}, {"Cluster", c.Cluster != nil}, {"Limits", c.Limits != nil}, {"Sealer", c.Sealer != nil},
+	} {
+		if !dep.set {
+			problems = append(problems, fmt.Errorf("%s is missing", dep.name))
+		}
+	}
+	if c.Clock == nil {
+		c.Clock = time.Now
+	}
+	if c.ClockConfirmed == nil {
+		c.ClockConfirmed = func() bool { return true }
+	}
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	c.Auth = c.Auth.WithDefaults()
+	set := c.Live()
+	if err := set.fill(); err != nil {
+		problems = append(problems, err)
+	}
+	c.Limit, c.ScopeResources = set.Limit, set.ScopeResources
+	return c, errors.Join(problems...)
 }

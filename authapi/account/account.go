@@ -35,8 +35,8 @@ package account
 
 import (
 	"log/slog"
-	"time"
 
+	"sluice/authapi/apiconfig"
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
@@ -57,13 +57,8 @@ type Config struct {
 	Organizations *organization.Service
 	Logger        *slog.Logger
 
-	PublicURL         string        // the base URL that clients see; if empty, there is no OAuth metadata
-	Introspectors     []string      // organizations that may introspect the credentials of all others; may be empty
-	RefreshTTL        time.Duration // lifetime of a refresh token
-	RefreshReuseGrace time.Duration // how long a spent refresh token may come again; 0: not at all
-	MaxSessions       int           // live sessions per user
-
-	RegistrationClosed bool // only operators create accounts
+	Auth apiconfig.Auth
+	HTTP apiconfig.HTTP
 }
 
 // Service answers the requests about users, sessions and tokens. It is safe for concurrent use.

@@ -116,7 +116,7 @@ func (s *Service) handleIntrospect(c *edge.Call) error {
 
 // introspectedBy returns the organization whose credentials a key may ask about, or anyOrganization.
 func (s *Service) introspectedBy(caller *credential.Principal) string {
-	if caller.Owner == "" && slices.Contains(s.cfg.Introspectors, caller.OrganizationID) {
+	if caller.Owner == "" && slices.Contains(s.cfg.Auth.Introspectors, caller.OrganizationID) {
 		return anyOrganization
 	}
 	return caller.OrganizationID

@@ -75,7 +75,7 @@ func (s *Service) handleOpenIDMetadata(c *edge.Call) error {
 // metadata describes the issuer. Without a public URL it returns a 404: the issuer must be the URL that clients use (RFC 8414,
 // section 3.3), and a guess could make them send their keys in the clear.
 func (s *Service) metadata(now time.Time) (metadata, error) {
-	if s.cfg.PublicURL == "" {
+	if s.cfg.HTTP.PublicURL == "" {
 		return metadata{}, web.NewProblem(http.StatusNotFound, state.CodeNotFound,
 			"there is no OAuth metadata, because public_url is not set; set it on every node to the URL that clients use")
 	}

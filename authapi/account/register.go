@@ -50,7 +50,7 @@ type registerResponse struct {
 
 // MayRegister returns a 403 if people cannot create their own accounts.
 func (s *Service) MayRegister() error {
-	if s.cfg.RegistrationClosed {
+	if s.cfg.Auth.RegistrationClosed {
 		return web.NewProblem(http.StatusForbidden, "registration_closed", "registration is closed; ask the operators of this service for an account")
 	}
 	return nil
@@ -197,6 +197,6 @@ const maxSessionAge = 365 * 24 * time.Hour
 
 // refreshExpiry returns when a refresh token issued now expires, for a session created at createdAt (both Unix milliseconds).
 func (s *Service) refreshExpiry(c *edge.Call, createdAt int64) int64 {
-	expires := c.Now.Add(s.cfg.RefreshTTL).UnixMilli()
+	expires := c.Now.Add(s.cfg.Auth.RefreshTTL).UnixMilli()
 	return min(expires, createdAt+maxSessionAge.Milliseconds())
 }

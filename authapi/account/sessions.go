@@ -118,7 +118,7 @@ func (s *Service) renew(c *edge.Call, keys *credential.Secrets, presented creden
 	expires := s.refreshExpiry(c, session.CreatedAt)
 	cmd := state.RefreshSession{
 		SessionID: session.ID, PresentedHash: presented.Hash(), SuccessorHash: next.Hash(), At: c.Now.UnixMilli(),
-		GraceMillis: s.cfg.RefreshReuseGrace.Milliseconds(), ExpiresAt: expires, ReuseAudit: cluster.InOrder(reused, ended),
+		GraceMillis: s.cfg.Auth.RefreshReuseGrace.Milliseconds(), ExpiresAt: expires, ReuseAudit: cluster.InOrder(reused, ended),
 	}
 	if s.state.Level() >= graceLevel {
 		cmd.Generation = next.Generation()

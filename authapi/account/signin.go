@@ -81,7 +81,7 @@ func (s *Service) handleLogin(c *edge.Call) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: Replaced(c, user), ByPassword: &state.CreateSession{
-		Session: session, MaxSessions: s.cfg.MaxSessions, PasswordHash: hash,
+		Session: session, MaxSessions: s.cfg.Auth.MaxSessions, PasswordHash: hash,
 		Audit: Created(c, user, &session),
 	}})
 	if cluster.RefusedWith(err, state.CodeNotFound) {

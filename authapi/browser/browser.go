@@ -10,6 +10,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/apiconfig"
 	"sluice/authapi/console"
 	"sluice/authapi/credential"
 	"sluice/authapi/web"
@@ -26,11 +27,11 @@ type Rules struct {
 	providers   atomic.Bool
 }
 
-// New returns the rules for an API at publicURL, which may be empty. cookies turns cookie sessions on.
-func New(credentials *credential.Store, publicURL string, pages web.CORSConfig, cookies bool) *Rules {
-	https := strings.HasPrefix(strings.ToLower(publicURL), "https://")
+// New returns the rules for an API with these settings.
+func New(credentials *credential.Store, auth apiconfig.Auth, http apiconfig.HTTP) *Rules {
+	https, cookies := strings.HasPrefix(strings.ToLower(http.PublicURL), "https://"), auth.CookieSessions
 	return &Rules{
-		credentials: credentials, cors: web.NewCORS(pages, cookies), origin: originOf(publicURL), https: https,
+		credentials: credentials, cors: web.NewCORS(http.CORS, cookies), origin: originOf(http.PublicURL), https: https,
 		cookies: newCookieNames(cookieAccess, cookies, https), console: newCookieNames(console.CookiePrefix, true, https),
 	}
 }

@@ -27,7 +27,7 @@ func (ac *Acceptor) Client(ctx *fasthttp.RequestCtx) Client {
 		return cl
 	}
 	cl.Trusted = true
-	if ac.cfg.Forwarded {
+	if ac.cfg.HTTP.Forwarded {
 		ac.follow(&cl, ctx.Request.Header.PeekAll("Forwarded"))
 	} else {
 		ac.follow(&cl, ctx.Request.Header.PeekAll("X-Forwarded-For"))
@@ -47,7 +47,7 @@ func (ac *Acceptor) follow(cl *Client, lines [][]byte) {
 		line := lines[i]
 		for end := len(line); end >= 0; {
 			var start int
-			if ac.cfg.Forwarded {
+			if ac.cfg.HTTP.Forwarded {
 				start = lastElement(line[:end])
 			} else {
 				start = bytes.LastIndexByte(line[:end], ',') + 1
@@ -75,7 +75,7 @@ func (ac *Acceptor) follow(cl *Client, lines [][]byte) {
 
 // forwardedAddr reads an entry of the list, and counts one that is not an address.
 func (ac *Acceptor) forwardedAddr(entry []byte) (netip.Addr, bool) {
-	if !ac.cfg.Forwarded {
+	if !ac.cfg.HTTP.Forwarded {
 		addr, ok := parseForwarded(entry)
 		if !ok {
 			ac.malformed.forwardedFor.Add(1)
@@ -93,8 +93,8 @@ func (ac *Acceptor) forwardedAddr(entry []byte) (netip.Addr, bool) {
 }
 
 func (ac *Acceptor) isTrusted(a netip.Addr) bool {
-	for i := range ac.cfg.TrustedProxies {
-		if ac.cfg.TrustedProxies[i].Contains(a) {
+	for i := range ac.cfg.HTTP.TrustedProxies {
+		if ac.cfg.HTTP.TrustedProxies[i].Contains(a) {
 			return true
 		}
 	}

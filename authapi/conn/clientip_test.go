@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"sluice/authapi/apiconfig"
 )
 
 var loopback = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
@@ -39,7 +41,7 @@ func FuzzForwardedList(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
-	ac := New(Config{TrustedProxies: loopback})
+	ac := New(Config{HTTP: apiconfig.HTTP{TrustedProxies: loopback}})
 	peer := netip.MustParseAddr("127.0.0.9")
 	trusted := netip.MustParsePrefix("127.0.0.0/8")
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -72,7 +74,7 @@ func FuzzForwarded(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
-	ac := New(Config{TrustedProxies: loopback, Forwarded: true})
+	ac := New(Config{HTTP: apiconfig.HTTP{TrustedProxies: loopback, Forwarded: true}})
 	peer := netip.MustParseAddr("127.0.0.9")
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if a := addressBehind(ac, peer, b); !a.IsValid() || a.Is4In6() || a.Zone() != "" {

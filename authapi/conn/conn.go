@@ -22,6 +22,8 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	"sluice/authapi/apiconfig"
 )
 
 // Config is what New needs. A field is required unless its comment says otherwise.
@@ -29,11 +31,7 @@ type Config struct {
 	Clock  func() time.Time
 	Logger *slog.Logger
 
-	TrustedProxies          []netip.Prefix // may describe their clients; empty: none
-	Forwarded               bool           // read Forwarded (RFC 7239) instead of X-Forwarded-For
-	NAT64                   []netip.Prefix // of translators, in addition to 64:ff9b::/96; may be empty
-	ProxyProtocol           bool           // connections of trusted proxies begin with a PROXY header
-	MaxConns, MaxConnsPerIP int
+	HTTP apiconfig.HTTP
 }
 
 // Acceptor admits connections and finds out which client is behind each request. It is safe for concurrent use.
@@ -53,7 +51,7 @@ type Acceptor struct {
 func New(cfg Config) *Acceptor {
 	ac := &Acceptor{
 		cfg: cfg, clock: cfg.Clock, log: cfg.Logger,
-		nat64: nat64Prefixes(cfg.NAT64),
+		nat64: nat64Prefixes(cfg.HTTP.NAT64),
 	}
 	ac.admission = newAdmission(ac)
 	return ac

@@ -15,7 +15,7 @@ func (ac *Acceptor) SetForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, c
 		proto = schemeHTTP
 	}
 	switch {
-	case cl.Trusted && ac.cfg.Forwarded:
+	case cl.Trusted && ac.cfg.HTTP.Forwarded:
 		// Proxies that write Forwarded may leave a client's own X-Forwarded-* alone.
 		if cl.Addr != cl.peer {
 			list = append(cl.Addr.AppendTo(list), ", "...)
@@ -36,7 +36,7 @@ func (ac *Acceptor) SetForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, c
 // ForwardedScheme returns the scheme that a trusted proxy names, otherwise https for a connection with TLS, otherwise nil.
 func (ac *Acceptor) ForwardedScheme(ctx *fasthttp.RequestCtx, cl *Client) (scheme []byte) {
 	switch {
-	case cl.Trusted && ac.cfg.Forwarded:
+	case cl.Trusted && ac.cfg.HTTP.Forwarded:
 		hop, _ := parseHop(cl.hop)
 		scheme = clientScheme(hop.proto)
 	case cl.Trusted:
@@ -52,7 +52,7 @@ func (ac *Acceptor) ForwardedScheme(ctx *fasthttp.RequestCtx, cl *Client) (schem
 func (ac *Acceptor) ForwardedHost(ctx *fasthttp.RequestCtx, cl *Client) []byte {
 	h := &ctx.Request.Header
 	switch {
-	case cl.Trusted && ac.cfg.Forwarded:
+	case cl.Trusted && ac.cfg.HTTP.Forwarded:
 		if hop, _ := parseHop(cl.hop); len(hop.host) > 0 {
 			return hop.host
 		}

@@ -33,7 +33,7 @@ type admission struct {
 }
 
 func newAdmission(ac *Acceptor) *admission {
-	return &admission{acceptor: ac, perIP: ac.cfg.MaxConnsPerIP, slots: make(chan struct{}, ac.cfg.MaxConns), counts: map[netip.Addr]int{}}
+	return &admission{acceptor: ac, perIP: ac.cfg.HTTP.MaxConnsPerIP, slots: make(chan struct{}, ac.cfg.HTTP.MaxConns), counts: map[netip.Addr]int{}}
 }
 
 // ConnectionCount counts the connections to the public listener.
@@ -113,7 +113,7 @@ func (ad *admission) admit(raw net.Conn) (*conn, error) {
 	if err := ad.count(c, peer); err != nil {
 		return nil, err
 	}
-	if ad.acceptor.cfg.ProxyProtocol && ad.acceptor.isTrusted(peer) {
+	if ad.acceptor.cfg.HTTP.ProxyProtocol && ad.acceptor.isTrusted(peer) {
 		c.behind = bufio.NewReaderSize(peerReader{c}, proxyHeaderRoom)
 	}
 	if tcp, ok := raw.(*net.TCPConn); ok {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/apiconfig"
 )
 
 // A hop inside a proxy that stands for all its clients is logged once, and shown for ten minutes.
@@ -31,7 +33,7 @@ func TestClient_WarnsOfLoopback(t *testing.T) {
 		now := time.Unix(1_800_000_000, 0)
 		g := New(Config{
 			Clock: func() time.Time { return now }, Logger: slog.New(slog.NewTextHandler(&log, nil)),
-			TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.5/32"), netip.MustParsePrefix("::1/128")},
+			HTTP: apiconfig.HTTP{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.5/32"), netip.MustParsePrefix("::1/128")}},
 		})
 		var req fasthttp.Request
 		req.Header.Set("X-Forwarded-For", tt.list)

@@ -66,7 +66,7 @@ func (cc *credentialCache) put(e *Entry) {
 
 // Remember puts a good credential into the cache, unless the cache is off or the limiter has not started.
 func (s *Store) Remember(cred *Entry) {
-	if !s.cfg.NoCredentialCache && cred.Payer.Named() {
+	if !s.cfg.Auth.NoCredentialCache && cred.Payer.Named() {
 		s.cache.put(cred)
 	}
 }

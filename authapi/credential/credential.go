@@ -24,8 +24,8 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
-	"time"
 
+	"sluice/authapi/apiconfig"
 	"sluice/authapi/cluster"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
@@ -38,16 +38,11 @@ type Config struct {
 	Limits policy.Limits
 	Sealer Sealer
 
-	PublicURL               string        // the issuer of tokens; "": "sluice"
-	TokenTTL                time.Duration // of access tokens
-	KeyPrefix               string        // how new keys begin; "": DefaultKeyPrefix
-	ForwardedMetadata       []string      // names of the metadata that applications get; may be empty
-	ImportedKeyPrefixes     []string      // how imported keys of other forms begin; may be empty
-	NoCredentialCache       bool          // look up every credential every time
-	WithUsername, WithEmail bool          // look up these names of a token's user too
-
 	IssuerDir string       // where the keys of other issuers are kept; "": nowhere
 	Logger    *slog.Logger // nil: discards
+
+	Auth apiconfig.Auth
+	HTTP apiconfig.HTTP
 }
 
 // Store finds out who owns a key or a token, and remembers the answer. It is safe for concurrent use.
@@ -67,22 +62,22 @@ type Store struct {
 
 // New returns the Store for cfg. It starts no goroutines.
 func New(cfg Config) (*Store, error) {
-	if problem := KeyPrefixProblem(cmp.Or(cfg.KeyPrefix, DefaultKeyPrefix)); problem != "" {
-		return nil, fmt.Errorf("key prefix %q: %s", cfg.KeyPrefix, problem)
+	if problem := KeyPrefixProblem(cmp.Or(cfg.Auth.KeyPrefix, DefaultKeyPrefix)); problem != "" {
+		return nil, fmt.Errorf("key prefix %q: %s", cfg.Auth.KeyPrefix, problem)
 	}
 	s := &Store{
 		cfg: cfg, state: cfg.State, limits: cfg.Limits, sealer: cfg.Sealer,
 		refresh: refreshKeyHolder{state: cfg.State, sealer: cfg.Sealer},
 		cache:   newCredentialCache(cacheSets),
 	}
-	for _, prefix := range cfg.ImportedKeyPrefixes {
+	for _, prefix := range cfg.Auth.ImportedKeyPrefixes {
 		s.importedPrefixes = append(s.importedPrefixes, []byte(prefix))
 	}
 	var err error
 	if s.tokens, err = newTokens(cfg); err != nil {
 		return nil, err
 	}
-	s.issuers = issuer.New(issuer.Config{Own: s.tokens.issuer, Dir: cfg.IssuerDir, Logger: cfg.Logger, NoCache: cfg.NoCredentialCache})
+	s.issuers = issuer.New(issuer.Config{Own: s.tokens.issuer, Dir: cfg.IssuerDir, Logger: cfg.Logger, NoCache: cfg.Auth.NoCredentialCache})
 	return s, nil
 }
 

@@ -89,7 +89,7 @@ func (s *Store) ownToken(raw []byte) bool {
 }
 
 func (s *Store) hasKeyPrefix(raw []byte) bool {
-	return looksLikeKey(raw, s.cfg.KeyPrefix) || s.hasImportedPrefix(raw)
+	return looksLikeKey(raw, s.cfg.Auth.KeyPrefix) || s.hasImportedPrefix(raw)
 }
 
 func (s *Store) hasImportedPrefix(raw []byte) bool {
@@ -112,7 +112,7 @@ func (s *Store) unknownKey(raw []byte) error {
 	switch {
 	case validAPIKey(raw):
 		return errUnknownAPIKey
-	case looksLikeKey(raw, s.cfg.KeyPrefix) && !s.hasImportedPrefix(raw):
+	case looksLikeKey(raw, s.cfg.Auth.KeyPrefix) && !s.hasImportedPrefix(raw):
 		return Invalid("the API key is mistyped").Because(cluster.WhyMistyped)
 	case len(raw) < importedKeyMin:
 		return Invalid("the API key is not valid").Because(cluster.WhyMalformed)

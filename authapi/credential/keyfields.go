@@ -33,14 +33,14 @@ func (s *Store) fieldsOf(k *state.APIKey) (*keyFields, error) {
 		return nil, nil
 	}
 	f := &keyFields{networks: k.Networks.Prefixes(), hasMetadata: k.HasMetadata}
-	if !k.HasMetadata || len(s.cfg.ForwardedMetadata) == 0 {
+	if !k.HasMetadata || len(s.cfg.Auth.ForwardedMetadata) == 0 {
 		return f, nil
 	}
 	whole, err := s.state.Key(k.ID)
 	if err != nil || whole == nil {
 		return f, err
 	}
-	for _, name := range s.cfg.ForwardedMetadata {
+	for _, name := range s.cfg.Auth.ForwardedMetadata {
 		if value, ok := whole.Metadata.Get(name); ok {
 			if more := strings.TrimPrefix(f.forwarded+"&"+url.QueryEscape(name)+"="+url.QueryEscape(value), "&"); len(more) <= maxForwarded {
 				f.forwarded = more

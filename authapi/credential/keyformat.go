@@ -41,10 +41,10 @@ func NewKey(env string) (secret string, hash [32]byte, prefix string) {
 
 // NewKey is like the function NewKey, with the configured prefix.
 func (s *Store) NewKey(env string) (secret string, hash [32]byte, prefix string) {
-	if s.cfg.KeyPrefix == "" || s.state.Level() < keyPrefixLevel {
+	if s.cfg.Auth.KeyPrefix == "" || s.state.Level() < keyPrefixLevel {
 		return NewKey(env)
 	}
-	return newKey(s.cfg.KeyPrefix, env)
+	return newKey(s.cfg.Auth.KeyPrefix, env)
 }
 
 func newKey(prefix, env string) (secret string, hash [32]byte, shown string) {

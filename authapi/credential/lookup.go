@@ -54,7 +54,7 @@ func failedSession(cl *Claims) *web.Problem {
 
 // Remembered returns the cached entry of a credential, or nil. live is the number of the request's set (policy.Set.Seq).
 func (s *Store) Remembered(hash *[32]byte, live uint64, now time.Time) *Entry {
-	if s.cfg.NoCredentialCache {
+	if s.cfg.Auth.NoCredentialCache {
 		return nil
 	}
 	return s.cache.get(hash, live, s.state.Epoch(), now.UnixMilli())
@@ -235,7 +235,7 @@ type UserNames struct{ Username, Email string }
 
 // namesOf reads a user's names, or returns nil if none are sent to applications. A change of the names raises the epoch.
 func (s *Store) namesOf(userID string) (*UserNames, error) {
-	if !s.cfg.WithUsername && !s.cfg.WithEmail {
+	if s.cfg.HTTP.Identity.Username == "" && s.cfg.HTTP.Identity.Email == "" {
 		return nil, nil
 	}
 	user, err := s.state.User(userID)
@@ -243,7 +243,7 @@ func (s *Store) namesOf(userID string) (*UserNames, error) {
 		return nil, err
 	}
 	names := &UserNames{Username: headerText(user.Username)}
-	if !s.cfg.WithEmail {
+	if s.cfg.HTTP.Identity.Email == "" {
 		return names, nil
 	}
 	identities, err := s.state.IdentitiesOf(userID)

@@ -119,7 +119,7 @@ type Tokens struct {
 }
 
 func newTokens(cfg Config) (*Tokens, error) {
-	issuer := strings.TrimSuffix(cfg.PublicURL, "/")
+	issuer := strings.TrimSuffix(cfg.HTTP.PublicURL, "/")
 	if issuer == "" {
 		issuer = defaultIssuer
 	}
@@ -128,8 +128,8 @@ func newTokens(cfg Config) (*Tokens, error) {
 		return nil, fmt.Errorf("issuer: %w", err)
 	}
 	return &Tokens{
-		ringHolder: ringHolder{state: cfg.State, sealer: cfg.Sealer}, noCache: cfg.NoCredentialCache,
-		issuer: issuer, shape: shape, ttl: max(min(cfg.TokenTTL, MaxTokenTTL), time.Second),
+		ringHolder: ringHolder{state: cfg.State, sealer: cfg.Sealer}, noCache: cfg.Auth.NoCredentialCache,
+		issuer: issuer, shape: shape, ttl: max(min(cfg.Auth.TokenTTL, MaxTokenTTL), time.Second),
 	}, nil
 }
 

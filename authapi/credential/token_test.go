@@ -19,6 +19,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"sluice/authapi/apiconfig"
 	"sluice/authapi/cluster"
 	"sluice/raftfsm/state"
 )
@@ -105,7 +106,7 @@ func newTokenBench(t testing.TB) *tokenBench {
 	t.Helper()
 	b := &tokenBench{sealer: plainSealer{}, state: &keyState{}}
 	var err error
-	if b.tokens, err = newTokens(Config{State: b.state, Sealer: b.sealer, TokenTTL: time.Hour}); err != nil {
+	if b.tokens, err = newTokens(Config{State: b.state, Sealer: b.sealer, Auth: apiconfig.Auth{TokenTTL: time.Hour}}); err != nil {
 		t.Fatal(err)
 	}
 	for alg, into := range map[string]*state.SigningKey{"EdDSA": &b.ed, "ES256": &b.es} {

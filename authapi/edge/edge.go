@@ -43,6 +43,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"sluice/authapi/apiconfig"
 	"sluice/authapi/browser"
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
@@ -75,16 +76,10 @@ type Config struct {
 	Started <-chan struct{} // closed when the node first becomes ready; nil: no waiting
 	Console ConsoleConfig
 
-	Identity           identity.Headers // zero: the X-Auth headers
-	PublicURL          string           // "": none is configured
-	APIHosts           []string         // the only hosts that the API is served on; empty: all
-	RoutesDefaultAllow bool             // a described request that no route covers passes
-	ServeStale         bool             // accept credentials even if this node's state is old
-	DebugHeader        bool             // add X-RateLimit-Debug
+	HandlerTimeout time.Duration // the deadline of Call.Context
 
-	ReadTimeout, WriteTimeout, IdleTimeout time.Duration
-	HandlerTimeout                         time.Duration // the deadline of Call.Context
-	MaxConns, MaxHeader                    int
+	Auth apiconfig.Auth
+	HTTP apiconfig.HTTP
 }
 
 // Edge takes every request from its first line to a handler or a proxy. It is safe for concurrent use.
@@ -119,10 +114,10 @@ func New(cfg Config) (*Edge, error) {
 		requests: traffic.New(), refused: refusal.NewMemory(),
 	}
 	e.auth = authenticator{
-		credentials: cfg.Credentials, cluster: cfg.Cluster, uses: cfg.Uses, requests: e.requests, serveStale: cfg.ServeStale,
+		credentials: cfg.Credentials, cluster: cfg.Cluster, uses: cfg.Uses, requests: e.requests, serveStale: cfg.Auth.ServeStale,
 	}
 	var err error
-	if e.identity, err = identity.NewNames(cfg.Identity); err != nil {
+	if e.identity, err = identity.NewNames(cfg.HTTP.Identity); err != nil {
 		return nil, err
 	}
 	return e, nil

@@ -54,7 +54,7 @@ func (r *Report) Need(units int) error {
 		}
 		r.units++
 		// Each unit has the time of a whole request. Otherwise a long report on a slow line would lose its end.
-		_ = r.call.HTTP.SetReadDeadline(time.Now().Add(r.call.edge.cfg.ReadTimeout))
+		_ = r.call.HTTP.SetReadDeadline(time.Now().Add(r.call.edge.cfg.HTTP.ReadTimeout))
 	}
 	return nil
 }

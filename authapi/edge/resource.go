@@ -44,7 +44,7 @@ type resourceMetadata struct {
 func handleResource(c *Call) error {
 	e := c.edge
 	servers := e.credentials.Issuers().URLs()
-	if len(servers) == 0 && e.cfg.PublicURL != "" {
+	if len(servers) == 0 && e.cfg.HTTP.PublicURL != "" {
 		servers = []string{e.credentials.Tokens().Issuer()}
 	}
 	if len(servers) == 0 {
@@ -103,10 +103,10 @@ func (e *Edge) calledOrigin(c *Call, d *described) (scheme, host string) {
 	if !d.given {
 		sent = e.acceptor.ForwardedHost(c.HTTP, &c.Client)
 	}
-	ownScheme, ownHost, _ := strings.Cut(strings.TrimSuffix(strings.ToLower(e.cfg.PublicURL), "/"), "://")
+	ownScheme, ownHost, _ := strings.Cut(strings.TrimSuffix(strings.ToLower(e.cfg.HTTP.PublicURL), "/"), "://")
 	host = strings.ToLower(string(sent))
 	name, ownName := string(route.HostOnly([]byte(host))), string(route.HostOnly([]byte(ownHost)))
-	believed := d.given || c.Client.Trusted || ownHost == "" || name == ownName || slices.Contains(e.cfg.APIHosts, name) ||
+	believed := d.given || c.Client.Trusted || ownHost == "" || name == ownName || slices.Contains(e.cfg.HTTP.APIHosts, name) ||
 		slices.ContainsFunc(c.Settings.Routes(), func(r *route.CompiledRoute) bool { return r.Host() == name })
 	// Some proxies drop the port, so the public URL's name alone means the public URL.
 	if name == "" || len(host) > maxResourcePart || !web.PlainHost(sent) || !believed || host == ownHost || host == ownName {

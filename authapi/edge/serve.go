@@ -23,7 +23,7 @@ func (e *Edge) NewServer() *fasthttp.Server {
 	server.Handler, server.ErrorHandler = e.handle, ifUsed(e.handleBroken)
 	server.ExpectHandler, server.HeaderReceived = e.expect, headerReceived
 	server.MaxRequestBodySize, server.StreamRequestBody = web.MaxBody, true
-	server.Concurrency = 2 * e.cfg.MaxConns // never reached: the acceptor is the bound
+	server.Concurrency = 2 * e.cfg.HTTP.MaxConns // never reached: the acceptor is the bound
 	return server
 }
 
@@ -40,7 +40,7 @@ func (e *Edge) NewOpenServer(handle Handler, maxBytes int, tooLarge string) *fas
 		}
 	}
 	server := e.baseServer()
-	server.MaxRequestBodySize, server.Concurrency = maxBytes, e.cfg.MaxConns
+	server.MaxRequestBodySize, server.Concurrency = maxBytes, e.cfg.HTTP.MaxConns
 	server.Handler = func(ctx *fasthttp.RequestCtx) { run(ctx, handle) }
 	server.ErrorHandler = ifUsed(func(ctx *fasthttp.RequestCtx, err error) {
 		run(ctx, func(c *Call) error {
@@ -70,11 +70,11 @@ func ifUsed(answer func(*fasthttp.RequestCtx, error)) func(*fasthttp.RequestCtx,
 // baseServer returns a server with the settings that all listeners share.
 func (e *Edge) baseServer() *fasthttp.Server {
 	return &fasthttp.Server{
-		ReadBufferSize:               e.cfg.MaxHeader,
+		ReadBufferSize:               e.cfg.HTTP.MaxHeader,
 		WriteBufferSize:              4 << 10,
-		ReadTimeout:                  e.cfg.ReadTimeout,
-		WriteTimeout:                 e.cfg.WriteTimeout,
-		IdleTimeout:                  e.cfg.IdleTimeout,
+		ReadTimeout:                  e.cfg.HTTP.ReadTimeout,
+		WriteTimeout:                 e.cfg.HTTP.WriteTimeout,
+		IdleTimeout:                  e.cfg.HTTP.IdleTimeout,
 		MaxRequestsPerConn:           10_000,
 		DisablePreParseMultipartForm: true,
 		NoDefaultServerHeader:        true,
@@ -117,7 +117,7 @@ func (c *Call) finish() {
 		return // handle continues when the body arrives
 	}
 	c.HTTP.Response.Header.SetCanonical(web.HeaderRequestID, c.idBuf[:c.idLen])
-	c.decision.WriteHeaders(&c.HTTP.Response.Header, c.Now.Unix(), c.edge.cfg.DebugHeader)
+	c.decision.WriteHeaders(&c.HTTP.Response.Header, c.Now.Unix(), c.edge.cfg.HTTP.DebugHeader)
 	c.edge.writeForBrowsers(c)
 	n := c.HTTP.Request.Header.ContentLength()
 	if n > 0 && conn.LeavesBody(c.HTTP.Conn()) {
@@ -295,7 +295,7 @@ func (e *Edge) brokenProblem(err error) *web.Problem {
 	switch {
 	case errors.As(err, &small):
 		return web.NewProblem(http.StatusRequestHeaderFieldsTooLarge, "headers_too_large",
-			fmt.Sprintf("the request's first line and headers are longer than %d bytes", e.cfg.MaxHeader))
+			fmt.Sprintf("the request's first line and headers are longer than %d bytes", e.cfg.HTTP.MaxHeader))
 	case errors.Is(err, fasthttp.ErrBodyTooLarge):
 		return errBodyTooLarge
 	case errors.As(err, &netErr) && netErr.Timeout():

@@ -66,8 +66,8 @@ func (e *Edge) endpoint(among *router.Tree[Route], host, path []byte, params *[r
 
 // apiHost reports whether the API is served on a host.
 func (e *Edge) apiHost(host []byte) bool {
-	return len(e.cfg.APIHosts) == 0 || e.cfg.Console.isHost(host) ||
-		slices.ContainsFunc(e.cfg.APIHosts, func(name string) bool { return web.EqualFold(route.HostOnly(host), name) })
+	return len(e.cfg.HTTP.APIHosts) == 0 || e.cfg.Console.isHost(host) ||
+		slices.ContainsFunc(e.cfg.HTTP.APIHosts, func(name string) bool { return web.EqualFold(route.HostOnly(host), name) })
 }
 
 // everywhere reports whether an endpoint is there on every host. Balancers ask for health by address, and proxies send a check

@@ -126,7 +126,7 @@ func (e *Edge) needOf(c *Call, d *described) route.Requirement {
 		return route.Requirement{Bad: route.Unclear("no_route", d.names.Path+" names no path")}
 	}
 	q := route.Request{
-		Method: d.method, Host: d.host, Path: d.uri, Client: &c.HTTP.Request.Header, Open: e.cfg.RoutesDefaultAllow, Names: d.names,
+		Method: d.method, Host: d.host, Path: d.uri, Client: &c.HTTP.Request.Header, Open: e.cfg.HTTP.RoutesDefaultAllow, Names: d.names,
 	}
 	if i := bytes.IndexByte(d.uri, '?'); i >= 0 {
 		q.Path, q.Query = d.uri[:i], d.uri[i+1:]

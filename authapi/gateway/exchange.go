@@ -266,7 +266,7 @@ type uploadReader struct {
 
 func newUploadReader(c *edge.Call, r *proxy, src io.Reader, x *exchange) *uploadReader {
 	u := &uploadReader{
-		ctx: c.HTTP, src: src, left: r.Settings.MaxBodyBytes, grace: x.gateway.cfg.ReadTimeout, idle: r.Settings.IdleTimeout,
+		ctx: c.HTTP, src: src, left: r.Settings.MaxBodyBytes, grace: x.gateway.cfg.HTTP.ReadTimeout, idle: r.Settings.IdleTimeout,
 		last: r.Settings.IdleTimeout + r.pool.transport.ResponseHeaderTimeout,
 	}
 	u.stall = time.AfterFunc(u.idle, func() { x.cancel(errStalled) })
@@ -427,7 +427,7 @@ func (d *downloadReader) Read(p []byte) (int, error) {
 	}
 	d.over = err != nil
 	if d.ctx != nil && (err == nil || errors.Is(err, io.EOF)) { // the end has to be written as well
-		if err := d.ctx.SetWriteDeadline(time.Now().Add(d.x.gateway.cfg.WriteTimeout)); err != nil {
+		if err := d.ctx.SetWriteDeadline(time.Now().Add(d.x.gateway.cfg.HTTP.WriteTimeout)); err != nil {
 			d.err = err
 			return 0, err
 		}

@@ -35,10 +35,10 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
+	"sluice/authapi/apiconfig"
 	"sluice/authapi/browser"
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
@@ -53,9 +53,10 @@ type Config struct {
 	Clock    cluster.Clock
 	Logger   *slog.Logger
 
-	State                     State
-	Tracer                    trace.Tracer  // nil: requests are not traced
-	ReadTimeout, WriteTimeout time.Duration // towards the client
+	State  State
+	Tracer trace.Tracer // nil: requests are not traced
+
+	HTTP apiconfig.HTTP
 }
 
 // Gateway holds the connections to upstreams and the open WebSockets of all routes. It is safe for concurrent use.

@@ -211,7 +211,7 @@ func takeOver(c *edge.Call, x *exchange, over func(), use func(conn net.Conn)) {
 	ctx.Hijack(func(conn net.Conn) {
 		defer x.gateway.recovered("connection")
 		unused()
-		if conn.SetWriteDeadline(time.Now().Add(x.gateway.cfg.WriteTimeout)) != nil {
+		if conn.SetWriteDeadline(time.Now().Add(x.gateway.cfg.HTTP.WriteTimeout)) != nil {
 			over()
 			return
 		}

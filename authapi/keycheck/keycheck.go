@@ -14,6 +14,7 @@ package keycheck
 import (
 	"log/slog"
 
+	"sluice/authapi/apiconfig"
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
@@ -32,9 +33,7 @@ type Service struct {
 	Credentials *credential.Store
 	Settings    policy.InForce
 	Logger      *slog.Logger
-
-	Introspectors []string // organizations that may verify every credential
-	KeepLeaked    bool     // a leaked key is reported but not revoked
+	Auth        apiconfig.Auth
 }
 
 // Routes returns the endpoints of this package.

@@ -96,7 +96,7 @@ func (s *Service) report(ctx context.Context, c *edge.Call, l leak) error {
 		return nil
 	}
 	action, secret := "revoked", "current"
-	if s.KeepLeaked {
+	if s.Auth.KeepLeakedKeys {
 		action = "warned"
 	}
 	if previous {
@@ -106,7 +106,7 @@ func (s *Service) report(ctx context.Context, c *edge.Call, l leak) error {
 		c.Event("api_key.leaked", key.OrganizationID, cluster.KindKey, key.ID, "action", action, "secret", secret, "url", l.URL, "source", l.Source),
 	}
 	var cmd state.Command
-	if s.KeepLeaked {
+	if s.Auth.KeepLeakedKeys {
 		end := c.Now.Truncate(warnEvery).Add(warnEvery).UnixMilli()
 		once := sha256.Sum256(fmt.Appendf(nil, "leak %d %x", end, hash))
 		if warned, err := s.State.Once(once[:]); warned != nil || err != nil { // no limit stops repeated reports, so they must not write

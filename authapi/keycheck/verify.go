@@ -177,7 +177,7 @@ func (s *Service) remembered(c *edge.Call, q *check) bool {
 }
 
 func (s *Service) seesAll(c *edge.Call) bool {
-	return c.Principal.Owner == "" && slices.Contains(s.Introspectors, c.Principal.OrganizationID)
+	return c.Principal.Owner == "" && slices.Contains(s.Auth.Introspectors, c.Principal.OrganizationID)
 }
 
 // lookUp sets the credential of a check, or its failure. It changes nothing in c.

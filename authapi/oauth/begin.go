@@ -168,7 +168,7 @@ func (s *Service) begin(c *edge.Call, p *provider, t target, userID, sessionID s
 // callbackURL returns the URL to which the provider sends the browser back. Without a public URL it uses the Host header. A
 // forged host is harmless, because a provider accepts only registered callbacks.
 func (s *Service) callbackURL(c *edge.Call, p *provider) string {
-	base := strings.TrimRight(s.cfg.PublicURL, "/")
+	base := strings.TrimRight(s.cfg.HTTP.PublicURL, "/")
 	if base == "" {
 		base = "http://" + string(c.HTTP.Request.Header.Host())
 	}

@@ -37,6 +37,7 @@ import (
 	"sync/atomic"
 
 	"sluice/authapi/account"
+	"sluice/authapi/apiconfig"
 	"sluice/authapi/browser"
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
@@ -53,8 +54,8 @@ type Config struct {
 	Clock       cluster.Clock
 	Logger      *slog.Logger
 
-	PublicURL   string // the base URL that clients see; if empty, taken from each request
-	MaxSessions int    // live sessions per user
+	Auth apiconfig.Auth
+	HTTP apiconfig.HTTP
 }
 
 // Service signs users in through providers. Call Configure before the first request, and Close at the end. It is safe for

@@ -95,7 +95,7 @@ func (s *Service) signInUserWith(ctx context.Context, c *edge.Call, provider, su
 		return nil, err
 	}
 	_, err = s.cluster.Propose(ctx, state.StartSession{Replaced: account.Replaced(c, user), ByIdentity: &state.SignInByIdentity{
-		Provider: provider, Subject: subject, Session: session, MaxSessions: s.cfg.MaxSessions, Once: once,
+		Provider: provider, Subject: subject, Session: session, MaxSessions: s.cfg.Auth.MaxSessions, Once: once,
 		Audit: account.Created(c, user, &session, "provider", provider),
 	}})
 	if cluster.RefusedWith(err, state.CodeForbidden) {

@@ -124,7 +124,7 @@ func (s *Service) initCluster(ctx context.Context) error {
 	if secrets.SealedCheck, err = s.sealer.Seal(checkPurpose, []byte(checkText)); err != nil {
 		return fmt.Errorf("seal check: %w", err)
 	}
-	key, err := credential.GenerateSigningKey(s.sealer, s.cfg.SigningAlgorithm, now, now)
+	key, err := credential.GenerateSigningKey(s.sealer, s.cfg.Auth.SigningAlgorithm, now, now)
 	if err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func (s *Service) initCluster(ctx context.Context) error {
 // HS256 was the default of older versions, so a change from it to ES256 waits for the next rotation. It also waits until all
 // nodes are upgraded, because an older leader would change back at once.
 func (s *Service) nextAlgorithm(newest string) (algorithm string, changed bool) {
-	algorithm = s.cfg.SigningAlgorithm
+	algorithm = s.cfg.Auth.SigningAlgorithm
 	if newest != credential.AlgHS256 || algorithm != credential.AlgES256 {
 		return algorithm, newest != algorithm
 	}
@@ -165,7 +165,7 @@ func (s *Service) rotateSigningKey(ctx context.Context, asked *Operator) (*state
 		return nil, nil
 	}
 	newest := keys[len(keys)-1]
-	old := s.cfg.SigningRotation > 0 && now.UnixMilli()-newest.SignsFrom >= s.cfg.SigningRotation.Milliseconds()
+	old := s.cfg.Auth.SigningRotation > 0 && now.UnixMilli()-newest.SignsFrom >= s.cfg.Auth.SigningRotation.Milliseconds()
 	// A key that signs later than any key made now was made by a clock that was ahead. A cluster's first key is exempt, because
 	// it signs regardless of its time.
 	ahead := len(keys) > 1 && newest.SignsFrom > now.Add(KeyLead+keyMargin).UnixMilli()
@@ -194,7 +194,7 @@ func (s *Service) rotateSigningKey(ctx context.Context, asked *Operator) (*state
 		event = asked.event(now, "signing_key.rotated", "", cluster.KindSigningKey, key.ID, "algorithm", key.Algorithm)
 	}
 	_, err = s.cluster.Propose(ctx, state.PutSigningKey{
-		Key: key, PreviousID: newest.ID, PreviousVerifiesTo: signsFrom.Add(s.cfg.TokenTTL + keyMargin).UnixMilli(),
+		Key: key, PreviousID: newest.ID, PreviousVerifiesTo: signsFrom.Add(s.cfg.Auth.TokenTTL + keyMargin).UnixMilli(),
 		Audit: []state.AuditEvent{event},
 	})
 	if cluster.RefusedWith(err, state.CodeConflict) && asked == nil {
@@ -214,7 +214,7 @@ func (s *Service) pruneState(ctx context.Context, now time.Time) (more bool, err
 		RequestsBefore:    now.Add(-requestLife).UnixMilli(),
 		Max:               pruneMax,
 	}
-	if keep := s.cfg.AuditRetention; keep > 0 {
+	if keep := s.cfg.Auth.AuditRetention; keep > 0 {
 		cmd.AuditBefore = now.Add(-keep).UnixMilli()
 	}
 	res, err := s.cluster.Propose(ctx, cmd)

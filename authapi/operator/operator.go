@@ -27,6 +27,7 @@ import (
 	"time"
 
 	"sluice/authapi/account"
+	"sluice/authapi/apiconfig"
 	"sluice/authapi/cluster"
 	"sluice/authapi/conn"
 	"sluice/authapi/credential"
@@ -52,10 +53,7 @@ type Config struct {
 	RecordIssuers  func(context.Context) error // records the providers' issuers; part of each round of upkeep
 	HandlerTimeout time.Duration               // bounds one command
 
-	SigningAlgorithm string        // of new signing keys
-	SigningRotation  time.Duration // how often the signing key is replaced; 0: only by command
-	TokenTTL         time.Duration // lifetime of an access token
-	AuditRetention   time.Duration // 0: events are kept for ever
+	Auth apiconfig.Auth
 }
 
 // Service carries out the operators' commands and the leader's upkeep. It is safe for concurrent use.

@@ -96,7 +96,7 @@ func (x *auditExport) Read(p []byte) (int, error) {
 			return 0, err
 		}
 	}
-	if err := x.ctx.SetWriteDeadline(time.Now().Add(x.service.cfg.WriteTimeout)); err != nil {
+	if err := x.ctx.SetWriteDeadline(time.Now().Add(x.service.cfg.HTTP.WriteTimeout)); err != nil {
 		return 0, err
 	}
 	n := copy(p, x.page)

@@ -184,7 +184,7 @@ func (s *Service) handleAddMember(c *edge.Call) error {
 	}
 	m := state.Membership{OrganizationID: a.org.ID, UserID: user.ID, Role: req.Role, CreatedAt: c.Now.UnixMilli()}
 	answer := newMemberBody(&m, user.Username)
-	if s.cfg.Invitations {
+	if s.cfg.Auth.Invitations {
 		return s.invite(c, &once, &m, answer)
 	}
 	record, err := once.Record(http.StatusCreated, answer)

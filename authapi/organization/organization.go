@@ -37,8 +37,8 @@ package organization
 
 import (
 	"log/slog"
-	"time"
 
+	"sluice/authapi/apiconfig"
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
@@ -58,8 +58,8 @@ type Config struct {
 	Clock       cluster.Clock
 	Logger      *slog.Logger
 
-	WriteTimeout time.Duration // for each piece of an export
-	Invitations  bool          // a membership begins only when the user accepts it
+	Auth apiconfig.Auth
+	HTTP apiconfig.HTTP
 }
 
 // Service answers the requests about organizations, members, API keys and audit logs. It is safe for concurrent use.

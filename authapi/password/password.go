@@ -44,8 +44,14 @@ type hashParams struct {
 	parallelism uint8
 }
 
-// hashFloor is the lowest cost of new hashes, whatever the settings say.
-var hashFloor = hashParams{memoryKiB: 19456, iterations: 2, parallelism: 1}
+// The lowest cost of new hashes, whatever the settings say. It is also the default.
+const (
+	MinMemoryKiB   = 19456
+	MinIterations  = 2
+	MinParallelism = 1
+)
+
+var hashFloor = hashParams{memoryKiB: MinMemoryKiB, iterations: MinIterations, parallelism: MinParallelism}
 
 // State is the part of the replicated state that hashing depends on.
 type State interface {

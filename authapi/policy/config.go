@@ -27,16 +27,20 @@ type LimitConfig struct {
 	DebugHeader bool
 }
 
-// defaultPerMinute is the default limit of keys, users and sign-ins.
-const defaultPerMinute = 100
+// The default limits of the layers, in requests per minute.
+const (
+	DefaultAnonymousPerMinute = 10
+	DefaultPerMinute          = 100 // of keys, users and sign-ins
+	DefaultDocumentsPerMinute = 600
+)
 
 // DefaultLimits returns the default limits of the layers. SignIn is zero, because its default depends on Anonymous.
 func DefaultLimits() LimitConfig {
 	return LimitConfig{
-		Anonymous: perMinute(10),
-		APIKey:    perMinute(defaultPerMinute),
-		User:      perMinute(defaultPerMinute),
-		Documents: perMinute(600),
+		Anonymous: perMinute(DefaultAnonymousPerMinute),
+		APIKey:    perMinute(DefaultPerMinute),
+		User:      perMinute(DefaultPerMinute),
+		Documents: perMinute(DefaultDocumentsPerMinute),
 	}
 }
 
@@ -85,7 +89,7 @@ func CheckRule(r limiter.Rule) error {
 func FillLimits(c *LimitConfig) error {
 	var problems []error
 	limits := DefaultLimits()
-	limits.SignIn = perMinute(defaultPerMinute)
+	limits.SignIn = perMinute(DefaultPerMinute)
 	if moreGenerous(c.Anonymous, limits.SignIn) {
 		limits.SignIn = c.Anonymous // a program that raises only Anonymous means sign-ins too
 	}

@@ -31,7 +31,7 @@ func newFailedAddress(anonymous *Limit) *Limit {
 // GatherFailure names what a failed check of a service spends from. byAddress means that the service has named its client.
 func (d *Decision) GatherFailure(service *Payer, byAddress bool) {
 	own := cmp.Or(service.ceiling, service.policy)
-	calls := max(own.Rule.Limit*60/own.Rule.Length(), defaultPerMinute)
+	calls := max(own.Rule.Limit*60/own.Rule.Length(), DefaultPerMinute)
 	made := d.made.set(nameFailures, own.index, perMinute(min(calls*failuresPerCall, MaxLimit)))
 	d.add(made, d.bucket(made, service.key), 1)
 	if !byAddress || d.limits.Peek(d.charges[0]).Outcome == limiter.Refused {

@@ -57,7 +57,7 @@ func standIn(p, ceiling *Limit, shared bool) (name string, rule limiter.Rule) {
 	default:
 		name = policyAPIKey + ".managing"
 	}
-	return name, perMinute(max(limit, defaultPerMinute))
+	return name, perMinute(max(limit, DefaultPerMinute))
 }
 
 // GatherManaging names what a managing call with a good credential spends from: the caller's own limit, and short policies by

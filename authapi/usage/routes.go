@@ -51,7 +51,7 @@ func (s *Service) handleReport(c *edge.Call) error {
 		if err := stillAllowed(); err != nil {
 			return err
 		}
-		return connection.SetWriteDeadline(time.Now().Add(s.cfg.WriteTimeout))
+		return connection.SetWriteDeadline(time.Now().Add(s.cfg.HTTP.WriteTimeout))
 	}
 	c.HTTP.SetBodyStream(export, -1)
 	return nil

@@ -24,6 +24,7 @@ import (
 	"log/slog"
 	"time"
 
+	"sluice/authapi/apiconfig"
 	"sluice/authapi/cluster"
 	"sluice/authapi/meter"
 	"sluice/authapi/organization"
@@ -70,7 +71,8 @@ type Config struct {
 	Clock          cluster.Clock
 	ClockConfirmed func() bool
 	Logger         *slog.Logger
-	WriteTimeout   time.Duration // for each piece of an export
+
+	HTTP apiconfig.HTTP
 }
 
 // Service answers the questions about usage. It is safe for concurrent use.

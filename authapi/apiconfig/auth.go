@@ -1,0 +1,63 @@
+package apiconfig
+
+import (
+	"time"
+
+	"sluice/authapi/password"
+	"sluice/authapi/web"
+)
+
+// Auth configures tokens, sessions, API keys and password hashing.
+type Auth struct {
+	TokenTTL          time.Duration // lifetime of an access token, at most 24 hours; 0: DefaultTokenTTL
+	RefreshTTL        time.Duration // lifetime of a refresh token; 0: DefaultRefreshTTL
+	RefreshReuseGrace time.Duration // how long a spent refresh token may be presented again; 0: not at all
+	ServeStale        bool          // accept credentials even if this node's state is old
+	SigningAlgorithm  string        // of new signing keys: "ES256", "EdDSA" or "HS256"; "": DefaultSigningAlgorithm
+	SigningRotation   time.Duration // how often the signing key is replaced; 0: only by command
+	CookieSessions    bool          // sign-in may answer with cookies, for web pages
+	MaxSessions       int           // live sessions per user; 0: DefaultMaxSessions
+	Argon2            password.Argon2Config
+	AuditRetention    time.Duration // how long audit events are kept; 0: for ever
+	// KeyPrefix is how new API keys begin; "" means "sk". Keys with other prefixes stay valid.
+	KeyPrefix string
+	// KeepLeakedKeys makes a report of a leaked key a warning. Otherwise the key is revoked.
+	KeepLeakedKeys bool
+	// ForwardedMetadata names the pairs of a key's metadata that applications get in a header.
+	ForwardedMetadata []string
+	// ImportedKeyPrefixes are the prefixes of imported keys that are not in Sluice's own format.
+	ImportedKeyPrefixes []string
+	// Introspectors are the ids of organizations whose keys may introspect the credentials of every organization.
+	Introspectors []string
+	// NoCredentialCache makes every request look its credential up in the state. It is meant for measurements.
+	NoCredentialCache bool
+	// RegistrationClosed means that only operators create accounts.
+	RegistrationClosed bool
+	// Invitations makes a membership begin only when the user accepts it.
+	Invitations bool
+}
+
+// Defaults of the fields of [Auth].
+const (
+	DefaultTokenTTL         = time.Hour
+	DefaultRefreshTTL       = 30 * 24 * time.Hour
+	DefaultSigningAlgorithm = "ES256"
+	DefaultMaxSessions      = 20
+
+	// Zero turns these three off, so their defaults apply only to a configuration file that omits them.
+	DefaultRefreshReuseGrace = 10 * time.Second
+	DefaultSigningRotation   = 30 * 24 * time.Hour
+	DefaultAuditRetention    = 90 * 24 * time.Hour
+)
+
+// WithDefaults returns a with the defaults in place of zero, except in the fields where zero turns something off.
+func (a Auth) WithDefaults() Auth {
+	web.SetDefault(&a.TokenTTL, DefaultTokenTTL)
+	web.SetDefault(&a.RefreshTTL, DefaultRefreshTTL)
+	web.SetDefault(&a.SigningAlgorithm, DefaultSigningAlgorithm)
+	web.SetDefault(&a.MaxSessions, DefaultMaxSessions)
+	web.SetDefault(&a.Argon2.MemoryKiB, password.MinMemoryKiB)
+	web.SetDefault(&a.Argon2.Iterations, password.MinIterations)
+	web.SetDefault(&a.Argon2.Parallelism, password.MinParallelism)
+	return a
+}
