@@ -33,6 +33,14 @@ type Charge struct {
 	Rule   Rule
 	Cost   int64 // units, at least 1
 
+	ticket ticket
+}
+
+// ticketOf returns what the decision noted in c.
+func ticketOf(c *Charge) *ticket { return &c.ticket }
+
+// ticket is what a decision notes in a Charge.
+type ticket struct {
 	// id is the bucket's name as the decision found it: a reset gives it another one.
 	id BucketID
 	// charged is 1 + the part that Take charged, or which token bucket it was (tokens.birth); 0 for none. It tells Refund

@@ -80,13 +80,9 @@ func (b *bucket) sum(v *view, n int64) (a tally) {
 	return a
 }
 
-// audit looks at one bucket, by the greatest clock reading acted on in its shard.
-func (l *ledger) audit(sh *shard, b *bucket) {
-	if b.alg == TokenBucket && !b.cell {
-		l.auditTokens(sh, b)
-		return
-	}
-	if b.cell || b.alg != FixedWindow && b.alg != SlidingWindow || len(b.wins) == 0 && len(b.know) == 0 {
+// auditWindow looks at one bucket, by the greatest clock reading acted on in its shard.
+func (l *windows) auditWindow(sh *shard, b *bucket) {
+	if len(b.wins) == 0 && len(b.know) == 0 {
 		return
 	}
 	g, newest := b.grid(), int64(neverTold)
@@ -129,10 +125,10 @@ func (sh *shard) noteOver(key auditKey, over int64) {
 }
 
 // settled is how long after a window's end its news is in, and yet what was used in it is still known.
-func (l *ledger) settled(s span) int64 { return min(int64(s)/2, 2*l.skewMillis+1000) }
+func (l *windows) settled(s span) int64 { return min(int64(s)/2, 2*l.skewMillis+1000) }
 
 // closeWindow takes stock of a window of this node's that has ended.
-func (l *ledger) closeWindow(sh *shard, b *bucket, w *window) {
+func (l *windows) closeWindow(sh *shard, b *bucket, w *window) {
 	st := &sh.stats.audit
 	a := b.sum(l.view.Load(), w.n)
 	if a.vague || a.late || a.limit == 0 {

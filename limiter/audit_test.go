@@ -262,12 +262,12 @@ func (s *sim) lendUnit(donor, asker *simNode, lost bool) {
 	peer, _ := l.peers.find(donor.id)
 	b := sh.get(id)
 	var ask, cells outbox
-	l.send(sh, l.view.Load(), b, peer, &askMessage{bucketName: b.name(n), limit: rule.Limit, want: grains}, s.instant(asker), &ask)
+	l.windows.send(sh, l.view.Load(), b, peer, &askMessage{bucketName: b.name(n), limit: rule.Limit, want: grains}, s.instant(asker), &ask)
 	s.cut[[2]int{donor.index, asker.index}] = lost
 	s.transmit(asker, &ask)
 	s.tick(3)
 	if clear(s.cut); lost {
-		donor.led.repeat(donor.led.shards[shardOf(id)].get(id), n, s.instant(donor), &cells)
+		donor.led.windows.repeat(donor.led.shards[shardOf(id)].get(id), n, s.instant(donor), &cells)
 		s.transmit(donor, &cells)
 		s.tick(3)
 	}

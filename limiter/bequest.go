@@ -106,7 +106,7 @@ func (o *listWriter) entries(list []inherited) {
 			for _, v := range []int64{e.n, e.used, e.net, e.limit} {
 				b = binary.LittleEndian.AppendUint64(b, uint64(v))
 			}
-			b = binary.LittleEndian.AppendUint32(b, uint32(e.span/1000))
+			b = binary.LittleEndian.AppendUint32(b, uint32(e.span.window()))
 			var flags byte
 			if e.cell {
 				flags |= entryCell
@@ -219,11 +219,11 @@ func (in *listReader) entry() (e inherited, ok bool) {
 	word := func(at int) int64 { return int64(binary.LittleEndian.Uint64(b[at:])) }
 	copy(e.id[:], b)
 	e.n, e.used, e.net, e.limit = word(16), word(24), word(32), word(40)
-	e.span = span(binary.LittleEndian.Uint32(b[48:])) * 1000
+	e.span = spanOf(int64(binary.LittleEndian.Uint32(b[48:])))
 	e.alg = Algorithm(b[52])
 	e.cell, e.lost = b[53]&entryCell != 0, b[53]&entryLost != 0
 	e.weighted = e.alg == SlidingWindow && b[53]&entryPart == 0
-	rule := Rule{Limit: e.limit, Window: int64(e.span) / 1000, Algorithm: e.alg}
+	rule := Rule{Limit: e.limit, Window: e.span.window(), Algorithm: e.alg}
 	return e, in.err == nil && validRule(&rule) && b[53]&^(entryCell|entryLost|entryPart) == 0 && b[54] == 0 && b[55] == 0 &&
 		e.used >= 0 && e.used <= maxWireUnit && e.net >= -maxWireUnit && e.net <= maxWireUnit && e.n > -(int64(1)<<60)/e.span.length() && e.n < (int64(1)<<60)/e.span.length()
 }

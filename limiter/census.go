@@ -116,13 +116,13 @@ func decodeCensus(b []byte) *census {
 }
 
 // ownCensus returns what this node has spent, and those that left it their census. It returns nil without a token file.
-func (l *ledger) ownCensus(t instant) *census {
-	if l.tokens == nil {
+func (l *tokenBuckets) ownCensus(t instant) *census {
+	if l.tokenFile == nil {
 		return nil
 	}
 	c := &census{nodes: []string{l.self}, taken: t.ms, cells: []byte{cellUntouched}}
 	for i := range l.shards {
-		if !l.countShard(i, t.mono+l.tokens.ahead, c) {
+		if !l.countShard(i, t.mono+l.tokenFile.ahead, c) {
 			return nil
 		}
 	}
@@ -132,8 +132,8 @@ func (l *ledger) ownCensus(t instant) *census {
 	return c
 }
 
-func (l *ledger) countShard(shard int, clock int64, c *census) bool {
-	sh, f := &l.shards[shard], l.tokens
+func (l *tokenBuckets) countShard(shard int, clock int64, c *census) bool {
+	sh, f := &l.shards[shard], l.tokenFile
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	if sh.closed {
@@ -161,7 +161,7 @@ func (l *ledger) countShard(shard int, clock int64, c *census) bool {
 }
 
 // censuses returns those that were taken, the newest first.
-func (l *ledger) censuses() []*census {
+func (l *tokenBuckets) censuses() []*census {
 	if list := l.counted.Load(); list != nil {
 		return *list
 	}
@@ -169,7 +169,7 @@ func (l *ledger) censuses() []*census {
 }
 
 // beginCensus returns this node's own census if one roster alone governs and no other is announced, otherwise nil.
-func (l *ledger) beginCensus(t instant) *census {
+func (l *tokenBuckets) beginCensus(t instant) *census {
 	v := l.view.Load()
 	if ps := l.entitled(v, t); ps == nil || ps.first != v.newest()+1 {
 		return nil
@@ -183,7 +183,7 @@ func (l *ledger) beginCensus(t instant) *census {
 
 // endCensus puts c into force. It has merged the answers of the running nodes, which were asked after it began. A node that it
 // does not cover may have spent anything for as long as it was in a roster.
-func (l *ledger) endCensus(t instant, c *census, running []string) bool {
+func (l *tokenBuckets) endCensus(t instant, c *census, running []string) bool {
 	v := l.view.Load()
 	if v.newest() != c.roster || t.mono-c.at > recordMargin/2 {
 		return false
@@ -218,7 +218,7 @@ func (l *ledger) endCensus(t instant, c *census, running []string) bool {
 // Census returns what this node has spent of token buckets, for another node's TakeCensus or StoreCensus. It returns nil if
 // the node keeps no files.
 func (l *Limiter) Census() []byte {
-	if c := l.ledger.ownCensus(l.instant()); c != nil {
+	if c := l.ledger.tokens.ownCensus(l.instant()); c != nil {
 		return c.encode()
 	}
 	return nil
@@ -228,10 +228,10 @@ func (l *Limiter) Census() []byte {
 // goroutine. It reports whether nothing is left to do. If a census is due, ask must call Census on all other nodes, and pass the
 // answers to add one at a time, within ten seconds.
 func (l *Limiter) TakeCensus(ask func(add func(node string, census []byte))) bool {
-	if v, list := l.ledger.view.Load(), l.ledger.censuses(); len(v.rosters) < 2 || len(list) > 0 && list[0].roster == v.newest() {
+	if v, list := l.ledger.view.Load(), l.ledger.tokens.censuses(); len(v.rosters) < 2 || len(list) > 0 && list[0].roster == v.newest() {
 		return true
 	}
-	c := l.ledger.beginCensus(l.instant())
+	c := l.ledger.tokens.beginCensus(l.instant())
 	if c == nil {
 		return false
 	}
@@ -243,7 +243,7 @@ func (l *Limiter) TakeCensus(ask func(add func(node string, census []byte))) boo
 		}
 	})
 	defer l.stir()
-	return l.ledger.endCensus(l.instant(), c, running)
+	return l.ledger.tokens.endCensus(l.instant(), c, running)
 }
 
 // StoreCensus keeps the Census that leaver made after its Leave. This node then answers for it. Errors: ErrBequest, ErrLeaving,
@@ -258,11 +258,11 @@ func (l *Limiter) StoreCensus(leaver string, b []byte) error {
 	case c == nil || c.nodes[0] != leaver:
 		return ErrBequest
 	}
-	l.ledger.inheritCensus(l.instant(), c)
+	l.ledger.tokens.inheritCensus(l.instant(), c)
 	return replaceFile(l.cfg.Dir, censusName, c.encode())
 }
 
-func (l *ledger) inheritCensus(t instant, c *census) {
+func (l *tokenBuckets) inheritCensus(t instant, c *census) {
 	c.taken = max(c.taken, t.ms)
 	if left := l.leftCensus.Load(); left != nil {
 		c.merge(left.later(min(t.ms, l.view.Load().horizon) - l.slackMillis))
@@ -278,6 +278,6 @@ func (l *Limiter) loadCensus() error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("read census: %w", err)
 	}
-	l.ledger.leftCensus.Store(decodeCensus(b))
+	l.ledger.tokens.leftCensus.Store(decodeCensus(b))
 	return nil
 }

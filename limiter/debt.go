@@ -199,7 +199,7 @@ func (sh *debtShard) owed(d *debt, generation uint64, ms int64) int64 {
 		return d.units
 	}
 	var expired, all int64
-	switch s := span(d.rule.Window * 1000); d.rule.Algorithm {
+	switch s := spanOf(d.rule.Window); d.rule.Algorithm {
 	case FixedWindow:
 		expired = mulFloor(max(s.at(ms)-s.at(d.idle), 0), d.rule.Limit, 1)
 	case SlidingWindow:
@@ -277,7 +277,7 @@ func (l *collector) peekOwing(t instant, c Charge, all owing) Verdict {
 	}
 	// The counters of a payment may be late or lost. The idle time shows that the bucket has been emptied.
 	wait := all.idle - t.ms
-	switch s := span(c.Rule.Window * 1000); c.Rule.Algorithm {
+	switch s := spanOf(c.Rule.Window); c.Rule.Algorithm {
 	case FixedWindow:
 		if v.Outcome == Admitted && wait <= 0 {
 			windows--
@@ -295,7 +295,7 @@ func (l *collector) peekOwing(t instant, c Charge, all owing) Verdict {
 
 // accrual returns the milliseconds in which a token bucket gains units.
 func accrual(r *Rule, units int64) int64 {
-	return min(mulFloor(max(units, 0), r.Window*1000, r.Limit), maxDebtWait) + 1
+	return min(mulFloor(max(units, 0), spanOf(r.Window).length(), r.Limit), maxDebtWait) + 1
 }
 
 // refusedForDebt reports whether a bucket cannot pay both its debts and its charges. If so, it fills all verdicts.
@@ -323,7 +323,7 @@ func (l *collector) refusedForDebt(charges []Charge, verdicts []Verdict) (refuse
 		}
 	}
 	for i := 0; refused && i < len(charges); i++ {
-		if charges[i].charged = 0; verdicts[i].Outcome == 0 {
+		if ticketOf(&charges[i]).charged = 0; verdicts[i].Outcome == 0 {
 			verdicts[i] = l.ledger.peek(t, charges[i])
 		}
 	}

@@ -82,7 +82,7 @@ func (l *collector) pay(id BucketID, rule Rule, units int64) (paid int64) {
 
 // schedule sets when d is paid next. v is the ledger's verdict on one unit at ms.
 func (d *debt) schedule(v *Verdict, ms int64) {
-	s := span(d.rule.Window * 1000)
+	s := spanOf(d.rule.Window)
 	step := s.length() / 64 // a later payment would stay in a sliding window for longer
 	switch d.rule.Algorithm {
 	case FixedWindow:

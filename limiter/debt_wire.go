@@ -43,7 +43,7 @@ func (r *reader) note() debtNote {
 // packNotes returns the packets for notes. Own notes are packed under their shard's lock, so that sequences follow the changes.
 func (l *collector) packNotes(t instant, kind uint8, notes []debtNote) (packets [][]byte) {
 	for some := range slices.Chunk(notes, (MaxPacket-headerLen)/maxNoteLen) {
-		b := appendHeader(nil, header{kind, l.ledger.selfHash, l.ledger.inc, l.ledger.seq.Add(1), t.ms})
+		b := appendHeader(nil, l.ledger.header(kind, t))
 		for i := range some {
 			b = appendNote(b, &some[i])
 		}

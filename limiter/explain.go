@@ -142,9 +142,9 @@ func (sh *shard) note(c *Charge, ms int64, why Reason) {
 	*sh.refusalSlot(&c.Bucket) = refusalNote{c.Bucket, ms, c.Cost, why}
 }
 
-// whyRefused returns the reason for a refusal. st is the bucket's standing. last is true if the request has waited without
+// whyRefused returns the reason for a refusal. lost is true if this node has lost its share. last is true if the request has waited without
 // success.
-func (l *ledger) whyRefused(v *view, b *bucket, c *Charge, st *standing, t instant, last bool) Reason {
+func (l *bucketTable) whyRefused(v *view, b *bucket, c *Charge, lost bool, t instant, last bool) Reason {
 	switch {
 	case c.Cost > c.Rule.most():
 		return ReasonCost
@@ -152,7 +152,7 @@ func (l *ledger) whyRefused(v *view, b *bucket, c *Charge, st *standing, t insta
 		return ReasonOverflow
 	case last:
 		return ReasonWait
-	case st.lost:
+	case lost:
 		return ReasonLost
 	case b.ask.queued >= maxWaiters:
 		return ReasonQueue
@@ -168,7 +168,7 @@ func (l *ledger) whyRefused(v *view, b *bucket, c *Charge, st *standing, t insta
 }
 
 // whyUndecided returns why try could not decide. It repeats try's work: a node in that state has the time.
-func (l *ledger) whyUndecided(v *view, c *Charge, t instant) Reason {
+func (l *windows) whyUndecided(v *view, c *Charge, t instant) Reason {
 	if sh, b := l.at(c); b != nil {
 		if st := l.stand(sh, v, b, b.grid().at(t.ms), c.Rule.Limit, t); st.undecided {
 			return st.undecidedBy
@@ -182,7 +182,7 @@ func (l *ledger) whyUndecided(v *view, c *Charge, t instant) Reason {
 
 // newBucket returns a scratch bucket that belongs to no shard.
 func newBucket(id BucketID, rule Rule) *bucket {
-	b := &bucket{id: id, span: span(rule.Window * 1000), alg: rule.Algorithm, limit: rule.Limit}
+	b := &bucket{id: id, span: spanOf(rule.Window), alg: rule.Algorithm, limit: rule.Limit}
 	b.wins = b.first[:0]
 	return b
 }
@@ -202,28 +202,24 @@ func (l *ledger) explain(t instant, id BucketID, rule Rule) (e Explanation, ok b
 	if !validRule(&rule) {
 		return e, false
 	}
-	c := Charge{Bucket: id, Rule: rule, Cost: 1, id: v.name(id, rule.Window, t.ms)}
+	c := Charge{Bucket: id, Rule: rule, Cost: 1}
+	ticketOf(&c).id = v.name(id, rule.Window, t.ms)
 	e = Explanation{Bucket: id, Rule: rule, AtMillis: t.ms, HorizonMillis: v.horizon}
-	if c.id != id {
+	if ticketOf(&c).id != id {
 		e.Generation = v.gens.names[id].number
 	}
 	if n := sh.refusalSlot(&id); n.id == id && n.ms != 0 {
 		e.Refusal = &Refusal{AtMillis: n.ms, Cost: n.cost, Reason: n.why}
 	}
-	b := sh.get(&c.id)
+	b := sh.get(&ticketOf(&c).id)
 	if b == nil {
-		b = sh.cells[overflowID(&c.id, span(rule.Window*1000), rule.Algorithm)]
+		b = sh.cells[overflowID(&ticketOf(&c).id, spanOf(rule.Window), rule.Algorithm)]
 	}
 	e.Known, e.Shared = b != nil, b != nil && b.cell
 	if b == nil {
-		b = newBucket(c.id, rule)
+		b = newBucket(ticketOf(&c).id, rule)
 	}
-	if rule.Algorithm == TokenBucket {
-		l.explainTokens(sh, v, b, t, &e)
-		return e, true
-	}
-	l.explainWindow(sh, v, b, t, &e)
-	l.explainPeers(b, t, &e)
+	l.explainBucket(sh, v, b, t, &e)
 	return e, true
 }
 
@@ -237,7 +233,7 @@ func (sh *shard) ruleInMemory(v *view, id *BucketID) (Rule, bool) {
 	}
 	for i := range names {
 		if b := sh.get(&names[i]); b != nil {
-			rule := Rule{Limit: b.limit, Window: int64(b.span) / 1000, Algorithm: b.alg}
+			rule := Rule{Limit: b.limit, Window: b.span.window(), Algorithm: b.alg}
 			if b.tok != nil {
 				rule.Limit, rule.Burst = b.tok.limit, b.tok.burst
 			}
@@ -247,7 +243,8 @@ func (sh *shard) ruleInMemory(v *view, id *BucketID) (Rule, bool) {
 	return Rule{}, false
 }
 
-func (l *ledger) explainWindow(sh *shard, v *view, b *bucket, t instant, e *Explanation) {
+func (l *windows) explainWindow(sh *shard, v *view, b *bucket, t instant, e *Explanation) {
+	l.explainPeers(b, t, e)
 	g, limit := b.grid(), e.Rule.Limit
 	n := g.at(t.ms)
 	e.Window, e.BeginMillis, e.EndMillis = b.span.at(t.ms), g.end(n-g.parts), g.end(n)
@@ -294,7 +291,7 @@ func (l *ledger) explainWindow(sh *shard, v *view, b *bucket, t instant, e *Expl
 	e.NextMillis = l.retryMillis(sh, v, b, &st, limit, grains, t)
 }
 
-func (l *ledger) explainPeers(b *bucket, t instant, e *Explanation) {
+func (l *windows) explainPeers(b *bucket, t instant, e *Explanation) {
 	g := b.grid()
 	for i := range b.know {
 		k := &b.know[i]

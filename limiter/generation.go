@@ -73,7 +73,7 @@ func (v *view) name(id BucketID, seconds, ms int64) BucketID {
 	if !ok || !validWindow(seconds) {
 		return id
 	}
-	if s := span(seconds * 1000); g.until != 0 && s.begin(s.at(ms)) >= g.until {
+	if s := spanOf(seconds); g.until != 0 && s.begin(s.at(ms)) >= g.until {
 		return id
 	}
 	return g.id
@@ -99,7 +99,7 @@ func (v *view) twin(b *bucket) (id BucketID, ok bool) {
 }
 
 // addTwin adds to the sheet around part n what b counted under its other name, while that name was in force.
-func (l *ledger) addTwin(s *sheet, sh *shard, v *view, b *bucket, n int64) {
+func (l *windows) addTwin(s *sheet, sh *shard, v *view, b *bucket, n int64) {
 	id, ok := v.twin(b)
 	if !ok || l.off&chargeHandedBack != 0 {
 		return

@@ -27,13 +27,13 @@ func (l *ledger) onNews(t instant, from string, h header, r reader) bool {
 	}
 	for range count {
 		name := r.entry(&c)
-		l.hear(t, p, h, &name, &c)
+		l.windows.hear(t, p, h, &name, &c)
 	}
 	return true
 }
 
 // hear merges one bucket's counters, if their part is near enough to matter.
-func (l *ledger) hear(t instant, from uint16, h header, name *bucketName, c *counters) {
+func (l *windows) hear(t instant, from uint16, h header, name *bucketName, c *counters) {
 	if g := name.rule.grid(); name.n < g.at(t.ms)-g.parts || g.begin(name.n) > t.ms+l.skewMillis {
 		return
 	}
@@ -86,7 +86,7 @@ func (l *ledger) news(t instant, budget int, kind uint8, emit func(packet []byte
 
 // noNews is a packet that only says that this node lives.
 func (l *ledger) noNews(t instant) []byte {
-	return append(appendHeader(nil, header{typeNews, l.selfHash, l.inc, l.seq.Add(1), t.ms}), 0)
+	return append(appendHeader(nil, l.header(typeNews, t)), 0)
 }
 
 type newsPacket struct {
@@ -98,7 +98,7 @@ type newsPacket struct {
 }
 
 // begin starts the packet: of news, or of one group to be passed on.
-func (l *ledger) begin(p *newsPacket, t instant) {
+func (l *bucketTable) begin(p *newsPacket, t instant) {
 	seq := l.seq.Add(1)
 	h := header{p.kind, l.selfHash, l.inc, seq, t.ms}
 	p.buf = appendHeader(p.buf, h)
@@ -151,14 +151,10 @@ func (l *ledger) packShard(sh *shard, v *view, t instant, kind int, p *newsPacke
 
 func (p *newsPacket) room() bool { return len(p.buf)+maxEntry <= MaxPacket && p.count < maxEntries }
 
-// tell appends b's counters for the current window. It leaves out a window that ended long ago, unless a leaver's counters go
+// tellWindow appends b's counters for the current window. It leaves out a window that ended long ago, unless a leaver's counters go
 // with it. A bucket without a request since the start has the limit 0.
 // It reports false if the packet has no room for the counters.
-func (l *ledger) tell(sh *shard, v *view, b *bucket, t instant, p *newsPacket) bool {
-	if b.alg == TokenBucket {
-		l.tellLevel(b, t, p)
-		return true
-	}
+func (l *windows) tellWindow(sh *shard, v *view, b *bucket, t instant, p *newsPacket) bool {
 	g := b.grid()
 	n := g.at(t.ms)
 	if (len(b.wins) == 0 || b.wins[len(b.wins)-1].n < g.first(n)) && (len(v.legacies) == 0 || b.limit == 0) {

@@ -14,7 +14,7 @@ const guestHeard = int64(time.Second)
 
 // guest reports whether this node has no place in a roster of the run up to part n, while living nodes are
 // believed to hold at least half of the limit and enough for c.
-func (l *ledger) guest(sh *shard, v *view, b *bucket, r *rosterView, s *standing, n int64, c *Charge, t instant) bool {
+func (l *windows) guest(sh *shard, v *view, b *bucket, r *rosterView, s *standing, n int64, c *Charge, t instant) bool {
 	g := b.grid()
 	if first := v.governing(g.begin(g.first(n))); r.self >= 0 && (first == nil || first.self >= 0) || s.room < 0 {
 		return false // it has a place in the roster, or an heir's

@@ -24,13 +24,13 @@ type headroom struct {
 }
 
 // leaveHeadroom notes the result of an admitted charge in its bucket. v and h are what the decision began with.
-func (l *ledger) leaveHeadroom(v *view, h *times, c *Charge, verdict *Verdict, t instant) {
+func (l *windows) leaveHeadroom(v *view, h *times, c *Charge, verdict *Verdict, t instant) {
 	_, b := l.at(c)
 	if b.alg == TokenBucket || b.cell || l.pledges(b) || !v.plain(b) || l.noHeadroom {
 		return
 	}
-	g, n := b.grid(), c.charged-1
-	room := c.spare - v.governing(g.begin(n)).evenShare(b.limit)/aheadDivisor
+	g, n := b.grid(), ticketOf(c).charged-1
+	room := ticketOf(c).spare - v.governing(g.begin(n)).evenShare(b.limit)/aheadDivisor
 	win := b.find(n)
 	kind, cold := b.urgency(b.limit, win)
 	if kind == markCold {
@@ -44,11 +44,11 @@ func (l *ledger) leaveHeadroom(v *view, h *times, c *Charge, verdict *Verdict, t
 
 // takeHeadroom admits the charges if their buckets' headroom covers them all, and reports whether it did. The caller holds the
 // shards' locks.
-func (l *ledger) takeHeadroom(v *view, h *times, charges []Charge, verdicts []Verdict, t instant) bool {
+func (l *windows) takeHeadroom(v *view, h *times, charges []Charge, verdicts []Verdict, t instant) bool {
 	for i := range charges {
 		c := &charges[i]
-		sh := &l.shards[shardOf(&c.id)]
-		b := sh.find(&c.id)
+		sh := &l.shards[shardOf(&ticketOf(c).id)]
+		b := sh.find(&ticketOf(c).id)
 		if b == nil || sh.left || b.headroom.void && l.off&voidHeadroom == 0 || !b.covers(v, h, c, t) {
 			return false // decide voids the headroom of the earlier charges, so their room needs no repair
 		}
@@ -56,27 +56,27 @@ func (l *ledger) takeHeadroom(v *view, h *times, charges []Charge, verdicts []Ve
 	}
 	for i := range charges {
 		c := &charges[i]
-		sh := &l.shards[shardOf(&c.id)]
-		b := sh.find(&c.id)
+		sh := &l.shards[shardOf(&ticketOf(c).id)]
+		b := sh.find(&ticketOf(c).id)
 		r := &b.headroom
 		win := b.find(r.part)
 		win.used += c.Cost * grains
 		l.record(b, win)
 		sh.touchAs(b, int(r.kind))
 		sh.stats.admitted++
-		c.charged, r.left = r.part+1, max(r.left-c.Cost, 0)
+		ticketOf(c).charged, r.left = r.part+1, max(r.left-c.Cost, 0)
 		verdicts[i] = Verdict{Outcome: Admitted, Limit: c.Rule.Limit, Remaining: r.left}
 		verdicts[i].resetAt(r.resetAt)
 	}
 	for i := range len(charges) - 1 { // a later charge may have named the same bucket
-		verdicts[i].Remaining = l.shards[shardOf(&charges[i].id)].find(&charges[i].id).headroom.left
+		verdicts[i].Remaining = l.shards[shardOf(&ticketOf(&charges[i]).id)].find(&ticketOf(&charges[i]).id).headroom.left
 	}
 	return true
 }
 
 // believeNews is believe for gossip, which moves no units. r is b's headroom before the news. If r was valid, it stays
 // valid, and only its Remaining changes.
-func (l *ledger) believeNews(b *bucket, r headroom, peer uint16, h header, m *counters, t instant) {
+func (l *windows) believeNews(b *bucket, r headroom, peer uint16, h header, m *counters, t instant) {
 	if r.void || r.left == 0 || slices.Contains(r.view.leavers, peer) {
 		l.believe(b, peer, h, m, t)
 		return

@@ -12,7 +12,7 @@ func (s *sim) observed() []string {
 	return append(s.trace, fmt.Sprintf("%d admitted, %d refused, %d undecided, %d bytes", s.admitted, s.refused, s.undecided, s.bytes))
 }
 
-func withoutHeadroom(l *ledger) { l.noHeadroom = true }
+func withoutHeadroom(l *ledger) { l.windows.noHeadroom = true }
 
 func wantSame(t *testing.T, seed uint64, with, without []string) {
 	t.Helper()
@@ -67,7 +67,7 @@ func busyBuckets(seed uint64, change func(*ledger)) (seen []string, covered int)
 			on := []int{rng.IntN(3), rng.IntN(3)}[:1+rng.IntN(2)]
 			r := s.newRequest(on, func(int64) int64 { return 1 + rng.Int64N(4) }, false)
 			r.stale = rng.Int64N(3) * rng.Int64N(2)
-			covered += btoi(s.attempt(n, r) == Admitted && r.charges[0].spare == 0 && r.verdicts[0].Remaining > r.charges[0].Rule.Limit*3/4)
+			covered += btoi(s.attempt(n, r) == Admitted && ticketOf(&r.charges[0]).spare == 0 && r.verdicts[0].Remaining > r.charges[0].Rule.Limit*3/4)
 			seen = append(seen, fmt.Sprintf("%+v", r.verdicts))
 		}
 		for _, p := range s.old {

@@ -125,7 +125,7 @@ func (g *legacy) each(b *bucket, n int64, visit func(part int64, e *inherited)) 
 
 // inherits reports whether legacy k counts for b in part n. Each node on the way must have known what it had done in the runs that
 // hold the part: one that lost its counters may have spent what it inherited.
-func (l *ledger) inherits(v *view, k int, b *bucket, n int64) bool {
+func (l *windows) inherits(v *view, k int, b *bucket, n int64) bool {
 	w := b.grid()
 	ok := !b.cell // a cell stands for many buckets, each with its own entries
 	for ; k >= 0 && ok && l.off&inheritCovered == 0; k = v.legacies[k].next {
@@ -138,7 +138,7 @@ func (l *ledger) inherits(v *view, k int, b *bucket, n int64) bool {
 }
 
 // addEstates adds to the sheet around part n what the leavers whose shares count have spent.
-func (l *ledger) addEstates(s *sheet, v *view, b *bucket, n int64) {
+func (l *windows) addEstates(s *sheet, v *view, b *bucket, n int64) {
 	for k := range v.legacies {
 		if g := &v.legacies[k]; g.list.ofPledges() && b.span.pledged() {
 			// inheritedShare leaves the pledge out. It shows as used, so that Remaining does not promise it.
@@ -159,7 +159,7 @@ func (l *ledger) addEstates(s *sheet, v *view, b *bucket, n int64) {
 }
 
 // inheritedShare is the sum of the leavers' shares under r that count in part n, in grains.
-func (l *ledger) inheritedShare(v *view, r *rosterView, b *bucket, n, limit int64) (sum int64) {
+func (l *windows) inheritedShare(v *view, r *rosterView, b *bucket, n, limit int64) (sum int64) {
 	for i := 0; r != nil && i < len(r.heritage); i++ {
 		if h := r.heritage[i]; l.inherits(v, h.legacy, b, n) {
 			share := r.share(b.id.low(), h.slot, limit) * grains
@@ -431,7 +431,7 @@ func (l *ledger) announce(old, v *view) {
 			}
 			sh := &l.shards[shardOf(&e.id)]
 			sh.mu.Lock()
-			rule := Rule{Limit: e.limit, Window: int64(e.span) / 1000, Algorithm: e.alg}
+			rule := Rule{Limit: e.limit, Window: e.span.window(), Algorithm: e.alg}
 			if b := l.obtain(sh, &e.id, rule, true); b != nil && !sh.closed && b.span == e.span && b.alg == e.alg {
 				if b.limit == 0 {
 					b.goBy(e.limit)
@@ -447,7 +447,7 @@ func (l *ledger) announce(old, v *view) {
 }
 
 // retell makes every bucket news.
-func (l *ledger) retell() {
+func (l *bucketTable) retell() {
 	for i := range l.shards {
 		sh := &l.shards[i]
 		sh.mu.Lock()

@@ -27,7 +27,7 @@ func (s State) Idle(rule Rule, ms int64) (percent int, untilMillis int64) {
 }
 
 // absent reports whether the roster has given a peer up, and it is silent.
-func (l *ledger) absent(v *view, peer uint16, t instant) bool {
+func (l *bucketTable) absent(v *view, peer uint16, t instant) bool {
 	heard := l.peers.at(peer).heardAt.Load()
 	return (heard == 0 || t.mono-heard > aliveNanos) && v.rosters[len(v.rosters)-1].position(peer) < 0
 }

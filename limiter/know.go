@@ -94,7 +94,7 @@ func (b *bucket) learn(peer uint16) *known {
 }
 
 // believe takes over what a peer says, if it is news. It may change m.
-func (l *ledger) believe(b *bucket, peer uint16, h header, m *counters, t instant) *known {
+func (l *windows) believe(b *bucket, peer uint16, h header, m *counters, t instant) *known {
 	g, k := b.grid(), b.learn(peer)
 	if h.inc < k.inc || h.inc == k.inc && h.seq <= k.seq {
 		return k
@@ -124,7 +124,7 @@ func (l *ledger) believe(b *bucket, peer uint16, h header, m *counters, t instan
 }
 
 // ownCounts fills c, which must be zero, with this node's counts up to part n. They include what it has inherited.
-func (l *ledger) ownCounts(c *counters, sh *shard, v *view, b *bucket, n int64) {
+func (l *windows) ownCounts(c *counters, sh *shard, v *view, b *bucket, n int64) {
 	g := b.grid()
 	c.n = n
 	for i := len(b.wins) - 1; i >= 0 && b.wins[i].n >= n-g.parts; i-- {
@@ -150,7 +150,7 @@ func (l *ledger) ownCounts(c *counters, sh *shard, v *view, b *bucket, n int64) 
 }
 
 // ownCounters fills c, which must be zero, with what this node says of itself.
-func (l *ledger) ownCounters(c *counters, sh *shard, v *view, b *bucket, n, limit int64, t instant) {
+func (l *windows) ownCounters(c *counters, sh *shard, v *view, b *bucket, n, limit int64, t instant) {
 	s := l.stand(sh, v, b, n, limit, t)
 	l.ownCounts(c, sh, v, b, n)
 	c.limit, c.base, c.wait, c.lost = limit, s.base, uint8(s.wait), s.lost
@@ -191,12 +191,12 @@ func (o *outlook) spare(g grid, k *known, n int64) int64 {
 }
 
 // askable reports whether a peer may be asked for part n now.
-func (l *ledger) askable(peer uint16, k *known, n int64, t instant) bool {
+func (l *windows) askable(peer uint16, k *known, n int64, t instant) bool {
 	return !l.peers.at(peer).suspect(t.mono) && (k == nil || t.mono >= k.quietTo || k.askPart != n)
 }
 
 // believed is how much the peer at pos can spare for this node now, or 0 if asking is pointless.
-func (l *ledger) believed(v *view, b *bucket, r *rosterView, pos int, n, limit int64, t instant) int64 {
+func (l *windows) believed(v *view, b *bucket, r *rosterView, pos int, n, limit int64, t instant) int64 {
 	k := b.knowledge(r.peers[pos])
 	if pos == r.self || r.left(pos) || !l.askable(r.peers[pos], k, n, t) {
 		return 0
@@ -206,7 +206,7 @@ func (l *ledger) believed(v *view, b *bucket, r *rosterView, pos int, n, limit i
 }
 
 // elsewhere is how much all peers together are believed to spare, counted up to enough.
-func (l *ledger) elsewhere(v *view, b *bucket, r *rosterView, n, limit int64, t instant, enough int64) (sum int64) {
+func (l *windows) elsewhere(v *view, b *bucket, r *rosterView, n, limit int64, t instant, enough int64) (sum int64) {
 	for pos := 0; pos < len(r.peers) && sum < enough; pos++ {
 		sum += l.believed(v, b, r, pos, n, limit, t)
 	}
@@ -215,7 +215,7 @@ func (l *ledger) elsewhere(v *view, b *bucket, r *rosterView, n, limit int64, t 
 
 // choose picks the peer with the most to spare that owes no answer; between equals, by the bucket's order, turned by the asker,
 // so that not all nodes ask the same one. A peer that just failed to answer comes last. pos is -1 if no peer has anything.
-func (l *ledger) choose(v *view, b *bucket, r *rosterView, n, limit int64, t instant) (pos int, spare int64) {
+func (l *windows) choose(v *view, b *bucket, r *rosterView, n, limit int64, t instant) (pos int, spare int64) {
 	var best int64
 	var bestTie uint64
 	pos = -1
@@ -237,7 +237,7 @@ func (l *ledger) choose(v *view, b *bucket, r *rosterView, n, limit int64, t ins
 }
 
 // usedInRun returns what this node, and what the whole cluster, is known to have used in the run that ends with part n.
-func (l *ledger) usedInRun(sh *shard, v *view, b *bucket, n int64) (own, all int64) {
+func (l *windows) usedInRun(sh *shard, v *view, b *bucket, n int64) (own, all int64) {
 	g := b.grid()
 	if v.plain(b) {
 		for i := len(b.wins) - 1; i >= 0 && b.wins[i].n >= g.first(n); i-- {
@@ -261,7 +261,7 @@ func (l *ledger) usedInRun(sh *shard, v *view, b *bucket, n int64) (own, all int
 }
 
 // remaining is how many units the cluster has left in part n as far as this node knows.
-func (l *ledger) remaining(sh *shard, v *view, b *bucket, n, limit int64) int64 {
+func (l *windows) remaining(sh *shard, v *view, b *bucket, n, limit int64) int64 {
 	_, used := l.usedInRun(sh, v, b, n)
 	return max(limit*grains-used, 0) / grains
 }
@@ -297,7 +297,7 @@ func (f *forecast) when(g grid, n, cost, ms int64) int64 {
 }
 
 // ownForecast is the forecast of this node's share from part n on.
-func (l *ledger) ownForecast(sh *shard, v *view, b *bucket, s *standing, n, limit int64) (f forecast) {
+func (l *windows) ownForecast(sh *shard, v *view, b *bucket, s *standing, n, limit int64) (f forecast) {
 	var c counters
 	l.ownCounts(&c, sh, v, b, n)
 	o := outlook{base: s.base, full: s.base, wait: s.wait}
@@ -309,7 +309,7 @@ func (l *ledger) ownForecast(sh *shard, v *view, b *bucket, s *standing, n, limi
 }
 
 // retryMillis is the time at which cost grains would pass, if nothing else were spent.
-func (l *ledger) retryMillis(sh *shard, v *view, b *bucket, s *standing, limit, cost int64, t instant) int64 {
+func (l *windows) retryMillis(sh *shard, v *view, b *bucket, s *standing, limit, cost int64, t instant) int64 {
 	g := b.grid()
 	n := g.at(t.ms)
 	f := l.ownForecast(sh, v, b, s, n, limit)

@@ -150,7 +150,7 @@ func Open(cfg Config) (*Limiter, error) {
 	l.ledger = newLedger(lc)
 	if lc.tokens != nil && lc.tokens.continued {
 		// Until the loans of the previous process are over, every token bucket would look empty.
-		time.Sleep(time.Duration(l.ledger.heldUntil - l.instant().mono))
+		time.Sleep(time.Duration(l.ledger.tokens.heldUntil - l.instant().mono))
 	}
 	if l.markFile != nil && l.markFile.leaving {
 		l.ledger.depart()
@@ -340,7 +340,7 @@ func (l *Limiter) sendGossip(peer uint16, packet []byte) {
 // tick does what token buckets need.
 func (l *Limiter) tick() {
 	var out outbox
-	l.ledger.tick(l.instant(), &out)
+	l.ledger.tokens.tick(l.instant(), &out)
 	l.flush(&out)
 }
 
@@ -532,7 +532,7 @@ func (l *Limiter) Close() error {
 func (l *Limiter) release() error {
 	errs := []error{l.debts.close()}
 	if l.ledger.records != nil {
-		errs = append(errs, l.ledger.records.unmap(), l.ledger.tokens.unmap())
+		errs = append(errs, l.ledger.records.unmap(), l.ledger.tokens.tokenFile.unmap())
 	}
 	if l.markFile != nil {
 		errs = append(errs, l.markFile.close())

@@ -107,7 +107,7 @@ func (l *Limiter) tidy(intervals int) (busy bool) {
 
 // steady reports whether time alone brings no work: no change of the roster is under way, and nothing is relayed.
 func (l *ledger) steady(t instant) bool {
-	ps := l.entitled(l.view.Load(), t)
+	ps := l.tokens.entitled(l.view.Load(), t)
 	return ps != nil && ps.until == forever && ps.untilMono == forever && len(l.audience()) <= directMost
 }
 

@@ -99,7 +99,7 @@ func (r *recordFile) appendPacked(p []byte, b *bucket) []byte {
 		p = binary.LittleEndian.AppendUint32(append(p, byte(b.alg)|packedSlot), uint32(main))
 	} else {
 		p = append(append(p, byte(b.alg)), b.id[:]...)
-		p = binary.AppendUvarint(p, uint64(b.span)/1000)
+		p = binary.AppendUvarint(p, uint64(b.span.window()))
 	}
 	p = binary.AppendUvarint(p, uint64(b.limit))
 	if further := b.slots[min(len(b.slots), 1):]; len(further) == 0 && len(b.know) < packedMore {
@@ -244,7 +244,7 @@ func (r *recordFile) unpack(p []byte, b *bucket) {
 		b.span = r.span(main)
 	} else {
 		u.p = u.p[len(b.id):]
-		b.span = span(u.uvarint()) * 1000
+		b.span = spanOf(int64(u.uvarint()))
 	}
 	if b.alg == TokenBucket {
 		b.unpackTokens(&u, p[0])

@@ -42,12 +42,12 @@ type Pledge struct {
 }
 
 // UntilMillis returns the horizon up to which the log must keep p.
-func (p Pledge) UntilMillis() int64 { return pledgedUntil(span(p.Window*1000), p.Number) }
+func (p Pledge) UntilMillis() int64 { return pledgedUntil(spanOf(p.Window), p.Number) }
 
 // pledgedUntil is the same under every time-zone table.
 func pledgedUntil(w span, n int64) int64 { return w.begin(n+1) + w.length() + 2*dayMillis }
 
-func (p Pledge) valid() bool { return validWindow(p.Window) && span(p.Window*1000).pledged() }
+func (p Pledge) valid() bool { return validWindow(p.Window) && spanOf(p.Window).pledged() }
 
 // pledged reports whether windows of w need pledges.
 func (w span) pledged() bool { return w >= calendar.Least*1000 && w.length() > dayMillis }
@@ -74,11 +74,11 @@ type pledgeBook struct {
 	sweptAt int64 // by the horizon; guarded by mu
 }
 
-func (l *ledger) pledges(b *bucket) bool { return b.span.pledged() && l.book.on }
+func (l *windows) pledges(b *bucket) bool { return b.span.pledged() && l.book.on }
 
 // pledgedRoom returns how many grains the node may take from window n of b by its pledge. It asks for a higher pledge if need
 // grains come close to that. room is what the rule allows. late is true if a pledge has been awaited for too long.
-func (l *ledger) pledgedRoom(sh *shard, b *bucket, n, need int64, s *standing, t instant) (room int64, late bool) {
+func (l *windows) pledgedRoom(sh *shard, b *bucket, n, need int64, s *standing, t instant) (room int64, late bool) {
 	var net int64
 	if w := b.find(n); w != nil {
 		net = w.net()
@@ -119,7 +119,7 @@ func (k *pledgeBook) enqueue(key pledgeKey) {
 }
 
 // tryPledged decides a cost that the rule allows.
-func (l *ledger) tryPledged(sh *shard, b *bucket, n, cost int64, s *standing, t instant) Outcome {
+func (l *windows) tryPledged(sh *shard, b *bucket, n, cost int64, s *standing, t instant) Outcome {
 	switch room, late := l.pledgedRoom(sh, b, n, cost, s, t); {
 	case cost <= room:
 		return Admitted
@@ -130,7 +130,7 @@ func (l *ledger) tryPledged(sh *shard, b *bucket, n, cost int64, s *standing, t 
 }
 
 // awaitsPledge reports whether this node and those that answer have need grains, so that only a pledge can be missing.
-func (l *ledger) awaitsPledge(v *view, b *bucket, r *rosterView, s *standing, n, limit, need int64, t instant) bool {
+func (l *windows) awaitsPledge(v *view, b *bucket, r *rosterView, s *standing, n, limit, need int64, t instant) bool {
 	need -= s.room
 	for pos, peer := range r.peers {
 		if need > 0 && pos != r.self && !r.left(pos) && !l.peers.at(peer).suspect(t.mono) {
@@ -143,7 +143,7 @@ func (l *ledger) awaitsPledge(v *view, b *bucket, r *rosterView, s *standing, n,
 }
 
 // redeemable returns the most grains that this node can have taken from a lost window, if its share covers them.
-func (l *ledger) redeemable(sh *shard, v *view, b *bucket, n, limit int64) (taken int64, ok bool) {
+func (l *windows) redeemable(sh *shard, v *view, b *bucket, n, limit int64) (taken int64, ok bool) {
 	if known := l.book.resumed.Load(); !l.pledges(b) || b.cell || known == 0 && l.off&resumePledges == 0 || pledgedUntil(b.span, n) <= known {
 		return 0, false
 	}
@@ -152,7 +152,7 @@ func (l *ledger) redeemable(sh *shard, v *view, b *bucket, n, limit int64) (take
 }
 
 // redeem makes a lost window count again. It must precede a spend or gift.
-func (l *ledger) redeem(sh *shard, v *view, b *bucket, n, limit int64, t instant) {
+func (l *windows) redeem(sh *shard, v *view, b *bucket, n, limit int64, t instant) {
 	if !l.pledges(b) {
 		return
 	}
@@ -172,7 +172,7 @@ func (l *ledger) redeem(sh *shard, v *view, b *bucket, n, limit int64, t instant
 }
 
 // nextPledges takes up to most pledges from the queue.
-func (l *ledger) nextPledges(most int) (list []Pledge) {
+func (l *windows) nextPledges(most int) (list []Pledge) {
 	k, horizon := &l.book, l.view.Load().horizon
 	k.mu.Lock()
 	keys := k.queue[:min(len(k.queue), most)]
@@ -186,7 +186,7 @@ func (l *ledger) nextPledges(most int) (list []Pledge) {
 	for _, key := range keys {
 		sh := &l.shards[shardOf(&key.id)]
 		sh.mu.Lock()
-		list = append(list, Pledge{key.id, int64(key.span) / 1000, key.n, sh.pledges[key].wanted / grains})
+		list = append(list, Pledge{key.id, key.span.window(), key.n, sh.pledges[key].wanted / grains})
 		sh.mu.Unlock()
 	}
 	for i := 0; sweep && i < shardCount; i++ {
@@ -199,12 +199,12 @@ func (l *ledger) nextPledges(most int) (list []Pledge) {
 }
 
 // pledged takes over committed pledges, and wakes the requests that wait for them.
-func (l *ledger) pledged(t instant, list []Pledge) {
+func (l *windows) pledged(t instant, list []Pledge) {
 	for _, c := range list {
 		if !c.valid() {
 			continue
 		}
-		key, sh := pledgeKey{c.Bucket, span(c.Window * 1000), c.Number}, &l.shards[shardOf(&c.Bucket)]
+		key, sh := pledgeKey{c.Bucket, spanOf(c.Window), c.Number}, &l.shards[shardOf(&c.Bucket)]
 		sh.mu.Lock()
 		p := sh.pledges[key]
 		p.held = max(p.held, c.Units*grains)
@@ -220,7 +220,7 @@ func (l *ledger) pledged(t instant, list []Pledge) {
 	}
 }
 
-func (l *ledger) resumePledges(t instant, list []Pledge, horizon int64) {
+func (l *windows) resumePledges(t instant, list []Pledge, horizon int64) {
 	l.pledged(t, list)
 	l.book.resumed.Store(max(horizon, 1))
 	if l.book.used.Load() {
@@ -255,7 +255,7 @@ func pledgeList(node string, list []Pledge, horizon int64) ([]byte, error) {
 		if !p.valid() {
 			return nil, ErrBequest // of a later version
 		}
-		entries = append(entries, inherited{id: p.Bucket, n: p.Number, net: p.Units * grains, span: span(p.Window * 1000), alg: FixedWindow})
+		entries = append(entries, inherited{id: p.Bucket, n: p.Number, net: p.Units * grains, span: spanOf(p.Window), alg: FixedWindow})
 	}
 	slices.SortFunc(entries, func(a, b inherited) int { return a.compare(&b.id, b.n) })
 	out.entries(entries)
@@ -267,7 +267,7 @@ func pledgeList(node string, list []Pledge, horizon int64) ([]byte, error) {
 // ResumePledges passes all pledges of this node's earlier processes to the limiter. horizonMillis must have been read after
 // them. Until then, lost windows stay lost.
 func (l *Limiter) ResumePledges(list []Pledge, horizonMillis int64) {
-	l.ledger.resumePledges(l.instant(), list, horizonMillis)
+	l.ledger.windows.resumePledges(l.instant(), list, horizonMillis)
 	l.stir()
 }
 
@@ -275,11 +275,11 @@ func (l *Limiter) ResumePledges(list []Pledge, horizonMillis int64) {
 // then call Pledged.
 func (l *Limiter) NextPledges(ctx context.Context, most int) []Pledge {
 	for {
-		if list := l.ledger.nextPledges(most); list != nil {
+		if list := l.ledger.windows.nextPledges(most); list != nil {
 			return list
 		}
 		select {
-		case <-l.ledger.book.ready:
+		case <-l.ledger.windows.book.ready:
 		case <-ctx.Done():
 			return nil
 		}
@@ -287,16 +287,16 @@ func (l *Limiter) NextPledges(ctx context.Context, most int) []Pledge {
 }
 
 // Pledged lets the node spend up to pledges that are committed.
-func (l *Limiter) Pledged(list []Pledge) { l.ledger.pledged(l.instant(), list) }
+func (l *Limiter) Pledged(list []Pledge) { l.ledger.windows.pledged(l.instant(), list) }
 
 // MayInherit reports whether this node has a use for StorePledges now. That takes windows with pledges, and a settled roster
 // that names this node: otherwise the heir's token buckets would gain beside those of a removed node that still runs.
 func (l *Limiter) MayInherit() bool {
 	v := l.ledger.view.Load()
-	if !l.ledger.book.used.Load() || l.Leaving() {
+	if !l.ledger.windows.book.used.Load() || l.Leaving() {
 		return false
 	}
-	ps := l.ledger.entitled(v, l.instant())
+	ps := l.ledger.tokens.entitled(v, l.instant())
 	return ps != nil && ps.first == v.newest()+1 && ps.newest.self >= 0
 }
 

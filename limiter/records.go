@@ -132,11 +132,11 @@ func openRecords(words []uint64, boot string) (r *recordFile, restored []restore
 			continue
 		}
 		shape := uint32(s[0] >> 32)
-		w := restoredWindow{slot: i, span: span(shape&(1<<shapeAlg-1)) * 1000, alg: Algorithm(shape >> shapeAlg & 15), cell: shape&shapeCell != 0}
+		w := restoredWindow{slot: i, span: spanOf(int64(shape & (1<<shapeAlg - 1))), alg: Algorithm(shape >> shapeAlg & 15), cell: shape&shapeCell != 0}
 		if w.parts = w.alg == algParts; w.parts {
 			w.alg, w.lane = SlidingWindow, r.lane(i)
 		}
-		rule := Rule{Window: int64(w.span) / 1000, Algorithm: w.alg}
+		rule := Rule{Window: w.span.window(), Algorithm: w.alg}
 		if uint32(s[0]) != slotCheck(shape, s[1], s[2]) || !validRule(&rule) || w.lane>>3 > countBorrowed || w.lane&7 >= countBytes {
 			return nil, nil, 0, false
 		}
@@ -294,7 +294,7 @@ func (r *recordFile) claim(b *bucket, win *window) int32 {
 
 // name fills a fresh slot and makes it b's.
 func (r *recordFile) name(slot int32, b *bucket, shape uint32, content [3]uint64) {
-	shape |= uint32(b.span / 1000)
+	shape |= uint32(b.span.window())
 	if b.cell {
 		shape |= shapeCell
 	}
@@ -336,7 +336,7 @@ func (r *recordFile) raise(win *window) {
 
 // span is the window length of the bucket that slot is of.
 func (r *recordFile) span(slot int32) span {
-	return span(r.slot(slot)[0]>>32&(1<<shapeAlg-1)) * 1000
+	return spanOf(int64(r.slot(slot)[0] >> 32 & (1<<shapeAlg - 1)))
 }
 
 // release takes win's record away, and gives the slot back once it holds no other.

@@ -138,28 +138,3 @@ func (r *recordFile) appendDigits(restored []restoredWindow, w restoredWindow) [
 	}
 	return append(restored, w)
 }
-
-// restoreDigits adds a slot's bytes to their parts.
-func (l *ledger) restoreDigits(b *bucket, r *restoredWindow) {
-	if r.slot != noSlot {
-		b.slots = append(b.slots, r.slot)
-	}
-	for i, digit := range r.digits {
-		if digit == 0 {
-			continue
-		}
-		w := b.open(r.n + int64(i))
-		w.vague = true // the limit that it was spent under is not recorded
-		x := int64(digit) << (r.lane & 7 * 8) * grains
-		switch r.lane >> 3 {
-		case countUsed:
-			w.used += x
-		case countLent:
-			w.given += x
-		case countBorrowed:
-			if b.grid().aligned(w.n) > l.lostThrough { // otherwise the loan may have been spent without a record
-				w.received += x
-			}
-		}
-	}
-}

@@ -19,7 +19,7 @@ func TestRecords_PartsAreSafeAtEveryMoment(t *testing.T) {
 		}
 		got := &bucket{span: b.span, alg: b.alg}
 		for i := range restored {
-			l.restoreDigits(got, &restored[i])
+			l.windows.restoreDigits(got, &restored[i])
 		}
 		return got
 	}

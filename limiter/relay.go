@@ -55,7 +55,7 @@ func (l *ledger) gossip(t instant, budget int, send func(peer uint16, packet []b
 		return // the news waits until another node joins
 	}
 	l.relay.turn++
-	l.askClocks(t, to, send)
+	l.tokens.askClocks(t, to, send)
 	v := l.view.Load()
 	if len(to) <= directMost {
 		each := max(budget/len(to), 1)
@@ -194,7 +194,7 @@ func (r *relayQueue) give(group []byte) {
 func (l *ledger) passOn(t instant, r *relayQueue, mates []uint16, send func(peer uint16, packet []byte)) {
 	from, done := 0, 0
 	for done < len(r.cuts) && l.relay.credit > 0 {
-		p := append(appendHeader(l.relay.packet[:0], header{r.kind, l.selfHash, l.inc, l.seq.Add(1), t.ms}), 0, 0)
+		p := append(appendHeader(l.relay.packet[:0], l.header(r.kind, t)), 0, 0)
 		for done < len(r.cuts) && p[relayLead-1] < maxEntries && len(p)+r.cuts[done]-from <= MaxPacket {
 			p = append(p, r.sending[from:r.cuts[done]]...)
 			p[relayLead-1]++
@@ -266,7 +266,7 @@ func (l *ledger) hearGroup(t instant, kind uint8, r *reader, v *view) (heard boo
 	if kind == typeLevels {
 		r.levelGroup(func(g header, mono int64, e levelEntry) {
 			if peer, known := v.find(g.sender); known && g.sender != l.selfHash {
-				l.hearLevel(t, peer, g, mono, &e)
+				l.tokens.hearLevel(t, peer, g, mono, &e)
 				heard = true
 			}
 		})
@@ -274,7 +274,7 @@ func (l *ledger) hearGroup(t instant, kind uint8, r *reader, v *view) (heard boo
 	}
 	r.group(func(g header, name *bucketName, c *counters) {
 		if peer, known := v.find(g.sender); known && g.sender != l.selfHash {
-			l.hear(t, peer, g, name, c)
+			l.windows.hear(t, peer, g, name, c)
 			heard = true
 		}
 	})

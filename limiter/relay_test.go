@@ -60,9 +60,9 @@ func (s *sim) unawareOfTokens(n *simNode, b int) bool {
 		o.led.peek(s.instant(o), c)
 		held += s.bucketOf(o, b).tok.content
 	}
-	ps := n.led.phases.Load()
+	ps := n.led.tokens.phases.Load()
 	own := s.bucketOf(n, b)
-	believed := own.tok.content + n.led.heldElsewhere(own, ps, &c.Rule, own.tok.at)
+	believed := own.tok.content + n.led.tokens.heldElsewhere(own, ps, &c.Rule, own.tok.at)
 	return believed-held > grains/2 || held-believed > grains/2
 }
 

@@ -24,7 +24,7 @@ type standing struct {
 func undecided(why Reason) standing { return standing{undecided: true, undecidedBy: why} }
 
 // barred returns why this node may not act in part n, or 0.
-func (l *ledger) barred(sh *shard, v *view, b *bucket, n int64, t instant) Reason {
+func (l *windows) barred(sh *shard, v *view, b *bucket, n int64, t instant) Reason {
 	begin, h := b.grid().begin(n), l.times.Load()
 	switch {
 	case sh.left:
@@ -44,7 +44,7 @@ func (l *ledger) barred(sh *shard, v *view, b *bucket, n int64, t instant) Reaso
 }
 
 // stand evaluates the rule at limit for all runs that hold part n of b.
-func (l *ledger) stand(sh *shard, v *view, b *bucket, n, limit int64, t instant) standing {
+func (l *windows) stand(sh *shard, v *view, b *bucket, n, limit int64, t instant) standing {
 	if why := l.barred(sh, v, b, n, t); why != 0 {
 		return undecided(why)
 	}
@@ -86,7 +86,7 @@ func (v *view) plain(b *bucket) bool {
 }
 
 // standRuns is stand in general.
-func (l *ledger) standRuns(sh *shard, v *view, b *bucket, n, limit int64) (s standing) {
+func (l *windows) standRuns(sh *shard, v *view, b *bucket, n, limit int64) (s standing) {
 	g := b.grid()
 	var sheet sheet
 	l.fill(&sheet, sh, v, b, n)
@@ -114,7 +114,7 @@ type sheet struct {
 }
 
 // fill makes the sheet around part n.
-func (l *ledger) fill(s *sheet, sh *shard, v *view, b *bucket, n int64) {
+func (l *windows) fill(s *sheet, sh *shard, v *view, b *bucket, n int64) {
 	g := b.grid()
 	s.first = g.first(n)
 	last := g.last(n)
@@ -131,7 +131,7 @@ func (l *ledger) fill(s *sheet, sh *shard, v *view, b *bucket, n int64) {
 }
 
 // runs returns what each run of the sheet leaves for the sheet's middle part, the earliest run first.
-func (l *ledger) runs(s *sheet, v *view, b *bucket, limit int64) (free [slidingParts]int64) {
+func (l *windows) runs(s *sheet, v *view, b *bucket, limit int64) (free [slidingParts]int64) {
 	g := b.grid()
 	n := g.last(s.first)
 	var load, share int64
@@ -167,7 +167,7 @@ func (l *ledger) runs(s *sheet, v *view, b *bucket, limit int64) (free [slidingP
 }
 
 // share is this node's base share of limit under r, in grains.
-func (l *ledger) share(b *bucket, r *rosterView, limit int64) int64 {
+func (l *windows) share(b *bucket, r *rosterView, limit int64) int64 {
 	if r == nil || r.self < 0 || r.self >= r.size {
 		return 0
 	}
@@ -184,7 +184,7 @@ func (l *ledger) share(b *bucket, r *rosterView, limit int64) int64 {
 }
 
 // order is this node's place in the bucket's rendezvous order, which must have one.
-func (l *ledger) order(b *bucket, r *rosterView) int32 {
+func (l *bucketTable) order(b *bucket, r *rosterView) int32 {
 	memo := &b.rank[r.index&1]
 	if memo.roster != r.index+1 {
 		*memo = rankMemo{roster: r.index + 1, rank: int32(r.rank(b.id.low(), r.self))}

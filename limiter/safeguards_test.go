@@ -151,7 +151,7 @@ func TestLedger_SafeguardsMatter_Long(t *testing.T) {
 		})
 	}
 	for name, change := range map[string]func(*simOptions){
-		"no lease waited for":        func(o *simOptions) { o.unsafely = func(l *ledger) { l.heldUntil = 0 } },
+		"no lease waited for":        func(o *simOptions) { o.unsafely = func(l *ledger) { l.tokens.heldUntil = 0 } },
 		"packed without its loans":   func(o *simOptions) { o.unsafely = packGifts.switchOff },
 		"clocks that stop in pauses": func(o *simOptions) { o.dozing = true },
 	} {

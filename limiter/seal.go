@@ -44,8 +44,8 @@ func (l *Limiter) closeSeal() error {
 	if l.markFile == nil {
 		return nil
 	}
-	l.ledger.tokens.stamp(l.instant(), sinceBoot())
-	if err := errors.Join(syncMapped(l.ledger.records.words), syncMapped(l.ledger.tokens.words)); err != nil {
+	l.ledger.tokens.tokenFile.stamp(l.instant(), sinceBoot())
+	if err := errors.Join(syncMapped(l.ledger.records.words), syncMapped(l.ledger.tokens.tokenFile.words)); err != nil {
 		return fmt.Errorf("sync records: %w", err)
 	}
 	l.seal.Closed = true

@@ -15,7 +15,7 @@ func (s *sim) tokenFile(n *simNode, how int, boot uint64) *tokenFile {
 		start.uptime = 0
 	}
 	if n.led != nil && how != startGone {
-		if f := openTokens(n.led.tokens.words, start); f != nil {
+		if f := openTokens(n.led.tokens.tokenFile.words, start); f != nil {
 			return f
 		}
 	}
@@ -32,7 +32,7 @@ func (s *sim) census(n *simNode) {
 	if !n.up || n.paused {
 		return
 	}
-	c := n.led.beginCensus(s.instant(n))
+	c := n.led.tokens.beginCensus(s.instant(n))
 	if c == nil {
 		return
 	}
@@ -41,13 +41,13 @@ func (s *sim) census(n *simNode) {
 		if m == n || !m.up || m.paused || s.cut[[2]int{m.index, n.index}] {
 			continue
 		}
-		d := decodeCensus(m.led.ownCensus(s.instant(m)).encode())
+		d := decodeCensus(m.led.tokens.ownCensus(s.instant(m)).encode())
 		c.merge(d)
 		if running = append(running, m.id); m.leaving && !n.leaving {
-			n.led.inheritCensus(s.instant(n), d)
+			n.led.tokens.inheritCensus(s.instant(n), d)
 		}
 	}
-	s.logf("%s takes a census: %t", n.id, n.led.endCensus(s.instant(n), c, running))
+	s.logf("%s takes a census: %t", n.id, n.led.tokens.endCensus(s.instant(n), c, running))
 }
 
 func slowSchedule(seed uint64) *schedule {

@@ -15,13 +15,13 @@ func (s *sim) pledge(n *simNode) {
 	if !s.opt.pledges || !n.up || n.paused || n.late {
 		return
 	}
-	if n.led.book.resumed.Load() == 0 {
-		n.led.resumePledges(s.instant(n), n.pledges, s.horizon)
+	if n.led.windows.book.resumed.Load() == 0 {
+		n.led.windows.resumePledges(s.instant(n), n.pledges, s.horizon)
 	}
 	if n.left && !s.opt.unfenced {
 		return
 	}
-	list := n.led.nextPledges(64)
+	list := n.led.windows.nextPledges(64)
 	for _, p := range list {
 		if i := slices.IndexFunc(n.pledges, func(q Pledge) bool { return q.Bucket == p.Bucket && q.Number == p.Number }); i >= 0 {
 			n.pledges[i].Units = max(n.pledges[i].Units, p.Units)
@@ -29,7 +29,7 @@ func (s *sim) pledge(n *simNode) {
 			n.pledges = append(n.pledges, p)
 		}
 	}
-	n.led.pledged(s.instant(n), list)
+	n.led.windows.pledged(s.instant(n), list)
 }
 
 // writeOff gives the heir what n, which is out of the roster and may still run, has not pledged.

@@ -358,8 +358,8 @@ func (s *sim) finish(n *simNode, r *simRequest, outcome Outcome) {
 			}
 			s.at(k).used += c.Cost
 			s.logf("%s admits %d of %d, %+v", n.id, c.Cost, c.Rule.Limit, k)
-			if c.charged != k.n+1 || s.names[c.id] != k.simName {
-				s.fail("charge: an admitted charge is noted in %+v window %d, not %+v", s.names[c.id], c.charged-1, k)
+			if ticketOf(c).charged != k.n+1 || s.names[ticketOf(c).id] != k.simName {
+				s.fail("charge: an admitted charge is noted in %+v window %d, not %+v", s.names[ticketOf(c).id], ticketOf(c).charged-1, k)
 			}
 		}
 		for i, k := range r.windows {
@@ -562,7 +562,7 @@ func (s *sim) refund(n *simNode) {
 
 func (s *sim) news(n *simNode) {
 	var out outbox
-	n.led.tick(s.instant(n), &out)
+	n.led.tokens.tick(s.instant(n), &out)
 	s.transmit(n, &out)
 	n.led.gossip(s.instant(n), 1<<20, func(peer uint16, packet []byte) {
 		s.put(n, n.led.peers.at(peer).id, slices.Clone(packet))

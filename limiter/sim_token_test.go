@@ -79,8 +79,8 @@ func (s *sim) drawn(n *simNode, r *simRequest, i int) {
 	if b.tok.content < 0 {
 		s.fail("tokens: %s holds %d grains of %+v", n.id, b.tok.content, name)
 	}
-	if c.charged != b.tok.birth || s.names[c.id] != name {
-		s.fail("charge: an admitted charge names bucket %d of %+v, not %d of %+v", c.charged, s.names[c.id], b.tok.birth, name)
+	if ticketOf(c).charged != b.tok.birth || s.names[ticketOf(c).id] != name {
+		s.fail("charge: an admitted charge names bucket %d of %+v, not %d of %+v", ticketOf(c).charged, s.names[ticketOf(c).id], b.tok.birth, name)
 	}
 	s.checkTokens(name, k, sp)
 }
@@ -236,7 +236,7 @@ func (s *sim) pourTokens(b int, rule Rule) {
 			for i, m := range stay {
 				c := s.one(b).charges[0]
 				said[i] = s.nodes[m].led.peek(s.instant(s.nodes[m]), c)
-				c.id = s.nodes[m].led.view.Load().name(c.Bucket, rule.Window, s.clock(s.nodes[m]))
+				ticketOf(&c).id = s.nodes[m].led.view.Load().name(c.Bucket, rule.Window, s.clock(s.nodes[m]))
 				if _, held := s.nodes[m].led.at(&c); held != nil && held.tok != nil && !s.nodes[m].leaving {
 					left += held.tok.content
 				}

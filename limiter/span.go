@@ -5,10 +5,16 @@ import "sluice/limiter/calendar"
 // span is a thousand times a Rule.Window: a length in milliseconds, or the name of a calendar window.
 type span int64
 
+// spanOf converts a Rule.Window.
+func spanOf(window int64) span { return span(window * 1000) }
+
+// window returns the Rule.Window that w was made from.
+func (w span) window() int64 { return int64(w) / 1000 }
+
 func validWindow(w int64) bool { return w >= 1 && w <= maxWindow || calendar.Window(w).Valid() }
 
 func (w span) calendar() (calendar.Window, bool) {
-	return calendar.Window(w / 1000), w >= calendar.Least*1000
+	return calendar.Window(w.window()), w >= calendar.Least*1000
 }
 
 // length is how many milliseconds a window lasts. Calendar windows differ: it is that of a long one.

@@ -161,7 +161,7 @@ func (sh *shard) forget(b *bucket) {
 }
 
 // pack moves a bucket into the arena, if nothing hangs on it that its packed form does not keep.
-func (l *ledger) pack(sh *shard, b *bucket, mono int64) bool {
+func (l *bucketTable) pack(sh *shard, b *bucket, mono int64) bool {
 	if !b.packable(mono) {
 		return false
 	}
@@ -190,20 +190,20 @@ func (l *ledger) pack(sh *shard, b *bucket, mono int64) bool {
 }
 
 // trim packs buckets while more than fullPerShard are in full form: such as were not used since it last came by.
-func (l *ledger) trim(sh *shard, mono int64) {
+func (l *bucketTable) trim(sh *shard, mono int64) {
 	for tries := trimTries; tries > 0 && len(sh.slab)-len(sh.free) > l.fullPerShard && !sh.closed; tries-- {
 		l.packNext(sh, mono)
 	}
 }
 
 // rest packs those of up to n buckets that were not used since it last came by.
-func (l *ledger) rest(sh *shard, mono int64, n int) {
+func (l *bucketTable) rest(sh *shard, mono int64, n int) {
 	for n = min(n, len(sh.slab)); n > 0 && !sh.closed; n-- {
 		l.packNext(sh, mono)
 	}
 }
 
-func (l *ledger) packNext(sh *shard, mono int64) {
+func (l *bucketTable) packNext(sh *shard, mono int64) {
 	if sh.trimAt++; sh.trimAt >= len(sh.slab) {
 		sh.trimAt = 0
 	}

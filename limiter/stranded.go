@@ -43,7 +43,7 @@ func (v *view) holders(g grid, n int64, visit func(r *rosterView, pos int)) {
 }
 
 // worthSearch reports whether need grains are among the left ones in part n, once the shares that are out of reach are taken off.
-func (l *ledger) worthSearch(v *view, b *bucket, s *standing, n, limit, left, need int64, t instant) bool {
+func (l *windows) worthSearch(v *view, b *bucket, s *standing, n, limit, left, need int64, t instant) bool {
 	if left < need || t.mono < b.ask.searchFrom {
 		return false
 	}
@@ -78,7 +78,7 @@ func (b *bucket) waitedInVain(t instant) {
 }
 
 // release passes on what is stranded here in part n. For a search, it also repeats the cells of the run.
-func (l *ledger) release(sh *shard, v *view, b *bucket, n, limit int64, search bool, t instant, out *outbox) {
+func (l *windows) release(sh *shard, v *view, b *bucket, n, limit int64, search bool, t instant, out *outbox) {
 	if b.cell || l.barred(sh, v, b, n, t) != 0 {
 		return
 	}
@@ -114,7 +114,7 @@ func (l *ledger) release(sh *shard, v *view, b *bucket, n, limit int64, search b
 
 // returnRest gives rest grains of part j back to the donors. A restart or a leave forgets who they were; in a search, the rest
 // then goes to any node that has a load in that part.
-func (l *ledger) returnRest(sh *shard, b *bucket, j, rest int64, search bool, t instant, out *outbox) {
+func (l *windows) returnRest(sh *shard, b *bucket, j, rest int64, search bool, t instant, out *outbox) {
 	w := l.window(b, j)
 	if w == nil {
 		return
@@ -153,7 +153,7 @@ func (w *window) owed(peer uint16) (sum int64) {
 
 // grant hands over, in part n, what this node's share shrank by with the roster of part c, as far as the earlier runs leave it.
 // All losses and all gains are lined up in the rosters' order, so that each node knows whose gain its loss is.
-func (l *ledger) grant(sh *shard, v *view, b *bucket, c, n, limit int64, t instant, out *outbox) {
+func (l *windows) grant(sh *shard, v *view, b *bucket, c, n, limit int64, t instant, out *outbox) {
 	g, low := b.grid(), b.id.low()
 	before, after := v.governing(g.begin(c-1)), v.governing(g.begin(c))
 	more := func(r, than *rosterView, pos int) int64 {
@@ -190,7 +190,7 @@ func (l *ledger) grant(sh *shard, v *view, b *bucket, c, n, limit int64, t insta
 }
 
 // hand debits x grains and sends them unasked. It reports whether it could.
-func (l *ledger) hand(sh *shard, b *bucket, w *window, to cell, x int64, t instant, out *outbox) bool {
+func (l *windows) hand(sh *shard, b *bucket, w *window, to cell, x int64, t instant, out *outbox) bool {
 	if l.peers.at(to.peer).suspect(t.mono) {
 		return false
 	}
@@ -202,7 +202,7 @@ func (l *ledger) hand(sh *shard, b *bucket, w *window, to cell, x int64, t insta
 }
 
 // repeat sends this node's cells of the run that ends with part n once more.
-func (l *ledger) repeat(b *bucket, n int64, t instant, out *outbox) {
+func (l *windows) repeat(b *bucket, n int64, t instant, out *outbox) {
 	var all []gift
 	for i := range b.wins {
 		w := &b.wins[i]
@@ -223,17 +223,17 @@ func (l *ledger) repeat(b *bucket, n int64, t instant, out *outbox) {
 	}
 }
 
-func (l *ledger) sendGifts(b *bucket, peer uint16, gifts []gift, t instant, out *outbox) {
+func (l *windows) sendGifts(b *bucket, peer uint16, gifts []gift, t instant, out *outbox) {
 	m := giftMessage{receiver: l.peers.at(peer).hash, bucketName: b.name(gifts[0].n), limit: b.limit, gifts: gifts}
 	m.vague = slices.ContainsFunc(b.wins, func(w window) bool { return w.vague }) ||
 		l.view.Load().inheritedPart(b.grid(), b.grid().first(m.n))
 	out.add(peer, func(buf []byte) []byte {
-		return appendGifts(buf, header{typeGifts, l.selfHash, l.inc, l.seq.Add(1), t.ms}, &m)
+		return appendGifts(buf, l.header(typeGifts, t), &m)
 	})
 }
 
 // onGifts processes cells that came unasked.
-func (l *ledger) onGifts(t instant, from uint16, h header, m *giftMessage) {
+func (l *windows) onGifts(t instant, from uint16, h header, m *giftMessage) {
 	sh := &l.shards[shardOf(&m.id)]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()

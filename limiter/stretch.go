@@ -98,7 +98,7 @@ func unproven(past []stretch, boot uint64) (mark int64) {
 }
 
 // nextTimes is what the ledger may rely on at t and for markLead longer, once it is on the disk.
-func (l *ledger) nextTimes(t instant) *times {
+func (l *bucketTable) nextTimes(t instant) *times {
 	old := l.times.Load()
 	h := &times{mark: t.ms + markLead.Milliseconds(), number: old.number, ms: t.ms, mono: t.mono}
 	elapsed := max(t.mono-old.mono, 0) / 1e6
@@ -182,10 +182,10 @@ func bounded(list []stretch, ms int64) []stretch {
 
 // gone reports whether a window ended so long ago that its counters may have been dropped: long after any clock within the skew
 // bound can reach it. Nothing is done in such a window any more: a loan that was spent and forgotten would count again.
-func (l *ledger) gone(b *bucket, n int64) bool { return l.goneBy(b.grid(), n) != nil }
+func (l *bucketTable) gone(b *bucket, n int64) bool { return l.goneBy(b.grid(), n) != nil }
 
 // goneBy returns the stretch because of which a window is gone, or nil.
-func (l *ledger) goneBy(w grid, n int64) *stretch {
+func (l *bucketTable) goneBy(w grid, n int64) *stretch {
 	over := w.end(n) + w.length() + l.slackMillis
 	list := l.times.Load().list
 	for i := range list {
@@ -197,14 +197,14 @@ func (l *ledger) goneBy(w grid, n int64) *stretch {
 }
 
 // acted reports whether this node may have acted in window n.
-func (l *ledger) acted(b *bucket, n int64) bool {
+func (l *bucketTable) acted(b *bucket, n int64) bool {
 	list := l.times.Load().list
 	return slices.ContainsFunc(list, func(s stretch) bool { return s.touches(b.grid(), n, n, l.skewMillis) })
 }
 
 // expired reports whether the counts of part n may be dropped. A return or a grant may lie in a part that the clock was never in.
 // Such a part is kept until every part that it can have been written from is gone.
-func (l *ledger) expired(b *bucket, n int64) bool {
+func (l *bucketTable) expired(b *bucket, n int64) bool {
 	g, list := b.grid(), l.times.Load().list
 	over := g.end(g.last(n)) + g.length() + l.slackMillis
 	return l.gone(b, n) || g.parts > 1 && len(list) > 0 && list[0].ended >= over &&
@@ -213,7 +213,7 @@ func (l *ledger) expired(b *bucket, n int64) bool {
 
 // lastLost returns the last of the parts first to last in which the node may have acted without having the counts: before the last
 // start and without records, or so long ago that they were dropped. It returns less than first if there is none.
-func (l *ledger) lastLost(g grid, first, last int64) int64 {
+func (l *bucketTable) lastLost(g grid, first, last int64) int64 {
 	found := first - 1
 	list := l.times.Load().list
 	over := g.end(first) + g.length() + l.slackMillis
@@ -236,12 +236,12 @@ func (l *ledger) lastLost(g grid, first, last int64) int64 {
 }
 
 // lostWindow reports whether a fixed window of which nothing is in memory may nevertheless have been acted in.
-func (l *ledger) lostWindow(b *bucket, n int64) bool {
+func (l *bucketTable) lostWindow(b *bucket, n int64) bool {
 	return b.alg != SlidingWindow && l.lastLost(b.grid(), n, n) == n
 }
 
 // lostFor returns for how many parts from n on this node has no share of b, because it cannot prove what it did.
-func (l *ledger) lostFor(v *view, b *bucket, n int64) int64 {
+func (l *bucketTable) lostFor(v *view, b *bucket, n int64) int64 {
 	g := b.grid()
 	if g.parts == 1 {
 		w := b.find(n)
@@ -258,7 +258,7 @@ func (l *ledger) lostFor(v *view, b *bucket, n int64) int64 {
 }
 
 // comesBack reports whether the clock was in window n before it jumped, and may yet go on from there.
-func (l *ledger) comesBack(b *bucket, n int64) bool {
+func (l *bucketTable) comesBack(b *bucket, n int64) bool {
 	list := l.times.Load().list
 	return slices.ContainsFunc(list[min(len(list), 1):], func(s stretch) bool {
 		return s.ended < b.grid().end(n) && s.touches(b.grid(), n, n, l.skewMillis)
@@ -267,7 +267,7 @@ func (l *ledger) comesBack(b *bucket, n int64) bool {
 
 // goneUntil is when this node can decide again in windows of a minute, 0 if it can now. That takes a clock that was ahead for
 // minutes: then it has acted in windows that are yet to come, and does not know any more what it spent there.
-func (l *ledger) goneUntil(ms int64) (until int64) {
+func (l *bucketTable) goneUntil(ms int64) (until int64) {
 	const minute = span(60_000)
 	for s := l.goneBy(grid{minute, 1}, minute.at(ms)); s != nil; s = l.goneBy(grid{minute, 1}, minute.at(until)) {
 		last := min(minute.at(s.to), minute.at(s.ended-int64(minute)-l.slackMillis)-1)

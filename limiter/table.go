@@ -2,7 +2,9 @@ package limiter
 
 import (
 	"encoding/binary"
+	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // A live window is never evicted. If a bucket finds no room, it counts in an overflow cell, together with other buckets of its
@@ -23,6 +25,61 @@ const (
 	// clock stepped.
 	maxWindows = 12
 )
+
+// bucketTable holds a node's buckets, and what all algorithms need to know of the node, its clock and its peers.
+type bucketTable struct {
+	self      string
+	selfHash  uint64
+	inc       uint64
+	available bool
+	off       safeguards // 0 in production
+	// skewMillis bounds how far from a window an ask for it is answered; slackMillis is how long after its last use a
+	// window is kept for clocks behind.
+	skewMillis, slackMillis int64
+	maxPerShard             int
+	fullPerShard            int
+	// sweep looks at up to n buckets of a locked shard, and frees those with nothing left to remember. Only the algorithms know which
+	// these are, so the ledger sets it. The table calls it when a shard is full.
+	sweep func(sh *shard, n int)
+
+	// What the last start found: whether the node ran before, and that of windows which begin at or below lostThrough, or are
+	// too short for records, nothing is proven if an earlier process may have acted.
+	ranBefore   bool
+	lostThrough int64
+	boot        uint64      // names this boot of the machine
+	records     *recordFile // nil for none
+
+	times     atomic.Pointer[times] // by which clock readings it may act, and did
+	view      atomic.Pointer[view]
+	peers     *peerTable
+	seq       atomic.Uint64
+	restarted atomic.Bool   // this node or a peer has forgotten what the other one told it
+	foreign   atomic.Uint64 // packets with a wrong sender or receiver
+
+	shards [shardCount]shard
+}
+
+// newTable returns an empty table. It knows no roster, and may act on no clock reading yet.
+func newTable(c *ledgerConfig) *bucketTable {
+	l := &bucketTable{
+		self: c.self, selfHash: nodeHash(c.self), inc: c.inc, available: c.available,
+		skewMillis: c.skewMillis, slackMillis: 2*c.skewMillis + 1000,
+		maxPerShard: max(c.maxBuckets/shardCount, 8), fullPerShard: fullPerShard,
+		ranBefore: len(c.past) > 0, lostThrough: c.lostThrough, boot: c.boot, records: c.records,
+		peers: newPeerTable(),
+	}
+	before := &times{list: slices.Clone(c.past), mono: c.startMono}
+	for i := range before.list {
+		before.list[i].old = true
+	}
+	l.times.Store(before)
+	l.view.Store(&view{})
+	l.peers.add(c.self)
+	for i := range l.shards {
+		l.shards[i].records = c.records
+	}
+	return l
+}
 
 // shard owns the buckets whose names fall to it.
 type shard struct {
@@ -74,7 +131,7 @@ type shardStats struct {
 func shardOf(id *BucketID) int { return int(id[15] & (shardCount - 1)) }
 
 // advance notes a clock reading that is about to be acted on. One beyond the mark is not.
-func (l *ledger) advance(sh *shard, ms int64) {
+func (l *bucketTable) advance(sh *shard, ms int64) {
 	h := l.times.Load()
 	if sh.stretch != h.number {
 		sh.stretch, sh.maxMillis = h.number, h.ms
@@ -86,7 +143,7 @@ func (l *ledger) advance(sh *shard, ms int64) {
 
 // obtain finds the bucket, makes it, or names the overflow cell that stands for it; nil if even cells are used up. remote says
 // that no decision needs it: such a bucket is not made in the last eighth of the room.
-func (l *ledger) obtain(sh *shard, id *BucketID, rule Rule, remote bool) *bucket {
+func (l *bucketTable) obtain(sh *shard, id *BucketID, rule Rule, remote bool) *bucket {
 	if b := sh.get(id); b != nil {
 		return b
 	}
@@ -105,7 +162,7 @@ func (l *ledger) obtain(sh *shard, id *BucketID, rule Rule, remote bool) *bucket
 			return l.overflowCell(sh, id, rule)
 		}
 	}
-	b := sh.add(id, span(rule.Window*1000), rule.Algorithm)
+	b := sh.add(id, spanOf(rule.Window), rule.Algorithm)
 	if b == nil {
 		if remote {
 			return nil
@@ -117,20 +174,20 @@ func (l *ledger) obtain(sh *shard, id *BucketID, rule Rule, remote bool) *bucket
 }
 
 // makeRoom sweeps a few buckets for a newcomer. While that frees none, only every eighth newcomer pays for another try.
-func (l *ledger) makeRoom(sh *shard) {
+func (l *bucketTable) makeRoom(sh *shard) {
 	const every = 8
 	if sh.crowded++; sh.crowded > every && sh.crowded%every != 0 {
 		return
 	}
 	before := sh.live
-	if l.sweepShard(sh, 4); sh.live < before {
+	if l.sweep(sh, 4); sh.live < before {
 		sh.crowded = 0
 	}
 }
 
 // adopt charges a bucket with all that its overflow cell has counted, its own units among them, in windows for which the bucket
 // has no counters.
-func (l *ledger) adopt(sh *shard, b *bucket) {
+func (l *bucketTable) adopt(sh *shard, b *bucket) {
 	if len(sh.cells) == 0 || l.off&adoptOverflow != 0 {
 		return
 	}
@@ -164,8 +221,8 @@ func overflowID(id *BucketID, s span, alg Algorithm) BucketID {
 
 // overflowCell is where a bucket counts that found no room: shared with others of its policy, which makes its limit
 // come sooner and never later.
-func (l *ledger) overflowCell(sh *shard, id *BucketID, rule Rule) *bucket {
-	cid := overflowID(id, span(rule.Window*1000), rule.Algorithm)
+func (l *bucketTable) overflowCell(sh *shard, id *BucketID, rule Rule) *bucket {
+	cid := overflowID(id, spanOf(rule.Window), rule.Algorithm)
 	if c := sh.cells[cid]; c != nil {
 		sh.stats.overflow++
 		return c
@@ -175,7 +232,7 @@ func (l *ledger) overflowCell(sh *shard, id *BucketID, rule Rule) *bucket {
 		return nil
 	}
 	sh.stats.overflow++
-	return sh.addCell(cid, span(rule.Window*1000), rule.Algorithm)
+	return sh.addCell(cid, spanOf(rule.Window), rule.Algorithm)
 }
 
 func (sh *shard) addCell(cid BucketID, s span, alg Algorithm) *bucket {
@@ -190,7 +247,7 @@ func (sh *shard) addCell(cid BucketID, s span, alg Algorithm) *bucket {
 
 // window finds or makes the counts of part n; nil if the part is gone, or the bucket has too many open, which takes a
 // clock that jumps about.
-func (l *ledger) window(b *bucket, n int64) *window {
+func (l *bucketTable) window(b *bucket, n int64) *window {
 	if w := b.find(n); w != nil {
 		return w
 	}
@@ -205,7 +262,7 @@ func (l *ledger) window(b *bucket, n int64) *window {
 
 // dropWindows forgets windows that no clock within the skew bound can reach any more. What is forgotten counts as
 // lost from then on (lostWindow), so a clock that steps back further gains nothing.
-func (l *ledger) dropWindows(b *bucket) {
+func (l *bucketTable) dropWindows(b *bucket) {
 	old := l.oldParts(b)
 	keep := b.wins[:0]
 	for _, w := range b.wins[:old] {
@@ -232,7 +289,7 @@ func (l *ledger) dropWindows(b *bucket) {
 }
 
 // oldParts is how many of b's first parts ended so long ago that they may have expired.
-func (l *ledger) oldParts(b *bucket) (count int) {
+func (l *bucketTable) oldParts(b *bucket) (count int) {
 	var ended int64
 	for _, s := range l.times.Load().list {
 		ended = max(ended, s.ended)
@@ -273,21 +330,8 @@ func (l *ledger) sweepCells(sh *shard) {
 	}
 	for id, c := range sh.cells { // the order decides nothing
 		l.dropWindows(c)
-		if len(c.wins) == 0 && l.idleTokens(sh, c) {
+		if l.idle(sh, c) {
 			delete(sh.cells, id)
 		}
 	}
-}
-
-// idle reports whether b has nothing left to remember. Unsent news does not keep a bucket alive.
-func (l *ledger) idle(sh *shard, b *bucket) bool {
-	if len(b.wins) > 0 || b.ask.waiters != nil || !l.idleTokens(sh, b) {
-		return false
-	}
-	for i := range b.know {
-		if n := b.know[i].n; b.grid().end(n)+b.span.length() > sh.maxMillis && b.grid().begin(n) <= sh.maxMillis+l.slackMillis {
-			return false
-		}
-	}
-	return true
 }

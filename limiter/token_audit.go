@@ -59,7 +59,7 @@ func (p *peer) bind(c clockBound, now int64) {
 }
 
 // askClocks asks those whose levels were heard, now and then, what their clocks show.
-func (l *ledger) askClocks(t instant, to []uint16, send func(peer uint16, packet []byte)) {
+func (l *tokenBuckets) askClocks(t instant, to []uint16, send func(peer uint16, packet []byte)) {
 	asked := 0
 	for _, peer := range to {
 		p := l.peers.at(peer)
@@ -82,7 +82,7 @@ func (l *ledger) askClocks(t instant, to []uint16, send func(peer uint16, packet
 	}
 }
 
-func (l *ledger) onClock(t instant, from uint16, h header, m *clockMessage, out *outbox) {
+func (l *tokenBuckets) onClock(t instant, from uint16, h header, m *clockMessage, out *outbox) {
 	if m.receiverInc == 0 {
 		answer := clockMessage{receiver: h.sender, receiverInc: h.inc, echo: m.mono, mono: t.mono}
 		out.add(from, func(buf []byte) []byte { return appendClock(buf, l.header(typeClock, t), &answer) })
@@ -93,7 +93,7 @@ func (l *ledger) onClock(t instant, from uint16, h header, m *clockMessage, out 
 	}
 }
 
-func (l *ledger) header(kind uint8, t instant) header {
+func (l *bucketTable) header(kind uint8, t instant) header {
 	return header{kind, l.selfHash, l.inc, l.seq.Add(1), t.ms}
 }
 
@@ -153,7 +153,7 @@ func (tk *tokens) countAge(mono int64) int64 {
 
 // hearCount takes over what a peer counts: age milliseconds after it began, by its clock then, which showed theirs. Counts by
 // another rule are left out: which one was in force where is not known.
-func (l *ledger) hearCount(b *bucket, k *level, rule *Rule, counted, age, theirs int64) {
+func (l *tokenBuckets) hearCount(b *bucket, k *level, rule *Rule, counted, age, theirs int64) {
 	p := l.peers.at(k.peer)
 	k.counted = 0
 	if !p.wantClock.Load() {
@@ -179,7 +179,7 @@ func floorDiv(a, b int64) int64 {
 }
 
 // auditTokens looks for an excess in b.
-func (l *ledger) auditTokens(sh *shard, b *bucket) {
+func (l *tokenBuckets) auditTokens(sh *shard, b *bucket) {
 	tk := b.tok
 	if tk == nil || tk.limit == 0 || tk.trade == nil {
 		return

@@ -107,7 +107,7 @@ func TestAudit_SumsUpTokens(t *testing.T) {
 		// One admits more than it has.
 		for range extra {
 			tk := s.tokensOf(s.nodes[0])
-			tk.count(1, span(rule.Window*1000).nanos())
+			tk.count(1, spanOf(rule.Window).nanos())
 		}
 		s.tellAgain()
 		for _, n := range s.nodes {

@@ -61,7 +61,7 @@ func (tk *tokens) lose(rule *Rule, units, mono int64, spread uint8) {
 }
 
 // contest notes a loss for each refused charge that had something to wait for.
-func (l *ledger) contest(charges []Charge, verdicts []Verdict, w *waiter, t instant) {
+func (l *tokenBuckets) contest(charges []Charge, verdicts []Verdict, w *waiter, t instant) {
 	for i := range charges {
 		c := &charges[i]
 		if verdicts[i].Outcome != Refused || c.Rule.Algorithm != TokenBucket || !validCharge(c) || asked(charges, i) > c.Rule.most() {
@@ -76,7 +76,7 @@ func (l *ledger) contest(charges []Charge, verdicts []Verdict, w *waiter, t inst
 }
 
 // won notes that admitted charges waited for what they needed.
-func (l *ledger) won(charges []Charge) {
+func (l *tokenBuckets) won(charges []Charge) {
 	for i := range charges {
 		if c := &charges[i]; c.Rule.Algorithm == TokenBucket {
 			if _, b := l.at(c); b.tok.trade != nil {

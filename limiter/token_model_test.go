@@ -144,7 +144,7 @@ func checkTokenModel(t *testing.T, data []byte) {
 			changed := s.tokenRule()
 			rules[b].Limit, rules[b].Burst = changed.Limit, changed.Burst
 		case 3:
-			l.tick(instant{ms: wall, mono: now}, &out)
+			l.tokens.tick(instant{ms: wall, mono: now}, &out)
 			for i := range l.shards {
 				l.sweepShard(&l.shards[i], 64)
 			}

@@ -86,7 +86,7 @@ func (b *bucket) tokensPackable(mono int64) bool {
 func (b *bucket) appendPackedTokens(p []byte) []byte {
 	first := len(p)
 	p = append(append(p, byte(b.alg)), b.id[:]...)
-	p = binary.AppendUvarint(p, uint64(b.span)/1000)
+	p = binary.AppendUvarint(p, uint64(b.span.window()))
 	tk := b.tok
 	if tk == nil {
 		return p

@@ -53,10 +53,12 @@ func (ps *phases) at(mono int64) *phase { return &ps.list[ps.index(mono)] }
 // roster is the newest one whose parts are held, by all that is known of it; nil for none.
 func (ps *phases) roster() *rosterView { return ps.newest }
 
-// startPhases is the history of a node that starts. One that ran before holds nothing until all that it may have lent is
+// restoreTokens is the history of a node that starts. One that ran before holds nothing until all that it may have lent is
 // over, and then only what the token file proves.
-func (l *ledger) startPhases(mono int64) {
-	if f := l.tokens; f != nil && f.continued {
+func (l *tokenBuckets) restoreTokens(tb *bucketTable, c *ledgerConfig) {
+	l.bucketTable, l.tokenFile = tb, c.tokens
+	mono := c.startMono
+	if f := l.tokenFile; f != nil && f.continued {
 		l.heldUntil = f.lent.Load() - f.ahead
 	} else if l.ranBefore {
 		l.heldUntil = mono + leaseNanos + graceNanos
@@ -70,7 +72,7 @@ func (l *ledger) startPhases(mono int64) {
 // parts together are at most those of that moment's roster. A node that does not know a roster has a horizon at or below its
 // beginning, and decides nothing after it. Unlike the bound for windows, this one fails if clocks differ by more than the skew
 // bound.
-func (l *ledger) pauseMillis() int64 {
+func (l *tokenBuckets) pauseMillis() int64 {
 	if l.off&rostersOverlap != 0 {
 		return 0
 	}
@@ -79,7 +81,7 @@ func (l *ledger) pauseMillis() int64 {
 
 // entitled returns the history up to t if the node may spend or lend tokens at t, otherwise nil. The node must know a governing
 // roster, and its horizon must not have passed.
-func (l *ledger) entitled(v *view, t instant) *phases {
+func (l *tokenBuckets) entitled(v *view, t instant) *phases {
 	if v.governing(t.ms) == nil || t.ms >= v.horizon && !l.available {
 		return nil
 	}
@@ -87,7 +89,7 @@ func (l *ledger) entitled(v *view, t instant) *phases {
 }
 
 // observe notes a phase that has begun. From any number of goroutines.
-func (l *ledger) observe(v *view, t instant) *phases {
+func (l *tokenBuckets) observe(v *view, t instant) *phases {
 	for {
 		p := l.phases.Load()
 		if t.mono < l.heldUntil || p.view == v && t.ms >= p.from && t.ms < p.until && t.mono < p.untilMono {
@@ -100,7 +102,7 @@ func (l *ledger) observe(v *view, t instant) *phases {
 	}
 }
 
-func (l *ledger) nextPhase(p *phases, v *view, t instant) *phases {
+func (l *tokenBuckets) nextPhase(p *phases, v *view, t instant) *phases {
 	newest := v.place(t.ms)
 	for newest+1 < len(v.rosters) && v.rosters[newest+1].index < p.last {
 		newest++ // a clock that stepped back does not bring an old roster back

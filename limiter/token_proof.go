@@ -24,7 +24,7 @@ func (ps *phases) monoAt(ms int64) int64 {
 }
 
 // lift raises b, which has just run, to what is proven.
-func (l *ledger) lift(b *bucket, ps *phases, limit, burst int64) {
+func (l *tokenBuckets) lift(b *bucket, ps *phases, limit, burst int64) {
 	tk := b.tok
 	if !l.recordsTokens(b) || tk.room == 0 || b.cell || limit == 0 || ps.newest == nil || tk.trading() {
 		return
@@ -35,7 +35,7 @@ func (l *ledger) lift(b *bucket, ps *phases, limit, burst int64) {
 		}
 	}
 	const loan = leaseNanos + graceNanos // a bucket gains nothing in room that it has lent
-	f, tag := l.tokens, tokenTag(&b.id)
+	f, tag := l.tokenFile, tokenTag(&b.id)
 	fill := nanosUntil(burst*grains, 0, limit*grains, b.span.nanos())
 	p := proof{at: max(tk.at-2*fill, f.since-f.ahead+loan), limit: limit, burst: burst, roster: len(ps.view.rosters) - 1}
 	if set, r := f.find(tag); r != nil && r.within(2, tk.at+f.ahead) {
@@ -64,7 +64,7 @@ func (l *ledger) lift(b *bucket, ps *phases, limit, burst int64) {
 }
 
 // replay returns what b holds now if it has only gained since p. Rosters overlap as they do in phases.
-func (l *ledger) replay(b *bucket, ps *phases, p proof) int64 {
+func (l *tokenBuckets) replay(b *bucket, ps *phases, p proof) int64 {
 	rosters, now, pause := ps.view.rosters, b.tok.at, l.pauseMillis()*1e6
 	begins := func(i int) int64 { return ps.monoAt(rosters[i].from) }
 	oldest := max(len(rosters)-maxReplayed, 0)
@@ -98,7 +98,7 @@ func (l *ledger) replay(b *bucket, ps *phases, p proof) int64 {
 }
 
 // provesMore reports whether a phase began or a census ended after from, up to now.
-func (l *ledger) provesMore(ps *phases, from, now int64) bool {
+func (l *tokenBuckets) provesMore(ps *phases, from, now int64) bool {
 	if list := l.censuses(); len(list) > 0 && from < list[0].ended && list[0].ended <= now {
 		return true
 	}
@@ -106,12 +106,12 @@ func (l *ledger) provesMore(ps *phases, from, now int64) bool {
 }
 
 // recall makes the peers hear of a new bucket that an earlier process has spent from. They would believe that it is full.
-func (l *ledger) recall(b *bucket) {
+func (l *tokenBuckets) recall(b *bucket) {
 	if !l.recordsTokens(b) || b.tok.room == 0 || b.cell || !b.live {
 		return
 	}
 	sh := &l.shards[shardOf(&b.id)]
-	if _, r := l.tokens.find(tokenTag(&b.id)); r != nil && b != sh.lent {
+	if _, r := l.tokenFile.find(tokenTag(&b.id)); r != nil && b != sh.lent {
 		b.tok.missing()
 		sh.touchTokens(b)
 	}

@@ -194,19 +194,19 @@ func put(word *atomic.Int64, v int64) {
 }
 
 // recordsTokens reports whether b has a record when it is in use.
-func (l *ledger) recordsTokens(b *bucket) bool {
-	return l.tokens != nil && int64(b.span) >= recordedMillis
+func (l *tokenBuckets) recordsTokens(b *bucket) bool {
+	return l.tokenFile != nil && int64(b.span) >= recordedMillis
 }
 
 // recordTokens notes what b holds, before a client or a peer hears of the change. If b is an overflow cell, the bucket id
 // counts as empty.
-func (l *ledger) recordTokens(b *bucket, id *BucketID) {
+func (l *tokenBuckets) recordTokens(b *bucket, id *BucketID) {
 	if !l.recordsTokens(b) || l.off&recordSpentTokens != 0 {
 		return
 	}
 	tk := b.tok
-	clock := tk.at + l.tokens.ahead
-	r, own := l.tokens.claim(tokenTag(id), clock)
+	clock := tk.at + l.tokenFile.ahead
+	r, own := l.tokenFile.claim(tokenTag(id), clock)
 	fill := min(max(tk.refill(b.span.nanos(), 1), tk.due-tk.at), maxRefill)
 	if r.within(2, clock) {
 		fill = max(fill, r.fill.Load()-max(clock-r.at.Load(), 0))
@@ -223,13 +223,13 @@ func (l *ledger) recordTokens(b *bucket, id *BucketID) {
 }
 
 // recordLoan notes that b has lent until end.
-func (l *ledger) recordLoan(b *bucket, end int64) {
-	if l.tokens == nil || l.off&recordLentTokens != 0 {
+func (l *tokenBuckets) recordLoan(b *bucket, end int64) {
+	if l.tokenFile == nil || l.off&recordLentTokens != 0 {
 		return
 	}
 	l.recordTokens(b, &b.id)
-	for end += l.tokens.ahead; ; {
-		if was := l.tokens.lent.Load(); was >= end || l.tokens.lent.CompareAndSwap(was, end) {
+	for end += l.tokenFile.ahead; ; {
+		if was := l.tokenFile.lent.Load(); was >= end || l.tokenFile.lent.CompareAndSwap(was, end) {
 			return
 		}
 	}

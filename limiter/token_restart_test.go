@@ -170,7 +170,7 @@ func FuzzTokenFile(f *testing.F) {
 		s := newSim(1, simOptions{nodes: 1, slots: 8, buckets: []simBucket{{BucketID{}, rule}}})
 		n := s.nodes[0]
 		s.attempt(n, s.one(0))
-		n.led.tokens.words[int(at)+headerWords*btoi(!header)] = word
+		n.led.tokens.tokenFile.words[int(at)+headerWords*btoi(!header)] = word
 		s.start(n, startKeep)
 		if v := n.led.peek(s.instant(n), s.one(0).charges[0]); v.Remaining < 0 || v.Remaining > rule.Burst {
 			t.Fatalf("got %+v", v)

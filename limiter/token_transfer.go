@@ -108,7 +108,7 @@ func expected(b *bucket, r *rosterView, pos int, k *level, rule *Rule, mono int6
 // keeping reports whether b's client seems to keep its limit: this node has not refused it in the last second. Such a client gets the
 // benefit of the doubt. Once its request waits, the request goes on asking whatever the peers are believed to hold, because no node
 // knows where the pieces are while several gather them. For other clients, that would only make more refusals wait.
-func (l *ledger) keeping(b *bucket, t instant) bool {
+func (l *bucketTable) keeping(b *bucket, t instant) bool {
 	note := l.shards[shardOf(&b.id)].refusalSlot(&b.id)
 	return note.id.low() != b.id.low() || t.ms-note.ms >= 1000
 }
@@ -123,7 +123,7 @@ func hoped(b *bucket, r *rosterView, pos int, k *level, rule *Rule, mono int64) 
 }
 
 // heldElsewhere is what all peers together are believed to hold.
-func (l *ledger) heldElsewhere(b *bucket, ps *phases, rule *Rule, mono int64) (sum int64) {
+func (l *tokenBuckets) heldElsewhere(b *bucket, ps *phases, rule *Rule, mono int64) (sum int64) {
 	r := ps.roster()
 	if r == nil || b.cell {
 		return 0
@@ -144,7 +144,7 @@ func (tk *tokens) levelOf(peer uint16) *level {
 }
 
 // forgettable reports whether all peers are believed to be full, so that nothing known of them is worth keeping.
-func (l *ledger) forgettable(b *bucket, ps *phases) bool {
+func (l *tokenBuckets) forgettable(b *bucket, ps *phases) bool {
 	tk := b.tok
 	r := ps.roster()
 	if tk.trade.listed {
@@ -176,7 +176,7 @@ type lender struct {
 
 // lenders lists those that are believed to spare most, at most maxAsks of them, and what all together spare. A peer whose
 // answer is awaited is not listed, but counts.
-func (l *ledger) lenders(b *bucket, r *rosterView, rule *Rule, t instant, best []lender) (_ []lender, sum int64) {
+func (l *tokenBuckets) lenders(b *bucket, r *rosterView, rule *Rule, t instant, best []lender) (_ []lender, sum int64) {
 	keeping, now := l.keeping(b, t), max(t.mono, b.tok.at)
 	for pos, peer := range r.peers {
 		if pos == r.self || r.left(pos) {
@@ -225,9 +225,28 @@ func (k *level) runs(mono int64) bool {
 	return k.askSeq != 0 && mono-k.askSent < askAgainNanos
 }
 
+// hopefulTokens reports whether peers are believed to hold what b lacks of cost grains. w may be nil.
+func (l *tokenBuckets) hopefulTokens(_ *shard, v *view, b *bucket, c *Charge, cost int64, t instant, w *waiter) bool {
+	begun := w != nil && w.waited
+	return begun && b.tok != nil && l.keeping(b, t) || l.tokensElsewhere(v, b, &c.Rule, cost, begun, t)
+}
+
+// borrowTokens asks peers for what b lacks of cost grains and of the requests that wait already.
+func (l *tokenBuckets) borrowTokens(sh *shard, v *view, b *bucket, c *Charge, cost int64, t instant, w *waiter, out *outbox) {
+	if w.mayAsk() {
+		l.borrow(sh, v, b, &c.Rule, cost-b.tok.content+b.ask.waiting, t, out)
+		if w.rounds == 1 && l.keeping(b, t) {
+			l.refresh(sh, b, &c.Rule, t, out)
+		}
+	}
+	if !l.keeping(b, t) || l.off&awaitProgress != 0 {
+		w.gathered = 0 // only a client that keeps its limit waits on
+	}
+}
+
 // tokensElsewhere reports whether the peers are believed to have what b lacks of units, and of what waits for it already.
 // A request that has begun to gather does not yield: its own asks make the peers look poorer.
-func (l *ledger) tokensElsewhere(v *view, b *bucket, rule *Rule, units int64, begun bool, t instant) bool {
+func (l *tokenBuckets) tokensElsewhere(v *view, b *bucket, rule *Rule, units int64, begun bool, t instant) bool {
 	ps := l.entitled(v, t)
 	if ps == nil || ps.roster() == nil || b.tok == nil {
 		return false
@@ -239,7 +258,7 @@ func (l *ledger) tokensElsewhere(v *view, b *bucket, rule *Rule, units int64, be
 }
 
 // borrow asks for what is lacking beyond what asks that run are for.
-func (l *ledger) borrow(sh *shard, v *view, b *bucket, rule *Rule, need int64, t instant, out *outbox) {
+func (l *tokenBuckets) borrow(sh *shard, v *view, b *bucket, rule *Rule, need int64, t instant, out *outbox) {
 	ps := l.entitled(v, t)
 	if ps == nil || ps.roster() == nil {
 		return
@@ -282,7 +301,7 @@ func (l *ledger) borrow(sh *shard, v *view, b *bucket, rule *Rule, need int64, t
 }
 
 // refresh asks the likely lenders for a grain each, to learn what they hold. It is for a request whose first asks did not do.
-func (l *ledger) refresh(sh *shard, b *bucket, rule *Rule, t instant, out *outbox) {
+func (l *tokenBuckets) refresh(sh *shard, b *bucket, rule *Rule, t instant, out *outbox) {
 	r := l.phases.Load().roster()
 	if r == nil {
 		return
@@ -296,7 +315,7 @@ func (l *ledger) refresh(sh *shard, b *bucket, rule *Rule, t instant, out *outbo
 	}
 }
 
-func (l *ledger) askTokens(sh *shard, b *bucket, r *rosterView, pos int, rule *Rule, want, more int64, t instant, out *outbox) {
+func (l *tokenBuckets) askTokens(sh *shard, b *bucket, r *rosterView, pos int, rule *Rule, want, more int64, t instant, out *outbox) {
 	peer := r.peers[pos]
 	k := b.tok.dealings().learn(peer)
 	now := max(t.mono, b.tok.at)
@@ -308,12 +327,12 @@ func (l *ledger) askTokens(sh *shard, b *bucket, r *rosterView, pos int, rule *R
 	m := leaseAsk{
 		receiver: r.hashes[pos], tokenName: tokenName{b.id, *rule}, ask: k.askSeq, want: want, more: more, content: b.tok.content,
 	}
-	h := header{typeLeaseAsk, l.selfHash, l.inc, l.seq.Add(1), t.ms}
+	h := l.header(typeLeaseAsk, t)
 	out.add(peer, func(buf []byte) []byte { return appendLeaseAsk(buf, h, &m) })
 }
 
 // borrowAhead asks before a large part is gone, so that no request has to wait.
-func (l *ledger) borrowAhead(sh *shard, v *view, b *bucket, c *Charge, t instant, out *outbox) {
+func (l *tokenBuckets) borrowAhead(sh *shard, v *view, b *bucket, c *Charge, t instant, out *outbox) {
 	tk := b.tok
 	if b.cell || c.Rule.Limit == 0 || t.mono < b.ask.quietTo {
 		return
@@ -336,7 +355,7 @@ func (l *ledger) borrowAhead(sh *shard, v *view, b *bucket, c *Charge, t instant
 
 // onLeaseAsk lends what it can spare, debiting itself before it answers. It always answers, so that the asker need not wait;
 // but not an ask that it has answered, or one from too long ago.
-func (l *ledger) onLeaseAsk(t instant, from uint16, h header, m *leaseAsk, out *outbox) {
+func (l *tokenBuckets) onLeaseAsk(t instant, from uint16, h header, m *leaseAsk, out *outbox) {
 	if age := t.ms - h.clock; age > l.pauseMillis() || age < -l.pauseMillis() {
 		return
 	}
@@ -398,7 +417,7 @@ func (tr *tokenTrade) findOut(peer uint16, inc, seq uint64) int {
 }
 
 // lend takes content only from this node's own part. Borrowed content is due sooner than the asker would return it.
-func (l *ledger) lend(sh *shard, b *bucket, own int64, from uint16, h header, m *leaseAsk) int64 {
+func (l *tokenBuckets) lend(sh *shard, b *bucket, own int64, from uint16, h header, m *leaseAsk) int64 {
 	tk := b.tok
 	have := min(tk.content, own)
 	if l.off&lendOwnOnly != 0 {
@@ -421,7 +440,7 @@ func (l *ledger) lend(sh *shard, b *bucket, own int64, from uint16, h header, m 
 }
 
 // onLeaseAnswer takes what a donor lent, once.
-func (l *ledger) onLeaseAnswer(t instant, from uint16, h header, m *leaseAnswer, out *outbox) {
+func (l *tokenBuckets) onLeaseAnswer(t instant, from uint16, h header, m *leaseAnswer, out *outbox) {
 	l.peers.at(from).answered()
 	if m.receiverInc != l.inc {
 		return // lent to an incarnation that has ended
@@ -478,7 +497,7 @@ func (l *ledger) onLeaseAnswer(t instant, from uint16, h header, m *leaseAnswer,
 }
 
 // giveBack ends all loans to this node, and returns what it cannot keep in its own room.
-func (l *ledger) giveBack(sh *shard, b *bucket, own int64, t instant, out *outbox) {
+func (l *tokenBuckets) giveBack(sh *shard, b *bucket, own int64, t instant, out *outbox) {
 	tk := b.tok
 	if tk.trade == nil || len(tk.trade.in) == 0 || l.off&leaseExpires != 0 {
 		return
@@ -496,7 +515,7 @@ func (l *ledger) giveBack(sh *shard, b *bucket, own int64, t instant, out *outbo
 }
 
 // returnUnused gives back what was borrowed for a request that was refused in the end.
-func (l *ledger) returnUnused(c *Charge, t instant, out *outbox) {
+func (l *tokenBuckets) returnUnused(c *Charge, t instant, out *outbox) {
 	sh, b := l.at(c)
 	if b == nil || b.tok == nil || b.ask.queued > 0 || b.tok.trade == nil || len(b.tok.trade.in) == 0 {
 		return
@@ -505,14 +524,14 @@ func (l *ledger) returnUnused(c *Charge, t instant, out *outbox) {
 }
 
 // over tells a donor that a lease is over, and how much of it comes back.
-func (l *ledger) over(in *lease, back int64, b *bucket, t instant, out *outbox) {
+func (l *tokenBuckets) over(in *lease, back int64, b *bucket, t instant, out *outbox) {
 	m := leaseOver{receiver: l.peers.at(in.peer).hash, tokenName: b.tokenName(), ask: in.seq, back: back, flags: btou(b.tok.blurred()) * flagBlurred}
-	h := header{typeLeaseOver, l.selfHash, l.inc, l.seq.Add(1), t.ms}
+	h := l.header(typeLeaseOver, t)
 	out.add(in.peer, func(buf []byte) []byte { return appendLeaseOver(buf, h, &m) })
 }
 
 // onLeaseOver takes back what was lent, sooner than the lease would end.
-func (l *ledger) onLeaseOver(t instant, from uint16, h header, m *leaseOver) {
+func (l *tokenBuckets) onLeaseOver(t instant, from uint16, h header, m *leaseOver) {
 	sh := &l.shards[shardOf(&m.id)]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -543,7 +562,7 @@ func (l *ledger) onLeaseOver(t instant, from uint16, h header, m *leaseOver) {
 
 // dealt returns the bucket that a packet about a loan names, updated to t by the bucket's rule, and this node's own cap. It
 // returns nil if the bucket is missing or may not be used.
-func (l *ledger) dealt(sh *shard, name *tokenName, t instant) (b *bucket, own int64) {
+func (l *tokenBuckets) dealt(sh *shard, name *tokenName, t instant) (b *bucket, own int64) {
 	l.advance(sh, t.ms)
 	b = sh.get(&name.id)
 	ps := l.entitled(l.view.Load(), t)
@@ -556,7 +575,7 @@ func (l *ledger) dealt(sh *shard, name *tokenName, t instant) (b *bucket, own in
 
 // is reports whether b is the bucket of a rule: names come from packets.
 func (b *bucket) is(rule *Rule) bool {
-	return b.span == span(rule.Window*1000) && b.alg == rule.Algorithm
+	return b.span == spanOf(rule.Window) && b.alg == rule.Algorithm
 }
 
 // touchTokens notes that the others do not know what b holds.
@@ -568,7 +587,7 @@ func (sh *shard) touchTokens(b *bucket) {
 
 // tick is what a node does by itself, some times a second: it notices a change of rosters, and returns loans that no request
 // waits for any more.
-func (l *ledger) tick(t instant, out *outbox) {
+func (l *tokenBuckets) tick(t instant, out *outbox) {
 	v := l.view.Load()
 	if ps := l.entitled(v, t); ps == nil {
 		return
@@ -584,7 +603,7 @@ func (l *ledger) tick(t instant, out *outbox) {
 	}
 }
 
-func (l *ledger) returnLoans(sh *shard, v *view, t instant, out *outbox) {
+func (l *tokenBuckets) returnLoans(sh *shard, v *view, t instant, out *outbox) {
 	keep := sh.borrowers[:0]
 	for _, index := range sh.borrowers {
 		b := sh.slab[index]

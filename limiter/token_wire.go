@@ -203,7 +203,7 @@ func (r *reader) levelGroup(visit func(g header, mono int64, e levelEntry)) head
 }
 
 // receiveTokens processes a packet about token buckets. It reports whether it was one, and well-formed.
-func (l *ledger) receiveTokens(t instant, from string, h header, r reader, out *outbox) bool {
+func (l *tokenBuckets) receiveTokens(t instant, from string, h header, r reader, out *outbox) bool {
 	switch h.kind {
 	case typeLeaseAsk:
 		m := r.leaseAsk()
@@ -237,15 +237,13 @@ func (l *ledger) receiveTokens(t instant, from string, h header, r reader, out *
 		if p, ok := l.sender(t, from, h, m.receiver); ok {
 			l.onClock(t, p, h, &m, out)
 		}
-	case typeLevels:
-		return l.onRelay(t, from, h, r)
 	default:
 		return false
 	}
 	return true
 }
 
-func (l *ledger) hearLevel(t instant, from uint16, g header, mono int64, e *levelEntry) {
+func (l *tokenBuckets) hearLevel(t instant, from uint16, g header, mono int64, e *levelEntry) {
 	sh := &l.shards[shardOf(&e.id)]
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -292,9 +290,9 @@ func (l *ledger) newsOfTokens(t instant, budget int, pass uint8, emit func(packe
 }
 
 // tellLevel appends what a token bucket holds.
-func (l *ledger) tellLevel(b *bucket, t instant, p *newsPacket) {
+func (l *tokenBuckets) tellLevel(_ *shard, _ *view, b *bucket, t instant, p *newsPacket) bool {
 	if b.tok == nil {
-		return
+		return true
 	}
 	if p.count == 0 {
 		l.begin(p, t)
@@ -310,9 +308,10 @@ func (l *ledger) tellLevel(b *bucket, t instant, p *newsPacket) {
 	p.buf = appendLevelEntry(p.buf, &e)
 	p.count++
 	p.buf[p.lead] = p.count
+	return true
 }
 
 // tokenName is how packets name b.
 func (b *bucket) tokenName() tokenName {
-	return tokenName{b.id, Rule{Limit: b.tok.limit, Window: int64(b.span) / 1000, Algorithm: TokenBucket, Burst: b.tok.burst}}
+	return tokenName{b.id, Rule{Limit: b.tok.limit, Window: b.span.window(), Algorithm: TokenBucket, Burst: b.tok.burst}}
 }

@@ -1,6 +1,21 @@
 package limiter
 
-import "math/bits"
+import (
+	"math/bits"
+	"sync/atomic"
+)
+
+// tokenBuckets runs the token buckets of a table.
+type tokenBuckets struct {
+	*bucketTable
+	heldUntil  int64                  // until when this node holds nothing, on the monotonic clock
+	phases     atomic.Pointer[phases] // which rosters it used
+	ticked     atomic.Int64           // when tick last ran
+	births     atomic.Int64           // how many token buckets there ever were
+	tokenFile  *tokenFile             // nil for none
+	counted    atomic.Pointer[[]*census]
+	leftCensus atomic.Pointer[census] // of the nodes that left it to this one
+}
 
 // Times of a token bucket's loans, all on clocks that count suspend.
 const (
@@ -125,7 +140,7 @@ func (w span) nanos() int64 { return int64(w) * 1e6 }
 // portion is this node's part of units under r, in grains: a whole number of them, so that a bucket smaller than the
 // roster is held in parts that loans put together. An overflow cell gets what is certain whatever the order, and inherits
 // nothing.
-func (l *ledger) portion(b *bucket, r *rosterView, units int64, heir bool) (part int64) {
+func (l *tokenBuckets) portion(b *bucket, r *rosterView, units int64, heir bool) (part int64) {
 	if r.self < 0 {
 		return 0
 	}
@@ -141,7 +156,7 @@ func (l *ledger) portion(b *bucket, r *rosterView, units int64, heir bool) (part
 	return part
 }
 
-func (l *ledger) slotPortion(b *bucket, r *rosterView, slot int, units int64) int64 {
+func (l *tokenBuckets) slotPortion(b *bucket, r *rosterView, slot int, units int64) int64 {
 	n := int64(r.size)
 	q, rest := units*grains/n, units*grains%n
 	if rest == 0 || b.cell {
@@ -160,7 +175,7 @@ func (l *ledger) slotPortion(b *bucket, r *rosterView, slot int, units int64) in
 }
 
 // least is the smallest part of units that any of the phase's rosters gives this node: 0 without a roster.
-func (l *ledger) least(b *bucket, p *phase, units int64) int64 {
+func (l *tokenBuckets) least(b *bucket, p *phase, units int64) int64 {
 	if len(p.rosters) == 0 {
 		return 0
 	}
@@ -172,7 +187,7 @@ func (l *ledger) least(b *bucket, p *phase, units int64) int64 {
 }
 
 // most is what this node may hold in a phase, apart from what it borrowed: its part of the burst less what it lent.
-func (l *ledger) most(b *bucket, p *phase, limit, burst int64) int64 {
+func (l *tokenBuckets) most(b *bucket, p *phase, limit, burst int64) int64 {
 	if limit == 0 {
 		return 0
 	}
@@ -181,7 +196,7 @@ func (l *ledger) most(b *bucket, p *phase, limit, burst int64) int64 {
 
 // reckon brings b up to the instant by rule, and returns this node's own cap. A reading of the clock that is older than what
 // was acted on counts as that: no time is lived through twice.
-func (l *ledger) reckon(b *bucket, ps *phases, rule *Rule, mono int64) (own int64) {
+func (l *tokenBuckets) reckon(b *bucket, ps *phases, rule *Rule, mono int64) (own int64) {
 	if b.tok == nil {
 		tk := b.makeTokens()
 		tk.birth, tk.limit, tk.burst, tk.highest = l.births.Add(1), rule.Limit, rule.Burst, rule.Burst
@@ -225,7 +240,7 @@ func (l *ledger) reckon(b *bucket, ps *phases, rule *Rule, mono int64) (own int6
 
 // inName reports whether b, just updated, counts under its name at t. After a reset it does not. If it has its first name back,
 // it is empty: the spending in between stands under the other name.
-func (l *ledger) inName(v *view, b *bucket, t instant) bool {
+func (l *tokenBuckets) inName(v *view, b *bucket, t instant) bool {
 	if v.gens == nil {
 		return true
 	}
@@ -233,7 +248,7 @@ func (l *ledger) inName(v *view, b *bucket, t instant) bool {
 	if !ok {
 		return true
 	}
-	if v.name(b.id, int64(b.span)/1000, t.ms) != b.id {
+	if v.name(b.id, b.span.window(), t.ms) != b.id {
 		return false
 	}
 	if tk := b.tok; tk.generation < g.number {
@@ -263,7 +278,7 @@ func (tk *tokens) missing() { tk.spent, tk.spentAt, tk.spentLimit = true, tk.at,
 
 // run lets b live from its last instant to now by limit and burst: through the ends of its loans, and through the phases
 // of the rosters.
-func (l *ledger) run(b *bucket, ps *phases, now, limit, burst int64) {
+func (l *tokenBuckets) run(b *bucket, ps *phases, now, limit, burst int64) {
 	tk := b.tok
 	from := tk.at
 	if tk.at < ps.list[0].mono {
@@ -339,7 +354,7 @@ func dropEnded(list []lease, now int64) []lease {
 
 // fillUntouched sets what b holds if nothing was spent of it since this node's start: it is full if the node has held its part
 // since the cluster began, and otherwise as full as it has become since the node has held one.
-func (l *ledger) fillUntouched(b *bucket, ps *phases, mono int64) {
+func (l *tokenBuckets) fillUntouched(b *bucket, ps *phases, mono int64) {
 	tk := b.tok
 	first := &ps.list[0]
 	tk.content, tk.frac, tk.at = 0, 0, first.mono
@@ -364,7 +379,7 @@ func (tk *tokens) overdue(nanos int64) bool {
 }
 
 // adoptTokens charges a new bucket with what its overflow cell has spent.
-func (l *ledger) adoptTokens(b *bucket, ps *phases) {
+func (l *tokenBuckets) adoptTokens(b *bucket, ps *phases) {
 	c := l.shards[shardOf(&b.id)].cells[overflowID(&b.id, b.span, b.alg)]
 	if b.cell || c == nil || c.tok == nil || l.off&adoptOverflow != 0 {
 		return
@@ -381,9 +396,9 @@ func (l *ledger) adoptTokens(b *bucket, ps *phases) {
 }
 
 // tryTokens is try for a token bucket.
-func (l *ledger) tryTokens(v *view, b *bucket, c *Charge, t instant) Outcome {
+func (l *tokenBuckets) tryTokens(sh *shard, v *view, b *bucket, c *Charge, t instant) Outcome {
 	ps := l.entitled(v, t)
-	if ps == nil || l.shards[shardOf(&b.id)].left {
+	if ps == nil || sh.left {
 		return Undecided
 	}
 	if c.Rule.Limit == 0 {
@@ -400,12 +415,12 @@ func (l *ledger) tryTokens(v *view, b *bucket, c *Charge, t instant) Outcome {
 	if b.cell {
 		tk.due = max(tk.due, tk.at+nanosUntil(c.Rule.Burst*grains, 0, c.Rule.Limit*grains, b.span.nanos()))
 	}
-	c.charged, c.roomUntil = tk.birth, tk.filled+tk.room
+	ticketOf(c).charged, ticketOf(c).roomUntil = tk.birth, tk.filled+tk.room
 	return Admitted
 }
 
 // settleTokens makes what tryTokens spent known, and sees that more comes before it is needed.
-func (l *ledger) settleTokens(sh *shard, v *view, b *bucket, c *Charge, t instant, out *outbox) {
+func (l *tokenBuckets) settleTokens(sh *shard, v *view, b *bucket, c *Charge, t instant, out *outbox) {
 	sh.touchTokens(b)
 	ps := l.phases.Load()
 	if tk := b.tok; tk.trade != nil && len(tk.trade.in) > 0 {
@@ -413,13 +428,13 @@ func (l *ledger) settleTokens(sh *shard, v *view, b *bucket, c *Charge, t instan
 			l.giveBack(sh, b, own, t, out)
 		}
 	}
-	l.recordTokens(b, &c.id)
+	l.recordTokens(b, &ticketOf(c).id)
 	l.borrowAhead(sh, v, b, c, t, out)
 }
 
 // undoTokens takes back what tryTokens spent at this very instant.
-func (b *bucket) undoTokens(c *Charge) {
-	if tk := b.tok; tk != nil && tk.birth == c.charged {
+func (l *tokenBuckets) undoTokens(b *bucket, c *Charge) {
+	if tk := b.tok; tk != nil && tk.birth == ticketOf(c).charged {
 		tk.content += c.Cost * grains
 		tk.room -= c.Cost * grains
 		tk.uncount(c.Cost)
@@ -429,12 +444,12 @@ func (b *bucket) undoTokens(c *Charge) {
 
 // refundTokens gives back what c took, as far as the bucket had room for it all the time: it must not hold more than if
 // nothing had been spent.
-func (l *ledger) refundTokens(b *bucket, c *Charge) bool {
+func (l *tokenBuckets) refundTokens(sh *shard, b *bucket, c *Charge) bool {
 	tk := b.tok
-	if tk == nil || tk.birth != c.charged {
+	if tk == nil || tk.birth != ticketOf(c).charged {
 		return false
 	}
-	x := min(c.Cost*grains, c.roomUntil-tk.filled)
+	x := min(c.Cost*grains, ticketOf(c).roomUntil-tk.filled)
 	if l.off&refundWithinRoom != 0 {
 		x = c.Cost * grains
 	}
@@ -445,12 +460,13 @@ func (l *ledger) refundTokens(b *bucket, c *Charge) bool {
 	tk.note(tk.content - x + tk.room)
 	tk.blur(tk.limit, b.span.nanos())
 	tk.settle()
+	sh.touchTokens(b)
 	return true
 }
 
 // reportTokens is report for a token bucket, without the statistics.
-func (l *ledger) reportTokens(v *view, c *Charge, verdict *Verdict, t instant, last bool) (why Reason) {
-	verdict.resetAt(t.ms + c.Rule.Window*1000)
+func (l *tokenBuckets) reportTokens(v *view, c *Charge, verdict *Verdict, t instant, _, last bool) (why Reason) {
+	verdict.resetAt(t.ms + spanOf(c.Rule.Window).length())
 	if verdict.Outcome == Undecided {
 		verdict.RetryAfter = 1
 		return l.whyNoTokens(&l.shards[shardOf(&c.Bucket)], v, t)
@@ -481,11 +497,11 @@ func (l *ledger) reportTokens(v *view, c *Charge, verdict *Verdict, t instant, l
 	wait := max(after(min(c.Cost, c.Rule.Burst)), 1)
 	verdict.RetryAfter = ceilDiv(wait, 1e9)
 	verdict.resetAt(t.ms + ceilDiv(wait, 1e6))
-	return l.whyRefused(v, b, c, &standing{lost: own == 0 && t.mono < l.heldUntil}, t, last)
+	return l.whyRefused(v, b, c, own == 0 && t.mono < l.heldUntil, t, last)
 }
 
 // whyNoTokens says why nothing could be decided about a token bucket.
-func (l *ledger) whyNoTokens(sh *shard, v *view, t instant) Reason {
+func (l *tokenBuckets) whyNoTokens(sh *shard, v *view, t instant) Reason {
 	switch {
 	case sh.left:
 		return ReasonLeft
@@ -521,7 +537,7 @@ func ceilDiv(a, b int64) int64 { return (a + b - 1) / b }
 
 // idleTokens reports whether a token bucket may be forgotten: nothing is missing here, no loan runs, and what is missing
 // elsewhere has come back by what was heard.
-func (l *ledger) idleTokens(sh *shard, b *bucket) bool {
+func (l *tokenBuckets) idleTokens(sh *shard, b *bucket) bool {
 	tk := b.tok
 	if tk == nil {
 		return true
@@ -543,7 +559,7 @@ func (l *ledger) idleTokens(sh *shard, b *bucket) bool {
 
 // explainTokens is explainWindow and explainPeers for a token bucket. Base is this node's part of the burst; what is missing of it
 // counts as used.
-func (l *ledger) explainTokens(sh *shard, v *view, b *bucket, t instant, e *Explanation) {
+func (l *tokenBuckets) explainTokens(sh *shard, v *view, b *bucket, t instant, e *Explanation) {
 	n := b.span.at(t.ms)
 	e.Window, e.BeginMillis, e.EndMillis = n, b.span.begin(n), b.span.end(n)
 	if r := v.governing(t.ms); r != nil {
@@ -575,7 +591,7 @@ func (l *ledger) explainTokens(sh *shard, v *view, b *bucket, t instant, e *Expl
 	}
 }
 
-func (l *ledger) explainTrade(b *bucket, ps *phases, t instant, e *Explanation) {
+func (l *tokenBuckets) explainTrade(b *bucket, ps *phases, t instant, e *Explanation) {
 	tr, r := b.tok.trade, ps.roster()
 	for _, lent := range tr.out {
 		e.Cells = append(e.Cells, CellView{l.peers.at(lent.peer).id, lent.inc, true, Milli(lent.units)})

@@ -48,7 +48,7 @@ func (l *ledger) seek(v *view, charges []Charge, verdicts []Verdict, t instant, 
 				verdicts[i].Outcome = Admitted
 			}
 		}
-		return l.moveOn(charges, verdicts, t, w)
+		return l.windows.moveOn(charges, verdicts, t, w)
 	}
 	if w.probe {
 		return true
@@ -65,19 +65,7 @@ func (l *ledger) seek(v *view, charges []Charge, verdicts []Verdict, t instant, 
 			continue
 		}
 		sh, b := l.at(c)
-		switch {
-		case w.rounds >= maxRounds && w.woken:
-		case b.alg == TokenBucket:
-			l.borrow(sh, v, b, &c.Rule, asked(charges, i)*grains-b.tok.content+b.ask.waiting, t, out)
-			if w.rounds == 1 && l.keeping(b, t) {
-				l.refresh(sh, b, &c.Rule, t, out)
-			}
-		default:
-			l.fetch(sh, v, b, c.Rule.Limit, asked(charges, i)*grains, t, out)
-		}
-		if b.alg == TokenBucket && (!l.keeping(b, t) || l.off&awaitProgress != 0) {
-			w.gathered = 0 // only a client that keeps its limit waits on
-		}
+		l.borrowFor(sh, v, b, c, asked(charges, i)*grains, t, w, out)
 		overdueAt = max(overdueAt, b.ask.overdueAt)
 		if on == nil {
 			on, units = b, asked(charges, i)*grains
@@ -89,45 +77,10 @@ func (l *ledger) seek(v *view, charges []Charge, verdicts []Verdict, t instant, 
 	w.rounds += int(btou(len(out.to) > sent))
 	w.ms, w.part = t.ms, on.grid().at(t.ms)
 	w.look(t.mono, overdueAt)
-	if !w.stuck() || !l.moveOn(charges, verdicts, t, w) {
+	if !w.stuck() || !l.windows.moveOn(charges, verdicts, t, w) {
 		on.addWaiter(w, units)
 	}
 	return true
-}
-
-// hopeful reports whether peers are believed to have what the i-th charge lacks here. It notes in w, which may be nil, if the
-// request should wait even though peers answer promptly.
-func (l *ledger) hopeful(v *view, charges []Charge, i int, t instant, w *waiter) bool {
-	c := &charges[i]
-	if !validCharge(c) || asked(charges, i) > c.Rule.most() {
-		return false
-	}
-	sh, b := l.at(c)
-	if b == nil || b.cell || b.ask.queued >= maxWaiters {
-		return false
-	}
-	if b.alg == TokenBucket {
-		begun := w != nil && w.waited
-		return begun && b.tok != nil && l.keeping(b, t) || l.tokensElsewhere(v, b, &c.Rule, asked(charges, i)*grains, begun, t)
-	}
-	n, limit := b.grid().at(t.ms), c.Rule.Limit
-	s := l.stand(sh, v, b, n, limit, t)
-	if s.undecided {
-		return false
-	}
-	r := v.governing(b.grid().begin(n))
-	if w != nil && (l.guest(sh, v, b, r, &s, n, c, t) || l.pledges(b) && l.awaitsPledge(v, b, r, &s, n, limit, asked(charges, i)*grains+b.ask.byPart[n&1], t)) {
-		if !w.probe {
-			w.guest = true
-		}
-		return true
-	}
-	all := asked(charges, i)*grains + b.ask.byPart[n&1]
-	own, used := l.usedInRun(sh, v, b, n)
-	if b.alg == SlidingWindow && own+all > limit*grains {
-		return false // others may have room if the limit was lowered
-	}
-	return l.elsewhere(v, b, r, n, limit, t, all-s.room) >= all-s.room || l.worthSearch(v, b, &s, n, limit, limit*grains-used, all, t)
 }
 
 // most is how many units may pass at once.
@@ -167,9 +120,35 @@ func (l *ledger) leave(w *waiter, charges []Charge) {
 	l.unlock(mask)
 }
 
+// hopefulWindow reports whether peers are believed to have what b lacks of cost grains. It notes in w, which may be nil, if the
+// request should wait even though peers answer promptly.
+func (l *windows) hopefulWindow(sh *shard, v *view, b *bucket, c *Charge, cost int64, t instant, w *waiter) bool {
+	n, limit := b.grid().at(t.ms), c.Rule.Limit
+	s := l.stand(sh, v, b, n, limit, t)
+	if s.undecided {
+		return false
+	}
+	r := v.governing(b.grid().begin(n))
+	if w != nil && (l.guest(sh, v, b, r, &s, n, c, t) || l.pledges(b) && l.awaitsPledge(v, b, r, &s, n, limit, cost+b.ask.byPart[n&1], t)) {
+		if !w.probe {
+			w.guest = true
+		}
+		return true
+	}
+	all := cost + b.ask.byPart[n&1]
+	own, used := l.usedInRun(sh, v, b, n)
+	if b.alg == SlidingWindow && own+all > limit*grains {
+		return false // others may have room if the limit was lowered
+	}
+	return l.elsewhere(v, b, r, n, limit, t, all-s.room) >= all-s.room || l.worthSearch(v, b, &s, n, limit, limit*grains-used, all, t)
+}
+
 // fetch asks for what a request of cost grains and those that wait already lack.
-func (l *ledger) fetch(sh *shard, v *view, b *bucket, limit, cost int64, t instant, out *outbox) {
-	g := b.grid()
+func (l *windows) fetch(sh *shard, v *view, b *bucket, c *Charge, cost int64, t instant, w *waiter, out *outbox) {
+	if !w.mayAsk() {
+		return
+	}
+	g, limit := b.grid(), c.Rule.Limit
 	n := g.at(t.ms)
 	r := v.governing(g.begin(n))
 	m := askMessage{bucketName: b.name(n), limit: limit}
@@ -202,7 +181,7 @@ func (l *ledger) fetch(sh *shard, v *view, b *bucket, limit, cost int64, t insta
 }
 
 // awaited returns what the asks under way should bring in part n. It gives up those that are too old.
-func (l *ledger) awaited(sh *shard, b *bucket, n int64, t instant) (sum int64) {
+func (l *windows) awaited(sh *shard, b *bucket, n int64, t instant) (sum int64) {
 	for i := range b.know {
 		k := &b.know[i]
 		switch age := t.mono - k.askSent; {
@@ -240,7 +219,7 @@ func (b *bucket) pace(n int64) int64 {
 }
 
 // send completes an ask and sends it.
-func (l *ledger) send(sh *shard, v *view, b *bucket, peer uint16, m *askMessage, t instant, out *outbox) {
+func (l *windows) send(sh *shard, v *view, b *bucket, peer uint16, m *askMessage, t instant, out *outbox) {
 	p, k := l.peers.at(peer), b.learn(peer)
 	if k.askPart != m.n {
 		k.denied, k.quietTo = 0, 0
@@ -259,8 +238,8 @@ func (l *ledger) send(sh *shard, v *view, b *bucket, peer uint16, m *askMessage,
 }
 
 // askAhead asks before a large share is gone, so that no request has to wait.
-func (l *ledger) askAhead(sh *shard, v *view, b *bucket, c *Charge, t instant, out *outbox) {
-	n, limit := c.charged-1, c.Rule.Limit
+func (l *windows) askAhead(sh *shard, v *view, b *bucket, c *Charge, t instant, out *outbox) {
+	n, limit := ticketOf(c).charged-1, c.Rule.Limit
 	if b.cell || t.mono < b.ask.quietTo || limit < aheadShare || b.ask.queued > 0 {
 		return
 	}
@@ -284,68 +263,45 @@ func (l *ledger) askAhead(sh *shard, v *view, b *bucket, c *Charge, t instant, o
 func (r *rosterView) evenShare(limit int64) int64 { return limit / int64(max(r.size, 1)) * grains }
 
 func (b *bucket) name(n int64) bucketName {
-	return bucketName{id: b.id, rule: Rule{Window: int64(b.span) / 1000, Algorithm: b.alg}, n: n}
+	return bucketName{id: b.id, rule: Rule{Window: b.span.window(), Algorithm: b.alg}, n: n}
 }
 
-// receive processes one packet of the node named from.
-func (l *ledger) receive(t instant, from string, packet []byte, out *outbox) {
-	if len(packet) > MaxPacket {
-		l.refused.Add(1)
-		return
-	}
-	r := reader{b: packet}
-	h := r.header()
-	if r.bad || h.inc == 0 {
-		l.refused.Add(1)
-		return
-	}
+// receiveWindow processes an ask, an answer or gifts. It reports whether the packet was well-formed.
+func (l *windows) receiveWindow(t instant, from string, h header, r reader, out *outbox) bool {
 	switch h.kind {
 	case typeAsk:
 		m := r.ask()
 		if !r.done() {
-			break
+			return false
 		}
 		if p, ok := l.sender(t, from, h, m.receiver); ok {
 			l.onAsk(t, p, h, &m, out)
 		}
-		return
 	case typeAnswer:
 		m := r.answer()
 		if !r.done() {
-			break
+			return false
 		}
 		if p, ok := l.sender(t, from, h, m.receiver); ok {
 			l.onAnswer(t, p, h, &m)
 		}
-		return
 	case typeGifts:
 		m := r.gifts()
 		if !r.done() {
-			break
+			return false
 		}
 		if p, ok := l.sender(t, from, h, m.receiver); ok {
 			l.onGifts(t, p, h, &m)
 		}
-		return
-	case typeNews:
-		if l.onNews(t, from, h, r) {
-			return
-		}
-	case typeRelay:
-		if l.onRelay(t, from, h, r) {
-			return
-		}
 	default:
-		if l.receiveTokens(t, from, h, r, out) {
-			return
-		}
+		return false
 	}
-	l.refused.Add(1)
+	return true
 }
 
 // sender returns the peer that sent a packet. It checks the sender and the receiver that the packet names, because an address
 // may have passed to another node.
-func (l *ledger) sender(t instant, from string, h header, receiver uint64) (uint16, bool) {
+func (l *bucketTable) sender(t instant, from string, h header, receiver uint64) (uint16, bool) {
 	p, ok := l.peers.add(from)
 	if !ok || from == l.self || l.peers.at(p).hash != h.sender || receiver != l.selfHash {
 		l.foreign.Add(1)
@@ -359,13 +315,13 @@ func (l *ledger) sender(t instant, from string, h header, receiver uint64) (uint
 }
 
 // named finds or makes the bucket that a peer names; nil if there is no room for it.
-func (l *ledger) named(sh *shard, name *bucketName, limit int64, t instant) *bucket {
+func (l *bucketTable) named(sh *shard, name *bucketName, limit int64, t instant) *bucket {
 	if sh.closed {
 		return nil
 	}
 	l.advance(sh, t.ms)
 	b := l.obtain(sh, &name.id, name.rule, true)
-	if b == nil || b.span != span(name.rule.Window*1000) || b.alg != name.rule.Algorithm {
+	if b == nil || !b.is(&name.rule) {
 		return nil
 	}
 	if b.limit == 0 {
@@ -375,7 +331,7 @@ func (l *ledger) named(sh *shard, name *bucketName, limit int64, t instant) *buc
 }
 
 // onAsk gives what it can spare, debiting itself before it answers. It always answers, so that the asker need not wait.
-func (l *ledger) onAsk(t instant, from uint16, h header, m *askMessage, out *outbox) {
+func (l *windows) onAsk(t instant, from uint16, h header, m *askMessage, out *outbox) {
 	answer := answerMessage{
 		receiver: h.sender, bucketName: m.bucketName, receiverInc: h.inc, askSeq: h.seq, flags: flagDenied,
 	}
@@ -407,7 +363,7 @@ func (l *ledger) onAsk(t instant, from uint16, h header, m *askMessage, out *out
 }
 
 // give is the loan itself. It lies in the asker's part.
-func (l *ledger) give(sh *shard, v *view, b *bucket, t instant, from uint16, h header, m *askMessage, answer *answerMessage) {
+func (l *windows) give(sh *shard, v *view, b *bucket, t instant, from uint16, h header, m *askMessage, answer *answerMessage) {
 	l.redeem(sh, v, b, m.n, m.limit, t)
 	s := l.stand(sh, v, b, m.n, m.limit, t)
 	if s.undecided {
@@ -439,7 +395,7 @@ func (l *ledger) give(sh *shard, v *view, b *bucket, t instant, from uint16, h h
 }
 
 // debit gives x grains of win away, and returns the cell that says so; nil if there is no room for one.
-func (l *ledger) debit(sh *shard, b *bucket, win *window, to cell, x int64) *cell {
+func (l *windows) debit(sh *shard, b *bucket, win *window, to cell, x int64) *cell {
 	c := win.raise(to, x)
 	if c == nil {
 		return nil
@@ -455,13 +411,13 @@ func (l *ledger) debit(sh *shard, b *bucket, win *window, to cell, x int64) *cel
 
 // keeps reports whether this node holds on to a rest that its own waiting requests need more of: of two nodes that would
 // each have to gather both rests, one must win.
-func (l *ledger) keeps(b *bucket, asker uint64) bool {
+func (l *bucketTable) keeps(b *bucket, asker uint64) bool {
 	low := b.id.low()
 	return b.ask.waiting > 0 && mix64(low^l.selfHash) < mix64(low^asker)
 }
 
 // onAnswer processes what a donor gave.
-func (l *ledger) onAnswer(t instant, from uint16, h header, m *answerMessage) {
+func (l *windows) onAnswer(t instant, from uint16, h header, m *answerMessage) {
 	l.peers.at(from).answered()
 	if m.receiverInc != l.inc && l.off&matchIncarnation == 0 {
 		return // given to an incarnation that has ended
@@ -473,7 +429,7 @@ func (l *ledger) onAnswer(t instant, from uint16, h header, m *answerMessage) {
 	l.advance(sh, t.ms)
 	sh.stats.answers++
 	b := sh.get(&m.id)
-	if sh.closed || b == nil || b.span != span(m.rule.Window*1000) || b.alg != m.rule.Algorithm {
+	if sh.closed || b == nil || !b.is(&m.rule) {
 		return
 	}
 	k := b.learn(from)
@@ -508,7 +464,7 @@ func (l *ledger) onAnswer(t instant, from uint16, h header, m *answerMessage) {
 
 // credit merges a cell by maximum, and returns what that brought. vague is true if the units come from vague counts, or were
 // given under another limit (audit.go).
-func (l *ledger) credit(sh *shard, b *bucket, x gift, vague bool) int64 {
+func (l *windows) credit(sh *shard, b *bucket, x gift, vague bool) int64 {
 	more := x.value
 	if l.off&mergeByMaximum == 0 {
 		more -= b.find(x.n).value(x.cell)

@@ -52,6 +52,9 @@ func (w *waiter) look(mono, overdueAt int64) {
 	w.looked, w.overdueAt = mono, overdueAt
 }
 
+// mayAsk reports whether the request may cause more asks now. After maxRounds only its timer lets it.
+func (w *waiter) mayAsk() bool { return w.rounds < maxRounds || !w.woken }
+
 // short returns how long the request waits while no answer is overdue.
 func (p *patience) short() int64 { return max(shortWait, gatherTrips*p.trip.Load()) }
 
@@ -65,7 +68,7 @@ func (p *patience) pause() int64 {
 }
 
 // overdue notes that a peer has not answered an ask for b in time.
-func (l *ledger) overdue(b *bucket, peer uint16, t instant) {
+func (l *bucketTable) overdue(b *bucket, peer uint16, t instant) {
 	if l.peers.at(peer).silent(t.mono) && l.off&awaitOverdue == 0 {
 		b.ask.overdueAt = t.mono
 	}
@@ -73,14 +76,14 @@ func (l *ledger) overdue(b *bucket, peer uint16, t instant) {
 
 // answeredLate notes that an answer for b was overdue when it arrived. A waiting request can miss that: it sees only the asks that
 // are open when it looks, and a repeated ask seems new.
-func (l *ledger) answeredLate(b *bucket, t instant) {
+func (l *bucketTable) answeredLate(b *bucket, t instant) {
 	if b.ask.queued > 0 && l.off&(awaitOverdue|noteLateAnswers) == 0 {
 		b.ask.overdueAt = t.mono
 	}
 }
 
 // answeredAfter tells b's waiting requests how many nanoseconds a prompt answer took, if their client seems to keep its limit.
-func (l *ledger) answeredAfter(b *bucket, trip int64, t instant) {
+func (l *bucketTable) answeredAfter(b *bucket, trip int64, t instant) {
 	if gatherTrips*trip <= shortWait || l.off&awaitRoundTrips != 0 || !l.keeping(b, t) {
 		return
 	}
@@ -101,7 +104,7 @@ func (b *bucket) gather(lent int64) {
 }
 
 // countTrip counts the answer to an ask for part n as a round trip of the requests that wait in that part.
-func (l *ledger) countTrip(b *bucket, n int64, askSeq uint64) {
+func (l *bucketTable) countTrip(b *bucket, n int64, askSeq uint64) {
 	for w := b.ask.waiters; w != nil; w = w.next {
 		if w.part == n && askSeq > w.tripFrom {
 			w.trips, w.tripFrom = w.trips+1, l.seq.Load()
@@ -118,7 +121,7 @@ func (p *patience) stuck() bool {
 //
 // A unit must be free at one node in all runs that hold the request's part. Later requests may have taken those units, and left only
 // units that became free afterwards. Moving is the last resort and goes part by part, because the request then counts for longer.
-func (l *ledger) moveOn(charges []Charge, verdicts []Verdict, t instant, w *waiter) bool {
+func (l *windows) moveOn(charges []Charge, verdicts []Verdict, t instant, w *waiter) bool {
 	if !w.waited || w.pause() == 0 || l.off&moveOvertaken != 0 {
 		return false
 	}

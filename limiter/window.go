@@ -42,7 +42,7 @@ func gridOf(s span, alg Algorithm) grid {
 }
 
 func (b *bucket) grid() grid { return gridOf(b.span, b.alg) }
-func (r *Rule) grid() grid   { return gridOf(span(r.Window*1000), r.Algorithm) }
+func (r *Rule) grid() grid   { return gridOf(spanOf(r.Window), r.Algorithm) }
 
 // length is that of a window, in milliseconds.
 func (g grid) length() int64 { return g.span.length() }

@@ -290,7 +290,7 @@ func (r *reader) bucket() bucketName {
 		return m
 	}
 	// Windows of times within what milliseconds can say, with room for the next ones.
-	m.n = r.signed((int64(1) << 60) / span(m.rule.Window*1000).length())
+	m.n = r.signed((int64(1) << 60) / spanOf(m.rule.Window).length())
 	return m
 }
 
