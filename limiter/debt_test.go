@@ -7,6 +7,11 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"sluice/limiter/internal/debt"
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/sim"
+	"sluice/limiter/internal/wire"
 )
 
 // debtors is a cluster of three in a bubble, whose clock moves only while everything waits.
@@ -26,7 +31,7 @@ func withDebtors(t *testing.T, seconds int64, test func(t *testing.T, c *debtors
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				time.Sleep(time.Until(time.UnixMilli(testStart)))
+				time.Sleep(time.Until(time.UnixMilli(sim.TestStart)))
 				c := &debtors{t: t, rule: rule}
 				if seconds >= 60 { // shorter windows have no records
 					c.dirs = [3]string{t.TempDir(), t.TempDir(), t.TempDir()}
@@ -128,7 +133,7 @@ func TestDebt_OutlivesRestarts(t *testing.T) {
 	t.Parallel()
 	withDebtors(t, 86400, func(t *testing.T, c *debtors) {
 		c.node(0).Spend(c.charge(350))
-		path := filepath.Join(c.dirs[0], debtsName)
+		path := filepath.Join(c.dirs[0], debt.DebtsName)
 		killed, err := os.ReadFile(path) // what kill -9 would leave
 		if err != nil {
 			t.Fatal(err)
@@ -138,7 +143,7 @@ func TestDebt_OutlivesRestarts(t *testing.T) {
 			c.node(i).Close()
 		}
 		os.WriteFile(path, killed, 0o600)
-		os.Remove(filepath.Join(c.dirs[2], debtsName))
+		os.Remove(filepath.Join(c.dirs[2], debt.DebtsName))
 		for i := range 3 {
 			c.open(t, i, c.configure)
 		}
@@ -193,7 +198,7 @@ func TestDebt_WhoseEndWasMissedIsAskedFor(t *testing.T) {
 	t.Parallel()
 	withDebtors(t, 30, func(t *testing.T, c *debtors) {
 		l := c.node(0)
-		stale := l.packNotes(l.instant(), typeDebts, []debtNote{{bucket: c.charge(1).Bucket, rule: c.rule, units: 500, idle: l.instant().ms}})
+		stale := l.collector.PackNotes(l.instant(), debt.TypeDebts, []wire.DebtNote{{Bucket: c.charge(1).Bucket, Rule: c.rule, Units: 500, Idle: l.instant().Millis}})
 		for _, want := range []Outcome{Refused, Admitted} { // the second time it is a replay
 			c.node(1).Receive(c.names[0], stale[0])
 			if v := c.node(1).Peek(c.charge(1)); v.Outcome != want {
@@ -206,13 +211,13 @@ func TestDebt_WhoseEndWasMissedIsAskedFor(t *testing.T) {
 
 func TestDebt_FloodStaysInItsPolicy(t *testing.T) {
 	l := openCluster(t, 1, nil).node(0)
-	rule := Rule{Limit: 1, Window: 60, Algorithm: FixedWindow}
-	charges, verdicts := []Charge{{Bucket: l.Bucket("p", rule, nil), Rule: rule, Cost: 5}}, make([]Verdict, 1)
+	rl := Rule{Limit: 1, Window: 60, Algorithm: FixedWindow}
+	charges, verdicts := []Charge{{Bucket: l.Bucket("p", rl, nil), Rule: rl, Cost: 5}}, make([]Verdict, 1)
 	l.Spend(charges[0])
 	for i := range 5000 {
-		l.Spend(Charge{Bucket: l.Bucket("flood", rule, fmt.Append(nil, i)), Rule: rule, Cost: maxCost})
+		l.Spend(Charge{Bucket: l.Bucket("flood", rl, fmt.Append(nil, i)), Rule: rl, Cost: rule.MaxCost})
 	}
-	if s := l.Stats(); s.Debts > l.cfg.MaxBuckets/classShare+1 || s.DebtsEvicted == 0 {
+	if s := l.Stats(); s.Debts > l.cfg.MaxBuckets/rule.ClassShare+1 || s.DebtsEvicted == 0 {
 		t.Errorf("%d debts and %d evicted", s.Debts, s.DebtsEvicted)
 	}
 	if n := testing.AllocsPerRun(10_000, func() { l.Take(charges, verdicts) }); n != 0 || verdicts[0].Debt != 4 {
@@ -223,43 +228,20 @@ func TestDebt_FloodStaysInItsPolicy(t *testing.T) {
 // Every bucket that has room has room for a debt of this node, whatever its peers owe.
 func TestDebt_RoomForEveryBucket(t *testing.T) {
 	t.Parallel()
-	var ds debts
-	if err := ds.open(&Config{MaxBuckets: DefaultMaxBuckets}); err != nil {
+	var ds debt.Debts
+	if err := ds.Open("", DefaultMaxBuckets, nil); err != nil {
 		t.Fatal(err)
 	}
-	const self, peer, buckets = 1, 2, DefaultMaxBuckets / shardCount / classShare
-	sh := &ds.shards[0]
+	const self, peer, buckets = 1, 2, DefaultMaxBuckets / rule.ShardCount / rule.ClassShare
+	sh := &ds.Shards[0]
 	name := func(i int64) BucketID { return BucketID{1: byte(i), 2: byte(i >> 8)} }
 	for i := range int64(buckets) {
-		ds.add(sh, name(i), peer, self, i).units = 1
-		ds.add(sh, name(i), self, self, i).units = 1
+		ds.Add(sh, name(i), peer, self, i).Units = 1
+		ds.Add(sh, name(i), self, self, i).Units = 1
 	}
 	for i := range int64(buckets) {
-		if sh.find(name(i), self) == nil {
+		if sh.Find(name(i), self) == nil {
 			t.Fatalf("debt %d of %d is lost", i, buckets)
 		}
 	}
-}
-
-func FuzzDebtNote(f *testing.F) {
-	f.Add(appendNote(nil, &debtNote{rule: Rule{Limit: 1, Window: 1, Algorithm: FixedWindow}, units: maxDebt, idle: -1}))
-	f.Add(appendNote(nil, &debtNote{rule: Rule{Limit: maxLimit, Window: 60, Algorithm: TokenBucket, Burst: 1}, units: 7}))
-	f.Fuzz(func(t *testing.T, data []byte) {
-		var slot [debtSlotLen]byte
-		copy(slot[:], data)
-		decodeDebt(slot)
-		r := reader{b: data}
-		d := &debt{debtNote: r.note(), origin: 1, inc: 1 << 63, seq: 1 << 63}
-		if r.bad || d.units == 0 {
-			return
-		}
-		if got := decodeDebt(encodeDebt(d)); got == nil || *got != *d {
-			t.Fatalf("%+v is read as %+v", d, got)
-		}
-		var ds debts
-		ds.put(d)
-		if owed := ds.shard(&d.bucket).owed(d, 0, testStart); owed < 0 || owed > d.units {
-			t.Fatalf("%d owed of %+v", owed, d)
-		}
-	})
 }

@@ -6,6 +6,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/sim"
 )
 
 func explain(t *testing.T, l *Limiter, rule Rule, subject string) Explanation {
@@ -32,7 +35,7 @@ func TestExplain_AddsUp(t *testing.T) {
 		c := openCluster(t, 3, nil)
 		rule := Rule{Limit: 10, Window: 3600, Algorithm: alg}
 		e := explain(t, c.node(0), rule, "s")
-		if e.Known || e.Base < 3000 || e.Base > 4000 || e.Room != e.Base || e.NextMillis != testStart || e.RosterIndex != 1 {
+		if e.Known || e.Base < 3000 || e.Base > 4000 || e.Room != e.Base || e.NextMillis != sim.TestStart || e.RosterIndex != 1 {
 			t.Errorf("before any request: %+v", e)
 		}
 		for i := range 10 {
@@ -66,10 +69,10 @@ func TestExplain_AddsUp(t *testing.T) {
 			if cells != e.Given-e.Received || e.Room != e.Base-e.Used-e.Given+e.Received {
 				t.Errorf("node %d: %+v", i, e)
 			}
-			if e.Refusal == nil || e.Refusal.Reason != ReasonUsedUp || e.Refusal.AtMillis != testStart || e.Refusal.Cost != 1 {
+			if e.Refusal == nil || e.Refusal.Reason != ReasonUsedUp || e.Refusal.AtMillis != sim.TestStart || e.Refusal.Cost != 1 {
 				t.Errorf("node %d: refusal %+v", i, e.Refusal)
 			}
-			if e.BeginMillis > testStart || e.EndMillis-e.BeginMillis != 3_600_000 || e.Undecided != 0 || e.Shared || len(e.Peers) == 0 {
+			if e.BeginMillis > sim.TestStart || e.EndMillis-e.BeginMillis != 3_600_000 || e.Undecided != 0 || e.Shared || len(e.Peers) == 0 {
 				t.Errorf("node %d: %+v", i, e)
 			}
 		}
@@ -81,7 +84,7 @@ func TestExplain_AddsUp(t *testing.T) {
 			t.Errorf("sum %+v", sum)
 		}
 		next := sum.NextMillis
-		if next <= testStart {
+		if next <= sim.TestStart {
 			t.Fatalf("next at %d", next)
 		}
 		// It holds: a moment before nobody admits, and then somebody does.
@@ -111,15 +114,15 @@ func TestExplain_AddsUp(t *testing.T) {
 func TestExplain_Reasons(t *testing.T) {
 	t.Parallel()
 	c := openCluster(t, 2, nil)
-	rule := Rule{Limit: 4, Window: 3600, Algorithm: FixedWindow}
+	rl := Rule{Limit: 4, Window: 3600, Algorithm: FixedWindow}
 	reason := func(i int, subject string) Reason {
 		t.Helper()
-		if e := explain(t, c.node(i), rule, subject); e.Refusal != nil {
+		if e := explain(t, c.node(i), rl, subject); e.Refusal != nil {
 			return e.Refusal.Reason
 		}
 		return 0
 	}
-	if take(c.node(0), rule, "dear", 5); reason(0, "dear") != ReasonCost {
+	if take(c.node(0), rl, "dear", 5); reason(0, "dear") != ReasonCost {
 		t.Errorf("cost above the limit: %s", reason(0, "dear"))
 	}
 	if got := reason(1, "dear"); got != 0 {
@@ -130,18 +133,18 @@ func TestExplain_Reasons(t *testing.T) {
 	c.loss = 100
 	c.mu.Unlock()
 	for range 3 {
-		take(c.node(0), rule, "cut", 1)
+		take(c.node(0), rl, "cut", 1)
 	}
 	if got := reason(0, "cut"); got != ReasonWait && got != ReasonSilent {
 		t.Errorf("waited in vain: %s", got)
 	}
-	e := explain(t, c.node(0), rule, "cut")
+	e := explain(t, c.node(0), rl, "cut")
 	if len(e.Peers) != 1 || !e.Peers[0].Owing || e.Peers[0].Peer != "node-1" {
 		t.Errorf("peers %+v", e.Peers)
 	}
 	c.clock.ms.Store(c.state.HorizonMillis + 3_600_000)
 	waitFor(t, "the mark", func() error {
-		if o, _ := take(c.node(0), rule, "beyond", 1); o != Undecided {
+		if o, _ := take(c.node(0), rl, "beyond", 1); o != Undecided {
 			return fmt.Errorf("outcome %d", o)
 		}
 		if got := reason(0, "beyond"); got != ReasonHorizon {
@@ -149,13 +152,13 @@ func TestExplain_Reasons(t *testing.T) {
 		}
 		return nil
 	})
-	if e := explain(t, c.node(0), rule, "beyond"); e.Undecided != ReasonHorizon || e.NextMillis != 0 {
+	if e := explain(t, c.node(0), rl, "beyond"); e.Undecided != ReasonHorizon || e.NextMillis != 0 {
 		t.Errorf("beyond the horizon: %+v", e)
 	}
-	if got := Sum(explainAll(t, c, rule, "beyond"), 1).NextMillis; got != 0 {
+	if got := Sum(explainAll(t, c, rl, "beyond"), 1).NextMillis; got != 0 {
 		t.Errorf("nobody can decide, and yet the next passes at %d", got)
 	}
-	for why, text := range reasonTexts {
+	for why, text := range rule.ReasonTexts {
 		if why.String() != text || Reason(99).String() != "unknown" {
 			t.Errorf("reason %d is %q", why, why)
 		}
@@ -166,29 +169,29 @@ func TestExplain_Reasons(t *testing.T) {
 func TestExplain_ByNameAndAfterReset(t *testing.T) {
 	t.Parallel()
 	c := openCluster(t, 1, nil)
-	rule := Rule{Limit: 4, Window: 3600, Algorithm: SlidingWindow}
+	rl := Rule{Limit: 4, Window: 3600, Algorithm: SlidingWindow}
 	l := c.node(0)
-	id := l.Bucket("p", rule, []byte("s"))
+	id := l.Bucket("p", rl, []byte("s"))
 	if _, ok := l.Explain(id, Rule{}); ok {
 		t.Error("a bucket that nobody counts in is explained")
 	}
-	take(l, rule, "s", 3)
+	take(l, rl, "s", 3)
 	e, ok := l.Explain(id, Rule{})
-	if !ok || e.Rule != rule || e.Used != 3000 || e.Generation != 0 {
+	if !ok || e.Rule != rl || e.Used != 3000 || e.Generation != 0 {
 		t.Errorf("by its name: %+v", e)
 	}
 	c.resetOn(id, 77, 1)
 	if e, ok := l.Explain(id, Rule{}); !ok || e.Used != 3000 || e.Generation != 0 && e.Known {
 		t.Logf("before the new generation is used: %+v", e)
 	}
-	if e, _ := l.Explain(id, rule); e.Generation != 77 || e.Known || e.Used != 0 || e.Room != 4000 {
+	if e, _ := l.Explain(id, rl); e.Generation != 77 || e.Known || e.Used != 0 || e.Room != 4000 {
 		t.Errorf("reset: %+v", e)
 	}
-	take(l, rule, "s", 1)
+	take(l, rl, "s", 1)
 	if e, _ := l.Explain(id, Rule{}); e.Generation != 77 || e.Used != 1000 || e.Bucket != id {
 		t.Errorf("used after the reset: %+v", e)
 	}
-	for _, bad := range []Rule{{Limit: 1, Window: -1, Algorithm: FixedWindow}, {Limit: -1, Window: 60, Algorithm: FixedWindow}, {Limit: 1, Window: 60, Algorithm: 99}, {Limit: 1, Window: maxWindow + 1, Algorithm: FixedWindow}} {
+	for _, bad := range []Rule{{Limit: 1, Window: -1, Algorithm: FixedWindow}, {Limit: -1, Window: 60, Algorithm: FixedWindow}, {Limit: 1, Window: 60, Algorithm: 99}, {Limit: 1, Window: rule.MaxWindow + 1, Algorithm: FixedWindow}} {
 		if _, ok := l.Explain(id, bad); ok {
 			t.Errorf("rule %+v is explained", bad)
 		}

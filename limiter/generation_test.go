@@ -1,6 +1,15 @@
 package limiter
 
-import "testing"
+import (
+	"testing"
+
+	"sluice/limiter/internal/ledger"
+	"sluice/limiter/internal/roster"
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/sim"
+	"sluice/limiter/internal/table"
+	"sluice/limiter/internal/wire"
+)
 
 // resetOn tells the first count nodes of a reset of the bucket.
 func (c *testCluster) resetOn(id BucketID, generation uint64, count int) {
@@ -95,39 +104,26 @@ func TestReset_RefundStaysInItsGeneration(t *testing.T) {
 // An older state, without a reset that is known, changes nothing.
 func TestReset_NeverForgottenByAnOlderState(t *testing.T) {
 	t.Parallel()
-	l := newTestLedger("a", 1)
+	l := sim.NewTestLedger("a", 1)
 	id := BucketID{1, 2, 3}
 	s := State{HorizonMillis: 1 << 50, Rosters: []Roster{{Index: 1, Nodes: []string{"a"}}}}
 	old := s
 	s.Resets = []Reset{{Bucket: id, Generation: 9}}
-	l.setState(s)
-	l.setState(old)
-	now := l.view.Load()
-	if now.name(id, 60, testStart) != generationID(id, 9) {
+	l.SetState(s)
+	l.SetState(old)
+	now := l.View.Load()
+	if now.Name(id, 60, sim.TestStart) != roster.GenerationID(id, 9) {
 		t.Error("the reset was undone")
 	}
 	s.HorizonMillis++
-	l.setState(s)
-	if v := l.view.Load(); v.gens != now.gens || v.horizon != s.HorizonMillis {
+	l.SetState(s)
+	if v := l.View.Load(); v.Gens != now.Gens || v.Horizon != s.HorizonMillis {
 		t.Error("the names were made anew though nothing changed")
 	}
-	for _, window := range []int64{0, -1, 1 << 62, maxWindow + 1} {
-		if now.name(id, window, testStart) != id {
+	for _, window := range []int64{0, -1, 1 << 62, rule.MaxWindow + 1} {
+		if now.Name(id, window, sim.TestStart) != id {
 			t.Errorf("a rule that cannot be, of window %d, has a generation", window)
 		}
-	}
-}
-
-func TestGenerationID_KeepsWhatOthersGoBy(t *testing.T) {
-	t.Parallel()
-	id := bucketID(&[16]byte{1}, "p", Rule{Limit: 1, Window: 60, Algorithm: FixedWindow}, []byte("s"))
-	seen := map[BucketID]bool{id: true}
-	for n := range uint64(1000) {
-		g := generationID(id, n)
-		if g.class() != id.class() || g.low() != id.low() || shardOf(&g) != shardOf(&id) || seen[g] {
-			t.Fatalf("generation %d of %x is %x", n, id, g)
-		}
-		seen[g] = true
 	}
 }
 
@@ -136,19 +132,19 @@ func TestReset_HandedBack(t *testing.T) {
 	t.Parallel()
 	const w = 60_000
 	for alg, want := range map[Algorithm][2]int64{FixedWindow: {10, 10}, SlidingWindow: {0, 10}} {
-		l := newLedger(ledgerConfig{self: "a", inc: 1, skewMillis: 1000, maxBuckets: 6400})
-		rule := Rule{Limit: 10, Window: 60, Algorithm: alg}
-		id := bucketID(&[16]byte{1}, "p", rule, []byte("s"))
-		begin := int64(testStart/w) * w
+		l := ledger.New(table.Config{Self: "a", Inc: 1, SkewMillis: 1000, MaxBuckets: 6400})
+		rl := Rule{Limit: 10, Window: 60, Algorithm: alg}
+		id := rule.NewBucketID(&[16]byte{1}, "p", rl, []byte("s"))
+		begin := int64(sim.TestStart/w) * w
 		until := begin + w
 		s := State{HorizonMillis: until, Rosters: []Roster{{Index: 1, Nodes: []string{"a"}}}, Resets: []Reset{{Bucket: id, Generation: 3}}}
-		l.setState(s)
+		l.SetState(s)
 		spend := func(ms int64) int64 {
-			l.allow(instant{ms, ms * 1e6})
+			sim.Allow(l, rule.Instant{Millis: ms, Mono: ms * 1e6})
 			passed := int64(0)
 			for range 20 {
-				charges, verdicts := []Charge{{Bucket: id, Rule: rule, Cost: 1}}, make([]Verdict, 1)
-				if o, _ := l.take(instant{ms: ms}, charges, verdicts, nil, &outbox{}); o == Admitted {
+				charges, verdicts := []Charge{{Bucket: id, Rule: rl, Cost: 1}}, make([]Verdict, 1)
+				if o, _ := l.Take(rule.Instant{Millis: ms}, charges, verdicts, nil, &wire.Outbox{}); o == Admitted {
 					passed++
 				}
 			}
@@ -158,7 +154,7 @@ func TestReset_HandedBack(t *testing.T) {
 			t.Fatalf("algorithm %d: %d of 10 in the generation", alg, got)
 		}
 		s.HorizonMillis, s.Resets = until+10*w, []Reset{{Bucket: id, Generation: 3, UntilMillis: until}}
-		l.setState(s)
+		l.SetState(s)
 		if got := spend(until - 1); got != 0 {
 			t.Errorf("algorithm %d: %d more before its end", alg, got)
 		}
@@ -168,22 +164,5 @@ func TestReset_HandedBack(t *testing.T) {
 		if got := spend(until + 3*w); got != 10 {
 			t.Errorf("algorithm %d: %d of 10 long after", alg, got)
 		}
-	}
-}
-
-// A loan that a reset left unused does not make up for what the next generation spent.
-func TestGeneration_OldLoanPaysForNothing(t *testing.T) {
-	t.Parallel()
-	rule := Rule{Limit: 100, Window: 86_400, Algorithm: SlidingWindow}
-	s := newSim(1, simOptions{nodes: 2, slots: 64, buckets: []simBucket{{bucketID(&[16]byte{}, "p", rule, nil), rule}}})
-	s.attempt(s.nodes[0], s.newRequest([]int{0}, func(int64) int64 { return 90 }, false))
-	s.commitReset(0)
-	s.tick(5)
-	s.commitHandBack(0)
-	s.advance(rule.End(s.now/1000)*1000 - s.now)
-	s.horizonAt(s.now + 60_000)
-	s.tick(1)
-	if s.spend(40); s.admitted == 0 || s.failure != "" {
-		t.Errorf("%d admitted; %s", s.admitted, s.failure)
 	}
 }

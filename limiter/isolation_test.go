@@ -3,6 +3,10 @@ package limiter
 import (
 	"fmt"
 	"testing"
+
+	"sluice/limiter/internal/ledger"
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/sim"
 )
 
 // A node that is cut off from the log while the others go on without it: with Strict it decides nothing in windows beyond its
@@ -21,50 +25,50 @@ func TestLedger_Isolation(t *testing.T) {
 	}
 }
 
-func checkIsolation(t *testing.T, available bool, rule Rule) {
-	s := newSim(uint64(rule.Limit), simOptions{nodes: 3, slots: 64, delay: 1,
-		buckets:  []simBucket{{bucketID(&[16]byte{}, "p", rule, []byte("s")), rule}},
-		unsafely: func(l *ledger) { l.available = available },
+func checkIsolation(t *testing.T, available bool, rl Rule) {
+	s := sim.New(uint64(rl.Limit), sim.SimOptions{Nodes: 3, Slots: 64, Delay: 1,
+		Buckets:  []sim.SimBucket{{ID: rule.NewBucketID(&[16]byte{}, "p", rl, []byte("s")), Rule: rl}},
+		Unsafely: func(l *ledger.Ledger) { l.Available = available },
 	})
-	alone := s.nodes[2]
-	r := alone.led.view.Load().governing(s.now)
-	share := r.share(s.buckets[0].id.low(), r.self, rule.Limit)
+	alone := s.Nodes[2]
+	r := alone.Led.View.Load().Governing(s.Now)
+	share := r.Share(rule.LowHash(&s.Buckets[0].ID), r.Self, rl.Limit)
 	for other := range 2 {
-		s.cut[[2]int{2, other}], s.cut[[2]int{other, 2}] = true, true
+		s.Cut[[2]int{2, other}], s.Cut[[2]int{other, 2}] = true, true
 	}
-	alone.late = true
-	s.leader = 0
-	s.members = []int{0, 1}
-	s.commitRoster()
-	spent := func(n int64) int64 { return s.at(simKey{n: n * rule.grid().parts}).used }
+	alone.Late = true
+	s.Leader = 0
+	s.Members = []int{0, 1}
+	s.CommitRoster()
+	spent := func(n int64) int64 { return s.At(sim.SimKey{N: n * rule.GridOf(&rl).Parts}).Used }
 	for window := range 3 {
-		n := s.now/60_000 + 3
-		s.horizonAt(n*60_000 + 1)
-		s.advance(n*60_000 - s.now)
-		others := s.admitted
+		n := s.Now/60_000 + 3
+		s.HorizonAt(n*60_000 + 1)
+		s.Advance(n*60_000 - s.Now)
+		others := s.Admitted
 		for i := range 300 {
-			for range 1 + rule.Limit/100 {
-				s.attempt(s.nodes[i%2], s.one(0))
+			for range 1 + rl.Limit/100 {
+				s.Attempt(s.Nodes[i%2], s.One(0))
 			}
-			s.advance(1)
+			s.Advance(1)
 		}
-		others = s.admitted - others
-		undecided := s.undecided
-		for range 2 * rule.Limit {
-			s.attempt(alone, s.one(0))
+		others = s.Admitted - others
+		undecided := s.Undecided
+		for range 2 * rl.Limit {
+			s.Attempt(alone, s.One(0))
 		}
-		s.tick(30)
-		if int64(others) != rule.Limit {
-			t.Errorf("window %d: the two that hear each other admit %d, want %d", window, others, rule.Limit)
+		sim.Tick(s, 30)
+		if int64(others) != rl.Limit {
+			t.Errorf("window %d: the two that hear each other admit %d, want %d", window, others, rl.Limit)
 		}
-		switch over := spent(n) - rule.Limit; {
-		case !available && (over > 0 || s.undecided == undecided):
-			t.Errorf("window %d: %d over the limit, %d undecided on the node cut off", window, over, s.undecided-undecided)
+		switch over := spent(n) - rl.Limit; {
+		case !available && (over > 0 || s.Undecided == undecided):
+			t.Errorf("window %d: %d over the limit, %d undecided on the node cut off", window, over, s.Undecided-undecided)
 		case available && over != share:
 			t.Errorf("window %d: %d over the limit, want %d, the share of the node cut off", window, over, share)
 		}
 	}
-	if !available && s.failure != "" {
-		t.Error(s.failure)
+	if !available && s.Failure != "" {
+		t.Error(s.Failure)
 	}
 }

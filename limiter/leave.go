@@ -10,6 +10,10 @@ import (
 	"strings"
 
 	"sluice/limiter/calendar"
+	"sluice/limiter/internal/clock"
+	"sluice/limiter/internal/ledger"
+	"sluice/limiter/internal/roster"
+	"sluice/limiter/internal/table"
 )
 
 const (
@@ -20,7 +24,7 @@ const (
 	// after it, is open any more.
 	listKeepMillis = 2 * calendar.MaxSeconds * 1000
 	// entriesPerBucket is how many entries a list may have for each bucket that this node has room for.
-	entriesPerBucket = 2 * ringParts
+	entriesPerBucket = 2 * table.RingParts
 )
 
 // Leave begins this node's permanent departure, which cannot be undone. When it returns nil, the departure is on disk. The node
@@ -33,11 +37,11 @@ func (l *Limiter) Leave() error {
 	if l.markFile == nil {
 		return fmt.Errorf("%w: a node that keeps no files cannot leave: it would not know at its next start", ErrConfig)
 	}
-	l.markFile.leaving = true
-	if err := l.markFile.write(l.ledger.inc, l.ledger.times.Load()); err != nil {
+	l.markFile.Leaving = true
+	if err := l.markFile.Write(l.ledger.Inc, l.ledger.Times.Load()); err != nil {
 		return err
 	}
-	l.ledger.depart()
+	l.ledger.Depart()
 	l.left.Store(true)
 	return nil
 }
@@ -51,7 +55,7 @@ func (l *Limiter) WriteBequest(w io.Writer) (Bequest, error) {
 	if !l.left.Load() {
 		return Bequest{}, ErrNotLeaving
 	}
-	return writeBequest(w, l.ledger)
+	return ledger.WriteBequest(w, l.ledger)
 }
 
 // StoreBequest durably stores the list that leaver wrote. The list counts once SetState brings a Leave that names it and this
@@ -64,16 +68,16 @@ func (l *Limiter) StoreBequest(leaver string, list [32]byte, r io.Reader) error 
 		return ErrLeaving
 	case l.cfg.Dir == "":
 		return fmt.Errorf("%w: a node that keeps no files cannot be an heir", ErrConfig)
-	case l.ledger.list(list) == nil && l.ledger.listCount() >= maxStored+len(l.ledger.view.Load().legacies):
-		return fmt.Errorf("%w: this node holds %d lists already", ErrLeaving, l.ledger.listCount())
+	case l.ledger.List(list) == nil && l.ledger.ListCount() >= maxStored+len(l.ledger.View.Load().Legacies):
+		return fmt.Errorf("%w: this node holds %d lists already", ErrLeaving, l.ledger.ListCount())
 	}
 	path := l.listPath(list)
 	f, err := os.OpenFile(path+".new", os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
 		return fmt.Errorf("store list: %w", err)
 	}
-	q, name, err := readBequest(io.TeeReader(r, f), entriesPerBucket*l.cfg.MaxBuckets)
-	if err == nil && (name != list || q.lists[0].leaver != leaver) {
+	q, name, err := roster.ReadBequest(io.TeeReader(r, f), entriesPerBucket*l.cfg.MaxBuckets)
+	if err == nil && (name != list || q.Lists[0].Leaver != leaver) {
 		err = fmt.Errorf("%w: another list than was named, or of another node", ErrBequest)
 	}
 	if err == nil {
@@ -84,24 +88,17 @@ func (l *Limiter) StoreBequest(leaver string, list [32]byte, r io.Reader) error 
 		err = os.Rename(path+".new", path)
 	}
 	if err == nil {
-		err = syncDir(l.cfg.Dir)
+		err = clock.SyncDir(l.cfg.Dir)
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("store list: %w", err), removeFile(path+".new"))
+		return errors.Join(fmt.Errorf("store list: %w", err), clock.RemoveFile(path+".new"))
 	}
-	l.ledger.addList(list, q)
+	l.ledger.AddList(list, q)
 	return nil
 }
 
 func (l *Limiter) listPath(list [32]byte) string {
 	return filepath.Join(l.cfg.Dir, listPrefix+hex.EncodeToString(list[:]))
-}
-
-func removeFile(path string) error {
-	if err := os.Remove(path); err != nil && !os.IsNotExist(err) {
-		return err
-	}
-	return nil
 }
 
 // loadLists reads the lists that were stored before. One that cannot be read is lost: in windows that it covered its
@@ -116,7 +113,7 @@ func (l *Limiter) loadLists() error {
 	}
 	for _, path := range files {
 		if strings.HasSuffix(path, ".new") {
-			if err := removeFile(path); err != nil {
+			if err := clock.RemoveFile(path); err != nil {
 				return fmt.Errorf("remove half a list: %w", err)
 			}
 			continue
@@ -130,18 +127,18 @@ func (l *Limiter) loadLists() error {
 			l.log.Error("a leaver's list cannot be read: its share stands idle in windows that are open", "file", path, "error", err)
 			continue
 		}
-		l.ledger.addList(list, q)
+		l.ledger.AddList(list, q)
 	}
 	return nil
 }
 
-func (l *Limiter) loadList(path string, list [32]byte) (*bequest, error) {
+func (l *Limiter) loadList(path string, list [32]byte) (*roster.StoredHandoff, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	q, name, err := readBequest(f, 1<<30)
+	q, name, err := roster.ReadBequest(f, 1<<30)
 	if err == nil && name != list {
 		err = ErrBequest
 	}
@@ -153,22 +150,22 @@ func (l *Limiter) loadList(path string, list [32]byte) (*bequest, error) {
 func (l *Limiter) keepLists(leaves []Leave, now int64) {
 	l.listMu.Lock()
 	defer l.listMu.Unlock()
-	for _, list := range l.ledger.listNames() {
-		q := l.ledger.list(list)
+	for _, list := range l.ledger.ListNames() {
+		q := l.ledger.List(list)
 		if q == nil {
 			continue
 		}
-		over := q.lists[0].ended+listKeepMillis < now
+		over := q.Lists[0].Ended+listKeepMillis < now
 		for _, f := range leaves {
-			over = over || f.Leaver == q.lists[0].leaver && (f.List != list || f.Heir != l.cfg.NodeID)
+			over = over || f.Leaver == q.Lists[0].Leaver && (f.List != list || f.Heir != l.cfg.NodeID)
 		}
 		if !over {
 			continue
 		}
-		if err := removeFile(l.listPath(list)); err != nil {
+		if err := clock.RemoveFile(l.listPath(list)); err != nil {
 			l.log.Warn("a list that counts no more cannot be removed", "error", err)
 			continue
 		}
-		l.ledger.dropList(list)
+		l.ledger.DropList(list)
 	}
 }

@@ -163,32 +163,7 @@ func TestLimiter_StoreBequestRefuses(t *testing.T) {
 	}
 	// The leaver has another heir in the end.
 	c.commit(Leave{Index: 100, Leaver: c.names[0], Heir: c.names[2], MarkMillis: q.MarkMillis, List: q.List})
-	if left := lists(t, dir.Dir); len(left) != 0 || heir.ledger.listCount() != 0 {
+	if left := lists(t, dir.Dir); len(left) != 0 || heir.ledger.ListCount() != 0 {
 		t.Errorf("files of a list that counts for nobody here: %v", left)
 	}
-}
-
-func FuzzReadBequest(f *testing.F) {
-	s := leaveSim(2, Rule{Limit: 10, Window: 3600, Algorithm: SlidingWindow})
-	s.spend(3)
-	s.depart(s.nodes[0])
-	var data bytes.Buffer
-	if _, err := writeBequest(&data, s.nodes[0].led); err != nil {
-		f.Fatal(err)
-	}
-	f.Add(data.Bytes())
-	f.Add([]byte(bequestMagic))
-	f.Fuzz(func(t *testing.T, data []byte) {
-		q, _, err := readBequest(bytes.NewReader(data), 1000)
-		if err != nil {
-			return
-		}
-		for _, i := range q.lists {
-			for _, e := range *i.entries.Load() {
-				if i.covers(e.grid(), e.n) && (e.span.end(e.n+1) <= e.span.begin(e.n) || e.used < 0) {
-					t.Fatalf("covers %+v", e)
-				}
-			}
-		}
-	})
 }

@@ -7,6 +7,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/sim"
 )
 
 // testNet joins limiters in one process: packets are handed over by goroutines, after a little while.
@@ -47,8 +50,6 @@ type testClock struct{ ms atomic.Int64 }
 
 func (c *testClock) now() time.Time { return time.UnixMilli(c.ms.Load()) }
 
-const testStart = 28_333_334*60_000 + 10_000
-
 type testCluster struct {
 	*testNet
 	clock *testClock
@@ -59,11 +60,11 @@ type testCluster struct {
 func openCluster(t testing.TB, n int, change func(i int, c *Config)) *testCluster {
 	t.Helper()
 	c := &testCluster{testNet: &testNet{nodes: map[string]*Limiter{}}, clock: &testClock{}}
-	c.clock.ms.Store(testStart)
+	c.clock.ms.Store(sim.TestStart)
 	for i := range n {
 		c.names = append(c.names, fmt.Sprintf("node-%d", i))
 	}
-	c.state = State{HorizonMillis: testStart + 3_600_000, Rosters: []Roster{{Index: 1, Nodes: c.names}}}
+	c.state = State{HorizonMillis: sim.TestStart + 3_600_000, Rosters: []Roster{{Index: 1, Nodes: c.names}}}
 	t.Cleanup(c.wg.Wait) // after every node is closed and sends no more
 	for i := range n {
 		c.open(t, i, change)
@@ -179,14 +180,14 @@ func TestLimiter_Storms(t *testing.T) {
 		for _, nodes := range []int{3, 5} {
 			for _, limit := range []int64{3, 10, 100, 1000} {
 				for _, alg := range []Algorithm{FixedWindow, SlidingWindow, TokenBucket} {
-					rule := Rule{Limit: limit, Window: 60, Algorithm: alg}
+					rl := Rule{Limit: limit, Window: 60, Algorithm: alg}
 					if alg == TokenBucket { // gains nothing to speak of meanwhile
-						rule.Window, rule.Burst = maxWindow, limit
+						rl.Window, rl.Burst = rule.MaxWindow, limit
 					}
 					t.Run(fmt.Sprintf("%s/nodes=%d/limit=%d/alg=%d", name, nodes, limit, alg), func(t *testing.T) {
 						t.Parallel()
 						c := openCluster(t, nodes, nil)
-						storm(t, c, rule, 1500, time.Second, pick)
+						storm(t, c, rl, 1500, time.Second, pick)
 					})
 				}
 			}
@@ -304,7 +305,7 @@ func TestLimiter_Refund(t *testing.T) {
 	if o := l.Take(charges, v[:]); o != Admitted {
 		t.Fatalf("%v %+v", o, v)
 	}
-	c.move(t, testStart+60_000)
+	c.move(t, sim.TestStart+60_000)
 	other := []Charge{charges[0]}
 	if o := l.Take(other, v[:]); o != Admitted {
 		t.Fatalf("%v %+v", o, v)
@@ -495,7 +496,7 @@ func TestLimiter_AttackIsRefusedLocally(t *testing.T) {
 				switch o {
 				case Refused:
 					refused++
-					waited += btoi(v.Waited)
+					waited += sim.Btoi(v.Waited)
 				case Admitted:
 					admitted++
 				default:

@@ -1,12 +1,20 @@
 package limiter
 
 import (
+	"encoding/binary"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
+
+	"sluice/limiter/calendar"
+	"sluice/limiter/internal/clock"
+	"sluice/limiter/internal/mapped"
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/sim"
+	"sluice/limiter/internal/table"
 )
 
 // kill leaves the files as a killed process leaves them, and lets another start on them.
@@ -113,7 +121,7 @@ func TestLimiter_RestartAllAtOnceIsUsable(t *testing.T) {
 	if n := drain(t, c, short, "s"); n != 0 {
 		t.Errorf("%d admitted in a short window that may have been acted in", n)
 	}
-	c.move(t, c.clock.ms.Load()+markLead.Milliseconds()+1000)
+	c.move(t, c.clock.ms.Load()+table.MarkLead.Milliseconds()+1000)
 	if n := drain(t, c, short, "s"); n != 9 {
 		t.Errorf("%d admitted in a short window beyond the mark, want 9", n)
 	}
@@ -141,7 +149,7 @@ func TestLimiter_PowerLossLosesTheWindow(t *testing.T) {
 	if n := drain(t, c, rule, "s"); n != 0 {
 		t.Fatalf("%d admitted in a window that an earlier start had lost", n)
 	}
-	c.move(t, testStart+60_000)
+	c.move(t, sim.TestStart+60_000)
 	if n := drain(t, c, rule, "s"); n != 10 {
 		t.Fatalf("%d admitted in the next window, want 10", n)
 	}
@@ -151,13 +159,13 @@ func TestLimiter_DamagedFiles(t *testing.T) {
 	t.Parallel()
 	rule := Rule{Limit: 10, Window: 60, Algorithm: FixedWindow}
 	for name, damage := range map[string]func(dir string) error{
-		"records gone":      func(dir string) error { return os.Remove(filepath.Join(dir, recordsName)) },
-		"records truncated": func(dir string) error { return os.Truncate(filepath.Join(dir, recordsName), 5000) },
-		"records empty":     func(dir string) error { return os.Truncate(filepath.Join(dir, recordsName), 0) },
+		"records gone":      func(dir string) error { return os.Remove(filepath.Join(dir, table.RecordsName)) },
+		"records truncated": func(dir string) error { return os.Truncate(filepath.Join(dir, table.RecordsName), 5000) },
+		"records empty":     func(dir string) error { return os.Truncate(filepath.Join(dir, table.RecordsName), 0) },
 		"records torn": func(dir string) error {
-			return scribble(filepath.Join(dir, recordsName), headerWords*8+10)
+			return sim.Scribble(filepath.Join(dir, table.RecordsName), mapped.HeaderWords*8+10)
 		},
-		"header torn": func(dir string) error { return scribble(filepath.Join(dir, recordsName), 17) },
+		"header torn": func(dir string) error { return sim.Scribble(filepath.Join(dir, table.RecordsName), 17) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -174,21 +182,12 @@ func TestLimiter_DamagedFiles(t *testing.T) {
 			if n := drain(t, c, rule, "s"); n != 0 {
 				t.Errorf("%d admitted in a window whose records are lost", n)
 			}
-			c.move(t, testStart+60_000)
+			c.move(t, sim.TestStart+60_000)
 			if n := drain(t, c, rule, "s"); n != 10 {
 				t.Errorf("%d admitted in the next window, want 10", n)
 			}
 		})
 	}
-}
-
-func scribble(path string, at int64) error {
-	f, err := os.OpenFile(path, os.O_RDWR, 0)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteAt([]byte("garbage!"), at)
-	return errors.Join(err, f.Close())
 }
 
 func TestOpen_Errors(t *testing.T) {
@@ -224,7 +223,7 @@ func TestOpen_Errors(t *testing.T) {
 		t.Errorf("after Close: %v", o)
 	}
 	l.Stats()
-	if err := os.WriteFile(filepath.Join(dir, markName), []byte("garbage that is no mark at all"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, clock.MarkName), []byte("garbage that is no mark at all"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(Config{NodeID: "a", Dir: dir}); !errors.Is(err, ErrDamaged) {
@@ -250,34 +249,6 @@ func TestLimiter_ResizeKeepsRecords(t *testing.T) {
 	}
 }
 
-// The mark in the file is ahead of the clock at every decision; a torn copy leaves the one before.
-func TestMark_TornWrite(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	m, fresh, err := openMark(dir)
-	if err != nil || !fresh {
-		t.Fatalf("fresh %v, %v", fresh, err)
-	}
-	for i := range int64(5) {
-		if err := m.write(3, &times{list: []stretch{{to: 1000 + i, boot: 7}}}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := m.close(); err != nil {
-		t.Fatal(err)
-	}
-	if err := scribble(filepath.Join(dir, markName), markStride*1+20); err != nil { // generation 5 is the newest, at 1
-		t.Fatal(err)
-	}
-	m, fresh, err = openMark(dir)
-	if err != nil || fresh || m.inc != 3 || !slices.Equal(m.past, []stretch{{to: 1003, boot: 7}}) {
-		t.Fatalf("fresh %v, incarnation %d, %+v, %v; want the copy before the torn one", fresh, m.inc, m.past, err)
-	}
-	if err := m.close(); err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestIncarnation_Rises(t *testing.T) {
 	t.Parallel()
 	dirs := inDirs(t, 1)
@@ -295,29 +266,135 @@ func TestIncarnation_Rises(t *testing.T) {
 func TestRestart_LoansAreNotUse(t *testing.T) {
 	t.Parallel()
 	for _, alg := range []Algorithm{FixedWindow, SlidingWindow} {
-		for _, how := range []int{startKeep, startResized} {
-			rule := Rule{Limit: 90, Window: 86_400, Algorithm: alg}
-			s := restingSim(1, 3, rule)
+		for _, how := range []int{sim.StartKeep, sim.StartResized} {
+			rl := Rule{Limit: 90, Window: 86_400, Algorithm: alg}
+			s := sim.RestingSim(1, 3, rl)
 			for range 60 {
-				s.waitOf()
+				s.WaitOf()
 			}
 			var parts []Explanation
-			for _, n := range s.nodes {
-				s.kill(n)
-				s.start(n, how)
-				e, _ := n.led.explain(s.instant(n), s.buckets[0].id, rule)
+			for _, n := range s.Nodes {
+				s.Kill(n)
+				s.Start(n, how)
+				e, _ := n.Led.Explain(s.Instant(n), s.Buckets[0].ID, rl)
 				parts = append(parts, e)
 			}
-			s.signsOfLife()
-			s.runUntil(s.now + 200)
-			for _, n := range s.nodes {
-				if v := n.led.peek(s.instant(n), s.one(0).charges[0]); v.Remaining != 30 || v.Outcome != Admitted {
-					t.Errorf("algorithm %d, start %d: %s says %+v, want 30 left", alg, how, n.id, v)
+			s.SignsOfLife()
+			s.RunUntil(s.Now + 200)
+			for _, n := range s.Nodes {
+				if v := n.Led.Peek(s.Instant(n), s.One(0).Charges[0]); v.Remaining != 30 || v.Outcome != Admitted {
+					t.Errorf("algorithm %d, start %d: %s says %+v, want 30 left", alg, how, n.ID, v)
 				}
 			}
-			if sum := Sum(parts, 1); sum.Used != 60*grains || sum.Remaining != 30 {
+			if sum := Sum(parts, 1); sum.Used != 60*rule.Grains || sum.Remaining != 30 {
 				t.Errorf("algorithm %d, start %d: %+v, want 60 used and 30 left", alg, how, sum)
 			}
 		}
+	}
+}
+
+// unseal makes a closed limiter's directory look as if its process had been killed.
+func unseal(t *testing.T, l *Limiter) {
+	t.Helper()
+	l.seal.Closed = false
+	if err := l.seal.Write(l.cfg.Dir); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestSeal_OutlivesReboots(t *testing.T) {
+	t.Parallel()
+	for _, end := range []string{"power loss", "another version"} {
+		dir, boot := t.TempDir(), "first"
+		config := func(_ int, c *Config) { c.Dir, c.Incarnation, c.BootID = dir, 0, boot }
+		c := openCluster(t, 1, config)
+		l := c.nodes[c.names[0]]
+		want := func(outcome Outcome, left int64) {
+			t.Helper()
+			for _, rule := range []Rule{{Limit: 9, Window: int64(calendar.Month), Algorithm: FixedWindow, Burst: 0}, {Limit: 9, Window: 86_400, Algorithm: SlidingWindow, Burst: 0}, {Limit: 9, Window: 86_400, Algorithm: TokenBucket, Burst: 9}} {
+				v := make([]Verdict, 1)
+				if l.Take([]Charge{{Bucket: l.Bucket("p", rule, nil), Rule: rule, Cost: 1}}, v) != outcome || v[0].Remaining != left {
+					t.Errorf("%s boot, %+v: got %+v, want %d left", boot, rule, v[0], left)
+				}
+			}
+			if err := l.Close(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		want(Admitted, 8)
+		stale, err := os.ReadFile(filepath.Join(dir, clock.SealName))
+		if err != nil {
+			t.Fatal(err)
+		}
+		boot = "second"
+		l = c.open(t, 0, config)
+		want(Admitted, 7)
+		unseal(t, l)
+		l = c.open(t, 0, config)
+		want(Admitted, 6)
+		if boot = end; end == "power loss" {
+			unseal(t, l)
+		} else if err := clock.ReplaceFile(dir, clock.SealName, stale); err != nil {
+			t.Fatal(err)
+		}
+		l = c.open(t, 0, config)
+		want(Refused, 0)
+	}
+}
+
+// A node of level 4 that stopped in a cluster below that level has set its records aside. They count at the next start.
+func TestRecords_SetAsideAreTakenBack(t *testing.T) {
+	t.Parallel()
+	rule, dir := Rule{Limit: 10, Window: 60, Algorithm: SlidingWindow}, t.TempDir()
+	open := func(_ int, c *Config) { c.Dir, c.BootID, c.Incarnation = dir, "boot", 0 }
+	c := openCluster(t, 1, open)
+	_, first := take(c.node(0), rule, "s", 4)
+	c.move(t, sim.TestStart+20_000)
+	take(c.node(0), rule, "s", 3)
+	aside := filepath.Join(dir, fmt.Sprint(table.AsidePrefix, c.node(0).Stats().Incarnation))
+	c.kill(t, 0)
+	if err := os.Rename(filepath.Join(dir, table.RecordsName), aside); err != nil {
+		t.Fatal(err)
+	}
+	stale := filepath.Join(dir, table.AsidePrefix+"99")
+	for _, path := range []string{stale, filepath.Join(dir, table.RecordsName)} {
+		if err := os.WriteFile(path, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if o, v := take(c.open(t, 0, open), rule, "s", 7); o != Refused || v.Remaining != 3 || v.ResetAt != first.ResetAt {
+		t.Errorf("after the restart: %+v, want 3 left and more at %d", v, first.ResetAt)
+	}
+	if _, err := os.Stat(stale); err == nil {
+		t.Error("the file of another incarnation is still there")
+	}
+}
+
+// A mark without stretches, as earlier versions wrote, says that the node may have acted at any time up to it. What was spent is still known.
+func TestMark_OfAnEarlierVersion(t *testing.T) {
+	t.Parallel()
+	dirs := inDirs(t, 1)
+	c := openCluster(t, 1, dirs)
+	rule := Rule{Limit: 10, Window: 60, Algorithm: FixedWindow}
+	if o, v := take(c.node(0), rule, "s", 4); o != Admitted {
+		t.Fatalf("%v %+v", o, v)
+	}
+	c.kill(t, 0)
+	var cfg Config
+	dirs(0, &cfg)
+	words := []uint64{clock.MarkMagic, 9, 1, uint64(c.clock.ms.Load() + 5000)}
+	var old []byte
+	for _, w := range append(words, clock.HashWords(words...)) {
+		old = binary.LittleEndian.AppendUint64(old, w)
+	}
+	if err := os.WriteFile(filepath.Join(cfg.Dir, clock.MarkName), old, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c.open(t, 0, dirs)
+	if n := drain(t, c, rule, "s"); n != 6 {
+		t.Errorf("%d admitted after the upgrade, want 6", n)
+	}
+	if n := drain(t, c, rule, "fresh"); n != 10 {
+		t.Errorf("%d admitted of an untouched bucket after the upgrade, want 10", n)
 	}
 }

@@ -8,6 +8,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/sim"
 )
 
 // TestTake_SpendsFromAllOrNone holds several policies at once over three nodes: what the tightest refuses costs the
@@ -45,7 +48,7 @@ func TestTake_SpendsFromAllOrNone(t *testing.T) {
 	if !patient(c.node(0), Refused, Admitted, Admitted) {
 		t.Fatalf("the fourth of a second: %+v", verdicts)
 	}
-	c.move(t, testStart+1000)
+	c.move(t, sim.TestStart+1000)
 	for i := range 2 {
 		if !patient(c.node(i), Admitted, Admitted, Admitted) {
 			t.Fatalf("request %d of the next second: %+v: the refusal has spent something", i, verdicts)
@@ -59,14 +62,14 @@ func TestTake_SpendsFromAllOrNone(t *testing.T) {
 		for j := range rules {
 			l := c.node(i)
 			b := c.node(i).Bucket(fmt.Sprint("level ", j), rules[j], []byte("s"))
-			sh := &l.ledger.shards[shardOf(&b)]
-			sh.mu.Lock()
-			if b := sh.get(&b); b != nil {
-				for _, w := range b.wins {
-					spent[j] += w.used / grains
+			sh := &l.ledger.Shards[rule.ShardOf(&b)]
+			sh.Mu.Lock()
+			if b := sh.Get(&b); b != nil {
+				for _, w := range b.Wins {
+					spent[j] += w.Used / rule.Grains
 				}
 			}
-			sh.mu.Unlock()
+			sh.Mu.Unlock()
 		}
 	}
 	if spent != [3]int64{5, 5, 5} {

@@ -4,6 +4,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/table"
 )
 
 // Stats is what the limiter counted since it was opened, for metrics.
@@ -113,66 +116,66 @@ func (l *Limiter) Stats() Stats {
 	s := Stats{
 		Waits: l.waits.Load(), WaitTimeouts: l.timeouts.Load(), PacketsReceived: l.packetsIn.Load(),
 		WaitTime:      time.Duration(l.waitTimes.nanos.Load()),
-		BytesReceived: l.bytesIn.Load(), PacketsRefused: led.refused.Load(), PacketsForeign: led.foreign.Load(),
+		BytesReceived: l.bytesIn.Load(), PacketsRefused: led.Refused.Load(), PacketsForeign: led.Foreign.Load(),
 		GossipPackets: l.gossipPackets.Load(), GossipBytes: l.gossipBytes.Load(),
 		TransferPackets: l.transferPackets.Load(), TransferBytes: l.transferBytes.Load(),
-		MarkMillis: led.markMillis(), MarkFailing: l.markLag.Load(), Incarnation: led.inc,
-		Debts: l.debts.count(), DebtsEvicted: l.debts.evicted.Load(),
+		MarkMillis: led.MarkMillis(), MarkFailing: l.markLag.Load(), Incarnation: led.Inc,
+		Debts: l.collector.Debts.Count(), DebtsEvicted: l.collector.Debts.Evicted.Load(),
 	}
 	for i := range s.WaitTimes {
 		s.WaitTimes[i] = l.waitTimes.counts[i].Load()
 	}
 	var given, received uint64
-	for i := range led.shards {
-		sh := &led.shards[i]
-		sh.mu.Lock()
-		s.Admitted += sh.stats.admitted
-		s.Refused += sh.stats.refused
-		s.Undecided += sh.stats.undecided
-		s.Asks += sh.stats.asks
-		s.AsksAnswered += sh.stats.asksAnswered
-		s.AsksUnanswered += sh.stats.asksUnanswered
-		s.Answers += sh.stats.answers
-		given += sh.stats.given
-		received += sh.stats.received
-		s.OverflowDecisions += sh.stats.overflow
-		s.OverflowFull += sh.stats.cellsFull
-		s.Audit.add(&sh.stats.audit)
-		s.Buckets += sh.live
-		s.OverflowCells += len(sh.cells)
-		sh.mu.Unlock()
+	for i := range led.Shards {
+		sh := &led.Shards[i]
+		sh.Mu.Lock()
+		s.Admitted += sh.Stats.Admitted
+		s.Refused += sh.Stats.Refused
+		s.Undecided += sh.Stats.Undecided
+		s.Asks += sh.Stats.Asks
+		s.AsksAnswered += sh.Stats.AsksAnswered
+		s.AsksUnanswered += sh.Stats.AsksUnanswered
+		s.Answers += sh.Stats.Answers
+		given += sh.Stats.Given
+		received += sh.Stats.Received
+		s.OverflowDecisions += sh.Stats.Overflow
+		s.OverflowFull += sh.Stats.CellsFull
+		s.Audit.add(&sh.Stats.Audit)
+		s.Buckets += sh.Live
+		s.OverflowCells += len(sh.Cells)
+		sh.Mu.Unlock()
 	}
-	s.UnitsGiven, s.UnitsReceived = given/grains, received/grains
+	s.UnitsGiven, s.UnitsReceived = given/rule.Grains, received/rule.Grains
 	l.recent.since(&s.Audit)
-	if led.records != nil {
-		s.RecordsUsed, s.Records = led.records.usage()
+	if led.Records != nil {
+		s.RecordsUsed, s.Records = led.Records.Usage()
 	}
-	now := l.instant().ms
-	s.GoneUntilMillis, s.Held = led.goneUntil(now), !led.times.Load().allows(now)
-	v := led.view.Load()
-	s.HorizonMillis = v.horizon
-	s.Leaving, s.Inherited = l.left.Load(), len(v.legacies)
-	if n := len(v.rosters); n > 0 {
-		s.RosterIndex, s.RosterNodes = v.rosters[n-1].index, len(v.rosters[n-1].peers)
+	now := l.instant().Millis
+	s.GoneUntilMillis, s.Held = led.GoneUntil(now), !led.Times.Load().Allows(now)
+	v := led.View.Load()
+	s.HorizonMillis = v.Horizon
+	s.Leaving, s.Inherited = l.left.Load(), len(v.Legacies)
+	if n := len(v.Rosters); n > 0 {
+		s.RosterIndex, s.RosterNodes = v.Rosters[n-1].Index, len(v.Rosters[n-1].Peers)
 	}
 	return s
 }
 
-func (a *AuditStats) add(s *auditStats) {
-	a.Overadmitted += (s.over + grains - 1) / grains
-	a.Windows += s.windows
-	a.Skipped += s.vague
-	a.Contested += s.contested
-	a.Unused += s.unused
+func (a *AuditStats) add(s *table.AuditStats) {
+	a.Overadmitted += (s.Over + rule.Grains - 1) / rule.Grains
+	a.Windows += s.Windows
+	a.Skipped += s.Vague
+	a.Contested += s.Contested
+	a.Unused += s.Unused
 }
 
 // audited is what the auditor found so far.
 func (l *Limiter) audited() (a AuditStats) {
-	for i := range l.ledger.shards {
-		sh := &l.ledger.shards[i]
-		sh.mu.Lock()
-		a.add(&sh.stats.audit)
-		sh.mu.Unlock()
+	for i := range l.ledger.Shards {
+		sh := &l.ledger.Shards[i]
+		sh.Mu.Lock()
+		a.add(&sh.Stats.Audit)
+		sh.Mu.Unlock()
 	}
 	return a
 }
@@ -190,14 +193,14 @@ type PeerStats struct {
 
 // Peers lists the other nodes that hold shares under the newest rosters.
 func (l *Limiter) Peers() []PeerStats {
-	to := l.ledger.audience()
+	to := l.ledger.Audience()
 	out := make([]PeerStats, len(to))
-	mono := l.instant().mono
+	mono := l.instant().Mono
 	for i, p := range to {
-		peer := l.ledger.peers.at(p)
+		peer := l.ledger.Peers.At(p)
 		out[i] = PeerStats{
-			Node: peer.id, Incarnation: peer.inc.Load(), ClockAheadMillis: peer.ahead.Load(), Silent: peer.suspect(mono),
-			Unheard: time.Duration(max(mono-max(peer.heardAt.Load(), peer.awaitedAt.Load()), 0)),
+			Node: peer.ID, Incarnation: peer.Inc.Load(), ClockAheadMillis: peer.Ahead.Load(), Silent: peer.Suspect(mono),
+			Unheard: time.Duration(max(mono-max(peer.HeardAt.Load(), peer.AwaitedAt.Load()), 0)),
 		}
 	}
 	return out

@@ -1,0 +1,11 @@
+//go:build !darwin
+
+package clock
+
+import "os"
+
+// ReadBootID returns a text that changes with each boot of the machine.
+func ReadBootID() (string, error) {
+	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return string(b), err
+}

@@ -1,0 +1,18 @@
+package clock
+
+import (
+	"syscall"
+	"unsafe"
+)
+
+// clockBoottime is CLOCK_BOOTTIME of clock_gettime(2).
+const clockBoottime = 7
+
+// SinceBoot reads CLOCK_BOOTTIME, which counts suspension; 0 if that fails.
+func SinceBoot() int64 {
+	var ts syscall.Timespec
+	if _, _, errno := syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, clockBoottime, uintptr(unsafe.Pointer(&ts)), 0); errno != 0 {
+		return 0
+	}
+	return ts.Nano()
+}

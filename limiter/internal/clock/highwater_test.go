@@ -1,0 +1,38 @@
+package clock_test
+
+import (
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"sluice/limiter/internal/clock"
+	"sluice/limiter/internal/sim"
+)
+
+// The mark in the file is ahead of the clock at every decision; a torn copy leaves the one before.
+func TestMark_TornWrite(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	m, fresh, err := clock.OpenMark(dir)
+	if err != nil || !fresh {
+		t.Fatalf("fresh %v, %v", fresh, err)
+	}
+	for i := range int64(5) {
+		if err := m.Write(3, &clock.Times{List: []clock.Stretch{{To: 1000 + i, Boot: 7}}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := m.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if err := sim.Scribble(filepath.Join(dir, clock.MarkName), clock.MarkStride*1+20); err != nil { // generation 5 is the newest, at 1
+		t.Fatal(err)
+	}
+	m, fresh, err = clock.OpenMark(dir)
+	if err != nil || fresh || m.Inc != 3 || !slices.Equal(m.Past, []clock.Stretch{{To: 1003, Boot: 7}}) {
+		t.Fatalf("fresh %v, incarnation %d, %+v, %v; want the copy before the torn one", fresh, m.Inc, m.Past, err)
+	}
+	if err := m.Close(); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,42 @@
+package debt_test
+
+import (
+	"testing"
+
+	"sluice/limiter/internal/debt"
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/sim"
+	"sluice/limiter/internal/wire"
+)
+
+func FuzzDebtNote(f *testing.F) {
+	f.Add(wire.AppendNote(nil, &wire.DebtNote{Rule: rule.Rule{Limit: 1, Window: 1, Algorithm: rule.FixedWindow}, Units: wire.MaxDebt, Idle: -1}))
+	f.Add(wire.AppendNote(nil, &wire.DebtNote{Rule: rule.Rule{Limit: rule.MaxLimit, Window: 60, Algorithm: rule.TokenBucket, Burst: 1}, Units: 7}))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		var slot [debt.DebtSlotLen]byte
+		copy(slot[:], data)
+		debt.DecodeDebt(slot)
+		r := wire.Reader{B: data}
+		d := &debt.Debt{DebtNote: r.Note(), Origin: 1, Inc: 1 << 63, Seq: 1 << 63}
+		if r.Bad || d.Units == 0 {
+			return
+		}
+		if got := debt.DecodeDebt(debt.EncodeDebt(d)); got == nil || *got != *d {
+			t.Fatalf("%+v is read as %+v", d, got)
+		}
+		var ds debt.Debts
+		ds.Put(d)
+		if owed := ds.Shard(&d.Bucket).Owed(d, 0, sim.TestStart); owed < 0 || owed > d.Units {
+			t.Fatalf("%d owed of %+v", owed, d)
+		}
+	})
+}
+
+func TestDebt_NeverOverNorLost(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(*sim.SimSchedules / (80 + 160*sim.Btoi(sim.RaceEnabled))) {
+		if failure := sim.DebtSchedule(seed+*sim.SimFirst, 0); failure != "" {
+			t.Error(failure)
+		}
+	}
+}

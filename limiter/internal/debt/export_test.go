@@ -1,0 +1,10 @@
+package debt
+
+const DebtSlotLen = debtSlotLen
+
+type Debt = debt
+
+var (
+	DecodeDebt = decodeDebt
+	EncodeDebt = encodeDebt
+)

@@ -1,0 +1,199 @@
+package ledger
+
+import (
+	"sluice/limiter/internal/roster"
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/table"
+	"sluice/limiter/internal/wire"
+)
+
+// This file passes each operation on to the bucket's algorithm. Every switch names all algorithms and has no default, so the
+// linter finds the places that a new algorithm must be added to. The caller holds the lock of the bucket's shard, except in receive.
+
+// try spends c in memory if the limit allows it, so that a bucket named twice counts twice. Either undo or settle follows under
+// the same lock.
+func (l *Ledger) try(v *roster.View, c *rule.Charge, t rule.Instant) rule.Outcome {
+	if !rule.ValidCharge(c) {
+		return rule.Refused
+	}
+	sh := &l.Shards[rule.ShardOf(&c.Bucket)]
+	b := l.Obtain(sh, &rule.TicketOf(c).ID, c.Rule, false)
+	if b == nil || !b.Is(&c.Rule) {
+		return rule.Undecided
+	}
+	switch b.Alg {
+	case rule.FixedWindow, rule.SlidingWindow:
+		return l.Windows.Try(sh, v, b, c, t)
+	case rule.TokenBucket:
+		return l.Tokens.Try(sh, v, b, c, t)
+	}
+	return rule.Undecided
+}
+
+// undo takes back what try spent.
+func (l *Ledger) undo(c *rule.Charge) {
+	if rule.TicketOf(c).Charged == 0 {
+		return
+	}
+	if _, b := l.At(c); b != nil {
+		switch b.Alg {
+		case rule.FixedWindow, rule.SlidingWindow:
+			l.Windows.Undo(b, c)
+		case rule.TokenBucket:
+			l.Tokens.Undo(b, c)
+		}
+	}
+	rule.TicketOf(c).Charged = 0
+}
+
+// settle makes the spending of try final.
+func (l *Ledger) settle(v *roster.View, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
+	sh, b := l.At(c)
+	switch b.Alg {
+	case rule.FixedWindow, rule.SlidingWindow:
+		l.Windows.Commit(sh, v, b, c, t, out)
+	case rule.TokenBucket:
+		l.Tokens.Commit(sh, v, b, c, t, out)
+	}
+}
+
+// refundCharge gives c back to b, and wakes the requests that wait for b.
+func (l *Ledger) refundCharge(sh *table.Shard, b *table.Bucket, c *rule.Charge) {
+	refunded := false
+	switch b.Alg {
+	case rule.FixedWindow, rule.SlidingWindow:
+		refunded = l.Windows.Refund(sh, b, c)
+	case rule.TokenBucket:
+		refunded = l.Tokens.Refund(sh, b, c)
+	}
+	if refunded {
+		b.Wake()
+	}
+}
+
+// report fills all of the verdict except its outcome. It returns why the charge is not admitted, or 0 if it is. all is the
+// outcome of all charges together; it is 0 for a peek, which is not counted. last is true if the request has waited without
+// success.
+func (l *Ledger) report(v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, all rule.Outcome, last bool) rule.Reason {
+	sh := &l.Shards[rule.ShardOf(&c.Bucket)]
+	verdict.Limit = c.Rule.Limit
+	verdict.Remaining, verdict.RetryAfter, verdict.Waited = 0, 0, false
+	switch all {
+	case rule.Admitted:
+		sh.Stats.Admitted++
+	case rule.Refused:
+		sh.Stats.Refused++
+	case rule.Undecided:
+		sh.Stats.Undecided++
+	}
+	if rule.ValidCharge(c) {
+		switch c.Rule.Algorithm {
+		case rule.FixedWindow, rule.SlidingWindow:
+			return l.Windows.Report(v, c, verdict, t, all != 0, last)
+		case rule.TokenBucket:
+			return l.Tokens.Report(v, c, verdict, t, all != 0, last)
+		}
+	}
+	rule.SetReset(verdict, t.Millis+1)
+	verdict.RetryAfter = 1
+	return 0
+}
+
+// hopeful reports whether peers are believed to have what the i-th charge lacks here. It notes in w, which may be nil, if the
+// request should wait even though peers answer promptly.
+func (l *Ledger) hopeful(v *roster.View, charges []rule.Charge, i int, t rule.Instant, w *table.Waiter) bool {
+	c, units := &charges[i], rule.Asked(charges, i)
+	if !rule.ValidCharge(c) || units > rule.MaxPassing(&c.Rule) {
+		return false
+	}
+	sh, b := l.At(c)
+	if b == nil || b.Cell || b.Ask.Queued >= table.MaxWaiters {
+		return false
+	}
+	switch b.Alg {
+	case rule.FixedWindow, rule.SlidingWindow:
+		return l.Windows.Hopeful(sh, v, b, c, units*rule.Grains, t, w)
+	case rule.TokenBucket:
+		return l.Tokens.Hopeful(sh, v, b, c, units*rule.Grains, t, w)
+	}
+	return false
+}
+
+// borrowFor asks peers for what b lacks of cost grains.
+func (l *Ledger) borrowFor(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter, out *wire.Outbox) {
+	switch b.Alg {
+	case rule.FixedWindow, rule.SlidingWindow:
+		l.Windows.Borrow(sh, v, b, c, cost, t, w, out)
+	case rule.TokenBucket:
+		l.Tokens.Borrow(sh, v, b, c, cost, t, w, out)
+	}
+}
+
+// Receive processes one packet of the node named from. It counts a packet that it does not understand.
+func (l *Ledger) Receive(t rule.Instant, from string, packet []byte, out *wire.Outbox) {
+	r := wire.Reader{B: packet}
+	understood := false
+	if h := r.Header(); !r.Bad && h.Inc != 0 && len(packet) <= rule.MaxPacket {
+		switch h.Kind {
+		case wire.TypeAsk, wire.TypeAnswer, wire.TypeGifts:
+			understood = l.Windows.Receive(t, from, h, r, out)
+		case wire.TypeLeaseAsk, wire.TypeLeaseAnswer, wire.TypeLeaseOver, wire.TypeClock:
+			understood = l.Tokens.Receive(t, from, h, r, out)
+		case wire.TypeNews:
+			understood = l.onNews(t, from, h, r)
+		case wire.TypeRelay, wire.TypeLevels:
+			understood = l.onRelay(t, from, h, r)
+		}
+	}
+	if !understood {
+		l.Refused.Add(1)
+	}
+}
+
+// Tell appends b's counters to p. It reports false if the packet is too full for them.
+func (l *Ledger) Tell(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, p *table.NewsPacket) bool {
+	switch b.Alg {
+	case rule.FixedWindow, rule.SlidingWindow:
+		return l.Windows.Encode(sh, v, b, t, p)
+	case rule.TokenBucket:
+		return l.Tokens.Encode(sh, v, b, t, p)
+	}
+	return true
+}
+
+// idle reports whether b has nothing left to remember. Unsent news does not keep a bucket alive.
+func (l *Ledger) idle(sh *table.Shard, b *table.Bucket) bool {
+	if b.Ask.Waiters != nil {
+		return false
+	}
+	switch b.Alg {
+	case rule.FixedWindow, rule.SlidingWindow:
+		return l.Windows.Idle(sh, b)
+	case rule.TokenBucket:
+		return l.Tokens.Idle(sh, b)
+	}
+	return true
+}
+
+// Audit checks that the cluster has admitted no more than b's limit. It skips overflow cells.
+func (l *Ledger) Audit(sh *table.Shard, b *table.Bucket) {
+	if b.Cell {
+		return
+	}
+	switch b.Alg {
+	case rule.FixedWindow, rule.SlidingWindow:
+		l.Windows.Audit(sh, b)
+	case rule.TokenBucket:
+		l.Tokens.Audit(sh, b)
+	}
+}
+
+// explainBucket adds b's counters to e.
+func (l *Ledger) explainBucket(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, e *rule.Explanation) {
+	switch e.Rule.Algorithm {
+	case rule.FixedWindow, rule.SlidingWindow:
+		l.Windows.Explain(sh, v, b, t, e)
+	case rule.TokenBucket:
+		l.Tokens.Explain(sh, v, b, t, e)
+	}
+}

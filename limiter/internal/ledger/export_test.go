@@ -1,0 +1,9 @@
+package ledger
+
+const (
+	MaxPassing      = maxPassing
+	SignOfLife      = signOfLife
+	SignOfLifeLarge = signOfLifeLarge
+)
+
+var SegmentSize = segmentSize

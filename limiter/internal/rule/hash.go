@@ -1,0 +1,123 @@
+package rule
+
+import (
+	"encoding/binary"
+	"math/bits"
+)
+
+// Sip128 is SipHash-2-4 with 128 bits of output (Aumasson and Bernstein, 2012), a keyed hash made for short inputs that
+// an attacker may choose. It allocates nothing.
+func Sip128(key *[16]byte, parts ...[]byte) (lo, hi uint64) {
+	k0 := binary.LittleEndian.Uint64(key[:8])
+	k1 := binary.LittleEndian.Uint64(key[8:])
+	s := sipState{k0 ^ 0x736f6d6570736575, k1 ^ 0x646f72616e646f6d ^ 0xee, k0 ^ 0x6c7967656e657261, k1 ^ 0x7465646279746573}
+	var block [8]byte
+	fill, total := 0, 0
+	for _, p := range parts {
+		total += len(p)
+		for len(p) > 0 {
+			if fill == 0 && len(p) >= 8 {
+				s = s.word(binary.LittleEndian.Uint64(p))
+				p = p[8:]
+				continue
+			}
+			n := copy(block[fill:], p)
+			fill += n
+			p = p[n:]
+			if fill == 8 {
+				s = s.word(binary.LittleEndian.Uint64(block[:]))
+				fill = 0
+			}
+		}
+	}
+	for i := fill; i < 8; i++ {
+		block[i] = 0
+	}
+	block[7] = byte(total)
+	s = s.word(binary.LittleEndian.Uint64(block[:]))
+	s.v2 ^= 0xee
+	s = s.round().round().round().round()
+	lo = s.v0 ^ s.v1 ^ s.v2 ^ s.v3
+	s.v1 ^= 0xdd
+	s = s.round().round().round().round()
+	return lo, s.v0 ^ s.v1 ^ s.v2 ^ s.v3
+}
+
+type sipState struct{ v0, v1, v2, v3 uint64 }
+
+// word and round take and return the state by value, so that it stays in registers.
+func (s sipState) word(m uint64) sipState {
+	s.v3 ^= m
+	s = s.round().round()
+	s.v0 ^= m
+	return s
+}
+
+func (s sipState) round() sipState {
+	s.v0 += s.v1
+	s.v1 = bits.RotateLeft64(s.v1, 13) ^ s.v0
+	s.v2 += s.v3
+	s.v3 = bits.RotateLeft64(s.v3, 16) ^ s.v2
+	s.v0 = bits.RotateLeft64(s.v0, 32) + s.v3
+	s.v2 += s.v1
+	return sipState{s.v0, bits.RotateLeft64(s.v1, 17) ^ s.v2, bits.RotateLeft64(s.v2, 32), bits.RotateLeft64(s.v3, 21) ^ s.v0}
+}
+
+// Mix64 is the finalizer of SplitMix64: every bit of x reaches every bit of the result.
+func Mix64(x uint64) uint64 {
+	x ^= x >> 30
+	x *= 0xbf58476d1ce4e5b9
+	x ^= x >> 27
+	x *= 0x94d049bb133111eb
+	return x ^ x>>31
+}
+
+// NodeHash stands for a node id in packets and in the rendezvous order. It needs no key: node ids are made by nodes.
+func NodeHash(id string) uint64 {
+	var zero [16]byte
+	lo, _ := Sip128(&zero, []byte(id))
+	return lo
+}
+
+// LowHash is the half of the bucket's hash that the rendezvous order and the shards depend on.
+func LowHash(id *BucketID) uint64 { return binary.LittleEndian.Uint64(id[8:]) }
+
+// Class is the byte of a bucket's name that only its policy decides, so that a cap can hold per policy.
+func Class(id *BucketID) uint8 { return id[0] }
+
+// NewBucketID names the bucket of a subject. The first byte is of the policy alone, the other 120 bits of everything.
+func NewBucketID(key *[16]byte, policy string, rule Rule, subject []byte) BucketID {
+	var fixed [17]byte
+	binary.LittleEndian.PutUint64(fixed[0:], uint64(len(policy)))
+	binary.LittleEndian.PutUint64(fixed[8:], uint64(rule.Window))
+	fixed[16] = byte(rule.Algorithm)
+	var room [96]byte // a conversion would allocate for a name longer than 32 bytes
+	name := append(room[:0], policy...)
+	lo, hi := Sip128(key, fixed[:], name, subject)
+	class, _ := Sip128(key, name)
+	var id BucketID
+	binary.LittleEndian.PutUint64(id[0:], hi)
+	binary.LittleEndian.PutUint64(id[8:], lo)
+	id[0] = byte(class)
+	return id
+}
+
+const (
+	ShardCount = 64 // a multi-charge decision locks its shards by a 64-bit mask, in rising order
+	// ClassShare is the part of the cap that the buckets of one policy may fill, so that a flood of addresses leaves
+	// room for keys.
+	ClassShare    = 4
+	cellsPerClass = 16
+)
+
+func ShardOf(id *BucketID) int { return int(id[15] & (ShardCount - 1)) }
+
+func OverflowID(id *BucketID, s Span, alg Algorithm) BucketID {
+	var c BucketID
+	c[0] = Class(id)
+	c[1] = byte(alg)
+	c[2] = id[14] % cellsPerClass
+	binary.LittleEndian.PutUint64(c[4:], uint64(s))
+	c[15] = id[15] & (ShardCount - 1)
+	return c
+}

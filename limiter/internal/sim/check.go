@@ -1,0 +1,138 @@
+package sim
+
+import (
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/table"
+	"sluice/limiter/internal/wire"
+)
+
+// finish notes an end of a decision and checks the limit.
+func (s *Sim) finish(n *SimNode, r *simRequest, outcome rule.Outcome) {
+	for i := range r.Charges {
+		s.checkVerdict(n, r, i, outcome)
+	}
+	switch outcome {
+	case rule.Admitted:
+		s.Admitted++
+		for i := range r.Charges {
+			c, k := &r.Charges[i], r.windows[i]
+			if c.Rule.Algorithm == rule.TokenBucket {
+				drawn(s, n, r, i)
+				continue
+			}
+			s.At(k).Used += c.Cost
+			s.logf("%s admits %d of %d, %+v", n.ID, c.Cost, c.Rule.Limit, k)
+			if rule.TicketOf(c).Charged != k.N+1 || s.names[rule.TicketOf(c).ID] != k.SimName {
+				s.fail("charge: an admitted charge is noted in %+v window %d, not %+v", s.names[rule.TicketOf(c).ID], rule.TicketOf(c).Charged-1, k)
+			}
+		}
+		for i, k := range r.windows {
+			if r.Charges[i].Rule.Algorithm == rule.TokenBucket {
+				continue
+			}
+			s.check(k)
+			if k.generation != 0 {
+				k.generation = 0
+				s.check(k)
+			}
+		}
+		if len(n.Done) < 64 {
+			n.Done = append(n.Done, *r)
+		}
+	case rule.Refused:
+		s.Refused++
+		s.RefusedLate += Btoi(s.Now > r.since)
+	default:
+		s.Undecided++
+	}
+}
+
+// checkVerdict holds what the headers say against what was decided.
+func (s *Sim) checkVerdict(n *SimNode, r *simRequest, i int, whole rule.Outcome) {
+	c, v := &r.Charges[i], &r.Verdicts[i]
+	most, patience := c.Rule.Limit, c.Rule.Seconds((s.Clock(n)-r.stale)/1000)
+	if c.Rule.Algorithm == rule.TokenBucket {
+		most, patience = c.Rule.Burst, c.Rule.Window*(c.Rule.Burst/max(c.Rule.Limit, 1)+2)
+	}
+	bad := v.Remaining < 0 || v.Remaining > most || v.Limit != c.Rule.Limit || v.Outcome > whole
+	switch v.Outcome {
+	case rule.Admitted:
+		bad = bad || v.RetryAfter != 0
+	case rule.Refused:
+		bad = bad || v.RetryAfter < 1 || v.RetryAfter > patience || v.Remaining >= c.Cost
+	case rule.Undecided:
+		bad = bad || v.RetryAfter < 1
+	default:
+		bad = true
+	}
+	if bad {
+		s.fail("verdict: outcome %d of %+v with %+v", whole, *c, *v)
+	}
+	if !s.opt.Calm || v.Outcome != rule.Admitted || c.Rule.Algorithm == rule.TokenBucket {
+		return
+	}
+	// I4: inside a part Remaining rises only by what slid out for the clock furthest ahead.
+	b := r.on[i]
+	now := simSaid{r.windows[i].N, v.Remaining, s.Clock(n) - r.stale, c.Rule.Limit}
+	if old, ok := n.said[b]; ok && old.n == now.n && old.limit == now.limit && now.ms >= old.ms {
+		most := old.remaining
+		if c.Rule.Algorithm == rule.SlidingWindow {
+			for k := now.n + 2; k <= rule.GridOf(&c.Rule).At(now.ms+2*s.opt.Skew); k++ {
+				most += s.At(SimKey{r.windows[i].SimName, k - wire.ToldParts}).Used
+			}
+		}
+		if now.remaining > most {
+			s.fail("I4: Remaining of bucket %d at %s in window %d rose from %d to %d, at most %d slid out",
+				b, n.ID, now.n, old.remaining, now.remaining, most-old.remaining)
+		}
+	}
+	if n.said == nil {
+		n.said = map[int]simSaid{}
+	}
+	n.said[b] = now
+}
+
+// check is I1 for the runs that hold part k.
+func (s *Sim) check(k SimKey) {
+	rl := s.Buckets[k.Bucket].Rule
+	g := rule.GridOf(&rl)
+	for end := k; end.N <= g.Last(k.N); end.N++ {
+		if t := s.tally[end]; t == nil || t.Used <= 0 {
+			continue // an earlier run holds as much
+		}
+		var used, limit int64
+		for n := g.First(end.N); n <= end.N; n++ {
+			if t := s.tally[s.earlierPart(end, n)]; t != nil {
+				used, limit = used+t.Used, max(limit, t.limit)
+			}
+		}
+		if used > limit {
+			s.fail("I1: the run up to %+v (%+v): used %d, limit %d", end, rl, used, limit)
+		}
+	}
+}
+
+// Audit lets a node's auditor look at all buckets, and holds that it finds no excess where there is none.
+func (s *Sim) Audit(n *SimNode) (over uint64) {
+	for i := range s.Buckets {
+		id := &s.Buckets[i].ID
+		sh := &n.Led.Shards[rule.ShardOf(id)]
+		e := sh.Lookup(id)
+		packed := e != nil && *e&table.EntryFull == 0
+		if b := sh.Get(id); b != nil {
+			if packed {
+				s.packed[Btoi(b.Tok != nil)]++
+			}
+			s.counts += Btoi(Counting(b) > 1)
+			n.Led.Advance(sh, s.Clock(n))
+			n.Led.Audit(sh, b)
+		}
+	}
+	for i := range n.Led.Shards {
+		over += n.Led.Shards[i].Stats.Audit.Over
+	}
+	if over > 0 {
+		s.fail("audit: %s finds %d grains over where nothing is", n.ID, over)
+	}
+	return over
+}

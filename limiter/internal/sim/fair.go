@@ -1,0 +1,142 @@
+package sim
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"sluice/limiter/internal/roster"
+	"sluice/limiter/internal/rule"
+)
+
+// keeper is a client that sends its whole limit in every window, and never more in any time of one window.
+type keeper struct {
+	bursts  int64 // evenly spaced in a window
+	windows int64
+	slack   int64 // milliseconds by which it stretches each window
+	atOnce  bool  // a burst is one request
+	pick    func(s *Sim, i int) int
+}
+
+// keepLimit is I6: no request of such a client is refused.
+func (s *Sim) keepLimit(b int, c keeper) {
+	rl, stay := s.Buckets[b].Rule, staying(s)
+	begin, before, sent := s.Now, s.Refused+s.Undecided, 0
+	for i := int64(0); i < c.bursts*c.windows && s.Failure == ""; i++ {
+		units := (i+1)*rl.Limit/c.bursts - i*rl.Limit/c.bursts
+		cost := max(units*int64(Btoi(c.atOnce)), 1)
+		s.SignsOfLife()
+		for range units / cost {
+			s.Attempt(s.Nodes[stay[c.pick(s, sent)%len(stay)]], s.NewRequest([]int{b}, func(int64) int64 { return cost }, false))
+			sent++
+		}
+		s.RunUntil(begin + (i+1)*(rl.Window*1000+c.slack)/c.bursts)
+	}
+	s.RunUntil(s.Now + 600)
+	if refused := s.Refused + s.Undecided - before; refused > 0 {
+		s.fail("I6: %d of %d requests for %+v in %d bursts on %d nodes were refused (%d after a wait)", refused, sent, rl, c.bursts, len(stay), s.RefusedLate)
+	}
+}
+
+// RunUntil lets time pass with gossip, and skips the times in which nothing happens.
+func (s *Sim) RunUntil(to int64) {
+	for rounds := 0; s.Now < to; {
+		switch {
+		case len(s.net) > 0 || slices.ContainsFunc(s.Nodes, func(n *SimNode) bool { return len(n.Waiting) > 0 }):
+			s.Advance(1)
+		case rounds < 2:
+			s.Advance(min(50-s.Now%50, to-s.Now))
+		default:
+			s.Advance(to - s.Now)
+		}
+		if s.Now%50 == 0 {
+			rounds++
+			for _, i := range s.Members {
+				s.News(s.Nodes[i])
+			}
+		}
+	}
+}
+
+// SignsOfLife stands for those that RunUntil skips.
+func (s *Sim) SignsOfLife() {
+	for _, n := range s.Nodes {
+		for _, from := range s.Nodes {
+			if n != from && n.Up && from.Up {
+				n.Led.Receive(s.Instant(n), from.ID, from.Led.NoNews(s.Instant(from)), nil)
+			}
+		}
+	}
+}
+
+// RestingSim is a connected cluster with one bucket.
+func RestingSim(seed uint64, nodes int, rl rule.Rule) *Sim {
+	s := New(seed, SimOptions{Nodes: nodes, Slots: 64, Delay: 1, Full: int(seed % 2),
+		Buckets: []SimBucket{{rule.NewBucketID(&[16]byte{}, "p", rl, fmt.Append(nil, seed)), rl}}})
+	s.HorizonAt(s.Now + 1000*rl.Window*1000)
+	s.Advance(100)
+	return s
+}
+
+// BusySchedule is fairSchedule on busy machines: a packet takes up to 30 ms.
+func BusySchedule(seed uint64, alg rule.Algorithm, off rule.Safeguards) string {
+	return keeperSchedule(seed, alg, 30, []int{2, 3, 3, 5}, off)
+}
+
+func keeperSchedule(seed uint64, alg rule.Algorithm, delay int64, sizes []int, off rule.Safeguards) string {
+	g := &planner{rng: rand.New(rand.NewPCG(seed, 8))}
+	rl := rule.Rule{Limit: int64(g.pick(1, 1, 2, 3, 5, 10, 20, 100, 1000)), Window: int64(g.pick(1, 1, 10, 60, 3600, 86_400)), Algorithm: alg}
+	c := keeper{bursts: min(int64(g.pick(1, 1, 2, 7, 100)), rl.Limit), windows: 3, atOnce: g.rng.IntN(5) == 0}
+	if alg == rule.TokenBucket {
+		rl.Burst = rl.Limit
+		c.slack = min(25*delay, roster.LongWait/1e6) // a bucket that is full gains nothing while a request waits for it
+	}
+	if alg == rule.SlidingWindow && delay > 1 {
+		c.slack = 5 * delay // a later request may overtake one that waits, and take the units that are free first
+	}
+	name := [...]string{"one node", "round robin", "random", "two nodes", "in turn", "hopping"}[g.rng.IntN(6)]
+	if c.pick = LoadPatterns[name]; c.pick == nil {
+		c.pick = func(_ *Sim, i int) int { return i / int(rl.Limit) }
+	}
+	s := RestingSim(seed, g.pick(sizes...), rl)
+	s.delay = delay
+	for _, n := range s.Nodes {
+		SwitchOff(off)(n.Led)
+	}
+	if s.keepLimit(0, c); s.Failure == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s; client %d, %s, delay %d", s.Failure, seed, name, delay)
+}
+
+// partScenes keeps a sliding window near its limit, part after part, while rosters change and clocks step back by some parts.
+func (g *planner) partScenes() *schedule {
+	o, r := &g.p.Opt, &g.rates
+	o.Nodes = 1 + g.rng.IntN(3)
+	g.total = o.Nodes
+	o.Delay, o.Slots, o.loss, o.repeat = 1, g.pick(4, 64, 64), g.pick(0, 0, 20), g.pick(0, 20)
+	r.crash, r.reboot, r.rosters, r.leaves, r.replays = g.pick(0, 0, 60), g.pick(0, 30), g.pick(0, 100), g.pick(0, 0, 40), g.pick(0, 100)
+	rl := rule.Rule{Limit: int64(g.pick(2, 6, 12, 40, 3000)), Window: int64(g.pick(2, 10, 60, 60, 3600)), Algorithm: rule.SlidingWindow}
+	o.Buckets = []SimBucket{{rule.NewBucketID(&[16]byte{1}, "policy", rl, []byte{0}), rl}}
+	part := rl.Window * 1000 / rule.SlidingParts
+	for range 30 {
+		node := g.rng.IntN(g.total)
+		g.faults()
+		g.add(Step{Op: opAdvance, a: g.rng.Int64N(4 * part)})
+		g.add(Step{Op: opHorizon, a: 100})
+		for range g.pick(1, 1, 6) {
+			g.add(Step{Op: opAdvance, a: 2})
+			g.add(Step{Op: opHoard, Node: node, a: int64(g.pick(1, 10, 10, 30))})
+		}
+		g.add(Step{Op: opAdvance, a: 2})
+		g.add(Step{Op: opAdvance, a: 2})
+		if g.rng.IntN(3) == 0 {
+			node = g.rng.IntN(g.total)
+			g.add(Step{Op: opClock, Node: node, a: -g.rng.Int64N(4 * part)})
+			g.add(Step{Op: opAdvance, a: 1})
+			g.add(Step{Op: opDrain})
+			g.add(Step{Op: opClock, Node: node})
+		}
+	}
+	return &g.p
+}

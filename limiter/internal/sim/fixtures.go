@@ -1,0 +1,254 @@
+package sim
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"testing"
+
+	"sluice/limiter/internal/ledger"
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/table"
+	"sluice/limiter/internal/wire"
+)
+
+func SampleName() wire.BucketName {
+	return wire.BucketName{ID: rule.BucketID{1, 2, 3, 15: 9}, Rule: rule.Rule{Window: 60, Algorithm: rule.SlidingWindow}, N: 28_333_334 * rule.SlidingParts}
+}
+
+func SampleCounters() wire.Counters {
+	c := wire.Counters{N: SampleName().N, Limit: 100, Base: 34 * rule.Grains, Wait: 3, Vague: 2}
+	c.Set(0, 33*rule.Grains, -5*rule.Grains)
+	c.Set(2, 20*rule.Grains, 20*rule.Grains)
+	return c
+}
+
+func SamplePackets() [][]byte {
+	a, b := rule.NodeHash("a"), rule.NodeHash("b")
+	ask := wire.AskMessage{Receiver: b, BucketName: SampleName(), Limit: 100, Want: 12, Counters: SampleCounters()}
+	answer := wire.AnswerMessage{Receiver: b, BucketName: SampleName(), ReceiverInc: 1, Cell: 4, Counters: SampleCounters()}
+	name, c := SampleName(), SampleCounters()
+	news := append(wire.AppendHeader(nil, wire.Header{Kind: wire.TypeNews, Sender: a, Inc: 1, Seq: 3, Clock: 0}), 2)
+	for range 2 {
+		news = wire.AppendCounters(wire.AppendBucket(news, &name), &c)
+	}
+	relay := append(wire.AppendHeader(nil, wire.Header{Kind: wire.TypeRelay, Sender: a, Inc: 1, Seq: 4, Clock: 0}), 1, 2)
+	for _, g := range []wire.Header{{Kind: wire.TypeNews, Sender: a, Inc: 1, Seq: 4, Clock: 0}, {Kind: wire.TypeNews, Sender: rule.NodeHash("c"), Inc: 1 << 40, Seq: 7, Clock: -1}} {
+		relay = wire.AppendCounters(wire.AppendBucket(append(wire.AppendGroup(relay, g), 1), &name), &c)
+	}
+	lease := wire.TokenName{ID: rule.BucketID{1, 2, 3, 15: 9}, Rule: rule.Rule{Limit: 100, Window: 60, Algorithm: rule.TokenBucket, Burst: 20}}
+	tokens := [][]byte{
+		wire.AppendLeaseAsk(nil, wire.Header{Kind: wire.TypeLeaseAsk, Sender: a, Inc: 1, Seq: 5, Clock: 28_333_334 * 60_000}, &wire.LeaseAsk{Receiver: b, TokenName: lease, Ask: 5, Want: 1200, More: 7, Content: 300}),
+		wire.AppendLeaseAnswer(nil, wire.Header{Kind: wire.TypeLeaseAnswer, Sender: a, Inc: 1, Seq: 6, Clock: 0}, &wire.LeaseAnswer{Receiver: b, TokenName: lease, ReceiverInc: 1, Ask: 9, Lent: 900, Content: 33}),
+		wire.AppendLeaseOver(nil, wire.Header{Kind: wire.TypeLeaseOver, Sender: a, Inc: 1, Seq: 7, Clock: 0}, &wire.LeaseOver{Receiver: b, TokenName: lease, Ask: 9, Back: 12}),
+		AppendLevels(nil, wire.Header{Kind: wire.TypeLevels, Sender: a, Inc: 1, Seq: 8, Clock: 0}, 1e9, &wire.LevelEntry{TokenName: lease, Content: 5000, Counted: 3, Age: 70}, &wire.LevelEntry{TokenName: lease}),
+		wire.AppendClock(nil, wire.Header{Kind: wire.TypeClock, Sender: a, Inc: 1, Seq: 9, Clock: 0}, &wire.ClockMessage{Receiver: b, Mono: 1e9}),
+		wire.AppendClock(nil, wire.Header{Kind: wire.TypeClock, Sender: a, Inc: 1, Seq: 9, Clock: 0}, &wire.ClockMessage{Receiver: b, ReceiverInc: 1, Echo: 0, Mono: 1e9}),
+	}
+	gifts := wire.GiftMessage{Receiver: b, BucketName: name, Limit: 100, Gifts: []wire.Gift{{N: name.N, Cell: wire.Cell{Inc: 1, Value: 3000}}, {N: name.N, Cell: wire.Cell{After: 1, Value: 1000}}}}
+	tokens = append(tokens, wire.AppendGifts(nil, wire.Header{Kind: wire.TypeGifts, Sender: a, Inc: 1, Seq: 10, Clock: 0}, &gifts))
+	return append(tokens, relay, wire.AppendAsk(nil, wire.Header{Kind: wire.TypeAsk, Sender: a, Inc: 1, Seq: 1, Clock: 0}, &ask), wire.AppendAnswer(nil, wire.Header{Kind: wire.TypeAnswer, Sender: a, Inc: 1, Seq: 2, Clock: 0}, &answer), news)
+}
+
+func NewTestLedger(self string, inc uint64) *ledger.Ledger {
+	l := ledger.New(table.Config{Self: self, Inc: inc, SkewMillis: 1000, MaxBuckets: 6400})
+	Allow(l, rule.Instant{Millis: TestStart})
+	l.SetState(rule.State{HorizonMillis: 1 << 50, Rosters: []rule.Roster{{Index: 1, Nodes: []string{"a", "b", "c"}}}})
+	return l
+}
+
+// BusyBuckets keeps three buckets busy up to their limit, with a mark that seldom moves. It returns every verdict and packet
+// with the failure as the last line, and how many requests were admitted from headroom.
+func BusyBuckets(seed uint64, change func(*ledger.Ledger)) (seen []string, covered int) {
+	rng := rand.New(rand.NewPCG(seed, 9))
+	opt := SimOptions{Nodes: 1 + int(seed%3), Slots: 64, Delay: 1, Full: 8, Unsafely: change}
+	for i := range 3 {
+		rl := rule.Rule{Limit: []int64{40, 700, 3000}[rng.IntN(3)], Window: []int64{1, 1, 60}[i], Algorithm: []rule.Algorithm{rule.FixedWindow, rule.SlidingWindow, rule.SlidingWindow}[i]}
+		opt.Buckets = append(opt.Buckets, SimBucket{rule.NewBucketID(&[16]byte{}, "p", rl, fmt.Append(nil, seed, i)), rl})
+	}
+	s := New(seed, opt)
+	s.HorizonAt(s.Now + 600_000)
+	s.Advance(100)
+	for range 1500 {
+		n := s.Nodes[rng.IntN(len(s.Nodes))*rng.IntN(2)]
+		switch what := rng.IntN(100); {
+		case what < 10:
+			s.Now += rng.Int64N(20)
+			s.deliver()
+			s.retry(n)
+		case what < 13:
+			s.News(n)
+		case what < 14:
+			s.Refund(n)
+		case what < 15:
+			s.sweep(n)
+		case what < 16:
+			s.Buckets[rng.IntN(3)].Rule.Limit += rng.Int64N(5) - 2
+		default:
+			on := []int{rng.IntN(3), rng.IntN(3)}[:1+rng.IntN(2)]
+			r := s.NewRequest(on, func(int64) int64 { return 1 + rng.Int64N(4) }, false)
+			r.stale = rng.Int64N(3) * rng.Int64N(2)
+			covered += Btoi(s.Attempt(n, r) == rule.Admitted && rule.TicketOf(&r.Charges[0]).Spare == 0 && r.Verdicts[0].Remaining > r.Charges[0].Rule.Limit*3/4)
+			seen = append(seen, fmt.Sprintf("%+v", r.Verdicts))
+		}
+		for _, p := range s.old {
+			seen = append(seen, fmt.Sprintf("%d to %d: %x", p.from, p.to, p.data))
+		}
+		s.old = nil
+	}
+	return append(seen, s.Failure), covered
+}
+
+// LeaveSim is a cluster at rest with one bucket, in the middle of a window of an hour.
+func LeaveSim(nodes int, rl rule.Rule) *Sim {
+	s := New(uint64(nodes), SimOptions{Nodes: nodes, Slots: 64, Delay: 1,
+		Buckets: []SimBucket{{rule.NewBucketID(&[16]byte{}, "p", rl, []byte("s")), rl}}})
+	w := rl.Window * 1000
+	s.HorizonAt(s.Now - s.Now%w + 9*w)
+	s.Advance(w - s.Now%w + w/2)
+	return s
+}
+
+// Replace lets a new node join, and node leave its shares to it or to another.
+func (s *Sim) Replace(t *testing.T, node int, heir func(joined *SimNode) *SimNode) *SimNode {
+	t.Helper()
+	joined := s.AddNode()
+	s.Start(joined, StartKeep)
+	s.Members = append(s.Members, joined.Index)
+	s.CommitRoster()
+	Tick(s, 2)
+	s.Gossip()
+	Tick(s, 2)
+	n := s.Nodes[node]
+	Depart(s, n)
+	Bequeath(s, n, heir(joined), false)
+	CommitLeave(s, n, 0)
+	Tick(s, 2)
+	if !n.left {
+		t.Fatalf("%s did not leave", n.ID)
+	}
+	n.Up = false
+	s.Do(Step{Op: OpRemove, Node: node})
+	Tick(s, 2)
+	s.Gossip()
+	Tick(s, 4)
+	return joined
+}
+
+// Spend asks for n units, spread over the nodes that run, and says how many were admitted.
+func (s *Sim) Spend(n int) int {
+	before := s.Admitted
+	for i := range n {
+		for try := range s.Nodes {
+			if m := s.Nodes[(i+try)%len(s.Nodes)]; m.Up && !m.Leaving {
+				s.Attempt(m, s.One(0))
+				break
+			}
+		}
+		Tick(s, 25)
+	}
+	return s.Admitted - before
+}
+
+// Allow lets the ledger act by the clocks of t, as the mark's goroutine does.
+func Allow(l *ledger.Ledger, t rule.Instant) { l.Times.Store(l.NextTimes(t)) }
+
+// ClockSim is a cluster at rest with one bucket of ten, in the first quarter of a window.
+func ClockSim(nodes int, rl rule.Rule) *Sim {
+	s := New(uint64(nodes), SimOptions{Nodes: nodes, Slots: 64, Delay: 1,
+		Buckets: []SimBucket{{rule.NewBucketID(&[16]byte{}, "p", rl, []byte("s")), rl}}})
+	w := rl.Window * 1000
+	s.Now = s.Now - s.Now%w + w/4
+	s.Leader = 0
+	s.Live(1)
+	return s
+}
+
+// Live lets time pass as in a cluster that lives: the leader raises the horizon, and nodes sweep.
+func (s *Sim) Live(ms int) {
+	for range max(ms/50, 1) {
+		s.CommitHorizon(4000)
+		s.Advance(int64(min(ms, 50)))
+		for _, n := range s.Nodes {
+			if n.Up {
+				s.sweep(n)
+			}
+		}
+	}
+}
+
+// Ask sends requests to one node, and says how many were admitted and undecided.
+func (s *Sim) Ask(n *SimNode, count int) (admitted, undecided int) {
+	a, u := s.Admitted, s.Undecided
+	for range count {
+		s.Attempt(n, s.One(0))
+		Tick(s, 3)
+	}
+	return s.Admitted - a, s.Undecided - u
+}
+
+// LoadPatterns are how a client's requests are spread over the nodes.
+var LoadPatterns = map[string]func(s *Sim, i int) int{
+	"one node":    func(*Sim, int) int { return 0 },
+	"round robin": func(s *Sim, i int) int { return i % len(s.Nodes) },
+	"random":      func(s *Sim, _ int) int { return s.Rng.IntN(len(s.Nodes)) },
+	"two nodes":   func(s *Sim, i int) int { return i % 2 },
+	"attacker":    func(s *Sim, _ int) int { return (s.Refused + 1) % len(s.Nodes) },
+	"in turn":     func(s *Sim, i int) int { return i / 40 % len(s.Nodes) },
+}
+
+// AppendLevels writes a packet of what a node says of its token buckets.
+func AppendLevels(b []byte, h wire.Header, mono int64, levels ...*wire.LevelEntry) []byte {
+	b = wire.AppendGroup(append(wire.AppendHeader(b, h), 0, 1), h)
+	b = append(binary.LittleEndian.AppendUint64(b, uint64(mono)), byte(len(levels)))
+	for _, e := range levels {
+		b = wire.AppendLevelEntry(b, e)
+	}
+	return b
+}
+
+// Each visits the buckets of either form.
+func Each(sh *table.Shard, visit func(b *table.Bucket)) {
+	for _, b := range sh.Slab {
+		if b != nil && b.Live {
+			visit(b)
+		}
+	}
+	for at := sh.Arena.Next(0); at != 0; at = sh.Arena.Next(at + 1) {
+		visit(sh.Open(at))
+	}
+}
+
+// WaitOf sends a request to node 0 and returns how many milliseconds it waits.
+func (s *Sim) WaitOf() int64 {
+	began := s.Now
+	for s.Attempt(s.Nodes[0], s.One(0)); len(s.Nodes[0].Waiting) > 0; {
+		s.Advance(1)
+	}
+	return s.Now - began
+}
+
+func Scribble(path string, at int64) error {
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt([]byte("garbage!"), at)
+	return errors.Join(err, f.Close())
+}
+
+// CalmNet lets all nodes run and hear each other.
+func (s *Sim) CalmNet() {
+	clear(s.Cut)
+	s.loss, s.repeat, s.delay = 0, 0, 1
+	for _, n := range s.Nodes {
+		s.resume(n)
+	}
+}
+
+// SwitchOff returns a function that switches safeguards off in a ledger.
+func SwitchOff(s rule.Safeguards) func(*ledger.Ledger) { return func(l *ledger.Ledger) { l.Off |= s } }
+
+const TestStart = 28_333_334*60_000 + 10_000

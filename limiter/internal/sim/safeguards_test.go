@@ -1,0 +1,191 @@
+package sim
+
+import (
+	"testing"
+
+	"sluice/limiter/internal/ledger"
+	"sluice/limiter/internal/rule"
+)
+
+// without names the fault that each safeguard prevents.
+var without = map[rule.Safeguards]string{
+	rule.LoanInItsPart:       "loans used in later parts",
+	rule.ShareOfEachRun:      "growth used at once",
+	rule.CountPartsAhead:     "parts ahead not counted",
+	rule.LostForAWindow:      "lost for one part only",
+	rule.DebitReturns:        "returned and spent",
+	rule.DebitGrants:         "granted and spent",
+	rule.GrantFromItsPart:    "grants for runs that are over",
+	rule.ChargeHandedBack:    "handed back, not charged",
+	rule.LoanUnderItsName:    "loans across a reset",
+	rule.RememberPastStarts:  "windows before the start",
+	rule.RememberStretches:   "one stretch of the clock",
+	rule.ObeyHorizon:         "newest roster, no horizon",
+	rule.WriteRecords:        "no record of what was spent",
+	rule.DebitFirst:          "answer before the debit",
+	rule.MatchIncarnation:    "cells of any incarnation",
+	rule.MergeByMaximum:      "cells added up",
+	rule.AdoptOverflow:       "overflow not taken over",
+	rule.NoHandBackToCell:    "handed back to a cell",
+	rule.PackGifts:           "packed without its gifts",
+	rule.VoidHeadroom:        "headroom after a gift",
+	rule.LeaverStops:         "a leaver that goes on",
+	rule.InheritCovered:      "more than a list covers",
+	rule.InheritWithCounters: "heir without counters",
+	rule.RestartEmpty:        "tokens full at every start",
+	rule.DonorWaits:          "lent tokens taken back",
+	rule.LendOwnOnly:         "borrowed tokens lent on",
+	rule.LeaseOnce:           "leases taken twice",
+	rule.LeaseExpires:        "leases without an end",
+	rule.RostersOverlap:      "token rosters at once",
+	rule.RefundWithinRoom:    "refunds beyond the room",
+	rule.RecordSpentTokens:   "no record of tokens",
+	rule.RecordLentTokens:    "no record of lent tokens",
+	rule.RecordCrowdedTokens: "no room for a record",
+	rule.ReplayRosters:       "proof by the newest roster",
+	rule.CensusOfSpending:    "census fills everything",
+	rule.CensusOfAll:         "census without the dead",
+	rule.KeepPledges:         "beyond the pledge",
+	rule.PledgeGifts:         "gifts beyond the pledge",
+	rule.ResumePledges:       "earlier pledges unknown",
+	rule.InheritUnpledged:    "pledges inherited",
+	rule.ChargeLostHeir:      "inherited twice",
+	rule.AwaitOverdue:        "no wait for busy peers",
+	rule.NoteLateAnswers:     "late answers seem prompt",
+	rule.NewestDenial:        "denials in any order",
+	rule.AwaitRoundTrips:     "short wait on any network",
+	rule.AwaitProgress:       "time is up while tokens come",
+	rule.MoveOvertaken:       "bound to the part of arrival",
+	rule.SaveDebts:           "debts saved later",
+	rule.RepeatNotes:         "debts told once",
+	rule.NewestNote:          "notes in any order",
+	rule.ExpireUnused:        "units pay two debts",
+}
+
+// tokenSafeguards concern only token buckets, so they are tested with scenes.
+const tokenSafeguards = rule.RestartEmpty | rule.DonorWaits | rule.LendOwnOnly | rule.LeaseOnce | rule.LeaseExpires | rule.RostersOverlap | rule.RefundWithinRoom
+
+// partSafeguards concern only sliding windows, which have their own scenes.
+const partSafeguards = rule.LoanInItsPart | rule.DebitReturns | rule.DebitGrants | rule.GrantFromItsPart
+
+// slowSafeguards concern token buckets with records.
+const slowSafeguards = rule.RecordSpentTokens | rule.RecordLentTokens | rule.RecordCrowdedTokens | rule.ReplayRosters | rule.CensusOfSpending | rule.CensusOfAll
+
+// Each safeguard is missed when it is switched off: the simulator can see what it looks for.
+func TestLedger_SafeguardsMatter_Long(t *testing.T) {
+	t.Parallel()
+	if RaceEnabled || testing.Short() {
+		t.Skip("tests the simulator, not the ledger; slow with the race detector")
+	}
+	for s := rule.Safeguards(1); s < rule.SafeguardsEnd; s <<= 1 {
+		t.Run(without[s], func(t *testing.T) {
+			t.Parallel()
+			if without[s] == "" {
+				t.Fatalf("safeguard %#x has no name", s)
+			}
+			if s == rule.AwaitOverdue {
+				wantFailure(t, "I6", func(seed uint64) string { return BusySchedule(seed, rule.SlidingWindow, s) })
+				return
+			}
+			if s == rule.NoteLateAnswers {
+				for _, alg := range []rule.Algorithm{rule.SlidingWindow, rule.TokenBucket} {
+					wantFailure(t, "I6", func(seed uint64) string { return raceSchedule(seed, alg, s) })
+				}
+				return
+			}
+			if s == rule.AwaitRoundTrips {
+				wantFailure(t, "I6", func(seed uint64) string { return raceSchedule(gatherClients[0]+seed, rule.TokenBucket, s) })
+				return
+			}
+			if s == rule.AwaitProgress {
+				wantFailure(t, "I6", func(seed uint64) string { return raceSchedule(yieldingClient+seed, rule.TokenBucket, s) })
+				return
+			}
+			if s == rule.VoidHeadroom {
+				wantFailure(t, "I1", func(seed uint64) string {
+					seen, _ := BusyBuckets(seed, SwitchOff(s))
+					return seen[len(seen)-1]
+				})
+				return
+			}
+			if s == rule.MoveOvertaken {
+				wantFailure(t, "I6", func(seed uint64) string { return slideSchedule(overtakenClient+seed, s) })
+				return
+			}
+			if s == rule.NewestDenial {
+				// A move hides the fault if the next part has begun, so both runs are without moves.
+				wantFailure(t, "I6", func(seed uint64) string {
+					if slideSchedule(deniedClient+seed, rule.MoveOvertaken) != "" {
+						return ""
+					}
+					return slideSchedule(deniedClient+seed, rule.MoveOvertaken|s)
+				})
+				return
+			}
+			if s&(rule.SaveDebts|rule.RepeatNotes|rule.NewestNote|rule.ExpireUnused) != 0 {
+				wantFailure(t, "debt", func(seed uint64) string { return DebtSchedule(seed, s) })
+				return
+			}
+			plan := RandomSchedule
+			if s&tokenSafeguards != 0 {
+				plan = SceneSchedule
+			} else if s&partSafeguards != 0 {
+				plan = partSchedule
+			} else if s&slowSafeguards != 0 {
+				plan = SlowSchedule
+			} else if s&(rule.KeepPledges|rule.PledgeGifts|rule.ResumePledges|rule.InheritUnpledged) != 0 {
+				plan = CalendarSchedule
+			} else if s == rule.LoanUnderItsName {
+				plan = resetSchedule
+			} else if s == rule.ChargeLostHeir {
+				plan = HeirSchedule
+			}
+			wantMissed(t, plan, func(o *SimOptions) { o.Unsafely = SwitchOff(s) })
+		})
+	}
+	for name, change := range map[string]func(*SimOptions){
+		"one stretch on the disk":   func(o *SimOptions) { o.oneStretch = true },
+		"records of another boot":   func(o *SimOptions) { o.anyBoot = true },
+		"mark not ahead of its use": func(o *SimOptions) { o.lateMark = true },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			wantMissed(t, RandomSchedule, change)
+		})
+	}
+	for name, change := range map[string]func(*SimOptions){
+		"no lease waited for":        func(o *SimOptions) { o.Unsafely = func(l *ledger.Ledger) { l.Tokens.HeldUntil = 0 } },
+		"packed without its loans":   func(o *SimOptions) { o.Unsafely = SwitchOff(rule.PackGifts) },
+		"clocks that stop in pauses": func(o *SimOptions) { o.dozing = true },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			wantMissed(t, SceneSchedule, change)
+		})
+	}
+	t.Run("pledges after the removal", func(t *testing.T) {
+		t.Parallel()
+		wantMissed(t, CalendarSchedule, func(o *SimOptions) { o.unfenced = true })
+	})
+}
+
+func wantMissed(t *testing.T, plan func(uint64) *schedule, change func(*SimOptions)) {
+	t.Helper()
+	p, failure, _ := RunSchedules(30_000, plan, change)
+	if p == nil || Kind(failure) != "I1" {
+		t.Fatalf("no schedule misses it: %s", failure)
+	}
+	t.Logf("schedule %d: %s", p.Seed, failure)
+}
+
+// wantFailure expects that one of the first seeds breaks an invariant.
+func wantFailure(t *testing.T, invariant string, run func(seed uint64) string) {
+	t.Helper()
+	for seed := range uint64(1000) {
+		if Kind(run(seed)) == invariant {
+			t.Logf("seed %d", seed)
+			return
+		}
+	}
+	t.Fatalf("no schedule breaks %s", invariant)
+}

@@ -1,0 +1,147 @@
+package sim
+
+import (
+	"math/rand/v2"
+
+	"sluice/limiter/internal/rule"
+)
+
+// Drain takes all that each node holds, in ever smaller costs.
+func (s *Sim) Drain(b int) {
+	for _, n := range s.Nodes {
+		if !n.Up || n.paused {
+			continue
+		}
+		for cost := rule.MaxPassing(&s.Buckets[b].Rule); cost > 0; cost /= 2 {
+			r := s.NewRequest([]int{b}, func(int64) int64 { return cost }, false)
+			r.W = nil
+			// A loan from before the limit was lowered can hold billions of the new bursts.
+			for left := 1000; left > 0 && s.Failure == "" && s.Attempt(n, r) == rule.Admitted; left-- {
+				r = s.NewRequest([]int{b}, func(int64) int64 { return cost }, false)
+				r.W = nil
+			}
+		}
+	}
+}
+
+// SceneSchedule makes the scenes of a seed.
+func SceneSchedule(seed uint64) *schedule {
+	return (&planner{rng: rand.New(rand.NewPCG(seed, 6)), p: schedule{Seed: seed}}).scenes()
+}
+
+// scenes makes a schedule of nothing but scenes, for a token bucket that is soon full again.
+func (g *planner) scenes() *schedule {
+	o, r := &g.p.Opt, &g.rates
+	o.Nodes = 2 + g.rng.IntN(4)
+	g.total = o.Nodes
+	o.Delay, o.Slots = int64(g.pick(1, 5)), 8
+	r.crash, r.pauses, r.rosters, r.refunds, r.skew = 1, 1, 1, 1, int64(g.pick(0, 900))
+	o.Skew = r.skew
+	limit := int64(g.pick(30, 100, 1000))
+	rl := rule.Rule{Limit: limit, Window: int64(g.pick(1, 1, 2)), Algorithm: rule.TokenBucket, Burst: g.burst(limit)}
+	o.Buckets = []SimBucket{{rule.NewBucketID(&[16]byte{1}, "policy", rl, []byte{0}), rl}}
+	for range 4 + g.rng.IntN(6) {
+		g.add(Step{Op: opHorizon, a: 20_000})
+		g.bout(0)
+	}
+	return &g.p
+}
+
+// bout is a scene for a token bucket: a node borrows more than it has room for, something happens to it or to those that lent,
+// and everybody is asked for all there is.
+func (g *planner) bout(b int) {
+	x, y := g.rng.IntN(g.total), g.rng.IntN(g.total)
+	rl := g.p.Opt.Buckets[b].Rule
+	if full := 1 + rule.MulFloor(rl.Burst, rl.Window*1000, rl.Limit); full < 20_000 {
+		g.add(Step{Op: opAdvance, a: full + 1300}) // with all that was lent before
+	}
+	advance := func(from, to int64) { g.add(Step{Op: opAdvance, a: from + g.rng.Int64N(to-from+1)}) }
+	hoard := func(node int, percent ...int) {
+		g.add(Step{Op: opHoard, Node: node, other: b, a: int64(g.pick(percent...))})
+	}
+	// asleep lets nodes pause while what was lent to them is on the way.
+	asleep := func(from, to int64, nodes ...int) {
+		for _, node := range nodes {
+			g.add(Step{Op: OpPause, Node: node})
+		}
+		for range 3 {
+			advance(1, 2) // what the others send each other arrives meanwhile
+		}
+		advance(from, to)
+		for _, node := range nodes {
+			g.add(Step{Op: OpResume, Node: node})
+		}
+	}
+	switch k := g.rng.IntN(7); {
+	case k == 0 && g.rates.pauses > 0:
+		// x lends to w, borrows and waits with it since one that it asks does not hear it, and is asked by y.
+		w := g.rng.IntN(g.total)
+		hoard(w, 30, 40, 50)
+		g.add(Step{Op: OpPause, Node: w})
+		advance(1, 2)
+		g.add(Step{Op: opCut, Node: x, other: g.rng.IntN(g.total)})
+		hoard(x, 60, 80, 100)
+		advance(2, 3)
+		g.add(Step{Op: opHeal})
+		hoard(y, 30, 40, 50)
+		asleep(100, 800, y)
+		g.add(Step{Op: OpResume, Node: w})
+	case k == 1 && g.rates.crash > 0:
+		hoard(x, 60, 80, 95)
+		g.add(Step{Op: OpPause, Node: x})
+		advance(1, 3)
+		g.add(Step{Op: opCrash, Node: y})
+		g.add(Step{Op: opStart, Node: y})
+		g.add(Step{Op: opNews, Node: y})
+		advance(100, 950)
+		g.add(Step{Op: OpResume, Node: x})
+	case k == 4 && g.rates.refunds > 0:
+		hoard(x, 5, 10, 20)
+		g.add(Step{Op: opAdvance, a: min(1+rule.MulFloor(rl.Burst, rl.Window*1000, rl.Limit), 20_000)})
+		hoard(x, 5, 10, 20)
+		g.add(Step{Op: opRefund, Node: x})
+	case k == 2 && g.rates.pauses > 0:
+		hoard(x, 60, 80, 95)
+		advance(0, 2)
+		asleep(900, 5000, x)
+	case k == 3 && g.rates.crash > 0:
+		g.add(Step{Op: opDrain, other: b})
+		g.add(Step{Op: opCrash, Node: x})
+		g.add(Step{Op: opStart, Node: x})
+		advance(0, 1500)
+	case g.rates.rosters > 0:
+		switch g.rng.IntN(3) {
+		case 0:
+			g.add(Step{Op: OpReplace, Node: x})
+			g.total++
+		case 1:
+			g.add(Step{Op: OpRemove, Node: x})
+		default:
+			g.add(Step{Op: OpJoin, Node: x})
+		}
+		g.add(Step{Op: opHorizon, a: 4000})
+		g.add(Step{Op: opGovern, a: -900})
+		for range 3 {
+			advance(100, 700)
+			g.add(Step{Op: opNews, Node: x})
+			g.add(Step{Op: opHorizon, a: 4000})
+		}
+		if g.rng.IntN(2) == 0 {
+			hoard(y, 60, 80, 95)
+		}
+	}
+	g.add(Step{Op: opDrain, other: b})
+}
+
+// burst is that of a token bucket with a limit.
+func (g *planner) burst(limit int64) int64 {
+	switch g.rng.IntN(4) {
+	case 0:
+		return min(2*limit, rule.MaxLimit)
+	case 1:
+		return 1 + limit/2
+	case 2:
+		return 1 + g.rng.Int64N(limit)
+	}
+	return limit
+}

@@ -1,0 +1,9 @@
+package table_test
+
+import (
+	"testing"
+
+	"sluice/limiter/internal/sim"
+)
+
+func TestMain(m *testing.M) { sim.Main(m) }

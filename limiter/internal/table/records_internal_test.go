@@ -1,0 +1,161 @@
+package table
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"sluice/limiter/internal/mapped"
+	"sluice/limiter/internal/rule"
+)
+
+// What a record says is never less than what was spent, nor more than what came, and is exact where it fits.
+func TestRecords_Scale(t *testing.T) {
+	t.Parallel()
+	rng := rand.New(rand.NewPCG(8, 1))
+	check := func(v int64) {
+		t.Helper()
+		up, down := unscale(scaleUp(v)), unscale(scaleDown(v))
+		if up < v || down > v || up-v > v>>(scaleBits-1) || v-down > v>>(scaleBits-1) {
+			t.Fatalf("%d is rounded to %d and %d", v, up, down)
+		}
+		if v < 1<<scaleBits && up != down {
+			t.Fatalf("%d is rounded to %d and %d, though it fits", v, up, down)
+		}
+		if scaleUp(v) > winCount || scaleDown(v) > winCount {
+			t.Fatalf("%d takes more than its bits", v)
+		}
+		if unscale(scaleUp(up)) != up || unscale(scaleDown(down)) != down {
+			t.Fatalf("%d is rounded anew when it is rounded already", v)
+		}
+	}
+	for e := range 56 {
+		for d := int64(-2); d <= 2; d++ {
+			check(max(int64(1)<<e+d, 0))
+		}
+	}
+	check(rule.MaxWireUnit)
+	for range 100_000 {
+		check(rng.Int64N(rule.MaxWireUnit) >> rng.IntN(56))
+	}
+}
+
+// recordTruth is what a window's record has to cover: what was answered for, and what came at most.
+type recordTruth struct{ spent, received int64 }
+
+// Whatever store was the last before the process died, the records cover all that was answered for, and count on
+// nothing that did not come.
+func TestRecords_EveryMomentIsSafe(t *testing.T) {
+	t.Parallel()
+	stores := 0
+	for seed := range uint64(60) {
+		stores += checkMoments(t, seed)
+	}
+	if stores < 10_000 {
+		t.Fatalf("only %d stores", stores)
+	}
+}
+
+func checkMoments(t *testing.T, seed uint64) (stores int) {
+	rng := rand.New(rand.NewPCG(seed, 9))
+	slots := 2 + rng.IntN(6)
+	r := NewRecords(make([]uint64, mapped.HeaderWords+slots*mapped.SlotWords), slots, "boot", 0)
+	type key struct {
+		id rule.BucketID
+		n  int64
+	}
+	truth := map[key]recordTruth{}
+	var buckets []*Bucket
+	for i := range 4 {
+		buckets = append(buckets, &Bucket{ID: rule.BucketID{1, byte(i), 15: byte(i)}, Span: 60_000, Alg: rule.FixedWindow})
+	}
+	var doing string
+	r.Stored = func() {
+		stores++
+		_, restored, lostThrough, ok := OpenRecords(slices.Clone(r.Words), "boot")
+		if !ok {
+			t.Fatalf("seed %d, store %d (%s): the records prove nothing", seed, stores, doing)
+		}
+		proven := map[key]RestoredWindow{}
+		for _, w := range restored {
+			k := key{w.ID, w.N}
+			if first, twice := proven[k]; twice && (w.Ceiling != first.Ceiling || w.Received != first.Received || w.Lost != first.Lost) {
+				t.Fatalf("seed %d, store %d (%s): window %d has two records that differ", seed, stores, doing, w.N)
+			}
+			proven[k] = w
+			if w.Received > truth[k].received {
+				t.Fatalf("seed %d, store %d (%s): window %d counts on %d received of %d", seed, stores, doing, w.N, w.Received, truth[k].received)
+			}
+		}
+		for k, want := range truth {
+			w, found := proven[k]
+			if !found && rule.Span(60_000).Begin(k.n) <= lostThrough {
+				continue // lost: there is no base share in it
+			}
+			if w.Ceiling-w.Received < want.spent-want.received {
+				t.Fatalf("seed %d, store %d (%s): window %d proves %+v, less than %+v", seed, stores, doing, k.n, w, want)
+			}
+		}
+	}
+	newest := int64(28_333_334)
+	for range 600 {
+		b := buckets[rng.IntN(len(buckets))]
+		switch k := rng.IntN(10); {
+		case k == 0:
+			newest++
+			continue
+		case k == 1 && len(b.Wins) > 0: // what is gone is forgotten: it counts as lost, and the file need not say so
+			i := rng.IntN(len(b.Wins))
+			w := b.Wins[i]
+			doing = fmt.Sprintf("release of window %d, or what follows", w.N)
+			delete(truth, key{b.ID, w.N})
+			b.Wins = slices.Delete(b.Wins, i, i+1)
+			if w.Slot != NoSlot {
+				r.Release(w.Slot, w.N)
+			}
+			r.gather(b)
+			continue
+		}
+		n := newest - rng.Int64N(3)
+		win := b.Open(n)
+		switch rng.IntN(3) {
+		case 0:
+			win.Used += rng.Int64N(1 << rng.IntN(50))
+		case 1:
+			win.Given += rng.Int64N(1 << rng.IntN(50))
+		default:
+			win.Received += rng.Int64N(1 << rng.IntN(50))
+		}
+		// What came may be counted on from now on; what was spent is answered for once it is written.
+		at := key{b.ID, n}
+		was := truth[at]
+		was.received = win.Received
+		truth[at] = was
+		doing = fmt.Sprintf("window %d", n)
+		if win.Slot == NoSlot {
+			win.Slot = r.Claim(b, win)
+		} else {
+			r.raise(win)
+		}
+		if win.Slot == NoSlot { // the file says so, for good
+			delete(truth, at)
+			continue
+		}
+		was.spent = win.Used + win.Given
+		truth[at] = was
+	}
+	for _, b := range buckets {
+		for _, w := range b.Wins {
+			if w.Slot != NoSlot {
+				delete(truth, key{b.ID, w.N})
+				r.Release(w.Slot, w.N)
+			}
+		}
+		b.Wins = nil
+	}
+	if used, _ := r.Usage(); used != 0 {
+		t.Fatalf("seed %d: %d slots are in use after all was released", seed, used)
+	}
+	return stores
+}

@@ -1,0 +1,321 @@
+package table
+
+import (
+	"math/bits"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"sluice/limiter/internal/clock"
+	"sluice/limiter/internal/mapped"
+	"sluice/limiter/internal/roster"
+	"sluice/limiter/internal/rule"
+)
+
+// A live window is never evicted. If a bucket finds no room, it counts in an overflow cell, together with other buckets of its
+// policy, window and algorithm. A cell has the share ⌊L/N⌋, and neither asks nor gives. If the bucket gets room later, it is
+// charged with all that its cell has counted. So a flood makes limits stricter for newcomers of the same policy, and never
+// looser.
+
+const (
+	// CellsPerShard bounds the overflow cells; cellsPerClass is how many the buckets of one policy, window and algorithm
+	// spread over in a shard.
+	CellsPerShard = 64
+	// maxWindows bounds the windows kept for one bucket: those in reach of clocks within the skew bound, and more after a
+	// clock stepped.
+	maxWindows = 12
+)
+
+// Table holds a node's buckets, and what all algorithms need to know of the node, its clock and its peers.
+type Table struct {
+	Self      string
+	SelfHash  uint64
+	Inc       uint64
+	Available bool
+	Off       rule.Safeguards // 0 in production
+	// SkewMillis bounds how far from a window an ask for it is answered; SlackMillis is how long after its last use a
+	// window is kept for clocks behind.
+	SkewMillis, SlackMillis int64
+	MaxPerShard             int
+	FullPerShard            int
+	// Sweep looks at up to n buckets of a locked shard, and frees those with nothing left to remember. Only the algorithms know which
+	// these are, so the ledger sets it. The table calls it when a shard is full.
+	Sweep func(sh *Shard, n int)
+
+	// What the last start found: whether the node ran before, and that of windows which begin at or below LostThrough, or are
+	// too short for records, nothing is proven if an earlier process may have acted.
+	RanBefore   bool
+	LostThrough int64
+	Boot        uint64      // names this boot of the machine
+	Records     *recordFile // nil for none
+
+	Times     atomic.Pointer[clock.Times] // by which clock readings it may act, and did
+	View      atomic.Pointer[roster.View]
+	Peers     *roster.PeerTable
+	Seq       atomic.Uint64
+	Restarted atomic.Bool   // this node or a peer has forgotten what the other one told it
+	Foreign   atomic.Uint64 // packets with a wrong sender or receiver
+
+	Shards [rule.ShardCount]Shard
+}
+
+// New returns an empty table. It knows no roster, and may act on no clock reading yet.
+func New(c *Config) *Table {
+	l := &Table{
+		Self: c.Self, SelfHash: rule.NodeHash(c.Self), Inc: c.Inc, Available: c.Available,
+		SkewMillis: c.SkewMillis, SlackMillis: 2*c.SkewMillis + 1000,
+		MaxPerShard: max(c.MaxBuckets/rule.ShardCount, 8), FullPerShard: FullPerShard,
+		RanBefore: len(c.Past) > 0, LostThrough: c.LostThrough, Boot: c.Boot, Records: c.Records,
+		Peers: roster.NewPeerTable(),
+	}
+	before := &clock.Times{List: slices.Clone(c.Past), Mono: c.StartMono}
+	for i := range before.List {
+		before.List[i].Old = true
+	}
+	l.Times.Store(before)
+	l.View.Store(&roster.View{})
+	l.Peers.Add(c.Self)
+	for i := range l.Shards {
+		l.Shards[i].Records = c.Records
+	}
+	return l
+}
+
+// Shard owns the buckets whose names fall to it.
+type Shard struct {
+	Mu sync.Mutex
+	// MaxMillis is the greatest clock reading acted on here in the present stretch, whose number is stretch.
+	MaxMillis int64
+	stretch   uint64
+	Closed    bool      // nothing may be decided or recorded any more
+	Left      bool      // this node leaves permanently: it spends and gives nothing any more
+	Slab      []*Bucket // in full form, at the places that free does not name
+	Free      []int32
+	Stats     shardStats
+	near      nearby
+	Records   *recordFile
+	Index     index
+	Arena     arena
+	Live      int
+	classes   [256]int32
+	Cells     map[rule.BucketID]*Bucket
+	Pledges   map[PledgeKey]Pledge
+	// Where sweeping, packing and telling go on.
+	SweepAt, trimAt int
+	crowded         uint // newcomers since makeRoom last freed a bucket
+	SweepBlock      block
+	NewsBlock       [markKinds]block
+	// News lists buckets in full form with news for the others, by MarkHot and the other kinds; the arena marks packed ones.
+	News [markKinds][]int32
+	// Borrowers are token buckets that hold what they borrowed. Some may have been forgotten since.
+	Borrowers []int32
+	// ForgotMono is up to when token buckets that were forgotten here had been computed.
+	ForgotMono int64
+	Buf        []byte  // for packing
+	Lent       *Bucket // for looking at packed ones
+	refusals   [refusalSlots]RefusalNote
+	over       map[AuditKey]int64 // grains found over so far; nil as long as nothing was
+}
+
+type shardStats struct {
+	Admitted, Refused, Undecided uint64
+	Asks, AsksAnswered           uint64
+	Given, Received              uint64 // grains
+	Heard                        uint64 // entries of news
+	Overflow                     uint64 // decisions in an overflow cell
+	CellsFull                    uint64 // decisions without any place to count
+	AsksUnanswered, Answers      uint64
+	Audit                        AuditStats
+}
+
+// Advance notes a clock reading that is about to be acted on. One beyond the mark is not.
+func (tb *Table) Advance(sh *Shard, ms int64) {
+	h := tb.Times.Load()
+	if sh.stretch != h.Number {
+		sh.stretch, sh.MaxMillis = h.Number, h.Millis
+	}
+	if ms = min(ms, h.Mark); ms > sh.MaxMillis {
+		sh.MaxMillis = ms
+	}
+}
+
+// Obtain finds the bucket, makes it, or names the overflow cell that stands for it; nil if even cells are used up. remote says
+// that no decision needs it: such a bucket is not made in the last eighth of the room.
+func (tb *Table) Obtain(sh *Shard, id *rule.BucketID, rl rule.Rule, remote bool) *Bucket {
+	if b := sh.Get(id); b != nil {
+		return b
+	}
+	room := tb.MaxPerShard
+	if remote {
+		room -= room / 8
+	}
+	classRoom := max(room/rule.ClassShare, 1)
+	class := rule.Class(id)
+	if sh.Live >= room || int(sh.classes[class]) >= classRoom {
+		tb.makeRoom(sh)
+		if sh.Live >= room || int(sh.classes[class]) >= classRoom {
+			if remote {
+				return nil
+			}
+			return overflowCell(tb, sh, id, rl)
+		}
+	}
+	b := sh.Add(id, rule.SpanOf(rl.Window), rl.Algorithm)
+	if b == nil {
+		if remote {
+			return nil
+		}
+		return overflowCell(tb, sh, id, rl)
+	}
+	tb.Adopt(sh, b)
+	return b
+}
+
+// makeRoom sweeps a few buckets for a newcomer. While that frees none, only every eighth newcomer pays for another try.
+func (tb *Table) makeRoom(sh *Shard) {
+	const every = 8
+	if sh.crowded++; sh.crowded > every && sh.crowded%every != 0 {
+		return
+	}
+	before := sh.Live
+	if tb.Sweep(sh, 4); sh.Live < before {
+		sh.crowded = 0
+	}
+}
+
+// Adopt charges a bucket with all that its overflow cell has counted, its own units among them, in windows for which the bucket
+// has no counters.
+func (tb *Table) Adopt(sh *Shard, b *Bucket) {
+	if len(sh.Cells) == 0 || tb.Off&rule.AdoptOverflow != 0 {
+		return
+	}
+	id := rule.OverflowID(&b.ID, b.Span, b.Alg)
+	c := sh.Cells[id]
+	if c == nil {
+		return
+	}
+	for i := range c.Wins {
+		w := &c.Wins[i]
+		if !w.touched() && !w.Lost || b.Alg != rule.SlidingWindow && b.Find(w.N) != nil {
+			continue
+		}
+		// It needs no record before its first own unit: the cell's own brings it back. If it may have had one that found no
+		// room in the file, what it spent since it left the cell is not known.
+		// A part's own record may have been cut short, so the greater count holds.
+		own := b.Open(w.N)
+		own.Used, own.Lost, own.Vague = max(own.Used, w.Used), w.Lost || tb.lostWindow(b, w.N), true
+	}
+}
+
+// overflowCell is where a bucket counts that found no room: shared with others of its policy, which makes its limit
+// come sooner and never later.
+func overflowCell(tb *Table, sh *Shard, id *rule.BucketID, rl rule.Rule) *Bucket {
+	cid := rule.OverflowID(id, rule.SpanOf(rl.Window), rl.Algorithm)
+	if c := sh.Cells[cid]; c != nil {
+		sh.Stats.Overflow++
+		return c
+	}
+	if len(sh.Cells) >= CellsPerShard {
+		sh.Stats.CellsFull++
+		return nil
+	}
+	sh.Stats.Overflow++
+	return sh.AddCell(cid, rule.SpanOf(rl.Window), rl.Algorithm)
+}
+
+func (sh *Shard) AddCell(cid rule.BucketID, s rule.Span, alg rule.Algorithm) *Bucket {
+	c := &Bucket{ID: cid, Span: s, Alg: alg, Cell: true, Live: true}
+	c.Wins = c.First[:0]
+	if sh.Cells == nil {
+		sh.Cells = make(map[rule.BucketID]*Bucket)
+	}
+	sh.Cells[cid] = c
+	return c
+}
+
+// Window finds or makes the counts of part n; nil if the part is gone, or the bucket has too many open, which takes a
+// clock that jumps about.
+func (tb *Table) Window(b *Bucket, n int64) *Window {
+	if w := b.Find(n); w != nil {
+		return w
+	}
+	tb.DropWindows(b)
+	if g := b.Grid(); int64(len(b.Wins)) >= maxWindows*g.Parts+2*tb.SlackMillis*(g.Parts-1)/g.Length() || tb.expired(b, n) {
+		return nil
+	}
+	w := b.Open(n)
+	w.Lost = tb.lostWindow(b, n)
+	return w
+}
+
+// DropWindows forgets windows that no clock within the skew bound can reach any more. What is forgotten counts as
+// lost from then on (lostWindow), so a clock that steps back further gains nothing.
+func (tb *Table) DropWindows(b *Bucket) {
+	old := tb.oldParts(b)
+	keep := b.Wins[:0]
+	for _, w := range b.Wins[:old] {
+		if tb.expired(b, w.N) {
+			if len(b.Slots) > 0 {
+				tb.Records.WritePart(b, &Window{N: w.N})
+			}
+			if w.Slot != NoSlot {
+				tb.Records.Release(w.Slot, w.N)
+			}
+			continue
+		}
+		keep = append(keep, w)
+	}
+	if len(keep) == old {
+		return
+	}
+	keep = append(keep, b.Wins[old:]...)
+	clear(b.Wins[len(keep):])
+	b.Wins = keep
+	if len(keep) > 1 && tb.Records != nil {
+		tb.Records.gather(b)
+	}
+}
+
+// oldParts is how many of b's first parts ended so long ago that they may have expired.
+func (tb *Table) oldParts(b *Bucket) (count int) {
+	var ended int64
+	for _, s := range tb.Times.Load().List {
+		ended = max(ended, s.Ended)
+	}
+	for g := b.Grid(); count < len(b.Wins) && g.End(b.Wins[count].N)+g.Length()+tb.SlackMillis <= ended; {
+		count++
+	}
+	return count
+}
+
+// Config is what New needs.
+type Config struct {
+	Self        string
+	Inc         uint64
+	Available   bool
+	Pledges     bool
+	SkewMillis  int64
+	MaxBuckets  int
+	Past        []clock.Stretch // in which earlier processes acted
+	Boot        uint64
+	LostThrough int64
+	StartMono   int64 // the monotonic clock at the start
+	Records     *recordFile
+	Restored    []RestoredWindow
+	Tokens      *mapped.TokenFile
+}
+
+func (tb *Table) Unlock(mask uint64) {
+	for m := mask; m != 0; m &= m - 1 {
+		tb.Shards[bits.TrailingZeros64(m)].Mu.Unlock()
+	}
+}
+
+// At finds the bucket that c is counted in: its own, or the overflow cell that stood for it.
+func (tb *Table) At(c *rule.Charge) (*Shard, *Bucket) {
+	sh := &tb.Shards[rule.ShardOf(&c.Bucket)]
+	if b := sh.Get(&rule.TicketOf(c).ID); b != nil {
+		return sh, b
+	}
+	return sh, sh.Cells[rule.OverflowID(&rule.TicketOf(c).ID, rule.SpanOf(c.Rule.Window), c.Rule.Algorithm)]
+}

@@ -1,0 +1,65 @@
+package tokenbucket
+
+import (
+	"sluice/limiter/internal/roster"
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/table"
+)
+
+// Explain is Explain and explainPeers for a token bucket. Base is this node's part of the burst; what is missing of it
+// counts as used.
+func (bs *Buckets) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, e *rule.Explanation) {
+	n := b.Span.At(t.Millis)
+	e.Window, e.BeginMillis, e.EndMillis = n, b.Span.Begin(n), b.Span.End(n)
+	if r := v.Governing(t.Millis); r != nil {
+		e.RosterIndex = r.Index
+	}
+	ps := bs.Entitled(v, t)
+	switch {
+	case sh.Closed:
+		e.Undecided = rule.ReasonClosed
+	case ps == nil || sh.Left:
+		e.Undecided = bs.whyNoTokens(sh, v, t)
+	}
+	if e.Undecided != 0 || e.Rule.Limit == 0 {
+		return
+	}
+	own := bs.reckon(b, ps, &e.Rule, t.Mono)
+	tk := b.Tok
+	lent, borrowed := lent(tk), Borrowed(tk)
+	e.Base, e.Given, e.Received, e.Room = rule.Milli(own+lent), rule.Milli(lent), rule.Milli(borrowed), rule.Milli(tk.Content)
+	e.Used = rule.Milli(max(own+borrowed-tk.Content, 0))
+	e.Lost = own == 0 && t.Mono < bs.HeldUntil
+	held := tk.Content + HeldElsewhere(bs, b, ps, &e.Rule, tk.At)
+	e.NextMillis = t.Millis + rule.CeilDiv(NanosUntil(rule.Grains-held, tk.Frac, e.Rule.Limit*rule.Grains, b.Span.Nanos()), 1e6)
+	if b.Ask.Queued > 0 {
+		e.Ask = &rule.AskView{Waiting: b.Ask.Queued, Units: rule.Milli(b.Ask.Waiting)}
+	}
+	if tk.Trade != nil {
+		bs.explainTrade(b, ps, t, e)
+	}
+}
+
+func (bs *Buckets) explainTrade(b *table.Bucket, ps *roster.Phases, t rule.Instant, e *rule.Explanation) {
+	tr, r := b.Tok.Trade, ps.Roster()
+	for _, lent := range tr.Out {
+		e.Cells = append(e.Cells, rule.CellView{Peer: bs.Peers.At(lent.Peer).ID, Incarnation: lent.Inc, Given: true, Units: rule.Milli(lent.Units)})
+	}
+	for _, in := range tr.In {
+		e.Cells = append(e.Cells, rule.CellView{Peer: bs.Peers.At(in.Peer).ID, Incarnation: bs.Peers.At(in.Peer).Inc.Load(), Given: false, Units: rule.Milli(in.Units)})
+	}
+	for i := range tr.Levels {
+		k := &tr.Levels[i]
+		p := bs.Peers.At(k.Peer)
+		view := rule.PeerView{Peer: p.ID, Window: e.Window, Owing: k.AskSeq != 0, Silent: p.Suspect(t.Mono), QuietMillis: max(k.QuietTo-t.Mono, 0) / 1e6}
+		if r != nil && r.Position(k.Peer) >= 0 {
+			view.Base = rule.Milli(portionOf(r, r.Position(k.Peer), e.Rule.Burst))
+			view.Used = view.Base - rule.Milli(expected(b, r, r.Position(k.Peer), k, &e.Rule, b.Tok.At))
+			view.Net = view.Used
+		}
+		if e.Ask != nil && k.Runs(t.Mono) {
+			e.Ask.Peer, e.Ask.AgeMillis = p.ID, max(t.Mono-k.AskSent, 0)/1e6
+		}
+		e.Peers = append(e.Peers, view)
+	}
+}

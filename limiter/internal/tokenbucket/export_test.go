@@ -1,0 +1,3 @@
+package tokenbucket
+
+var Count = count

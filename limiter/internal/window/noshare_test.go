@@ -1,0 +1,45 @@
+package window_test
+
+import (
+	"testing"
+
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/sim"
+)
+
+// While a node hands over what it holds, nobody can give. A guest's request waits for the heir.
+func TestGuest_WaitsForTheHeir(t *testing.T) {
+	t.Parallel()
+	t.Run("its first", func(t *testing.T) { guestWaitsForHeir(t, rule.FixedWindow, 0) })
+	t.Run("after its loan is spent", func(t *testing.T) { guestWaitsForHeir(t, rule.SlidingWindow, 1) })
+}
+
+func guestWaitsForHeir(t *testing.T, alg rule.Algorithm, earlier int) {
+	s := sim.LeaveSim(1, rule.Rule{Limit: 1000, Window: 3600, Algorithm: alg})
+	for range 2 {
+		n := s.AddNode()
+		s.Start(n, sim.StartKeep)
+		s.Members = append(s.Members, n.Index)
+	}
+	s.CommitRoster()
+	sim.Tick(s, 2)
+	s.Gossip()
+	sim.Tick(s, 2)
+	leaver, heir, guest := s.Nodes[0], s.Nodes[1], s.Nodes[2]
+	for range earlier {
+		s.Attempt(guest, s.One(0))
+		sim.Tick(s, 5)
+	}
+	sim.Depart(s, leaver)
+	s.Attempt(guest, s.One(0))
+	sim.Tick(s, 60)
+	if len(guest.Waiting) != 1 {
+		t.Fatalf("%d refused, want the request to wait", s.Refused)
+	}
+	sim.Bequeath(s, leaver, heir, false)
+	sim.CommitLeave(s, leaver, 0)
+	sim.Tick(s, 30)
+	if s.Admitted != earlier+1 || s.Failure != "" {
+		t.Errorf("%d admitted once there is an heir; %s", s.Admitted, s.Failure)
+	}
+}

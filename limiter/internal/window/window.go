@@ -1,0 +1,125 @@
+package window
+
+import (
+	"sluice/limiter/internal/roster"
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/table"
+	"sluice/limiter/internal/wire"
+)
+
+// Windows runs the fixed and sliding windows of a table.
+type Windows struct {
+	*table.Table
+	Book       table.PledgeBook
+	NoHeadroom bool // only in tests: every decision evaluates the rule
+}
+
+// Try spends c in memory if the rule allows it.
+func (ws *Windows) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant) rule.Outcome {
+	g := b.Grid()
+	n := g.At(t.Millis)
+	if b.Cell && g.Parts > 1 && ws.Off&rule.NoHandBackToCell == 0 && v.HandedBack(&rule.TicketOf(c).ID, g.Aligned(g.First(n))) {
+		return rule.Undecided // the cell does not know what the bucket spent in the window before
+	}
+	GoBy(b, c.Rule.Limit)
+	ws.redeem(sh, v, b, n, c.Rule.Limit, t)
+	s := ws.stand(sh, v, b, n, c.Rule.Limit, t)
+	if s.undecided {
+		return rule.Undecided
+	}
+	if c.Cost*rule.Grains > s.room {
+		return rule.Refused
+	}
+	if ws.pledges(b) {
+		if outcome := ws.tryPledged(sh, b, n, c.Cost*rule.Grains, &s, t); outcome != rule.Admitted {
+			return outcome
+		}
+	}
+	win := ws.Window(b, n)
+	if win == nil {
+		return rule.Undecided
+	}
+	win.Used += c.Cost * rule.Grains
+	rule.TicketOf(c).Charged, rule.TicketOf(c).Spare = n+1, s.room-c.Cost*rule.Grains
+	return rule.Admitted
+}
+
+// Undo takes back what Try spent under the same lock.
+func (ws *Windows) Undo(b *table.Bucket, c *rule.Charge) {
+	if win := b.Find(rule.TicketOf(c).Charged - 1); win != nil {
+		win.Used -= c.Cost * rule.Grains
+	}
+}
+
+// Commit makes the spending of Try final. The record comes first, because the answer goes out as soon as the locks
+// are released.
+func (ws *Windows) Commit(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
+	win := b.Find(rule.TicketOf(c).Charged - 1)
+	ws.Record(b, win)
+	sh.Touch(b, c.Rule.Limit, win)
+	ws.askAhead(sh, v, b, c, t, out)
+}
+
+// Refund gives c back to the part that it was charged in, and reports whether it could.
+func (ws *Windows) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool {
+	win := b.Find(rule.TicketOf(c).Charged - 1)
+	if win == nil || win.Used < c.Cost*rule.Grains {
+		return false
+	}
+	win.Used -= c.Cost * rule.Grains
+	win.Vague = true
+	sh.Touch(b, c.Rule.Limit, win)
+	return true
+}
+
+// Report fills the verdict's remaining units and times. It returns why the charge is not admitted, or 0 if it is. counted is
+// false for a peek. last is true if the request has waited without success.
+func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, counted, last bool) (why rule.Reason) {
+	g := rule.GridOf(&c.Rule)
+	n := g.At(t.Millis)
+	at := g.End(g.Last(n))
+	sh, b := ws.At(c)
+	switch {
+	case verdict.Outcome == rule.Undecided:
+		rule.SetReset(verdict, at)
+		verdict.RetryAfter = 1
+		return ws.whyUndecided(v, c, t)
+	case b == nil:
+	// It spent nothing, and made room for another charge of this very request: all that is known is the window.
+	case verdict.Outcome == rule.Refused:
+		left := ws.remaining(sh, v, b, n, c.Rule.Limit)
+		if counted {
+			noteRefusal(b, n, left, c)
+		}
+		if last {
+			waitedInVain(b, t)
+		}
+		// Units that could not be fetched in time are not promised to this client.
+		verdict.Remaining = min(left, c.Cost-1)
+		st := ws.stand(sh, v, b, n, c.Rule.Limit, t)
+		at = max(ws.retryMillis(sh, v, b, &st, c.Rule.Limit, c.Cost*rule.Grains, t), t.Millis+1)
+		if left >= c.Cost && b.Ask.OverdueAt != 0 && t.Mono-b.Ask.OverdueAt < roster.LongWait {
+			at = t.Millis + 1 // units on their way are in no node's counters
+		}
+		why = ws.WhyRefused(v, b, c, st.lost, t, last)
+	default:
+		verdict.Remaining = ws.remaining(sh, v, b, n, c.Rule.Limit)
+	}
+	if rule.SetReset(verdict, at); verdict.Outcome == rule.Refused {
+		verdict.RetryAfter = rule.CeilDiv(at-t.Millis, 1000)
+	}
+	return why
+}
+
+// Idle reports whether b has no counters left, and nothing current is known of its peers.
+func (ws *Windows) Idle(sh *table.Shard, b *table.Bucket) bool {
+	if len(b.Wins) > 0 {
+		return false
+	}
+	for i := range b.Know {
+		if n := b.Know[i].N; b.Grid().End(n)+b.Span.Length() > sh.MaxMillis && b.Grid().Begin(n) <= sh.MaxMillis+ws.SlackMillis {
+			return false
+		}
+	}
+	return true
+}
